@@ -8,6 +8,18 @@ work=${WORK:-work}                       # on this machine: reports, plan, resul
 
 repair() { on "$1" "$files/tikv-repair" "${@:2}" ${FLAGS-}; }
 
+# reach NAME… ends the script unless each machine runs a command. tiup reports success for a name
+# that matches no host, and repeats the command: so the answer is not a part of the command.
+reach() {
+  local name answer
+  for name; do
+    answer=$(on "$name" printf %s-%s is here < /dev/null) && [[ $answer == *is-here* ]] && continue
+    printf '%s\n' "$answer" "cannot begin: ${name#pd@} does not answer" \
+      "  next: check the machine, and its name in STORES or PD. Write a host without a port" >&2
+    exit 1
+  done
+}
+
 decide() {
   local answers=("$work"/*.answers)
   [[ -e ${answers[0]} ]] || answers=()
@@ -22,6 +34,11 @@ release() { # after all stores are done
     repair "$name" release --plan "$files/plan.json" --yes "$data" "$files/all.results"
   done | awk '/^1\. / { n++ } n < 2 || /^Released/' # the steps to a running cluster, once
 }
+
+case ${1:-} in
+  plan | apply) reach $pds $stores ;;
+  release | undo) reach $stores ;;
+esac
 
 case ${1:-} in
   plan) # writes nothing to any store; more arguments are flags of tikv-repair plan

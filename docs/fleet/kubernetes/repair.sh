@@ -2,6 +2,11 @@
 # Repairs the TiKV pods of a cluster that tidb-operator runs: repair.sh stop | plan | apply | undo | end
 # With tidb-operator 2: stop | plan | apply | undo | pd | release | end
 set -euo pipefail
+if (($# > 1)) && [[ $1 != plan ]]; then
+  printf '%s\n' "cannot begin: $1 takes no arguments, and got: ${*:2}" \
+    "  next: $0 plan shows what would change, and takes the flags" >&2
+  exit 16
+fi
 here=$(dirname "$0")
 
 namespace=${NAMESPACE:-tidb}

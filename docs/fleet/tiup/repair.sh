@@ -1,6 +1,11 @@
 #!/usr/bin/env bash
 # Repairs the stores of a cluster that tiup runs, one TiKV on each host: repair.sh plan | apply | undo
 set -euo pipefail
+if (($# > 1)) && [[ $1 != plan ]]; then
+  printf '%s\n' "cannot begin: $1 takes no arguments, and got: ${*:2}" \
+    "  next: $0 plan shows what would change, and takes the flags" >&2
+  exit 16
+fi
 
 cluster=${CLUSTER:?the name that tiup cluster list prints}
 stores=${STORES:?the hosts whose TiKV is left, as in: 10.0.1.1 10.0.1.2}
