@@ -30,12 +30,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	}
 	in.MaxID, in.MaxTS = pdstate.IDFound{Value: p.Floors.AllocID, Where: where},
 		pdstate.TSFound{Value: p.Floors.TSO, Where: where}
-	in.Regions = p.Summary.Healthy
-	for _, r := range p.Regions {
-		if r.New.ID != 0 {
-			in.Regions++
-		}
-	}
+	in.Regions = p.Summary.Healthy + p.Summary.Rewound + p.Summary.Rewritten + p.Summary.Created
 	for _, s := range p.Stores {
 		if !slices.ContainsFunc(in.Stores, func(x restart.KeptStore) bool {
 			return x.StoreID == s.StoreID

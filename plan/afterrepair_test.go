@@ -112,3 +112,18 @@ func TestJoinPDSummaries(t *testing.T) {
 		t.Error("a report of an older version says nothing")
 	}
 }
+
+// Each region counts once: also a healthy one that loses replicas, and those that only go back in
+// time.
+func TestRestartCountsRegions(t *testing.T) {
+	healthy := RegionPlan{ID: 4, Decision: DecisionHealthy, New: raftstate.Region{ID: 4}}
+	regions := []RegionPlan{healthy, healthy, {ID: 5, Decision: DecisionSuperseded},
+		{ID: 6, Decision: DecisionRewrite, New: raftstate.Region{ID: 6}},
+		{ID: 7, Decision: DecisionCreate, New: raftstate.Region{ID: 7}}}
+	for _, s := range []Summary{{Healthy: 10, Rewritten: 1, Created: 1},
+		{Rewound: 10, Rewritten: 1, Created: 1}} {
+		if n := RestartOf(&Plan{Regions: regions, Summary: s}).Regions; n != 12 {
+			t.Errorf("%+v: %d regions, want 12", s, n)
+		}
+	}
+}

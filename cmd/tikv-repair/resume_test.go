@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -343,5 +344,20 @@ func TestResumeOldReleases(t *testing.T) {
 			!slices.Contains(pd.writes, `POST /pd/api/v1/config/replicate {"max-replicas":1}`) {
 			t.Errorf("%s: status %d, %q, %s", release, status, pd.writes, out)
 		}
+	}
+}
+
+// TiKV merges regions by itself, and 0.2.0 counted some regions twice. So the number of regions in
+// the state file must not decide whether all have a leader.
+func TestResumeFewerRegions(t *testing.T) {
+	state := filepath.Join(t.TempDir(), "resume-"+lost3Cluster+".json")
+	writeFile(t, state, []byte(strings.Replace(string(must(os.ReadFile(beforeTiKV))),
+		`"regions": 28`, `"regions": 57`, 1)))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	var out strings.Builder
+	if status := quietApp(t, &out, &out).Run(ctx, []string{"resume", "--yes", "--pd-url",
+		playPD(t).URL, "--state", state}); status != 0 {
+		t.Errorf("status %d, %s", status, out.String())
 	}
 }

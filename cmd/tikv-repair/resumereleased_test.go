@@ -11,6 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
+const (
+	lost3Cluster = "7710484551431241475"
+	beforeTiKV   = "../../tests/promise/03d74b8/resume-before-tikv.json" // without a cluster id
+)
+
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)

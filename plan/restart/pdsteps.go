@@ -23,7 +23,8 @@ type Input struct {
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included
-	// Regions is how many regions the cluster has; 0: unknown.
+	// Regions is how many regions the plan leaves; 0: unknown. It only shows progress, because TiKV
+	// finishes splits and merges by itself.
 	Regions int `json:"regions,omitempty"`
 	// Repair is nil when these stores were not repaired since they last ran.
 	Repair *AfterRepair `json:"repair,omitempty"`

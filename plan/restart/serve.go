@@ -28,13 +28,9 @@ func (s *restart) startTiKV() {
 	for _, st := range s.in.Stores {
 		step.Stores = append(step.Stores, st.StoreID)
 	}
-	holes := s.get("regions/range-holes") + " shows []"
-	if s.in.Regions > 0 {
-		step.Done = fmt.Sprintf("%s shows %d or more. After that, %s",
-			s.get("regions/count"), s.in.Regions, holes)
-	} else {
-		step.Done = s.get("regions/count") + " does not grow any more. After that, " + holes
-	}
+	// A PD that knows no region has no holes either.
+	step.Done = s.get("regions/count") + " shows more than 0. After that, " +
+		s.get("regions/range-holes") + " shows []"
 	if r := s.in.Repair; r != nil && r.mayLose() {
 		step.Warnings = []string{"keep TiDB, TiCDC and TiFlash stopped, and stop log backups " +
 			"(br log stop): they would go on from a state that no longer exists"}

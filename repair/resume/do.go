@@ -112,8 +112,9 @@ func (r *run) settle(ctx context.Context, s restart.Step) error {
 		for _, w := range s.Warnings {
 			r.Say("careful: %s", w)
 		}
+		from := ""
 		return r.wait(ctx, waiting{what: "waiting for the leaders of all regions", unit: "regions",
-			check: func() (int, error) { return r.leaderless(ctx) }})
+			check: func() (int, error) { return r.leaderless(ctx, &from) }})
 	case restart.KindReplace:
 		if err := r.replace(ctx, s); err != nil {
 			return err
@@ -262,32 +263,32 @@ func (r *run) unburied(ctx context.Context, ids []uint64) (int, error) {
 	return n, err
 }
 
-// leaderless returns how many regions have no leader. Without a leader, PD does not know most of
-// them: it learns of a region from its leader. The result is 0 only if regions with a leader cover
-// the whole key space.
-func (r *run) leaderless(ctx context.Context) (int, error) {
+// leaderless returns 0 if regions with a leader cover all keys, and else an estimate of the regions
+// without one. No number of regions can decide this: TiKV finishes splits and merges by itself.
+//
+// All keys before *from have a leader already. So a poll reads one page, unless it makes progress.
+func (r *run) leaderless(ctx context.Context, from *string) (int, error) {
 	stores, err := r.pd.Stores(ctx)
 	if err != nil {
 		return 0, err
 	}
-	leaders := 0
-	for _, s := range stores {
-		leaders += s.Leaders
-	}
-	if left := r.m.Regions - leaders; left > 0 {
-		return left, nil
-	}
-	gaps, next := 0, ""
-	err = r.pd.Regions(ctx, func(x api.Region) {
-		if x.Start != next || x.Leader.Store == 0 {
-			gaps++
+	for x, err := range r.pd.Regions(ctx, *from) {
+		if err != nil {
+			return 0, err
 		}
-		next = x.End
-	})
-	if next != "" || leaders == 0 {
-		gaps++
+		if x.Start > *from || x.Leader.Store == 0 {
+			break
+		}
+		if x.End == "" {
+			return 0, nil
+		}
+		*from = x.End
 	}
-	return gaps, err
+	left := r.m.Regions
+	for _, s := range stores {
+		left -= s.Leaders
+	}
+	return max(left, 1), nil
 }
 
 // incomplete returns how many regions lack a replica. With pending it also counts replicas that are

@@ -299,14 +299,17 @@ func (r *run) stopped(ctx context.Context, ids []uint64) error {
 func (r *run) fresh(ctx context.Context, p *plan.Plan) error {
 	known := 0
 	var stale []uint64
-	err := r.pd.Regions(ctx, func(x api.Region) {
+	for x, err := range r.pd.Regions(ctx, "") {
+		if err != nil {
+			return err
+		}
 		known++
 		if r.rejects(p, x) {
 			stale = append(stale, x.ID)
 		}
-	})
-	if err != nil || len(stale) == 0 {
-		return err
+	}
+	if len(stale) == 0 {
+		return nil
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
 		Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"net/url"
 	"time"
@@ -259,29 +260,35 @@ func (c *Client) List(ctx context.Context, path string) ([]Region, error) {
 // pageSize is how many regions PD lists in one answer.
 const pageSize = 1024
 
-// Regions calls f for each region in the order of the keys.
-func (c *Client) Regions(ctx context.Context, f func(Region)) error {
-	for start := ""; ; {
-		key, err := hex.DecodeString(start)
-		if err != nil {
-			return &base.Error{Class: base.ErrUnsupported, Op: "read PD's regions", Path: c.url,
-				Err: err}
+// Regions returns the regions in the order of their keys, from the one that has the key start (hex)
+// or is the first after it. It holds one page in memory.
+func (c *Client) Regions(ctx context.Context, start string) iter.Seq2[Region, error] {
+	return func(yield func(Region, error) bool) {
+		for start := start; ; {
+			page, err := c.page(ctx, start)
+			if err != nil {
+				yield(Region{}, err)
+				return
+			}
+			for _, r := range page {
+				if !yield(r, nil) {
+					return
+				}
+			}
+			if len(page) == 0 || page[len(page)-1].End <= start { // "" is the end of all keys
+				return
+			}
+			start = page[len(page)-1].End
 		}
-		page, err := c.List(ctx, fmt.Sprintf("regions/key?key=%s&limit=%d",
-			url.QueryEscape(string(key)), pageSize))
-		if err != nil {
-			return err
-		}
-		for _, r := range page {
-			f(r)
-		}
-		if len(page) == 0 {
-			return nil
-		}
-		next := page[len(page)-1].End
-		if next == "" || next <= start {
-			return nil
-		}
-		start = next
 	}
+}
+
+func (c *Client) page(ctx context.Context, start string) ([]Region, error) {
+	key, err := hex.DecodeString(start)
+	if err != nil {
+		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's regions", Path: c.url,
+			Err: err}
+	}
+	return c.List(ctx, fmt.Sprintf("regions/key?key=%s&limit=%d", url.QueryEscape(string(key)),
+		pageSize))
 }

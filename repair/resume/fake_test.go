@@ -1,0 +1,81 @@
+package resume
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"sort"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+)
+
+// fake is a PD of cluster 7, and a run with it. The clock of the run moves only while it sleeps.
+type fake struct {
+	*run
+	*http.ServeMux
+	regions []api.Region // in the order of their keys
+	stores  string       // the elements of PD's list
+	pages   int          // of regions, so far
+	slept   time.Duration
+	said    strings.Builder
+	// tick is called after each sleep. Its error ends the wait.
+	tick func() error
+}
+
+func newFake(t *testing.T) *fake {
+	f := &fake{ServeMux: http.NewServeMux(), tick: func() error { return nil }}
+	f.HandleFunc("/v3/kv/range", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"kvs":[{"key":"","value":"AAAAAAAAAAc="}]}`)
+	})
+	f.HandleFunc("/pd/api/v1/stores", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"stores":[%s]}`, f.stores)
+	})
+	f.HandleFunc("/pd/api/v1/regions/key", func(w http.ResponseWriter, q *http.Request) {
+		f.pages++
+		key := fmt.Sprintf("%X", q.FormValue("key"))
+		limit, _ := strconv.Atoi(q.FormValue("limit"))
+		rest := f.regions[sort.Search(len(f.regions), func(i int) bool {
+			return f.regions[i].End == "" || f.regions[i].End > key
+		}):]
+		_ = json.NewEncoder(w).Encode(map[string]any{"regions": rest[:min(limit, len(rest))]})
+	})
+	s := httptest.NewServer(f.ServeMux)
+	t.Cleanup(s.Close)
+	client, err := api.New(base.NewOS(), api.Options{URL: s.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat},
+		res: &Result{ClusterID: 7}, Options: Options{State: filepath.Join(t.TempDir(), "state"),
+			Now: func() time.Time { return time.Unix(0, 0).Add(f.slept) },
+			Say: func(format string, a ...any) { fmt.Fprintf(&f.said, format+"\n", a...) },
+			Sleep: func(_ context.Context, d time.Duration) error {
+				if f.slept += d; f.slept > time.Hour {
+					t.Fatalf("it waits for ever:\n%s", f.said.String())
+				}
+				return f.tick()
+			}}}
+	return f
+}
+
+// cover returns n regions that cover all keys, with a leader on store 1.
+func cover(n int) []api.Region {
+	out := make([]api.Region, n)
+	for i := range out {
+		leader := api.Peer{ID: uint64(n + i + 1), Store: 1, Role: "Voter"}
+		out[i] = api.Region{ID: uint64(i + 1), Peers: []api.Peer{leader}, Leader: leader}
+		if i > 0 {
+			out[i].Start = fmt.Sprintf("74%08X", i)
+			out[i-1].End = out[i].Start
+		}
+	}
+	return out
+}
