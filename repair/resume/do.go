@@ -18,6 +18,9 @@ import (
 
 // do carries out the steps that are left.
 func (r *run) do(ctx context.Context) error {
+	if err := r.sameCluster(ctx); err != nil {
+		return err
+	}
 	if err := r.save(); err != nil {
 		return err
 	}
@@ -39,6 +42,9 @@ func (r *run) do(ctx context.Context) error {
 		}
 		if err == nil {
 			err = r.settle(ctx, s)
+		}
+		if err == nil { // PD may have restarted meanwhile
+			err = r.sameCluster(ctx)
 		}
 		if err != nil {
 			return partial(err)
@@ -137,6 +143,9 @@ func (r *run) replace(ctx context.Context, s restart.Step) error {
 	left, polls := s.Peers, 0
 	return r.wait(ctx, waiting{what: "waiting until PD has removed the destroyed peers",
 		unit: "regions", stall: 10 * time.Minute, check: func() (int, error) {
+			if err := r.sameCluster(ctx); err != nil {
+				return len(left), err
+			}
 			var still []restart.DestroyedPeer
 			for _, x := range left {
 				region, err := r.pd.Region(ctx, x.Region)
@@ -206,7 +215,7 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 		left, err := w.check()
 		switch {
 		case errors.Is(err, base.ErrInterrupted), errors.Is(err, base.ErrUnsupported),
-			failures == maxFailures:
+			errors.Is(err, base.ErrPlanMismatch), failures == maxFailures:
 			return err
 		case err != nil:
 			failures++

@@ -53,8 +53,8 @@ func newFake(t *testing.T) *fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat},
-		res: &Result{ClusterID: 7}, Options: Options{State: filepath.Join(t.TempDir(), "state"),
+	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat, ClusterID: 7},
+		Options: Options{State: filepath.Join(t.TempDir(), "state"),
 			Now: func() time.Time { return time.Unix(0, 0).Add(f.slept) },
 			Say: func(format string, a ...any) { fmt.Fprintf(&f.said, format+"\n", a...) },
 			Sleep: func(_ context.Context, d time.Duration) error {

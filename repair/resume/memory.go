@@ -14,6 +14,8 @@ const memoryFormat = 1
 type memory struct {
 	Format int    `json:"format"`
 	PlanID string `json:"plan_id"`
+	// ClusterID is 0 in files of 0.2.0: see run.owner.
+	ClusterID uint64 `json:"cluster_id,omitempty"`
 	// Limits and AddPeer are the settings that PD had before the first run.
 	Limits  []pdstate.Limit    `json:"limits"`
 	AddPeer map[uint64]float64 `json:"add_peer"`

@@ -28,7 +28,7 @@ type Options struct {
 	Dirs                   []string
 	Results                []string // of Plan: files, or data directories
 	Scan                   scan.Options
-	State                  string // file; empty: StateFile
+	State                  string // file; empty: stateFile
 	Release                string // of the TiKV that starts; empty: the same as before
 	DryRun                 bool
 
@@ -81,7 +81,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	if o.State == "" {
-		r.State = fmt.Sprintf("resume-%d.json", live.ClusterID)
+		r.State = stateFile(live.ClusterID)
 	}
 	r.res = &Result{URL: pd.URL(), ClusterID: live.ClusterID, File: r.State, Left: []restart.Step{}}
 	if r.m, err = readMemory(fs, r.State); err != nil {
@@ -124,16 +124,24 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 // prepare finds the steps: in the file of an interrupted run, or from the plan.
 func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in, p, err := r.read()
-	if r.m != nil && r.m.Finished == "" && (p == nil || p.PlanID == r.m.PlanID) &&
-		(err == nil || errors.Is(err, base.ErrInUse)) {
+	unfinished := r.m != nil && r.m.Finished == ""
+	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
+		return err
+	}
+	if p != nil && p.ClusterID != live.ClusterID {
+		return r.otherCluster(live.ClusterID, "the plan", p.ClusterID)
+	}
+	if unfinished {
+		if err := r.claim(in, p, live.ClusterID); err != nil {
+			return err
+		}
+	}
+	if unfinished && (p == nil || p.PlanID == r.m.PlanID) {
 		r.Say("continuing from %s", r.State)
 		if start := startOf(r.m.Steps); r.m.Done < start {
 			return r.stopped(ctx, r.m.Steps[start].Stores)
 		}
 		return nil // TiKV runs since the interrupted run
-	}
-	if err != nil {
-		return err
 	}
 	if p == nil {
 		return &base.Error{Class: base.ErrUsage, Op: "resume",
@@ -141,15 +149,10 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 			Next: "start TiKV as usual. To resume after a repair, give the plan with --plan, or " +
 				"the data directories of the repaired stores"}
 	}
-	if p.ClusterID != live.ClusterID {
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
-			Reason: fmt.Sprintf("this is the PD of cluster %d, and the plan is for cluster %d",
-				live.ClusterID, p.ClusterID), Next: "give the URL of the other PD with --pd-url"}
-	}
 	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
 		return nil
 	}
-	if r.m != nil && r.m.Finished == "" { // of an earlier repair: PD still has its settings
+	if unfinished { // of an earlier repair: PD still has its settings
 		live.Limits, live.AddPeer = r.m.Limits, r.m.AddPeer
 	}
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
@@ -160,8 +163,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if err := r.fresh(ctx, p); err != nil {
 		return err
 	}
-	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, Limits: live.Limits,
-		AddPeer: live.AddPeer, Regions: in.Regions, Steps: list}
+	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
+		Limits: live.Limits, AddPeer: live.AddPeer, Regions: in.Regions, Steps: list}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
 			r.m.TiFlash = append(r.m.TiFlash, s.ID)

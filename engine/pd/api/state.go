@@ -40,7 +40,7 @@ func (c *Client) Ready(ctx context.Context) (bool, error) {
 
 // Lease returns the lease of PD's leader; 0 during an election.
 func (c *Client) Lease(ctx context.Context) (int64, error) {
-	id, err := c.clusterID(ctx)
+	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -58,7 +58,8 @@ func (c *Client) Revoke(ctx context.Context, lease int64) error {
 	return err
 }
 
-func (c *Client) clusterID(ctx context.Context) (uint64, error) {
+// ClusterID returns the id of PD's cluster.
+func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 	keys, err := c.keys(ctx, "/pd/cluster_id", "")
 	if err != nil {
 		return 0, err
@@ -74,7 +75,7 @@ func (c *Client) clusterID(ctx context.Context) (uint64, error) {
 // its etcd, read through etcd's JSON gateway: PD's own API does not tell the next id. This is the
 // description that a stopped PD's directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
-	id, err := c.clusterID(ctx)
+	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,76 @@
+package resume
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// Store ids repeat from cluster to cluster. So the steps of one cluster would destroy stores of
+// another one, and these functions keep them apart.
+
+// stateFile is the default name of the state file.
+func stateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
+
+// claim refuses unless the state file of an unfinished run, and the stores, belong to PD's cluster.
+func (r *run) claim(in restart.Input, p *plan.Plan, pd uint64) error {
+	for _, s := range in.Stores {
+		if s.ClusterID != pd {
+			return r.otherCluster(pd, s.Dir, s.ClusterID)
+		}
+	}
+	switch r.m.ClusterID = r.owner(p, pd); r.m.ClusterID {
+	case pd:
+		return nil
+	case 0:
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.State,
+			Reason: "this file does not name its cluster",
+			Next: fmt.Sprintf("give the plan or the data directories of its first run. Or, if "+
+				"you are sure that it is for cluster %d, rename it to %s", pd, stateFile(pd))}
+	}
+	return r.otherCluster(pd, r.State, r.m.ClusterID)
+}
+
+// owner returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only its plan.
+// The stores have that plan in their backups, also while TiKV runs.
+func (r *run) owner(p *plan.Plan, pd uint64) uint64 {
+	switch {
+	case r.m.ClusterID != 0:
+		return r.m.ClusterID
+	case p != nil && p.PlanID == r.m.PlanID:
+		return p.ClusterID
+	}
+	for _, dir := range r.Dirs {
+		file := r.fs.PathJoin(edit.BackupDir(r.fs, dir, r.m.PlanID), "plan.json")
+		if p, err := repair.ReadPlan(r.fs, file); err == nil { // unchanged stores have no backup
+			return p.ClusterID
+		}
+	}
+	if r.fs.PathBase(r.State) == stateFile(pd) {
+		return pd
+	}
+	return 0
+}
+
+// sameCluster refuses if the URL no longer leads to the cluster of the state file.
+func (r *run) sameCluster(ctx context.Context) error {
+	return r.wait(ctx, waiting{what: "waiting for PD", check: func() (int, error) {
+		id, err := r.pd.ClusterID(ctx)
+		if err == nil && id != r.m.ClusterID {
+			err = r.otherCluster(id, r.State, r.m.ClusterID)
+		}
+		return 0, err
+	}})
+}
+
+func (r *run) otherCluster(pd uint64, what string, cluster uint64) error {
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
+		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pd, what,
+			cluster),
+		Next: "give the URL of the other PD with --pd-url. Each cluster needs its own --state"}
+}
