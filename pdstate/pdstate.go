@@ -17,8 +17,11 @@ type Store struct {
 	Labels  map[string]string `json:"labels,omitempty"`
 }
 
-// StoreTombstone is the state in which PD refuses a store.
-const StoreTombstone = "Tombstone"
+// States of a store.
+const (
+	StoreOffline   = "Offline"   // PD moves its replicas away, and then makes it a tombstone
+	StoreTombstone = "Tombstone" // PD refuses it
+)
 
 const engineLabel = "engine"
 
@@ -80,10 +83,15 @@ type Summary struct {
 	MaxReplicas int     `json:"max_replicas,omitempty"`
 	// AddPeer is how many replicas a minute PD adds to each store.
 	AddPeer map[uint64]float64 `json:"add_peer,omitempty"`
+	// DefaultAddPeer is the same for future stores; 0 if PD does not keep it.
+	DefaultAddPeer float64 `json:"default_add_peer,omitempty"`
 	// ClusterVersion is the oldest release of TiKV in the cluster. PD refuses older ones.
 	ClusterVersion string `json:"cluster_version,omitempty"`
 	// Rules are the placement rules; none when PD does not use them.
 	Rules []Rule `json:"rules,omitempty"`
+	// OwnDefaultRule: the rule pd/default differs from the replication configuration. Then a change
+	// of max-replicas does not change the rule.
+	OwnDefaultRule bool `json:"own_default_rule,omitempty"`
 	// Sites is nil unless the replication mode is DR Auto-Sync.
 	Sites   *Sites   `json:"dr_auto_sync,omitempty"`
 	Markers []string `json:"markers,omitempty"`

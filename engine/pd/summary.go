@@ -117,6 +117,9 @@ func config(k *Knowledge, p *pdstate.Summary) {
 		Stores map[uint64]struct {
 			AddPeer float64 `json:"add-peer"`
 		} `json:"store-limit"`
+		Default struct {
+			AddPeer float64 `json:"add-peer"`
+		} `json:"default-store-limit"`
 	}
 	if json.Unmarshal(k.Config["schedule"], &limits) == nil && len(limits.Stores) > 0 {
 		p.AddPeer = map[uint64]float64{}
@@ -124,10 +127,13 @@ func config(k *Knowledge, p *pdstate.Summary) {
 			p.AddPeer[id] = l.AddPeer
 		}
 	}
+	p.DefaultAddPeer = limits.Default.AddPeer
 	_ = json.Unmarshal(k.Config["cluster-version"], &p.ClusterVersion) // absent in a new PD
 	var r struct {
-		Max   int    `json:"max-replicas"`
-		Rules string `json:"enable-placement-rules"` // "true" or "false"
+		Max       int    `json:"max-replicas"`
+		Rules     string `json:"enable-placement-rules"` // "true" or "false"
+		Labels    string `json:"location-labels"`        // with commas
+		Isolation string `json:"isolation-level"`
 	}
 	if json.Unmarshal(k.Config["replication"], &r) == nil {
 		p.MaxReplicas = r.Max
@@ -135,4 +141,9 @@ func config(k *Knowledge, p *pdstate.Summary) {
 	if r.Rules != "false" {
 		p.Rules = k.Rules
 	}
+	p.OwnDefaultRule = r.Max != 0 && slices.ContainsFunc(p.Rules, func(x pdstate.Rule) bool {
+		return x.GroupID == "pd" && x.ID == "default" && (x.StartKey+x.EndKey != "" ||
+			x.Count != r.Max || strings.Join(x.LocationLabels, ",") != r.Labels ||
+			x.IsolationLevel != r.Isolation)
+	})
 }

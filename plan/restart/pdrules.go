@@ -158,7 +158,7 @@ func (s *restart) placementRules() {
 	}
 	const way = "PD promotes no learner while a rule lacks a store"
 	if c := changes[0]; len(changes) == 1 && c.New != nil && c.Old.GroupID == "pd" &&
-		c.Old.ID == "default" && len(c.Old.LabelConstraints) == 0 {
+		c.Old.ID == "default" && len(c.Old.LabelConstraints) == 0 && !s.pd.OwnDefaultRule {
 		s.defaultRule(c.Old, *c.New, way)
 		return
 	}
@@ -198,7 +198,7 @@ func (s *restart) placementRules() {
 const laterStores = "when you have added stores, set the old value again"
 
 // defaultRule changes the only rule that most clusters have, through PD's replication
-// configuration: PD keeps both equal.
+// configuration: if both are equal, PD keeps them so.
 func (s *restart) defaultRule(old, now pdstate.Rule, way string) {
 	config := func(r pdstate.Rule) pdstate.Request {
 		body := map[string]any{"max-replicas": r.Count}

@@ -74,6 +74,7 @@ func Steps(in Input) []Step {
 	if in.Live == nil {
 		s.startPD()
 	}
+	s.keepStores()
 	s.raiseIDs()
 	s.raiseTimestamps()
 	s.unmark()

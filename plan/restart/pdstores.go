@@ -9,6 +9,44 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
+// SetUp is the request that ends the scale-in of a store. PD refuses it for a store that was
+// removed with force, and accepts that store only after it has forgotten its tombstone.
+func SetUp(store uint64) pdstate.Request {
+	return pdstate.Request{Method: "POST", Path: fmt.Sprintf("store/%d/state?state=Up", store),
+		Done: "physically destroyed"}
+}
+
+// ForgetTombstones is the request after which PD registers all stores that were tombstones.
+func ForgetTombstones() pdstate.Request { return del("stores/remove-tombstone") }
+
+// leaving returns the stores that stay although PD was removing them.
+func (s *restart) leaving() (ids []uint64) {
+	for _, st := range s.storesIn(pdstate.StoreOffline) {
+		if s.stays[st.ID] {
+			ids = append(ids, st.ID)
+		}
+	}
+	return ids
+}
+
+// keepStores ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
+// release-8.5 server/cluster/cluster.go checkStores).
+func (s *restart) keepStores() {
+	for _, id := range s.leaving() {
+		step := Step{Kind: KindKeep, Stores: []uint64{id},
+			What: fmt.Sprintf("End the scale-in of store %d", id),
+			Why: "PD knows no regions after a repair. So it takes the store for empty, and makes " +
+				"a tombstone of it within seconds",
+			Done: s.get("store/%d", id) + " shows neither Offline nor Tombstone",
+			Warnings: []string{"if PD refuses, wait until the store is a tombstone. Then: " +
+				s.curl(ForgetTombstones())},
+			Later:        fmt.Sprintf("when the other stores have room, remove store %d again", id),
+			LaterCommand: s.curl(del("store/%d", id))}
+		s.send(&step, SetUp(id))
+		s.add(step)
+	}
+}
+
 // removeTombstones makes PD accept stores that it has as tombstones. PD cannot change the state
 // Tombstone, but it registers a store that it does not know (tikv/pd release-8.5
 // server/cluster/cluster.go UpStore, putStoreImpl).
@@ -36,7 +74,7 @@ func (s *restart) removeTombstones() {
 		step.Warnings = []string{"PD forgets all tombstones. Never start TiKV on an old disk of " +
 			text.Stores(others)}
 	}
-	s.send(&step, del("stores/remove-tombstone"))
+	s.send(&step, ForgetTombstones())
 	s.add(step)
 }
 
@@ -107,9 +145,7 @@ func (s *restart) bury(ids []uint64, what string, warnings []string) {
 	step := Step{What: what, Warnings: warnings}
 	for _, id := range ids {
 		// force marks the store as destroyed. Without it PD refuses to go below max-replicas.
-		bury := del("store/%d?force", id)
-		bury.Done = "not found"
-		s.send(&step, bury)
+		s.send(&step, del("store/%d?force", id))
 	}
 	if len(ids) > 0 {
 		step.Kind, step.Stores = KindBury, ids

@@ -3,7 +3,6 @@ package restart
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -46,7 +45,7 @@ func (r *AfterRepair) mayLose() bool { return r.ToTime != "" || len(r.Tables) > 
 // pkg/schedule/checker/rule_checker.go fixRulePeer): placementRules has lowered the rules to the
 // stores that stay.
 func (s *restart) completeReplicas() {
-	value, _ := s.limit(replicaLimit)
+	value := cmp.Or(limitOf(s.pd, replicaLimit), replicaLimit.Value)
 	step := Step{Kind: KindComplete, What: "Let PD complete the replicas of all regions",
 		Why: fmt.Sprintf("PD adds the replicas that were lost, up to %d a minute to each store",
 			addPeerFast),
@@ -63,15 +62,15 @@ func (s *restart) completeReplicas() {
 				"TiFlash replicas stay learners, and PD counts them, too")
 		}
 	}
-	s.send(&step, storesLimit(addPeerFast),
+	s.send(&step, storesLimit("stores", addPeerFast),
 		post("config/schedule", map[string]int{replicaLimit.Name: value}))
 	s.add(step)
 }
 
-// storesLimit sets the speed at which PD adds replicas to each store. PD with version 2 of store
-// limits has no such speed, and refuses.
-func storesLimit(rate float64) pdstate.Request {
-	r := post("stores/limit", map[string]any{"type": "add-peer", "rate": rate})
+// storesLimit sets the speed at which PD adds replicas to "stores", or to one "store/ID". PD with
+// version 2 of store limits has no such speed, and refuses.
+func storesLimit(of string, rate float64) pdstate.Request {
+	r := post(of+"/limit", map[string]any{"type": "add-peer", "rate": rate})
 	r.Done = "store limit version"
 	return r
 }
@@ -104,68 +103,6 @@ func (s *restart) removePeers() {
 			"in the plan lists them all", text.Plural(more, "more peer", "more peers"))}
 	}
 	s.add(step)
-}
-
-// limit returns the value that a limit had before these steps. For 0 it returns PD's default,
-// because an earlier attempt at these steps may have set the 0.
-func (s *restart) limit(l pdstate.Limit) (value int, wasOff bool) {
-	if s.pd != nil {
-		if i := slices.IndexFunc(s.pd.Limits, func(x pdstate.Limit) bool {
-			return x.Name == l.Name
-		}); i >= 0 {
-			return cmp.Or(s.pd.Limits[i].Value, l.Value), s.pd.Limits[i].Value == 0
-		}
-	}
-	return l.Value, false
-}
-
-func (s *restart) resumeSchedulers() {
-	on := map[string]int{}
-	var off []string
-	for _, l := range scheduleLimits[1:] {
-		var wasOff bool
-		if on[l.Name], wasOff = s.limit(l); wasOff {
-			off = append(off, l.Name)
-		}
-	}
-	step := Step{What: "Start PD's other schedulers again",
-		Why: "now all regions have their replicas"}
-	if s.pd == nil {
-		step.Warnings = []string{
-			"these are PD's defaults: if your cluster had other values, use them"}
-	}
-	if len(off) > 0 {
-		step.Warnings = []string{"PD had 0 for " + strings.Join(off, ", ") +
-			", and this sets the default. If you want 0, write 0"}
-	}
-	s.send(&step, s.slowDown()...)
-	s.send(&step, post("config/schedule", on))
-	s.add(step)
-}
-
-// slowDown gives the stores the speed back that they had before completeReplicas.
-func (s *restart) slowDown() []pdstate.Request {
-	old := map[uint64]float64{}
-	for _, st := range s.in.Stores {
-		old[st.StoreID] = addPeer
-		if s.pd != nil && s.pd.AddPeer[st.StoreID] > 0 {
-			old[st.StoreID] = s.pd.AddPeer[st.StoreID]
-		}
-	}
-	rates := slices.Compact(slices.Sorted(maps.Values(old)))
-	if len(rates) == 0 {
-		rates = []float64{addPeer}
-	}
-	out := []pdstate.Request{storesLimit(rates[0])}
-	for _, id := range slices.Sorted(maps.Keys(old)) {
-		if old[id] != rates[0] {
-			r := post(fmt.Sprintf("store/%d/limit", id),
-				map[string]any{"type": "add-peer", "rate": old[id]})
-			r.Done = "store limit version"
-			out = append(out, r)
-		}
-	}
-	return out
 }
 
 var restartTiDB = Step{Kind: KindAfter, What: "Restart all TiDB servers",

@@ -163,7 +163,10 @@ func (s *restart) replicationMode() {
 			Why: fmt.Sprintf("DR Auto-Sync needs two sites, and no store with the label "+
 				"%s=%s is left", d.LabelKey, site),
 			Done:     s.get("config/replication-mode") + " shows majority",
-			Warnings: s.unsure()}
+			Warnings: s.unsure(),
+			Later:    "when the lost site is rebuilt, switch DR Auto-Sync on again",
+			LaterCommand: s.curl(post("config/replication-mode",
+				map[string]string{"replication-mode": "dr-auto-sync"}))}
 		s.send(&step, post("config/replication-mode",
 			map[string]string{"replication-mode": "majority"}))
 		s.add(step)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // Step is one step on the way back to a running cluster. If it has requests, tikv-repair resume
@@ -22,7 +23,7 @@ type Step struct {
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
 	Requests     []pdstate.Request `json:"requests,omitempty"`
-	// Stores are the stores that the step buries or starts.
+	// Stores are the stores that the step keeps, buries or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
@@ -35,6 +36,7 @@ type Kind string
 const (
 	KindByHand   Kind = "by-hand"  // people, unless they use resume
 	KindLeader   Kind = "leader"   // until PD has elected a leader again
+	KindKeep     Kind = "keep"     // until PD accepts a store that it was removing
 	KindBury     Kind = "bury"     // until the lost stores are tombstones
 	KindRules    Kind = "rules"    // PD may refuse it until a store has registered
 	KindStart    Kind = "start"    // people start TiKV: until every region has a leader
@@ -66,11 +68,13 @@ func Short(in Input, repaired ...string) []Step {
 	for _, arg := range repaired {
 		resume += " " + quote(arg)
 	}
-	s.add(
-		Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV, and waits until " +
-			"all regions serve",
-			Commands: []string{resume}},
-	)
+	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV, and waits " +
+		"until all regions serve", Commands: []string{resume}}
+	if ids := s.leaving(); len(ids) > 0 {
+		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
+			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
+	}
+	s.add(step)
 	if in.Repair != nil {
 		s.add(restartTiDB)
 	}
@@ -120,6 +124,9 @@ func (s *restart) curl(r pdstate.Request) string {
 	}
 	return text
 }
+
+// Curl is the command that sends a request to the PD at url.
+func Curl(url string, r pdstate.Request) string { return (&restart{in: Input{URL: url}}).curl(r) }
 
 // get is the command that shows a part of PD's state.
 func (s *restart) get(path string, args ...any) string {

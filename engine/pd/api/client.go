@@ -114,7 +114,10 @@ func (r *Refusal) Error() string {
 func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 	b, err := c.do(ctx, r.Method, r.URLPath(), r.Body)
 	if no, ok := err.(*Refusal); ok {
-		if r.Done != "" && strings.Contains(no.Text, r.Done) {
+		// A request for a store has nothing to do if that is a tombstone, or forgotten.
+		gone := strings.HasPrefix(r.Path, "store/") &&
+			(no.Status == http.StatusGone || strings.Contains(no.Text, "not found"))
+		if gone || r.Done != "" && strings.Contains(no.Text, r.Done) {
 			return nil, nil
 		}
 		return nil, &base.Error{Class: base.ErrPartial, Op: "change PD", Err: no,

@@ -1,0 +1,137 @@
+package restart
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// limitOf returns the value of a limit; PD's default if it is not known.
+func limitOf(p *pdstate.Summary, l pdstate.Limit) int {
+	if p != nil {
+		for _, x := range p.Limits {
+			if x.Name == l.Name {
+				return x.Value
+			}
+		}
+	}
+	return l.Value
+}
+
+// Halted tells whether PD's limits look like those of an unfinished attempt at the steps: all are
+// 0, except perhaps that for replicas. Any other 0 is the choice of the operator.
+func Halted(p *pdstate.Summary) bool {
+	return !slices.ContainsFunc(scheduleLimits[1:], func(l pdstate.Limit) bool {
+		return limitOf(p, l) != 0
+	})
+}
+
+func (s *restart) resumeSchedulers() {
+	step := Step{What: "Start PD's other schedulers again",
+		Why: "now all regions have their replicas"}
+	on, halted := map[string]int{}, Halted(s.pd)
+	for _, l := range scheduleLimits[1:] {
+		if on[l.Name] = limitOf(s.pd, l); halted {
+			on[l.Name] = l.Value
+		}
+	}
+	switch {
+	case s.pd == nil:
+		step.Warnings = []string{
+			"these are PD's defaults: if your cluster had other values, use them"}
+	case halted:
+		step.Warnings = []string{"PD had 0 for all of these limits, as after an earlier attempt " +
+			"at these steps. This sets the defaults: if your cluster had other values, use them"}
+	case limitOf(s.pd, replicaLimit) == 0:
+		on[replicaLimit.Name] = 0
+	}
+	var stores []uint64
+	if s.pd != nil {
+		for _, st := range s.remaining() {
+			stores = append(stores, st.ID)
+		}
+	}
+	s.send(&step, slowDown(s.pd, stores)...)
+	s.send(&step, post("config/schedule", on))
+	s.add(step)
+}
+
+// slowDown gives stores the speed back that they had before completeReplicas. The request for all
+// stores also sets the speed of future ones, so it carries the default.
+func slowDown(old *pdstate.Summary, stores []uint64) []pdstate.Request {
+	if old == nil {
+		return []pdstate.Request{storesLimit("stores", addPeer)}
+	}
+	usual := cmp.Or(old.DefaultAddPeer, addPeer)
+	out := []pdstate.Request{storesLimit("stores", usual)}
+	for _, id := range stores {
+		if rate := old.AddPeer[id]; rate > 0 && rate != usual {
+			out = append(out, storesLimit(fmt.Sprint("store/", id), rate))
+		}
+	}
+	return out
+}
+
+// Changed names the settings of PD that differ from those before the steps.
+type Changed struct {
+	Settings []string `json:"settings"`
+	Restore  []string `json:"restore"` // commands
+	// Unread: PD did not answer, so some of the settings may have their old values.
+	Unread bool `json:"unread,omitempty"`
+}
+
+// Compare returns how PD differs from old, after the first sent steps. now is nil if PD does not
+// answer.
+func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Changed {
+	c := Changed{Settings: []string{}, Restore: []string{}, Unread: now == nil}
+	restore := func(requests ...pdstate.Request) {
+		for _, r := range requests {
+			c.Restore = append(c.Restore, Curl(url, r))
+		}
+	}
+	limits := map[string]int{}
+	for _, l := range scheduleLimits {
+		if was := limitOf(old, l); now == nil || limitOf(now, l) != was {
+			c.Settings, limits[l.Name] = append(c.Settings, l.Name), was
+		}
+	}
+	if len(limits) > 0 {
+		restore(post("config/schedule", limits))
+	}
+	stores := slices.DeleteFunc(slices.Sorted(maps.Keys(old.AddPeer)), func(id uint64) bool {
+		return slices.ContainsFunc(steps, func(s Step) bool {
+			return s.Kind == KindBury && slices.Contains(s.Stores, id)
+		})
+	})
+	if now == nil || slices.ContainsFunc(stores, func(id uint64) bool {
+		return now.AddPeer[id] != 0 && now.AddPeer[id] != old.AddPeer[id]
+	}) {
+		c.Settings = append(c.Settings, "store-limit")
+		restore(slowDown(old, stores)...)
+	}
+	for _, s := range steps[:sent] {
+		if s.Later != "" && s.Automatic() {
+			c.Settings = append(c.Settings, s.setting())
+			c.Restore = append(c.Restore, s.LaterCommand)
+		}
+	}
+	return c
+}
+
+// setting names the setting that a step changes for good.
+func (p Step) setting() string {
+	switch path := p.Requests[0].Path; {
+	case p.Kind == KindKeep:
+		return fmt.Sprint("the state of store ", p.Stores[0])
+	case path == "config/replicate":
+		return "max-replicas"
+	case path == "config/rules/batch":
+		return "placement-rules"
+	default:
+		return strings.TrimPrefix(path, "config/")
+	}
+}
