@@ -22,10 +22,17 @@ func RestartOf(p *Plan) restart.Input {
 // lacks.
 func Repaired(in restart.Input, p *Plan) restart.Input {
 	const where = "the plan of the repair"
-	in.Repair = p.AfterRepair
-	if a := p.AfterRepair; a != nil && len(a.RemovePeers) > 0 {
+	if a := p.AfterRepair; a != nil {
 		with := *a
 		with.RemovePeers = peerIDs(p, a.RemovePeers)
+		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) { // clean may have run since
+			with.MovedDirs = nil
+			for _, s := range in.Stores {
+				if s.Moved {
+					with.MovedDirs = append(with.MovedDirs, s.Dir)
+				}
+			}
+		}
 		in.Repair = &with
 	}
 	in.MaxID, in.MaxTS = pdstate.IDFound{Value: p.Floors.AllocID, Where: where},
@@ -44,6 +51,9 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 
 // peerIDs adds the ids of the peers, which the regions of the plan still list.
 func peerIDs(p *Plan, peers []restart.DestroyedPeer) []restart.DestroyedPeer {
+	if len(peers) == 0 {
+		return nil
+	}
 	regions := map[uint64]raftstate.Region{}
 	for _, r := range p.Regions {
 		regions[r.ID] = r.New

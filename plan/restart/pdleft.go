@@ -12,6 +12,8 @@ type KeptStore struct {
 	Dir       string `json:"dir,omitempty"`
 	ClusterID uint64 `json:"cluster_id"`
 	StoreID   uint64 `json:"store_id"`
+	// Moved: last_tikv.toml names another directory.
+	Moved bool `json:"moved,omitempty"`
 	// of stores, regions and peers, in records and in the raft log
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"` // ever written, or removed by a repair

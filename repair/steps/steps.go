@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
@@ -106,6 +107,12 @@ func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore,
 	out := &restart.KeptStore{Dir: dir, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
 		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}}
+	if s.Layout.MovedFrom != "" { // the layout also reads the file that clean has set aside
+		config := fs.PathJoin(s.Layout.Dir, engine.LastConfig)
+		if out.Moved, err = base.Exists(fs, config); err != nil {
+			return nil, nil, err
+		}
+	}
 	txs, err := edit.List(fs, s.Layout.Dir)
 	if err != nil {
 		return nil, nil, err
