@@ -67,10 +67,16 @@ func resumeText(r *resume.Result) string {
 	case resume.StateBefore:
 		fmt.Fprintf(&b, "Nothing to do: resume was done before (%s).\n", r.File)
 	default:
-		b.WriteString("Done: all regions have a leader, and PD works with its old settings.\n")
+		b.WriteString("Done: all regions have a leader.\n")
 	}
 	if len(r.Left) > 0 {
 		b.WriteString("\nLeft for you:\n" + look.RestartText(r.Left))
+	}
+	if c := r.Changed; len(c.Settings) > 0 {
+		fmt.Fprintf(&b, "\nPD has other values than before for %s. To restore them later:\n  %s\n",
+			strings.Join(c.Settings, ", "), strings.Join(c.Restore, "\n  "))
+	} else if r.State == resume.StateDone {
+		b.WriteString("\nPD has its old settings.\n")
 	}
 	return b.String()
 }

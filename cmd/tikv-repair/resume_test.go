@@ -38,13 +38,19 @@ type replay struct {
 	answers map[string][]exchange
 	writes  []string
 	refuse  int // this write, from 1, is refused once; 0: none
-	// wrote is called after each write.
+	// asked is called before each request, and wrote after each write.
+	asked func()
 	wrote func(n int)
 }
 
 // playPD replays testdata/pd-8.5.7.jsonl. A real PD v8.5.7 has given these answers after the
 // repair of multi5-lost3. A program that sent the heartbeats of TiKV played the stores and leaders.
-func playPD(t *testing.T) *replay { return playRelease(t, "8.5.7") }
+// The recording has no later list of regions, so one answer by hand says that they are complete.
+func playPD(t *testing.T) *replay {
+	p := playRelease(t, "8.5.7")
+	p.answer("regions/replicated?startKey=&endKey=", `"REPLICATED"`)
+	return p
+}
 
 func playRelease(t *testing.T, release string) *replay {
 	t.Helper()
@@ -58,7 +64,11 @@ func playRelease(t *testing.T, release string) *replay {
 		if err := json.Unmarshal([]byte(line), &x); err != nil {
 			t.Fatal(err)
 		}
-		p.answers[x.request()] = append(p.answers[x.request()], x)
+		// An answer as long as the one before shows the same state, and would only cost a poll.
+		if all := p.answers[x.request()]; len(all) == 0 ||
+			len(all[len(all)-1].Answer) != len(x.Answer) {
+			p.answers[x.request()] = append(all, x)
+		}
 	}
 	p.Server = httptest.NewServer(p)
 	t.Cleanup(p.Close)
@@ -72,7 +82,11 @@ func (p *replay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := exchange{Method: r.Method, Path: r.URL.RequestURI(), Body: string(body)}
+	if p.asked != nil {
+		p.asked()
+	}
+	x := exchange{Method: r.Method, Path: r.URL.RequestURI(),
+		Body: strings.Replace(string(body), `,"limit":1000`, "", 1)} // all keys fit into one page
 	if r.Method != "GET" && !strings.HasPrefix(x.Path, "/v3/") {
 		if p.writes = append(p.writes, x.request()); len(p.writes) == p.refuse {
 			http.Error(w, "no leader", http.StatusServiceUnavailable)
@@ -97,6 +111,16 @@ func (p *replay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // answer replaces the answers to a GET request by one written by hand.
 func (p *replay) answer(path, text string) {
 	p.answers["GET /pd/api/v1/"+path] = []exchange{{Status: 200, Answer: text}}
+}
+
+// tikvRuns is a list of stores, written by hand.
+const tikvRuns = `{"stores":[{"store":{"id":4},"status":{"capacity":"1TiB"}}]}`
+
+// tikvStopped makes the next list of stores one without heartbeats.
+func (p *replay) tikvStopped() {
+	const request = "GET /pd/api/v1/stores"
+	p.answers[request] = slices.Insert(p.answers[request], 0,
+		exchange{Status: 200, Answer: `{"stores":[]}`})
 }
 
 // lost3 repairs two of five stores and returns their directories.
@@ -154,7 +178,7 @@ func TestResume(t *testing.T) {
 				}
 				pd.writes, pd.refuse = nil, 0
 				// TiKV is still stopped. The next recorded list of stores is from after its start.
-				pd.answer("status", `{"start_timestamp":1900000000}`)
+				pd.tikvStopped()
 				if refuse > 4 { // the first steps are done, and are not repeated
 					want = want[4:]
 				}
@@ -162,7 +186,9 @@ func TestResume(t *testing.T) {
 			status, out := runApp(t, args...)
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. Restart all TiDB servers") ||
-				!strings.Contains(out, `-d '{"max-replicas":3}'`) {
+				!strings.HasSuffix(out, "than before for max-replicas. To restore them later:\n"+
+					"  curl -X POST "+pd.URL+"/pd/api/v1/config/replicate "+
+					`-d '{"max-replicas":3}'`+"\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
 			if got := pd.writes; !slices.Equal(got, want[len(want)-min(len(got), len(want)):]) ||
@@ -190,8 +216,12 @@ func TestResumeRefuses(t *testing.T) {
 		{"newer regions", "regions/key?key=&limit=1024", `{"count":1,"regions":[{"id":16,` +
 			`"start_key":"","end_key":"","epoch":{"conf_ver":900000,"version":900000}}]}`, 1,
 			"tikv-repair clean PD-DIR"},
-		{"TiKV runs", "status", `{"start_timestamp":1700000000}`, 11, "TiKV runs on store"},
-		{"dry run", "status", `{"start_timestamp":1900000000}`, 0, "Dry run, nothing was sent"},
+		{"TiKV runs", "stores", tikvRuns, 11, "TiKV runs on store"},
+		{"only its leaders have reported", "stores", `{"stores":[{"store":{"id":4},` +
+			`"status":{"capacity":"0B","leader_count":6}}]}`, 11, "TiKV runs on store"},
+		{"PD's clock is behind a saved heartbeat", "stores", `{"stores":[{"store":{"id":4},` +
+			`"status":{"capacity":"0B","last_heartbeat_ts":"2200-01-01T00:00:00Z"}}]}`, 0,
+			"Dry run, nothing was sent"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			pd := playPD(t)
@@ -209,14 +239,13 @@ func TestResumeRefuses(t *testing.T) {
 	}
 }
 
-// PD's list of regions without a replica can be out of date. Then its answer for all regions
+// The rules may want fewer voters than max-replicas. So PD's answer for all regions
 // counts. The answers are written by hand, the second one after the source of PD 5.4.3
 // (server/api/region.go CheckRegionsReplicated).
-func TestResumeStaleCount(t *testing.T) {
+func TestResumeReplicated(t *testing.T) {
 	dirs := lost3(t)
 	for _, answer := range []string{`"REPLICATED"`, "true"} {
 		pd := playPD(t)
-		pd.answer("regions/check/miss-peer", `{"count":26}`)
 		pd.answer("regions/replicated?startKey=&endKey=", answer)
 		if status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 			"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...); status != 0 {
@@ -242,6 +271,7 @@ func TestResumeInterrupted(t *testing.T) {
 	if status != 130 || len(pd.writes) != 3 || !strings.Contains(out.String(), "it continues") {
 		t.Fatalf("status %d, %q, %s", status, pd.writes, out.String())
 	}
+	pd.tikvStopped()
 	if status, out := runApp(t, args...); status != 0 || len(pd.writes) != 3+len(resumeWrites) {
 		t.Errorf("status %d, %q, %s", status, pd.writes, out)
 	}
@@ -257,7 +287,7 @@ func TestResumeContinuesBeforeTiKV(t *testing.T) {
 		t.Fatalf("status %d, %s", status, out)
 	}
 	pd.writes, pd.refuse = nil, 0
-	pd.answer("status", `{"start_timestamp":1700000000}`)
+	pd.answer("stores", tikvRuns)
 	if status, out := runApp(t, args...); status != 11 || len(pd.writes) > 0 ||
 		!strings.Contains(out, "TiKV runs on store") {
 		t.Errorf("status %d, %q, %s", status, pd.writes, out)
@@ -291,7 +321,6 @@ func TestResumeChecksResults(t *testing.T) {
 	for given, want := range []string{"cannot see that the plan was applied on stores",
 		"these stores have not applied the plan: store", "Dry run, nothing was sent"} {
 		pd := playPD(t)
-		pd.answer("status", `{"start_timestamp":1900000000}`)
 		args := []string{"resume", "--dry-run", "--pd-url", pd.URL, "--plan", plans[0],
 			"--state", filepath.Join(t.TempDir(), "state")}
 		status, out := runApp(t, append(args, dirs[:given]...)...)
@@ -323,7 +352,6 @@ func TestResumeFindsResults(t *testing.T) {
 			}
 		}
 		pd := playPD(t)
-		pd.answer("status", `{"start_timestamp":1900000000}`)
 		status, out := runApp(t, "resume", "--dry-run", "--pd-url", pd.URL, "--plan",
 			filepath.Join(work, "plan.json"), "--state", filepath.Join(t.TempDir(), "state"))
 		if done := i == len(dirs)-1; (status == 0) != done ||

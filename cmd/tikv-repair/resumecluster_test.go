@@ -62,7 +62,8 @@ func TestResumeClusterChanges(t *testing.T) {
 			return
 		}
 		b64 := base64.StdEncoding.EncodeToString
-		x := &pd.answers[fmt.Sprintf(`POST /v3/kv/range {"key":%q}`, b64([]byte("/pd/cluster_id")))][0]
+		request := fmt.Sprintf(`POST /v3/kv/range {"key":%q}`, b64([]byte("/pd/cluster_id")))
+		x := &pd.answers[request][0]
 		x.Answer = regexp.MustCompile(`"value":"[^"]*"`).ReplaceAllLiteralString(x.Answer,
 			`"value":"`+b64(binary.BigEndian.AppendUint64(nil, 7))+`"`)
 	}

@@ -57,14 +57,20 @@ func (r *run) owner(p *plan.Plan, pd uint64) uint64 {
 	return 0
 }
 
-// sameCluster refuses if the URL no longer leads to the cluster of the state file.
+// checkCluster refuses if the URL no longer leads to the cluster of the state file.
+func (r *run) checkCluster(ctx context.Context) error {
+	id, err := r.pd.ClusterID(ctx)
+	if err == nil && id != r.m.ClusterID {
+		return r.otherCluster(id, r.State, r.m.ClusterID)
+	}
+	return err
+}
+
+// sameCluster is checkCluster for a PD that may be restarting. After Ctrl-C it still tries once,
+// so that a finished step is recorded.
 func (r *run) sameCluster(ctx context.Context) error {
-	return r.wait(ctx, waiting{what: "waiting for PD", check: func() (int, error) {
-		id, err := r.pd.ClusterID(ctx)
-		if err == nil && id != r.m.ClusterID {
-			err = r.otherCluster(id, r.State, r.m.ClusterID)
-		}
-		return 0, err
+	return r.wait(ctx, waiting{what: "waiting for PD", check: func(context.Context) (int, error) {
+		return 0, r.checkCluster(context.WithoutCancel(ctx))
 	}})
 }
 

@@ -1,10 +1,13 @@
 package resume
 
 import (
+	"encoding/hex"
 	"slices"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Only the coverage of the keys decides, whatever number of regions the plan has.
@@ -28,7 +31,7 @@ func TestLeadersCoverAllKeys(t *testing.T) {
 		for _, planned := range []int{0, 3, 9000} {
 			f := newFake(t)
 			f.regions, f.m.Regions, f.stores = c.regions, planned, `{"status":{"leader_count":5}}`
-			if left, err := f.leaderless(t.Context(), new("")); err != nil ||
+			if left, err := f.leaders().check(t.Context()); err != nil ||
 				(left == 0) != c.covered {
 				t.Errorf("%s, %d planned: %d left, %v", name, planned, left, err)
 			}
@@ -38,13 +41,40 @@ func TestLeadersCoverAllKeys(t *testing.T) {
 
 // A poll continues at the first key without a leader, also if a merge has moved the borders.
 func TestLeadersContinue(t *testing.T) {
-	f, from := newFake(t), ""
+	f := newFake(t)
+	w := f.leaders()
 	f.regions = cover(3000)[:2999]
-	if left, err := f.leaderless(t.Context(), &from); err != nil || left == 0 {
+	if left, err := w.check(t.Context()); err != nil || left == 0 {
 		t.Fatal(left, err)
 	}
 	f.regions[2998].End, f.pages = "", 0
-	if left, err := f.leaderless(t.Context(), &from); err != nil || left != 0 || f.pages != 1 {
+	if left, err := w.check(t.Context()); err != nil || left != 0 || f.pages != 1 {
 		t.Errorf("%d left after %d pages, %v", left, f.pages, err)
+	}
+}
+
+// PD rejects exactly the repaired regions that overlap a newer one. With 100,000 regions, this test
+// would take an hour if it compared all with all.
+func TestRejected(t *testing.T) {
+	const n = 100_000
+	known, p := cover(n), &plan.Plan{}
+	for _, x := range slices.Backward(known) {
+		r := raftstate.Region{ID: x.ID}
+		r.StartKey, _ = hex.DecodeString(x.Start)
+		r.EndKey, _ = hex.DecodeString(x.End)
+		if r.Epoch.Version, r.Epoch.ConfVer = 5, 5; x.ID%3 != 0 { // the others needed no repair
+			p.Regions = append(p.Regions, plan.RegionPlan{New: r})
+		}
+	}
+	all := sortRepaired(p)
+	for i, x := range known {
+		x.Epoch.Version, x.Epoch.ConfVer = 5+uint64(i%4/3), 5+uint64(i%5/4)
+		if want := x.ID%3 != 0 && (i%4 == 3 || i%5 == 4); all.rejectedBy(x) != want {
+			t.Fatalf("%+v: want %t", x, want)
+		}
+	}
+	wide := api.Region{ID: 3, Start: known[2].Start, End: known[3].End}
+	if wide.Epoch.Version = 6; !all.rejectedBy(wide) {
+		t.Error("a newer region ends inside the repaired ones, and is not found")
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // fake is a PD of cluster 7, and a run with it. The clock of the run moves only while it sleeps.
@@ -22,6 +23,7 @@ type fake struct {
 	*run
 	*http.ServeMux
 	regions []api.Region // in the order of their keys
+	missing []api.Region // PD's list of regions that lack a peer
 	stores  string       // the elements of PD's list
 	pages   int          // of regions, so far
 	slept   time.Duration
@@ -34,6 +36,9 @@ func newFake(t *testing.T) *fake {
 	f := &fake{ServeMux: http.NewServeMux(), tick: func() error { return nil }}
 	f.HandleFunc("/v3/kv/range", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"kvs":[{"key":"","value":"AAAAAAAAAAc="}]}`)
+	})
+	f.HandleFunc("/pd/api/v1/regions/check/", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(map[string]any{"regions": f.missing})
 	})
 	f.HandleFunc("/pd/api/v1/stores", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"stores":[%s]}`, f.stores)
@@ -53,7 +58,8 @@ func newFake(t *testing.T) *fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat, ClusterID: 7},
+	f.run = &run{fs: base.NewOS(), pd: client, m: &memory{Format: memoryFormat, ClusterID: 7,
+		Steps: []restart.Step{{Kind: restart.KindStart, Stores: []uint64{1, 2}}}},
 		Options: Options{State: filepath.Join(t.TempDir(), "state"),
 			Now: func() time.Time { return time.Unix(0, 0).Add(f.slept) },
 			Say: func(format string, a ...any) { fmt.Fprintf(&f.said, format+"\n", a...) },

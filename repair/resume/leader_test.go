@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 )
 
-// While PD has no leader, resume asks once for the other members. It never calls them lost.
+// While PD has no leader, resume asks for the other members. It never calls them lost.
 func TestAsksForOtherMembers(t *testing.T) {
 	asked := 0
 	pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -16,15 +16,31 @@ type memory struct {
 	PlanID string `json:"plan_id"`
 	// ClusterID is 0 in files of 0.2.0: see run.owner.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
-	// Limits and AddPeer are the settings that PD had before the first run.
-	Limits  []pdstate.Limit    `json:"limits"`
-	AddPeer map[uint64]float64 `json:"add_peer"`
-	TiFlash []uint64           `json:"tiflash_stores,omitempty"`
-	Regions int                `json:"regions"`
+	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
+	Limits         []pdstate.Limit    `json:"limits"`
+	AddPeer        map[uint64]float64 `json:"add_peer"`
+	DefaultAddPeer float64            `json:"default_add_peer,omitempty"`
+	MaxReplicas    int                `json:"max_replicas,omitempty"`
+
+	TiFlash []uint64 `json:"tiflash_stores,omitempty"`
+	Regions int      `json:"regions"`
 
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
+}
+
+// old returns the settings that the last step restores.
+func (m *memory) old() *pdstate.Summary {
+	return &pdstate.Summary{Limits: m.Limits, AddPeer: m.AddPeer, DefaultAddPeer: m.DefaultAddPeer}
+}
+
+// kept returns the stores on which TiKV starts.
+func (m *memory) kept() []uint64 {
+	if i := startOf(m.Steps); i >= 0 {
+		return m.Steps[i].Stores
+	}
+	return nil
 }
 
 // readMemory returns nil if there is no file.
@@ -38,7 +54,7 @@ func readMemory(fs base.FS, path string) (*memory, error) {
 	}
 	m := new(memory)
 	if err = json.Unmarshal(b, m); err != nil || m.Format != memoryFormat ||
-		m.Done < 0 || m.Done > len(m.Steps) {
+		m.Done < 0 || m.Done > len(m.Steps) || startOf(m.Steps) < 0 {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read", Path: path, Err: err,
 			Reason: "this is not a file of this version of resume",
 			Next:   "give another file with --state"}

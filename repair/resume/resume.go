@@ -5,8 +5,6 @@ package resume
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -56,6 +54,8 @@ type Result struct {
 	File  string         `json:"state_file"`
 	Steps []restart.Step `json:"steps"`
 	Left  []restart.Step `json:"left"`
+	// Changed are the settings of PD that differ from the old ones when a run ends.
+	Changed restart.Changed `json:"changed,omitzero"`
 }
 
 type run struct {
@@ -64,6 +64,9 @@ type run struct {
 	pd  *api.Client
 	m   *memory
 	res *Result
+	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
+	begun bool
+	sent  int
 }
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
@@ -87,6 +90,15 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	if r.m, err = readMemory(fs, r.State); err != nil {
 		return nil, err
 	}
+	res, err := r.finish(ctx, live)
+	if err != nil && r.begun {
+		err = r.withChanges(ctx, err)
+	}
+	return res, err
+}
+
+// finish shows the steps that are left, asks, and does them.
+func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error) {
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
@@ -107,18 +119,22 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		return r.res, nil
 	}
 	r.Preview(r.m.Steps[r.m.Done:])
-	if o.DryRun {
+	if r.DryRun {
 		r.res.State = StateDryRun
 		return r.res, nil
 	}
-	if ok, err := o.Confirm(); err != nil {
+	if ok, err := r.Confirm(); err != nil {
 		return nil, err
 	} else if !ok {
 		return nil, &base.Error{Class: base.ErrDeclined, Op: "resume",
 			Reason: "you did not answer yes; nothing was sent"}
 	}
 	r.res.State = StateDone
-	return r.res, r.do(ctx)
+	if err := r.do(ctx); err != nil {
+		return r.res, err
+	}
+	r.res.Changed = r.changed(ctx)
+	return r.res, nil
 }
 
 // prepare finds the steps: in the file of an interrupted run, or from the plan.
@@ -135,6 +151,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		if err := r.claim(in, p, live.ClusterID); err != nil {
 			return err
 		}
+		r.begun = true
 	}
 	if unfinished && (p == nil || p.PlanID == r.m.PlanID) {
 		r.Say("continuing from %s", r.State)
@@ -152,9 +169,13 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
 		return nil
 	}
+	old := live
 	if unfinished { // of an earlier repair: PD still has its settings
-		live.Limits, live.AddPeer = r.m.Limits, r.m.AddPeer
+		old = r.m.old()
+	} else if restart.Halted(live) && in.PD != nil { // by a run whose file is lost
+		old = in.PD
 	}
+	live.Limits, live.AddPeer, live.DefaultAddPeer = old.Limits, old.AddPeer, old.DefaultAddPeer
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
 	list := restart.Steps(in)
 	if err := r.stopped(ctx, list[startOf(list)].Stores); err != nil {
@@ -164,7 +185,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return err
 	}
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
-		Limits: live.Limits, AddPeer: live.AddPeer, Regions: in.Regions, Steps: list}
+		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
+		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
 			r.m.TiFlash = append(r.m.TiFlash, s.ID)
@@ -250,89 +272,4 @@ func (r *run) beside(p *plan.Plan) (out []*repair.Result) {
 		}
 	}
 	return out
-}
-
-// leader waits until PD has a leader. Without a majority of its members, PD does not answer at all.
-func (r *run) leader(ctx context.Context) error {
-	began, told := r.Now(), false
-	return r.wait(ctx, waiting{what: "waiting for a leader of PD", check: func() (int, error) {
-		ready, err := r.pd.Ready(ctx)
-		if ready {
-			return 0, err
-		}
-		if !told && r.Now().Sub(began) > leaderPatience {
-			told = true
-			r.Say("PD has no leader yet. Do its other members still have their disks? Then start " +
-				"them, too. If they are lost for ever, stop PD, and follow the first steps of: " +
-				"tikv-repair inspect --pd-steps PD-DIR… DIR…")
-		}
-		return 1, err
-	}})
-}
-
-// leaderPatience is how long PD may take before resume asks for its other members.
-const leaderPatience = 20 * time.Second
-
-// stopped refuses if TiKV runs: PD must be ready before the first store registers.
-func (r *run) stopped(ctx context.Context, ids []uint64) error {
-	start, err := r.pd.Started(ctx)
-	if err != nil {
-		return err
-	}
-	stores, err := r.pd.Stores(ctx)
-	if err != nil {
-		return err
-	}
-	var running []uint64
-	for _, s := range stores {
-		if slices.Contains(ids, s.ID) && s.Heartbeat.After(start) {
-			running = append(running, s.ID)
-		}
-	}
-	if len(running) == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
-		Reason: "TiKV runs on " + text.Stores(running) + ", and PD is not ready for it",
-		Next:   "stop TiKV on all stores, restart PD, and run the same command again"}
-}
-
-// fresh refuses if PD remembers regions that are newer than the repaired ones. PD would reject the
-// repaired ones.
-func (r *run) fresh(ctx context.Context, p *plan.Plan) error {
-	known := 0
-	var stale []uint64
-	for x, err := range r.pd.Regions(ctx, "") {
-		if err != nil {
-			return err
-		}
-		known++
-		if r.rejects(p, x) {
-			stale = append(stale, x.ID)
-		}
-	}
-	if len(stale) == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
-		Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+
-			"repaired ones", text.Plural(len(stale), "region", "regions"), known),
-		Next: "stop all PD members, run on each: tikv-repair clean PD-DIR. Then start PD, and run " +
-			"the same command again"}
-}
-
-// rejects tells whether PD, which remembers x, would reject a region of the plan (tikv/pd
-// release-8.5 pkg/core/region.go PreCheckPutRegion: an overlapping region with a higher version, or
-// the same region with a higher epoch).
-func (r *run) rejects(p *plan.Plan, x api.Region) bool {
-	return slices.ContainsFunc(p.Regions, func(c plan.RegionPlan) bool {
-		n := c.New
-		start, end := strings.ToUpper(x.Start), strings.ToUpper(x.End)
-		if n.ID == 0 || end != "" && end <= n.StartKey.String() ||
-			len(n.EndKey) > 0 && start >= n.EndKey.String() {
-			return false
-		}
-		return x.Epoch.Version > n.Epoch.Version ||
-			x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
-	})
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -10,7 +11,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"time"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
@@ -115,23 +116,39 @@ func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
 	return &e.Summary, nil
 }
 
+// keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.
+const keysPerPage = 1000
+
 // keys reads keys from start to end, or only the key start if end is empty.
-func (c *Client) keys(ctx context.Context, start, end string) ([]etcd.KV, error) {
+func (c *Client) keys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
+	for {
+		page, more, err := c.keyPage(ctx, start, end)
+		if out = append(out, page...); err != nil || !more || len(page) == 0 {
+			return out, err
+		}
+		start = string(page[len(page)-1].Key) + "\x00"
+	}
+}
+
+func (c *Client) keyPage(ctx context.Context, start, end string) (out []etcd.KV, more bool,
+	err error) {
 	body, err := json.Marshal(struct {
-		Key []byte `json:"key"`
-		End []byte `json:"range_end,omitempty"`
-	}{[]byte(start), []byte(end)})
+		Key   []byte `json:"key"`
+		End   []byte `json:"range_end,omitempty"`
+		Limit int    `json:"limit"`
+	}{[]byte(start), []byte(end), keysPerPage})
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	b, err := c.do(ctx, "POST", "/v3/kv/range", string(body))
 	if no, ok := err.(*Refusal); ok {
-		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records", Path: c.url,
-			Err: no, Next: "set enable-grpc-gateway = true in PD's configuration and restart PD, " +
+		return nil, false, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records",
+			Path: c.url, Err: no,
+			Next: "set enable-grpc-gateway = true in PD's configuration and restart PD, " +
 				"or follow the steps of: tikv-repair inspect --pd-steps PD-DIR… DIR…"}
 	}
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var answer struct {
 		KVs []struct {
@@ -141,25 +158,27 @@ func (c *Client) keys(ctx context.Context, start, end string) ([]etcd.KV, error)
 			Version int64  `json:"version,string"`
 			Lease   int64  `json:"lease,string"`
 		} `json:"kvs"`
+		More bool `json:"more"`
 	}
 	if err := c.decode(b, &answer); err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	var out []etcd.KV
 	for _, kv := range answer.KVs {
 		out = append(out, etcd.KV{Key: kv.Key, Value: kv.Value, Mod: kv.Mod, Version: kv.Version,
 			Lease: kv.Lease})
 	}
-	return out, nil
+	return out, answer.More, nil
 }
 
 // Store is the state of a store in a running PD.
 type Store struct {
-	ID        uint64
-	State     string // Up, Disconnected, Down, Offline, Tombstone
-	Heartbeat time.Time
-	Leaders   int
-	Regions   int // with a replica on the store, as far as PD knows
+	ID    uint64
+	State string // Up, Disconnected, Down, Offline, Tombstone
+	// Reported: the store, or a leader on it, has sent a heartbeat since PD started. The time of
+	// the last one cannot tell, because PD saves it, and its clock may have gone back.
+	Reported bool
+	Leaders  int
+	Regions  int // with a replica on the store, as far as PD knows
 }
 
 // Stores lists all stores but tombstones.
@@ -171,9 +190,9 @@ func (c *Client) Stores(ctx context.Context) ([]Store, error) {
 				State string `json:"state_name"`
 			} `json:"store"`
 			Status struct {
-				Leaders   int       `json:"leader_count"`
-				Regions   int       `json:"region_count"`
-				Heartbeat time.Time `json:"last_heartbeat_ts"`
+				Leaders  int    `json:"leader_count"`
+				Regions  int    `json:"region_count"`
+				Capacity string `json:"capacity"` // PD does not save it
 			} `json:"status"`
 		} `json:"stores"`
 	}
@@ -183,27 +202,24 @@ func (c *Client) Stores(ctx context.Context) ([]Store, error) {
 	var out []Store
 	for _, s := range all.Stores {
 		out = append(out, Store{ID: s.Store.ID, State: s.Store.State, Leaders: s.Status.Leaders,
-			Regions: s.Status.Regions, Heartbeat: s.Status.Heartbeat})
+			Regions:  s.Status.Regions,
+			Reported: s.Status.Leaders > 0 || cmp.Or(s.Status.Capacity, "0B") != "0B"})
 	}
 	return out, nil
 }
 
-// Started is the time at which the PD server was started.
-func (c *Client) Started(ctx context.Context) (time.Time, error) {
+// StoreState returns the state of a store, also of a tombstone; "" if PD does not know it.
+func (c *Client) StoreState(ctx context.Context, id uint64) (string, error) {
 	var s struct {
-		Start int64 `json:"start_timestamp"`
+		Store struct {
+			State string `json:"state_name"`
+		} `json:"store"`
 	}
-	err := c.get(ctx, "status", &s)
-	return time.Unix(s.Start, 0), err
-}
-
-// Count returns the count of an answer such as that of regions/check/miss-peer.
-func (c *Client) Count(ctx context.Context, path string) (int, error) {
-	var n struct {
-		Count int `json:"count"`
+	err := c.get(ctx, fmt.Sprintf("store/%d", id), &s)
+	if no := new(Refusal); errors.As(err, &no) && strings.Contains(no.Text, "not found") {
+		return "", nil
 	}
-	err := c.get(ctx, path, &n)
-	return n.Count, err
+	return s.Store.State, found(err)
 }
 
 // Replicated tells whether every region has the replicas that the placement rules want. PD before
@@ -231,12 +247,13 @@ type Peer struct {
 
 // Region is a region in PD's cache.
 type Region struct {
-	ID     uint64 `json:"id"`
-	Start  string `json:"start_key"` // hex
-	End    string `json:"end_key"`
-	Peers  []Peer `json:"peers"`
-	Leader Peer   `json:"leader"` // Store is 0 without one
-	Epoch  struct {
+	ID      uint64 `json:"id"`
+	Start   string `json:"start_key"` // hex
+	End     string `json:"end_key"`
+	Peers   []Peer `json:"peers"`
+	Pending []Peer `json:"pending_peers"` // those that lag
+	Leader  Peer   `json:"leader"`        // Store is 0 without one
+	Epoch   struct {
 		ConfVer uint64 `json:"conf_ver"`
 		Version uint64 `json:"version"`
 	} `json:"epoch"`
@@ -249,7 +266,7 @@ func (c *Client) Region(ctx context.Context, id uint64) (Region, error) {
 	return r, err
 }
 
-// List returns the regions of an answer such as that of regions/check/learner-peer.
+// List returns the regions of an answer such as that of regions/check/miss-peer.
 func (c *Client) List(ctx context.Context, path string) ([]Region, error) {
 	var page struct {
 		Regions []Region `json:"regions"`

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Ctrl-C comes at each request, also at those that only read. If PD has changed, the error says so.
+// The same command then sends the rest.
+func TestResumeInterruptedAtEachRequest(t *testing.T) {
+	plan := must(filepath.Glob(filepath.Join(lost3(t)[0], "tikv-repair", "recover-*", "plan.json")))
+	const fewest = 30 // requests of a run
+	for at := 1; ; at++ {
+		pd, n := playPD(t), 0
+		pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:]
+		pd.answer("stores", `{"stores":[]}`) // so that nothing needs a second poll
+		ctx, cancel := context.WithCancel(t.Context())
+		pd.asked = func() {
+			if n++; n == at {
+				cancel()
+			}
+		}
+		args := []string{"resume", "--yes", "--pd-url", pd.URL, "--plan", plan[0], "--state",
+			filepath.Join(t.TempDir(), "state")}
+		var out strings.Builder
+		status := quietApp(t, &out, &out).Run(ctx, args)
+		cancel()
+		pd.mu.Lock()
+		requests, changed := n, slices.Contains(pd.writes, resumeWrites[3])
+		pd.mu.Unlock()
+		if status != 0 && status != 130 ||
+			changed != strings.Contains(out.String(), "than before for max-replicas") {
+			t.Fatalf("request %d: status %d, %s", at, status, &out)
+		}
+		if requests < at {
+			if at < fewest {
+				t.Errorf("only %d requests", requests)
+			}
+			return
+		}
+		status, text := runApp(t, args...)
+		if status != 0 || pd.writes[len(pd.writes)-1] != resumeWrites[len(resumeWrites)-1] ||
+			slices.ContainsFunc(resumeWrites, func(w string) bool {
+				return !slices.Contains(pd.writes, w)
+			}) {
+			t.Fatalf("after request %d: status %d, %q, %s", at, status, pd.writes, text)
+		}
+		pd.Close()
+	}
+}
+
+// If PD goes away, the error ends with the commands that restore all settings.
+func TestResumeLosesPD(t *testing.T) {
+	pd := playPD(t)
+	pd.refuse = 6
+	pd.wrote = func(n int) {
+		if n == 5 {
+			delete(pd.answers, "GET /pd/api/v1/config")
+		}
+	}
+	status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",
+		filepath.Join(t.TempDir(), "state")}, lost3(t)...)...)
+	_, last, _ := strings.Cut(out, "PD may have other values than before for replica-schedule")
+	if status != 3 || !strings.Contains(last, `"replica-schedule-limit":64`) ||
+		!strings.HasSuffix(last, `'{"max-replicas":3}'`+"\n") {
+		t.Errorf("status %d, %s", status, out)
+	}
+}
+
+// resume asks for clean only until it has run. The directories of a fixture have all moved.
+func TestResumeAfterClean(t *testing.T) {
+	dirs := lost3(t)
+	for i := range len(dirs) + 1 {
+		status, out := runApp(t, append([]string{"resume", "--dry-run", "--pd-url", playPD(t).URL,
+			"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
+		if status != 0 || strings.Contains(out, "tikv-repair clean") != (i < len(dirs)) ||
+			i < len(dirs) && !strings.Contains(out, "clean "+strings.Join(dirs[i:], " ")+"\n") {
+			t.Fatalf("%d stores are clean: status %d, %s", i, status, out)
+		}
+		if i < len(dirs) {
+			if status, out := runApp(t, "clean", "--yes", dirs[i]); status != 0 {
+				t.Fatal(status, out)
+			}
+		}
+	}
+}

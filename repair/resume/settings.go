@@ -1,0 +1,81 @@
+package resume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// temporary returns the setting because of which PD has refused a change: somebody has set it with
+// ttlSecond, as BR and Lightning do (tikv/pd release-8.5 server/api/config.go). Else it returns "".
+func temporary(err error) (setting string) {
+	if no := new(api.Refusal); errors.As(err, &no) {
+		_, setting, _ = strings.Cut(no.Text, "need to clean up TTL first for ")
+	}
+	return setting
+}
+
+// expired sends a step again until no temporary setting is in its way. They survive PD's restart.
+func (r *run) expired(s restart.Step) waiting {
+	var setting string
+	return waiting{what: "waiting until PD's temporary settings expire",
+		check: func(ctx context.Context) (int, error) {
+			err := r.checkCluster(ctx)
+			if err == nil {
+				err = r.send(ctx, s)
+			}
+			if setting = temporary(err); setting != "" {
+				return 1, nil
+			}
+			return 0, err
+		},
+		explain: func() string {
+			return fmt.Sprintf("a tool such as BR or Lightning has set %s for some time. Stop "+
+				"that tool. To end the setting now: %s", setting,
+				restart.Curl(r.pd.URL(), pdstate.Request{Method: "POST", Path: "config?ttlSecond=0",
+					Body: fmt.Sprintf(`{%q:0}`, setting)}))
+		}}
+}
+
+// changed compares PD's settings with the old ones. It also works after Ctrl-C.
+func (r *run) changed(ctx context.Context) restart.Changed {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	defer cancel()
+	now, err := r.pd.State(ctx)
+	if err != nil || now.ClusterID != r.m.ClusterID {
+		if now = nil; r.m.Finished != "" { // PD has accepted the old values
+			now = r.m.old()
+		}
+	}
+	return restart.Compare(r.pd.URL(), r.m.old(), now, r.m.Steps, max(r.sent, r.m.Done))
+}
+
+// withChanges adds to the error of an unfinished run how to get PD's old settings back.
+func (r *run) withChanges(ctx context.Context, err error) error {
+	var e *base.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	e.Next = base.Next(err) + "\n"
+	c := r.changed(ctx)
+	r.res.Changed = c
+	if len(c.Settings) == 0 {
+		e.Next += "PD has its old settings."
+		return err
+	}
+	verb := "has"
+	if c.Unread {
+		verb = "may have"
+	}
+	e.Next += fmt.Sprintf("PD %s other values than before for %s. If you do not continue, "+
+		"restore them:\n  %s", verb, strings.Join(c.Settings, ", "),
+		strings.Join(c.Restore, "\n  "))
+	return err
+}

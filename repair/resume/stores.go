@@ -1,0 +1,125 @@
+package resume
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// storeStall is how long PD may take to make a tombstone. It looks at its stores every 10 s.
+const storeStall = time.Minute
+
+// among returns those of the ids whose stores meet a condition.
+func among(stores []api.Store, ids []uint64, is func(api.Store) bool) (out []uint64) {
+	for _, s := range stores {
+		if slices.Contains(ids, s.ID) && is(s) {
+			out = append(out, s.ID)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+func without(ids, others []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id uint64) bool {
+		return slices.Contains(others, id)
+	})
+}
+
+// stopped refuses if TiKV runs: PD must be ready before the first store registers.
+func (r *run) stopped(ctx context.Context, ids []uint64) error {
+	stores, err := r.pd.Stores(ctx)
+	running := among(stores, ids, func(s api.Store) bool { return s.Reported })
+	if len(running) == 0 {
+		return err
+	}
+	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
+		Reason: "TiKV runs on " + text.Stores(running) + ", and PD is not ready for it",
+		Next:   "stop TiKV on all stores, restart PD, and run the same command again"}
+}
+
+// silent names the kept stores that send no heartbeats, and says what to do; "" if there are none.
+func (r *run) silent(stores []api.Store) string {
+	ids := without(r.m.kept(), among(stores, r.m.kept(), func(s api.Store) bool {
+		return s.Reported && s.State != "Disconnected" && s.State != "Down"
+	}))
+	if len(ids) == 0 {
+		return ""
+	}
+	return "PD hears nothing from " + text.Stores(ids) + ": start TiKV there. If it does not " +
+		"start, run: tikv-repair check DIR"
+}
+
+// buried waits until PD has made tombstones of lost stores, so that their old disks cannot join. PD
+// keeps a store that has regions until it has replaced their replicas: that is not waited for.
+func (r *run) buried(ids []uint64) waiting {
+	var left []uint64
+	return waiting{what: "waiting until the lost stores are tombstones", unit: "stores",
+		stall: storeStall,
+		check: func(ctx context.Context) (int, error) {
+			stores, err := r.pd.Stores(ctx)
+			left = among(stores, ids, func(s api.Store) bool {
+				return s.State != pdstate.StoreTombstone && s.Regions == 0
+			})
+			return len(left), err
+		},
+		explain: func() string {
+			return "PD still accepts " + text.Stores(left) + ". Start no TiKV on a lost store, " +
+				"and search the log of PD for errors"
+		}}
+}
+
+// admitted waits until PD accepts stores that stay. PD makes a tombstone of an Offline store as
+// soon as it knows no regions on it, which can be at any moment after a repair.
+func (r *run) admitted(ids []uint64) waiting {
+	var left []uint64
+	return waiting{what: "waiting until PD accepts all stores that stay", unit: "stores",
+		stall: storeStall,
+		check: func(ctx context.Context) (int, error) {
+			stores, err := r.pd.Stores(ctx)
+			if err != nil {
+				return 0, err
+			}
+			left = nil
+			for _, id := range without(ids, among(stores, ids, func(s api.Store) bool {
+				return s.State != pdstate.StoreOffline && s.State != pdstate.StoreTombstone
+			})) {
+				if accepted, err := r.admit(ctx, id); err != nil {
+					return 0, err
+				} else if !accepted {
+					left = append(left, id)
+				}
+			}
+			return len(left), nil
+		},
+		explain: func() string {
+			return "PD has " + text.Stores(left) + " as physically destroyed, and will move all " +
+				"replicas away. To prevent that: stop PD, run tikv-repair clean PD-DIR, start " +
+				"PD, and run the same command again"
+		}}
+}
+
+// admit tells whether PD accepts a store. If not, it sends the request that changes this.
+func (r *run) admit(ctx context.Context, id uint64) (accepted bool, err error) {
+	state, err := r.pd.StoreState(ctx, id)
+	if err != nil || state != pdstate.StoreOffline && state != pdstate.StoreTombstone {
+		return true, err
+	}
+	if err := r.checkCluster(ctx); err != nil {
+		return false, err
+	}
+	q := restart.SetUp(id)
+	if state == pdstate.StoreTombstone {
+		q = restart.ForgetTombstones()
+		r.Say("careful: store %d has become a tombstone, so PD must forget all tombstones. Never "+
+			"start TiKV on the old disk of a removed store", id)
+	}
+	_, err = r.pd.Send(ctx, q)
+	return false, err
+}

@@ -1,0 +1,97 @@
+package resume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+)
+
+// waiting is a state of PD that takes time.
+type waiting struct {
+	what, unit string
+	total      int // of the unit, if more than the first check finds
+	// check returns how many are left.
+	check func(context.Context) (int, error)
+	// explain says what the last check has missed, and what people can do.
+	explain func() string
+	// stall: after this time without progress, go on with a warning; 0: wait for ever.
+	stall time.Duration
+}
+
+const (
+	firstPoll, pollEvery, slowestPoll = 50 * time.Millisecond, time.Second, time.Minute
+	// A wait without progress explains itself after explainAfter, and then every explainEvery.
+	explainAfter, explainEvery = 20 * time.Second, 2 * time.Minute
+	// maxFailures bounds failures in a row, while PD starts or elects a leader.
+	maxFailures = 30
+)
+
+// wait polls until nothing is left. Polls take at most a fifth of the time, so that a cluster with
+// many regions is asked less often.
+func (r *run) wait(ctx context.Context, w waiting) error {
+	var ph *progress.Phase
+	best, failures := -1, 0
+	moved, due := r.Now(), explainAfter
+	for every := firstPoll; ; every = min(2*every, pollEvery) {
+		began := r.Now()
+		left, err := w.check(ctx)
+		if failures++; err == nil {
+			failures = 0
+		}
+		if err == nil && left == 0 || failures > maxFailures || final(err) {
+			return err
+		}
+		if ph == nil {
+			ph = progress.Begin(r.fs, w.what)
+			defer ph.End()
+		}
+		now, pause := r.Now(), every
+		if err == nil {
+			pause = min(max(every, 4*now.Sub(began)), slowestPoll)
+		}
+		if err == nil && (best < 0 || left < best) {
+			if best < 0 && w.unit != "" {
+				best = max(left, w.total)
+				ph.Items(best, w.unit)
+			}
+			_ = ph.Did(int64(max(best-left, 0))) // Sleep tells of an interruption
+			best, moved, due = left, now, explainAfter
+		}
+		switch idle := now.Sub(moved); {
+		case err == nil && w.stall > 0 && idle > w.stall:
+			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
+			return nil
+		case idle < due:
+		case err != nil:
+			r.Say("still %s: %v. Check that PD runs", w.what, err)
+			due = idle + explainEvery
+		default:
+			r.Say("still %s: %s", w.what, w.explain())
+			due = idle + explainEvery
+		}
+		if err := r.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// final tells whether it is useless to try again after an error.
+func final(err error) bool {
+	return errors.Is(err, base.ErrInterrupted) || errors.Is(err, base.ErrUnsupported) ||
+		errors.Is(err, base.ErrPlanMismatch)
+}
+
+// Sleep waits for d, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted",
+			Err: fmt.Errorf("while waiting for PD: %w", context.Cause(ctx))}
+	case <-time.After(d):
+		return nil
+	}
+}
