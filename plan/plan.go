@@ -320,8 +320,10 @@ type Question struct {
 	Last     uint64 `json:"last,omitempty"`      // AskLog: the last entry
 
 	Spans     []Span   `json:"spans,omitempty"`      // AskSums
-	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: see JoinRows
+	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
 	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
+
+	Void []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
 }
 
 // Range is a part of the key space, as encoded keys and as text.

@@ -173,7 +173,7 @@ type PeerRecords struct {
 	// shows such gaps, and raft does not close them.
 	Gaps string `json:"gaps,omitempty"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.
-	GapKeys []Span `json:"gap_keys,omitempty"`
+	GapKeys []Gap `json:"gap_keys,omitempty"`
 	// StartRules are the rules of repair-semantics.md 5.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
 	// Snapshot is set for Applying.
@@ -352,6 +352,9 @@ type PDReport struct {
 	SafePointUnsure bool    `json:"safe_point_unsure,omitempty"`
 	GCNeverRan      bool    `json:"gc_never_ran,omitempty"`
 	SafePointSource string  `json:"safe_point_source,omitempty"`
+	// LocksResolved is the lowest certain safe point: GC has resolved all locks with an earlier
+	// start_ts. 0: none is certain.
+	LocksResolved mvcc.TS `json:"locks_resolved_ts,omitempty"`
 	// MinResolvedTS is the last min-resolved-ts of the cluster. ConsistentTS is the last
 	// min-resolved-ts up to which the data are proven to be complete: after a switch to async, an
 	// earlier one. 0: nothing is proven. ConsistentWhy gives the reason in both cases.

@@ -27,31 +27,79 @@ func (s Span) Cut(start, end raftstate.Key) (Span, bool) {
 	return s, true
 }
 
-// Holes returns the parts of the peer's range that may lack records; nil if its data are whole.
-func (p *PeerReport) Holes() []Span {
+// Gap is a span in which a copy may lack records.
+type Gap struct {
+	Span
+	// CF is the column family that may lack them; "": any. A gap in the default column family hides
+	// no version and no lock: a record whose value is lost is a gap of its own.
+	CF string `json:"cf,omitempty"`
+}
+
+// The column families whose gaps the planner tells apart.
+const (
+	CFWrite = "write"
+	CFLock  = "lock"
+)
+
+// Holes returns the parts of the peer's range that may lack records of a column family; nil if
+// there are none. The column family "" stands for any.
+func (p *PeerReport) Holes(cf string) (out []Span) {
 	switch {
 	case p.Gaps == "":
 		return nil
 	case len(p.GapKeys) == 0:
 		return []Span{{Start: p.Region.StartKey, End: p.Region.EndKey}}
 	}
-	return p.GapKeys
+	for _, g := range p.GapKeys {
+		if cf == "" || g.CF == "" || g.CF == cf {
+			out = append(out, g.Span)
+		}
+	}
+	return out
 }
 
-// RowSum sums up the rows that one copy has in a span. Copies with the same rows have the same sum,
-// also if GC has cleaned up only one of them.
+// Whole says of which records a copy lacks none in a span: it has no gap there, and has every log
+// entry that any copy has. Such a copy also proves that the records which it lacks were deleted.
+type Whole struct {
+	Writes bool `json:"write,omitempty"` // with their values
+	Locks  bool `json:"lock,omitempty"`
+}
+
+// Or returns what two copies have together.
+func (w Whole) Or(o Whole) Whole { return Whole{w.Writes || o.Writes, w.Locks || o.Locks} }
+
+// All tells whether the copy lacks nothing.
+func (w Whole) All() bool { return w.Writes && w.Locks }
+
+// Any tells whether the write records or the locks are whole.
+func (w Whole) Any() bool { return w.Writes || w.Locks }
+
+// Indexes are the log entries from First to Last, both included.
+type Indexes struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+}
+
+// RowSum sums up the records that one copy would send as Rows for a span, without the values.
 type RowSum struct {
 	Span
 	Sum Fingerprint `json:"sum"`
 }
 
-// Rows are the records that one copy has in a span.
+// Rows are the records that one copy has in a span: the locks, the write records above
+// JoinRows.Resolved, the newest Put or Delete of each key at or below it, and their values.
 type Rows struct {
 	Span
 	StoreID uint64 `json:"store_id"`
+	// AllTypes is false in the answers of older versions. They have only the locks of the types Put
+	// and Delete, and count from JoinRows.SafePoint instead of JoinRows.Resolved.
+	AllTypes bool `json:"all_types,omitempty"`
 	// Whole: the copy lacks nothing in this span that any copy has ever had.
-	Whole   bool     `json:"whole,omitempty"`
-	Records []Record `json:"records"`
+	Whole bool `json:"whole,omitempty"`
+	// WholeIn says the same for each column family, and KeptWholeIn says it of the kept copy.
+	WholeIn     Whole    `json:"whole_in,omitzero"`
+	KeptWholeIn Whole    `json:"kept_whole_in,omitzero"`
+	Records     []Record `json:"records"`
 }
 
 // Record is one record of the data, with its key in the database.
@@ -61,11 +109,14 @@ type Record struct {
 	Value []byte `json:"value"`
 }
 
-// JoinRows adds to a copy with gaps the records that other copies have. repair/rows has the rules.
+// JoinRows gives a copy with gaps the records that other copies have. repair/rows has the rules.
 type JoinRows struct {
 	// SafePoint: GC may have deleted versions up to here.
 	SafePoint mvcc.TS `json:"safe_point"`
-	Rows      []Rows  `json:"rows"` // by start key, then store
+	// Resolved: no lock with an earlier start_ts is open, so no lock needs a write record up to
+	// here. It is never above SafePoint.
+	Resolved mvcc.TS `json:"resolved_ts,omitempty"`
+	Rows     []Rows  `json:"rows"` // by start key, then store
 }
 
 // Stores returns the stores that the records come from.

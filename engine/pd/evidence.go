@@ -26,6 +26,9 @@ type Evidence struct {
 	SafePointKnown    bool
 	SafePointWhy      string
 	ServiceSafePoints []ServiceSafePoint
+	// LocksResolved is the lowest certain safe point: GC has resolved all locks with an earlier
+	// start_ts. 0: none is certain.
+	LocksResolved mvcc.TS
 
 	// TSOFloor is larger than every timestamp that PD gave out; 0: unknown.
 	TSOFloor       mvcc.TS
@@ -89,6 +92,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 		if k.GC.SafePoint.TS > e.SafePoint.TS {
 			e.SafePoint = k.GC.SafePoint
 		}
+		e.LocksResolved = max(e.LocksResolved, k.locksResolved())
 		if k.MinResolvedTS != nil && (e.MinResolvedTS == nil ||
 			k.MinResolvedTS.TS > e.MinResolvedTS.TS) {
 			e.MinResolvedTS = k.MinResolvedTS

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Read reads a PD data directory whose PD is stopped. It holds shared locks while it reads and
@@ -168,6 +169,18 @@ func (k *Knowledge) safePoint() {
 	default:
 		g.Known, g.Reason = true, "no safe point was ever written: GC has not run in this cluster"
 	}
+}
+
+// locksResolved returns the timestamp below which GC has resolved all locks; 0 if none is certain.
+// TiDB saves its own safe point before it resolves locks, and gives it to PD afterwards. So PD's
+// must be there. Keyspaces can have a GC of their own, which may never have run.
+func (k *Knowledge) locksResolved() mvcc.TS {
+	own := fmt.Sprintf("/pd/%d/gc/safe_point", k.ClusterID.Value)
+	if !slices.ContainsFunc(k.GC.All, func(t Timestamp) bool { return t.Source.Key == own }) ||
+		slices.ContainsFunc(k.Keyspaces, func(s Keyspace) bool { return s.ID != 0 }) {
+		return 0
+	}
+	return k.GC.All[len(k.GC.All)-1].TS
 }
 
 // notice collects what an operator has to know (section 12.4).

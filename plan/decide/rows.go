@@ -20,6 +20,8 @@ type taking struct {
 	// logs: the data of the copy are whole. It only takes rows from log entries that nobody can
 	// apply, because earlier entries are lost.
 	logs bool
+	// behind: the copy lacks log entries, of its own region or of one that it was merged into.
+	behind bool
 }
 
 // take returns what a kept copy can take in a span; nil if there is nothing.
@@ -32,12 +34,12 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 		}) {
 		return nil
 	}
-	t := &taking{copy: w, after: o, spans: pl.holes(w, o, in)}
+	t := &taking{copy: w, after: o, spans: pl.holes(w, o, in, "")}
 	lost := pl.group(w.RegionID).lost
 	if r := pl.rests[w]; r != nil && len(r.holes) > 0 {
 		lost = r.holes[0].First
 	}
-	if lost != 0 || pl.lacksMerge(in) {
+	if t.behind = lost != 0 || pl.lacksMerge(in); t.behind {
 		t.logs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
 	t.from = pl.sources(t)
@@ -58,13 +60,13 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	return t
 }
 
-// holes returns the parts of a span in which the data of a kept copy have gaps.
-func (pl *planner) holes(w *plan.PeerReport, o outcome, in plan.Span) (out []plan.Span) {
-	all := slices.Clone(w.Holes())
+// holes returns the parts of a span in which a kept copy has gaps in a column family; "": in any.
+func (pl *planner) holes(w *plan.PeerReport, o outcome, in plan.Span, cf string) (out []plan.Span) {
+	all := w.Holes(cf)
 	for _, s := range o.steps {
 		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
 			if q := pl.group(s.admin.Source.ID).peerOn(w.StoreID); q != nil {
-				all = append(all, q.Holes()...)
+				all = append(all, q.Holes(cf)...)
 			}
 		}
 	}
@@ -142,63 +144,81 @@ func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
 
 // joinRows returns the rows that a kept copy takes from others. It first asks the store of the kept
 // copy for sums of its rows, and then the others for the rows that differ. whole tells whether the
-// others have everything that the kept copy may lack.
+// copies together have everything that the kept copy may lack.
 func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole bool) {
 	if t == nil {
 		return nil, false
 	}
-	sp, _, known := pl.SafePoint()
-	if !known {
-		sp = mvcc.MaxTS
+	j = &plan.JoinRows{SafePoint: mvcc.MaxTS}
+	if sp, _, known := pl.SafePoint(); known {
+		j.SafePoint = sp
 	}
-	parts := [][]byte{{byte(plan.Btoi(t.logs))}} // an answer counts only for the same question
-	for _, s := range t.spans {
-		parts = append(parts, s.Start, s.End)
-	}
-	name := fmt.Sprintf("%d-%d-%s", region, t.copy.StoreID, plan.FingerprintOf(parts...))
-	ask := plan.Question{Kind: plan.AskRows, SafePoint: sp, Spans: t.spans,
+	j.Resolved = min(pl.locksResolved(), j.SafePoint)
+	ask := plan.Question{Kind: plan.AskRows, SafePoint: j.Resolved, Spans: t.spans,
 		Reason: "rows that the kept copy may lack"}
-	wholes, left := map[*plan.PeerReport][]plan.Span{}, t.spans
+	var own wholeSpans
+	others := make([]wholeSpans, len(t.from))
 	if !t.logs {
-		for _, p := range t.from {
-			wholes[p] = pl.wholeAt(p, t)
-			left = outside(left, wholes[p])
+		own, others = pl.wholes(t)
+		all := append([]wholeSpans{own}, others...)
+		ask.Spans, whole = pieces(t.spans, all), true
+		for _, s := range ask.Spans {
+			var together plan.Whole
+			for _, w := range all {
+				together = together.Or(w.at(s))
+			}
+			whole = whole && together.All()
 		}
+	}
+	// An answer counts only for the same question.
+	name := fmt.Sprintf("%d-%d-%s", region, t.copy.StoreID,
+		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.logs, j.Resolved, ask.Spans)))
+	if !t.logs {
 		q := &plan.Question{ID: "sums-" + name, Kind: plan.AskSums,
-			Stores: []uint64{t.copy.StoreID}, RegionID: t.copy.RegionID, Spans: t.spans,
-			SafePoint: sp, Reason: "which rows the kept copy has"}
+			Stores: []uint64{t.copy.StoreID}, RegionID: t.copy.RegionID, Spans: ask.Spans,
+			SafePoint: j.Resolved, Reason: "which rows the kept copy has"}
 		a := pl.Answer(q.ID, t.copy.StoreID)
 		if a == nil {
 			pl.ask[q.ID] = q
-			return nil, len(left) == 0
+			return nil, whole
 		}
 		ask.Spans, ask.Sums = nil, a.Sums
 	}
-	j = &plan.JoinRows{SafePoint: sp}
-	equal := map[string]bool{} // spans in which the kept copy has what a whole copy has
-	for _, p := range t.from {
+	kept := map[string]plan.Whole{} // by the start of a sum
+	for _, sum := range ask.Sums {
+		kept[string(sum.Start)] = own.at(sum.Span)
+	}
+	for i, p := range t.from {
 		q := ask
+		q.Stores, q.RegionID, q.Void = []uint64{p.StoreID}, p.RegionID, pl.void(p)
 		q.ID = fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
-		q.Stores, q.RegionID = []uint64{p.StoreID}, p.RegionID
+		if len(q.Void) > 0 {
+			q.ID += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void)).String()
+		}
 		a := pl.Answer(q.ID, p.StoreID)
 		if a == nil {
 			pl.ask[q.ID] = &q
 			continue
 		}
-		for _, sum := range q.Sums {
-			if has(wholes[p], sum.Span) {
-				equal[string(sum.Start)] = true
-			}
-		}
+		differs := map[string]bool{}
 		for _, r := range a.Rows {
-			if r.Whole = has(wholes[p], r.Span); r.Whole {
-				delete(equal, string(r.Start))
-			}
+			differs[string(r.Start)] = true
+			r.WholeIn = others[i].at(r.Span)
+			r.Whole = r.WholeIn.All()
 			j.Rows = append(j.Rows, r)
 		}
+		// Where the sums are equal, the kept copy is as whole as this one.
+		for _, sum := range q.Sums {
+			if at := string(sum.Start); !differs[at] {
+				kept[at] = kept[at].Or(others[i].at(sum.Span))
+			}
+		}
+	}
+	for i := range j.Rows {
+		j.Rows[i].KeptWholeIn = kept[string(j.Rows[i].Start)]
 	}
 	j.Rows = slices.DeleteFunc(j.Rows, func(r plan.Rows) bool {
-		return equal[string(r.Start)] || len(r.Records) == 0 && !r.Whole
+		return r.KeptWholeIn.All() || len(r.Records) == 0 && !r.WholeIn.Any()
 	})
 	slices.SortStableFunc(j.Rows, func(a, b plan.Rows) int {
 		return cmp.Or(cmp.Compare(string(a.Start), string(b.Start)),
@@ -207,29 +227,89 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 	if len(j.Rows) == 0 {
 		j = nil
 	}
-	return j, len(left) == 0
+	return j, whole
 }
 
-// wholeAt returns the spans in which copy p has every row that any copy of the same region has ever
-// had. The rows may be in the unapplied writes of its log.
-func (pl *planner) wholeAt(p *plan.PeerReport, t *taking) []plan.Span {
-	w, log := t.copy, pl.follow(p)
-	end := max(t.after.index, pl.group(w.RegionID).known)
-	if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
-		log.stop != "" || log.index < end || !sameLog(p, w, t.after.index) ||
-		slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g plan.LogGroup) bool {
-			return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
-				g.Admin != nil && g.Admin.Type.Checks().Version
-		}) {
-		return nil
+// locksResolved returns the timestamp below which the stores have no open lock; 0 if none is
+// certain. PD knows it of the cluster. But survivors of a lost site, and stores that were cut off,
+// may lack the entries that resolved the locks.
+func (pl *planner) locksResolved() (ts mvcc.TS) {
+	for _, p := range pl.in.PD {
+		ts = max(ts, p.LocksResolved)
 	}
-	var own []plan.Span
-	for _, s := range t.spans {
-		if s, ok := s.Cut(p.Region.StartKey, p.Region.EndKey); ok {
-			own = append(own, s)
+	behind := func(s *plan.StoreReport) bool { return s.NewestCommit <= ts }
+	if len(pl.opt.FailedStores) > 0 || slices.ContainsFunc(pl.in.Stores, behind) {
+		return 0
+	}
+	return ts
+}
+
+// wholeSpans are the spans in which a copy lacks no write record, and those in which it lacks no
+// lock.
+type wholeSpans struct{ writes, locks []plan.Span }
+
+func (w wholeSpans) at(s plan.Span) plan.Whole {
+	return plan.Whole{Writes: has(w.writes, s), Locks: has(w.locks, s)}
+}
+
+// wholes returns where the kept copy is whole, and where each copy of t.from is. The records may be
+// in the unapplied writes of their logs.
+func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
+	w, all := t.copy, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
+	others = make([]wholeSpans, len(t.from))
+	end := max(t.after.index, pl.group(w.RegionID).known)
+	for _, p := range t.from {
+		if p.RegionID == w.RegionID {
+			end = max(end, pl.lastWrite(p))
+		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || pl.lacksMerge(all) {
+			return own, others // the keys went on in another region
 		}
 	}
-	return outside(own, p.Holes())
+	if !t.behind && t.after.index == end {
+		own.writes = outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
+		own.locks = outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
+	}
+	for i, p := range t.from {
+		log := pl.follow(p)
+		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
+			log.stop != "" || min(log.index, pl.validEnd(p)) < end ||
+			!sameLog(p, w, t.after.index) ||
+			slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g plan.LogGroup) bool {
+				return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
+					g.Admin != nil && g.Admin.Type.Checks().Version
+			}) {
+			continue
+		}
+		var in []plan.Span
+		for _, s := range t.spans {
+			if s, ok := s.Cut(p.Region.StartKey, p.Region.EndKey); ok {
+				in = append(in, s)
+			}
+		}
+		others[i] = wholeSpans{writes: outside(in, p.Holes(plan.CFWrite)),
+			locks: outside(in, p.Holes(plan.CFLock))}
+	}
+	return own, others
+}
+
+// pieces cuts spans so that each copy is whole in all of a piece, or nowhere in it.
+func pieces(spans []plan.Span, copies []wholeSpans) (out []plan.Span) {
+	var borders []string
+	for _, c := range copies {
+		for _, s := range slices.Concat(c.writes, c.locks) {
+			borders = append(borders, string(s.Start), string(s.End))
+		}
+	}
+	slices.Sort(borders)
+	for _, s := range spans {
+		for _, b := range borders {
+			if at := raftstate.Key(b); b > string(s.Start) && plan.StartBeforeEnd(at, s.End) {
+				out, s.Start = append(out, plan.Span{Start: s.Start, End: at}), at
+			}
+		}
+		out = append(out, s)
+	}
+	return out
 }
 
 // outside returns the parts of some spans that are outside of others.

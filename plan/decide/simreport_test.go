@@ -54,8 +54,8 @@ func (p *simPeer) report() *plan.PeerReport {
 	for _, s := range p.gaps {
 		r.Gaps = "a table is lost"
 		if s.lo > p.span.lo || s.hi < p.span.hi {
-			r.GapKeys = append(r.GapKeys, plan.Span{Start: raftstate.Key{'a' + byte(s.lo)},
-				End: raftstate.Key{'a' + byte(s.hi)}})
+			r.GapKeys = append(r.GapKeys, plan.Gap{Span: plan.Span{
+				Start: raftstate.Key{'a' + byte(s.lo)}, End: raftstate.Key{'a' + byte(s.hi)}}})
 		}
 	}
 	if slices.ContainsFunc(p.gaps, func(s simSpan) bool {

@@ -40,6 +40,8 @@ type Healing struct {
 	again   map[uint64]bool // regions that have the writes of the lost part of the logs again
 	broken  []broken        // records to delete
 	renew   bool            // the raft store is written anew
+	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
+	beforeJoin bool
 }
 
 // Find reads all files of a store, and plans to take out what cannot be read. It deletes no records
@@ -92,8 +94,13 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	if err := h.EmptyBlobs(); err != nil {
 		return nil, err
 	}
-	if err := h.FindBroken(nil, false); err != nil {
-		return nil, err
+	// Any store can have old versions without values, because GC was deleting them. They are damage
+	// only if rows may be missing.
+	if h.BlobsDamaged() || s.HidesRows() != nil {
+		h.beforeJoin = true
+		if err := h.FindBroken(nil, false); err != nil {
+			return nil, err
+		}
 	}
 	none, ignore := func(uint64) bool { return false }, func(scan.Region) {}
 	if _, err := h.DropBroken(none, ignore); err != nil {
@@ -191,17 +198,17 @@ func (h *Healing) Harms(r scan.Region) report.Harm {
 }
 
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.
-func (h *Healing) gapKeys(r scan.Region) (out []plan.Span) {
+func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	const most = 100 // parts, in the report of a region
 	d := r.State.Region
-	add := func(first, last []byte) {
+	add := func(cf string, first, last []byte) {
 		if s, ok := rows.SpanOf(first, last).Cut(d.StartKey, d.EndKey); ok {
-			out = append(out, s)
+			out = append(out, plan.Gap{Span: s, CF: cf})
 		}
 	}
 	for _, g := range h.Store.DB.Gaps() {
 		if g.CF != scan.CFRaft {
-			add(g.First, g.Last)
+			add(g.CF, g.First, g.Last)
 		} else if string(g.First) <= string(raftstate.ApplyStateKey(r.ID)) &&
 			string(g.Last) >= string(raftstate.ApplyStateKey(r.ID)) {
 			return nil
@@ -210,7 +217,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Span) {
 	for _, b := range h.broken {
 		if b.region == r.ID && !b.lock && len(out) <= most {
 			key := mvcc.LockKey(b.user)
-			add(key, key)
+			add("", key, key)
 		}
 	}
 	if h.Store.DB.Salvaged || len(out) > most {

@@ -74,7 +74,7 @@ type collector struct {
 	bytes   map[uint64]uint64 // by region
 	lost    map[uint64]error  // by region: the error of a table that may hold its data
 	gaps    map[uint64]string // by region: why records may be missing in its data
-	gapKeys map[uint64][]plan.Span
+	gapKeys map[uint64][]plan.Gap
 	regions int // number of regions
 
 	unappliedLocks []plan.LockReport // that unapplied entries would write

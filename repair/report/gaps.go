@@ -19,7 +19,7 @@ import (
 // mended finds the regions that an earlier mend has kept although records of them were lost. If a
 // later plan has kept such a copy, the other replicas are made from it, and lack the same records.
 func (c *collector) mended(repairs []*edit.Tx) error {
-	c.gaps, c.gapKeys = map[uint64]string{}, map[uint64][]plan.Span{}
+	c.gaps, c.gapKeys = map[uint64]string{}, map[uint64][]plan.Gap{}
 	for _, tx := range repairs {
 		var err error
 		switch lost := tx.J.State == edit.Unreadable; {
@@ -42,9 +42,13 @@ func (c *collector) unreadable() {
 		if !slices.Contains(dataFamilies, g.CF) {
 			continue
 		}
+		gap := plan.Gap{Span: rows.SpanOf(g.First, g.Last)}
+		if g.CF != scan.CFDefault { // nobody has looked which records have lost their values
+			gap.CF = g.CF
+		}
 		for _, id := range c.finder.Touching(ikey.Key{User: g.First}, ikey.Key{User: g.Last}) {
 			if c.gaps[id] == "" || len(c.gapKeys[id]) > 0 {
-				c.gapKeys[id] = append(c.gapKeys[id], rows.SpanOf(g.First, g.Last))
+				c.gapKeys[id] = append(c.gapKeys[id], gap)
 			}
 			c.gaps[id] = "some of its rows cannot be read: " + base.Reason(g.Err)
 		}
@@ -53,9 +57,9 @@ func (c *collector) unreadable() {
 
 // Harm is what damaged files have taken from a region.
 type Harm struct {
-	Lacks string      // why its data may lack records; "": they are whole
-	Keys  []plan.Span // the rows that may lack records; nil with Lacks: any row
-	Stops string      // why TiKV would not start it
+	Lacks string     // why its data may lack records; "": they are whole
+	Keys  []plan.Gap // the rows that may lack records; nil with Lacks: any row
+	Stops string     // why TiKV would not start it
 }
 
 // harm adds what damaged files have taken from a region.

@@ -23,7 +23,7 @@ func FromPD(e *pd.Evidence, tool string) *plan.PDReport {
 		GCNeverRan: e.SafePointKnown && e.SafePoint.TS == 0, SafePointSource: PDSource(e),
 		ConsistentWhy: e.ConsistentWhy, TSO: e.TSOFloor, AllocID: e.AllocID.Value,
 		DataDir: strings.Join(e.Dirs, ","), Left: &e.Summary,
-		Stores: slices.Clone(e.Stores),
+		Stores: slices.Clone(e.Stores), LocksResolved: e.LocksResolved,
 	}
 	if e.TSOFloor != 0 {
 		p.TSOSource = e.TSOFloorSource.String()

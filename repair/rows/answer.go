@@ -42,48 +42,39 @@ func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
 	return out, nil
 }
 
-// sumOf sums up what clients can read of some rows. It leaves out rollbacks and old deletions: each
-// store deletes them at another time.
-func sumOf(rows []*row, safePoint mvcc.TS) plan.Fingerprint {
+// sumOf sums up the records that some rows would send, without their values. So a copy with the
+// same sum has nothing to add.
+func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	var parts [][]byte
 	for _, x := range rows {
-		var b []byte
-		for _, v := range x.needed(safePoint) {
-			if v.Type != mvcc.WriteRollback && (v.ts > safePoint || v.Type == mvcc.WritePut) {
-				b = binary.BigEndian.AppendUint64(append(b, v.Type), uint64(v.ts))
-			}
+		needed := x.needed(resolved)
+		if len(needed) == 0 && x.lock == nil {
+			continue
 		}
-		if l, ok := x.open(); ok {
-			b = binary.BigEndian.AppendUint64(append(b, 0), uint64(l.StartTS))
+		stamps := []byte{}
+		for _, v := range needed {
+			stamps = binary.BigEndian.AppendUint64(stamps, uint64(v.ts))
 		}
-		if len(b) > 0 {
-			parts = append(parts, x.key, b)
+		parts = append(parts, x.key, x.lock, stamps)
+		for _, v := range needed {
+			parts = append(parts, v.raw)
 		}
 	}
 	return plan.FingerprintOf(parts...)
 }
 
-// needed returns the versions that GC must leave in every copy, and the newest deletion at or below
-// the safe point.
-func (x *row) needed(safePoint mvcc.TS) []version {
-	for i, v := range x.writes {
-		if v.ts <= safePoint && (v.Type == mvcc.WritePut || v.Type == mvcc.WriteDelete) {
-			return x.writes[:i+1]
-		}
+// needed returns the write records that a reader or a lock may need: all above resolved, and the
+// newest Put or Delete at or below it. See plan.JoinRows.Resolved.
+func (x *row) needed(resolved mvcc.TS) []version {
+	above := slices.IndexFunc(x.writes, func(v version) bool { return v.ts <= resolved })
+	if above < 0 {
+		return x.writes
 	}
-	return x.writes
-}
-
-// open returns the lock of a row if it stands for a change of the row.
-func (x *row) open() (l mvcc.Lock, ok bool) {
-	if x.lock == nil {
-		return l, false
+	out := x.writes[:above:above]
+	if i := slices.IndexFunc(x.writes[above:], version.changesRow); i >= 0 {
+		out = append(out, x.writes[above+i])
 	}
-	locks, shared, err := mvcc.ParseLocks(x.lock)
-	if err != nil || shared || len(locks) != 1 {
-		return l, false
-	}
-	return locks[0], locks[0].Type == mvcc.LockPut || locks[0].Type == mvcc.LockDelete
+	return out
 }
 
 // Differing returns the rows of a region where they differ from the sums of another copy. Without
@@ -93,12 +84,12 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 	for _, c := range q.Sums {
 		spans = append(spans, c.Span)
 	}
-	log, err := logged(s, region, spans)
+	log, err := logged(s, region, spans, q.Void)
 	if err != nil {
 		return nil, err
 	}
 	for _, span := range q.Spans {
-		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID}
+		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
 		for _, x := range log {
 			if within(span, x.key) {
 				if rows.Records, err = x.appendTo(rows.Records, s, q.SafePoint); err != nil {
@@ -135,7 +126,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 		if sumOf(have, q.SafePoint) == c.Sum {
 			continue
 		}
-		rows := plan.Rows{Span: c.Span, StoreID: s.Ident.StoreID}
+		rows := plan.Rows{Span: c.Span, StoreID: s.Ident.StoreID, AllTypes: true}
 		for _, x := range have {
 			if rows.Records, err = x.appendTo(rows.Records, s, q.SafePoint); err != nil {
 				return nil, err
@@ -147,7 +138,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 }
 
 // appendTo appends the records of a row that another copy may need.
-func (x *row) appendTo(out []plan.Record, s *scan.Store, safePoint mvcc.TS) ([]plan.Record, error) {
+func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]plan.Record, error) {
 	value := func(start mvcc.TS) error {
 		v, err := x.value(s, start)
 		if err == nil && v != nil {
@@ -156,7 +147,7 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, safePoint mvcc.TS) ([]p
 		}
 		return err
 	}
-	for _, v := range x.needed(safePoint) {
+	for _, v := range x.needed(resolved) {
 		out = append(out, plan.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),
 			Value: v.raw})
 		if v.NeedsDefault() {
@@ -165,11 +156,12 @@ func (x *row) appendTo(out []plan.Record, s *scan.Store, safePoint mvcc.TS) ([]p
 			}
 		}
 	}
-	if l, ok := x.open(); ok {
+	if x.lock != nil {
 		out = append(out, plan.Record{CF: scan.CFLock, Key: x.key, Value: x.lock})
-		if l.NeedsDefault() {
-			return out, value(l.StartTS)
-		}
+	}
+	if l, ok := x.holder(); ok && l.NeedsDefault() {
+		err := value(l.StartTS)
+		return out, err
 	}
 	return out, nil
 }

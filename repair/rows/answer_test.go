@@ -2,6 +2,7 @@ package rows
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -86,6 +87,5 @@ func needed(t *testing.T, s *scan.Store, key []byte) bool {
 	if err != nil || x == nil {
 		t.Fatal(x, err)
 	}
-	_, locked := x.open()
-	return len(x.writes) > 0 || locked
+	return slices.ContainsFunc(x.writes, version.changesRow) || x.lock != nil
 }

@@ -16,43 +16,47 @@ type change struct {
 	plan.Record
 }
 
-// copied is a row of another copy.
+// copied is the row of one copy.
 type copied struct {
 	*row
-	whole bool // the copy lacks nothing here
+	whole plan.Whole
+	// resolved: at or below it, the row may have only its newest Put or Delete.
+	resolved mvcc.TS
+	// someLocks: the row has its lock only if that is of the type Put or Delete.
+	someLocks bool
 }
 
 // joined is one user key in a copy with gaps, and in the others.
 //
 // # The rule
 //
-// A record that the copy lacks was lost by the damage, or TiKV has deleted it on purpose. TiKV
-// deletes for five reasons only:
+// The copy gets the records that the key had before the damage. The join never looks at another
+// key, and decides no transaction: it leaves the lock and the write records for those who do.
 //
-//  1. GC deletes versions at or below the safe point that no reader needs. Each store does that at
-//     its own pace. Versions above the safe point are never deleted: one copy that has a version is
-//     enough. At or below it, only the newest Put or Delete counts. An older Put must not come back
-//     without the Delete above it. So a whole copy alone decides there, and if it has no version,
-//     the row was deleted. Without a whole copy, the newest version of all copies decides.
-//  2. A transaction that ends deletes its lock. It leaves a commit record or a rollback record, or
-//     somebody else has committed later. Then the lock of another copy is old. Otherwise TiKV
-//     resolves the lock again by its primary key, with the same outcome as before.
+// Damage takes records away, and uncovers the records that they had replaced or deleted. So a
+// record that only some copies have is either lost in the others, or deleted on purpose. A copy
+// that is whole in the column family tells which. TiKV deletes or replaces for these reasons only:
+//
+//  1. GC deletes write records at or below the safe point, on each store at its own pace. Only one
+//     of them does harm if it comes back: a Put whose later Delete is gone. See collected. The copy
+//     takes all other write records, of every type: a lock at another key may need them.
+//  2. A transaction replaces its lock, or ends and deletes it. See trueLock.
 //  3. A rollback deletes the value. The value comes back only with a commit record or a lock that
 //     needs it. A rollback record wins over a commit record of the same transaction: the latter was
 //     in a log entry that an old leader never committed.
-//  4. A newer rollback record may replace an older one. No reader needs either of them.
+//  4. A newer rollback record may replace an older one, which does no harm if it comes back. A
+//     commit record and a rollback record can have the same timestamp. See version.rank.
 //  5. A dropped table is deleted as a range, on each store by itself. Nobody reads its keys again.
 //
-// A rollback with the timestamp of a commit record is a flag in that record (overlapped rollback,
-// with a gc_fence). The record with the flag is the later one.
-//
-// No version is added without its value: a read would fail instead of finding the version before.
-// Pessimistic locks stand for no data, and do not come back.
+// No record is added without its value: a read would fail instead of finding the version before.
 type joined struct {
-	own       *row
-	others    []copied
-	safePoint mvcc.TS
-	changes   []change
+	own    copied
+	others []copied
+	// safePoint and resolved are those of plan.JoinRows.
+	safePoint, resolved mvcc.TS
+	// value reads a value of the own copy; nil if the copy lacks it.
+	value   func(start mvcc.TS) ([]byte, error)
+	changes []change
 }
 
 func (j *joined) put(cf string, key, value []byte) {
@@ -63,143 +67,101 @@ func (j *joined) delete(cf string, key []byte) {
 	j.changes = append(j.changes, change{ikey.KindDelete, plan.Record{CF: cf, Key: key}})
 }
 
+// copies returns all copies, the own one first.
+func (j *joined) copies() []copied { return append([]copied{j.own}, j.others...) }
+
 // join plans what the copy with gaps must change at this key.
-func (j *joined) join(value func(start mvcc.TS) ([]byte, error)) error {
-	old := j.old()
-	for _, o := range j.others {
-		for _, v := range o.writes {
-			if v.ts <= j.safePoint && v.ts != old || j.rolledBack(v) || !j.later(v) {
-				continue
-			}
-			if v.NeedsDefault() {
-				if ok, err := j.bring(v.StartTS, value); !ok {
-					if err != nil {
-						return err
-					}
-					continue
-				}
-			}
-			j.own.put(v.ts, v.raw)
-			j.put(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts), v.raw)
-		}
-	}
-	j.dropOld(old)
-	return j.joinLock(value)
-}
-
-// old returns the commit_ts of the version that clients read at the safe point; 0: there is none.
-func (j *joined) old() (ts mvcc.TS) {
-	newest := func(x *row) mvcc.TS {
-		for _, v := range x.writes {
-			if v.ts <= j.safePoint && (v.Type == mvcc.WritePut || v.Type == mvcc.WriteDelete) {
-				return v.ts
-			}
-		}
-		return 0
-	}
-	whole := slices.ContainsFunc(j.others, func(o copied) bool { return o.whole })
-	for _, o := range j.others {
-		if o.whole == whole {
-			ts = max(ts, newest(o.row))
-		}
-	}
-	if !whole {
-		ts = max(ts, newest(j.own))
-	}
-	return ts
-}
-
-// dropOld deletes the own versions that a whole copy proves to be deleted.
-func (j *joined) dropOld(old mvcc.TS) {
-	if old != 0 || !slices.ContainsFunc(j.others, func(o copied) bool { return o.whole }) {
-		return
-	}
+func (j *joined) join() error {
 	for _, v := range j.own.writes {
-		if v.ts <= j.safePoint && v.Type == mvcc.WritePut {
+		if v.Type == mvcc.WritePut && !j.own.whole.Writes && j.collected(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
 		}
 	}
+	taken := newRow(j.own.key)
+	for _, o := range j.others {
+		for _, v := range o.writes {
+			if !v.replaces(j.own.row) || !v.replaces(taken) || j.collected(v) || j.rolledBack(v) {
+				continue
+			}
+			if v.NeedsDefault() {
+				if ok, err := j.bring(v.StartTS, o); err != nil {
+					return err
+				} else if !ok {
+					continue
+				}
+			}
+			taken.put(v.ts, v.raw)
+		}
+	}
+	for _, v := range taken.writes {
+		j.put(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts), v.raw)
+	}
+	return j.joinLock()
 }
 
-// later tells whether the own copy lacks a version, or has it without the flag of a rollback.
-func (j *joined) later(v version) bool {
-	i := slices.IndexFunc(j.own.writes, func(o version) bool { return o.ts == v.ts })
-	return i < 0 || v.OverlappedRollback && !j.own.writes[i].OverlappedRollback
+// collected tells whether a whole copy proves that GC has deleted a write record, and every version
+// before it. If that copy has an earlier Put or Delete, the record can only be one that a later
+// version hides from all readers.
+func (j *joined) collected(v version) bool {
+	return v.ts <= j.safePoint && slices.ContainsFunc(j.copies(), func(c copied) bool {
+		return c.whole.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
+			return o.ts == v.ts || o.changesRow() && o.ts <= max(v.ts, c.resolved)
+		})
+	})
+}
+
+// replaces tells whether a row lacks a version, or has an earlier record with its timestamp.
+func (v version) replaces(x *row) bool {
+	have, ok := x.at(v.ts)
+	return !ok || v.rank() > have.rank()
+}
+
+// rank orders the records that one timestamp of a key can have, one after the other. A commit
+// overwrites a rollback record. A rollback leaves a flag in a commit record (overlapped rollback).
+func (v version) rank() int {
+	switch {
+	case v.OverlappedRollback:
+		return 3
+	case v.Type != mvcc.WriteRollback:
+		return 2
+	}
+	return plan.Btoi(v.Protected())
 }
 
 // rolledBack tells whether a copy has a rollback record for the transaction of a commit record.
 func (j *joined) rolledBack(v version) bool {
-	return v.Type != mvcc.WriteRollback && j.any(func(o version) bool {
-		return o.Type == mvcc.WriteRollback && o.StartTS == v.StartTS ||
-			o.OverlappedRollback && o.ts == v.StartTS
+	return v.Type != mvcc.WriteRollback && slices.ContainsFunc(j.copies(), func(c copied) bool {
+		o, ok := c.at(v.StartTS)
+		return ok && (o.Type == mvcc.WriteRollback || o.OverlappedRollback)
 	})
 }
 
 // any tells whether a version of any copy fits.
 func (j *joined) any(fits func(version) bool) bool {
-	return slices.ContainsFunc(j.own.writes, fits) ||
-		slices.ContainsFunc(j.others, func(o copied) bool {
-			return slices.ContainsFunc(o.writes, fits)
-		})
+	return slices.ContainsFunc(j.copies(), func(c copied) bool {
+		return slices.ContainsFunc(c.writes, fits)
+	})
 }
 
-// bring makes sure that the own copy has the value of a transaction. It returns false if no copy
-// has it.
-func (j *joined) bring(start mvcc.TS, value func(mvcc.TS) ([]byte, error)) (bool, error) {
-	if v, err := value(start); v != nil || err != nil {
-		return err == nil, err
+// bring gives the own copy the value of a record that it takes from a copy. It returns false if no
+// copy has the value. That of the same copy comes first: pipelined DML overwrites its values.
+func (j *joined) bring(start mvcc.TS, from copied) (bool, error) {
+	have, err := j.value(start)
+	if err != nil {
+		return false, err
 	}
-	for _, o := range j.others {
-		if v, ok := o.values[start]; ok {
-			j.put(scan.CFDefault, mvcc.AppendTS(j.own.key, start), v)
-			return true, nil
-		}
+	v, ok := from.values[start]
+	for i := 0; !ok && have == nil && i < len(j.others); i++ {
+		v, ok = j.others[i].values[start]
 	}
-	return false, nil
+	if ok && (have == nil || !bytes.Equal(v, have)) {
+		j.put(scan.CFDefault, mvcc.AppendTS(j.own.key, start), v)
+	}
+	return ok || have != nil, nil
 }
 
-// joinLock deletes the own lock if its transaction has ended, or takes the lock of another copy.
-func (j *joined) joinLock(value func(mvcc.TS) ([]byte, error)) error {
-	ended := func(l mvcc.Lock) bool {
-		return j.any(func(v version) bool {
-			return v.StartTS == l.StartTS || v.OverlappedRollback && v.ts == l.StartTS ||
-				v.Type != mvcc.WriteRollback && v.ts > max(l.StartTS, l.ForUpdateTS)
-		})
-	}
-	if j.own.lock != nil {
-		l, ok := j.own.open()
-		if ok && !ended(l) && l.NeedsDefault() {
-			if found, err := j.bring(l.StartTS, value); found || err != nil {
-				return err
-			}
-		} else if !ok || !ended(l) {
-			return nil
-		}
-		j.delete(scan.CFLock, j.own.key)
-		return nil
-	}
-	whole := slices.ContainsFunc(j.others, func(o copied) bool { return o.whole })
-	for _, o := range j.others {
-		l, ok := o.open()
-		if !ok || whole && !o.whole || ended(l) {
-			continue
-		}
-		if l.NeedsDefault() {
-			if ok, err := j.bring(l.StartTS, value); !ok {
-				if err != nil {
-					return err
-				}
-				continue
-			}
-		}
-		j.put(scan.CFLock, j.own.key, o.lock)
-		return nil
-	}
-	return nil
-}
-
-// Join gives the copy of a store the rows that only other copies have. It returns how many records
-// it has added.
+// Join gives the copy of a store the records that only other copies have, and deletes those that
+// the damage has uncovered. It returns how many records it has added.
 func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 	var changes []change
 	for i := 0; i < len(p.Rows); {
@@ -207,7 +169,7 @@ func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 		for n < len(p.Rows) && bytes.Equal(p.Rows[n].Start, p.Rows[i].Start) {
 			n++
 		}
-		some, err := joinSpan(s, p.Rows[i:n], p.SafePoint)
+		some, err := joinSpan(s, p.Rows[i:n], p)
 		if err != nil {
 			return 0, err
 		}
@@ -226,15 +188,22 @@ func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 	return added, nil
 }
 
-// readOwn replaces the rows by those of the store. If a whole copy has sent its rows, all own rows
-// are needed: the whole copy may have deleted some.
+// wholeOf returns in which column families a copy is whole. Older plans do not tell them apart.
+func wholeOf(r plan.Rows) plan.Whole {
+	return r.WholeIn.Or(plan.Whole{Writes: r.Whole, Locks: r.Whole})
+}
+
+// readOwn replaces the rows by those of the store. If a copy is whole, all own rows are needed: the
+// whole copy may have deleted some.
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	own, err := open(s, sent[0].Span, nil)
 	if err != nil {
 		return err
 	}
 	defer own.close()
-	if slices.ContainsFunc(sent, func(r plan.Rows) bool { return r.Whole }) {
+	if slices.ContainsFunc(sent, func(r plan.Rows) bool {
+		return wholeOf(r).Or(r.KeptWholeIn).Any()
+	}) {
 		for x, err := own.next(); x != nil || err != nil; x, err = own.next() {
 			if err != nil {
 				return err
@@ -262,7 +231,7 @@ func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 }
 
 // joinSpan plans the changes for a span of which other copies have sent their rows.
-func joinSpan(s *scan.Store, sent []plan.Rows, safePoint mvcc.TS) ([]change, error) {
+func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, error) {
 	others := make([]map[string]*row, len(sent))
 	all := map[string]*row{}
 	for i, r := range sent {
@@ -283,15 +252,20 @@ func joinSpan(s *scan.Store, sent []plan.Rows, safePoint mvcc.TS) ([]change, err
 	}
 	var changes []change
 	for _, x := range sorted(all) {
-		j := joined{own: x, safePoint: safePoint}
+		j := joined{own: copied{row: x, whole: sent[0].KeptWholeIn}, safePoint: p.SafePoint,
+			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
 		for i, r := range sent {
 			o := others[i][string(x.key)]
 			if o == nil {
 				o = newRow(x.key)
 			}
-			j.others = append(j.others, copied{o, r.Whole})
+			c := copied{row: o, whole: wholeOf(r), resolved: p.Resolved}
+			if !r.AllTypes {
+				c.resolved, c.someLocks = p.SafePoint, true
+			}
+			j.others = append(j.others, c)
 		}
-		if err := j.join(func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }); err != nil {
+		if err := j.join(); err != nil {
 			return nil, err
 		}
 		changes = append(changes, j.changes...)

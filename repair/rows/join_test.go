@@ -1,155 +1,61 @@
 package rows
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// event is a change of one key: a transaction writes its lock, and then its commit record or its
-// rollback record.
-type event struct {
-	kind          byte // a type of a write record; 0: the transaction stays open
-	start, commit mvcc.TS
-	long          bool // the value is in the default column family
+// answered is a copy with its sum, and with the records that it sends if its sum differs.
+type answered struct {
+	copied
+	sum  plan.Fingerprint
+	sent *row
 }
 
-func (e event) value() []byte { return fmt.Append(nil, "value of ", uint64(e.start)) }
-
-// record is one record of a copy. A damage can take it away.
-type record struct {
-	cf  string
-	ts  mvcc.TS
-	raw []byte
-}
-
-// records returns what a copy has after some events. GC up to safePoint has run on it, or not.
-func records(events []event, safePoint mvcc.TS, gc bool) (out []record) {
-	var old mvcc.TS // the version that GC keeps
-	for _, e := range events {
-		if e.commit <= safePoint && (e.kind == mvcc.WritePut || e.kind == mvcc.WriteDelete) {
-			old = e.commit
-		}
+func answer(t *testing.T, c copied, resolved mvcc.TS) answered {
+	t.Helper()
+	records, err := c.appendTo(nil, nil, resolved)
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, e := range events {
-		if gc && e.kind != 0 && e.commit <= safePoint &&
-			(e.commit != old || e.kind == mvcc.WriteDelete) {
-			continue
-		}
-		if e.kind == 0 {
-			l := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("k"), StartTS: e.start, TTL: 1,
-				HasShortValue: !e.long}
-			if !e.long {
-				l.ShortValue = e.value()
+	a := answered{c, sumOf([]*row{c.row}, resolved), newRow(c.key)}
+	for _, r := range records {
+		_, ts, _ := split(r.CF, r.Key)
+		a.sent.add(r.CF, ts, r.Value)
+	}
+	return a
+}
+
+// Three copies of a key are in every state that GC and damage can give them. The join may miss only
+// records that no copy has, and may keep an old record only if no copy can tell.
+func TestJoinRestoresTheKey(t *testing.T) {
+	n, every := 0, fixtures.Sample(29, 1) // of the third copies
+	for _, h := range histories() {
+		for _, p := range []plan.JoinRows{{SafePoint: gcAt, Resolved: gcAt}, {SafePoint: gcAt},
+			{SafePoint: 63, Resolved: 15}, {SafePoint: mvcc.MaxTS}} {
+			var all []answered
+			for _, c := range h.copies() {
+				all = append(all, answer(t, c, p.Resolved))
 			}
-			out = append(out, record{scan.CFLock, 0, l.Append(nil)})
-		} else {
-			w := mvcc.Write{Type: e.kind, StartTS: e.start}
-			if e.kind == mvcc.WritePut && !e.long {
-				w.HasShortValue, w.ShortValue = true, e.value()
-			}
-			out = append(out, record{scan.CFWrite, e.commit, w.Append(nil)})
-		}
-		if e.long {
-			out = append(out, record{scan.CFDefault, e.start, e.value()})
-		}
-	}
-	return out
-}
-
-// lose returns a row without the records of a set. A copy that is healed keeps no version without
-// its value.
-func lose(all []record, set int) *row {
-	x := newRow([]byte("zk"))
-	for i, r := range all {
-		if set&(1<<i) == 0 {
-			x.add(r.cf, r.ts, r.raw)
-		}
-	}
-	x.writes = slices.DeleteFunc(x.writes, func(v version) bool {
-		return v.NeedsDefault() && x.values[v.StartTS] == nil
-	})
-	return x
-}
-
-// read returns what a client reads at a time, if nobody resolves a lock.
-func (x *row) read(at mvcc.TS) string {
-	for _, v := range x.writes {
-		if v.ts > at || v.Type == mvcc.WriteRollback || v.Type == mvcc.WriteLock {
-			continue
-		}
-		switch {
-		case v.Type == mvcc.WriteDelete:
-			return ""
-		case v.NeedsDefault() && x.values[v.StartTS] == nil:
-			return "an error"
-		case v.NeedsDefault():
-			return string(x.values[v.StartTS])
-		}
-		return string(v.ShortValue)
-	}
-	return ""
-}
-
-// histories end with each kind of transaction, before and behind the safe point, which is 50.
-var histories = [][]event{
-	{{mvcc.WritePut, 10, 11, true}, {mvcc.WriteDelete, 20, 21, false}},
-	{
-		{mvcc.WritePut, 10, 11, false},
-		{mvcc.WritePut, 20, 21, true},
-		{mvcc.WriteDelete, 60, 61, false},
-	},
-	{
-		{mvcc.WritePut, 10, 11, false},
-		{mvcc.WriteDelete, 20, 21, false},
-		{mvcc.WritePut, 60, 61, true},
-	},
-	{{mvcc.WritePut, 10, 11, true}, {mvcc.WriteRollback, 60, 60, false}, {0, 70, 0, true}},
-	{{mvcc.WriteDelete, 40, 41, false}, {mvcc.WritePut, 49, 55, true}, {0, 70, 0, false}},
-	{
-		{mvcc.WritePut, 60, 61, true},
-		{mvcc.WriteLock, 65, 66, false},
-		{mvcc.WritePut, 70, 71, false},
-	},
-}
-
-// A copy and another one have lost any of their records. GC has run on none, one or both of them.
-// Sometimes a third copy is whole. Then clients read what was there before the damage. Otherwise
-// they read the newest version that is left in any copy.
-func TestJoinFindsAllRows(t *testing.T) {
-	const safePoint = 50
-	n := 0
-	for h, events := range histories {
-		for gc := range 8 {
-			a := records(events, safePoint, gc&1 != 0)
-			b := records(events, safePoint, gc&2 != 0)
-			whole := lose(records(events, safePoint, gc&4 != 0), 0)
-			truth := lose(records(events, safePoint, false), 0)
-			for lostA := range 1 << len(a) {
-				for lostB := range 1 << len(b) {
-					for _, third := range []bool{false, true} {
-						own, other := lose(a, lostA), lose(b, lostB)
-						j := joined{own: own, safePoint: safePoint,
-							others: []copied{{row: other}}}
-						want := union(own, other)
-						if want.lock = nil; third {
-							j.others, want = append(j.others, copied{whole, true}), truth
-						}
-						got := result(t, &j)
-						for _, at := range []mvcc.TS{safePoint, 58, 63, 68, 80} {
-							if g, w := got.read(at), want.read(at); g != w {
-								t.Fatalf("history %d, gc %b, lost %b and %b, third copy %v: "+
-									"%q at %d, want %q", h, gc, lostA, lostB, third, g, at, w)
-							}
-						}
-						if l, ok := got.open(); ok && (l.NeedsDefault() &&
-							got.values[l.StartTS] == nil) || third && ok != (truth.lock != nil) {
-							t.Fatalf("history %d, gc %b, lost %b and %b, third copy %v: lock %v",
-								h, gc, lostA, lostB, third, l)
+			for i, own := range all {
+				for k, second := range all {
+					for m := (i + k) % every; m < len(all); m += every {
+						got := exchange(t, p, own, second, all[m])
+						copies := []copied{own.copied, second.copied, all[m].copied}
+						if why := h.judge(got, copies, p.Resolved); why != "" {
+							t.Fatalf("%s, safe points %d and %d: %s\n%v\n%v\n%v\nresult: %v",
+								h.name, p.Resolved, p.SafePoint, why, copies[0], copies[1],
+								copies[2], copied{row: got})
 						}
 						n++
 					}
@@ -160,43 +66,133 @@ func TestJoinFindsAllRows(t *testing.T) {
 	t.Logf("%d cases", n)
 }
 
-// union has all records of two copies.
-func union(a, b *row) *row {
-	x := newRow(a.key)
-	for _, o := range []*row{a, b} {
-		for _, v := range o.writes {
-			x.put(v.ts, v.raw)
+// exchange joins copies as a plan does: a copy with the sum of the own one sends nothing.
+func exchange(t *testing.T, p plan.JoinRows, own answered, others ...answered) *row {
+	j := joined{own: own.copied, safePoint: p.SafePoint, resolved: p.Resolved}
+	for _, o := range others {
+		if o.sum == own.sum {
+			j.own.whole = j.own.whole.Or(o.whole)
+		} else {
+			j.others = append(j.others, copied{row: o.sent, whole: o.whole, resolved: p.Resolved})
 		}
-		for ts, v := range o.values {
-			x.setValue(ts, v)
+	}
+	return result(t, j)
+}
+
+// judge returns what is wrong with the result of a join; "" if nothing is.
+func (h *history) judge(got *row, copies []copied, resolved mvcc.TS) string {
+	var whole plan.Whole
+	for _, c := range copies {
+		whole = whole.Or(c.whole)
+	}
+	want := h.copyOf(h.now.writes, nil, whole).row
+	if !whole.Writes {
+		want = h.left(copies)
+	}
+	for _, at := range []mvcc.TS{gcAt, 58, 63, 68, 90} {
+		if got.read(at) != want.read(at) {
+			return fmt.Sprintf("clients read %q at %d, want %q", got.read(at), at, want.read(at))
+		}
+	}
+	for _, v := range want.writes {
+		// Only resolved, or a whole copy that has collected it, shows that no lock needs a record.
+		if v.ts > resolved && !got.has(v) && !slices.ContainsFunc(copies, func(c copied) bool {
+			return c.whole.Writes && !c.has(v)
+		}) {
+			return fmt.Sprintf("the write record at %d is missing", v.ts)
+		}
+	}
+	l, locked := got.holder()
+	if locked && l.NeedsDefault() && got.values[l.StartTS] == nil {
+		return "the lock has no value"
+	}
+	holders, _, _ := mvcc.ParseLocks(got.lock)
+	for _, l := range holders {
+		if slices.ContainsFunc(got.writes, func(v version) bool { return v.StartTS == l.StartTS }) {
+			return "a transaction has a lock and a write record"
+		}
+	}
+	truth, _, _ := mvcc.ParseLocks(h.now.lock)
+	survives := len(truth) > 0 && !truth[0].Pessimistic() &&
+		slices.ContainsFunc(copies, func(c copied) bool { return bytes.Equal(c.lock, h.now.lock) })
+	switch {
+	case bytes.Equal(got.lock, h.now.lock):
+	case whole.Locks:
+		return "the lock is not that of the whole copy"
+	case survives && !slices.ContainsFunc(holders, func(l mvcc.Lock) bool {
+		return !locked && l.StartTS == truth[0].StartTS // a shared lock may keep a former holder
+	}):
+		return "the true lock is missing"
+	case locked && whole.Writes && l.StartTS < resolved:
+		return "a lock is back that GC has resolved"
+	}
+	return ""
+}
+
+// result joins the copies, and returns the row that the own one then has.
+func result(t *testing.T, j joined) *row {
+	x := &row{key: j.own.key, writes: slices.Clone(j.own.writes), lock: j.own.lock,
+		values: maps.Clone(j.own.values)}
+	j.value = func(ts mvcc.TS) ([]byte, error) { return j.own.value(nil, ts) }
+	if err := j.join(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range j.changes {
+		_, ts, _ := split(c.CF, c.Key)
+		switch {
+		case c.kind == ikey.KindPut:
+			x.add(c.CF, ts, c.Value)
+		case c.CF == scan.CFLock:
+			x.lock = nil
+		default:
+			x.writes = slices.DeleteFunc(x.writes, func(v version) bool { return v.ts == ts })
 		}
 	}
 	return x
 }
 
-// result joins the copies, and returns the row that the first one then has.
-func result(t *testing.T, j *joined) *row {
-	t.Helper()
-	x := union(j.own, newRow(j.own.key))
-	x.lock = j.own.lock
-	if err := j.join(func(ts mvcc.TS) ([]byte, error) { return x.value(nil, ts) }); err != nil {
-		t.Fatal(err)
+// The plans of older versions have only the newest version up to the safe point, and only locks of
+// the types Put and Delete. That a whole copy has sent no other record proves nothing.
+func TestJoinOfOlderPlans(t *testing.T) {
+	for _, kind := range []byte{mvcc.LockPut, mvcc.LockLock} {
+		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
+		sent := h.copyOf(h.now.writes[:1], nil, wholeOf(plan.Rows{Whole: true}))
+		sent.resolved, sent.someLocks = mvcc.MaxTS, true
+		got := result(t, joined{own: h.copyOf(h.now.writes, h.now.lock, plan.Whole{}),
+			others: []copied{sent}, safePoint: mvcc.MaxTS})
+		if len(got.writes) != 2 || (got.lock != nil) != (kind == mvcc.LockLock) {
+			t.Errorf("with a lock of type %c: %v", kind, copied{row: got})
+		}
 	}
-	for _, c := range j.changes {
-		_, ts, _ := mvcc.SplitKey(c.Key)
-		if c.CF != scan.CFLock {
-			ts = mvcc.KeyTS(c.Key)
-		}
-		if c.kind == ikey.KindPut {
-			x.add(c.CF, ts, c.Value)
-			continue
-		}
-		if c.CF == scan.CFLock {
-			x.lock = nil
-		}
-		x.writes = slices.DeleteFunc(x.writes, func(v version) bool {
-			return c.CF == scan.CFWrite && v.ts == ts
-		})
+}
+
+// A commit record or a lock never comes without its value.
+func TestJoinNeedsValues(t *testing.T) {
+	h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 60), lock(mvcc.LockPut, 80, 0))
+	got := result(t, joined{own: copied{row: newRow(h.now.key)}, others: []copied{{row: h.now}}})
+	if got.read(90) != string(valueOf(10)) || got.lock != nil {
+		t.Error(copied{row: got})
 	}
-	return x
+}
+
+func TestFlashbackRefusesOtherWrites(t *testing.T) {
+	admin := func(t raftstate.AdminType) raftstate.Command {
+		return raftstate.Command{Admin: &raftstate.Admin{Type: t}}
+	}
+	var plain, own raftstate.Command
+	own.Header.Flags = 8
+	f := flashback{next: 1}
+	for _, c := range []struct {
+		index uint64
+		cmd   raftstate.Command
+		want  bool
+	}{
+		{1, plain, true}, {2, admin(raftstate.AdminPrepareFlashback), false}, {3, plain, false},
+		{4, own, true}, {5, admin(raftstate.AdminFinishFlashback), true}, {6, plain, true},
+		{7, admin(raftstate.AdminPrepareFlashback), false}, {9, plain, true},
+	} {
+		if f.reach(c.index); f.allows(c.cmd) != c.want {
+			t.Errorf("entry %d: want %v", c.index, c.want)
+		}
+	}
 }

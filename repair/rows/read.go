@@ -35,6 +35,33 @@ type version struct {
 	mvcc.Write
 }
 
+// changesRow tells whether a version is a Put or a Delete.
+func (v version) changesRow() bool { return v.Type == mvcc.WritePut || v.Type == mvcc.WriteDelete }
+
+// at returns the version with a commit_ts.
+func (x *row) at(ts mvcc.TS) (version, bool) {
+	i, found := x.search(ts)
+	if !found {
+		return version{}, false
+	}
+	return x.writes[i], true
+}
+
+func (x *row) search(ts mvcc.TS) (int, bool) {
+	return slices.BinarySearchFunc(x.writes, ts, func(v version, ts mvcc.TS) int {
+		return cmp.Compare(ts, v.ts)
+	})
+}
+
+// holder returns the lock of a row; false if it has none, or a shared one.
+func (x *row) holder() (mvcc.Lock, bool) {
+	if x.lock == nil {
+		return mvcc.Lock{}, false
+	}
+	l, err := mvcc.ParseLock(x.lock)
+	return l, err == nil
+}
+
 // newRow returns an empty row. Appending to its key makes a copy.
 func newRow(key []byte) *row { return &row{key: slices.Clip(bytes.Clone(key))} }
 
@@ -45,9 +72,7 @@ func (x *row) put(ts mvcc.TS, raw []byte) {
 	if err != nil {
 		return
 	}
-	i, found := slices.BinarySearchFunc(x.writes, ts, func(v version, ts mvcc.TS) int {
-		return cmp.Compare(ts, v.ts)
-	})
+	i, found := x.search(ts)
 	if !found {
 		x.writes = slices.Insert(x.writes, i, version{})
 	}
@@ -186,18 +211,24 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 
 // logged returns the rows that the readable unapplied entries of a log write in the given spans.
 // Entries behind a hole, or behind a merge that cannot be finished, are never applied. But their
-// commit records show what clients were told.
-func logged(s *scan.Store, r scan.Region, spans []plan.Span) ([]*row, error) {
+// commit records show what clients were told. The void entries have no effect.
+func logged(s *scan.Store, r scan.Region, spans []plan.Span, void []plan.Indexes) ([]*row, error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || raft == nil || r.Apply == nil {
 		return nil, err
 	}
 	rows := map[string]*row{}
 	d := raftstate.Derive(raft, r.Apply)
+	back := flashback{on: r.State.Region.IsInFlashback, next: d.Applied + 1}
 	err = raftlog.Readable(s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), s.Met,
 		func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
 			if err != nil {
+				return nil
+			}
+			if back.reach(e.Index); slices.ContainsFunc(void, func(v plan.Indexes) bool {
+				return v.First <= e.Index && e.Index <= v.Last
+			}) || !back.allows(cmd) {
 				return nil
 			}
 			for _, q := range cmd.Requests {
@@ -224,6 +255,28 @@ func logged(s *scan.Store, r scan.Region, spans []plan.Span) ([]*row, error) {
 			return nil
 		})
 	return sorted(rows), err
+}
+
+// flashback follows the state of a region's flashback through its log.
+//
+// Source: tikv/tikv v8.5.7 components/raftstore/src/store/util.rs (check_flashback_state).
+type flashback struct {
+	on   bool
+	next uint64 // index
+}
+
+// reach goes on to an entry. Entries that cannot be read may have ended the flashback.
+func (f *flashback) reach(index uint64) { f.on, f.next = f.on && index == f.next, index+1 }
+
+// allows takes a command, and tells whether TiKV applies its writes. During a flashback it applies
+// only those of the flashback itself.
+func (f *flashback) allows(c raftstate.Command) bool {
+	const ofFlashback = 1 << 3 // in the flags of the header
+	if c.Admin != nil {
+		f.on = c.Admin.Type == raftstate.AdminPrepareFlashback ||
+			f.on && c.Admin.Type != raftstate.AdminFinishFlashback
+	}
+	return !f.on || c.Header.Flags&ofFlashback != 0
 }
 
 func sorted(rows map[string]*row) []*row {

@@ -1,0 +1,119 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// void returns the unapplied entries of a copy whose records no other copy may take: TiKV refuses
+// them for their epoch, or a newer leader has replaced them. A refused one-phase commit leaves no
+// rollback record, so only the log tells that it failed.
+func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
+	var raised []versionAt
+	for _, o := range pl.sameHistory(p) {
+		raised = append(raised, pl.versions(o)...)
+	}
+	valid := pl.validEnd(p)
+	for _, g := range p.EntriesAbove(p.Applied) {
+		checked := g.Kind == plan.GroupWrite || g.Admin != nil && g.Admin.Type.Checks().Version
+		if checked && g.First <= valid && slices.ContainsFunc(raised, func(v versionAt) bool {
+			return v.index <= g.First && v.version > g.Epoch.Version
+		}) {
+			out = append(out, plan.Indexes{First: g.First, Last: min(g.Last, valid)})
+		}
+	}
+	if valid < p.Last {
+		out = append(out, plan.Indexes{First: valid + 1, Last: p.Last})
+	}
+	return out
+}
+
+// sameHistory returns the copies of p's region that no earlier repair has parted from p, with p.
+func (pl *planner) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
+	return slices.DeleteFunc(slices.Clone(pl.group(p.RegionID).peers),
+		func(o *plan.PeerReport) bool {
+			return o != p && (pl.isOld(o) || outlived(o, p) || outlived(p, o))
+		})
+}
+
+// versionAt says that a region had at least this version when it applied the entry at index.
+type versionAt struct{ index, version uint64 }
+
+// versions returns how the version of a region grows along the log of a copy. Unlike follow, it
+// goes on behind entries that cannot be read: the epoch in a header is one that the region has had.
+func (pl *planner) versions(p *plan.PeerReport) []versionAt {
+	r, valid := *p.Region, pl.validEnd(p)
+	out := []versionAt{{p.Applied + 1, r.Epoch.Version}}
+	for _, g := range p.EntriesAbove(p.Applied) {
+		if g.First > valid {
+			break
+		}
+		r.Epoch = raftstate.Epoch{ConfVer: max(r.Epoch.ConfVer, g.Epoch.ConfVer),
+			Version: max(r.Epoch.Version, g.Epoch.Version)}
+		if g.Changes(r.Epoch) {
+			r, _, _ = r.After(p.State, g.Admin)
+		}
+		if r.Epoch.Version > out[len(out)-1].version {
+			out = append(out, versionAt{g.First + 1, r.Epoch.Version})
+		}
+	}
+	return out
+}
+
+// validEnd returns the last entry of a copy that is committed, or may be. If another log has a
+// newer term, the entry must be in that log: a leader has all committed entries of earlier terms.
+// A log that has an entry of a term also has all earlier entries of that term.
+func (pl *planner) validEnd(p *plan.PeerReport) uint64 {
+	peers, newest := pl.sameHistory(p), uint64(0)
+	for _, o := range peers {
+		_, term := o.LogEnd()
+		newest = max(newest, term)
+	}
+	end, term := p.LogEnd()
+	if term == newest {
+		return end
+	}
+	end, _ = p.CommittedEnd()
+	for _, g := range p.EntriesAbove(end) {
+		if g.Kind == plan.GroupMissing {
+			continue
+		}
+		if g.Term >= newest {
+			end = g.Last
+		}
+		for _, o := range peers {
+			if _, term := o.LogEnd(); term == newest {
+				if last := lastOfTerm(o, g.Term); last >= g.First {
+					end = max(end, min(last, g.Last))
+				}
+			}
+		}
+	}
+	return end
+}
+
+// lastOfTerm returns the last entry of a term that a copy is known to have; 0 if there is none.
+func lastOfTerm(p *plan.PeerReport, term uint64) (index uint64) {
+	if p.Truncated.Term == term {
+		index = p.Truncated.Index
+	}
+	for _, g := range p.Log {
+		if g.Kind != plan.GroupMissing && g.Term == term {
+			index = max(index, g.Last)
+		}
+	}
+	return index
+}
+
+// lastWrite returns the last entry from which a copy has records, in its data or in its log.
+func (pl *planner) lastWrite(p *plan.PeerReport) uint64 {
+	last, valid := p.Applied, pl.validEnd(p)
+	for _, g := range p.EntriesAbove(p.Applied) {
+		if g.Write != nil && g.First <= valid {
+			last = min(g.Last, valid)
+		}
+	}
+	return last
+}

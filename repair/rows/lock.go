@@ -1,0 +1,113 @@
+package rows
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// held is the lock record of a copy, without the holders that have ended.
+type held struct {
+	mvcc.Lock // of a shared lock, that of its latest holder
+	raw       []byte
+	from      copied
+}
+
+// joinLock gives the own copy the lock that the key had before the damage, or none.
+func (j *joined) joinLock() error {
+	l := j.trueLock()
+	if l.raw != nil && l.NeedsDefault() {
+		if ok, err := j.bring(l.StartTS, l.from); err != nil {
+			return err
+		} else if !ok {
+			l.raw = nil
+		}
+	}
+	switch {
+	case bytes.Equal(l.raw, j.own.lock):
+	case l.raw == nil:
+		j.delete(scan.CFLock, j.own.key)
+	default:
+		j.put(scan.CFLock, j.own.key, l.raw)
+	}
+	return nil
+}
+
+// trueLock returns the lock of a copy whose locks are whole; its raw is nil if there is none.
+// Without such a copy, it returns the latest lock that is not known to have ended.
+func (j *joined) trueLock() (latest held) {
+	for _, c := range j.copies() {
+		if !c.whole.Locks {
+			continue
+		}
+		if l, _ := j.own.holder(); c.someLocks && c.lock == nil &&
+			l.Type != mvcc.LockPut && l.Type != mvcc.LockDelete {
+			c = j.own // the whole copy does not tell
+		}
+		return c.open(j.recorded)
+	}
+	for _, c := range j.copies() {
+		if l := c.open(j.ended); l.raw != nil && (latest.raw == nil || l.after(latest)) {
+			latest = l
+		}
+	}
+	return latest
+}
+
+// open returns the lock of a copy without the holders that have ended. A record that does not
+// decode stays as it is.
+func (c copied) open(ended func(l mvcc.Lock, shared bool) bool) held {
+	h := held{raw: c.lock, from: c}
+	locks, shared, err := mvcc.ParseLocks(c.lock)
+	if err != nil || len(locks) == 0 {
+		return h
+	}
+	drop := func(l mvcc.Lock) bool { return ended(l, shared) }
+	left := slices.DeleteFunc(slices.Clone(locks), drop)
+	if len(left) == 0 {
+		return held{}
+	}
+	h.Lock = slices.MaxFunc(left, compareLocks)
+	if len(left) < len(locks) {
+		if raw, _, err := mvcc.RemoveShared(c.lock, drop); err == nil {
+			h.raw = raw
+		}
+	}
+	return h
+}
+
+// recorded tells whether a copy has the commit record or the rollback record of a lock.
+func (j *joined) recorded(l mvcc.Lock, _ bool) bool {
+	return j.any(func(v version) bool {
+		return v.StartTS == l.StartTS || v.OverlappedRollback && v.ts == l.StartTS
+	})
+}
+
+// ended tells whether the records of this key show that a lock was deleted: its transaction has a
+// record, or another one has committed later. Only holders of a shared lock commit side by side.
+//
+// A lock from before j.resolved has ended, too. It stays if its commit record may be lost: then the
+// lock has the only copy of the change.
+func (j *joined) ended(l mvcc.Lock, shared bool) bool {
+	return j.recorded(l, shared) || j.any(func(v version) bool {
+		return v.ts > max(l.StartTS, l.ForUpdateTS) &&
+			(v.changesRow() || v.Type == mvcc.WriteLock && !shared)
+	}) || l.StartTS < j.resolved &&
+		slices.ContainsFunc(j.copies(), func(c copied) bool { return c.whole.Writes })
+}
+
+func (h held) after(o held) bool { return compareLocks(h.Lock, o.Lock) > 0 }
+
+// compareLocks orders the locks of one key by when they were written. A prewritten lock counts as
+// later than any pessimistic one, which can end without a record and stands for no data. A
+// transaction that writes its lock again only raises the numbers in it.
+func compareLocks(a, b mvcc.Lock) int {
+	return cmp.Or(cmp.Compare(plan.Btoi(b.Pessimistic()), plan.Btoi(a.Pessimistic())),
+		cmp.Compare(max(a.StartTS, a.ForUpdateTS), max(b.StartTS, b.ForUpdateTS)),
+		cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.MinCommitTS, b.MinCommitTS),
+		cmp.Compare(len(a.RollbackTS), len(b.RollbackTS)), cmp.Compare(a.TTL, b.TTL))
+}
