@@ -303,6 +303,8 @@ const (
 	AskSums QuestionKind = "sums"
 	// AskRows asks a store for the rows of its copy where they differ from these sums.
 	AskRows QuestionKind = "rows"
+	// AskRowsAfter is AskRows for a copy that lags: its rows as they are after the Entries.
+	AskRowsAfter QuestionKind = "rows-after"
 )
 
 // Question asks stores for facts that the planner needs before the plan is final.
@@ -323,7 +325,8 @@ type Question struct {
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
 	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
 
-	Void []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
+	Void    []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
+	Entries [][]byte  `json:"entries,omitempty"`      // AskRowsAfter: they continue the log
 }
 
 // Range is a part of the key space, as encoded keys and as text.

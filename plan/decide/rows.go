@@ -180,6 +180,8 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 		a := pl.Answer(q.ID, t.copy.StoreID)
 		if a == nil {
 			pl.ask[q.ID] = q
+		}
+		if a == nil || slices.ContainsFunc(others, func(w wholeSpans) bool { return w.asked }) {
 			return nil, whole
 		}
 		ask.Spans, ask.Sums = nil, a.Sums
@@ -192,8 +194,11 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 		q := ask
 		q.Stores, q.RegionID, q.Void = []uint64{p.StoreID}, p.RegionID, pl.void(p)
 		q.ID = fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
-		if len(q.Void) > 0 {
-			q.ID += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void)).String()
+		if q.Entries = others[i].entries; len(q.Entries) > 0 {
+			q.Kind = plan.AskRowsAfter
+		}
+		if len(q.Void)+len(q.Entries) > 0 {
+			q.ID += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void, len(q.Entries))).String()
 		}
 		a := pl.Answer(q.ID, p.StoreID)
 		if a == nil {
@@ -242,100 +247,4 @@ func (pl *planner) locksResolved() (ts mvcc.TS) {
 		return 0
 	}
 	return ts
-}
-
-// wholeSpans are the spans in which a copy lacks no write record, and those in which it lacks no
-// lock.
-type wholeSpans struct{ writes, locks []plan.Span }
-
-func (w wholeSpans) at(s plan.Span) plan.Whole {
-	return plan.Whole{Writes: has(w.writes, s), Locks: has(w.locks, s)}
-}
-
-// wholes returns where the kept copy is whole, and where each copy of t.from is. The records may be
-// in the unapplied writes of their logs.
-func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
-	w, all := t.copy, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
-	others = make([]wholeSpans, len(t.from))
-	end := max(t.after.index, pl.group(w.RegionID).known)
-	for _, p := range t.from {
-		if p.RegionID == w.RegionID {
-			end = max(end, pl.lastWrite(p))
-		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || pl.lacksMerge(all) {
-			return own, others // the keys went on in another region
-		}
-	}
-	if !t.behind && t.after.index == end {
-		own.writes = outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
-		own.locks = outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
-	}
-	for i, p := range t.from {
-		log := pl.follow(p)
-		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
-			log.stop != "" || min(log.index, pl.validEnd(p)) < end ||
-			!sameLog(p, w, t.after.index) ||
-			slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g plan.LogGroup) bool {
-				return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
-					g.Admin != nil && g.Admin.Type.Checks().Version
-			}) {
-			continue
-		}
-		var in []plan.Span
-		for _, s := range t.spans {
-			if s, ok := s.Cut(p.Region.StartKey, p.Region.EndKey); ok {
-				in = append(in, s)
-			}
-		}
-		others[i] = wholeSpans{writes: outside(in, p.Holes(plan.CFWrite)),
-			locks: outside(in, p.Holes(plan.CFLock))}
-	}
-	return own, others
-}
-
-// pieces cuts spans so that each copy is whole in all of a piece, or nowhere in it.
-func pieces(spans []plan.Span, copies []wholeSpans) (out []plan.Span) {
-	var borders []string
-	for _, c := range copies {
-		for _, s := range slices.Concat(c.writes, c.locks) {
-			borders = append(borders, string(s.Start), string(s.End))
-		}
-	}
-	slices.Sort(borders)
-	for _, s := range spans {
-		for _, b := range borders {
-			if at := raftstate.Key(b); b > string(s.Start) && plan.StartBeforeEnd(at, s.End) {
-				out, s.Start = append(out, plan.Span{Start: s.Start, End: at}), at
-			}
-		}
-		out = append(out, s)
-	}
-	return out
-}
-
-// outside returns the parts of some spans that are outside of others.
-func outside(spans, others []plan.Span) []plan.Span {
-	for _, o := range others {
-		var left []plan.Span
-		for _, s := range spans {
-			if !plan.Overlaps(s.Start, s.End, o.Start, o.End) {
-				left = append(left, s)
-				continue
-			}
-			if string(s.Start) < string(o.Start) {
-				left = append(left, plan.Span{Start: s.Start, End: o.Start})
-			}
-			if plan.CompareEnds(o.End, s.End) < 0 {
-				left = append(left, plan.Span{Start: o.End, End: s.End})
-			}
-		}
-		spans = left
-	}
-	return spans
-}
-
-// has tells whether one of the spans covers s.
-func has(spans []plan.Span, s plan.Span) bool {
-	return slices.ContainsFunc(spans, func(o plan.Span) bool {
-		return plan.Covers(o.Start, o.End, s.Start, s.End)
-	})
 }

@@ -35,7 +35,7 @@ func (c *simCluster) answer(in plan.Input, q *plan.Question) *plan.Answer {
 	case plan.AskSums:
 		a.Sums = c.sums(p, q)
 		return a
-	case plan.AskRows:
+	case plan.AskRows, plan.AskRowsAfter:
 		a.Rows = c.rows(p, q)
 		return a
 	}
@@ -79,9 +79,16 @@ func (c *simCluster) rows(p *simPeer, q *plan.Question) (out []plan.Rows) {
 		if len(q.Sums) > 0 && p.span.has('a'+byte(k)) {
 			d[k] = c.store(p.store).data[k]
 		}
+		var log []*simEntry
 		for i := p.applied + 1; i <= p.last(); i++ {
-			if e := p.at(i); p.readable(i) && e.write != nil && !e.ingest &&
-				e.write.key == 'a'+byte(k) {
+			if p.readable(i) && !slices.ContainsFunc(q.Void, func(v plan.Indexes) bool {
+				return v.First <= i && i <= v.Last
+			}) {
+				log = append(log, p.at(i))
+			}
+		}
+		for _, e := range append(log, c.entriesOf(q.Entries)...) {
+			if e.write != nil && !e.ingest && e.write.key == 'a'+byte(k) {
 				d.put(e.write)
 			}
 		}

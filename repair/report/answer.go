@@ -43,7 +43,7 @@ func (c *collector) answers(ctx context.Context) error {
 		case plan.AskSums:
 			a.Here, a.RegionID = true, q.RegionID
 			a.Sums, err = rows.Sums(c.s, q)
-		case plan.AskRows:
+		case plan.AskRows, plan.AskRowsAfter:
 			err = c.rows(a, q)
 		default:
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",

@@ -84,7 +84,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 	for _, c := range q.Sums {
 		spans = append(spans, c.Span)
 	}
-	log, err := logged(s, region, spans, q.Void)
+	log, err := logged(s, region, spans, q)
 	if err != nil {
 		return nil, err
 	}

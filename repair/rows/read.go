@@ -211,50 +211,72 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 
 // logged returns the rows that the readable unapplied entries of a log write in the given spans.
 // Entries behind a hole, or behind a merge that cannot be finished, are never applied. But their
-// commit records show what clients were told. The void entries have no effect.
-func logged(s *scan.Store, r scan.Region, spans []plan.Span, void []plan.Indexes) ([]*row, error) {
+// commit records show what clients were told. The question names the entries that do not count, and
+// has those that continue the log.
+func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.Question) ([]*row, error) {
 	raft, err := s.RaftStateOf(r.ID)
-	if err != nil || raft == nil || r.Apply == nil {
+	if err != nil || r.Apply == nil {
 		return nil, err
 	}
-	rows := map[string]*row{}
-	d := raftstate.Derive(raft, r.Apply)
-	back := flashback{on: r.State.Region.IsInFlashback, next: d.Applied + 1}
-	err = raftlog.Readable(s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), s.Met,
-		func(e raftstate.Entry) error {
-			cmd, err := raftstate.Decode(e)
-			if err != nil {
-				return nil
-			}
-			if back.reach(e.Index); slices.ContainsFunc(void, func(v plan.Indexes) bool {
-				return v.First <= e.Index && e.Index <= v.Last
-			}) || !back.allows(cmd) {
-				return nil
-			}
-			for _, q := range cmd.Requests {
-				if q.Op != raftstate.OpPut && q.Op != raftstate.OpDelete {
-					continue
-				}
-				key, ts, ok := split(q.CF, append([]byte{mvcc.DataPrefix}, q.Key...))
-				if !ok || !slices.ContainsFunc(spans, func(s plan.Span) bool {
-					return within(s, key)
+	l := logRows{spans: spans, rows: map[string]*row{},
+		flashback: flashback{on: r.State.Region.IsInFlashback, next: r.Apply.AppliedIndex + 1}}
+	if raft != nil {
+		d := raftstate.Derive(raft, r.Apply)
+		err = raftlog.Readable(s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), s.Met,
+			func(e raftstate.Entry) error {
+				if l.reach(e.Index); !slices.ContainsFunc(q.Void, func(v plan.Indexes) bool {
+					return v.First <= e.Index && e.Index <= v.Last
 				}) {
-					continue
+					l.add(e)
 				}
-				x := rows[string(key)]
-				if x == nil {
-					x = newRow(key)
-					rows[string(key)] = x
-				}
-				if q.Op == raftstate.OpPut {
-					x.add(q.CF, ts, bytes.Clone(q.Value))
-				} else if q.CF == scan.CFLock {
-					x.lock, x.unlocked = nil, true
-				}
-			}
-			return nil
-		})
-	return sorted(rows), err
+				return nil
+			})
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, raw := range q.Entries {
+		e, err := raftstate.ParseEntry(raw)
+		if err != nil {
+			return nil, err
+		}
+		l.add(e)
+	}
+	return sorted(l.rows), nil
+}
+
+// logRows collects the rows that log entries write in some spans.
+type logRows struct {
+	flashback
+	spans []plan.Span
+	rows  map[string]*row
+}
+
+// add takes the next entry. It ignores one that does not decode.
+func (l *logRows) add(e raftstate.Entry) {
+	cmd, err := raftstate.Decode(e)
+	if err != nil || !l.allows(cmd) {
+		return
+	}
+	for _, q := range cmd.Requests {
+		if q.Op != raftstate.OpPut && q.Op != raftstate.OpDelete {
+			continue
+		}
+		key, ts, ok := split(q.CF, append([]byte{mvcc.DataPrefix}, q.Key...))
+		if !ok || !slices.ContainsFunc(l.spans, func(s plan.Span) bool { return within(s, key) }) {
+			continue
+		}
+		x := l.rows[string(key)]
+		if x == nil {
+			x = newRow(key)
+			l.rows[string(key)] = x
+		}
+		if q.Op == raftstate.OpPut {
+			x.add(q.CF, ts, bytes.Clone(q.Value))
+		} else if q.CF == scan.CFLock {
+			x.lock, x.unlocked = nil, true
+		}
+	}
 }
 
 // flashback follows the state of a region's flashback through its log.

@@ -176,6 +176,14 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			sstOn("rrr", 6, w("a1", 'P', 1, 2, "old")),
 			sstOn("rrr", 6, l("y1", 'P', 1, "a1", "deleted")),
 			sstOn("drr", 5, l("y1", 'S', 130, "y1", ""))}},
+		// The other replicas lack the last entry, which locks y2.
+		{name: "old-lock-and-lagging-replicas", want: "a1=old a2=new y2=new", pd: published,
+			ssts: ssts{
+				sstOn("rrr", 6, w("a1", 'P', 1, 2, "old"), w("a2", 'P', 140, 141, "new")),
+				sstOn("rrr", 6, l("y1", 'P', 1, "a1", "deleted")),
+				sstOn("drr", 5, l("y1", 'S', 130, "y1", ""), l("y3", 'S', 130, "y1", ""))},
+			entries: []addedEntry{{stores: "0",
+				puts: []plan.Record{l("y2", 'P', 140, "a2", "new")}}}},
 		{name: "old-primary-lock-of-deleted-row", want: "a1=old", pd: published, ssts: ssts{
 			sstOn("rrr", 6, w("a1", 'P', 1, 2, "old")),
 			sstOn("rrr", 6, l("y1", 'P', 1, "y1", "deleted", "a1")),
@@ -224,7 +232,8 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 					}
 				}
 			}
-			if got := addedRows(t, mem, dirs[0]); got != c.want {
+			// The view does not read unapplied entries.
+			if got := addedRows(t, mem, dirs[0]); got != c.want && c.entries == nil {
 				t.Fatalf("before the damage: %q, want %q", got, c.want)
 			}
 			o := repair.TogetherOptions{Command: "recover", Now: now, Threads: 2, Version: "test",

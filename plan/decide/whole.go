@@ -1,0 +1,147 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// wholeSpans are the spans in which a copy lacks no write record, and those in which it lacks no
+// lock.
+type wholeSpans struct {
+	writes, locks []plan.Span
+	// entries are the log entries that the copy needs for that. asked: they have yet to come.
+	entries [][]byte
+	asked   bool
+}
+
+func (w wholeSpans) at(s plan.Span) plan.Whole {
+	return plan.Whole{Writes: has(w.writes, s), Locks: has(w.locks, s)}
+}
+
+// wholes returns where the kept copy is whole, and where each copy of t.from is. The records may be
+// in the unapplied writes of their logs.
+func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
+	w, all := t.copy, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
+	others = make([]wholeSpans, len(t.from))
+	end := max(t.after.index, pl.group(w.RegionID).known)
+	for _, p := range t.from {
+		if p.RegionID == w.RegionID {
+			end = max(end, pl.lastWrite(p))
+		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || pl.lacksMerge(all) {
+			return own, others // the keys went on in another region
+		}
+	}
+	if !t.behind && t.after.index == end {
+		own.writes = outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
+		own.locks = outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
+	}
+	for i, p := range t.from {
+		log := pl.follow(p)
+		last := min(log.index, pl.validEnd(p))
+		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
+			log.stop != "" || !sameLog(p, w, min(last, t.after.index)) ||
+			slices.ContainsFunc(p.EntriesAbove(p.Applied), beyondRows) {
+			continue
+		}
+		if last < end && !pl.catchUp(&others[i], p, last, end) {
+			continue
+		}
+		var in []plan.Span
+		for _, s := range t.spans {
+			if s, ok := s.Cut(p.Region.StartKey, p.Region.EndKey); ok {
+				in = append(in, s)
+			}
+		}
+		others[i].writes = outside(in, p.Holes(plan.CFWrite))
+		others[i].locks = outside(in, p.Holes(plan.CFLock))
+	}
+	return own, others
+}
+
+// beyondRows tells whether log entries have an effect on the data that their records do not show.
+func beyondRows(g plan.LogGroup) bool {
+	return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
+		g.Admin != nil && g.Admin.Type.Checks().Version
+}
+
+// maxLag is how many log entries a plan sends to a copy that lags.
+const maxLag = 10_000
+
+// catchUp gets the entries (last, end] for a copy from another log; false if no log has them. Under
+// load, most copies lack the last entries of the leader. Without them they could not tell whether a
+// record is deleted, or has yet to come.
+func (pl *planner) catchUp(to *wholeSpans, p *plan.PeerReport, last, end uint64) bool {
+	if end-last > maxLag {
+		return false
+	}
+	for _, o := range pl.sameHistory(p) {
+		if min(reachOf(o, last), pl.validEnd(o)) < end || !sameLog(p, o, last) ||
+			slices.ContainsFunc(between(o.Log, last, end), func(g plan.LogGroup) bool {
+				return beyondRows(g) || g.Kind == plan.GroupOpaque ||
+					g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
+			}) {
+			continue
+		}
+		q := logQuestion(o.RegionID, o.StoreID, last+1, end)
+		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
+		if a := pl.Answer(q.ID, o.StoreID); a == nil {
+			pl.ask[q.ID], to.asked = q, true
+			return true
+		} else if uint64(len(a.Entries)) == end-last {
+			to.entries = a.Entries
+			return true
+		}
+	}
+	return false
+}
+
+// pieces cuts spans so that each copy is whole in all of a piece, or nowhere in it.
+func pieces(spans []plan.Span, copies []wholeSpans) (out []plan.Span) {
+	var borders []string
+	for _, c := range copies {
+		for _, s := range slices.Concat(c.writes, c.locks) {
+			borders = append(borders, string(s.Start), string(s.End))
+		}
+	}
+	slices.Sort(borders)
+	for _, s := range spans {
+		for _, b := range borders {
+			if at := raftstate.Key(b); b > string(s.Start) && plan.StartBeforeEnd(at, s.End) {
+				out, s.Start = append(out, plan.Span{Start: s.Start, End: at}), at
+			}
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// outside returns the parts of some spans that are outside of others.
+func outside(spans, others []plan.Span) []plan.Span {
+	for _, o := range others {
+		var left []plan.Span
+		for _, s := range spans {
+			if !plan.Overlaps(s.Start, s.End, o.Start, o.End) {
+				left = append(left, s)
+				continue
+			}
+			if string(s.Start) < string(o.Start) {
+				left = append(left, plan.Span{Start: s.Start, End: o.Start})
+			}
+			if plan.CompareEnds(o.End, s.End) < 0 {
+				left = append(left, plan.Span{Start: o.End, End: s.End})
+			}
+		}
+		spans = left
+	}
+	return spans
+}
+
+// has tells whether one of the spans covers s.
+func has(spans []plan.Span, s plan.Span) bool {
+	return slices.ContainsFunc(spans, func(o plan.Span) bool {
+		return plan.Covers(o.Start, o.End, s.Start, s.End)
+	})
+}
