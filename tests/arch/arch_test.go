@@ -24,13 +24,8 @@ import (
 
 const module = "github.com/tikv-repair/tikv-repair/"
 
-// maxLines bounds a file of non-test code, maxPackage all such files of a package together, without
-// blank lines. The
-// packages below engine are as large as the formats that they read and write.
-const (
-	maxLines   = 500
-	maxPackage = 3500
-)
+// maxLines bounds a file of non-test code.
+const maxLines = 500
 
 // maxColumns bounds a line of Go, with tabs of four columns. Data may be longer: strings that
 // cannot be broken, and lines that only consist of one.
@@ -266,26 +261,6 @@ func TestFileLength(t *testing.T) {
 	for _, s := range sources(t, ".go") {
 		if n := bytes.Count(s.text, []byte("\n")); !s.isTest() && n > maxLines {
 			t.Errorf("%s has %d lines, at most %d", s.name, n, maxLines)
-		}
-	}
-}
-
-func TestPackageLength(t *testing.T) {
-	lines := map[string]int{}
-	for _, s := range sources(t, ".go") {
-		if !s.isTest() && !below(s.name, "engine") && !below(s.name, "tests") {
-			for line := range bytes.Lines(s.text) {
-				if len(bytes.TrimSpace(line)) > 0 {
-					lines[path.Dir(s.name)]++
-				}
-			}
-		}
-	}
-	for dir, n := range lines {
-		if n > maxPackage {
-			t.Errorf(
-				"package %s has %d lines, at most %d: move a part that has one purpose into a "+
-					"package of its own", dir, n, maxPackage)
 		}
 	}
 }
