@@ -15,12 +15,14 @@ import (
 // and the answers to an earlier plan. Fill it line by line with Add, and call Close after the last
 // line. The order of the reports does not matter.
 type Input struct {
-	Stores  []*StoreReport
-	Peers   []*PeerReport // live ones, and those without a range
-	Tombs   []Tombstone
-	Locks   []*LockReport
-	Answers []*Answer
-	PD      []*PDReport
+	Stores   []*StoreReport
+	Peers    []*PeerReport // live ones, and those without a range
+	Tombs    []Tombstone
+	Locks    []*LockReport
+	Activity map[RegionStore]Activity
+	Logged   []*LoggedTxn
+	Answers  []*Answer
+	PD       []*PDReport
 	// Tables are the names of tables and partitions, by id.
 	Tables map[int64]TableName
 
@@ -64,7 +66,7 @@ func (in *Input) AddPeer(p *PeerReport) {
 		return
 	}
 	if n := len(in.Stores); n > 0 {
-		if in.Stores[n-1].ToTS == 0 {
+		if in.Stores[n-1].ToTS == 0 && !in.Stores[n-1].Consistent {
 			p.joinApplied()
 		}
 		if in.Stores[n-1].Salvaged && p.Gaps == "" {

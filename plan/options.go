@@ -18,8 +18,11 @@ type Options struct {
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind
-	SafePoint     mvcc.TS // as stated by the operator; 0: not stated
-	GCNeverRan    bool    // as stated by the operator
+	// Consistent rewinds to the newest time at which all regions are complete, if any commit is
+	// later. If ToTS is set, an earlier plan has found this time.
+	Consistent bool
+	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
+	GCNeverRan bool    // as stated by the operator
 	// AllocID is the highest id that PD may have allocated, as stated by the operator; 0: not
 	// stated.
 	AllocID uint64

@@ -26,12 +26,13 @@ type Plan struct {
 	Tool      string `json:"tool"`
 	Made      string `json:"made"` // RFC 3339, as given by the caller
 	ClusterID uint64 `json:"cluster_id"`
-	// Final is true if apply may execute the plan. A plan with questions is not final: run collect
-	// --answer on each store that the questions name, then plan again with the answers.
+	// Final is true if apply may execute the plan: all its questions are optional. To answer them,
+	// run collect --answer on each store that they name, then plan again with the answers.
 	Final bool `json:"final"`
 
 	ToTS            mvcc.TS `json:"to_ts,omitempty"` // 0: no rewind
 	ToTime          string  `json:"to_time,omitempty"`
+	Consistent      bool    `json:"to_consistent,omitempty"`     // the planner has chosen ToTS
 	SafePoint       mvcc.TS `json:"safe_point,omitempty"`        // the highest known one, with ToTS
 	GCNeverRan      bool    `json:"gc_never_ran,omitempty"`      // PD proves that there is no safe point
 	SafePointSource string  `json:"safe_point_source,omitempty"` // who states the safe point
@@ -48,9 +49,11 @@ type Plan struct {
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
 	Questions []Question       `json:"questions,omitempty"` // by id
 	Summary   Summary          `json:"summary"`
-	Problems  []problem.JSON   `json:"problems"` // sorted; accepted ones included
-	Forced    []string         `json:"forced,omitempty"`
-	Floors    Floors           `json:"floors"`
+	// Consistency is nil in plans of older versions.
+	Consistency *Consistency   `json:"consistency,omitempty"`
+	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included
+	Forced      []string       `json:"forced,omitempty"`
+	Floors      Floors         `json:"floors"`
 
 	// PD is nil when the plan was made without PD. restart.Steps(RestartOf(plan)) lists the steps
 	// after the repair.
@@ -99,7 +102,7 @@ const (
 )
 
 // Action is the change to one region on one store. It is one edit, in this order: Apply, Join,
-// DeleteData, then the records.
+// DeleteData, Commits, then the records.
 //
 // apply executes the action if the peer's fingerprint is Old. If the records are New and the
 // journal is that of this plan, the action is done already. In all other cases, apply refuses.
@@ -116,6 +119,8 @@ type Action struct {
 	// DeleteData deletes all records in the range of a new empty region from default, lock and
 	// write.
 	DeleteData bool `json:"delete_data,omitempty"`
+	// Commits are keys of committed transactions that clients could not commit themselves.
+	Commits []LockCommit `json:"commit_locks,omitempty"`
 	// Strategy is for the unapplied entries, those above New.Applied. KeepWrites changes
 	// neither the log nor its indexes.
 	Strategy UnappliedStrategy `json:"tail,omitempty"`
@@ -289,44 +294,6 @@ type LostEntries struct {
 	MinCommitTS mvcc.TS `json:"min_commit_ts,omitempty"`
 	MaxCommitTS mvcc.TS `json:"max_commit_ts,omitempty"`
 	Why         string  `json:"why"`
-}
-
-// QuestionKind is the kind of a question.
-type QuestionKind string
-
-const (
-	// AskKey asks a store for its facts about one transaction at one key.
-	AskKey QuestionKind = "key"
-	// AskLog asks a store for entries of a region's raft log.
-	AskLog QuestionKind = "log"
-	// AskSums asks the store of a kept copy with gaps for sums of its rows.
-	AskSums QuestionKind = "sums"
-	// AskRows asks a store for the rows of its copy where they differ from these sums.
-	AskRows QuestionKind = "rows"
-	// AskRowsAfter is AskRows for a copy that lags: its rows as they are after the Entries.
-	AskRowsAfter QuestionKind = "rows-after"
-)
-
-// Question asks stores for facts that the planner needs before the plan is final.
-type Question struct {
-	ID     string       `json:"question_id"`
-	Kind   QuestionKind `json:"kind"`
-	Stores []uint64     `json:"stores"` // the stores that have to answer
-	Reason string       `json:"reason"`
-
-	Key     raftstate.Key `json:"key,omitempty"`      // AskKey: raw user key
-	StartTS mvcc.TS       `json:"start_ts,omitempty"` // AskKey: the transaction
-
-	RegionID uint64 `json:"region_id,omitempty"` // all others
-	First    uint64 `json:"first,omitempty"`     // AskLog: the first entry
-	Last     uint64 `json:"last,omitempty"`      // AskLog: the last entry
-
-	Spans     []Span   `json:"spans,omitempty"`      // AskSums
-	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
-	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
-
-	Void    []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
-	Entries [][]byte  `json:"entries,omitempty"`      // AskRowsAfter: they continue the log
 }
 
 // Range is a part of the key space, as encoded keys and as text.

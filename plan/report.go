@@ -13,20 +13,23 @@ import (
 )
 
 // ReportFormat is the version of the lines of a report. Add also reads older versions. Format 1 has
-// no names of tables, and names the stored ends of each log, which a plan does not need.
-const ReportFormat = 2
+// no names of tables, and names the stored ends of each log, which a plan does not need. Formats 1
+// and 2 have no "activity" and "txn" lines, and locks only with a T.
+const ReportFormat = 3
 
 // The kinds of lines of a report. A report is JSON lines. The "store" line is the first, and the
-// "end" line the last. Between them, "region", "schema", "lock" and "answer" lines come in any
-// order. A "pd" line is a report of its own. One stream may contain several reports.
+// "end" line the last. The other lines come between them, in any order. A "pd" line is a report of
+// its own. One stream may contain several reports.
 const (
-	LineStore  = "store"
-	LineRegion = "region"
-	LineSchema = "schema"
-	LineLock   = "lock"
-	LineAnswer = "answer"
-	LinePD     = "pd"
-	LineEnd    = "end"
+	LineStore    = "store"
+	LineRegion   = "region"
+	LineSchema   = "schema"
+	LineLock     = "lock"
+	LineActivity = "activity"
+	LineTxn      = "txn"
+	LineAnswer   = "answer"
+	LinePD       = "pd"
+	LineEnd      = "end"
 )
 
 // Fingerprint is the first half of a SHA-256 of the bytes that a decision was made from. Its text
@@ -118,8 +121,11 @@ type StoreReport struct {
 	// SafePoint is the GC safe point that the operator stated or the store knows. 0: not known.
 	SafePoint mvcc.TS `json:"safe_point,omitempty"`
 	// ToTS is the T that the report was made for: it has the locks with start_ts ≤ T. 0: there was
-	// no T, and the report has no locks.
+	// no T. Then it has the locks of primary keys and of async commits, and of all others one for
+	// each transaction and region.
 	ToTS mvcc.TS `json:"to_ts,omitempty"`
+	// Consistent is true if the report was made for a T that the planner has yet to find.
+	Consistent bool `json:"to_consistent,omitempty"`
 
 	Collected string `json:"collected,omitempty"` // RFC 3339; for people
 	DataDir   string `json:"data_dir,omitempty"`  // for people
@@ -133,10 +139,16 @@ type StoreReport struct {
 	// FailedBefore are the stores that earlier repairs counted as failed for good. If one of them
 	// comes back, its data are old.
 	FailedBefore []uint64 `json:"failed_before,omitempty"`
+	// Earlier is the doubt that the last repair has left about the transactions, if TiKV has not
+	// run since. The repair has removed some evidence for it, such as the lost peers.
+	Earlier *Consistency `json:"earlier_repair,omitempty"`
 	// MendDeleted: a mend that can be undone has deleted replicas from the store.
 	MendDeleted bool           `json:"mend_deleted,omitempty"`
 	Problems    []problem.JSON `json:"problems,omitempty"`
 }
+
+// HasActivity tells whether the report has the evidence for Consistency.
+func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
 
 // The engines. tikv-repair can repair only EngineV1. EngineV2 is partitioned-raft-kv.
 const (
@@ -299,8 +311,8 @@ type LogGroup struct {
 // Entries is the number of entries.
 func (g LogGroup) Entries() uint64 { return g.Last - g.First + 1 }
 
-// LockReport is one lock with start_ts ≤ T, or one inner lock of a shared lock. Pessimistic and
-// shared locks are not reported, because a repair always removes them.
+// LockReport is one prewritten lock: see StoreReport.ToTS. Pessimistic and shared locks are not
+// reported, because they hold no data.
 type LockReport struct {
 	Kind     string        `json:"kind"` // LineLock
 	StoreID  uint64        `json:"store_id"`
@@ -388,56 +400,15 @@ type ServiceSafePoint struct {
 	Expires   int64   `json:"expired_at,omitempty"` // Unix seconds
 }
 
-// Answer is the answer of one store to one question of a plan. A store without a replica of the
-// region answers with Here = false. Its answer shows that the store was asked.
-type Answer struct {
-	Kind     string `json:"kind"` // LineAnswer
-	StoreID  uint64 `json:"store_id"`
-	Question string `json:"question_id"`
-	PlanID   string `json:"plan_id"`
-	// Fingerprint is that of the store at the time of the answer. The planner refuses an answer if
-	// the store has changed since its report.
-	Fingerprint Fingerprint `json:"fingerprint"`
-
-	// RegionID is the region of the key.
-	RegionID uint64 `json:"region_id,omitempty"`
-	Here     bool   `json:"here"`
-	// Facts about the transaction of the question at its key, in index order: from the data (Index
-	// 0), and from the unapplied entries (Index of the entry).
-	Facts []KeyFact `json:"facts,omitempty"`
-	// Entries are the log entries that the question asks for, up to the first one that cannot be
-	// read.
-	Entries [][]byte `json:"entries,omitempty"`
-	// Sums answer AskSums; Rows answer AskRows.
-	Sums []RowSum `json:"sums,omitempty"`
-	Rows []Rows   `json:"rows,omitempty"`
-}
-
-// KeyFact is one thing that is known about a transaction at one key. Exactly one of Commit,
-// Rollback, Lock, Unlock is set.
-type KeyFact struct {
-	// 0: in the data; else the index of the unapplied entry
-	Index  uint64      `json:"index,omitempty"`
-	Commit *CommitFact `json:"commit,omitempty"`
-	// Rollback is true for a Rollback record, or an overlapped rollback flag, at start_ts.
-	Rollback bool        `json:"rollback,omitempty"`
-	Lock     *LockReport `json:"lock,omitempty"`   // also a pessimistic one: type S
-	Unlock   bool        `json:"unlock,omitempty"` // an entry deletes the key's lock
-}
-
-// CommitFact is a Put, Delete or Lock record with the transaction's start_ts.
-type CommitFact struct {
-	CommitTS mvcc.TS `json:"commit_ts"`
-	Type     string  `json:"type"` // P, D, L
-}
-
 // EndReport is the last line of one store's report. Its counts show whether the report is complete.
 type EndReport struct {
 	Kind    string `json:"kind"` // LineEnd
 	StoreID uint64 `json:"store_id"`
 	Regions uint64 `json:"regions"`
 	Locks   uint64 `json:"locks"`
-	Answers uint64 `json:"answers"`
+	// Evidence counts the "activity" and "txn" lines.
+	Evidence uint64 `json:"evidence,omitempty"`
+	Answers  uint64 `json:"answers"`
 }
 
 // Lock returns the fields of the lock that decisions need.

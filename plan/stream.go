@@ -8,7 +8,8 @@ import (
 )
 
 // MarshalLine encodes a pointer to one of StoreReport, PeerReport, SchemaReport, LockReport,
-// Answer, PDReport, EndReport as a line, the newline included. Kind and format are filled in.
+// Activity, LoggedTxn, Answer, PDReport, EndReport as a line, the newline included. Kind and format
+// are filled in.
 func MarshalLine(v any) ([]byte, error) {
 	switch x := v.(type) {
 	case *StoreReport:
@@ -23,6 +24,10 @@ func MarshalLine(v any) ([]byte, error) {
 		x.Kind = LineSchema
 	case *LockReport:
 		x.Kind = LineLock
+	case *Activity:
+		x.Kind = LineActivity
+	case *LoggedTxn:
+		x.Kind = LineTxn
 	case *Answer:
 		x.Kind = LineAnswer
 	case *PDReport:
@@ -42,8 +47,8 @@ func MarshalLine(v any) ([]byte, error) {
 // lineKind returns the kind of a line. MarshalLine writes the kind first, so that most lines need
 // no full parse here.
 func lineKind(b []byte) (string, error) {
-	for _, k := range []string{LineRegion, LineLock, LineSchema, LineStore, LineAnswer, LinePD,
-		LineEnd} {
+	for _, k := range []string{LineRegion, LineLock, LineActivity, LineTxn, LineSchema, LineStore,
+		LineAnswer, LinePD, LineEnd} {
 		if bytes.HasPrefix(b, []byte(`{"kind":"`+k+`"`)) {
 			return k, nil
 		}
@@ -96,6 +101,25 @@ func (in *Input) Add(line []byte) error {
 		in.counts.Locks++
 		in.Locks = append(in.Locks, l)
 		return in.own("lock", l.StoreID)
+	case LineActivity:
+		a, err := decode[Activity](line)
+		if err != nil {
+			return err
+		}
+		if in.counts.Evidence++; in.Activity == nil {
+			in.Activity = map[RegionStore]Activity{}
+		}
+		a.Kind = LineActivity // frees the decoded string
+		in.Activity[RegionStore{Region: a.RegionID, Store: a.StoreID}] = *a
+		return in.own("replica", a.StoreID)
+	case LineTxn:
+		t, err := decode[LoggedTxn](line)
+		if err != nil {
+			return err
+		}
+		in.counts.Evidence++
+		in.Logged = append(in.Logged, t)
+		return in.own("transaction", t.StoreID)
 	case LineAnswer:
 		a, err := decode[Answer](line)
 		if err != nil {
@@ -152,10 +176,10 @@ func (in *Input) end(line []byte) error {
 	}
 	want := in.counts
 	if want.Kind = e.Kind; *e != want {
-		return fmt.Errorf("the report of store %d is incomplete: it has %d regions, %d locks and %d "+
-			"answers, but its end line says %d, %d and %d; run tikv-repair collect on that store "+
-			"again", want.StoreID, want.Regions, want.Locks, want.Answers, e.Regions, e.Locks,
-			e.Answers)
+		return fmt.Errorf("the report of store %d is incomplete: it has %d regions, %d locks, %d "+
+			"answers and %d other lines, but its end line says %d, %d, %d and %d; run tikv-repair "+
+			"collect on that store again", want.StoreID, want.Regions, want.Locks, want.Answers,
+			want.Evidence, e.Regions, e.Locks, e.Answers, e.Evidence)
 	}
 	in.open = nil
 	return nil

@@ -18,7 +18,7 @@ import (
 )
 
 // maxRounds is how often the stores answer questions of the plan.
-const maxRounds = 4
+const maxRounds = 8
 
 // open opens all stores. They stay open until the end: each is read once, and no server can start
 // on it meanwhile.
@@ -59,7 +59,8 @@ func (t *together) open(ctx context.Context) error {
 		if t.resumed || rewind && t.damaged == nil {
 			continue
 		}
-		if err := s.healSelf(t.o.Threads, t.o.Quick); err != nil {
+		quick := t.o.Quick || t.findsT() || t.o.Command == "reset"
+		if err := s.healSelf(t.o.Threads, quick); err != nil {
 			return t.stoppedAt(s.Layout.Dir, err)
 		}
 		t.res.Unread = t.res.Unread || s.unread
@@ -149,25 +150,35 @@ func (t *together) decide(ctx context.Context) error {
 		}
 	}
 	in.PD = append(in.PD, t.o.PD...)
-	for round := 0; ; round++ {
-		p, err := MakePlan(in, t.o.Plan)
-		if err != nil {
-			return err
-		}
-		if t.plan = p; t.o.Reports != nil {
-			t.o.Reports(&in)
-		}
-		if len(p.Questions) == 0 || round == maxRounds {
-			break
-		}
+	o := t.o.Plan
+	o.Consistent = o.Consistent && !t.findsT()
+	p, err := planWithAnswers(&in, o, func(in *plan.Input, o report.Options) error {
 		t.o.Say("the plan has %s to the stores",
-			text.Plural(len(p.Questions), "question", "questions"))
-		if err := t.collect(ctx, &in, report.Options{Questions: p.Questions,
-			PlanID: p.PlanID}); err != nil {
-			return err
-		}
+			text.Plural(len(o.Questions), "question", "questions"))
+		return t.collect(ctx, in, o)
+	})
+	if err != nil {
+		return err
+	}
+	if t.plan = p; t.o.Reports != nil {
+		t.o.Reports(&in)
 	}
 	return nil
+}
+
+// planWithAnswers makes a plan. As long as it has questions, answer adds the answers to in, and the
+// planner starts again.
+func planWithAnswers(in *plan.Input, o plan.Options,
+	answer func(*plan.Input, report.Options) error) (*plan.Plan, error) {
+	for round := 0; ; round++ {
+		p, err := MakePlan(*in, o)
+		if err != nil || len(p.Questions) == 0 || round == maxRounds {
+			return p, err
+		}
+		if err := answer(in, report.Options{Questions: p.Questions, PlanID: p.PlanID}); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // MakePlan makes a plan. If the problems allow no plan, MakePlan returns an error.
@@ -189,7 +200,8 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 // collect reads the report, or the answers, of every store.
 func (t *together) collect(ctx context.Context, in *plan.Input, o report.Options) error {
 	o.ToTS, o.SafePoint, o.Now, o.Tool = t.o.Plan.ToTS, t.o.Plan.SafePoint, t.o.Now, t.o.Version
-	o.NoLocks = len(t.dirs) == 1
+	o.Consistent = t.o.Plan.Consistent
+	o.NoLocks = len(t.dirs) == 1 && o.ToTS != 0 && len(t.o.Plan.FailedStores) == 0
 	for _, s := range t.stores {
 		w := plan.LineWriter{Add: in.Add}
 		if err := s.report(ctx, &w, o); err != nil {

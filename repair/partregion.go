@@ -68,6 +68,14 @@ func (a *planned) act(act *plan.Action) (*Line, error) {
 		}
 		line.Deleted = n
 	}
+	for _, c := range act.Commits {
+		if err := commitLock(a.Store, c); err != nil {
+			return nil, err
+		}
+	}
+	if n := len(act.Commits); n > 0 {
+		line.After += "; " + text.Plural(n, "key", "keys") + " of finished transactions committed"
+	}
 	if err := a.rewrite(act, r); err != nil {
 		return nil, err
 	}

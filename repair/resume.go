@@ -61,6 +61,7 @@ func (t *together) resume(ctx context.Context) (bool, error) {
 			return false, commit.CannotPreview(dir, tx)
 		}
 		t.o.Say("continuing plan %s, found in %s", f.PlanID, dir)
+		t.o.Plan.ToTS = t.plan.ToTS
 		return true, nil
 	}
 	return false, nil
@@ -69,7 +70,8 @@ func (t *together) resume(ctx context.Context) (bool, error) {
 // sameOptions tells whether a plan was made with the arguments of this run.
 func (t *together) sameOptions(p *plan.Plan) bool {
 	o := t.o.Plan
-	return p.ToTS == o.ToTS && slices.Equal(p.ByHand, o.ByHand()) &&
+	return (p.ToTS == o.ToTS && !o.Consistent || p.Consistent && o.Consistent) &&
+		slices.Equal(p.ByHand, o.ByHand()) &&
 		slices.Equal(p.FailedStores, slices.Compact(slices.Sorted(slices.Values(o.FailedStores))))
 }
 

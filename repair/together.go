@@ -100,6 +100,7 @@ type together struct {
 
 	plan    *plan.Plan
 	resumed bool // the plan is that of an interrupted run
+	foundT  bool // see findT
 	stores  []*opened
 	parts   []*planned     // all stores of the plan, also those that it does not change
 	found   *limits.Limits // the limits of T before the rewind
@@ -198,6 +199,11 @@ func (t *together) findPlan(ctx context.Context) (done bool, err error) {
 		}
 		return done, err
 	}
+	if t.findsT() {
+		if err := t.findT(ctx); err != nil {
+			return false, err
+		}
+	}
 	return false, t.decide(ctx)
 }
 
@@ -260,7 +266,7 @@ func (t *together) limits(ctx context.Context) (*limits.Limits, error) {
 		stores = append(stores, a.Store)
 	}
 	// The unapplied entries are applied already or never will be, so the raft logs add no limit.
-	return history.Limits(ctx, stores, pd, history.Options{NoLogs: true})
+	return history.Limits(ctx, stores, pd, history.Options{NoLogs: true, Until: t.plan.ToTS})
 }
 
 // leaveUnchanged takes the stores out of the plan that are at T already.

@@ -84,7 +84,17 @@ type LockEvidence interface {
 // OpenEvidence opens the evidence for one goroutine, which must close it.
 type OpenEvidence func() (LockEvidence, error)
 
-func (s *Store) ownEvidence() (LockEvidence, error) { return s.Evidence() }
+// ownEvidence returns the evidence of this store alone, for decisions at t.
+func (s *Store) ownEvidence(t mvcc.TS) OpenEvidence {
+	commits := NewCommits([]*Store{s}, t)
+	return func() (LockEvidence, error) {
+		ev, err := s.Evidence()
+		return struct {
+			*Evidence
+			*Commits
+		}{ev, commits}, err
+	}
+}
 
 // Evidence looks up the records that decide locks, in this store alone. It keeps one iterator open
 // and must be used by one goroutine only.
@@ -186,14 +196,14 @@ func (s *Store) writeCorrupt(key []byte, err error) error {
 // removal. The slices of a decision are valid until fn returns. The problems are complete when
 // DecideLocks returns.
 func (s *Store) DecideLocks(t mvcc.TS, fn func(txn.LockDecision) error) ([]problem.Problem, error) {
-	return s.decideLocks(s.ownEvidence, fn,
+	return s.decideLocks(s.ownEvidence(t), fn,
 		func(ev txn.Evidence) *txn.Decider { return txn.NewDecider(t, ev) })
 }
 
 // DecideLocksBy is DecideLocks with verdicts that were made from the evidence of all stores.
 func (s *Store) DecideLocksBy(t mvcc.TS, verdicts []txn.TxnVerdict,
 	fn func(txn.LockDecision) error) ([]problem.Problem, error) {
-	return s.decideLocks(s.ownEvidence, fn, func(ev txn.Evidence) *txn.Decider {
+	return s.decideLocks(s.ownEvidence(t), fn, func(ev txn.Evidence) *txn.Decider {
 		return txn.NewVerdictDecider(t, verdicts, ev)
 	})
 }

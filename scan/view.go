@@ -39,7 +39,7 @@ type View struct {
 const maxCommits = 4096
 
 // NewView decides the locks of the store at t and returns the view.
-func (s *Store) NewView(t mvcc.TS) (*View, error) { return s.NewViewBy(t, s.ownEvidence) }
+func (s *Store) NewView(t mvcc.TS) (*View, error) { return s.NewViewBy(t, s.ownEvidence(t)) }
 
 // NewViewBy is NewView with evidence from several stores.
 func (s *Store) NewViewBy(t mvcc.TS, evidence OpenEvidence) (*View, error) {

@@ -315,12 +315,12 @@ func (c *result) wholeDecides() {
 	})
 }
 
-// sharesRows demands a snapshot for every other replica of a copy that takes rows: the log does not
-// have these rows.
+// sharesRows demands a snapshot for every other replica of a copy that takes rows, or commits
+// locks: the log does not have these records.
 func (c *result) sharesRows() {
 	c.eachRegion(func(all []peerAfter) {
 		for _, l := range all {
-			if l.act == nil || l.act.Join == nil {
+			if l.act == nil || l.act.Join == nil && len(l.act.Commits) == 0 {
 				continue
 			}
 			for _, o := range all {

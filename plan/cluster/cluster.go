@@ -200,6 +200,27 @@ func (f *Facts) Latest(peers []*plan.PeerReport) *raftstate.Region {
 	return Newest(f.Current(peers)).Region
 }
 
+// WholeSite returns the report of PD if the cluster uses DR Auto-Sync, and all stores of one of its
+// sites have reports; else nil.
+func (f *Facts) WholeSite() *plan.PDReport {
+	for _, p := range f.in.PD {
+		if p.DRState == "" || p.Left == nil || p.Left.Sites == nil {
+			continue
+		}
+		whole := map[string]bool{}
+		for _, s := range p.Stores {
+			if site := s.Labels[p.Left.Sites.LabelKey]; s.State != tombstone && !s.TiFlash() {
+				before, seen := whole[site]
+				whole[site] = (before || !seen) && f.stores[s.ID] != nil
+			}
+		}
+		if whole[p.Left.Sites.Primary] || whole[p.Left.Sites.DR] {
+			return p
+		}
+	}
+	return nil
+}
+
 // PDRegion returns the newest descriptor of a region in PD.
 func (f *Facts) PDRegion(id uint64) (r raftstate.Region, known bool) {
 	r, known = f.pdByID[id]

@@ -41,6 +41,15 @@ func (f *Facts) DataIn(start, end raftstate.Key) string {
 	return d.String()
 }
 
+// Tables names the data in the ranges of some regions.
+func (f *Facts) Tables(spans []plan.Span) plan.Tables {
+	d := f.Data()
+	for _, s := range spans {
+		d.Add(s.Start, s.End)
+	}
+	return plan.Tables{Regions: len(spans), IDs: d.Tables(), Names: d.String()}
+}
+
 // Add adds a range.
 func (d *Data) Add(start, end raftstate.Key) {
 	d.schema = d.schema || plan.Overlaps(start, end, metaStart, metaEnd)

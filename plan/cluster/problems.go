@@ -30,7 +30,7 @@ func (f *Facts) problems() (out []problem.Problem) {
 	}
 	if rewind {
 		sp, _, known := f.SafePoint()
-		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil {
+		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil && !f.CutOff() {
 			out = append(out, p)
 		}
 	}
@@ -46,7 +46,7 @@ func (f *Facts) problems() (out []problem.Problem) {
 					TSOFloor: p.TSO, Source: p.TSOSource})
 			}
 		}
-		if above := p.AboveMinResolved(f.opt.ToTS); rewind && above != nil {
+		if above := p.AboveMinResolved(f.opt.ToTS); rewind && !f.opt.Consistent && above != nil {
 			out = append(out, above)
 		}
 	}
@@ -71,6 +71,21 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 		note(p.SafePoint, p.GCNeverRan || p.SafePoint != 0 && !p.SafePointUnsure, p.SafePointSource)
 	}
 	return sp, source, known
+}
+
+// CutOff tells whether T is below the GC safe point, and the stores may not have known that: they
+// lag behind stores that are lost. Then their files have to tell what GC has deleted.
+func (f *Facts) CutOff() bool {
+	sp, _, _ := f.SafePoint()
+	return f.opt.ToTS != 0 && sp > f.opt.ToTS && f.HasActivity() &&
+		(f.opt.Consistent || len(f.opt.FailedStores) > 0)
+}
+
+// HasActivity tells whether all reports have the evidence for plan.Consistency.
+func (f *Facts) HasActivity() bool {
+	return !slices.ContainsFunc(f.in.Stores, func(s *plan.StoreReport) bool {
+		return !s.HasActivity()
+	})
 }
 
 // findMissing finds the stores without a report that a region or PD lists. Such a store may have
@@ -246,7 +261,13 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 			out = append(out, &problem.Unsupported{Store: s.StoreID, Feature: "engine " + s.Engine,
 				Reason:  "a plan cannot change a store of partitioned-raft-kv",
 				Instead: problem.OnlineRecovery})
-		case s.ToTS != opt.ToTS:
+		case opt.Consistent && !s.HasActivity():
+			wrong(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
+				"consistent: run collect again")
+		case opt.Consistent && opt.ToTS != 0 && s.Damaged:
+			wrong(s.StoreID, "its files are damaged, and a rewind needs a store without damage: "+
+				"first repair without --to-ts, then again with --to-ts consistent")
+		case s.ToTS != opt.ToTS && !(opt.Consistent && s.ToTS == 0):
 			wrong(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))
 		}

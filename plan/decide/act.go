@@ -62,7 +62,7 @@ func (pl *planner) rewrite(g *group) {
 	loss := pl.lossOf(g)
 	take := pl.take(w, g.outcome, plan.Span{Start: x.start, End: x.end})
 	anew := !w.HasSnapshot() &&
-		(pl.rewind() || take != nil || !x.whole() || state != raftstate.Normal ||
+		(pl.rewind() || take != nil || g.commits || !x.whole() || state != raftstate.Normal ||
 			g.outcome.stop != "" || w.Stops() != "" || pl.rests[w] != nil ||
 			w.Applied > w.Last || slices.ContainsFunc(w.Log, func(e plan.LogGroup) bool {
 			return e.Kind == plan.GroupMissing
@@ -136,7 +136,7 @@ func (pl *planner) rewrite(g *group) {
 			a.Apply = pl.apply(p, to)
 		}
 		if p == w {
-			a.Join = join
+			a.Join, a.Commits = join, pl.commits[string(x.start)]
 		}
 		a.Strategy = plan.KeepWrites
 		if anew && (p == w || pl.rewind()) {

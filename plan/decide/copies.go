@@ -28,6 +28,7 @@ type group struct {
 	obsolete     bool   // newer regions have taken over all its keys
 	whyUnhealthy string // see findWhyUnhealthy; "": it needs no repair
 	awaitsSplit  bool   // unapplied splits in other logs create replicas of it
+	commits      bool   // the plan commits locks in its data
 	touched      bool   // the plan changes it
 	lost         uint64 // the first log entry that it loses; 0: none
 }

@@ -140,6 +140,7 @@ func (pl *planner) create(rp plan.RegionPlan, a plan.Action) {
 		Truncated: raftstate.TruncatedState{Index: i, Term: t},
 		Last:      i, LastTerm: t, Commit: i, Term: t}
 	a.Kind, a.RegionID, a.Reason, a.New = plan.ActionCreate, rp.ID, rp.Reason, s
+	a.Commits = pl.commits[string(rp.New.StartKey)]
 	pl.actions[rp.WinnerStore] = append(pl.actions[rp.WinnerStore], a)
 	pl.regions = append(pl.regions, rp)
 }

@@ -2,76 +2,12 @@ package decide
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
-
-// transactions decides every transaction that has a lock with start_ts ≤ T on any store. It uses
-// the lock reports and the answers of the stores. If an answer is missing, it adds a question to
-// the plan.
-func (pl *planner) transactions() {
-	if !pl.rewind() {
-		return
-	}
-	ev := &answered{pl: pl, locks: map[string][]*plan.LockReport{}}
-	j := txn.NewJudge(pl.opt.ToTS, ev)
-	byTxn := map[mvcc.TxnKey]int{}
-	keys := map[mvcc.TxnKey]map[string]bool{} // keys to ask about
-	for _, l := range pl.in.Locks {
-		ev.locks[string(l.Key)] = append(ev.locks[string(l.Key)], l)
-		lock := l.Lock()
-		j.Note(txn.LockAt{UserKey: l.Key, Lock: lock})
-		k := txn.KeyOf(lock)
-		byTxn[k]++
-		if keys[k] == nil {
-			keys[k] = map[string]bool{k.Primary: true}
-		}
-		for _, s := range l.Secondaries {
-			keys[k][string(s)] = true
-		}
-	}
-	unresolved := problem.UnresolvedLocks{}
-	for _, k := range slices.SortedFunc(maps.Keys(byTxn), mvcc.TxnKey.Compare) {
-		v := txn.TxnVerdict{Txn: k, Locks: byTxn[k]}
-		if why := j.Late(k); why != "" {
-			v.Verdict = txn.Verdict{Outcome: txn.OutcomeLate, Reason: why}
-			pl.txns = append(pl.txns, v)
-			continue
-		}
-		open := false
-		for _, key := range slices.Sorted(maps.Keys(keys[k])) {
-			q := keyQuestion(raftstate.Key(key), k.StartTS, pl.StoreIDs())
-			if !pl.answeredBy(q) {
-				pl.ask[q.ID], open = q, true
-			}
-		}
-		if open {
-			v.Verdict = txn.Verdict{Outcome: txn.OutcomeUnknown,
-				Reason: "the stores have not answered yet: run collect --answer, then plan again"}
-			pl.txns = append(pl.txns, v)
-			continue
-		}
-		ev.start = k.StartTS
-		verdict, err := j.Verdict(k)
-		if err != nil {
-			verdict = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
-		}
-		if v.Verdict = verdict; verdict.Outcome == txn.OutcomeUnknown {
-			unresolved.Keys += v.Locks
-			unresolved.Txns = append(unresolved.Txns, k)
-		}
-		pl.txns = append(pl.txns, v)
-	}
-	if unresolved.Keys > 0 {
-		pl.problem(&unresolved)
-	}
-}
 
 func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *plan.Question {
 	return &plan.Question{ID: fmt.Sprintf("key-%s-%s", key, start), Kind: plan.AskKey,
@@ -94,28 +30,72 @@ func (pl *planner) answeredBy(q *plan.Question) bool {
 // record counts on every store. A lock, or the absence of records, counts only on the store whose
 // replica the region keeps.
 type answered struct {
-	pl    *planner
-	locks map[string][]*plan.LockReport // by raw user key
-	start mvcc.TS                       // of the transaction that is being judged
+	pl      *planner
+	locks   map[string][]*plan.LockReport // by raw user key
+	commits map[mvcc.TS]mvcc.TS           // that the stores have found at any key, by start_ts
+	start   mvcc.TS                       // of the transaction that is being judged
+	open    bool                          // a question about transactions has no answer yet
+}
+
+func (pl *planner) newAnswered() *answered {
+	e := &answered{pl: pl, locks: map[string][]*plan.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
+	for _, l := range pl.in.Locks {
+		e.locks[string(l.Key)] = append(e.locks[string(l.Key)], l)
+	}
+	for _, t := range pl.in.Logged {
+		e.commits[t.StartTS] = t.CommitTS
+	}
+	for _, a := range pl.in.Answers {
+		for _, c := range a.Commits {
+			if e.counts(a.StoreID, c.RegionID, c.Index) {
+				e.commits[c.StartTS] = c.CommitTS
+			}
+		}
+	}
+	return e
+}
+
+// has tells whether the stores have answered a question. If not, it adds the question to the plan.
+// needed: the plan is not final without the answer.
+func (e *answered) has(q *plan.Question, needed bool) bool {
+	if e.pl.answeredBy(q) {
+		return true
+	}
+	if old := e.pl.ask[q.ID]; old != nil {
+		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
+		needed = needed || !old.Optional
+	}
+	e.pl.ask[q.ID], q.Optional, e.open = q, !needed, true
+	return false
+}
+
+// pieceOf returns the piece of the key space that has a raw user key.
+func (pl *planner) pieceOf(user []byte) *piece {
+	return &pl.winnersOf(mvcc.EncodeBytes(nil, user), nil)[0]
 }
 
 // home returns the copy that serves a key after the repair; nil without one.
 func (e *answered) home(user []byte) *plan.PeerReport {
-	x := e.pl.winnersOf(mvcc.EncodeBytes(nil, user), nil)[0]
-	if x.claim == nil {
-		return nil
+	if x := e.pl.pieceOf(user); x.claim != nil {
+		return x.p
 	}
-	return x.p
+	return nil
+}
+
+// kept tells whether a lock is on the copy that serves its key after the repair.
+func (e *answered) kept(l *plan.LockReport) bool {
+	home := e.home(l.Key)
+	return home != nil && home.StoreID == l.StoreID
 }
 
 // counts tells whether a fact is part of the result. Facts from the data always are. A fact from a
 // log entry is, if the kept copy has the same entry.
-func (e *answered) counts(a *plan.Answer, index uint64) bool {
+func (e *answered) counts(store, region, index uint64) bool {
 	if index == 0 {
 		return true
 	}
-	g := e.pl.group(a.RegionID)
-	p := g.peerOn(a.StoreID)
+	g := e.pl.group(region)
+	p := g.peerOn(store)
 	return p != nil && g.best != nil && index <= plan.CommonEnd(g.best, p) &&
 		index <= g.outcome.index
 }
@@ -123,14 +103,63 @@ func (e *answered) counts(a *plan.Answer, index uint64) bool {
 func (e *answered) facts(user []byte, start mvcc.TS, f func(a *plan.Answer, k plan.KeyFact) bool) {
 	for _, a := range e.pl.Answers(keyQuestion(user, start, nil).ID) {
 		for _, k := range a.Facts {
-			if e.counts(a, k.Index) && f(a, k) {
+			if e.counts(a.StoreID, a.RegionID, k.Index) && f(a, k) {
 				return
 			}
 		}
 	}
 }
 
-// WriteByStart and the following methods implement txn.Evidence.
+// keyState is what the result of a plan has of one transaction at one key.
+type keyState uint8
+
+const (
+	keyUnknown keyState = iota // not answered, or damage may hide it
+	keyMissing                 // neither a commit record nor a prewritten lock
+	keyLocked
+	keyLockedAsync
+	keyCommitted
+)
+
+// state returns what the kept copy has of a transaction at a key.
+func (e *answered) state(user []byte, start mvcc.TS) keyState {
+	x := e.pl.pieceOf(user)
+	if x.claim == nil {
+		return keyMissing
+	}
+	a := e.pl.Answer(keyQuestion(user, start, nil).ID, x.p.StoreID)
+	if a == nil || !a.Here {
+		return keyUnknown
+	}
+	state, end := keyMissing, e.pl.follow(x.p).index
+	for _, k := range a.Facts {
+		switch {
+		case k.Index > end && a.RegionID == x.p.RegionID:
+		case k.Commit != nil:
+			return keyCommitted
+		case k.Lock != nil && k.Lock.AsyncCommit:
+			state = keyLockedAsync
+		case k.Lock != nil && !k.Lock.Lock().Pessimistic():
+			state = keyLocked
+		case k.Lock != nil || k.Unlock:
+			state = keyMissing
+		}
+	}
+	// After a merge, the log of another region has the later writes to the key.
+	if a.RegionID != x.p.RegionID || !e.pl.asReported(x) {
+		return keyUnknown
+	}
+	return state
+}
+
+// asReported tells whether the result has exactly the records that the store of a piece knows of.
+func (pl *planner) asReported(x *piece) bool {
+	return pl.rests[x.p] == nil && !x.p.HasSnapshot() && pl.gaps(x.p, pl.follow(x.p)) == ""
+}
+
+// CommitOf and the following methods implement txn.Evidence.
+func (e *answered) CommitOf(start mvcc.TS) (mvcc.TS, error) { return e.commits[start], nil }
+
 func (e *answered) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
 	found bool, err error) {
 	e.facts(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {

@@ -35,7 +35,7 @@ func userInfo(k raftstate.Key) mvcc.KeyInfo {
 	return mvcc.DescribeUserKey(user)
 }
 
-func (pl *planner) finish() *plan.Plan {
+func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 	for _, store := range slices.Sorted(maps.Keys(pl.oldCopies)) {
 		pl.problem(&problem.ReturnedStore{Store: store, Regions: pl.oldCopies[store]})
 	}
@@ -45,7 +45,7 @@ func (pl *planner) finish() *plan.Plan {
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: pl.opt.PlanID, Tool: pl.opt.Tool,
 		Made:      pl.opt.Made,
 		ClusterID: pl.Store(pl.StoreIDs()[0]).ClusterID,
-		ToTS:      pl.opt.ToTS, Alone: pl.Alone(),
+		ToTS:      pl.opt.ToTS, Consistent: pl.opt.Consistent, Consistency: c, Alone: pl.Alone(),
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(pl.opt.FailedStores))),
 		ByHand:       pl.opt.ByHand(), Stores: pl.storePlans(), Regions: pl.regions, Txns: pl.txns}
 	if p.FailedStores == nil {
@@ -54,7 +54,7 @@ func (pl *planner) finish() *plan.Plan {
 	for _, id := range slices.Sorted(maps.Keys(pl.ask)) {
 		p.Questions = append(p.Questions, *pl.ask[id])
 	}
-	p.Final = len(p.Questions) == 0
+	p.Final = !slices.ContainsFunc(p.Questions, func(q plan.Question) bool { return !q.Optional })
 	if pl.rewind() {
 		p.ToTime = pl.opt.ToTS.RFC3339()
 		sp, source, sure := pl.SafePoint()
@@ -127,7 +127,7 @@ func (pl *planner) summarise(p *plan.Plan) {
 		s.Healthy, s.Rewound = 0, s.Rewound+s.Healthy
 	}
 	if s.LossCertain+s.LossMaybe > 0 && !pl.rewind() {
-		s.Window = pl.window()
+		s.Window = pl.window(p.Consistency)
 	}
 	s.Tombstoned = len(pl.destroyed)
 }
@@ -152,6 +152,9 @@ func (pl *planner) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
 func (pl *planner) cause(g *group) string {
 	if pl.winners[g.id] != 0 {
 		return "--winner names the copy to keep"
+	}
+	if g.commits {
+		return "it has the primary key of a transaction that clients could not finish"
 	}
 	if pl.rewind() {
 		return "the rewind needs equal replicas"

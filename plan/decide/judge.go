@@ -68,7 +68,8 @@ func (pl *planner) judge() {
 				teams[team] |= lives
 			}
 			// The merge may need a peer that the plan has to delete.
-			if pl.winners[g.id] != 0 || g.whyUnhealthy != "" || pl.rewind() && !pl.equal(g) ||
+			if pl.winners[g.id] != 0 || g.whyUnhealthy != "" || g.commits ||
+				pl.rewind() && !pl.equal(g) ||
 				teams[team]&merging != 0 && slices.ContainsFunc(g.peers, pl.mustDelete) {
 				teams[team] |= touched
 			}

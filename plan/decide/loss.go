@@ -188,24 +188,24 @@ func (pl *planner) repairedSince(p *plan.PeerReport) bool {
 		})
 }
 
-// window returns the time from which writes may be missing: from the newest commit to PD's last
-// timestamp.
-func (pl *planner) window() string {
+// window returns the time from which writes may be missing: from the end of the first replica to
+// PD's last timestamp.
+func (pl *planner) window(c *plan.Consistency) string {
 	last := mvcc.TS(0)
 	for _, p := range pl.in.PD {
 		last = max(last, p.TSO)
 	}
-	newest := mvcc.TS(0)
-	for _, s := range pl.in.Stores {
-		newest = max(newest, s.NewestCommit)
-	}
-	if newest == 0 {
+	since := pl.newest()
+	if since == 0 {
 		return ""
 	}
-	s := fmt.Sprintf("the newest commit that is left is of %s", newest.RFC3339())
-	if last > newest {
+	s := "the newest commit that is left is of " + since.RFC3339()
+	if c.TS != 0 {
+		since, s = c.TS, "commits may be missing from "+c.Time+" on"
+	}
+	if last > since {
 		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",
-			last.RFC3339(), last.Time().Sub(newest.Time()).Round(100*1e6))
+			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*1e6))
 	}
 	return s
 }

@@ -17,11 +17,12 @@ import (
 
 // planner makes one plan, from facts that it cannot change. It works in this order:
 //
-//	index     sort the reports into groups, one for each region id
-//	examine   choose the best copy of each region, and follow its raft log to the end
-//	sweep     give each piece of the key space to the newest copy
-//	judge     find the regions that need nothing: a majority of their replicas agrees
-//	act       write down what happens to all the others
+//	index         sort the reports into groups, one for each region id
+//	examine       choose the best copy of each region, and follow its raft log to the end
+//	sweep         give each piece of the key space to the newest copy
+//	transactions  decide the locks, and look for torn transactions
+//	judge         find the regions that need nothing: a majority of their replicas agrees
+//	act           write down what happens to all the others
 //
 // Each step only reads the results of the steps before it. docs/planner.md explains the rules.
 type planner struct {
@@ -38,6 +39,11 @@ type planner struct {
 	teams  teams
 
 	pieces []piece // sweep
+
+	// transactions
+	ev      *answered
+	ends    ends
+	commits map[string][]plan.LockCommit // by the start key of their piece
 
 	// judge
 	pendingReplicas map[uint64]map[uint64]bool // region → stores on which a split will create it
@@ -75,6 +81,15 @@ type output struct {
 // region, not the whole plan.
 func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
+	p, problems := makeAudited(in, opt)
+	if opt.Consistent && opt.ToTS == 0 && p != nil && p.Final && p.Consistency.TS != 0 {
+		opt.ToTS = p.Consistency.TS
+		return makeAudited(in, opt)
+	}
+	return p, problems
+}
+
+func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	facts, general := cluster.New(in, opt)
 	if facts == nil {
 		problem.Sort(general)
@@ -116,6 +131,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		usedElsewhere:   map[*plan.PeerReport]bool{},
 		rests:           map[*plan.PeerReport]*rest{},
 		forgetful:       map[uint64]bool{},
+		commits:         map[string][]plan.LockCommit{},
 		output: output{actions: map[uint64][]plan.Action{}, oldCopies: map[uint64][]uint64{},
 			lacking:      map[uint64]bool{},
 			sourceMerges: map[plan.RegionStore]sourceMerge{},
@@ -132,11 +148,12 @@ func (pl *planner) make() *plan.Plan {
 	pl.overrides()
 	pl.examine()
 	pl.sweep()
+	pl.transactions()
 	pl.judge()
 	pl.act()
-	pl.transactions()
-	p := pl.finish()
-	pl.groups, pl.pieces, pl.teams = nil, nil, nil // audit.Check needs the memory
+	pl.safePoint()
+	p := pl.finish(pl.consistency())
+	pl.groups, pl.pieces, pl.teams, pl.ends = nil, nil, nil, ends{} // audit.Check needs the memory
 	return p
 }
 

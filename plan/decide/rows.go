@@ -27,11 +27,8 @@ type taking struct {
 // take returns what a kept copy can take in a span; nil if there is nothing.
 func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	// A log with entries that only TiKV can apply must stay.
-	if pl.rewind() || w.HasSnapshot() || pl.winners[w.RegionID] != 0 ||
-		pl.Store(w.StoreID).RawData ||
-		slices.ContainsFunc(w.EntriesAbove(w.Applied), func(g plan.LogGroup) bool {
-			return g.Last <= o.index && (g.Blocked != "" || g.Kind == plan.GroupOpaque)
-		}) {
+	if pl.rewind() || pl.winners[w.RegionID] != 0 || pl.Store(w.StoreID).RawData ||
+		!appliesOffline(w, o) {
 		return nil
 	}
 	t := &taking{copy: w, after: o, spans: pl.holes(w, o, in, "")}

@@ -152,7 +152,9 @@ type PendingWrite struct {
 
 // Input of Find.
 type Input struct {
-	Stores   []Store
+	Stores []Store
+	// CommitOf is that of txn.Evidence, for the data of all stores; nil: they are not searched.
+	CommitOf func(start mvcc.TS) (mvcc.TS, error)
 	PD       *plan.PDReport // nil: not given
 	LogFloor mvcc.TS
 	NoLogs   bool
@@ -258,9 +260,11 @@ func (l *Limits) words(in Input) {
 		say("T at or above %s (%s) is proven not to be whole: %s committed in one region and "+
 			"missing in another", l.TornAt, l.TornTime,
 			text.Plural(n, "transaction is", "transactions are"))
+		say("an earlier T may be torn, too, because not every torn transaction leaves a trace: " +
+			"recover and reset find a whole one with --to-ts consistent")
 		if in.PD == nil || !in.PD.GCNeverRan && (in.PD.SafePoint == 0 || in.PD.SafePointUnsure) {
-			say(
-				"unless garbage collection has removed what is missing: the GC safe point is not known")
+			say("the GC safe point is not known: garbage collection may have removed the " +
+				"missing records")
 		}
 	}
 	if n := l.ByState[TxnIncomplete]; n > 0 {

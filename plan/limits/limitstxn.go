@@ -109,6 +109,16 @@ type limitsEvidence struct {
 	stores []Store
 	// logged are the locks in unapplied log entries, by store and user key.
 	logged []map[string][]mvcc.Lock
+	// commits are those in unapplied log entries and at keys that logs name, by start_ts.
+	commits  map[mvcc.TS]mvcc.TS
+	commitOf func(start mvcc.TS) (mvcc.TS, error)
+}
+
+func (e *limitsEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
+	if commit := e.commits[start]; commit != 0 || e.commitOf == nil {
+		return commit, nil
+	}
+	return e.commitOf(start)
 }
 
 // home returns the store that has applied most of the region of a key, and the id of this region;
@@ -254,7 +264,7 @@ type txnSeen struct {
 }
 
 func (l *Limits) transactions(in Input) error {
-	e := &limitsEvidence{stores: in.Stores}
+	e := &limitsEvidence{stores: in.Stores, commitOf: in.CommitOf, commits: map[mvcc.TS]mvcc.TS{}}
 	seen := map[mvcc.TxnKey]*txnSeen{}
 	note := func(user []byte, lock mvcc.Lock, held bool) {
 		k := txn.KeyOf(lock)
@@ -276,6 +286,9 @@ func (l *Limits) transactions(in Input) error {
 	}
 	for i := range in.Stores {
 		e.logged = append(e.logged, map[string][]mvcc.Lock{})
+		for k, w := range in.Stores[i].Pending {
+			e.commits[k.Start] = max(e.commits[k.Start], w.CommitTS)
+		}
 		for _, a := range in.Stores[i].Locks {
 			if !a.Shared {
 				note(a.UserKey, a.Lock, true)
@@ -345,6 +358,15 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 			}
 		}
 	}
+	var v txn.Verdict
+	if seen.held && seen.written {
+		e.commits[k.StartTS] = max(e.commits[k.StartTS], t.CommitTS)
+		var err error
+		if v, err = j.Verdict(k); err != nil {
+			return nil, err
+		}
+		t.CommitTS = cmp.Or(t.CommitTS, v.CommitTS)
+	}
 	if t.CommitTS != 0 && lost > 0 && !collected(in.PD, t.CommitTS) {
 		t.State, t.CommitTime = TxnTorn, t.CommitTS.RFC3339()
 		t.Reason = "committed, and " + text.Plural(lost, "key", "keys") +
@@ -362,18 +384,12 @@ func (l *Limits) transaction(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.T
 		}
 		return t, nil
 	}
-	v, err := j.Verdict(k)
-	if err != nil {
-		return nil, err
-	}
 	t.Reason = v.Reason
 	switch {
 	case v.Outcome == txn.OutcomeCommitted:
 		t.State, t.CommitTS = TxnCommitted, v.CommitTS
-	case t.CommitTS != 0:
-		t.State, t.Reason = TxnCommitted, "another key of it committed at "+t.CommitTS.String()
 	case v.Outcome == txn.OutcomeRolledBack:
-		t.State = TxnIncomplete
+		t.State, t.CommitTS = TxnIncomplete, 0
 		if t.Named(KeyRolledBack)+t.Named(KeyRollbackWait) > 0 {
 			t.State = TxnRolledBack
 		}

@@ -23,6 +23,7 @@ func examples() []Problem {
 		&MissingValue{Store: 1, Key: "AB", CommitTS: 7, StartTS: 6},
 		&UnappliedData{Store: 1, Region: 9, Applied: 5, Commit: 5, Last: 6},
 		&SafePointAboveT{T: 5, SafePoint: 6},
+		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&UnresolvedLocks{Keys: 3, Txns: []mvcc.TxnKey{
 			{Primary: "p\x00", StartTS: 470610466230763527}}},
 		&RegionState{Store: 2, Region: 4, State: "Applying"},
@@ -228,6 +229,7 @@ func TestBlocks(t *testing.T) {
 	}{
 		{&UnappliedData{}, false},
 		{&SafePointAboveT{}, true}, // nobody can accept that
+		{&SafePointAboveT{Trace: GCNone}, false},
 		{&UnresolvedLocks{}, true},
 		{&MissingValue{}, false},
 	} {

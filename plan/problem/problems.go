@@ -95,16 +95,6 @@ func (*UnknownSafePoint) Name() string       { return "unknown-safe-point" }
 func (*UnknownSafePoint) Severity() Severity { return Error }
 func (*UnknownSafePoint) Where() string      { return "" }
 
-// SafePointAboveT: GC may have deleted versions that were visible at T.
-type SafePointAboveT struct {
-	T         mvcc.TS `json:"to_ts"`
-	SafePoint mvcc.TS `json:"safe_point"`
-}
-
-func (*SafePointAboveT) Name() string       { return "safe-point-above-t" }
-func (*SafePointAboveT) Severity() Severity { return Fatal }
-func (*SafePointAboveT) Where() string      { return "" }
-
 // Flashback: an online flashback was under way.
 type Flashback struct {
 	Store   uint64  `json:"store_id"`

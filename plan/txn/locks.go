@@ -35,6 +35,9 @@ type Evidence interface {
 	LockOf(user []byte) ([]mvcc.Lock, error)
 	// Here reports whether the key's region is on the stores that were given.
 	Here(user []byte) bool
+	// CommitOf searches all keys for a Put, Delete or Lock record with this start_ts, and returns
+	// its commit_ts; 0 if there is none. It may ignore commits after the T of the Judge.
+	CommitOf(start mvcc.TS) (mvcc.TS, error)
 }
 
 // Act is what happens to a lock.
@@ -292,7 +295,8 @@ func (j *Judge) spareOwnValue(d *LockDecision) error {
 }
 
 // localEvidence is the Evidence of a store that carries out a plan. The plan has the outcome of
-// each transaction, so Here is always false.
+// each transaction, so the store itself decides none.
 type localEvidence struct{ Evidence }
 
-func (localEvidence) Here([]byte) bool { return false }
+func (localEvidence) Here([]byte) bool                  { return false }
+func (localEvidence) CommitOf(mvcc.TS) (mvcc.TS, error) { return 0, nil }

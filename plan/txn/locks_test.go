@@ -57,6 +57,17 @@ func (w *world) LockOf(user []byte) ([]mvcc.Lock, error) {
 	return out, nil
 }
 
+func (w *world) CommitOf(start mvcc.TS) (mvcc.TS, error) {
+	for key, records := range w.records {
+		for _, r := range records {
+			if !w.elsewhere[key] && r.write.StartTS == start && r.write.Type != mvcc.WriteRollback {
+				return r.commit, nil
+			}
+		}
+	}
+	return 0, nil
+}
+
 func (w *world) Here(user []byte) bool { return !w.elsewhere[string(user)] }
 
 // here are the locks on the stores that were given.

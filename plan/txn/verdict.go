@@ -92,9 +92,11 @@ func (c *verdicts) keep(k mvcc.TxnKey, v Verdict) {
 // Verdict returns the outcome of one transaction. The first rule that fits its primary p decides:
 //  1. a Put, Delete or Lock record of p with start_ts S: committed at its commit_ts;
 //  2. a Rollback or overlapped rollback of p at S: rolled back;
-//  3. a lock of p with start_ts S: pessimistic → nothing was decided; async commit → see async;
+//  3. a Put, Delete or Lock record with start_ts S at any other key: committed there. The region of
+//     p lags, and clients, who only ask p, would tear the transaction;
+//  4. a lock of p with start_ts S: pessimistic → nothing was decided; async commit → see async;
 //     otherwise nothing was decided;
-//  4. nothing: rolled back, because the primary is the first to be prewritten and the last to go.
+//  5. nothing: rolled back, because the primary is the first to be prewritten and the last to go.
 func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 	if v, ok := j.given[k]; ok {
 		return v, nil
@@ -111,24 +113,40 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Verdict, error) {
 }
 
 func (j *Judge) examine(k mvcc.TxnKey) (Verdict, error) {
+	if v, ok, err := j.byPrimaryRecord(k); ok || err != nil {
+		return v, err
+	}
+	v, err := j.byLocks(k)
+	if err != nil || v.Outcome == OutcomeCommitted || v.Outcome == OutcomeLate {
+		return v, err // the search for rule 3 is expensive, and would change nothing
+	}
+	commit, err := j.ev.CommitOf(k.StartTS)
+	if commit != 0 {
+		v = j.committed(commit, fmt.Sprintf("another key committed at %s", commit))
+	}
+	return v, err
+}
+
+// byPrimaryRecord applies rules 1 and 2 of Verdict. It returns false if neither fits.
+func (j *Judge) byPrimaryRecord(k mvcc.TxnKey) (Verdict, bool, error) {
+	p := []byte(k.Primary)
+	if !j.ev.Here(p) {
+		return Verdict{}, false, nil
+	}
+	commit, w, found, err := j.ev.WriteByStart(p, k.StartTS)
+	if found || err != nil {
+		return j.committed(commit, fmt.Sprintf("the primary committed at %s (record %c)", commit,
+			w.Type)), true, err
+	}
+	rolled, err := j.ev.RollbackAt(p, k.StartTS)
+	return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, rolled, err
+}
+
+// byLocks applies rules 4 and 5 of Verdict.
+func (j *Judge) byLocks(k mvcc.TxnKey) (Verdict, error) {
 	p := []byte(k.Primary)
 	if !j.ev.Here(p) {
 		return j.unknown(k, "the primary key is on a store that was not given"), nil
-	}
-	commit, w, found, err := j.ev.WriteByStart(p, k.StartTS)
-	if err != nil {
-		return Verdict{}, err
-	}
-	if found {
-		return j.committed(commit, fmt.Sprintf("the primary committed at %s (record %c)", commit,
-			w.Type)), nil
-	}
-	rolled, err := j.ev.RollbackAt(p, k.StartTS)
-	if err != nil {
-		return Verdict{}, err
-	}
-	if rolled {
-		return Verdict{Outcome: OutcomeRolledBack, Reason: "the primary was rolled back"}, nil
 	}
 	l, ok, err := j.lockOf(p, k.StartTS)
 	switch {

@@ -139,8 +139,11 @@ func Open(stores []*scan.Store, t mvcc.TS) (*Cluster, error) {
 	copies := newest(stores)
 	c.parts, c.older = copies[0], copies[1:]
 	c.halfCopies(stores)
+	commits := scan.NewCommits(stores, t)
 	for _, s := range stores {
-		v, err := s.NewViewBy(t, func() (scan.LockEvidence, error) { return c.evidence(stores) })
+		v, err := s.NewViewBy(t, func() (scan.LockEvidence, error) {
+			return c.evidence(stores, commits)
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -351,12 +354,13 @@ func userBorder(key []byte) []byte {
 
 // evidence decides locks. Each key is looked up on the store that has its newest copy.
 type evidence struct {
+	*scan.Commits
 	parts []part
 	of    []*scan.Evidence
 }
 
-func (c *Cluster) evidence(stores []*scan.Store) (*evidence, error) {
-	e := &evidence{parts: c.parts}
+func (c *Cluster) evidence(stores []*scan.Store, commits *scan.Commits) (*evidence, error) {
+	e := &evidence{Commits: commits, parts: c.parts}
 	for _, s := range stores {
 		one, err := s.Evidence()
 		if err != nil {

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -26,6 +28,10 @@ func (c *collector) answers(ctx context.Context) error {
 	defer ev.Close()
 	ph := progress.Begin(c.s.FS, "answering the plan").Items(len(c.o.Questions), "questions")
 	defer ph.End()
+	unapplied, err := c.readUnapplied()
+	if err != nil {
+		return err
+	}
 	for _, q := range c.o.Questions {
 		if err := step(ctx, ph); err != nil {
 			return err
@@ -37,7 +43,17 @@ func (c *collector) answers(ctx context.Context) error {
 			Fingerprint: c.head.Fingerprint}
 		switch q.Kind {
 		case plan.AskKey:
-			err = c.keyFacts(a, ev, q)
+			if err = c.keyFacts(a, ev, q); a.Here {
+				a.Facts = append(a.Facts, unapplied.facts[regionQuestion{a.RegionID, q.ID}]...)
+			}
+		case plan.AskCommits:
+			a.Commits, err = c.commits(q, unapplied)
+		case plan.AskNewer:
+			a.Newer, err = c.newer(q, unapplied)
+		case plan.AskCollected:
+			if a.Collected = problem.GCRepaired; !c.repaired {
+				a.Collected, err = c.s.GCTrace(q.At)
+			}
 		case plan.AskLog:
 			err = c.entries(a, q)
 		case plan.AskSums:
@@ -89,8 +105,7 @@ func (c *collector) rows(a *plan.Answer, q plan.Question) (err error) {
 	return err
 }
 
-// keyFacts adds to the answer all records of one transaction at one key: those in the data, and
-// those in unapplied entries.
+// keyFacts adds to the answer the records that the data have of one transaction at one key.
 func (c *collector) keyFacts(a *plan.Answer, ev *scan.Evidence, q plan.Question) error {
 	region, ok := ev.Region(q.Key)
 	if !ok {
@@ -129,67 +144,34 @@ func (c *collector) keyFacts(a *plan.Answer, ev *scan.Evidence, q plan.Question)
 			a.Facts = append(a.Facts, plan.KeyFact{Lock: &r})
 		}
 	}
-	return c.unappliedFacts(a, region, q)
+	return nil
 }
 
-// unappliedFacts adds to the answer the changes that unapplied entries would make to the key.
-func (c *collector) unappliedFacts(a *plan.Answer, r scan.Region, q plan.Question) error {
-	raft, err := c.s.RaftStateOf(r.ID)
-	if err != nil {
-		return err
+// commits finds the commit records of some transactions, at any key.
+func (c *collector) commits(q plan.Question, u *unapplied) (out []plan.FoundCommit, err error) {
+	found, err := c.s.FindCommits(q.Starts, q.At)
+	for _, start := range slices.Sorted(maps.Keys(found)) {
+		out = append(out, plan.FoundCommit{StartTS: start, CommitTS: found[start]})
 	}
-	d := raftstate.Derive(raft, r.Apply)
-	enc := mvcc.EncodeBytes(nil, q.Key)
-	return c.s.Raft.Entries(r.ID, d.Applied+1, d.Last+1, func(e raftstate.Entry) error {
-		cmd, err := raftstate.Decode(e)
-		if err != nil {
-			return nil // the entry is opaque in the report
+	for _, x := range u.commits {
+		if _, ok := slices.BinarySearch(q.Starts, x.StartTS); ok && found[x.StartTS] == 0 {
+			out = append(out, x)
 		}
-		for _, req := range cmd.Requests {
-			if f, ok := c.factOf(req, enc, r.ID, e.Index, q); ok {
-				a.Facts = append(a.Facts, f)
-			}
+	}
+	return out, err
+}
+
+// newer counts the transactions that committed after a time.
+func (c *collector) newer(q plan.Question, u *unapplied) (*txn.Sample, error) {
+	all := new(txn.Sample)
+	for _, x := range u.commits {
+		if x.CommitTS > q.At {
+			all.Add(x.StartTS)
 		}
-		return nil
+	}
+	return all, c.s.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
+		if v.Commits() {
+			all.Add(v.StartTS)
+		}
 	})
-}
-
-// factOf returns the change that a request would make at the key of q; false if it makes none that
-// concerns the transaction of q. enc is the encoded key.
-func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint64,
-	q plan.Question) (plan.KeyFact, bool) {
-	f := plan.KeyFact{Index: index}
-	switch {
-	case req.CF == scan.CFLock && slices.Equal(req.Key, enc):
-		if req.Op == raftstate.OpDelete {
-			f.Unlock = true
-			return f, true
-		}
-		locks, _, err := mvcc.ParseLocks(req.Value)
-		if err != nil || req.Op != raftstate.OpPut {
-			return f, false
-		}
-		for _, l := range locks {
-			if l.StartTS == q.StartTS {
-				r := reportLock(c.s.Ident.StoreID, region, index, q.Key, l)
-				f.Lock = &r
-				return f, true
-			}
-		}
-	case req.CF == scan.CFWrite && req.Op == raftstate.OpPut && len(req.Key) == len(enc)+
-		8 && slices.Equal(req.Key[:len(enc)], enc):
-		_, ts, ok := mvcc.SplitLogKey(req.Key)
-		w, err := mvcc.ParseWrite(req.Value)
-		switch {
-		case !ok || err != nil:
-		case w.Type == mvcc.WriteRollback && w.StartTS == q.StartTS,
-			w.OverlappedRollback && ts == q.StartTS:
-			f.Rollback = true
-			return f, true
-		case w.Type != mvcc.WriteRollback && w.StartTS == q.StartTS:
-			f.Commit = &plan.CommitFact{CommitTS: ts, Type: string(rune(w.Type))}
-			return f, true
-		}
-	}
-	return f, false
 }

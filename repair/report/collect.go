@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -23,9 +24,10 @@ import (
 
 // Options of Collect.
 type Options struct {
-	// ToTS is T. The report has the locks with start_ts ≤ T; without T it has none.
-	ToTS mvcc.TS
-	// NoLocks leaves the locks out: nobody needs them of a store that is alone.
+	// ToTS is T; 0: there is none. Consistent: the planner has to find it.
+	ToTS       mvcc.TS
+	Consistent bool
+	// NoLocks leaves the locks out: a store that is rewound alone decides them itself.
 	NoLocks bool
 	// SafePoint is the GC safe point that the operator gave; 0: none.
 	SafePoint mvcc.TS
@@ -44,12 +46,14 @@ type Options struct {
 }
 
 // Collect writes the report of one opened store to out, as lines of package plan: the head, one
-// line for each region, the names of tables, locks, the end. It writes nothing to the store.
+// line for each region, the names of tables, locks, recent activity, the end. It writes nothing to
+// the store.
 //
 // If the store was opened with NoRegions, Collect holds only the range and id of each region in
 // memory. To answer questions, the store must be opened without NoRegions.
 func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error {
-	c := &collector{s: s, out: out, o: o, end: plan.EndReport{StoreID: s.Ident.StoreID}}
+	c := &collector{s: s, out: out, o: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
+		active: map[uint64]*activity{}, named: map[regionTxn]bool{}}
 	return c.run(ctx)
 }
 
@@ -77,7 +81,11 @@ type collector struct {
 	gapKeys map[uint64][]plan.Gap
 	regions int // number of regions
 
-	unappliedLocks []plan.LockReport // that unapplied entries would write
+	unappliedLocks []plan.LockReport    // that unapplied entries would write
+	named          map[regionTxn]bool   // see reports
+	active         map[uint64]*activity // by region
+	logged         consistent.Logged
+	repaired       bool // an earlier repair has changed the store
 }
 
 func (c *collector) line(v any) error {
@@ -138,8 +146,8 @@ func (c *collector) run(ctx context.Context) error {
 	if err := c.schema(ctx); err != nil {
 		return err
 	}
-	if c.o.ToTS != 0 && !c.o.NoLocks {
-		if err := c.locks(); err != nil {
+	for _, lines := range []func() error{c.locks, c.activityLines, c.txnLines} {
+		if err := lines(); err != nil {
 			return err
 		}
 	}
@@ -191,7 +199,7 @@ func (c *collector) store() error {
 		RaftStore: raftStoreName(s.Layout), TiKV: s.Line().TiKV, RawData: raw != nil,
 		Salvaged: s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
-		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS,
+		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: s.Layout.Dir,
 		MovedFrom: s.Layout.MovedFrom, Host: c.o.Host,
 	}
@@ -204,7 +212,7 @@ func (c *collector) store() error {
 	if err != nil {
 		return err
 	}
-	if err := c.failedBefore(repairs); err != nil {
+	if err := c.earlier(repairs); err != nil {
 		return err
 	}
 	if c.finder, err = s.LeanFinder(); err != nil {
@@ -239,33 +247,6 @@ func (c *collector) lostTables() error {
 			}
 		}
 	}
-	return nil
-}
-
-// failedBefore names the stores that earlier repairs of this store counted as failed for good. It
-// finds only repairs whose backup still exists.
-func (c *collector) failedBefore(repairs []*edit.Tx) error {
-	var out []uint64
-	for _, tx := range repairs {
-		var p struct {
-			Cluster struct {
-				Failed []uint64 `json:"failed_stores"`
-			} `json:"cluster_plan"`
-		}
-		if tx.J.State != edit.Done && tx.J.State != edit.Unreadable {
-			continue
-		}
-		err := tx.Plan(&p)
-		if base.Unreadable(err) || tx.J.State == edit.Unreadable {
-			c.head.Problems = append(c.head.Problems, problem.Describe([]problem.Problem{
-				&problem.LostBackup{Dir: c.s.Layout.Dir, Repair: tx.J.PlanID}})...)
-		} else if err != nil {
-			return err
-		}
-		out = append(out, p.Cluster.Failed...)
-	}
-	slices.Sort(out)
-	c.head.FailedBefore = slices.Compact(out)
 	return nil
 }
 

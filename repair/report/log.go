@@ -1,6 +1,7 @@
 package report
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -26,6 +27,7 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64) error {
 	})
 	g.missing(p.Last + 1)
 	p.Log = g.out
+	c.watch(p, r, g.activity)
 	return err
 }
 
@@ -36,6 +38,8 @@ type grouper struct {
 	p    *plan.PeerReport
 	next uint64 // index of the next entry
 	out  []plan.LogGroup
+
+	activity activity
 }
 
 // missing adds the missing entries in front of index.
@@ -71,6 +75,7 @@ func (g *grouper) entry(e raftstate.Entry) error {
 		return nil
 	}
 	one.Epoch, _ = cmd.Epoch()
+	g.stamps(e.Index, &cmd)
 	switch {
 	case cmd.Kind == raftstate.CommandConfChange:
 		one.Kind = plan.GroupConfChange
@@ -98,7 +103,10 @@ func (g *grouper) entry(e raftstate.Entry) error {
 			return err
 		}
 	}
-	if c := g.c; c.o.ToTS != 0 && !c.o.NoLocks && e.Index > g.p.Applied {
+	if one.Blocked != "" && e.Index > g.p.Applied {
+		g.activity.bound = mvcc.MaxTS // it may write anything
+	}
+	if c := g.c; e.Index > g.p.Applied {
 		for _, q := range cmd.Requests {
 			c.unappliedLock(g.r.ID, e.Index, q)
 		}
@@ -141,10 +149,25 @@ func reportLock(store, region, index uint64, user []byte, l mvcc.Lock) plan.Lock
 	return out
 }
 
-// decidable tells whether a lock can be committed, which depends on its transaction. A rewind
-// always deletes pessimistic and shared locks, and locks that started after T.
-func (c *collector) decidable(l mvcc.Lock, shared bool) bool {
-	return !shared && !l.Pessimistic() && l.StartTS <= c.o.ToTS
+// regionTxn names the locks of one transaction in one region.
+type regionTxn struct {
+	region uint64
+	start  mvcc.TS
+}
+
+// reports tells whether the report has a line for a lock: see plan.StoreReport.ToTS. Without T, a
+// transaction with millions of locks needs few lines.
+func (c *collector) reports(region uint64, user []byte, l mvcc.Lock) bool {
+	switch {
+	case l.Pessimistic() || c.o.NoLocks:
+		return false
+	case c.o.ToTS != 0:
+		return l.StartTS <= c.o.ToTS
+	}
+	at := regionTxn{region, l.StartTS}
+	first := !c.named[at]
+	c.named[at] = true
+	return first || l.AsyncCommit || bytes.Equal(l.Primary, user)
 }
 
 // unappliedLock collects the locks that a request of an unapplied entry would write.
@@ -161,7 +184,7 @@ func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
 		return
 	}
 	for _, l := range locks {
-		if c.decidable(l, shared) {
+		if !shared && c.reports(region, user, l) {
 			c.unappliedLocks = append(c.unappliedLocks, reportLock(c.s.Ident.StoreID, region, index,
 				slices.Clone(user), l))
 		}
@@ -171,19 +194,24 @@ func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
 // locks writes the lines of the locks: first those in the lock column family, then those in
 // unapplied entries.
 func (c *collector) locks() error {
-	s := c.s
-	err := s.EachLock(func(l scan.LockAt) error {
+	err := c.s.EachLock(func(l scan.LockAt) error {
+		region := c.finder.ID(mvcc.LockKey(l.User))
 		for _, one := range l.Locks {
-			if !c.decidable(one, l.Shared) {
+			if a := c.active[region]; a != nil {
+				a.add(true, one.StartTS, one.ForUpdateTS)
+			}
+			if l.Shared || !c.reports(region, l.User, one) {
 				continue
 			}
-			if err := c.lock(reportLock(s.Ident.StoreID, c.finder.ID(mvcc.LockKey(l.User)), 0,
-				l.User, one)); err != nil {
+			if err := c.lock(reportLock(c.head.StoreID, region, 0, l.User, one)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+	if c.o.ToTS == 0 {
+		err = unlessUnreadable(err)
+	}
 	if err != nil {
 		return err
 	}

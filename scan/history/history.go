@@ -22,6 +22,9 @@ type Options struct {
 	// NoLogs skips the entries of the raft logs. Set it if the entries are already applied or will
 	// never be applied.
 	NoLogs bool
+	// Until is the T of a rewind: later commits are only looked for at the keys that locks name. 0:
+	// there is no T.
+	Until mvcc.TS
 }
 
 // Limits finds the timestamps to which the opened stores of one cluster can return. pd may be
@@ -66,6 +69,15 @@ func Limits(ctx context.Context, stores []*scan.Store, pd *plan.PDReport,
 			cut = v.cut
 		}
 	}
+	var logged []mvcc.TS
+	for i := range in.Stores {
+		for _, l := range in.Stores[i].Logged {
+			if !l.Applied {
+				logged = append(logged, l.Lock.StartTS)
+			}
+		}
+	}
+	in.CommitOf = scan.NewCommits(stores, cmp.Or(o.Until, mvcc.MaxTS), logged...).CommitOf
 	if cut == 0 {
 		return limits.Find(in)
 	}

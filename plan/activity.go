@@ -1,0 +1,48 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Activity tells when a replica was last written. A report has such a line only for replicas with
+// recent writes, and for those whose raft log is not Quiet.
+type Activity struct {
+	Kind     string `json:"kind"` // LineActivity
+	StoreID  uint64 `json:"store_id"`
+	RegionID uint64 `json:"region_id"`
+	// Mark is the newest timestamp that was found in the data and in committed log entries. The
+	// replica has every entry that its region had committed before PD gave this timestamp out.
+	Mark mvcc.TS `json:"mark_ts"`
+	// Bound is at or above every timestamp in the data and the log, committed or not.
+	Bound mvcc.TS `json:"bound_ts"`
+	// Busy is true if the region was written all the time until Mark.
+	Busy bool `json:"busy,omitempty"`
+}
+
+// LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name
+// no other keys, but prewrites do: the primary, and the secondaries of an async commit. If one of
+// these keys has neither a record nor a lock, the transaction is torn.
+type LoggedTxn struct {
+	Kind     string  `json:"kind"` // LineTxn
+	StoreID  uint64  `json:"store_id"`
+	StartTS  mvcc.TS `json:"start_ts"`
+	CommitTS mvcc.TS `json:"commit_ts"`
+	// Keys are raw user keys outside of the region whose log names them.
+	Keys []raftstate.Key `json:"keys"`
+}
+
+// Quiet tells whether the replica has heard from its leader after the last write. A leader compacts
+// the log some seconds after a write, so the log of an idle region ends with CompactLog. A log that
+// ends with writes, or is empty, may have been cut off.
+func (p *PeerRecords) Quiet() bool {
+	for i := len(p.Log) - 1; i >= 0; i-- {
+		switch g := p.Log[i]; {
+		case g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog:
+			return true
+		case g.Write != nil || g.Kind == GroupMissing:
+			return false
+		}
+	}
+	return len(p.Log) > 0
+}

@@ -1,0 +1,101 @@
+package plan
+
+import (
+	"cmp"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Wholeness says whether the transactions are whole after a repair.
+type Wholeness string
+
+const (
+	// TxnsWhole: the result is proven to have all keys of each transaction, or none.
+	TxnsWhole Wholeness = "whole"
+	// TxnsTorn: a transaction is proven to have committed at one key, and to be missing at another.
+	TxnsTorn Wholeness = "torn"
+	// TxnsNotProvable: no torn transaction was found, and the files cannot show that there is none.
+	TxnsNotProvable Wholeness = "not-provable"
+)
+
+// Consistency says whether the transactions are whole after a plan, and what it would cost to make
+// them whole. docs/consistency.md explains what is provable.
+type Consistency struct {
+	State Wholeness `json:"state"`
+
+	// Torn counts the transactions that are proven to be torn; there may be more. TornSince is
+	// their oldest commit_ts. TornIn has their missing keys.
+	Torn          int     `json:"torn_transactions"`
+	TornSince     mvcc.TS `json:"torn_since_ts,omitempty"`
+	TornSinceTime string  `json:"torn_since_time,omitempty"`
+	TornIn        Tables  `json:"torn_in,omitzero"`
+
+	// TS is the newest time at which all regions are complete, if the Idle ones were idle. It is 0
+	// if no commit is later: then a rewind would gain nothing.
+	TS   mvcc.TS `json:"consistent_ts,omitempty"`
+	Time string  `json:"consistent_time,omitempty"`
+	// Newest is the newest commit_ts before a rewind.
+	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
+	// Price is what a rewind to TS deletes; nil if the stores have not counted it.
+	Price *Price `json:"price,omitempty"`
+	// Proven is the time up to which all regions are complete without an assumption; 0: none.
+	Proven     mvcc.TS `json:"proven_ts,omitempty"`
+	ProvenTime string  `json:"proven_time,omitempty"`
+
+	// The remaining fields say why the result is not proven to be whole.
+
+	// Behind have replicas that end before the time of the result, although they were being
+	// written.
+	Behind Tables `json:"behind,omitzero"`
+	// Idle have replicas whose last write is before the time of the result. The files cannot tell
+	// whether nothing was written later, or nothing was received.
+	Idle Tables `json:"taken_for_idle,omitzero"`
+	// Incomplete lack rows at every time: they have no replica, or only damaged ones.
+	Incomplete Tables `json:"incomplete,omitzero"`
+	// Unanswered: the stores have yet to answer the optional questions of the plan.
+	Unanswered bool `json:"unanswered,omitempty"`
+	// OldVersion: an older version of tikv-repair made a report or an earlier repair, and kept no
+	// evidence about transactions.
+	OldVersion bool `json:"old_version,omitempty"`
+	// Stuck counts committed transactions whose primary key the plan cannot commit.
+	Stuck int `json:"stuck_transactions,omitempty"`
+
+	// Written were written shortly before the end of their replicas, and may lack later writes.
+	Written Tables `json:"recently_written,omitzero"`
+	// Completed counts committed transactions whose locks the plan commits. Clients would roll them
+	// back, or fail on them.
+	Completed int `json:"completed_transactions,omitempty"`
+}
+
+// Tables names the data in some regions.
+type Tables struct {
+	Regions int     `json:"regions"`
+	IDs     []int64 `json:"table_ids,omitempty"`
+	Names   string  `json:"names,omitempty"` // the first ones, for people; "": no known table
+}
+
+// Price is what a rewind deletes.
+type Price struct {
+	Commits   int64 `json:"commits"`
+	Estimated bool  `json:"estimated,omitempty"`
+}
+
+// At returns the newest time at which a reader finds whole transactions.
+func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
+
+// Holds tells whether nothing speaks against the result: transactions are whole, at least if the
+// Idle tables were idle. Plans of older versions have no Consistency, and hold.
+func (c *Consistency) Holds() bool {
+	return c == nil || c.Torn+c.Behind.Regions+c.Incomplete.Regions+c.Stuck == 0 &&
+		!c.Unanswered && !c.OldVersion
+}
+
+// LockCommit commits one key of a transaction that has committed at another key. A prewritten lock
+// becomes its write record. A primary key without one gets a record of type Lock, which changes no
+// row: clients look for the outcome of the other locks there.
+type LockCommit struct {
+	Key      raftstate.Key `json:"key"` // raw user key
+	StartTS  mvcc.TS       `json:"start_ts"`
+	CommitTS mvcc.TS       `json:"commit_ts"`
+}

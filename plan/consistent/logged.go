@@ -1,0 +1,101 @@
+package consistent
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// A report names at most maxKeys keys of logged transactions, and maxKeysOfTxn of each.
+const (
+	maxKeys      = 10_000
+	maxKeysOfTxn = 16
+)
+
+// Logged collects the committed transactions that the raft logs of one store name. If there are too
+// many, it keeps a sample. The zero value is empty.
+type Logged struct {
+	level txn.Level
+	keys  int
+	txns  map[mvcc.TS]*LoggedTxn
+	// named has the keys that the prewrites of the current region name, by start_ts.
+	named  map[mvcc.TS][]raftstate.Key
+	region uint64
+}
+
+// LoggedTxn is a plan.LoggedTxn with the evidence of its commit.
+type LoggedTxn struct {
+	plan.LoggedTxn
+	// Applied is a user key at which the store has applied the commit; nil: only the log has it.
+	Applied []byte
+}
+
+// Prewrite adds a lock that a committed entry of a region puts. The entries of one region must
+// come together, in their order.
+func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
+	if g.region != r.ID || g.named == nil {
+		g.region, g.named = r.ID, map[mvcc.TS][]raftstate.Key{}
+	}
+	if l.Pessimistic() || !g.level.Keeps(l.StartTS) {
+		return
+	}
+	for _, user := range append([][]byte{l.Primary}, l.Secondaries...) {
+		key := mvcc.EncodeBytes(nil, user)
+		if !plan.Overlaps(r.StartKey, r.EndKey, key, append(key, 0)) {
+			g.named[l.StartTS] = addKey(g.named[l.StartTS], user)
+		}
+	}
+}
+
+func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
+	if len(keys) == maxKeysOfTxn ||
+		slices.ContainsFunc(keys, func(k raftstate.Key) bool { return bytes.Equal(k, key) }) {
+		return keys
+	}
+	return append(keys, bytes.Clone(key))
+}
+
+// Commit adds a commit record that a committed entry of a region puts at an encoded key.
+func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applied bool) {
+	named := g.named[start]
+	if region != g.region || len(named) == 0 || !g.level.Keeps(start) {
+		return
+	}
+	delete(g.named, start)
+	if g.txns == nil {
+		g.txns = map[mvcc.TS]*LoggedTxn{}
+	}
+	t := g.txns[start]
+	if t == nil {
+		t = &LoggedTxn{LoggedTxn: plan.LoggedTxn{StartTS: start, CommitTS: commit}}
+		if g.txns[start] = t; applied {
+			t.Applied, _, _ = mvcc.DecodeBytes(key)
+		}
+	}
+	g.keys -= len(t.Keys)
+	for _, k := range named {
+		t.Keys = addKey(t.Keys, k)
+	}
+	for g.keys += len(t.Keys); g.keys > maxKeys; {
+		g.level++
+		for start, t := range g.txns {
+			if !g.level.Keeps(start) {
+				g.keys -= len(t.Keys)
+				delete(g.txns, start)
+			}
+		}
+	}
+}
+
+// Txns returns the transactions by start_ts.
+func (g *Logged) Txns() (out []*LoggedTxn) {
+	for _, start := range slices.Sorted(maps.Keys(g.txns)) {
+		out = append(out, g.txns[start])
+	}
+	return out
+}

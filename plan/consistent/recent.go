@@ -1,0 +1,50 @@
+package consistent
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// A region is busy if it has busyStamps distinct timestamps in the Window before its mark. Each
+// transaction leaves two. A region that is written more rarely would cost many seconds of commits,
+// and seldom lacks one.
+const (
+	Window     = time.Minute
+	busyStamps = 32
+)
+
+// Recent finds the mark of a replica, and whether it was busy, from its timestamps in any order.
+// The zero value has seen none.
+type Recent struct {
+	newest []mvcc.TS // ascending; at most busyStamps
+}
+
+// Add adds a timestamp that PD has given out.
+func (r *Recent) Add(ts mvcc.TS) {
+	if ts == 0 || ts == mvcc.MaxTS || len(r.newest) == busyStamps && ts <= r.newest[0] {
+		return
+	}
+	if i, found := slices.BinarySearch(r.newest, ts); found {
+		return
+	} else if len(r.newest) < busyStamps {
+		r.newest = slices.Insert(r.newest, i, ts)
+	} else {
+		copy(r.newest, r.newest[1:i])
+		r.newest[i-1] = ts
+	}
+}
+
+// Mark returns the newest timestamp; 0 if there is none.
+func (r *Recent) Mark() mvcc.TS {
+	if len(r.newest) == 0 {
+		return 0
+	}
+	return r.newest[len(r.newest)-1]
+}
+
+// Busy tells whether the region was written all the time until its mark.
+func (r *Recent) Busy() bool {
+	return len(r.newest) == busyStamps && r.newest[0] >= Before(r.Mark(), Window)
+}

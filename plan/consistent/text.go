@@ -1,0 +1,89 @@
+package consistent
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// names returns the tables, or counts the regions if they have none.
+func names(t plan.Tables) string {
+	if t.Names != "" {
+		return t.Names
+	}
+	return text.Plural(t.Regions, "region", "regions")
+}
+
+// Verdict says whether transactions are whole, in sentences without a full stop. The first one
+// begins with the state. It returns nil for the plan of an older version.
+func Verdict(c *plan.Consistency) (out []string) {
+	if c == nil {
+		return nil
+	}
+	say := func(is bool, format string, args ...any) {
+		if is {
+			out = append(out, fmt.Sprintf(format, args...))
+		}
+	}
+	say(c.State == plan.TxnsWhole, "proven whole")
+	say(c.Torn > 0, "TORN: at least %s keys in %s, since %s",
+		text.Plural(c.Torn, "transaction lacks", "transactions lack"), names(c.TornIn),
+		c.TornSinceTime)
+	say(c.Incomplete.Regions > 0, "%s", Lost(c))
+	say(c.Torn == 0 && c.Behind.Regions > 0, "the replicas of %s end at different times, and may "+
+		"lack commits after %s", names(c.Behind), c.Time)
+	say(c.Stuck > 0, "clients cannot finish %s: run recover again after TiKV has applied its logs",
+		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
+	say(c.OldVersion, "an older version made the reports: run collect again")
+	say(c.Unanswered, "the stores have yet to answer the questions of this plan")
+	if c.Holds() && c.State != plan.TxnsWhole {
+		say(true, "whole if nobody wrote to %s near the end: an idle replica looks like one that "+
+			"has received nothing", names(c.Idle))
+		say(true, "all other regions are proven to be complete")
+	} else if c.State == plan.TxnsNotProvable {
+		out[0] = "not provable: " + out[0]
+	}
+	say(c.Completed > 0, "the plan commits %s that clients could not finish",
+		text.Plural(c.Completed, "transaction", "transactions"))
+	return out
+}
+
+// Lost names the data that lack rows at every time.
+func Lost(c *plan.Consistency) string {
+	return fmt.Sprintf("rows of %s are missing at every time", names(c.Incomplete))
+}
+
+// Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
+func Price(c *plan.Consistency) string {
+	p := c.Price
+	if p == nil {
+		return "all commits after " + c.Time
+	}
+	about := ""
+	if p.Estimated {
+		about = "about "
+	}
+	last := max(0, c.Newest.Time().Sub(c.TS.Time())).Round(100 * time.Millisecond)
+	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
+		last)
+}
+
+// Cures tells whether --to-ts consistent would give a better result than a plan.
+func Cures(p *plan.Plan) bool {
+	c := p.Consistency
+	return c != nil && c.TS != 0 && !p.Consistent && !p.Alone && (p.ToTS == 0 || p.ToTS > c.TS)
+}
+
+// Loss says which data may lack their last writes, in sentences without a full stop.
+func Loss(p *plan.Plan) []string {
+	c, s := p.Consistency, p.Summary
+	if c == nil || c.Written.Names == "" || c.Incomplete.Regions > 0 ||
+		len(c.Written.IDs) >= len(s.AffectedTables) {
+		all := cmp.Or(s.Data, "keys that belong to no known table")
+		return []string{"the last writes in: " + all}
+	}
+	return []string{"the last writes in: " + c.Written.Names, "other tables show no recent write"}
+}

@@ -1,0 +1,179 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+)
+
+// consistency says whether the transactions of the result are whole. It runs after act.
+func (pl *planner) consistency() *plan.Consistency {
+	e, incomplete := pl.evidenceOfTime()
+	t := consistent.Find(e)
+	at := cmp.Or(pl.opt.ToTS, mvcc.MaxTS-1)
+	behind, idle := t.Unproven(at)
+	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven, Behind: pl.Tables(behind),
+		Idle: pl.Tables(idle), Incomplete: pl.Tables(incomplete), Written: pl.Tables(t.Written()),
+		Unanswered: pl.ev.open, OldVersion: !pl.HasActivity() && pl.mayLag(),
+		Stuck: pl.ends.stuck, Completed: pl.ends.completed}
+	curable := pl.countTears(c, at)
+	if since := pl.inherit(c, at); since != 0 {
+		curable = min(cmp.Or(curable, since), since)
+	}
+	if pl.opt.Consistent && pl.rewind() {
+		c.TS = min(cmp.Or(c.TS, at), at)
+	}
+	if c.TS != 0 && (c.TS < at || pl.opt.Consistent) && !c.Unanswered {
+		if pl.price(c); c.TS == 0 {
+			c.Behind, c.Idle = plan.Tables{}, pl.Tables(append(idle, behind...))
+		}
+	}
+	if pl.rewind() && curable != 0 && !pl.Alone() {
+		pl.problem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
+			Data: c.TornIn.Names})
+	}
+	switch {
+	case c.Torn > 0:
+		c.State = plan.TxnsTorn
+	case c.Holds() && c.Idle.Regions == 0:
+		c.State = plan.TxnsWhole
+	default:
+		c.State = plan.TxnsNotProvable
+	}
+	c.Time, c.ProvenTime = c.TS.RFC3339(), c.Proven.RFC3339()
+	c.TornSinceTime = c.TornSince.RFC3339()
+	return c
+}
+
+// evidenceOfTime returns the input of consistent.Find, and the spans that lack rows at every time.
+func (pl *planner) evidenceOfTime() (e *consistent.Evidence, incomplete []plan.Span) {
+	e = &consistent.Evidence{Newest: pl.newest(), Undecided: pl.ends.undecided,
+		Lagging: pl.ends.lagging}
+	if pl.ends.site != nil {
+		e.Floor = pl.ends.site.ConsistentTS
+	}
+	for i := range pl.pieces {
+		x := &pl.pieces[i]
+		if x.claim == nil || pl.lacking[x.p.StoreID] && pl.gaps(x.p, pl.follow(x.p)) != "" ||
+			pl.rests[x.p] != nil && len(pl.rests[x.p].holes) > 0 {
+			incomplete = append(incomplete, plan.Span{Start: x.start, End: x.end})
+		}
+		if x.claim != nil && (pl.ends.lags[x] != 0 || pl.closed(x) != mvcc.MaxTS) {
+			e.Ranges = append(e.Ranges, pl.rangeAt(x, e.Newest))
+		}
+	}
+	if e.Newest == 0 { // there are no transactions
+		return &consistent.Evidence{}, nil
+	}
+	return e, incomplete
+}
+
+// countTears adds the transactions that are torn at a time. It returns the oldest commit_ts of
+// those that an earlier T would delete; 0 if there is none.
+func (pl *planner) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
+	joined := map[string]bool{} // pieces that take rows from other copies, maybe the missing ones
+	for _, actions := range pl.actions {
+		for _, a := range actions {
+			if a.Join != nil {
+				joined[string(a.New.Region.StartKey)] = true
+			}
+		}
+	}
+	torn, regions := map[mvcc.TS]bool{}, map[*piece]bool{}
+	var keys []plan.Span
+	for _, t := range pl.ends.tears {
+		if t.commit > at || joined[string(t.in.start)] {
+			continue
+		}
+		key := mvcc.EncodeBytes(nil, t.key)
+		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
+		torn[t.start], c.TornSince = true, min(cmp.Or(c.TornSince, t.commit), t.commit)
+		if regions[t.in] = true; t.in.claim != nil {
+			curable = min(cmp.Or(curable, t.commit), t.commit)
+		}
+	}
+	c.Torn, c.TornIn = len(torn), pl.Tables(keys)
+	c.TornIn.Regions = len(regions)
+	return curable
+}
+
+// inherit adds the doubts of an earlier repair, which had more evidence. It returns since when that
+// repair has left torn transactions that an earlier T would delete; 0 if it has left none.
+func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
+	for _, s := range pl.in.Stores {
+		old := s.Earlier
+		if old == nil {
+			continue
+		}
+		if c.Incomplete.Regions == 0 {
+			c.Incomplete = old.Incomplete
+		}
+		if old.TS == 0 {
+			continue
+		}
+		if c.TS = min(cmp.Or(c.TS, old.TS), old.TS); at > old.TS && c.Behind.Regions == 0 {
+			c.Behind = old.Behind
+		}
+		if old.Torn == 0 || old.TornSince > at || old.TornSince <= old.TS {
+			continue
+		}
+		curable, c.TornSince = old.TornSince, min(cmp.Or(c.TornSince, at), old.TornSince)
+		if !pl.rewind() && old.Torn > c.Torn {
+			c.Torn, c.TornIn = old.Torn, old.TornIn
+		}
+		c.Torn = max(c.Torn, 1)
+	}
+	return curable
+}
+
+// price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
+func (pl *planner) price(c *plan.Consistency) {
+	q := &plan.Question{ID: fmt.Sprintf("newer-%s", c.TS), Kind: plan.AskNewer, At: c.TS,
+		Stores: pl.StoreIDs(), Reason: "how many transactions committed after " + c.TS.String()}
+	if !pl.HasActivity() || !pl.ev.has(q, pl.opt.Consistent) {
+		return
+	}
+	var all txn.Sample
+	for _, a := range pl.Answers(q.ID) {
+		if a.Newer != nil {
+			all.Join(a.Newer)
+		}
+	}
+	for start, commit := range pl.ends.lockCommits {
+		if commit > c.TS {
+			all.Add(start)
+		}
+	}
+	if all.Count() == 0 && c.Torn == 0 && !pl.rewind() { // only rollbacks are later
+		c.TS = 0
+		return
+	}
+	c.Price = &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
+}
+
+// safePoint asks the stores what GC has deleted, if they may have been cut off from it.
+func (pl *planner) safePoint() {
+	if !pl.CutOff() {
+		return
+	}
+	q := &plan.Question{ID: fmt.Sprintf("collected-%s", pl.opt.ToTS), Kind: plan.AskCollected,
+		At: pl.opt.ToTS, Stores: pl.StoreIDs(),
+		Reason: "whether GC has deleted versions since " + pl.opt.ToTS.String()}
+	if !pl.answeredBy(q) {
+		pl.ask[q.ID] = q
+		return
+	}
+	p := &problem.SafePointAboveT{T: pl.opt.ToTS, Trace: problem.GCNone}
+	p.SafePoint, _, _ = pl.SafePoint()
+	for _, a := range pl.Answers(q.ID) {
+		if a.Collected != problem.GCNone && (p.Trace == problem.GCNone || p.Trace == a.Collected) {
+			p.Trace, p.Stores = a.Collected, append(p.Stores, a.StoreID)
+		}
+	}
+	pl.problem(p)
+}

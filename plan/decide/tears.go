@@ -1,0 +1,89 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+)
+
+// tear is a key that a committed transaction has written, and that the result lacks.
+type tear struct {
+	start, commit mvcc.TS
+	key           []byte // raw user key
+	in            *piece // without a claim, no T makes the transaction whole
+}
+
+func (e *ends) tear(start, commit mvcc.TS, key []byte, x *piece) {
+	e.tears = append(e.tears, tear{start, commit, key, x})
+	e.lag(x, commit)
+}
+
+// lag notes that a piece lacks a part of a transaction.
+func (e *ends) lag(x *piece, commit mvcc.TS) {
+	if x.claim != nil {
+		e.lags[x] = min(cmp.Or(e.lags[x], mvcc.MaxTS), commit)
+	}
+}
+
+// collected tells whether GC may have deleted the records of a transaction. Without a safe point,
+// it takes TiDB's shortest GC life time.
+func (pl *planner) collected(commit mvcc.TS) bool {
+	sp, _, known := pl.SafePoint()
+	if !known {
+		sp = max(sp, consistent.Before(pl.MaxTS(), consistent.Reach))
+	}
+	return commit <= sp
+}
+
+// maxTearQuestions bounds the keys of logged transactions that one plan asks for.
+const maxTearQuestions = 20_000
+
+// findTears looks at the keys that the raft logs name of committed transactions.
+func (pl *planner) findTears() {
+	logged := slices.SortedFunc(slices.Values(pl.in.Logged), func(a, b *plan.LoggedTxn) int {
+		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS),
+			cmp.Compare(a.StoreID, b.StoreID))
+	})
+	// The reports alone show the keys whose copies end before the transaction began.
+	for _, t := range logged {
+		for _, key := range t.Keys {
+			if x := pl.pieceOf(key); pl.endsBefore(x, key, t) {
+				pl.ends.tear(t.StartTS, t.CommitTS, key, x)
+				pl.ends.skewed = pl.ends.skewed || pl.closed(x) == mvcc.MaxTS
+			}
+		}
+	}
+	asked := 0
+	for _, t := range logged {
+		for _, key := range t.Keys {
+			x := pl.pieceOf(key)
+			if x.claim == nil || pl.endsBefore(x, key, t) || pl.collected(t.CommitTS) ||
+				pl.rewind() && t.CommitTS > pl.opt.ToTS ||
+				!consistent.MayLack(max(pl.closed(x), pl.activity(x).Mark), t.CommitTS) {
+				continue
+			}
+			if asked++; asked > maxTearQuestions {
+				return
+			}
+			q := keyQuestion(key, t.StartTS, []uint64{x.p.StoreID})
+			if pl.ev.has(q, pl.opt.Consistent) && pl.ev.state(key, t.StartTS) == keyMissing {
+				pl.ends.tear(t.StartTS, t.CommitTS, key, x)
+			}
+		}
+	}
+}
+
+// endsBefore tells whether the result has nothing at a key that is as new as a transaction.
+func (pl *planner) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
+	if x.claim == nil {
+		return !pl.Alone()
+	}
+	a, r, encoded := pl.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
+	// GC can delete all newer records, but not the end of a log.
+	return a.Bound != 0 && a.Bound < t.StartTS && pl.asReported(x) &&
+		plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) &&
+		!(x.p.Quiet() && pl.collected(t.CommitTS))
+}

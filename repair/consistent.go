@@ -1,0 +1,58 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// FindConsistent says how whole the transactions of opened stores are, as a repair of exactly these
+// stores would. It writes nothing. The stores must have their raft logs.
+func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistency, error) {
+	collect := func(in *plan.Input, o report.Options) error {
+		o.Consistent = true
+		for _, s := range stores {
+			if err := report.Collect(ctx, s, &plan.LineWriter{Add: in.Add}, o); err != nil {
+				return err
+			}
+		}
+		return in.Close()
+	}
+	var in plan.Input
+	if err := collect(&in, report.Options{}); err != nil {
+		return nil, err
+	}
+	p, err := planWithAnswers(&in, plan.Options{PlanID: "read"}, collect)
+	if err != nil {
+		return nil, err
+	}
+	return p.Consistency, nil
+}
+
+// findsT tells whether the run has to find its T before it plans.
+func (t *together) findsT() bool { return t.o.Plan.Consistent && !t.foundT && !t.resumed }
+
+// findT sets the consistent T, if a rewind is needed. The stores were opened as for a repair
+// without T, and without reading their SSTs. findT opens them again as the plan needs them.
+func (t *together) findT(ctx context.Context) error {
+	t.o.Say("looking for the newest time at which all regions are complete")
+	if err := t.decide(ctx); err != nil {
+		return err
+	}
+	t.foundT, t.o.Plan.ToTS = true, t.plan.Consistency.TS
+	damaged := slices.IndexFunc(t.stores, func(s *opened) bool { return s.heal != nil })
+	if t.o.Plan.ToTS != 0 && damaged >= 0 {
+		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command,
+			Path: t.stores[damaged].Layout.Dir,
+			Reason: "the consistent time is " + t.plan.Consistency.Time +
+				", but a rewind needs a store without damage; nothing was written",
+			Next: "run recover without --to-ts, and start no TiKV; then run this command again"}
+	}
+	t.close()
+	t.res.Unread = false
+	return t.open(ctx)
+}

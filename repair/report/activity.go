@@ -1,0 +1,173 @@
+package report
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// activity gathers the plan.Activity of one replica.
+type activity struct {
+	consistent.Recent
+	bound        mvcc.TS
+	split        bool   // an unapplied split was seen: later entries are of a part of the range
+	lower, upper []byte // of the region
+}
+
+// add adds timestamps of the replica. sure: they are in the data, or in committed entries.
+func (a *activity) add(sure bool, stamps ...mvcc.TS) {
+	for _, ts := range stamps {
+		if a.bound = max(a.bound, ts); sure {
+			a.Add(ts)
+		}
+	}
+}
+
+// stamps adds the timestamps and the transactions of one log entry.
+func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
+	a, region := &g.activity, g.p.Region
+	applied := index <= g.p.Applied
+	committed := applied || index <= g.p.Commit
+	if !applied && cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
+		a.split = true
+	}
+	epoch, _ := cmd.Epoch()
+	for i := range cmd.Requests {
+		switch q := &cmd.Requests[i]; {
+		case q.Op != raftstate.OpPut:
+		case q.CF == scan.CFLock:
+			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
+			for _, l := range locks {
+				a.add(committed && !a.split, l.StartTS, l.ForUpdateTS)
+				if committed && !shared {
+					g.c.logged.Prewrite(region, l)
+				}
+			}
+		case q.CF == scan.CFWrite:
+			key, ts, ok := mvcc.SplitLogKey(q.Key)
+			w, err := mvcc.PeekWrite(q.Value)
+			if !ok || err != nil {
+				continue
+			}
+			a.add(committed && !a.split, ts, w.StartTS)
+			// TiKV skips an entry with another version. For applied ones, the data tell.
+			if committed && w.Type != mvcc.WriteRollback &&
+				(applied || !a.split && epoch.Version == region.Epoch.Version) {
+				g.c.logged.Commit(region.ID, key, w.StartTS, ts, applied)
+			}
+		}
+	}
+}
+
+// watch keeps the activity of a replica for the report, unless the replica is idle.
+func (c *collector) watch(p *plan.PeerReport, r scan.Region, a activity) {
+	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
+	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil
+	if p.Usable && !alone && (recent || !p.Quiet()) {
+		a.lower, a.upper = r.Bounds()
+		c.active[r.ID] = &a
+	}
+}
+
+// activityLines adds the timestamps of the data to the watched replicas, and writes their lines.
+func (c *collector) activityLines() error {
+	if len(c.active) == 0 {
+		return nil
+	}
+	err := c.s.EachLoggedVersion(func(v *scan.Version) {
+		if a := c.active[c.finder.ID(v.Key)]; a != nil {
+			a.add(true, v.TS, v.StartTS)
+		}
+	})
+	if err = cmp.Or(err, c.activityInSSTs()); err != nil {
+		return err
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.active)) {
+		if a := c.active[id]; a.Mark() != 0 {
+			c.end.Evidence++
+			if err := c.line(&plan.Activity{StoreID: c.head.StoreID, RegionID: id, Mark: a.Mark(),
+				Bound: a.bound, Busy: a.Busy()}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// activityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy.
+func (c *collector) activityInSSTs() error {
+	bounds, err := c.s.TimeBounds(scan.CFWrite)
+	if bounds == nil {
+		return err
+	}
+	newest := func(f rocks.LevelFile) mvcc.TS {
+		if b := bounds.Of(f.Number); b.Trust {
+			return b.Max
+		}
+		return mvcc.MaxTS
+	}
+	files := slices.SortedFunc(slices.Values(c.s.DB.CF(scan.CFWrite).Files()),
+		func(a, b rocks.LevelFile) int { return cmp.Compare(newest(b), newest(a)) })
+	for _, f := range files {
+		for _, id := range c.finder.Touching(f.Smallest, f.Largest) {
+			a := c.active[id]
+			if a == nil {
+				continue
+			}
+			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
+			if a.Busy() || newest(f) < consistent.Before(mark, consistent.Window) {
+				a.add(false, newest(f))
+				continue
+			}
+			if err := c.s.EachVersionIn(f, a.lower, a.upper, func(v *scan.Version) {
+				a.add(true, v.TS, v.StartTS)
+			}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// txnLines writes the committed transactions of the raft logs. It leaves out those whose commit
+// the store has applied and does not have: TiKV has refused the entry, or a rewind has deleted it.
+func (c *collector) txnLines() error {
+	ev, err := c.s.Evidence()
+	if err != nil {
+		return unlessUnreadable(err)
+	}
+	defer ev.Close()
+	for _, t := range c.logged.Txns() {
+		if t.Applied != nil {
+			_, _, found, err := ev.WriteByStart(t.Applied, t.StartTS)
+			if err != nil {
+				return unlessUnreadable(err)
+			}
+			if !found {
+				continue
+			}
+		}
+		t.StoreID = c.head.StoreID
+		c.end.Evidence++
+		if err := c.line(&t.LoggedTxn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unlessUnreadable drops the error of a damaged file: the head of the report names the damage.
+func unlessUnreadable(err error) error {
+	if base.Unreadable(err) {
+		return nil
+	}
+	return err
+}

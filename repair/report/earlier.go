@@ -1,0 +1,62 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// earlierPlan is what a report needs of the plan of an earlier repair, in all its formats.
+type earlierPlan struct {
+	Failed      []uint64          `json:"failed_stores"`
+	ToTS        mvcc.TS           `json:"to_ts"`
+	Consistency *plan.Consistency `json:"consistency"`
+}
+
+// earlier adds what earlier repairs of this store knew: the stores that are failed for good, and
+// doubts about transactions. It finds only repairs whose backup still exists.
+func (c *collector) earlier(repairs []*edit.Tx) error {
+	for _, tx := range repairs {
+		if tx.J.State != edit.Done && tx.J.State != edit.Unreadable {
+			continue
+		}
+		var p struct {
+			Cluster *earlierPlan `json:"cluster_plan"`
+		}
+		err := tx.Plan(&p)
+		if base.Unreadable(err) || tx.J.State == edit.Unreadable {
+			c.head.Problems = append(c.head.Problems, problem.Describe([]problem.Problem{
+				&problem.LostBackup{Dir: c.s.Layout.Dir, Repair: tx.J.PlanID}})...)
+		} else if err != nil {
+			return err
+		}
+		c.repaired = c.repaired || tx.J.Command != "clean"
+		if p.Cluster == nil {
+			continue
+		}
+		c.head.FailedBefore = append(c.head.FailedBefore, p.Cluster.Failed...)
+		var result struct {
+			After plan.Fingerprint `json:"fingerprint_after"`
+		}
+		if tx.Result(&result) == nil && result.After == c.head.Fingerprint {
+			c.head.Earlier = p.Cluster.doubt()
+		}
+	}
+	slices.Sort(c.head.FailedBefore)
+	c.head.FailedBefore = slices.Compact(c.head.FailedBefore)
+	return nil
+}
+
+// doubt returns why the transactions may not be whole after the plan; nil if nothing speaks against
+// them.
+func (p *earlierPlan) doubt() *plan.Consistency {
+	if p.Consistency == nil && p.ToTS == 0 || !p.Consistency.Holds() {
+		return cmp.Or(p.Consistency, &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true})
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package report
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// unapplied is what the unapplied entries of a store say to the questions about transactions.
+type unapplied struct {
+	asked   map[string][]*plan.Question // those of kind AskKey, by encoded key
+	facts   map[regionQuestion][]plan.KeyFact
+	commits []plan.FoundCommit // one for each transaction and entry
+}
+
+type regionQuestion struct {
+	region   uint64
+	question string
+}
+
+// readUnapplied reads the unapplied entries of all regions, once for all questions.
+func (c *collector) readUnapplied() (*unapplied, error) {
+	u := &unapplied{asked: map[string][]*plan.Question{},
+		facts: map[regionQuestion][]plan.KeyFact{}}
+	needed := false
+	for i := range c.o.Questions {
+		q := &c.o.Questions[i]
+		if q.Kind == plan.AskKey {
+			key := string(mvcc.EncodeBytes(nil, q.Key))
+			u.asked[key] = append(u.asked[key], q)
+		}
+		needed = needed || q.Kind == plan.AskKey || q.Kind == plan.AskCommits ||
+			q.Kind == plan.AskNewer
+	}
+	for _, r := range c.s.Regions {
+		if !needed || !r.Live() {
+			continue
+		}
+		raft, _, err := c.raftState(r.ID)
+		if err = unlessUnreadable(err); err != nil {
+			return nil, err
+		}
+		d := raftstate.Derive(raft, r.Apply)
+		if d.Last <= d.Applied {
+			continue
+		}
+		err = raftlog.Readable(c.s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), c.s.Met,
+			func(e raftstate.Entry) error {
+				if cmd, err := raftstate.Decode(e); err == nil { // else the report calls it opaque
+					c.addUnapplied(u, r.ID, e.Index, cmd.Requests)
+				}
+				return nil
+			})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return u, nil
+}
+
+func (c *collector) addUnapplied(u *unapplied, region, index uint64, requests []raftstate.Request) {
+	for _, req := range requests {
+		key := req.Key
+		if req.CF == scan.CFWrite {
+			var commit mvcc.TS
+			key, commit, _ = mvcc.SplitLogKey(req.Key)
+			w, err := mvcc.PeekWrite(req.Value)
+			x := plan.FoundCommit{StartTS: w.StartTS, CommitTS: commit,
+				RegionID: region, Index: index}
+			if n := len(u.commits); err == nil && commit != 0 && w.Type != mvcc.WriteRollback &&
+				(n == 0 || u.commits[n-1] != x) {
+				u.commits = append(u.commits, x)
+			}
+		}
+		for _, q := range u.asked[string(key)] {
+			if f, ok := c.factOf(req, key, region, index, *q); ok {
+				at := regionQuestion{region, q.ID}
+				u.facts[at] = append(u.facts[at], f)
+			}
+		}
+	}
+}
+
+// factOf returns the change that a request would make at the key of q; false if it makes none that
+// concerns the transaction of q. enc is the encoded key.
+func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint64,
+	q plan.Question) (plan.KeyFact, bool) {
+	f := plan.KeyFact{Index: index}
+	switch {
+	case req.CF == scan.CFLock && slices.Equal(req.Key, enc):
+		if req.Op == raftstate.OpDelete {
+			f.Unlock = true
+			return f, true
+		}
+		locks, _, err := mvcc.ParseLocks(req.Value)
+		if err != nil || req.Op != raftstate.OpPut {
+			return f, false
+		}
+		for _, l := range locks {
+			if l.StartTS == q.StartTS {
+				r := reportLock(c.s.Ident.StoreID, region, index, q.Key, l)
+				f.Lock = &r
+				return f, true
+			}
+		}
+	case req.CF == scan.CFWrite && req.Op == raftstate.OpPut && len(req.Key) == len(enc)+
+		8 && slices.Equal(req.Key[:len(enc)], enc):
+		_, ts, ok := mvcc.SplitLogKey(req.Key)
+		w, err := mvcc.ParseWrite(req.Value)
+		switch {
+		case !ok || err != nil:
+		case w.Type == mvcc.WriteRollback && w.StartTS == q.StartTS,
+			w.OverlappedRollback && ts == q.StartTS:
+			f.Rollback = true
+			return f, true
+		case w.Type != mvcc.WriteRollback && w.StartTS == q.StartTS:
+			f.Commit = &plan.CommitFact{CommitTS: ts, Type: string(rune(w.Type))}
+			return f, true
+		}
+	}
+	return f, false
+}

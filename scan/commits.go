@@ -1,0 +1,161 @@
+package scan
+
+import (
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Version is a write record as a file holds it. Newer records or tombstones may hide it.
+type Version struct {
+	Key []byte // database key without the timestamp; valid during the call
+	TS  mvcc.TS
+	mvcc.Peeked
+}
+
+// Commits tells whether the record proves that its transaction has committed.
+func (v *Version) Commits() bool { return v.Type != mvcc.WriteRollback }
+
+// EachVersion calls fn for the write records with a timestamp in (after, until], in no order. It
+// reads the write-ahead logs, and only those SSTs whose properties allow such a timestamp. It skips
+// what cannot be read.
+func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
+	inRange := func(v *Version) {
+		if v.TS > after && v.TS <= until {
+			fn(v)
+		}
+	}
+	if err := s.EachLoggedVersion(inRange); err != nil {
+		return err
+	}
+	bounds, err := s.TimeBounds(CFWrite)
+	if bounds == nil {
+		return err
+	}
+	files := slices.DeleteFunc(slices.Clone(s.DB.CF(CFWrite).Files()), func(f rocks.LevelFile) bool {
+		b := bounds.Of(f.Number)
+		return b.Trust && (b.Max <= after || b.Min > until)
+	})
+	for _, f := range files {
+		if err := s.EachVersionIn(f, nil, nil, inRange); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EachLoggedVersion calls fn for the write records in the write-ahead logs.
+func (s *Store) EachLoggedVersion(fn func(*Version)) error {
+	return s.versions(s.DB.CF(CFWrite).Log().Iter(), fn)
+}
+
+// EachVersionIn calls fn for the write records in [lower, upper) of one SST. It skips what cannot
+// be read.
+func (s *Store) EachVersionIn(f rocks.LevelFile, lower, upper []byte, fn func(*Version)) error {
+	t, done, err := s.DB.CF(CFWrite).Table(f.FileMeta)
+	if err == nil {
+		err = errors.Join(s.versions(t.NewIterRange(lower, upper), fn), done())
+	}
+	if base.Unreadable(err) {
+		return nil
+	}
+	return err
+}
+
+func (s *Store) versions(it ikey.Iter, fn func(*Version)) error {
+	var v Version
+	return s.eachRecord(it, func(k ikey.Key, value []byte) {
+		var ok bool
+		if v.Key, v.TS, ok = mvcc.SplitKey(k.User); !ok || k.Kind != ikey.KindPut {
+			return
+		}
+		var err error
+		if v.Peeked, err = mvcc.PeekWrite(value); err == nil {
+			fn(&v)
+		}
+	})
+}
+
+// eachRecord calls fn for all records of an iterator, and closes it.
+func (s *Store) eachRecord(it ikey.Iter, fn func(k ikey.Key, value []byte)) (err error) {
+	n := 0
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		fn(it.Key(), it.Value())
+		if n++; n&4095 == 0 {
+			err = progress.Stopped(s.FS)
+		}
+	}
+	return errors.Join(err, it.Err(), it.Close())
+}
+
+// FindCommits returns the commit_ts of those transactions that have a commit record up to until, at
+// any key of the store. starts are their start_ts, sorted.
+func (s *Store) FindCommits(starts []mvcc.TS, until mvcc.TS) (map[mvcc.TS]mvcc.TS, error) {
+	found := map[mvcc.TS]mvcc.TS{}
+	if len(starts) == 0 {
+		return found, nil
+	}
+	return found, s.EachVersion(starts[0], until, func(v *Version) {
+		if _, ok := slices.BinarySearch(starts, v.StartTS); ok && v.Commits() {
+			found[v.StartTS] = v.TS
+		}
+	})
+}
+
+// Commits finds the commit records of the transactions that hold locks on some stores. It searches
+// once, at the first call, for all of them. Several goroutines may use it.
+type Commits struct {
+	found func() (map[mvcc.TS]mvcc.TS, error)
+}
+
+// NewCommits returns the search for commits up to until. more are the start_ts of transactions
+// whose locks are not in the data.
+func NewCommits(stores []*Store, until mvcc.TS, more ...mvcc.TS) *Commits {
+	return &Commits{sync.OnceValues(func() (map[mvcc.TS]mvcc.TS, error) {
+		starts, all := slices.Clone(more), map[mvcc.TS]mvcc.TS{}
+		for _, s := range stores {
+			var err error
+			if starts, err = s.appendStarts(starts, until); err != nil {
+				return nil, err
+			}
+		}
+		slices.Sort(starts)
+		starts = slices.Compact(starts)
+		for _, s := range stores {
+			found, err := s.FindCommits(starts, until)
+			if err != nil {
+				return nil, err
+			}
+			for start, commit := range found {
+				all[start] = commit
+			}
+		}
+		return all, nil
+	})}
+}
+
+// CommitOf implements txn.Evidence.
+func (c *Commits) CommitOf(start mvcc.TS) (mvcc.TS, error) {
+	found, err := c.found()
+	return found[start], err
+}
+
+// appendStarts appends the start_ts of the prewritten locks that can have committed up to until.
+func (s *Store) appendStarts(starts []mvcc.TS, until mvcc.TS) ([]mvcc.TS, error) {
+	seen := map[mvcc.TS]bool{}
+	err := s.EachLock(func(at LockAt) error {
+		for _, l := range at.Locks {
+			if !at.Shared && !l.Pessimistic() && l.StartTS < until && !seen[l.StartTS] {
+				seen[l.StartTS], starts = true, append(starts, l.StartTS)
+			}
+		}
+		return nil
+	})
+	return starts, err
+}
