@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/export"
+	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -38,7 +39,7 @@ func (a *App) dumpCmd() *cobra.Command {
 		return a.dump(cmd, args[0], &o)
 	})
 	f := cmd.Flags()
-	f.StringVar(&o.at, "at", "", "time `T` to read at")
+	f.StringVar(&o.at, "at", "", "time `T` to read at, or: consistent")
 	f.StringVar(&o.format, "format", string(show.TSV), "`form` of the rows: tsv, jsonl, sql or csv")
 	f.VarP(&o.out, "output", "o", "`folder` for the tables; sql and csv")
 	tableFlag(cmd, &o.tables)
@@ -75,15 +76,24 @@ func (a *App) dump(cmd *cobra.Command, dir string, o *dumpOptions) error {
 		return console.Usagef("--from must be before --to")
 	}
 	if o.at != "" {
-		if d.T, err = ParseT("at", o.at); err != nil {
+		if d.T, err = a.readT(cmd.Context(), o.at, []string{dir}); err != nil {
 			return err
 		}
 	}
-	s, err := a.OpenStore(dir, readStrays(a.readRows()))
+	how := a.readRows()
+	if o.at == console.Consistent { // the time counts the entries of the raft log
+		how = a.readAll()
+	}
+	s, err := a.OpenStore(dir, readStrays(how))
 	if err != nil {
 		return err
 	}
 	defer a.closeStore(s)
+	if s.Raft != nil {
+		if _, err := replay.ReadAhead(s); err != nil {
+			return err
+		}
+	}
 	mode, err := s.RawMode()
 	if err != nil {
 		return err

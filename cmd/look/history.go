@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -121,11 +120,11 @@ func nextDiff(h *export.History, tables bool, flags *pflag.FlagSet, dirs []strin
 	command := []string{"tikv-repair", "diff", "--transaction", most.Commit.String()}
 	flags.Visit(func(f *pflag.Flag) {
 		if !slices.Contains(notForDiff, f.Name) {
-			command = append(command, Quoted("--"+f.Name+"="+f.Value.String()))
+			command = append(command, console.Quoted("--"+f.Name+"="+f.Value.String()))
 		}
 	})
 	for _, dir := range dirs {
-		command = append(command, Quoted(dir))
+		command = append(command, console.Quoted(dir))
 	}
 	back := " (to take it back, add --format sql)"
 	if !tables {
@@ -139,14 +138,4 @@ func nextDiff(h *export.History, tables bool, flags *pflag.FlagSet, dirs []strin
 func describe(key string) string {
 	b, _ := hex.DecodeString(key)
 	return mvcc.DescribeUserKey(b).String()
-}
-
-var plainWord = regexp.MustCompile(`^[-\w./=:,@%+]+$`)
-
-// Quoted returns a word that a shell takes as it is.
-func Quoted(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -32,7 +32,7 @@ func (a *App) tablesCmd() *cobra.Command {
 		t := mvcc.MaxTS
 		if at != "" {
 			var err error
-			if t, err = ParseT("at", at); err != nil {
+			if t, err = a.readT(cmd.Context(), at, args); err != nil {
 				return err
 			}
 		}
@@ -84,7 +84,7 @@ func keyspace(cmd *cobra.Command) (*uint32, error) {
 
 // dumpTables prints one table, or writes several into a folder.
 func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
-	t, err := ParseT("at", o.at)
+	t, err := a.readT(cmd.Context(), o.at, dirs)
 	if err != nil {
 		return err
 	}

@@ -118,25 +118,7 @@ func (p *Page) Write(fs base.FS, file string, failed error) error {
 
 // command returns the command line as a shell reads it. It lacks the words of without.
 func (p *Page) command(without ...string) string {
-	words := []string{"tikv-repair"}
-	const secret = "--master-key-command"
-	for i, a := range p.Args {
-		if slices.Contains(without, a) {
-			continue
-		}
-		// People share the page.
-		if i > 0 && p.Args[i-1] == secret {
-			a = "…"
-		} else if strings.HasPrefix(a, secret+"=") {
-			a = secret + "=…"
-		}
-		if strings.ContainsFunc(a, func(r rune) bool {
-			return !strings.ContainsRune("-_=+:,./@%", r) && (r < '0' || r > '9') &&
-				(r < 'A' || r > 'Z') && (r < 'a' || r > 'z')
-		}) || a == "" {
-			a = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
-		}
-		words = append(words, a)
-	}
-	return strings.Join(words, " ")
+	return console.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
+		return slices.Contains(without, a)
+	}))
 }

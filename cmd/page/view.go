@@ -14,8 +14,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -312,14 +314,25 @@ func (v *view) judge(p *Page, failed error) {
 	} else if dry {
 		did = "dry run, nothing was written"
 	}
+	var c *plan.Consistency
+	if p.plan != nil {
+		c = p.plan.Consistency
+	}
+	if !c.Holds() && did == done["recover"] {
+		did = "repaired"
+	}
 	v.Mood = "warning"
 	switch harmed := v.Map.harm; {
 	case slices.Contains(harmed, allData):
 		v.Mood, but = "error", "data is lost"
+	case c != nil && c.State == plan.TxnsTorn:
+		v.Mood, but = "error", "transactions are torn"
 	case slices.Contains(harmed, someWrites):
 		but = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
 		but = "the last writes may be lost"
+	case !c.Holds():
+		but = "transactions may be torn"
 	case len(p.Lost) > 0:
 		but = "versions newer than T are deleted"
 	case slices.ContainsFunc(p.problems, func(j problem.JSON) bool {
@@ -332,6 +345,11 @@ func (v *view) judge(p *Page, failed error) {
 		}
 	}
 	v.Verdict = sentence(strings.Trim(did+"; "+but, "; "))
+	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
+		price := "For whole transactions, at the price of " + consistent.Price(c) + ": "
+		v.Next = []Piece{{Text: price}, {console.ToConsistent(p.Args), true}}
+		return
+	}
 	if idle {
 		return
 	}
@@ -381,16 +399,22 @@ func (v *view) facts(p *Page) {
 	add("Stores", stores)
 	s := made.Summary
 	add("Back to", strings.TrimSpace(made.ToTime))
+	if c := made.Consistency; c != nil {
+		add("Transactions", sentence(strings.Join(consistent.Verdict(c), "; ")))
+		if c.TS != 0 {
+			add("Consistent at", c.Time+", without "+consistent.Price(c))
+		}
+	}
 	if len(s.EmptyRegions) > 0 {
 		add("Lost", "All data in: "+cmp.Or(s.DataGone, "keys of no known table"))
 	}
 	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
-		add("May be lost", "The last writes in: "+cmp.Or(s.Data, "keys of no known table"))
+		add("May be lost", sentence(strings.Join(consistent.Loss(made), "; ")))
 		add("Time", sentence(s.Window))
 	} else if len(s.EmptyRegions) == 0 && made.ToTS == 0 {
 		add("Lost", "Nothing")
 	}
-	if len(made.Questions) > 0 {
+	if !made.Final {
 		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
 			" to the stores")
 	}

@@ -58,7 +58,7 @@ func (a *app) apply(cmd *cobra.Command, dir string, o *applyOptions) error {
 	if err == nil && o.out != "" && !o.dryRun {
 		err = commit.WriteJSON(a.FS, o.out, res)
 	}
-	return outcome(a, res, err, func(r *repair.Result) string { return applyText(r, dir, o) })
+	return outcome(a, res, err, func(r *repair.Result) string { return a.applyText(r, p, dir, o) })
 }
 
 // planFile reads --plan.
@@ -111,7 +111,7 @@ func storeText(r *repair.Result, accepted map[string]bool, width int) string {
 	return b.String()
 }
 
-func applyText(r *repair.Result, dir string, o *applyOptions) string {
+func (a *app) applyText(r *repair.Result, p *plan.Plan, dir string, o *applyOptions) string {
 	var b strings.Builder
 	what := text.Plural(len(r.Lines), "region", "regions")
 	if r.Rewind != nil {
@@ -130,9 +130,10 @@ func applyText(r *repair.Result, dir string, o *applyOptions) string {
 		fmt.Fprintf(&b, "Nothing to do: this plan was done on store %d before (%s). Nothing was "+
 			"written now.\n", r.StoreID, what)
 	} else {
-		fmt.Fprintf(&b, "Done and verified: store %d, %s; %s written in %.2f s.\n", r.StoreID, what,
+		fmt.Fprintf(&b, "%s: store %d, %s; %s written in %.2f s.\n", doneText(p), r.StoreID, what,
 			console.Bytes(uint64(r.Written)), r.Seconds)
 	}
+	b.WriteString(a.verdictText(p) + a.fleetCure(p))
 	if r.Fenced {
 		fmt.Fprintf(&b, "The store stays fenced until all stores of the plan are done. Its "+
 			"result: %s\n", cmp.Or(o.out, r.Backup+"/result.json"))
@@ -204,9 +205,11 @@ func (a *app) release(paths []string, file string, yes bool) error {
 	case a.JSON:
 		return a.PrintJSON(out)
 	case released && len(dirs) < p.Busy():
-		err = a.Print("Release all other stores of the plan before you start TiKV on any. Then:\n")
+		err = a.Print(a.verdictText(p) + a.fleetCure(p) +
+			"Release all other stores of the plan before you start TiKV on any. Then:\n")
 	case released:
-		err = a.Print("All stores of the plan are released. Now:\n")
+		err = a.Print(a.verdictText(p) + a.fleetCure(p) +
+			"All stores of the plan are released. Now:\n")
 	}
 	if err == nil && released {
 		err = a.Print(look.ShortText(plan.RestartOf(p), "--plan", file))

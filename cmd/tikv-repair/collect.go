@@ -42,7 +42,7 @@ func (a *app) collectCmd() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVarP(&o.out, "output", "o", "", "write the report to this `file`")
-	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will return")
+	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will return, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	f.Var((*console.Directories)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
@@ -155,7 +155,7 @@ func (a *app) reportOptions(o *collectOptions,
 	ro.Now, ro.Tool, ro.Threads, ro.Quick = a.Now(), a.Version, a.Threads, o.quick
 	ro.Say, ro.RaftLost = a.Say, o.raftLost || o.answer != ""
 	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
-	if o.toTS != "" {
+	if ro.Consistent = o.toTS == console.Consistent; o.toTS != "" && !ro.Consistent {
 		if ro.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return ro, err
 		}

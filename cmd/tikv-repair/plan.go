@@ -36,7 +36,7 @@ type planOptions struct {
 func (o *planOptions) add(f *pflag.FlagSet) {
 	f.Var((*console.List)(&o.failed), "failed-stores",
 		"`ids` or addresses of the stores lost for ever")
-	f.StringVar(&o.toTS, "to-ts", "", "also return all stores to the time `T`")
+	f.StringVar(&o.toTS, "to-ts", "", "also return all stores to the time `T`, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	f.Var((*console.List)(&o.tiflash), "tiflash-stores", "`ids` or addresses of the TiFlash stores")
 	f.Uint64Var(&o.allocID, "alloc-id", 0, "`id` above all ids of PD, if PD is lost")
@@ -63,7 +63,7 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 	if err != nil {
 		return out, nil, err
 	}
-	if o.toTS != "" {
+	if out.Consistent = o.toTS == console.Consistent; o.toTS != "" && !out.Consistent {
 		if out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return out, nil, err
 		}
@@ -175,11 +175,12 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 		if err := a.PrintJSON(p); err != nil {
 			return err
 		}
-	} else if err := a.Print(planText(p, a.Width())); err != nil {
+	} else if err := a.Print(planText(p, a.Width()) +
+		a.cureText(p, "", a.planCure(p))); err != nil {
 		return err
 	}
 	bad := p.Blocking()
-	if len(p.Questions) > 0 { // an answer can solve a problem that could be accepted
+	if !p.Final { // an answer can solve a problem that could be accepted
 		bad = slices.DeleteFunc(bad, func(d problem.JSON) bool {
 			return d.Severity != problem.Fatal
 		})
@@ -197,15 +198,27 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 	if err := repair.WritePlan(a.FS, out, p); err != nil {
 		return err
 	}
-	if p.Final {
+	if len(p.Questions) == 0 {
 		a.Say("Written to %s. Next, on each store: tikv-repair apply --plan %s DIR", out, out)
 		return nil
 	}
-	a.Say(
-		"Written to %s. It has %s. Next, on each store: tikv-repair collect --answer %s DIR -o ANSWERS",
-		out, text.Plural(len(p.Questions), "question", "questions"), out)
+	a.Say("Written to %s. It has %s. Next, on each store: tikv-repair collect --answer %s DIR -o "+
+		"ANSWERS", out, text.Plural(len(p.Questions), "question", "questions"), out)
 	a.Say("Then plan again with the reports and the answers.")
+	if p.Final {
+		a.Say("The answers only tell more about transactions. To go on without them, on each "+
+			"store: tikv-repair apply --plan %s DIR", out)
+	}
 	return nil
+}
+
+// planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T
+// do not serve another one.
+func (a *app) planCure(p *plan.Plan) string {
+	if p.ToTS != 0 {
+		return "run collect again with --to-ts consistent; then: " + console.ToConsistent(a.Args)
+	}
+	return console.ToConsistent(a.Args)
 }
 
 // makeRoom raises the limit of the memory if reports of this size need more. The planner holds all

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -36,19 +37,32 @@ func planText(p *plan.Plan, width int) string {
 		text := console.Wrap(fmt.Sprintf(format, args...), strings.Repeat(" ", indent), width)
 		fmt.Fprintf(&b, "%-*s%s\n", indent, name, text[indent:])
 	}
+	lines := func(name string, sentences []string) {
+		for _, s := range sentences {
+			line(name, "%s", s)
+			name = ""
+		}
+	}
 	if len(p.FailedStores) > 0 {
 		line("lost for ever", "%s", text.Stores(p.FailedStores))
 	}
 	if p.ToTS != 0 {
 		line("back to", "%s (%s)", p.ToTS, p.ToTime)
 	}
+	if c := p.Consistency; p.Consistent && p.ToTS != 0 {
+		line("", "the newest time at which all regions are complete; that deletes %s",
+			consistent.Price(c))
+	} else if p.Consistent && p.Final {
+		line("back to", "no earlier time: no replica is known to lag")
+	}
+	lines("transactions", consistent.Verdict(p.Consistency))
 	s := p.Summary
 	line("regions", "%s", summaryText(s))
 	if len(s.EmptyRegions) > 0 {
 		line("lost", "all data in: %s", cmp.Or(s.DataGone, noTable))
 	}
 	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
-		line("may be lost", "the last writes in: %s", cmp.Or(s.Data, noTable))
+		lines("may be lost", consistent.Loss(p))
 		if s.Window != "" {
 			line("", "%s", s.Window)
 		}

@@ -45,8 +45,9 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 		to.Reports = a.Page.Reports
 	}
 	to.Preview = func(p *plan.Plan) {
+		po.ToTS = p.ToTS
 		a.Page.Plan(p)
-		a.Show(planText(p, a.Width()))
+		a.Show(planText(p, a.Width()) + a.cureText(p, "", console.ToConsistent(a.Args)))
 	}
 	forced := map[string]bool{}
 	for _, n := range po.Forced {
@@ -75,45 +76,52 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 	so := a.ScanOptions()
 	so.Overrides.RaftLost = o.raftLost
 	res, err := repair.Together(cmd.Context(), a.FS, dirs, so, to)
-	return outcome(a, res, err, clusterText)
+	return outcome(a, res, err, a.clusterText)
 }
 
-func clusterText(r *repair.TogetherResult) string {
-	s := r.Plan.Summary
+// clusterText gives the last lines of a repair of all stores.
+func (a *app) clusterText(r *repair.TogetherResult) string {
+	p := r.Plan
+	verdict := a.verdictText(p) + a.cureText(p, " before TiKV starts", console.ToConsistent(a.Args))
 	switch r.State {
 	case commit.StateUnchanged:
-		if r.DoneBefore {
-			return fmt.Sprintf("Nothing to do: plan %s did the same on these stores, "+
-				"and nothing has changed them since.\n", r.PlanID)
-		}
-		if r.Plan.ToTS != 0 {
-			return fmt.Sprintf("Nothing to do: all stores are at %s already. Nothing was written.\n",
-				r.Plan.ToTime)
-		}
-		if r.Unread {
-			return "Nothing to do: all regions are in order. Nothing was written. The tables were " +
-				"not read:\nwithout --quick, recover also finds damage in them.\n"
-		}
-		return "Nothing to do: all regions are in order. Nothing was written.\n"
+		return unchangedText(r) + verdict
 	case commit.StateDryRun:
-		return fmt.Sprintf("Dry run, nothing was written. %s would change. To do it: the same "+
-			"command without --dry-run.\n", text.Plural(len(r.Stores), "store", "stores"))
+		return a.verdictText(p) + fmt.Sprintf("Dry run, nothing was written. %s would change. To "+
+			"do it: the same command without --dry-run.\n",
+			text.Plural(len(r.Stores), "store", "stores"))
 	}
 	var b strings.Builder
-	if r.Plan.ToTS != 0 {
-		fmt.Fprintf(&b, "Done and verified in %.2f s: all stores are at %s (%s).\n", r.Seconds,
-			r.Plan.ToTS, r.Plan.ToTime)
+	if p.ToTS != 0 {
+		fmt.Fprintf(&b, "%s in %.2f s: all stores are at %s (%s).\n", doneText(p), r.Seconds,
+			p.ToTS, p.ToTime)
 	} else {
-		fmt.Fprintf(&b, "Done and verified in %.2f s. Regions: %s.\n", r.Seconds, summaryText(s))
+		fmt.Fprintf(&b, "%s in %.2f s. Regions: %s.\n", doneText(p), r.Seconds,
+			summaryText(p.Summary))
 	}
 	if r.Compared > 0 {
 		fmt.Fprintf(&b, "The replicas of %s hold the same data.\n",
 			text.Plural(r.Compared, "region", "regions"))
 	}
-	b.WriteString("To go back, before TiKV is started on any store, run on all of them:\n")
+	b.WriteString(verdict + "To go back, before TiKV is started on any store, run on all of them:\n")
 	for _, s := range r.Stores {
 		fmt.Fprintf(&b, "  tikv-repair undo %s\n", s.Dir)
 	}
 	b.WriteString("\nNow:\n" + look.ShortText(plan.RestartOf(r.Plan), r.Stores[0].Dir))
 	return b.String()
+}
+
+func unchangedText(r *repair.TogetherResult) string {
+	switch {
+	case r.DoneBefore:
+		return fmt.Sprintf("Nothing to do: plan %s did the same on these stores, "+
+			"and nothing has changed them since.\n", r.PlanID)
+	case r.Plan.ToTS != 0:
+		return fmt.Sprintf("Nothing to do: all stores are at %s already. Nothing was written.\n",
+			r.Plan.ToTime)
+	case r.Unread:
+		return "Nothing to do: all regions are in order. Nothing was written. The tables were " +
+			"not read:\nwithout --quick, recover also finds damage in them.\n"
+	}
+	return "Nothing to do: all regions are in order. Nothing was written.\n"
 }

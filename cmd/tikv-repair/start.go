@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
 
@@ -51,7 +50,7 @@ func startText(f machine.Found) string {
 	join := func(dirs []string, sep, none string) string {
 		var out []string
 		for _, dir := range dirs {
-			out = append(out, look.Quoted(dir))
+			out = append(out, console.Quoted(dir))
 		}
 		return cmp.Or(strings.Join(out, sep), none)
 	}

@@ -26,6 +26,8 @@ type verifiedPlan struct {
 	Compared int                `json:"regions_compared"`
 	// NotCompared are kept regions of which a replica has not been hashed.
 	NotCompared int `json:"regions_not_compared"`
+	// Consistency is that of the plan. Holds does not cover it.
+	Consistency *plan.Consistency `json:"consistency,omitempty"`
 }
 
 func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) error {
@@ -40,7 +42,8 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		return err
 	}
 	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
-	v := verifiedPlan{PlanID: p.PlanID, Stores: []*verify.Proof{}, Differ: []verify.Violation{}}
+	v := verifiedPlan{PlanID: p.PlanID, Stores: []*verify.Proof{}, Differ: []verify.Violation{},
+		Consistency: p.Consistency}
 	problems := 0
 	for _, arg := range args {
 		proof, err := a.proof(cmd, arg, p, o)
@@ -62,7 +65,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		v.Differ, v.Compared, v.NotCompared = append(v.Differ, differ...), compared, missing
 	}
 	v.Holds = problems+len(v.Differ) == 0
-	if err := a.Output(v, verifiedText(&v, o)); err != nil || v.Holds {
+	if err := a.Output(v, verifiedText(&v, o)+a.verdictText(p)); err != nil || v.Holds {
 		return err
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "verify",
@@ -102,10 +105,13 @@ func (a *app) proof(cmd *cobra.Command, arg string, p *plan.Plan, o *verifyOptio
 
 func verifiedText(v *verifiedPlan, o *verifyOptions) string {
 	var b strings.Builder
+	holds := ""
+	if v.Consistency.Holds() {
+		holds = ", everything holds"
+	}
 	for _, s := range v.Stores {
 		if len(s.Violations) == 0 {
-			fmt.Fprintf(&b, "store %d: its part of plan %s is done, everything holds\n", s.StoreID,
-				v.PlanID)
+			fmt.Fprintf(&b, "store %d: its part of plan %s is done%s\n", s.StoreID, v.PlanID, holds)
 		}
 		for _, f := range s.Violations {
 			fmt.Fprintf(&b, "store %d: %s\n", s.StoreID, f)

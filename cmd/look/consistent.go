@@ -1,0 +1,38 @@
+package look
+
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// readT reads the value of --at. It finds the time of the value "consistent" in the stores.
+func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS, err error) {
+	if text != console.Consistent {
+		return ParseT("at", text)
+	}
+	open := func(dir string) (*scan.Store, error) { return scan.Open(a.FS, dir, a.readAll()) }
+	err = a.stores(dirs, open, func(stores []*scan.Store) error {
+		c, err := repair.FindConsistent(ctx, stores)
+		if err != nil {
+			return err
+		}
+		if t = c.At(); c.TS == 0 {
+			a.Say("no replica lags: the consistent time is that of the newest commit")
+		} else {
+			a.Say("the consistent time is %s; it leaves out %s", c.Time, consistent.Price(c))
+		}
+		if c.Incomplete.Regions > 0 {
+			a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read at the consistent time",
+				Reason: consistent.Lost(c),
+				Next:   "give the directories of all stores that are left"})
+		}
+		return nil
+	})
+	return t, err
+}
