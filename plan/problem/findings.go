@@ -125,7 +125,7 @@ func (*UnreadablePart) Name() string       { return "unreadable-part" }
 func (*UnreadablePart) Severity() Severity { return Error }
 func (p *UnreadablePart) Where() string    { return places(p.Part, p.Path) }
 
-// RegionGap: a part of the key space that no region holds, on the only store.
+// RegionGap: a part of the key space that no region holds, on a store that may be the only one.
 type RegionGap struct {
 	Store uint64 `json:"store_id,omitempty"`
 	// region boundaries as in the descriptors, upper-case hex; "" is the end of the key space
@@ -133,10 +133,17 @@ type RegionGap struct {
 	End    string `json:"end_key"`
 	After  uint64 `json:"after_region_id,omitempty"`
 	Before uint64 `json:"before_region_id,omitempty"`
+	// Unseen: the cluster may have other stores, and one of them may hold these keys.
+	Unseen bool `json:"stores_unseen,omitempty"`
 }
 
-func (*RegionGap) Name() string       { return "region-gap" }
-func (*RegionGap) Severity() Severity { return Error }
+func (*RegionGap) Name() string { return "region-gap" }
+func (p *RegionGap) Severity() Severity {
+	if p.Unseen {
+		return Warning
+	}
+	return Error
+}
 func (p *RegionGap) Where() string {
 	return places(atStore(p.Store), fmt.Sprintf("keys %q to %q", p.Start, p.End))
 }

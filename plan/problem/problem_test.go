@@ -115,6 +115,7 @@ func examples() []Problem {
 		&OutsideData{Store: 1, Start: "7A", End: "7A01",
 			Records: map[string]uint64{"write": 2, "default": 1}},
 		&RegionGap{Store: 1, Start: "74", End: "75", After: 2, Before: 3},
+		&RegionGap{Store: 1, Start: "74", End: "75", After: 2, Before: 3, Unseen: true},
 		&RegionGap{Store: 1, Start: "75", After: 3}, &RegionGap{Store: 1, End: "74", Before: 2},
 		&RegionOverlap{Store: 1, Region: 2, Other: 3, Start: "74", End: "75", Version: 4,
 			Against: 5},

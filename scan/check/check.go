@@ -82,6 +82,7 @@ type CheckResult struct {
 
 	regions     []scan.Region // for CheckTogether
 	regionsRead bool          // all of them
+	survivors   []uint64      // for CheckTogether, see checker.survivors
 	readOnce    int           // number of tables that join has checked completely
 }
 

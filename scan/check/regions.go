@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/release"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -39,12 +41,14 @@ func (c *checker) regions(context.Context) error {
 			c.add(&problem.RegionTransition{Store: c.store(), Region: r.ID, State: "Flashback"})
 		}
 	}
+	if c.o.Joined {
+		c.res.survivors = c.survivors()
+	}
 	c.ranges()
 	return nil
 }
 
-// alone reports whether no live region has a peer on another store. Then the regions of this store
-// must cover all keys.
+// alone reports whether no live region has a peer on another store.
 func (c *checker) alone() bool {
 	for _, r := range c.s.Regions {
 		for _, p := range r.State.Region.Peers {
@@ -56,7 +60,8 @@ func (c *checker) alone() bool {
 	return true
 }
 
-// ranges reports overlaps between regions. If this is the only store, it also reports gaps.
+// ranges reports overlaps between regions. If this may be the only store, it also reports gaps.
+// A gap is an error if this is the only store, or if this store has lost a region there.
 //
 // Invariant of a sound store: sorted by start key, each live region ends at or before the start of
 // the next. On the only store it ends exactly there, the first region starts at "" and the last one
@@ -67,11 +72,17 @@ func (c *checker) ranges() {
 		return
 	}
 	gaps := c.regionsRead && c.ident && !c.o.Joined && c.alone()
+	unseen := sync.OnceValue(func() bool { return !c.lostState() && c.mayHaveOthers() })
+	destroyed := c.lastReplicas()
 	gap := func(start, end []byte, after, before uint64) {
-		if gaps {
-			c.add(&problem.RegionGap{Store: c.store(), Start: text.Hex(start), End: text.Hex(end),
-				After: after, Before: before})
+		if !gaps {
+			return
 		}
+		lost := slices.ContainsFunc(destroyed, func(r raftstate.Region) bool {
+			return plan.StartBeforeEnd(r.StartKey, end) && plan.StartBeforeEnd(start, r.EndKey)
+		})
+		c.add(&problem.RegionGap{Store: c.store(), Start: text.Hex(start), End: text.Hex(end),
+			After: after, Before: before, Unseen: !lost && unseen()})
 	}
 	if first := live[0].State.Region; len(first.StartKey) > 0 {
 		gap(nil, first.StartKey, 0, first.ID)

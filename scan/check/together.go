@@ -206,11 +206,17 @@ func differ(a, b raftstate.Region) string {
 	return ""
 }
 
-// absent reports the stores that have peers of live regions and were not given.
+// absent reports the stores that have peers of live regions and were not given. A store that
+// survived the last recovery and was not given may have regions, too.
 func (j *clusterCheck) absent() {
 	shown := map[uint64]bool{}
 	for _, s := range j.stores {
 		shown[s.StoreID] = true
+	}
+	for _, s := range j.stores {
+		if slices.ContainsFunc(s.survivors, func(id uint64) bool { return !shown[id] }) {
+			j.unseen = true
+		}
 	}
 	missing := map[uint64]bool{}
 	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.nameless}
