@@ -135,19 +135,18 @@ func (c *Client) do(ctx context.Context, method, path, body string) ([]byte, err
 	if body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
+	var b []byte
 	answer, err := c.http.Do(req)
-	if err != nil {
-		if ctx.Err() != nil {
-			return nil, &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
-		}
+	if err == nil {
+		defer answer.Body.Close()
+		b, err = io.ReadAll(answer.Body)
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return nil, &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
+	case err != nil:
 		return nil, &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url, Err: err,
 			Next: "start PD, and check --pd-url"}
-	}
-	defer answer.Body.Close()
-	b, err := io.ReadAll(answer.Body)
-	if err != nil {
-		return nil, &base.Error{Class: base.ErrIO, Op: "read the answer of PD", Path: c.url,
-			Err: err}
 	}
 	if answer.StatusCode != http.StatusOK {
 		return nil, &Refusal{Request: method + " " + path, Status: answer.StatusCode,
