@@ -53,6 +53,8 @@ type Consistency struct {
 	Idle Tables `json:"taken_for_idle,omitzero"`
 	// Incomplete lack rows at every time: they have no replica, or only damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
+	// Collected: GC may have deleted versions that were visible at the T of the rewind.
+	Collected bool `json:"maybe_collected,omitempty"`
 	// Unanswered: the stores have yet to answer the optional questions of the plan.
 	Unanswered bool `json:"unanswered,omitempty"`
 	// OldVersion: an older version of tikv-repair made a report or an earlier repair, and kept no
@@ -88,7 +90,7 @@ func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 // Idle tables were idle. Plans of older versions have no Consistency, and hold.
 func (c *Consistency) Holds() bool {
 	return c == nil || c.Torn+c.Behind.Regions+c.Incomplete.Regions+c.Stuck == 0 &&
-		!c.Unanswered && !c.OldVersion
+		!c.Collected && !c.Unanswered && !c.OldVersion
 }
 
 // LockCommit commits one key of a transaction that has committed at another key. A prewritten lock

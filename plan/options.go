@@ -19,8 +19,10 @@ type Options struct {
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind
 	// Consistent rewinds to the newest time at which all regions are complete, if any commit is
-	// later. If ToTS is set, an earlier plan has found this time.
+	// later.
 	Consistent bool
+	// Found is the result of the plan without T that has found ToTS: see At.
+	Found      *Consistency
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
 	GCNeverRan bool    // as stated by the operator
 	// AllocID is the highest id that PD may have allocated, as stated by the operator; 0: not
@@ -34,6 +36,12 @@ type Options struct {
 	// Unreadable are peers that lack the values of rows at ToTS, while another replica has them.
 	Unreadable []RegionStore
 	Forced     []string // names of problems that the operator accepts
+}
+
+// At returns the options for the rewind to the time that a plan without T has found.
+func (o Options) At(found *Consistency) Options {
+	o.ToTS, o.Found = found.TS, found
+	return o
 }
 
 // RegionStore names a peer.

@@ -26,8 +26,8 @@ type Plan struct {
 	Tool      string `json:"tool"`
 	Made      string `json:"made"` // RFC 3339, as given by the caller
 	ClusterID uint64 `json:"cluster_id"`
-	// Final is true if apply may execute the plan: all its questions are optional. To answer them,
-	// run collect --answer on each store that they name, then plan again with the answers.
+	// Final is true if apply may execute the plan. A plan with questions is not final: run collect
+	// --answer on each store that the questions name, then plan again with the answers.
 	Final bool `json:"final"`
 
 	ToTS            mvcc.TS `json:"to_ts,omitempty"` // 0: no rewind
@@ -48,7 +48,10 @@ type Plan struct {
 	Regions   []RegionPlan     `json:"regions"`
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
 	Questions []Question       `json:"questions,omitempty"` // by id
-	Summary   Summary          `json:"summary"`
+	// Optional are questions without whose answers the plan is final, too. The answers tell more
+	// about transactions.
+	Optional []Question `json:"optional_questions,omitempty"`
+	Summary  Summary    `json:"summary"`
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency   `json:"consistency,omitempty"`
 	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included

@@ -109,6 +109,9 @@ func (p *Plan) Store(id uint64) *StorePlan {
 	return nil
 }
 
+// AllQuestions returns the questions that collect --answer answers.
+func (p *Plan) AllQuestions() []Question { return slices.Concat(p.Questions, p.Optional) }
+
 // Idle tells whether the plan changes nothing on a store.
 func (s StorePlan) Idle() bool {
 	return len(s.Actions) == 0 && !s.Rewind && !s.Salvage && !s.Heal

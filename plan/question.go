@@ -35,9 +35,6 @@ type Question struct {
 	Kind   QuestionKind `json:"kind"`
 	Stores []uint64     `json:"stores"` // the stores that have to answer
 	Reason string       `json:"reason"`
-	// Optional is true if the plan is final without the answer. The answer only tells more about
-	// transactions.
-	Optional bool `json:"optional,omitempty"`
 
 	Key     raftstate.Key `json:"key,omitempty"`      // AskKey: raw user key
 	StartTS mvcc.TS       `json:"start_ts,omitempty"` // AskKey: the transaction

@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// FindConsistent says how whole the transactions of opened stores are, as a repair of exactly these
-// stores would. It writes nothing. The stores must have their raft logs.
+// FindConsistent returns the consistent time of opened stores, as a repair of exactly these stores
+// finds it. It writes nothing. The stores must have their raft logs.
 func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistency, error) {
 	collect := func(in *plan.Input, o report.Options) error {
 		o.Consistent = true
@@ -26,7 +26,7 @@ func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistenc
 	if err := collect(&in, report.Options{}); err != nil {
 		return nil, err
 	}
-	p, err := planWithAnswers(&in, plan.Options{PlanID: "read"}, collect)
+	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, collect)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,9 @@ func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistenc
 }
 
 // findsT tells whether the run has to find its T before it plans.
-func (t *together) findsT() bool { return t.o.Plan.Consistent && !t.foundT && !t.resumed }
+func (t *together) findsT() bool {
+	return t.o.Plan.Consistent && t.o.Plan.Found == nil && !t.resumed
+}
 
 // findT sets the consistent T, if a rewind is needed. The stores were opened as for a repair
 // without T, and without reading their SSTs. findT opens them again as the plan needs them.
@@ -43,7 +45,7 @@ func (t *together) findT(ctx context.Context) error {
 	if err := t.decide(ctx); err != nil {
 		return err
 	}
-	t.foundT, t.o.Plan.ToTS = true, t.plan.Consistency.TS
+	t.o.Plan = t.o.Plan.At(t.plan.Consistency)
 	damaged := slices.IndexFunc(t.stores, func(s *opened) bool { return s.heal != nil })
 	if t.o.Plan.ToTS != 0 && damaged >= 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command,

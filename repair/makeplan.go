@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -153,8 +152,6 @@ func (t *together) decide(ctx context.Context) error {
 	o := t.o.Plan
 	o.Consistent = o.Consistent && !t.findsT()
 	p, err := planWithAnswers(&in, o, func(in *plan.Input, o report.Options) error {
-		t.o.Say("the plan has %s to the stores",
-			text.Plural(len(o.Questions), "question", "questions"))
 		return t.collect(ctx, in, o)
 	})
 	if err != nil {
@@ -172,10 +169,11 @@ func planWithAnswers(in *plan.Input, o plan.Options,
 	answer func(*plan.Input, report.Options) error) (*plan.Plan, error) {
 	for round := 0; ; round++ {
 		p, err := MakePlan(*in, o)
-		if err != nil || len(p.Questions) == 0 || round == maxRounds {
+		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
 			return p, err
 		}
-		if err := answer(in, report.Options{Questions: p.Questions, PlanID: p.PlanID}); err != nil {
+		ask := report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID}
+		if err := answer(in, ask); err != nil {
 			return nil, err
 		}
 	}

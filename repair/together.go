@@ -100,7 +100,6 @@ type together struct {
 
 	plan    *plan.Plan
 	resumed bool // the plan is that of an interrupted run
-	foundT  bool // see findT
 	stores  []*opened
 	parts   []*planned     // all stores of the plan, also those that it does not change
 	found   *limits.Limits // the limits of T before the rewind

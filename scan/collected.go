@@ -26,8 +26,9 @@ func (s *Store) GCTrace(t mvcc.TS) (problem.GCTrace, error) {
 	if err != nil {
 		return "", err
 	}
-	w := gcWalk{late: mvcc.FromTime(t.Time().Add(gcLife), false), firstLate: ikey.MaxSeq,
-		deleted: len(cf.Log().RangeDels()) > 0}
+	w := gcWalk{t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
+		firstNewer: ikey.MaxSeq, firstLate: ikey.MaxSeq}
+	w.addRanges(cf.Log().RangeDels())
 	if err := s.eachRecord(cf.Log().Iter(), w.add); err != nil {
 		return "", err
 	}
@@ -43,7 +44,7 @@ func (s *Store) GCTrace(t mvcc.TS) (problem.GCTrace, error) {
 	}
 	snapshot, err := s.snapshotSince(w.firstLate)
 	switch {
-	case w.deleted:
+	case w.lastDelete > w.firstNewer:
 		return problem.GCTombstones, err
 	case snapshot:
 		return problem.GCSnapshot, err
@@ -53,9 +54,10 @@ func (s *Store) GCTrace(t mvcc.TS) (problem.GCTrace, error) {
 
 // gcWalk looks at the records of one file after the other.
 type gcWalk struct {
-	late      mvcc.TS // only a store that has seen this time can know a safe point above t
-	firstLate uint64  // the lowest sequence number of a record from then on
-	deleted   bool    // a tombstone may hide a version
+	t, late mvcc.TS // only a store that has seen the time late can know a safe point above t
+	// Sequence numbers: of the first records above t and late, and of the last tombstone that may
+	// hide a version.
+	firstNewer, firstLate, lastDelete uint64
 
 	key           []byte
 	belowRollback bool // the last record of key that is no tombstone is a rollback
@@ -69,13 +71,22 @@ func (w *gcWalk) add(k ikey.Key, value []byte) {
 	if !bytes.Equal(key, w.key) {
 		w.key, w.belowRollback = append(w.key[:0], key...), false
 	}
+	if ts > w.t {
+		w.firstNewer = min(w.firstNewer, k.Seq)
+	}
 	if ts >= w.late {
 		w.firstLate = min(w.firstLate, k.Seq)
 	}
 	if k.Kind == ikey.KindPut {
 		w.belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
 	} else if !w.belowRollback { // a new rollback record deletes the one before it
-		w.deleted = true
+		w.lastDelete = max(w.lastDelete, k.Seq)
+	}
+}
+
+func (w *gcWalk) addRanges(tombstones []ikey.RangeDel) {
+	for _, d := range tombstones {
+		w.lastDelete = max(w.lastDelete, d.Seq)
 	}
 }
 
@@ -90,8 +101,10 @@ func (w *gcWalk) addSST(s *Store, f rocks.LevelFile) (flushed bool, err error) {
 	if p.ExternalVersion != 0 || p.OldestKeyTime == 0 && p.FileCreationTime != 0 {
 		return false, done()
 	}
-	w.key, w.deleted = nil, w.deleted || p.NumRangeDels > 0
-	return true, errors.Join(s.eachRecord(t.NewIter(), w.add), done())
+	ranges, err := t.RangeDels()
+	w.addRanges(ranges)
+	w.key = nil
+	return true, errors.Join(err, s.eachRecord(t.NewIter(), w.add), done())
 }
 
 // snapshotSince tells whether the store may have applied a snapshot after a sequence number. TiKV
@@ -104,7 +117,8 @@ func (s *Store) snapshotSince(seq uint64) (may bool, err error) {
 	}
 	err = s.eachRecord(cf.Log().Iter(), func(k ikey.Key, _ []byte) {
 		_, region, _, ok := raftstate.ParseLocalKey(k.User)
-		may = may || ok && k.Seq >= seq && bytes.Equal(k.User, raftstate.SnapshotRaftStateKey(region))
+		may = may || ok && k.Seq >= seq &&
+			bytes.Equal(k.User, raftstate.SnapshotRaftStateKey(region))
 	})
 	return may, err
 }

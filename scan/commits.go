@@ -38,11 +38,10 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 	if bounds == nil {
 		return err
 	}
-	files := slices.DeleteFunc(slices.Clone(s.DB.CF(CFWrite).Files()), func(f rocks.LevelFile) bool {
-		b := bounds.Of(f.Number)
-		return b.Trust && (b.Max <= after || b.Min > until)
-	})
-	for _, f := range files {
+	for _, f := range s.DB.CF(CFWrite).Files() {
+		if b := bounds.Of(f.Number); b.Trust && (b.Max <= after || b.Min > until) {
+			continue
+		}
 		if err := s.EachVersionIn(f, nil, nil, inRange); err != nil {
 			return err
 		}

@@ -141,17 +141,23 @@ func (f RegionFinder) ID(key []byte) uint64 {
 }
 
 // Touching returns the ids of the regions of which a table with these boundaries may hold data.
-func (f RegionFinder) Touching(smallest, largest ikey.Key) []uint64 {
+func (f RegionFinder) Touching(smallest, largest ikey.Key) (ids []uint64) {
+	f.EachTouching(smallest, largest, func(id uint64, _, _ []byte) { ids = append(ids, id) })
+	return ids
+}
+
+// EachTouching is Touching with the start key and the end key of each region.
+func (f RegionFinder) EachTouching(smallest, largest ikey.Key,
+	fn func(id uint64, start, end []byte)) {
 	lo, hi := smallest.User, largest.User
 	// The end of a range tombstone is exclusive, and usually it is the border of two regions.
 	open := largest.Seq == ikey.MaxSeq && largest.Kind == ikey.KindRangeDelete
 	if len(hi) == 0 || hi[0] < 'z' || len(lo) == 0 || lo[0] > 'z' {
-		return nil
+		return
 	}
 	if lo[0] < 'z' {
 		lo = []byte{'z'}
 	}
-	var out []uint64
 	for i := max(f.at(lo), 0); i < len(f.spans); i++ {
 		sp := &f.spans[i]
 		if hi[0] == 'z' {
@@ -160,10 +166,9 @@ func (f RegionFinder) Touching(smallest, largest ikey.Key) []uint64 {
 			}
 		}
 		if len(sp.end) == 0 || bytes.Compare(sp.end, lo[1:]) > 0 {
-			out = append(out, sp.id)
+			fn(sp.id, sp.start, sp.end)
 		}
 	}
-	return out
 }
 
 // RegionOfUser returns the id of the live region that holds a raw user key, or 0.

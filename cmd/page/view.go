@@ -414,7 +414,7 @@ func (v *view) facts(p *Page) {
 	} else if len(s.EmptyRegions) == 0 && made.ToTS == 0 {
 		add("Lost", "Nothing")
 	}
-	if !made.Final {
+	if len(made.Questions) > 0 {
 		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
 			" to the stores")
 	}

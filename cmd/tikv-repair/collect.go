@@ -170,7 +170,7 @@ func (a *app) reportOptions(o *collectOptions,
 		if err != nil {
 			return ro, err
 		}
-		ro.Questions, ro.PlanID, ro.ToTS = p.Questions, p.PlanID, p.ToTS
+		ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
 		ro.Healed = func(store uint64) bool {
 			part := p.Store(store)
 			return part != nil && part.Heal

@@ -180,7 +180,7 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 		return err
 	}
 	bad := p.Blocking()
-	if !p.Final { // an answer can solve a problem that could be accepted
+	if len(p.Questions) > 0 { // an answer can solve a problem that could be accepted
 		bad = slices.DeleteFunc(bad, func(d problem.JSON) bool {
 			return d.Severity != problem.Fatal
 		})
@@ -198,17 +198,18 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 	if err := repair.WritePlan(a.FS, out, p); err != nil {
 		return err
 	}
-	if len(p.Questions) == 0 {
+	if p.Final {
+		if len(p.Optional) > 0 {
+			a.Say("To learn more about transactions, on each store: tikv-repair collect --answer "+
+				"%s DIR -o ANSWERS", out)
+			a.Say("Then plan again with the reports and the answers.")
+		}
 		a.Say("Written to %s. Next, on each store: tikv-repair apply --plan %s DIR", out, out)
 		return nil
 	}
 	a.Say("Written to %s. It has %s. Next, on each store: tikv-repair collect --answer %s DIR -o "+
 		"ANSWERS", out, text.Plural(len(p.Questions), "question", "questions"), out)
 	a.Say("Then plan again with the reports and the answers.")
-	if p.Final {
-		a.Say("The answers only tell more about transactions. To go on without them, on each "+
-			"store: tikv-repair apply --plan %s DIR", out)
-	}
 	return nil
 }
 

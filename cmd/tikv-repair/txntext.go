@@ -45,5 +45,5 @@ func (a *app) cureText(p *plan.Plan, when, command string) string {
 // fleetCure is cureText for the steps after plan, which do not know its command line.
 func (a *app) fleetCure(p *plan.Plan) string {
 	return a.cureText(p, " before TiKV starts",
-		"the same steps again, from collect on, with: tikv-repair plan --to-ts consistent …")
+		"tikv-repair undo DIR on each store; then collect and plan again, with --to-ts consistent")
 }

@@ -73,12 +73,17 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 	return sp, source, known
 }
 
-// CutOff tells whether T is below the GC safe point, and the stores may not have known that: they
+// CutOff tells whether the GC safe point may be above T, and the stores may not have known it: they
 // lag behind stores that are lost. Then their files have to tell what GC has deleted.
 func (f *Facts) CutOff() bool {
-	sp, _, _ := f.SafePoint()
-	return f.opt.ToTS != 0 && sp > f.opt.ToTS && f.HasActivity() &&
-		(f.opt.Consistent || len(f.opt.FailedStores) > 0)
+	sp, _, known := f.SafePoint()
+	if f.opt.ToTS == 0 || !f.HasActivity() {
+		return false
+	}
+	if sp > f.opt.ToTS {
+		return f.opt.Consistent || len(f.opt.FailedStores) > 0
+	}
+	return !known && f.opt.Consistent
 }
 
 // HasActivity tells whether all reports have the evidence for plan.Consistency.

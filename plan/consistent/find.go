@@ -128,11 +128,12 @@ func Find(e *Evidence) *Time {
 }
 
 // safe returns the time up to which a range has all commits, if it has all entries up to end.
+// It is mvcc.MaxTS if no commit is later.
 func (e *Evidence) safe(end mvcc.TS) mvcc.TS {
-	if end >= e.Newest {
-		return mvcc.MaxTS
+	if ts := Before(end, margin); ts < e.Newest {
+		return ts
 	}
-	return Before(end, margin)
+	return mvcc.MaxTS
 }
 
 // reach returns a function with the oldest mark that counts as a lag on a store. If one busy

@@ -3,9 +3,11 @@ package consistent
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -29,19 +31,18 @@ func Verdict(c *plan.Consistency) (out []string) {
 		}
 	}
 	say(c.State == plan.TxnsWhole, "proven whole")
-	say(c.Torn > 0, "TORN: at least %s keys in %s, since %s",
-		text.Plural(c.Torn, "transaction lacks", "transactions lack"), names(c.TornIn),
-		c.TornSinceTime)
+	say(c.Torn > 0, "TORN: since %s, at least %s keys in: %s", c.TornSinceTime,
+		text.Plural(c.Torn, "transaction lacks", "transactions lack"), names(c.TornIn))
 	say(c.Incomplete.Regions > 0, "%s", Lost(c))
-	say(c.Torn == 0 && c.Behind.Regions > 0, "the replicas of %s end at different times, and may "+
-		"lack commits after %s", names(c.Behind), c.Time)
+	say(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
+		"may lack keys in: %s", c.Time, names(c.Behind))
 	say(c.Stuck > 0, "clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
+	say(c.Collected, "GC may have deleted rows of that time")
 	say(c.OldVersion, "an older version made the reports: run collect again")
 	say(c.Unanswered, "the stores have yet to answer the questions of this plan")
 	if c.Holds() && c.State != plan.TxnsWhole {
-		say(true, "whole if nobody wrote to %s near the end: an idle replica looks like one that "+
-			"has received nothing", names(c.Idle))
+		say(true, "whole, if these were idle at the end: %s", names(c.Idle))
 		say(true, "all other regions are proven to be complete")
 	} else if c.State == plan.TxnsNotProvable {
 		out[0] = "not provable: " + out[0]
@@ -53,14 +54,14 @@ func Verdict(c *plan.Consistency) (out []string) {
 
 // Lost names the data that lack rows at every time.
 func Lost(c *plan.Consistency) string {
-	return fmt.Sprintf("rows of %s are missing at every time", names(c.Incomplete))
+	return "rows are missing at every time in: " + names(c.Incomplete)
 }
 
 // Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
 func Price(c *plan.Consistency) string {
 	p := c.Price
 	if p == nil {
-		return "all commits after " + c.Time
+		return "all later commits"
 	}
 	about := ""
 	if p.Estimated {
@@ -74,7 +75,8 @@ func Price(c *plan.Consistency) string {
 // Cures tells whether --to-ts consistent would give a better result than a plan.
 func Cures(p *plan.Plan) bool {
 	c := p.Consistency
-	return c != nil && c.TS != 0 && !p.Consistent && !p.Alone && (p.ToTS == 0 || p.ToTS > c.TS)
+	return c != nil && c.TS != 0 && !p.Consistent && !p.Alone && (p.ToTS == 0 || p.ToTS > c.TS) &&
+		!slices.ContainsFunc(p.Problems, func(j problem.JSON) bool { return !j.Forceable })
 }
 
 // Loss says which data may lack their last writes, in sentences without a full stop.

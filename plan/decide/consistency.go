@@ -20,15 +20,14 @@ func (pl *planner) consistency() *plan.Consistency {
 	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven, Behind: pl.Tables(behind),
 		Idle: pl.Tables(idle), Incomplete: pl.Tables(incomplete), Written: pl.Tables(t.Written()),
 		Unanswered: pl.ev.open, OldVersion: !pl.HasActivity() && pl.mayLag(),
-		Stuck: pl.ends.stuck, Completed: pl.ends.completed}
+		Collected: pl.safePoint(), Stuck: pl.ends.stuck, Completed: pl.ends.completed}
 	curable := pl.countTears(c, at)
 	if since := pl.inherit(c, at); since != 0 {
 		curable = min(cmp.Or(curable, since), since)
 	}
-	if pl.opt.Consistent && pl.rewind() {
-		c.TS = min(cmp.Or(c.TS, at), at)
-	}
-	if c.TS != 0 && (c.TS < at || pl.opt.Consistent) && !c.Unanswered {
+	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
+		c.TS, c.Newest, c.Price = min(cmp.Or(c.TS, at), at), f.Newest, f.Price
+	} else if c.TS != 0 && c.TS < at && !c.Unanswered {
 		if pl.price(c); c.TS == 0 {
 			c.Behind, c.Idle = plan.Tables{}, pl.Tables(append(idle, behind...))
 		}
@@ -156,17 +155,18 @@ func (pl *planner) price(c *plan.Consistency) {
 	c.Price = &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
 }
 
-// safePoint asks the stores what GC has deleted, if they may have been cut off from it.
-func (pl *planner) safePoint() {
+// safePoint asks the stores what GC has deleted, if they may have been cut off from it. It
+// returns true if they may have deleted versions that were visible at T.
+func (pl *planner) safePoint() (collected bool) {
 	if !pl.CutOff() {
-		return
+		return false
 	}
 	q := &plan.Question{ID: fmt.Sprintf("collected-%s", pl.opt.ToTS), Kind: plan.AskCollected,
 		At: pl.opt.ToTS, Stores: pl.StoreIDs(),
 		Reason: "whether GC has deleted versions since " + pl.opt.ToTS.String()}
 	if !pl.answeredBy(q) {
 		pl.ask[q.ID] = q
-		return
+		return false
 	}
 	p := &problem.SafePointAboveT{T: pl.opt.ToTS, Trace: problem.GCNone}
 	p.SafePoint, _, _ = pl.SafePoint()
@@ -175,5 +175,10 @@ func (pl *planner) safePoint() {
 			p.Trace, p.Stores = a.Collected, append(p.Stores, a.StoreID)
 		}
 	}
-	pl.problem(p)
+	if p.SafePoint > p.T {
+		pl.problem(p)
+	} else if p.Trace != problem.GCNone {
+		pl.problem(&problem.UnknownSafePoint{})
+	}
+	return p.SafePoint > p.T && p.Trace != problem.GCNone
 }

@@ -42,6 +42,12 @@ func (pl *planner) findEnds() {
 			return p.Name == (*problem.RaftLogDamage)(nil).Name()
 		})
 	}
+	for _, p := range pl.in.Peers {
+		// TiKV may apply entries before it has logged them, but then it starts again.
+		if p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && p.Stops() != "" {
+			e.logDamaged[p.StoreID] = true
+		}
+	}
 	for at, a := range pl.in.Activity {
 		g := pl.group(at.Region)
 		p := g.peerOn(at.Store)

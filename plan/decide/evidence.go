@@ -63,9 +63,9 @@ func (e *answered) has(q *plan.Question, needed bool) bool {
 	}
 	if old := e.pl.ask[q.ID]; old != nil {
 		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
-		needed = needed || !old.Optional
+		needed = needed || !e.pl.optional[q.ID]
 	}
-	e.pl.ask[q.ID], q.Optional, e.open = q, !needed, true
+	e.pl.ask[q.ID], e.pl.optional[q.ID], e.open = q, !needed, true
 	return false
 }
 

@@ -52,9 +52,13 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 		p.FailedStores = []uint64{}
 	}
 	for _, id := range slices.Sorted(maps.Keys(pl.ask)) {
-		p.Questions = append(p.Questions, *pl.ask[id])
+		if pl.optional[id] {
+			p.Optional = append(p.Optional, *pl.ask[id])
+		} else {
+			p.Questions = append(p.Questions, *pl.ask[id])
+		}
 	}
-	p.Final = !slices.ContainsFunc(p.Questions, func(q plan.Question) bool { return !q.Optional })
+	p.Final = len(p.Questions) == 0
 	if pl.rewind() {
 		p.ToTime = pl.opt.ToTS.RFC3339()
 		sp, source, sure := pl.SafePoint()

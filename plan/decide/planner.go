@@ -69,6 +69,7 @@ type output struct {
 
 	txns     []txn.TxnVerdict
 	ask      map[string]*plan.Question
+	optional map[string]bool // ids in ask
 	problems []problem.Problem
 }
 
@@ -83,8 +84,7 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
 	if opt.Consistent && opt.ToTS == 0 && p != nil && p.Final && p.Consistency.TS != 0 {
-		opt.ToTS = p.Consistency.TS
-		return makeAudited(in, opt)
+		return makeAudited(in, opt.At(p.Consistency))
 	}
 	return p, problems
 }
@@ -136,7 +136,8 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 			lacking:      map[uint64]bool{},
 			sourceMerges: map[plan.RegionStore]sourceMerge{},
 			destroyed:    map[*plan.PeerReport]bool{},
-			txns:         []txn.TxnVerdict{}, ask: map[string]*plan.Question{}}}
+			txns:         []txn.TxnVerdict{}, ask: map[string]*plan.Question{},
+			optional: map[string]bool{}}}
 }
 
 func (pl *planner) make() *plan.Plan {
@@ -151,7 +152,6 @@ func (pl *planner) make() *plan.Plan {
 	pl.transactions()
 	pl.judge()
 	pl.act()
-	pl.safePoint()
 	p := pl.finish(pl.consistency())
 	pl.groups, pl.pieces, pl.teams, pl.ends = nil, nil, nil, ends{} // audit.Check needs the memory
 	return p

@@ -293,7 +293,8 @@ func TestLimitsOrder(t *testing.T) {
 	}
 	words := strings.Join(l.Words, "\n")
 	for _, w := range []string{"T at or above 12", "1 transaction is committed in one region and " +
-		"missing in another", "unless garbage collection", "1 transaction is locked in one region",
+		"missing in another", "garbage collection may have removed",
+		"1 transaction is locked in one region",
 		"began before 3", "without PD's directory"} {
 		if !strings.Contains(words, w) {
 			t.Errorf("no %q in\n%s", w, words)

@@ -269,6 +269,31 @@ func newest(stores []*scan.Store) (layers [][]part) {
 	return layers
 }
 
+// Part is a range of user keys, with the view of its newest copy; nil: no store has it. A nil key
+// is no bound.
+type Part struct {
+	Lower, Upper []byte
+	View         *scan.View
+}
+
+// Parts divides the key space by the stores that serve it.
+func (c *Cluster) Parts() (out []Part) {
+	border := func(key []byte) []byte {
+		if len(key) == 1 {
+			return nil
+		}
+		return userBorder(key)
+	}
+	for _, p := range c.parts {
+		x := Part{Lower: border(p.lower), Upper: border(p.upper)}
+		if p.store >= 0 {
+			x.View = c.views[p.store]
+		}
+		out = append(out, x)
+	}
+	return out
+}
+
 // within returns the parts of [lower, upper), user keys.
 func (c *Cluster) within(lower, upper []byte) []part {
 	return clip(c.parts, mvcc.LockKey(lower), mvcc.LockKey(upper))

@@ -17,9 +17,8 @@ import (
 // activity gathers the plan.Activity of one replica.
 type activity struct {
 	consistent.Recent
-	bound        mvcc.TS
-	split        bool   // an unapplied split was seen: later entries are of a part of the range
-	lower, upper []byte // of the region
+	bound mvcc.TS
+	split bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
@@ -68,13 +67,25 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 }
 
 // watch keeps the activity of a replica for the report, unless the replica is idle.
-func (c *collector) watch(p *plan.PeerReport, r scan.Region, a activity) {
+func (c *collector) watch(p *plan.PeerReport, a activity) {
 	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil
 	if p.Usable && !alone && (recent || !p.Quiet()) {
-		a.lower, a.upper = r.Bounds()
-		c.active[r.ID] = &a
+		if c.active[p.RegionID] = nil; a.bound != 0 {
+			c.active[p.RegionID] = new(a)
+		}
 	}
+}
+
+// watched returns the activity of a replica; nil if the report has none. Many replicas may have
+// empty logs, so their activity takes no memory until it is needed.
+func (c *collector) watched(region uint64) *activity {
+	a, ok := c.active[region]
+	if ok && a == nil {
+		a = new(activity)
+		c.active[region] = a
+	}
+	return a
 }
 
 // activityLines adds the timestamps of the data to the watched replicas, and writes their lines.
@@ -83,7 +94,7 @@ func (c *collector) activityLines() error {
 		return nil
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
-		if a := c.active[c.finder.ID(v.Key)]; a != nil {
+		if a := c.watched(c.finder.ID(v.Key)); a != nil {
 			a.add(true, v.TS, v.StartTS)
 		}
 	})
@@ -91,7 +102,7 @@ func (c *collector) activityLines() error {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
-		if a := c.active[id]; a.Mark() != 0 {
+		if a := c.active[id]; a != nil && a.Mark() != 0 {
 			c.end.Evidence++
 			if err := c.line(&plan.Activity{StoreID: c.head.StoreID, RegionID: id, Mark: a.Mark(),
 				Bound: a.bound, Busy: a.Busy()}); err != nil {
@@ -108,6 +119,7 @@ func (c *collector) activityInSSTs() error {
 	if bounds == nil {
 		return err
 	}
+	err = nil // the head of the report names lost SSTs
 	newest := func(f rocks.LevelFile) mvcc.TS {
 		if b := bounds.Of(f.Number); b.Trust {
 			return b.Max
@@ -117,24 +129,24 @@ func (c *collector) activityInSSTs() error {
 	files := slices.SortedFunc(slices.Values(c.s.DB.CF(scan.CFWrite).Files()),
 		func(a, b rocks.LevelFile) int { return cmp.Compare(newest(b), newest(a)) })
 	for _, f := range files {
-		for _, id := range c.finder.Touching(f.Smallest, f.Largest) {
-			a := c.active[id]
-			if a == nil {
-				continue
+		c.finder.EachTouching(f.Smallest, f.Largest, func(id uint64, start, end []byte) {
+			a := c.watched(id)
+			if a == nil || err != nil {
+				return
 			}
 			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
 			if a.Busy() || newest(f) < consistent.Before(mark, consistent.Window) {
 				a.add(false, newest(f))
-				continue
+				return
 			}
-			if err := c.s.EachVersionIn(f, a.lower, a.upper, func(v *scan.Version) {
+			lower, upper := scan.Region{State: raftstate.RegionLocalState{
+				Region: raftstate.Region{StartKey: start, EndKey: end}}}.Bounds()
+			err = c.s.EachVersionIn(f, lower, upper, func(v *scan.Version) {
 				a.add(true, v.TS, v.StartTS)
-			}); err != nil {
-				return err
-			}
-		}
+			})
+		})
 	}
-	return nil
+	return err
 }
 
 // txnLines writes the committed transactions of the raft logs. It leaves out those whose commit

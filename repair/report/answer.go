@@ -51,9 +51,7 @@ func (c *collector) answers(ctx context.Context) error {
 		case plan.AskNewer:
 			a.Newer, err = c.newer(q, unapplied)
 		case plan.AskCollected:
-			if a.Collected = problem.GCRepaired; !c.repaired {
-				a.Collected, err = c.s.GCTrace(q.At)
-			}
+			a.Collected, err = c.collected(q)
 		case plan.AskLog:
 			err = c.entries(a, q)
 		case plan.AskSums:
@@ -159,6 +157,18 @@ func (c *collector) commits(q plan.Question, u *unapplied) (out []plan.FoundComm
 		}
 	}
 	return out, err
+}
+
+// collected tells whether GC can have deleted versions that were visible at a time.
+func (c *collector) collected(q plan.Question) (problem.GCTrace, error) {
+	if c.repaired {
+		return problem.GCRepaired, nil
+	}
+	trace, err := c.s.GCTrace(q.At)
+	if base.Unreadable(err) { // the SST may be of a compaction
+		return problem.GCCompaction, nil
+	}
+	return trace, err
 }
 
 // newer counts the transactions that committed after a time.

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -55,8 +54,11 @@ func (c *collector) earlier(repairs []*edit.Tx) error {
 // doubt returns why the transactions may not be whole after the plan; nil if nothing speaks against
 // them.
 func (p *earlierPlan) doubt() *plan.Consistency {
-	if p.Consistency == nil && p.ToTS == 0 || !p.Consistency.Holds() {
-		return cmp.Or(p.Consistency, &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true})
+	switch {
+	case p.Consistency == nil && p.ToTS == 0:
+		return &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true}
+	case !p.Consistency.Holds():
+		return p.Consistency
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64) error {
 	})
 	g.missing(p.Last + 1)
 	p.Log = g.out
-	c.watch(p, r, g.activity)
+	c.watch(p, g.activity)
 	return err
 }
 
@@ -197,7 +197,7 @@ func (c *collector) locks() error {
 	err := c.s.EachLock(func(l scan.LockAt) error {
 		region := c.finder.ID(mvcc.LockKey(l.User))
 		for _, one := range l.Locks {
-			if a := c.active[region]; a != nil {
+			if a := c.watched(region); a != nil {
 				a.add(true, one.StartTS, one.ForUpdateTS)
 			}
 			if l.Shared || !c.reports(region, l.User, one) {

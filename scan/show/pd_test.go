@@ -35,13 +35,13 @@ func TestRecovery(t *testing.T) {
 		{"sync, and etcd is damaged", pd.DRSync, pd.Certain, true, true, true, PDUnknown,
 			[]string{"damaged", "even if the state changed later"}, true},
 		{"about to switch", pd.DRAsyncWait, pd.Certain, true, false, true, PDConsistentAt,
-			[]string{"by design", "consistent only at min-resolved-ts = 470610604671107073"}, true},
+			[]string{"by design", "consistent at min-resolved-ts = 470610604671107073"}, true},
 		{"async", pd.DRAsync, pd.Certain, true, false, true, PDConsistentAt,
 			[]string{"may be on one site only", "2026-11-21T04:56:26.813Z", "1.001s before"}, true},
 		{"catching up", pd.DRSyncRecover, pd.Certain, true, false, true, PDConsistentAt,
 			[]string{"never written to disk"}, true},
 		{"async, and nothing was persisted", pd.DRAsync, pd.Certain, true, false, false, PDUnknown,
-			[]string{"a surviving site alone is not proven complete at any timestamp: why"}, false},
+			[]string{"a surviving site alone is not proven complete at any timestamp: why"}, true},
 	} {
 		e := &PDEvidence{Summary: pdstate.Summary{Dirs: []string{"pd"}, Given: 1, Voters: 3},
 			DRMode: "dr-auto-sync", TSOFloor: one.TS + 1001<<18,
@@ -60,7 +60,7 @@ func TestRecovery(t *testing.T) {
 		r := recovery(e)
 		words := strings.Join(r.Words, "\n")
 		if r.Verdict != c.verdict || (r.Next != "") != c.next ||
-			c.next && !strings.Contains(r.Next, "--to-ts min-resolved-ts --pd pd ") {
+			c.next && !strings.Contains(r.Next, "--to-ts consistent --pd pd ") {
 			t.Errorf("%s: %s, next %q", c.what, r.Verdict, r.Next)
 		}
 		for _, s := range c.says {

@@ -61,10 +61,11 @@ func recovery(e *pd.Evidence) PDRecovery {
 		r.Verdict = PDUnknown
 		r.Words = append(r.Words,
 			"a surviving site alone is not proven complete at any timestamp: "+e.ConsistentWhy)
+		r.Next = preview(e)
 		return r
 	}
 	r.Words = append(r.Words,
-		fmt.Sprintf("on a surviving site alone the data is known to be consistent only at "+
+		fmt.Sprintf("on a surviving site alone the data is known to be consistent at "+
 			"min-resolved-ts = %s (%s)%s", t.TS, t.Time, age(e, t.TS)),
 		"this is "+e.ConsistentWhy)
 	r.Next = preview(e)
@@ -73,7 +74,7 @@ func recovery(e *pd.Evidence) PDRecovery {
 
 // preview returns the command to type next.
 func preview(e *pd.Evidence) string {
-	return fmt.Sprintf("tikv-repair recover --failed-stores IDS --to-ts min-resolved-ts "+
+	return fmt.Sprintf("tikv-repair recover --failed-stores IDS --to-ts consistent "+
 		"%s--dry-run DIR…   (IDS: the lost stores; DIR…: the data directories of all other "+
 		"stores)", pdFlags(e.Dirs))
 }

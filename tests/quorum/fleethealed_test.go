@@ -23,7 +23,7 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, p *plan.
 		o := repair.CollectOptions{Threads: 2, Say: t.Logf}
 		o.Now, o.Tool = now, "test"
 		if p != nil {
-			o.Questions, o.PlanID = p.Questions, p.PlanID
+			o.Questions, o.PlanID = p.AllQuestions(), p.PlanID
 			o.Healed = func(store uint64) bool { return p.Store(store).Heal }
 		}
 		st, err := repair.Collect(t.Context(), &plan.LineWriter{Add: in.Add},
@@ -48,7 +48,7 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS) (*plan.Plan, []string) {
 		p, err := repair.MakePlan(in, with)
 		must(t, err)
 		switch bad := p.Blocking(); {
-		case len(p.Questions) > 0:
+		case len(p.AllQuestions()) > 0:
 			s.collected(t, mem, &in, p)
 		case len(bad) > 0 && !slices.Contains(o.Forced, bad[0].Name):
 			o.Forced = append(o.Forced, bad[0].Name)

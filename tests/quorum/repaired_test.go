@@ -253,10 +253,24 @@ func (r *repaired) versions(t testing.TB, leaders []*held, n *counts) {
 		case !acknowledged || mvcc.TS(c.StartTS) != w.start ||
 			c.Delete != (w.kind == mvcc.WriteDelete):
 			t.Errorf("%s (start %d): history does not know it", v, w.start)
-		case !ok && ts == 0 || ok && k != w:
+		case !ok && ts == 0 && !r.commits(v.key, v.commit) || ok && k != w:
 			t.Errorf("%s: no survivor had it", v)
 		}
 	}
+}
+
+// commits tells whether the plan commits a key of a transaction that has committed elsewhere.
+func (r *repaired) commits(user string, commit mvcc.TS) bool {
+	for _, s := range r.plan.Stores {
+		for _, a := range s.Actions {
+			for _, c := range a.Commits {
+				if string(c.Key) == user && c.CommitTS == commit {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // salvaged tells whether a key went to a copy that may have lost writes in its middle. Nobody can

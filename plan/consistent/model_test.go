@@ -1,0 +1,334 @@
+package consistent_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The model has three regions, with the keys a…, b… and c…. Each transaction has a key of its own
+// in each region that it writes. One step of a client takes one tick.
+const (
+	regions = 3
+	tick    = 400 * time.Millisecond
+	// underWay is how long the prewrite of an async commit takes: longer than a tick, so that it
+	// can commit below the entry before it.
+	underWay = 450 * time.Millisecond
+)
+
+var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func stamp(d time.Duration) mvcc.TS { return mvcc.FromTime(epoch.Add(d), false) }
+
+type protocol struct {
+	name                       string
+	pessimistic, async, single bool
+}
+
+var protocols = []protocol{{name: "2PC"}, {name: "async", async: true},
+	{name: "1PC", async: true, single: true}, {name: "pessimistic", pessimistic: true},
+	{name: "pessimistic async", pessimistic: true, async: true}}
+
+// client runs one transaction. Its first key is the primary.
+type client struct {
+	protocol
+	keys                     []string
+	start, forUpdate, commit mvcc.TS
+}
+
+// entry is a log entry: it puts a lock, or commits a key.
+type entry struct {
+	c    *client
+	key  string
+	lock *mvcc.Lock
+}
+
+func (e entry) stamps() []mvcc.TS {
+	if e.lock != nil {
+		return []mvcc.TS{e.lock.StartTS, e.lock.ForUpdateTS}
+	}
+	return []mvcc.TS{e.c.start, e.c.commit}
+}
+
+// history has the logs of all regions, as their leaders wrote them.
+type history struct {
+	clients []*client
+	logs    [regions][]entry
+	now     time.Duration
+}
+
+func regionOf(key string) int { return int(key[0] - 'a') }
+
+func (h *history) log(e entry) { h.logs[regionOf(e.key)] = append(h.logs[regionOf(e.key)], e) }
+
+// steps returns the steps of a client. If reversed, it sends the requests of a phase in the other
+// order, as far as the protocol allows.
+func (h *history) steps(c *client, reversed bool) []func() {
+	out := []func(){func() { c.start = stamp(h.now) }}
+	each := func(keys []string, f func(key string)) {
+		if keys = slices.Clone(keys); reversed {
+			slices.Reverse(keys)
+		}
+		for _, key := range keys {
+			out = append(out, func() { f(key) })
+		}
+	}
+	lock := func(kind byte) *mvcc.Lock {
+		return &mvcc.Lock{Type: kind, Primary: []byte(c.keys[0]), StartTS: c.start,
+			ForUpdateTS: c.forUpdate}
+	}
+	minCommit := func() mvcc.TS { return max(c.start, c.forUpdate, stamp(h.now-underWay)) + 1 }
+	commit := func(key string) { h.log(entry{c: c, key: key}) }
+	if c.single {
+		return append(out, func() { c.commit = minCommit(); commit(c.keys[0]) })
+	}
+	if c.pessimistic {
+		out = append(out, func() {
+			c.forUpdate = stamp(h.now)
+			for _, key := range c.keys {
+				h.log(entry{c, key, lock(mvcc.LockPessimistic)})
+			}
+		})
+	}
+	each(c.keys, func(key string) {
+		l := lock(mvcc.LockPut)
+		if l.AsyncCommit = c.async; c.async {
+			l.MinCommitTS = minCommit()
+			c.commit = max(c.commit, l.MinCommitTS)
+		}
+		for _, other := range c.keys[1:] {
+			if c.async && key == c.keys[0] {
+				l.Secondaries = append(l.Secondaries, []byte(other))
+			}
+		}
+		h.log(entry{c, key, l})
+	})
+	if c.async {
+		each(c.keys, commit)
+		return out
+	}
+	out = append(out, func() { c.commit = stamp(h.now) }, func() { commit(c.keys[0]) })
+	each(c.keys[1:], commit)
+	return out
+}
+
+// run lets two clients take turns, after the first one has taken ahead steps alone.
+func run(first, second protocol, ahead int, reversed bool) *history {
+	h := &history{clients: []*client{{protocol: first, keys: []string{"a1", "b1", "c1"}},
+		{protocol: second, keys: []string{"b2", "a2"}}}}
+	var steps [2][]func()
+	for i, c := range h.clients {
+		if c.single {
+			c.keys = c.keys[:1]
+		}
+		steps[i] = h.steps(c, reversed)
+	}
+	for n := 0; len(steps[0])+len(steps[1]) > 0; n++ {
+		i := (n - ahead + 1) % 2
+		if n < ahead || len(steps[1]) == 0 {
+			i = 0
+		}
+		if len(steps[i]) == 0 {
+			i = 1
+		}
+		h.now += tick
+		steps[i][0]()
+		steps[i] = steps[i][1:]
+	}
+	// The last region has a later entry, so that it does not always end first.
+	later := &client{start: stamp(h.now + time.Second)}
+	h.log(entry{later, "c3", &mvcc.Lock{Type: mvcc.LockPessimistic, StartTS: later.start}})
+	return h
+}
+
+// survivor is the only store that is left: it has a prefix of each log.
+type survivor struct {
+	*history
+	cut [regions]int
+	// busy: the regions were written all the time before the history. logged: the applied entries
+	// are still in the raft logs.
+	busy, logged bool
+	locks        map[string]*mvcc.Lock
+	commits      map[string]*client
+}
+
+func (h *history) survivor(cut [regions]int, busy, logged bool) *survivor {
+	s := &survivor{h, cut, busy, logged, map[string]*mvcc.Lock{}, map[string]*client{}}
+	for r, log := range h.logs {
+		for _, e := range log[:cut[r]] {
+			if s.locks[e.key] = e.lock; e.lock == nil {
+				delete(s.locks, e.key)
+				s.commits[e.key] = e.c
+			}
+		}
+	}
+	return s
+}
+
+func (s *survivor) String() string {
+	return fmt.Sprintf("%s and %s, cut at %v, busy %t, logged %t", s.clients[0].name,
+		s.clients[1].name, s.cut, s.busy, s.logged)
+}
+
+func (s *survivor) prewritten(key string) bool {
+	return s.locks[key] != nil && !s.locks[key].Pessimistic()
+}
+
+// onDisk tells whether the survivor has all that is needed to commit a transaction.
+func (s *survivor) onDisk(c *client) bool {
+	return (c.async || s.hasCommit(c)) && !slices.ContainsFunc(c.keys, func(key string) bool {
+		return s.commits[key] == nil && !s.prewritten(key)
+	})
+}
+
+func (s *survivor) hasCommit(c *client) bool {
+	return slices.ContainsFunc(c.keys, func(key string) bool { return s.commits[key] != nil })
+}
+
+// trueT returns the newest time at which no commit is missing.
+func (s *survivor) trueT() mvcc.TS {
+	t := mvcc.MaxTS
+	for _, c := range s.clients {
+		if !s.onDisk(c) {
+			t = min(t, c.commit-1)
+		}
+	}
+	return t
+}
+
+func border(r int) raftstate.Key {
+	if r == 0 || r == regions {
+		return nil
+	}
+	return mvcc.EncodeBytes(nil, []byte{byte('a' + r)})
+}
+
+func (s *survivor) lockReport(key string) *plan.LockReport {
+	l := s.locks[key]
+	out := &plan.LockReport{StoreID: 1, RegionID: uint64(10 + regionOf(key)),
+		Key: raftstate.Key(key), Type: string(rune(l.Type)), Primary: l.Primary, StartTS: l.StartTS,
+		ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS, AsyncCommit: l.AsyncCommit}
+	for _, k := range l.Secondaries {
+		out.Secondaries = append(out.Secondaries, k)
+	}
+	return out
+}
+
+// report returns the report of the survivor for a T; 0: for none.
+func (s *survivor) report(t mvcc.TS) plan.Input {
+	head := &plan.StoreReport{Format: plan.ReportFormat, ClusterID: 1, StoreID: 1,
+		Engine: plan.EngineV1, ToTS: t, NewestCommit: stamp(0), MaxTS: stamp(0)}
+	in := plan.Input{Stores: []*plan.StoreReport{head},
+		Activity: map[plan.RegionStore]plan.Activity{}}
+	var logged consistent.Logged
+	for r := range regions {
+		id, last := uint64(10+r), uint64(6+s.cut[r])
+		region := &raftstate.Region{ID: id, StartKey: border(r), EndKey: border(r + 1),
+			Epoch: raftstate.Epoch{ConfVer: 3, Version: 3}}
+		for store := uint64(1); store <= 3; store++ {
+			region.Peers = append(region.Peers, raftstate.Peer{ID: 10*id + store, StoreID: store})
+		}
+		in.AddPeer(&plan.PeerReport{StoreID: 1, PeerRecords: &plan.PeerRecords{RegionID: id,
+			Region: region, Usable: true,
+			RaftNumbers: plan.RaftNumbers{Truncated: raftstate.TruncatedState{Index: 5, Term: 5},
+				Applied: last, Last: last, Commit: last, HardCommit: last,
+				AppliedTerm: 6, LastTerm: 6, CommitTerm: 6, HardTerm: 6},
+			Log: []plan.LogGroup{{First: 6, Last: last, Term: 6, Kind: plan.GroupWrite,
+				Epoch: region.Epoch, Write: &raftstate.WriteSum{Records: 1}}}}})
+		var recent consistent.Recent
+		for i := 0; i == 0 || s.busy && i < 40; i++ {
+			recent.Add(stamp(-time.Duration(i) * tick))
+		}
+		for _, e := range s.logs[r][:s.cut[r]] {
+			for _, ts := range e.stamps() {
+				recent.Add(ts)
+			}
+			if e.lock == nil {
+				head.NewestCommit = max(head.NewestCommit, e.c.commit)
+				logged.Commit(id, nil, e.c.start, e.c.commit, false)
+			} else if s.logged {
+				logged.Prewrite(region, *e.lock)
+			}
+		}
+		head.MaxTS = max(head.MaxTS, recent.Mark())
+		in.Activity[plan.RegionStore{Region: id, Store: 1}] = plan.Activity{Mark: recent.Mark(),
+			Bound: recent.Mark(), Busy: recent.Busy()}
+	}
+	for _, x := range logged.Txns() {
+		in.Logged = append(in.Logged, &x.LoggedTxn)
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.locks)) {
+		if s.prewritten(key) && (t == 0 || s.locks[key].StartTS <= t) {
+			in.Locks = append(in.Locks, s.lockReport(key))
+		}
+	}
+	return in
+}
+
+func (s *survivor) answer(q plan.Question) *plan.Answer {
+	a := &plan.Answer{StoreID: 1, Question: q.ID, Newer: new(txn.Sample)}
+	if key := string(q.Key); q.Kind == plan.AskKey {
+		a.Here, a.RegionID = true, uint64(10+regionOf(key))
+		if c := s.commits[key]; c != nil {
+			a.Facts = []plan.KeyFact{{Commit: &plan.CommitFact{CommitTS: c.commit, Type: "P"}}}
+		} else if s.locks[key] != nil {
+			a.Facts = []plan.KeyFact{{Lock: s.lockReport(key)}}
+		}
+	}
+	for _, c := range s.clients {
+		switch {
+		case !s.hasCommit(c):
+		case q.Kind == plan.AskCommits && slices.Contains(q.Starts, c.start) && c.commit <= q.At:
+			a.Commits = append(a.Commits, plan.FoundCommit{StartTS: c.start, CommitTS: c.commit})
+		case q.Kind == plan.AskNewer && c.commit > q.At:
+			a.Newer.Add(c.start)
+		}
+	}
+	return a
+}
+
+// rewound returns how many keys of a transaction have its write after a rewind.
+func (s *survivor) rewound(p *plan.Plan, c *client) (n int) {
+	committed := slices.ContainsFunc(p.Txns, func(v txn.TxnVerdict) bool {
+		return v.Txn.StartTS == c.start && v.Outcome == txn.OutcomeCommitted && v.CommitTS <= p.ToTS
+	})
+	for _, key := range c.keys {
+		n += plan.Btoi(s.commits[key] != nil && c.commit <= p.ToTS ||
+			s.prewritten(key) && committed)
+	}
+	return n
+}
+
+// resolved returns how many keys of a transaction have its write after a repair without T, and
+// after a client has resolved its locks as client-go does. stuck: the client fails.
+func (s *survivor) resolved(p *plan.Plan, c *client) (n int, stuck bool) {
+	record, written := map[string]bool{}, map[string]bool{}
+	for _, key := range c.keys {
+		record[key], written[key] = s.commits[key] != nil, s.commits[key] != nil
+	}
+	for _, a := range p.Stores[0].Actions {
+		for _, x := range a.Commits {
+			if key := string(x.Key); x.StartTS == c.start && x.CommitTS == c.commit {
+				record[key], written[key] = true, written[key] || s.prewritten(key)
+			}
+		}
+	}
+	commit := record[c.keys[0]]
+	if !commit && c.async && s.prewritten(c.keys[0]) {
+		missing := slices.ContainsFunc(c.keys, func(key string) bool {
+			return !record[key] && !s.prewritten(key)
+		})
+		commit, stuck = !missing, missing && s.hasCommit(c)
+	}
+	for _, key := range c.keys {
+		n += plan.Btoi(written[key] || commit && s.prewritten(key))
+	}
+	return n, stuck
+}
