@@ -2,6 +2,7 @@ package look
 
 import (
 	"context"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -27,6 +28,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 		} else {
 			a.Say("the consistent time is %s; it leaves out %s", c.Time, consistent.Price(c))
 		}
+		a.Say("transactions: %s", strings.Join(consistent.Verdict(c), "; "))
 		if c.Incomplete.Regions > 0 {
 			a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read at the consistent time",
 				Reason: consistent.Lost(c),

@@ -2,6 +2,10 @@ package look
 
 import (
 	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -11,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/export"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -32,11 +35,11 @@ func (a *App) dumpCmd() *cobra.Command {
 		case export.SQL, export.CSV:
 			return a.dumpTables(cmd, args, &o)
 		}
-		if len(args) > 1 || o.out != "" || len(o.tables) > 0 || o.dropped || o.handles != "" {
-			return console.Usagef("several directories, -o, --table, --include-dropped and " +
-				"--where-handle need --format sql or csv")
+		if o.out != "" || len(o.tables) > 0 || o.dropped || o.handles != "" {
+			return console.Usagef("-o, --table, --include-dropped and --where-handle need " +
+				"--format sql or csv")
 		}
-		return a.dump(cmd, args[0], &o)
+		return a.dump(cmd, args, &o)
 	})
 	f := cmd.Flags()
 	f.StringVar(&o.at, "at", "", "time `T` to read at, or: consistent")
@@ -54,7 +57,7 @@ func (a *App) dumpCmd() *cobra.Command {
 	return cmd
 }
 
-func (a *App) dump(cmd *cobra.Command, dir string, o *dumpOptions) error {
+func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	d := show.DumpOptions{Format: show.DumpFormat(o.format), T: mvcc.MaxTS}
 	if d.Format != show.TSV && d.Format != show.JSONL {
 		return console.Usagef("--format is tsv, jsonl, sql or csv, not %q", o.format)
@@ -76,24 +79,27 @@ func (a *App) dump(cmd *cobra.Command, dir string, o *dumpOptions) error {
 		return console.Usagef("--from must be before --to")
 	}
 	if o.at != "" {
-		if d.T, err = a.readT(cmd.Context(), o.at, []string{dir}); err != nil {
+		if d.T, err = a.readT(cmd.Context(), o.at, dirs); err != nil {
 			return err
 		}
 	}
-	how := a.readRows()
-	if o.at == console.Consistent { // the time counts the entries of the raft log
-		how = a.readAll()
-	}
-	s, err := a.OpenStore(dir, readStrays(how))
-	if err != nil {
-		return err
-	}
-	defer a.closeStore(s)
-	if s.Raft != nil {
-		if _, err := replay.ReadAhead(s); err != nil {
-			return err
+	open := a.openRows
+	if len(dirs) == 1 && o.at != console.Consistent { // the rows that this store has applied
+		open = func(dir string) (*scan.Store, error) {
+			return a.OpenStore(dir, readStrays(a.readRows()))
 		}
 	}
+	return a.stores(dirs, open, func(stores []*scan.Store) error {
+		if err := a.checkDump(stores, d, o.at != ""); err != nil {
+			return err
+		}
+		return a.dumpRows(cmd.Context(), stores, d)
+	})
+}
+
+// checkDump says how the kind of data changes a dump. hasT: the operator has given a time.
+func (a *App) checkDump(stores []*scan.Store, d show.DumpOptions, hasT bool) error {
+	s := stores[0]
 	mode, err := s.RawMode()
 	if err != nil {
 		return err
@@ -101,26 +107,45 @@ func (a *App) dump(cmd *cobra.Command, dir string, o *dumpOptions) error {
 	switch {
 	case d.Keyspace != nil && mode != scan.RawV2:
 		return console.Usagef("--keyspace is for stores of API V2: leave it out")
-	case !mode.Versioned() && o.at == "":
+	case !mode.Versioned() && !hasT:
 		a.Say("raw data of API %s has no versions: the pairs are printed as they are", mode)
 	case !mode.Versioned():
 		a.Say("raw data of API %s has no versions: the pairs are printed as they are, without "+
 			"those that had expired at %s", mode, d.T.RFC3339())
 	default:
-		if o.at == "" {
+		if !hasT {
 			return MissingTime("at")
 		}
 		if err := a.EchoT(s, d.T); err != nil {
 			return err
 		}
-		a.settled(d.T, s)
+		a.settled(d.T, stores...)
 	}
 	if mode == scan.RawNone {
-		if err := a.warnBare(s, "printed"); err != nil {
-			return err
-		}
+		return a.warnBare(s, "printed")
 	}
-	view, err := s.NewView(d.T)
+	return nil
+}
+
+// partsOf returns the parts of the key space with their newest copies, and the locks that cannot be
+// decided. A store that was opened without its raft log is read by itself.
+func partsOf(stores []*scan.Store, t mvcc.TS) ([]export.Part, []problem.Problem, error) {
+	if len(stores) == 1 && stores[0].Raft == nil {
+		v, err := stores[0].NewView(t)
+		if err != nil {
+			return nil, nil, err
+		}
+		return []export.Part{{View: v}}, v.Problems, nil
+	}
+	c, err := export.Open(stores, t)
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.Parts(), c.Problems, nil
+}
+
+func (a *App) dumpRows(ctx context.Context, stores []*scan.Store, d show.DumpOptions) error {
+	parts, undecided, err := partsOf(stores, d.T)
 	if err != nil {
 		return err
 	}
@@ -130,22 +155,49 @@ func (a *App) dump(cmd *cobra.Command, dir string, o *dumpOptions) error {
 		a.Log.Error(err.Error(), "next", base.Next(err))
 	}
 	stop := a.Watch("dump", d.Meter)
-	res, err := show.Dump(cmd.Context(), view, a.Stdout, d)
-	stop()
-	if err != nil {
+	res, err := a.dumpParts(ctx, parts, d)
+	if stop(); err != nil {
 		return err
 	}
 	a.Say("%s, %s", text.Plural(res.Rows, "row", "rows"), console.Bytes(uint64(res.Bytes)))
-	for _, p := range view.Problems {
+	for _, p := range undecided {
 		a.Warn("%s: %s", p.Name(), problem.What(p))
 	}
-	if len(view.Problems) > 0 {
-		return &base.Error{Class: base.ErrProblems, Op: "dump", Path: dir,
+	if len(undecided) > 0 {
+		return &base.Error{Class: base.ErrProblems, Op: "dump", Path: stores[0].Layout.Dir,
 			Reason: "the outcome of some transactions is not in this store: their rows are " +
 				"printed as if they had not committed",
-			Next: problem.Next(view.Problems[0])}
+			Next: problem.Next(undecided[0])}
 	}
 	return nil
+}
+
+// dumpParts prints the rows of all parts. Rows that cannot be read do not end it.
+func (a *App) dumpParts(ctx context.Context, parts []export.Part,
+	d show.DumpOptions) (all show.DumpResult, unreadable error) {
+	for _, p := range parts {
+		one := d
+		if one.Lower = scan.MaxKey(d.Lower, p.Lower); p.Upper != nil &&
+			(d.Upper == nil || bytes.Compare(p.Upper, d.Upper) < 0) {
+			one.Upper = p.Upper
+		}
+		if one.Upper != nil && bytes.Compare(one.Lower, one.Upper) >= 0 {
+			continue
+		}
+		if p.View == nil {
+			a.FailWith(&base.Error{Class: base.ErrProblems, Op: "dump",
+				Reason: fmt.Sprintf("no directory has the keys from %q to %q", text.Hex(one.Lower),
+					text.Hex(one.Upper)), Next: "give the directories of all stores that are left"})
+			continue
+		}
+		res, err := show.Dump(ctx, p.View, a.Stdout, one)
+		all.Rows, all.Bytes = all.Rows+res.Rows, all.Bytes+res.Bytes
+		if err != nil && (res.Bad == 0 || !errors.Is(err, base.ErrCorrupt)) {
+			return all, err
+		}
+		unreadable = cmp.Or(unreadable, err)
+	}
+	return all, unreadable
 }
 
 // warnBare says that raw data of API V1 beside transactional data is left out. done is what the

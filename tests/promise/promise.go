@@ -73,6 +73,7 @@ var changed = []struct {
 	{"quorum-lost.md", "region --region 1001 ", 16, "new regions get ids above 100,000,000"},
 	{"limits.txtar", "inspect --pd m/pd m/store2", 0, "it shows PD beside the store"},
 	{"not-a-store.txtar", "v2/data", 0, "stores of partitioned-raft-kv can be read"},
+	{"usage.txtar", "dump --at 1 one two", 10, "dump reads several stores, and the script has none"},
 	{"usage.txtar", "--format csv data", 10, "csv is a format, and the script has no store"},
 	{"reset-mistakes.txtar", "--to-ts 1732164613", 16, "a Unix time is known as one at once"},
 	{"quorum.txtar", "apply --plan first.json", Skip, "the plan has no questions: apply works"},
