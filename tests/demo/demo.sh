@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The two main jobs on directories that real, killed TiKVs left behind. One store: look, preview, rewind, proof, undo. Five stores
-# of which three are lost: collect, plan, apply, proof, release.
+# The main jobs on directories that real, killed TiKVs left behind. A bank that has lost three of five stores: one command. One
+# store: look, preview, rewind, proof, undo. A fleet: collect, plan, apply, proof, release.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -8,6 +8,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # The flags of "make build": so that nothing is compiled twice.
 CGO_ENABLED=0 go run -trimpath -buildvcs=false ./tests/demo/unpack single-levels "$work" multi5-lost3 "$work/fleet"
+CGO_ENABLED=0 go run -trimpath -buildvcs=false ./tests/demo/unpack -pd bank-lost3-both-lag-6 "$work/bank"
+CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/books" ./tests/demo/books
 store=$work/data
 expect=$work/expect
 bin=$PWD/bin/tikv-repair
@@ -43,6 +45,18 @@ same() { # same FILE TS WHAT: rows at TS are those that the cluster answered wit
   cmp "$work/rows" "$expect/$1.tsv"
   printf '  %s: %s rows, byte for byte what the live cluster answered.\n' "$3" "$(wc -l < "$work/rows")"
 }
+
+# The copy is not where TiKV ran: without this, each command would warn about its paths.
+sed -i.old "s#/srv/tikv/bank#$work/bank#g" "$work"/bank/store?/last_tikv.toml
+books() { "$bin" --quiet dump --at 18446744073709551615 "$work"/bank/store? | "$work/books" | sed 's/^/  /'; }
+
+say "A bank with 960,000 in its accounts has lost three of its five stores. What is on the other two?"
+if books; then exit 1; fi
+say "One command finds the newest time at which every transfer is whole, and returns to it."
+run recover --failed-stores 3,10,11 --to-ts consistent --pd "$work/bank/pd" --yes --quiet "$work"/bank/store? |
+  sed '/^To go back/,$d'
+say "The books now:"
+books
 
 say "1. A TiKV store. The server was killed (SIGKILL) under load; its last writes are still in the log."
 run inspect "$store"
@@ -93,4 +107,4 @@ same $t $t "at $t"
 
 say "12. All stores are done: now they may start, after the steps for PD."
 run release --quiet --yes --plan "$fleet/plan" "$fleet/store0" "$fleet/store1"
-say "Those are the two main jobs. Your turn: bin/tikv-repair help"
+say "Those are the main jobs. Your turn: bin/tikv-repair help"
