@@ -6,7 +6,7 @@
   tasks:
     - name: End this round if the plan has no questions
       ansible.builtin.meta: end_play
-      when: "' question' not in hostvars['localhost'].decided.stdout"
+      when: lookup('ansible.builtin.file', work ~ '/plan.json') is not search('questions.:')
     - name: Copy the plan
       ansible.builtin.copy: { src: "{{ work }}/plan.json", dest: "{{ remote }}/plan.json", mode: "0644" }
     - name: Answer

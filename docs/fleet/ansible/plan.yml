@@ -41,6 +41,8 @@
   vars: { round: 2 }
 - ansible.builtin.import_playbook: answer.yml
   vars: { round: 3 }
+- ansible.builtin.import_playbook: answer.yml
+  vars: { round: 4 }
 
 - name: Result
   hosts: localhost
