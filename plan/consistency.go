@@ -51,6 +51,11 @@ type Consistency struct {
 	// Idle have replicas whose last write is before the time of the result. The files cannot tell
 	// whether nothing was written later, or nothing was received.
 	Idle Tables `json:"taken_for_idle,omitzero"`
+	// Silent are those of them that were busy until SilentSince, long before the end, and whose
+	// logs end with writes. Either their work has ended while a peer was down, or they lag.
+	Silent          Tables  `json:"silent,omitzero"`
+	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
+	SilentSinceTime string  `json:"silent_since_time,omitempty"`
 	// Incomplete lack rows at every time: they have no replica, or only damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
 	// Collected: GC may have deleted versions that were visible at the T of the rewind.
@@ -89,8 +94,8 @@ func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 // Holds tells whether nothing speaks against the result: transactions are whole, at least if the
 // Idle tables were idle. Plans of older versions have no Consistency, and hold.
 func (c *Consistency) Holds() bool {
-	return c == nil || c.Torn+c.Behind.Regions+c.Incomplete.Regions+c.Stuck == 0 &&
-		!c.Collected && !c.Unanswered && !c.OldVersion
+	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
+		c.Stuck == 0 && !c.Collected && !c.Unanswered && !c.OldVersion
 }
 
 // LockCommit commits one key of a transaction that has committed at another key. A prewritten lock

@@ -62,7 +62,7 @@ func (t *together) open(ctx context.Context) error {
 		if err := s.healSelf(t.o.Threads, quick); err != nil {
 			return t.stoppedAt(s.Layout.Dir, err)
 		}
-		t.res.Unread = t.res.Unread || s.unread
+		t.res.Unread = t.res.Unread || s.unread && t.o.Command != "reset"
 	}
 	if t.resumed {
 		for _, p := range t.plan.Stores {

@@ -3,6 +3,7 @@
 package consistent
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -187,6 +188,19 @@ func (t *Time) Unproven(at mvcc.TS) (behind, idle []plan.Span) {
 		}
 	}
 	return behind, idle
+}
+
+// Silent returns the ranges that end in a stream of writes, too long before the others to count as
+// lagging, and the time at which the first of them is complete. at is the time of the result.
+func (t *Time) Silent(at mvcc.TS) (spans []plan.Span, since mvcc.TS) {
+	for i := range t.e.Ranges {
+		r := &t.e.Ranges[i]
+		if end := max(t.e.safe(r.complete()), t.e.Floor); r.cutOff() && end < at &&
+			t.ends[i] != r.complete() && r.Lags == 0 {
+			spans, since = append(spans, r.Span), min(cmp.Or(since, end), end)
+		}
+	}
+	return spans, since
 }
 
 // Written returns the ranges that may lack writes, and were written shortly before the end.

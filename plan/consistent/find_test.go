@@ -71,6 +71,19 @@ func TestWhichMarksCount(t *testing.T) {
 	}
 }
 
+// A log that has ended with writes long ago moves no T, but it is a doubt.
+func TestSilent(t *testing.T) {
+	found := Find(&Evidence{Newest: ago(0), Ranges: []Range{{Mark: ago(0), Busy: true},
+		{Mark: ago(time.Hour), Busy: true}, {Mark: ago(2 * time.Hour), Busy: true, Quiet: true}}})
+	spans, since := found.Silent(found.TS)
+	if found.TS != ago(margin) || len(spans) != 1 || since != ago(time.Hour+margin) {
+		t.Errorf("T %s; %d ranges are silent since %s", found.TS, len(spans), since.RFC3339())
+	}
+	if spans, _ = found.Silent(since); len(spans) != 0 {
+		t.Errorf("%d ranges are silent at the T that the plan names", len(spans))
+	}
+}
+
 func TestBusy(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{time.Second: true, 2 * time.Second: false} {
 		var r Recent

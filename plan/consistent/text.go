@@ -36,6 +36,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	say(c.Incomplete.Regions > 0, "%s", Lost(c))
 	say(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, names(c.Behind))
+	say(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+
+		"--to-ts %s (%s)", names(c.Silent), c.SilentSince, c.SilentSinceTime)
 	say(c.Stuck > 0, "clients cannot finish %s: run recover again after TiKV has applied its logs",
 		text.Plural(c.Stuck, "committed transaction", "committed transactions"))
 	say(c.Collected, "GC may have deleted rows of that time")

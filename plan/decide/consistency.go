@@ -21,9 +21,11 @@ func (pl *planner) consistency() *plan.Consistency {
 		Idle: pl.Tables(idle), Incomplete: pl.Tables(incomplete), Written: pl.Tables(t.Written()),
 		Unanswered: pl.ev.open, OldVersion: !pl.HasActivity() && pl.mayLag(),
 		Collected: pl.safePoint(), Stuck: pl.ends.stuck, Completed: pl.ends.completed}
+	silent, since := t.Silent(at)
+	c.Silent, c.SilentSince, c.SilentSinceTime = pl.Tables(silent), since, since.RFC3339()
 	curable := pl.countTears(c, at)
-	if since := pl.inherit(c, at); since != 0 {
-		curable = min(cmp.Or(curable, since), since)
+	if old := pl.inherit(c, at); old != 0 {
+		curable = min(cmp.Or(curable, old), old)
 	}
 	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
 		c.TS, c.Newest, c.Price = min(cmp.Or(c.TS, at), at), f.Newest, f.Price
