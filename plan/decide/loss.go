@@ -171,10 +171,22 @@ func (pl *planner) noteOldCopies(g *group) {
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		q, _ := now.PeerOn(p.StoreID)
-		if pl.usable(p) && (pl.isOld(p) || (g.won == 0 || own.ID != q.ID) && pl.repairedSince(p)) {
+		if pl.usable(p) && (pl.Abandoned(p.StoreID) || pl.DeletedInPD(g.id) && !pl.mergedAway(p) ||
+			(g.won == 0 || own.ID != q.ID) && pl.repairedSince(p)) {
 			pl.oldCopies[p.StoreID] = append(pl.oldCopies[p.StoreID], g.id)
 		}
 	}
+}
+
+// mergedAway tells whether a merge explains that a copy's region is gone. Then each region that has
+// its keys now has a higher version, and a conf_ver that no repair has raised.
+func (pl *planner) mergedAway(p *plan.PeerReport) bool {
+	was := p.Region.Epoch
+	return !slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
+		func(x piece) bool {
+			return x.claim != nil && x.p != p && (x.region.Epoch.Version <= was.Version ||
+				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
+		})
 }
 
 // repairedSince tells whether an earlier repair separates a copy from the region that has its keys
