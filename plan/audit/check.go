@@ -137,6 +137,15 @@ func (c *result) actionsFit() {
 				c.violated(s.StoreID, a.RegionID, "the plan changes this replica twice")
 			}
 			seen[a.RegionID] = true
+			if at := find(c.in.Peers, a.RegionID, s.StoreID); a.Kind == plan.ActionRewrite &&
+				(at < 0 || !c.in.Peers[at].Live()) {
+				c.violated(s.StoreID, a.RegionID,
+					"the plan rewrites this replica, but the store has no data of it")
+			}
+			if id := a.New.Region.ID; id != a.RegionID {
+				c.violated(s.StoreID, a.RegionID, "the plan gives it the descriptor of region %d",
+					id)
+			}
 		}
 	}
 	for i, a := range c.actions {
@@ -273,6 +282,7 @@ func newestOf(all []peerAfter) peerAfter {
 }
 
 func (c *result) electsLeader() {
+	c.keepsMajority()
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
 		if newest.act == nil {
@@ -287,6 +297,29 @@ func (c *result) electsLeader() {
 			c.violated(newest.store, newest.region.ID, "it would have no leader: %s", why)
 		}
 	})
+}
+
+// keepsMajority tests the regions that stay while the plan destroys some of their voters. A voter
+// without a replica counts if its store stays, because an unapplied split may create the replica.
+func (c *result) keepsMajority() {
+	stays := map[uint64]bool{}
+	for _, s := range c.p.Stores {
+		stays[s.StoreID] = true
+	}
+	for i := range c.p.Regions {
+		r, destroyed := &c.p.Regions[i].New, uint64(0)
+		why := plan.Lacks(r, func(q raftstate.Peer) bool {
+			at := find(c.in.Peers, r.ID, q.StoreID)
+			if at < 0 || c.actions[at] == nil || c.actions[at].Kind != plan.ActionTombstone {
+				return stays[q.StoreID]
+			}
+			destroyed = cmp.Or(destroyed, q.StoreID)
+			return false
+		})
+		if why != "" && destroyed != 0 {
+			c.violated(destroyed, r.ID, "it would have no leader: %s", why)
+		}
+	}
 }
 
 func (c *result) wholeDecides() {
