@@ -97,6 +97,13 @@ type Summary struct {
 	Markers []string `json:"markers,omitempty"`
 	HasMeta bool     `json:"has_region_meta"`
 	Dirs    []string `json:"dirs"`
+
+	// Faults are those of all directories. A member that they make useless counts as Lost. Dead
+	// means that this holds for each member that was given.
+	Faults []Fault `json:"faults,omitempty"`
+	Dead   bool    `json:"no_member_starts,omitempty"`
+	// New is true if no store has bootstrapped this PD: it knows no cluster.
+	New bool `json:"new,omitempty"`
 }
 
 // Majority tells that more than half of the voting members have a directory. Then no committed

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -139,14 +138,19 @@ func JoinPDSummaries(pds []*PDReport) *pdstate.Summary {
 	if len(all) == 0 {
 		return nil
 	}
-	out := *slices.MaxFunc(all, func(a, b *pdstate.Summary) int {
-		return cmp.Compare(a.Index, b.Index)
-	})
-	out.Dirs = nil
+	newest := all[0]
+	for _, p := range all { // a member that starts comes before one that does not
+		if newest.Dead && !p.Dead || newest.Dead == p.Dead && p.Index > newest.Index {
+			newest = p
+		}
+	}
+	out := *newest
+	out.Dirs, out.Faults = nil, nil
 	for _, p := range all {
 		out.Lost = slices.DeleteFunc(slices.Clone(out.Lost), func(name string) bool {
-			return !slices.Contains(p.Lost, name)
+			return !p.Dead && !slices.Contains(p.Lost, name)
 		})
+		out.Faults = append(out.Faults, p.Faults...)
 		out.Dirs = append(out.Dirs, p.Dirs...)
 		out.HasMeta = out.HasMeta || p.HasMeta
 		if p.AllocID.Value > out.AllocID.Value {

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -62,6 +63,11 @@ type TogetherResult struct {
 	DoneBefore bool    `json:"done_before,omitempty"`
 	Seconds    float64 `json:"seconds"`
 	*Totals            // of a rewind of one store
+	// The caller sets the rest when it has finished with PD's directories: those whose damaged
+	// LevelDBs it has set aside, the problems that are left, and the input of the next steps.
+	PDCleaned  []string       `json:"pd_cleaned,omitempty"`
+	PDProblems []problem.JSON `json:"pd_problems,omitempty"`
+	Restart    restart.Input  `json:"-"`
 }
 
 // Together repairs the stores of a cluster that are on one machine. It does what collect, plan,

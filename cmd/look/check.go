@@ -70,8 +70,9 @@ type failedDir struct {
 	Next  string `json:"next,omitempty"`
 }
 
-func (a *App) check(ctx context.Context, dirs []string, o check.CheckOptions,
+func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
 	safePoint string) error {
+	dirs, pdDirs := a.splitPD(all)
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
@@ -85,12 +86,20 @@ func (a *App) check(ctx context.Context, dirs []string, o check.CheckOptions,
 	}
 	out := struct {
 		Stores   []checkedStore   `json:"stores"`
+		PD       []checkedPD      `json:"pd,omitempty"`
 		Together *checkedTogether `json:"together,omitempty"`
 		Failed   []failedDir      `json:"failed"`
 	}{Stores: []checkedStore{}, Failed: []failedDir{}}
 	var results []*check.CheckResult
 	var first error
 	var sick []string
+	failed := func(dir string, err error) {
+		first = cmp.Or(first, err)
+		if len(all) > 1 {
+			console.PrintError(a.Stderr, err)
+		}
+		out.Failed = append(out.Failed, failedDir{dir, err.Error(), base.Next(err)})
+	}
 	for _, dir := range dirs {
 		o.Meter = new(scan.Meter)
 		stop := a.Watch("check", o.Meter)
@@ -100,11 +109,7 @@ func (a *App) check(ctx context.Context, dirs []string, o check.CheckOptions,
 			return err
 		}
 		if err != nil {
-			first = cmp.Or(first, err)
-			if len(dirs) > 1 {
-				console.PrintError(a.Stderr, err)
-			}
-			out.Failed = append(out.Failed, failedDir{dir, err.Error(), base.Next(err)})
+			failed(dir, err)
 			continue
 		}
 		r.Problems = a.copyFirst(r.Problems)
@@ -125,16 +130,41 @@ func (a *App) check(ctx context.Context, dirs []string, o check.CheckOptions,
 			}
 		}
 	}
-	t := &check.Together{}
-	if len(dirs) > 1 && len(results) > 0 && !o.Checksums {
-		t = check.CheckTogether(results, len(out.Failed))
+	unread := len(out.Failed)
+	var members []*check.PDResult
+	var ofPD []problem.Problem
+	for _, dir := range pdDirs {
+		c, err := a.checkPD(dir)
+		if errors.Is(err, base.ErrInterrupted) {
+			return err
+		}
+		if err != nil {
+			failed(dir, err)
+			continue
+		}
+		if !c.Starts {
+			sick = append(sick, dir)
+		}
+		out.PD, members = append(out.PD, c), append(members, c.PDResult)
+		if ofPD = append(ofPD, c.Problems...); !a.JSON {
+			if err := a.Print(c.text(len(out.Stores)+len(out.PD) > 1)); err != nil {
+				return err
+			}
+		}
+	}
+	t := &check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	if len(all) > 1 && len(results) > 0 && !o.Checksums {
+		if len(dirs) > 1 {
+			t = check.CheckTogether(results, unread)
+		}
+		t.WithPD(members, results)
 		out.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked}
 		a.Page.Problems(out.Together.Findings)
 		if t.Worst() > problem.Warning {
 			sick = append(sick, "all of them together")
 		}
 		if !a.JSON {
-			if err := a.Print(togetherText(t, len(results))); err != nil {
+			if err := a.Print(togetherText(t, len(results)+len(members))); err != nil {
 				return err
 			}
 		}
@@ -145,16 +175,21 @@ func (a *App) check(ctx context.Context, dirs []string, o check.CheckOptions,
 		}
 	}
 	switch {
-	case first != nil && len(dirs) > 1:
+	case first != nil && len(all) > 1:
 		return &base.Error{Class: console.ClassOf(first), Op: "check",
 			Reason: fmt.Sprintf("%d of %d directories could not be checked", len(out.Failed),
-				len(dirs))}
+				len(all))}
 	case first != nil:
 		return first
 	case len(sick) > 0:
+		// PD comes first: the repair of the stores reads it.
+		next := PDNext(append(ofPD, t.Problems...), all)
+		if next == "" {
+			next = nextStep(dirs, results, t.Problems)
+		}
 		return &base.Error{Class: base.ErrProblems, Op: "check",
 			Reason: "there are errors in " + strings.Join(sick, ", "),
-			Next:   nextStep(dirs, results, t.Problems)}
+			Next:   next}
 	}
 	return nil
 }

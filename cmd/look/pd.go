@@ -8,6 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -25,8 +27,8 @@ func (a *App) ReadPD(dirs []string) (*show.PDEvidence, error) {
 		for _, w := range m.Warnings {
 			a.Warn("%s: %s", m.Dir, w)
 		}
-		for _, d := range m.Etcd.Damage {
-			a.Warn("%s: %s", m.Dir, d)
+		for _, p := range restart.FaultProblems(m.Faults) {
+			a.Warn("%s: %s: %s", m.Dir, p.Name(), problem.What(p))
 		}
 	}
 	for _, w := range p.Comparison.Warnings {
@@ -79,13 +81,7 @@ func (a *App) PDReports(dirs []string) ([]*plan.PDReport, *show.PDEvidence, erro
 // storesAndPD separates the data directories of stores from those of PD, for a flag that needs a
 // store.
 func (a *App) storesAndPD(dirs []string, flag string) (stores, pdDirs []string, err error) {
-	for _, dir := range dirs {
-		if show.IsPD(a.FS, dir) {
-			pdDirs = append(pdDirs, dir)
-		} else {
-			stores = append(stores, dir)
-		}
-	}
+	stores, pdDirs = a.splitPD(dirs)
 	if len(stores) == 0 {
 		return nil, nil, console.Usagef(
 			"missing argument: %s needs the data directory of a stopped TiKV store", flag)

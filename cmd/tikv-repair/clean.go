@@ -83,7 +83,7 @@ func onlyKeys(d *clean.Dir) bool { return d.KeysFrom != "" && d.Settings == nil 
 // cleaned names the file or directory that clean moves into the backup.
 func cleaned(d *clean.Dir) string {
 	if d.Kind == "pd" {
-		return "region-meta"
+		return cmp.Or(strings.Join(d.SetAside, " and "), "region-meta")
 	}
 	return "last_tikv.toml"
 }
@@ -199,8 +199,12 @@ func cleanText(r *clean.Result) string {
 			fmt.Fprintf(&b, "Done: file.dict has the keys of the files in %s\n", d.Dir)
 		default:
 			server := map[string]string{"tikv": "TiKV", "pd": "PD"}[d.Kind]
-			fmt.Fprintf(&b, "Done: %s is clean; %s lies in %s\nTo go back: tikv-repair undo %s "+
-				"  (until you start %s)\n", d.Dir, cleaned(d), d.Backup, d.Dir, server)
+			lies := " lies"
+			if len(d.SetAside) > 1 {
+				lies = " lie"
+			}
+			fmt.Fprintf(&b, "Done: %s is clean; %s in %s\nTo go back: tikv-repair undo %s "+
+				"  (until you start %s)\n", d.Dir, cleaned(d)+lies, d.Backup, d.Dir, server)
 		}
 		if d.Kind == "pd" && d.State == commit.StateDone {
 			b.WriteString("For the other steps with PD, before you start TiKV: tikv-repair " +

@@ -76,6 +76,9 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 	so := a.ScanOptions()
 	so.Overrides.RaftLost = o.raftLost
 	res, err := repair.Together(cmd.Context(), a.FS, dirs, so, to)
+	if err == nil && res != nil {
+		err = a.finishPD(command, res, pd, dirs, o)
+	}
 	return outcome(a, res, err, a.clusterText)
 }
 
@@ -107,12 +110,14 @@ func (a *app) clusterText(r *repair.TogetherResult) string {
 	for _, s := range r.Stores {
 		fmt.Fprintf(&b, "  tikv-repair undo %s\n", s.Dir)
 	}
-	b.WriteString("\nNow:\n" + look.ShortText(plan.RestartOf(r.Plan), r.Stores[0].Dir))
+	b.WriteString("\nNow:\n" + look.ShortText(r.Restart, r.Stores[0].Dir))
 	return b.String()
 }
 
 func unchangedText(r *repair.TogetherResult) string {
 	switch {
+	case len(r.PDCleaned) > 0:
+		return "The stores need no repair.\n"
 	case r.DoneBefore:
 		return fmt.Sprintf("Nothing to do: plan %s did the same on these stores, "+
 			"and nothing has changed them since.\n", r.PlanID)

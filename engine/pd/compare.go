@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -39,9 +40,7 @@ type Difference struct {
 // class ErrUsage when they are not of one etcd cluster.
 func Compare(ks []*Knowledge) (Comparison, error) {
 	c := Comparison{Differences: []Difference{}, Warnings: []string{}}
-	first := slices.MaxFunc(ks, func(a, b *Knowledge) int {
-		return cmp.Compare(a.Etcd.Index, b.Etcd.Index)
-	})
+	first := slices.MaxFunc(ks, byIndex)
 	order := []*Knowledge{first}
 	for _, k := range ks {
 		if k != first {
@@ -60,7 +59,9 @@ func Compare(ks []*Knowledge) (Comparison, error) {
 			c.warn("%s and %s are the same member %x, one of them is a copy: never start both",
 				other, k.Dir, k.Etcd.MemberID)
 		}
-		dirs[k.Etcd.MemberID] = k.Dir
+		if !k.lost() {
+			dirs[k.Etcd.MemberID] = k.Dir
+		}
 		c.Order = append(c.Order, k.Dir)
 		ends = append(ends, fmt.Sprintf("%s ends at entry %d", k.Dir, k.Etcd.Index))
 	}
@@ -69,6 +70,11 @@ func Compare(ks []*Knowledge) (Comparison, error) {
 	c.diff(order)
 	return c, nil
 }
+
+func byIndex(a, b *Knowledge) int { return cmp.Compare(a.Etcd.Index, b.Etcd.Index) }
+
+// lost tells whether the member can never start again.
+func (k *Knowledge) lost() bool { return pdstate.Lost(k.Faults) }
 
 // of returns the newest of the compared members.
 func (c *Comparison) of(ks []*Knowledge) *Knowledge {
@@ -89,7 +95,7 @@ func (c *Comparison) count(first *Knowledge, dirs map[uint64]string) {
 			c.Given++
 		}
 	}
-	if c.Majority = c.Given > c.Voters/2; !c.Majority {
+	if c.Majority = c.Given > c.Voters/2; !c.Majority && len(dirs) > 0 {
 		c.warn("there are directories of %d of %d voting members, no majority: writes that PD "+
 			"acknowledged may be missing", c.Given, c.Voters)
 	}

@@ -17,10 +17,11 @@ import (
 
 // Parts of a PD data directory (section 1).
 const (
-	memberDir   = "member"
-	drStateFile = "DR_STATE"
-	joinFile    = "join"
-	lockFile    = "LOCK"
+	memberDir    = "member"
+	hotRegionDir = "hot-region"
+	drStateFile  = "DR_STATE"
+	joinFile     = "join"
+	lockFile     = "LOCK"
 )
 
 func isDir(fs base.FS, elem ...string) bool {
@@ -32,6 +33,9 @@ func isDir(fs base.FS, elem ...string) bool {
 func Is(fs base.FS, dir string) bool {
 	if isDir(fs, dir, memberDir, "snap") || isDir(fs, dir, memberDir, "wal") {
 		return true
+	}
+	if (isDir(fs, dir, regionmeta.Dir) || isDir(fs, dir, hotRegionDir)) && !isDir(fs, dir, "db") {
+		return true // it has lost etcd's files
 	}
 	return hidden(fs, dir) != nil && isDir(fs, dir, memberDir)
 }
@@ -104,7 +108,7 @@ func lock(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
 	*l = append(*l, e)
 	path := fs.PathJoin(dir, regionmeta.Dir, lockFile)
 	there, err := base.Exists(fs, path)
-	if err != nil {
+	if err != nil && isDir(fs, dir, regionmeta.Dir) {
 		return nil, errors.Join(err, l.Close())
 	}
 	if there {

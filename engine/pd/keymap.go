@@ -74,6 +74,9 @@ var rules = []rule{
 	{"encryption_keys", "data keys of an encrypted region-meta", nil},
 }
 
+// vital are the patterns of the keys that a member must decode to become the leader.
+var vital = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp", "R/config"}
+
 // match fits a key to a pattern; root is /pd/<id>, services /ms/<id>.
 func match(pattern, key, root, services string) (args []string, ok bool) {
 	for short, long := range map[string]string{"R/": root + "/", "C/": services + "/"} {
@@ -139,6 +142,9 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	for _, kv := range st.Keys {
 		d.key(kv, services)
 	}
+	if !ok && len(k.OtherTrees) > 0 {
+		k.badKey = clusterIDKey + " is missing, so that PD would begin a new cluster"
+	}
 	d.past(st.History)
 	d.finish()
 	if id.Version > 1 {
@@ -165,6 +171,9 @@ func (d *decoder) key(kv etcd.KV, services string) {
 		}
 		if err := r.decode(d, kv, args); err != nil {
 			d.k.Bad = append(d.k.Bad, fmt.Sprintf("%s (revision %d): %v", key, kv.Mod, err))
+			if slices.Contains(vital, r.pattern) {
+				d.k.badKey = d.k.Bad[len(d.k.Bad)-1]
+			}
 		}
 		return
 	}

@@ -16,7 +16,7 @@ import (
 // Read reads a PD data directory whose PD is stopped. It holds shared locks while it reads and
 // writes nothing. Errors: ErrNotStore when dir is something else, ErrInUse while PD runs,
 // ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Damage of less than that is
-// told in the result: Etcd.Damage, RegionMetaError, Bad, Warnings.
+// told in the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
 func Read(fs base.FS, dir string) (*Knowledge, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
@@ -43,21 +43,23 @@ func ReadLocked(fs base.FS, dir string) (*Knowledge, error) {
 func read(fs base.FS, dir string) (*Knowledge, error) {
 	st, err := etcd.Open(fs, fs.PathJoin(dir, memberDir),
 		etcd.Options{Locked: true, History: hasHistory})
-	if errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
-		err = &base.Error{Class: base.ErrCorrupt, Op: "read PD's database", Path: dir, Err: err,
-			Next: "give the directory of another member of PD, or leave out --pd"}
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrNotStore) {
+		return nil, cannotRead(fs, dir, nil, err, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
 	k, err := decode(dir, st)
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read PD's keys", Path: st.Backend,
-			Err: err}
+		err = base.Corruptf(st.Backend, 0, "%v", err)
+		return nil, cannotRead(fs, dir, st, err, err)
 	}
 	k.Etcd = k.etcdOf(st)
 	if k.Leader == nil || k.Leader.ID != st.MemberID {
 		k.Etcd.publish(etcd.Published(fs, fs.PathJoin(dir, memberDir)))
+	}
+	if err := k.findFaults(fs, st); err != nil {
+		return nil, err
 	}
 	file, warning, err := readDRState(fs, dir)
 	if err != nil {
@@ -73,6 +75,41 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 	k.safePoint()
 	k.notice(fs)
 	return k, nil
+}
+
+// cannotRead returns the error of Read for a database that cannot be read.
+func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) error {
+	found, err := faults(fs, dir, st, badKey)
+	if err != nil {
+		return err
+	}
+	class := base.ErrCorrupt
+	if errors.Is(cause, base.ErrNotStore) {
+		class = base.ErrNotStore
+	}
+	return &base.Error{Class: class, Op: "read PD's database", Path: dir,
+		Err: &unreadable{cause, found},
+		Next: "tikv-repair check " + dir + " tells how PD starts again. Until then, give the " +
+			"directory of another member of PD, or leave out --pd"}
+}
+
+// findFaults sets Faults.
+func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
+	var badKey error
+	if k.badKey != "" {
+		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
+	}
+	k.Faults, err = faults(fs, k.Dir, st, badKey)
+	for i := range k.Faults {
+		f := &k.Faults[i]
+		f.Members = len(k.Etcd.Members)
+		for _, m := range k.Etcd.Members {
+			if m.ID == k.Etcd.MemberID {
+				f.Member = m.Name
+			}
+		}
+	}
+	return err
 }
 
 // etcdOf describes the embedded etcd. Its database has no client URLs, and no names of members that

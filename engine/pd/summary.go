@@ -15,7 +15,12 @@ import (
 // summary combines the members of one cluster into the data that the steps before a restart need.
 func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	k := c.of(ks)
-	p := pdstate.Summary{ClusterID: k.ClusterID.Value, Newest: pdstate.Member{Dir: k.Dir},
+	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).lost)
+	if k.lost() && len(usable) > 0 {
+		k = slices.MaxFunc(usable, byIndex)
+	}
+	p := pdstate.Summary{Dead: len(usable) == 0, New: !k.Bootstrapped,
+		ClusterID: k.ClusterID.Value, Newest: pdstate.Member{Dir: k.Dir},
 		Why: c.Why, Given: c.Given, Voters: c.Voters,
 		Backend: k.Etcd.Backend, Index: k.Etcd.Index, Markers: k.Markers, Dirs: c.Order,
 		Stores: []pdstate.Store{}}
@@ -23,7 +28,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 		p.Damaged = k.Etcd.Damage[0]
 	}
 	given := map[uint64]bool{}
-	for _, x := range ks {
+	for _, x := range usable {
 		given[x.Etcd.MemberID] = true
 	}
 	for _, m := range k.Members {
@@ -52,6 +57,7 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 	}
 	config(k, &p)
 	for _, x := range ks {
+		p.Faults = append(p.Faults, x.Faults...)
 		p.HasMeta = p.HasMeta || x.RegionMeta != nil || x.RegionMetaError != ""
 		if x.AllocID != nil && x.AllocID.Value > p.AllocID.Value {
 			p.AllocID = pdstate.IDFound{Value: x.AllocID.Value, Where: inDir(x.AllocID.Source)}

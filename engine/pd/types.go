@@ -83,6 +83,11 @@ type Knowledge struct {
 	// Warnings are sentences for the operator.
 	Warnings []string `json:"warnings"`
 
+	// Faults is the damage that PD meets at its start.
+	Faults []pdstate.Fault `json:"faults,omitempty"`
+
+	// badKey is a line of Bad about a key without which PD does not serve.
+	badKey string
 	// resolved are the values of min-resolved-ts that the database still holds, by revision.
 	resolved []Timestamp
 }

@@ -279,7 +279,9 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		stores[s.StoreID] = s
 	}
 	for _, p := range in.PD {
-		if p.ClusterID != first.ClusterID {
+		if p.ClusterID != first.ClusterID && p.Left != nil && p.Left.New {
+			out = append(out, &problem.PDNew{Dir: p.DataDir, ClusterID: first.ClusterID})
+		} else if p.ClusterID != first.ClusterID {
 			wrong(0, "the report of PD is of cluster %d, but the stores belong to cluster %d",
 				p.ClusterID, first.ClusterID)
 		}

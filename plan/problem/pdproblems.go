@@ -2,6 +2,7 @@ package problem
 
 import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
 // AboveMinResolved: PD did not know T to be resolved on all stores.
@@ -26,3 +27,41 @@ type PDBehindStore struct {
 func (*PDBehindStore) Name() string       { return "pd-behind-store" }
 func (*PDBehindStore) Severity() Severity { return Error }
 func (p *PDBehindStore) Where() string    { return atStore(p.Store) }
+
+// PDStart: a member of PD cannot start on its directory.
+type PDStart struct {
+	pdstate.Fault
+	Command string `json:"command,omitempty"` // that cures the fault, if one is enough
+}
+
+func (*PDStart) Name() string       { return "pd-start" }
+func (*PDStart) Severity() Severity { return Error }
+func (p *PDStart) Where() string    { return p.Dir }
+
+// PDDamage: the directory of a PD member is damaged, and PD starts in spite of it.
+type PDDamage PDStart
+
+func (*PDDamage) Name() string       { return "pd-damage" }
+func (*PDDamage) Severity() Severity { return Warning }
+func (p *PDDamage) Where() string    { return p.Dir }
+
+// PDNew: a PD that knows no cluster was given with the stores of one.
+type PDNew struct {
+	Dir       string `json:"dir"`
+	ClusterID uint64 `json:"cluster_id"` // of the stores
+}
+
+func (*PDNew) Name() string       { return "pd-new" }
+func (*PDNew) Severity() Severity { return Fatal }
+func (p *PDNew) Where() string    { return p.Dir }
+
+// PDIDs: PD would give out ids that the stores use.
+type PDIDs struct {
+	Dir     string `json:"dir"`
+	AllocID uint64 `json:"alloc_id"`
+	MaxID   uint64 `json:"max_id"`
+}
+
+func (*PDIDs) Name() string       { return "pd-ids" }
+func (*PDIDs) Severity() Severity { return Error }
+func (p *PDIDs) Where() string    { return p.Dir }

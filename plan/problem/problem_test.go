@@ -135,6 +135,8 @@ func examples() []Problem {
 		&EncryptionLeftover{Path: "file.dict", Entries: 3, Torn: 4},
 		&AboveMinResolved{T: 9, MinResolved: 7, Source: "s"},
 		&AboveMinResolved{T: 9, Source: "none is left"},
+		&PDStart{}, &PDDamage{Command: "c"}, &PDNew{Dir: "/pd", ClusterID: 7},
+		&PDIDs{Dir: "/pd", AllocID: 10, MaxID: 67},
 		&PDBehindStore{Store: 1, Newest: 9, TSOFloor: 7, Source: "s"},
 		&ReportMismatch{Store: 1, Reason: "r"},
 		&MissingReport{Store: 3, Regions: 2},

@@ -37,12 +37,18 @@ func (in Input) Route() PDRoute {
 	switch {
 	case p == nil && in.PDUnseen:
 		return PDRouteUnseen
-	case p == nil:
+	case p == nil, p.Dead, in.newPD():
 		return PDRouteRecover
 	case p.Majority():
 		return PDRouteStart
 	}
 	return PDRouteForce
+}
+
+// newPD tells whether the directories are those of an empty PD, and not of the cluster's.
+func (in Input) newPD() bool {
+	return in.PD != nil && in.PD.New && len(in.Stores) > 0 &&
+		in.Stores[0].ClusterID != in.PD.ClusterID
 }
 
 // PDNumber is one number of the steps and its source.
@@ -72,7 +78,7 @@ func (in Input) Numbers() []PDNumber {
 	}
 	id("largest id of the repair", in.MaxID)
 	ts("largest timestamp of the repair", in.MaxTS)
-	if p := in.PD; p != nil {
+	if p := in.PD; p != nil && p.ClusterID != 0 && !in.newPD() {
 		id("cluster id", pdstate.IDFound{Value: p.ClusterID,
 			Where: "/pd/cluster_id in " + p.Newest.Dir})
 		id("largest id in PD's records", p.MaxID)

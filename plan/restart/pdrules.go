@@ -3,6 +3,7 @@ package restart
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -152,7 +153,15 @@ func (s *restart) placementRules() {
 	if len(s.in.Stores) == 0 {
 		return
 	}
-	changes := changeRules(s.pd.Rules, s.remaining())
+	rules, stores := s.pd.Rules, s.remaining()
+	for _, id := range s.pd.Unknown(slices.Sorted(maps.Keys(s.stays))) {
+		// After pd-recover, a store registers when TiKV starts. Until then its labels are unknown.
+		stores = append(stores, pdstate.Store{ID: id})
+		rules = slices.DeleteFunc(slices.Clone(rules), func(r pdstate.Rule) bool {
+			return len(r.LabelConstraints) > 0 || r.IsolationLevel != ""
+		})
+	}
+	changes := changeRules(rules, stores)
 	if len(changes) == 0 {
 		return
 	}

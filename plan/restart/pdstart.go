@@ -3,6 +3,7 @@ package restart
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -10,11 +11,15 @@ import (
 
 // startPD gives the steps after which PD serves again, with the knowledge of its newest member.
 func (s *restart) startPD() {
+	s.cureFiles()
 	switch s.route {
 	case PDRouteStart:
+		s.disarm()
 		s.startAll()
+		s.replaceMembers()
 	case PDRouteForce:
 		s.oneMember()
+		s.disarm()
 	case PDRouteRecover:
 		s.newPD()
 	}
@@ -22,7 +27,13 @@ func (s *restart) startPD() {
 
 func (s *restart) startAll() {
 	p := s.pd
-	dirs, machines := unique(p.Dirs)
+	usable := slices.Clone(p.Dirs)
+	for _, f := range s.faults(pdstate.CureReplace) {
+		if i := slices.Index(usable, f.Dir); i >= 0 { // several machines may have this path
+			usable = slices.Delete(usable, i, i+1)
+		}
+	}
+	dirs, machines := unique(usable)
 	step := Step{What: "Start PD as usual, and no TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),
@@ -30,7 +41,7 @@ func (s *restart) startAll() {
 	if p.Voters == 1 {
 		step.Why = "PD's only member is here"
 	}
-	if p.Damaged != "" {
+	if p.Damaged != "" && len(p.Faults) == 0 { // older reports have no faults
 		step.Warnings = append(step.Warnings, p.Newest.Dir+" is damaged: "+p.Damaged+
 			". PD starts only if the other members are a majority without it")
 	}
@@ -43,16 +54,27 @@ func (s *restart) startAll() {
 // etcd then drops the log entries above HardState.commit: usually one, at the moment of the kill.
 func (s *restart) oneMember() {
 	p := s.pd
-	s.add(Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
+	ask := Step{What: fmt.Sprintf("Do the other PD members (%s) still have their disks? Then run "+
 		"this command on each, start all members as usual, and leave out the next step",
 		strings.Join(p.Lost, ", ")),
 		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
 			"it, and the others can never return", p.Given, p.Voters),
-		Commands: []string{"tikv-repair clean PD-DIR"}})
+		Commands: []string{"tikv-repair clean PD-DIR"}}
+	lost := s.faults(pdstate.CureReplace)
+	for _, f := range lost {
+		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
+	}
+	if len(lost) == 0 || len(lost) < len(p.Lost) {
+		s.add(ask)
+	}
+	alone := "it is the newest member: " + p.Why
+	if len(lost) > 0 {
+		alone = "it is the newest member that can start (" + s.lostText() + ")"
+	}
 	d, port := quote(strings.TrimSuffix(p.Newest.Dir, "/")), peerPort(p.Newest.PeerURLs)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
-		Why: "it is the newest member: " + p.Why + ". Alone, it cannot get a majority",
+		Why: alone + ". Alone, it cannot get a majority",
 		// On loopback, no TiKV or TiDB reaches it. The port is its own, and free while it stands.
 		Commands: []string{fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
 			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
@@ -76,12 +98,15 @@ func peerPort(urls []string) string {
 	return "2380"
 }
 
-func (s *restart) newPD() {
-	cluster := uint64(0)
-	if len(s.in.Stores) > 0 {
-		cluster = s.in.Stores[0].ClusterID
+// startEmpty is the step that starts a PD without data.
+func (s *restart) startEmpty() Step {
+	old := s.lost
+	if old != nil && !old.Dead {
+		return Step{What: "Start the new PD, and no TiKV yet: " + old.Newest.Dir,
+			Why: "this PD is empty, and knows nothing of the stores. If a directory of the old " +
+				"PD is left on any machine, give it to this command instead"}
 	}
-	s.add(Step{What: "Start a new PD on an empty directory, with the name and URLs of an old one",
+	step := Step{What: "Start a new PD on an empty directory, with the name and URLs of an old one",
 		Why: "no directory of a PD member was given. If one is left on any machine, give it to " +
 			"this command instead",
 		Commands: []string{"pd-server --name=NAME --data-dir=NEW-DIR " +
@@ -89,7 +114,30 @@ func (s *restart) newPD() {
 			"--advertise-peer-urls=PEER-URL --client-urls=http://0.0.0.0:2379 " +
 			"--advertise-client-urls=PD-URL"},
 		Warnings: []string{"do not use the start script of the old PD: it waits for the lost " +
-			"members for ever"}})
+			"members for ever"}}
+	if old != nil {
+		step.Why = "PD cannot start: " + s.lostText()
+		if old.Voters != 1 {
+			step.Warnings = append([]string{"if the directory of another member is left on any " +
+				"machine, make no new PD: give that directory to this command, too"},
+				step.Warnings...)
+		}
+		if old.ClusterID != 0 {
+			step.Warnings = append(step.Warnings, "keep the old directory: tikv-repair inspect "+
+				"--json "+quote(old.Newest.Dir)+" shows its configuration and its rules")
+		}
+	}
+	return step
+}
+
+func (s *restart) newPD() {
+	cluster := uint64(0)
+	if len(s.in.Stores) > 0 {
+		cluster = s.in.Stores[0].ClusterID
+	} else if s.lost != nil {
+		cluster = s.lost.ClusterID
+	}
+	s.add(s.startEmpty())
 	s.add(Step{
 		What: "Give the new PD the id of the cluster, and ids above all old ones. Then restart PD",
 		Why: fmt.Sprintf(

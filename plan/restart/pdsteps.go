@@ -3,6 +3,7 @@
 package restart
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -93,8 +94,11 @@ func Steps(in Input) []Step {
 }
 
 type restart struct {
-	in    Input
-	pd    *pdstate.Summary
+	in Input
+	pd *pdstate.Summary
+	// lost is the PD of the input if the steps make a new one. pd and in.PD are nil then.
+	lost  *pdstate.Summary
+	found []pdstate.Fault
 	route PDRoute
 	maxID pdstate.IDFound
 	maxTS pdstate.TSFound
@@ -119,8 +123,16 @@ func newRestart(in Input) *restart {
 		raise(st.MaxID, st.MaxTS)
 	}
 	if p := s.pd; p != nil {
-		raise(p.MaxID, p.Window)
-		raise(p.AllocID, pdstate.TSFound{})
+		if s.found = p.Faults; !in.newPD() {
+			raise(p.MaxID, p.Window)
+			raise(p.AllocID, pdstate.TSFound{})
+		}
+		if s.route == PDRouteRecover {
+			s.lost, s.pd, s.in.PD = p, nil, nil
+			if len(p.Newest.ClientURLs) > 0 {
+				s.in.URL = cmp.Or(in.URL, p.Newest.ClientURLs[0])
+			}
+		}
 	}
 	s.newID = s.maxID.Value + IDMargin
 	if in.Live != nil {

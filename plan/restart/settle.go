@@ -106,8 +106,10 @@ func (s *restart) raiseTimestamps() {
 		Commands: []string{"date -u"},
 		Done: `the answer is "Reset ts successfully", or "the specified ts is smaller than now": ` +
 			"then PD's timestamps are late enough",
-		Warnings: []string{"PD refuses jumps of 24h or more (max-gap-reset-ts): then correct the " +
-			"clock"}}
+		Warnings: []string{"PD refuses jumps of 24h or more (max-gap-reset-ts). If its clock is " +
+			"wrong, correct it. If the clock is right, force the jump, which nobody can take " +
+			"back: " + s.curl(post("admin/reset-ts",
+			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
 	reset.Done = "smaller than now"
 	s.send(&step, reset)

@@ -56,7 +56,8 @@ func Short(in Input, repaired ...string) []Step {
 		s.setConfigAside()
 		s.add(Step{What: "Start PD as usual, and no TiKV yet",
 			Warnings: []string{"if all directories of PD are lost, make a new PD first: " +
-				"tikv-repair inspect --pd-steps DIR…"}})
+				"tikv-repair inspect --pd-steps DIR…",
+				"if PD does not start: tikv-repair check PD-DIR"}})
 	} else {
 		all := Steps(in)
 		first := slices.IndexFunc(all, Step.Automatic)

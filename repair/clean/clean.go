@@ -25,13 +25,15 @@ const Command = "clean"
 type Options struct {
 	Overrides engine.Overrides
 	// Config is the configuration file with which TiKV will be started; "" if it was not given.
-	Config  string
-	DryRun  bool
-	Now     time.Time
-	Version string
-	Preview func(*Result)
-	Confirm func() (bool, error)
-	Say     func(format string, args ...any)
+	Config string
+	// OnlyDamaged keeps a region-meta that is sound.
+	OnlyDamaged bool
+	DryRun      bool
+	Now         time.Time
+	Version     string
+	Preview     func(*Result)
+	Confirm     func() (bool, error)
+	Say         func(format string, args ...any)
 }
 
 // Result is the preview and the result of a clean.
@@ -53,6 +55,8 @@ type Dir struct {
 	// Compared: the configuration file was given. Then Settings does not list the settings that the
 	// file has.
 	Compared bool `json:"compared_with_config,omitempty"`
+	// SetAside are the LevelDBs of PD that clean moves; nil for a store.
+	SetAside []string `json:"set_aside,omitempty"`
 	// RegionMeta describes PD's region-meta; nil for a store, or if there is none.
 	RegionMeta *RegionMeta `json:"region_meta,omitempty"`
 	// OtherMembers are the members of the PD cluster whose directories were not given. Each has its
@@ -188,6 +192,9 @@ func (c *target) resume() error {
 	}
 	c.tx, c.res.State = tx, string(tx.J.State)
 	c.res.Settings, c.res.RegionMeta = c.plan.Settings, c.plan.RegionMeta
+	for _, r := range tx.J.Renames {
+		c.res.SetAside = append(c.res.SetAside, r.Path)
+	}
 	c.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
 	return nil
 }
@@ -255,7 +262,11 @@ func (c *target) apply() error {
 
 func (c *target) moves() edit.Moves {
 	if c.store == nil {
-		return edit.Moves{Dirs: []string{c.meta()}}
+		var m edit.Moves
+		for _, name := range c.res.SetAside {
+			m.Dirs = append(m.Dirs, c.fs.PathJoin(c.dir, name))
+		}
+		return m
 	}
 	m := edit.Moves{Files: []string{c.config()},
 		Witness: []string{c.fs.PathJoin(c.store.KVDir, "CURRENT")}, Fence: true}

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -63,33 +64,49 @@ func RegionMetaOf(fs base.FS, dir, id, tool string, now time.Time) error {
 	if err := c.resume(); err != nil {
 		return err
 	}
-	if c.tx == nil && !HasRegionMeta(fs, dir) {
-		return nil
-	}
 	if c.tx == nil {
+		if err := c.choose(); err != nil || len(c.res.SetAside) == 0 {
+			return err
+		}
 		c.begin(id, "")
 	}
 	return c.apply()
 }
 
-// meta is the directory of PD that clean moves into the backup. No fence can keep PD from starting.
-// So the change is a single rename, and a rerun finds an interrupted clean by its journal.
+// choose names the LevelDBs of PD that clean moves into the backup: the damaged ones, and
+// region-meta. No fence can keep PD from starting. So each moves by a single rename, and a rerun
+// finds an interrupted clean by its journal.
 //
 //	crash before the rename: PD starts as before. A rerun or undo ends the repair.
 //	crash after the rename: PD starts with an empty cache. A rerun ends the repair, or undo if PD was
 //	not started.
-func (c *target) meta() string { return c.fs.PathJoin(c.dir, regionmeta.Dir) }
+func (c *target) choose() error {
+	there, err := base.Exists(c.fs, c.fs.PathJoin(c.dir, regionmeta.Dir))
+	if err != nil {
+		return err
+	}
+	if there && !c.o.OnlyDamaged {
+		c.res.SetAside = []string{regionmeta.Dir}
+	}
+	damaged, err := pd.DamagedCaches(c.fs, c.dir)
+	for _, f := range damaged {
+		if name := c.fs.PathBase(f.Path); f.Cure == pdstate.CureClean &&
+			!slices.Contains(c.res.SetAside, name) {
+			c.res.SetAside = append(c.res.SetAside, name)
+		}
+	}
+	return err
+}
 
 func (c *target) lookAtPD(all []*target) error {
 	c.others(all)
 	if err := c.resume(); err != nil || c.tx != nil {
 		return err
 	}
-	there, err := base.Exists(c.fs, c.meta())
-	if err != nil || !there {
+	if err := c.choose(); err != nil || len(c.res.SetAside) == 0 {
 		return err
 	}
-	if c.known != nil {
+	if c.known != nil && slices.Contains(c.res.SetAside, regionmeta.Dir) {
 		if err := c.compare(all); err != nil {
 			return err
 		}
@@ -105,7 +122,8 @@ func (c *target) read() (err error) {
 		return nil
 	}
 	c.known, err = pd.ReadLocked(c.fs, c.dir)
-	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) {
+	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) ||
+		pd.FaultsOf(err) != nil {
 		c.known, c.res.Notes = nil, append(c.res.Notes, fmt.Sprintf("cannot read the data of this "+
 			"PD, so its other members are unknown: %v", err))
 		return nil

@@ -41,12 +41,12 @@ func ForPD(fs base.FS, dirs []string, so scan.Options) (*Restart, error) {
 func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	cluster, from := uint64(0), ""
-	one := func(id uint64, dir string) error {
+	one := func(id uint64, dir, otherwise string) error {
 		if from != "" && id != cluster {
 			return &base.Error{Class: base.ErrUsage, Op: "compute the steps for PD", Path: dir,
 				Reason: fmt.Sprintf("it belongs to cluster %d, %s to cluster %d", id,
 					from, cluster),
-				Next: "name directories of one cluster"}
+				Next: "name directories of one cluster" + otherwise}
 		}
 		cluster, from = id, dir
 		return nil
@@ -62,7 +62,7 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan
 		if err != nil {
 			return in, nil, err
 		}
-		if err := one(s.ClusterID, dir); err != nil {
+		if err := one(s.ClusterID, dir, ""); err != nil {
 			return in, nil, err
 		}
 		in.Stores = append(in.Stores, *s)
@@ -71,23 +71,48 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan
 		}
 	}
 	if len(pds) > 0 {
-		members, err := pd.ReadAll(fs, pds)
+		p, err := readPD(fs, pds)
 		if err != nil {
 			return in, nil, err
 		}
-		_, e, err := pd.Join(members)
-		if err != nil {
-			return in, nil, err
+		if !p.New && p.ClusterID != 0 {
+			const lost = "; if the PD of these stores is lost, name no directory of PD"
+			if err := one(p.ClusterID, pds[0], lost); err != nil {
+				return in, nil, err
+			}
 		}
-		if err := one(e.ClusterID, pds[0]); err != nil {
-			return in, nil, err
-		}
-		in.PD = &e.Summary
+		in.PD = p
 	}
 	if repaired != nil {
 		in = plan.Repaired(in, repaired)
 	}
 	return in, repaired, nil
+}
+
+// readPD reads the members of PD. A lost member whose database is unreadable adds only its faults.
+func readPD(fs base.FS, dirs []string) (*pdstate.Summary, error) {
+	var members []*pd.Knowledge
+	var lost []pdstate.Fault
+	for _, dir := range dirs {
+		k, err := pd.Read(fs, dir)
+		switch faults := pd.FaultsOf(err); {
+		case err == nil:
+			members = append(members, k)
+		case pdstate.Lost(faults):
+			lost = append(lost, faults...)
+		default:
+			return nil, err
+		}
+	}
+	if len(members) == 0 {
+		return &pdstate.Summary{Dead: true, Faults: lost}, nil
+	}
+	_, e, err := pd.Join(members)
+	if err != nil {
+		return nil, err
+	}
+	e.Faults = append(e.Faults, lost...)
+	return &e.Summary, nil
 }
 
 // readRemaining reads one store. It also returns the plan of the last repair, or nil if TiKV has

@@ -86,6 +86,12 @@ func (r *backendReader) record(bucket string, key, value []byte, at int64) error
 			return base.Corruptf(r.Backend, at, "bucket members: %q: %v", key, err)
 		}
 		r.Members = append(r.Members, m)
+	case "alarm":
+		n, _, err := numbers(key, 0)
+		if err != nil {
+			return base.Corruptf(r.Backend, at, "bucket alarm: %v", err)
+		}
+		r.alarms = append(r.alarms, alarm{n[1], n[2]})
 	case "cluster":
 		if string(key) == "clusterVersion" {
 			r.ClusterVersion = string(value)

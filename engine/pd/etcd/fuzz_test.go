@@ -13,10 +13,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Any start of a segment gives ids or none.
-func FuzzHead(f *testing.F) {
-	f.Add(small(f)[segment][:headSize])
-	f.Fuzz(func(_ *testing.T, data []byte) { decodeHead(data) })
+// Any segment gives records or an error of a known class.
+func FuzzLog(f *testing.F) {
+	f.Add(small(f)[firstSegment][:2048])
+	f.Fuzz(func(t *testing.T, data []byte) {
+		mem := vfs.NewMem()
+		fs := base.NewMem(mem)
+		if err := base.WriteFileSync(fs, "/0.wal", data, ""); err != nil {
+			t.Fatal(err)
+		}
+		err := readLog(fs, []segment{{path: "/0.wal"}}, func(record) error { return nil })
+		if err != nil && !errors.Is(err, base.ErrCorrupt) {
+			t.Fatal(err)
+		}
+	})
 }
 
 // oneFile is a file system with one file and no state: with MemFS the fuzzer finds its own inputs

@@ -45,9 +45,9 @@ func small(tb testing.TB) files {
 }
 
 const (
-	memberDir = "/pd/member"
-	database  = "snap/db"
-	segment   = "wal/0000000000000002-0000000000000108.wal"
+	memberDir    = "/pd/member"
+	database     = "snap/db"
+	firstSegment = "wal/0000000000000002-0000000000000108.wal"
 )
 
 // mem puts the files into memory.
@@ -131,7 +131,7 @@ func TestHistory(t *testing.T) {
 // What a directory that lacks something, or has damage, still tells.
 func TestMissingParts(t *testing.T) {
 	f := small(t)
-	flipped := bytes.Clone(f[segment])
+	flipped := bytes.Clone(f[firstSegment])
 	flipped[30] ^= 1 // in the ids
 	const sent = "snap/0000000000000100.snap.db"
 	for _, c := range []struct {
@@ -141,9 +141,9 @@ func TestMissingParts(t *testing.T) {
 		damage  int
 		class   error
 	}{
-		{"no log", f.with(segment, nil), 0, 0, nil},
-		{"the log is damaged", f.with(segment, []byte("x")), 0, 0, nil},
-		{"the ids are damaged", f.with(segment, flipped), 0, 0, nil},
+		{"no log", f.with(firstSegment, nil), 0, 0, nil},
+		{"the log is damaged", f.with(firstSegment, []byte("x")), 0, 0, nil},
+		{"the ids are damaged", f.with(firstSegment, flipped), 0, 0, nil},
 		{"the newest segment has no records yet",
 			f.with("wal/0000000000000003-0000000000000200.wal", make([]byte, 4096)), smallCluster,
 			0, nil},

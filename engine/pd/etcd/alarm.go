@@ -1,0 +1,31 @@
+package etcd
+
+import "cmp"
+
+// alarm is etcdserverpb.AlarmMember: 1 member, 2 kind. It is a key of the bucket "alarm".
+type alarm struct{ member, kind uint64 }
+
+func (a alarm) compare(b alarm) int { return cmp.Compare(a.member, b.member) }
+
+// Numbers of etcd v3.5.15 api/etcdserverpb/rpc.proto and raft_internal.proto.
+const (
+	alarmNoSpace = 1 // the only other kind is CORRUPT
+
+	entryNormal = 0  // the type of an entry that holds a request
+	alarmField  = 10 // of a request: 1 action, 2 member, 3 kind
+	actionRaise = 1
+	actionClear = 2
+)
+
+// applyAlarm applies a request of the log, if it is about an alarm.
+func applyAlarm(raised map[alarm]bool, request []byte) {
+	_, b, err := numbers(request, alarmField)
+	n, _, worse := numbers(b, 0)
+	switch a := (alarm{n[2], n[3]}); {
+	case err != nil || worse != nil || a.kind == 0:
+	case n[1] == actionRaise:
+		raised[a] = true
+	case n[1] == actionClear:
+		delete(raised, a)
+	}
+}

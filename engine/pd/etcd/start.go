@@ -1,0 +1,272 @@
+package etcd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Start is the outcome of etcd's start on a member directory. All its errors have class ErrCorrupt.
+type Start struct {
+	// Fails is why etcd does not start with the state that it had; nil: it does.
+	Fails error
+	// Passed is damage that etcd gets past.
+	Passed []error
+	// Spare are damaged files without which etcd starts and loses nothing; only with Fails.
+	Spare []string
+	// Alarms are the members that have raised NOSPACE. While there is one, etcd takes no write.
+	Alarms []uint64
+}
+
+// ownEntries is the number of entries that etcd appends at its start before PD writes: that of the
+// new leader, and the attributes of the member. etcd does not apply an entry whose index its
+// database has seen, so a write of PD at such an index times out.
+const ownEntries = 2
+
+// Simulate follows the steps of etcd's start (etcd v3.5.15 server/etcdserver/server.go NewServer),
+// and writes nothing. The caller holds the locks. known is the result of Open, or nil. badKey is
+// damage that the caller has found in its keys, or nil. An error means that a file could not be
+// read.
+func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start, error) {
+	log, err := segments(fs, memberDir)
+	if err != nil {
+		return nil, err
+	}
+	all := starting{fs: fs, dir: memberDir, snap: fs.PathJoin(memberDir, snapDir), log: log,
+		known: known, badKey: badKey}
+	start, fails := all.run()
+	if !errors.Is(fails, base.ErrCorrupt) {
+		return start, fails
+	}
+	// etcd reads old segments that it does not need. And from a whole log it builds all the rest.
+	var others []starting
+	var paths []string
+	for i := 1; i < len(log); i++ {
+		s := all
+		paths = append(paths, log[i-1].path)
+		s.log, s.Spare = log[i:], paths
+		others = append(others, s)
+	}
+	bare := all
+	bare.logOnly, bare.Spare = true, []string{all.snap}
+	for _, s := range append(others, bare) {
+		if start, err := s.run(); err == nil {
+			start.Fails, start.Passed = fails, nil
+			return start, nil
+		} else if !errors.Is(err, base.ErrCorrupt) {
+			return nil, err
+		}
+	}
+	return &Start{Fails: fails}, nil
+}
+
+// starting is one start of etcd.
+type starting struct {
+	Start
+	fs        base.FS
+	dir, snap string
+	log       []segment
+	logOnly   bool // as if snap did not exist
+	known     *State
+	badKey    error
+}
+
+// position names an entry of the raft log.
+type position struct{ index, term uint64 }
+
+// run returns an error of class ErrCorrupt if the start fails.
+func (s starting) run() (*Start, error) {
+	if len(s.log) == 0 {
+		return nil, base.Corruptf(s.fs.PathJoin(s.dir, walDir), 0, "etcd's log is missing")
+	}
+	from, db := position{}, cmp.Or(s.known, new(State))
+	if !s.logOnly {
+		listed, err := s.listedSnapshots()
+		if err != nil {
+			return nil, err
+		}
+		if from, err = s.newestSnapshot(listed); err != nil {
+			return nil, err
+		}
+		if db, err = s.database(from); err != nil {
+			return nil, err
+		}
+	}
+	alarms, err := s.replay(from, db)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range slices.SortedFunc(maps.Keys(alarms), alarm.compare) {
+		if a.kind != alarmNoSpace {
+			return nil, base.Corruptf(s.dir, 0, "etcd has raised the alarm CORRUPT for member %x",
+				a.member)
+		}
+		s.Alarms = append(s.Alarms, a.member)
+	}
+	return &s.Start, nil
+}
+
+// listedSnapshots returns the committed snapshots that the log names. For this etcd reads all
+// segments, also those that it does not need otherwise.
+func (s *starting) listedSnapshots() ([]position, error) {
+	var listed []position
+	var commit uint64
+	err := readLog(s.fs, s.log, func(r record) error {
+		switch r.kind {
+		case recordSnapshot:
+			n, _, _ := numbers(r.data, 0)
+			listed = append(listed, position{n[1], n[2]})
+		case recordState:
+			n, _, _ := numbers(r.data, 0)
+			commit = n[3]
+		}
+		return nil
+	})
+	return slices.DeleteFunc(listed, func(p position) bool { return p.index > commit }), err
+}
+
+// newestSnapshot returns the position of the newest listed snapshot that has a sound file; zero if
+// there is none.
+func (s *starting) newestSnapshot(listed []position) (position, error) {
+	if there, err := base.Exists(s.fs, s.snap); err != nil || !there {
+		return position{}, err
+	}
+	names, err := list(s.fs, s.snap)
+	if err != nil {
+		return position{}, err
+	}
+	for _, name := range slices.Backward(names) {
+		if !strings.HasSuffix(name, ".snap") {
+			continue
+		}
+		path := s.fs.PathJoin(s.snap, name)
+		b, err := base.ReadFile(s.fs, path)
+		if err != nil {
+			return position{}, err
+		}
+		if p, ok := decodeSnapshot(b); !ok {
+			s.Passed = append(s.Passed, base.Corruptf(path, 0, "the checksum does not fit"))
+		} else if slices.Contains(listed, p) {
+			return p, nil
+		}
+	}
+	return position{}, nil
+}
+
+// decodeSnapshot reads a snapshot file. It holds the members, but no keys.
+//
+//	snappb.Snapshot  1 CRC-32 (Castagnoli) of data, 2 data
+//	data             raftpb.Snapshot: 1 members, 2 metadata
+//	metadata         1 voters, 2 index, 3 term
+func decodeSnapshot(b []byte) (p position, ok bool) {
+	outer, data, err := numbers(b, 2)
+	if err != nil || len(data) == 0 || uint32(outer[1]) != crc32.Checksum(data, castagnoli) {
+		return p, false
+	}
+	_, metadata, err := numbers(data, 2)
+	n, _, worse := numbers(metadata, 0)
+	return position{n[2], n[3]}, err == nil && worse == nil
+}
+
+// database returns the database from which etcd continues after a snapshot.
+func (s *starting) database(from position) (*State, error) {
+	path := s.fs.PathJoin(s.snap, dbName)
+	db, err := s.backend(path)
+	switch {
+	case err != nil:
+		return nil, err
+	case db == nil && from.index == 0:
+		s.Passed = append(s.Passed, base.Corruptf(path, 0, "the database is missing or empty, "+
+			"and etcd builds it again from its log"))
+		return new(State), nil
+	case db == nil:
+		return nil, base.Corruptf(path, 0, "the database is missing or empty")
+	case db.Index < from.index: // the leader has sent one
+		sent, err := s.backend(s.fs.PathJoin(s.snap,
+			fmt.Sprintf("%016x%s", from.index, sentSuffix)))
+		if err == nil && sent == nil {
+			err = base.Corruptf(path, 0, "the database ends at entry %d, before the snapshot "+
+				"of entry %d", db.Index, from.index)
+		}
+		if err != nil {
+			return nil, err
+		}
+		db = sent
+	}
+	s.Passed = append(s.Passed, db.Damage...)
+	return db, nil
+}
+
+// backend reads a database; nil if the file is missing or empty.
+func (s *starting) backend(path string) (*State, error) {
+	if s.known != nil && s.known.Backend == path {
+		return s.known, s.badKey
+	}
+	if there, err := base.Exists(s.fs, path); err != nil || !there {
+		return nil, err
+	}
+	if st, err := s.fs.Stat(path); err != nil || st.Size() == 0 {
+		return nil, base.IO("stat", path, err)
+	}
+	return ReadBackend(s.fs, path, Options{})
+}
+
+// replay verifies that the log continues a snapshot without a gap, and reaches the database. It
+// returns the alarms that are raised at the end of the log.
+func (s *starting) replay(from position, db *State) (map[alarm]bool, error) {
+	log := s.log
+	for len(log) > 1 && log[1].first <= from.index {
+		log = log[1:]
+	}
+	dir := s.fs.PathJoin(s.dir, walDir)
+	if log[0].first > from.index {
+		return nil, base.Corruptf(dir, 0, "the log begins at entry %d, and no snapshot in %s "+
+			"reaches it", log[0].first, s.snap)
+	}
+	for i := 1; i < len(log); i++ {
+		if before := log[i-1].seq; before != 0 && log[i].seq != before+1 {
+			return nil, base.Corruptf(dir, 0, "segment %x is missing", before+1)
+		}
+	}
+	alarms := map[alarm]bool{}
+	for _, a := range db.alarms {
+		alarms[a] = true
+	}
+	last, commit := from.index, uint64(0)
+	err := readLog(s.fs, log, func(r record) error {
+		n, data, err := numbers(r.data, 4)
+		switch {
+		case err != nil || r.kind < recordMetadata || r.kind > recordSnapshot:
+			return base.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)
+		case r.kind == recordState:
+			commit = n[3]
+		case r.kind != recordEntry || n[3] <= from.index:
+		case n[3] > last+1:
+			return base.Corruptf(r.path, r.at, "entry %d follows entry %d", n[3], last)
+		default:
+			if last = n[3]; last > db.Index && n[1] == entryNormal {
+				applyAlarm(alarms, data)
+			}
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case commit > last:
+		return nil, base.Corruptf(dir, 0, "the log ends at entry %d, but entry %d is committed",
+			last, commit)
+	case last+ownEntries < db.Index:
+		return nil, base.Corruptf(dir, 0, "the log ends at entry %d, but the database has applied "+
+			"entry %d", last, db.Index)
+	case last == 0:
+		return nil, base.Corruptf(dir, 0, "the log has no entry")
+	}
+	return alarms, nil
+}

@@ -1,0 +1,171 @@
+package etcd
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// The write-ahead log is a series of segments of records (etcd v3.5.15 server/wal/wal.go,
+// decoder.go, walpb/record.proto). A length of 0 ends a segment.
+//
+//	+----------+---------------------+---------------+
+//	| length   | walpb.Record        | zeros         |   length: low 56 bits the bytes of the record; with padding the
+//	| i64le    | length bytes        | to 8 bytes    |   top byte is 0x80 | number of zeros (1..7), without it is 0
+//	+----------+---------------------+---------------+
+//	walpb.Record  1 type i64, 2 crc u32, 3 data bytes
+//
+// crc is CRC-32 (Castagnoli) over the data of all records since the last one of type recordCRC.
+const (
+	recordMetadata = 1 // 1 member id, 2 cluster id
+	recordEntry    = 2 // raftpb.Entry: 1 type, 2 term, 3 index, 4 data
+	recordState    = 3 // raftpb.HardState: 1 term, 2 vote, 3 commit
+	recordCRC      = 4 // no data; crc is the checksum from which the next one continues
+	recordSnapshot = 5 // 1 index, 2 term
+)
+
+const sector = 512
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// segment is one file of the log.
+type segment struct {
+	path       string
+	seq, first uint64 // its number, and the index of its first entry
+}
+
+// segments lists the log in order. It is empty if there is no such directory.
+func segments(fs base.FS, memberDir string) ([]segment, error) {
+	dir := fs.PathJoin(memberDir, walDir)
+	names, err := walFiles(fs, dir)
+	var out []segment
+	for _, n := range names {
+		s := segment{path: fs.PathJoin(dir, n)}
+		if _, err := fmt.Sscanf(n, "%016x-%016x.wal", &s.seq, &s.first); err == nil {
+			out = append(out, s)
+		}
+	}
+	return out, err
+}
+
+// record is one record of the log. data is valid until the next one is read.
+type record struct {
+	kind uint64
+	data []byte
+	path string
+	at   int64
+}
+
+// errTorn is the cause of an error at a record that was not written to its end.
+var errTorn = errors.New("the record is incomplete")
+
+// readLog calls fn for each record of the segments. It drops a torn record in the last segment and
+// all that follows, as etcd does. Errors: ErrCorrupt, ErrIO, and those of fn.
+func readLog(fs base.FS, all []segment, fn func(record) error) error {
+	r := logReader{fn: fn}
+	for i, s := range all {
+		r.last = i == len(all)-1
+		if err := r.segment(fs, s.path); err != nil && !(r.last && errors.Is(err, errTorn)) {
+			return err
+		}
+	}
+	return nil
+}
+
+type logReader struct {
+	fn   func(record) error
+	last bool // no segment follows
+	sum  uint32
+	buf  []byte
+}
+
+func (r *logReader) segment(fs base.FS, path string) error {
+	f, err := fs.Open(path, vfs.SequentialReadsOption)
+	if err != nil {
+		return base.IO("open", path, err)
+	}
+	defer f.Close()
+	st, err := f.Stat()
+	if err != nil {
+		return base.IO("stat", path, err)
+	}
+	in := bufio.NewReaderSize(f, 64<<10)
+	for at := int64(0); at < st.Size(); at += 8 + int64(len(r.buf)) {
+		torn := func() error {
+			return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: path, Offset: at,
+				Err: errTorn}
+		}
+		var head [8]byte
+		if at+8 > st.Size() {
+			return torn()
+		}
+		if _, err := io.ReadFull(in, head[:]); err != nil {
+			return base.IO("read", path, err)
+		}
+		length := binary.LittleEndian.Uint64(head[:])
+		if length == 0 {
+			return nil
+		}
+		size, padding := int64(length&(1<<56-1)), int64(length>>56&7*(length>>63))
+		if at+8+size+padding > st.Size() {
+			return torn()
+		}
+		r.buf = slices.Grow(r.buf[:0], int(size+padding))[:size+padding]
+		if _, err := io.ReadFull(in, r.buf); err != nil {
+			return base.IO("read", path, err)
+		}
+		n, data, err := numbers(r.buf[:size], 3)
+		kind, crc := n[1], uint32(n[2])
+		if err == nil && kind == recordCRC {
+			if r.sum != 0 && r.sum != crc {
+				return base.Corruptf(path, at, "the segment does not continue the one before it")
+			}
+			r.sum = crc
+			continue
+		}
+		if r.sum = crc32.Update(r.sum, castagnoli, data); err != nil || r.sum != crc {
+			if r.last && hasEmptySector(r.buf, at+8) {
+				return torn()
+			}
+			return base.Corruptf(path, at, "the checksum of a record does not fit")
+		}
+		if err := r.fn(record{kind, data, path, at}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasEmptySector tells whether b, at this offset of its file, has only zeros in one sector. etcd
+// takes such a record for a write that a crash has interrupted.
+func hasEmptySector(b []byte, at int64) bool {
+	for len(b) > 0 {
+		n := min(len(b), int(sector-at%sector))
+		if !slices.ContainsFunc(b[:n], func(x byte) bool { return x != 0 }) {
+			return true
+		}
+		b, at = b[n:], at+int64(n)
+	}
+	return false
+}
+
+// numbers decodes a message of the log: its integers by field number, and the bytes of one field.
+func numbers(b []byte, field protowire.Number) (n [4]uint64, content []byte, err error) {
+	err = fields(b, func(f protowire.Number, v uint64, c []byte) {
+		if f == field {
+			content = c
+		} else if int(f) < len(n) {
+			n[f] = v
+		}
+	})
+	return n, content, err
+}

@@ -1,0 +1,121 @@
+package pd
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
+	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// FaultsOf returns the faults of a directory whose database Read could not read; nil for any other
+// error.
+func FaultsOf(err error) []pdstate.Fault {
+	if e, ok := errors.AsType[*unreadable](err); ok {
+		return e.faults
+	}
+	return nil
+}
+
+// unreadable is the cause of an error of Read if the database cannot be read.
+type unreadable struct {
+	error
+	faults []pdstate.Fault
+}
+
+func (e *unreadable) Unwrap() error { return e.error }
+
+// faults looks at everything in the directory that PD opens at its start (tikv/pd release-8.5
+// server/server.go startEtcd and startServer, server/join/join.go). st is etcd's database; nil if
+// it is unreadable. badKey is a key that PD needs and cannot decode; nil: none.
+func faults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fault, error) {
+	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
+	if err != nil {
+		return nil, err
+	}
+	var out []pdstate.Fault
+	switch {
+	case len(start.Spare) > 0:
+		out = append(out, spare(start.Fails, start.Spare...))
+	case start.Fails != nil: // other faults of this member do not matter
+		f := fault(start.Fails, pdstate.CureReplace)
+		f.Dir = dir
+		return []pdstate.Fault{f}, nil
+	default:
+		for _, err := range start.Passed {
+			f := fault(err, "")
+			f.Starts = true
+			out = append(out, f)
+		}
+	}
+	if len(start.Alarms) > 0 {
+		out = append(out, pdstate.Fault{Path: fs.PathJoin(dir, memberDir), Cure: pdstate.CureDisarm,
+			Alarms: start.Alarms, Reason: "etcd has raised the alarm NOSPACE: its database has " +
+				"reached quota-backend-bytes"})
+	}
+	caches, err := DamagedCaches(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	join, err := joinFault(fs, dir)
+	out = append(append(out, caches...), join...)
+	for i := range out {
+		out[i].Dir = dir
+	}
+	return out, err
+}
+
+// fault describes an error of class ErrCorrupt.
+func fault(err error, cure pdstate.Cure) pdstate.Fault {
+	var e *base.Error
+	errors.As(err, &e)
+	return pdstate.Fault{Path: e.Path, Reason: e.Path + ": " + base.Reason(err), Cure: cure}
+}
+
+// spare describes an error that ends when these files are moved away.
+func spare(err error, paths ...string) pdstate.Fault {
+	f := fault(err, pdstate.CureMove)
+	f.Spare = paths
+	return f
+}
+
+// DamagedCaches returns a fault for each damaged LevelDB of PD. PD can do without both: it fills
+// region-meta from heartbeats, and hot-region is only a history for people.
+func DamagedCaches(fs base.FS, dir string) ([]pdstate.Fault, error) {
+	var out []pdstate.Fault
+	for _, name := range []string{regionmeta.Dir, hotRegionDir} {
+		path := fs.PathJoin(dir, name)
+		starts, err := regionmeta.Simulate(fs, path)
+		if errors.Is(err, base.ErrCorrupt) {
+			f := fault(err, pdstate.CureClean)
+			if !isDir(fs, path) {
+				f = spare(err, path)
+			}
+			f.Dir, f.Path, f.Starts = dir, path, starts
+			out = append(out, f)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// memberList is the content of the file join: NAME=URL,NAME=URL. It may be empty.
+var memberList = regexp.MustCompile(`^([^=,]*=(https?|unixs?)://[^,\s]+:\d+(,|$))*$`)
+
+// joinFault looks at the file that a member reads if it was started with --join. The member needs
+// it for its first start only.
+func joinFault(fs base.FS, dir string) ([]pdstate.Fault, error) {
+	path := fs.PathJoin(dir, joinFile)
+	if there, err := base.Exists(fs, path); err != nil || !there {
+		return nil, err
+	}
+	b, err := base.ReadFile(fs, path)
+	if err != nil || memberList.MatchString(strings.TrimSpace(string(b))) {
+		return nil, err
+	}
+	return []pdstate.Fault{spare(base.Corruptf(path, 0, "this is no list of members"), path)}, nil
+}

@@ -1,0 +1,123 @@
+package restart
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// These steps make a PD start that has faults in its directories.
+
+// FaultProblems returns a problem for each fault.
+func FaultProblems(faults []pdstate.Fault) []problem.Problem {
+	var out []problem.Problem
+	for _, f := range faults {
+		p := problem.PDStart{Fault: f, Command: cureCommand(f)}
+		if f.Starts {
+			out = append(out, (*problem.PDDamage)(&p))
+		} else {
+			out = append(out, &p)
+		}
+	}
+	return out
+}
+
+// IDProblems returns a problem if PD would give out an id that the stores use. maxID is their
+// largest one. A minority of PD's members proves nothing: the others may have a later bound.
+func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
+	if p.Dead || !p.Majority() || p.AllocID.Value >= maxID {
+		return nil
+	}
+	return []problem.Problem{&problem.PDIDs{Dir: p.Newest.Dir, AllocID: p.AllocID.Value,
+		MaxID: maxID}}
+}
+
+// cureCommand returns the one command that cures a fault; "" if there is none.
+func cureCommand(f pdstate.Fault) string {
+	switch f.Cure {
+	case pdstate.CureClean:
+		return clean([]string{f.Dir})
+	case pdstate.CureMove:
+		command := "mv"
+		for _, path := range f.Spare {
+			command += " " + quote(path)
+		}
+		return fmt.Sprintf(`%s "$(mktemp -d %s)"`, command,
+			quote(strings.TrimSuffix(f.Dir, "/")+"/damaged.XXXXXX"))
+	}
+	return ""
+}
+
+// faults returns the faults that have this cure.
+func (s *restart) faults(cure pdstate.Cure) []pdstate.Fault {
+	return slices.DeleteFunc(slices.Clone(s.found), func(f pdstate.Fault) bool {
+		return f.Cure != cure
+	})
+}
+
+// cureFiles sets the files aside that PD can do without.
+func (s *restart) cureFiles() {
+	for _, f := range append(s.faults(pdstate.CureMove), s.faults(pdstate.CureClean)...) {
+		step := Step{What: "Set the damaged files of PD aside", Why: f.Reason,
+			Commands: []string{cureCommand(f)}}
+		if !f.Starts {
+			step.Why = "PD cannot start: " + f.Reason
+		}
+		s.add(step)
+	}
+}
+
+// disarm takes etcd's alarm back. PD exits at its first write, so that nobody can send the request.
+// But if PD cannot reach its own etcd, it tries for some seconds, and etcd serves meanwhile.
+func (s *restart) disarm() {
+	faults := s.faults(pdstate.CureDisarm)
+	if len(faults) == 0 {
+		return
+	}
+	var members []uint64
+	for _, f := range faults {
+		members = append(members, f.Alarms...)
+	}
+	slices.Sort(members)
+	var requests []string
+	for _, id := range slices.Compact(members) {
+		requests = append(requests, s.curl(post("/v3/maintenance/alarm", map[string]string{
+			"action": "DEACTIVATE", "alarm": "NOSPACE", "memberID": fmt.Sprint(id)}))+" -sf")
+	}
+	s.add(Step{What: "On each PD member, set quota-backend-bytes in the configuration file to " +
+		"twice the size of member/snap/db, or more", Why: "PD cannot start: " + faults[0].Reason})
+	s.add(Step{What: "Run this command. While it waits, start all PD members once with " +
+		"--advertise-client-urls=http://127.0.0.1:1 at the end of their command line",
+		Why: "etcd keeps the alarm until a request takes it back. With this flag PD runs just " +
+			"long enough for the request",
+		Commands: []string{"until " + strings.Join(requests, " && ") + "; do sleep 0.2; done"},
+		Done:     "the command has ended, and PD has exited with ErrEtcdMemberList"})
+}
+
+// lostText says why the lost members cannot start.
+func (s *restart) lostText() string {
+	var parts []string
+	for _, f := range s.faults(pdstate.CureReplace) {
+		parts = append(parts, f.Reason)
+	}
+	return strings.Join(parts, "; ")
+}
+
+// replaceMembers gives each lost member a new directory, when a majority runs without them.
+func (s *restart) replaceMembers() {
+	for _, f := range s.faults(pdstate.CureReplace) {
+		name := cmp.Or(f.Member, "NAME")
+		if f.Member == "" && len(s.pd.Lost) == 1 && !strings.Contains(s.pd.Lost[0], "/") {
+			name = s.pd.Lost[0] // only its log knew the name
+		}
+		s.add(Step{What: fmt.Sprintf("Remove the member of %s from PD. Then start it on an empty "+
+			"directory, with --join=%s in place of --initial-cluster", f.Dir, s.url()),
+			Why:      "this member cannot start: " + f.Reason,
+			Commands: []string{s.curl(del("members/name/%s", name))},
+			Done:     s.get("members") + " shows the member again"})
+	}
+}

@@ -1,0 +1,87 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// PDResult is the result of PD.
+type PDResult struct {
+	Dir       string            `json:"dir"`
+	ClusterID uint64            `json:"cluster_id"` // 0: the database cannot be read
+	Starts    bool              `json:"starts"`
+	Problems  []problem.Problem `json:"-"`
+
+	known *pd.Knowledge
+}
+
+// PD tells whether the member of a stopped PD starts on its directory. Damage becomes a problem in
+// the result.
+func PD(fs base.FS, dir string) (*PDResult, error) {
+	k, err := pd.Read(fs, dir)
+	r, faults := &PDResult{Dir: dir, known: k}, pd.FaultsOf(err)
+	if err == nil {
+		r.ClusterID, faults = k.ClusterID.Value, k.Faults
+	} else if faults == nil {
+		return nil, err
+	}
+	r.Problems = restart.FaultProblems(faults)
+	r.Starts = !slices.ContainsFunc(faults, func(f pdstate.Fault) bool { return !f.Starts })
+	problem.Sort(r.Problems)
+	return r, nil
+}
+
+// WithPD adds the problems that show when the members of PD are compared with the stores.
+func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
+	at := slices.IndexFunc(stores, func(s *CheckResult) bool { return s.ClusterID != 0 })
+	if at < 0 {
+		return
+	}
+	first := stores[at]
+	var own []*pd.Knowledge
+	for _, m := range members {
+		switch {
+		case m.known == nil:
+		case m.ClusterID == first.ClusterID:
+			own = append(own, m.known)
+		case !m.known.Bootstrapped:
+			t.Problems = append(t.Problems, &problem.PDNew{Dir: m.Dir, ClusterID: first.ClusterID})
+		default:
+			t.Problems = append(t.Problems, &problem.ClusterMix{Clusters: []problem.ClusterDirs{
+				{ClusterID: first.ClusterID, Dirs: []string{first.Dir}},
+				{ClusterID: m.ClusterID, Dirs: []string{m.Dir}}}})
+		}
+	}
+	if len(own) > 0 {
+		if _, e, err := pd.Join(own); err != nil {
+			t.NotChecked = append(t.NotChecked, fmt.Sprintf("the ids of PD: %v", err))
+		} else {
+			t.Problems = append(t.Problems,
+				restart.IDProblems(&e.Summary, maxID(stores, first.ClusterID))...)
+		}
+	}
+	problem.Sort(t.Problems)
+}
+
+// maxID returns the largest id of a store, a region or a peer in one cluster.
+func maxID(stores []*CheckResult, cluster uint64) (id uint64) {
+	for _, s := range stores {
+		if s.ClusterID != cluster {
+			continue
+		}
+		id = max(id, s.StoreID)
+		for _, r := range s.regions {
+			id = max(id, r.ID)
+			for _, p := range r.State.Region.Peers {
+				id = max(id, p.ID)
+			}
+		}
+	}
+	return id
+}
