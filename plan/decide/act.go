@@ -268,6 +268,8 @@ func (pl *planner) cannotFollow(g *group, p *plan.PeerReport, n *raftstate.Regio
 		return "its state is " + p.State.String()
 	case pl.Abandoned(p.StoreID):
 		return "an earlier repair counted its store as failed"
+	case wentOwnWay(w, p):
+		return ownHistory
 	case !bytes.Equal(p.Region.StartKey, n.StartKey) || !bytes.Equal(p.Region.EndKey, n.EndKey):
 		return "it has another range"
 	case end < begin:
@@ -315,7 +317,7 @@ func (pl *planner) unlisted(g *group, n *raftstate.Region, record raftstate.Regi
 		end, _ := p.LogEnd()
 		// A later plan must not take this copy for the newer one.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
-			p.Region.Epoch.Version > n.Epoch.Version
+			p.Region.Epoch.Version > n.Epoch.Version || rivals(g.best, p)
 		if pl.rewind() || rival || ahead || pl.mustDelete(p) || pl.Abandoned(p.StoreID) ||
 			p.State != raftstate.Normal || !pl.usable(p) || p.SplitsOrMerges() {
 			pl.tombstone(p, why, without(&record, p.StoreID))

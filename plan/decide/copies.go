@@ -169,6 +169,9 @@ func (pl *planner) better(g *group, a *plan.PeerReport, ea outcome, b *plan.Peer
 	} else if y && !x && !outlived(a, b) {
 		return true
 	}
+	if c := usedLater(a, b); c != 0 {
+		return c > 0
+	}
 	if x, y := contradicted(g, a), contradicted(g, b); x != y {
 		return y
 	}
@@ -190,7 +193,7 @@ func rank(p raftstate.Peer) int {
 func contradicted(g *group, p *plan.PeerReport) bool {
 	end, _ := p.LogEnd()
 	for _, o := range g.peers {
-		if o == p {
+		if o == p || rivals(p, o) {
 			continue
 		}
 		held, _ := o.CommittedEnd()

@@ -34,6 +34,8 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 			why = pl.gaps(p, pl.follow(p))
 		case pl.gaps(w, g.outcome) != "":
 			why = differs
+		case wentOwnWay(w, p):
+			why = ownHistory
 		case pl.usedElsewhere[p]:
 			why = "its data are used for another region"
 		case end < w.Truncated.Index:

@@ -88,7 +88,7 @@ func (pl *planner) follow(p *plan.PeerReport) outcome {
 				return halt(first, why)
 			}
 			s := step{index: first, admin: g.Admin}
-			s.after, s.state, s.children = cur.After(state, g.Admin)
+			s.after, s.state, s.children = cur.After(state, asApplied(p, cur, g))
 			o.steps = append(o.steps, s)
 			cur, state = &o.steps[len(o.steps)-1].after, s.state
 			needed = g.Admin != nil && g.Admin.Type.Checks().Version

@@ -50,7 +50,8 @@ func (pl *planner) judge() {
 			g.awaitsSplit = len(pl.pendingReplicas[g.id]) > 0
 			// The source of a merge still elects leaders until the merge is done.
 			if g.obsolete = g.won == 0 && pl.takenOver(g); g.obsolete {
-				g.whyUnhealthy = cmp.Or(pl.staleLeader(g), mergeWithoutLog(g))
+				g.whyUnhealthy = cmp.Or(pl.staleLeader(g), mergeWithoutLog(g), rivalry(g),
+					pl.secondGroup(g))
 			} else {
 				g.whyUnhealthy = pl.findWhyUnhealthy(g)
 			}
@@ -200,6 +201,9 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 		if x.claim != nil && pl.teams.of(int(x.g.at)) != pl.teams.of(int(g.at)) {
 			return fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
 		}
+	}
+	if why := rivalry(g); why != "" {
+		return why
 	}
 	if pl.agree(g) {
 		return ""

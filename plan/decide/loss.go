@@ -14,7 +14,7 @@ import (
 // the result lacks.
 func (pl *planner) lossOf(g *group) plan.Loss {
 	w := g.best
-	l := plan.Loss{Certainty: plan.LossPossible}
+	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
 	if g.whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
@@ -27,9 +27,8 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 		from, why := g.outcome.index, "the longest surviving log does not have them"
 		if p == w {
 			why = g.outcome.stop
-		} else if !sameLog(w, p, min(have, from)) {
-			from, why = parted(w, p, min(have, from)),
-				"the kept log has other entries in their place"
+		} else if shared, ok := forked(w, p, min(have, from)); ok {
+			from, why = shared, "the kept log has other entries in their place"
 		}
 		if e := lostRange(p, from, have, why); e != nil &&
 			(!pl.rewind() || plan.LastAtOrBelow(g.peers, p, from, have, pl.opt.ToTS) > from) {
@@ -195,8 +194,9 @@ func (pl *planner) mergedAway(p *plan.PeerReport) bool {
 func (pl *planner) repairedSince(p *plan.PeerReport) bool {
 	return slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && (x.version == madeAnew || x.region.Epoch.ConfVer+
-				raftstate.EpochMargin <= p.Region.Epoch.ConfVer)
+			return x.claim != nil && (x.version == madeAnew || x.wentOn ||
+				x.region.Epoch.ConfVer+
+					raftstate.EpochMargin <= p.Region.Epoch.ConfVer)
 		})
 }
 

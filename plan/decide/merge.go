@@ -49,6 +49,9 @@ func (pl *planner) stuckMerge(g *group) string {
 	// The leader of the source puts the entries from MinIndex on into the merge command. A replica
 	// that a split will create begins without a log.
 	for _, p := range g.peers {
+		if p.Region.Epoch.Version+raftstate.EpochMargin <= now.Epoch.Version {
+			continue // a repair has ended its merge, and it gets a snapshot
+		}
 		first, peers := pl.carriedFrom(p)
 		for _, q := range peers {
 			end := uint64(raftstate.InitLogIndex)

@@ -117,13 +117,7 @@ func simulate(seed int64, steps int, st simStats) (f *simFailure) {
 			return nil
 		}
 		if err != nil {
-			f.err = err
-			for i, p := range c.plans {
-				if i > 0 {
-					f.story += "then:\n"
-				}
-				f.story += storyOf(p.in, p.opt) + "----\n" + tell(p.plan, p.problems)
-			}
+			f.err, f.story = err, c.story()
 			return f
 		}
 		if last {
@@ -134,6 +128,17 @@ func simulate(seed int64, steps int, st simStats) (f *simFailure) {
 			gone[i] = !gone[i]
 		}
 	}
+}
+
+// story tells what each plan was made from, and the plans.
+func (c *simCluster) story() (s string) {
+	for i, p := range c.plans {
+		if i > 0 {
+			s += "then:\n"
+		}
+		s += storyOf(p.in, p.opt) + "----\n" + tell(p.plan, p.problems)
+	}
+	return s
 }
 
 // errRefused: a rewind has to wait until TiKV has put a snapshot in place.
@@ -177,6 +182,9 @@ func (c *simCluster) repair(in plan.Input, opt plan.Options, gone []bool, st sim
 	had, data := c.held(), c.inData()
 	if err := c.carryOut(p); err != nil {
 		return err
+	}
+	if err := c.checked(); err != nil {
+		return fmt.Errorf("check of all stores: %w", err)
 	}
 	if err := c.again(opt); err != nil {
 		return err

@@ -66,6 +66,10 @@ func (c *simCluster) applyAdmin(s *simStore, p *simPeer, e *simEntry, i uint64) 
 	case raftstate.AdminChangePeerV2:
 		d = simChange(d, a.Changes)
 	case raftstate.AdminBatchSplit:
+		if len(a.Splits[0].NewPeerIDs) != len(d.Peers) {
+			c.skipped = true
+			return // "invalid new peer id count": another tool has removed peers
+		}
 		var child raftstate.Region
 		d, child = simSplit(d, a)
 		c.begin(child.ID)

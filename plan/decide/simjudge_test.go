@@ -23,6 +23,10 @@ func simNamed(p *plan.Plan, problems []problem.Problem, w *simWrite) bool {
 		}
 	}
 	for _, x := range problems {
+		if s, ok := x.(*problem.ReturnedStore); ok && w.rival &&
+			slices.Contains(s.Regions, w.region) {
+			return true
+		}
 		if s, ok := x.(*problem.StaleCopy); ok && simSpanOf(s.Start, s.End).has(w.key) {
 			return true
 		}

@@ -39,7 +39,8 @@ type simWrite struct {
 	key    byte // 'a' to 'z'
 	ts     mvcc.TS
 	// done: a store has applied it, so the client may have been told that it is safe.
-	done bool
+	done  bool
+	rival bool // it was made before some stores went on alone
 }
 
 func (w *simWrite) String() string {
@@ -238,6 +239,7 @@ type simCluster struct {
 	plans    []simPlan
 	dead     []*simStore          // stores that died while a plan was applied
 	sound    bool                 // the accident did no harm that TiKV does not repair by itself
+	skipped  bool                 // a replica has refused a split that others may have applied
 	steady   bool                 // no chance: after a restart everything that can go on does
 	sent     map[string]*simEntry // log entries that stores have sent for a plan
 }

@@ -507,7 +507,8 @@ func storyEntry(g *plan.LogGroup, what, arg string) error {
 		for _, id := range strings.Split(f[2], "/") {
 			s.NewPeerIDs = append(s.NewPeerIDs, num(id))
 		}
-		g.Admin = &raftstate.Admin{Type: raftstate.AdminBatchSplit, Splits: []raftstate.Split{s}}
+		g.Admin = &raftstate.Admin{Type: raftstate.AdminBatchSplit, Splits: []raftstate.Split{s},
+			RightDerive: len(f) > 3}
 	case "cc":
 		g.Kind, g.Admin = plan.GroupConfChange, &raftstate.Admin{Type: raftstate.AdminChangePeerV2}
 		for _, c := range strings.Split(arg, ",") {

@@ -20,6 +20,7 @@ type claim struct {
 
 	// These fields decide which copy is the newest, in this order.
 	current     bool // the copy is not abandoned: see isOld
+	wentOn      bool // see markWentOn
 	version     uint64
 	best        bool // its region keeps this copy
 	term, index uint64
@@ -27,6 +28,7 @@ type claim struct {
 
 func (c *claim) newer(o *claim) bool {
 	return cmp.Or(cmp.Compare(plan.Btoi(c.current), plan.Btoi(o.current)),
+		cmp.Compare(plan.Btoi(c.wentOn), plan.Btoi(o.wentOn)),
 		cmp.Compare(c.version, o.version),
 		cmp.Compare(plan.Btoi(c.best), plan.Btoi(o.best)),
 		cmp.Compare(plan.Btoi(o.made), plan.Btoi(c.made)),
@@ -50,6 +52,7 @@ func (p piece) whole() bool {
 // sweep divides the key space into pieces, and finds the newest copy of each.
 func (pl *planner) sweep() {
 	claims := pl.claims()
+	pl.markWentOn(claims)
 	slices.SortFunc(claims, func(a, b claim) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})

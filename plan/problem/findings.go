@@ -208,11 +208,19 @@ type RaftEntries struct {
 	To      uint64 `json:"to_index"` // inclusive
 	Applied uint64 `json:"applied_index"`
 	Reason  string `json:"reason"`
+	// Compacted: they are the first ones of the log, and applied. The log was truncated, and the
+	// apply state that says so is lost.
+	Compacted bool `json:"compacted,omitempty"`
 }
 
-func (*RaftEntries) Name() string       { return "raft-entries" }
-func (*RaftEntries) Severity() Severity { return Error }
-func (p *RaftEntries) Where() string    { return atRegion(p.Store, p.Region) }
+func (*RaftEntries) Name() string { return "raft-entries" }
+func (p *RaftEntries) Severity() Severity {
+	if p.Compacted {
+		return Warning
+	}
+	return Error
+}
+func (p *RaftEntries) Where() string { return atRegion(p.Store, p.Region) }
 
 // StoreIdentity: the record that says which store of which cluster this is.
 type StoreIdentity struct {

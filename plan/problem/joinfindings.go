@@ -93,6 +93,7 @@ type ClusterOverlap struct {
 	End         string   `json:"end_key"`
 	Version     uint64   `json:"version"`
 	Against     uint64   `json:"other_version"`
+	Dirs        []string `json:"dirs"` // of all stores of the cluster that were given
 }
 
 func (*ClusterOverlap) Name() string { return "cluster-overlap" }
@@ -104,13 +105,15 @@ func (p *ClusterOverlap) Severity() Severity {
 }
 func (p *ClusterOverlap) Where() string { return atRegion(0, p.Region) }
 
-// RegionDisagree: two stores have different descriptors of a region for one epoch.
+// RegionDisagree: the descriptors of a region on two stores differ more than their epochs allow.
 type RegionDisagree struct {
 	Region      uint64          `json:"region_id"`
 	Epoch       raftstate.Epoch `json:"region_epoch"`
 	Stores      []uint64        `json:"store_ids"` // that agree with the first one
 	OtherStores []uint64        `json:"other_store_ids"`
 	Differs     string          `json:"differs"` // "range" or "peers"
+	OtherEpoch  raftstate.Epoch `json:"other_region_epoch"`
+	Dirs        []string        `json:"dirs"` // of all stores of the cluster that were given
 }
 
 func (*RegionDisagree) Name() string       { return "region-disagree" }

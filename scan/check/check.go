@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/release"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -80,10 +81,11 @@ type CheckResult struct {
 	// Tablets: the store is one of partitioned-raft-kv, which mend refuses.
 	Tablets bool `json:"-"`
 
-	regions     []scan.Region // for CheckTogether
-	regionsRead bool          // all of them
-	survivors   []uint64      // for CheckTogether, see checker.survivors
-	readOnce    int           // number of tables that join has checked completely
+	regions     []scan.Region      // for CheckTogether
+	regionsRead bool               // all of them
+	survivors   []uint64           // for CheckTogether, see checker.survivors
+	splitting   []raftstate.Region // for CheckTogether: regions with an unapplied split
+	readOnce    int                // number of tables that join has checked completely
 }
 
 // Worst returns the severity of the worst problem; problem.Info if there is none.

@@ -104,11 +104,14 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 	if d.Last <= d.Truncated.Index {
 		return nil
 	}
+	const missing = "missing"
 	lost := func(from, to uint64, why string) {
 		c.add(&problem.RaftEntries{Store: c.store(), Region: region, From: from, To: to,
-			Applied: d.Applied, Reason: why})
+			Applied: d.Applied, Reason: why,
+			// A merge reads applied entries again.
+			Compacted: why == missing && from == d.Truncated.Index+1 && to < d.Applied &&
+				r.State.State == raftstate.Normal})
 	}
-	const missing = "missing"
 	if c.o.Quick {
 		first, last, ok, err := c.s.Raft.Bounds(region)
 		switch {

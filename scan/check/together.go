@@ -3,8 +3,10 @@ package check
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -40,8 +42,8 @@ func (t *Together) Worst() problem.Severity {
 
 // CheckTogether compares the results of several directories. It checks that they are different
 // stores of one cluster, that their regions cover the key space without gap and overlap, and that
-// equal epochs mean equal regions. failed is the number of directories that could not be checked at
-// all.
+// no descriptors contradict each other. failed is the number of directories that could not be
+// checked at all.
 //
 // A store may lag behind and still have a region as it was before a split or a merge. So
 // CheckTogether uses the newest descriptor of each region, and ignores a region that another store
@@ -85,6 +87,14 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 	return t
 }
 
+// OfRegions returns a result for CheckTogether of a store of which only the regions are known.
+// splitting are those with an unapplied split.
+func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
+	splitting []raftstate.Region) *CheckResult {
+	return &CheckResult{Dir: dir, ClusterID: id.ClusterID, StoreID: id.StoreID, regions: regions,
+		regionsRead: true, splitting: splitting}
+}
+
 // clusterCheck compares the stores of one cluster.
 type clusterCheck struct {
 	t      *Together
@@ -97,9 +107,15 @@ type clusterCheck struct {
 
 // clusterRegion is the newest state of one region in all stores.
 type clusterRegion struct {
-	newest raftstate.Region
-	stores []uint64        // stores with this descriptor
-	merged raftstate.Epoch // epoch of a tombstone that a merge left; zero: none
+	replicas []replica // the live ones
+	newest   raftstate.Region
+	stores   []uint64        // stores with this descriptor
+	merged   raftstate.Epoch // epoch of a tombstone that a merge left; zero: none
+}
+
+type replica struct {
+	store  uint64
+	region raftstate.Region
 }
 
 func (j *clusterCheck) run() {
@@ -113,6 +129,9 @@ func (j *clusterCheck) run() {
 		for _, r := range s.regions {
 			j.take(s.StoreID, r)
 		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(j.regions)) {
+		j.agree(j.regions[id])
 	}
 	j.absent()
 	j.stopped()
@@ -175,35 +194,32 @@ func (j *clusterCheck) take(store uint64, r scan.Region) {
 	if !r.Live() {
 		return
 	}
-	age := compareEpoch(d.Epoch, at.newest.Epoch)
-	switch {
-	case len(at.stores) == 0 || age > 0:
-		at.newest, at.stores = d, []uint64{store}
-	case age == 0:
-		if differs := differ(at.newest, d); differs != "" {
-			j.t.add(&problem.RegionDisagree{Region: r.ID, Epoch: d.Epoch,
-				Stores: slices.Clone(at.stores), OtherStores: []uint64{store}, Differs: differs})
-			return
-		}
-		at.stores = append(at.stores, store)
+	at.replicas = append(at.replicas, replica{store, d})
+	if len(at.replicas) == 1 || compareEpoch(d.Epoch, at.newest.Epoch) > 0 {
+		at.newest = d
 	}
 }
 
-// differ returns which part of two descriptors with the same epoch differs; "" if none does. The
-// order of the peers does not matter.
-func differ(a, b raftstate.Region) string {
-	if !bytes.Equal(a.StartKey, b.StartKey) || !bytes.Equal(a.EndKey, b.EndKey) {
-		return "range"
+// agree finds the stores that have the newest descriptor of a region, and reports the stores whose
+// descriptor contradicts it.
+func (j *clusterCheck) agree(r *clusterRegion) {
+	var p *problem.RegionDisagree
+	for _, x := range r.replicas {
+		switch c := plan.ConflictOf(&r.newest, &x.region); {
+		case c != plan.NoConflict && p == nil:
+			p = &problem.RegionDisagree{Region: r.newest.ID, Epoch: r.newest.Epoch,
+				OtherEpoch: x.region.Epoch, Differs: string(c), Dirs: j.dirs()}
+			fallthrough
+		case c != plan.NoConflict:
+			p.OtherStores = append(p.OtherStores, x.store)
+		case x.region.Epoch == r.newest.Epoch:
+			r.stores = append(r.stores, x.store)
+		}
 	}
-	byID := func(ps []raftstate.Peer) []raftstate.Peer {
-		return slices.SortedFunc(slices.Values(ps), func(x, y raftstate.Peer) int {
-			return cmp.Compare(x.ID, y.ID)
-		})
+	if p != nil {
+		p.Stores = r.stores
+		j.t.add(p)
 	}
-	if !slices.Equal(byID(a.Peers), byID(b.Peers)) {
-		return "peers"
-	}
-	return ""
 }
 
 // absent reports the stores that have peers of live regions and were not given. A store that
@@ -275,6 +291,9 @@ func (j *clusterCheck) cover() {
 		return
 	}
 	gap := func(start, end []byte, after, before uint64) {
+		if j.splitFills(start, end) {
+			return
+		}
 		j.t.add(&problem.ClusterGap{Start: text.Hex(start), End: text.Hex(end), After: after,
 			Before: before, Unseen: j.unseen})
 	}
@@ -304,6 +323,16 @@ func (j *clusterCheck) cover() {
 	}
 }
 
+// splitFills tells whether a replica that has yet to apply a split holds a range. TiKV creates the
+// region for these keys when it starts.
+func (j *clusterCheck) splitFills(start, end []byte) bool {
+	return slices.ContainsFunc(j.stores, func(s *CheckResult) bool {
+		return slices.ContainsFunc(s.splitting, func(r raftstate.Region) bool {
+			return plan.Covers(r.StartKey, r.EndKey, start, end)
+		})
+	})
+}
+
 func (j *clusterCheck) overlap(a, b *clusterRegion) {
 	x, y := a.newest, b.newest
 	end := x.EndKey
@@ -313,5 +342,5 @@ func (j *clusterCheck) overlap(a, b *clusterRegion) {
 	j.t.add(&problem.ClusterOverlap{Region: y.ID, Stores: b.stores, Other: x.ID,
 		OtherStores: a.stores,
 		Start:       text.Hex(y.StartKey), End: text.Hex(end),
-		Version: y.Epoch.Version, Against: x.Epoch.Version})
+		Version: y.Epoch.Version, Against: x.Epoch.Version, Dirs: j.dirs()})
 }

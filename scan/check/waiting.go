@@ -105,6 +105,9 @@ func (c *checker) unappliedEntry(r scan.Region, d raftstate.Derived, sim *raftst
 	if sim.Apply(e) != "" {
 		return
 	}
+	if cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
+		c.res.splitting = append(c.res.splitting, r.State.Region)
+	}
 	for _, q := range cmd.Requests {
 		if q.Op == raftstate.OpIngest && q.SST.RegionID == r.ID && q.SST.Epoch == sim.Epoch {
 			c.ingests = append(c.ingests, unappliedIngest{r, e.Index, e.Index <= d.Committed,

@@ -172,7 +172,7 @@ func (r *repaired) check(t testing.TB, n *counts) {
 	r.replicas(t, n)
 }
 
-// comesUp wants TiKV to start on every store, and a leader for every key.
+// comesUp wants TiKV to start on every store, check to accept them, and a leader for every key.
 func (r *repaired) comesUp(t testing.TB) []*held {
 	t.Helper()
 	for id, s := range r.stores {
@@ -181,6 +181,7 @@ func (r *repaired) comesUp(t testing.TB) []*held {
 		}
 		r.starts(t, s)
 	}
+	r.passesCheck(t)
 	leaders, without := r.after.leaders()
 	if len(without) > 0 {
 		t.Errorf("regions %v have no quorum", without)

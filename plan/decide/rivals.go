@@ -1,0 +1,294 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Two replicas of a region are rivals if their descriptors contradict each other: another tool has
+// changed the peers on some stores only. Each side may have elected a leader, even in the same
+// term. So equal terms at an index do not show that their logs are equal.
+
+func rivals(a, b *plan.PeerReport) bool { return conflict(a, b) != plan.NoConflict }
+
+// conflict compares the descriptors that two replicas have, and those that they get from their
+// committed entries. At one index of one log, the versions must be equal, too.
+func conflict(a, b *plan.PeerReport) plan.Conflict {
+	if a.Region == b.Region || outlived(a, b) || outlived(b, a) {
+		return plan.NoConflict
+	}
+	if a.Applied > b.Applied {
+		a, b = b, a
+	}
+	for _, x := range descriptors(a, a.Commit) {
+		for _, y := range descriptors(b, b.Commit) {
+			if c := plan.ConflictOf(x, y); c != plan.NoConflict {
+				return c
+			}
+		}
+	}
+	if _, whole := writesIn(a, a.Applied+1, b.Applied); whole && sameLog(a, b, b.Applied) {
+		all := descriptors(a, b.Applied)
+		if all[len(all)-1].Epoch.Version != b.Region.Epoch.Version {
+			return plan.RangeConflict
+		}
+	}
+	return plan.NoConflict
+}
+
+// descriptors returns the descriptor of a replica, and each one that TiKV makes of it when it
+// applies the log up to an index.
+func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
+	all := []*raftstate.Region{p.Region}
+	for _, g := range p.EntriesAbove(p.Applied) {
+		if g.First > index || g.Kind == plan.GroupMissing {
+			break
+		}
+		if r := all[len(all)-1]; g.Changes(r.Epoch) {
+			next, _, _ := r.After(p.State, g.Admin)
+			all = append(all, &next)
+		}
+	}
+	return all
+}
+
+// rivalry returns a reason if the replicas of a region cannot go on together after another tool has
+// changed peers.
+func rivalry(g *group) string {
+	newest := cluster.Newest(g.peers)
+	for i, p := range g.peers {
+		if outlived(p, newest) {
+			continue
+		}
+		for _, o := range g.peers[:i] {
+			if c := conflict(o, p); c != plan.NoConflict && !outlived(o, newest) {
+				return fmt.Sprintf("stores %d and %d disagree about its %s", o.StoreID,
+					p.StoreID, c)
+			}
+		}
+		// TiKV skips such a split, although other replicas may have applied it.
+		for _, e := range p.EntriesAbove(p.Applied) {
+			if e.Admin == nil || len(e.Admin.Splits) == 0 {
+				continue
+			}
+			all := descriptors(p, e.First-1)
+			if r := all[len(all)-1]; e.Changes(r.Epoch) && lostPeers(r, e.Admin) {
+				return fmt.Sprintf("store %d lists too few peers for the split in log entry %d",
+					p.StoreID, e.First)
+			}
+		}
+	}
+	return ""
+}
+
+// lostPeers tells whether a command is a split with ids for more peers than a region has.
+func lostPeers(r *raftstate.Region, a *raftstate.Admin) bool {
+	return a != nil && len(a.Splits) > 0 && len(a.Splits[0].NewPeerIDs) > len(r.Peers)
+}
+
+// asApplied returns the command of a group as the repair applies it to the region r. A split that
+// TiKV would refuse takes effect, as it has on the other stores, unless the log shows that the
+// region went on without it.
+func asApplied(p *plan.PeerReport, r *raftstate.Region, g plan.LogGroup) *raftstate.Admin {
+	if !lostPeers(r, g.Admin) || wentOnUnsplit(p, g) {
+		return g.Admin
+	}
+	a := *g.Admin
+	a.Splits = slices.Clone(a.Splits)
+	for i, s := range a.Splits {
+		a.Splits[i].NewPeerIDs = s.NewPeerIDs[:min(len(s.NewPeerIDs), len(r.Peers))]
+	}
+	return &a
+}
+
+// wentOnUnsplit tells whether a later leader has proposed an entry with the version from before a
+// split, and no entry with the version after the split comes later.
+func wentOnUnsplit(p *plan.PeerReport, split plan.LogGroup) bool {
+	for _, e := range slices.Backward(p.EntriesAbove(split.Last)) {
+		if e.Epoch.Version > split.Epoch.Version && e.Term == split.Term {
+			return false
+		}
+		if e.Epoch.Version == split.Epoch.Version && e.Term > split.Term {
+			return true
+		}
+	}
+	return false
+}
+
+// usedLater compares two rivals with different logs by their newest commits; 0 if that does not
+// tell. A side that was started only for a moment has the higher term, but not the newer writes.
+func usedLater(a, b *plan.PeerReport) int {
+	if !rivals(a, b) || a.NewestCommit() == 0 || b.NewestCommit() == 0 {
+		return 0
+	}
+	if _, ok := forked(a, b, min(a.Last, b.Last)); !ok {
+		return 0
+	}
+	return cmp.Compare(a.NewestCommit(), b.NewestCommit())
+}
+
+// markWentOn marks the claims of a side that has taken writes without its rivals. Both sides may
+// have split their regions, so versions do not tell which copy clients have used last.
+func (pl *planner) markWentOn(claims []claim) {
+	without := map[[2]uint64]bool{} // the first store has gone on without the second
+	went := map[uint64]bool{}       // the first stores
+	wrote := map[*group]bool{}      // has all regions with rivals
+	for i := range pl.groups {
+		g := &pl.groups[i]
+		for _, p := range g.peers {
+			if g.best == nil || !rivals(g.best, p) {
+				continue
+			}
+			_, listed := g.best.Region.PeerOn(p.StoreID)
+			alone := !listed && wroteWithout(g.best, p)
+			if wrote[g] = wrote[g] || alone; !alone {
+				continue
+			}
+			for _, q := range g.best.Region.Peers {
+				went[q.StoreID], without[[2]uint64{q.StoreID, p.StoreID}] = true, true
+			}
+		}
+	}
+	for i := range claims {
+		c := &claims[i]
+		if !c.best || !went[c.p.StoreID] {
+			continue
+		}
+		// A region that only this side knows comes from one of its splits.
+		alone, contested := wrote[c.g]
+		c.wentOn = alone || !contested && len(pl.tombs(c.g.id)) == 0 &&
+			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {
+				return without[[2]uint64{c.p.StoreID, q.StoreID}]
+			})
+	}
+}
+
+// wroteWithout tells whether w has writes from a leader that its rival p has not followed.
+func wroteWithout(w, p *plan.PeerReport) bool {
+	end, term := p.LogEnd()
+	last, _ := w.LogEnd()
+	shared, ok := forked(w, p, min(end, last))
+	return w.Truncated.Term > term || slices.ContainsFunc(w.Log, func(g plan.LogGroup) bool {
+		return g.Write != nil && (g.Term > term || ok && g.Last > shared)
+	})
+}
+
+// secondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
+// leader, and no merge in their logs would stop them.
+func (pl *planner) secondGroup(g *group) string {
+	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
+		o := pl.follow(p)
+		_, state := o.region(p, o.index)
+		return state == raftstate.Merging || o.stop != ""
+	})
+	if pl.electable(free, func(raftstate.Peer) bool { return false }) {
+		return "its old replicas can elect a leader"
+	}
+	return ""
+}
+
+// ownHistory is why a replica cannot stay if wentOwnWay is true.
+const ownHistory = "it has other peers, and may have followed another leader"
+
+// wentOwnWay tells whether p is a rival of the kept copy w that may have other writes. Raft would
+// never notice them. Only equal logs with equal timestamps rule that out.
+func wentOwnWay(w, p *plan.PeerReport) bool {
+	if !rivals(w, p) {
+		return false
+	}
+	mine, whole := writesIn(w, w.Truncated.Index+1, w.Last)
+	theirs, also := writesIn(p, p.Truncated.Index+1, p.Last)
+	return !whole || !also || mine != theirs || mine.Unstamped > 0 || w.Truncated != p.Truncated ||
+		w.Last != p.Last || w.LastTerm != p.LastTerm
+}
+
+// writesIn sums up the groups of a log that have any of the entries from first to last. whole is
+// false if the log lacks one of these entries.
+func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, whole bool) {
+	for _, g := range p.EntriesAbove(first - 1) {
+		if first > last || g.First > first || g.Kind == plan.GroupMissing {
+			break
+		}
+		if first = g.Last + 1; g.Write != nil {
+			sum.Add(*g.Write)
+		}
+	}
+	return sum, first > last
+}
+
+// forked tells whether the logs of two copies differ at or below an index. If so, it returns the
+// last entry that they are known to share.
+func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
+	if rivals(w, p) {
+		if at := skippedSplit(w); at != 0 && at <= index {
+			return parted(w, p, at), true
+		}
+		if at := min(firstOther(w, p), firstOther(p, w)); at <= index {
+			// Two leaders of one term have written the same first entry, and perhaps more.
+			term, _ := p.TermAt(at)
+			for same := true; same && at > p.Truncated.Index; same = termIs(p, at, term) {
+				at--
+			}
+			return parted(w, p, at), true
+		}
+	}
+	if sameLog(w, p, index) {
+		return 0, false
+	}
+	return parted(w, p, index), true
+}
+
+// skippedSplit returns the first split in the log that a copy has refused; 0 if there is none. The
+// version of the region has stayed the same after such a split.
+func skippedSplit(p *plan.PeerReport) uint64 {
+	for _, g := range p.Log {
+		if lostPeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) ||
+			g.Last <= p.Applied && g.Epoch.Version == p.Region.Epoch.Version) {
+			return g.First
+		}
+	}
+	return 0
+}
+
+func termIs(p *plan.PeerReport, index, term uint64) bool {
+	t, ok := p.TermAt(index)
+	return ok && t == term
+}
+
+// firstOther returns the first entry of the first group of a whose place in the log of b has other
+// entries; the highest index if no group shows that.
+func firstOther(a, b *plan.PeerReport) uint64 {
+	for _, g := range a.Log {
+		theirs, whole := writesIn(b, g.First, g.Last)
+		if !sameLog(a, b, g.First) || whole && g.Write != nil && !within(*g.Write, theirs) {
+			return g.First
+		}
+	}
+	return ^uint64(0)
+}
+
+// within tells whether the writes of part can be among those of all.
+func within(part, all raftstate.WriteSum) bool {
+	both := all
+	both.Add(part)
+	return part.Records <= all.Records && both.MinCommitTS == all.MinCommitTS &&
+		both.MaxCommitTS == all.MaxCommitTS && both.MinStartTS == all.MinStartTS &&
+		both.MaxStartTS == all.MaxStartTS
+}
+
+// rivalNotes names the rivals of the kept copy whose last writes its log cannot confirm.
+func rivalNotes(g *group) (notes []string) {
+	for _, p := range g.peers {
+		if wentOwnWay(g.best, p) {
+			notes = append(notes, fmt.Sprintf(rivalNote, p.StoreID))
+		}
+	}
+	return notes
+}
+
+const rivalNote = "store %d has other peers: if it took writes without the kept copy, they are lost"

@@ -1,0 +1,44 @@
+package plan
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Conflict is the part in which two descriptors of one region contradict each other.
+type Conflict string
+
+// The conflicts. A replica that only lags has none.
+const (
+	NoConflict    Conflict = ""
+	RangeConflict Conflict = "range"
+	PeersConflict Conflict = "peers"
+)
+
+// ConflictOf tells whether one raft log can have made both descriptors of a region. TiKV raises the
+// version with each new range, and conf_ver for each peer that it adds, removes or changes.
+// remove-fail-stores of tikv-ctl removes peers and keeps the epoch.
+func ConflictOf(a, b *raftstate.Region) Conflict {
+	if a == b {
+		return NoConflict
+	}
+	if a.Epoch == b.Epoch &&
+		(!bytes.Equal(a.StartKey, b.StartKey) || !bytes.Equal(a.EndKey, b.EndKey)) {
+		return RangeConflict
+	}
+	var changes uint64
+	for _, p := range a.Peers {
+		changes += uint64(Btoi(!slices.Contains(b.Peers, p)))
+	}
+	for _, p := range b.Peers {
+		changes += uint64(Btoi(!slices.ContainsFunc(a.Peers, func(q raftstate.Peer) bool {
+			return q.ID == p.ID
+		})))
+	}
+	if changes > max(a.Epoch.ConfVer, b.Epoch.ConfVer)-min(a.Epoch.ConfVer, b.Epoch.ConfVer) {
+		return PeersConflict
+	}
+	return NoConflict
+}
