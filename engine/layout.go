@@ -202,6 +202,12 @@ func (d *discovery) origin() {
 	}
 }
 
+// StaleConfig tells whether last_tikv.toml names another data directory, so that TiKV does not
+// start. MovedFrom cannot tell: it also comes from the file that clean has set aside.
+func (l *Layout) StaleConfig() bool {
+	return l.MovedFrom != "" && l.Config.Path == filepath.Join(l.Dir, LastConfig)
+}
+
 // inside tells whether path is the data directory or below it.
 func (d *discovery) inside(path string) bool {
 	rel, err := filepath.Rel(d.l.Dir, path)

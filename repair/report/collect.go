@@ -201,7 +201,10 @@ func (c *collector) store() error {
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: s.Layout.Dir,
-		MovedFrom: s.Layout.MovedFrom, Host: c.o.Host,
+		Host: c.o.Host,
+	}
+	if s.Layout.StaleConfig() {
+		c.head.MovedFrom = s.Layout.MovedFrom
 	}
 	if f, err := engine.ReadFence(s.FS, s.Layout.Dir); err != nil {
 		return err
