@@ -1,11 +1,8 @@
 package repair
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -20,40 +17,46 @@ import (
 )
 
 // ReadResults reads results of apply: from a file, which may have several, one behind the other, or
-// from the backup in a store's data directory, which may have none.
+// from the backup in a store's data directory, which may have none. It leaves out their Lines.
 func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*Result, error) {
 	st, err := fs.Stat(path)
 	if err != nil {
 		return nil, base.IO("open", path, err)
 	}
 	if st.IsDir() {
-		r, err := readResult(fs, path, p)
+		r, err := resultIn(fs, path, p, func(file string, r *Result) error {
+			return SkimResult(fs, file, r)
+		})
 		if r == nil {
 			return nil, err
 		}
 		return []*Result{r}, err
 	}
-	b, err := base.ReadFile(fs, path)
+	var out []*Result
+	err = skimFile(fs, path, "result", func(s *skimmer) (err error) {
+		for err == nil && s.d.More() {
+			out = append(out, new(Result))
+			err = s.result(out[len(out)-1])
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	var out []*Result
-	for d := json.NewDecoder(bytes.NewReader(b)); ; {
-		r := new(Result)
-		if err := d.Decode(r); err == io.EOF {
-			return out, nil
-		} else if err != nil {
-			return nil, commit.NotOurs(path, "result", err)
-		}
-		out = append(out, r)
-	}
+	return out, nil
 }
 
 // readResult reads the result in the backup of a plan. It returns nil if there is none.
 func readResult(fs base.FS, dir string, p *plan.Plan) (*Result, error) {
+	return resultIn(fs, dir, p, func(file string, r *Result) error {
+		return commit.ReadJSON(fs, file, "result", r)
+	})
+}
+
+func resultIn(fs base.FS, dir string, p *plan.Plan, read func(file string, r *Result) error) (
+	*Result, error) {
 	r := new(Result)
-	err := commit.ReadJSON(fs, fs.PathJoin(edit.BackupDir(fs, dir, p.PlanID), "result.json"),
-		"result", r)
+	err := read(fs.PathJoin(edit.BackupDir(fs, dir, p.PlanID), "result.json"), r)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
