@@ -92,6 +92,9 @@ type Summary struct {
 	// OwnDefaultRule: the rule pd/default differs from the replication configuration. Then a change
 	// of max-replicas does not change the rule.
 	OwnDefaultRule bool `json:"own_default_rule,omitempty"`
+	// LocationLabels and StrictLabels (strictly-match-label) are read only from a running PD.
+	LocationLabels []string `json:"-"`
+	StrictLabels   bool     `json:"-"`
 	// Sites is nil unless the replication mode is DR Auto-Sync.
 	Sites   *Sites   `json:"dr_auto_sync,omitempty"`
 	Markers []string `json:"markers,omitempty"`

@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // Ctrl-C comes at each request, also at those that only read. If PD has changed, the error says so.
@@ -17,6 +20,8 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 		pd, n := playPD(t), 0
 		pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:]
 		pd.answer("stores", `{"stores":[]}`) // so that nothing needs a second poll
+		const regions = "GET /pd/api/v1/regions/key?key=&limit=1024"
+		beforeTiKV := pd.answers[regions]
 		ctx, cancel := context.WithCancel(t.Context())
 		pd.asked = func() {
 			if n++; n == at {
@@ -30,6 +35,9 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 		cancel()
 		pd.mu.Lock()
 		requests, changed := n, slices.Contains(pd.writes, resumeWrites[3])
+		if len(pd.writes) == 0 {
+			pd.answers[regions] = beforeTiKV
+		}
 		pd.mu.Unlock()
 		if status != 0 && status != 130 ||
 			changed != strings.Contains(out.String(), "than before for max-replicas") {
@@ -55,7 +63,7 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 // If PD goes away, the error ends with the commands that restore all settings.
 func TestResumeLosesPD(t *testing.T) {
 	pd := playPD(t)
-	pd.refuse = 6
+	pd.refuse = 11
 	pd.wrote = func(n int) {
 		if n == 5 {
 			delete(pd.answers, "GET /pd/api/v1/config")
@@ -85,5 +93,36 @@ func TestResumeAfterClean(t *testing.T) {
 				t.Fatal(status, out)
 			}
 		}
+	}
+}
+
+// recover does not ask for clean either, if it has run.
+func TestRecoverAfterClean(t *testing.T) {
+	dir := fixtures.Dir(t, "multi5-lost3")
+	cleaned, moved := filepath.Join(dir, "store0"), filepath.Join(dir, "store1")
+	if status, out := runApp(t, "clean", "--yes", cleaned); status != 0 {
+		t.Fatal(status, out)
+	}
+	status, out := runApp(t, "recover", "--yes", "--failed-stores=1,5,9", cleaned, moved)
+	if status != 0 || !strings.Contains(out, "tikv-repair clean "+moved+"\n") {
+		t.Errorf("status %d, %s", status, out)
+	}
+}
+
+// If a second repair comes before the end of resume, the last lines still name the settings that
+// the first run has changed.
+func TestResumeAfterOtherPlan(t *testing.T) {
+	pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
+	pd.refuse = 5
+	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state", state}, lost3(t)...)
+	if status, out := runApp(t, args...); status != 3 {
+		t.Fatalf("status %d, %s", status, out)
+	}
+	writeFile(t, state, []byte(strings.NewReplacer(`"plan_id": "`, `"plan_id": "other-`,
+		`max-replicas\":3`, `max-replicas\":5`).Replace(string(must(os.ReadFile(state))))))
+	args[3] = playPD(t).URL
+	if status, out := runApp(t, args...); status != 0 ||
+		!strings.HasSuffix(out, `'{"max-replicas":5}'`+"\n") {
+		t.Errorf("status %d, %s", status, out)
 	}
 }

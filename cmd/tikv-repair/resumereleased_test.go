@@ -38,7 +38,7 @@ func TestStoreResume(t *testing.T) {
 		t.Skip("STORE_RELEASE names no release")
 	}
 	dirs := lost3(t)
-	for name, refuse := range map[string]int{"before-tikv": 2, "after-tikv": 7} {
+	for name, refuse := range map[string]int{"before-tikv": 2, "after-tikv": 12} {
 		pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
 		pd.refuse = refuse
 		if status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,

@@ -113,13 +113,32 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 		c.Settings = append(c.Settings, "store-limit")
 		restore(slowDown(old, stores)...)
 	}
-	for _, s := range steps[:sent] {
-		if s.Later != "" && s.Automatic() {
-			c.Settings = append(c.Settings, s.setting())
-			c.Restore = append(c.Restore, s.LaterCommand)
-		}
+	if Has(steps, KindUnbar) && (now == nil || now.StrictLabels) {
+		c.Settings = append(c.Settings, strictSetting)
+		restore(strictLabels(false))
 	}
+	marks := slices.ContainsFunc(steps, func(s Step) bool {
+		return s.Automatic() && s.Requests[0].Method == "POST" && s.Requests[0].Path == recovering
+	})
+	if marks && now != nil && slices.Contains(now.Markers, "snapshot-recovering") {
+		c.Settings = append(c.Settings, "the marker snapshot-recovering")
+		restore(del(recovering))
+	}
+	c.Add(steps[:sent])
 	return c
+}
+
+// Add names the settings that sent steps have changed for good.
+func (c *Changed) Add(sent []Step) {
+	for _, s := range sent {
+		if s.Later == "" || !s.Automatic() {
+			continue
+		}
+		if !slices.Contains(c.Settings, s.setting()) {
+			c.Settings = append(c.Settings, s.setting())
+		}
+		c.Restore = append(c.Restore, s.LaterCommand)
+	}
 }
 
 // setting names the setting that a step changes for good.

@@ -171,7 +171,8 @@ func (s *restart) placementRules() {
 		s.defaultRule(c.Old, *c.New, way)
 		return
 	}
-	var names, tidb []string
+	var names []string
+	tidb := false
 	var batch, old []any
 	for _, c := range changes {
 		now, op := "delete it", any(map[string]string{"group_id": c.Old.GroupID, "id": c.Old.ID,
@@ -182,9 +183,7 @@ func (s *restart) placementRules() {
 		names = append(names, fmt.Sprintf("%s/%s wants %s: %s", c.Old.GroupID, c.Old.ID,
 			Demand(c.Old), now))
 		batch, old = append(batch, op), append(old, addRule{c.Old, "add"})
-		if strings.HasPrefix(c.Old.GroupID, "TiDB_DDL_") && !slices.Contains(tidb, c.Old.GroupID) {
-			tidb = append(tidb, c.Old.GroupID)
-		}
+		tidb = tidb || strings.HasPrefix(c.Old.GroupID, "TiDB_DDL_")
 	}
 	if n := len(names) - maxRuleNames; n > 0 {
 		names = append(names[:maxRuleNames],
@@ -197,7 +196,7 @@ func (s *restart) placementRules() {
 		Later:        "when the lost site is rebuilt, set the old rules again",
 		LaterCommand: s.curl(post("config/rules/batch", old))}
 	s.send(&step, post("config/rules/batch", batch))
-	if len(tidb) > 0 {
+	if tidb {
 		step.Warnings = append(step.Warnings, "TiDB writes its rules again when you change the "+
 			"table or its policy: change the policy with ALTER PLACEMENT POLICY, too")
 	}

@@ -21,6 +21,10 @@ type Input struct {
 	// Live is the state of a PD that runs, and URL its address. PD is then the PD that was stopped.
 	Live *pdstate.Summary `json:"live,omitempty"`
 	URL  string           `json:"url,omitempty"`
+	// NoRegions: the running PD knows no region. Barred is Barred(Live), before Live got the limits
+	// that the steps restore.
+	NoRegions bool `json:"-"`
+	Barred    bool `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included
@@ -85,7 +89,9 @@ func Steps(in Input) []Step {
 	s.replicationMode()
 	s.stopSchedulers()
 	s.clusterVersion()
+	s.barStores()
 	s.startTiKV()
+	s.unbarStores()
 	s.completeReplicas()
 	s.removePeers()
 	s.resumeSchedulers()
@@ -97,14 +103,15 @@ type restart struct {
 	in Input
 	pd *pdstate.Summary
 	// lost is the PD of the input if the steps make a new one. pd and in.PD are nil then.
-	lost  *pdstate.Summary
-	found []pdstate.Fault
-	route PDRoute
-	maxID pdstate.IDFound
-	maxTS pdstate.TSFound
-	newID uint64 // above every id that was ever given out
-	stays map[uint64]bool
-	steps []Step
+	lost   *pdstate.Summary
+	found  []pdstate.Fault
+	route  PDRoute
+	maxID  pdstate.IDFound
+	maxTS  pdstate.TSFound
+	newID  uint64 // above every id that was ever given out
+	stays  map[uint64]bool
+	buried []uint64 // the stores that become tombstones
+	steps  []Step
 }
 
 func newRestart(in Input) *restart {

@@ -148,7 +148,7 @@ func (s *restart) bury(ids []uint64, what string, warnings []string) {
 		s.send(&step, del("store/%d?force", id))
 	}
 	if len(ids) > 0 {
-		step.Kind, step.Stores = KindBury, ids
+		step.Kind, step.Stores, s.buried = KindBury, ids, ids
 		step.Why = "PD then makes a tombstone of each, and refuses TiKV on an old disk. It forgets " +
 			"a tombstone 30 days after the last heartbeat: wipe the old disks before"
 		step.Done = fmt.Sprintf("after some seconds %s shows the state Tombstone, or that the "+

@@ -98,7 +98,7 @@ func (s *restart) removePeers() {
 		s.send(&step, r)
 	}
 	if more := len(peers) - maxPeerCommands; more > 0 {
-		step.Commands = step.Commands[:maxPeerCommands]
+		step.Commands = slices.Clone(step.Commands[:maxPeerCommands])
 		step.Warnings = []string{fmt.Sprintf("do the same for %s: after_repair.remove_peers "+
 			"in the plan lists them all", text.Plural(more, "more peer", "more peers"))}
 	}
@@ -140,11 +140,12 @@ func (s *restart) checkTables() {
 		"repair may have lost some of them"
 	var names []string
 	var unnamed []int64
+	seen := map[string]bool{}
 	for _, id := range s.in.Repair.Tables {
 		if name := s.in.Repair.TableNames[id]; name == "" {
 			unnamed = append(unnamed, id)
-		} else if !slices.Contains(names, name) { // partitions have ids of their own
-			names = append(names, name)
+		} else if !seen[name] { // partitions have ids of their own
+			names, seen[name] = append(names, name), true
 		}
 	}
 	if len(names) > 0 {

@@ -38,12 +38,19 @@ const (
 	KindLeader   Kind = "leader"   // until PD has elected a leader again
 	KindKeep     Kind = "keep"     // until PD accepts a store that it was removing
 	KindBury     Kind = "bury"     // until the lost stores are tombstones
+	KindBar      Kind = "bar"      // makes that wait needless before TiKV starts
+	KindUnbar    Kind = "unbar"    // that wait comes before its request
 	KindRules    Kind = "rules"    // PD may refuse it until a store has registered
 	KindStart    Kind = "start"    // people start TiKV: until every region has a leader
 	KindComplete Kind = "complete" // until every region has all replicas
 	KindReplace  Kind = "replace"  // the same, after peers were removed
 	KindAfter    Kind = "after"    // people: when the cluster serves again
 )
+
+// Has tells whether one of the steps is of a kind.
+func Has(steps []Step, k Kind) bool {
+	return slices.ContainsFunc(steps, func(s Step) bool { return s.Kind == k })
+}
 
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -18,7 +17,7 @@ import (
 func stateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // claim refuses unless the state file of an unfinished run, and the stores, belong to PD's cluster.
-func (r *run) claim(in restart.Input, p *plan.Plan, pd uint64) error {
+func (r *run) claim(in restart.Input, p *repair.Outline, pd uint64) error {
 	for _, s := range in.Stores {
 		if s.ClusterID != pd {
 			return r.otherCluster(pd, s.Dir, s.ClusterID)
@@ -38,7 +37,7 @@ func (r *run) claim(in restart.Input, p *plan.Plan, pd uint64) error {
 
 // owner returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only its plan.
 // The stores have that plan in their backups, also while TiKV runs.
-func (r *run) owner(p *plan.Plan, pd uint64) uint64 {
+func (r *run) owner(p *repair.Outline, pd uint64) uint64 {
 	switch {
 	case r.m.ClusterID != 0:
 		return r.m.ClusterID
@@ -47,7 +46,7 @@ func (r *run) owner(p *plan.Plan, pd uint64) uint64 {
 	}
 	for _, dir := range r.Dirs {
 		file := r.fs.PathJoin(edit.BackupDir(r.fs, dir, r.m.PlanID), "plan.json")
-		if p, err := repair.ReadPlan(r.fs, file); err == nil { // unchanged stores have no backup
+		if p, err := repair.ReadOutline(r.fs, file); err == nil { // idle stores have no backup
 			return p.ClusterID
 		}
 	}

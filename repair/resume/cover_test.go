@@ -1,13 +1,14 @@
 package resume
 
 import (
-	"encoding/hex"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 // Only the coverage of the keys decides, whatever number of regions the plan has.
@@ -53,28 +54,43 @@ func TestLeadersContinue(t *testing.T) {
 	}
 }
 
-// PD rejects exactly the repaired regions that overlap a newer one. With 100,000 regions, this test
-// would take an hour if it compared all with all.
+// PD rejects exactly the repaired regions that overlap a newer one, wherever the borders are. Each
+// digit is a key. A repaired region has the epoch 5:5, and the id of its place in the list.
 func TestRejected(t *testing.T) {
-	const n = 100_000
-	known, p := cover(n), &plan.Plan{}
-	for _, x := range slices.Backward(known) {
-		r := raftstate.Region{ID: x.ID}
-		r.StartKey, _ = hex.DecodeString(x.Start)
-		r.EndKey, _ = hex.DecodeString(x.End)
-		if r.Epoch.Version, r.Epoch.ConfVer = 5, 5; x.ID%3 != 0 { // the others needed no repair
+	span := func(s string) (start, end raftstate.Key) {
+		return raftstate.Key(strings.Trim(s[:1], "-")), raftstate.Key(strings.Trim(s[1:], "-"))
+	}
+	for _, c := range []struct {
+		repaired, known  string
+		version, confVer uint64
+		stale            int
+	}{
+		{"-2 24 4-", "-2 24 4-", 5, 5, 0},
+		{"-2 24 4-", "-2 24 4-", 6, 5, 3},
+		{"-2 4-", "-2 24 4-", 6, 5, 2},
+		{"-2 4-", "-2 24 4-", 5, 6, 1}, // only the first has the same id
+		{"--", "-2 24 4-", 6, 5, 3},
+		{"-2 24 4-", "--", 6, 5, 1},
+		{"35", "-2 24 46 6-", 6, 5, 2},
+		{"12 34 78", "23 45 56 8-", 6, 5, 0},
+		{"12 34 78", "5-", 6, 5, 1},
+		{"", "--", 6, 5, 0},
+	} {
+		f, p := newFake(t), &plan.Plan{}
+		for i, s := range strings.Fields(c.repaired) {
+			r := raftstate.Region{ID: uint64(i + 1), Epoch: raftstate.Epoch{ConfVer: 5, Version: 5}}
+			r.StartKey, r.EndKey = span(s)
 			p.Regions = append(p.Regions, plan.RegionPlan{New: r})
 		}
-	}
-	all := sortRepaired(p)
-	for i, x := range known {
-		x.Epoch.Version, x.Epoch.ConfVer = 5+uint64(i%4/3), 5+uint64(i%5/4)
-		if want := x.ID%3 != 0 && (i%4 == 3 || i%5 == 4); all.rejectedBy(x) != want {
-			t.Fatalf("%+v: want %t", x, want)
+		for i, s := range strings.Fields(c.known) {
+			start, end := span(s)
+			x := api.Region{ID: uint64(i + 1), Start: start.String(), End: end.String()}
+			x.Epoch.Version, x.Epoch.ConfVer = c.version, c.confVer
+			f.regions = append(f.regions, x)
 		}
-	}
-	wide := api.Region{ID: 3, Start: known[2].Start, End: known[3].End}
-	if wide.Epoch.Version = 6; !all.rejectedBy(wide) {
-		t.Error("a newer region ends inside the repaired ones, and is not found")
+		known, stale, err := f.remembered(t.Context(), &repair.Outline{Plan: p})
+		if err != nil || known != len(f.regions) || stale != c.stale {
+			t.Errorf("%+v: %d of %d, %v", c, stale, known, err)
+		}
 	}
 }

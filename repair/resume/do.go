@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -32,15 +33,12 @@ func (r *run) do(ctx context.Context) error {
 		case s.Kind == "":
 			r.Say("for you: %s: %s", s.What, strings.Join(s.Commands, "; "))
 		}
-		var err error
-		if s.Kind != restart.KindReplace {
-			err = r.send(ctx, s)
-		}
-		if temporary(err) != "" {
-			err = r.wait(ctx, r.expired(s))
-		}
+		err := r.begin(ctx, s)
 		if err != nil && s.Kind == restart.KindRules && r.postpone(err) {
 			continue
+		}
+		if errors.Is(err, base.ErrIO) { // only the answer may be lost
+			r.sent = r.m.Done + 1
 		}
 		if err == nil {
 			r.sent = r.m.Done + 1
@@ -60,6 +58,27 @@ func (r *run) do(ctx context.Context) error {
 	}
 	r.m.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()
+}
+
+// begin sends the requests of a step, as soon as PD is ready for them.
+func (r *run) begin(ctx context.Context, s restart.Step) error {
+	switch s.Kind {
+	case restart.KindReplace: // see replace
+		return nil
+	case restart.KindUnbar:
+		if ok, err := r.mayUnbar(ctx, s.Stores); !ok || err != nil {
+			return err
+		}
+	}
+	err := r.send(ctx, s)
+	if temporary(err) != "" {
+		err = r.wait(ctx, r.expired(s))
+	}
+	if no := new(api.Refusal); s.Kind == restart.KindBar && errors.As(err, &no) {
+		r.Say("%v. So TiKV must wait for the tombstones", no)
+		return r.wait(ctx, r.buried(s.Stores))
+	}
+	return err
 }
 
 // partial tells that the same command continues.
@@ -116,7 +135,9 @@ func (r *run) settle(ctx context.Context, s restart.Step) error {
 	case restart.KindKeep:
 		return r.wait(ctx, r.admitted(s.Stores))
 	case restart.KindBury:
-		return r.wait(ctx, r.buried(s.Stores))
+		if !restart.Has(r.m.Steps, restart.KindBar) {
+			return r.wait(ctx, r.buried(s.Stores))
+		}
 	case restart.KindStart:
 		if err := r.wait(ctx, r.admitted(s.Stores)); err != nil {
 			return err

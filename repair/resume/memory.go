@@ -2,6 +2,7 @@ package resume
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -25,6 +26,10 @@ type memory struct {
 	TiFlash []uint64 `json:"tiflash_stores,omitempty"`
 	Regions int      `json:"regions"`
 
+	// Earlier are the steps that unfinished runs for other plans have done and that people take
+	// back later, the last run first.
+	Earlier []restart.Step `json:"earlier_steps,omitempty"`
+
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`
 	Finished string         `json:"finished,omitempty"` // RFC 3339
@@ -41,6 +46,22 @@ func (m *memory) kept() []uint64 {
 		return m.Steps[i].Stores
 	}
 	return nil
+}
+
+// lost returns the stores that become tombstones.
+func lost(steps []restart.Step) []uint64 {
+	for _, s := range steps {
+		if s.Kind == restart.KindBury {
+			return s.Stores
+		}
+	}
+	return nil
+}
+
+// lasting returns Earlier for a run that takes the place of this one.
+func (m *memory) lasting() []restart.Step {
+	return slices.DeleteFunc(slices.Concat(m.Steps[:m.Done], m.Earlier),
+		func(s restart.Step) bool { return s.Later == "" })
 }
 
 // readMemory returns nil if there is no file.

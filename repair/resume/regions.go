@@ -5,74 +5,58 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
-	"sort"
-	"strings"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// fresh refuses if PD remembers regions that are newer than the repaired ones. PD would reject the
-// repaired ones.
-func (r *run) fresh(ctx context.Context, p *plan.Plan) error {
-	repaired := sortRepaired(p)
-	known, stale := 0, 0
+// remembered counts the regions that PD knows, and those of them for which it would reject a
+// repaired region. It reads both kinds side by side, in the order of their keys.
+func (r *run) remembered(ctx context.Context, p *repair.Outline) (known, stale int, err error) {
+	var next func() (raftstate.Region, error, bool)
+	var n raftstate.Region // the first repaired region that does not end before x
+	var start, end string  // of n
+	more := true
 	for x, err := range r.pd.Regions(ctx, "") {
 		if err != nil {
-			return err
+			return 0, 0, err
 		}
-		if known++; repaired.rejectedBy(x) {
-			stale++
+		if known++; next == nil { // as a rule PD knows none, and the plan is not read again
+			var stop func()
+			next, stop = iter.Pull2(p.NewRegions())
+			defer stop()
 		}
+		rejects := false
+		for more {
+			if n.ID != 0 {
+				if (x.End == "" || start < x.End) && (end == "" || x.Start < end) {
+					rejects = rejects || newer(x, n)
+				}
+				if end == "" || x.End != "" && x.End <= end {
+					break
+				}
+			}
+			if n, err, more = next(); err != nil {
+				return 0, 0, err
+			}
+			start, end = n.StartKey.String(), n.EndKey.String()
+		}
+		stale += plan.Btoi(rejects)
 	}
-	if stale == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
-		Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+
-			"repaired ones", text.Plural(stale, "region", "regions"), known),
-		Next: "stop all PD members, run on each: tikv-repair clean PD-DIR. Then start PD, and " +
-			"run the same command again"}
+	return known, stale, nil
 }
 
-// repaired are the regions that a plan leaves, in the order of their keys. Two of them overlap only
-// if they are the same.
-type repaired []*raftstate.Region
-
-func sortRepaired(p *plan.Plan) (out repaired) {
-	for i := range p.Regions {
-		if n := &p.Regions[i].New; n.ID != 0 {
-			out = append(out, n)
-		}
-	}
-	slices.SortFunc(out, func(a, b *raftstate.Region) int {
-		return slices.Compare(a.StartKey, b.StartKey)
-	})
-	return out
-}
-
-// rejectedBy tells whether PD, which remembers x, would reject one of the regions (tikv/pd
-// release-8.5 pkg/core/region.go PreCheckPutRegion: an overlapping region with a higher version, or
-// the same region with a higher epoch).
-func (all repaired) rejectedBy(x api.Region) bool {
-	start, end := strings.ToUpper(x.Start), strings.ToUpper(x.End)
-	for _, n := range all[sort.Search(len(all), func(i int) bool {
-		return len(all[i].EndKey) == 0 || all[i].EndKey.String() > start
-	}):] {
-		if end != "" && end <= n.StartKey.String() {
-			break
-		}
-		if x.Epoch.Version > n.Epoch.Version || x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer {
-			return true
-		}
-	}
-	return false
+// newer tells whether PD, which remembers x, would reject the region n that overlaps it (tikv/pd
+// release-8.5 pkg/core/region.go PreCheckPutRegion).
+func newer(x api.Region, n raftstate.Region) bool {
+	return x.Epoch.Version > n.Epoch.Version || x.ID == n.ID && x.Epoch.ConfVer > n.Epoch.ConfVer
 }
 
 // leaders waits until regions with a leader cover all keys. No number of regions can decide this:
@@ -120,6 +104,9 @@ func (r *run) leaders() waiting {
 // replicaStall is how long PD may make no progress with replicas. The cluster serves meanwhile.
 const replicaStall = 10 * time.Minute
 
+// named is how many regions a message names.
+const named = 5
+
 // some counts regions, and keeps the ids of the first ones.
 type some struct {
 	n   int
@@ -127,7 +114,7 @@ type some struct {
 }
 
 func (s *some) add(id uint64) {
-	if s.n++; s.n <= 5 {
+	if s.n++; s.n <= named {
 		s.ids = append(s.ids, id)
 	}
 }
@@ -187,20 +174,13 @@ func (r *run) incomplete(ctx context.Context) (short, lagging some, err error) {
 			lagging.add(x.ID)
 		}
 	}
-	if short.n == 0 { // placement rules can want more than max-replicas
-		missing, err := r.pd.List(ctx, "regions/check/miss-peer")
-		if err != nil || len(missing) == 0 {
-			return short, lagging, err
-		}
-		for _, x := range missing {
-			short.add(x.ID)
-		}
+	// Rules can want fewer voters than max-replicas, or learners. And PD's list of regions that
+	// lack a peer is out of date if the rules have changed since a leader reported.
+	if done, err := r.pd.Replicated(ctx); err != nil || done {
+		return some{}, lagging, err
 	}
-	// Rules can also want fewer voters, or learners. And PD's list is out of date if the rules have
-	// changed since a leader reported.
-	done, err := r.pd.Replicated(ctx)
-	if done {
-		short = some{}
+	if short.n == 0 { // rules can also want more
+		short.n, short.ids, err = r.pd.Short(ctx, named)
 	}
 	return short, lagging, err
 }

@@ -5,6 +5,8 @@ package resume
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,6 +69,9 @@ type run struct {
 	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
 	begun bool
 	sent  int
+	// barred: PD must go on refusing the lost stores by their labels.
+	barred bool
+	unmet  []restart.Step // for people: the waits that ended without success
 }
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
@@ -108,6 +113,8 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 		if s.Kind == restart.KindAfter {
 			r.res.Left = append(r.res.Left, s)
 		}
+	}
+	for _, s := range slices.Concat(r.m.Steps, r.m.Earlier) {
 		if s.Later != "" {
 			later = append(later, restart.Step{What: "Later, " + s.Later,
 				Commands: []string{s.LaterCommand}})
@@ -133,7 +140,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	if err := r.do(ctx); err != nil {
 		return r.res, err
 	}
-	r.res.Changed = r.changed(ctx)
+	r.res.Changed, r.res.Left = r.changed(ctx), slices.Concat(r.unmet, r.res.Left)
 	return r.res, nil
 }
 
@@ -155,8 +162,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	}
 	if unfinished && (p == nil || p.PlanID == r.m.PlanID) {
 		r.Say("continuing from %s", r.State)
-		if start := startOf(r.m.Steps); r.m.Done < start {
-			return r.stopped(ctx, r.m.Steps[start].Stores)
+		if r.m.Done < startOf(r.m.Steps) {
+			return r.stopped(ctx, r.m.Steps)
 		}
 		return nil // TiKV runs since the interrupted run
 	}
@@ -169,24 +176,34 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
 		return nil
 	}
-	old := live
+	old, earlier := live, []restart.Step(nil)
+	in.Barred = restart.Barred(live)
 	if unfinished { // of an earlier repair: PD still has its settings
-		old = r.m.old()
+		old, earlier = r.m.old(), r.m.lasting()
 	} else if restart.Halted(live) && in.PD != nil { // by a run whose file is lost
 		old = in.PD
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = old.Limits, old.AddPeer, old.DefaultAddPeer
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
-	list := restart.Steps(in)
-	if err := r.stopped(ctx, list[startOf(list)].Stores); err != nil {
+	known, stale, err := r.remembered(ctx, p)
+	if err != nil {
 		return err
 	}
-	if err := r.fresh(ctx, p); err != nil {
+	in.NoRegions = known == 0
+	list := restart.Steps(in)
+	if err := r.stopped(ctx, list); err != nil {
 		return err
+	}
+	if stale > 0 {
+		return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
+			Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+
+				"repaired ones", text.Plural(stale, "region", "regions"), known),
+			Next: "stop all PD members, run on each: tikv-repair clean PD-DIR. Then start PD, " +
+				"and run the same command again"}
 	}
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
-		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list}
+		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
 			r.m.TiFlash = append(r.m.TiFlash, s.ID)
@@ -196,14 +213,14 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 }
 
 // read returns the repair that was done.
-func (r *run) read() (restart.Input, *plan.Plan, error) {
+func (r *run) read() (restart.Input, *repair.Outline, error) {
 	var in restart.Input
-	var p *plan.Plan
+	var p *repair.Outline
 	var err error
 	switch {
 	case r.Plan != "":
-		if p, err = repair.ReadPlan(r.fs, r.Plan); err == nil {
-			in, err = plan.RestartOf(p), r.applied(p)
+		if p, err = repair.ReadOutline(r.fs, r.Plan); err == nil {
+			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
 		if in, p, err = steps.Read(r.fs, r.Dirs, r.Scan); p != nil && in.PD == nil {

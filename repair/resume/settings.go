@@ -48,13 +48,16 @@ func (r *run) expired(s restart.Step) waiting {
 func (r *run) changed(ctx context.Context) restart.Changed {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	now, err := r.pd.State(ctx)
+	now, err := r.pd.Settings(ctx)
 	if err != nil || now.ClusterID != r.m.ClusterID {
 		if now = nil; r.m.Finished != "" { // PD has accepted the old values
 			now = r.m.old()
+			now.StrictLabels = r.barred
 		}
 	}
-	return restart.Compare(r.pd.URL(), r.m.old(), now, r.m.Steps, max(r.sent, r.m.Done))
+	c := restart.Compare(r.pd.URL(), r.m.old(), now, r.m.Steps, max(r.sent, r.m.Done))
+	c.Add(r.m.Earlier)
+	return c
 }
 
 // withChanges adds to the error of an unfinished run how to get PD's old settings back.

@@ -33,14 +33,19 @@ func without(ids, others []uint64) []uint64 {
 }
 
 // stopped refuses if TiKV runs: PD must be ready before the first store registers.
-func (r *run) stopped(ctx context.Context, ids []uint64) error {
+func (r *run) stopped(ctx context.Context, steps []restart.Step) error {
 	stores, err := r.pd.Stores(ctx)
-	running := among(stores, ids, func(s api.Store) bool { return s.Reported })
+	reported := func(s api.Store) bool { return s.Reported }
+	reason := ", and PD is not ready for it"
+	running := among(stores, steps[startOf(steps)].Stores, reported)
+	if len(running) == 0 {
+		running, reason = among(stores, lost(steps), reported), ", which the repair has given up"
+	}
 	if len(running) == 0 {
 		return err
 	}
 	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
-		Reason: "TiKV runs on " + text.Stores(running) + ", and PD is not ready for it",
+		Reason: "TiKV runs on " + text.Stores(running) + reason,
 		Next:   "stop TiKV on all stores, restart PD, and run the same command again"}
 }
 
@@ -52,8 +57,12 @@ func (r *run) silent(stores []api.Store) string {
 	if len(ids) == 0 {
 		return ""
 	}
-	return "PD hears nothing from " + text.Stores(ids) + ": start TiKV there. If it does not " +
-		"start, run: tikv-repair check DIR"
+	how := ""
+	if restart.Has(r.m.Steps[r.m.Done:], restart.KindUnbar) {
+		how = ", with the labels that it had before"
+	}
+	return "PD hears nothing from " + text.Stores(ids) + ": start TiKV there" + how + ". If it " +
+		"does not start, run: tikv-repair check DIR"
 }
 
 // buried waits until PD has made tombstones of lost stores, so that their old disks cannot join. PD
@@ -73,6 +82,20 @@ func (r *run) buried(ids []uint64) waiting {
 			return "PD still accepts " + text.Stores(left) + ". Start no TiKV on a lost store, " +
 				"and search the log of PD for errors"
 		}}
+}
+
+// mayUnbar waits for the tombstones of barred stores, and tells whether PD has made all of them.
+func (r *run) mayUnbar(ctx context.Context, ids []uint64) (bool, error) {
+	if err := r.wait(ctx, r.buried(ids)); err != nil {
+		return false, err
+	}
+	stores, err := r.pd.Stores(ctx)
+	left := among(stores, ids, func(s api.Store) bool { return s.State != pdstate.StoreTombstone })
+	if r.barred = len(left) > 0; r.barred {
+		r.unmet = append(r.unmet, restart.Step{What: "Keep strictly-match-label on until PD has " +
+			"made tombstones of " + text.Stores(left), Why: "else PD would accept their old disks"})
+	}
+	return !r.barred, err
 }
 
 // admitted waits until PD accepts stores that stay. PD makes a tombstone of an Offline store as

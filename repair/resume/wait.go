@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // waiting is a state of PD that takes time.
@@ -18,7 +19,7 @@ type waiting struct {
 	check func(context.Context) (int, error)
 	// explain says what the last check has missed, and what people can do.
 	explain func() string
-	// stall: after this time without progress, go on with a warning; 0: wait for ever.
+	// stall: after this time without progress, go on with a warning; 0: fail after giveUp.
 	stall time.Duration
 }
 
@@ -26,6 +27,8 @@ const (
 	firstPoll, pollEvery, slowestPoll = 50 * time.Millisecond, time.Second, time.Minute
 	// A wait without progress explains itself after explainAfter, and then every explainEvery.
 	explainAfter, explainEvery = 20 * time.Second, 2 * time.Minute
+	// giveUp ends a wait without progress that resume cannot leave out.
+	giveUp = 30 * time.Minute
 	// maxFailures bounds failures in a row, while PD starts or elects a leader.
 	maxFailures = 30
 )
@@ -64,7 +67,13 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 		switch idle := now.Sub(moved); {
 		case err == nil && w.stall > 0 && idle > w.stall:
 			r.Say("warning: no progress for %s, so resume goes on: %s", w.stall, w.explain())
+			r.unmet = append(r.unmet, restart.Step{What: "Look at PD: resume has stopped " + w.what,
+				Why: w.explain()})
 			return nil
+		case err == nil && idle > giveUp:
+			return &base.Error{Class: base.ErrPartial, Op: "resume",
+				Reason: fmt.Sprintf("no progress for %s while %s: %s", giveUp, w.what, w.explain()),
+				Next:   "solve this, and run the same command again: it continues"}
 		case idle < due:
 		case err != nil:
 			r.Say("still %s: %v. Check that PD runs", w.what, err)

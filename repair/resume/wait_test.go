@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
@@ -51,7 +53,7 @@ func store(id int, state, capacity string) string {
 }
 
 // Each wait without progress says what it waits for, and what to do. If the cluster can serve
-// without it, the wait ends.
+// without it, resume goes on and lists it at the end. All other waits end with an error.
 func TestWaitsExplain(t *testing.T) {
 	up := store(1, "Up", "1TiB") + "," + store(2, "Up", "1TiB")
 	with := func(change func(*api.Region)) []api.Region {
@@ -92,7 +94,7 @@ func TestWaitsExplain(t *testing.T) {
 				Requests: []pdstate.Request{{Method: "POST", Path: "operators"}}})
 		}, up, nil, "left in region 7. PD's last refusal: physically destroyed", true},
 	} {
-		f, stop := newFake(t), errors.New("Ctrl-C")
+		f := newFake(t)
 		f.stores, f.regions = c.stores, c.regions
 		f.HandleFunc("/pd/api/v1/", func(w http.ResponseWriter, q *http.Request) {
 			if q.Method == "POST" {
@@ -102,15 +104,15 @@ func TestWaitsExplain(t *testing.T) {
 			fmt.Fprint(w, `{"store":{"state_name":"Offline"},"peers":[{"store_id":4}]}`)
 		})
 		f.tick = func() error {
-			if f.slept += 25 * time.Second; f.slept > 12*time.Minute {
-				return stop
-			}
+			f.slept += time.Minute
 			return nil
 		}
 		err := f.wait(t.Context(), c.wait(f))
 		first, _, _ := strings.Cut(f.said.String(), "\n")
-		if (err == nil) != c.ends || err != nil && err != stop ||
-			!strings.Contains(first, c.want) || strings.Count(f.said.String(), "\n") > 6 {
+		if (err == nil) != c.ends || len(f.unmet) != plan.Btoi(c.ends) ||
+			!c.ends && !(errors.Is(err, base.ErrPartial) &&
+				strings.Contains(err.Error(), c.want)) ||
+			!strings.Contains(first, c.want) || strings.Count(f.said.String(), "\n") > 15 {
 			t.Errorf("want %q: %v\n%s", c.want, err, &f.said)
 		}
 	}

@@ -4,8 +4,8 @@ package steps
 import (
 	"errors"
 	"fmt"
+	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
@@ -38,7 +38,7 @@ func ForPD(fs base.FS, dirs []string, so scan.Options) (*Restart, error) {
 
 // Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
 // is nil if there was none, or if TiKV has run since.
-func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan, error) {
+func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	cluster, from := uint64(0), ""
 	one := func(id uint64, dir, otherwise string) error {
@@ -51,14 +51,14 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan
 		cluster, from = id, dir
 		return nil
 	}
-	var pds []string
-	var repaired *plan.Plan
+	var pds, plans []string
+	var repaired *repair.Outline
 	for _, dir := range dirs {
 		if pd.Is(fs, dir) || pd.Inside(fs, dir) {
 			pds = append(pds, dir)
 			continue
 		}
-		s, p, err := readRemaining(fs, dir, so)
+		s, file, err := readRemaining(fs, dir, so)
 		if err != nil {
 			return in, nil, err
 		}
@@ -66,8 +66,16 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan
 			return in, nil, err
 		}
 		in.Stores = append(in.Stores, *s)
-		if p != nil {
-			repaired = p
+		if file != "" {
+			plans = append(plans, file)
+		}
+	}
+	for _, file := range slices.Backward(plans) {
+		var err error
+		if repaired, err = repair.ReadOutline(fs, file); err == nil {
+			break
+		} else if !errors.Is(err, base.ErrPlanMismatch) { // an older version of this tool wrote it
+			return in, nil, err
 		}
 	}
 	if len(pds) > 0 {
@@ -84,7 +92,7 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *plan.Plan
 		in.PD = p
 	}
 	if repaired != nil {
-		in = plan.Repaired(in, repaired)
+		in = plan.Repaired(in, repaired.Plan)
 	}
 	return in, repaired, nil
 }
@@ -115,72 +123,57 @@ func readPD(fs base.FS, dirs []string) (*pdstate.Summary, error) {
 	return &e.Summary, nil
 }
 
-// readRemaining reads one store. It also returns the plan of the last repair, or nil if TiKV has
-// run since.
-func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore, *plan.Plan,
-	error) {
+// readRemaining reads one store. It also returns the file with the plan of the last repair, or ""
+// if TiKV has run since.
+func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore, string, error) {
 	so.NoRaft = false
 	s, err := scan.Open(fs, dir, so)
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
 	defer s.Close()
 	m, err := s.Maxima()
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
 	out := &restart.KeptStore{Dir: dir, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
-		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}}
-	if s.Layout.MovedFrom != "" { // the layout also reads the file that clean has set aside
-		config := fs.PathJoin(s.Layout.Dir, engine.LastConfig)
-		if out.Moved, err = base.Exists(fs, config); err != nil {
-			return nil, nil, err
-		}
-	}
+		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}, Moved: s.Layout.StaleConfig()}
 	txs, err := edit.List(fs, s.Layout.Dir)
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
-	// A rewind deletes timestamps that PD has given out. PD must not give them out again.
+	var file string
+	var after plan.Fingerprint
 	for _, t := range txs {
 		var res struct {
-			Newest mvcc.TS `json:"newest_commit_ts"`
-			Rewind struct {
+			PlanHash string           `json:"plan_hash"`
+			After    plan.Fingerprint `json:"fingerprint_after"`
+			Newest   mvcc.TS          `json:"newest_commit_ts"`
+			Rewind   struct {
 				Newest mvcc.TS `json:"newest_commit_ts"`
 			} `json:"rewind"` // of apply
 		}
-		if t.J.State == "" || t.Result(&res) != nil ||
-			max(res.Newest, res.Rewind.Newest) <= out.MaxTS.Value {
+		if t.J.State == "" ||
+			repair.SkimResult(fs, fs.PathJoin(t.Backup(), "result.json"), &res) != nil {
 			continue
 		}
-		out.MaxTS = pdstate.TSFound{Value: max(res.Newest, res.Rewind.Newest),
-			Where: fmt.Sprintf("newest commit before %s, in the result of %s", t.J.Command,
-				t.Backup())}
+		if t.J.State == edit.Done && res.PlanHash != "" {
+			file, after = fs.PathJoin(t.Backup(), "plan.json"), res.After
+		}
+		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
+		if newest := max(res.Newest, res.Rewind.Newest); newest > out.MaxTS.Value {
+			out.MaxTS = pdstate.TSFound{Value: newest,
+				Where: fmt.Sprintf("newest commit before %s, in the result of %s", t.J.Command,
+					t.Backup())}
+		}
 	}
-	p, err := lastPlan(s, txs)
-	if err != nil {
-		return nil, nil, err
+	if file != "" {
+		if now, err := report.Fingerprint(s); err != nil {
+			return nil, "", err
+		} else if now != after {
+			file = ""
+		}
 	}
-	return out, p, s.Close()
-}
-
-// lastPlan returns the plan that was applied last; nil if the store has changed since.
-func lastPlan(s *scan.Store, txs []*edit.Tx) (*plan.Plan, error) {
-	var res repair.Result
-	i := len(txs) - 1
-	for ; i >= 0 && (txs[i].J.State != edit.Done || !repair.HasPlan(txs[i])); i-- {
-	}
-	if i < 0 || txs[i].Result(&res) != nil {
-		return nil, nil
-	}
-	now, err := report.Fingerprint(s)
-	if err != nil || now != res.After {
-		return nil, err
-	}
-	p, err := repair.ReadPlan(s.FS, s.FS.PathJoin(txs[i].Backup(), "plan.json"))
-	if errors.Is(err, base.ErrPlanMismatch) {
-		return nil, nil // an older version of this tool wrote it
-	}
-	return p, err
+	return out, file, s.Close()
 }

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"strings"
@@ -128,6 +129,11 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 
 // do returns a *Refusal, or an error of class ErrIO.
 func (c *Client) do(ctx context.Context, method, path, body string) ([]byte, error) {
+	return c.read(ctx, method, path, body, math.MaxInt64)
+}
+
+// read is do for the first bytes of an answer.
+func (c *Client) read(ctx context.Context, method, path, body string, limit int64) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path, strings.NewReader(body))
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "usage", Err: err}
@@ -139,7 +145,7 @@ func (c *Client) do(ctx context.Context, method, path, body string) ([]byte, err
 	answer, err := c.http.Do(req)
 	if err == nil {
 		defer answer.Body.Close()
-		b, err = io.ReadAll(answer.Body)
+		b, err = io.ReadAll(io.LimitReader(answer.Body, limit))
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -167,14 +173,19 @@ func plain(b []byte) string {
 // get reads a part of PD's state.
 func (c *Client) get(ctx context.Context, path string, into any) error {
 	b, err := c.do(ctx, "GET", pdstate.APIPath+path, "")
+	if err != nil {
+		return unread(err)
+	}
+	return c.decode(b, into)
+}
+
+// unread is the error of a request that only reads.
+func unread(err error) error {
 	if no, ok := err.(*Refusal); ok {
 		return &base.Error{Class: base.ErrIO, Op: "read PD's state", Err: no,
 			Next: "check that PD works, and run the same command again"}
 	}
-	if err != nil {
-		return err
-	}
-	return c.decode(b, into)
+	return err
 }
 
 func (c *Client) decode(b []byte, into any) error {

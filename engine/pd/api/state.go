@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -76,15 +77,28 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 // its etcd, read through etcd's JSON gateway: PD's own API does not tell the next id. This is the
 // description that a stopped PD's directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
+	// Descriptors of regions can be many, and are not needed.
+	return c.state(ctx, [][2]string{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
+}
+
+// Settings is State with only the configuration and the markers. It takes the same time for any
+// number of placement rules.
+func (c *Client) Settings(ctx context.Context) (*pdstate.Summary, error) {
+	return c.state(ctx, [][2]string{{"/cluster/markers/", "/cluster/markers0"}})
+}
+
+// state reads the ranges of keys, which are relative to the root of the cluster.
+func (c *Client) state(ctx context.Context, ranges [][2]string) (*pdstate.Summary, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
 	}
 	root := fmt.Sprintf("/pd/%d", id)
+	for i, r := range ranges {
+		ranges[i] = [2]string{root + r[0], root + r[1]}
+	}
 	var keys []etcd.KV
-	// Descriptors of regions can be many, and are not needed.
-	for _, r := range [][2]string{{root + "/", root + "/raft/r/"}, {root + "/raft/r0", root + "0"},
-		{root + "/raft", ""}, {"/pd/cluster_id", ""}} {
+	for _, r := range append(ranges, [2]string{root + "/raft"}, [2]string{"/pd/cluster_id"}) {
 		more, err := c.keys(ctx, r[0], r[1])
 		if err != nil {
 			return nil, err
@@ -106,6 +120,18 @@ func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+	var labels struct {
+		Replication struct {
+			Location string `json:"location-labels"`
+			Strict   string `json:"strictly-match-label"`
+		} `json:"replication"`
+	}
+	if err := c.decode(config, &labels); err != nil {
+		return nil, err
+	}
+	e.LocationLabels = strings.FieldsFunc(labels.Replication.Location,
+		func(r rune) bool { return r == ',' })
+	e.StrictLabels = labels.Replication.Strict == "true"
 	var m members
 	if err := c.get(ctx, "members", &m); err != nil {
 		return nil, err
@@ -266,13 +292,28 @@ func (c *Client) Region(ctx context.Context, id uint64) (Region, error) {
 	return r, err
 }
 
-// List returns the regions of an answer such as that of regions/check/miss-peer.
-func (c *Client) List(ctx context.Context, path string) ([]Region, error) {
-	var page struct {
-		Regions []Region `json:"regions"`
+// Short returns how many regions lack a peer, and the ids of the first n of them. PD sends its list
+// in one piece, so Short reads only the beginning.
+func (c *Client) Short(ctx context.Context, n int) (count int, ids []uint64, err error) {
+	b, err := c.read(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
+	if err != nil {
+		return 0, nil, unread(err)
 	}
-	err := c.get(ctx, path, &page)
-	return page.Regions, err
+	d := json.NewDecoder(bytes.NewReader(b))
+	for t, err := d.Token(); err == nil; t, err = d.Token() {
+		switch t {
+		case "count":
+			if d.Decode(&count) == nil && count == 0 {
+				return 0, nil, nil
+			}
+		case json.Delim('['):
+			for r := (Region{}); len(ids) < n && d.More() && d.Decode(&r) == nil; {
+				ids = append(ids, r.ID)
+			}
+			return max(count, len(ids)), ids, nil
+		}
+	}
+	return count, nil, c.decode(b, new(any))
 }
 
 // pageSize is how many regions PD lists in one answer.
@@ -307,6 +348,10 @@ func (c *Client) page(ctx context.Context, start string) ([]Region, error) {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's regions", Path: c.url,
 			Err: err}
 	}
-	return c.List(ctx, fmt.Sprintf("regions/key?key=%s&limit=%d", url.QueryEscape(string(key)),
-		pageSize))
+	var page struct {
+		Regions []Region `json:"regions"`
+	}
+	err = c.get(ctx, fmt.Sprintf("regions/key?key=%s&limit=%d", url.QueryEscape(string(key)),
+		pageSize), &page)
+	return page.Regions, err
 }
