@@ -49,7 +49,7 @@ type Plan struct {
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
 	Questions []Question       `json:"questions,omitempty"` // by id
 	// Optional are questions without whose answers the plan is final, too. The answers tell more
-	// about transactions.
+	// about transactions, and about rows of which no replica is left.
 	Optional []Question `json:"optional_questions,omitempty"`
 	Summary  Summary    `json:"summary"`
 	// Consistency is nil in plans of older versions.
@@ -66,6 +66,8 @@ type Plan struct {
 	// Hash is the SHA-256, hex, of the plan's JSON with this field empty.
 	Hash string `json:"hash"`
 
+	// Deleted are the rows that the result lacks, as far as the opened stores have shown it.
+	Deleted []*problem.RowsDeleted `json:"-"`
 	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
 	// the plan can be applied.
 	Outdated string `json:"-"`
@@ -122,6 +124,9 @@ type Action struct {
 	// DeleteData deletes all records in the range of a new empty region from default, lock and
 	// write.
 	DeleteData bool `json:"delete_data,omitempty"`
+	// Adopt: a new region takes rows that belong to no replica. Versions and locks among them that
+	// have lost their values are deleted.
+	Adopt bool `json:"adopt_rows,omitempty"`
 	// Commits are keys of committed transactions that clients could not commit themselves.
 	Commits []LockCommit `json:"commit_locks,omitempty"`
 	// Strategy is for the unapplied entries, those above New.Applied. KeepWrites changes

@@ -43,7 +43,7 @@ type Question struct {
 	First    uint64 `json:"first,omitempty"`     // AskLog: the first entry
 	Last     uint64 `json:"last,omitempty"`      // AskLog: the last entry
 
-	Spans     []Span   `json:"spans,omitempty"`      // AskSums
+	Spans     []Span   `json:"spans,omitempty"`      // AskSums, AskHeld
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
 	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
 
@@ -78,6 +78,7 @@ type Answer struct {
 	// Sums answer AskSums; Rows answer AskRows.
 	Sums []RowSum `json:"sums,omitempty"`
 	Rows []Rows   `json:"rows,omitempty"`
+	Held []Held   `json:"held,omitempty"` // answers AskHeld
 	// Commits answer AskCommits, Newer answers AskNewer, and Collected answers AskCollected.
 	Commits   []FoundCommit   `json:"commits,omitempty"`
 	Newer     *txn.Sample     `json:"newer,omitempty"`

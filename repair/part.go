@@ -52,7 +52,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 		Force:   accepted(o.Plan.Forced, slices.Collect(maps.Keys(o.Force))),
 		Confirm: o.Confirm, Say: o.Say, StayFenced: o.Plan.Busy() > 1}
 	ro.Preview = func() {
-		if o.Preview != nil && a.Change != nil {
+		if o.Preview != nil && (a.Change != nil || a.Tx == nil && len(a.Result.Problems) > 0) {
 			o.Preview(a.Result)
 		}
 	}
@@ -70,10 +70,11 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 			}
 			a = newPlanned(&opened{Store: s, problems: report.StoreProblems(s)}, o.Plan, o.Threads,
 				o.Memory)
+			ro.follow(o.Plan, plan.Options{}, nil)
 			if done, err := a.resume(ro); done || err != nil {
 				return &a.Part, err
 			}
-			err := a.edit(ro)
+			err := a.edit(ctx, ro)
 			if err == nil {
 				err = a.read(ctx, ro)
 			}
@@ -126,7 +127,7 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	a.Store, a.Problems = s.Store, s.problems
 	a.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
-	a.Record = a.record
+	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
 	a.Verify = func(ctx context.Context) (string, error) {
 		found, err := verify.Part(ctx, s.Store, p, a.part, a.Tx, threads)
 		if err != nil || len(found) == 0 {
@@ -328,16 +329,22 @@ func (a *planned) forget() error {
 	return nil
 }
 
-// dropWithoutValue deletes the write records whose values were in lost log entries, and ends the
-// transactions of which a region has taken a part from other copies.
-func (a *planned) dropWithoutValue() error {
-	if !slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
-		return act.Join != nil || act.Apply != nil && act.Apply.Holes
-	}) {
-		return nil
-	}
+// dropWithoutValue deletes the write records whose values were in lost log entries, or are missing
+// among adopted rows. It ends the transactions of which a region has taken a part from others.
+func (a *planned) dropWithoutValue() (err error) {
 	h := &heal.Healing{Store: a.Store}
-	if err := h.FindBroken(nil, false); err != nil {
+	all := slices.ContainsFunc(a.part.Actions, func(act plan.Action) bool {
+		return act.Join != nil || act.Apply != nil && act.Apply.Holes
+	})
+	if all {
+		err = h.FindBroken(nil, false)
+	}
+	for _, act := range a.part.Actions {
+		if act.Adopt && !all && err == nil {
+			err = h.FindBrokenIn(bounds(act.New.Region))
+		}
+	}
+	if err != nil || h.Broken() == 0 {
 		return err
 	}
 	lost, err := h.DropBroken(func(uint64) bool { return false }, func(scan.Region) {})
@@ -348,7 +355,8 @@ func (a *planned) dropWithoutValue() error {
 }
 
 // edit plans the changes of single regions. Log entries are applied on top of the store's view.
-func (a *planned) edit(o *Options) error {
+func (a *planned) edit(ctx context.Context, o *Options) error {
+	a.Actions = a.part.Actions
 	a.healed()
 	if err := a.forget(); err != nil {
 		return err
@@ -365,7 +373,7 @@ func (a *planned) edit(o *Options) error {
 		a.broken = slices.DeleteFunc(broken, func(id uint64) bool { return changed[id] })
 	}
 	for _, act := range a.part.Actions {
-		line, err := a.act(&act)
+		line, err := a.act(ctx, &act)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -10,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -22,7 +24,7 @@ const maxPointDeletes = 100_000
 
 // act plans one action of the plan. The changes go into the overlay of the data, the new records of
 // the raft column family and the raft batch.
-func (a *planned) act(act *plan.Action) (*Line, error) {
+func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	r, found := a.Store.Region(act.RegionID)
 	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
 		Before: "not on this store", After: replay.PeersText(act.New.Region)}
@@ -62,11 +64,15 @@ func (a *planned) act(act *plan.Action) (*Line, error) {
 		return line, a.tombstone(act, r, line)
 	}
 	if act.DeleteData {
-		n, err := a.deleteRange(act.New.Region)
+		n := act.New.Region
+		var err error
+		a.erased[n.ID], err = guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
+		if err == nil {
+			line.Deleted, err = a.deleteRange(n)
+		}
 		if err != nil {
 			return nil, err
 		}
-		line.Deleted = n
 	}
 	for _, c := range act.Commits {
 		if err := commitLock(a.Store, c); err != nil {
@@ -141,10 +147,15 @@ func (a *planned) applyEntries(act *plan.Action, r scan.Region, line *Line) erro
 	return nil
 }
 
+// bounds returns the range of a region as database keys.
+func bounds(r raftstate.Region) (lower, upper []byte) {
+	return scan.Region{State: raftstate.RegionLocalState{Region: r}}.Bounds()
+}
+
 // deleteRange deletes all records of a region's range in the data column families, and returns
 // their number.
 func (a *planned) deleteRange(want raftstate.Region) (int64, error) {
-	lower, upper := scan.Region{State: raftstate.RegionLocalState{Region: want}}.Bounds()
+	lower, upper := bounds(want)
 	total := int64(0)
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		v, err := a.Store.DB.CF(name).NewStream(lower, upper, nil)

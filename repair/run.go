@@ -14,6 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -44,6 +46,9 @@ type Options struct {
 	// StayFenced: other stores of the plan are on other machines, and Release removes the fence.
 	StayFenced bool
 
+	plan      *plan.Plan // that the stores follow; nil for a command without a plan
+	safePoint *mvcc.TS   // the highest GC safe point; nil: unknown
+
 	started time.Time // of this run; Now is that of the first one
 	began   time.Time // the same by the clock: tests set Now
 }
@@ -63,8 +68,15 @@ type Part struct {
 	Record func(*commit.Record) (any, error)
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
+	// Actions are the replicas that the change writes or deletes, and Others are stores that the
+	// command only reads. The guard compares their rows.
+	Actions []plan.Action
+	Others  []*scan.Store
+	Forgets bool // see guard.Store
 
-	draft *rewrite.Draft
+	erased  map[uint64][]plan.Held // see guard.Store
+	guarded bool
+	draft   *rewrite.Draft
 }
 
 // Planner plans the change of one or more stores. It writes nothing. It may change the options, if
@@ -74,6 +86,7 @@ type Planner func(context.Context, *Options) ([]*Part, error)
 // Run changes stores. It is the only way to do so:
 //
 //	plan     the command looks for an interrupted repair of its own, reads its stores and plans
+//	guard    look for rows that a store loses and that the result lacks
 //	show     the preview
 //	refuse   a disk that fails, and problems that the operator has not accepted
 //	ask      the operator
@@ -83,11 +96,14 @@ type Planner func(context.Context, *Options) ([]*Part, error)
 //
 // Nothing is written before "commit". A run that is interrupted there leaves fences; the same
 // command continues, and undo takes everything back.
-func Run(ctx context.Context, o Options, plan Planner) (state string, err error) {
+func Run(ctx context.Context, o Options, planner Planner) (state string, err error) {
 	if o.started, o.began = o.Now, time.Now(); o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
-	parts, err := plan(ctx, &o)
+	parts, err := planner(ctx, &o)
+	if err == nil {
+		err = guardRows(ctx, o, parts)
+	}
 	if err != nil {
 		return "", err
 	}

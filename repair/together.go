@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -123,8 +124,14 @@ func (t *together) close() {
 func (t *together) planAll(ctx context.Context, o *Options) ([]*Part, error) {
 	done, err := t.findPlan(ctx)
 	for err == nil && !done {
-		if t.res.PlanID, t.res.Plan = t.plan.PlanID, t.plan; t.o.Preview != nil {
-			t.o.Preview(t.plan)
+		t.res.PlanID, t.res.Plan = t.plan.PlanID, t.plan
+		show := sync.OnceFunc(func() {
+			if t.o.Preview != nil {
+				t.o.Preview(t.plan)
+			}
+		})
+		if t.resumed {
+			show()
 		}
 		if bad := t.plan.Blocking(); len(bad) > 0 && !t.resumed {
 			o.Refused = &base.Error{Class: base.ErrProblems, Op: t.o.Command,
@@ -133,11 +140,13 @@ func (t *together) planAll(ctx context.Context, o *Options) ([]*Part, error) {
 			// A dry run of a rewind also shows what would be lost if the operator accepted it.
 			if !t.o.DryRun || t.plan.ToTS == 0 || !t.plan.Final ||
 				bad[0].Severity == problem.Fatal {
+				show()
 				return nil, nil
 			}
 		}
 		o.Force = accepted(t.plan.Forced, t.o.Plan.Forced)
-		if err = t.planStores(ctx, o); t.previews(err) {
+		err = t.planStores(ctx, o, show)
+		if show(); t.previews(err) {
 			t.o.Say("reading again, past the damage")
 			t.close()
 			at := slices.IndexFunc(t.dirs, func(dir string) bool {
@@ -213,21 +222,27 @@ func (t *together) findPlan(ctx context.Context) (done bool, err error) {
 }
 
 // planStores plans the changes of all stores. Each store is read once: its part of the rewind is
-// kept until it is written.
-func (t *together) planStores(ctx context.Context, o *Options) error {
+// kept until it is written. show prints the plan, with the losses that the guard has found.
+func (t *together) planStores(ctx context.Context, o *Options, show func()) error {
+	var parts []*Part
 	for _, part := range t.plan.Stores {
 		s := t.store(part.StoreID)
 		a := newPlanned(s, t.plan, t.o.Threads, t.o.Memory/int64(len(t.dirs)))
 		a.quick, a.alone, a.Result.PDDirs = t.o.Quick, len(t.dirs) == 1, t.metaDirs()
-		t.parts = append(t.parts, a)
+		t.parts, parts = append(t.parts, a), append(parts, &a.Part)
 		done, err := a.resume(o)
 		if err == nil && !done {
-			err = a.edit(o)
+			err = a.edit(ctx, o)
 		}
 		if err != nil {
 			return commit.Stopped(t.fs, a.dir(), t.o.Command, a.Tx != nil, err)
 		}
 	}
+	o.follow(t.plan, t.o.Plan, t.o.PD)
+	if err := guardRows(ctx, *o, parts); err != nil {
+		return err
+	}
+	show()
 	reading, _ := base.NewGroup(ctx)
 	var found *limits.Limits
 	if t.plan.ToTS != 0 && !t.resumed {
@@ -286,7 +301,7 @@ func (t *together) leaveUnchanged() {
 
 func (t *together) preview() {
 	for _, a := range t.parts {
-		if a.Change != nil && t.o.StorePreview != nil {
+		if (a.Change != nil || len(a.Result.Problems) > 0) && t.o.StorePreview != nil {
 			t.o.StorePreview(a.Result)
 		}
 	}
@@ -333,7 +348,8 @@ func (t *together) finish(state string, took time.Duration) {
 		shown.PD, r.Plan = plan.JoinPDSummaries(t.o.PD), &shown
 	}
 	for _, a := range t.parts {
-		if a.Change != nil || a.Tx != nil {
+		if a.Change != nil || a.Tx != nil || state == commit.StateRefused &&
+			len(a.Result.Problems) > 0 {
 			a.Result.State = cmp.Or(a.Result.State, commit.Halted(a.Tx != nil))
 			r.Stores = append(r.Stores, a.Result)
 		}

@@ -200,8 +200,8 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 	}
 	if p.Final {
 		if len(p.Optional) > 0 {
-			a.Say("To learn more about transactions, on each store: tikv-repair collect --answer "+
-				"%s DIR -o ANSWERS", out)
+			a.Say("To learn more about %s, on each store: tikv-repair collect --answer "+
+				"%s DIR -o ANSWERS", optionalTopic(p), out)
 			a.Say("Then plan again with the reports and the answers.")
 		}
 		a.Say("Written to %s. Next, on each store: tikv-repair apply --plan %s DIR", out, out)
@@ -211,6 +211,15 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 		"ANSWERS", out, text.Plural(len(p.Questions), "question", "questions"), out)
 	a.Say("Then plan again with the reports and the answers.")
 	return nil
+}
+
+// optionalTopic says what the optional questions of a plan are about.
+func optionalTopic(p *plan.Plan) string {
+	held := func(q plan.Question) bool { return q.Kind == plan.AskHeld }
+	if slices.ContainsFunc(p.Optional, held) {
+		return "rows that the empty regions would delete"
+	}
+	return "transactions"
 }
 
 // planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T

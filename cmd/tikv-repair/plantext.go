@@ -61,12 +61,15 @@ func planText(p *plan.Plan, width int) string {
 	if len(s.EmptyRegions) > 0 {
 		line("lost", "all data in: %s", cmp.Or(s.DataGone, noTable))
 	}
+	for _, d := range p.Deleted {
+		line("lost", "%s that store %d holds", d.Rows, d.Store)
+	}
 	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
 		lines("may be lost", consistent.Loss(p))
 		if s.Window != "" {
 			line("", "%s", s.Window)
 		}
-	} else if len(s.EmptyRegions) == 0 && p.ToTS == 0 {
+	} else if len(s.EmptyRegions)+len(p.Deleted) == 0 && p.ToTS == 0 {
 		line("lost", "nothing")
 	}
 	if s.CopyBytes > 0 {

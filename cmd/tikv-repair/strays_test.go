@@ -80,8 +80,8 @@ func TestRecoverLostRegionRecords(t *testing.T) {
 	}
 	_, status, out, _ := onDisk(mem, "recover --dry-run /data", sector{})
 	out = strings.Join(strings.Fields(out), " ")
-	if status != 1 || !strings.Contains(out, "region records are lost on store 1") ||
-		!strings.Contains(out, "An empty region would delete them next: PD has the ranges") ||
+	if status != 1 || !strings.Contains(out, "but store 1 still holds") ||
+		!strings.Contains(out, "They may be old or incomplete next: PD has the ranges") ||
 		strings.Contains(out, "next: nothing") {
 		t.Errorf("exit status %d\n%s", status, out)
 	}

@@ -108,8 +108,8 @@ var (
 	metaEnd   = raftstate.Key("n")
 )
 
-// findTables finds the known tables: those that the schema names, and those in which a region
-// begins or ends.
+// findTables finds the known tables: those that the schema names, those in which a region begins
+// or ends, and those of which a store has counted rows.
 func (f *Facts) findTables() {
 	f.tables = slices.Collect(maps.Keys(f.in.Tables))
 	add := func(k raftstate.Key) {
@@ -125,6 +125,13 @@ func (f *Facts) findTables() {
 	}
 	for _, r := range f.pd {
 		add(r.StartKey)
+	}
+	for _, a := range f.in.Answers {
+		for _, h := range a.Held {
+			if h.Table != 0 {
+				f.tables = append(f.tables, h.Table)
+			}
+		}
 	}
 	slices.Sort(f.tables)
 	f.tables = slices.Compact(f.tables)

@@ -33,7 +33,7 @@ func (pl *planner) act() {
 		switch {
 		case x.claim == nil && pl.Alone(): // other stores have these keys
 		case x.claim == nil:
-			pl.createEmpty(i)
+			pl.fillHole(i)
 		case x.g.keeps == &pl.pieces[i]:
 		case x.g.touched || pl.usedElsewhere[x.p]:
 			pl.createFrom(x)
@@ -403,6 +403,12 @@ func (pl *planner) retire(g *group) {
 	rp.Reason = "newer regions hold its keys"
 	if g.best == nil {
 		rp.Decision, rp.Reason = plan.DecisionRemoved, cmp.Or(g.whyUnhealthy, rp.Reason)
+	} else if g.covered {
+		rp.Reason = "older replicas get its keys back"
+	}
+	if g.losesRows {
+		rp.Loss = plan.Loss{Certainty: plan.LossCertain,
+			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
 	pl.noteOldCopies(g)
 	record := *pl.Latest(g.peers)

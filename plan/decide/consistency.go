@@ -80,7 +80,7 @@ func (pl *planner) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS)
 	joined := map[string]bool{} // pieces that take rows from other copies, maybe the missing ones
 	for _, actions := range pl.actions {
 		for _, a := range actions {
-			if a.Join != nil {
+			if a.Join != nil || a.Adopt {
 				joined[string(a.New.Region.StartKey)] = true
 			}
 		}

@@ -24,6 +24,10 @@ type group struct {
 	known     uint64
 	knownTerm uint64
 
+	// See uncover: it gets keys back from a region that began empty; it is such a region; rows of
+	// it are lost, because both have rows at the same keys.
+	uncovered, covered, losesRows bool
+
 	keeps        *piece // the piece that the region keeps; nil: best won no piece of its own range
 	obsolete     bool   // newer regions have taken over all its keys
 	whyUnhealthy string // see findWhyUnhealthy; "": it needs no repair

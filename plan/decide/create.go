@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -29,11 +30,40 @@ func (pl *planner) createFrom(x piece) {
 	pl.create(rp, plan.Action{Join: join})
 }
 
-// createEmpty creates an empty region for keys that no survivor has. It prefers the store of a
-// neighbour, and a store where no live replica overlaps the range. When TiKV starts, it deletes the
-// files of overlapping replicas without a log line.
-func (pl *planner) createEmpty(at int) {
+// fillHole creates regions for keys of which no survivor has a usable replica. They adopt the rows
+// that stores still hold there. Without such rows, the region is empty.
+func (pl *planner) fillHole(at int) {
 	x := pl.pieces[at]
+	all, asked := pl.findOrphans(x)
+	if len(all) == 0 {
+		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: pl.storeFor(at)}}
+	}
+	for _, o := range all {
+		for _, p := range pl.inTheWay(o.store, piece{start: o.Start, end: o.End}) {
+			pl.tombstone(p, "its data cannot be used, and a new region takes its keys",
+				without(p.Region, p.StoreID))
+		}
+		r := pl.newRegion(o.Start, o.End, o.store)
+		pl.noteHole(r, o, asked)
+		rp := plan.RegionPlan{ID: r.ID, Range: rangeOf(r), New: r, WinnerStore: o.store,
+			KeptStores: []uint64{o.store}}
+		if len(o.rows) == 0 {
+			rp.Decision, rp.Reason = plan.DecisionCreate, "no survivor holds these keys"
+			rp.Loss = plan.Loss{Certainty: plan.LossCertain,
+				Notes: []string{"all data of this range are lost"}}
+		} else {
+			rp.Decision, rp.Reason = plan.DecisionStale, "it holds rows of which no replica is left"
+			rp.Loss = plan.Loss{Certainty: plan.LossPossible,
+				Notes: []string{"no record tells how old or how complete these rows are"}}
+		}
+		pl.create(rp, plan.Action{DeleteData: len(o.rows) == 0, Adopt: len(o.rows) > 0})
+	}
+}
+
+// storeFor chooses the store for an empty region. It prefers the store of a neighbour, and a store
+// where no live replica overlaps the range. When TiKV starts, it deletes the files of overlapping
+// replicas without a log line.
+func (pl *planner) storeFor(at int) uint64 {
 	var stores []uint64
 	for _, i := range []int{at - 1, at + 1} {
 		if i >= 0 && i < len(pl.pieces) && pl.pieces[i].claim != nil {
@@ -41,20 +71,18 @@ func (pl *planner) createEmpty(at int) {
 		}
 	}
 	stores = append(stores, pl.StoreIDs()...)
-	best := stores[0]
 	for _, s := range stores {
-		if len(pl.inTheWay(s, x)) == 0 {
-			best = s
-			break
+		if len(pl.inTheWay(s, pl.pieces[at])) == 0 {
+			return s
 		}
 	}
-	for _, p := range pl.inTheWay(best, x) {
-		pl.tombstone(p, "its data cannot be used, and a new region takes its keys",
-			without(p.Region, p.StoreID))
-	}
-	r := pl.newRegion(x.start, x.end, best)
-	hole := &problem.Hole{Start: x.start, End: x.end, Region: r.ID, Store: best,
-		Data: pl.DataIn(x.start, x.end)}
+	return stores[0]
+}
+
+// noteHole adds the problems of a region that fills a hole.
+func (pl *planner) noteHole(r raftstate.Region, o orphans, asked bool) {
+	hole := &problem.Hole{Start: o.Start, End: o.End, Region: r.ID, Store: o.store,
+		Data: pl.DataIn(o.Start, o.End), Adopted: cluster.RowsOf(pl.in, o.rows), NotAsked: !asked}
 	for _, s := range pl.StoreIDs() {
 		if pl.Store(s).MendDeleted {
 			hole.Undo = append(hole.Undo, pl.Store(s).DataDir)
@@ -65,15 +93,11 @@ func (pl *planner) createEmpty(at int) {
 		}
 	}
 	pl.problem(hole)
-	if pl.SchemaIn(x.start, x.end) {
-		pl.problem(&problem.LostSchema{Region: r.ID, Store: best})
+	if pl.SchemaIn(o.Start, o.End) && !slices.ContainsFunc(o.rows, func(h plan.Held) bool {
+		return h.Table == 0 && pl.SchemaIn(h.Start, h.End)
+	}) {
+		pl.problem(&problem.LostSchema{Region: r.ID, Store: o.store})
 	}
-	pl.create(plan.RegionPlan{ID: r.ID, Range: rangeOf(r), Decision: plan.DecisionCreate,
-		Reason: "no survivor holds these keys",
-		New:    r, WinnerStore: best, KeptStores: []uint64{best},
-		Loss: plan.Loss{Certainty: plan.LossCertain,
-			Notes: []string{"all data of this range are lost"}}},
-		plan.Action{DeleteData: true})
 }
 
 // inTheWay returns the live peers of a store that overlap a hole. Their data are unusable:

@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -136,21 +135,6 @@ func (pl *planner) whyDelete(p *plan.PeerReport) string {
 	return p.Gaps
 }
 
-// winnersOf returns the pieces that overlap a range.
-func (pl *planner) winnersOf(start, end raftstate.Key) []piece {
-	i, found := slices.BinarySearchFunc(pl.pieces, start, func(x piece, k raftstate.Key) int {
-		return bytes.Compare(x.start, k)
-	})
-	if !found {
-		i--
-	}
-	j := i
-	for j < len(pl.pieces) && plan.StartBeforeEnd(pl.pieces[j].start, end) {
-		j++
-	}
-	return pl.pieces[i:j]
-}
-
 // takenOver tells whether newer regions have all keys of a region, and no log can undo that.
 func (pl *planner) takenOver(g *group) bool {
 	r := pl.Latest(g.peers)
@@ -196,6 +180,9 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 	}
 	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool { return pl.rests[p] != nil }) {
 		return "its whole copies lack committed log entries that other stores have"
+	}
+	if g.covered {
+		return "it began empty, and older replicas get keys of it back"
 	}
 	for _, x := range pl.winnersOf(g.outcome.span(g.best)) {
 		if x.claim != nil && pl.teams.of(int(x.g.at)) != pl.teams.of(int(g.at)) {

@@ -133,6 +133,8 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
+	case g.covered && x.p == g.best:
+		return
 	case x.p != g.best || !x.whole():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
 	case x.child:
@@ -143,7 +145,8 @@ func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	default:
 		why = pl.removedFrom(g.id, pl.Latest(g.peers), g.peers)
 	}
-	if v := pl.PDVersion(x.start, x.end); why == "" && v > x.version && !pl.rewind() {
+	if v := pl.PDVersion(x.start, x.end); why == "" && v > x.version && !pl.rewind() &&
+		!g.uncovered {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
 			"has version %d", v, x.version), problem.Warning
 	}
@@ -166,6 +169,9 @@ func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 // noteOldCopies notes the copies that are older than an earlier repair. Newer copies keep their
 // keys. Rows that only the old copies have are lost.
 func (pl *planner) noteOldCopies(g *group) {
+	if g.uncovered || g.covered || g.losesRows { // uncover has named the problem
+		return
+	}
 	now := pl.Latest(g.peers)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)

@@ -17,6 +17,7 @@ type claim struct {
 	p      *plan.PeerReport
 	child  bool // region is created by a split in the log of p
 	made   bool // and another survivor has applied the split: its copy is newer
+	wonAll bool // no newer copy has any of its keys
 
 	// These fields decide which copy is the newest, in this order.
 	current     bool // the copy is not abandoned: see isOld
@@ -56,12 +57,25 @@ func (pl *planner) sweep() {
 	slices.SortFunc(claims, func(a, b claim) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
-	pl.pieces = make([]piece, 0, len(claims))
+	pl.pieces = divide(claims, func(*claim) bool { return true })
+	for _, x := range pl.pieces {
+		if x.claim != nil {
+			x.wonAll = x.whole()
+		}
+	}
+	pl.uncover(claims)
+}
+
+// divide gives each key to the newest of the claims that count. They are sorted by start key.
+func divide(claims []claim, counts func(*claim) bool) []piece {
+	out := make([]piece, 0, len(claims))
 	var open claimHeap // claims that begin at or before at
 	var at raftstate.Key
 	for i, last := 0, false; !last; {
 		for ; i < len(claims) && bytes.Compare(claims[i].region.StartKey, at) <= 0; i++ {
-			heap.Push(&open, &claims[i])
+			if counts(&claims[i]) {
+				heap.Push(&open, &claims[i])
+			}
 		}
 		for len(open) > 0 && !plan.StartBeforeEnd(at, open[0].region.EndKey) {
 			heap.Pop(&open)
@@ -77,14 +91,39 @@ func (pl *planner) sweep() {
 				end = x.region.EndKey
 			}
 		}
-		if n := len(pl.pieces); n > 0 && pl.pieces[n-1].claim == x.claim {
-			pl.pieces[n-1].end = end
-		} else {
-			x.end = end
-			pl.pieces = append(pl.pieces, x)
-		}
+		x.end = end
+		out = appendPiece(out, x)
 		at, last = end, len(end) == 0
 	}
+	return out
+}
+
+// appendPiece appends the next piece. Neighbours with the same claim become one.
+func appendPiece(all []piece, x piece) []piece {
+	if n := len(all); n > 0 && all[n-1].claim == x.claim {
+		all[n-1].end = x.end
+		return all
+	}
+	return append(all, x)
+}
+
+// winnersOf returns the pieces that overlap a range.
+func (pl *planner) winnersOf(start, end raftstate.Key) []piece {
+	return piecesIn(pl.pieces, start, end)
+}
+
+func piecesIn(all []piece, start, end raftstate.Key) []piece {
+	i, found := slices.BinarySearchFunc(all, start, func(x piece, k raftstate.Key) int {
+		return bytes.Compare(x.start, k)
+	})
+	if !found {
+		i--
+	}
+	j := i
+	for j < len(all) && plan.StartBeforeEnd(all[j].start, end) {
+		j++
+	}
+	return all[i:j]
 }
 
 type claimHeap []*claim
@@ -159,7 +198,7 @@ const madeAnew = ^uint64(0)
 // recovered returns the version of a region, or madeAnew if a recovery created the region. Every
 // split and merge raises the version, so the only normal region with version 1 is the first one of
 // a cluster, which has the whole key space. A recovery creates other regions with version 1 for
-// keys that no store had. They are newer than copies that come back later.
+// keys that no store had. They are newer than copies that come back later; but see uncover.
 func recovered(r *raftstate.Region) uint64 {
 	if r.Epoch.Version <= 1 && len(r.StartKey)+len(r.EndKey) > 0 {
 		return madeAnew

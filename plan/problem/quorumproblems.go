@@ -70,7 +70,7 @@ func (*CertainLoss) Name() string       { return "certain-loss" }
 func (*CertainLoss) Severity() Severity { return Error }
 func (p *CertainLoss) Where() string    { return atRegion(p.Store, p.Region) }
 
-// Hole: no survivor has these keys.
+// Hole: no survivor has a replica of these keys.
 type Hole struct {
 	Start  raftstate.Key `json:"start_key"`
 	End    raftstate.Key `json:"end_key"`
@@ -81,6 +81,10 @@ type Hole struct {
 	Undo []string `json:"undo_dirs,omitempty"`
 	// Lost are the stores whose region records are lost. They may still have the rows.
 	Lost []uint64 `json:"stores_without_region_records,omitempty"`
+	// Adopted are the rows that Store holds there without a replica. The new region keeps them.
+	Adopted Rows `json:"adopted_rows,omitzero"`
+	// NotAsked: the stores have not said whether they hold such rows.
+	NotAsked bool `json:"rows_not_counted,omitempty"`
 }
 
 func (*Hole) Name() string       { return "empty-region" }

@@ -27,6 +27,10 @@ var templates = sync.OnceValue(func() *template.Template {
 			}
 			return "1 " + one
 		},
+		"someRegions": func(ids []uint64) string {
+			n := min(len(ids), 5)
+			return regionList(ids[:n], len(ids)-n)
+		},
 		"regions": regionList, "stores": text.Stores})
 	for entry := range strings.SplitSeq(strings.TrimSpace(texts), "\n\n") {
 		name, words, _ := strings.Cut(entry, "\n")

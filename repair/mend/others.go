@@ -58,7 +58,10 @@ func (m *mending) readOther(path string, in *plan.Input) error {
 		return scan.Open(fs, path, so)
 	})
 	if s != nil {
-		defer s.Close()
+		m.Others = append(m.Others, s)
+	}
+	if err == nil {
+		err = s.ReadRegions()
 	}
 	return err
 }

@@ -83,6 +83,7 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 		if err := commit.Forget(m.Store, id, m.Change.Records, &m.Batch); err != nil {
 			return err
 		}
+		m.Forgets = true
 		m.Result.Lines = append(m.Result.Lines, repair.Line{Region: id, Before: "no region record",
 			Action: "delete its raft log, because its record is lost",
 			After:  "not on this store", Replaced: true})
@@ -137,7 +138,7 @@ func (m *mending) merged(live []raftstate.Region, unsure func(uint64) bool) (err
 		if next, err = r.State.WithState(raftstate.Tombstone); err != nil {
 			return false
 		}
-		m.Put(raftstate.RegionStateKey(r.ID), next.Raw)
+		m.PutTombstone(r, next)
 		if err = commit.Forget(m.Store, r.ID, m.Change.Records, &m.Batch); err != nil {
 			return false
 		}

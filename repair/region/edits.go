@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -28,12 +29,18 @@ type Edits struct {
 
 	broken  []uint64        // regions that TiKV would not start before the edit, either
 	sources []replay.Source // of apply-tail
-	others  []*scan.Store   // the opened stores of sources
 }
 
 // Put writes a record of the raft column family.
 func (e *Edits) Put(key, value []byte) {
 	e.Change.Records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
+}
+
+// PutTombstone writes the record that deletes a replica.
+func (e *Edits) PutTombstone(r scan.Region, st raftstate.RegionLocalState) {
+	e.Put(raftstate.RegionStateKey(r.ID), st.Raw)
+	e.Actions = append(e.Actions, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID,
+		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region}})
 }
 
 // CheckStart adds a problem if TiKV would not start the region with its new records.
@@ -76,7 +83,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repai
 	if err != nil {
 		return nil, err
 	}
-	e.Put(raftstate.RegionStateKey(r.ID), next.Raw)
+	e.PutTombstone(r, next)
 	if raft == nil { // TiKV deletes the other records only together with a raft state
 		if err := commit.Forget(e.Store, r.ID, e.Change.Records, &e.Batch); err != nil {
 			return nil, err

@@ -28,7 +28,7 @@ func (h *regionEdit) openSources() error {
 		if err != nil {
 			return err
 		}
-		h.others = append(h.others, s)
+		h.Others = append(h.Others, s)
 		switch {
 		case s.Ident.ClusterID != h.Store.Ident.ClusterID:
 			return usage(dir, fmt.Sprintf("the store belongs to cluster %d, not %d",
@@ -51,7 +51,7 @@ func (h *regionEdit) openSources() error {
 // closeSources closes the other stores. They must stay open until the edit is done, because it may
 // copy their files.
 func (e *Edits) closeSources() {
-	for _, s := range e.others {
+	for _, s := range e.Others {
 		s.Close() // read only
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -59,6 +60,8 @@ func (c *collector) answers(ctx context.Context) error {
 			a.Sums, err = rows.Sums(c.s, q)
 		case plan.AskRows, plan.AskRowsAfter:
 			err = c.rows(a, q)
+		case plan.AskHeld:
+			a.Held, err = guard.Held(ctx, c.s, q.Spans...)
 		default:
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
 				Path: c.s.Layout.Dir,

@@ -1,0 +1,69 @@
+package decide
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// orphans are rows that a store holds where no store has a usable replica. Their region records are
+// lost, or TiKV has not yet deleted the rows of a removed replica.
+type orphans struct {
+	plan.Span // of the region that adopts them
+	store     uint64
+	rows      []plan.Held
+}
+
+// findOrphans divides a hole among the stores that hold rows in it; nil if none does. If the rows
+// of two stores overlap, the later write decides, then the number of rows. asked is false if the
+// stores have yet to count their rows.
+func (pl *planner) findOrphans(x piece) (out []orphans, asked bool) {
+	held, asked := pl.held(plan.Span{Start: x.start, End: x.end}, pl.StoreIDs(), false,
+		"whether a store holds rows at keys of which no replica is left")
+	type run struct {
+		plan.Held
+		store uint64
+	}
+	var all, taken []run
+	for _, store := range pl.StoreIDs() {
+		refused := false
+		for _, p := range pl.peersAt(store, x.start, x.end) {
+			if slices.Contains(pl.opt.Recreate, p.RegionID) {
+				return nil, true
+			}
+			at := plan.RegionStore{Region: p.RegionID, Store: store}
+			refused = refused || pl.refused[at] != ""
+		}
+		for _, h := range held[store] {
+			if h.Rows > 0 && !refused {
+				all = append(all, run{h, store})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b run) int {
+		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.Rows, a.Rows))
+	})
+	for _, r := range all {
+		i, _ := slices.BinarySearchFunc(taken, r, func(a, b run) int {
+			return bytes.Compare(a.Start, b.Start)
+		})
+		if !slices.ContainsFunc(taken[max(i-1, 0):min(i+1, len(taken))], func(o run) bool {
+			return plan.Overlaps(o.Start, o.End, r.Start, r.End)
+		}) {
+			taken = slices.Insert(taken, i, r)
+		}
+	}
+	for _, r := range taken {
+		if n := len(out); n == 0 {
+			out = append(out, orphans{Span: plan.Span{Start: x.start, End: x.end}, store: r.store})
+		} else if out[n-1].store != r.store {
+			out[n-1].End = r.Start
+			out = append(out, orphans{Span: plan.Span{Start: r.Start, End: x.end}, store: r.store})
+		}
+		last := &out[len(out)-1]
+		last.rows = append(last.rows, r.Held)
+	}
+	return out, asked
+}

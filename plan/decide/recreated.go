@@ -1,0 +1,168 @@
+package decide
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// A higher version normally means that a region has inherited the rows of the older one, by a split
+// or a merge. But tikv-ctl's recreate-region and PD's online recovery create regions that begin
+// empty. If an older replica comes back, the rows decide which of the two gets the keys.
+
+// laidOver tells whether the records show that a region has not inherited the rows of an older one.
+//
+// Source: tikv/tikv v8.5.7 cmd/tikv-ctl/src/executor.rs (recreate_region).
+func (pl *planner) laidOver(top, old *claim) bool {
+	if top.child || top.g == old.g || pl.teams.of(int(top.g.at)) == pl.teams.of(int(old.g.at)) {
+		return false
+	}
+	if top.version == madeAnew {
+		return old.version != madeAnew || top.g.id > old.g.id
+	}
+	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
+	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.
+	now, was := top.region.Epoch, old.region.Epoch
+	if now.Version == was.Version+1 && bytes.Equal(top.region.StartKey, old.region.StartKey) &&
+		bytes.Equal(top.region.EndKey, old.region.EndKey) {
+		return true
+	}
+	return now.ConfVer == 1 && was.ConfVer > 1 && top.g.id > old.g.id &&
+		!slices.ContainsFunc(pl.tombs(old.g.id), func(t plan.Tombstone) bool { return t.Merged })
+}
+
+// contests tells whether a claim may take keys from the one that has won them. --winner does so for
+// a region that would have no keys at all.
+func (pl *planner) contests(old, top *claim) bool {
+	return pl.laidOver(top, old) || pl.winners[old.g.id] != 0 && old.best && !old.child &&
+		pl.teams.of(int(top.g.at)) != pl.teams.of(int(old.g.at)) && !slices.ContainsFunc(
+		pl.winnersOf(old.region.StartKey, old.region.EndKey),
+		func(x piece) bool { return x.claim != nil && x.g == old.g })
+}
+
+// uncover gives keys back to older replicas if the region that has won them began empty, and has
+// taken no writes there. If it has, the operator chooses.
+func (pl *planner) uncover(claims []claim) {
+	tops := map[*group]bool{}
+	for { // a replica that gets keys back may have begun empty itself
+		contested := map[*claim]bool{}
+		for i := range claims {
+			if c := &claims[i]; !c.wonAll && !tops[c.g] {
+				for _, x := range pl.winnersOf(c.region.StartKey, c.region.EndKey) {
+					if x.claim != nil && !tops[x.g] && pl.contests(c, x.claim) {
+						contested[x.claim] = true
+					}
+				}
+			}
+		}
+		if len(contested) == 0 {
+			return
+		}
+		for c := range contested {
+			tops[c.g] = true
+		}
+		pl.settle(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }))
+	}
+}
+
+// settle decides the pieces of the contested claims. below are the pieces without these claims.
+func (pl *planner) settle(contested map[*claim]bool, below []piece) {
+	var out []piece
+	var found []*contest
+	for _, x := range pl.pieces {
+		if !contested[x.claim] {
+			out = appendPiece(out, x)
+			continue
+		}
+		for _, old := range piecesIn(below, x.start, x.end) {
+			s, _ := plan.Span{Start: x.start, End: x.end}.Cut(old.start, old.end)
+			winner := x.claim
+			if old.claim != nil && pl.contests(old.claim, x.claim) {
+				if c := pl.weigh(x.claim, old.claim, s); c != nil {
+					if found = c.addTo(found); c.KeepOld {
+						winner, old.g.uncovered, x.g.covered = old.claim, true, true
+					}
+				}
+			}
+			out = appendPiece(out, piece{s.Start, s.End, winner})
+		}
+	}
+	pl.pieces = out
+	for _, c := range found {
+		c.Own, c.OldRows = cluster.RowsOf(pl.in, c.own), cluster.RowsOf(pl.in, c.old)
+		pl.problem(&c.RecreatedRegion)
+	}
+}
+
+// contest is the choice between a region that began empty and the older replicas below it.
+type contest struct {
+	problem.RecreatedRegion
+	own, old []plan.Held
+}
+
+// weigh chooses between two copies of a span. It returns nil if the stores have yet to count their
+// rows, or if only the newer copy has any.
+func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
+	held, ok := pl.held(s, []uint64{top.p.StoreID, old.p.StoreID}, true,
+		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
+	if !ok {
+		return nil
+	}
+	c := &contest{own: held[top.p.StoreID], old: held[old.p.StoreID]}
+	c.Region, c.Store, c.Old = top.g.id, top.p.StoreID, []uint64{old.g.id}
+	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
+	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
+	c.KeepOld = pl.winners[old.g.id] != 0 || !c.Written && pl.winners[top.g.id] == 0
+	switch {
+	case !c.KeepOld && len(c.old) == 0 && !hasUnappliedWrites(old.p):
+		return nil
+	case c.KeepOld && c.Written:
+		top.g.losesRows = true
+	case !c.KeepOld:
+		old.g.losesRows = true
+	}
+	return c
+}
+
+func hasUnappliedWrites(p *plan.PeerReport) bool {
+	return p.HasSnapshot() || slices.ContainsFunc(p.EntriesAbove(p.Applied),
+		func(e plan.LogGroup) bool { return e.Write != nil })
+}
+
+// addTo adds a contest to those before it. Contests of one region with one outcome become one.
+func (c *contest) addTo(all []*contest) []*contest {
+	for _, o := range slices.Backward(all) {
+		if o.Region != c.Region {
+			break
+		}
+		if o.Written == c.Written && o.KeepOld == c.KeepOld {
+			o.own, o.old = append(o.own, c.own...), append(o.old, c.old...)
+			if !slices.Contains(o.Old, c.Old[0]) {
+				o.Old, o.Winners = append(o.Old, c.Old...), append(o.Winners, c.Winners...)
+			}
+			return all
+		}
+	}
+	c.own, c.old = slices.Clone(c.own), slices.Clone(c.old)
+	return append(all, c)
+}
+
+// held returns the rows that some stores hold in a span. If an answer is missing, it adds the
+// question to the plan and returns false. needed: the plan is not final without the answers.
+func (pl *planner) held(s plan.Span, stores []uint64, needed bool,
+	reason string) (map[uint64][]plan.Held, bool) {
+	q := plan.HeldQuestion(s, slices.Compact(slices.Sorted(slices.Values(stores))), reason)
+	if !pl.answeredBy(q) {
+		pl.ask[q.ID], pl.optional[q.ID] = q, !needed
+		return nil, false
+	}
+	out := map[uint64][]plan.Held{}
+	for _, store := range q.Stores {
+		out[store] = pl.Answer(q.ID, store).Held
+	}
+	return out, true
+}

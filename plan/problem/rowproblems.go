@@ -1,0 +1,112 @@
+package problem
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// Rows counts rows by table. An index entry counts as a row.
+type Rows struct {
+	Tables []TableRows `json:"tables,omitempty"`
+	Newest mvcc.TS     `json:"newest_commit_ts,omitempty"`
+}
+
+// TableRows are the rows of one table.
+type TableRows struct {
+	ID   int64  `json:"table_id,omitempty"` // 0: keys of no table
+	Name string `json:"name,omitempty"`
+	Rows int64  `json:"rows"`
+}
+
+// Total returns the rows of all tables.
+func (r Rows) Total() (n int64) {
+	for _, t := range r.Tables {
+		n += t.Rows
+	}
+	return n
+}
+
+// String gives the number of rows, the first tables, and the time of the last change.
+func (r Rows) String() string {
+	const most = 5
+	var each []string
+	for _, t := range r.Tables[:min(most, len(r.Tables))] {
+		name := t.Name
+		if t.ID == 0 {
+			name = "no table"
+		}
+		if len(r.Tables) > 1 {
+			name = fmt.Sprintf("%d of %s", t.Rows, name)
+		}
+		each = append(each, name)
+	}
+	if more := len(r.Tables) - most; more > 0 {
+		each = append(each, text.Plural(more, "more table", "more tables"))
+	}
+	if r.Newest != 0 {
+		each = append(each, "last written "+r.Newest.RFC3339())
+	}
+	s := text.Plural(r.Total(), "row", "rows")
+	if len(each) > 0 {
+		s += " (" + strings.Join(each, ", ") + ")"
+	}
+	return s
+}
+
+// RowsDeleted: a store holds rows that the result of a repair lacks.
+type RowsDeleted struct {
+	Store   uint64   `json:"store_id"`
+	Dir     string   `json:"dir"`
+	Regions []uint64 `json:"region_ids,omitempty"` // whose replicas on the store hold them
+	Rows    Rows     `json:"rows"`
+	// Empty: a new empty region takes the keys of some of them.
+	Empty bool `json:"under_empty_region,omitempty"`
+	// Named: the operator has to accept another problem for the same loss.
+	Named bool `json:"named_by_another_problem,omitempty"`
+}
+
+func (*RowsDeleted) Name() string    { return "rows-deleted" }
+func (p *RowsDeleted) Where() string { return atStore(p.Store) }
+func (p *RowsDeleted) Severity() Severity {
+	if p.Named {
+		return Warning
+	}
+	return Error
+}
+
+// RowsNotCompared: a store loses rows, and the replicas that are to keep them cannot be read here.
+type RowsNotCompared struct {
+	Store  uint64   `json:"store_id"`
+	Rows   Rows     `json:"rows"`
+	Others []uint64 `json:"other_stores"`
+}
+
+func (*RowsNotCompared) Name() string       { return "rows-not-compared" }
+func (*RowsNotCompared) Severity() Severity { return Info }
+func (p *RowsNotCompared) Where() string    { return atStore(p.Store) }
+
+// RecreatedRegion: an empty region was laid over keys of which an older replica still exists.
+type RecreatedRegion struct {
+	Region uint64   `json:"region_id"` // the one that began empty
+	Store  uint64   `json:"store_id"`
+	Own    Rows     `json:"own_rows"` // that it has taken since, at the keys of Old
+	Old    []uint64 `json:"region_ids"`
+	// Winners are the values of --winner that keep the old replicas.
+	Winners []string `json:"winners"`
+	OldRows Rows     `json:"old_rows"`
+	// Written: the region has taken writes at these keys, so that one side is lost.
+	Written bool `json:"written"`
+	KeepOld bool `json:"keeps_old"`
+}
+
+func (*RecreatedRegion) Name() string    { return "recreated-region" }
+func (p *RecreatedRegion) Where() string { return atRegion(p.Store, p.Region) }
+func (p *RecreatedRegion) Severity() Severity {
+	if p.KeepOld && !p.Written {
+		return Warning
+	}
+	return Error
+}

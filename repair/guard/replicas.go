@@ -1,0 +1,157 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// replica is one region on one store, before the repair or after it.
+type replica struct {
+	*raftstate.Region
+	store  uint64
+	record *scan.Region // before the repair; nil: the repair creates it, or its store is elsewhere
+	action *plan.Action // nil: the repair leaves it alone
+	// before and after tell when it exists with this range.
+	before, after bool
+}
+
+func (r *replica) written() bool { return r.after && r.action != nil }
+
+// serves tells whether a replica serves rows after the repair. A learner that the repair writes
+// does not: it becomes whatever its leader is.
+func (r *replica) serves() bool {
+	own, ok := r.PeerOn(r.store)
+	return r.after && ok && !own.IsWitness && (r.action == nil || own.Role != raftstate.Learner)
+}
+
+func (r *replica) applied() uint64 {
+	if r.record == nil || r.record.Apply == nil {
+		return 0
+	}
+	return r.record.Apply.AppliedIndex
+}
+
+// replicas returns the replicas of the opened stores, and those that the plan writes elsewhere, by
+// start key.
+func (g *guard) replicas() (all []replica) {
+	for store, actions := range g.actions {
+		byID := map[uint64]*plan.Action{}
+		for i := range actions {
+			a := &actions[i]
+			if byID[a.RegionID] = a; a.Kind == plan.ActionTombstone {
+				g.tombstones[subject{store, a.RegionID}] = true
+				if g.Plan == nil && !g.stores[store].has(a.RegionID) { // the command has dropped it
+					all = append(all, replica{Region: &a.New.Region, store: store, action: a,
+						before: true})
+				}
+			} else {
+				r := replica{Region: &a.New.Region, store: store, action: a, after: true}
+				if s := g.stores[store]; s != nil && a.Kind == plan.ActionRewrite {
+					if old, ok := s.Region(a.RegionID); ok {
+						r.record = &old
+					}
+				}
+				all = append(all, r)
+			}
+		}
+		if s := g.stores[store]; s != nil {
+			for i := range s.Regions {
+				r := &s.Regions[i]
+				if r.State.MergeState != nil && r.State.State == raftstate.Tombstone {
+					g.merged[r.ID] = true
+				}
+				if r.Live() {
+					all = append(all, replica{Region: &r.State.Region, store: store, record: r,
+						action: byID[r.ID], before: true, after: byID[r.ID] == nil})
+				}
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b replica) int {
+		return cmp.Or(bytes.Compare(a.StartKey, b.StartKey), cmp.Compare(a.store, b.store),
+			cmp.Compare(a.ID, b.ID))
+	})
+	return all
+}
+
+// spans divides the key space at all borders of replicas. It yields each span with its replicas.
+func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
+	return func(yield func(plan.Span, []*replica) bool) {
+		var open []*replica
+		for at := raftstate.Key(nil); ; {
+			for ; len(all) > 0 && bytes.Compare(all[0].StartKey, at) <= 0; all = all[1:] {
+				open = append(open, &all[0])
+			}
+			open = slices.DeleteFunc(open, func(r *replica) bool {
+				return !plan.StartBeforeEnd(at, r.EndKey)
+			})
+			var end raftstate.Key
+			if len(all) > 0 {
+				end = all[0].StartKey
+			}
+			for _, r := range open {
+				if plan.CompareEnds(r.EndKey, end) < 0 {
+					end = r.EndKey
+				}
+			}
+			if !yield(plan.Span{Start: at, End: end}, open) || len(end) == 0 {
+				return
+			}
+			at = end
+		}
+	}
+}
+
+// keepers returns the replicas from which clients get the rows of a span after the repair. A region
+// that the repair writes replaces all others. A replica that its region has removed does not count:
+// TiKV deletes it.
+func keepers(here []*replica) []*replica {
+	written := slices.ContainsFunc(here, (*replica).written)
+	return slices.DeleteFunc(slices.Clone(here), func(r *replica) bool {
+		own, _ := r.PeerOn(r.store)
+		return !r.serves() || written != r.written() ||
+			!written && slices.ContainsFunc(here, func(o *replica) bool {
+				now, _ := o.PeerOn(r.store)
+				return o.after && o.ID == r.ID && o.Epoch.ConfVer > r.Epoch.ConfVer &&
+					now.ID != own.ID
+			})
+	})
+}
+
+// beginsEmpty tells whether the keeper of a span is a new region without rows.
+func beginsEmpty(keepers []*replica) bool {
+	return len(keepers) > 0 && keepers[0].action != nil && keepers[0].action.DeleteData
+}
+
+// on returns a replica of a store that exists before the repair, or after it; nil if there is none.
+// Of several, it prefers one that the repair changes.
+func on(here []*replica, store uint64, after bool) (out *replica) {
+	for _, r := range here {
+		if r.store == store && (after && r.after || !after && r.before) &&
+			(out == nil || r.action != nil) {
+			out = r
+		}
+	}
+	return out
+}
+
+// loses tells whether a store loses the rows that it holds in a span. At its start, TiKV deletes
+// all rows outside its live regions.
+func loses(store uint64, here, keepers []*replica) bool {
+	if on(keepers, store, true) != nil {
+		return false
+	}
+	old, now := on(here, store, false), on(here, store, true)
+	if now != nil && now.written() && len(keepers) > 0 { // a learner
+		leader := keepers[0].action.New
+		return old == nil || now.action.New.Applied > leader.Last ||
+			now.action.New.AppliedTerm > max(leader.LastTerm, leader.AppliedTerm)
+	}
+	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].written()
+}
