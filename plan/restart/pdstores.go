@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -115,8 +116,8 @@ func (s *restart) buryStores() {
 		}
 	}
 	warnings, unknown := s.unsure(), s.pd.Unknown(failed)
-	if s.in.PD != nil { // a tombstone may have been deleted since
-		unknown = s.in.PD.Unknown(unknown)
+	if old := cmp.Or(s.in.PD, s.lost); old != nil { // a tombstone may have been deleted since
+		unknown = old.Unknown(unknown)
 	}
 	if len(unknown) > 0 {
 		warnings = append(warnings, "PD does not know "+text.Stores(unknown)+

@@ -89,6 +89,10 @@ func (s *restart) seenIDs() []pdstate.IDFound {
 	return ids
 }
 
+// TooFarAhead is a part of PD's answer if it refuses to raise its timestamps by 24 hours or more.
+// The warning of that step says what to do.
+const TooFarAhead = "too larger than now"
+
 // raiseTimestamps makes sure that no timestamp is given out twice.
 func (s *restart) raiseTimestamps() {
 	if s.maxTS.Value == 0 ||

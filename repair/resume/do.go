@@ -106,6 +106,10 @@ func (r *run) send(ctx context.Context, s restart.Step) error {
 			first = cmp.Or(first, err)
 		}
 	}
+	if first != nil && strings.Contains(first.Error(), restart.TooFarAhead) {
+		return &base.Error{Class: base.ErrPartial, Op: "resume", Err: first,
+			Next: strings.Join(s.Warnings, "; ") + "; then run the same command again"}
+	}
 	return first
 }
 
