@@ -63,6 +63,7 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 	}
 	res, err := clean.Run(a.FS, dirs, clean.Options{OnlyDamaged: true, Now: a.Now(),
 		Version: a.Version, Say: a.Say,
+		Preview: func(r *clean.Result) { a.Show(cleanPreview(r)) },
 		Confirm: func() (bool, error) {
 			return a.Ask("Move the damaged LevelDBs of "+strings.Join(dirs, ", ")+
 				" into the backup? PD makes new ones.", yes)

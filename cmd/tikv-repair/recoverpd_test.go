@@ -107,6 +107,13 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w.run(0, "check /young")
 }
 
+func TestPDLosesRegionMetaDuringScaleIn(t *testing.T) {
+	w := newWithPDs(t)
+	w.remove("/leaving/region-meta/CURRENT")
+	w.run(0, "recover --quick --yes --pd /leaving"+threeStores, "a scale-in of store 4")
+	w.run(0, "inspect --pd-steps /leaving"+threeStores, "store/4/state?state=Up")
+}
+
 func TestPDWithCurableEtcd(t *testing.T) {
 	w := newWithPDs(t)
 	w.run(0, "inspect --pd-steps /nospace", "quota-backend-bytes", `/v3/maintenance/alarm -d `+

@@ -107,6 +107,7 @@ func (c *target) lookAtPD(all []*target) error {
 		return err
 	}
 	if c.known != nil && slices.Contains(c.res.SetAside, regionmeta.Dir) {
+		c.leaving()
 		if err := c.compare(all); err != nil {
 			return err
 		}
@@ -146,6 +147,17 @@ func (c *target) others(all []*target) {
 		if !given[m.ID] {
 			c.res.OtherMembers = append(c.res.OtherMembers,
 				cmp.Or(m.Name, fmt.Sprintf("member %x", m.ID)))
+		}
+	}
+}
+
+// leaving names the stores that PD will take for empty when it has no region-meta.
+func (c *target) leaving() {
+	for _, s := range c.known.Stores {
+		if s.State == pdstate.StoreOffline {
+			c.res.Notes = append(c.res.Notes, fmt.Sprintf("a scale-in of store %d is under way. "+
+				"Without region-meta, PD makes a tombstone of it seconds after its start. Do not "+
+				"wipe it: inspect --pd-steps prints how to keep it", s.ID))
 		}
 	}
 }
