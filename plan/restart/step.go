@@ -89,10 +89,16 @@ func Short(in Input, repaired ...string) []Step {
 	return s.steps
 }
 
+// longestShown bounds the body of a request that resume shows before it sends it.
+const longestShown = 64 << 10
+
 // send adds a request to a step, and the command that sends it by hand.
 func (s *restart) send(p *Step, reqs ...pdstate.Request) {
 	for _, r := range reqs {
 		p.Requests = append(p.Requests, r)
+		if s.in.Live != nil && len(r.Body) > longestShown {
+			r.Body = fmt.Sprintf("… %d bytes …", len(r.Body))
+		}
 		p.Commands = append(p.Commands, s.curl(r))
 	}
 }

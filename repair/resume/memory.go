@@ -85,7 +85,10 @@ func readMemory(fs base.FS, path string) (*memory, error) {
 
 // save makes the progress durable.
 func (r *run) save() error {
-	b, err := json.MarshalIndent(r.m, "", "  ")
+	b, err := json.Marshal(r.m)
+	if err == nil && len(b) < 1<<20 { // else it has many placement rules, and nobody reads it
+		b, err = json.MarshalIndent(r.m, "", "  ")
+	}
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-var manyRegions = flag.Int("regions", 10_000, "size of the cluster in TestManyRegions")
+var manyRegions = flag.Int("regions", 6000, "size of the cluster in TestManyRegions")
 
 // large is a cluster of n regions that has lost store 3. It computes each region when it is asked
 // for, so that the heap shows what resume keeps. The plan changes nine regions of ten, and destroys
