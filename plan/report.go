@@ -94,6 +94,7 @@ type StoreReport struct {
 	RaftStore  string `json:"raft_store"`     // "raft-engine" or "raftdb"
 	TiKV       string `json:"tikv,omitempty"` // the TiKV releases that the files point to
 	RawData    bool   `json:"raw_data,omitempty"`
+	RawBeside  bool   `json:"raw_beside_transactions,omitempty"` // see problem.RawData
 	// Salvaged is true if records are missing in the middle of the WAL, so that TiKV does not open
 	// the key-value database. Any replica on this store may lack some writes: Input sets
 	// their Gaps.

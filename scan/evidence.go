@@ -69,8 +69,7 @@ func (s *Store) parseLock(key, raw []byte) (LockAt, error) {
 		l.Locks, l.Shared, err = mvcc.ParseLocks(raw)
 	}
 	if err != nil {
-		return l, &base.Error{Class: base.ErrCorrupt, Op: "read lock", Path: s.Layout.KVDir,
-			CF: CFLock, Key: bytes.Clone(key), Err: err}
+		return l, s.BadRecord("read lock", CFLock, key, err)
 	}
 	return l, nil
 }
@@ -187,8 +186,7 @@ func (e *Evidence) parse() (mvcc.Write, error) {
 }
 
 func (s *Store) writeCorrupt(key []byte, err error) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "read write record", Path: s.Layout.KVDir,
-		CF: CFWrite, Key: bytes.Clone(key), Err: err}
+	return s.BadRecord("read write record", CFWrite, key, err)
 }
 
 // DecideLocks decides for every lock at t whether its transaction committed, from this store alone.

@@ -65,9 +65,9 @@ func (s *Store) RawMode() (RawMode, error) {
 	return RawV1, nil
 }
 
-// BareKeys counts the keys of the default column family that are not transactional: raw data of API
-// V1. It looks only at the write-ahead log and at the boundaries of every table. For API V2 the
-// result is 0, because there a prefix marks raw keys.
+// BareKeys counts the visible keys of the default column family that are not transactional: raw
+// data of API V1. It looks only at the write-ahead log and at the boundaries of every table. For
+// API V2 the result is 0, because there a prefix marks raw keys.
 //
 // If there are such keys beside transactional data, a dump is incomplete: other raw keys may look
 // like transactional ones.
@@ -84,9 +84,15 @@ func (s *Store) bareKeys(one bool) (n uint64, err error) {
 		if len(key) == 0 || key[0] != mvcc.DataPrefix {
 			return
 		}
-		if _, _, txn := mvcc.SplitKey(key); !txn {
-			n++
+		if _, _, txn := mvcc.SplitKey(key); txn {
+			return
 		}
+		if !one { // else a deleted key counts, too: it shows which data the store is for
+			if _, _, there, err := cf.Get(key); !there && err == nil {
+				return
+			}
+		}
+		n++
 	}
 	for _, f := range cf.Files() {
 		for _, k := range []ikey.Key{f.Smallest, f.Largest} {

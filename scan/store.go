@@ -300,9 +300,13 @@ func (s *Store) readRegions(fn func(Region) error) error {
 			continue
 		}
 		r := Region{ID: id}
-		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil {
-			return &base.Error{Class: base.ErrCorrupt, Op: "read region state",
-				Path: s.Layout.KVDir, CF: CFRaft, Region: id, Err: err}
+		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil ||
+			s.o.SkipDamage && r.State.Region.ID != id {
+			err = UndecodableState(v.User(), v.Value())
+			if err = s.badRegionState(id, err); err != nil {
+				return err
+			}
+			continue
 		}
 		r.Raw = r.State.Raw // the same bytes: there can be very many regions
 		r.Apply, r.ApplyErr = s.applyState(applies, id)

@@ -207,6 +207,11 @@ func nextStep(dirs []string, results []*check.CheckResult, together []problem.Pr
 	if len(mend) == 1 {
 		return mend[0] + "; then check again"
 	}
+	if len(mend) > 1 && !slices.ContainsFunc(results, func(r *check.CheckResult) bool {
+		return mendCommand(r) == "tikv-repair mend "+r.Dir
+	}) { // no file is damaged, so recover would change nothing
+		return strings.Join(mend, "; ") + "; then check again"
+	}
 	if len(mend) > 1 { // the copies of a region may complete each other
 		return "tikv-repair recover --pd PD-DIR --dry-run " + strings.Join(dirs, " ") +
 			"; name all stores that are left"

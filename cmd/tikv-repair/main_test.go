@@ -74,6 +74,12 @@ func scripts(t *testing.T) testscript.Params {
 	return testscript.Params{
 		Dir:           "../../tests/cli",
 		UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
+		Condition: func(name string) (bool, error) {
+			if name != "root" {
+				return false, errors.New("unknown condition " + name)
+			}
+			return os.Geteuid() == 0, nil
+		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			// fixture NAME DIR [pd] unpacks an archive, with PD's directory if asked.
 			"fixture": func(ts *testscript.TestScript, neg bool, args []string) {

@@ -34,7 +34,7 @@ func (a *app) mendCmd() *cobra.Command {
 				"--other-replicas=lost out")
 		}
 		for _, k := range keys {
-			if k != mend.AllKeys {
+			if k != mend.AllKeys && k != mend.RawKeys {
 				user, err := show.ParseUserKey(k)
 				if err != nil {
 					return console.Usagef("--key=%s: %v", k, err)

@@ -49,7 +49,7 @@ type FS interface {
 	// lock, the error has class ErrInUse and names its pid if /proc shows it.
 	LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error)
 	// CopyAttrs gives name the owner, group and permission bits of like: TiKV must be able to open
-	// what we write.
+	// what we write. For that reason, a file of root gets the owner of its directory instead.
 	CopyAttrs(name, like string) error
 	// Private lets only the owner read and write a file.
 	Private(name string) error

@@ -67,6 +67,9 @@ func (osFS) CopyAttrs(name, like string) error {
 	if err := os.Chmod(name, os.FileMode(st.Mode&0o777)); err != nil {
 		return IO("chmod", name, err)
 	}
+	if to, ok := heir(name); ok && st.Uid == 0 { // another tool of root has written like
+		st.Uid, st.Gid = uint32(to.UID), uint32(to.GID)
+	}
 	var now unix.Stat_t
 	if err := unix.Stat(name, &now); err != nil {
 		return IO("stat", name, err)
@@ -81,7 +84,12 @@ func (osFS) CopyAttrs(name, like string) error {
 	return nil
 }
 
-func (osFS) Private(name string) error { return IO("chmod", name, os.Chmod(name, 0o600)) }
+func (osFS) Private(name string) error {
+	if _, given := heir(name); given { // see Create
+		_ = os.Lchown(name, 0, os.Getegid())
+	}
+	return IO("chmod", name, os.Chmod(name, 0o600))
+}
 
 func (osFS) Truncate(name string, size int64) error {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)

@@ -25,7 +25,8 @@ func (f *Facts) problems() (out []problem.Problem) {
 			out = append(out, p.At(s.StoreID))
 		}
 		if rewind && (s.RawData || s.APIVersion == "V1TTL") {
-			out = append(out, &problem.RawData{Store: s.StoreID, APIVersion: s.APIVersion})
+			out = append(out, &problem.RawData{Store: s.StoreID, APIVersion: s.APIVersion,
+				Beside: s.RawBeside, Dir: s.DataDir})
 		}
 	}
 	if rewind {

@@ -45,6 +45,8 @@ func ByMend(p Problem) (mend, values bool) {
 		return len(p.Others) == 0, false
 	case *LostValue:
 		return true, true
+	case *BadRecord:
+		return true, p.CF != "raft"
 	}
 	return false, false
 }

@@ -17,6 +17,8 @@ type OtherReplicas struct {
 	Regions int      `json:"regions"`
 	First   uint64   `json:"first_region_id"`
 	Others  []uint64 `json:"other_stores"` // of the first region
+	// Keys: mend has looked at single records, which recover does not.
+	Keys bool `json:"keys,omitempty"`
 }
 
 func (*OtherReplicas) Name() string       { return "other-replicas" }

@@ -19,7 +19,8 @@ func examples() []Problem {
 	return []Problem{
 		&UnappliedData{Store: 1, Region: 10, Applied: 5, Commit: 6, Last: 7, MinCommitTS: 9,
 			MaxCommitTS: 10, Versions: 3, Opaque: 1},
-		&UnknownSafePoint{},
+		&UnknownSafePoint{}, &RawData{Store: 1, APIVersion: "V1", Beside: true},
+		&FileOwner{Store: 1, UID: 7, Files: []string{"db/LOCK"}, Count: 2, Command: "chown"},
 		&MissingValue{Store: 1, Key: "AB", CommitTS: 7, StartTS: 6},
 		&UnappliedData{Store: 1, Region: 9, Applied: 5, Commit: 5, Last: 6},
 		&SafePointAboveT{T: 5, SafePoint: 6},

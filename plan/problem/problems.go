@@ -122,11 +122,14 @@ type RawData struct {
 	Store      uint64 `json:"store_id,omitempty"`
 	APIVersion string `json:"api_version"` // V1, V1TTL, V2
 	Keys       uint64 `json:"keys,omitempty"`
+	// Beside: the raw keys are of API V1, and the store has transactional data, too.
+	Beside bool   `json:"beside_transactions,omitempty"`
+	Dir    string `json:"dir,omitempty"`
 }
 
 func (*RawData) Name() string { return "raw-data" }
 func (p *RawData) Severity() Severity {
-	if p.APIVersion == "V2" {
+	if p.APIVersion == "V2" || p.Beside {
 		return Error
 	}
 	return Fatal
@@ -212,8 +215,9 @@ func (p *RegionStart) AllStores() []uint64 {
 	return slices.Sorted(slices.Values(append([]uint64{p.Store}, p.Others...)))
 }
 
-// BadRecord: a write or lock record does not decode.
+// BadRecord: a record has a good checksum, and does not decode.
 type BadRecord struct {
+	Dir    string `json:"dir,omitempty"`
 	Store  uint64 `json:"store_id,omitempty"`
 	CF     string `json:"cf"`
 	Key    string `json:"key"` // database key, upper-case hex

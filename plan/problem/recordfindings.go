@@ -89,6 +89,7 @@ func (p *TimestampOrder) Where() string    { return places(atStore(p.Store), "ke
 
 // StrayKeys: keys that TiKV does not write into this column family.
 type StrayKeys struct {
+	Dir     string `json:"dir,omitempty"`
 	Store   uint64 `json:"store_id,omitempty"`
 	CF      string `json:"cf"`
 	Records uint64 `json:"records"`
@@ -98,6 +99,9 @@ type StrayKeys struct {
 func (*StrayKeys) Name() string       { return "stray-keys" }
 func (*StrayKeys) Severity() Severity { return Warning }
 func (p *StrayKeys) Where() string    { return places(atStore(p.Store), inCF(p.CF)) }
+
+// Raw tells whether the keys are where a RawKV client writes.
+func (p *StrayKeys) Raw() bool { return p.CF == "default" && strings.HasPrefix(p.First, "7A") }
 
 // OutsideData: records between the regions of the store.
 type OutsideData struct {

@@ -31,7 +31,7 @@ var templates = sync.OnceValue(func() *template.Template {
 			n := min(len(ids), 5)
 			return regionList(ids[:n], len(ids)-n)
 		},
-		"regions": regionList, "stores": text.Stores})
+		"regions": regionList, "quoted": text.Quoted, "stores": text.Stores})
 	for entry := range strings.SplitSeq(strings.TrimSpace(texts), "\n\n") {
 		name, words, _ := strings.Cut(entry, "\n")
 		what, step, _ := strings.Cut(words, "\nnext: ")

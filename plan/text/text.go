@@ -18,6 +18,15 @@ func Plural[N int | int64 | uint64](n N, one, many string) string {
 // Hex is the upper-case form that TiKV's logs and tikv-ctl print keys in.
 func Hex[B ~string | ~[]byte](b B) string { return fmt.Sprintf("%X", []byte(b)) }
 
+// Quoted returns a word as a shell reads it.
+func Quoted(word string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./"
+	if word != "" && strings.Trim(word, plain) == "" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
 // IDs joins ids: "1, 4, 5".
 func IDs[ID int64 | uint64](ids []ID) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ", ")

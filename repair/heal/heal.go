@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -40,6 +39,8 @@ type Healing struct {
 	again   map[uint64]bool // regions that have the writes of the lost part of the logs again
 	broken  []broken        // records to delete
 	renew   bool            // the raft store is written anew
+	// badStates are the keys of the raft column family whose records do not decode.
+	badStates [][]byte
 	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
 	beforeJoin bool
 }
@@ -68,7 +69,7 @@ func Find(s *scan.Store, threads int) (*Healing, error) {
 			return nil, err
 		}
 	}
-	return h, nil
+	return h, h.findBadStates()
 }
 
 // All plans the whole healing of a store, for a plan that decides about its regions. It returns nil
@@ -88,7 +89,7 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 			return nil, err
 		}
 	}
-	if err := s.ReadRegions(); err != nil {
+	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
 		return nil, err
 	}
 	if err := h.EmptyBlobs(); err != nil {
@@ -166,7 +167,8 @@ func (h *Healing) BlobsDamaged() bool { return len(h.blobs) > 0 }
 // FilesDamaged tells whether a file of the key-value database is damaged.
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
-	return len(h.Tables)+len(db.Log.Problems) > 0 || db.Salvaged || db.Mended != nil ||
+	return len(h.Tables)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
+		db.Mended != nil ||
 		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
 }
@@ -216,8 +218,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	}
 	for _, b := range h.broken {
 		if b.region == r.ID && !b.lock && len(out) <= most {
-			key := mvcc.LockKey(b.user)
-			add("", key, key)
+			add("", b.at, b.at)
 		}
 	}
 	if h.Store.DB.Salvaged || len(out) > most {

@@ -2,7 +2,6 @@ package heal
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
 	"slices"
 
@@ -19,11 +18,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// broken is a record that TiKV cannot use: a version without its value, or a lock that cannot be
-// resolved.
+// broken is a record that TiKV cannot use: a version without its value, a lock that cannot be
+// resolved, or one that does not decode.
 type broken struct {
 	region uint64
 	user   []byte
+	at     []byte             // a database key of its row
+	bad    *problem.BadRecord // it does not decode, has no user key, and is deleted already
 	// delete are the records to delete, and put is the one to add for a lock whose transaction
 	// committed.
 	delete  []recordKey
@@ -41,26 +42,29 @@ type recordKey struct {
 // store if there are none. If lastCopy is true, no other store has these regions. Then a lock that
 // this store cannot decide is broken, too.
 func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
-	ranges := [][2][]byte{{{mvcc.DataPrefix}, {mvcc.DataPrefix + 1}}}
-	if len(keys) > 0 {
-		ranges = nil
-		for _, k := range keys {
-			user, err := hex.DecodeString(k)
-			if err != nil {
-				return err
-			}
-			lower := mvcc.LockKey(user)
-			ranges = append(ranges, [2][]byte{lower, append(bytes.Clone(lower), 0xFF)})
-		}
+	ranges, err := rangesOf(keys)
+	if err != nil {
+		return err
 	}
 	finder := h.Store.RegionFinder()
 	add := func(b broken) {
-		b.region = finder.ID(mvcc.LockKey(b.user))
+		if b.at == nil {
+			b.at = mvcc.LockKey(b.user)
+		}
+		b.region = finder.ID(b.at)
 		h.broken = append(h.broken, b)
 	}
 	defer progress.Begin(h.Store.FS, "looking for missing values").End()
 	for _, r := range ranges {
-		if err := h.lostValues(r[0], r[1], add); err != nil {
+		if err := h.dropUndecodable(r, add); err != nil {
+			return err
+		}
+	}
+	for _, r := range ranges {
+		if r.single {
+			continue
+		}
+		if err := h.lostValues(r.lower, r.upper, add); err != nil {
 			return err
 		}
 	}
@@ -318,6 +322,7 @@ func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Re
 			continue
 		}
 		switch {
+		case b.bad != nil:
 		case b.lock:
 			h.Locks++
 		default:
@@ -327,7 +332,7 @@ func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Re
 				p.Keys = append(p.Keys, key)
 			}
 		}
-		if r, ok := finder.Find(mvcc.LockKey(b.user)); ok && !several[r.ID] {
+		if r, ok := finder.Find(b.at); ok && !several[r.ID] {
 			several[r.ID] = true
 			dropped(r)
 		}

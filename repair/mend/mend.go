@@ -24,6 +24,9 @@ import (
 // AllKeys in Args.Keys means all keys of the store.
 const AllKeys = "all"
 
+// RawKeys in Args.Keys means all raw keys beside transactional data. AllKeys leaves them.
+const RawKeys = "raw"
+
 // Command is the name of the command.
 const Command region.Command = "mend"
 
@@ -80,17 +83,17 @@ type mending struct {
 func (a Args) Plan(e *region.Edits) (bool, error) {
 	m := &mending{Edits: e, args: a, heal: &heal.Healing{Store: e.Store}}
 	if a.single() {
-		err := m.heal.FindBroken(a.Keys, false)
-		if err == nil {
-			err = m.dropBroken()
-		}
-		return m.heal.Broken() > 0, err
+		return m.planKeys()
 	}
 	if err := m.planAll(); err != nil {
 		return false, err
 	}
-	err := m.heal.Complete(m.Change, &m.Batch, m.Options.Now)
-	return len(m.Result.Lines)+m.heal.Broken() > 0 || m.heal.Damaged(), err
+	raw, err := m.dropRaw(nil)
+	if err != nil {
+		return false, err
+	}
+	err = m.heal.Complete(m.Change, &m.Batch, m.Options.Now)
+	return len(m.Result.Lines)+m.heal.Broken() > 0 || m.heal.Damaged() || raw, err
 }
 
 // planAll takes everything unreadable out of the files, and decides about the regions.
@@ -103,7 +106,7 @@ func (m *mending) planAll() (err error) {
 	if m.Before, err = report.LongFingerprint(m.Store); err != nil {
 		return err
 	}
-	if err := m.heal.EmptyBlobs(); err != nil {
+	if err := cmp.Or(m.heal.DropBadStates(), m.heal.EmptyBlobs()); err != nil {
 		return err
 	}
 	if err := cmp.Or(m.look(), m.lostRecords()); err != nil {
@@ -151,6 +154,7 @@ func (m *mending) dropBroken() error {
 			m.MultiStore(r.State.Region.Peers)
 		}
 	})
+	m.Result.Lost = append(m.Result.Lost, problem.Describe(m.heal.BadRecords())...)
 	if m.Result.Locks = m.heal.Locks; lost != nil {
 		m.Result.Lost = append(m.Result.Lost, problem.Describe([]problem.Problem{lost})...)
 	}
@@ -219,7 +223,8 @@ func (m *mending) ask(r scan.Region) {
 		}
 	}
 	m.Problems = append(m.Problems, &problem.OtherReplicas{Store: m.Store.Ident.StoreID, Regions: 1,
-		First: r.ID, Others: r.State.Region.OtherStores(m.Store.Ident.StoreID)})
+		First: r.ID, Others: r.State.Region.OtherStores(m.Store.Ident.StoreID),
+		Keys: len(m.args.Keys) > 0})
 }
 
 // beginAnew lets a region start from its applied state, with an empty raft log.

@@ -26,12 +26,15 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 				"may belong to another store; name the right directory with --wal-dir, " +
 				"--raft-dir, --raft-wal-dir or --titan-dir"})
 	}
+	if p := s.FileOwner(); p != nil {
+		ps = append(ps, p)
+	}
 	return append(ps, s.Damage()...)
 }
 
 // RawProblem returns a problem if the store has raw data of API V1, with or without TTL: they have
 // no versions, so no rewind can bring back older ones. Damaged transactional keys look the same.
-func RawProblem(s *scan.Store) (problem.Problem, error) {
+func RawProblem(s *scan.Store) (*problem.RawData, error) {
 	mode, modeErr := s.RawMode()
 	if modeErr != nil && !base.Unreadable(modeErr) {
 		return nil, modeErr
@@ -44,8 +47,9 @@ func RawProblem(s *scan.Store) (problem.Problem, error) {
 		return nil, err
 	case mode == scan.RawV1TTL && modeErr == nil:
 		version = raftstate.APIV1TTL.String()
-	case keys == 0:
+	case keys == 0 && (mode != scan.RawV1 || modeErr != nil):
 		return nil, nil
 	}
-	return &problem.RawData{Store: s.Ident.StoreID, APIVersion: version, Keys: keys}, nil
+	return &problem.RawData{Store: s.Ident.StoreID, APIVersion: version, Keys: keys,
+		Beside: mode == scan.RawNone || modeErr != nil, Dir: s.Layout.Dir}, nil
 }

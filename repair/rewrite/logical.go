@@ -307,16 +307,17 @@ func (p *pass) countRemovedIn(part *rocks.Part) error {
 func (p *pass) nextRow() error {
 	prefix, _, ok := mvcc.SplitKey(p.in.User())
 	if !ok {
-		return p.w.corrupt(p.in.User(), "not a transactional key")
+		return cmp.Or(p.oddKey(), p.step())
 	}
 	p.begin(prefix)
 	p.last = p.last[:0]
 	p.in.Join(p.row)
-	if p.in.Valid() && !p.inRow() {
-		return p.w.corrupt(p.in.User(), "not a transactional key")
-	}
-	for p.inRow() {
-		if err := p.record(); err != nil {
+	for p.in.Valid() && bytes.HasPrefix(p.in.User(), p.row) {
+		handle := p.record
+		if len(p.in.User()) != len(p.row)+8 {
+			handle = p.oddKey
+		}
+		if err := handle(); err != nil {
 			return err
 		}
 		if err := p.step(); err != nil {
@@ -348,6 +349,9 @@ func (p *pass) record() error {
 		return p.countRemoved(u, p.in.Value())
 	}
 	w, err := p.peek(u, p.in.Value())
+	if err != nil && !seen {
+		return nil // mend has deleted it
+	}
 	if err != nil {
 		return err
 	}
@@ -361,13 +365,16 @@ func (p *pass) record() error {
 	return nil
 }
 
-// inRow tells whether the current record belongs to the current row.
-func (p *pass) inRow() bool {
-	if !p.in.Valid() {
-		return false
+// oddKey handles a record whose key is not transactional. It is an error until mend has deleted it.
+func (p *pass) oddKey() error {
+	if !p.visible() {
+		return nil
 	}
-	u := p.in.User()
-	return len(u) == len(p.row)+8 && bytes.Equal(u[:len(p.row)], p.row)
+	// The deletion may be in a table that the pass leaves out.
+	if _, _, there, err := p.w.store.DB.CF(scan.CFWrite).Get(p.in.User()); !there {
+		return err
+	}
+	return p.w.store.BadRecord("read write record", scan.CFWrite, p.in.User(), scan.ErrNotTxn)
 }
 
 // visible tells whether a reader would find the current record. It must be called for every record,
@@ -412,7 +419,7 @@ func (p *pass) meter() {
 func (p *pass) peek(user, value []byte) (mvcc.Peeked, error) {
 	w, err := mvcc.PeekWrite(value)
 	if err != nil {
-		err = p.w.corrupt(user, err.Error())
+		err = p.w.store.BadRecord("read write record", scan.CFWrite, user, err)
 	}
 	return w, err
 }

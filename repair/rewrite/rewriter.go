@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -196,12 +195,6 @@ func (w *Rewriter) progress(n int64) {
 	}
 }
 
-func (w *Rewriter) corrupt(key []byte, reason string) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: "read write record", Path: w.store.Layout.KVDir,
-		CF:  scan.CFWrite,
-		Key: bytes.Clone(key), Reason: reason, Next: "tikv-repair check " + w.store.Layout.Dir}
-}
-
 // fate is what happens to one physical record of a table or of the WAL. It depends on this record
 // alone, not on newer or older copies.
 type fate uint8
@@ -240,10 +233,8 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 		return recordKept, nil, nil
 	}
 	p, err := mvcc.PeekWrite(value)
-	if err != nil {
-		return recordKept, nil, f.w.corrupt(k.User, err.Error())
-	}
-	if p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
+	// A record that does not decode is hidden: the logical pass refuses a visible one.
+	if err == nil && p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
 		return recordChanged, p.WithoutGCFence(value), nil
 	}
 	return recordKept, nil, nil

@@ -148,6 +148,8 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	}
 	if o.Checksums {
 		steps = []func(context.Context) error{c.marks, c.checksums}
+	} else {
+		steps = append(steps, c.owner)
 	}
 	for _, step := range steps {
 		if err := base.Interrupted(ctx); err != nil {
@@ -299,6 +301,15 @@ func (c *checker) damagedOnce(p *problem.DamagedFile) {
 		c.paths[p.Path] = p
 		c.addLocked(p)
 	}
+}
+
+// owner checks that TiKV can open the files.
+func (c *checker) owner(context.Context) error {
+	if p := c.s.FileOwner(); p != nil {
+		p.Start = true
+		c.add(p)
+	}
+	return nil
 }
 
 // marks checks the files beside the databases: TiKV's panic mark or our fence, and the file

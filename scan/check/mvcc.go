@@ -88,7 +88,7 @@ func (w *shard) next() (prefix []byte, ok bool) {
 			take(p)
 			break
 		}
-		w.badRecord(scan.CFWrite, w.writes.User(), errNotTxn)
+		w.badRecord(scan.CFWrite, w.writes.User(), scan.ErrNotTxn)
 		w.writes.Next()
 	}
 	for w.in(w.defaults) {
@@ -111,10 +111,9 @@ func (w *shard) next() (prefix []byte, ok bool) {
 	return prefix, ok
 }
 
-var errNotTxn = errors.New("the key is not that of a transactional record")
-
 func (w *shard) badRecord(cf string, key []byte, err error) {
-	w.add(&problem.BadRecord{Store: w.c.store(), CF: cf, Key: text.Hex(key), Reason: err.Error()})
+	w.add(&problem.BadRecord{Store: w.c.store(), CF: cf, Key: text.Hex(key), Reason: err.Error(),
+		Dir: w.c.res.Dir})
 }
 
 // versions checks all records of one user key.

@@ -146,7 +146,7 @@ func (c *checker) loadRegions() bool {
 		if err != nil {
 			whole = whole && kind != raftstate.KeyRegionState
 			c.add(&problem.BadRecord{Store: c.store(), CF: scan.CFRaft, Key: text.Hex(key),
-				Reason: err.Error()})
+				Reason: err.Error(), Dir: c.res.Dir})
 			if kind == raftstate.KeyApplyState {
 				applies[id] = nil // it exists, but does not decode
 			}
@@ -175,7 +175,7 @@ func count(p *problem.StrayKeys, key []byte) {
 
 func (c *checker) stray(p *problem.StrayKeys) {
 	if p.Records > 0 {
-		p.Store = c.store()
+		p.Store, p.Dir = c.store(), c.res.Dir
 		c.add(p)
 	}
 }

@@ -3,7 +3,6 @@ package check
 import (
 	"bytes"
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -41,11 +40,11 @@ func (c *checker) rawMode() scan.RawMode {
 // rawVersions checks the versions of an API V2 raw key.
 func (w *shard) rawVersions(ctx context.Context) error {
 	for w.writes.Valid() && mvcc.IsVersion(w.writes.User(), w.key) {
-		w.badRecord(scan.CFWrite, w.writes.User(), errors.New("a write record of a raw key"))
+		w.badRecord(scan.CFWrite, w.writes.User(), scan.ErrRawWrite)
 		w.writes.Next()
 	}
 	if w.locks.Valid() && bytes.Equal(w.locks.User(), w.key) {
-		w.badRecord(scan.CFLock, w.locks.User(), errors.New("a lock of a raw key"))
+		w.badRecord(scan.CFLock, w.locks.User(), scan.ErrRawLock)
 		w.locks.Next()
 	}
 	for ; w.defaults.Valid() && mvcc.IsVersion(w.defaults.User(), w.key); w.defaults.Next() {

@@ -22,6 +22,17 @@ func ParseBytes(text string) ([]byte, error) {
 	return b, nil
 }
 
+// ParseKey is ParseBytes, and also takes a key as text, with tikv-ctl's escapes. A text that only
+// has the digits of hex is hex.
+func ParseKey(text string) ([]byte, error) {
+	t := strings.ToLower(strings.TrimSpace(text))
+	if strings.HasPrefix(t, "[") || strings.HasPrefix(t, "0x") ||
+		strings.Trim(t, "0123456789abcdef") == "" {
+		return ParseBytes(text)
+	}
+	return unescape(text)
+}
+
 func parseList(text string) ([]byte, error) {
 	list, closed := strings.CutSuffix(text[1:], "]")
 	if !closed {

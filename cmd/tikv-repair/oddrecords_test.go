@@ -1,0 +1,189 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// oddT is a time in the middle of the fixture v857-levels.
+const oddT mvcc.TS = 471206504004845581
+
+var (
+	resetOdd = []string{"reset", "--yes", "--safe-point", "1", "--force=most-rows-lost",
+		"--to-ts", oddT.String(), "/data"}
+	advisedMend = regexp.MustCompile(`tikv-repair (mend[^;\n]* /data)`)
+)
+
+// withRecords returns a fixture into which another program has written records.
+func withRecords(t *testing.T, name, dir string, records ...plan.Record) *vfs.MemFS {
+	t.Helper()
+	mem := fixtures.Mem(t, name)
+	if err := many.Put(base.NewMem(mem), dir, records...); err != nil {
+		t.Fatal(err)
+	}
+	return mem
+}
+
+// followAdvice runs the last mend that an output names.
+func followAdvice(t *testing.T, mem *vfs.MemFS, output string) string {
+	t.Helper()
+	all := advisedMend.FindAllStringSubmatch(output, -1)
+	if all == nil {
+		t.Fatalf("no mend is advised:\n%s", output)
+	}
+	out, _ := runOn(t, mem, 0, append(strings.Fields(all[len(all)-1][1]), "--yes")...)
+	return out
+}
+
+func rowsOf(t *testing.T, mem *vfs.MemFS) string {
+	t.Helper()
+	out, _ := runOn(t, mem, 0, "dump", "--at", oddT.String(), "/data")
+	return out
+}
+
+// A record with a good checksum does not decode. check and reset name the mend that deletes it.
+// Then both work, and no row has changed.
+func TestUndecodableRecords(t *testing.T) {
+	t.Parallel()
+	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
+	user, junk := []byte("t\x80odd"), []byte{'P', 1}
+	all := []plan.Record{
+		{CF: "write", Key: []byte("zt\x80\x00\x00\x00\x00\x00\x00\x06F\xF9"), Value: junk},
+		{CF: "lock", Key: mvcc.LockKey(user), Value: []byte{'?'}},
+		{CF: "write", Key: mvcc.DataKey(user, oddT-1), Value: []byte{'?'}},
+		{CF: "write", Key: mvcc.DataKey(user, oddT+1), Value: []byte{'?'}},
+		{CF: "write", Key: mvcc.LockKey(user), Value: junk},
+		{CF: "write", Key: append(mvcc.DataKey(user, oddT), 0), Value: junk},
+		{CF: "lock", Key: []byte("ztodd"), Value: junk},
+	}
+	for _, r := range all[:fixtures.Sample(2, len(all))] {
+		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
+			mem := withRecords(t, "v857-levels", "/data", r)
+			_, advice := runOn(t, mem, 1, "check", "/data")
+			if _, refusal := runOn(t, mem, 2, resetOdd...); !advisedMend.MatchString(refusal) {
+				t.Errorf("reset does not name mend:\n%s", refusal)
+			}
+			if out := followAdvice(t, mem, advice); !strings.Contains(out, text.Hex(r.Key)) {
+				t.Errorf("mend does not name the record:\n%s", out)
+			}
+			runOn(t, mem, 0, resetOdd...)
+			runOn(t, mem, 0, "check", "/data")
+			if rowsOf(t, mem) != want {
+				t.Error("the rows have changed")
+			}
+		})
+	}
+	t.Run("by key, in SSTs", func(t *testing.T) {
+		mem := fixtures.Mem(t, "v857-levels")
+		args := []string{"mend", "--yes", "/data"}
+		for _, r := range all {
+			if _, err := many.AddSST(base.NewMem(mem), "/data", 0, oddT.Time(),
+				[]plan.Record{r}); err != nil {
+				t.Fatal(err)
+			}
+			args = append(args, "--key", text.Hex(r.Key))
+		}
+		runOn(t, mem, 0, args...)
+		runOn(t, mem, 0, resetOdd...)
+		runOn(t, mem, 0, "check", "/data")
+		if rowsOf(t, mem) != want {
+			t.Error("the rows have changed")
+		}
+	})
+}
+
+// recover does not look at single records, so mend must not send the operator there.
+func TestUndecodableRecordOnOneReplica(t *testing.T) {
+	t.Parallel()
+	mem := withRecords(t, "multi3-lost2", "/store0",
+		plan.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
+	mend := []string{"mend", "--yes", "--key", "all", "/store0"}
+	if _, advice := runOn(t, mem, 1, mend...); strings.Contains(advice, "recover") {
+		t.Error(advice)
+	}
+	out, _ := runOn(t, mem, 0, append(mend, "--other-store", "/store1", "--other-store",
+		"/store2")...)
+	contains(t, out, "delete this replica")
+	runOn(t, mem, 0, "check", "/store0")
+}
+
+func TestUndecodableRawValues(t *testing.T) {
+	t.Parallel()
+	for name, key := range map[string][]byte{"raw-v1ttl": []byte("zodd"),
+		"raw-v2": mvcc.DataKey([]byte("r\x00\x00\x00odd"), 7)} {
+		mem := withRecords(t, name, "/data", plan.Record{CF: "default", Key: key, Value: []byte{1}})
+		_, advice := runOn(t, mem, 1, "check", "/data")
+		followAdvice(t, mem, advice)
+		runOn(t, mem, 0, "check", "/data")
+	}
+}
+
+// A record of a region that does not decode is a lost record: other stores give the region back.
+func TestUndecodableRegionRecords(t *testing.T) {
+	t.Parallel()
+	keys := [][]byte{raftstate.RegionStateKey(8), raftstate.ApplyStateKey(8),
+		raftstate.SnapshotRaftStateKey(8)}
+	commands := [][]string{{"recover", "--yes", "/store0", "/store1", "/store2"},
+		{"mend", "--yes", "--other-replicas=whole", "/store0"}}
+	for _, key := range keys[:fixtures.Sample(1, len(keys))] {
+		for _, command := range commands {
+			mem := withRecords(t, "multi3-lost2", "/store0",
+				plan.Record{CF: "raft", Key: key, Value: []byte{0xFF}})
+			_, advice := runOn(t, mem, 1, "check", "--quick", "/store0")
+			contains(t, advice, "tikv-repair mend /store0")
+			runOn(t, mem, 0, command...)
+			runOn(t, mem, 0, "check", "--quick", "/store0", "/store1", "/store2")
+		}
+	}
+}
+
+// A RawKV client has written once into a store with transactions.
+func TestStrayRawKey(t *testing.T) {
+	t.Parallel()
+	raw := plan.Record{CF: "default", Key: []byte("zcfg"), Value: []byte("v")}
+	there := func(mem *vfs.MemFS) bool {
+		s, err := scan.Open(base.NewMem(mem), "/data", scan.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		_, _, found, err := s.DB.CF(raw.CF).Get(raw.Key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return found
+	}
+	mem := withRecords(t, "v857-levels", "/data", raw)
+	_, refusal := runOn(t, mem, 1, resetOdd...)
+	runOn(t, mem, 0, append(resetOdd, "--force=raw-data")...)
+	runOn(t, mem, 0, "mend", "--yes", "--key", "all", "/data")
+	if !there(mem) {
+		t.Error("the raw key is gone")
+	}
+	followAdvice(t, mem, refusal) // the key is in an SST now
+	if there(mem) {
+		t.Error("the raw key is still there")
+	}
+	runOn(t, mem, 0, resetOdd...)
+
+	mem = withRecords(t, "v857-levels", "/data", raw)
+	if runOn(t, mem, 0, "mend", "--yes", "--key", "cfg", "/data"); there(mem) {
+		t.Error("the named key is still there")
+	}
+	if out, _ := runOn(t, fixtures.Mem(t, "raw-v1"), 0, "mend", "--yes", "--key", "raw",
+		"/data"); !strings.Contains(out, "Nothing to do") {
+		t.Errorf("a store with only raw data:\n%s", out)
+	}
+}

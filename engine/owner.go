@@ -1,0 +1,136 @@
+package engine
+
+import (
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Closed are the files of a store that its owner cannot open as TiKV does.
+type Closed struct {
+	Owner base.Owner
+	// Unsure: root owns the key-value database, and Owner only the data directory. TiKV may run as
+	// root.
+	Unsure bool
+	Files  []string
+	// Roots are the parts of the store that have these files.
+	Roots []string
+	// Modes: some of the files lack permissions for their own owner.
+	Modes bool
+}
+
+// FindClosed returns the files that TiKV cannot open if it runs as the owner of the store; nil if
+// there are none. TiKV creates the directory of the key-value database, so its owner counts. Access
+// control lists are not read.
+func FindClosed(fs base.FS, l *Layout) *Closed {
+	f := &closedFinder{fs: fs}
+	for _, dir := range []string{l.Dir, l.KVDir} {
+		st, err := fs.Stat(dir)
+		if err != nil {
+			return nil
+		}
+		o, _ := base.OwnerOf(st)
+		if o.GID != 0 {
+			f.groups = append(f.groups, strconv.Itoa(o.GID))
+		}
+		if f.Unsure = o.UID == 0; !f.Unsure {
+			f.Owner = o
+		}
+	}
+	if f.Owner.UID == 0 {
+		return nil
+	}
+	if u, err := user.LookupId(strconv.Itoa(f.Owner.UID)); err == nil {
+		groups, _ := u.GroupIds() // without them, too many files are named
+		f.groups = append(f.groups, groups...)
+	}
+	var roots []string
+	names, _ := list(fs, l.Dir) // who opens the store reports this error
+	for _, n := range names {
+		if n == "LOCK" || n == LastConfig || strings.HasSuffix(n, ".info") ||
+			strings.HasSuffix(n, ".dict") {
+			roots = append(roots, fs.PathJoin(l.Dir, n))
+		}
+	}
+	roots = append(roots, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir, l.SpillDir,
+		l.SnapDir, l.ImportDir)
+	if f.seen = map[string]bool{"": true}; f.closed(l.Dir) {
+		f.Roots = append(f.Roots, l.Dir)
+	}
+	for _, root := range roots {
+		before := len(f.Files)
+		if f.walk(root); len(f.Files) > before {
+			f.Roots = append(f.Roots, root)
+		}
+	}
+	if len(f.Files) == 0 {
+		return nil
+	}
+	return &f.Closed
+}
+
+type closedFinder struct {
+	Closed
+	fs     base.FS
+	groups []string
+	seen   map[string]bool
+}
+
+// notOpened are directories in which other programs keep files that TiKV never opens.
+var notOpened = []string{"lost+found", "lost"}
+
+func (f *closedFinder) walk(path string) {
+	if f.seen[path] {
+		return
+	}
+	f.seen[path] = true
+	if f.closed(path); !isDir(f.fs, path) {
+		return
+	}
+	names, _ := list(f.fs, path) // a directory that cannot be listed is closed
+	for _, n := range names {
+		if !slices.Contains(notOpened, n) {
+			f.walk(f.fs.PathJoin(path, n))
+		}
+	}
+}
+
+// closed notes a file if the owner of the store lacks a permission for it.
+func (f *closedFinder) closed(path string) bool {
+	st, err := f.fs.Stat(path)
+	if err != nil {
+		return false
+	}
+	o, _ := base.OwnerOf(st)
+	mode, need := st.Mode().Perm(), permissionsFor(f.fs.PathBase(path), st.IsDir())
+	have := mode
+	switch {
+	case o.UID == f.Owner.UID:
+		have >>= 6
+	case slices.Contains(f.groups, strconv.Itoa(o.GID)):
+		have >>= 3
+	}
+	if have&need == need {
+		return false
+	}
+	f.Files, f.Modes = append(f.Files, path), f.Modes || mode>>6&need != need
+	return true
+}
+
+// permissionsFor returns the permissions that TiKV needs. It writes locks and logs in place, and
+// replaces other files.
+func permissionsFor(name string, dir bool) os.FileMode {
+	const read, write, enter = 4, 2, 1
+	switch _, suffix, _ := strings.Cut(name, "."); {
+	case dir:
+		return read | write | enter
+	case name == "LOCK" || name == "file.dict" || suffix == "info" || suffix == "rewrite" ||
+		strings.HasPrefix(suffix, "raftlog"):
+		return read | write
+	}
+	return read
+}

@@ -1,0 +1,210 @@
+package heal
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// keyRange is a half-open range of database keys.
+type keyRange struct {
+	lower, upper []byte
+	single       bool // one key, not a whole row
+}
+
+var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPrefix + 1}}
+
+// rangesOf returns the records of keys in upper-case hex; all data if there are no keys. A key
+// stands for all versions of a user key. It is also taken as it is, because a key that does not
+// decode has no user key.
+func rangesOf(keys []string) (out []keyRange, err error) {
+	if len(keys) == 0 {
+		return []keyRange{allData}, nil
+	}
+	for _, k := range keys {
+		key, err := hex.DecodeString(k)
+		if err != nil {
+			return nil, err
+		}
+		row := keyRange{lower: mvcc.LockKey(key), upper: mvcc.LockKey(key)}
+		row.upper[len(row.upper)-1]++ // the marker of the last group is below 0xFF
+		out = append(out, row)
+		for _, db := range [][]byte{key, append([]byte{mvcc.DataPrefix}, key...)} {
+			if len(db) > 0 && db[0] == mvcc.DataPrefix {
+				out = append(out, keyRange{db, append(bytes.Clone(db), 0), true})
+			}
+		}
+	}
+	return out, nil
+}
+
+// deleteWhere deletes the records of a range for which pick is true from the store's view. pick
+// gets a function that reads the value.
+func (h *Healing) deleteWhere(cf string, in keyRange,
+	pick func(key []byte, value func() ([]byte, error)) (bool, error)) error {
+	const batch = 1 << 16 // keys in memory
+	for from := in.lower; from != nil; {
+		v, err := h.Store.DB.CF(cf).NewStream(from, in.upper, nil)
+		if err != nil {
+			return err
+		}
+		value := func() ([]byte, error) { return h.Store.Value(cf, v.Kind(), v.User(), v.Value()) }
+		var keys [][]byte
+		from = nil
+		for ok := v.First(); ok && err == nil; ok = v.Next() {
+			if len(keys) == batch {
+				from = bytes.Clone(v.User())
+				break
+			}
+			var picked bool
+			if picked, err = pick(v.User(), value); picked {
+				keys = append(keys, bytes.Clone(v.User()))
+			}
+		}
+		if err = errors.Join(err, v.Err(), v.Close()); err == nil {
+			err = h.delete(cf, keys)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Healing) delete(cf string, keys [][]byte) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	ov := h.Store.DB.NewOverlay()
+	defer ov.Close()
+	for _, key := range keys {
+		if err := ov.Add(cf, ikey.KindDelete, key, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rawMode returns the form of the store's raw data. If damage hides it, the store counts as one
+// with transactions only if it has such records.
+func (h *Healing) rawMode() (scan.RawMode, error) {
+	mode, err := h.Store.RawMode()
+	if !base.Unreadable(err) {
+		return mode, err
+	}
+	if cf := h.Store.DB.CF(scan.CFWrite); len(cf.Files()) > 0 || cf.Log().Len() > 0 {
+		return scan.RawNone, nil
+	}
+	return scan.RawV1, nil
+}
+
+// dropUndecodable deletes the records of a range that do not decode. It does so at once, because
+// locks cannot be decided beside them.
+func (h *Healing) dropUndecodable(in keyRange, found func(broken)) error {
+	mode, err := h.rawMode()
+	for _, cf := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
+		if err != nil || cf == scan.CFDefault && mode != scan.RawV2 && mode != scan.RawV1TTL {
+			break // other values have no format
+		}
+		err = h.deleteWhere(cf, in, func(key []byte, value func() ([]byte, error)) (bool, error) {
+			v, err := value()
+			if err != nil {
+				return false, ignoreDamage(err)
+			}
+			why := mode.Undecodable(cf, key, v)
+			if why != nil {
+				found(broken{at: bytes.Clone(key), bad: &problem.BadRecord{Dir: h.Store.Layout.Dir,
+					Store: h.Store.Ident.StoreID, CF: cf, Key: text.Hex(key), Reason: why.Error()}})
+			}
+			return why != nil, nil
+		})
+	}
+	return err
+}
+
+// BadRecords returns the first records that were deleted because they do not decode.
+func (h *Healing) BadRecords() (out []problem.Problem) {
+	const most = 20
+	n := 0
+	for _, b := range h.broken {
+		if b.bad == nil {
+			continue
+		}
+		if n++; n <= most {
+			shown := *b.bad
+			out = append(out, &shown)
+		}
+	}
+	if n > most {
+		out[most-1].(*problem.BadRecord).Reason += "; and " +
+			text.Plural(n-most, "more record", "more records")
+	}
+	return out
+}
+
+// DropRaw deletes raw keys that are beside transactional data: the given ones, in upper-case hex,
+// or all. dropped is called for each region that loses some. The result is nil if there are none.
+func (h *Healing) DropRaw(keys []string, dropped func(scan.Region)) (*problem.StrayKeys, error) {
+	ranges, err := rangesOf(keys)
+	if err != nil {
+		return nil, err
+	}
+	mode, err := h.rawMode()
+	if err != nil || !mode.Versioned() {
+		return nil, err
+	}
+	defer progress.Begin(h.Store.FS, "looking for raw keys").End()
+	p := &problem.StrayKeys{Store: h.Store.Ident.StoreID, CF: scan.CFDefault,
+		Dir: h.Store.Layout.Dir}
+	finder, last := h.Store.RegionFinder(), uint64(0)
+	pick := func(key []byte, _ func() ([]byte, error)) (bool, error) {
+		if !mode.IsStrayRaw(key) {
+			return false, nil
+		}
+		if p.Records++; p.Records == 1 {
+			p.First = text.Hex(key)
+		}
+		if r, ok := finder.Find(key); ok && r.ID != last {
+			last = r.ID
+			dropped(r)
+		}
+		return true, nil
+	}
+	for _, in := range ranges {
+		if err := h.deleteWhere(scan.CFDefault, in, pick); err != nil {
+			return nil, err
+		}
+	}
+	if p.Records == 0 {
+		return nil, nil
+	}
+	return p, nil
+}
+
+// findBadStates finds the records of regions that do not decode. They count as lost.
+func (h *Healing) findBadStates() error {
+	cf := h.Store.DB.CF(scan.CFRaft)
+	v, err := cf.NewStream(nil, nil, nil)
+	if err != nil {
+		return err
+	}
+	for ok := v.First(); ok; ok = v.Next() {
+		if why := scan.UndecodableState(v.User(), v.Value()); why != nil {
+			key := bytes.Clone(v.User())
+			cf.NoteGap(key, &base.Error{Class: base.ErrCorrupt, Err: why})
+			h.badStates = append(h.badStates, key)
+		}
+	}
+	return errors.Join(v.Err(), v.Close())
+}
+
+// DropBadStates deletes the records of regions that do not decode.
+func (h *Healing) DropBadStates() error { return h.delete(scan.CFRaft, h.badStates) }

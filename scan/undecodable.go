@@ -1,0 +1,93 @@
+package scan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The reasons why TiKV cannot use a record although its value may decode.
+var (
+	ErrNotTxn   = errors.New("the key is not that of a transactional record")
+	ErrRawWrite = errors.New("a write record of a raw key")
+	ErrRawLock  = errors.New("a lock of a raw key")
+)
+
+// Undecodable returns why TiKV cannot use a record with a data key; nil if it can. A raw key beside
+// transactional data is no such record: see IsStrayRaw.
+func (m RawMode) Undecodable(cf string, key, value []byte) (err error) {
+	prefix, _, versioned := mvcc.SplitKey(key)
+	switch {
+	case !m.Versioned():
+		if m == RawV1TTL && cf == CFDefault {
+			_, _, err = mvcc.ParseRawV1TTL(value)
+		}
+	case cf == CFLock:
+		if _, err = mvcc.UserKey(key); err != nil {
+			return err
+		}
+		if m == RawV2 && mvcc.IsRawV2Prefix(key) {
+			return ErrRawLock
+		}
+		_, _, err = mvcc.ParseLocks(value)
+	case cf == CFWrite && !versioned:
+		return ErrNotTxn
+	case cf == CFWrite && m == RawV2 && mvcc.IsRawV2Prefix(prefix):
+		return ErrRawWrite
+	case cf == CFWrite:
+		_, err = mvcc.PeekWrite(value)
+	case versioned && m == RawV2 && mvcc.IsRawV2Prefix(prefix):
+		_, _, _, err = mvcc.ParseRawV2(value)
+	}
+	return err
+}
+
+// IsStrayRaw tells whether a data key of the default column family has no timestamp, although the
+// store has versions. A RawKV client of API V1 writes such keys.
+func (m RawMode) IsStrayRaw(key []byte) bool {
+	_, _, versioned := mvcc.SplitKey(key)
+	return m.Versioned() && !versioned
+}
+
+// UndecodableState returns why TiKV cannot use a record of the raft column family; nil if it can,
+// or if it does not read the record.
+func UndecodableState(key, value []byte) (err error) {
+	switch kind, id, _, ok := raftstate.ParseLocalKey(key); {
+	case !ok:
+	case kind == raftstate.KeyRegionState:
+		var r raftstate.RegionLocalState
+		if r, err = raftstate.ParseRegionLocalState(value); err == nil && r.Region.ID != id {
+			err = fmt.Errorf("the region state under id %d is that of region %d", id, r.Region.ID)
+		}
+	case kind == raftstate.KeyApplyState:
+		_, err = raftstate.ParseRaftApplyState(value)
+	case kind == raftstate.KeySnapshotRaftState:
+		_, err = raftstate.ParseRaftLocalState(value)
+	}
+	return err
+}
+
+// BadRecord returns the error for a record with a data key that does not decode.
+func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
+	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
+		Key: bytes.Clone(key), Err: err,
+		Next: "to delete all records that do not decode: tikv-repair mend --key all " +
+			text.Quoted(s.Layout.Dir)}
+}
+
+// badRegionState returns the error for a region state that does not decode. If damage is skipped,
+// the state counts as lost, and the result is nil.
+func (s *Store) badRegionState(id uint64, err error) error {
+	err = &base.Error{Class: base.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
+		CF: CFRaft, Region: id, Err: err, Next: "tikv-repair mend " + text.Quoted(s.Layout.Dir)}
+	if !s.o.SkipDamage {
+		return err
+	}
+	s.DB.CF(CFRaft).NoteGap(raftstate.RegionStateKey(id), err)
+	return nil
+}
