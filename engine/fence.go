@@ -2,9 +2,12 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
@@ -31,7 +34,9 @@ type Fence struct {
 // ReadFence reads the panic_mark_file of a data directory. It returns (nil, nil) if there is none.
 func ReadFence(fs base.FS, dir string) (*Fence, error) {
 	name := fs.PathJoin(dir, PanicMark)
-	if ok, err := base.Exists(fs, name); err != nil || !ok {
+	if ok, err := base.Exists(fs, name); errors.Is(err, syscall.ENOTDIR) {
+		return nil, cmp.Or(checkStore(fs, dir, true), err)
+	} else if err != nil || !ok {
 		return nil, err
 	}
 	b, err := base.ReadFile(fs, name)

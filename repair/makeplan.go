@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -221,10 +222,14 @@ func (t *together) unreadable(dir, id string, err error) error {
 		return err
 	}
 	if strings.Contains(base.Next(err), "--raft-lost") && t.o.Plan.ToTS == 0 {
+		elsewhere := "name it with --raft-dir"
+		if len(t.dirs) > 1 { // that flag is for one store
+			elsewhere = "link it: ln -s RAFT-DIR " + text.Quoted(t.fs.PathJoin(dir, "raft-engine"))
+		}
 		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir,
 			Reason: "the store has no raft directory", Err: err,
-			Next: "mount it, or name it with --raft-dir; if it is lost for good: the same " +
-				"command with --raft-lost"}
+			Next: "mount it, or " + elsewhere + "; if it is lost for good: the same command " +
+				"with --raft-lost"}
 	}
 	next := "tikv-repair mend " + dir + "; or continue with the other stores alone"
 	// Another step is better than mend: to mount a directory, or to restore a file.

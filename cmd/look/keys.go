@@ -43,6 +43,7 @@ type oneKey struct {
 	user, db      string
 	table, handle int64
 	flags         *pflag.FlagSet
+	text          bool // --key may be text
 }
 
 func (k *oneKey) addFlags(f *pflag.FlagSet) {
@@ -73,6 +74,12 @@ func (k *oneKey) check() error {
 // of returns the user key. It needs the store to decode a database key.
 func (k *oneKey) of(s *scan.Store) ([]byte, error) {
 	switch {
+	case k.user != "" && k.text:
+		user, err := show.ParseKey(k.user)
+		if err != nil {
+			return nil, console.Usagef("--key: %v", err)
+		}
+		return user, nil
 	case k.user != "":
 		return userKey("key", k.user)
 	case k.db == "":
@@ -127,7 +134,7 @@ func (a *App) schemaOrKeys(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS, 
 	} else if len(patterns) > 0 {
 		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
 	} else if c, _, _, err = snapshot(cmd, stores, t); err != nil &&
-		!errors.Is(err, base.ErrPartial) {
+		!errors.Is(err, export.ErrNoSchema) {
 		return nil, nil, nil, err
 	}
 	c.Lower, c.Upper = k.lower, k.upper

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *App) mvccCmd() *cobra.Command {
-	var k oneKey
+	k := oneKey{text: true}
 	cmd := console.Command("mvcc", func(_ *cobra.Command, args []string) error {
 		return a.mvcc(args[0], &k)
 	})

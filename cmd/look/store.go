@@ -88,9 +88,11 @@ func (a *App) OneStore(dirs []string) error {
 	if len(dirs) <= 1 || !a.Overridden() {
 		return nil
 	}
-	return console.Usagef("--wal-dir, --raft-dir, --raft-wal-dir and --titan-dir are for one "+
-		"store, not %d",
-		len(dirs))
+	return &base.Error{Class: base.ErrUsage, Op: "usage",
+		Reason: fmt.Sprintf("--wal-dir, --raft-dir, --raft-wal-dir and --titan-dir are for one "+
+			"store, not %d", len(dirs)),
+		Next: "link each directory to its usual place with ln -s, or take the stores one by one: " +
+			"collect and apply have these flags"}
 }
 
 // ScanOptions are the options of an opened store.

@@ -17,6 +17,9 @@ import (
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
 	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
+		if err := a.OneStore(args); err != nil {
+			return err
+		}
 		return a.together(cmd, "recover", args, &o)
 	})
 	cmd.Aliases = []string{dropPeers}
@@ -26,6 +29,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
 	o.addAsk(f)
+	a.StoreFlags(f)
 	return cmd
 }
 

@@ -26,6 +26,7 @@ type Store struct {
 	RaftEngine bool
 	Blobs      bool // there are files *.blob
 	APIV2      bool
+	OnlyTiDB   bool     // all data keys begin with m or t
 	Last       Settings // last_tikv.toml
 	MovedFrom  string   // the data directory of the last start, if it is another one
 }

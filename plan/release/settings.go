@@ -106,9 +106,17 @@ func (c *settingsCase) defaults() {
 	}
 	api := map[bool]string{true: "2", false: "1"}
 	// src/server/raft_server.rs check_api_version.
-	c.need("storage.api-version", api[c.s.APIV2], "1",
-		"it does not start if the store has other data than TiDB's", false)
+	if !c.s.OnlyTiDB || c.apiV2() && !(since{"v6.1.0"}).has(c.v) {
+		c.need("storage.api-version", api[c.s.APIV2], "1",
+			"it does not start if the store has other data than TiDB's", false)
+	}
+	if c.apiV2() && (c.s.APIV2 || c.s.OnlyTiDB) { // src/storage/config.rs validate
+		c.need("storage.enable-ttl", "true", "false", "it does not start: API V2 needs TTL", false)
+	}
 }
+
+// apiV2 tells whether the release will start with API V2.
+func (c *settingsCase) apiV2() bool { return c.config.Values["storage.api-version"] == "2" }
 
 // compared checks the settings that TiKV compares with last_tikv.toml (tikv/tikv src/config/mod.rs
 // check_critical_cfg_with).
@@ -148,7 +156,7 @@ func (c *settingsCase) compared() {
 		}
 		check("raft-engine.dir", below(last, "raft-engine.dir", "raft-engine"), is)
 	}
-	if !c.s.APIV2 {
+	if !c.s.APIV2 && !c.apiV2() {
 		ttl := last["storage.enable-ttl"]
 		if ttl == "" {
 			ttl = "false"

@@ -119,15 +119,19 @@ func compareNames(a, b *Table) int {
 	return cmp.Or(cmp.Compare(a.Name(), b.Name()), cmp.Compare(a.Info.ID, b.Info.ID))
 }
 
+// ErrNoSchema is the error if none of the stores has the keys of TiDB's schema.
+var ErrNoSchema error = &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
+	Reason: "no directory has the region with the schema of all tables",
+	Next: "give the directories of more stores; if the region is lost, give CREATE TABLE " +
+		"statements with --schema FILE, or print keys and values: tikv-repair dump --format " +
+		"jsonl --at T DIR"}
+
 // schema calls fn for each key of a range of the schema.
 func (c *Cluster) schema(ctx context.Context, bounds func() (lower, upper []byte),
 	fn func(key, value []byte, err error)) error {
 	lower, upper := bounds()
 	if _, gaps := c.chunks(c.key(lower), c.key(upper), 1<<62); len(gaps) > 0 {
-		return &base.Error{Class: base.ErrPartial, Op: "read the schema",
-			Reason: "no directory has the region with the schema of all tables",
-			Next: "give the directories of more stores; or print keys and values: " +
-				"tikv-repair dump --format jsonl --at T DIR"}
+		return ErrNoSchema
 	}
 	return c.read(ctx, lower, upper, func(key, value []byte, err error) error {
 		fn(key, value, err)

@@ -110,6 +110,7 @@ func (c *checker) release(ctx context.Context) error {
 		APIV2: c.s.Ident.APIVersion == raftstate.APIV2, Last: last,
 		MovedFrom: c.s.Layout.MovedFrom}
 	if c.s.DB != nil {
+		s.OnlyTiDB = c.onlyTiDB()
 		if line := c.s.Line().Dialect; line != "unknown" {
 			s.Line = line
 		}
@@ -127,6 +128,23 @@ func (c *checker) release(ctx context.Context) error {
 		c.skip(u)
 	}
 	return nil
+}
+
+// onlyTiDB tells whether the store is known to have no data keys but TiDB's. Then TiKV can change
+// its API version.
+func (c *checker) onlyTiDB() bool {
+	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+		for _, other := range [][2]string{{"z", "zm"}, {"zn", "zt"}, {"zu", "{"}} {
+			v, err := c.s.DB.CF(cf).NewStream([]byte(other[0]), []byte(other[1]), nil)
+			if err != nil {
+				return false
+			}
+			if there := v.First(); v.Close() != nil || there {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // tableFormats reads the footers of all tables. A table that cannot be read is reported already.
