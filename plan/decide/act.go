@@ -128,6 +128,7 @@ func (pl *planner) rewrite(g *group) {
 		rp.Decision = plan.DecisionWait
 	}
 	pl.noteStale(&rp, g, x)
+	pl.noteOverrun(g)
 	for _, p := range kept {
 		rp.KeptStores = append(rp.KeptStores, p.StoreID)
 		a := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,

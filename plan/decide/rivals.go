@@ -156,7 +156,7 @@ func (pl *planner) markWentOn(claims []claim) {
 	}
 	for i := range claims {
 		c := &claims[i]
-		if !c.best || !went[c.p.StoreID] {
+		if !c.best || c.made || !went[c.p.StoreID] {
 			continue
 		}
 		// A region that only this side knows comes from one of its splits.
@@ -165,6 +165,14 @@ func (pl *planner) markWentOn(claims []claim) {
 			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {
 				return without[[2]uint64{c.p.StoreID, q.StoreID}]
 			})
+	}
+}
+
+// noteOverrun notes a kept copy that loses keys to a side that has gone on without it.
+func (pl *planner) noteOverrun(g *group) {
+	if !g.keeps.wentOn && slices.ContainsFunc(pl.winnersOf(g.outcome.span(g.best)),
+		func(x piece) bool { return x.claim != nil && x.wentOn && x.p.StoreID != g.best.StoreID }) {
+		pl.oldCopies[g.best.StoreID] = append(pl.oldCopies[g.best.StoreID], g.id)
 	}
 }
 
@@ -231,7 +239,7 @@ func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 		if at := min(firstOther(w, p), firstOther(p, w)); at <= index {
 			// Two leaders of one term have written the same first entry, and perhaps more.
 			term, _ := p.TermAt(at)
-			for same := true; same && at > p.Truncated.Index; same = termIs(p, at, term) {
+			for termIs(w, at, term) && termIs(p, at, term) && at > p.Truncated.Index {
 				at--
 			}
 			return parted(w, p, at), true
@@ -265,7 +273,8 @@ func termIs(p *plan.PeerReport, index, term uint64) bool {
 func firstOther(a, b *plan.PeerReport) uint64 {
 	for _, g := range a.Log {
 		theirs, whole := writesIn(b, g.First, g.Last)
-		if !sameLog(a, b, g.First) || whole && g.Write != nil && !within(*g.Write, theirs) {
+		if !sameLog(a, b, g.First) ||
+			whole && g.Write != nil && sameLog(a, b, g.Last) && !within(*g.Write, theirs) {
 			return g.First
 		}
 	}

@@ -18,13 +18,15 @@ func (c *simCluster) planFor(in plan.Input, opt plan.Options) (*plan.Plan, []pro
 			return p, problems
 		}
 		for _, q := range p.Questions {
-			in.Answers = append(in.Answers, c.answer(in, &q))
+			for _, store := range q.Stores {
+				in.Answers = append(in.Answers, c.answer(in, &q, store))
+			}
 		}
 	}
 }
 
-func (c *simCluster) answer(in plan.Input, q *plan.Question) *plan.Answer {
-	a := &plan.Answer{StoreID: q.Stores[0], Question: q.ID, RegionID: q.RegionID, Here: true}
+func (c *simCluster) answer(in plan.Input, q *plan.Question, store uint64) *plan.Answer {
+	a := &plan.Answer{StoreID: store, Question: q.ID, RegionID: q.RegionID, Here: true}
 	for _, s := range in.Stores {
 		if s.StoreID == a.StoreID {
 			a.Fingerprint = s.Fingerprint
@@ -32,6 +34,14 @@ func (c *simCluster) answer(in plan.Input, q *plan.Question) *plan.Answer {
 	}
 	p := c.store(a.StoreID).peer(q.RegionID)
 	switch q.Kind {
+	case plan.AskHeld:
+		for k := simSpanOf(q.Spans[0].Start, q.Spans[0].End); k.lo < k.hi; k.lo++ {
+			if v := c.store(store).data[k.lo]; v != nil {
+				a.Held = append(a.Held, plan.Held{Rows: 1, Last: v.write.ts, Span: plan.Span{
+					Start: raftstate.Key{'a' + byte(k.lo)}, End: raftstate.Key{'b' + byte(k.lo)}}})
+			}
+		}
+		return a
 	case plan.AskSums:
 		a.Sums = c.sums(p, q)
 		return a

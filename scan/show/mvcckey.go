@@ -181,7 +181,7 @@ func ParseDBKey(text string) ([]byte, error) {
 // ParseUserKey returns the user key of a key as TiKV, PD and TiDB print it. The key is raw or
 // encoded as in the database, there also with a timestamp. A raw key can look like an encoded one.
 func ParseUserKey(text string) ([]byte, error) {
-	b, err := ParseKey(text)
+	b, err := ParseDBKey(text)
 	if err != nil {
 		return nil, err
 	}
