@@ -38,8 +38,8 @@ func (a *App) mvcc(dir string, k *oneKey) error {
 	r, err := show.Key(s, user)
 	if err == nil && r.Empty() && k.user != "" {
 		// TiKV and PD also print encoded keys. A raw key can look like one, so it is tried first.
-		if user, err = show.ParseUserKey(k.user); err == nil {
-			r, err = show.Key(s, user)
+		if decoded, notEncoded := show.ParseUserKey(k.user); notEncoded == nil {
+			r, err = show.Key(s, decoded)
 		}
 	}
 	if err != nil {

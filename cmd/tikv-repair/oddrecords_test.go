@@ -176,10 +176,11 @@ func TestStrayRawKey(t *testing.T) {
 	if there(mem) {
 		t.Error("the raw key is still there")
 	}
+	runOn(t, mem, 0, "discard", "--yes", "/data") // the clock stands still, so the id would repeat
 	runOn(t, mem, 0, resetOdd...)
 
 	mem = withRecords(t, "v857-levels", "/data", raw)
-	if runOn(t, mem, 0, "mend", "--yes", "--key", "cfg", "/data"); there(mem) {
+	if runOn(t, mem, 0, "mend", "--yes", "--key", "636667", "/data"); there(mem) {
 		t.Error("the named key is still there")
 	}
 	if out, _ := runOn(t, fixtures.Mem(t, "raw-v1"), 0, "mend", "--yes", "--key", "raw",
