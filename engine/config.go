@@ -51,8 +51,9 @@ type Config struct {
 
 // DBConfig is [rocksdb] or [raftdb].
 type DBConfig struct {
-	WALDir string              // wal-dir; empty: the database's directory
-	CFs    map[string]CFConfig // by column family name: default, lock, write, raft
+	WALDir     string              // wal-dir; empty: the database's directory
+	InfoLogDir string              // info-log-dir; empty: the data directory
+	CFs        map[string]CFConfig // by column family name: default, lock, write, raft
 }
 
 // CFConfig is one column family's part, e.g. [rocksdb.writecf]. Sizes are bytes.
@@ -211,7 +212,8 @@ func (t tomlTree) size(path string, otherwise uint64) uint64 {
 }
 
 func (t tomlTree) db(name string, cfs ...string) DBConfig {
-	d := DBConfig{WALDir: t.str(name + ".wal-dir"), CFs: map[string]CFConfig{}}
+	d := DBConfig{WALDir: t.str(name + ".wal-dir"), InfoLogDir: t.str(name + ".info-log-dir"),
+		CFs: map[string]CFConfig{}}
 	for _, cf := range cfs {
 		p := name + "." + cf + "cf."
 		d.CFs[cf] = CFConfig{

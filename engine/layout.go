@@ -21,6 +21,8 @@ type Overrides struct {
 	RaftDir    string // raft-engine's directory or the raft RocksDB's
 	RaftWALDir string // WAL of the raft RocksDB
 	TitanDir   string
+	// Config is TiKV's configuration file. Its info-log-dir comes before that of last_tikv.toml.
+	Config string
 	// RaftLost accepts a store without raft data.
 	RaftLost bool
 	// NoRaft is for callers that only read rows: raft data that is missing, or not where it should
@@ -59,6 +61,8 @@ type Layout struct {
 
 	SnapDir   string // may not exist
 	ImportDir string // may not exist
+
+	InfoLog, RaftInfoLog InfoLog
 
 	// the data directory according to last_tikv.toml; "" if it is still the same
 	MovedFrom string
@@ -119,7 +123,7 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	d := &discovery{fs: fs, l: l, o: o}
 	d.origin()
 	steps := []func() error{d.encryption, d.names, d.titanDir, d.raftStore, d.kvOptions,
-		d.walDirs, d.titan}
+		d.walDirs, d.titan, d.infoLogs}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, err

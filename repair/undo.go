@@ -154,6 +154,16 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o BackupOptions) err
 	if err := t.Plan(&p); err != nil {
 		return err
 	}
+	differs := &base.Error{Class: base.ErrPartial, Op: "undo", Path: l.Dir,
+		Reason: fmt.Sprintf("the store can be read, but differs from the store before repair "+
+			"%s; it is still fenced", t.J.PlanID),
+		Next: "tikv-repair inspect " + l.Dir}
+	if p.Listing != "" {
+		if got, err := commit.Listing(fs, l); err != nil || got == p.Listing {
+			return err
+		}
+		return differs
+	}
 	so := scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive, Memory: o.Memory}
 	open := func() (*scan.Store, error) {
 		if p.Command != commandMend && !p.Damaged {
@@ -161,6 +171,7 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o BackupOptions) err
 		}
 		// The store has its damage again.
 		return commit.OpenDamaged(so, func(so scan.Options) (*scan.Store, error) {
+			so.Search = false // the repair has found nothing
 			return scan.OpenLocked(fs, l, so)
 		})
 	}
@@ -176,10 +187,7 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o BackupOptions) err
 	if got, err := report.LongFingerprint(s); err != nil {
 		return err
 	} else if got != p.Fingerprint {
-		return &base.Error{Class: base.ErrPartial, Op: "undo", Path: l.Dir,
-			Reason: fmt.Sprintf("the store can be read, but differs from the store before repair "+
-				"%s; it is still fenced", t.J.PlanID),
-			Next: "tikv-repair inspect " + l.Dir}
+		return differs
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 // that writes refuses if data would be lost, unless the user accepts the problem by name.
 func (s *Store) Damage() []problem.Problem {
 	id := s.Ident.StoreID
-	var ps []problem.Problem
+	ps := s.foundFiles()
 	lost := map[string]bool{}
 	file := func(path, cf string, err error) {
 		if !lost[path] {
@@ -140,6 +140,11 @@ func (s *Store) HidesRows() problem.Problem {
 	for _, p := range s.Damage() {
 		switch p := p.(type) {
 		case *problem.RaftLogDamage: // only the last writes can be there and nowhere else
+		case *problem.FoundFile:
+		case *problem.UnlistedSST:
+			if !s.o.Search {
+				return p
+			}
 		case *problem.DamagedFile:
 			if !known[p.Path] {
 				return p
@@ -263,6 +268,11 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	}
 	if len(rep.Files) == 0 {
 		add(rep.Dir, "there are no raft log files")
+	}
+	for _, f := range s.Found.Files {
+		if f.Unproven {
+			add(f.Path, f.From+" may be an older copy, without the last entries and votes")
+		}
 	}
 	for _, f := range rep.Files {
 		switch {

@@ -42,8 +42,9 @@ func (s *Store) loadIdent() error {
 			CF: CFDefault,
 			Reason: "the store has no identity and holds no data: it was never bootstrapped, or its " +
 				"write-ahead log is missing",
-			Next: "look for the missing files; if they are lost, leave this directory out, and " +
-				"recover asks for the number of the store"}
+			Next: "look for the missing files: tikv-repair check " + s.Layout.Dir + "; if " +
+				"they are lost, leave this directory out, and recover asks for the number of the " +
+				"store"}
 	}
 	if s.Ident, err = raftstate.ParseStoreIdent(v); err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,

@@ -34,6 +34,10 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 	}
 	o.Manifest = rocks.ManifestMended
 	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
+	if err := s.search(); err != nil {
+		return nil, nil, errors.Join(err, s.Close())
+	}
+	defer s.tellClosed()
 	var failed []PartError
 	for _, part := range []struct {
 		name, without string
@@ -59,6 +63,9 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
 		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families)})
+	if err == nil {
+		err = s.findRemoved()
+	}
 	if err != nil {
 		return err
 	}

@@ -16,10 +16,12 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -66,6 +68,10 @@ type Options struct {
 	// Strays makes readers find rows whose region records are lost. Regions then has a region
 	// without an id for each range of such rows.
 	Strays bool
+	// Search makes the view have what mend and recover bring back: missing files that lie in the
+	// usual places or in the folders LookIn, and the records of Store.Unlisted.
+	Search bool
+	LookIn []string
 	// Logs and Manifest are those of rocks.Options, for the key-value database.
 	Logs     rocks.LogUse
 	Manifest rocks.ManifestUse
@@ -116,6 +122,12 @@ type Store struct {
 	// records a repair has added to the view.
 	Regions  []Region
 	Restored []uint64
+
+	// Found has the missing files that were found elsewhere. FS shows them in their places.
+	Found found.Result
+	// Unlisted are the SSTs outside of the MANIFEST that have the only copy of records.
+	Unlisted     []*problem.UnlistedSST
+	unlistedRead bool
 
 	boundsMu sync.Mutex
 	bounds   map[string]*TimeBounds
@@ -172,7 +184,7 @@ func (r Region) Bounds() (lower, upper []byte) {
 // Open detects the layout of dir, locks the store and opens all its parts. If TiKV runs on it, see
 // Options.Running. The caller must call Close.
 func Open(fs base.FS, dir string, o Options) (*Store, error) {
-	l, err := engine.Discover(fs, dir, o.Places())
+	l, err := Discover(fs, dir, o)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +214,11 @@ func mendable(dir string, err error) error {
 }
 
 func (s *Store) open() error {
-	var err error
+	err := s.search()
+	if err != nil {
+		return err
+	}
+	defer s.tellClosed()
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
 		Bound: boundOf, Stop: s.o.Stop, SkipDamage: s.o.SkipDamage, Logs: s.o.Logs,
 		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families), Before: s.before}
@@ -210,6 +226,9 @@ func (s *Store) open() error {
 		return err
 	}
 	if err := s.hasFamilies(); err != nil {
+		return err
+	}
+	if err := s.findRemoved(); err != nil {
 		return err
 	}
 	if err := s.openTitan(); err != nil {
@@ -224,13 +243,16 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
+	if err := s.checkNewestLog(); err != nil {
+		return err
+	}
 	return s.recallIdent()
 }
 
 // openDB opens the key-value database, or all tablets.
 func (s *Store) openDB(o rocks.Options) (err error) {
 	if !s.Layout.Tablets {
-		o.Rebuild.InfoLog = s.FS.PathJoin(s.Layout.Dir, "rocksdb.info")
+		o.Logged, o.Rebuild.InfoLog = true, infolog.Place(s.Layout.InfoLog)
 		s.DB, err = rocks.Open(s.FS, s.Layout.KVDir, o)
 		return err
 	}
@@ -358,9 +380,9 @@ func (s *Store) openRaft() error {
 	}
 	if s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir,
 		rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
-			SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest,
+			SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
 			Rebuild: rebuild.Options{Families: families[:1],
-				InfoLog: s.FS.PathJoin(s.Layout.Dir, "raftdb.info")}}); err != nil {
+				InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}); err != nil {
 		return err
 	}
 	s.Raft, err = raftlog.OpenDB(s.RaftDB)
@@ -396,7 +418,8 @@ func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 // Strict ends SkipDamage, Logs and Manifest with the next Reopen: the damage has been mended.
 func (s *Store) Strict() {
 	s.o.SkipDamage, s.o.Logs, s.o.Manifest = false, rocks.LogsReplayed, rocks.ManifestNeeded
-	s.o.Overrides.RaftLost = false
+	s.o.Overrides.RaftLost, s.o.Search = false, false
+	s.FS, s.Found = s.Disk(), found.Result{}
 }
 
 // Reopen reads the store again after an edit. It keeps the file locks the whole time.
@@ -409,6 +432,7 @@ func (s *Store) Reopen() error {
 	s.DB, s.Raft, s.RaftDB, s.Titan, s.Regions = nil, nil, nil, nil, nil
 	s.bounds, s.logged, s.entryDamage = nil, nil, nil
 	s.Tablets, s.lacks, s.Restored, s.IdentLost = nil, nil, nil, false
+	s.Unlisted, s.unlistedRead = nil, false
 	return s.open()
 }
 

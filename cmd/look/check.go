@@ -47,6 +47,7 @@ func (a *App) checkCmd() *cobra.Command {
 	cmd.Flags().StringVar(&release, "for", "", "tell whether this `release` of TiKV would start")
 	cmd.Flags().Var((*console.Directory)(&pd), "pd", "data `directory` of the stopped PD")
 	a.StoreFlags(cmd.Flags())
+	a.LookInFlag(cmd.Flags())
 	return cmd
 }
 
@@ -189,7 +190,7 @@ func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
 		}
 		return &base.Error{Class: base.ErrProblems, Op: "check",
 			Reason: "there are errors in " + strings.Join(sick, ", "),
-			Next:   next}
+			Next:   a.withLookIn(next)}
 	}
 	return nil
 }
@@ -231,6 +232,18 @@ func nextStep(dirs []string, results []*check.CheckResult, together []problem.Pr
 	next := problem.Next(all[0])
 	if slices.ContainsFunc(all, func(p problem.Problem) bool { return problem.Next(p) != next }) {
 		return "follow the next step of each problem"
+	}
+	return next
+}
+
+// withLookIn gives the folders of this command to a mend or a recover in a next step.
+func (a *App) withLookIn(next string) string {
+	for _, dir := range slices.Backward(a.lookIn) {
+		for _, command := range []string{"tikv-repair mend ", "tikv-repair recover "} {
+			if !strings.Contains(next, " --look-in "+dir+" ") {
+				next = strings.Replace(next, command, command+"--look-in "+dir+" ", 1)
+			}
+		}
 	}
 	return next
 }

@@ -61,6 +61,9 @@ func SpaceText(r *space.Report) string {
 	if len(r.Groups) > 0 {
 		b.WriteString(t.String())
 	}
+	for _, p := range r.Kept {
+		fmt.Fprintf(&b, "kept: %s, %s\n  %s\n  next: %s\n", p.Name, p.Where, p.What, p.Next)
+	}
 	if r.Skipped != "" {
 		fmt.Fprintf(&b, "Only files without data are listed: %s\n", r.Skipped)
 	}

@@ -24,6 +24,7 @@ type App struct {
 	*console.App
 	// directories of a store that are not where its configuration says
 	walDir, raftDir, raftWALDir, titanDir string
+	lookIn                                []string
 	noManifest                            bool
 	Keys                                  masterkey.Keys
 	// rescue makes damage of the sectors that the disk cannot read.
@@ -73,6 +74,12 @@ func (a *App) StoreFlags(f *pflag.FlagSet) {
 	f.Var((*console.Directory)(&a.titanDir), "titan-dir", "`directory` of Titan's blob files")
 }
 
+// LookInFlag adds the flag for folders with missing files to a command.
+func (a *App) LookInFlag(f *pflag.FlagSet) {
+	f.Var((*console.Directories)(&a.lookIn), "look-in",
+		"look for missing files in this `folder`, too")
+}
+
 // readFlags are the flags of commands that read a store.
 func (a *App) readFlags(f *pflag.FlagSet) {
 	a.StoreFlags(f)
@@ -100,6 +107,7 @@ func (a *App) ScanOptions() scan.Options {
 	o := scan.Options{Mode: base.LockShared, Memory: int64(a.Memory), TempDir: a.Temp}
 	o.Overrides.WALDir, o.Overrides.RaftDir = a.walDir, a.raftDir
 	o.Overrides.RaftWALDir, o.Overrides.TitanDir = a.raftWALDir, a.titanDir
+	o.Overrides.Config, o.LookIn = a.Keys.Config, a.lookIn
 	return o
 }
 

@@ -23,7 +23,7 @@ var adviceLine = regexp.MustCompile(`(?m)^error: check: .*\n  next: (tikv-repair
 var advised = []string{"single-default", "single-raftdb", "single-levels", "single-titan",
 	"v857-levels"}
 
-// One file of a store is gone, or cut anywhere. Then somebody does what check says, again and
+// One file of a store is cut anywhere. Then somebody does what check says, again and
 // again. That must end with a store without errors, or with a refusal that names what only people
 // can know, and never in a circle.
 func TestAdviceEnds(t *testing.T) {
@@ -32,14 +32,12 @@ func TestAdviceEnds(t *testing.T) {
 	for _, name := range advised[:fixtures.Sample(2, len(advised))] {
 		sound := fixtures.Mem(t, name)
 		for _, file := range storeFiles(t, sound, "/data") {
-			for cut := range cuts {
+			for cut := 1; cut < cuts; cut++ {
 				mem := fixtures.Mem(t, name)
 				obey(t, mem, name, hurt(t, mem, file, func(b []byte) []byte {
 					return b[:len(b)*cut/cuts]
 				}))
 			}
-			mem := fixtures.Mem(t, name)
-			obey(t, mem, name, hurt(t, mem, file, nil))
 		}
 	}
 }

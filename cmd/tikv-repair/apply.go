@@ -30,6 +30,7 @@ func (a *app) applyCmd() *cobra.Command {
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
 	f.StringVarP(&o.out, "output", "o", "", "write the result, for release, to this `file`")
 	o.addCommon(a, f)
+	a.LookInFlag(f)
 	return cmd
 }
 

@@ -50,6 +50,7 @@ func (a *app) collectCmd() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, "do not look for damage in all tables")
 	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft directory is missing, and lost for good")
 	a.StoreFlags(f)
+	a.LookInFlag(f)
 	return cmd
 }
 

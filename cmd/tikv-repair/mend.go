@@ -46,6 +46,7 @@ func (a *app) mendCmd() *cobra.Command {
 		return a.hand(cmd, args[0], mend.Command, ra, &o)
 	})
 	o.addCommon(a, cmd.Flags())
+	a.LookInFlag(cmd.Flags())
 	cmd.Flags().StringVar(&others, "other-replicas", "",
 		"`state` of the replicas on other stores: whole or lost")
 	cmd.Flags().Var((*console.Directories)(&stores), "other-store",
@@ -68,6 +69,8 @@ func mendPreview(r *repair.Result) string {
 		word := "lost"
 		if p.Name == (*problem.DamagedFile)(nil).Name() { // CURRENT and MANIFEST hold no rows
 			word = "damaged"
+		} else if problem.Restores(p.Name) {
+			word = "taken back"
 		}
 		fmt.Fprintf(&b, "%-15s %s: %s\n", word, p.Where, p.What)
 	}

@@ -28,6 +28,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, "do not look for damage in all tables")
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
+	a.LookInFlag(f)
 	o.addAsk(f)
 	a.StoreFlags(f)
 	return cmd

@@ -82,7 +82,11 @@ func TestTableOfReleases(t *testing.T) {
 			args, changes := strings.CutPrefix(strings.TrimSpace(line), "+")
 			if args == "damage" {
 				mem = fixtures.Mem(t, r.fixture)
-				damageLog(t, mem)
+				if fixtures.Stock(r.fixture) { // the only records of its regions end the log
+					hurt(t, mem, "/data/db/CURRENT", nil)
+				} else {
+					damageLog(t, mem)
+				}
 				continue
 			}
 			words := strings.Fields(times.Replace(args))

@@ -187,7 +187,9 @@ func (j *Journal) paths() []*string {
 		out = append(out, &j.Cuts[i].Path, &j.Cuts[i].Tail)
 	}
 	for i := range j.Logs {
-		out = append(out, &j.Logs[i].Path, &j.Logs[i].Next)
+		if out = append(out, &j.Logs[i].Path); j.Logs[i].Next != "" {
+			out = append(out, &j.Logs[i].Next)
+		}
 	}
 	for i := range j.Switches {
 		out = append(out, &j.Switches[i].Path)

@@ -31,7 +31,7 @@ type Log struct {
 	Path   string `json:"path"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
-	// Next is the file that an engine would create after this one.
+	// Next is the file that an engine would create after this one; "" for an SST or a blob file.
 	Next string `json:"next"`
 	// Old is true if the path held another file, which is in Saved.
 	Old bool `json:"old,omitempty"`
@@ -103,8 +103,10 @@ func (t *Tx) Log(final, next string) error {
 	if l.Path, err = t.rel(final); err != nil {
 		return err
 	}
-	if l.Next, err = t.rel(next); err != nil {
-		return err
+	if next != "" {
+		if l.Next, err = t.rel(next); err != nil {
+			return err
+		}
 	}
 	if l.Bytes, l.SHA256, err = t.digest(final + StagedSuffix); err != nil {
 		return err
@@ -218,7 +220,7 @@ func (t *Tx) checkLogs() error {
 		next := t.abs(l.Next)
 		if there, err := base.Exists(t.fs, next); err != nil {
 			return err
-		} else if there {
+		} else if there && l.Next != "" {
 			return t.changed(next, "there is a newer raft log file than those of the repair")
 		}
 		final := t.abs(l.Path)

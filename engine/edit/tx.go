@@ -18,8 +18,9 @@ import (
 // Tx is one edit of one data directory. The caller must hold the exclusive locks of the directory.
 type Tx struct {
 	fs     base.FS
-	dir    string // data directory
-	backup string // backup directory of this plan
+	view   *base.View // the store with the files that were found elsewhere
+	dir    string     // data directory
+	backup string     // backup directory of this plan
 	J      Journal
 }
 
@@ -65,7 +66,11 @@ func (t *Tx) keepMark(f *engine.Fence) error {
 
 func newTx(fs base.FS, dataDir, planID string) *Tx {
 	dir := fs.PathJoin(dataDir) // clean: paths are compared with it
-	return &Tx{fs: base.Intact(fs), dir: dir, backup: BackupDir(fs, dir, planID)}
+	view, ok := fs.(*base.View)
+	if !ok {
+		view = base.NewView(fs)
+	}
+	return &Tx{fs: base.Intact(view.FS), view: view, dir: dir, backup: BackupDir(fs, dir, planID)}
 }
 
 // begin makes the backup directory with the plan. It does not write the journal yet.
@@ -197,7 +202,11 @@ func (t *Tx) Staged(final string) string { return final + StagedSuffix }
 // Add registers a staged file that is complete and synced. The file gets the owner, group and mode
 // of like.
 func (t *Tx) Add(final, like string) error {
-	if err := t.fs.CopyAttrs(final+StagedSuffix, like); err != nil {
+	like, err := t.view.Real(like)
+	if err == nil {
+		err = t.fs.CopyAttrs(final+StagedSuffix, like)
+	}
+	if err != nil {
 		return err
 	}
 	r, err := t.rel(final)
@@ -236,6 +245,9 @@ func (t *Tx) Save(path string) error {
 		return fmt.Errorf("cannot save %s by a hard link: the file is to be cut, and the link "+
 			"would be cut too", path)
 	}
+	if t.needsNoSaving(path) {
+		return nil
+	}
 	st, err := t.fs.Stat(path)
 	if err != nil {
 		return base.IO("stat", path, err)
@@ -258,11 +270,12 @@ func (t *Tx) Save(path string) error {
 
 // MoveAway saves a file that publishing removes from its place. Undo puts the file back.
 func (t *Tx) MoveAway(path string) error {
-	if err := t.Save(path); err != nil {
+	if err := t.Save(path); err != nil || t.onlyShown(path) {
 		return err
 	}
-	t.J.Moved = append(t.J.Moved, t.J.Saved[len(t.J.Saved)-1].Path)
-	return nil
+	r, err := t.rel(path)
+	t.J.Moved = append(t.J.Moved, r)
+	return err
 }
 
 // applyMoves removes the files of Moved from their place. It is idempotent.

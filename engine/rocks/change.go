@@ -169,7 +169,7 @@ func epochs(m *manifest.CF) (largest uint64, all bool) {
 
 // replayInput returns what the version says about the logs.
 func (db *DB) replayInput() wal.ReplayInput {
-	return wal.ReplayInput{Dir: db.WALDir, MinLog: db.State.MinLogs(),
-		MinLogToKeep: db.State.MinLogToKeep,
-		LastSequence: db.State.LastSeq, Tracked: db.State.WALs, HasSST: db.State.HasSST}
+	in := db.State.ReplayInput(db.WALDir)
+	in.Witness = db.witness
+	return in
 }

@@ -47,6 +47,9 @@ type Options struct {
 	SkipDamage bool
 	// Logs says what counts of damaged write-ahead logs.
 	Logs LogUse
+	// Logged: all writes go through the logs, so that a missing log shows even if the MANIFEST does
+	// not track it.
+	Logged bool
 	// Manifest says what happens if CURRENT or the MANIFEST is damaged. Rebuild is for a version
 	// that is made from the tables.
 	Manifest ManifestUse
@@ -82,6 +85,7 @@ type DB struct {
 	// LastSeq is the largest sequence number in use, logs included.
 	LastSeq uint64
 
+	witness   *wal.Witness
 	spill     Spill
 	headProps []string
 	bound     func([][]byte) Bound
@@ -162,6 +166,13 @@ func Open(fs base.FS, dir string, o Options) (*DB, error) {
 	}
 	if err := db.findLost(); err != nil {
 		return nil, errors.Join(err, db.Close())
+	}
+	if o.Logged && db.Rebuilt == nil {
+		names, err := fs.List(dir)
+		if err != nil {
+			return nil, errors.Join(base.IO("list", dir, err), db.Close())
+		}
+		db.witness = st.Witness(names)
 	}
 	db.Salvaged = o.Logs == LogsWhole
 	rep, err := db.replay(byID, o.Stop, db.Salvaged, nil)

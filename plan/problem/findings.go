@@ -34,7 +34,7 @@ func inTablet(path string) bool { return strings.Contains(path, "/tablets/") }
 func ByMend(p Problem) (mend, values bool) {
 	switch p := p.(type) {
 	case *DamagedFile, *WALDamage, *RaftLogDamage, *ReplicaKeptOut, *UnreadableKeys,
-		*UnreadableValue:
+		*UnreadableValue, *FoundFile, *UnlistedSST:
 		return true, false
 	case *UnreadablePart:
 		// Another hint is better than mend: to mount a directory, or to restore key.dict. Only the

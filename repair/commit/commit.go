@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -57,6 +58,11 @@ func (c *Change) CheckSpace(ctx context.Context) error {
 	}
 	l := c.Store.Layout
 	need := map[string]int64{l.KVDir: est.Space - est.Ahead, l.Dir: edit.MinSpace}
+	for _, f := range c.Store.Found.Files {
+		if f.Kept() {
+			need[c.Store.FS.PathDir(f.Path)] += f.Bytes
+		}
+	}
 	if c.Raft != nil && !c.Raft.Empty() {
 		// The backup in the data directory gets the deleted part of the raft log.
 		need[l.RaftDir] += c.Raft.Bytes()
@@ -99,7 +105,9 @@ func (c *Change) Begin(r *Record, file any, say func(string, ...any)) (*edit.Tx,
 	fs, dir := c.Store.FS, c.Store.Layout.Dir
 	say("fencing the store, backup in %s", edit.BackupDir(fs, dir, r.RepairID))
 	dirs := append([]string{c.Store.Layout.KVDir}, c.Raft.Dirs()...)
-	if c.Titan != nil {
+	if c.Titan != nil || slices.ContainsFunc(c.Store.Found.Files, func(f found.File) bool {
+		return f.Kind == found.Blob
+	}) {
 		dirs = append(dirs, c.Store.Layout.TitanDir)
 	}
 	for _, d := range c.Store.Layout.BadOptions {
@@ -128,7 +136,10 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// rerun deletes the new files, plans again and writes them again.
 		{"writing new tables", func() (err error) {
 			// Files are published in the order in which they are staged, see "publishing".
-			if err = c.Raft.Stage(tx); err == nil {
+			if err = c.putBack(tx); err == nil {
+				err = c.Raft.Stage(tx)
+			}
+			if err == nil {
 				d, err = c.Write(ctx, tx)
 			}
 			return err
@@ -156,7 +167,7 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// that the old apply state names: TiKV stops. Or the log has new entries: TiKV applies
 		// them, as a follower does. In the other order, TiKV would apply the entries that the
 		// repair removes. A rerun publishes the rest.
-		{"publishing", tx.Publish},
+		{"publishing", func() error { return c.publish(tx) }},
 	} {
 		say(step.name)
 		if err := step.run(); err != nil {

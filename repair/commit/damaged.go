@@ -19,19 +19,20 @@ import (
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
 	so.SkipDamage, so.Manifest, so.Logs = true, rocks.ManifestMended, rocks.LogsCut
+	so.Search = true
 	s, err := open(so)
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
 	}
-	whole := true
+	whole, recorded := true, false
 	err = s.EachRegion(func(r scan.Region) error {
-		if whole && r.Live() {
+		if recorded = true; whole && r.Live() {
 			why, err := CannotGoOn(s, r)
 			whole = err == nil && why == ""
 		}
 		return nil
 	})
-	if err == nil && whole {
+	if err == nil && whole && recorded { // without region records TiKV deletes all rows
 		return s, nil
 	}
 	if err = errors.Join(err, s.Close()); err != nil {

@@ -33,6 +33,8 @@ type Record struct {
 	Force     []string `json:"force,omitempty"`
 	// Fingerprint of the store, or of the file that clean moves, before the repair.
 	Fingerprint string `json:"fingerprint"`
+	// Listing is set if the repair uses files from elsewhere. Then undo compares it instead.
+	Listing string `json:"listing,omitempty"`
 	// Broken are regions that TiKV would not have started before the repair, either. The repair
 	// removes the fence although they do not start.
 	Broken []uint64 `json:"broken_before,omitempty"`
@@ -45,9 +47,13 @@ type Record struct {
 func NewRecord(s *scan.Store, command, tool string, force map[string]bool, now time.Time) (Record,
 	error) {
 	fingerprint, err := report.LongFingerprint(s)
+	listing := ""
+	if err == nil && len(s.Found.Files)+len(s.Unlisted) > 0 {
+		listing, err = Listing(s.Disk(), s.Layout)
+	}
 	return Record{Format: Format, Command: command, Tool: tool, ClusterID: s.Ident.ClusterID,
 		StoreID: s.Ident.StoreID, Force: slices.Sorted(maps.Keys(force)), Fingerprint: fingerprint,
-		Written: now}, err
+		Listing: listing, Written: now}, err
 }
 
 // NewID returns an id that is unique for a command, a store, its arguments and a moment.

@@ -56,6 +56,13 @@ func Find(s *scan.Store, threads int) (*Healing, error) {
 	if h.Tables, err = s.DB.FindDamage(max(threads, 2)); err != nil {
 		return nil, err
 	}
+	if err := s.FindUnlisted(); err != nil {
+		return nil, err
+	}
+	h.Remove = append(h.Remove, s.Found.Surplus...)
+	for _, p := range s.Unlisted { // the view has their records
+		h.Remove = append(h.Remove, p.Path)
+	}
 	for _, db := range []*rocks.DB{s.DB, s.RaftDB} {
 		if db != nil && db.Rebuilt != nil { // RocksDB deletes tables that are not in the version
 			h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
@@ -174,7 +181,9 @@ func (h *Healing) FilesDamaged() bool {
 }
 
 // Damaged tells whether any file of the store is damaged. ReadRegions must have been called.
-func (h *Healing) Damaged() bool { return h.FilesDamaged() || h.renew }
+func (h *Healing) Damaged() bool {
+	return h.FilesDamaged() || h.renew || len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
+}
 
 // Broken returns the number of broken records.
 func (h *Healing) Broken() int { return len(h.broken) }
@@ -264,7 +273,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 func Solves(p problem.Problem) bool {
 	switch p.(type) {
 	case *problem.UnreadableKeys, *problem.WALDamage, *problem.RaftLogDamage,
-		*problem.DamagedFile:
+		*problem.DamagedFile, *problem.FoundFile, *problem.UnlistedSST:
 		return true
 	}
 	return false
@@ -275,7 +284,7 @@ func Solves(p problem.Problem) bool {
 func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time) (err error) {
 	c.Save, c.Remove = append(c.Save, h.Save...), append(c.Remove, h.Remove...)
 	c.Titan = h.titanRecords()
-	if h.renew {
+	if h.renew || h.Store.FoundRaft() {
 		c.Raft, err = h.renewRaft(c, batch, now)
 	}
 	return err

@@ -65,8 +65,12 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 	if err != nil {
 		return err
 	}
+	unlogged, err := m.unlogged()
+	if err != nil {
+		return err
+	}
 	unsure := func(id uint64) bool {
-		return m.Store.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(id)) != nil
+		return unlogged(id) || m.Store.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(id)) != nil
 	}
 	at := func(id uint64) int {
 		return slices.IndexFunc(m.Store.Regions, func(r scan.Region) bool { return r.ID == id })
@@ -120,6 +124,27 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 	}
 	slices.SortFunc(m.Store.Regions, func(a, b scan.Region) int { return cmp.Compare(a.ID, b.ID) })
 	return m.merged(live, unsure)
+}
+
+// unlogged returns a test for regions whose newest record may have been in the lost part of the
+// write-ahead logs. If no region is left without a record, no split or new replica was lost.
+func (m *mending) unlogged() (func(id uint64) bool, error) {
+	lost := map[uint64]bool{}
+	if m.Store.DB.Salvaged {
+		remains, err := heal.FindRemains(m.Store)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range remains {
+			if _, _, logged, _ := m.Store.Raft.Bounds(r.Region); logged && r.Parent == 0 {
+				lost[r.Region] = true
+			}
+		}
+	}
+	return func(id uint64) bool {
+		_, recorded := m.Store.Region(id)
+		return lost[id] || len(lost) > 0 && recorded
+	}, nil
 }
 
 // merged drops regions that are merged by now, but whose older record is back.

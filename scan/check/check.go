@@ -115,7 +115,8 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		alike: map[string]int{}, paths: map[string]*problem.DamagedFile{},
 		places:   map[string]bool{},
 		badApply: map[uint64]bool{}, formats: map[release.Format]release.Found{}}
-	l, err := engine.Discover(fs, dir, o.Open.Places())
+	o.Open.Search, c.o.Open.Search = true, true
+	l, err := scan.Discover(fs, dir, o.Open)
 	if errors.Is(err, base.ErrCorrupt) { // perhaps only the raft data are missing
 		o.Open.NoRaft, o.Open.Overrides.NoRaft = true, true
 		if found, worse := engine.Discover(fs, dir, o.Open.Places()); worse == nil {
@@ -142,7 +143,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		c.res.Release = o.For.Release.String()
 	}
 	steps := []func(context.Context) error{c.marks, c.files, c.blobFiles, c.identity, c.regions,
-		c.raft, c.filesToIngest, c.records}
+		c.raft, c.filesToIngest, c.records, c.unlisted}
 	if o.For != nil {
 		steps = append(steps, c.release)
 	}

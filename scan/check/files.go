@@ -293,3 +293,20 @@ func inRecord(err error, size uint64) bool {
 	return errors.As(err, &e) && errors.Is(err, base.ErrCorrupt) && e.Offset >= longestHeader &&
 		e.Offset+footer < int64(size)
 }
+
+// unlisted reports the SSTs that no MANIFEST names, and that have the only copy of rows.
+func (c *checker) unlisted(context.Context) error {
+	if c.s.DB == nil || c.o.Quick || !c.regionsRead {
+		return nil
+	}
+	known := len(c.s.Unlisted)
+	if err := c.s.FindUnlisted(); base.IsInterrupted(err) {
+		return err
+	} else if err != nil {
+		c.fail("SSTs that the MANIFEST does not name", err)
+	}
+	for _, p := range c.s.Unlisted[known:] {
+		c.add(p)
+	}
+	return nil
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -78,6 +79,8 @@ type Report struct {
 	Backups []Backup `json:"backups"`
 	// Skipped is the reason why most kinds of files were not looked for; empty: all were.
 	Skipped string `json:"skipped,omitempty"`
+	// Kept are SSTs that the database does not use, but that have the only copy of rows.
+	Kept []problem.JSON `json:"kept,omitempty"`
 	// Compaction is nil without Options.Estimate, or if the database was not read.
 	Compaction *Compaction `json:"compaction,omitempty"`
 }
@@ -95,7 +98,7 @@ type finder struct {
 	fs   base.FS
 	l    *engine.Layout
 	r    *Report
-	used map[string]bool // paths that an undo needs
+	used map[string]bool // paths that an undo or the rows need
 }
 
 // Find lists the files that can be deleted. The caller must have locked the store.
@@ -263,6 +266,17 @@ func (f *finder) data(o Options) error {
 		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " + reason
 		return nil
 	}
+	if err := s.FindUnlisted(); base.IsInterrupted(err) {
+		return err
+	} else if err != nil {
+		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " +
+			err.Error()
+		return nil
+	}
+	for _, p := range s.Unlisted {
+		f.used[p.Path] = true
+		f.r.Kept = append(f.r.Kept, problem.Describe([]problem.Problem{p})...)
+	}
 	steps := []error{f.tables(f.l.KVDir, s.DB.State), f.raftTables(), f.temporary(), f.snapshots(s),
 		f.imports(s), f.leftovers()}
 	if err := errors.Join(steps...); err != nil || !o.Estimate {
@@ -279,6 +293,9 @@ func damage(s *scan.Store) string {
 	}
 	if s.DB.State.TornTail {
 		return "the end of " + s.DB.State.Path + " is missing"
+	}
+	if s.DB.State.Repaired() {
+		return "ldb repair has made " + s.DB.State.Path
 	}
 	for _, name := range s.DB.Names() {
 		if lost := s.DB.CF(name).Lost(); len(lost) > 0 {
@@ -304,7 +321,7 @@ func (f *finder) raftTables() error {
 		return nil
 	}
 	st, err := manifest.Load(f.fs, f.l.RaftDir)
-	if base.Unreadable(err) || err == nil && st.TornTail {
+	if base.Unreadable(err) || err == nil && (st.TornTail || st.Tampered() || st.Repaired()) {
 		return nil
 	}
 	if err != nil {

@@ -67,7 +67,7 @@ func SmallStore(tb testing.TB) *vfs.MemFS {
 	defer db.Close()
 
 	write, deflt := graft(tb, donor)
-	g := &grafter{tb: tb, fs: fs, db: db, seq: db.LastSeq + 1, number: 20,
+	g := &grafter{tb: tb, fs: fs, db: db, seq: db.LastSeq + 2, number: 20,
 		edits: map[string]*manifest.Edit{}}
 	var lower, upper, values, logged rocks.Run
 	for i, r := range write {
@@ -232,7 +232,11 @@ func (g *grafter) finish() {
 	for rest, n := g.logged, uint32(0); n < g.count; n++ {
 		body, tail := splitPut(g.tb, rest)
 		rest = tail
-		batch := binary.LittleEndian.AppendUint64(nil, g.take())
+		seq := g.db.LastSeq + 1 // no log is missing between TiKV's and this one
+		if n > 0 {
+			seq = g.take()
+		}
+		batch := binary.LittleEndian.AppendUint64(nil, seq)
 		batch = append(binary.LittleEndian.AppendUint32(batch, 1), body...)
 		_, err := w.WriteRecord(batch)
 		must(g.tb, err)

@@ -42,6 +42,7 @@ type Log struct {
 	replaced map[uint64]*job // tables that a finished compaction has read
 	running  map[int]*job    // by RocksDB's number, which begins anew with each process
 	seqs     map[uint64]Seqs
+	sizes    map[uint64]uint64
 	first    uint64 // the first table that it names as new
 	// By column family: the flushes that are not finished, or that have to wait for an older one,
 	// and the first write-ahead log that the others have left over.
@@ -96,7 +97,8 @@ func Read(fs base.FS, paths ...string) (*Log, error) {
 	}
 	slices.SortFunc(all, func(a, b []event) int { return cmp.Compare(newest(a), newest(b)) })
 	l := &Log{made: map[uint64]*job{}, replaced: map[uint64]*job{}, running: map[int]*job{},
-		seqs: map[uint64]Seqs{}, flushes: map[string][]flush{}, wals: map[string]uint64{}}
+		seqs: map[uint64]Seqs{}, sizes: map[uint64]uint64{},
+		flushes: map[string][]flush{}, wals: map[string]uint64{}}
 	for _, events := range all {
 		for _, e := range events {
 			l.add(e)
@@ -112,6 +114,7 @@ type event struct {
 	Job    int    `json:"job"`
 	Event  string `json:"event"`
 	Number uint64 `json:"file_number"`
+	Size   uint64 `json:"file_size"`
 	First  uint64 `json:"smallest_seqno"`
 	Last   uint64 `json:"largest_seqno"`
 	inputs []uint64
@@ -272,6 +275,7 @@ func (l *Log) make(e event, j *job) {
 	}
 	j.out = append(j.out, e.Number)
 	l.made[e.Number], l.seqs[e.Number] = j, Seqs{e.First, e.Last}
+	l.sizes[e.Number] = e.Size
 	delete(l.replaced, e.Number)
 }
 

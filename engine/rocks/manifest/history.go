@@ -13,12 +13,14 @@ import (
 
 // History is what the readable records of damaged MANIFESTs say.
 type History struct {
-	Files  map[uint64]Filed // that were live at some time
-	Gone   map[uint64]bool  // files that a record deletes: a compaction has replaced them
-	CFs    map[uint32]string
-	Logs   map[uint32]uint64 // LogNumber by column family
-	DBID   string
-	Number uint64 // of the newest MANIFEST; 0 without any
+	Files map[uint64]Filed // that were live at some time
+	Gone  map[uint64]bool  // files that a record deletes: a compaction has replaced them
+	// Removed are those of them that ldb unsafe_remove_sst_file has deleted.
+	Removed map[uint64]bool
+	CFs     map[uint32]string
+	Logs    map[uint32]uint64 // LogNumber by column family
+	DBID    string
+	Number  uint64 // of the newest MANIFEST; 0 without any
 }
 
 // Filed is a file with its column family.
@@ -34,7 +36,7 @@ func ReadHistory(fs base.FS, dir string) (*History, error) {
 		return nil, err
 	}
 	h := &History{Files: map[uint64]Filed{}, Gone: map[uint64]bool{}, CFs: map[uint32]string{},
-		Logs: map[uint32]uint64{}}
+		Logs: map[uint32]uint64{}, Removed: map[uint64]bool{}}
 	for _, n := range numbers {
 		h.Number = n
 		if err := h.read(fs, fs.PathJoin(dir, ManifestName(n))); err != nil {
@@ -51,7 +53,7 @@ func (h *History) read(fs base.FS, path string) error {
 	}
 	defer f.Close()
 	rd := wal.NewReader(f, path, 0)
-	for {
+	for snapshot := true; ; {
 		payload, _, err := rd.Next()
 		var d *wal.Damage
 		switch {
@@ -64,6 +66,11 @@ func (h *History) read(fs base.FS, path string) error {
 		}
 		if e, err := decodeEdit(slices.Clone(payload)); err == nil {
 			h.add(e)
+			if snapshot && e.NextFileNumber != nil {
+				if snapshot = false; removes(e) {
+					h.Removed[e.DeletedFiles[0].Number] = true
+				}
+			}
 		}
 	}
 }
@@ -178,13 +185,19 @@ func (s *State) Complete(fs base.FS, dir string, families []string) error {
 
 // Unnamed returns the highest number of a table that exists and is not live; 0 if there is none.
 func (s *State) Unnamed(fs base.FS, dir string) (last uint64, err error) {
+	all, err := s.Unlisted(fs, dir)
+	return slices.Max(append(all, 0)), err
+}
+
+// Unlisted returns the numbers of the tables that exist and are not live.
+func (s *State) Unlisted(fs base.FS, dir string) (out []uint64, err error) {
 	there, err := tables(fs, dir)
 	for n := range there {
 		if _, _, _, live := s.File(n); !live {
-			last = max(last, n)
+			out = append(out, n)
 		}
 	}
-	return last, err
+	return out, err
 }
 
 // tables returns the numbers of all tables in a directory.

@@ -2,11 +2,13 @@ package manifest
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 )
 
 // CF is one column family of a State.
@@ -61,6 +63,7 @@ type State struct {
 
 	minWAL                   uint64 // WAL additions below it are forgotten
 	sawLog, sawNext, sawLast bool
+	past                     past
 }
 
 // NewState returns the state before the first edit: only the empty column family default.
@@ -112,6 +115,32 @@ func (s *State) MinLogs() map[uint32]uint64 {
 	return m
 }
 
+// Files returns the live SSTs of all column families.
+func (s *State) Files() iter.Seq[Filed] {
+	return func(yield func(Filed) bool) {
+		for _, cf := range s.CFs {
+			for _, f := range slices.Concat(cf.Levels[:]...) {
+				if !yield(Filed{cf.ID, f}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// OldestLog returns the lowest number of a WAL that RocksDB replays.
+func (s *State) OldestLog() uint64 { return max(s.lowestLog(), s.MinLogToKeep) }
+
+func (s *State) lowestLog() uint64 {
+	return slices.Min(slices.Collect(maps.Values(s.MinLogs())))
+}
+
+// ReplayInput returns what the version says about the WALs in dir.
+func (s *State) ReplayInput(dir string) wal.ReplayInput {
+	return wal.ReplayInput{Dir: dir, MinLog: s.MinLogs(), MinLogToKeep: s.MinLogToKeep,
+		LastSequence: s.LastSeq, Tracked: s.WALs, HasSST: s.HasSST}
+}
+
 // HasSST tells whether a column family has live SSTs that are not empty.
 func (s *State) HasSST(cf uint32) bool {
 	c := s.CFByID(cf)
@@ -143,7 +172,7 @@ func (s *State) Clone() *State {
 	for k, v := range s.WALs {
 		c.WALs[k] = v
 	}
-	c.Records = slices.Clone(s.Records)
+	c.Records, c.past = slices.Clone(s.Records), s.past.clone()
 	return &c
 }
 
@@ -203,7 +232,9 @@ func (s *State) apply(e *Edit) error {
 			return err
 		}
 	}
-	return s.counters(cf, e)
+	err := s.counters(cf, e)
+	s.past.note(s, e)
+	return err
 }
 
 func (s *State) addCF(id uint32, name string) (*CF, error) {

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
@@ -41,8 +42,8 @@ type Options struct {
 	Rank func(user, value []byte) uint64
 	// Logged is the first sequence number in the write-ahead logs; 0 if there are none.
 	Logged uint64
-	// InfoLog is the path of RocksDB's info log, if it is not LOG in the directory of the database.
-	InfoLog string
+	// InfoLog is RocksDB's info log, if it is not LOG in the directory of the database.
+	InfoLog infolog.Place
 }
 
 // Report describes a rebuilt version.

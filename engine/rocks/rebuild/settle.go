@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -13,16 +12,13 @@ import (
 // settle takes from RocksDB's info log which tables are live, the sequence numbers of ingested
 // tables, and the write-ahead logs that count. It leaves out tables that were not live any more.
 func (b *builder) settle() error {
-	paths := []string{b.fs.PathJoin(b.dir, "LOG")} // other programs than TiKV write it
-	if b.o.InfoLog != "" {
-		paths = append(paths, b.o.InfoLog)
+	sizes := map[uint64]uint64{}
+	for _, t := range b.tables {
+		sizes[t.Number] = t.Size
 	}
-	log, err := infolog.Read(b.fs, paths...)
-	if err != nil && !base.Unreadable(err) {
-		return err
-	}
+	log, err := infolog.Of(b.fs, b.dir, b.o.InfoLog, sizes)
 	if log == nil {
-		return nil
+		return err
 	}
 	families := map[uint64]string{}
 	for _, t := range b.tables {

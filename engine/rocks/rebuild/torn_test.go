@@ -119,7 +119,7 @@ func TestOutdatedTable(t *testing.T) {
 		must(t, manifest.Write(fs, s.Path, append(slices.Clone(s.Records), added.Encode()), s.Path))
 		must(t, base.WriteFileSync(fs, "/data/info", []byte(log+end), ""))
 		o := kvtables.Options([]string{"default", "lock", "write", "raft"})
-		o.InfoLog = "/data/info"
+		o.InfoLog.Path = "/data/info"
 		_, r, err := rebuild.State(fs, db, o)
 		must(t, err)
 		if (len(r.Lost) == 1) != (end == "") {

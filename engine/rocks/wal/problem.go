@@ -16,8 +16,8 @@ const (
 	// SSTAhead: one column family has SSTs with data from behind the damage, while others have lost
 	// theirs. RocksDB does not open.
 	SSTAhead ProblemKind = iota + 1
-	// MissingWAL, ShortWAL: a WAL that the MANIFEST tracks is missing, or is shorter than its
-	// synced size. RocksDB does not open.
+	// MissingWAL, ShortWAL: a WAL is missing, or has lost its end. If the MANIFEST tracks it,
+	// RocksDB does not open. If not, RocksDB opens without the records: see Witness.
 	MissingWAL
 	ShortWAL
 	// MidCorruption: damage with data behind it.
@@ -57,10 +57,10 @@ func (k ProblemKind) String() string {
 type Problem struct {
 	Kind   ProblemKind
 	Log    uint64 // WAL number
-	Path   string // the WAL, or its directory when it is missing
+	Path   string // the WAL, or its directory if its number is not known
 	Offset int64  // 0: the whole WAL
 	Reason string
-	// CFs are the column families whose SSTs are ahead, for SSTAhead only.
+	// CFs are the column families that were flushed after the damage, for SSTAhead and MissingWAL.
 	CFs []uint32
 }
 
@@ -90,7 +90,7 @@ func (p *replayer) problem(kind ProblemKind, log uint64, path string, off int64,
 
 // conclude completes the report: it computes the sums and decides which damage is a problem and
 // which is a normal torn end.
-func (p *replayer) conclude() {
+func (p *replayer) conclude(minLog uint64) {
 	rep := p.rep
 	rep.LastSequence = p.in.LastSequence
 	if p.maxNext > 0 {
@@ -126,6 +126,14 @@ func (p *replayer) conclude() {
 		}
 	}
 	p.checkAhead()
+	if p.in.End == nil {
+		p.checkUntracked(minLog)
+	}
+	for _, q := range rep.Problems {
+		if q.Kind == MissingWAL {
+			q.CFs = (&ReplayInput{MinLog: p.in.MinLog}).Ahead(q.Log)
+		}
+	}
 	slices.SortStableFunc(rep.Problems, func(a, b *Problem) int {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Offset, b.Offset),
 			cmp.Compare(a.Kind, b.Kind))

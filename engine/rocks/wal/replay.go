@@ -38,6 +38,8 @@ type ReplayInput struct {
 	// Tracked are the WALs that must exist: number to smallest size in bytes. A WAL with
 	// NoSyncedSize may have any size and may be missing.
 	Tracked map[uint64]uint64
+	// Witness shows more WALs that must exist; nil: only the tracked ones must.
+	Witness *Witness
 	// HasSST tells whether the column family has live SSTs that are not empty. Nil means that all
 	// families have.
 	HasSST func(cf uint32) bool
@@ -192,7 +194,7 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 			break
 		}
 	}
-	p.conclude()
+	p.conclude(minLog)
 	return p.rep, nil
 }
 
@@ -271,8 +273,8 @@ func (p *replayer) checkTracked() {
 		switch l := onDisk[n]; {
 		case l == nil:
 			p.missing = cmp.Or(p.missing, n)
-			p.problem(MissingWAL, n, p.in.Dir, 0, "the MANIFEST records WAL %d with a synced "+
-				"size of %d, but the file is missing", n, size)
+			p.problem(MissingWAL, n, p.fs.PathJoin(p.in.Dir, FileName(n)), 0, "the MANIFEST "+
+				"records WAL %d with a synced size of %d, but the file is missing", n, size)
 		case uint64(l.Size) < size:
 			p.problem(ShortWAL, n, l.Path, l.Size,
 				"WAL %d has size %d, but its synced size is %d", n, l.Size, size)

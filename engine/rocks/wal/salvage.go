@@ -2,8 +2,8 @@ package wal
 
 import "slices"
 
-// Refused tells whether RocksDB refuses to open with these WALs. To read the remaining records
-// anyway, replay again with ReplayInput.Salvage.
+// Refused tells whether RocksDB refuses to open with these WALs, or would if it tracked them. To
+// read the remaining records anyway, replay again with ReplayInput.Salvage.
 func (r *Report) Refused() bool {
 	return slices.ContainsFunc(r.Problems, func(p *Problem) bool {
 		return p.Kind == SSTAhead || p.Kind == MissingWAL || p.Kind == ShortWAL ||
@@ -15,7 +15,7 @@ func (r *Report) Refused() bool {
 // family has tables with newer records.
 func (r *Report) CanEnd() bool {
 	return !slices.ContainsFunc(r.Problems, func(p *Problem) bool {
-		return p.Kind == SSTAhead || p.Kind == MissingWAL || p.Kind == Unsupported
+		return len(p.CFs) > 0 || p.Kind == Unsupported
 	})
 }
 

@@ -46,11 +46,11 @@ func (p *replayer) zerosHide(i int) string {
 	return ""
 }
 
-// Hole returns the first place where RocksDB leaves out records without an error; nil if there is
-// none.
+// Hole returns the first place where records are missing, and behind which the replay continues;
+// nil if there is none.
 func (r *Report) Hole() *Problem {
 	for _, p := range r.Problems {
-		if p.Kind == SilentLoss {
+		if p.Kind == SilentLoss || p.Kind == MissingWAL || p.Kind == ShortWAL {
 			return p
 		}
 	}

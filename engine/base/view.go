@@ -1,0 +1,95 @@
+package base
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Source is a file that a View shows under another name.
+type Source struct {
+	Open func(...vfs.OpenOption) (vfs.File, error)
+	Info vfs.FileInfo
+}
+
+// View is a file system that shows some files at places where they are not. Only reading sees
+// them: all changes go to the file system below.
+type View struct {
+	FS
+	shown map[string]Source
+}
+
+// NewView returns a view that shows no more than fs.
+func NewView(fs FS) *View { return &View{fs, map[string]Source{}} }
+
+// With returns a view that also shows a file at path, instead of the one that may be there.
+func (v *View) With(path string, s Source) *View {
+	shown := maps.Clone(v.shown)
+	shown[path] = s
+	return &View{v.FS, shown}
+}
+
+// Shows tells whether the view has another file at path than the file system below.
+func (v *View) Shows(path string) bool {
+	_, ok := v.shown[path]
+	return ok
+}
+
+// End makes the view show only the file system below. No other method may run meanwhile.
+func (v *View) End() { clear(v.shown) }
+
+// Unwrap returns the file system below.
+func (v *View) Unwrap() vfs.FS { return v.FS }
+
+func (v *View) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	if s, ok := v.shown[name]; ok {
+		return s.Open(o...)
+	}
+	return v.FS.Open(name, o...)
+}
+
+func (v *View) Stat(name string) (vfs.FileInfo, error) {
+	if s, ok := v.shown[name]; ok {
+		return s.Info, nil
+	}
+	return v.FS.Stat(name)
+}
+
+func (v *View) List(dir string) ([]string, error) {
+	names, err := v.FS.List(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	for path := range v.shown {
+		if v.PathDir(path) != v.PathJoin(dir) {
+			continue
+		}
+		if err = nil; !slices.Contains(names, v.PathBase(path)) {
+			names = append(names, v.PathBase(path))
+		}
+	}
+	return names, err
+}
+
+// Real returns a file of the file system below that has the owner and the mode for path.
+func (v *View) Real(path string) (string, error) {
+	if !v.Shows(path) {
+		return path, nil
+	}
+	like, err := Like(v.FS, path)
+	if dir := v.PathDir(path); like == dir { // an empty directory
+		return Like(v.FS, v.PathJoin(v.PathDir(dir), "LOCK"))
+	}
+	return like, err
+}
+
+func (v *View) CopyAttrs(name, like string) error {
+	like, err := v.Real(like)
+	if err != nil {
+		return err
+	}
+	return v.FS.CopyAttrs(name, like)
+}

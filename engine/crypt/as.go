@@ -1,0 +1,45 @@
+package crypt
+
+import (
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// As decrypts an opened file with the key that the dictionary has for name. The dictionary does not
+// notice if somebody else moves a file. As closes the file if it fails.
+func As(fs base.FS, file vfs.File, name string) (vfs.File, error) {
+	layer := find(fs)
+	if layer == nil {
+		return file, nil
+	}
+	p, err := layer.place(name)
+	if err != nil {
+		file.Close()
+		return nil, err
+	}
+	return p.decrypted(file, nil)
+}
+
+// CreateAs creates a file with the key that the dictionary has for like, to write the content of
+// that file again. If the new file is renamed to like, a moved original stays readable.
+func CreateAs(fs base.FS, name, like string) (vfs.File, error) {
+	f, err := fs.Create(name, base.DiskWriteCategory)
+	layer := find(fs)
+	if err != nil || layer == nil {
+		return f, err
+	}
+	from, to, _, err := layer.both(like, name)
+	if err == nil && to.store == nil {
+		return f, nil
+	}
+	if err = errors.Join(err, f.Close()); err == nil && from.entry(from.name) != nil {
+		err = to.set(to.name, from.entry(from.name))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return fs.OpenReadWrite(name, base.DiskWriteCategory)
+}

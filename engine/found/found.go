@@ -1,0 +1,209 @@
+// Package found looks for the missing files of a store where fsck, ldb repair, a log cleaner or a
+// person has put them. It knows a file by its content, whatever its name is. It writes nothing to
+// the store: the result is a view in which the files are back.
+package found
+
+import (
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+)
+
+// Kind is the kind of a file, as messages name it.
+type Kind string
+
+// The kinds.
+const (
+	SST      Kind = "SST"
+	Blob     Kind = "blob file"
+	WAL      Kind = "write-ahead log"
+	Manifest Kind = "MANIFEST"
+	RaftLog  Kind = "raft log file"
+)
+
+// File is a file that was found.
+type File struct {
+	Kind  Kind
+	Path  string // where it belongs
+	From  string // where it is
+	Bytes int64
+	// Unproven: it is the newest raft log file, from a folder that the operator has named. Nothing
+	// shows that it is no older copy, without the last entries and votes.
+	Unproven bool
+	Raft     bool // it is a part of the raft store
+}
+
+// Kept tells whether a repaired store has the file itself. A repair writes the content of the other
+// kinds into new files.
+func (f File) Kept() bool { return f.Kind == SST || f.Kind == Blob }
+
+// Result is a store with the files that were found.
+type Result struct {
+	View  *base.View
+	Files []File
+	// Surplus are SSTs that ldb repair has made from write-ahead logs which are back.
+	Surplus []string
+	// Closed are files and folders that could not be read.
+	Closed []string
+}
+
+// Options of Search.
+type Options struct {
+	// Folders are searched beside the usual places, with all that is below them.
+	Folders []string
+	// Families are the column families of the key-value database.
+	Families []string
+	// Temp is a directory for unpacked files, which only this process uses; "": gzipped files are
+	// not read.
+	Temp string
+	// Misfits counts the regions whose records in the key-value database and in the raft store
+	// contradict each other. Logs have no ids: only this shows one of another store or time.
+	Misfits func(base.FS) (int, error)
+}
+
+// search is the state of one Search.
+type search struct {
+	fs         base.FS
+	l          *engine.Layout
+	o          Options
+	candidates []*candidate
+	closed     []string
+	identities map[string]bool // of the store's databases
+}
+
+// Search looks for the files that are missing in a store, or damaged. If the places have no files,
+// it only lists a few directories.
+func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
+	s := &search{fs: fs, l: l, o: o}
+	r := Result{View: base.NewView(fs)}
+	err := s.list()
+	if r.Closed = s.closed; err != nil || len(s.candidates) == 0 {
+		return &r, err
+	}
+	defer progress.Begin(fs, "looking for missing files").End()
+	if err := s.prepare(); err != nil {
+		return nil, err
+	}
+	r.Closed = s.closed
+	dbs := []database{{dir: l.KVDir, walDir: l.KVWALDir, families: o.Families}}
+	if l.Raft == engine.RaftRocks && !l.NoRaft {
+		dbs = append(dbs, database{dir: l.RaftDir, walDir: l.RaftWALDir, families: o.Families[:1],
+			raft: true})
+	}
+	var logs []guess
+	for _, db := range dbs {
+		more, err := s.database(&r, db)
+		if err != nil {
+			return nil, err
+		}
+		logs = append(logs, more...)
+	}
+	if err := s.blobs(&r); err != nil {
+		return nil, err
+	}
+	if err := s.logs(&r, logs); err != nil {
+		return nil, err
+	}
+	return &r, nil
+}
+
+// placed is a candidate at the place where it belongs.
+type placed struct {
+	File
+	source base.Source
+}
+
+// with returns the result with more files.
+func (r Result) with(files ...placed) Result {
+	for _, f := range files {
+		r.View = r.View.With(f.Path, f.source)
+		r.Files = append(r.Files[:len(r.Files):len(r.Files)], f.File)
+	}
+	return r
+}
+
+// guess is a run of log files that may belong to the store.
+type guess struct {
+	files []placed
+	proof proof
+}
+
+// proof says how much the other files show about a guess.
+type proof int
+
+const (
+	// cures: nothing, and the store may not need the files. It must have misfits without them, and
+	// none with them.
+	cures proof = iota
+	// alone: nothing, but the store has no such files. It must have no misfits with them.
+	alone
+	// before: the run ends where the store's logs begin. It may be obsolete, so it must help.
+	before
+	// joined: the run continues the store's logs. It must do no harm.
+	joined
+)
+
+// logs adds the guesses that agree with the rest of the store. Write-ahead logs and raft logs prove
+// each other, so it first tries all together.
+func (s *search) logs(r *Result, wals []guess) error {
+	raft, err := s.raftLogs(r)
+	if err != nil {
+		return err
+	}
+	var all guess
+	all.proof = joined
+	for _, g := range wals {
+		all = guess{append(all.files, g.files...), min(all.proof, g.proof)}
+	}
+	var tries []guess
+	if len(wals) > 0 {
+		for _, g := range raft {
+			if g.proof == cures {
+				continue
+			}
+			tries = append(tries, guess{append(g.files[:len(g.files):len(g.files)], all.files...),
+				min(all.proof, g.proof)})
+		}
+	}
+	if len(wals) > 1 {
+		tries = append(tries, all)
+	}
+	now := -1
+	for _, g := range append(append(tries, wals...), raft...) {
+		if g.shownIn(r.View) {
+			continue
+		}
+		if now < 0 {
+			if now, err = s.o.Misfits(r.View); err != nil {
+				return err
+			}
+		}
+		next := r.with(g.files...)
+		n, err := s.o.Misfits(next.View)
+		if err != nil {
+			return err
+		}
+		if map[proof]bool{cures: n == 0 && now > 0, alone: n == 0, before: n < now,
+			joined: n <= now}[g.proof] {
+			*r, now = next, n
+		}
+	}
+	return nil
+}
+
+// shownIn tells whether the view already has a file for one of the places.
+func (g guess) shownIn(v *base.View) bool {
+	for _, f := range g.files {
+		if v.Shows(f.Path) {
+			return true
+		}
+	}
+	return false
+}
+
+// other tells whether an error only means that a file is not the expected one.
+func other(err error) bool {
+	return base.Unreadable(err) || errors.Is(err, base.ErrUnsupported)
+}

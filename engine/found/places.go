@@ -1,0 +1,288 @@
+package found
+
+import (
+	"bufio"
+	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/crypt"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+)
+
+// candidate is a file that may be one of the missing ones.
+type candidate struct {
+	path string
+	data string // path, or its unpacked copy
+	info vfs.FileInfo
+	// shared: other stores on the same file system lose their files to this place, too.
+	shared bool
+	// copied: the operator has named its folder, which may be a backup.
+	copied bool
+	// rekeyed: the file is read with the key of the place where it is tried.
+	rekeyed bool
+}
+
+// renamed matches the names that log cleaners and people give to a file: 000031.log.1.gz.
+var renamed = regexp.MustCompile(`^(\d+\.(?:log|sst|blob|raftlog|rewrite)|MANIFEST-\d+)([.\-_~].*)?$`)
+
+// name returns the name that the file had in a store, if its present name still shows that.
+func (c *candidate) name(fs base.FS) string {
+	if m := renamed.FindStringSubmatch(fs.PathBase(c.path)); m != nil {
+		return m[1]
+	}
+	return ""
+}
+
+// at returns the candidate as the file at path.
+func (s *search) at(c *candidate, kind Kind, path string, raft bool) placed {
+	open := func(o ...vfs.OpenOption) (vfs.File, error) {
+		f, err := s.fs.Open(c.data, o...)
+		if err != nil || !c.rekeyed {
+			return f, err
+		}
+		return crypt.As(s.fs, f, path)
+	}
+	return placed{File{Kind: kind, Path: path, From: c.path, Bytes: c.info.Size(), Raft: raft},
+		base.Source{Open: open, Info: c.info}}
+}
+
+// list finds the candidates.
+func (s *search) list() error {
+	seen := map[string]*candidate{}
+	add := func(shared bool) func(string, vfs.FileInfo) {
+		return func(path string, st vfs.FileInfo) {
+			if c := seen[path]; c != nil {
+				c.shared = c.shared && shared
+			} else if st.Size() > 0 {
+				seen[path] = &candidate{path: path, data: path, info: st, shared: shared}
+				s.candidates = append(s.candidates, seen[path])
+			}
+		}
+	}
+	own, above := s.directories()
+	for _, dir := range slices.Concat(own, above) {
+		shared := !slices.Contains(own, dir)
+		names, _ := s.fs.List(dir) // who needs the directory reports the error
+		if shared {
+			names = []string{"lost+found"}
+		}
+		slices.Sort(names)
+		for _, n := range names {
+			path := s.fs.PathJoin(dir, n)
+			if n == "lost+found" || n == "lost" || n == "archive" {
+				if err := base.Walk(s.fs, path, add(shared)); base.IsInterrupted(err) {
+					return err
+				} else if err != nil {
+					s.closed = append(s.closed, path)
+				}
+			} else if setAside(n) {
+				if st, err := s.fs.Stat(path); err == nil && st.Mode().IsRegular() {
+					add(false)(path, st)
+				}
+			}
+		}
+	}
+	usual := len(s.candidates)
+	for _, dir := range s.o.Folders {
+		if st, err := s.fs.Stat(dir); err != nil || !st.IsDir() {
+			return &base.Error{Class: base.ErrUsage, Op: "look for missing files in", Path: dir,
+				Reason: "--look-in does not name a directory"}
+		}
+		if err := base.Walk(s.fs, dir, add(false)); err != nil {
+			return err
+		}
+	}
+	for _, c := range s.candidates[usual:] {
+		c.copied = true
+	}
+	return nil
+}
+
+// setAside tells whether a name in a directory of the store is that of a file with an addition.
+func setAside(name string) bool {
+	if strings.HasSuffix(name, ".sst") { // there can be very many
+		return false
+	}
+	m := renamed.FindStringSubmatch(name)
+	return m != nil && m[2] != "" && m[2] != ".reserved" &&
+		!strings.Contains(m[2], edit.StagedSuffix)
+}
+
+// directories returns the directories of the store, and those above them on the same file systems.
+func (s *search) directories() (own, above []string) {
+	l := s.l
+	for _, dir := range []string{l.Dir, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
+		l.SpillDir} {
+		if dir != "" && !slices.Contains(own, s.fs.PathJoin(dir)) {
+			own = append(own, s.fs.PathJoin(dir))
+		}
+	}
+	for _, dir := range own {
+		for up := s.fs.PathDir(dir); up != dir && !slices.Contains(own, up) &&
+			!slices.Contains(above, up) && s.sameDisk(dir, up); dir, up = up, s.fs.PathDir(up) {
+			above = append(above, up)
+		}
+	}
+	return own, above
+}
+
+func (s *search) sameDisk(a, b string) bool {
+	x, errA := s.fs.Stat(a)
+	y, errB := s.fs.Stat(b)
+	return errB == nil && (errors.Is(errA, os.ErrNotExist) || errA == nil &&
+		x.DeviceID() == y.DeviceID())
+}
+
+// prepare leaves out the files of other stores, and unpacks the others.
+func (s *search) prepare() error {
+	if err := s.readIdentities(); err != nil {
+		return err
+	}
+	strangers := map[string]bool{}
+	var all []*candidate
+	for i, c := range s.candidates {
+		dir := s.fs.PathDir(c.path)
+		if _, known := strangers[dir]; !known {
+			strangers[dir] = s.stranger(dir)
+		}
+		if strangers[dir] {
+			continue
+		}
+		if ok, err := s.unpack(c, i); err != nil {
+			return err
+		} else if !ok {
+			continue
+		}
+		if all = append(all, c); s.l.Encrypted {
+			twin := *c
+			twin.rekeyed = true
+			all = append(all, &twin)
+		}
+	}
+	s.candidates = all
+	return nil
+}
+
+// readIdentities reads the ids of the store's databases. ldb repair writes a new IDENTITY, so it
+// asks some SSTs, too.
+func (s *search) readIdentities() error {
+	const asked = 8
+	s.identities = map[string]bool{}
+	for _, dir := range []string{s.l.KVDir, s.l.RaftDir} {
+		if id := s.identity(dir); id != "" {
+			s.identities[id] = true
+		}
+		names, _ := s.fs.List(dir)
+		slices.Sort(names)
+		left := asked
+		for _, n := range names {
+			if kind, _, ok := manifest.ParseFileName(n); !ok || kind != manifest.FileTable ||
+				left == 0 {
+				continue
+			}
+			o, err := rocks.ReadOrigin(s.fs, s.fs.PathJoin(dir, n))
+			if base.IsInterrupted(err) {
+				return err
+			}
+			if err == nil && !o.Ingested && !o.ByRepair() && o.DB != "" {
+				s.identities[o.DB] = true
+				left--
+			}
+		}
+	}
+	return nil
+}
+
+// identity returns the id of the database in dir; "" if it cannot be read.
+func (s *search) identity(dir string) string {
+	b, _ := base.ReadFile(s.fs, s.fs.PathJoin(dir, "IDENTITY"))
+	if id := strings.TrimSpace(string(b)); isText([]byte(id)) {
+		return id
+	}
+	return ""
+}
+
+// stranger tells whether a directory is a part of another store.
+func (s *search) stranger(dir string) bool {
+	up := s.fs.PathDir(dir)
+	dbs := []string{dir}
+	switch s.fs.PathBase(dir) {
+	case "titandb", "lost", "archive":
+		dbs = append(dbs, up)
+	case "raft-engine":
+		dbs = append(dbs, s.fs.PathJoin(up, "db"))
+	}
+	return len(s.identities) > 0 && slices.ContainsFunc(dbs, func(db string) bool {
+		id := s.identity(db)
+		return id != "" && !s.identities[id]
+	})
+}
+
+func isText(b []byte) bool {
+	return !slices.ContainsFunc(b, func(c byte) bool { return c < '\t' || c > '~' })
+}
+
+// unpack writes a gzipped candidate to the directory for temporary files. ok is false if the file
+// cannot be read, or is none of a store.
+func (s *search) unpack(c *candidate, n int) (ok bool, err error) {
+	f, err := s.fs.Open(c.path)
+	if base.IsInterrupted(err) {
+		return false, err
+	} else if err != nil {
+		s.closed = append(s.closed, c.path)
+		return false, nil
+	}
+	defer f.Close()
+	packed := bufio.NewReader(f)
+	if magic, _ := packed.Peek(3); !bytes.Equal(magic, []byte{0x1F, 0x8B, 8}) || s.o.Temp == "" {
+		return true, nil
+	}
+	z, err := gzip.NewReader(packed)
+	if err != nil {
+		return true, nil // a checksum can begin with these bytes
+	}
+	in := bufio.NewReader(z)
+	// TiKV's own logs and archives of tar can be very large.
+	if head, _ := in.Peek(262); isText(head) || bytes.HasSuffix(head, []byte("ustar")) {
+		return false, nil
+	}
+	c.data = s.fs.PathJoin(s.o.Temp, fmt.Sprintf("%06d%s", n, base.SpillSuffix))
+	if err := s.fs.MkdirAll(s.o.Temp, 0o700); err != nil {
+		return false, noSpace(c, err)
+	}
+	out, err := s.fs.Create(c.data, base.DiskWriteCategory)
+	if err != nil {
+		return false, noSpace(c, err)
+	}
+	_, err = io.Copy(struct{ io.Writer }{out}, struct{ io.Reader }{in})
+	if err = errors.Join(err, out.Close()); errors.Is(err, gzip.ErrChecksum) ||
+		errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(flate.CorruptInputError)) {
+		s.closed = append(s.closed, c.path)
+		return false, nil
+	}
+	if err == nil {
+		c.info, err = s.fs.Stat(c.data)
+	}
+	return err == nil, noSpace(c, err)
+}
+
+func noSpace(c *candidate, err error) error {
+	if err == nil || base.IsInterrupted(err) {
+		return err
+	}
+	return &base.Error{Class: base.ErrIO, Op: "unpack", Path: c.path, Err: err,
+		Next: "set TMPDIR to a directory with free space"}
+}

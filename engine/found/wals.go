@@ -1,0 +1,223 @@
+package found
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
+)
+
+// replay reads the write-ahead logs of a version, and keeps no records.
+func (s *search) replay(fs base.FS, db database, st *manifest.State) (*wal.Report, *wal.Witness,
+	error) {
+	names, err := fs.List(db.dir)
+	if err != nil {
+		return nil, nil, base.IO("list", db.dir, err)
+	}
+	in := st.ReplayInput(db.walDir)
+	in.Witness, in.Salvage = st.Witness(names), true
+	rep, err := wal.Replay(fs, in, func(wal.Record) error { return nil })
+	return rep, in.Witness, err
+}
+
+// hole is a run of write-ahead logs that are missing or damaged.
+type hole struct {
+	left, right *wal.LogReport // the sound logs around it; nil: there is none
+	numbers     []uint64       // that are known to be in it
+	sizes       map[uint64]int64
+}
+
+// holes finds the runs.
+func holes(rep *wal.Report, st *manifest.State) (out []*hole) {
+	bad := map[uint64]bool{}
+	for _, p := range rep.Problems {
+		bad[p.Log] = true
+	}
+	sizes := map[uint64]int64{}
+	var sound []*wal.LogReport
+	for _, l := range rep.Logs {
+		tracked, ok := st.WALs[l.Number]
+		short := ok && tracked != wal.NoSyncedSize && tracked > uint64(l.Size)
+		damaged := slices.ContainsFunc(l.Damage, func(d *wal.Damage) bool {
+			return !d.Torn() || bad[l.Number]
+		})
+		switch {
+		case l.Skipped:
+		case l.Records == 0 || short || damaged:
+			bad[l.Number], sizes[l.Number] = true, l.Size-l.Zeros
+		default:
+			sound = append(sound, l)
+		}
+	}
+	var left *wal.LogReport
+	for _, right := range append(sound, nil) {
+		h := &hole{left: left, right: right, sizes: sizes}
+		for n := range bad {
+			if h.has(n) {
+				h.numbers = append(h.numbers, n)
+			}
+		}
+		if slices.Sort(h.numbers); len(h.numbers) > 0 || left != nil && bad[left.Number] {
+			out = append(out, h)
+		}
+		left = right
+	}
+	return out
+}
+
+// has tells whether a log of this number is in the hole.
+func (h *hole) has(n uint64) bool {
+	return (h.left == nil || n > h.left.Number) && (h.right == nil || n < h.right.Number)
+}
+
+// piece is a candidate that reads as a write-ahead log.
+type piece struct {
+	*candidate
+	wal.Span
+	number uint64 // 0: unknown
+}
+
+// wals returns the candidates whose sequence numbers continue the logs of a version.
+func (s *search) wals(view *base.View, db database, st *manifest.State) (out []guess, err error) {
+	rep, w, err := s.replay(view, db, st)
+	if err != nil || w == nil {
+		return nil, err
+	}
+	for _, h := range holes(rep, st) {
+		pieces, err := s.pieces(view, db, st, h)
+		if err != nil {
+			return nil, err
+		}
+		var forward, backward []piece
+		g := guess{proof: joined}
+		switch {
+		case h.left != nil:
+			forward = chain(pieces, w, h.left.LastSeq, true)
+		case h.right == nil:
+			forward, g.proof = longest(pieces, w, st), alone
+		}
+		if n := len(forward); h.right != nil && (n == 0 || !w.Follows(forward[n-1].Last,
+			h.right.FirstSeq)) {
+			backward = chain(slices.DeleteFunc(slices.Clone(pieces), func(p piece) bool {
+				return n > 0 && p.First <= forward[n-1].Last
+			}), w, h.right.FirstSeq, false)
+		}
+		if h.left == nil && len(h.numbers) > 0 { // the logs before the oldest one are obsolete
+			oldest := func(p piece) bool { return uint64(p.info.Size()) == st.WALs[h.numbers[0]] }
+			forward = forward[max(0, slices.IndexFunc(forward, oldest)):]
+			backward = backward[max(0, slices.IndexFunc(backward, oldest)):]
+		}
+		for _, p := range h.number(st, forward, backward) {
+			g.files = append(g.files, s.at(p.candidate, WAL,
+				s.fs.PathJoin(db.walDir, wal.FileName(p.number)), db.raft))
+		}
+		if len(g.files) > 0 {
+			out = append(out, g)
+		}
+	}
+	return out, nil
+}
+
+// pieces reads the candidates that may lie in a hole.
+func (s *search) pieces(view *base.View, db database, st *manifest.State, h *hole) (out []piece,
+	err error) {
+	for _, c := range s.candidates {
+		numbers := []uint64{0}
+		if name := c.name(s.fs); name != "" {
+			kind, n, _ := manifest.ParseFileName(name)
+			if kind != manifest.FileLog || !h.has(n) || n < st.OldestLog() {
+				continue
+			}
+			numbers[0] = n
+		} else if c.rekeyed {
+			numbers = h.numbers
+		}
+		for _, n := range numbers {
+			path := s.fs.PathJoin(db.walDir, wal.FileName(n))
+			span, ok, err := wal.ReadSpan(view.With(path, s.at(c, WAL, path, db.raft).source), path)
+			if err != nil && !other(err) {
+				return nil, err
+			}
+			if ok && (h.left == nil || span.First > h.left.LastSeq) &&
+				(h.right == nil || span.Last < h.right.FirstSeq) {
+				out = append(out, piece{c, span, n})
+			}
+		}
+	}
+	return out, nil
+}
+
+// chain returns the pieces that follow each other after the sequence number at, or before it. Of
+// several copies of a log it takes the longest.
+func chain(pieces []piece, w *wal.Witness, at uint64, forward bool) (out []piece) {
+	for {
+		var best *piece
+		for i, p := range pieces {
+			if (forward && w.Follows(at, p.First) || !forward && w.Follows(p.Last, at)) &&
+				(best == nil || p.Last-p.First > best.Last-best.First) {
+				best = &pieces[i]
+			}
+		}
+		switch {
+		case best == nil:
+			return out
+		case forward:
+			out, at = append(out, *best), best.Last
+		default:
+			out, at = slices.Insert(out, 0, *best), best.First
+		}
+	}
+}
+
+// longest returns the longest chain around the last sequence number of the MANIFEST. It is for a
+// store without any log, so a log from a shared place may as well be that of a neighbour.
+func longest(pieces []piece, w *wal.Witness, st *manifest.State) (best []piece) {
+	const inFlight = 256 // records that are in a log before the MANIFEST counts them
+	last, end := st.LastSeq, st.LastSeq
+	if len(w.Logs) == 0 { // a recovery or a repair has flushed all logs that end there
+		end++
+	}
+	pieces = slices.DeleteFunc(slices.Clone(pieces), func(p piece) bool {
+		return p.shared && last == 0
+	})
+	length := func(c []piece) uint64 { return c[len(c)-1].Last - c[0].First }
+	for _, p := range pieces {
+		c := append([]piece{p}, chain(pieces, w, p.Last, true)...)
+		around := p.First <= last+inFlight && c[len(c)-1].Last >= end
+		if (around || p.number != 0) && (best == nil || length(c) > length(best)) {
+			best = c
+		}
+	}
+	return best
+}
+
+// number gives the pieces their numbers, and leaves out those that do not fit. The number decides
+// which column families need the records. In doubt it is too high: then no record is left out.
+func (h *hole) number(st *manifest.State, forward, backward []piece) (out []piece) {
+	at := max(st.OldestLog(), 1) - 1
+	if h.left != nil {
+		at = h.left.Number
+	}
+	for i, p := range slices.Concat(forward, backward) {
+		free := slices.DeleteFunc(slices.Clone(h.numbers), func(n uint64) bool { return n <= at })
+		if i == len(forward) { // the logs before this one are lost
+			free = free[max(0, len(free)-len(backward)):]
+		}
+		size := uint64(p.info.Size())
+		if j := slices.IndexFunc(h.numbers, func(n uint64) bool {
+			return n > at && st.WALs[n] == size
+		}); p.number == 0 && j >= 0 {
+			p.number = h.numbers[j]
+		} else if p.number == 0 {
+			p.number = append(free, at+1)[0]
+		}
+		tracked := st.WALs[p.number]
+		if p.number <= at || !h.has(p.number) || tracked != wal.NoSyncedSize && tracked > size ||
+			p.info.Size() < h.sizes[p.number] {
+			break
+		}
+		out, at = append(out, p), p.number
+	}
+	return out
+}

@@ -1,0 +1,102 @@
+package manifest
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
+)
+
+// past is what the edits of a MANIFEST show beside the version. A MANIFEST begins with a snapshot
+// of the version, whose edits have no NextFileNumber. The changes follow.
+type past struct {
+	changes int
+	from    uint64 // LastSeq after the first change
+	removed bool   // see removes
+	logs    []logNumber
+	ingests []uint64 // LastSeq after each ingested SST
+}
+
+// logNumber is the LogNumber of one edit.
+type logNumber struct {
+	log      uint64
+	cf       uint32
+	snapshot bool
+}
+
+// note remembers an edit that s has just applied.
+func (p *past) note(s *State, e *Edit) {
+	snapshot := e.NextFileNumber == nil
+	if !snapshot {
+		if p.changes++; p.changes == 1 {
+			p.from, p.removed = s.LastSeq, removes(e)
+		}
+	}
+	switch {
+	case e.LogNumber != nil:
+		p.logs = append(p.logs, logNumber{*e.LogNumber, e.CF, snapshot})
+	case !snapshot && len(e.DeletedFiles) == 0:
+		for range e.NewFiles {
+			p.ingests = append(p.ingests, s.LastSeq)
+		}
+	}
+}
+
+// removes tells whether the first change of a MANIFEST is that of ldb unsafe_remove_sst_file. When
+// RocksDB opens a database, its first change has a LogNumber.
+func removes(first *Edit) bool {
+	return len(first.DeletedFiles) == 1 && len(first.NewFiles) == 0 && first.LogNumber == nil
+}
+
+// Tampered tells whether ldb unsafe_remove_sst_file has made the MANIFEST, and no RocksDB has
+// opened the database since.
+func (s *State) Tampered() bool { return s.past.removed }
+
+func (p past) clone() past {
+	p.logs, p.ingests = slices.Clip(p.logs), slices.Clip(p.ingests)
+	return p
+}
+
+// Repaired tells whether RocksDB's own repair (ldb repair) has made the MANIFEST, and no RocksDB
+// has opened the database since: there are SSTs, and no log numbers.
+func (s *State) Repaired() bool {
+	return !slices.ContainsFunc(s.CFs, func(cf *CF) bool { return cf.LogNumber > 0 }) &&
+		slices.ContainsFunc(s.CFs, func(cf *CF) bool { return len(cf.files) > 0 })
+}
+
+// Witness returns what the MANIFEST shows about WALs that it does not track. names are the files
+// of the database's directory.
+func (s *State) Witness(names []string) *wal.Witness {
+	if s.Repaired() {
+		return nil
+	}
+	w := &wal.Witness{From: s.past.from, Ingests: s.past.ingests,
+		// TiKV's first write is to the default family, which so keeps the first WAL.
+		Exact: s.MinLogToKeep > 0 || s.CFs[0].LogNumber == 0}
+	for _, name := range names {
+		// RocksDB writes a new MANIFEST when it opens, then a WAL, and then OPTIONS.
+		kind, n, ok := ParseFileName(name)
+		if ok && kind == FileOptions && n > s.Number && (w.Opened == 0 || n < w.Opened) {
+			w.Opened = n
+		}
+	}
+	// A flush gives one family the number of a new WAL. A recovery and a repair give all families a
+	// number that no WAL needs to have. That can only be the lowest one.
+	lowest := s.lowestLog()
+	given := map[uint32]bool{}
+	for _, l := range s.past.logs {
+		if l.log > lowest {
+			w.Logs = append(w.Logs, l.log)
+		} else if l.log == lowest && !l.snapshot {
+			given[l.cf] = true
+		}
+	}
+	if len(given) > 0 && len(given) < len(s.CFs) {
+		w.Logs = append(w.Logs, lowest)
+	}
+	if s.MinLogToKeep > lowest {
+		w.Logs = append(w.Logs, s.MinLogToKeep)
+	}
+	slices.Sort(w.Logs)
+	w.Logs = slices.Compact(w.Logs)
+	return w
+}

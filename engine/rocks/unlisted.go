@@ -1,0 +1,153 @@
+package rocks
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+)
+
+// Unlisted is an SST in the directory of a database that is not live. RocksDB deletes it when it
+// opens the database.
+type Unlisted struct {
+	Path, CF string
+	Number   uint64
+	// Removed: ldb unsafe_remove_sst_file has taken it out of the MANIFEST. If not, no MANIFEST of
+	// the directory names it.
+	Removed  bool
+	Ingested bool
+
+	db  *DB
+	seq uint64 // the largest one; ikey.MaxSeq: unknown
+}
+
+// Unlisted returns the SSTs that are not live, although RocksDB has not deleted them from the
+// MANIFEST: the newest first. It leaves out unfinished files, which were never live.
+func (db *DB) Unlisted() (out []*Unlisted, err error) {
+	numbers, err := db.State.Unlisted(db.FS, db.Dir)
+	if len(numbers) == 0 {
+		return nil, err
+	}
+	h, err := manifest.ReadHistory(db.FS, db.Dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range numbers {
+		u := &Unlisted{Path: db.TablePath(n), Number: n, Removed: h.Removed[n], db: db,
+			seq: ikey.MaxSeq}
+		f, named := h.Files[n]
+		switch {
+		case u.Removed && named:
+			u.seq = f.LargestSeq
+		case h.Gone[n]:
+			continue
+		default:
+			o, err := ReadOrigin(db.FS, u.Path)
+			if base.Unreadable(err) {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+			if f.CF, u.Ingested = o.CF, o.Ingested; o.CF == sst.NoCF && named {
+				f.CF = h.Files[n].CF
+			}
+		}
+		if cf := db.State.CFByID(f.CF); cf != nil {
+			u.CF, out = cf.Name, append(out, u)
+		}
+	}
+	slices.SortFunc(out, func(a, b *Unlisted) int {
+		return cmp.Or(cmp.Compare(b.seq, a.seq), cmp.Compare(b.Number, a.Number))
+	})
+	return out, nil
+}
+
+// InfoLog reads the info log of the database; nil if there is none.
+func (db *DB) InfoLog(p infolog.Place) (*infolog.Log, error) {
+	sizes := map[uint64]uint64{}
+	for f := range db.State.Files() {
+		sizes[f.Number] = f.Size
+	}
+	return infolog.Of(db.FS, db.Dir, p, sizes)
+}
+
+// Record is a record of an unlisted SST.
+type Record struct {
+	Key   ikey.Key
+	Value []byte
+	// Overwrites: the database has another record of the key, with a lower sequence number.
+	Overwrites bool
+}
+
+// EachMissing calls fn with the records of the SST that would change what the database shows, in
+// key order and in batches. It skips blocks that cannot be read. No iterator of the database is
+// open during a call, so fn may use an Overlay.
+func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
+	r, err := sst.Open(u.db.FS, u.Path, sst.ReaderOptions{CF: u.CF, LargestSeq: u.seq,
+		Skip: func(sst.Gap) {}})
+	if base.Unreadable(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	it := Newest(r.NewIter())
+	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()
+	const batchBytes = 1 << 20
+	for ok := it.First(); ok; {
+		var batch []Record
+		for size := 0; ok && size < batchBytes; ok = it.Next() {
+			batch = append(batch, Record{Key: it.Key().Clone(), Value: bytes.Clone(it.Value())})
+			size += len(it.Key().User) + len(it.Value()) + 64
+		}
+		if batch, err = u.db.cfs[u.CF].missing(batch); err != nil {
+			return err
+		}
+		if err := fn(batch); err != nil {
+			return err
+		}
+	}
+	return it.Err()
+}
+
+// missing returns those of some sorted records that would change what the family shows.
+func (cf *CF) missing(records []Record) (out []Record, err error) {
+	lower := records[0].Key.User
+	upper := append(bytes.Clone(records[len(records)-1].Key.User), 0)
+	dels, err := cf.RangeDels(lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	p, err := cf.NewPass(lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	defer p.Close()
+	put := func(k ikey.Kind) bool { return k == ikey.KindPut || k == ikey.KindBlobIndex }
+	for _, r := range records {
+		k := r.Key
+		if p.Valid() && bytes.Compare(p.User(), k.User) < 0 {
+			p.SeekGE(k.User)
+		}
+		there := p.Valid() && bytes.Equal(p.User(), k.User)
+		shown := there && put(p.Kind()) && !p.Covered()
+		switch {
+		case there && p.Seq() >= k.Seq:
+		case slices.ContainsFunc(dels, func(d ikey.RangeDel) bool {
+			return d.Seq > k.Seq && bytes.Compare(d.Start, k.User) <= 0 &&
+				bytes.Compare(k.User, d.End) < 0
+		}):
+		case !put(k.Kind) && !shown:
+		case shown && p.Kind() == k.Kind && bytes.Equal(p.Value(), r.Value):
+		default:
+			r.Overwrites = there
+			out = append(out, r)
+		}
+	}
+	return out, p.Err()
+}

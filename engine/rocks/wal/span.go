@@ -1,0 +1,51 @@
+package wal
+
+import (
+	"errors"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Span is the first and the last sequence number of a WAL.
+type Span struct{ First, Last uint64 }
+
+// ReadSpan reads a whole file. ok is false if it is no WAL, has no records, or has other damage
+// than a torn end.
+func ReadSpan(fs base.FS, path string) (s Span, ok bool, err error) {
+	f, err := fs.Open(path)
+	if err != nil {
+		return s, false, base.IO("open", path, err)
+	}
+	defer f.Close()
+	for rd := NewReader(f, path, 0); ; {
+		payload, _, err := rd.Next()
+		var d *Damage
+		switch {
+		case err == io.EOF, errors.As(err, &d) && d.Torn():
+			return s, ok, nil
+		case d != nil, errors.Is(err, base.ErrUnsupported):
+			return s, false, nil
+		case err != nil:
+			return s, false, err
+		}
+		b, bad := parseBatch(payload)
+		if bad != nil {
+			return s, false, nil
+		}
+		if b.count == 0 {
+			continue
+		}
+		if !ok {
+			s.First, ok = b.seq, true
+		}
+		s.Last = max(s.Last, b.seq+uint64(b.count)-1)
+	}
+}
+
+// Follows tells whether a WAL that begins at first continues one that ends at last. Only ingested
+// SSTs may have taken the numbers between them.
+func (w *Witness) Follows(last, first uint64) bool {
+	const most = 16 // at the same time
+	return first > last && first-last-1 <= min(w.ingestedSince(last), most)
+}

@@ -1,0 +1,154 @@
+package wal
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Witness is what the other files of a database show about its WALs. The MANIFEST of older
+// releases tracks no WAL, and none tracks the newest one. RocksDB opens without such a WAL and says
+// nothing.
+type Witness struct {
+	// Logs are WALs that RocksDB has created, by number.
+	Logs []uint64
+	// Opened is a file number above that of the WAL which RocksDB created when it last opened the
+	// database; 0: unknown.
+	Opened uint64
+	// Exact: the MANIFEST says which WAL is the oldest that is needed. RocksDB 6.4 does not record
+	// that an empty column family needs no old WAL, so its oldest WALs may be gone for a good
+	// reason.
+	Exact bool
+	// Ingests has the last sequence number after each ingested SST. Each may have taken one number.
+	// The list is complete from the sequence number From on.
+	Ingests []uint64
+	From    uint64
+}
+
+// ingestedSince counts the SSTs that may have taken a sequence number after seq. An ingestion can
+// take its number long before the MANIFEST records it.
+func (w *Witness) ingestedSince(seq uint64) uint64 {
+	from, _ := slices.BinarySearch(w.Ingests, seq)
+	return uint64(len(w.Ingests) - from)
+}
+
+// FileName is the name of WAL number n.
+func FileName(n uint64) string { return fmt.Sprintf("%06d.log", n) }
+
+// checkUntracked reports the WALs from minLog on that are missing or have lost their records,
+// although the MANIFEST does not track them.
+func (p *replayer) checkUntracked(minLog uint64) {
+	w := p.in.Witness
+	if w == nil || p.halted {
+		return
+	}
+	logs := slices.DeleteFunc(slices.Clone(p.rep.Logs), func(l *LogReport) bool {
+		return l.Skipped
+	})
+	p.checkNamed(logs, minLog)
+	p.checkEmptied(logs)
+	p.checkOldest(logs, minLog)
+	p.checkSequences(logs)
+}
+
+// checkNamed reports the WALs of Witness.Logs that do not exist.
+func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
+	w := p.in.Witness
+	for i, n := range w.Logs {
+		at, there := slices.BinarySearchFunc(logs, n, func(l *LogReport, n uint64) int {
+			return int(int64(l.Number - n))
+		})
+		newest := i == len(w.Logs)-1
+		switch {
+		case there || n < minLog:
+		case at == 0 && !newest && !w.Exact:
+		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.rep.MaxLog+1:
+			// RocksDB 6.4 was killed during a recovery, which gives this number to each family.
+		default:
+			p.lost(MissingWAL, n, 0, "the file is missing: the MANIFEST shows that RocksDB has "+
+				"created it, and still needs it")
+		}
+	}
+}
+
+// checkEmptied reports empty WALs that had records. RocksDB begins a new WAL only if the current
+// one has records, and syncs the old one before a flush.
+func (p *replayer) checkEmptied(logs []*LogReport) {
+	named := p.in.Witness.Logs
+	for i, l := range logs {
+		if l.Size == 0 && (len(named) > 0 && named[len(named)-1] > l.Number ||
+			slices.ContainsFunc(logs[i+1:], func(l *LogReport) bool { return l.Records > 0 })) {
+			p.lost(ShortWAL, l.Number, 0, "the file is empty, but it had records: RocksDB has "+
+				"continued in a newer log")
+		}
+	}
+}
+
+// checkOldest reports that the WAL is missing which RocksDB created when it opened the database.
+func (p *replayer) checkOldest(logs []*LogReport, minLog uint64) {
+	w := p.in.Witness
+	if w.Opened == 0 || len(logs) > 0 && (!w.Exact || logs[0].Number <= max(minLog, w.Opened)) {
+		return
+	}
+	if len(logs) == 0 && !p.reported(0, ^uint64(0)) {
+		p.lostUnknown(minLog, "there is no write-ahead log, but RocksDB always leaves one")
+	} else if len(logs) > 0 && !p.reported(0, logs[0].Number-1) {
+		p.lostUnknown(minLog, fmt.Sprintf("a write-ahead log before %s is missing",
+			FileName(logs[0].Number)))
+	}
+}
+
+// checkSequences reports sequence numbers between two WALs that no ingested SST has taken.
+func (p *replayer) checkSequences(logs []*LogReport) {
+	w := p.in.Witness
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *LogReport) bool { return l.Records == 0 })
+	for _, l := range logs {
+		skipped := l.LastSeq - l.FirstSeq + 1 - min(l.Records, l.LastSeq-l.FirstSeq+1)
+		if l.FirstSeq >= w.From && len(l.Damage) == 0 &&
+			skipped > w.ingestedSince(l.FirstSeq) {
+			return // writes without a WAL take numbers here, too
+		}
+	}
+	for i := 1; i < len(logs); i++ {
+		a, b := logs[i-1], logs[i]
+		if b.FirstSeq <= a.LastSeq+1 || a.LastSeq < w.From || len(a.Damage) > 0 || a.Zeros > 0 ||
+			p.reported(a.Number, b.Number-1) {
+			continue
+		}
+		gap := b.FirstSeq - a.LastSeq - 1
+		if gap > w.ingestedSince(a.LastSeq) {
+			p.lost(ShortWAL, a.Number, a.Size, fmt.Sprintf("%s continues %d sequence numbers "+
+				"later: a log between the two is missing, or this one has lost its end",
+				FileName(b.Number), gap))
+		}
+	}
+}
+
+// reported tells whether there is a problem with a WAL from first to last.
+func (p *replayer) reported(first, last uint64) bool {
+	return slices.ContainsFunc(p.rep.Problems, func(q *Problem) bool {
+		return q.Log >= first && q.Log <= last
+	})
+}
+
+// lost reports that records are missing from an offset of a WAL on, unless that is known.
+func (p *replayer) lost(kind ProblemKind, log uint64, off int64, reason string) {
+	if p.reported(log, log) {
+		return
+	}
+	p.problem(kind, log, p.fs.PathJoin(p.in.Dir, FileName(log)), off, "%s", reason)
+	intact := uint64(1)
+	for _, l := range p.rep.Logs {
+		if l.Number <= log && l.Records > 0 {
+			intact = l.LastSeq + 1
+		}
+	}
+	if p.rep.Intact == 0 || intact < p.rep.Intact {
+		p.rep.Intact = intact
+	}
+}
+
+// lostUnknown reports a missing WAL of which only the lowest possible number is known.
+func (p *replayer) lostUnknown(log uint64, reason string) {
+	p.lost(MissingWAL, log, 0, reason)
+	p.rep.Problems[len(p.rep.Problems)-1].Path = p.in.Dir
+}

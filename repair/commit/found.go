@@ -1,0 +1,66 @@
+package commit
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+)
+
+// putBack stages the SSTs and blob files that were found elsewhere.
+func (c *Change) putBack(tx *edit.Tx) error {
+	for _, f := range c.Store.Found.Files {
+		if f.Kept() {
+			if err := tx.PutBack(f.Path); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// publish publishes the change. From then on the store has its found files itself.
+func (c *Change) publish(tx *edit.Tx) error {
+	err := tx.Publish()
+	if err == nil && c.Store.Found.View != nil {
+		c.Store.Found.View.End()
+	}
+	return err
+}
+
+// Listing returns a hash of the names and sizes of a store's logs and MANIFESTs. Unlike a
+// fingerprint, it does not depend on files that were found elsewhere: they may be gone at the time
+// of an undo.
+func Listing(fs base.FS, l *engine.Layout) (string, error) {
+	h := sha256.New()
+	for i, dir := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
+		l.SpillDir} {
+		if dir == "" {
+			continue
+		}
+		names, err := fs.List(dir)
+		if err != nil && !base.Unreadable(err) {
+			return "", base.IO("list", dir, err)
+		}
+		slices.Sort(names)
+		for _, name := range names {
+			kind, _, _ := manifest.ParseFileName(name)
+			if _, _, log := raftlog.ParseFileName(name); !log && kind != manifest.FileLog &&
+				kind != manifest.FileManifest {
+				continue
+			}
+			st, err := fs.Stat(fs.PathJoin(dir, name))
+			if err != nil {
+				return "", base.IO("stat", fs.PathJoin(dir, name), err)
+			}
+			fmt.Fprintln(h, i, name, st.Size())
+		}
+	}
+	return hex.EncodeToString(h.Sum(nil)), nil
+}

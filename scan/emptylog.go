@@ -1,0 +1,52 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// checkNewestLog adds a problem if the newest write-ahead log was emptied. RocksDB's files do not
+// show that: a new log is empty, too. But TiKV syncs the log before it truncates a raft log, so
+// no raft log begins after the applied index.
+func (s *Store) checkNewestLog() (err error) {
+	logs := s.DB.Log.Logs
+	if len(logs) == 0 || s.DB.Log.Err() != nil || s.Layout.Tablets || s.Layout.NoRaft {
+		return nil
+	}
+	newest := logs[len(logs)-1]
+	if newest.Size > 0 || newest.Skipped || !s.o.SkipDamage {
+		return nil
+	}
+	raft := s.Raft
+	if raft == nil {
+		with := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
+		with.o.NoRaft = false
+		defer func() { err = errors.Join(err, with.closeParts()) }()
+		if err := with.openRaft(); base.IsInterrupted(err) {
+			return err
+		} else if err != nil {
+			return nil // the caller does not need the raft store
+		}
+		raft = with.Raft
+	}
+	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: newest.Path}
+	err = s.EachRegion(func(r Region) error {
+		if p.Reason != "" || !r.Live() || r.Apply == nil ||
+			r.State.State == raftstate.Applying {
+			return nil
+		}
+		if first, _, ok, _ := raft.Bounds(r.ID); ok && first > r.Apply.AppliedIndex+1 {
+			p.Reason = fmt.Sprintf("the file is empty, but it had records: region %d has applied "+
+				"log entry %d, and the database ends at %d", r.ID, first-1, r.Apply.AppliedIndex)
+		}
+		return nil
+	})
+	if p.Reason != "" {
+		s.Lacks(p)
+	}
+	return err
+}
