@@ -93,6 +93,13 @@ func parses(t *testing.T, sql string) {
 func TestOriginDefaults(t *testing.T) {
 	for column, want := range map[string]string{
 		`"origin_default":"","origin_default_bit":"","type":{"Tp":16,"Flag":33,"Flen":1}`: "x'00'",
+		`"origin_default":"69","type":{"Tp":13}`:                                          "2069",
+		`"origin_default":"70","type":{"Tp":13}`:                                          "1970",
+		`"origin_default":"0000","type":{"Tp":13}`:                                        "0000",
+		`"origin_default":"1e2","type":{"Tp":246,"Decimal":1}`:                            "100.0",
+		`"origin_default":"-.25","type":{"Tp":246,"Decimal":1}`:                           "-0.3",
+		`"origin_default":"-0.01","type":{"Tp":246,"Decimal":1}`:                          "0.0",
+		`"origin_default":"010","type":{"Tp":246}`:                                        "10",
 		`"origin_default":"0","type":{"Tp":13,"Flag":33,"Flen":4}`:                        "2000",
 	} {
 		info, err := ParseTableInfo([]byte(`{"cols":[{"id":2,"name":"a","state":5,` + column + `}]}`))

@@ -46,6 +46,8 @@ type Rows struct {
 	Columns []*Column
 	// inKey has the place of each column in the key; -1: it is not there.
 	inKey []int
+	// absent has the value of each column for rows that lack it.
+	absent []Value
 
 	values []Value
 	row    storedRow
@@ -73,6 +75,7 @@ func NewRows(t *TableInfo) *Rows {
 			}
 		}
 		r.Columns, r.inKey = append(r.Columns, c), append(r.inKey, at)
+		r.absent = append(r.absent, c.absent())
 	}
 	r.values = make([]Value, len(r.Columns))
 	return r
@@ -104,13 +107,13 @@ func (r *Rows) Decode(key, value []byte) ([]Value, error) {
 	var misfits []error
 	for i, c := range r.Columns {
 		var err error
-		r.values[i], err = r.value(c, r.inKey[i])
+		r.values[i], err = r.value(c, r.inKey[i], r.absent[i])
 		if err != nil {
 			misfits = append(misfits, &Misfit{string(c.Name), err})
 			if errors.Is(err, errNotText) {
 				continue
 			}
-			if r.values[i] = c.absent(); r.values[i].Form == Null && c.Type.has(flagNotNull) {
+			if r.values[i] = r.absent[i]; r.values[i].Form == Null && c.Type.has(flagNotNull) {
 				r.values[i] = c.Type.zero()
 			}
 		}
@@ -122,7 +125,7 @@ func (r *Rows) Decode(key, value []byte) ([]Value, error) {
 // write the rows again, so old rows lack the column.
 //
 // Source: pingcap/tidb v8.5 pkg/table/tables/tables.go (CanSkip, GetColDefaultValue).
-func (r *Rows) value(c *Column, inKey int) (Value, error) {
+func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	d, state, err := r.row.column(c)
 	switch {
 	case err != nil:
@@ -133,11 +136,10 @@ func (r *Rows) value(c *Column, inKey int) (Value, error) {
 	case state == isNull:
 		return Value{}, nil
 	default:
-		v := c.absent()
-		if v.Form == Null && c.Type.has(flagNotNull) {
-			return v, errors.New("the row has no value, and the column has no default")
+		if absent.Form == Null && c.Type.has(flagNotNull) {
+			return absent, errors.New("the row has no value, and the column has no default")
 		}
-		return v, nil
+		return absent, nil
 	}
 	if d.kind == kindNull {
 		return Value{}, nil
@@ -236,38 +238,6 @@ func (r *Rows) readHandle(b []byte) error {
 		r.handle, b = append(r.handle, d), rest
 	}
 	return nil
-}
-
-// absent is the value of a column that a row lacks, because the column was added later.
-func (c *Column) absent() Value {
-	if c.Type.Tp == typeBit {
-		if c.OriginDefaultBit == nil { // if it is empty, the default is 0
-			return Value{}
-		}
-		return Value{Binary, fixed(c.OriginDefaultBit, int(c.Type.Flen+7)/8)}
-	}
-	s, ok := c.OriginDefault.(string)
-	if !ok {
-		return Value{}
-	}
-	switch c.Type.Tp {
-	case typeTiny, typeShort, typeLong, typeInt24, typeLonglong, typeFloat, typeDouble, typeYear,
-		typeDecimal:
-		if c.Type.Tp == typeYear && s == "0" { // as a text, it is the year 2000
-			s = "2000"
-		}
-		return Value{Number, []byte(s)}
-	}
-	if c.Type.isString() && !c.Type.isText() {
-		if c.Type.Tp == typeString {
-			return Value{Binary, padded([]byte(s), int(c.Type.Flen))}
-		}
-		return Value{Binary, []byte(s)}
-	}
-	if c.Type.Tp == typeTimestamp && c.Version > 0 && !strings.HasPrefix(s, "0000") {
-		s += utc
-	}
-	return Value{Text, []byte(s)}
 }
 
 // zero is the value of a NOT NULL column whose value is lost.

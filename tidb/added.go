@@ -1,0 +1,79 @@
+package tidb
+
+import (
+	"fmt"
+	"math/big"
+	"strconv"
+	"strings"
+)
+
+// absent is the value of a column that a row lacks, because the column was added later. The schema
+// has the default nearly as it was typed, and TiDB converts it to the column's type at each read.
+//
+// Source: pingcap/tidb v8.5 pkg/ddl/add_column.go (getDefaultValue), pkg/table/column.go.
+func (c *Column) absent() Value {
+	t := &c.Type
+	if t.Tp == typeBit {
+		if c.OriginDefaultBit == nil { // if it is empty, the default is 0
+			return Value{}
+		}
+		return Value{Binary, fixed(c.OriginDefaultBit, int(t.Flen+7)/8)}
+	}
+	s, ok := c.OriginDefault.(string)
+	if !ok {
+		return Value{}
+	}
+	form := Text
+	switch t.Tp {
+	case typeTiny, typeShort, typeLong, typeInt24, typeLonglong, typeFloat, typeDouble:
+		form = Number
+	case typeYear:
+		form, s = Number, wholeYear(s)
+	case typeDecimal:
+		form, s = Number, scaledDecimal(s, int(t.Decimal))
+	case typeDatetime, typeTimestamp, typeTime:
+		if strings.Contains(s, ":") && !strings.Contains(s, ".") {
+			s = string(appendFraction([]byte(s), 0, int(t.Decimal)))
+		}
+		if t.Tp == typeTimestamp && c.Version > 0 && !strings.HasPrefix(s, "0000") {
+			s += utc
+		}
+	case typeString:
+		if !t.isText() {
+			return Value{Binary, padded([]byte(s), int(t.Flen))}
+		}
+		s = strings.TrimRight(s, " ")
+	}
+	if t.isString() && !t.isText() {
+		form = Binary
+	}
+	return Value{form, []byte(s)}
+}
+
+// wholeYear adds the century to a year of one or two digits. As a text, 0 is the year 2000.
+func wholeYear(s string) string {
+	year, err := strconv.ParseUint(s, 10, 16)
+	switch {
+	case err != nil || len(s) > 2:
+		return s
+	case year < 70:
+		return fmt.Sprint(2000 + year)
+	}
+	return fmt.Sprint(1900 + year)
+}
+
+// maxScale is the most digits that a DECIMAL has after the point.
+const maxScale = 30
+
+// scaledDecimal writes a number in any notation with scale digits after the point.
+func scaledDecimal(s string, scale int) string {
+	n, ok := new(big.Rat).SetString(strings.TrimSpace(s))
+	if !ok || scale < 0 || scale > maxScale {
+		return s
+	}
+	s = n.FloatString(scale) // rounds half away from zero, as TiDB does
+	if strings.Trim(s, "-0.") == "" {
+		return strings.TrimPrefix(s, "-")
+	}
+	return s
+}
