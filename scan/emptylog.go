@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -34,6 +35,7 @@ func (s *Store) checkNewestLog() (err error) {
 		raft = with.Raft
 	}
 	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: newest.Path}
+	behind := 0
 	err = s.EachRegion(func(r Region) error {
 		if p.Reason != "" || !r.Live() || r.Apply == nil ||
 			r.State.State == raftstate.Applying {
@@ -43,10 +45,20 @@ func (s *Store) checkNewestLog() (err error) {
 			p.Reason = fmt.Sprintf("the file is empty, but it had records: region %d has applied "+
 				"log entry %d, and the database ends at %d", r.ID, first-1, r.Apply.AppliedIndex)
 		}
+		raw, _, _ := raft.RaftState(r.ID)
+		if st, err := raftstate.ParseRaftLocalState(raw); err == nil &&
+			st.HardState.Commit > r.Apply.AppliedIndex {
+			behind++
+		}
 		return nil
 	})
-	if p.Reason != "" {
+	switch {
+	case p.Reason != "":
 		s.Lacks(p)
+	case behind > 0 && s.Raft == nil: // a power failure leaves the same
+		s.Layout.Warnings = append(s.Layout.Warnings, fmt.Sprintf("%s is empty, and the last "+
+			"writes of %s are only in the raft log. To read them, first: tikv-repair apply-tail %s",
+			newest.Path, text.Plural(behind, "region", "regions"), s.Layout.Dir))
 	}
 	return err
 }

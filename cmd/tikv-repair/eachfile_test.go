@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -185,6 +186,40 @@ func TestEachFile(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The oldest log of this store has the only records of its regions, and no row.
+func TestOldestLogDeleted(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t, "v65-levels")
+	want, _ := o.dump("/data")
+	o.must(o.mem.Remove("/data/db/000005.log"))
+	o.says(o.expect(1, "check", "/data"), "error wal-damage, /data/db/000005.log")
+	o.says(o.expect(1, "mend", "--yes", "/data"), "tikv-repair recover /data")
+	o.expect(0, "recover", "--yes", "--force=empty-region,wal-damage", "/data")
+	o.expect(0, "check", "/data")
+	if got, _ := o.dump("/data"); !maps.Equal(got, want) || len(want) != 938 {
+		t.Errorf("%d rows, want the same %d", len(got), len(want))
+	}
+}
+
+// Only the raft logs show that the newest log was emptied. If they have all its writes, a power
+// failure looks the same.
+func TestNewestLogEmptied(t *testing.T) {
+	t.Parallel()
+	o := newOperator(t, "v65-levels")
+	at := fmt.Sprint(fixtures.Facts(t, "v65-levels").T2)
+	o.write("/data/db/000034.log", nil)
+	o.says(o.expect(0, "dump", "--at", at, "/data"), "000034.log is empty, and the last writes of")
+
+	// The same before the last flush: the raft logs were truncated after that log had begun.
+	st := o.version()
+	st.CF("lock").LogNumber = 31
+	o.writeManifest(st.NextFile+1, st, &manifest.Edit{})
+	o.must(o.mem.Remove("/data/db/000034.log"))
+	o.write("/data/db/000031.log", nil)
+	o.says(o.expect(2, "dump", "--at", at, "/data"), "000031.log", "has applied log entry")
+	o.expect(1, "check", "/data")
 }
 
 // holdsData tells whether a file is of a kind that the tool looks for.
