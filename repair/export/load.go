@@ -53,11 +53,12 @@ func (c *Cluster) collation(values []tidb.Value) {
 }
 
 // importInto is the beginning of IMPORT INTO. It names the columns, because IMPORT INTO goes by
-// position, and counts generated columns.
+// position, and counts generated columns. It takes the SQL mode of its session: TiDB's default mode
+// refuses zero dates.
 func (t *Table) importInto() string {
 	var names []string
 	for _, c := range tidb.NewRows(t.Info).Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
 	}
-	return "IMPORT INTO " + t.quoted() + " (" + strings.Join(names, ",") + ")\n"
+	return t.session() + "IMPORT INTO " + t.quoted() + " (" + strings.Join(names, ",") + ")\n"
 }

@@ -25,7 +25,8 @@ case $text in
 esac
 `
 
-// IMPORT INTO names the columns that the files have. A cluster with other collations gets nothing.
+// IMPORT INTO names the columns that the files have, and runs in the SQL mode of the dump. A
+// cluster with other collations gets nothing.
 func TestLoadScript(t *testing.T) {
 	_, s := storeWith(t, define(7000, "it's [x]", column(2, 1, "twice", intType,
 		`,"generated_expr_string":"id*2"`)+","+column(3, 2, "c", intType, ""), "", shop.Begin),
@@ -56,6 +57,9 @@ func TestLoadScript(t *testing.T) {
 			*into.Format != string(f) || len(into.Options) != strings.Count(string(f), "csv") ||
 			into.Path != "/it's/here/Audit.it's [[]x].*."+string(f) {
 			t.Errorf("%s", sent)
+		}
+		if !strings.Contains(string(sent), sqlHead+"IMPORT INTO") {
+			t.Errorf("IMPORT INTO runs in the cluster's SQL mode:\n%s", sent)
 		}
 		c.collations = "False"
 		must(t, os.WriteFile(filepath.Join(dir, "load.sh"), []byte(c.script(tables)), 0o644))
