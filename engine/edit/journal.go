@@ -24,6 +24,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
 
 // State is how far an edit has come. It moves along begun → staged → published → done. Each of
@@ -82,6 +83,8 @@ type Journal struct {
 	Created []string `json:"created,omitempty"`
 	// Saved are the files that the edit stops referring to.
 	Saved []Saved `json:"saved,omitempty"`
+	// Replaced are those of them that belong to the key-value database, by number.
+	Replaced *manifest.Replaced `json:"replaced,omitempty"`
 	// Cuts are files that are truncated in place, before any file of Created is in place.
 	Cuts []Cut `json:"cuts,omitempty"`
 	// Logs are the files of Created that an engine appends to once it is started.
@@ -168,7 +171,7 @@ func (t *Tx) abs(path string) string {
 // bare returns the journal without the fields that staging fills.
 func (j Journal) bare() Journal {
 	j.Created, j.Saved, j.Moved, j.Switches, j.Cuts, j.Logs = nil, nil, nil, nil, nil, nil
-	j.Renames, j.Witness, j.Proof = nil, nil, ""
+	j.Renames, j.Witness, j.Proof, j.Replaced = nil, nil, "", nil
 	return j
 }
 

@@ -324,7 +324,7 @@ func (t *Tx) Discard() error {
 				t.J.State),
 			Next: "run the interrupted command again, or: tikv-repair undo " + t.dir}
 	}
-	if err := inOrder(t.checkOwner, t.freeReserve); err != nil {
+	if err := inOrder(t.checkOwner, t.freeReserve, t.keepReplaced); err != nil {
 		return err
 	}
 	if t.J.State == Done || t.J.State == Undone {

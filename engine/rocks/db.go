@@ -54,6 +54,9 @@ type Options struct {
 	// that is made from the tables.
 	Manifest ManifestUse
 	Rebuild  rebuild.Options
+	// Repairs returns the files that repairs have replaced. It is only called without a usable
+	// MANIFEST, and may be nil.
+	Repairs func() ([]manifest.Replaced, error)
 
 	// Before is an earlier view of the same directory, or nil. The directory must have been locked
 	// since. What that view has read of the ends of tables is not read again.

@@ -49,7 +49,19 @@ func version(fs base.FS, dir string, o Options) (st *manifest.State, rep *rebuil
 			return st, nil, nil, err
 		}
 		mended = err
-		if st, err = manifest.LoadNewest(fs, dir, o.Rebuild.Families); st != nil || err != nil {
+	}
+	if o.Repairs != nil {
+		repairs, err := o.Repairs()
+		if err == nil {
+			o.Rebuild.Replaced, err = manifest.JoinReplaced(fs, dir, repairs)
+		}
+		if err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	if mended != nil {
+		st, err = manifest.LoadNewest(fs, dir, o.Rebuild.Families)
+		if st != nil && st.Number >= o.Rebuild.Replaced.Next || err != nil {
 			return st, nil, mended, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -47,9 +48,17 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 		return err
 	}
 	save := []string{current, db.State.Path}
+	tx.J.Replaced = &manifest.Replaced{Next: number}
+	for _, add := range d.Change.Add {
+		tx.J.Replaced.Added = append(tx.J.Replaced.Added, add.Meta.Number)
+		tx.J.Replaced.Next = min(tx.J.Replaced.Next, add.Meta.Number)
+	}
 	for _, del := range d.Change.Delete {
+		tx.J.Replaced.Tables = append(tx.J.Replaced.Tables, del.Number)
 		save = append(save, db.TablePath(del.Number))
 	}
+	slices.Sort(tx.J.Replaced.Tables)
+	slices.Sort(tx.J.Replaced.Added)
 	if w.o.Damaged != nil { // what is gone already cannot be saved
 		if save, err = base.Existing(s.FS, save); err != nil {
 			return err

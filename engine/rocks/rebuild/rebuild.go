@@ -40,6 +40,8 @@ type Options struct {
 	// Rank returns a number that grows with each new value of a key; 0 if the value does not show
 	// its age. It may be nil.
 	Rank func(user, value []byte) uint64
+	// Replaced are files that do not count, although they may still exist.
+	Replaced manifest.Replaced
 	// Logged is the first sequence number in the write-ahead logs; 0 if there are none.
 	Logged uint64
 	// InfoLog is RocksDB's info log, if it is not LOG in the directory of the database.
@@ -113,6 +115,9 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 			h.CFs[uint32(id)] = name
 		}
 	}
+	for _, n := range o.Replaced.Tables {
+		h.Gone[n] = true
+	}
 	b := &builder{fs: fs, dir: dir, o: o, h: h, rep: &Report{}}
 	if err := b.read(); err != nil {
 		return nil, nil, err
@@ -122,6 +127,9 @@ func State(fs base.FS, dir string, o Options) (*manifest.State, *Report, error) 
 	}
 	if err := b.settle(); err != nil {
 		return nil, nil, err
+	}
+	for _, t := range b.tables {
+		t.live = t.live || slices.Contains(o.Replaced.Added, t.Number)
 	}
 	b.numberIngested()
 	var edits []*manifest.Edit
@@ -278,9 +286,9 @@ func (b *builder) log(id uint32) uint64 {
 	lost := func(l Lost) bool { return l.CF == id }
 	if len(b.rep.Unreadable) > 0 || slices.ContainsFunc(b.rep.Lost, lost) ||
 		slices.ContainsFunc(b.rep.Torn, lost) {
-		return 0
+		return b.o.Replaced.Next
 	}
-	return b.h.Logs[id]
+	return max(b.h.Logs[id], b.o.Replaced.Next)
 }
 
 // open opens a table. Iterators continue behind damaged blocks.

@@ -1,0 +1,59 @@
+package edit
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+)
+
+// replacedPrefix begins the name of a file in the data directory that outlasts a backup. It has
+// Journal.Replaced.
+const replacedPrefix = BackupRoot + ".replaced-"
+
+// keepReplaced saves Journal.Replaced, if TiKV has not deleted the files yet.
+func (t *Tx) keepReplaced() error {
+	if t.J.Replaced == nil || t.J.State != Done {
+		return nil
+	}
+	var paths []string
+	for _, s := range t.J.Saved {
+		if ext := filepath.Ext(s.Path); ext == ".sst" || ext == ".log" {
+			paths = append(paths, t.abs(s.Path))
+		}
+	}
+	if left, err := base.Existing(t.fs, paths); len(left) == 0 || err != nil {
+		return err
+	}
+	return writeLine(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced)
+}
+
+// Replaced returns the files of the key-value database that finished edits have replaced. They stay
+// in its directory until TiKV starts. Only a reader without the MANIFEST needs to know them.
+func Replaced(fs base.FS, dataDir string) (out []manifest.Replaced, err error) {
+	names, err := fs.List(dataDir)
+	if err != nil {
+		return nil, base.IO("list", dataDir, err)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if !strings.HasPrefix(name, replacedPrefix) {
+			continue
+		}
+		var r manifest.Replaced
+		if err := readJSON(fs, fs.PathJoin(dataDir, name), &r); err == nil {
+			out = append(out, r)
+		} else if !base.Unreadable(err) {
+			return nil, err
+		}
+	}
+	edits, err := List(fs, dataDir)
+	for _, t := range edits {
+		if t.J.Replaced != nil && (t.J.State == Done || t.J.State == Published) {
+			out = append(out, *t.J.Replaced)
+		}
+	}
+	return out, err
+}
