@@ -112,6 +112,11 @@ func (p *Plan) Store(id uint64) *StorePlan {
 // AllQuestions returns the questions that collect --answer answers.
 func (p *Plan) AllQuestions() []Question { return slices.Concat(p.Questions, p.Optional) }
 
+// Heals tells whether the plan takes damage out of the files of a store.
+func (p *Plan) Heals() bool {
+	return slices.ContainsFunc(p.Stores, func(s StorePlan) bool { return s.Heal })
+}
+
 // Idle tells whether the plan changes nothing on a store.
 func (s StorePlan) Idle() bool {
 	return len(s.Actions) == 0 && !s.Rewind && !s.Salvage && !s.Heal

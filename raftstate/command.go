@@ -237,3 +237,7 @@ func cfName(s string) string {
 	}
 	return strings.Clone(s)
 }
+
+// OfFlashback tells whether a flashback has proposed the command. During a flashback, TiKV executes
+// no other write command.
+func (c Command) OfFlashback() bool { return c.Header.Flags&(1<<3) != 0 }

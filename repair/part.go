@@ -58,7 +58,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	}
 	open := func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) }
 	err := One(ctx, fs, dir, ro, func() (*scan.Store, error) {
-		if slices.ContainsFunc(o.Plan.Stores, func(p plan.StorePlan) bool { return p.Heal }) {
+		if o.Plan.Heals() {
 			so.Overrides.RaftLost = true // else the store differs from its report
 			return commit.OpenDamaged(so, open)
 		}
@@ -305,6 +305,7 @@ func (a *planned) healed() {
 	}
 	a.Problems, a.Result.Lost = rest, problem.Describe(lost)
 	a.Result.Tables, a.Result.Locks = len(a.heal.Tables), a.heal.Locks
+	a.Result.Restored = a.heal.Restored
 }
 
 // forget deletes the logs and apply states of regions of which the store has no record, so that

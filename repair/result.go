@@ -54,9 +54,11 @@ type Result struct {
 	// Unseen are the stores whose replicas mend relies on, although it has not looked at them.
 	Unseen []uint64 `json:"stores_not_seen,omitempty"`
 	// Gaps are these regions. Reports of the store name them until a plan decides about them.
-	Gaps   []report.Gap `json:"gaps,omitempty"`
-	Tables int          `json:"tables_mended,omitempty"`
-	Locks  int64        `json:"locks_removed,omitempty"` // by mend, or by a rewind
+	Gaps []report.Gap `json:"gaps,omitempty"`
+	// Restored counts the lost records that the raft logs have given back.
+	Restored int64 `json:"records_restored,omitempty"`
+	Tables   int   `json:"tables_mended,omitempty"`
+	Locks    int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
 
 	*Totals
 	preview *Preview

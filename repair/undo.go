@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -221,7 +222,7 @@ func discard(fs base.FS, dir string, o BackupOptions) (*Backup, error) {
 	}
 	b := describeBackup(t, nil, "", dir)
 	b.Notes = discardMeta(fs, t)
-	if err := t.Discard(); err != nil {
+	if err := t.Discard(func() error { return rows.MarkRewind(fs, dir, t) }); err != nil {
 		return nil, err
 	}
 	return b, nil

@@ -76,6 +76,9 @@ func (s *Store) TimeBounds(name string) (*TimeBounds, error) {
 	if heads == nil {
 		return nil, lost
 	}
+	if s.Healed {
+		lost = nil
+	}
 	if b := s.bounds[name]; b != nil {
 		return b, lost
 	}

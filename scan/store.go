@@ -16,12 +16,14 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -120,8 +122,10 @@ type Store struct {
 	IdentLost bool
 	// Regions are all region states of the raft column family, by id. Restored are those whose
 	// records a repair has added to the view.
-	Regions  []Region
-	Restored []uint64
+	Regions    []Region
+	Restored   []uint64
+	Superseded map[uint64][]byte // stored region states that a repair has replaced in the view
+	Healed     bool              // a repair has accounted for lost SSTs: they count as empty
 
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
 	Found found.Result
@@ -253,6 +257,7 @@ func (s *Store) open() error {
 func (s *Store) openDB(o rocks.Options) (err error) {
 	if !s.Layout.Tablets {
 		o.Logged, o.Rebuild.InfoLog = true, infolog.Place(s.Layout.InfoLog)
+		o.Repairs = func() ([]manifest.Replaced, error) { return edit.Replaced(s.FS, s.Layout.Dir) }
 		s.DB, err = rocks.Open(s.FS, s.Layout.KVDir, o)
 		return err
 	}
@@ -430,7 +435,7 @@ func (s *Store) Reopen() error {
 	s.before = s.DB
 	defer func() { s.before = nil }()
 	s.DB, s.Raft, s.RaftDB, s.Titan, s.Regions = nil, nil, nil, nil, nil
-	s.bounds, s.logged, s.entryDamage = nil, nil, nil
+	s.bounds, s.logged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.lacks, s.Restored, s.IdentLost = nil, nil, nil, false
 	s.Unlisted, s.unlistedRead = nil, false
 	return s.open()

@@ -74,6 +74,10 @@ func mendPreview(r *repair.Result) string {
 		}
 		fmt.Fprintf(&b, "%-15s %s: %s\n", word, p.Where, p.What)
 	}
+	if r.Restored > 0 {
+		fmt.Fprintf(&b, "restored        %s from the raft logs\n",
+			text.Plural(r.Restored, "record", "records"))
+	}
 	if r.MayLack != "" {
 		fmt.Fprintf(&b, "may be lost     rows in: %s\n", r.MayLack)
 	}

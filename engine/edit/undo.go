@@ -306,7 +306,9 @@ func (t *Tx) setAside() error {
 //
 //	crash in between: the journal says discarding and is deleted last; a rerun deletes the rest.
 //	crash after the journal is deleted: a directory without a journal remains, as after an edit that never began; discard deletes it, too.
-func (t *Tx) Discard() error {
+//
+// The functions of keep save what has to outlast the backup. They run if the discard is allowed.
+func (t *Tx) Discard(keep ...func() error) error {
 	f, err := engine.ReadFence(t.fs, t.dir)
 	if err != nil {
 		return err
@@ -325,6 +327,9 @@ func (t *Tx) Discard() error {
 			Next: "run the interrupted command again, or: tikv-repair undo " + t.dir}
 	}
 	if err := inOrder(t.checkOwner, t.freeReserve, t.keepReplaced); err != nil {
+		return err
+	}
+	if err := inOrder(keep...); err != nil {
 		return err
 	}
 	if t.J.State == Done || t.J.State == Undone {

@@ -388,7 +388,11 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 // Entries implements Store. The checksum of every block that is touched is verified, and that each
 // entry has the index under which it is stored: TiKV panics where it has not.
 func (e *Engine) Entries(region, from, to uint64, fn func(e raftstate.Entry) error) error {
-	g := e.groups[region]
+	return e.entriesOf(e.groups[region], region, from, to, fn)
+}
+
+func (e *Engine) entriesOf(g *group, region, from, to uint64,
+	fn func(e raftstate.Entry) error) error {
 	if g == nil || len(g.entries) == 0 || to <= g.first || from > g.last() || from >= to {
 		return nil
 	}

@@ -87,17 +87,26 @@ func (r rocksStore) scan(region, from uint64, end []byte, fn func(e raftstate.En
 		if !ok || kind != raftstate.KeyRaftLog {
 			return badKey(k)
 		}
-		e, err := raftstate.ParseEntry(v)
-		if err == nil && e.Index != index {
-			err = errIndex(index, e.Index)
-		}
+		e, err := rocksEntry(region, index, v)
 		if err != nil {
-			ce := base.Corruptf("", 0, "%v", err)
-			ce.Region, ce.Key = region, append([]byte{}, k...)
-			return ce
+			return err
 		}
 		return fn(e)
 	})
+}
+
+// rocksEntry decodes the value that is stored for an entry.
+func rocksEntry(region, index uint64, raw []byte) (raftstate.Entry, error) {
+	e, err := raftstate.ParseEntry(raw)
+	if err == nil && e.Index != index {
+		err = errIndex(index, e.Index)
+	}
+	if err != nil {
+		ce := base.Corruptf("", 0, "%v", err)
+		ce.Region, ce.Key = region, raftstate.RaftLogKey(region, index)
+		return e, ce
+	}
+	return e, nil
 }
 
 // Bounds finds the last entry by a scan that begins at last_index: a RocksDB of TiKV normally has

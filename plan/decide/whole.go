@@ -35,8 +35,8 @@ func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
 		}
 	}
 	if !t.behind && t.after.index == end {
-		own.writes = outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
-		own.locks = outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
+		own.writes = plan.Outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
+		own.locks = plan.Outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
 	}
 	for i, p := range t.from {
 		log := pl.follow(p)
@@ -55,8 +55,8 @@ func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
 				in = append(in, s)
 			}
 		}
-		others[i].writes = outside(in, p.Holes(plan.CFWrite))
-		others[i].locks = outside(in, p.Holes(plan.CFLock))
+		others[i].writes = plan.Outside(in, p.Holes(plan.CFWrite))
+		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
 	}
 	return own, others
 }
@@ -116,27 +116,6 @@ func pieces(spans []plan.Span, copies []wholeSpans) (out []plan.Span) {
 		out = append(out, s)
 	}
 	return out
-}
-
-// outside returns the parts of some spans that are outside of others.
-func outside(spans, others []plan.Span) []plan.Span {
-	for _, o := range others {
-		var left []plan.Span
-		for _, s := range spans {
-			if !plan.Overlaps(s.Start, s.End, o.Start, o.End) {
-				left = append(left, s)
-				continue
-			}
-			if string(s.Start) < string(o.Start) {
-				left = append(left, plan.Span{Start: s.Start, End: o.Start})
-			}
-			if plan.CompareEnds(o.End, s.End) < 0 {
-				left = append(left, plan.Span{Start: o.End, End: s.End})
-			}
-		}
-		spans = left
-	}
-	return spans
 }
 
 // has tells whether one of the spans covers s.

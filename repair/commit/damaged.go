@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -8,14 +9,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // OpenDamaged opens a store whose files are damaged. It calls open with options for damage.
 //
 // A damaged write-ahead log is cut at the damage if every region can then continue: TiKV applies
-// the rest again from the raft logs, so nothing is lost. Otherwise the records behind the damage
-// are kept, and some before them are missing.
+// the rest again from the raft logs, or the healing does if they are compacted, so nothing is lost.
+// Otherwise the records behind the damage are kept, and some before them are missing.
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
 	so.SkipDamage, so.Manifest, so.Logs = true, rocks.ManifestMended, rocks.LogsCut
@@ -24,22 +26,61 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
 	}
+	if allGoOn(s, s.EachRegion) {
+		return s, nil
+	}
+	catchesUp, err := catchesUp(s)
+	if err = errors.Join(err, s.Close()); err != nil {
+		return nil, err
+	}
+	whole := so
+	whole.Logs = rocks.LogsWhole
+	if s, err = open(whole); err != nil || !catchesUp || !logsReachData(s) {
+		return s, err
+	}
+	if err := s.Close(); err != nil {
+		return nil, err
+	}
+	return open(so)
+}
+
+// allGoOn tells whether all regions can continue.
+func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	whole, recorded := true, false
-	err = s.EachRegion(func(r scan.Region) error {
+	err := each(func(r scan.Region) error {
 		if recorded = true; whole && r.Live() {
 			why, err := CannotGoOn(s, r)
 			whole = err == nil && why == ""
 		}
 		return nil
 	})
-	if err == nil && whole && recorded { // without region records TiKV deletes all rows
-		return s, nil
+	return err == nil && whole && recorded // without region records TiKV deletes all rows
+}
+
+// catchesUp tells whether all regions can continue when they have applied compacted entries.
+func catchesUp(s *scan.Store) (bool, error) {
+	c, err := (&relog.Logs{Store: s}).PlanCatchUp()
+	if c == nil {
+		return false, err
 	}
-	if err = errors.Join(err, s.Close()); err != nil {
-		return nil, err
-	}
-	so.Logs = rocks.LogsWhole
-	return open(so)
+	regions, _, err := c.Regions()
+	return err == nil && allGoOn(s, func(fn func(scan.Region) error) (err error) {
+		for _, r := range regions {
+			err = cmp.Or(err, fn(r))
+		}
+		return err
+	}), err
+}
+
+// logsReachData tells whether the raft logs have the last entry that each region has applied.
+func logsReachData(s *scan.Store) bool {
+	reach := !s.LogCut()
+	err := s.EachRegion(func(r scan.Region) error {
+		raft, err := s.RaftStateOf(r.ID)
+		reach = reach && (raft == nil || r.Apply == nil || r.Apply.AppliedIndex <= raft.LastIndex)
+		return err
+	})
+	return err == nil && reach
 }
 
 // Forgotten: the database has lost its newest writes, and the raft log has been cut behind them.

@@ -31,14 +31,20 @@ type Healing struct {
 	Save   []string        // files that RocksDB deletes
 	Remove []string        // files that must not stay
 	Locks  int64           // broken locks that were removed
+	// Restored counts the records from the raft logs. CaughtUp are the regions that have applied
+	// compacted entries again.
+	Restored int64
+	CaughtUp []scan.Region
+	// Collected makes FindBroken find old versions, too, whose values GC has deleted.
+	Collected bool
 	// Stops has the regions with which TiKV would not start, and the reasons. Ingests are unapplied
 	// log entries whose file is missing.
-	Stops   map[uint64]string
-	Ingests map[uint64]*problem.IngestFile
-	blobs   map[uint64]bool // damaged files of Titan
-	again   map[uint64]bool // regions that have the writes of the lost part of the logs again
-	broken  []broken        // records to delete
-	renew   bool            // the raft store is written anew
+	Stops    map[uint64]string
+	Ingests  map[uint64]*problem.IngestFile
+	blobs    map[uint64]bool // damaged files of Titan
+	refilled map[uint64]bool // regions that have the writes of the lost part of the logs again
+	broken   []broken        // records to delete
+	renew    bool            // the raft store is written anew
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
 	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
@@ -89,12 +95,22 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	if err != nil {
 		return nil, err
 	}
+	orphans := false
 	if !h.Damaged() {
 		// The store may have lost replicas, and still have their logs.
 		remains, err := FindRemains(s)
-		if !slices.ContainsFunc(remains, func(r Remain) bool { return r.log && r.Parent == 0 }) {
+		orphans = slices.ContainsFunc(remains, func(r Remain) bool {
+			return r.log && r.Parent == 0
+		})
+		if err != nil || !orphans && len(h.Stops) == 0 {
 			return nil, err
 		}
+	}
+	if err = h.FromLogs(); err == nil && len(h.CaughtUp) > 0 {
+		err = h.ReadRegions(threads)
+	}
+	if err != nil || !h.Damaged() && !orphans {
+		return nil, err
 	}
 	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
 		return nil, err
@@ -117,6 +133,7 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	if err := h.guessApplied(); err != nil {
 		return nil, err
 	}
+	s.Healed = true
 	return h, nil
 }
 
@@ -150,9 +167,6 @@ func (h *Healing) ReadRegions(threads int) error {
 		}
 		return err
 	})
-	if err == nil {
-		err = h.applyAgain()
-	}
 	if err != nil {
 		return err
 	}
@@ -182,7 +196,8 @@ func (h *Healing) FilesDamaged() bool {
 
 // Damaged tells whether any file of the store is damaged. ReadRegions must have been called.
 func (h *Healing) Damaged() bool {
-	return h.FilesDamaged() || h.renew || len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
+	return h.FilesDamaged() || h.renew ||
+		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
 }
 
 // Broken returns the number of broken records.
@@ -263,7 +278,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 	switch {
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
-	case h.Store.DB.Salvaged && !h.again[r.ID]:
+	case h.Store.DB.Salvaged && (!h.refilled[r.ID] || h.Stops[r.ID] != ""):
 		return "it may lack writes of the damaged write-ahead log"
 	}
 	return ""

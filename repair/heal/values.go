@@ -176,11 +176,17 @@ func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
 	defer values.Close()
 	var row []byte // prefix of the current row
 	var have []mvcc.TS
+	var newest []byte // key of the newest Put or Delete of the last row that has one
 	more := values.First()
 	for ok := writes.First(); ok; ok = writes.Next() {
 		prefix, commit, txn := mvcc.SplitKey(writes.User())
 		w, err := mvcc.ParseWrite(writes.Value())
-		if !txn || err != nil || !w.NeedsDefault() {
+		changes := txn && err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
+		old := changes && mvcc.IsVersion(newest, prefix)
+		if changes && !old {
+			newest = append(newest[:0], writes.User()...)
+		}
+		if !changes || !w.NeedsDefault() {
 			continue
 		}
 		if !bytes.Equal(prefix, row) {
@@ -205,6 +211,15 @@ func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
 		if slices.Contains(have, w.StartTS) {
 			continue
 		}
+		if old && !h.Collected {
+			collected, err := h.deleted(mvcc.AppendTS(bytes.Clone(prefix), w.StartTS))
+			if err != nil {
+				return err
+			}
+			if collected {
+				continue
+			}
+		}
 		user, err := mvcc.UserKey(prefix)
 		if err != nil {
 			return err
@@ -213,6 +228,19 @@ func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return firstError(writes, values)
+}
+
+// deleted tells whether the files of the store have a tombstone for a value. GC deletes the value
+// of an old version some time before the version, and no reader misses it.
+func (h *Healing) deleted(key []byte) (bool, error) {
+	db := h.Store.DB
+	p, err := db.CF(scan.CFDefault).NewPass(key, append(key, 0))
+	if err != nil {
+		return false, err
+	}
+	found := p.Valid() && p.Seq() <= db.LastSeq-db.Overlaid() &&
+		(p.Kind() == ikey.KindDelete || p.Kind() == ikey.KindSingleDelete)
+	return found, p.Close()
 }
 
 // readable tells whether the value of a record can be read, if it lies in a damaged blob file.

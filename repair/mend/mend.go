@@ -81,7 +81,7 @@ type mending struct {
 
 // Plan implements region.Arguments.
 func (a Args) Plan(e *region.Edits) (bool, error) {
-	m := &mending{Edits: e, args: a, heal: &heal.Healing{Store: e.Store}}
+	m := &mending{Edits: e, args: a, heal: &heal.Healing{Store: e.Store, Collected: true}}
 	if a.single() {
 		return m.planKeys()
 	}
@@ -106,7 +106,11 @@ func (m *mending) planAll() (err error) {
 	if m.Before, err = report.LongFingerprint(m.Store); err != nil {
 		return err
 	}
-	if err := cmp.Or(m.heal.DropBadStates(), m.heal.EmptyBlobs()); err != nil {
+	if err := cmp.Or(m.heal.DropBadStates(), m.heal.FromLogs()); err != nil {
+		return err
+	}
+	m.Result.Restored = m.heal.Restored
+	if err := m.heal.EmptyBlobs(); err != nil {
 		return err
 	}
 	if err := cmp.Or(m.look(), m.lostRecords()); err != nil {
@@ -118,7 +122,8 @@ func (m *mending) planAll() (err error) {
 	}
 	// Any store can have old versions without values, because GC was deleting them. So they only
 	// say something if rows may be missing.
-	if len(m.args.Keys) > 0 || m.heal.BlobsDamaged() || m.Store.HidesRows() != nil {
+	m.heal.Collected = len(m.args.Keys) > 0
+	if m.heal.Collected || m.heal.BlobsDamaged() || m.Store.HidesRows() != nil {
 		if err := m.heal.FindBroken(nil, m.args.Others == OthersLost); err != nil {
 			return err
 		}

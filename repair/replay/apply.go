@@ -326,31 +326,6 @@ func applyOwn(s *scan.Store, rp *RegionPlan, limit uint64) (Applied, error) {
 	return applyLog(s, rp, ownLog(s, rp.Region.ID), limit)
 }
 
-// Again applies the entries behind from once more that a region has applied. It returns false, and
-// changes nothing, if one of them cannot be read, or belongs to another version of the region: its
-// effect depends on a descriptor that is no longer there.
-func Again(s *scan.Store, r scan.Region, from uint64) (whole bool, err error) {
-	to, same := r.Apply.AppliedIndex, true
-	err = s.Raft.Entries(r.ID, from+1, to+1, func(e raftstate.Entry) error {
-		cmd, err := raftstate.Decode(e)
-		same = same && err == nil && cmd.Kind != raftstate.CommandConfChange &&
-			(cmd.Kind != raftstate.CommandWrite || epochFits(cmd, r.State.Region.Epoch)) &&
-			(cmd.Admin == nil || cmd.Admin.Type.Checks() == raftstate.EpochCheck{})
-		return nil
-	})
-	if err != nil || !same {
-		return false, err
-	}
-	t, _, err := readCommands(s, r, ownLog(s, r.ID), from, to, nil)
-	if err != nil || t.Stopped != nil {
-		return false, err
-	}
-	ov := s.DB.NewOverlay()
-	defer ov.Close()
-	_, _, err = readCommands(s, r, ownLog(s, r.ID), from, to, ov)
-	return err == nil, err
-}
-
 // OnlyPeerHere tells whether the region has all its peers on this store.
 func OnlyPeerHere(s *scan.Store, r scan.Region) bool {
 	for _, p := range r.State.Region.Peers {

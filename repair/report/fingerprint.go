@@ -32,7 +32,10 @@ func LongFingerprint(s *scan.Store) (string, error) {
 		fmt.Fprintf(h, "log %d %d\n", l.Number, l.Size)
 	}
 	err := s.EachRegion(func(r scan.Region) error {
-		if slices.Contains(s.Restored, r.ID) {
+		if stored, ok := s.Superseded[r.ID]; ok {
+			r.Raw = stored
+		}
+		if r.Raw == nil && s.Superseded != nil || slices.Contains(s.Restored, r.ID) {
 			return nil
 		}
 		raw, _, err := s.Raft.RaftState(r.ID)

@@ -293,12 +293,11 @@ func (f *flashback) reach(index uint64) { f.on, f.next = f.on && index == f.next
 // allows takes a command, and tells whether TiKV applies its writes. During a flashback it applies
 // only those of the flashback itself.
 func (f *flashback) allows(c raftstate.Command) bool {
-	const ofFlashback = 1 << 3 // in the flags of the header
 	if c.Admin != nil {
 		f.on = c.Admin.Type == raftstate.AdminPrepareFlashback ||
 			f.on && c.Admin.Type != raftstate.AdminFinishFlashback
 	}
-	return !f.on || c.Header.Flags&ofFlashback != 0
+	return !f.on || c.OfFlashback()
 }
 
 func sorted(rows map[string]*row) []*row {

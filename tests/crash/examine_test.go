@@ -38,6 +38,10 @@ func (w *world) look(label string, fs vfs.FS) (state, bool) {
 	}
 	s.store = withoutBackups(s.all)
 	s.backup = len(s.all) > len(s.store)
+	// Discard leaves notes on the repair, which no engine reads.
+	maps.DeleteFunc(s.store, func(p, _ string) bool {
+		return strings.HasPrefix(p, edit.BackupRoot+".")
+	})
 	fence, err := engine.ReadFence(base.NewMem(fs), dataDir)
 	if err != nil {
 		w.fail(label, "%v", err)

@@ -116,7 +116,7 @@ func TestRealMounts(t *testing.T) {
 	}
 	m.free()
 	for p := range m.files() {
-		if strings.Contains(p, "tikv-repair") {
+		if strings.Contains(p, "tikv-repair") && !strings.Contains(p, "/tikv-repair.re") { // notes
 			t.Errorf("%s is left after a discard", p)
 		}
 	}

@@ -122,6 +122,23 @@ func TestLostIngest(t *testing.T) {
 // GC deletes the value of an old version a moment before the version. If only the MANIFEST is lost,
 // such versions are no damage: mend changes no region, and needs no other replica.
 func TestOldVersionsWithoutValues(t *testing.T) {
+	w := collecting(t)
+	if res := w.mend(t, ""); res.MayLack != "" || len(res.Gaps) > 0 || res.Locks > 0 {
+		t.Errorf("%+v", res)
+	}
+}
+
+// Nor are they a loss if other damage makes mend look for missing values.
+func TestCollectedValuesAreNoLoss(t *testing.T) {
+	w := collecting(t)
+	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("db/900001.sst"), nil, ""))
+	if res := w.mend(t, mend.OthersLost); res.MayLack != "" || len(res.Gaps) > 0 {
+		t.Errorf("%+v", res)
+	}
+}
+
+// collecting returns a store without a MANIFEST, in which the value of an old version is deleted.
+func collecting(t *testing.T) *world {
 	w := &world{store{"multi3-lost2", "/store1"}, fixtures.Mem(t, "multi3-lost2")}
 	s := w.open(t)
 	v, err := s.DB.CF(scan.CFWrite).NewStream(nil, nil, nil)
@@ -147,7 +164,5 @@ func TestOldVersionsWithoutValues(t *testing.T) {
 	must(t, err)
 	must(t, f.Close())
 	remove("db", "MANIFEST")(t, w)
-	if res := w.mend(t, ""); res.MayLack != "" || len(res.Gaps) > 0 || res.Locks > 0 {
-		t.Errorf("%+v", res)
-	}
+	return w
 }

@@ -295,13 +295,19 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	fixtures.SameTree(t, "undo", fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot), damaged)
 }
 
-// started is the store after its raft logs are applied, as TiKV does when it starts.
-func (w *world) started(t testing.TB) *world {
+func (w *world) clone(t testing.TB) *world {
 	t.Helper()
 	n := &world{w.store, vfs.NewMem()}
 	_, err := vfs.Clone(w.mem, n.mem, w.dir, w.dir)
 	must(t, err)
-	_, err = region.Edit(t.Context(), fixtures.Disk(n.mem), w.dir, scan.Options{},
+	return n
+}
+
+// started is the store after its raft logs are applied, as TiKV does when it starts.
+func (w *world) started(t testing.TB) *world {
+	t.Helper()
+	n := w.clone(t)
+	_, err := region.Edit(t.Context(), fixtures.Disk(n.mem), w.dir, scan.Options{},
 		region.Options{Command: region.ApplyTail, Now: now.Add(time.Hour), Threads: 2,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)

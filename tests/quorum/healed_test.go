@@ -48,8 +48,8 @@ var damages = []struct {
 	// The whole copies lag behind. They get the last entries from the logs of the others.
 	{"two write-ahead logs", "multi3-merging-late", "", 0,
 		cuts(flip("/store0/db/000004.log", .8), flip("/store1/db/000004.log", .8))},
-	// The raft logs begin behind the data. What they still have is not lost.
-	{"the ends of all write-ahead logs", "multi3-merging-late", "certain-loss", 149,
+	// The raft logs begin behind the data, but their files still have the compacted entries.
+	{"the ends of all write-ahead logs", "multi3-merging-late", "", 0,
 		cuts(shortBy("/store0/db/000004.log", 137379), shortBy("/store1/db/000004.log", 137775),
 			shortBy("/store2/db/000004.log", 137036))},
 	{"raft logs on two stores", "v857-power3", "", 0,
@@ -61,7 +61,11 @@ var damages = []struct {
 	{"another block on each store", "v857-power3", "unreadable-keys", 0,
 		cuts(flip("/store0/db/000024.sst", .1), flip("/store1/db/000024.sst", .7),
 			flip("/store2/db/000027.sst", .4))},
-	{"the same block on all stores", "v857-power3", "unreadable-keys", 100,
+	// Only the raft logs have the rows.
+	{"a table on all stores", "v857-power3", "unreadable-keys", 0,
+		cuts(gone("/store0/db/000024.sst"), gone("/store1/db/000024.sst"),
+			gone("/store2/db/000024.sst"))},
+	{"the same block on all stores", "v857-power3", "unreadable-keys", 0,
 		cuts(flip("/store0/db/000024.sst", .4), flip("/store1/db/000024.sst", .4),
 			flip("/store2/db/000024.sst", .4))},
 }

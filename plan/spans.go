@@ -1,0 +1,55 @@
+package plan
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+)
+
+// Union returns the keys of some spans as spans that are sorted, and neither overlap nor touch. It
+// reorders its argument.
+func Union(spans []Span) (out []Span) {
+	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
+	for _, s := range spans {
+		n := len(out) - 1
+		if n < 0 || len(out[n].End) > 0 && bytes.Compare(s.Start, out[n].End) > 0 {
+			out = append(out, s)
+		} else if CompareEnds(s.End, out[n].End) > 0 {
+			out[n].End = s.End
+		}
+	}
+	return out
+}
+
+// HasKey tells whether a result of Union has a key.
+func HasKey(spans []Span, key []byte) bool {
+	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(key, spans[i].End) })
+	return i < len(spans) && bytes.Compare(spans[i].Start, key) <= 0
+}
+
+// HasSpan tells whether a result of Union has all keys of a range.
+func HasSpan(spans []Span, start, end []byte) bool {
+	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(start, spans[i].End) })
+	return i < len(spans) && Covers(spans[i].Start, spans[i].End, start, end)
+}
+
+// Outside returns the parts of some spans that are outside of others.
+func Outside(spans, others []Span) []Span {
+	for _, o := range others {
+		var left []Span
+		for _, s := range spans {
+			if !Overlaps(s.Start, s.End, o.Start, o.End) {
+				left = append(left, s)
+				continue
+			}
+			if string(s.Start) < string(o.Start) {
+				left = append(left, Span{Start: s.Start, End: o.Start})
+			}
+			if CompareEnds(o.End, s.End) < 0 {
+				left = append(left, Span{Start: o.End, End: s.End})
+			}
+		}
+		spans = left
+	}
+	return spans
+}

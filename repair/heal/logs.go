@@ -1,0 +1,148 @@
+package heal
+
+import (
+	"bytes"
+
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// FromLogs gives the store the lost records back that its raft logs still hold. Call it before
+// EmptyBlobs, which deletes the pointers to lost values.
+func (h *Healing) FromLogs() error {
+	logs := &relog.Logs{Store: h.Store}
+	c, err := logs.PlanCatchUp()
+	if c != nil {
+		h.CaughtUp, h.Restored, err = c.Apply()
+	}
+	if err == nil && h.Store.DB.Salvaged {
+		err = h.refillWAL(logs)
+	}
+	if err != nil {
+		return err
+	}
+	n, _, err := logs.Refill(h.lostInFiles())
+	h.Restored += n
+	return err
+}
+
+// lostInFiles returns the records that damaged SSTs and blob files may have had.
+func (h *Healing) lostInFiles() (l rows.Lost) {
+	s := h.Store
+	type seqs struct{ oldest, newest uint64 }
+	tables := map[uint64]seqs{}
+	for _, cf := range rows.Families {
+		for _, f := range s.DB.CF(cf).Files() {
+			if h.Tables[f.Number] {
+				tables[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
+			}
+		}
+	}
+	if s.DB.Rebuilt != nil {
+		for _, f := range s.DB.Rebuilt.Lost {
+			if f.Size > 0 { // else only the info log names it
+				tables[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
+			}
+		}
+	}
+	for _, g := range s.DB.Gaps() {
+		at, known := tables[g.Number]
+		if !known {
+			at.newest = ikey.MaxSeq
+		}
+		if g.CF != scan.CFRaft {
+			l.Add(g.CF, rows.SpanOf(g.First, g.Last), at.oldest, at.newest)
+		}
+	}
+	if s.Titan != nil && (h.BlobsDamaged() || len(s.Titan.Missing) > 0 || s.TitanMended != nil) {
+		l.Add(scan.CFDefault, plan.Span{}, 0, ikey.MaxSeq)
+	}
+	return l
+}
+
+// refillWAL gives back the writes that were in the lost part of the write-ahead logs. If the raft
+// logs have all entries since, a region is whole. Else it gets back the rows that the other entries
+// have.
+func (h *Healing) refillWAL(logs *relog.Logs) error {
+	s := h.Store
+	l := rows.Lost{Unflushed: unflushed(s, scan.CFRaft) == max(len(s.DB.Log.Problems), 1)}
+	for _, cf := range rows.Families {
+		if unflushed(s, cf) > 0 {
+			l.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
+		}
+	}
+	n, reached, err := logs.Refill(l)
+	if h.Restored += n; err != nil || !l.Unflushed {
+		return err
+	}
+	applied, err := relog.AppliedAround(s, l)
+	if err != nil {
+		return err
+	}
+	h.refilled = map[uint64]bool{}
+	return s.EachRegion(func(r scan.Region) error {
+		from := applied[r.ID].Before
+		switch d := r.State.Region; {
+		case !r.Live() || r.Apply == nil:
+		case from >= r.Apply.AppliedIndex && s.LogCut(): // SSTs may have writes of lost entries
+		case len(l.Spans) == 0 || plan.HasSpan(reached, d.StartKey, d.EndKey):
+			h.refilled[r.ID] = true
+		case from > 0:
+			return addLost(s, r, from)
+		}
+		return nil
+	})
+}
+
+// unflushed counts the damaged places of the write-ahead logs from which a column family may lack
+// records. If it was flushed behind a place, it has them all. Then nothing tells which of its
+// records are older than the damage, and GC may have deleted some.
+func unflushed(s *scan.Store, cf string) (n int) {
+	for _, p := range s.DB.Log.Problems {
+		n += plan.Btoi(s.DB.CF(cf).Meta.LogNumber <= p.Log)
+	}
+	return n
+}
+
+// addLost adds the records that a region lacks, from the readable log entries behind from. It
+// leaves out locks: nobody knows whether an unreadable entry has deleted them.
+func addLost(s *scan.Store, r scan.Region, from uint64) error {
+	first, _, ok, err := s.Raft.Bounds(r.ID)
+	if err != nil || !ok {
+		return ignoreDamage(err)
+	}
+	ov := s.DB.NewOverlay()
+	defer ov.Close()
+	lower, upper := r.Bounds()
+	return raftlog.Readable(s.Raft, r.ID, max(from+1, first), r.Apply.AppliedIndex+1, s.Met,
+		func(e raftstate.Entry) error {
+			cmd, err := raftstate.Decode(e)
+			if err != nil {
+				return nil
+			}
+			if at, ok := cmd.Epoch(); !ok || at.Version != r.State.Region.Epoch.Version {
+				return nil // TiKV may have refused the command
+			}
+			for _, q := range cmd.Requests {
+				key := append([]byte{mvcc.DataPrefix}, q.Key...)
+				if q.Op != raftstate.OpPut || q.CF == scan.CFLock || unflushed(s, q.CF) == 0 ||
+					bytes.Compare(key, lower) < 0 || bytes.Compare(key, upper) >= 0 {
+					continue
+				}
+				_, _, there, err := s.DB.CF(q.CF).Get(key)
+				if err == nil && !there {
+					err = ov.Add(q.CF, ikey.KindPut, key, bytes.Clone(q.Value))
+				}
+				if err = ignoreDamage(err); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+}

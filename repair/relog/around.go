@@ -1,0 +1,56 @@
+package relog
+
+import (
+	"bytes"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Around has applied indexes of a region: one from before the first lost record was written, and
+// one from after the last. 0: unknown.
+type Around struct{ Before, After uint64 }
+
+// AppliedAround reads the old apply states that the raft column family still has.
+func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
+	_, end := raftstate.RegionStateRange()
+	p, err := s.DB.CF(scan.CFRaft).NewPass(raftstate.ApplyStateKey(0), end)
+	if err != nil {
+		return nil, err
+	}
+	defer p.Close()
+	out, done := map[uint64]Around{}, []byte(nil)
+	for ; p.Valid(); p.Next() { // of each key, the newest record comes first
+		// A compaction clears the sequence numbers at the last level.
+		if p.Kind() != ikey.KindPut || p.Seq() == 0 && !lost.Unflushed ||
+			bytes.Equal(p.User(), done) {
+			continue
+		}
+		kind, id, _, _ := raftstate.ParseLocalKey(p.User())
+		at, before := out[id], p.Seq() < lost.Oldest || lost.Unflushed && p.File() != nil
+		if before {
+			done = append(done[:0], p.User()...)
+		}
+		switch kind {
+		case raftstate.KeyApplyState:
+			if a, _ := raftstate.ParseRaftApplyState(p.Value()); before {
+				at.Before = a.AppliedIndex
+			} else if lost.Newest > 0 && p.Seq() > lost.Newest {
+				at.After = a.AppliedIndex
+			}
+		case raftstate.KeyRegionState: // TiKV writes the rows of a snapshot after its apply state
+			if r, _ := raftstate.ParseRegionLocalState(p.Value()); before &&
+				r.State == raftstate.Applying {
+				at.Before = 0
+			}
+		}
+		out[id] = at
+	}
+	if err := p.Err(); !base.Unreadable(err) {
+		return out, err
+	}
+	return nil, nil
+}

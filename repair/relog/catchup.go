@@ -1,0 +1,407 @@
+package relog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// CatchUp is the plan for a database that has lost its newest writes, and whose regions need log
+// entries again that TiKV has compacted since. It applies these entries, with their splits and
+// merges, until the rest of each log is one that TiKV can apply.
+type CatchUp struct {
+	s *scan.Store
+	*history
+	replicas map[uint64]*replica
+	sought   map[uint64]bool // regions without a record
+	parts    []part
+}
+
+// replica is a region on the way through its log.
+type replica struct {
+	stored  scan.Region // without Raw if a split of the lost part has created it
+	region  raftstate.Region
+	state   raftstate.PeerState
+	applied uint64
+	// unmerged is the replica before a PrepareMerge of the lost part. If the merge is not finished,
+	// the replica stays there.
+	unmerged  *replica
+	truncated raftstate.TruncatedState // zero: as stored
+	term      uint64                   // of applied; 0: it has not moved
+	// fixed: the replica cannot apply entries, or does so right now.
+	fixed bool
+}
+
+// PlanCatchUp returns nil if no region needs a compacted entry. Then it has read no log entry.
+func (l *Logs) PlanCatchUp() (*CatchUp, error) {
+	s := l.Store
+	if behind, err := IsBehind(s); !behind || err != nil {
+		return nil, ignoreDamage(err)
+	}
+	h, err := l.history()
+	if err != nil {
+		return nil, err
+	}
+	c := &CatchUp{s: s, history: h, replicas: map[uint64]*replica{}, sought: map[uint64]bool{}}
+	if err := c.readReplicas(); err != nil {
+		return nil, err
+	}
+	for _, id := range slices.Sorted(maps.Keys(h.runs)) {
+		if err := c.need(id); err != nil {
+			return nil, err
+		}
+	}
+	// A merged region has lost its log, also if it never had an entry of its own.
+	for _, id := range slices.Sorted(maps.Keys(h.merges)) {
+		if err := c.needMerge(id); err != nil {
+			return nil, err
+		}
+	}
+	// TiKV applies the logs side by side, and could reach a merge before the split of its source.
+	for _, id := range slices.Sorted(maps.Keys(h.splits)) {
+		if len(c.parts) > 0 && err == nil {
+			_, err = c.replica(id)
+		}
+	}
+	return c, err
+}
+
+// IsBehind tells whether the raft store shows a later state than the database.
+func IsBehind(s *scan.Store) (behind bool, err error) {
+	if s.Layout.Tablets || len(s.DB.Log.Problems) > 0 {
+		return !s.Layout.Tablets, nil
+	}
+	logged, err := s.Raft.Regions()
+	if err != nil {
+		return false, err
+	}
+	needs := make([]uint64, len(logged)) // the first entry; 0: the region has no record
+	err = s.EachRegion(func(r scan.Region) error {
+		i, has := slices.BinarySearch(logged, r.ID)
+		runs := r.Live() && r.Apply != nil && r.State.State != raftstate.Applying
+		switch {
+		case has && runs:
+			needs[i] = r.Apply.TruncatedState.Index + 1
+		case has:
+			needs[i] = ^uint64(0)
+		case runs && r.Apply.AppliedIndex > raftstate.InitLogIndex:
+			behind = true
+		}
+		return nil
+	})
+	for i, id := range logged {
+		if behind || err != nil {
+			break
+		}
+		var first uint64
+		first, err = firstLive(s, id)
+		behind = first > cmp.Or(needs[i], raftstate.InitLogIndex+1)
+	}
+	return behind, err
+}
+
+// firstLive returns the first index of a log that is not compacted; 0 without a raft state.
+func firstLive(s *scan.Store, id uint64) (uint64, error) {
+	first, _, ok, err := s.Raft.Bounds(id)
+	if ok || err != nil {
+		return first, err
+	}
+	raft, err := s.RaftStateOf(id)
+	if raft == nil {
+		return 0, err
+	}
+	return raft.LastIndex + 1, nil
+}
+
+func (c *CatchUp) readReplicas() error {
+	var live []*replica
+	err := c.s.EachRegion(func(r scan.Region) error {
+		own, _ := r.State.Region.PeerOn(c.s.Ident.StoreID)
+		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
+		x.fixed = !r.Live() || r.Apply == nil || own.IsWitness ||
+			x.state != raftstate.Normal && x.state != raftstate.Merging
+		if c.replicas[r.ID] = x; r.Live() {
+			x.applied, live = raftstate.Derive(nil, r.Apply).Applied, append(live, x)
+		}
+		return nil
+	})
+	// If damage has uncovered an old region record, its old entries would undo later ones.
+	slices.SortFunc(live, func(a, b *replica) int {
+		return bytes.Compare(a.region.StartKey, b.region.StartKey)
+	})
+	var widest *replica
+	for _, x := range live {
+		if widest != nil && plan.StartBeforeEnd(x.region.StartKey, widest.region.EndKey) {
+			x.fixed, widest.fixed = true, true
+		}
+		if widest == nil || plan.CompareEnds(x.region.EndKey, widest.region.EndKey) > 0 {
+			widest = x
+		}
+	}
+	return err
+}
+
+// need brings a region to the last compacted entry of its log.
+func (c *CatchUp) need(id uint64) error {
+	first, err := firstLive(c.s, id)
+	if err != nil || first <= raftstate.InitLogIndex+1 {
+		return ignoreDamage(err)
+	}
+	compacted := first - 1
+	g, err := c.liveSegment(id, compacted, raftstate.Derived{})
+	if g == nil {
+		return err
+	}
+	x, err := c.replica(id)
+	if x == nil || x.fixed || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index {
+		return err
+	}
+	if ok, err := c.advance(x, g, compacted); !ok {
+		return err
+	}
+	x.truncated.Index = compacted
+	x.truncated.Term, err = g.termAt(compacted)
+	return err
+}
+
+// needMerge finishes the merge of a region whose raft state TiKV has deleted.
+func (c *CatchUp) needMerge(source uint64) error {
+	g := c.merges[source]
+	if x := c.replicas[source]; x != nil && x.state == raftstate.Tombstone {
+		return nil
+	}
+	if raft, err := c.s.RaftStateOf(source); raft != nil || err != nil {
+		return ignoreDamage(err)
+	}
+	_, err := c.pass(g)
+	return err
+}
+
+// pass brings a region behind the step of a segment, if the step is committed.
+func (c *CatchUp) pass(g *segment) (bool, error) {
+	if ok, err := c.committed(g); !ok {
+		return false, err
+	}
+	x, err := c.replica(g.region)
+	if x == nil || x.applied >= g.last {
+		return false, err
+	}
+	return c.advance(x, g, g.last)
+}
+
+// committed tells whether the last entry of a segment is known to be committed in today's log of
+// its region, or in its log at the time of a committed merge.
+func (c *CatchUp) committed(g *segment) (bool, error) {
+	raft, err := c.s.RaftStateOf(g.region)
+	if err != nil {
+		return false, ignoreDamage(err)
+	}
+	if raft != nil {
+		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
+		return live == g && g.last <= raft.HardState.Commit, err
+	}
+	target, merged := c.merges[g.region], segmentAt(c.sources[g.region], g.last)
+	if merged == nil || merged.last != g.last || merged.version != g.version ||
+		target.after.version <= g.version {
+		return false, nil
+	}
+	return c.committed(target)
+}
+
+// replica returns a region. If the database has no record of it, its parent applies the split.
+func (c *CatchUp) replica(id uint64) (*replica, error) {
+	if g := c.splits[id]; c.replicas[id] == nil && g != nil && !c.sought[id] {
+		c.sought[id] = true
+		if _, err := c.pass(g); err != nil {
+			return nil, err
+		}
+	}
+	return c.replicas[id], nil
+}
+
+// advance applies the entries up to index, which is in the segment last. It returns false if the
+// replica does not get there.
+func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error) {
+	if x.fixed || x.applied >= index {
+		return x.applied >= index, nil
+	}
+	g := last
+	for g != nil && g.first > x.applied+1 {
+		g = g.before
+	}
+	if g == nil || g.version != 0 && g.version != x.region.Epoch.Version {
+		return false, nil
+	}
+	x.fixed = true
+	for ; x.applied < index; g = g.after {
+		p := part{g, x.applied + 1, min(g.last, index),
+			[]plan.Span{{Start: x.region.StartKey, End: x.region.EndKey}}}
+		var step *raftstate.Entry
+		err := g.read(p.from, p.to+1, func(e raftstate.Entry) error {
+			if g.step != nil && e.Index == g.last {
+				step = &raftstate.Entry{Index: e.Index, Term: e.Term}
+				return nil
+			}
+			return x.follow(e)
+		})
+		p.to = x.applied
+		c.parts = append(c.parts, p)
+		if err == nil && step != nil {
+			err = c.step(x, g, *step)
+		}
+		if errors.Is(err, errStop) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	x.fixed = false
+	return true, nil
+}
+
+// follow applies an entry that leaves the range of the region alone.
+func (x *replica) follow(e raftstate.Entry) error {
+	cmd, err := raftstate.Decode(e)
+	if err != nil {
+		return err
+	}
+	epoch, _ := cmd.Epoch()
+	switch a, now := cmd.Admin, x.region.Epoch; {
+	case a == nil && cmd.Kind == raftstate.CommandConfChange:
+		x.region, _, _ = x.region.After(x.state, nil)
+	case a == nil:
+	case a.Type.Checks().ConfVer && epoch.ConfVer != now.ConfVer:
+	case a.Type.Checks().Version && epoch.Version != now.Version:
+	case a.Unknown || a.Type == raftstate.AdminBatchSwitchWitness:
+		return errStop
+	default:
+		next, _, _ := x.region.After(x.state, a)
+		if next.Epoch.Version != now.Version { // the segments say that TiKV has refused it
+			return errStop
+		}
+		x.region = next
+	}
+	x.applied, x.term = e.Index, e.Term
+	return nil
+}
+
+// step applies the split or the merge command with which a segment ends.
+func (c *CatchUp) step(x *replica, g *segment, e raftstate.Entry) error {
+	next, state, children := x.region.After(x.state, g.step)
+	if next.Epoch.Version != g.after.version || slices.ContainsFunc(children,
+		func(r raftstate.Region) bool { return c.replicas[r.ID] != nil }) {
+		return errStop
+	}
+	if source := g.step.Source; source != nil {
+		if err := c.merge(*source, g.step.Commit); err != nil {
+			return err
+		}
+	}
+	for _, r := range children {
+		c.replicas[r.ID] = &replica{stored: scan.Region{ID: r.ID}, region: r,
+			applied: raftstate.InitLogIndex, term: raftstate.InitLogTerm}
+	}
+	var unmerged *replica
+	if state == raftstate.Merging {
+		unmerged = new(*x)
+	}
+	x.region, x.state, x.unmerged, x.applied, x.term = next, state, unmerged, e.Index, e.Term
+	return nil
+}
+
+// merge brings the source of a merge to its end.
+func (c *CatchUp) merge(source raftstate.Region, commit uint64) error {
+	x, err := c.replica(source.ID)
+	if x == nil {
+		return cmp.Or(err, errStop)
+	}
+	if g := segmentAt(c.sources[source.ID], commit); g != nil {
+		if _, err := c.advance(x, g, commit); err != nil {
+			return err
+		}
+	}
+	if x.state != raftstate.Merging || x.region.Epoch != source.Epoch {
+		return errStop
+	}
+	x.state, x.unmerged, x.fixed = raftstate.Tombstone, nil, true
+	return nil
+}
+
+// Regions returns the records of all regions after the plan, by id, and those that it changes.
+func (c *CatchUp) Regions() (all, changed []scan.Region, err error) {
+	for _, id := range slices.Sorted(maps.Keys(c.replicas)) {
+		x := c.replicas[id]
+		if x.unmerged != nil {
+			x.unmerged.truncated, x = x.truncated, x.unmerged
+		}
+		r := x.stored
+		if x.term != 0 || x.truncated.Index != 0 || x.state != r.State.State {
+			if r, err = x.records(); err != nil {
+				return nil, nil, err
+			}
+			changed = append(changed, r)
+		}
+		all = append(all, r)
+	}
+	return all, changed, nil
+}
+
+// records returns the region state and the apply state of the replica.
+func (x *replica) records() (r scan.Region, err error) {
+	r = x.stored
+	if r.State, err = r.State.Rewrite(x.state, x.region, x.state == raftstate.Merging); err != nil {
+		return r, err
+	}
+	if r.Raw = r.State.Raw; x.state == raftstate.Tombstone {
+		r.Apply = nil
+		return r, nil
+	}
+	a := *cmp.Or(r.Apply, new(raftstate.InitialApplyState()))
+	if x.term != 0 {
+		if a, err = raftstate.ParseRaftApplyState(a.WithApplied(x.applied, x.applied,
+			x.term)); err != nil {
+			return r, err
+		}
+	}
+	if x.truncated.Index != 0 && x.truncated.Index <= x.applied {
+		a, err = a.WithTruncated(x.truncated)
+	}
+	r.Apply = &a
+	return r, err
+}
+
+// Apply changes the store's view. It returns the regions that have changed, and the number of
+// records that it has given back. The raft store may still have logs of merged regions.
+func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
+	if _, changed, err = c.Regions(); err != nil || len(changed) == 0 {
+		return nil, 0, err
+	}
+	lost := rows.Lost{Unflushed: true}
+	for _, cf := range rows.Families {
+		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq)
+	}
+	if records, err = restore(c.s, lost, c.parts); err != nil {
+		return nil, 0, err
+	}
+	ov := c.s.DB.NewOverlay()
+	c.s.Superseded = map[uint64][]byte{}
+	for _, r := range changed {
+		c.s.Superseded[r.ID] = c.replicas[r.ID].stored.Raw
+		kind, apply := ikey.KindDelete, []byte(nil)
+		if r.Apply != nil {
+			kind, apply = ikey.KindPut, r.Apply.Raw
+		}
+		err = cmp.Or(err, ov.Add(scan.CFRaft, ikey.KindPut, raftstate.RegionStateKey(r.ID), r.Raw),
+			ov.Add(scan.CFRaft, kind, raftstate.ApplyStateKey(r.ID), apply))
+	}
+	ov.Close()
+	return changed, records, cmp.Or(err, c.s.ReadRegions())
+}

@@ -1,0 +1,295 @@
+// Package relog gives a damaged store the records back that its raft logs still hold. The files of
+// a raft store keep entries long after TiKV has applied and compacted them.
+//
+// # The rule
+//
+// An entry counts only if the files also have everything that happened to its keys afterwards: the
+// later entries of its region, and of the regions that got the keys by a split or a merge. Then the
+// last change of a record in the logs is the last one that TiKV applied. An entry before a hole
+// never counts, because the hole may have deleted its row.
+//
+// CatchUp is for a database that has lost its newest writes, and Refill for one with gaps.
+package relog
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// reader is raftlog.Store.Entries for one region.
+type reader func(from, to uint64, fn func(raftstate.Entry) error) error
+
+// segment is a part of one region's log in which the region has one version, and so one range. All
+// its entries can be read.
+type segment struct {
+	region, first, last uint64
+	version             uint64 // 0: no entry has a command
+	read                reader
+	// refused are the write commands that TiKV did not execute, ascending.
+	refused []uint64
+	// step is the split or merge command at last, if the segment ends with one.
+	step *raftstate.Admin
+	// before and after are the neighbours in the same log; nil at a hole and at its ends.
+	before, after *segment
+}
+
+// history has the segments of all logs in the files of a store.
+type history struct {
+	runs     map[uint64][]raftlog.Run
+	segments map[uint64][]*segment // by region, the oldest first
+	// splits and merges have the segment whose step creates a region, or merges it in.
+	splits, merges map[uint64]*segment
+	// sources has the log of a merged region, with the entries that the merge command carries.
+	sources map[uint64][]*segment
+}
+
+// Logs are the raft logs of a store. They are read when they are first needed.
+type Logs struct {
+	Store *scan.Store
+	read  *history
+}
+
+func (l *Logs) history() (h *history, err error) {
+	if l.read == nil {
+		l.read, err = readHistory(l.Store)
+	}
+	return l.read, err
+}
+
+func readHistory(s *scan.Store) (*history, error) {
+	defer progress.Begin(s.FS, "looking for compacted log entries").End()
+	runs, err := raftlog.History(s.Raft)
+	if err != nil && !base.Unreadable(err) {
+		return nil, err
+	}
+	h := &history{runs: runs, segments: map[uint64][]*segment{}, splits: map[uint64]*segment{},
+		merges: map[uint64]*segment{}, sources: map[uint64][]*segment{}}
+	for _, id := range slices.Sorted(maps.Keys(runs)) {
+		for _, run := range runs[id] {
+			if err := progress.Stopped(s.FS); err != nil {
+				return nil, err
+			}
+			list, err := cut(id, run.First, run.Last, run.Entries)
+			if err != nil {
+				return nil, err
+			}
+			h.segments[id] = append(h.segments[id], list...)
+			h.noteSteps(list)
+		}
+	}
+	for id, target := range h.merges {
+		if h.sources[id], err = h.sourceLog(id, target); err != nil {
+			return nil, err
+		}
+	}
+	return h, nil
+}
+
+func (h *history) noteSteps(list []*segment) {
+	for _, g := range list {
+		if g.step == nil {
+			continue
+		}
+		for _, child := range g.step.Splits {
+			h.splits[child.NewRegionID] = g
+		}
+		if g.step.Source != nil {
+			h.merges[g.step.Source.ID] = g
+		}
+	}
+}
+
+// sourceLog returns the log of a region up to its merge. The store may not have written the last
+// entries, so the command of the target carries them.
+func (h *history) sourceLog(id uint64, target *segment) ([]*segment, error) {
+	var carried []raftstate.Entry
+	if err := target.read(target.last, target.last+1, func(e raftstate.Entry) (err error) {
+		_, carried, err = raftstate.MergeEntries(e)
+		return err
+	}); err != nil {
+		return nil, ignoreDamage(err)
+	}
+	last := target.step.Commit
+	border := last + 1
+	if len(carried) > 0 {
+		border = carried[0].Index
+	}
+	own := raftlog.Run{First: border}
+	for _, run := range h.runs[id] {
+		if run.First < border && border-1 <= run.Last {
+			own = run
+		}
+	}
+	return cut(id, own.First, last, func(from, to uint64, fn func(raftstate.Entry) error) error {
+		if from < border {
+			if err := own.Entries(from, min(to, border), fn); err != nil {
+				return err
+			}
+		}
+		for _, e := range carried {
+			if from <= e.Index && e.Index < to {
+				if err := fn(e); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// segmentAt returns the newest segment that has an entry; nil if there is none.
+func segmentAt(list []*segment, index uint64) *segment {
+	for _, g := range slices.Backward(list) {
+		if g.first <= index && index <= g.last {
+			return g
+		}
+	}
+	return nil
+}
+
+// termAt returns the term of an entry of the segment.
+func (g *segment) termAt(index uint64) (term uint64, err error) {
+	err = g.read(index, index+1, func(e raftstate.Entry) error {
+		term = e.Term
+		return nil
+	})
+	return term, err
+}
+
+// cutter cuts a log into segments. It has no descriptor of the region: it follows the epoch through
+// the headers of the commands, each of which has an epoch that the region has had.
+type cutter struct {
+	region uint64
+	read   reader
+	out    []*segment
+
+	open       *segment // nil at a hole
+	next, term uint64
+	confVer    uint64 // at least
+	stepConf   uint64 // conf_ver in the header of the last step
+	flashback  bool
+}
+
+// cut returns the segments of the entries from first to last.
+func cut(region, first, last uint64, read reader) ([]*segment, error) {
+	c := cutter{region: region, read: read}
+	for from := first; from <= last; from++ { // skips the entry that cannot be read
+		err := read(from, raftlog.After(last), func(e raftstate.Entry) error {
+			c.add(e)
+			from = e.Index + 1
+			return nil
+		})
+		if !base.Unreadable(err) {
+			return c.out, err
+		}
+	}
+	return c.out, nil
+}
+
+func (c *cutter) begin(index uint64, before *segment, version uint64) {
+	c.open = &segment{region: c.region, first: index, last: index - 1, version: version,
+		read: c.read, before: before}
+	if c.out = append(c.out, c.open); before != nil {
+		before.after = c.open
+	}
+}
+
+func (c *cutter) add(e raftstate.Entry) {
+	cmd, err := raftstate.Decode(e)
+	if err != nil || cmd.Unknown || cmd.Kind == raftstate.CommandOther {
+		c.open = nil
+		return
+	}
+	epoch, _ := cmd.Epoch()
+	if !c.continues(e, epoch) {
+		c.begin(e.Index, nil, 0)
+		c.confVer, c.stepConf, c.flashback = 0, 0, false
+	}
+	g := c.open
+	g.last, g.version = e.Index, max(g.version, epoch.Version)
+	c.next, c.term = e.Index+1, e.Term
+	sameVersion, samePeers := epoch.Version == g.version, epoch.ConfVer >= c.confVer
+	c.confVer = max(c.confVer, epoch.ConfVer)
+	switch {
+	case cmd.Kind == raftstate.CommandWrite:
+		if !sameVersion || c.flashback && !cmd.OfFlashback() {
+			g.refused = append(g.refused, e.Index)
+		}
+	case cmd.Kind == raftstate.CommandConfChange:
+		if samePeers || cmd.Admin == nil {
+			c.confVer++
+		}
+	case cmd.Admin != nil && sameVersion && samePeers:
+		c.admin(cmd.Admin, epoch)
+	}
+}
+
+// continues tells whether an entry can follow the one before in the committed log. If the file with
+// a committed entry is gone, an entry that it had replaced may be in its place.
+func (c *cutter) continues(e raftstate.Entry, epoch raftstate.Epoch) bool {
+	switch g := c.open; {
+	case g == nil || e.Index != c.next || e.Term < c.term:
+		return false
+	case e.Term > c.term:
+		return len(e.Data) == 0 // each leader begins with an empty entry
+	case g.version == 0 || epoch.Version == 0:
+		return true
+	case epoch.Version < g.version && g.before != nil:
+		return epoch.ConfVer <= c.stepConf // else TiKV had refused the step
+	default:
+		return epoch.Version <= g.version // else a step is missing, and writes were refused
+	}
+}
+
+// admin follows an admin command that takes effect.
+func (c *cutter) admin(a *raftstate.Admin, epoch raftstate.Epoch) {
+	g := c.open
+	switch a.Type {
+	case raftstate.AdminPrepareFlashback, raftstate.AdminFinishFlashback:
+		c.flashback = a.Type == raftstate.AdminPrepareFlashback
+	case raftstate.AdminSplit, raftstate.AdminBatchSplit:
+		g.step, c.stepConf = a, epoch.ConfVer
+		c.begin(c.next, g, g.version+uint64(len(a.Splits)))
+	case raftstate.AdminPrepareMerge, raftstate.AdminCommitMerge, raftstate.AdminRollbackMerge:
+		r, _, _ := raftstate.Region{Epoch: epoch}.After(raftstate.Normal, a)
+		g.step, c.stepConf, c.confVer = a, epoch.ConfVer, r.Epoch.ConfVer
+		c.begin(c.next, g, r.Epoch.Version)
+	}
+}
+
+// versionAfter returns the version of the region when it has applied an entry of the segment.
+func (g *segment) versionAfter(index uint64) uint64 {
+	if index == g.last && g.step != nil {
+		return g.after.version
+	}
+	return g.version
+}
+
+// eachWrite calls fn with the requests of each write command that TiKV has executed, from first to
+// last.
+func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) error) error {
+	return g.read(first, last+1, func(e raftstate.Entry) error {
+		cmd, err := raftstate.Decode(e)
+		if _, refused := slices.BinarySearch(g.refused, e.Index); err != nil || refused ||
+			cmd.Kind != raftstate.CommandWrite {
+			return err
+		}
+		return fn(cmd.Requests)
+	})
+}
+
+var errStop = errors.New("stop")
+
+func ignoreDamage(err error) error {
+	if base.Unreadable(err) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,196 @@
+package relog
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Refill gives the store's view the lost records back that applied log entries have written. It
+// returns their number, and the keys whose logs reach back to before the first lost record. These
+// keys lack no record that a command has written.
+func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err error) {
+	if len(lost.Spans) == 0 {
+		return 0, nil, nil
+	}
+	s := l.Store
+	h, err := l.history()
+	if err != nil {
+		return 0, nil, err
+	}
+	t := tracer{history: h, keys: map[*segment][]plan.Span{}, ends: map[*segment]uint64{}}
+	if t.applied, err = AppliedAround(s, lost); err != nil {
+		return 0, nil, err
+	}
+	if err := s.EachRegion(func(r scan.Region) error { return t.begin(s, r) }); err != nil {
+		return 0, nil, err
+	}
+	records, err = restore(s, lost, t.trace())
+	return records, plan.Union(t.reached), err
+}
+
+// part is a part of a segment, for some keys.
+type part struct {
+	*segment
+	from, to uint64
+	keys     []plan.Span
+}
+
+// restore applies parts of logs in the given order, as far as the store has lost their records.
+func restore(s *scan.Store, lost rows.Lost, parts []part) (n int64, err error) {
+	defer progress.Begin(s.FS, "taking records from the raft logs").End()
+	r := rows.NewRestorer(s, lost)
+	defer func() { err = cmp.Or(err, r.Close()) }()
+	for _, p := range parts {
+		if err := p.eachWrite(p.from, p.to, func(list []raftstate.Request) error {
+			return cmp.Or(progress.Stopped(s.FS), r.Add(list, p.keys))
+		}); err != nil {
+			return 0, err
+		}
+	}
+	return r.Restore()
+}
+
+// tracer follows the keys of the live regions back through the logs.
+type tracer struct {
+	*history
+	applied map[uint64]Around
+	// keys are those for which all later history is known.
+	keys map[*segment][]plan.Span
+	// ends has the applied index, if it is in the middle of a segment.
+	ends    map[*segment]uint64
+	reached []plan.Span
+}
+
+// begin starts at the applied index of a region.
+func (t *tracer) begin(s *scan.Store, r scan.Region) error {
+	d := r.State.Region
+	if own, _ := d.PeerOn(s.Ident.StoreID); !r.Live() || own.IsWitness ||
+		r.State.State != raftstate.Normal && r.State.State != raftstate.Merging {
+		return nil
+	}
+	raft, err := s.RaftStateOf(r.ID)
+	if err != nil {
+		return ignoreDamage(err)
+	}
+	at, keys := raftstate.Derive(raft, r.Apply), []plan.Span{{Start: d.StartKey, End: d.EndKey}}
+	end := at.Applied
+	if r.Apply == nil {
+		end = min(at.Commit, at.Last)
+	} else if end > at.Last {
+		// The log lacks the last applied entries. That does no harm if no record of them is lost.
+		if raft == nil {
+			return nil
+		}
+		end = min(at.Last, raft.HardState.Commit)
+		if after := t.applied[r.ID].After; after == 0 || after > end {
+			return nil
+		}
+	}
+	if t.applied[r.ID].Before >= at.Applied {
+		t.reached = append(t.reached, keys...)
+		return nil
+	}
+	if end == raftstate.InitLogIndex {
+		t.born(r.ID, d.Epoch.Version, keys)
+		return nil
+	}
+	g, err := t.liveSegment(r.ID, end, at)
+	if g == nil || g.version != 0 && g.versionAfter(end) != d.Epoch.Version {
+		return err
+	}
+	switch {
+	case g.version == 0:
+		if g.first == raftstate.InitLogIndex+1 {
+			t.born(r.ID, d.Epoch.Version, keys)
+		}
+	case end == g.last && g.step != nil:
+		t.keys[g.after], t.ends[g.after] = keys, end
+	default:
+		t.keys[g], t.ends[g] = keys, end
+	}
+	return nil
+}
+
+// liveSegment returns the segment of today's log of a region that has an entry; nil if there is
+// none.
+func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment, error) {
+	runs := h.runs[id]
+	if len(runs) == 0 || runs[len(runs)-1].Ended || index < runs[len(runs)-1].First ||
+		index > runs[len(runs)-1].Last {
+		return nil, nil
+	}
+	// A raft RocksDB keeps no trace of a snapshot that has replaced the log.
+	if g := segmentAt(h.segments[id], at.Truncated.Index); g != nil &&
+		at.Truncated.Index >= runs[len(runs)-1].First {
+		if term, err := g.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
+			return nil, err
+		}
+	}
+	return segmentAt(h.segments[id], index), nil
+}
+
+// born hands the keys of a region to the region from which it was split.
+func (t *tracer) born(id, version uint64, keys []plan.Span) {
+	if g := t.splits[id]; g != nil && g.after.version == version && t.applied[id].Before == 0 {
+		t.hand(g, keys)
+	}
+}
+
+func (t *tracer) hand(g *segment, keys []plan.Span) {
+	if end, cut := t.ends[g]; (!cut || end == g.last) && len(keys) > 0 {
+		t.keys[g] = append(t.keys[g], keys...)
+	}
+}
+
+// trace returns the parts of the logs that count, in the order in which TiKV has applied them: each
+// split and each merge raises the version of its keys.
+func (t *tracer) trace() (out []part) {
+	var all []*segment
+	for _, logs := range []map[uint64][]*segment{t.segments, t.sources} {
+		for _, id := range slices.Sorted(maps.Keys(logs)) {
+			all = append(all, logs[id]...)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *segment) int { return cmp.Compare(b.version, a.version) })
+	for _, g := range all {
+		keys := plan.Union(t.keys[g])
+		if delete(t.keys, g); len(keys) == 0 {
+			continue
+		}
+		intact := t.applied[g.region].Before
+		out = append(out, part{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
+		switch {
+		case intact+1 >= g.first:
+			t.reached = append(t.reached, keys...)
+		case g.before != nil:
+			t.back(g.before, keys)
+		case g.first == raftstate.InitLogIndex+1:
+			t.born(g.region, g.version, keys)
+		}
+	}
+	slices.Reverse(out)
+	return out
+}
+
+// back hands keys to the regions that had them before the step of a segment.
+func (t *tracer) back(g *segment, keys []plan.Span) {
+	source := g.step.Source
+	if source == nil {
+		t.hand(g, keys)
+		return
+	}
+	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
+	own := plan.Outside(keys, theirs)
+	t.hand(g, own)
+	if from := segmentAt(t.sources[source.ID], g.step.Commit); from != nil &&
+		from.versionAfter(g.step.Commit) == source.Epoch.Version {
+		t.hand(from, plan.Outside(keys, own))
+	}
+}

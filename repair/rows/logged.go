@@ -1,0 +1,214 @@
+package rows
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Lost says which records a store may have lost.
+type Lost struct {
+	// Spans has the rows, by column family, as plan.Union returns them.
+	Spans map[string][]plan.Span
+	// Oldest and Newest bound the sequence numbers of the records.
+	Oldest, Newest uint64
+	// Unflushed: the records were in write-ahead logs, and the region records in SSTs are older.
+	Unflushed bool
+}
+
+// Families are the column families that have rows.
+var Families = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
+
+// Add adds the records of a span that have sequence numbers from oldest to newest.
+func (l *Lost) Add(cf string, s plan.Span, oldest, newest uint64) {
+	if l.Spans == nil {
+		l.Spans, l.Oldest = map[string][]plan.Span{}, oldest
+	}
+	l.Spans[cf] = plan.Union(append(l.Spans[cf], s))
+	l.Oldest, l.Newest = min(l.Oldest, oldest), max(l.Newest, newest)
+}
+
+// has tells whether the record with a database key may be lost.
+func (l *Lost) has(cf string, key []byte) bool { return plan.HasKey(l.Spans[cf], key[1:]) }
+
+// Restorer gives a store lost records back from the write commands that it has applied.
+type Restorer struct {
+	s    *scan.Store
+	lost Lost
+	// logged has the last change of each record. Records of RawKV have families of their own.
+	logged *rocks.DB
+	in     *rocks.Overlay
+	// dropped are the ranges that commands have deleted, by column family.
+	dropped map[string][]plan.Span
+}
+
+func rawFamily(cf string) string { return "raw " + cf }
+
+// NewRestorer returns a Restorer. The caller must close it.
+func NewRestorer(s *scan.Store, lost Lost) *Restorer {
+	db := s.DB.Scratch("logged", scan.CFDefault, scan.CFLock, scan.CFWrite,
+		rawFamily(scan.CFDefault), rawFamily(scan.CFWrite))
+	return &Restorer{s: s, lost: lost, logged: db, in: db.NewOverlay(),
+		dropped: map[string][]plan.Span{}}
+}
+
+// Close deletes the temporary files.
+func (r *Restorer) Close() error { return r.logged.Close() }
+
+// Add takes the requests of the next command, as far as they concern some keys. The caller must add
+// all later commands for these keys, too.
+func (r *Restorer) Add(requests []raftstate.Request, keys []plan.Span) error {
+	// A transaction writes a value together with its lock or its write record.
+	raw := !slices.ContainsFunc(requests, func(q raftstate.Request) bool {
+		return q.CF != scan.CFDefault
+	})
+	for _, q := range requests {
+		var err error
+		switch {
+		case q.Op == raftstate.OpIngest && q.SST != nil:
+			err = r.ingest(q.SST, keys)
+		case !slices.Contains(Families, q.CF):
+		case q.Op == raftstate.OpDeleteRange:
+			err = r.deleteRange(q, keys)
+		case (q.Op == raftstate.OpPut || q.Op == raftstate.OpDelete) && plan.HasKey(keys, q.Key):
+			err = r.record(q, raw)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *Restorer) record(q raftstate.Request, raw bool) error {
+	key := append([]byte{mvcc.DataPrefix}, q.Key...)
+	_, _, txn := split(q.CF, key)
+	// Write records outside the gaps show whether the store has been rewound: see findRewinds.
+	if !r.lost.has(q.CF, key) && (q.CF != scan.CFWrite || !txn) {
+		return nil
+	}
+	kind := ikey.KindPut
+	if q.Op == raftstate.OpDelete {
+		kind = ikey.KindDelete
+	}
+	if txn && (!raw || kind == ikey.KindDelete) { // GC deletes values with commands of their own
+		if err := r.in.Add(q.CF, kind, key, q.Value); err != nil || !raw {
+			return err
+		}
+	}
+	return r.in.Add(rawFamily(q.CF), kind, key, q.Value)
+}
+
+// forget hides the records that earlier commands have written to a span of a family.
+func (r *Restorer) forget(family string, s plan.Span) error {
+	if r.logged.CF(family) == nil {
+		return nil
+	}
+	lower, upper := bounds(s)
+	return r.in.Add(family, ikey.KindRangeDelete, lower, upper)
+}
+
+// deleteRange follows a range deletion. If the command only notifies, each store has deleted the
+// range by itself, in all column families.
+func (r *Restorer) deleteRange(q raftstate.Request, keys []plan.Span) (err error) {
+	for _, k := range keys {
+		s, ok := k.Cut(q.Key, q.EndKey)
+		if !ok {
+			continue
+		}
+		err = cmp.Or(err, r.forget(q.CF, s), r.forget(rawFamily(q.CF), s))
+		if !q.NotifyOnly {
+			r.dropped[q.CF] = append(r.dropped[q.CF], s)
+		}
+	}
+	return err
+}
+
+// ingest follows an ingested file, whose records are not in the log. They may replace earlier
+// records of RawKV, and lie in a range that was deleted before.
+func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
+	end := f.End
+	if len(end) > 0 { // the last key of the file, with or without a timestamp
+		end = append(bytes.Clone(end), bytes.Repeat([]byte{0xFF}, 9)...)
+	}
+	cf := cmp.Or(f.CF, scan.CFDefault)
+	for _, k := range keys {
+		if s, ok := k.Cut(f.Start, end); ok {
+			err = cmp.Or(err, r.forget(rawFamily(cf), s))
+			r.dropped[cf] = plan.Outside(r.dropped[cf], []plan.Span{s})
+		}
+	}
+	return err
+}
+
+// Restore changes the store's view, and returns the number of records that it has added.
+func (r *Restorer) Restore() (added int64, err error) {
+	if err := r.followTombstones(); err != nil {
+		return 0, err
+	}
+	r.in.Close()
+	changes := r.s.DB.Scratch("restored", Families...)
+	defer func() { err = cmp.Or(err, changes.Close()) }()
+	if err := r.decide(changes); err != nil {
+		return 0, err
+	}
+	ov := r.s.DB.NewOverlay()
+	defer ov.Close()
+	for _, cf := range Families {
+		err := eachNewest(changes.CF(cf), func(p *rocks.Pass) error {
+			added += int64(plan.Btoi(p.Kind() == ikey.KindPut))
+			return ov.Add(cf, p.Kind(), p.User(), p.Value())
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return added, nil
+}
+
+// followTombstones forgets the records below range tombstones that are newer than all lost records.
+func (r *Restorer) followTombstones() error {
+	for cf, spans := range r.lost.Spans {
+		lower, upper := bounds(plan.Span{Start: spans[0].Start, End: spans[len(spans)-1].End})
+		ranges, err := r.s.DB.CF(cf).RangeDels(lower, upper)
+		if err != nil {
+			return err
+		}
+		for _, d := range ranges {
+			for _, family := range []string{cf, rawFamily(cf)} {
+				if d.Seq > r.lost.Newest && r.logged.CF(family) != nil {
+					err = cmp.Or(err, r.in.Add(family, ikey.KindRangeDelete, d.Start, d.End))
+				}
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachNewest calls fn at the newest record of each key, deletions included, unless a range
+// tombstone hides it.
+func eachNewest(cf *rocks.CF, fn func(*rocks.Pass) error) error {
+	p, err := cf.NewPass(nil, nil)
+	if err != nil {
+		return err
+	}
+	var last []byte
+	for ; p.Valid() && err == nil; p.Next() {
+		if !bytes.Equal(p.User(), last) {
+			if last = append(last[:0], p.User()...); !p.Covered() {
+				err = fn(p)
+			}
+		}
+	}
+	return cmp.Or(err, p.Close())
+}

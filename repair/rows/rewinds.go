@@ -1,0 +1,172 @@
+package rows
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Rewind is an earlier rewind of a store. It has deleted the versions in (T, Until], and all locks.
+// The raft logs can still have them. Later transactions have timestamps above Until.
+type Rewind struct{ T, Until mvcc.TS }
+
+// rewindMark is the name of an empty file in the data directory that outlasts the backup of a
+// rewind.
+const rewindMark = "tikv-repair.rewound-%d-%d"
+
+// rewindOf returns the rewind that a repair has done; false if it has done none.
+func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
+	var record struct {
+		T       mvcc.TS `json:"to_ts"`
+		Cluster struct {
+			Floors plan.Floors `json:"floors"`
+		} `json:"cluster_plan"`
+	}
+	if tx.J.State != edit.Done && tx.J.State != edit.Published {
+		return Rewind{}, false, nil
+	}
+	err := tx.Plan(&record)
+	if base.Unreadable(err) {
+		return Rewind{}, false, nil
+	}
+	r := Rewind{record.T, record.Cluster.Floors.TSO}
+	return r, err == nil && r.T != 0 && r.Until != 0, err
+}
+
+// MarkRewind leaves the mark of a repair that has rewound a store. Call it before the backup is
+// deleted.
+func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
+	r, ok, err := rewindOf(tx)
+	if !ok {
+		return err
+	}
+	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
+	if err := base.WriteFileSync(fs, path, nil, ""); err != nil {
+		return err
+	}
+	return base.SyncDir(fs, dir)
+}
+
+// Rewinds returns the rewinds of which a store has a backup or a mark.
+func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
+	names, err := fs.List(dir)
+	if err != nil {
+		return nil, base.IO("list", dir, err)
+	}
+	for _, name := range names {
+		var r Rewind
+		if _, err := fmt.Sscanf(name, rewindMark, &r.T, &r.Until); err == nil {
+			out = append(out, r)
+		}
+	}
+	repairs, err := edit.List(fs, dir)
+	for _, tx := range repairs {
+		r, ok, err := rewindOf(tx)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			out = append(out, r)
+		}
+	}
+	return out, err
+}
+
+// rewound tells whether a rewind has deleted the versions with a timestamp.
+func rewound(rewinds []Rewind, ts mvcc.TS) bool {
+	return slices.ContainsFunc(rewinds, func(r Rewind) bool { return r.T < ts && ts <= r.Until })
+}
+
+func lockRewound(rewinds []Rewind, l mvcc.Lock) bool {
+	return slices.ContainsFunc(rewinds, func(r Rewind) bool { return l.StartTS <= r.Until })
+}
+
+// afterRewinds returns a write record that no rewind has deleted, as the rewinds have left it.
+func afterRewinds(rewinds []Rewind, ts mvcc.TS, value []byte) []byte {
+	if w, err := mvcc.ParseWrite(value); err == nil && rewound(rewinds, w.GCFence) {
+		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
+			return d.Value
+		}
+	}
+	return value
+}
+
+// mostTraces is how many rewinds findRewinds tells apart. Each lookup tries all of them.
+const mostTraces = 64
+
+// findRewinds finds the rewinds of the store. One without a backup or a mark shows in the data: GC
+// never deletes the newest Put of a row. So if the logs have such a Put, and the store lacks it or
+// its value although no damage explains that, somebody has deleted it. All versions around it count
+// as deleted, too, up to the nearest ones that the store has.
+func (x *restoring) findRewinds() (err error) {
+	if x.rewinds, err = Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
+		return err
+	}
+	var kept, gone []mvcc.TS
+	var seen []byte // the last row with a Put or a Delete
+	err = eachNewest(x.logged.CF(scan.CFWrite), func(p *rocks.Pass) error {
+		row, ts, _ := mvcc.SplitKey(p.User())
+		w, bad := mvcc.ParseWrite(p.Value())
+		if p.Kind() != ikey.KindPut || bad != nil || !(version{Write: w}).changesRow() ||
+			rewound(x.rewinds, ts) {
+			return nil
+		}
+		newest := !bytes.Equal(row, seen) && w.Type == mvcc.WritePut
+		seen = append(seen[:0], row...)
+		have, err := x.find(scan.CFWrite, p.User())
+		switch {
+		case have.there:
+			kept = append(kept, ts)
+		case have.deleted || err != nil:
+		case !x.lost.has(scan.CFWrite, p.User()):
+			if newest {
+				gone = append(gone, ts)
+			}
+		case w.NeedsDefault():
+			var state valueState
+			if state, have, err = x.valueOf(row, w.StartTS); have.there {
+				kept = append(kept, ts)
+			} else if state == valueDeleted && newest {
+				gone = append(gone, ts)
+			}
+		}
+		return err
+	})
+	x.rewinds = append(x.rewinds, traces(kept, gone)...)
+	return err
+}
+
+// traces returns the times around deleted versions in which no version is kept. A rewind deletes
+// all versions of its time. So it leaves one such time, and a dropped table leaves many short ones:
+// of too many, the longest count.
+func traces(kept, gone []mvcc.TS) (out []Rewind) {
+	slices.Sort(kept)
+	slices.Sort(gone)
+	for _, ts := range gone {
+		i, found := slices.BinarySearch(kept, ts)
+		if found || len(out) > 0 && ts <= out[len(out)-1].Until {
+			continue
+		}
+		r := Rewind{Until: mvcc.MaxTS}
+		if i > 0 {
+			r.T = kept[i-1]
+		}
+		if i < len(kept) {
+			r.Until = kept[i] - 1
+		}
+		out = append(out, r)
+	}
+	slices.SortStableFunc(out, func(a, b Rewind) int {
+		return cmp.Compare(b.Until-b.T, a.Until-a.T)
+	})
+	return out[:min(len(out), mostTraces)]
+}

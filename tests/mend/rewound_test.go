@@ -1,0 +1,40 @@
+package mend_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// The files that a rewind has replaced stay until TiKV starts. If the MANIFEST is lost meanwhile,
+// mend takes none of them back, and names no loss.
+func TestLostManifestAfterARewind(t *testing.T) {
+	facts := fixtures.Facts(t, "v857-levels")
+	for _, c := range []struct {
+		to           uint64
+		discard, all bool // all: the MANIFEST from before the rewind is lost, too
+	}{{facts.T4, true, true}, {facts.T2, false, false}, {facts.T2, true, false},
+		{facts.T1, false, true}}[:fixtures.Sample(1, 4)] {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			w := rewound(t, c.to, c.discard)
+			want := w.records(t)
+			for _, f := range slices.Backward(w.files(t, "db", "")) {
+				if strings.Contains(f, "MANIFEST") {
+					if must(t, w.mem.Remove(f)); !c.all {
+						break
+					}
+				}
+			}
+			res := w.mend(t, "")
+			if len(res.Lost) != 1 || res.Lost[0].Name != (*problem.DamagedFile)(nil).Name() ||
+				res.MayLack != "" {
+				t.Errorf("rows of %q may be lost; %+v", res.MayLack, res.Lost)
+			}
+			sameRowsAs(t, w.records(t), want)
+		})
+	}
+}
