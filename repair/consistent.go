@@ -46,13 +46,14 @@ func (t *together) findT(ctx context.Context) error {
 		return err
 	}
 	t.o.Plan = t.o.Plan.At(t.plan.Consistency)
-	damaged := slices.IndexFunc(t.stores, func(s *opened) bool { return s.heal != nil })
-	if t.o.Plan.ToTS != 0 && damaged >= 0 {
+	if t.strict() && slices.ContainsFunc(t.stores, func(s *opened) bool { return s.heal != nil }) {
+		if t.mayHeal() {
+			return ErrDamageMet
+		}
 		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command,
-			Path: t.stores[damaged].Layout.Dir,
 			Reason: "the consistent time is " + t.plan.Consistency.Time +
-				", but a rewind needs a store without damage; nothing was written",
-			Next: "run recover without --to-ts, and start no TiKV; then run this command again"}
+				", but reset needs stores without damage; nothing was written",
+			Next: "the same command with recover in place of reset"}
 	}
 	t.close()
 	t.res.Unread = false

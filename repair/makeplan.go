@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -27,10 +28,10 @@ func (t *together) open(ctx context.Context) error {
 	so.Mode, so.Memory = base.LockExclusive, t.o.Memory/int64(len(t.dirs))
 	so.Stop = func() error { return context.Cause(ctx) }
 	var gone error
-	rewind := t.o.Plan.ToTS != 0
+	t.heals = t.heals || t.resumed && t.plan.Heals()
 	for _, dir := range t.dirs {
 		open := func(so scan.Options) (*scan.Store, error) { return scan.Open(t.fs, dir, so) }
-		s, err := openAny(so, rewind && t.damaged == nil, open)
+		s, err := openAny(so, t.strict(), open)
 		if t.previews(err) {
 			t.damaged = t.refusesDamage(dir, err)
 			s, err = openAny(so, false, open)
@@ -49,6 +50,9 @@ func (t *together) open(ctx context.Context) error {
 			return t.stoppedAt(dir, t.unreadable(dir, t.idOf(dir), err))
 		}
 		t.stores = append(t.stores, s)
+		if t.strict() && t.mayHeal() && (len(s.Damage()) > 0 || s.IdentLost) {
+			return ErrDamageMet
+		}
 		commit.Notes(s.Store, t.o.Say)
 	}
 	if err := t.identify(); err != nil {
@@ -56,10 +60,10 @@ func (t *together) open(ctx context.Context) error {
 	}
 	for _, s := range t.stores {
 		s.problems = report.StoreProblems(s.Store)
-		if t.resumed || rewind && t.damaged == nil {
+		if t.resumed || t.strict() {
 			continue
 		}
-		quick := t.o.Quick || t.findsT() || t.o.Command == "reset"
+		quick := !t.heals && (t.o.Quick || t.findsT() || t.o.Command == "reset")
 		if err := s.healSelf(t.o.Threads, quick); err != nil {
 			return t.stoppedAt(s.Layout.Dir, err)
 		}
@@ -79,9 +83,15 @@ func (t *together) open(ctx context.Context) error {
 	return gone
 }
 
+// strict tells whether the stores are read as whole ones, for a rewind.
+func (t *together) strict() bool { return t.o.Plan.ToTS != 0 && t.damaged == nil && !t.heals }
+
+// mayHeal tells whether a rewind that meets damage begins again, and heals the stores.
+func (t *together) mayHeal() bool { return t.o.Command != "reset" && !t.heals && !t.resumed }
+
 // previews tells whether err is damage that a rewind refuses, and that its preview can pass over.
 func (t *together) previews(err error) bool {
-	return t.o.DryRun && t.o.Plan.ToTS != 0 && t.damaged == nil && errors.Is(err, base.ErrCorrupt)
+	return t.o.DryRun && t.strict() && !t.mayHeal() && errors.Is(err, base.ErrCorrupt)
 }
 
 // refusesDamage returns why a rewind does not change a store, after its preview.
@@ -114,9 +124,23 @@ func (t *together) idOf(dir string) string {
 }
 
 // healMet heals the stores whose reports have met damage that nobody had looked for.
-func (t *together) healMet() (met bool, err error) {
+func (t *together) healMet(in *plan.Input) (met bool, err error) {
+	stops := map[uint64]bool{}
+	for _, p := range in.Peers {
+		stops[p.StoreID] = stops[p.StoreID] || p.Stops() != ""
+	}
 	for _, s := range t.stores {
-		if s.met() {
+		// A write-ahead log that has lost its end shows only in the raft logs.
+		behind := false
+		if stops[s.Ident.StoreID] && t.o.Command != "reset" && (s.unread || t.strict()) {
+			if behind, err = relog.IsBehind(s.Store); err != nil && !base.Unreadable(err) {
+				return met, err
+			}
+		}
+		if behind && t.strict() {
+			return met, ErrDamageMet
+		}
+		if behind || s.met() {
 			if err := s.healSelf(t.o.Threads, false); err != nil {
 				return met, err
 			}
@@ -133,7 +157,7 @@ func (t *together) decide(ctx context.Context) error {
 	if err := t.collect(ctx, &in, report.Options{}); err != nil {
 		return err
 	}
-	if met, err := t.healMet(); err != nil {
+	if met, err := t.healMet(&in); err != nil {
 		return err
 	} else if met {
 		in = plan.Input{}
@@ -221,7 +245,7 @@ func (t *together) unreadable(dir, id string, err error) error {
 	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
 		return err
 	}
-	if strings.Contains(base.Next(err), "--raft-lost") && t.o.Plan.ToTS == 0 {
+	if strings.Contains(base.Next(err), "--raft-lost") && !t.strict() {
 		elsewhere := "name it with --raft-dir"
 		if len(t.dirs) > 1 { // that flag is for one store
 			elsewhere = "link it: ln -s RAFT-DIR " + text.Quoted(t.fs.PathJoin(dir, "raft-engine"))

@@ -23,8 +23,8 @@ type opened struct {
 	unread   bool              // damage in the tables was not looked for
 }
 
-// openAny opens a store for a plan, also a damaged one. A rewind reads all versions of its rows,
-// and refuses damage; strict is false for its preview.
+// openAny opens a store for a plan, also a damaged one. If strict is true, readers fail at damage
+// instead: a rewind does not look for damage before it reads.
 func openAny(so scan.Options, strict bool, open func(scan.Options) (*scan.Store, error)) (*opened,
 	error) {
 	if strict {
@@ -66,6 +66,8 @@ type CollectOptions struct {
 	Say      func(format string, args ...any)
 	// Healed: the plan whose questions are answered heals this store.
 	Healed func(store uint64) bool
+	// Strict: that plan is a rewind, and heals no store.
+	Strict bool
 	PD     []*plan.PDReport // for a store that has lost its identity
 }
 
@@ -77,14 +79,14 @@ var ErrDamageMet = errors.New("the store is damaged")
 // does, and writes nothing to it. The caller must close the store.
 func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptions,
 	open func(scan.Options) (*scan.Store, error)) (*scan.Store, error) {
-	s, err := openAny(so, o.ToTS != 0, open)
+	s, err := openAny(so, o.Strict, open)
 	if err != nil {
 		return nil, err
 	}
 	if err := identifyAlone(s.Store, o.PD); err != nil {
 		return s.Store, err
 	}
-	if o.ToTS == 0 && (o.Healed == nil || o.Healed(s.Ident.StoreID)) {
+	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.healSelf(o.Threads, o.Quick)
 	}
 	if err == nil {

@@ -111,6 +111,7 @@ type together struct {
 	parts   []*planned     // all stores of the plan, also those that it does not change
 	found   *limits.Limits // the limits of T before the rewind
 	damaged error          // why a rewind will refuse its stores; the preview lacks their gaps
+	heals   bool           // the rewind has met damage, and heals the stores
 }
 
 func (t *together) close() {
@@ -120,8 +121,21 @@ func (t *together) close() {
 	t.stores, t.parts = nil, nil
 }
 
-// planAll decides for all stores together, and plans the change of each.
+// planAll decides for all stores together, and plans the change of each. A rewind reads all SSTs
+// only if it meets damage.
 func (t *together) planAll(ctx context.Context, o *Options) ([]*Part, error) {
+	asked := t.o.Plan
+	parts, err := t.planOnce(ctx, o)
+	if !t.strict() || !t.mayHeal() || !errors.Is(err, ErrDamageMet) && !base.Unreadable(err) {
+		return parts, err
+	}
+	t.o.Say("a store is damaged: reading all files")
+	t.close()
+	t.o.Plan, t.heals, t.res.Plan, t.res.Unread, o.Refused = asked, true, nil, false, nil
+	return t.planOnce(ctx, o)
+}
+
+func (t *together) planOnce(ctx context.Context, o *Options) ([]*Part, error) {
 	done, err := t.findPlan(ctx)
 	for err == nil && !done {
 		t.res.PlanID, t.res.Plan = t.plan.PlanID, t.plan
@@ -162,6 +176,10 @@ func (t *together) planAll(ctx context.Context, o *Options) ([]*Part, error) {
 			break
 		}
 		spare := t.replicasToSpare()
+		if len(spare) == 0 && t.strict() && t.mayHeal() && slices.ContainsFunc(t.parts,
+			func(a *planned) bool { return a.Change != nil && len(t.unreadableRows(a)) > 0 }) {
+			return nil, ErrDamageMet // the raft logs may have the values
+		}
 		if len(spare) == 0 || t.resumed { // other stores have the interrupted plan already
 			break
 		}

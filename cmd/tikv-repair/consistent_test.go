@@ -115,19 +115,20 @@ func TestConsistentContinues(t *testing.T) {
 	s.balance(s.books(s.facts.End), want)
 }
 
-// A rewind refuses damaged stores. The repair that heals them keeps the T for the next one, and
-// that rows are lost.
+// A repair that heals damaged stores keeps the T for the next one, and that rows are lost. One step
+// does both.
 func TestConsistentAfterDamage(t *testing.T) {
 	t.Parallel()
 	const fixture, flags = "v857-power3-walsize", " --safe-point 0 --force=wal-damage,certain-loss"
 	s := survivors(t, fixture, "/store0")
-	_, talk := s.run(2, "recover --yes --to-ts consistent"+flags+s.failed(), s.dirs...)
-	if !strings.Contains(talk, "run recover without --to-ts") {
-		t.Fatal(talk)
-	}
 	first := s.recover(0, flags)
 	p := s.recover(0, "--to-ts consistent"+flags)
 	if p.ToTS == 0 || p.ToTS > first.Consistency.TS || p.Consistency.Incomplete.Regions == 0 {
 		t.Errorf("T was %s, and rows were lost; now: %+v", first.Consistency.TS, p.Consistency)
+	}
+	one := survivors(t, fixture, "/store0").recover(0, "--to-ts consistent"+flags)
+	if one.ToTS != first.Consistency.TS || one.Consistency.Incomplete.Regions == 0 {
+		t.Errorf("in one step, T is %s, want %s: %+v", one.ToTS, first.Consistency.TS,
+			one.Consistency)
 	}
 }

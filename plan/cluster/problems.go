@@ -270,9 +270,6 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		case opt.Consistent && !s.HasActivity():
 			wrong(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
 				"consistent: run collect again")
-		case opt.Consistent && opt.ToTS != 0 && s.Damaged:
-			wrong(s.StoreID, "its files are damaged, and a rewind needs a store without damage: "+
-				"first repair without --to-ts, then again with --to-ts consistent")
 		case s.ToTS != opt.ToTS && !(opt.Consistent && s.ToTS == 0):
 			wrong(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))

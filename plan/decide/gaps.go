@@ -47,6 +47,11 @@ func (pl *planner) noteGaps(l *plan.Loss, p *plan.PeerReport, o outcome) {
 	}
 }
 
+// heals tells whether the plan takes damage out of the files of a store.
+func (pl *planner) heals() bool {
+	return slices.ContainsFunc(pl.in.Stores, func(s *plan.StoreReport) bool { return s.Damaged })
+}
+
 // healed decides whether damaged files cost data. The repair takes out what cannot be read. That is
 // a loss only if a kept copy of the store lacks records. A damaged raft log may have had committed
 // entries that no other log has, if a majority of a region has such logs.

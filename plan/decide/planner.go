@@ -141,7 +141,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 }
 
 func (pl *planner) make() *plan.Plan {
-	if !pl.rewind() {
+	if !pl.rewind() || pl.heals() {
 		pl.findForgetful()
 		pl.completeLogs()
 	}

@@ -26,8 +26,12 @@ type taking struct {
 
 // take returns what a kept copy can take in a span; nil if there is nothing.
 func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
+	// A rewind keeps several replicas, unless the best one has gaps.
+	if pl.rewind() && (pl.gaps(w, o) == "" || !pl.heals()) {
+		return nil
+	}
 	// A log with entries that only TiKV can apply must stay.
-	if pl.rewind() || pl.winners[w.RegionID] != 0 || pl.Store(w.StoreID).RawData ||
+	if pl.winners[w.RegionID] != 0 || pl.Store(w.StoreID).RawData ||
 		!appliesOffline(w, o) {
 		return nil
 	}

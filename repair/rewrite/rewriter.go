@@ -295,7 +295,7 @@ type batchRule func(*sst.Batch, *fates) error
 // batchRule returns the rule for the batches of one table, in order. If the table has no gc_fence
 // above T, the rule reads only the keys.
 func (w *Rewriter) batchRule(cf string, file rocks.LevelFile, rule ruleFunc) batchRule {
-	if w.o.Damaged[file.Number] {
+	if rule == nil { // the table is damaged, and keeps all records that can be read
 		return func(*sst.Batch, *fates) error { return nil }
 	}
 	if cf == scan.CFWrite && w.changed != nil && !w.gcFenced[file.Number] {

@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -17,11 +18,12 @@ import (
 )
 
 // collected adds the report of each store, or its answers to a plan, as on a fleet.
-func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, p *plan.Plan) {
+func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.TS,
+	p *plan.Plan) {
 	t.Helper()
 	for _, dir := range s.survive {
 		o := repair.CollectOptions{Threads: 2, Say: t.Logf}
-		o.Now, o.Tool = now, "test"
+		o.Now, o.Tool, o.ToTS = now, "test", to
 		if p != nil {
 			o.Questions, o.PlanID = p.AllQuestions(), p.PlanID
 			o.Healed = func(store uint64) bool { return p.Store(store).Heal }
@@ -37,11 +39,11 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, p *plan.
 }
 
 // fleetPlan plans from the reports of all stores, and accepts each problem.
-func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS) (*plan.Plan, []string) {
+func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS, to mvcc.TS) (*plan.Plan, []string) {
 	t.Helper()
 	var in plan.Input
-	s.collected(t, mem, &in, nil)
-	o := s.options(0)
+	s.collected(t, mem, &in, to, nil)
+	o := s.options(to)
 	for o.Forced = nil; ; {
 		with := o
 		with.Forced = slices.Concat(o.Forced, []string{"nothing-left", "most-rows-lost"})
@@ -49,7 +51,7 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS) (*plan.Plan, []string) {
 		must(t, err)
 		switch bad := p.Blocking(); {
 		case len(p.AllQuestions()) > 0:
-			s.collected(t, mem, &in, p)
+			s.collected(t, mem, &in, to, p)
 		case len(bad) > 0 && !slices.Contains(o.Forced, bad[0].Name):
 			o.Forced = append(o.Forced, bad[0].Name)
 		case len(bad) > 0:
@@ -58,6 +60,27 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS) (*plan.Plan, []string) {
 			slices.Sort(o.Forced)
 			return p, o.Forced
 		}
+	}
+}
+
+// applied applies a plan to all stores, and releases them.
+func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
+	t.Helper()
+	var results []*repair.Result
+	for _, dir := range s.survive {
+		r, err := repair.Apply(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
+			repair.ApplyOptions{Plan: p, Threads: 2, Now: now, Version: "test"})
+		if err != nil {
+			t.Fatalf("%v\nnext: %s", err, base.Next(err))
+		}
+		if r.State != commit.StateUnchanged {
+			results = append(results, r)
+		}
+	}
+	for _, dir := range s.survive {
+		_, err := repair.Release(fixtures.Disk(mem), dir,
+			repair.ReleaseOptions{Plan: p, Results: results})
+		must(t, err)
 	}
 }
 
@@ -74,29 +97,14 @@ func TestFleetHealsDamagedStores(t *testing.T) {
 			want, _, err := accept(t, alone, s, o)
 			must(t, err)
 			mem := s.copyOf(t)
-			p, accepted := s.fleetPlan(t, mem)
+			p, accepted := s.fleetPlan(t, mem, 0)
 			if got := strings.Join(accepted, " "); got != c.accept {
 				t.Errorf("the problems %q had to be accepted, want %q", got, c.accept)
 			}
 			if d := cmp.Diff(want.Plan.Summary, p.Summary); d != "" {
 				t.Errorf("the plan differs from that of recover:\n%s", d)
 			}
-			var results []*repair.Result
-			for _, dir := range s.survive {
-				r, err := repair.Apply(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
-					repair.ApplyOptions{Plan: p, Threads: 2, Now: now, Version: "test"})
-				if err != nil {
-					t.Fatalf("%v\nnext: %s", err, base.Next(err))
-				}
-				if r.State != commit.StateUnchanged {
-					results = append(results, r)
-				}
-			}
-			for _, dir := range s.survive {
-				_, err := repair.Release(fixtures.Disk(mem), dir,
-					repair.ReleaseOptions{Plan: p, Results: results})
-				must(t, err)
-			}
+			s.applied(t, mem, p)
 			same(t, "the stores", s.trees(t, mem, false), s.trees(t, alone, false))
 			r := s.look(t, mem, p)
 			r.comesUp(t)

@@ -17,15 +17,20 @@ import (
 type row struct{ key, value string }
 
 // acked reads a file of acknowledged rows.
-func acked(t testing.TB, name, file string) (out []row) {
+func acked(t testing.TB, name, file string) []row {
+	return rowsOf(t, fixtures.File(t, name, file))
+}
+
+// rowsOf reads lines of keys and values in hex.
+func rowsOf(t testing.TB, tsv []byte) (out []row) {
 	t.Helper()
-	for line := range strings.Lines(string(fixtures.File(t, name, file))) {
+	for line := range strings.Lines(string(tsv)) {
 		k, v, ok := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
 		key, err := hex.DecodeString(k)
 		must(t, err)
 		value, err := hex.DecodeString(v)
 		if !ok || err != nil {
-			t.Fatalf("%s %s: %q", name, file, line)
+			t.Fatalf("no row: %q", line)
 		}
 		out = append(out, row{string(key), string(value)})
 	}
