@@ -111,10 +111,11 @@ func (s *site) books(at any) *bank.Books {
 // balance demands right books with every acknowledged commit up to t, which is close to the true T.
 func (s *site) balance(b *bank.Books, t mvcc.TS) {
 	s.Helper()
-	lost, err := b.FirstLost(string(s.file("/ledger.tsv")))
-	if early := mvcc.TS(s.facts.WholeUntil).Time().Sub(t.Time()); err != nil || !b.Balance() ||
-		lost != 0 && mvcc.TS(lost) <= t || early < 0 || early > 2*time.Second {
-		s.Errorf("T %s is %s early; %s; the first lost commit: %d, %v", t, early, b, lost, err)
+	ledger, err := bank.ReadLedger(string(s.file("/ledger.tsv")))
+	faults := b.Judge(ledger, bank.Disks{}, bank.Claims{T: t}).Faults
+	if early := mvcc.TS(s.facts.WholeUntil).Time().Sub(t.Time()); err != nil || len(faults) > 0 ||
+		early < 0 || early > 2*time.Second {
+		s.Errorf("T %s is %s early; %s; %v, %v", t, early, b, faults, err)
 	}
 }
 

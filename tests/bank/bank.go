@@ -1,4 +1,4 @@
-// Package bank judges the rows of the bank fixtures: transfers between indexed accounts.
+// Package bank judges the rows of a bank: transfers between indexed accounts.
 //
 // A row is t{table}_r{handle} = "balance,version,padding". Its index entry is
 // t{table}_i{1}{balance}{handle} = "version". A transfer changes two rows and their entries.
@@ -18,36 +18,62 @@ const (
 	Total    = 960_000
 )
 
-type account struct{ table, handle int64 }
+// Account is one row of the bank.
+type Account struct{ Table, Handle int64 }
 
-type state struct{ balance, version int64 }
-
-// Books are the accounts in the output of dump.
-type Books struct {
-	rows  map[account]state
-	index map[account][]state
-}
+// State is the content of an account. Each transfer raises its version by one.
+type State struct{ Balance, Version int64 }
 
 func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b) ^ 1<<63) }
+
+func appendNumber(b []byte, n int64) []byte {
+	return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63)
+}
+
+// TableStart returns the prefix of all keys of a table.
+func TableStart(table int64) []byte { return appendNumber([]byte("t"), table) }
+
+// Row returns the key of the account's row.
+func (a Account) Row() []byte {
+	return appendNumber(append(TableStart(a.Table), "_r"...), a.Handle)
+}
+
+// Entry returns the key of the account's index entry for a balance.
+func (a Account) Entry(balance int64) []byte {
+	const integer = 3 // the flag before a number in an index key
+	key := appendNumber(append(TableStart(a.Table), "_i"...), 1)
+	return appendNumber(append(appendNumber(append(key, integer), balance), integer), a.Handle)
+}
+
+// ParseRow returns the state in the value of a row.
+func ParseRow(value []byte) (s State, err error) {
+	_, err = fmt.Sscanf(string(value), "%d,%d,", &s.Balance, &s.Version)
+	return s, err
+}
+
+// Books are the accounts that a reader finds.
+type Books struct {
+	rows  map[Account]State
+	index map[Account][]State
+}
 
 // Read parses the output of dump.
 func Read(tsv string) (*Books, error) {
 	const rowKey, indexKey = 19, 37
-	b := &Books{map[account]state{}, map[account][]state{}}
+	b := &Books{map[Account]State{}, map[Account][]State{}}
 	for line := range strings.Lines(tsv) {
 		k, v, _ := strings.Cut(strings.TrimSpace(line), "\t")
 		key, _ := hex.DecodeString(k)
 		value, err := hex.DecodeString(v)
-		var s state
 		switch {
 		case err != nil:
 		case len(key) == rowKey:
-			_, err = fmt.Sscanf(string(value), "%d,%d,", &s.balance, &s.version)
-			b.rows[account{number(key[1:]), number(key[11:])}] = s
+			b.rows[Account{number(key[1:]), number(key[11:])}], err = ParseRow(value)
 		case len(key) == indexKey:
-			_, err = fmt.Sscan(string(value), &s.version)
-			a := account{number(key[1:]), number(key[29:])}
-			b.index[a] = append(b.index[a], state{number(key[20:]), s.version})
+			s := State{Balance: number(key[20:])}
+			_, err = fmt.Sscan(string(value), &s.Version)
+			a := Account{number(key[1:]), number(key[29:])}
+			b.index[a] = append(b.index[a], s)
 		default:
 			err = fmt.Errorf("the key has %d bytes", len(key))
 		}
@@ -61,14 +87,14 @@ func Read(tsv string) (*Books, error) {
 // Total returns the money in all accounts.
 func (b *Books) Total() (total int64) {
 	for _, s := range b.rows {
-		total += s.balance
+		total += s.Balance
 	}
 	return total
 }
 
 func (b *Books) badIndex() (n int) {
 	for a, s := range b.rows {
-		if !slices.Equal(b.index[a], []state{s}) {
+		if !slices.Equal(b.index[a], []State{s}) {
 			n++
 		}
 	}
@@ -84,28 +110,4 @@ func (b *Books) Balance() bool {
 func (b *Books) String() string {
 	return fmt.Sprintf("%d accounts, total %d (%+d), %d disagree with their index", len(b.rows),
 		b.Total(), b.Total()-Total, b.badIndex())
-}
-
-// FirstLost returns the oldest commit_ts in a ledger.tsv whose rows the books lack; 0 if they lack
-// none. A line has commit_ts, start_ts, protocol, time, and table:handle:version:balance of each
-// row.
-func (b *Books) FirstLost(ledger string) (first uint64, err error) {
-	for line := range strings.Lines(ledger) {
-		var commit uint64
-		fields := strings.Fields(line)
-		if _, err := fmt.Sscan(line, &commit); err != nil || len(fields) < 5 {
-			return 0, fmt.Errorf("not a line of the ledger: %q", line)
-		}
-		for _, row := range fields[4:] {
-			var a account
-			var version int64
-			if _, err := fmt.Sscanf(row, "%d:%d:%d:", &a.table, &a.handle, &version); err != nil {
-				return 0, fmt.Errorf("not a line of the ledger: %q: %w", line, err)
-			}
-			if s, ok := b.rows[a]; (!ok || s.version < version) && (first == 0 || commit < first) {
-				first = commit
-			}
-		}
-	}
-	return first, nil
 }
