@@ -233,11 +233,22 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 		return recordKept, nil, nil
 	}
 	p, err := mvcc.PeekWrite(value)
-	// A record that does not decode is hidden: the logical pass refuses a visible one.
-	if err == nil && p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
+	if err != nil {
+		return recordKept, nil, f.undecodable(k.User, value, err)
+	}
+	if p.Rewind(f.w.o.T, mvcc.KeyTS(k.User)) == mvcc.ClearGCFence {
 		return recordChanged, p.WithoutGCFence(value), nil
 	}
 	return recordKept, nil, nil
+}
+
+// undecodable returns an error for a write record that does not decode, unless mend has deleted it.
+func (f *writeFate) undecodable(key, value []byte, why error) error {
+	visible, _, there, err := f.w.store.DB.CF(scan.CFWrite).Get(key)
+	if !there || !bytes.Equal(visible, value) {
+		return err
+	}
+	return f.w.store.BadRecord("read write record", scan.CFWrite, key, why)
 }
 
 // rawFate decides the records of the default column family in an API V2 store. It drops raw entries
