@@ -80,7 +80,7 @@ type Line struct {
 	Deleted int64 `json:"records_deleted,omitempty"`
 	// Lost counts the Puts and Deletes that cut-tail deletes with the unapplied entries.
 	Lost int64 `json:"versions_lost,omitempty"`
-	// Replaced: mend deletes the replica, and PD makes a new one.
+	// Replaced: mend or tombstone deletes the replica. PD makes a new one when the peer is removed.
 	Replaced bool `json:"replaced,omitempty"`
 }
 

@@ -150,8 +150,29 @@ func handText(r *repair.Result, dir string) string {
 	done := fmt.Sprintf("Done and verified: %s, %s, %s written in %.2f s.\nTo go back: "+
 		"tikv-repair undo %s   (until you start TiKV; backup in %s)\n", r.Command, what,
 		console.Bytes(uint64(r.Written)), r.Seconds, dir, r.Backup)
+	done += replaceText(r, dir)
 	if r.Command == string(mend.Command) {
 		done += mendText(r)
 	}
 	return done
+}
+
+// replaceText says how PD comes to replace deleted replicas. By itself, it only replaces those of a
+// store that is down (tikv/pd release-8.5 pkg/schedule/checker/rule_checker.go fixRulePeer).
+func replaceText(r *repair.Result, dir string) string {
+	ids := ""
+	for _, l := range r.Lines {
+		if l.Replaced {
+			ids += fmt.Sprintf(" %d", l.Region)
+		}
+	}
+	if ids == "" {
+		return ""
+	}
+	return fmt.Sprintf(`
+PD makes new replicas only when the deleted peers are removed. If the cluster runs:
+  for r in%s; do pd-ctl -u PD-URL operator add remove-peer $r %d; done
+If it is stopped, start PD and no TiKV. Then:
+  tikv-repair resume --pd-url PD-URL %s
+`, ids, r.StoreID, console.Quoted(dir))
 }

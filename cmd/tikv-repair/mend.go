@@ -104,19 +104,9 @@ func mendPreview(r *repair.Result) string {
 // mendText says what comes after mend.
 func mendText(r *repair.Result) string {
 	var b strings.Builder
-	ids := ""
-	for _, l := range r.Lines {
-		if l.Replaced {
-			ids += fmt.Sprintf(" %d", l.Region)
-		}
-	}
-	if ids != "" {
-		fmt.Fprintf(&b, `
-PD makes new replicas half an hour after TiKV has started. To have them at once:
-  for r in%s; do pd-ctl -u PD-URL operator add remove-peer $r %d; done
-Until they are there, do not mend another store with --other-replicas=whole: that could delete the
-last replicas.
-`, ids, r.StoreID)
+	if slices.ContainsFunc(r.Lines, func(l repair.Line) bool { return l.Replaced }) {
+		b.WriteString("Until the new replicas are there, do not mend another store with " +
+			"--other-replicas=whole:\nthat could delete the last replicas.\n")
 	}
 	if r.Kept {
 		b.WriteString("\nThe regions of this store have lost data. When all stores are mended:\n" +

@@ -9,7 +9,8 @@ import (
 
 // Whoever mends one store after the other must not delete all replicas of a region.
 func TestMendWarnsBeforeTheNextStore(t *testing.T) {
-	got := mendText(&repair.Result{StoreID: 4, Lines: []repair.Line{{Region: 7, Replaced: true}}})
+	got := handText(&repair.Result{Command: "mend", StoreID: 4,
+		Lines: []repair.Line{{Region: 7, Replaced: true}}}, "/data")
 	for _, want := range []string{"for r in 7;", "do not mend another store"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing in: %s", want, got)

@@ -17,6 +17,8 @@ type KeptStore struct {
 	// of stores, regions and peers, in records and in the raft log
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"` // ever written, or removed by a repair
+	// Destroyed are the peers that mend or tombstone has destroyed since TiKV last ran.
+	Destroyed []DestroyedPeer `json:"-"`
 }
 
 // PDRoute is the way to a PD with a majority of members.

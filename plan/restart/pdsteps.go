@@ -33,6 +33,9 @@ type Input struct {
 	Regions int `json:"regions,omitempty"`
 	// Repair is nil when these stores were not repaired since they last ran.
 	Repair *AfterRepair `json:"repair,omitempty"`
+	// Edited: no plan was applied, but mend or a command for single regions has changed a store.
+	// The cluster may have more stores than Stores.
+	Edited bool `json:"-"`
 	// MaxID and MaxTS come from the plan of the repair.
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"`
@@ -42,7 +45,7 @@ type Input struct {
 type DestroyedPeer struct {
 	Region uint64 `json:"region_id"`
 	Store  uint64 `json:"store_id"`
-	Peer   uint64 `json:"peer_id,omitempty"`
+	Peer   uint64 `json:"peer_id,omitempty"` // 0: unknown
 }
 
 // AfterRepair is what a repair leaves to PD.
@@ -68,6 +71,13 @@ type AfterRepair struct {
 // left out.
 func Steps(in Input) []Step {
 	s := newRestart(in)
+	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
+		s.setConfigAside()
+		s.clusterVersion()
+		s.startTiKV()
+		s.removePeers()
+		return s.steps
+	}
 	if in.Live == nil {
 		s.look()
 		if s.route == PDRouteUnseen {

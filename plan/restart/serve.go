@@ -78,10 +78,16 @@ func storesLimit(of string, rate float64) pdstate.Request {
 // removePeers removes destroyed peers from regions that live: PD replaces a peer only when its
 // store is down (tikv/pd release-8.5 pkg/schedule/checker/rule_checker.go fixRulePeer).
 func (s *restart) removePeers() {
-	if s.in.Repair == nil || len(s.in.Repair.RemovePeers) == 0 {
+	var peers []DestroyedPeer
+	if s.in.Repair != nil {
+		peers = slices.Clone(s.in.Repair.RemovePeers)
+	}
+	for _, st := range s.in.Stores {
+		peers = append(peers, st.Destroyed...)
+	}
+	if len(peers) == 0 {
 		return
 	}
-	peers := s.in.Repair.RemovePeers
 	step := Step{
 		Kind:  KindReplace,
 		Peers: peers,

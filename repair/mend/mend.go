@@ -199,7 +199,7 @@ func (m *mending) mend(r scan.Region) (*repair.Line, error) {
 	case !alone && m.replaced(r.State.Region):
 		line, err := m.Tombstone(r, nil) // deletes the raft state, too
 		if line != nil {
-			line.Action, line.Replaced = "delete this replica, because "+why, true
+			line.Action = "delete this replica, because " + why
 		}
 		return line, err
 	case !alone && m.args.Others == "" && len(m.args.Stores) == 0:

@@ -89,7 +89,8 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repai
 			return nil, err
 		}
 	}
-	if replay.OnlyPeerHere(e.Store, r) {
+	last := replay.OnlyPeerHere(e.Store, r)
+	if last {
 		e.Problems = append(e.Problems, &problem.LastReplica{Store: e.Store.Ident.StoreID,
 			Region: r.ID})
 	}
@@ -98,7 +99,8 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repai
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
 			"next start (the backup keeps %s)", text.Plural(tables, "table", "tables")),
-		Before: r.State.State.String(),
-		After:  raftstate.Tombstone.String(),
+		Before:   r.State.State.String(),
+		After:    raftstate.Tombstone.String(),
+		Replaced: !last,
 	}, nil
 }

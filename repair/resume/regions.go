@@ -212,6 +212,9 @@ func (r *run) replace(s restart.Step) waiting {
 					return 0, err
 				}
 				if gone[i] = !slices.ContainsFunc(region.Peers, func(p api.Peer) bool {
+					if x.Peer == 0 && p.Store == x.Store { // the store has lost its record
+						x.Peer, s.Peers[i].Peer = p.ID, p.ID
+					}
 					return p.ID == x.Peer && p.Store == x.Store
 				}); gone[i] {
 					continue

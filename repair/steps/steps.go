@@ -7,14 +7,11 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -37,7 +34,8 @@ func ForPD(fs base.FS, dirs []string, so scan.Options) (*Restart, error) {
 }
 
 // Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
-// is nil if there was none, or if TiKV has run since.
+// is nil if there was none, or if TiKV has run since. After edits of single stores alone, it has
+// only an id and a cluster.
 func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	cluster, from := uint64(0), ""
@@ -52,13 +50,14 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Ou
 		return nil
 	}
 	var pds, plans []string
+	var editID string
 	var repaired *repair.Outline
 	for _, dir := range dirs {
 		if pd.Is(fs, dir) || pd.Inside(fs, dir) {
 			pds = append(pds, dir)
 			continue
 		}
-		s, file, err := readRemaining(fs, dir, so)
+		s, r, err := readRemaining(fs, dir, so)
 		if err != nil {
 			return in, nil, err
 		}
@@ -66,9 +65,10 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Ou
 			return in, nil, err
 		}
 		in.Stores = append(in.Stores, *s)
-		if file != "" {
-			plans = append(plans, file)
+		if r.planFile != "" {
+			plans = append(plans, r.planFile)
 		}
+		editID = max(editID, r.editID)
 	}
 	for _, file := range slices.Backward(plans) {
 		var err error
@@ -93,6 +93,9 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Ou
 	}
 	if repaired != nil {
 		in = plan.Repaired(in, repaired.Plan)
+	} else if editID != "" {
+		in.Edited = true
+		repaired = &repair.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
 	}
 	return in, repaired, nil
 }
@@ -123,57 +126,24 @@ func readPD(fs base.FS, dirs []string) (*pdstate.Summary, error) {
 	return &e.Summary, nil
 }
 
-// readRemaining reads one store. It also returns the file with the plan of the last repair, or ""
-// if TiKV has run since.
-func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore, string, error) {
+// readRemaining reads one store.
+func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore, recent, error) {
 	so.NoRaft = false
 	s, err := scan.Open(fs, dir, so)
 	if err != nil {
-		return nil, "", err
+		return nil, recent{}, err
 	}
 	defer s.Close()
 	m, err := s.Maxima()
 	if err != nil {
-		return nil, "", err
+		return nil, recent{}, err
 	}
 	out := &restart.KeptStore{Dir: dir, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
 		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}, Moved: s.Layout.StaleConfig()}
-	txs, err := edit.List(fs, s.Layout.Dir)
+	r, err := readRepairs(s, out)
 	if err != nil {
-		return nil, "", err
+		return nil, r, err
 	}
-	var file string
-	var after plan.Fingerprint
-	for _, t := range txs {
-		var res struct {
-			PlanHash string           `json:"plan_hash"`
-			After    plan.Fingerprint `json:"fingerprint_after"`
-			Newest   mvcc.TS          `json:"newest_commit_ts"`
-			Rewind   struct {
-				Newest mvcc.TS `json:"newest_commit_ts"`
-			} `json:"rewind"` // of apply
-		}
-		if t.J.State == "" ||
-			repair.SkimResult(fs, fs.PathJoin(t.Backup(), "result.json"), &res) != nil {
-			continue
-		}
-		if t.J.State == edit.Done && res.PlanHash != "" {
-			file, after = fs.PathJoin(t.Backup(), "plan.json"), res.After
-		}
-		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
-		if newest := max(res.Newest, res.Rewind.Newest); newest > out.MaxTS.Value {
-			out.MaxTS = pdstate.TSFound{Value: newest,
-				Where: fmt.Sprintf("newest commit before %s, in the result of %s", t.J.Command,
-					t.Backup())}
-		}
-	}
-	if file != "" {
-		if now, err := report.Fingerprint(s); err != nil {
-			return nil, "", err
-		} else if now != after {
-			file = ""
-		}
-	}
-	return out, file, s.Close()
+	return out, r, s.Close()
 }
