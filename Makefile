@@ -45,6 +45,9 @@ RAFTENGINE_JUDGE := $(RAFTENGINE)/target/release/raftengine-judge
 ETCD := tests/oracle/etcd/judge
 ETCD_JUDGE := $(ORACLE_DIR)/etcd-judge
 
+# The suite for real servers is a module of its own, too.
+REAL := tests/real
+
 .PHONY: help
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -81,10 +84,21 @@ fleet: build ## play docs/fleet on fixtures: Ansible, Kubernetes, tiup (Python 3
 .PHONY: test
 test: ## run all tests, with samples of the exhaustive loops (needs only Go)
 	$(TEST) -short $$(go list ./... | grep -v /tests/oracle/)
+	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(TEST) -short .; }
+
+# tests/real/README.md explains the variables.
+SEEDS ?= 1-4
+RUN   ?= .
+JOBS  ?= 2
+ARGS  ?=
+.PHONY: real
+real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiup, or TIKV_BIN=DIR; SEEDS=1-4, RUN=regexp)
+	cd $(REAL) && go test -vet=off -count=1 -timeout 0 -v -parallel $(JOBS) -run '$(RUN)' . -seeds '$(SEEDS)' $(ARGS) \
+		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash". Scripts are whole in "make test".
 SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.Sample\(|testing\.Short\(' cmd engine plan repair scan tests \
-	| xargs -n1 dirname | sort -u | sed 's|^|./|')
+	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
 exhaustive: ## run the loops whole of which "make test" takes samples
 	$(TEST) -skip '^Test(Scripts|Released)' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
@@ -98,6 +112,7 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 		echo 'CGO_ENABLED=1 go vet -tags rocksdb ./...'; CGO_ENABLED=1 go vet -tags rocksdb ./...; \
 	else echo 'SKIPPED: go vet -tags rocksdb (no rocksdb/c.h; install librocksdb-dev)'; fi
 	go run $(STATICCHECK) ./...
+	cd $(REAL) && go vet . && go run $(STATICCHECK) .
 	go test -count=1 ./tests/arch
 
 # Where nothing runs at the same time there is no race: only packages whose text starts goroutines (of scan: check; of the commands:

@@ -1,0 +1,140 @@
+package real
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"testing"
+)
+
+// This file has accidents that the README's table does not tell apart, and first attempts with
+// other tools.
+
+func TestOneStoreIsDamaged(t *testing.T) {
+	c := newBank(t, threeStores)
+	c.compact(0, 1, 2)
+	c.closeBank()
+	c.crash()
+	c.flip(anSST, 1)
+	c.repair(c.readme("Files of several stores"))
+	c.resume()
+	c.nothingLost()
+}
+
+func TestSurvivorWasBeingScaledIn(t *testing.T) {
+	c := newBank(t, fiveStores)
+	c.freeze(1) // so that store 0 keeps its peers
+	c.scaleIn(0)
+	c.lose(2, 3, 4)
+	c.repair(c.readme("Stores are lost"))
+	c.resume()
+	c.whole()
+}
+
+func TestLogCleanerDeletedTheWAL(t *testing.T) {
+	c := newBank(t, oneStore)
+	c.compact(0)
+	c.work(40)
+	c.crash()
+	c.remove(theWAL, 0)
+	c.repair(c.readme("A file is damaged", "store0"))
+	c.resume()
+	c.nothingLost()
+}
+
+func TestFsckMovedAnSST(t *testing.T) {
+	c := newBank(t, oneStore)
+	c.compact(0)
+	c.crash()
+	sst, _ := c.largest(0, anSST)
+	check(t, os.Mkdir(c.path("store0/lost+found"), 0o700))
+	check(t, os.Rename(sst, c.path("store0/lost+found/#131077")))
+	c.repair(c.readme("A file is damaged", "store0"))
+	c.resume()
+	c.nothingLost()
+}
+
+func TestAfterRemoveFailStores(t *testing.T) {
+	needCtl(t)
+	c := newBank(t, threeStores)
+	c.crash()
+	c.ctl(2, "unsafe-recover", "remove-fail-stores", "-s", join(c.ids(0, 1)), "--all-regions")
+	c.repair(c.readme("Power failed"))
+	c.run(0, append([]string{"check"}, c.dirs()...)...)
+	c.resume()
+	c.nothingLost()
+}
+
+func TestAfterRecreateRegion(t *testing.T) {
+	needCtl(t)
+	c := newBank(t, oneZoneEach)
+	lone := c.isolate(small)
+	c.crash()
+	c.startPD()
+	c.await("PD knows the regions", func() bool { return len(c.regions()) > 0 })
+	c.ctl(0, "recreate-region", "-p", c.pdAddress, "-r", fmt.Sprint(lone))
+	kill(c.pd)
+	c.repair(c.readme("Power failed"))
+	c.resume()
+	c.nothingLost()
+}
+
+func TestDiskReturnsAfterOnlineRecovery(t *testing.T) {
+	c := newBank(t, oneZoneEach)
+	c.isolate(small)
+	c.closeBank()
+	c.recoverOnline(2, 3, 4)
+	c.lose(3, 4)
+	c.repair(without(c.readme("Stores are lost"), "--to-ts", "consistent"), "returned-store")
+	c.resume()
+	c.nothingLost()
+}
+
+var oneZoneEach = layout{zones: "a b c d e", raftstore: `pd-store-heartbeat-tick-interval = "2s"`}
+
+// isolate moves the region of a table to the stores 2 to 4, and all others to the stores 0 to 2.
+// It returns the id of that region.
+func (c *cluster) isolate(table int64) uint64 {
+	lone := c.regionOf(row(table, 0)).ID
+	c.movePeers(func(r region) []uint64 {
+		if r.ID == lone {
+			return c.ids(2, 3, 4)
+		}
+		return c.ids(0, 1, 2)
+	})
+	return lone
+}
+
+// recoverOnline kills stores, and lets PD's online unsafe recovery go on without them.
+func (c *cluster) recoverOnline(stores ...int) {
+	for _, i := range stores {
+		kill(c.stores[i].process)
+	}
+	const path = "admin/unsafe/remove-failed-stores"
+	c.await("PD takes the stores for failed", func() bool {
+		return c.post(path, object{"stores": c.ids(stores...)}) == nil
+	})
+	c.await("PD's online recovery has ended", func() bool {
+		var stages json.RawMessage
+		return c.get(path+"/show", &stages) == nil &&
+			bytes.Contains(bytes.ToLower(stages), []byte("recovery finished"))
+	})
+}
+
+func needCtl(t *testing.T) {
+	if installed.ctl == "" {
+		t.Skip("needs tikv-ctl")
+	}
+}
+
+// ctl runs tikv-ctl on a stopped store.
+func (c *cluster) ctl(i int, args ...string) {
+	c.Helper()
+	args = append([]string{"--data-dir", c.path(c.stores[i].dir), "--config", "tikv.toml"}, args...)
+	stdout, stderr, status := c.execute(installed.ctl, args...)
+	c.tell("$ tikv-ctl %v\n%s", args, stdout)
+	if status != 0 {
+		c.Fatalf("tikv-ctl: exit status %d: %s", status, stderr)
+	}
+}

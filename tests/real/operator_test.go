@@ -1,0 +1,224 @@
+package real
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tests/bank"
+)
+
+// advice is one row of the README's table.
+type advice struct{ happened, command string }
+
+func readmeTable(t *testing.T) (table []advice) {
+	readme, err := os.ReadFile(checkout + "/README.md")
+	check(t, err)
+	row := regexp.MustCompile("(?m)^\\| (.+?) \\| (?:`tikv-repair (.+?)`|the same) \\|")
+	for _, m := range row.FindAllStringSubmatch(string(readme), -1) {
+		if m[2] == "" {
+			m[2] = table[len(table)-1].command
+		}
+		table = append(table, advice{m[1], m[2]})
+	}
+	return table
+}
+
+// readme returns the command of the row that begins with happened. DIR… are all stores that are
+// left. values has a value for each other placeholder, except PD-DIR and IDS.
+func (c *cluster) readme(happened string, values ...any) []string {
+	c.Helper()
+	table := readmeTable(c.T)
+	i := slices.IndexFunc(table, func(a advice) bool {
+		return strings.HasPrefix(a.happened, happened)
+	})
+	if i < 0 {
+		c.Fatalf("the README has no row %q", happened)
+	}
+	var args []string
+	for _, word := range strings.Fields(strings.Replace(table[i].command, "DIR DIR…", "DIR…", 1)) {
+		switch word {
+		case "DIR…":
+			args = append(args, c.dirs()...)
+		case "PD-DIR":
+			args = append(args, "pd")
+		case "IDS":
+			args = append(args, join(c.lostIDs()))
+		case "DIR", "T":
+			args, values = append(args, fmt.Sprint(values[0])), values[1:]
+		default:
+			args = append(args, word)
+		}
+	}
+	return args
+}
+
+func (c *cluster) dirs() (dirs []string) {
+	for _, i := range c.all() {
+		dirs = append(dirs, c.stores[i].dir)
+	}
+	return dirs
+}
+
+func (c *cluster) lostIDs() (ids []uint64) {
+	for _, s := range c.stores {
+		if s.lost {
+			ids = append(ids, s.id)
+		}
+	}
+	return ids
+}
+
+func join(ids []uint64) string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ",")
+}
+
+// without returns a command without some words.
+func without(args []string, words ...string) []string {
+	return slices.DeleteFunc(slices.Clone(args), func(a string) bool {
+		return slices.Contains(words, a)
+	})
+}
+
+// execute runs a program in the cluster's folder.
+func (c *cluster) execute(program string, args ...string) (stdout, stderr []byte, status int) {
+	c.Helper()
+	var out, talk bytes.Buffer
+	cmd := exec.CommandContext(c.Context(), program, args...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, &out, &talk
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		c.Fatal(err)
+	}
+	return out.Bytes(), talk.Bytes(), cmd.ProcessState.ExitCode()
+}
+
+// attempt types a command of tikv-repair, and returns its standard output, or all its text.
+func (c *cluster) attempt(args ...string) (output string, status int) {
+	c.Helper()
+	c.noteDisks()
+	stdout, stderr, status := c.execute(*tool, args...)
+	shown := string(stdout) + string(stderr)
+	if output = shown; slices.Contains(args, "--json") {
+		output, shown = string(stdout), string(stderr)
+	}
+	c.tell("$ tikv-repair %s   (exit status %d)\n%s", strings.Join(args, " "), status, shown)
+	return output, status
+}
+
+// run is attempt for a command that must end with this exit status.
+func (c *cluster) run(want int, args ...string) string {
+	c.Helper()
+	output, status := c.attempt(args...)
+	if status != want {
+		c.Fatalf("tikv-repair %s: exit status %d, want %d", args[0], status, want)
+	}
+	return output
+}
+
+// result has the fields of --json in which repairs make claims.
+type result struct {
+	State    string
+	Plan     *plan.Plan
+	Problems []problem.JSON
+	MayLack  string `json:"may_lack_rows"`
+}
+
+func (c *cluster) parse(output string) (r result) {
+	c.Helper()
+	if err := json.Unmarshal([]byte(output), &r); err != nil {
+		c.Fatalf("the output is no result: %v", err)
+	}
+	if r.Plan != nil {
+		r.Problems = r.Plan.Problems
+	}
+	return r
+}
+
+// repair types a preview, and then the repair. If the preview refuses, the operator accepts those
+// of its problems that are acceptable. It reports whether a store has changed.
+func (c *cluster) repair(preview []string, acceptable ...string) bool {
+	c.Helper()
+	args := append(without(preview, "--dry-run"), "--json")
+	for _, status := c.attempt(preview...); status != 0; {
+		var output string
+		output, status = c.attempt(append(slices.Clone(args), "--dry-run")...)
+		before := len(args)
+		for _, p := range c.parse(output).Problems {
+			if force := "--force=" + p.Name; p.Severity == problem.Error &&
+				slices.Contains(acceptable, p.Name) && !slices.Contains(args, force) {
+				args = append(args, force)
+			}
+		}
+		if status != 0 && len(args) == before {
+			c.Fatalf("tikv-repair %s refuses with exit status %d", args[0], status)
+		}
+	}
+	r := c.parse(c.run(0, append(args, "--yes")...))
+	c.believe(r)
+	return r.State != "unchanged"
+}
+
+// follow types the repair that the text of another command names.
+func (c *cluster) follow(output, command string) {
+	c.Helper()
+	line := regexp.MustCompile(`tikv-repair (` + command + ` [^\n;]*)`).FindStringSubmatch(output)
+	if line == nil {
+		c.Fatalf("the output does not advise %s", command)
+	}
+	c.run(0, append(without(strings.Fields(line[1]), "--dry-run"), "--yes")...)
+}
+
+// believe adds the statements of a repair to those that the verdict tests.
+func (c *cluster) believe(r result) {
+	cl := &c.claims
+	if r.MayLack != "" {
+		cl.MayBeTorn = true
+		if strings.Contains(r.MayLack, "all tables") {
+			c.nameTables(bank.NotOnDisk, tables...)
+		}
+		for _, m := range regexp.MustCompile(`table (\d+)`).FindAllStringSubmatch(r.MayLack, -1) {
+			id, _ := strconv.ParseInt(m[1], 10, 64)
+			c.nameTables(bank.NotOnDisk, id)
+		}
+	}
+	p := r.Plan
+	if p == nil {
+		return
+	}
+	k := p.Consistency
+	cl.MayBeTorn, cl.T = !k.Holds(), cmp.Or(p.ToTS, cl.T)
+	c.nameTables(bank.IfNotIdle, k.Idle.IDs...)
+	c.nameTables(bank.NotOnDisk, k.Incomplete.IDs...)
+	for _, region := range p.Regions {
+		loss := bank.Loss{Start: region.Range.Start, End: region.Range.End, After: k.At()}
+		switch region.Loss.Certainty {
+		case plan.LossCertain:
+			if len(region.Loss.Entries) > 0 {
+				loss.Kind = bank.GivenUp
+			}
+			loss.After = 0
+			fallthrough
+		case plan.LossPossible:
+			cl.Losses = append(cl.Losses, loss)
+		}
+	}
+}
+
+func (c *cluster) nameTables(kind bank.LossKind, ids ...int64) {
+	for _, id := range ids {
+		c.claims.Losses = append(c.claims.Losses, bank.Loss{Kind: kind,
+			Start: mvcc.EncodeBytes(nil, bank.TableStart(id)),
+			End:   mvcc.EncodeBytes(nil, bank.TableStart(id+1))})
+	}
+}

@@ -1,0 +1,191 @@
+package real
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	tikverr "github.com/tikv/client-go/v2/error"
+	"github.com/tikv/client-go/v2/txnkv"
+
+	"github.com/tikv-repair/tikv-repair/tests/bank"
+)
+
+var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
+
+// resume does the steps of "Back to service" in the README. resume must end with 0, and PD must
+// have its old limits then.
+func (c *cluster) resume() {
+	c.Helper()
+	c.startPD()
+	began := time.Now()
+	args := append([]string{"resume", "--yes", "--pd-url", "http://" + c.pdAddress}, c.dirs()...)
+	p := c.spawn("resume", *tool, args...)
+	p.mayEnd = true
+	defer func() { c.tell("$ tikv-repair %s\n%s", strings.Join(args, " "), p.output()) }()
+	succeeded := func() bool {
+		if !p.runs() && !p.cmd.ProcessState.Success() {
+			c.Fatalf("resume: %s", p.cmd.ProcessState)
+		}
+		return !p.runs()
+	}
+	c.await("resume asks for TiKV", func() bool {
+		return succeeded() || startTiKV.MatchString(p.output())
+	})
+	c.start(c.all()...)
+	client := c.connect()
+	defer client.Close()
+	c.await("a client reads a row", func() bool { return c.answers(client) })
+	c.firstRow = time.Since(began)
+	c.await("resume has ended", succeeded)
+	if now := c.scheduleLimits(); !maps.Equal(now, c.limits) {
+		c.Errorf("PD has the limits %v, and had %v", now, c.limits)
+	}
+}
+
+// restart starts a cluster in which no repair has changed a store.
+func (c *cluster) restart() {
+	c.startPD()
+	c.start(c.all()...)
+}
+
+// answers tells whether the cluster answers a read of a table that has no locks.
+func (c *cluster) answers(client *txnkv.Client) bool {
+	ctx, cancel := context.WithTimeout(c.Context(), 300*time.Millisecond)
+	defer cancel()
+	ts, err := client.GetTimestamp(ctx)
+	if err == nil {
+		_, err = client.GetSnapshot(ts).Get(ctx, row(idle[0], 0))
+	}
+	return err == nil || tikverr.IsErrNotFound(err)
+}
+
+// read returns all rows in the form of dump.
+func (c *cluster) read(client *txnkv.Client) string {
+	c.Helper()
+	var rows strings.Builder
+	var err error
+	if !c.within(patience, func() bool {
+		rows.Reset()
+		err = scan(c.Context(), client, func(key, value []byte) error {
+			_, err := fmt.Fprintf(&rows, "%X\t%X\n", key, value)
+			return err
+		})
+		return err == nil
+	}) {
+		c.Fatalf("a client cannot read all rows: %v", err)
+	}
+	return rows.String()
+}
+
+func scan(ctx context.Context, client *txnkv.Client, f func(key, value []byte) error) error {
+	ts, err := client.GetTimestamp(ctx)
+	if err != nil {
+		return err
+	}
+	it, err := client.GetSnapshot(ts).Iter([]byte("t"), []byte("u"))
+	for err == nil && it.Valid() {
+		err = errors.Join(f(it.Key(), it.Value()), it.Next())
+	}
+	return err
+}
+
+// verdict holds the rows that the cluster serves against the ledger and the claims of the repair.
+// Each replica must serve the same rows, also after GC, and all regions must take writes.
+func (c *cluster) verdict() bank.Verdict {
+	c.Helper()
+	client := c.connect()
+	defer client.Close()
+	rows := c.read(client)
+	books, err := bank.Read(rows)
+	check(c.T, err)
+	ledger := c.bank.ledger()
+	v := books.Judge(ledger, c.disks, c.claims)
+	for i, f := range v.Faults {
+		if i < 5 || f.Kind == bank.Unbalanced {
+			c.Errorf("fault %d of %d: %s", i+1, len(v.Faults), f)
+		}
+	}
+	same := func(when string) {
+		c.Helper()
+		if again := c.read(client); again != rows {
+			other, _ := bank.Read(again)
+			c.Fatalf("other rows %s: %s; before: %s", when, other, books)
+		}
+		c.tell("the same rows %s", when)
+	}
+
+	c.stopBalancing()
+	c.collectGarbage(client)
+	same("after GC")
+	for _, id := range c.ids(c.all()...) {
+		c.moveLeaders(func(r region) []uint64 {
+			return slices.DeleteFunc(r.voters(), func(voter uint64) bool { return voter != id })
+		})
+		same(fmt.Sprint("with the leaders on store ", id))
+	}
+	txn, err := client.Begin()
+	check(c.T, err)
+	check(c.T, scan(c.Context(), client, func(key, value []byte) error {
+		return txn.Set(key, value)
+	}))
+	check(c.T, txn.Commit(c.Context()))
+	same("after all were written again")
+
+	said := "whole"
+	if c.claims.MayBeTorn {
+		said = "may be torn"
+	}
+	line := fmt.Sprintf("said %s; %s; %d of %d commits lost", said, books, len(v.Lost), len(ledger))
+	if c.firstRow != 0 {
+		line += fmt.Sprintf("; first row after %.1f s", c.firstRow.Seconds())
+	}
+	c.Log(line)
+	return v
+}
+
+// collectGarbage resolves all locks, and lets each store delete all old versions.
+func (c *cluster) collectGarbage(client *txnkv.Client) {
+	c.Helper()
+	safePoint, err := client.GetTimestamp(c.Context())
+	check(c.T, err)
+	_, err = client.GC(c.Context(), safePoint)
+	check(c.T, err)
+	gauge := regexp.MustCompile(`(?m)^tikv_gcworker_autogc_safe_point (\S+)`)
+	for _, i := range c.all() {
+		c.await(fmt.Sprintf("store %d knows the safe point", i), func() bool {
+			metrics, _ := request(http.MethodGet, "http://"+c.stores[i].status+"/metrics", nil)
+			var known float64
+			if m := gauge.FindSubmatch(metrics); m != nil {
+				_, _ = fmt.Sscan(string(m[1]), &known)
+			}
+			if known >= float64(safePoint) {
+				return true
+			}
+			time.Sleep(2 * time.Second) // the page is expensive, and TiKV asks PD every 10 s
+			return false
+		})
+	}
+	c.compact(c.all()...)
+}
+
+// nothingLost is verdict for a repair that must keep every acknowledged commit.
+func (c *cluster) nothingLost() {
+	if c.Helper(); len(c.verdict().Lost) > 0 {
+		c.Error("acknowledged commits are lost")
+	}
+}
+
+// whole is verdict for a repair that must say that transactions are whole.
+func (c *cluster) whole() {
+	c.Helper()
+	if c.verdict(); c.claims.MayBeTorn {
+		c.Error("the repair does not say that transactions are whole")
+	}
+}
