@@ -101,7 +101,7 @@ func TestRestoredFromSnapshots(t *testing.T) {
 	}
 	c.crash()
 	c.restore(servers...)
-	c.repair(c.readme("All stores were restored"))
+	c.repair(c.readme("All stores were restored"), "pd-behind-store")
 	c.resume()
 	c.whole()
 }
