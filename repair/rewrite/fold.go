@@ -29,7 +29,7 @@ func (p *physical) fold(name string, run *rocks.Run) error {
 			return err
 		}
 		defer v.Close()
-		rule = newestOnly(v)
+		rule = newestOnly(v, rule)
 	}
 	chunks := cf.Log().Chunks()
 	for i, c := range chunks {
@@ -54,15 +54,18 @@ func (p *physical) fold(name string, run *rocks.Run) error {
 
 // newestOnly drops the records of the WAL that are not the newest ones of their keys. Without the
 // MANIFEST, it is not known which records are in tables already. A table of level 0 with an older
-// record would hide the newer one in a table below.
-func newestOnly(v *rocks.Stream) ruleFunc {
-	return func(k ikey.Key, _ []byte) (fate, []byte, error) {
+// record would hide the newer one in a table below. Then the next rule, if any, decides.
+func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
+	return func(k ikey.Key, value []byte) (fate, []byte, error) {
 		there := v.Jump(k.User) && bytes.Equal(v.User(), k.User)
 		deleted := !there && k.Kind != ikey.KindDelete && k.Kind != ikey.KindSingleDelete
 		if deleted || there && v.Seq() > k.Seq {
 			return recordDropped, nil, v.Err()
 		}
-		return recordKept, nil, v.Err()
+		if next == nil || v.Err() != nil {
+			return recordKept, nil, v.Err()
+		}
+		return next(k, value)
 	}
 }
 

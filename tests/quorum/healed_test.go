@@ -68,6 +68,7 @@ var damages = []struct {
 	{"the same block on all stores", "v857-power3", "unreadable-keys", 0,
 		cuts(flip("/store0/db/000024.sst", .4), flip("/store1/db/000024.sst", .4),
 			flip("/store2/db/000024.sst", .4))},
+	{"a MANIFEST", "multi3-merging-late", "", 0, cuts(gone("/store0/db/MANIFEST-000005"))},
 }
 
 // damaged is a cluster that was read before its files were damaged.

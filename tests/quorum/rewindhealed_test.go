@@ -28,7 +28,7 @@ func (s subset) rowsAfter(t testing.TB, mem *vfs.MemFS, p *plan.Plan) map[row]bo
 func TestRewindHealsDamagedStores(t *testing.T) {
 	t.Parallel()
 	for i, c := range damages {
-		if testing.Short() && c.what != "a table on all stores" {
+		if testing.Short() && c.what != "a table on all stores" && c.what != "a MANIFEST" {
 			continue
 		}
 		t.Run(strings.ReplaceAll(c.what, " ", "-"), func(t *testing.T) {
