@@ -186,11 +186,6 @@ func (c *cluster) all() (left []int) {
 	return left
 }
 
-// running returns the numbers of the stores that serve.
-func (c *cluster) running() []int {
-	return slices.DeleteFunc(c.all(), func(i int) bool { return c.stores[i].lags })
-}
-
 func (c *cluster) startPD() {
 	c.pd = c.spawn("pd", installed.pd, "--name=pd", "--config=pd.toml", "--data-dir="+c.path("pd"),
 		"--client-urls=http://"+c.pdAddress, "--peer-urls=http://"+c.pdPeer)
