@@ -106,6 +106,9 @@ func (m *mending) planAll() (err error) {
 	if m.Before, err = report.LongFingerprint(m.Store); err != nil {
 		return err
 	}
+	if id := &m.Store.Ident; m.Store.IdentLost { // the regions in the raft logs need it
+		id.StoreID = cmp.Or(m.args.StoreID, id.StoreID)
+	}
 	if err := cmp.Or(m.heal.DropBadStates(), m.heal.FromLogs()); err != nil {
 		return err
 	}

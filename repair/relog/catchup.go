@@ -54,6 +54,10 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err := c.readReplicas(); err != nil {
 		return nil, err
 	}
+	anew, err := c.bootstrap()
+	if err != nil {
+		return nil, err
+	}
 	for _, id := range slices.Sorted(maps.Keys(h.runs)) {
 		if err := c.need(id); err != nil {
 			return nil, err
@@ -67,7 +71,7 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	}
 	// TiKV applies the logs side by side, and could reach a merge before the split of its source.
 	for _, id := range slices.Sorted(maps.Keys(h.splits)) {
-		if len(c.parts) > 0 && err == nil {
+		if (anew || len(c.parts) > 0) && err == nil {
 			_, err = c.replica(id)
 		}
 	}

@@ -132,6 +132,20 @@ func TestCompactedEntriesAreAppliedAgain(t *testing.T) {
 	}
 }
 
+// A young store has never flushed: its only write-ahead log had all records, also its identity.
+func TestStoreComesFromItsRaftLogs(t *testing.T) {
+	w := newWorld(t, store{"single-default", "/data"})
+	want, s := w.read(t), w.open(t)
+	args := mend.Args{StoreID: s.Ident.StoreID, ClusterID: s.Ident.ClusterID}
+	must(t, s.Close())
+	must(t, w.mem.Remove("/data/db/000004.log"))
+	_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
+		region.Options{Command: mend.Command, Now: now, Threads: 2, Args: args})
+	must(t, err)
+	sameRowsAs(t, w.read(t), want)
+	w.sound(t)
+}
+
 // The lost end of the write-ahead log has splits, merges and changes of peers. Afterwards the store
 // has the same rows, and each key is in one region.
 func TestCatchUpThroughSplitsAndMerges(t *testing.T) {

@@ -43,6 +43,15 @@ func TestLogCleanerDeletedTheWAL(t *testing.T) {
 	c.nothingLost()
 }
 
+func TestOnlyTheRaftLogIsLeft(t *testing.T) {
+	c := newBank(t, oneStore)
+	c.crash()
+	c.remove(theWAL, 0)
+	c.repair(append(c.readme("A file is damaged", "store0"), "--pd=pd", "--store-id=1"))
+	c.resume()
+	c.nothingLost()
+}
+
 func TestFsckMovedAnSST(t *testing.T) {
 	c := newBank(t, oneStore)
 	c.compact(0)

@@ -1,0 +1,44 @@
+package relog
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// bootstrap gives a database without any region record the first region of the cluster, if the raft
+// logs reach back to it. That region has all keys, and one peer on the store that has founded the
+// cluster (tikv/tikv components/raftstore/src/store/bootstrap.rs initial_region).
+func (c *CatchUp) bootstrap() (found bool, err error) {
+	store, first := c.s.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
+	if len(c.replicas) > 0 || store == 0 {
+		return false, nil
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.segments)) {
+		g := segmentAt(c.segments[id], raftstate.InitLogIndex+1)
+		if g == nil || g.version != first.Version {
+			continue
+		}
+		err := g.read(g.first, g.last+1, func(e raftstate.Entry) error {
+			cmd, err := raftstate.Decode(e)
+			if err != nil || !cmd.HasHeader {
+				return err
+			}
+			if cmd.Header.Epoch == first {
+				c.replicas[id] = &replica{stored: scan.Region{ID: id},
+					region: raftstate.Region{ID: id, Epoch: first,
+						Peers: []raftstate.Peer{{ID: cmd.Header.PeerID, StoreID: store}}},
+					applied: raftstate.InitLogIndex, term: raftstate.InitLogTerm}
+			}
+			return errStop
+		})
+		if errors.Is(err, errStop) {
+			err = nil
+		}
+		return len(c.replicas) > 0, err
+	}
+	return false, nil
+}
