@@ -36,6 +36,7 @@ var days = [][2]string{
 	{"One store panics", "check DIR"},
 	{"Replicas differ: hash at … not correct", "compare DIR DIR…"},
 	{"Another release of TiKV is to start", "check --for RELEASE DIR"},
+	{"PD does not start", "check PD-DIR"},
 	{"A disk is full. TiKV does not start", "inspect --space DIR"},
 	{"One region or one table is in the way", "region DIR"},
 }
@@ -64,7 +65,8 @@ func startText(f machine.Found) string {
 	} else if len(f.Stores) > 1 {
 		several = join(f.Stores, " ", "")
 	}
-	fill := strings.NewReplacer("PD-DIR", join(f.PDs, " --pd ", "PD-DIR"), "DIR DIR…", several,
+	fill := strings.NewReplacer("check PD-DIR", "check "+join(f.PDs, " ", "PD-DIR"),
+		"PD-DIR", join(f.PDs, " --pd ", "PD-DIR"), "DIR DIR…", several,
 		"DIR…", join(f.Stores, " ", "DIR…"), "DIR", one)
 	var b strings.Builder
 	b.WriteString("What happened? Stop TiKV and PD first, and keep them stopped. Then type:\n")

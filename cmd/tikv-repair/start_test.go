@@ -41,7 +41,7 @@ func TestStartFillsInDirectories(t *testing.T) {
 		{machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p", "/q"},
 			Running: []string{"/b"}},
 			[]string{"recover --pd /p --pd /q --dry-run /a /b", "check DIR",
-				"compare /a /b"}},
+				"compare /a /b", "check /p /q"}},
 	} {
 		text := startText(c.found)
 		for _, want := range c.want {
