@@ -47,7 +47,7 @@ var findings = []finding{
 		damage: cuts(truncate("/store0/db/000004.log", 515942),
 			truncate("/store1/db/000004.log", 1160526),
 			truncate("/store2/db/000004.log", 772243))},
-	{what: "the same without merges", name: "multi3-lost2", dirs: "0 2", accept: "certain-loss",
+	{what: "the same without merges", name: "multi3-lost2", dirs: "0 2",
 		damage: cuts(truncate("/store0/db/000004.log", 1377432),
 			truncate("/store2/db/000004.log", 1376688),
 			func(t testing.TB, mem *vfs.MemFS) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -79,6 +80,30 @@ func holdings(t testing.TB, s *scan.Store) []*held {
 		out = append(out, h)
 	}
 	return out
+}
+
+// logged returns the versions in all entries that the files of the raft log still have, also in
+// compacted ones. A repair may serve them, and need not.
+func logged(t testing.TB, s *scan.Store) map[version]write {
+	t.Helper()
+	runs, err := raftlog.History(s.Raft)
+	must(t, err)
+	h := &held{seen: map[version]write{}}
+	for _, list := range runs {
+		for _, run := range list {
+			err := run.Entries(run.First, run.Last+1, func(e raftstate.Entry) error {
+				cmd, err := raftstate.Decode(e)
+				if err != nil {
+					return err
+				}
+				return h.see(t, e, cmd)
+			})
+			if !base.Unreadable(err) {
+				must(t, err)
+			}
+		}
+	}
+	return h.seen
 }
 
 func versionOf(t testing.TB, dbKey, value []byte) (version, write, bool) {

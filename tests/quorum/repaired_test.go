@@ -29,6 +29,7 @@ type archive struct {
 	dirs    []string
 	ids     map[string]uint64
 	holds   map[string][]*held
+	logged  map[string]map[version]write // by directory: see logged
 	history *history
 	facts   fixtures.FactSheet
 }
@@ -45,13 +46,14 @@ func load(t testing.TB, name string) *archive {
 func (a *archive) read(t testing.TB, dirs []string) {
 	t.Helper()
 	a.dirs, a.ids, a.holds = storeDirs(t, a.mem), map[string]uint64{}, map[string][]*held{}
+	a.logged = map[string]map[version]write{}
 	for _, d := range a.dirs {
 		s := lean(t, a.mem, d)
 		a.ids[d] = s.Ident.StoreID
 		must(t, s.Close())
 		if slices.Contains(dirs, d) {
 			s = open(t, a.mem, d)
-			a.holds[d] = holdings(t, s)
+			a.holds[d], a.logged[d] = holdings(t, s), logged(t, s)
 			must(t, s.Close())
 		}
 	}
@@ -221,6 +223,9 @@ func (r *repaired) untouched(id uint64) bool {
 func (r *repaired) versions(t testing.TB, leaders []*held, n *counts) {
 	t.Helper()
 	want, known, logs := r.before().survived()
+	for _, d := range r.survive {
+		maps.Copy(known, r.logged[d])
+	}
 	got := map[version]write{}
 	for _, h := range leaders {
 		maps.Copy(got, h.effective())
