@@ -61,7 +61,7 @@ func (m *mending) identity(k *pd.Knowledge) error {
 // lostRegions finds regions whose records are lost with a damaged table. An older record may be
 // back instead: from before a split, it has the range of other regions, too.
 func (m *mending) lostRegions(k *pd.Knowledge) error {
-	ids, err := m.Store.Raft.Regions()
+	logs, err := m.Store.Raft.Regions()
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 	}
 	// Without the MANIFEST, nobody knows whether a table with region records is missing.
 	rebuilt := m.Store.DB.Rebuilt != nil
-	ids = slices.DeleteFunc(ids, func(id uint64) bool {
+	ids := slices.DeleteFunc(slices.Clone(logs), func(id uint64) bool {
 		return !unsure(id) && !rebuilt || at(id) >= 0
 	})
 	for _, id := range ids {
@@ -104,23 +104,43 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 		return nil
 	}
 	live := k.Tilings[0].Live
-	for _, r := range live {
-		i := at(r.ID)
-		_, here := r.PeerOn(m.Store.Ident.StoreID)
-		if !here || !unsure(r.ID) && !slices.Contains(ids, r.ID) ||
-			i >= 0 && m.Store.Regions[i].State.Region.Epoch.Version >= r.Epoch.Version {
-			continue
+	taken := false
+	take := func(wanted func(r raftstate.Region, i int) bool) error {
+		for _, r := range live {
+			i := at(r.ID)
+			if _, here := r.PeerOn(m.Store.Ident.StoreID); !here || !wanted(r, i) {
+				continue
+			}
+			st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
+			if err != nil {
+				return err
+			}
+			m.Put(raftstate.RegionStateKey(r.ID), st.Raw)
+			if taken = true; i >= 0 {
+				m.Store.Regions = slices.Delete(m.Store.Regions, i, i+1)
+			}
+			m.Store.Regions = append(m.Store.Regions, scan.Region{ID: r.ID, State: st, Raw: st.Raw,
+				ApplyErr: errors.New("its records are lost; PD has its range")})
 		}
-		st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
-		if err != nil {
-			return err
-		}
-		m.Put(raftstate.RegionStateKey(r.ID), st.Raw)
-		if i >= 0 {
-			m.Store.Regions = slices.Delete(m.Store.Regions, i, i+1)
-		}
-		m.Store.Regions = append(m.Store.Regions, scan.Region{ID: r.ID, State: st, Raw: st.Raw,
-			ApplyErr: errors.New("its records are lost; PD has its range")})
+		return nil
+	}
+	err = take(func(r raftstate.Region, i int) bool {
+		return (unsure(r.ID) || slices.Contains(ids, r.ID)) &&
+			(i < 0 || m.Store.Regions[i].State.Region.Epoch.Version < r.Epoch.Version)
+	})
+	if err == nil && taken {
+		// A region with PD's range no longer applies the splits in its log. So nothing would create
+		// the regions that have its other keys.
+		err = take(func(r raftstate.Region, i int) bool {
+			return i < 0 && slices.Contains(logs, r.ID) && !m.replacedID(r.ID) &&
+				!slices.ContainsFunc(m.Store.Regions, func(q scan.Region) bool {
+					d := q.State.Region
+					return q.Live() && plan.Overlaps(d.StartKey, d.EndKey, r.StartKey, r.EndKey)
+				})
+		})
+	}
+	if err != nil {
+		return err
 	}
 	slices.SortFunc(m.Store.Regions, func(a, b scan.Region) int { return cmp.Compare(a.ID, b.ID) })
 	return m.merged(live, unsure)
