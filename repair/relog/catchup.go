@@ -210,7 +210,7 @@ func (c *CatchUp) committed(g *segment) (bool, error) {
 	}
 	if raft != nil {
 		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
-		return live == g && g.last <= raft.HardState.Commit, err
+		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), err
 	}
 	target, merged := c.merges[g.region], segmentAt(c.sources[g.region], g.last)
 	if merged == nil || merged.last != g.last || merged.version != g.version ||
@@ -218,6 +218,14 @@ func (c *CatchUp) committed(g *segment) (bool, error) {
 		return false, nil
 	}
 	return c.committed(target)
+}
+
+// hasSplit tells whether a region that the step of a segment creates has a log from its beginning.
+// That proves the commit: TiKV does not save each new commit index.
+func (c *CatchUp) hasSplit(g *segment) bool {
+	return g.step != nil && slices.ContainsFunc(g.step.Splits, func(n raftstate.Split) bool {
+		return segmentAt(c.segments[n.NewRegionID], raftstate.InitLogIndex+1) != nil
+	})
 }
 
 // replica returns a region. If the database has no record of it, its parent applies the split.
