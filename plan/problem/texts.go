@@ -1,6 +1,7 @@
 package problem
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
 	"strings"
@@ -31,7 +32,15 @@ var templates = sync.OnceValue(func() *template.Template {
 			n := min(len(ids), 5)
 			return regionList(ids[:n], len(ids)-n)
 		},
-		"regions": regionList, "quoted": text.Quoted, "stores": text.Stores})
+		"quoted": func(dir string) string { return text.Quoted(cmp.Or(dir, "DIR")) },
+		"words": func(dirs []string) string {
+			quoted := make([]string, len(dirs))
+			for i, dir := range dirs {
+				quoted[i] = text.Quoted(dir)
+			}
+			return strings.Join(quoted, " ")
+		},
+		"regions": regionList, "stores": text.Stores})
 	for entry := range strings.SplitSeq(strings.TrimSpace(texts), "\n\n") {
 		name, words, _ := strings.Cut(entry, "\n")
 		what, step, _ := strings.Cut(words, "\nnext: ")

@@ -61,3 +61,20 @@ func TestTextsFitTheFacts(t *testing.T) {
 		}
 	}
 }
+
+// People paste the next step into a shell.
+func TestNextStepsQuoteDirectories(t *testing.T) {
+	const dir = "/my data"
+	for _, p := range examples() {
+		v := reflect.ValueOf(p).Elem()
+		for name, value := range map[string]any{"Dir": dir, "Dirs": []string{dir},
+			"LookIn": []string{dir}} {
+			if f := v.FieldByName(name); f.IsValid() && f.Type() == reflect.TypeOf(value) {
+				f.Set(reflect.ValueOf(value))
+			}
+		}
+		if next := Next(p); strings.Count(next, dir) != strings.Count(next, "'"+dir+"'") {
+			t.Errorf("%s: %s", p.Name(), next)
+		}
+	}
+}

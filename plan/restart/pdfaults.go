@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // These steps make a PD start that has faults in its directories.
@@ -44,10 +45,10 @@ func cureCommand(f pdstate.Fault) string {
 	case pdstate.CureMove:
 		command := "mv"
 		for _, path := range f.Spare {
-			command += " " + quote(path)
+			command += " " + text.Quoted(path)
 		}
 		return fmt.Sprintf(`%s "$(mktemp -d %s)"`, command,
-			quote(strings.TrimSuffix(f.Dir, "/")+"/damaged.XXXXXX"))
+			text.Quoted(strings.TrimSuffix(f.Dir, "/")+"/damaged.XXXXXX"))
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // startPD gives the steps after which PD serves again, with the knowledge of its newest member.
@@ -71,7 +72,7 @@ func (s *restart) oneMember() {
 	if len(lost) > 0 {
 		alone = "it is the newest member that can start (" + s.lostText() + ")"
 	}
-	d, port := quote(strings.TrimSuffix(p.Newest.Dir, "/")), peerPort(p.Newest.PeerURLs)
+	d, port := text.Quoted(strings.TrimSuffix(p.Newest.Dir, "/")), peerPort(p.Newest.PeerURLs)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",
@@ -79,8 +80,8 @@ func (s *restart) oneMember() {
 		Commands: []string{fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
 			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
 			"while kill -0 $! && ! curl -sfo /dev/null http://127.0.0.2:%[4]s/pd/api/v1/leader; "+
-			"do sleep 1; done; kill $!; wait", quote(cmp.Or(p.Newest.Program, "pd-server")),
-			quote(cmp.Or(p.Newest.Name, "pd")), d, port),
+			"do sleep 1; done; kill $!; wait", text.Quoted(cmp.Or(p.Newest.Program, "pd-server")),
+			text.Quoted(cmp.Or(p.Newest.Name, "pd")), d, port),
 			fmt.Sprintf("chown -R --reference=%s %s", d, d)},
 		Done:     s.get("members") + " shows one member, which is the leader",
 		Warnings: s.losses()})
@@ -124,7 +125,7 @@ func (s *restart) startEmpty() Step {
 		}
 		if old.ClusterID != 0 {
 			step.Warnings = append(step.Warnings, "keep the old directory: tikv-repair inspect "+
-				"--json "+quote(old.Newest.Dir)+" shows its configuration and its rules")
+				"--json "+text.Quoted(old.Newest.Dir)+" shows its configuration and its rules")
 		}
 	}
 	return step
@@ -145,7 +146,7 @@ func (s *restart) newPD() {
 			s.maxID.Value, s.maxID.Where),
 		Done: "after the restart " + s.get("members") + " shows a leader",
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
-			s.program("pd-recover"), quote(s.url()), cluster, s.newID)},
+			s.program("pd-recover"), text.Quoted(s.url()), cluster, s.newID)},
 		Warnings: []string{
 			"a new PD has no configuration, placement rules, keyspaces or resource " +
 				"groups: set them before you start TiKV. Changefeeds and log backups have ended: " +
@@ -160,7 +161,7 @@ func (s *restart) losses() []string {
 	if len(p.Others) > 0 {
 		out = append(out, fmt.Sprintf("never start %s on the old directories: they would be a "+
 			"second cluster. Wipe these, then let new members join (pd-server --join=%s)",
-			strings.Join(p.Others, ", "), quote(s.url())))
+			strings.Join(p.Others, ", "), text.Quoted(s.url())))
 	}
 	return out
 }

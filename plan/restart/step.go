@@ -72,9 +72,9 @@ func Short(in Input, repaired ...string) []Step {
 			return p.Kind == KindByHand
 		})
 	}
-	resume := s.program("tikv-repair resume") + " --pd-url " + quote(s.url())
+	resume := s.program("tikv-repair resume") + " --pd-url " + text.Quoted(s.url())
 	for _, arg := range repaired {
-		resume += " " + quote(arg)
+		resume += " " + text.Quoted(arg)
 	}
 	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV, and waits " +
 		"until all regions serve", Commands: []string{resume}}
@@ -128,15 +128,15 @@ func (s *restart) program(name string) string {
 
 // curl is the command that sends a request.
 func (s *restart) curl(r pdstate.Request) string {
-	text := s.program("curl")
+	line := s.program("curl")
 	if r.Method != "GET" {
-		text += " -X " + r.Method
+		line += " -X " + r.Method
 	}
-	text += " " + quote(s.url()+r.URLPath())
+	line += " " + text.Quoted(s.url()+r.URLPath())
 	if r.Body != "" {
-		text += " -d " + quote(r.Body)
+		line += " -d " + text.Quoted(r.Body)
 	}
-	return text
+	return line
 }
 
 // Curl is the command that sends a request to the PD at url.
@@ -170,19 +170,9 @@ func unique(dirs []string) (out []string, machines string) {
 }
 
 func clean(dirs []string) string {
-	text := "tikv-repair clean"
+	line := "tikv-repair clean"
 	for _, d := range dirs {
-		text += " " + quote(d)
+		line += " " + text.Quoted(d)
 	}
-	return text
-}
-
-// quote makes an argument safe to paste.
-func quote(s string) string {
-	if s != "" &&
-		strings.Trim(s,
-			"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,=") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return line
 }

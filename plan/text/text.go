@@ -20,7 +20,7 @@ func Hex[B ~string | ~[]byte](b B) string { return fmt.Sprintf("%X", []byte(b)) 
 
 // Quoted returns a word as a shell reads it.
 func Quoted(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./"
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,="
 	if word != "" && strings.Trim(word, plain) == "" {
 		return word
 	}
