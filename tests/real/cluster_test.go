@@ -88,7 +88,9 @@ type cluster struct {
 	bank   *clients
 	disks  bank.Disks
 	claims bank.Claims
-	story  []string // all steps, with the output of the commands
+	// filesGone: a store may have lost all its rows.
+	filesGone bool
+	story     []string // all steps, with the output of the commands
 	// firstRow is the time from the start of resume until a client has read a row.
 	firstRow time.Duration
 }

@@ -94,6 +94,7 @@ func (c *cluster) flip(kind string, stores ...int) {
 }
 
 func (c *cluster) remove(kind string, stores ...int) {
+	c.filesGone = true
 	for _, i := range stores {
 		path, _ := c.largest(i, kind)
 		check(c.T, os.Remove(path))

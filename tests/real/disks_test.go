@@ -67,6 +67,9 @@ func (c *cluster) noteDisks() {
 			c.disks.Hold[bank.Version{Key: string(r.Key), CommitTS: w.CommitTS}] = true
 		}
 	}
+	if len(c.disks.Hold) == 0 && !c.filesGone { // then the verdict could miss nothing
+		c.Fatal("scan and raft-log show no row")
+	}
 	c.tell("the disks hold %d versions of rows", len(c.disks.Hold))
 }
 
