@@ -9,12 +9,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// bootstrap gives a database without any region record the first region of the cluster, if the raft
+// bootstrap gives a database without SSTs and regions the first region of the cluster, if the raft
 // logs reach back to it. That region has all keys, and one peer on the store that has founded the
 // cluster (tikv/tikv components/raftstore/src/store/bootstrap.rs initial_region).
 func (c *CatchUp) bootstrap() (found bool, err error) {
 	store, first := c.s.Ident.StoreID, raftstate.Epoch{ConfVer: 1, Version: 1}
-	if len(c.replicas) > 0 || store == 0 {
+	// SSTs have later records, over which the old entries must not be applied.
+	flushed := slices.ContainsFunc(c.s.DB.Names(), func(cf string) bool {
+		return len(c.s.DB.CF(cf).Files()) > 0
+	})
+	if len(c.replicas) > 0 || flushed || store == 0 {
 		return false, nil
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.segments)) {
