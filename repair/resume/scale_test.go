@@ -15,7 +15,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -295,7 +297,13 @@ func TestManyRegions(t *testing.T) {
 		c.largest > 1<<20 || c.rulesChanged != c.n/10 || res.Changed.Unread {
 		t.Errorf("%d pages, %d rules changed, %+v", c.pages, c.rulesChanged, res.Changed.Settings)
 	}
-	if limit := uint64(10<<20 + 3<<10*c.n/10); peak > limit || allocated > uint64(c.n)*30<<10 {
+	if limit := uint64(10<<20 + 3<<10*c.n/10); peak > limit {
 		t.Errorf("the heap may have %d MiB, nearly all for the placement rules", limit>>20)
+	}
+	// The race detector makes pools drop their objects.
+	build, _ := debug.ReadBuildInfo()
+	race := slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	if !race && allocated > uint64(c.n)*30<<10 {
+		t.Error("resume may allocate 30 KiB for each region")
 	}
 }
