@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // maxPointDeletes is the largest number of records that deleteRange deletes one by one. Above it,

@@ -8,9 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // Result is the preview and the result of the change of one store. The backup keeps it as

@@ -16,10 +16,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/restart"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/compare"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/export"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 

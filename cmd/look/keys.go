@@ -8,8 +8,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/export"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair/steps"
+	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/restart/steps"
 )
 
 // pdSteps prints the steps to a running cluster.

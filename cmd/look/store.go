@@ -14,9 +14,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/masterkey"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // App is one run of the command line, with the stores that it reads.

@@ -17,8 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	logs "github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	logs "github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )

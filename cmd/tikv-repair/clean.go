@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 func (a *app) cleanCmd() *cobra.Command {

@@ -16,9 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // AllKeys in Args.Keys means all keys of the store.

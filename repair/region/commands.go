@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // region plans the change of one region. It returns nil if there is nothing to do.

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // Edits collect what a command changes on one store. Change is never nil in Arguments.Plan.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // openSources opens, for reading, the other stores from which apply-tail may take entries. Each

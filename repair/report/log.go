@@ -8,8 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // log sets the groups of the log entries in (truncated, last]. An unreadable entry counts as

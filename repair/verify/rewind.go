@@ -17,9 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // Options of Rewind.

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // PDResult is the result of PD.

@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // Text returns the data of PD as text.

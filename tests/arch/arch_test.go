@@ -35,29 +35,34 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"repair", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
+	"cmd": {"restart", "repair", "export", "compare", "scan", "plan", "engine/base", "mvcc",
+		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
-	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "repair", "scan", "plan",
-		"engine/base", "mvcc", "pdstate", "raftstate"},
+	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "restart", "repair", "export",
+		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
 	"cmd/page":     {"cmd/console", "repair", "scan", "plan", "engine/base", "mvcc", "raftstate"},
 	"cmd/console":  {"engine/base", "engine/progress"},
-	"repair": {"scan", "plan", "engine", "tidb", "mvcc", "pdstate",
+	// The steps of restart are pure, and below the planner. Its two subpackages read what repairs
+	// have recorded.
+	"restart/resume": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
 		"raftstate"},
+	"restart/steps": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
+		"raftstate"},
+	"repair":         {"restart", "scan", "plan", "engine", "tidb", "mvcc", "pdstate", "raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
-	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
-	"scan/check":     {"scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"compare":        {"export", "scan", "plan", "engine", "mvcc", "raftstate"},
+	"export":         {"scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
+	"scan":           {"restart", "plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
-	"scan/show":      {"scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
-	"plan":           {"mvcc", "pdstate", "raftstate"},
+	"plan":           {"restart", "mvcc", "pdstate", "raftstate"},
 	"plan/audit":     {"plan", "mvcc", "raftstate"},
 	"plan/cluster":   {"plan", "mvcc", "pdstate", "raftstate"},
-	"plan/decide":    {"plan", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.
 	"plan/txn":     {"plan/problem", "plan/text", "mvcc", "raftstate"},
-	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
+	"restart":      {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
@@ -73,13 +78,14 @@ var mayImport = map[string][]string{
 	// TiKV's property collectors reach RocksDB's files through an interface: the engine of bytes
 	// knows no MVCC.
 	"engine/rocks": {"engine"},
-	"tests": {"cmd", "repair", "scan", "plan", "engine", "tidb", "mvcc", "pdstate",
-		"raftstate"},
+	"tests": {"cmd", "restart", "repair", "export", "compare", "scan", "plan", "engine", "tidb",
+		"mvcc", "pdstate", "raftstate"},
 	// A module of its own, which reads binaries and no store.
 	"packaging": {},
 }
 
-// pure rooms see no files, no clock, no log, no network and no process.
+// pure rooms see no files, no clock, no log, no network and no process. So does restart, without
+// its subpackages.
 var pure = []string{"mvcc", "raftstate", "pdstate", "tidb", "plan"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
@@ -204,7 +210,8 @@ func TestArrowsGoDown(t *testing.T) {
 }
 
 func isPure(name string) bool {
-	return slices.ContainsFunc(pure, func(dir string) bool { return below(name, dir) })
+	return path.Dir(name) == "restart" ||
+		slices.ContainsFunc(pure, func(dir string) bool { return below(name, dir) })
 }
 
 func TestPureRooms(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )

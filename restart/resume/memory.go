@@ -6,7 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 const memoryFormat = 1

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 

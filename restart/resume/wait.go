@@ -8,7 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // waiting is a state of PD that takes time.

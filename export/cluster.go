@@ -20,8 +20,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/replay"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
