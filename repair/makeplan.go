@@ -182,9 +182,7 @@ func (t *together) decide(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if t.plan = p; t.o.Reports != nil {
-		t.o.Reports(&in)
-	}
+	t.plan, t.reports = p, &in
 	return nil
 }
 

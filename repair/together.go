@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -35,17 +34,10 @@ type TogetherOptions struct {
 	Memory  int64 // see rewrite.Options; for all stores together
 	Now     time.Time
 	Version string
-	// Reports is called with the reports of all stores, before the preview.
-	Reports func(*plan.Input)
-	// Preview is called with the plan, final or not, before anything is written.
-	Preview func(*plan.Plan)
-	// StorePreview is called for each store that changes, before anything is written.
-	StorePreview func(*Result)
-	// Loss is called before Confirm with the data that readers lose by a rewind.
-	Loss func(*Loss)
-	// Confirm asks the operator. Its argument is nil without a rewind. If Confirm is nil, nobody is
-	// asked.
-	Confirm func(*Loss) (bool, error)
+	// Show is called once, before anything is written.
+	Show func(*Summary)
+	// Confirm asks the operator, after Show. If it is nil, nobody is asked.
+	Confirm func(*Summary) (bool, error)
 	Say     func(format string, args ...any)
 	Watch   func(step string, m *scan.Meter) (stop func())
 }
@@ -86,11 +78,12 @@ func Together(ctx context.Context, fs base.FS, dirs []string, so scan.Options,
 	t := &together{fs: fs, dirs: dirs, so: so, o: o, res: &TogetherResult{Stores: []*Result{}}}
 	defer t.close()
 	ro := Options{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now, Say: o.Say,
-		Preview: t.preview, Together: t.verified}
+		Preview: t.show, Together: t.verified}
 	if o.Confirm != nil {
-		ro.Confirm = func() (bool, error) { return o.Confirm(t.res.Loss) }
+		ro.Confirm = func() (bool, error) { return o.Confirm(t.summary) }
 	}
 	state, err := Run(ctx, ro, t.planAll)
+	t.show()
 	t.finish(state, time.Since(began))
 	if err = t.stopped(err); t.res.Plan == nil {
 		return nil, err
@@ -106,7 +99,9 @@ type together struct {
 	res  *TogetherResult
 
 	plan    *plan.Plan
-	resumed bool // the plan is that of an interrupted run
+	reports *plan.Input // of which the plan was made
+	summary *Summary    // nil until it is shown
+	resumed bool        // the plan is that of an interrupted run
 	stores  []*opened
 	parts   []*planned     // all stores of the plan, also those that it does not change
 	found   *limits.Limits // the limits of T before the rewind
@@ -139,14 +134,6 @@ func (t *together) planOnce(ctx context.Context, o *Options) ([]*Part, error) {
 	done, err := t.findPlan(ctx)
 	for err == nil && !done {
 		t.res.PlanID, t.res.Plan = t.plan.PlanID, t.plan
-		show := sync.OnceFunc(func() {
-			if t.o.Preview != nil {
-				t.o.Preview(t.plan)
-			}
-		})
-		if t.resumed {
-			show()
-		}
 		if bad := t.plan.Blocking(); len(bad) > 0 && !t.resumed {
 			o.Refused = &base.Error{Class: base.ErrProblems, Op: t.o.Command,
 				Reason: bad[0].Name + ": " + bad[0].What + "; nothing was written",
@@ -154,13 +141,12 @@ func (t *together) planOnce(ctx context.Context, o *Options) ([]*Part, error) {
 			// A dry run of a rewind also shows what would be lost if the operator accepted it.
 			if !t.o.DryRun || t.plan.ToTS == 0 || !t.plan.Final ||
 				bad[0].Severity == problem.Fatal {
-				show()
 				return nil, nil
 			}
 		}
 		o.Force = accepted(t.plan.Forced, t.o.Plan.Forced)
-		err = t.planStores(ctx, o, show)
-		if show(); t.previews(err) {
+		err = t.planStores(ctx, o)
+		if t.previews(err) {
 			t.o.Say("reading again, past the damage")
 			t.close()
 			at := slices.IndexFunc(t.dirs, func(dir string) bool {
@@ -240,8 +226,8 @@ func (t *together) findPlan(ctx context.Context) (done bool, err error) {
 }
 
 // planStores plans the changes of all stores. Each store is read once: its part of the rewind is
-// kept until it is written. show prints the plan, with the losses that the guard has found.
-func (t *together) planStores(ctx context.Context, o *Options, show func()) error {
+// kept until it is written.
+func (t *together) planStores(ctx context.Context, o *Options) error {
 	var parts []*Part
 	for _, part := range t.plan.Stores {
 		s := t.store(part.StoreID)
@@ -260,7 +246,6 @@ func (t *together) planStores(ctx context.Context, o *Options, show func()) erro
 	if err := guardRows(ctx, *o, parts); err != nil {
 		return err
 	}
-	show()
 	reading, _ := base.NewGroup(ctx)
 	var found *limits.Limits
 	if t.plan.ToTS != 0 && !t.resumed {
@@ -315,17 +300,6 @@ func (t *together) leaveUnchanged() {
 		}
 	}
 	t.plan.Seal()
-}
-
-func (t *together) preview() {
-	for _, a := range t.parts {
-		if (a.Change != nil || len(a.Result.Problems) > 0) && t.o.StorePreview != nil {
-			t.o.StorePreview(a.Result)
-		}
-	}
-	if t.o.Loss != nil && t.res.Loss != nil {
-		t.o.Loss(t.res.Loss)
-	}
 }
 
 // compare compares the replicas that a rewind keeps on several stores.

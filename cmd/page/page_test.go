@@ -43,11 +43,13 @@ func recovered(t *testing.T, failed ...uint64) *Page {
 	fs := base.NewMem(fixtures.Mem(t, "multi5-lost3"))
 	_, err := repair.Together(t.Context(), fs, []string{"/store0", "/store1"},
 		scan.Options{Memory: 64 << 20}, repair.TogetherOptions{Command: "recover", DryRun: true,
-			Threads: 1, Memory: 64 << 20, Preview: p.Plan, Reports: func(in *plan.Input) {
+			Threads: 1, Memory: 64 << 20, Show: func(s *repair.Summary) {
+				in := s.Reports
 				in.Tables = map[int64]plan.TableName{80: {ID: 80, DB: "shop", Name: "orders"},
 					83: {ID: 83, DB: "shop", Name: evil}, 84: {ID: 84, DB: "shop", Name: "small"},
 					86: {ID: 86, DB: "shop", Name: "customers"}}
 				p.Reports(in)
+				p.Plan(s.Plan)
 			}, Plan: plan.Options{PlanID: "recover-1", Made: "m", FailedStores: failed}})
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -46,34 +45,29 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 	to := repair.TogetherOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version, Say: a.Say, Watch: a.Watch}
-	if a.Page != nil {
-		to.Reports = a.Page.Reports
-	}
-	to.Preview = func(p *plan.Plan) {
-		po.ToTS = p.ToTS
-		a.Page.Plan(p)
-		a.Show(planText(p, a.Width()) + a.cureText(p, "", console.ToConsistent(a.Args)))
-	}
 	forced := map[string]bool{}
 	for _, n := range po.Forced {
 		forced[n] = true
 	}
-	stores := 0
-	to.StorePreview = func(r *repair.Result) {
-		stores++
-		a.Page.Problems(r.Problems)
-		a.Show(storeText(r, forced, a.Width()))
-	}
-	to.Loss = func(l *repair.Loss) {
-		a.Page.Loss(l.Tables, l.Times)
-		a.Page.Problems(l.Listed)
-		a.Show(lossText(l, stores, forced))
+	to.Show = func(s *repair.Summary) {
+		a.Page.Reports(s.Reports)
+		a.Page.Plan(s.Plan)
+		a.Show(planText(s.Plan, a.Width()) + a.cureText(s.Plan, "", console.ToConsistent(a.Args)))
+		for _, r := range s.Stores {
+			a.Page.Problems(r.Problems)
+			a.Show(storeText(r, forced, a.Width()))
+		}
+		if l := s.Loss; l != nil {
+			a.Page.Loss(l.Tables, l.Times)
+			a.Page.Problems(l.Listed)
+			a.Show(lossText(l, len(s.Stores), forced))
+		}
 	}
 	if !o.yes {
-		to.Confirm = func(l *repair.Loss) (bool, error) {
+		to.Confirm = func(s *repair.Summary) (bool, error) {
 			question := "Change these stores?"
-			if l != nil {
-				question = lossQuestion(l.Versions, l.Rows, po.ToTS, l.Newest)
+			if l := s.Loss; l != nil {
+				question = lossQuestion(l.Versions, l.Rows, s.Plan.ToTS, l.Newest)
 			}
 			return a.Ask(question, false)
 		}

@@ -275,8 +275,8 @@ func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 	_, err = repair.Together(t.Context(), fixtures.Disk(mem), storeDirs(t, mem),
 		scan.Options{}, repair.TogetherOptions{Command: "recover", Now: now, Threads: 2,
 			Version: "test", Plan: plan.Options{PlanID: planID}, DryRun: true,
-			Reports: func(in *plan.Input) {
-				for _, p := range in.Peers {
+			Show: func(s *repair.Summary) {
+				for _, p := range s.Reports.Peers {
 					if p.Gaps != "" {
 						t.Errorf("region %d on store %d: %s", p.RegionID, p.StoreID, p.Gaps)
 					}

@@ -43,9 +43,14 @@ func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
 		po.SafePoint, po.GCNeverRan = *o.SafePoint, *o.SafePoint == 0
 	}
 	to := repair.TogetherOptions{Command: "reset", Plan: po, DryRun: o.DryRun, Quick: o.Quick,
-		Threads: o.Threads, Memory: o.Memory, Now: o.Now, StorePreview: o.Preview, Say: o.Say}
+		Threads: o.Threads, Memory: o.Memory, Now: o.Now, Say: o.Say}
+	to.Show = func(s *repair.Summary) {
+		if o.Preview != nil && len(s.Stores) > 0 {
+			o.Preview(s.Stores[0])
+		}
+	}
 	if o.Ask {
-		to.Confirm = func(*repair.Loss) (bool, error) { return true, nil }
+		to.Confirm = func(*repair.Summary) (bool, error) { return true, nil }
 	}
 	res, err := repair.Together(ctx, fs, []string{dir}, so, to)
 	if res == nil {

@@ -153,7 +153,7 @@ func TestDeclinedRewindIsRefused(t *testing.T) {
 	res, err := repair.Together(t.Context(), fixtures.Disk(fixtures.Mem(t, name)),
 		[]string{dataDir}, scan.Options{}, repair.TogetherOptions{Command: "reset", Now: now,
 			Plan:    plan.Options{PlanID: "p", ToTS: at, SafePoint: 1, Forced: rowLosses},
-			Confirm: func(*repair.Loss) (bool, error) { return false, nil }})
+			Confirm: func(*repair.Summary) (bool, error) { return false, nil }})
 	if !errors.Is(err, base.ErrDeclined) || res.State != commit.StateRefused ||
 		res.Stores[0].State != commit.StateRefused {
 		t.Errorf("%+v, %v", res, err)

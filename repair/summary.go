@@ -1,0 +1,32 @@
+package repair
+
+import "github.com/tikv-repair/tikv-repair/plan"
+
+// Summary is all that the operator is told before a repair writes: its changes, losses, problems,
+// space and time. It is plain data. The screen and the page are made from it.
+type Summary struct {
+	// Plan has the changes, losses and problems of the cluster. It need not be final.
+	Plan *plan.Plan
+	// Reports are those of which the plan was made; nil if an interrupted repair continues.
+	Reports *plan.Input
+	// Stores are the previews of the stores that change or have problems of their own.
+	Stores []*Result
+	// Loss is the data that readers lose by a rewind; nil without one.
+	Loss *Loss
+}
+
+// show hands the summary to the caller, once. A run that fails after planning shows it too.
+func (t *together) show() {
+	if t.summary != nil || t.res.Plan == nil || t.res.DoneBefore {
+		return
+	}
+	t.summary = &Summary{Plan: t.plan, Reports: t.reports, Loss: t.res.Loss}
+	for _, a := range t.parts {
+		if a.Change != nil || len(a.Result.Problems) > 0 {
+			t.summary.Stores = append(t.summary.Stores, a.Result)
+		}
+	}
+	if t.o.Show != nil {
+		t.o.Show(t.summary)
+	}
+}
