@@ -52,6 +52,8 @@ type Plan struct {
 	// about transactions, and about rows of which no replica is left.
 	Optional []Question `json:"optional_questions,omitempty"`
 	Summary  Summary    `json:"summary"`
+	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
+	Losses *Losses `json:"losses,omitempty"`
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency   `json:"consistency,omitempty"`
 	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included
@@ -238,6 +240,7 @@ type RegionPlan struct {
 	Range    Range    `json:"range"` // after the repair; before it, if the plan deletes the region
 	Decision Decision `json:"decision"`
 	Reason   string   `json:"reason"`
+	Cause    Cause    `json:"cause,omitzero"` // zero in plans of older versions
 	// LostQuorum is true if TiKV would not serve the region without the repair, or would lose
 	// writes.
 	LostQuorum bool `json:"lost_quorum,omitempty"`

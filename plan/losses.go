@@ -1,0 +1,131 @@
+package plan
+
+import "github.com/tikv-repair/tikv-repair/mvcc"
+
+// Fate says what is known about the data of some keys after a repair.
+type Fate string
+
+// The fates, from the worst to the best.
+const (
+	// FateLost: records are lost for certain.
+	FateLost Fate = "lost"
+	// FatePossible: writes may be lost, and the keys were being written or their files are damaged.
+	FatePossible Fate = "possibly-lost"
+	// FateIdle: there is no sign of a recent write. Only a lost replica could show a later one.
+	FateIdle Fate = "no-recent-write"
+	// FateComplete: the result is proven to have every committed write.
+	FateComplete Fate = "complete"
+)
+
+// LossCause says why keys are not proven to be complete.
+type LossCause string
+
+// The causes of a loss. String explains each.
+const (
+	LossNoReplica  LossCause = "no-replica"
+	LossSST        LossCause = "damaged-sst"
+	LossWAL        LossCause = "damaged-wal"
+	LossGaps       LossCause = "damaged-replicas"
+	LossEntries    LossCause = "lost-log-entries"
+	LossRaftLog    LossCause = "damaged-raft-log"
+	LossStores     LossCause = "lost-stores"
+	LossOldReplica LossCause = "old-replica"
+	LossRecreated  LossCause = "recreated-region"
+	LossDeleted    LossCause = "deleted-replica"
+	LossEarlier    LossCause = "earlier-repair"
+)
+
+var lossCauses = map[LossCause]string{
+	LossNoReplica:  "no replica is left",
+	LossSST:        "an SST or blob file is damaged or missing",
+	LossWAL:        "the write-ahead log is damaged",
+	LossGaps:       "no replica is intact",
+	LossEntries:    "committed log entries are lost",
+	LossRaftLog:    "raft logs have lost entries",
+	LossStores:     "a majority of the replicas is lost",
+	LossOldReplica: "only an old replica is left",
+	LossRecreated:  "the region was recreated empty",
+	LossDeleted:    "only a deleted replica has the rows",
+	LossEarlier:    "an earlier repair has continued with one replica",
+}
+
+func (c LossCause) String() string { return lossCauses[c] }
+
+// Losses is the loss statement of a repair. It leaves out the versions that a rewind was asked to
+// delete.
+type Losses struct {
+	// Tables sum up the ranges that are not complete: one entry for each table and fate. The worst
+	// fate comes first, then the most rows, then the lowest key.
+	Tables []TableLoss `json:"tables"`
+	// CompleteTables counts the known tables of which every key is proven complete.
+	CompleteTables int `json:"complete_tables"`
+	// Ranges are sorted and do not overlap. Those of a plan cover all keys. A range that is not
+	// complete lies in one table, or outside of all known tables.
+	Ranges []LossRange `json:"ranges"`
+}
+
+// Missing says which writes some keys lack.
+type Missing struct {
+	Fate  Fate      `json:"fate"`
+	Cause LossCause `json:"cause,omitempty"`
+	// Rows estimates how many rows are lost or out of date; 0: unknown. A row counts once, however
+	// many replicas it had. An index entry counts as a row.
+	Rows int64 `json:"about_rows,omitempty"`
+	// Since and Until bound the commit_ts of the missing writes. Since 0: old rows, too. Until 0:
+	// up to the moment at which the cluster stopped. With FateIdle, no write is known after Since.
+	Since     mvcc.TS `json:"since_ts,omitempty"`
+	SinceTime string  `json:"since_time,omitempty"`
+	Until     mvcc.TS `json:"until_ts,omitempty"`
+	UntilTime string  `json:"until_time,omitempty"`
+}
+
+// LossRange is the fate of one key range.
+type LossRange struct {
+	Span
+	// Keys describes the range for people, within its table: "rows 41000..58999", "index 2",
+	// `keys "a".."m"`. It is "" for a whole table, and for a complete range.
+	Keys  string `json:"keys,omitempty"`
+	Table int64  `json:"table_id,omitempty"` // 0: no table
+	// Name is that of the table, or SchemaName; "" for keys that are not TiDB's.
+	Name string `json:"table,omitempty"`
+	Missing
+}
+
+// SchemaName is the name of the keys that hold the schema, in a cluster of TiDB.
+const SchemaName = "TiDB's schema"
+
+// TableLoss sums up the ranges of one table that have the same fate. Each range outside of TiDB's
+// keys is an entry of its own, without a Name. Cause is that of the range with the most rows.
+type TableLoss struct {
+	Table int64  `json:"table_id,omitempty"`
+	Name  string `json:"table,omitempty"`
+	// Keys describes the first ranges, as LossRange.Keys does; "": the whole table.
+	Keys   string `json:"keys,omitempty"`
+	Ranges int    `json:"ranges"`
+	Missing
+}
+
+// Label names the data for people: "shop.orders, rows 41000..58999".
+func (t TableLoss) Label() string {
+	if t.Name == "" || t.Keys == "" {
+		return t.Name + t.Keys
+	}
+	return t.Name + ", " + t.Keys
+}
+
+// Of returns the tables with one fate.
+func (l *Losses) Of(f Fate) (out []TableLoss) {
+	for _, t := range l.Tables {
+		if t.Fate == f {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// Complete tells whether all ranges are proven complete.
+func (l *Losses) Complete() bool { return len(l.Tables) == 0 }
+
+// Loss returns the loss statement of a plan. It is nil for a plan of an older version, and for one
+// that rewinds a store without its cluster.
+func (p *Plan) Loss() *Losses { return p.Losses }
