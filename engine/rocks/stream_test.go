@@ -153,7 +153,8 @@ func TestStreamGivesWhatIsVisible(t *testing.T) {
 	const seed = 7
 	t.Logf("seed %d", seed)
 	for _, name := range fixtures.Names() {
-		if testing.Short() && name != "single-levels" && name != "single-lz4-ranges" {
+		if fixtures.Refused(name) || // it has a database for each region
+			testing.Short() && name != "single-levels" && name != "single-lz4-ranges" {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -164,7 +165,7 @@ func TestStreamGivesWhatIsVisible(t *testing.T) {
 			}
 			db, err := rocks.Open(fs, dir, rocks.Options{})
 			if err != nil {
-				t.Skip(err)
+				t.Fatal(err)
 			}
 			defer db.Close()
 			rng := rand.New(rand.NewPCG(seed, 1))
