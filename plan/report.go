@@ -187,7 +187,7 @@ type PeerRecords struct {
 	Gaps string `json:"gaps,omitempty"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.
 	GapKeys []Gap `json:"gap_keys,omitempty"`
-	// StartRules are the rules of repair-semantics.md 5.2 that the records break.
+	// StartRules are the rules of repair-semantics.md 2.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
 	// Snapshot is set for Applying.
 	Snapshot *SnapshotReport `json:"snapshot,omitempty"`

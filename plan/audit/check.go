@@ -211,7 +211,7 @@ func (c *result) noOverlap() {
 	}
 }
 
-// starts tests the start rules of docs/formats/repair-semantics.md 5.2.
+// starts tests the start rules of docs/formats/repair-semantics.md 2.2.
 func (c *result) starts() {
 	for _, l := range c.changed {
 		if l.act.New.State == raftstate.Applying {

@@ -62,7 +62,7 @@ func applyText(t replay.Applied) string {
 	return s
 }
 
-// cutTail truncates the raft log at the applied index (repair-semantics.md 7.3).
+// cutTail truncates the raft log at the applied index (repair-semantics.md 4.3).
 func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*repair.Line, error) {
 	if rp.Derived.Last == rp.Derived.Applied {
 		return nil, nil
@@ -133,7 +133,7 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 }
 
 // setPeers replaces the peer list and raises conf_ver. Then TiKV skips unapplied conf changes, but
-// still applies writes (strategy K of repair-semantics.md 7.2), and a peer that returns with the
+// still applies writes (strategy K of repair-semantics.md 4.2), and a peer that returns with the
 // old list is recognised as stale. TiKV would also skip ingests and delete their files, so setPeers
 // applies them first.
 func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*repair.Line, error) {

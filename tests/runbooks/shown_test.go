@@ -31,7 +31,10 @@ func readable(t *testing.T) []string {
 	if err != nil || len(more) == 0 {
 		t.Fatalf("%d pages in docs, %v", len(more), err)
 	}
-	return append(append(pages(t), more...), filepath.Join(root, "README.zh.md"))
+	for _, name := range []string{"README.zh.md", "CONTRIBUTING.md", "SECURITY.md"} {
+		more = append(more, filepath.Join(root, name))
+	}
+	return append(pages(t), more...)
 }
 
 // What a page shows without running it exists all the same: each command, and each of its flags.

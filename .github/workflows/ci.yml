@@ -1,0 +1,25 @@
+name: ci
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    # .ci/run needs Debian with Go, and installs all other tools itself.
+    container: golang:1.26-bookworm
+    timeout-minutes: 180
+    env:
+      GOTOOLCHAIN: auto # the version in go.mod
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # packages take their version from the tags
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
