@@ -43,6 +43,7 @@ type Flags struct {
 	Threads  int
 	Memory   ByteSize
 	Quiet    bool
+	Verbose  bool
 	JSON     bool
 	logFile  string
 	progress string
@@ -68,6 +69,7 @@ type App struct {
 	bare   base.FS // FS without the pulse
 	pulse  *progress.Pulse
 	screen *screen
+	cmd    *cobra.Command  // that runs; nil before the command line is parsed
 	ctx    context.Context // of the run
 	beats  func()          // ends the progress
 	failed error           // see FailWith
@@ -125,6 +127,7 @@ func (a *App) addFlags(f *pflag.FlagSet) {
 	a.Memory = 512 << 20
 	f.Var(&a.Memory, "memory", "use at most this much memory")
 	f.BoolVarP(&a.Quiet, "quiet", "q", false, "print results and errors only")
+	f.BoolVar(&a.Verbose, "verbose", false, "print all details")
 	f.BoolVar(&a.JSON, "json", false, "print one JSON document on standard output")
 	f.StringVar(&a.logFile, "log-file", "", "append a log to this `file`")
 	f.StringVar(&a.progress, "progress", "", "`form` of the progress: bar, plain, json or none")
@@ -143,7 +146,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
 	// garbage is collected, the heap grows by a few MiB above its limit.
 	debug.SetMemoryLimit(max(int64(a.Memory)-40<<20, int64(a.Memory)/3))
-	a.understood = true
+	a.understood, a.cmd = true, cmd
 	if a.logFile != "" {
 		// The log tells of an interruption, too.
 		if err := a.Log.open(a.bare, a.logFile); err != nil {

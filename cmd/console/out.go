@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strings"
-	"text/tabwriter"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
@@ -70,32 +68,57 @@ func JSONEach[T any](out *bufio.Writer, open string) func(*T) error {
 // LinesShown bounds a long list in the text of a command; --json has all of it.
 const LinesShown = 10
 
-// Table aligns rows of cells in columns.
-type Table struct {
-	rows [][]string
+// Format returns the format of standard output.
+func (a *App) Format() Format {
+	terminal := a.OutColumns != nil && a.OutColumns() > 0
+	return Format{Width: a.Width(), Terminal: terminal, Colors: terminal && a.Colors,
+		Verbose: a.Verbose, HasFlag: a.HasFlag}
 }
 
-func (t *Table) Add(cells ...any) {
-	row := make([]string, len(cells))
-	for i, c := range cells {
-		row[i] = fmt.Sprint(c)
+// HasFlag tells whether the running command has a flag.
+func (a *App) HasFlag(name string) bool { return a.cmd == nil || a.cmd.Flag(name) != nil }
+
+// OutputDoc prints v with --json, else the document.
+func (a *App) OutputDoc(v any, d *Doc) error {
+	if a.JSON {
+		return a.PrintJSON(v)
 	}
-	t.rows = append(t.rows, row)
+	return a.PrintDoc(d)
 }
 
-func (t *Table) String() string {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, r := range t.rows {
-		fmt.Fprintln(w, strings.Join(r, "\t"))
+// PrintDoc prints a result on standard output.
+func (a *App) PrintDoc(d *Doc) error {
+	if err := a.whole(); err != nil {
+		return err
 	}
-	// Writing to a strings.Builder cannot fail.
-	_ = w.Flush()
-	lines := strings.Split(b.String(), "\n")
-	for i := range lines {
-		lines[i] = strings.TrimRight(lines[i], " ")
+	return base.IO("write", "the output", putDoc(a.Stdout, d, a.Format()))
+}
+
+// ShowDoc prints a preview: on standard output, unless that is for JSON.
+func (a *App) ShowDoc(d *Doc) {
+	// If nobody reads, to print the result fails, too.
+	switch f := a.Format(); {
+	case a.Quiet:
+	case a.JSON:
+		f.Colors = a.Terminal && a.Colors
+		_ = putDoc(a.Stderr, d, f)
+	default:
+		_ = putDoc(a.Stdout, d, f)
 	}
-	return strings.Join(lines, "\n")
+}
+
+// putDoc writes a document. The page gets all details.
+func putDoc(w io.Writer, d *Doc, f Format) error {
+	t, ok := w.(talker)
+	if !ok {
+		_, err := io.WriteString(w, d.Text(f))
+		return err
+	}
+	var whole string
+	if t.copied != nil {
+		whole = d.Text(Format{Width: plainWidth, Verbose: true, HasFlag: f.HasFlag})
+	}
+	return t.put([]byte(whole), []byte(d.Text(f)))
 }
 
 // Print prints a result on standard output.

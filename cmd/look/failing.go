@@ -47,7 +47,7 @@ func (a *App) copyThen() string {
 			}
 		}
 	}
-	return base.FailingDisk
+	return base.FailingDisk.String()
 }
 
 // copyFirst changes the next step of problems if the disk fails.

@@ -53,7 +53,7 @@ func TestFailingDisk(t *testing.T) {
 				append(strings.Fields(line)[1:], "--progress=none"))
 			said := out.String() + errs.String()
 			if status != int(line[0]-'0') ||
-				!strings.Contains(errs.String(), "\n  next: "+base.FailingDisk) ||
+				!strings.Contains(errs.String(), "\n  next: "+base.FailingDisk.String()) ||
 				strings.Contains(said, "is missing") || strings.Contains(said, "command again") {
 				t.Errorf("%s: %s: exit status %d\n%s", file, line, status, said)
 			}

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // One sentinel per error class. Test with errors.Is; cmd maps each to its exit status in one
@@ -53,8 +55,10 @@ type Error struct {
 	Region uint64 // region id
 	Key    []byte // raw database key, printed in upper-case hex
 	Reason string // why
-	Next   string // what to type or do next
-	Err    error  // cause
+	Next   string // what to do next, if words suffice
+	// Advice replaces Next if the next step has a command or a flag.
+	Advice advice.Text
+	Err    error // cause
 }
 
 // Error returns one line: operation, path, offset, column family, region, key, reason, cause.
@@ -123,7 +127,7 @@ func IO(op, path string, err error) error {
 	case errors.Is(err, os.ErrPermission):
 		out.Next = "run the command as the owner of the files, or as root"
 	case errors.Is(err, syscall.EIO) && slices.Contains(readOps, op):
-		out.Next = FailingDisk
+		out.Advice = FailingDisk
 	}
 	return out
 }
@@ -134,7 +138,7 @@ const CopyFirst = "the disk fails: first copy the files to a good disk with ddre
 	"unreadable sectors"
 
 // FailingDisk is the whole next step, if no repair of the store is unfinished.
-const FailingDisk = CopyFirst + "; then, on the copy: tikv-repair mend COPY"
+var FailingDisk = advice.Say(CopyFirst + "; then, on the copy: `mend COPY`")
 
 // readOps are the operations, as callers of IO name them, that change nothing on the disk.
 var readOps = []string{"list", "open", "read", "stat"}
@@ -145,20 +149,22 @@ func Unreadable(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, os.ErrNotExist)
 }
 
-// Next returns the hint of the outermost Error in err's tree that has one.
-func Next(err error) string {
+// Advice returns the next step of the outermost Error in err's tree that has one.
+func Advice(err error) advice.Text {
 	var e *Error
-	for errors.As(err, &e) {
+	for ; errors.As(err, &e); err = e.Err {
 		if e.Next != "" {
-			return e.Next
+			return advice.Words(e.Next)
 		}
-		if e.Err == nil {
-			return ""
+		if e.Advice != nil {
+			return e.Advice
 		}
-		err = e.Err
 	}
-	return ""
+	return nil
 }
+
+// Next returns Advice as a sentence.
+func Next(err error) string { return Advice(err).String() }
 
 // Reason returns the text of an error without operation, path, column family, key and region. It is
 // for problems that have these in fields of their own.

@@ -86,7 +86,7 @@ func (f rescuing) lost(op, name string, err error) error {
 		return err
 	}
 	f.r.add(Hole{Path: name})
-	return &Error{Class: ErrCorrupt, Op: op, Path: name, Err: err, Next: FailingDisk}
+	return &Error{Class: ErrCorrupt, Op: op, Path: name, Err: err, Advice: FailingDisk}
 }
 
 // rescued is an open file. Read counts the position itself, because a failed read does not move it.
@@ -172,7 +172,7 @@ func DiskFails(fs vfs.FS) error {
 		}
 		if holes := f.r.Holes(); len(holes) > 0 {
 			return &Error{Class: ErrIO, Op: "write", Reason: "the disk cannot read " +
-				holes[0].String() + ", so nothing is written onto it", Next: FailingDisk}
+				holes[0].String() + ", so nothing is written onto it", Advice: FailingDisk}
 		}
 	}
 	return nil

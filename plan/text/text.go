@@ -4,6 +4,8 @@ package text
 import (
 	"fmt"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // Plural puts a number in front of its noun. Both forms are written out, so that irregular nouns
@@ -19,13 +21,7 @@ func Plural[N int | int64 | uint64](n N, one, many string) string {
 func Hex[B ~string | ~[]byte](b B) string { return fmt.Sprintf("%X", []byte(b)) }
 
 // Quoted returns a word as a shell reads it.
-func Quoted(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:,="
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
+func Quoted(word string) string { return advice.Quote(word) }
 
 // IDs joins ids: "1, 4, 5".
 func IDs[ID int64 | uint64](ids []ID) string {

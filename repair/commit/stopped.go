@@ -52,7 +52,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 				Next: next}
 		}
 		switch own := base.Next(err); {
-		case own == base.FailingDisk || base.DiskFails(fs) != nil:
+		case own == base.FailingDisk.String() || base.DiskFails(fs) != nil:
 			next = base.CopyFirst + "; then, on the copy: tikv-repair undo COPY"
 		case own != "" && class != base.ErrIO:
 			next = own

@@ -44,7 +44,7 @@ var mayImport = map[string][]string{
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
 	"cmd/page":     {"cmd/console", "repair", "scan", "plan", "engine/base", "mvcc", "raftstate"},
-	"cmd/console":  {"engine/base", "engine/progress"},
+	"cmd/console":  {"engine/base", "engine/progress", "plan/problem"},
 	// The steps of restart are pure, and below the planner. Its two subpackages read what repairs
 	// have recorded.
 	"restart/resume": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
@@ -66,6 +66,7 @@ var mayImport = map[string][]string{
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
+	"advice":       {}, // everybody may import it
 	"engine":       {"mvcc", "pdstate", "raftstate"},
 	"tidb":         {"mvcc"},
 	"mvcc":         {},
@@ -86,7 +87,7 @@ var mayImport = map[string][]string{
 
 // pure rooms see no files, no clock, no log, no network and no process. So does restart, without
 // its subpackages.
-var pure = []string{"mvcc", "raftstate", "pdstate", "tidb", "plan"}
+var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
 	"syscall", "path/filepath", "math/rand",
@@ -197,7 +198,7 @@ func TestArrowsGoDown(t *testing.T) {
 		}
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || below(to, from) {
+			if !ours || below(to, from) || to == "advice" {
 				continue
 			}
 			if !slices.ContainsFunc(mayImport[from], func(dir string) bool {

@@ -1,0 +1,257 @@
+// Package advice has the next step of an error, a problem or a result as a value: words, commands
+// of tikv-repair, and flags for the running command. It survives JSON.
+package advice
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Program is the first word of every command.
+const Program = "tikv-repair"
+
+// Text is a sentence that may suggest commands. Say makes one.
+type Text []Part
+
+// Part is a part of a Text. Exactly one field is set.
+type Part struct {
+	Words string `json:"words,omitempty"`
+	// Command is a command line without Program.
+	Command []Arg `json:"command,omitempty"`
+	// Flags are to be added to the command line that the operator has typed.
+	Flags []Arg `json:"flags,omitempty"`
+}
+
+// Arg is one word of a command line.
+type Arg struct {
+	Text string `json:"text"`
+	Kind Kind   `json:"kind,omitempty"`
+}
+
+// Kind says how an Arg is written for a shell.
+type Kind string
+
+const (
+	// Literal is our own word, such as a flag or the placeholder DIR. It is never quoted.
+	Literal Kind = ""
+	Value   Kind = "value"
+	File    Kind = "file"
+	// Dir is a data directory of TiKV or PD.
+	Dir Kind = "dir"
+)
+
+// String returns the word as a shell reads it. A path never looks like a flag.
+func (a Arg) String() string {
+	switch {
+	case a.Kind == Literal:
+		return a.Text
+	case a.Kind != Value && strings.HasPrefix(a.Text, "-"):
+		return Quote("./" + a.Text)
+	}
+	return Quote(a.Text)
+}
+
+func (p Part) String() string {
+	var words []string
+	if p.Command != nil {
+		words = append(words, Program)
+	}
+	for _, a := range slices.Concat(p.Command, p.Flags) {
+		words = append(words, a.String())
+	}
+	return p.Words + strings.Join(words, " ")
+}
+
+// String returns the sentence, with each command as a shell reads it.
+func (t Text) String() string {
+	var b strings.Builder
+	for _, p := range t {
+		b.WriteString(p.String())
+	}
+	return b.String()
+}
+
+// Words returns a text without commands. It interprets nothing in s.
+func Words(s string) Text {
+	if s == "" {
+		return nil
+	}
+	return Text{{Words: s}}
+}
+
+// Say formats like fmt.Sprintf. The format is a constant, and has each command between backticks,
+// without Program. Backticks that begin with a flag are about the running command:
+//
+//	Say("to go back: `undo %D`; to continue anyway: `--force=%s`", dir, name)
+//
+// In a command, %D is a data directory, %F a file, and every other verb a value. All are quoted for
+// a shell, and a []string gives one word for each element. Outside a command, %s also takes a Text.
+func Say(format string, args ...any) Text {
+	var b Builder
+	for {
+		literal, rest, found := strings.Cut(format, "%")
+		b.Literal(literal)
+		end := strings.IndexFunc(rest, func(r rune) bool {
+			return !strings.ContainsRune("+-# .0123456789", r)
+		})
+		if !found || end < 0 {
+			return b.Text()
+		}
+		verb := "%" + rest[:end+1]
+		format = rest[end+1:]
+		if verb == "%%" {
+			b.Literal("%")
+			continue
+		}
+		var arg any
+		if len(args) > 0 {
+			arg, args = args[0], args[1:]
+		}
+		kind := Value
+		switch verb {
+		case "%D":
+			kind, verb = Dir, "%s"
+		case "%F":
+			kind, verb = File, "%s"
+		}
+		switch v := arg.(type) {
+		case Text:
+			b.add(v...)
+		case []string:
+			for i, s := range v {
+				if i > 0 {
+					b.Literal(" ")
+				}
+				b.Value(kind, s)
+			}
+		default:
+			b.Value(kind, fmt.Sprintf(verb, v))
+		}
+	}
+}
+
+// Or divides the alternatives of a Text. In a format, it is always a Part of its own.
+const Or = "; "
+
+// Builder makes a Text out of our own words, in the notation of Say, and values of any origin.
+type Builder struct {
+	text    Text
+	command bool // between backticks
+	args    []Arg
+	open    bool // the last of args may go on
+}
+
+// Literal adds our own words.
+func (b *Builder) Literal(s string) {
+	for i, piece := range strings.Split(s, "`") {
+		if i > 0 {
+			b.backtick()
+		}
+		if b.command {
+			for j, word := range strings.Split(piece, " ") {
+				if b.open = b.open && j == 0; word != "" {
+					b.Value(Literal, word)
+				}
+			}
+			continue
+		}
+		for j, words := range strings.Split(piece, Or) {
+			if j > 0 {
+				b.add(Part{Words: Or})
+			}
+			b.add(Words(words)...)
+		}
+	}
+}
+
+// Value adds a value. It interprets nothing in s.
+func (b *Builder) Value(kind Kind, s string) {
+	switch {
+	case !b.command:
+		b.add(Words(s)...)
+	case b.open:
+		last := &b.args[len(b.args)-1]
+		last.Text, last.Kind = last.Text+s, Value
+	default:
+		b.args, b.open = append(b.args, Arg{s, kind}), true
+	}
+}
+
+func (b *Builder) backtick() {
+	switch {
+	case len(b.args) == 0:
+	case strings.HasPrefix(b.args[0].Text, "-"):
+		b.add(Part{Flags: b.args})
+	default:
+		b.add(Part{Command: b.args})
+	}
+	b.command, b.args, b.open = !b.command, nil, false
+}
+
+// add appends parts, and joins the words of one alternative.
+func (b *Builder) add(parts ...Part) {
+	joins := func(p Part) bool { return p.Words != "" && p.Words != Or }
+	for _, p := range parts {
+		if n := len(b.text) - 1; n >= 0 && joins(p) && joins(b.text[n]) {
+			b.text[n].Words += p.Words
+		} else {
+			b.text = append(b.text, p)
+		}
+	}
+}
+
+// Text returns what has been added.
+func (b *Builder) Text() Text { return b.text }
+
+// Suggests tells whether the text has a command with this name.
+func (t Text) Suggests(name string) bool {
+	return slices.ContainsFunc(t, func(p Part) bool {
+		return len(p.Command) > 0 && p.Command[0].Text == name
+	})
+}
+
+// MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
+func (t Text) MapDirs(to func(dir string) string) Text {
+	mapped := func(args []Arg) []Arg {
+		args = slices.Clone(args)
+		for i, a := range args {
+			if a.Kind == Dir {
+				args[i].Text = to(a.Text)
+			}
+		}
+		return args
+	}
+	out := slices.Clone(t)
+	for i, p := range out {
+		out[i].Command, out[i].Flags = mapped(p.Command), mapped(p.Flags)
+	}
+	return out
+}
+
+// For returns the text without the alternatives that need a flag which the running command lacks.
+// has gets the name of a flag without dashes.
+func (t Text) For(has func(flag string) bool) Text {
+	lacks := func(p Part) bool {
+		return slices.ContainsFunc(p.Flags, func(a Arg) bool {
+			flag, ok := strings.CutPrefix(a.Text, "--")
+			flag, _, _ = strings.Cut(flag, "=")
+			return ok && !has(flag)
+		})
+	}
+	var out Text
+	for len(t) > 0 {
+		n := slices.IndexFunc(t, func(p Part) bool { return p.Words == Or })
+		if n < 0 {
+			n = len(t)
+		}
+		if !slices.ContainsFunc(t[:n], lacks) {
+			if len(out) > 0 {
+				out = append(out, Part{Words: Or})
+			}
+			out = append(out, t[:n]...)
+		}
+		t = t[min(n+1, len(t)):]
+	}
+	return out
+}

@@ -1,0 +1,172 @@
+package console
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// Doc is the result of a command for people, as values. The zero Doc is empty and ready. All
+// formats are those of advice.Say, so they may suggest commands: "To go back: `undo %D`".
+type Doc struct {
+	blocks []block
+}
+
+// A block is one of the types below, or a *Table.
+type block interface{ render(r *renderer) }
+
+type (
+	gap      struct{}
+	verbatim string
+	line     struct {
+		text  advice.Text
+		style style
+	}
+	// item is a field, or an element of a list. Neighbours align their texts.
+	item struct {
+		label string
+		style style
+		text  advice.Text
+	}
+	section struct {
+		title line
+		body  *Doc
+	}
+	// detail is shown only with --verbose, or only without it.
+	detail struct {
+		verbose bool
+		body    *Doc
+	}
+	problems struct {
+		list     []problem.JSON
+		accepted map[string]bool
+	}
+)
+
+// Mark begins an element of a list. It decides the colour, also that of a verdict.
+type Mark string
+
+const (
+	Unmarked Mark = ""
+	Added    Mark = "+"
+	Changed  Mark = "~"
+	Removed  Mark = "-"
+	OK       Mark = "ok"
+	Note     Mark = "note"
+	Warning  Mark = "warning"
+	Failed   Mark = "error"
+)
+
+func (d *Doc) add(b block) { d.blocks = append(d.blocks, b) }
+
+// Title adds the first line of a document, or of a large part of it.
+func (d *Doc) Title(format string, args ...any) {
+	d.Gap()
+	d.add(line{advice.Say(format, args...), bold})
+}
+
+// Section adds a heading after an empty line, and returns the indented part below it. The heading
+// is shown even if that part stays empty.
+func (d *Doc) Section(format string, args ...any) *Doc {
+	d.Gap()
+	s := section{line{advice.Say(format, args...), bold}, new(Doc)}
+	d.add(s)
+	return s.body
+}
+
+// Indent returns an indented part without a heading or an empty line.
+func (d *Doc) Indent() *Doc {
+	s := section{body: new(Doc)}
+	d.add(s)
+	return s.body
+}
+
+// Gap adds an empty line. There is never one at the start, at the end, or after another.
+func (d *Doc) Gap() { d.add(gap{}) }
+
+// Line adds a sentence. It is wrapped between words, but never inside a command.
+func (d *Doc) Line(format string, args ...any) { d.add(line{text: advice.Say(format, args...)}) }
+
+// Verbatim adds lines that are never wrapped, such as a chart or a command of another program.
+func (d *Doc) Verbatim(text string) { d.add(verbatim(text)) }
+
+// Field adds a named value. The values of adjacent fields begin in the same column.
+func (d *Doc) Field(name, format string, args ...any) {
+	d.add(item{label: name, text: advice.Say(format, args...)})
+}
+
+// Item adds an element of a list. The texts of adjacent elements begin in the same column.
+func (d *Doc) Item(m Mark, format string, args ...any) {
+	d.add(item{string(m), markStyles[m], advice.Say(format, args...)})
+}
+
+// Command adds a command on an indented line of its own: d.Command("`undo %D`", dir).
+func (d *Doc) Command(format string, args ...any) { d.Indent().Line(format, args...) }
+
+// Verdict adds the conclusion. The mark gives the colour and is not printed.
+func (d *Doc) Verdict(m Mark, format string, args ...any) {
+	d.add(line{advice.Say(format, args...), bold + markStyles[m]})
+}
+
+// Verbose returns a part that only --verbose and the page show.
+func (d *Doc) Verbose() *Doc { return d.only(true) }
+
+// Brief returns a part that --verbose and the page leave out, such as "12 more".
+func (d *Doc) Brief() *Doc { return d.only(false) }
+
+func (d *Doc) only(verbose bool) *Doc {
+	p := detail{verbose, new(Doc)}
+	d.add(p)
+	return p.body
+}
+
+// Append adds another document.
+func (d *Doc) Append(other *Doc) { d.blocks = append(d.blocks, other.blocks...) }
+
+// Problems adds problems in the order given; see problem.Describe. accepted has the names that
+// --force has accepted. Without --verbose, only the first problems of each name are shown. A next
+// step lacks the alternatives that need a flag which the running command does not have.
+func (d *Doc) Problems(list []problem.JSON, accepted map[string]bool) {
+	d.add(problems{list, accepted})
+}
+
+// Table aligns rows of cells in columns.
+type Table struct {
+	// Limit is the number of rows that are shown without --verbose; 0 shows all.
+	Limit  int
+	header []string
+	rows   [][]string
+	right  map[int]bool
+}
+
+// Table adds a table. It may have no header. A table without rows is not shown.
+func (d *Doc) Table(header ...string) *Table {
+	t := &Table{header: header}
+	d.add(t)
+	return t
+}
+
+// Right aligns these columns, counted from 0, at their right edge.
+func (t *Table) Right(columns ...int) *Table {
+	t.right = map[int]bool{}
+	for _, c := range columns {
+		t.right[c] = true
+	}
+	return t
+}
+
+// Add adds a row.
+func (t *Table) Add(cells ...any) {
+	row := make([]string, len(cells))
+	for i, c := range cells {
+		row[i] = fmt.Sprint(c)
+	}
+	t.rows = append(t.rows, row)
+}
+
+// String returns the table as plain text of any width.
+func (t *Table) String() string { return (&Doc{[]block{t}}).Text(Format{}) }
+
+// String returns the document as a file would get it without --verbose.
+func (d *Doc) String() string { return d.Text(Format{Width: plainWidth}) }

@@ -1,0 +1,36 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
+
+// Escape makes control characters and bytes that are not UTF-8 visible: \x1b, \u009b.
+func Escape(s string) string { return escapeExcept(s, "") }
+
+// escapeExcept is Escape, but keeps the characters of kept. Above the C0 range it uses the
+// notation of JSON, so that a JSON document keeps its meaning.
+func escapeExcept(s, kept string) string {
+	var b strings.Builder
+	done := 0
+	for i := 0; i < len(s); {
+		r, n := utf8.DecodeRuneInString(s[i:])
+		invalid := r == utf8.RuneError && n == 1
+		if invalid || advice.IsControl(r) && !strings.ContainsRune(kept, r) {
+			b.WriteString(s[done:i])
+			if done = i + n; invalid || r < ' ' {
+				fmt.Fprintf(&b, `\x%02x`, s[i])
+			} else {
+				fmt.Fprintf(&b, `\u%04x`, r)
+			}
+		}
+		i += n
+	}
+	if done == 0 {
+		return s
+	}
+	return b.String() + s[done:]
+}

@@ -1,0 +1,271 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// Format says how a Doc becomes text.
+type Format struct {
+	Width    int  // at which sentences are wrapped; 0: never
+	Terminal bool // rows of tables are broken at Width, too
+	Colors   bool
+	Verbose  bool
+	// HasFlag tells whether the running command has a flag; nil: it has all.
+	HasFlag func(name string) bool
+}
+
+// style is a sequence of ANSI attributes.
+type style string
+
+const (
+	bold   style = "\x1b[1m"
+	red    style = "\x1b[31m"
+	green  style = "\x1b[32m"
+	yellow style = "\x1b[33m"
+	cyan   style = "\x1b[36m"
+)
+
+var (
+	markStyles = map[Mark]style{Added: green, OK: green, Changed: yellow, Warning: yellow,
+		Removed: red, Failed: red}
+	severityStyles = map[problem.Severity]style{problem.Warning: bold + yellow,
+		problem.Error: bold + red, problem.Fatal: bold + red}
+)
+
+// problemsShown is the number of problems of one name that are shown without --verbose.
+const problemsShown = 3
+
+type renderer struct {
+	Format
+	out    strings.Builder
+	indent string
+	gap    bool // an empty line is due
+	labels int  // width of the labels in the current list
+}
+
+// Text returns the document as lines. Control characters in its values are escaped.
+func (d *Doc) Text(f Format) string {
+	r := renderer{Format: f}
+	r.doc(d)
+	return r.out.String()
+}
+
+// shown returns the blocks of d that this format shows.
+func (r *renderer) shown(d *Doc) (out []block) {
+	for _, b := range d.blocks {
+		if p, ok := b.(detail); !ok {
+			out = append(out, b)
+		} else if p.verbose == r.Verbose {
+			out = append(out, r.shown(p.body)...)
+		}
+	}
+	return out
+}
+
+func (r *renderer) doc(d *Doc) {
+	blocks := r.shown(d)
+	for i, end := 0, 0; i < len(blocks); i++ {
+		if i >= end {
+			r.labels = 0
+			for end = i; end < len(blocks); end++ {
+				it, ok := blocks[end].(item)
+				if !ok {
+					break
+				}
+				r.labels = max(r.labels, columnsOf(Escape(it.label)))
+			}
+		}
+		blocks[i].render(r)
+	}
+}
+
+func (r *renderer) line(s string) {
+	if r.gap && r.out.Len() > 0 {
+		r.out.WriteByte('\n')
+	}
+	r.gap = false
+	r.out.WriteString(strings.TrimRight(r.indent+s, " ") + "\n")
+}
+
+func (r *renderer) paint(st style, s string) string {
+	if !r.Colors || st == "" || s == "" {
+		return s
+	}
+	return string(st) + s + "\x1b[0m"
+}
+
+func columnsOf(s string) int { return utf8.RuneCountInString(s) }
+
+// flow writes a text after a head of the given width. Further lines are indented by hang.
+func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
+	// A word is what no line break divides. The spaces before it are dropped at a break.
+	type word struct {
+		spaces, width int
+		text          string
+	}
+	words := []word{{}}
+	glue := func(s string, st style) {
+		w := &words[len(words)-1]
+		w.text, w.width = w.text+r.paint(st, s), w.width+columnsOf(s)
+	}
+	for _, p := range t {
+		if p.Words == "" {
+			glue(Escape(p.String()), cyan)
+			continue
+		}
+		for i, s := range strings.Split(Escape(p.Words), " ") {
+			if i > 0 {
+				if words[len(words)-1].text != "" {
+					words = append(words, word{})
+				}
+				words[len(words)-1].spaces++
+			}
+			glue(s, "")
+		}
+	}
+	body := ""
+	for _, w := range words {
+		if body != "" && w.text != "" && r.Width > 0 &&
+			len(r.indent)+width+w.spaces+w.width > r.Width {
+			r.line(head + r.paint(st, body))
+			head, body, width, w.spaces = strings.Repeat(" ", hang), "", hang, 0
+		}
+		body += strings.Repeat(" ", w.spaces) + w.text
+		width += w.spaces + w.width
+	}
+	r.line(head + r.paint(st, body))
+}
+
+func (gap) render(r *renderer)      { r.gap = true }
+func (p detail) render(r *renderer) { r.doc(&Doc{[]block{p}}) }
+func (l line) render(r *renderer)   { r.flow("", 0, 0, l.text, l.style) }
+
+func (v verbatim) render(r *renderer) {
+	for l := range strings.Lines(string(v)) {
+		r.line(Escape(strings.TrimSuffix(l, "\n")))
+	}
+}
+
+func (it item) render(r *renderer) {
+	label, width := Escape(it.label), r.labels
+	if width += 2; r.labels <= 1 {
+		width = 2 // a sign
+	}
+	r.flow(r.paint(it.style, label)+strings.Repeat(" ", width-columnsOf(label)), width, width,
+		it.text, "")
+}
+
+func (s section) render(r *renderer) {
+	if s.title.text != nil {
+		s.title.render(r)
+	}
+	outer := r.indent
+	r.indent += "  "
+	r.doc(s.body)
+	r.indent = outer
+}
+
+func (ps problems) render(r *renderer) {
+	count, hidden := map[string]int{}, []string(nil)
+	for _, p := range ps.list {
+		if count[p.Name]++; count[p.Name] > problemsShown && !r.Verbose {
+			if count[p.Name] == problemsShown+1 {
+				hidden = append(hidden, p.Name)
+			}
+			continue
+		}
+		head, next := " "+p.Name, p.NextStep()
+		if p.Forceable && ps.accepted[p.Name] {
+			head, next = head+", accepted", nil
+		}
+		if p.Where != "" {
+			head += ", " + p.Where
+		}
+		severity := p.Severity.String()
+		painted := r.paint(severityStyles[p.Severity], severity)
+		r.flow(painted, len(severity), 2, advice.Words(head), "")
+		r.flow("  ", 2, 2, advice.Words(p.What), "")
+		r.next(next)
+	}
+	for _, name := range hidden {
+		r.line(fmt.Sprintf("and %d more %s; --verbose lists all", count[name]-problemsShown,
+			Escape(name)))
+	}
+}
+
+// next writes the next step of a problem or an error.
+func (r *renderer) next(t advice.Text) {
+	if r.HasFlag != nil {
+		t = t.For(r.HasFlag)
+	}
+	if len(t) > 0 {
+		const head = "  next: "
+		r.flow(head, len(head), len(head), t, "")
+	}
+}
+
+func (t *Table) render(r *renderer) {
+	rows := t.rows
+	if t.Limit > 0 && len(rows) > t.Limit+1 && !r.Verbose {
+		rows = rows[:t.Limit]
+	}
+	more := len(t.rows) - len(rows)
+	if len(rows) > 0 && t.header != nil {
+		rows = slices.Concat([][]string{t.header}, rows)
+	}
+	var widths []int
+	for _, row := range rows {
+		for i, cell := range row {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			// The last cell of a short row may reach over the other columns.
+			if i < len(row)-1 || t.right[i] || len(row) == len(rows[0]) {
+				widths[i] = max(widths[i], columnsOf(Escape(cell)))
+			}
+		}
+	}
+	// On a terminal, all rows of a table that is too wide break before the same columns.
+	const hang = "    "
+	breaks, at := map[int]bool{}, len(r.indent)
+	for i, w := range widths {
+		if r.Terminal && i > 0 && at+w > r.Width {
+			breaks[i], at = true, len(r.indent+hang)
+		}
+		at += w + 2
+	}
+	for n, row := range rows {
+		var b strings.Builder
+		flush := func() {
+			s := strings.TrimRight(b.String(), " ")
+			if b.Reset(); n == 0 && t.header != nil {
+				s = r.paint(bold, s)
+			}
+			if s != "" {
+				r.line(s)
+			}
+		}
+		for i, cell := range row {
+			if breaks[i] {
+				flush()
+				b.WriteString(hang)
+			}
+			cell = Escape(cell)
+			pad := strings.Repeat(" ", max(widths[i]-columnsOf(cell), 0))
+			if t.right[i] {
+				cell, pad = pad+cell, ""
+			}
+			b.WriteString(cell + pad + "  ")
+		}
+		flush()
+	}
+	if more > 0 {
+		r.line(fmt.Sprintf("and %d more; --verbose lists all", more))
+	}
+}
