@@ -158,42 +158,21 @@ func (pl *planner) examine() {
 	}
 }
 
-// better tells whether copy a is better than copy b. ea and eb are the outcomes of their logs. As
-// in a raft election, the term of the last entry decides, then its index. But a copy with gaps is
-// worse than a whole one, however long its log is: nobody knows which rows it lacks. And a log that
-// contradicts the applied or committed entries of another survivor is worse than other logs: its
-// entries may come from an earlier leader, and may never have been committed.
+// better tells whether replica a is better than replica b, by plan.Rank. ea and eb are the outcomes
+// of their logs.
 func (pl *planner) better(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
 	eb outcome) bool {
-	if x, y := pl.Abandoned(a.StoreID), pl.Abandoned(b.StoreID); x != y {
-		return y
+	rank := func(p *plan.PeerReport, o outcome, forked bool) plan.Rank {
+		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: pl.Abandoned(p.StoreID),
+			Gaps: pl.gaps(p, o) != "", Forked: forked, Contradicted: contradicted(g, p),
+			Term: o.term, Index: o.index, Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
-	if x, y := pl.gaps(a, ea) != "", pl.gaps(b, eb) != ""; x && !y && !outlived(b, a) {
-		return false
-	} else if y && !x && !outlived(a, b) {
-		return true
-	}
-	if c := usedLater(a, b); c != 0 {
-		return c > 0
-	}
-	if x, y := contradicted(g, a), contradicted(g, b); x != y {
-		return y
-	}
-	pa, _ := a.Region.PeerOn(a.StoreID)
-	pb, _ := b.Region.PeerOn(b.StoreID)
-	return cmp.Or(cmp.Compare(ea.term, eb.term), cmp.Compare(ea.index, eb.index),
-		cmp.Compare(plan.Btoi(b.HasSnapshot()), plan.Btoi(a.HasSnapshot())),
-		cmp.Compare(a.Applied, b.Applied), cmp.Compare(rank(pa), rank(pb)),
-		cmp.Compare(pb.ID, pa.ID)) > 0
+	later := usedLater(a, b)
+	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0
 }
 
-func rank(p raftstate.Peer) int {
-	if p.Role == raftstate.Learner {
-		return 0
-	}
-	return 1
-}
-
+// contradicted tells whether the log of p contradicts applied or committed entries of another
+// survivor. Its entries may come from an earlier leader, and may never have been committed.
 func contradicted(g *group, p *plan.PeerReport) bool {
 	end, _ := p.LogEnd()
 	for _, o := range g.peers {

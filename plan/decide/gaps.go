@@ -29,11 +29,7 @@ func (pl *planner) gaps(p *plan.PeerReport, o outcome) string {
 	return ""
 }
 
-// outlived tells whether an earlier repair has continued a region with b, without a: then even a
-// copy with gaps is better than a.
-func outlived(a, b *plan.PeerReport) bool {
-	return a.Region.Epoch.ConfVer+raftstate.EpochMargin <= b.Region.Epoch.ConfVer
-}
+func outlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
 // noteGaps adds the gaps of a kept copy to a loss.
 func (pl *planner) noteGaps(l *plan.Loss, p *plan.PeerReport, o outcome) {

@@ -200,7 +200,7 @@ func (pl *planner) mergedAway(p *plan.PeerReport) bool {
 func (pl *planner) repairedSince(p *plan.PeerReport) bool {
 	return slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && (x.version == madeAnew || x.wentOn ||
+			return x.claim != nil && (x.version == plan.Recreated || x.wentOn ||
 				x.region.Epoch.ConfVer+
 					raftstate.EpochMargin <= p.Region.Epoch.ConfVer)
 		})

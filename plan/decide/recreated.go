@@ -21,8 +21,8 @@ func (pl *planner) laidOver(top, old *claim) bool {
 	if top.child || top.g == old.g || pl.teams.of(int(top.g.at)) == pl.teams.of(int(old.g.at)) {
 		return false
 	}
-	if top.version == madeAnew {
-		return old.version != madeAnew || top.g.id > old.g.id
+	if top.version == plan.Recreated {
+		return old.version != plan.Recreated || top.g.id > old.g.id
 	}
 	// tikv-ctl keeps the range, adds 1 to the version, and resets conf_ver. A split changes the
 	// range and keeps conf_ver. A merge adds at least 2, and leaves a tombstone.

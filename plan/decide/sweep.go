@@ -150,7 +150,7 @@ func (pl *planner) claims() []claim {
 			continue
 		}
 		region, _ := g.outcome.region(g.best, g.outcome.index)
-		version := recovered(region)
+		version := plan.RangeVersion(region)
 		out = pl.claim(out, g, g.best, g.outcome, version)
 		for _, p := range g.peers {
 			if p != g.best && pl.usable(p) &&
@@ -190,18 +190,4 @@ func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, t
 // PD no longer has its region.
 func (pl *planner) isOld(p *plan.PeerReport) bool {
 	return pl.Abandoned(p.StoreID) || pl.DeletedInPD(p.RegionID)
-}
-
-// madeAnew is the version that recovered returns for a region that a recovery created.
-const madeAnew = ^uint64(0)
-
-// recovered returns the version of a region, or madeAnew if a recovery created the region. Every
-// split and merge raises the version, so the only normal region with version 1 is the first one of
-// a cluster, which has the whole key space. A recovery creates other regions with version 1 for
-// keys that no store had. They are newer than copies that come back later; but see uncover.
-func recovered(r *raftstate.Region) uint64 {
-	if r.Epoch.Version <= 1 && len(r.StartKey)+len(r.EndKey) > 0 {
-		return madeAnew
-	}
-	return r.Epoch.Version
 }

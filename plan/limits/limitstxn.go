@@ -121,23 +121,23 @@ func (e *limitsEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	return e.commitOf(start)
 }
 
-// home returns the store that has applied most of the region of a key, and the id of this region;
-// -1: no store holds the key. After a split or a merge, a store that is behind still has the old
-// region: then the region with the larger version counts.
+// home returns the store with the best replica of a key, by the entries that it has applied, and
+// the id of its region; -1: no store holds the key.
 func (e *limitsEvidence) home(user []byte) (int, uint64) {
-	at, region := -1, raftstate.Region{}
-	var applied uint64
+	var replicas []plan.Rank
+	var stores []int
 	for i := range e.stores {
-		r, a, ok := e.stores[i].View.Holder(user)
-		if !ok {
-			continue
-		}
-		if at < 0 || r.ID == region.ID && a > applied || r.ID != region.ID &&
-			r.Epoch.Version > region.Epoch.Version {
-			at, region, applied = i, r, a
+		if r, applied, ok := e.stores[i].View.Holder(user); ok {
+			replicas = append(replicas, plan.Rank{StoreID: e.stores[i].StoreID, Region: &r,
+				Index: applied})
+			stores = append(stores, i)
 		}
 	}
-	return at, region.ID
+	if len(replicas) == 0 {
+		return -1, 0
+	}
+	best := plan.BestFirst(replicas)[0]
+	return stores[best], replicas[best].Region.ID
 }
 
 func (e *limitsEvidence) Here(user []byte) bool {

@@ -1,0 +1,144 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Rank holds all that decides which replica is the best. The planner, inspect --limits and the
+// commands that read rows use this one ranking. A caller leaves out the facts that it does not
+// know.
+type Rank struct {
+	StoreID uint64
+	// Region is the descriptor of the replica. For RankSpans, it must be the one at Index.
+	Region *raftstate.Region
+	// Abandoned: an earlier repair has counted the store as failed.
+	Abandoned bool
+	// Gaps: records that the replica has applied are missing.
+	Gaps bool
+	// Forked: the replica's log has forked from that of the other, and clients used the other last.
+	Forked bool
+	// Contradicted: the replica's log contradicts committed entries of another replica.
+	Contradicted bool
+	// Term and Index name the last log entry whose writes the replica has or can apply.
+	Term, Index uint64
+	// Snapshot: the replica has yet to apply a snapshot.
+	Snapshot bool
+	Applied  uint64
+}
+
+// Compare orders two replicas of one region. The result is positive if a is better.
+//
+// As in a raft election, the term of the last entry decides, then its index. But a replica with
+// gaps is worse than an intact one, however long its log is: nobody knows which rows it lacks.
+// Replicas on different stores are never equal, so the order of the stores cannot matter.
+func (a Rank) Compare(b Rank) int {
+	x, _ := a.Region.PeerOn(a.StoreID)
+	y, _ := b.Region.PeerOn(b.StoreID)
+	return cmp.Or(
+		without(a.Abandoned, b.Abandoned),
+		without(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps && !Outlived(a.Region, b.Region)),
+		without(a.Forked, b.Forked),
+		without(a.Contradicted, b.Contradicted),
+		cmp.Compare(a.Term, b.Term),
+		cmp.Compare(a.Index, b.Index),
+		without(a.Snapshot, b.Snapshot),
+		cmp.Compare(a.Applied, b.Applied),
+		without(x.Role == raftstate.Learner, y.Role == raftstate.Learner),
+		cmp.Compare(y.ID, x.ID),
+		cmp.Compare(b.StoreID, a.StoreID))
+}
+
+// without prefers the replica that does not have a flaw.
+func without(a, b bool) int { return Btoi(b) - Btoi(a) }
+
+// Outlived tells whether an earlier repair has continued a region as b, without the replica that
+// has a. Then even a replica with gaps is better than that one.
+func Outlived(a, b *raftstate.Region) bool {
+	return a.Epoch.ConfVer+raftstate.EpochMargin <= b.Epoch.ConfVer
+}
+
+// Recreated is the RangeVersion of a region that a recovery has created.
+const Recreated = math.MaxUint64
+
+// RangeVersion orders regions that have the same keys: the higher one is newer.
+//
+// Every split and merge raises the version, so the only normal region with version 1 is the first
+// one of a cluster, which has the whole key space. A recovery creates other regions with version 1
+// for keys that no store had. They are newer than replicas that come back later.
+func RangeVersion(r *raftstate.Region) uint64 {
+	if r.Epoch.Version <= 1 && len(r.StartKey)+len(r.EndKey) > 0 {
+		return Recreated
+	}
+	return r.Epoch.Version
+}
+
+// RankedSpan is a part of the key space in which no region begins or ends.
+type RankedSpan struct {
+	Span
+	// Replicas are the indexes of the replicas that have these keys, the best one first.
+	Replicas []int
+}
+
+// RankSpans divides the whole key space at the borders of the replicas, and ranks the replicas of
+// each part. If regions overlap, the one whose best replica has the higher RangeVersion comes
+// first. The result does not depend on the order of the replicas.
+func RankSpans(replicas []Rank) []RankedSpan {
+	borders := []raftstate.Key{nil}
+	for _, r := range replicas {
+		borders = append(borders, r.Region.StartKey, r.Region.EndKey)
+	}
+	compare := func(a, b raftstate.Key) int { return bytes.Compare(a, b) }
+	slices.SortFunc(borders, compare)
+	borders = slices.CompactFunc(borders, func(a, b raftstate.Key) bool { return compare(a, b) == 0 })
+	out := make([]RankedSpan, len(borders))
+	for i := 1; i < len(borders); i++ {
+		out[i-1].End, out[i].Start = borders[i], borders[i]
+	}
+	for _, i := range BestFirst(replicas) {
+		r := replicas[i].Region
+		at, _ := slices.BinarySearchFunc(borders, r.StartKey, compare)
+		for ; at < len(out) && StartBeforeEnd(borders[at], r.EndKey); at++ {
+			out[at].Replicas = append(out[at].Replicas, i)
+		}
+	}
+	return out
+}
+
+// BestFirst returns the indexes of replicas of any regions. Of those that have a key, the best one
+// comes first.
+func BestFirst(replicas []Rank) []int {
+	order := make([]int, len(replicas))
+	for i := range order {
+		order[i] = i
+	}
+	// Outlived is not transitive, so the ranking starts from a fixed order.
+	slices.SortFunc(order, func(i, j int) int {
+		a, b := replicas[i], replicas[j]
+		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID))
+	})
+	slices.SortStableFunc(order, func(i, j int) int {
+		a, b := replicas[i], replicas[j]
+		if a.Region.ID != b.Region.ID {
+			return cmp.Compare(a.Region.ID, b.Region.ID)
+		}
+		return b.Compare(a)
+	})
+	// No replica counts as newer than a better one of its region.
+	version := make([]uint64, len(replicas))
+	for n, i := range order {
+		version[i] = RangeVersion(replicas[i].Region)
+		if n > 0 && replicas[order[n-1]].Region.ID == replicas[i].Region.ID {
+			version[i] = min(version[i], version[order[n-1]])
+		}
+	}
+	slices.SortStableFunc(order, func(i, j int) int {
+		return cmp.Or(without(replicas[j].Abandoned, replicas[i].Abandoned),
+			cmp.Compare(version[j], version[i]))
+	})
+	return order
+}
