@@ -79,7 +79,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 				err = a.read(ctx, ro)
 			}
 			if err == nil && a.part.Rewind {
-				err = a.loss()
+				a.loss()
 			}
 			problem.Sort(a.Problems)
 			a.Result.Problems = problem.Describe(a.Problems)

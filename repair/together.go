@@ -295,7 +295,7 @@ func (t *together) limits(ctx context.Context) (*limits.Limits, error) {
 // leaveUnchanged takes the stores out of the plan that are at T already.
 func (t *together) leaveUnchanged() {
 	for _, a := range t.parts {
-		if p := a.Result.preview; p != nil && p.unchanged {
+		if p := a.Result.preview; p != nil && p.Unchanged {
 			a.Change, a.part.Rewind = nil, false
 		}
 	}

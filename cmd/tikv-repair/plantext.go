@@ -49,6 +49,10 @@ func planText(p *plan.Plan, width int) string {
 	if p.ToTS != 0 {
 		line("back to", "%s (%s)", p.ToTS, p.ToTime)
 	}
+	if p.ToTS != 0 && p.KnowsSafePoint() {
+		line("safe point", "%s",
+			strings.TrimSuffix(p.SafePoint.String()+", "+p.SafePointSource, ", "))
+	}
 	if c := p.Consistency; p.Consistent && p.ToTS != 0 {
 		line("", "the newest time at which all regions are complete; that deletes %s",
 			consistent.Price(c))

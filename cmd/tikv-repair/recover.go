@@ -58,7 +58,7 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 			a.Show(storeText(r, forced, a.Width()))
 		}
 		if l := s.Loss; l != nil {
-			a.Page.Loss(l.Tables, l.Times)
+			a.Page.Loss(l.Logical.Tables, l.Logical.Times.Buckets(240))
 			a.Page.Problems(l.Listed)
 			a.Show(lossText(l, len(s.Stores), forced))
 		}
@@ -67,7 +67,7 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 		to.Confirm = func(s *repair.Summary) (bool, error) {
 			question := "Change these stores?"
 			if l := s.Loss; l != nil {
-				question = lossQuestion(l.Versions, l.Rows, s.Plan.ToTS, l.Newest)
+				question = lossQuestion(l.Logical.Versions, l.Logical.Rows, s.Plan.ToTS, l.Newest)
 			}
 			return a.Ask(question, false)
 		}

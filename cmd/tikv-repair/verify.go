@@ -92,7 +92,7 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 	}
 	a.FailWith(err)
 	next := "tikv-repair reset --to-ts " + t.String() + " " + dir
-	for _, p := range before {
+	if p := before; p != nil {
 		fs = append(fs, verify.Violation{Truth: p.Name(), What: problem.What(p)})
 		next = problem.Next(p)
 	}

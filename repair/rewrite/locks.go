@@ -15,19 +15,22 @@ import (
 // LockEdit holds the records that resolve the locks of a store. They are in spools, because there
 // can be millions of locks.
 type LockEdit struct {
-	Removed, Committed, Rows int64 // Rows: deleted default-CF rows
-	Lines                    []LockLine
-	at                       map[LockLine]int
-	spools                   map[string]*rocks.Spool
-	spill                    rocks.Spill
-	last                     []byte // the last key that was added to the lock column family
+	Rows   int64 // deleted default-CF rows
+	counts tallies
+	Lines  []LockLine
+	at     map[LockLine]int
+	spools map[string]*rocks.Spool
+	spill  rocks.Spill
+	last   []byte // the last key that was added to the lock column family
 }
 
 // maxLockLines is the maximum number of reasons that a preview lists.
 const maxLockLines = 1000
 
-func newLockEdit(s *scan.Store) *LockEdit {
-	e := &LockEdit{at: map[LockLine]int{}, spools: map[string]*rocks.Spool{}, spill: s.Spill()}
+func (w *Rewriter) newLockEdit() *LockEdit {
+	s := w.store
+	e := &LockEdit{at: map[LockLine]int{}, spools: map[string]*rocks.Spool{}, spill: s.Spill(),
+		counts: tallies{spans: w.o.Served}}
 	for _, cf := range []string{scan.CFLock, scan.CFWrite, scan.CFDefault} {
 		e.spools[cf] = rocks.NewSpool(s.FS, e.spill, "locks-"+cf)
 	}
@@ -44,7 +47,8 @@ type LockLine struct {
 // DecideLocks decides every lock and adds the resulting records to the effect. If the transaction
 // of a lock committed at or before T, its value must exist.
 func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
-	e.Locks = newLockEdit(w.store)
+	e.Locks = w.newLockEdit()
+	defer e.Locks.counts.addTo(e)
 	values := newValues(w.store, []byte{'z' + 1}, &e.Unreadable)
 	ps, err := w.store.DecideLocks(w.o.T, func(d txn.LockDecision) error {
 		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.o.Values {
@@ -60,7 +64,8 @@ func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
 // DecideLocksBy is DecideLocks with verdicts from the evidence of all stores. It looks up no
 // values.
 func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]problem.Problem, error) {
-	e.Locks = newLockEdit(w.store)
+	e.Locks = w.newLockEdit()
+	defer e.Locks.counts.addTo(e)
 	return w.store.DecideLocksBy(w.o.T, verdicts, e.Locks.add)
 }
 
@@ -77,18 +82,19 @@ func (e *LockEdit) add(d txn.LockDecision) error {
 			return err
 		}
 	}
+	t := e.counts.of(e.last)
 	switch {
 	case d.Act == txn.Commit:
-		e.Committed++
+		t.LocksCommitted++
 		return e.record(scan.CFWrite, ikey.Key{User: mvcc.DataKey(d.UserKey, d.CommitTS),
 			Kind: ikey.KindPut}, d.Record().Append(nil))
 	case ownsDefaultRow(d):
 		e.Rows++
-		e.Removed++
+		t.LocksRemoved++
 		return e.record(scan.CFDefault, ikey.Key{User: mvcc.DataKey(d.UserKey, d.Lock.StartTS),
 			Kind: ikey.KindDelete}, nil)
 	}
-	e.Removed++
+	t.LocksRemoved++
 	return nil
 }
 

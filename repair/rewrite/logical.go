@@ -48,7 +48,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (*Effect, error) {
 	g.SetLimit(w.passes())
 	for i, sh := range shards {
 		g.Go(func() error {
-			p := &pass{w: w, e: NewEffect(), ctx: ctx}
+			p := &pass{w: w, e: NewEffect(), ctx: ctx, counts: tallies{spans: w.o.Served}}
 			p.e.writeRecords = rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", i))
 			p.e.defaultRecords = rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", i))
 			parts[i] = p.e
@@ -71,6 +71,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (*Effect, error) {
 	}
 	if len(w.settled) > 0 {
 		total.addSettled(w.settledRows)
+		total.Served.addSettled(w.settledServed)
 	}
 	w.changed, w.gcFenced = total.changed, total.gcFenced
 	return total, nil
@@ -82,6 +83,8 @@ type pass struct {
 	e   *Effect
 	ctx context.Context
 	in  *rocks.Pass
+
+	counts tallies
 
 	row         []byte         // prefix of the current row
 	rewind      mvcc.RowRewind // of the current row
@@ -110,6 +113,7 @@ func (p *pass) run(lower, upper []byte) (err error) {
 	defer func() {
 		err = cmp.Or(err, p.in.Close(), p.values.close())
 		p.meter()
+		p.counts.addTo(p.e)
 		p.e.bytesRead = p.read
 		p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
 	}()
@@ -165,14 +169,15 @@ func (p *pass) begin(prefix []byte) {
 // count counts a row that readers find today, at T, or at both times. It looks up the value at T if
 // the rewind changes the row, or if all rows are read.
 func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
+	t := p.counts.of(row)
 	if now.Found {
-		p.e.RowsNow++
+		t.RowsNow++
 	}
-	p.e.Below = p.e.Below || then.Ended
+	t.Below = t.Below || then.Ended
 	if !then.Found {
 		return nil
 	}
-	p.e.RowsAtT++
+	t.RowsAtT++
 	if then.Start == 0 || p.values == nil || !changed && !p.in.Whole() {
 		return nil
 	}
@@ -438,15 +443,16 @@ func (p *pass) countRemoved(u, value []byte) error {
 	if err != nil {
 		return err
 	}
+	t := p.counts.of(p.row)
 	if p.table == nil {
-		p.table = p.e.table(p.names.of(p.row))
+		p.table = t.table(p.names.of(p.row))
 	}
 	ts := mvcc.KeyTS(u)
 	p.rewind.See(ts, d)
-	p.e.countRemoved(ts, int64(len(u)+len(value)), p.table)
+	t.countRemoved(ts, int64(len(u)+len(value)), p.table)
 	if d.Type == mvcc.WritePut || d.Type == mvcc.WriteDelete {
 		if !p.removedData {
-			p.e.RowsChanged++
+			t.RowsChanged++
 			p.table.Rows++
 		}
 		p.removedData = true

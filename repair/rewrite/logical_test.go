@@ -290,6 +290,7 @@ func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
 	if e := p.in.Close(); err == nil {
 		err = e
 	}
+	p.counts.addTo(p.e)
 	p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
 	return p.e, err
 }
@@ -323,7 +324,7 @@ func told(t *testing.T, fs base.FS, e *Effect) map[string]any {
 	}
 	tables := map[string]TableLoss{}
 	for n, l := range e.Tables {
-		tables[n] = *l
+		tables[n] = TableLoss{Name: l.Name, Versions: l.Versions, Rows: l.Rows, Bytes: l.Bytes}
 	}
 	return map[string]any{
 		"versions": e.VersionsRemoved, "rows": e.RowsChanged, "bytes": e.BytesRemoved,

@@ -11,9 +11,8 @@ import (
 )
 
 // RowLoss returns a problem if a rewind to t leaves no rows, or less than half of them.
-func RowLoss(e *Effect, store uint64, t, newest mvcc.TS) []problem.Problem {
-	l := problem.RowLoss{Store: store, T: t, Newest: newest, Rows: e.RowsNow,
-		Left: e.RowsAtT + e.Locks.Committed}
+func RowLoss(e *Tally, store uint64, t, newest mvcc.TS) []problem.Problem {
+	l := problem.RowLoss{Store: store, T: t, Newest: newest, Rows: e.RowsNow, Left: e.RowsLeft()}
 	if !e.Below {
 		l.First = e.Oldest
 	}

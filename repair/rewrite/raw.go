@@ -18,6 +18,8 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 		return err
 	}
 	defer v.Close()
+	counts := tallies{spans: w.o.Served}
+	defer counts.addTo(e)
 	n := 0
 	var row []byte // prefix of the row that was counted last
 	atT := false   // this row has an entry at or below T
@@ -29,24 +31,25 @@ func (w *Rewriter) rawPass(ctx context.Context, e *Effect) error {
 		if !raw {
 			continue
 		}
+		t := counts.of(v.User())
 		if key := v.User()[:len(v.User())-8]; !bytes.Equal(key, row) {
 			row, atT = append(row[:0], key...), false
-			e.RowsNow++
+			t.RowsNow++
 		}
 		if ts <= w.o.T {
 			if !atT {
-				atT, e.Below = true, true
-				e.RowsAtT++
+				atT, t.Below = true, true
+				t.RowsAtT++
 			}
 			continue
 		}
-		e.RawRemoved++
+		t.RawRemoved++
 		size := int64(len(v.User()))
 		if v.Kind() == ikey.KindPut {
 			size += int64(len(v.Value()))
 		}
-		e.countRemoved(ts, size, e.table("raw entries"))
-		e.VersionsRemoved-- // countRemoved has counted the entry, which RawRemoved counts already
+		t.countRemoved(ts, size, t.table("raw entries", 0))
+		t.VersionsRemoved-- // countRemoved has counted the entry, which RawRemoved counts already
 	}
 	return v.Err()
 }

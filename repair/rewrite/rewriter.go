@@ -16,12 +16,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Options of a Rewriter.
 type Options struct {
 	T mvcc.TS
+	// Served are the keys that Effect.Served counts, as plan.Union returns them.
+	Served []plan.Span
 	// Values makes Read look up the value of every row that a reader finds at T.
 	//
 	// In a store with settled tables, these are the rows that the rewind changes.
@@ -62,9 +65,10 @@ type Rewriter struct {
 	changed map[uint64]bool
 	// gcFenced are the candidates with a gc_fence above T on a record that is kept.
 	gcFenced map[uint64]bool
-	// settled are the write-CF tables that Read leaves out; settledRows estimates their rows.
-	settled     map[uint64]bool
-	settledRows int64
+	// settled are the write-CF tables that Read leaves out; settledRows estimates their rows, and
+	// settledServed those in Options.Served.
+	settled                    map[uint64]bool
+	settledRows, settledServed int64
 
 	rawV2   bool
 	staleTS bool // new tables get the stale-version properties

@@ -1,11 +1,14 @@
 package rewrite
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -76,10 +79,38 @@ func (w *Rewriter) settle() error {
 		tables = append(tables, table{f.Number, f.Level, bounds.Of(f.Number)})
 	}
 	w.settled = settled(tables, w.o.T)
-	w.settledRows = rowsOf(slices.DeleteFunc(tables, func(f table) bool {
-		return !w.settled[f.number]
-	}))
+	var all, served []table
+	share := w.servedShare()
+	for i, f := range db.CF(scan.CFWrite).Files() {
+		if t := tables[i]; w.settled[t.number] {
+			all = append(all, t)
+			t.Rows = int64(float64(t.Rows) * share(f.Smallest.User, f.Largest.User))
+			served = append(served, t)
+		}
+	}
+	w.settledRows, w.settledServed = rowsOf(all), rowsOf(served)
 	return nil
+}
+
+// servedShare returns a function that estimates which part of an SST's rows is in Options.Served,
+// from the regions between its first and its last key.
+func (w *Rewriter) servedShare() func(first, last []byte) float64 {
+	var starts [][]byte // of the regions, as data keys
+	served := []int{0}  // served[i] counts the served regions among the first i
+	for i, r := range w.store.LiveRegions() {
+		start := r.State.Region.StartKey
+		starts = append(starts, append([]byte{'z'}, start...))
+		served = append(served, served[i]+plan.Btoi(plan.HasKey(w.o.Served, start)))
+	}
+	upTo := func(key []byte) int {
+		return sort.Search(len(starts), func(i int) bool {
+			return bytes.Compare(starts[i], key) > 0
+		})
+	}
+	return func(first, last []byte) float64 {
+		from, to := max(upTo(first)-1, 0), upTo(last)
+		return float64(served[to]-served[from]) / float64(max(to-from, 1))
+	}
 }
 
 // rowsOf estimates how many rows tables hold together. The tables of a level below 0 have no row in
@@ -99,13 +130,13 @@ func rowsOf(tables []table) (rows int64) {
 
 // addSettled adds the rows of the settled tables to those that the logical pass has counted. The
 // pass has seen each row that the rewind changes, so that only the rows that stay are estimated.
-func (e *Effect) addSettled(rows int64) {
-	if more := rows - e.RowsAtT; more > 0 {
-		e.RowsNow += more
-		e.RowsAtT += more
+func (t *Tally) addSettled(rows int64) {
+	if more := rows - t.RowsAtT; more > 0 {
+		t.RowsNow += more
+		t.RowsAtT += more
 	}
-	e.Below = e.Below || rows > 0
-	e.Estimated = true
+	t.Below = t.Below || rows > 0
+	t.Estimated = true
 }
 
 // isSettled tells whether the logical pass leaves a table out.

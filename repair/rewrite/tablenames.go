@@ -11,22 +11,26 @@ import (
 type tableNames struct {
 	start []byte // rows whose keys have this prefix are in the table; empty: not in a table
 	name  string
+	id    int64
 }
 
-// of names the table of a row, or another part of the key space.
-func (t *tableNames) of(prefix []byte) string {
+// of names the table of a row, or another part of the key space. It returns the name and
+// the ID of a TableLoss.
+func (t *tableNames) of(prefix []byte) (string, int64) {
 	n := tableStart(prefix)
 	if n > 0 && bytes.Equal(prefix[:n], t.start) {
-		return t.name
+		return t.name, t.id
 	}
 	t.start = append(t.start[:0], prefix[:n]...)
 	user, err := mvcc.UserKey(prefix)
-	if err != nil {
-		t.name = "undecodable keys"
-	} else {
-		t.name = mvcc.DescribeUserKey(user).Space()
+	t.name, t.id = "undecodable keys", 0
+	if err == nil {
+		k := mvcc.DescribeUserKey(user)
+		if t.name = k.Space(); k.KeyspaceID == nil {
+			t.id = k.TableID
+		}
 	}
-	return t.name
+	return t.name, t.id
 }
 
 // tableStart returns the length of the prefix of an encoded key up to the end of the table id; 0 if

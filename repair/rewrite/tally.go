@@ -1,0 +1,123 @@
+package rewrite
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Tally counts what a rewind deletes and leaves in some keys. It is plain data, and the tallies of
+// different keys add up.
+type Tally struct {
+	VersionsRemoved int64
+	RowsChanged     int64   // user keys with a removed Put or Delete
+	BytesRemoved    int64   // keys and values of the removed write records
+	RawRemoved      int64   // API V2 raw entries
+	RowsNow         int64   // rows that a reader finds today
+	RowsAtT         int64   // rows that a reader finds at T, without LocksCommitted
+	Estimated       bool    // RowsNow and RowsAtT include an estimate; their difference is exact
+	Below           bool    // some row has a version at or below T
+	Oldest, Newest  mvcc.TS // of the removed versions; 0 without any
+	LocksCommitted  int64
+	LocksRemoved    int64
+	Tables          map[string]*TableLoss
+	Histogram       Histogram
+}
+
+// TableLoss counts the versions that a rewind deletes in one table, or in another part of the key
+// space.
+type TableLoss struct {
+	Name     string `json:"name"`
+	ID       int64  `json:"table_id,omitempty"` // 0: no table, or one in a keyspace
+	Versions int64  `json:"versions"`
+	Rows     int64  `json:"rows"`
+	Bytes    int64  `json:"bytes"`
+}
+
+// Add adds the numbers of o.
+func (t *Tally) Add(o *Tally) {
+	t.VersionsRemoved += o.VersionsRemoved
+	t.RowsChanged += o.RowsChanged
+	t.BytesRemoved += o.BytesRemoved
+	t.RawRemoved += o.RawRemoved
+	t.RowsNow += o.RowsNow
+	t.RowsAtT += o.RowsAtT
+	t.LocksCommitted += o.LocksCommitted
+	t.LocksRemoved += o.LocksRemoved
+	t.Estimated = t.Estimated || o.Estimated
+	t.Below = t.Below || o.Below
+	if o.Oldest != 0 && (t.Oldest == 0 || o.Oldest < t.Oldest) {
+		t.Oldest = o.Oldest
+	}
+	t.Newest = max(t.Newest, o.Newest)
+	for _, from := range o.Tables {
+		to := t.table(from.Name, from.ID)
+		to.Versions += from.Versions
+		to.Rows += from.Rows
+		to.Bytes += from.Bytes
+	}
+	t.Histogram.merge(o.Histogram)
+}
+
+// RowsLeft counts the rows that a reader finds after the rewind.
+func (t *Tally) RowsLeft() int64 { return t.RowsAtT + t.LocksCommitted }
+
+func (t *Tally) table(name string, id int64) *TableLoss {
+	if t.Tables == nil {
+		t.Tables = map[string]*TableLoss{}
+	}
+	if t.Tables[name] == nil {
+		t.Tables[name] = &TableLoss{Name: name, ID: id}
+	}
+	return t.Tables[name]
+}
+
+// countRemoved counts one version that the rewind deletes.
+func (t *Tally) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
+	t.VersionsRemoved++
+	t.BytesRemoved += size
+	table.Versions++
+	table.Bytes += size
+	if t.Oldest == 0 || ts < t.Oldest {
+		t.Oldest = ts
+	}
+	t.Newest = max(t.Newest, ts)
+	t.Histogram.add(ts, 1)
+}
+
+// TableLosses lists the tables that lose versions, the largest loss first.
+func (t *Tally) TableLosses() []*TableLoss {
+	out := slices.AppendSeq(make([]*TableLoss, 0, len(t.Tables)), maps.Values(t.Tables))
+	slices.SortFunc(out, func(a, b *TableLoss) int {
+		return cmp.Or(cmp.Compare(b.Versions, a.Versions), cmp.Compare(a.Name, b.Name))
+	})
+	return out
+}
+
+// tallies splits the counts of a pass into those of Options.Served and the others.
+type tallies struct {
+	spans        []plan.Span // those that do not end before the last key
+	served, rest Tally
+}
+
+// of returns the tally of a data key. Keys must ascend.
+func (s *tallies) of(key []byte) *Tally {
+	for len(s.spans) > 0 && !plan.StartBeforeEnd(key[1:], s.spans[0].End) {
+		s.spans = s.spans[1:]
+	}
+	if len(s.spans) > 0 && bytes.Compare(s.spans[0].Start, key[1:]) <= 0 {
+		return &s.served
+	}
+	return &s.rest
+}
+
+// addTo adds the counts to an effect.
+func (s *tallies) addTo(e *Effect) {
+	e.Served.Add(&s.served)
+	e.Add(&s.served)
+	e.Add(&s.rest)
+}
