@@ -340,16 +340,13 @@ func commits(t *testing.T, s *scan.Store) map[mvcc.TS]mvcc.TS {
 func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	committed map[mvcc.TS]mvcc.TS) (torn, incomplete int) {
 	t.Helper()
-	v, err := openView(s)
+	survey, err := Local{s}.Survey(t.Context(), SurveyRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer v.ev.Close()
-	one, err := v.gather(context.Background(), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	hide := behind{v, region, since}
+	q := newInquiry([]Source{Local{s}}, Options{})
+	one := q.store(0, survey)
+	hide := behind{one.View, region, since}
 	one.View = hide
 	one.Locks = slices.DeleteFunc(one.Locks, func(l txn.LockAt) bool {
 		return hide.hides(l.UserKey, l.Lock.StartTS)
@@ -377,7 +374,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	for _, l := range one.Logged {
 		names(l.Lock)
 	}
-	l, err := limits.Find(limits.Input{Stores: []limits.Store{*one}})
+	l, err := q.find(t.Context(), limits.Input{Stores: []limits.Store{one}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -489,13 +486,12 @@ func TestNewestLogged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer v.ev.Close()
 	for _, r := range s.LiveRegions() {
 		d := v.numbers[r.ID]
 		if d.Applied <= d.Truncated.Index {
 			continue
 		}
-		newest, whole, err := v.NewestLogged(r.ID, d.Truncated.Index, d.Applied)
+		newest, whole, err := newestLogged(s, LogRange{r.ID, d.Truncated.Index, d.Applied})
 		want := mvcc.TS(0)
 		e2 := s.Raft.Entries(r.ID, d.Truncated.Index+1, d.Applied+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
@@ -510,7 +506,7 @@ func TestNewestLogged(t *testing.T) {
 		if err != nil || e2 != nil || !whole || newest != want {
 			t.Errorf("region %d: %s, want %s, whole %v, %v, %v", r.ID, newest, want, whole, err, e2)
 		}
-		if _, whole, err := v.NewestLogged(r.ID, 0, d.Applied); err != nil || whole {
+		if _, whole, err := newestLogged(s, LogRange{r.ID, 0, d.Applied}); err != nil || whole {
 			t.Errorf("region %d: the log begins at %d, and all before is said to be there (%v)",
 				r.ID, d.Truncated.Index, err)
 		}

@@ -64,7 +64,7 @@ func (g *logged) locks() []limits.LoggedLock {
 
 // readLog reads the raft log of one region. It collects all prewrites, and the commits and
 // rollbacks of unapplied entries. newest is the largest commit_ts in unapplied entries.
-func (v *view) readLog(region uint64, out *limits.Store) (newest mvcc.TS, err error) {
+func (v *view) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
 	d := v.numbers[region]
 	opaque := 0
 	var unapplied raftstate.Facts
@@ -84,7 +84,7 @@ func (v *view) readLog(region uint64, out *limits.Store) (newest mvcc.TS, err er
 			case q.CF == scan.CFLock:
 				v.prewrite(q, e.Index <= d.Applied)
 			case q.CF == scan.CFWrite && e.Index > d.Applied:
-				pending(q, out.Pending)
+				out.Pending = appendPending(out.Pending, q)
 			}
 		}
 		return nil
@@ -118,46 +118,38 @@ func (v *view) prewrite(q *raftstate.Request, applied bool) {
 		if l.Pessimistic() {
 			continue
 		}
-		keep := mvcc.Lock{Type: l.Type, Primary: bytes.Clone(l.Primary), StartTS: l.StartTS,
-			ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS,
-			AsyncCommit: l.AsyncCommit, HasShortValue: l.HasShortValue}
-		for _, k := range l.Secondaries {
-			keep.Secondaries = append(keep.Secondaries, bytes.Clone(k))
-		}
-		v.logged.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: keep, Applied: applied})
+		v.logged.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: withoutValue(l),
+			Applied: applied})
 	}
 }
 
-// pending records the commit or rollback that an unapplied put would add.
-func pending(q *raftstate.Request, to map[limits.KeyStart]limits.PendingWrite) {
+// appendPending appends the commit or rollback that an unapplied put would add.
+func appendPending(to []Pending, q *raftstate.Request) []Pending {
 	user, end, err := mvcc.DecodeBytes(q.Key)
 	if err != nil || len(end) != 8 {
-		return
+		return to
 	}
-	ts := mvcc.KeyTS(end)
+	user, ts := bytes.Clone(user), mvcc.KeyTS(end)
 	w, err := mvcc.ParseWrite(q.Value)
 	switch {
 	case err != nil:
+		return to
 	case w.Type == mvcc.WriteRollback:
-		to[limits.KeyStart{User: string(user), Start: w.StartTS}] = limits.PendingWrite{}
-	default:
-		to[limits.KeyStart{User: string(user), Start: w.StartTS}] = limits.PendingWrite{
-			CommitTS: ts,
-			Type:     w.Type}
-		if w.OverlappedRollback {
-			to[limits.KeyStart{User: string(user), Start: ts}] = limits.PendingWrite{}
-		}
+		return append(to, Pending{TxnKey: TxnKey{user, w.StartTS}})
+	case w.OverlappedRollback:
+		to = append(to, Pending{TxnKey: TxnKey{user, ts}})
 	}
+	return append(to,
+		Pending{TxnKey{user, w.StartTS}, limits.PendingWrite{CommitTS: ts, Type: w.Type}})
 }
 
-// NewestLogged implements limits.View. It returns the largest commit_ts in the log entries (from,
-// to]. whole is false if entries are missing or do not decode, or if an entry ingests a file, which
-// may hold any commit.
-func (v *view) NewestLogged(region, from, to uint64) (newest mvcc.TS, whole bool, err error) {
+// newestLogged returns the largest commit_ts in a range of log entries. whole is false if entries
+// are missing or do not decode, or if an entry ingests a file, which may hold any commit.
+func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, whole bool, err error) {
 	var f raftstate.Facts
 	whole = true
-	next := from + 1
-	err = v.s.Raft.Entries(region, from+1, to+1, func(e raftstate.Entry) error {
+	next := r.From + 1
+	err = s.Raft.Entries(r.Region, r.From+1, r.To+1, func(e raftstate.Entry) error {
 		if e.Index != next {
 			whole = false
 		}
@@ -173,5 +165,5 @@ func (v *view) NewestLogged(region, from, to uint64) (newest mvcc.TS, whole bool
 	if errors.Is(err, base.ErrCorrupt) {
 		return f.Writes.MaxCommitTS, false, nil
 	}
-	return f.Writes.MaxCommitTS, whole && f.Writes.Ingests == 0 && next == to+1, err
+	return f.Writes.MaxCommitTS, whole && f.Writes.Ingests == 0 && next == r.To+1, err
 }

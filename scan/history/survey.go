@@ -1,0 +1,206 @@
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/limits"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Local is the Source of a store that this process has opened, with its raft store.
+type Local struct{ Store *scan.Store }
+
+// Survey implements Source.
+func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
+	v, err := openView(l.Store)
+	if err != nil {
+		return nil, err
+	}
+	return v.survey(ctx, r)
+}
+
+// LookUp implements Source.
+func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) {
+	a = new(Answers)
+	if a.Keys, err = l.keys(ctx, q.Keys); err != nil {
+		return nil, err
+	}
+	for _, r := range q.Logs {
+		newest, whole, err := newestLogged(l.Store, r)
+		if err != nil {
+			return nil, err
+		}
+		a.Logs = append(a.Logs, LogAnswer{newest, whole})
+	}
+	a.Commits, err = l.Store.FindCommits(q.Starts, q.Until)
+	return a, err
+}
+
+func (l Local) keys(ctx context.Context, keys []TxnKey) (out []KeyAnswer, err error) {
+	ev, err := l.Store.Evidence()
+	if err != nil {
+		return nil, err
+	}
+	defer ev.Close()
+	for _, k := range keys {
+		var a KeyAnswer
+		commit, w, found, err1 := ev.WriteByStart(k.Key, k.Start)
+		if found {
+			a.CommitTS, a.Type = commit, w.Type
+		}
+		rolledBack, err2 := ev.RollbackAt(k.Key, k.Start)
+		locks, err3 := ev.LockOf(k.Key)
+		if a.RolledBack, a.Hidden = rolledBack, errors.Is(err3, txn.ErrHidden); a.Hidden {
+			err3 = nil
+		}
+		if err := cmp.Or(context.Cause(ctx), err1, err2, err3); err != nil {
+			return nil, err
+		}
+		for _, l := range locks {
+			a.Locks = append(a.Locks, withoutValue(l))
+		}
+		out = append(out, a)
+	}
+	return out, nil
+}
+
+// withoutValue returns a copy of the fields of a lock that decide about its transaction.
+func withoutValue(l mvcc.Lock) mvcc.Lock {
+	l.Primary, l.ShortValue, l.Tail = bytes.Clone(l.Primary), nil, nil
+	l.Secondaries = slices.Clone(l.Secondaries)
+	for i, k := range l.Secondaries {
+		l.Secondaries[i] = bytes.Clone(k)
+	}
+	return l
+}
+
+// limitsPerLock is the memory bound per lock. The locks get an eighth of the memory. A lock takes
+// about 2 KiB, with the records found for its transaction.
+const limitsPerLock = 8 * 2048
+
+// oldestLocks keeps as many locks of the oldest transactions as fit.
+type oldestLocks struct {
+	most  int     // number of locks; 0: no limit
+	cut   mvcc.TS // only transactions that started before cut are kept; 0: all are
+	locks []txn.LockAt
+}
+
+func (o *oldestLocks) add(l scan.LockAt) error {
+	locks, _, err := mvcc.ParseLocks(l.Raw)
+	if err != nil {
+		return err
+	}
+	for _, one := range locks {
+		if o.cut == 0 || one.StartTS < o.cut {
+			o.locks = append(o.locks,
+				txn.LockAt{UserKey: l.User, Lock: withoutValue(one), Shared: l.Shared})
+		}
+	}
+	if o.most > 0 && len(o.locks) > o.most {
+		starts := make([]mvcc.TS, len(o.locks))
+		for i := range o.locks {
+			starts[i] = o.locks[i].Lock.StartTS
+		}
+		slices.Sort(starts)
+		o.cut = starts[o.most/2]
+		// Drop all locks of a transaction or none.
+		o.locks = slices.DeleteFunc(o.locks, func(l txn.LockAt) bool {
+			return l.Lock.StartTS >= o.cut
+		})
+	}
+	return nil
+}
+
+// view has the replicas of one store that hold data.
+type view struct {
+	s       *scan.Store
+	regions []scan.Region                // by start key
+	finder  scan.RegionFinder            // for regions
+	numbers map[uint64]raftstate.Derived // by region
+	logged  logged
+}
+
+func openView(s *scan.Store) (*view, error) {
+	v := &view{s: s, numbers: map[uint64]raftstate.Derived{}}
+	for _, r := range s.LiveRegions() {
+		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
+		if st := r.State.State; !here || own.IsWitness || st != raftstate.Normal &&
+			st != raftstate.Merging {
+			continue // the store has no data of the region, or not all of it
+		}
+		raft, err := s.RaftStateOf(r.ID)
+		if err != nil {
+			return nil, err
+		}
+		v.numbers[r.ID] = raftstate.Derive(raft, r.Apply)
+		v.regions = append(v.regions, r)
+	}
+	v.finder = scan.FinderOf(v.regions)
+	return v, nil
+}
+
+func (v *view) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
+	s := v.s
+	out := &Survey{ClusterID: s.Ident.ClusterID, StoreLimits: limits.StoreLimits{
+		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []limits.RegionLimits{}}}
+	for _, r := range v.regions {
+		d := r.State.Region
+		out.Replicas = append(out.Replicas, Replica{Applied: v.numbers[r.ID].Applied,
+			Region: raftstate.Region{ID: d.ID, StartKey: d.StartKey, EndKey: d.EndKey,
+				Epoch: d.Epoch}})
+	}
+	kept := oldestLocks{most: int(cmp.Or(o.Memory, s.Memory()) / limitsPerLock)}
+	err := s.EachLock(func(l scan.LockAt) error {
+		if _, ok := v.finder.Find(mvcc.LockKey(l.User)); !ok {
+			return nil // a leftover of a region that this store no longer has
+		}
+		out.LockedKeys++
+		return kept.add(l)
+	})
+	if err != nil {
+		return nil, err
+	}
+	out.Locks, out.Cut = kept.locks, kept.cut
+	bounds, err := s.NewestByRegion(ctx, v.finder)
+	if err != nil {
+		return nil, err
+	}
+	out.Newest = bounds[scan.AnyRegion].Exact
+	out.NewestTime = out.Newest.RFC3339()
+	regions := slices.Clone(v.regions)
+	slices.SortFunc(regions, func(a, b scan.Region) int { return cmp.Compare(a.ID, b.ID) })
+	peers := map[uint64]bool{}
+	for _, r := range regions {
+		if err := ctx.Err(); err != nil {
+			return nil, context.Cause(ctx)
+		}
+		d, b := v.numbers[r.ID], bounds[r.ID]
+		one := limits.RegionLimits{RegionID: r.ID, Newest: max(b.Exact, b.AtMost),
+			AtMost: b.AtMost > b.Exact, Applied: d.Applied,
+			Waiting: d.Last - min(d.Applied, d.Last)}
+		one.NewestTime = one.Newest.RFC3339()
+		for _, p := range r.State.Region.Peers {
+			if !peers[p.StoreID] {
+				peers[p.StoreID] = true
+				out.PeerStores = append(out.PeerStores, p.StoreID)
+			}
+		}
+		if !o.NoLogs {
+			if one.NewestWaiting, err = v.readLog(r.ID, out); err != nil {
+				return nil, err
+			}
+			one.NewestWaitingTime = one.NewestWaiting.RFC3339()
+		}
+		out.Regions = append(out.Regions, one)
+	}
+	out.Logged = v.logged.locks()
+	out.LogFloor = v.logged.floor
+	return out, nil
+}
