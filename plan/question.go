@@ -53,6 +53,8 @@ type Question struct {
 	Starts []mvcc.TS `json:"transactions,omitempty"` // AskCommits: their start_ts, sorted
 	// At is the time of AskNewer and AskCollected, and the last commit_ts of AskCommits.
 	At mvcc.TS `json:"at_ts,omitempty"`
+
+	Query *RowQuery `json:"query,omitempty"` // AskDigests, AskVersions
 }
 
 // Answer is the answer of one store to one question of a plan. A store without a replica of the
@@ -79,6 +81,9 @@ type Answer struct {
 	Sums []RowSum `json:"sums,omitempty"`
 	Rows []Rows   `json:"rows,omitempty"`
 	Held []Held   `json:"held,omitempty"` // answers AskHeld
+	// Digests answer AskDigests; Versions answer AskVersions.
+	Digests  []RowDigest `json:"digests,omitempty"`
+	Versions []Row       `json:"versions,omitempty"`
 	// Commits answer AskCommits, Newer answers AskNewer, and Collected answers AskCollected.
 	Commits   []FoundCommit   `json:"commits,omitempty"`
 	Newer     *txn.Sample     `json:"newer,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -21,7 +22,7 @@ func guardRows(ctx context.Context, o Options, parts []*Part) error {
 	}) {
 		return nil
 	}
-	r := guard.Repair{Plan: o.plan, SafePoint: mvcc.MaxTS, Tables: eachTable}
+	r := guard.Repair{Plan: o.plan, SafePoint: mvcc.MaxTS}
 	if o.safePoint != nil {
 		r.SafePoint = *o.safePoint
 	}
@@ -31,11 +32,15 @@ func guardRows(ctx context.Context, o Options, parts []*Part) error {
 	for _, p := range parts {
 		r.Problems = append(r.Problems, p.Result.Problems...)
 		r.Stores = append(r.Stores,
-			guard.Store{Store: p.Store, Actions: p.Actions, Erased: p.erased, Forgets: p.Forgets})
+			guard.Member{Store: guarded(p.Store, p.erased), Actions: p.Actions, Forgets: p.Forgets})
 		for _, s := range p.Others {
-			r.Stores = append(r.Stores, guard.Store{Store: s})
+			r.Stores = append(r.Stores, guard.Member{Store: guarded(s, nil)})
 		}
 	}
+	if r.Idle() {
+		return nil
+	}
+	defer progress.Begin(parts[0].Store.FS, "comparing the rows of deleted replicas").End()
 	found, err := guard.Check(ctx, r)
 	if err != nil {
 		return each(parts[:1], o, func(*Part) error { return err })
@@ -55,6 +60,11 @@ func guardRows(ctx context.Context, o Options, parts []*Part) error {
 		}
 	}
 	return nil
+}
+
+// guarded returns an opened store as the guard sees it.
+func guarded(s *scan.Store, erased map[uint64][]plan.Held) guard.Store {
+	return guard.Local{Store: s, Erased: erased, Schema: eachTable}
 }
 
 func eachTable(ctx context.Context, s *scan.Store, fn func(plan.TableName)) error {

@@ -1,32 +1,28 @@
 // Package guard shows from the rows themselves that a repair deletes none that the result lacks.
 //
 // It shares no decision with the planner. It takes the replicas that a repair writes and deletes,
-// and finds the spans in which a store loses its rows. There it looks for the newest version of
-// each row on the replicas that stay. docs/planner.md has the rules.
+// and finds the spans in which a store loses its rows. There it looks for all that a reader can get
+// on the replicas that stay. docs/planner.md has the rules.
 package guard
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"iter"
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Store is an opened store with its part of a repair. Its regions are those before the repair, and
-// its data are those after it.
-type Store struct {
-	*scan.Store
+// Member is a store with its part of a repair.
+type Member struct {
+	Store
 	Actions []plan.Action
-	// Erased are the rows that empty regions have taken out of the data already, by region id.
-	Erased map[uint64][]plan.Held
 	// Forgets: the repair gives up replicas whose records are lost. Their rows may be at any key
 	// outside the live regions.
 	Forgets bool
@@ -34,93 +30,103 @@ type Store struct {
 
 // Repair is what Check judges.
 type Repair struct {
-	Stores []Store
-	// Plan tells what happens on stores that are not opened; nil for a command without a plan.
+	Stores []Member
+	// Plan tells what happens on the other stores; nil for a command without a plan.
 	Plan *plan.Plan
 	// Problems are those that the command has found itself.
 	Problems []problem.JSON
 	// SafePoint: GC may have deleted versions up to here. It is mvcc.MaxTS if nobody knows.
 	SafePoint mvcc.TS
-	// Tables calls fn for each table in the schema that a store has.
-	Tables func(ctx context.Context, s *scan.Store, fn func(plan.TableName)) error
+}
+
+// Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.
+func (r Repair) Idle() bool {
+	return (r.Plan == nil || len(r.Plan.Regions) == 0) && !slices.ContainsFunc(r.Stores,
+		func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
 }
 
 type guard struct {
 	Repair
-	stores  map[uint64]*opened
-	actions map[uint64][]plan.Action // of all stores, opened or not
-	until   mvcc.TS                  // the repair was asked to delete later versions
-	merged  map[uint64]bool          // regions that a tombstone shows to be merged into another one
-	named   map[subject]bool
-	forgets bool // any store does
+	members  []*member // by store id
+	stores   map[uint64]*member
+	actions  map[uint64][]plan.Action // of all stores, members or not
+	replicas []replica
+	raw      plan.RawForm
+	until    mvcc.TS // the repair was asked to delete later versions
+	named    map[subject]bool
 	// tombstones are the replicas that the repair deletes.
 	tombstones map[subject]bool
 }
 
-// opened is a store with what the guard has found there.
-type opened struct {
-	*scan.Store
-	erased  map[uint64][]plan.Held
-	forgets bool
-	mode    scan.RawMode
+// member is a store with what the guard has found there.
+type member struct {
+	Member
+	Description
+	damaged bool
+	digests map[int][]plan.RowDigest // of the last round, by range
 	tables  map[int64]plan.TableName // nil until they are needed
 	// deleted is by problem.RowsDeleted.Named.
 	deleted map[bool]*finding
 	unseen  finding
 }
 
-func (s *opened) has(region uint64) bool {
-	_, ok := s.Region(region)
-	return ok
-}
-
 // finding is a problem, as far as it is known.
 type finding struct {
-	rows  map[int64]count // by table
+	rows  []plan.Held
 	ids   map[uint64]bool // regions of a loss; stores that could not be read
 	empty bool
 }
 
 func (f *finding) add(rows []plan.Held, ids ...uint64) {
-	if f.rows == nil {
-		f.rows, f.ids = map[int64]count{}, map[uint64]bool{}
-	}
-	for _, h := range rows {
-		c := f.rows[h.Table]
-		c.add(count{h.Rows, h.Last})
-		f.rows[h.Table] = c
+	if f.rows = append(f.rows, rows...); f.ids == nil {
+		f.ids = map[uint64]bool{}
 	}
 	for _, id := range ids {
 		f.ids[id] = true
 	}
 }
 
-// Check returns the problems of each opened store, by store id. It reads only spans in which the
-// repair writes or deletes a replica, and holds no rows in memory but those of unapplied entries.
+// Check returns the problems of each store, by store id. It reads only spans in which the repair
+// writes or deletes a replica, and compares single rows only where their digests differ.
 func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) {
-	if !slices.ContainsFunc(r.Stores, func(s Store) bool {
-		return len(s.Actions) > 0 || s.Forgets
-	}) &&
-		(r.Plan == nil || len(r.Plan.Regions) == 0) {
+	if r.Idle() {
 		return nil, nil
 	}
-	g, err := newGuard(r)
+	g, err := newGuard(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	defer progress.Begin(r.Stores[0].FS, "comparing the rows of deleted replicas").End()
-	for span, here := range spans(g.replicas()) {
-		if err := cmp.Or(context.Cause(ctx), g.span(ctx, span, here)); err != nil {
+	all, stretches, err := g.findRows(ctx)
+	if err == nil {
+		err = g.compareDigests(ctx, stretches)
+	}
+	if err == nil {
+		err = g.compareRows(ctx, stretches)
+	}
+	if err == nil {
+		err = g.decideLocks(ctx, all)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range all {
+		unsure := g.unsure(c)
+		switch lost, err := g.lost(ctx, c, unsure); {
+		case err != nil:
 			return nil, err
+		case len(lost) == 0:
+		case unsure:
+			c.from.unseen.add(lost, g.unread(c.old, c.all, c.keepers)...)
+		default:
+			g.note(c.from, lost, c.here, c.all)
 		}
 	}
 	return g.problems(ctx)
 }
 
-func newGuard(r Repair) (g *guard, err error) {
-	g = &guard{Repair: r, stores: map[uint64]*opened{}, actions: map[uint64][]plan.Action{},
-		until: mvcc.MaxTS, merged: map[uint64]bool{}, named: map[subject]bool{},
-		tombstones: map[subject]bool{}}
+func newGuard(ctx context.Context, r Repair) (*guard, error) {
+	g := &guard{Repair: r, stores: map[uint64]*member{}, actions: map[uint64][]plan.Action{},
+		until: mvcc.MaxTS, named: map[subject]bool{}, tombstones: map[subject]bool{}}
 	if p := r.Plan; p != nil {
 		g.until = cmp.Or(p.ToTS, g.until)
 		for _, s := range p.Stores {
@@ -128,66 +134,59 @@ func newGuard(r Repair) (g *guard, err error) {
 		}
 	}
 	for _, s := range r.Stores {
-		o := &opened{Store: s.Store, erased: maps.Clone(s.Erased), forgets: s.Forgets,
-			deleted: map[bool]*finding{false: {}, true: {}}}
-		if o.mode, err = rawMode(s.Store); err != nil {
-			return nil, err
-		}
-		g.stores[s.Ident.StoreID], g.actions[s.Ident.StoreID] = o, s.Actions
-		g.forgets = g.forgets || s.Forgets
+		g.members = append(g.members,
+			&member{Member: s, deleted: map[bool]*finding{false: {}, true: {}}})
 	}
-	// A store without rows does not show that the others have raw data.
-	for _, a := range g.stores {
-		for _, b := range g.stores {
-			a.mode = max(a.mode, b.mode)
-		}
+	if err := atOnce(g.members, func(s *member) (err error) {
+		s.Description, err = s.Describe(ctx)
+		return err
+	}); err != nil {
+		return nil, err
 	}
+	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Compare(a.StoreID, b.StoreID) })
+	for _, s := range g.members {
+		g.stores[s.StoreID], g.actions[s.StoreID] = s, s.Actions
+		g.raw = max(g.raw, s.Raw) // a store without rows does not show that there are raw data
+	}
+	g.findReplicas()
 	g.findNamed()
 	return g, nil
 }
 
-// span judges one span. here are its replicas.
-func (g *guard) span(ctx context.Context, in plan.Span, here []*replica) error {
-	changed := slices.ContainsFunc(here, func(r *replica) bool { return r.action != nil })
-	if !changed && !g.forgets {
-		return nil
-	}
-	all := keepers(here)
-	empty := beginsEmpty(all)
-	var seen []*keeper
-	for _, r := range all {
-		if s := g.stores[r.store]; s != nil && empty {
-			g.note(s, s.erased[r.ID], here, all)
-			delete(s.erased, r.ID)
-		} else if s != nil {
-			k, err := g.newKeeper(r, here, in)
-			if err != nil {
-				return err
+// comparisons yields one comparison for each span and each store that loses its rows there. Its
+// list of replicas is valid until the next one.
+func (g *guard) comparisons() iter.Seq[*comparison] {
+	return func(yield func(*comparison) bool) {
+		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
+		erased := map[*replica]bool{}
+		for span, here := range spans(g.replicas) {
+			changed := slices.ContainsFunc(here, func(r *replica) bool { return r.action != nil })
+			if !changed && !forgets {
+				continue
 			}
-			seen = append(seen, k)
+			all := keepers(here)
+			for _, s := range g.members {
+				old, own := on(here, s.StoreID, false), on(all, s.StoreID, true)
+				switch {
+				case own != nil && beginsEmpty(all) && !erased[own]:
+					erased[own] = true
+				case own != nil,
+					!(s.Forgets && old == nil || changed && loses(s.StoreID, here, all)):
+					continue
+				}
+				if !yield(&comparison{span: span, from: s, old: old, here: here, all: all,
+					erased: own != nil}) {
+					return
+				}
+			}
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(g.stores)) {
-		forgotten := g.stores[id].forgets && on(here, id, false) == nil
-		if !forgotten && !(changed && loses(id, here, all)) {
-			continue
-		}
-		c := comparison{guard: g, from: g.stores[id], old: on(here, id, false), keepers: seen}
-		lost, err := c.run(ctx, in)
-		if err != nil {
-			return err
-		}
-		if len(lost) == 0 {
-			continue
-		}
-		if others := g.unread(c.old, all, seen); len(others) > 0 && !empty ||
-			forgotten && len(all) == 0 {
-			c.from.unseen.add(lost, others...)
-		} else {
-			g.note(c.from, lost, here, all)
-		}
-	}
-	return nil
+}
+
+// unsure tells whether replicas that the guard cannot read may keep the rows of a comparison.
+func (g *guard) unsure(c *comparison) bool {
+	return c.from.Forgets && c.old == nil && len(c.all) == 0 ||
+		!beginsEmpty(c.all) && len(g.unread(c.old, c.all, c.keepers)) > 0
 }
 
 // unread returns the stores that may keep the rows of a span, and that the guard cannot read.
@@ -228,11 +227,8 @@ func (g *guard) unread(old *replica, all []*replica, seen []*keeper) (stores []u
 }
 
 // note adds rows that a store loses for certain.
-func (g *guard) note(s *opened, rows []plan.Held, here, keepers []*replica) {
-	if !slices.ContainsFunc(rows, func(h plan.Held) bool { return h.Rows > 0 }) {
-		return
-	}
-	store := s.Ident.StoreID
+func (g *guard) note(s *member, rows []plan.Held, here, keepers []*replica) {
+	store := s.StoreID
 	var ids []uint64
 	named := g.named[subject{store: store}]
 	if old := on(here, store, false); old != nil {
@@ -282,17 +278,17 @@ func (g *guard) findNamed() {
 }
 
 // schema returns the tables that a store knows.
-func (g *guard) schema(ctx context.Context, s *opened) (map[int64]plan.TableName, error) {
+func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
 	if s.tables != nil {
 		return s.tables, nil
 	}
 	s.tables = map[int64]plan.TableName{}
-	return s.tables, g.Tables(ctx, s.Store, func(t plan.TableName) { s.tables[t.ID] = t })
+	return s.tables, s.Tables(ctx, func(t plan.TableName) { s.tables[t.ID] = t })
 }
 
 // dropped tells whether the schema on the other stores is newer than a table, and lacks it.
-func (g *guard) dropped(ctx context.Context, from *opened, table int64) (later bool, err error) {
-	for _, s := range g.stores {
+func (g *guard) dropped(ctx context.Context, from *member, table int64) (later bool, err error) {
+	for _, s := range g.members {
 		if s == from {
 			continue
 		}
@@ -316,23 +312,19 @@ func (g *guard) problems(ctx context.Context) (map[uint64][]problem.Problem, err
 	rows := func(f *finding) problem.Rows {
 		if names.Tables == nil {
 			names.Tables = map[int64]plan.TableName{}
-			for _, id := range slices.Sorted(maps.Keys(g.stores)) {
-				tables, bad := g.schema(ctx, g.stores[id])
+			for _, s := range g.members {
+				tables, bad := g.schema(ctx, s)
 				err = cmp.Or(err, bad)
 				maps.Copy(names.Tables, tables)
 			}
 		}
-		var held []plan.Held
-		for table, c := range f.rows {
-			held = append(held, plan.Held{Table: table, Rows: c.rows, Last: c.newest})
-		}
-		return cluster.RowsOf(names, held)
+		return cluster.RowsOf(names, f.rows)
 	}
 	out := map[uint64][]problem.Problem{}
 	for id, s := range g.stores {
 		for _, named := range []bool{false, true} {
 			if f := s.deleted[named]; f.rows != nil {
-				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Layout.Dir,
+				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,
 					Regions: slices.Sorted(maps.Keys(f.ids)), Rows: rows(f), Empty: f.empty,
 					Named: named})
 			}

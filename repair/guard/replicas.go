@@ -8,17 +8,17 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // replica is one region on one store, before the repair or after it.
 type replica struct {
 	*raftstate.Region
 	store  uint64
-	record *scan.Region // before the repair; nil: the repair creates it, or its store is elsewhere
+	record *Replica     // before the repair; nil: the repair creates it, or its store is elsewhere
 	action *plan.Action // nil: the repair leaves it alone
 	// before and after tell when it exists with this range.
 	before, after bool
+	merged        bool // a tombstone shows that its region was merged into another one
 }
 
 func (r *replica) written() bool { return r.after && r.action != nil }
@@ -31,53 +31,69 @@ func (r *replica) serves() bool {
 }
 
 func (r *replica) applied() uint64 {
-	if r.record == nil || r.record.Apply == nil {
+	if r.record == nil {
 		return 0
 	}
-	return r.record.Apply.AppliedIndex
+	return r.record.Applied
 }
 
-// replicas returns the replicas of the opened stores, and those that the plan writes elsewhere, by
+// committed returns the last entry that the replica has, and knows to be committed.
+func (r *replica) committed() uint64 {
+	if r.record == nil {
+		return 0
+	}
+	return max(r.record.Applied, min(r.record.Commit, r.record.Last))
+}
+
+// written returns the replica that an action writes.
+func written(a *plan.Action) Replica {
+	return Replica{Applied: a.New.Applied, Last: a.New.Last,
+		Applying: a.New.State == raftstate.Applying}
+}
+
+// findReplicas lists the replicas of the members, and those that the plan writes elsewhere, by
 // start key.
-func (g *guard) replicas() (all []replica) {
+func (g *guard) findReplicas() {
+	merged := map[uint64]bool{}
+	for _, s := range g.members {
+		for _, id := range s.Merged {
+			merged[id] = true
+		}
+	}
+	var all []replica
 	for store, actions := range g.actions {
-		byID := map[uint64]*plan.Action{}
+		records, byID := map[uint64]*Replica{}, map[uint64]*plan.Action{}
+		if s := g.stores[store]; s != nil {
+			for i, r := range s.Replicas {
+				records[r.Region.ID] = &s.Replicas[i]
+			}
+		}
 		for i := range actions {
 			a := &actions[i]
-			if byID[a.RegionID] = a; a.Kind == plan.ActionTombstone {
+			r := replica{Region: &a.New.Region, store: store, action: a}
+			switch byID[a.RegionID] = a; a.Kind {
+			case plan.ActionTombstone:
 				g.tombstones[subject{store, a.RegionID}] = true
-				if g.Plan == nil && !g.stores[store].has(a.RegionID) { // the command has dropped it
-					all = append(all, replica{Region: &a.New.Region, store: store, action: a,
-						before: true})
-				}
-			} else {
-				r := replica{Region: &a.New.Region, store: store, action: a, after: true}
-				if s := g.stores[store]; s != nil && a.Kind == plan.ActionRewrite {
-					if old, ok := s.Region(a.RegionID); ok {
-						r.record = &old
-					}
-				}
+				r.before = g.Plan == nil && records[a.RegionID] == nil // the command has dropped it
+			case plan.ActionRewrite:
+				r.record, r.after = records[a.RegionID], true
+			default:
+				r.after = true
+			}
+			if r.before || r.after {
 				all = append(all, r)
 			}
 		}
-		if s := g.stores[store]; s != nil {
-			for i := range s.Regions {
-				r := &s.Regions[i]
-				if r.State.MergeState != nil && r.State.State == raftstate.Tombstone {
-					g.merged[r.ID] = true
-				}
-				if r.Live() {
-					all = append(all, replica{Region: &r.State.Region, store: store, record: r,
-						action: byID[r.ID], before: true, after: byID[r.ID] == nil})
-				}
-			}
+		for id, r := range records {
+			all = append(all, replica{Region: r.Region, store: store, record: r, action: byID[id],
+				before: true, after: byID[id] == nil, merged: merged[id]})
 		}
 	}
 	slices.SortFunc(all, func(a, b replica) int {
 		return cmp.Or(bytes.Compare(a.StartKey, b.StartKey), cmp.Compare(a.store, b.store),
-			cmp.Compare(a.ID, b.ID))
+			cmp.Compare(a.ID, b.ID), plan.Btoi(a.before)-plan.Btoi(b.before))
 	})
-	return all
+	g.replicas = all
 }
 
 // spans divides the key space at all borders of replicas. It yields each span with its replicas.

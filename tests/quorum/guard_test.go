@@ -289,7 +289,8 @@ func TestEmptyRegionLooksLikeAnHeir(t *testing.T) {
 	res, err := together(t, fixtures.Disk(mem), s, o)
 	wantRefusal(t, err, "rows-deleted")
 	p := details[problem.RowsDeleted](t, storeProblems(res))
-	if len(p) != 1 || p[0].Store != 8 || p[0].Rows.Total() != 98 || p[0].Rows.Tables[0].ID != 80 {
+	// One row is only in an entry that the replica knows to be committed, and has yet to apply.
+	if len(p) != 1 || p[0].Store != 8 || p[0].Rows.Total() != 99 || p[0].Rows.Tables[0].ID != 80 {
 		t.Errorf("%+v", p)
 	}
 	o.Winners = map[uint64]uint64{61: 8}
@@ -401,11 +402,11 @@ func TestFleetKeepsRowsWithoutRecords(t *testing.T) {
 func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store) (deleted,
 	unseen int64) {
 	t.Helper()
-	r := guard.Repair{Plan: p, SafePoint: safePoint,
-		Tables: func(context.Context, *scan.Store, func(plan.TableName)) error { return nil }}
+	r := guard.Repair{Plan: p, SafePoint: safePoint}
+	noSchema := func(context.Context, *scan.Store, func(plan.TableName)) error { return nil }
 	for _, s := range stores {
-		r.Stores = append(r.Stores,
-			guard.Store{Store: s, Actions: p.Store(s.Ident.StoreID).Actions})
+		r.Stores = append(r.Stores, guard.Member{Store: guard.Local{Store: s, Schema: noSchema},
+			Actions: p.Store(s.Ident.StoreID).Actions})
 	}
 	found, err := guard.Check(t.Context(), r)
 	must(t, err)

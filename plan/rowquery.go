@@ -1,0 +1,112 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// The guard asks these questions. A store answers with its data after its part of the plan.
+const (
+	// AskDigests asks a store for digests of its rows.
+	AskDigests QuestionKind = "digests"
+	// AskVersions asks a store for the keys and timestamps of its rows, without their values.
+	AskVersions QuestionKind = "versions"
+)
+
+// OfGuard tells whether the guard asks the question.
+func (q Question) OfGuard() bool { return q.Query != nil }
+
+// RawForm is the form of a cluster's RawKV data.
+type RawForm uint8
+
+const (
+	NoRawData    RawForm = iota
+	RawPairs             // API V1, with or without TTL
+	RawVersioned         // API V2
+)
+
+// RowQuery selects rows of one store.
+type RowQuery struct {
+	Raw RawForm `json:"raw_form,omitempty"`
+	// Readers get the versions between SafePoint and Until.
+	SafePoint mvcc.TS `json:"safe_point"`
+	Until     mvcc.TS `json:"until_ts"`
+	// Primaries: commit records and locks that write no value count, too.
+	Primaries bool       `json:"primaries,omitempty"`
+	Ranges    []RowRange `json:"ranges"`
+}
+
+// RowRange selects the rows of one span.
+type RowRange struct {
+	Span
+	Raw bool `json:"raw,omitempty"` // RawKV data, not transactional data
+	// The writes of the log entries (Applied, Last] of a region count, too.
+	RegionID uint64 `json:"region_id,omitempty"`
+	Applied  uint64 `json:"applied,omitempty"`
+	Last     uint64 `json:"last,omitempty"`
+	// Parts narrow the span, in key order. Each gets one digest. Without them, the store divides
+	// the span into digests by itself.
+	Parts []Span `json:"parts,omitempty"`
+	// History: versions below the safe point count, too.
+	History bool `json:"history,omitempty"`
+	// Erased asks for the rows that the new empty region RegionID has deleted, instead.
+	Erased bool `json:"erased,omitempty"`
+}
+
+// RowDigest sums up consecutive rows.
+type RowDigest struct {
+	Range int `json:"range"` // index in RowQuery.Ranges
+	Span
+	Table int64       `json:"table_id,omitempty"` // of all rows, if the store has divided the span
+	Index int64       `json:"index_id,omitempty"`
+	Hash  Fingerprint `json:"hash,omitzero"` // zero: there are no rows
+	// RowCounts and Locks are what a replica without any of these rows lacks.
+	RowCounts
+	Locks int `json:"locks,omitempty"`
+	// Ingests: the log entries ingest a file, which may bring any row.
+	Ingests bool `json:"ingests,omitempty"`
+	Damaged bool `json:"damaged,omitempty"` // the store is
+}
+
+// RowCounts counts the rows that one replica has and others lack. A row is in at most one count.
+type RowCounts struct {
+	// Lost: the newest version is missing, and no deletion explains that.
+	Lost RowCount `json:"lost,omitzero"`
+	// Gone: all versions are missing, and they are so old that GC can have removed them.
+	Gone RowCount `json:"gone,omitzero"`
+	// Partly: an older version above the safe point is missing, or one in an unapplied entry.
+	Partly RowCount `json:"partly,omitzero"`
+}
+
+// RowCount is a number of rows, with their newest commit_ts.
+type RowCount struct {
+	Rows   int64   `json:"rows"`
+	Newest mvcc.TS `json:"newest_commit_ts"`
+}
+
+// Add adds o to c.
+func (c *RowCount) Add(o RowCount) { c.Rows, c.Newest = c.Rows+o.Rows, max(c.Newest, o.Newest) }
+
+// Row has the timestamps of one key.
+type Row struct {
+	Range    int           `json:"range"`              // index in RowQuery.Ranges
+	Key      raftstate.Key `json:"key"`                // encoded, as in a region's range
+	Versions []RowVersion  `json:"versions,omitempty"` // the newest first
+	Locks    []RowLock     `json:"locks,omitempty"`    // in the data and in the log entries
+}
+
+// RowVersion is a committed Put or Delete. Raw data of API V1 have no timestamps.
+type RowVersion struct {
+	Commit  mvcc.TS `json:"commit_ts,omitempty"`
+	Start   mvcc.TS `json:"start_ts,omitempty"`
+	Deleted bool    `json:"deleted,omitempty"`
+	NoValue bool    `json:"no_value,omitempty"` // the default column family lacks it
+	Logged  bool    `json:"logged,omitempty"`   // only an unapplied entry has the version
+}
+
+// RowLock is a prewrite.
+type RowLock struct {
+	Start   mvcc.TS       `json:"start_ts"`
+	Primary raftstate.Key `json:"primary"` // raw user key
+	Async   bool          `json:"async_commit,omitempty"`
+}

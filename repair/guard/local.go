@@ -1,0 +1,253 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Local is a Store that this process has opened. The repair's changes are in its overlay.
+type Local struct {
+	Store *scan.Store
+	// Erased are the rows that empty regions have taken out of the data already, by region id.
+	Erased map[uint64][]plan.Held
+	// Schema calls fn for each table in the schema that a store has.
+	Schema func(ctx context.Context, s *scan.Store, fn func(plan.TableName)) error
+}
+
+// Describe implements Store.
+func (l Local) Describe(context.Context) (d Description, err error) {
+	s := l.Store
+	d = Description{StoreID: s.Ident.StoreID, Dir: s.Layout.Dir}
+	if d.Raw, err = rawForm(s); err != nil {
+		return d, err
+	}
+	for i := range s.Regions {
+		r := &s.Regions[i]
+		if r.State.MergeState != nil && r.State.State == raftstate.Tombstone {
+			d.Merged = append(d.Merged, r.ID)
+		}
+		if !r.Live() {
+			continue
+		}
+		raft, err := s.RaftStateOf(r.ID)
+		if err != nil && !base.Unreadable(err) {
+			return d, err
+		}
+		n := raftstate.Derive(raft, r.Apply)
+		d.Replicas = append(d.Replicas, Replica{Region: &r.State.Region, Applied: n.Applied,
+			Commit: n.Commit, Last: n.Last, Applying: r.State.State == raftstate.Applying})
+	}
+	return d, nil
+}
+
+func rawForm(s *scan.Store) (plan.RawForm, error) {
+	switch mode, err := s.RawMode(); {
+	case base.Unreadable(err):
+		return plan.NoRawData, nil
+	case err != nil || mode == scan.RawNone:
+		return plan.NoRawData, err
+	case mode == scan.RawV2:
+		return plan.RawVersioned, nil
+	}
+	return plan.RawPairs, nil
+}
+
+// Tables implements Store.
+func (l Local) Tables(ctx context.Context, fn func(plan.TableName)) error {
+	return l.Schema(ctx, l.Store, fn)
+}
+
+// Rows implements Store.
+func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
+	for i, in := range q.Ranges {
+		r, parts := newReader(l.Store, q, in), in.Parts
+		if parts == nil {
+			parts = []plan.Span{in.Span}
+		}
+		var err error
+		for _, part := range parts {
+			for x := range r.rows(ctx, part) {
+				if err = fn(plan.Row{Range: i, Key: bytes.Clone(x.Key), Locks: x.Locks,
+					Versions: append([]plan.RowVersion(nil), x.Versions...)}); err != nil {
+					return cmp.Or(err, r.close())
+				}
+			}
+		}
+		if err = r.close(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A digest has digestRows rows. The number doubles after every digestsPerSize digests, so that
+// those of any store fit into memory.
+const (
+	digestRows     = 256
+	digestsPerSize = 1 << 14
+)
+
+// Digests implements Store.
+func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
+	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
+	for i, in := range q.Ranges {
+		if in.Erased {
+			for _, h := range l.Erased[in.RegionID] {
+				d.out = append(d.out, plan.RowDigest{Range: i, Span: h.Span, Table: h.Table,
+					RowCounts: plan.RowCounts{Lost: plan.RowCount{Rows: h.Rows, Newest: h.Last}}})
+			}
+			continue
+		}
+		r := newReader(l.Store, q, in)
+		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.ingests}, in.Raw
+		for _, part := range in.Parts {
+			for x := range r.rows(ctx, part) {
+				d.add(x)
+			}
+			d.end()
+		}
+		if in.Parts == nil {
+			d.divide(ctx, r, in.Span)
+		}
+		if err := r.close(); err != nil {
+			return nil, err
+		}
+	}
+	damaged := len(l.Store.Damage()) > 0 // reading can have met the damage
+	for i := range d.out {
+		d.out[i].Damaged = damaged
+	}
+	return d.out, nil
+}
+
+// digester makes digests of rows.
+type digester struct {
+	safePoint mvcc.TS
+	raw       bool
+	out       []plan.RowDigest
+	full      int // digests that have ended because of their size
+
+	next plan.RowDigest
+	rows int
+	hash hash.Hash
+	buf  []byte
+}
+
+// divide makes the digests of a span. Each has rows of one space.
+func (d *digester) divide(ctx context.Context, r *reader, in plan.Span) {
+	var names spaces
+	for x := range r.rows(ctx, in) {
+		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
+		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index}) {
+			d.full += plan.Btoi(full)
+			d.end()
+		}
+		if d.rows == 0 {
+			d.next.Start, d.next.Table, d.next.Index = bytes.Clone(x.Key), at.table, at.index
+		}
+		d.next.End = append(append(d.next.End[:0], x.Key...), 0)
+		d.add(x)
+	}
+	if d.rows > 0 {
+		d.end()
+	}
+}
+
+func (d *digester) add(x *plan.Row) {
+	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(x.Key))), x.Key...)
+	for _, v := range x.Versions {
+		b = append(b, byte(1+plan.Btoi(v.Deleted)+2*plan.Btoi(v.NoValue)))
+		b = binary.BigEndian.AppendUint64(b, uint64(v.Commit))
+	}
+	for _, l := range x.Locks {
+		b = binary.BigEndian.AppendUint64(append(b, 'L'), uint64(l.Start))
+	}
+	d.buf = append(b, 0)
+	d.hash.Write(d.buf)
+	d.rows++
+	d.next.Locks += len(x.Locks)
+	compareRow(&d.next.RowCounts, x, nil, d.raw, d.safePoint)
+}
+
+func (d *digester) end() {
+	if d.rows > 0 {
+		d.next.Hash = plan.FingerprintOf(d.hash.Sum(nil))
+	}
+	d.out = append(d.out, d.next)
+	d.next, d.rows = plan.RowDigest{Range: d.next.Range, Ingests: d.next.Ingests}, 0
+	d.hash.Reset()
+}
+
+// Held counts the rows that a store holds in some spans, whatever its region records say.
+func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.Held, err error) {
+	q := plan.RowQuery{SafePoint: mvcc.MaxTS, Until: mvcc.MaxTS}
+	if q.Raw, err = rawForm(s); err != nil {
+		return nil, err
+	}
+	for _, span := range spans {
+		for _, raw := range kinds(q.Raw) {
+			r := newReader(s, q, plan.RowRange{Span: span, Raw: raw})
+			r.noValues = true
+			names, begun := spaces{}, len(out)
+			for x := range r.rows(ctx, span) {
+				table := names.of(x.Key, raw).table
+				if len(out) == begun || out[len(out)-1].Table != table {
+					out = append(out, plan.Held{Table: table,
+						Span: plan.Span{Start: bytes.Clone(x.Key)}})
+				}
+				h := &out[len(out)-1]
+				h.End, h.Other = append(append(h.End[:0], x.Key...), 0), h.Other+int64(len(x.Locks))
+				for _, v := range x.Versions {
+					h.Last = max(h.Last, v.Commit)
+					h.Rows += int64(plan.Btoi(!v.Deleted))
+					h.Other += int64(plan.Btoi(v.Deleted))
+				}
+			}
+			if err := r.close(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return out, nil
+}
+
+// kinds returns the values of RowRange.Raw that select all rows.
+func kinds(form plan.RawForm) []bool {
+	if form == plan.NoRawData {
+		return []bool{false}
+	}
+	return []bool{true, false}
+}
+
+// space is a table's rows or one of its indexes. TiDB drops each as a whole.
+type space struct{ table, index int64 }
+
+// spaces tells the space of keys. It decodes a key only if it differs from the one before in the
+// bytes that can hold the ids.
+type spaces struct {
+	head []byte
+	last space
+}
+
+func (s *spaces) of(key []byte, raw bool) space {
+	const ids = 26 // a keyspace, table id and index id, encoded
+	if raw {
+		return space{}
+	}
+	if head := key[:min(len(key), ids)]; !bytes.Equal(head, s.head) {
+		user, _ := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, key...))
+		info := mvcc.DescribeUserKey(user)
+		s.head, s.last = append(s.head[:0], head...), space{info.TableID, info.IndexID}
+	}
+	return s.last
+}

@@ -1,0 +1,303 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// round has the ranges that one query asks of each store.
+type round map[*member][]plan.RowRange
+
+// add returns the index of the range in the query of its store.
+func (r round) add(s *member, in plan.RowRange) int {
+	r[s] = append(r[s], in)
+	return len(r[s]) - 1
+}
+
+func (g *guard) query(ranges []plan.RowRange) plan.RowQuery {
+	return plan.RowQuery{Raw: g.raw, SafePoint: g.SafePoint, Until: g.until, Ranges: ranges}
+}
+
+// atOnce calls fn for all stores at the same time, and returns the error of the first that fails.
+func atOnce(stores []*member, fn func(*member) error) error {
+	errs := make([]error, len(stores))
+	var wg sync.WaitGroup
+	for i, s := range stores {
+		wg.Go(func() { errs[i] = fn(s) })
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// digests asks all stores of a round. Each then has its digests.
+func (g *guard) digests(ctx context.Context, r round) error {
+	return atOnce(g.members, func(s *member) error {
+		if s.digests = map[int][]plan.RowDigest{}; len(r[s]) == 0 {
+			return nil
+		}
+		all, err := s.Digests(ctx, g.query(r[s]))
+		for _, d := range all {
+			s.digests[d.Range], s.damaged = append(s.digests[d.Range], d), s.damaged || d.Damaged
+		}
+		return err
+	})
+}
+
+// stretch has the raw rows, or the others, of one comparison.
+type stretch struct {
+	*comparison
+	in plan.RowRange // on the store that loses them
+	// open are the digests of the rows that are not yet counted.
+	open []plan.RowDigest
+	// own and kept are the indexes of the ranges in the current round; kept is by keeper.
+	own  int
+	kept []int
+}
+
+// ask adds the open parts of a stretch to the queries of its keepers.
+func (g *guard) ask(r round, s *stretch, history bool) (parts []plan.Span) {
+	for _, d := range s.open {
+		parts = append(parts, d.Span)
+	}
+	s.kept = s.kept[:0]
+	for _, k := range s.keepers {
+		s.kept = append(s.kept, r.add(g.stores[k.store], plan.RowRange{Span: s.span, Raw: s.in.Raw,
+			RegionID: k.ID, Applied: k.now.Applied, Last: k.now.Last, Parts: parts,
+			History: history}))
+	}
+	return parts
+}
+
+// findRows is the first round: the stores say which rows they lose. Most spans have none.
+func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stretch, err error) {
+	r := round{}
+	for c := range g.comparisons() {
+		r[c.from] = append(r[c.from], c.ranges(g.raw)...)
+	}
+	if err := g.digests(ctx, r); err != nil {
+		return nil, nil, err
+	}
+	next := map[*member]int{}
+	for c := range g.comparisons() {
+		begun := len(out)
+		for _, in := range c.ranges(g.raw) {
+			if open := c.from.digests[next[c.from]]; len(open) > 0 {
+				out = append(out, &stretch{comparison: c, in: in, open: open})
+			}
+			next[c.from]++
+		}
+		if len(out) == begun {
+			continue
+		}
+		found, c.here, c.spaces = append(found, c), slices.Clone(c.here), map[space]*tally{}
+		for _, k := range c.all {
+			if g.stores[k.store] != nil && !beginsEmpty(c.all) {
+				c.keepers = append(c.keepers, newKeeper(k, c.here))
+			}
+		}
+	}
+	return found, out, nil
+}
+
+// ranges selects the rows that the store loses.
+func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
+	if c.erased {
+		return []plan.RowRange{{Erased: true, RegionID: on(c.all, c.from.StoreID, true).ID}}
+	}
+	for _, raw := range kinds(form) {
+		in := plan.RowRange{Span: c.span, Raw: raw}
+		if c.old != nil && c.old.committed() > c.old.applied() {
+			in.RegionID, in.Applied, in.Last = c.old.ID, c.old.applied(), c.old.committed()
+		}
+		out = append(out, in)
+	}
+	return out
+}
+
+// compareDigests is the second round. A part is done if a keeper has the same rows, or if no keeper
+// has any.
+func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
+	r := round{}
+	for _, s := range all {
+		g.ask(r, s, false)
+	}
+	if err := g.digests(ctx, r); err != nil {
+		return err
+	}
+	for _, s := range all {
+		var open []plan.RowDigest
+		for i, d := range s.open {
+			equal, some := false, false
+			for j, k := range s.keepers {
+				kept := g.stores[k.store].digests[s.kept[j]]
+				if len(kept) != len(s.open) {
+					return errors.New("guard: a store has not sent all digests")
+				}
+				equal = equal || kept[i].Hash == d.Hash
+				some = some || kept[i].Hash != plan.Fingerprint{}
+				k.waits = k.waits || kept[i].Ingests
+			}
+			switch t := s.tally(space{d.Table, d.Index}); {
+			case equal:
+				t.shared, s.shared = true, true
+			case some || d.Locks > 0 && !g.unsure(s.comparison):
+				open = append(open, d)
+			default:
+				t.Lost.Add(d.Lost)
+				t.Gone.Add(d.Gone)
+				t.Partly.Add(d.Partly)
+			}
+		}
+		s.open = open
+	}
+	return nil
+}
+
+// compareRows is the third round: it compares the parts that differ, row by row.
+func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
+	r := round{}
+	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
+	for _, s := range all {
+		s.in.Parts = g.ask(r, s, true)
+		s.own = r.add(s.from, s.in)
+	}
+	streams := map[*member]*stream{}
+	for _, s := range g.members {
+		if len(r[s]) > 0 {
+			streams[s] = newStream(ctx, s, g.query(r[s]))
+			defer streams[s].stop()
+		}
+	}
+	failed := func() (err error) {
+		for _, s := range g.members {
+			if v := streams[s]; v != nil {
+				err = cmp.Or(err, v.err)
+			}
+		}
+		return err
+	}
+	var kept []*plan.Row
+	for _, s := range all {
+		if err := failed(); err != nil {
+			return err
+		}
+		var names spaces
+		own := streams[s.from]
+		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
+			x := &own.row
+			kept = kept[:0]
+			for j, k := range s.keepers {
+				if v := streams[g.stores[k.store]]; v.seek(s.kept[j], x.Key) {
+					kept = append(kept, &v.row)
+				}
+			}
+			s.row(s.tally(names.of(x.Key, s.in.Raw)), x, kept, s.in.Raw, g.SafePoint)
+		}
+	}
+	return failed()
+}
+
+// stream is on one row of a store's answer.
+type stream struct {
+	row  plan.Row
+	ok   bool
+	err  error
+	pull func() (plan.Row, bool)
+	stop func()
+}
+
+func newStream(ctx context.Context, s Store, q plan.RowQuery) *stream {
+	v := new(stream)
+	v.pull, v.stop = iter.Pull(func(yield func(plan.Row) bool) {
+		v.err = s.Rows(ctx, q, func(x plan.Row) error {
+			if !yield(x) {
+				return context.Canceled
+			}
+			return nil
+		})
+	})
+	v.next()
+	return v
+}
+
+func (v *stream) next() { v.row, v.ok = v.pull() }
+
+// seek goes forward to a row of a range, and tells whether it is there.
+func (v *stream) seek(in int, key []byte) bool {
+	for ; v.ok; v.next() {
+		if c := cmp.Or(cmp.Compare(v.row.Range, in), bytes.Compare(v.row.Key, key)); c >= 0 {
+			return c == 0
+		}
+	}
+	return false
+}
+
+// decideLocks is the last round. A lock that the result lacks is a lost row if any store shows that
+// its transaction has committed. An async commit that still locks its primary key may have.
+func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
+	var open []*tally
+	primaries := map[string]bool{}
+	for _, c := range all {
+		if c.inherited() || g.unsure(c) {
+			continue
+		}
+		for _, t := range c.spaces {
+			open = append(open, t)
+			for x := range t.locks {
+				primaries[x.primary] = true
+			}
+		}
+	}
+	r, keys := round{}, slices.Sorted(maps.Keys(primaries))
+	for span, here := range spans(g.replicas) {
+		var parts []plan.Span
+		for ; len(keys) > 0 && plan.StartBeforeEnd([]byte(keys[0]), span.End); keys = keys[1:] {
+			parts = append(parts, plan.Span{Start: []byte(keys[0]), End: []byte(keys[0] + "\x00")})
+		}
+		for i := 0; len(parts) > 0 && i < len(g.members); i++ {
+			in := plan.RowRange{Span: span, Parts: parts, History: true}
+			if old := on(here, g.members[i].StoreID, false); old != nil && old.record != nil {
+				in.RegionID, in.Applied, in.Last = old.ID, old.applied(), old.record.Last
+			}
+			r.add(g.members[i], in)
+		}
+	}
+	var mu sync.Mutex
+	committed := map[txn]mvcc.TS{}
+	err := atOnce(g.members, func(s *member) error {
+		q := g.query(r[s])
+		if q.Primaries = true; len(q.Ranges) == 0 {
+			return nil
+		}
+		return s.Rows(ctx, q, func(x plan.Row) error {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, v := range x.Versions {
+				committed[txn{string(x.Key), v.Start}] = v.Commit
+			}
+			for _, l := range x.Locks {
+				if at := (txn{string(x.Key), l.Start}); l.Async {
+					committed[at] = max(committed[at], l.Start)
+				}
+			}
+			return nil
+		})
+	})
+	for _, t := range open {
+		for x, rows := range t.locks {
+			if ts := committed[x]; ts != 0 {
+				t.Partly.Add(plan.RowCount{Rows: rows, Newest: ts})
+			}
+		}
+	}
+	return err
+}
