@@ -17,6 +17,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // Env is everything that the tool uses of its machine. Tests replace it.
@@ -36,6 +37,8 @@ type Env struct {
 	Terminal bool
 	// Answers: stdin is a terminal, and questions can be answered.
 	Answers bool
+	// Remote has the hooks with which tests replace the network.
+	Remote remote.Options
 }
 
 // Flags are the flags of all commands.
@@ -61,6 +64,9 @@ type App struct {
 	Temp string
 	// Args is the command line without the name of the program.
 	Args []string
+
+	// Hosts are the links to stores on other hosts.
+	Hosts Hosts
 
 	// Judge may replace the error with which a run ends; it may be nil.
 	Judge func(error) error
@@ -131,6 +137,7 @@ func (a *App) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&a.JSON, "json", false, "print one JSON document on standard output")
 	f.StringVar(&a.logFile, "log-file", "", "append a log to this `file`")
 	f.StringVar(&a.progress, "progress", "", "`form` of the progress: bar, plain, json or none")
+	a.Hosts.addFlags(f)
 }
 
 // begin checks the common flags.
@@ -174,7 +181,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	a.Args = args
 	a.Root.SetArgs(args)
 	a.ctx = ctx
-	err := a.Root.ExecuteContext(ctx)
+	err := a.endSessions(a.Root.ExecuteContext(ctx))
 	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
 	if ok, e := base.Exists(a.bare, a.Temp); e == nil && ok {
 		if e := a.bare.RemoveAll(a.Temp); e != nil && err == nil {
@@ -204,7 +211,9 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
 	}
-	if err != nil {
+	if a.Hosts.far != nil {
+		*a.Hosts.far = err
+	} else if err != nil {
 		PrintError(a.Stderr, err)
 		a.Log.Error(err.Error(), "next", base.Next(err))
 	}

@@ -96,7 +96,7 @@ func DirArgs(many bool) cobra.PositionalArgs {
 		}
 		for i, arg := range args {
 			var err error
-			if args[i], err = base.Abs(arg); err != nil {
+			if args[i], err = Place(arg); err != nil {
 				return err
 			}
 		}

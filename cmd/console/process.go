@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // Main runs the tool on the machine that it is on, and returns the exit status. add gives the
@@ -42,6 +43,15 @@ func Main(version string, add func(*App)) (status int) {
 			status = reportBug(e.Stderr, version, r, debug.Stack())
 		}
 	}()
+	if len(os.Args) == 2 && os.Args[1] == remote.FarFlag {
+		pipes, err := remote.Stdio(version)
+		if err != nil {
+			PrintError(e.Stderr, err)
+			return ExitStatus(err)
+		}
+		ServeFar(ctx, e, add, pipes)
+		return exitOK
+	}
 	a := New(e)
 	add(a)
 	return a.Run(ctx, os.Args[1:])

@@ -31,22 +31,30 @@ func (a *App) beat(command string) (stop func()) {
 	case mode == "":
 		mode = "plain"
 	}
-	every, show := plainEvery, func(s progress.Sign) { fmt.Fprintln(a.Stderr, signText(s)) }
+	every, show := plainEvery, func(all []hostSign) {
+		for _, s := range all {
+			fmt.Fprintln(a.Stderr, s.prefix()+signText(s.Sign))
+		}
+	}
 	switch mode {
 	case "none":
 		return done
 	case "json":
-		show = func(s progress.Sign) {
-			if b, err := json.Marshal(signJSON(s)); err == nil {
-				fmt.Fprintf(a.Stderr, "%s\n", b)
+		show = func(all []hostSign) {
+			for _, s := range all {
+				line := signJSON(s.Sign)
+				line.Store = s.store
+				if b, err := json.Marshal(line); err == nil {
+					fmt.Fprintf(a.Stderr, "%s\n", b)
+				}
 			}
 		}
 	case "bar":
-		every, show = barEvery, func(s progress.Sign) { a.screen.draw(s, a.Columns()) }
+		every, show = barEvery, func(all []hostSign) { a.screen.draw(all, a.Columns()) }
 	}
 	ended := a.Every(every, func() {
-		if s, ok := a.pulse.Sign(); ok && !a.screen.asking() {
-			show(s)
+		if all := a.signs(); len(all) > 0 && !a.screen.asking() {
+			show(all)
 		}
 	})
 	return func() { ended(); a.screen.clear(); done() }
@@ -129,6 +137,7 @@ func numbersText(s progress.Sign) string {
 
 // signLine is the form of --progress=json.
 type signLine struct {
+	Store   string   `json:"store,omitempty"` // on another host
 	Step    string   `json:"step"`
 	Phase   string   `json:"phase,omitempty"`
 	Done    int64    `json:"done"`

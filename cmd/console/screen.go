@@ -17,7 +17,7 @@ import (
 type screen struct {
 	mu       sync.Mutex
 	err      io.Writer
-	drawn    bool // a bar is on the terminal
+	drawn    int // lines of progress on the terminal
 	question bool
 }
 
@@ -58,10 +58,15 @@ const eraseLine = "\r\x1b[2K"
 
 // wipe erases the bar. A terminal that cannot be written is no reason to stop.
 func (s *screen) wipe() {
-	if s.drawn {
-		_, _ = io.WriteString(s.err, eraseLine)
-		s.drawn = false
+	if s.drawn > 0 {
+		_, _ = io.WriteString(s.err, s.eraser())
+		s.drawn = 0
 	}
+}
+
+// eraser erases the lines of progress, and leaves the cursor in the first.
+func (s *screen) eraser() string {
+	return eraseLine + strings.Repeat("\x1b[A"+eraseLine, max(s.drawn-1, 0))
 }
 
 func (s *screen) clear() {
@@ -70,15 +75,28 @@ func (s *screen) clear() {
 	s.wipe()
 }
 
-// draw shows a phase.
-func (s *screen) draw(now progress.Sign, columns int) {
+// maxBars lines fit on every terminal. Lines that have scrolled away cannot be erased.
+const maxBars = 20
+
+// draw shows a line for each phase.
+func (s *screen) draw(all []hostSign, columns int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.question {
 		return // the question came after the caller of draw had checked
 	}
-	s.drawn = true
-	_, _ = io.WriteString(s.err, eraseLine+barLine(now, cmp.Or(columns, 80)-1))
+	var lines []string
+	width := cmp.Or(columns, 80) - 1
+	for _, now := range all[:min(len(all), maxBars)] {
+		name := []rune(now.prefix())
+		name = name[:min(len(name), width/2)]
+		lines = append(lines, string(name)+barLine(now.Sign, width-len(name)))
+	}
+	if len(all) > maxBars {
+		lines = append(lines, fmt.Sprintf("and %d more", len(all)-maxBars))
+	}
+	_, _ = io.WriteString(s.err, s.eraser()+strings.Join(lines, "\n"))
+	s.drawn = len(lines)
 }
 
 // ask hides the progress while a question waits for its answer.

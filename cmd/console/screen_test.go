@@ -157,7 +157,7 @@ func TestBarAndTalk(t *testing.T) {
 		a.screen.ask(true)
 		fmt.Fprint(a.Stderr, "Sure? ")
 		now, _ := a.pulse.Sign()
-		a.screen.draw(now, 80)
+		a.screen.draw([]hostSign{{Sign: now}}, 80)
 		time.Sleep(time.Minute)
 		a.screen.ask(false)
 	})

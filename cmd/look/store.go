@@ -45,6 +45,7 @@ func New(a *console.App) *App {
 		Known: func(problem.Problem) bool { return false }}
 	a.Layer(func(disk base.FS) base.FS { return l.Keys.Decrypt(l.rescue.Over(disk)) })
 	a.Judge = l.failingDisk
+	a.Hosts.Stores = farStores{l}
 	f := a.Root.PersistentFlags()
 	f.StringVar(&l.Keys.Config, "config", "", "TiKV's configuration `file`, instead of "+
 		"last_tikv.toml")

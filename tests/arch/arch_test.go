@@ -66,6 +66,7 @@ var mayImport = map[string][]string{
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
+	"remote":       {"engine/base", "engine/progress"},
 	"advice":       {}, // everybody may import it
 	"engine":       {"mvcc", "pdstate", "raftstate"},
 	"tidb":         {"mvcc"},
@@ -198,7 +199,8 @@ func TestArrowsGoDown(t *testing.T) {
 		}
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || below(to, from) || to == "advice" {
+			if !ours || below(to, from) || to == "advice" ||
+				to == "remote" && !isPure(s.name) && !below(from, "engine") {
 				continue
 			}
 			if !slices.ContainsFunc(mayImport[from], func(dir string) bool {

@@ -1,0 +1,203 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// Place returns the absolute path of a local directory, and HOST:DIR as it is. A path with a colon
+// is local if it exists.
+func Place(arg string) (string, error) {
+	if remote.Parse(arg).Remote() {
+		if there, _ := base.Exists(base.NewOS(), arg); !there {
+			return arg, nil
+		}
+	}
+	return base.Abs(arg)
+}
+
+// Places is a flag that names one more DIR or HOST:DIR each time.
+type Places []string
+
+func (p *Places) Set(text string) error {
+	place, err := Place(text)
+	*p = append(*p, place)
+	return err
+}
+
+func (p *Places) Type() string   { return "directory" }
+func (p *Places) String() string { return strings.Join(*p, " ") }
+
+// Hosts are the links of a run to stores on other hosts.
+type Hosts struct {
+	// Stores gives far ends their calls.
+	Stores FarStores
+	// SSHFlags returns more arguments of ssh for a directory; it may be nil.
+	SSHFlags func(remote.Address) []string
+
+	rsh, program *string // see App.Flags for why they are objects of their own
+
+	far *error // of a far end: gets the error of the run, which the control host prints
+
+	mu       sync.Mutex
+	sessions []*remote.Session
+	names    []string // of sessions, as typed
+}
+
+func (h *Hosts) addFlags(f *pflag.FlagSet) {
+	h.rsh = f.String("rsh", "", "`command` that replaces ssh for HOST:DIR")
+	h.program = f.String("remote-path", "", "`path` of tikv-repair on the hosts; nothing is copied")
+	for _, name := range []string{"rsh", "remote-path"} {
+		f.Lookup(name).Hidden = true
+	}
+}
+
+func (a *App) remoteOptions() remote.Options {
+	o := a.Remote
+	o.Version, o.SSHFlags = a.Version, a.Hosts.SSHFlags
+	o.Rsh = cmp.Or(*a.Hosts.rsh, os.Getenv("TIKV_REPAIR_RSH"))
+	o.Program = cmp.Or(*a.Hosts.program, os.Getenv("TIKV_REPAIR_REMOTE_PATH"))
+	if a.Answers {
+		o.Prompt = func(on bool) { a.screen.ask(on); a.screen.clear() }
+	}
+	o.Note = func(s *remote.Session, text string) {
+		for line := range strings.Lines(text) {
+			fmt.Fprint(a.Stderr, s.Host+": "+line)
+		}
+	}
+	return o
+}
+
+// Store is a data directory of TiKV or PD, on this machine or on another host.
+type Store struct {
+	// Name is Dir, or HOST:DIR. Messages and suggested commands use it.
+	Name string
+	// Dir is the absolute path on the store's own machine.
+	Dir string
+	// Session is nil for a directory of this machine.
+	Session *remote.Session
+}
+
+// Reach turns arguments into stores, in the same order. It starts the far ends of all remote stores
+// at once, with the store flags of this run, and fails unless all answer. A second call with the
+// same argument returns the same session. The sessions end with the run.
+func (a *App) Reach(args []string) ([]Store, error) {
+	perHost := map[string]int{}
+	for _, arg := range args {
+		perHost[remote.Parse(arg).Host]++
+	}
+	return a.reach(args, func(s *remote.Session) error {
+		// Stores on one host share its memory.
+		flags := append(a.Hosts.Stores.Flags(s), fmt.Sprint("--memory=",
+			max(uint64(a.Memory)/uint64(perHost[s.Host]), min(uint64(a.Memory), 128<<20))))
+		for _, name := range []string{"threads", "quiet", "verbose"} {
+			if f := a.Root.PersistentFlags().Lookup(name); f.Changed {
+				flags = append(flags, "--"+name+"="+f.Value.String())
+			}
+		}
+		_, err := beginCall.Do(a.ctx, s, beginning{Dir: s.Dir, Flags: flags})
+		return err
+	})
+}
+
+func (a *App) reach(args []string, begin func(*remote.Session) error) ([]Store, error) {
+	stores, errs := make([]Store, len(args)), make([]error, len(args))
+	var wg sync.WaitGroup
+	h := &a.Hosts
+	h.mu.Lock()
+	for i, arg := range args {
+		at := remote.Parse(arg)
+		stores[i] = Store{Name: arg, Dir: arg}
+		if known := slices.Index(h.names, arg); known >= 0 {
+			stores[i].Session = h.sessions[known]
+		} else if at.Remote() {
+			s := remote.NewSession(at, a.remoteOptions())
+			stores[i].Session = s
+			h.sessions, h.names = append(h.sessions, s), append(h.names, arg)
+			wg.Go(func() {
+				if errs[i] = s.Open(a.ctx); errs[i] == nil {
+					errs[i] = begin(s)
+				}
+			})
+		}
+	}
+	h.mu.Unlock()
+	wg.Wait()
+	for i, s := range stores {
+		if s.Session != nil {
+			stores[i].Name, stores[i].Dir = s.Session.String(), s.Session.Dir
+		}
+	}
+	return stores, a.FirstError(errs)
+}
+
+// FirstError returns the first of the errors of several stores, and prints the others.
+func (a *App) FirstError(errs []error) (first error) {
+	for _, err := range errs {
+		if first == nil {
+			first = err
+		} else if err != nil && !base.IsInterrupted(err) {
+			a.Warn("%v", err)
+		}
+	}
+	return first
+}
+
+// endSessions ends all far ends, so that their locks are free when the run ends. A far end fails
+// the run as FailWith does. A link that is cut after the last answer does not.
+func (a *App) endSessions(err error) error {
+	errs := make([]error, len(a.Hosts.sessions))
+	var wg sync.WaitGroup
+	for i, s := range a.Hosts.sessions {
+		wg.Go(func() { errs[i] = s.End() })
+	}
+	wg.Wait()
+	for i, s := range a.Hosts.sessions {
+		t := s.Traffic()
+		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),
+			"bytes_sent", fmt.Sprint(t.Sent), "bytes_received", fmt.Sprint(t.Received))
+		if errs[i] != nil && !remote.Unreachable(errs[i]) {
+			a.FailWith(errs[i])
+		}
+	}
+	return err
+}
+
+// hostSign is the progress of a remote store or, without a name, of this process.
+type hostSign struct {
+	store string
+	progress.Sign
+}
+
+func (s hostSign) prefix() string {
+	if s.store == "" {
+		return ""
+	}
+	return Escape(s.store) + ": "
+}
+
+// signs returns the progress of all far ends that work, and that of this process unless it only
+// waits for them.
+func (a *App) signs() (all []hostSign) {
+	a.Hosts.mu.Lock()
+	defer a.Hosts.mu.Unlock()
+	for i, s := range a.Hosts.sessions {
+		if sign, ok := s.Progress(); ok {
+			all = append(all, hostSign{a.Hosts.names[i], sign})
+		}
+	}
+	if s, ok := a.pulse.Sign(); ok && (len(all) == 0 || s.Done+s.Read+s.Written > 0) {
+		all = slices.Insert(all, 0, hostSign{Sign: s})
+	}
+	return all
+}

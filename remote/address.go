@@ -1,0 +1,58 @@
+// Package remote runs this program beside a store on another host, and calls it there.
+//
+//	control host                                  host of the store
+//	Session ── HTTP/2 ── pipes of ssh HOST sh ──  Server, as the owner of the store
+//
+// A session serves one directory. It opens no port and leaves no file. If the link is cut, both
+// ends notice it within 15 seconds, and the far end exits.
+package remote
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Address is a directory on a host. Without a host, the directory is on this machine.
+type Address struct {
+	User, Host, Dir string
+}
+
+// No part starts with a dash: ssh would take it for an option. No user or host has a character
+// that a shell interprets.
+var address = regexp.MustCompile(
+	`(?s)^(?:(\w[-\w.@]*)@)?(?:(\w[-\w.]*)|\[([[:xdigit:]:.]+(?:%[-\w.]+)?)\]):(.*)$`)
+
+// Parse reads [USER@]HOST:DIR as rsync does: an IPv6 address is in brackets, and a slash before the
+// first colon makes the argument a local path.
+func Parse(arg string) Address {
+	m := address.FindStringSubmatch(arg)
+	if m == nil {
+		return Address{Dir: arg}
+	}
+	return Address{User: m[1], Host: m[2] + m[3], Dir: m[4]}
+}
+
+// Remote tells whether the directory is on another host.
+func (a Address) Remote() bool { return a.Host != "" }
+
+// String returns the form that Parse reads.
+func (a Address) String() string { return a.Path(a.Dir) }
+
+// Path returns the address of another path on the same host.
+func (a Address) Path(path string) string {
+	if !a.Remote() {
+		return path
+	}
+	if strings.Contains(a.Host, ":") {
+		a.Host = "[" + a.Host + "]"
+	}
+	return a.Login() + ":" + path
+}
+
+// Login returns [USER@]HOST as ssh takes it.
+func (a Address) Login() string {
+	if a.User == "" {
+		return a.Host
+	}
+	return a.User + "@" + a.Host
+}

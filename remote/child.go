@@ -1,0 +1,109 @@
+package remote
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"time"
+)
+
+// sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time.
+const sshOptions = "-T -x -o ClearAllForwardings=yes -o ConnectTimeout=12 " +
+	"-o ServerAliveInterval=3 -o ServerAliveCountMax=3"
+
+// child is the process whose pipes lead to a shell on the host.
+type child struct {
+	*bufio.Reader
+	cmd     *exec.Cmd
+	in, out *os.File
+	ended   chan struct{}
+	stderr  tail
+}
+
+// startChild runs a shell on the host. The only word for the login shell is sh, so it does not
+// matter which shell that is, or whether rsh uses one.
+func startChild(rsh string) (*child, error) {
+	// Ctrl-C reaches all processes of the terminal. The link must outlive it: the far end still has
+	// to say in which state it leaves the store.
+	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' INT; exec "+rsh+" sh"),
+		ended: make(chan struct{})}
+	stdin, in, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer stdin.Close()
+	out, stdout, err := os.Pipe()
+	if err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
+	defer stdout.Close()
+	c.in, c.out, c.Reader = in, out, bufio.NewReader(out)
+	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = stdin, stdout, &c.stderr
+	c.cmd.WaitDelay = 100 * time.Millisecond // a ControlMaster of ssh keeps stderr open
+	if err := c.cmd.Start(); err != nil {
+		return nil, errors.Join(err, in.Close(), out.Close())
+	}
+	go func() {
+		_ = c.cmd.Wait() // lastWords reads the status
+		close(c.ended)
+	}()
+	return c, nil
+}
+
+func (c *child) Write(p []byte) (int, error) { return c.in.Write(p) }
+
+// Close ends the child. It may be called more than once.
+func (c *child) Close() error {
+	c.in.Close()
+	c.out.Close()
+	select {
+	case <-c.ended:
+	case <-time.After(500 * time.Millisecond):
+		_ = c.cmd.Process.Kill() // it may have ended just now
+		<-c.ended
+	}
+	return nil
+}
+
+// lastWords ends the child, and returns the end of its standard error, or else its exit status.
+func (c *child) lastWords() string {
+	c.Close()
+	if c.cmd.ProcessState.ExitCode() <= 0 {
+		return c.stderr.String()
+	}
+	return cmp.Or(c.stderr.String(), c.cmd.ProcessState.String())
+}
+
+// tail keeps the last lines that were written to it.
+type tail struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.text = append(t.text, p...)
+	t.text = t.text[max(0, len(t.text)-64<<10):]
+	return len(p), nil
+}
+
+// String returns the last three lines as one. Of a crash, it returns the first line.
+func (t *tail) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lines := strings.FieldsFunc(string(t.text), func(r rune) bool { return r < ' ' })
+	for _, l := range lines {
+		if strings.HasPrefix(l, "panic: ") || strings.HasPrefix(l, "fatal error: ") {
+			return l
+		}
+	}
+	return strings.Join(lines[max(0, len(lines)-3):], "; ")
+}
+
+// quote returns a word that sh takes as it is.
+func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

@@ -1,0 +1,78 @@
+package remote
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// wireError is an error of the far end.
+type wireError struct {
+	*base.Portable
+	// Causes are the texts of the leaves of the error's tree. They identify all sentinels.
+	Causes []string `json:"causes"`
+}
+
+func encodeError(err error) *wireError {
+	if err == nil {
+		return nil
+	}
+	if p, ok := errors.AsType[*base.Panic](err); ok {
+		err = fmt.Errorf("internal error: %v\n%s", p.Cause, p.Stack)
+	}
+	return &wireError{base.Pack(err), causes(err)}
+}
+
+func causes(err error) (texts []string) {
+	switch e := err.(type) {
+	case nil:
+	case interface{ Unwrap() error }:
+		return causes(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, cause := range e.Unwrap() {
+			texts = append(texts, causes(cause)...)
+		}
+	default:
+		texts = []string{err.Error()}
+	}
+	return texts
+}
+
+// farError is a wireError on the control host.
+type farError struct {
+	error
+	causes []string
+}
+
+func (e farError) Unwrap() error        { return e.error }
+func (e farError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
+
+// decodeError gives the error the name of the host, because all hosts have the same paths.
+func (a Address) decodeError(w *wireError) error {
+	p := *w.Portable
+	p.Text = a.Host + ": " + p.Text
+	p.Path, p.Store, p.Next = a.Locate(p.Path), a.Locate(p.Store), a.Advice(p.Next)
+	return &farError{p.Unpack(), w.Causes}
+}
+
+// Locate returns HOST:PATH for an absolute path, and any other text as it is.
+func (a Address) Locate(name string) string {
+	if !path.IsAbs(name) {
+		return name
+	}
+	return a.Path(name)
+}
+
+// Advice returns a next step of the far end as the operator types it on the control host.
+func (a Address) Advice(t advice.Text) advice.Text { return t.MapDirs(a.Locate) }
+
+// ErrUnreachable is the cause of every error of the link. It says nothing about the store, and a
+// call that fails with it may have been carried out.
+var ErrUnreachable = errors.New("the host is unreachable")
+
+// Unreachable tells whether err is an error of the link.
+func Unreachable(err error) bool { return errors.Is(err, ErrUnreachable) }

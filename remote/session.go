@@ -1,0 +1,273 @@
+package remote
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+)
+
+// Options say how hosts are reached.
+type Options struct {
+	// Version is that of this program. The far end must have the same.
+	Version string
+	// Rsh is a command of the shell that replaces ssh. It gets the words [USER@]HOST and sh. If it
+	// has %h, the host is put there instead.
+	Rsh string
+	// SSHFlags returns more arguments for ssh; it may be nil.
+	SSHFlags func(Address) []string
+	// Program is an installed tikv-repair on the hosts. Without it, this program is copied there.
+	Program string
+	// Prompt is called before and after ssh may ask on the terminal; nil: there is no terminal.
+	Prompt func(on bool)
+	// Note gets the text that the far end writes to Server.Notes; it may be nil.
+	Note func(s *Session, text string)
+
+	// Link replaces the child process in tests.
+	Link func(Address) (io.ReadWriteCloser, error)
+	// Trace is called before each call is sent, and again when the far end has carried it out.
+	Trace func(s *Session, call string, done bool)
+}
+
+// Session is the link to the far end of one store. Calls may run at the same time.
+type Session struct {
+	// Address has an absolute directory after Open.
+	Address
+	// Home is the directory in which the login starts.
+	Home string
+
+	o     Options
+	conn  *conn
+	http  *http.ClientConn
+	calls atomic.Int64
+	sign  atomic.Pointer[progress.Sign]
+	stop  func() bool
+}
+
+// NewSession returns a session that is not open yet.
+func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: o} }
+
+// Open starts the far end. When ctx ends, the far end is interrupted as by Ctrl-C, and the link
+// stays up for its answers.
+func (s *Session) Open(ctx context.Context) (err error) {
+	var pipes io.ReadWriteCloser
+	if s.o.Link == nil {
+		pipes, err = s.start(ctx)
+	} else if pipes, err = s.o.Link(s.Address); err != nil {
+		err = s.unreachable(err.Error())
+	}
+	if err != nil {
+		return err
+	}
+	s.conn = newConn(pipes)
+	t := &http.Transport{DisableCompression: true,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
+	t.Protocols, t.HTTP2 = protocol()
+	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
+		return s.cut()
+	}
+	s.stop = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
+	go s.follow()
+	return nil
+}
+
+// Close ends the link. The far end then exits. To know that its locks are free, call End first.
+func (s *Session) Close() {
+	if s.http != nil {
+		s.stop()
+		s.conn.Close()
+	}
+}
+
+// End makes the far end run its deferred functions, and closes the session.
+func (s *Session) End() error {
+	if s.http == nil {
+		return nil
+	}
+	defer s.Close()
+	_, err := endCall.Do(context.Background(), s, None{})
+	return err
+}
+
+// Traffic is what a session has cost, without the copy of the program.
+type Traffic struct {
+	Sent, Received int64 // bytes
+	Calls          int64 // round trips
+}
+
+// Traffic returns the cost so far.
+func (s *Session) Traffic() Traffic {
+	if s.conn == nil {
+		return Traffic{}
+	}
+	return Traffic{s.conn.sent.Load(), s.conn.received.Load(), s.calls.Load()}
+}
+
+// Progress returns what the far end is doing. ok is false if it waits for a call.
+func (s *Session) Progress() (sign progress.Sign, ok bool) {
+	if p := s.sign.Load(); p != nil {
+		return *p, true
+	}
+	return sign, false
+}
+
+// follow reads the progress until the link ends.
+func (s *Session) follow() {
+	defer s.sign.Store(nil)
+	resp, err := s.post(pathProgress, "", nil)
+	if err != nil {
+		return
+	}
+	defer resp.Body.Close()
+	for d := json.NewDecoder(resp.Body); ; {
+		var n news
+		if d.Decode(&n) != nil {
+			return
+		}
+		s.sign.Store(n.Sign)
+		s.note(n.Notes)
+	}
+}
+
+func (s *Session) note(text string) {
+	if text != "" && s.o.Note != nil {
+		s.o.Note(s, text)
+	}
+}
+
+func (s *Session) post(path, id string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequest(http.MethodPost, "http://far"+path, body)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set(headerID, id)
+	return s.http.RoundTrip(req)
+}
+
+// signal sends a request without an answer. If the link is cut, the far end stops anyway.
+func (s *Session) signal(path, id string) {
+	if resp, err := s.post(path, id, nil); err == nil {
+		resp.Body.Close()
+	}
+}
+
+// cut closes a link that has failed, and returns the error of its calls.
+func (s *Session) cut() error {
+	s.conn.Close()
+	reason := ""
+	if c, ok := s.conn.pipes.(*child); ok {
+		reason = c.lastWords()
+	}
+	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: s.String(),
+		Reason: cmp.Or(reason, "the link is cut"), Err: ErrUnreachable,
+		Next: "when the host answers, run the same command again"}
+}
+
+// open sends a call. The end of ctx cancels the context of the handler, and the answer is still
+// awaited: only the handler knows how far it has come.
+func (s *Session) open(ctx context.Context, name string, arg any, in io.Reader) (*answer, error) {
+	b, err := json.Marshal(arg)
+	if err != nil {
+		return nil, fmt.Errorf("encode the argument of %s: %w", name, err)
+	}
+	a := &answer{s: s, name: name}
+	var body io.Reader = bytes.NewReader(b)
+	if in != nil {
+		a.in = &input{Reader: in}
+		body = io.MultiReader(body, a.in)
+	}
+	id := strconv.FormatInt(s.calls.Add(1), 10)
+	if s.o.Trace != nil {
+		s.o.Trace(s, name, false)
+	}
+	a.stop = context.AfterFunc(ctx, func() { s.signal(pathCancel, id) })
+	if a.resp, err = s.post(pathCall+name, id, body); err != nil {
+		a.stop()
+		return nil, a.broken()
+	}
+	return a, nil
+}
+
+// input remembers the error of the caller's reader, which is no fault of the link.
+type input struct {
+	io.Reader
+	err atomic.Pointer[error]
+}
+
+func (in *input) Read(p []byte) (int, error) {
+	n, err := in.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		in.err.Store(&err)
+	}
+	return n, err
+}
+
+// answer is the output of a call. It ends with io.EOF only if the handler has succeeded.
+type answer struct {
+	s    *Session
+	name string
+	in   *input
+	resp *http.Response
+	stop func() bool
+	err  error
+}
+
+func (a *answer) Read(p []byte) (n int, err error) {
+	if a.err != nil {
+		return 0, a.err
+	}
+	switch n, err = a.resp.Body.Read(p); {
+	case err == io.EOF:
+		a.err = a.outcome()
+	case err != nil:
+		a.err = a.broken()
+	}
+	return n, a.err
+}
+
+func (a *answer) broken() error {
+	if a.in != nil && a.in.err.Load() != nil {
+		return *a.in.err.Load()
+	}
+	return a.s.cut()
+}
+
+func (a *answer) outcome() error {
+	if a.s.o.Trace != nil {
+		a.s.o.Trace(a.s, a.name, true)
+		select {
+		case <-a.s.conn.closed:
+			return a.s.cut()
+		default:
+		}
+	}
+	var o outcome
+	b, err := base64.StdEncoding.DecodeString(a.resp.Trailer.Get(trailerOutcome))
+	if err != nil || json.Unmarshal(b, &o) != nil {
+		return a.s.cut()
+	}
+	a.s.note(o.Notes)
+	if o.Error != nil {
+		return a.s.decodeError(o.Error)
+	}
+	return io.EOF
+}
+
+// Close cancels the handler if it still runs.
+func (a *answer) Close() error {
+	a.stop()
+	if a.err == nil {
+		a.err = io.ErrClosedPipe
+	}
+	return a.resp.Body.Close()
+}

@@ -1,0 +1,52 @@
+# Starts the far end. The control host puts these variables in front:
+#   dir      the store's directory
+#   program  the path of an installed tikv-repair, or nothing
+#   kib      the room that a copy of the program needs
+#   start    this script
+# Lines for the control host start with "tikv-repair:". It ignores all others.
+say() { printf '\ntikv-repair: %s\n' "$*"; }
+
+if [ -z "$again" ]; then
+  say home "$PWD"
+  # The mount point may belong to root. The files of TiKV and PD name the owner.
+  owner() { "$@" stat -L -c %u:%g -- "$dir/db" "$dir/member" "$dir" 2> /dev/null | head -n 1; }
+  me=$(id -u)
+  TIKV_REPAIR_OWNER=$(owner)
+  [ -n "$TIKV_REPAIR_OWNER" ] || TIKV_REPAIR_OWNER=$(owner sudo -n)
+  export TIKV_REPAIR_OWNER
+  uid=${TIKV_REPAIR_OWNER%:*}
+  if [ "$me" != 0 ] && [ "${uid:-$me}" != "$me" ] &&
+    sudo -n -u "#$uid" sh -c : < /dev/null 2> /dev/null; then
+    cd / && exec sudo -n -H -u "#$uid" sh -c "again=1 program=\$1 kib=\$2; $start" sh "$program" "$kib"
+  fi
+fi
+
+if [ -n "$program" ]; then
+  command -v "$program" > /dev/null || { say missing; exit; }
+  exec "$program" --far-end
+fi
+
+why= x=XX
+for d in ${TMPDIR:+"$TMPDIR"} /tmp /var/tmp "$HOME" /dev/shm; do
+  f=$(mktemp "$d/tikv-repair.$x$x$x$x" 2> /dev/null) || { why="$why, $d is not writable"; continue; }
+  free=$(df -Pk "$d" 2> /dev/null | { read -r _; read -r _ _ _ n _; echo "$n"; })
+  if [ "${free:-$kib}" -lt "$kib" ] || ! echo '#!/bin/sh' 2> /dev/null > "$f"; then
+    why="$why, $d is full"
+  elif chmod 700 "$f" && "$f" 2> /dev/null; then
+    # The copy has no name from its first byte on, so that nothing can stay behind.
+    exec 8> "$f" 9< "$f"
+    rm -f "$f"
+    say send "$(uname -s) $(uname -m)"
+    read -r size hash || exit
+    say ready
+    head -c "$size" >&8 || exit
+    exec 8>&-
+    got=$(sha256sum <&9) || exit
+    [ "${got%% *}" = "$hash" ] || { say damaged; exit; }
+    exec /proc/self/fd/9 --far-end
+  else
+    why="$why, $d is mounted noexec"
+  fi
+  rm -f "$f"
+done
+say nowhere "${why#, }"

@@ -1,0 +1,85 @@
+// Package hosts gives tests other hosts: inside the process, as child processes, or with a real
+// sshd in network namespaces.
+package hosts
+
+import (
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// Rsh is a value of --rsh for which every host is this machine. With --remote-path tikv-repair,
+// nothing is copied.
+const Rsh = `sh -c 'shift; exec "$@"' rsh`
+
+// Net is a network inside the process, for one run. Its far ends may use file systems in memory.
+type Net struct {
+	// Far serves one session until the pipes end.
+	Far func(at remote.Address, pipes io.ReadWriteCloser)
+	// Down are the hosts that cannot be reached.
+	Down []string
+	// Delay is added to each round trip.
+	Delay time.Duration
+	// CutAt is the number of the call, counted from 1 over all sessions, at which its session loses
+	// the link: before the far end sees the call or, with CutAfter, when it has carried it out.
+	CutAt    int
+	CutAfter bool
+
+	mu    sync.Mutex
+	calls []Call
+	done  int
+	cut   *Call
+	ends  sync.WaitGroup
+}
+
+// Call is one round trip.
+type Call struct {
+	Session *remote.Session
+	Name    string
+}
+
+// Options returns the value for console.Env.Remote.
+func (n *Net) Options() remote.Options { return remote.Options{Link: n.link, Trace: n.trace} }
+
+func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
+	if slices.Contains(n.Down, at.Host) {
+		return nil, errors.New("no route to host")
+	}
+	near, far := net.Pipe()
+	n.ends.Go(func() { n.Far(at, far) })
+	return near, nil
+}
+
+func (n *Net) trace(s *remote.Session, name string, done bool) {
+	n.mu.Lock()
+	var count int
+	if done {
+		n.done++
+		count = n.done
+	} else {
+		n.calls = append(n.calls, Call{s, name})
+		count = len(n.calls)
+	}
+	cut := count == n.CutAt && done == n.CutAfter
+	if cut {
+		n.cut = &Call{s, name}
+	}
+	n.mu.Unlock()
+	if cut {
+		s.Close()
+	}
+	if !done {
+		time.Sleep(n.Delay)
+	}
+}
+
+// Wait waits until all far ends have ended. It returns all calls, and the one that was cut, if any.
+func (n *Net) Wait() (calls []Call, cut *Call) {
+	n.ends.Wait()
+	return n.calls, n.cut
+}
