@@ -25,6 +25,8 @@ type Input struct {
 	PD       []*PDReport
 	// Tables are the names of tables and partitions, by id.
 	Tables map[int64]TableName
+	// TablesOf has the ids in the schema of each store.
+	TablesOf map[uint64][]int64
 
 	open   *StoreReport // the store whose report is being read
 	counts EndReport
@@ -48,11 +50,12 @@ func (in Input) TableName(id int64) string {
 
 // addTableNames adds the names of tables. If the stores report different names for one id, the name
 // that was committed last counts.
-func (in *Input) addTableNames(tables []TableName) {
+func (in *Input) addTableNames(store uint64, tables []TableName) {
 	if in.Tables == nil {
-		in.Tables = make(map[int64]TableName)
+		in.Tables, in.TablesOf = map[int64]TableName{}, map[uint64][]int64{}
 	}
 	for _, t := range tables {
+		in.TablesOf[store] = append(in.TablesOf[store], t.ID)
 		if old, ok := in.Tables[t.ID]; !ok || old.CommitTS < t.CommitTS {
 			in.Tables[t.ID] = t
 		}

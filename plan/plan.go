@@ -57,8 +57,10 @@ type Plan struct {
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency   `json:"consistency,omitempty"`
 	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included
-	Forced      []string       `json:"forced,omitempty"`
-	Floors      Floors         `json:"floors"`
+	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
+	RowsCompared bool     `json:"rows_compared,omitempty"`
+	Forced       []string `json:"forced,omitempty"`
+	Floors       Floors   `json:"floors"`
 
 	// PD is nil when the plan was made without PD. restart.Steps(RestartOf(plan)) lists the steps
 	// after the repair.

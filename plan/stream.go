@@ -91,7 +91,7 @@ func (in *Input) Add(line []byte) error {
 		if err != nil {
 			return err
 		}
-		in.addTableNames(s.Tables)
+		in.addTableNames(s.StoreID, s.Tables)
 		return in.own("schema", s.StoreID)
 	case LineLock:
 		l, err := decode[LockReport](line)

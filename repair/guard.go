@@ -17,7 +17,8 @@ import (
 // repair has passed the guard before, and its stores may be half changed. Run calls guardRows; a
 // planner may call it earlier.
 func guardRows(ctx context.Context, o Options, parts []*Part) error {
-	if len(parts) == 0 || slices.ContainsFunc(parts, func(p *Part) bool {
+	compared := o.plan != nil && o.plan.RowsCompared
+	if len(parts) == 0 || compared || slices.ContainsFunc(parts, func(p *Part) bool {
 		return p.Tx != nil || p.guarded
 	}) {
 		return nil
@@ -53,13 +54,18 @@ func guardRows(ctx context.Context, o Options, parts []*Part) error {
 		p.Problems = slices.Concat(p.Problems, more)
 		problem.Sort(p.Problems)
 		p.Result.Problems = problem.Describe(p.Problems)
-		for _, x := range more {
-			if d, ok := x.(*problem.RowsDeleted); ok && o.plan != nil {
-				o.plan.Deleted = append(o.plan.Deleted, d)
-			}
-		}
+		noteDeleted(o.plan, more)
 	}
 	return nil
+}
+
+// noteDeleted adds the rows that the guard misses to the losses of a plan. p may be nil.
+func noteDeleted(p *plan.Plan, found []problem.Problem) {
+	for _, x := range found {
+		if d, ok := x.(*problem.RowsDeleted); ok && p != nil {
+			p.Deleted = append(p.Deleted, d)
+		}
+	}
 }
 
 // guarded returns an opened store as the guard sees it.

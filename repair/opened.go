@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -68,6 +69,7 @@ type CollectOptions struct {
 	Healed func(store uint64) bool
 	// Strict: that plan is a rewind, and heals no store.
 	Strict bool
+	Plan   *plan.Plan       // that plan; nil for a report
 	PD     []*plan.PDReport // for a store that has lost its identity
 }
 
@@ -89,6 +91,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.healSelf(o.Threads, o.Quick)
 	}
+	o.AfterPlan = func() (guard.Store, error) { return afterPart(ctx, s, o, so.Memory) }
 	if err == nil {
 		err = s.report(ctx, out, o.Options)
 	}

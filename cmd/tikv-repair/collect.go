@@ -172,7 +172,7 @@ func (a *app) reportOptions(o *collectOptions,
 			return ro, err
 		}
 		ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
-		ro.Strict = p.ToTS != 0 && !p.Heals()
+		ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
 		ro.Healed = func(store uint64) bool {
 			part := p.Store(store)
 			return part != nil && part.Heal

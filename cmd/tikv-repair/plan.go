@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -132,8 +133,8 @@ func pair(text, sign string) (region, store uint64, err error) {
 func (a *app) planCmd() *cobra.Command {
 	var o planOptions
 	var out string
-	cmd := console.Command("plan", func(_ *cobra.Command, args []string) error {
-		return a.plan(args, out, &o)
+	cmd := console.Command("plan", func(cmd *cobra.Command, args []string) error {
+		return a.plan(cmd.Context(), args, out, &o)
 	})
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -148,7 +149,7 @@ func (a *app) planCmd() *cobra.Command {
 	return cmd
 }
 
-func (a *app) plan(files []string, out string, o *planOptions) error {
+func (a *app) plan(ctx context.Context, files []string, out string, o *planOptions) error {
 	po, pd, err := a.planOptions("plan", o)
 	if err != nil {
 		return err
@@ -163,8 +164,10 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 	}
 	var p *plan.Plan
 	err = a.Compute("deciding for all regions", func() (err error) {
-		p, err = repair.MakePlan(in, po)
-		return err
+		if p, err = repair.MakePlan(in, po); err != nil {
+			return err
+		}
+		return repair.GuardPlan(ctx, p, &in, po)
 	})
 	if err != nil {
 		return err
@@ -200,6 +203,9 @@ func (a *app) plan(files []string, out string, o *planOptions) error {
 	}
 	if p.Final {
 		if len(p.Optional) > 0 {
+			if slices.ContainsFunc(p.Optional, plan.Question.OfGuard) {
+				a.Warn("the stores have yet to show that this plan keeps all rows")
+			}
 			a.Say("To learn more about %s, on each store: tikv-repair collect --answer "+
 				"%s DIR -o ANSWERS", optionalTopic(p), out)
 			a.Say("Then plan again with the reports and the answers.")
@@ -219,7 +225,10 @@ func optionalTopic(p *plan.Plan) string {
 	if slices.ContainsFunc(p.Optional, held) {
 		return "rows that the empty regions would delete"
 	}
-	return "transactions"
+	if slices.ContainsFunc(p.Optional, func(q plan.Question) bool { return !q.OfGuard() }) {
+		return "transactions"
+	}
+	return "rows that the plan would delete"
 }
 
 // planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T

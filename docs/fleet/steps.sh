@@ -61,7 +61,7 @@ case ${1:-} in
       get "$name" "$files/report" "$work/$name.report"
     done
     decide "${@:2}" > "$work/plan.txt"
-    for round in 1 2 3 4 5 6; do # answers can lead to more questions
+    for round in {1..12}; do # answers can lead to more questions
       grep -q 'questions":\[' "$work/plan.json" || break
       for name in $stores; do
         put "$name" "$work/plan.json" "$files/plan.json"

@@ -160,8 +160,15 @@ func (p *TombstoneStore) Where() string    { return atStore(p.Store) }
 type ReturnedStore struct {
 	Store   uint64   `json:"store_id"`
 	Regions []uint64 `json:"region_ids"`
+	// RowsKept: the guard has found all rows of these copies on other stores.
+	RowsKept bool `json:"rows_kept,omitempty"`
 }
 
-func (*ReturnedStore) Name() string       { return "returned-store" }
-func (*ReturnedStore) Severity() Severity { return Error }
-func (p *ReturnedStore) Where() string    { return atStore(p.Store) }
+func (*ReturnedStore) Name() string    { return "returned-store" }
+func (p *ReturnedStore) Where() string { return atStore(p.Store) }
+func (p *ReturnedStore) Severity() Severity {
+	if p.RowsKept {
+		return Info
+	}
+	return Error
+}

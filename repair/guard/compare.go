@@ -147,7 +147,7 @@ func (c *comparison) row(t *tally, x *plan.Row, kept []*plan.Row, raw bool, safe
 // to an index. It has then resolved their locks, and GC may have collected their versions.
 func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	switch {
-	case k.old == nil || k.action != nil && (k.action.DeleteData || k.action.Adopt):
+	case c.from.returned, k.old == nil, k.action != nil && (k.action.DeleteData || k.action.Adopt):
 		return false
 	case c.old == nil:
 		return c.shared

@@ -63,8 +63,10 @@ type member struct {
 	Member
 	Description
 	damaged bool
-	digests map[int][]plan.RowDigest // of the last round, by range
-	tables  map[int64]plan.TableName // nil until they are needed
+	// returned: the cluster has gone on without the store, so equal log indexes prove nothing.
+	returned bool
+	digests  map[int][]plan.RowDigest // of the last round, by range
+	tables   map[int64]plan.TableName // nil until they are needed
 	// deleted is by problem.RowsDeleted.Named.
 	deleted map[bool]*finding
 	unseen  finding
@@ -263,6 +265,9 @@ func (g *guard) findNamed() {
 			g.named[subject{region: at.Region}] = true
 		case new(problem.ReturnedStore).Name():
 			g.named[subject{store: at.Store}] = true
+			if s := g.stores[at.Store]; s != nil {
+				s.returned = true
+			}
 		case new(problem.LastReplica).Name(), new(problem.RefusedCopy).Name():
 			g.named[subject{at.Store, at.Region}] = true
 		}

@@ -33,7 +33,9 @@ func (c *collector) answers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, q := range c.o.Questions {
+	// The guard has at most one question for a store. It changes the view, so it comes last.
+	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
+		func(a, b plan.Question) int { return plan.Btoi(a.OfGuard()) - plan.Btoi(b.OfGuard()) }) {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
@@ -62,6 +64,11 @@ func (c *collector) answers(ctx context.Context) error {
 			err = c.rows(a, q)
 		case plan.AskHeld:
 			a.Held, err = guard.Held(ctx, c.s, q.Spans...)
+		case plan.AskDigests, plan.AskVersions:
+			var after guard.Store
+			if after, err = c.o.AfterPlan(); err == nil {
+				err = guard.Answer(ctx, after, q, a)
+			}
 		default:
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
 				Path: c.s.Layout.Dir,

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
@@ -35,6 +36,8 @@ type Options struct {
 	// nothing else.
 	Questions []plan.Question
 	PlanID    string
+	// AfterPlan changes the view of the store as that plan does, for the question of the guard.
+	AfterPlan func() (guard.Store, error)
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
 	// out. Nil: no file is damaged.
 	Harm func(scan.Region) Harm

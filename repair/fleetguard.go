@@ -1,0 +1,81 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+)
+
+// GuardPlan runs the guard on the reports and answers from which a plan was made. If answers are
+// missing, it adds the next questions to the plan. Otherwise it adds the guard's problems, and
+// apply need not look at the rows again.
+func GuardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Options) error {
+	if !p.Final || p.Alone || !guard.Decides(p) {
+		return nil
+	}
+	var o Options
+	o.follow(p, stated, in.PD)
+	r := guard.Repair{Plan: p, Problems: p.Problems, SafePoint: mvcc.MaxTS}
+	if o.safePoint != nil {
+		r.SafePoint = *o.safePoint
+	}
+	var stores []*guard.Answered
+	for _, report := range in.Sorted().Stores {
+		part := p.Store(report.StoreID)
+		if part == nil {
+			continue
+		}
+		s := guard.NewAnswered(in, report, part)
+		stores = append(stores, s)
+		r.Stores = append(r.Stores, guard.Member{Store: s, Actions: part.Actions})
+	}
+	if r.Idle() {
+		return nil
+	}
+	defer p.Seal()
+	found, err := guard.Check(ctx, r)
+	if errors.Is(err, guard.ErrUnanswered) {
+		open := &p.Optional
+		if len(p.Blocking()) > 0 { // the answers can solve these problems
+			open, p.Final = &p.Questions, false
+		}
+		for _, s := range stores {
+			if s.Open != nil {
+				*open = append(*open, *s.Open)
+			}
+		}
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	guard.Settle(p, found)
+	for _, s := range p.Stores {
+		p.Problems = append(p.Problems, problem.Describe(found[s.StoreID])...)
+		noteDeleted(p, found[s.StoreID])
+	}
+	slices.SortStableFunc(p.Problems, func(a, b problem.JSON) int {
+		return int(b.Severity) - int(a.Severity)
+	})
+	p.RowsCompared = true
+	return nil
+}
+
+// afterPart returns a store as its part of a plan leaves it. Only the store's view changes.
+func afterPart(ctx context.Context, s *opened, o CollectOptions,
+	memory int64) (guard.Store, error) {
+	a := newPlanned(s, o.Plan, o.Threads, memory)
+	a.part = o.Plan.Store(s.Ident.StoreID)
+	if a.part == nil {
+		return nil, a.mismatch("the plan has no part for this store", "make the plan again")
+	}
+	if err := a.edit(ctx, &Options{Now: o.Now}); err != nil {
+		return nil, err
+	}
+	return guarded(s.Store, a.erased), nil
+}

@@ -1,0 +1,45 @@
+package guard
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// returned returns the facts of a problem if it is returned-store, and the plan deletes all these
+// old replicas. The guard then compares all their rows.
+func returned(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
+	x := new(problem.ReturnedStore)
+	if j.Name != x.Name() || json.Unmarshal(j.Details, x) != nil || p.Store(x.Store) == nil {
+		return nil
+	}
+	deleted := map[uint64]bool{}
+	for _, a := range p.Store(x.Store).Actions {
+		deleted[a.RegionID] = a.Kind == plan.ActionTombstone
+	}
+	if slices.ContainsFunc(x.Regions, func(id uint64) bool { return !deleted[id] }) {
+		return nil
+	}
+	return x
+}
+
+// Decides tells whether it is up to the guard if a plan may be applied: Settle can solve all
+// problems that block it.
+func Decides(p *plan.Plan) bool {
+	return !slices.ContainsFunc(p.Blocking(), func(j problem.JSON) bool {
+		return returned(p, j) == nil
+	})
+}
+
+// Settle notes in a plan what Check has found for all its stores. A returned store is no problem if
+// the result has all its rows. The caller must seal the plan.
+func Settle(p *plan.Plan, found map[uint64][]problem.Problem) {
+	for i, j := range p.Problems {
+		if x := returned(p, j); x != nil && len(found[x.Store]) == 0 {
+			x.RowsKept = true
+			p.Problems[i] = problem.Describe([]problem.Problem{x})[0]
+		}
+	}
+}

@@ -1,0 +1,282 @@
+package quorum
+
+import (
+	"context"
+	"io"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// guarded plans as the scripts of a fleet do: again and again, until no question is left.
+func (f *fleet) guarded() (p *plan.Plan, rounds int) {
+	f.t.Helper()
+	ctx, fs := f.t.Context(), fixtures.Disk(f.fs)
+	var in plan.Input
+	for o := (repair.CollectOptions{Threads: 2, Say: f.t.Logf}); ; rounds++ {
+		o.Now, o.ToTS, o.SafePoint = now, f.o.ToTS, f.o.SafePoint
+		for _, dir := range f.s.survive {
+			must(f.t, report.WriteFile(fs, "/lines", func(w io.Writer) error {
+				s, err := repair.Collect(ctx, w, scan.Options{}, o,
+					func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) })
+				must(f.t, err)
+				return s.Close()
+			}))
+			must(f.t, report.ReadFile(fs, "/lines", &in))
+		}
+		p, err := repair.MakePlan(in, f.o)
+		must(f.t, err)
+		must(f.t, repair.GuardPlan(ctx, p, &in, f.o))
+		must(f.t, repair.WritePlan(fs, "/plan.json", p))
+		p, err = repair.ReadPlan(fs, "/plan.json")
+		must(f.t, err)
+		if len(p.AllQuestions()) == 0 || rounds > 8 {
+			return p, rounds
+		}
+		o.Plan, o.PlanID, o.Questions = p, p.PlanID, p.AllQuestions()
+	}
+}
+
+// layHeir lays an empty region over region 61 that no record tells from its heir.
+func layHeir(t *testing.T, mem *vfs.MemFS) {
+	r := regionOn(t, mem, "/store1", 61)
+	r.ID, r.Epoch.ConfVer, r.Epoch.Version = 2001, r.Epoch.ConfVer+6, r.Epoch.Version+5
+	forge(t, mem, "/store0", func(e *region.Edits) { layEmpty(t, e, r) })
+}
+
+// A fleet gets the verdict of recover, before any store is changed.
+func TestFleetComparesRows(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name    string
+		dirs    []string
+		hurt    func(*testing.T, *vfs.MemFS)
+		winners map[uint64]uint64
+		lost    int64
+	}{
+		{"an empty region looks like an heir", []string{"/store0", "/store1"}, layHeir, nil, 99},
+		{"the old replica wins", []string{"/store0", "/store1"}, layHeir,
+			map[uint64]uint64{61: 8}, 0},
+		{"stores are lost", []string{"/store0", "/store1", "/store2"},
+			func(*testing.T, *vfs.MemFS) {}, nil, 0},
+	}[:fixtures.Sample(1, 3)] {
+		t.Run(c.name, func(t *testing.T) {
+			s, mem := five(t, c.dirs...)
+			c.hurt(t, mem)
+			f := &fleet{t: t, s: s, fs: s.copyOf(t), o: s.plain()}
+			f.o.Winners = c.winners
+			p, rounds := f.guarded()
+			got := details[problem.RowsDeleted](t, p.Problems)
+			res, _ := together(t, fixtures.Disk(mem), s, f.o)
+			want := details[problem.RowsDeleted](t, storeProblems(res))
+			if diff := cmp.Diff(want, got); diff != "" {
+				t.Errorf("recover and plan differ:\n%s", diff)
+			}
+			if !p.RowsCompared || rounds > 4 || len(got) != plan.Btoi(c.lost > 0) ||
+				c.lost > 0 && got[0].Rows.Total() != c.lost {
+				t.Fatalf("compared: %v, after %d rounds; %+v", p.RowsCompared, rounds, got)
+			}
+			for _, dir := range s.survive {
+				if res, err := f.apply(p, dir); (err != nil) != (c.lost > 0) {
+					t.Errorf("apply on %s: %v", dir, err)
+				} else if err == nil && len(res.Problems) > 0 {
+					t.Errorf("apply on %s: %+v", dir, res.Problems)
+				}
+			}
+		})
+	}
+}
+
+// counted is a store that counts its calls and the rows that it sends.
+type counted struct {
+	guard.Local
+	calls, rows int
+}
+
+func (s *counted) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
+	s.calls++
+	return s.Local.Digests(ctx, q)
+}
+
+func (s *counted) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
+	s.calls++
+	return s.Local.Rows(ctx, q, func(x plan.Row) error {
+		s.rows++
+		return fn(x)
+	})
+}
+
+// twins are two copies of one store. A plan deletes all replicas of /old, and keeps those of /new.
+type twins struct {
+	t         *testing.T
+	mem       *vfs.MemFS
+	toTS      mvcc.TS
+	safePoint mvcc.TS
+	behind    bool    // /new has not applied the last entry of /old
+	schema    []int64 // the tables that /new knows
+}
+
+func newTwins(t *testing.T) *twins {
+	w := &twins{t: t, mem: fixtures.Mem(t, "multi3-lost2"), safePoint: 1}
+	must(t, w.mem.Rename("/store0", "/old"))
+	_, err := vfs.Clone(w.mem, w.mem, "/old", "/new")
+	must(t, err)
+	return w
+}
+
+// twin is a store under another id.
+type twin struct {
+	*counted
+	id     uint64
+	behind bool
+}
+
+func (s twin) Describe(ctx context.Context) (guard.Description, error) {
+	d, err := s.counted.Describe(ctx)
+	d.StoreID = s.id
+	for i := range d.Replicas {
+		if r := &d.Replicas[i]; s.behind {
+			r.Applied--
+			r.Last = r.Applied
+		}
+		d.Replicas[i].Commit = d.Replicas[i].Applied
+	}
+	return d, err
+}
+
+// lost returns how many rows the guard misses, and what it has asked of /new.
+func (w *twins) lost() (rows int64, kept *counted) {
+	var stores []*counted
+	for _, dir := range []string{"/old", "/new"} {
+		s := open(w.t, w.mem, dir)
+		defer s.Close()
+		stores = append(stores, &counted{Local: guard.Local{Store: s,
+			Schema: func(_ context.Context, _ *scan.Store, fn func(plan.TableName)) error {
+				for _, id := range w.schema {
+					fn(plan.TableName{ID: id})
+				}
+				return nil
+			}}})
+	}
+	var drop []plan.Action
+	for _, r := range stores[0].Store.LiveRegions() {
+		drop = append(drop, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID})
+	}
+	const old = 900
+	found, err := guard.Check(w.t.Context(), guard.Repair{SafePoint: w.safePoint,
+		Plan: &plan.Plan{ToTS: w.toTS}, Stores: []guard.Member{
+			{Store: twin{stores[0], old, false}, Actions: drop},
+			{Store: twin{stores[1], stores[1].Store.Ident.StoreID, w.behind}}}})
+	must(w.t, err)
+	for _, p := range found[old] {
+		rows += p.(*problem.RowsDeleted).Rows.Total()
+	}
+	return rows, stores[1]
+}
+
+func (w *twins) put(dir, cf string, key, value []byte) {
+	forge(w.t, w.mem, dir, func(e *region.Edits) {
+		forgeRecord(w.t, e, cf, ikey.KindPut, key, value)
+	})
+}
+
+func (w *twins) commit(dir string, key []byte, start, commit mvcc.TS) {
+	w.put(dir, scan.CFWrite, mvcc.DataKey(key, commit), mvcc.Write{Type: mvcc.WritePut,
+		StartTS: start, HasShortValue: true, ShortValue: []byte("v")}.Append(nil))
+}
+
+func (w *twins) want(what string, rows int64) {
+	w.t.Helper()
+	if got, _ := w.lost(); got != rows {
+		w.t.Errorf("%s: %d rows are missed, want %d", what, got, rows)
+	}
+}
+
+// rowOf returns a row key of table 7.
+func rowOf(handle byte) []byte {
+	return slices.Concat([]byte("t\x80\x00\x00\x00\x00\x00\x00\x07_r\x80"), make([]byte, 6),
+		[]byte{handle})
+}
+
+// Equal replicas cost one call, whatever their number. One changed row costs the rows of a digest.
+func TestGuardSendsFewRows(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t)
+	w.behind = true // neither store's unapplied entries count
+	if rows, s := w.lost(); rows != 0 || s.calls != 1 || s.rows != 0 {
+		t.Errorf("equal: %d rows are missed, after %d calls and %d rows", rows, s.calls, s.rows)
+	}
+	w.commit("/old", rowOf(1), 10, 11)
+	w.commit("/new", rowOf(1), 8, 9)
+	if rows, s := w.lost(); rows != 1 || s.calls != 2 || s.rows != 1 {
+		t.Errorf("%d rows are missed, after %d calls and %d rows", rows, s.calls, s.rows)
+	}
+}
+
+// Readers get more than the newest committed version of a row.
+func TestGuardKeepsOlderVersions(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t)
+	w.commit("/old", rowOf(1), 10, 11)
+	w.commit("/new", rowOf(1), 20, 21)
+	w.want("the same log: the safe point may be higher than known", 0)
+	w.behind = true
+	w.want("a read at 15", 1)
+	w.toTS = 15
+	w.want("a rewind to 15", 1)
+	w.toTS, w.safePoint = 0, 21
+	w.want("no read before 21", 0)
+}
+
+func TestGuardKeepsCommittedLocks(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t)
+	w.behind = true
+	w.put("/old", scan.CFLock, mvcc.LockKey(rowOf(2)), mvcc.Lock{Type: mvcc.LockPut,
+		Primary: rowOf(1), StartTS: 10, HasShortValue: true, ShortValue: []byte("v")}.Append(nil))
+	w.want("the transaction has not committed", 0)
+	w.commit("/new", rowOf(1), 10, 11)
+	w.want("its primary key has", 1)
+	w.toTS = 10
+	w.want("after T", 0)
+	w.toTS = 0
+	w.commit("/new", rowOf(2), 10, 11)
+	w.want("the other replica has resolved the lock", 0)
+}
+
+// TiKV deletes the rows of a dropped table without a trace. Only a newer schema without the table
+// shows that, and only for rows below the safe point.
+func TestGuardKnowsDroppedTables(t *testing.T) {
+	t.Parallel()
+	w := newTwins(t)
+	w.behind, w.safePoint = true, 100
+	w.commit("/old", rowOf(1), 10, 11)
+	for _, c := range []struct {
+		what   string
+		schema []int64
+		lost   int64
+	}{
+		{"no schema", nil, 1},
+		{"the table is in the schema", []int64{7, 8}, 1},
+		{"the schema is older than the table", []int64{6, 1<<48 - 2}, 1},
+		{"dropped", []int64{6, 8}, 0},
+	} {
+		w.schema = c.schema
+		w.want(c.what, c.lost)
+	}
+	w.safePoint = 5
+	w.want("FLASHBACK TABLE can bring it back", 1)
+}
