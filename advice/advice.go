@@ -117,7 +117,7 @@ func Say(format string, args ...any) Text {
 		}
 		switch v := arg.(type) {
 		case Text:
-			b.add(v...)
+			b.Append(v)
 		case []string:
 			for i, s := range v {
 				if i > 0 {
@@ -181,7 +181,7 @@ func (b *Builder) Value(kind Kind, s string) {
 func (b *Builder) backtick() {
 	switch {
 	case len(b.args) == 0:
-	case strings.HasPrefix(b.args[0].Text, "-"):
+	case strings.HasPrefix(b.args[0].Text, "-") && b.args[0].Text != "--help":
 		b.add(Part{Flags: b.args})
 	default:
 		b.add(Part{Command: b.args})
@@ -201,57 +201,8 @@ func (b *Builder) add(parts ...Part) {
 	}
 }
 
+// Append adds a text. It is not for the inside of a command.
+func (b *Builder) Append(t Text) { b.add(t...) }
+
 // Text returns what has been added.
 func (b *Builder) Text() Text { return b.text }
-
-// Suggests tells whether the text has a command with this name.
-func (t Text) Suggests(name string) bool {
-	return slices.ContainsFunc(t, func(p Part) bool {
-		return len(p.Command) > 0 && p.Command[0].Text == name
-	})
-}
-
-// MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
-func (t Text) MapDirs(to func(dir string) string) Text {
-	mapped := func(args []Arg) []Arg {
-		args = slices.Clone(args)
-		for i, a := range args {
-			if a.Kind == Dir {
-				args[i].Text = to(a.Text)
-			}
-		}
-		return args
-	}
-	out := slices.Clone(t)
-	for i, p := range out {
-		out[i].Command, out[i].Flags = mapped(p.Command), mapped(p.Flags)
-	}
-	return out
-}
-
-// For returns the text without the alternatives that need a flag which the running command lacks.
-// has gets the name of a flag without dashes.
-func (t Text) For(has func(flag string) bool) Text {
-	lacks := func(p Part) bool {
-		return slices.ContainsFunc(p.Flags, func(a Arg) bool {
-			flag, ok := strings.CutPrefix(a.Text, "--")
-			flag, _, _ = strings.Cut(flag, "=")
-			return ok && !has(flag)
-		})
-	}
-	var out Text
-	for len(t) > 0 {
-		n := slices.IndexFunc(t, func(p Part) bool { return p.Words == Or })
-		if n < 0 {
-			n = len(t)
-		}
-		if !slices.ContainsFunc(t[:n], lacks) {
-			if len(out) > 0 {
-				out = append(out, Part{Words: Or})
-			}
-			out = append(out, t[:n]...)
-		}
-		t = t[min(n+1, len(t)):]
-	}
-	return out
-}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -169,23 +170,13 @@ func fenceText(dir, planID string) []byte {
 		`This store is being repaired. TiKV does not start while this file exists: do not delete it by hand.
 %s%s
 To see what was done and what is left to do, type:
-  tikv-repair status %s
+  %s
 `,
 		fenceLine,
 		planID,
-		shellQuote(dir),
+		// Quote keeps only the line breaks at the end of a path. None may start a line here.
+		advice.Say("`status %D`", strings.TrimRight(dir, "\n")),
 	)
-}
-
-// shellQuote makes a path safe to paste into a shell. It also replaces line breaks, so that a path
-// cannot start a new line of the fence.
-func shellQuote(s string) string {
-	if s != "" &&
-		strings.Trim(s,
-			"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./") == "" {
-		return s
-	}
-	return "'" + strings.NewReplacer("'", `'\''`, "\n", "?").Replace(s) + "'"
 }
 
 // FreeSpace returns the number of bytes that can still be written to the file system of dir.

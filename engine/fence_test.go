@@ -122,7 +122,7 @@ func TestFenceOfOddDirectory(t *testing.T) {
 	}
 	f, err := engine.ReadFence(fs, odd)
 	if err != nil || !f.Ours || f.PlanID != "p-1" ||
-		!bytes.Contains(f.Raw, []byte(`status '/data/it'\''s?tikv-repair plan: other'`)) {
+		!bytes.Contains(f.Raw, []byte(`status "$(printf '/data/it\047s\012tikv-repair plan: `)) {
 		t.Errorf("%v: %s", err, f.Raw)
 	}
 }

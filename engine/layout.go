@@ -364,7 +364,7 @@ func (d *discovery) options(dir string) (*options.Options, error) {
 	return o, err
 }
 
-func missingPart(path, reason, next string) error {
+func missingPart(path, reason, next string) *base.Error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: path, Reason: reason,
 		Next: next}
 }

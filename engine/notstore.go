@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -43,23 +44,22 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return nil
 	case has("tablets"):
 		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir, Err: ErrTablets,
-			Next: "to see what it holds: tikv-repair inspect " + shellQuote(dir)}
+			Advice: advice.Say("to see what it holds: `inspect %D`", dir)}
 	case has("db"):
 		return checkKV(fs, dir)
 	case len(names) == 0:
 		return notStore(dir, "the directory is empty", "if a file system belongs there, mount it")
 	case isDir(fs, fs.PathJoin(dir, "member", "snap")) ||
 		isDir(fs, fs.PathJoin(dir, "member", "wal")):
-		return notStore(dir, "this is a PD data directory, not a TiKV one",
-			"a repair takes it with --pd "+shellQuote(dir)+
-				"; to look into it: tikv-repair inspect "+shellQuote(dir))
+		return advised(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
+			advice.Say("a repair takes it with `--pd %D`; to look into it: `inspect %D`", dir, dir))
 	}
 	if part := insideStore(names); part != "" {
 		// db/titandb and raft/raft-engine are two levels deep.
 		for _, up := range []string{above(dir), above(above(dir))} {
 			if isDir(fs, fs.PathJoin(up, "db")) {
 				return notStore(dir, fmt.Sprintf("this is %s; the data directory is %s", part, up),
-					"name "+shellQuote(up)+" instead")
+					"name "+advice.Quote(up)+" instead")
 			}
 		}
 		return notStore(dir, fmt.Sprintf("this is %s, not a data directory", part),
@@ -69,7 +69,7 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		child := fs.PathJoin(dir, n)
 		if ok, err := base.Exists(fs, fs.PathJoin(child, "db", "CURRENT")); err == nil && ok {
 			return notStore(dir, "there is no db/ in it; "+child+" looks like a data directory",
-				"name "+shellQuote(child)+" instead")
+				"name "+advice.Quote(child)+" instead")
 		}
 	}
 	return notStore(dir, "there is no db/ in it", "name the TiKV data directory (storage.data-dir)")
@@ -118,7 +118,7 @@ func insideStore(names []string) string {
 	return ""
 }
 
-func notStore(dir, reason, next string) error {
+func notStore(dir, reason, next string) *base.Error {
 	return &base.Error{Class: base.ErrNotStore, Op: "open store", Path: dir, Reason: reason,
 		Next: next}
 }
@@ -130,4 +130,10 @@ func above(dir string) string {
 		return filepath.Join(dir, "..")
 	}
 	return filepath.Dir(dir)
+}
+
+// advised gives an error a next step with commands.
+func advised(e *base.Error, next advice.Text) error {
+	e.Advice = next
+	return e
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -227,13 +228,13 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		if d.o.RaftLost {
 			return raftSet{RaftEngine, d.candidates(RaftEngine)[0]}, nil
 		}
-		return raftSet{}, missingPart(d.l.Dir,
+		return raftSet{}, advised(missingPart(d.l.Dir,
 			fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",
 				strings.Join(d.candidates(RaftEngine), ", "),
-				strings.Join(d.candidates(RaftRocks), ", ")),
-			"mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
+				strings.Join(d.candidates(RaftRocks), ", ")), ""),
+			advice.Say("mount the raft directory, or name it with --raft-dir (raft-engine.dir or "+
 				"raftstore.raftdb-path of TiKV's configuration); if it is lost for good: "+
-				"tikv-repair mend --raft-lost "+shellQuote(d.l.Dir))
+				"`mend --raft-lost %D`", d.l.Dir))
 	}
 	both := rocks != "" && eng != ""
 	only := r

@@ -31,7 +31,7 @@ func identifyByRegions(s *scan.Store) error {
 func lostIdentity(s *scan.Store, possible []uint64) error {
 	p := &problem.LostIdentity{Dir: s.Layout.Dir, Candidates: possible}
 	return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.Dir,
-		Reason: problem.What(p), Next: problem.Next(p)}
+		Reason: problem.What(p), Advice: problem.Advice(p)}
 }
 
 // identify gives damaged stores the records back that PD and the other stores know: the identity,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -38,7 +39,7 @@ func (t *together) resume(ctx context.Context) (bool, error) {
 		refuse := func(reason string) error {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: t.o.Command, Path: dir,
 				Reason: reason,
-				Next:   "tikv-repair status " + dir}
+				Advice: advice.Say("`status %D`", dir)}
 		}
 		if p.Command == "reset" && p.Cluster == nil {
 			if err := t.finishReset(ctx, dir, tx, &p.Record); err != nil {
@@ -157,17 +158,17 @@ func (t *together) unchangedSince(s *scan.Store, unconfirmed map[uint64]bool) (b
 // run plans anew.
 func (t *together) finishReset(ctx context.Context, dir string, tx *edit.Tx,
 	r *commit.Record) error {
-	refuse := func(reason, next string) error {
+	refuse := func(reason string, next advice.Text) error {
 		return commit.CannotContinue(dir, tx, reason, next)
 	}
-	undo := "tikv-repair undo " + dir
+	undo := advice.Say("`undo %D`", dir)
 	switch {
 	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
 		return refuse("an undo of this repair was interrupted", undo)
 	case r.T != t.o.Plan.ToTS:
 		return refuse(fmt.Sprintf("the store is fenced by an unfinished reset to %s (%s)", r.T,
-			r.T.RFC3339()), fmt.Sprintf("tikv-repair reset --to-ts %s %s   (finish it), or: %s",
-			r.T, dir, undo))
+			r.T.RFC3339()),
+			advice.Say("`reset --to-ts %s %D`   (finish it), or: %s", r.T, dir, undo))
 	case t.o.DryRun:
 		return commit.CannotPreview(dir, tx)
 	case tx.J.State == edit.Done:

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
@@ -75,8 +74,8 @@ func (t *together) open(ctx context.Context) error {
 				return &base.Error{Class: base.ErrPlanMismatch, Op: t.o.Command,
 					Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
 						"not given", t.plan.PlanID, p.StoreID), Err: gone,
-					Next: "give the directories of all stores in one command; or undo " +
-						"the plan: tikv-repair undo DIR on each fenced store"}
+					Advice: advice.Say("give the directories of all stores in one command; or " +
+						"undo the plan: `undo DIR` on each fenced store")}
 			}
 		}
 	}
@@ -98,7 +97,7 @@ func (t *together) previews(err error) bool {
 func (t *together) refusesDamage(dir string, err error) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir, Err: err,
 		Reason: "a rewind needs a store without damage; the preview lacks the rows that cannot be read",
-		Next:   base.Next(t.unreadable(dir, t.idOf(dir), err))}
+		Advice: base.Advice(t.unreadable(dir, t.idOf(dir), err))}
 }
 
 // store returns an opened store; nil if it was not given.
@@ -211,7 +210,7 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 		if len(problems) > 0 {
 			p := problems[0]
 			e.Reason = fmt.Sprintf("%s, %s: %s", p.Name(), p.Where(), problem.What(p))
-			e.Next = problem.Next(p)
+			e.Advice = problem.Advice(p)
 		}
 		return nil, e
 	}
@@ -243,22 +242,22 @@ func (t *together) unreadable(dir, id string, err error) error {
 	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
 		return err
 	}
-	if strings.Contains(base.Next(err), "--raft-lost") && !t.strict() {
+	if base.Advice(err).HasFlag("raft-lost") && !t.strict() {
 		elsewhere := "name it with --raft-dir"
 		if len(t.dirs) > 1 { // that flag is for one store
-			elsewhere = "link it: ln -s RAFT-DIR " + text.Quoted(t.fs.PathJoin(dir, "raft-engine"))
+			elsewhere = "link it: ln -s RAFT-DIR " + advice.Quote(t.fs.PathJoin(dir, "raft-engine"))
 		}
 		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir,
 			Reason: "the store has no raft directory", Err: err,
 			Next: "mount it, or " + elsewhere + "; if it is lost for good: the same command " +
 				"with --raft-lost"}
 	}
-	next := "tikv-repair mend " + dir + "; or continue with the other stores alone"
+	next := advice.Say("`mend %D`; or continue with the other stores alone", dir)
 	// Another step is better than mend: to mount a directory, or to restore a file.
-	if better := base.Next(err); better != "" && !strings.Contains(better, "tikv-repair mend") {
-		next = better + "; only if the store is lost for good"
+	if better := base.Advice(err); better != nil && !better.Suggests("mend") {
+		next = advice.Say("%s; only if the store is lost for good", better)
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir, Err: err,
 		Reason: "the regions of this store cannot be read",
-		Next:   next + ": leave out " + dir + ", and add --failed-stores " + id}
+		Advice: advice.Say("%s: leave out %s, and use `--failed-stores %s`", next, dir, id)}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -165,7 +166,7 @@ func (a *planned) record(r *commit.Record) (any, error) {
 	return &plannedRecord{Record: *r, PlanHash: a.p.Hash, Preview: a.Result, Cluster: cluster}, err
 }
 
-func (a *planned) mismatch(reason, next string) error {
+func (a *planned) mismatch(reason string, next advice.Text) error {
 	return commit.Mismatch(a.Store, a.p, reason, next)
 }
 
@@ -184,7 +185,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 	}
 	if f != nil && f.Ours && f.PlanID != a.p.PlanID {
 		return false, a.mismatch("the store is fenced by the unfinished plan "+f.PlanID,
-			"finish that plan first, or undo it: tikv-repair undo "+dir)
+			advice.Say("finish that plan first, or undo it: `undo %D`", dir))
 	}
 	all, err := edit.List(s.FS, dir)
 	if err != nil {
@@ -199,7 +200,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 	tx := all[i]
 	if tx.J.State == edit.Unreadable {
 		return false, a.mismatch("the journal of an earlier run of this plan cannot be read",
-			"tikv-repair status "+dir)
+			advice.Say("`status %D`", dir))
 	}
 	var p plannedRecord
 	if err := tx.Plan(&p); err != nil {
@@ -208,14 +209,14 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 	switch {
 	case p.PlanHash != a.p.Hash:
 		return false, a.mismatch("another plan with the same id was applied to this store",
-			"tikv-repair undo "+dir)
+			advice.Say("`undo %D`", dir))
 	case tx.J.State == edit.Undone && (f == nil || !f.Ours) || tx.J.State == edit.Discarding:
 		return false, a.mismatch("this plan was undone on this store",
-			"tikv-repair discard --plan-id "+a.p.PlanID+" "+dir+
-				", then apply again; or make a new plan")
+			advice.Say("`discard --plan-id %s %D`, then apply again; or make a new plan",
+				a.p.PlanID, dir))
 	case o.DryRun:
 		return false, a.mismatch("cannot preview: apply has started or finished this plan on "+
-			"this store", "tikv-repair status "+dir)
+			"this store", advice.Say("`status %D`", dir))
 	}
 	published, err := a.Resume(tx, &p.Record, o)
 	switch {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -35,11 +36,11 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	case plan.ActionTombstone, plan.ActionRewrite, plan.ActionCreate:
 	default:
 		return nil, a.mismatch(fmt.Sprintf("region %d: this version has no action %q",
-			act.RegionID, act.Kind), "use the version that made the plan")
+			act.RegionID, act.Kind), advice.Say("use the version that made the plan"))
 	}
 	if act.Kind == plan.ActionRewrite && !found {
 		return nil, a.mismatch(fmt.Sprintf("region %d is not on this store", act.RegionID),
-			"make the plan again from fresh reports")
+			advice.Say("make the plan again from fresh reports"))
 	}
 	if act.Kind == plan.ActionCreate {
 		// The new region replaces a tombstone with the same id, and keeps nothing of it.
@@ -106,13 +107,13 @@ func (a *planned) put(key, value []byte) {
 // corrupt returns the error for a region record that cannot be changed.
 func (a *planned) corrupt(op string, region uint64, err error) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: a.Store.Layout.KVDir, CF: scan.CFRaft,
-		Region: region, Err: err, Next: a.look(region)}
+		Region: region, Err: err, Advice: a.look(region)}
 }
 
 // look returns the next step after an error in the records of a region.
-func (a *planned) look(region uint64) string {
-	return fmt.Sprintf("tikv-repair region --region %d %s; then plan again with --tombstone "+
-		"%d@%d if other replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
+func (a *planned) look(region uint64) advice.Text {
+	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
+		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
 }
 
 // tombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
@@ -251,7 +252,7 @@ func (a *planned) raft(act *plan.Action) error {
 	next, err := old.With(raftstate.HardState{Term: n.Term, Vote: n.Vote, Commit: n.Commit}, n.Last)
 	if err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "rewrite the raft state",
-			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Next: a.look(id)}
+			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.look(id)}
 	}
 	switch {
 	case act.Kind == plan.ActionCreate || act.Strategy == plan.DropUnapplied:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -34,7 +35,7 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 	}
 	p, err := decodePlan(b)
 	if err != nil {
-		next := "make the plan again with tikv-repair plan"
+		next := "make the plan again"
 		var newer *plan.NewerError
 		if errors.As(err, &newer) {
 			next = "use tikv-repair " + newer.Tool + ", which made the plan"
@@ -64,16 +65,16 @@ func WritePlan(fs base.FS, path string, p *plan.Plan) error {
 }
 
 // instead returns the next step for a plan that this version cannot carry out.
-func instead(p *plan.Plan) string {
-	again := "tikv-repair collect DIR -o FILE on each store, and plan again with all reports"
+func instead(p *plan.Plan) advice.Text {
+	again := advice.Say("`collect DIR -o FILE` on each store, and plan again with all reports")
 	switch {
 	case !oneCommand(p.PlanID):
 	case p.ToTS == 0:
-		again = "tikv-repair recover --pd PD-DIR DIR…"
+		again = advice.Say("`recover --pd PD-DIR DIR…`")
 	default:
-		again = "tikv-repair reset --to-ts " + p.ToTS.String() + " --pd PD-DIR DIR…"
+		again = advice.Say("`reset --to-ts %s --pd PD-DIR DIR…`", p.ToTS)
 	}
-	return "tikv-repair undo DIR, on each store that the plan has fenced; then " + again
+	return advice.Say("`undo DIR`, on each store that the plan has fenced; then %s", again)
 }
 
 // HasPlan tells whether a repair was one store's part of a plan.

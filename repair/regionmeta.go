@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
@@ -48,8 +49,8 @@ func (t *together) verified(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			t.o.Say("warning: region-meta stays: %v. Before you start PD: tikv-repair clean %s",
-				err, dir)
+			t.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
+				advice.Say("`clean %D`", dir))
 		}
 	}
 	return nil
@@ -90,8 +91,8 @@ func discardMeta(fs base.FS, t *edit.Tx) []string {
 			continue
 		}
 		if _, err := Discard(fs, dir, BackupOptions{RepairID: t.J.PlanID}); err != nil {
-			notes = append(notes, fmt.Sprintf("the backup of region-meta is still there: %v. "+
-				"When PD is stopped: tikv-repair discard %s", err, dir))
+			notes = append(notes, advice.Say("the backup of region-meta is still there: %v. "+
+				"When PD is stopped: `discard %D`", err, dir).String())
 		}
 	}
 	return notes

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -134,9 +135,9 @@ func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 }
 
 func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
-	refuse := func(reason, next string) error {
+	refuse := func(reason string, next advice.Text) error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "release plan " + o.Plan.PlanID,
-			Path: dir, Reason: reason, Next: next}
+			Path: dir, Reason: reason, Advice: next}
 	}
 	l, locks, err := commit.LockStore(fs, dir, o.Overrides)
 	if err != nil {
@@ -160,7 +161,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	}
 	if tx.J.State != edit.Done {
 		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
-			"tikv-repair apply --plan PLAN "+dir)
+			advice.Say("`apply --plan PLAN %D`", dir))
 	}
 	own := new(Result)
 	if err := tx.Result(own); err != nil {
@@ -171,7 +172,8 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if missing := Missing(o.Plan, results); len(missing) > 0 {
 		return nil, refuse(fmt.Sprintf("%s (not done: %d of %d stores)", missing[0],
 			len(missing), len(o.Plan.Stores)),
-			"finish apply on all stores, and give the result.json of each, or its data directory")
+			advice.Say("finish apply on all stores, and give the result.json of each, or its "+
+				"data directory"))
 	}
 	out := &Released{PlanID: o.Plan.PlanID, StoreID: own.StoreID, State: StateReleased, Dir: dir}
 	f, err := engine.ReadFence(fs, l.Dir)
@@ -180,22 +182,22 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	}
 	if f != nil && !f.Ours {
 		return nil, refuse("the panic_mark_file is not a fence, but TiKV's own: TiKV does not "+
-			"start while the file exists", "tikv-repair check "+dir)
+			"start while the file exists", advice.Say("`check %D`", dir))
 	}
 	if f == nil {
 		out.State = commit.StateUnchanged
 		return out, nil
 	}
 	if f.PlanID != o.Plan.PlanID {
-		return nil, refuse("the store is fenced by plan "+f.PlanID, "tikv-repair status "+dir)
+		return nil, refuse("the store is fenced by plan "+f.PlanID, advice.Say("`status %D`", dir))
 	}
 	now, err := report.Fingerprint(s)
 	if err != nil {
 		return nil, err
 	}
 	if now != own.After {
-		return nil, refuse("the store has changed since apply", "tikv-repair verify --plan PLAN "+
-			dir)
+		return nil, refuse("the store has changed since apply",
+			advice.Say("`verify --plan PLAN %D`", dir))
 	}
 	if o.Confirm != nil {
 		ok, err := o.Confirm()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -282,7 +283,7 @@ func (p *Part) Resume(tx *edit.Tx, r *commit.Record, o *Options) (published bool
 	switch {
 	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
 		return false, commit.CannotContinue(dir, tx, "an undo of this repair was interrupted",
-			"tikv-repair undo "+dir)
+			advice.Say("`undo %D`", dir))
 	case o.DryRun:
 		return false, commit.CannotPreview(dir, tx)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -137,7 +138,7 @@ func (t *together) planOnce(ctx context.Context, o *Options) ([]*Part, error) {
 		if bad := t.plan.Blocking(); len(bad) > 0 && !t.resumed {
 			o.Refused = &base.Error{Class: base.ErrProblems, Op: t.o.Command,
 				Reason: bad[0].Name + ": " + bad[0].What + "; nothing was written",
-				Next:   bad[0].Next}
+				Advice: bad[0].NextStep()}
 			// A dry run of a rewind also shows what would be lost if the operator accepted it.
 			if !t.o.DryRun || t.plan.ToTS == 0 || !t.plan.Final ||
 				bad[0].Severity == problem.Fatal {
@@ -328,7 +329,7 @@ func (t *together) compare(ctx context.Context) error {
 	}
 	return &base.Error{Class: base.ErrPartial, Op: "verify",
 		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
-			text.Plural(len(differ), "problem", "problems")), Next: undoAll}
+			text.Plural(len(differ), "problem", "problems")), Advice: undoAll}
 }
 
 // finish completes the result of all stores.
@@ -380,7 +381,7 @@ func (t *together) begun() bool {
 	return slices.ContainsFunc(t.parts, func(a *planned) bool { return a.Tx != nil })
 }
 
-const undoAll = "tikv-repair undo DIR on each store"
+var undoAll = advice.Say("`undo DIR` on each store")
 
 // stopped adds the next step to an error that leaves stores fenced which this run has changed.
 func (t *together) stopped(err error) error {
@@ -405,11 +406,11 @@ func (t *together) stopped(err error) error {
 	case interrupted:
 		return &base.Error{Class: base.ErrInterrupted, Op: t.o.Command +
 			" was interrupted; the stores that it began to change are fenced, no data is lost",
-			Err: err, Next: "run the same command again to finish, or: " + undoAll}
-	case len(t.parts) == 1 || errors.Is(err, base.ErrPartial) && base.Next(err) == undoAll:
+			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undoAll)}
+	case len(t.parts) == 1 || errors.Is(err, base.ErrPartial) && base.Next(err) == undoAll.String():
 		return err
 	}
 	return &base.Error{Class: base.ErrPartial, Op: t.o.Command,
 		Reason: "the stores that are done are still fenced", Err: err,
-		Next: "remove the cause and run the same command again, or: " + undoAll}
+		Advice: advice.Say("remove the cause and run the same command again, or: %s", undoAll)}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -130,7 +131,7 @@ func verifyUntouched(fs base.FS, l *engine.Layout, o BackupOptions) error {
 	defer s.Close()
 	refuse := func(reason string) error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo plan " + o.RepairID, Path: l.Dir,
-			Reason: reason, Next: "tikv-repair status " + l.Dir}
+			Reason: reason, Advice: advice.Say("`status %D`", l.Dir)}
 	}
 	part := o.Plan.Store(s.Ident.StoreID)
 	if part == nil || o.Plan.ClusterID != s.Ident.ClusterID {
@@ -158,7 +159,7 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o BackupOptions) err
 	differs := &base.Error{Class: base.ErrPartial, Op: "undo", Path: l.Dir,
 		Reason: fmt.Sprintf("the store can be read, but differs from the store before repair "+
 			"%s; it is still fenced", t.J.PlanID),
-		Next: "tikv-repair inspect " + l.Dir}
+		Advice: advice.Say("`inspect %D`", l.Dir)}
 	if p.Listing != "" {
 		if got, err := commit.Listing(fs, l); err != nil || got == p.Listing {
 			return err
@@ -251,7 +252,7 @@ func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*ed
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "find a backup",
 		Path:   fs.PathJoin(dir, edit.BackupRoot),
-		Reason: "this directory has no backup of a repair", Next: "tikv-repair status " + dir}
+		Reason: "this directory has no backup of a repair", Advice: advice.Say("`status %D`", dir)}
 }
 
 // unreadableBackup returns a repair whose journal cannot be read, or the given error.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -17,7 +18,7 @@ import (
 func FaultProblems(faults []pdstate.Fault) []problem.Problem {
 	var out []problem.Problem
 	for _, f := range faults {
-		p := problem.PDStart{Fault: f, Command: cureCommand(f)}
+		p := problem.PDStart{Fault: f, Command: problem.Step(cureCommand(f))}
 		if f.Starts {
 			out = append(out, (*problem.PDDamage)(&p))
 		} else {
@@ -38,19 +39,19 @@ func IDProblems(p *pdstate.Summary, maxID uint64) []problem.Problem {
 }
 
 // cureCommand returns the one command that cures a fault; "" if there is none.
-func cureCommand(f pdstate.Fault) string {
+func cureCommand(f pdstate.Fault) advice.Text {
 	switch f.Cure {
 	case pdstate.CureClean:
-		return clean([]string{f.Dir})
+		return advice.Say("`clean %D`", f.Dir)
 	case pdstate.CureMove:
 		command := "mv"
 		for _, path := range f.Spare {
 			command += " " + text.Quoted(path)
 		}
-		return fmt.Sprintf(`%s "$(mktemp -d %s)"`, command,
+		return advice.Say(`%s "$(mktemp -d %s)"`, command,
 			text.Quoted(strings.TrimSuffix(f.Dir, "/")+"/damaged.XXXXXX"))
 	}
-	return ""
+	return nil
 }
 
 // faults returns the faults that have this cure.
@@ -64,7 +65,7 @@ func (s *restart) faults(cure pdstate.Cure) []pdstate.Fault {
 func (s *restart) cureFiles() {
 	for _, f := range append(s.faults(pdstate.CureMove), s.faults(pdstate.CureClean)...) {
 		step := Step{What: "Set the damaged files of PD aside", Why: f.Reason,
-			Commands: []string{cureCommand(f)}}
+			Commands: []string{cureCommand(f).String()}}
 		if !f.Starts {
 			step.Why = "PD cannot start: " + f.Reason
 		}

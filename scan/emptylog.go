@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -56,9 +57,9 @@ func (s *Store) checkNewestLog() (err error) {
 	case p.Reason != "":
 		s.Lacks(p)
 	case behind > 0 && s.Raft == nil: // a power failure leaves the same
-		s.Layout.Warnings = append(s.Layout.Warnings, fmt.Sprintf("%s is empty, and the last "+
-			"writes of %s are only in the raft log. To read them, first: tikv-repair apply-tail %s",
-			newest.Path, text.Plural(behind, "region", "regions"), s.Layout.Dir))
+		s.Layout.Warnings = append(s.Layout.Warnings, advice.Say("%s is empty, and the last "+
+			"writes of %s are only in the raft log. To read them, first: `apply-tail %D`",
+			newest.Path, text.Plural(behind, "region", "regions"), s.Layout.Dir).String())
 	}
 	return err
 }

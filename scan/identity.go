@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -22,7 +23,7 @@ func (s *Store) loadIdent() error {
 		err = &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
 			CF:     CFDefault,
 			Reason: "no readable record has it, and part of the write-ahead log is damaged",
-			Err:    lost, Next: "tikv-repair check " + s.Layout.Dir}
+			Err:    lost, Advice: advice.Say("`check %D`", s.Layout.Dir)}
 	}
 	if s.o.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
@@ -42,9 +43,8 @@ func (s *Store) loadIdent() error {
 			CF: CFDefault,
 			Reason: "the store has no identity and holds no data: it was never bootstrapped, or its " +
 				"write-ahead log is missing",
-			Next: "look for the missing files: tikv-repair check " + s.Layout.Dir + "; if " +
-				"they are lost, leave this directory out, and recover asks for the number of the " +
-				"store"}
+			Advice: advice.Say("look for the missing files: `check %D`; if they are lost, leave "+
+				"this directory out, and recover asks for the number of the store", s.Layout.Dir)}
 	}
 	if s.Ident, err = raftstate.ParseStoreIdent(v); err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,

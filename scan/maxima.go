@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -108,7 +109,7 @@ func (s *Store) logMaxima(m *Maxima, regions []uint64) (damage error) {
 					damage = cmp.Or[error](damage, &base.Error{Class: base.ErrCorrupt,
 						Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
 						Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
-						Next: fmt.Sprintf("tikv-repair raft-log --region %d %s", id, s.Layout.Dir)})
+						Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
 					return nil
 				}
 				var f raftstate.Facts

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -46,7 +47,7 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 			err = s.Close()
 		case errors.Is(err, base.ErrCorrupt) && !again:
 			err = &base.Error{Class: base.ErrCorrupt, Op: "read the running store", Path: l.Dir,
-				Err: err, Next: "stop TiKV, and then: tikv-repair check " + l.Dir}
+				Err: err, Advice: advice.Say("stop TiKV, and then: `check %D`", l.Dir)}
 		}
 		if !again || err != nil && !base.Unreadable(err) {
 			return nil, errors.Join(err, frozen.Close())

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -214,7 +215,7 @@ func mendable(dir string, err error) error {
 		return err
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: dir, Err: err,
-		Next: "if there is a copy of the file, restore it; otherwise: tikv-repair mend " + dir}
+		Advice: advice.Say("if there is a copy of the file, restore it; otherwise: `mend %D`", dir)}
 }
 
 func (s *Store) open() error {
@@ -489,8 +490,8 @@ func (s *Store) Value(cf string, kind ikey.Kind, user, value []byte) ([]byte, er
 		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read value", Path: dir,
 			CF: cf, Key: user,
 			Reason: "rows have their values in Titan's blob files, and there are none",
-			Next: "if they are elsewhere: --titan-dir=DIR; if they are lost: mkdir -p " + dir +
-				", and then: tikv-repair mend " + s.Layout.Dir}
+			Advice: advice.Say("if they are elsewhere: `--titan-dir=DIR`; if they are lost: "+
+				"mkdir -p %s, and then: `mend %D`", advice.Quote(dir), s.Layout.Dir)}
 	}
 	return s.Titan.Get(value, user)
 }

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -76,15 +76,15 @@ func UndecodableState(key, value []byte) (err error) {
 func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: s.Layout.KVDir, CF: cf,
 		Key: bytes.Clone(key), Err: err,
-		Next: "to delete all records that do not decode: tikv-repair mend --key all " +
-			text.Quoted(s.Layout.Dir)}
+		Advice: advice.Say("to delete all records that do not decode: `mend --key all %D`",
+			s.Layout.Dir)}
 }
 
 // badRegionState returns the error for a region state that does not decode. If damage is skipped,
 // the state counts as lost, and the result is nil.
 func (s *Store) badRegionState(id uint64, err error) error {
 	err = &base.Error{Class: base.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
-		CF: CFRaft, Region: id, Err: err, Next: "tikv-repair mend " + text.Quoted(s.Layout.Dir)}
+		CF: CFRaft, Region: id, Err: err, Advice: advice.Say("`mend %D`", s.Layout.Dir)}
 	if !s.o.SkipDamage {
 		return err
 	}

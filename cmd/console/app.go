@@ -15,8 +15,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -68,6 +70,9 @@ type App struct {
 	// Hosts are the links to stores on other hosts.
 	Hosts Hosts
 
+	// Instead has, for a command, the start of a command line that does the same and knows more
+	// flags. See Fit.
+	Instead map[string]advice.Text
 	// Judge may replace the error with which a run ends; it may be nil.
 	Judge func(error) error
 	// Over puts the layers of FS over another file system.
@@ -91,8 +96,12 @@ func New(e Env) *App {
 	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
 	a.bare, a.Over = e.FS, a.pulse.Watch
 	a.FS = a.Over(e.FS)
-	a.Stderr = talker{s: a.screen, w: e.Stderr, colors: e.Terminal && e.Colors}
-	a.Stdout = talker{s: a.screen, w: e.Stdout}
+	a.Stderr = talker{s: a.screen, w: e.Stderr, filter: new(filter)}
+	stdout := talker{s: a.screen, w: e.Stdout}
+	if a.Format().Terminal {
+		stdout.filter = new(filter)
+	}
+	a.Stdout = stdout
 	a.Root = &cobra.Command{
 		Use:   "tikv-repair",
 		Short: "Repair stopped TiKV stores",
@@ -198,14 +207,14 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if err != nil && !a.understood && ExitStatus(err) == exitBug {
 		// Errors of cobra and pflag are about the command line.
 		err = &base.Error{Class: base.ErrUsage, Op: "usage", Reason: err.Error(),
-			Next: a.nextCommand(err)}
+			Advice: a.nextCommand(err)}
 	}
 	if bare := !errors.As(err, new(*base.Error)); a.pulse.Refused() &&
 		ExitStatus(err) != exitInterrupted || bare && errors.Is(err, context.Canceled) {
 		// After Ctrl-C, file operations fail. The command may report this as another error, or as a
 		// problem in a file.
 		err = &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err,
-			Next: base.Next(err)}
+			Advice: base.Advice(err)}
 	}
 	status := ExitStatus(err)
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
@@ -214,12 +223,12 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if a.Hosts.far != nil {
 		*a.Hosts.far = err
 	} else if err != nil {
-		PrintError(a.Stderr, err)
+		a.PrintError(err)
 		a.Log.Error(err.Error(), "next", base.Next(err))
 	}
 	a.Log.Info("tikv-repair ends", "exit_status", fmt.Sprint(status))
 	if err := a.Log.close(); err != nil {
-		PrintError(a.Stderr, err)
+		a.PrintError(err)
 		if status == exitOK {
 			status = ExitStatus(err)
 		}
@@ -239,7 +248,8 @@ func (a *App) Say(format string, args ...any) {
 // Warn prints a warning on standard error, even with --quiet, and writes it into the log.
 func (a *App) Warn(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
-	fmt.Fprintln(a.Stderr, "warning: "+msg)
+	d := &Doc{[]block{message{problem.Warning, msg}}}
+	_ = putDoc(a.Stderr, d, Format{Colors: a.Terminal && a.Colors})
 	a.Log.Warn(msg)
 }
 

@@ -38,6 +38,12 @@ type (
 		verbose bool
 		body    *Doc
 	}
+	// message is a warning or an error of the run.
+	message struct {
+		severity problem.Severity
+		text     string
+	}
+	nextStep advice.Text
 	problems struct {
 		list     []problem.JSON
 		accepted map[string]bool

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -33,4 +34,27 @@ func escapeExcept(s, kept string) string {
 		return s
 	}
 	return b.String() + s[done:]
+}
+
+// filter escapes a stream, and keeps its lines and tabs. A write may end inside a character.
+type filter struct {
+	mu   sync.Mutex
+	rest string // the start of a character
+}
+
+func (f *filter) escape(p []byte) []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.rest + string(p)
+	end := len(s)
+	for i := len(s) - 1; i >= max(len(s)-utf8.UTFMax, 0); i-- {
+		if utf8.RuneStart(s[i]) {
+			if !utf8.FullRuneInString(s[i:]) {
+				end = i
+			}
+			break
+		}
+	}
+	f.rest = s[end:]
+	return []byte(escapeExcept(s[:end], "\n\t"))
 }

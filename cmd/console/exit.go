@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"syscall"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 const (
@@ -70,12 +70,13 @@ const exitHelp = `Exit status:
   130  ended by a signal
 `
 
-// PrintError prints an error and its next step.
-func PrintError(w io.Writer, err error) {
-	fmt.Fprintf(w, "error: %v\n", err)
-	if next := base.Next(err); next != "" {
-		fmt.Fprintf(w, "  next: %s\n", next)
-	}
+// PrintError prints an error and its next step on standard error. Neither is wrapped: people search
+// logs for them.
+func (a *App) PrintError(err error) {
+	f := a.Format()
+	f.Width, f.Colors = 0, a.Terminal && a.Colors
+	d := &Doc{[]block{message{problem.Error, err.Error()}, nextStep(base.Advice(err))}}
+	_ = putDoc(a.Stderr, d, f) // there is no other place to tell
 }
 
 // Usagef is an error of the command line.

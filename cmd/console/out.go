@@ -72,11 +72,8 @@ const LinesShown = 10
 func (a *App) Format() Format {
 	terminal := a.OutColumns != nil && a.OutColumns() > 0
 	return Format{Width: a.Width(), Terminal: terminal, Colors: terminal && a.Colors,
-		Verbose: a.Verbose, HasFlag: a.HasFlag}
+		Verbose: a.Verbose, Fit: a.Fit}
 }
-
-// HasFlag tells whether the running command has a flag.
-func (a *App) HasFlag(name string) bool { return a.cmd == nil || a.cmd.Flag(name) != nil }
 
 // OutputDoc prints v with --json, else the document.
 func (a *App) OutputDoc(v any, d *Doc) error {
@@ -116,7 +113,7 @@ func putDoc(w io.Writer, d *Doc, f Format) error {
 	}
 	var whole string
 	if t.copied != nil {
-		whole = d.Text(Format{Width: plainWidth, Verbose: true, HasFlag: f.HasFlag})
+		whole = d.Text(Format{Width: min(f.Width, plainWidth), Verbose: true, Fit: f.Fit})
 	}
 	return t.put([]byte(whole), []byte(d.Text(f)))
 }

@@ -25,7 +25,7 @@ func (a *App) fit(text string) string {
 	if a.OutColumns == nil || a.OutColumns() == 0 {
 		return text
 	}
-	lines, out := strings.Split(text, "\n"), []string(nil)
+	lines, out := strings.Split(escapeExcept(text, "\n\t"), "\n"), []string(nil)
 	for len(lines) > 0 {
 		n := tableRows(lines)
 		for _, line := range splitColumns(lines[:n], a.Width()) {

@@ -46,7 +46,7 @@ func Main(version string, add func(*App)) (status int) {
 	if len(os.Args) == 2 && os.Args[1] == remote.FarFlag {
 		pipes, err := remote.Stdio(version)
 		if err != nil {
-			PrintError(e.Stderr, err)
+			New(e).PrintError(err)
 			return ExitStatus(err)
 		}
 		ServeFar(ctx, e, add, pipes)
@@ -97,6 +97,6 @@ func reportBug(w io.Writer, version string, cause any, stack []byte) int {
 		"https://github.com/tikv-repair/tikv-repair/issues\n"+
 		"        if the command was repairing a store: run it again, or tikv-repair undo DIR\n\n"+
 		"%s\n",
-		cause, version, stack)
+		Escape(fmt.Sprint(cause)), version, stack)
 	return exitBug
 }

@@ -16,8 +16,8 @@ type Format struct {
 	Terminal bool // rows of tables are broken at Width, too
 	Colors   bool
 	Verbose  bool
-	// HasFlag tells whether the running command has a flag; nil: it has all.
-	HasFlag func(name string) bool
+	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
+	Fit func(advice.Text) advice.Text
 }
 
 // style is a sequence of ANSI attributes.
@@ -191,7 +191,7 @@ func (ps problems) render(r *renderer) {
 		painted := r.paint(severityStyles[p.Severity], severity)
 		r.flow(painted, len(severity), 2, advice.Words(head), "")
 		r.flow("  ", 2, 2, advice.Words(p.What), "")
-		r.next(next)
+		nextStep(next).render(r)
 	}
 	for _, name := range hidden {
 		r.line(fmt.Sprintf("and %d more %s; --verbose lists all", count[name]-problemsShown,
@@ -199,13 +199,22 @@ func (ps problems) render(r *renderer) {
 	}
 }
 
-// next writes the next step of a problem or an error.
-func (r *renderer) next(t advice.Text) {
-	if r.HasFlag != nil {
-		t = t.For(r.HasFlag)
+func (m message) render(r *renderer) {
+	head := r.paint(severityStyles[m.severity], m.severity.String()) + ": "
+	r.line(head + escapeExcept(m.text, "\n"))
+}
+
+func (n nextStep) render(r *renderer) {
+	t := advice.Text(n)
+	if r.Fit != nil {
+		t = r.Fit(t)
 	}
 	if len(t) > 0 {
 		const head = "  next: "
+		if r.Width == 0 { // it may have lines of its own
+			r.line(head + escapeExcept(t.String(), "\n"))
+			return
+		}
 		r.flow(head, len(head), len(head), t, "")
 	}
 }

@@ -25,16 +25,16 @@ type screen struct {
 type talker struct {
 	s *screen
 	w io.Writer
-	// colors: w is a terminal that has them.
-	colors bool
+	// filter escapes control characters; nil: w is a file or a pipe, and gets the exact bytes.
+	filter *filter
 	// copied gets the plain text, too; nil: nobody does.
 	copied io.Writer
 }
 
 func (t talker) Write(p []byte) (int, error) {
 	shown := p
-	if t.colors {
-		shown = []byte(paint(string(p)))
+	if t.filter != nil {
+		shown = t.filter.escape(p)
 	}
 	if err := t.put(p, shown); err != nil {
 		return 0, err
@@ -129,7 +129,7 @@ func percentBar(now progress.Sign, width int) string {
 
 // barLine is one line of at most width columns: what is done, how far it is, and how long it takes.
 func barLine(now progress.Sign, width int) string {
-	name, numbers := []rune(cmp.Or(now.Phase, now.Step)), ": "+numbersText(now)
+	name, numbers := []rune(Escape(cmp.Or(now.Phase, now.Step))), ": "+numbersText(now)
 	if now.Total > 0 {
 		numbers = numbers[1:]
 		percent := fmt.Sprintf("%4d%%", now.Done*100/now.Total)

@@ -139,7 +139,7 @@ func TestColors(t *testing.T) {
 		want, dear := "error damaged-file\nno error\n", "warning: mind\n"
 		if colors {
 			want = "\x1b[1;31merror\x1b[0m damaged-file\nno error\n"
-			dear = "\x1b[1;33mwarning\x1b[0m: mind\n"
+			dear = "\x1b[1m\x1b[33mwarning\x1b[0m: mind\n"
 		}
 		if out.String() != want || talk.String() != dear {
 			t.Errorf("%v: %q, %q", colors, &out, &talk)

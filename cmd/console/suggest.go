@@ -3,41 +3,69 @@ package console
 import (
 	"errors"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)"`)
 
 // nextCommand is what to type after a command line that cobra did not understand.
-func (a *App) nextCommand(err error) string {
+func (a *App) nextCommand(err error) advice.Text {
 	if m := unknownCommand.FindStringSubmatch(err.Error()); m != nil {
 		var names []string
 		for _, c := range a.Root.Commands() {
 			names = append(names, c.Name())
 		}
 		if near := nearest(m[1], names); near != "" {
-			return "tikv-repair " + near
+			return advice.Say("`%s`", near)
 		}
 	}
-	return "tikv-repair help"
+	return advice.Say("`help`")
 }
 
 // flagError turns an error of pflag into one that names the flag that was probably meant.
 func flagError(cmd *cobra.Command, err error) error {
 	e := &base.Error{Class: base.ErrUsage, Op: "usage", Reason: err.Error(),
-		Next: cmd.CommandPath() + " --help"}
+		Advice: advice.Say("`%s --help`", strings.Fields(cmd.CommandPath())[1:])}
 	if missing := new(pflag.NotExistError); errors.As(err, &missing) {
 		var names []string
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 		if near := nearest(missing.GetSpecifiedName(), names); near != "" {
-			e.Next = "use --" + near + "; all flags: " + e.Next
+			e.Advice = advice.Say("use `--%s`; all flags: %s", near, e.Advice)
 		}
 	}
 	return e
+}
+
+// Fit adapts a next step to the running command. A flag that this command lacks is suggested with
+// the command of Instead, if that one has it. Otherwise its alternative is left out.
+func (a *App) Fit(t advice.Text) advice.Text {
+	if a.cmd == nil {
+		return t
+	}
+	hasAll := func(cmd *cobra.Command, flags []advice.Arg) bool {
+		return !slices.ContainsFunc(advice.FlagNames(flags), func(name string) bool {
+			return cmd.Flag(name) == nil
+		})
+	}
+	if instead := a.Instead[a.cmd.Name()]; instead != nil {
+		start := instead[0].Command
+		other, _, _ := a.Root.Find([]string{start[0].Text})
+		t = slices.Clone(t)
+		for i, p := range t {
+			if !hasAll(a.cmd, p.Flags) && hasAll(other, p.Flags) {
+				t[i] = advice.Part{Command: slices.Concat(start, p.Flags,
+					[]advice.Arg{{Text: "DIR…"}})}
+			}
+		}
+	}
+	return t.For(func(name string) bool { return a.cmd.Flag(name) != nil })
 }
 
 // nearest is the name that a word was probably meant to be; "" if none is near.

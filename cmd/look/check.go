@@ -97,7 +97,7 @@ func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
 	failed := func(dir string, err error) {
 		first = cmp.Or(first, err)
 		if len(all) > 1 {
-			console.PrintError(a.Stderr, err)
+			a.PrintError(err)
 		}
 		out.Failed = append(out.Failed, failedDir{dir, err.Error(), base.Next(err)})
 	}

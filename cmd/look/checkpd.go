@@ -77,7 +77,7 @@ func PDNext(problems []problem.Problem, dirs []string) string {
 	for _, p := range problems {
 		switch p := p.(type) {
 		case *problem.PDStart:
-			commands = append(commands, p.Command)
+			commands = append(commands, p.Command.String())
 		case *problem.PDNew, *problem.PDIDs:
 			commands = append(commands, "")
 		}

@@ -151,7 +151,7 @@ func (a *App) dumpRows(ctx context.Context, stores []*scan.Store, d show.DumpOpt
 	}
 	d.Meter, d.Threads = new(scan.Meter), a.Threads
 	d.Bad = func(err error) {
-		console.PrintError(a.Stderr, err)
+		a.PrintError(err)
 		a.Log.Error(err.Error(), "next", base.Next(err))
 	}
 	stop := a.Watch("dump", d.Meter)
@@ -167,7 +167,7 @@ func (a *App) dumpRows(ctx context.Context, stores []*scan.Store, d show.DumpOpt
 		return &base.Error{Class: base.ErrProblems, Op: "dump", Path: stores[0].Layout.Dir,
 			Reason: "the outcome of some transactions is not in this store: their rows are " +
 				"printed as if they had not committed",
-			Next: problem.Next(undecided[0])}
+			Advice: problem.Advice(undecided[0])}
 	}
 	return nil
 }

@@ -3,12 +3,13 @@ package look
 import (
 	"cmp"
 	"errors"
-	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -24,30 +25,27 @@ func (a *App) failingDisk(err error) error {
 	}
 	out := &base.Error{Class: cmp.Or(a.holesAre, base.ErrIO), Op: "the disk cannot read " +
 		text.Plural(len(holes), "file completely", "files completely"), Err: err,
-		Next: a.copyThen()}
+		Advice: a.copyThen()}
 	if err == nil {
 		out.Reason = "the output has all the rest"
 	}
-	if errors.Is(console.ClassOf(err), base.ErrPartial) &&
-		strings.Contains(base.Next(err), "tikv-repair undo") {
-		out.Class, out.Next = base.ErrPartial, copyAndUndo
+	if errors.Is(console.ClassOf(err), base.ErrPartial) && base.Advice(err).Suggests("undo") {
+		out.Class, out.Advice = base.ErrPartial, commit.CopyAndUndo
 	}
 	return out
 }
 
-const copyAndUndo = base.CopyFirst + "; then, on the copy: tikv-repair undo COPY"
-
 // copyThen returns the next step if the disk fails. mend refuses a store with an unfinished repair.
-func (a *App) copyThen() string {
+func (a *App) copyThen() advice.Text {
 	for _, h := range a.rescue.Holes() {
 		for dir, at := "", h.Path; dir != at; at = a.FS.PathDir(at) {
 			dir = at
 			if scan.Fenced(a.FS, dir) {
-				return copyAndUndo
+				return commit.CopyAndUndo
 			}
 		}
 	}
-	return base.FailingDisk.String()
+	return base.FailingDisk
 }
 
 // copyFirst changes the next step of problems if the disk fails.

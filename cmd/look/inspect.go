@@ -70,7 +70,7 @@ func (a *App) inspect(dirs []string) error {
 		}
 		if err != nil {
 			if first = cmp.Or(first, err); i < len(dirs)-1 || len(dirs) > 1 {
-				console.PrintError(a.Stderr, err)
+				a.PrintError(err)
 			}
 			out.Failed = append(out.Failed, failedDir{dir, err.Error(), base.Next(err)})
 			continue

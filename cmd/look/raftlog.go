@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -88,7 +89,7 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	if res.Bad > 0 || len(res.Missing) > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "raft-log", Path: dir, Region: o.Region,
 			Reason: fmt.Sprintf("%d entries do not decode; missing: %s", res.Bad,
-				rangesText(res.Missing)), Next: "tikv-repair check " + dir}
+				rangesText(res.Missing)), Advice: advice.Say("`check %D`", dir)}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -120,11 +121,11 @@ func (a *App) region(dirs []string, o *regionOptions) error {
 	case found == 0 && (len(q.IDs) > 0 || keys > 0):
 		return &base.Error{Class: base.ErrUsage, Op: "region",
 			Reason: "no store given here has such a region",
-			Next:   "tikv-repair region " + strings.Join(dirs, " ")}
+			Advice: advice.Say("`region %D`", dirs)}
 	case stopped > 0:
 		return &base.Error{Class: base.ErrProblems, Op: "region",
 			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", stopped, found),
-			Next:   "tikv-repair check " + strings.Join(dirs, " ")}
+			Advice: advice.Say("`check %D`", dirs)}
 	}
 	return nil
 }

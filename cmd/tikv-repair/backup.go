@@ -70,8 +70,8 @@ func (a *app) undoCmd() *cobra.Command {
 			return a.backupResult(b, "Nothing to do: "+b.RepairID+" was undone before.")
 		}
 		text := fmt.Sprintf("Undone and verified: %s is as it was before %s.", args[0], b.RepairID)
-		if others := repair.OthersToUndo(b); others != "" {
-			text += "\nNext: " + others
+		if others := repair.OthersToUndo(b); others != nil {
+			text += "\nNext: " + others.String()
 		}
 		if b.Earlier != "" {
 			text += fmt.Sprintf("\nAn earlier repair, %s, is still in place. To undo "+

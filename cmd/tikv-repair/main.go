@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 )
@@ -54,6 +55,7 @@ func addCommands(c *console.App) {
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
 	}
+	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T`")}
 	a.Root.RunE = a.start
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

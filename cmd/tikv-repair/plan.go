@@ -192,7 +192,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return &base.Error{Class: base.ErrProblems, Op: "plan",
 			Reason: fmt.Sprintf("%s: %s (%s the plan); nothing was written",
 				bad[0].Name, bad[0].What,
-				text.Plural(len(bad), "problem refuses", "problems refuse")), Next: bad[0].Next}
+				text.Plural(len(bad), "problem refuses", "problems refuse")),
+			Advice: bad[0].NextStep()}
 	}
 	if out == "" {
 		a.Say("The plan was not written. To write it: -o FILE")

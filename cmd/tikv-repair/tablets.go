@@ -2,20 +2,20 @@ package main
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-const withoutStore = "start the cluster without this store, so that PD makes new replicas from " +
-	"the others; to save the rows of this store: tikv-repair dump --at T DIR"
+var withoutStore = advice.Say("start the cluster without this store, so that PD makes new " +
+	"replicas from the others; to save the rows of this store: `dump --at T DIR`")
 
 // insteadOf has the alternative to each command that refuses a store of partitioned-raft-kv.
-var insteadOf = map[string]string{
+var insteadOf = map[string]advice.Text{
 	"recover":    problem.OnlineRecovery,
 	"apply":      problem.OnlineRecovery,
 	"release":    problem.OnlineRecovery,
@@ -23,14 +23,14 @@ var insteadOf = map[string]string{
 	"cut-tail":   problem.OnlineRecovery,
 	"tombstone":  problem.OnlineRecovery,
 	"set-peers":  problem.OnlineRecovery,
-	"reset": "start the cluster, and then in TiDB: FLASHBACK CLUSTER TO TIMESTAMP 'T'; or print " +
-		"the rows of that time: tikv-repair dump --at T DIR",
+	"reset": advice.Say("start the cluster, and then in TiDB: FLASHBACK CLUSTER TO " +
+		"TIMESTAMP 'T'; or print the rows of that time: `dump --at T DIR`"),
 	"mend":    withoutStore,
 	"clean":   withoutStore,
-	"undo":    "there is nothing to undo: tikv-repair never changes such a store",
-	"discard": "there is no backup: tikv-repair never changes such a store",
-	"verify":  "to find damage: tikv-repair check DIR",
-	"inspect": "leave --space out: tikv-repair inspect DIR",
+	"undo":    advice.Say("there is nothing to undo: tikv-repair never changes such a store"),
+	"discard": advice.Say("there is no backup: tikv-repair never changes such a store"),
+	"verify":  advice.Say("to find damage: `check DIR`"),
+	"inspect": advice.Say("leave --space out: `inspect DIR`"),
 }
 
 // refuseTablets makes a command say what to do instead if it refuses a store of
@@ -47,6 +47,6 @@ func refuseTablets(cmd *cobra.Command) {
 			return err
 		}
 		return &base.Error{Class: base.ErrUnsupported, Op: cmd.Name(), Path: e.Path,
-			Err: scan.ErrTablets, Next: strings.ReplaceAll(insteadOf[cmd.Name()], "DIR", e.Path)}
+			Err: scan.ErrTablets, Advice: insteadOf[cmd.Name()].In(e.Path)}
 	}
 }

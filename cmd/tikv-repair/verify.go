@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -91,10 +92,10 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 		return err
 	}
 	a.FailWith(err)
-	next := "tikv-repair reset --to-ts " + t.String() + " " + dir
+	next := advice.Say("`reset --to-ts %s %D`", t, dir)
 	if p := before; p != nil {
 		fs = append(fs, verify.Violation{Truth: p.Name(), What: problem.What(p)})
-		next = problem.Next(p)
+		next = problem.Advice(p)
 	}
 	a.Page.Violations(fs)
 	a.TellDamage(s)
@@ -123,5 +124,5 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 	return &base.Error{Class: base.ErrProblems, Op: "verify", Path: dir,
 		Reason: fmt.Sprintf("%s: this store is not at %s",
 			text.Plural(len(fs), "problem", "problems"), t.RFC3339()),
-		Next: next}
+		Advice: next}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -71,8 +72,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	return &base.Error{Class: base.ErrProblems, Op: "verify",
 		Reason: fmt.Sprintf("%s: plan %s is not done",
 			text.Plural(problems+len(v.Differ), "problem", "problems"), p.PlanID),
-		Next: "tikv-repair apply --plan " + o.plan +
-			" DIR; or tikv-repair undo DIR on each store"}
+		Advice: advice.Say("`apply --plan %s DIR`; or `undo DIR` on each store", o.plan)}
 }
 
 // proof verifies a store, or reads the result of a verify on another machine.
@@ -87,7 +87,7 @@ func (a *app) proof(cmd *cobra.Command, arg string, p *plan.Plan, o *verifyOptio
 		if err == nil && proof.PlanHash != p.Hash {
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: arg,
 				Reason: "it belongs to another plan, " + proof.PlanID,
-				Next:   "tikv-repair verify --plan " + o.plan + " DIR -o " + arg}
+				Advice: advice.Say("`verify --plan %s DIR -o %s`", o.plan, arg)}
 		}
 		return proof, err
 	}

@@ -23,6 +23,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 )
@@ -262,7 +263,7 @@ func (t *Tx) checkOwner() error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "change the store", Path: t.dir,
 			Reason: fmt.Sprintf("it is a copy of %s, and %s belongs to the original", t.J.Dir,
 				t.fs.PathDir(*p)),
-			Next: "tikv-repair undo " + t.J.Dir + ", then copy that directory again"}
+			Advice: advice.Say("`undo %D`, then copy that directory again", t.J.Dir)}
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -127,7 +128,7 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open backup", Path: t.backup,
 			Reason: fmt.Sprintf("there is no journal of plan %s", planID),
-			Next:   "tikv-repair status " + dataDir}
+			Advice: advice.Say("`status %D`", dataDir)}
 	}
 	if err != nil {
 		return nil, err
@@ -370,7 +371,7 @@ func (t *Tx) Publish() error {
 		} else if !ok {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "publish", Path: final,
 				Reason: "both the staged file and the final one are missing",
-				Next:   "tikv-repair undo " + t.dir}
+				Advice: advice.Say("`undo %D`", t.dir)}
 		}
 	}
 	if err := t.syncDirs(); err != nil {

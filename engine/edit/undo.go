@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -32,7 +33,7 @@ func (t *Tx) Undo(verify func() error) error {
 	if t.J.State == Discarding {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: t.backup,
 			Reason: "a discard has begun: the backup is incomplete",
-			Next:   "tikv-repair discard " + t.dir}
+			Advice: advice.Say("`discard %D`", t.dir)}
 	}
 	if err := inOrder(t.CheckUndo, t.freeReserve, t.freeStaged); err != nil {
 		return err
@@ -166,7 +167,7 @@ func (t *Tx) Fence() error {
 	if f != nil && f.Ours {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "write the fence", Path: t.dir,
 			Reason: fmt.Sprintf("another repair of this store, %s, is unfinished", f.PlanID),
-			Next:   "tikv-repair undo --plan-id " + f.PlanID + " " + t.dir}
+			Advice: advice.Say("`undo --plan-id %s %D`", f.PlanID, t.dir)}
 	}
 	if f != nil && !t.J.ForeignPanicMark {
 		// TiKV wrote its own panic_mark_file after the repair. Undo must not lose that file.
@@ -316,7 +317,7 @@ func (t *Tx) Discard(keep ...func() error) error {
 	if f != nil && f.Ours && f.PlanID == t.J.PlanID {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
 			Reason: "the store still has the fence of this repair: the backup is still needed",
-			Next:   "run the interrupted command again, or: tikv-repair undo " + t.dir}
+			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
 	}
 	switch t.J.State {
 	case Done, Undone, Discarding, Unreadable, "":
@@ -324,7 +325,7 @@ func (t *Tx) Discard(keep ...func() error) error {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
 			Reason: fmt.Sprintf("the repair is unfinished (%s): the backup is still needed",
 				t.J.State),
-			Next: "run the interrupted command again, or: tikv-repair undo " + t.dir}
+			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
 	}
 	if err := inOrder(t.checkOwner, t.freeReserve, t.keepReplaced); err != nil {
 		return err

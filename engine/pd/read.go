@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
@@ -89,8 +90,8 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 	}
 	return &base.Error{Class: class, Op: "read PD's database", Path: dir,
 		Err: &unreadable{cause, found},
-		Next: "tikv-repair check " + dir + " tells how PD starts again. Until then, give the " +
-			"directory of another member of PD, or leave out --pd"}
+		Advice: advice.Say("`check %D` tells how PD starts again. Until then, give the directory "+
+			"of another member of PD, or leave out --pd", dir)}
 }
 
 // findFaults sets Faults.

@@ -266,7 +266,7 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		case s.Engine != plan.EngineV1:
 			out = append(out, &problem.Unsupported{Store: s.StoreID, Feature: "engine " + s.Engine,
 				Reason:  "a plan cannot change a store of partitioned-raft-kv",
-				Instead: problem.OnlineRecovery})
+				Instead: problem.Step(problem.OnlineRecovery)})
 		case opt.Consistent && !s.HasActivity():
 			wrong(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
 				"consistent: run collect again")

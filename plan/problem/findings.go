@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -39,8 +40,9 @@ func ByMend(p Problem) (mend, values bool) {
 	case *UnreadablePart:
 		// Another hint is better than mend: to mount a directory, or to restore key.dict. Only the
 		// operator knows whether the raft store, or Titan's files, are lost for good.
-		asks := strings.Contains(p.Hint, "--raft-lost") || strings.Contains(p.Hint, "--titan-dir")
-		return p.Hint == "" || strings.Contains(p.Hint, "tikv-repair mend") && !asks, false
+		hint := advice.Text(p.Hint)
+		asks := hint.HasFlag("raft-lost") || hint.HasFlag("titan-dir")
+		return hint == nil || hint.Suggests("mend") && !asks, false
 	case *RegionStart:
 		return len(p.Others) == 0, false
 	case *LostValue:
@@ -66,7 +68,7 @@ type DamagedFile struct {
 	// visible values that lie in a damaged blob file
 	Values uint64 `json:"values_lost,omitempty"`
 	// the next step, if the operating system could not read the file
-	Hint string `json:"hint,omitempty"`
+	Hint Step `json:"hint,omitempty"`
 }
 
 // Name is part of Problem, as are Severity and Where of this and the following types.
@@ -120,7 +122,7 @@ type UnreadablePart struct {
 	Part   string `json:"part"`
 	Path   string `json:"path,omitempty"`
 	Reason string `json:"reason"`
-	Hint   string `json:"hint,omitempty"`
+	Hint   Step   `json:"hint,omitempty"`
 }
 
 func (*UnreadablePart) Name() string       { return "unreadable-part" }

@@ -31,7 +31,7 @@ func (p *PDBehindStore) Where() string    { return atStore(p.Store) }
 // PDStart: a member of PD cannot start on its directory.
 type PDStart struct {
 	pdstate.Fault
-	Command string `json:"command,omitempty"` // that cures the fault, if one is enough
+	Command Step `json:"command,omitempty"` // that cures the fault, if one is enough
 }
 
 func (*PDStart) Name() string       { return "pd-start" }

@@ -104,7 +104,7 @@ func examples() []Problem {
 		&WrongProperties{Path: "db/000012.sst", MinTS: 5, MaxTS: 6, Key: "7A", Commit: 7},
 		&UnreadablePart{Part: "raft store", Path: "raft-engine", Reason: "r"},
 		&UnreadablePart{Part: "raft store", Path: "raft-engine", Reason: "another",
-			Hint: "restore the file"},
+			Hint: Step{{Words: "restore the file"}}},
 		&OtherReplicas{Store: 1, Regions: 2, First: 4, Others: []uint64{2, 3}},
 		&LostBackup{Dir: "/data", Repair: "recover-1"},
 		&LostIdentity{Dir: "/data", Candidates: []uint64{1, 4}},
@@ -145,7 +145,7 @@ func examples() []Problem {
 		&EncryptionLeftover{Path: "file.dict", Entries: 3, Torn: 4},
 		&AboveMinResolved{T: 9, MinResolved: 7, Source: "s"},
 		&AboveMinResolved{T: 9, Source: "none is left"},
-		&PDStart{}, &PDDamage{Command: "c"}, &PDNew{Dir: "/pd", ClusterID: 7},
+		&PDStart{}, &PDDamage{Command: Step{{Words: "c"}}}, &PDNew{Dir: "/pd", ClusterID: 7},
 		&PDIDs{Dir: "/pd", AllocID: 10, MaxID: 67},
 		&PDBehindStore{Store: 1, Newest: 9, TSOFloor: 7, Source: "s"},
 		&ReportMismatch{Store: 1, Reason: "r"},
@@ -169,9 +169,10 @@ func examples() []Problem {
 		&UnreadableRows{Store: 1, Dir: "d", Rows: 2, Keys: []string{"7A"}, Reason: "r"},
 		&UnknownFormat{Store: 1, Release: "6.1.7", Format: "f", Path: "region 4", Count: 2,
 			Since: "6.3.0", Effect: "e", Change: "c"},
-		&RefusedSetting{Store: 1, Release: "6.1.7", Setting: "a.b", Reason: "r", Change: "c"},
+		&RefusedSetting{Store: 1, Release: "6.1.7", Setting: "a.b", Reason: "r",
+			Change: Step{{Words: "c"}}},
 		&RefusedSetting{Store: 1, Release: "6.1.7", Setting: "a.b", Value: "true", Reason: "r",
-			Change: "c", Default: true},
+			Change: Step{{Words: "c"}}, Default: true},
 		&ClusterVersion{Release: "8.5.7", Cluster: "9.0.0", PD: "pd"},
 	}
 }
@@ -207,7 +208,8 @@ func TestProblemsSortAndRoundTrip(t *testing.T) {
 		"store 2, region 9: 1 log entry after applied index 5, 0 of them committed; 1 " +
 			"version of data at or below T is among them, commit_ts 9 to 9 " +
 			"(1970-01-01T00:00:00.000Z); " +
-			"they stay, because other stores hold replicas, and TiKV may apply them after the rewind"}
+			"they stay, because other stores hold replicas, and TiKV may apply them after the " +
+			"rewind"}
 	if d := cmp.Diff(want, tails); d != "" {
 		t.Error(d)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -263,15 +264,15 @@ func (*PendingFile) Severity() Severity { return Warning }
 func (p *PendingFile) Where() string    { return p.Path }
 
 // OnlineRecovery is the alternative to a repair of a store of partitioned-raft-kv.
-const OnlineRecovery = "start the stores that are left, and then: pd-ctl unsafe " +
-	"remove-failed-stores IDS; if they do not start, save the rows: tikv-repair dump --at T DIR"
+var OnlineRecovery = advice.Say("start the stores that are left, and then: pd-ctl unsafe " +
+	"remove-failed-stores IDS; if they do not start, save the rows: `dump --at T DIR`")
 
 // Unsupported: legal data that this tool does not change.
 type Unsupported struct {
 	Store   uint64 `json:"store_id,omitempty"`
 	Feature string `json:"feature"`
 	Reason  string `json:"reason"`
-	Instead string `json:"instead,omitempty"` // what to do instead
+	Instead Step   `json:"instead,omitempty"` // what to do instead
 }
 
 func (*Unsupported) Name() string       { return "unsupported-feature" }

@@ -33,7 +33,7 @@ type RefusedSetting struct {
 	Setting string `json:"setting"`
 	Value   string `json:"value"`
 	Reason  string `json:"reason"`
-	Change  string `json:"change"`
+	Change  Step   `json:"change"`
 	// Default: the configuration file is not known, and Value is the default of the release.
 	Default bool `json:"default,omitempty"`
 	// MayStart: the release starts, but changes the store, or starts in another place only.

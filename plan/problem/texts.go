@@ -1,18 +1,20 @@
 package problem
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"strings"
 	"sync"
 	"text/template"
+	"text/template/parse"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // texts has the words of each problem, as the tool prints them: its name, what is wrong, and the
-// next step. Lines are joined. An entry without a next step is a part of others.
+// next step. Lines are joined. An entry without a next step is a part of others. A next step has
+// its commands and flags between backticks, as in advice.Say.
 //
 //go:embed texts.txt
 var texts string
@@ -32,30 +34,103 @@ var templates = sync.OnceValue(func() *template.Template {
 			n := min(len(ids), 5)
 			return regionList(ids[:n], len(ids)-n)
 		},
-		"quoted": func(dir string) string { return text.Quoted(cmp.Or(dir, "DIR")) },
-		"words": func(dirs []string) string {
-			quoted := make([]string, len(dirs))
-			for i, dir := range dirs {
-				quoted[i] = text.Quoted(dir)
-			}
-			return strings.Join(quoted, " ")
+		"quoted": advice.Quote,
+		"file": func(path string) advice.Arg {
+			return advice.Arg{Text: path,
+				Kind: advice.File}
 		},
+		"dir":     func(dir string) dataDirs { return dataDirs{dir} },
+		"dirs":    func(dirs []string) dataDirs { return dirs },
+		"value":   step.value,
 		"regions": regionList, "stores": text.Stores})
 	for entry := range strings.SplitSeq(strings.TrimSpace(texts), "\n\n") {
 		name, words, _ := strings.Cut(entry, "\n")
-		what, step, _ := strings.Cut(words, "\nnext: ")
+		what, then, _ := strings.Cut(words, "\nnext: ")
 		template.Must(all.New(name).Parse(strings.ReplaceAll(what, "\n", " ")))
-		template.Must(all.New(name + next).Parse(strings.ReplaceAll(step, "\n", " ")))
+		t := template.Must(all.New(name + next).Parse(strings.ReplaceAll(then, "\n", " ")))
+		pipeToValue(t.Root)
 	}
 	return all
 })
 
 const next = " next"
 
+// pipeToValue appends "| value" to each action that prints, as html/template does with its
+// escapers. So a backtick or a space in a fact never becomes a part of a command's syntax.
+func pipeToValue(list *parse.ListNode) {
+	if list == nil {
+		return
+	}
+	for _, node := range list.Nodes {
+		switch n := node.(type) {
+		case *parse.ActionNode:
+			if len(n.Pipe.Decl) == 0 {
+				n.Pipe.Cmds = append(n.Pipe.Cmds, &parse.CommandNode{NodeType: parse.NodeCommand,
+					Args: []parse.Node{parse.NewIdentifier("value")}})
+			}
+		case *parse.IfNode:
+			pipeToValue(n.List)
+			pipeToValue(n.ElseList)
+		case *parse.RangeNode:
+			pipeToValue(n.List)
+		}
+	}
+}
+
+type dataDirs []string
+
+// stepWriter gathers one next step: the template writes its own words, and hands over the facts.
+type stepWriter struct {
+	sync.Mutex
+	b advice.Builder
+}
+
+var step stepWriter
+
+func (w *stepWriter) Write(p []byte) (int, error) {
+	w.b.Literal(string(p))
+	return len(p), nil
+}
+
+func (w *stepWriter) value(fact any) string {
+	switch v := fact.(type) {
+	case Step:
+		w.b.Append(advice.Text(v))
+	case advice.Arg:
+		w.b.Value(v.Kind, v.Text)
+	case dataDirs:
+		if strings.Join(v, "") == "" {
+			w.b.Literal("DIR")
+			break
+		}
+		for _, dir := range v {
+			w.b.Literal(" ")
+			w.b.Value(advice.Dir, dir)
+		}
+	default:
+		w.b.Value(advice.Value, fmt.Sprint(v))
+	}
+	return ""
+}
+
+// Step is a next step among the facts of a problem. In JSON it is a sentence.
+type Step advice.Text
+
+func (s Step) String() string { return advice.Text(s).String() }
+
+// MarshalText gives the sentence.
+func (s Step) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText reads the sentence as words.
+func (s *Step) UnmarshalText(b []byte) error {
+	*s = Step(advice.Words(string(b)))
+	return nil
+}
+
 // worded is a problem with words of its own, such as one from the report of a store.
 type worded interface {
 	What() string
-	Next() string
+	Advice() advice.Text
 }
 
 // What says in one sentence what is wrong.
@@ -63,21 +138,26 @@ func What(p Problem) string {
 	if w, ok := p.(worded); ok {
 		return w.What()
 	}
-	return words(p, "")
-}
-
-// Next is the next step.
-func Next(p Problem) string {
-	if w, ok := p.(worded); ok {
-		return w.Next()
-	}
-	return words(p, next)
-}
-
-func words(p Problem, part string) string {
 	var b strings.Builder
-	if err := templates().ExecuteTemplate(&b, p.Name()+part, p); err != nil {
+	if err := templates().ExecuteTemplate(&b, p.Name(), p); err != nil {
 		fmt.Fprintf(&b, " (%v)", err) // the tests fill in every entry
 	}
 	return b.String()
 }
+
+// Advice is the next step.
+func Advice(p Problem) advice.Text {
+	if w, ok := p.(worded); ok {
+		return w.Advice()
+	}
+	step.Lock()
+	defer step.Unlock()
+	step.b = advice.Builder{}
+	if err := templates().ExecuteTemplate(&step, p.Name()+next, p); err != nil {
+		return advice.Words(err.Error()) // the tests fill in every entry
+	}
+	return step.b.Text()
+}
+
+// Next is Advice as a sentence.
+func Next(p Problem) string { return Advice(p).String() }

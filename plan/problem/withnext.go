@@ -1,9 +1,13 @@
 package problem
 
-import "encoding/json"
+import (
+	"encoding/json"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+)
 
 // WithNext returns the problems with another next step.
-func WithNext(ps []Problem, next string) []Problem {
+func WithNext(ps []Problem, next advice.Text) []Problem {
 	out := make([]Problem, len(ps))
 	for i, p := range ps {
 		out[i] = redirected{p, next}
@@ -13,10 +17,10 @@ func WithNext(ps []Problem, next string) []Problem {
 
 type redirected struct {
 	Problem
-	next string
+	next advice.Text
 }
 
-func (p redirected) What() string { return What(p.Problem) }
-func (p redirected) Next() string { return p.next }
+func (p redirected) What() string        { return What(p.Problem) }
+func (p redirected) Advice() advice.Text { return p.next }
 
 func (p redirected) MarshalJSON() ([]byte, error) { return json.Marshal(p.Problem) }

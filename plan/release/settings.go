@@ -4,6 +4,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -36,19 +37,19 @@ func settings(v Version, s Store, config Settings) []problem.Problem {
 			if !there || r.since.has(v) || !r.newer(value) {
 				continue
 			}
-			change := "set it to " + r.old
+			change := advice.Say("set it to %s", r.old)
 			if file.Path == s.Last.Path {
-				change = "move the file away: tikv-repair clean " + s.Dir
+				change = advice.Say("move the file away: `clean %D`", s.Dir)
 			}
 			c.add(&problem.RefusedSetting{Path: file.Path, Setting: r.name, Value: value,
-				Reason: "it cannot parse this value", Change: change})
+				Reason: "it cannot parse this value", Change: problem.Step(change)})
 		}
 	}
 	c.defaults()
 	if s.MovedFrom != "" && config.Values["storage.data-dir"] == "" {
 		c.add(&problem.RefusedSetting{Path: s.Last.Path, Setting: "storage.data-dir", Value: s.Dir,
 			Reason: changed + ", " + s.MovedFrom, MayStart: true,
-			Change: "if TiKV is to start here: tikv-repair clean " + s.Dir})
+			Change: problem.Step(advice.Say("if TiKV is to start here: `clean %D`", s.Dir))})
 	}
 	if config.Values != nil && s.Last.Values != nil {
 		c.compared()
@@ -82,7 +83,7 @@ func (c *settingsCase) need(name, want, otherwise, reason string, starts bool) {
 		return
 	}
 	c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: value, Reason: reason,
-		Change:  "set " + name + " = " + want + " in the configuration file",
+		Change:  problem.Step(advice.Say("set %s = %s in the configuration file", name, want)),
 		Default: c.config.Values == nil, MayStart: starts})
 }
 
@@ -136,8 +137,8 @@ func (c *settingsCase) compared() {
 			return
 		}
 		c.add(&problem.RefusedSetting{Path: c.config.Path, Setting: name, Value: is,
-			Reason: changed, Change: "set " + name + " = \"" + was + "\" in the configuration " +
-				"file; if the directory has moved: tikv-repair clean " + c.s.Dir})
+			Reason: changed, Change: problem.Step(advice.Say("set %s = \"%s\" in the "+
+				"configuration file; if the directory has moved: `clean %D`", name, was, c.s.Dir))})
 	}
 	m := c.config.Values
 	// The start scripts of tiup give the data directory as a flag.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
@@ -175,15 +176,15 @@ func (c *target) resume() error {
 	if err != nil || tx == nil {
 		return err
 	}
-	refuse := func(reason, next string) error {
+	refuse := func(reason string, next advice.Text) error {
 		return commit.CannotContinue(c.dir, tx, reason, next)
 	}
 	switch {
 	case tx.J.Command != Command:
 		return refuse(fmt.Sprintf("the store is fenced by %s, which is in state %s", tx.J.Command,
-			tx.J.State), "finish, release or undo it first: tikv-repair status "+c.dir)
+			tx.J.State), advice.Say("finish, release or undo it first: `status %D`", c.dir))
 	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
-		return refuse("an undo of this repair was interrupted", "tikv-repair undo "+c.dir)
+		return refuse("an undo of this repair was interrupted", advice.Say("`undo %D`", c.dir))
 	case c.o.DryRun:
 		return commit.CannotPreview(c.dir, tx)
 	}

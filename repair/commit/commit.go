@@ -11,6 +11,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -85,7 +86,7 @@ func (c *Change) CheckSpace(ctx context.Context) error {
 		if free < uint64(sum) {
 			return &base.Error{Class: base.ErrIO, Op: "reserve space", Path: dir,
 				Reason: "the disk is too full; nothing was written",
-				Next:   FreeSome(c.Store.FS, l.Dir, dir, sum)}
+				Advice: FreeSome(c.Store.FS, l.Dir, dir, sum)}
 		}
 	}
 	return nil
@@ -237,7 +238,7 @@ func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err er
 		if now != r.Fingerprint {
 			return false, CannotContinue(s.Layout.Dir, tx,
 				"the store has changed since the repair was planned",
-				"tikv-repair undo "+s.Layout.Dir)
+				advice.Say("`undo %D`", s.Layout.Dir))
 		}
 		return false, tx.Restart()
 	case edit.Staged:
@@ -247,9 +248,9 @@ func ResumeCommit(s *scan.Store, tx *edit.Tx, r *Record) (published bool, err er
 }
 
 // CannotContinue is the error of a command that finds an unfinished repair and must not finish it.
-func CannotContinue(dir string, tx *edit.Tx, reason, next string) error {
+func CannotContinue(dir string, tx *edit.Tx, reason string, next advice.Text) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "continue repair " + tx.J.PlanID, Path: dir,
-		Reason: reason, Next: next}
+		Reason: reason, Advice: next}
 }
 
 // CannotPreview is the error of a dry run that finds an unfinished repair.
@@ -257,7 +258,7 @@ func CannotPreview(dir string, tx *edit.Tx) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "preview " + tx.J.Command, Path: dir,
 		Reason: fmt.Sprintf("an earlier %s of this store is unfinished (%s)", tx.J.Command,
 			tx.J.PlanID),
-		Next: "run the same command without --dry-run, or: tikv-repair undo " + dir}
+		Advice: advice.Say("run the same command without --dry-run, or: `undo %D`", dir)}
 }
 
 // stagedDigest returns the digest of the raft store after the edit. It reads the staged files back.
@@ -306,5 +307,5 @@ func VerifyPublished(s *scan.Store, tx *edit.Tx, e raftlog.Edit) error {
 // NotVerified is the error of a published repair that the verification refuses.
 func NotVerified(s *scan.Store, reason string) error {
 	return &base.Error{Class: base.ErrPartial, Op: "verify", Path: s.Layout.Dir, Reason: reason +
-		"; the store is still fenced", Next: "tikv-repair undo " + s.Layout.Dir}
+		"; the store is still fenced", Advice: advice.Say("`undo %D`", s.Layout.Dir)}
 }

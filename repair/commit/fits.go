@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -11,14 +12,14 @@ import (
 )
 
 // Mismatch is the error of a store that does not fit a plan.
-func Mismatch(s *scan.Store, p *plan.Plan, reason, next string) error {
+func Mismatch(s *scan.Store, p *plan.Plan, reason string, next advice.Text) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "apply plan " + p.PlanID,
-		Path: s.Layout.Dir, Reason: reason, Next: next}
+		Path: s.Layout.Dir, Reason: reason, Advice: next}
 }
 
 // PlanAgain is the next step if a store has changed since its report.
-func PlanAgain(s *scan.Store) string {
-	return "tikv-repair collect " + s.Layout.Dir + " -o FILE, then plan again with all reports"
+func PlanAgain(s *scan.Store) advice.Text {
+	return advice.Say("`collect %D -o FILE`, then plan again with all reports", s.Layout.Dir)
 }
 
 // Blocked refuses a plan with a problem that the operator has not accepted.
@@ -27,29 +28,32 @@ func Blocked(s *scan.Store, p *plan.Plan) error {
 	if len(bad) == 0 {
 		return nil
 	}
-	return Mismatch(s, p, "the plan has the problem "+bad[0].Name+": "+bad[0].What, bad[0].Next)
+	// The flags of the problem's next step belong to plan, not to the running command.
+	return Mismatch(s, p, "the plan has the problem "+bad[0].Name+": "+bad[0].What,
+		advice.Say("plan again; %s", bad[0].Next))
 }
 
 // PartOf returns a store's part of a plan. It refuses a plan that is not for this store, or that
 // has open questions.
 func PartOf(s *scan.Store, p *plan.Plan) (*plan.StorePlan, error) {
 	id := s.Ident
-	refuse := func(reason, next string) (*plan.StorePlan, error) {
+	refuse := func(reason string, next advice.Text) (*plan.StorePlan, error) {
 		return nil, Mismatch(s, p, reason, next)
 	}
 	switch {
 	case !p.Final:
 		return refuse("the plan has "+text.Plural(len(p.Questions), "open question",
-			"open questions"), "tikv-repair collect --answer PLAN "+s.Layout.Dir+
-			" -o FILE, on each store that has to answer; then plan again")
+			"open questions"),
+			advice.Say("`collect --answer PLAN %D -o FILE`, on each store that has to answer; "+
+				"then plan again", s.Layout.Dir))
 	case p.ClusterID != id.ClusterID:
 		return refuse(fmt.Sprintf("the plan is for cluster %d, this store belongs to cluster %d",
-			p.ClusterID, id.ClusterID), "give the plan of this cluster")
+			p.ClusterID, id.ClusterID), advice.Say("give the plan of this cluster"))
 	case slices.Contains(p.FailedStores, id.StoreID):
 		return refuse(fmt.Sprintf("the plan removes store %d from the cluster as failed: "+
 			"its data must never come back", id.StoreID),
-			"to keep the store, plan again with its report and without it in "+
-				"--failed-stores, before you start the other stores")
+			advice.Say("to keep the store, plan again with its report and without it in "+
+				"--failed-stores, before you start the other stores"))
 	}
 	part := p.Store(id.StoreID)
 	if part == nil {

@@ -110,7 +110,7 @@ func Refusal(op, dir string, ps []problem.Problem, force map[string]bool) error 
 		if problem.Blocks(p, force) {
 			return &base.Error{Class: base.ErrProblems, Op: op, Path: dir,
 				Reason: p.Name() + ": " + problem.What(p) + "; nothing was written",
-				Next:   problem.Next(p)}
+				Advice: problem.Advice(p)}
 		}
 	}
 	return nil

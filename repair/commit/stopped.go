@@ -7,6 +7,7 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -41,47 +42,50 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	}
 	f, ferr := engine.ReadFence(fs, dir)
 	if ferr == nil && f != nil && f.Ours || ferr != nil && begun {
-		next := "run the same command again to finish, or: tikv-repair undo " + dir
+		next := advice.Say("run the same command again to finish, or: `undo %D`", dir)
 		if command == "undo" {
-			next = "tikv-repair undo " + dir
+			next = advice.Say("`undo %D`", dir)
 		}
-		next = room(fs, dir, command, f, err) + next
+		next = advice.Say("%s%s", room(fs, dir, command, f, err), next)
 		if errors.Is(err, context.Canceled) {
 			return &base.Error{Class: base.ErrInterrupted,
 				Op: command + " was interrupted; the store is fenced, no data is lost", Err: err,
-				Next: next}
+				Advice: next}
 		}
-		switch own := base.Next(err); {
-		case own == base.FailingDisk.String() || base.DiskFails(fs) != nil:
-			next = base.CopyFirst + "; then, on the copy: tikv-repair undo COPY"
-		case own != "" && class != base.ErrIO:
+		switch own := base.Advice(err); {
+		case own.String() == base.FailingDisk.String() || base.DiskFails(fs) != nil:
+			next = CopyAndUndo
+		case own != nil && class != base.ErrIO:
 			next = own
-		case own != "":
-			next = own + "; then " + next
+		case own != nil:
+			next = advice.Say("%s; then %s", own, next)
 		}
 		return &base.Error{Class: base.ErrPartial,
 			Op: command + " stopped part way; the store is fenced, no data is lost", Err: err,
-			Next: next}
+			Advice: next}
 	}
 	if class != base.ErrIO || base.Next(err) != "" {
 		return err
 	}
-	next := "no repair is unfinished: look for the cause in the kernel's log, free space and " +
-		"permissions, then run the same command again"
-	if full := room(fs, dir, command, f, err); full != "" {
-		next = full + "run the same command again; no repair is unfinished"
+	next := advice.Say("no repair is unfinished: look for the cause in the kernel's log, free " +
+		"space and permissions, then run the same command again")
+	if full := room(fs, dir, command, f, err); full != nil {
+		next = advice.Say("%srun the same command again; no repair is unfinished", full)
 	}
 	if begun && pd.Is(fs, dir) {
 		// No fence keeps PD from starting.
-		next = "do not start PD yet; look for the cause in the kernel's log, free space and " +
-			"permissions, then run the same command again, or: tikv-repair undo " + dir
+		next = advice.Say("do not start PD yet; look for the cause in the kernel's log, free "+
+			"space and permissions, then run the same command again, or: `undo %D`", dir)
 	}
 	if ferr != nil {
-		next = "look for the cause in the kernel's log and permissions, then: tikv-repair status " +
-			dir
+		next = advice.Say("look for the cause in the kernel's log and permissions, then: `status "+
+			"%D`", dir)
 	}
-	return &base.Error{Class: class, Op: command, Path: dir, Err: err, Next: next}
+	return &base.Error{Class: class, Op: command, Path: dir, Err: err, Advice: next}
 }
+
+// CopyAndUndo is the next step if the disk fails during a repair.
+var CopyAndUndo = advice.Say(base.CopyFirst + "; then, on the copy: `undo COPY`")
 
 // fullDisk is an error of a change that needs a known amount of space.
 type fullDisk struct {
@@ -92,10 +96,10 @@ type fullDisk struct {
 func (e *fullDisk) Unwrap() error { return e.error }
 
 // room returns the first step after an error of a full disk, with the space that the command needs.
-// After other errors it returns "".
-func room(fs base.FS, dir, command string, f *engine.Fence, err error) string {
+// After other errors it returns nil.
+func room(fs base.FS, dir, command string, f *engine.Fence, err error) advice.Text {
 	if !errors.Is(err, syscall.ENOSPC) {
-		return ""
+		return nil
 	}
 	where := dir
 	if e := new(base.Error); errors.As(err, &e) && e.Path != "" {
@@ -109,12 +113,12 @@ func room(fs base.FS, dir, command string, f *engine.Fence, err error) string {
 			needed = max(needed, tx.UndoBytes())
 		}
 	}
-	return FreeSome(fs, dir, where, needed) + ", then "
+	return advice.Say("%s, then ", FreeSome(fs, dir, where, needed))
 }
 
 // FreeSome returns the next step if the file system of the directory where has too little space for
 // a command on the store dir.
-func FreeSome(fs base.FS, dir, where string, needed int64) string {
+func FreeSome(fs base.FS, dir, where string, needed int64) advice.Text {
 	text := fmt.Sprintf("free some space on the file system of %s (about %d MiB are needed", where,
 		(needed-1)>>20+1)
 	if free, err := engine.FreeSpace(fs, where); err == nil {
@@ -122,9 +126,9 @@ func FreeSome(fs base.FS, dir, where string, needed int64) string {
 	}
 	text += ")"
 	if pd.Is(fs, dir) {
-		return text
+		return advice.Words(text)
 	}
-	return text + "; to find files that are not needed: tikv-repair inspect --space " + dir
+	return advice.Say("%s; to find files that are not needed: `inspect --space %D`", text, dir)
 }
 
 // isOS tells whether an error comes from the operating system.

@@ -3,6 +3,7 @@ package region
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -103,7 +104,7 @@ func (h *regionEdit) planEach() error {
 func (h *regionEdit) refuse(region uint64, reason string) error {
 	return &base.Error{Class: base.ErrUsage, Op: string(h.Options.Command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,
-		Next: "tikv-repair region " + h.Store.Layout.Dir}
+		Advice: advice.Say("`region %D`", h.Store.Layout.Dir)}
 }
 
 // chosen returns the regions to look at, in the order of ids.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -141,7 +142,7 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*repair.Line, error) {
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: string(SetPeers),
 			Path: h.Store.Layout.Dir, Region: r.ID, Err: err,
-			Next: fmt.Sprintf("tikv-repair region --region %d %s", r.ID, h.Store.Layout.Dir)}
+			Advice: advice.Say("`region --region %d %D`", r.ID, h.Store.Layout.Dir)}
 	}
 	e := r.State.Region.Epoch
 	if slices.Equal(h.args.Peers, r.State.Region.Peers) &&

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -153,7 +154,7 @@ func (e *Edits) resume(o *repair.Options) (published bool, err error) {
 		return false, commit.CannotContinue(e.Store.Layout.Dir, tx,
 			fmt.Sprintf("the store is fenced by an unfinished %s with other arguments",
 				named.Command),
-			"tikv-repair undo "+e.Store.Layout.Dir)
+			advice.Say("`undo %D`", e.Store.Layout.Dir))
 	}
 	e.broken, e.Result.Lines = r.Broken, r.Lines
 	e.Result.Gaps, e.Result.Kept = r.Gaps, len(r.Gaps) > 0

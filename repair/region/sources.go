@@ -3,6 +3,7 @@ package region
 import (
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -40,7 +41,9 @@ func (h *regionEdit) openSources() error {
 					s.Ident.StoreID),
 				"give the directory of another store of the cluster to --from")
 		case s.Fenced():
-			return usage(dir, "a repair of this store is unfinished", "tikv-repair status "+dir)
+			return &base.Error{Class: base.ErrUsage, Op: "take log entries", Path: dir,
+				Reason: "a repair of this store is unfinished",
+				Advice: advice.Say("`status %D`", dir)}
 		}
 		h.Problems = append(h.Problems, s.Damage()...)
 		h.sources = append(h.sources, replay.StoreSource(s))
@@ -75,7 +78,7 @@ func (h *regionEdit) absent() error {
 		if why != "" {
 			return &base.Error{Class: base.ErrUsage, Op: "take log entries",
 				Path: h.Store.Layout.Dir, Region: id, Reason: why,
-				Next: "tikv-repair region " + h.sources[0].Name()}
+				Advice: advice.Say("`region %D`", h.sources[0].Name())}
 		}
 	}
 	return nil

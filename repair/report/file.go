@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -91,7 +92,7 @@ func ReadFile(fs base.FS, path string, in *plan.Input) error {
 		}
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "read report", Path: path,
 			Reason: fmt.Sprintf("line %d", n), Err: err,
-			Next: "tikv-repair collect DIR -o " + path}
+			Advice: advice.Say("`collect DIR -o %s`", path)}
 	}
 	r, err := plainReader(f)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -61,8 +62,8 @@ func (w *Rewriter) logicalPass(ctx context.Context) (*Effect, error) {
 	if err := g.Wait(); err != nil {
 		if errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
 			err = &base.Error{Class: base.ErrCorrupt, Op: "read the write records", Err: err,
-				Next: "to list the damage: tikv-repair check " + w.store.Layout.Dir +
-					"; another replica may be undamaged"}
+				Advice: advice.Say("to list the damage: `check %D`; another replica may be "+
+					"undamaged", w.store.Layout.Dir)}
 		}
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -125,7 +126,7 @@ func (w *Rewriter) stagedError(found []rocks.Violation) error {
 		return err
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: "check the new tables", Path: found[0].Path,
-		Reason: found[0].String(), Next: "tikv-repair undo " + w.store.Layout.Dir}
+		Reason: found[0].String(), Advice: advice.Say("`undo %D`", w.store.Layout.Dir)}
 }
 
 // leftoverFinder looks for records that the rewind would delete or change. It gets the batches that

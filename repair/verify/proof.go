@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -157,7 +158,7 @@ func ReadProof(fs base.FS, path string) (*Proof, error) {
 	if p.Format != proofFormat {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: path,
 			Reason: fmt.Sprintf("its format is %d, this version reads %d", p.Format, proofFormat),
-			Next:   "tikv-repair verify --plan PLAN DIR -o FILE"}
+			Advice: advice.Say("`verify --plan PLAN DIR -o FILE`")}
 	}
 	return p, nil
 }

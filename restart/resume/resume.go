@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -198,8 +199,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return &base.Error{Class: base.ErrProblems, Op: "resume", Path: r.pd.URL(),
 			Reason: fmt.Sprintf("PD remembers newer states of %s of %d, and would reject the "+
 				"repaired ones", text.Plural(stale, "region", "regions"), known),
-			Next: "stop all PD members, run on each: tikv-repair clean PD-DIR. Then start PD, " +
-				"and run the same command again"}
+			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
+				"and run the same command again")}
 	}
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
@@ -262,8 +263,8 @@ func (r *run) applied(p *plan.Plan) error {
 	}
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.Plan,
 		Reason: "these stores have not applied the plan: " + strings.Join(missing, "; "),
-		Next: "on each: tikv-repair apply --plan PLAN DIR. If its result is elsewhere, add that " +
-			"file to this command"}
+		Advice: advice.Say("on each: `apply --plan PLAN DIR`. If its result is elsewhere, add " +
+			"that file to this command")}
 }
 
 // beside returns the results of the plan that lie in its directory, where the scripts for fleets

@@ -266,7 +266,8 @@ func (c *checker) fail(part string, err error) {
 		c.skip(part + ": a file that it needs is damaged")
 		return
 	}
-	p := &problem.UnreadablePart{Part: part, Reason: err.Error(), Hint: base.Next(err)}
+	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
+		Hint: problem.Step(base.Advice(err))}
 	if c.s != nil {
 		p.Store = c.store()
 	}
@@ -289,7 +290,7 @@ func (c *checker) noTitan(err error) {
 func (c *checker) damaged(p *problem.DamagedFile, err error) {
 	p.Reason = base.Reason(err)
 	if errors.Is(err, base.ErrIO) {
-		p.Hint = base.Next(err)
+		p.Hint = problem.Step(base.Advice(err))
 	}
 	c.damagedOnce(p)
 }

@@ -267,7 +267,7 @@ var damages = []damage{
 		"region-gap region-leftover"},
 	{"the last region is lost", "single-default", func(p *patient) {
 		p.region(2, func(*scan.Region) []byte { return nil })
-	}, "region-gap region-leftover", "behind region 14", "="},
+	}, "region-gap region-leftover", "after region 14", "="},
 	{"a region is lost on one of three stores", "multi3-lost2", func(p *patient) {
 		p.dir = "/store0"
 		p.region(8, func(*scan.Region) []byte { return nil })

@@ -9,6 +9,7 @@ import (
 	"io"
 	"runtime"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -82,8 +83,8 @@ func Dump(ctx context.Context, v *scan.View, w io.Writer, o DumpOptions) (DumpRe
 		return res, &base.Error{Class: base.ErrCorrupt, Op: "dump", Path: v.Store.Layout.Dir,
 			Reason: text.Plural(res.Bad, "row is", "rows are") +
 				" not in the output, because the value could not be read",
-			Next: "run tikv-repair mvcc for each key named above; another replica of the " +
-				"region may have the value"}
+			Advice: advice.Say("run `mvcc --key KEY DIR` for each key named above; another " +
+				"replica of the region may have the value")}
 	}
 	return res, nil
 }

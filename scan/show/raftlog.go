@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -143,8 +144,8 @@ func RaftLogOf(s *scan.Store, region uint64) (*RaftLogResult, error) {
 	if !res.Known && res.raft == nil && !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "raft-log", Path: s.Layout.Dir,
 			Region: region,
-			Reason: "the store does not know this region", Next: "tikv-repair region " +
-				s.Layout.Dir}
+			Reason: "the store does not know this region",
+			Advice: advice.Say("`region %D`", s.Layout.Dir)}
 	}
 	if ok {
 		res.First, res.Last = first, last

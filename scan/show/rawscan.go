@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -108,7 +109,7 @@ func scanBounds(s *scan.Store, o RawScanOptions) (lower, upper []byte, err error
 	}
 	return nil, nil, &base.Error{Class: base.ErrUsage, Op: "scan", Path: s.Layout.Dir,
 		Region: o.Region, Reason: "the store does not know this region",
-		Next: "tikv-repair inspect " + s.Layout.Dir}
+		Advice: advice.Say("`inspect %D`", s.Layout.Dir)}
 }
 
 type rawScan struct {

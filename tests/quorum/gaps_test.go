@@ -110,7 +110,8 @@ func TestAllReplicasDeletedByMend(t *testing.T) {
 	o := s.options(0)
 	o.Forced = nil
 	_, err := dryRun(t, a.mem, s, o)
-	if next := base.Next(err); !strings.Contains(next, "tikv-repair undo /store0 and /store1") {
+	if next := base.Next(err); !strings.Contains(next,
+		"undo /store0 and tikv-repair undo /store1") {
 		t.Errorf("%v; next: %s", err, next)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
@@ -170,8 +171,8 @@ func (c *Client) keyPage(ctx context.Context, start, end string) (out []etcd.KV,
 	if no, ok := err.(*Refusal); ok {
 		return nil, false, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records",
 			Path: c.url, Err: no,
-			Next: "set enable-grpc-gateway = true in PD's configuration and restart PD, " +
-				"or follow the steps of: tikv-repair inspect --pd-steps PD-DIR… DIR…"}
+			Advice: advice.Say("set enable-grpc-gateway = true in PD's configuration and restart " +
+				"PD, or follow the steps of: `inspect --pd-steps PD-DIR… DIR…`")}
 	}
 	if err != nil {
 		return nil, false, err

@@ -1,0 +1,93 @@
+package advice
+
+import (
+	"slices"
+	"strings"
+)
+
+// IfTyped returns t if it has a command or a flag, and nil if its sentence says all.
+func (t Text) IfTyped() Text {
+	if slices.ContainsFunc(t, func(p Part) bool { return p.Words == "" }) {
+		return t
+	}
+	return nil
+}
+
+// Suggests tells whether the text has a command with this name.
+func (t Text) Suggests(name string) bool {
+	return slices.ContainsFunc(t, func(p Part) bool {
+		return len(p.Command) > 0 && p.Command[0].Text == name
+	})
+}
+
+// HasFlag tells whether the text suggests a flag, alone or in a command.
+func (t Text) HasFlag(name string) bool {
+	return slices.ContainsFunc(t, func(p Part) bool {
+		return slices.Contains(FlagNames(slices.Concat(p.Command, p.Flags)), name)
+	})
+}
+
+// FlagNames returns the long flags among args, without dashes and values.
+func FlagNames(args []Arg) (names []string) {
+	for _, a := range args {
+		if flag, ok := strings.CutPrefix(a.Text, "--"); ok && a.Kind != Dir && a.Kind != File {
+			name, _, _ := strings.Cut(flag, "=")
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
+func (t Text) MapDirs(to func(dir string) string) Text {
+	mapped := func(args []Arg) []Arg {
+		args = slices.Clone(args)
+		for i, a := range args {
+			if a.Kind == Dir {
+				args[i].Text = to(a.Text)
+			}
+		}
+		return args
+	}
+	out := slices.Clone(t)
+	for i, p := range out {
+		out[i].Command, out[i].Flags = mapped(p.Command), mapped(p.Flags)
+	}
+	return out
+}
+
+// In returns the text with dir in place of DIR, where that placeholder ends a command. If commands
+// are named, only they are completed.
+func (t Text) In(dir string, commands ...string) Text {
+	out := slices.Clone(t)
+	for i, p := range out {
+		if n := len(p.Command) - 1; n > 0 && p.Command[n] == (Arg{Text: "DIR"}) &&
+			(commands == nil || slices.Contains(commands, p.Command[0].Text)) {
+			out[i].Command = append(slices.Clone(p.Command[:n]), Arg{dir, Dir})
+		}
+	}
+	return out
+}
+
+// For returns the text without the alternatives that need a flag which the running command lacks.
+// has gets the name of a flag without dashes.
+func (t Text) For(has func(flag string) bool) Text {
+	lacks := func(p Part) bool {
+		return slices.ContainsFunc(FlagNames(p.Flags), func(name string) bool { return !has(name) })
+	}
+	var out Text
+	for len(t) > 0 {
+		n := slices.IndexFunc(t, func(p Part) bool { return p.Words == Or })
+		if n < 0 {
+			n = len(t)
+		}
+		if !slices.ContainsFunc(t[:n], lacks) {
+			if len(out) > 0 {
+				out = append(out, Part{Words: Or})
+			}
+			out = append(out, t[:n]...)
+		}
+		t = t[min(n+1, len(t)):]
+	}
+	return out
+}
