@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -72,7 +73,8 @@ func afterPart(ctx context.Context, s *opened, o CollectOptions,
 	a := newPlanned(s, o.Plan, o.Threads, memory)
 	a.part = o.Plan.Store(s.Ident.StoreID)
 	if a.part == nil {
-		return nil, a.mismatch("the plan has no part for this store", "make the plan again")
+		return nil, a.mismatch("the plan has no part for this store",
+			advice.Say("make the plan again"))
 	}
 	if err := a.edit(ctx, &Options{Now: o.Now}); err != nil {
 		return nil, err
