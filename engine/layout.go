@@ -202,8 +202,17 @@ func (d *discovery) origin() {
 	d.recorded = filepath.Clean(c.DataDir)
 	if d.moved = !base.SameDir(d.fs, d.recorded, d.l.Dir); d.moved {
 		d.l.MovedFrom = d.recorded
-		d.warnf("%s was written for data directory %s: its paths may be wrong", c.Path, d.recorded)
+		d.warnf("%s", d.l.MovedWarning())
 	}
+}
+
+// MovedWarning is the element of Warnings that every restored copy has; "" if there is none.
+func (l *Layout) MovedWarning() string {
+	if l.MovedFrom == "" || l.Config == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s was written for data directory %s: its paths may be wrong", l.Config.Path,
+		l.MovedFrom)
 }
 
 // StaleConfig tells whether last_tikv.toml names another data directory, so that TiKV does not

@@ -52,7 +52,7 @@ func (t *together) open(ctx context.Context) error {
 		if t.strict() && t.mayHeal() && (len(s.Damage()) > 0 || s.IdentLost) {
 			return ErrDamageMet
 		}
-		commit.Notes(s.Store, t.o.Say)
+		commit.Notes(s.Store, t.o.Say, t.o.Step)
 	}
 	if err := t.identify(); err != nil {
 		return err

@@ -309,7 +309,7 @@ func One(ctx context.Context, fs base.FS, dir string, o Options, open func() (*s
 	}
 	defer s.Close()
 	_, err = Run(ctx, o, func(ctx context.Context, o *Options) ([]*Part, error) {
-		commit.Notes(s, o.Say)
+		commit.Notes(s, o.Say, o.Say)
 		p, err := plan(ctx, s, o)
 		if err != nil {
 			begun := p != nil && p.Tx != nil && p.Tx.J.State != edit.Done

@@ -40,7 +40,9 @@ type TogetherOptions struct {
 	// Confirm asks the operator, after Show. If it is nil, nobody is asked.
 	Confirm func(*Summary) (bool, error)
 	Say     func(format string, args ...any)
-	Watch   func(step string, m *scan.Meter) (stop func())
+	// Step gets the lines that are said for each store; nil: Say gets them.
+	Step  func(format string, args ...any)
+	Watch func(step string, m *scan.Meter) (stop func())
 }
 
 // TogetherResult is the result of Together.
@@ -72,13 +74,16 @@ func Together(ctx context.Context, fs base.FS, dirs []string, so scan.Options,
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
+	if o.Step == nil {
+		o.Step = o.Say
+	}
 	if o.Watch == nil {
 		o.Watch = func(string, *scan.Meter) func() { return func() {} }
 	}
 	began := time.Now()
 	t := &together{fs: fs, dirs: dirs, so: so, o: o, res: &TogetherResult{Stores: []*Result{}}}
 	defer t.close()
-	ro := Options{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now, Say: o.Say,
+	ro := Options{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now, Say: o.Step,
 		Preview: t.show, Together: t.verified}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(t.summary) }
