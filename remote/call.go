@@ -42,7 +42,7 @@ var endCall = Call[None, None]("end")
 // Stream is the name of a call with an argument A, bytes as input, and bytes as output.
 type Stream[A any] string
 
-// Handle registers the far end of the call. out is buffered, and has a method Flush() error.
+// Handle registers the far end of the call. out is buffered; see Flush.
 func (c Stream[A]) Handle(s *Server,
 	f func(ctx context.Context, arg A, in io.Reader, out io.Writer) error) {
 	s.handle(string(c), func(ctx context.Context, body io.Reader, out io.Writer) error {
@@ -55,6 +55,9 @@ func (c Stream[A]) Handle(s *Server,
 		return f(ctx, arg, io.MultiReader(d.Buffered(), body), out)
 	})
 }
+
+// Flush sends what a handler has written to its output.
+func Flush(out io.Writer) error { return out.(*bufio.Writer).Flush() }
 
 // Open starts the call. in may be nil. The reader returns the error of the handler in place of
 // io.EOF. The caller must close it.

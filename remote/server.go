@@ -31,6 +31,7 @@ type handler func(ctx context.Context, in io.Reader, out io.Writer) error
 type Server struct {
 	ctx       context.Context
 	interrupt context.CancelCauseFunc
+	cut       chan struct{}
 
 	mu       sync.Mutex
 	handlers map[string]handler
@@ -44,7 +45,8 @@ type Server struct {
 
 // NewServer returns a server without calls.
 func NewServer(ctx context.Context) *Server {
-	s := &Server{handlers: map[string]handler{}, running: map[string]context.CancelFunc{}}
+	s := &Server{handlers: map[string]handler{}, running: map[string]context.CancelFunc{},
+		cut: make(chan struct{})}
 	s.idle = sync.NewCond(&s.mu)
 	s.ctx, s.interrupt = context.WithCancelCause(ctx)
 	endCall.Handle(s, func(context.Context, None) (None, error) { return None{}, s.end(1) })
@@ -53,6 +55,9 @@ func NewServer(ctx context.Context) *Server {
 
 // Context ends when the control host is interrupted, or the link is cut.
 func (s *Server) Context() context.Context { return s.ctx }
+
+// Cut is closed when the link has ended.
+func (s *Server) Cut() <-chan struct{} { return s.cut }
 
 // Defer registers a function for the end of the session, such as one that closes a store. The last
 // one runs first, after all calls have returned.
@@ -115,6 +120,7 @@ func (s *Server) Serve(pipes io.ReadWriteCloser) {
 	h.Protocols, h.HTTP2 = protocol()
 	_ = h.Serve(&listener{conn: newConn(pipes)}) // it always fails: the link has ended
 	s.interrupt(ErrUnreachable)
+	close(s.cut)
 	ended := make(chan error, 1)
 	go func() { ended <- s.end(0) }()
 	select {

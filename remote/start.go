@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
@@ -29,8 +30,10 @@ var scriptComment = regexp.MustCompile(`(?m)^ *#.*\n`)
 const marker = "tikv-repair: "
 
 // install is the way on if this program cannot be brought to a host.
-const install = "install this version of tikv-repair on the hosts, and add --remote-path " +
-	"tikv-repair, or the path that it has there"
+var install = advice.Say("install this version of the program on the hosts, and add " +
+	"`--remote-path PATH`")
+
+const unknownKey = "Host key verification failed."
 
 // prompting lets one ssh at a time ask on the terminal.
 var prompting sync.Mutex
@@ -41,22 +44,23 @@ var logins = make(chan struct{}, 8)
 // start brings up the far end. All hosts are tried at once, without questions. If a host needs a
 // password or has an unknown key, it then gets the terminal for itself.
 func (s *Session) start(ctx context.Context) (*child, error) {
-	if s.o.Rsh != "" {
-		line := s.o.Rsh + " " + s.Login()
-		if strings.Contains(s.o.Rsh, "%h") {
-			line = strings.ReplaceAll(s.o.Rsh, "%h", s.Login())
-		}
-		return s.startWith(ctx, line, func() {})
-	}
-	ssh := "ssh " + sshOptions
-	if s.o.SSHFlags != nil {
+	ssh := cmp.Or(s.o.Rsh, "ssh "+sshOptions)
+	if program, _, _ := strings.Cut(ssh, " "); path.Base(program) == "ssh" && s.o.SSHFlags != nil {
+		flags := program
 		for _, word := range s.o.SSHFlags(s.Address) {
-			ssh += " " + quote(word)
+			flags += " " + quote(word)
 		}
+		ssh = flags + ssh[len(program):]
+	}
+	switch {
+	case strings.Contains(s.o.Rsh, "%h"):
+		return s.startWith(ctx, strings.ReplaceAll(ssh, "%h", s.Login()), func() {})
+	case s.o.Rsh != "":
+		return s.startWith(ctx, ssh+" "+s.Login(), func() {})
 	}
 	c, err := s.startWith(ctx, ssh+" -o BatchMode=yes "+s.Login(), func() {})
 	if err == nil || s.o.Prompt == nil || !strings.Contains(err.Error(), "Permission denied (") &&
-		!strings.Contains(err.Error(), "Host key verification failed") {
+		!strings.Contains(err.Error(), unknownKey) {
 		return c, err
 	}
 	prompting.Lock()
@@ -133,7 +137,7 @@ func (s *Session) greet(c *child, loggedIn func()) error {
 			err = s.cannotStart(base.ErrIO, "no directory can hold the program: "+rest, install)
 		case "damaged":
 			err = s.cannotStart(base.ErrIO, "the copy of the program has another hash",
-				"run the same command again; --rsh must pass all bytes unchanged, without a terminal")
+				advice.Words("--rsh must pass all bytes unchanged, without a terminal"))
 		case "version":
 			if rest != s.o.Version {
 				return s.cannotStart(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
@@ -194,7 +198,7 @@ func (s *Session) buildFor(uname string) (build, error) {
 		if ok, _ := base.Exists(base.NewOS(), name); !ok {
 			return own, s.cannotStart(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),
-				fmt.Sprintf("save the build of %s for %s as %s, and run the same command again",
+				advice.Say("save the build of %s for %s as %s, and run the same command again",
 					s.o.Version, kind, name))
 		}
 	}
@@ -232,16 +236,20 @@ func (s *Session) upload(c *child, b build) error {
 	return nil
 }
 
-func (s *Session) cannotStart(class error, reason, next string) error {
+func (s *Session) cannotStart(class error, reason string, next advice.Text) error {
 	return &base.Error{Class: class, Op: "start tikv-repair on", Path: s.Login(), Reason: reason,
-		Next: next}
+		Advice: next}
 }
 
 func (s *Session) unreachable(reason string) error {
-	try := "ssh " + s.Login()
-	if s.o.Rsh != "" {
-		try = "the command of --rsh"
+	next := advice.Say("make ssh %s work, and run the same command again", s.Login())
+	switch {
+	case s.o.Rsh != "":
+		next = advice.Say("make the command of --rsh work, and run the same command again")
+	case strings.HasSuffix(reason, unknownKey) && !strings.Contains(reason, "changed"):
+		next = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new hosts: "+
+			"`--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
 	}
 	return &base.Error{Class: base.ErrIO, Op: "reach", Path: s.String(), Reason: reason,
-		Err: ErrUnreachable, Next: "make " + try + " work, and run the same command again"}
+		Err: ErrUnreachable, Advice: next}
 }

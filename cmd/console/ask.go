@@ -2,6 +2,7 @@ package console
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -15,6 +16,12 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 	if yes {
 		return true, nil
 	}
+	return askErrand.Do(a, question)
+}
+
+var askErrand = NewErrand("ask", ask)
+
+func ask(_ context.Context, a *App, question string) (bool, error) {
 	if !a.Answers {
 		return false, &base.Error{Class: base.ErrDeclined, Op: "ask for confirmation",
 			Reason: "standard input is not a terminal; nothing was written",

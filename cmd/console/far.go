@@ -38,6 +38,7 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 		add(a)
 		return remote.None{}, a.serveStore(s, b)
 	})
+	serveCommands(s, e, add)
 	s.Serve(pipes)
 }
 

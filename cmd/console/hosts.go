@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -38,35 +39,60 @@ func (p *Places) Set(text string) error {
 func (p *Places) Type() string   { return "directory" }
 func (p *Places) String() string { return strings.Join(*p, " ") }
 
+// OnePlace is a flag that names one DIR or HOST:DIR.
+type OnePlace string
+
+func (p *OnePlace) Set(text string) error {
+	place, err := Place(text)
+	*p = OnePlace(place)
+	return err
+}
+
+func (p *OnePlace) Type() string   { return "directory" }
+func (p *OnePlace) String() string { return string(*p) }
+
 // Hosts are the links of a run to stores on other hosts.
 type Hosts struct {
 	// Stores gives far ends their calls.
 	Stores FarStores
 	// SSHFlags returns more arguments of ssh for a directory; it may be nil.
 	SSHFlags func(remote.Address) []string
+	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
+	Shorten func([]advice.Arg) []advice.Arg
 
-	rsh, program *string // see App.Flags for why they are objects of their own
+	flags   *pflag.FlagSet
+	control *control // of a command that runs beside a store
 
 	far *error // of a far end: gets the error of the run, which the control host prints
 
-	mu       sync.Mutex
-	sessions []*remote.Session
-	names    []string // of sessions, as typed
+	mu    sync.Mutex
+	links []*link
+}
+
+// link is a session, or the error of its start.
+type link struct {
+	*remote.Session
+	arg, name string // as typed, and with the absolute path
+	err       error
 }
 
 func (h *Hosts) addFlags(f *pflag.FlagSet) {
-	h.rsh = f.String("rsh", "", "`command` that replaces ssh for HOST:DIR")
-	h.program = f.String("remote-path", "", "`path` of tikv-repair on the hosts; nothing is copied")
+	h.flags = f
+	f.String("rsh", "", "`command` that replaces ssh for HOST:DIR")
+	f.String("remote-path", "", "`path` of tikv-repair on the hosts; nothing is copied")
 	for _, name := range []string{"rsh", "remote-path"} {
-		f.Lookup(name).Hidden = true
+		f.Lookup(name).Annotations = map[string][]string{Rare: nil}
 	}
 }
 
 func (a *App) remoteOptions() remote.Options {
 	o := a.Remote
 	o.Version, o.SSHFlags = a.Version, a.Hosts.SSHFlags
-	o.Rsh = cmp.Or(*a.Hosts.rsh, os.Getenv("TIKV_REPAIR_RSH"))
-	o.Program = cmp.Or(*a.Hosts.program, os.Getenv("TIKV_REPAIR_REMOTE_PATH"))
+	flag := func(name, variable string) string {
+		return cmp.Or(a.Hosts.flags.Lookup(name).Value.String(), os.Getenv(variable))
+	}
+	o.Rsh = flag("rsh", "TIKV_REPAIR_RSH")
+	o.Program = flag("remote-path", "TIKV_REPAIR_REMOTE_PATH")
 	if a.Answers {
 		o.Prompt = func(on bool) { a.screen.ask(on); a.screen.clear() }
 	}
@@ -92,53 +118,57 @@ type Store struct {
 // at once, with the store flags of this run, and fails unless all answer. A second call with the
 // same argument returns the same session. The sessions end with the run.
 func (a *App) Reach(args []string) ([]Store, error) {
-	perHost := map[string]int{}
+	stores, errs := a.TryReach(args)
+	return stores, a.FirstError(errs)
+}
+
+// TryReach is Reach with an error for each argument.
+func (a *App) TryReach(args []string) ([]Store, []error) {
+	h, perHost := &a.Hosts, map[string]int{}
 	for _, arg := range args {
 		perHost[remote.Parse(arg).Host]++
 	}
-	return a.reach(args, func(s *remote.Session) error {
-		// Stores on one host share its memory.
-		flags := append(a.Hosts.Stores.Flags(s), fmt.Sprint("--memory=",
-			max(uint64(a.Memory)/uint64(perHost[s.Host]), min(uint64(a.Memory), 128<<20))))
-		for _, name := range []string{"threads", "quiet", "verbose"} {
-			if f := a.Root.PersistentFlags().Lookup(name); f.Changed {
-				flags = append(flags, "--"+name+"="+f.Value.String())
-			}
-		}
-		_, err := beginCall.Do(a.ctx, s, beginning{Dir: s.Dir, Flags: flags})
-		return err
-	})
-}
-
-func (a *App) reach(args []string, begin func(*remote.Session) error) ([]Store, error) {
-	stores, errs := make([]Store, len(args)), make([]error, len(args))
+	links := make([]*link, len(args))
 	var wg sync.WaitGroup
-	h := &a.Hosts
 	h.mu.Lock()
 	for i, arg := range args {
 		at := remote.Parse(arg)
-		stores[i] = Store{Name: arg, Dir: arg}
-		if known := slices.Index(h.names, arg); known >= 0 {
-			stores[i].Session = h.sessions[known]
+		known := slices.IndexFunc(h.links,
+			func(l *link) bool { return l.arg == arg || l.name == arg })
+		if known >= 0 {
+			links[i] = h.links[known]
 		} else if at.Remote() {
-			s := remote.NewSession(at, a.remoteOptions())
-			stores[i].Session = s
-			h.sessions, h.names = append(h.sessions, s), append(h.names, arg)
-			wg.Go(func() {
-				if errs[i] = s.Open(a.ctx); errs[i] == nil {
-					errs[i] = begin(s)
-				}
-			})
+			l := &link{Session: remote.NewSession(at, a.remoteOptions()), arg: arg}
+			links[i], h.links = l, append(h.links, l)
+			wg.Go(func() { l.err = a.beginFar(l.Session, perHost[at.Host]) })
 		}
 	}
 	h.mu.Unlock()
 	wg.Wait()
-	for i, s := range stores {
-		if s.Session != nil {
-			stores[i].Name, stores[i].Dir = s.Session.String(), s.Session.Dir
+	stores, errs := make([]Store, len(args)), make([]error, len(args))
+	for i, l := range links {
+		if stores[i] = (Store{Name: args[i], Dir: args[i]}); l != nil {
+			l.name = l.String()
+			stores[i], errs[i] = Store{l.name, l.Dir, l.Session}, l.err
 		}
 	}
-	return stores, a.FirstError(errs)
+	return stores, errs
+}
+
+// beginFar starts a far end. It shares the memory of its host with the other stores there.
+func (a *App) beginFar(s *remote.Session, stores int) error {
+	if err := s.Open(a.ctx); err != nil {
+		return err
+	}
+	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
+	flags := append(a.Hosts.Stores.Flags(s), fmt.Sprint("--memory=", memory))
+	for _, name := range []string{"threads", "quiet", "verbose"} {
+		if f := a.Hosts.flags.Lookup(name); f.Changed {
+			flags = append(flags, "--"+name+"="+f.Value.String())
+		}
+	}
+	_, err := beginCall.Do(a.ctx, s, beginning{Dir: s.Dir, Flags: flags})
+	return err
 }
 
 // FirstError returns the first of the errors of several stores, and prints the others.
@@ -156,13 +186,13 @@ func (a *App) FirstError(errs []error) (first error) {
 // endSessions ends all far ends, so that their locks are free when the run ends. A far end fails
 // the run as FailWith does. A link that is cut after the last answer does not.
 func (a *App) endSessions(err error) error {
-	errs := make([]error, len(a.Hosts.sessions))
+	errs := make([]error, len(a.Hosts.links))
 	var wg sync.WaitGroup
-	for i, s := range a.Hosts.sessions {
+	for i, s := range a.Hosts.links {
 		wg.Go(func() { errs[i] = s.End() })
 	}
 	wg.Wait()
-	for i, s := range a.Hosts.sessions {
+	for i, s := range a.Hosts.links {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),
 			"bytes_sent", fmt.Sprint(t.Sent), "bytes_received", fmt.Sprint(t.Received))
@@ -191,9 +221,9 @@ func (s hostSign) prefix() string {
 func (a *App) signs() (all []hostSign) {
 	a.Hosts.mu.Lock()
 	defer a.Hosts.mu.Unlock()
-	for i, s := range a.Hosts.sessions {
+	for _, s := range a.Hosts.links {
 		if sign, ok := s.Progress(); ok {
-			all = append(all, hostSign{a.Hosts.names[i], sign})
+			all = append(all, hostSign{s.arg, sign})
 		}
 	}
 	if s, ok := a.pulse.Sign(); ok && (len(all) == 0 || s.Done+s.Read+s.Written > 0) {

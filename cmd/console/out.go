@@ -72,7 +72,7 @@ const LinesShown = 10
 func (a *App) Format() Format {
 	terminal := a.OutColumns != nil && a.OutColumns() > 0
 	return Format{Width: a.Width(), Terminal: terminal, Colors: terminal && a.Colors,
-		Verbose: a.Verbose, Fit: a.Fit}
+		Verbose: a.Verbose, Fit: a.Fit, Spell: a.Spell}
 }
 
 // OutputDoc prints v with --json, else the document.
@@ -113,7 +113,8 @@ func putDoc(w io.Writer, d *Doc, f Format) error {
 	}
 	var whole string
 	if t.copied != nil {
-		whole = d.Text(Format{Width: min(f.Width, plainWidth), Verbose: true, Fit: f.Fit})
+		whole = d.Text(Format{Width: min(f.Width, plainWidth), Verbose: true, Fit: f.Fit,
+			Spell: f.Spell})
 	}
 	return t.put([]byte(whole), []byte(d.Text(f)))
 }

@@ -18,6 +18,8 @@ type Format struct {
 	Verbose  bool
 	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
 	Fit func(advice.Text) advice.Text
+	// Spell adapts every command to the hosts of the run; it may be nil. See App.Spell.
+	Spell func(advice.Text) advice.Text
 }
 
 // style is a sequence of ANSI attributes.
@@ -114,7 +116,7 @@ func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
 		w := &words[len(words)-1]
 		w.text, w.width = w.text+r.paint(st, s), w.width+columnsOf(s)
 	}
-	for _, p := range t {
+	for _, p := range r.spell(t) {
 		if p.Words == "" {
 			glue(Escape(p.String()), cyan)
 			continue
@@ -212,7 +214,7 @@ func (n nextStep) render(r *renderer) {
 	if len(t) > 0 {
 		const head = "  next: "
 		if r.Width == 0 { // it may have lines of its own
-			r.line(head + escapeExcept(t.String(), "\n"))
+			r.line(head + escapeExcept(r.spell(t).String(), "\n"))
 			return
 		}
 		r.flow(head, len(head), len(head), t, "")

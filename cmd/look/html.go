@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -38,7 +40,8 @@ func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 		if !a.Page.HasReports() {
 			a.mapStores(cmd.Context(), args)
 		}
-		if e := a.Page.Write(a.FS, file, err); e != nil {
+		write := func(fs base.FS, file string) error { return a.Page.Write(fs, file, err) }
+		if e := a.WriteOwn(file, write); e != nil {
 			return errors.Join(err, e)
 		}
 		a.Say("Open this file in a browser: %s", file)
@@ -64,13 +67,16 @@ func (a *App) ShowReport(file string) error {
 // mapStores reads the regions of all stores for the map. A store that cannot be read is missing
 // there: the command itself has reported the reason.
 func (a *App) mapStores(ctx context.Context, dirs []string) {
+	stores, errs := a.TryReach(dirs)
 	var in plan.Input
-	for i, dir := range dirs {
-		if st, err := a.FS.Stat(dir); err != nil || !st.IsDir() || show.IsPD(a.FS, dir) {
-			continue
+	for i, s := range stores {
+		err := errs[i]
+		if err == nil {
+			_, err = mapTask.On(ctx, a, s, a.Now(), &plan.LineWriter{Add: in.Add})
 		}
-		if err := a.report(ctx, dir, &in); err != nil {
-			a.Page.Missing = append(a.Page.Missing, fmt.Sprintf("The map lacks %s: %v", dir, err))
+		if err != nil {
+			a.Page.Missing = append(a.Page.Missing,
+				fmt.Sprintf("The map lacks %s: %v", s.Name, err))
 			// A part of its report may be in the input.
 			a.mapStores(ctx, slices.Delete(slices.Clone(dirs), i, i+1))
 			return
@@ -81,15 +87,17 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 	}
 }
 
-// report adds what collect reports of a store to in.
-func (a *App) report(ctx context.Context, dir string, in *plan.Input) (err error) {
-	o := a.ScanOptions()
+// mapTask writes what collect reports of a store, and nothing for a file or for PD.
+var mapTask = NewTask("map", func(j Job, now time.Time) (_ remote.None, err error) {
+	if st, err := j.FS.Stat(j.Dir); err != nil || !st.IsDir() || show.IsPD(j.FS, j.Dir) {
+		return remote.None{}, nil
+	}
+	o := j.ScanOptions()
 	o.NoRegions = true
-	s, err := scan.Open(a.FS, dir, o)
+	s, err := scan.Open(j.FS, j.Dir, o)
 	if err != nil {
-		return err
+		return remote.None{}, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	return report.Collect(ctx, s, &plan.LineWriter{Add: in.Add},
-		report.Options{Now: a.Now(), Tool: a.Version})
-}
+	return remote.None{}, report.Collect(j.Ctx, s, j.Out, report.Options{Now: now, Tool: j.Version})
+})

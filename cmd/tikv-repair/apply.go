@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -57,7 +59,7 @@ func (a *app) apply(cmd *cobra.Command, dir string, o *applyOptions) error {
 	}
 	res, err := repair.Apply(cmd.Context(), a.FS, dir, a.ScanOptions(), ao)
 	if err == nil && o.out != "" && !o.dryRun {
-		err = commit.WriteJSON(a.FS, o.out, res)
+		err = a.writeJSON(o.out, res)
 	}
 	return outcome(a, res, err, func(r *repair.Result) string { return a.applyText(r, p, dir, o) })
 }
@@ -67,7 +69,14 @@ func (a *app) planFile(path string) (*plan.Plan, error) {
 	if path == "" {
 		return nil, console.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
-	return repair.ReadPlan(a.FS, path)
+	return console.ReadOwn(a.App.App, path, repair.ReadPlan)
+}
+
+// writeJSON writes the file of -o.
+func (a *app) writeJSON(path string, v any) error {
+	return a.WriteOwn(path, func(fs base.FS, path string) error {
+		return commit.WriteJSON(fs, path, v)
+	})
 }
 
 // changesText lists the regions that a store's part of a plan changes.
@@ -149,8 +158,8 @@ func (a *app) applyText(r *repair.Result, p *plan.Plan, dir string, o *applyOpti
 func (a *app) releaseCmd() *cobra.Command {
 	var file string
 	var yes bool
-	cmd := console.Command("release", func(_ *cobra.Command, args []string) error {
-		return a.release(args, file, yes)
+	cmd := console.Command("release", func(cmd *cobra.Command, args []string) error {
+		return a.release(cmd.Context(), args, file, yes)
 	})
 	f := cmd.Flags()
 	f.StringVar(&file, "plan", "", "`file` that plan has written")
@@ -161,22 +170,24 @@ func (a *app) releaseCmd() *cobra.Command {
 
 // release deletes the fence of each data directory in paths. A path of a file names the result of a
 // store on another machine.
-func (a *app) release(paths []string, file string, yes bool) error {
+func (a *app) release(ctx context.Context, paths []string, file string, yes bool) error {
 	p, err := a.planFile(file)
 	if err != nil {
 		return err
 	}
-	ro := repair.ReleaseOptions{Plan: p, Overrides: a.ScanOptions().Overrides,
-		Memory: int64(a.Memory)}
-	var dirs []string
-	for _, path := range paths {
-		rs, err := repair.ReadResults(a.FS, path, p)
-		if err != nil {
-			return err
+	stores, sent, err := a.reachWithPlan(paths, p, file)
+	if err != nil {
+		return err
+	}
+	ro := releaseArgs{Plan: sent}
+	var dirs []console.Store
+	for o := range resultsTask.Each(ctx, a.App, stores, sent, nil) {
+		if o.Err != nil {
+			return o.Err
 		}
-		ro.Results = append(ro.Results, rs...) // Release names the stores without a result
-		if st, err := a.FS.Stat(path); err == nil && st.IsDir() {
-			dirs = append(dirs, path)
+		ro.Results = append(ro.Results, o.Result...) // Release names the stores without a result
+		if a.isDir(o.Store) {
+			dirs = append(dirs, o.Store)
 		}
 	}
 	if len(dirs) == 0 {
@@ -184,9 +195,9 @@ func (a *app) release(paths []string, file string, yes bool) error {
 	}
 	var out releasedStores
 	released := false
-	for _, dir := range dirs {
-		ro.Confirm = func() (bool, error) { return a.Ask("Let TiKV start on "+dir+"?", yes) }
-		res, err := repair.Release(a.FS, dir, ro)
+	for _, s := range dirs {
+		dir := s.Name
+		res, err := a.releaseOne(ctx, s, ro, yes)
 		if err != nil {
 			return err
 		}

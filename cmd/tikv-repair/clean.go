@@ -15,15 +15,14 @@ import (
 
 func (a *app) cleanCmd() *cobra.Command {
 	var dryRun, yes, space bool
-	cmd := console.Command("clean", func(_ *cobra.Command, args []string) error {
+	cmd := console.Command("clean", func(cmd *cobra.Command, args []string) error {
 		if space {
 			if a.Keys.Config != "" {
 				return console.Usagef("--space and --config do not go together")
 			}
-			return a.cleanSpace(args, dryRun, yes)
+			return a.cleanSpace(cmd.Context(), args, dryRun, yes)
 		}
-		o := clean.Options{Overrides: a.ScanOptions().Overrides, Config: a.Keys.Config,
-			DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
+		o := cleanOptions(a.App, dryRun)
 		if len(args) > 1 && (a.Keys.Config != "" || a.Overridden()) {
 			return console.Usagef("--config and the flags for directories are for one store: " +
 				"clean one store at a time")
@@ -32,7 +31,7 @@ func (a *app) cleanCmd() *cobra.Command {
 		o.Confirm = func() (bool, error) {
 			return a.Ask("Move these files into the backup?", yes)
 		}
-		res, err := clean.Run(a.FS, args, o)
+		res, err := a.cleanAll(cmd.Context(), args, o)
 		return outcome(a, res, err, cleanText)
 	})
 	f := cmd.Flags()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // cleanSpace is clean with the flag --space.
-func (a *app) cleanSpace(dirs []string, dryRun, yes bool) error {
+func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
@@ -23,7 +24,7 @@ func (a *app) cleanSpace(dirs []string, dryRun, yes bool) error {
 		},
 		Confirm: func() (bool, error) { return a.Ask("Delete these files for good?", yes) },
 	}
-	res, err := clean.Space(a.FS, dirs, o)
+	res, err := a.cleanSpaceAll(ctx, dirs, o)
 	if err != nil {
 		return err
 	}

@@ -7,13 +7,16 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -44,7 +47,7 @@ func (a *app) collectCmd() *cobra.Command {
 	f.StringVarP(&o.out, "output", "o", "", "write the report to this `file`")
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will return, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
-	f.Var((*console.Directories)(&o.pd), "pd",
+	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.answer, "answer", "", "answer the questions of this `plan`")
 	f.BoolVar(&o.quick, "quick", false, "do not look for damage in all tables")
@@ -94,19 +97,24 @@ func (o *collectOptions) check(dirs []string) error {
 }
 
 func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) error {
-	a.Known = func(problem.Problem) bool { return true } // the report names all damage
 	if err := cmp.Or(a.OneStore(dirs), o.check(dirs)); err != nil {
 		return err
 	}
+	stores, err := a.Reach(slices.Concat(dirs, o.pd))
+	if err != nil {
+		return err
+	}
+	stores = stores[:len(dirs)]
 	known, evidence, err := a.PDReports(o.pd)
 	if err != nil {
 		return err
 	}
-	ro, err := a.reportOptions(o, evidence)
+	ro, err := a.collectArgs(o, stores, evidence)
 	if err != nil {
 		return err
 	}
-	if o.answer != "" && len(ro.Questions) == 0 { // a script takes the same steps for every plan
+	if o.answer != "" && len(ro.Answer.plan.AllQuestions()) == 0 {
+		// a script takes the same steps for every plan
 		if err := base.WriteFileSync(a.FS, o.out, nil, ""); err != nil {
 			return err
 		}
@@ -114,10 +122,10 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 			"tikv-repair apply --plan %s DIR\n", o.answer, o.answer))
 	}
 	ro.PD = known
-	c, err := a.writeReport(cmd.Context(), dirs, o, ro, known, evidence)
+	c, err := a.writeReport(cmd.Context(), stores, o.out, ro)
 	if errors.Is(err, repair.ErrDamageMet) {
 		ro.Quick = false
-		c, err = a.writeReport(cmd.Context(), dirs, o, ro, known, evidence)
+		c, err = a.writeReport(cmd.Context(), stores, o.out, ro)
 	}
 	if err == nil {
 		err = a.ShowReport(o.out)
@@ -129,82 +137,118 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 }
 
 // writeReport writes the report of PD, and those of all stores.
-func (a *app) writeReport(ctx context.Context, dirs []string, o *collectOptions,
-	ro repair.CollectOptions, known []*plan.PDReport, evidence *show.PDEvidence) (*collected,
-	error) {
-	c := &collected{File: o.out, Format: plan.ReportFormat, Stores: []collectedStore{},
+func (a *app) writeReport(ctx context.Context, stores []console.Store, file string,
+	args collectArgs) (*collected, error) {
+	c := &collected{File: file, Format: plan.ReportFormat, Stores: []collectedStore{},
 		PD: []collectedPD{}}
-	return c, report.WriteFile(a.FS, o.out, func(w io.Writer) error {
-		for _, p := range known {
+	return c, report.WriteFile(a.FS, file, func(w io.Writer) error {
+		for _, p := range args.PD {
 			if err := report.WritePD(w, p); err != nil {
 				return err
 			}
-			c.PD = append(c.PD, collectedPD{evidence.Dirs, p.ClusterID, len(p.Stores),
+			c.PD = append(c.PD, collectedPD{args.PDDirs, p.ClusterID, len(p.Stores),
 				len(p.Regions)})
 		}
-		for _, dir := range dirs {
-			if err := a.collectStore(ctx, w, dir, ro, evidence, c); err != nil {
-				return err
-			}
+		all, err := collectTask.All(ctx, a.App, stores, args, w)
+		for _, s := range all {
+			c.Stores, c.tablets = append(c.Stores, s.Store), c.tablets || s.Tablets
 		}
-		return nil
+		return err
 	})
 }
 
-func (a *app) reportOptions(o *collectOptions,
-	evidence *show.PDEvidence) (ro repair.CollectOptions, err error) {
-	ro.Now, ro.Tool, ro.Threads, ro.Quick = a.Now(), a.Version, a.Threads, o.quick
-	ro.Say, ro.RaftLost = a.Say, o.raftLost || o.answer != ""
-	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
-	if ro.Consistent = o.toTS == console.Consistent; o.toTS != "" && !ro.Consistent {
-		if ro.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
-			return ro, err
+// collectArgs say what each store reports.
+type collectArgs struct {
+	Now                         time.Time
+	ToTS, SafePoint             mvcc.TS
+	Consistent, Quick, RaftLost bool
+	Answer                      *sentPlan
+	PD                          []*plan.PDReport
+	PDDirs                      []string
+}
+
+func (a *app) collectArgs(o *collectOptions, stores []console.Store,
+	evidence *show.PDEvidence) (c collectArgs, err error) {
+	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
+	if evidence != nil {
+		c.PDDirs = evidence.Dirs
+	}
+	if c.Consistent = o.toTS == console.Consistent; o.toTS != "" && !c.Consistent {
+		if c.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
+			return c, err
 		}
 	}
 	if o.safePoint != "" {
-		if ro.SafePoint, err = look.ParseT("safe-point", o.safePoint); err != nil {
-			return ro, err
+		if c.SafePoint, err = look.ParseT("safe-point", o.safePoint); err != nil {
+			return c, err
 		}
 	}
 	if o.answer != "" {
 		p, err := repair.ReadPlan(a.FS, o.answer)
 		if err != nil {
-			return ro, err
+			return c, err
 		}
-		ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
-		ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
-		ro.Healed = func(store uint64) bool {
-			part := p.Store(store)
-			return part != nil && part.Heal
-		}
+		sent, err := a.send(p, o.answer, stores)
+		c.Answer = &sent
+		return c, err
+	}
+	return c, nil
+}
+
+func (c collectArgs) options(a *look.App) (ro repair.CollectOptions, err error) {
+	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
+	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
+	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
+	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
+	if c.Answer == nil {
+		return ro, nil
+	}
+	p, err := c.Answer.read()
+	if err != nil {
+		return ro, err
+	}
+	ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
+	ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
+	ro.Healed = func(store uint64) bool {
+		part := p.Store(store)
+		return part != nil && part.Heal
 	}
 	return ro, nil
 }
 
+type storeReported struct {
+	Store   collectedStore
+	Tablets bool
+}
+
+var collectTask = look.NewTask("collect", collectStore)
+
 // collectStore writes the report of one store.
-func (a *app) collectStore(ctx context.Context, w io.Writer, dir string, o repair.CollectOptions,
-	evidence *show.PDEvidence, c *collected) error {
+func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
+	a.Known = func(problem.Problem) bool { return true } // the report names all damage
+	o, err := c.options(a.App)
+	if err != nil {
+		return r, err
+	}
 	so := a.ReadOptions()
 	so.NoRegions, so.Overrides.RaftLost = o.PlanID == "", o.RaftLost
 	regions := uint64(0)
 	o.Regions = &regions
-	s, err := repair.Collect(ctx, w, so, o, func(so scan.Options) (*scan.Store, error) {
-		s, err := scan.Open(a.FS, dir, so)
-		if err == nil && evidence != nil && !s.IdentLost &&
-			s.Ident.ClusterID != evidence.ClusterID {
+	s, err := repair.Collect(a.Ctx, a.Out, so, o, func(so scan.Options) (*scan.Store, error) {
+		s, err := scan.Open(a.FS, a.Dir, so)
+		if err == nil && c.PD != nil && !s.IdentLost && s.Ident.ClusterID != c.PD[0].ClusterID {
 			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
-				dir, s.Ident.ClusterID, evidence.Dirs[0], evidence.ClusterID), s.Close())
+				a.Name, s.Ident.ClusterID, c.PDDirs[0], c.PD[0].ClusterID), s.Close())
 		}
 		return s, err
 	})
 	if s == nil {
-		return err
+		return r, err
 	}
 	defer s.Close()
 	a.TellOpened(s)
-	c.tablets = c.tablets || s.Layout.Tablets
-	c.Stores = append(c.Stores, collectedStore{dir, s.Ident.StoreID, int(regions)})
-	return err
+	r.Store, r.Tablets = collectedStore{a.Name, s.Ident.StoreID, int(regions)}, s.Layout.Tablets
+	return r, err
 }
 
 func (c *collected) text(answers bool) string {

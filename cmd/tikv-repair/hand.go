@@ -67,7 +67,8 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 		return err
 	}
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
-		Threads: a.Threads, Now: a.Now(), Version: a.Version, Say: a.Say}
+		Threads: a.Threads, Now: a.Now(), Version: a.Version, Say: a.Say,
+		Elsewhere: otherHosts{a.App.App}}
 	ho.Preview = func(r *repair.Result) { a.Show(handPreview(r)) }
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	so := a.ScanOptions()

@@ -54,6 +54,7 @@ func addCommands(c *console.App) {
 	)
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
+		a.onHosts(cmd)
 	}
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T`")}
 	a.Root.RunE = a.start

@@ -49,11 +49,12 @@ func (a *app) mendCmd() *cobra.Command {
 	a.LookInFlag(cmd.Flags())
 	cmd.Flags().StringVar(&others, "other-replicas", "",
 		"`state` of the replicas on other stores: whole or lost")
-	cmd.Flags().Var((*console.Directories)(&stores), "other-store",
+	cmd.Flags().Var((*console.Places)(&stores), "other-store",
 		"look in this `directory` or report for whole replicas")
 	cmd.Flags().StringArrayVar(&keys, "key", nil,
 		"drop the broken records of this `key`; all: everywhere")
-	cmd.Flags().StringVar(&pd, "pd", "", "data `directory` of the stopped PD, for lost records")
+	cmd.Flags().Var((*console.OnePlace)(&pd), "pd",
+		"data `directory` of the stopped PD, for lost records")
 	cmd.Flags().Uint64Var(&store, "store-id", 0, "`id` of this store, if its identity is lost")
 	cmd.Flags().Uint64Var(&cluster, "cluster-id", 0, "`id` of the cluster, if that is lost, too")
 	cmd.Flags().BoolVar(&o.raftLost, "raft-lost", false,

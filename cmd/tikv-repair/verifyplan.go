@@ -9,11 +9,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -42,21 +42,24 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	if err := a.OneStore(args); err != nil {
 		return err
 	}
-	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
+	stores, sent, err := a.reachWithPlan(args, p, o.plan)
+	if err != nil {
+		return err
+	}
 	v := verifiedPlan{PlanID: p.PlanID, Stores: []*verify.Proof{}, Differ: []verify.Violation{},
 		Consistency: p.Consistency}
 	problems := 0
-	for _, arg := range args {
-		proof, err := a.proof(cmd, arg, p, o)
-		if err != nil {
-			return err
+	for r := range proofTask.Each(cmd.Context(), a.App, stores, proofArgs{sent, o.hash}, nil) {
+		if r.Err != nil {
+			return r.Err
 		}
+		proof := r.Result
 		problems += len(proof.Violations)
 		v.Stores = append(v.Stores, proof)
 		a.Page.Violations(proof.Violations)
 	}
 	if o.out != "" {
-		if err := commit.WriteJSON(a.FS, o.out, v.Stores[0]); err != nil {
+		if err := a.writeJSON(o.out, v.Stores[0]); err != nil {
 			return err
 		}
 	}
@@ -75,9 +78,21 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		Advice: advice.Say("`apply --plan %s DIR`; or `undo DIR` on each store", o.plan)}
 }
 
+type proofArgs struct {
+	Plan sentPlan
+	Hash bool
+}
+
+var proofTask = look.NewTask("verify", proof)
+
 // proof verifies a store, or reads the result of a verify on another machine.
-func (a *app) proof(cmd *cobra.Command, arg string, p *plan.Plan, o *verifyOptions) (*verify.Proof,
-	error) {
+func proof(a look.Job, o proofArgs) (*verify.Proof, error) {
+	p, err := o.Plan.read()
+	if err != nil {
+		return nil, err
+	}
+	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
+	arg := a.Dir
 	st, err := a.FS.Stat(arg)
 	if err != nil {
 		return nil, base.IO("open", arg, err)
@@ -87,7 +102,7 @@ func (a *app) proof(cmd *cobra.Command, arg string, p *plan.Plan, o *verifyOptio
 		if err == nil && proof.PlanHash != p.Hash {
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "read proof", Path: arg,
 				Reason: "it belongs to another plan, " + proof.PlanID,
-				Advice: advice.Say("`verify --plan %s DIR -o %s`", o.plan, arg)}
+				Advice: advice.Say("`verify --plan %s DIR -o %s`", o.Plan.Path, arg)}
 		}
 		return proof, err
 	}
@@ -99,7 +114,7 @@ func (a *app) proof(cmd *cobra.Command, arg string, p *plan.Plan, o *verifyOptio
 	m := new(scan.Meter)
 	stop := a.Watch("verify", m)
 	defer stop()
-	return verify.Prove(cmd.Context(), s, verify.ProofOptions{Plan: p, Hash: o.hash,
+	return verify.Prove(a.Ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
 		Threads: a.Threads, Meter: m})
 }
 

@@ -29,12 +29,14 @@ type Options struct {
 	Config string
 	// OnlyDamaged keeps a region-meta that is sound.
 	OnlyDamaged bool
-	DryRun      bool
-	Now         time.Time
-	Version     string
-	Preview     func(*Result)
-	Confirm     func() (bool, error)
-	Say         func(format string, args ...any)
+	// Elsewhere are the other directories of the command, which this run does not open.
+	Elsewhere []Seen
+	DryRun    bool
+	Now       time.Time
+	Version   string
+	Preview   func(*Result)
+	Confirm   func() (bool, error)
+	Say       func(format string, args ...any)
 }
 
 // Result is the preview and the result of a clean.

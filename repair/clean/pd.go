@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // RegionMeta describes the contents of a region-meta that are in no other place.
@@ -143,6 +142,9 @@ func (c *target) others(all []*target) {
 			given[x.known.Etcd.MemberID] = true
 		}
 	}
+	for _, x := range c.o.Elsewhere {
+		given[x.MemberID] = true
+	}
 	for _, m := range c.known.Etcd.Members {
 		if !given[m.ID] {
 			c.res.OtherMembers = append(c.res.OtherMembers,
@@ -217,37 +219,30 @@ func later(a, b raftstate.Epoch) bool { return a.Version > b.Version || a.ConfVe
 
 // storeEpochs returns the highest epoch of each region that lives on one of the given stores.
 func (c *target) storeEpochs(all []*target, m *RegionMeta) (map[uint64]raftstate.Epoch, error) {
-	out := map[uint64]raftstate.Epoch{}
+	var seen []Seen
 	for _, x := range all {
-		if x.store == nil {
-			continue
-		}
-		s, err := scan.OpenLocked(x.fs, x.store, scan.Options{Overrides: c.o.Overrides,
-			NoRaft: true})
-		if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) {
-			c.res.Notes = append(c.res.Notes, fmt.Sprintf("not compared with %s: %v", x.dir, err))
-			continue
-		}
+		s, err := x.seen()
 		if err != nil {
 			return nil, err
 		}
-		if s.Ident.ClusterID != c.known.ClusterID.Value {
+		seen = append(seen, s)
+	}
+	out := map[uint64]raftstate.Epoch{}
+	for _, s := range append(seen, c.o.Elsewhere...) {
+		switch {
+		case s.PD:
+		case s.Unread != "":
+			c.res.Notes = append(c.res.Notes, "not compared with "+s.Dir+": "+s.Unread)
+		case s.ClusterID != c.known.ClusterID.Value:
 			c.res.Notes = append(c.res.Notes,
 				fmt.Sprintf("not compared with %s: it belongs to cluster %d, this PD to cluster %d",
-					x.dir, s.Ident.ClusterID, c.known.ClusterID.Value))
-		} else {
-			m.Stores = append(m.Stores, s.Ident.StoreID)
-			for _, r := range s.Regions {
-				if !r.Live() {
-					continue
-				}
-				e, was := r.State.Region.Epoch, out[r.ID]
-				out[r.ID] = raftstate.Epoch{ConfVer: max(e.ConfVer, was.ConfVer),
-					Version: max(e.Version, was.Version)}
+					s.Dir, s.ClusterID, c.known.ClusterID.Value))
+		default:
+			m.Stores = append(m.Stores, s.StoreID)
+			for id, e := range s.Epochs {
+				out[id] = raftstate.Epoch{ConfVer: max(e.ConfVer, out[id].ConfVer),
+					Version: max(e.Version, out[id].Version)}
 			}
-		}
-		if err := s.Close(); err != nil {
-			return nil, err
 		}
 	}
 	slices.Sort(m.Stores)

@@ -22,9 +22,9 @@ func (c *target) lookAtStore(all []*target) error {
 	if err := c.resume(); err != nil || c.tx != nil {
 		return err
 	}
-	if c.store.MovedFrom == "" && slices.ContainsFunc(all, func(x *target) bool {
-		return x.store == nil
-	}) {
+	withPD := slices.ContainsFunc(all, func(x *target) bool { return x.store == nil }) ||
+		slices.ContainsFunc(c.o.Elsewhere, func(x Seen) bool { return x.PD })
+	if c.store.MovedFrom == "" && withPD {
 		c.res.Notes = append(c.res.Notes, engine.LastConfig+" stays: the store was given to "+
 			"compare PD with it, and its directory has not changed")
 		return nil

@@ -42,6 +42,9 @@ func (m *mending) look() error {
 }
 
 func (m *mending) readOther(path string, in *plan.Input) error {
+	if e := m.Options.Elsewhere; e != nil && e.Has(path) {
+		return e.Report(path, in)
+	}
 	fs := m.Store.FS
 	st, err := fs.Stat(path)
 	if err != nil {

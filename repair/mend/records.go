@@ -5,25 +5,30 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // lostRecords brings back the records without which TiKV does not know its data: the identity of
 // the store, and the regions. It takes them from PD. TiKV would delete data that are in no region.
 func (m *mending) lostRecords() error {
-	var k *pd.Knowledge
-	if dir := m.args.PD; dir != "" {
-		var err error
-		if k, err = pd.Read(m.Store.FS, dir); err != nil {
-			return err
-		}
+	var k *region.PDRecords
+	var err error
+	switch dir, e := m.args.PD, m.Options.Elsewhere; {
+	case dir == "":
+	case e != nil && e.Has(dir):
+		k, err = e.PD(dir)
+	default:
+		k, err = region.ReadPD(m.Store.FS, dir)
+	}
+	if err != nil {
+		return err
 	}
 	if err := m.identity(k); err != nil {
 		return err
@@ -32,7 +37,7 @@ func (m *mending) lostRecords() error {
 }
 
 // identity writes the identity of the store again if it is lost.
-func (m *mending) identity(k *pd.Knowledge) error {
+func (m *mending) identity(k *region.PDRecords) error {
 	if !m.Store.IdentLost {
 		return nil
 	}
@@ -47,7 +52,7 @@ func (m *mending) identity(k *pd.Knowledge) error {
 	id.StoreID = cmp.Or(m.args.StoreID, id.StoreID)
 	id.ClusterID = cmp.Or(m.args.ClusterID, id.ClusterID)
 	if k != nil {
-		id.ClusterID = k.ClusterID.Value
+		id.ClusterID = k.ClusterID
 	}
 	m.Store.Ident = id
 	if id.StoreID == 0 || id.ClusterID == 0 {
@@ -60,7 +65,7 @@ func (m *mending) identity(k *pd.Knowledge) error {
 
 // lostRegions finds regions whose records are lost with a damaged table. An older record may be
 // back instead: from before a split, it has the range of other regions, too.
-func (m *mending) lostRegions(k *pd.Knowledge) error {
+func (m *mending) lostRegions(k *region.PDRecords) error {
 	logs, err := m.Store.Raft.Regions()
 	if err != nil {
 		return err
@@ -96,14 +101,14 @@ func (m *mending) lostRegions(k *pd.Knowledge) error {
 	switch {
 	case m.args.Others == OthersWhole && len(m.args.Stores) == 0:
 		return nil
-	case k == nil || len(k.Tilings) == 0:
+	case k == nil || !k.HasRegions:
 		if len(ids) > 0 {
 			m.Problems = append(m.Problems, &problem.LostRegions{Store: m.Store.Ident.StoreID,
 				Dir: m.Store.Layout.Dir, Regions: len(ids), First: ids[0]})
 		}
 		return nil
 	}
-	live := k.Tilings[0].Live
+	live := k.Regions
 	taken := false
 	take := func(wanted func(r raftstate.Region, i int) bool) error {
 		for _, r := range live {

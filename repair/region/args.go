@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -47,7 +48,7 @@ func (a Args) Absolute() Arguments {
 
 // Absolute returns path unchanged if it is empty, or if the current directory is not known.
 func Absolute(path string) string {
-	if abs, err := base.Abs(path); err == nil {
+	if abs, err := base.Abs(path); err == nil && !remote.Parse(path).Remote() {
 		return abs
 	}
 	return path

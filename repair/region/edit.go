@@ -35,6 +35,8 @@ type Options struct {
 	Preview func(*repair.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
+	// Elsewhere may be nil: then all directories are on this machine.
+	Elsewhere Elsewhere
 }
 
 // Command is the name of a command that changes regions of one store.

@@ -35,7 +35,7 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"restart", "repair", "export", "compare", "scan", "plan", "engine/base", "mvcc",
+	"cmd": {"tiup", "restart", "repair", "export", "compare", "scan", "plan", "engine/base", "mvcc",
 		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
@@ -67,6 +67,7 @@ var mayImport = map[string][]string{
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
 	"remote":       {"engine/base", "engine/progress"},
+	"tiup":         {"engine/base"},
 	"advice":       {}, // everybody may import it
 	"engine":       {"mvcc", "pdstate", "raftstate"},
 	"tidb":         {"mvcc"},

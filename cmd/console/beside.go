@@ -1,0 +1,250 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// A command for one store runs beside that store as a whole. Its output comes back as events. What
+// it needs of the control host, such as an answer or a file, is an Errand.
+
+type commandLine struct {
+	Args    []string
+	At      remote.Address
+	Carried []advice.Arg // see Hosts.carried
+	Columns int          // of standard output; 0: no terminal
+	Colors  bool
+	// Terminal: standard error is one.
+	Terminal bool
+}
+
+type event struct {
+	Stdout, Stderr []byte          `json:",omitempty"`
+	Errand         string          `json:",omitempty"`
+	Arg            json.RawMessage `json:",omitempty"`
+}
+
+type errandReply struct {
+	Result json.RawMessage
+	Error  *base.Portable
+}
+
+var (
+	runCall    = remote.Stream[commandLine]("run")
+	replyCall  = remote.Call[errandReply, remote.None]("run/reply")
+	brokenCall = remote.Call[remote.None, remote.None]("run/broken-pipe")
+)
+
+// RunBeside runs the current command at the far end of a store, which becomes its only argument.
+func (a *App) RunBeside(s Store) error {
+	line := commandLine{At: s.Session.Address, Carried: a.Hosts.carried(), Colors: a.Colors,
+		Terminal: a.Terminal}
+	if a.OutColumns != nil {
+		line.Columns = a.OutColumns()
+	}
+	var err error
+	if line.Args, err = a.farArgs(s); err != nil {
+		return err
+	}
+	r, err := runCall.Open(a.ctx, s.Session, line, nil)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	var unwritten, failed error
+	for d, ctx := json.NewDecoder(r), context.WithoutCancel(a.ctx); ; {
+		var e event
+		if err = d.Decode(&e); err == io.EOF {
+			return unwritten
+		}
+		switch {
+		case err != nil && failed != nil && err.Error() == s.Session.Host+": "+failed.Error():
+			return failed // it has not happened on that host
+		case err != nil:
+			return err
+		case e.Errand != "":
+			var result json.RawMessage
+			result, failed = errands[e.Errand](a, e.Arg)
+			_, err = replyCall.Do(ctx, s.Session, errandReply{result, base.Pack(failed)})
+		case e.Stderr != nil:
+			_ = putRaw(a.Stderr, e.Stderr) // as for every message
+		case unwritten == nil:
+			// The command decides whether it can stop here. A repair must not.
+			unwritten = base.IO("write", "the output", putRaw(a.Stdout, e.Stdout))
+			if unwritten != nil {
+				_, err = brokenCall.Do(ctx, s.Session, remote.None{})
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// putRaw writes text that a far end has escaped and coloured already.
+func putRaw(w io.Writer, text []byte) error {
+	if t, ok := w.(talker); ok {
+		return t.put(nil, text)
+	}
+	_, err := w.Write(text)
+	return err
+}
+
+// farArgs returns the command line of this run for the far end of s.
+func (a *App) farArgs(s Store) ([]string, error) {
+	args := []string{a.cmd.Name()}
+	err := a.cmd.Flags().ParseAll(a.Args, func(f *pflag.Flag, value string) (err error) {
+		switch f.Value.(type) {
+		case *Places, *OnePlace: // an Errand resolves it
+			value, err = Place(value)
+		case *Directory, *Directories:
+			value, err = onHost(s, f.Name, value)
+		}
+		switch f.Name {
+		case "config", "master-key-file":
+			value, err = onHost(s, f.Name, value)
+		case "log-file", "progress":
+			return nil
+		}
+		if !slices.Contains(hostFlags, f.Name) {
+			args = append(args, "--"+f.Name+"="+value)
+		}
+		return err
+	})
+	return append(args, s.Dir), err
+}
+
+// onHost returns the path that a flag names on the host of s.
+func onHost(s Store, flag, value string) (string, error) {
+	at := remote.Parse(value)
+	if at.Remote() && at.Host != s.Session.Host {
+		return "", Usagef("--%s %s: this flag names a path on the host of the store, %s", flag,
+			value, s.Session.Host)
+	}
+	return s.Session.Abs(at.Dir), nil
+}
+
+// control is the way from a command that runs beside a store to the control host.
+type control struct {
+	commandLine
+	mu      sync.Mutex
+	out     io.Writer
+	broken  atomic.Bool // nobody reads standard output any more
+	errand  sync.Mutex  // one at a time
+	replies chan errandReply
+	ended   <-chan struct{}
+}
+
+func (c *control) send(e event) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := json.NewEncoder(c.out).Encode(e); err != nil {
+		return err
+	}
+	return remote.Flush(c.out)
+}
+
+// WriterFunc is an io.Writer that takes all bytes or fails.
+type WriterFunc func([]byte) error
+
+func (f WriterFunc) Write(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, nil
+	}
+	return len(p), f(p)
+}
+
+// serveCommands registers the far end of RunBeside.
+func serveCommands(s *remote.Server, e Env, add func(*App)) {
+	c := &control{replies: make(chan errandReply, 1)}
+	replyCall.Handle(s, func(_ context.Context, r errandReply) (remote.None, error) {
+		c.replies <- r
+		return remote.None{}, nil
+	})
+	brokenCall.Handle(s, func(context.Context, remote.None) (remote.None, error) {
+		c.broken.Store(true)
+		return remote.None{}, nil
+	})
+	runCall.Handle(s, func(ctx context.Context, l commandLine, _ io.Reader, out io.Writer) error {
+		c.commandLine, c.out, c.ended = l, out, s.Cut()
+		e.Stderr = WriterFunc(func(p []byte) error { return c.send(event{Stderr: p}) })
+		e.Stdout = WriterFunc(func(p []byte) error {
+			if c.broken.Load() {
+				return syscall.EPIPE
+			}
+			return c.send(event{Stdout: p})
+		})
+		e.OutColumns, e.Colors, e.Terminal = func() int { return l.Columns }, l.Colors, l.Terminal
+		a := New(e)
+		add(a)
+		a.Hosts.control = c
+		s.Show(a.pulse.Sign)
+		return a.runFar(ctx, l.Args)
+	})
+}
+
+// Errand is a function that always runs on the control host, also if its command runs beside a
+// store. Its argument and its result survive JSON.
+type Errand[A, R any] struct {
+	name string
+	do   func(context.Context, *App, A) (R, error)
+}
+
+var errands = map[string]func(*App, json.RawMessage) (json.RawMessage, error){}
+
+// NewErrand defines an errand, as the value of a package variable.
+func NewErrand[A, R any](name string, do func(context.Context, *App, A) (R, error)) Errand[A, R] {
+	errands[name] = func(a *App, b json.RawMessage) (json.RawMessage, error) {
+		var arg A
+		if err := json.Unmarshal(b, &arg); err != nil {
+			return nil, err
+		}
+		r, err := do(a.ctx, a, arg)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(r)
+	}
+	return Errand[A, R]{name, do}
+}
+
+// Do runs the errand.
+func (e Errand[A, R]) Do(a *App, arg A) (r R, err error) {
+	c := a.Hosts.control
+	if c == nil {
+		return e.do(a.ctx, a, arg)
+	}
+	b, err := json.Marshal(arg)
+	if err != nil {
+		return r, err
+	}
+	c.errand.Lock()
+	defer c.errand.Unlock()
+	if err := c.send(event{Errand: e.name, Arg: b}); err != nil {
+		return r, err
+	}
+	select {
+	case reply := <-c.replies:
+		if reply.Error != nil {
+			return r, reply.Error.Unpack()
+		}
+		return r, json.Unmarshal(reply.Result, &r)
+	case <-c.ended:
+		return r, cmp.Or(a.interrupted(), remote.ErrUnreachable)
+	}
+}
+
+// Beside tells whether this run is a command beside a store, for another host.
+func (a *App) Beside() bool { return a.Hosts.control != nil }

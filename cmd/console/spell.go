@@ -1,0 +1,61 @@
+package console
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// hostFlags say how hosts are reached. Suggested commands repeat them.
+var hostFlags = []string{"rsh", "remote-path", "tiup", "without"}
+
+// carried returns the hostFlags of this run.
+func (h *Hosts) carried() (args []advice.Arg) {
+	if h.control != nil {
+		return h.control.Carried
+	}
+	for _, name := range hostFlags {
+		if f := h.flags.Lookup(name); f != nil && f.Changed {
+			args = append(args, advice.Arg{Text: "--" + name},
+				advice.Arg{Text: f.Value.String(), Kind: advice.Value})
+		}
+	}
+	return args
+}
+
+// Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
+func (a *App) Spell(t advice.Text) advice.Text {
+	if c := a.Hosts.control; c != nil {
+		t = c.At.Advice(t)
+	}
+	carried := a.Hosts.carried()
+	if len(carried) == 0 {
+		return t
+	}
+	t = slices.Clone(t)
+	for i, p := range t {
+		if !slices.ContainsFunc(p.Command, mayBeRemote) || slices.Contains(p.Command, carried[0]) {
+			continue
+		}
+		if a.Hosts.Shorten != nil {
+			p.Command = a.Hosts.Shorten(p.Command)
+		}
+		t[i].Command = slices.Insert(slices.Clone(p.Command), 1, carried...)
+	}
+	return t
+}
+
+// mayBeRemote tells whether a word is HOST:DIR, or a placeholder such as DIR….
+func mayBeRemote(a advice.Arg) bool {
+	return a.Kind == advice.Dir && remote.Parse(a.Text).Remote() ||
+		a.Kind == advice.Literal && strings.Contains(a.Text, "DIR")
+}
+
+func (f Format) spell(t advice.Text) advice.Text {
+	if f.Spell == nil {
+		return t
+	}
+	return f.Spell(t)
+}

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+)
+
+// With remote directories, clean takes two rounds. In the first, each directory is looked at up to
+// the question. In the second, each is cleaned.
+
+type cleanArgs struct {
+	Seen        []clean.Seen
+	DryRun, Yes bool
+}
+
+func cleanOptions(a *look.App, dryRun bool) clean.Options {
+	return clean.Options{Overrides: a.ScanOptions().Overrides, Config: a.Keys.Config,
+		DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
+}
+
+var seeTask = look.NewTask("clean/see", func(j look.Job, _ remote.None) (clean.Seen, error) {
+	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, false))
+	s.Dir = j.Name
+	return s, err
+})
+
+var cleanTask = look.NewTask("clean", func(j look.Job, c cleanArgs) (res *clean.Result, err error) {
+	o := cleanOptions(j.App, c.DryRun)
+	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
+		func(s clean.Seen) bool { return s.Dir == j.Name })
+	o.Preview = func(r *clean.Result) { res = r }
+	o.Confirm = func() (bool, error) { return c.Yes, nil }
+	_, err = clean.Run(j.FS, []string{j.Dir}, o)
+	if err != nil && !errors.Is(err, base.ErrDeclined) {
+		return nil, err
+	}
+	res.Dirs[0].Dir = j.Name
+	return res, nil
+})
+
+var spaceTask = look.NewTask("clean/space",
+	func(j look.Job, c cleanArgs) (*clean.SpaceResult, error) {
+		res, err := clean.Space(j.FS, []string{j.Dir},
+			clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
+		if err == nil {
+			res.Stores[0].Dir = j.Name
+		}
+		return res, err
+	})
+
+// cleanAll is clean.Run for directories on any hosts.
+func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*clean.Result, error) {
+	stores, err := a.reachOnce(dirs)
+	if err != nil {
+		return nil, err
+	}
+	if !anyRemote(stores) {
+		return clean.Run(a.FS, dirs, o)
+	}
+	args := cleanArgs{DryRun: o.DryRun}
+	if len(stores) > 1 {
+		if args.Seen, err = seeTask.All(ctx, a.App, stores, remote.None{}, nil); err != nil {
+			return nil, err
+		}
+	}
+	res := new(clean.Result)
+	round := func() error {
+		*res = clean.Result{State: commit.StateUnchanged}
+		return allOf(ctx, a, cleanTask, stores, args, func(r *clean.Result) {
+			if res.Dirs = append(res.Dirs, r.Dirs...); r.State != commit.StateUnchanged {
+				res.State = r.State
+			}
+		})
+	}
+	if err := round(); err != nil {
+		return nil, err
+	}
+	if o.Preview(res); o.DryRun || res.State == commit.StateUnchanged {
+		return res, nil
+	}
+	if err := commit.Ask(clean.Command, strings.Join(dirs, ", "), o.Confirm); err != nil {
+		return nil, err
+	}
+	args.Yes = true
+	return res, partWay(round())
+}
+
+// cleanSpaceAll is clean.Space for directories on any hosts.
+func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
+	o clean.SpaceOptions) (*clean.SpaceResult, error) {
+	stores, err := a.reachOnce(dirs)
+	if err != nil {
+		return nil, err
+	}
+	if !anyRemote(stores) {
+		return clean.Space(a.FS, dirs, o)
+	}
+	res := new(clean.SpaceResult)
+	round := func(yes bool) error {
+		*res = clean.SpaceResult{State: commit.StateUnchanged}
+		return allOf(ctx, a, spaceTask, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
+			res.Stores, res.Bytes = append(res.Stores, r.Stores...), res.Bytes+r.Bytes
+			if r.State != commit.StateUnchanged {
+				res.State = r.State
+			}
+		})
+	}
+	if err := round(false); err != nil {
+		return nil, err
+	}
+	if o.Preview(res); o.DryRun || res.State == commit.StateUnchanged {
+		return res, nil
+	}
+	if err := commit.Ask("clean --space", strings.Join(dirs, ", "), o.Confirm); err != nil {
+		return nil, err
+	}
+	return res, partWay(round(true))
+}
+
+// reachOnce is Reach, but refuses a remote directory that is given twice.
+func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
+	stores, err := a.Reach(dirs)
+	for i, s := range stores {
+		if err == nil && s.Session != nil && slices.ContainsFunc(stores[:i],
+			func(t console.Store) bool { return t.Name == s.Name }) {
+			err = console.Usagef("%s is given twice", s.Name)
+		}
+	}
+	return stores, err
+}
+
+// allOf runs a task to its end on all stores, also if it fails on some.
+func allOf[R any](ctx context.Context, a *app, t look.Task[cleanArgs, R], stores []console.Store,
+	args cleanArgs, add func(R)) error {
+	var errs []error
+	for o := range t.Each(ctx, a.App, stores, args, nil) {
+		if errs = append(errs, o.Err); o.Err == nil {
+			add(o.Result)
+		}
+	}
+	return a.FirstError(errs)
+}
+
+// partWay gives a link that is cut during a change the class of a change that has stopped half-way.
+func partWay(err error) error {
+	if !remote.Unreachable(err) {
+		return err
+	}
+	return &base.Error{Class: base.ErrPartial, Op: "stopped half-way", Err: err}
+}

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+)
+
+// twoSides is a control host without stores, and other hosts that share the files of a fixture.
+type twoSides struct{ control, far *vfs.MemFS }
+
+func newTwoSides(t *testing.T, fixture string) twoSides {
+	return twoSides{vfs.NewMem(), fixtures.Mem(t, fixture, fixtures.WithPD())}
+}
+
+// env returns the control host. Each question gets this answer.
+func (s twoSides) env(n *hosts.Net, out io.Writer, answer string) console.Env {
+	n.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
+		console.ServeFar(context.Background(), memEnv(s.far, nil, nil), addCommands, pipes)
+	}
+	return answering(overNet(memEnv(s.control, out, out), n), answer)
+}
+
+type repeated string
+
+func (r repeated) Read(p []byte) (int, error) { return copy(p, r), nil }
+
+func answering(e console.Env, answer string) console.Env {
+	e.Answers, e.Stdin = true, repeated(answer+"\n")
+	return e
+}
+
+func (s twoSides) run(t *testing.T, line, answer string) (int, string) {
+	var out strings.Builder
+	n := new(hosts.Net)
+	status := newApp(s.env(n, &out, answer)).Run(t.Context(), strings.Fields(line))
+	n.Wait()
+	return status, out.String()
+}
+
+var (
+	hostName = regexp.MustCompile(`\bh\d: ?`)
+	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds": [-.\de]+|\d+ MB/s`)
+)
+
+// sameAsLocal runs each line with HOST:DIR and, on a copy, with DIR. A line starts with its status.
+// After status 32, the answer is no.
+func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
+	t.Helper()
+	s, local := newTwoSides(t, fixture), fixtures.Mem(t, fixture, fixtures.WithPD())
+	plain := func(out string) []string {
+		return strings.Fields(duration.ReplaceAllString(hostName.ReplaceAllString(out, ""), ""))
+	}
+	for _, l := range lines {
+		want, line, _ := strings.Cut(l, " ")
+		answer := map[bool]string{true: "no", false: "yes"}[want == "32"]
+		var here strings.Builder
+		localStatus := newApp(answering(memEnv(local, &here, &here), answer)).Run(t.Context(),
+			strings.Fields(hostName.ReplaceAllString(line, "")))
+		status, there := s.run(t, line, answer)
+		if fmt.Sprint(status) != want || localStatus != status {
+			t.Fatalf("%s: status %d, locally %d\n%s", l, status, localStatus, there)
+		}
+		if diff := cmp.Diff(plain(here.String()), plain(there)); diff != "" {
+			t.Errorf("%s: -local +remote\n%s", l, diff)
+		}
+	}
+	// All new files outside the stores are on the control host.
+	got := fixtures.Tree(t, s.far, "/", "")
+	own := fixtures.Tree(t, s.control, "/", "")
+	maps.Copy(got, own)
+	if diff := cmp.Diff(slices.Sorted(maps.Keys(fixtures.Tree(t, local, "/", ""))),
+		slices.Sorted(maps.Keys(got))); diff != "" {
+		t.Errorf("files: -local +remote\n%s", diff)
+	}
+	return s
+}
+
+func TestOneStoreCommandsOnAHost(t *testing.T) {
+	sameAsLocal(t, "single-levels",
+		"0 scan --cf write --limit 3 h1:/data",
+		"0 raft-log --region 4 --json h1:/data",
+		"10 scan --cf write h1:/nowhere",
+		"1 tombstone --regions 4 h1:/data",
+		"32 tombstone --regions 4 --force=last-replica h1:/data",
+		"0 set-peers --regions 4 --peer 5@1 --peer 900@77:learner --force=multi-store h1:/data",
+		"0 tombstone --regions 4 --force=last-replica h1:/data",
+		"0 cut-tail --all -n h1:/data",
+		"0 apply-tail -y h1:/data",
+		"0 mend h1:/data",
+		"0 clean --space -n h1:/data",
+		"32 clean h1:/data",
+		"0 clean h1:/data")
+}
+
+func TestStepsOnHosts(t *testing.T) {
+	const both = " h1:/store0 h2:/store1"
+	s := sameAsLocal(t, "multi5-lost3",
+		"0 collect -o /r"+both,
+		"0 plan /r --failed-stores 1,5,9 -o /plan",
+		"0 collect --answer /plan -o /a"+both,
+		"8 apply --plan /missing h1:/store0",
+		"1 verify --plan /plan --html /verify.html"+both,
+		"0 apply --plan /plan -o /result h1:/store0",
+		"12 release --plan /plan h1:/store0",
+		"0 apply --plan /plan h2:/store1",
+		"0 verify --plan /plan --html /one.html -o /proof h1:/store0",
+		"0 verify --plan /plan --hash"+both,
+		"32 release --plan /plan /result h2:/store1",
+		"0 release --plan /plan"+both,
+		"0 clean -y h3:/pd"+both)
+	for _, name := range []string{"/result", "/proof", "/one.html", "/verify.html"} {
+		if ok, _ := base.Exists(base.NewMem(s.control), name); !ok {
+			t.Errorf("the control host lacks %s", name)
+		}
+	}
+}
+
+func TestMendLooksAtOtherHosts(t *testing.T) {
+	s := newTwoSides(t, "multi3-lost2")
+	// The first records of the log have the identity of the store.
+	fs := base.NewMem(s.far)
+	const log = "/store0/db/000004.log"
+	b, err := base.ReadFile(fs, log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(b[:4096])
+	if err := base.WriteFileSync(fs, log, b, ""); err != nil {
+		t.Fatal(err)
+	}
+	const line = "mend -n h1:/store0 --pd h4:/pd --other-store h2:/store1 --other-store h3:/store2"
+	// mend gives up regions only if it has seen that other stores serve them.
+	if status, out := s.run(t, line, ""); status != 1 || !strings.Contains(out, "16 regions") {
+		t.Errorf("status %d\n%s", status, out)
+	}
+}
+
+func TestSuggestionsRepeatTheWayToTheHost(t *testing.T) {
+	_, out := newTwoSides(t, "single-levels").run(t,
+		"verify --rsh my-ssh --quick --to-ts 470610466663301130 root@h1:/data", "")
+	if !strings.Contains(out, "tikv-repair reset --rsh my-ssh --to-ts 470610466663301130 root@h1:/data") {
+		t.Error(out)
+	}
+}
+
+func TestClosedOutputDoesNotStopRemoteRepair(t *testing.T) {
+	s, n := newTwoSides(t, "single-levels"), new(hosts.Net)
+	e := s.env(n, io.Discard, "yes")
+	e.Stdout = console.WriterFunc(func([]byte) error { return syscall.EPIPE })
+	const line = "tombstone --regions 4 --force=last-replica h1:/data"
+	if status := newApp(e).Run(t.Context(), strings.Fields(line)); status != 141 {
+		t.Errorf("status %d", status)
+	}
+	if _, out := s.run(t, line, "no"); !strings.Contains(out, "Nothing to do") {
+		t.Error(out)
+	}
+}
+
+func TestSameCommandFinishesAfterCutLink(t *testing.T) {
+	const line = "tombstone --regions 4 --force=last-replica h1:/data"
+	for i := 2; ; i++ {
+		s, n := newTwoSides(t, "single-levels"), &hosts.Net{CutAt: i / 2, CutAfter: i%2 == 1}
+		var out strings.Builder
+		status := newApp(s.env(n, &out, "yes")).Run(t.Context(), strings.Fields(line))
+		_, cut := n.Wait()
+		if cut == nil {
+			return
+		}
+		if want := map[string]int{"begin": 8, "run": 3, "run/reply": 3}[cut.Name]; status != want {
+			t.Errorf("cut at %s: status %d\n%s", cut.Name, status, &out)
+		}
+		if status, out := s.run(t, line, "yes"); status != 0 {
+			t.Errorf("after the cut at %s: status %d\n%s", cut.Name, status, out)
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// sentPlan is a plan on its way to the stores. Far ends get the file, and check its hash as apply
+// does.
+type sentPlan struct {
+	Path string
+	File []byte
+	plan *plan.Plan
+}
+
+func (s sentPlan) read() (*plan.Plan, error) {
+	if s.plan != nil {
+		return s.plan, nil
+	}
+	return console.ReadBytes(s.Path, s.File, repair.ReadPlan)
+}
+
+// send prepares the plan p of a file for the stores.
+func (a *app) send(p *plan.Plan, file string, stores []console.Store) (s sentPlan, err error) {
+	if s = (sentPlan{Path: file, plan: p}); anyRemote(stores) {
+		s.File, err = base.ReadFile(a.FS, file)
+	}
+	return s, err
+}
+
+func (a *app) reachWithPlan(args []string, p *plan.Plan, file string) ([]console.Store, sentPlan,
+	error) {
+	stores, err := a.Reach(args)
+	if err != nil {
+		return nil, sentPlan{}, err
+	}
+	sent, err := a.send(p, file, stores)
+	return stores, sent, err
+}
+
+func anyRemote(stores []console.Store) bool {
+	return slices.ContainsFunc(stores, func(s console.Store) bool { return s.Session != nil })
+}
+
+// isDir tells whether an argument is a data directory, and not a file with results.
+func (a *app) isDir(s console.Store) bool {
+	if s.Session != nil {
+		return true
+	}
+	st, err := a.FS.Stat(s.Dir)
+	return err == nil && st.IsDir()
+}
+
+var resultsTask = look.NewTask("results", func(j look.Job, s sentPlan) ([]*repair.Result, error) {
+	p, err := s.read()
+	if err != nil {
+		return nil, err
+	}
+	return repair.ReadResults(j.FS, j.Dir, p)
+})
+
+type releaseArgs struct {
+	Plan    sentPlan
+	Results []*repair.Result
+	Yes     bool
+	ask     func() (bool, error) // on this machine
+}
+
+var releaseTask = look.NewTask("release", releaseStore)
+
+func releaseStore(j look.Job, o releaseArgs) (*repair.Released, error) {
+	p, err := o.Plan.read()
+	if err != nil {
+		return nil, err
+	}
+	if o.ask == nil {
+		o.ask = func() (bool, error) { return o.Yes, nil }
+	}
+	r, err := repair.Release(j.FS, j.Dir, repair.ReleaseOptions{Plan: p, Results: o.Results,
+		Overrides: j.ScanOptions().Overrides, Memory: int64(j.Memory), Confirm: o.ask})
+	if r != nil {
+		r.Dir = j.Name
+	}
+	return r, err
+}
+
+// releaseOne releases a store. A far end cannot ask: it stops at the question, and begins again
+// after the answer.
+func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
+	yes bool) (*repair.Released, error) {
+	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
+	r, declined := releaseTask.On(ctx, a.App, s, o, nil)
+	if s.Session == nil || !errors.Is(declined, base.ErrDeclined) {
+		return r, declined
+	}
+	var err error
+	if o.Yes, err = o.ask(); !o.Yes {
+		return nil, cmp.Or(err, declined)
+	}
+	return releaseTask.On(ctx, a.App, s, o, nil)
+}

@@ -1,0 +1,271 @@
+// Package tiup reads what tiup knows of a cluster, and runs tiup to start its servers.
+//
+// The rules for files and defaults are those of pingcap/tiup, pkg/cluster/spec.
+package tiup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// Role is the name that tiup has for a kind of server.
+type Role string
+
+// The roles that a repair concerns.
+const (
+	PD         Role = "pd"
+	TSO        Role = "tso"
+	Scheduling Role = "scheduling"
+	TiKV       Role = "tikv"
+	TiDB       Role = "tidb"
+	TiFlash    Role = "tiflash"
+	CDC        Role = "cdc"
+	KVCDC      Role = "tikv-cdc"
+)
+
+// Cluster is one cluster of tiup.
+type Cluster struct {
+	Name string
+	// SSHKey opens all hosts. The other files are for the API of PD; they are empty without TLS.
+	SSHKey, CACert, Cert, Key string
+	// UserUnits: the servers are units of systemctl --user.
+	UserUnits bool
+	Nodes     Nodes
+}
+
+// Node is one server.
+type Node struct {
+	Role Role
+	Host string
+	Port int
+	// Name is the name of a member of PD.
+	Name string
+	// Advertised is the address of a store as PD knows it, or the client URL of a member of PD.
+	Advertised string
+	// Data is the data directory, with the user and the host for ssh.
+	Data    remote.Address
+	SSHPort int
+}
+
+// ID returns HOST:PORT, as tiup cluster display prints it.
+func (n Node) ID() string { return net.JoinHostPort(n.Host, strconv.Itoa(n.Port)) }
+
+// Unit returns the name of the server in systemd.
+func (n Node) Unit() string { return fmt.Sprintf("%s-%d.service", n.Role, n.Port) }
+
+// OnHost tells whether name is a name of the node's host.
+func (n Node) OnHost(name string) bool {
+	name = strings.Trim(name, "[]")
+	host, _, _ := net.SplitHostPort(n.Advertised)
+	return name != "" && (name == n.Host || name == n.Data.Host || name == host)
+}
+
+// Is tells whether name is the node's id, address, host, role or directory.
+func (n Node) Is(name string) bool {
+	at := remote.Parse(name)
+	return name == n.ID() || name == string(n.Role) || n.OnHost(name) ||
+		name != "" && name == n.Advertised || n.OnHost(at.Host) && path.Clean(at.Dir) == n.Data.Dir
+}
+
+// Nodes is a list of servers.
+type Nodes []Node
+
+// Where returns the nodes for which f is true.
+func (ns Nodes) Where(f func(Node) bool) Nodes {
+	return slices.DeleteFunc(slices.Clone(ns), func(n Node) bool { return !f(n) })
+}
+
+// Of returns the nodes that have one of the roles.
+func (ns Nodes) Of(roles ...Role) Nodes {
+	return ns.Where(func(n Node) bool { return slices.Contains(roles, n.Role) })
+}
+
+// Named returns the nodes that have one of the names; see Node.Is.
+func (ns Nodes) Named(names ...string) Nodes {
+	return ns.Where(func(n Node) bool { return slices.ContainsFunc(names, n.Is) })
+}
+
+// Without returns the nodes that are not among the others.
+func (ns Nodes) Without(others Nodes) Nodes {
+	return ns.Where(func(n Node) bool { return !slices.Contains(others, n) })
+}
+
+// IDs returns the ids of the nodes.
+func (ns Nodes) IDs() (ids []string) {
+	for _, n := range ns {
+		ids = append(ids, n.ID())
+	}
+	return ids
+}
+
+// Dirs returns the data directories as USER@HOST:DIR.
+func (ns Nodes) Dirs() (dirs []string) {
+	for _, n := range ns {
+		dirs = append(dirs, n.Data.String())
+	}
+	return dirs
+}
+
+// SSHFlags returns the arguments with which ssh reaches a host of the cluster. They leave the rest
+// of the user's configuration in force, and so the check of host keys.
+func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
+	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Data.Host == at.Host })
+	// Behind NAT, several hosts have one name and different ports.
+	if exact := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Data == at }); exact >= 0 {
+		i = exact
+	}
+	if i < 0 {
+		return nil
+	}
+	if c.SSHKey != "" {
+		flags = []string{"-i", c.SSHKey}
+	}
+	if port := c.Nodes[i].SSHPort; port != 22 {
+		flags = append(flags, "-p", strconv.Itoa(port))
+	}
+	return flags
+}
+
+// Home returns the directory of tiup's files.
+func Home() string {
+	home, _ := os.UserHomeDir() // Load names the path that is missing
+	return cmp.Or(os.Getenv("TIUP_HOME"), path.Join(home, ".tiup"))
+}
+
+// meta is meta.yaml.
+type meta struct {
+	User     string
+	Topology struct {
+		Global struct {
+			instance    `yaml:",inline"`
+			User        string
+			TLS         bool   `yaml:"enable_tls"`
+			SystemdMode string `yaml:"systemd_mode"`
+		}
+		PD         []instance `yaml:"pd_servers"`
+		TSO        []instance `yaml:"tso_servers"`
+		Scheduling []instance `yaml:"scheduling_servers"`
+		TiKV       []instance `yaml:"tikv_servers"`
+		TiDB       []instance `yaml:"tidb_servers"`
+		TiFlash    []instance `yaml:"tiflash_servers"`
+		CDC        []instance `yaml:"cdc_servers"`
+		KVCDC      []instance `yaml:"kvcdc_servers"`
+	}
+}
+
+type instance struct {
+	Host       string
+	Name       string
+	Port       int
+	ClientPort int    `yaml:"client_port"` // of PD
+	TCPPort    int    `yaml:"tcp_port"`    // of TiFlash
+	ManageHost string `yaml:"manage_host"`
+	SSHPort    int    `yaml:"ssh_port"`
+	Addr       string `yaml:"advertise_addr"`
+	ClientAddr string `yaml:"advertise_client_addr"`
+	DeployDir  string `yaml:"deploy_dir"`
+	DataDir    string `yaml:"data_dir"`
+}
+
+// Load reads the cluster with this name from the files of tiup in home.
+func Load(fs base.FS, home, name string) (*Cluster, error) {
+	all := path.Join(home, "storage/cluster/clusters")
+	dir := path.Join(all, name)
+	file := path.Join(dir, "meta.yaml")
+	b, err := base.ReadFile(fs, file)
+	if errors.Is(err, os.ErrNotExist) {
+		e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
+			Reason: "tiup has no cluster " + name,
+			Next:   "run the command as the user who runs tiup, or set TIUP_HOME"}
+		if names, _ := fs.List(all); len(names) > 0 {
+			slices.Sort(names)
+			e.Next = "name one of its clusters: " + strings.Join(names, ", ")
+		}
+		return nil, e
+	} else if err != nil {
+		return nil, err
+	}
+	var m meta
+	c := &Cluster{Name: name}
+	if err = yaml.Unmarshal(b, &m); err == nil {
+		c.Nodes, err = m.nodes()
+	}
+	if err != nil {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file, Err: err,
+			Advice: advice.Say("leave --tiup out, and name each directory as USER@HOST:DIR")}
+	}
+	if ok, _ := base.Exists(fs, path.Join(dir, "ssh/id_rsa")); ok {
+		c.SSHKey = path.Join(dir, "ssh/id_rsa")
+	}
+	if c.UserUnits = m.Topology.Global.SystemdMode == "user"; m.Topology.Global.TLS {
+		c.CACert, c.Cert, c.Key = dir+"/tls/ca.crt", dir+"/tls/client.crt", dir+"/tls/client.pem"
+	}
+	return c, nil
+}
+
+func (m *meta) nodes() (all Nodes, err error) {
+	t := &m.Topology
+	for _, group := range []struct {
+		role      Role
+		port      int
+		instances []instance
+	}{{PD, 2379, t.PD}, {TSO, 3379, t.TSO}, {Scheduling, 3379, t.Scheduling}, {TiKV, 20160, t.TiKV},
+		{TiDB, 4000, t.TiDB}, {TiFlash, 9000, t.TiFlash}, {CDC, 8300, t.CDC},
+		{KVCDC, 8600, t.KVCDC}} {
+		for _, i := range group.instances {
+			n := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
+			if remote.Parse(n.Data.String()) != n.Data || !n.Data.Remote() {
+				return nil, fmt.Errorf("%q is not a user and a host", n.Data.Login())
+			}
+			all = append(all, n)
+		}
+	}
+	if len(all.Of(TiKV)) == 0 {
+		return nil, errors.New("the cluster has no TiKV")
+	}
+	return all, nil
+}
+
+func (m *meta) node(role Role, port int, i instance) Node {
+	g := m.Topology.Global
+	user, sub := cmp.Or(m.User, g.User, "tidb"), fmt.Sprintf("%s-%d", role, port)
+	below := func(parent, dir string) string {
+		if dir = strings.TrimSpace(dir); path.IsAbs(dir) {
+			return path.Clean(dir)
+		}
+		return path.Join(parent, dir)
+	}
+	deploy := cmp.Or(i.DeployDir, path.Join(cmp.Or(g.DeployDir, "deploy"), sub))
+	data := cmp.Or(g.DataDir, "data")
+	if path.IsAbs(data) {
+		data = path.Join(data, sub)
+	}
+	n := Node{Role: role, Host: i.Host, Port: port, SSHPort: cmp.Or(i.SSHPort, g.SSHPort, 22),
+		Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
+			Dir: below(below(path.Join("/", "home", user), deploy), cmp.Or(i.DataDir, data))}}
+	switch role {
+	case TiKV:
+		n.Advertised = cmp.Or(i.Addr, n.ID())
+	case PD:
+		scheme := "http://"
+		if g.TLS {
+			scheme = "https://"
+		}
+		n.Name = cmp.Or(i.Name, fmt.Sprintf("pd-%s-%d", i.Host, port))
+		n.Advertised = cmp.Or(i.ClientAddr, scheme+n.ID())
+	}
+	return n
+}

@@ -1,0 +1,105 @@
+package tiup
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Command is a command line of tiup, without the word tiup.
+type Command []string
+
+// Command returns the command that does a verb, such as start, with some nodes. It names each node,
+// because tiup fails at the first host that it cannot reach. It is nil without nodes: tiup would
+// take that for all.
+func (c *Cluster) Command(verb string, nodes Nodes) Command {
+	if len(nodes) == 0 {
+		return nil
+	}
+	return Command{"cluster", verb, c.Name, "-y", "-N", strings.Join(nodes.IDs(), ",")}
+}
+
+// Stop returns the commands that stop nodes, and keep them stopped if their host reboots.
+func (c *Cluster) Stop(nodes Nodes) []Command {
+	return []Command{c.Command("stop", nodes), c.Command("disable", nodes)}
+}
+
+// String returns the line as a shell reads it.
+func (c Command) String() string {
+	line := "tiup"
+	for _, word := range c {
+		line += " " + advice.Quote(word)
+	}
+	return line
+}
+
+// Run runs the command. tiup keeps its whole output in its audit log, so an error has only the end.
+func (c Command) Run(ctx context.Context) error {
+	if c == nil {
+		return nil
+	}
+	program, err := exec.LookPath("tiup")
+	if err != nil {
+		program = path.Join(Home(), "bin/tiup")
+	}
+	cmd := exec.CommandContext(ctx, program, c...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return base.Interrupted(ctx)
+	}
+	return &base.Error{Class: base.ErrIO, Op: "run", Path: c.String(), Reason: lastError(out),
+		Err: err, Next: "make this line of tiup work, and run the same command again"}
+}
+
+// lastError returns the last line that starts with Error, or else the last line.
+func lastError(out []byte) (last string) {
+	for line := range strings.Lines(string(out)) {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, "Error") || line != "" && !strings.HasPrefix(last, "Error") {
+			last = line
+		}
+	}
+	return last
+}
+
+// Unit names a server in systemd.
+type Unit struct {
+	Name string
+	User bool // of systemctl --user
+}
+
+// UnitState says whether systemd would start a server.
+type UnitState struct {
+	// Active: the server runs, or it has crashed and systemd starts it again.
+	Active bool
+	// Enabled: it starts at the next boot.
+	Enabled bool
+}
+
+// State asks the systemd of this machine. If there is none, nothing is active or enabled.
+func (u Unit) State(ctx context.Context) (s UnitState) {
+	args := []string{"show", "--property=ActiveState,UnitFileState", u.Name}
+	if u.User {
+		args = append(args, "--user")
+	}
+	out, _ := exec.CommandContext(ctx, "systemctl", args...).Output()
+	for line := range strings.FieldsSeq(string(out)) {
+		switch line {
+		case "ActiveState=active", "ActiveState=activating", "ActiveState=reloading":
+			s.Active = true
+		case "UnitFileState=enabled":
+			s.Enabled = true
+		}
+	}
+	return s
+}
