@@ -34,28 +34,29 @@ func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistenc
 }
 
 // findsT tells whether the run has to find its T before it plans.
-func (t *together) findsT() bool {
-	return t.o.Plan.Consistent && t.o.Plan.Found == nil && !t.resumed
+func (c *conductor) findsT() bool {
+	return c.o.Plan.Consistent && c.o.Plan.Found == nil && !c.resumed
 }
 
 // findT sets the consistent T, if a rewind is needed. The stores were opened as for a repair
 // without T, and without reading their SSTs. findT opens them again as the plan needs them.
-func (t *together) findT(ctx context.Context) error {
-	t.o.Say("looking for the newest time at which all regions are complete")
-	if err := t.decide(ctx); err != nil {
+func (c *conductor) findT(ctx context.Context) error {
+	c.o.Say("looking for the newest time at which all regions are complete")
+	if err := c.decide(ctx); err != nil {
 		return err
 	}
-	t.o.Plan = t.o.Plan.At(t.plan.Consistency)
-	if t.strict() && slices.ContainsFunc(t.stores, func(s *opened) bool { return s.heal != nil }) {
-		if t.mayHeal() {
+	c.o.Plan = c.o.Plan.At(c.plan.Consistency)
+	if c.strict() && slices.ContainsFunc(c.stores,
+		func(s *clusterStore) bool { return s.Salvaged }) {
+		if c.mayHeal() {
 			return ErrDamageMet
 		}
-		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command,
-			Reason: "the consistent time is " + t.plan.Consistency.Time +
+		return &base.Error{Class: base.ErrCorrupt, Op: c.o.Command,
+			Reason: "the consistent time is " + c.plan.Consistency.Time +
 				", but reset needs stores without damage; nothing was written",
 			Next: "the same command with recover in place of reset"}
 	}
-	t.close()
-	t.res.Unread = false
-	return t.open(ctx)
+	c.close()
+	c.res.Unread = false
+	return c.open(ctx)
 }

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -13,50 +14,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// guardRows adds a problem to each store that loses rows which the result lacks. An interrupted
-// repair has passed the guard before, and its stores may be half changed. Run calls guardRows; a
-// planner may call it earlier.
-func guardRows(ctx context.Context, o Options, parts []*Part) error {
-	compared := o.plan != nil && o.plan.RowsCompared
-	if len(parts) == 0 || compared || slices.ContainsFunc(parts, func(p *Part) bool {
-		return p.Tx != nil || p.guarded
-	}) {
-		return nil
-	}
-	r := guard.Repair{Plan: o.plan, SafePoint: mvcc.MaxTS}
+const guarding = "comparing the rows of deleted replicas"
+
+// guardRows returns the problems of the stores that lose rows which the result lacks, by store id.
+// known are the problems that the stores have found themselves.
+func guardRows(ctx context.Context, o *Options, stores []guard.Member,
+	known []problem.JSON) (map[uint64][]problem.Problem, error) {
+	r := guard.Repair{Stores: stores, Plan: o.plan, Problems: known, SafePoint: mvcc.MaxTS}
 	if o.safePoint != nil {
 		r.SafePoint = *o.safePoint
 	}
 	if o.plan != nil {
-		r.Problems = slices.Clone(o.plan.Problems)
+		r.Problems = slices.Concat(o.plan.Problems, known)
 	}
-	for _, p := range parts {
-		r.Problems = append(r.Problems, p.Result.Problems...)
-		r.Stores = append(r.Stores,
-			guard.Member{Store: guarded(p.Store, p.erased), Actions: p.Actions, Forgets: p.Forgets})
-		for _, s := range p.Others {
-			r.Stores = append(r.Stores, guard.Member{Store: guarded(s, nil)})
-		}
+	if r.Idle() || o.plan != nil && o.plan.RowsCompared {
+		return nil, nil
 	}
-	if r.Idle() {
-		return nil
-	}
-	defer progress.Begin(parts[0].Store.FS, "comparing the rows of deleted replicas").End()
 	found, err := guard.Check(ctx, r)
-	if err != nil {
-		return each(parts[:1], o, func(*Part) error { return err })
+	for _, store := range slices.Sorted(maps.Keys(found)) {
+		noteDeleted(o.plan, found[store])
 	}
-	for _, p := range parts {
-		more := found[p.Store.Ident.StoreID]
-		if p.guarded = true; len(more) == 0 {
-			continue
-		}
-		p.Problems = slices.Concat(p.Problems, more)
-		problem.Sort(p.Problems)
-		p.Result.Problems = problem.Describe(p.Problems)
-		noteDeleted(o.plan, more)
-	}
-	return nil
+	return found, err
 }
 
 // noteDeleted adds the rows that the guard misses to the losses of a plan. p may be nil.
@@ -66,6 +44,42 @@ func noteDeleted(p *plan.Plan, found []problem.Problem) {
 			p.Deleted = append(p.Deleted, d)
 		}
 	}
+}
+
+// guard judges the change of a cluster. An interrupted repair has passed the guard before, and its
+// stores may be half changed.
+func (c *conductor) guard(ctx context.Context, o *Options,
+	stores []*clusterStore) (map[uint64][]problem.Problem, error) {
+	if c.begun() {
+		return nil, nil
+	}
+	var members []guard.Member
+	var known []problem.JSON
+	for i, s := range stores {
+		members = append(members, guard.Member{Store: s, Actions: c.plan.Stores[i].Actions})
+		known = append(known, c.members[i].Result.Problems...)
+	}
+	return guardRows(ctx, o, members, known)
+}
+
+// guard judges the change of a single store, and adds the problems to it.
+func (p *Part) guard(ctx context.Context, o *Options) error {
+	if p.Tx != nil {
+		return nil
+	}
+	members := []guard.Member{
+		{Store: guarded(p.Store, p.erased), Actions: p.Actions, Forgets: p.Forgets}}
+	for _, s := range p.Others {
+		members = append(members, guard.Member{Store: guarded(s, nil)})
+	}
+	defer progress.Begin(p.Store.FS, guarding).End()
+	found, err := guardRows(ctx, o, members, p.Result.Problems)
+	if more := found[p.Store.Ident.StoreID]; len(more) > 0 {
+		p.Problems = slices.Concat(p.Problems, more)
+		problem.Sort(p.Problems)
+		p.Result.Problems = problem.Describe(p.Problems)
+	}
+	return err
 }
 
 // guarded returns an opened store as the guard sees it.

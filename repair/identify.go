@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -34,80 +35,116 @@ func lostIdentity(s *scan.Store, possible []uint64) error {
 		Reason: problem.What(p), Advice: problem.Advice(p)}
 }
 
+// identify gives a store its lost identity back, if only one id fits. See IdentifyRequest.
+func identify(s *scan.Store, r IdentifyRequest) error {
+	if r.ClusterID == 0 {
+		return identifyByRegions(s)
+	}
+	ids, err := heal.Candidates(s, r.Free, r.Known)
+	if err != nil || len(ids) != 1 {
+		return err
+	}
+	return s.Identify(raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: ids[0],
+		APIVersion: raftstate.APIVersion(r.APIVersion)})
+}
+
 // identify gives damaged stores the records back that PD and the other stores know: the identity,
 // and the records of regions that no other store has.
-func (t *together) identify() error {
-	known, elsewhere := t.regionsOf(nil)
-	for again := true; again; { // one id less for the others
-		again = false
-		for _, s := range t.stores {
-			if s.Ident.StoreID != 0 {
-				continue
-			}
-			ids, err := heal.Candidates(s.Store, t.freeIDs(elsewhere), known)
-			if err != nil {
-				return t.stoppedAt(s.Layout.Dir, err)
-			}
-			cluster, api := t.clusterOf(s)
-			if len(ids) != 1 || cluster == 0 {
-				continue
-			}
-			if err := s.Identify(raftstate.StoreIdent{ClusterID: cluster, StoreID: ids[0],
-				APIVersion: api}); err != nil {
-				return t.stoppedAt(s.Layout.Dir, err)
-			}
-			t.o.Say("%s has lost its identity: it is store %d", s.Layout.Dir, ids[0])
-			again = true
-		}
+func (c *conductor) identify(ctx context.Context) error {
+	stores := slices.DeleteFunc(slices.Clone(c.stores), func(s *clusterStore) bool {
+		return s.gone != nil
+	})
+	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
+		return s.StoreID == 0 || s.RegionsLost
+	}) {
+		return nil
 	}
-	for _, s := range t.stores {
-		dir := s.Layout.Dir
-		if s.Ident.StoreID == 0 {
-			if err := identifyByRegions(s.Store); err != nil {
-				return t.stoppedAt(dir, t.unreadable(dir, "ID", err))
-			}
-		}
-		if !s.RegionsLost() {
+	live := make([][]raftstate.Region, len(stores))
+	if err := each(ctx, stores, inTurn,
+		func(ctx context.Context, i int, s *clusterStore) (err error) {
+			live[i], err = s.Regions(ctx)
+			return err
+		}); err != nil {
+		return err
+	}
+	if err := c.findIDs(ctx, stores, byID(live...)); err != nil {
+		return err
+	}
+	for i, s := range stores {
+		if !s.RegionsLost {
 			continue
 		}
-		var lost []raftstate.Region
-		_, others := t.regionsOf(s)
-		for _, pd := range t.o.PD {
-			for _, r := range pd.Regions {
-				if _, ok := others[r.ID]; !ok {
-					lost = append(lost, r)
-				}
-			}
+		others := byID(slices.Concat(live[:i], live[i+1:])...)
+		err := s.RestoreRegions(ctx, slices.DeleteFunc(c.regionsOfPD(),
+			func(r raftstate.Region) bool { return others[r.ID].ID != 0 }))
+		if err == nil {
+			live[i], err = s.Regions(ctx)
 		}
-		if err := heal.RestoreRegions(s.Store, lost); err != nil {
-			return t.stoppedAt(dir, err)
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// regionsOf returns the regions that PD and the opened stores know, and the live ones on all stores
-// but one.
-func (t *together) regionsOf(but *opened) (known []raftstate.Region,
-	live map[uint64]raftstate.Region) {
-	live = map[uint64]raftstate.Region{}
-	for _, s := range t.stores {
-		for _, r := range s.Regions {
-			if s != but && r.Live() {
-				live[r.ID] = r.State.Region
+// findIDs identifies the stores without an id. live are the regions of all stores.
+func (c *conductor) findIDs(ctx context.Context, stores []*clusterStore,
+	live map[uint64]raftstate.Region) error {
+	ask := func(s *clusterStore, r IdentifyRequest) error {
+		o, err := s.Identify(ctx, r)
+		if err == nil {
+			s.Opened = *o
+		}
+		return err
+	}
+	known := append(slices.Collect(maps.Values(live)), c.regionsOfPD()...)
+	for again := true; again; { // one id less for the others
+		again = false
+		for _, s := range stores {
+			cluster, api := c.clusterOf(s)
+			if s.StoreID != 0 || cluster == 0 {
+				continue
+			}
+			if err := ask(s, IdentifyRequest{ClusterID: cluster, APIVersion: api,
+				Free: c.freeIDs(live), Known: known}); err != nil {
+				return err
+			}
+			if s.StoreID != 0 {
+				c.o.Say("%s has lost its identity: it is store %d", s.Dir(), s.StoreID)
+				again = true
 			}
 		}
 	}
-	known = slices.Collect(maps.Values(live))
-	for _, pd := range t.o.PD {
-		known = append(known, pd.Regions...)
+	for _, s := range stores {
+		if s.StoreID == 0 {
+			if err := ask(s, IdentifyRequest{}); err != nil {
+				return err
+			}
+		}
 	}
-	return known, live
+	return nil
+}
+
+func byID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
+	out := map[uint64]raftstate.Region{}
+	for _, list := range lists {
+		for _, r := range list {
+			out[r.ID] = r
+		}
+	}
+	return out
+}
+
+func (c *conductor) regionsOfPD() (all []raftstate.Region) {
+	for _, pd := range c.o.PD {
+		all = append(all, pd.Regions...)
+	}
+	return all
 }
 
 // freeIDs returns the ids of stores that are neither opened nor lost; nil if nobody knows them.
-func (t *together) freeIDs(live map[uint64]raftstate.Region) []uint64 {
-	free := storesOf(t.o.PD)
+func (c *conductor) freeIDs(live map[uint64]raftstate.Region) []uint64 {
+	free := storesOf(c.o.PD)
 	if len(free) == 0 {
 		for _, r := range live {
 			for _, p := range r.Peers {
@@ -118,10 +155,10 @@ func (t *together) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	if len(free) == 0 {
 		return nil
 	}
-	for _, s := range t.stores {
-		delete(free, s.Ident.StoreID)
+	for _, s := range c.stores {
+		delete(free, s.StoreID)
 	}
-	for _, id := range slices.Concat(t.o.Plan.FailedStores, t.o.Plan.TiFlashStores) {
+	for _, id := range slices.Concat(c.o.Plan.FailedStores, c.o.Plan.TiFlashStores) {
 		delete(free, id)
 	}
 	return append([]uint64{}, slices.Sorted(maps.Keys(free))...)
@@ -141,14 +178,14 @@ func storesOf(pds []*plan.PDReport) map[uint64]bool {
 }
 
 // clusterOf returns the cluster of a store without identity, and the form of its keys.
-func (t *together) clusterOf(s *opened) (uint64, raftstate.APIVersion) {
-	for _, other := range t.stores {
-		if other.Ident.StoreID != 0 {
-			return other.Ident.ClusterID, other.Ident.APIVersion
+func (c *conductor) clusterOf(s *clusterStore) (cluster uint64, api int32) {
+	for _, other := range c.stores {
+		if other.StoreID != 0 {
+			return other.ClusterID, other.APIVersion
 		}
 	}
-	for _, pd := range t.o.PD {
-		return pd.ClusterID, s.Ident.APIVersion
+	for _, pd := range c.o.PD {
+		return pd.ClusterID, s.APIVersion
 	}
 	return 0, 0
 }
@@ -159,13 +196,10 @@ func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 		return nil
 	}
 	for _, pd := range pds {
-		ids, err := heal.Candidates(s, slices.Sorted(maps.Keys(storesOf(pds))), pd.Regions)
-		if err != nil {
+		err := identify(s, IdentifyRequest{ClusterID: pd.ClusterID, Known: pd.Regions,
+			APIVersion: int32(s.Ident.APIVersion), Free: slices.Sorted(maps.Keys(storesOf(pds)))})
+		if err != nil || s.Ident.StoreID != 0 {
 			return err
-		}
-		if len(ids) == 1 {
-			return s.Identify(raftstate.StoreIdent{ClusterID: pd.ClusterID, StoreID: ids[0],
-				APIVersion: s.Ident.APIVersion})
 		}
 	}
 	return identifyByRegions(s)

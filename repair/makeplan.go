@@ -1,20 +1,21 @@
 package repair
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+
+	"github.com/klauspost/compress/s2"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // maxRounds is how often the stores answer questions of the plan.
@@ -22,166 +23,172 @@ const maxRounds = 8
 
 // open opens all stores. They stay open until the end: each is read once, and no server can start
 // on it meanwhile.
-func (t *together) open(ctx context.Context) error {
-	so := t.so
-	so.Mode, so.Memory = base.LockExclusive, t.o.Memory/int64(len(t.dirs))
-	so.Stop = func() error { return context.Cause(ctx) }
-	var gone error
-	t.heals = t.heals || t.resumed && t.plan.Heals()
-	for _, dir := range t.dirs {
-		open := func(so scan.Options) (*scan.Store, error) { return scan.Open(t.fs, dir, so) }
-		s, err := openAny(so, t.strict(), open)
-		if t.previews(err) {
-			t.damaged = t.refusesDamage(dir, err)
-			s, err = openAny(so, false, open)
-		}
-		if err == nil && t.damaged != nil &&
-			s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil {
-			return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir,
-				Reason: "there is no preview, because region records are lost: they say which rows " +
-					"the store has", Err: errors.Join(t.damaged, s.Close())}
-		}
-		switch {
-		case errors.Is(err, base.ErrNotStore) && gone == nil:
-			gone = err
-			continue
-		case err != nil:
-			return t.stoppedAt(dir, t.unreadable(dir, t.idOf(dir), err))
-		}
-		t.stores = append(t.stores, s)
-		if t.strict() && t.mayHeal() && (len(s.Damage()) > 0 || s.IdentLost) {
-			return ErrDamageMet
-		}
-		commit.Notes(s.Store, t.o.Say, t.o.Step)
+func (c *conductor) open(ctx context.Context) error {
+	c.heals = c.heals || c.resumed && c.plan.Heals()
+	gone, err := c.openAll(ctx)
+	if c.previews(err) {
+		c.damaged = err
+		c.close()
+		gone, err = c.openAll(ctx)
 	}
-	if err := t.identify(); err != nil {
+	if err != nil || gone != nil && !c.resumed {
+		return cmp.Or(err, gone)
+	}
+	if err := c.identify(ctx); err != nil {
 		return err
 	}
-	for _, s := range t.stores {
-		s.problems = report.StoreProblems(s.Store)
-		if t.resumed || t.strict() {
-			continue
-		}
-		quick := !t.heals && (t.o.Quick || t.findsT() || t.o.Command == "reset")
-		if err := s.healSelf(t.o.Threads, quick); err != nil {
-			return t.stoppedAt(s.Layout.Dir, err)
-		}
-		t.res.Unread = t.res.Unread || s.unread && t.o.Command != "reset"
+	if c.resumed {
+		return cmp.Or(c.allGiven(gone), gone)
 	}
-	if t.resumed {
-		for _, p := range t.plan.Stores {
-			if t.store(p.StoreID) == nil {
-				return &base.Error{Class: base.ErrPlanMismatch, Op: t.o.Command,
-					Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
-						"not given", t.plan.PlanID, p.StoreID), Err: gone,
-					Advice: advice.Say("give the directories of all stores in one command; or " +
-						"undo the plan: `undo DIR` on each fenced store")}
-			}
+	if c.strict() {
+		return nil
+	}
+	quick := !c.heals && (c.o.Quick || c.findsT() || c.o.Command == "reset")
+	err = c.salvage(ctx, func(*clusterStore) *SalvageRequest {
+		return &SalvageRequest{Quick: quick}
+	})
+	for _, s := range c.stores {
+		c.res.Unread = c.res.Unread || s.Unread && c.o.Command != "reset"
+	}
+	return err
+}
+
+// openAll opens the stores side by side. gone is the error of the first directory that is no store.
+func (c *conductor) openAll(ctx context.Context) (gone, err error) {
+	err = each(ctx, c.stores, c.o.Threads, func(ctx context.Context, _ int, s *clusterStore) error {
+		o, err := s.Open(ctx, OpenRequest{Job: c.job(s), Strict: c.strict(),
+			PreviewsDamage: c.previews(base.ErrCorrupt)})
+		switch {
+		case errors.Is(err, base.ErrNotStore):
+			s.gone = err
+			return nil
+		case err != nil:
+			return err
+		case c.damaged != nil && o.RecordsUnreadable:
+			return &base.Error{Class: base.ErrCorrupt, Op: c.o.Command, Path: s.Dir(),
+				Reason: "there is no preview, because region records are lost: they say which " +
+					"rows the store has", Err: c.damaged}
+		case c.strict() && c.mayHeal() && o.Damaged:
+			return ErrDamageMet
+		}
+		s.Opened = *o
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range c.stores {
+		gone = cmp.Or(gone, s.gone)
+		for _, warning := range s.Warnings {
+			c.o.Say("%s", warning)
+		}
+		for _, note := range s.Notes {
+			c.o.Step("%s", note)
 		}
 	}
-	return gone
+	return gone, nil
 }
 
-// strict tells whether the stores are read as whole ones, for a rewind.
-func (t *together) strict() bool { return t.o.Plan.ToTS != 0 && t.damaged == nil && !t.heals }
-
-// mayHeal tells whether a rewind that meets damage begins again, and heals the stores.
-func (t *together) mayHeal() bool { return t.o.Command != "reset" && !t.heals && !t.resumed }
-
-// previews tells whether err is damage that a rewind refuses, and that its preview can pass over.
-func (t *together) previews(err error) bool {
-	return t.o.DryRun && t.strict() && !t.mayHeal() && errors.Is(err, base.ErrCorrupt)
-}
-
-// refusesDamage returns why a rewind does not change a store, after its preview.
-func (t *together) refusesDamage(dir string, err error) error {
-	return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir, Err: err,
-		Reason: "a rewind needs a store without damage; the preview lacks the rows that cannot be read",
-		Advice: base.Advice(t.unreadable(dir, t.idOf(dir), err))}
-}
-
-// store returns an opened store; nil if it was not given.
-func (t *together) store(id uint64) *opened {
-	for _, s := range t.stores {
-		if s.Ident.StoreID == id {
-			return s
+// allGiven refuses to continue a plan without one of its stores.
+func (c *conductor) allGiven(gone error) error {
+	for _, p := range c.plan.Stores {
+		if c.store(p.StoreID) == nil {
+			return &base.Error{Class: base.ErrPlanMismatch, Op: c.o.Command,
+				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
+					"not given", c.plan.PlanID, p.StoreID), Err: gone,
+				Advice: advice.Say("give the directories of all stores in one command; or " +
+					"undo the plan: `undo DIR` on each fenced store")}
 		}
 	}
 	return nil
 }
 
-// idOf returns the id of a store whose regions cannot be read.
-func (t *together) idOf(dir string) string {
-	so := t.so
-	so.Mode, so.NoRegions, so.NoRaft = base.LockShared, true, true
-	s, err := scan.Open(t.fs, dir, so)
-	if err != nil {
-		return "ID"
-	}
-	defer s.Close()
-	return fmt.Sprint(s.Ident.StoreID)
+// strict tells whether the stores are read as whole ones, for a rewind.
+func (c *conductor) strict() bool { return c.o.Plan.ToTS != 0 && c.damaged == nil && !c.heals }
+
+// mayHeal tells whether a rewind that meets damage begins again, and heals the stores.
+func (c *conductor) mayHeal() bool { return c.o.Command != "reset" && !c.heals && !c.resumed }
+
+// previews tells whether err is damage that a rewind refuses, and that its preview can pass over.
+func (c *conductor) previews(err error) bool {
+	return c.o.DryRun && c.strict() && !c.mayHeal() && errors.Is(err, base.ErrCorrupt)
 }
 
-// healMet heals the stores whose reports have met damage that nobody had looked for.
-func (t *together) healMet(in *plan.Input) (met bool, err error) {
+// salvage sends each store its request, if it has one.
+func (c *conductor) salvage(ctx context.Context,
+	request func(*clusterStore) *SalvageRequest) error {
+	return each(ctx, c.stores, inTurn, func(ctx context.Context, _ int, s *clusterStore) error {
+		r := request(s)
+		if r == nil {
+			return nil
+		}
+		o, err := s.Salvage(ctx, *r)
+		if err == nil {
+			s.Opened = *o
+		}
+		return err
+	})
+}
+
+// salvageMet salvages the stores whose reports have met damage that nobody had looked for.
+func (c *conductor) salvageMet(ctx context.Context, in *plan.Input) (met bool, err error) {
 	stops := map[uint64]bool{}
 	for _, p := range in.Peers {
 		stops[p.StoreID] = stops[p.StoreID] || p.Stops() != ""
 	}
-	for _, s := range t.stores {
-		// A write-ahead log that has lost its end shows only in the raft logs.
-		behind := false
-		if stops[s.Ident.StoreID] && t.o.Command != "reset" && (s.unread || t.strict()) {
-			if behind, err = relog.IsBehind(s.Store); err != nil && !base.Unreadable(err) {
-				return met, err
+	unread := func() (n int) {
+		for _, s := range c.stores {
+			if s.Unread {
+				n++
 			}
 		}
-		if behind && t.strict() {
-			return met, ErrDamageMet
-		}
-		if behind || s.met() {
-			if err := s.healSelf(t.o.Threads, false); err != nil {
-				return met, err
-			}
-			met = true
-		}
+		return n
 	}
-	return met, nil
+	before := unread()
+	err = c.salvage(ctx, func(s *clusterStore) *SalvageRequest {
+		logs := stops[s.StoreID] && c.o.Command != "reset"
+		if !s.Unread && !(logs && c.strict()) {
+			return nil
+		}
+		return &SalvageRequest{Quick: true, Logs: logs}
+	})
+	return unread() < before, err
 }
 
 // decide collects the reports of all stores and makes the plan. If the plan has questions, the
 // stores answer them, and decide plans again.
-func (t *together) decide(ctx context.Context) error {
+func (c *conductor) decide(ctx context.Context) error {
+	c.reports = nil
 	var in plan.Input
-	if err := t.collect(ctx, &in, report.Options{}); err != nil {
+	if err := c.collect(ctx, &in, report.Options{}); err != nil {
 		return err
 	}
-	if met, err := t.healMet(&in); err != nil {
+	if met, err := c.salvageMet(ctx, &in); err != nil {
 		return err
 	} else if met {
 		in = plan.Input{}
-		if err := t.collect(ctx, &in, report.Options{}); err != nil {
+		if err := c.collect(ctx, &in, report.Options{}); err != nil {
 			return err
 		}
 	}
-	for _, p := range t.o.PD {
-		if len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID && t.o.Command == "reset" {
-			return &base.Error{Class: base.ErrUsage, Op: t.o.Command, Path: t.dirs[0],
+	for _, p := range c.o.PD {
+		if len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID && c.o.Command == "reset" {
+			return &base.Error{Class: base.ErrUsage, Op: c.o.Command, Path: c.stores[0].Dir(),
 				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
 					"cluster %d", in.Stores[0].ClusterID, p.ClusterID),
 				Next: "name the PD directory of the store's own cluster"}
 		}
 	}
-	in.PD = append(in.PD, t.o.PD...)
-	o := t.o.Plan
-	o.Consistent = o.Consistent && !t.findsT()
+	in.PD = append(in.PD, c.o.PD...)
+	o := c.o.Plan
+	o.Consistent = o.Consistent && !c.findsT()
 	p, err := planWithAnswers(&in, o, func(in *plan.Input, o report.Options) error {
-		return t.collect(ctx, in, o)
+		return c.collect(ctx, in, o)
 	})
 	if err != nil {
 		return err
 	}
-	t.plan, t.reports = p, &in
+	c.plan, c.reports = p, &in
 	return nil
 }
 
@@ -217,47 +224,30 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 	return p, nil
 }
 
-// collect reads the report, or the answers, of every store.
-func (t *together) collect(ctx context.Context, in *plan.Input, o report.Options) error {
-	o.ToTS, o.SafePoint, o.Now, o.Tool = t.o.Plan.ToTS, t.o.Plan.SafePoint, t.o.Now, t.o.Version
-	o.Consistent = t.o.Plan.Consistent
-	o.NoLocks = len(t.dirs) == 1 && o.ToTS != 0 && len(t.o.Plan.FailedStores) == 0
-	for _, s := range t.stores {
-		w := plan.LineWriter{Add: in.Add}
-		if err := s.report(ctx, &w, o); err != nil {
-			return t.stoppedAt(s.Layout.Dir,
-				t.unreadable(s.Layout.Dir, fmt.Sprint(s.Ident.StoreID), err))
+// collect reads the report, or the answers, of every store. The planner takes one report after the
+// other, so those that are made side by side wait in compressed form.
+func (c *conductor) collect(ctx context.Context, in *plan.Input, o report.Options) error {
+	o.ToTS, o.SafePoint, o.Now, o.Tool = c.o.Plan.ToTS, c.o.Plan.SafePoint, c.o.Now, c.o.Version
+	o.Consistent = c.o.Plan.Consistent
+	o.NoLocks = len(c.stores) == 1 && o.ToTS != 0 && len(c.o.Plan.FailedStores) == 0
+	waiting := make([]bytes.Buffer, len(c.stores))
+	ask := func(ctx context.Context, i int, s *clusterStore) error {
+		if i == 0 {
+			return s.Report(ctx, o, &plan.LineWriter{Add: in.Add})
 		}
+		w := s2.NewWriter(&waiting[i], s2.WriterConcurrency(1), s2.WriterBlockSize(reportBlock))
+		return cmp.Or(s.Report(ctx, o, w), w.Close())
+	}
+	err := each(ctx, c.stores, c.o.Threads, ask)
+	for i := 1; i < len(waiting) && err == nil; i++ {
+		_, err = io.Copy(&plan.LineWriter{Add: in.Add},
+			s2.NewReader(&waiting[i], s2.ReaderMaxBlockSize(reportBlock)))
+		waiting[i] = bytes.Buffer{}
+	}
+	if err != nil {
+		return err
 	}
 	return in.Close()
 }
 
-// stoppedAt adds the next step to an error of a store that this run has not begun to change.
-func (t *together) stoppedAt(dir string, err error) error {
-	return commit.Stopped(t.fs, dir, t.o.Command, false, err)
-}
-
-// unreadable adds to err how to continue without a store whose regions cannot be read.
-func (t *together) unreadable(dir, id string, err error) error {
-	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
-		return err
-	}
-	if base.Advice(err).HasFlag("raft-lost") && !t.strict() {
-		elsewhere := "name it with --raft-dir"
-		if len(t.dirs) > 1 { // that flag is for one store
-			elsewhere = "link it: ln -s RAFT-DIR " + advice.Quote(t.fs.PathJoin(dir, "raft-engine"))
-		}
-		return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir,
-			Reason: "the store has no raft directory", Err: err,
-			Next: "mount it, or " + elsewhere + "; if it is lost for good: the same command " +
-				"with --raft-lost"}
-	}
-	next := advice.Say("`mend %D`; or continue with the other stores alone", dir)
-	// Another step is better than mend: to mount a directory, or to restore a file.
-	if better := base.Advice(err); better != nil && !better.Suggests("mend") {
-		next = advice.Say("%s; only if the store is lost for good", better)
-	}
-	return &base.Error{Class: base.ErrCorrupt, Op: t.o.Command, Path: dir, Err: err,
-		Reason: "the regions of this store cannot be read",
-		Advice: advice.Say("%s: leave out %s, and use `--failed-stores %s`", next, dir, id)}
-}
+const reportBlock = 64 << 10

@@ -77,7 +77,7 @@ type CollectOptions struct {
 // Collect again, without Quick.
 var ErrDamageMet = errors.New("the store is damaged")
 
-// Collect writes the report of one store, for a plan. It opens and heals the store as Together
+// Collect writes the report of one store, for a plan. It opens and heals the store as Cluster
 // does, and writes nothing to it. The caller must close the store.
 func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptions,
 	open func(scan.Options) (*scan.Store, error)) (*scan.Store, error) {

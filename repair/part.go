@@ -71,6 +71,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 			}
 			a = newPlanned(&opened{Store: s, problems: report.StoreProblems(s)}, o.Plan, o.Threads,
 				o.Memory)
+			a.unasked = o.Confirm == nil
 			ro.follow(o.Plan, plan.Options{}, nil)
 			if done, err := a.resume(ro); done || err != nil {
 				return &a.Part, err
@@ -110,6 +111,7 @@ type planned struct {
 	memory  int64
 	heal    *heal.Healing // nil: no file is damaged
 	quick   bool          // do not read the values at T
+	unasked bool          // see PreviewRequest.Unasked
 	alone   bool          // the plan has no evidence about locks but that of this store
 
 	records *rocks.Run // of the raft column family
@@ -130,7 +132,7 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
 	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
 	a.Verify = func(ctx context.Context) (string, error) {
-		found, err := verify.Part(ctx, s.Store, p, a.part, a.Tx, threads)
+		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, threads)
 		if err != nil || len(found) == 0 {
 			return "", err
 		}

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
@@ -16,41 +16,56 @@ import (
 // sets region-meta of the given PD directories aside, and undo gives it back. It is a cache: if
 // that fails, PD and the stores still work, and resume finds out whether it is in the way.
 
-// metaDirs returns the given directories of PD that have a region-meta.
-func (t *together) metaDirs() []string {
-	var out []string
-	for _, p := range t.o.PD {
-		if p.Left == nil {
-			continue
-		}
-		for _, dir := range p.Left.Dirs {
-			if clean.HasRegionMeta(t.fs, dir) {
-				out = append(out, dir)
-			}
-		}
+// LocalPD returns the data directories of PD members on this machine.
+func LocalPD(fs base.FS, dirs []string) (out []PD) {
+	for _, dir := range dirs {
+		out = append(out, localPD{fs, dir})
 	}
 	return out
 }
 
-// verified runs when all stores are verified, and before TiKV can start on any.
-func (t *together) verified(ctx context.Context) error {
-	if err := t.compare(ctx); err != nil {
+type localPD struct {
+	fs  base.FS
+	dir string
+}
+
+func (p localPD) Dir() string  { return p.dir }
+func (p localPD) Host() string { return "" }
+
+func (p localPD) HasRegionMeta(context.Context) (bool, error) {
+	return clean.HasRegionMeta(p.fs, p.dir), nil
+}
+
+func (p localPD) SetAside(_ context.Context, r SetAsideRequest) error {
+	return clean.RegionMetaOf(p.fs, p.dir, r.PlanID, r.Version, r.Now)
+}
+
+// findMetas finds the directories of PD that have a region-meta, and returns their names.
+func (c *conductor) findMetas(ctx context.Context) (dirs []string, err error) {
+	has := make([]bool, len(c.o.PDDirs))
+	err = each(ctx, c.o.PDDirs, inTurn, func(ctx context.Context, i int, p PD) (err error) {
+		has[i], err = p.HasRegionMeta(ctx)
 		return err
+	})
+	c.metas = nil
+	for i, p := range c.o.PDDirs {
+		if has[i] {
+			c.metas, dirs = append(c.metas, p), append(dirs, p.Dir())
+		}
 	}
-	if slices.ContainsFunc(t.parts, func(a *planned) bool {
-		return a.Result.DoneBefore && !a.Result.Fenced
-	}) {
-		return nil // PD may have been started since
-	}
-	for _, dir := range t.metaDirs() {
-		t.o.Say("setting region-meta of PD aside: %s", dir)
-		err := clean.RegionMetaOf(t.fs, dir, t.plan.PlanID, t.o.Version, t.o.Now)
-		if errors.Is(err, base.ErrInterrupted) || ctx.Err() != nil {
+	return dirs, err
+}
+
+func (c *conductor) setMetaAside(ctx context.Context) error {
+	for _, p := range c.metas {
+		c.o.Say("setting region-meta of PD aside: %s", p.Dir())
+		err := p.SetAside(ctx, SetAsideRequest{c.plan.PlanID, c.o.Version, c.o.Now})
+		if errors.Is(err, base.ErrInterrupted) || remote.Unreachable(err) || ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
-			t.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
-				advice.Say("`clean %D`", dir))
+			c.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
+				advice.Say("`clean %D`", p.Dir()))
 		}
 	}
 	return nil

@@ -22,10 +22,11 @@ func TestRegionMetaAside(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := func() *TogetherResult {
-		r, err := Together(t.Context(), fs, []string{"/store0", "/store1"}, scan.Options{},
-			TogetherOptions{Command: "recover", Now: time.Unix(1795240000, 0),
-				PD: []*plan.PDReport{report.FromPD(e.Evidence, "test")},
+	run := func() *ClusterResult {
+		r, err := Cluster(t.Context(), Local(fs, []string{"/store0", "/store1"}, scan.Options{}),
+			ClusterOptions{Command: "recover", Now: time.Unix(1795240000, 0),
+				PD:     []*plan.PDReport{report.FromPD(e.Evidence, "test")},
+				PDDirs: LocalPD(fs, []string{"/pd"}),
 				Plan: plan.Options{PlanID: "recover-1", Tool: "test",
 					FailedStores: []uint64{1, 5, 9}}})
 		if err != nil {

@@ -16,17 +16,17 @@ type Summary struct {
 }
 
 // show hands the summary to the caller, once. A run that fails after planning shows it too.
-func (t *together) show() {
-	if t.summary != nil || t.res.Plan == nil || t.res.DoneBefore {
+func (c *conductor) show() {
+	if c.summary != nil || c.res.Plan == nil || c.res.DoneBefore {
 		return
 	}
-	t.summary = &Summary{Plan: t.plan, Reports: t.reports, Loss: t.res.Loss}
-	for _, a := range t.parts {
-		if a.Change != nil || len(a.Result.Problems) > 0 {
-			t.summary.Stores = append(t.summary.Stores, a.Result)
+	c.summary = &Summary{Plan: c.plan, Reports: c.reports, Loss: c.res.Loss}
+	for _, m := range c.members {
+		if m.Changes || len(m.Result.Problems) > 0 {
+			c.summary.Stores = append(c.summary.Stores, m.Result)
 		}
 	}
-	if t.o.Show != nil {
-		t.o.Show(t.summary)
+	if c.o.Show != nil {
+		c.o.Show(c.summary)
 	}
 }

@@ -41,8 +41,9 @@ func recovered(t *testing.T, failed ...uint64) *Page {
 	t.Helper()
 	p := newPage("recover", "--failed-stores", "1,5,9", "--dry-run", "/data/tikv-4", "/data/tikv-8")
 	fs := base.NewMem(fixtures.Mem(t, "multi5-lost3"))
-	_, err := repair.Together(t.Context(), fs, []string{"/store0", "/store1"},
-		scan.Options{Memory: 64 << 20}, repair.TogetherOptions{Command: "recover", DryRun: true,
+	_, err := repair.Cluster(t.Context(), repair.Local(fs, []string{"/store0", "/store1"},
+		scan.Options{Memory: 64 << 20}),
+		repair.ClusterOptions{Command: "recover", DryRun: true,
 			Threads: 1, Memory: 64 << 20, Show: func(s *repair.Summary) {
 				in := s.Reports
 				in.Tables = map[int64]plan.TableName{80: {ID: 80, DB: "shop", Name: "orders"},

@@ -19,7 +19,7 @@ func (a *app) recoverCmd() *cobra.Command {
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		return a.together(cmd, "recover", args, &o)
+		return a.repairCluster(cmd, "recover", args, &o)
 	})
 	cmd.Aliases = []string{dropPeers}
 	f := cmd.Flags()
@@ -33,8 +33,9 @@ func (a *app) recoverCmd() *cobra.Command {
 	return cmd
 }
 
-// together repairs the stores of a cluster that are on this machine.
-func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *planOptions) error {
+// repairCluster is recover and reset.
+func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
+	o *planOptions) error {
 	po, pd, err := a.planOptions(command, o)
 	if err != nil {
 		return err
@@ -42,9 +43,9 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 	if err := a.nameStores(&po, o, pd); err != nil {
 		return err
 	}
-	to := repair.TogetherOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
+	to := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version, Say: a.Say, Watch: a.Watch}
+		Version: a.Version, Say: a.Say, PDDirs: repair.LocalPD(a.FS, o.pd)}
 	forced := map[string]bool{}
 	for _, n := range po.Forced {
 		forced[n] = true
@@ -74,7 +75,7 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 	}
 	so := a.ScanOptions()
 	so.Overrides.RaftLost = o.raftLost
-	res, err := repair.Together(cmd.Context(), a.FS, dirs, so, to)
+	res, err := repair.Cluster(cmd.Context(), repair.Local(a.FS, dirs, so), to)
 	if err == nil && res != nil {
 		err = a.finishPD(command, res, pd, dirs, o)
 	}
@@ -82,7 +83,7 @@ func (a *app) together(cmd *cobra.Command, command string, dirs []string, o *pla
 }
 
 // clusterText gives the last lines of a repair of all stores.
-func (a *app) clusterText(r *repair.TogetherResult) string {
+func (a *app) clusterText(r *repair.ClusterResult) string {
 	p := r.Plan
 	verdict := a.verdictText(p) + a.cureText(p, " before TiKV starts", console.ToConsistent(a.Args))
 	switch r.State {
@@ -113,7 +114,7 @@ func (a *app) clusterText(r *repair.TogetherResult) string {
 	return b.String()
 }
 
-func unchangedText(r *repair.TogetherResult) string {
+func unchangedText(r *repair.ClusterResult) string {
 	switch {
 	case len(r.PDCleaned) > 0:
 		return "The stores need no repair.\n"

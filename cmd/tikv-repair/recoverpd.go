@@ -18,7 +18,7 @@ import (
 // finishPD ends recover and reset for the directories of PD. It sets damaged LevelDBs aside, and
 // puts the faults that are left into the result. After a repair, the printed steps cure them. If no
 // store needed a repair there are no steps, and an error of PD is the error of the command.
-func (a *app) finishPD(command string, r *repair.TogetherResult, pds []*plan.PDReport,
+func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDReport,
 	dirs []string, o *planOptions) error {
 	found := plan.JoinPDSummaries(pds)
 	if found == nil {

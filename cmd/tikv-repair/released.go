@@ -87,9 +87,9 @@ func (a *app) PrintJSON(v any) error {
 	switch r := v.(type) {
 	case *plan.Plan:
 		v = releasedPlan(r)
-	case *repair.TogetherResult:
+	case *repair.ClusterResult:
 		v = struct {
-			*repair.TogetherResult
+			*repair.ClusterResult
 			Plan any `json:"plan"`
 		}{r, releasedPlan(r.Plan)}
 	}

@@ -213,9 +213,10 @@ func recoverAgain(t *testing.T, fs base.FS, s scene) {
 	for _, dir := range s.stores {
 		dirs = append(dirs, "/"+dir)
 	}
-	res, err := repair.Together(t.Context(), fs, dirs, scan.Options{}, repair.TogetherOptions{
-		Command: "recover", Threads: 1, Now: time.Unix(1, 0),
-		Plan: plan.Options{PlanID: "recover-1", FailedStores: failed}})
+	res, err := repair.Cluster(t.Context(), repair.Local(fs, dirs, scan.Options{}),
+		repair.ClusterOptions{
+			Command: "recover", Threads: 1, Now: time.Unix(1, 0),
+			Plan: plan.Options{PlanID: "recover-1", FailedStores: failed}})
 	must(t, err)
 	if res.PlanID == "recover-1" || res.State != commit.StateDone {
 		t.Errorf("plan %s is %s, expected the plan of the release", res.PlanID, res.State)

@@ -155,7 +155,7 @@ func details[P any, T interface {
 	return out
 }
 
-func storeProblems(res *repair.TogetherResult) (all []problem.JSON) {
+func storeProblems(res *repair.ClusterResult) (all []problem.JSON) {
 	for _, s := range res.Stores {
 		all = append(all, s.Problems...)
 	}

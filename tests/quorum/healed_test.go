@@ -200,8 +200,9 @@ func TestQuickRecover(t *testing.T) {
 		s := damaged(t, "v857-power3", c.damage)
 		o := s.options(0)
 		o.Forced = nil
-		res, err := repair.Together(t.Context(), fixtures.Disk(s.mem), s.survive, scan.Options{},
-			repair.TogetherOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
+		res, err := repair.Cluster(t.Context(),
+			repair.Local(fixtures.Disk(s.mem), s.survive, scan.Options{}),
+			repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 				Plan: o, DryRun: true, Quick: true})
 		if err != nil || res.State != c.state || !res.Unread {
 			t.Errorf("want %s: %+v, %v", c.state, res, err)
@@ -287,14 +288,14 @@ func TestLostRaftDirectory(t *testing.T) {
 	must(t, mem.RemoveAll("/store1/raft-engine"))
 	o := s.options(0)
 	o.Forced = nil
-	to := repair.TogetherOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o}
+	to := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o}
 	var so scan.Options
-	_, err := repair.Together(t.Context(), fixtures.Disk(mem), s.survive, so, to)
+	_, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, so), to)
 	if next := base.Next(err); !strings.Contains(next, "the same command with --raft-lost") {
 		t.Errorf("%v; next: %s", err, next)
 	}
 	so.Overrides.RaftLost = true
-	res, err := repair.Together(t.Context(), fixtures.Disk(mem), s.survive, so, to)
+	res, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, so), to)
 	must(t, err)
 	r := s.look(t, mem, res.Plan)
 	defer r.close(t)

@@ -236,7 +236,7 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			if got := addedRows(t, mem, dirs[0]); got != c.want && c.entries == nil {
 				t.Fatalf("before the damage: %q, want %q", got, c.want)
 			}
-			o := repair.TogetherOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
+			o := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 				Plan: plan.Options{PlanID: planID, Forced: []string{"unreadable-keys"}}}
 			s := open(t, mem, dirs[0])
 			kept := s.Ident.StoreID
@@ -250,7 +250,8 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			for _, path := range damage {
 				change(t, mem, path, func(b []byte) []byte { b[5] ^= 0xff; return b })
 			}
-			res, err := repair.Together(t.Context(), fixtures.Disk(mem), dirs, scan.Options{}, o)
+			res, err := repair.Cluster(t.Context(),
+				repair.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
 			must(t, err)
 			if !slices.ContainsFunc(res.Plan.Regions, func(r plan.RegionPlan) bool {
 				return r.ID == region && r.WinnerStore == kept
@@ -272,8 +273,9 @@ func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 		writeRecord("y1", 'P', 10, 11, "new"), writeRecord("y1", 'P', 1, 2, "")})
 	must(t, err)
 	gone("/store0/db/CURRENT")(t, mem)
-	_, err = repair.Together(t.Context(), fixtures.Disk(mem), storeDirs(t, mem),
-		scan.Options{}, repair.TogetherOptions{Command: "recover", Now: now, Threads: 2,
+	_, err = repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), storeDirs(t, mem),
+		scan.Options{}),
+		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2,
 			Version: "test", Plan: plan.Options{PlanID: planID}, DryRun: true,
 			Show: func(s *repair.Summary) {
 				for _, p := range s.Reports.Peers {

@@ -122,7 +122,7 @@ func after(t testing.TB, name string, cuts []cut) subset {
 
 // accept repairs as an operator does who accepts every problem that may be accepted, by its name.
 // It returns the names. A dry run says beforehand whatever stops the repair.
-func accept(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.TogetherResult,
+func accept(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.ClusterResult,
 	[]string, error) {
 	t.Helper()
 	for {
@@ -144,16 +144,16 @@ func accept(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.Tog
 	return res, o.Forced, err
 }
 
-func dryRun(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.TogetherResult,
+func dryRun(t testing.TB, mem *vfs.MemFS, s subset, o plan.Options) (*repair.ClusterResult,
 	error) {
 	t.Helper()
-	return repair.Together(t.Context(), fixtures.Disk(mem), s.survive, scan.Options{},
-		repair.TogetherOptions{
+	return repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}),
+		repair.ClusterOptions{
 			Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o, DryRun: true})
 }
 
 // blocking names the problems that refuse a repair and may be accepted.
-func blocking(res *repair.TogetherResult, forced []string) (names []string) {
+func blocking(res *repair.ClusterResult, forced []string) (names []string) {
 	if res == nil {
 		return nil
 	}

@@ -36,8 +36,8 @@ func TestRecoverRawKV(t *testing.T) {
 						Threads: 1})
 				must(t, err)
 			}
-			res, err := repair.Together(t.Context(), fs, []string{dir}, scan.Options{},
-				repair.TogetherOptions{Command: "recover",
+			res, err := repair.Cluster(t.Context(), repair.Local(fs, []string{dir}, scan.Options{}),
+				repair.ClusterOptions{Command: "recover",
 					Now: now, Threads: 1, Plan: plan.Options{PlanID: planID,
 						FailedStores: []uint64{7, 8}}})
 			if err != nil {

@@ -16,12 +16,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-func together(t testing.TB, fs base.FS, s subset, o plan.Options) (*repair.TogetherResult, error) {
+func together(t testing.TB, fs base.FS, s subset, o plan.Options) (*repair.ClusterResult, error) {
 	t.Helper()
 	// the histories begin in an empty cluster
 	o.Forced = append(o.Forced, "nothing-left", "most-rows-lost")
-	return repair.Together(t.Context(), fs, s.survive, scan.Options{},
-		repair.TogetherOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o})
+	return repair.Cluster(t.Context(), repair.Local(fs, s.survive, scan.Options{}),
+		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test", Plan: o})
 }
 
 // whole repairs a subset in one go and holds the result to everything that has to be true of it;

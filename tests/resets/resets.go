@@ -42,7 +42,7 @@ func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	if o.SafePoint != nil {
 		po.SafePoint, po.GCNeverRan = *o.SafePoint, *o.SafePoint == 0
 	}
-	to := repair.TogetherOptions{Command: "reset", Plan: po, DryRun: o.DryRun, Quick: o.Quick,
+	to := repair.ClusterOptions{Command: "reset", Plan: po, DryRun: o.DryRun, Quick: o.Quick,
 		Threads: o.Threads, Memory: o.Memory, Now: o.Now, Say: o.Say}
 	to.Show = func(s *repair.Summary) {
 		if o.Preview != nil && len(s.Stores) > 0 {
@@ -52,7 +52,7 @@ func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	if o.Ask {
 		to.Confirm = func(*repair.Summary) (bool, error) { return true, nil }
 	}
-	res, err := repair.Together(ctx, fs, []string{dir}, so, to)
+	res, err := repair.Cluster(ctx, repair.Local(fs, []string{dir}, so), to)
 	if res == nil {
 		return nil, err
 	}

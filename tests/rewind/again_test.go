@@ -53,10 +53,10 @@ func TestLaterTWantsUndoOnEachStore(t *testing.T) {
 	ts := named(t, name)
 	fs := fixtures.Disk(fixtures.Mem(t, name))
 	dirs := []string{"/store0", "/store1", "/store2"}
-	together := func(to mvcc.TS) (*repair.TogetherResult, error) {
+	together := func(to mvcc.TS) (*repair.ClusterResult, error) {
 		o := plan.Options{PlanID: "reset-" + to.String(), ToTS: to, SafePoint: 1, Forced: rowLosses}
-		return repair.Together(context.Background(), fs, dirs, scan.Options{},
-			repair.TogetherOptions{Command: "reset", Now: now, Plan: o})
+		return repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
+			repair.ClusterOptions{Command: "reset", Now: now, Plan: o})
 	}
 	if _, err := together(ts[0]); err != nil {
 		t.Fatal(err)

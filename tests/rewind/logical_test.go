@@ -21,9 +21,11 @@ func TestLossCountsRowsOnce(t *testing.T) {
 	for _, dirs := range [][]string{{"/store0", "/store1", "/store2"},
 		{"/store2", "/store0", "/store1"}} {
 		var s *repair.Summary
-		_, err := repair.Together(t.Context(), fs, dirs, scan.Options{}, repair.TogetherOptions{
-			Command: "reset", Now: now, DryRun: true, Show: func(got *repair.Summary) { s = got },
-			Plan: plan.Options{PlanID: "p", ToTS: at, SafePoint: 1}})
+		_, err := repair.Cluster(t.Context(), repair.Local(fs, dirs, scan.Options{}),
+			repair.ClusterOptions{
+				Command: "reset", Now: now, DryRun: true,
+				Show: func(got *repair.Summary) { s = got },
+				Plan: plan.Options{PlanID: "p", ToTS: at, SafePoint: 1}})
 		if err == nil || !strings.Contains(err.Error(), "only 184 of") {
 			t.Fatalf("%v: %v", dirs, err)
 		}

@@ -150,8 +150,9 @@ func TestResumeFindsUnreadableRows(t *testing.T) {
 func TestDeclinedRewindIsRefused(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
-	res, err := repair.Together(t.Context(), fixtures.Disk(fixtures.Mem(t, name)),
-		[]string{dataDir}, scan.Options{}, repair.TogetherOptions{Command: "reset", Now: now,
+	res, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(fixtures.Mem(t, name)),
+		[]string{dataDir}, scan.Options{}),
+		repair.ClusterOptions{Command: "reset", Now: now,
 			Plan:    plan.Options{PlanID: "p", ToTS: at, SafePoint: 1, Forced: rowLosses},
 			Confirm: func(*repair.Summary) (bool, error) { return false, nil }})
 	if !errors.Is(err, base.ErrDeclined) || res.State != commit.StateRefused ||

@@ -83,9 +83,9 @@ func newMachine(t *testing.T, name string, dirs []string, failed []uint64, ts mv
 	return m
 }
 
-func (m *machine) run(fs base.FS, at time.Time, dirs []string) (*repair.TogetherResult, error) {
-	return repair.Together(context.Background(), fs, dirs, scan.Options{},
-		repair.TogetherOptions{Command: "recover", Threads: 1, Memory: memory, Now: at,
+func (m *machine) run(fs base.FS, at time.Time, dirs []string) (*repair.ClusterResult, error) {
+	return repair.Cluster(context.Background(), repair.Local(fs, dirs, scan.Options{}),
+		repair.ClusterOptions{Command: "recover", Threads: 1, Memory: memory, Now: at,
 			Plan: plan.Options{PlanID: fmt.Sprintf("recover-%d", at.Unix()), FailedStores: m.failed,
 				ToTS: m.ts, SafePoint: 1}})
 }
@@ -123,6 +123,9 @@ func (m *machine) examine(t *testing.T, label string, fs *vfs.MemFS) (begun, rel
 			begun++
 		}
 		began[d] = after || fenced
+	}
+	if done > 0 && begun+released < len(m.dirs) {
+		t.Errorf("%s: a store is changed, and TiKV can start on an old one", label)
 	}
 	if released > 0 && done < len(m.dirs) {
 		t.Errorf("%s: %d stores may start, and only %d of %d are repaired", label, released, done,
@@ -195,7 +198,7 @@ func (m *machine) withoutOne(t *testing.T, label string, fs *vfs.MemFS) {
 
 // One command for all stores is killed between the stores, between the releases, and everywhere
 // else.
-func TestCrashTogether(t *testing.T) {
+func TestCrashCluster(t *testing.T) {
 	commits := fixtures.History(t, "multi5-lost3")
 	m := newMachine(t, "multi5-lost3", []string{"/store3", "/store4"}, []uint64{1, 4, 8},
 		mvcc.TS(commits[len(commits)-len(commits)/16].CommitTS))
