@@ -99,6 +99,9 @@ type rescued struct {
 
 func (f *rescued) Read(p []byte) (int, error) {
 	n, err := f.ReadAt(p, f.pos)
+	if errors.Is(err, syscall.ESPIPE) { // a pipe has no sectors
+		return f.File.Read(p)
+	}
 	f.pos += int64(n)
 	if n > 0 && err == io.EOF {
 		err = nil

@@ -1,0 +1,64 @@
+package base
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/text/encoding/unicode"
+)
+
+func TestReadText(t *testing.T) {
+	const text = "a = '姓名'\r\n"
+	forms := map[string][]byte{"plain": []byte(text), "mark": []byte("\uFEFF" + text)}
+	for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
+		for _, mark := range []unicode.BOMPolicy{unicode.UseBOM, unicode.IgnoreBOM} {
+			b, err := unicode.UTF16(order, mark).NewEncoder().Bytes([]byte(text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			forms[fmt.Sprint("utf16-", order, mark)] = b
+		}
+	}
+	fs := NewMem(vfs.NewMem())
+	for name, plain := range forms {
+		var packed bytes.Buffer
+		z := gzip.NewWriter(&packed)
+		if _, err := z.Write(plain); errors.Join(err, z.Close()) != nil {
+			t.Fatal(err)
+		}
+		for _, content := range [][]byte{plain, packed.Bytes()} {
+			if err := WriteFileSync(fs, name, content, ""); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := ReadText(fs, name, int64(len(text))); string(got) != text {
+				t.Errorf("%s: %q, %v", name, got, err)
+			}
+			if _, err := ReadText(fs, name, int64(len(text))-1); !errors.Is(err, ErrUsage) {
+				t.Errorf("%s is beyond the limit: %v", name, err)
+			}
+		}
+	}
+}
+
+func TestReadTextFromPipe(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	fs := new(Rescue).Over(NewOS())
+	if _, err := w.WriteString("\uFEFFx"); errors.Join(err, w.Close()) != nil {
+		t.Fatal(err)
+	}
+	if got, err := ReadText(fs, fmt.Sprint("/dev/fd/", r.Fd()), 9); string(got) != "x" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if _, err := ReadText(NewOS(), "/dev/zero", 1<<20); !errors.Is(err, ErrUsage) {
+		t.Errorf("a file without end: %v", err)
+	}
+}
