@@ -1,18 +1,20 @@
-// Package ddl reads CREATE TABLE statements, for clusters whose own schema is lost.
+// Package ddl reads the definitions of tables from SQL text, for clusters whose own schema is lost.
 package ddl
 
 import (
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pingcap/tidb/pkg/parser"
 	"github.com/pingcap/tidb/pkg/parser/ast"
-	"github.com/pingcap/tidb/pkg/parser/format"
-	"github.com/pingcap/tidb/pkg/parser/mysql"
-	"github.com/pingcap/tidb/pkg/parser/test_driver" // the values of literals
-	"github.com/pingcap/tidb/pkg/parser/types"
 
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -30,272 +32,273 @@ type Table struct {
 // Name returns the name of the table with that of its database.
 func (t *Table) Name() string { return t.Database + "." + string(t.Forms[0].Name) }
 
-// table is a table as the statements have changed it so far.
-type table struct {
-	database string
-	*ast.CreateTableStmt
-	ids  map[*ast.ColumnDef]int64
-	last int64 // id of a column
+// Schema is the result of statements, which it reads in the order in which they ran on the cluster.
+// A statement that changes a table works as in TiDB, or Read refuses it.
+type Schema struct {
+	// Memory is how many bytes the statements that Read has not seen yet may take.
+	Memory int64
+	// Others counts the views, sequences and stored programs. Read does not keep them.
+	Others int
+
+	tables   map[tableKey]*table
+	charsets map[string][]*ast.TableOption // the defaults of each database, by lower-case name
+	database string                        // that USE has named
 }
 
-// Parse reads a file of statements, in the order in which they were run on the cluster. ALTER TABLE
-// may add and drop columns, which gives the columns other ids. Other statements have no effect.
+// tableKey is the name of a table in lower case.
+type tableKey struct{ database, table string }
+
+// Error is a fault in a text.
+type Error struct {
+	Line int
+	Err  error
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
+func (e *Error) Unwrap() error { return e.Err }
+
+// Read runs the statements of a text: a script, a backup of mysqldump or Dumpling, or the answers
+// to SHOW CREATE TABLE. database is for tables before the first USE; "" keeps that of the last
+// text. Its errors have the type *Error.
+func (s *Schema) Read(text io.Reader, database string) error {
+	if s.tables == nil {
+		s.tables, s.charsets = map[tableKey]*table{}, map[string][]*ast.TableOption{}
+	}
+	s.database = cmp.Or(database, s.database)
+	in, p := newScript(text, &s.Memory), parser.New()
+	defer func() { s.Others += in.others }()
+	for {
+		st, err := in.next()
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return &Error{in.line, err}
+		}
+		s.database, in.database = cmp.Or(in.database, s.database), ""
+		if err := st.checkEncoding(); err != nil {
+			return err
+		}
+		nodes, _, err := p.Parse(st.text, "", "")
+		if err != nil {
+			return st.syntaxError(err)
+		}
+		for _, n := range nodes {
+			if err := s.run(n); err != nil {
+				return &Error{st.line, err}
+			}
+		}
+	}
+}
+
+// Parse returns the tables of one text.
 func Parse(text string) ([]*Table, error) {
-	stmts, _, err := parser.New().Parse(text, "", "")
-	if err != nil {
+	s := Schema{Memory: 1 << 30}
+	if err := s.Read(strings.NewReader(text), ""); err != nil {
 		return nil, err
 	}
-	var all []*table
-	database := ""
-	find := func(n *ast.TableName) int {
-		for i, t := range all {
-			if strings.EqualFold(t.Table.Name.O, n.Name.O) &&
-				strings.EqualFold(t.database, orElse(n.Schema.O, database)) {
-				return i
-			}
-		}
-		return -1
-	}
-	for _, s := range stmts {
-		switch s := s.(type) {
-		case *ast.UseStmt:
-			database = s.DBName
-		case *ast.DropTableStmt:
-			for _, n := range s.Tables {
-				if i := find(n); i >= 0 {
-					all = append(all[:i], all[i+1:]...)
-				}
-			}
-		case *ast.CreateTableStmt:
-			t := &table{database: orElse(s.Table.Schema.O, database), CreateTableStmt: s,
-				ids: map[*ast.ColumnDef]int64{}}
-			if t.database == "" {
-				return nil, fmt.Errorf("table %s has no database: write USE before it",
-					s.Table.Name)
-			}
-			if s.ReferTable != nil || len(s.Cols) == 0 {
-				return nil, fmt.Errorf("the statement of %s does not list its columns",
-					s.Table.Name)
-			}
-			for _, c := range s.Cols {
-				t.number(c)
-			}
-			all = append(all, t)
-		case *ast.AlterTableStmt:
-			if i := find(s.Table); i >= 0 {
-				for _, spec := range s.Specs {
-					if err := all[i].alter(spec); err != nil {
-						return nil, fmt.Errorf("ALTER TABLE %s: %w", s.Table.Name, err)
-					}
-				}
-			}
-		}
-	}
+	return s.Tables()
+}
+
+// Tables returns the tables, in the order of their names.
+func (s *Schema) Tables() ([]*Table, error) {
 	var out []*Table
-	for _, t := range all {
-		x, err := t.table()
+	for _, key := range slices.SortedFunc(maps.Keys(s.tables), func(a, b tableKey) int {
+		return cmp.Or(cmp.Compare(a.database, b.database), cmp.Compare(a.table, b.table))
+	}) {
+		x, err := s.tables[key].table()
 		if err != nil {
-			return nil, fmt.Errorf("table %s: %w", t.Table.Name, err)
+			return nil, fmt.Errorf("table %s.%s: %w", key.database, key.table, err)
 		}
 		out = append(out, x)
 	}
 	return out, nil
 }
 
-func orElse(a, b string) string {
-	if a != "" {
-		return a
+// checkEncoding refuses a statement that is not in UTF-8. In GBK, each byte above 127 begins a
+// pair; in Latin-1, such bytes mostly stand alone.
+func (st statement) checkEncoding() error {
+	if utf8.ValidString(st.text) {
+		return nil
 	}
-	return b
-}
-
-// number gives a new column its id, as TiDB does.
-func (t *table) number(c *ast.ColumnDef) { t.last++; t.ids[c] = t.last }
-
-func (t *table) column(name string) int {
-	for i, c := range t.Cols {
-		if strings.EqualFold(c.Name.Name.O, name) {
-			return i
+	encoding, line := "GBK", 0
+	for n, text := range strings.Split(st.text, "\n") {
+		if line == 0 && !utf8.ValidString(text) {
+			line = st.line + n
 		}
-	}
-	return -1
-}
-
-func (t *table) alter(s *ast.AlterTableSpec) error {
-	switch s.Tp {
-	case ast.AlterTableAddColumns:
-		for _, c := range s.NewColumns {
-			t.number(c)
-			at := len(t.Cols)
-			if s.Position != nil && s.Position.Tp == ast.ColumnPositionFirst {
-				at = 0
-			} else if s.Position != nil && s.Position.Tp == ast.ColumnPositionAfter {
-				at = t.column(s.Position.RelativeColumn.Name.O) + 1
+		for i := 0; i < len(text); i++ {
+			if text[i] >= 0x80 {
+				if i++; i == len(text) || text[i] < 0x80 {
+					encoding = "LATIN1"
+				}
 			}
-			t.Cols = append(t.Cols[:at:at], append([]*ast.ColumnDef{c}, t.Cols[at:]...)...)
 		}
-	case ast.AlterTableDropColumn:
-		if i := t.column(s.OldColumnName.Name.O); i >= 0 {
-			t.Cols = append(t.Cols[:i:i], t.Cols[i+1:]...)
+	}
+	return &Error{line, fmt.Errorf("the text is not UTF-8, it looks like %s: convert the file "+
+		"with iconv -f %[1]s -t UTF-8", encoding)}
+}
+
+var near = regexp.MustCompile(`(?s)^line (\d+) column \d+ near "([^\r\n]{0,40})`)
+
+// syntaxError shortens an error of the parser, which has all the rest of the statement.
+func (st statement) syntaxError(err error) error {
+	m := near.FindStringSubmatch(err.Error())
+	if m == nil {
+		return &Error{st.line, fmt.Errorf("%.200s", err)}
+	}
+	line, _ := strconv.Atoi(m[1])
+	rest := strings.TrimSuffix(strings.TrimSpace(m[2]), `"`)
+	if rest == "" {
+		return &Error{st.line + line - 1, errors.New("the statement is not complete")}
+	}
+	return &Error{st.line + line - 1, fmt.Errorf("TiDB's syntax does not allow %q", rest)}
+}
+
+func (s *Schema) key(n *ast.TableName) tableKey {
+	return tableKey{strings.ToLower(cmp.Or(n.Schema.O, s.database)), n.Name.L}
+}
+
+func (s *Schema) run(n ast.StmtNode) error {
+	switch n := n.(type) {
+	case *ast.UseStmt:
+		s.database = n.DBName
+	case *ast.CreateDatabaseStmt:
+		if _, exists := s.charsets[n.Name.L]; !exists {
+			s.charsets[n.Name.L] = charsetOptions(n.Options)
 		}
-	case ast.AlterTableModifyColumn, ast.AlterTableChangeColumn, ast.AlterTableRenameColumn,
-		ast.AlterTableRenameTable, ast.AlterTablePartition, ast.AlterTableAddPartitions,
-		ast.AlterTableDropPartition, ast.AlterTableRemovePartitioning:
-		return errors.New("write the new columns, names and partitions into CREATE TABLE instead")
+	case *ast.AlterDatabaseStmt:
+		if o := charsetOptions(n.Options); o != nil {
+			s.charsets[cmp.Or(n.Name.L, strings.ToLower(s.database))] = o
+		}
+	case *ast.DropDatabaseStmt:
+		delete(s.charsets, n.Name.L)
+		maps.DeleteFunc(s.tables, func(k tableKey, _ *table) bool { return k.database == n.Name.L })
+	case *ast.CreateTableStmt:
+		if err := s.create(n); err != nil {
+			return fmt.Errorf("CREATE TABLE %s: %w", n.Table.Name, err)
+		}
+	case *ast.DropTableStmt:
+		for _, name := range n.Tables {
+			if s.tables[s.key(name)] == nil && !n.IfExists {
+				return fmt.Errorf("DROP TABLE %s: %w", name.Name, errNoTable)
+			}
+			delete(s.tables, s.key(name))
+		}
+	case *ast.RenameTableStmt:
+		for _, r := range n.TableToTables {
+			err := s.alter(r.OldTable, &ast.AlterTableSpec{Tp: ast.AlterTableRenameTable,
+				NewTable: r.NewTable})
+			if err != nil {
+				return err
+			}
+		}
+	case *ast.AlterTableStmt:
+		return s.alter(n.Table, n.Specs...)
+	case *ast.CreateIndexStmt:
+		kind, ok := map[ast.IndexKeyType]ast.ConstraintType{
+			ast.IndexKeyTypeNone:   ast.ConstraintIndex,
+			ast.IndexKeyTypeUnique: ast.ConstraintUniq}[n.KeyType]
+		if !ok {
+			return fmt.Errorf("CREATE INDEX %s: %w", n.IndexName, errRewrite)
+		}
+		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableAddConstraint,
+			Constraint: &ast.Constraint{Tp: kind, Name: n.IndexName, IfNotExists: n.IfNotExists,
+				Keys: n.IndexPartSpecifications, Option: n.IndexOption}})
+	case *ast.DropIndexStmt:
+		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableDropIndex, Name: n.IndexName,
+			IfExists: n.IfExists})
+	default:
+		return fmt.Errorf("%.40q: %w", n.Text(), errRewrite)
 	}
 	return nil
 }
 
-// table converts the statement. TableInfo knows how to read the JSON of TiDB.
-func (t *table) table() (*Table, error) {
-	out := &Table{Database: t.database}
-	schema := t.Table.Schema
-	t.Table.Schema = ast.CIStr{}
-	var b strings.Builder
-	err := t.Restore(format.NewRestoreCtx(format.DefaultRestoreFlags|
-		format.RestoreTiDBSpecialComment|format.RestoreStringWithoutDefaultCharset, &b))
-	t.Table.Schema = schema
-	if err != nil {
-		return nil, err
-	}
-	out.Create = b.String() + ";\n"
-	key, clustered := t.primary()
-	forms := []bool{true, false}
-	switch {
-	case len(key) == 0 || clustered == ast.PrimaryKeyTypeNonClustered:
-		forms = []bool{false}
-	case clustered == ast.PrimaryKeyTypeClustered:
-		forms = []bool{true}
-	}
-	for _, form := range forms {
-		text, err := json.Marshal(t.info(key, form))
-		if err != nil {
-			return nil, err
-		}
-		info, err := tidb.ParseTableInfo(text)
-		if err != nil {
-			return nil, err
-		}
-		out.Forms = append(out.Forms, info)
-	}
-	return out, nil
-}
+var (
+	errNoTable = errors.New("no statement before it creates this table")
+	errRewrite = errors.New("the tool cannot follow this change; write its result into " +
+		"CREATE TABLE")
+)
 
-// primary returns the columns of the primary key, with the lengths of their prefixes.
-func (t *table) primary() (key map[string]int, clustered ast.PrimaryKeyType) {
-	for _, c := range t.Cols {
-		for _, o := range c.Options {
-			if o.Tp == ast.ColumnOptionPrimaryKey {
-				return map[string]int{c.Name.Name.L: types.UnspecifiedLength}, o.PrimaryKeyTp
-			}
-		}
-	}
-	for _, c := range t.Constraints {
-		if c.Tp == ast.ConstraintPrimaryKey {
-			key = map[string]int{}
-			for _, part := range c.Keys {
-				key[part.Column.Name.L] = part.Length
-			}
-			if c.Option != nil {
-				clustered = c.Option.PrimaryKeyTp
-			}
-			return key, clustered
-		}
-	}
-	return nil, ast.PrimaryKeyTypeDefault
-}
-
-type object map[string]any
-
-func (t *table) info(key map[string]int, clustered bool) object {
-	charset, collate := "utf8mb4", "utf8mb4_bin"
-	for _, o := range t.Options {
+// charsetOptions returns the options that a table inherits from its database.
+func charsetOptions(options []*ast.DatabaseOption) (out []*ast.TableOption) {
+	for _, o := range options {
 		switch o.Tp {
-		case ast.TableOptionCharset:
-			charset, collate = o.StrValue, ""
-		case ast.TableOptionCollate:
-			collate = o.StrValue
-			charset, _, _ = strings.Cut(collate, "_")
+		case ast.DatabaseOptionCharset:
+			out = slices.Insert(out, 0, &ast.TableOption{Tp: ast.TableOptionCharset,
+				StrValue: o.Value})
+		case ast.DatabaseOptionCollate:
+			out = append(out, &ast.TableOption{Tp: ast.TableOptionCollate, StrValue: o.Value})
 		}
-	}
-	var cols []object
-	integer := false
-	for _, c := range t.Cols {
-		_, inKey := key[c.Name.Name.L]
-		col := t.columnInfo(c, inKey, charset, collate)
-		cols = append(cols, col)
-		integer = integer || inKey && len(key) == 1 && mysql.IsIntegerType(c.Tp.GetType())
-	}
-	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": 5, "charset": charset,
-		"collate": collate, "cols": cols, "pk_is_handle": clustered && integer,
-		"is_common_handle": clustered && !integer}
-	if len(key) > 0 && !(clustered && integer) {
-		info["index_info"] = []object{{"idx_name": "PRIMARY", "is_primary": true, "is_unique": true,
-			"state": tidb.Public, "idx_cols": t.keyColumns()}}
-	}
-	if t.Partition != nil {
-		n := max(int(t.Partition.Num), len(t.Partition.Definitions))
-		info["partition"] = object{"enable": true, "num": n, "definitions": make([]object, n)}
-	}
-	return info
-}
-
-// keyColumns are the columns of the primary key, in its order.
-func (t *table) keyColumns() (out []object) {
-	add := func(name string, length int) {
-		out = append(out, object{"name": name, "offset": t.column(name), "length": length})
-	}
-	for _, c := range t.Constraints {
-		if c.Tp == ast.ConstraintPrimaryKey {
-			for _, part := range c.Keys {
-				add(part.Column.Name.O, part.Length)
-			}
-			return out
-		}
-	}
-	key, _ := t.primary()
-	for name := range key {
-		add(name, types.UnspecifiedLength)
 	}
 	return out
 }
 
-func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string) object {
-	tp := tidb.FieldType{Tp: c.Tp.GetType(), Flag: uint64(c.Tp.GetFlag()),
-		Flen: int64(c.Tp.GetFlen()), Decimal: int64(c.Tp.GetDecimal()), Charset: c.Tp.GetCharset(),
-		Collate: c.Tp.GetCollate(), Elems: c.Tp.GetElems()}
-	if flen, decimal := mysql.GetDefaultFieldLengthAndDecimal(tp.Tp); tp.Flen < 0 {
-		tp.Flen = int64(flen)
-		if tp.Decimal < 0 {
-			tp.Decimal = int64(decimal)
+func isCharset(o *ast.TableOption) bool {
+	return o.Tp == ast.TableOptionCharset || o.Tp == ast.TableOptionCollate
+}
+
+func (s *Schema) create(n *ast.CreateTableStmt) error {
+	key := s.key(n.Table)
+	switch exists := s.tables[key] != nil; {
+	case key.database == "":
+		return errors.New("the table has no database: write USE db; before it")
+	case exists && n.IfNotExists:
+		return nil
+	case exists:
+		return errors.New("an earlier statement has created this table")
+	case n.ReferTable != nil || n.Select != nil || len(n.Cols) == 0:
+		return errors.New("the statement does not list all columns")
+	}
+	t := &table{database: cmp.Or(n.Table.Schema.O, s.database), CreateTableStmt: n,
+		stored: map[*ast.ColumnDef]stored{}}
+	n.Table.Schema = ast.CIStr{}
+	if !slices.ContainsFunc(n.Options, isCharset) {
+		n.Options = append(n.Options, s.charsets[key.database]...)
+	}
+	for i, c := range n.Cols {
+		if t.column(c.Name.Name.O) != i {
+			return fmt.Errorf("two columns have the name %s", c.Name.Name)
+		}
+		if err := t.number(c, false); err != nil {
+			return err
 		}
 	}
-	switch tp.Tp {
-	case mysql.TypeNewDecimal, mysql.TypeDatetime, mysql.TypeTimestamp, mysql.TypeDuration:
-		tp.Decimal = max(tp.Decimal, 0)
-	}
-	if tp.Charset == "" {
-		tp.Charset, tp.Collate = charset, collate
-	}
-	col := object{"id": t.ids[c], "name": c.Name.Name.O, "state": tidb.Public, "version": 2}
-	if inKey {
-		tp.Flag |= uint64(mysql.PriKeyFlag | mysql.NotNullFlag)
-	}
-	for _, o := range c.Options {
-		switch o.Tp {
-		case ast.ColumnOptionNotNull:
-			tp.Flag |= uint64(mysql.NotNullFlag)
-		case ast.ColumnOptionAutoIncrement:
-			tp.Flag |= uint64(mysql.AutoIncrementFlag)
-		case ast.ColumnOptionGenerated:
-			col["generated_expr_string"], col["generated_stored"] = "x", o.Stored
-		case ast.ColumnOptionDefaultValue:
-			// Rows from before ADD COLUMN lack the column.
-			if v, ok := o.Expr.(*test_driver.ValueExpr); ok && v.Kind() != test_driver.KindNull {
-				col["origin_default"] = fmt.Sprint(v.GetValue())
-			}
+	for _, c := range n.Constraints {
+		if err := t.checkKeys(c); err != nil {
+			return err
 		}
 	}
-	col["type"] = tp
-	return col
+	if p := n.Partition; p != nil && p.Num > maxPartitions {
+		return fmt.Errorf("a table has at most %d partitions", maxPartitions)
+	}
+	s.tables[key] = t
+	return nil
+}
+
+const maxPartitions = 8192
+
+func (s *Schema) alter(name *ast.TableName, specs ...*ast.AlterTableSpec) error {
+	key := s.key(name)
+	t := s.tables[key]
+	if t == nil {
+		return fmt.Errorf("table %s: %w", name.Name, errNoTable)
+	}
+	for _, spec := range specs {
+		var err error
+		if spec.Tp != ast.AlterTableRenameTable {
+			err = t.alter(spec)
+		} else if to := s.key(spec.NewTable); to.database == "" ||
+			to != key && s.tables[to] != nil {
+			err = errors.New("this name is taken, or has no database")
+		} else {
+			delete(s.tables, key)
+			key, s.tables[to] = to, t
+			t.database = cmp.Or(spec.NewTable.Schema.O, s.database)
+			t.Table.Name = spec.NewTable.Name
+		}
+		if err != nil {
+			what, _ := sql(spec) // a part of the text names the change, too
+			return fmt.Errorf("table %s, %.80s: %w", name.Name, what, err)
+		}
+	}
+	return nil
 }

@@ -1,0 +1,383 @@
+package ddl
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// maxNesting bounds the parentheses of a statement.
+const maxNesting = 200
+
+// The parser's tree takes about this much memory for each byte and each token of a statement.
+const (
+	byteCost  = 8
+	tokenCost = 250
+)
+
+// ErrTooLarge is the error of statements whose trees would not fit into Schema.Memory.
+var ErrTooLarge = errors.New("the definitions of the tables do not fit into memory")
+
+// statement is a statement that defines tables, without its comments. Its lines are those of the
+// file.
+type statement struct {
+	text string
+	line int // of its first word
+}
+
+// script splits a text into statements, as the mysql client does. It keeps only the statements
+// that define tables, so the rows of a backup take no memory. It also drops the decoration that the
+// client prints around SHOW CREATE TABLE.
+type script struct {
+	r         *bufio.Reader
+	line      int
+	delimiter string
+	memory    *int64 // left for the statements
+	database  string // that a header of mysqldump or a prompt has named since the last statement
+	others    int    // views, sequences and stored programs
+	lineStart bool
+
+	// The current statement.
+	text    []byte
+	first   int      // line
+	words   []string // the first ones, in upper case
+	kind    kind
+	depth   int  // of parentheses
+	open    bool // inside /*! */, whose content the server executes
+	oneLine bool // the end of the line ends it
+}
+
+type kind int
+
+const (
+	undecided kind = iota
+	kept
+	skipped
+)
+
+func newScript(r io.Reader, memory *int64) *script {
+	return &script{r: bufio.NewReaderSize(r, 64<<10), line: 1, delimiter: ";", memory: memory,
+		lineStart: true}
+}
+
+// next returns the next statement that defines tables, or io.EOF.
+func (s *script) next() (statement, error) {
+	for {
+		s.text, s.words, s.kind = s.text[:0], nil, undecided
+		s.depth, s.open, s.oneLine = 0, false, false
+		err := s.scan()
+		switch {
+		case err != nil && err != io.EOF:
+			return statement{}, err
+		case s.kind == kept || s.kind == undecided && len(s.words) > 0:
+			if s.open { // the delimiter was inside the comment
+				s.text = append(s.text, " */"...)
+			}
+			// A box of the client ends with a bar.
+			return statement{strings.TrimRight(string(s.text), " \t\r\n|"), s.first}, nil
+		case err != nil:
+			return statement{}, err
+		}
+	}
+}
+
+// scan reads one statement.
+func (s *script) scan() error {
+	for {
+		if s.lineStart {
+			s.lineStart = false
+			if ends, err := s.decoration(); ends || err != nil {
+				return err
+			}
+		}
+		ahead, err := s.r.Peek(max(4, len(s.delimiter)))
+		if len(ahead) == 0 || err != nil && err != io.EOF {
+			return err
+		}
+		err = nil
+		has := func(prefix string) bool { return bytes.HasPrefix(ahead, []byte(prefix)) }
+		switch c := ahead[0]; {
+		case c == '\n':
+			s.take(1)
+			if s.line, s.lineStart = s.line+1, true; s.oneLine {
+				return nil
+			}
+		case c == ' ' || c == '\t' || c == '\r':
+			s.take(1)
+		case has(s.delimiter):
+			s.drop(len(s.delimiter))
+			return nil
+		case has(`\G`) || has(`\g`):
+			s.drop(2)
+			return nil
+		case c == '#' || has("--") && (len(ahead) == 2 || ahead[2] <= ' '):
+			err = s.comment("\n")
+		case has("/*!") || has("/*T!"):
+			s.enter()
+		case has("/*"):
+			s.drop(2)
+			err = s.comment("*/")
+		case s.open && has("*/"):
+			s.open = false
+			s.take(2)
+		case c == '\'' || c == '"' || c == '`':
+			err = s.quoted(c)
+		case s.kind == undecided:
+			err = s.keyword()
+		default:
+			err = s.token(c)
+		}
+		if err == nil && *s.memory < 0 {
+			err = ErrTooLarge
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// take moves n bytes, which Peek has shown, into the statement.
+func (s *script) take(n int) {
+	if s.kind != skipped && (len(s.words) > 0 || s.open) {
+		b, _ := s.r.Peek(n)
+		s.text = append(s.text, b...)
+		*s.memory -= int64(n) * byteCost
+	}
+	s.drop(n)
+}
+
+func (s *script) drop(n int) { _, _ = s.r.Discard(n) }
+
+// ahead returns the beginning of the rest of the line.
+func (s *script) ahead() []byte {
+	b, _ := s.r.Peek(512)
+	b, _, _ = bytes.Cut(b, []byte("\n"))
+	return b
+}
+
+var (
+	executed = regexp.MustCompile(`^/\*(!\d*|T!(\[[\w,]*\])?)`)
+	header   = regexp.MustCompile(`^-- Host: .*\sDatabase: (\S+)`)
+)
+
+// enter reads the beginning of a comment that the server executes.
+func (s *script) enter() {
+	if len(s.text) == 0 {
+		s.first = s.line
+	}
+	s.open = true
+	s.take(len(executed.Find(s.ahead())))
+}
+
+// comment drops a comment. The end of a line stays.
+func (s *script) comment(end string) error {
+	if m := header.FindSubmatch(s.ahead()); m != nil {
+		s.database = string(m[1])
+	}
+	line := s.line
+	for {
+		b, err := s.r.Peek(len(end))
+		switch {
+		case string(b) == "\n" && end == "\n":
+			return nil
+		case string(b) == end:
+			if s.drop(len(end)); len(s.text) > 0 && s.kind != skipped {
+				s.text = append(s.text, ' ')
+			}
+			return nil
+		case err == io.EOF && end != "\n":
+			return fmt.Errorf("the comment that begins in line %d has no end", line)
+		case err != nil:
+			return err
+		case b[0] == '\n':
+			s.line++
+			s.take(1)
+		default:
+			s.drop(1)
+		}
+	}
+}
+
+// quoted reads a string or a name.
+func (s *script) quoted(quote byte) error {
+	if len(s.words) == 0 {
+		return s.unknown()
+	}
+	line := s.line
+	s.take(1)
+	for escaped := false; *s.memory >= 0; {
+		b, err := s.r.Peek(max(1, s.r.Buffered()))
+		if err == io.EOF {
+			return fmt.Errorf("the %c in line %d is never closed", quote, line)
+		} else if err != nil {
+			return err
+		}
+		for i, c := range b {
+			if c == '\n' {
+				s.line++
+			}
+			if c == quote && !escaped {
+				s.take(i + 1)
+				return nil
+			}
+			escaped = !escaped && c == '\\' && quote != '`'
+		}
+		s.take(len(b))
+	}
+	return nil
+}
+
+func isWord(c byte) bool {
+	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' || c >= 0x80
+}
+
+// token reads a word, or the sign c.
+func (s *script) token(c byte) error {
+	b, _ := s.r.Peek(s.r.Buffered())
+	n := 1
+	for isWord(c) && n < len(b) && isWord(b[n]) {
+		n++
+	}
+	if s.take(n); s.kind == skipped {
+		return nil
+	}
+	*s.memory -= tokenCost
+	switch c {
+	case '(':
+		if s.depth++; s.depth > maxNesting {
+			return fmt.Errorf("more than %d parentheses are open", maxNesting)
+		}
+	case ')':
+		s.depth--
+	}
+	return nil
+}
+
+// Statements that begin with these words change no definition of a table.
+var harmless = strings.Fields(`INSERT REPLACE UPDATE DELETE TRUNCATE LOAD IMPORT SET LOCK UNLOCK
+	START STOP BEGIN COMMIT ROLLBACK SAVEPOINT SELECT SHOW DESC DESCRIBE EXPLAIN GRANT REVOKE FLUSH
+	ANALYZE OPTIMIZE ADMIN CHANGE RESET SPLIT EXIT QUIT`)
+
+// The words after CREATE, ALTER, DROP or RENAME that decide about a statement.
+var (
+	defining = strings.Fields("TABLE TABLES INDEX DATABASE SCHEMA")
+	unread   = strings.Fields("VIEW SEQUENCE TRIGGER PROCEDURE FUNCTION EVENT")
+	foreign  = strings.Fields("USER ROLE PLACEMENT RESOURCE BINDING TABLESPACE SERVER")
+)
+
+// keyword reads one of the first words of a statement, and decides whether to keep the statement.
+func (s *script) keyword() error {
+	line := s.ahead()
+	n := 0
+	for n < len(line) && isWord(line[n]) {
+		n++
+	}
+	word := strings.ToUpper(string(line[:n]))
+	switch first := len(s.words) == 0; {
+	case first && word == "DELIMITER":
+		rest := strings.Fields(string(line[n:]))
+		if len(rest) == 0 {
+			return errors.New("DELIMITER lacks its argument")
+		}
+		s.delimiter = rest[0]
+		return s.comment("\n")
+	case first && word == "USE":
+		s.kind, s.oneLine = kept, len(bytes.TrimSpace(line[n:])) > 0
+	case first && slices.Contains(harmless, word):
+		s.skip()
+	case first && !slices.Contains([]string{"CREATE", "ALTER", "DROP", "RENAME"}, word):
+		return s.unknown()
+	case slices.Contains(unread, word):
+		if s.skip(); s.words[0] == "CREATE" {
+			s.others++
+		}
+	case slices.Contains(foreign, word):
+		s.skip()
+	case slices.Contains(defining, word) || len(s.words) > 20: // the parser names what is wrong
+		s.kind = kept
+	}
+	if len(s.text) == 0 {
+		s.first = s.line
+	}
+	s.words = append(s.words, word)
+	s.take(max(n, 1))
+	return nil
+}
+
+func (s *script) skip() {
+	*s.memory += int64(len(s.text)) * byteCost
+	s.kind, s.text = skipped, s.text[:0]
+}
+
+func (s *script) unknown() error {
+	line := s.ahead()
+	return fmt.Errorf("no statement that the tool reads begins with %+q", line[:min(len(line), 30)])
+}
+
+// What the mysql client prints around the answer to SHOW CREATE TABLE.
+var (
+	frame = regexp.MustCompile(`^(\*+ \d+\. row \*+|\+-[-+]*|\d+ rows? in set.*|Query OK, .*|` +
+		`Database changed|\| Table +\| Create Table +\||Table\tCreate Table)\s*$`)
+	prompt    = regexp.MustCompile(`^(?:mysql|(?:MySQL|MariaDB|TiDB) ?\[(.*?)\])>`)
+	tableName = regexp.MustCompile(`^ *Table: `)
+	label     = regexp.MustCompile(`^(Create Table: |\| .*? \| )CREATE `)
+	batch     = regexp.MustCompile("^[^\t]+\tCREATE [^\t]*\\(\\\\n")
+	unescaper = strings.NewReplacer(`\\`, `\`, `\n`, " ", `\t`, "\t", `\0`, "\x00")
+)
+
+// decoration drops the client's own text at the start of a line. That text ends a statement.
+func (s *script) decoration() (ends bool, err error) {
+	line := s.ahead()
+	begun := len(s.words) > 0
+	if begun && (len(line) == 0 || line[0] == '(' || line[0] == ' ') {
+		return false, nil // most lines of a backup
+	}
+	if m := prompt.FindSubmatch(line); m != nil {
+		if s.lineStart = begun; !begun {
+			if s.drop(len(m[0])); len(m[1]) > 0 && string(m[1]) != "(none)" {
+				s.database = string(m[1])
+			}
+		}
+		return begun, nil
+	}
+	switch m := label.FindSubmatch(line); {
+	case frame.Match(line):
+		if s.lineStart = begun; begun {
+			return true, nil
+		}
+		return false, s.comment("\n")
+	case begun:
+	case tableName.Match(line):
+		return false, s.comment("\n")
+	case m != nil:
+		s.drop(len(m[1]))
+	case batch.Match(line):
+		return true, s.batchLine()
+	}
+	return false, nil
+}
+
+// batchLine reads a line that the client has written into a pipe: the name of a table, a tab, and
+// the escaped statement.
+func (s *script) batchLine() error {
+	line, err := s.r.ReadSlice('\n')
+	if errors.Is(err, bufio.ErrBufferFull) {
+		return errors.New("the line is too long: let mysql write it with --raw and \\G")
+	}
+	_, text, _ := strings.Cut(string(line), "\t")
+	inner := newScript(strings.NewReader(unescaper.Replace(text)), s.memory)
+	st, e := inner.next()
+	if e != nil && e != io.EOF {
+		return e
+	}
+	if s.others += inner.others; e == nil {
+		s.text, s.kind, s.first = append(s.text, st.text...), kept, s.line
+	}
+	s.line, s.lineStart = s.line+1, true
+	return err
+}

@@ -1,0 +1,213 @@
+package ddl
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pingcap/tidb/pkg/parser/ast"
+	"github.com/pingcap/tidb/pkg/parser/format"
+	"github.com/pingcap/tidb/pkg/parser/mysql"
+	"github.com/pingcap/tidb/pkg/parser/types"
+
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// table is a table as the statements have changed it so far.
+type table struct {
+	database string
+	*ast.CreateTableStmt
+	stored map[*ast.ColumnDef]stored
+	last   int64 // id of a column
+}
+
+// stored is how rows hold a column. ALTER TABLE does not change that.
+type stored struct {
+	id int64
+	// absent is the value in rows from before ADD COLUMN; nil is NULL.
+	absent []byte
+}
+
+// number gives a new column its id, as TiDB does. added: ALTER TABLE has added it.
+func (t *table) number(c *ast.ColumnDef, added bool) error {
+	absent, err := absentValue(c, added)
+	if err != nil {
+		return fmt.Errorf("column %s: %w", c.Name.Name, err)
+	}
+	t.last++
+	t.stored[c] = stored{t.last, absent}
+	return nil
+}
+
+// column returns the index of a column, or -1.
+func (t *table) column(name string) int {
+	return slices.IndexFunc(t.Cols, func(c *ast.ColumnDef) bool {
+		return strings.EqualFold(c.Name.Name.O, name)
+	})
+}
+
+// sql returns a statement, or a part of one, as text.
+func sql(n interface {
+	Restore(*format.RestoreCtx) error
+}) (string, error) {
+	var b strings.Builder
+	err := n.Restore(format.NewRestoreCtx(format.DefaultRestoreFlags|
+		format.RestoreTiDBSpecialComment|format.RestoreStringWithoutDefaultCharset|
+		format.RestoreStringEscapeBackslash, &b))
+	return b.String(), err
+}
+
+// table converts the statement. TableInfo knows how to read the JSON of TiDB.
+func (t *table) table() (*Table, error) {
+	out := &Table{Database: t.database}
+	create, err := sql(t.CreateTableStmt)
+	if err != nil {
+		return nil, err
+	}
+	out.Create = create + ";\n"
+	key, clustered := t.primary()
+	forms := []bool{true, false}
+	switch {
+	case len(key) == 0 || clustered == ast.PrimaryKeyTypeNonClustered:
+		forms = []bool{false}
+	case clustered == ast.PrimaryKeyTypeClustered:
+		forms = []bool{true}
+	}
+	for _, form := range forms {
+		text, err := json.Marshal(t.info(key, form))
+		if err != nil {
+			return nil, err
+		}
+		info, err := tidb.ParseTableInfo(text)
+		if err != nil {
+			return nil, err
+		}
+		for i, c := range info.Columns { // JSON has no room for bytes that are no UTF-8
+			if absent := t.stored[t.Cols[i]].absent; c.Type.Tp == mysql.TypeBit {
+				c.OriginDefaultBit = absent
+			} else if absent != nil {
+				c.OriginDefault = string(absent)
+			}
+		}
+		out.Forms = append(out.Forms, info)
+	}
+	return out, nil
+}
+
+// primary returns the columns of the primary key, with the lengths of their prefixes.
+func (t *table) primary() (key map[string]int, clustered ast.PrimaryKeyType) {
+	for _, c := range t.Cols {
+		for _, o := range c.Options {
+			if o.Tp == ast.ColumnOptionPrimaryKey {
+				return map[string]int{c.Name.Name.L: types.UnspecifiedLength}, o.PrimaryKeyTp
+			}
+		}
+	}
+	for _, c := range t.Constraints {
+		if c.Tp == ast.ConstraintPrimaryKey {
+			key = map[string]int{}
+			for _, part := range c.Keys {
+				key[part.Column.Name.L] = part.Length
+			}
+			if c.Option != nil {
+				clustered = c.Option.PrimaryKeyTp
+			}
+			return key, clustered
+		}
+	}
+	return nil, ast.PrimaryKeyTypeDefault
+}
+
+type object map[string]any
+
+func (t *table) info(key map[string]int, clustered bool) object {
+	charset, collate := "utf8mb4", "utf8mb4_bin"
+	for _, o := range t.Options {
+		switch o.Tp {
+		case ast.TableOptionCharset:
+			charset, collate = o.StrValue, ""
+		case ast.TableOptionCollate:
+			collate = o.StrValue
+			charset, _, _ = strings.Cut(collate, "_")
+		}
+	}
+	var cols []object
+	integer := false
+	for _, c := range t.Cols {
+		_, inKey := key[c.Name.Name.L]
+		col := t.columnInfo(c, inKey, charset, collate)
+		cols = append(cols, col)
+		integer = integer || inKey && len(key) == 1 && mysql.IsIntegerType(c.Tp.GetType())
+	}
+	info := object{"name": t.Table.Name.O, "state": tidb.Public, "version": 5, "charset": charset,
+		"collate": collate, "cols": cols, "pk_is_handle": clustered && integer,
+		"is_common_handle": clustered && !integer}
+	if len(key) > 0 && !(clustered && integer) {
+		info["index_info"] = []object{{"idx_name": "PRIMARY", "is_primary": true, "is_unique": true,
+			"state": tidb.Public, "idx_cols": t.keyColumns()}}
+	}
+	if t.Partition != nil {
+		n := max(int(t.Partition.Num), len(t.Partition.Definitions))
+		info["partition"] = object{"enable": true, "num": n, "definitions": make([]object, n)}
+	}
+	return info
+}
+
+// keyColumns are the columns of the primary key, in its order.
+func (t *table) keyColumns() (out []object) {
+	add := func(name string, length int) {
+		out = append(out, object{"name": name, "offset": t.column(name), "length": length})
+	}
+	for _, c := range t.Constraints {
+		if c.Tp == ast.ConstraintPrimaryKey {
+			for _, part := range c.Keys {
+				add(part.Column.Name.O, part.Length)
+			}
+			return out
+		}
+	}
+	key, _ := t.primary()
+	for name := range key {
+		add(name, types.UnspecifiedLength)
+	}
+	return out
+}
+
+func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string) object {
+	tp := tidb.FieldType{Tp: c.Tp.GetType(), Flag: uint64(c.Tp.GetFlag()),
+		Flen: int64(c.Tp.GetFlen()), Decimal: int64(c.Tp.GetDecimal()), Charset: c.Tp.GetCharset(),
+		Collate: c.Tp.GetCollate(), Elems: c.Tp.GetElems()}
+	if flen, decimal := mysql.GetDefaultFieldLengthAndDecimal(tp.Tp); tp.Flen < 0 {
+		tp.Flen = int64(flen)
+		if tp.Decimal < 0 {
+			tp.Decimal = int64(decimal)
+		}
+	}
+	switch tp.Tp {
+	case mysql.TypeNewDecimal, mysql.TypeDatetime, mysql.TypeTimestamp, mysql.TypeDuration:
+		tp.Decimal = max(tp.Decimal, 0)
+	}
+	if tp.Charset == "" {
+		tp.Charset, tp.Collate = charset, collate
+	}
+	col := object{"id": t.stored[c].id, "name": c.Name.Name.O, "state": tidb.Public, "version": 2}
+	if inKey {
+		tp.Flag |= uint64(mysql.PriKeyFlag | mysql.NotNullFlag)
+	}
+	for _, o := range c.Options {
+		switch o.Tp {
+		case ast.ColumnOptionNotNull:
+			tp.Flag |= uint64(mysql.NotNullFlag)
+		case ast.ColumnOptionAutoIncrement:
+			tp.Flag |= uint64(mysql.AutoIncrementFlag)
+		case ast.ColumnOptionGenerated:
+			col["generated_expr_string"], col["generated_stored"] = "x", o.Stored
+		case ast.ColumnOptionCollate:
+			tp.Collate = o.StrValue
+			tp.Charset, _, _ = strings.Cut(o.StrValue, "_")
+		}
+	}
+	col["type"] = tp
+	return col
+}
