@@ -27,7 +27,7 @@ func TestStatusNext(t *testing.T) {
 	pd := edit.Journal{Command: clean.Command, Unfenced: true}
 	started := edit.Journal{Command: "reset", Switches: []edit.Switch{
 		{Path: "CURRENT", Old: "1", New: "2"}}}
-	const again = "tikv-repair reset --to-ts 7 /data "
+	const again = "to finish: tikv-repair reset --to-ts 7 /data; "
 	for _, c := range []struct {
 		name  string
 		j     edit.Journal
@@ -59,8 +59,8 @@ func TestStatusNext(t *testing.T) {
 		{"discard killed", reset, edit.Discarding, none, "tikv-repair discard --plan-id p /data",
 			false},
 		{"by hand, killed", byHand, edit.Begun, ours, "run the same cut-tail command again", true},
-		{"part of a plan, killed", part, edit.Begun, ours, "tikv-repair apply --plan PLAN /data ",
-			true},
+		{"part of a plan, killed", part, edit.Begun, ours,
+			"to finish: tikv-repair apply --plan PLAN /data; ", true},
 		{"PD, done", pd, edit.Done, none, "start PD; ", true},
 		{"PD, undone", pd, edit.Undone, none, "start PD; ", false},
 	} {

@@ -84,6 +84,7 @@ type App struct {
 	ctx    context.Context // of the run
 	beats  func()          // ends the progress
 	failed error           // see FailWith
+	told   error           // see Told
 	// understood: the command line was parsed. Later errors are not about usage.
 	understood bool
 }
@@ -223,7 +224,9 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if a.Hosts.far != nil {
 		*a.Hosts.far = err
 	} else if err != nil {
-		a.PrintError(err)
+		if err != a.told {
+			a.PrintError(err)
+		}
 		a.Log.Error(err.Error(), "next", base.Next(err))
 	}
 	a.Log.Info("tikv-repair ends", "exit_status", fmt.Sprint(status))
@@ -258,4 +261,13 @@ func (a *App) FailWith(err error) {
 	if a.failed == nil {
 		a.failed = err
 	}
+}
+
+// Told returns err, which only repeats the verdict of a document. If the run ends with it, it
+// decides the exit status, and is printed only with --json.
+func (a *App) Told(err *base.Error) error {
+	if !a.JSON {
+		a.told = err
+	}
+	return err
 }

@@ -68,10 +68,14 @@ func JSONEach[T any](out *bufio.Writer, open string) func(*T) error {
 // LinesShown bounds a long list in the text of a command; --json has all of it.
 const LinesShown = 10
 
-// Format returns the format of standard output.
+// Format returns the format of standard output. Only a terminal gets wrapped lines, so that grep
+// finds a whole sentence in a pipe or a file.
 func (a *App) Format() Format {
-	terminal := a.OutColumns != nil && a.OutColumns() > 0
-	return Format{Width: a.Width(), Terminal: terminal, Colors: terminal && a.Colors,
+	terminal, width := a.OutColumns != nil && a.OutColumns() > 0, 0
+	if terminal {
+		width = a.Width()
+	}
+	return Format{Width: width, Terminal: terminal, Colors: terminal && a.Colors,
 		Verbose: a.Verbose, Fit: a.Fit, Spell: a.Spell}
 }
 

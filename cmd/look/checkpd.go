@@ -1,10 +1,7 @@
 package look
 
 import (
-	"fmt"
-	"slices"
-	"strings"
-
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -43,48 +40,23 @@ func (a *App) checkPD(dir string) (checkedPD, error) {
 	return c, nil
 }
 
-func (c checkedPD) text(follows bool) string {
-	var b strings.Builder
-	if follows {
-		b.WriteByte('\n')
-	}
-	if c.ClusterID == 0 {
-		fmt.Fprintf(&b, "%s: PD; the id of the cluster cannot be read\n", c.Dir)
-	} else {
-		fmt.Fprintf(&b, "%s: PD of cluster %d\n", c.Dir, c.ClusterID)
-	}
-	b.WriteString(ProblemsText(c.Problems))
-	found := "this member cannot start"
-	if c.Starts {
-		found = conclusion(len(c.Problems), problem.Warning)
-	}
-	fmt.Fprintf(&b, "looked at etcd's log, snapshots and database, region-meta and hot-region: "+
-		"%s\n", found)
-	return b.String()
-}
-
-// ProblemsText prints problems with their next steps.
-func ProblemsText(problems []problem.Problem) string {
-	var b strings.Builder
-	problemsText(&b, problems, nil, nil)
-	return b.String()
-}
-
-// PDNext returns what to do about the errors of PD; "" if there is none. dirs are all directories
+// PDNext returns what to do about the errors of PD; nil if there is none. dirs are all directories
 // of PD and of the stores.
-func PDNext(problems []problem.Problem, dirs []string) string {
-	var commands []string
+func PDNext(problems []problem.Problem, dirs []string) advice.Text {
+	var next advice.Text
+	seen := map[string]bool{}
 	for _, p := range problems {
-		switch p := p.(type) {
-		case *problem.PDStart:
-			commands = append(commands, p.Command.String())
-		case *problem.PDNew, *problem.PDIDs:
-			commands = append(commands, "")
+		start, _ := p.(*problem.PDStart)
+		switch {
+		case start != nil && len(start.Command) == 0, is[*problem.PDNew](p), is[*problem.PDIDs](p):
+			return advice.Say("`inspect --pd-steps %D`; name all members of PD and all stores "+
+				"that are left", dirs)
+		case start != nil && !seen[start.Command.String()]:
+			if seen[start.Command.String()] = true; next != nil {
+				next = advice.Say("%s && ", next)
+			}
+			next = advice.Say("%s%s", next, problem.Advice(p))
 		}
 	}
-	if slices.Contains(commands, "") {
-		return "tikv-repair inspect --pd-steps " + strings.Join(dirs, " ") +
-			"; name all members of PD and all stores that are left"
-	}
-	return strings.Join(slices.Compact(commands), " && ")
+	return next
 }

@@ -1,7 +1,6 @@
 package look
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,80 +39,51 @@ func (a *App) inspectCmd() *cobra.Command {
 	return cmd
 }
 
+// inspected is the result of inspect.
+type inspected struct {
+	Stores []*show.Inspection `json:"stores"`
+	PD     []*show.PD         `json:"pd"`
+	failures
+}
+
 // inspect shows all directories. It goes on after one that cannot be opened.
 func (a *App) inspect(dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	out := struct {
-		Stores []*show.Inspection `json:"stores"`
-		PD     []*show.PD         `json:"pd"`
-		Failed []failedDir        `json:"failed"`
-	}{[]*show.Inspection{}, []*show.PD{}, []failedDir{}}
-	var first error
+	out := &inspected{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
 	var members []*show.PDMember
-	for i, dir := range dirs {
-		var in *show.Inspection
-		var err error
+	for _, dir := range dirs {
 		if show.IsPD(a.FS, dir) {
-			var m *show.PDMember
-			if m, err = show.ReadPDMember(a.FS, dir); err == nil {
+			if m, err := show.ReadPDMember(a.FS, dir); err != nil {
+				a.fail(&out.failures, dir, err, len(dirs) > 1)
+			} else {
 				members = append(members, m)
-				continue
 			}
-		} else {
-			in, err = a.inspectOne(dir)
+			continue
 		}
-		if err == nil && len(in.Unreadable) > 0 {
-			first = cmp.Or[error](first, &base.Error{Class: base.ErrCorrupt, Op: "inspect",
-				Path: dir, Reason: in.Unreadable[0]})
-		}
+		in, err := a.inspectOne(dir)
 		if err != nil {
-			if first = cmp.Or(first, err); i < len(dirs)-1 || len(dirs) > 1 {
-				a.PrintError(err)
-			}
-			out.Failed = append(out.Failed, failedDir{dir, err.Error(), base.Next(err)})
+			a.fail(&out.failures, dir, err, len(dirs) > 1)
 			continue
 		}
-		out.Stores = append(out.Stores, in)
-		if a.JSON {
-			continue
-		}
-		text := in.Text()
-		if len(out.Stores) > 1 {
-			text = "\n" + text
-		}
-		if err := a.Print(text); err != nil {
-			return err
+		if out.Stores = append(out.Stores, in); len(in.Unreadable) > 0 && out.first == nil {
+			out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: dir,
+				Reason: in.Unreadable[0]}
 		}
 	}
-	// PD members of one cluster are printed together, after the stores.
 	var err error
 	if out.PD, err = show.GroupPD(members); err != nil {
 		return err
 	}
-	for i, p := range out.PD {
-		if a.JSON {
-			break
-		}
-		text := p.Text()
-		if i+len(out.Stores) > 0 {
-			text = "\n" + text
-		}
-		if err := a.Print(text); err != nil {
-			return err
-		}
+	if err := a.OutputDoc(out, out.doc()); err != nil {
+		return err
 	}
-	if a.JSON {
-		if err := a.PrintJSON(out); err != nil {
-			return err
-		}
-	}
-	if first != nil && len(dirs) > 1 {
-		return &base.Error{Class: console.ClassOf(first), Op: "inspect",
+	if out.first != nil && len(dirs) > 1 {
+		return &base.Error{Class: console.ClassOf(out.first), Op: "inspect",
 			Reason: fmt.Sprintf("not all of %d directories could be read", len(dirs))}
 	}
-	return first
+	return out.first
 }
 
 // inspectOne shows one store. If only the raft store is damaged, it shows the rest.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +33,7 @@ func (a *App) regionCmd() *cobra.Command {
 	f.StringVar(&o.key, "key", "", "show the region that holds this user `key`, in hex")
 	f.StringVar(&o.encoded, "encoded-key", "", "the same, with the encoded `key` of a boundary")
 	f.StringVar(&o.db, "db-key", "", "the same, with a database `key`, in hex or escaped")
-	f.BoolVar(&o.all, "all", false, "show all regions (default)")
+	f.BoolVar(&o.all, "all", false, "list all regions, not only the first ones")
 	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "leave out tombstones")
 	a.readFlags(f)
 	return cmd
@@ -99,13 +98,12 @@ func (a *App) region(dirs []string, o *regionOptions) error {
 		}
 		out = append(out, one)
 	}
+	chosen := len(q.IDs) > 0 || keys > 0
+	missing := chosen && found == 0
 	switch {
+	case !a.JSON && missing:
 	case !a.JSON:
-		for _, one := range out {
-			if err := a.Print(regionsText(one, len(out) > 1)); err != nil {
-				return err
-			}
-		}
+		err = a.PrintDoc(regionsDoc(out, o.all || chosen, a.Verbose))
 	case len(out) == 1:
 		err = a.PrintJSON(out[0])
 	default:
@@ -118,14 +116,14 @@ func (a *App) region(dirs []string, o *regionOptions) error {
 		return err
 	case raftErr != nil:
 		return raftErr
-	case found == 0 && (len(q.IDs) > 0 || keys > 0):
+	case missing:
 		return &base.Error{Class: base.ErrUsage, Op: "region",
 			Reason: "no store given here has such a region",
 			Advice: advice.Say("`region %D`", dirs)}
 	case stopped > 0:
-		return &base.Error{Class: base.ErrProblems, Op: "region",
+		return a.Told(&base.Error{Class: base.ErrProblems, Op: "region",
 			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", stopped, found),
-			Advice: advice.Say("`check %D`", dirs)}
+			Advice: checkThese(out)})
 	}
 	return nil
 }
@@ -147,33 +145,4 @@ func (a *App) regionsOf(dir string, q show.RegionQuery, raftErr *error) (storeRe
 	defer a.closeStore(s)
 	infos, err := show.Regions(s, q)
 	return storeRegions{dir, s.Ident.ClusterID, s.Ident.StoreID, infos}, err
-}
-
-func regionsText(one storeRegions, titled bool) string {
-	var b strings.Builder
-	if titled {
-		fmt.Fprintf(&b, "%s: store %d\n", one.Dir, one.StoreID)
-	}
-	var t console.Table
-	t.Add("region", "state", "conf_ver", "version", "peers", "start", "end", "applied", "commit",
-		"last", "truncated", "term", "tail", "starts", "flags")
-	for _, r := range one.Regions {
-		g := r.Local.Region
-		row := []any{r.RegionID, r.Local.State, g.Epoch.ConfVer, g.Epoch.Version, r.PeersText(),
-			show.BoundText(g.StartKey, r.Start, false), show.BoundText(g.EndKey, r.End, true)}
-		if d := r.Derived; d != nil {
-			row = append(row, d.Applied, d.Commit, d.Last, d.Truncated.Index, d.Term,
-				fmt.Sprintf("%d+%d", d.Unapplied, d.Uncommitted))
-		} else {
-			row = append(row, "-", "-", "-", "-", "-", "-")
-		}
-		t.Add(append(row, r.Verdict.Starts, strings.Join(r.Flags, " "))...)
-	}
-	b.WriteString(t.String())
-	for _, r := range one.Regions {
-		if len(r.Verdict.Violations) > 0 {
-			fmt.Fprintf(&b, "region %d: %s\n", r.RegionID, r.Verdict.Text)
-		}
-	}
-	return b.String()
 }

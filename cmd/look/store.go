@@ -3,7 +3,6 @@ package look
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -183,17 +182,18 @@ func (a *App) settled(t mvcc.TS, stores ...*scan.Store) {
 func (a *App) TellDamage(s *scan.Store) {
 	a.sayDropped(s.DroppedTails())
 	for _, p := range a.copyFirst(s.Damage()) {
-		var b strings.Builder
-		problemsText(&b, []problem.Problem{p}, nil, nil)
-		if a.told[b.String()] {
+		j := problem.Describe([]problem.Problem{p})[0]
+		key := j.Name + j.Where + j.What
+		if a.told[key] {
 			continue
 		}
-		a.told[b.String()] = true
-		said := b.String()
+		a.told[key] = true
 		if a.Known(p) { // the command deals with it
-			said, _, _ = strings.Cut(said, "  next: ")
+			j.Next, j.Advice = "", nil
 		}
-		fmt.Fprint(a.Stderr, said)
+		var d console.Doc
+		d.Problems([]problem.JSON{j}, nil)
+		fmt.Fprint(a.Stderr, d.Text(console.Format{Fit: a.Fit}))
 		a.Log.Error(p.Name()+": "+problem.What(p), "where", p.Where(), "next", problem.Next(p))
 		if a.Known(p) {
 			continue

@@ -18,7 +18,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-var adviceLine = regexp.MustCompile(`(?m)^error: check: .*\n  next: (tikv-repair .*?)(?:;.*)?$`)
+// adviceLine finds the command that check names first.
+var adviceLine = regexp.MustCompile(`(?m)^Next\n(?:  repair .*\n  )?  (tikv-repair .*)$`)
 
 var advised = []string{"single-default", "single-raftdb", "single-levels", "single-titan",
 	"v857-levels"}

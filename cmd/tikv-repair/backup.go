@@ -1,14 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -69,19 +68,24 @@ func (a *app) undoCmd() *cobra.Command {
 		if b.Unchanged {
 			return a.backupResult(b, "Nothing to do: "+b.RepairID+" was undone before.")
 		}
-		text := fmt.Sprintf("Undone and verified: %s is as it was before %s.", args[0], b.RepairID)
-		if others := repair.OthersToUndo(b); others != nil {
-			text += "\nNext: " + others.String()
+		var d console.Doc
+		d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", args[0],
+			b.RepairID)
+		for _, p := range b.WrittenAgain {
+			d.Line("TiKV wrote this file again before the fence stopped it; "+
+				"kept until discard: %s", p)
+		}
+		for _, n := range b.Notes {
+			d.Line("%s", n)
 		}
 		if b.Earlier != "" {
-			text += fmt.Sprintf("\nAn earlier repair, %s, is still in place. To undo "+
-				"it, too: tikv-repair undo %s", b.Earlier, args[0])
+			d.Line("An earlier repair, %s, is still in place. To undo it, too:", b.Earlier)
+			d.Command("`undo %D`", args[0])
 		}
-		for _, p := range b.WrittenAgain {
-			text += "\nTiKV wrote this file again before the fence stopped it; " +
-				"kept until discard: " + p
+		if others := repair.OthersToUndo(b); others != nil {
+			look.Steps(d.Section("Next"), others)
 		}
-		return a.backupResult(b, strings.Join(append([]string{text}, b.Notes...), "\n"))
+		return a.OutputDoc(b, &d)
 	})
 	o.add(a, cmd)
 	return cmd
@@ -108,95 +112,4 @@ func (a *app) discardCmd() *cobra.Command {
 	})
 	o.add(a, cmd)
 	return cmd
-}
-
-func (a *app) statusCmd() *cobra.Command {
-	var typed []string // the keys of the JSON document
-	cmd := console.Command("status", func(_ *cobra.Command, args []string) error {
-		all := map[string][]*repair.Backup{}
-		for i, dir := range args {
-			bs, err := repair.Status(a.FS, dir)
-			if err != nil {
-				return err
-			}
-			all[typed[i]] = bs
-		}
-		if a.JSON {
-			return a.PrintJSON(all)
-		}
-		for i, dir := range args {
-			out := statusText(dir, all[typed[i]])
-			if len(all[typed[i]]) == 0 {
-				mark, err := repair.MarkText(a.FS, dir)
-				if err != nil {
-					return err
-				}
-				if mark != "" {
-					out += mark + "\nnext: read TiKV's log, and: tikv-repair check " + dir + "\n"
-				}
-			}
-			if err := a.Print(out); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		typed = slices.Clone(args)
-		return console.DirArgs(true)(cmd, args)
-	}
-	return cmd
-}
-
-// maxOperationLines bounds the operations that status prints; --json has all.
-const maxOperationLines = 40
-
-// statusText lists the repairs of a directory, and the operations of the newest one.
-func statusText(dir string, bs []*repair.Backup) string {
-	if len(bs) == 0 {
-		return dir + ": no repair was done here, or its backup has been discarded\n"
-	}
-	var t console.Table
-	t.Add("plan", "command", "to", "begun", "state", "fence", "backup")
-	last := bs[len(bs)-1]
-	for _, b := range bs {
-		if b.CanUndo || b.Fenced {
-			last = b
-		}
-		fence := "-"
-		if b.Fenced {
-			fence = "up"
-		}
-		t.Add(b.RepairID, b.Command, cmp.Or(b.ToTime, "-"), cmp.Or(b.Started, "-"),
-			cmp.Or(b.State, "never begun"), fence,
-			fmt.Sprintf("%d files, %s", b.SavedFiles, console.Bytes(uint64(b.SavedBytes))))
-	}
-	return dir + "\n" + t.String() + operationTable(last) + "next: " + last.Next + "\n"
-}
-
-func operationTable(b *repair.Backup) string {
-	if len(b.Operations) == 0 {
-		return ""
-	}
-	var t console.Table
-	t.Add("  id", "region", "kind", "store", "state", "start", "end", "error")
-	for i, o := range b.Operations {
-		if i == maxOperationLines {
-			break
-		}
-		region, store := "all", "-"
-		if o.Region != 0 {
-			region = fmt.Sprint(o.Region)
-		}
-		if o.Store != 0 {
-			store = fmt.Sprint(o.Store)
-		}
-		t.Add(fmt.Sprintf("  %d", o.ID), region, o.Kind, store, o.State, cmp.Or(o.Started, "-"),
-			cmp.Or(o.Ended, "-"), cmp.Or(o.Error, "-"))
-	}
-	text := "operations of " + b.RepairID + "\n" + t.String()
-	if n := len(b.Operations) - maxOperationLines; n > 0 {
-		text += fmt.Sprintf("  and %d more; --json lists them all\n", n)
-	}
-	return text
 }

@@ -254,7 +254,7 @@ func TestDamageHasOneName(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			checked := w.run([]string{"check", dir}).out
+			checked := w.run([]string{"check", "--verbose", dir}).out
 			_, found, ok := strings.Cut(checked, c.name+", "+name)
 			if !ok {
 				t.Fatalf("check does not name it:\n%s", checked)

@@ -101,7 +101,7 @@ func (o *operator) obey() bool {
 			return true
 		}
 		args := []string{"mend", "/data"}
-		if advice := adviceLine.FindStringSubmatch(errs); advice != nil {
+		if advice := adviceLine.FindStringSubmatch(out); advice != nil {
 			args = strings.Fields(advice[1])[1:]
 		} else if strings.Contains(out, "mend --raft-lost") {
 			args = append(args, "--raft-lost")

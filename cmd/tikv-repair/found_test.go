@@ -174,8 +174,8 @@ func TestFoundFiles(t *testing.T) {
 			c.hurt(o)
 			before := o.tree()
 			said := o.expect(1, append([]string{"check", "/data"}, c.flags...)...)
-			o.says(said, "error found-file", "next: tikv-repair mend "+
-				strings.Join(append(c.flags, "/data"), " ")+"; then check again")
+			o.says(said, "error found-file", "  tikv-repair mend "+
+				strings.Join(append(c.flags, "/data"), " ")+"\n")
 			for _, command := range []string{"recover", "mend"} {
 				said = o.expect(0, append([]string{command, "--yes", "/data"}, c.flags...)...)
 				if namedLoss.MatchString(said) {

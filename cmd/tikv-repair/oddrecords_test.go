@@ -71,7 +71,7 @@ func TestUndecodableRecords(t *testing.T) {
 	for _, r := range all[:fixtures.Sample(2, len(all))] {
 		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
 			mem := withRecords(t, "v857-levels", "/data", r)
-			_, advice := runOn(t, mem, 1, "check", "/data")
+			advice, _ := runOn(t, mem, 1, "check", "/data")
 			if _, refusal := runOn(t, mem, 2, resetOdd...); !advisedMend.MatchString(refusal) {
 				t.Errorf("reset does not name mend:\n%s", refusal)
 			}
@@ -124,7 +124,7 @@ func TestUndecodableRawValues(t *testing.T) {
 	for name, key := range map[string][]byte{"raw-v1ttl": []byte("zodd"),
 		"raw-v2": mvcc.DataKey([]byte("r\x00\x00\x00odd"), 7)} {
 		mem := withRecords(t, name, "/data", plan.Record{CF: "default", Key: key, Value: []byte{1}})
-		_, advice := runOn(t, mem, 1, "check", "/data")
+		advice, _ := runOn(t, mem, 1, "check", "/data")
 		followAdvice(t, mem, advice)
 		runOn(t, mem, 0, "check", "/data")
 	}
@@ -141,7 +141,7 @@ func TestUndecodableRegionRecords(t *testing.T) {
 		for _, command := range commands {
 			mem := withRecords(t, "multi3-lost2", "/store0",
 				plan.Record{CF: "raft", Key: key, Value: []byte{0xFF}})
-			_, advice := runOn(t, mem, 1, "check", "--quick", "/store0")
+			advice, _ := runOn(t, mem, 1, "check", "--quick", "/store0")
 			contains(t, advice, "tikv-repair mend /store0")
 			runOn(t, mem, 0, command...)
 			runOn(t, mem, 0, "check", "--quick", "/store0", "/store1", "/store2")

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -40,12 +41,14 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	}
 	r.PDProblems, r.Restart = problem.Describe(problems), plan.RestartOf(&shown)
 	next := look.PDNext(problems, slices.Concat(found.Dirs, dirs))
-	if !unchanged || next == "" {
+	if !unchanged || next == nil {
 		return nil
 	}
-	a.Show(look.ProblemsText(problems))
+	var d console.Doc
+	d.Problems(r.PDProblems, nil)
+	a.ShowDoc(&d)
 	return &base.Error{Class: base.ErrProblems, Op: command,
-		Reason: "the stores need no repair, but PD does", Next: next}
+		Reason: "the stores need no repair, but PD does", Advice: next}
 }
 
 // cleanDamaged sets the damaged LevelDBs of PD aside, and takes their faults out of p. It

@@ -88,7 +88,7 @@ func TestPDWithLostLog(t *testing.T) {
 func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w := newWithPDs(t)
 	w.remove("/young/hot-region/CURRENT")
-	w.run(1, "check /young", "next: tikv-repair clean /young")
+	w.run(1, "check /young", "Next\n  tikv-repair clean /young")
 	w.run(1, "recover --quick --dry-run --pd /young"+threeStores, "pd-start")
 	w.run(0, "recover --quick --yes --pd /young"+threeStores, "hot-region lies in",
 		"!region-meta", "!Nothing was written")
@@ -120,7 +120,7 @@ func TestPDWithCurableEtcd(t *testing.T) {
 		`'{"action":"DEACTIVATE","alarm":"NOSPACE","memberID":"10750409074421525443"}'`)
 	const old = "/aged/member/wal/0000000000000000-0000000000000000.wal"
 	hurt(t, w.mem, old, func(b []byte) []byte { return b[:9000] })
-	w.run(1, "check /aged", "next: mv "+old+" ")
+	w.run(1, "check /aged", "Next\n  mv "+old+" ")
 	w.run(0, "recover --quick --yes --failed-stores 4,5 --pd /aged /store0",
 		"Set the damaged files of PD aside", "$ mv "+old)
 	w.remove("/young/member/snap/db")

@@ -44,7 +44,7 @@ func TestLostRegionRecords(t *testing.T) {
 		if strings.HasPrefix(line, "dump --at") {
 			continue // reads one store
 		}
-		want, _, _ = strings.Cut(want, "\nto see what the largest") // has the arguments
+		want, _, _ = strings.Cut(want, "\nNext\n") // has the arguments
 		if _, _, got, errs := onDisk(mem, line+" /old /data", sector{}); !strings.HasPrefix(
 			got,
 			want,

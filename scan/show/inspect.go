@@ -2,7 +2,6 @@
 package show
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -347,58 +345,4 @@ func (d *distinct) compact() {
 func (d *distinct) count() int {
 	d.compact()
 	return len(d.hashes)
-}
-
-// Text returns the description as text.
-func (in *Inspection) Text() string {
-	var b strings.Builder
-	p := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%-16s %s\n", name, fmt.Sprintf(format, args...))
-	}
-	p("directory", "%s", in.Dir)
-	p("cluster, store", "%d, %d", in.ClusterID, in.StoreID)
-	p("API version", "%s%s", in.APIVersion, map[bool]string{true: ", raw data " +
-		in.RawData.String()}[in.RawData != scan.RawNone])
-	p("RocksDB", "%s (TiKV %s; %s)", orUnknown(in.Line.Version, in.Line.Dialect),
-		orUnknown(in.Line.TiKV), in.Line.Evidence)
-	writeDB(&b, p, "key-value db", in.KV)
-	p("raft store", "%s in %s: %s, %s", in.Raft.Kind, in.Raft.Dir,
-		text.Plural(in.Raft.Regions, "region", "regions"),
-		text.Plural(in.Raft.Entries, "entry", "entries"))
-	if m := in.Raft.RecoveryMode; m != "" {
-		p("recovery mode", "%s (%s of %s)", m, raftlog.ModeSetting, engine.LastConfig)
-	}
-	if in.Raft.DB != nil {
-		writeDB(&b, p, "raft db", *in.Raft.DB)
-	}
-	if in.Titan != nil {
-		p("Titan", "%s, %d bytes in %s", text.Plural(in.Titan.Files, "blob file", "blob files"),
-			in.Titan.Bytes, in.Titan.Dir)
-	}
-	p("regions", "%s", in.Regions)
-	if in.Newest == 0 {
-		p("newest commit", "none")
-	} else {
-		p("newest commit", "%s = %s", in.Newest, in.NewestTime)
-	}
-	p("locks", "%s", in.Locks)
-	if m := in.PanicMark; m != nil && m.PlanID != "" {
-		p("fenced", "by plan %s: TiKV does not start", m.PlanID)
-	} else if m != nil {
-		p("panic mark", "%q: TiKV does not start while %s exists", m.Text, engine.PanicMark)
-	}
-	for _, k := range in.Backups {
-		p("repair", "%s %s, %s, started %s, %d bytes", k.Command, k.PlanID, k.State, k.Started,
-			k.Bytes)
-	}
-	if in.Migrating != "" {
-		p("migrating", "between raft stores: %q", in.Migrating)
-	}
-	for _, w := range in.Warnings {
-		p("warning", "%s", w)
-	}
-	for _, u := range in.Unreadable {
-		p("unreadable", "%s", u)
-	}
-	return b.String()
 }

@@ -73,10 +73,6 @@ func TestInspectEveryStore(t *testing.T) {
 						"multi4-dr-learner", "rocksdb-6.4"}, name) {
 					t.Errorf("%s: %+v", dir, in.Raft)
 				}
-				if text := in.Text(); !strings.Contains(text, fmt.Sprint(facts.ClusterID)) ||
-					strings.Contains(text, "%!") {
-					t.Errorf("%s:\n%s", dir, text)
-				}
 				if b, err := json.Marshal(in); err != nil || !json.Valid(b) {
 					t.Error(err)
 				}

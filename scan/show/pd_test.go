@@ -2,6 +2,7 @@ package show
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -133,7 +134,7 @@ func TestPDOfTwoClusters(t *testing.T) {
 		b.RegionMeta != nil {
 		t.Errorf("%d groups, %v", len(groups), err)
 	}
-	if text := groups[1].Text(); !strings.Contains(text, "there is no region-meta") {
+	if text := fmt.Sprint(groups[1].Facts()); !strings.Contains(text, "there is no region-meta") {
 		t.Error(text)
 	}
 }

@@ -1,69 +1,78 @@
 package show
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/restart"
 )
 
-// Text returns the data of PD as text.
-func (p *PD) Text() string {
-	var b strings.Builder
-	for i, k := range p.Members {
-		if i > 0 {
-			b.WriteByte('\n')
-		}
-		t := &pdText{b: &b, k: k}
+// Fact is one named value for people. A fact without a name continues the one before it.
+type Fact struct{ Name, Value string }
+
+// Facts returns the facts of each member, and then those of their comparison.
+func (p *PD) Facts() (out [][]Fact) {
+	for _, k := range p.Members {
+		t := &pdText{k: k}
 		t.all(p)
+		out = append(out, t.facts)
+	}
+	var t pdText
+	for _, w := range p.Comparison.Warnings {
+		t.line("warning", "%s", w)
 	}
 	if len(p.Members) > 1 {
-		b.WriteByte('\n')
-		p.compareText(&b)
+		t.compare(p)
 	}
-	for _, w := range p.Comparison.Warnings {
-		line(&b, "warning", "%s", w)
-	}
-	return b.String()
+	return append(out, t.facts)
 }
 
-func line(b *strings.Builder, name, format string, args ...any) {
-	fmt.Fprintf(b, "%-16s %s\n", name, fmt.Sprintf(format, args...))
-}
-
-func (p *PD) compareText(b *strings.Builder) {
-	c := p.Comparison
-	line(b, "newest member", "%s: %s", c.Newest, c.Why)
-	line(b, "members here", "%d of %d voting members%s", c.Given, c.Voters,
-		map[bool]string{true: ": everything that was committed is in the newest one"}[c.Majority])
-	for _, d := range c.Differences {
-		line(b, "they differ in", "%s:", d.What)
-		for i, v := range d.Values {
-			line(b, "", "  %s: %s", c.Order[i], v)
-		}
+// Warnings returns the damage and the warnings of all members.
+func (p *PD) Warnings() (out []string) {
+	for _, k := range p.Members {
+		out = slices.Concat(out, k.Etcd.Damage, k.Warnings)
 	}
-	if len(c.Differences) == 0 {
-		line(b, "they differ in", "nothing")
-	}
+	return append(out, p.Comparison.Warnings...)
 }
 
 type pdText struct {
-	b *strings.Builder
-	k *pd.Knowledge
+	facts []Fact
+	k     *pd.Knowledge
 }
 
-func (t *pdText) line(name, format string, args ...any) { line(t.b, name, format, args...) }
+func (t *pdText) line(name, format string, args ...any) {
+	t.facts = append(t.facts, Fact{name, fmt.Sprintf(format, args...)})
+}
+
+func orUnknown(texts ...string) string { return cmp.Or(append(texts, "unknown")...) }
+
+func (t *pdText) compare(p *PD) {
+	c := p.Comparison
+	t.line("newest member", "%s: %s", c.Newest, c.Why)
+	t.line("members here", "%d of %d voting members%s", c.Given, c.Voters,
+		map[bool]string{true: ": everything that was committed is in the newest one"}[c.Majority])
+	for _, d := range c.Differences {
+		t.line("they differ in", "%s:", d.What)
+		for i, v := range d.Values {
+			t.line("", "  %s: %s", c.Order[i], v)
+		}
+	}
+	if len(c.Differences) == 0 {
+		t.line("they differ in", "nothing")
+	}
+}
 
 func (t *pdText) all(p *PD) {
 	k, e := t.k, p.Evidence
 	t.line("directory", "%s (PD)", k.Dir)
 	t.line("cluster", "%d (%s)", k.ClusterID.Value, k.ClusterID.Source)
+	t.exceptions()
 	t.etcd()
 	if k.BootstrapTime != "" {
 		t.line("bootstrapped", "%s", k.BootstrapTime)
@@ -129,25 +138,36 @@ func (t *pdText) etcd() {
 		t.line("member", "%s, id %d, %s: %s", m.Name, m.ID, strings.Join(m.PeerURLs, " "),
 			orUnknown(strings.Join(marks, ", "), "-"))
 	}
-	for _, d := range e.Damage {
+}
+
+func (t *pdText) exceptions() {
+	for _, d := range t.k.Etcd.Damage {
 		t.line("damage", "%s", d)
+	}
+	for _, x := range t.k.Bad {
+		t.line("undecodable", "%s", x)
+	}
+	for _, w := range t.k.Warnings {
+		t.line("warning", "%s", w)
 	}
 }
 
 func (t *pdText) stores() {
 	t.line("stores", "%d; a heartbeat is written at most every 5 minutes: a store that is Up "+
 		"here may have been dead", len(t.k.Stores))
-	w := tabwriter.NewWriter(t.b, 0, 0, 2, ' ', 0)
 	for _, s := range t.k.Stores {
 		var labels []string
 		for _, l := range s.Labels {
 			labels = append(labels, l.Key+"="+l.Value)
 		}
-		fmt.Fprintf(w, "  store %d\t%s, %s\t%s\t%s\t%s\theartbeat %s\n", s.ID, s.State, s.NodeState,
-			s.Address, s.Version,
-			orUnknown(strings.Join(labels, ","), "no labels"), orUnknown(s.HeartbeatTime))
+		state := s.State
+		if s.NodeState != "Serving" {
+			state += ", " + s.NodeState
+		}
+		t.line(fmt.Sprintf("  store %d", s.ID), "%s, %s, %s, %s, heartbeat %s", s.Address, state,
+			s.Version, orUnknown(strings.Join(labels, ","), "no labels"),
+			orUnknown(s.HeartbeatTime))
 	}
-	_ = w.Flush() // a strings.Builder cannot fail
 }
 
 func (t *pdText) regions() {
@@ -246,12 +266,6 @@ func (t *pdText) rest() {
 	}
 	for _, u := range k.Unknown {
 		t.line("unknown key", "%q, %d bytes, revision %d", u.Key, u.Bytes, u.Revision)
-	}
-	for _, x := range k.Bad {
-		t.line("undecodable", "%s", x)
-	}
-	for _, w := range k.Warnings {
-		t.line("warning", "%s", w)
 	}
 }
 

@@ -1,0 +1,169 @@
+package look
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// nextStep is the one next step of check.
+type nextStep struct {
+	text advice.Text
+	// cures tells whether the step deals with a problem, which then needs no step of its own. It
+	// may be nil.
+	cures func(problem.Problem) bool
+}
+
+// next returns what to do about the errors of all directories. lookIn are the folders of --look-in.
+func (c *checked) next(lookIn []string) nextStep {
+	var all []problem.Problem
+	for _, dir := range c.dirs() {
+		all = append(all, dir.problems...)
+	}
+	all = append(all, c.together.Problems...)
+	errors := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool {
+		return !isError(p)
+	})
+	switch {
+	case len(c.Failed) > 0: // a repair of the other stores would take these for lost
+		return nextStep{}
+	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):
+		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
+	case len(errors) == 0:
+		return nextStep{}
+	}
+	// PD comes first: the repair of the stores reads it.
+	if next := PDNext(all, c.given); next != nil {
+		return nextStep{next, func(p problem.Problem) bool {
+			return is[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
+		}}
+	}
+	if next := c.repair(errors, lookIn); next.text != nil {
+		return next
+	}
+	first := problem.Advice(errors[0])
+	if slices.ContainsFunc(errors, func(p problem.Problem) bool {
+		return problem.Next(p) != first.String()
+	}) {
+		return nextStep{text: advice.Words("follow the next step of each error")}
+	}
+	if len(c.given) == 1 {
+		first = first.In(c.given[0])
+	}
+	return nextStep{first, isError}
+}
+
+// repair returns the repair that cures errors of the stores, if there is one.
+func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
+	var files, values []string // directories
+	for _, s := range c.Stores {
+		switch needOf(s.CheckResult) {
+		case needsFiles:
+			files = append(files, s.Dir)
+		case needsValues:
+			values = append(values, s.Dir)
+		case needsHelp:
+			return nextStep{}
+		}
+	}
+	if slices.ContainsFunc(errors, is[*problem.ClusterMix]) ||
+		slices.ContainsFunc(errors, is[*problem.StoreTwice]) {
+		return nextStep{}
+	}
+	ofFiles := func(p problem.Problem) bool {
+		mend, value := problem.ByMend(p)
+		return mend && !value
+	}
+	ofValues := func(p problem.Problem) bool {
+		mend, value := problem.ByMend(p)
+		return mend && value
+	}
+	ofStart := func(p problem.Problem) bool {
+		return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p)
+	}
+	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
+	for _, p := range errors {
+		if start, ok := p.(*problem.RegionStart); ok && len(start.Others) > 0 {
+			stuck = append(stuck, start.Region)
+		}
+	}
+	folders := repeated("--look-in", advice.File, lookIn)
+	var restore advice.Text
+	if len(lookIn) == 0 && slices.ContainsFunc(errors, is[*problem.DamagedFile]) {
+		restore = advice.Say("; if a backup has a copy of a damaged file, add --look-in FOLDER")
+	}
+	several := len(c.Stores) > 1
+	switch {
+	case several && (len(files) > 0 || slices.ContainsFunc(errors, is[*problem.ClusterStart])):
+		// The replicas of a region may complete each other.
+		pd := repeated("--pd", advice.Dir, c.pds)
+		if pd == nil {
+			pd = []advice.Arg{{Text: "--pd"}, {Text: "PD-DIR"}}
+		}
+		return nextStep{advice.Say("preview the repair, with all stores that are left: %s%s",
+			withFlags(advice.Say("`recover --dry-run %D`", c.stores), pd, folders), restore),
+			func(p problem.Problem) bool { return ofFiles(p) || ofStart(p) }}
+	case len(files) > 0:
+		return nextStep{advice.Say("repair the store, then check again: %s%s",
+			withFlags(advice.Say("`mend %D`", files), folders), restore), ofFiles}
+	case len(values) == 1:
+		return nextStep{advice.Say("repair the store, then check again: %s",
+			withFlags(advice.Say("`mend --key all %D`", values), folders)), ofValues}
+	case len(values) > 1: // no file is damaged, so recover would change nothing
+		return nextStep{advice.Say("repair each store with errors, then check again: " +
+			"`mend --key all DIR`"), ofValues}
+	case !several && len(stuck) > 0:
+		return nextStep{advice.Say("if the whole cluster is down, with all its stores: "+
+			"`recover --pd PD-DIR --dry-run DIR…`; if the other stores run: "+
+			"`tombstone --regions %s %D`", commas(stuck), c.stores), ofStart}
+	}
+	return nextStep{}
+}
+
+// need is the kind of repair that the errors of one store need.
+type need int
+
+const (
+	needsNoMend need = iota
+	needsValues      // mend --key all
+	needsFiles       // mend or recover
+	needsHelp        // the operator must first supply a part of the store, such as its raft logs
+)
+
+func needOf(r *check.CheckResult) need {
+	n := needsNoMend
+	for _, p := range r.Problems {
+		switch mend, value := problem.ByMend(p); {
+		case !mend && is[*problem.UnreadablePart](p):
+			return needsHelp
+		case !mend || !isError(p) || r.Tablets:
+		case value:
+			n = max(n, needsValues)
+		default:
+			n = needsFiles
+		}
+	}
+	return n
+}
+
+// repeated returns a flag once for each path.
+func repeated(flag string, kind advice.Kind, paths []string) (out []advice.Arg) {
+	for _, p := range paths {
+		out = append(out, advice.Arg{Text: flag}, advice.Arg{Text: p, Kind: kind})
+	}
+	return out
+}
+
+// withFlags puts flags after the name of a command. The text has that command only.
+func withFlags(command advice.Text, flags ...[]advice.Arg) advice.Text {
+	return advice.Text{{Command: slices.Insert(command[0].Command, 1, slices.Concat(flags...)...)}}
+}
+
+// commas returns ids as the value of a flag, each once.
+func commas(ids []uint64) string {
+	return strings.ReplaceAll(text.IDs(slices.Compact(slices.Sorted(slices.Values(ids)))), " ", "")
+}

@@ -1,0 +1,371 @@
+package look
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// Without --verbose, check prints this much. The rest is counted.
+const (
+	screenLines  = 40
+	problemLines = 20 // at most; the worst problem is always printed
+	errorsShown  = 5  // errors of one name
+	othersShown  = 2  // warnings and notes of one name
+	dirsShown    = 4  // rows for directories with problems
+	notesShown   = 1  // incomplete ends of files
+	skippedShown = 2  // checks that were not made
+)
+
+// checkedDir is one directory in the text of check.
+type checkedDir struct {
+	dir, role string
+	problems  []problem.Problem
+	more      map[string]uint64 // problems that are only counted, by name
+	failed    bool              // the directory could not be checked
+}
+
+// dirs lists the stores, PD, and the directories that could not be checked.
+func (c *checked) dirs() (out []checkedDir) {
+	for _, s := range c.Stores {
+		role := "a store whose id cannot be read"
+		if s.StoreID != 0 {
+			role = fmt.Sprintf("store %d", s.StoreID)
+		}
+		out = append(out, checkedDir{dir: s.Dir, role: role, problems: s.Problems, more: s.More})
+	}
+	for _, p := range c.PD {
+		out = append(out, checkedDir{dir: p.Dir, role: "PD", problems: p.Problems})
+	}
+	for _, f := range c.Failed {
+		out = append(out, checkedDir{dir: f.Dir, failed: true})
+	}
+	return out
+}
+
+// count returns the number of errors and of warnings. A problem that is only counted has the
+// severity of the last listed problem with its name.
+func (d checkedDir) count() (errors, warnings uint64) {
+	more := maps.Clone(d.more)
+	for _, p := range slices.Backward(d.problems) {
+		n := 1 + more[p.Name()]
+		delete(more, p.Name())
+		switch {
+		case isError(p):
+			errors += n
+		case p.Severity() == problem.Warning:
+			warnings += n
+		}
+	}
+	return errors, warnings
+}
+
+func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
+
+// doc returns the result for people. next is the one next step.
+func (c *checked) doc(next nextStep) *console.Doc {
+	d, dirs := new(console.Doc), c.dirs()
+	if len(dirs) > 1 {
+		d.Gap()
+		dirTable(d.Brief(), dirs, false)
+		dirTable(d.Verbose(), dirs, true)
+	}
+	d.Gap()
+	SomeLines(d, skippedShown, c.notChecked())
+	c.read(d)
+	d.Gap()
+	if next.text != nil {
+		Steps(d.Section("Next"), next.text)
+	}
+	d.Gap()
+	mark, verdict := c.verdict()
+	d.Verdict(mark, "Result: %s.", verdict)
+	// The problems get the lines that the rest leaves. The title, two gaps and the count of the
+	// hidden problems take five.
+	whole := new(console.Doc)
+	c.title(whole, dirs)
+	whole.Gap()
+	c.problems(whole, dirs, next, min(problemLines, screenLines-lineCount(d)-5))
+	whole.Append(d)
+	return whole
+}
+
+func lineCount(d *console.Doc) int { return strings.Count(d.String(), "\n") }
+
+func (c *checked) title(d *console.Doc, dirs []checkedDir) {
+	clusters := map[uint64]bool{}
+	for _, s := range c.Stores {
+		clusters[s.ClusterID] = true
+	}
+	for _, p := range c.PD {
+		clusters[p.ClusterID] = true
+	}
+	delete(clusters, 0)
+	of := ""
+	if ids := slices.Sorted(maps.Keys(clusters)); len(ids) == 1 {
+		of = fmt.Sprintf(" of cluster %d", ids[0])
+	}
+	if len(dirs) == 1 {
+		d.Title("Check %s: %s%s", dirs[0].dir, dirs[0].role, of)
+	} else {
+		d.Title("Check %d directories%s", len(dirs), of)
+	}
+}
+
+// problems prints the problems of all directories as one list, the worst first.
+func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lines int) {
+	var all, short []problem.JSON
+	more := map[string]uint64{}
+	for _, dir := range append(dirs, checkedDir{problems: c.together.Problems,
+		more: c.together.More}) {
+		for i, j := range problem.Describe(dir.problems) {
+			if len(dirs) > 1 && !strings.Contains(j.Where, dir.dir) {
+				j.Where = strings.TrimSuffix(dir.dir+", "+j.Where, ", ")
+			}
+			all = append(all, j)
+			if next.cures != nil && next.cures(dir.problems[i]) {
+				j.Next, j.Advice = "", nil
+			}
+			short = append(short, j)
+		}
+		for name, n := range dir.more {
+			more[name] += n
+		}
+	}
+	worstFirst := func(a, b problem.JSON) int { return int(b.Severity) - int(a.Severity) }
+	slices.SortStableFunc(all, worstFirst)
+	slices.SortStableFunc(short, worstFirst)
+	d.Verbose().Problems(all, nil)
+	if len(more) > 0 {
+		d.Verbose().Line("Only counted: %s", counted(more))
+	}
+	shown, hidden := pickProblems(short, lines)
+	for i := range shown { // one by one, so that Problems leaves out none
+		d.Brief().Problems(shown[i:i+1], nil)
+	}
+	for _, j := range hidden {
+		more[j.Name]++
+	}
+	if len(more) > 0 {
+		d.Brief().Line("Not shown: %s. --verbose lists more.", counted(more))
+	}
+}
+
+// pickProblems chooses the problems that fit into some lines. Errors come before warnings, and
+// the first problem of each name before a second one. A next step is kept only once.
+func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) {
+	order, nth, seen := make([]int, len(all)), make([]int, len(all)), map[string]int{}
+	for i, j := range all {
+		order[i], nth[i] = i, seen[j.Name]
+		seen[j.Name]++
+	}
+	group := func(i int) int { return int(min(all[i].Severity, problem.Error)) }
+	slices.SortStableFunc(order, func(a, b int) int {
+		if group(a) != group(b) {
+			return group(b) - group(a)
+		}
+		return nth[a] - nth[b]
+	})
+	picked, advised := map[int]problem.JSON{}, map[string]bool{}
+	for _, i := range order {
+		j := all[i]
+		if j.Severity < problem.Error && nth[i] >= othersShown {
+			continue
+		}
+		if nth[i] >= errorsShown { // no warning takes the place of an error
+			break
+		}
+		if advised[j.Next] {
+			j.Next, j.Advice = "", nil
+		}
+		var one console.Doc
+		one.Problems([]problem.JSON{j}, nil)
+		if lines -= lineCount(&one); lines < 0 && len(picked) > 0 {
+			break
+		}
+		picked[i], advised[j.Next] = j, true
+	}
+	for i, j := range all {
+		if p, ok := picked[i]; ok {
+			shown = append(shown, p)
+		} else {
+			hidden = append(hidden, j)
+		}
+	}
+	return shown, hidden
+}
+
+// dirTable lists the directories, those with errors first. Unless all is set, it leaves out those
+// without errors and warnings.
+func dirTable(d *console.Doc, dirs []checkedDir, all bool) {
+	weight := func(dir checkedDir) int {
+		switch errors, warnings := dir.count(); {
+		case errors > 0 || dir.failed:
+			return 2
+		case warnings > 0:
+			return 1
+		}
+		return 0
+	}
+	t := d.Table("directory", "is", "errors", "warnings").Right(2, 3)
+	t.Limit = dirsShown
+	for _, dir := range slices.SortedStableFunc(slices.Values(dirs), func(a, b checkedDir) int {
+		return weight(b) - weight(a)
+	}) {
+		if errors, warnings := dir.count(); dir.failed {
+			t.Add(dir.dir, "not checked")
+		} else if all || errors+warnings > 0 {
+			t.Add(dir.dir, dir.role, errors, warnings)
+		}
+	}
+}
+
+// notChecked returns the checks that were not made, each once.
+func (c *checked) notChecked() (out []string) {
+	var order []string
+	dirs := map[string][]string{}
+	for _, s := range c.Stores {
+		for _, n := range s.NotChecked {
+			if dirs[n] == nil {
+				order = append(order, n)
+			}
+			dirs[n] = append(dirs[n], s.Dir)
+		}
+	}
+	for _, n := range order {
+		if len(dirs[n]) < len(c.Stores) {
+			n += " (" + SomeDirs(dirs[n]) + ")"
+		}
+		out = append(out, "Not checked: "+n)
+	}
+	for _, n := range c.together.NotChecked {
+		out = append(out, "Not checked: "+n)
+	}
+	return out
+}
+
+// read says how much was read, of all stores together.
+func (c *checked) read(d *console.Doc) {
+	var n check.CheckCounts
+	var verified check.Verified
+	var dropped []string
+	for _, s := range c.Stores {
+		k := s.Counts
+		n.Regions, n.Files, n.BlobFiles = n.Regions+k.Regions, n.Files+k.Files,
+			n.BlobFiles+k.BlobFiles
+		n.Snapshots, n.ImportFiles = n.Snapshots+k.Snapshots, n.ImportFiles+k.ImportFiles
+		n.Writes, n.Values, n.Locks = n.Writes+k.Writes, n.Values+k.Values, n.Locks+k.Locks
+		n.LogEntries += k.LogEntries
+		if v := s.Verified; v != nil {
+			verified.Bytes, verified.Seconds = verified.Bytes+v.Bytes, verified.Seconds+v.Seconds
+		}
+		for _, note := range s.Dropped {
+			dropped = append(dropped, "Note: "+note)
+		}
+	}
+	SomeLines(d, notesShown, dropped)
+	var parts []string
+	add := func(n uint64, one, many string) {
+		if n > 0 {
+			parts = append(parts, text.Plural(n, one, many))
+		}
+	}
+	if len(c.Stores) == 1 {
+		add(uint64(n.Regions), "region", "regions")
+	} else {
+		add(uint64(n.Regions), "region record", "region records")
+	}
+	add(uint64(n.Files), "SST", "SSTs")
+	add(uint64(n.BlobFiles), "blob file", "blob files")
+	add(uint64(n.Snapshots), "snapshot", "snapshots")
+	add(uint64(n.ImportFiles), "SST to import", "SSTs to import")
+	add(n.Writes, "write record", "write records")
+	add(n.Values, "value", "values")
+	add(n.Locks, "lock", "locks")
+	add(n.LogEntries, "log entry", "log entries")
+	if c.options.Checksums && len(c.Stores) > 0 {
+		parts = append(parts, "the write-ahead logs and the raft logs")
+	}
+	if len(c.PD) > 0 {
+		parts = append(parts, "PD's etcd, region-meta and hot-region")
+	}
+	if len(parts) > 0 {
+		d.Line("Read %s.", strings.Join(parts, ", "))
+	}
+	if v := verified; v.Bytes > 0 {
+		d.Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.", console.Bytes(uint64(v.Bytes)),
+			v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))
+	}
+}
+
+// verdict sums up all directories in one sentence.
+func (c *checked) verdict() (console.Mark, string) {
+	var warnings uint64
+	var sick, fenced, problems int
+	for _, dir := range append(c.dirs(), checkedDir{problems: c.together.Problems}) {
+		_, w := dir.count()
+		warnings, problems = warnings+w, problems+len(dir.problems)
+	}
+	for _, s := range c.Stores {
+		if s.CheckResult.Worst() > problem.Warning {
+			sick++
+		} else if slices.ContainsFunc(s.Problems, is[*problem.Fenced]) {
+			fenced++
+		}
+	}
+	var bad []string
+	say := func(is bool, format string, args ...any) {
+		if is {
+			bad = append(bad, fmt.Sprintf(format, args...))
+		}
+	}
+	stores := func(n int) string { return Stores(n, len(c.Stores)) }
+	release := ""
+	if len(c.Stores) > 0 {
+		release = c.Stores[0].Release
+	}
+	say(sick > 0 && release == "", "errors in %s", stores(sick))
+	say(sick > 0 && release != "", "errors in %s: do not start TiKV %s", stores(sick), release)
+	stopped := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
+	say(len(stopped) > 0, "%s of PD cannot start",
+		share(len(stopped), len(c.PD), "this member", "members"))
+	say(len(bad) == 0 && c.together.Worst() > problem.Warning,
+		"each directory alone has no errors, but they do not fit together")
+	say(len(c.Failed) > 0, "%d of %d directories could not be checked", len(c.Failed), len(c.given))
+	mark := console.Failed
+	if len(bad) == 0 {
+		mark = console.Warning
+	}
+	say(fenced > 0, "TiKV cannot start on %s, because a repair is unfinished", stores(fenced))
+	if len(bad) > 0 {
+		return mark, strings.Join(bad, "; ")
+	}
+	good := "no errors"
+	switch {
+	case release != "":
+		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))
+	case problems == 0 && c.options.Checksums:
+		return console.OK, "every checksum is right"
+	case problems == 0:
+		good = "everything is sound"
+	}
+	switch {
+	case warnings > 0:
+		return console.Warning, good + ", but read " + text.Plural(warnings, "warning", "warnings")
+	case release != "" || len(c.notChecked()) > 0:
+		good += ", as far as it was checked"
+	}
+	return console.OK, good
+}
+
+// is tells whether a problem has this type.
+func is[P problem.Problem](p problem.Problem) bool {
+	_, ok := p.(P)
+	return ok
+}

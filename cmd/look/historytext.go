@@ -1,0 +1,147 @@
+package look
+
+import (
+	"cmp"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+const (
+	largestShown = 4 // without --verbose
+	barSize      = 40
+)
+
+// historyDoc prints when rows were written, and the largest transactions. tables is nil if the
+// stores have no schema. flags and dirs are those of the command.
+func historyDoc(h *export.History, tables []*export.Table, flags *pflag.FlagSet,
+	dirs []string) *console.Doc {
+	d := new(console.Doc)
+	if w := h.Wave(); w != nil {
+		s := d.Section("When most rows were deleted")
+		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(), describe(w.Key))
+		s.Field("the moment before", "%s", w.Commit-1)
+	}
+	var total export.Bucket
+	for _, b := range h.Buckets {
+		total.Puts, total.Deletes = total.Puts+b.Puts, total.Deletes+b.Deletes
+	}
+	if total.Puts+total.Deletes == 0 {
+		d.Verdict(console.Note, "Result: the stores have no commit of this time.")
+		return d
+	}
+	histogram(d.Section("Rows by time"), h.Buckets)
+	if len(h.Largest) > 0 {
+		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
+		transactionTable(d.Section("Transactions with the most rows"), sorted, tables)
+		back := " (to take it back, add --format sql)"
+		if tables == nil {
+			back = ""
+		}
+		Steps(d.Section("Next"), advice.Say("see what the largest transaction changed%s: %s", back,
+			withFlags(advice.Say("`diff --transaction %s %D`", sorted[0].Commit, dirs),
+				flagsForDiff(flags))))
+	}
+	d.Gap()
+	d.Verdict(console.Note, "Result: %s written, %d deleted.",
+		text.Plural(total.Puts, "row", "rows"), total.Deletes)
+	return d
+}
+
+func largerFirst(a, b export.Transaction) int {
+	return cmp.Or(cmp.Compare(b.Puts+b.Deletes, a.Puts+a.Deletes), cmp.Compare(b.Bytes, a.Bytes))
+}
+
+// histogram prints a bar for each bucket with rows. Empty buckets between two bars share one row.
+func histogram(d *console.Doc, buckets []export.Bucket) {
+	top := int64(1)
+	for _, b := range buckets {
+		top = max(top, b.Puts+b.Deletes)
+	}
+	t := d.Table("from", "written", "deleted", "size", "").Right(1, 2, 3)
+	last := -1 // the last bucket with rows
+	for i, b := range buckets {
+		rows := b.Puts + b.Deletes
+		if rows == 0 {
+			continue
+		}
+		if last >= 0 && last < i-1 {
+			t.Add(buckets[last+1].From.RFC3339(), 0, 0, "-")
+		}
+		last = i
+		t.Add(b.From.RFC3339(), b.Puts, b.Deletes, bytesText(b.Bytes),
+			strings.Repeat("#", int(max(rows*barSize/top, 1))))
+	}
+	if last < len(buckets)-1 { // says where the last bar ends
+		t.Add(buckets[last+1].From.RFC3339(), 0, 0, "-")
+	}
+}
+
+func transactionTable(d *console.Doc, txns []export.Transaction, tables []*export.Table) {
+	names := map[int64]string{}
+	for _, t := range tables {
+		for _, id := range t.Info.RowIDs() {
+			names[id] = t.Name()
+		}
+	}
+	of := "tables"
+	if tables == nil {
+		of = "keys"
+	}
+	brief := d.Brief().Table("time", "commit", "written", "deleted", "size", of).Right(2, 3, 4)
+	brief.Limit = largestShown
+	full := d.Verbose().Table("time", "start", "commit", "written", "deleted", "size", of).
+		Right(3, 4, 5)
+	for _, t := range txns {
+		var in []string
+		for _, id := range t.Tables {
+			in = append(in, names[id])
+		}
+		where := strings.Join(slices.Compact(in), ", ")
+		if tables == nil {
+			where = describe(t.FirstKey) + " to " + describe(t.LastKey)
+		}
+		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
+		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, where)
+		full.Add(at, t.Start, t.Commit, t.Puts, t.Deletes, size, where)
+	}
+}
+
+// notForDiff are the flags of history that the suggested diff does not need.
+var notForDiff = []string{"since", "until", "table", "quiet", "verbose", "json", "progress",
+	"log-file"}
+
+// flagsForDiff returns the other flags that the operator has typed. It hides the command that
+// prints the master key, because people share the output.
+func flagsForDiff(flags *pflag.FlagSet) (out []advice.Arg) {
+	flags.Visit(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		switch {
+		case slices.Contains(notForDiff, f.Name):
+			return
+		case f.Name == "master-key-command":
+			values = []string{"…"}
+		}
+		for _, v := range values {
+			out = append(out, advice.Arg{Text: "--" + f.Name + "=" + v, Kind: advice.Value})
+		}
+	})
+	return out
+}
+
+// describe says in words what a key in hex is.
+func describe(key string) string {
+	b, _ := hex.DecodeString(key)
+	return mvcc.DescribeUserKey(b).String()
+}

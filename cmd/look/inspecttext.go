@@ -1,0 +1,228 @@
+package look
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// Without --verbose, inspect prints this much about several stores.
+const (
+	storesShown     = 16
+	exceptionsShown = 4
+)
+
+// doc prints one store, or the members of PD, in full. Several stores get a row each.
+func (in *inspected) doc() *console.Doc {
+	d := new(console.Doc)
+	full := d
+	if len(in.Stores) > 1 || len(in.Stores) == 1 && len(in.PD) > 0 {
+		in.overview(d.Brief())
+		full = d.Verbose()
+	}
+	for _, s := range in.Stores {
+		full.Gap()
+		storeFields(full, s)
+	}
+	for _, p := range in.PD {
+		for _, facts := range p.Facts() {
+			full.Gap()
+			for _, f := range facts {
+				full.Field(f.Name, "%s", f.Value)
+			}
+		}
+	}
+	return d
+}
+
+func (in *inspected) overview(d *console.Doc) {
+	var clusters []uint64
+	var urgent, warnings []string
+	for _, s := range in.Stores {
+		clusters = append(clusters, s.ClusterID)
+		for _, f := range exceptions(s) {
+			urgent = append(urgent, fmt.Sprintf("store %d, %s: %s", s.StoreID, f.Name, f.Value))
+		}
+		for _, w := range s.Warnings {
+			warnings = append(warnings, "warning: "+w)
+		}
+	}
+	for _, p := range in.PD {
+		clusters = append(clusters, p.Evidence.ClusterID)
+		for _, w := range p.Warnings() {
+			urgent = append(urgent, "PD, warning: "+w)
+		}
+	}
+	clusters = slices.Compact(slices.Sorted(slices.Values(clusters)))
+	of := "cluster"
+	if len(clusters) > 1 {
+		of = "different clusters:"
+	}
+	d.Title("%s of %s %s", text.Plural(len(in.Stores), "store", "stores"), of, text.IDs(clusters))
+	d.Gap()
+	SomeLines(d, exceptionsShown, append(urgent, warnings...))
+	d.Gap()
+	t := d.Table("directory", "store", "regions", "SSTs", "size", "locks", "newest commit").
+		Right(1, 2, 3, 4, 5)
+	t.Limit = storesShown
+	for _, s := range in.Stores {
+		files, size := 0, uint64(s.KV.WAL.Bytes)
+		for _, cf := range s.KV.CFs {
+			files, size = files+cf.Files, size+cf.Bytes
+		}
+		if s.Titan != nil {
+			size += s.Titan.Bytes
+		}
+		t.Add(s.Dir, s.StoreID, s.Regions.Total-s.Regions.ByState["Tombstone"], files,
+			bytesText(size), s.Locks.Keys, cmp.Or(s.NewestTime, "none"))
+	}
+	d.Gap()
+	for _, p := range in.PD {
+		d.Line("PD knows %s. For its details: `inspect %D`",
+			text.Plural(len(p.Evidence.Stores), "store", "stores"), p.Evidence.Dirs)
+	}
+	d.Line("--verbose prints all about each directory.")
+}
+
+func bytesText[N int64 | uint64](n N) string { return console.Bytes(uint64(n)) }
+
+// exceptions returns the facts that keep a store from starting, or make the output incomplete.
+func exceptions(s *show.Inspection) (out []show.Fact) {
+	add := func(name, format string, args ...any) {
+		out = append(out, show.Fact{Name: name, Value: fmt.Sprintf(format, args...)})
+	}
+	for _, u := range s.Unreadable {
+		add("unreadable", "%s", u)
+	}
+	for _, db := range []*show.Database{&s.KV, s.Raft.DB} {
+		if db != nil {
+			for _, p := range db.WAL.Problems {
+				add("WAL problem", "%s", p)
+			}
+		}
+	}
+	if m := s.PanicMark; m != nil && m.PlanID != "" {
+		add("fenced", "by plan %s: TiKV does not start", m.PlanID)
+	} else if m != nil {
+		add("panic mark", "%q: TiKV does not start while panic_mark_file exists", m.Text)
+	}
+	if s.Migrating != "" {
+		add("migrating", "between raft stores: %q", s.Migrating)
+	}
+	return out
+}
+
+func storeFields(d *console.Doc, s *show.Inspection) {
+	d.Field("directory", "%s", s.Dir)
+	d.Field("cluster, store", "%d, %d", s.ClusterID, s.StoreID)
+	for _, f := range exceptions(s) {
+		d.Field(f.Name, "%s", f.Value)
+	}
+	for _, w := range s.Warnings {
+		d.Field("warning", "%s", w)
+	}
+	api := s.APIVersion
+	if s.RawData != scan.RawNone {
+		api += ", raw data " + s.RawData.String()
+	}
+	d.Field("API version", "%s", api)
+	d.Field("RocksDB", "%s (TiKV %s; %s)", cmp.Or(s.Line.Version, s.Line.Dialect, "unknown"),
+		cmp.Or(s.Line.TiKV, "unknown"), s.Line.Evidence)
+	databaseFields(d, "key-value db", s.KV)
+	d.Field("raft store", "%s in %s: %s, %s", s.Raft.Kind, s.Raft.Dir,
+		text.Plural(s.Raft.Regions, "region", "regions"),
+		text.Plural(s.Raft.Entries, "entry", "entries"))
+	if m := s.Raft.RecoveryMode; m != "" {
+		d.Field("recovery mode", "%s (raft-engine.recovery-mode of last_tikv.toml)", m)
+	}
+	if s.Raft.DB != nil {
+		databaseFields(d, "raft db", *s.Raft.DB)
+	}
+	if t := s.Titan; t != nil {
+		d.Field("Titan", "%s, %s in %s", text.Plural(t.Files, "blob file", "blob files"),
+			bytesText(t.Bytes), t.Dir)
+	}
+	d.Field("regions", "%s", regionCounts(s.Regions))
+	if s.Newest == 0 {
+		d.Field("newest commit", "none")
+	} else {
+		d.Field("newest commit", "%s = %s", s.Newest, s.NewestTime)
+	}
+	lockFields(d, s.Locks)
+	for _, k := range s.Backups {
+		d.Field("repair", "%s, %s, begun %s, backup of %s", k.PlanID, k.State, k.Started,
+			bytesText(k.Bytes))
+	}
+}
+
+func databaseFields(d *console.Doc, name string, db show.Database) {
+	log := "the WAL"
+	if db.Tablets > 0 {
+		log = "the raft log only"
+		d.Field(name, "%s in %s", text.Plural(db.Tablets, "tablet", "tablets"), db.Dir)
+	} else {
+		d.Field(name, "%s, last sequence %d", db.Manifest, db.LastSeq)
+	}
+	for _, cf := range db.CFs {
+		ssts := "no SST"
+		if cf.Files > 0 {
+			var levels []string
+			for _, l := range cf.Levels {
+				levels = append(levels, fmt.Sprintf("%d on L%d", l.Files, l.Level))
+			}
+			ssts = fmt.Sprintf("%s, %s (%s)", text.Plural(cf.Files, "SST", "SSTs"),
+				bytesText(cf.Bytes), strings.Join(levels, ", "))
+		}
+		d.Field("  "+cf.Name, "%s; %s in %s", ssts,
+			text.Plural(cf.LogRecords, "record", "records"), log)
+	}
+	if db.Tablets > 0 {
+		return
+	}
+	w, more := db.WAL, ""
+	if w.Skipped > 0 {
+		more += ", " + text.Plural(w.Skipped, "file", "files") + " obsolete"
+	}
+	if w.TornTail {
+		more += ", incomplete end (normal after a kill)"
+	}
+	d.Field("  WAL", "%s, %s, %s to replay%s", text.Plural(w.Files, "file", "files"),
+		bytesText(w.Bytes), text.Plural(w.Records, "record", "records"), more)
+}
+
+// regionCounts returns the number of regions by state, and of those with unusual properties.
+func regionCounts(r show.RegionSummary) string {
+	s := cmp.Or(counted(r.ByState), "none")
+	for _, x := range []struct {
+		n    int
+		what string
+	}{{r.Joint, "in a joint configuration"}, {r.Learners, "with a learner here"},
+		{r.Witnesses, "with a witness here"}, {r.Flashback, "in flashback"},
+		{r.NoPeer, "without a peer on this store"}} {
+		if x.n > 0 {
+			s += fmt.Sprintf("; %d %s", x.n, x.what)
+		}
+	}
+	return s
+}
+
+func lockFields(d *console.Doc, l show.LockSummary) {
+	if l.Keys == 0 {
+		d.Field("locks", "none")
+		return
+	}
+	async := ""
+	if l.AsyncCommit > 0 {
+		async = fmt.Sprintf(" (%d async commit)", l.AsyncCommit)
+	}
+	d.Field("locks", "%s of %s: %s%s", text.Plural(l.Keys, "key", "keys"),
+		text.Plural(l.Transactions, "transaction", "transactions"), counted(l.ByType), async)
+	d.Field("  oldest start", "%s = %s", l.Oldest, l.OldestTime)
+	d.Field("  newest start", "%s = %s", l.Newest, l.NewestTime)
+}

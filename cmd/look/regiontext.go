@@ -1,0 +1,151 @@
+package look
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// Unless the operator asks for all, region prints this many rows, and reasons against a start.
+const (
+	regionsShown = 20
+	reasonsShown = 3
+)
+
+// replica is one row of region.
+type replica struct {
+	store uint64
+	*show.RegionInfo
+}
+
+// urgency orders the rows: exceptions first, tombstones last.
+func (r replica) urgency() int {
+	switch {
+	case r.Verdict.Starts == show.StartsNo:
+		return 3
+	case r.Verdict.Starts == show.StartsTombstone:
+		return 0
+	case len(r.Verdict.Violations) > 0 || r.notes() != "":
+		return 2
+	}
+	return 1
+}
+
+// notes returns the unusual properties that no other column shows.
+func (r replica) notes() string {
+	notes := slices.DeleteFunc(slices.Clone(r.Flags), func(f string) bool {
+		return f == "unapplied" || f == "uncommitted" || f == "single-peer"
+	})
+	if r.Verdict.Starts == show.StartsNo {
+		notes = slices.Insert(notes, 0, "does-not-start")
+	}
+	return strings.Join(notes, " ")
+}
+
+// regionsDoc lists the regions of all stores in one table. all: print each row.
+func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
+	var rows []replica
+	for _, s := range stores {
+		for _, r := range s.Regions {
+			rows = append(rows, replica{s.StoreID, r})
+		}
+	}
+	slices.SortFunc(rows, func(a, b replica) int {
+		return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(a.RegionID, b.RegionID),
+			cmp.Compare(a.store, b.store))
+	})
+	d := new(console.Doc)
+	var reasons []string
+	for _, r := range rows {
+		if len(r.Verdict.Violations) > 0 {
+			reasons = append(reasons, fmt.Sprintf("region %d on store %d: %s", r.RegionID, r.store,
+				r.Verdict.Text))
+		}
+	}
+	SomeLines(d, reasonsShown, reasons)
+	d.Gap()
+	shown := rows
+	if !all && !verbose {
+		shown = rows[:min(len(rows), regionsShown)]
+	}
+	regionTable(d, shown, verbose)
+	if n := len(rows) - len(shown); n > 0 {
+		d.Line("and %d more; --all lists all", n)
+	}
+	if len(rows) > 0 {
+		d.Gap()
+		d.Field("peers", "7@3 is peer 7 on store 3; * marks the peer of this row")
+		d.Field("unapplied", "log entries that are committed + not known to be committed")
+		d.Brief().Line("--verbose adds the epoch, the term and more indexes.")
+	}
+	d.Gap()
+	return regionsVerdict(d, stores, rows)
+}
+
+func regionTable(d *console.Doc, rows []replica, verbose bool) {
+	header := []string{"region", "start", "end", "peers", "applied", "unapplied"}
+	if verbose {
+		header = append(header, "commit", "last", "truncated", "term", "conf_ver", "version")
+	}
+	t := d.Table(append(header, "notes")...)
+	for _, r := range rows {
+		g := r.Local.Region
+		log := []any{"-", "-", "-", "-", "-", "-"}
+		if x := r.Derived; x != nil {
+			log = []any{x.Applied, fmt.Sprintf("%d+%d", x.Unapplied, x.Uncommitted), x.Commit,
+				x.Last, x.Truncated.Index, x.Term}
+		}
+		peers := r.PeersText()
+		if r.OwnPeer == nil {
+			peers = strings.TrimSpace(fmt.Sprintf("%s (seen on store %d)", peers, r.store))
+		}
+		row := slices.Concat([]any{r.RegionID, show.BoundText(g.StartKey, r.Start, false),
+			show.BoundText(g.EndKey, r.End, true), peers}, log,
+			[]any{g.Epoch.ConfVer, g.Epoch.Version})
+		t.Add(append(row[:len(header)], r.notes())...)
+	}
+}
+
+func regionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *console.Doc {
+	starts := map[string]int{}
+	for _, r := range rows {
+		starts[r.Verdict.Starts]++
+	}
+	live := len(rows) - starts[show.StartsTombstone]
+	one, many := "region", "regions"
+	if len(stores) > 1 {
+		one, many = "replica", "replicas"
+	}
+	of := func(state string) string { return share(starts[state], live, "this "+one, many) }
+	switch {
+	case starts[show.StartsNo] > 0:
+		Steps(d.Section("Next"), checkThese(stores))
+		d.Gap()
+		d.Verdict(console.Failed, "Result: TiKV would not start because of %s.", of(show.StartsNo))
+	case starts[show.StartsUnknown] > 0:
+		d.Verdict(console.Failed, "Result: unknown for %s, because the raft store cannot be read.",
+			of(show.StartsUnknown))
+	case live > 0:
+		d.Verdict(console.OK, "Result: TiKV would accept the records of %s.", of(show.StartsYes))
+	case len(rows) > 0:
+		d.Verdict(console.Note, "Result: only %s.",
+			text.Plural(len(rows), "tombstone", "tombstones"))
+	default:
+		d.Verdict(console.Note, "Result: no region.")
+	}
+	return d
+}
+
+func checkThese(stores []storeRegions) advice.Text {
+	var dirs []string
+	for _, s := range stores {
+		dirs = append(dirs, s.Dir)
+	}
+	return advice.Say("`check %D`", dirs)
+}

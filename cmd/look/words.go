@@ -1,0 +1,103 @@
+package look
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
+// gets a line of its own, so that it can be copied.
+func Steps(d *console.Doc, next advice.Text) {
+	for len(next) > 0 {
+		n := slices.IndexFunc(next, func(p advice.Part) bool { return p.Words == advice.Or })
+		if n < 0 {
+			n = len(next)
+		}
+		switch step := next[:n]; {
+		case n > 1 && step[n-1].Command != nil && strings.HasSuffix(step[n-2].Words, ": "):
+			d.Line("%s", step[:n-1])
+			d.Command("%s", step[n-1:])
+		case n > 0:
+			d.Line("%s", step)
+		}
+		next = next[min(n+1, len(next)):]
+	}
+}
+
+// share returns "2 of 3 stores" or "all 3 stores"; only if there is just one.
+func share(n, of int, only, many string) string {
+	switch {
+	case of == 1:
+		return only
+	case n == of:
+		return fmt.Sprintf("all %d %s", n, many)
+	}
+	return fmt.Sprintf("%d of %d %s", n, of, many)
+}
+
+// Stores names n of the stores that a command was given.
+func Stores(n, of int) string { return share(n, of, "this store", "stores") }
+
+// SomeDirs names the first directories of a list.
+func SomeDirs(dirs []string) string {
+	if len(dirs) > 2 {
+		return fmt.Sprintf("%s and %d more", dirs[0], len(dirs)-1)
+	}
+	return strings.Join(dirs, ", ")
+}
+
+// counted returns "3 a, 1 b", sorted by name.
+func counted[N int | uint64](m map[string]N) string {
+	var parts []string
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		parts = append(parts, fmt.Sprintf("%d %s", m[k], k))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// SomeLines prints the first lines of a list, and all of them with --verbose.
+func SomeLines(d *console.Doc, limit int, lines []string) {
+	for i, l := range lines {
+		if i < limit {
+			d.Line("%s", l)
+		} else {
+			d.Verbose().Line("%s", l)
+		}
+	}
+	if n := len(lines) - limit; n > 0 {
+		d.Brief().Line("and %d more; --verbose lists all", n)
+	}
+}
+
+// failedDir is a directory that a command could not read.
+type failedDir struct {
+	Dir   string `json:"dir"`
+	Error string `json:"error"`
+	Next  string `json:"next,omitempty"`
+}
+
+// failuresShown is the number of errors that a command prints for its directories. Usually all
+// have one cause, such as a missing master key.
+const failuresShown = 2
+
+// failures gathers the errors of a command that goes on after a directory that it cannot read.
+type failures struct {
+	Failed []failedDir `json:"failed"`
+	first  error
+}
+
+// fail notes the error of a directory. If the command has several, it prints the error at once.
+func (a *App) fail(f *failures, dir string, err error, several bool) {
+	if several && (len(f.Failed) < failuresShown || a.Verbose) {
+		a.PrintError(err)
+	}
+	f.first = cmp.Or(f.first, err)
+	f.Failed = append(f.Failed, failedDir{dir, err.Error(), base.Next(err)})
+}
