@@ -57,11 +57,11 @@ func (s *Store) Damage() []problem.Problem {
 					"its keys is lost"))
 			}
 			for _, p := range r.Empty {
-				file(p, "", errors.New("the table is empty: most likely TiKV had just begun to write "+
+				file(p, "", errors.New("the SST is empty: most likely TiKV had just begun to write "+
 					"it; if not, its rows are lost"))
 			}
 			for _, d := range r.Ranges {
-				ps = append(ps, s.doubt("the table deletes ranges of keys, and it is left out: rows "+
+				ps = append(ps, s.doubt("the SST deletes ranges of keys, and it is left out: rows "+
 					"that it deleted may be back", d))
 			}
 			if len(r.Unfinished) > 0 {

@@ -117,7 +117,7 @@ func (db *DB) tornTables() {
 		for _, cf := range db.State.CFs {
 			if t.CF == cf.ID && t.SmallestSeq < logged {
 				db.gaps.add(Gap{cf.Name, t.Path, t.Number, t.Smallest.User, t.Largest.User,
-					base.Corruptf(t.Path, 0, "the end of the table is missing")})
+					base.Corruptf(t.Path, 0, "the end of the SST is missing")})
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (db *DB) lostTables() {
 		for _, l := range db.Rebuilt.Lost {
 			if l.CF == cf.ID && !db.logged(cf.Name, l.FileMeta) {
 				db.gaps.add(Gap{cf.Name, l.Path, l.Number, l.Smallest.User, l.Largest.User,
-					base.Corruptf(l.Path, 0, "the table was in the database, and it does not open")})
+					base.Corruptf(l.Path, 0, "the SST was in the database, and it does not open")})
 			}
 		}
 		for _, path := range db.Rebuilt.Unreadable {

@@ -127,7 +127,7 @@ func (db *DB) External(cf, path string) (*External, error) {
 func (x *External) read(r *sst.Reader) (err error) {
 	seq, global := r.GlobalSeq()
 	if !global {
-		return base.Unsupportedf(x.Path, "the table was not made to be ingested")
+		return base.Unsupportedf(x.Path, "the SST was not made to be ingested")
 	}
 	x.used = seq != 0
 	if err := r.VerifyChecksums(); err != nil {

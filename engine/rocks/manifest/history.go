@@ -154,7 +154,7 @@ func (s *State) present(fs base.FS, dir string) error {
 	for _, cf := range s.CFs {
 		for _, n := range slices.Sorted(maps.Keys(cf.files)) {
 			if !there[n] {
-				return base.Corruptf(s.Path, 0, "it names table %d, which is missing", n)
+				return base.Corruptf(s.Path, 0, "it names SST %d, which is missing", n)
 			}
 		}
 	}

@@ -93,7 +93,7 @@ func (r *relations) sort(tables []*table) ([]*table, error) {
 	for len(rest) > 0 {
 		i := slices.IndexFunc(rest, func(t *table) bool { return above[t] == 0 })
 		if i < 0 {
-			return nil, base.Corruptf(rest[0].path, 0, "the table and others of its column family "+
+			return nil, base.Corruptf(rest[0].path, 0, "the SST and others of its column family "+
 				"each have newer records than the other: they cannot be live at the same time")
 		}
 		for o := range r.newer[rest[i]] {

@@ -387,7 +387,7 @@ func (b *builder) bounds(t *table, r *sst.Reader) error {
 	}
 	deletes := t.cf == unknownCF && in.Loaded() > 0 && name == ""
 	if _, ok := b.h.CFs[t.cf]; !ok && !deletes || t.Smallest.User == nil {
-		return base.Corruptf(t.path, 0, "the table has no records, or its column family is not known")
+		return base.Corruptf(t.path, 0, "the SST has no records, or its column family is not known")
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func openError(path, cf string, err error) error {
 		return base.IO("open", path, err)
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: path, CF: cf,
-		Reason: "the MANIFEST names this table", Err: os.ErrNotExist}
+		Reason: "the MANIFEST names this SST", Err: os.ErrNotExist}
 }
 
 // Open opens a table and checks footer, metaindex, properties and index. Errors have class
