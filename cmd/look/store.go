@@ -32,6 +32,8 @@ type App struct {
 	holesAre error
 	// told has the messages about damage that were printed.
 	told map[string]bool
+	// usual counts the messages that every store causes after a restore or a crash.
+	usual struct{ moved, dropped repeats }
 	// Page gathers what --html shows; nil without the flag.
 	Page *page.Page
 	// Known is true for damage that does not make the output incomplete: the run does not fail.
@@ -131,7 +133,9 @@ func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
 // TellOpened says what is to be known of an opened store.
 func (a *App) TellOpened(s *scan.Store) {
 	for _, w := range s.Layout.Warnings {
-		a.Warn("%s", w)
+		if w != s.Layout.MovedWarning() || a.usual.moved.room(a, 1) {
+			a.Warn("%s", w)
+		}
 	}
 	a.sayRunning(s)
 	a.TellDamage(s)
@@ -208,8 +212,9 @@ func (a *App) TellDamage(s *scan.Store) {
 func (a *App) sayDropped(tails []string) {
 	for _, n := range tails {
 		if !a.told[n] {
-			a.told[n] = true
-			a.Say("note: %s", n)
+			if a.told[n] = true; a.usual.dropped.room(a, 3) {
+				a.Say("note: %s", n)
+			}
 		}
 	}
 }
