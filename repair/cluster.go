@@ -102,6 +102,7 @@ type conductor struct {
 
 	plan    *plan.Plan
 	reports *plan.Input    // of which the plan was made
+	tails   []string       // see Summary.DroppedTails
 	summary *Summary       // nil until it is shown
 	resumed bool           // the plan is that of an interrupted run
 	members []*Member      // the prepared stores, in the order of the plan; also idle ones

@@ -69,6 +69,7 @@ func (l *local) Open(ctx context.Context, r OpenRequest) (*Opened, error) {
 		return func(format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
 	}
 	commit.Notes(s.Store, note(&o.Warnings), note(&o.Notes))
+	o.DroppedTails = s.DroppedTails()
 	return o, nil
 }
 

@@ -77,8 +77,9 @@ func (c *conductor) openAll(ctx context.Context) (gone, err error) {
 	if err != nil {
 		return nil, err
 	}
+	c.tails = nil
 	for _, s := range c.stores {
-		gone = cmp.Or(gone, s.gone)
+		gone, c.tails = cmp.Or(gone, s.gone), append(c.tails, s.DroppedTails...)
 		for _, warning := range s.Warnings {
 			c.o.Say("%s", warning)
 		}

@@ -203,6 +203,9 @@ func One(ctx context.Context, fs base.FS, dir string, o Options, open func() (*s
 	defer s.Close()
 	_, err = Run(ctx, o, func(ctx context.Context, o *Options) (_ []*Member, err error) {
 		commit.Notes(s, o.Say, o.Say)
+		for _, tail := range s.DroppedTails() {
+			o.Say("note: %s", tail)
+		}
 		p := &participant{fs: fs, dir: dir, o: o}
 		if p.part, err = plan(ctx, s, o); err == nil {
 			err = p.part.guard(ctx, o)

@@ -122,8 +122,9 @@ type Opened struct {
 	RegionsLost, RecordsUnreadable bool
 	// Unread: Salvage has not read the SSTs. Salvaged: it has taken something out.
 	Unread, Salvaged bool
-	// Warnings are no reason to refuse. Notes are those that are usual after a crash or a restore.
+	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
 	Warnings, Notes []string
+	DroppedTails    []string // see scan.Store
 }
 
 // IdentifyRequest is the request of Store.Identify.

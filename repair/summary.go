@@ -13,6 +13,8 @@ type Summary struct {
 	Stores []*Result
 	// Loss is the data that readers lose by a rewind; nil without one.
 	Loss *Loss
+	// DroppedTails describe the incomplete ends of files, which TiKV would drop, too.
+	DroppedTails []string
 }
 
 // show hands the summary to the caller, once. A run that fails after planning shows it too.
@@ -20,7 +22,8 @@ func (c *conductor) show() {
 	if c.summary != nil || c.res.Plan == nil || c.res.DoneBefore {
 		return
 	}
-	c.summary = &Summary{Plan: c.plan, Reports: c.reports, Loss: c.res.Loss}
+	c.summary = &Summary{Plan: c.plan, Reports: c.reports, Loss: c.res.Loss,
+		DroppedTails: c.tails}
 	for _, m := range c.members {
 		if m.Changes || len(m.Result.Problems) > 0 {
 			c.summary.Stores = append(c.summary.Stores, m.Result)

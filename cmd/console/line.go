@@ -3,6 +3,8 @@ package console
 import (
 	"regexp"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 var plainWord = regexp.MustCompile(`^[-\w./=:,@%+]+$`)
@@ -15,10 +17,10 @@ func Quoted(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// Line returns a command line of tikv-repair as a shell reads it. It hides the command that prints
-// the master key, because people share the output.
-func Line(args []string) string {
-	words := []string{"tikv-repair"}
+// Line returns the command line with these arguments. It hides the command that prints the master
+// key, because people share the output.
+func Line(args []string) advice.Text {
+	words := []advice.Arg{}
 	const secret = "--master-key-command"
 	for i, a := range args {
 		if i > 0 && args[i-1] == secret {
@@ -26,9 +28,9 @@ func Line(args []string) string {
 		} else if strings.HasPrefix(a, secret+"=") {
 			a = secret + "=…"
 		}
-		words = append(words, Quoted(a))
+		words = append(words, advice.Arg{Text: a, Kind: advice.Value})
 	}
-	return strings.Join(words, " ")
+	return advice.Text{{Command: words}}
 }
 
 // Consistent is the value of a timestamp flag that lets the tool find the time.
@@ -36,7 +38,7 @@ const Consistent = "consistent"
 
 // ToConsistent returns a command line with --to-ts consistent instead of its own T. It drops --yes,
 // so that the operator sees the preview.
-func ToConsistent(args []string) string {
+func ToConsistent(args []string) advice.Text {
 	var out []string
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {

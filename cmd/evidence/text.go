@@ -32,60 +32,45 @@ func atMostText(atMost bool) string {
 	return ""
 }
 
-// Text prints all evidence, and shortens long lists.
-func Text(l *limits.Limits) string {
-	var b strings.Builder
+// All has all evidence.
+func All(l *limits.Limits) *console.Doc {
+	d := new(console.Doc)
 	for _, s := range l.Stores {
-		fmt.Fprintf(&b, "store %d, %s\n", s.StoreID, s.Dir)
-		fmt.Fprintf(&b, "  newest commit  %s; %d regions, %d locked keys\n",
+		store := d.Section("store %d, %s", s.StoreID, s.Dir)
+		store.Field("newest commit", "%s; %d regions, %d locked keys",
 			stampText(s.Newest, s.NewestTime), len(s.Regions), s.LockedKeys)
-		b.WriteString(regionLimits(s.Regions))
+		regionLimits(store.Table(), s.Regions)
 	}
 	if len(l.Differ) > 0 {
-		b.WriteString("replicas with different applied indexes\n")
-		b.WriteString(replicaGaps(l.Differ))
+		replicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)
 	}
-	b.WriteString(locksLimit(l, 15, "oldest lock", "transactions", "conclusion"))
-	return b.String()
-}
-
-// Short prints the evidence for the preview of a rewind, which already shows the newest
-// commit and the regions.
-func Short(l *limits.Limits) string {
-	return locksLimit(l, 13, "Oldest lock", "Unfinished", "Conclusion")
+	d.Gap()
+	Locks(d, l)
+	return d
 }
 
 // regionLimits lists the regions, the one with the newest commit first.
-func regionLimits(rs []limits.RegionLimits) string {
-	var t console.Table
+func regionLimits(t *console.Table, rs []limits.RegionLimits) {
+	t.Limit = console.LinesShown
 	rs = slices.Clone(rs)
 	slices.SortStableFunc(rs, func(a, b limits.RegionLimits) int {
 		return cmp.Compare(max(b.Newest, b.NewestWaiting), max(a.Newest, a.NewestWaiting))
 	})
-	for i, r := range rs {
-		if i == console.LinesShown {
-			t.Add("  …", fmt.Sprintf("%d more; --json lists all", len(rs)-i))
-			break
-		}
+	for _, r := range rs {
 		unapplied := ""
 		if r.Waiting > 0 {
 			unapplied = fmt.Sprintf("%s, newest commit %s",
 				text.Plural(r.Waiting, "unapplied entry", "unapplied entries"),
 				stampText(r.NewestWaiting, r.NewestWaitingTime))
 		}
-		t.Add(fmt.Sprintf("  region %d", r.RegionID), atMostText(r.AtMost)+
+		t.Add(fmt.Sprintf("region %d", r.RegionID), atMostText(r.AtMost)+
 			stampText(r.Newest, r.NewestTime), fmt.Sprintf("applied %d", r.Applied), unapplied)
 	}
-	return t.String()
 }
 
-func replicaGaps(gs []limits.ReplicaGap) string {
-	var t console.Table
-	for i, g := range gs {
-		if i == console.LinesShown {
-			t.Add("  …", fmt.Sprintf("%d more; --json lists all", len(gs)-i))
-			break
-		}
+func replicaGaps(t *console.Table, gs []limits.ReplicaGap) {
+	t.Limit = console.LinesShown
+	for _, g := range gs {
 		var applied []string
 		for _, r := range g.Replicas {
 			applied = append(applied, fmt.Sprintf("%d on store %d", r.Applied, r.StoreID))
@@ -94,18 +79,14 @@ func replicaGaps(gs []limits.ReplicaGap) string {
 		if g.Partial {
 			newest += ", of the entries that are still in a log"
 		}
-		t.Add(fmt.Sprintf("  region %d", g.RegionID), strings.Join(applied, ", "), newest)
+		t.Add(fmt.Sprintf("region %d", g.RegionID), strings.Join(applied, ", "), newest)
 	}
-	return t.String()
 }
 
-// locksLimit prints the oldest lock, the first transactions and the conclusions. oldest, txns and
-// conclusion are the names of these lines; width is the width of the names.
-func locksLimit(l *limits.Limits, width int, oldest, txns, conclusion string) string {
-	var b strings.Builder
-	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%-*s%s\n", width, name, fmt.Sprintf(format, args...))
-	}
+// Locks adds the oldest lock, the unfinished transactions and the conclusions.
+func Locks(d *console.Doc, l *limits.Limits) {
+	const oldest = "oldest lock"
+	line := d.Field
 	if t := l.OldestLock; t == nil && l.LocksBelow != 0 {
 		line(oldest, "none of a transaction that started before %s; there are later ones",
 			stampText(l.LocksBelow, l.LocksBelow.RFC3339()))
@@ -117,11 +98,10 @@ func locksLimit(l *limits.Limits, width int, oldest, txns, conclusion string) st
 		line("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
-	unfinished(l, txns, line)
+	unfinished(l, "transactions", line)
 	for i, w := range l.Words {
-		line(map[bool]string{true: conclusion}[i == 0], "%s", w)
+		line(map[bool]string{true: "conclusion"}[i == 0], "%s", w)
 	}
-	return b.String()
 }
 
 func unfinished(l *limits.Limits, name string, line func(name, format string, args ...any)) {

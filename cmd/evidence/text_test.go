@@ -17,8 +17,8 @@ func TestOldestLockOfTooMany(t *testing.T) {
 		{limits.Limits{}, true},
 		{limits.Limits{LocksBelow: 463875000000000000}, false},
 	} {
-		text := locksLimit(&c.limits, 15, "oldest lock", "transactions", "so")
-		if got := strings.Contains(text, "oldest lock    none\n"); got != c.says {
+		text := All(&c.limits).String()
+		if got := strings.Contains(text, "oldest lock   none\n"); got != c.says {
 			t.Errorf("locks below %s: %s", c.limits.LocksBelow, text)
 		}
 		t.Log(text)

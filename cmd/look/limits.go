@@ -23,7 +23,7 @@ func (a *App) limits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	return a.Output(l, evidence.Text(l))
+	return a.OutputDoc(l, evidence.All(l))
 }
 
 // findLimits returns the evidence about a time T to return to. known are the reports of PD, if any.

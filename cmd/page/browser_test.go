@@ -25,6 +25,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
 
@@ -135,11 +136,12 @@ func full(t *testing.T) *Page {
 			What: "a block has a wrong checksum",
 			Next: "if there is a copy of the file, restore it; otherwise: tikv-repair mend /data/tikv-4"},
 	})
-	p.Loss([]*rewrite.TableLoss{{Name: "shop.orders", Versions: 3120, Rows: 2000, Bytes: 1 << 20},
+	at := time.Date(2026, 2, 3, 4, 1, 30, 0, time.UTC).UnixMilli()
+	p.Loss(&repair.Loss{Logical: repair.Counts{Tables: []*rewrite.TableLoss{
+		{Name: "shop.orders", Versions: 3120, Rows: 2000, Bytes: 1 << 20},
 		{Name: "shop.customers", Versions: 12, Rows: 12, Bytes: 900}},
-		[]rewrite.Bucket{{From: "2026-02-03T04:01:00Z", To: "2026-02-03T04:02:00Z", Versions: 900},
-			{From: "2026-02-03T04:02:00Z", To: "2026-02-03T04:03:00Z", Versions: 2100},
-			{From: "2026-02-03T04:03:00Z", To: "2026-02-03T04:04:00Z", Versions: 132}})
+		Times: rewrite.Histogram{
+			Counts: map[int64]int64{at: 900, at + 60_000: 2100, at + 120_000: 132}}}})
 	p.Output.WriteString("plan recover-1 for 2 stores\nDry run, nothing was written.\n")
 	return p
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -37,6 +38,7 @@ type Page struct {
 	// Lost are the versions that a rewind deletes, by table and by time.
 	Lost  []*rewrite.TableLoss
 	times []rewrite.Bucket
+	loss  *repair.Loss
 }
 
 // Reports adds the reports of the stores. The map shows their regions.
@@ -83,9 +85,9 @@ func (p *Page) Violations(vs []verify.Violation) {
 }
 
 // Loss adds the loss by a rewind.
-func (p *Page) Loss(tables []*rewrite.TableLoss, times []rewrite.Bucket) {
-	if p != nil {
-		p.Lost, p.times = tables, times
+func (p *Page) Loss(l *repair.Loss) {
+	if p != nil && l != nil {
+		p.loss, p.Lost, p.times = l, l.Logical.Tables, l.Logical.Times.Buckets(maxBars)
 	}
 }
 
@@ -120,5 +122,5 @@ func (p *Page) Write(fs base.FS, file string, failed error) error {
 func (p *Page) command(without ...string) string {
 	return console.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
 		return slices.Contains(without, a)
-	}))
+	})).String()
 }

@@ -229,5 +229,5 @@ func TestNoPage(t *testing.T) {
 	p.Reports(nil)
 	p.Problems([]problem.JSON{{}})
 	p.Violations([]verify.Violation{{}})
-	p.Loss(nil, nil)
+	p.Loss(nil)
 }

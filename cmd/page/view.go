@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
@@ -347,7 +348,7 @@ func (v *view) judge(p *Page, failed error) {
 	v.Verdict = sentence(strings.Trim(did+"; "+but, "; "))
 	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
 		price := "For whole transactions, at the price of " + consistent.Price(c) + ": "
-		v.Next = []Piece{{Text: price}, {console.ToConsistent(p.Args), true}}
+		v.Next = []Piece{{Text: price}, {console.ToConsistent(p.Args).String(), true}}
 		return
 	}
 	if idle {
@@ -381,6 +382,9 @@ func sentence(s string) string {
 	return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):]
 }
 
+var lossNames = map[string]string{preview.Certain: "Lost", preview.Possible: "May be lost",
+	preview.Unlikely: "Probably complete"}
+
 // facts fills the first lines: what the plan does, and what is lost.
 func (v *view) facts(p *Page) {
 	add := func(name, value string) {
@@ -397,7 +401,6 @@ func (v *view) facts(p *Page) {
 		return
 	}
 	add("Stores", stores)
-	s := made.Summary
 	add("Back to", strings.TrimSpace(made.ToTime))
 	if c := made.Consistency; c != nil {
 		add("Transactions", sentence(strings.Join(consistent.Verdict(c), "; ")))
@@ -405,13 +408,12 @@ func (v *view) facts(p *Page) {
 			add("Consistent at", c.Time+", without "+consistent.Price(c))
 		}
 	}
-	if len(s.EmptyRegions) > 0 {
-		add("Lost", "All data in: "+cmp.Or(s.DataGone, "keys of no known table"))
+	rewound, losses := preview.Rewound(made, p.loss), preview.Losses(made, maxAlike)
+	add("Deleted", sentence(rewound))
+	for _, f := range losses {
+		add(lossNames[f.Name], f.Text)
 	}
-	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
-		add("May be lost", sentence(strings.Join(consistent.Loss(made), "; ")))
-		add("Time", sentence(s.Window))
-	} else if len(s.EmptyRegions) == 0 && made.ToTS == 0 {
+	if rewound == "" && len(losses) == 0 {
 		add("Lost", "Nothing")
 	}
 	if len(made.Questions) > 0 {

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -48,47 +47,6 @@ func (a *app) backup(o *backupOptions, question string) (repair.BackupOptions, e
 
 func (a *app) backupResult(b *repair.Backup, text string) error {
 	return a.Output(b, text+"\n")
-}
-
-func (a *app) undoCmd() *cobra.Command {
-	var o backupOptions
-	cmd := console.Command("undo", func(cmd *cobra.Command, args []string) error {
-		bo, err := a.backup(&o, "Undo this repair?")
-		if err != nil {
-			return err
-		}
-		b, err := repair.Undo(a.FS, args[0], bo)
-		if err != nil {
-			return err
-		}
-		if b.Unchanged && b.State == "" {
-			return a.backupResult(b, fmt.Sprintf("Nothing to do: %s has changed nothing on %s.",
-				b.RepairID, args[0]))
-		}
-		if b.Unchanged {
-			return a.backupResult(b, "Nothing to do: "+b.RepairID+" was undone before.")
-		}
-		var d console.Doc
-		d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", args[0],
-			b.RepairID)
-		for _, p := range b.WrittenAgain {
-			d.Line("TiKV wrote this file again before the fence stopped it; "+
-				"kept until discard: %s", p)
-		}
-		for _, n := range b.Notes {
-			d.Line("%s", n)
-		}
-		if b.Earlier != "" {
-			d.Line("An earlier repair, %s, is still in place. To undo it, too:", b.Earlier)
-			d.Command("`undo %D`", args[0])
-		}
-		if others := repair.OthersToUndo(b); others != nil {
-			look.Steps(d.Section("Next"), others)
-		}
-		return a.OutputDoc(b, &d)
-	})
-	o.add(a, cmd)
-	return cmd
 }
 
 func (a *app) discardCmd() *cobra.Command {

@@ -144,7 +144,7 @@ func TestBankIsTornWithoutT(t *testing.T) {
 		}
 		// The printed command works on the repaired stores, although they no longer know their
 		// peers.
-		_, command, _ := strings.Cut(last, "\n  tikv-repair ")
+		_, command, _ := strings.Cut(last, "\n    tikv-repair ")
 		command, _, _ = strings.Cut(command, "\n")
 		force := ""
 		if s.facts.Failed[0] == 4 { // the repair has rewritten the evidence that GC has not run

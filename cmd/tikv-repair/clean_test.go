@@ -59,12 +59,12 @@ func TestCleanPD(t *testing.T) {
 	mem := fixtures.Mem(t, "multi3-merging-early", fixtures.WithPD())
 	before := files(t, mem, "/pd/region-meta")
 	out, _ := runOn(t, mem, 0, "clean", "-n", "/pd")
-	contains(t, out, "/pd: clean moves region-meta into the backup", "region-meta has 40 regions",
-		"give the data directories of the TiKV stores")
+	contains(t, out, "region-meta moved into the backup: /pd",
+		"to compare the 40 regions of /pd with the stores, give their data directories")
 	out, _ = runOn(t, mem, 0, "clean", "--yes", "/store0", "/pd", "/store1", "/store2")
-	contains(t, out, "are older): PD would work with it, too")
-	contains(t, out, "Done: /pd is clean; region-meta lies in /pd/tikv-repair/clean-",
-		"tikv-repair undo /pd   (until you start PD)", "Done: /store0 is clean")
+	contains(t, out, "are older): PD would work with them, too")
+	contains(t, out, "Done: cleaned /store0, /pd and 2 more.",
+		"tikv-repair undo /store0 /pd /store1 /store2\n")
 	if mem, err := mem.List("/pd"); err != nil || strings.Contains(strings.Join(mem, " "),
 		"region-meta") {
 		t.Errorf("%v, %v", mem, err)
@@ -100,8 +100,8 @@ func TestCleanPDKnowsMoreThanOneStore(t *testing.T) {
 		len(m.Elsewhere) == 0 || len(m.Elsewhere) >= m.Regions {
 		t.Fatalf("%+v", m)
 	}
-	out, _ = runOn(t, mem, 0, "clean", "-n", "/pd", "/store0")
-	contains(t, out, "are on none of stores", "region ", "version ")
+	out, _ = runOn(t, mem, 0, "clean", "-n", "--verbose", "/pd", "/store0")
+	contains(t, out, "without a replica on store", "region ", "version ")
 	out, _ = runOn(t, mem, 0, "clean", "--json", "-n", "/pd", "/store0", "/store1", "/store2",
 		"/store3", "/store4")
 	if err := json.Unmarshal([]byte(out), &res); err != nil {

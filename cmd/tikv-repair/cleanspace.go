@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -28,13 +27,14 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	if err != nil {
 		return err
 	}
-	size := console.Bytes(uint64(res.Bytes))
-	text := "Done: deleted " + size
-	switch res.State {
+	var d console.Doc
+	switch size := console.Bytes(uint64(res.Bytes)); res.State {
 	case commit.StateUnchanged:
-		text = "Nothing to delete in " + strings.Join(dirs, ", ")
+		d.Verdict(console.OK, "Nothing to delete in %s.", strings.Join(dirs, ", "))
 	case commit.StateDryRun:
-		text = fmt.Sprintf("Dry run, nothing was deleted: %s would become free", size)
+		d.Verdict(console.Unmarked, "Dry run, nothing was deleted: %s would become free.", size)
+	default:
+		d.Verdict(console.OK, "Done: deleted %s.", size)
 	}
-	return a.Output(res, text+".\n")
+	return a.OutputDoc(res, &d)
 }

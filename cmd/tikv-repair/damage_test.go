@@ -312,7 +312,7 @@ func TestDamagedLastConfig(t *testing.T) {
 			line, says string
 		}{
 			{1, "check --quick /data", "error damaged-file, " + file},
-			{0, "mend --yes /data", "damaged         " + file},
+			{0, "mend --yes /data", "~ " + file},
 			{0, "check --quick /data", "everything is sound"},
 			{0, "undo --yes /data", ""},
 			{1, "check --quick /data", "error damaged-file, " + file},

@@ -1,8 +1,7 @@
 package main
 
 import (
-	"cmp"
-	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,10 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
@@ -69,24 +65,18 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Threads: a.Threads, Now: a.Now(), Version: a.Version, Say: a.Say,
 		Elsewhere: otherHosts{a.App.App}}
-	ho.Preview = func(r *repair.Result) { a.Show(handPreview(r)) }
+	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
+	var shown []problem.JSON
+	ho.Preview = func(r *repair.Result) {
+		shown = r.Problems
+		a.ShowDoc(screen.Store(r, dir))
+	}
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	so := a.ScanOptions()
 	so.Overrides.RaftLost = o.raftLost
 	res, err := region.Edit(cmd.Context(), a.FS, dir, so, ho)
-	return outcome(a, res, err, func(r *repair.Result) string { return handText(r, dir) })
-}
-
-// outcome prints the result of a repair, if there is one. After an error, only --json prints it.
-func outcome[T any](a *app, res *T, err error, text func(*T) string) error {
-	switch {
-	case res == nil:
-	case a.JSON:
-		err = cmp.Or(err, a.PrintJSON(res))
-	case err == nil:
-		err = a.Print(text(res))
-	}
-	return err
+	return outcome(a, res, a.refusal(screen, shown, err),
+		func(r *repair.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }
 
 // parseForce reads the names of --force.
@@ -105,75 +95,4 @@ func parseForce(list []string) (map[string]bool, error) {
 		}
 	}
 	return force, nil
-}
-
-func handPreview(r *repair.Result) string {
-	var b strings.Builder
-	if r.Command == string(mend.Command) {
-		b.WriteString(mendPreview(r))
-	} else {
-		for _, l := range r.Lines {
-			fmt.Fprintf(&b, "region %-8d %s\n                before  %s\n"+
-				"                after   %s\n", l.Region, l.Action, l.Before, l.After)
-			if l.Lost > 0 {
-				fmt.Fprintf(&b, "                lost    %s\n",
-					text.Plural(l.Lost, "version", "versions"))
-			}
-		}
-	}
-	b.WriteString(raftText(r))
-	for _, p := range r.Problems {
-		fmt.Fprintf(&b, "problem         %s (%s), %s: %s\n                next: %s\n", p.Name,
-			p.Severity, p.Where, p.What, p.Next)
-	}
-	return b.String()
-}
-
-func raftText(r *repair.Result) string {
-	if r.Raft == nil {
-		return ""
-	}
-	return fmt.Sprintf("raft store      %s, new file %s\n",
-		text.Plural(r.Raft.Regions, "region changes", "regions change"), r.Raft.File)
-}
-
-func handText(r *repair.Result, dir string) string {
-	what := text.Plural(len(r.Lines), "region", "regions")
-	if r.Command == string(mend.Command) && len(r.Lines) == 0 {
-		what = "the damaged files"
-	}
-	switch r.State {
-	case commit.StateUnchanged:
-		return "Nothing to do. Nothing was written.\n"
-	case commit.StateDryRun:
-		return fmt.Sprintf("Dry run, nothing was written: %s would change.\n", what)
-	}
-	done := fmt.Sprintf("Done and verified: %s, %s, %s written in %.2f s.\nTo go back: "+
-		"tikv-repair undo %s   (until you start TiKV; backup in %s)\n", r.Command, what,
-		console.Bytes(uint64(r.Written)), r.Seconds, dir, r.Backup)
-	done += replaceText(r, dir)
-	if r.Command == string(mend.Command) {
-		done += mendText(r)
-	}
-	return done
-}
-
-// replaceText says how PD comes to replace deleted replicas. By itself, it only replaces those of a
-// store that is down (tikv/pd release-8.5 pkg/schedule/checker/rule_checker.go fixRulePeer).
-func replaceText(r *repair.Result, dir string) string {
-	ids := ""
-	for _, l := range r.Lines {
-		if l.Replaced {
-			ids += fmt.Sprintf(" %d", l.Region)
-		}
-	}
-	if ids == "" {
-		return ""
-	}
-	return fmt.Sprintf(`
-PD makes new replicas only when the deleted peers are removed. If the cluster runs:
-  for r in%s; do pd-ctl -u PD-URL operator add remove-peer $r %d; done
-If it is stopped, start PD and no TiKV. Then:
-  tikv-repair resume --pd-url PD-URL %s
-`, ids, r.StoreID, console.Quoted(dir))
 }

@@ -33,8 +33,8 @@ func TestInterrupt(t *testing.T) {
 		{"reading all rows", false},
 		{"continuing", false}, // is not said: nothing is interrupted
 		{"fence up", false},
-		{"writing new tables", true},
-		{"writing new tables", false},
+		{"writing new SSTs", true},
+		{"writing new SSTs", false},
 		{"reading the new files back", false},
 		{"publishing", false},
 		{"verifying", false},

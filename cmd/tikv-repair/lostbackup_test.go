@@ -23,7 +23,7 @@ func TestLostBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, line := range []string{
-			"0 recover --dry-run /data = warning lost-backup",
+			"0 recover --dry-run /data = warning  lost-backup",
 			"0 collect -o /data/report /data = store 1, 8 regions",
 			"0 mend --dry-run /data = Nothing to do",
 			"0 status /data = shop",

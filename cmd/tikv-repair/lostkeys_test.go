@@ -73,10 +73,10 @@ func TestMendFileDict(t *testing.T) {
 				t.Errorf("%s: %s: check: exit status %d\n%s", archive, name, status, said)
 			}
 			status, said, errs := runWithKey(t, mem, "mend --other-replicas=lost --yes /data")
-			if status != 0 || !strings.Contains(said+errs, "damaged         "+file) {
+			if status != 0 || !strings.Contains(said+errs, "~ "+file) {
 				t.Errorf("%s: %s: mend: exit status %d\n%s%s", archive, name, status, said, errs)
 			}
-			if strings.Contains(said+errs, "\nlost ") {
+			if strings.Contains(said+errs, "Data loss") {
 				t.Errorf("%s: %s: mend has lost something:\n%s%s", archive, name, said, errs)
 			}
 			if _, err := crypt.Load(fs, "/data"); err != nil {
@@ -116,8 +116,8 @@ func TestCleanEntersKeys(t *testing.T) {
 	}
 	run(0, "check --quick /data", "warning "+moved)
 	run(1, "check --quick --for 8.5.7 /data", "error "+moved)
-	run(0, "clean --dry-run /data", "clean enters this directory into file.dict")
-	run(0, "clean --yes /data", "Done: /data is clean")
+	run(0, "clean --dry-run /data", "/data entered into file.dict")
+	run(0, "clean --yes /data", "Done: cleaned /data")
 	run(0, "check --quick --for 8.5.7 /data", "TiKV 8.5.7 will open this store")
 	run(0, "undo --yes /data", "")
 	d, err := crypt.Load(base.NewMem(mem), "/data")
@@ -133,7 +133,7 @@ func TestCleanEntersKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	dump = strings.ReplaceAll(dump, "/data", "/b")
-	run(0, "clean --yes /b", "Done: file.dict has the keys of the files in /b")
+	run(0, "clean --yes /b", "/b entered into file.dict")
 	run(0, "clean --yes /b", "Nothing to do")
 }
 

@@ -23,8 +23,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -241,44 +239,5 @@ func TestLogFile(t *testing.T) {
 			t.Errorf("%d lines after %d: %q", len(all), seen, all)
 		}
 		seen = len(all)
-	}
-}
-
-func TestLockLinesAreFew(t *testing.T) {
-	var lines []rewrite.LockLine
-	for i := range maxLockLines + 3 {
-		lines = append(lines, rewrite.LockLine{Decision: []string{"remove", "commit"}[i%2],
-			Reason: fmt.Sprintf("reason %d", i), Locks: 2})
-	}
-	if got := strings.Count(lockLines(lines[:maxLockLines]), "\n"); got != maxLockLines {
-		t.Errorf("%d lines for %d reasons", got, maxLockLines)
-	}
-	got := lockLines(lines)
-	for _, want := range []string{"reason 9\n", " 4 more remove; --json lists them\n",
-		" 2 more commit; --json lists them\n"} {
-		if !strings.Contains(got, want) {
-			t.Errorf("%q lacks %q", got, want)
-		}
-	}
-	if strings.Contains(got, "reason 10") {
-		t.Errorf("too many lines:\n%s", got)
-	}
-}
-
-// The question repeats the loss.
-func TestLossQuestion(t *testing.T) {
-	at := func(ms int64) mvcc.TS { return mvcc.TS(ms << 18) }
-	for _, c := range []struct {
-		versions, rows int64
-		last           mvcc.TS
-		want           string
-	}{
-		{383, 257, at(1850), "Remove 383 versions of 257 rows, the last 850ms?"},
-		{1, 1, at(1000 + 3*86_400_000), "Remove 1 version of 1 row, the last 3 days?"},
-		{0, 0, at(1000), "No version is newer than T. Rewind?"},
-	} {
-		if got := lossQuestion(c.versions, c.rows, at(1000), c.last); got != c.want {
-			t.Errorf("%s, want %s", got, c.want)
-		}
 	}
 }

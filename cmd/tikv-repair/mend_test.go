@@ -4,13 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 // Whoever mends one store after the other must not delete all replicas of a region.
 func TestMendWarnsBeforeTheNextStore(t *testing.T) {
-	got := handText(&repair.Result{Command: "mend", StoreID: 4,
-		Lines: []repair.Line{{Region: 7, Replaced: true}}}, "/data")
+	got := preview.Run{Command: "mend"}.StoreEnd(&repair.Result{Command: "mend", StoreID: 4,
+		Lines: []repair.Line{{Region: 7, Replaced: true}}}, "/data").String()
 	for _, want := range []string{"for r in 7;", "do not mend another store"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing in: %s", want, got)

@@ -32,7 +32,7 @@ func TestMendNamesTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, status, out, errs := onDisk(bad, "mend --dry-run /data", sector{})
-		if status != 0 || !strings.Contains(out, "may be lost     "+c.want) {
+		if status != 0 || !strings.Contains(out, "possible  "+c.want) {
 			t.Errorf("%s: exit status %d\n%s%s", c.file, status, out, errs)
 		}
 	}

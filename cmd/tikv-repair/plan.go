@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -172,14 +173,12 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err != nil {
 		return err
 	}
-	a.Page.Reports(&in)
-	a.Page.Plan(p)
-	if a.JSON {
-		if err := a.PrintJSON(p); err != nil {
-			return err
-		}
-	} else if err := a.Print(planText(p, a.Width()) +
-		a.cureText(p, "", a.planCure(p))); err != nil {
+	sum, screen := &repair.Summary{Plan: p, Reports: &in}, a.screen("plan", p.Forced)
+	// The screen is the result of plan, so --quiet does not hide it. --json does.
+	screen.Consistent, screen.Quiet = a.planCure(p), a.JSON
+	a.onPage(sum)
+	show := func(*plan.Plan) *console.Doc { return screen.Cluster(sum) }
+	if err := outcome(a, p, nil, show); err != nil {
 		return err
 	}
 	bad := p.Blocking()
@@ -188,12 +187,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 			return d.Severity != problem.Fatal
 		})
 	}
-	if len(bad) > 0 {
-		return &base.Error{Class: base.ErrProblems, Op: "plan",
-			Reason: fmt.Sprintf("%s: %s (%s the plan); nothing was written",
-				bad[0].Name, bad[0].What,
-				text.Plural(len(bad), "problem refuses", "problems refuse")),
-			Advice: bad[0].NextStep()}
+	if reason, next := screen.Refusal(bad); reason != "" {
+		return &base.Error{Class: base.ErrProblems, Op: "plan", Reason: reason, Advice: next}
 	}
 	if out == "" {
 		a.Say("The plan was not written. To write it: -o FILE")
@@ -234,11 +229,12 @@ func optionalTopic(p *plan.Plan) string {
 
 // planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T
 // do not serve another one.
-func (a *app) planCure(p *plan.Plan) string {
+func (a *app) planCure(p *plan.Plan) advice.Text {
+	again := console.ToConsistent(a.Args)
 	if p.ToTS != 0 {
-		return "run collect again with --to-ts consistent; then: " + console.ToConsistent(a.Args)
+		return advice.Say("run collect again with --to-ts consistent; then: %s", again)
 	}
-	return console.ToConsistent(a.Args)
+	return again
 }
 
 // makeRoom raises the limit of the memory if reports of this size need more. The planner holds all

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -66,7 +67,7 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 	}
 	res, err := clean.Run(a.FS, dirs, clean.Options{OnlyDamaged: true, Now: a.Now(),
 		Version: a.Version, Say: a.Say,
-		Preview: func(r *clean.Result) { a.Show(cleanPreview(r)) },
+		Preview: func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) },
 		Confirm: func() (bool, error) {
 			return a.Ask("Move the damaged LevelDBs of "+strings.Join(dirs, ", ")+
 				" into the backup? PD makes new ones.", yes)
@@ -75,7 +76,7 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 		return nil, err
 	}
 	if res.State == commit.StateDone { // the repair may have moved region-meta already
-		a.Show(cleanText(res))
+		a.ShowDoc(preview.CleanEnd(res))
 	}
 	p.Faults = slices.DeleteFunc(p.Faults, cured)
 	return dirs, nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -163,4 +164,24 @@ func oldStages(p *plan.Plan) []oldStage {
 		}
 	}
 	return append(out, oldStage{Name: "finished", Info: summaryText(p.Summary)})
+}
+
+// summaryText counts regions by what happens to them; kinds without a region are left out.
+func summaryText(s plan.Summary) string {
+	var parts []string
+	for _, x := range []struct {
+		n         int
+		one, many string
+	}{
+		{s.Healthy, "needs nothing", "need nothing"},
+		{s.Rewritten, "is repaired", "are repaired"},
+		{s.Rewound, "goes back to T", "go back to T"},
+		{s.Created, "is new", "are new"},
+		{s.Tombstoned, "replica is deleted", "replicas are deleted"},
+	} {
+		if x.n > 0 {
+			parts = append(parts, text.Plural(x.n, x.one, x.many))
+		}
+	}
+	return cmp.Or(strings.Join(parts, "; "), "none")
 }

@@ -56,7 +56,11 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Preview = func(steps []restart.Step) { a.Show(look.RestartText(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	res, err := resume.Run(cmd.Context(), a.FS, o)
-	return outcome(a, res, err, resumeText)
+	return outcome(a, res, err, func(r *resume.Result) *console.Doc {
+		var d console.Doc
+		d.Verbatim(resumeText(r))
+		return &d
+	})
 }
 
 func resumeText(r *resume.Result) string {

@@ -95,8 +95,8 @@ func TestRecoverRegionFromPD(t *testing.T) {
 		return b
 	})
 	_, _, out, errs := onDisk(mem,
-		"recover --failed-stores 1,5,9 --pd /pd --dry-run /store0 /store1", sector{})
-	if !strings.Contains(out, "\nregion 16\n  kept: the copy on store 4,") ||
+		"recover --failed-stores 1,5,9 --pd /pd --dry-run --verbose /store0 /store1", sector{})
+	if !strings.Contains(out, "  16, on store 4: ") ||
 		strings.Contains(out, "empty-region") {
 		t.Error(out, errs)
 	}

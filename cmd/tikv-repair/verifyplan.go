@@ -69,7 +69,10 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		v.Differ, v.Compared, v.NotCompared = append(v.Differ, differ...), compared, missing
 	}
 	v.Holds = problems+len(v.Differ) == 0
-	if err := a.Output(v, verifiedText(&v, o)+a.verdictText(p)); err != nil || v.Holds {
+	var d console.Doc
+	d.Verbatim(verifiedText(&v, o))
+	d.Append(a.screen("verify").Transactions(p))
+	if err := a.OutputDoc(v, &d); err != nil || v.Holds {
 		return err
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "verify",

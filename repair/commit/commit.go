@@ -135,7 +135,7 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 	}{
 		// Until "publishing", no file changes that an engine reads: TiKV runs on the old store. A
 		// rerun deletes the new files, plans again and writes them again.
-		{"writing new tables", func() (err error) {
+		{"writing new SSTs", func() (err error) {
 			// Files are published in the order in which they are staged, see "publishing".
 			if err = c.putBack(tx); err == nil {
 				err = c.Raft.Stage(tx)

@@ -98,7 +98,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repai
 	return &repair.Line{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
-			"next start (the backup keeps %s)", text.Plural(tables, "table", "tables")),
+			"next start (the backup keeps %s)", text.Plural(tables, "SST", "SSTs")),
 		Before:   r.State.State.String(),
 		After:    raftstate.Tombstone.String(),
 		Replaced: !last,

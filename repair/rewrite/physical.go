@@ -69,7 +69,7 @@ func newDraft() *Draft { return &Draft{Outputs: map[uint64]string{}, checked: ma
 // without any.
 func (w *Rewriter) Write(ctx context.Context, sink Sink, e *Effect, raft *rocks.Run) (*Draft,
 	error) {
-	defer w.Phase("writing new tables")()
+	defer w.Phase("writing new SSTs")()
 	w.expect(w.candidateBytes())
 	return w.physicalPass(ctx, sink, e, raft)
 }

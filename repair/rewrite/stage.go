@@ -28,7 +28,7 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 		return err
 	}
 	began := time.Now()
-	defer progress.Begin(s.FS, "reading the new tables back").End()
+	defer progress.Begin(s.FS, "reading the new SSTs back").End()
 	if err := w.checkStaged(ctx, after, d); err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (w *Rewriter) stagedError(found []rocks.Violation) error {
 	if err := found[0].Err; errors.Is(err, base.ErrIO) || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return &base.Error{Class: base.ErrCorrupt, Op: "check the new tables", Path: found[0].Path,
+	return &base.Error{Class: base.ErrCorrupt, Op: "check the new SSTs", Path: found[0].Path,
 		Reason: found[0].String(), Advice: advice.Say("`undo %D`", w.store.Layout.Dir)}
 }
 

@@ -43,8 +43,10 @@ var mayImport = map[string][]string{
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
-	"cmd/page":     {"cmd/console", "repair", "scan", "plan", "engine/base", "mvcc", "raftstate"},
-	"cmd/console":  {"engine/base", "engine/progress", "plan/problem"},
+	"cmd/preview":  {"cmd/console", "cmd/evidence", "restart", "repair", "plan", "mvcc"},
+	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
+		"raftstate"},
+	"cmd/console": {"engine/base", "engine/progress", "plan/problem"},
 	// The steps of restart are pure, and below the planner. Its two subpackages read what repairs
 	// have recorded.
 	"restart/resume": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",

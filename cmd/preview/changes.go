@@ -1,0 +1,189 @@
+package preview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// decisions says what a plan does with a region, the most harmful first.
+var decisions = []struct {
+	decision plan.Decision
+	mark     console.Mark
+	what     string
+}{
+	{plan.DecisionCreate, console.Added, "recreated"},
+	{plan.DecisionStale, console.Changed, "rebuilt from an old replica"},
+	{plan.DecisionRewrite, console.Changed, "rebuilt from the best replica"},
+	{plan.DecisionWait, console.Changed, "rebuilt from a snapshot that TiKV will finish"},
+	{plan.DecisionSplitOff, console.Added, "split off"},
+	{plan.DecisionMerged, console.Removed, "merged into a neighbour"},
+	{plan.DecisionRemoved, console.Removed, "deleted"},
+	{plan.DecisionSuperseded, console.Removed, "removed as stale"},
+	{plan.DecisionHealthy, console.Changed, "left with the other replicas"},
+}
+
+// changes adds what a plan does with its regions. Those with one decision and cause share an entry.
+func (s *screen) changes(d *console.Doc, p *plan.Plan) {
+	why := func(r *plan.RegionPlan) string { return cmp.Or(r.Cause.String(), r.Reason) }
+	type entry struct {
+		mark    console.Mark
+		what    string
+		regions []*plan.RegionPlan
+	}
+	by := map[plan.Decision][]*plan.RegionPlan{}
+	for i := range p.Regions {
+		by[p.Regions[i].Decision] = append(by[p.Regions[i].Decision], &p.Regions[i])
+	}
+	var entries []entry
+	for _, x := range decisions {
+		groups := groupBy(by[x.decision], why)
+		slices.SortStableFunc(groups, func(a, b []*plan.RegionPlan) int { return len(b) - len(a) })
+		for _, g := range groups {
+			entries = append(entries, entry{x.mark, x.what, g})
+		}
+	}
+	list(d, entries, max(s.most, 1), func(d *console.Doc, e entry) {
+		because := ": " + why(e.regions[0])
+		if e.regions[0].Decision == plan.DecisionMerged {
+			because = ""
+		}
+		d.Item(e.mark, "%s %s%s", theRegions(each(e.regions, regionID)), e.what, because)
+		replicas(d.Verbose().Indent(), e.regions)
+	}, func(d *console.Doc, rest []entry) {
+		n := 0
+		for _, e := range rest {
+			n += len(e.regions)
+		}
+		d.Item(console.Changed, "%s changed for other reasons", regions(n))
+	})
+	if n := p.Summary.Rewound; n > 0 {
+		d.Item(console.Changed, "%s rewound", regions(n))
+	}
+	if n := p.Summary.Tombstoned; n > 0 {
+		d.Item(console.Removed, "%s deleted", count(n, "replica", "replicas"))
+	}
+}
+
+func regionID(r *plan.RegionPlan) uint64 { return r.ID }
+
+// theRegions counts regions, and names a few.
+func theRegions(ids []uint64) string {
+	if len(ids) > 3 {
+		return regions(len(ids))
+	}
+	return text.Regions(slices.Sorted(slices.Values(ids)))
+}
+
+// replicas lists regions by the replica that they keep, with the planner's full reason.
+func replicas(d *console.Doc, rs []*plan.RegionPlan) {
+	groups := groupBy(rs, func(r *plan.RegionPlan) string {
+		return fmt.Sprint(r.WinnerStore, r.Reason)
+	})
+	for _, g := range groups[:min(len(groups), longest)] {
+		on := ""
+		if g[0].WinnerStore != 0 {
+			on = fmt.Sprintf(", on store %d", g[0].WinnerStore)
+		}
+		d.Line("%s%s: %s", some(slices.Sorted(slices.Values(each(g, regionID))), longest), on,
+			g[0].Reason)
+	}
+}
+
+// locks adds the locks that a rewind resolves.
+func locks(d *console.Doc, c *repair.Counts) {
+	if c != nil && c.LocksCommitted+c.LocksRemoved > 0 {
+		d.Item(console.Changed, "%s resolved: %s committed, %s removed",
+			count(c.LocksCommitted+c.LocksRemoved, "lock", "locks"), number(c.LocksCommitted),
+			number(c.LocksRemoved))
+	}
+}
+
+// restored adds the records that the raft logs give back to damaged stores.
+func restored(d *console.Doc, rs ...*repair.Result) {
+	var n int64
+	for _, r := range rs {
+		n += r.Restored
+	}
+	if n > 0 {
+		d.Item(console.Added, "%s restored from the raft logs", count(n, "record", "records"))
+	}
+}
+
+// edits adds the changes of the replicas of one store. Equal ones share an entry.
+func (s *screen) edits(d *console.Doc, lines []repair.Line, what func(repair.Line) string) {
+	list(d, groupBy(lines, what), max(s.most, 1), func(d *console.Doc, g []repair.Line) {
+		mark := console.Changed
+		if g[0].Kind == plan.ActionCreate {
+			mark = console.Added
+		} else if g[0].Kind == plan.ActionTombstone || g[0].Replaced {
+			mark = console.Removed
+		}
+		d.Item(mark, "%s: %s", theRegions(each(g, func(l repair.Line) uint64 { return l.Region })),
+			what(g[0]))
+		if len(lines) > 3 { // else the operator has named them, or can check them at a glance
+			d = d.Verbose()
+		}
+		for _, l := range g[:min(len(g), longest)] {
+			edit(d.Indent(), l, len(g) > 1)
+		}
+	}, func(d *console.Doc, rest [][]repair.Line) {
+		d.Item(console.Changed, "%s changed in other ways", regions(len(slices.Concat(rest...))))
+	})
+}
+
+func edit(d *console.Doc, l repair.Line, named bool) {
+	if named {
+		d.Field("region", "%d", l.Region)
+	}
+	if l.Before != "" || l.After != "" {
+		d.Field("before", "%s", l.Before)
+		d.Field("after", "%s", l.After)
+	}
+	if t := l.Applied; t != nil && l.Kind != "" { // the Action of other lines says it
+		d.Field("log", "%d to %d applied first: %s", t.From+1, t.To,
+			count(t.Records, "record", "records"))
+	}
+	if l.Deleted > 0 {
+		d.Field("deleted", "%s of the range", count(l.Deleted, "record", "records"))
+	}
+}
+
+// storeDetails adds what a rewind does on one store, for --verbose.
+func storeDetails(d *console.Doc, r *repair.Result) {
+	p := r.Preview()
+	if p == nil {
+		return
+	}
+	d = d.Section("Rewind of store %d, %s", r.StoreID, r.Dir)
+	if p.NewestCommitTS != 0 {
+		d.Field("newest commit", "%s (%s)", p.NewestCommitTime, p.NewestCommitTS)
+	}
+	d.Field("deleted", "%s of %s, %s; %s", count(p.VersionsRemoved, "version", "versions"),
+		count(p.RowsChanged, "row", "rows"), size(p.All.BytesRemoved),
+		count(p.DefaultRows, "long value", "long values"))
+	if p.FencesCleared > 0 {
+		d.Field("gc_fence", "%s newer than T are cleared: they would hide rows that exist at T",
+			number(p.FencesCleared))
+	}
+	d.Field("SSTs", "%s of %s rewritten, about %s", number(p.FilesToRewrite), number(p.FilesLive),
+		size(p.SpaceNeeded))
+	t := d.Table("LOCKS", "DECISION", "REASON").Right(0)
+	for _, l := range p.Locks {
+		t.Add(number(l.Locks), l.Decision, l.Reason)
+	}
+	t = d.Table("REGION", "APPLIED", "LAST", "UNAPPLIED ENTRIES")
+	for _, l := range p.Unapplied[:min(len(p.Unapplied), longest)] {
+		what := "deleted"
+		if l.AppliedFirst > 0 {
+			what = fmt.Sprintf("applied up to %d (%s)", l.AppliedFirst,
+				count(l.RecordsApplied, "record", "records"))
+		}
+		t.Add(l.Region, l.Applied, l.Last, what)
+	}
+}

@@ -1,0 +1,251 @@
+package preview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/restart"
+)
+
+// Clean is the preview of clean.
+func (r Run) Clean(res *clean.Result) *console.Doc {
+	dirs := slices.DeleteFunc(slices.Clone(res.Dirs), func(d *clean.Dir) bool {
+		return d.State == commit.StateUnchanged
+	})
+	if len(dirs) == 0 {
+		return new(console.Doc)
+	}
+	return r.fit(func(s *screen) {
+		s.Title("Clean %s", theDirs(dirs))
+		s.settings(dirs)
+		var changes, checks console.Doc
+		moved := slices.DeleteFunc(slices.Clone(dirs), onlyKeys)
+		for _, g := range groupBy(moved, cleaned) {
+			changes.Item(console.Removed, "%s moved into the backup: %s", cleaned(g[0]), theDirs(g))
+		}
+		moved = slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
+			return d.KeysFrom == ""
+		})
+		list(&changes, moved, s.most, func(to *console.Doc, d *clean.Dir) {
+			to.Item(console.Added,
+				"%s entered into file.dict, which has the keys of the files in %s",
+				d.Dir, d.KeysFrom)
+		}, andMore)
+		s.section("Changes", &changes)
+		var notes []string
+		for _, d := range dirs {
+			s.regionMeta(&checks, d)
+			for _, n := range d.Notes {
+				notes = append(notes, d.Dir+": "+n)
+			}
+		}
+		list(&checks, notes, s.most, func(d *console.Doc, n string) {
+			d.Item(console.Note, "%s", n)
+		}, andMore)
+		s.section("Checks", &checks)
+		s.Gap()
+		s.Verdict(console.Unmarked, "Plan: change %s.", count(len(dirs), "directory",
+			"directories"))
+	})
+}
+
+// onlyKeys tells whether clean changes nothing but the dictionary of an encrypted store.
+func onlyKeys(d *clean.Dir) bool { return d.KeysFrom != "" && d.Settings == nil }
+
+// cleaned names the file or directory that clean moves into the backup.
+func cleaned(d *clean.Dir) string {
+	if d.Kind == "pd" {
+		return cmp.Or(strings.Join(d.SetAside, " and "), "region-meta")
+	}
+	return "last_tikv.toml"
+}
+
+func dirOf(d *clean.Dir) string        { return d.Dir }
+func theDirs(dirs []*clean.Dir) string { return some(each(dirs, dirOf), 2) }
+
+// dangers are the groups of settings, the worst first.
+var dangers = []struct {
+	danger restart.Danger
+	title  string
+}{
+	{restart.DangerData,
+		"DANGEROUS TO LOSE: TiKV starts and does not find data that is there, or " +
+			"reads it wrongly"},
+	{restart.DangerStart, "TiKV would not start without these settings"},
+	{restart.DangerChange, "TiKV would behave differently without these settings; no data is lost"},
+	{restart.DangerTuning, "Other values that differ from TiKV's default; TiKV can read the data " +
+		"with any value"},
+}
+
+// setting is a setting of one store.
+type setting struct {
+	restart.Setting
+	dir string
+}
+
+// settings adds the settings that stores lose with last_tikv.toml, each name once.
+func (s *screen) settings(dirs []*clean.Dir) {
+	withSettings := 0
+	for _, d := range dirs {
+		withSettings += plan.Btoi(d.Settings != nil)
+	}
+	for _, x := range dangers {
+		var all []setting
+		for _, d := range dirs {
+			for _, one := range d.Settings {
+				if one.Danger == x.danger {
+					all = append(all, setting{one, d.Dir})
+				}
+			}
+		}
+		if len(all) == 0 {
+			continue
+		}
+		d, groups := s.Section("%s", x.title), groupBy(all,
+			func(o setting) string { return o.Name })
+		grave := x.danger == restart.DangerData || x.danger == restart.DangerStart
+		if !grave && (s.most < 5 || x.danger == restart.DangerTuning) {
+			d.Brief().Line("%s; see --verbose",
+				some(each(groups, func(g []setting) string { return g[0].Name }), s.most))
+			d = d.Verbose()
+		}
+		for _, g := range groups {
+			values := groupBy(g, func(o setting) restart.Setting { return o.Setting })
+			for i, same := range values {
+				to, where := d, ""
+				if len(same) < withSettings {
+					where = ", in " + some(each(same, func(o setting) string { return o.dir }), 1)
+				}
+				if i > 0 {
+					to = d.Verbose()
+				}
+				s.setting(to, same[0].Setting, where)
+			}
+			if n := len(g) - len(values[0]); n > 0 {
+				d.Brief().Indent().Line("it differs on %s; see --verbose",
+					count(n, "more store", "more stores"))
+			}
+		}
+	}
+	if slices.ContainsFunc(dirs, func(d *clean.Dir) bool { return d.Compared }) {
+		s.Line("Settings that the configuration file already has are left out.")
+	}
+}
+
+func (s *screen) setting(d *console.Doc, o restart.Setting, where string) {
+	d.Line("%s = %s%s", o.Name, cmp.Or(o.Value, `""`), where)
+	d = d.Indent()
+	if o.Source == restart.SettingInherited {
+		s.ifRoomy(d).Line("only last_tikv.toml has it: TiKV uses this value if its configuration " +
+			"file has none")
+	}
+	if o.InConfig != "" {
+		d.Line("the configuration file has another value: %s", o.InConfig)
+	}
+	without := strings.TrimSuffix(o.Without+"; "+o.Why, "; ")
+	if o.Evidence != "" {
+		without += " (" + o.Evidence + ")"
+	}
+	s.ifRoomy(d).Line("without it: %s", without)
+	d.Verbatim("to keep it: " + o.Line + " in " + o.Section)
+}
+
+// regionMeta compares the regions that a member of PD has cached with those of the stores.
+func (s *screen) regionMeta(to *console.Doc, d *clean.Dir) {
+	if len(d.OtherMembers) > 0 {
+		to.Item(console.Warning,
+			"THIS PD HAS OTHER MEMBERS: %s. A member that is not cleaned brings "+
+				"the old regions back when it becomes the leader. Stop all members, and clean "+
+				"every one before you start the first.", strings.Join(d.OtherMembers, ", "))
+	}
+	m := d.RegionMeta
+	if m == nil {
+		return
+	}
+	list(to, m.Damage, s.most, func(to *console.Doc, w string) {
+		to.Item(console.Warning, "%s is damaged: %s", d.Dir, w)
+	}, andMore)
+	differ := func(rs []clean.Region, what string) {
+		if len(rs) == 0 {
+			return
+		}
+		to.Item(console.Note, "%s has %s %s", d.Dir, regions(len(rs)), what)
+		for _, r := range rs[:min(len(rs), longest)] {
+			there := ""
+			if r.Stores != nil {
+				there = fmt.Sprintf("; on the stores version %d, conf_ver %d", r.Stores.Version,
+					r.Stores.ConfVer)
+			}
+			to.Verbose().Item(console.Unmarked, "region %d: version %d, conf_ver %d%s", r.Region,
+				r.Epoch.Version, r.Epoch.ConfVer, there)
+		}
+	}
+	on := someStores(m.Stores)
+	differ(m.Newer, "with a newer epoch than on "+on+": PD would reject the heartbeats as stale")
+	differ(m.Elsewhere, "without a replica on "+on)
+	if len(m.Stores) == 0 {
+		to.Item(console.Note,
+			"to compare the %s of %s with the stores, give their data directories, "+
+				"too", regions(m.Regions), d.Dir)
+	} else if len(m.Newer)+len(m.Elsewhere) == 0 {
+		to.Item(console.OK,
+			"no region in %s is newer than on %s (%d are older): PD would work with "+
+				"them, too", d.Dir, on, m.Older)
+	}
+	to.Verbose().Item(console.Note,
+		"region-meta has %d regions (%d superseded, %d holes); etcd has "+
+			"no record, or an older epoch, of %d of them; highest id %d", m.Regions, m.Superseded,
+		m.Holes, m.BeyondEtcd, m.MaxID)
+}
+
+// CleanEnd follows the preview of clean.
+func CleanEnd(res *clean.Result) *console.Doc {
+	d := new(console.Doc)
+	var idle, written []*clean.Dir
+	for _, dir := range res.Dirs {
+		switch dir.State {
+		case commit.StateUnchanged:
+			idle = append(idle, dir)
+		case commit.StateDone:
+			written = append(written, dir)
+		}
+		for _, path := range dir.WrittenAgain {
+			d.Line("The server wrote this file again; clean moved it into the backup, too: %s",
+				path)
+		}
+	}
+	why := func(d *clean.Dir) string {
+		if d.Kind == "tikv" && len(d.Notes) > 0 {
+			return d.Notes[0]
+		}
+		return "there is no " + cleaned(d)
+	}
+	for _, g := range groupBy(idle, why) {
+		d.Line("Nothing to do in %s: %s.", theDirs(g), why(g[0]))
+	}
+	if len(written) == 0 && len(idle) < len(res.Dirs) {
+		return dryRun(d)
+	} else if len(written) == 0 {
+		d.Verdict(console.OK, "Nothing was written.")
+		return d
+	}
+	d.Verdict(console.OK, "Done: cleaned %s.", theDirs(written))
+	if written = slices.DeleteFunc(written, onlyKeys); len(written) > 0 {
+		d.Section("To go back, until you start the servers:").Line("`undo %D`", each(written,
+			dirOf))
+	}
+	for _, dir := range written {
+		d.Verbose().Line("The backup is in %s", dir.Backup)
+	}
+	if slices.ContainsFunc(written, func(d *clean.Dir) bool { return d.Kind == "pd" }) {
+		d.Section("For the other steps with PD, before you start TiKV:").
+			Line("`inspect --pd-steps PD-DIR… DIR…`")
+	}
+	return d
+}

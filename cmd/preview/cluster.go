@@ -1,0 +1,229 @@
+package preview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/evidence"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// Problems returns all problems of a repair, each once, the worst first.
+func Problems(sum *repair.Summary) []problem.JSON {
+	lists := [][]problem.JSON{sum.Plan.Problems}
+	for _, r := range sum.Stores {
+		lists = append(lists, r.Problems)
+	}
+	if sum.Loss != nil {
+		lists = append(lists, sum.Loss.Listed)
+	}
+	return distinct(lists...)
+}
+
+// Cluster is the preview of recover, reset and plan.
+func (r Run) Cluster(sum *repair.Summary) *console.Doc {
+	p, all := sum.Plan, Problems(sum)
+	problems := r.sort(all)
+	for _, store := range sum.Stores {
+		problems.damage = append(problems.damage, notIn(all, store.Lost)...)
+	}
+	return r.fit(func(s *screen) {
+		s.title(p, missingStores(all))
+		s.loss(p, sum.Loss, "")
+		s.damage(problems.damage)
+		d := s.Section("Changes")
+		s.changes(d, p)
+		locks(d, counts(sum.Loss))
+		restored(d, sum.Stores...)
+		if n := p.Summary.Healthy; n > 0 {
+			d.Item(console.Unmarked, "%s unchanged", regions(n))
+		}
+		s.checks(sum, problems)
+		for _, store := range sum.Stores {
+			storeDetails(s.Verbose(), store)
+		}
+		if sum.Loss != nil && sum.Loss.Limits != nil {
+			evidence.Locks(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
+		}
+		s.errors(problems.blocking)
+		s.work(sum)
+	})
+}
+
+// notIn returns the problems that a list lacks.
+func notIn(list, problems []problem.JSON) []problem.JSON {
+	return slices.DeleteFunc(slices.Clone(problems), func(p problem.JSON) bool {
+		return slices.ContainsFunc(list, func(q problem.JSON) bool {
+			return p.Name == q.Name && p.What == q.What && placeOf(p) == placeOf(q)
+		})
+	})
+}
+
+func (s *screen) title(p *plan.Plan, missing []uint64) {
+	verb, what, to := "Recover", stores(len(p.Stores)), ", back to "
+	if s.Run.Command == "reset" {
+		verb, to = "Reset", " to "
+	}
+	var gone []string
+	if len(p.FailedStores) > 0 {
+		gone = append(gone, "lost: "+some(p.FailedStores, 8))
+	}
+	if len(missing) > 0 {
+		gone = append(gone, "missing: "+some(missing, 8))
+	}
+	if len(gone) > 0 {
+		what = fmt.Sprintf("%d of %d stores (%s)", len(p.Stores),
+			len(p.Stores)+len(p.FailedStores)+len(missing), strings.Join(gone, "; "))
+	}
+	if p.ToTS != 0 {
+		what += fmt.Sprintf("%s%s (%s)", to, p.ToTime, p.ToTS)
+	}
+	s.Title("%s %s", verb, what)
+	if p.ClusterID == 0 {
+		s.Line("The id of the cluster is not known.")
+	}
+	s.Verbose().Line("Plan %s, cluster %d", p.PlanID, p.ClusterID)
+}
+
+// checks adds the warnings, and then what was found in order.
+func (s *screen) checks(sum *repair.Summary, problems sorted) {
+	p := sum.Plan
+	var d console.Doc
+	s.notes(&d, problems.notes)
+	if l := sum.Loss; l != nil && l.Limits != nil && l.Limits.TornAt != 0 &&
+		l.Limits.TornAt <= p.ToTS && p.Consistency.Holds() {
+		d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
+			l.Limits.TornTime)
+	}
+	list(&d, sum.DroppedTails, 1, func(d *console.Doc, tail string) {
+		d.Item(console.Note, "%s", tail)
+	}, func(d *console.Doc, rest []string) {
+		d.Item(console.Unmarked, "and %s more files with such an end", number(len(rest)))
+	})
+	enough := space(&d, sum.Stores...)
+	var ok []string
+	if p.Alone {
+		d.Item(console.Note, "the other stores of the cluster do not go back to T")
+	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(missingStores(problems.blocking)) == 0 {
+		ok = append(ok, "all "+stores(len(p.Stores))+" are present")
+	}
+	if p.Consistent && p.ToTS != 0 {
+		d.Item(console.OK, "T is the newest time at which all regions are complete")
+	} else if p.Consistent && p.Final {
+		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
+	}
+	if p.ToTS != 0 && p.KnowsSafePoint() {
+		if p.SafePoint == 0 {
+			ok = append(ok, "GC has never run")
+		} else if p.SafePoint <= p.ToTS {
+			ok = append(ok, "T is "+between(p.SafePoint, p.ToTS)+" after the GC safe point")
+		}
+		d.Verbose().Item(console.Note, "GC safe point %s, %s", p.SafePoint, p.SafePointSource)
+	}
+	if enough {
+		ok = append(ok, "there is enough space")
+	}
+	if len(ok) > 0 {
+		d.Item(console.OK, "%s", strings.Join(ok, "; "))
+	}
+	s.section("Checks", &d)
+}
+
+// section adds a part with a heading, unless it is empty.
+func (s *screen) section(title string, d *console.Doc) {
+	to := &s.Doc
+	if d.String() == "" {
+		if to = s.Verbose(); d.Text(console.Format{Verbose: true}) == "" {
+			return
+		}
+	}
+	to.Section("%s", title).Append(d)
+}
+
+// space warns of the store that a rewind fills most. It returns true if all are known to have room.
+func space(d *console.Doc, rs ...*repair.Result) (enough bool) {
+	var fullest *repair.Result
+	share := func(r *repair.Result) float64 {
+		return float64(r.Preview().SpaceNeeded) / float64(max(r.Preview().SpaceFree, 1))
+	}
+	tight, unknown := 0, false
+	for _, r := range rs {
+		if p := r.Preview(); p == nil || p.SpaceFree < 0 || p.Unchanged {
+			unknown = unknown || p != nil && p.SpaceFree < 0
+			continue
+		}
+		if tight += plan.Btoi(share(r) > 0.8); fullest == nil || share(r) > share(fullest) {
+			fullest = r
+		}
+	}
+	if tight == 0 {
+		return fullest != nil && !unknown
+	}
+	p, more := fullest.Preview(), ""
+	if tight > 1 {
+		more = "; space is tight on " + count(tight-1, "more store", "more stores")
+	}
+	d.Item(console.Warning, "store %d needs about %s, and has %s free%s", fullest.StoreID,
+		size(p.SpaceNeeded), size(p.SpaceFree), more)
+	return false
+}
+
+// work sums the plan up.
+func (s *screen) work(sum *repair.Summary) {
+	p := sum.Plan
+	if p.Busy() == 0 {
+		s.Verdict(console.Unmarked, "Plan: change no store.")
+		return
+	}
+	then := ""
+	if p.Summary.CopyBytes > 0 {
+		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
+	}
+	s.ifRoomy(s.Brief()).Line("Each store and region: --verbose, or --html FILE")
+	s.Verdict(console.Unmarked, "Plan: change %s%s%s.", stores(p.Busy()), rewriting(sum.Stores...),
+		then)
+}
+
+// rewriting estimates the work of a rewind; "" without one.
+func rewriting(rs ...*repair.Result) string {
+	var ssts int
+	var bytes int64
+	var seconds float64
+	for _, r := range rs {
+		if p := r.Preview(); p != nil {
+			ssts, bytes = ssts+p.FilesToRewrite, bytes+p.SpaceNeeded
+			seconds += p.SecondsNeeded
+		}
+	}
+	if seconds == 0 {
+		return ""
+	}
+	took := fmt.Sprintf("%.0f s", max(seconds, 1))
+	if seconds > 120 {
+		took = fmt.Sprintf("%.0f min", seconds/60)
+	}
+	what := "write " + size(bytes)
+	if ssts > 0 {
+		what = "rewrite " + count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
+	}
+	return ", " + what + ", about " + took
+}
+
+// Question asks whether to repair a cluster. It repeats the loss of a rewind.
+func Question(sum *repair.Summary) string {
+	if sum.Loss == nil {
+		return "Change " + stores(sum.Plan.Busy()) + "?"
+	}
+	c := counts(sum.Loss)
+	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no version")
+	about := ""
+	if c.Estimated {
+		about = "about "
+	}
+	return fmt.Sprintf("Delete %s, and keep %s%s?", what, about, count(c.RowsAtT, "row", "rows"))
+}

@@ -1,0 +1,156 @@
+package preview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/mend"
+)
+
+// done begins the end of a repair. It says "verified" only if nothing speaks against the
+// transactions of the plan.
+func done(d *console.Doc, p *plan.Plan, seconds float64, what string) {
+	mark, word := console.OK, "Done and verified"
+	if p != nil && !p.Consistency.Holds() {
+		mark, word = console.Warning, "Done"
+	}
+	d.Verdict(mark, "%s in %.2f s: %s.", word, seconds, what)
+}
+
+// Transactions repeats the verdict of a plan on transactions when the stores have been written.
+func (r Run) Transactions(p *plan.Plan) *console.Doc {
+	d := new(console.Doc)
+	r.transactions(d, p, " before TiKV starts")
+	return d
+}
+
+// verdict begins the end of a command that has written nothing.
+func (r Run) verdict(p *plan.Plan, shown bool) *console.Doc {
+	d := new(console.Doc)
+	if r.Quiet || !shown {
+		r.transactions(d, p, "")
+	}
+	return d
+}
+
+// ClusterEnd follows the preview of recover and reset. next returns the steps after a repair.
+func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
+	p := res.Plan
+	d := r.verdict(p, !res.DoneBefore)
+	switch unchanged := res.State == commit.StateUnchanged; {
+	case res.State == commit.StateDryRun:
+		return dryRun(d)
+	case unchanged && len(res.PDCleaned) > 0:
+		d.Verdict(console.OK, "The stores need no repair.")
+		return d
+	case unchanged && res.DoneBefore:
+		return nothing(d, "plan %s did the same on these stores, and they are unchanged since",
+			res.PlanID)
+	case unchanged && p.ToTS != 0:
+		return nothing(d, "all stores are at %s already", p.ToTime)
+	case unchanged && res.Unread:
+		d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
+		fallthrough
+	case unchanged:
+		return nothing(d, "all regions are in order")
+	}
+	d = new(console.Doc)
+	what := stores(len(res.Stores)) + " changed"
+	if p.ToTS != 0 {
+		what = fmt.Sprintf("all stores are at %s (%s)", p.ToTS, p.ToTime)
+	}
+	done(d, p, res.Seconds, what)
+	if res.Compared > 0 {
+		d.Line("The replicas of %s hold the same data.", regions(res.Compared))
+	}
+	var loss console.Doc
+	fields(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool { return f.Name == Unlikely }))
+	if loss.String() != "" {
+		d.Section("Data loss").Append(&loss)
+	}
+	d.Gap()
+	d.Append(r.Transactions(p))
+	d.Section("To go back, until you start TiKV on any store:").Line("`undo %D`",
+		each(res.Stores, func(s *repair.Result) string { return s.Dir }))
+	d.Title("Now:")
+	d.Append(next())
+	return d
+}
+
+// ApplyEnd follows the preview of apply. planFile and resultFile are those of the command line.
+func (r Run) ApplyEnd(p *plan.Plan, res *repair.Result,
+	dir, planFile, resultFile string) *console.Doc {
+	d := new(console.Doc)
+	switch {
+	case res.State == commit.StateUnchanged:
+		return nothing(d, "the plan changes no region of store %d, so it needs no release",
+			res.StoreID)
+	case res.State == commit.StateDryRun:
+		return dryRun(d)
+	case res.DoneBefore:
+		nothing(d, "this plan was done on store %d before", res.StoreID)
+	default:
+		done(d, p, res.Seconds, fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
+	}
+	d.Append(r.Transactions(p))
+	undo(d, res, dir)
+	if res.Fenced {
+		d.Section("The store stays fenced until all stores of the plan are done. Then, on each "+
+			"store:").Line("`release --plan %F %D RESULT…`", planFile, dir)
+		d.Line("RESULT… are the results, or the data directories, of the other stores. That of "+
+			"this store is %s", cmp.Or(resultFile, res.Backup+"/result.json"))
+	}
+	return d
+}
+
+func undo(d *console.Doc, res *repair.Result, dir string) {
+	d.Section("To go back, until you start TiKV:").Line("`undo %D`", dir)
+	d.Verbose().Line("The backup is in %s", res.Backup)
+}
+
+// StoreEnd follows the preview of mend, and of the commands that edit single regions.
+func (r Run) StoreEnd(res *repair.Result, dir string) *console.Doc {
+	d := new(console.Doc)
+	switch res.State {
+	case commit.StateUnchanged:
+		return nothing(d, "store %d needs no change", res.StoreID)
+	case commit.StateDryRun:
+		return dryRun(d)
+	}
+	done(d, nil, res.Seconds, fmt.Sprintf("%s has changed %s, %s written", r.Command, changed(res),
+		size(res.Written)))
+	undo(d, res, dir)
+	var replaced []uint64
+	for _, l := range res.Lines {
+		if l.Replaced {
+			replaced = append(replaced, l.Region)
+		}
+	}
+	if len(replaced) > 0 {
+		// By itself, PD only replaces the replicas of a store that is down (tikv/pd release-8.5
+		// pkg/schedule/checker/rule_checker.go fixRulePeer).
+		d.Section("PD makes new replicas only when the deleted peers are removed. If the cluster " +
+			"runs:").Verbatim(fmt.Sprintf(
+			"for r in %s; do pd-ctl -u PD-URL operator add remove-peer $r %d; done",
+			strings.ReplaceAll(text.IDs(replaced), ",", ""), res.StoreID))
+		d.Line("If it is stopped, start PD and no TiKV. Then:")
+		d.Command("`resume --pd-url PD-URL %D`", dir)
+		if r.Command == string(mend.Command) {
+			d.Verdict(console.Warning,
+				"Until the new replicas are there, do not mend another store "+
+					"with --other-replicas=whole: that could delete the last replicas.")
+		}
+	}
+	if res.Kept {
+		d.Section("The regions of this store have lost data. When all stores are mended:").
+			Line("`recover --pd PD-DIR DIR…`")
+	}
+	return d
+}

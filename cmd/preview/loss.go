@@ -1,0 +1,255 @@
+package preview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+)
+
+// Fact is one line of a loss statement.
+type Fact struct{ Name, Text string }
+
+// The names of facts, from the worst to the best.
+const (
+	Certain  = "certain"
+	Possible = "possible"
+	Unlikely = "unlikely"
+)
+
+// Losses returns what a plan loses besides the versions newer than its T. It is empty only if the
+// result is proven to be complete. A list of names has about most entries.
+func Losses(p *plan.Plan, most int) (out []Fact) {
+	if l := p.Loss(); l != nil {
+		out = facts(l, most)
+	} else {
+		out = summedUp(p)
+	}
+	harmed := func(f Fact) bool { return f.Name != Unlikely }
+	switch c := p.Consistency; {
+	case c != nil && c.Torn > 0 && (len(out) == 0 || out[0].Name != Certain):
+		out = slices.Insert(out, 0, Fact{Certain, "parts of committed transactions"})
+	case !c.Holds() && !slices.ContainsFunc(out, harmed):
+		out = slices.Insert(out, 0, Fact{Possible, "parts of transactions"})
+	}
+	return out
+}
+
+// facts has one line for each table with a certain loss, and one for all that may lack writes for
+// the same reason.
+func facts(l *plan.Losses, most int) (out []Fact) {
+	lost := l.Of(plan.FateLost)
+	for i := range lost {
+		if i == max(most, 1) && len(lost) > i+1 {
+			out = append(out, Fact{Certain, alike(lost[i:], 1, false)})
+			break
+		}
+		out = append(out, Fact{Certain, alike(lost[i:i+1], 1, true)})
+	}
+	cause := func(t plan.TableLoss) plan.LossCause { return t.Cause }
+	for _, g := range groupBy(l.Of(plan.FatePossible), cause) {
+		out = append(out, Fact{Possible, alike(g, most, true)})
+	}
+	if idle := l.Of(plan.FateIdle); len(idle) > 0 {
+		out = append(out, Fact{Unlikely, some(each(idle, plan.TableLoss.Label), most) +
+			": no sign of a recent write"})
+	}
+	return out
+}
+
+// alike sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is left".
+func alike(ts []plan.TableLoss, most int, why bool) string {
+	sum := ts[0].Missing
+	for _, t := range ts[1:] {
+		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
+		if sum.Until != 0 && (t.Until == 0 || t.Until > sum.Until) {
+			sum.Until = t.Until
+		}
+	}
+	what, written := "rows", " written"
+	if sum.Rows > 0 {
+		what = "about " + count(sum.Rows, "row", "rows")
+	} else if sum.Since != 0 {
+		what, written = "writes", ""
+	}
+	switch {
+	case sum.Since != 0 && sum.Until != 0:
+		what += written + " in the " + between(sum.Since, sum.Until) + " after " +
+			sum.Since.RFC3339()
+	case sum.Since != 0:
+		what += written + " after " + sum.Since.RFC3339()
+	case sum.Until != 0:
+		what += written + " up to " + sum.Until.RFC3339()
+	case sum.Rows == 0:
+		what += " of any age"
+	}
+	if why && sum.Cause != "" {
+		what += "; " + sum.Cause.String()
+	}
+	return some(each(ts, plan.TableLoss.Label), most) + ": " + what
+}
+
+// summedUp is facts for a plan without a loss statement.
+func summedUp(p *plan.Plan) (out []Fact) {
+	s := p.Summary
+	if len(s.EmptyRegions) > 0 {
+		out = append(out, Fact{Certain, "all data in: " +
+			cmp.Or(s.DataGone, "keys that belong to no known table")})
+	}
+	for _, d := range p.Deleted {
+		out = append(out, Fact{Certain, fmt.Sprintf("%s that store %d holds", d.Rows, d.Store)})
+	}
+	if s.LossCertain+s.LossMaybe > len(s.EmptyRegions) {
+		out = append(out, Fact{Possible,
+			strings.TrimSuffix(strings.Join(append(consistent.Loss(p), s.Window), "; "), "; ")})
+	}
+	return out
+}
+
+// Rewound says in one line what the rewind of a plan deletes; "" if nothing. l is nil if the stores
+// have not counted it.
+func Rewound(p *plan.Plan, l *repair.Loss) string {
+	c := counts(l)
+	switch {
+	case p.ToTS == 0:
+		return ""
+	case c == nil && p.Consistent:
+		return consistent.Price(p.Consistency)
+	case c == nil:
+		return "all commits after T"
+	case c.Versions+c.RawEntries == 0:
+		return ""
+	}
+	var what []string
+	if c.Versions > 0 {
+		what = append(what, count(c.Versions, "version", "versions")+" of "+
+			count(c.Rows, "row", "rows"))
+	}
+	if c.RawEntries > 0 {
+		what = append(what, count(c.RawEntries, "raw entry", "raw entries"))
+	}
+	return strings.Join(what, " and ") + ", the last " + between(p.ToTS, l.Newest)
+}
+
+// counts returns the numbers of a client; nil without l.
+func counts(l *repair.Loss) *repair.Counts {
+	if l == nil {
+		return nil
+	}
+	return &l.Logical
+}
+
+// loss adds the loss statement of a plan, and its verdict on transactions. l counts its rewind in
+// the given scope.
+func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
+	rewound, all := Rewound(p, l), Losses(p, s.most)
+	var d *console.Doc
+	switch {
+	case rewound != "":
+		d = s.Section("Data loss%s: %s", scope, rewound)
+	case len(all) > 0:
+		d = s.Section("Data loss")
+	case p.ToTS != 0:
+		d = s.Section("Data loss%s: none; no version is newer than T", scope)
+	default:
+		d = s.Section("Data loss: none")
+	}
+	if l != nil && rewound != "" {
+		s.rewound(d, &l.Logical)
+	}
+	if rewound != "" && len(all) > 0 {
+		d = s.Section("Other data loss")
+	}
+	fields(d.Brief(), all)
+	fields(d.Verbose(), Losses(p, longest))
+	if l := p.Loss(); l != nil && len(all) > 0 && l.CompleteTables > 0 {
+		s.ifRoomy(d).Field("none", "%s proven complete",
+			count(l.CompleteTables, "table is", "tables are"))
+	}
+	s.Gap()
+	s.transactions(&s.Doc, p, "")
+}
+
+func fields(d *console.Doc, all []Fact) {
+	for _, f := range all {
+		d.Field(f.Name, "%s", f.Text)
+	}
+}
+
+// rewound adds the versions that a rewind deletes, by table and by time.
+func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
+	table := func(d *console.Doc, most int) {
+		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
+		var rest rewrite.TableLoss
+		for i, l := range c.Tables {
+			if i < most || len(c.Tables) == most+1 {
+				t.Add(l.Name, number(l.Rows), number(l.Versions))
+			} else {
+				rest.Rows, rest.Versions = rest.Rows+l.Rows, rest.Versions+l.Versions
+			}
+		}
+		if rest.Versions > 0 {
+			t.Add(number(len(c.Tables)-most)+" more", number(rest.Rows), number(rest.Versions))
+		}
+	}
+	table(d.Brief(), min(s.most+2, 5))
+	table(d.Verbose(), longest)
+	if bars := c.Times.Buckets(32); len(bars) > 1 {
+		s.ifRoomy(d).Verbatim(chart(bars))
+	}
+	about := ""
+	if c.Estimated {
+		about = "about "
+	}
+	d.Line("Clients find %s%s afterwards, and %s%s today.", about, count(c.RowsAtT, "row", "rows"),
+		about, number(c.RowsNow))
+}
+
+// chart draws the versions over time in one line.
+func chart(bars []rewrite.Bucket) string {
+	blocks := []rune("▁▂▃▄▅▆▇█")
+	most := slices.Max(each(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
+	line := each(bars, func(b rewrite.Bucket) rune {
+		if b.Versions == 0 {
+			return '·'
+		}
+		return blocks[(b.Versions*int64(len(blocks))-1)/most]
+	})
+	return "T " + string(line) + " newest commit"
+}
+
+// transactions says whether transactions are whole, and how to make them so. when is the moment at
+// which to do that.
+func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
+	verdict := consistent.Verdict(p.Consistency)
+	if verdict == nil {
+		return
+	}
+	mark := console.Warning
+	if p.Consistency.Torn > 0 {
+		mark = console.Failed
+	} else if p.Consistency.Holds() {
+		mark = console.OK
+	}
+	d.Verdict(mark, "Transactions: %s", verdict[0])
+	d = d.Indent()
+	for _, sentence := range verdict[1:] {
+		d.Line("%s", sentence)
+	}
+	if !consistent.Cures(p) || r.Consistent == nil {
+		return
+	}
+	what := "whole transactions"
+	if p.Consistency.Incomplete.Regions > 0 {
+		what += " in the rows that are left"
+	}
+	d.Line("For %s, return to %s%s. That deletes %s:", what, p.Consistency.Time, when,
+		consistent.Price(p.Consistency))
+	d.Command("%s", r.Consistent)
+}

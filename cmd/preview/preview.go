@@ -1,0 +1,189 @@
+// Package preview has the screens of the commands that write: before a repair, and after it.
+//
+// Each screen names the loss first, exceptions before details, and each fact once. The verdict is
+// last. Lists are shortened until the screen fits; --verbose and the page have all of them.
+package preview
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// Run describes the command for which a screen is made.
+type Run struct {
+	Command string
+	Format  console.Format
+	// Accepted are the names that --force has accepted.
+	Accepted map[string]bool
+	// Consistent is the way to the same repair with --to-ts consistent.
+	Consistent advice.Text
+	// Quiet: the preview is not shown, so the last lines must stand alone.
+	Quiet bool
+}
+
+// Lines is the height of a screen. Only errors of many kinds make one longer.
+const Lines = 40
+
+// verdictLines are left free for what follows a preview: a question, a verdict or a refusal.
+const verdictLines = 4
+
+// screen is a document whose lists have a limit.
+type screen struct {
+	console.Doc
+	Run
+	most int // entries of a list without --verbose
+}
+
+// fit builds a screen with ever shorter lists until it fits.
+func (r Run) fit(build func(*screen)) *console.Doc {
+	brief := r.Format
+	brief.Verbose = false
+	for most := 5; ; most-- {
+		s := &screen{Run: r, most: most}
+		build(s)
+		if most == 0 || strings.Count(s.Text(brief), "\n") <= Lines-verdictLines {
+			return &s.Doc
+		}
+	}
+}
+
+// roomy tells whether explanations have room.
+func (s *screen) roomy() bool { return s.most > 2 }
+
+// ifRoomy returns d, or its part for --verbose if the screen is full.
+func (s *screen) ifRoomy(d *console.Doc) *console.Doc {
+	if s.roomy() {
+		return d
+	}
+	return d.Verbose()
+}
+
+// longest bounds a list with --verbose; --json has all of it.
+const longest = 1000
+
+// list adds the first most elements to d, and the others for --verbose. more sums those up.
+func list[T any](d *console.Doc, all []T, most int, add func(*console.Doc, T),
+	more func(*console.Doc, []T)) {
+	if len(all) <= most+1 {
+		most = len(all)
+	}
+	for _, x := range all[:most] {
+		add(d, x)
+	}
+	if most == len(all) {
+		return
+	}
+	more(d.Brief(), all[most:])
+	verbose := d.Verbose()
+	for _, x := range all[most:min(len(all), longest)] {
+		add(verbose, x)
+	}
+	if len(all) > longest {
+		verbose.Item(console.Unmarked, "and %s more; --json lists all", number(len(all)-longest))
+	}
+}
+
+// andMore ends a list.
+func andMore[T any](d *console.Doc, rest []T) {
+	d.Item(console.Unmarked, "and %s more", number(len(rest)))
+}
+
+// some joins the first names: "a, b and 12 more".
+func some[T any](names []T, most int) string {
+	if most = max(most, 1); len(names) <= most+1 {
+		most = len(names)
+	}
+	first := make([]string, most)
+	for i := range first {
+		first[i] = fmt.Sprint(names[i])
+	}
+	if most == len(names) {
+		return strings.Join(first, ", ")
+	}
+	return strings.Join(first, ", ") + " and " + number(len(names)-most) + " more"
+}
+
+// someStores is text.Stores for a list of any length.
+func someStores(ids []uint64) string {
+	if len(ids) == 1 {
+		return text.Stores(ids)
+	}
+	return "stores " + some(ids, 8)
+}
+
+// number writes a count with separators: "412,380".
+func number[N int | int64 | uint64](n N) string {
+	s := strconv.FormatUint(uint64(n), 10)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// count is text.Plural with separators.
+func count[N int | int64 | uint64](n N, one, many string) string {
+	if n == 1 {
+		many = one
+	}
+	return number(n) + " " + many
+}
+
+func regions[N int | int64](n N) string { return count(n, "region", "regions") }
+func stores(n int) string               { return count(n, "store", "stores") }
+func size[N int64 | uint64](n N) string { return console.Bytes(uint64(n)) }
+
+// between returns the time from one timestamp to a later one: "9.7s", "18m9s", "3 days".
+func between(from, to mvcc.TS) string {
+	ms := max(0, to.Physical()-from.Physical())
+	if days := ms / (24 * time.Hour).Milliseconds(); days > 1 {
+		return count(days, "day", "days")
+	}
+	d := time.Duration(ms) * time.Millisecond
+	switch {
+	case d >= time.Minute:
+		d = d.Round(time.Second)
+	case d >= time.Second:
+		d = d.Round(100 * time.Millisecond)
+	}
+	return d.String()
+}
+
+// groupBy divides a list by a key. The groups are in the order of their first elements.
+func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {
+	at := map[K]int{}
+	for _, x := range all {
+		k := key(x)
+		if _, ok := at[k]; !ok {
+			at[k], groups = len(groups), append(groups, nil)
+		}
+		groups[at[k]] = append(groups[at[k]], x)
+	}
+	return groups
+}
+
+func each[T, U any](all []T, f func(T) U) []U {
+	out := make([]U, len(all))
+	for i, x := range all {
+		out[i] = f(x)
+	}
+	return out
+}
+
+// dryRun is the verdict of --dry-run.
+func dryRun(d *console.Doc) *console.Doc {
+	d.Verdict(console.Unmarked, "Dry run, nothing was written. To apply, repeat without --dry-run.")
+	return d
+}
+
+// nothing is the verdict of a command that finds no work.
+func nothing(d *console.Doc, format string, args ...any) *console.Doc {
+	d.Verdict(console.OK, "Nothing to do: %s. Nothing was written.", advice.Say(format, args...))
+	return d
+}

@@ -1,0 +1,139 @@
+package preview
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+)
+
+const (
+	at     = mvcc.TS(471206526023106561)
+	second = mvcc.TS(1000 << 18)
+)
+
+func has(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, want := range parts {
+		if lacks, not := strings.CutPrefix(want, "!"); strings.Contains(text, lacks) == not {
+			t.Errorf("want %q in\n%s", want, text[:min(len(text), 4000)])
+		}
+	}
+}
+
+// disaster has much of everything.
+func disaster() *repair.Summary {
+	p := &plan.Plan{Final: true, FailedStores: []uint64{1, 5, 9}, ToTS: at, ToTime: at.RFC3339(),
+		Consistency: &plan.Consistency{State: plan.TxnsWhole}, Losses: &plan.Losses{},
+		Summary: plan.Summary{Rewound: 41200, Tombstoned: 46}}
+	loss := &repair.Loss{Newest: at + 1089*second,
+		Logical: repair.Counts{Versions: 880410, Rows: 412380, RowsNow: 96e6, RowsAtT: 95e6}}
+	var ps []problem.Problem
+	for i := range uint64(27) {
+		p.Stores = append(p.Stores, plan.StorePlan{StoreID: 10 + i, Rewind: true})
+		for n := range int64(14) {
+			_, d := problem.DamageOf(problem.Describe([]problem.Problem{&problem.WALDamage{
+				Store: 10 + i, Path: "/data/db/000004.log", Offset: 1 + n, Reason: "bad checksum"},
+			})[0].At(10 + i))
+			ps = append(ps, d)
+		}
+	}
+	for i := range 5000 {
+		r := plan.RegionPlan{ID: uint64(7000 + i), Decision: plan.DecisionRewrite,
+			Reason: fmt.Sprint("without log entry ", i),
+			Cause:  plan.Cause{Kind: plan.CauseNoQuorum, Replicas: 3, Lost: 2}}
+		if i < 200 {
+			name := fmt.Sprint("shop.t", i)
+			r.Decision, r.Cause = plan.DecisionCreate, plan.Cause{Kind: plan.CauseNoReplica}
+			ps = append(ps, &problem.Hole{Region: r.ID, Store: 10, Data: name})
+			loss.Logical.Tables = append(loss.Logical.Tables,
+				&rewrite.TableLoss{Name: name, Rows: 10, Versions: 20})
+			p.Losses.Tables = append(p.Losses.Tables, plan.TableLoss{Name: name,
+				Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossNoReplica, Rows: 1000}})
+		}
+		p.Regions = append(p.Regions, r)
+	}
+	p.Problems = problem.Describe(ps)
+	return &repair.Summary{Plan: p, Loss: loss}
+}
+
+// Equal things share an entry, and each list ends with the sum of what it leaves out.
+func TestDisasterFitsAScreen(t *testing.T) {
+	d := Run{Command: "recover", Format: console.Format{Width: 100}}.Cluster(disaster())
+	text := d.String()
+	if n := strings.Count(text, "\n"); n > Lines-verdictLines {
+		t.Errorf("%d lines:\n%s", n, text)
+	}
+	has(t, text, "Recover 27 of 30 stores (lost: 1, 5, 9), back to",
+		"Data loss: 880,410 versions of 412,380 rows, the last 18m9s",
+		"shop.t0: about 1,000 rows; no replica is left", " more: about 19",
+		"4,800 regions rebuilt from the best replica: 2 of 3 replicas are lost",
+		"Damage in 27 files", "(and 13 more places)", "error empty-region, keys ",
+		"!shop.t199", "!without log entry")
+	has(t, d.Text(console.Format{Verbose: true}), "shop.t199: about 1,000 rows",
+		"without log entry 300\n", "Lost: shop.t199.", "store 36, /data/db/000004.log",
+		"!--verbose")
+}
+
+// "None" is a promise: transactions that are torn, or may be, are a loss.
+func TestNoneOnlyIfWhole(t *testing.T) {
+	for want, c := range map[string]plan.Consistency{
+		"Data loss: none\n":           {State: plan.TxnsWhole},
+		"certain  parts of committed": {State: plan.TxnsTorn, Torn: 3},
+		"possible  parts of transactio": {State: plan.TxnsNotProvable,
+			Behind: plan.Tables{Regions: 1}},
+	} {
+		for _, losses := range []*plan.Losses{nil, {}} {
+			for _, to := range []mvcc.TS{0, at} {
+				sum := &repair.Summary{Plan: &plan.Plan{Consistency: &c, Losses: losses, ToTS: to},
+					Loss: &repair.Loss{}}
+				text := Run{}.Cluster(sum).String()
+				has(t, strings.ReplaceAll(text, "; no version is newer than T", ""), want)
+				if !c.Holds() {
+					has(t, text, "!none")
+				}
+			}
+		}
+	}
+}
+
+func TestQuestion(t *testing.T) {
+	for want, l := range map[string]repair.Loss{
+		"Delete no version, and keep 1 row?": {Logical: repair.Counts{RowsAtT: 1}},
+		"Delete 1 version of 1 row, the last 1.5s, and keep 184 rows?": {Newest: at + second*3/2,
+			Counts:  repair.Counts{Versions: 3, Rows: 3, RowsAtT: 552},
+			Logical: repair.Counts{Versions: 1, Rows: 1, RowsAtT: 184}},
+		"Delete 2 raw entries, the last 3 days, and keep about 1,000 rows?": {
+			Newest:  at + 3*86400*second,
+			Logical: repair.Counts{RawEntries: 2, RowsAtT: 1000, Estimated: true}},
+	} {
+		if got := Question(&repair.Summary{Plan: &plan.Plan{ToTS: at}, Loss: &l}); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestRefusalHasAllFlags(t *testing.T) {
+	r := Run{Accepted: map[string]bool{"certain-loss": true},
+		Format: console.Format{Terminal: true}}
+	ps := []problem.Problem{&problem.MissingReport{Store: 3}, &problem.MissingReport{Store: 10},
+		&problem.Hole{Region: 1}, &problem.Hole{Region: 2}, &problem.CertainLoss{},
+		&problem.UnknownSafePoint{}, &problem.MostRowsLost{}}
+	reason, next := r.Refusal(problem.Describe(ps))
+	has(t, reason, "missing-report, empty-region, unknown-safe-point, most-rows-lost;")
+	has(t, next.String(), "if stores 3, 10 will never return",
+		"--failed-stores 3,10 --pd PD-DIR --force=empty-region --force=most-rows-lost")
+
+	// No flag settles this one, so flags for the others would be a false promise.
+	_, next = r.Refusal(problem.Describe(append(ps, &problem.ClusterMix{})))
+	has(t, next.String(), problem.Next(&problem.ClusterMix{}), "!--force")
+	if reason, _ := r.Refusal(problem.Describe(ps[4:5])); reason != "" {
+		t.Errorf("an accepted problem refuses: %s", reason)
+	}
+}

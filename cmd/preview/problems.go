@@ -1,0 +1,230 @@
+package preview
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// blocks tells whether a problem refuses the repair.
+func (r Run) blocks(p problem.JSON) bool { return problem.Blocks(p.At(0), r.Accepted) }
+
+func isDamage(p problem.JSON) bool {
+	_, d := problem.DamageOf(p.At(0))
+	return d != nil
+}
+
+func name(p problem.JSON) string { return p.Name }
+
+// distinct joins lists of problems, the worst first. A store and the plan can both report one
+// problem, each with its own place and severity: the first report counts.
+func distinct(lists ...[]problem.JSON) []problem.JSON {
+	type facts struct{ name, what, details string }
+	var out []problem.JSON
+	earlier := map[facts]bool{}
+	for _, l := range lists {
+		from := len(out)
+		for _, p := range l {
+			if !earlier[facts{p.Name, p.What, compact(p.Details)}] {
+				out = append(out, p)
+			}
+		}
+		for _, p := range out[from:] {
+			earlier[facts{p.Name, p.What, compact(p.Details)}] = true
+		}
+	}
+	slices.SortStableFunc(out, func(a, b problem.JSON) int {
+		return cmp.Compare(b.Severity, a.Severity)
+	})
+	return out
+}
+
+func compact(details json.RawMessage) string {
+	b, _ := json.Marshal(details) // they were JSON
+	return string(b)
+}
+
+// place has the details of a problem by which the screen groups it.
+type place struct {
+	Store uint64 `json:"store_id"`
+	Path  string `json:"path"`
+}
+
+func placeOf(p problem.JSON) (at place) {
+	_ = json.Unmarshal(p.Details, &at) // not all problems have a place
+	return at
+}
+
+// sorted has the problems of a repair by their part of the screen.
+type sorted struct{ damage, notes, blocking []problem.JSON }
+
+func (r Run) sort(all []problem.JSON) (out sorted) {
+	for _, p := range all {
+		switch {
+		case r.blocks(p):
+			out.blocking = append(out.blocking, p)
+		case isDamage(p):
+			out.damage = append(out.damage, p)
+		default:
+			out.notes = append(out.notes, p)
+		}
+	}
+	return out
+}
+
+// damage names the damaged files that the repair replaces, each in one entry.
+func (s *screen) damage(ps []problem.JSON) {
+	files := groupBy(ps, placeOf)
+	if len(files) == 0 {
+		return
+	}
+	d := s.Section("Damage in %s; the repair keeps what can be read",
+		count(len(files), "file", "files"))
+	list(d, files, max(s.most-1, 1), func(d *console.Doc, g []problem.JSON) {
+		more := ""
+		if len(g) > 1 {
+			more = " (and " + count(len(g)-1, "more place", "more places") + ")"
+		}
+		d.Brief().Item(console.Changed, "%s: %s%s", g[0].Where, g[0].What, more)
+		for _, p := range g[:min(len(g), longest)] {
+			d.Verbose().Item(console.Changed, "%s: %s (%s)", p.Where, p.What, p.Name)
+		}
+	}, andMore)
+}
+
+// first returns one problem that stands for all of its name.
+func first(g []problem.JSON) problem.JSON {
+	p := g[0]
+	if missing := missingStores(g); len(missing) > 1 {
+		next := advice.Say("add their data directories; if they are lost for ever: "+
+			"`--failed-stores %s`; name TiFlash stores with `--tiflash-stores IDS`",
+			idList(missing))
+		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
+			What: "their data directories were not given", Next: next.String(), Advice: next}
+	}
+	if len(g) > 1 {
+		p.Where = cmp.Or(p.Where, "this") + " and " + number(len(g)-1) + " more"
+	}
+	return p
+}
+
+var missingReport = (*problem.MissingReport)(nil).Name()
+
+func missingStores(ps []problem.JSON) (ids []uint64) {
+	for _, p := range ps {
+		if p.Name == missingReport {
+			ids = append(ids, placeOf(p).Store)
+		}
+	}
+	return ids
+}
+
+func idList(ids []uint64) string { return strings.ReplaceAll(text.IDs(ids), " ", "") }
+
+// notes adds the problems that do not stop the repair, one entry for each name.
+func (s *screen) notes(d *console.Doc, ps []problem.JSON) {
+	note := func(d *console.Doc, p problem.JSON, next bool) {
+		mark, head := console.Warning, p.Name
+		if p.Severity == problem.Info {
+			mark = console.Note
+		} else if p.Severity == problem.Error {
+			head, next = head+", accepted", false
+		}
+		if p.Where != "" {
+			head += ", " + p.Where
+		}
+		d.Item(mark, "%s: %s", head, p.What)
+		if step := s.step(p); next && len(step) > 0 {
+			d.Item(console.Unmarked, "next: %s", step)
+		}
+	}
+	list(d.Brief(), groupBy(ps, name), s.most, func(d *console.Doc, g []problem.JSON) {
+		note(d, first(g), s.roomy() && g[0].Severity != problem.Info)
+	}, func(d *console.Doc, rest [][]problem.JSON) {
+		d.Item(console.Warning, "%s; see --verbose",
+			some(each(rest, func(g []problem.JSON) string { return g[0].Name }), len(rest)))
+	})
+	for _, p := range ps[:min(len(ps), longest)] {
+		note(d.Verbose(), p, true)
+	}
+}
+
+// step returns the next step of a problem, as far as the running command can take it.
+func (r Run) step(p problem.JSON) advice.Text {
+	if r.Format.Fit == nil {
+		return p.NextStep()
+	}
+	return r.Format.Fit(p.NextStep())
+}
+
+// errors adds the problems that refuse the repair. No name is ever left out.
+func (s *screen) errors(ps []problem.JSON) {
+	s.Gap()
+	var shown []problem.JSON
+	for _, g := range groupBy(ps, name) {
+		if s.roomy() && len(g) > 1 && g[0].Name != missingReport && g[0].What != g[1].What {
+			shown, g = append(shown, g[0]), g[1:]
+		}
+		shown = append(shown, first(g))
+	}
+	s.Brief().Problems(shown, nil)
+	s.Verbose().Problems(ps[:min(len(ps), longest)], nil)
+	s.Gap()
+}
+
+// Refusal returns the reason and the next step of a repair that some problems refuse; "" if none
+// does. The step has all flags that are needed. If flags cannot settle a problem, it is that
+// problem's own.
+func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
+	blocking := r.sort(all).blocking
+	if len(blocking) == 0 {
+		return "", nil
+	}
+	var names, flags, force []string
+	condition := ""
+	for _, g := range groupBy(blocking, name) {
+		p := g[0]
+		names = append(names, p.Name)
+		stays := slices.IndexFunc(g, func(p problem.JSON) bool {
+			return !p.Forceable || !r.offers(p, "--force="+p.Name)
+		})
+		switch ids := missingStores(g); {
+		case len(ids) > 0 && r.offers(p, "--failed-stores"):
+			flags = append(flags, "--failed-stores", idList(ids))
+			condition = ", if " + someStores(ids) + " will never return,"
+		case p.Name == (*problem.UnknownSafePoint)(nil).Name() && r.offers(p, "--pd"):
+			flags = append(flags, "--pd", "PD-DIR")
+		case stays < 0:
+			force = append(force, "--force="+p.Name)
+		case next == nil:
+			next = first(g[stays:]).NextStep()
+		}
+	}
+	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.
+	reason = "refused because of " + strings.Join(names, ", ")
+	if p := blocking[0]; r.Quiet || !r.Format.Terminal {
+		if reason = p.Name + ": " + p.What; len(names) > 1 {
+			reason += "; also: " + strings.Join(names[1:], ", ")
+		} else if len(blocking) == 1 {
+			next = p.NextStep()
+		}
+	}
+	if reason += "; nothing was written"; next != nil {
+		return reason, next
+	}
+	return reason, advice.Say("solve the problems, or%s go on with `%s`", condition,
+		slices.Concat(flags, force))
+}
+
+// offers tells whether a next step of a problem adds a flag to the running command.
+func (r Run) offers(p problem.JSON, flag string) bool {
+	return slices.ContainsFunc(r.step(p), func(part advice.Part) bool {
+		return slices.ContainsFunc(part.Flags, func(a advice.Arg) bool { return a.Text == flag })
+	})
+}

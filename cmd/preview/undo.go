@@ -1,0 +1,63 @@
+package preview
+
+import (
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// Undone is the result of undo in one directory.
+type Undone struct {
+	Dir string
+	*repair.Backup
+}
+
+// UndoEnd is the result of undo. Directories with the same repair and outcome share their lines.
+func UndoEnd(all []Undone) *console.Doc {
+	type outcome struct {
+		id, state, earlier string
+		unchanged          bool
+	}
+	d, given := new(console.Doc), map[string]int{}
+	for _, u := range all {
+		given[u.RepairID]++
+	}
+	for _, g := range groupBy(all, func(u Undone) outcome {
+		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged}
+	}) {
+		b, dirs := g[0], each(g, func(u Undone) string { return u.Dir })
+		switch {
+		case b.Unchanged && b.State == "":
+			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, some(dirs, 2))
+			continue
+		case b.Unchanged:
+			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, some(dirs, 2))
+			continue
+		case len(g) == 1:
+			d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", b.Dir,
+				b.RepairID)
+		default:
+			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.", some(dirs,
+				2),
+				b.RepairID)
+		}
+		for _, u := range g {
+			for _, p := range u.WrittenAgain {
+				d.Line("TiKV wrote this file again before the fence stopped it; kept until "+
+					"discard: %s", p)
+			}
+			for _, n := range u.Notes {
+				d.Line("%s", n)
+			}
+		}
+		if b.Earlier != "" {
+			d.Line("An earlier repair, %s, is still in place. To undo it, too:", b.Earlier)
+			d.Command("`undo %D`", dirs)
+		}
+		if given[b.RepairID] <= len(b.OtherStores) {
+			step, next := repair.OthersToUndo(b.Backup), d.Section("Next")
+			next.Line("%s", step[:len(step)-1])
+			next.Command("%s", step[len(step)-1:])
+		}
+	}
+	return d
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// terminal runs a command on a terminal of 100 columns, and returns all that the operator sees.
+func terminal(t *testing.T, mem *vfs.MemFS, status int, line string, dirs ...string) string {
+	t.Helper()
+	var out bytes.Buffer
+	env := memEnv(mem, &out, &out)
+	env.OutColumns = func() int { return 100 }
+	args := slices.Concat(strings.Fields(line), []string{"--progress=none", "--threads=2"}, dirs)
+	if got := newApp(env).Run(t.Context(), args); got != status {
+		t.Fatalf("%s: exit status %d, want %d\n%s", line, got, status, &out)
+	}
+	return out.String()
+}
+
+var secondsTaken = regexp.MustCompile(`\b[\d.]+ s\b`)
+
+// oneScreen compares a screen with testdata/screens, which UPDATE_SCRIPTS=1 renews.
+func oneScreen(t *testing.T, name, got string) {
+	t.Helper()
+	if n := strings.Count(got, "\n"); n > preview.Lines {
+		t.Errorf("%s has %d lines:\n%s", name, n, got)
+	}
+	got = secondsTaken.ReplaceAllString(got, "1 s")
+	file := filepath.Join("testdata", "screens", name+".txt")
+	if os.Getenv("UPDATE_SCRIPTS") != "" {
+		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want, err := os.ReadFile(file)
+	if diff := cmp.Diff(string(want), got); err != nil || diff != "" {
+		t.Errorf("%s: %v\n%s", file, err, diff)
+	}
+}
+
+func TestScreensOfOneStore(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "single-default")
+	at := fixtures.Facts(t, "single-default").T3
+	oneScreen(t, "reset-1", terminal(t, mem, 0, fmt.Sprint("reset -n --safe-point 0 --to-ts ", at),
+		"/data"))
+	hurt(t, mem, "/data/db/000004.log", func(b []byte) []byte {
+		b[700_000] ^= 1
+		return b
+	})
+	oneScreen(t, "recover-1", terminal(t, mem, 0, "recover -n", "/data"))
+}
+
+func TestScreensOfThreeStores(t *testing.T) {
+	t.Parallel()
+	dirs := []string{"/store0", "/store1", "/store2"}
+	mem := fixtures.Mem(t, "v857-restored3")
+	const reset = "reset --to-ts 471206526023106561"
+	refused := terminal(t, mem, 1, reset+" -n", dirs...)
+	oneScreen(t, "reset-3", refused)
+	if !strings.HasSuffix(refused, " --pd PD-DIR --force=most-rows-lost\n") {
+		t.Errorf("the last line lacks a flag:\n%s", refused)
+	}
+
+	mem = fixtures.Mem(t, "v857-power3-nosst")
+	shown := terminal(t, mem, 0, "recover -n", dirs...)
+	oneScreen(t, "recover-3", shown)
+	// plan has no stores to ask, and another last line.
+	for _, dir := range dirs {
+		terminal(t, mem, 0, "collect -o "+dir+".report", dir)
+	}
+	changes := regexp.MustCompile(`(?s)^Recover 3 stores\n|\nChanges\n.*?\n\n|\nPlan: [^\n]*`)
+	planned := terminal(t, mem, 0, "plan /store0.report /store1.report /store2.report")
+	got, want := changes.FindAllString(planned, -1), changes.FindAllString(shown, -1)
+	if len(got) != 3 || !slices.Equal(got, want) {
+		t.Errorf("plan shows\n%s\nrecover shows\n%s", planned, shown)
+	}
+}
+
+func TestScreensOfThirtyStores(t *testing.T) {
+	if t.Parallel(); testing.Short() {
+		t.Skip("opens 30 stores several times")
+	}
+	mem := fixtures.Mem(t, "multi3-lost2")
+	var dirs []string
+	for i := range 30 {
+		dirs = append(dirs, fmt.Sprintf("/s%d", i+1))
+		if _, err := vfs.Clone(mem, mem, "/store0", dirs[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := many.Spread(fixtures.Disk(mem), dirs); err != nil {
+		t.Fatal(err)
+	}
+	const at uint64 = 470610559129878531
+	reset := terminal(t, mem, 0, fmt.Sprint("reset -n --safe-point ", at-360_000<<18, " --to-ts ",
+		at), dirs...)
+	oneScreen(t, "reset-30", reset)
+	rows := bytes.Count(fixtures.ExpectAt(t, "multi3-lost2", at), []byte("\n"))
+	if !strings.Contains(reset, fmt.Sprintf("Clients find %d rows afterwards", rows)) {
+		t.Errorf("the live cluster had %d rows", rows)
+	}
+
+	// Five stores are lost, and six have lost a file.
+	for _, dir := range dirs[12:18] {
+		hurt(t, mem, dir+"/db/CURRENT", nil)
+	}
+	left := slices.Concat(dirs[3:4], dirs[6:])
+	refused := terminal(t, mem, 1, "recover", left...)
+	oneScreen(t, "recover-30-refused", refused)
+	// The flags of the last line are all that is needed.
+	flags := refused[strings.LastIndex(refused, " with ")+len(" with "):]
+	shown, end, _ := strings.Cut(terminal(t, mem, 0, "recover -y "+flags, left...), "Done in ")
+	oneScreen(t, "recover-30", shown)
+	oneScreen(t, "recover-30-done", "Done in "+end)
+	_, undo, _ := strings.Cut(end, "tikv-repair undo")
+	undo, _, _ = strings.Cut(undo, "\n")
+	terminal(t, mem, 0, "undo -y"+undo)
+	for _, dir := range dirs[12:18] {
+		if _, err := mem.Stat(dir + "/db/CURRENT"); err == nil {
+			t.Errorf("undo%s has left the repair of %s", undo, dir)
+		}
+	}
+}
