@@ -22,12 +22,13 @@ import (
 
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
 type ClusterOptions struct {
-	Command string // reset or recover
-	Plan    plan.Options
-	PD      []*plan.PDReport
-	PDDirs  []PD // the repair sets their region-meta aside
-	DryRun  bool
-	Quick   bool // do not read the values at T; without T: do not read all tables
+	Command  string // reset or recover
+	Plan     plan.Options
+	PD       []*plan.PDReport
+	PDDirs   []PD // the repair sets their region-meta aside
+	DryRun   bool
+	Quick    bool // do not read the values at T; without T: do not read all tables
+	RaftLost bool // see Job
 	// Threads and Memory are for the stores of one host together. See rewrite.Options. With one
 	// thread, they take turns in a fixed order.
 	Threads int
@@ -129,7 +130,8 @@ func (c *conductor) job(s Store) Job {
 		}
 	}
 	return Job{Command: c.o.Command, Version: c.o.Version, DryRun: c.o.DryRun, Now: c.o.Now,
-		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1}
+		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1,
+		RaftLost: c.o.RaftLost}
 }
 
 func (c *conductor) close() {

@@ -48,6 +48,7 @@ func (l *local) begin(ctx context.Context, j Job) scan.Options {
 		Say: SayOf(ctx)}
 	so := l.so
 	so.Mode, so.Memory = base.LockExclusive, j.Memory
+	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
 	so.Stop = func() error { return context.Cause(ctx) }
 	return so
 }

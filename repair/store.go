@@ -76,6 +76,8 @@ type Job struct {
 	Threads int
 	Memory  int64 // the store's share of its host; 0: no limit
 	Alone   bool  // the command names no other store
+	// RaftLost: a raft directory that is missing is lost for good.
+	RaftLost bool
 }
 
 // Arguments are the decisions of the operator that make two runs the same command.

@@ -48,10 +48,20 @@ func cureCommand(f pdstate.Fault) advice.Text {
 		for _, path := range f.Spare {
 			command += " " + text.Quoted(path)
 		}
-		return advice.Say(`%s "$(mktemp -d %s)"`, command,
-			text.Quoted(strings.TrimSuffix(f.Dir, "/")+"/damaged.XXXXXX"))
+		dir, where := onItsHost(f.Dir)
+		return advice.Say(`%s "$(mktemp -d %s)"%s`, command, text.Quoted(dir+"/damaged.XXXXXX"),
+			where)
 	}
 	return nil
+}
+
+// onItsHost returns DIR or HOST:DIR as a shell on that host takes it, and a comment with the host.
+func onItsHost(name string) (dir, comment string) {
+	name = strings.TrimSuffix(name, "/")
+	if host, dir, ok := strings.Cut(name, ":/"); ok && !strings.Contains(host, "/") {
+		return "/" + dir, "  # on " + host
+	}
+	return name, ""
 }
 
 // faults returns the faults that have this cure.

@@ -72,7 +72,8 @@ func (s *restart) oneMember() {
 	if len(lost) > 0 {
 		alone = "it is the newest member that can start (" + s.lostText() + ")"
 	}
-	d, port := text.Quoted(strings.TrimSuffix(p.Newest.Dir, "/")), peerPort(p.Newest.PeerURLs)
+	dir, where := onItsHost(p.Newest.Dir)
+	d, port := text.Quoted(dir), peerPort(p.Newest.PeerURLs)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",
@@ -81,8 +82,8 @@ func (s *restart) oneMember() {
 			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
 			"while kill -0 $! && ! curl -sfo /dev/null http://127.0.0.2:%[4]s/pd/api/v1/leader; "+
 			"do sleep 1; done; kill $!; wait", text.Quoted(cmp.Or(p.Newest.Program, "pd-server")),
-			text.Quoted(cmp.Or(p.Newest.Name, "pd")), d, port),
-			fmt.Sprintf("chown -R --reference=%s %s", d, d)},
+			text.Quoted(cmp.Or(p.Newest.Name, "pd")), d, port) + where,
+			fmt.Sprintf("chown -R --reference=%s %s", d, d) + where},
 		Done:     s.get("members") + " shows one member, which is the leader",
 		Warnings: s.losses()})
 }

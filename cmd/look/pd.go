@@ -19,7 +19,7 @@ func (a *App) ReadPD(dirs []string) (*show.PDEvidence, error) {
 	if len(dirs) == 0 {
 		return nil, nil
 	}
-	p, err := show.ReadPD(a.FS, dirs)
+	p, err := a.readPD(dirs)
 	if err != nil {
 		return nil, err
 	}

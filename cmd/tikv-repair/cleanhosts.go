@@ -18,8 +18,8 @@ import (
 // the question. In the second, each is cleaned.
 
 type cleanArgs struct {
-	Seen        []clean.Seen
-	DryRun, Yes bool
+	Seen                     []clean.Seen
+	DryRun, Yes, OnlyDamaged bool
 }
 
 func cleanOptions(a *look.App, dryRun bool) clean.Options {
@@ -35,6 +35,7 @@ var seeTask = look.NewTask("clean/see", func(j look.Job, _ remote.None) (clean.S
 
 var cleanTask = look.NewTask("clean", func(j look.Job, c cleanArgs) (res *clean.Result, err error) {
 	o := cleanOptions(j.App, c.DryRun)
+	o.OnlyDamaged = c.OnlyDamaged
 	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
 		func(s clean.Seen) bool { return s.Dir == j.Name })
 	o.Preview = func(r *clean.Result) { res = r }
@@ -66,7 +67,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	if !anyRemote(stores) {
 		return clean.Run(a.FS, dirs, o)
 	}
-	args := cleanArgs{DryRun: o.DryRun}
+	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
 		if args.Seen, err = seeTask.All(ctx, a.App, stores, remote.None{}, nil); err != nil {
 			return nil, err

@@ -55,7 +55,8 @@ func (s twoSides) run(t *testing.T, line, answer string) (int, string) {
 
 var (
 	hostName = regexp.MustCompile(`\bh\d: ?`)
-	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds": [-.\de]+|\d+ MB/s`)
+	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds\w*": [-.\de]+|\d+ MB/s|` +
+		`hash": "\w{64}`) // a plan names the directories
 )
 
 // sameAsLocal runs each line with HOST:DIR and, on a copy, with DIR. A line starts with its status.

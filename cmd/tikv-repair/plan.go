@@ -46,7 +46,7 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 		"keep this replica: `region=store`; repeat for more")
 	f.Var((*console.List)(&o.tombstones), "tombstone",
 		"delete this replica: `region@store`; repeat for more")
-	f.Var((*console.Directories)(&o.pd), "pd",
+	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	o.addForce(f)
 	o.released.add(f)

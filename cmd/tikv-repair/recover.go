@@ -33,6 +33,10 @@ func (a *app) recoverCmd() *cobra.Command {
 // repairCluster is recover and reset.
 func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	o *planOptions) error {
+	stores, err := a.reachOnce(dirs)
+	if err != nil {
+		return err
+	}
 	po, pd, err := a.planOptions(command, o)
 	if err != nil {
 		return err
@@ -42,7 +46,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	to := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version, Say: a.Say, PDDirs: repair.LocalPD(a.FS, o.pd)}
+		Version: a.Version, Say: a.Say, RaftLost: o.raftLost}
 	if len(dirs) > 1 {
 		to.Step = a.step
 	}
@@ -62,9 +66,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			return a.Ask(preview.Question(s), false)
 		}
 	}
-	so := a.ScanOptions()
-	so.Overrides.RaftLost = o.raftLost
-	res, err := repair.Cluster(cmd.Context(), repair.Local(a.FS, dirs, so), to)
+	res, err := a.runCluster(cmd.Context(), stores, o.pd, to)
 	if err = a.refusal(screen, shown, err); err == nil && res != nil {
 		err = a.finishPD(command, res, pd, dirs, o)
 	}

@@ -65,8 +65,8 @@ func (a *app) cleanDamaged(p *pdstate.Summary, o *planOptions, yes bool) ([]stri
 	if len(dirs) == 0 || o.dryRun {
 		return nil, nil
 	}
-	res, err := clean.Run(a.FS, dirs, clean.Options{OnlyDamaged: true, Now: a.Now(),
-		Version: a.Version, Say: a.Say,
+	res, err := a.cleanAll(a.Root.Context(), dirs, clean.Options{OnlyDamaged: true,
+		Now: a.Now(), Version: a.Version, Say: a.Say,
 		Preview: func(r *clean.Result) { a.ShowDoc(a.screen("clean").Clean(r)) },
 		Confirm: func() (bool, error) {
 			return a.Ask("Move the damaged LevelDBs of "+strings.Join(dirs, ", ")+

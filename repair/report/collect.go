@@ -37,10 +37,10 @@ type Options struct {
 	Questions []plan.Question
 	PlanID    string
 	// AfterPlan changes the view of the store as that plan does, for the question of the guard.
-	AfterPlan func() (guard.Store, error)
+	AfterPlan func() (guard.Store, error) `json:"-"`
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
 	// out. Nil: no file is damaged.
-	Harm func(scan.Region) Harm
+	Harm func(scan.Region) Harm `json:"-"`
 	Now  time.Time
 	Tool string // version
 	Host string

@@ -45,7 +45,7 @@ func ReadPD(fs base.FS, dirs []string) (*PD, error) {
 	if err != nil {
 		return nil, err
 	}
-	return joinPD(ks)
+	return JoinPD(ks)
 }
 
 // PDMember is the data of one directory.
@@ -53,6 +53,12 @@ type PDMember = pd.Knowledge
 
 // ReadPDMember reads one directory. GroupPD combines the results.
 func ReadPDMember(fs base.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
+
+// PortablePD is the result of ReadPDMember for another host.
+type PortablePD = pd.Portable
+
+// PackPD takes the results of ReadPDMember.
+func PackPD(m *PDMember, err error) PortablePD { return pd.Pack(m, err) }
 
 // GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
 // in different groups, even if PD's cluster id is the same: one of them was restored from a copy.
@@ -69,7 +75,7 @@ func GroupPD(ks []*PDMember) ([]*PD, error) {
 	}
 	out := []*PD{}
 	for _, id := range ids {
-		p, err := joinPD(groups[id])
+		p, err := JoinPD(groups[id])
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +84,8 @@ func GroupPD(ks []*PDMember) ([]*PD, error) {
 	return out, nil
 }
 
-func joinPD(ks []*pd.Knowledge) (*PD, error) {
+// JoinPD combines the members of one cluster.
+func JoinPD(ks []*pd.Knowledge) (*PD, error) {
 	c, e, err := pd.Join(ks)
 	if err != nil {
 		return nil, err

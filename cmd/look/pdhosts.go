@@ -1,0 +1,48 @@
+package look
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+var pdTask = NewTask("pd/read", func(j Job, _ remote.None) (show.PortablePD, error) {
+	return show.PackPD(show.ReadPDMember(j.FS, j.Dir)), nil
+})
+
+// ReadPDMember is show.ReadPDMember for a directory on any host.
+func (a *App) ReadPDMember(dir console.Store) (*show.PDMember, error) {
+	if dir.Session == nil {
+		return show.ReadPDMember(a.FS, dir.Dir)
+	}
+	p, err := pdTask.On(a.Root.Context(), a, dir, remote.None{}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return p.Unpack(dir.Session.Host, dir.Session.Locate)
+}
+
+// readPD is show.ReadPD for directories on any hosts.
+func (a *App) readPD(dirs []string) (*show.PD, error) {
+	places, err := a.Reach(dirs)
+	if err != nil {
+		return nil, err
+	}
+	members, errs := make([]*show.PDMember, len(dirs)), make([]error, len(dirs))
+	var far sync.WaitGroup
+	for i, p := range places {
+		read := func() { members[i], errs[i] = a.ReadPDMember(p) }
+		if p.Session == nil {
+			read()
+		} else {
+			far.Go(read)
+		}
+	}
+	if far.Wait(); cmp.Or(errs...) != nil {
+		return nil, cmp.Or(errs...)
+	}
+	return show.JoinPD(members)
+}

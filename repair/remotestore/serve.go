@@ -1,0 +1,121 @@
+package remotestore
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Host is what a far end has of its own.
+type Host struct {
+	FS      base.FS
+	Scan    scan.Options
+	Threads int // the control host may have other cores
+}
+
+type server struct {
+	*remote.Server
+	Host
+	// streams is held by the calls whose reader may go away before they end. Close waits for them.
+	streams sync.RWMutex
+}
+
+// Serve registers the calls for the directory dir, of TiKV or of PD. It opens nothing. The end of
+// the session frees the locks, and keeps the fence.
+func Serve(rs *remote.Server, h Host, dir string) {
+	s := &server{Server: rs, Host: h}
+	s.serveStore(repair.Local(h.FS, []string{dir}, h.Scan)[0])
+	member := repair.LocalPD(h.FS, []string{dir})[0]
+	hasRegionMeta.handle(s, ask(member.HasRegionMeta))
+	setAside.handle(s, tell(member.SetAside))
+}
+
+func (s *server) serveStore(l repair.Store) {
+	end := func() error {
+		s.streams.Lock()
+		defer s.streams.Unlock()
+		l.Close()
+		return nil
+	}
+	s.Defer(end)
+	closeStore.handle(s, step(func(context.Context) error { return end() }))
+	earlier.handle(s, func(ctx context.Context, r repair.EarlierRequest) (*repair.Earlier, error) {
+		r.Threads = s.Threads
+		return l.Earlier(ctx, r)
+	})
+	open.handle(s, func(ctx context.Context, r repair.OpenRequest) (*repair.Opened, error) {
+		r.Threads = s.Threads
+		return l.Open(ctx, r)
+	})
+	prepare.handleFile(s, func(ctx context.Context, r repair.PrepareRequest,
+		in io.Reader) (_ *repair.Prepared, err error) {
+		if r.Plan, err = readPlan(in); err != nil {
+			return nil, err
+		}
+		return l.Prepare(ctx, r)
+	})
+	fence.handleFile(s, func(ctx context.Context, r repair.FenceRequest,
+		in io.Reader) (_ none, err error) {
+		if r.Plan, err = readPlan(in); err != nil {
+			return none{}, err
+		}
+		return none{}, l.Fence(ctx, r)
+	})
+	fenced.handle(s, ask(l.Fenced))
+	regions.handle(s, ask(l.Regions))
+	identify.handle(s, l.Identify)
+	restore.handle(s, tell(l.RestoreRegions))
+	salvage.handle(s, l.Salvage)
+	fingerprint.handle(s, ask(l.Fingerprint))
+	describe.handle(s, ask(l.Describe))
+	digests.handle(s, l.Digests)
+	survey.handle(s, l.Survey)
+	lookUp.handle(s, l.LookUp)
+	preview.handle(s, l.Preview)
+	checkDisk.handle(s, step(l.CheckDisk))
+	measure.handle(s, ask(l.Measure))
+	checkSpace.handle(s, step(l.CheckSpace))
+	commit.handle(s, ask(l.Commit))
+	hashes.handle(s, ask(l.Hashes))
+	release.handle(s, step(l.Release))
+	s.serveStreams(l)
+}
+
+func (s *server) serveStreams(l repair.Store) {
+	planFile.Handle(s.Server,
+		func(ctx context.Context, id string, _ io.Reader, out io.Writer) error {
+			p, err := l.Plan(ctx, id)
+			if err != nil {
+				return err
+			}
+			b, err := p.Encode()
+			if err == nil {
+				_, err = out.Write(b)
+			}
+			return err
+		})
+	reportLines.Handle(s.Server,
+		func(ctx context.Context, o report.Options, _ io.Reader, out io.Writer) error {
+			s.streams.RLock()
+			defer s.streams.RUnlock()
+			return l.Report(ctx, o, out)
+		})
+	rows.Handle(s.Server,
+		func(ctx context.Context, q plan.RowQuery, send func(plan.Row) error) error {
+			s.streams.RLock()
+			defer s.streams.RUnlock()
+			return l.Rows(ctx, q, send)
+		})
+	tables.Handle(s.Server,
+		func(ctx context.Context, _ none, send func(plan.TableName) error) error {
+			// If a name cannot be sent, the link is cut.
+			return l.Tables(ctx, func(t plan.TableName) { _ = send(t) })
+		})
+}
