@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/export"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -44,8 +47,25 @@ func copies(t *testing.T, fs base.FS, n int) []*scan.Store {
 
 func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 	t.Helper()
-	o.Threads, o.Now = 2, time.Unix(1_800_000_000, 0)
-	r, err := Run(t.Context(), stores, o)
+	if o.Threads = 2; o.Now.IsZero() {
+		o.Now = time.Unix(1_800_000_000, 0)
+	}
+	var all []cluster.Store
+	for _, s := range stores {
+		all = append(all, NewLocal(s, 2))
+	}
+	c, err := cluster.Open(t.Context(), all, cluster.Options{Applied: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	catalog, err := (&export.Cluster{Snapshot: c.Unresolved()}).Catalog(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if catalog != nil {
+		o.Schema = catalog
+	}
+	r, err := Run(t.Context(), c, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -255,10 +275,9 @@ func TestRawDifferences(t *testing.T) {
 		case fixture == "raw-v2":
 			want += "value" // an older one
 		}
-		r, err := Run(t.Context(), stores, Options{SafePoint: mvcc.MaxTS, Rows: 1, Threads: 1,
-			Now: time.Unix(now, 0)})
-		if got := summary(r); err != nil || key == nil || got != want {
-			t.Errorf("%s: %q, %v; want %q", name, got, err, want)
+		r := run(t, stores, Options{SafePoint: mvcc.MaxTS, Rows: 1, Now: time.Unix(now, 0)})
+		if got := summary(r); key == nil || got != want {
+			t.Errorf("%s: %q; want %q", name, got, want)
 		}
 	}
 }

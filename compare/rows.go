@@ -3,13 +3,13 @@ package compare
 import (
 	"context"
 	"encoding/hex"
-	"errors"
+	"slices"
+	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
@@ -31,49 +31,87 @@ type Copy struct {
 	Columns  string          `json:"columns,omitempty"`
 }
 
-// row reads the records of a dispute, once for all replicas that agree.
-func (c *comparison) row(all []*replica, user []byte, d *dispute) (Row, error) {
-	r := Row{Key: text.Hex(user), KeyDecoded: mvcc.DescribeUserKey(user)}
+// listed is a key that differs.
+type listed struct {
+	user []byte
+	d    *dispute
+}
+
+// speaks tells whether replica i is the first one with its record in a dispute.
+func (d *dispute) speaks(i int) bool {
+	return d.says[i] != abstains && slices.Index(d.says, d.says[i]) == i
+}
+
+// listRows fetches the records of the listed keys, once for all replicas that agree, and with one
+// call to each store.
+func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
+	keys := map[*cluster.Member][][]byte{}
+	for _, t := range tallies {
+		for _, l := range t.first {
+			for i, p := range t.all() {
+				if l.d.speaks(i) {
+					keys[p.on] = append(keys[p.on], l.user)
+				}
+			}
+		}
+	}
+	var mu sync.Mutex
+	reports := map[*cluster.Member][]*show.KeyReport{}
+	err := c.cluster.Each(ctx, func(ctx context.Context, _ int, m *cluster.Member) error {
+		if len(keys[m]) == 0 {
+			return nil
+		}
+		found, err := m.Keys(ctx, keys[m])
+		mu.Lock()
+		defer mu.Unlock()
+		reports[m] = found
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, t := range tallies {
+		for _, l := range t.first {
+			row, err := t.row(l, reports)
+			if err != nil {
+				return err
+			}
+			t.out.Rows = append(t.out.Rows, row)
+		}
+	}
+	return nil
+}
+
+// row describes a listed key. It takes the next report of each store that speaks.
+func (t *tally) row(l listed, reports map[*cluster.Member][]*show.KeyReport) (Row, error) {
+	r := Row{Key: text.Hex(l.user), KeyDecoded: mvcc.DescribeUserKey(l.user)}
 	place := map[string]int{}
 	var stored [][]byte
-	for i, p := range all {
-		if d.says[i] == abstains {
-			continue
-		}
-		at, ok := place[d.says[i]]
-		if !ok {
-			at = len(r.Copies)
-			place[d.says[i]] = at
-			one, value, err := c.copyOf(p.s, user, d, d.at[i])
+	for i, p := range t.all() {
+		if l.d.speaks(i) {
+			one, value, err := copyOf(reports[p.on][0], l.d, l.d.at[i])
 			if err != nil {
 				return r, err
 			}
+			reports[p.on], place[l.d.says[i]] = reports[p.on][1:], len(r.Copies)
 			r.Copies, stored = append(r.Copies, one), append(stored, value)
 		}
-		r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.s.Ident.StoreID)
+		if at, ok := place[l.d.says[i]]; ok {
+			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.on.StoreID)
+		}
 	}
-	t := c.schema.table(r.KeyDecoded)
-	if t == nil {
-		return r, nil
-	}
-	if r.Table = t.Name(); r.KeyDecoded.Kind != mvcc.KeyRow {
-		return r, nil
-	}
-	var columns []string
-	r.Row, columns = t.Versions(user, stored)
-	for i := range r.Copies {
-		r.Copies[i].Columns = columns[i]
+	if s := t.c.o.Schema; s != nil {
+		var columns []string
+		r.Table, r.Row, columns = s.Describe(l.user, stored)
+		for i := range columns {
+			r.Copies[i].Columns = columns[i]
+		}
 	}
 	return r, nil
 }
 
 // copyOf returns what one store has of a record, and the value of the row.
-func (c *comparison) copyOf(s *scan.Store, user []byte, d *dispute, at mvcc.TS) (out Copy,
-	value []byte, err error) {
-	k, err := show.Key(s, user)
-	if err != nil {
-		return out, nil, err
-	}
+func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, err error) {
 	if d.lock {
 		out.Lock = k.Locks
 		return out, nil, nil
@@ -103,60 +141,4 @@ func (c *comparison) copyOf(s *scan.Store, user []byte, d *dispute, at mvcc.TS) 
 		}
 	}
 	return out, value, err
-}
-
-// schema has the tables that exist.
-type schema struct {
-	tables  map[int64]*export.Table // by their ids and those of their partitions
-	indexes map[[2]int64]bool       // by the ids of table and index
-}
-
-// readSchema returns nil if the schema is on none of the stores, or is not that of TiDB.
-func readSchema(ctx context.Context, stores []*scan.Store) (*schema, error) {
-	cluster, err := export.OpenNewest(stores)
-	if err != nil {
-		return nil, err
-	}
-	tables, unread, err := cluster.Tables(ctx)
-	if errors.Is(err, base.ErrPartial) || err == nil && len(tables)+len(unread) == 0 {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	x := &schema{map[int64]*export.Table{}, map[[2]int64]bool{}}
-	for _, t := range tables {
-		for _, id := range append(t.Info.RowIDs(), t.Info.ID) {
-			x.tables[id] = t
-			for _, i := range t.Info.Indexes {
-				x.indexes[[2]int64{id, i.ID}] = true
-			}
-		}
-	}
-	if len(unread) > 0 {
-		x.indexes = nil // one of these tables may have any key
-	}
-	return x, nil
-}
-
-// table returns the table that a key belongs to; nil if it is not known.
-func (x *schema) table(k mvcc.KeyInfo) *export.Table {
-	if x == nil || k.KeyspaceID != nil {
-		return nil
-	}
-	return x.tables[k.TableID]
-}
-
-// dropped tells whether a key belongs to a table or an index that does not exist any more. TiKV
-// deletes such keys on each store by itself, and not through the raft log.
-func (x *schema) dropped(user []byte) bool {
-	if x == nil || x.indexes == nil {
-		return false
-	}
-	k := mvcc.DescribeUserKey(user)
-	if k.TableID == 0 || k.KeyspaceID != nil {
-		return false
-	}
-	return x.table(k) == nil || k.Kind == mvcc.KeyIndex &&
-		!x.indexes[[2]int64{k.TableID, k.IndexID}]
 }

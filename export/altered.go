@@ -6,9 +6,12 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -17,6 +20,7 @@ import (
 // these are left out. Else only rows under another id are, which would all look new.
 func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table,
 	same bool) (out []*Table, altered []string, err error) {
+	out = []*Table{} // nil would mean all keys
 	seen, had := map[int64]bool{}, rowIDs(maps.Values(from.tables))
 	for _, t := range tables {
 		if seen[t.Info.ID] || !t.Info.HasRows() {
@@ -43,8 +47,8 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 	if len(altered) > 0 && same && len(out) == 0 {
 		return nil, nil, &base.Error{Class: base.ErrUsage, Op: "make the statements",
 			Reason: strings.Join(altered, "\n"),
-			Next: "choose two times between which the schema is the same; the old rows: tikv-repair " +
-				"dump --format sql --at " + from.at.String() + " --table DB.TABLE DIR…"}
+			Advice: advice.Say("choose two times between which the schema is the same; the old rows: "+
+				"`dump --format sql --at %s --table DB.TABLE DIR…`", from.T)}
 	}
 	return out, altered, nil
 }
@@ -61,24 +65,17 @@ func (c *Cluster) altered(ctx context.Context, from *Cluster, id int64) ([]strin
 		info *tidb.TableInfo // nil: the table was dropped, or is being dropped
 	}
 	var all []version // newest first, for each database
-	lower, upper := tidb.TableRange()
-	err := c.records(ctx, new(scan.Meter), lower, upper, func(r *record) error {
-		_, table, ok := tidb.TableKey(r.user[len(c.prefix):])
-		if !ok || table != id || r.commit <= from.at || r.commit > c.at {
+	schema := []cluster.Span{c.span(tidb.TableRange())}
+	between := cluster.Window{After: from.T, Until: c.T}
+	err := c.Versions(ctx, schema, between, func(r *cluster.Row) error {
+		if _, table, ok := tidb.TableKey(r.Key[len(c.prefix):]); !ok || table != id ||
+			r.Err != nil {
 			return nil
 		}
-		v := version{at: r.commit}
-		if r.Type == mvcc.WritePut {
-			value, err := r.value()
-			if base.Unreadable(err) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			if v.info, err = tidb.ParseTableInfo(value); err != nil || v.info.State != tidb.Public {
-				v.info = nil
-			}
+		v := version{at: r.CommitTS}
+		if info, err := tidb.ParseTableInfo(r.Value); !r.Deleted && err == nil &&
+			info.State == tidb.Public {
+			v.info = info
 		}
 		all = append(all, v)
 		return nil

@@ -1,12 +1,9 @@
 package export
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
@@ -15,7 +12,8 @@ import (
 func TestOtherSchema(t *testing.T) {
 	a := column(2, 1, "a", intType, "")
 	parts := func(first string) string {
-		return `,"partition":{"type":1,"enable":true,"num":2,"expr":"id","definitions":[{"id":` + first +
+		return `,"partition":{"type":1,"enable":true,"num":2,"expr":"id","definitions":[{"id":` +
+			first +
 			`,"name":"p0","less_than":["10"]},{"id":7202,"name":"p1","less_than":["20"]}]}`
 	}
 	_, s := storeWith(t,
@@ -60,7 +58,7 @@ func TestOneTransaction(t *testing.T) {
 		put{handleKey(7000, 3), row(2, 30), shop.T2 - 9})
 	now, tables := tablesAt(t, s, shop.T2, "t")
 	old, _ := tablesAt(t, s, shop.T2-1)
-	one, err := now.Find(t.Context(), shop.T2, tables, new(scan.Meter))
+	one, err := now.Find(t.Context(), shop.T2, tables)
 	must(t, err)
 	if one.Start != shop.T2-1 || one.Commit != shop.T2 {
 		t.Errorf("%+v", one)
@@ -82,24 +80,11 @@ func TestSafePointOfMySQL(t *testing.T) {
 	_, s := storeWith(t, put{metaKey("DBs", "DB:0"), []byte(`{"id":0,"db_name":"test","state":5}`),
 		shop.Begin}, put{metaKey("DB:0", "Table:7000"), []byte(`{"id":7000,"name":"tidb","state":5,
 		"cols":[` + column(2, 0, "a", intType, "") + `]}`), shop.Begin})
-	c, err := Open([]*scan.Store{s}, shop.Begin-1)
+	c, err := openAt(t, shop.Begin-1, s)
 	must(t, err)
 	_, _, err = c.Tables(t.Context())
 	must(t, err)
 	if c.Collected != shop.Begin || c.Blind {
 		t.Errorf("Collected %s, Blind %v", c.Collected, c.Blind)
-	}
-}
-
-// The first wrong delete, behind one that was right.
-func TestWave(t *testing.T) {
-	h := History{Buckets: make([]Bucket, 9)}
-	for i, n := range []int64{1, 0, 50, 100, 40, 0, 0, 3, 0} {
-		h.Buckets[i] = Bucket{Deletes: n, FirstDelete: &FirstDelete{Commit: mvcc.TS(i)}}
-	}
-	if d := h.Wave(); d.Commit != 2 || !slices.ContainsFunc(h.Buckets, func(b Bucket) bool {
-		return b.FirstDelete == d
-	}) {
-		t.Errorf("%+v", d)
 	}
 }

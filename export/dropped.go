@@ -7,9 +7,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -32,8 +32,7 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 		}
 		info.Rename(fmt.Sprintf("%s_dropped_%d", info.Name, ids[0]))
 		for _, id := range ids {
-			lower, upper := tidb.RowRange(id)
-			if there, err := c.hasRows(ctx, c.key(lower), c.key(upper)); there || err != nil {
+			if there, err := c.hasRows(ctx, c.span(tidb.RowRange(id))); there || err != nil {
 				out = append(out, &Table{DB: db, Info: info})
 				return err
 			}
@@ -82,18 +81,11 @@ func rowIDs(tables iter.Seq[*Table]) map[int64]bool {
 // versions calls fn for all versions of the schema keys in a range up to t, newest first.
 func (c *Cluster) versions(ctx context.Context, t mvcc.TS, bounds func() (lower, upper []byte),
 	fn func(key, value []byte) error) error {
-	lower, upper := bounds()
-	return c.records(ctx, new(scan.Meter), lower, upper, func(r *record) error {
-		if r.commit > t || r.Type != mvcc.WritePut {
-			return nil
-		}
-		value, err := r.value()
-		if err != nil {
-			if base.Unreadable(err) {
+	return c.Versions(ctx, []cluster.Span{c.span(bounds())}, cluster.Window{Until: t},
+		func(r *cluster.Row) error {
+			if r.Deleted || r.Err != nil {
 				return nil
 			}
-			return err
-		}
-		return fn(r.user[len(c.prefix):], value)
-	})
+			return fn(r.Key[len(c.prefix):], r.Value)
+		})
 }

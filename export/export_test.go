@@ -2,10 +2,11 @@ package export
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -34,10 +34,21 @@ func openShop(t testing.TB) *scan.Store {
 	return s
 }
 
+func openAt(t testing.TB, at mvcc.TS, stores ...*scan.Store) (*Cluster, error) {
+	t.Helper()
+	var all []cluster.Store
+	for _, s := range stores {
+		all = append(all, cluster.NewLocal(s, 2))
+	}
+	c, err := cluster.Open(t.Context(), all, cluster.Options{})
+	must(t, err)
+	return Open(t.Context(), c, at)
+}
+
 // open returns the tables both, items, orders and tickets.
 func open(t testing.TB, at mvcc.TS, s *scan.Store) (*Cluster, []*Table) {
 	t.Helper()
-	c, err := Open([]*scan.Store{s}, at)
+	c, err := openAt(t, at, s)
 	must(t, err)
 	tables, unread, err := c.Tables(t.Context())
 	must(t, err)
@@ -53,7 +64,7 @@ func TestWrite(t *testing.T) {
 	mem := base.NewMem(vfs.NewMem())
 	must(t, mem.MkdirAll("/out", 0o755)) // a run that was interrupted at its beginning
 	must(t, base.WriteFileSync(mem, "/out/metadata"+unfinished, nil, ""))
-	o := Options{T: shop.T3, Format: SQL, Threads: 2, Meter: new(scan.Meter),
+	o := Options{Format: SQL, Threads: 2, Meter: new(scan.Meter),
 		ChunkSize: 1 << 30}
 	c, tables := open(t, shop.T3, s)
 	tables = tables[2:3]
@@ -92,7 +103,7 @@ func TestWrite(t *testing.T) {
 	if again[0].Kept != 1 || again[0].Rows != 0 {
 		t.Errorf("the second run: %+v", again[0])
 	}
-	o.T--
+	c, _ = open(t, shop.T3-1, s)
 	if _, err := c.Write(t.Context(), mem, "/out", tables, o); base.Next(err) == "" {
 		t.Errorf("a dump of another time goes into the same folder: %v", err)
 	}
@@ -107,7 +118,8 @@ func TestCSV(t *testing.T) {
 	lines := strings.Split(out.String(), "\r\n")
 	if done.Rows != 2 || len(lines) != 4 || !strings.HasPrefix(lines[0], `"id","tiny",`) ||
 		!strings.HasPrefix(lines[1], `-7,-5,200,`) ||
-		!strings.Contains(lines[1], `"2026-02-03 04:05:06+00:00"`) || !strings.HasSuffix(lines[1], `,\N,7`) {
+		!strings.Contains(lines[1], `"2026-02-03 04:05:06+00:00"`) ||
+		!strings.HasSuffix(lines[1], `,\N,7`) {
 		t.Errorf("%+v\n%s", done, out.String())
 	}
 }
@@ -118,7 +130,7 @@ func TestDiff(t *testing.T) {
 	from, _ := open(t, shop.T1, s)
 	to, tables := open(t, shop.T3, s)
 	var text bytes.Buffer
-	c, err := PrintChanges(t.Context(), from, to, tables[2], new(scan.Meter), &text)
+	c, err := PrintChanges(t.Context(), from, to, tables[2], &text)
 	must(t, err)
 	if c.Added != 2 || c.Changed != 1 || c.Deleted != 1 || c.Unfit != 1 {
 		t.Errorf("%+v", c)
@@ -146,7 +158,7 @@ func TestDiff(t *testing.T) {
 func TestSafePoint(t *testing.T) {
 	for at, want := range map[mvcc.TS]mvcc.TS{shop.Begin - 1: shop.Begin, shop.Begin: 0,
 		shop.T3: 0} {
-		c, err := Open([]*scan.Store{openShop(t)}, at)
+		c, err := openAt(t, at, openShop(t))
 		must(t, err)
 		if _, _, err := c.Tables(t.Context()); err != nil || c.Collected != want {
 			t.Errorf("at %s: %s, %v", at, c.Collected, err)
@@ -156,7 +168,7 @@ func TestSafePoint(t *testing.T) {
 
 func TestHistory(t *testing.T) {
 	c, tables := open(t, mvcc.MaxTS, openShop(t))
-	h, err := c.History(t.Context(), shop.T1, shop.T2, tables, 4, 9, new(scan.Meter))
+	h, err := c.History(t.Context(), shop.T1, shop.T2, tables, 4, 9)
 	must(t, err)
 	if len(h.Largest) != 1 || h.Largest[0].Puts != 2 || h.Largest[0].Deletes != 1 ||
 		h.Largest[0].Commit != shop.T2 || h.Buckets[3].Puts != 2 || h.Buckets[0].Puts != 0 {
@@ -178,13 +190,13 @@ func TestHistoryOfLocks(t *testing.T) {
 	must(t, err)
 	defer s.Close()
 	c, tables := open(t, mvcc.MaxTS, s)
-	h, err := c.History(t.Context(), shop.T2, shop.T3-1, tables, 4, 9, new(scan.Meter))
+	h, err := c.History(t.Context(), shop.T2, shop.T3-1, tables, 4, 9)
 	must(t, err)
 	if len(h.Largest) != 1 || h.Largest[0].Start != start || h.Largest[0].Commit != start+5 ||
 		h.Largest[0].Puts != 1 {
 		t.Errorf("%+v", h)
 	}
-	if one, err := c.Find(t.Context(), start+5, tables, new(scan.Meter)); err != nil ||
+	if one, err := c.Find(t.Context(), start+5, tables); err != nil ||
 		one.Start != start {
 		t.Errorf("%+v, %v", one, err)
 	}
@@ -207,71 +219,19 @@ func TestSeveralStores(t *testing.T) {
 		rows   int64
 		gaps   int
 	}{{[]*scan.Store{a, b}, 2, 0}, {[]*scan.Store{b, a}, 2, 0}, {[]*scan.Store{a}, 0, 1}} {
-		c, err := Open(x.stores, shop.T1)
+		c, err := openAt(t, shop.T1, x.stores...)
 		must(t, err)
 		tables, _, err := c.Tables(t.Context())
 		must(t, err)
-		done, err := c.Count(t.Context(), tables[2:3], Options{Meter: new(scan.Meter)})
+		done, err := c.Count(t.Context(), tables[2:3])
 		must(t, err)
 		if len(done) != 1 || done[0].Rows != x.rows || len(done[0].Gaps) != x.gaps {
 			t.Errorf("%d stores: %+v", len(x.stores), done[0])
 		}
 	}
-	c, err := Open([]*scan.Store{b}, shop.T1)
+	c, err := openAt(t, shop.T1, b)
 	must(t, err)
 	if _, _, err := c.Tables(t.Context()); base.Next(err) == "" {
 		t.Errorf("the store without the schema: %v", err)
-	}
-}
-
-// Of each part of the key space, the newest copy counts.
-func TestNewest(t *testing.T) {
-	type copy struct {
-		store            int
-		from, to         string
-		version, applied uint64
-		state            raftstate.PeerState
-		term             uint64
-	}
-	for _, c := range []struct {
-		name   string
-		copies []copy
-		want   string
-	}{
-		{"the longer log wins", []copy{{0, "", "", 5, 10, 0, 5}, {1, "", "", 5, 11, 0, 5}}, "1"},
-		{"a split is newer than what it came from",
-			[]copy{{0, "", "", 5, 99, 0, 5}, {1, "", "m", 6, 7, 0, 5}}, "1 m 0"},
-		{"a log of a later term wins",
-			[]copy{{0, "", "", 5, 10, 0, 5}, {1, "", "", 5, 9, 0, 6}}, "1"},
-		{"a recovery made the region anew",
-			[]copy{{0, "", "m", 1, 9, 0, 5}, {1, "", "", 6, 9, 0, 5}}, "0 m 1"},
-		{"a part is on no store",
-			[]copy{{0, "", "c", 5, 9, 0, 5}, {1, "m", "", 5, 9, 0, 5}}, "0 c - m 1"},
-		{"a snapshot was being applied",
-			[]copy{{0, "", "", 5, 9, 0, 5}, {1, "", "", 6, 9, raftstate.Applying, 5}}, "0"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			stores := []*scan.Store{{}, {}}
-			for i, x := range c.copies {
-				r := scan.Region{ID: uint64(i + 1), Apply: &raftstate.RaftApplyState{
-					AppliedIndex: x.applied, CommitTerm: x.term}}
-				r.State.State = x.state
-				r.State.Region = raftstate.Region{ID: r.ID, StartKey: []byte(x.from),
-					EndKey: []byte(x.to), Epoch: raftstate.Epoch{Version: x.version},
-					Peers: []raftstate.Peer{{ID: 1, StoreID: 1}}}
-				s := stores[x.store]
-				s.Regions = append(s.Regions, r)
-			}
-			var got []string
-			for i, p := range newest(stores)[0] {
-				if i > 0 {
-					got = append(got, string(p.lower[1:]))
-				}
-				got = append(got, strings.ReplaceAll(fmt.Sprint(p.store), "-1", "-"))
-			}
-			if text := strings.Join(got, " "); text != c.want {
-				t.Errorf("%s, expected %s", text, c.want)
-			}
-		})
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -26,15 +28,17 @@ type Format string
 const (
 	SQL Format = "sql"
 	CSV Format = "csv"
+	// TSV has user key and value in upper-case hex, and JSONL an object for each row.
+	TSV   Format = "tsv"
+	JSONL Format = "jsonl"
 )
 
-// Options of Write.
+// Options of Write, Print and PrintPairs.
 type Options struct {
-	T       mvcc.TS
 	Format  Format
 	Threads int
 	Meter   *scan.Meter
-	// ChunkSize is the least size of the tables in the store that make one file.
+	// ChunkSize is the least size of the SSTs whose rows one thread reads, and one file gets.
 	ChunkSize int64
 }
 
@@ -47,7 +51,7 @@ type Done struct {
 	Newest mvcc.TS
 	Bytes  int64 // of keys and values
 	Kept   int   // files that an earlier run had finished
-	// Missing is about the rows in Gaps.
+	// Missing estimates the number of rows in Gaps.
 	Missing Estimate
 
 	first, last uint64 // the numbers in the keys, as they sort; 0: they have none
@@ -55,7 +59,6 @@ type Done struct {
 
 // job is one file to write.
 type job struct {
-	chunk
 	done *Done // of the table
 	name string
 }
@@ -64,98 +67,104 @@ type job struct {
 // IMPORT INTO take. Files that an earlier run has finished are kept.
 func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*Table,
 	o Options) ([]*Done, error) {
-	for _, t := range tables { // before there is a file
-		if _, err := c.ranges(t, t.Info.ID); t.Info.HasRows() && err != nil {
-			return nil, err
-		}
+	in, done, err := c.begin(tables)
+	if err != nil {
+		return nil, err
 	}
 	f := folder{fs: fs, dir: dir}
-	if err := f.begin(o, c.source()); err != nil {
+	if err := f.begin(c.T, o.Format, c.source()); err != nil {
 		return nil, err
 	}
 	if err := f.schemas(c, tables); err != nil {
 		return nil, err
 	}
-	done, err := c.run(ctx, tables, o, f.write)
-	return done, errors.Join(err, base.SyncDir(fs, dir))
-}
-
-// Count counts the rows of the tables.
-func (c *Cluster) Count(ctx context.Context, tables []*Table, o Options) ([]*Done, error) {
-	return c.run(ctx, tables, o, func(ctx context.Context, j job, o Options) (*Done, error) {
-		d := &Done{}
-		return d, j.each(ctx, o.Meter, func(r *scan.Rows) error {
-			value, err := r.Value()
-			if err != nil && !base.Unreadable(err) {
-				return err
-			}
-			if err != nil {
-				d.Unfit++
-			}
-			d.count(r, value)
-			return nil
-		})
-	})
-}
-
-func (d *Done) count(r *scan.Rows, value []byte) {
-	d.Rows++
-	d.Bytes += int64(len(r.UserKey()) + len(value))
-	d.Newest = max(d.Newest, r.CommitTS())
-	if _, h := tidb.SplitRow(r.UserKey()); len(h) == 8 {
-		n := binary.BigEndian.Uint64(h)
-		d.numbers(n, n)
+	all, err := c.Cut(ctx, o.ChunkSize, in.spans...)
+	if err != nil {
+		return nil, err
 	}
-}
-
-func (d *Done) numbers(first, last uint64) {
-	if last > 0 && (d.last == 0 || first < d.first) {
-		d.first = first
-	}
-	d.last = max(d.last, last)
-}
-
-// run calls do for each piece of the tables, several at a time, and adds the results up.
-func (c *Cluster) run(ctx context.Context, tables []*Table, o Options,
-	do func(context.Context, job, Options) (*Done, error)) ([]*Done, error) {
-	var done []*Done
 	var jobs []job
-	for _, t := range tables {
-		chunks, gaps, err := c.rows(t, o.ChunkSize)
-		if err != nil {
+	var chunks []cluster.Chunk
+	files := map[*Table]int{}
+	for _, k := range all {
+		t := in.tables[k.Of]
+		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), files[t])}
+		files[t]++
+		if kept, err := f.keep(j, o.Format); err != nil {
 			return nil, err
-		}
-		d := &Done{Table: t, Gaps: gaps}
-		done = append(done, d)
-		for n, k := range chunks {
-			jobs = append(jobs, job{k, d, fmt.Sprintf("%s.%09d", t.fileName(), n)})
-			o.Meter.Total.Add(k.slice.Size)
+		} else if !kept {
+			jobs, chunks = append(jobs, j), append(chunks, k)
+			o.Meter.Total.Add(k.Size)
 		}
 	}
 	var mu sync.Mutex
-	g, running := base.NewGroup(ctx)
-	g.SetLimit(max(1, o.Threads))
-	for _, j := range jobs {
-		g.Go(func() error {
-			part, err := do(running, j, o)
-			if err != nil {
-				return err
-			}
-			o.Meter.Done.Add(j.slice.Size)
-			mu.Lock()
-			defer mu.Unlock()
-			d := j.done
-			d.Rows, d.Unfit, d.Bytes = d.Rows+part.Rows, d.Unfit+part.Unfit, d.Bytes+part.Bytes
-			d.Newest, d.Kept = max(d.Newest, part.Newest), d.Kept+part.Kept
-			d.numbers(part.first, part.last)
-			return nil
-		})
+	err = c.inLanes(ctx, chunks, c.Threads(o.Threads), func(_ context.Context, i int,
+		r *cluster.Reader) error {
+		w, err := f.write(jobs[i], o, r)
+		if err != nil {
+			return err
+		}
+		o.Meter.Done.Add(chunks[i].Size)
+		mu.Lock()
+		defer mu.Unlock()
+		jobs[i].done.add(w.written, w.unfitRows)
+		return nil
+	})
+	if err == nil { // the comments must name the damaged blocks that were met
+		err = f.definitions(c, tables, cluster.Unreadable, cluster.Spare)
 	}
-	err := g.Wait()
-	if err == nil {
-		c.estimate(ctx, done)
+	if err = errors.Join(err, base.SyncDir(fs, dir)); err != nil {
+		return nil, err
 	}
-	return done, err
+	return c.end(ctx, tables, done), nil
+}
+
+// Count counts the rows of the tables.
+func (c *Cluster) Count(ctx context.Context, tables []*Table) ([]*Done, error) {
+	in, done, err := c.begin(tables)
+	if err != nil {
+		return nil, err
+	}
+	chunks, tallies, err := c.Snapshot.Count(ctx, in.spans...)
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range tallies {
+		done[in.tables[chunks[i].Of]].add(t, t.Unreadable)
+	}
+	return c.end(ctx, tables, done), nil
+}
+
+// begin returns the rows of the tables, and a Done with the gaps for each table.
+func (c *Cluster) begin(tables []*Table) (selection, map[*Table]*Done, error) {
+	in, err := c.selected(tables)
+	done := map[*Table]*Done{}
+	for _, t := range tables {
+		done[t] = &Done{Table: t}
+	}
+	for i, t := range in.tables {
+		done[t].Gaps = append(done[t].Gaps, c.gaps(in.spans[i])...)
+	}
+	return in, done, err
+}
+
+// end returns the results in the order of the tables, with estimates of the missing rows.
+func (c *Cluster) end(ctx context.Context, tables []*Table, done map[*Table]*Done) (out []*Done) {
+	for _, t := range tables {
+		out = append(out, done[t])
+	}
+	c.estimate(ctx, out)
+	return out
+}
+
+func (d *Done) add(t cluster.Tally, unfit int64) {
+	d.Rows, d.Unfit, d.Bytes = d.Rows+t.Rows, d.Unfit+unfit, d.Bytes+t.Bytes
+	d.Newest = max(d.Newest, t.Newest)
+	for _, key := range [][]byte{t.First, t.Last} {
+		if _, h := tidb.SplitRow(key); len(h) == 8 {
+			n := binary.BigEndian.Uint64(h)
+			d.first, d.last = min(cmp.Or(d.first, n), n), max(d.last, n)
+		}
+	}
 }
 
 // fileName is the name of the table as it may stand in the name of a file.
@@ -187,9 +196,9 @@ const unfinished = ".part"
 func (f *folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
 
 // begin refuses a folder with another dump.
-func (f *folder) begin(o Options, source string) error {
+func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 	id := fmt.Sprintf("SHOW MASTER STATUS:\n\tLog: tidb-binlog\n\tPos: %d\n\tGTID:\n\n"+
-		"Format: %s\nSource: %s\n", o.T, o.Format, source)
+		"Format: %s\nSource: %s\n", t, format, source)
 	if err := f.fs.MkdirAll(f.dir, 0o755); err != nil {
 		return base.IO("create", f.dir, err)
 	}
@@ -247,7 +256,6 @@ func (f *folder) schemas(c *Cluster, tables []*Table) error {
 		case t.Info.Sequence != nil:
 			files[name+"-sequence.txt"] = sqlHead + t.Create()
 		default:
-			files[name+"-schema.sql"] = sqlHead + t.Create()
 			files[name+"-import.txt"] = t.importInto()
 		}
 		if later := t.Info.Later(); later != "" {
@@ -265,19 +273,48 @@ func (f *folder) schemas(c *Cluster, tables []*Table) error {
 			return err
 		}
 	}
+	return f.definitions(c, tables)
+}
+
+// definitions writes the CREATE TABLE of each table, after comments that name its flaws. If kinds
+// are given, it writes only the tables with such a flaw.
+func (f *folder) definitions(c *Cluster, tables []*Table, kinds ...cluster.FlawKind) error {
+	for _, t := range tables {
+		in := c.Incomplete([]*Table{t})
+		if t.Info.View != nil || t.Info.Sequence != nil || len(kinds) > 0 && !in.Has(kinds...) {
+			continue
+		}
+		err := f.put(t.fileName()+"-schema.sql", sqlHead+comment(in.Lines())+t.Create())
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// write writes the file of a job, and beside it one with the rows that do not fit.
-func (f *folder) write(ctx context.Context, j job, o Options) (*Done, error) {
-	final, unfit := f.path(j.name+"."+string(o.Format)), f.path(j.name+".unfit.tsv")
-	if ok, err := base.Exists(f.fs, final); ok || err != nil {
-		before, e := base.ReadFile(f.fs, unfit)
-		if errors.Is(e, os.ErrNotExist) {
-			e = nil
-		}
-		return &Done{Kept: 1, Unfit: int64(bytes.Count(before, []byte("\n")))}, cmp.Or(err, e)
+// paths returns the file of a job, and the one for its rows that do not fit.
+func (f *folder) paths(j job, format Format) (rows, unfit string) {
+	return f.path(j.name + "." + string(format)), f.path(j.name + ".unfit.tsv")
+}
+
+// keep tells whether an earlier run has finished the file of a job, and counts it.
+func (f *folder) keep(j job, format Format) (bool, error) {
+	final, unfit := f.paths(j, format)
+	if ok, err := base.Exists(f.fs, final); !ok || err != nil {
+		return false, err
 	}
+	lines, err := base.ReadFile(f.fs, unfit)
+	if errors.Is(err, os.ErrNotExist) {
+		err = nil
+	}
+	j.done.Kept++
+	j.done.Unfit += int64(bytes.Count(lines, []byte("\n")))
+	return true, err
+}
+
+// write writes the file of a job, and beside it one with the rows that do not fit.
+func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
+	final, unfit := f.paths(j, o.Format)
 	rows, err := f.fs.Create(final+unfinished, base.DiskWriteCategory)
 	if err != nil {
 		return nil, base.IO("create", final, err)
@@ -286,8 +323,8 @@ func (f *folder) write(ctx context.Context, j job, o Options) (*Done, error) {
 	if err != nil {
 		return nil, errors.Join(base.IO("create", unfit, err), rows.Close())
 	}
-	out := newWriter(j.done.Table, o.Format, rows, bad)
-	err = j.each(ctx, o.Meter, out.row)
+	out := newWriter(j.done.Table, o, rows, bad)
+	err = r.Next(out.row)
 	if e := errors.Join(out.end(), rows.Sync(), rows.Close(), bad.Sync(), bad.Close()); err == nil {
 		err = base.IO("write", final, e)
 	}
@@ -297,7 +334,7 @@ func (f *folder) write(ctx context.Context, j job, o Options) (*Done, error) {
 	for _, x := range []struct {
 		path string
 		keep bool
-	}{{unfit, out.done.Unfit > 0}, {final, out.done.Rows > 0}} {
+	}{{unfit, out.unfitRows > 0}, {final, out.written.Rows > 0}} {
 		if x.keep {
 			err = base.RenameSync(f.fs, x.path+unfinished, x.path)
 		} else {
@@ -307,5 +344,5 @@ func (f *folder) write(ctx context.Context, j job, o Options) (*Done, error) {
 			return nil, base.IO("write", x.path, err)
 		}
 	}
-	return out.done, nil
+	return out, nil
 }

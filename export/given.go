@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+
+	"github.com/tikv-repair/tikv-repair/scan"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -84,10 +87,10 @@ func (c *Cluster) Given(ctx context.Context, statements string, known map[string
 		slices.Sort(unclear)
 		return nil, nil, &base.Error{Class: base.ErrUsage, Op: "match the tables with the rows",
 			Reason: strings.Join(slices.Compact(unclear), "\n"),
-			Next: "name the right ids: --table-id db.table=ID; 0 is a table without rows, and " +
-				"ID,ID are partitions"}
+			Advice: advice.Say("name the right ids: `--table-id db.table=ID`, where 0 is a table " +
+				"without rows, and ID,ID are partitions")}
 	}
-	c.Blind = c.at != mvcc.MaxTS
+	c.Blind, c.given = c.T != mvcc.MaxTS, true
 	c.tables = map[int64]*Table{}
 	for _, t := range out {
 		c.tables[t.Info.ID] = t
@@ -179,38 +182,32 @@ func (m match) table(t *ddl.Table) *Table {
 
 // samples reads the first rows of each table and partition, by id.
 func (c *Cluster) samples(ctx context.Context, most int) (out []sample, err error) {
-	// first calls fn for the rows from a key on, until fn returns false.
-	first := func(lower, upper []byte, fn func(key, value []byte) bool) error {
-		return c.read(ctx, lower, upper, func(key, value []byte, err error) error {
-			if err == nil && !fn(key, value) {
-				return errEnough
-			}
-			return nil
-		})
-	}
 	for next := []byte("t"); ; {
-		id := int64(0)
-		err := first(next, []byte("u"), func(key, _ []byte) bool {
-			if len(key) > 8 {
-				id = int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)
+		var key []byte
+		err := c.read(ctx, next, []byte("u"), 1, func(k, _ []byte, err error) {
+			if err == nil {
+				key = bytes.Clone(k)
 			}
-			return len(key) <= 8
 		})
-		if err == nil || !errors.Is(err, errEnough) {
+		if err != nil || key == nil {
 			return out, err
 		}
-		s := sample{id: id}
-		lower, upper := tidb.RowRange(id)
-		err = first(lower, upper, func(key, value []byte) bool {
-			s.rows = append(s.rows, [2][]byte{bytes.Clone(key), bytes.Clone(value)})
-			return len(s.rows) < most
+		if next = append(key, 0); len(key) <= 8 {
+			continue // no key of a table
+		}
+		s := sample{id: int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)}
+		lower, upper := tidb.RowRange(s.id)
+		err = c.read(ctx, lower, upper, most, func(key, value []byte, err error) {
+			if err == nil {
+				s.rows = append(s.rows, [2][]byte{bytes.Clone(key), bytes.Clone(value)})
+			}
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil {
 			return nil, err
 		}
 		if len(s.rows) > 0 {
 			out = append(out, s)
 		}
-		next = upper
+		next = scan.MaxKey(next, upper)
 	}
 }

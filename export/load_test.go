@@ -35,7 +35,7 @@ func TestLoadScript(t *testing.T) {
 		c, tables := tablesAt(t, s, shop.T1, "it's [x]")
 		c.collations = "True"
 		dir := t.TempDir()
-		_, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{T: shop.T1, Format: f,
+		_, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{Format: f,
 			Meter: new(scan.Meter)})
 		must(t, err)
 		fake, log := filepath.Join(dir, "client"), filepath.Join(dir, "log")

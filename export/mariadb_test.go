@@ -22,7 +22,7 @@ func load(t *testing.T, db *mariadb.Server, at mvcc.TS) {
 	t.Helper()
 	c, tables := open(t, at, openShop(t))
 	dir := t.TempDir()
-	_, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{T: at, Format: SQL,
+	_, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{Format: SQL,
 		Threads: 2, Meter: new(scan.Meter), ChunkSize: 1})
 	must(t, err)
 	loadFolder(t, db, dir)
@@ -105,7 +105,7 @@ func TestMariaDBLoadsOddTables(t *testing.T) {
 	_, s := storeWith(t, puts...)
 	c, tables := tablesAt(t, s, shop.T1, append(odd, "old")...)
 	dir := t.TempDir()
-	done, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{T: shop.T1, Format: SQL,
+	done, err := c.Write(t.Context(), base.NewOS(), dir, tables, Options{Format: SQL,
 		Threads: 2, Meter: new(scan.Meter), ChunkSize: 1})
 	must(t, err)
 	loadFolder(t, db, dir)

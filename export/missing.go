@@ -8,24 +8,31 @@ import (
 	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Gap is a range of user keys that no store has.
+// Gap is a range of user keys. A nil key is no bound.
 type Gap struct{ Lower, Upper []byte }
+
+// whole tells whether the gap has all rows that are stored under an id.
+func (g Gap) whole() (id int64, whole bool) {
+	id, first := tidb.SplitRow(g.Lower)
+	end, _ := tidb.SplitRow(g.Upper)
+	return id, len(first) == 0 && end != id
+}
 
 // String names the rows of a table in the gap.
 func (g Gap) String() string {
+	id, whole := g.whole()
+	if whole {
+		return fmt.Sprintf("any rows with the table id %d", id)
+	}
 	from, to := "the first row", "the last row"
-	id, first := tidb.SplitRow(g.Lower)
-	if len(first) > 0 {
+	if _, first := tidb.SplitRow(g.Lower); len(first) > 0 {
 		from = mvcc.DescribeUserKey(g.Lower).String()
 	}
 	if end, _ := tidb.SplitRow(g.Upper); end == id {
 		to = mvcc.DescribeUserKey(g.Upper).String()
-	} else if len(first) == 0 {
-		return fmt.Sprintf("any rows with the table id %d", id)
 	}
 	return "the rows from " + from + " to " + to
 }
@@ -80,22 +87,17 @@ func (c *Cluster) counted(ctx context.Context) map[int64]int64 {
 	}
 	rows := tidb.NewRows(c.statistics)
 	lower, upper := tidb.RowRange(c.statistics.ID)
-	chunks, _ := c.chunks(c.key(lower), c.key(upper), 1<<62)
-	for _, k := range chunks {
-		_ = k.each(ctx, nil, func(r *scan.Rows) error {
-			value, err := r.Value()
-			if err != nil {
-				return nil
-			}
-			values, _ := rows.Decode(r.UserKey(), value)
-			number := map[string]int64{}
-			for i, v := range values {
-				number[string(rows.Columns[i].Name)], _ = strconv.ParseInt(string(v.Data), 10, 64)
-			}
-			out[number["table_id"]] = number["count"]
-			return nil
-		})
-	}
+	_ = c.read(ctx, lower, upper, 0, func(key, value []byte, err error) {
+		if err != nil {
+			return
+		}
+		values, _ := rows.Decode(key, value)
+		number := map[string]int64{}
+		for i, v := range values {
+			number[string(rows.Columns[i].Name)], _ = strconv.ParseInt(string(v.Data), 10, 64)
+		}
+		out[number["table_id"]] = number["count"]
+	})
 	return out
 }
 

@@ -5,21 +5,16 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // Nameless returns the tables and partitions with rows that are not in all, if damage may hide a
 // part of the schema. They are named by their id. Some may be dropped tables.
 func (c *Cluster) Nameless(ctx context.Context, all []*Table) (out []*Table, err error) {
-	if !slices.ContainsFunc(c.within(c.key([]byte("m")), c.key([]byte("n"))), func(p part) bool {
-		if p.store < 0 {
-			return true
-		}
-		db := c.views[p.store].Store.DB
-		return db.CF(scan.CFWrite).GapIn(p.lower, p.upper) != nil ||
-			db.CF(scan.CFDefault).GapIn(p.lower, p.upper) != nil
-	}) {
+	if !c.IncompleteKeys(c.span([]byte("m"), []byte("n"))).Has(cluster.Absent,
+		cluster.Gaps, cluster.Unreadable, cluster.Spare) {
 		return nil, nil
 	}
 	known := rowIDs(slices.Values(all))

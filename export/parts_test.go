@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/plan"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -23,24 +26,25 @@ func rowKey(t *testing.T, handle string) []byte {
 	return r[0][0]
 }
 
-// lose takes the rows of orders in [from, to) from the cluster.
-func (c *Cluster) lose(from, to []byte) {
-	from, to = mvcc.LockKey(from), mvcc.LockKey(to)
-	var parts []part
-	for _, p := range c.parts {
-		for _, x := range []part{{p.lower, scan.MinKey(p.upper, from), p.store},
-			{scan.MaxKey(p.lower, from), scan.MinKey(p.upper, to), -1},
-			{scan.MaxKey(p.lower, to), p.upper, p.store}} {
-			if bytes.Compare(x.lower, x.upper) < 0 {
-				parts = append(parts, x)
-			}
+// without returns the shop, whose replicas lack the user keys in [from, to).
+func without(t *testing.T, from, to []byte) *scan.Store {
+	s := openShop(t)
+	lost := plan.Span{Start: mvcc.EncodeBytes(nil, from), End: mvcc.EncodeBytes(nil, to)}
+	var left []scan.Region
+	for _, r := range s.LiveRegions() {
+		d := &r.State.Region
+		for i, span := range plan.Outside([]plan.Span{{Start: d.StartKey, End: d.EndKey}},
+			[]plan.Span{lost}) {
+			r.ID += uint64(i) * 1000
+			d.ID, d.StartKey, d.EndKey = r.ID, span.Start, span.End
+			left = append(left, r)
 		}
 	}
-	c.parts = parts
+	s.Regions = left
+	return s
 }
 
 func TestMissingRows(t *testing.T) {
-	s := openShop(t)
 	lower, upper := tidb.RowRange(shop.Orders)
 	const around = "the rows around them"
 	for _, c := range []struct {
@@ -61,11 +65,11 @@ func TestMissingRows(t *testing.T) {
 		{"all rows", lower, upper, false, Estimate{0, around},
 			"any rows with the table id 9000"},
 	} {
-		cluster, tables := open(t, shop.T3, s)
-		if cluster.lose(c.from, c.to); !c.counted {
+		cluster, tables := open(t, shop.T3, without(t, c.from, c.to))
+		if !c.counted {
 			cluster.statistics = nil
 		}
-		done, err := cluster.Count(t.Context(), tables[2:3], Options{Meter: new(scan.Meter)})
+		done, err := cluster.Count(t.Context(), tables[2:3])
 		must(t, err)
 		if d := done[0]; len(d.Gaps) != 1 || d.Missing != c.want ||
 			d.Gaps[0].String() != c.text {
@@ -88,7 +92,7 @@ func names(tables []*Table) (out []string) {
 
 // Of what was dropped, the schema of an earlier time or the list of changes knows.
 func TestDropped(t *testing.T) {
-	c, err := Open([]*scan.Store{openShop(t)}, shop.T1)
+	c, err := openAt(t, shop.T1, openShop(t))
 	must(t, err)
 	now, _, err := c.Tables(t.Context())
 	must(t, err)
@@ -98,7 +102,7 @@ func TestDropped(t *testing.T) {
 		"Shop.items_dropped_9103", "Shop.old_dropped_8000"}) {
 		t.Errorf("%q", got)
 	}
-	done, err := c.Count(t.Context(), gone, Options{Meter: new(scan.Meter)})
+	done, err := c.Count(t.Context(), gone)
 	must(t, err)
 	for _, d := range done {
 		if d.Rows != 1 {
@@ -106,7 +110,7 @@ func TestDropped(t *testing.T) {
 		}
 	}
 	// Before the drop, the table is there under its name.
-	c, err = Open([]*scan.Store{openShop(t)}, shop.Begin)
+	c, err = openAt(t, shop.Begin, openShop(t))
 	must(t, err)
 	now, _, err = c.Tables(t.Context())
 	must(t, err)
@@ -118,9 +122,10 @@ func TestDropped(t *testing.T) {
 // Two keyspaces have a table with the same id.
 func TestKeyspace(t *testing.T) {
 	s := openShop(t)
-	c, err := Open([]*scan.Store{s}, shop.T2)
+	c, err := openAt(t, shop.T2, s)
 	must(t, err)
-	s.Regions[0].State.Region.StartKey = mvcc.EncodeBytes(nil, mvcc.KeyspacePrefix(shop.Keyspace))
+	c.Members[0].Replicas[0].Region.StartKey = mvcc.EncodeBytes(nil,
+		mvcc.KeyspacePrefix(shop.Keyspace))
 	if ids, err := c.Keyspaces(t.Context()); err != nil || !slices.Equal(ids,
 		[]uint64{shop.Keyspace}) {
 		t.Errorf("keyspaces %v, %v", ids, err)
@@ -139,7 +144,7 @@ func TestKeyspace(t *testing.T) {
 		!strings.HasPrefix(lines[1], "3,-5,200,") {
 		t.Errorf("%q", lines)
 	}
-	h, err := c.History(t.Context(), shop.Begin, shop.T2, tables, 4, 9, new(scan.Meter))
+	h, err := c.History(t.Context(), shop.Begin, shop.T2, tables, 4, 9)
 	must(t, err)
 	if len(h.Largest) != 1 || h.Largest[0].Puts != 1 || h.Largest[0].Bytes < 200 {
 		t.Errorf("%+v", h)
@@ -149,7 +154,7 @@ func TestKeyspace(t *testing.T) {
 // A run that was interrupted does not go on with rows from other directories, or with other bounds.
 func TestOtherSource(t *testing.T) {
 	mem := base.NewMem(vfs.NewMem())
-	o := Options{T: shop.T1, Format: SQL, Meter: new(scan.Meter)}
+	o := Options{Format: SQL, Meter: new(scan.Meter)}
 	write := func(change func(*Cluster)) error {
 		c, tables := open(t, shop.T1, openShop(t))
 		change(c)
@@ -160,9 +165,12 @@ func TestOtherSource(t *testing.T) {
 	must(t, write(func(*Cluster) {}))
 	for _, change := range []func(*Cluster){
 		func(c *Cluster) { c.Lower = []byte("t") },
-		func(c *Cluster) { c.lose([]byte("t"), []byte("u")) },
+		func(c *Cluster) {
+			other, _ := open(t, shop.T1, without(t, rowKey(t, "2"), rowKey(t, "3")))
+			c.Snapshot = other.Snapshot
+		},
 		func(c *Cluster) { c.Keyspace(1) },
-		func(c *Cluster) { c.views = append(c.views, c.views...) },
+		func(c *Cluster) { c.Members[0].Files++ },
 	} {
 		if err := write(change); base.Next(err) == "" {
 			t.Errorf("the run goes on: %v", err)
@@ -187,12 +195,7 @@ func TestDamagedCopy(t *testing.T) {
 		}
 		s, err = scan.Open(base.NewMem(mem), "/data", scan.Options{SkipDamage: true})
 		must(t, err)
-		for i := range s.Regions {
-			if a := s.Regions[i].Apply; a != nil {
-				a.AppliedIndex++ // the damaged copies are the newest ones
-			}
-		}
-		c, err := Open([]*scan.Store{openShop(t), s}, shop.T2)
+		c, err := openAt(t, shop.T2, s, openShop(t)) // among equals, the first one is the best
 		must(t, err)
 		got, unread, err := c.Tables(t.Context())
 		must(t, err)
@@ -205,16 +208,14 @@ func TestDamagedCopy(t *testing.T) {
 				_, err := c.Print(t.Context(), table, Options{Format: CSV, Meter: new(scan.Meter)},
 					&out, &out)
 				must(t, err)
-				all := strings.Split(out.String(), "\r\n")
-				slices.Sort(all)
-				return all
+				return strings.Split(out.String(), "\r\n")
 			}
 			if a, b := rows(c, x), rows(want, tables[i]); !slices.Equal(a, b) {
 				t.Errorf("%s: %s has\n%q, expected\n%q", damaged, x.Name(), a, b)
 			}
 		}
-		if len(c.Spared()) == 0 {
-			t.Errorf("%s: nothing came from the other store", damaged)
+		if in := c.Incomplete(got); in.Has(cluster.Absent, cluster.Gaps, cluster.Unreadable) {
+			t.Errorf("%s: %q", damaged, in.Lines())
 		}
 		must(t, s.Close())
 	}

@@ -11,9 +11,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -94,11 +97,11 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		}
 	}
 	slices.SortFunc(out, compareNames)
-	if c.at == mvcc.MaxTS || err != nil {
+	if c.T == mvcc.MaxTS || err != nil {
 		return out, unread, err
 	}
 	sp, err := c.safePoint(ctx)
-	if sp > c.at {
+	if sp > c.T {
 		c.Collected = sp
 	}
 	return out, unread, err
@@ -122,40 +125,28 @@ func compareNames(a, b *Table) int {
 // ErrNoSchema is the error if none of the stores has the keys of TiDB's schema.
 var ErrNoSchema error = &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
 	Reason: "no directory has the region with the schema of all tables",
-	Next: "give the directories of more stores; if the region is lost, give CREATE TABLE " +
-		"statements with --schema FILE, or print keys and values: tikv-repair dump --format " +
-		"jsonl --at T DIR"}
+	Advice: advice.Say("give the directories of more stores; if the region is lost, give CREATE " +
+		"TABLE statements with `--schema FILE`; or print keys and values: " +
+		"`dump --format jsonl --at T DIR`")}
 
 // schema calls fn for each key of a range of the schema.
 func (c *Cluster) schema(ctx context.Context, bounds func() (lower, upper []byte),
 	fn func(key, value []byte, err error)) error {
 	lower, upper := bounds()
-	if _, gaps := c.chunks(c.key(lower), c.key(upper), 1<<62); len(gaps) > 0 {
+	if c.absent(c.span(lower, upper)) {
 		return ErrNoSchema
 	}
-	return c.read(ctx, lower, upper, func(key, value []byte, err error) error {
-		fn(key, value, err)
-		return nil
-	})
+	return c.read(ctx, lower, upper, 0, fn)
 }
 
-// read calls fn for the rows in [lower, upper). err says that a value cannot be read. The keys have
-// no keyspace.
-func (c *Cluster) read(ctx context.Context, lower, upper []byte,
-	fn func(key, value []byte, err error) error) error {
-	chunks, _ := c.chunks(c.key(lower), c.key(upper), 1<<62)
-	for _, k := range chunks {
-		if err := k.each(ctx, nil, func(r *scan.Rows) error {
-			value, err := r.Value()
-			if err != nil && !base.Unreadable(err) {
-				return err
-			}
-			return fn(r.UserKey()[len(c.prefix):], value, err)
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+// read calls fn for the rows in [lower, upper), up to the limit of cluster.Snapshot.Rows. err says
+// that a value cannot be read. The keys have no keyspace.
+func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
+	fn func(key, value []byte, err error)) error {
+	return c.Rows(ctx, c.span(lower, upper), limit, func(r *cluster.Row) error {
+		fn(r.Key[min(len(c.prefix), len(r.Key)):], r.Value, r.Err)
+		return nil
+	})
 }
 
 // safePoint returns the newest GC safe point that TiDB has saved, in mysql.tidb; 0: none is known.
@@ -187,8 +178,7 @@ func (c *Cluster) safePoint(ctx context.Context) (sp mvcc.TS, err error) {
 	rows := tidb.NewRows(found)
 	lower, upper := tidb.RowRange(found.ID)
 	bounds := func() ([]byte, []byte) { return lower, upper }
-	_, gaps := c.chunks(c.key(lower), c.key(upper), 1<<62)
-	c.Blind = len(gaps) > 0
+	c.Blind = c.absent(c.span(lower, upper))
 	err = c.versions(ctx, mvcc.MaxTS, bounds, func(key, value []byte) error {
 		values, _ := rows.Decode(key, value)
 		c.collation(values)

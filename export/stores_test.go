@@ -103,7 +103,7 @@ func storeWith(t testing.TB, puts ...put) (*vfs.MemFS, *scan.Store) {
 // tablesAt reads the named tables of the database Audit.
 func tablesAt(t testing.TB, s *scan.Store, at mvcc.TS, names ...string) (*Cluster, []*Table) {
 	t.Helper()
-	c, err := Open([]*scan.Store{s}, at)
+	c, err := openAt(t, at, s)
 	must(t, err)
 	all, unread, err := c.Tables(t.Context())
 	must(t, err)

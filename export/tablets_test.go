@@ -27,7 +27,7 @@ func TestTablets(t *testing.T) {
 			_, err := to.Print(t.Context(), table, Options{Format: SQL, Meter: new(scan.Meter)},
 				&out, &out)
 			must(t, err)
-			_, err = PrintChanges(t.Context(), from, to, table, new(scan.Meter), &out)
+			_, err = PrintChanges(t.Context(), from, to, table, &out)
 			must(t, err)
 		}
 		return out.String()

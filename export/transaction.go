@@ -1,108 +1,119 @@
 package export
 
 import (
-	"bytes"
 	"context"
+	"encoding/hex"
 	"fmt"
+	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// One is one transaction, with the keys that it wrote.
-type One struct {
-	Start, Commit mvcc.TS
-	Lower, Upper  []byte // all its keys lie between these user keys
-
-	others map[string]bool // keys that other transactions wrote at the same commit timestamp
-}
-
-func (o *One) add(user []byte) {
-	if o.Lower == nil || bytes.Compare(user, o.Lower) < 0 {
-		o.Lower = bytes.Clone(user)
-	}
-	if bytes.Compare(user, o.Upper) >= 0 {
-		o.Upper = append(bytes.Clone(user), 0)
-	}
-}
-
-// Find returns the transaction that began or committed at ts, from what it wrote in the tables.
-func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table, m *scan.Meter) (*One,
-	error) {
-	found := map[mvcc.TS]*One{} // by start
-	err := c.written(ctx, m, tables, func(_ int64, r *record) error {
-		if r.StartTS == ts || r.commit == ts {
-			if found[r.StartTS] == nil {
-				found[r.StartTS] = &One{Start: r.StartTS, Commit: r.commit}
-			}
-			found[r.StartTS].add(r.user)
-		}
-		return nil
-	})
+// History counts the versions that committed in (since, until] in the rows of the tables; without
+// tables, in all keys from Lower to Upper. GC may have deleted some of them.
+func (c *Cluster) History(ctx context.Context, since, until mvcc.TS, tables []*Table, buckets,
+	largest int) (*cluster.History, error) {
+	in, err := c.selected(tables)
 	if err != nil {
 		return nil, err
 	}
-	one := found[ts] // no two transactions begin at the same time
-	for _, o := range found {
-		if one == nil && len(found) == 1 {
-			one = o
-		}
-	}
-	switch {
-	case len(found) == 0:
-		return nil, &base.Error{Class: base.ErrUsage, Op: "find the transaction",
-			Reason: fmt.Sprintf("no transaction that began or committed at %s has written rows of "+
-				"these tables", ts),
-			Next: "tikv-repair history lists the largest transactions"}
-	case one == nil:
-		return nil, &base.Error{Class: base.ErrUsage, Op: "find the transaction",
-			Reason: fmt.Sprintf("%d transactions committed at %s", len(found), ts),
-			Next:   "name one by its start, which tikv-repair history shows"}
-	}
-	return one, c.complete(ctx, one, tables)
+	return c.Snapshot.History(ctx, in.spans, in.ids,
+		cluster.Window{After: since, Until: until, Locks: true}, buckets, largest)
 }
 
-// complete adds the keys on which the transaction still has locks, and finds those that others
-// wrote at the same commit timestamp.
-func (c *Cluster) complete(ctx context.Context, one *One, tables []*Table) error {
-	for _, v := range c.views {
-		err := v.Store.EachLock(func(l scan.LockAt) error {
-			for _, lock := range l.Locks {
-				if lock.StartTS == one.Start {
-					one.add(l.User)
-				}
+// One is one transaction.
+type One struct {
+	Start, Commit mvcc.TS
+
+	keys   cluster.Span    // has all its keys that the stores have
+	others map[string]bool // keys that other transactions wrote at the same commit timestamp
+}
+
+// Find returns the transaction that began or committed at ts, from what it wrote in the tables.
+func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, error) {
+	in, err := c.selected(tables)
+	if err != nil {
+		return nil, err
+	}
+	// If ts is its start, the transaction's locks count only at a later time.
+	newest, err := c.At(ctx, mvcc.MaxTS)
+	if err != nil {
+		return nil, err
+	}
+	const most = 1000 // transactions with one commit timestamp
+	h, err := newest.History(ctx, in.spans, in.ids,
+		cluster.Window{After: ts - 1, Until: mvcc.MaxTS, Txn: ts, Locks: true, NoValues: true}, 1,
+		most)
+	if err != nil {
+		return nil, err
+	}
+	// No two transactions begin at the same time.
+	at := slices.IndexFunc(h.Largest, func(t cluster.Transaction) bool { return t.Start == ts })
+	switch {
+	case len(h.Largest) == 0:
+		return nil, c.notFound(ts, in)
+	case at < 0 && len(h.Largest) > 1:
+		return nil, &base.Error{Class: base.ErrUsage, Op: "find the transaction",
+			Reason: fmt.Sprintf("%d transactions committed at %s", len(h.Largest), ts),
+			Next:   "name one by its start, which the command history shows"}
+	}
+	t := h.Largest[max(at, 0)]
+	first, _ := hex.DecodeString(t.FirstKey)
+	last, _ := hex.DecodeString(t.LastKey)
+	one := &One{Start: t.Start, Commit: t.Commit, keys: c.Span(first, append(last, 0)),
+		others: map[string]bool{}}
+	return one, newest.Versions(ctx, one.within(in.spans),
+		cluster.Window{After: t.Commit - 1, Until: t.Commit, Locks: true, NoValues: true},
+		func(r *cluster.Row) error {
+			if r.StartTS != one.Start {
+				one.others[string(r.Key)] = true
 			}
 			return nil
 		})
-		if err != nil {
-			return err
+}
+
+func (c *Cluster) notFound(ts mvcc.TS, in selection) error {
+	err := &base.Error{Class: base.ErrUsage, Op: "find the transaction",
+		Reason: fmt.Sprintf("no transaction that began or committed at %s has written rows of "+
+			"these tables", ts),
+		Advice: advice.Say("`history --since T1 --until T2 DIR…` lists the largest transactions")}
+	if c.absent(in.spans...) {
+		err.Class, err.Advice = base.ErrCorrupt, advice.Say("give the directories of more stores")
+		err.Reason += ", as far as these directories have them"
+	}
+	return err
+}
+
+// within returns the parts of the spans in which the transaction has written. A nil One is all
+// transactions.
+func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
+	if o == nil {
+		return spans
+	}
+	for _, s := range spans {
+		if s = s.Within(o.keys); !s.Empty() {
+			out = append(out, s)
 		}
 	}
-	one.others = map[string]bool{}
-	return c.written(ctx, new(scan.Meter), tables, func(_ int64, r *record) error {
-		if r.commit == one.Commit && r.StartTS != one.Start {
-			one.others[string(r.user)] = true
-		}
-		return nil
-	})
+	return out
 }
 
-// Only makes Diff leave out the rows of all other transactions.
-func (c *Cluster) Only(one *One) {
-	c.Lower, c.Upper, c.others = one.Lower, one.Upper, one.others
-}
+// Only makes Diff leave out the rows of all other transactions. Incomplete still looks at all rows:
+// the transaction may have written in ranges that are absent.
+func (c *Cluster) Only(one *One) { c.only = one }
 
-// transactions counts the transactions that committed in (since, until] and wrote rows of the
-// tables.
-func (c *Cluster) transactions(ctx context.Context, since, until mvcc.TS, tables []*Table) (int,
-	error) {
+// transactions counts the transactions that committed in (since, T] and wrote rows of the tables.
+func (c *Cluster) transactions(ctx context.Context, since mvcc.TS, tables []*Table) (int, error) {
+	in, err := c.selected(tables)
+	if err != nil {
+		return 0, err
+	}
 	all := map[mvcc.TS]bool{}
-	err := c.written(ctx, new(scan.Meter), tables, func(_ int64, r *record) error {
-		if since < r.commit && r.commit <= until {
-			all[r.StartTS] = true
-		}
-		return nil
-	})
+	err = c.Versions(ctx, in.spans,
+		cluster.Window{After: since, Until: c.T, Locks: true, NoValues: true},
+		func(r *cluster.Row) error { all[r.StartTS] = true; return nil })
 	return len(all), err
 }

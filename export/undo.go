@@ -12,7 +12,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -30,7 +29,6 @@ type Undo struct {
 	Tables   []*Table
 	One      *One     // the only transaction between the two times; nil: all of them
 	About    []string // more lines for the top of the file
-	Meter    *scan.Meter
 	Warn     func(line string)
 	// Whole, if it is set, returns an error if the rows that were read may be incomplete.
 	Whole func() error
@@ -97,6 +95,9 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	if err != nil {
 		return nil, err
 	}
+	if lines := u.To.Incomplete(u.Tables).Lines(); len(lines) > 0 {
+		u.out.WriteString(comment(append(lines, "these statements may take back only a part.")))
+	}
 	u.head(append(what, u.About...), all)
 	if len(all) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
@@ -141,7 +142,7 @@ func (u *Undo) prepare(ctx context.Context, t *Table) (x *undone, err error) {
 		back: map[string]bool{}, kept: []change{}, keepNewer: u.KeepNewer}
 	x.unique, x.computed = t.Info.Unique()
 	stored := t.Info.PKIsHandle || t.Info.IsCommonHandle || t.Info.HiddenKey()
-	x.count, err = Diff(ctx, u.From, u.To, t, true, u.Meter, func(what Change,
+	x.count, err = Diff(ctx, u.From, u.To, t, true, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
 		c := change{what, values, key}
 		if !c.whole() {
@@ -173,7 +174,7 @@ func (u *Undo) each(ctx context.Context, x *undone, fn func(change)) error {
 		}
 		return nil
 	}
-	_, err := Diff(ctx, u.From, u.To, x.Table, true, nil, func(what Change,
+	_, err := Diff(ctx, u.From, u.To, x.Table, true, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
 		if c := (change{what, values, key}); c.whole() {
 			fn(c)
@@ -331,13 +332,13 @@ func (u *Undo) title(ctx context.Context) (lines []string, err error) {
 			fmt.Sprintf("This takes back 1 transaction: it committed at %s = %s, "+
 				"and began at %s.", o.Commit, o.Commit.RFC3339(), o.Start))
 	} else {
-		n, err := u.To.transactions(ctx, u.From.at, u.To.at, u.Tables)
+		n, err := u.To.transactions(ctx, u.From.T, u.Tables)
 		if err != nil {
 			return nil, err
 		}
 		line := fmt.Sprintf("This takes back %s: all that committed after %s and until %s.",
-			text.Plural(int64(n), "transaction", "transactions"), u.From.at.RFC3339(),
-			u.To.at.RFC3339())
+			text.Plural(int64(n), "transaction", "transactions"), u.From.T.RFC3339(),
+			u.To.T.RFC3339())
 		if lines = append(lines, line); n > 1 {
 			u.Warn(line + " --transaction takes back a single one.")
 		}

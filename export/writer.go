@@ -6,9 +6,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -21,6 +23,9 @@ const sqlHead = "/*!40014 SET FOREIGN_KEY_CHECKS=0*/;\n/*!40101 SET NAMES utf8mb
 
 // maxStatement is the size of an INSERT after which a new one begins.
 const maxStatement = 1 << 20
+
+// meterStep is how many rows a thread counts before it tells the meter.
+const meterStep = 1000
 
 // session returns the statements that prepare a session for rows of the table. In files with rows,
 // TiDB Lightning takes comments and INSERT only.
@@ -41,12 +46,16 @@ type writer struct {
 	rows   *tidb.Rows
 	size   int // of the current statement; 0: none
 	buf    []byte
-	done   *Done
+	meter  *scan.Meter
+
+	written   cluster.Tally
+	unfitRows int64
 }
 
-func newWriter(t *Table, f Format, w, unfit io.Writer) *writer {
+func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
+	f := opts.Format
 	o := &writer{w: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
-		rows: tidb.NewRows(t.Info), done: &Done{Table: t}}
+		rows: tidb.NewRows(t.Info), meter: opts.Meter}
 	var names, quoted []string
 	for _, c := range o.rows.Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
@@ -62,31 +71,31 @@ func newWriter(t *Table, f Format, w, unfit io.Writer) *writer {
 }
 
 // row writes one row. A row that does not fit its table also goes to the other file, as it is.
-func (o *writer) row(r *scan.Rows) error {
-	value, err := r.Value()
+func (o *writer) row(r *cluster.Row) error {
 	var values []tidb.Value
+	err := r.Err
 	if err == nil {
-		values, err = o.rows.Decode(r.UserKey(), value)
-	} else if !base.Unreadable(err) {
-		return err
+		values, err = o.rows.Decode(r.Key, r.Value)
 	}
 	if err != nil {
-		o.done.Unfit++
+		o.unfitRows++
 		reason := strings.ReplaceAll(err.Error(), "\n", "; ")
-		if _, err := fmt.Fprintf(o.unfit, "%s\t%s\t%s\n", hex.EncodeToString(r.UserKey()),
-			hex.EncodeToString(value), reason); err != nil {
+		if _, err := fmt.Fprintf(o.unfit, "%s\t%s\t%s\n", hex.EncodeToString(r.Key),
+			hex.EncodeToString(r.Value), reason); err != nil {
 			return err
 		}
 	}
 	if values == nil {
 		return nil
 	}
-	if o.done.Rows == 0 {
+	if o.written.Rows == 0 {
 		if _, err := o.w.WriteString(o.head); err != nil {
 			return err
 		}
 	}
-	o.done.count(r, value)
+	if o.written.Add(r); o.written.Rows%meterStep == 0 {
+		o.meter.Rows.Add(meterStep)
+	}
 	one := tidb.AppendSQL
 	switch o.buf = o.buf[:0]; {
 	case o.format == CSV:
@@ -115,6 +124,7 @@ func (o *writer) row(r *scan.Rows) error {
 }
 
 func (o *writer) end() error {
+	o.meter.Rows.Add(o.written.Rows % meterStep)
 	if o.size > 0 {
 		if _, err := o.w.WriteString(";\n"); err != nil {
 			return err
@@ -124,32 +134,42 @@ func (o *writer) end() error {
 	return o.w.Flush()
 }
 
-// Print writes the rows of one table to w. Rows that do not fit go to unfit.
+// Print writes the rows of one table to w. Rows that do not fit go to unfit. SQL names the table's
+// flaws in comments: at the end those that only the rows have shown.
 func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Writer) (*Done,
 	error) {
-	out := newWriter(t, o.Format, w, unfit)
+	tables := []*Table{t}
+	in, done, err := c.begin(tables)
+	if err != nil {
+		return nil, err
+	}
+	chunks, err := c.Cut(ctx, o.ChunkSize, in.spans...)
+	if err != nil {
+		return nil, err
+	}
+	out, known := newWriter(t, o, w, unfit), c.Incomplete(tables).Lines()
 	if o.Format == SQL {
-		if _, err := io.WriteString(w, out.head+t.Create()); err != nil {
+		if _, err := io.WriteString(w, comment(known)+out.head+t.Create()); err != nil {
 			return nil, err
 		}
 		out.head = ""
 	}
-	chunks, gaps, err := c.rows(t, o.ChunkSize)
+	for _, k := range chunks {
+		o.Meter.Total.Add(k.Size)
+	}
+	err = c.inLanes(ctx, chunks, 1, func(_ context.Context, i int, r *cluster.Reader) error {
+		defer o.Meter.Done.Add(chunks[i].Size)
+		return r.Next(out.row)
+	})
 	if err != nil {
 		return nil, err
 	}
-	out.done.Gaps = gaps
-	for _, k := range chunks {
-		o.Meter.Total.Add(k.slice.Size)
+	if err = out.end(); err == nil && o.Format == SQL {
+		_, err = io.WriteString(w, comment(slices.DeleteFunc(c.Incomplete(tables).Lines(),
+			func(line string) bool { return slices.Contains(known, line) })))
 	}
-	for _, k := range chunks {
-		if err := k.each(ctx, o.Meter, out.row); err != nil {
-			return nil, err
-		}
-		o.Meter.Done.Add(k.slice.Size)
-	}
-	c.estimate(ctx, []*Done{out.done})
-	return out.done, out.end()
+	done[t].add(out.written, out.unfitRows)
+	return c.end(ctx, tables, done)[0], err
 }
 
 // Create returns the statement that makes the table, the view or the sequence.

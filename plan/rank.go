@@ -16,6 +16,8 @@ type Rank struct {
 	StoreID uint64
 	// Region is the descriptor of the replica. For RankSpans, it must be the one at Index.
 	Region *raftstate.Region
+	// LastResort: the replica counts only for keys that no other replica has.
+	LastResort bool
 	// Abandoned: an earlier repair has counted the store as failed.
 	Abandoned bool
 	// Gaps: records that the replica has applied are missing.
@@ -29,6 +31,8 @@ type Rank struct {
 	// Snapshot: the replica has yet to apply a snapshot.
 	Snapshot bool
 	Applied  uint64
+	// Unsplit: Region is a part that an unapplied split cuts off. It has the id of its parent.
+	Unsplit bool
 }
 
 // Compare orders two replicas of one region. The result is positive if a is better.
@@ -40,6 +44,7 @@ func (a Rank) Compare(b Rank) int {
 	x, _ := a.Region.PeerOn(a.StoreID)
 	y, _ := b.Region.PeerOn(b.StoreID)
 	return cmp.Or(
+		without(a.LastResort, b.LastResort),
 		without(a.Abandoned, b.Abandoned),
 		without(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps && !Outlived(a.Region, b.Region)),
 		without(a.Forked, b.Forked),
@@ -94,7 +99,8 @@ func RankSpans(replicas []Rank) []RankedSpan {
 	}
 	compare := func(a, b raftstate.Key) int { return bytes.Compare(a, b) }
 	slices.SortFunc(borders, compare)
-	borders = slices.CompactFunc(borders, func(a, b raftstate.Key) bool { return compare(a, b) == 0 })
+	borders = slices.CompactFunc(borders,
+		func(a, b raftstate.Key) bool { return compare(a, b) == 0 })
 	out := make([]RankedSpan, len(borders))
 	for i := 1; i < len(borders); i++ {
 		out[i-1].End, out[i].Start = borders[i], borders[i]
@@ -117,9 +123,10 @@ func BestFirst(replicas []Rank) []int {
 		order[i] = i
 	}
 	// Outlived is not transitive, so the ranking starts from a fixed order.
-	slices.SortFunc(order, func(i, j int) int {
+	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
-		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID))
+		return cmp.Or(cmp.Compare(a.Region.ID, b.Region.ID), cmp.Compare(a.StoreID, b.StoreID),
+			without(b.Unsplit, a.Unsplit))
 	})
 	slices.SortStableFunc(order, func(i, j int) int {
 		a, b := replicas[i], replicas[j]
@@ -128,17 +135,22 @@ func BestFirst(replicas []Rank) []int {
 		}
 		return b.Compare(a)
 	})
-	// No replica counts as newer than a better one of its region.
-	version := make([]uint64, len(replicas))
-	for n, i := range order {
-		version[i] = RangeVersion(replicas[i].Region)
-		if n > 0 && replicas[order[n-1]].Region.ID == replicas[i].Region.ID {
-			version[i] = min(version[i], version[order[n-1]])
+	// No replica counts as newer than the best one of its region.
+	version, beaten := make([]uint64, len(replicas)), make([]bool, len(replicas))
+	var best Rank
+	for _, i := range order {
+		r := replicas[i]
+		if best.Region == nil || best.Region.ID != r.Region.ID {
+			best = r
 		}
+		version[i] = min(RangeVersion(r.Region), RangeVersion(best.Region))
+		beaten[i] = r.StoreID != best.StoreID
 	}
 	slices.SortStableFunc(order, func(i, j int) int {
-		return cmp.Or(without(replicas[j].Abandoned, replicas[i].Abandoned),
-			cmp.Compare(version[j], version[i]))
+		a, b := replicas[i], replicas[j]
+		return -cmp.Or(without(a.LastResort, b.LastResort), without(a.Abandoned, b.Abandoned),
+			cmp.Compare(version[i], version[j]), without(beaten[i], beaten[j]),
+			without(a.Unsplit, b.Unsplit))
 	})
 	return order
 }

@@ -2,6 +2,8 @@ package scan
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -33,6 +35,16 @@ func (m RawMode) String() string {
 
 // MarshalText returns the name of the mode.
 func (m RawMode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
+
+// UnmarshalText reads the name.
+func (m *RawMode) UnmarshalText(name []byte) error {
+	i := slices.Index(rawNames[:], string(name))
+	if i < 0 {
+		return fmt.Errorf("unknown form of raw data %q", name)
+	}
+	*m = RawMode(i)
+	return nil
+}
 
 // Versioned reports whether the data has timestamps, so that it can be read as of a time.
 func (m RawMode) Versioned() bool { return m == RawNone || m == RawV2 }

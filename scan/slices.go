@@ -34,9 +34,9 @@ func (v *View) Slices(lower, upper []byte, size int64) []Slice {
 	return v.slices(v.segments(v.dbBound(lower), v.dbBound(upper)), size)
 }
 
-// SlicesIn is Slices with database keys for bounds.
-func (v *View) SlicesIn(lower, upper []byte, size int64) []Slice {
-	return v.slices(v.segments(lower, upper), size)
+// SliceOf returns the rows of [lower, upper), database keys, as one slice. Its Size is not set.
+func (v *View) SliceOf(lower, upper []byte) Slice {
+	return Slice{segments: v.segments(lower, upper)}
 }
 
 // SliceRows opens the rows of slices that ascend.

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"bytes"
+	"sort"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -36,7 +37,13 @@ type segment struct {
 // meet.
 func (v *View) segments(lower, upper []byte) []segment {
 	var out []segment
-	for _, s := range v.spans {
+	first := sort.Search(len(v.spans), func(i int) bool {
+		return bytes.Compare(v.spans[i].upper, lower) > 0
+	})
+	for _, s := range v.spans[first:] {
+		if upper != nil && bytes.Compare(s.lower, upper) >= 0 {
+			break
+		}
 		if lower != nil && bytes.Compare(s.lower, lower) < 0 {
 			s.lower = lower
 		}

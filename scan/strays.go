@@ -26,7 +26,7 @@ func (s *Store) addStrays() error {
 	}
 	free = append(free, span{at, []byte{mvcc.DataPrefix + 1}})
 	for _, f := range free {
-		there, err := s.hasRows(f)
+		there, err := s.HasRecords(f.lower, f.upper)
 		if err != nil {
 			return err
 		}
@@ -50,10 +50,10 @@ func (s *Store) RegionsLost() bool {
 	return s.DB.CF(CFRaft).GapIn(lower, upper) != nil || s.DB.Log.Err() != nil
 }
 
-// hasRows tells whether a span has data.
-func (s *Store) hasRows(in span) (bool, error) {
+// HasRecords tells whether [lower, upper), database keys, has data.
+func (s *Store) HasRecords(lower, upper []byte) (bool, error) {
 	for _, cf := range []string{CFWrite, CFDefault, CFLock} {
-		v, err := s.DB.CF(cf).NewStream(in.lower, in.upper, nil)
+		v, err := s.DB.CF(cf).NewStream(lower, upper, nil)
 		if err != nil {
 			return false, err
 		}

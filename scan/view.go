@@ -39,11 +39,20 @@ type View struct {
 const maxCommits = 4096
 
 // NewView decides the locks of the store at t and returns the view.
-func (s *Store) NewView(t mvcc.TS) (*View, error) { return s.NewViewBy(t, s.ownEvidence(t)) }
+func (s *Store) NewView(t mvcc.TS) (*View, error) {
+	return s.newView(t, func(ev txn.Evidence) *txn.Decider { return txn.NewDecider(t, ev) })
+}
 
-// NewViewBy is NewView with evidence from several stores.
-func (s *Store) NewViewBy(t mvcc.TS, evidence OpenEvidence) (*View, error) {
-	v := &View{T: t, Store: s, evidence: evidence, spans: s.liveSpans()}
+// NewViewBy is NewView with verdicts that were made from the evidence of all stores. The locks of
+// all other transactions are ignored.
+func (s *Store) NewViewBy(t mvcc.TS, verdicts []txn.TxnVerdict) (*View, error) {
+	return s.newView(t, func(ev txn.Evidence) *txn.Decider {
+		return txn.NewVerdictDecider(t, verdicts, ev)
+	})
+}
+
+func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*View, error) {
+	v := &View{T: t, Store: s, evidence: s.ownEvidence(t), spans: s.liveSpans()}
 	var err error
 	if v.Raw, err = s.RawMode(); err != nil {
 		return nil, err
@@ -52,7 +61,7 @@ func (s *Store) NewViewBy(t mvcc.TS, evidence OpenEvidence) (*View, error) {
 		return v, nil
 	}
 	var by *txn.Decider
-	v.Problems, err = s.decideLocks(evidence, func(d txn.LockDecision) error {
+	v.Problems, err = s.decideLocks(v.evidence, func(d txn.LockDecision) error {
 		if !readable(d) || v.by != nil {
 			return nil
 		}
@@ -63,7 +72,7 @@ func (s *Store) NewViewBy(t mvcc.TS, evidence OpenEvidence) (*View, error) {
 		v.commits = append(v.commits, held(d))
 		return nil
 	}, func(ev txn.Evidence) *txn.Decider {
-		by = txn.NewDecider(t, ev)
+		by = decider(ev)
 		return by
 	})
 	if err != nil {

@@ -7,6 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/export"
+
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -14,7 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 func (a *App) compareCmd() *cobra.Command {
@@ -29,12 +32,13 @@ func (a *App) compareCmd() *cobra.Command {
 		if o.Rows < 0 {
 			return console.Usagef("--rows must not be negative")
 		}
-		o.Threads, o.Now = a.Threads, a.Now()
-		return a.stores(args, a.openReplicas, func(stores []*scan.Store) (err error) {
-			if o.SafePoint, err = a.gcSafePoint(stores[0], safePoint, pd); err != nil {
+		o.Threads, o.Now = a.threads(), a.Now()
+		how := reading{Options: cluster.Options{Applied: true}}
+		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) (err error) {
+			if o.SafePoint, err = a.gcSafePoint(c, safePoint, pd); err != nil {
 				return err
 			}
-			return a.compare(cmd.Context(), stores, o)
+			return a.compare(cmd.Context(), c, o)
 		})
 	})
 	f := cmd.Flags()
@@ -47,14 +51,14 @@ func (a *App) compareCmd() *cobra.Command {
 
 // gcSafePoint returns the highest safe point that garbage collection may have used; mvcc.MaxTS if
 // it is not known.
-func (a *App) gcSafePoint(s *scan.Store, stated string, pd []string) (mvcc.TS, error) {
+func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.TS, error) {
 	e, err := a.ReadPD(pd)
 	if err != nil {
 		return 0, err
 	}
-	if e != nil && e.ClusterID != s.Ident.ClusterID {
+	if id := c.ID; e != nil && e.ClusterID != id {
 		return 0, console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
-			s.Ident.ClusterID, e.ClusterID)
+			id, e.ClusterID)
 	}
 	var t mvcc.TS
 	if stated != "" {
@@ -71,31 +75,33 @@ func (a *App) gcSafePoint(s *scan.Store, stated string, pd []string) (mvcc.TS, e
 	return mvcc.MaxTS, nil
 }
 
-func (a *App) compare(ctx context.Context, stores []*scan.Store, o compare.Options) error {
+func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options) error {
 	dirs := map[uint64]string{}
-	for _, s := range stores {
-		if other := dirs[s.Ident.StoreID]; other != "" {
-			return console.Usagef("%s and %s are the same store: %d", other, s.Layout.Dir,
-				s.Ident.StoreID)
+	for _, m := range c.Members {
+		if other := dirs[m.StoreID]; other != "" {
+			return console.Usagef("%s and %s are the same store: %d", other, m.Dir, m.StoreID)
 		}
-		dirs[s.Ident.StoreID] = s.Layout.Dir
+		dirs[m.StoreID] = m.Dir
 	}
-	if mode, err := stores[0].RawMode(); err != nil {
+	a.warnBare(c, "compared")
+	newest := export.Cluster{Snapshot: c.Unresolved()}
+	if catalog, err := newest.Catalog(ctx); err != nil {
 		return err
-	} else if mode == scan.RawNone {
-		if err := a.warnBare(stores[0], "compared"); err != nil {
-			return err
-		}
+	} else if catalog != nil {
+		o.Schema = catalog
 	}
-	r, err := compare.Run(ctx, stores, o)
+	r, err := compare.Run(ctx, c, o)
 	if err != nil {
 		return err
 	}
-	damaged := slices.ContainsFunc(stores, func(s *scan.Store) bool { return len(s.Damage()) > 0 })
-	if len(r.Regions) == 0 && !damaged {
+	damage, err := c.Damage(ctx)
+	if err != nil {
+		return err
+	}
+	if len(r.Regions) == 0 && !damage.Any {
 		return &base.Error{Class: base.ErrUsage, Op: "compare",
 			Reason: "no region has a replica on two of these stores",
-			Next:   "tikv-repair region DIR lists the stores that have a region, as 7@3: store 3"}
+			Advice: advice.Say("`region DIR` lists the stores that have a region")}
 	}
 	if err := a.Output(r, compareText(r)); err != nil {
 		return err
@@ -106,12 +112,12 @@ func (a *App) compare(ctx context.Context, stores []*scan.Store, o compare.Optio
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "compare",
 		Reason: text.Plural(differ, "region has replicas that differ",
-			"regions have replicas that differ"), Next: next}
+			"regions have replicas that differ"), Advice: next}
 }
 
 // wrongReplicas counts the regions that differ, and returns the command that deletes the replicas
 // that contradict the majority.
-func wrongReplicas(r *compare.Result, dirs map[uint64]string) (differ int, next string) {
+func wrongReplicas(r *compare.Result, dirs map[uint64]string) (differ int, next advice.Text) {
 	decided := 0
 	wrong := map[uint64][]uint64{} // regions by store
 	for _, g := range r.Regions {
@@ -126,18 +132,22 @@ func wrongReplicas(r *compare.Result, dirs map[uint64]string) (differ int, next 
 			wrong[g.Odd[0].StoreID] = append(wrong[g.Odd[0].StoreID], g.RegionID)
 		}
 	}
-	var commands []string
+	add := func(step advice.Text) {
+		if next != nil {
+			step = advice.Say("%s; %s", next, step)
+		}
+		next = step
+	}
 	for _, s := range r.Stores {
 		if ids := wrong[s.StoreID]; len(ids) > 0 {
-			commands = append(commands, "tikv-repair tombstone --regions "+
-				strings.ReplaceAll(text.IDs(ids), " ", "")+" --dry-run "+dirs[s.StoreID])
+			add(advice.Say("`tombstone --regions %s --dry-run %D`",
+				strings.ReplaceAll(text.IDs(ids), " ", ""), dirs[s.StoreID]))
 		}
 	}
 	if decided < differ {
-		commands = append(commands, "where no majority shows the wrong replica, give the directory "+
-			"of one more store")
+		add(advice.Say("where no majority shows the wrong replica, give the directory of one more store"))
 	}
-	return differ, strings.Join(commands, "; ")
+	return differ, next
 }
 
 func compareText(r *compare.Result) string {

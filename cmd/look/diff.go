@@ -8,6 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -15,7 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // diffOptions are the flags of diff. The times are 0 if one transaction is shown.
@@ -52,11 +54,8 @@ func (a *App) diffCmd() *cobra.Command {
 			return err
 		}
 		o.sql = format == string(export.SQL)
-		open := a.openRows
-		if o.sql {
-			open = func(dir string) (*scan.Store, error) { return a.OpenStore(dir, a.readAll()) }
-		}
-		err = a.stores(args, open, func(stores []*scan.Store) error {
+		how := reading{Strays: !o.sql, NeedsLog: o.sql}
+		err = a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
 		})
 		if o.sql && errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
@@ -75,38 +74,40 @@ func (a *App) diffCmd() *cobra.Command {
 		"with --format sql: keep values that were written since")
 	f.StringVar(&safePoint, "safe-point", "", "GC safe point `T`, if no directory has it")
 	tableFlag(cmd, &o.tables)
+	schemaFlags(cmd)
 	o.keys = keyFlags(cmd)
 	a.readFlags(f)
 	return cmd
 }
 
 // diff prints the changes, or the statements that take them back.
-func (a *App) diff(cmd *cobra.Command, stores []*scan.Store, o *diffOptions) error {
-	m := new(scan.Meter)
+func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) error {
+	ctx := cmd.Context()
 	var one *export.One
 	if o.transaction > 0 {
 		c, tables, _, err := a.schemaOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
 		if err != nil {
 			return err
 		}
-		stop := a.Watch("diff", m)
-		one, err = c.Find(cmd.Context(), o.transaction, tables, m)
-		if stop(); err != nil {
+		if one, err = c.Find(ctx, o.transaction, tables); err != nil {
 			return err
 		}
 		o.from, o.to = one.Commit-1, one.Commit
 	}
-	a.settled(o.to, stores...)
-	old, _, _, err := snapshot(cmd, stores, o.from)
+	a.settled(stores, o.to)
+	old, _, _, err := a.snapshot(cmd, stores, o.from)
+	if o.keys.from+o.keys.to != "" && errors.Is(err, export.ErrNoSchema) {
+		old.Blind, err = true, nil
+	}
 	if err != nil {
 		return err
 	}
 	if o.sql {
-		if err := hidesRows(stores); err != nil {
+		if err := hidesRows(ctx, stores); err != nil {
 			return err
 		}
 	}
-	if err := a.collected(old, stores, o); err != nil {
+	if err := a.collected(old, o); err != nil {
 		return err
 	}
 	now, tables, unread, err := a.schemaOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
@@ -114,12 +115,12 @@ func (a *App) diff(cmd *cobra.Command, stores []*scan.Store, o *diffOptions) err
 		return err
 	}
 	var about []string
-	if tables != nil {
+	if tables != nil && schemaFile(cmd) == "" {
 		gone, err := matching(old.All(), o.tables)
 		if err != nil {
 			gone = nil // no such table at that time
 		}
-		tables, about, err = now.Comparable(cmd.Context(), old, append(tables, gone...), o.sql)
+		tables, about, err = now.Comparable(ctx, old, append(tables, gone...), o.sql)
 		if err != nil {
 			return err
 		}
@@ -130,33 +131,32 @@ func (a *App) diff(cmd *cobra.Command, stores []*scan.Store, o *diffOptions) err
 	if one != nil {
 		now.Only(one)
 	}
-	stop := a.Watch("diff", m)
 	var changes []*export.Changes
 	switch {
 	case tables == nil && o.sql:
 		err = console.Usagef("--format sql needs tables of TiDB: leave it out")
 	case tables == nil:
 		var c *export.Changes
-		c, err = export.PrintKeys(cmd.Context(), old, now, m, a.Stdout)
+		c, err = export.PrintKeys(ctx, old, now, a.Stdout)
 		changes = append(changes, c)
 	case o.sql:
-		u := &export.Undo{From: old, To: now, Tables: tables, One: one, About: about, Meter: m,
-			KeepNewer: o.keepNewer, Whole: func() error { return hidesRows(stores) },
+		u := &export.Undo{From: old, To: now, Tables: tables, One: one, About: about,
+			KeepNewer: o.keepNewer, Whole: func() error { return hidesRows(ctx, stores) },
 			Warn: func(line string) { a.Warn("%s", line) }}
-		changes, err = u.Print(cmd.Context(), a.Stdout)
+		changes, err = u.Print(ctx, a.Stdout)
 	default:
-		changes, err = printChanges(cmd.Context(), old, now, tables, m, a.Stdout)
+		changes, err = printChanges(ctx, old, now, tables, a.Stdout)
 	}
-	if stop(); err != nil {
+	if err != nil {
 		return err
 	}
-	return a.changed(now, changes, unread)
+	return a.changed(now, tables, changes, unread)
 }
 
 func printChanges(ctx context.Context, old, now *export.Cluster, tables []*export.Table,
-	m *scan.Meter, w io.Writer) (out []*export.Changes, err error) {
+	w io.Writer) (out []*export.Changes, err error) {
 	for _, t := range tables {
-		c, err := export.PrintChanges(ctx, old, now, t, m, w)
+		c, err := export.PrintChanges(ctx, old, now, t, w)
 		if err != nil {
 			return nil, err
 		}
@@ -170,9 +170,9 @@ const keeps = 10 * time.Minute
 
 // collected refuses a time of which garbage collection has deleted rows. Without the GC safe point,
 // the old rows are surely there if TiKV ran on all stores within the time that TiDB keeps them.
-func (a *App) collected(old *export.Cluster, stores []*scan.Store, o *diffOptions) error {
+func (a *App) collected(old *export.Cluster, o *diffOptions) error {
 	sp := old.Collected
-	if old.Blind && o.safePoint > old.At() {
+	if old.Blind && o.safePoint > old.T {
 		sp = o.safePoint
 	}
 	if sp > 0 {
@@ -184,10 +184,10 @@ func (a *App) collected(old *export.Cluster, stores []*scan.Store, o *diffOption
 		return &base.Error{Class: base.ErrUsage, Op: "compare the rows",
 			Reason: fmt.Sprintf(
 				"garbage collection has deleted old rows of the time %s: rows that "+
-					"were there would look new", old.At().RFC3339()), Next: next}
+					"were there would look new", old.T.RFC3339()), Next: next}
 	}
-	young := len(old.All()) > 0 && !slices.ContainsFunc(stores, func(s *scan.Store) bool {
-		return s.AsOf.IsZero() || s.AsOf.Sub(old.At().Time()) >= keeps
+	young := len(old.All()) > 0 && !slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
+		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= keeps
 	})
 	if !old.Blind || o.safePoint > 0 || young {
 		return nil
@@ -204,25 +204,20 @@ func (a *App) collected(old *export.Cluster, stores []*scan.Store, o *diffOption
 }
 
 // changed prints the sums, and says what is missing.
-func (a *App) changed(now *export.Cluster, changes []*export.Changes, unread []string) error {
-	var done []*export.Done
+func (a *App) changed(now *export.Cluster, tables []*export.Table, changes []*export.Changes,
+	unread []string) error {
 	var sum export.Changes
 	for _, c := range changes {
 		sum.Added, sum.Changed = sum.Added+c.Added, sum.Changed+c.Changed
 		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
-		if c.Table != nil {
-			done = append(done, &export.Done{Table: c.Table, Gaps: c.Gaps})
-		} else if len(c.Gaps) > 0 {
-			unread = append(unread, fmt.Sprintf("no directory has %d ranges of keys", len(c.Gaps)))
-		}
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
-	err := a.missing(now, done, unread)
+	err := a.missing(now, tables, nil, unread, true)
 	if err == nil && sum.Unfit > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",
 			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not fit the schema: diff " +
 				"cannot compare their columns",
-			Next: "tikv-repair dump --format sql -o writes them as they are"}
+			Advice: advice.Say("`dump --format sql --at T -o FOLDER DIR…` writes them as they are")}
 	}
 	return err
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // schemaFlags are for clusters whose schema is lost.
@@ -19,17 +17,13 @@ func schemaFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArray("table-id", nil, "`id` of a table, as db.table=ID; with --schema")
 }
 
-// givenSchema reads the cluster with the tables of --schema. The cluster is nil if the flag is not
-// given.
-func (a *App) givenSchema(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS) (c *export.Cluster,
-	tables []*export.Table, unread []string, err error) {
-	f := cmd.Flags().Lookup("schema")
-	if f == nil || f.Value.String() == "" {
-		return nil, nil, nil, nil
-	}
+func schemaFile(cmd *cobra.Command) string { return cmd.Flags().Lookup("schema").Value.String() }
+
+// givenSchema finds the tables of --schema in the cluster.
+func (a *App) givenSchema(cmd *cobra.Command, c *export.Cluster) ([]*export.Table, error) {
 	words, err := cmd.Flags().GetStringArray("table-id")
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, err
 	}
 	ids := map[string][]int64{}
 	for _, w := range words {
@@ -37,22 +31,19 @@ func (a *App) givenSchema(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS) (
 		for word := range strings.SplitSeq(list, ",") {
 			id, err := strconv.ParseInt(word, 10, 64)
 			if err != nil || !strings.Contains(name, ".") {
-				return nil, nil, nil, console.Usagef("--table-id is db.table=ID, not %q", w)
+				return nil, console.Usagef("--table-id is db.table=ID, not %q", w)
 			}
 			ids[strings.ToLower(name)] = append(ids[strings.ToLower(name)], id)
 		}
 	}
-	text, err := base.ReadFile(a.FS, f.Value.String())
+	text, err := base.ReadFile(a.FS, schemaFile(cmd))
 	if err != nil {
-		return nil, nil, nil, err
-	}
-	if c, err = openCluster(cmd, stores, t); err != nil {
-		return nil, nil, nil, err
+		return nil, err
 	}
 	tables, empty, err := c.Given(cmd.Context(), string(text), ids)
 	for _, name := range empty {
 		a.Warn("%s: no rows on the disks fit this table. If columns were added or dropped, give "+
 			"its first CREATE TABLE and these ALTER TABLE statements", name)
 	}
-	return c, tables, nil, err
+	return tables, err
 }

@@ -3,10 +3,11 @@ package look
 import (
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 func (a *App) historyCmd() *cobra.Command {
@@ -18,27 +19,25 @@ func (a *App) historyCmd() *cobra.Command {
 		if err = errors.Join(err, keys.parse()); err != nil {
 			return err
 		}
-		return a.stores(args, a.openRows, func(stores []*scan.Store) error {
+		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
 			c, tables, unread, err := a.schemaOrKeys(cmd, stores, t2, patterns,
 				nameless(cmd, patterns), keys)
 			if err != nil {
 				return err
 			}
-			m := new(scan.Meter)
-			stop := a.Watch("history", m)
-			h, err := c.History(cmd.Context(), t1, t2, tables, buckets, largest, m)
-			stop()
+			h, err := c.History(cmd.Context(), t1, t2, tables, buckets, largest)
 			if err != nil {
 				return err
 			}
 			err = a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
-			return errors.Join(err, a.missing(c, nil, unread))
+			return errors.Join(err, a.missing(c, tables, nil, unread, false))
 		})
 	})
 	f := cmd.Flags()
 	f.StringVar(&since, "since", "", "begin of the time, `T1`")
 	f.StringVar(&until, "until", "", "end of the time, `T2`")
 	tableFlag(cmd, &patterns)
+	schemaFlags(cmd)
 	keys = keyFlags(cmd)
 	a.readFlags(f)
 	return cmd

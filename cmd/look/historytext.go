@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -22,7 +24,7 @@ const (
 
 // historyDoc prints when rows were written, and the largest transactions. tables is nil if the
 // stores have no schema. flags and dirs are those of the command.
-func historyDoc(h *export.History, tables []*export.Table, flags *pflag.FlagSet,
+func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet,
 	dirs []string) *console.Doc {
 	d := new(console.Doc)
 	if w := h.Wave(); w != nil {
@@ -30,7 +32,7 @@ func historyDoc(h *export.History, tables []*export.Table, flags *pflag.FlagSet,
 		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(), describe(w.Key))
 		s.Field("the moment before", "%s", w.Commit-1)
 	}
-	var total export.Bucket
+	var total cluster.Bucket
 	for _, b := range h.Buckets {
 		total.Puts, total.Deletes = total.Puts+b.Puts, total.Deletes+b.Deletes
 	}
@@ -56,12 +58,12 @@ func historyDoc(h *export.History, tables []*export.Table, flags *pflag.FlagSet,
 	return d
 }
 
-func largerFirst(a, b export.Transaction) int {
+func largerFirst(a, b cluster.Transaction) int {
 	return cmp.Or(cmp.Compare(b.Puts+b.Deletes, a.Puts+a.Deletes), cmp.Compare(b.Bytes, a.Bytes))
 }
 
 // histogram prints a bar for each bucket with rows. Empty buckets between two bars share one row.
-func histogram(d *console.Doc, buckets []export.Bucket) {
+func histogram(d *console.Doc, buckets []cluster.Bucket) {
 	top := int64(1)
 	for _, b := range buckets {
 		top = max(top, b.Puts+b.Deletes)
@@ -85,7 +87,7 @@ func histogram(d *console.Doc, buckets []export.Bucket) {
 	}
 }
 
-func transactionTable(d *console.Doc, txns []export.Transaction, tables []*export.Table) {
+func transactionTable(d *console.Doc, txns []cluster.Transaction, tables []*export.Table) {
 	names := map[int64]string{}
 	for _, t := range tables {
 		for _, id := range t.Info.RowIDs() {

@@ -3,6 +3,8 @@ package look
 import (
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -71,8 +73,8 @@ func (k *oneKey) check() error {
 	return nil
 }
 
-// of returns the user key. It needs the store to decode a database key.
-func (k *oneKey) of(s *scan.Store) ([]byte, error) {
+// of returns the user key. It needs the form of the raw data to decode a database key.
+func (k *oneKey) of(raw scan.RawMode) ([]byte, error) {
 	switch {
 	case k.user != "" && k.text:
 		user, err := show.ParseKey(k.user)
@@ -89,7 +91,7 @@ func (k *oneKey) of(s *scan.Store) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	user, err := show.UserKeyOf(s, db)
+	user, err := show.UserKeyOf(raw, db)
 	if err != nil {
 		return nil, console.Usagef("--db-key: %v", err)
 	}
@@ -118,9 +120,9 @@ func (k *keyRange) parse() (err error) {
 
 // schemaOrKeys is schema for commands that work without tables, too: then tables is nil, and the
 // cluster has the range of keys.
-func (a *App) schemaOrKeys(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS, patterns []string,
-	more findTables, k *keyRange) (c *export.Cluster, tables []*export.Table, unread []string,
-	err error) {
+func (a *App) schemaOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
+	patterns []string, more findTables, k *keyRange) (c *export.Cluster, tables []*export.Table,
+	unread []string, err error) {
 	if k.from+k.to == "" {
 		c, tables, unread, err = a.schema(cmd, stores, t, patterns, more)
 		lost := c != nil && errors.Is(err, base.ErrCorrupt)
@@ -133,7 +135,7 @@ func (a *App) schemaOrKeys(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS, 
 		}
 	} else if len(patterns) > 0 {
 		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
-	} else if c, _, _, err = snapshot(cmd, stores, t); err != nil &&
+	} else if c, _, _, err = a.snapshot(cmd, stores, t); err != nil &&
 		!errors.Is(err, export.ErrNoSchema) {
 		return nil, nil, nil, err
 	}

@@ -1,8 +1,12 @@
 package look
 
 import (
+	"context"
 	"fmt"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/export"
 
 	"github.com/spf13/cobra"
 
@@ -14,45 +18,52 @@ import (
 
 func (a *App) mvccCmd() *cobra.Command {
 	k := oneKey{text: true}
-	cmd := console.Command("mvcc", func(_ *cobra.Command, args []string) error {
-		return a.mvcc(args[0], &k)
+	cmd := console.Command("mvcc", func(cmd *cobra.Command, args []string) error {
+		if err := k.check(); err != nil {
+			return err
+		}
+		how := reading{LogOptional: true}
+		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
+			return a.mvcc(cmd.Context(), c, &k)
+		})
 	})
 	k.addFlags(cmd.Flags())
 	a.readFlags(cmd.Flags())
 	return cmd
 }
 
-func (a *App) mvcc(dir string, k *oneKey) error {
-	if err := k.check(); err != nil {
-		return err
-	}
-	s, err := a.OpenStore(dir, a.readRows())
+// mvcc prints the records of a key in its best replica.
+func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
+	user, err := k.of(c.Raw)
 	if err != nil {
 		return err
 	}
-	defer a.closeStore(s)
-	user, err := k.of(s)
-	if err != nil {
-		return err
-	}
-	r, err := show.Key(s, user)
+	r, from, err := c.Records(ctx, user)
 	if err == nil && r.Empty() && k.user != "" {
 		// TiKV and PD also print encoded keys. A raw key can look like one, so it is tried first.
 		if decoded, notEncoded := show.ParseUserKey(k.user); notEncoded == nil {
-			r, err = show.Key(s, decoded)
+			user = decoded
+			r, from, err = c.Records(ctx, user)
 		}
 	}
 	if err != nil {
 		return err
 	}
+	if len(c.Members) > 1 {
+		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir)
+	}
 	if err := a.Output(r, keyText(r)); err != nil {
 		return err
 	}
-	if r.Region == 0 {
-		a.Warn("no live region of this store holds the key: clients do not see these records")
+	// The output has records, and claims no rows. So a flaw is only a warning.
+	newest := export.Cluster{Snapshot: c.Unresolved()}
+	if in := newest.IncompleteKeys(c.Span(user, append(user, 0))); in.Has(cluster.Absent) {
+		a.Warn("no live region of these directories holds the key: clients do not see these records")
+	} else {
+		_ = a.incomplete(in, false)
 	}
 	if unreadable(r) {
-		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: dir,
+		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir,
 			Reason: "the key has a record that cannot be read",
 			Next:   "another replica of region " + fmt.Sprint(r.Region) + " may have it"}
 	}

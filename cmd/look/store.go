@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/masterkey"
@@ -161,24 +162,7 @@ func (a *App) tellStrays(s *scan.Store) {
 		"has them: some may be of regions that this store had given away", s.Layout.Dir)
 	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the region records",
 		Path: s.Layout.Dir, Reason: "some rows may be too many, or old",
-		Next: "give the directories of more stores, if there are any"})
-}
-
-// settles is how long after a commit all of its rows are surely on a replica that keeps up.
-const settles = 10 * time.Second
-
-// settled fails the run if the rows of t may not have reached a running store when it was read.
-func (a *App) settled(t mvcc.TS, stores ...*scan.Store) {
-	for _, s := range stores {
-		if s.AsOf.IsZero() || t == mvcc.MaxTS || s.AsOf.Sub(t.Time()) >= settles {
-			continue
-		}
-		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store",
-			Path:   s.Layout.Dir,
-			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
-			Next: fmt.Sprintf("run the command again after %s, or choose an earlier time",
-				t.Time().Add(settles).Format(time.RFC3339))})
-	}
+		Next: moreStores})
 }
 
 // TellDamage prints each problem that was met while reading the store, once. Unless the
@@ -204,7 +188,7 @@ func (a *App) TellDamage(s *scan.Store) {
 		}
 		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read", Path: s.Layout.Dir,
 			Reason: p.Name() + " in " + p.Where() + ": the output may be incomplete",
-			Next:   "tikv-repair check " + s.Layout.Dir})
+			Advice: advice.Say("`check %D`", s.Layout.Dir)})
 	}
 }
 
@@ -231,12 +215,6 @@ func (a *App) readAll() scan.Options {
 	if a.noManifest {
 		o.IgnoreManifest()
 	}
-	return o
-}
-
-// readStrays makes o read the rows whose region records are lost, too.
-func readStrays(o scan.Options) scan.Options {
-	o.Strays = true
 	return o
 }
 

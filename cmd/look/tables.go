@@ -1,14 +1,13 @@
 package look
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -46,9 +44,9 @@ func (a *App) tablesCmd() *cobra.Command {
 			others, err := nameless(cmd, patterns)(c, slices.Concat(all, out))
 			return append(out, others...), err
 		}
-		return a.cluster(cmd, args, t, patterns, more, func(c *export.Cluster,
-			tables []*export.Table, o export.Options) ([]*export.Done, error) {
-			done, err := c.Count(cmd.Context(), tables, o)
+		return a.withTables(cmd, args, t, patterns, more, false, func(c *export.Cluster,
+			tables []*export.Table, _ export.Options) ([]*export.Done, error) {
+			done, err := c.Count(cmd.Context(), tables)
 			if err != nil {
 				return nil, err
 			}
@@ -88,11 +86,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	lower, err := userKey("from", o.from)
-	if err != nil {
-		return err
-	}
-	upper, err := userKey("to", o.to)
+	lower, upper, err := o.bounds()
 	if err != nil {
 		return err
 	}
@@ -102,7 +96,8 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 			return c.Dropped(cmd.Context(), t, all)
 		}
 	}
-	return a.cluster(cmd, dirs, t, o.tables, more, func(c *export.Cluster,
+	exact := o.at != console.Consistent
+	return a.withTables(cmd, dirs, t, o.tables, more, exact, func(c *export.Cluster,
 		tables []*export.Table, eo export.Options) ([]*export.Done, error) {
 		c.Lower, c.Upper, eo.Format = lower, upper, export.Format(o.format)
 		if err := c.Where(o.handles); err != nil {
@@ -150,92 +145,54 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// cluster opens the stores, reads the schema at t, calls do with the tables that match, and says
-// what is missing.
-func (a *App) cluster(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns []string,
-	more findTables, do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done,
-		error)) error {
-	return a.stores(dirs, a.openRows, func(stores []*scan.Store) error {
+// withTables opens the stores, reads the schema at t, calls do with the tables that match, and says
+// what is missing. exact is that of App.incomplete.
+func (a *App) withTables(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns []string,
+	more findTables, exact bool,
+	do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error)) error {
+	return a.withCluster(cmd.Context(), dirs, allRows, func(stores *cluster.Cluster) error {
 		if t != mvcc.MaxTS {
-			if err := a.EchoT(stores[0], t); err != nil {
-				return err
-			}
-			a.settled(t, stores...)
+			a.readsAt(stores, t)
 		}
 		c, tables, unread, err := a.schema(cmd, stores, t, patterns, more)
 		if err != nil {
 			return err
 		}
-		o := export.Options{T: t, Threads: a.Threads, Meter: new(scan.Meter), ChunkSize: chunkSize}
-		if o.Threads <= 0 {
-			o.Threads = runtime.GOMAXPROCS(0)
-		}
+		o := export.Options{Threads: a.threads(), Meter: new(scan.Meter), ChunkSize: chunkSize}
 		stop := a.Watch(cmd.Name(), o.Meter)
 		done, err := do(c, tables, o)
-		stop()
-		if err != nil {
+		if stop(); err != nil {
 			return err
 		}
-		return a.missing(c, done, unread)
+		return a.missing(c, tables, done, unread, exact)
 	})
 }
 
-// stores opens the stores of one cluster and calls do with them.
-func (a *App) stores(dirs []string, open func(dir string) (*scan.Store, error),
-	do func([]*scan.Store) error) error {
-	if err := a.OneStore(dirs); err != nil {
-		return err
-	}
-	var stores []*scan.Store
-	var cluster uint64
-	for _, dir := range dirs {
-		s, err := open(dir)
-		if err != nil {
-			return err
-		}
-		defer a.closeStore(s)
-		stores = append(stores, s)
-		// A damaged store may not know its cluster.
-		if id := s.Ident.ClusterID; id != 0 && cluster != 0 && id != cluster {
-			return console.Usagef("%s and another directory belong to different clusters", dir)
-		}
-		cluster = cmp.Or(cluster, s.Ident.ClusterID)
-	}
-	return do(stores)
-}
-
-// hidesRows returns an error if damage that was met so far may hide rows.
-func hidesRows(stores []*scan.Store) error {
-	for _, s := range stores {
-		if p := s.HidesRows(); p != nil {
-			return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: s.Layout.Dir,
-				Reason: p.Name() + " in " + p.Where() + ": rows that are not new could look new"}
-		}
-	}
-	return nil
-}
-
 // openCluster returns the cluster at t, in the keyspace of --keyspace.
-func openCluster(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS) (*export.Cluster, error) {
+func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*export.Cluster, error) {
 	space, err := keyspace(cmd)
 	if err != nil {
 		return nil, err
 	}
-	c, err := export.Open(stores, t)
+	c, err := export.Open(cmd.Context(), stores, t)
 	if err == nil && space != nil {
 		c.Keyspace(*space)
 	}
 	return c, err
 }
 
-// snapshot returns the cluster at t with all its tables. unread are those whose schema does not
-// decode.
-func snapshot(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS) (c *export.Cluster,
+// snapshot returns the cluster at t with all its tables: those of its schema, or of --schema.
+// unread are those whose schema does not decode.
+func (a *App) snapshot(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
 	all []*export.Table, unread []string, err error) {
 	if c, err = openCluster(cmd, stores, t); err != nil {
 		return nil, nil, nil, err
 	}
-	all, unread, err = c.Tables(cmd.Context())
+	if schemaFile(cmd) != "" {
+		all, err = a.givenSchema(cmd, c)
+	} else {
+		all, unread, err = c.Tables(cmd.Context())
+	}
 	return c, all, unread, err
 }
 
@@ -253,12 +210,9 @@ func nameless(cmd *cobra.Command, patterns []string) findTables {
 }
 
 // schema is snapshot with the tables that match. If more is set, these can match, too.
-func (a *App) schema(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS, patterns []string,
+func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, patterns []string,
 	more findTables) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
-	c, all, unread, err := a.givenSchema(cmd, stores, t)
-	if c == nil && err == nil {
-		c, all, unread, err = snapshot(cmd, stores, t)
-	}
+	c, all, unread, err := a.snapshot(cmd, stores, t)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -285,44 +239,19 @@ func (a *App) schema(cmd *cobra.Command, stores []*scan.Store, t mvcc.TS, patter
 		}
 		all = append(all, others...)
 	}
-	damaged := slices.ContainsFunc(stores, func(s *scan.Store) bool { return len(s.Damage()) > 0 })
-	if tables, err = matching(all, patterns); err != nil && (damaged || len(unread) > 0) {
+	if tables, err = matching(all, patterns); err == nil {
+		return c, tables, unread, nil
+	}
+	if d, e := stores.Damage(cmd.Context()); e != nil {
+		err = e
+	} else if d.Any || len(unread) > 0 {
 		err = &base.Error{Class: base.ErrCorrupt, Op: "read the schema",
 			Reason: "what can be read of it has no table that matches" +
 				strings.Join(append([]string{""}, unread...), "; "),
-			Next: "give the directories of more stores; or print keys and values: " +
-				"tikv-repair dump --format jsonl --at T DIR"}
+			Advice: advice.Say("give the directories of more stores; or print keys and values: " +
+				"`dump --format jsonl --at T DIR`")}
 	}
-	return c, tables, unread, err
-}
-
-// openRows opens a store with its raft log, which has the newest writes, and finds rows without a
-// region.
-func (a *App) openRows(dir string) (*scan.Store, error) { return a.openWithLog(dir, readStrays) }
-
-// openReplicas is openRows without the rows that have no region.
-func (a *App) openReplicas(dir string) (*scan.Store, error) {
-	return a.openWithLog(dir, func(o scan.Options) scan.Options { return o })
-}
-
-// openWithLog opens a store with its raft log. Without the log, the others can still be read.
-func (a *App) openWithLog(dir string, with func(scan.Options) scan.Options) (*scan.Store, error) {
-	s, err := a.OpenStore(dir, with(a.readAll()))
-	if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, os.ErrNotExist) {
-		return s, err
-	}
-	if s, err = a.OpenStore(dir, with(a.readRows())); err != nil {
-		return nil, err
-	}
-	next := "tikv-repair check " + dir
-	if s.Layout.NoRaft {
-		next = "if the raft directory still exists, mount it, or name it with --raft-dir"
-	} else {
-		a.Warn("%s: the raft log cannot be read: the newest writes may be missing", dir)
-	}
-	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the raft log", Path: dir,
-		Reason: "the newest writes may be missing", Next: next})
-	return s, nil
+	return c, nil, unread, err
 }
 
 // system has TiDB's own databases. They are read only if --table names them.
@@ -330,8 +259,8 @@ var system = []string{"mysql", "information_schema", "performance_schema", "metr
 
 var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 	Reason: "there are no tables of TiDB in these stores at this time",
-	Next: "for all rows by their keys: tikv-repair dump --at T DIR; if only the schema is lost: " +
-		"tikv-repair dump --format sql --schema FILE"}
+	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
+		"lost: `dump --format sql --schema FILE --at T DIR`")}
 
 func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
 	for _, t := range all {
@@ -356,13 +285,16 @@ func matching(all []*export.Table, patterns []string) (out []*export.Table, err 
 	case len(all) == 0:
 		return nil, errNoTables
 	case len(out) == 0:
-		return nil, console.Usagef("no table matches; tikv-repair tables DIR… lists them")
+		return nil, &base.Error{Class: base.ErrUsage, Op: "usage", Reason: "no table matches",
+			Advice: advice.Say("`tables DIR…` lists them")}
 	}
 	return out, nil
 }
 
-// missing says what is not in the output. Then the exit status is 2.
-func (a *App) missing(c *export.Cluster, done []*export.Done, unread []string) error {
+// missing says what the output of the tables lacks; without tables, that of the keys. Then the exit
+// status is 2. exact is that of App.incomplete.
+func (a *App) missing(c *export.Cluster, tables []*export.Table, done []*export.Done,
+	unread []string, exact bool) error {
 	var unfit int64
 	lost := len(unread)
 	if c.Collected > 0 {
@@ -377,39 +309,25 @@ func (a *App) missing(c *export.Cluster, done []*export.Done, unread []string) e
 	for _, u := range unread {
 		a.Warn("the schema does not decode: %s", u)
 	}
+	in := c.Incomplete(tables)
+	err := a.incomplete(in, exact)
 	for _, d := range done {
 		unfit += d.Unfit
-		for _, g := range d.Gaps {
-			lost++
-			a.Warn("%s: no directory has %s", d.Table.Name(), g)
-		}
 		if d.Missing.Rows > 0 {
 			a.Warn("%s: about %s missing, to judge by %s", d.Table.Name(),
 				text.Plural(d.Missing.Rows, "row may be", "rows may be"), d.Missing.By)
 		}
 	}
-	for _, s := range c.Spared() {
-		a.Warn("some rows between %s and %s are from store %d, whose copy may be older: the newest copy "+
-			"is damaged", mvcc.DescribeUserKey(s.Lower), mvcc.DescribeUserKey(s.Upper),
-			s.Store)
-	}
-	for _, r := range c.Rest {
-		lost++
-		a.Warn("region %d: the writes from log entry %d on are missing: %s", r.Region,
-			r.Stopped.Index, r.Stopped.Reason)
-	}
-	for _, p := range c.Problems {
-		lost++
-		a.Warn("%s: %s", p.Name(), problem.What(p))
-	}
 	if unfit > 0 {
 		a.Warn("%s not fit the schema", text.Plural(unfit, "row does", "rows do"))
 	}
 	switch {
-	case lost > 0:
+	case err != nil:
+		return err
+	case lost > 0 || in.Locks != nil:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "something is missing: see the warnings",
-			Next:   "give the directories of more stores, if there are any"}
+			Next:   moreStores}
 	case unfit > 0:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "some rows are not as their table wants them",

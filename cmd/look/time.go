@@ -3,6 +3,8 @@ package look
 import (
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -34,20 +36,30 @@ func ParseT(flag, text string) (mvcc.TS, error) {
 // notices a wrong zone or a wrong digit.
 func (a *App) EchoT(s *scan.Store, t mvcc.TS) error {
 	newest, err := s.NewestCommit()
-	if base.Unreadable(err) { // the caller reads the rest and names the damage
-		a.Say("timestamp %s = %s", t, t.RFC3339())
-		return nil
-	}
-	if err != nil {
+	if err != nil && !base.Unreadable(err) {
 		return err
 	}
-	if newest == 0 {
-		a.Say("timestamp %s = %s; the store holds no commit", t, t.RFC3339())
-		return nil
-	}
-	a.Say("timestamp %s = %s, %s the newest commit %s = %s", t, t.RFC3339(), Distance(t, newest),
-		newest, newest.RFC3339())
+	a.echoT(t, newest, err == nil) // the caller reads the rest and names the damage
 	return nil
+}
+
+func (a *App) echoT(t, newest mvcc.TS, known bool) {
+	switch {
+	case !known:
+		a.Say("timestamp %s = %s", t, t.RFC3339())
+	case newest == 0:
+		a.Say("timestamp %s = %s; the store holds no commit", t, t.RFC3339())
+	default:
+		a.Say("timestamp %s = %s, %s the newest commit %s = %s", t, t.RFC3339(),
+			Distance(t, newest), newest, newest.RFC3339())
+	}
+}
+
+// readsAt says at which time a cluster is read, and fails the run if that is too early.
+func (a *App) readsAt(c *cluster.Cluster, t mvcc.TS) {
+	newest, known := c.Newest()
+	a.echoT(t, newest, known)
+	a.settled(c, t)
 }
 
 // Distance says where t is, seen from the newest commit.

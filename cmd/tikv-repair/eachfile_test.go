@@ -209,8 +209,14 @@ func TestNewestLogEmptied(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t, "v65-levels")
 	at := fmt.Sprint(fixtures.Facts(t, "v65-levels").T2)
+	want, _ := o.dump("/data")
 	o.write("/data/db/000034.log", nil)
-	o.says(o.expect(0, "dump", "--at", at, "/data"), "000034.log is empty, and the last writes of")
+	if got, status := o.dump("/data"); status != 0 || !maps.Equal(got, want) {
+		t.Errorf("dump reads %d of %d rows from the raft logs, status %d", len(got), len(want),
+			status)
+	}
+	o.says(o.expect(0, "scan", "--cf", "lock", "/data"),
+		"000034.log is empty, and the last writes of")
 
 	// The same before the last flush: the raft logs were truncated after that log had begun.
 	st := o.version()

@@ -31,7 +31,7 @@ func TestRowsWithoutRaftLog(t *testing.T) {
 				"2 dump --format sql --table shop.orders --at " + at + " /data",
 				"2 history --since 470609716838400000 --until " + at + " /data",
 				"2 diff --transaction " + at + " /data",
-				"0 dump --at " + at + " /data",
+				"2 dump --at " + at + " /data",
 				"0 mvcc --key 72 /data",
 			}
 			if c.raft == "raft" {

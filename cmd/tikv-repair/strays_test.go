@@ -41,9 +41,6 @@ func TestLostRegionRecords(t *testing.T) {
 		if got != want || status != 2 || !strings.Contains(errs, "had given away") {
 			t.Errorf("%s: exit status %d\n%s\n%s\nwant:\n%s", line, status, errs, got, want)
 		}
-		if strings.HasPrefix(line, "dump --at") {
-			continue // reads one store
-		}
 		want, _, _ = strings.Cut(want, "\nNext\n") // has the arguments
 		if _, _, got, errs := onDisk(mem, line+" /old /data", sector{}); !strings.HasPrefix(
 			got,

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -333,37 +332,4 @@ func OnlyPeerHere(s *scan.Store, r scan.Region) bool {
 		}
 	}
 	return true
-}
-
-// ReadAhead applies the unapplied log entries of all live regions on top of the store's view, those
-// of a region up to the first one that cannot be applied. A reader then sees what the newest
-// replica has after a repair. The result has the regions whose last entries are left out.
-func ReadAhead(s *scan.Store) (rest []Applied, err error) {
-	ph := progress.Begin(s.FS, "applying log entries").Items(len(s.Regions), "regions")
-	defer ph.End()
-	for i := range s.Regions {
-		r := &s.Regions[i]
-		if err := ph.Did(1); err != nil {
-			return nil, err
-		}
-		if r.State.State != raftstate.Normal || !r.Live() || r.ApplyErr != nil {
-			continue
-		}
-		raft, err := s.RaftStateOf(r.ID)
-		if err != nil {
-			return nil, err
-		}
-		rp := RegionPlan{Region: *r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}
-		if rp.Derived.Last <= rp.Derived.Applied {
-			continue
-		}
-		t, err := applyOwn(s, &rp, rp.Derived.Last)
-		if err != nil {
-			return nil, err
-		}
-		if *r = rp.Region; t.Stopped != nil {
-			rest = append(rest, t)
-		}
-	}
-	return rest, nil
 }

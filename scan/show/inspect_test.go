@@ -213,7 +213,7 @@ func TestKeyForms(t *testing.T) {
 	} {
 		k, err := show.ParseDBKey(text)
 		if err == nil {
-			k, err = show.UserKeyOf(s, k)
+			k, err = show.UserKeyOf(scan.RawNone, k)
 		}
 		if err != nil || !bytes.Equal(k, user) {
 			t.Errorf("%s: %X, %v", text, k, err)

@@ -199,11 +199,7 @@ func ParseUserKey(text string) ([]byte, error) {
 }
 
 // UserKeyOf returns the user key of a database key. It removes 'z', the encoding and a timestamp.
-func UserKeyOf(s *scan.Store, db []byte) ([]byte, error) {
-	mode, err := s.RawMode()
-	if err != nil {
-		return nil, err
-	}
+func UserKeyOf(mode scan.RawMode, db []byte) ([]byte, error) {
 	if len(db) > 0 && db[0] == mvcc.DataPrefix && (mode == scan.RawV1 || mode == scan.RawV1TTL) {
 		return db[1:], nil
 	}

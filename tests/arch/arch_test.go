@@ -35,11 +35,13 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "restart", "repair", "export", "compare", "scan", "plan", "engine/base", "mvcc",
+	"cmd": {"tiup", "restart", "repair", "cluster", "export", "compare", "scan", "plan",
+		"engine/base", "mvcc",
 		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
-	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "restart", "repair", "export",
+	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "restart", "repair", "cluster",
+		"export",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -55,8 +57,9 @@ var mayImport = map[string][]string{
 		"raftstate"},
 	"repair":         {"restart", "scan", "plan", "engine", "tidb", "mvcc", "pdstate", "raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
-	"compare":        {"export", "scan", "plan", "engine", "mvcc", "raftstate"},
-	"export":         {"scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
+	"cluster":        {"remote", "scan", "plan", "engine", "mvcc", "raftstate"},
+	"compare":        {"cluster", "remote", "scan", "plan", "engine", "mvcc", "raftstate"},
+	"export":         {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
 	"scan":           {"restart", "plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
 	"plan":           {"restart", "mvcc", "pdstate", "raftstate"},
@@ -83,7 +86,8 @@ var mayImport = map[string][]string{
 	// TiKV's property collectors reach RocksDB's files through an interface: the engine of bytes
 	// knows no MVCC.
 	"engine/rocks": {"engine"},
-	"tests": {"cmd", "restart", "repair", "export", "compare", "scan", "plan", "engine", "tidb",
+	"tests": {"cmd", "restart", "repair", "cluster", "export", "compare", "scan", "plan", "engine",
+		"tidb",
 		"mvcc", "pdstate", "raftstate"},
 	// A module of its own, which reads binaries and no store.
 	"packaging": {},

@@ -88,6 +88,7 @@ type cluster struct {
 	bank   *clients
 	disks  bank.Disks
 	claims bank.Claims
+	dumped *dumped // before the last repair; nil if it was incomplete
 	// filesGone: a store may have lost all its rows.
 	filesGone bool
 	story     []string // all steps, with the output of the commands

@@ -164,6 +164,9 @@ func (c *cluster) repair(preview []string, acceptable ...string) bool {
 			c.Fatalf("tikv-repair %s refuses with exit status %d", args[0], status)
 		}
 	}
+	if p := c.parse(c.run(0, append(slices.Clone(args), "--dry-run")...)).Plan; p != nil {
+		c.dumpBefore(cmp.Or(p.ToTS, c.claims.T))
+	}
 	r := c.parse(c.run(0, append(args, "--yes")...))
 	c.believe(r)
 	return r.State != "unchanged"

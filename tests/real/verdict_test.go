@@ -105,6 +105,7 @@ func (c *cluster) verdict() bank.Verdict {
 	rows := c.read(client)
 	books, err := bank.Read(rows)
 	check(c.T, err)
+	c.servesDump(rows)
 	ledger := c.bank.ledger()
 	v := books.Judge(ledger, c.disks, c.claims)
 	for i, f := range v.Faults {

@@ -1,0 +1,297 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+// LogRange names the entries from First to Last in the raft log of a region.
+type LogRange struct{ Region, First, Last uint64 }
+
+// Log has the entries of a LogRange that one replica has.
+type Log struct {
+	Dir string // Info.Dir of the store; the Cluster sets it
+	// Absent says why the store has no usable log of the region; "" if it has one.
+	Absent string
+	replay.SourceLog
+	Entries [][]byte
+}
+
+// Goal asks for the entries of a region up to an index. Logs are those of the other replicas.
+type Goal struct {
+	Region, Index uint64
+	Logs          []Log
+}
+
+// CaughtUp is a replica after a Goal.
+type CaughtUp struct {
+	Replica Replica
+	// Short says why the replica has not reached the index; "" if it has.
+	Short string
+}
+
+// Lag is a replica that is to reach the index of another replica of its region.
+type Lag struct {
+	On      *Member
+	Replica *Replica
+	Ahead   *Member
+	Index   uint64
+	// Short is set by CatchUp. It says why the replica has not reached Index; "" if it has.
+	Short string
+}
+
+// CatchUp applies committed entries to lagging replicas, in memory, and updates each Lag and its
+// Replica. The entries come from the replica's own log or from that of another replica. It takes
+// two round trips for each logBudget of entries. It does not rank the replicas again.
+func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
+	regions := c.byRegion()
+	for len(lags) > 0 {
+		logs, err := c.logsFor(ctx, lags, regions)
+		if err != nil {
+			return err
+		}
+		err = c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+			var goals []Goal
+			var mine []*Lag
+			for i, l := range lags[:len(logs)] {
+				if l.On == m {
+					goals = append(goals, Goal{l.Replica.Region.ID, l.Index, logs[i]})
+					mine = append(mine, l)
+				}
+			}
+			if len(goals) == 0 {
+				return nil
+			}
+			results, err := m.CatchUp(ctx, goals)
+			for i, r := range results {
+				p, now := mine[i].Replica, r.Replica
+				p.Region, p.State, p.Record = now.Region, now.State, now.Record
+				if now.Index > p.Index {
+					p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
+				}
+				p.Children, mine[i].Short = append(p.Children, now.Children...), r.Short
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		lags = lags[len(logs):]
+	}
+	return nil
+}
+
+// logsFor returns the logs of the other replicas for the first lags, at least for one. The log of
+// Lag.Ahead comes first.
+func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][]claim) ([][]Log,
+	error) {
+	ranges, places := map[*Member][]LogRange{}, map[*Member][]int{}
+	for i, l := range lags {
+		id := l.Replica.Region.ID
+		for _, p := range regions[id] {
+			if p.on != l.On {
+				ranges[p.on] = append(ranges[p.on], LogRange{id, l.Replica.Index, l.Index})
+				places[p.on] = append(places[p.on], i)
+			}
+		}
+	}
+	answers := make([][]Log, len(c.Members))
+	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		if len(ranges[m]) > 0 {
+			answers[i], err = m.Logs(ctx, ranges[m])
+		}
+		return err
+	})
+	out, answered := make([][]Log, len(lags)), len(lags)
+	for i, m := range c.Members {
+		for n, log := range answers[i] {
+			at := places[m][n]
+			if log.Dir = m.Dir; m == lags[at].Ahead {
+				out[at] = slices.Insert(out[at], 0, log)
+			} else {
+				out[at] = append(out[at], log)
+			}
+		}
+		if n := len(answers[i]); n < len(places[m]) {
+			answered = min(answered, places[m][n])
+		}
+	}
+	return out[:answered], err
+}
+
+// continueIntact gives the best replica of each region the committed entries that only replicas
+// with gaps have. A repair does the same.
+func (c *Cluster) continueIntact(ctx context.Context) error {
+	var lags []*Lag
+	regions := c.byRegion()
+	for _, id := range slices.Sorted(maps.Keys(regions)) {
+		all := regions[id]
+		usable := slices.DeleteFunc(slices.Clone(all), func(p claim) bool {
+			return !p.hasRows() || p.partial()
+		})
+		if len(usable) < 2 {
+			continue
+		}
+		best := slices.MaxFunc(usable,
+			func(a, b claim) int { return a.rank(all).Compare(b.rank(all)) })
+		if p, index := newer(best, all); p.Gaps != "" && index > best.Index {
+			lags = append(lags, &Lag{On: best.on, Replica: best.Replica, Ahead: p.on, Index: index})
+		}
+	}
+	return c.CatchUp(ctx, lags)
+}
+
+// newer returns the replica of a region that proves the most entries after those of best, and the
+// index of the last one. If there is none, it returns best and its index.
+func newer(best claim, all []claim) (claim, uint64) {
+	out, most := best, best.Index
+	for _, p := range all {
+		index := p.Committed
+		if p.Gaps != "" && p.Term >= best.Term {
+			index = max(index, p.Index)
+		}
+		// Two replicas with conflicting descriptors do not have the same log.
+		if index > most && !p.rank(all).Abandoned &&
+			plan.ConflictOf(&p.Region, &best.Region) == plan.NoConflict {
+			out, most = p, index
+		}
+	}
+	return out, most
+}
+
+// logBudget is the size of the entries after which Logs answers no more ranges.
+var logBudget = 8 << 20
+
+// Logs implements Store.
+func (l *Local) Logs(_ context.Context, ranges []LogRange) (out []Log, err error) {
+	source, size := l.ownLog, 0
+	for _, r := range ranges {
+		log := Log{Absent: "the raft log cannot be read"}
+		if l.s.Raft != nil {
+			log.SourceLog, log.Absent, err = source.Log(r.Region)
+		}
+		if err == nil && log.Absent == "" {
+			err = source.Entries(r.Region, max(r.First, log.Before.Index+1), r.Last+1,
+				func(e raftstate.Entry) error {
+					log.Entries, size = append(log.Entries, bytes.Clone(e.Raw)), size+len(e.Raw)
+					return nil
+				})
+		}
+		if base.Unreadable(err) {
+			log.Absent, log.Entries, err = base.Reason(err), nil, nil
+		}
+		if out = append(out, log); err != nil || size > logBudget {
+			break
+		}
+	}
+	return out, err
+}
+
+// sentLog is a Log as a replay.Source.
+type sentLog struct {
+	replay.ListSource
+	log Log
+}
+
+func (s *sentLog) Log(uint64) (replay.SourceLog, string, error) {
+	return s.log.SourceLog, s.log.Absent, nil
+}
+
+// CatchUp implements Store.
+func (l *Local) CatchUp(_ context.Context, goals []Goal) (out []CaughtUp, err error) {
+	ph := progress.Begin(l.s.FS, "applying log entries").Items(len(goals), "regions")
+	defer ph.End()
+	for _, g := range goals {
+		short, children, err := l.catchUp(g)
+		if base.Unreadable(err) {
+			short, err = err.Error(), nil
+		}
+		if err = cmp.Or(err, ph.Did(1)); err != nil {
+			return nil, err
+		}
+		p := l.replica(l.regions[g.Region])
+		p.Children = children
+		out = append(out, CaughtUp{p, short})
+	}
+	return out, nil
+}
+
+// catchUp applies the entries of a goal. It returns why the replica has not reached it, and the
+// regions that the entries have split off.
+func (l *Local) catchUp(g Goal) (short string, children []raftstate.Region, err error) {
+	s, r := l.s, l.regions[g.Region]
+	if s.Raft == nil {
+		return "its raft log cannot be read", nil, nil
+	}
+	raft, err := s.RaftStateOf(r.ID)
+	if err != nil && !base.Unreadable(err) {
+		return "", nil, err
+	}
+	if raft == nil || err != nil {
+		return "its raft state cannot be read", nil, nil
+	}
+	goal := replay.Goal{To: g.Index, Proven: true}
+	for _, log := range g.Logs {
+		source := &sentLog{replay.ListSource{From: log.Dir, Region: r.ID}, log}
+		for _, raw := range log.Entries {
+			e, err := raftstate.ParseEntry(raw)
+			if err != nil {
+				return "", nil, err
+			}
+			source.List = append(source.List, e)
+		}
+		goal.Sources = append(goal.Sources, source)
+	}
+	// The first log may begin after the next entry. Then the own log has to bridge the gap.
+	course := replay.NewCourse(r)
+	first := goal.Sources[:min(1, len(goal.Sources))]
+	for _, from := range slices.Concat(first, []replay.Source{l.ownLog}, goal.Sources) {
+		err := from.Entries(r.ID, course.End+1, g.Index+1, course.Take)
+		if err != nil && !base.Unreadable(err) {
+			return "", nil, err
+		}
+	}
+	// Without steps, BringTo stops at the first entry that changes the region, and says why.
+	if steps := course.Steps(); course.End == g.Index && !course.Merges() && len(steps) > 0 {
+		goal.Steps = steps
+	}
+	rp := replay.RegionPlan{Region: r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}
+	// The batch has what a repair would write to the raft log. Nobody writes it here.
+	done, problems, err := replay.BringTo(s, new(raftlog.Batch), &rp, goal)
+	if goal.Steps != nil && err == nil {
+		rp.Region.State, children = course.At(done.To)
+	}
+	if l.regions[r.ID] = rp.Region; err != nil || done.To == g.Index {
+		return "", children, err
+	}
+	return whyShort(done.To, problems), children, nil
+}
+
+// whyShort says why BringTo has ended at an index.
+func whyShort(index uint64, problems []problem.Problem) string {
+	for _, p := range slices.Backward(problems) {
+		switch p := p.(type) {
+		case *problem.ApplyStops:
+			return fmt.Sprintf("log entry %d cannot be applied offline: %s", p.Index, p.Reason)
+		case *problem.NeedsSnapshot:
+			return fmt.Sprintf("its log ends with entry %d, and that of %s begins with entry %d",
+				max(p.Applied, p.Last), p.Source, p.First)
+		case *problem.LogConflict:
+			return fmt.Sprintf("its committed log entry %d differs from that of %s", p.Index,
+				p.Source)
+		}
+	}
+	return fmt.Sprintf("no store shows that log entry %d is committed", index+1)
+}

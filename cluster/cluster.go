@@ -1,0 +1,303 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// Cluster knows which store has the best replica of each range. Nothing that it returns depends on
+// the order in which the stores were given.
+type Cluster struct {
+	// ID is the cluster id; 0 if no store knows it.
+	ID uint64
+	// Members are the stores, by id.
+	Members []*Member
+	// Raw is the form of the raw data.
+	Raw scan.RawMode
+
+	regions map[uint64][]claim // see byRegion
+	ranges  []ranked
+	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
+	layers [][]part
+}
+
+// Member is a store of a Cluster.
+type Member struct {
+	Store
+	*Info
+}
+
+// claim is a range that a replica can serve: its region, or a part that a split has cut off.
+type claim struct {
+	*Replica
+	on *Member
+}
+
+// ranked is a range with the claims to it, the best one first.
+type ranked struct {
+	Span
+	claims []claim
+}
+
+// part is a range with the store that serves it; nil: there is none.
+type part struct {
+	Span
+	on *Member
+}
+
+// Options of Open.
+type Options struct {
+	// Applied reads only the entries that the replicas had applied when they stopped.
+	Applied bool
+}
+
+// Open ranks the replicas of the stores, which must stay open. By default, each replica first
+// applies its whole log in memory, as a repair does with the replica that it keeps.
+func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
+	c := &Cluster{}
+	for _, s := range stores {
+		c.Members = append(c.Members, &Member{Store: s})
+	}
+	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
+		m.Info, err = m.Describe(ctx, !o.Applied)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(c.Members, func(a, b *Member) int {
+		return cmp.Or(cmp.Compare(a.StoreID, b.StoreID), cmp.Compare(a.Dir, b.Dir))
+	})
+	var known *Member
+	for _, m := range c.Members {
+		if c.Raw = max(c.Raw, m.Raw); m.ClusterID == 0 {
+			continue
+		}
+		if known = cmp.Or(known, m); known.ClusterID != m.ClusterID {
+			return nil, &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir, m.Dir),
+				Next:   "name the directories of one cluster"}
+		}
+		c.ID = m.ClusterID
+	}
+	if !o.Applied {
+		if err := c.continueIntact(ctx); err != nil {
+			return nil, err
+		}
+	}
+	c.rank()
+	return c, nil
+}
+
+// Each calls do for all members at the same time. i is the place of m in Members.
+func (c *Cluster) Each(ctx context.Context,
+	do func(ctx context.Context, i int, m *Member) error) error {
+	g, ctx := base.NewGroup(ctx)
+	for i, m := range c.Members {
+		g.Go(func() error { return do(ctx, i, m) })
+	}
+	return g.Wait()
+}
+
+// byRegion returns all replicas by region id, in the order of Members.
+func (c *Cluster) byRegion() map[uint64][]claim {
+	out := map[uint64][]claim{}
+	for _, m := range c.Members {
+		for i := range m.Replicas {
+			if p := &m.Replicas[i]; p.Region.ID != 0 {
+				out[p.Region.ID] = append(out[p.Region.ID], claim{p, m})
+			}
+		}
+	}
+	return out
+}
+
+// hasRows tells whether a replica has any rows that clients could read.
+func (r *Replica) hasRows() bool { return !r.Witness && r.State != raftstate.Unavailable }
+
+// partial tells whether nobody knows which rows a replica has. TiKV deletes the old rows before it
+// applies a snapshot.
+func (r *Replica) partial() bool { return r.State == raftstate.Applying || r.NoApplyState }
+
+// rank returns the rank of a replica among all replicas of its region.
+func (p claim) rank(all []claim) plan.Rank {
+	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.partial() || p.Blank,
+		Gaps: p.Gaps != "", Term: p.Term, Index: p.Index,
+		Abandoned: slices.ContainsFunc(all, func(o claim) bool {
+			return plan.Outlived(&p.Region, &o.Region)
+		})}
+}
+
+// rank fills ranges and layers.
+func (c *Cluster) rank() {
+	regions := c.byRegion()
+	var ranks []plan.Rank
+	var claims []claim
+	for _, m := range c.Members {
+		for i := range m.Replicas {
+			p := claim{&m.Replicas[i], m}
+			if !p.hasRows() {
+				continue
+			}
+			r := p.rank(regions[p.Region.ID])
+			ranks, claims = append(ranks, r), append(claims, p)
+			for _, child := range p.Children {
+				child.ID = p.Region.ID
+				r.Region, r.Unsplit = &child, true
+				ranks, claims = append(ranks, r), append(claims, p)
+			}
+		}
+	}
+	depth := 1
+	for _, s := range plan.RankSpans(ranks) {
+		r := ranked{Span: spanOf(s.Start, s.End)}
+		for n, i := range s.Replicas {
+			if n == 0 || !ranks[i].LastResort && !slices.ContainsFunc(r.claims,
+				func(o claim) bool { return o.on == claims[i].on }) {
+				r.claims = append(r.claims, claims[i])
+			}
+		}
+		c.ranges, depth = append(c.ranges, r), max(depth, len(r.claims))
+	}
+	c.regions, c.layers = regions, make([][]part, depth)
+	for layer := range c.layers {
+		var parts []part
+		for _, r := range c.ranges {
+			p := part{Span: r.Span}
+			if layer < len(r.claims) {
+				p.on = r.claims[layer].on
+			}
+			if n := len(parts) - 1; n >= 0 && parts[n].on == p.on {
+				parts[n].Upper = p.Upper
+			} else {
+				parts = append(parts, p)
+			}
+		}
+		c.layers[layer] = parts
+	}
+}
+
+// Chunk is a part of a span that one store serves.
+type Chunk struct {
+	Span
+	// Of is the place of that span in the list from which the chunk was made.
+	Of int
+	// Size is that of the SSTs that end in the chunk. Only Cut sets it.
+	Size int64
+
+	on *Member
+}
+
+// chunks divides spans by the stores that serve them in a layer. It leaves out absent keys.
+func (c *Cluster) chunks(layer int, spans ...Span) (out []Chunk) {
+	for i, s := range spans {
+		for _, p := range overlapping(c.layers[layer], s) {
+			if p.on != nil {
+				out = append(out, Chunk{Span: p.Within(s), Of: i, on: p.on})
+			}
+		}
+	}
+	return out
+}
+
+// spansOn returns the spans of the chunks that a store serves, and their places in chunks.
+func spansOn(m *Member, chunks []Chunk) (spans []Span, places []int) {
+	for i, k := range chunks {
+		if k.on == m {
+			spans, places = append(spans, k.Span), append(places, i)
+		}
+	}
+	return spans, places
+}
+
+// scatter asks each store once about all its chunks, and returns one answer for each chunk.
+func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
+	ask func(context.Context, *Member, []Span) ([]A, error)) ([]A, error) {
+	out := make([]A, len(chunks))
+	return out, c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+		spans, places := spansOn(m, chunks)
+		if len(spans) == 0 {
+			return nil
+		}
+		answers, err := ask(ctx, m, spans)
+		for i, a := range answers {
+			out[places[i]] = a
+		}
+		return err
+	})
+}
+
+// Threads returns how many threads can read from all stores at the same time: at most want, and at
+// least 1. The stores of one host share its memory.
+func (c *Cluster) Threads(want int) int {
+	stores := map[string]int{}
+	for _, m := range c.Members {
+		stores[m.Host]++
+	}
+	for _, m := range c.Members {
+		want = min(want, m.Readers/stores[m.Host])
+	}
+	return max(1, want)
+}
+
+// Newest returns the newest commit of all stores. ok is false if damage may hide a newer one.
+func (c *Cluster) Newest() (t mvcc.TS, ok bool) {
+	ok = true
+	for _, m := range c.Members {
+		t, ok = max(t, m.Newest), ok && !m.NewestHidden
+	}
+	return t, ok
+}
+
+// Source returns a hash of the files from which the ranges are read.
+func (c *Cluster) Source() uint64 {
+	h := fnv.New64a()
+	for _, k := range c.chunks(0, spanOf(nil, nil)) {
+		fmt.Fprintf(h, "%x %x %d %d\n", k.Lower, k.Upper, k.on.StoreID, k.on.Files)
+	}
+	for _, m := range c.Members {
+		fmt.Fprintln(h, m.StoreID, m.Files)
+	}
+	return h.Sum64()
+}
+
+// Damage returns the damage that all stores have met so far.
+func (c *Cluster) Damage(ctx context.Context) (all Damage, err error) {
+	each := make([]Damage, len(c.Members))
+	err = c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		each[i], err = m.Damage(ctx)
+		return err
+	})
+	for _, d := range each {
+		all.Any, all.HidesRows = all.Any || d.Any, cmp.Or(all.HidesRows, d.HidesRows)
+	}
+	return all, err
+}
+
+// Records returns all records of a user key in its best replica. If there is no replica, they are
+// those of the first store that has any.
+func (c *Cluster) Records(ctx context.Context, user []byte) (*show.KeyReport, *Member, error) {
+	members := c.Members
+	for _, k := range c.chunks(0, keySpan(c.Key(user))) {
+		members = []*Member{k.on}
+	}
+	for i := 0; ; i++ {
+		found, err := members[i].Keys(ctx, [][]byte{user})
+		if err != nil {
+			return nil, nil, err
+		}
+		if !found[0].Empty() || i == len(members)-1 {
+			return found[0], members[i], nil
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Flaw is a range whose rows may not be those that clients had.
+type Flaw struct {
+	Span
+	Kind FlawKind
+	// Store is the store from which the rows are read; 0 for Absent and Unreached.
+	Store uint64
+	// Reason belongs to Gaps and Lagging.
+	Reason string
+	// Reached belongs to Unreached: the newest commit on the stores that have the range.
+	Reached mvcc.TS
+}
+
+// FlawKind is the kind of a Flaw.
+type FlawKind uint8
+
+// The kinds, the worst one first.
+const (
+	// Absent: no store has a replica.
+	Absent FlawKind = iota
+	// Gaps: the best replica may lack records of any age.
+	Gaps
+	// Stray: the region record is lost, so the store may have given the rows away long ago.
+	Stray
+	// Unreadable: the rows are in damaged blocks, and no other replica has them.
+	Unreadable
+	// Lagging: log entries exist that the best replica cannot apply.
+	Lagging
+	// Unreached: a majority of the voters is missing, and no store with the range has a commit as
+	// new as the time of the read. So the missing voters may have committed more.
+	Unreached
+	// Spare: the best replica is damaged, and the rows are from another one, which may be older.
+	Spare
+)
+
+// Flaws returns the flaws of the spans, by key within each kind. Unreadable and Spare are known
+// only after the rows have been read. A read at mvcc.MaxTS has no flaw Unreached.
+func (s *Snapshot) Flaws(spans ...Span) []Flaw {
+	s.mu.Lock()
+	met := slices.Clone(s.met)
+	s.mu.Unlock()
+	var all []Flaw
+	for _, span := range union(spans) {
+		for _, r := range overlapping(s.ranges, span) {
+			if f, ok := s.flaw(r); ok {
+				f.Span = r.Within(span)
+				all = append(all, f)
+			}
+		}
+		for _, f := range met {
+			if f.Span = f.Within(span); !f.Empty() {
+				all = append(all, f)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Flaw) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Lower, b.Lower),
+			bytes.Compare(a.Upper, b.Upper), cmp.Compare(a.Store, b.Store))
+	})
+	var out []Flaw
+	for _, f := range all {
+		if n := len(out) - 1; n >= 0 && out[n].continuedBy(f) {
+			out[n].Upper = slices.MaxFunc([][]byte{out[n].Upper, f.Upper}, bytes.Compare)
+			out[n].Reached = min(out[n].Reached, f.Reached)
+		} else {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+func (f Flaw) continuedBy(next Flaw) bool {
+	return f.Kind == next.Kind && f.Store == next.Store && f.Reason == next.Reason &&
+		bytes.Compare(next.Lower, f.Upper) <= 0
+}
+
+// flaw returns the worst flaw of a range that is known without reading it.
+func (s *Snapshot) flaw(r ranked) (Flaw, bool) {
+	if len(r.claims) == 0 {
+		return Flaw{Kind: Absent}, true
+	}
+	best := r.claims[0]
+	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
+	other, index := newer(best, s.regions[best.Region.ID])
+	switch {
+	case best.Region.ID == 0:
+		f.Kind = Stray
+	case best.State == raftstate.Applying:
+		f.Reason = "it was applying a snapshot"
+	case best.NoApplyState:
+		f.Reason = "its apply state is lost"
+	case best.Gaps != "":
+		f.Reason = best.Gaps
+	case best.Stopped != "":
+		f.Kind, f.Reason = Lagging, fmt.Sprintf("log entry %d of region %d cannot be applied: %s",
+			best.Index+1, best.Region.ID, best.Stopped)
+	case index > best.Index:
+		f.Kind, f.Reason = Lagging, fmt.Sprintf("it has region %d up to log entry %d, and store %d "+
+			"knows of entry %d", best.Region.ID, best.Index, other.on.StoreID, index)
+	default:
+		return s.unreached(r)
+	}
+	return f, true
+}
+
+// unreached tells whether committed entries up to T can be missing on all given replicas. An idle
+// region cannot show how far it has come, so the newest commit of its store stands for it.
+func (s *Snapshot) unreached(r ranked) (Flaw, bool) {
+	f := Flaw{Kind: Unreached}
+	for _, p := range r.claims {
+		f.Reached = max(f.Reached, p.on.Newest)
+	}
+	missing := func(peer raftstate.Peer) bool {
+		return !slices.ContainsFunc(r.claims, func(p claim) bool {
+			return p.on.StoreID == peer.StoreID
+		})
+	}
+	return f, s.T != mvcc.MaxTS && s.Raw.Versioned() && f.Reached < s.T &&
+		plan.Quorum(&r.claims[0].Region, missing)
+}
+
+// meet notes a flaw that a read has found.
+func (s *Snapshot) meet(f Flaw) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.met = append(s.met, f)
+}

@@ -1,0 +1,253 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// History is what was written in a time.
+type History struct {
+	Buckets []Bucket
+	Largest []Transaction // the ones with most rows, in the order of time
+}
+
+// Bucket counts the rows that were written in a stretch of time.
+type Bucket struct {
+	From          mvcc.TS
+	Puts, Deletes int64
+	Bytes         int64
+	FirstDelete   *FirstDelete `json:",omitempty"`
+}
+
+// FirstDelete is the first key that was deleted in a stretch of time.
+type FirstDelete struct {
+	Commit mvcc.TS
+	Key    string // user key, in upper-case hex
+}
+
+// Transaction is what one transaction wrote.
+type Transaction struct {
+	Start, Commit mvcc.TS
+	Puts, Deletes int64
+	Bytes         int64   // of keys and values
+	Tables        []int64 // the ids under which the rows are stored
+
+	FirstKey, LastKey string // user keys, in upper-case hex
+}
+
+// HistoryQuery asks for the counts of versions.
+type HistoryQuery struct {
+	VersionQuery
+	// Tables has the id of the table or partition of each span.
+	Tables []int64
+	// Buckets and Largest are the lengths of the lists in the answer.
+	Buckets, Largest int
+}
+
+// Counts is the part of a History that one store has.
+type Counts struct {
+	Buckets []Bucket
+	Largest []TxnSize
+}
+
+// TxnSize is the number of rows that a transaction has written.
+type TxnSize struct {
+	Start, Commit mvcc.TS
+	Rows          int64
+}
+
+const (
+	// candidates is how many transactions each store names for each one in History.Largest. A
+	// transaction is missed only if it is among the largest ones on none of its stores.
+	candidates = 5
+	// maxTransactions is how many transactions a store keeps in memory. Above it, the smallest ones
+	// are only in the buckets.
+	maxTransactions = 50_000
+	// maxTables is how many tables a Transaction lists.
+	maxTables = 100
+)
+
+// History counts the versions of a window in the spans, beside the data. tables has the id of the
+// table or partition of each span. It takes two round trips: each store first names its largest
+// transactions, and then adds its share to the largest ones of the cluster.
+func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w Window, buckets,
+	largest int) (*History, error) {
+	chunks, counts := s.chunks(0, spans...), make([]*Counts, len(s.Members))
+	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		mine, places := spansOn(m, chunks)
+		q := HistoryQuery{VersionQuery{Query{s.T, mine}, w}, nil, buckets, largest * candidates}
+		for _, at := range places {
+			q.Tables = append(q.Tables, tables[chunks[at].Of])
+		}
+		counts[i], err = m.History(ctx, q)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	h, sizes := &History{Buckets: emptyBuckets(w, buckets)}, map[mvcc.TS]TxnSize{}
+	for _, c := range counts {
+		for i, b := range c.Buckets {
+			h.Buckets[i].add(b)
+		}
+		for _, t := range c.Largest {
+			t.Rows += sizes[t.Start].Rows
+			sizes[t.Start] = t
+		}
+	}
+	var starts []mvcc.TS
+	for _, t := range largestOf(slices.Collect(maps.Values(sizes)), largest*candidates) {
+		starts = append(starts, t.Start)
+	}
+	all, err := s.transactions(ctx, starts)
+	if err != nil {
+		return nil, err
+	}
+	place := map[int64]int{}
+	for i, id := range slices.Backward(tables) {
+		place[id] = i
+	}
+	for _, size := range largestOf(sizesOf(all), largest) {
+		t := *all[size.Start]
+		slices.SortFunc(t.Tables, func(a, b int64) int { return cmp.Compare(place[a], place[b]) })
+		h.Largest = append(h.Largest, t)
+	}
+	slices.SortFunc(h.Largest, func(a, b Transaction) int {
+		return cmp.Or(cmp.Compare(a.Commit, b.Commit), cmp.Compare(a.Start, b.Start))
+	})
+	return h, nil
+}
+
+// transactions adds up the shares that the stores have in some transactions.
+func (s *Snapshot) transactions(ctx context.Context, starts []mvcc.TS) (map[mvcc.TS]*Transaction,
+	error) {
+	shares := make([][]Transaction, len(s.Members))
+	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		shares[i], err = m.Transactions(ctx, starts)
+		return err
+	})
+	all := map[mvcc.TS]*Transaction{}
+	for _, t := range slices.Concat(shares...) {
+		addShare(all, t)
+	}
+	return all, err
+}
+
+// Wave returns the first delete of the time in which most was deleted; nil if nothing was.
+func (h *History) Wave() *FirstDelete {
+	at := 0
+	for i, b := range h.Buckets {
+		if b.Deletes > h.Buckets[at].Deletes {
+			at = i
+		}
+	}
+	for most := h.Buckets[at].Deletes; at > 0 && most > 0 && h.Buckets[at-1].Deletes*10 >= most; {
+		at--
+	}
+	return h.Buckets[at].FirstDelete
+}
+
+func (w Window) step(buckets int) mvcc.TS { return (w.Until-w.After)/mvcc.TS(buckets) + 1 }
+
+func emptyBuckets(w Window, n int) []Bucket {
+	out := make([]Bucket, n)
+	for i := range out {
+		out[i].From = w.After + mvcc.TS(i)*w.step(n)
+	}
+	return out
+}
+
+func (b *Bucket) add(o Bucket) {
+	b.Puts, b.Deletes, b.Bytes = b.Puts+o.Puts, b.Deletes+o.Deletes, b.Bytes+o.Bytes
+	if d, first := o.FirstDelete, b.FirstDelete; d != nil && (first == nil ||
+		cmp.Or(cmp.Compare(d.Commit, first.Commit), cmp.Compare(d.Key, first.Key)) < 0) {
+		b.FirstDelete = d
+	}
+}
+
+// addShare adds a part of a transaction to the transactions by start_ts.
+func addShare(all map[mvcc.TS]*Transaction, share Transaction) {
+	t := all[share.Start]
+	if t == nil {
+		t = &Transaction{Start: share.Start, Commit: share.Commit, FirstKey: share.FirstKey}
+		all[share.Start] = t
+	}
+	t.Puts, t.Deletes, t.Bytes = t.Puts+share.Puts, t.Deletes+share.Deletes, t.Bytes+share.Bytes
+	t.FirstKey, t.LastKey = min(t.FirstKey, share.FirstKey), max(t.LastKey, share.LastKey)
+	for _, id := range share.Tables {
+		if !slices.Contains(t.Tables, id) && len(t.Tables) < maxTables {
+			t.Tables = append(t.Tables, id)
+		}
+	}
+}
+
+func sizesOf(all map[mvcc.TS]*Transaction) (out []TxnSize) {
+	for _, t := range all {
+		out = append(out, TxnSize{t.Start, t.Commit, t.Puts + t.Deletes})
+	}
+	return out
+}
+
+// largestOf returns the n transactions with most rows. Among equals, it takes the earlier ones.
+func largestOf(all []TxnSize, n int) []TxnSize {
+	slices.SortFunc(all, func(a, b TxnSize) int {
+		return cmp.Or(cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Commit, b.Commit),
+			cmp.Compare(a.Start, b.Start))
+	})
+	return all[:min(n, len(all))]
+}
+
+// History implements Store.
+func (l *Local) History(ctx context.Context, q HistoryQuery) (*Counts, error) {
+	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "")
+	defer ph.End()
+	out, all := &Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
+	step, dropped := q.step(q.Buckets), int64(0)
+	for i, s := range q.Spans {
+		track := scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
+		err := l.versions(ctx, q.VersionQuery, s, track, func(r *Row) error {
+			key := text.Hex(r.Key)
+			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}
+			if r.Deleted {
+				b.Puts, b.Deletes, b.FirstDelete = 0, 1, &FirstDelete{r.CommitTS, key}
+			}
+			out.Buckets[(r.CommitTS-q.After)/step].add(b)
+			addShare(all, Transaction{r.StartTS, r.CommitTS, b.Puts, b.Deletes, b.Bytes,
+				q.Tables[i : i+1], key, key})
+			for len(all) > maxTransactions {
+				dropped++
+				maps.DeleteFunc(all, func(_ mvcc.TS, t *Transaction) bool {
+					return t.Puts+t.Deletes <= dropped
+				})
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	out.Largest = largestOf(sizesOf(all), q.Largest)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.counted = all
+	return out, nil
+}
+
+// Transactions implements Store. It leaves out those that the last History has not counted.
+func (l *Local) Transactions(_ context.Context, starts []mvcc.TS) (out []Transaction, _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, start := range starts {
+		if t := l.counted[start]; t != nil {
+			out = append(out, *t)
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,229 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// Local is the Store beside the data. It applies log entries to the view of its scan.Store, so
+// nobody else may use that store.
+type Local struct {
+	s       *scan.Store
+	threads int
+
+	raw scan.RawMode
+	// regions are the live replicas by id, with the entries that were applied in memory.
+	regions map[uint64]scan.Region
+	ownLog  replay.Source
+
+	mu      sync.Mutex
+	views   map[mvcc.TS]*scan.View
+	counted map[mvcc.TS]*Transaction // by the last call of History; the key is start_ts
+}
+
+// NewLocal returns the Store of an opened store. Count uses at most so many threads.
+func NewLocal(s *scan.Store, threads int) *Local {
+	return &Local{s: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
+		views: map[mvcc.TS]*scan.View{}}
+}
+
+// dataFamilies are the column families with the rows of clients.
+var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
+
+// Describe implements Store.
+func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error) {
+	s := l.s
+	var ahead map[uint64]*replay.Ahead
+	if readAhead && s.Raft != nil {
+		if ahead, err = replay.ReadAhead(s); err != nil {
+			return nil, err
+		}
+	}
+	l.ownLog = replay.StoreSource(s)
+	if l.raw, err = s.RawMode(); err != nil {
+		return nil, err
+	}
+	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Dir: s.Layout.Dir,
+		Raw: l.raw, AsOf: s.AsOf, Files: l.files(), Tablets: s.Layout.Tablets,
+		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
+	if info.Replicas, err = l.replicas(ahead); err != nil {
+		return nil, err
+	}
+	if l.raw == scan.RawNone {
+		if info.BareKeys, err = s.BareKeys(); err != nil && !base.Unreadable(err) {
+			return nil, err
+		}
+	}
+	info.Newest, err = s.NewestCommit()
+	if info.NewestHidden = base.Unreadable(err); info.NewestHidden {
+		err = nil
+	}
+	return info, err
+}
+
+func (l *Local) files() uint64 {
+	h := fnv.New64a()
+	for _, name := range l.s.DB.Names() {
+		for _, f := range l.s.DB.CF(name).Files() {
+			fmt.Fprintln(h, f.Number, f.Size)
+		}
+	}
+	return h.Sum64()
+}
+
+func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
+	s := l.s
+	// The backups of repairs may belong to another user.
+	repairs, _ := edit.List(s.FS, s.Layout.Dir)
+	mended, err := s.Mended(repairs)
+	if err != nil {
+		return nil, err
+	}
+	damaged := l.Damaged(dataFamilies...)
+	for _, r := range s.Regions {
+		if !r.Live() {
+			continue
+		}
+		a := cmp.Or(ahead[r.ID], &replay.Ahead{State: r.State})
+		gaps := mended.Gaps[r.ID]
+		r.State = a.State
+		l.regions[r.ID] = r
+		p := l.replica(r)
+		if p.Children, p.Gaps = a.Children, gaps; a.Stopped != nil {
+			p.Stopped = a.Stopped.Reason
+		}
+		switch {
+		case s.DB.Log.Err() != nil:
+			p.Gaps = "the write-ahead log is damaged"
+		case Overlap(damaged, p.Span()):
+			p.Gaps = "an SST is damaged or missing"
+		}
+		// tikv-ctl recreate-region begins with conf_ver 1, PD's recovery and ours with version 1.
+		if d := &p.Region; r.ID != 0 && len(p.Children) == 0 &&
+			(d.Epoch.ConfVer == 1 || plan.RangeVersion(d) == plan.Recreated) {
+			filled, err := s.HasRecords(r.Bounds())
+			if err != nil {
+				return nil, err
+			}
+			p.Blank = !filled
+		}
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+// replica describes the records of a replica. Without its raft state, the apply state decides.
+func (l *Local) replica(r scan.Region) Replica {
+	own, _ := r.State.Region.PeerOn(l.s.Ident.StoreID)
+	p := Replica{Region: r.State.Region, State: r.State.State, Witness: own.IsWitness,
+		NoApplyState: r.Apply == nil}
+	if r.State.Raw != nil {
+		p.Record = xxh3.Hash(r.State.Raw)
+	}
+	if r.Apply == nil {
+		return p
+	}
+	p.Term, p.Index = r.Apply.CommitTerm, r.Apply.AppliedIndex
+	p.Committed = max(p.Index, r.Apply.CommitIndex)
+	if l.s.Raft == nil {
+		return p
+	}
+	if raft, err := l.s.RaftStateOf(r.ID); err == nil {
+		d, terms := raftstate.Derive(raft, r.Apply), &raftlog.Terms{Store: l.s.Raft, Region: r.ID}
+		if term, ok := d.TermOf(p.Index, terms.Term); ok {
+			p.Term = term
+		}
+		p.Committed = d.Committed
+	}
+	return p
+}
+
+// Damaged returns the rows that may have records in lost SSTs, or in the damaged blocks that were
+// met so far. The spans are sorted and disjoint.
+func (l *Local) Damaged(families ...string) []Span {
+	var spans []Span
+	for _, cf := range families {
+		for _, t := range l.s.DB.CF(cf).Lost() {
+			spans = append(spans, l.rowsBetween(t.Smallest.User, t.Largest.User))
+		}
+	}
+	for _, g := range l.s.DB.Gaps() {
+		if slices.Contains(families, g.CF) {
+			spans = append(spans, l.rowsBetween(g.First, g.Last))
+		}
+	}
+	return union(spans)
+}
+
+// rowsBetween returns the span of the rows that have a database key from first to last. It does not
+// divide the versions of a row.
+func (l *Local) rowsBetween(first, last []byte) Span {
+	all := spanOf(nil, nil)
+	if row, ok := l.raw.RowBorder(first); ok {
+		first = row
+	}
+	if row, ok := l.raw.RowBorder(last); ok && l.raw.Versioned() {
+		if _, err := mvcc.UserKey(row); err == nil {
+			last = mvcc.AppendTS(row, 0) // the oldest version sorts last
+		}
+	}
+	return all.Within(Span{first, keySpan(last).Upper})
+}
+
+// Damage implements Store.
+func (l *Local) Damage(context.Context) (Damage, error) {
+	d := Damage{Any: len(l.s.Damage()) > 0}
+	if p := l.s.HidesRows(); p != nil {
+		d.HidesRows = base.Pack(&base.Error{Class: base.ErrCorrupt, Op: "read",
+			Path:   l.s.Layout.Dir,
+			Reason: p.Name() + " in " + p.Where() + ": rows that are not new could look new"})
+	}
+	return d, nil
+}
+
+// Keys implements Store.
+func (l *Local) Keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
+	out = make([]*show.KeyReport, len(keys))
+	for i, user := range keys {
+		if out[i], err = show.Key(l.s, user); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// Resolve implements Store.
+func (l *Local) Resolve(_ context.Context, r Resolution) error {
+	v, err := l.s.NewViewBy(r.T, r.Committed)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.views[r.T] = v
+	return err
+}
+
+// view returns the rows at t. Without a call of Resolve, it ignores all locks.
+func (l *Local) view(t mvcc.TS) (_ *scan.View, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.views[t] == nil {
+		l.views[t], err = l.s.NewPlainView(t)
+	}
+	return l.views[t], err
+}

@@ -1,0 +1,243 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sort"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Cut implements Store.
+func (l *Local) Cut(_ context.Context, q CutQuery) ([][]Piece, error) {
+	var ends []Piece // one for each SST
+	for _, cf := range []string{scan.CFWrite, scan.CFDefault} {
+		for _, f := range l.s.DB.CF(cf).Files() {
+			if at, ok := l.raw.RowBorder(f.Largest.User); ok {
+				ends = append(ends, Piece{at, int64(f.Size)})
+			}
+		}
+	}
+	slices.SortFunc(ends, func(a, b Piece) int { return bytes.Compare(a.Upper, b.Upper) })
+	out := make([][]Piece, len(q.Spans))
+	for i, s := range q.Spans {
+		at := sort.Search(len(ends), func(i int) bool {
+			return bytes.Compare(ends[i].Upper, s.Lower) >= 0
+		})
+		size := int64(0)
+		for ; at < len(ends) && s.Has(ends[at].Upper); at++ {
+			if size += ends[at].Size; size >= q.Size && !bytes.Equal(ends[at].Upper, s.Lower) {
+				out[i] = append(out[i], Piece{ends[at].Upper, size})
+				s.Lower, size = ends[at].Upper, 0
+			}
+		}
+		out[i] = append(out[i], Piece{s.Upper, size})
+	}
+	return out, nil
+}
+
+// rowSink takes the rows of spans.
+type rowSink interface {
+	// damage comes before the rows that follow the beginning of the damaged span.
+	damage(Span) error
+	row(*Row) error
+	// end comes after each span.
+	end() error
+}
+
+// read passes the rows of the spans to a sink. Ascending spans share their iterators.
+func (l *Local) read(ctx context.Context, q Query, to rowSink) error {
+	v, err := l.view(q.T)
+	for spans := q.Spans; len(spans) > 0 && err == nil; {
+		n := 1
+		for n < len(spans) && bytes.Compare(spans[n-1].Upper, spans[n].Lower) <= 0 {
+			n++
+		}
+		err, spans = l.readAscending(ctx, v, spans[:n], to), spans[n:]
+	}
+	return err
+}
+
+func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
+	to rowSink) (err error) {
+	parts := make([]scan.Slice, len(spans))
+	for i, s := range spans {
+		parts[i] = v.SliceOf(s.Lower, s.Upper)
+	}
+	rows, err := v.SliceRows(parts)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	rows.Watch(ctx, nil)
+	d := damageWatch{l: l, seen: -1}
+	var r Row
+	for at := 0; at < len(spans); {
+		// An iterator meets a damaged block before it returns a row after the block's beginning.
+		next := len(spans)
+		if rows.Next() {
+			next = rows.Slice()
+		} else if err := rows.Err(); err != nil {
+			return err
+		}
+		for ; at < len(spans); at, d.told = at+1, false {
+			if err := d.tell(spans[at], to); err != nil {
+				return err
+			}
+			if at == next {
+				break
+			}
+			if err := to.end(); err != nil {
+				return err
+			}
+		}
+		if at == len(spans) {
+			break
+		}
+		r = Row{Key: rows.UserKey(), CommitTS: rows.CommitTS(), StartTS: rows.StartTS(),
+			Expire: rows.Expire()}
+		if r.Value, r.Err = rows.Value(); r.Err != nil && !base.Unreadable(r.Err) {
+			return r.Err
+		}
+		if err := to.row(&r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// damageWatch follows the damage that can hide rows.
+type damageWatch struct {
+	l     *Local
+	seen  int // how many gaps of the database are in spans; -1: spans is not filled yet
+	spans []Span
+	told  bool // the sink knows the damage of the current span
+}
+
+// tell passes the damage within a span to a sink, unless the sink knows all of it.
+func (d *damageWatch) tell(s Span, to rowSink) error {
+	if n := len(d.l.s.DB.GapsSince(max(d.seen, 0))); n > 0 || d.seen < 0 {
+		d.seen, d.told = max(d.seen, 0)+n, false
+		if d.spans = d.l.Damaged(scan.CFWrite); d.l.raw != scan.RawNone {
+			// Raw pairs have no write records.
+			raw := spanOf(nil, nil)
+			if d.l.raw == scan.RawV2 {
+				raw = spanOf([]byte{'r'}, []byte{'r' + 1})
+			}
+			for _, damaged := range d.l.Damaged(scan.CFDefault) {
+				d.spans = append(d.spans, damaged.Within(raw))
+			}
+			d.spans = union(d.spans)
+		}
+	}
+	if d.told {
+		return nil
+	}
+	d.told = true
+	for _, damaged := range overlapping(d.spans, s) {
+		if err := to.damage(damaged.Within(s)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Rows implements Store.
+func (l *Local) Rows(ctx context.Context, q RowQuery, w io.Writer) error {
+	to := &rowStream{encoder: newEncoder(w), rows: q.Limit, spans: len(q.Spans)}
+	err := l.read(ctx, q.Query, to)
+	if errors.Is(err, errEnough) {
+		for err = nil; to.spans > 0 && err == nil; {
+			err = to.end()
+		}
+	}
+	return errors.Join(err, to.Flush())
+}
+
+// rowStream is the rowSink of Rows.
+type rowStream struct {
+	encoder
+	rows, spans int // how many are left; without a limit, rows is not positive
+}
+
+func (s *rowStream) damage(damaged Span) error {
+	s.rows = 0 // the reader may drop the rows that follow
+	return s.record(kindDamage, &Row{Key: damaged.Lower, Value: damaged.Upper})
+}
+
+func (s *rowStream) row(r *Row) error {
+	if err := s.encoder.row(r); err != nil || r.Err != nil {
+		return err
+	}
+	if s.rows--; s.rows == 0 {
+		return errEnough
+	}
+	return nil
+}
+
+func (s *rowStream) end() error {
+	s.spans--
+	return s.encoder.end()
+}
+
+// countSize is the size of the SSTs that one thread of Count reads at a time.
+const countSize = 64 << 20
+
+// Count implements Store.
+func (l *Local) Count(ctx context.Context, q Query) ([]Tally, error) {
+	pieces, err := l.Cut(ctx, CutQuery{q.Spans, countSize})
+	if err != nil {
+		return nil, err
+	}
+	ph := progress.Begin(l.s.FS, "counting rows").Needs(progress.Bytes, 0, "")
+	defer ph.End()
+	for _, p := range slices.Concat(pieces...) {
+		ph.Total.Add(p.Size)
+	}
+	g, ctx := base.NewGroup(ctx)
+	g.SetLimit(l.s.Threads(l.threads, dataFamilies...))
+	counts := make([][]counter, len(q.Spans))
+	for i, s := range q.Spans {
+		counts[i] = make([]counter, len(pieces[i]))
+		for n, p := range pieces[i] {
+			piece := Query{q.T, []Span{{s.Lower, p.Upper}}}
+			s.Lower = p.Upper
+			g.Go(func() error {
+				err := l.read(ctx, piece, &counts[i][n])
+				ph.Rows.Add(counts[i][n].Rows)
+				return errors.Join(err, ph.Did(p.Size))
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	out := make([]Tally, len(q.Spans))
+	for i := range out {
+		t := &out[i]
+		for _, c := range counts[i] {
+			if t.Rows == 0 {
+				t.First = c.First
+			}
+			if c.Rows > 0 {
+				t.Last = c.Last
+			}
+			t.Rows, t.Bytes = t.Rows+c.Rows, t.Bytes+c.Bytes
+			t.Unreadable += c.Unreadable
+			t.Newest, t.Damaged = max(t.Newest, c.Newest), t.Damaged || c.Damaged
+		}
+	}
+	return out, nil
+}
+
+// counter is the rowSink of Count.
+type counter struct{ Tally }
+
+func (c *counter) damage(Span) error { c.Damaged = true; return nil }
+func (c *counter) row(r *Row) error  { c.Add(r); return nil }
+func (c *counter) end() error        { return nil }

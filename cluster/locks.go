@@ -1,0 +1,313 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Snapshot is a cluster as clients read it at one time. Several goroutines may use it.
+type Snapshot struct {
+	*Cluster
+	T mvcc.TS
+
+	undecided []Locked
+
+	mu  sync.Mutex
+	met []Flaw // while rows were read
+}
+
+// Locked is a transaction with prewritten locks on one store.
+type Locked struct {
+	Txn mvcc.TxnKey
+	// ForUpdateTS and MinCommitTS are the largest ones of its locks.
+	ForUpdateTS, MinCommitTS mvcc.TS
+	// Keys counts its locks in the spans of the query. All of them are in Span.
+	Keys int
+	Span Span
+}
+
+// TxnAtKey names the records that a transaction has left at a user key.
+type TxnAtKey struct {
+	Key     []byte
+	StartTS mvcc.TS
+}
+
+// KeyState answers a TxnAtKey, with the results of txn.Evidence.
+type KeyState struct {
+	CommitTS   mvcc.TS `json:",omitempty"` // 0: there is no commit record
+	Type       byte    `json:",omitempty"` // of that record
+	RolledBack bool    `json:",omitempty"`
+	// Locks are those of all transactions. With Hidden, damage may hide what became of the key.
+	Locks  []mvcc.Lock `json:",omitempty"`
+	Hidden bool        `json:",omitempty"`
+}
+
+// CommitQuery asks for the commits up to Until of the transactions with some start_ts, sorted.
+type CommitQuery struct {
+	Starts []mvcc.TS
+	Until  mvcc.TS
+}
+
+// Unresolved returns the newest write records of the cluster. It ignores locks, which is enough for
+// the schema.
+func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.MaxTS} }
+
+// At decides the locks of all stores for a read at t. It takes at most five round trips: for the
+// locks, their primary keys, the other keys of async commits, commit records, and the verdicts.
+func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
+	s := &Snapshot{Cluster: c, T: t}
+	served, locked := c.chunks(0, spanOf(nil, nil)), make([][]Locked, len(c.Members))
+	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		spans, _ := spansOn(m, served)
+		locked[i], err = m.Locks(ctx, Query{t, spans})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	verdicts, err := s.judge(ctx, slices.Concat(locked...))
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range slices.Concat(locked...) {
+		if l.Keys > 0 && verdicts[l.Txn].Outcome == txn.OutcomeUnknown {
+			s.undecided = append(s.undecided, l)
+		}
+	}
+	return s, c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
+		r := Resolution{T: t}
+		for _, l := range locked[i] {
+			if v := verdicts[l.Txn]; v.Outcome == txn.OutcomeCommitted && v.CommitTS <= t {
+				r.Committed = append(r.Committed, txn.TxnVerdict{Txn: l.Txn, Verdict: v})
+			}
+		}
+		if len(r.Committed) == 0 {
+			return nil
+		}
+		return m.Resolve(ctx, r)
+	})
+}
+
+// Undecided returns the locks in the spans whose outcome no store knows; nil if there are none.
+// Their rows are read as if the transactions had not committed.
+func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
+	const listed = 1 << 16
+	p, spans := &problem.UnresolvedLocks{}, union(spans)
+	for _, l := range s.undecided {
+		if Overlap(spans, l.Span) {
+			p.Keys, p.Txns = p.Keys+l.Keys, append(p.Txns, l.Txn)
+		}
+	}
+	if p.Keys == 0 {
+		return nil
+	}
+	slices.SortFunc(p.Txns, mvcc.TxnKey.Compare)
+	p.Txns = slices.Compact(p.Txns)
+	p.Txns, p.More = p.Txns[:min(len(p.Txns), listed)], len(p.Txns) > listed
+	return p
+}
+
+// judge runs txn.Judge until it asks nothing new. After each run, it sends all new questions to the
+// stores in one batch. The search for commit records is expensive, so it comes last.
+func (s *Snapshot) judge(ctx context.Context, locked []Locked) (map[mvcc.TxnKey]txn.Verdict,
+	error) {
+	e := &evidence{c: s.Cluster, states: map[keyStart]*KeyState{}, locks: map[string]*KeyState{}}
+	for {
+		e.openKeys, e.openStarts = nil, nil
+		j, verdicts := txn.NewJudge(s.T, e), map[mvcc.TxnKey]txn.Verdict{}
+		for _, l := range locked {
+			j.Note(txn.LockAt{Lock: mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(l.Txn.Primary),
+				StartTS: l.Txn.StartTS, ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS}})
+		}
+		var err error
+		for _, l := range locked {
+			if verdicts[l.Txn], err = j.Verdict(l.Txn); err != nil {
+				return nil, err
+			}
+		}
+		switch {
+		case len(e.openKeys) > 0:
+			err = e.lookUp(ctx)
+		case len(e.openStarts) > 0 && e.commits == nil:
+			err = e.search(ctx, s.T)
+		default:
+			return verdicts, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+type keyStart struct {
+	key   string
+	start mvcc.TS
+}
+
+// evidence is the txn.Evidence of the answers so far. It notes each question that it cannot answer
+// yet, and says that there is no such record.
+type evidence struct {
+	c       *Cluster
+	states  map[keyStart]*KeyState
+	locks   map[string]*KeyState // the same states, by key
+	commits map[mvcc.TS]mvcc.TS  // nil: not searched yet
+
+	openKeys   []TxnAtKey
+	openStarts []mvcc.TS
+}
+
+// home returns the store with the best replica of a key; nil if there is none.
+func (e *evidence) home(user []byte) *Member {
+	return overlapping(e.c.layers[0], keySpan(mvcc.LockKey(user)))[0].on
+}
+
+func (e *evidence) state(user []byte, start mvcc.TS) *KeyState {
+	k := keyStart{string(user), start}
+	if e.states[k] == nil {
+		e.states[k] = &KeyState{}
+		e.openKeys = append(e.openKeys, TxnAtKey{user, start})
+	}
+	return e.states[k]
+}
+
+func (e *evidence) Here(user []byte) bool { return e.home(user) != nil }
+
+func (e *evidence) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
+	k := e.state(user, start)
+	return k.CommitTS, mvcc.Write{Type: k.Type, StartTS: start}, k.CommitTS != 0, nil
+}
+
+func (e *evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
+	return e.state(user, start).RolledBack, nil
+}
+
+// LockOf asks no question: txn.Judge calls WriteByStart for each key first.
+func (e *evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
+	switch k := e.locks[string(user)]; {
+	case k == nil:
+		return nil, nil
+	case k.Hidden:
+		return nil, txn.ErrHidden
+	default:
+		return k.Locks, nil
+	}
+}
+
+func (e *evidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
+	e.openStarts = append(e.openStarts, start)
+	return e.commits[start], nil
+}
+
+// lookUp asks the best replica of each open key.
+func (e *evidence) lookUp(ctx context.Context) error {
+	slices.SortFunc(e.openKeys, func(a, b TxnAtKey) int { return bytes.Compare(a.Key, b.Key) })
+	keys := map[*Member][]TxnAtKey{}
+	for _, k := range e.openKeys {
+		m := e.home(k.Key)
+		keys[m] = append(keys[m], k)
+	}
+	var mu sync.Mutex
+	return e.c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+		if len(keys[m]) == 0 {
+			return nil
+		}
+		states, err := m.Lookup(ctx, keys[m])
+		mu.Lock()
+		defer mu.Unlock()
+		for i := range states {
+			k := keyStart{string(keys[m][i].Key), keys[m][i].StartTS}
+			e.states[k], e.locks[k.key] = &states[i], &states[i]
+		}
+		return err
+	})
+}
+
+// search asks all stores for commit records of the open transactions.
+func (e *evidence) search(ctx context.Context, until mvcc.TS) error {
+	slices.Sort(e.openStarts)
+	q := CommitQuery{slices.Compact(e.openStarts), until}
+	e.commits = map[mvcc.TS]mvcc.TS{}
+	var mu sync.Mutex
+	return e.c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+		found, err := m.Commits(ctx, q)
+		mu.Lock()
+		defer mu.Unlock()
+		maps.Copy(e.commits, found)
+		return err
+	})
+}
+
+// Locks implements Store. The spans must be sorted. It leaves out the transactions that began at or
+// after q.T.
+func (l *Local) Locks(_ context.Context, q Query) (out []Locked, err error) {
+	if !l.raw.Versioned() {
+		return nil, nil
+	}
+	places := map[mvcc.TxnKey]int{}
+	err = l.s.EachLock(func(at scan.LockAt) error {
+		for _, lock := range at.Locks {
+			if at.Shared || lock.Pessimistic() || lock.StartTS >= q.T {
+				continue
+			}
+			k := txn.KeyOf(lock)
+			if _, ok := places[k]; !ok {
+				places[k], out = len(out), append(out, Locked{Txn: k})
+			}
+			t, key := &out[places[k]], keySpan(mvcc.LockKey(at.User))
+			t.ForUpdateTS = max(t.ForUpdateTS, lock.ForUpdateTS)
+			t.MinCommitTS = max(t.MinCommitTS, lock.MinCommitTS)
+			if !Overlap(q.Spans, key) {
+				continue
+			}
+			if t.Keys++; t.Keys == 1 {
+				t.Span.Lower = key.Lower
+			}
+			t.Span.Upper = key.Upper
+		}
+		return nil
+	})
+	return out, err
+}
+
+// Lookup implements Store.
+func (l *Local) Lookup(_ context.Context, keys []TxnAtKey) ([]KeyState, error) {
+	ev, err := l.s.Evidence()
+	if err != nil {
+		return nil, err
+	}
+	defer ev.Close()
+	out := make([]KeyState, len(keys))
+	for i, k := range keys {
+		state := &out[i]
+		var w mvcc.Write
+		if state.CommitTS, w, _, err = ev.WriteByStart(k.Key, k.StartTS); err != nil {
+			return nil, err
+		}
+		if state.RolledBack, err = ev.RollbackAt(k.Key, k.StartTS); err != nil {
+			return nil, err
+		}
+		state.Type = w.Type
+		state.Locks, err = ev.LockOf(k.Key)
+		if state.Hidden = errors.Is(err, txn.ErrHidden); err != nil && !state.Hidden {
+			return nil, err
+		}
+		for n := range state.Locks {
+			state.Locks[n].ShortValue = nil // no verdict needs it
+		}
+	}
+	return out, nil
+}
+
+// Commits implements Store.
+func (l *Local) Commits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
+	return l.s.FindCommits(q.Starts, q.Until)
+}

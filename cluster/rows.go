@@ -1,0 +1,289 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// CutQuery asks for pieces of spans whose SSTs have at least Size bytes.
+type CutQuery struct {
+	Spans []Span
+	Size  int64
+}
+
+// Piece is a part of a span. It begins where the piece before it ends.
+type Piece struct {
+	Upper []byte
+	Size  int64
+}
+
+// RowQuery asks for the rows that clients read.
+type RowQuery struct {
+	Query
+	// Limit ends the stream after so many rows; 0: no limit. Rows do not count if they cannot be
+	// read, or come after damage.
+	Limit int
+}
+
+// Tally sums up rows.
+type Tally struct {
+	// Rows includes the Unreadable ones. Bytes is the size of keys and values.
+	Rows, Unreadable, Bytes int64
+	Newest                  mvcc.TS
+	// First and Last are user keys.
+	First, Last []byte
+	// Damaged: the span has damaged blocks.
+	Damaged bool `json:",omitempty"`
+}
+
+// Add counts the next row.
+func (t *Tally) Add(r *Row) {
+	if t.Rows++; t.Rows == 1 {
+		t.First = bytes.Clone(r.Key)
+	}
+	if r.Err != nil {
+		t.Unreadable++
+	}
+	t.Bytes, t.Newest = t.Bytes+int64(len(r.Key)+len(r.Value)), max(t.Newest, r.CommitTS)
+	t.Last = append(t.Last[:0], r.Key...)
+}
+
+// Cut divides the spans into chunks whose SSTs have about size bytes, so that several threads can
+// read them. It leaves out absent keys.
+func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chunk, err error) {
+	whole := c.chunks(0, spans...)
+	pieces, err := scatter(ctx, c, whole, func(ctx context.Context, m *Member,
+		spans []Span) ([][]Piece, error) {
+		return m.Cut(ctx, CutQuery{spans, size})
+	})
+	for i, k := range whole {
+		for _, p := range pieces[i] {
+			k.Upper, k.Size = p.Upper, p.Size
+			out = append(out, k)
+			k.Lower = p.Upper
+		}
+	}
+	return out, err
+}
+
+// Count counts the rows of the spans beside the data. The results belong to the returned chunks.
+func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, error) {
+	chunks := s.chunks(0, spans...)
+	tallies, err := scatter(ctx, s.Cluster, chunks, func(ctx context.Context, m *Member,
+		spans []Span) ([]Tally, error) {
+		return m.Count(ctx, Query{s.T, spans})
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	// Other replicas may have the damaged rows.
+	var again []Chunk
+	var places []int
+	for i, t := range tallies {
+		if t.Damaged || t.Unreadable > 0 {
+			again, places, tallies[i] = append(again, chunks[i]), append(places, i), Tally{}
+		}
+	}
+	r := s.Read(ctx, again)
+	defer r.Close()
+	for _, i := range places {
+		if err := r.Next(func(row *Row) error { tallies[i].Add(row); return nil }); err != nil {
+			return nil, nil, err
+		}
+	}
+	return chunks, tallies, nil
+}
+
+// Rows calls fn for the rows of a span, in key order. If limit is not 0, it ends after so many rows
+// that can be read.
+func (s *Snapshot) Rows(ctx context.Context, span Span, limit int, fn func(*Row) error) error {
+	err := s.rows(ctx, 0, span, limit, func(r *Row, _ *Member) error {
+		if err := fn(r); err != nil || r.Err != nil {
+			return err
+		}
+		if limit--; limit == 0 {
+			return errEnough
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+// rows reads a span from the replicas of a layer.
+func (s *Snapshot) rows(ctx context.Context, layer int, span Span, limit int,
+	fn func(*Row, *Member) error) error {
+	r := s.reader(ctx, layer, s.chunks(layer, span), limit)
+	defer r.Close()
+	for len(r.chunks) > 0 {
+		if err := r.next(fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Reader reads the rows of chunks, with one call to each store. Only one goroutine may use it.
+type Reader struct {
+	s       *Snapshot
+	ctx     context.Context
+	layer   int
+	chunks  []Chunk // those that are left
+	streams streams
+}
+
+// Read starts to read chunks. The caller must close the Reader.
+func (s *Snapshot) Read(ctx context.Context, chunks []Chunk) *Reader {
+	return s.reader(ctx, 0, chunks, 0)
+}
+
+func (s *Snapshot) reader(ctx context.Context, layer int, chunks []Chunk, limit int) *Reader {
+	return &Reader{s, ctx, layer, chunks, open(ctx, chunks,
+		func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
+			return m.Rows(ctx, RowQuery{Query{s.T, spans}, limit}, w)
+		})}
+}
+
+// Close ends the calls.
+func (r *Reader) Close() { r.streams.close() }
+
+// Next calls fn for the rows of the next chunk, in key order. Rows in damaged blocks, and values
+// that cannot be read, come from the next best replica if there is one.
+func (r *Reader) Next(fn func(*Row) error) error {
+	return r.next(func(row *Row, _ *Member) error { return fn(row) })
+}
+
+func (r *Reader) next(fn func(*Row, *Member) error) error {
+	k := r.chunks[0]
+	r.chunks = r.chunks[1:]
+	p := &patcher{Reader: r, chunk: k, out: fn}
+	defer p.close()
+	err := r.streams.read(k, func(kind byte, row *Row) error {
+		if kind == kindDamage {
+			p.damage(Span{bytes.Clone(row.Key), bytes.Clone(row.Value)})
+			return nil
+		}
+		return p.row(row)
+	})
+	if n := len(p.holes); err == nil && n > 0 {
+		err = p.fillUntil(p.holes[n-1].Upper)
+	}
+	return err
+}
+
+// patcher merges the rows of one chunk with those of the next layer, where the chunk is damaged.
+// The first damage starts one read of the rest of the chunk in that layer.
+type patcher struct {
+	*Reader
+	chunk  Chunk
+	out    func(*Row, *Member) error
+	last   []byte // the user key of the last row outside of holes
+	holes  []Span // damaged spans that the next layer has, sorted and disjoint
+	values Flaw   // covers all single values that the next layer has given
+
+	pull  func() (*Row, *Member, bool)
+	stop  func()
+	spare *Row // the next row of the next layer; nil at its end
+	from  *Member
+	err   error // that has ended the next layer
+}
+
+func (p *patcher) close() {
+	if p.stop != nil {
+		p.stop()
+	}
+	if p.values.Lower != nil && p.layer == 0 {
+		p.s.meet(p.values)
+	}
+}
+
+// spares returns the parts of a span in the next layer.
+func (p *patcher) spares(s Span) []part {
+	if p.layer+1 == len(p.s.layers) {
+		return []part{{Span: s}}
+	}
+	return overlapping(p.s.layers[p.layer+1], s)
+}
+
+// damage notes a span with damaged blocks.
+func (p *patcher) damage(s Span) {
+	for _, other := range p.spares(s) {
+		f := Flaw{Span: other.Within(s), Kind: Unreadable, Store: p.chunk.on.StoreID}
+		if other.on != nil {
+			p.holes = union(append(p.holes, f.Span))
+			f.Kind, f.Store = Spare, other.on.StoreID
+		}
+		if p.layer == 0 { // the next layers are read beyond the holes
+			p.s.meet(f)
+		}
+	}
+}
+
+func (p *patcher) row(r *Row) error {
+	from := p.chunk.on
+	if len(p.holes) > 0 || r.Err != nil {
+		key := keySpan(p.s.Key(r.Key))
+		if Overlap(p.holes, key) {
+			return nil
+		}
+		if r.Err != nil && p.spares(key)[0].on != nil || p.holeBefore(key.Lower) {
+			if err := p.fillUntil(key.Lower); err != nil {
+				return err
+			}
+		}
+		if s := p.spare; r.Err != nil && s != nil && s.Err == nil && bytes.Equal(s.Key, r.Key) {
+			if p.values.Lower == nil {
+				p.values = Flaw{Span: key, Kind: Spare, Store: p.from.StoreID}
+			}
+			p.values.Upper, r, from = key.Upper, s, p.from
+		}
+	}
+	p.last = append(p.last[:0], r.Key...)
+	return p.out(r, from)
+}
+
+// holeBefore tells whether rows of a hole may have to come before a key.
+func (p *patcher) holeBefore(key []byte) bool {
+	return len(p.holes) > 0 && bytes.Compare(p.holes[0].Lower, key) < 0
+}
+
+// fillUntil moves the next layer to a database key, and passes on its rows that are in holes.
+func (p *patcher) fillUntil(key []byte) error {
+	if p.pull == nil {
+		rest := p.chunk.Span
+		if p.last != nil {
+			rest.Lower = p.s.Key(append(bytes.Clone(p.last), 0))
+		}
+		p.pull, p.stop = iter.Pull2(func(yield func(*Row, *Member) bool) {
+			p.err = p.s.rows(p.ctx, p.layer+1, rest, 0, func(r *Row, m *Member) error {
+				if !yield(r, m) {
+					return errEnough
+				}
+				return nil
+			})
+		})
+		p.spare, p.from, _ = p.pull()
+	}
+	for ; p.spare != nil; p.spare, p.from, _ = p.pull() {
+		at := keySpan(p.s.Key(p.spare.Key))
+		if bytes.Compare(at.Lower, key) >= 0 {
+			break
+		}
+		if Overlap(p.holes, at) && bytes.Compare(p.spare.Key, p.last) > 0 {
+			if err := p.out(p.spare, p.from); err != nil {
+				return err
+			}
+		}
+	}
+	for len(p.holes) > 0 && bytes.Compare(p.holes[0].Upper, key) <= 0 {
+		p.holes = p.holes[1:]
+	}
+	return p.err
+}

@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Span is the range [Lower, Upper) of database keys. All of them begin with mvcc.DataPrefix.
+type Span struct{ Lower, Upper []byte }
+
+// spanOf returns the database keys between two borders of regions.
+func spanOf(start, end []byte) Span {
+	s := Span{append([]byte{mvcc.DataPrefix}, start...), append([]byte{mvcc.DataPrefix}, end...)}
+	if len(end) == 0 {
+		s.Upper[0]++
+	}
+	return s
+}
+
+// Empty tells whether the span has no keys.
+func (s Span) Empty() bool { return bytes.Compare(s.Lower, s.Upper) >= 0 }
+
+// Has tells whether the span has a key.
+func (s Span) Has(key []byte) bool {
+	return bytes.Compare(s.Lower, key) <= 0 && bytes.Compare(key, s.Upper) < 0
+}
+
+// Within returns the keys that both spans have.
+func (s Span) Within(o Span) Span {
+	return Span{scan.MaxKey(s.Lower, o.Lower), scan.MinKey(s.Upper, o.Upper)}
+}
+
+func (s Span) span() Span { return s }
+
+// overlapping returns the elements that share keys with s. They must be sorted and disjoint.
+func overlapping[E interface{ span() Span }](all []E, s Span) []E {
+	if s.Empty() {
+		return nil
+	}
+	all = all[sort.Search(len(all), func(i int) bool {
+		return bytes.Compare(all[i].span().Upper, s.Lower) > 0
+	}):]
+	return all[:sort.Search(len(all), func(i int) bool {
+		return bytes.Compare(all[i].span().Lower, s.Upper) >= 0
+	})]
+}
+
+// union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.
+func union(spans []Span) (out []Span) {
+	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int {
+		return bytes.Compare(a.Lower, b.Lower)
+	}) {
+		if n := len(out) - 1; n >= 0 && bytes.Compare(s.Lower, out[n].Upper) <= 0 {
+			out[n].Upper = scan.MaxKey(out[n].Upper, s.Upper)
+		} else if !s.Empty() {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// Overlap tells whether s shares keys with one of some spans, which are sorted and disjoint.
+func Overlap(spans []Span, s Span) bool { return len(overlapping(spans, s)) > 0 }
+
+// keySpan returns the span that has only one database key.
+func keySpan(key []byte) Span { return Span{key, append(key[:len(key):len(key)], 0)} }
+
+// Key returns the database key of a user key, without a timestamp.
+func (c *Cluster) Key(user []byte) []byte {
+	if !c.Raw.Versioned() {
+		return append([]byte{mvcc.DataPrefix}, user...)
+	}
+	return mvcc.LockKey(user)
+}
+
+// Span returns the span of the user keys [lower, upper). A nil key is no bound.
+func (c *Cluster) Span(lower, upper []byte) Span {
+	s := spanOf(nil, nil)
+	if lower != nil {
+		s.Lower = c.Key(lower)
+	}
+	if upper != nil {
+		s.Upper = c.Key(upper)
+	}
+	return s
+}
+
+// UserKey returns the user key at a border of a span; nil at both ends of the key space.
+func (c *Cluster) UserKey(border []byte) []byte {
+	switch {
+	case len(border) <= 1:
+		return nil
+	case !c.Raw.Versioned():
+		return border[1:]
+	}
+	row, _ := mvcc.RowBorder(border)
+	if user, err := mvcc.UserKey(row); err == nil {
+		return user
+	}
+	// The border is the beginning of an encoded key: a marker follows each group of eight bytes.
+	var user []byte
+	for group := range slices.Chunk(row[1:], 9) {
+		user = append(user, group[:min(len(group), 8)]...)
+	}
+	return user
+}

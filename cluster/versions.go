@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Window selects the Puts and Deletes with a commit_ts in (After, Until].
+type Window struct {
+	After, Until mvcc.TS
+	// Txn, if it is not 0, selects only transactions that began or committed at this time.
+	Txn mvcc.TS `json:",omitempty"`
+	// Locks adds the versions whose commit is only in their locks, after the others of each span.
+	Locks bool `json:",omitempty"`
+	// NoValues leaves out the values.
+	NoValues bool `json:",omitempty"`
+}
+
+func (w Window) has(start, commit mvcc.TS) bool {
+	return w.After < commit && commit <= w.Until &&
+		(w.Txn == 0 || w.Txn == start || w.Txn == commit)
+}
+
+// VersionQuery asks for versions. T is the time for which the locks were decided.
+type VersionQuery struct {
+	Query
+	Window
+}
+
+// Versions calls fn for the versions in the spans that GC has left: by key, the newest first.
+func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
+	fn func(*Row) error) error {
+	return readAll(ctx, s.chunks(0, spans...),
+		func(ctx context.Context, m *Member, spans []Span, out io.Writer) error {
+			return m.Versions(ctx, VersionQuery{Query{s.T, spans}, w}, out)
+		}, func(_ byte, r *Row) error { return fn(r) })
+}
+
+// Versions implements Store.
+func (l *Local) Versions(ctx context.Context, q VersionQuery, w io.Writer) error {
+	out := newEncoder(w)
+	for _, s := range q.Spans {
+		if err := errors.Join(l.versions(ctx, q, s, nil, out.row), out.end()); err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}
+
+// versions calls fn for the versions of one span of a query. track may be nil.
+func (l *Local) versions(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
+	fn func(*Row) error) error {
+	var values *scan.Values
+	var r Row
+	version := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
+		if !q.has(w.StartTS, commit) {
+			return nil
+		}
+		r = Row{Key: user, CommitTS: commit, StartTS: w.StartTS,
+			Deleted: w.Type == mvcc.WriteDelete}
+		switch {
+		case q.NoValues:
+		case !w.NeedsDefault():
+			r.Value = w.ShortValue
+		default:
+			r.Value, _, r.Err = values.Get(mvcc.DataKey(user, w.StartTS))
+			if r.Err != nil && !base.Unreadable(r.Err) {
+				return r.Err
+			}
+		}
+		return fn(&r)
+	}
+	in, err := l.s.DB.CF(scan.CFWrite).NewStream(s.Lower, s.Upper, nil)
+	if err != nil {
+		return err
+	}
+	values = l.s.Values(s.Upper)
+	for n, ok := 1, in.First(); ok && err == nil; n, ok = n+1, in.Next() {
+		if n%1024 == 0 {
+			track.At(in.User())
+			err = base.Interrupted(ctx)
+		}
+		prefix, commit, ok := mvcc.SplitKey(in.User())
+		if !ok || commit <= q.After || commit > q.Until {
+			continue
+		}
+		w, bad := mvcc.ParseWrite(in.Value())
+		if bad != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
+			continue
+		}
+		if user, bad := mvcc.UserKey(prefix); bad == nil {
+			err = errors.Join(err, version(user, w, commit))
+		}
+	}
+	track.End()
+	if err = errors.Join(err, in.Err(), in.Close(), values.Close()); err != nil || !q.Locks {
+		return err
+	}
+	v, err := l.view(q.T)
+	if err != nil {
+		return err
+	}
+	values = l.s.Values(s.Upper) // its keys must ascend
+	return errors.Join(v.EachCommit(s.Lower, s.Upper, version), values.Close())
+}

@@ -1,0 +1,187 @@
+package look
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// reading says how the stores of a cluster are opened.
+type reading struct {
+	cluster.Options
+	// Strays reads the rows whose region records are lost, too.
+	Strays bool
+	// If a raft log cannot be read, the run fails in the end. With NeedsLog it fails at once, and
+	// with LogOptional not at all.
+	NeedsLog, LogOptional bool
+}
+
+// allRows reads as much as the stores have.
+var allRows = reading{Strays: true}
+
+// openForReading opens the store of a far end. The calls of compare.Serve exist after it.
+var openForReading = remote.Call[reading, remote.None]("read/open")
+
+func init() {
+	Serve(func(a *App, srv *remote.Server, dir string) {
+		openForReading.Handle(srv, func(_ context.Context, how reading) (remote.None, error) {
+			s, err := a.openWithLog(dir, how)
+			if err == nil {
+				srv.Defer(func() error { a.closeStore(s); return nil })
+				compare.Serve(srv, compare.NewLocal(s, a.threads()))
+			}
+			return remote.None{}, err
+		})
+	})
+}
+
+func (a *App) threads() int {
+	if a.Threads > 0 {
+		return a.Threads
+	}
+	return runtime.GOMAXPROCS(0)
+}
+
+// withCluster opens the stores of one cluster, on this machine or on others, and calls do. It sorts
+// dirs, so that no message depends on their order.
+func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
+	do func(*cluster.Cluster) error) error {
+	if err := a.OneStore(dirs); err != nil {
+		return err
+	}
+	slices.Sort(dirs)
+	places, err := a.Reach(dirs)
+	if err != nil {
+		return err
+	}
+	stores, errs := make([]cluster.Store, len(places)), make([]error, len(places))
+	far, _ := base.NewGroup(ctx)
+	for i, p := range places {
+		if p.Session != nil {
+			stores[i] = compare.Remote{Remote: cluster.Remote{Session: p.Session}}
+			far.Go(func() error {
+				_, errs[i] = openForReading.Do(ctx, p.Session, how)
+				return nil
+			})
+		}
+	}
+	for i, p := range places {
+		if p.Session != nil {
+			continue
+		}
+		var s *scan.Store
+		if s, errs[i] = a.openWithLog(p.Dir, how); errs[i] != nil {
+			break
+		}
+		defer a.closeStore(s)
+		stores[i] = compare.NewLocal(s, a.threads())
+	}
+	if err := errors.Join(far.Wait(), a.FirstError(errs)); err != nil {
+		return err
+	}
+	c, err := cluster.Open(ctx, stores, how.Options)
+	if err != nil {
+		return err
+	}
+	return do(c)
+}
+
+// openWithLog opens a store with its raft log, which has the newest writes. Without the log, all
+// other rows can still be read.
+func (a *App) openWithLog(dir string, how reading) (*scan.Store, error) {
+	o := a.readAll()
+	o.Strays = how.Strays
+	s, err := a.OpenStore(dir, o)
+	if how.NeedsLog || !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, os.ErrNotExist) {
+		return s, err
+	}
+	o.NoRaft, o.Overrides.NoRaft = true, true
+	if s, err = a.OpenStore(dir, o); err != nil {
+		return nil, err
+	}
+	next := advice.Say("`check %D`", dir)
+	if s.Layout.NoRaft {
+		next = advice.Say("if the raft directory still exists, mount it; or name it with `--raft-dir`")
+	} else {
+		a.Warn("%s: the raft log cannot be read: the newest writes may be missing", dir)
+	}
+	if !how.LogOptional {
+		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the raft log", Path: dir,
+			Reason: "the newest writes may be missing", Advice: next})
+	}
+	return s, nil
+}
+
+// settles is how long after a commit all of its rows are surely on a replica that keeps up.
+const settles = 10 * time.Second
+
+// settled fails the run if the rows of t may not have reached a running store when it was read.
+func (a *App) settled(c *cluster.Cluster, t mvcc.TS) {
+	for _, m := range c.Members {
+		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settles {
+			continue
+		}
+		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir,
+			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
+			Next: fmt.Sprintf("run the command again after %s, or choose an earlier time",
+				t.Time().Add(settles).Format(time.RFC3339))})
+	}
+}
+
+// hidesRows returns an error if damage that was met so far may hide rows.
+func hidesRows(ctx context.Context, c *cluster.Cluster) error {
+	d, err := c.Damage(ctx)
+	if err != nil {
+		return err
+	}
+	return d.HidesRows.Unpack()
+}
+
+// incomplete warns of each flaw, and returns an error if rows are known to be missing. If exact is
+// true, the output claims to have all rows of a time, and a range that is not known to have reached
+// this time is an error, too.
+func (a *App) incomplete(in export.Incomplete, exact bool) error {
+	for _, line := range in.Lines() {
+		a.Warn("%s", line)
+	}
+	err := &base.Error{Class: base.ErrCorrupt, Op: "read the rows"}
+	switch {
+	case in.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable, cluster.Lagging):
+		err.Reason, err.Next = "the output is incomplete: see the warnings", moreStores
+	case exact && in.Has(cluster.Unreached):
+		err.Reason = "the last writes before " + in.T.RFC3339() + " may be missing"
+		err.Next = moreStores + ", or choose an earlier time"
+	default:
+		return nil
+	}
+	return err
+}
+
+const moreStores = "give the directories of more stores, if there are any"
+
+// warnBare says that raw data of API V1 beside transactional data is left out. done is what the
+// command does with the other data.
+func (a *App) warnBare(c *cluster.Cluster, done string) {
+	var most uint64
+	for _, m := range c.Members {
+		most = max(most, m.BareKeys)
+	}
+	if most > 0 {
+		a.Warn("the default column family also holds keys that are not transactional (%d seen in "+
+			"the logs and at table borders): raw data of API V1 beside transactional data is not %s",
+			most, done)
+	}
+}

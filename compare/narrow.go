@@ -1,0 +1,227 @@
+package compare
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// A comparison narrows down the keys that differ in three rounds. Each round is one call to each
+// store, for all regions:
+//
+//  1. one hash of each region;
+//  2. for the regions that differ, one hash of each bucket of keys;
+//  3. the records of the buckets that differ.
+//
+// Each store collects garbage by itself, so the hashes leave it out. If the garbage differs, the
+// third round also reads the keys that have any.
+
+const (
+	maxBuckets = 1024
+	// bucketMemory bounds the hashes of the second round. With many regions, there are fewer
+	// buckets.
+	bucketMemory = 64 << 20
+)
+
+// job is the comparison of one area of a region.
+type job struct {
+	*tally
+	Area
+}
+
+// jobs returns the areas in which all replicas at the region's index have data.
+func (t *tally) jobs() (out []*job) {
+	s := t.level[0].Span()
+	for _, p := range t.level[1:] {
+		s = s.Within(p.Span())
+	}
+	// A replica at an earlier index can show differences in all its records.
+	a := Area{Span: s, Raw: t.c.cluster.Raw, Exact: len(t.late) > 0}
+	if a.Raw == scan.RawV2 { // its pairs have a range of their own in the default column family
+		raw := a
+		raw.Span = s.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
+			Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
+		out, a.Raw = append(out, &job{tally: t, Area: raw}), scan.RawNone
+	}
+	return slices.DeleteFunc(append(out, &job{tally: t, Area: a}), func(j *job) bool {
+		return j.Empty()
+	})
+}
+
+// queries returns the query of each store that has a replica in the jobs.
+func (c *comparison) queries(jobs []*job, buckets int) map[*cluster.Member]*Query {
+	out := map[*cluster.Member]*Query{}
+	for _, j := range jobs {
+		for _, p := range j.all() {
+			if out[p.on] == nil {
+				out[p.on] = &Query{SafePoint: c.o.SafePoint, Now: uint64(c.o.Now.Unix()),
+					Buckets: buckets}
+			}
+			a := j.Area
+			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
+			out[p.on].Areas = append(out[p.on].Areas, a)
+		}
+	}
+	return out
+}
+
+// hash fetches the digests of the jobs, and sets Wanted to the buckets that differ.
+func (c *comparison) hash(ctx context.Context, jobs []*job, buckets int) error {
+	queries, answers := c.queries(jobs, buckets), make([]*Digests, len(c.cluster.Members))
+	err := c.cluster.Each(ctx, func(ctx context.Context, i int, m *cluster.Member) (err error) {
+		if q := queries[m]; q != nil {
+			answers[i], err = m.Store.(Store).Digests(ctx, *q)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	left := map[*cluster.Member][]Digest{}
+	for i, m := range c.cluster.Members {
+		if answers[i] != nil {
+			left[m], c.damaged[m] = answers[i].Areas, answers[i].Damaged
+		}
+	}
+	for _, j := range jobs {
+		var digests []Digest
+		for _, p := range j.all() {
+			digests, left[p.on] = append(digests, left[p.on][0]), left[p.on][1:]
+		}
+		j.weigh(digests, buckets)
+	}
+	return nil
+}
+
+// weigh sets Wanted and Garbage from the digests of the replicas.
+func (j *job) weigh(digests []Digest, buckets int) {
+	j.Wanted = nil
+	garbage := uint64(0)
+	for _, d := range digests {
+		for b := range buckets {
+			if bytes.Equal(d.Buckets[8*b:8*b+8], digests[0].Buckets[8*b:8*b+8]) {
+				continue
+			}
+			if j.Wanted == nil {
+				j.Wanted = make([]byte, (buckets+7)/8)
+			}
+			j.Wanted[b/8] |= 1 << (b % 8)
+		}
+		if d.Garbage != 0 {
+			j.Garbage = j.Garbage || !j.Exact && garbage != 0 && garbage != d.Garbage
+			garbage = d.Garbage
+		}
+	}
+}
+
+// narrow runs the three rounds, and adds each key that differs to its tally.
+func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
+	var jobs []*job
+	for _, t := range tallies {
+		jobs = append(jobs, t.jobs()...)
+	}
+	if err := c.hash(ctx, jobs, 1); err != nil {
+		return err
+	}
+	differ := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.Wanted == nil })
+	const replicas = 3 // as a rule
+	buckets := max(1, min(maxBuckets, bucketMemory/(8*replicas*max(1, len(differ)))))
+	if err := c.hash(ctx, differ, buckets); err != nil {
+		return err
+	}
+	// The jobs of one region share their tally, so they go to one thread.
+	lanes, lane := make([][]*job, c.cluster.Threads(c.o.Threads)), 0
+	var last *tally
+	for _, j := range jobs {
+		if j.Wanted == nil && !j.Garbage {
+			continue
+		}
+		if j.tally != last {
+			last, lane = j.tally, (lane+1)%len(lanes)
+		}
+		lanes[lane] = append(lanes[lane], j)
+	}
+	g, ctx := base.NewGroup(ctx)
+	for _, mine := range lanes {
+		g.Go(func() error { return c.read(ctx, mine, buckets) })
+	}
+	return g.Wait()
+}
+
+// read compares the wanted records of the jobs, with one stream from each store.
+func (c *comparison) read(ctx context.Context, jobs []*job, buckets int) error {
+	readers := map[*cluster.Member]*itemReader{}
+	for m, q := range c.queries(jobs, buckets) {
+		s := cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
+			return m.Store.(Store).Records(ctx, *q, w)
+		})
+		defer s.Close()
+		readers[m] = &itemReader{in: s.Reader}
+	}
+	for _, j := range jobs {
+		var in []*itemReader
+		var err error
+		for _, p := range j.all() {
+			in, err = append(in, readers[p.on]), errors.Join(err, readers[p.on].next())
+		}
+		if err == nil {
+			err = j.merge(in, buckets)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, r := range readers {
+		if _, err := io.Copy(io.Discard, r.in); err != nil { // the call can still fail
+			return err
+		}
+	}
+	return nil
+}
+
+// merge judges each key that one of the replicas has sent.
+func (j *job) merge(in []*itemReader, buckets int) error {
+	keys := make([]*item, len(in))
+	var key []byte
+	for {
+		key = key[:0]
+		for _, r := range in {
+			if len(r.key) > 0 && (len(key) == 0 || bytes.Compare(r.key, key) < 0) {
+				key = append(key[:0], r.key...)
+			}
+		}
+		if len(key) == 0 {
+			return nil
+		}
+		for i, r := range in {
+			if keys[i] = &r.item; !bytes.Equal(r.key, key) {
+				keys[i] = &item{}
+			}
+		}
+		var d *dispute
+		switch {
+		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
+		case j.wants(bucketOf(key, buckets)):
+			d = judge(keys[:len(j.level)], keys[len(j.level):], j.c.o.SafePoint)
+		default: // only the replicas with garbage have sent the key
+			d = common(keys)
+		}
+		if d != nil {
+			j.add(j.Raw, key, keys, d)
+		}
+		for _, r := range in {
+			if bytes.Equal(r.key, key) {
+				if err := r.next(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+}

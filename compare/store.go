@@ -1,0 +1,169 @@
+package compare
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Store is a cluster.Store whose replicas can be compared. It hashes them beside the data, and
+// sends only the records of keys whose hashes differ.
+type Store interface {
+	cluster.Store
+	// Digests hashes each area.
+	Digests(ctx context.Context, q Query) (*Digests, error)
+	// Records writes the wanted keys of each area in key order, and then an empty key. See
+	// item.append for their form.
+	Records(ctx context.Context, q Query, w io.Writer) error
+}
+
+// Query names areas.
+type Query struct {
+	Areas     []Area
+	SafePoint mvcc.TS
+	// Now is in seconds since 1970. Raw pairs that have expired by then count as deleted.
+	Now uint64
+	// Buckets is into how many buckets the keys of an area are divided, by their hash.
+	Buckets int
+}
+
+// Area is the part of a replica whose keys have one form.
+type Area struct {
+	cluster.Span
+	Raw scan.RawMode
+	// Exact makes Digests cover all records, also those that GC may delete.
+	Exact bool `json:",omitempty"`
+	// Wanted has one bit for each bucket whose keys Records sends. With Garbage, it also sends all
+	// keys with Puts or Deletes that GC may delete.
+	Wanted  []byte `json:",omitempty"`
+	Garbage bool   `json:",omitempty"`
+}
+
+// Digests answer a Query.
+type Digests struct {
+	Areas []Digest
+	// Damaged are the rows that may have records in damaged blocks, sorted and disjoint.
+	Damaged []cluster.Span
+}
+
+// Digest has the hashes of one area.
+type Digest struct {
+	// Buckets has 8 bytes for each bucket: the sum of the hashes of its keys.
+	Buckets []byte
+	// Garbage is that sum for the keys with Puts or Deletes that GC may delete; 0: there are none.
+	Garbage uint64 `json:",omitempty"`
+}
+
+func bucketOf(key []byte, buckets int) int { return int(xxh3.Hash(key) % uint64(buckets)) }
+
+func (a *Area) wants(bucket int) bool {
+	return bucket/8 < len(a.Wanted) && a.Wanted[bucket/8]&(1<<(bucket%8)) != 0
+}
+
+// Local is the Store beside the data.
+type Local struct {
+	*cluster.Local
+	s       *scan.Store
+	threads int
+}
+
+// NewLocal is cluster.NewLocal for a Store.
+func NewLocal(s *scan.Store, threads int) *Local {
+	return &Local{cluster.NewLocal(s, threads), s, max(1, threads)}
+}
+
+var families = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
+
+// Digests implements Store.
+func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
+	ph := progress.Begin(l.s.FS, "hashing replicas").Items(len(q.Areas), "regions")
+	defer ph.End()
+	out := &Digests{Areas: make([]Digest, len(q.Areas))}
+	g, ctx := base.NewGroup(ctx)
+	g.SetLimit(l.s.Threads(l.threads, families...))
+	for i, a := range q.Areas {
+		g.Go(func() error {
+			d, sums := &out.Areas[i], make([]uint64, q.Buckets)
+			var buf []byte
+			err := l.each(ctx, a, q.Now, func(key []byte, k *item) error {
+				garbage := k.hasGarbage(q.SafePoint)
+				if garbage || a.Exact {
+					buf = k.append(buf[:0], key)
+				}
+				if garbage {
+					d.Garbage += xxh3.Hash(buf)
+				}
+				if !a.Exact {
+					buf = k.appendRequired(buf[:0], key, q.SafePoint)
+				}
+				if len(buf) > 0 {
+					sums[bucketOf(key, q.Buckets)] += xxh3.Hash(buf)
+				}
+				return nil
+			})
+			for _, sum := range sums {
+				d.Buckets = binary.BigEndian.AppendUint64(d.Buckets, sum)
+			}
+			return errors.Join(err, ph.Did(1))
+		})
+	}
+	err := g.Wait()
+	out.Damaged = l.Damaged(families...)
+	return out, err
+}
+
+// Records implements Store.
+func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
+	out := bufio.NewWriterSize(w, 64<<10)
+	for _, a := range q.Areas {
+		err := l.each(ctx, a, q.Now, func(key []byte, k *item) (err error) {
+			if a.wants(bucketOf(key, q.Buckets)) || a.Garbage && k.hasGarbage(q.SafePoint) {
+				_, err = out.Write(k.append(out.AvailableBuffer(), key))
+			}
+			return err
+		})
+		if err = errors.Join(err, out.WriteByte(0)); err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}
+
+// each calls fn for the keys of an area. key is the database key without a timestamp.
+func (l *Local) each(ctx context.Context, a Area, now uint64,
+	fn func(key []byte, k *item) error) (err error) {
+	if a.Empty() {
+		return nil
+	}
+	c, err := newCursor(l.s, a.Raw, a.Lower, a.Upper, now)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.close()) }()
+	var key []byte
+	for n := 0; ; n++ {
+		if n%1024 == 0 {
+			if err := base.Interrupted(ctx); err != nil {
+				return err
+			}
+		}
+		key = append(key[:0], c.at()...)
+		// At the end, take returns the error that has ended a stream.
+		if err := c.take(key); err != nil || len(key) == 0 {
+			return err
+		}
+		if err := fn(key, &c.key); err != nil {
+			return err
+		}
+	}
+}

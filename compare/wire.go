@@ -1,0 +1,125 @@
+package compare
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+func appendBytes(dst, b []byte) []byte {
+	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
+}
+
+// append appends a key with all its records. Numbers are uvarints, and bytes follow their length:
+//
+//	key | data | lock | n | n × (commit_ts, end in data) | m | m × (start_ts, hash of the value)
+func (k *item) append(dst, key []byte) []byte {
+	dst = appendBytes(appendBytes(appendBytes(dst, key), k.data), k.lock)
+	dst = binary.AppendUvarint(dst, uint64(len(k.versions)))
+	for _, v := range k.versions {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(v.ts)), uint64(v.end))
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(k.values)))
+	for _, v := range k.values {
+		dst = append(binary.AppendUvarint(dst, uint64(v.start)), v.sum[:]...)
+	}
+	return dst
+}
+
+// itemReader reads the stream of Store.Records. Its first error stays.
+type itemReader struct {
+	in  *bufio.Reader
+	err error
+
+	key  []byte // empty at the end of an area
+	item item
+}
+
+func (r *itemReader) number() (n uint64) {
+	if r.err == nil {
+		n, r.err = binary.ReadUvarint(r.in)
+	}
+	return n
+}
+
+func (r *itemReader) fill(b []byte) []byte {
+	if r.err == nil {
+		_, r.err = io.ReadFull(r.in, b)
+	}
+	return b
+}
+
+func (r *itemReader) bytes(buf []byte) []byte {
+	n := int(r.number())
+	return r.fill(slices.Grow(buf[:0], n)[:n])
+}
+
+func (r *itemReader) next() error {
+	if r.key = r.bytes(r.key); len(r.key) == 0 {
+		return r.err
+	}
+	k := &r.item
+	k.data, k.lock = r.bytes(k.data), r.bytes(k.lock)
+	k.versions, k.values = k.versions[:0], k.values[:0]
+	for range r.number() {
+		k.versions = append(k.versions, version{mvcc.TS(r.number()), int(r.number())})
+	}
+	for range r.number() {
+		v := value{start: mvcc.TS(r.number())}
+		r.fill(v.sum[:])
+		k.values = append(k.values, v)
+	}
+	return r.err
+}
+
+// required tells whether all replicas at one log index must have a version: see between. visible is
+// the result of k.visible.
+func (k *item) required(i, visible int, safePoint mvcc.TS) bool {
+	return i == visible || k.versions[i].ts > safePoint
+}
+
+// appendRequired appends a key with its required versions and its lock; nothing if it has neither.
+func (k *item) appendRequired(dst, key []byte, safePoint mvcc.TS) []byte {
+	start, visible := len(dst), k.visible(safePoint)
+	withValue := func(start mvcc.TS) {
+		if sum, found := k.value(start); found {
+			dst = append(dst, sum[:]...)
+		}
+	}
+	for i, v := range k.versions {
+		if !k.required(i, visible, safePoint) {
+			continue
+		}
+		dst = appendBytes(binary.AppendUvarint(dst, uint64(v.ts)), k.record(i))
+		if w, err := mvcc.PeekWrite(k.record(i)); err == nil && w.NeedsDefault() {
+			withValue(w.StartTS)
+		}
+	}
+	if len(k.lock) > 0 {
+		dst = appendBytes(append(dst, 0), k.lock)
+		locks, _, _ := mvcc.ParseLocks(k.lock)
+		for _, l := range locks {
+			if l.NeedsDefault() {
+				withValue(l.StartTS)
+			}
+		}
+	}
+	if len(dst) == start {
+		return dst
+	}
+	return appendBytes(dst, key)
+}
+
+// hasGarbage tells whether a key has a Put or a Delete that is not required.
+func (k *item) hasGarbage(safePoint mvcc.TS) bool {
+	visible := k.visible(safePoint)
+	for i := range k.versions {
+		if !k.required(i, visible, safePoint) && k.committed(i) != abstains {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,63 @@
+package export
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// Catalog finds the tables of keys, outside of keyspaces.
+type Catalog struct {
+	tables  map[int64]*Table  // by their ids and those of their partitions
+	indexes map[[2]int64]bool // by the ids of table and index; nil: not all are known
+}
+
+// Catalog reads the schema. It returns nil if the schema is on none of the stores, or is not that
+// of TiDB.
+func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
+	tables, unread, err := c.Tables(ctx)
+	if errors.Is(err, ErrNoSchema) || err == nil && len(tables)+len(unread) == 0 {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	x := &Catalog{map[int64]*Table{}, map[[2]int64]bool{}}
+	for _, t := range tables {
+		for _, id := range append(t.Info.RowIDs(), t.Info.ID) {
+			x.tables[id] = t
+			for _, i := range t.Info.Indexes {
+				x.indexes[[2]int64{id, i.ID}] = true
+			}
+		}
+	}
+	if len(unread) > 0 {
+		x.indexes = nil // one of these tables may have any key
+	}
+	return x, nil
+}
+
+// Dropped tells whether a user key belongs to a table or an index that does not exist any more.
+func (x *Catalog) Dropped(user []byte) bool {
+	k := mvcc.DescribeUserKey(user)
+	if x.indexes == nil || k.TableID == 0 || k.KeyspaceID != nil {
+		return false
+	}
+	return x.tables[k.TableID] == nil || k.Kind == mvcc.KeyIndex &&
+		!x.indexes[[2]int64{k.TableID, k.IndexID}]
+}
+
+// Describe names the table of a user key; "" if it is not known. For the key of a row, it also
+// returns the results of Table.Versions.
+func (x *Catalog) Describe(user []byte, stored [][]byte) (table, row string, columns []string) {
+	k := mvcc.DescribeUserKey(user)
+	t := x.tables[k.TableID]
+	if t == nil || k.KeyspaceID != nil {
+		return "", "", nil
+	}
+	if k.Kind == mvcc.KeyRow {
+		row, columns = t.Versions(user, stored)
+	}
+	return t.Name(), row, columns
+}

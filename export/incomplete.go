@@ -1,0 +1,208 @@
+package export
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// Incomplete says why rows may not be those that clients had.
+type Incomplete struct {
+	T     mvcc.TS
+	Flaws []Flaw
+	// Locks are those whose outcome no store knows; nil if there are none.
+	Locks *problem.UnresolvedLocks
+}
+
+// Flaw is a cluster.Flaw with its user keys.
+type Flaw struct {
+	cluster.Flaw
+	Keys Gap
+	// Table is nil for the schema, and for keys that are read without tables.
+	Table  *Table
+	Schema bool
+}
+
+// Incomplete returns the flaws of the tables and of their schema. Without tables, they are those of
+// all keys from Lower to Upper. Damaged blocks are among them after the rows have been read.
+func (c *Cluster) Incomplete(tables []*Table) Incomplete {
+	in, _ := c.selected(tables) // reading the rows fails with the same error
+	if tables == nil {
+		return c.IncompleteKeys(in.spans...)
+	}
+	out := Incomplete{T: c.T}
+	var schema []cluster.Span
+	if !c.given {
+		schema = []cluster.Span{c.span(tidb.DatabaseRange()), c.span(tidb.TableRange())}
+	}
+	for _, f := range c.Flaws(schema...) {
+		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Schema: true})
+	}
+	for i, s := range in.spans {
+		for _, f := range c.Flaws(s) {
+			out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span), Table: in.tables[i]})
+		}
+	}
+	out.Locks = c.Undecided(append(schema, in.spans...))
+	return out
+}
+
+// IncompleteKeys returns the flaws of keys that are read without tables.
+func (c *Cluster) IncompleteKeys(spans ...cluster.Span) Incomplete {
+	out := Incomplete{T: c.T, Locks: c.Undecided(spans)}
+	for _, f := range c.Flaws(spans...) {
+		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span)})
+	}
+	return out
+}
+
+func (c *Cluster) gap(s cluster.Span) Gap { return Gap{c.UserKey(s.Lower), c.UserKey(s.Upper)} }
+
+// gaps returns the parts of the spans that no store has.
+func (c *Cluster) gaps(spans ...cluster.Span) (out []Gap) {
+	for _, f := range c.Flaws(spans...) {
+		if f.Kind == cluster.Absent {
+			out = append(out, c.gap(f.Span))
+		}
+	}
+	return out
+}
+
+func (c *Cluster) absent(spans ...cluster.Span) bool { return len(c.gaps(spans...)) > 0 }
+
+// Has tells whether there is a flaw of one of the kinds.
+func (in Incomplete) Has(kinds ...cluster.FlawKind) bool {
+	return slices.ContainsFunc(in.Flaws,
+		func(f Flaw) bool { return slices.Contains(kinds, f.Kind) })
+}
+
+// listed is how many ranges Lines names for one cause, or for one table.
+const listed = 10
+
+// Lines describes the flaws for people. Absent ranges come first, each in a line of its own. Other
+// flaws with the same cause share one line.
+func (in Incomplete) Lines() (lines []string) {
+	type cause struct {
+		kind   cluster.FlawKind
+		store  uint64
+		reason string
+		table  *Table // only for Absent
+	}
+	var causes []cause
+	flaws := map[cause][]Flaw{}
+	for _, f := range in.Flaws {
+		c := cause{kind: f.Kind, store: f.Store, reason: f.Reason}
+		if f.Kind == cluster.Absent {
+			c.table = f.Table
+		}
+		if flaws[c] = append(flaws[c], f); len(flaws[c]) == 1 {
+			causes = append(causes, c)
+		}
+	}
+	slices.SortStableFunc(causes, func(a, b cause) int { return cmp.Compare(a.kind, b.kind) })
+	for _, c := range causes {
+		if c.kind == cluster.Absent {
+			lines = append(lines, absentLines(flaws[c])...)
+		} else {
+			lines = append(lines, namesOf(flaws[c])+": "+in.why(flaws[c]))
+		}
+	}
+	if in.Locks != nil {
+		lines = append(lines, in.Locks.Name()+": "+problem.What(in.Locks))
+	}
+	return slices.Compact(lines)
+}
+
+// absentLines names the absent ranges of one table.
+func absentLines(flaws []Flaw) (lines []string) {
+	prefix := "no directory has "
+	if t := flaws[0].Table; t != nil {
+		prefix = t.Name() + ": " + prefix
+	}
+	for _, f := range flaws[:min(len(flaws), listed)] {
+		lines = append(lines, prefix+f.rows())
+	}
+	if more := len(flaws) - listed; more > 0 {
+		lines = append(lines, prefix+text.Plural(more, "more range", "more ranges"))
+	}
+	return lines
+}
+
+// why says what some flaws with one cause mean.
+func (in Incomplete) why(flaws []Flaw) string {
+	switch f := flaws[0]; f.Kind {
+	case cluster.Gaps:
+		return fmt.Sprintf("the best replica, on store %d, may lack rows: %s", f.Store, f.Reason)
+	case cluster.Stray:
+		return fmt.Sprintf("store %d has lost the region record, so the rows may be old", f.Store)
+	case cluster.Unreadable:
+		return fmt.Sprintf("store %d has damaged blocks there, and no other replica is given",
+			f.Store)
+	case cluster.Lagging:
+		return fmt.Sprintf("the best replica, on store %d, lacks the last writes: %s", f.Store,
+			f.Reason)
+	case cluster.Spare:
+		return fmt.Sprintf("the best replica is damaged, so some rows are from store %d, which may "+
+			"be older", f.Store)
+	}
+	newest := "their stores have no commit"
+	if t := slices.MinFunc(flaws, func(a, b Flaw) int {
+		return cmp.Compare(a.Reached, b.Reached)
+	}).Reached; t > 0 {
+		newest = fmt.Sprintf("the newest commit of their stores is %s = %s", t, t.RFC3339())
+	}
+	return fmt.Sprintf("not known to have reached %s. Only a minority of the replicas is given, "+
+		"and %s", in.T.RFC3339(), newest)
+}
+
+// comment returns lines of Lines as comments of SQL.
+func comment(lines []string) string {
+	var b strings.Builder
+	for _, line := range lines {
+		b.WriteString(tidb.Comment("INCOMPLETE: " + line))
+	}
+	return b.String()
+}
+
+// namesOf lists the tables, the schema, or the keys of some flaws.
+func namesOf(flaws []Flaw) string {
+	var all []string
+	for _, f := range flaws {
+		switch _, whole := f.Keys.whole(); {
+		case f.Table == nil:
+			all = append(all, f.rows())
+		case whole:
+			all = append(all, f.Table.Name())
+		default:
+			all = append(all, f.Table.Name()+" ("+f.rows()+")")
+		}
+	}
+	if all = slices.Compact(all); len(all) > listed {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:listed], ", "), len(all)-listed)
+	}
+	return strings.Join(all, ", ")
+}
+
+func (f Flaw) rows() string {
+	switch {
+	case f.Schema:
+		return "the schema"
+	case f.Table != nil:
+		return f.Keys.String()
+	case f.Keys.Lower == nil && f.Keys.Upper == nil:
+		return "all keys"
+	case f.Keys.Lower == nil:
+		return "the keys before " + mvcc.DescribeUserKey(f.Keys.Upper).String()
+	case f.Keys.Upper == nil:
+		return "the keys from " + mvcc.DescribeUserKey(f.Keys.Lower).String() + " on"
+	}
+	return fmt.Sprintf("the keys from %s to %s", mvcc.DescribeUserKey(f.Keys.Lower),
+		mvcc.DescribeUserKey(f.Keys.Upper))
+}

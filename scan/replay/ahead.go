@@ -1,0 +1,249 @@
+package replay
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Course follows the descriptor of a region through the log entries after its applied index.
+type Course struct {
+	// End is the last entry that Take has accepted.
+	End uint64
+	// Stop says why Take has refused the next entry; "" if it has refused none.
+	Stop string
+
+	start scan.Region
+	turns []turn
+}
+
+// turn is an entry that changes the descriptor.
+type turn struct {
+	plan.RegionStep
+	state    raftstate.PeerState
+	children []raftstate.Region
+	merge    *raftstate.Admin // a CommitMerge
+}
+
+// NewCourse begins at the applied index of a replica.
+func NewCourse(r scan.Region) *Course {
+	return &Course{start: r, End: raftstate.Derive(nil, r.Apply).Applied}
+}
+
+// Take accepts the entry after End, and ignores all others. It never fails.
+func (c *Course) Take(e raftstate.Entry) error {
+	if e.Index != c.End+1 || c.Stop != "" {
+		return nil
+	}
+	cmd, err := raftstate.Decode(e)
+	now, _ := c.At(c.End)
+	g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
+	g.Epoch, _ = cmd.Epoch()
+	switch {
+	case err != nil:
+		c.Stop = fmt.Sprintf("it does not decode: %v", err)
+		return nil
+	case cmd.Unknown || cmd.Admin != nil && cmd.Admin.Unknown:
+		c.Stop = blockedBy(cmd, now.Region)
+		return nil
+	case cmd.Admin == nil && cmd.Kind != raftstate.CommandConfChange, !g.Changes(now.Region.Epoch):
+		c.End++
+		return nil
+	}
+	t := turn{RegionStep: plan.RegionStep{Index: e.Index, Type: raftstate.AdminChangePeerV2}}
+	if cmd.Admin != nil {
+		t.Type = cmd.Admin.Type
+	}
+	if t.Type == raftstate.AdminCommitMerge {
+		t.merge = cmd.Admin
+	}
+	t.Region, t.state, t.children = now.Region.After(now.State, cmd.Admin)
+	c.turns, c.End = append(c.turns, t), e.Index
+	return nil
+}
+
+// At returns the state of the region after the entry at index, and the regions that splits have cut
+// off until then. The state has no Raw if an entry has changed it.
+func (c *Course) At(index uint64) (state raftstate.RegionLocalState, children []raftstate.Region) {
+	state = c.start.State
+	for _, t := range c.turns {
+		if t.Index <= index {
+			state = raftstate.RegionLocalState{State: t.state, Region: t.Region}
+			children = append(children, t.children...)
+		}
+	}
+	return state, children
+}
+
+// Steps returns the entries that change the descriptor, for Goal.
+func (c *Course) Steps() map[uint64]plan.RegionStep {
+	steps := map[uint64]plan.RegionStep{}
+	for _, t := range c.turns {
+		steps[t.Index] = t.RegionStep
+	}
+	return steps
+}
+
+// Merges tells whether an entry merges another region in.
+func (c *Course) Merges() bool {
+	return slices.ContainsFunc(c.turns, func(t turn) bool { return t.merge != nil })
+}
+
+// Ahead is a replica to which ReadAhead has applied log entries.
+type Ahead struct {
+	// State and Children are those of Course.At, after the last applied entry.
+	State    raftstate.RegionLocalState
+	Children []raftstate.Region
+	// Stopped is the first entry that is left out; nil if the log is applied to its end.
+	Stopped *Stop
+}
+
+// ReadAhead applies the unapplied log entries of all live regions on top of the store's view, as a
+// repair does with the replica that it keeps. It moves the apply states in s.Regions, and leaves
+// the descriptors there alone. The result has the replicas with unapplied entries, by region id.
+func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
+	ph := progress.Begin(s.FS, "applying log entries").Items(len(s.Regions), "regions")
+	defer ph.End()
+	a := readAhead{s: s, logs: map[uint64]*pendingLog{}, done: map[uint64]*Ahead{}}
+	var ids []uint64
+	for i := range s.Regions {
+		r := &s.Regions[i]
+		st := r.State.State
+		if own, _ := r.State.Region.PeerOn(s.Ident.StoreID); !r.Live() || r.ApplyErr != nil ||
+			own.IsWitness || st != raftstate.Normal && st != raftstate.Merging {
+			continue
+		}
+		raft, err := s.RaftStateOf(r.ID)
+		if err != nil {
+			return nil, err
+		}
+		l := &pendingLog{region: r, view: ownLog(s, r.ID),
+			plan: RegionPlan{Region: *r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
+		if err := l.follow(l.plan.Derived.Last); err != nil {
+			return nil, err
+		}
+		a.logs[r.ID], ids = l, append(ids, r.ID)
+	}
+	for _, id := range ids {
+		if err := a.addMergeEntries(a.logs[id]); err != nil {
+			return nil, err
+		}
+	}
+	for _, id := range ids {
+		if err := a.apply(a.logs[id]); err != nil {
+			return nil, err
+		}
+		if err := ph.Did(1); err != nil {
+			return nil, err
+		}
+	}
+	return a.done, nil
+}
+
+// readAhead is one call of ReadAhead. Its maps are by region id.
+type readAhead struct {
+	s    *scan.Store
+	logs map[uint64]*pendingLog
+	done map[uint64]*Ahead
+}
+
+// pendingLog holds the unapplied entries of one replica.
+type pendingLog struct {
+	region *scan.Region
+	plan   RegionPlan
+	view   logView
+	last   uint64
+	course *Course
+}
+
+// follow reads the entries up to last. Entries that cannot be read become damage of the store.
+func (l *pendingLog) follow(last uint64) error {
+	l.last, l.course = last, NewCourse(*l.region)
+	if last <= l.course.End {
+		return nil
+	}
+	err := l.view.entries(l.course.End+1, last+1, l.course.Take)
+	if base.Unreadable(err) {
+		l.view.s.Met(err)
+		err = nil
+	}
+	if l.course.End < last && l.course.Stop == "" {
+		l.course.Stop = "the entry is missing"
+	}
+	return err
+}
+
+// addMergeEntries ends the log of each source of a committed merge with the entries that the merge
+// carries. The source's own log may end too early, or have other entries there.
+func (a *readAhead) addMergeEntries(target *pendingLog) error {
+	for _, t := range target.course.turns {
+		source := a.sourceOf(target, t)
+		if source == nil {
+			continue
+		}
+		id := source.region.ID
+		list, err := mergeEntries(a.s, id, &plan.MergeEntries{RegionID: target.region.ID,
+			Index: t.Index})
+		if err != nil {
+			return err
+		}
+		if len(list) > 0 {
+			source.view.src, source.view.match = &ListSource{Region: id, List: list},
+				list[0].Index-1
+		}
+		if err := source.follow(t.merge.Commit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sourceOf returns the log of the region that an entry merges in. It returns nil if the entry is no
+// merge, if it may be uncommitted, or if the store has no data of that region.
+func (a *readAhead) sourceOf(target *pendingLog, t turn) *pendingLog {
+	if t.merge == nil || t.merge.Source == nil ||
+		t.Index > target.plan.Derived.Committed && !a.s.OnlyVoterHere(*target.region) {
+		return nil
+	}
+	return a.logs[t.merge.Source.ID]
+}
+
+// apply applies a log, after the logs of the regions that it merges in.
+func (a *readAhead) apply(l *pendingLog) error {
+	if a.done[l.region.ID] != nil || l.last <= l.plan.Derived.Applied {
+		return nil
+	}
+	out := &Ahead{}
+	a.done[l.region.ID] = out
+	limit, why := l.course.End, l.course.Stop
+	for _, t := range l.course.turns {
+		if t.merge == nil {
+			continue
+		}
+		source := a.sourceOf(l, t)
+		if source != nil {
+			if err := a.apply(source); err != nil {
+				return err
+			}
+		}
+		if source == nil || source.plan.Derived.Applied < t.merge.Commit {
+			if limit = t.Index - 1; t.Index < l.last { // the merge itself changes no row
+				why = "it is a merge that this store cannot finish alone"
+			}
+			break
+		}
+	}
+	l.view.steps = l.course.Steps()
+	t, err := applyLog(a.s, &l.plan, l.view, limit)
+	if out.Stopped = t.Stopped; out.Stopped == nil && why != "" {
+		out.Stopped = &Stop{Index: limit + 1, Reason: why}
+	}
+	l.region.Apply = l.plan.Region.Apply
+	out.State, out.Children = l.course.At(t.To)
+	return err
+}
