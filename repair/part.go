@@ -308,7 +308,7 @@ func (a *planned) healed() {
 	}
 	a.Problems, a.Result.Lost = rest, problem.Describe(lost)
 	a.Result.Tables, a.Result.Locks = len(a.heal.Tables), a.heal.Locks
-	a.Result.Restored = a.heal.Restored
+	a.Result.Restored, a.Result.DamagedSSTs = a.heal.Restored, a.heal.Paths()
 }
 
 // forget deletes the logs and apply states of regions of which the store has no record, so that

@@ -60,6 +60,9 @@ type Result struct {
 	Tables   int   `json:"tables_mended,omitempty"`
 	Locks    int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
 
+	// DamagedSSTs are the paths of the SSTs that Tables counts.
+	DamagedSSTs []string `json:"damaged_ssts,omitempty"`
+
 	*Totals
 	preview *Preview
 }

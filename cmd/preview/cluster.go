@@ -30,7 +30,8 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	p, all := sum.Plan, Problems(sum)
 	problems := r.sort(all)
 	for _, store := range sum.Stores {
-		problems.damage = append(problems.damage, notIn(all, store.Lost)...)
+		problems.damage = append(problems.damage, notIn(all, repaired(store))...)
+		problems.notes = append(problems.notes, notIn(all, lostRecords(store))...)
 	}
 	return r.fit(func(s *screen) {
 		s.title(p, missingStores(all))

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 // blocks tells whether a problem refuses the repair.
@@ -78,7 +79,25 @@ func (r Run) sort(all []problem.JSON) (out sorted) {
 	return out
 }
 
-// damage names the damaged files that the repair replaces, each in one entry.
+// repaired returns the damage that the repair of a store takes out.
+func repaired(r *repair.Result) []problem.JSON {
+	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
+	named := map[string]bool{}
+	for _, p := range ps {
+		named[placeOf(p).Path] = true
+	}
+	var whole []problem.Problem
+	for _, path := range r.DamagedSSTs {
+		if !named[path] {
+			whole = append(whole, &problem.DamagedFile{Store: r.StoreID, Path: path,
+				Reason: "the SST is damaged, but none of its records is lost"})
+		}
+	}
+	return append(ps, problem.Describe(whole)...)
+}
+
+// damage names the damaged files that the repair replaces. A file has one entry, which it shares
+// with those that have the same damage.
 func (s *screen) damage(ps []problem.JSON) {
 	files := groupBy(ps, placeOf)
 	if len(files) == 0 {
@@ -86,16 +105,20 @@ func (s *screen) damage(ps []problem.JSON) {
 	}
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		count(len(files), "file", "files"))
-	list(d, files, max(s.most-1, 1), func(d *console.Doc, g []problem.JSON) {
-		more := ""
+	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
+	list(d.Brief(), alike, max(s.most-1, 1), func(d *console.Doc, g [][]problem.JSON) {
+		where, what := g[0][0].Where, g[0][0].What
 		if len(g) > 1 {
-			more = " (and " + count(len(g)-1, "more place", "more places") + ")"
+			where += " and " + count(len(g)-1, "more file", "more files")
 		}
-		d.Brief().Item(console.Changed, "%s: %s%s", g[0].Where, g[0].What, more)
-		for _, p := range g[:min(len(g), longest)] {
-			d.Verbose().Item(console.Changed, "%s: %s (%s)", p.Where, p.What, p.Name)
+		if n := len(g[0]) - 1; n > 0 {
+			what += " (and " + count(n, "more place", "more places") + ")"
 		}
-	}, andMore)
+		d.Item(console.Changed, "%s: %s", where, what)
+	}, func(d *console.Doc, rest [][][]problem.JSON) { andMore(d, slices.Concat(rest...)) })
+	for _, p := range ps[:min(len(ps), longest)] {
+		d.Verbose().Item(console.Changed, "%s: %s (%s)", p.Where, p.What, p.Name)
+	}
 }
 
 // first returns one problem that stands for all of its name.

@@ -15,7 +15,8 @@ import (
 // Apply is the preview of one store's part of a plan.
 func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 	problems := r.sort(res.Problems)
-	problems.damage = append(problems.damage, res.Lost...)
+	problems.damage = append(problems.damage, repaired(res)...)
+	problems.notes = append(problems.notes, lostRecords(res)...)
 	loss, scope := res.Preview().Loss(), ""
 	if loss != nil {
 		scope = " on this store"
@@ -73,7 +74,7 @@ func (r Run) Store(res *repair.Result, dir string) *console.Doc {
 		fields(loss.Brief(), storeLosses(res, s.most))
 		fields(loss.Verbose(), storeLosses(res, longest))
 		s.section("Data loss", &loss)
-		s.damage(slices.Concat(problems.damage, slices.DeleteFunc(slices.Clone(res.Lost), isLoss)))
+		s.damage(slices.Concat(problems.damage, repaired(res)))
 		s.edits(&changes, res.Lines, func(l repair.Line) string { return l.Action })
 		restored(&changes, res)
 		if res.Locks > 0 {
@@ -98,8 +99,10 @@ func (r Run) Store(res *repair.Result, dir string) *console.Doc {
 	})
 }
 
-// isLoss tells whether an entry of Result.Lost names records, and not a file.
-func isLoss(p problem.JSON) bool { return !isDamage(p) }
+// lostRecords returns the entries of Result.Lost that name records, and not a file.
+func lostRecords(res *repair.Result) []problem.JSON {
+	return slices.DeleteFunc(slices.Clone(res.Lost), isDamage)
+}
 
 // storeLosses returns what the repair of one store loses.
 func storeLosses(res *repair.Result, most int) (out []Fact) {
@@ -114,7 +117,7 @@ func storeLosses(res *repair.Result, most int) (out []Fact) {
 		out = append(out, Fact{Certain, count(versions, "version", "versions") +
 			" in the unapplied entries of " + theRegions(ids)})
 	}
-	for _, g := range groupBy(slices.DeleteFunc(slices.Clone(res.Lost), isDamage), name) {
+	for _, g := range groupBy(lostRecords(res), name) {
 		for _, p := range g[:min(len(g), max(most, 1))] {
 			out = append(out, Fact{Certain, strings.TrimPrefix(p.Where+": "+p.What, ": ")})
 		}

@@ -27,7 +27,7 @@ func (a *app) screen(command string, forced ...[]string) preview.Run {
 // afterPlan is screen for the commands that follow a plan file. They do not know how it was made.
 func (a *app) afterPlan(command string, forced ...[]string) preview.Run {
 	r := a.screen(command, forced...)
-	r.Consistent = advice.Say("`undo DIR` on each store; then collect and plan again, with " +
+	r.Consistent = advice.Say("run `undo DIR` on each store; then collect and plan again, with " +
 		"--to-ts consistent")
 	return r
 }

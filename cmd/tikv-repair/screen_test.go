@@ -136,3 +136,19 @@ func TestScreensOfThirtyStores(t *testing.T) {
 		}
 	}
 }
+
+// An SST without a footer loses no record. The screen still says why the store changes.
+func TestScreensNameHealedDamage(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "v857-levels")
+	hurt(t, mem, "/data/db/000217.sst", func(b []byte) []byte {
+		b[len(b)-3] ^= 1
+		return b
+	})
+	for _, command := range []string{"recover -n", "mend -n"} {
+		if got := terminal(t, mem, 0, command, "/data"); !strings.Contains(got,
+			"~ /data/db/000217.sst: the SST is damaged, but none of its records is lost") {
+			t.Errorf("%s:\n%s", command, got)
+		}
+	}
+}

@@ -103,6 +103,7 @@ func (m *mending) planAll() (err error) {
 	}
 	m.Damaged = m.heal.Tables
 	m.Result.Tables = len(m.Damaged)
+	m.Result.DamagedSSTs = m.heal.Paths()
 	if m.Before, err = report.LongFingerprint(m.Store); err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ func (p place) result(r *repair.Result, err error) (*repair.Result, error) {
 		r.Dir, r.Backup = p.Session.Locate(r.Dir), p.Session.Locate(r.Backup)
 		p.problems(r.Problems)
 		p.problems(r.Lost)
+		p.texts(r.DamagedSSTs)
 		if w := r.Rewind; w != nil {
 			w.Backup = p.Session.Locate(w.Backup)
 			p.problems(w.Problems)

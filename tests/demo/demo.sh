@@ -23,23 +23,6 @@ run() {
   printf '$ tikv-repair %s\n' "${*//$work/…}"
   "$bin" "$@" 2>&1 | sed "s#$work#…#g"
 }
-# Of more than three lines in a row that begin alike, the first two are enough for a demo.
-brief() {
-  awk '
-    function flush() {
-      if (n == 3) print held
-      if (n > 3) printf "%s… and %d more like these\n", indent, n - 2
-      n = 0
-    }
-    n > 3 && $1 == "and" && $3 == "more" { n += $2; next }
-    {
-      shape = $0; gsub(/[0-9]+ */, "0 ", shape); shape = substr(shape, 1, 12)
-      if (shape != last) flush()
-      if (++n < 3) print
-      held = $0; last = shape; indent = substr($0, 1, match($0, /[^ ]/) - 1)
-    }
-    END { flush() }'
-}
 same() { # same FILE TS WHAT: rows at TS are those that the cluster answered with at FILE's timestamp
   "$bin" --quiet dump --at "$2" "$store" > "$work/rows" 2> "$work/talk" || { cat "$work/talk"; exit 1; }
   cmp "$work/rows" "$expect/$1.tsv"
@@ -93,7 +76,7 @@ run collect --quiet "$fleet/store0" -o "$fleet/0.report"
 run collect --quiet "$fleet/store1" -o "$fleet/1.report"
 
 say "9. What can be kept? One plan for all stores, with a reason for each region. The stores are not touched."
-run plan --quiet "$fleet/0.report" "$fleet/1.report" --failed-stores 1,5,9 -o "$fleet/plan" | brief
+run plan --quiet "$fleet/0.report" "$fleet/1.report" --failed-stores 1,5,9 -o "$fleet/plan"
 
 say "10. Each store does its part and stays locked: one that starts too early would bring back what the others gave up."
 run apply --quiet --yes --plan "$fleet/plan" "$fleet/store0"
