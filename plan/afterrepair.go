@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -213,8 +214,8 @@ func FindStores(names []string, pds []*PDReport) ([]uint64, error) {
 		case gone > 0:
 			return nil, fmt.Errorf("PD has removed the store with the address %s before", name)
 		default:
-			return nil, fmt.Errorf("PD knows no store with the address %q: tikv-repair inspect "+
-				"PD-DIR lists all stores", name)
+			return nil, fmt.Errorf("PD knows no store with the address %q: %s lists all stores",
+				name, advice.Say("`inspect PD-DIR`"))
 		}
 	}
 	slices.Sort(ids)

@@ -190,7 +190,7 @@ func (r *PeerRecords) equal(o *PeerRecords) bool {
 func (in *Input) Whole() error {
 	if in.open != nil {
 		return fmt.Errorf("the report of store %d is incomplete: its end is missing; run "+
-			"tikv-repair collect on that store again", in.open.StoreID)
+			"collect on that store again", in.open.StoreID)
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func DecodePlan(b []byte) (*Plan, error) {
 	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+head.Hash+`"}`))
 	if !ok || hashOf(append(slices.Clone(body), `"hash":""}`...)) != head.Hash {
 		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+
-			"match): run tikv-repair plan again instead of editing the file", head.PlanID)
+			"match): run plan again instead of editing the file", head.PlanID)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()

@@ -9,7 +9,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // These steps make a PD start that has faults in its directories.
@@ -46,10 +45,10 @@ func cureCommand(f pdstate.Fault) advice.Text {
 	case pdstate.CureMove:
 		command := "mv"
 		for _, path := range f.Spare {
-			command += " " + text.Quoted(path)
+			command += " " + advice.Quote(path)
 		}
 		dir, where := onItsHost(f.Dir)
-		return advice.Say(`%s "$(mktemp -d %s)"%s`, command, text.Quoted(dir+"/damaged.XXXXXX"),
+		return advice.Say(`%s "$(mktemp -d %s)"%s`, command, advice.Quote(dir+"/damaged.XXXXXX"),
 			where)
 	}
 	return nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // startPD gives the steps after which PD serves again, with the knowledge of its newest member.
@@ -60,7 +60,7 @@ func (s *restart) oneMember() {
 		strings.Join(p.Lost, ", ")),
 		Why: fmt.Sprintf("only %d of %d members was given. The next step makes a new cluster of "+
 			"it, and the others can never return", p.Given, p.Voters),
-		Commands: []string{"tikv-repair clean PD-DIR"}}
+		Commands: []string{advice.Say("`clean PD-DIR`").String()}}
 	lost := s.faults(pdstate.CureReplace)
 	for _, f := range lost {
 		ask.Warnings = append(ask.Warnings, f.Dir+" does not count. It cannot start: "+f.Reason)
@@ -73,7 +73,7 @@ func (s *restart) oneMember() {
 		alone = "it is the newest member that can start (" + s.lostText() + ")"
 	}
 	dir, where := onItsHost(p.Newest.Dir)
-	d, port := text.Quoted(dir), peerPort(p.Newest.PeerURLs)
+	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",
@@ -81,8 +81,8 @@ func (s *restart) oneMember() {
 		Commands: []string{fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
 			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
 			"while kill -0 $! && ! curl -sfo /dev/null http://127.0.0.2:%[4]s/pd/api/v1/leader; "+
-			"do sleep 1; done; kill $!; wait", text.Quoted(cmp.Or(p.Newest.Program, "pd-server")),
-			text.Quoted(cmp.Or(p.Newest.Name, "pd")), d, port) + where,
+			"do sleep 1; done; kill $!; wait", advice.Quote(cmp.Or(p.Newest.Program, "pd-server")),
+			advice.Quote(cmp.Or(p.Newest.Name, "pd")), d, port) + where,
 			fmt.Sprintf("chown -R --reference=%s %s", d, d) + where},
 		Done:     s.get("members") + " shows one member, which is the leader",
 		Warnings: s.losses()})
@@ -125,8 +125,9 @@ func (s *restart) startEmpty() Step {
 				step.Warnings...)
 		}
 		if old.ClusterID != 0 {
-			step.Warnings = append(step.Warnings, "keep the old directory: tikv-repair inspect "+
-				"--json "+text.Quoted(old.Newest.Dir)+" shows its configuration and its rules")
+			step.Warnings = append(step.Warnings,
+				advice.Say("keep the old directory: `inspect --json %D` shows its configuration "+
+					"and its rules", old.Newest.Dir).String())
 		}
 	}
 	return step
@@ -147,7 +148,7 @@ func (s *restart) newPD() {
 			s.maxID.Value, s.maxID.Where),
 		Done: "after the restart " + s.get("members") + " shows a leader",
 		Commands: []string{fmt.Sprintf("%s -endpoints %s -cluster-id %d -alloc-id %d",
-			s.program("pd-recover"), text.Quoted(s.url()), cluster, s.newID)},
+			s.program("pd-recover"), advice.Quote(s.url()), cluster, s.newID)},
 		Warnings: []string{
 			"a new PD has no configuration, placement rules, keyspaces or resource " +
 				"groups: set them before you start TiKV. Changefeeds and log backups have ended: " +
@@ -162,7 +163,7 @@ func (s *restart) losses() []string {
 	if len(p.Others) > 0 {
 		out = append(out, fmt.Sprintf("never start %s on the old directories: they would be a "+
 			"second cluster. Wipe these, then let new members join (pd-server --join=%s)",
-			strings.Join(p.Others, ", "), text.Quoted(s.url())))
+			strings.Join(p.Others, ", "), advice.Quote(s.url())))
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
@@ -177,7 +178,7 @@ func (s *restart) minority() bool {
 
 // look asks for directories of the cluster that were not read.
 func (s *restart) look() {
-	const command = "tikv-repair inspect --pd-steps PD-DIR… DIR…"
+	command := advice.Say("`inspect --pd-steps PD-DIR… DIR…`").String()
 	switch {
 	case s.route == PDRouteUnseen:
 		s.add(Step{What: "Stop PD, and let tikv-repair read its directories. Follow the steps " +
@@ -205,7 +206,7 @@ func (s *restart) setMetaAside() {
 			Kind:     KindByHand,
 			What:     "Stop all PD members. Set region-meta of each one aside" + machines,
 			Why:      "PD rejects every region whose epoch is older than the one it remembers",
-			Commands: []string{clean(dirs)},
+			Commands: []string{clean(dirs).String()}, Run: clean(dirs),
 		},
 	)
 }
@@ -216,6 +217,6 @@ func (s *restart) setConfigAside() {
 		s.add(Step{What: "Set last_tikv.toml aside" + machines + ", unless you move these " +
 			"directories back to where TiKV ran",
 			Why:      "TiKV refuses to start when its data directory has changed",
-			Commands: []string{clean(dirs)}})
+			Commands: []string{clean(dirs).String()}, Run: clean(dirs)})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -17,8 +18,10 @@ type Step struct {
 	What     string   `json:"what"`
 	Why      string   `json:"why,omitempty"`
 	Commands []string `json:"commands,omitempty"` // to type; each request is one of them
-	Done     string   `json:"done,omitempty"`     // how to see that the step is done
-	Warnings []string `json:"warnings,omitempty"`
+	// Run is the only command as a value, if that is one of tikv-repair.
+	Run      advice.Text `json:"-"`
+	Done     string      `json:"done,omitempty"` // how to see that the step is done
+	Warnings []string    `json:"warnings,omitempty"`
 	// Later says when to take the step back, and LaterCommand how.
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
@@ -62,9 +65,9 @@ func Short(in Input, repaired ...string) []Step {
 	if s.route == PDRouteUnseen { // resume reads what it needs from the running PD
 		s.setConfigAside()
 		s.add(Step{What: "Start PD as usual, and no TiKV yet",
-			Warnings: []string{"if all directories of PD are lost, make a new PD first: " +
-				"tikv-repair inspect --pd-steps DIR…",
-				"if PD does not start: tikv-repair check PD-DIR"}})
+			Warnings: []string{advice.Say("if all directories of PD are lost, make a new PD " +
+				"first: `inspect --pd-steps DIR…`").String(),
+				advice.Say("if PD does not start: `check PD-DIR`").String()}})
 	} else {
 		all := Steps(in)
 		first := slices.IndexFunc(all, Step.Automatic)
@@ -72,12 +75,17 @@ func Short(in Input, repaired ...string) []Step {
 			return p.Kind == KindByHand
 		})
 	}
-	resume := s.program("tikv-repair resume") + " --pd-url " + text.Quoted(s.url())
-	for _, arg := range repaired {
-		resume += " " + text.Quoted(arg)
+	resume := advice.Say("`resume --pd-url %s %D`", s.url(), repaired)
+	if len(repaired) == 2 && repaired[0] == "--plan" {
+		resume = advice.Say("`resume --pd-url %s --plan %F`", s.url(), repaired[1])
 	}
+	var certificates []advice.Arg
+	for flag := range strings.FieldsSeq(s.program("")) {
+		certificates = append(certificates, advice.Arg{Text: flag})
+	}
+	resume[0].Command = slices.Insert(resume[0].Command, 1, certificates...)
 	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV, and waits " +
-		"until all regions serve", Commands: []string{resume}}
+		"until all regions serve", Commands: []string{resume.String()}, Run: resume}
 	if ids := s.leaving(); len(ids) > 0 {
 		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
 			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
@@ -132,9 +140,9 @@ func (s *restart) curl(r pdstate.Request) string {
 	if r.Method != "GET" {
 		line += " -X " + r.Method
 	}
-	line += " " + text.Quoted(s.url()+r.URLPath())
+	line += " " + advice.Quote(s.url()+r.URLPath())
 	if r.Body != "" {
-		line += " -d " + text.Quoted(r.Body)
+		line += " -d " + advice.Quote(r.Body)
 	}
 	return line
 }
@@ -169,10 +177,4 @@ func unique(dirs []string) (out []string, machines string) {
 	return out, machines
 }
 
-func clean(dirs []string) string {
-	line := "tikv-repair clean"
-	for _, d := range dirs {
-		line += " " + text.Quoted(d)
-	}
-	return line
-}
+func clean(dirs []string) advice.Text { return advice.Say("`clean %D`", dirs) }

@@ -3,9 +3,9 @@ package scan
 import (
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // FileOwner returns a problem if the owner of the store cannot open all its files.
@@ -17,7 +17,7 @@ func (s *Store) FileOwner() *problem.FileOwner {
 	const most = 10
 	roots := ""
 	for _, root := range c.Roots {
-		roots += " " + text.Quoted(root)
+		roots += " " + advice.Quote(root)
 	}
 	command := fmt.Sprintf("chown -RH %d:%d%s", c.Owner.UID, c.Owner.GID, roots)
 	if c.Modes {

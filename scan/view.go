@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -401,10 +402,10 @@ func (r *Rows) stepTo(it *rocks.Stream, first *bool) bool {
 }
 
 func (r *Rows) bad(op, cf string, key []byte, reason string, err error) error {
-	next := "look at the key with: tikv-repair mvcc --db-key " + text.Hex(key) + " " +
-		r.v.Store.Layout.Dir
+	next := advice.Say("look at the key with: `mvcc --db-key %s %D`", text.Hex(key),
+		r.v.Store.Layout.Dir)
 	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: r.v.Store.Layout.KVDir, CF: cf,
-		Key: bytes.Clone(key), Reason: reason, Err: err, Next: next}
+		Key: bytes.Clone(key), Reason: reason, Err: err, Advice: next}
 }
 
 // UserKey returns the raw user key of the row. It is valid until the next call of Next. If Value

@@ -70,8 +70,10 @@ type App struct {
 	// Hosts are the links to stores on other hosts.
 	Hosts Hosts
 
-	// Instead has, for a command, the start of a command line that does the same and knows more
-	// flags. See Fit.
+	// Next is the last next step that was printed; see Doc.Next.
+	Next advice.Text
+	// Instead has, for a command, another one that does the same and knows more flags. It ends with
+	// DIR…. See Fit.
 	Instead map[string]advice.Text
 	// Judge may replace the error with which a run ends; it may be nil.
 	Judge func(error) error
@@ -246,6 +248,12 @@ func (a *App) Say(format string, args ...any) {
 		fmt.Fprintln(a.Stderr, msg)
 	}
 	a.Log.Info(msg)
+}
+
+// SayNext is Say for a next step, with a format of advice.Say.
+func (a *App) SayNext(format string, args ...any) {
+	a.Next = advice.Say(format, args...)
+	a.Say("%s", a.Spell(a.Next))
 }
 
 // Warn prints a warning on standard error, even with --quiet, and writes it into the log.

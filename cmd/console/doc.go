@@ -22,6 +22,7 @@ type (
 	line     struct {
 		text  advice.Text
 		style style
+		next  bool
 	}
 	// item is a field, or an element of a list. Neighbours align their texts.
 	item struct {
@@ -30,8 +31,9 @@ type (
 		text  advice.Text
 	}
 	section struct {
-		title line
-		body  *Doc
+		title  line
+		indent string
+		body   *Doc
 	}
 	// detail is shown only with --verbose, or only without it.
 	detail struct {
@@ -69,21 +71,28 @@ func (d *Doc) add(b block) { d.blocks = append(d.blocks, b) }
 // Title adds the first line of a document, or of a large part of it.
 func (d *Doc) Title(format string, args ...any) {
 	d.Gap()
-	d.add(line{advice.Say(format, args...), bold})
+	d.add(line{text: advice.Say(format, args...), style: bold})
 }
 
 // Section adds a heading after an empty line, and returns the indented part below it. The heading
 // is shown even if that part stays empty.
 func (d *Doc) Section(format string, args ...any) *Doc {
 	d.Gap()
-	s := section{line{advice.Say(format, args...), bold}, new(Doc)}
+	s := section{line{text: advice.Say(format, args...), style: bold}, "  ", new(Doc)}
 	d.add(s)
 	return s.body
 }
 
 // Indent returns an indented part without a heading or an empty line.
 func (d *Doc) Indent() *Doc {
-	s := section{body: new(Doc)}
+	s := section{indent: "  ", body: new(Doc)}
+	d.add(s)
+	return s.body
+}
+
+// Step adds the nth step of a procedure, and returns the indented part below it.
+func (d *Doc) Step(n int, format string, args ...any) *Doc {
+	s := section{line{text: advice.Say("%d. %s", n, advice.Say(format, args...))}, "   ", new(Doc)}
 	d.add(s)
 	return s.body
 }
@@ -93,6 +102,21 @@ func (d *Doc) Gap() { d.add(gap{}) }
 
 // Line adds a sentence. It is wrapped between words, but never inside a command.
 func (d *Doc) Line(format string, args ...any) { d.add(line{text: advice.Say(format, args...)}) }
+
+// Next adds a sentence with the next step. The page shows the last one at its top.
+func (d *Doc) Next(format string, args ...any) {
+	d.add(line{text: advice.Say(format, args...), next: true})
+}
+
+// next returns the last text of Next.
+func (d *Doc) next() (text advice.Text) {
+	for _, b := range d.blocks {
+		if l, ok := b.(line); ok && l.next {
+			text = l.text
+		}
+	}
+	return text
+}
 
 // Verbatim adds lines that are never wrapped, such as a chart or a command of another program.
 func (d *Doc) Verbatim(text string) { d.add(verbatim(text)) }
@@ -112,7 +136,7 @@ func (d *Doc) Command(format string, args ...any) { d.Indent().Line(format, args
 
 // Verdict adds the conclusion. The mark gives the colour and is not printed.
 func (d *Doc) Verdict(m Mark, format string, args ...any) {
-	d.add(line{advice.Say(format, args...), bold + markStyles[m]})
+	d.add(line{text: advice.Say(format, args...), style: bold + markStyles[m]})
 }
 
 // Verbose returns a part that only --verbose and the page show.
@@ -170,9 +194,6 @@ func (t *Table) Add(cells ...any) {
 	}
 	t.rows = append(t.rows, row)
 }
-
-// String returns the table as plain text of any width.
-func (t *Table) String() string { return (&Doc{[]block{t}}).Text(Format{}) }
 
 // String returns the document as a file would get it without --verbose.
 func (d *Doc) String() string { return d.Text(Format{Width: plainWidth}) }

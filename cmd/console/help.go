@@ -105,27 +105,3 @@ func flagsText(b *strings.Builder, title string, flags *pflag.FlagSet) {
 
 // The list of commands has the order in which an operator needs them.
 func init() { cobra.EnableCommandSorting = false }
-
-// Wrap breaks a text into lines of at most width columns, each with the indent in front. Lines
-// break between words only: a path or a command stays whole.
-func Wrap(text, indent string, width int) string {
-	var b strings.Builder
-	n := 0
-	for _, word := range strings.Fields(text) {
-		w := len([]rune(word))
-		switch {
-		case n == 0:
-			b.WriteString(indent)
-			n = len(indent)
-		case n+1+w > width:
-			b.WriteString("\n" + indent)
-			n = len(indent)
-		default:
-			b.WriteByte(' ')
-			n++
-		}
-		b.WriteString(word)
-		n += w
-	}
-	return b.String()
-}

@@ -1,21 +1,10 @@
 package console
 
 import (
-	"regexp"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 )
-
-var plainWord = regexp.MustCompile(`^[-\w./=:,@%+]+$`)
-
-// Quoted returns a word that a shell takes as it is.
-func Quoted(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
 
 // Line returns the command line with these arguments. It hides the command that prints the master
 // key, because people share the output.

@@ -3,7 +3,6 @@ package console
 import (
 	"bufio"
 	"encoding/json"
-	"fmt"
 	"io"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -26,14 +25,6 @@ func (a *App) whole() error {
 		return a.interrupted()
 	}
 	return nil
-}
-
-// Output prints v with --json, else the text.
-func (a *App) Output(v any, text string) error {
-	if a.JSON {
-		return a.PrintJSON(v)
-	}
-	return a.Print(text)
 }
 
 // PrintJSON prints the one document of --json.
@@ -68,6 +59,20 @@ func JSONEach[T any](out *bufio.Writer, open string) func(*T) error {
 // LinesShown bounds a long list in the text of a command; --json has all of it.
 const LinesShown = 10
 
+const (
+	// plainWidth is the width of the text on the page.
+	plainWidth         = 100
+	minWidth, maxWidth = 60, 200
+)
+
+// Width is the number of columns for a text on standard output.
+func (a *App) Width() int {
+	if a.OutColumns == nil || a.OutColumns() == 0 {
+		return plainWidth
+	}
+	return min(max(a.OutColumns(), minWidth), maxWidth)
+}
+
 // Format returns the format of standard output. Only a terminal gets wrapped lines, so that grep
 // finds a whole sentence in a pipe or a file.
 func (a *App) Format() Format {
@@ -91,6 +96,9 @@ func (a *App) OutputDoc(v any, d *Doc) error {
 func (a *App) PrintDoc(d *Doc) error {
 	if err := a.whole(); err != nil {
 		return err
+	}
+	if next := d.next(); next != nil {
+		a.Next = next
 	}
 	return base.IO("write", "the output", putDoc(a.Stdout, d, a.Format()))
 }
@@ -121,32 +129,4 @@ func putDoc(w io.Writer, d *Doc, f Format) error {
 			Spell: f.Spell})
 	}
 	return t.put([]byte(whole), []byte(d.Text(f)))
-}
-
-// Print prints a result on standard output.
-func (a *App) Print(text string) error {
-	if err := a.whole(); err != nil {
-		return err
-	}
-	return base.IO("write", "the output", a.put(text))
-}
-
-// put writes a text to standard output, in the form that fits the terminal.
-func (a *App) put(text string) error {
-	if t, ok := a.Stdout.(talker); ok {
-		return t.put([]byte(text), []byte(a.fit(text)))
-	}
-	_, err := io.WriteString(a.Stdout, text)
-	return err
-}
-
-// Show prints a preview: on standard output, unless that is for JSON.
-func (a *App) Show(text string) {
-	switch {
-	case a.Quiet:
-	case a.JSON:
-		fmt.Fprint(a.Stderr, text)
-	default:
-		_ = a.put(text) // if nobody reads, to print the result fails, too
-	}
 }

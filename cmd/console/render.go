@@ -133,7 +133,7 @@ func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
 	}
 	body := ""
 	for _, w := range words {
-		if body != "" && w.text != "" && r.Width > 0 &&
+		if body != "" && body != "$" && w.text != "" && r.Width > 0 &&
 			len(r.indent)+width+w.spaces+w.width > r.Width {
 			r.line(head + r.paint(st, body))
 			head, body, width, w.spaces = strings.Repeat(" ", hang), "", hang, 0
@@ -168,7 +168,7 @@ func (s section) render(r *renderer) {
 		s.title.render(r)
 	}
 	outer := r.indent
-	r.indent += "  "
+	r.indent += s.indent
 	r.doc(s.body)
 	r.indent = outer
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -101,52 +100,6 @@ func TestBarFits(t *testing.T) {
 	}
 }
 
-// Tables and texts fit a terminal of any width, and lose nothing. Commands stay whole.
-func TestFold(t *testing.T) {
-	var table Table
-	table.Add("plan", "command", "begun", "state", "backup")
-	table.Add("plan-20261224T013157Z-0848b5", "apply", "2026-12-24T01:31:57Z", "done",
-		"3 files, 1.5MiB, of a repair that has a rather long story behind it")
-	text := table.String() + "\n    in a paragraph " + strings.Repeat("word ", 70) + "\n"
-	copied := "  $ curl -X POST " + strings.Repeat("http://127.0.0.1:2379 ", 12) + "\n"
-	for width := 1; width <= 250; width++ {
-		a := New(memEnv(vfs.NewMem(), io.Discard, io.Discard))
-		a.OutColumns = func() int { return width }
-		got := a.fit(text + copied)
-		folded, whole := strings.CutSuffix(got, copied)
-		if !whole || !slices.Equal(strings.Fields(folded), strings.Fields(text)) {
-			t.Fatalf("%d columns change the text:\n%s", width, got)
-		}
-		for line := range strings.Lines(folded) {
-			if n := utf8.RuneCountInString(line) - 1; n > min(max(width, minWidth), maxWidth) {
-				t.Errorf("%d columns, %d used: %s", width, n, line)
-			}
-		}
-	}
-}
-
-// Problems have a colour where the terminal has them, and nowhere else.
-func TestColors(t *testing.T) {
-	for _, colors := range []bool{false, true} {
-		var out, talk bytes.Buffer
-		e := memEnv(vfs.NewMem(), &out, &talk)
-		e.Colors, e.Terminal, e.OutColumns = colors, colors, func() int { return 80 }
-		a := New(e)
-		if err := a.Print("error damaged-file\nno error\n"); err != nil {
-			t.Fatal(err)
-		}
-		a.Warn("mind")
-		want, dear := "error damaged-file\nno error\n", "warning: mind\n"
-		if colors {
-			want = "\x1b[1;31merror\x1b[0m damaged-file\nno error\n"
-			dear = "\x1b[1m\x1b[33mwarning\x1b[0m: mind\n"
-		}
-		if out.String() != want || talk.String() != dear {
-			t.Errorf("%v: %q, %q", colors, &out, &talk)
-		}
-	}
-}
-
 // A printed line takes the bar away first. Nothing is drawn over a question, not even by one who
 // looked before it was put.
 func TestBarAndTalk(t *testing.T) {
@@ -163,43 +116,5 @@ func TestBarAndTalk(t *testing.T) {
 	})
 	if !strings.Contains(out, eraseLine+"hello\n") || !strings.HasSuffix(out, eraseLine+"Sure? ") {
 		t.Errorf("%q", out)
-	}
-}
-
-// A table that is too wide breaks in front of the same columns in all rows.
-func TestWideTable(t *testing.T) {
-	var table Table
-	table.Add("region", "state", "peers", "start", "end", "applied", "flags")
-	table.Add(6, "Normal", "7@4 25@8", "keyspace 1 txn", "+inf", 17, "")
-	table.Add(10, "Tombstone", "18@5", "-inf", "keyspace 0 raw", 172, "merging")
-	a := New(memEnv(vfs.NewMem(), io.Discard, io.Discard))
-	a.OutColumns = func() int { return 60 }
-	const want = `Regions of a store
-region  state      peers     start           end
-        applied  flags
-6       Normal     7@4 25@8  keyspace 1 txn  +inf
-        17
-10      Tombstone  18@5      -inf            keyspace 0 raw
-        172      merging
-`
-	if got := a.fit("Regions of a store\n" + table.String()); got != want {
-		t.Errorf("%s\nwant\n%s", got, want)
-	}
-	// Large tables take no longer a row than small ones.
-	if got := a.fit(strings.Repeat(table.String(), 10000)); len(got) < 1<<20 {
-		t.Errorf("%d bytes", len(got))
-	}
-}
-
-// A copy of the output has neither colours nor the width of the terminal.
-func TestRecordIsPlain(t *testing.T) {
-	var out, copied bytes.Buffer
-	e := memEnv(vfs.NewMem(), &out, io.Discard)
-	e.Colors, e.OutColumns = true, func() int { return 60 }
-	a := New(e)
-	a.Record(&copied)
-	text := "error damaged-file: " + strings.Repeat("word ", 20) + "\n"
-	if err := a.Print(text); err != nil || copied.String() != text || out.String() == text {
-		t.Errorf("%v: %q, %q", err, &copied, &out)
 	}
 }

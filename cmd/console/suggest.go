@@ -55,13 +55,13 @@ func (a *App) Fit(t advice.Text) advice.Text {
 		})
 	}
 	if instead := a.Instead[a.cmd.Name()]; instead != nil {
-		start := instead[0].Command
-		other, _, _ := a.Root.Find([]string{start[0].Text})
+		command := instead[0].Command
+		other, _, _ := a.Root.Find([]string{command[0].Text})
 		t = slices.Clone(t)
 		for i, p := range t {
 			if !hasAll(a.cmd, p.Flags) && hasAll(other, p.Flags) {
-				t[i] = advice.Part{Command: slices.Concat(start, p.Flags,
-					[]advice.Arg{{Text: "DIR…"}})}
+				t[i] = advice.Part{Command: slices.Insert(slices.Clone(command), len(command)-1,
+					p.Flags...)}
 			}
 		}
 	}

@@ -103,7 +103,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 			Reason: "no region has a replica on two of these stores",
 			Advice: advice.Say("`region DIR` lists the stores that have a region")}
 	}
-	if err := a.Output(r, compareText(r)); err != nil {
+	if err := a.OutputDoc(r, compareDoc(r)); err != nil {
 		return err
 	}
 	differ, next := wrongReplicas(r, dirs)
@@ -150,48 +150,48 @@ func wrongReplicas(r *compare.Result, dirs map[uint64]string) (differ int, next 
 	return differ, next
 }
 
-func compareText(r *compare.Result) string {
-	var b strings.Builder
+func compareDoc(r *compare.Result) *console.Doc {
+	d := new(console.Doc)
 	count := map[compare.Verdict]int{}
 	for i := range r.Regions {
 		g := &r.Regions[i]
 		if count[g.Verdict]++; g.Verdict == compare.Differs ||
 			g.Verdict == compare.Unclear && count[compare.Unclear] <= console.LinesShown {
-			regionDiffers(&b, g)
+			regionDiffers(d, g)
 		}
 	}
 	if more := count[compare.Unclear] - console.LinesShown; more > 0 {
-		fmt.Fprintf(&b, "… %s; --json lists all\n", text.Plural(more, "more unclear region",
+		d.Line("… %s; --json lists all", text.Plural(more, "more unclear region",
 			"more unclear regions"))
 	}
-	fmt.Fprintf(&b, "compared %s: %d equal, %d different, %d unclear\n",
+	d.Line("compared %s: %d equal, %d different, %d unclear",
 		text.Plural(len(r.Regions), "region", "regions"), count[compare.Equal],
 		count[compare.Differs], count[compare.Unclear])
 	if r.Single > 0 {
-		fmt.Fprintf(&b, "not compared: %s of which only one of these stores has a replica\n",
+		d.Line("not compared: %s of which only one of these stores has a replica",
 			text.Plural(r.Single, "region", "regions"))
 	}
 	if r.NoSchema && count[compare.Differs] > 0 {
-		b.WriteString("note: no store here has the schema of TiDB, so rows of dropped tables count, " +
-			"too\n")
+		d.Line("note: no store here has the schema of TiDB, so rows of dropped tables count, " +
+			"too")
 	}
-	return b.String()
+	return d
 }
 
-func regionDiffers(b *strings.Builder, g *compare.Region) {
-	fmt.Fprintf(b, "region %d, %s at log index %d: ", g.RegionID, text.Stores(g.StoreIDs), g.Index)
+func regionDiffers(d *console.Doc, g *compare.Region) {
+	var found string
 	switch {
 	case len(g.StoreIDs) == 0:
-		b.WriteString("no replica has complete data\n")
+		found = "no replica has complete data"
 	case g.Verdict == compare.Unclear && len(g.StoreIDs) > 1:
-		b.WriteString("equal\n")
+		found = "equal"
 	case g.Verdict == compare.Unclear:
-		b.WriteString("no other replica is at this index\n")
+		found = "no other replica is at this index"
 	case g.Keys == 0:
-		b.WriteString("the data is equal\n")
+		found = "the data is equal"
 	case len(g.Odd) == 0:
-		fmt.Fprintf(b, "%s, and no majority shows which replica is right\n",
-			text.Plural(g.Keys, "key differs", "keys differ"))
+		found = text.Plural(g.Keys, "key differs", "keys differ") +
+			", and no majority shows which replica is right"
 	default:
 		var odd []string
 		for _, o := range g.Odd {
@@ -201,39 +201,40 @@ func regionDiffers(b *strings.Builder, g *compare.Region) {
 		if g.Undecided > 0 {
 			odd = append(odd, text.Plural(g.Undecided, "key has", "keys have")+" no majority")
 		}
-		b.WriteString(strings.Join(odd, "; ") + "\n")
+		found = strings.Join(odd, "; ")
 	}
+	d.Line("region %d, %s at log index %d: %s", g.RegionID, text.Stores(g.StoreIDs), g.Index, found)
+	d = d.Indent()
 	if g.Record != "" {
-		fmt.Fprintf(b, "  %s\n", g.Record)
+		d.Line("%s", g.Record)
 	}
 	for _, p := range g.Apart {
 		how := "only the rows that it has were compared"
 		if p.NoData {
 			how = "it was not compared"
 		}
-		fmt.Fprintf(b, "  store %d is at index %d: %s; %s\n", p.StoreID, p.Index, p.Reason, how)
+		d.Line("store %d is at index %d: %s; %s", p.StoreID, p.Index, p.Reason, how)
 	}
 	for _, r := range g.Rows {
-		rowText(b, &r)
+		addRow(d, &r)
 	}
 	if more := g.Keys - int64(len(g.Rows)); more > 0 {
-		fmt.Fprintf(b, "  … %s; --rows lists more\n", text.Plural(more, "more key", "more keys"))
+		d.Line("… %s; --rows lists more", text.Plural(more, "more key", "more keys"))
 	}
 }
 
-func rowText(b *strings.Builder, r *compare.Row) {
+func addRow(d *console.Doc, r *compare.Row) {
 	name := r.KeyDecoded.String()
 	if r.Table != "" {
 		id := fmt.Sprintf("table %d ", r.KeyDecoded.TableID)
 		name = r.Table + ", " + cmp.Or(r.Row, strings.TrimPrefix(name, id))
 	}
-	fmt.Fprintf(b, "  %s, key %s\n", name, r.Key)
-	var t console.Table
+	d.Line("%s, key %s", name, r.Key)
+	t := d.Indent().Table()
 	same := sharedStart(r.Copies)
 	for _, c := range r.Copies {
-		t.Add(slices.Concat([]any{"    " + text.Stores(c.StoreIDs)}, copyCells(&c, same))...)
+		t.Add(slices.Concat([]any{text.Stores(c.StoreIDs)}, copyCells(&c, same))...)
 	}
-	b.WriteString(t.String())
 }
 
 // valueOf returns the value of a record in hex; "" if it has none.

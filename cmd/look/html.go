@@ -34,6 +34,7 @@ func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 			errors.Is(err, context.Canceled) {
 			return err
 		}
+		a.Page.Next, a.Page.Fit = a.Next, a.Fit
 		if a.JSON {
 			a.Page.Output.Reset()
 		}

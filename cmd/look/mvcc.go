@@ -52,7 +52,7 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 	if len(c.Members) > 1 {
 		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir)
 	}
-	if err := a.Output(r, keyText(r)); err != nil {
+	if err := a.OutputDoc(r, keyDoc(r)); err != nil {
 		return err
 	}
 	// The output has records, and claims no rows. So a flaw is only a warning.
@@ -87,42 +87,44 @@ func unreadable(r *show.KeyReport) bool {
 	return bad
 }
 
-func keyText(r *show.KeyReport) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "key     %s\nis      %s\ndb key  %s\nregion  %s\n", r.Key, r.KeyDecoded,
-		r.DBKey, regionText(r.Region))
+func keyDoc(r *show.KeyReport) *console.Doc {
+	d := new(console.Doc)
+	d.Field("key", "%s", r.Key)
+	d.Field("is", "%s", r.KeyDecoded)
+	d.Field("db key", "%s", r.DBKey)
+	d.Field("region", "%s", regionText(r.Region))
 	if r.Empty() {
-		b.WriteString("\nnothing is stored under this key\n")
+		d.Title("nothing is stored under this key")
 	}
-	section(&b, "lock column family", len(r.Locks), func(t *console.Table) {
-		t.Add("type", "start_ts", "started", "primary", "more")
-		for _, l := range r.Locks {
-			t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, lockMore(l))
+	table := func(title string, rows int, header ...string) *console.Table {
+		if rows > 0 {
+			d.Title("%s", title)
 		}
-	})
-	section(&b, "write column family, newest first", len(r.Writes), func(t *console.Table) {
-		t.Add("commit_ts", "committed", "type", "start_ts", "value", "more")
-		for _, w := range r.Writes {
-			t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, writeValue(w), writeMore(w))
+		return d.Table(header...)
+	}
+	t := table("lock column family", len(r.Locks), "type", "start_ts", "started", "primary", "more")
+	for _, l := range r.Locks {
+		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, lockMore(l))
+	}
+	t = table("write column family, newest first", len(r.Writes),
+		"commit_ts", "committed", "type", "start_ts", "value", "more")
+	for _, w := range r.Writes {
+		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, writeValue(w), writeMore(w))
+	}
+	t = table("default column family, newest first", len(r.Values),
+		"start_ts", "started", "bytes", "value", "of", "more")
+	for _, v := range r.Values {
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, cut(v.Value), v.Owner, valueMore(v))
+	}
+	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
+	for _, v := range r.Raw {
+		ts := "-"
+		if v.StartTS != nil {
+			ts = v.StartTS.String()
 		}
-	})
-	section(&b, "default column family, newest first", len(r.Values), func(t *console.Table) {
-		t.Add("start_ts", "started", "bytes", "value", "of", "more")
-		for _, v := range r.Values {
-			t.Add(*v.StartTS, v.StartTime, v.Bytes, cut(v.Value), v.Owner, valueMore(v))
-		}
-	})
-	section(&b, "raw data, newest first", len(r.Raw), func(t *console.Table) {
-		t.Add("ts", "time", "bytes", "value", "more")
-		for _, v := range r.Raw {
-			ts := "-"
-			if v.StartTS != nil {
-				ts = v.StartTS.String()
-			}
-			t.Add(ts, v.StartTime, v.Bytes, cut(v.Value), valueMore(v))
-		}
-	})
-	return b.String()
+		t.Add(ts, v.StartTime, v.Bytes, cut(v.Value), valueMore(v))
+	}
+	return d
 }
 
 func regionText(id uint64) string {
@@ -130,15 +132,6 @@ func regionText(id uint64) string {
 		return "none here"
 	}
 	return fmt.Sprint(id)
-}
-
-func section(b *strings.Builder, title string, rows int, fill func(*console.Table)) {
-	if rows == 0 {
-		return
-	}
-	var t console.Table
-	fill(&t)
-	fmt.Fprintf(b, "\n%s\n%s", title, &t)
 }
 
 // valueShown is how many digits of a value fit into a table.

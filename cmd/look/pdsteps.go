@@ -1,9 +1,6 @@
 package look
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/restart"
 	"github.com/tikv-repair/tikv-repair/restart/steps"
@@ -18,11 +15,8 @@ func (a *App) pdSteps(dirs []string) error {
 	if err != nil {
 		return err
 	}
-	return a.Output(s, pdStepsText(s))
-}
-
-func pdStepsText(s *steps.Restart) string {
-	var t console.Table
+	var d console.Doc
+	t := d.Table()
 	for _, n := range s.Numbers {
 		value := n.Value
 		if n.Time != "" {
@@ -30,39 +24,47 @@ func pdStepsText(s *steps.Restart) string {
 		}
 		t.Add(n.Name, value, n.Source)
 	}
-	return t.String() + "\n" + RestartText(s.Steps)
+	d.Gap()
+	d.Append(RestartDoc(s.Steps))
+	return a.OutputDoc(s, &d)
 }
 
-// ShortText prints the steps after a repair, with resume. repaired are its arguments that name the
+// ShortDoc has the steps after a repair, with resume. repaired are its arguments that name the
 // repair.
-func ShortText(in restart.Input, repaired ...string) string {
-	return RestartText(restart.Short(in, repaired...)) +
-		"\nTo type every step yourself: tikv-repair inspect --pd-steps PD-DIR… DIR…\n"
+func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
+	d := RestartDoc(restart.Short(in, repaired...))
+	d.Gap()
+	d.Line("To type every step yourself: `inspect --pd-steps PD-DIR… DIR…`")
+	return d
 }
 
-// RestartText prints the steps after a repair, or before a restart.
-func RestartText(steps []restart.Step) string {
-	var b strings.Builder
+// RestartDoc has the steps after a repair, or before a restart.
+func RestartDoc(steps []restart.Step) *console.Doc {
+	d := new(console.Doc)
 	for i, p := range steps {
 		if i > 0 {
-			b.WriteByte('\n')
+			d.Gap()
 		}
-		fmt.Fprintf(&b, "%d. %s\n", i+1, p.What)
+		step := d.Step(i+1, "%s", p.What)
 		if p.Why != "" {
-			fmt.Fprintf(&b, "   why: %s\n", p.Why)
+			step.Line("why: %s", p.Why)
 		}
-		for _, c := range p.Commands {
-			fmt.Fprintf(&b, "   $ %s\n", c)
+		if p.Run != nil {
+			step.Line("$ %s", p.Run)
+		} else {
+			for _, c := range p.Commands {
+				step.Verbatim("$ " + c)
+			}
 		}
 		if p.Done != "" {
-			fmt.Fprintf(&b, "   done when: %s\n", p.Done)
+			step.Line("done when: %s", p.Done)
 		}
 		for _, w := range p.Warnings {
-			fmt.Fprintf(&b, "   careful: %s\n", w)
+			step.Line("careful: %s", w)
 		}
 		if p.Later != "" {
-			fmt.Fprintf(&b, "   later: %s: %s\n", p.Later, p.LaterCommand)
+			step.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
 		}
 	}
-	return b.String()
+	return d
 }

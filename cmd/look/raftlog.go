@@ -44,7 +44,8 @@ func (a *App) raftLogCmd() *cobra.Command {
 func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	switch {
 	case o.Region == 0:
-		return console.Usagef("missing flag: --region ID; tikv-repair region DIR lists the regions")
+		return console.Usagef("missing flag: --region ID; %s lists the regions",
+			advice.Say("`region %D`", dir))
 	case o.format != "text" && o.format != "jsonl":
 		return console.Usagef("--format is text or jsonl, not %q", o.format)
 	case o.To != 0 && o.From > o.To:

@@ -1,9 +1,6 @@
 package look
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/scan/space"
@@ -31,69 +28,48 @@ func (a *App) space(dirs []string) error {
 		}
 		all = append(all, r)
 	}
-	if a.JSON {
-		return a.PrintJSON(all)
-	}
+	var d console.Doc
 	for _, r := range all {
-		text := SpaceText(r)
+		d.Append(SpaceDoc(r))
 		if r.Bytes > 0 {
-			text += "To delete these files: tikv-repair clean --space " + r.Dir + "\n"
+			d.Next("To delete these files: `clean --space %D`", r.Dir)
 		}
-		text += backupsText(r) + compactionText(r.Compaction, len(pdDirs) > 0)
-		if err := a.Print(text); err != nil {
-			return err
+		for _, k := range r.Backups {
+			user := "nothing"
+			if k.State == "done" {
+				user = "undo"
+			}
+			d.Line("%s: a backup that %s needs. To delete it: %s", console.Bytes(uint64(k.Bytes)),
+				user, k.Advice)
+		}
+		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
+			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
+				console.Bytes(uint64(c.Deleted+c.Old)))
+		}
+		if r.Compaction != nil && len(pdDirs) == 0 {
+			d.Line("To estimate the space of old versions, give the directory of PD, too.")
 		}
 	}
-	return nil
+	return a.OutputDoc(all, &d)
 }
 
-// SpaceText lists the files that can be deleted.
-func SpaceText(r *space.Report) string {
-	var b strings.Builder
-	for _, d := range r.Disks {
-		fmt.Fprintf(&b, "file system of %s: %s free; %s can be deleted without harm\n", d.Dir,
-			console.Bytes(d.Free), console.Bytes(uint64(d.Bytes)))
+// SpaceDoc lists the files that can be deleted.
+func SpaceDoc(r *space.Report) *console.Doc {
+	d := new(console.Doc)
+	for _, disk := range r.Disks {
+		d.Line("file system of %s: %s free; %s can be deleted without harm", disk.Dir,
+			console.Bytes(disk.Free), console.Bytes(uint64(disk.Bytes)))
 	}
-	var t console.Table
+	t := d.Indent().Table()
 	for _, g := range r.Groups {
-		t.Add("  "+console.Bytes(uint64(g.Bytes)), g.What(), g.Where())
+		t.Add(console.Bytes(uint64(g.Bytes)), g.What(), g.Where())
 	}
-	if len(r.Groups) > 0 {
-		b.WriteString(t.String())
-	}
-	for _, p := range r.Kept {
-		fmt.Fprintf(&b, "kept: %s, %s\n  %s\n  next: %s\n", p.Name, p.Where, p.What, p.Next)
+	if len(r.Kept) > 0 {
+		d.Line("Some files are kept, because of these problems:")
+		d.Problems(r.Kept, nil)
 	}
 	if r.Skipped != "" {
-		fmt.Fprintf(&b, "Only files without data are listed: %s\n", r.Skipped)
+		d.Line("Only files without data are listed: %s", r.Skipped)
 	}
-	return b.String()
-}
-
-func backupsText(r *space.Report) string {
-	var b strings.Builder
-	for _, k := range r.Backups {
-		user := "nothing"
-		if k.State == "done" {
-			user = "undo"
-		}
-		fmt.Fprintf(&b, "%s: a backup that %s needs. To delete it: %s\n",
-			console.Bytes(uint64(k.Bytes)), user, k.Next)
-	}
-	return b.String()
-}
-
-func compactionText(c *space.Compaction, withPD bool) string {
-	if c == nil {
-		return ""
-	}
-	s := ""
-	if c.Deleted+c.Old > 0 {
-		s = fmt.Sprintf("Estimate: when TiKV runs again, compactions free about %s.\n",
-			console.Bytes(uint64(c.Deleted+c.Old)))
-	}
-	if !withPD {
-		s += "To estimate the space of old versions, give the directory of PD, too.\n"
-	}
-	return s
+	return d
 }

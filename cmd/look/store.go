@@ -87,7 +87,7 @@ func (a *App) LookInFlag(f *pflag.FlagSet) {
 func (a *App) readFlags(f *pflag.FlagSet) {
 	a.StoreFlags(f)
 	f.BoolVar(&a.noManifest, "without-manifest", false,
-		"use all tables, whatever the MANIFEST says")
+		"use all SSTs, whatever the MANIFEST says")
 }
 
 // Overridden tells whether a flag names a directory of the store.

@@ -50,7 +50,7 @@ func (a *App) tablesCmd() *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			return done, a.Output(tableLines(done), tablesText(done))
+			return done, a.OutputDoc(tableLines(done), tablesDoc(done))
 		})
 	})
 	cmd.Flags().StringVar(&at, "at", "", "time `T` to read at; without it, the newest rows")
@@ -367,13 +367,9 @@ func tableLines(done []*export.Done) []tableLine {
 	return out
 }
 
-func tablesText(done []*export.Done) string {
-	var b strings.Builder
-	wide := len("table")
-	for _, l := range tableLines(done) {
-		wide = max(wide, len(l.Database+"."+l.Table))
-	}
-	fmt.Fprintf(&b, "%-*s %12s %10s  newest change\n", wide, "table", "rows", "size")
+func tablesDoc(done []*export.Done) *console.Doc {
+	d := new(console.Doc)
+	t := d.Table("table", "rows", "size", "newest change", "").Right(1, 2)
 	for _, l := range tableLines(done) {
 		missing := ""
 		switch {
@@ -382,9 +378,7 @@ func tablesText(done []*export.Done) string {
 		case l.Gaps > 0:
 			missing = "rows are missing, nobody knows how many"
 		}
-		b.WriteString(strings.TrimRight(fmt.Sprintf("%-*s %12d %10s  %-24s  %s", wide,
-			l.Database+"."+l.Table, l.Rows, console.Bytes(uint64(l.Bytes)), l.Newest, missing),
-			" ") + "\n")
+		t.Add(l.Database+"."+l.Table, l.Rows, console.Bytes(uint64(l.Bytes)), l.Newest, missing)
 	}
-	return b.String()
+	return d
 }

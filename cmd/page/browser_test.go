@@ -23,6 +23,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -129,12 +130,14 @@ func full(t *testing.T) *Page {
 	p := recovered(t, 1, 5, 9)
 	p.Problems([]problem.JSON{
 		{Name: "certain-loss", Severity: problem.Error, Where: "region 41", Forceable: true,
-			What:    "the kept log lacks 3 committed versions of shop.orders",
-			Next:    "add the directory of store 9; to accept the loss: --force=certain-loss",
+			What: "the kept log lacks 3 committed versions of shop.orders",
+			Advice: advice.Say("add the directory of store 9; to accept the loss: " +
+				"`--force=certain-loss`"),
 			Details: []byte(`{"region_id":41}`)},
 		{Name: "damaged-file", Severity: problem.Warning, Where: "/data/tikv-4/db/000012.sst",
 			What: "a block has a wrong checksum",
-			Next: "if there is a copy of the file, restore it; otherwise: tikv-repair mend /data/tikv-4"},
+			Advice: advice.Say("if there is a copy of the file, restore it; otherwise: `mend "+
+				"%D`", "/data/tikv-4")},
 	})
 	at := time.Date(2026, 2, 3, 4, 1, 30, 0, time.UTC).UnixMilli()
 	p.Loss(&repair.Loss{Logical: repair.Counts{Tables: []*rewrite.TableLoss{

@@ -4,6 +4,9 @@ package page
 
 import (
 	"bytes"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+
 	_ "embed"
 	"fmt"
 	"html/template"
@@ -30,6 +33,9 @@ type Page struct {
 	Made    time.Time
 	Missing []string // why the map lacks a store
 	Output  bytes.Buffer
+	Next    advice.Text // the next step that Output names
+	// Fit adapts a next step to the command; it may be nil.
+	Fit func(advice.Text) advice.Text
 
 	reports  *plan.Input
 	plan     *plan.Plan
@@ -118,9 +124,30 @@ func (p *Page) Write(fs base.FS, file string, failed error) error {
 	return base.ReplacePrivate(fs, file, report.TempSuffix, out.Bytes())
 }
 
-// command returns the command line as a shell reads it. It lacks the words of without.
-func (p *Page) command(without ...string) string {
+// command returns the command line. It lacks the words of without.
+func (p *Page) command(without ...string) advice.Text {
 	return console.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
 		return slices.Contains(without, a)
-	})).String()
+	}))
+}
+
+// steps completes the commands of a next step, so that they can be copied. dir is the directory of
+// the store with the problem, if it is known.
+func (p *Page) steps(next advice.Text, dir string) advice.Text {
+	if p.Fit != nil {
+		next = p.Fit(next)
+	}
+	if dir != "" {
+		// Only commands that read. If a region is stuck on all stores, a complete tombstone for
+		// each of them would invite the operator to delete all its replicas.
+		next = next.In(dir, "mvcc", "raft-log", "region")
+	}
+	next = slices.Clone(next)
+	for i, part := range next {
+		if slices.Contains(advice.FlagNames(part.Flags), "force") {
+			again := p.command("--yes", "-y")[0].Command
+			next[i] = advice.Part{Command: append(again, part.Flags...)}
+		}
+	}
+	return next
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -185,42 +186,20 @@ func TestPageOfManyRegions(t *testing.T) {
 }
 
 func TestCommands(t *testing.T) {
-	p := newPage("recover", "/my data")
-	// Commands are in brackets. The input is the same without them.
-	for _, want := range []string{
-		"restore it; otherwise: [tikv-repair mend /a]",
-		"[tikv-repair mend /a]; then check again",
-		"[tikv-repair recover --pd PD-DIR DIR…], with all",
-		"[tikv-repair undo DIR] on each store",
-		"[tikv-repair undo DIR]   (for this one: /a)",
-		"run [tikv-repair status]; then go on",
-		"([tikv-repair inspect PD] lists them)",
-		"[tikv-repair reset --to-ts min-resolved-ts /a]",
-		"[tikv-repair inspect --space /a], or stop",
-		"then [tikv-repair plan pd.report …], and go on",
-		"nothing has to be done",
-	} {
-		check(t, p, strings.NewReplacer("[", "", "]", "").Replace(want), want)
-	}
-	check(t, p, "details: region --region 5", "details: [tikv-repair region --region 5 /s]")
-	check(t, p, "else: tombstone --regions 5", "else: tombstone --regions 5")
-	check(t, p, "compare them with region --region 5 on all stores",
-		"compare them with [tikv-repair region --region 5 /s] on all stores")
-	check(t, p, "to accept the loss: --force=empty-region",
-		"to accept the loss: [tikv-repair recover '/my data' --force=empty-region]")
-}
-
-func check(t *testing.T, p *Page, text, want string) {
-	t.Helper()
-	var got strings.Builder
-	for _, x := range p.steps(text, "/s") {
-		if x.Command {
-			x.Text = "[" + x.Text + "]"
+	p := newPage("recover", "/my data", "--yes")
+	var got string
+	for _, x := range p.steps(advice.Say("see `region --region 5 DIR`; else: `tombstone --regions "+
+		"5 DIR`; or add `--pd PD-DIR`; or accept: `--force=empty-region`"), "/s") {
+		if x.Command != nil {
+			got += "[" + x.String() + "]"
+		} else {
+			got += x.String()
 		}
-		got.WriteString(x.Text)
 	}
-	if got.String() != want {
-		t.Errorf("%s:\n got %s\nwant %s", text, &got, want)
+	if got != "see [tikv-repair region --region 5 /s]; else: [tikv-repair tombstone --regions 5 "+
+		"DIR]; or add --pd PD-DIR; or accept: [tikv-repair recover '/my data' "+
+		"--force=empty-region]" {
+		t.Error(got)
 	}
 }
 

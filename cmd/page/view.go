@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"html/template"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -32,7 +32,7 @@ type view struct {
 	Title, Line, Output string
 	Mood                string // ok, warning, error
 	Verdict, Error      string
-	Next                []Piece
+	Next                advice.Text
 	Facts               []fact
 	Problems            []*group
 	Count               int // of the problems
@@ -72,7 +72,7 @@ type shown struct {
 	problem.JSON
 	Region   uint64
 	Accepted bool
-	Steps    []Piece
+	Steps    advice.Text
 }
 
 // timeBar is one bar of the loss over time.
@@ -95,7 +95,7 @@ func (p *Page) view(failed error) (*view, error) {
 		}
 	}
 	v := &view{Page: p, CSS: template.CSS(pageCSS), JS: template.JS(pageJS),
-		Title: "tikv-repair " + p.Command, Line: p.command(), Output: p.Output.String(),
+		Title: "tikv-repair " + p.Command, Line: p.command().String(), Output: p.Output.String(),
 		Map: p.regions()}
 	var err error
 	if v.Data, err = v.Map.pack(); err != nil {
@@ -274,14 +274,14 @@ func (v *view) list(p *Page) {
 			g = &group{}
 			groups[j.Name], v.Problems = g, append(v.Problems, g)
 		}
-		at, dir := about(j), "DIR"
+		at, dir := about(j), ""
 		for _, s := range v.Map.Stores {
 			if s.ID == at.Store {
-				dir = cmp.Or(s.Name, dir)
+				dir = s.Name
 			}
 		}
 		j.What = sentence(j.What)
-		x := shown{JSON: j, Region: at.Region, Steps: p.steps(j.Next, dir),
+		x := shown{JSON: j, Region: at.Region, Steps: p.steps(j.NextStep(), dir),
 			Accepted: p.plan != nil && j.Forceable && slices.Contains(p.plan.Forced, j.Name)}
 		switch {
 		case len(g.First) < openAlike:
@@ -293,9 +293,6 @@ func (v *view) list(p *Page) {
 		}
 	}
 }
-
-// nextLine is a line of the output that ends with the next command.
-var nextLine = regexp.MustCompile(`(?m)(?:Next|start PD and TiKV)\b.*: +(tikv-repair .*)$`)
 
 // done says what a command without an error has done.
 var done = map[string]string{"recover": "repaired and verified", "reset": "all data is back at T",
@@ -347,25 +344,25 @@ func (v *view) judge(p *Page, failed error) {
 	}
 	v.Verdict = sentence(strings.Trim(did+"; "+but, "; "))
 	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
-		price := "For whole transactions, at the price of " + consistent.Price(c) + ": "
-		v.Next = []Piece{{Text: price}, {console.ToConsistent(p.Args).String(), true}}
+		v.Next = advice.Say("For whole transactions, at the price of %s: %s", consistent.Price(c),
+			console.ToConsistent(p.Args))
 		return
 	}
 	if idle {
 		return
 	}
 	if dry {
-		v.Next = []Piece{{Text: "To do it: "}, {p.command("--dry-run", "-n", "--yes", "-y"), true}}
-	} else if m := nextLine.FindStringSubmatch(v.Output); m != nil {
-		v.Next = []Piece{{m[1], true}}
+		v.Next = advice.Say("To do it: %s", p.command("--dry-run", "-n", "--yes", "-y"))
+	} else if p.Next != nil {
+		v.Next = p.Next
 	} else if p.Command == "recover" || p.Command == "reset" {
 		v.Open = true
-		v.Next = []Piece{{Text: "Start PD, then TiKV. The output of the command has the steps."}}
+		v.Next = advice.Say("Start PD, then TiKV. The output of the command has the steps.")
 	}
 }
 
 func (v *view) failure(p *Page, failed error) {
-	v.Mood, v.Error, v.Next = "error", sentence(failed.Error()), p.steps(base.Next(failed), "DIR")
+	v.Mood, v.Error, v.Next = "error", sentence(failed.Error()), p.steps(base.Advice(failed), "")
 	switch {
 	case errors.Is(failed, base.ErrPartial):
 		v.Verdict = "Stopped half-way"

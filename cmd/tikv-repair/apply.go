@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -126,12 +125,14 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 		}
 		out.Stores = append(out.Stores, res)
 		out.Released = out.Stores[0]
-		text := "%s has no fence: there is nothing to release.\n"
+		text := "%s has no fence: there is nothing to release."
 		if res.State == repair.StateReleased {
-			released, text = true, "Released: %s\n"
+			released, text = true, "Released: %s"
 		}
 		if !a.JSON {
-			if err := a.Print(fmt.Sprintf(text, dir)); err != nil {
+			var d console.Doc
+			d.Line(text, dir)
+			if err := a.PrintDoc(&d); err != nil {
 				return err
 			}
 		}
@@ -147,6 +148,6 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Verbatim(look.ShortText(plan.RestartOf(p), "--plan", file))
+	d.Append(look.ShortDoc(plan.RestartOf(p), "--plan", file))
 	return a.PrintDoc(d)
 }

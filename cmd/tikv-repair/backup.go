@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -45,10 +44,6 @@ func (a *app) backup(o *backupOptions, question string) (repair.BackupOptions, e
 	return bo, err
 }
 
-func (a *app) backupResult(b *repair.Backup, text string) error {
-	return a.Output(b, text+"\n")
-}
-
 func (a *app) discardCmd() *cobra.Command {
 	var o backupOptions
 	cmd := console.Command("discard", func(cmd *cobra.Command, args []string) error {
@@ -60,13 +55,17 @@ func (a *app) discardCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		var d console.Doc
 		if b.Unchanged {
-			return a.backupResult(b, fmt.Sprintf("Nothing to do: %s has no backup of %s.",
-				args[0], b.RepairID))
+			d.Line("Nothing to do: %s has no backup of %s.", args[0], b.RepairID)
+			return a.OutputDoc(b, &d)
 		}
-		deleted := fmt.Sprintf("Deleted the backup of %s: %s, %s.", b.RepairID,
+		d.Line("Deleted the backup of %s: %s, %s.", b.RepairID,
 			text.Plural(b.SavedFiles, "file", "files"), console.Bytes(uint64(b.SavedBytes)))
-		return a.backupResult(b, strings.Join(append([]string{deleted}, b.Notes...), "\n"))
+		for _, note := range b.Notes {
+			d.Line("%s", note)
+		}
+		return a.OutputDoc(b, &d)
 	})
 	o.add(a, cmd)
 	return cmd

@@ -18,7 +18,7 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	o := clean.SpaceOptions{Open: a.ScanOptions(), DryRun: dryRun,
 		Preview: func(r *clean.SpaceResult) {
 			for _, s := range r.Stores {
-				a.Show(look.SpaceText(s))
+				a.ShowDoc(look.SpaceDoc(s))
 			}
 		},
 		Confirm: func() (bool, error) { return a.Ask("Delete these files for good?", yes) },
@@ -27,8 +27,9 @@ func (a *app) cleanSpace(ctx context.Context, dirs []string, dryRun, yes bool) e
 	if err != nil {
 		return err
 	}
+	size := console.Bytes(uint64(res.Bytes))
 	var d console.Doc
-	switch size := console.Bytes(uint64(res.Bytes)); res.State {
+	switch res.State {
 	case commit.StateUnchanged:
 		d.Verdict(console.OK, "Nothing to delete in %s.", strings.Join(dirs, ", "))
 	case commit.StateDryRun:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -118,8 +118,10 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 		if err := base.WriteFileSync(a.FS, o.out, nil, ""); err != nil {
 			return err
 		}
-		return a.Print(fmt.Sprintf("Nothing to do: %s has no questions. Next, on each store: "+
-			"tikv-repair apply --plan %s DIR\n", o.answer, o.answer))
+		var d console.Doc
+		d.Next("Nothing to do: %s has no questions. Next, on each store: `apply --plan %F DIR`",
+			o.answer, o.answer)
+		return a.PrintDoc(&d)
 	}
 	ro.PD = known
 	c, err := a.writeReport(cmd.Context(), stores, o.out, ro)
@@ -133,7 +135,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err != nil || a.Quiet && !a.JSON { // the result is the file
 		return err
 	}
-	return a.Output(c, c.text(o.answer != ""))
+	return a.OutputDoc(c, c.doc(o.answer != ""))
 }
 
 // writeReport writes the report of PD, and those of all stores.
@@ -251,25 +253,25 @@ func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
 	return r, err
 }
 
-func (c *collected) text(answers bool) string {
-	var b strings.Builder
+func (c *collected) doc(answers bool) *console.Doc {
+	d := new(console.Doc)
 	for _, p := range c.PD {
-		fmt.Fprintf(&b, "%s: PD of cluster %d, %s, %s\n", strings.Join(p.Dirs, ", "), p.ClusterID,
+		d.Line("%s: PD of cluster %d, %s, %s", strings.Join(p.Dirs, ", "), p.ClusterID,
 			text.Plural(p.Stores, "store", "stores"), text.Plural(p.Regions, "region", "regions"))
 	}
-	for _, d := range c.Stores {
-		fmt.Fprintf(&b, "%s: store %d, %s\n", d.Dir, d.StoreID,
-			text.Plural(d.Regions, "region", "regions"))
+	for _, s := range c.Stores {
+		d.Line("%s: store %d, %s", s.Dir, s.StoreID, text.Plural(s.Regions, "region", "regions"))
 	}
-	next := "tikv-repair plan " + c.File + " …"
+	next := advice.Say("`plan %F …`", c.File)
 	if answers {
-		next = "tikv-repair plan REPORT… " + c.File + " -o PLAN"
+		next = advice.Say("`plan REPORT… %F -o PLAN`", c.File)
 	}
 	if c.tablets {
-		fmt.Fprintf(&b, "Written to %s. plan refuses it, because a store is one of "+
-			"partitioned-raft-kv.\nNext: %s\n", c.File, problem.OnlineRecovery)
+		d.Line("Written to %s. plan refuses it, because a store is one of partitioned-raft-kv.",
+			c.File)
+		d.Next("Next: %s", problem.OnlineRecovery)
 	} else {
-		fmt.Fprintf(&b, "Written to %s. Next, with the files of all stores: %s\n", c.File, next)
+		d.Next("Written to %s. Next, with the files of all stores: %s", c.File, next)
 	}
-	return b.String()
+	return d
 }

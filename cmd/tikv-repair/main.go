@@ -56,7 +56,7 @@ func addCommands(c *console.App) {
 		refuseTablets(cmd)
 		a.onHosts(cmd)
 	}
-	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T`")}
+	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.start
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

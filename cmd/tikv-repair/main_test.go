@@ -122,6 +122,8 @@ func scripts(t *testing.T) testscript.Params {
 				if strconv.Itoa(got) != args[0] {
 					ts.Fatalf("exit status %d, want %s", got, args[0])
 				}
+				_, err = parsePrinted(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
+				ts.Check(err)
 			},
 			// keys FILE prints the names of all fields of a JSON document, one path a line, into
 			// keys.txt.

@@ -202,15 +202,15 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 			if slices.ContainsFunc(p.Optional, plan.Question.OfGuard) {
 				a.Warn("the stores have yet to show that this plan keeps all rows")
 			}
-			a.Say("To learn more about %s, on each store: tikv-repair collect --answer "+
-				"%s DIR -o ANSWERS", optionalTopic(p), out)
+			a.SayNext("To learn more about %s, on each store: `collect --answer %F DIR -o ANSWERS`",
+				optionalTopic(p), out)
 			a.Say("Then plan again with the reports and the answers.")
 		}
-		a.Say("Written to %s. Next, on each store: tikv-repair apply --plan %s DIR", out, out)
+		a.SayNext("Written to %s. Next, on each store: `apply --plan %F DIR`", out, out)
 		return nil
 	}
-	a.Say("Written to %s. It has %s. Next, on each store: tikv-repair collect --answer %s DIR -o "+
-		"ANSWERS", out, text.Plural(len(p.Questions), "question", "questions"), out)
+	a.SayNext("Written to %s. It has %s. Next, on each store: `collect --answer %F DIR -o "+
+		"ANSWERS`", out, text.Plural(len(p.Questions), "question", "questions"), out)
 	a.Say("Then plan again with the reports and the answers.")
 	return nil
 }

@@ -73,7 +73,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	return outcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
 		return screen.ClusterEnd(r, func() *console.Doc {
 			var d console.Doc
-			d.Verbatim(look.ShortText(r.Restart, r.Stores[0].Dir))
+			d.Append(look.ShortDoc(r.Restart, r.Stores[0].Dir))
 			return &d
 		})
 	})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,34 +52,34 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return console.Usagef("--cert and --key need each other")
 	}
 	o.Scan, o.Now, o.Sleep, o.Say = a.ScanOptions(), a.Now, resume.Sleep, a.Say
-	o.Preview = func(steps []restart.Step) { a.Show(look.RestartText(steps)) }
+	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	res, err := resume.Run(cmd.Context(), a.FS, o)
-	return outcome(a, res, err, func(r *resume.Result) *console.Doc {
-		var d console.Doc
-		d.Verbatim(resumeText(r))
-		return &d
-	})
+	return outcome(a, res, err, resumeDoc)
 }
 
-func resumeText(r *resume.Result) string {
-	var b strings.Builder
+func resumeDoc(r *resume.Result) *console.Doc {
+	d := new(console.Doc)
 	switch r.State {
 	case resume.StateDryRun:
-		return "Dry run, nothing was sent. To do it: the same command without --dry-run.\n"
+		d.Verdict(console.Unmarked,
+			"Dry run, nothing was sent. To do it: the same command without --dry-run.")
+		return d
 	case resume.StateBefore:
-		fmt.Fprintf(&b, "Nothing to do: resume was done before (%s).\n", r.File)
+		d.Verdict(console.OK, "Nothing to do: resume was done before (%s).", r.File)
 	default:
-		b.WriteString("Done: all regions have a leader.\n")
+		d.Verdict(console.OK, "Done: all regions have a leader.")
 	}
 	if len(r.Left) > 0 {
-		b.WriteString("\nLeft for you:\n" + look.RestartText(r.Left))
+		d.Title("Left for you:")
+		d.Append(look.RestartDoc(r.Left))
 	}
 	if c := r.Changed; len(c.Settings) > 0 {
-		fmt.Fprintf(&b, "\nPD has other values than before for %s. To restore them later:\n  %s\n",
-			strings.Join(c.Settings, ", "), strings.Join(c.Restore, "\n  "))
+		d.Section("PD has other values than before for %s. To restore them later:",
+			strings.Join(c.Settings, ", ")).Verbatim(strings.Join(c.Restore, "\n"))
 	} else if r.State == resume.StateDone {
-		b.WriteString("\nPD has its old settings.\n")
+		d.Gap()
+		d.Line("PD has its old settings.")
 	}
-	return b.String()
+	return d
 }

@@ -1,13 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
@@ -44,60 +44,76 @@ var days = [][2]string{
 // start prints what to type, with the data directories of this machine.
 func (a *app) start(*cobra.Command, []string) error {
 	f := machine.Find(a.FS)
-	return a.Output(f, startText(f))
+	return a.OutputDoc(f, startDoc(f))
 }
 
-func startText(f machine.Found) string {
-	join := func(dirs []string, sep, none string) string {
-		var out []string
-		for _, dir := range dirs {
-			out = append(out, console.Quoted(dir))
-		}
-		return cmp.Or(strings.Join(out, sep), none)
-	}
-	found := f
+func startDoc(found machine.Found) *console.Doc {
+	f := found
 	if len(f.Clusters) > 1 { // a command is for one cluster
 		f = machine.Found{}
 	}
-	one, several := "DIR", "DIR DIR…"
-	if len(f.Stores) == 1 {
-		one = join(f.Stores, "", "")
-	} else if len(f.Stores) > 1 {
-		several = join(f.Stores, " ", "")
+	d := new(console.Doc)
+	d.Line("What happened? Stop TiKV and PD first, and keep them stopped. Then type:")
+	for _, day := range days {
+		d.Section("%s", day[0]).Line("%s", filled(day[1], f))
 	}
-	fill := strings.NewReplacer("check PD-DIR", "check "+join(f.PDs, " ", "PD-DIR"),
-		"PD-DIR", join(f.PDs, " --pd ", "PD-DIR"), "DIR DIR…", several,
-		"DIR…", join(f.Stores, " ", "DIR…"), "DIR", one)
-	var b strings.Builder
-	b.WriteString("What happened? Stop TiKV and PD first, and keep them stopped. Then type:\n")
-	for _, d := range days {
-		fmt.Fprintf(&b, "\n%s\n  tikv-repair %s\n", d[0], fill.Replace(d[1]))
-	}
-	b.WriteByte('\n')
-	b.WriteString(foundText("Found on this machine", f.PDs, f.Stores, f.Running))
+	d.Gap()
+	addFound(d, "Found on this machine", f.PDs, f.Stores, f.Running)
 	for i, c := range found.Clusters {
 		if len(found.Clusters) > 1 {
-			b.WriteString(foundText(fmt.Sprintf("Found on this machine, cluster %d", i+1), c.PDs,
-				c.Stores, found.Running))
+			addFound(d, fmt.Sprintf("Found on this machine, cluster %d", i+1), c.PDs, c.Stores,
+				found.Running)
 		}
 	}
-	var legend console.Table
-	legend.Add("DIR…", "the data directories of all stores that are left")
-	legend.Add("DIR", "the data directory of one store")
-	legend.Add("PD-DIR", "the data directory of PD")
-	legend.Add("IDS", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
-	legend.Add("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
-	legend.Add("RELEASE", "a release of TiKV, as 8.5")
-	b.WriteString(legend.String())
-	b.WriteString("\n--dry-run shows what the command would do. All commands: tikv-repair help\n" +
-		"If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.\n")
-	return b.String()
+	d.Field("DIR…", "the data directories of all stores that are left")
+	d.Field("DIR", "the data directory of one store")
+	d.Field("PD-DIR", "the data directory of PD")
+	d.Field("IDS", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
+	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
+	d.Field("RELEASE", "a release of TiKV, as 8.5")
+	d.Gap()
+	d.Line("--dry-run shows what the command would do. All commands: `help`")
+	d.Line("If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.")
+	return d
 }
 
-// foundText lists the directories of one cluster.
-func foundText(title string, pds, stores, running []string) string {
-	var t console.Table
-	for _, dir := range append(slices.Clone(pds), stores...) {
+// filled returns a command of days with the directories that were found.
+func filled(command string, f machine.Found) advice.Text {
+	words := strings.Fields(command)
+	if len(f.Stores) > 1 {
+		words = strings.Fields(strings.Replace(command, " DIR DIR…", " DIR…", 1))
+	}
+	var args []advice.Arg
+	for i, word := range words {
+		var dirs []string
+		switch {
+		case word == "PD-DIR":
+			dirs = f.PDs
+		case word == "DIR…" && words[i-1] != "DIR",
+			word == "DIR" && len(f.Stores) == 1 && i == len(words)-1:
+			dirs = f.Stores
+		}
+		if len(dirs) == 0 {
+			args = append(args, advice.Arg{Text: word})
+		}
+		for n, dir := range dirs {
+			if n > 0 && words[i-1] == "--pd" {
+				args = append(args, advice.Arg{Text: "--pd"})
+			}
+			args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
+		}
+	}
+	return advice.Text{{Command: args}}
+}
+
+// addFound lists the directories of one cluster.
+func addFound(d *console.Doc, title string, pds, stores, running []string) {
+	if len(pds)+len(stores) == 0 {
+		return
+	}
+	d.Title("%s:", title)
+	t := d.Table()
+	for _, dir := range slices.Concat(pds, stores) {
 		what := "a store of TiKV"
 		if slices.Contains(pds, dir) {
 			what = "PD"
@@ -107,8 +123,5 @@ func foundText(title string, pds, stores, running []string) string {
 		}
 		t.Add(dir, what)
 	}
-	if len(pds)+len(stores) == 0 {
-		return ""
-	}
-	return title + ":\n" + t.String() + "\n"
+	d.Gap()
 }

@@ -43,7 +43,7 @@ func TestStartFillsInDirectories(t *testing.T) {
 			[]string{"recover --pd /p --pd /q --dry-run /a /b", "check DIR",
 				"compare /a /b", "check /p /q"}},
 	} {
-		text := startText(c.found)
+		text := startDoc(c.found).String()
 		for _, want := range c.want {
 			if !strings.Contains(text, "  tikv-repair "+want+"\n") {
 				t.Errorf("%+v: no %q in\n%s", c.found, want, text)
@@ -58,9 +58,9 @@ func TestStartFillsInDirectories(t *testing.T) {
 
 // If the machine has two clusters, no command names the directories of both.
 func TestStartDividesClusters(t *testing.T) {
-	text := startText(machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p"},
+	text := startDoc(machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p"},
 		Clusters: []machine.Cluster{{PDs: []string{"/p"}, Stores: []string{"/a"}},
-			{Stores: []string{"/b"}}}})
+			{Stores: []string{"/b"}}}}).String()
 	for _, want := range []string{"  tikv-repair recover --pd PD-DIR --dry-run DIR…\n",
 		"Found on this machine, cluster 1:\n/p  PD\n/a  a store of TiKV\n",
 		"Found on this machine, cluster 2:\n/b  a store of TiKV\n"} {

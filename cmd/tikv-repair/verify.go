@@ -99,9 +99,9 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 	}
 	a.Page.Violations(fs)
 	a.TellDamage(s)
-	holds := "%s is at %s: everything holds.\n"
+	holds := "%s is at %s: everything holds."
 	if unread = unread || len(s.Damage()) > 0; unread {
-		holds = "%s: all that can be read is at %s. The rest is not verified.\n"
+		holds = "%s: all that can be read is at %s. The rest is not verified."
 	}
 	if a.JSON {
 		if fs == nil {
@@ -109,14 +109,15 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 		}
 		err = a.PrintJSON(verifyResult{Dir: dir, ToTS: t.String(), ToTime: t.RFC3339(),
 			Full: !o.quick, Holds: len(fs) == 0 && !unread, Findings: fs})
-	} else if len(fs) == 0 {
-		err = a.Print(fmt.Sprintf(holds, dir, t.RFC3339()))
 	} else {
+		var d console.Doc
 		for _, f := range fs {
-			if err = a.Print(f.String() + "\n"); err != nil {
-				break
-			}
+			d.Line("%s", f)
 		}
+		if len(fs) == 0 {
+			d.Verdict(console.Unmarked, holds, dir, t.RFC3339())
+		}
+		err = a.PrintDoc(&d)
 	}
 	if err != nil || len(fs) == 0 {
 		return err

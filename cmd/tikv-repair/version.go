@@ -1,10 +1,11 @@
 package main
 
 import (
-	"fmt"
 	"runtime"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 )
 
 func (a *app) versionCmd() *cobra.Command {
@@ -20,8 +21,11 @@ func (a *app) versionCmd() *cobra.Command {
 					Go      string `json:"go"`
 				}{version, revision, runtime.Version()})
 			}
-			return a.Print(fmt.Sprintf("tikv-repair %s\ncommit %s\n%s\n", version, revision,
-				runtime.Version()))
+			var d console.Doc
+			d.Line("tikv-repair %s", version)
+			d.Line("commit %s", revision)
+			d.Line("%s", runtime.Version())
+			return a.PrintDoc(&d)
 		},
 	}
 }

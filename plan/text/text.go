@@ -4,8 +4,6 @@ package text
 import (
 	"fmt"
 	"strings"
-
-	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // Plural puts a number in front of its noun. Both forms are written out, so that irregular nouns
@@ -19,9 +17,6 @@ func Plural[N int | int64 | uint64](n N, one, many string) string {
 
 // Hex is the upper-case form that TiKV's logs and tikv-ctl print keys in.
 func Hex[B ~string | ~[]byte](b B) string { return fmt.Sprintf("%X", []byte(b)) }
-
-// Quoted returns a word as a shell reads it.
-func Quoted(word string) string { return advice.Quote(word) }
 
 // IDs joins ids: "1, 4, 5".
 func IDs[ID int64 | uint64](ids []ID) string {

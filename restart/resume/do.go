@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -200,8 +201,8 @@ func (r *run) leader(ctx context.Context) error {
 			return 1, err
 		},
 		explain: func() string {
-			return "PD needs most of its members. Do its other members still have their disks? " +
-				"Then start them, too. If they are lost for ever, stop PD, and follow the first " +
-				"steps of: tikv-repair inspect --pd-steps PD-DIR… DIR…"
+			return advice.Say("PD needs most of its members. Do its other members still have " +
+				"their disks? Then start them, too. If they are lost for ever, stop PD, and " +
+				"follow the first steps of: `inspect --pd-steps PD-DIR… DIR…`").String()
 		}})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -61,8 +62,8 @@ func (r *run) silent(stores []api.Store) string {
 	if restart.Has(r.m.Steps[r.m.Done:], restart.KindUnbar) {
 		how = ", with the labels that it had before"
 	}
-	return "PD hears nothing from " + text.Stores(ids) + ": start TiKV there" + how + ". If it " +
-		"does not start, run: tikv-repair check DIR"
+	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, run: "+
+		"`check DIR`", text.Stores(ids), how).String()
 }
 
 // buried waits until PD has made tombstones of lost stores, so that their old disks cannot join. PD
@@ -122,9 +123,9 @@ func (r *run) admitted(ids []uint64) waiting {
 			return len(left), nil
 		},
 		explain: func() string {
-			return "PD has " + text.Stores(left) + " as physically destroyed, and will move all " +
-				"replicas away. To prevent that: stop PD, run tikv-repair clean PD-DIR, start " +
-				"PD, and run the same command again"
+			return advice.Say("PD has %s as physically destroyed, and will move all replicas "+
+				"away. To prevent that: stop PD, run `clean PD-DIR`, start PD, and run the same "+
+				"command again", text.Stores(left)).String()
 		}}
 }
 

@@ -2,9 +2,9 @@ package show
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -74,9 +74,12 @@ func recovery(e *pd.Evidence) PDRecovery {
 
 // preview returns the command to type next.
 func preview(e *pd.Evidence) string {
-	return fmt.Sprintf("tikv-repair recover --failed-stores IDS --to-ts consistent "+
-		"%s--dry-run DIR…   (IDS: the lost stores; DIR…: the data directories of all other "+
-		"stores)", pdFlags(e.Dirs))
+	var flags []string
+	for _, dir := range e.Dirs {
+		flags = append(flags, "--pd", dir)
+	}
+	return advice.Say("`recover --failed-stores IDS --to-ts consistent %s --dry-run DIR…`   (IDS: "+
+		"the lost stores; DIR…: the data directories of all other stores)", flags).String()
 }
 
 // age returns how long before the newest timestamp of PD a timestamp lies, as the end of a
@@ -87,12 +90,4 @@ func age(e *pd.Evidence, ts mvcc.TS) string {
 	}
 	d := time.Duration(e.TSOFloor.Physical()-ts.Physical()) * time.Millisecond
 	return fmt.Sprintf(", at most %s before the last timestamp that PD gave out", d)
-}
-
-func pdFlags(dirs []string) string {
-	var b strings.Builder
-	for _, d := range dirs {
-		fmt.Fprintf(&b, "--pd %s ", d)
-	}
-	return b.String()
 }

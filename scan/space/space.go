@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -68,6 +69,8 @@ type Backup struct {
 	State    string `json:"state"`
 	Bytes    int64  `json:"bytes"`
 	Next     string `json:"next"` // the command that deletes it
+	// Advice is Next as a value.
+	Advice advice.Text `json:"advice,omitempty"`
 }
 
 // Report says what can be deleted from a store.
@@ -241,7 +244,8 @@ func (f *finder) repairs() (unfinished string, err error) {
 			continue
 		}
 		b := Backup{RepairID: t.J.PlanID, State: string(t.J.State),
-			Next: "tikv-repair discard --plan-id " + t.J.PlanID + " " + f.l.Dir}
+			Advice: advice.Say("`discard --plan-id %s %D`", t.J.PlanID, f.l.Dir)}
+		b.Next = b.Advice.String()
 		if b.Bytes, err = t.Frees(); err != nil {
 			return "", err
 		}
