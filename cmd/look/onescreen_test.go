@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -138,7 +139,7 @@ func TestRegionsOf30Stores(t *testing.T) {
 }
 
 func TestHistoryText(t *testing.T) {
-	h := &export.History{Buckets: make([]export.Bucket, buckets)}
+	h := &cluster.History{Buckets: make([]cluster.Bucket, buckets)}
 	for i := range h.Buckets {
 		h.Buckets[i].From = mvcc.TS(i) * 1000 << 18 // a second each
 	}
@@ -155,7 +156,7 @@ func TestHistoryText(t *testing.T) {
 	h.Buckets[3].Puts, h.Buckets[12].Puts = 1000, 1
 	for i := range int64(largest) { // in the order of time
 		h.Largest = append(h.Largest,
-			export.Transaction{Commit: mvcc.TS(100 + i), Puts: i * 7 % 20})
+			cluster.Transaction{Commit: mvcc.TS(100 + i), Puts: i * 7 % 20})
 	}
 	text := screen(t, doc())
 	has(t, text, 1, `^  from .*\n.*:03.000Z +1000 .* #{40}\n.*:04.000Z +0 +0 +-\n`+
@@ -165,7 +166,7 @@ func TestHistoryText(t *testing.T) {
 		`--master-key-file=c --transaction 117 /d$`)
 
 	for i := range h.Buckets {
-		h.Buckets[i].Deletes, h.Buckets[i].FirstDelete = 5, &export.FirstDelete{Commit: 9}
+		h.Buckets[i].Deletes, h.Buckets[i].FirstDelete = 5, &cluster.FirstDelete{Commit: 9}
 	}
 	screen(t, doc())
 }
