@@ -71,6 +71,8 @@ var changed = []struct {
 	why           string
 }{
 	{"quorum-lost.md", "region --region 1001 ", 16, "new regions get ids above 100,000,000"},
+	{"by-hand.md", "| grep -A1 -E '^region.* (61", 1, "grep looks for a text that has changed"},
+	{"by-hand.md", "| grep -E '^(regions|loss|", 1, "the same"},
 	{"limits.txtar", "inspect --pd m/pd m/store2", 0, "it shows PD beside the store"},
 	{"not-a-store.txtar", "v2/data", 0, "stores of partitioned-raft-kv can be read"},
 	{"usage.txtar", "dump --at 1 one two", 10, "dump reads several stores, and the script has none"},
