@@ -101,7 +101,7 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 				i++
 			}
 		}
-		return nil
+		return base.Interrupted(ctx)
 	})
 	err = g.Wait()
 	return all, err

@@ -2,23 +2,22 @@ package repair
 
 import (
 	"context"
+	"io"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// FindConsistent returns the consistent time of opened stores, as a repair of exactly these stores
-// finds it. It writes nothing. The stores must have their raft logs.
-func FindConsistent(ctx context.Context, stores []*scan.Store) (*plan.Consistency, error) {
+// FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
+// finds it. reports writes the result of report.Collect for each store, one after the other. The
+// stores must have their raft logs.
+func FindConsistent(reports func(report.Options, io.Writer) error) (*plan.Consistency, error) {
 	collect := func(in *plan.Input, o report.Options) error {
 		o.Consistent = true
-		for _, s := range stores {
-			if err := report.Collect(ctx, s, &plan.LineWriter{Add: in.Add}, o); err != nil {
-				return err
-			}
+		if err := reports(o, &plan.LineWriter{Add: in.Add}); err != nil {
+			return err
 		}
 		return in.Close()
 	}

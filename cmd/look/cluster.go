@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
@@ -37,7 +39,11 @@ var openForReading = remote.Call[reading, remote.None]("read/open")
 
 func init() {
 	Serve(func(a *App, srv *remote.Server, dir string) {
+		before := &reporter{a: a, dir: dir}
+		srv.Defer(before.close)
+		cluster.HandleStream(srv, reportCall, before.report)
 		openForReading.Handle(srv, func(_ context.Context, how reading) (remote.None, error) {
+			_ = before.close()
 			s, err := a.openWithLog(dir, how)
 			if err == nil {
 				srv.Defer(func() error { a.closeStore(s); return nil })
@@ -55,15 +61,20 @@ func (a *App) threads() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// withCluster opens the stores of one cluster, on this machine or on others, and calls do. It sorts
-// dirs, so that no message depends on their order.
-func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
-	do func(*cluster.Cluster) error) error {
+// reachSorted is Reach for the stores of one cluster. It sorts dirs, so that no message depends on
+// their order.
+func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 	if err := a.OneStore(dirs); err != nil {
-		return err
+		return nil, err
 	}
 	slices.Sort(dirs)
-	places, err := a.Reach(dirs)
+	return a.Reach(dirs)
+}
+
+// withCluster opens the stores of one cluster, on this machine or on others, and calls do.
+func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
+	do func(*cluster.Cluster) error) error {
+	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return err
 	}

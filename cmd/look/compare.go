@@ -44,7 +44,7 @@ func (a *App) compareCmd() *cobra.Command {
 	f := cmd.Flags()
 	f.Var((*console.IDs)(&o.Regions), "region", "`id` of the region; repeat for more")
 	f.IntVar(&o.Rows, "rows", 10, "list at most this many keys of a region")
-	f.Var((*console.Directories)(&pd), "pd", "data `directory` of the stopped PD")
+	f.Var((*console.Places)(&pd), "pd", "data `directory` of the stopped PD")
 	f.StringVar(&safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	return cmd
 }

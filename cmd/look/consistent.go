@@ -2,7 +2,12 @@ package look
 
 import (
 	"context"
+	"io"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 
@@ -37,18 +42,60 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	return t, nil
 }
 
+// reporter writes the reports of a store from which the planner finds the consistent time. The
+// planner must not see the entries that a cluster applies, so the store is opened for it alone.
+type reporter struct {
+	a   *App
+	dir string
+	s   *scan.Store // nil: not open
+}
+
+var reportCall = remote.Stream[report.Options]("read/report")
+
+func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
+	if r.s == nil {
+		if r.s, err = scan.Open(r.a.FS, r.dir, r.a.readAll()); err != nil {
+			return err
+		}
+	}
+	return report.Collect(ctx, r.s, w, o)
+}
+
+func (r *reporter) close() error {
+	if r.s != nil {
+		r.a.closeStore(r.s)
+	}
+	r.s = nil
+	return nil
+}
+
 func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consistency, error) {
-	if err := a.OneStore(dirs); err != nil {
+	places, err := a.reachSorted(dirs)
+	if err != nil {
 		return nil, err
 	}
-	var stores []*scan.Store
-	for _, dir := range dirs {
-		s, err := scan.Open(a.FS, dir, a.readAll())
-		if err != nil {
-			return nil, err
-		}
-		defer a.closeStore(s)
-		stores = append(stores, s)
+	local := make([]reporter, len(places))
+	for i, p := range places {
+		local[i] = reporter{a: a, dir: p.Dir}
+		defer local[i].close()
 	}
-	return repair.FindConsistent(ctx, stores)
+	return repair.FindConsistent(func(o report.Options, w io.Writer) (err error) {
+		far := make([]*cluster.Stream, len(places)) // all hosts begin at once
+		for i, p := range places {
+			if p.Session != nil {
+				far[i] = cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
+					return reportCall.Copy(ctx, p.Session, o, nil, w)
+				})
+				defer far[i].Close()
+			}
+		}
+		for i := 0; i < len(places) && err == nil; i++ {
+			if far[i] == nil {
+				err = local[i].report(ctx, o, w)
+			} else {
+				_, err = io.Copy(w, far[i])
+			}
+		}
+		return err
+	})
 }

@@ -58,7 +58,7 @@ func TestReadersOnHosts(t *testing.T) {
 			shop.ChangeRow(t, base.NewMem(mem), dirs[0])
 		}
 		sameOnHosts(t, mem, dirs, dumpAll+" --format jsonl", diffAll, historyOf+" --json",
-			"compare --json", "mvcc --json --table 80 --handle 1")
+			"dump --at consistent", "compare --json", "mvcc --json --table 80 --handle 1")
 	}
 	mem, at := shop.Mem(t), shop.T2.String()
 	lines := []string{"tables --include-dropped", "dump --format sql --table shop.orders --at " +
@@ -69,6 +69,23 @@ func TestReadersOnHosts(t *testing.T) {
 	sameOnHosts(t, mem, []string{"/data"}, "tables", dumpAll)
 	for _, name := range []string{"raw-v1ttl", "raw-v2", "tablets-v2"}[:fixtures.Sample(1, 3)] {
 		sameOnHosts(t, fixtures.Mem(t, name), fixtures.Stores(t, name), dumpAll)
+	}
+}
+
+// The master key is a file on the host of the store. PD is on a host of its own.
+func TestReadersUseFilesOnTheirHosts(t *testing.T) {
+	t.Parallel()
+	if status, out := newTwoSides(t, "multi3-lost2").run(t,
+		"compare --pd h9:/pd h0:/store0 h2:/store2", "no"); status != 0 {
+		t.Errorf("exit status %d\n%s", status, out)
+	}
+	const name = "single-encrypted"
+	mem, n := fixtures.Mem(t, name), new(hosts.Net)
+	at := fixtures.Facts(t, name).END
+	got := readOnHosts(t, mem, n, fmt.Sprint("dump --master-key-file /master.key --at ", at),
+		"/data")
+	if n.Wait(); got.status != 0 || got.out != string(fixtures.ExpectAt(t, name, at)) {
+		t.Errorf("exit status %d\n%s", got.status, got.talk)
 	}
 }
 

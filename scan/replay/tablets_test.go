@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -22,7 +24,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -243,8 +244,7 @@ func rows(t *testing.T, s *scan.Store, ts string) []byte {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if _, err := show.Dump(context.Background(), v, &b, show.DumpOptions{T: mvcc.TS(at),
-		Format: show.TSV}); err != nil {
+	if _, err := viewdump.Write(context.Background(), v, &b, viewdump.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()

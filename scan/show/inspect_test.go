@@ -199,7 +199,6 @@ func TestKeyHoldsItsHistory(t *testing.T) {
 
 // The forms of keys lead to the same key.
 func TestKeyForms(t *testing.T) {
-	s := open(t, "single-default", "/data")
 	user := show.TableRowKey(70, 100)
 	db := mvcc.LockKey(user)
 	if got := fmt.Sprintf("%X", user); got != "7480000000000000465F728000000000000064" {

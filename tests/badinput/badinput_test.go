@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -28,7 +30,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -193,8 +194,8 @@ func (l *lab) read(fs base.FS) (walk, rows uint64, reported string, open, walkEr
 	var out bytes.Buffer
 	v, err := s.NewView(l.ts)
 	if err == nil {
-		_, err = show.Dump(context.Background(), v, &out,
-			show.DumpOptions{T: l.ts, Format: show.TSV})
+		_, err = viewdump.Write(context.Background(), v, &out,
+			viewdump.Options{})
 	}
 	return walk, xxhash.Sum64(out.Bytes()), reported, nil, walkErr, err
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
@@ -19,7 +21,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -301,8 +302,8 @@ func TestResetWithTail(t *testing.T) {
 			v, err := s.NewView(ts)
 			must(t, err)
 			var b bytes.Buffer
-			_, err = show.Dump(t.Context(), v, &b,
-				show.DumpOptions{T: ts, Format: show.TSV, Bad: func(err error) { t.Error(err) }})
+			_, err = viewdump.Write(t.Context(), v, &b,
+				viewdump.Options{Bad: func(err error) { t.Error(err) }})
 			must(t, err)
 			return b.Bytes()
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -24,7 +26,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/pending"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
@@ -89,8 +90,8 @@ func missingRows(t testing.TB, s *scan.Store, want []string) (n int) {
 	v, err := s.NewView(mvcc.MaxTS - 1)
 	must(t, err)
 	var b bytes.Buffer
-	_, err = show.Dump(t.Context(), v, &b, show.DumpOptions{T: mvcc.MaxTS - 1, Format: show.TSV,
-		Bad: func(err error) { t.Error(err) }})
+	_, err = viewdump.Write(t.Context(), v, &b,
+		viewdump.Options{Bad: func(err error) { t.Error(err) }})
 	must(t, err)
 	have := map[string]bool{}
 	for line := range strings.Lines(b.String()) {

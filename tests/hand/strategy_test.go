@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
@@ -22,7 +24,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -46,8 +47,8 @@ func dumpAt(t *testing.T, s *scan.Store, ts mvcc.TS) []byte {
 	v, err := s.NewView(ts)
 	must(t, err)
 	var b bytes.Buffer
-	_, err = show.Dump(t.Context(), v, &b, show.DumpOptions{T: ts, Format: show.TSV,
-		Bad: func(err error) { t.Error(err) }})
+	_, err = viewdump.Write(t.Context(), v, &b,
+		viewdump.Options{Bad: func(err error) { t.Error(err) }})
 	must(t, err)
 	return b.Bytes()
 }

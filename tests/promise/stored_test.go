@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -24,7 +26,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -131,9 +132,8 @@ func (s scene) rows(t *testing.T, fs base.FS) {
 		v, err := store.NewView(mvcc.MaxTS)
 		must(t, err)
 		h := sha256.New()
-		_, err = show.Dump(context.Background(), v, h,
-			show.DumpOptions{T: mvcc.MaxTS, Format: show.TSV,
-				Bad: func(err error) { t.Error(err) }})
+		_, err = viewdump.Write(context.Background(), v, h,
+			viewdump.Options{Bad: func(err error) { t.Error(err) }})
 		must(t, err)
 		want, err := base.ReadFile(fs, "/"+dir+".rows")
 		must(t, err)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -17,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -385,7 +386,7 @@ func (a *archive) dump(t testing.TB, mem *vfs.MemFS, dir string) string {
 	v, err := s.NewView(mvcc.TS(a.facts.END))
 	must(t, err)
 	var b bytes.Buffer
-	_, err = show.Dump(t.Context(), v, &b, show.DumpOptions{Format: show.TSV})
+	_, err = viewdump.Write(t.Context(), v, &b, viewdump.Options{})
 	must(t, err)
 	return b.String()
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -11,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -51,12 +52,12 @@ func TestRecoverRawKV(t *testing.T) {
 			ts := mvcc.TS(fixtures.Facts(t, name).T3)
 			v, err := s.NewView(ts)
 			must(t, err)
-			o := show.DumpOptions{T: ts, Format: show.TSV}
+			o := viewdump.Options{}
 			if name == "raw-v2" {
 				o.Keyspace = new(uint32)
 			}
 			var rows bytes.Buffer
-			_, err = show.Dump(t.Context(), v, &rows, o)
+			_, err = viewdump.Write(t.Context(), v, &rows, o)
 			must(t, err)
 			if want := fixtures.ExpectAt(t, name, uint64(ts)); len(want) == 0 ||
 				!bytes.Equal(rows.Bytes(), want) {

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	gocmp "github.com/google/go-cmp/cmp"
@@ -29,7 +31,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -105,8 +106,8 @@ func dump(t testing.TB, s *scan.Store, ts mvcc.TS) []byte {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	_, err = show.Dump(context.Background(), v, &b,
-		show.DumpOptions{T: ts, Format: show.TSV, Bad: func(err error) { t.Error(err) }})
+	_, err = viewdump.Write(context.Background(), v, &b,
+		viewdump.Options{Bad: func(err error) { t.Error(err) }})
 	if err != nil {
 		t.Error(err)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -21,7 +23,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -166,15 +167,15 @@ func TestDumpGoesOnBehindDamage(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
 	mem := fixtures.Mem(t, name)
-	dump := func() (show.DumpResult, error) {
+	dump := func() (viewdump.Result, error) {
 		s := open(t, fixtures.Disk(mem), dataDir)
 		defer closing(t, s)
 		v, err := s.NewView(at)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return show.Dump(t.Context(), v, io.Discard,
-			show.DumpOptions{T: at, Format: show.TSV, Threads: 1})
+		return viewdump.Write(t.Context(), v, io.Discard,
+			viewdump.Options{})
 	}
 	whole, err := dump()
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -17,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -31,8 +32,8 @@ func rawRows(t testing.TB, s *scan.Store, ts mvcc.TS) []byte {
 	}
 	var b bytes.Buffer
 	var keyspace uint32
-	if _, err := show.Dump(context.Background(), v, &b,
-		show.DumpOptions{T: ts, Format: show.TSV, Keyspace: &keyspace}); err != nil {
+	if _, err := viewdump.Write(context.Background(), v, &b,
+		viewdump.Options{Keyspace: &keyspace}); err != nil {
 		t.Error(err)
 	}
 	return b.Bytes()

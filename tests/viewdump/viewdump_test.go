@@ -1,10 +1,9 @@
-package show_test
+package viewdump_test
 
 import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,13 +11,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
+
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -36,23 +36,22 @@ func open(t *testing.T, name, dir string) *scan.Store {
 	return s
 }
 
-func dump(t *testing.T, s *scan.Store, o show.DumpOptions) []byte {
+func dump(t *testing.T, s *scan.Store, at mvcc.TS, o viewdump.Options) []byte {
 	t.Helper()
-	v, err := s.NewView(o.T)
+	v, err := s.NewView(at)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(v.Problems) > 0 {
-		t.Errorf("at %d: %v", o.T, v.Problems)
+		t.Errorf("at %d: %v", at, v.Problems)
 	}
 	o.Bad = func(err error) { t.Error(err) }
 	var b bytes.Buffer
-	res, err := show.Dump(context.Background(), v, &b, o)
+	res, err := viewdump.Write(context.Background(), v, &b, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := bytes.Count(b.Bytes(), []byte("\n")); int64(n) != res.Rows || o.Format == show.TSV &&
-		res.Bytes*2+res.Rows*2 != int64(b.Len()) {
+	if n := bytes.Count(b.Bytes(), []byte("\n")); int64(n) != res.Rows {
 		t.Errorf("%+v for %d lines, %d bytes", res, n, b.Len())
 	}
 	return b.Bytes()
@@ -82,7 +81,7 @@ func TestDumpEqualsWhatClientsRead(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				same(t, "at "+ts, dump(t, s, show.DumpOptions{T: mvcc.TS(at), Format: show.TSV}),
+				same(t, "at "+ts, dump(t, s, mvcc.TS(at), viewdump.Options{}),
 					want)
 			}
 		})
@@ -140,7 +139,7 @@ func TestDumpAtRandomTimesEqualsHistory(t *testing.T) {
 				}
 				want := h.rowsWithout(fixtures.RowsAt(t, name, at), at)
 				same(t, fmt.Sprint("at ", at),
-					h.rowsWithout(dump(t, s, show.DumpOptions{T: mvcc.TS(at), Format: show.TSV}),
+					h.rowsWithout(dump(t, s, mvcc.TS(at), viewdump.Options{}),
 						at), want)
 			}
 		})
@@ -156,8 +155,7 @@ func TestDumpRawV2(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		same(t, "at "+ts, dump(t, s, show.DumpOptions{T: mvcc.TS(at), Format: show.TSV,
-			Keyspace: &keyspace}), want)
+		same(t, "at "+ts, dump(t, s, mvcc.TS(at), viewdump.Options{Keyspace: &keyspace}), want)
 	}
 }
 
@@ -166,9 +164,9 @@ func TestDumpRawV1(t *testing.T) {
 	for _, name := range []string{"raw-v1", "raw-v1ttl"} {
 		s := open(t, name, "/data")
 		last := fixtures.Facts(t, name).T3
-		same(t, name, dump(t, s, show.DumpOptions{T: mvcc.TS(last), Format: show.TSV}),
+		same(t, name, dump(t, s, mvcc.TS(last), viewdump.Options{}),
 			fixtures.ExpectAt(t, name, last))
-		same(t, name, dump(t, s, show.DumpOptions{T: mvcc.MaxTS, Format: show.TSV}),
+		same(t, name, dump(t, s, mvcc.MaxTS, viewdump.Options{}),
 			fixtures.ExpectAt(t, name, last))
 	}
 }
@@ -184,8 +182,8 @@ func TestShardsAddUp(t *testing.T) {
 		}
 		dumpRange := func(lower, upper []byte) []byte {
 			var b bytes.Buffer
-			if _, err := show.Dump(context.Background(), v, &b,
-				show.DumpOptions{Format: show.TSV, Lower: lower, Upper: upper}); err != nil {
+			if _, err := viewdump.Write(context.Background(), v, &b,
+				viewdump.Options{Lower: lower, Upper: upper}); err != nil {
 				t.Fatal(err)
 			}
 			return b.Bytes()
@@ -230,8 +228,8 @@ func TestDumpGoesOnBehindMissingValues(t *testing.T) {
 	}
 	var b bytes.Buffer
 	bad := 0
-	res, err := show.Dump(context.Background(), v, &b,
-		show.DumpOptions{Format: show.TSV, Bad: func(err error) {
+	res, err := viewdump.Write(context.Background(), v, &b,
+		viewdump.Options{Bad: func(err error) {
 			bad++
 			if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), "key ") {
 				t.Errorf("%v", err)
@@ -266,46 +264,9 @@ func TestDumpInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	var b bytes.Buffer
-	if res, err := show.Dump(ctx, v, &b, show.DumpOptions{Format: show.TSV}); !errors.Is(err,
+	if res, err := viewdump.Write(ctx, v, &b, viewdump.Options{}); !errors.Is(err,
 		base.ErrInterrupted) {
 		t.Errorf("%+v, %v", res, err)
-	}
-}
-
-// JSONL has the same rows, each with its decoded key and where it comes from.
-func TestDumpJSONL(t *testing.T) {
-	s := open(t, "single-titan", "/data")
-	at := fixtures.Facts(t, "single-titan").END
-	commits := map[string]fixtures.Commit{}
-	for _, c := range fixtures.History(t, "single-titan") {
-		commits[fmt.Sprintf("%X", c.Key)] = c
-	}
-	var meter scan.Meter
-	out := dump(t, s, show.DumpOptions{T: mvcc.TS(at), Format: show.JSONL, Meter: &meter})
-	var tsv bytes.Buffer
-	for _, line := range lines(bytes.TrimSpace(out)) {
-		var row struct {
-			Key, Value string
-			Decoded    mvcc.KeyInfo `json:"key_decoded"`
-			CommitTS   mvcc.TS      `json:"commit_ts"`
-			CommitTime string       `json:"commit_time"`
-			StartTS    mvcc.TS      `json:"start_ts"`
-		}
-		if err := json.Unmarshal([]byte(line), &row); err != nil {
-			t.Fatal(err)
-		}
-		if c := commits[row.Key]; row.CommitTS != mvcc.TS(c.CommitTS) ||
-			row.StartTS != mvcc.TS(c.StartTS) || row.CommitTime != row.CommitTS.RFC3339() ||
-			row.Decoded.Kind == "" {
-			t.Errorf("%+v, history %d %d", row, c.CommitTS, c.StartTS)
-		}
-		fmt.Fprintf(&tsv, "%s\t%s\n", row.Key, row.Value)
-	}
-	same(t, "jsonl", tsv.Bytes(), fixtures.ExpectAt(t, "single-titan", at))
-	if meter.Rows.Load() == 0 || meter.Done.Load() != meter.Total.Load() ||
-		meter.Total.Load() == 0 {
-		t.Errorf("meter %d rows, %d of %d", meter.Rows.Load(), meter.Done.Load(),
-			meter.Total.Load())
 	}
 }
 
@@ -322,7 +283,7 @@ func TestDumpOfReplicas(t *testing.T) {
 			s, f := open(t, name, dir), fixtures.Facts(t, name)
 			for _, at := range []uint64{f.T1, f.T2, f.T3, f.T4} {
 				same(t, fmt.Sprint(name, dir, " at ", at),
-					dump(t, s, show.DumpOptions{T: mvcc.TS(at), Format: show.TSV}),
+					dump(t, s, mvcc.TS(at), viewdump.Options{}),
 					fixtures.ExpectAt(t, name, at))
 			}
 		}
