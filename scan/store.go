@@ -127,6 +127,7 @@ type Store struct {
 	Restored   []uint64
 	Superseded map[uint64][]byte // stored region states that a repair has replaced in the view
 	Healed     bool              // a repair has accounted for lost SSTs: they count as empty
+	AllValues  bool              // a repair has found the value of every version
 
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
 	Found found.Result

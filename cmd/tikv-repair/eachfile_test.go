@@ -188,6 +188,64 @@ func TestEachFile(t *testing.T) {
 	}
 }
 
+// The same damage, with a flipped byte as one more kind: if recover says that it is done, check
+// accepts the store. With a rewind, too.
+func TestRecoverEachFile(t *testing.T) {
+	t.Parallel()
+	hurts := []func(o *operator, file string){
+		func(o *operator, file string) { o.must(o.mem.Remove(file)) },
+		func(o *operator, file string) { o.write(file, nil) },
+		func(o *operator, file string) {
+			data, err := base.ReadFile(base.NewMem(o.mem), file)
+			if o.must(err); len(data) > 0 {
+				data[len(data)/3] ^= 0x10
+				o.write(file, data)
+			}
+		},
+	}
+	n, done, every := 0, 0, fixtures.Sample(61, 1)
+	for _, name := range []string{"v65-levels", "v857-levels", "single-titan", "single-raftdb"} {
+		rewind := []string{"--safe-point", "1", "--to-ts", fmt.Sprint(fixtures.Facts(t, name).T2)}
+		for _, file := range storeFiles(t, fixtures.Mem(t, name), "/data") {
+			for how, hurt := range hurts {
+				for _, more := range [][]string{nil, rewind} {
+					if n++; n%every != 0 {
+						continue
+					}
+					o := newOperator(t, name)
+					hurt(o, file)
+					if !o.recovers(more...) {
+						continue
+					}
+					done++
+					if status, out, _ := o.run("check", "/data"); status != 0 {
+						t.Errorf("%s%s, damage %d, %s:\n%s\n%s", name, file, how, more, o.said, out)
+					}
+				}
+			}
+		}
+	}
+	if done < n/every/2 {
+		t.Errorf("recover has ended well in only %d of %d cases", done, n/every)
+	}
+}
+
+var offeredForce = regexp.MustCompile(`--force=[a-z,-]+`)
+
+// recovers runs recover, accepts the problems that it names, and tells whether it ends well.
+func (o *operator) recovers(flags ...string) bool {
+	for range 5 {
+		status, out, errs := o.run(append([]string{"recover", "--yes", "/data"}, flags...)...)
+		o.said = out + errs
+		force := offeredForce.FindAllString(errs, -1)
+		if status == 0 || len(force) == 0 {
+			return status == 0
+		}
+		flags = slices.Concat(flags, force)
+	}
+	return false
+}
+
 // The oldest log of this store has the only records of its regions, and no row.
 func TestOldestLogDeleted(t *testing.T) {
 	t.Parallel()

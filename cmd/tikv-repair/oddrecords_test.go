@@ -104,15 +104,50 @@ func TestUndecodableRecords(t *testing.T) {
 	})
 }
 
-// recover does not look at single records, so mend must not send the operator there.
+// Whatever check finds in records with good checksums, recover cures it, with a rewind or without.
+func TestRecoverCuresOddRecords(t *testing.T) {
+	t.Parallel()
+	user := []byte("t\x80odd")
+	all := []plan.Record{
+		{CF: "write", Key: mvcc.DataKey(user, 9),
+			Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 8}.Append(nil)}, // without its value
+		{CF: "write", Key: mvcc.DataKey(user, 9), Value: []byte{'?'}},
+		{CF: "write", Key: []byte("ztodd"), Value: []byte{'P', 1}},
+		{CF: "lock", Key: mvcc.LockKey(user), Value: []byte{'?'}},
+		{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}},
+		{CF: "lock", Key: mvcc.LockKey(user),
+			Value: mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: 8}.Append(nil)},
+	}
+	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
+	for _, r := range all[:fixtures.Sample(1, len(all))] {
+		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
+			for _, more := range [][]string{nil, resetOdd[2 : len(resetOdd)-1]} {
+				mem := withRecords(t, "v857-levels", "/data", r)
+				runOn(t, mem, 1, "check", "/data")
+				args := append([]string{"recover", "--yes", "/data"}, more...)
+				_, refusal := runOn(t, mem, 1, args...) // this is the only replica
+				contains(t, refusal, "--force=unreadable-keys")
+				out, _ := runOn(t, mem, 0, append(args, "--force=unreadable-keys")...)
+				t.Log(out)
+				if runOn(t, mem, 0, "check", "/data"); rowsOf(t, mem) != want {
+					t.Error("the rows have changed")
+				}
+			}
+			mem := withRecords(t, "multi3-lost2", "/store0", r)
+			out, _ := runOn(t, mem, 0, "recover", "--yes", "/store0", "/store1", "/store2")
+			t.Log(out)
+			runOn(t, mem, 0, "check", "/store0", "/store1", "/store2")
+		})
+	}
+}
+
+// mend deletes no record from one of several replicas: it replaces the replica.
 func TestUndecodableRecordOnOneReplica(t *testing.T) {
 	t.Parallel()
 	mem := withRecords(t, "multi3-lost2", "/store0",
 		plan.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})
 	mend := []string{"mend", "--yes", "--key", "all", "/store0"}
-	if _, advice := runOn(t, mem, 1, mend...); strings.Contains(advice, "recover") {
-		t.Error(advice)
-	}
+	runOn(t, mem, 1, mend...)
 	out, _ := runOn(t, mem, 0, append(mend, "--other-store", "/store1", "--other-store",
 		"/store2")...)
 	contains(t, out, "delete this replica")

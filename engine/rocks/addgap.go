@@ -1,6 +1,9 @@
 package rocks
 
 // NoteGap notes a record that has a good checksum, and that its reader cannot use.
-func (cf *CF) NoteGap(user []byte, err error) {
-	cf.db.gaps.add(Gap{CF: cf.Meta.Name, Path: cf.db.Dir, First: user, Last: user, Err: err})
+func (cf *CF) NoteGap(user []byte, err error) { cf.NoteGaps(user, user, err) }
+
+// NoteGaps is NoteGap for the keys from first to last.
+func (cf *CF) NoteGaps(first, last []byte, err error) {
+	cf.db.gaps.add(Gap{CF: cf.Meta.Name, Path: cf.db.Dir, First: first, Last: last, Err: err})
 }

@@ -181,12 +181,15 @@ func (db *DB) skipper(cf string, f *manifest.FileMeta) func(sst.Gap) {
 const minDirect = 1 << 20
 
 // FindDamage reads all tables completely, and returns the numbers of those that are damaged. With
-// Options.SkipDamage, Gaps then lists everything in them that cannot be read.
-func (db *DB) FindDamage(threads int) (map[uint64]bool, error) {
+// Options.SkipDamage, Gaps then lists everything in them that cannot be read. It only opens the
+// tables in good: the caller has read them.
+func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, error) {
 	var size int64
 	for _, cf := range db.cfs {
 		for _, f := range cf.Files() {
-			size += int64(f.Size)
+			if !good[f.Number] {
+				size += int64(f.Size)
+			}
 		}
 	}
 	defer progress.Begin(db.FS, "reading all tables").Reads(size).End()
@@ -201,15 +204,16 @@ func (db *DB) FindDamage(threads int) (map[uint64]bool, error) {
 		for _, f := range cf.Files() {
 			g.Go(func() error {
 				fs := db.FS
-				if f.Size >= minDirect {
+				if f.Size >= minDirect && !good[f.Number] {
 					fs = base.ReadDirect(fs)
 				}
 				found := checkTable(fs, db.TablePath(f.Number), cf.Meta.Name, f, nil,
-					func(r *sst.Reader) {
+					func(r *sst.Reader) bool {
 						b, dels := db.headOf(r)
 						mu.Lock()
 						defer mu.Unlock()
 						h.add(f, b, dels, nil)
+						return !good[f.Number]
 					})
 				if len(found) == 0 {
 					return nil

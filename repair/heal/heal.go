@@ -47,6 +47,7 @@ type Healing struct {
 	renew    bool            // the raft store is written anew
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
+	odd       bool // survey has found records that TiKV cannot use
 	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
 	beforeJoin bool
 }
@@ -54,12 +55,17 @@ type Healing struct {
 // Find reads all files of a store, and plans to take out what cannot be read. It deletes no records
 // of regions yet: see ReadRegions.
 func Find(s *scan.Store, threads int) (*Healing, error) {
-	h := &Healing{Store: s}
+	return (&Healing{Store: s}).find(threads, nil)
+}
+
+// find is Find. It does not read the SSTs in good again.
+func (h *Healing) find(threads int, good map[uint64]bool) (*Healing, error) {
+	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
 	}
 	var err error
-	if h.Tables, err = s.DB.FindDamage(max(threads, 2)); err != nil {
+	if h.Tables, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
 		return nil, err
 	}
 	if err := s.FindUnlisted(); err != nil {
@@ -88,8 +94,15 @@ func Find(s *scan.Store, threads int) (*Healing, error) {
 // All plans the whole healing of a store, for a plan that decides about its regions. It returns nil
 // if no file is damaged. Only for a damaged store it needs all regions in memory.
 func All(s *scan.Store, threads int) (*Healing, error) {
-	h, err := Find(s, threads)
+	h := &Healing{Store: s}
+	good, rewrite, err := h.survey(max(threads, 2))
 	if err == nil {
+		_, err = h.find(threads, good)
+	}
+	if err == nil {
+		for _, n := range rewrite {
+			h.Tables[n] = true
+		}
 		err = h.ReadRegions(threads)
 	}
 	if err != nil {
@@ -171,7 +184,7 @@ func (h *Healing) ReadRegions(threads int) error {
 		return err
 	}
 	if db := s.RaftDB; db != nil {
-		damaged, err := db.FindDamage(threads)
+		damaged, err := db.FindDamage(threads, nil)
 		h.renew = len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil
 		return err
 	}
@@ -189,7 +202,7 @@ func (h *Healing) BlobsDamaged() bool { return len(h.blobs) > 0 }
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
 	return len(h.Tables)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
-		db.Mended != nil ||
+		db.Mended != nil || h.odd ||
 		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
 }

@@ -181,6 +181,7 @@ type checker struct {
 	ingests         []unappliedIngest
 	unappliedUnread bool // not all unapplied entries were read
 
+	survey    bool      // see Records
 	firstPass *mvccPass // MVCC checks that were made while the tables were read; nil: none
 
 	mu     sync.Mutex

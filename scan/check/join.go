@@ -23,6 +23,7 @@ type mvccPass struct {
 	spans  []checkSpan
 	mode   scan.RawMode
 	shards []*shard
+	reads  *tableReads
 }
 
 // join reads the tables of the data column families once for two checks. Each shard makes the MVCC
@@ -74,7 +75,7 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 		return nil, err
 	}
 	reads.progress(c.o.Meter, reads.size)
-	c.firstPass = j
+	c.firstPass, j.reads = j, reads
 	return reads.good(), nil
 }
 

@@ -112,6 +112,7 @@ func (w *shard) next() (prefix []byte, ok bool) {
 }
 
 func (w *shard) badRecord(cf string, key []byte, err error) {
+	w.noteGap(cf, key, err)
 	w.add(&problem.BadRecord{Store: w.c.store(), CF: cf, Key: text.Hex(key), Reason: err.Error(),
 		Dir: w.c.res.Dir})
 }
@@ -243,6 +244,8 @@ func (w *shard) row(start mvcc.TS) {
 	w.value(scan.CFDefault, w.defaults)
 }
 
+var errNoValue = errors.New("the value of a version or of a lock is missing")
+
 // missing reports needed rows that do not exist: those newer than start, or all at the end of the
 // key.
 //
@@ -258,6 +261,7 @@ func (w *shard) missing(start mvcc.TS, all bool) {
 		safe := w.c.o.SafePoint
 		switch {
 		case x.newest || x.lock:
+			w.noteGap(scan.CFDefault, mvcc.AppendTS(bytes.Clone(w.key), x.start), errNoValue)
 			w.add(&problem.LostValue{Store: w.c.store(), Key: w.user(), Lock: x.lock,
 				CommitTS: x.commit, StartTS: x.start})
 		case safe != 0 && x.supersededAt > safe:
@@ -284,6 +288,9 @@ func (w *shard) user() string {
 func (w *shard) value(cf string, it *rocks.Stream) ([]byte, bool) {
 	if it.Kind() != ikey.KindBlobIndex {
 		return it.Value(), true
+	}
+	if w.c.survey && w.inLiveBlob(it.Value()) {
+		return nil, false
 	}
 	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())
 	if err == nil {

@@ -67,6 +67,7 @@ type shard struct {
 	counts                  CheckCounts
 	stray                   problem.StrayKeys
 	found                   []problem.Problem
+	gaps                    []rocks.Gap // see noteGap
 	alike                   map[string]uint64
 	again                   error // why the parts must be checked again after all tables were read
 

@@ -1,0 +1,101 @@
+package check
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Survey is what one pass over the data of a store shows to a repair: the errors that Check would
+// find in records with good checksums.
+type Survey struct {
+	// Good are the SSTs of which all blocks were read, and are good.
+	Good map[uint64]bool
+	// Mislabelled are SSTs whose properties do not fit their records.
+	Mislabelled []uint64
+	// Gaps are the records that do not decode, and the values that readers need and do not find.
+	Gaps []rocks.Gap
+	// Disordered are versions whose timestamps contradict each other.
+	Disordered []problem.Problem
+	// Partial: the pass could not read everything.
+	Partial bool
+	// AllValues: every version has its value, also the old ones.
+	AllValues bool
+}
+
+// Records reads the data column families of an opened store once, and no values of blob files.
+func Records(ctx context.Context, s *scan.Store, threads int) (*Survey, error) {
+	c := &checker{s: s, survey: true, o: CheckOptions{Threads: threads, Meter: new(scan.Meter)},
+		res: &CheckResult{More: map[string]uint64{}}, alike: map[string]int{},
+		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
+	var size int64
+	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
+		for _, f := range s.DB.CF(name).Files() {
+			size += int64(f.Size)
+		}
+	}
+	defer progress.Begin(s.FS, "reading all rows").Reads(size).End()
+	good, err := c.join(ctx)
+	if err != nil || c.firstPass == nil {
+		return &Survey{}, err
+	}
+	out := &Survey{Good: good, AllValues: true}
+	for _, w := range c.firstPass.shards {
+		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.again != nil
+		out.AllValues = out.AllValues && w.again == nil &&
+			w.alike[new(problem.MissingValue).Name()]+w.alike[new(problem.LostValue).Name()] == 0
+		for _, p := range w.found {
+			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {
+				out.Disordered = append(out.Disordered, p)
+			}
+		}
+	}
+	write := s.DB.CF(scan.CFWrite)
+	for _, f := range write.Files() {
+		if !c.firstPass.reads.tables[f.Number].odd {
+			continue
+		}
+		name := new(problem.WrongProperties).Name()
+		before := c.alike[name]
+		if err := c.table(ctx, write, f); err != nil {
+			return nil, err
+		}
+		if c.alike[name] > before {
+			out.Mislabelled = append(out.Mislabelled, f.Number)
+		}
+	}
+	return out, nil
+}
+
+// noteGap notes a record for a Survey. From maxAlike records on, it widens the last gap of the
+// column family.
+func (w *shard) noteGap(cf string, key []byte, why error) {
+	if !w.c.survey {
+		return
+	}
+	key = bytes.Clone(key)
+	for i := len(w.gaps) - 1; i >= maxAlike; i-- {
+		if g := &w.gaps[i]; g.CF == cf {
+			g.First, g.Last = scan.MinKey(g.First, key), scan.MaxKey(g.Last, key)
+			return
+		}
+	}
+	w.gaps = append(w.gaps, rocks.Gap{CF: cf, First: key, Last: key,
+		Err: &base.Error{Class: base.ErrCorrupt, Reason: why.Error()}})
+}
+
+// inLiveBlob tells whether a value points into a blob file that Titan knows.
+func (w *shard) inLiveBlob(pointer []byte) bool {
+	x, err := titan.ParseIndex(pointer)
+	if err != nil || w.s.Titan == nil {
+		return false
+	}
+	_, live := w.s.Titan.Manifest().Files[x.File]
+	return live
+}
