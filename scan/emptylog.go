@@ -1,11 +1,10 @@
 package scan
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -14,7 +13,7 @@ import (
 // checkNewestLog adds a problem if the newest write-ahead log was emptied. RocksDB's files do not
 // show that: a new log is empty, too. But TiKV syncs the log before it truncates a raft log, so
 // no raft log begins after the applied index.
-func (s *Store) checkNewestLog() (err error) {
+func (s *Store) checkNewestLog() error {
 	logs := s.DB.Log.Logs
 	if len(logs) == 0 || s.DB.Log.Err() != nil || s.Layout.Tablets || s.Layout.NoRaft {
 		return nil
@@ -23,21 +22,13 @@ func (s *Store) checkNewestLog() (err error) {
 	if newest.Size > 0 || newest.Skipped || !s.o.SkipDamage {
 		return nil
 	}
-	raft := s.Raft
-	if raft == nil {
-		with := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
-		with.o.NoRaft = false
-		defer func() { err = errors.Join(err, with.closeParts()) }()
-		if err := with.openRaft(); base.IsInterrupted(err) {
-			return err
-		} else if err != nil {
-			return nil // the caller does not need the raft store
-		}
-		raft = with.Raft
-	}
-	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: newest.Path}
+	return s.withRaft(func(raft raftlog.Store) error { return s.checkEmptyLog(raft, newest.Path) })
+}
+
+func (s *Store) checkEmptyLog(raft raftlog.Store, path string) error {
+	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: path}
 	behind := 0
-	err = s.EachRegion(func(r Region) error {
+	err := s.EachRegion(func(r Region) error {
 		if p.Reason != "" || !r.Live() || r.Apply == nil ||
 			r.State.State == raftstate.Applying {
 			return nil
@@ -59,7 +50,7 @@ func (s *Store) checkNewestLog() (err error) {
 	case behind > 0 && s.Raft == nil: // a power failure leaves the same
 		s.Layout.Warnings = append(s.Layout.Warnings, advice.Say("%s is empty, and the last "+
 			"writes of %s are only in the raft log. To read them, first: `apply-tail %D`",
-			newest.Path, text.Plural(behind, "region", "regions"), s.Layout.Dir).String())
+			path, text.Plural(behind, "region", "regions"), s.Layout.Dir).String())
 	}
 	return err
 }

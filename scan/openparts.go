@@ -55,6 +55,9 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 			failed = append(failed, PartError{part.name, part.without, err})
 		}
 	}
+	if err := s.findLostLog(); err != nil {
+		return nil, nil, errors.Join(err, s.Close())
+	}
 	return s, failed, nil
 }
 

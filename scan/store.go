@@ -249,7 +249,7 @@ func (s *Store) open() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
-	if err := s.checkNewestLog(); err != nil {
+	if err := cmp.Or(s.checkNewestLog(), s.findLostLog()); err != nil {
 		return err
 	}
 	return s.recallIdent()

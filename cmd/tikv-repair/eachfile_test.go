@@ -261,6 +261,44 @@ func TestOldestLogDeleted(t *testing.T) {
 	}
 }
 
+// RocksDB's own files do not show the loss of a log if the MANIFEST is lost too, nor that of the
+// oldest log on RocksDB 6.4. The rows, the apply states and the raft logs do.
+func TestLogDeletedWithoutWitness(t *testing.T) {
+	t.Parallel()
+	blind := map[string]func(*operator){
+		"no MANIFEST": func(o *operator) { o.must(o.mem.Remove(o.version().Path)) },
+		"RocksDB 6.4": func(o *operator) { // it records only the log numbers of flushes
+			st := o.version()
+			st.MinLogToKeep, st.CFs[0].LogNumber = 0, max(st.CFs[0].LogNumber, 1)
+			o.writeManifest(st.NextFile+1, st, &manifest.Edit{})
+		},
+	}
+	n, every := 0, fixtures.Sample(11, 1)
+	for _, name := range []string{"v65-levels", "v857-levels", "single-levels"} {
+		sound := newOperator(t, name)
+		stored, _ := sound.dump("/data")
+		want := sound.served()
+		logs := slices.DeleteFunc(storeFiles(t, fixtures.Mem(t, name), "/data"),
+			func(file string) bool { return !strings.HasSuffix(file, ".log") })
+		for i, file := range append([]string{""}, logs...) {
+			for _, how := range slices.Sorted(maps.Keys(blind)) {
+				if n++; n%every != 0 || how == "RocksDB 6.4" && i > 1 {
+					continue
+				}
+				t.Run(name+" "+path.Base(file)+" "+how, func(t *testing.T) {
+					o := newOperator(t, name)
+					if blind[how](o); file != "" {
+						o.must(o.mem.Remove(file))
+					} else if _, out, _ := o.run("check", "/data"); strings.Contains(out, "wal-") {
+						t.Errorf("no log is missing:\n%s", out)
+					}
+					o.costs(false, stored, want)
+				})
+			}
+		}
+	}
+}
+
 // Only the raft logs show that the newest log was emptied. If they have all its writes, a power
 // failure looks the same.
 func TestNewestLogEmptied(t *testing.T) {

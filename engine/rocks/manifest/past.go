@@ -21,6 +21,7 @@ type logNumber struct {
 	log      uint64
 	cf       uint32
 	snapshot bool
+	seq      uint64 // LastSeq after the edit
 }
 
 // note remembers an edit that s has just applied.
@@ -33,12 +34,25 @@ func (p *past) note(s *State, e *Edit) {
 	}
 	switch {
 	case e.LogNumber != nil:
-		p.logs = append(p.logs, logNumber{*e.LogNumber, e.CF, snapshot})
+		p.logs = append(p.logs, logNumber{*e.LogNumber, e.CF, snapshot, s.LastSeq})
 	case !snapshot && len(e.DeletedFiles) == 0:
 		for range e.NewFiles {
 			p.ingests = append(p.ingests, s.LastSeq)
 		}
 	}
+}
+
+// FlushedAt returns the last sequence number at the last flush of a column family, or a later one.
+func (s *State) FlushedAt(cf uint32) uint64 {
+	for _, l := range slices.Backward(s.past.logs) {
+		if l.cf == cf && !l.snapshot {
+			return l.seq
+		}
+	}
+	if s.past.changes == 0 {
+		return s.LastSeq
+	}
+	return s.past.from
 }
 
 // removes tells whether the first change of a MANIFEST is that of ldb unsafe_remove_sst_file. When

@@ -1,0 +1,215 @@
+package scan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// findLostLog looks for a missing write-ahead log that RocksDB's own files do not show: the oldest
+// one of RocksDB 6.4, or any if the MANIFEST is lost. It uses the order in which TiKV writes.
+func (s *Store) findLostLog() error {
+	db := s.DB
+	if db == nil || s.Layout.Tablets || !s.AsOf.IsZero() || !db.LogsUnsure() ||
+		db.Log.Err() != nil || len(db.Gaps()) > 0 || db.CF(CFRaft) == nil ||
+		db.CF(CFWrite) == nil || db.CF(CFLock) == nil {
+		return nil
+	}
+	logs := slices.DeleteFunc(slices.Clone(db.Log.Logs), func(l *wal.LogReport) bool {
+		return l.Skipped || l.Records == 0
+	})
+	if db.Rebuilt != nil && s.findSequenceGap(logs) {
+		return nil
+	}
+	oldest := wal.LogReport{Number: db.State.NextFile, FirstSeq: db.LastSeq + 1}
+	if len(logs) > 0 {
+		oldest = *logs[0]
+	}
+	repaired, err := s.wasRepaired()
+	if err != nil {
+		return err
+	}
+	var why string
+	// Without a MANIFEST, the SSTs of a repair look like those of a flush.
+	if db.MayLackLog(CFRaft) && (!repaired || db.Rebuilt == nil) {
+		why, err = s.rowWithoutApplyState(oldest.FirstSeq)
+	}
+	// A rewind has deleted versions of applied entries.
+	if why == "" && err == nil && db.MayLackLog(CFWrite) && !repaired {
+		err = s.withRaft(func(raft raftlog.Store) (err error) {
+			why, err = s.entryWithoutRow(raft)
+			return err
+		})
+	}
+	if why != "" {
+		db.NoteLostLog(oldest.Number-1, 1, "a write-ahead log is missing: "+why)
+	}
+	if base.Unreadable(err) { // the readers of these files report it
+		return nil
+	}
+	return err
+}
+
+// findSequenceGap notes sequence numbers between two logs that ingested SSTs cannot have taken.
+// Each takes one, and TiKV writes a record after a few of them.
+func (s *Store) findSequenceGap(logs []*wal.LogReport) bool {
+	most := uint64(0) // that are missing inside any log
+	for _, l := range logs {
+		all := l.LastSeq - l.FirstSeq + 1
+		most = max(most, all-min(all, l.Records))
+	}
+	const ingested = 16
+	for i := 1; i < len(logs); i++ {
+		a, b := logs[i-1], logs[i]
+		if b.FirstSeq > a.LastSeq+1+most+ingested && slices.ContainsFunc(s.DB.State.CFs,
+			func(cf *manifest.CF) bool { return cf.LogNumber < b.Number }) {
+			s.DB.NoteLostLog(b.Number-1, a.LastSeq+1, fmt.Sprintf("a write-ahead log before %s "+
+				"is missing: it had %d records", wal.FileName(b.Number), b.FirstSeq-a.LastSeq-1))
+			return true
+		}
+	}
+	return false
+}
+
+// wasRepaired tells whether the data directory has a backup or a mark of a repair.
+func (s *Store) wasRepaired() (bool, error) {
+	names, err := s.FS.List(s.Layout.Dir)
+	return slices.ContainsFunc(names, func(name string) bool {
+		return name == "tikv-repair" || strings.HasPrefix(name, "tikv-repair.rewound-")
+	}), base.IO("list", s.Layout.Dir, err)
+}
+
+// rowWithoutApplyState looks for a version or lock that is older than the first logged sequence
+// number, and newer than the last flush of the raft column family. TiKV writes an apply state with
+// each of them, and that record is then in no file.
+func (s *Store) rowWithoutApplyState(logged uint64) (why string, err error) {
+	flushed, known := s.DB.CF(CFRaft).FlushedUpTo()
+	for _, name := range []string{CFLock, CFWrite} {
+		cf := s.DB.CF(name)
+		for _, f := range cf.Files() {
+			if !known || f.LargestSeq <= flushed || f.SmallestSeq >= logged {
+				continue
+			}
+			if found, err := hasPut(cf, f, flushed, logged); found || err != nil {
+				if err != nil {
+					return "", err
+				}
+				return fmt.Sprintf("%06d.sst has rows whose apply states are in no file",
+					f.Number), nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// hasPut tells whether an SST that was not ingested has a put between two sequence numbers.
+func hasPut(cf *rocks.CF, f rocks.LevelFile, after, before uint64) (found bool, err error) {
+	r, done, err := cf.Table(f.FileMeta)
+	if err != nil {
+		return false, err
+	}
+	if _, ingested := r.GlobalSeq(); ingested {
+		return false, done()
+	}
+	it := r.NewIter()
+	for ok := it.First(); ok && !found; ok = it.Next() {
+		k := it.Key()
+		found = k.Kind == ikey.KindPut && after < k.Seq && k.Seq < before
+	}
+	return found, errors.Join(it.Err(), it.Close(), done())
+}
+
+// entryWithoutRow looks for a commit record in an applied log entry that the database lacks, and
+// that is newer than all SSTs. GC cannot have removed it without a tombstone.
+func (s *Store) entryWithoutRow(raft raftlog.Store) (why string, err error) {
+	write, flushed := s.DB.CF(CFWrite), mvcc.TS(0)
+	for _, f := range write.Files() {
+		r, done, err := write.Table(f.FileMeta)
+		if err != nil {
+			return "", err
+		}
+		_, newest, known := mvcc.PropTS(r.Props().All, r.Props().NumRangeDels)
+		if err := done(); err != nil || !known {
+			return "", err
+		}
+		flushed = max(flushed, newest)
+	}
+	missing := func(r Region, q raftstate.Request) (bool, error) {
+		key := append([]byte{mvcc.DataPrefix}, q.Key...)
+		lower, upper := r.Bounds()
+		if _, commit, ok := mvcc.SplitKey(key); q.Op != raftstate.OpPut || q.CF != CFWrite ||
+			!ok || commit <= flushed || bytes.Compare(key, lower) < 0 ||
+			bytes.Compare(key, upper) >= 0 {
+			return false, nil
+		}
+		p, err := write.NewPass(key, append(bytes.Clone(key), 0))
+		if err != nil {
+			return false, err
+		}
+		there := p.Valid()
+		return !there, p.Close()
+	}
+	found := errors.New("found")
+	err = s.EachRegion(func(r Region) error {
+		if !r.Live() || r.Apply == nil || r.State.State != raftstate.Normal {
+			return nil
+		}
+		if own, _ := r.State.Region.PeerOn(s.Ident.StoreID); own.IsWitness {
+			return nil
+		}
+		return raftlog.Readable(raft, r.ID, r.Apply.TruncatedState.Index+1, r.Apply.AppliedIndex+1,
+			func(error) {}, func(e raftstate.Entry) error {
+				cmd, err := raftstate.Decode(e)
+				if err != nil {
+					return nil
+				}
+				if at, ok := cmd.Epoch(); !ok || at != r.State.Region.Epoch {
+					return nil // TiKV may have refused the command
+				}
+				for _, q := range cmd.Requests {
+					if lacks, err := missing(r, q); err != nil {
+						return err
+					} else if lacks {
+						why = fmt.Sprintf("region %d has applied log entry %d, whose rows are in "+
+							"no file", r.ID, e.Index)
+						return found
+					}
+				}
+				return nil
+			})
+	})
+	if errors.Is(err, found) {
+		err = nil
+	}
+	return why, err
+}
+
+// withRaft calls fn with the raft store, which it opens if the caller has left it out. If the raft
+// store does not open, withRaft does nothing.
+func (s *Store) withRaft(fn func(raftlog.Store) error) (err error) {
+	if s.Raft != nil {
+		return fn(s.Raft)
+	} else if s.Layout.NoRaft {
+		return nil
+	}
+	with := &Store{FS: s.FS, Layout: s.Layout, o: s.o}
+	with.o.NoRaft = false
+	defer func() { err = errors.Join(err, with.closeParts()) }()
+	if err := with.openRaft(); base.IsInterrupted(err) {
+		return err
+	} else if err != nil || with.Raft == nil {
+		return nil
+	}
+	return fn(with.Raft)
+}
