@@ -199,7 +199,12 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 	now := pl.Latest(g.peers)
 	if r, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last)); plan.CompareEpoch(r.Epoch,
 		now.Epoch) > 0 {
-		now = r // a committed conf change counts even if it is not applied
+		// A committed conf change counts even if it is not applied. But the plan deletes no voter
+		// that the applied configuration needs.
+		if why := plan.Lacks(now, alive); why != "" && slices.ContainsFunc(g.peers, pl.mustDelete) {
+			return why
+		}
+		now = r
 	}
 	if why := plan.Lacks(now, alive); why != "" {
 		return why

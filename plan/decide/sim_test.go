@@ -265,7 +265,7 @@ var simWanted = []string{"clean stop", "stores lost", "power failure", "lying di
 
 // simRare are clusters that hardly ever come up: a merge takes in a copy with gaps on one of the
 // stores of a rewind, and a merge counts on log entries that a lying disk has lost.
-var simRare = []int64{516120, 517089}
+var simRare = []int64{5479, 516120, 517089}
 
 // TestSimulator plans for random clusters, carries the plans out and runs the survivors on. Every
 // write that a survivor had must be there, or named as lost; all replicas must agree.
