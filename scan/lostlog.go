@@ -94,6 +94,10 @@ func (s *Store) wasRepaired() (bool, error) {
 // number, and newer than the last flush of the raft column family. TiKV writes an apply state with
 // each of them, and that record is then in no file.
 func (s *Store) rowWithoutApplyState(logged uint64) (why string, err error) {
+	const first = 3 // at most, before a store has a region: its identity, and PD's bootstrap
+	if len(s.DB.CF(CFRaft).Files()) == 0 && logged > first+1 {
+		return "the first records of the regions are in no file", nil
+	}
 	flushed, known := s.DB.CF(CFRaft).FlushedUpTo()
 	for _, name := range []string{CFLock, CFWrite} {
 		cf := s.DB.CF(name)

@@ -29,7 +29,7 @@ func (cf *CF) FlushedUpTo() (seq uint64, known bool) {
 	if cf.db.Rebuilt == nil {
 		return max(seq, cf.db.State.FlushedAt(cf.Meta.ID)), true
 	}
-	return seq, len(files) == 0 || slices.ContainsFunc(files, func(f LevelFile) bool {
+	return seq, slices.ContainsFunc(files, func(f LevelFile) bool {
 		return f.LargestSeq == seq && f.SmallestSeq > 0
 	})
 }
