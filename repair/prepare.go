@@ -11,10 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
-// planAll is the Planner of a cluster. A rewind reads all SSTs only if it meets damage.
+// planAll is the Planner of a cluster. A rewind that meets damage begins again, and heals it.
 func (c *conductor) planAll(ctx context.Context, o *Options) ([]*Member, error) {
 	asked := c.o.Plan
 	members, err := c.planOnce(ctx, o)
@@ -34,10 +35,14 @@ func (c *conductor) planOnce(ctx context.Context, o *Options) ([]*Member, error)
 	}
 	for again := true; again; {
 		c.res.PlanID, c.res.Plan = c.plan.PlanID, c.plan
-		if !c.worthPreparing(o) {
+		if !guard.Decides(c.plan) && !c.worthPreparing(o) {
 			return nil, nil
 		}
-		if again, err = c.replans(c.prepare(ctx, o)); again {
+		if err = c.prepare(ctx, o); errors.Is(err, errRefused) {
+			c.members = nil
+			return nil, nil
+		}
+		if again, err = c.replans(err); again {
 			c.close() // the log entries are applied to the opened stores
 			if err = c.open(ctx); err == nil {
 				err = c.decide(ctx)
@@ -127,6 +132,9 @@ func (c *conductor) replans(err error) (bool, error) {
 	return false, nil
 }
 
+// errRefused: the guard has not solved the problems of the plan.
+var errRefused = errors.New("the plan is refused")
+
 // prepare lets all stores plan their changes. Each store is read once: it keeps its part of the
 // rewind until it is written.
 func (c *conductor) prepare(ctx context.Context, o *Options) error {
@@ -142,6 +150,12 @@ func (c *conductor) prepare(ctx context.Context, o *Options) error {
 	lost, err := c.guard(ctx, o, stores)
 	if err != nil {
 		return err
+	}
+	if !c.resumed && guard.Settle(c.plan, lost) {
+		c.plan.Seal()
+	}
+	if !c.worthPreparing(o) {
+		return errRefused
 	}
 	reading, _ := base.NewGroup(ctx)
 	if c.plan.ToTS != 0 && !c.resumed {

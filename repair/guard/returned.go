@@ -34,12 +34,13 @@ func Decides(p *plan.Plan) bool {
 }
 
 // Settle notes in a plan what Check has found for all its stores. A returned store is no problem if
-// the result has all its rows. The caller must seal the plan.
-func Settle(p *plan.Plan, found map[uint64][]problem.Problem) {
+// the result has all its rows. If Settle returns true, the caller must seal the plan.
+func Settle(p *plan.Plan, found map[uint64][]problem.Problem) (changed bool) {
 	for i, j := range p.Problems {
 		if x := returned(p, j); x != nil && len(found[x.Store]) == 0 {
-			x.RowsKept = true
+			x.RowsKept, changed = true, true
 			p.Problems[i] = problem.Describe([]problem.Problem{x})[0]
 		}
 	}
+	return changed
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -97,6 +98,41 @@ func TestFleetComparesRows(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A store returns after the cluster was repaired without it. The operator has to accept that only
+// if it has rows that the others lack.
+func TestReturnedStore(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kept, returns string
+		loses         bool
+	}{{"/store0", "/store2", false}, {"/store2", "/store0", true}} { // store2 died first
+		a := &archive{name: "multi3-lost2", mem: fixtures.Mem(t, "multi3-lost2")}
+		a.read(t, nil)
+		first := a.survivors(c.kept)
+		_, err := together(t, fixtures.Disk(a.mem), first, first.options(0))
+		must(t, err)
+		s := a.survivors(c.kept, c.returns)
+		want := rowsOn(t, a.mem, first.survive, raftstate.Region{})
+		f := &fleet{t: t, s: s, fs: s.copyOf(t), o: s.plain()}
+		f.o.PlanID = "second"
+		p, _ := f.guarded()
+		res, err := together(t, fixtures.Disk(a.mem), s, f.o)
+		for _, p := range []*plan.Plan{p, res.Plan} {
+			x := details[problem.ReturnedStore](t, p.Problems)
+			if len(x) != 1 || x[0].RowsKept == c.loses || (len(p.Blocking()) > 0) != c.loses {
+				t.Errorf("%s returns: %+v; %+v", c.returns, x,
+					details[problem.RowsDeleted](t, p.Problems))
+			}
+		}
+		if c.loses {
+			wantRefusal(t, err, "returned-store")
+			continue
+		}
+		must(t, err)
+		wantRows(t, rowsOn(t, a.mem, s.survive, raftstate.Region{}), want)
 	}
 }
 

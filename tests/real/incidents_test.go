@@ -89,13 +89,27 @@ func TestAfterRecreateRegion(t *testing.T) {
 	c.nothingLost()
 }
 
+// The rows of the region are still there. A new region adopts them.
+func TestAfterTombstoneOfTheOnlyReplica(t *testing.T) {
+	needCtl(t)
+	c := newBank(t, oneStore)
+	lone := c.regionOf(row(small, 0)).ID
+	c.closeBank()
+	c.crash()
+	c.run(0, "apply-tail", "--yes", "store0")
+	c.ctl(0, "tombstone", "--force", "-r", fmt.Sprint(lone))
+	c.repair(c.readme("Power failed"), "empty-region")
+	c.resume()
+	c.nothingLost()
+}
+
 func TestDiskReturnsAfterOnlineRecovery(t *testing.T) {
 	c := newBank(t, oneZoneEach)
 	c.isolate(small)
 	c.closeBank()
 	c.recoverOnline(2, 3, 4)
 	c.lose(3, 4)
-	c.repair(without(c.readme("Stores are lost"), "--to-ts", "consistent"), "returned-store")
+	c.repair(without(c.readme("Stores are lost"), "--to-ts", "consistent"))
 	c.resume()
 	c.nothingLost()
 }
