@@ -29,6 +29,8 @@ type ClusterOptions struct {
 	DryRun   bool
 	Quick    bool // do not read the values at T; without T: do not read all tables
 	RaftLost bool // see Job
+	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
+	StoreID, ClusterID uint64
 	// Threads and Memory are for the stores of one host together. See rewrite.Options. With one
 	// thread, they take turns in a fixed order.
 	Threads int
@@ -131,7 +133,8 @@ func (c *conductor) job(s Store) Job {
 	}
 	return Job{Command: c.o.Command, Version: c.o.Version, DryRun: c.o.DryRun, Now: c.o.Now,
 		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1,
-		RaftLost: c.o.RaftLost}
+		RaftLost: c.o.RaftLost,
+		StoreID:  c.o.StoreID, ClusterID: c.o.ClusterID}
 }
 
 func (c *conductor) close() {

@@ -49,6 +49,7 @@ func (l *local) begin(ctx context.Context, j Job) scan.Options {
 	so := l.so
 	so.Mode, so.Memory = base.LockExclusive, j.Memory
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
+	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
 	so.Stop = func() error { return context.Cause(ctx) }
 	return so
 }

@@ -78,6 +78,8 @@ type Job struct {
 	Alone   bool  // the command names no other store
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
+	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
+	StoreID, ClusterID uint64
 }
 
 // Arguments are the decisions of the operator that make two runs the same command.

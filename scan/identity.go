@@ -82,8 +82,8 @@ func (s *Store) PossibleIDs() (ids []uint64, err error) {
 	return ids, err
 }
 
-// recallIdent takes a lost identity from the backups of earlier repairs, or from TiKV's log. The
-// regions of the store must fit.
+// recallIdent takes a lost identity from the options, the backups of earlier repairs, or TiKV's
+// log. The regions of the store must fit.
 func (s *Store) recallIdent() error {
 	if !s.IdentLost {
 		return nil
@@ -91,6 +91,11 @@ func (s *Store) recallIdent() error {
 	possible, err := s.PossibleIDs()
 	if err != nil {
 		return err
+	}
+	if o := s.o; o.StoreID != 0 && o.ClusterID != 0 &&
+		(possible == nil || slices.Contains(possible, o.StoreID)) {
+		return s.Identify(raftstate.StoreIdent{ClusterID: o.ClusterID, StoreID: o.StoreID,
+			APIVersion: s.Ident.APIVersion})
 	}
 	for _, recall := range []func() (raftstate.StoreIdent, string, error){s.identOfBackup,
 		s.identOfLog} {

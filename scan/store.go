@@ -75,6 +75,8 @@ type Options struct {
 	// usual places or in the folders LookIn, and the records of Store.Unlisted.
 	Search bool
 	LookIn []string
+	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
+	StoreID, ClusterID uint64
 	// Logs and Manifest are those of rocks.Options, for the key-value database.
 	Logs     rocks.LogUse
 	Manifest rocks.ManifestUse

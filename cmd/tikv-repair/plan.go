@@ -30,8 +30,9 @@ type planOptions struct {
 	allocID             uint64
 	winners, tombstones []string
 	pd                  []string
-	quick               bool // reset
-	raftLost            bool // recover
+	quick               bool   // reset
+	raftLost            bool   // recover
+	storeID, clusterID  uint64 // recover
 	released            releasedFlags
 }
 

@@ -24,6 +24,9 @@ func (a *app) recoverCmd() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, "do not look for damage in all SSTs")
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
+	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")
+	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of its cluster")
+	cmd.MarkFlagsRequiredTogether("store-id", "cluster-id")
 	a.LookInFlag(f)
 	o.addAsk(f)
 	a.StoreFlags(f)
@@ -46,7 +49,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	to := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version, Say: a.Say, RaftLost: o.raftLost}
+		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
+		ClusterID: o.clusterID}
 	if len(dirs) > 1 {
 		to.Step = a.step
 	}

@@ -73,6 +73,8 @@ type LostRegions struct {
 	Dir     string `json:"dir"`
 	Regions int    `json:"regions"`
 	First   uint64 `json:"first_region_id"`
+	// Cluster is the id that the operator has given, if the store has lost its identity, too.
+	Cluster uint64 `json:"cluster_id,omitempty"`
 }
 
 func (*LostRegions) Name() string       { return "lost-regions" }

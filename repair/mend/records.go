@@ -103,8 +103,12 @@ func (m *mending) lostRegions(k *region.PDRecords) error {
 		return nil
 	case k == nil || !k.HasRegions:
 		if len(ids) > 0 {
-			m.Problems = append(m.Problems, &problem.LostRegions{Store: m.Store.Ident.StoreID,
-				Dir: m.Store.Layout.Dir, Regions: len(ids), First: ids[0]})
+			p := &problem.LostRegions{Store: m.Store.Ident.StoreID, Dir: m.Store.Layout.Dir,
+				Regions: len(ids), First: ids[0]}
+			if m.Store.IdentLost {
+				p.Cluster = m.Store.Ident.ClusterID
+			}
+			m.Problems = append(m.Problems, p)
 		}
 		return nil
 	}

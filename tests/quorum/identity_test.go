@@ -1,16 +1,20 @@
 package quorum
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // A store has lost the write-ahead log with its identity. By the other stores, only one id is left
@@ -70,5 +74,29 @@ func TestIdentityLostWithATable(t *testing.T) {
 		region.Options{Command: mend.Command, Now: now, Threads: 2, Args: mend.Args{}})
 	if err == nil || !strings.Contains(err.Error(), "lost-identity") {
 		t.Errorf("%v\nnext: %s", err, base.Next(err))
+	}
+}
+
+// A region that gets its range from PD no longer applies the splits in its log. So the regions that
+// have a log and no record must come from PD, too: nothing else would create them.
+func TestMendWithPDLeavesNoHole(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "multi3-lost2", fixtures.WithPD())
+	var before []scan.Region
+	forge(t, mem, "/store0", func(e *region.Edits) {
+		before = e.Store.LiveRegions()
+		e.Change.Records.Add(ikey.Key{User: raftstate.RegionStateKey(before[2].ID),
+			Kind: ikey.KindDelete}, nil)
+	})
+	must(t, many.Put(fixtures.Disk(mem), "/store0", plan.Record{CF: scan.CFRaft,
+		Key: raftstate.RegionStateKey(before[3].ID), Value: []byte{0xFF}}))
+	_, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store0", scan.Options{},
+		region.Options{Command: mend.Command, Now: now, Threads: 2,
+			Args: mend.Args{PD: "/pd", Others: mend.OthersLost}})
+	must(t, err)
+	for _, r := range before {
+		if got := regionOn(t, mem, "/store0", r.ID); !bytes.Equal(got.EndKey, r.State.Region.EndKey) {
+			t.Errorf("region %d ends at %s", r.ID, got.EndKey)
+		}
 	}
 }
