@@ -131,6 +131,8 @@ func (l *local) Salvage(_ context.Context, r SalvageRequest) (_ *Opened, err err
 	switch {
 	case err == nil && behind && l.request.Strict:
 		return nil, ErrDamageMet
+	case err == nil && l.request.Strict && r.Sound:
+		return l.state(), l.opened.sound(l.request.Threads)
 	case err == nil && !l.request.Strict && (!l.opened.unread || behind || l.opened.met()):
 		err = l.opened.healSelf(l.request.Threads, r.Quick && !behind)
 	}

@@ -40,12 +40,12 @@ func (c *conductor) open(ctx context.Context) error {
 	if c.resumed {
 		return cmp.Or(c.allGiven(gone), gone)
 	}
-	if c.strict() {
+	if c.strict() && (c.o.Quick || !c.mayHeal()) {
 		return nil
 	}
 	quick := !c.heals && (c.o.Quick || c.findsT() || c.o.Command == "reset")
 	err = c.salvage(ctx, func(*clusterStore) *SalvageRequest {
-		return &SalvageRequest{Quick: quick}
+		return &SalvageRequest{Quick: quick, Sound: c.strict()}
 	})
 	for _, s := range c.stores {
 		c.res.Unread = c.res.Unread || s.Unread && c.o.Command != "reset"

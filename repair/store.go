@@ -147,6 +147,8 @@ type SalvageRequest struct {
 	// Logs compares the data with the raft logs first: only they show that a write-ahead log has
 	// lost its end. If it has, a strict store fails with ErrDamageMet.
 	Logs bool
+	// Sound makes a strict store read all files. If one is damaged, it fails with ErrDamageMet.
+	Sound bool
 }
 
 // PrepareRequest is the request of Store.Prepare.

@@ -203,7 +203,7 @@ func TestRecoverEachFile(t *testing.T) {
 			}
 		},
 	}
-	n, done, every := 0, 0, fixtures.Sample(61, 1)
+	n, done, every := 0, 0, fixtures.Sample(151, 19)
 	for _, name := range []string{"v65-levels", "v857-levels", "single-titan", "single-raftdb"} {
 		rewind := []string{"--safe-point", "1", "--to-ts", fmt.Sprint(fixtures.Facts(t, name).T2)}
 		for _, file := range storeFiles(t, fixtures.Mem(t, name), "/data") {

@@ -127,15 +127,13 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 				args := append([]string{"recover", "--yes", "/data"}, more...)
 				_, refusal := runOn(t, mem, 1, args...) // this is the only replica
 				contains(t, refusal, "--force=unreadable-keys")
-				out, _ := runOn(t, mem, 0, append(args, "--force=unreadable-keys")...)
-				t.Log(out)
+				runOn(t, mem, 0, append(args, "--force=unreadable-keys")...)
 				if runOn(t, mem, 0, "check", "/data"); rowsOf(t, mem) != want {
 					t.Error("the rows have changed")
 				}
 			}
 			mem := withRecords(t, "multi3-lost2", "/store0", r)
-			out, _ := runOn(t, mem, 0, "recover", "--yes", "/store0", "/store1", "/store2")
-			t.Log(out)
+			runOn(t, mem, 0, "recover", "--yes", "/store0", "/store1", "/store2")
 			runOn(t, mem, 0, "check", "/store0", "/store1", "/store2")
 		})
 	}

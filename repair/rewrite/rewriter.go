@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -249,6 +250,9 @@ func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 // undecodable returns an error for a write record that does not decode, unless mend has deleted it.
 func (f *writeFate) undecodable(key, value []byte, why error) error {
 	visible, _, there, err := f.w.store.DB.CF(scan.CFWrite).Get(key)
+	if f.w.store.Healed && base.Unreadable(err) { // the record is a gap, and deleted
+		return nil
+	}
 	if !there || !bytes.Equal(visible, value) {
 		return err
 	}
