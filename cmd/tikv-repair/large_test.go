@@ -42,9 +42,9 @@ func TestCostOfTable(t *testing.T) {
 	}{
 		{"inspect /data", cost{opens: 1, reads: 1}},
 		{"check /data", cost{opens: 2, reads: 5}},
-		{"collect -o /report /data", cost{opens: 1, reads: 4}},
-		{"recover --dry-run" + lost, cost{opens: 1, reads: 4}},
-		{"recover --yes" + lost, cost{opens: 1, reads: 4}},
+		{"collect -o /report /data", cost{opens: 2, reads: 5}},
+		{"recover --dry-run" + lost, cost{opens: 2, reads: 5}},
+		{"recover --yes" + lost, cost{opens: 2, reads: 5}},
 		{"reset --dry-run" + reset, cost{opens: 1, reads: 1}},
 		{"reset --yes" + reset, cost{opens: 1, reads: 1}},
 	} {

@@ -181,7 +181,7 @@ func (db *DB) skipper(cf string, f *manifest.FileMeta) func(sst.Gap) {
 const minDirect = 1 << 20
 
 // FindDamage reads all tables completely, and returns the numbers of those that are damaged. With
-// Options.SkipDamage, Gaps then lists everything in them that cannot be read. It only opens the
+// Options.SkipDamage, Gaps then lists everything in them that cannot be read. It leaves out the
 // tables in good: the caller has read them.
 func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, error) {
 	var size int64
@@ -202,18 +202,20 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 		h := &Heads{bounds: make(map[uint64]Bound, len(cf.Files()))}
 		heads[cf] = h
 		for _, f := range cf.Files() {
+			if good[f.Number] {
+				continue
+			}
 			g.Go(func() error {
 				fs := db.FS
-				if f.Size >= minDirect && !good[f.Number] {
+				if f.Size >= minDirect {
 					fs = base.ReadDirect(fs)
 				}
 				found := checkTable(fs, db.TablePath(f.Number), cf.Meta.Name, f, nil,
-					func(r *sst.Reader) bool {
+					func(r *sst.Reader) {
 						b, dels := db.headOf(r)
 						mu.Lock()
 						defer mu.Unlock()
 						h.add(f, b, dels, nil)
-						return !good[f.Number]
 					})
 				if len(found) == 0 {
 					return nil
@@ -229,7 +231,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 			})
 		}
 	}
-	if err := g.Wait(); err != nil || len(damaged) > 0 {
+	if err := g.Wait(); err != nil || len(damaged)+len(good) > 0 {
 		return damaged, err
 	}
 	for cf, h := range heads { // so that Heads need not read the tables again

@@ -61,8 +61,7 @@ func (o Origin) Fits(f manifest.Filed) (fits, proven bool) {
 // Whole tells whether an SST reads without damage, and has the size, the keys and the sequence
 // numbers that the MANIFEST says.
 func Whole(fs base.FS, path string, f *manifest.FileMeta) (bool, error) {
-	found := checkTable(fs, path, "", LevelFile{FileMeta: f}, nil,
-		func(*sst.Reader) bool { return true })
+	found := checkTable(fs, path, "", LevelFile{FileMeta: f}, nil, func(*sst.Reader) {})
 	if len(found) > 0 && found[0].Err != nil && !base.Unreadable(found[0].Err) {
 		return false, found[0].Err
 	}

@@ -161,21 +161,18 @@ func (c *selfCheck) checkMeta(cf *CF, f LevelFile) {
 // find a key that the filter denies. Use it for tables that this tool has written.
 func CheckTable(fs base.FS, path, cf string, f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error) []Violation {
-	return checkTable(base.ReadDirect(fs), path, cf, f, batch,
-		func(*sst.Reader) bool { return true })
+	return checkTable(base.ReadDirect(fs), path, cf, f, batch, func(*sst.Reader) {})
 }
 
-// checkTable is CheckTable without ReadDirect. It calls opened with the table, and reads on if
-// that returns true.
+// checkTable is CheckTable without ReadDirect. It calls opened with the table.
 func checkTable(fs base.FS, path, cf string, f LevelFile,
 	batch func(cf string, f LevelFile, n int, b *sst.Batches) error,
-	opened func(*sst.Reader) bool) []Violation {
+	opened func(*sst.Reader)) []Violation {
 	c := &selfCheck{o: SelfCheckOptions{Batch: batch}}
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, Size: int64(f.Size),
 		LargestSeq: f.LargestSeq})
-	if err == nil && !opened(r) {
-		err = r.Close()
-	} else if err == nil {
+	if err == nil {
+		opened(r)
 		if err = r.VerifyMetaChecksums(); err == nil {
 			c.filter, err = r.Filter()
 		}
