@@ -41,8 +41,9 @@ type Repair struct {
 
 // Idle tells whether the repair writes and deletes no replica, so that Check has nothing to do.
 func (r Repair) Idle() bool {
-	return (r.Plan == nil || len(r.Plan.Regions) == 0) && !slices.ContainsFunc(r.Stores,
-		func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
+	return (r.Plan == nil || len(r.Plan.Regions)+len(leftToTiKV(r.Plan)) == 0) &&
+		!slices.ContainsFunc(r.Stores,
+			func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
 }
 
 type guard struct {
@@ -149,6 +150,9 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	for _, s := range g.members {
 		g.stores[s.StoreID], g.actions[s.StoreID] = s, s.Actions
 		g.raw = max(g.raw, s.Raw) // a store without rows does not show that there are raw data
+	}
+	for store, more := range leftToTiKV(r.Plan) {
+		g.actions[store] = slices.Concat(g.actions[store], more)
 	}
 	g.findReplicas()
 	g.findNamed()

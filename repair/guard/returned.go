@@ -8,21 +8,39 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// returned returns the facts of a problem if it is returned-store, and the plan deletes all these
+// returned returns the facts of a problem if it is returned-store, and the plan keeps none of these
 // old replicas. The guard then compares all their rows.
 func returned(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
 	x := new(problem.ReturnedStore)
 	if j.Name != x.Name() || json.Unmarshal(j.Details, x) != nil || p.Store(x.Store) == nil {
 		return nil
 	}
-	deleted := map[uint64]bool{}
+	kept := map[uint64]bool{}
 	for _, a := range p.Store(x.Store).Actions {
-		deleted[a.RegionID] = a.Kind == plan.ActionTombstone
+		kept[a.RegionID] = a.Kind != plan.ActionTombstone
 	}
-	if slices.ContainsFunc(x.Regions, func(id uint64) bool { return !deleted[id] }) {
+	if slices.ContainsFunc(x.Regions, func(id uint64) bool { return kept[id] }) {
 		return nil
 	}
 	return x
+}
+
+// leftToTiKV returns, by store, the deletions of the old replicas of returned stores. A plan need
+// not have them: TiKV deletes these replicas when it learns that their regions have removed them.
+func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
+	if p == nil {
+		return nil
+	}
+	out := map[uint64][]plan.Action{}
+	for _, j := range p.Problems {
+		if x := returned(p, j); x != nil {
+			for _, id := range x.Regions {
+				out[x.Store] = append(out[x.Store],
+					plan.Action{Kind: plan.ActionTombstone, RegionID: id})
+			}
+		}
+	}
+	return out
 }
 
 // Decides tells whether it is up to the guard if a plan may be applied: Settle can solve all
