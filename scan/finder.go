@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // RegionFinder finds the live regions of a store by database key.
@@ -195,4 +196,12 @@ func (s *Store) RegionOf(key []byte) uint64 {
 		}
 	}
 	return 0
+}
+
+// OnlyVoterHere tells whether no other store has a voter of the region. Then every entry of the log
+// is committed.
+func (s *Store) OnlyVoterHere(r Region) bool {
+	return !slices.ContainsFunc(r.State.Region.Peers, func(p raftstate.Peer) bool {
+		return p.StoreID != s.Ident.StoreID && p.Role != raftstate.Learner
+	})
 }

@@ -171,14 +171,6 @@ func (r Region) Live() bool {
 	return r.State.State != raftstate.Tombstone && r.State.Region.Initialized()
 }
 
-// OnlyVoterHere tells whether no other store has a voter of the region. Then every entry of the log
-// is committed.
-func (s *Store) OnlyVoterHere(r Region) bool {
-	return !slices.ContainsFunc(r.State.Region.Peers, func(p raftstate.Peer) bool {
-		return p.StoreID != s.Ident.StoreID && p.Role != raftstate.Learner
-	})
-}
-
 // Bounds returns the region's range as database keys; upper is exclusive. The range of the last
 // region ends at 'z'+1.
 func (r Region) Bounds() (lower, upper []byte) {

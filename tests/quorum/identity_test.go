@@ -95,7 +95,8 @@ func TestMendWithPDLeavesNoHole(t *testing.T) {
 			Args: mend.Args{PD: "/pd", Others: mend.OthersLost}})
 	must(t, err)
 	for _, r := range before {
-		if got := regionOn(t, mem, "/store0", r.ID); !bytes.Equal(got.EndKey, r.State.Region.EndKey) {
+		got := regionOn(t, mem, "/store0", r.ID)
+		if !bytes.Equal(got.EndKey, r.State.Region.EndKey) {
 			t.Errorf("region %d ends at %s", r.ID, got.EndKey)
 		}
 	}
