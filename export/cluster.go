@@ -142,6 +142,15 @@ func (c *Cluster) selected(tables []*Table) (out selection, err error) {
 func (c *Cluster) source() string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%x %x %x %q %x", c.prefix, c.Lower, c.Upper, c.handles, c.Source())
+	if c.given { // the same rows give other values with other statements
+		for _, id := range slices.Sorted(maps.Keys(c.tables)) {
+			t := c.tables[id]
+			fmt.Fprintf(h, " %d %q %q %v", id, t.DB.Name, t.given, t.Info.Partition)
+			for _, c := range t.Info.Columns {
+				fmt.Fprintf(h, " %d %q %q", c.ID, c.OriginDefault, c.OriginDefaultBit)
+			}
+		}
+	}
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -169,11 +170,18 @@ func (d *Done) add(t cluster.Tally, unfit int64) {
 
 // fileName is the name of the table as it may stand in the name of a file.
 func (t *Table) fileName() string {
-	return escaped(t.DB.Name) + "." + escaped(string(t.Info.Name))
+	database := databaseFile(t.DB.Name)
+	return database + "." + escaped(string(t.Info.Name), maxNames-len(database))
 }
 
-// escaped replaces what file systems or Lightning's rules for names do not take.
-func escaped(name string) string {
+// maxNames is the room for the two names in a file name of 255 bytes with the longest ending.
+const maxNames = 255 - len(".") - len(".000000000.unfit.tsv"+unfinished)
+
+func databaseFile(name string) string { return escaped(name, 200) }
+
+// escaped replaces what file systems or Lightning's rules for names do not take. If the result
+// has more than room bytes, a hash replaces its end: the files have the whole names.
+func escaped(name string, room int) string {
 	var b strings.Builder
 	for i := range len(name) {
 		if c := name[i]; c < ' ' || strings.IndexByte(`%"*./:<>?\|`, c) >= 0 {
@@ -182,7 +190,12 @@ func escaped(name string) string {
 			b.WriteByte(c)
 		}
 	}
-	return strings.ReplaceAll(b.String(), "-schema", "%2Dschema")
+	s := strings.ReplaceAll(b.String(), "-schema", "%2Dschema")
+	if len(s) <= room {
+		return s
+	}
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(s[:room-17], ""), sum[:8])
 }
 
 // folder is the folder that Write fills. A file gets its name when it is complete.
@@ -213,7 +226,9 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 		if err != nil {
 			return base.IO("list", f.dir, err)
 		}
-		if slices.ContainsFunc(names, func(n string) bool { return n != "metadata"+unfinished }) {
+		if slices.ContainsFunc(names, func(n string) bool {
+			return n != "metadata"+unfinished && n != "lost+found"
+		}) {
 			return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
 				Reason: "the folder has other files", Next: "name an empty folder with -o"}
 		}
@@ -221,7 +236,7 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 	}
 	if string(was) != id {
 		return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
-			Reason: "the folder has a dump of another time, in another format, or from other " +
+			Reason: "the folder has a dump of another time, format or schema, or from other " +
 				"directories",
 			Next: "name an empty folder with -o"}
 	}
@@ -241,7 +256,7 @@ func (f *folder) put(name, content string) error {
 func (f *folder) schemas(c *Cluster, tables []*Table) error {
 	files := map[string]string{"load.sh": c.script(tables)}
 	for _, t := range tables {
-		database, name := escaped(t.DB.Name), t.fileName()
+		database, name := databaseFile(t.DB.Name), t.fileName()
 		files[database+"-schema-create.sql"] = t.DB.Create()
 		// In a comment, the server reads the statement. TiDB takes no name with ` from the client.
 		files[database+"-use.txt"] = "/*! USE " + tidb.Quote(t.DB.Name) + " */;\n"

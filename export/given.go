@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -35,20 +36,30 @@ type match struct {
 	columns int // that the rows have
 }
 
+// Matched is the result of Given.
+type Matched struct {
+	Tables []*Table
+	Empty  []string // names of tables that no rows fit
+	Unused []int64  // ids of tables and partitions whose rows fit no statement
+}
+
 // Given is Tables for a cluster that has lost its schema, with CREATE TABLE statements. It finds
 // the rows of each table by their shape. known has the ids that the operator has named, by table in
 // lower case. If more than one match is possible, Given returns an error that names all of them.
-// Tables without rows are left out, and named in empty.
-func (c *Cluster) Given(ctx context.Context, statements string, known map[string][]int64) (
-	out []*Table, empty []string, err error) {
-	given, err := ddl.Parse(statements)
-	if err != nil {
-		return nil, nil, &base.Error{Class: base.ErrUsage, Op: "read the CREATE TABLE statements",
-			Err: err}
+func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[string][]int64) (
+	out Matched, err error) {
+	given := statements.tables
+	for _, name := range slices.Sorted(maps.Keys(known)) {
+		if !slices.ContainsFunc(given, func(t *ddl.Table) bool {
+			return strings.EqualFold(t.Name(), name)
+		}) {
+			return out, &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: "--table-id names " + name + ", but no statement defines this table"}
+		}
 	}
 	samples, err := c.samples(ctx, sampled)
 	if err != nil {
-		return nil, nil, err
+		return out, err
 	}
 	matches, users := make([][]match, len(given)), map[int64][]string{}
 	for i, t := range given {
@@ -69,7 +80,7 @@ func (c *Cluster) Given(ctx context.Context, statements string, known map[string
 	for i, t := range given {
 		switch ms := matches[i]; {
 		case len(ms) == 0:
-			empty = append(empty, t.Name())
+			out.Empty = append(out.Empty, t.Name())
 		case len(ms) > 1:
 			var all []string
 			for _, m := range ms {
@@ -80,23 +91,28 @@ func (c *Cluster) Given(ctx context.Context, statements string, known map[string
 			unclear = append(unclear, ms[0].String()+" can be "+
 				strings.Join(users[ms[0].rows[0].id], " or "))
 		default:
-			out = append(out, ms[0].table(t))
+			out.Tables = append(out.Tables, ms[0].table(t))
 		}
 	}
 	if len(unclear) > 0 {
 		slices.Sort(unclear)
-		return nil, nil, &base.Error{Class: base.ErrUsage, Op: "match the tables with the rows",
+		return out, &base.Error{Class: base.ErrUsage, Op: "match the tables with the rows",
 			Reason: strings.Join(slices.Compact(unclear), "\n"),
 			Advice: advice.Say("name the right ids: `--table-id db.table=ID`, where 0 is a table " +
 				"without rows, and ID,ID are partitions")}
 	}
 	c.Blind, c.given = c.T != mvcc.MaxTS, true
 	c.tables = map[int64]*Table{}
-	for _, t := range out {
+	for _, t := range out.Tables {
 		c.tables[t.Info.ID] = t
 	}
-	slices.SortFunc(out, compareNames)
-	return out, empty, nil
+	for _, s := range samples {
+		if len(users[s.id]) == 0 {
+			out.Unused = append(out.Unused, s.id)
+		}
+	}
+	slices.SortFunc(out.Tables, compareNames)
+	return out, nil
 }
 
 // owner returns the table that the operator has given an id; "": none.
@@ -172,7 +188,8 @@ func (m match) table(t *ddl.Table) *Table {
 	info := *m.info
 	info.ID = m.rows[0].id
 	if info.Partition != nil {
-		info.Partition.Definitions = info.Partition.Definitions[:len(m.rows)]
+		p := *info.Partition
+		info.Partition, p.Definitions = &p, slices.Clone(p.Definitions[:len(m.rows)])
 		for i, s := range m.rows {
 			info.Partition.Definitions[i].ID = s.id
 		}

@@ -115,18 +115,22 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	var about []string
-	if tables != nil && schemaFile(cmd) == "" {
+	named := tables
+	if tables != nil && !hasSchema(cmd) {
 		gone, err := matching(old.All(), o.tables)
 		if err != nil {
 			gone = nil // no such table at that time
 		}
-		tables, about, err = now.Comparable(ctx, old, append(tables, gone...), o.sql)
-		if err != nil {
+		named = append(tables, gone...)
+		if tables, about, err = now.Comparable(ctx, old, slices.Clone(named), o.sql); err != nil {
 			return err
 		}
 		for _, line := range about {
 			a.Warn("%s", line)
 		}
+	}
+	if err := allMatch(named, o.tables); err != nil {
+		return err
 	}
 	if one != nil {
 		now.Only(one)

@@ -22,6 +22,9 @@ func (a *App) historyCmd() *cobra.Command {
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
 			c, tables, unread, err := a.schemaOrKeys(cmd, stores, t2, patterns,
 				nameless(cmd, patterns), keys)
+			if err == nil {
+				err = allMatch(tables, patterns)
+			}
 			if err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/export"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -30,7 +31,8 @@ type App struct {
 	// rescue makes damage of the sectors that the disk cannot read.
 	rescue base.Rescue
 	// holesAre is the class of the error about such sectors; nil: ErrIO.
-	holesAre error
+	holesAre   error
+	statements *export.Statements // of --schema, once they are read
 	// told has the messages about damage that were printed.
 	told map[string]bool
 	// usual counts the messages that every store causes after a restore or a crash.

@@ -2,7 +2,6 @@ package look
 
 import (
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -155,6 +154,9 @@ func (a *App) withTables(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns 
 			a.readsAt(stores, t)
 		}
 		c, tables, unread, err := a.schema(cmd, stores, t, patterns, more)
+		if err == nil {
+			err = allMatch(tables, patterns)
+		}
 		if err != nil {
 			return err
 		}
@@ -185,11 +187,15 @@ func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*expor
 // unread are those whose schema does not decode.
 func (a *App) snapshot(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
 	all []*export.Table, unread []string, err error) {
+	ids, err := tableIDs(cmd)
+	if err != nil {
+		return nil, nil, nil, err
+	}
 	if c, err = openCluster(cmd, stores, t); err != nil {
 		return nil, nil, nil, err
 	}
-	if schemaFile(cmd) != "" {
-		all, err = a.givenSchema(cmd, c)
+	if hasSchema(cmd) {
+		all, err = a.givenSchema(cmd, c, ids)
 	} else {
 		all, unread, err = c.Tables(cmd.Context())
 	}
@@ -252,43 +258,6 @@ func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, pat
 				"`dump --format jsonl --at T DIR`")}
 	}
 	return c, nil, unread, err
-}
-
-// system has TiDB's own databases. They are read only if --table names them.
-var system = []string{"mysql", "information_schema", "performance_schema", "metrics_schema", "sys"}
-
-var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
-	Reason: "there are no tables of TiDB in these stores at this time",
-	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
-		"lost: `dump --format sql --schema FILE --at T DIR`")}
-
-func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
-	for _, t := range all {
-		name := strings.ToLower(t.Name())
-		in := len(patterns) == 0
-		for _, s := range system {
-			in = in && !strings.HasPrefix(name, s+".")
-		}
-		for _, p := range patterns {
-			slash := strings.NewReplacer("/", "\x00") // a name is no path
-			ok, err := path.Match(slash.Replace(strings.ToLower(p)), slash.Replace(name))
-			if err != nil || !strings.Contains(p, ".") {
-				return nil, console.Usagef("--table is db.table, not %q", p)
-			}
-			in = in || ok
-		}
-		if in {
-			out = append(out, t)
-		}
-	}
-	switch {
-	case len(all) == 0:
-		return nil, errNoTables
-	case len(out) == 0:
-		return nil, &base.Error{Class: base.ErrUsage, Op: "usage", Reason: "no table matches",
-			Advice: advice.Say("`tables DIR…` lists them")}
-	}
-	return out, nil
 }
 
 // missing says what the output of the tables lacks; without tables, that of the keys. Then the exit

@@ -1,0 +1,102 @@
+package look
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
+)
+
+// tableName reads db.table, and returns it in lower case. Each half may stand in backquotes, as SQL
+// prints it; quote is applied to such a half.
+func tableName(s string, quote func(string) string) (name string, ok bool) {
+	var halves []string
+	for rest := strings.TrimSpace(s); len(halves) < 2; {
+		var half string
+		if strings.HasPrefix(rest, "`") {
+			inner, after, closed := strings.Cut(strings.ReplaceAll(rest[1:], "``", "\x00"), "`")
+			after, dot := strings.CutPrefix(strings.ReplaceAll(after, "\x00", "``"), ".")
+			if !closed || dot != (len(halves) == 0) || !dot && after != "" {
+				return strings.ToLower(s), strings.Contains(s, ".") // the quote is part of the name
+			}
+			half, rest = quote(strings.ReplaceAll(inner, "\x00", "`")), after
+		} else if len(halves) == 1 {
+			half = rest
+		} else if half, rest, ok = strings.Cut(rest, "."); !ok {
+			return "", false
+		}
+		halves = append(halves, half)
+	}
+	return strings.ToLower(strings.Join(halves, ".")), true
+}
+
+var (
+	noWildcards = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
+	noSlashes   = strings.NewReplacer("/", "\x00") // a name is no path
+)
+
+// matches tells whether a value of --table means the table.
+func matches(pattern string, t *export.Table) (bool, error) {
+	p, ok := tableName(pattern, noWildcards.Replace)
+	is, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(t.Name())))
+	if err != nil || !ok {
+		return false, console.Usagef("--table is db.table, not %q", pattern)
+	}
+	return is, nil
+}
+
+// system has TiDB's own databases. They are read only if --table names them.
+var system = []string{"mysql", "information_schema", "performance_schema", "metrics_schema", "sys"}
+
+var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
+	Reason: "there are no tables of TiDB in these stores at this time",
+	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
+		"lost: `dump --format sql --schema FILE --at T DIR`")}
+
+// matching returns the tables that the values of --table mean.
+func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
+	for _, t := range all {
+		in := len(patterns) == 0 && !slices.Contains(system, strings.ToLower(t.DB.Name))
+		for _, p := range patterns {
+			is, err := matches(p, t)
+			if err != nil {
+				return nil, err
+			}
+			in = in || is
+		}
+		if in {
+			out = append(out, t)
+		}
+	}
+	switch {
+	case len(all) == 0:
+		return nil, errNoTables
+	case len(out) == 0:
+		return nil, noMatch(patterns)
+	}
+	return out, nil
+}
+
+// allMatch refuses values of --table that mean none of the tables.
+func allMatch(tables []*export.Table, patterns []string) error {
+	unused := slices.DeleteFunc(slices.Clone(patterns), func(p string) bool {
+		return slices.ContainsFunc(tables, func(t *export.Table) bool {
+			is, _ := matches(p, t) // matching has checked the form
+			return is
+		})
+	})
+	if len(unused) == 0 {
+		return nil
+	}
+	return noMatch(unused)
+}
+
+func noMatch(patterns []string) error {
+	return &base.Error{Class: base.ErrUsage, Op: "usage",
+		Reason: strings.TrimSpace("no table matches " + strings.Join(patterns, ", ")),
+		Advice: advice.Say("`tables DIR…` lists them")}
+}

@@ -1,0 +1,97 @@
+package export
+
+import (
+	"errors"
+	"net/url"
+	"regexp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/tidb/ddl"
+)
+
+// Statements are the definitions of tables that an operator has supplied.
+type Statements struct {
+	tables []*ddl.Table
+	// Others counts the views, sequences and stored programs, which a dump leaves out.
+	Others int
+}
+
+// dumpling matches the files of Dumpling that define a database or a table.
+var dumpling = regexp.MustCompile(`^([^.]+)(-schema-create|\..+-schema)\.sql(\.gz)?$`)
+
+// ReadStatements reads files of SQL, in this order, and folders of Dumpling. The definitions take
+// at most half of memory.
+func ReadStatements(fs base.FS, paths []string, memory int64) (*Statements, error) {
+	s := ddl.Schema{Memory: memory / 2}
+	for _, path := range paths {
+		files, err := definingFiles(fs, path)
+		if err != nil {
+			return nil, err
+		}
+		for _, file := range files {
+			if err := readStatements(fs, file, &s); err != nil {
+				return nil, err
+			}
+		}
+	}
+	tables, err := s.Tables()
+	if err == nil && len(tables) == 0 {
+		err = errors.New("they define no table")
+	}
+	if err != nil {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "read the CREATE TABLE statements",
+			Err: err}
+	}
+	return &Statements{tables, s.Others}, nil
+}
+
+// definingFiles returns path, or the files of Dumpling in it. A database sorts before its tables.
+func definingFiles(fs base.FS, path string) (files []string, err error) {
+	if st, err := fs.Stat(path); err != nil || !st.IsDir() {
+		return []string{path}, base.IO("open", path, err)
+	}
+	names, err := fs.List(path)
+	if err != nil {
+		return nil, base.IO("list", path, err)
+	}
+	for _, name := range names {
+		// For a view, Dumpling first makes a table with its name.
+		view := placeholder.ReplaceAllString(name, "-schema-view.sql$1")
+		if dumpling.MatchString(name) && (view == name || !slices.Contains(names, view)) {
+			files = append(files, fs.PathJoin(path, name))
+		}
+	}
+	if len(files) == 0 {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: path,
+			Reason: "the folder has no file DB.TABLE-schema.sql, as Dumpling writes them",
+			Next:   "name the files of SQL themselves"}
+	}
+	slices.Sort(files)
+	return files, nil
+}
+
+var placeholder = regexp.MustCompile(`-schema\.sql(\.gz)?$`)
+
+func readStatements(fs base.FS, file string, s *ddl.Schema) error {
+	r, err := base.OpenText(fs, file)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	database := ""
+	if m := dumpling.FindStringSubmatch(fs.PathBase(file)); m != nil {
+		if database, err = url.PathUnescape(m[1]); err != nil {
+			database = m[1]
+		}
+	}
+	if err = s.Read(r, database); err == nil {
+		return nil
+	}
+	e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file, Err: err}
+	if errors.Is(err, ddl.ErrTooLarge) {
+		e.Advice = advice.Say("give fewer tables, or more memory: `--memory SIZE`")
+	}
+	return e
+}
