@@ -82,14 +82,9 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 		case len(ms) == 0:
 			out.Empty = append(out.Empty, t.Name())
 		case len(ms) > 1:
-			var all []string
-			for _, m := range ms {
-				all = append(all, m.String())
-			}
-			unclear = append(unclear, t.Name()+" can be "+strings.Join(all, " or "))
+			unclear = append(unclear, t.Name()+" can be "+oneOf(ms))
 		case len(users[ms[0].rows[0].id]) > 1:
-			unclear = append(unclear, ms[0].String()+" can be "+
-				strings.Join(users[ms[0].rows[0].id], " or "))
+			unclear = append(unclear, ms[0].String()+" can be "+oneOf(users[ms[0].rows[0].id]))
 		default:
 			out.Tables = append(out.Tables, ms[0].table(t))
 		}
@@ -113,6 +108,19 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	}
 	slices.SortFunc(out.Tables, compareNames)
 	return out, nil
+}
+
+// oneOf lists the first alternatives. A cluster can have thousands of tables of one shape.
+func oneOf[T match | string](all []T) string {
+	const shown = 10
+	var names []string
+	for _, x := range all[:min(len(all), shown)] {
+		names = append(names, fmt.Sprint(x))
+	}
+	if len(all) > shown {
+		names = append(names, fmt.Sprintf("one of %d more", len(all)-shown))
+	}
+	return strings.Join(names, " or ")
 }
 
 // owner returns the table that the operator has given an id; "": none.
