@@ -97,7 +97,7 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash". Scripts are whole in "make test".
-SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.Sample\(|testing\.Short\(' cmd compare engine export plan repair restart scan tests \
+SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.Sample\(|testing\.Short\(' cluster cmd compare engine export plan repair restart scan tests \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
 exhaustive: ## run the loops whole of which "make test" takes samples
@@ -119,7 +119,7 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 # those with a progress report), and the rewind as a whole. Skipped are tests with --threads=1.
 .PHONY: race
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
-	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
+	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
 	CGO_ENABLED=1 $(TEST) -race -short -skip 'Released|InterruptedAnywhere' -run 'Check|Together|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
 
