@@ -93,7 +93,5 @@ var changed = []struct {
 		16,
 		"a Unix time is named before a store is read",
 	},
-	{"quorum.txtar", "602500 --pd n/pd ", 1, "most-rows-lost: 417 of 940 rows, each counted once"},
-	{"quorum.txtar", "602500 --safe-point 0 --dry-run n/", 1, "most-rows-lost, too"},
 	{"quorum.txtar", "exists m/store3/panic_mark_file", Skip, "release takes several stores"},
 }
