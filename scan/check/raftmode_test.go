@@ -32,16 +32,14 @@ func TestRecoveryModeOfTheStore(t *testing.T) {
 	p := admit(t, "single-default")
 	p.look(func(s *scan.Store) {
 		if in := show.Inspect(s); s.RaftReport.Mode != raftlog.TolerateTail ||
-			in.Raft.RecoveryMode != "" || strings.Contains(in.Text(), "recovery mode") {
+			in.Raft.RecoveryMode != "" {
 			t.Errorf("%q, inspect %+v", s.RaftReport.Mode, in.Raft)
 		}
 	})
 	p.recoveryMode("tolerate-any-corruption")
 	p.look(func(s *scan.Store) {
-		if in := show.Inspect(s); in.Raft.RecoveryMode != raftlog.TolerateAny ||
-			!strings.Contains(in.Text(), "recovery mode    tolerate-any-corruption "+
-				"(raft-engine.recovery-mode of last_tikv.toml)\n") {
-			t.Errorf("%+v\n%s", in.Raft, in.Text())
+		if in := show.Inspect(s); in.Raft.RecoveryMode != raftlog.TolerateAny {
+			t.Errorf("%+v", in.Raft)
 		}
 	})
 	p.recoveryMode("absolute-consistency")

@@ -108,7 +108,7 @@ func TestInspectCommitsAndLocks(t *testing.T) {
 		}
 		if got := in.Locks.Keys - in.Locks.ByType["pessimistic"]; got != want ||
 			in.Locks.AsyncCommit != async {
-			t.Errorf("%s: %s; want %d, %d async", name, in.Locks, want, async)
+			t.Errorf("%s: %+v; want %d, %d async", name, in.Locks, want, async)
 		}
 	}
 	for name, want := range map[string]scan.RawMode{"raw-v1": scan.RawV1,
