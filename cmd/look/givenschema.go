@@ -16,7 +16,7 @@ import (
 // schemaFlags are for clusters whose schema is lost.
 func schemaFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArray("schema", nil,
-		"`file` of SQL, or folder of Dumpling, for a lost schema")
+		"`file` or folder with CREATE TABLE, for a lost schema")
 	cmd.Flags().StringArray("table-id", nil, "`id` of a table, as db.table=ID; with --schema")
 }
 
