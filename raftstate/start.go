@@ -57,6 +57,16 @@ func (c Consequence) String() string {
 // MarshalText gives String.
 func (c Consequence) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
+// UnmarshalText reads what MarshalText gives.
+func (c *Consequence) UnmarshalText(b []byte) error {
+	for *c = PanicsLater; *c <= StopsStart; *c++ {
+		if c.String() == string(b) {
+			return nil
+		}
+	}
+	return fmt.Errorf("unknown consequence %q", b)
+}
+
 // BeforeAppliedAhead are the lines that refuse rules 6 and 11. Later ones apply entries before they
 // are in the log.
 const BeforeAppliedAhead = "up to 8.0"

@@ -51,12 +51,19 @@ type farError struct {
 func (e farError) Unwrap() error        { return e.error }
 func (e farError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
 
-// decodeError gives the error the name of the host, because all hosts have the same paths.
 func (a Address) decodeError(w *wireError) error {
-	p := *w.Portable
+	return &farError{a.Unpack(w.Portable), w.Causes}
+}
+
+// Unpack returns an error of the host with its name, because all hosts have the same paths.
+func (a Address) Unpack(packed *base.Portable) error {
+	if packed == nil || !a.Remote() {
+		return packed.Unpack()
+	}
+	p := *packed
 	p.Text = a.Host + ": " + p.Text
 	p.Path, p.Store, p.Next = a.Locate(p.Path), a.Locate(p.Store), a.Advice(p.Next)
-	return &farError{p.Unpack(), w.Causes}
+	return p.Unpack()
 }
 
 // Locate returns HOST:PATH for an absolute path, and any other text as it is.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -26,12 +27,17 @@ type beginning struct {
 	Flags []string
 }
 
-var beginCall = remote.Call[beginning, remote.None]("begin")
+var (
+	beginCall = remote.Call[beginning, remote.None]("begin")
+	// judgeCall fails if App.Judge of the far end replaces the error of the run.
+	judgeCall = remote.Call[*base.Portable, remote.None]("judge")
+)
 
 // ServeFar is the far end of a session. It returns when the link ends.
 func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteCloser) {
 	s := remote.NewServer(ctx)
-	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), s.Notes(), s.Notes()
+	notes := WriterFunc(func(p []byte) error { return sendNote(s.Notes(), note{Text: string(p)}) })
+	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), notes, notes
 	e.OutColumns, e.Terminal, e.Answers, e.Colors = nil, false, false, false
 	beginCall.Handle(s, func(_ context.Context, b beginning) (remote.None, error) {
 		a := New(e)
@@ -45,10 +51,19 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 // serveStore starts a run that lasts until the session ends. Its calls use the App as commands do.
 func (a *App) serveStore(s *remote.Server, b beginning) error {
 	ready, end, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	a.Hosts.notes = s.Notes()
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
 	a.Root.RunE = func(*cobra.Command, []string) error {
 		s.Show(a.pulse.Sign)
 		s.Defer(func() error { close(end); return <-ended })
+		judgeCall.Handle(s, func(_ context.Context, p *base.Portable) (_ remote.None, err error) {
+			if failed := p.Unpack(); a.Judge != nil {
+				if err, a.Judge = a.Judge(failed), nil; err == failed {
+					err = nil
+				}
+			}
+			return remote.None{}, err
+		})
 		a.Hosts.Stores.Serve(s, b.Dir)
 		close(ready)
 		<-end

@@ -2,7 +2,9 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -63,10 +65,12 @@ type Hosts struct {
 	flags   *pflag.FlagSet
 	control *control // of a command that runs beside a store
 
-	far *error // of a far end: gets the error of the run, which the control host prints
+	notes io.Writer // of the far end of a store
+	far   *error    // of a far end: gets the error of the run, which the control host prints
 
-	mu    sync.Mutex
-	links []*link
+	mu      sync.Mutex
+	links   []*link
+	repeats map[string]int // see Repeat
 }
 
 // link is a session, or the error of its start.
@@ -96,11 +100,7 @@ func (a *App) remoteOptions() remote.Options {
 	if a.Answers {
 		o.Prompt = func(on bool) { a.screen.ask(on); a.screen.clear() }
 	}
-	o.Note = func(s *remote.Session, text string) {
-		for line := range strings.Lines(text) {
-			fmt.Fprint(a.Stderr, s.Host+": "+line)
-		}
-	}
+	o.Note = a.printNotes
 	return o
 }
 
@@ -112,18 +112,26 @@ type Store struct {
 	Dir string
 	// Session is nil for a directory of this machine.
 	Session *remote.Session
+	// Err says why TryReach could not start the far end.
+	Err error
 }
+
+// Unpack returns an error that a result of the store has brought.
+func (s Store) Unpack(p *base.Portable) error { return remote.Parse(s.Name).Unpack(p) }
 
 // Reach turns arguments into stores, in the same order. It starts the far ends of all remote stores
 // at once, with the store flags of this run, and fails unless all answer. A second call with the
 // same argument returns the same session. The sessions end with the run.
 func (a *App) Reach(args []string) ([]Store, error) {
-	stores, errs := a.TryReach(args)
+	stores, errs := a.TryReach(args), make([]error, len(args))
+	for i, s := range stores {
+		errs[i] = s.Err
+	}
 	return stores, a.FirstError(errs)
 }
 
-// TryReach is Reach with an error for each argument.
-func (a *App) TryReach(args []string) ([]Store, []error) {
+// TryReach is Reach for a command that goes on without some stores.
+func (a *App) TryReach(args []string) []Store {
 	h, perHost := &a.Hosts, map[string]int{}
 	for _, arg := range args {
 		perHost[remote.Parse(arg).Host]++
@@ -145,14 +153,14 @@ func (a *App) TryReach(args []string) ([]Store, []error) {
 	}
 	h.mu.Unlock()
 	wg.Wait()
-	stores, errs := make([]Store, len(args)), make([]error, len(args))
+	stores := make([]Store, len(args))
 	for i, l := range links {
 		if stores[i] = (Store{Name: args[i], Dir: args[i]}); l != nil {
 			l.name = l.String()
-			stores[i], errs[i] = Store{l.name, l.Dir, l.Session}, l.err
+			stores[i] = Store{l.name, l.Dir, l.Session, l.err}
 		}
 	}
-	return stores, errs
+	return stores
 }
 
 // beginFar starts a far end. It shares the memory of its host with the other stores there.
@@ -186,16 +194,24 @@ func (a *App) FirstError(errs []error) (first error) {
 // endSessions ends all far ends, so that their locks are free when the run ends. A far end fails
 // the run as FailWith does. A link that is cut after the last answer does not.
 func (a *App) endSessions(err error) error {
-	errs := make([]error, len(a.Hosts.links))
+	errs, judged := make([]error, len(a.Hosts.links)), make([]error, len(a.Hosts.links))
 	var wg sync.WaitGroup
 	for i, s := range a.Hosts.links {
-		wg.Go(func() { errs[i] = s.End() })
+		wg.Go(func() {
+			if err != nil && s.err == nil {
+				_, judged[i] = judgeCall.Do(context.Background(), s.Session, base.Pack(err))
+			}
+			errs[i] = s.End()
+		})
 	}
 	wg.Wait()
 	for i, s := range a.Hosts.links {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),
 			"bytes_sent", fmt.Sprint(t.Sent), "bytes_received", fmt.Sprint(t.Received))
+		if judged[i] != nil && !remote.Unreachable(judged[i]) {
+			err = judged[i]
+		}
 		if errs[i] != nil && !remote.Unreachable(errs[i]) {
 			a.FailWith(errs[i])
 		}

@@ -3,12 +3,15 @@ package look
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
@@ -21,15 +24,14 @@ func (a *App) checkCmd() *cobra.Command {
 			return console.Usagef("--quick does not read the data, --checksums reads nothing " +
 				"else: give one of them")
 		}
-		o := check.CheckOptions{Quick: quick || release != "", Checksums: checksums}
+		o := checkArgs{Quick: quick || release != "", Checksums: checksums, Release: release}
 		switch {
 		case release != "" && checksums:
 			return console.Usagef("--checksums does not look at formats: leave out --for")
 		case release == "" && pd != "":
 			return console.Usagef("--pd needs --for RELEASE")
 		case release != "":
-			var err error
-			if o.For, err = check.NewTarget(a.FS, release, a.Keys.Config, pd); err != nil {
+			if err := a.readTarget(&o, args, pd); err != nil {
 				return err
 			}
 		}
@@ -39,7 +41,7 @@ func (a *App) checkCmd() *cobra.Command {
 	cmd.Flags().BoolVar(&checksums, "checksums", false, "only verify the checksums of all files")
 	cmd.Flags().StringVar(&safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	cmd.Flags().StringVar(&release, "for", "", "tell whether this `release` of TiKV would start")
-	cmd.Flags().Var((*console.Directory)(&pd), "pd", "data `directory` of the stopped PD")
+	cmd.Flags().Var((*console.OnePlace)(&pd), "pd", "data `directory` of the stopped PD")
 	a.StoreFlags(cmd.Flags())
 	a.LookInFlag(cmd.Flags())
 	return cmd
@@ -67,19 +69,19 @@ type checked struct {
 	failures
 
 	given, stores, pds []string // directories
-	options            check.CheckOptions
+	options            checkArgs
 	together           check.Together
+	holes              bool // a disk cannot read some sectors
 }
 
-func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
-	safePoint string) error {
+func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint string) error {
 	c := &checked{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}}, given: all}
 	c.stores, c.pds = a.splitPD(all)
 	if err := a.OneStore(c.stores); err != nil {
 		return err
 	}
-	o.Open, o.Threads, o.Joined = a.ReadOptions(), a.Threads, len(c.stores) > 1
 	a.holesAre = base.ErrProblems
+	c.given, o.Joined = a.names(all), len(c.stores) > 1
 	if safePoint != "" {
 		var err error
 		if o.SafePoint, err = ParseT("safe-point", safePoint); err != nil {
@@ -95,7 +97,7 @@ func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
 	}
 	next := c.next(a.lookIn)
 	next.text = a.Fit(next.text)
-	if len(a.rescue.Holes()) > 0 {
+	if c.holes || len(a.rescue.Holes()) > 0 {
 		next = nextStep{} // see failingDisk
 	}
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
@@ -116,25 +118,26 @@ func (a *App) check(ctx context.Context, all []string, o check.CheckOptions,
 // checkAll checks each directory, then all of them together. It fails only if it is interrupted.
 func (a *App) checkAll(ctx context.Context, c *checked) error {
 	var results []*check.CheckResult
-	for _, dir := range c.stores {
-		r, err := a.checkStore(ctx, dir, c.options)
+	for o := range checkTask.Each(ctx, a, a.TryReach(c.stores), c.options, nil) {
 		switch {
-		case errors.Is(err, base.ErrInterrupted):
-			return err
-		case err != nil:
-			a.fail(&c.failures, dir, err, len(c.given) > 1)
+		case errors.Is(o.Err, base.ErrInterrupted):
+			return o.Err
+		case o.Err != nil:
+			a.fail(&c.failures, o.Name, o.Err, len(c.given) > 1)
 		default:
+			r := a.checkedStore(o)
+			c.holes = c.holes || o.Result.Holes
 			c.Stores, results = append(c.Stores, r), append(results, r.CheckResult)
 		}
 	}
 	var members []*check.PDResult
-	for _, dir := range c.pds {
+	for _, dir := range a.TryReach(c.pds) {
 		r, err := a.checkPD(dir)
 		switch {
 		case errors.Is(err, base.ErrInterrupted):
 			return err
 		case err != nil:
-			a.fail(&c.failures, dir, err, len(c.given) > 1)
+			a.fail(&c.failures, dir.Name, err, len(c.given) > 1)
 		default:
 			c.PD, members = append(c.PD, r), append(members, r.PDResult)
 		}
@@ -153,20 +156,69 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 	return nil
 }
 
-func (a *App) checkStore(ctx context.Context, dir string, o check.CheckOptions) (checkedStore,
-	error) {
-	o.Meter = new(scan.Meter)
-	stop := a.Watch("check", o.Meter)
-	r, err := check.Check(ctx, a.FS, dir, o)
-	stop()
-	if err != nil {
-		return checkedStore{}, err
+// checkArgs say how each store is checked.
+type checkArgs struct {
+	Quick, Checksums, Joined bool
+	SafePoint                mvcc.TS
+	Release                  string
+	PD                       check.TargetPD
+}
+
+// readTarget reads the PD of --for, and refuses wrong values before any store is read.
+func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
+	config := a.Keys.Config
+	if slices.ContainsFunc(dirs, func(dir string) bool { return remote.Parse(dir).Remote() }) {
+		config = "" // it is on the hosts
 	}
-	r.Problems = a.copyFirst(r.Problems)
+	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil || pd == "" {
+		return err
+	}
+	k, err := a.ReadPDMember(a.TryReach([]string{pd})[0])
+	if err == nil {
+		o.PD, err = check.ReadTargetPD(k)
+	}
+	return err
+}
+
+// storeChecked has the result itself on this machine, and its portable form for another one.
+type storeChecked struct {
+	result *check.CheckResult
+	Packed *check.Portable
+	Holes  bool
+}
+
+var checkTask = NewTask("check", checkStore)
+
+func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
+	a.holesAre = base.ErrProblems
+	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
+		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
+		Meter: new(scan.Meter)}
+	if args.Release != "" {
+		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
+			return c, err
+		}
+	}
+	defer a.Watch("check", o.Meter)()
+	if c.result, err = check.Check(a.Ctx, a.FS, a.Dir, o); err != nil {
+		return c, err
+	}
+	c.result.Problems, c.Holes = a.copyFirst(c.result.Problems), len(a.rescue.Holes()) > 0
+	if a.Name != a.Dir {
+		c.Packed = new(c.result.Pack())
+	}
+	return c, nil
+}
+
+func (a *App) checkedStore(o Outcome[storeChecked]) checkedStore {
+	r := o.Result.result
+	if r == nil {
+		r = o.Result.Packed.Unpack(o.Session.Locate)
+	}
 	c := checkedStore{CheckResult: r, Findings: problem.Describe(r.Problems)}
 	if len(r.Problems) > 0 {
 		c.Worst = r.Worst().String()
 	}
 	a.Page.Problems(c.Findings)
-	return c, nil
+	return c
 }

@@ -87,7 +87,7 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	}
 	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
 	for _, p := range errors {
-		if start, ok := p.(*problem.RegionStart); ok && len(start.Others) > 0 {
+		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
 			stuck = append(stuck, start.Region)
 		}
 	}

@@ -2,7 +2,9 @@ package look
 
 import (
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -14,21 +16,27 @@ type checkedPD struct {
 	Findings []problem.JSON `json:"findings"`
 }
 
-// splitPD separates the data directories of stores from those of PD.
+var isPDTask = NewTask("is-pd", func(j Job, _ remote.None) (bool, error) {
+	return show.IsPD(j.FS, j.Dir), nil
+})
+
+// splitPD separates the data directories of stores from those of PD. One that cannot be reached
+// counts as a store, and fails when it is read.
 func (a *App) splitPD(dirs []string) (stores, pds []string) {
-	for _, dir := range dirs {
-		if show.IsPD(a.FS, dir) {
-			pds = append(pds, dir)
+	for o := range isPDTask.Each(a.Root.Context(), a, a.TryReach(dirs), remote.None{}, nil) {
+		if o.Result {
+			pds = append(pds, o.Name)
 		} else {
-			stores = append(stores, dir)
+			stores = append(stores, o.Name)
 		}
 	}
 	return stores, pds
 }
 
 // checkPD checks the directory of one member.
-func (a *App) checkPD(dir string) (checkedPD, error) {
-	r, err := check.PD(a.FS, dir)
+func (a *App) checkPD(dir console.Store) (checkedPD, error) {
+	k, err := a.ReadPDMember(dir)
+	r, err := check.OfPD(dir.Name, k, err)
 	if err != nil {
 		return checkedPD{}, err
 	}

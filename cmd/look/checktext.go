@@ -366,6 +366,6 @@ func (c *checked) verdict() (console.Mark, string) {
 
 // is tells whether a problem has this type.
 func is[P problem.Problem](p problem.Problem) bool {
-	_, ok := p.(P)
+	_, ok := problem.Facts(p).(P)
 	return ok
 }

@@ -68,14 +68,9 @@ func (a *App) ShowReport(file string) error {
 // mapStores reads the regions of all stores for the map. A store that cannot be read is missing
 // there: the command itself has reported the reason.
 func (a *App) mapStores(ctx context.Context, dirs []string) {
-	stores, errs := a.TryReach(dirs)
 	var in plan.Input
-	for i, s := range stores {
-		err := errs[i]
-		if err == nil {
-			_, err = mapTask.On(ctx, a, s, a.Now(), &plan.LineWriter{Add: in.Add})
-		}
-		if err != nil {
+	for i, s := range a.TryReach(dirs) {
+		if _, err := mapTask.On(ctx, a, s, a.Now(), &plan.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
 				fmt.Sprintf("The map lacks %s: %v", s.Name, err))
 			// A part of its report may be in the input.

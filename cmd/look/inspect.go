@@ -1,6 +1,7 @@
 package look
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -28,13 +30,13 @@ func (a *App) inspectCmd() *cobra.Command {
 		case pdSteps:
 			return a.pdSteps(args)
 		}
-		return a.inspect(args)
+		return a.inspect(cmd.Context(), args)
 	})
 	f := cmd.Flags()
 	f.BoolVar(&limits, "limits", false, "show what speaks against a time T to return to")
 	f.BoolVar(&pdSteps, "pd-steps", false, "print the steps to a running cluster")
 	f.BoolVar(&space, "space", false, "show what can be deleted when a disk is full")
-	f.Var((*console.Directories)(&pd), "pd", "data `directory` of the stopped PD")
+	f.Var((*console.Places)(&pd), "pd", "data `directory` of the stopped PD")
 	a.readFlags(f)
 	return cmd
 }
@@ -47,29 +49,29 @@ type inspected struct {
 }
 
 // inspect shows all directories. It goes on after one that cannot be opened.
-func (a *App) inspect(dirs []string) error {
+func (a *App) inspect(ctx context.Context, dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
 	out := &inspected{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
 	var members []*show.PDMember
-	for _, dir := range dirs {
-		if show.IsPD(a.FS, dir) {
-			if m, err := show.ReadPDMember(a.FS, dir); err != nil {
-				a.fail(&out.failures, dir, err, len(dirs) > 1)
-			} else {
-				members = append(members, m)
+	for o := range inspectTask.Each(ctx, a, a.TryReach(dirs), remote.None{}, nil) {
+		in, err := o.Result, o.Err
+		var m *show.PDMember
+		if in == nil && err == nil {
+			m, err = a.ReadPDMember(o.Store)
+		}
+		switch {
+		case err != nil:
+			a.fail(&out.failures, o.Name, err, len(dirs) > 1)
+		case m != nil:
+			members = append(members, m)
+		default:
+			in.Dir, out.Stores = o.Name, append(out.Stores, in)
+			if len(in.Unreadable) > 0 && out.first == nil {
+				out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: o.Name,
+					Reason: in.Unreadable[0]}
 			}
-			continue
-		}
-		in, err := a.inspectOne(dir)
-		if err != nil {
-			a.fail(&out.failures, dir, err, len(dirs) > 1)
-			continue
-		}
-		if out.Stores = append(out.Stores, in); len(in.Unreadable) > 0 && out.first == nil {
-			out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: dir,
-				Reason: in.Unreadable[0]}
 		}
 	}
 	var err error
@@ -86,9 +88,15 @@ func (a *App) inspect(dirs []string) error {
 	return out.first
 }
 
-// inspectOne shows one store. If only the raft store is damaged, it shows the rest.
-func (a *App) inspectOne(dir string) (*show.Inspection, error) {
-	o := a.readAll()
+var inspectTask = NewTask("inspect", inspectOne)
+
+// inspectOne shows one store, and returns nil for PD. If only the raft store is damaged, it shows
+// the rest.
+func inspectOne(a Job, _ remote.None) (*show.Inspection, error) {
+	if show.IsPD(a.FS, a.Dir) {
+		return nil, nil
+	}
+	o, dir := a.readAll(), a.Dir
 	s, err := scan.Open(a.FS, dir, o)
 	var raftErr error
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) {

@@ -2,6 +2,7 @@ package look
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 
@@ -25,8 +26,8 @@ type regionOptions struct {
 
 func (a *App) regionCmd() *cobra.Command {
 	var o regionOptions
-	cmd := console.Command("region", func(_ *cobra.Command, args []string) error {
-		return a.region(args, &o)
+	cmd := console.Command("region", func(cmd *cobra.Command, args []string) error {
+		return a.region(cmd.Context(), args, &o)
 	})
 	f := cmd.Flags()
 	f.Var(&o.ids, "region", "`id` of the region; repeat for more")
@@ -47,7 +48,7 @@ type storeRegions struct {
 	Regions   show.RegionInfos `json:"region_infos"`
 }
 
-func (a *App) region(dirs []string, o *regionOptions) error {
+func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
@@ -82,14 +83,20 @@ func (a *App) region(dirs []string, o *regionOptions) error {
 		return console.Usagef("--db-key: a key of the database begins with 7A ('z'); without it, " +
 			"it is an --encoded-key")
 	}
+	stores, err := a.Reach(dirs)
+	if err != nil {
+		return err
+	}
 	var out []storeRegions
 	var raftErr error
 	found, stopped := 0, 0
-	for _, dir := range dirs {
-		one, err := a.regionsOf(dir, q, &raftErr)
-		if err != nil {
-			return err
+	for read := range regionsTask.Each(ctx, a, stores, q, nil) {
+		if read.Err != nil {
+			return read.Err
 		}
+		r := read.Result
+		one := storeRegions{read.Name, r.ClusterID, r.StoreID, r.Regions}
+		raftErr = cmp.Or(raftErr, read.Unpack(r.RaftErr))
 		found += len(one.Regions)
 		for _, r := range one.Regions {
 			if r.Verdict.Starts == show.StartsNo {
@@ -128,21 +135,30 @@ func (a *App) region(dirs []string, o *regionOptions) error {
 	return nil
 }
 
-// regionsOf reads the regions of one store. If the raft store is damaged, it sets raftErr and reads
+type regionsRead struct {
+	ClusterID, StoreID uint64
+	Regions            []*show.RegionInfo
+	RaftErr            *base.Portable
+}
+
+var regionsTask = NewTask("region", regionsOf)
+
+// regionsOf reads the regions of one store. If the raft store is damaged, it sets RaftErr and reads
 // only the key-value database.
-func (a *App) regionsOf(dir string, q show.RegionQuery, raftErr *error) (storeRegions, error) {
-	s, err := a.OpenStore(dir, a.readAll())
+func regionsOf(a Job, q show.RegionQuery) (r regionsRead, err error) {
+	s, err := a.OpenStore(a.Dir, a.readAll())
 	if errors.Is(err, base.ErrCorrupt) {
 		first := err
-		if s, err = a.OpenStore(dir, a.readRows()); err != nil {
-			return storeRegions{}, first
+		if s, err = a.OpenStore(a.Dir, a.readRows()); err != nil {
+			return r, first
 		}
-		*raftErr = cmp.Or(*raftErr, first)
+		r.RaftErr = base.Pack(first)
 	}
 	if err != nil {
-		return storeRegions{}, err
+		return r, err
 	}
 	defer a.closeStore(s)
-	infos, err := show.Regions(s, q)
-	return storeRegions{dir, s.Ident.ClusterID, s.Ident.StoreID, infos}, err
+	r.ClusterID, r.StoreID = s.Ident.ClusterID, s.Ident.StoreID
+	r.Regions, err = show.Regions(s, q)
+	return r, err
 }

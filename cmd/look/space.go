@@ -2,9 +2,20 @@ package look
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/scan/space"
 )
+
+var spaceTask = NewTask("space", func(j Job, safePoint mvcc.TS) (*space.Report, error) {
+	r, err := clean.FindSpace(j.FS, j.Dir,
+		space.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
+	if err == nil {
+		r.Locate(remote.Parse(j.Name).Locate)
+	}
+	return r, err
+})
 
 // space shows what can be deleted. With a directory of PD, it knows the GC safe point.
 func (a *App) space(dirs []string) error {
@@ -12,21 +23,17 @@ func (a *App) space(dirs []string) error {
 	if err != nil {
 		return err
 	}
-	o := space.Options{Open: a.ScanOptions(), Estimate: true}
+	var safePoint mvcc.TS
 	known, err := a.ReadPD(pdDirs)
 	if err != nil {
 		return err
 	}
 	if known != nil && known.SafePointKnown {
-		o.SafePoint = known.SafePoint.TS
+		safePoint = known.SafePoint.TS
 	}
-	all := []*space.Report{}
-	for _, dir := range stores {
-		r, err := clean.FindSpace(a.FS, dir, o)
-		if err != nil {
-			return err
-		}
-		all = append(all, r)
+	all, err := spaceTask.All(a.Root.Context(), a, a.TryReach(stores), safePoint, nil)
+	if err != nil {
+		return err
 	}
 	var d console.Doc
 	for _, r := range all {

@@ -35,8 +35,6 @@ type App struct {
 	statements *export.Statements // of --schema, once they are read
 	// told has the messages about damage that were printed.
 	told map[string]bool
-	// usual counts the messages that every store causes after a restore or a crash.
-	usual struct{ moved, dropped repeats }
 	// Page gathers what --html shows; nil without the flag.
 	Page *page.Page
 	// Known is true for damage that does not make the output incomplete: the run does not fail.
@@ -136,7 +134,9 @@ func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
 // TellOpened says what is to be known of an opened store.
 func (a *App) TellOpened(s *scan.Store) {
 	for _, w := range s.Layout.Warnings {
-		if w != s.Layout.MovedWarning() || a.usual.moved.room(a, 1) {
+		if w == s.Layout.MovedWarning() {
+			a.Repeat("moved", 1, true, w)
+		} else {
 			a.Warn("%s", w)
 		}
 	}
@@ -198,9 +198,8 @@ func (a *App) TellDamage(s *scan.Store) {
 func (a *App) sayDropped(tails []string) {
 	for _, n := range tails {
 		if !a.told[n] {
-			if a.told[n] = true; a.usual.dropped.room(a, 3) {
-				a.Say("note: %s", n)
-			}
+			a.told[n] = true
+			a.Repeat("dropped", 3, false, n)
 		}
 	}
 }

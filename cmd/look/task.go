@@ -66,6 +66,9 @@ func (t Task[A, R]) On(ctx context.Context, a *App, s console.Store, arg A,
 	if s.Session == nil {
 		return t.do(Job{a, ctx, s.Name, s.Dir, out}, arg)
 	}
+	if s.Err != nil {
+		return r, s.Err
+	}
 	for item, err := range t.call.All(ctx, s.Session, taskArg[A]{s.Name, arg}) {
 		if err == nil && item.Out != nil {
 			_, err = out.Write(item.Out)
@@ -130,6 +133,14 @@ func (t Task[A, R]) All(ctx context.Context, a *App, stores []console.Store, arg
 		all = append(all, o.Result)
 	}
 	return all, nil
+}
+
+// names returns the directories as Task.Each names them.
+func (a *App) names(dirs []string) (names []string) {
+	for _, s := range a.TryReach(dirs) {
+		names = append(names, s.Name)
+	}
+	return names
 }
 
 // Of returns the App that New has made for c.

@@ -76,18 +76,6 @@ func SomeLines(d *console.Doc, limit int, lines []string) {
 	}
 }
 
-// repeats counts the messages of one kind.
-type repeats int
-
-// room tells whether to print another message. Instead of the first one above the limit, it says
-// that there are more.
-func (r *repeats) room(a *App, limit repeats) bool {
-	if *r++; *r == limit+1 && !a.Verbose {
-		a.Say("and more of this kind; --verbose lists all")
-	}
-	return *r <= limit || a.Verbose
-}
-
 // failedDir is a directory that a command could not read.
 type failedDir struct {
 	Dir   string `json:"dir"`

@@ -53,7 +53,7 @@ var spaceTask = look.NewTask("clean/space",
 		res, err := clean.Space(j.FS, []string{j.Dir},
 			clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
 		if err == nil {
-			res.Stores[0].Dir = j.Name
+			res.Stores[0].Locate(remote.Parse(j.Name).Locate)
 		}
 		return res, err
 	})

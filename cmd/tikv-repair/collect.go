@@ -232,6 +232,9 @@ func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
 	if err != nil {
 		return r, err
 	}
+	if a.Name != a.Dir {
+		o.Name = a.Name
+	}
 	so := a.ReadOptions()
 	so.NoRegions, so.Overrides.RaftLost = o.PlanID == "", o.RaftLost
 	regions := uint64(0)

@@ -55,18 +55,26 @@ func (s twoSides) run(t *testing.T, line, answer string) (int, string) {
 
 var (
 	hostName = regexp.MustCompile(`\bh\d: ?`)
+	// A suggested command with a directory of the fixture that lacks its host.
+	hostless = regexp.MustCompile(`tikv-repair [a-z-]+ (--[a-z-]+ [^ /]\S* |--[a-z=-]+ )*/(store|pd|data)`)
 	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds\w*": [-.\de]+|\d+ MB/s|` +
 		`hash": "\w{64}`) // a plan names the directories
 )
+
+// usual are the messages that every store causes. Hosts work at the same time, so any may be first.
+var usual = regexp.MustCompile(`(?m)^(warning: .* was written for|note: ).*`)
+
+// withoutHosts returns the words of an output that do not depend on where the stores are.
+func withoutHosts(out string) []string {
+	out = duration.ReplaceAllString(hostName.ReplaceAllString(out, ""), "")
+	return strings.Fields(usual.ReplaceAllString(out, "usual"))
+}
 
 // sameAsLocal runs each line with HOST:DIR and, on a copy, with DIR. A line starts with its status.
 // After status 32, the answer is no.
 func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 	t.Helper()
 	s, local := newTwoSides(t, fixture), fixtures.Mem(t, fixture, fixtures.WithPD())
-	plain := func(out string) []string {
-		return strings.Fields(duration.ReplaceAllString(hostName.ReplaceAllString(out, ""), ""))
-	}
 	for _, l := range lines {
 		want, line, _ := strings.Cut(l, " ")
 		answer := map[bool]string{true: "no", false: "yes"}[want == "32"]
@@ -77,8 +85,11 @@ func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 		if fmt.Sprint(status) != want || localStatus != status {
 			t.Fatalf("%s: status %d, locally %d\n%s", l, status, localStatus, there)
 		}
-		if diff := cmp.Diff(plain(here.String()), plain(there)); diff != "" {
+		if diff := cmp.Diff(withoutHosts(here.String()), withoutHosts(there)); diff != "" {
 			t.Errorf("%s: -local +remote\n%s", l, diff)
+		}
+		if m := hostless.FindString(there); m != "" {
+			t.Errorf("%s suggests %s", l, m)
 		}
 	}
 	// All new files outside the stores are on the control host.

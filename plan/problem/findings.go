@@ -33,7 +33,7 @@ func inTablet(path string) bool { return strings.Contains(path, "/tablets/") }
 // ByMend tells whether the command mend solves a problem. values is true if mend has to be told to
 // look for lost values, because no file is damaged.
 func ByMend(p Problem) (mend, values bool) {
-	switch p := p.(type) {
+	switch p := Facts(p).(type) {
 	case *DamagedFile, *WALDamage, *RaftLogDamage, *ReplicaKeptOut, *UnreadableKeys,
 		*UnreadableValue, *FoundFile, *UnlistedSST:
 		return true, false

@@ -44,6 +44,8 @@ type Options struct {
 	Now  time.Time
 	Tool string // version
 	Host string
+	// Name is HOST:DIR, if the operator has named the store so.
+	Name string
 	// Regions is set to the number of regions in the report; nil is fine.
 	Regions *uint64
 }
@@ -204,7 +206,7 @@ func (c *collector) store() error {
 		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
-		Collected: c.o.Now.Format(time.RFC3339), DataDir: s.Layout.Dir,
+		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
 		Host: c.o.Host,
 	}
 	if s.Layout.StaleConfig() {

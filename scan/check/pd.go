@@ -25,6 +25,11 @@ type PDResult struct {
 // the result.
 func PD(fs base.FS, dir string) (*PDResult, error) {
 	k, err := pd.Read(fs, dir)
+	return OfPD(dir, k, err)
+}
+
+// OfPD is PD for the results of pd.Read.
+func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 	r, faults := &PDResult{Dir: dir, known: k}, pd.FaultsOf(err)
 	if err == nil {
 		r.ClusterID, faults = k.ClusterID.Value, k.Faults

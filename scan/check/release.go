@@ -26,14 +26,13 @@ type Target struct {
 	clusterID uint64 // of PD; 0: not given
 }
 
-// NewTarget reads a release number, and the configuration file and the directory of PD that belong
-// to it. Both may be "".
-func NewTarget(fs base.FS, number, config, pdDir string) (*Target, error) {
+// NewTarget reads a release number, and the configuration file that belongs to it; that may be "".
+func NewTarget(fs base.FS, number, config string, of TargetPD) (*Target, error) {
 	v, err := release.Parse(number)
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read the release", Err: err}
 	}
-	t := &Target{Release: v}
+	t := &Target{Release: v, cluster: of.Cluster, clusterID: of.ClusterID}
 	if config != "" {
 		b, err := base.ReadFile(fs, config)
 		if err != nil {
@@ -45,17 +44,22 @@ func NewTarget(fs base.FS, number, config, pdDir string) (*Target, error) {
 		}
 		t.config.Path = config
 	}
-	if pdDir != "" {
-		k, err := pd.Read(fs, pdDir)
-		if err != nil {
-			return nil, err
-		}
-		t.clusterID, t.cluster.PD = k.ClusterID.Value, pdDir
-		if raw, ok := k.Config["cluster-version"]; ok {
-			if err := json.Unmarshal(raw, &t.cluster.Version); err != nil {
-				return nil, &base.Error{Class: base.ErrCorrupt, Op: "read cluster-version",
-					Path: pdDir, Err: err}
-			}
+	return t, nil
+}
+
+// TargetPD is what the PD of a cluster demands of a release. It is zero if PD was not read.
+type TargetPD struct {
+	release.Cluster
+	ClusterID uint64
+}
+
+// ReadTargetPD takes the demands from a member of PD.
+func ReadTargetPD(k *pd.Knowledge) (TargetPD, error) {
+	t := TargetPD{release.Cluster{PD: k.Dir}, k.ClusterID.Value}
+	if raw, ok := k.Config["cluster-version"]; ok {
+		if err := json.Unmarshal(raw, &t.Version); err != nil {
+			return t, &base.Error{Class: base.ErrCorrupt, Op: "read cluster-version", Path: k.Dir,
+				Err: err}
 		}
 	}
 	return t, nil

@@ -131,7 +131,7 @@ func TestRepairsKeepTheRelease(t *testing.T) {
 	for name, number := range map[string]string{"rocksdb-6.4": "5.4.0",
 		"rocksdb-6.4-raftengine": "6.1.0", "rocksdb-6.29": "6.5.0"} {
 		fs := base.NewMem(fixtures.Mem(t, name))
-		target, err := check.NewTarget(fs, number, "", "")
+		target, err := check.NewTarget(fs, number, "", check.TargetPD{})
 		must(t, err)
 		for _, step := range []func(){func() {}, func() { reset(t, fs, name) },
 			func() { editRegions(t, fs) }} {

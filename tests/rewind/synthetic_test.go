@@ -119,7 +119,7 @@ func TestSharedLocks(t *testing.T) {
 func knownFrom(t *testing.T, fs base.FS, number string) {
 	t.Helper()
 	for _, r := range []string{"8.5.5", number} {
-		target, err := check.NewTarget(fs, r, "", "")
+		target, err := check.NewTarget(fs, r, "", check.TargetPD{})
 		if err != nil {
 			t.Fatal(err)
 		}

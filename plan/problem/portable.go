@@ -1,0 +1,56 @@
+package problem
+
+import (
+	"encoding/json"
+	"reflect"
+)
+
+// Portable is a problem on its way to another process of the same build.
+type Portable struct {
+	JSON
+	Type string `json:"type"`
+}
+
+// Pack returns problems as plain data.
+func Pack(ps []Problem) []Portable {
+	out := make([]Portable, len(ps))
+	for i, j := range Describe(ps) {
+		out[i] = Portable{j, reflect.TypeOf(ps[i]).String()}
+	}
+	return out
+}
+
+// Unpack returns a problem with the words of p. Facts returns it with its own type.
+func (p Portable) Unpack() Problem {
+	u := &unpacked{reported: reported{j: p.JSON}}
+	for _, kind := range all {
+		if t := reflect.TypeOf(kind); t.String() == p.Type {
+			if facts := reflect.New(t.Elem()).Interface(); json.Unmarshal(p.Details, facts) == nil {
+				u.facts = facts.(Problem)
+			}
+		}
+	}
+	return u
+}
+
+type unpacked struct {
+	reported
+	facts Problem
+}
+
+// Facts returns the value of a problem that a type assertion needs.
+func Facts(p Problem) Problem {
+	if u, ok := p.(*unpacked); ok && u.facts != nil {
+		return u.facts
+	}
+	return p
+}
+
+// MapDirs returns the problem with each data directory of its next step replaced.
+func (j JSON) MapDirs(to func(dir string) string) JSON {
+	if j.Advice != nil {
+		j.Advice = j.Advice.MapDirs(to)
+		j.Next = j.Advice.String()
+	}
+	return j
+}

@@ -1,0 +1,49 @@
+package check
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Portable is a CheckResult on its way to another process, with all that CheckTogether needs.
+type Portable struct {
+	Result      *CheckResult
+	Problems    []problem.Portable
+	Tablets     bool
+	Regions     map[uint64]raftstate.RegionLocalState
+	RegionsRead bool
+	Survivors   []uint64
+	Splitting   []raftstate.Region
+}
+
+// Pack returns the result as plain data.
+func (r *CheckResult) Pack() Portable {
+	p := Portable{r, problem.Pack(r.Problems), r.Tablets, map[uint64]raftstate.RegionLocalState{},
+		r.regionsRead, r.survivors, r.splitting}
+	for _, region := range r.regions {
+		p.Regions[region.ID] = region.State
+	}
+	return p
+}
+
+// Unpack returns the result. locate gives the name that a path of the other process has here.
+func (p Portable) Unpack(locate func(path string) string) *CheckResult {
+	r := *p.Result
+	r.Dir, r.Tablets = locate(r.Dir), p.Tablets
+	r.Problems, r.regions = []problem.Problem{}, nil
+	r.regionsRead, r.survivors, r.splitting = p.RegionsRead, p.Survivors, p.Splitting
+	for _, x := range p.Problems {
+		x.JSON = x.MapDirs(locate)
+		x.Where = strings.Replace(x.Where, p.Result.Dir, r.Dir, 1)
+		r.Problems = append(r.Problems, x.Unpack())
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.Regions)) {
+		r.regions = append(r.regions, scan.Region{ID: id, State: p.Regions[id]})
+	}
+	return &r
+}
