@@ -104,7 +104,8 @@ func (s *Stream) Close() { s.stop() }
 // decoder reads the stream of one store.
 type decoder struct {
 	*Stream
-	left int // spans
+	dir  string // Info.Dir
+	left int    // spans
 	buf  []byte
 }
 
@@ -129,6 +130,7 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 	if kind == kindUnreadable {
 		var p base.Portable
 		err = json.Unmarshal(r.Value, &p)
+		p.Next = p.Next.MapDirs(func(string) string { return d.dir }) // with its host
 		r.Value, r.Err = nil, p.Unpack()
 	}
 	return kind, err
@@ -146,7 +148,7 @@ func open(ctx context.Context, chunks []Chunk,
 	}
 	all := streams{}
 	for m, mine := range spans {
-		all[m] = &decoder{left: len(mine), Stream: NewStream(ctx,
+		all[m] = &decoder{dir: m.Dir, left: len(mine), Stream: NewStream(ctx,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}
 	return all

@@ -3,9 +3,12 @@ package compare
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -363,6 +366,57 @@ func TestRegionRecords(t *testing.T) {
 		if !strings.HasPrefix(g.Record, "the epoch of the region on store ") ||
 			g.Verdict != Differs || len(g.Odd) != odd || odd > 0 && g.Odd[0].StoreID != 1 {
 			t.Errorf("%d stores: %+v", n, g)
+		}
+	}
+}
+
+// counting counts the bytes of the records that a store sends.
+type counting struct {
+	*Local
+	sent *atomic.Int64
+}
+
+func (c counting) Records(ctx context.Context, q Query, w io.Writer) error {
+	var b bytes.Buffer
+	err := c.Local.Records(ctx, q, &b)
+	c.sent.Add(int64(b.Len()))
+	_, _ = b.WriteTo(w)
+	return err
+}
+
+// One store has collected all its garbage. That is no difference. With a safe point, no records
+// travel.
+func TestGarbageDoesNotTravel(t *testing.T) {
+	stores := copies(t, base.NewMem(fixtures.Mem(t, "single-default")), 2)
+	in, err := stores[0].DB.CF(scan.CFWrite).NewStream([]byte("z"), []byte("{"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	ov, dropped := stores[1].DB.NewOverlay(), 0
+	var visible []byte // the last key whose newest Put or Delete has come
+	for ok := in.First(); ok; ok = in.Next() {
+		key, _, _ := mvcc.SplitKey(in.User())
+		if bytes.Equal(key, visible) {
+			edit{t, stores[1], ov}.drop(scan.CFWrite, bytes.Clone(in.User()))
+			dropped++
+		} else if kind := in.Value()[0]; kind == mvcc.WritePut || kind == mvcc.WriteDelete {
+			visible = bytes.Clone(key)
+		}
+	}
+	ov.Close()
+	var sent atomic.Int64
+	c, err := cluster.Open(t.Context(), []cluster.Store{counting{NewLocal(stores[0], 1), &sent},
+		counting{NewLocal(stores[1], 1), &sent}}, cluster.Options{Applied: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, safePoint := range []mvcc.TS{mvcc.MaxTS - 1, mvcc.MaxTS} {
+		r, err := Run(t.Context(), c, Options{SafePoint: safePoint, Rows: 1})
+		if err != nil || summary(r) != "" || dropped == 0 ||
+			(sent.Load() > 0) != (safePoint == mvcc.MaxTS) {
+			t.Errorf("at %s: %q, %v; %d bytes for %d versions", safePoint, summary(r), err,
+				sent.Load(), dropped)
 		}
 	}
 }

@@ -20,8 +20,9 @@ import (
 //  2. for the regions that differ, one hash of each bucket of keys;
 //  3. the records of the buckets that differ.
 //
-// Each store collects garbage by itself, so the hashes leave it out. If the garbage differs, the
-// third round also reads the keys that have any.
+// Each store collects garbage by itself, so the hashes leave it out. Without a safe point, every
+// old version counts as garbage, although clients may still read it. So if the garbage differs
+// then, the third round also reads the keys that have any.
 
 const (
 	maxBuckets = 1024
@@ -114,7 +115,7 @@ func (j *job) weigh(digests []Digest, buckets int) {
 			}
 			j.Wanted[b/8] |= 1 << (b % 8)
 		}
-		if d.Garbage != 0 {
+		if d.Garbage != 0 && j.c.o.SafePoint == mvcc.MaxTS {
 			j.Garbage = j.Garbage || !j.Exact && garbage != 0 && garbage != d.Garbage
 			garbage = d.Garbage
 		}

@@ -96,7 +96,8 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 			d, sums := &out.Areas[i], make([]uint64, q.Buckets)
 			var buf []byte
 			err := l.each(ctx, a, q.Now, func(key []byte, k *item) error {
-				garbage := k.hasGarbage(q.SafePoint)
+				versions := k.keptAt(q.SafePoint)
+				garbage := versions.hasGarbage()
 				if garbage || a.Exact {
 					buf = k.append(buf[:0], key)
 				}
@@ -104,7 +105,7 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 					d.Garbage += xxh3.Hash(buf)
 				}
 				if !a.Exact {
-					buf = k.appendRequired(buf[:0], key, q.SafePoint)
+					buf = versions.appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
 					sums[bucketOf(key, q.Buckets)] += xxh3.Hash(buf)
@@ -127,7 +128,8 @@ func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
 		err := l.each(ctx, a, q.Now, func(key []byte, k *item) (err error) {
-			if a.wants(bucketOf(key, q.Buckets)) || a.Garbage && k.hasGarbage(q.SafePoint) {
+			if a.wants(bucketOf(key, q.Buckets)) ||
+				a.Garbage && k.keptAt(q.SafePoint).hasGarbage() {
 				_, err = out.Write(k.append(out.AvailableBuffer(), key))
 			}
 			return err

@@ -75,22 +75,27 @@ func (r *itemReader) next() error {
 	return r.err
 }
 
-// required tells whether all replicas at one log index must have a version: see between. visible is
-// the result of k.visible.
-func (k *item) required(i, visible int, safePoint mvcc.TS) bool {
-	return i == visible || k.versions[i].ts > safePoint
+// kept tells which versions of a key all replicas at one log index must have: see between.
+type kept struct {
+	*item
+	safePoint mvcc.TS
+	visible   int // the version that a reader at the safe point finds; -1: none
 }
 
+func (k *item) keptAt(safePoint mvcc.TS) kept { return kept{k, safePoint, k.visible(safePoint)} }
+
+func (k kept) required(i int) bool { return i == k.visible || k.versions[i].ts > k.safePoint }
+
 // appendRequired appends a key with its required versions and its lock; nothing if it has neither.
-func (k *item) appendRequired(dst, key []byte, safePoint mvcc.TS) []byte {
-	start, visible := len(dst), k.visible(safePoint)
+func (k kept) appendRequired(dst, key []byte) []byte {
+	start := len(dst)
 	withValue := func(start mvcc.TS) {
 		if sum, found := k.value(start); found {
 			dst = append(dst, sum[:]...)
 		}
 	}
 	for i, v := range k.versions {
-		if !k.required(i, visible, safePoint) {
+		if !k.required(i) {
 			continue
 		}
 		dst = appendBytes(binary.AppendUvarint(dst, uint64(v.ts)), k.record(i))
@@ -114,10 +119,9 @@ func (k *item) appendRequired(dst, key []byte, safePoint mvcc.TS) []byte {
 }
 
 // hasGarbage tells whether a key has a Put or a Delete that is not required.
-func (k *item) hasGarbage(safePoint mvcc.TS) bool {
-	visible := k.visible(safePoint)
+func (k kept) hasGarbage() bool {
 	for i := range k.versions {
-		if !k.required(i, visible, safePoint) && k.committed(i) != abstains {
+		if !k.required(i) && k.committed(i) != abstains {
 			return true
 		}
 	}

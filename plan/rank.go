@@ -135,15 +135,18 @@ func BestFirst(replicas []Rank) []int {
 		}
 		return b.Compare(a)
 	})
-	// No replica counts as newer than the best one of its region.
+	// No replica counts as newer than a better one of its region.
 	version, beaten := make([]uint64, len(replicas)), make([]bool, len(replicas))
 	var best Rank
+	var limit uint64
 	for _, i := range order {
 		r := replicas[i]
 		if best.Region == nil || best.Region.ID != r.Region.ID {
-			best = r
+			best, limit = r, Recreated
 		}
-		version[i] = min(RangeVersion(r.Region), RangeVersion(best.Region))
+		if version[i] = min(RangeVersion(r.Region), limit); !r.Unsplit {
+			limit = version[i]
+		}
 		beaten[i] = r.StoreID != best.StoreID
 	}
 	slices.SortStableFunc(order, func(i, j int) int {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -86,6 +87,18 @@ func TestReadersUseFilesOnTheirHosts(t *testing.T) {
 		"/data")
 	if n.Wait(); got.status != 0 || got.out != string(fixtures.ExpectAt(t, name, at)) {
 		t.Errorf("exit status %d\n%s", got.status, got.talk)
+	}
+}
+
+func TestUnreadableRowNamesItsHost(t *testing.T) {
+	t.Parallel()
+	mem, n := fixtures.Mem(t, "single-titan"), new(hosts.Net)
+	hurt(t, mem, "/data/db/titandb/000008.blob", nil)
+	got := readOnHosts(t, mem, n, dumpAll, "/data")
+	n.Wait()
+	suggestion := regexp.MustCompile(`mvcc --db-key \w+ h0:/data\n`)
+	if got.status != 2 || !suggestion.MatchString(got.talk) {
+		t.Errorf("exit status %d\n%s", got.status, clipped(got.talk))
 	}
 }
 
