@@ -300,7 +300,7 @@ func TestUnlistedSST(t *testing.T) {
 		o := newOperator(t, "v857-levels")
 		c.hurt(o, c.number)
 		file := "/data/db/" + manifest.TableName(c.number)
-		o.says(o.expect(0, "clean", "--space", "--yes", "/data"), "kept: unlisted-sst, "+file,
+		o.says(o.expect(0, "clean", "--space", "--yes", "/data"), "error unlisted-sst, "+file,
 			c.says)
 		o.says(o.expect(1, "check", "/data"), "error unlisted-sst, "+file, c.says)
 		before := o.tree()

@@ -73,16 +73,19 @@ func forgeRecord(t testing.TB, e *region.Edits, cf string, kind ikey.Kind, key, 
 
 // eraseAll deletes the records of a column family in a range.
 func eraseAll(t testing.TB, e *region.Edits, cf string, lower, upper []byte) {
+	for _, k := range keysIn(t, e, cf, lower, upper) {
+		forgeRecord(t, e, cf, ikey.KindDelete, k, nil)
+	}
+}
+
+func keysIn(t testing.TB, e *region.Edits, cf string, lower, upper []byte) (keys [][]byte) {
 	v, err := e.Store.DB.CF(cf).NewStream(lower, upper, nil)
 	must(t, err)
-	var keys [][]byte
 	for ok := v.First(); ok; ok = v.Next() {
 		keys = append(keys, bytes.Clone(v.User()))
 	}
 	must(t, v.Close())
-	for _, k := range keys {
-		forgeRecord(t, e, cf, ikey.KindDelete, k, nil)
-	}
+	return keys
 }
 
 // rowsOn returns the rows that the live regions of some stores have in a range, by key. Of several
@@ -577,7 +580,7 @@ func TestTombstoneCountsRows(t *testing.T) {
 }
 
 // mend relies on a majority of whole replicas. Their records are whole, but another tool has taken
-// rows from them.
+// all versions but the oldest from their rows.
 func TestMendComparesRows(t *testing.T) {
 	t.Parallel()
 	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))
@@ -592,7 +595,13 @@ func TestMendComparesRows(t *testing.T) {
 	}
 	for _, dir := range []string{"/store0", "/store2"} {
 		forge(t, mem, dir, func(e *region.Edits) {
-			eraseAll(t, e, scan.CFDefault, []byte("zt"), []byte("zu"))
+			keys := keysIn(t, e, scan.CFWrite, []byte("zt"), []byte("zu"))
+			row := func(key []byte) []byte { return key[:len(key)-8] }
+			for i, older := range keys[1:] {
+				if bytes.Equal(row(keys[i]), row(older)) {
+					forgeRecord(t, e, scan.CFWrite, ikey.KindDelete, keys[i], nil)
+				}
+			}
 		})
 	}
 	res, err := run()
