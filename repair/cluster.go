@@ -192,7 +192,7 @@ func (c *conductor) compare(ctx context.Context) error {
 	}
 	return &base.Error{Class: base.ErrPartial, Op: "verify",
 		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
-			text.Plural(len(differ), "problem", "problems")), Advice: undoAll}
+			text.Plural(len(differ), "problem", "problems")), Advice: c.undoAll()}
 }
 
 // finish completes the result of all stores.
@@ -249,14 +249,42 @@ func (c *conductor) begun() bool {
 	return slices.ContainsFunc(c.members, func(m *Member) bool { return m.Begun })
 }
 
-var undoAll = advice.Say("`undo DIR` on each store")
+// undoAll returns the command that takes the repair back.
+func (c *conductor) undoAll() advice.Text {
+	var stores, pds []string
+	for _, s := range c.stores {
+		stores = append(stores, s.Dir())
+	}
+	for _, p := range c.o.PDDirs {
+		pds = append(pds, p.Dir())
+	}
+	return advice.Say("`undo %D`", undoDirs(stores, pds))
+}
+
+// UndoDirs returns the arguments of undo for a finished repair.
+func (r *ClusterResult) UndoDirs() []string {
+	var stores, pds []string
+	for _, s := range r.Stores {
+		stores, pds = append(stores, s.Dir), s.PDDirs
+	}
+	return undoDirs(stores, pds)
+}
+
+// undoDirs leaves the directories of PD out if all is on this machine: the stores know them.
+func undoDirs(stores, pds []string) []string {
+	all := slices.Concat(stores, pds)
+	if slices.ContainsFunc(all, func(dir string) bool { return remote.Parse(dir).Remote() }) {
+		return all
+	}
+	return stores
+}
 
 // stopped adds the next step to an error that leaves stores fenced which this run has changed.
 func (c *conductor) stopped(ctx context.Context, err error) error {
 	if err == nil || c.o.DryRun {
 		return err
 	}
-	begun := c.begun()
+	begun, undo := c.begun(), c.undoAll()
 	interrupted := errors.Is(err, context.Canceled) && !remote.Unreachable(err)
 	if interrupted {
 		begun = c.anyFenced(context.WithoutCancel(ctx), begun)
@@ -267,14 +295,14 @@ func (c *conductor) stopped(ctx context.Context, err error) error {
 	case interrupted:
 		return &base.Error{Class: base.ErrInterrupted, Op: c.o.Command +
 			" was interrupted; the stores that it began to change are fenced, no data is lost",
-			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undoAll)}
+			Err: err, Advice: advice.Say("run the same command again to finish, or: %s", undo)}
 	case remote.Unreachable(err):
-	case len(c.members) == 1, errors.Is(err, base.ErrPartial) && base.Next(err) == undoAll.String():
+	case len(c.members) == 1, errors.Is(err, base.ErrPartial) && base.Next(err) == undo.String():
 		return err
 	}
 	return &base.Error{Class: base.ErrPartial, Op: c.o.Command,
 		Reason: "the stores that are done are still fenced", Err: err,
-		Advice: advice.Say("remove the cause and run the same command again, or: %s", undoAll)}
+		Advice: advice.Say("remove the cause and run the same command again, or: %s", undo)}
 }
 
 // anyFenced asks the stores for their fences. unknown stands in for a store that cannot tell.

@@ -98,7 +98,7 @@ func (c *conductor) allGiven(gone error) error {
 				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
 					"not given", c.plan.PlanID, p.StoreID), Err: gone,
 				Advice: advice.Say("give the directories of all stores in one command; or " +
-					"undo the plan: `undo DIR` on each fenced store")}
+					"undo the plan on each fenced store: `undo DIR`")}
 		}
 	}
 	return nil

@@ -78,7 +78,7 @@ func (b *Backup) finish(dir string) advice.Text {
 			"`release --plan PLAN %D RESULT…`", dir)
 	}
 	if len(b.OtherStores) > 0 {
-		return advice.Say("%s; to go back, on each store of the repair: `undo %D`", finish, dir)
+		return advice.Say("%s; to go back, with all stores of the repair: `undo DIR…`", finish)
 	}
 	return advice.Say("%s; to go back: `undo %D`", finish, dir)
 }

@@ -86,8 +86,7 @@ func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
 		case errors.Is(err, base.ErrInterrupted):
 			return err
 		case err != nil:
-			*b = append(*b, fmt.Sprintf("PD works without its old region-meta, which stays in "+
-				"the backup: %v", err))
+			*b = append(*b, metaStays(false, dir, err))
 		default:
 			*b = append(*b, "region-meta of PD is back: "+dir)
 		}
@@ -106,9 +105,17 @@ func discardMeta(fs base.FS, t *edit.Tx) []string {
 			continue
 		}
 		if _, err := Discard(fs, dir, BackupOptions{RepairID: t.J.PlanID}); err != nil {
-			notes = append(notes, advice.Say("the backup of region-meta is still there: %v. "+
-				"When PD is stopped: `discard %D`", err, dir).String())
+			notes = append(notes, metaStays(true, dir, err))
 		}
 	}
 	return notes
+}
+
+// metaStays says that undo, or discard, has failed for the region-meta of a directory.
+func metaStays(discard bool, dir string, err error) string {
+	if discard {
+		return advice.Say("the backup of region-meta is still there: %v. When PD is stopped: "+
+			"`discard %D`", err, dir).String()
+	}
+	return fmt.Sprintf("PD works without its old region-meta, which stays in the backup: %v", err)
 }

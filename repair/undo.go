@@ -1,8 +1,10 @@
 package repair
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"syscall"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -17,7 +20,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// BackupOptions of Undo and Discard.
+// BackupOptions of Undo and Discard. Overrides, Memory and TempDir belong to the host of the
+// directory: UndoAll and DiscardAll leave them to LocalBackups.
 type BackupOptions struct {
 	Overrides engine.Overrides
 	// RepairID chooses the repair. If it is empty, the repair that the fence names is chosen, else
@@ -31,8 +35,9 @@ type BackupOptions struct {
 	Memory int64
 	// TempDir is for data that fits neither into Memory nor on the disk of the store.
 	TempDir string
-	// Confirm is called with the chosen repair; false declines. Nil accepts.
-	Confirm func(b *Backup) (bool, error)
+	// Confirm is called once, with the chosen repair of each directory that will change; false
+	// declines. Nil accepts.
+	Confirm func([]*Backup) (bool, error)
 }
 
 const commandMend = "mend"
@@ -41,54 +46,161 @@ const commandMend = "mend"
 // fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
 // been started since. If every repair is undone already, it returns no error.
 func Undo(fs base.FS, dir string, o BackupOptions) (*Backup, error) {
-	begun := false
-	b, err := undo(fs, dir, o, &begun)
-	return b, commit.Stopped(fs, dir, "undo", begun, err)
+	all, err := UndoAll(context.Background(), []Backups{LocalBackups(fs, dir, o)}, o)
+	if err != nil {
+		return nil, err
+	}
+	return all[0], nil
 }
 
-func undo(fs base.FS, dir string, o BackupOptions, begun *bool) (*Backup, error) {
-	o.Overrides.RaftLost = true // mend may have been interrupted before it made a raft store
-	l, locks, err := commit.LockDir(fs, dir, o.Overrides)
+// Discard deletes the backup of a finished or undone repair.
+func Discard(fs base.FS, dir string, o BackupOptions) (*Backup, error) {
+	all, err := DiscardAll(context.Background(), []Backups{LocalBackups(fs, dir, o)}, o)
 	if err != nil {
 		return nil, err
 	}
-	defer locks.Close()
-	if ok, err := o.begun(fs, dir); err != nil {
-		return nil, err
-	} else if !ok {
-		return o.unchanged(fs, dir), verifyUntouched(fs, l, o)
+	return all[0], nil
+}
+
+// LocalBackups returns the backups in a directory of this machine.
+func LocalBackups(fs base.FS, dir string, o BackupOptions) Backups {
+	return &localBackups{fs: fs, dir: dir, o: o}
+}
+
+// localBackups is the Backups beside the data.
+type localBackups struct {
+	fs      base.FS
+	dir     string
+	o       BackupOptions
+	request ChooseRequest
+	layout  *engine.Layout // nil for PD
+	locks   io.Closer
+	tx      *edit.Tx // nil: there is nothing to do
+	notes   []string // about PD
+}
+
+func (l *localBackups) Dir() string  { return l.dir }
+func (l *localBackups) Host() string { return "" }
+
+func (l *localBackups) Status(context.Context) (s *DirStatus, err error) {
+	s = &DirStatus{PD: pd.Is(l.fs, l.dir)}
+	s.Repairs, err = Status(l.fs, l.dir)
+	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Backup) bool { return b.Fenced }) {
+		s.Mark, err = MarkText(l.fs, l.dir)
 	}
-	undone := func(t *edit.Tx) bool { return t.J.State == edit.Undone }
-	t, err := chooseRepair(fs, dir, o.RepairID, (*edit.Tx).InPlace, undone)
+	return s, err
+}
+
+func (l *localBackups) Close() {
+	if l.locks != nil {
+		l.locks.Close()
+	}
+	l.locks, l.tx = nil, nil
+}
+
+func (l *localBackups) Choose(_ context.Context, r ChooseRequest) (*Chosen, error) {
+	command := "discard"
+	if l.request = r; !r.Discard {
+		// mend may have been interrupted before it made a raft store.
+		command, l.o.Overrides.RaftLost = "undo", true
+	}
+	c, err := l.choose()
+	return c, commit.Stopped(l.fs, l.dir, command, false, err)
+}
+
+func (l *localBackups) choose() (*Chosen, error) {
+	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides)
 	if err != nil {
 		return nil, err
 	}
-	if f, err := engine.ReadFence(fs, dir); err != nil {
-		return nil, err
-	} else if t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID) {
-		b := describeBackup(t, f, "", dir)
-		b.Unchanged = true
-		return b, nil
+	l.layout, l.locks = layout, locks
+	r := l.request
+	if r.Plan != nil {
+		r.RepairID = r.Plan.PlanID
 	}
-	if err := confirm(fs, o, t, dir); err != nil {
+	if r.Plan != nil || r.Optional {
+		if c, err := l.withoutBackup(r); c != nil || err != nil {
+			return c, err
+		}
+	}
+	t, err := l.find(r.RepairID)
+	if err != nil {
 		return nil, err
 	}
-	*begun = true
-	var notes []string
-	if err := t.Undo(func() error {
-		if err := verifyUndone(fs, l, t, o); err != nil {
+	f, err := engine.ReadFence(l.fs, l.dir)
+	if err != nil {
+		return nil, err
+	}
+	c := &Chosen{Backup: describeBackup(t, f, "", l.dir), Before: map[uint64]plan.Fingerprint{}}
+	if l.tx = t; r.Discard {
+		return c, t.MayDiscard()
+	}
+	c.Backup.Unchanged = t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID)
+	if p := planOf(t); p != nil {
+		for _, s := range p.Stores {
+			if !s.Idle() {
+				c.Before[s.StoreID] = s.Fingerprint
+			}
+		}
+	}
+	return c, t.MayUndo()
+}
+
+// withoutBackup returns the answer of a directory in which a repair has not begun; else nil.
+func (l *localBackups) withoutBackup(r ChooseRequest) (*Chosen, error) {
+	path := edit.BackupDir(l.fs, l.dir, r.RepairID)
+	// A repair that was stopped before it wrote the journal has changed nothing.
+	proof := l.fs.PathJoin(path, "journal.json")
+	if r.Discard && r.Plan == nil {
+		proof = path
+	}
+	there, err := base.Exists(l.fs, proof)
+	if there || err != nil {
+		return nil, base.IO("open", l.dir, err)
+	}
+	if r.Plan != nil && !r.Discard && l.layout != nil {
+		err = l.verifyUntouched(r.Plan)
+	}
+	return &Chosen{Backup: &Backup{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
+		Unchanged: true}}, err
+}
+
+func (l *localBackups) find(id string) (*edit.Tx, error) {
+	if !l.request.Discard {
+		return chooseRepair(l.fs, l.dir, id, (*edit.Tx).InPlace,
+			func(t *edit.Tx) bool { return t.J.State == edit.Undone })
+	}
+	t, err := chooseRepair(l.fs, l.dir, id, func(*edit.Tx) bool { return true })
+	if errors.Is(err, base.ErrCorrupt) || err != nil && l.request.Optional {
+		return withoutJournal(l.fs, l.dir, id, err)
+	}
+	return t, err
+}
+
+func (l *localBackups) Fence(context.Context) error {
+	return commit.Stopped(l.fs, l.dir, "undo", true, l.tx.BeginUndo())
+}
+
+func (l *localBackups) Undo(context.Context) error {
+	return commit.Stopped(l.fs, l.dir, "undo", true, l.tx.Restore(func() error {
+		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil || l.request.LeavePD {
 			return err
 		}
-		return metaBack(fs, t, &notes)
-	}); err != nil {
-		return nil, err
+		return metaBack(l.fs, l.tx, &l.notes)
+	}))
+}
+
+func (l *localBackups) Release(context.Context) (*Backup, error) {
+	var all []*Backup
+	err := l.tx.EndUndo()
+	if err == nil {
+		all, err = Status(l.fs, l.dir)
 	}
-	all, err := Status(fs, dir)
 	if err != nil {
-		return nil, err
+		return nil, commit.Stopped(l.fs, l.dir, "undo", true, err)
 	}
-	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == t.J.PlanID })]
-	own.Notes = notes
+	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == l.tx.J.PlanID })]
+	own.Notes = l.notes
 	for _, b := range all {
 		if b.CanUndo {
 			own.Earlier = b.RepairID
@@ -97,44 +209,46 @@ func undo(fs base.FS, dir string, o BackupOptions, begun *bool) (*Backup, error)
 	return own, nil
 }
 
-// begun is false if o names a plan that has no backup on the store. Else it turns the plan into its
-// id.
-func (o *BackupOptions) begun(fs base.FS, dir string) (bool, error) {
-	if o.Plan == nil {
-		return true, nil
+func (l *localBackups) Discard(context.Context) (*Backup, error) {
+	b := describeBackup(l.tx, nil, "", l.dir)
+	if !l.request.LeavePD {
+		b.Notes = discardMeta(l.fs, l.tx)
 	}
-	o.RepairID = o.Plan.PlanID
-	// An apply that was stopped before it wrote the journal has changed nothing.
-	ok, err := base.Exists(fs, fs.PathJoin(edit.BackupDir(fs, dir, o.RepairID), "journal.json"))
-	return ok, base.IO("open", dir, err)
+	err := l.tx.Discard(func() error { return rows.MarkRewind(l.fs, l.dir, l.tx) })
+	return b, commit.Stopped(l.fs, l.dir, "discard", false, err)
 }
 
-func (o *BackupOptions) unchanged(fs base.FS, dir string) *Backup {
-	return &Backup{
-		RepairID:  o.RepairID,
-		PlanID:    o.RepairID,
-		Path:      edit.BackupDir(fs, dir, o.RepairID),
-		Unchanged: true,
+// open opens the locked store, also a damaged one.
+func (l *localBackups) open() (*scan.Store, error) {
+	return commit.OpenDamaged(scan.Options{Overrides: l.o.Overrides, Mode: base.LockExclusive,
+		Memory: l.o.Memory}, func(so scan.Options) (*scan.Store, error) {
+		return scan.OpenLocked(l.fs, l.layout, so)
+	})
+}
+
+func (l *localBackups) Fingerprint(context.Context) (f plan.Fingerprint, err error) {
+	s, err := l.open()
+	if err == nil {
+		defer s.Close()
+		f, err = report.Fingerprint(s)
 	}
+	return f, commit.Stopped(l.fs, l.dir, "undo", false, err)
 }
 
 // verifyUntouched returns an error if a store without a backup of the plan is not as it was before
 // the plan: the backup may have been discarded.
-func verifyUntouched(fs base.FS, l *engine.Layout, o BackupOptions) error {
-	s, err := commit.OpenDamaged(scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive,
-		Memory: o.Memory}, func(so scan.Options) (*scan.Store, error) {
-		return scan.OpenLocked(fs, l, so)
-	})
+func (l *localBackups) verifyUntouched(p *plan.Plan) error {
+	s, err := l.open()
 	if err != nil {
 		return err
 	}
 	defer s.Close()
 	refuse := func(reason string) error {
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo plan " + o.RepairID, Path: l.Dir,
-			Reason: reason, Advice: advice.Say("`status %D`", l.Dir)}
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo plan " + p.PlanID, Path: l.dir,
+			Reason: reason, Advice: advice.Say("`status %D`", l.dir)}
 	}
-	part := o.Plan.Store(s.Ident.StoreID)
-	if part == nil || o.Plan.ClusterID != s.Ident.ClusterID {
+	part := p.Store(s.Ident.StoreID)
+	if part == nil || p.ClusterID != s.Ident.ClusterID {
 		return refuse(fmt.Sprintf("the plan has no part for store %d of cluster %d",
 			s.Ident.StoreID, s.Ident.ClusterID))
 	}
@@ -194,41 +308,6 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o BackupOptions) err
 	return nil
 }
 
-// Discard deletes the backup of a finished or undone repair.
-func Discard(fs base.FS, dir string, o BackupOptions) (*Backup, error) {
-	b, err := discard(fs, dir, o)
-	return b, commit.Stopped(fs, dir, "discard", false, err)
-}
-
-func discard(fs base.FS, dir string, o BackupOptions) (*Backup, error) {
-	_, locks, err := commit.LockDir(fs, dir, o.Overrides)
-	if err != nil {
-		return nil, err
-	}
-	defer locks.Close()
-	if ok, err := o.begun(fs, dir); err != nil {
-		return nil, err
-	} else if !ok {
-		return o.unchanged(fs, dir), nil
-	}
-	t, err := chooseRepair(fs, dir, o.RepairID, func(*edit.Tx) bool { return true })
-	if errors.Is(err, base.ErrCorrupt) {
-		t, err = unreadableBackup(fs, dir, o.RepairID, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := confirm(fs, o, t, dir); err != nil {
-		return nil, err
-	}
-	b := describeBackup(t, nil, "", dir)
-	b.Notes = discardMeta(fs, t)
-	if err := t.Discard(func() error { return rows.MarkRewind(fs, dir, t) }); err != nil {
-		return nil, err
-	}
-	return b, nil
-}
-
 // chooseRepair returns the repair with the given id. Without an id, it returns the repair that the
 // fence names, else the newest one of the first kind, else the newest one of the next kind.
 func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*edit.Tx, error) {
@@ -255,27 +334,14 @@ func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*ed
 		Reason: "this directory has no backup of a repair", Advice: advice.Say("`status %D`", dir)}
 }
 
-// unreadableBackup returns a repair whose journal cannot be read, or the given error.
-func unreadableBackup(fs base.FS, dir, id string, cause error) (*edit.Tx, error) {
+// withoutJournal returns a repair whose journal is missing or unreadable, or the given error.
+func withoutJournal(fs base.FS, dir, id string, cause error) (*edit.Tx, error) {
 	txs, err := edit.List(fs, dir)
 	i := slices.IndexFunc(txs, func(t *edit.Tx) bool {
-		return t.J.PlanID == id && t.J.State == edit.Unreadable
+		return t.J.PlanID == id && (t.J.State == edit.Unreadable || t.J.State == "")
 	})
 	if err != nil || i < 0 {
 		return nil, cause
 	}
 	return txs[i], nil
-}
-
-func confirm(fs base.FS, o BackupOptions, t *edit.Tx, dir string) error {
-	if o.Confirm == nil {
-		return nil
-	}
-	f, err := engine.ReadFence(fs, dir)
-	if err != nil {
-		return err
-	}
-	return commit.Ask("change the store", t.Backup(), func() (bool, error) {
-		return o.Confirm(describeBackup(t, f, "", dir))
-	})
 }

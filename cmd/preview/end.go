@@ -78,7 +78,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	d.Gap()
 	d.Append(r.Transactions(p))
 	d.Section("To go back, until you start TiKV on any store:").Line("`undo %D`",
-		each(res.Stores, func(s *repair.Result) string { return s.Dir }))
+		res.UndoDirs())
 	d.Title("Now:")
 	d.Append(next())
 	return d

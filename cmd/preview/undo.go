@@ -2,6 +2,7 @@ package preview
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
@@ -15,17 +16,20 @@ type Undone struct {
 func UndoEnd(all []Undone) *console.Doc {
 	type outcome struct {
 		id, state, earlier string
-		unchanged          bool
+		unchanged, failed  bool
 	}
 	d, given := new(console.Doc), map[string]int{}
 	for _, u := range all {
 		given[u.RepairID]++
 	}
 	for _, g := range groupBy(all, func(u Undone) outcome {
-		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged}
+		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.Unchanged && len(u.Notes) > 0}
 	}) {
 		b, dirs := g[0], each(g, func(u Undone) string { return u.Dir })
 		switch {
+		case b.Unchanged && len(b.Notes) > 0: // of PD
+			d.Line("%s: %s", some(dirs, 2), b.Notes[0])
+			continue
 		case b.Unchanged && b.State == "":
 			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, some(dirs, 2))
 			continue
@@ -57,6 +61,33 @@ func UndoEnd(all []Undone) *console.Doc {
 			step, next := repair.OthersToUndo(b.Backup), d.Section("Next")
 			next.Line("%s", step[:len(step)-1])
 			next.Command("%s", step[len(step)-1:])
+		}
+	}
+	return d
+}
+
+// DiscardEnd is the result of discard.
+func DiscardEnd(all []Undone) *console.Doc {
+	d := new(console.Doc)
+	for _, g := range groupBy(all, func(u Undone) string { return u.RepairID }) {
+		var files, bytes int64
+		var without []string
+		for _, u := range g {
+			files, bytes = files+int64(u.SavedFiles), bytes+u.SavedBytes
+			if u.Unchanged {
+				without = append(without, u.Dir)
+			}
+		}
+		if len(without) == len(g) {
+			d.Line("Nothing to do: %s has no backup of %s.", some(without, 2), g[0].RepairID)
+		} else {
+			d.Line("Deleted the backup of %s: %s, %s.", g[0].RepairID,
+				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
+		}
+		for _, u := range g {
+			for _, n := range u.Notes {
+				d.Line("%s", n)
+			}
 		}
 	}
 	return d

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
@@ -24,49 +27,82 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 	a.StoreFlags(f)
 }
 
-func (a *app) backup(o *backupOptions, question string) (repair.BackupOptions, error) {
-	bo := repair.BackupOptions{Overrides: a.ScanOptions().Overrides, RepairID: o.planID,
-		Memory: int64(a.Memory), TempDir: a.Temp}
-	bo.Confirm = func(b *repair.Backup) (bool, error) {
-		a.Say("%s, %s, begun %s, state %s; backup of %s, %s", b.RepairID,
-			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started, b.State,
-			text.Plural(b.SavedFiles, "file", "files"), console.Bytes(uint64(b.SavedBytes)))
-		return a.Ask(question, o.yes)
-	}
-	if o.plan == "" {
-		return bo, nil
-	}
-	if o.planID != "" {
-		return bo, console.Usagef("--plan and --plan-id exclude each other")
-	}
-	var err error
-	bo.Plan, err = a.planFile(o.plan)
-	return bo, err
+func (a *app) undoCmd() *cobra.Command {
+	return a.backupCmd("undo", "Undo this repair?", repair.UndoAll, preview.UndoEnd)
 }
 
 func (a *app) discardCmd() *cobra.Command {
+	return a.backupCmd("discard", "Delete this backup for good?", repair.DiscardAll,
+		preview.DiscardEnd)
+}
+
+func (a *app) backupCmd(name, question string,
+	run func(context.Context, []repair.Backups, repair.BackupOptions) ([]*repair.Backup, error),
+	end func([]preview.Undone) *console.Doc) *cobra.Command {
 	var o backupOptions
-	cmd := console.Command("discard", func(cmd *cobra.Command, args []string) error {
-		bo, err := a.backup(&o, "Delete this backup for good?")
+	cmd := console.Command(name, func(cmd *cobra.Command, args []string) (err error) {
+		if err := a.OneStore(args); err != nil {
+			return err
+		}
+		bo := repair.BackupOptions{RepairID: o.planID}
+		bo.Confirm = func(chosen []*repair.Backup) (bool, error) {
+			a.sayChosen(chosen)
+			return a.Ask(question, o.yes)
+		}
+		if o.plan != "" && o.planID != "" {
+			return console.Usagef("--plan and --plan-id exclude each other")
+		} else if o.plan != "" {
+			if bo.Plan, err = a.planFile(o.plan); err != nil {
+				return err
+			}
+		}
+		dirs, err := a.backups(args)
 		if err != nil {
 			return err
 		}
-		b, err := repair.Discard(a.FS, args[0], bo)
-		if err != nil {
+		var result struct {
+			Stores []*repair.Backup `json:"stores"`
+		}
+		if result.Stores, err = run(cmd.Context(), dirs, bo); err != nil {
 			return err
 		}
-		var d console.Doc
-		if b.Unchanged {
-			d.Line("Nothing to do: %s has no backup of %s.", args[0], b.RepairID)
-			return a.OutputDoc(b, &d)
+		var all []preview.Undone
+		for i, b := range result.Stores {
+			all = append(all, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
 		}
-		d.Line("Deleted the backup of %s: %s, %s.", b.RepairID,
-			text.Plural(b.SavedFiles, "file", "files"), console.Bytes(uint64(b.SavedBytes)))
-		for _, note := range b.Notes {
-			d.Line("%s", note)
+		if len(dirs) == 1 {
+			return a.OutputDoc(result.Stores[0], end(all))
 		}
-		return a.OutputDoc(b, &d)
+		return a.OutputDoc(result, end(all))
 	})
 	o.add(a, cmd)
 	return cmd
+}
+
+// sayChosen describes each repair once, with the backups of all its directories.
+func (a *app) sayChosen(chosen []*repair.Backup) {
+	for i, b := range chosen {
+		same := func(other *repair.Backup) bool { return other.RepairID == b.RepairID }
+		if slices.IndexFunc(chosen, same) < i {
+			continue
+		}
+		var states []string
+		var dirs, files int
+		var bytes int64
+		for _, other := range chosen {
+			if same(other) {
+				dirs, files, bytes = dirs+1, files+other.SavedFiles, bytes+other.SavedBytes
+				states = append(states, other.State)
+			}
+		}
+		slices.Sort(states)
+		where := ""
+		if len(chosen) > 1 {
+			where = ", in " + text.Plural(dirs, "directory", "directories")
+		}
+		a.Say("%s, %s, begun %s, state %s; backup of %s, %s%s", b.RepairID,
+			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started,
+			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
+			console.Bytes(uint64(bytes)), where)
+	}
 }

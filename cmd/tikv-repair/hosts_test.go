@@ -57,7 +57,7 @@ var (
 	hostName = regexp.MustCompile(`\bh\d: ?`)
 	// A suggested command with a directory of the fixture that lacks its host.
 	hostless = regexp.MustCompile(`tikv-repair [a-z-]+ (--[a-z-]+ [^ /]\S* |--[a-z=-]+ )*/(store|pd|data)`)
-	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds\w*": [-.\de]+|\d+ MB/s|` +
+	duration = regexp.MustCompile(`\d+\.\d+ s\b|"seconds\w*": [-.\de]+|\d+ MB/s|"ended": "\S+|` +
 		`hash": "\w{64}`) // a plan names the directories
 )
 

@@ -42,3 +42,21 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 	}
 	return repair.Cluster(ctx, stores, o)
 }
+
+// backups returns the backups in directories on any hosts.
+func (a *app) backups(args []string) (all []repair.Backups, err error) {
+	dirs, err := a.reachOnce(args)
+	if err != nil {
+		return nil, err
+	}
+	var far remotestore.Client
+	for _, d := range dirs {
+		if d.Session != nil {
+			all = append(all, far.Backups(d.Session))
+		} else {
+			all = append(all, repair.LocalBackups(a.FS, d.Dir, repair.BackupOptions{
+				Overrides: a.ScanOptions().Overrides, Memory: int64(a.Memory), TempDir: a.Temp}))
+		}
+	}
+	return all, nil
+}

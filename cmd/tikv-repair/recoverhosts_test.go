@@ -1,16 +1,45 @@
 package main
 
-import "testing"
+import (
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+)
 
 func TestRecoverOnHosts(t *testing.T) {
-	const line = "recover --pd h3:/pd h1:/store0 h2:/store1"
+	const (
+		stores = " h1:/store0 h2:/store1"
+		line   = "recover --pd h3:/pd" + stores
+		lost   = line + " --failed-stores 1,5,9"
+		all    = stores + " h3:/pd"
+	)
 	sameAsLocal(t, "multi5-lost3",
 		"1 "+line,
-		"10 "+line+" h2:/nowhere --failed-stores 1,5,9",
-		"0 "+line+" --failed-stores 1,5,9 -n --json",
-		"32 "+line+" --failed-stores 1,5,9",
-		"0 "+line+" --failed-stores 1,5,9 --verbose",
-		"0 "+line+" --failed-stores 1,5,9")
+		"10 "+lost+" h2:/nowhere",
+		"0 "+lost+" -n --json",
+		"32 "+lost,
+		"12 undo"+all,
+		"0 "+lost+" --json",
+		"0 "+lost,
+		"0 status --json"+stores,
+		"12 undo h1:/store0 h3:/pd",
+		"32 undo"+all,
+		"0 undo"+all,
+		"0 undo"+all,
+		"0 status"+all,
+		"0 discard"+all)
 }
 
 func TestResetOnHosts(t *testing.T) {
@@ -19,4 +48,161 @@ func TestResetOnHosts(t *testing.T) {
 		"1 reset --to-ts 471206526023106561"+all,
 		"0 reset --to-ts consistent -n --verbose"+all,
 		"0 reset --to-ts 471206527097896961 --force=most-rows-lost --json"+all)
+}
+
+// cutCluster is a repair of stores on several hosts, whose links get cut.
+type cutCluster struct {
+	t             *testing.T
+	dirs          []string
+	repair, undo  string
+	old, repaired map[string]string // see state
+}
+
+func newCutCluster(t *testing.T) (c *cutCluster, before, after *vfs.MemFS) {
+	const all = " h1:/store3 h2:/store4 "
+	commits := fixtures.History(t, "multi5-lost3")
+	c = &cutCluster{t: t, dirs: []string{"/store3", "/store4"}, undo: "undo -y" + all + "h3:/pd",
+		repair: fmt.Sprint("recover -y --failed-stores 1,4,8", all, "--pd h3:/pd --to-ts ",
+			commits[len(commits)-len(commits)/16].CommitTS)}
+	before = fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
+	c.old, _ = c.state(before)
+	after = cloneMem(t, before)
+	c.must(after, c.repair)
+	c.repaired, _ = c.state(after)
+	return c, before, after
+}
+
+func cloneMem(t *testing.T, from *vfs.MemFS) *vfs.MemFS {
+	to := vfs.NewMem()
+	if _, err := vfs.Clone(from, to, "/", "/"); err != nil {
+		t.Fatal(err)
+	}
+	return to
+}
+
+// must runs a command from a new control host.
+func (c *cutCluster) must(far *vfs.MemFS, line string) {
+	c.t.Helper()
+	if status, out := (twoSides{vfs.NewMem(), far}).run(c.t, line, ""); status != 0 {
+		c.t.Fatalf("%s: status %d\n%s", line, status, out)
+	}
+}
+
+// state returns the fingerprint of each store that has no fence, and whether PD has a region-meta.
+// It takes the locks, so no far end holds one.
+func (c *cutCluster) state(mem *vfs.MemFS) (free map[string]string, fenced int) {
+	c.t.Helper()
+	fs := base.NewMem(mem)
+	meta, _ := base.Exists(fs, "/pd/region-meta")
+	free = map[string]string{"/pd": fmt.Sprint(meta)}
+	for _, dir := range c.dirs {
+		s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if f, _ := engine.ReadFence(fs, dir); f != nil {
+			fenced++
+		} else if sum, err := report.Fingerprint(s); err == nil {
+			free[dir] = sum.String()
+		}
+		s.Close()
+	}
+	return free, fenced
+}
+
+// cutEverywhere runs a line on copies of from, and cuts a link before and after each call. next
+// gets the stores after a cut between writes, and tells which state they must then have.
+func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
+	next func(far *vfs.MemFS, begun bool) map[string]string) {
+	t := c.t
+	run := func(n *hosts.Net, out io.Writer) (*vfs.MemFS, int) {
+		s := twoSides{vfs.NewMem(), cloneMem(t, from)}
+		return s.far, newApp(s.env(n, out, "")).Run(t.Context(), strings.Fields(line))
+	}
+	whole := new(hosts.Net)
+	run(whole, io.Discard)
+	calls, _ := whole.Wait()
+	seen, writes := map[string]bool{}, false
+	for i := range 2 * len(calls) {
+		name := calls[i/2].Name
+		fence := strings.HasSuffix(name, "/fence")
+		// Until the first fence, one cut stands for all calls of its kind.
+		if writes = writes || fence; !writes && seen[name] ||
+			testing.Short() && (!fence || seen[name] || i%2 == 0) {
+			continue
+		}
+		seen[name] = true
+		var out strings.Builder
+		n := &hosts.Net{CutAt: i/2 + 1, CutAfter: i%2 == 1}
+		far, status := run(n, &out)
+		_, cut := n.Wait()
+		if cut == nil {
+			continue // a call that the first run has made beside another one
+		}
+		free, fenced := c.state(far)
+		old, repaired := 0, 0
+		for _, dir := range c.dirs {
+			switch free[dir] {
+			case c.old[dir]:
+				old++
+			case c.repaired[dir]:
+				repaired++
+			}
+		}
+		late := strings.HasSuffix(cut.Name, "close") || cut.Name == "end"
+		if old > 0 && repaired > 0 || old+repaired+fenced != len(c.dirs) ||
+			fenced > 0 && status != 3 || status != 3 && status != 8 && !(late && status == 0) {
+			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",
+				cut.Name, i, status, old, repaired, fenced, &out)
+		}
+		if !writes {
+			if now, _ := c.state(from); !maps.Equal(free, now) {
+				t.Fatalf("the cut at %s (%d) has changed a store", cut.Name, i)
+			}
+			continue
+		}
+		want := next(far, old < len(c.dirs))
+		if got, _ := c.state(far); !maps.Equal(got, want) {
+			t.Fatalf("after the cut at %s (%d): %s", cut.Name, i, cmp.Diff(want, got))
+		}
+	}
+}
+
+// After a cut link, the same command on another control host finishes the repair, or undo takes it
+// back.
+func TestLinkIsCutDuringRecover(t *testing.T) {
+	c, before, _ := newCutCluster(t)
+	c.cutEverywhere(before, c.repair, func(far *vfs.MemFS, begun bool) map[string]string {
+		if begun {
+			back := cloneMem(t, far)
+			c.must(back, c.undo)
+			if got, _ := c.state(back); !maps.Equal(got, c.old) {
+				t.Fatalf("undo: %s", cmp.Diff(c.old, got))
+			}
+		}
+		c.must(far, c.repair)
+		return c.repaired
+	})
+}
+
+func TestLinkIsCutDuringUndo(t *testing.T) {
+	c, _, after := newCutCluster(t)
+	c.cutEverywhere(after, c.undo, func(far *vfs.MemFS, _ bool) map[string]string {
+		c.must(far, c.undo)
+		return c.old
+	})
+}
+
+// A host that does not answer is not taken for lost, and nothing is written on the others.
+func TestUnreachableIsNotLost(t *testing.T) {
+	s := newTwoSides(t, "multi5-lost3")
+	before := fixtures.Tree(t, s.far, "/", "")
+	var out strings.Builder
+	n := &hosts.Net{Down: []string{"h2"}}
+	status := newApp(s.env(n, &out, "yes")).Run(t.Context(),
+		strings.Fields("recover --failed-stores 1,5,9 h1:/store0 h2:/store1"))
+	if n.Wait(); status != 8 || strings.Contains(out.String(), "failed-stores") ||
+		!maps.Equal(before, fixtures.Tree(t, s.far, "/", "")) {
+		t.Errorf("status %d\n%s", status, &out)
+	}
 }

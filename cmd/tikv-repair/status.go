@@ -16,21 +16,20 @@ import (
 
 func (a *app) statusCmd() *cobra.Command {
 	var typed []string // the keys of the JSON document
-	cmd := console.Command("status", func(_ *cobra.Command, args []string) error {
+	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
+		dirs, err := a.backups(args)
+		if err != nil {
+			return err
+		}
+		found, err := repair.StatusAll(cmd.Context(), dirs)
+		if err != nil {
+			return err
+		}
 		all := map[string][]*repair.Backup{}
 		var stores []storeStatus
-		for i, dir := range args {
-			bs, err := repair.Status(a.FS, dir)
-			if err != nil {
-				return err
-			}
-			s := storeStatus{dir: dir, repairs: bs}
-			if !slices.ContainsFunc(bs, func(b *repair.Backup) bool { return b.Fenced }) {
-				if s.mark, err = repair.MarkText(a.FS, dir); err != nil {
-					return err
-				}
-			}
-			all[typed[i]], stores = bs, append(stores, s)
+		for i, s := range found {
+			all[typed[i]] = s.Repairs
+			stores = append(stores, storeStatus{dirs[i].Dir(), s.Repairs, s.Mark})
 		}
 		return a.OutputDoc(all, statusDoc(stores))
 	})

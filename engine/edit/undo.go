@@ -27,15 +27,33 @@ import (
 //	crash at any point: the fence is there (it is written first), the journal says undoing; a rerun of undo continues.
 //	crash after the journal says undone: a rerun verifies again and removes the fence.
 func (t *Tx) Undo(verify func() error) error {
-	if t.J.State == Undone {
-		return t.endUndo(verify)
-	}
-	if t.J.State == Discarding {
+	return inOrder(t.BeginUndo, func() error { return t.Restore(verify) }, t.EndUndo)
+}
+
+// MayUndo returns why Undo would refuse. It writes nothing.
+func (t *Tx) MayUndo() error {
+	switch t.J.State {
+	case Undone:
+		return nil
+	case Discarding:
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: t.backup,
 			Reason: "a discard has begun: the backup is incomplete",
 			Advice: advice.Say("`discard %D`", t.dir)}
 	}
-	if err := inOrder(t.CheckUndo, t.freeReserve, t.freeStaged); err != nil {
+	if err := t.CheckUndo(); err != nil || t.J.Unfenced {
+		return err
+	}
+	f, err := engine.ReadFence(t.fs, t.dir)
+	return cmp.Or(err, t.otherFence(f))
+}
+
+// BeginUndo, Restore and EndUndo are the steps of Undo, for the stores of a cluster, which take
+// each step together. BeginUndo writes the fence, and records that the edit will not be finished.
+func (t *Tx) BeginUndo() error {
+	if t.J.State == Undone {
+		return nil
+	}
+	if err := inOrder(t.MayUndo, t.freeReserve, t.freeStaged); err != nil {
 		return err
 	}
 	if !t.J.Unfenced {
@@ -44,8 +62,13 @@ func (t *Tx) Undo(verify func() error) error {
 		}
 	}
 	t.J.State = Undoing
-	if err := t.save(); err != nil {
-		return err
+	return t.save()
+}
+
+// Restore puts the old files back, and calls verify. The fence stays.
+func (t *Tx) Restore(verify func() error) error {
+	if t.J.State == Undone {
+		return t.verifyUndo(verify)
 	}
 	// The old version must be complete before CURRENT names it again. The new files are moved away
 	// after that. Only the last log file may have an unreadable tail. So the tails come back after
@@ -58,8 +81,11 @@ func (t *Tx) Undo(verify func() error) error {
 	if err := t.save(); err != nil {
 		return err
 	}
-	return t.endUndo(verify)
+	return t.verifyUndo(verify)
 }
+
+// EndUndo removes the fence. Restore must have succeeded.
+func (t *Tx) EndUndo() error { return t.removeOwnFence() }
 
 // freeStaged deletes the files of an interrupted staging before undo writes anything: they may have
 // filled the disk.
@@ -125,9 +151,9 @@ func (t *Tx) CheckUndo() error {
 	return t.checkRenames()
 }
 
-// endUndo verifies the store and removes the fence. If our fence is missing, the undo had already
-// ended. Then it does not check the store, which may have changed since.
-func (t *Tx) endUndo(verify func() error) error {
+// verifyUndo verifies the store. If our fence is missing, the undo had already ended.
+// Then it does not check the store, which may have changed since.
+func (t *Tx) verifyUndo(verify func() error) error {
 	f, err := engine.ReadFence(t.fs, t.dir)
 	if err != nil || f == nil || !f.Ours || f.PlanID != t.J.PlanID {
 		return err
@@ -146,11 +172,9 @@ func (t *Tx) endUndo(verify func() error) error {
 		}
 	}
 	if len(t.J.Created)+len(t.J.Switches)+len(t.J.Cuts) > 0 && verify != nil {
-		if err := verify(); err != nil {
-			return err
-		}
+		return verify()
 	}
-	return t.removeOwnFence()
+	return nil
 }
 
 // Fence makes sure that TiKV cannot start while the edit continues, or while undo moves files back.
@@ -164,10 +188,8 @@ func (t *Tx) Fence() error {
 		// The run that wrote the fence may have ended before it was durable.
 		return base.SyncDir(t.fs, t.dir)
 	}
-	if f != nil && f.Ours {
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "write the fence", Path: t.dir,
-			Reason: fmt.Sprintf("another repair of this store, %s, is unfinished", f.PlanID),
-			Advice: advice.Say("`undo --plan-id %s %D`", f.PlanID, t.dir)}
+	if err := t.otherFence(f); err != nil {
+		return err
 	}
 	if f != nil && !t.J.ForeignPanicMark {
 		// TiKV wrote its own panic_mark_file after the repair. Undo must not lose that file.
@@ -179,6 +201,16 @@ func (t *Tx) Fence() error {
 		}
 	}
 	return engine.TakeOverMark(t.fs, t.dir, t.J.PlanID)
+}
+
+// otherFence refuses if f is the fence of another repair.
+func (t *Tx) otherFence(f *engine.Fence) error {
+	if f == nil || !f.Ours || f.PlanID == t.J.PlanID {
+		return nil
+	}
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "write the fence", Path: t.dir,
+		Reason: fmt.Sprintf("another repair of this store, %s, is unfinished", f.PlanID),
+		Advice: advice.Say("`undo --plan-id %s %D`", f.PlanID, t.dir)}
 }
 
 // removeOwnFence removes our fence. If the backup holds a foreign panic_mark_file, that file
@@ -298,101 +330,6 @@ func (t *Tx) setAside() error {
 		}
 	}
 	return nil
-}
-
-// Discard deletes the backup of a finished or undone edit. Files in the store's own directories
-// that the repaired store no longer refers to remain: the engine deletes them at its next start.
-// Discard refuses while the fence of this plan exists. Finish and undo need the journal, and the
-// backup may hold the panic_mark_file that the fence replaced.
-//
-//	crash in between: the journal says discarding and is deleted last; a rerun deletes the rest.
-//	crash after the journal is deleted: a directory without a journal remains, as after an edit that never began; discard deletes it, too.
-//
-// The functions of keep save what has to outlast the backup. They run if the discard is allowed.
-func (t *Tx) Discard(keep ...func() error) error {
-	f, err := engine.ReadFence(t.fs, t.dir)
-	if err != nil {
-		return err
-	}
-	if f != nil && f.Ours && f.PlanID == t.J.PlanID {
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
-			Reason: "the store still has the fence of this repair: the backup is still needed",
-			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
-	}
-	switch t.J.State {
-	case Done, Undone, Discarding, Unreadable, "":
-	default:
-		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
-			Reason: fmt.Sprintf("the repair is unfinished (%s): the backup is still needed",
-				t.J.State),
-			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
-	}
-	if err := inOrder(t.checkOwner, t.freeReserve, t.keepReplaced); err != nil {
-		return err
-	}
-	if err := inOrder(keep...); err != nil {
-		return err
-	}
-	if t.J.State == Done || t.J.State == Undone {
-		t.J.State = Discarding
-		if err := t.save(); err != nil {
-			return err
-		}
-	}
-	return t.removeBackup()
-}
-
-// removeBackup deletes the backup, and the journal last.
-func (t *Tx) removeBackup() error {
-	defer progress.Begin(t.fs, "removing the backup").End()
-	for _, b := range t.J.Beside {
-		if err := progress.Stopped(t.fs); err != nil {
-			return err
-		}
-		p := t.abs(b)
-		if there, err := base.Exists(t.fs, p); err != nil {
-			return err
-		} else if !there {
-			continue
-		}
-		if err := t.fs.RemoveAll(p); err != nil {
-			return base.IO("remove", p, err)
-		}
-		if err := base.SyncDir(t.fs, t.fs.PathDir(p)); err != nil {
-			return err
-		}
-	}
-	names, err := t.fs.List(t.backup)
-	if err != nil {
-		return base.IO("list", t.backup, err)
-	}
-	for _, n := range names {
-		if n == "journal.json" {
-			continue
-		}
-		p := t.fs.PathJoin(t.backup, n)
-		if err := t.fs.RemoveAll(p); err != nil && !isNotExist(err) {
-			return base.IO("remove", p, err)
-		}
-	}
-	if err := base.SyncDir(t.fs, t.backup); err != nil {
-		return err
-	}
-	if err := removeIfThere(t.fs, t.fs.PathJoin(t.backup, "journal.json")); err != nil {
-		return err
-	}
-	if err := removeIfThere(t.fs, t.backup); err != nil {
-		return err
-	}
-	root := t.fs.PathJoin(t.dir, BackupRoot)
-	left, err := t.fs.List(root)
-	if err != nil {
-		return base.IO("list", root, err)
-	}
-	if len(left) > 0 {
-		return base.SyncDir(t.fs, root)
-	}
-	return t.remove(root)
 }
 
 func removeIfThere(fs base.FS, p string) error {

@@ -32,6 +32,8 @@ type server struct {
 func Serve(rs *remote.Server, h Host, dir string) {
 	s := &server{Server: rs, Host: h}
 	s.serveStore(repair.Local(h.FS, []string{dir}, h.Scan)[0])
+	s.serveBackups(repair.LocalBackups(h.FS, dir, repair.BackupOptions{Overrides: h.Scan.Overrides,
+		Memory: h.Scan.Memory, TempDir: h.Scan.TempDir}))
 	member := repair.LocalPD(h.FS, []string{dir})[0]
 	hasRegionMeta.handle(s, ask(member.HasRegionMeta))
 	setAside.handle(s, tell(member.SetAside))

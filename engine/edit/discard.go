@@ -1,0 +1,110 @@
+package edit
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+)
+
+// Discard deletes the backup of a finished or undone edit. Files in the store's own directories
+// that the repaired store no longer refers to remain: the engine deletes them at its next start.
+// Discard refuses while the fence of this plan exists. Finish and undo need the journal, and the
+// backup may hold the panic_mark_file that the fence replaced.
+//
+//	crash in between: the journal says discarding and is deleted last; a rerun deletes the rest.
+//	crash after the journal is deleted: a directory without a journal remains, as after an edit that never began; discard deletes it, too.
+//
+// The functions of keep save what has to outlast the backup. They run if the discard is allowed.
+func (t *Tx) Discard(keep ...func() error) error {
+	if err := inOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
+		return err
+	}
+	if err := inOrder(keep...); err != nil {
+		return err
+	}
+	if t.J.State == Done || t.J.State == Undone {
+		t.J.State = Discarding
+		if err := t.save(); err != nil {
+			return err
+		}
+	}
+	return t.removeBackup()
+}
+
+// MayDiscard returns why Discard would refuse. It writes nothing.
+func (t *Tx) MayDiscard() error {
+	f, err := engine.ReadFence(t.fs, t.dir)
+	if err != nil {
+		return err
+	}
+	if f != nil && f.Ours && f.PlanID == t.J.PlanID {
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
+			Reason: "the store still has the fence of this repair: the backup is still needed",
+			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
+	}
+	switch t.J.State {
+	case Done, Undone, Discarding, Unreadable, "":
+	default:
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "discard", Path: t.backup,
+			Reason: fmt.Sprintf("the repair is unfinished (%s): the backup is still needed",
+				t.J.State),
+			Advice: advice.Say("run the interrupted command again, or: `undo %D`", t.dir)}
+	}
+	return t.checkOwner()
+}
+
+// removeBackup deletes the backup, and the journal last.
+func (t *Tx) removeBackup() error {
+	defer progress.Begin(t.fs, "removing the backup").End()
+	for _, b := range t.J.Beside {
+		if err := progress.Stopped(t.fs); err != nil {
+			return err
+		}
+		p := t.abs(b)
+		if there, err := base.Exists(t.fs, p); err != nil {
+			return err
+		} else if !there {
+			continue
+		}
+		if err := t.fs.RemoveAll(p); err != nil {
+			return base.IO("remove", p, err)
+		}
+		if err := base.SyncDir(t.fs, t.fs.PathDir(p)); err != nil {
+			return err
+		}
+	}
+	names, err := t.fs.List(t.backup)
+	if err != nil {
+		return base.IO("list", t.backup, err)
+	}
+	for _, n := range names {
+		if n == "journal.json" {
+			continue
+		}
+		p := t.fs.PathJoin(t.backup, n)
+		if err := t.fs.RemoveAll(p); err != nil && !isNotExist(err) {
+			return base.IO("remove", p, err)
+		}
+	}
+	if err := base.SyncDir(t.fs, t.backup); err != nil {
+		return err
+	}
+	if err := removeIfThere(t.fs, t.fs.PathJoin(t.backup, "journal.json")); err != nil {
+		return err
+	}
+	if err := removeIfThere(t.fs, t.backup); err != nil {
+		return err
+	}
+	root := t.fs.PathJoin(t.dir, BackupRoot)
+	left, err := t.fs.List(root)
+	if err != nil {
+		return base.IO("list", root, err)
+	}
+	if len(left) > 0 {
+		return base.SyncDir(t.fs, root)
+	}
+	return t.remove(root)
+}
