@@ -1,9 +1,6 @@
 package look
 
 import (
-	"cmp"
-	"sync"
-
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -31,18 +28,12 @@ func (a *App) readPD(dirs []string) (*show.PD, error) {
 	if err != nil {
 		return nil, err
 	}
-	members, errs := make([]*show.PDMember, len(dirs)), make([]error, len(dirs))
-	var far sync.WaitGroup
-	for i, p := range places {
-		read := func() { members[i], errs[i] = a.ReadPDMember(p) }
-		if p.Session == nil {
-			read()
-		} else {
-			far.Go(read)
-		}
-	}
-	if far.Wait(); cmp.Or(errs...) != nil {
-		return nil, cmp.Or(errs...)
+	members := make([]*show.PDMember, len(dirs))
+	if err := farAtOnce(places, func(i int) (err error) {
+		members[i], err = a.ReadPDMember(places[i])
+		return err
+	}); err != nil {
+		return nil, err
 	}
 	return show.JoinPD(members)
 }

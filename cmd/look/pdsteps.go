@@ -11,7 +11,7 @@ func (a *App) pdSteps(dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	s, err := steps.ForPD(a.FS, dirs, a.ReadOptions())
+	s, err := steps.ForPD(a.StepsReader(a.Root.Context(), true), dirs)
 	if err != nil {
 		return err
 	}

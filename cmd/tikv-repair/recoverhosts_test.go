@@ -34,6 +34,7 @@ func TestRecoverOnHosts(t *testing.T) {
 		"0 "+lost+" --json",
 		"0 "+lost,
 		"0 status --json"+stores,
+		"0 inspect --pd-steps"+all,
 		"12 undo h1:/store0 h3:/pd",
 		"32 undo"+all,
 		"0 undo"+all,
@@ -45,6 +46,7 @@ func TestRecoverOnHosts(t *testing.T) {
 func TestResetOnHosts(t *testing.T) {
 	const all = " --pd h1:/pd h1:/store0 h1:/store1 h2:/store2"
 	sameAsLocal(t, "v857-restored3",
+		"0 inspect --limits --json h1:/pd h1:/store0 h1:/store1 h2:/store2",
 		"1 reset --to-ts 471206526023106561"+all,
 		"0 reset --to-ts consistent -n --verbose"+all,
 		"0 reset --to-ts 471206527097896961 --force=most-rows-lost --json"+all)
@@ -204,5 +206,20 @@ func TestUnreachableIsNotLost(t *testing.T) {
 	if n.Wait(); status != 8 || strings.Contains(out.String(), "failed-stores") ||
 		!maps.Equal(before, fixtures.Tree(t, s.far, "/", "")) {
 		t.Errorf("status %d\n%s", status, &out)
+	}
+}
+
+// resume reads the stores, their plan and PD's directory on their hosts.
+func TestResumeOnHosts(t *testing.T) {
+	s, pd := newTwoSides(t, "multi5-lost3"), playPD(t)
+	const stores = " h1:/store0 h2:/store1"
+	for _, line := range []string{"recover --failed-stores 1,5,9 --pd h3:/pd" + stores,
+		"resume --state /state --pd-url " + pd.URL + stores + " h3:/pd"} {
+		if status, out := s.run(t, line, "yes"); status != 0 {
+			t.Fatalf("%s: status %d\n%s", line, status, out)
+		}
+	}
+	if diff := cmp.Diff(resumeWrites, pd.writes); diff != "" {
+		t.Error(diff)
 	}
 }

@@ -7,7 +7,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
 	"github.com/tikv-repair/tikv-repair/restart/resume"
 )
@@ -23,7 +24,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	})
 	cmd.Args = func(_ *cobra.Command, args []string) (err error) {
 		for i, arg := range args {
-			if args[i], err = base.Abs(arg); err != nil {
+			if args[i], err = console.Place(arg); err != nil {
 				return err
 			}
 		}
@@ -51,7 +52,15 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	case (o.Cert == "") != (o.Key == ""):
 		return console.Usagef("--cert and --key need each other")
 	}
-	o.Scan, o.Now, o.Sleep, o.Say = a.ScanOptions(), a.Now, resume.Sleep, a.Say
+	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
+	o.Reader = a.StepsReader(cmd.Context(), false)
+	o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
+		at, sent, err := a.reachWithPlan([]string{path}, p, o.Plan)
+		if err != nil {
+			return nil, err
+		}
+		return resultsTask.On(cmd.Context(), a.App, at[0], sent, nil)
+	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	res, err := resume.Run(cmd.Context(), a.FS, o)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
 )
@@ -45,8 +44,7 @@ func (r *run) owner(p *repair.Outline, pd uint64) uint64 {
 		return p.ClusterID
 	}
 	for _, dir := range r.Dirs {
-		file := r.fs.PathJoin(edit.BackupDir(r.fs, dir, r.m.PlanID), "plan.json")
-		if p, err := repair.ReadOutline(r.fs, file); err == nil { // idle stores have no backup
+		if p, err := r.Reader.Outline(dir, r.m.PlanID); err == nil { // idle stores have no backup
 			return p.ClusterID
 		}
 	}

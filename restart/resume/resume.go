@@ -19,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
 	"github.com/tikv-repair/tikv-repair/restart/steps"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Options say what was repaired, and how to reach PD.
@@ -27,11 +26,13 @@ type Options struct {
 	URL, CACert, Cert, Key string // of PD; the last three are files
 	Plan                   string // file; or else Dirs
 	Dirs                   []string
-	Results                []string // of Plan: files, or data directories
-	Scan                   scan.Options
-	State                  string // file; empty: stateFile
-	Release                string // of the TiKV that starts; empty: the same as before
-	DryRun                 bool
+	Results                []string     // of Plan: files, or data directories
+	Reader                 steps.Reader // of Dirs; nil: they are on this machine
+	// ReadResults reads one of Results; nil: repair.ReadResults.
+	ReadResults func(path string, p *plan.Plan) ([]*repair.Result, error)
+	State       string // file; empty: stateFile
+	Release     string // of the TiKV that starts; empty: the same as before
+	DryRun      bool
 
 	Now func() time.Time
 	// Sleep waits, and returns an error when the run must end.
@@ -80,6 +81,14 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	pd, err := api.New(fs, api.Options{URL: o.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key})
 	if err != nil {
 		return nil, err
+	}
+	if o.Reader == nil {
+		o.Reader = steps.Local{FS: fs}
+	}
+	if o.ReadResults == nil {
+		o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
+			return repair.ReadResults(fs, path, p)
+		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
 	if err := r.leader(ctx); err != nil {
@@ -224,7 +233,7 @@ func (r *run) read() (restart.Input, *repair.Outline, error) {
 			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
-		if in, p, err = steps.Read(r.fs, r.Dirs, r.Scan); p != nil && in.PD == nil {
+		if in, p, err = steps.Read(r.Reader, r.Dirs); p != nil && in.PD == nil {
 			in.PD, in.PDUnseen = p.PD, p.PD == nil
 		}
 	case r.m == nil || r.m.Finished != "":
@@ -239,7 +248,7 @@ func (r *run) read() (restart.Input, *repair.Outline, error) {
 func (r *run) applied(p *plan.Plan) error {
 	all := r.beside(p)
 	for _, path := range r.Results {
-		some, err := repair.ReadResults(r.fs, path, p)
+		some, err := r.ReadResults(path, p)
 		if err != nil {
 			return err
 		}

@@ -17,19 +17,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// recent names the repairs of a store since TiKV last ran.
-type recent struct {
-	planFile string // of the last repair with a plan; "": none
-	editID   string // of the last mend, tombstone or other edit of this store alone; "": none
-}
-
-// readRepairs reads the backups of a store. It adds to kept what they tell about PD.
-func readRepairs(s *scan.Store, kept *restart.KeptStore) (recent, error) {
+// readRepairs reads the backups of a store, and adds what they tell about PD.
+func (d *Dir) readRepairs(s *scan.Store) error {
 	txs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
-		return recent{}, err
+		return err
 	}
-	var r recent
 	var after plan.Fingerprint
 	for _, t := range txs {
 		var res struct {
@@ -45,8 +38,8 @@ func readRepairs(s *scan.Store, kept *restart.KeptStore) (recent, error) {
 			continue
 		}
 		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
-		if newest := max(res.Newest, res.Rewind.Newest); newest > kept.MaxTS.Value {
-			kept.MaxTS = pdstate.TSFound{Value: newest,
+		if newest := max(res.Newest, res.Rewind.Newest); newest > d.Store.MaxTS.Value {
+			d.Store.MaxTS = pdstate.TSFound{Value: newest,
 				Where: fmt.Sprintf("newest commit before %s, in the result of %s", t.J.Command,
 					t.Backup())}
 		}
@@ -54,25 +47,25 @@ func readRepairs(s *scan.Store, kept *restart.KeptStore) (recent, error) {
 			continue
 		}
 		if res.PlanHash != "" {
-			r.planFile = s.FS.PathJoin(t.Backup(), "plan.json")
+			d.PlanID = t.J.PlanID
 		} else {
 			var began commit.Record
 			if t.Plan(&began) != nil ||
 				!strings.HasPrefix(began.Fingerprint, hex.EncodeToString(after[:])) {
-				r.planFile, kept.Destroyed = "", nil // TiKV has run before this edit
+				d.PlanID, d.Destroyed = "", nil // TiKV has run before this edit
 			}
-			r.editID, kept.Destroyed = t.J.PlanID, append(kept.Destroyed, destroyedBy(t, s)...)
+			d.EditID, d.Destroyed = t.J.PlanID, append(d.Destroyed, destroyedBy(t, s)...)
 		}
 		after = res.After
 	}
-	if r == (recent{}) {
-		return r, nil
+	if d.PlanID == "" && d.EditID == "" {
+		return nil
 	}
 	now, err := report.Fingerprint(s)
 	if now != after {
-		r, kept.Destroyed = recent{}, nil
+		*d = Dir{Store: d.Store}
 	}
-	return r, err
+	return err
 }
 
 // destroyedBy returns the peers that an edit has destroyed, and that their regions still list.

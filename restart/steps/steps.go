@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Restart is the result of ForPD.
@@ -25,8 +24,8 @@ type Restart struct {
 // ForPD returns the steps until a stopped cluster serves again. It reads the directories of the
 // remaining PD members and stores, in any order, and writes nothing. At least one directory is
 // needed, and all must belong to one cluster.
-func ForPD(fs base.FS, dirs []string, so scan.Options) (*Restart, error) {
-	in, _, err := Read(fs, dirs, so)
+func ForPD(r Reader, dirs []string) (*Restart, error) {
+	in, _, err := Read(r, dirs)
 	if err != nil {
 		return nil, err
 	}
@@ -36,8 +35,12 @@ func ForPD(fs base.FS, dirs []string, so scan.Options) (*Restart, error) {
 // Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
 // is nil if there was none, or if TiKV has run since. After edits of single stores alone, it has
 // only an id and a cluster.
-func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Outline, error) {
+func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
+	all, err := r.ReadAll(dirs)
+	if err != nil {
+		return in, nil, err
+	}
 	cluster, from := uint64(0), ""
 	one := func(id uint64, dir, otherwise string) error {
 		if from != "" && id != cluster {
@@ -49,37 +52,33 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Ou
 		cluster, from = id, dir
 		return nil
 	}
-	var pds, plans []string
+	var pds []string
+	var planned []int // of dirs
 	var editID string
 	var repaired *repair.Outline
-	for _, dir := range dirs {
-		if pd.Is(fs, dir) || pd.Inside(fs, dir) {
-			pds = append(pds, dir)
+	for i, d := range all {
+		if d.Store == nil {
+			pds = append(pds, dirs[i])
 			continue
 		}
-		s, r, err := readRemaining(fs, dir, so)
-		if err != nil {
+		if err := one(d.Store.ClusterID, dirs[i], ""); err != nil {
 			return in, nil, err
 		}
-		if err := one(s.ClusterID, dir, ""); err != nil {
-			return in, nil, err
+		d.Store.Destroyed = d.Destroyed
+		if in.Stores = append(in.Stores, *d.Store); d.PlanID != "" {
+			planned = append(planned, i)
 		}
-		in.Stores = append(in.Stores, *s)
-		if r.planFile != "" {
-			plans = append(plans, r.planFile)
-		}
-		editID = max(editID, r.editID)
+		editID = max(editID, d.EditID)
 	}
-	for _, file := range slices.Backward(plans) {
-		var err error
-		if repaired, err = repair.ReadOutline(fs, file); err == nil {
+	for _, i := range slices.Backward(planned) {
+		if repaired, err = r.Outline(dirs[i], all[i].PlanID); err == nil {
 			break
 		} else if !errors.Is(err, base.ErrPlanMismatch) { // an older version of this tool wrote it
 			return in, nil, err
 		}
 	}
 	if len(pds) > 0 {
-		p, err := readPD(fs, pds)
+		p, err := readPD(r, pds)
 		if err != nil {
 			return in, nil, err
 		}
@@ -101,11 +100,11 @@ func Read(fs base.FS, dirs []string, so scan.Options) (restart.Input, *repair.Ou
 }
 
 // readPD reads the members of PD. A lost member whose database is unreadable adds only its faults.
-func readPD(fs base.FS, dirs []string) (*pdstate.Summary, error) {
+func readPD(r Reader, dirs []string) (*pdstate.Summary, error) {
 	var members []*pd.Knowledge
 	var lost []pdstate.Fault
 	for _, dir := range dirs {
-		k, err := pd.Read(fs, dir)
+		k, err := r.ReadPD(dir)
 		switch faults := pd.FaultsOf(err); {
 		case err == nil:
 			members = append(members, k)
@@ -124,26 +123,4 @@ func readPD(fs base.FS, dirs []string) (*pdstate.Summary, error) {
 	}
 	e.Faults = append(e.Faults, lost...)
 	return &e.Summary, nil
-}
-
-// readRemaining reads one store.
-func readRemaining(fs base.FS, dir string, so scan.Options) (*restart.KeptStore, recent, error) {
-	so.NoRaft = false
-	s, err := scan.Open(fs, dir, so)
-	if err != nil {
-		return nil, recent{}, err
-	}
-	defer s.Close()
-	m, err := s.Maxima()
-	if err != nil {
-		return nil, recent{}, err
-	}
-	out := &restart.KeptStore{Dir: dir, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
-		MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
-		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}, Moved: s.Layout.StaleConfig()}
-	r, err := readRepairs(s, out)
-	if err != nil {
-		return nil, r, err
-	}
-	return out, r, s.Close()
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/restart/steps"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -22,7 +21,7 @@ func TestPlanAndStepsAgreeOnMaxima(t *testing.T) {
 			in := read(t, reportOf(t, s, report.Options{}))
 			// Without a PD, the plan has no other source of timestamps.
 			p, _ := decide.Make(*in, plan.Options{PlanID: "plan-test"})
-			r, err := steps.ForPD(fixtures.Disk(mem), []string{dir}, scan.Options{})
+			r, err := steps.ForPD(steps.Local{FS: fixtures.Disk(mem)}, []string{dir})
 			if err != nil {
 				t.Fatal(err)
 			}
