@@ -96,6 +96,7 @@ func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 	got := fixtures.Tree(t, s.far, "/", "")
 	own := fixtures.Tree(t, s.control, "/", "")
 	maps.Copy(got, own)
+	delete(got, "/tmp") // emptied at the end of each run
 	if diff := cmp.Diff(slices.Sorted(maps.Keys(fixtures.Tree(t, local, "/", ""))),
 		slices.Sorted(maps.Keys(got))); diff != "" {
 		t.Errorf("files: -local +remote\n%s", diff)

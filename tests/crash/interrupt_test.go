@@ -163,7 +163,7 @@ func TestCrashCtrlCApply(t *testing.T) {
 
 // One command for all stores: no store can be started before all are repaired, and the same command
 // goes on.
-func TestCrashCtrlCTogether(t *testing.T) {
+func TestCrashCtrlCCluster(t *testing.T) {
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
 	fs, asked, _ := ctrlC(base.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if _, err := m.run(fs, now, m.dirs); err != nil {
