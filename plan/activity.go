@@ -18,6 +18,17 @@ type Activity struct {
 	Bound mvcc.TS `json:"bound_ts"`
 	// Busy is true if the region was written all the time until Mark.
 	Busy bool `json:"busy,omitempty"`
+	// Tables are the tables with known writes, by id; nil in reports of older versions.
+	Tables []TableActivity `json:"tables,omitempty"`
+}
+
+// TableActivity tells when the keys of one table in a replica were written. Uncommitted log entries
+// count, too.
+type TableActivity struct {
+	Table int64   `json:"table_id"` // 0: the keys outside of all tables
+	Last  mvcc.TS `json:"last_ts"`
+	// PauseMS is the longest time between two of the last writes, in milliseconds.
+	PauseMS int64 `json:"pause_ms,omitempty"`
 }
 
 // LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name

@@ -28,6 +28,7 @@ const (
 )
 
 var causeTexts = map[CauseKind]string{
+	CauseNoQuorum:   "a majority of the replicas cannot vote",
 	CauseBadReplica: "a replica cannot stay",
 	CauseNoReplica:  "no replica is left",
 	CauseOrphanRows: "no replica is left, but a store still holds rows",

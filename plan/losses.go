@@ -1,6 +1,13 @@
 package plan
 
-import "github.com/tikv-repair/tikv-repair/mvcc"
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
 
 // Fate says what is known about the data of some keys after a repair.
 type Fate string
@@ -22,31 +29,39 @@ type LossCause string
 
 // The causes of a loss. String explains each.
 const (
-	LossNoReplica  LossCause = "no-replica"
-	LossSST        LossCause = "damaged-sst"
-	LossWAL        LossCause = "damaged-wal"
-	LossGaps       LossCause = "damaged-replicas"
-	LossEntries    LossCause = "lost-log-entries"
-	LossRaftLog    LossCause = "damaged-raft-log"
-	LossStores     LossCause = "lost-stores"
-	LossOldReplica LossCause = "old-replica"
-	LossRecreated  LossCause = "recreated-region"
-	LossDeleted    LossCause = "deleted-replica"
-	LossEarlier    LossCause = "earlier-repair"
+	LossNoReplica   LossCause = "no-replica"
+	LossSST         LossCause = "damaged-sst"
+	LossWAL         LossCause = "damaged-wal"
+	LossGaps        LossCause = "damaged-replicas"
+	LossEntries     LossCause = "lost-log-entries"
+	LossRaftLog     LossCause = "damaged-raft-log"
+	LossStores      LossCause = "lost-stores"
+	LossOldReplica  LossCause = "old-replica"
+	LossRecreated   LossCause = "recreated-region"
+	LossDeleted     LossCause = "deleted-replica"
+	LossEarlier     LossCause = "earlier-repair"
+	LossSkewed      LossCause = "stores-of-different-times"
+	LossTorn        LossCause = "torn-transaction"
+	LossOutcome     LossCause = "lost-commit-record"
+	LossUnexplained LossCause = "unexplained"
 )
 
 var lossCauses = map[LossCause]string{
-	LossNoReplica:  "no replica is left",
-	LossSST:        "an SST or blob file is damaged or missing",
-	LossWAL:        "the write-ahead log is damaged",
-	LossGaps:       "no replica is intact",
-	LossEntries:    "committed log entries are lost",
-	LossRaftLog:    "raft logs have lost entries",
-	LossStores:     "a majority of the replicas is lost",
-	LossOldReplica: "only an old replica is left",
-	LossRecreated:  "the region was recreated empty",
-	LossDeleted:    "only a deleted replica has the rows",
-	LossEarlier:    "an earlier repair has continued with one replica",
+	LossNoReplica:   "no replica is left",
+	LossSST:         "an SST or blob file is damaged or missing",
+	LossWAL:         "the write-ahead log is damaged",
+	LossGaps:        "no replica is intact",
+	LossEntries:     "committed log entries are lost",
+	LossRaftLog:     "raft logs have lost entries",
+	LossStores:      "a majority of the replicas is lost",
+	LossOldReplica:  "only an old replica is left",
+	LossRecreated:   "the region was recreated empty",
+	LossDeleted:     "a deleted replica has writes of its own",
+	LossEarlier:     "an earlier repair has continued with one replica",
+	LossSkewed:      "the stores end at different times",
+	LossTorn:        "committed transactions lack these keys",
+	LossOutcome:     "the commit records of locked rows may be lost",
+	LossUnexplained: "the check of the plan has found writes that the result lacks",
 }
 
 func (c LossCause) String() string { return lossCauses[c] }
@@ -60,7 +75,7 @@ type Losses struct {
 	// CompleteTables counts the known tables of which every key is proven complete.
 	CompleteTables int `json:"complete_tables"`
 	// Ranges are sorted and do not overlap. Those of a plan cover all keys. A range that is not
-	// complete lies in one table, or outside of all known tables.
+	// complete lies in one table, or outside of all known tables, unless it has Tables.
 	Ranges []LossRange `json:"ranges"`
 }
 
@@ -71,8 +86,8 @@ type Missing struct {
 	// Rows estimates how many rows are lost or out of date; 0: unknown. A row counts once, however
 	// many replicas it had. An index entry counts as a row.
 	Rows int64 `json:"about_rows,omitempty"`
-	// Since and Until bound the commit_ts of the missing writes. Since 0: old rows, too. Until 0:
-	// up to the moment at which the cluster stopped. With FateIdle, no write is known after Since.
+	// Since and Until bound the missing writes: Since < commit_ts ≤ Until. Since 0: they may have
+	// any age. Until 0: up to the moment at which the cluster stopped.
 	Since     mvcc.TS `json:"since_ts,omitempty"`
 	SinceTime string  `json:"since_time,omitempty"`
 	Until     mvcc.TS `json:"until_ts,omitempty"`
@@ -83,10 +98,13 @@ type Missing struct {
 type LossRange struct {
 	Span
 	// Keys describes the range for people, within its table: "rows 41000..58999", "index 2",
-	// `keys "a".."m"`. It is "" for a whole table, and for a complete range.
+	// `keys from "a" to "m"`. It is "" for a whole table, and for a complete range.
 	Keys  string `json:"keys,omitempty"`
 	Table int64  `json:"table_id,omitempty"` // 0: no table
-	// Name is that of the table, or SchemaName; "" for keys that are not TiDB's.
+	// Tables is set instead of Table if a loss is certain for several tables together, and nothing
+	// tells which of them had the rows.
+	Tables []int64 `json:"table_ids,omitempty"`
+	// Name is that of the tables, or SchemaName; "" for keys that are not TiDB's.
 	Name string `json:"table,omitempty"`
 	Missing
 }
@@ -99,18 +117,18 @@ const SchemaName = "TiDB's schema"
 type TableLoss struct {
 	Table int64  `json:"table_id,omitempty"`
 	Name  string `json:"table,omitempty"`
-	// Keys describes the first ranges, as LossRange.Keys does; "": the whole table.
+	// Keys reaches from the first range to the last one, as in LossRange; "": the whole table.
 	Keys   string `json:"keys,omitempty"`
 	Ranges int    `json:"ranges"`
 	Missing
 }
 
-// Label names the data for people: "shop.orders, rows 41000..58999".
+// Label names the data for people: "shop.orders (rows 41000..58999)".
 func (t TableLoss) Label() string {
 	if t.Name == "" || t.Keys == "" {
 		return t.Name + t.Keys
 	}
-	return t.Name + ", " + t.Keys
+	return t.Name + " (" + t.Keys + ")"
 }
 
 // Of returns the tables with one fate.
@@ -124,8 +142,21 @@ func (l *Losses) Of(f Fate) (out []TableLoss) {
 }
 
 // Complete tells whether all ranges are proven complete.
-func (l *Losses) Complete() bool { return len(l.Tables) == 0 }
+func (l *Losses) Complete() bool {
+	return !slices.ContainsFunc(l.Ranges, func(r LossRange) bool { return r.Fate != FateComplete })
+}
+
+// At returns the range that has an encoded key; nil if there is none.
+func (l *Losses) At(key []byte) *LossRange {
+	i := sort.Search(len(l.Ranges), func(i int) bool {
+		return StartBeforeEnd(key, l.Ranges[i].End)
+	})
+	if i == len(l.Ranges) || bytes.Compare(l.Ranges[i].Start, key) > 0 {
+		return nil
+	}
+	return &l.Ranges[i]
+}
 
 // Loss returns the loss statement of a plan. It is nil for a plan of an older version, and for one
 // that rewinds a store without its cluster.
-func (p *Plan) Loss() *Losses { return p.Losses }
+func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }

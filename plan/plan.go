@@ -72,6 +72,8 @@ type Plan struct {
 
 	// Deleted are the rows that the result lacks, as far as the opened stores have shown it.
 	Deleted []*problem.RowsDeleted `json:"-"`
+	// Guarded is Losses with these rows; nil if there are none.
+	Guarded *Losses `json:"-"`
 	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
 	// the plan can be applied.
 	Outdated string `json:"-"`

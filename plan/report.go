@@ -187,6 +187,10 @@ type PeerRecords struct {
 	Gaps string `json:"gaps,omitempty"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.
 	GapKeys []Gap `json:"gap_keys,omitempty"`
+	// Damage says what the gaps have cost. Restored is true if they have cost nothing: the raft log
+	// has given all records back. Use Damages to read both.
+	Damage   []Damage `json:"damage,omitempty"`
+	Restored bool     `json:"restored,omitempty"`
 	// StartRules are the rules of repair-semantics.md 2.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
 	// Snapshot is set for Applying.

@@ -54,6 +54,8 @@ type ClusterResult struct {
 	Stores   []*Result  `json:"stores"`
 	Compared int        `json:"regions_compared"` // whose replicas are equal
 	Loss     *Loss      `json:"loss,omitempty"`   // by the rewind; nil after a resume
+	// Losses is the statement of the plan, with the rows that the guard has found since.
+	Losses *plan.Losses `json:"losses,omitempty"`
 	// Unread: damage in the tables was not looked for.
 	Unread bool `json:"tables_not_read,omitempty"`
 	// DoneBefore: an earlier run of the same command has done everything.
@@ -209,6 +211,9 @@ func (c *conductor) finish(state string) {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
 		}
+	}
+	if r.Plan != nil {
+		r.Losses = r.Plan.Loss()
 	}
 	if r.Plan != nil && r.Plan.ToTS != 0 && len(c.stores) == 1 {
 		r.Totals = c.totals()

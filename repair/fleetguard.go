@@ -63,7 +63,7 @@ func GuardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Op
 	slices.SortStableFunc(p.Problems, func(a, b problem.JSON) int {
 		return int(b.Severity) - int(a.Severity)
 	})
-	p.RowsCompared = true
+	p.RowsCompared, p.Losses = true, p.Loss()
 	return nil
 }
 

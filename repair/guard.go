@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -41,7 +42,7 @@ func guardRows(ctx context.Context, o *Options, stores []guard.Member,
 func noteDeleted(p *plan.Plan, found []problem.Problem) {
 	for _, x := range found {
 		if d, ok := x.(*problem.RowsDeleted); ok && p != nil {
-			p.Deleted = append(p.Deleted, d)
+			loss.AddDeleted(p, d)
 		}
 	}
 }

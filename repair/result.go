@@ -49,6 +49,8 @@ type Result struct {
 	Lost []problem.JSON `json:"lost,omitempty"`
 	// MayLack names the tables that may have lost rows by it, and "the schema".
 	MayLack string `json:"may_lack_rows,omitempty"`
+	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
+	Losses *plan.Losses `json:"losses,omitempty"`
 	// Kept: regions stay that have lost something, although they have other replicas.
 	Kept bool `json:"kept_with_gaps,omitempty"`
 	// Unseen are the stores whose replicas mend relies on, although it has not looked at them.

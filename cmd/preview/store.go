@@ -125,7 +125,9 @@ func storeLosses(res *repair.Result, most int) (out []Fact) {
 			out = append(out, Fact{Certain, number(n) + " more of " + g[0].Name})
 		}
 	}
-	if res.MayLack != "" {
+	if res.Losses != nil {
+		out = append(out, facts(res.Losses, most)...)
+	} else if res.MayLack != "" { // the result of an older version
 		out = append(out, Fact{Possible, "rows in: " + res.MayLack})
 	}
 	return out

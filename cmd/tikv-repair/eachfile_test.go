@@ -122,7 +122,7 @@ func (o *operator) obey() bool {
 var (
 	asks       = regexp.MustCompile(`--cluster-id|with --pd|the store has no identity`)
 	namedRange = regexp.MustCompile(`rows from (?:table (\d+)|other).* to table (\d+)`)
-	namedLoss  = regexp.MustCompile(`(?m)^(?:may be lost|lost) +(?:rows in|/|store).*`)
+	namedLoss  = regexp.MustCompile(`(?m)^ +(?:certain|possible) .*`)
 )
 
 // unnamed returns the rows that differ, and whose table no preview has named as a loss.
@@ -138,10 +138,9 @@ func (o *operator) unnamed(got, want map[string]string) (keys []string) {
 		}
 		name := fmt.Sprintf("table %d", id)
 		if user[0] == 'm' {
-			name = "the schema"
+			name = "TiDB's schema"
 		}
-		return strings.Contains(named, name+",") || strings.Contains(named, name+"\n") ||
-			strings.Contains(named, "all tables")
+		return strings.Contains(named, name+",") || strings.Contains(named, name+":")
 	}
 	all := maps.Clone(want)
 	maps.Copy(all, got)

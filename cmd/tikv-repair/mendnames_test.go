@@ -9,7 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
-// mend names the tables that may have lost rows, in the names of TiDB.
+// mend names the tables that may have lost rows, in the names of TiDB. It names none if the raft
+// logs have given all rows back.
 func TestMendNamesTables(t *testing.T) {
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
@@ -18,8 +19,8 @@ func TestMendNamesTables(t *testing.T) {
 		at   int
 		want string
 	}{
-		{"/data/db/000018.sst", 100000, "rows in: Shop.orders, Shop.items\n"},
-		{"/data/raft-engine/0000000000000001.raftlog", 0, "rows in: the schema, all tables\n"},
+		{"/data/db/000018.sst", 100000, "records restored from the raft logs"},
+		{"/data/raft-engine/0000000000000001.raftlog", 0, "possible  TiDB's schema, mysql."},
 	} {
 		bad := clone(mem)
 		disk := base.NewMem(bad)
@@ -32,7 +33,8 @@ func TestMendNamesTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, status, out, errs := onDisk(bad, "mend --dry-run /data", sector{})
-		if status != 0 || !strings.Contains(out, "possible  "+c.want) {
+		if status != 0 || !strings.Contains(out, c.want) ||
+			strings.Contains(out, "possible  ") != strings.Contains(c.want, "possible") {
 			t.Errorf("%s: exit status %d\n%s%s", c.file, status, out, errs)
 		}
 	}

@@ -37,7 +37,7 @@ var Invariants = []Invariant{
 	{"servesAllKeys", "Every key belongs to a region.", (*result).servesAllKeys},
 	{"namesLosses",
 		"The result has every write that a survivor has applied, or the plan names it " +
-			"as lost.", (*result).namesLosses},
+			"as lost. No range is called complete without proof.", (*result).namesLosses},
 }
 
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
@@ -66,6 +66,9 @@ type Violation struct {
 	What   string `json:"what"`
 	// Lost is set for lost writes that the plan does not name.
 	Lost *plan.LostEntries `json:"lost,omitempty"`
+	// Keys is set if the loss statement is too good for these keys. They have at best this Fate.
+	Keys *plan.Span `json:"keys,omitempty"`
+	Fate plan.Fate  `json:"fate,omitempty"`
 }
 
 func (v Violation) Error() string {
@@ -411,54 +414,4 @@ func (c *result) servesAllKeys() {
 		}
 	}
 	c.violated(0, 0, "no region serves the keys from %s on", end)
-}
-
-func (c *result) namesLosses() {
-	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
-	for i := range c.changed {
-		l := &c.changed[i]
-		if l.before == nil {
-			continue
-		}
-		if own, _ := l.region.PeerOn(l.store); own.Role == raftstate.Voter &&
-			(kept[l.region.ID] == nil || l.act.New.Last > kept[l.region.ID].act.New.Last) {
-			kept[l.region.ID] = l
-		}
-	}
-	peers := map[uint64][]*plan.PeerReport{} // by region id: of the regions that change
-	for _, r := range c.in.Peers {
-		if kept[r.RegionID] != nil && r.Live() {
-			peers[r.RegionID] = append(peers[r.RegionID], r)
-		}
-	}
-	loss := map[uint64]*plan.Loss{}
-	for i := range c.p.Regions {
-		loss[c.p.Regions[i].ID] = &c.p.Regions[i].Loss
-	}
-	for _, r := range c.in.Peers {
-		k := kept[r.RegionID]
-		if k == nil || !r.Live() {
-			continue
-		}
-		end := max(k.act.New.Applied, k.act.New.Last)
-		have, term := r.CommittedEnd()
-		if c.p.ToTS != 0 && plan.LastAtOrBelow(peers[r.RegionID], r, end, have, c.p.ToTS) <= end {
-			continue // the rewind deletes the rest
-		}
-		mine, known := k.before.TermAt(min(have, end))
-		if at, _ := r.TermAt(min(have, end)); have <= end && (!known || mine == at || term == 0) {
-			continue
-		}
-		if l := loss[r.RegionID]; l == nil ||
-			!slices.ContainsFunc(l.Entries, func(e plan.LostEntries) bool {
-				return e.Last >= have
-			}) {
-			c.violated(r.StoreID, r.RegionID,
-				"it has log entries up to %d, but the result lacks some of them", have)
-			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,
-				First: min(have, end+1),
-				Last:  have, Applied: have <= r.Applied,
-				Why: "the kept copy lacks them"}
-		}
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -132,6 +133,21 @@ func (s *scene) nameLoss(last uint64) {
 }
 
 func (s *scene) rewind(ts mvcc.TS) { s.ahead(); s.p.ToTS = ts }
+
+// state adds a loss statement: the keys from start to end are possibly lost, and the empty region
+// has a fate. All other keys are complete.
+func (s *scene) state(start, end string, empty plan.Fate) {
+	for id := range uint64(3) {
+		s.in.Stores = append(s.in.Stores, &plan.StoreReport{StoreID: id + 1})
+	}
+	s.action(40, 3).DeleteData = true
+	finding := func(start, end string, fate plan.Fate) loss.Finding {
+		return loss.Finding{Span: plan.Span{Start: []byte(start), End: []byte(end)},
+			Missing: plan.Missing{Fate: fate}}
+	}
+	s.p.Losses = loss.NewCatalog(nil).OfCluster([]loss.Finding{
+		finding(start, end, plan.FatePossible), finding("f", "", empty)})
+}
 
 // change makes another plan of the good one. want is the start of its only violation; "": none.
 type change struct {
@@ -274,6 +290,27 @@ var changes = map[string][]change{
 		{"a rewind keeps them", func(s *scene) { s.rewind(100) },
 			"store 2, region 30: it has log entries up to 25"},
 		{"a rewind deletes them", func(s *scene) { s.rewind(99) }, ""},
+		{"a true statement", func(s *scene) { s.state("b", "f", plan.FateLost) }, ""},
+		{"complete without a majority", func(s *scene) { s.state("d", "f", plan.FateLost) },
+			"store 1, region 20: the loss statement leaves out keys of it, but a majority"},
+		{"complete without entries", func(s *scene) {
+			s.ahead()
+			s.nameLoss(25)
+			s.state("b", "d", plan.FateLost)
+		}, "store 1, region 30: the loss statement leaves out keys of it, but store 2 has"},
+		{"an empty region replaces deleted replicas", func(s *scene) {
+			s.state("b", "f", plan.FateLost)
+			s.tombstone(10, 1, 2, 3)
+			s.create(region(50, "", "b", 1), 1)
+			s.action(50, 1).DeleteData = true
+		}, "store 1, region 50: the loss statement leaves out keys of it, but it begins empty"},
+		{"an empty region is possibly lost", func(s *scene) {
+			s.state("b", "f", plan.FatePossible)
+		}, "store 3, region 40: the loss statement leaves out keys of it, but it begins empty"},
+		{"keys without a fate", func(s *scene) {
+			s.state("b", "f", plan.FateLost)
+			s.p.Losses.Ranges = s.p.Losses.Ranges[1:]
+		}, "store 0, region 0: the loss statement does not have each key once"},
 	},
 }
 

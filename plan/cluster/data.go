@@ -1,20 +1,20 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // SchemaIn tells whether a range has keys of TiDB's schema, in a cluster with tables.
 func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
-	return len(f.tables) > 0 && plan.Overlaps(start, end, metaStart, metaEnd)
+	_, overlaps := plan.SchemaSpan.Cut(start, end)
+	return len(f.tables) > 0 && overlaps
 }
 
 // Data collects whose data are in some ranges.
@@ -24,18 +24,35 @@ type Data struct {
 	tables []int64
 }
 
-// DataOf returns an empty collection for a store with these tables and regions.
-func DataOf(tables map[int64]plan.TableName, regions []raftstate.Region) *Data {
+// OfTables returns the facts that name the data of a store with these tables and regions.
+func OfTables(tables map[int64]plan.TableName, regions []raftstate.Region) *Facts {
 	f := &Facts{in: plan.Input{Tables: tables}, pd: regions}
 	f.findTables()
-	return f.Data()
+	return f
+}
+
+// Catalog returns the known tables, with those of which the reports show writes.
+func (f *Facts) Catalog() *loss.Catalog {
+	ids := slices.Clone(f.tables)
+	for _, a := range f.in.Activity {
+		for _, t := range a.Tables {
+			if _, known := slices.BinarySearch(f.tables, t.Table); !known {
+				ids = append(ids, t.Table)
+			}
+		}
+	}
+	return loss.NewCatalog(f.in.Tables, ids...)
 }
 
 // Data returns an empty collection.
 func (f *Facts) Data() *Data { return &Data{f: f} }
 
-// DataIn names the data in a range for messages: tables by name, "the schema", or "all tables".
+// DataIn names the data in a range for messages: the schema and the first tables, or the keys in a
+// cluster without TiDB.
 func (f *Facts) DataIn(start, end raftstate.Key) string {
+	if len(f.tables) == 0 {
+		return loss.Keys(plan.Span{Start: start, End: end})
+	}
 	d := f.Data()
 	d.Add(start, end)
 	return d.String()
@@ -52,7 +69,7 @@ func (f *Facts) Tables(spans []plan.Span) plan.Tables {
 
 // Add adds a range.
 func (d *Data) Add(start, end raftstate.Key) {
-	d.schema = d.schema || plan.Overlaps(start, end, metaStart, metaEnd)
+	d.schema = d.schema || d.f.SchemaIn(start, end)
 	d.tables = append(d.tables, d.f.tablesIn(start, end)...)
 }
 
@@ -76,9 +93,6 @@ func (d *Data) String() string {
 func (d *Data) names() (out []string) {
 	const most = 5
 	ids := d.Tables()
-	if len(ids) == len(d.f.tables) && len(ids) > 1 {
-		return []string{"all tables"}
-	}
 	more := 0
 	for i, next := 0, 0; i < len(ids); i = next {
 		t, named := d.f.in.Tables[ids[i]]
@@ -102,18 +116,13 @@ func (d *Data) names() (out []string) {
 	return out
 }
 
-// TiDB's schema lies below the prefix m, its tables below t, both in TiKV's encoding of keys.
-var (
-	metaStart = raftstate.Key("m")
-	metaEnd   = raftstate.Key("n")
-)
-
 // findTables finds the known tables: those that the schema names, those in which a region begins
 // or ends, and those of which a store has counted rows.
 func (f *Facts) findTables() {
 	f.tables = slices.Collect(maps.Keys(f.in.Tables))
 	add := func(k raftstate.Key) {
-		if id, ok := tableOf(k); ok && (len(f.tables) == 0 || f.tables[len(f.tables)-1] != id) {
+		id := plan.TableOf(k)
+		if id != 0 && (len(f.tables) == 0 || f.tables[len(f.tables)-1] != id) {
 			f.tables = append(f.tables, id)
 		}
 	}
@@ -140,29 +149,14 @@ func (f *Facts) findTables() {
 // tablesIn returns the known tables with keys in a range.
 func (f *Facts) tablesIn(start, end raftstate.Key) []int64 {
 	i, _ := slices.BinarySearchFunc(f.tables, start, func(id int64, k raftstate.Key) int {
-		if plan.StartBeforeEnd(k, tableKey(id+1)) {
+		if plan.StartBeforeEnd(k, plan.TableSpan(id).End) {
 			return 0
 		}
 		return -1
 	})
 	j := i
-	for j < len(f.tables) && plan.StartBeforeEnd(tableKey(f.tables[j]), end) {
+	for j < len(f.tables) && plan.StartBeforeEnd(plan.TableSpan(f.tables[j]).Start, end) {
 		j++
 	}
 	return f.tables[i:j]
-}
-
-// tableKey returns the first key of a table.
-func tableKey(id int64) raftstate.Key {
-	return mvcc.EncodeBytes(nil, binary.BigEndian.AppendUint64([]byte{'t'}, uint64(id)^1<<63))
-}
-
-// tableOf returns the id of the table that a region border is in. The border begins with "t" and
-// the id. The encoding puts a marker behind every eight bytes.
-func tableOf(k raftstate.Key) (int64, bool) {
-	if len(k) < 18 || k[0] != 't' || k[8] != 0xFF {
-		return 0, false
-	}
-	id := binary.BigEndian.Uint64(k[1:9])&^0xFF | uint64(k[9])
-	return int64(id ^ 1<<63), true
 }

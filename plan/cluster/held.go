@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 
@@ -22,6 +24,22 @@ func RowsOf(in plan.Input, held []plan.Held) (out problem.Rows) {
 			t.Name = in.TableName(id)
 		}
 		out.Tables = append(out.Tables, t)
+	}
+	return out
+}
+
+// RangesOf returns the keys of some rows, by start key and table.
+func RangesOf(held []plan.Held) (out []problem.KeyRows) {
+	for _, h := range slices.SortedFunc(slices.Values(held), func(a, b plan.Held) int {
+		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.Table, b.Table))
+	}) {
+		if n := len(out) - 1; n >= 0 && out[n].Table == h.Table &&
+			bytes.Equal(out[n].Start, h.Start) {
+			out[n].Rows += h.Rows // another index of the table
+		} else if h.Rows > 0 {
+			out = append(out,
+				problem.KeyRows{Start: h.Start, End: h.End, Table: h.Table, Rows: h.Rows})
+		}
 	}
 	return out
 }

@@ -4,6 +4,7 @@ package consistent
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,7 +33,10 @@ func Before(ts mvcc.TS, d time.Duration) mvcc.TS {
 
 // MayLack tells whether a replica that has all entries up to end may lack a part of a transaction
 // with this commit_ts.
-func MayLack(end, commit mvcc.TS) bool { return Before(end, commitDelay) < commit }
+func MayLack(end, commit mvcc.TS) bool { return Complete(end) < commit }
+
+// Complete returns the time up to which a replica has all commits, if it has all entries up to end.
+func Complete(end mvcc.TS) mvcc.TS { return Before(end, commitDelay) }
 
 // Range is a part of the key space, with the replica that serves it after the repair.
 type Range struct {
@@ -210,6 +214,19 @@ func (t *Time) Written() (out []plan.Span) {
 		r := &t.e.Ranges[i]
 		if r.Lags != 0 || r.Closed != mvcc.MaxTS && r.Mark >= Before(end, Window) {
 			out = append(out, r.Span)
+		}
+	}
+	return out
+}
+
+// StoreEnds returns, for each store that is believed to lag or to have stopped, when the first of
+// its ranges ends.
+func (t *Time) StoreEnds() map[uint64]mvcc.TS {
+	out := map[uint64]mvcc.TS{}
+	maps.Copy(out, t.e.Lagging)
+	for i, r := range t.e.Ranges {
+		if t.ends[i] != mvcc.MaxTS && t.ends[i] != 0 {
+			out[r.Store] = min(cmp.Or(out[r.Store], mvcc.MaxTS), t.ends[i])
 		}
 	}
 	return out

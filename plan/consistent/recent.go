@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // A region is busy if it has busyStamps distinct timestamps in the Window before its mark. Each
@@ -47,4 +48,24 @@ func (r *Recent) Mark() mvcc.TS {
 // Busy tells whether the region was written all the time until its mark.
 func (r *Recent) Busy() bool {
 	return len(r.newest) == busyStamps && r.newest[0] >= Before(r.Mark(), Window)
+}
+
+// Pause returns the longest time between two of the newest timestamps.
+func (r *Recent) Pause() (d time.Duration) {
+	for i := 1; i < len(r.newest); i++ {
+		d = max(d, r.newest[i].Time().Sub(r.newest[i-1].Time()))
+	}
+	return d
+}
+
+// A table is being written until it has been silent for some of its own pauses, and for minSilence.
+const (
+	silentPauses = 4
+	minSilence   = 10 * time.Second
+)
+
+// BeingWritten tells whether the writes to a table were still going on at a time.
+func BeingWritten(t plan.TableActivity, at mvcc.TS) bool {
+	pause := time.Duration(t.PauseMS) * time.Millisecond
+	return t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))
 }

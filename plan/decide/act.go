@@ -60,7 +60,7 @@ func (pl *planner) rewrite(g *group) {
 	n.StartKey, n.EndKey = x.start, x.end
 	n.Epoch.ConfVer = pl.NewEpoch().ConfVer
 	loss := pl.lossOf(g)
-	take := pl.take(w, g.outcome, plan.Span{Start: x.start, End: x.end})
+	take := pl.take(w, g.outcome, x.span())
 	anew := !w.HasSnapshot() &&
 		(pl.rewind() || take != nil || g.commits || !x.whole() || state != raftstate.Normal ||
 			g.outcome.stop != "" || w.Stops() != "" || pl.rests[w] != nil ||
@@ -83,10 +83,8 @@ func (pl *planner) rewrite(g *group) {
 		n.IsInFlashback, n.FlashbackStartTS = false, 0
 	}
 	rp := pl.regionPlan(g, plan.DecisionRewrite)
-	join, whole := pl.joinRows(g.id, take)
-	if rp.Loss = loss; !whole {
-		pl.noteGaps(&rp.Loss, w, g.outcome)
-	}
+	rp.Loss = loss
+	join := pl.joinAndNote(&rp, w, g.outcome, x.span(), take)
 	if w.HasSnapshot() && pl.rewind() {
 		pl.problem(&problem.RegionState{Store: w.StoreID, Region: g.id, State: w.State.String()})
 	}
@@ -391,6 +389,7 @@ func (pl *planner) leaveAlone(g *group) {
 		pl.tombstone(p, why, *p.Region)
 		rp := pl.regionPlan(g, plan.DecisionHealthy)
 		rp.Reason = "one of its replicas is destroyed: " + why
+		rp.Cause = pl.countReplicas(g, plan.CauseBadReplica)
 		rp.New, rp.Loss, rp.CopyBytes = now, plan.Loss{Certainty: plan.LossNone}, p.Bytes
 		rp.Survivors[i].Why = why
 		pl.regions = append(pl.regions, rp)
@@ -402,6 +401,9 @@ func (pl *planner) retire(g *group) {
 	rp := pl.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
 	rp.Reason = "newer regions hold its keys"
+	if g.whyUnhealthy == "" || g.best != nil && !g.covered {
+		rp.Cause = plan.Cause{Kind: plan.CauseSuperseded}
+	}
 	if g.best == nil {
 		rp.Decision, rp.Reason = plan.DecisionRemoved, cmp.Or(g.whyUnhealthy, rp.Reason)
 	} else if g.covered {

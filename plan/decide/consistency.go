@@ -15,6 +15,7 @@ import (
 func (pl *planner) consistency() *plan.Consistency {
 	e, incomplete := pl.evidenceOfTime()
 	t := consistent.Find(e)
+	pl.ends.time = t
 	at := cmp.Or(pl.opt.ToTS, mvcc.MaxTS-1)
 	behind, idle := t.Unproven(at)
 	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven, Behind: pl.Tables(behind),

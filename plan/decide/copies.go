@@ -34,7 +34,10 @@ type group struct {
 	awaitsSplit  bool   // unapplied splits in other logs create replicas of it
 	commits      bool   // the plan commits locks in its data
 	touched      bool   // the plan changes it
-	lost         uint64 // the first log entry that it loses; 0: none
+	joins        bool   // its kept copy takes rows from others
+
+	cause       plan.CauseKind // of whyUnhealthy
+	lostEntries []plan.LostEntries
 }
 
 // index sorts the peers into groups by region id.

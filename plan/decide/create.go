@@ -18,15 +18,14 @@ func (pl *planner) createFrom(x piece) {
 	r := pl.newRegion(x.start, x.end, x.p.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", x.p.StoreID, x.g.id)
 	rp := plan.RegionPlan{ID: r.ID, Range: rangeOf(r), Decision: plan.DecisionStale, Reason: why,
-		New:         r,
+		New: r, Cause: plan.Cause{Kind: plan.CauseOldReplica},
 		WinnerStore: x.p.StoreID, KeptStores: []uint64{x.p.StoreID},
 		Loss: plan.Loss{Certainty: plan.LossPossible}}
 	o := pl.follow(x.p)
-	join, whole := pl.joinRows(r.ID, pl.take(x.p, o, plan.Span{Start: x.start, End: x.end}))
-	if !whole {
-		pl.noteGaps(&rp.Loss, x.p, o)
+	join := pl.joinAndNote(&rp, x.p, o, x.span(), pl.take(x.p, o, x.span()))
+	if pl.noteStale(&rp, x.g, &x); rp.Decision == plan.DecisionSplitOff {
+		rp.Cause.Kind = plan.CauseNeighbour
 	}
-	pl.noteStale(&rp, x.g, &x)
 	pl.create(rp, plan.Action{Join: join})
 }
 
@@ -49,10 +48,14 @@ func (pl *planner) fillHole(at int) {
 			KeptStores: []uint64{o.store}}
 		if len(o.rows) == 0 {
 			rp.Decision, rp.Reason = plan.DecisionCreate, "no survivor holds these keys"
+			rp.Cause.Kind = plan.CauseNoReplica
+			pl.lose(o.Span, plan.FateLost, plan.LossNoReplica)
 			rp.Loss = plan.Loss{Certainty: plan.LossCertain,
 				Notes: []string{"all data of this range are lost"}}
 		} else {
 			rp.Decision, rp.Reason = plan.DecisionStale, "it holds rows of which no replica is left"
+			rp.Cause.Kind = plan.CauseOrphanRows
+			pl.lose(o.Span, plan.FatePossible, plan.LossNoReplica)
 			rp.Loss = plan.Loss{Certainty: plan.LossPossible,
 				Notes: []string{"no record tells how old or how complete these rows are"}}
 		}

@@ -27,6 +27,8 @@ type ends struct {
 	undecided   []consistent.Undecided
 	lockCommits map[mvcc.TS]mvcc.TS // committed transactions that have locks, by start_ts
 
+	time *consistent.Time // the result of all this evidence
+
 	completed, stuck int // see plan.Consistency
 }
 

@@ -6,33 +6,17 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // rangeOf describes a region's range.
 func rangeOf(r raftstate.Region) plan.Range {
-	return plan.Range{Start: r.StartKey, End: r.EndKey, StartText: keyText(r.StartKey),
-		EndText: keyText(r.EndKey)}
-}
-
-// keyText decodes a region boundary; "" for the ends of the key space.
-func keyText(k raftstate.Key) string {
-	if len(k) == 0 {
-		return ""
-	}
-	return userInfo(k).String()
-}
-
-func userInfo(k raftstate.Key) mvcc.KeyInfo {
-	user, _, err := mvcc.DecodeBytes(k)
-	if err != nil {
-		user = k // raw data of API V1 is not encoded
-	}
-	return mvcc.DescribeUserKey(user)
+	return plan.Range{Start: r.StartKey, End: r.EndKey, StartText: loss.Key(r.StartKey),
+		EndText: loss.Key(r.EndKey)}
 }
 
 func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
@@ -73,6 +57,7 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 	p.Problems = problem.Describe(pl.problems)
 	p.Forced = slices.Compact(slices.Sorted(slices.Values(pl.opt.Forced)))
 	pl.summarise(p)
+	p.Losses = pl.losses()
 	if p.Final {
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(pl.in.PD), plan.AfterRepair(p, pl.in)
 	}
@@ -89,6 +74,8 @@ func (pl *planner) unnamed(p *plan.Plan, v audit.Violation) {
 		if r := &p.Regions[i]; r.ID == v.Region {
 			r.Loss.Certainty, r.Loss.Entries = plan.LossCertain, append(r.Loss.Entries, *v.Lost)
 			x.Data = pl.DataIn(r.Range.Start, r.Range.End)
+			pl.lose(plan.Span{Start: r.Range.Start, End: r.Range.End}, plan.FatePossible,
+				plan.LossEntries)
 		}
 	}
 	pl.problem(x)
@@ -140,7 +127,8 @@ func (pl *planner) summarise(p *plan.Plan) {
 func (pl *planner) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
 	old := *pl.Latest(g.peers)
 	rp := plan.RegionPlan{ID: g.id, Range: rangeOf(old), Decision: d,
-		Reason: cmp.Or(g.whyUnhealthy, pl.cause(g)), LostQuorum: g.whyUnhealthy != "", Old: old}
+		LostQuorum: g.whyUnhealthy != "", Old: old}
+	rp.Cause, rp.Reason = pl.causeOf(g)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		rp.Survivors = append(rp.Survivors, plan.Survivor{StoreID: p.StoreID, PeerID: own.ID,
@@ -150,20 +138,6 @@ func (pl *planner) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
 			RaftNumbers: p.RaftNumbers})
 	}
 	return rp
-}
-
-// cause returns why the plan changes a region that TiKV could serve without a repair.
-func (pl *planner) cause(g *group) string {
-	if pl.winners[g.id] != 0 {
-		return "--winner names the copy to keep"
-	}
-	if g.commits {
-		return "it has the primary key of a transaction that clients could not finish"
-	}
-	if pl.rewind() {
-		return "the rewind needs equal replicas"
-	}
-	return "a split or a merge ties it to a region that is repaired"
 }
 
 // storePlans returns the plans of all stores, also of those without actions.

@@ -31,16 +31,23 @@ func (pl *planner) gaps(p *plan.PeerReport, o outcome) string {
 
 func outlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// noteGaps adds the gaps of a kept copy to a loss.
-func (pl *planner) noteGaps(l *plan.Loss, p *plan.PeerReport, o outcome) {
-	if why := pl.gaps(p, o); why != "" {
+// joinAndNote returns the rows that the kept copy p of a region takes from others. It adds the gaps
+// that remain in the span to the region's loss.
+func (pl *planner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome, in plan.Span,
+	t *taking) *plan.JoinRows {
+	j, l := pl.joinRows(rp.ID, t), &rp.Loss
+	if j != nil {
+		pl.group(p.RegionID).joins = true
+	}
+	if pl.noteDamage(p, o, in, t, j) {
 		pl.lacking[p.StoreID] = true
 		if l.Certainty == plan.LossNone {
 			l.Certainty = plan.LossPossible
 		}
 		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may lack records: %s",
-			p.StoreID, why))
+			p.StoreID, pl.gaps(p, o)))
 	}
+	return j
 }
 
 // heals tells whether the plan takes damage out of the files of a store.

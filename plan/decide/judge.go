@@ -48,7 +48,8 @@ func (pl *planner) judge() {
 			}
 			g.awaitsSplit = len(pl.pendingReplicas[g.id]) > 0
 			// The source of a merge still elects leaders until the merge is done.
-			if g.obsolete = g.won == 0 && pl.takenOver(g); g.obsolete {
+			if g.cause, g.obsolete = "", g.won == 0 && pl.takenOver(g); g.obsolete {
+				g.cause = plan.CauseSuperseded
 				g.whyUnhealthy = cmp.Or(pl.staleLeader(g), mergeWithoutLog(g), rivalry(g),
 					pl.secondGroup(g))
 			} else {
@@ -176,21 +177,24 @@ func (pl *planner) knowsRemoval(p *plan.PeerReport) bool {
 // returns "" if the region needs no repair.
 func (pl *planner) findWhyUnhealthy(g *group) string {
 	if g.best == nil {
-		return "no survivor has usable data"
+		return g.because(plan.CauseNoQuorum, "no survivor has usable data")
 	}
 	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool { return pl.rests[p] != nil }) {
-		return "its whole copies lack committed log entries that other stores have"
+		return g.because(plan.CauseLogs,
+			"its whole copies lack committed log entries that other stores have")
 	}
 	if g.covered {
-		return "it began empty, and older replicas get keys of it back"
+		return g.because(plan.CauseRecreated,
+			"it began empty, and older replicas get keys of it back")
 	}
 	for _, x := range pl.winnersOf(g.outcome.span(g.best)) {
 		if x.claim != nil && pl.teams.of(int(x.g.at)) != pl.teams.of(int(g.at)) {
-			return fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
+			return g.because(plan.CauseSuperseded,
+				fmt.Sprintf("region %d is newer and has keys of it", x.g.id))
 		}
 	}
 	if why := rivalry(g); why != "" {
-		return why
+		return g.because(plan.CauseRivals, why)
 	}
 	if pl.agree(g) {
 		return ""
@@ -207,24 +211,27 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 		now = r
 	}
 	if why := plan.Lacks(now, alive); why != "" {
-		return why
+		return g.because(plan.CauseNoQuorum, why)
 	}
 	for _, x := range pl.winnersOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		if x.claim != nil && x.child && x.p == g.best {
 			if why := plan.Lacks(x.region, pl.willExist(x.region)); why != "" {
-				return fmt.Sprintf("region %d, which it splits off, would have no leader: %s",
-					x.region.ID, why)
+				return g.because(plan.CauseNeighbour, fmt.Sprintf(
+					"region %d, which it splits off, would have no leader: %s", x.region.ID, why))
 			}
 		}
 	}
 	// Raft may have to commit the unapplied conf changes: each configuration needs a majority.
 	for _, s := range g.outcome.steps {
 		if why := plan.Lacks(&s.after, alive); why != "" {
-			return fmt.Sprintf("%s once log entry %d is applied", why, s.index)
+			return g.because(plan.CauseNoQuorum,
+				fmt.Sprintf("%s once log entry %d is applied", why, s.index))
 		}
 	}
-	return cmp.Or(pl.halfRepaired(g), pl.staleLeader(g), pl.noLeader(g), mergeWithoutLog(g),
-		pl.stuckMerge(g), pl.removedFrom(g.id, now, g.peers))
+	return cmp.Or(g.because(plan.CauseUnfinished, pl.halfRepaired(g)),
+		g.because(plan.CauseLogs, pl.staleLeader(g)), g.because(plan.CauseNoLeader, pl.noLeader(g)),
+		g.because(plan.CauseNeighbour, cmp.Or(mergeWithoutLog(g), pl.stuckMerge(g))),
+		g.because(plan.CauseOldReplica, pl.removedFrom(g.id, now, g.peers)))
 }
 
 // agree tells whether a majority of a region survived, and all survivors are equal. They have the

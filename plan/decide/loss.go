@@ -15,6 +15,11 @@ import (
 func (pl *planner) lossOf(g *group) plan.Loss {
 	w := g.best
 	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
+	for _, p := range g.peers {
+		if wentOwnWay(w, p) {
+			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
+		}
+	}
 	if g.whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
@@ -66,7 +71,7 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 	if len(l.Entries) > 0 {
 		l.Certainty = plan.LossCertain
 		e := l.Entries[0]
-		g.lost = e.First
+		g.lostEntries = l.Entries
 		n, unknown := uint64(0), false
 		for _, x := range l.Entries {
 			n, unknown = n+x.Versions, unknown || x.StoreID == 0
@@ -153,6 +158,7 @@ func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	if why == "" {
 		return
 	}
+	pl.stale[string(x.start)] = pl.removedFrom(g.id, pl.Latest(g.peers), g.peers) != ""
 	if severity == problem.Error {
 		rp.Decision = plan.DecisionStale
 	}
@@ -179,6 +185,7 @@ func (pl *planner) noteOldCopies(g *group) {
 		if pl.usable(p) && (pl.Abandoned(p.StoreID) || pl.DeletedInPD(g.id) && !pl.mergedAway(p) ||
 			(g.won == 0 || own.ID != q.ID) && pl.repairedSince(p)) {
 			pl.oldCopies[p.StoreID] = append(pl.oldCopies[p.StoreID], g.id)
+			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/restart"
@@ -67,6 +68,11 @@ type output struct {
 	healthy      int
 	lastID       uint64 // the last id that the plan gave to a region or peer; 0: none
 
+	// For the loss statement. stale has the pieces of which only an old copy is left, by start key;
+	// true: the region went on without it.
+	found []loss.Finding
+	stale map[string]bool
+
 	txns     []txn.TxnVerdict
 	ask      map[string]*plan.Question
 	optional map[string]bool // ids in ask
@@ -100,9 +106,11 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))
 		pl.problems = slices.Clone(general)
 		p := pl.make()
-		n := len(refused)
+		n, found := len(refused), len(pl.found)
 		for _, v := range audit.Check(in, p) {
 			switch at := (plan.RegionStore{Region: v.Region, Store: v.Store}); {
+			case v.Keys != nil:
+				pl.lose(*v.Keys, v.Fate, plan.LossUnexplained)
 			case v.Lost != nil:
 				pl.unnamed(p, v)
 			case pl.refused[at] != "" || v.Region == 0:
@@ -117,9 +125,14 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 					Reason: v.What})
 			}
 		}
-		if len(refused) == n {
-			return p, pl.problems
+		if len(refused) > n {
+			continue
 		}
+		if len(pl.found) > found && p.Losses != nil {
+			p.Losses = facts.Catalog().OfCluster(pl.found)
+			p.Seal()
+		}
+		return p, pl.problems
 	}
 }
 
@@ -133,6 +146,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		forgetful:       map[uint64]bool{},
 		commits:         map[string][]plan.LockCommit{},
 		output: output{actions: map[uint64][]plan.Action{}, oldCopies: map[uint64][]uint64{},
+			stale:        map[string]bool{},
 			lacking:      map[uint64]bool{},
 			sourceMerges: map[plan.RegionStore]sourceMerge{},
 			destroyed:    map[*plan.PeerReport]bool{},

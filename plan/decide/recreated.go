@@ -122,8 +122,12 @@ func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
 		return nil
 	case c.KeepOld && c.Written:
 		top.g.losesRows = true
+		pl.lose(s, plan.FatePossible, plan.LossRecreated)
+		pl.loseRows(c.own, plan.LossRecreated)
 	case !c.KeepOld:
 		old.g.losesRows = true
+		pl.lose(s, plan.FatePossible, plan.LossRecreated)
+		pl.loseRows(c.old, plan.LossRecreated)
 	}
 	return c
 }

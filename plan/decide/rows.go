@@ -22,6 +22,11 @@ type taking struct {
 	logs bool
 	// behind: the copy lacks log entries, of its own region or of one that it was merged into.
 	behind bool
+
+	// joinRows sets these. current has, for each copy of from, the spans in which it has all log
+	// entries. waits: answers are missing.
+	current [][]plan.Span
+	waits   bool
 }
 
 // take returns what a kept copy can take in a span; nil if there is nothing.
@@ -36,7 +41,10 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 		return nil
 	}
 	t := &taking{copy: w, after: o, spans: pl.holes(w, o, in, "")}
-	lost := pl.group(w.RegionID).lost
+	lost := uint64(0) // the first log entry that the region loses
+	if all := pl.group(w.RegionID).lostEntries; len(all) > 0 {
+		lost = all[0].First
+	}
 	if r := pl.rests[w]; r != nil && len(r.holes) > 0 {
 		lost = r.holes[0].First
 	}
@@ -144,11 +152,10 @@ func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
 }
 
 // joinRows returns the rows that a kept copy takes from others. It first asks the store of the kept
-// copy for sums of its rows, and then the others for the rows that differ. whole tells whether the
-// copies together have everything that the kept copy may lack.
-func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole bool) {
+// copy for sums of its rows, and then the others for the rows that differ.
+func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	if t == nil {
-		return nil, false
+		return nil
 	}
 	j = &plan.JoinRows{SafePoint: mvcc.MaxTS}
 	if sp, _, known := pl.SafePoint(); known {
@@ -161,15 +168,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 	others := make([]wholeSpans, len(t.from))
 	if !t.logs {
 		own, others = pl.wholes(t)
-		all := append([]wholeSpans{own}, others...)
-		ask.Spans, whole = pieces(t.spans, all), true
-		for _, s := range ask.Spans {
-			var together plan.Whole
-			for _, w := range all {
-				together = together.Or(w.at(s))
-			}
-			whole = whole && together.All()
-		}
+		ask.Spans = pieces(t.spans, append([]wholeSpans{own}, others...))
 	}
 	// An answer counts only for the same question.
 	name := fmt.Sprintf("%d-%d-%s", region, t.copy.StoreID,
@@ -183,7 +182,8 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 			pl.ask[q.ID] = q
 		}
 		if a == nil || slices.ContainsFunc(others, func(w wholeSpans) bool { return w.asked }) {
-			return nil, whole
+			t.waits = true
+			return nil
 		}
 		ask.Spans, ask.Sums = nil, a.Sums
 	}
@@ -203,7 +203,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 		}
 		a := pl.Answer(q.ID, p.StoreID)
 		if a == nil {
-			pl.ask[q.ID] = &q
+			pl.ask[q.ID], t.waits = &q, true
 			continue
 		}
 		differs := map[string]bool{}
@@ -233,7 +233,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows, whole b
 	if len(j.Rows) == 0 {
 		j = nil
 	}
-	return j, whole
+	return j
 }
 
 // locksResolved returns the timestamp below which the stores have no open lock; 0 if none is

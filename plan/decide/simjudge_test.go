@@ -156,6 +156,10 @@ func (c *simCluster) replaced(reps []*simPeer) bool {
 func (c *simCluster) losses(p *plan.Plan, problems []problem.Problem, had, data,
 	gone []bool) (lost int, err error) {
 	now := c.served()
+	if p != nil && p.Losses != nil && slices.ContainsFunc(p.Losses.Ranges,
+		func(r plan.LossRange) bool { return r.Cause == plan.LossUnexplained }) {
+		return 0, fmt.Errorf("only the check of the plan has found a loss: %+v", p.Losses.Tables)
+	}
 	for _, w := range c.writes {
 		above := p != nil && p.ToTS != 0 && w.ts > p.ToTS
 		switch {
@@ -164,10 +168,19 @@ func (c *simCluster) losses(p *plan.Plan, problems []problem.Problem, had, data,
 		case above || now[w.id] || !had[w.id] || w.id < len(gone) && gone[w.id]:
 		case p != nil && (simNamed(p, problems, w) ||
 			(!data[w.id] || p.ToTS != 0) && c.mayLack(w.key)):
-			lost++
+			if lost++; c.calledComplete(w.key) {
+				return 0, fmt.Errorf("%s is lost, and its key is called complete", w)
+			}
 		default:
 			return 0, fmt.Errorf("%s is lost without a word", w)
 		}
 	}
 	return lost, nil
+}
+
+// calledComplete tells whether the loss statements of all plans call a key complete.
+func (c *simCluster) calledComplete(key byte) bool {
+	return !slices.ContainsFunc(c.plans, func(made simPlan) bool {
+		return made.plan.Losses.At([]byte{key}).Fate != plan.FateComplete
+	})
 }

@@ -25,7 +25,7 @@ func (w wholeSpans) at(s plan.Span) plan.Whole {
 // in the unapplied writes of their logs.
 func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
 	w, all := t.copy, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
-	others = make([]wholeSpans, len(t.from))
+	others, t.current = make([]wholeSpans, len(t.from)), make([][]plan.Span, len(t.from))
 	end := max(t.after.index, pl.group(w.RegionID).known)
 	for _, p := range t.from {
 		if p.RegionID == w.RegionID {
@@ -55,6 +55,7 @@ func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
 				in = append(in, s)
 			}
 		}
+		t.current[i] = in
 		others[i].writes = plan.Outside(in, p.Holes(plan.CFWrite))
 		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
 	}

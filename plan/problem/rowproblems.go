@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Rows counts rows by table. An index entry counts as a row.
@@ -56,12 +57,21 @@ func (r Rows) String() string {
 	return s
 }
 
+// KeyRows counts the rows of one table in a range of encoded keys.
+type KeyRows struct {
+	Start raftstate.Key `json:"start_key"`
+	End   raftstate.Key `json:"end_key"` // "": the end of the key space
+	Table int64         `json:"table_id,omitempty"`
+	Rows  int64         `json:"rows"`
+}
+
 // RowsDeleted: a store holds rows that the result of a repair lacks.
 type RowsDeleted struct {
-	Store   uint64   `json:"store_id"`
-	Dir     string   `json:"dir"`
-	Regions []uint64 `json:"region_ids,omitempty"` // whose replicas on the store hold them
-	Rows    Rows     `json:"rows"`
+	Store   uint64    `json:"store_id"`
+	Dir     string    `json:"dir"`
+	Regions []uint64  `json:"region_ids,omitempty"` // whose replicas on the store hold them
+	Rows    Rows      `json:"rows"`
+	Ranges  []KeyRows `json:"ranges,omitempty"` // where the rows are
 	// Empty: a new empty region takes the keys of some of them.
 	Empty bool `json:"under_empty_region,omitempty"`
 	// Named: the operator has to accept another problem for the same loss.

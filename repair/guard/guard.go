@@ -335,7 +335,7 @@ func (g *guard) problems(ctx context.Context) (map[uint64][]problem.Problem, err
 			if f := s.deleted[named]; f.rows != nil {
 				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,
 					Regions: slices.Sorted(maps.Keys(f.ids)), Rows: rows(f), Empty: f.empty,
-					Named: named})
+					Named: named, Ranges: cluster.RangesOf(f.rows)})
 			}
 		}
 		if f := &s.unseen; f.rows != nil {

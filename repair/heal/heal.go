@@ -50,6 +50,12 @@ type Healing struct {
 	odd       bool // survey has found records that TiKV cannot use
 	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
 	beforeJoin bool
+
+	// For Damage: reached are the keys to which the raft logs have given back all records of
+	// damaged SSTs. searched: FindBroken has read the whole store.
+	reached  []plan.Span
+	searched bool
+	gapCosts map[string]*gapCost
 }
 
 // Find reads all files of a store, and plans to take out what cannot be read. It deletes no records
@@ -233,7 +239,8 @@ func (h *Healing) Harm(r scan.Region) (why string, stops bool) {
 
 // Harms returns what the damage has taken from a region.
 func (h *Healing) Harms(r scan.Region) report.Harm {
-	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID]}
+	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
+		Damage: h.Damage(r)}
 }
 
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.

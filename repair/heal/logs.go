@@ -27,8 +27,8 @@ func (h *Healing) FromLogs() error {
 	if err != nil {
 		return err
 	}
-	n, _, err := logs.Refill(h.lostInFiles())
-	h.Restored += n
+	n, reached, err := logs.Refill(h.lostInFiles())
+	h.Restored, h.reached = h.Restored+n, reached
 	return err
 }
 

@@ -31,6 +31,7 @@ type broken struct {
 	put     *recordKey
 	content []byte
 	lock    bool // the record is a lock
+	newest  bool // the record is the newest version of its row
 }
 
 type recordKey struct {
@@ -46,6 +47,7 @@ func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 	if err != nil {
 		return err
 	}
+	h.searched = len(keys) == 0
 	finder := h.Store.RegionFinder()
 	add := func(b broken) {
 		if b.at == nil {
@@ -224,7 +226,7 @@ func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
 		if err != nil {
 			return err
 		}
-		found(broken{user: user,
+		found(broken{user: user, newest: !old,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return firstError(writes, values)

@@ -144,7 +144,7 @@ func (m *mending) planAll() (err error) {
 			m.Result.Lines = append(m.Result.Lines, *line)
 		}
 	}
-	if err := cmp.Or(m.letIn(), m.nameTables()); err != nil {
+	if err := cmp.Or(m.letIn(), m.nameLosses()); err != nil {
 		return err
 	}
 	m.unseen()

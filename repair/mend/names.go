@@ -3,13 +3,28 @@ package mend
 import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// nameTables names the tables that may lack rows in the regions that stay.
-func (m *mending) nameTables() error {
-	if len(m.harmed) == 0 {
+// nameLosses says which rows the regions that stay may lack.
+func (m *mending) nameLosses() error {
+	var found []loss.Finding
+	for _, r := range m.harmed {
+		for _, d := range m.heal.Damage(r) {
+			found = append(found, loss.OfDamage(d))
+		}
+		all := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
+		if m.heal.Stops[r.ID] != "" || m.Store.LogCut() {
+			found = append(found, loss.OfDamage(plan.Damage{Gap: plan.Gap{Span: all},
+				Cause: plan.LossRaftLog}))
+		} else if m.heal.Ingests[r.ID] != nil {
+			found = append(found, loss.OfDamage(plan.Damage{Gap: plan.Gap{Span: all},
+				Cause: plan.LossEntries}))
+		}
+	}
+	if m.Result.Losses = new(loss.Catalog).Of(nil); len(found) == 0 {
 		return nil
 	}
 	names := map[int64]plan.TableName{}
@@ -24,20 +39,11 @@ func (m *mending) nameTables() error {
 	for _, r := range m.Store.LiveRegions() {
 		regions = append(regions, r.State.Region)
 	}
-	data := cluster.DataOf(names, regions)
-	for _, r := range m.harmed {
-		region, harm := r.State.Region, m.heal.Harms(r)
-		switch {
-		case harm.Stops != "", harm.Lacks != "" && len(harm.Keys) == 0, m.Store.LogCut():
-			data.Add(region.StartKey, region.EndKey)
-		default:
-			for _, s := range harm.Keys {
-				data.Add(s.Start, s.End)
-			}
-		}
+	facts := cluster.OfTables(names, regions)
+	data := facts.Data()
+	for _, f := range found {
+		data.Add(f.Start, f.End)
 	}
-	if len(names)+len(data.Tables()) > 0 { // not a store of raw data
-		m.Result.MayLack = data.String()
-	}
+	m.Result.MayLack, m.Result.Losses = data.String(), facts.Catalog().Of(found)
 	return nil
 }

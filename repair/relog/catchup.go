@@ -400,7 +400,7 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	for _, cf := range rows.Families {
 		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq)
 	}
-	if records, err = restore(c.s, lost, c.parts); err != nil {
+	if records, _, err = restore(c.s, lost, c.parts); err != nil {
 		return nil, 0, err
 	}
 	ov := c.s.DB.NewOverlay()

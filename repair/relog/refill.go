@@ -14,7 +14,7 @@ import (
 
 // Refill gives the store's view the lost records back that applied log entries have written. It
 // returns their number, and the keys whose logs reach back to before the first lost record. These
-// keys lack no record that a command has written.
+// keys lack no record that a command has written or ingested.
 func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err error) {
 	if len(lost.Spans) == 0 {
 		return 0, nil, nil
@@ -24,15 +24,19 @@ func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err e
 	if err != nil {
 		return 0, nil, err
 	}
-	t := tracer{history: h, keys: map[*segment][]plan.Span{}, ends: map[*segment]uint64{}}
+	t := tracer{history: h, keys: map[*segment][]plan.Span{}, ends: map[*segment]uint64{},
+		ssts: !lost.Unflushed}
 	if t.applied, err = AppliedAround(s, lost); err != nil {
 		return 0, nil, err
 	}
 	if err := s.EachRegion(func(r scan.Region) error { return t.begin(s, r) }); err != nil {
 		return 0, nil, err
 	}
-	records, err = restore(s, lost, t.trace())
-	return records, plan.Union(t.reached), err
+	records, ingested, err := restore(s, lost, t.trace())
+	if lost.Unflushed { // an ingested file passes no write-ahead log
+		ingested = nil
+	}
+	return records, plan.Outside(plan.Union(t.reached), plan.Union(ingested)), err
 }
 
 // part is a part of a segment, for some keys.
@@ -42,19 +46,27 @@ type part struct {
 	keys     []plan.Span
 }
 
-// restore applies parts of logs in the given order, as far as the store has lost their records.
-func restore(s *scan.Store, lost rows.Lost, parts []part) (n int64, err error) {
+// restore applies parts of logs in the given order, as far as the store has lost their records. It
+// also returns the keys of the parts that ingest files: the logs do not have those records.
+func restore(s *scan.Store, lost rows.Lost, parts []part) (n int64, ingested []plan.Span,
+	err error) {
 	defer progress.Begin(s.FS, "taking records from the raft logs").End()
 	r := rows.NewRestorer(s, lost)
 	defer func() { err = cmp.Or(err, r.Close()) }()
 	for _, p := range parts {
 		if err := p.eachWrite(p.from, p.to, func(list []raftstate.Request) error {
+			if slices.ContainsFunc(list, func(q raftstate.Request) bool {
+				return q.Op == raftstate.OpIngest
+			}) {
+				ingested = append(ingested, p.keys...)
+			}
 			return cmp.Or(progress.Stopped(s.FS), r.Add(list, p.keys))
 		}); err != nil {
-			return 0, err
+			return 0, nil, err
 		}
 	}
-	return r.Restore()
+	n, err = r.Restore()
+	return n, ingested, err
 }
 
 // tracer follows the keys of the live regions back through the logs.
@@ -66,6 +78,7 @@ type tracer struct {
 	// ends has the applied index, if it is in the middle of a segment.
 	ends    map[*segment]uint64
 	reached []plan.Span
+	ssts    bool // the lost records can have any age
 }
 
 // begin starts at the applied index of a region.
@@ -140,6 +153,8 @@ func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment,
 func (t *tracer) born(id, version uint64, keys []plan.Span) {
 	if g := t.splits[id]; g != nil && g.after.version == version && t.applied[id].Before == 0 {
 		t.hand(g, keys)
+	} else if g == nil && version == 1 && t.ssts { // no split has made it: it began empty
+		t.reached = append(t.reached, keys...)
 	}
 }
 

@@ -17,8 +17,9 @@ import (
 // activity gathers the plan.Activity of one replica.
 type activity struct {
 	consistent.Recent
-	bound mvcc.TS
-	split bool // an unapplied split was seen: later entries are of a part of the range
+	tables map[int64]*consistent.Recent
+	bound  mvcc.TS
+	split  bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
@@ -28,6 +29,33 @@ func (a *activity) add(sure bool, stamps ...mvcc.TS) {
 			a.Add(ts)
 		}
 	}
+}
+
+// wrote adds a write to an encoded key.
+func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
+	a.add(sure, stamps...)
+	id := plan.TableOf(key)
+	t := a.tables[id]
+	if t == nil {
+		if t = new(consistent.Recent); a.tables == nil {
+			a.tables = map[int64]*consistent.Recent{}
+		}
+		a.tables[id] = t
+	}
+	for _, ts := range stamps {
+		t.Add(ts)
+	}
+}
+
+// line returns the line of the report.
+func (a *activity) line(store, region uint64) *plan.Activity {
+	l := &plan.Activity{StoreID: store, RegionID: region, Mark: a.Mark(), Bound: a.bound,
+		Busy: a.Busy()}
+	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
+		l.Tables = append(l.Tables, plan.TableActivity{Table: id, Last: a.tables[id].Mark(),
+			PauseMS: a.tables[id].Pause().Milliseconds()})
+	}
+	return l
 }
 
 // stamps adds the timestamps and the transactions of one log entry.
@@ -45,7 +73,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 		case q.CF == scan.CFLock:
 			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
 			for _, l := range locks {
-				a.add(committed && !a.split, l.StartTS, l.ForUpdateTS)
+				a.wrote(committed && !a.split, q.Key, l.StartTS, l.ForUpdateTS)
 				if committed && !shared {
 					g.c.logged.Prewrite(region, l)
 				}
@@ -56,7 +84,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 			if !ok || err != nil {
 				continue
 			}
-			a.add(committed && !a.split, ts, w.StartTS)
+			a.wrote(committed && !a.split, q.Key, ts, w.StartTS)
 			// TiKV skips an entry with another version. For applied ones, the data tell.
 			if committed && w.Type != mvcc.WriteRollback &&
 				(applied || !a.split && epoch.Version == region.Epoch.Version) {
@@ -69,7 +97,8 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 // watch keeps the activity of a replica for the report, unless the replica is idle.
 func (c *collector) watch(p *plan.PeerReport, a activity) {
 	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
-	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil
+	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
+		!c.head.Damaged
 	if p.Usable && !alone && (recent || !p.Quiet()) {
 		if c.active[p.RegionID] = nil; a.bound != 0 {
 			c.active[p.RegionID] = new(a)
@@ -95,7 +124,7 @@ func (c *collector) activityLines() error {
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.watched(c.finder.ID(v.Key)); a != nil {
-			a.add(true, v.TS, v.StartTS)
+			a.wrote(true, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
 	if err = cmp.Or(err, c.activityInSSTs()); err != nil {
@@ -104,8 +133,7 @@ func (c *collector) activityLines() error {
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
 		if a := c.active[id]; a != nil && a.Mark() != 0 {
 			c.end.Evidence++
-			if err := c.line(&plan.Activity{StoreID: c.head.StoreID, RegionID: id, Mark: a.Mark(),
-				Bound: a.bound, Busy: a.Busy()}); err != nil {
+			if err := c.line(a.line(c.head.StoreID, id)); err != nil {
 				return err
 			}
 		}
@@ -113,7 +141,8 @@ func (c *collector) activityLines() error {
 	return nil
 }
 
-// activityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy.
+// activityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy. In a
+// region of several tables, the logs may show only some of those that are being written.
 func (c *collector) activityInSSTs() error {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
 	if bounds == nil {
@@ -135,14 +164,15 @@ func (c *collector) activityInSSTs() error {
 				return
 			}
 			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
-			if a.Busy() || newest(f) < consistent.Before(mark, consistent.Window) {
+			if a.Busy() && !(plan.Span{Start: start, End: end}).ManyTables() ||
+				newest(f) < consistent.Before(mark, consistent.Window) {
 				a.add(false, newest(f))
 				return
 			}
 			lower, upper := scan.Region{State: raftstate.RegionLocalState{
 				Region: raftstate.Region{StartKey: start, EndKey: end}}}.Bounds()
 			err = c.s.EachVersionIn(f, lower, upper, func(v *scan.Version) {
-				a.add(true, v.TS, v.StartTS)
+				a.wrote(true, v.Key[1:], v.TS, v.StartTS)
 			})
 		})
 	}

@@ -48,6 +48,8 @@ type Harm struct {
 	Lacks string     // why its data may lack records; "": they are whole
 	Keys  []plan.Gap // the rows that may lack records; nil with Lacks: any row
 	Stops string     // why TiKV would not start it
+	// Damage is what the data still lack, after the raft log has given back what it could.
+	Damage []plan.Damage
 }
 
 // harm adds what damaged files have taken from a region.
@@ -56,6 +58,8 @@ func (c *collector) harm(p *plan.PeerReport, r scan.Region) {
 	if h.Lacks != "" {
 		if c.gaps[r.ID] == "" {
 			c.gapKeys[r.ID] = h.Keys
+			// An earlier repair may have written records that no log has.
+			p.Damage, p.Restored = h.Damage, len(h.Damage) == 0 && !c.repaired
 		}
 		c.gaps[r.ID] = h.Lacks
 	}

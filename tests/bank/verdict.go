@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Claims are the statements of a repair about its result. The zero value claims that nothing is
@@ -21,6 +22,25 @@ type Loss struct {
 	Kind       LossKind
 	Start, End []byte  // encoded like the borders of a region; no End: up to the last key
 	After      mvcc.TS // the range has the later commits
+	Until      mvcc.TS // up to this one; 0: all
+}
+
+// LossesOf returns the claims of a loss statement.
+func LossesOf(statement *plan.Losses) (out []Loss) {
+	for _, r := range statement.Ranges {
+		l := Loss{Start: r.Start, End: r.End, After: r.Since, Until: r.Until}
+		switch {
+		case r.Fate == plan.FateComplete:
+			continue
+		case r.Fate == plan.FateIdle:
+			l.Kind = IfNotIdle
+		case r.Cause == plan.LossEntries || r.Cause == plan.LossDeleted ||
+			r.Cause == plan.LossRecreated:
+			l.Kind = GivenUp
+		}
+		out = append(out, l)
+	}
+	return out
 }
 
 // LossKind tells which commits a Loss excuses.
@@ -38,7 +58,8 @@ const (
 
 func (l Loss) has(v Version) bool {
 	key := mvcc.EncodeBytes(nil, []byte(v.Key))
-	return v.CommitTS > l.After && bytes.Compare(key, l.Start) >= 0 &&
+	return v.CommitTS > l.After && (l.Until == 0 || v.CommitTS <= l.Until) &&
+		bytes.Compare(key, l.Start) >= 0 &&
 		(len(l.End) == 0 || bytes.Compare(key, l.End) < 0)
 }
 

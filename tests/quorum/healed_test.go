@@ -58,7 +58,7 @@ var damages = []struct {
 	{"a MANIFEST and a table", "v857-power3", "", 0, cuts(gone("/store0/db/CURRENT"),
 		flip("/store1/db/000024.sst", .4))},
 	// One region lacks rows on each store. The three copies have all of them.
-	{"another block on each store", "v857-power3", "unreadable-keys", 0,
+	{"another block on each store", "v857-power3", "", 0,
 		cuts(flip("/store0/db/000024.sst", .1), flip("/store1/db/000024.sst", .7),
 			flip("/store2/db/000027.sst", .4))},
 	// Only the raft logs have the rows.
@@ -113,6 +113,11 @@ func TestRecoverHealsDamagedStores(t *testing.T) {
 				if lost++; lossAt(res.Plan, x.key, 0) == "" {
 					t.Errorf("the row %X is lost without a word", x.key)
 				}
+			}
+			if named := res.Plan.Loss(); lost == 0 && len(named.Of(plan.FateLost)) > 0 ||
+				c.accept == "" && len(named.Of(plan.FatePossible)) > 0 &&
+					!strings.Contains(c.what, "raft logs") {
+				t.Errorf("%d rows are lost, and the plan names %+v", lost, named.Tables)
 			}
 			if lost != c.lost {
 				t.Errorf("%d of %d rows are lost, want %d", lost, len(want), c.lost)

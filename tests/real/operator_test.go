@@ -9,11 +9,9 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
@@ -131,7 +129,7 @@ type result struct {
 	State    string
 	Plan     *plan.Plan
 	Problems []problem.JSON
-	MayLack  string `json:"may_lack_rows"`
+	Losses   *plan.Losses
 }
 
 func (c *cluster) parse(output string) (r result) {
@@ -185,43 +183,13 @@ func (c *cluster) follow(output, command string) {
 // believe adds the statements of a repair to those that the verdict tests.
 func (c *cluster) believe(r result) {
 	cl := &c.claims
-	if r.MayLack != "" {
+	if r.Plan != nil {
+		cl.MayBeTorn, cl.T = !r.Plan.Consistency.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
+		r.Losses = cmp.Or(r.Losses, r.Plan.Losses)
+	} else if r.Losses != nil && !r.Losses.Complete() {
 		cl.MayBeTorn = true
-		if strings.Contains(r.MayLack, "all tables") {
-			c.nameTables(bank.NotOnDisk, tables...)
-		}
-		for _, m := range regexp.MustCompile(`table (\d+)`).FindAllStringSubmatch(r.MayLack, -1) {
-			id, _ := strconv.ParseInt(m[1], 10, 64)
-			c.nameTables(bank.NotOnDisk, id)
-		}
 	}
-	p := r.Plan
-	if p == nil {
-		return
-	}
-	k := p.Consistency
-	cl.MayBeTorn, cl.T = !k.Holds(), cmp.Or(p.ToTS, cl.T)
-	c.nameTables(bank.IfNotIdle, k.Idle.IDs...)
-	c.nameTables(bank.NotOnDisk, k.Incomplete.IDs...)
-	for _, region := range p.Regions {
-		loss := bank.Loss{Start: region.Range.Start, End: region.Range.End, After: k.At()}
-		switch region.Loss.Certainty {
-		case plan.LossCertain:
-			if len(region.Loss.Entries) > 0 {
-				loss.Kind = bank.GivenUp
-			}
-			loss.After = 0
-			fallthrough
-		case plan.LossPossible:
-			cl.Losses = append(cl.Losses, loss)
-		}
-	}
-}
-
-func (c *cluster) nameTables(kind bank.LossKind, ids ...int64) {
-	for _, id := range ids {
-		c.claims.Losses = append(c.claims.Losses, bank.Loss{Kind: kind,
-			Start: mvcc.EncodeBytes(nil, bank.TableStart(id)),
-			End:   mvcc.EncodeBytes(nil, bank.TableStart(id+1))})
+	if r.Losses != nil {
+		cl.Losses = append(cl.Losses, bank.LossesOf(r.Losses)...)
 	}
 }

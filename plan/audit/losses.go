@@ -1,0 +1,138 @@
+package audit
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+func (c *result) namesLosses() {
+	c.namesEntries()
+	if c.p.Losses == nil {
+		return
+	}
+	var at []byte
+	for i, r := range c.p.Losses.Ranges {
+		if !bytes.Equal(r.Start, at) || (len(r.End) == 0) != (i == len(c.p.Losses.Ranges)-1) ||
+			!plan.StartBeforeEnd(r.Start, r.End) {
+			c.violated(0, 0, "the loss statement does not have each key once, from %X on", at)
+			return
+		}
+		at = r.End
+	}
+	// Each commit of DR Auto-Sync has reached both sites. A rewind needs only the commits up to T.
+	needsMajority := c.p.ToTS == 0 &&
+		!slices.ContainsFunc(c.in.PD, func(p *plan.PDReport) bool { return p.DRState == "sync" })
+	stores := map[uint64]bool{}
+	for _, s := range c.in.Stores {
+		stores[s.StoreID] = true
+	}
+	for _, l := range c.changed {
+		own, _ := l.region.PeerOn(l.store)
+		switch {
+		case l.act.DeleteData:
+			c.allLost(l)
+		case l.act.Adopt:
+			c.notComplete(l.store, l.region, "it adopts rows that belong to no replica")
+		case l.before != nil && own.Role == raftstate.Voter && needsMajority &&
+			plan.Quorum(l.before.Region, func(q raftstate.Peer) bool { return !stores[q.StoreID] }):
+			c.notComplete(l.store, l.region, "a majority of its replicas is lost")
+		}
+	}
+}
+
+// rangesIn returns the ranges of the loss statement that overlap a region.
+func (c *result) rangesIn(r *raftstate.Region) []plan.LossRange {
+	all := c.p.Losses.Ranges
+	i := sort.Search(len(all), func(i int) bool {
+		return plan.StartBeforeEnd(r.StartKey, all[i].End)
+	})
+	j := i
+	for j < len(all) && plan.StartBeforeEnd(all[j].Start, r.EndKey) {
+		j++
+	}
+	return all[i:j]
+}
+
+// allLost tests that the statement has the keys of an empty region as lost, whether the plan has
+// found no replica there or deletes them all.
+func (c *result) allLost(l peerAfter) {
+	if slices.ContainsFunc(c.rangesIn(l.region), func(r plan.LossRange) bool {
+		return r.Fate != plan.FateLost
+	}) {
+		c.tooGood(l.store, l.region, plan.FateLost, "it begins empty")
+	}
+}
+
+// notComplete tests that the statement calls no key of a region complete.
+func (c *result) notComplete(store uint64, r *raftstate.Region, why string) {
+	if c.p.Losses != nil && slices.ContainsFunc(c.rangesIn(r), func(r plan.LossRange) bool {
+		return r.Fate == plan.FateComplete
+	}) {
+		c.tooGood(store, r, plan.FatePossible, why)
+	}
+}
+
+func (c *result) tooGood(store uint64, r *raftstate.Region, fate plan.Fate, why string) {
+	c.violations = append(c.violations, Violation{Store: store, Region: r.ID,
+		What: "the loss statement leaves out keys of it, but " + why,
+		Keys: &plan.Span{Start: r.StartKey, End: r.EndKey}, Fate: fate})
+}
+
+// namesEntries tests that the plan names the committed entries that a kept copy lacks.
+func (c *result) namesEntries() {
+	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
+	for i := range c.changed {
+		l := &c.changed[i]
+		if l.before == nil {
+			continue
+		}
+		if own, _ := l.region.PeerOn(l.store); own.Role == raftstate.Voter &&
+			(kept[l.region.ID] == nil || l.act.New.Last > kept[l.region.ID].act.New.Last) {
+			kept[l.region.ID] = l
+		}
+	}
+	peers := map[uint64][]*plan.PeerReport{} // by region id: of the regions that change
+	for _, r := range c.in.Peers {
+		if kept[r.RegionID] != nil && r.Live() {
+			peers[r.RegionID] = append(peers[r.RegionID], r)
+		}
+	}
+	loss := map[uint64]*plan.Loss{}
+	for i := range c.p.Regions {
+		loss[c.p.Regions[i].ID] = &c.p.Regions[i].Loss
+	}
+	for _, r := range c.in.Peers {
+		k := kept[r.RegionID]
+		if k == nil || !r.Live() {
+			continue
+		}
+		end := max(k.act.New.Applied, k.act.New.Last)
+		have, term := r.CommittedEnd()
+		if c.p.ToTS != 0 && plan.LastAtOrBelow(peers[r.RegionID], r, end, have, c.p.ToTS) <= end {
+			continue // the rewind deletes the rest
+		}
+		mine, known := k.before.TermAt(min(have, end))
+		if at, _ := r.TermAt(min(have, end)); have <= end && (!known || mine == at || term == 0) {
+			continue
+		}
+		if l := loss[r.RegionID]; l == nil ||
+			!slices.ContainsFunc(l.Entries, func(e plan.LostEntries) bool {
+				return e.Last >= have
+			}) {
+			c.violated(r.StoreID, r.RegionID,
+				"it has log entries up to %d, but the result lacks some of them", have)
+			c.violations[len(c.violations)-1].Lost = &plan.LostEntries{StoreID: r.StoreID,
+				First: min(have, end+1),
+				Last:  have, Applied: have <= r.Applied,
+				Why: "the kept copy lacks them"}
+		} else {
+			c.notComplete(k.store, k.region,
+				fmt.Sprintf("store %d has log entries that it lacks", r.StoreID))
+		}
+	}
+}

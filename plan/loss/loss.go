@@ -1,0 +1,398 @@
+// Package loss makes the loss statement of a repair from single findings, which may overlap.
+package loss
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// Finding says that some keys are not proven to be complete.
+type Finding struct {
+	plan.Span
+	plan.Missing
+	// Shared: the finding is true of the span as a whole, and nobody knows of which of its tables.
+	Shared bool
+
+	table int64 // 0: the span is outside of all tables, or Shared
+}
+
+// Catalog has the known tables of a cluster. A cluster without any is not one of TiDB.
+type Catalog struct {
+	names map[int64]string
+	ids   []int64
+	// schema: the names come from TiDB's schema, so that no other table exists.
+	schema bool
+}
+
+// NewCatalog returns the tables of TiDB's schema, and more of which only the ids are known.
+func NewCatalog(schema map[int64]plan.TableName, more ...int64) *Catalog {
+	c := &Catalog{names: map[int64]string{}, schema: len(schema) > 0}
+	for _, id := range slices.AppendSeq(slices.Clone(more), maps.Keys(schema)) {
+		if id != 0 && c.names[id] == "" {
+			c.names[id] = plan.Input{Tables: schema}.TableName(id)
+		}
+	}
+	c.ids = slices.Sorted(maps.Keys(c.names))
+	return c
+}
+
+// in returns the tables with keys in a span.
+func (c *Catalog) in(s plan.Span) []int64 {
+	i := sort.Search(len(c.ids), func(i int) bool {
+		return plan.StartBeforeEnd(s.Start, plan.TableSpan(c.ids[i]).End)
+	})
+	j := i
+	for j < len(c.ids) && plan.StartBeforeEnd(plan.TableSpan(c.ids[j]).Start, s.End) {
+		j++
+	}
+	return c.ids[i:j]
+}
+
+// Parts cuts a span at the borders of the tables and of the schema. The table of the keys between
+// them, and of the schema, is 0.
+func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
+	if len(c.ids) == 0 {
+		fn(s, 0)
+		return
+	}
+	done := false
+	cut := func(whole plan.Span, table int64) {
+		part, ok := whole.Cut(s.Start, s.End)
+		if !ok || done {
+			return
+		}
+		if !bytes.Equal(s.Start, part.Start) {
+			fn(plan.Span{Start: s.Start, End: part.Start}, 0)
+		}
+		fn(part, table)
+		s.Start, done = part.End, bytes.Equal(part.End, s.End)
+	}
+	cut(plan.SchemaSpan, 0)
+	for _, id := range c.in(s) {
+		cut(plan.TableSpan(id), id)
+	}
+	if !done {
+		fn(s, 0)
+	}
+}
+
+// isSchema tells whether a span lies in TiDB's schema.
+func (c *Catalog) isSchema(s plan.Span) bool {
+	return len(c.ids) > 0 && plan.Covers(plan.SchemaSpan.Start, plan.SchemaSpan.End, s.Start, s.End)
+}
+
+// fates lists the fates of findings, the worst first.
+var fates = []plan.Fate{plan.FateLost, plan.FatePossible, plan.FateIdle}
+
+// OfCluster returns the statement in which all keys outside of the findings are proven complete.
+func (c *Catalog) OfCluster(found []Finding) *plan.Losses {
+	l := c.Of(found)
+	var all []plan.LossRange
+	complete := func(start, end []byte) {
+		all = append(all, plan.LossRange{Span: plan.Span{Start: start, End: end},
+			Missing: plan.Missing{Fate: plan.FateComplete}})
+	}
+	var at []byte
+	for _, r := range l.Ranges {
+		if !bytes.Equal(at, r.Start) {
+			complete(at, r.Start)
+		}
+		all, at = append(all, r), r.End
+	}
+	if len(all) == 0 || len(at) > 0 {
+		complete(at, nil)
+	}
+	l.Ranges, l.CompleteTables = all, len(c.ids)-len(tablesOf(all))
+	return l
+}
+
+// tablesOf returns the tables that are not complete, with their names if a range has one.
+func tablesOf(ranges []plan.LossRange) map[int64]string {
+	out := map[int64]string{}
+	for _, r := range ranges {
+		for _, id := range r.Tables {
+			out[id] = cmp.Or(out[id], plan.Input{}.TableName(id))
+		}
+		if r.Table != 0 {
+			out[r.Table] = r.Name
+		}
+	}
+	return out
+}
+
+// Of returns the statement of the findings alone. If findings overlap, the worst fate counts.
+func (c *Catalog) Of(found []Finding) *plan.Losses {
+	for _, f := range found { // lost rows can be all that shows a table
+		if id := plan.TableOf(f.Start); f.Rows > 0 && id != 0 && c.names[id] == "" {
+			i, _ := slices.BinarySearch(c.ids, id)
+			c.ids, c.names[id] = slices.Insert(c.ids, i, id), plan.Input{}.TableName(id)
+		}
+	}
+	byFate := map[plan.Fate][]Finding{}
+	for _, f := range found {
+		if f.Shared {
+			byFate[f.Fate] = append(byFate[f.Fate], f)
+			continue
+		}
+		c.Parts(f.Span, func(part plan.Span, table int64) {
+			byFate[f.Fate] = append(byFate[f.Fate], Finding{part, f.Missing, false, table})
+			f.Rows = 0
+		})
+	}
+	var all []Finding
+	for _, fate := range fates {
+		all = below(all, c.merge(byFate[fate]))
+	}
+	l := &plan.Losses{Ranges: make([]plan.LossRange, len(all))}
+	for i, f := range all {
+		l.Ranges[i] = c.describe(f)
+	}
+	l.Tables = c.byTable(l.Ranges)
+	return l
+}
+
+func byStart(a, b Finding) int {
+	return cmp.Or(bytes.Compare(a.Start, b.Start), plan.CompareEnds(b.End, a.End),
+		cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Cause, b.Cause))
+}
+
+// merge joins findings of one fate if they overlap, or if they touch and say the same.
+func (c *Catalog) merge(found []Finding) (out []Finding) {
+	slices.SortFunc(found, byStart)
+	for _, f := range found {
+		if len(out) == 0 {
+			out = append(out, f)
+			continue
+		}
+		o := &out[len(out)-1]
+		overlap := plan.StartBeforeEnd(f.Start, o.End)
+		if !overlap && (!bytes.Equal(f.Start, o.End) || f.Cause != o.Cause ||
+			f.Shared != o.Shared || f.table != o.table ||
+			!f.Shared && c.isSchema(f.Span) != c.isSchema(o.Span)) {
+			out = append(out, f)
+			continue
+		}
+		// Two SSTs hold different records. All other findings may count the same rows.
+		rows := o.Rows + f.Rows
+		if overlap && (f.Cause != plan.LossSST || o.Cause != plan.LossSST) {
+			rows = max(o.Rows, f.Rows)
+		}
+		widen(&o.Missing, f.Missing)
+		if o.Cause == plan.LossOutcome { // it only follows from another cause
+			o.Cause = f.Cause
+		}
+		if o.Rows, o.Shared = rows, o.Shared || f.Shared; o.Shared {
+			o.table = 0
+		}
+		if plan.CompareEnds(f.End, o.End) > 0 {
+			o.End = f.End
+		}
+	}
+	return out
+}
+
+// widen extends the time of m to that of o.
+func widen(m *plan.Missing, o plan.Missing) {
+	if o.Since < m.Since {
+		m.Since, m.SinceTime = o.Since, o.SinceTime
+	}
+	if m.Until != 0 && (o.Until == 0 || o.Until > m.Until) {
+		m.Until, m.UntilTime = o.Until, o.UntilTime
+	}
+}
+
+// below adds the parts of milder findings that are outside of the worse ones. A worse finding
+// takes over the time of the writes that may be lost below it. Both arguments and the result are
+// sorted, and do not overlap.
+func below(worse, milder []Finding) []Finding {
+	var parts []Finding
+	first := 0
+	for _, f := range milder {
+		for first < len(worse) && !plan.StartBeforeEnd(f.Start, worse[first].End) {
+			first++
+		}
+		left := true
+		for i := first; left && i < len(worse) && plan.StartBeforeEnd(worse[i].Start, f.End); i++ {
+			w := &worse[i]
+			if f.Fate == plan.FatePossible {
+				widen(&w.Missing, f.Missing)
+			}
+			if bytes.Compare(f.Start, w.Start) < 0 {
+				part := f
+				part.End, f.Rows = w.Start, 0
+				parts = append(parts, part)
+			}
+			f.Start, left = w.End, plan.CompareEnds(w.End, f.End) < 0
+		}
+		if left {
+			parts = append(parts, f)
+		}
+	}
+	worse = append(worse, parts...)
+	slices.SortFunc(worse, byStart)
+	return worse
+}
+
+// describe names the tables and the keys of a finding.
+func (c *Catalog) describe(f Finding) plan.LossRange {
+	r := plan.LossRange{Span: f.Span, Table: f.table, Missing: f.Missing}
+	r.SinceTime, r.UntilTime = r.Since.RFC3339(), r.Until.RFC3339()
+	if id := plan.TableOf(f.Start); f.Shared && c.names[id] != "" && !f.ManyTables() {
+		r.Table = id
+	}
+	switch {
+	case r.Table != 0:
+		r.Name, r.Keys = c.names[r.Table], within(r.Table, r.Span)
+	case c.isSchema(r.Span):
+		r.Name = plan.SchemaName
+	case f.Shared && len(c.in(r.Span)) > 0:
+		r.Tables = slices.Clone(c.in(r.Span))
+		r.Name = c.list(r.Span, r.Tables)
+	default:
+		r.Keys = Keys(r.Span)
+	}
+	return r
+}
+
+// list names the first tables of a span, and counts the others.
+func (c *Catalog) list(s plan.Span, ids []int64) string {
+	const most = 4
+	var names []string
+	if _, ok := plan.SchemaSpan.Cut(s.Start, s.End); ok {
+		names = append(names, plan.SchemaName)
+	}
+	for _, id := range ids[:min(most, len(ids))] {
+		names = append(names, c.names[id])
+	}
+	if len(ids) > most {
+		names = append(names, text.Plural(len(ids)-most, "more table", "more tables"))
+	}
+	return strings.Join(names, ", ")
+}
+
+// empty tells whether a range of a cluster of TiDB has nothing to name: it lies between the tables,
+// or the cluster has no schema, and nothing shows a row there.
+func (c *Catalog) empty(r plan.LossRange) bool {
+	switch {
+	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
+		return false
+	case r.Name == plan.SchemaName:
+		return !c.schema && r.Fate == plan.FateIdle
+	case r.Fate == plan.FateIdle, plan.CompareEnds(r.End, plan.SchemaSpan.Start) <= 0:
+		return true
+	}
+	// The keys of API V2 begin with r or x, and the schema does not tell what they hold.
+	return c.schema && plan.CompareEnds(r.End, []byte("u")) <= 0 &&
+		!bytes.HasPrefix(r.Start, []byte("r"))
+}
+
+// byTable sums up the ranges of each table and fate. A table with a loss is not listed as idle.
+func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
+	type key struct {
+		fate  plan.Fate
+		table int64
+		name  string
+	}
+	var groups [][]plan.LossRange
+	index := map[key]int{}
+	for _, r := range ranges {
+		k := key{r.Fate, r.Table, r.Name}
+		if i, ok := index[k]; ok && r.Name != "" {
+			groups[i] = append(groups[i], r)
+		} else if !c.empty(r) {
+			index[k], groups = len(groups), append(groups, []plan.LossRange{r})
+		}
+	}
+	out := []plan.TableLoss{}
+	for _, g := range groups {
+		_, lost := index[key{plan.FateLost, g[0].Table, g[0].Name}]
+		_, possible := index[key{plan.FatePossible, g[0].Table, g[0].Name}]
+		if g[0].Fate != plan.FateIdle || g[0].Name == "" || !lost && !possible {
+			out = append(out, sum(g))
+		}
+	}
+	slices.SortStableFunc(out, func(a, b plan.TableLoss) int {
+		return cmp.Or(cmp.Compare(slices.Index(fates, a.Fate), slices.Index(fates, b.Fate)),
+			cmp.Compare(b.Rows, a.Rows))
+	})
+	return out
+}
+
+// sum sums up the sorted ranges of one table and fate.
+func sum(ranges []plan.LossRange) plan.TableLoss {
+	r := ranges[0]
+	t := plan.TableLoss{Table: r.Table, Name: r.Name, Keys: r.Keys, Ranges: len(ranges),
+		Missing: r.Missing}
+	most := r.Rows
+	for _, r := range ranges[1:] {
+		if widen(&t.Missing, r.Missing); r.Rows > most || t.Cause == plan.LossOutcome {
+			most, t.Cause = r.Rows, r.Cause
+		}
+		t.Rows += r.Rows
+	}
+	if len(ranges) > 1 && t.Table != 0 {
+		t.Keys = within(t.Table, plan.Span{Start: r.Start, End: ranges[len(ranges)-1].End})
+		if t.Fate == plan.FateLost && strings.HasPrefix(t.Keys, "rows ") {
+			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
+		} else if t.Fate == plan.FateLost {
+			t.Keys = fmt.Sprintf("%d ranges", len(ranges))
+		}
+	}
+	return t
+}
+
+// OfDamage returns the finding of a damaged file.
+func OfDamage(d plan.Damage) Finding {
+	f := Finding{Span: d.Span, Missing: plan.Missing{Fate: plan.FatePossible, Cause: d.Cause}}
+	if d.Certain {
+		f.Fate, f.Rows, f.Shared = plan.FateLost, d.Rows, d.Shared
+	}
+	return f
+}
+
+// AddDeleted adds rows that only a deleted replica has to a plan, and to the statement that
+// Plan.Loss returns. Several stores may hold the same rows. The plan keeps its hash.
+func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
+	if p.Deleted = append(p.Deleted, d); p.Losses != nil {
+		p.Guarded = withDeleted(p.Losses, p.Deleted)
+	}
+}
+
+func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
+	before := tablesOf(l.Ranges)
+	c := &Catalog{names: maps.Clone(before),
+		schema: !slices.ContainsFunc(l.Tables, func(t plan.TableLoss) bool { return t.Name == "" })}
+	var found []Finding
+	for _, r := range l.Ranges {
+		if r.Fate != plan.FateComplete {
+			found = append(found, Finding{r.Span, r.Missing, len(r.Tables) > 0, 0})
+		}
+	}
+	for _, d := range deleted {
+		for _, t := range d.Rows.Tables {
+			c.names[t.ID] = t.Name
+		}
+		for _, r := range d.Ranges {
+			s := plan.Span{Start: r.Start, End: r.End}
+			if in, ok := plan.TableSpan(r.Table).Cut(r.Start, r.End); ok && r.Table != 0 {
+				s = in
+			}
+			found = append(found, Finding{Span: s,
+				Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}})
+		}
+	}
+	delete(c.names, 0)
+	c.ids = slices.Sorted(maps.Keys(c.names))
+	out := c.OfCluster(found)
+	out.CompleteTables = max(0, l.CompleteTables+len(before)-len(tablesOf(out.Ranges)))
+	return out
+}

@@ -1,0 +1,35 @@
+package plan
+
+import (
+	"encoding/binary"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// SchemaSpan has the keys of TiDB's schema: those with the prefix m.
+var SchemaSpan = Span{Start: raftstate.Key("m"), End: raftstate.Key("n")}
+
+// TableSpan returns the keys of a table.
+func TableSpan(id int64) Span { return Span{Start: tableKey(id), End: tableKey(id + 1)} }
+
+func tableKey(id int64) raftstate.Key {
+	return mvcc.EncodeBytes(nil, binary.BigEndian.AppendUint64([]byte{'t'}, uint64(id)^1<<63))
+}
+
+// TableOf returns the id of the table that an encoded key is in; 0 if there is none. The key begins
+// with "t" and the id, whose first byte is 0x80. The encoding puts a marker after each 8 bytes.
+func TableOf(k []byte) int64 {
+	if len(k) < 18 || k[0] != 't' || k[1] != 0x80 || k[8] != 0xFF {
+		return 0
+	}
+	return int64((binary.BigEndian.Uint64(k[1:9])&^0xFF | uint64(k[9])) ^ 1<<63)
+}
+
+// ManyTables tells whether a span can have keys of a table, and keys outside of that table.
+func (s Span) ManyTables() bool {
+	if id := TableOf(s.Start); id != 0 {
+		return CompareEnds(s.End, tableKey(id+1)) > 0
+	}
+	return Overlaps(s.Start, s.End, raftstate.Key("t\x80"), raftstate.Key("t\x81"))
+}

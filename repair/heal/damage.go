@@ -1,0 +1,246 @@
+package heal
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Damage returns what the data of a region still lack; nil if they lack nothing. Call it after
+// FromLogs and FindBroken.
+func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
+	d, db := r.State.Region, h.Store.DB
+	all := plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey}}
+	if db.Salvaged && (!h.refilled[r.ID] || h.Stops[r.ID] != "") {
+		out = append(out, plan.Damage{Gap: all, Cause: plan.LossWAL})
+	}
+	for _, key := range [][]byte{raftstate.RegionStateKey(r.ID), raftstate.ApplyStateKey(r.ID)} {
+		if db.CF(scan.CFRaft).GapAt(key) != nil { // nothing tells which entries the data have
+			out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
+			break
+		}
+	}
+	for _, g := range db.Gaps() {
+		if in, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey); ok &&
+			g.CF != scan.CFRaft {
+			out = append(out, h.damageIn(g, in)...)
+		}
+	}
+	return condense(append(out, h.brokenRows(r)...))
+}
+
+// damageIn returns what a gap has cost in the part of it that one region has.
+func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
+	id := g.CF + g.Path + string(g.First) + string(g.Last)
+	c := h.gapCosts[id]
+	if c == nil {
+		if c = h.costOf(g); h.gapCosts == nil {
+			h.gapCosts = map[string]*gapCost{}
+		}
+		h.gapCosts[id] = c
+	}
+	for _, s := range c.left {
+		if part, ok := s.Cut(in.Start, in.End); ok {
+			d := c.Damage
+			if d.Span = part; len(out) > 0 {
+				d.Rows = 0
+			}
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// gapCost is the damage of one gap. Its Rows are the share of each region.
+type gapCost struct {
+	plan.Damage
+	left []plan.Span // the keys that the raft logs have not restored
+}
+
+func (h *Healing) costOf(g rocks.Gap) *gapCost {
+	all := rows.SpanOf(g.First, g.Last)
+	c := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: all.ManyTables()},
+		left: plan.Outside([]plan.Span{all}, h.reached)}
+	switch raw := h.mayBeRaw(all); {
+	case g.CF == scan.CFLock:
+		c.CF = g.CF
+		return c
+	case g.CF == scan.CFWrite:
+		c.CF = g.CF
+	case !raw && h.searched: // FindBroken has found each row that has lost its value
+		return &gapCost{}
+	case !raw:
+		return c
+	}
+	// Only the first and the last key are known to have been in the file.
+	f := h.fileOf(g)
+	if n := len(c.left); f == nil || n == 0 ||
+		!bytes.Equal(c.left[0].Start, all.Start) && !bytes.Equal(c.left[n-1].End, all.End) {
+		return c
+	}
+	// The logs may have given all rows back without proof. The estimate can be twice too high.
+	back := h.restoredIn(g)
+	left := h.rowsIn(g, f) - back
+	if left < back {
+		return c
+	}
+	regions := int64(max(1, len(h.Store.RegionFinder().Touching(ikey.Key{User: g.First},
+		ikey.Key{User: g.Last}))))
+	c.Certain, c.Rows = true, (left+regions-1)/regions
+	return c
+}
+
+// restoredIn counts the rows in a gap that have got a record back from the raft logs.
+func (h *Healing) restoredIn(g rocks.Gap) (n int64) {
+	db := h.Store.DB
+	if h.Restored == 0 {
+		return 0
+	}
+	p, err := db.CF(g.CF).NewPass(g.First, append(bytes.Clone(g.Last), 0))
+	if err != nil {
+		return h.Restored
+	}
+	var last []byte
+	for ; p.Valid(); p.Next() {
+		row, _ := mvcc.RowBorder(p.User())
+		if p.Kind() == ikey.KindPut && p.Seq() > db.LastSeq-db.Overlaid() &&
+			!bytes.Equal(row, last) {
+			n, last = n+1, append(last[:0], row...)
+		}
+	}
+	if cmp.Or(p.Err(), p.Close()) != nil {
+		return h.Restored
+	}
+	return n
+}
+
+// mayBeRaw tells whether the default column family may have had rows of RawKV in a span.
+func (h *Healing) mayBeRaw(s plan.Span) bool {
+	if h.Store.Ident.APIVersion == raftstate.APIV2 {
+		return plan.Overlaps(s.Start, s.End, []byte("r"), []byte("s"))
+	}
+	mode, err := h.Store.RawMode()
+	newest, _ := h.Store.NewestCommit()
+	return err != nil && !base.Unreadable(err) || mode != scan.RawNone || newest == 0
+}
+
+// fileOf returns the MANIFEST's record of the SST of a gap; nil if there is none.
+func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
+	for _, f := range h.Store.DB.CF(g.CF).Files() {
+		if f.Number == g.Number {
+			return f.FileMeta
+		}
+	}
+	if r := h.Store.DB.Rebuilt; r != nil {
+		for _, f := range r.Lost {
+			if f.Number == g.Number {
+				return f.FileMeta
+			}
+		}
+	}
+	return nil
+}
+
+// rowsIn estimates the rows of a gap; 0: unknown. An SST that does not open is taken to have had as
+// many rows in each byte as the other SSTs of its column family.
+func (h *Healing) rowsIn(g rocks.Gap, f *manifest.FileMeta) int64 {
+	const samples = 16
+	cf := h.Store.DB.CF(g.CF)
+	if n, blocks := rowsOf(cf, f); n > 0 {
+		return max(1, n/blocks)
+	}
+	if !bytes.Equal(g.First, f.Smallest.User) || !bytes.Equal(g.Last, f.Largest.User) {
+		return 0
+	}
+	// The SSTs of a similar size have a similar share of metadata and of old versions.
+	others := slices.Clone(cf.Files())
+	distance := func(o rocks.LevelFile) int64 {
+		return max(int64(o.Size), int64(f.Size)) - min(int64(o.Size), int64(f.Size))
+	}
+	slices.SortStableFunc(others, func(a, b rocks.LevelFile) int {
+		return cmp.Compare(distance(a), distance(b))
+	})
+	var count, size float64
+	for _, o := range others[:min(samples, len(others))] {
+		if n, _ := rowsOf(cf, o.FileMeta); n > 0 {
+			count, size = count+float64(n), size+float64(o.Size)
+		}
+	}
+	return int64(count * float64(f.Size) / max(size, 1))
+}
+
+// rowsOf returns the rows and the data blocks of an SST; 0, 0 if it does not open.
+func rowsOf(cf *rocks.CF, f *manifest.FileMeta) (n, blocks int64) {
+	t, done, err := cf.Table(f)
+	if err != nil {
+		return 0, 0
+	}
+	p := t.Props()
+	n, blocks = int64(p.NumEntries-min(p.NumDeletions, p.NumEntries)), int64(t.Blocks())
+	if v := p.All[mvcc.PropNumRows]; len(v) == 8 && cf.Meta.Name == scan.CFWrite {
+		n = int64(binary.BigEndian.Uint64([]byte(v)))
+	}
+	if done() != nil || blocks == 0 {
+		return 0, 0
+	}
+	return n, blocks
+}
+
+// brokenRows returns the rows of a region that lose a record because its value is lost. Readers
+// miss the row only if that record was the newest one.
+func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
+	d := r.State.Region
+	for _, b := range h.broken {
+		if b.region != r.ID || b.lock {
+			continue
+		}
+		if s, ok := rows.SpanOf(b.at, b.at).Cut(d.StartKey, d.EndKey); ok {
+			out = append(out, plan.Damage{Gap: plan.Gap{Span: s}, Cause: plan.LossSST,
+				Certain: b.newest, Rows: int64(plan.Btoi(b.newest))})
+		}
+	}
+	return out
+}
+
+// condense keeps the line of a region short. If there are many parts, those of one kind and table
+// become one.
+func condense(all []plan.Damage) (out []plan.Damage) {
+	const most = 100
+	if len(all) <= most {
+		return all
+	}
+	type kind struct {
+		cf              string
+		cause           plan.LossCause
+		certain, shared bool
+		table           int64
+	}
+	index := map[kind]int{}
+	for _, d := range all {
+		k := kind{d.CF, d.Cause, d.Certain, d.Shared, plan.TableOf(d.Start)}
+		i, ok := index[k]
+		if !ok {
+			index[k], out = len(out), append(out, d)
+			continue
+		}
+		o := &out[i]
+		if o.Rows += d.Rows; bytes.Compare(d.Start, o.Start) < 0 {
+			o.Start = d.Start
+		}
+		if plan.CompareEnds(d.End, o.End) > 0 {
+			o.End = d.End
+		}
+	}
+	return out
+}
