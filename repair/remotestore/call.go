@@ -4,12 +4,13 @@
 package remotestore
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/klauspost/compress/flate"
 
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -31,7 +32,7 @@ func (c call[A, R]) do(ctx context.Context, at place, request A, in io.Reader) (
 		return r, err
 	}
 	defer out.Close()
-	for d := json.NewDecoder(bufio.NewReader(out)); ; {
+	for d := json.NewDecoder(inflate(out)); ; {
 		var f frame[R]
 		switch err := d.Decode(&f); {
 		case err == io.EOF:
@@ -60,20 +61,23 @@ func (c call[A, R]) handleFile(s *server, do func(context.Context, A, io.Reader)
 			// cancelled.
 			lasting, cancel := context.WithCancel(s.Context())
 			defer context.AfterFunc(ctx, cancel)()
-			var mu sync.Mutex
-			e := json.NewEncoder(out)
-			r, err := do(repair.WithSay(lasting, func(format string, args ...any) {
-				mu.Lock()
-				defer mu.Unlock()
-				// If the link is cut, the context ends.
-				if e.Encode(frame[R]{Say: fmt.Sprintf(format, args...)}) == nil {
-					_ = out.(interface{ Flush() error }).Flush()
+			return deflate(out, func(w *flate.Writer) error {
+				var mu sync.Mutex
+				e := json.NewEncoder(w)
+				r, err := do(repair.WithSay(lasting, func(format string, args ...any) {
+					mu.Lock()
+					defer mu.Unlock()
+					// If the link is cut, the context ends.
+					said := frame[R]{Say: fmt.Sprintf(format, args...)}
+					if e.Encode(said) == nil && w.Flush() == nil {
+						_ = out.(interface{ Flush() error }).Flush()
+					}
+				}), request, in)
+				if err != nil {
+					return err
 				}
-			}), request, in)
-			if err != nil {
-				return err
-			}
-			return e.Encode(frame[R]{Answer: &r})
+				return e.Encode(frame[R]{Answer: &r})
+			})
 		})
 }
 

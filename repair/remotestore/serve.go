@@ -5,6 +5,8 @@ import (
 	"io"
 	"sync"
 
+	"github.com/klauspost/compress/flate"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -97,17 +99,13 @@ func (s *server) serveStreams(l repair.Store) {
 			if err != nil {
 				return err
 			}
-			b, err := p.Encode()
-			if err == nil {
-				_, err = out.Write(b)
-			}
-			return err
+			return writePlan(out, p)
 		})
 	reportLines.Handle(s.Server,
 		func(ctx context.Context, o report.Options, _ io.Reader, out io.Writer) error {
 			s.streams.RLock()
 			defer s.streams.RUnlock()
-			return l.Report(ctx, o, out)
+			return deflate(out, func(w *flate.Writer) error { return l.Report(ctx, o, w) })
 		})
 	rows.Handle(s.Server,
 		func(ctx context.Context, q plan.RowQuery, send func(plan.Row) error) error {

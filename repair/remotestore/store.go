@@ -8,6 +8,8 @@ import (
 	"io"
 	"sync"
 
+	"github.com/klauspost/compress/flate"
+
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -60,25 +62,40 @@ type Client struct {
 }
 
 // send returns the file of a sealed plan; nil for nil.
-func (c *Client) send(p *plan.Plan) (_ io.Reader, err error) {
+func (c *Client) send(p *plan.Plan) (io.Reader, error) {
 	if p == nil {
 		return nil, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hash != p.Hash {
-		if c.file, err = p.Encode(); err != nil {
+		var file bytes.Buffer
+		if err := writePlan(&file, p); err != nil {
 			return nil, err
 		}
-		c.hash = p.Hash
+		c.hash, c.file = p.Hash, file.Bytes()
 	}
 	return bytes.NewReader(c.file), nil
 }
 
-// readPlan is the inverse of Client.send.
+func writePlan(out io.Writer, p *plan.Plan) error {
+	b, err := p.Encode()
+	if err != nil {
+		return err
+	}
+	return deflate(out, func(w *flate.Writer) error {
+		_, err := w.Write(b)
+		return err
+	})
+}
+
+// readPlan is the inverse of writePlan. It returns nil for an empty input.
 func readPlan(in io.Reader) (*plan.Plan, error) {
 	b, err := io.ReadAll(in)
 	if err != nil || len(b) == 0 {
+		return nil, err
+	}
+	if b, err = io.ReadAll(inflate(bytes.NewReader(b))); err != nil {
 		return nil, err
 	}
 	return plan.DecodePlan(b)
@@ -149,7 +166,7 @@ func (s store) Report(ctx context.Context, o report.Options, out io.Writer) erro
 		return err
 	}
 	defer in.Close()
-	lines := bufio.NewReader(in)
+	lines := bufio.NewReader(inflate(in))
 	line, err := lines.ReadBytes('\n')
 	if err != nil {
 		return err
