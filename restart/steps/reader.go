@@ -24,8 +24,8 @@ type Reader interface {
 type Dir struct {
 	Store     *restart.KeptStore      // nil: the directory is PD's
 	Destroyed []restart.DestroyedPeer // that field of Store
-	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit of
-	// this store alone. Both are empty if TiKV has run since.
+	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
+	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
 }
 
