@@ -80,6 +80,11 @@ demo: build ## repair real TiKV directories of the fixtures before your eyes
 fleet: build ## play docs/fleet on fixtures: Ansible, Kubernetes, tiup (Python 3; ansible-core from PyPI)
 	tests/fleet/run.sh
 
+.PHONY: hosts
+hosts: build ## repair a fixture through a real sshd in network namespaces (root; openssh-server, sudo, nftables)
+	CGO_ENABLED=0 go build -trimpath -buildvcs=false -o .cache/unpack ./tests/demo/unpack
+	$$([[ $$(id -u) == 0 ]] || echo sudo -n) tests/hosts/run.sh bin/tikv-repair .cache/unpack
+
 # All tests of tests/oracle need a judge: "make oracle" runs them.
 .PHONY: test
 test: ## run all tests, with samples of the exhaustive loops (needs only Go)

@@ -115,6 +115,9 @@ var restartTiDB = Step{Kind: KindAfter, What: "Restart all TiDB servers",
 	Why: "a TiDB server that ran through the repair keeps the old schema and old ranges of " +
 		"AUTO_INCREMENT in memory"}
 
+// RestartsTiDB tells whether a step is the restart of TiDB.
+func RestartsTiDB(s Step) bool { return s.What == restartTiDB.What }
+
 // checkData lists what people do when TiKV serves again after a repair.
 func (s *restart) checkData() {
 	r := s.in.Repair

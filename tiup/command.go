@@ -27,6 +27,9 @@ func (c *Cluster) Command(verb string, nodes Nodes) Command {
 
 // Stop returns the commands that stop nodes, and keep them stopped if their host reboots.
 func (c *Cluster) Stop(nodes Nodes) []Command {
+	if len(nodes) == 0 {
+		return nil
+	}
 	return []Command{c.Command("stop", nodes), c.Command("disable", nodes)}
 }
 

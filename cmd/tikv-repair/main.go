@@ -32,11 +32,15 @@ func main() { os.Exit(Main()) }
 func Main() int { return console.Main(version, addCommands) }
 
 // app is one run of the command line, for the commands that write.
-type app struct{ *look.App }
+type app struct {
+	*look.App
+	tiup *tiupRun // nil without --tiup
+}
 
 // addCommands lists the commands in the order in which an operator needs them.
 func addCommands(c *console.App) {
-	a := &app{look.New(c)}
+	a := &app{App: look.New(c)}
+	addTiupFlags(a.Root.PersistentFlags())
 	a.AddGroups(
 		console.Group{Title: "Look (nothing is written)", Commands: a.Commands()},
 		console.Group{Title: "Repair", Commands: []*cobra.Command{a.WithHTML(a.recoverCmd()),
@@ -55,6 +59,7 @@ func addCommands(c *console.App) {
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
 		a.onHosts(cmd)
+		a.withTiup(cmd)
 	}
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.start

@@ -4,7 +4,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -76,9 +75,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	return outcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
 		return screen.ClusterEnd(r, func() *console.Doc {
-			var d console.Doc
-			d.Append(look.ShortDoc(r.Restart, r.Stores[0].Dir))
-			return &d
+			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
 		})
 	})
 }

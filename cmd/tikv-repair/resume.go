@@ -45,6 +45,9 @@ func (a *app) resumeCmd() *cobra.Command {
 }
 
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
+	if a.tiup != nil {
+		a.tiup.resumeDefaults(&o)
+	}
 	switch {
 	case o.URL == "":
 		return console.Usagef("missing flag: --pd-url URL, the client URL of the running PD, " +
@@ -63,6 +66,10 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
+	if a.tiup != nil && a.tiup.whole && o.Plan == "" {
+		res, err := a.resumeWithTiup(cmd.Context(), o, yes)
+		return outcome(a, res, err, resumeDoc)
+	}
 	res, err := resume.Run(cmd.Context(), a.FS, o)
 	return outcome(a, res, err, resumeDoc)
 }

@@ -147,7 +147,11 @@ func (r *run) settle(ctx context.Context, s restart.Step) error {
 		if err := r.wait(ctx, r.admitted(s.Stores)); err != nil {
 			return err
 		}
-		r.Say("PD is ready. Start TiKV now on %s", text.Stores(s.Stores))
+		if r.Launcher == nil {
+			r.Say("PD is ready. Start TiKV now on %s", text.Stores(s.Stores))
+		} else if err := r.Launcher.TiKV(ctx); err != nil {
+			return err
+		}
 		for _, w := range s.Warnings {
 			r.Say("careful: %s", w)
 		}

@@ -40,6 +40,8 @@ type Options struct {
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
 	Confirm func() (bool, error)
+	// Launcher is nil if people start the servers.
+	Launcher *Launcher
 }
 
 // State of a Result.
@@ -73,7 +75,9 @@ type run struct {
 	sent  int
 	// barred: PD must go on refusing the lost stores by their labels.
 	barred bool
-	unmet  []restart.Step // for people: the waits that ended without success
+	// confirmed: the operator has answered before PD was started.
+	confirmed bool
+	unmet     []restart.Step // for people: the waits that ended without success
 }
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
@@ -91,6 +95,11 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
+	if o.Launcher != nil {
+		if dry, err := r.launch(ctx); dry != nil || err != nil {
+			return dry, err
+		}
+	}
 	if err := r.leader(ctx); err != nil {
 		return nil, err
 	}
@@ -135,16 +144,15 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 		r.res.State = StateBefore
 		return r.res, nil
 	}
-	r.Preview(r.m.Steps[r.m.Done:])
+	if !r.confirmed {
+		r.Preview(r.m.Steps[r.m.Done:])
+	}
 	if r.DryRun {
 		r.res.State = StateDryRun
 		return r.res, nil
 	}
-	if ok, err := r.Confirm(); err != nil {
+	if err := r.confirm(ctx); err != nil {
 		return nil, err
-	} else if !ok {
-		return nil, &base.Error{Class: base.ErrDeclined, Op: "resume",
-			Reason: "you did not answer yes; nothing was sent"}
 	}
 	r.res.State = StateDone
 	if err := r.do(ctx); err != nil {
@@ -159,6 +167,9 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in, p, err := r.read()
 	unfinished := r.m != nil && r.m.Finished == ""
 	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
+		return err
+	}
+	if err := r.refuseLost(in); r.Launcher != nil && err != nil {
 		return err
 	}
 	if p != nil && p.ClusterID != live.ClusterID {

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tiup"
+)
+
+// prod is multi5-lost3 as a cluster of tiup. h2 has two of the lost stores, and h3 the third one
+// and a TiDB.
+type prod struct {
+	twoSides
+	t   *testing.T
+	bin string // has tiup and systemctl
+}
+
+func newProd(t *testing.T, pdURL string) prod {
+	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir()}
+	t.Setenv("TIUP_HOME", "/tiup")
+	t.Setenv("PATH", p.bin)
+	p.program("tiup", `echo "$*" >> "$0.log"`)
+	const dir = "/tiup/storage/cluster/clusters/prod"
+	meta := `
+topology:
+  pd_servers: [{host: h1, data_dir: /pd, advertise_client_addr: "` + pdURL + `"}]
+  tidb_servers: [{host: h1}, {host: h3}]
+  tikv_servers:
+  - {host: h1, port: 1, data_dir: /store0, advertise_addr: "127.0.0.1:24010"}
+  - {host: h1, port: 2, data_dir: /store1, advertise_addr: "127.0.0.1:24020"}
+  - {host: h2, port: 3, data_dir: /store2, advertise_addr: "127.0.0.1:24030"}
+  - {host: h2, port: 4, data_dir: /store3, advertise_addr: "127.0.0.1:24040"}
+  - {host: h3, port: 5, data_dir: /store4, advertise_addr: "127.0.0.1:24050"}`
+	if err := p.control.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	err := base.WriteFileSync(base.NewMem(p.control), dir+"/meta.yaml", []byte(meta), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func (p prod) program(name, script string) {
+	err := os.WriteFile(filepath.Join(p.bin, name), []byte("#!/bin/sh\n"+script), 0o700)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// ran returns the command lines that tiup has got.
+func (p prod) ran() string {
+	b, _ := os.ReadFile(filepath.Join(p.bin, "tiup.log"))
+	return string(b)
+}
+
+// want runs a command with --tiup prod, while h3 is down. It answers yes to one question.
+func (p prod) want(status int, line string, texts ...string) {
+	p.t.Helper()
+	var out strings.Builder
+	e := p.env(&hosts.Net{Down: []string{"h3"}}, &out, "")
+	e.Stdin = io.MultiReader(strings.NewReader("yes\n"), repeated("no\n"))
+	got := newApp(e).Run(p.t.Context(), strings.Fields(line+" --tiup prod"))
+	words := strings.Join(strings.Fields(out.String()), " ")
+	i := slices.IndexFunc(texts, func(s string) bool { return !strings.Contains(words, s) })
+	if got != status || i >= 0 {
+		p.t.Fatalf("%s: status %d, want %d and %q\n%s", line, got, status, texts[max(i, 0):], &out)
+	}
+}
+
+func TestTiupRefuses(t *testing.T) {
+	p := newProd(t, "")
+	p.want(8, "recover", "reach tidb@h3:/store4", "add: --failed-stores h3:5")
+	p.want(8, "status", "add: --without h3:5")
+	p.want(16, "recover --without h9", "has no node h9")
+	p.want(16, "mend", "works on one store: name one of h1:1, h1:2")
+	p.want(16, "mend h1", "name one of h1:1, h1:2")
+	p.want(0, "scan --cf raft --limit 1 h1:2")
+
+	p.program("systemctl", `[ $3 = tikv-2.service ] && echo ActiveState=activating`)
+	p.want(11, "recover --failed-stores h2,h3", "keeps these servers running: h1:2",
+		"tiup cluster stop prod -y -N h1:4000 tiup cluster disable prod -y -N h1:4000 "+
+			"tiup cluster stop prod -y -N h1:2379,h1:1,h1:2 "+
+			"tiup cluster disable prod -y -N h1:2379,h1:1,h1:2")
+	p.want(11, "tombstone --regions 6 h1:2", "again tiup cluster stop prod -y -N h1:2")
+	if p.ran() != "" {
+		t.Errorf("tiup has run: %s", p.ran())
+	}
+}
+
+func TestTiupFromStopToService(t *testing.T) {
+	pd := playPD(t)
+	p := newProd(t, pd.URL)
+	p.want(0, "recover --quick --failed-stores h2,h3",
+		"tikv-repair undo --tiup prod --without h2,h3",
+		"tikv-repair resume --tiup prod --without h2,h3")
+
+	// PD answers once tiup has started it. The other requests must come before the start of TiKV.
+	const members = "GET /pd/api/v1/members"
+	recorded := pd.answers[members][1:] // the first says that PD is starting
+	var before int
+	pd.asked = func() {
+		if pd.answers[members] = recorded; p.ran() == "" {
+			pd.answers[members] = []exchange{{Status: 503}}
+		}
+		if !strings.Contains(p.ran(), "h1:1") {
+			before = len(pd.writes)
+		}
+	}
+	p.want(1, "resume", "left out: h2, h3", "Set last_tikv.toml aside", "nothing was started")
+	p.want(0, "clean h1")
+	p.want(0, "resume --dry-run", "tiup cluster start prod -y -N h1:2379")
+	if p.ran() != "" {
+		t.Fatalf("tiup has run: %s", p.ran())
+	}
+	// h2 answers, and still has its old data.
+	p.want(0, "resume", "all regions have a leader",
+		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000")
+	if want := `cluster start prod -y -N h1:2379
+cluster start prod -y -N h1:1,h1:2
+cluster restart prod -y -N h1:4000
+cluster enable prod -y -N h1:2379,h1:1,h1:2,h1:4000
+`; p.ran() != want {
+		t.Errorf("tiup has run:\n%s", p.ran())
+	}
+	if !slices.Equal(pd.writes, resumeWrites) ||
+		!strings.Contains(resumeWrites[before-1], `"true"`) {
+		t.Errorf("%d requests before the start of TiKV, of %q", before, pd.writes)
+	}
+}
+
+func TestTiupShortensSuggestions(t *testing.T) {
+	c, err := tiup.Load(base.NewMem(newProd(t, "").control), "/tiup", "prod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	run := tiupRun{Cluster: c, out: c.Nodes.Named("h2", "h3")}
+	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
+	for want, text := range map[string]advice.Text{
+		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),
+		"inspect --pd-steps":       advice.Say("`inspect --pd-steps PD-DIR… DIR…`"),
+		"check tidb@h1:/store0":    advice.Say("`check %D`", both[0]),
+		"check tidb@h1:/pd":        advice.Say("`check %D`", "tidb@h1:/pd"),
+		"check " + both[0] + " /x": advice.Say("`check %D /x`", both[0]),
+	} {
+		got := fmt.Sprint(advice.Part{Command: run.shorten(text[0].Command)})
+		if got != "tikv-repair "+want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}

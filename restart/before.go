@@ -1,0 +1,16 @@
+package restart
+
+// BeforeStart returns the steps that only people can do, until PD runs. It returns nil if a start
+// as usual is enough.
+func BeforeStart(in Input) []Step {
+	s := newRestart(in)
+	if in.Repair != nil {
+		s.setMetaAside()
+	}
+	s.setConfigAside()
+	s.startPD()
+	if s.route == PDRouteStart && len(s.steps) == 1 {
+		return nil
+	}
+	return s.steps
+}

@@ -1,0 +1,104 @@
+package resume
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/restart"
+)
+
+// Launcher lets Run start the servers itself.
+type Launcher struct {
+	// Stopped reads the directories of PD; nil if none is left. Run calls it if PD does not answer.
+	Stopped func() (*pdstate.Summary, error)
+	// PD starts the members of PD, and TiKV the stores. Some may run already.
+	PD, TiKV func(context.Context) error
+}
+
+// probeFor is how long a running PD may take to answer.
+const probeFor = 3 * time.Second
+
+// launch starts a stopped PD. Its question is then the only one of the run, so it shows the steps
+// that the directories of PD and of the stores lead to. It returns a result only for a dry run.
+func (r *run) launch(ctx context.Context) (*Result, error) {
+	probe, cancel := context.WithTimeout(ctx, probeFor)
+	defer cancel()
+	if ready, _ := r.pd.Ready(probe); ready {
+		return nil, nil
+	}
+	in, p, err := r.read()
+	if err != nil {
+		return nil, err
+	}
+	if p == nil {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "resume",
+			Reason: "these stores were not repaired since TiKV last ran",
+			Next: "start the cluster as usual. If resume was interrupted, start PD, and run the " +
+				"same command again"}
+	}
+	if err := r.refuseLost(in); err != nil {
+		return nil, err
+	}
+	stopped, err := r.Launcher.Stopped()
+	if err != nil {
+		return nil, err
+	}
+	in.PD, in.PDUnseen, in.URL, in.Release = stopped, false, r.pd.URL(), r.Release
+	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
+		return nil, r.otherCluster(stopped.ClusterID, "the plan", p.ClusterID)
+	}
+	if first := restart.BeforeStart(in); first != nil {
+		r.Preview(first)
+		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
+			Reason: "a start as usual is not enough; nothing was started",
+			Next:   "do the steps above, and run the same command again"}
+	}
+	if in.Edited { // PD keeps its regions and its settings
+		in.Live = stopped
+	}
+	list := restart.Steps(in)
+	if r.Preview(list); r.DryRun {
+		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: p.ClusterID, Steps: list,
+			Left: []restart.Step{}}, nil
+	}
+	if err := r.confirm(ctx); err != nil {
+		return nil, err
+	}
+	r.confirmed = true
+	return nil, nil
+}
+
+// refuseLost refuses to start a store that the repair has given up: it has the old data.
+func (r *run) refuseLost(in restart.Input) error {
+	for _, s := range in.Stores {
+		if in.Repair != nil && slices.Contains(in.Repair.FailedStores, s.StoreID) {
+			return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: s.Dir,
+				Reason: fmt.Sprintf("the repair has given up store %d, so it must not start",
+					s.StoreID),
+				Advice: advice.Say("leave it out: `--without %s`", s.Dir)}
+		}
+	}
+	return nil
+}
+
+// confirm asks whether to go on, and then starts all members of PD.
+func (r *run) confirm(ctx context.Context) error {
+	if r.confirmed {
+		return nil
+	}
+	switch ok, err := r.Confirm(); {
+	case err != nil:
+		return err
+	case !ok:
+		return &base.Error{Class: base.ErrDeclined, Op: "resume",
+			Reason: "you did not answer yes; nothing was sent"}
+	case r.Launcher != nil:
+		return r.Launcher.PD(ctx)
+	}
+	return nil
+}

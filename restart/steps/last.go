@@ -1,0 +1,42 @@
+package steps
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// LastRepair says which servers the newest repair of a store has taken for lost.
+type LastRepair struct {
+	Started string // RFC 3339 in UTC; empty: the store has no backup
+	// LostStores are addresses, and LostMembers names of PD. Both are empty if the repair has not
+	// seen PD.
+	LostStores, LostMembers []string
+}
+
+// Last reads the backups of a store. It takes no lock, so TiKV may run.
+func Last(fs base.FS, dir string) (last LastRepair, err error) {
+	backups, err := repair.Status(fs, dir)
+	// clean may follow any repair.
+	backups = slices.DeleteFunc(backups,
+		func(b *repair.Backup) bool { return b.Command == "clean" })
+	if err != nil || len(backups) == 0 {
+		return last, err
+	}
+	b := backups[len(backups)-1]
+	last.Started = b.Started
+	p, err := repair.ReadOutline(fs, fs.PathJoin(b.Path, "plan.json"))
+	if err != nil || p.PD == nil { // commands for one store have no plan
+		return last, nil
+	}
+	for _, s := range p.PD.Stores {
+		if slices.Contains(p.FailedStores, s.ID) && !slices.ContainsFunc(p.PD.Stores,
+			func(t pdstate.Store) bool { return t.Address == s.Address && p.Store(t.ID) != nil }) {
+			last.LostStores = append(last.LostStores, s.Address)
+		}
+	}
+	last.LostMembers = p.PD.Lost
+	return last, nil
+}

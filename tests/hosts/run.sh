@@ -1,0 +1,142 @@
+#!/usr/bin/env bash
+# Repairs a fixture on test hosts with a real sshd; see hosts.sh. Needs root.
+#   run.sh PROGRAM UNPACK     tikv-repair, and tests/demo/unpack
+set -euo pipefail
+program=$(realpath "$1") unpack=$(realpath "$2")
+cd "$(dirname "$0")/../.."
+hosts=$PWD/tests/hosts/hosts.sh
+work=$(mktemp -d)
+trap '"$hosts" down "$work"; rm -rf "$work"' EXIT
+"$unpack" -pd multi5-lost3 "$work/fixture"
+"$hosts" up "$work" 4
+cd "$work"
+export TIUP_HOME=$work/tiup
+
+on() { "$hosts" on "$work" "$@"; }
+begin() { printf '%3d s  %s\n' $SECONDS "$*"; }
+fail() { echo "tests/hosts: $*" >&2; cat out >&2; exit 1; }
+says() { tr -s ' \n' ' ' < out | grep -qF -- "$1" || fail "the output lacks: $1"; }
+# run STATUS ARGS… runs the program on the control host.
+run() {
+  local status=0
+  on ctl "$program" --progress=none "${@:2}" &> out < /dev/null || status=$?
+  ((status == $1)) || fail "${*:2}: status $status, want $1"
+}
+# put NAME PATH [UID] puts a directory of the fixture on a host. PATH starts with the host.
+put() {
+  rm -rf "$2"
+  mkdir -p "${2%/*}"
+  cp -a --sparse=always "fixture/$1" "$2"
+  chown -R "${3:-2379}:${3:-2379}" "$2"
+}
+runs() { on "$1" pgrep -x tikv-repair > /dev/null; }
+nothing_left() {
+  for h in "$@"; do
+    ! runs "$h" || fail "the program still runs on $h"
+    [[ -z $(find "$h/tmp" "$h/var/tmp" "$h/home" -name 'tikv-repair[-.]*') ]] || fail "files are left on $h"
+  done
+}
+# same_rows STORE… compares the repaired stores with those of the local run.
+same_rows() {
+  for i in 0 1; do
+    "$program" -q scan --cf write "${@:i+1:1}" 2> /dev/null | cmp - "rows$i" || fail "store$i has other rows"
+  done
+}
+repair=(--to-ts consistent --yes)
+
+begin 'the local run'
+for d in store0 store1 pd; do put $d local/$d; done
+run 0 recover --failed-stores 1,5,9 "${repair[@]}" "$work"/local/store[01] --pd "$work/local/pd"
+for i in 0 1; do "$program" -q scan --cf write local/store$i > rows$i 2> /dev/null; done
+
+begin 'recover: a shell that prints, /tmp without exec, a store of another user'
+put store0 h1/srv/kv
+put store1 h2/srv/kv 2400
+put pd h3/srv/pd
+on h2 useradd -M -u 2400 kv
+chmod 700 h2/srv/kv
+echo 'printf Welcome' > h1/home/tidb/.bashrc
+on h1 mount -o remount,bind,noexec /tmp
+run 0 recover --failed-stores 1,5,9 "${repair[@]}" h1:/srv/kv tidb@10.0.1.2:/srv/kv --pd h3:/srv/pd
+says 'undo h1:/srv/kv'
+same_rows h1/srv/kv h2/srv/kv
+[[ -z $(find h1/srv/kv ! -uid 2379; find h2/srv/kv ! -uid 2400) ]] || fail 'files of another owner'
+nothing_left h1 h2 h3
+
+begin 'no directory with exec; an unknown host key'
+for d in /var/tmp /home; do on h1 mount -o remount,bind,noexec $d; done
+on h1 mount -t tmpfs -o size=1m shm /dev/shm
+run 8 region h1:/srv/kv
+says '/var/tmp is mounted noexec'
+says '/dev/shm is full'
+cp "$program" h1/srv/
+run 0 region --remote-path "/srv/${program##*/}" h1:/srv/kv
+for d in /tmp /var/tmp /home; do on h1 mount -o remount,bind,exec $d; done
+run 8 region --rsh 'ssh -o GlobalKnownHostsFile=/dev/null' h1:/srv/kv
+says 'Host key verification failed'
+
+begin 'a cable is cut while the store is locked'
+put store0 h4/srv/kv
+mkfifo answer
+on ctl script -qefc "$program --progress=none clean h4:/srv/kv; $program --progress=none tombstone \
+  --regions 6 --force=last-replica,multi-store h4:/srv/kv" /dev/null < answer &> out &
+exec 3> answer
+asked() { for _ in {1..300}; do (($(grep -c 'Type yes' out) >= $1)) && return || sleep 0.1; done; fail 'no question'; }
+asked 1
+echo yes >&3
+asked 2
+! flock -n h4/srv/kv/LOCK true || fail 'the store is not locked'
+"$hosts" drop "$work" h4
+cut=$SECONDS status=0
+echo yes >&3
+wait $! || status=$?
+exec 3>&-
+((status == 3 && SECONDS - cut <= 15)) || fail "status $status after $((SECONDS - cut)) s"
+flock -w $((cut + 16 - SECONDS)) h4/srv/kv/LOCK true || fail 'the far end keeps the lock'
+sleep 0.3
+nothing_left h4
+on h4 ip addr flush dev eth0 # from now on, ssh gives up at once
+on ctl ip route add unreachable 10.0.1.4
+
+begin 'tiup: two stores on one host, relative directories, manage_host, user units, no sudo'
+mkdir -p tiup/storage/cluster/clusters/prod/ssh
+mv key tiup/storage/cluster/clusters/prod/ssh/id_rsa
+cat > tiup/storage/cluster/clusters/prod/meta.yaml << EOF
+user: tidb
+topology:
+  global: {systemd_mode: user}
+  pd_servers: [{host: h3}]
+  tidb_servers: [{host: h2}]
+  tikv_servers:
+  - {host: kv.internal, manage_host: h1}
+  - {host: kv.internal, manage_host: h1, port: 20161, data_dir: /srv/kv}
+$(for port in 3 4 5; do echo "  - {host: h4, port: $port, advertise_addr: '127.0.0.1:240${port}0'}"; done)
+EOF
+first=h1/home/tidb/deploy/tikv-20160/data pd=h3/home/tidb/deploy/pd-2379/data
+fresh() { put store0 $first; put store1 h1/srv/kv; put pd $pd; }
+fresh
+echo 'umask 027; PATH=/srv/bin:$PATH' > h1/home/tidb/.bashrc
+on h1 rm /etc/sudoers.d/tidb
+mkdir h1/srv/bin
+printf '#!/bin/sh\n[ "$4" = --user ] && cat /srv/unit\n' > h1/srv/bin/systemctl
+chmod -R 755 h1/srv/bin
+echo ActiveState=activating > h1/srv/unit
+run 8 recover --tiup prod "${repair[@]}"
+says '--failed-stores h4:3,h4:4,h4:5'
+run 11 recover --tiup prod --failed-stores h4 "${repair[@]}"
+says 'tiup cluster disable prod -y -N h3:2379,kv.internal:20160,kv.internal:20161'
+echo ActiveState=inactive > h1/srv/unit
+run 0 recover --tiup prod --failed-stores h4 "${repair[@]}"
+says 'tikv-repair resume --tiup prod'
+same_rows $first h1/srv/kv
+[[ ! -e $pd/region-meta ]] || fail 'PD keeps its regions'
+run 0 undo --tiup prod --yes
+diff -r --exclude=tikv-repair --exclude=LOCK fixture/store0 $first > out || fail 'undo'
+[[ -e $pd/region-meta ]] || fail 'undo has left out PD'
+
+begin 'tiup: all of PD is lost'
+fresh
+run 0 recover --tiup prod --without pd --failed-stores h4,1,5,9 "${repair[@]}"
+same_rows $first h1/srv/kv
+nothing_left h1 h2 h3
+begin 'all passed'
