@@ -122,6 +122,9 @@ func TestOneStoreCommandsOnAHost(t *testing.T) {
 }
 
 func TestStepsOnHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make exhaustive runs it")
+	}
 	const both = " h1:/store0 h2:/store1"
 	s := sameAsLocal(t, "multi5-lost3",
 		"0 collect -o /r"+both,
@@ -145,6 +148,9 @@ func TestStepsOnHosts(t *testing.T) {
 }
 
 func TestMendLooksAtOtherHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make exhaustive runs it")
+	}
 	s := newTwoSides(t, "multi3-lost2")
 	// The first records of the log have the identity of the store.
 	fs := base.NewMem(s.far)

@@ -55,6 +55,9 @@ func TestLookAtHosts(t *testing.T) {
 }
 
 func TestCheckOfDamagedHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make exhaustive runs it")
+	}
 	s := newTwoSides(t, "multi3-lost2")
 	fs := base.NewMem(s.far)
 	const log = "/store0/db/000004.log"
