@@ -73,8 +73,10 @@ func (n Node) OnHost(name string) bool {
 	return name != "" && (name == n.Host || name == n.Data.Host || name == host)
 }
 
-// Is tells whether name is the node's id, address, host, role or directory.
+// Is tells whether name is the node's id, address, host, role or directory. With ROLE@ in front, it
+// names only nodes of that role.
 func (n Node) Is(name string) bool {
+	name = strings.TrimPrefix(name, string(n.Role)+"@")
 	at := remote.Parse(name)
 	return name == n.ID() || name == string(n.Role) || n.OnHost(name) ||
 		name != "" && name == n.Advertised || n.OnHost(at.Host) && path.Clean(at.Dir) == n.Data.Dir

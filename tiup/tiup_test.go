@@ -85,6 +85,7 @@ topology:
 	}
 	const third = "[fd00::2]:20160"
 	for name, want := range map[string]string{"h1": "h1:2379,h1:20160,h1:1", "h1:1": "h1:1",
+		"pd@h1": "h1:2379", "tikv@h1:1": "h1:1", "pd@h1:1": "", "pd@m2": "",
 		"pd": "h1:2379", "h1:/d/tikv-1/": "h1:1", "m2": third, "fd00::2": third, "kv": third,
 		"kv:2": third, third: third, "h": "", "": "", "7": ""} {
 		if got := strings.Join(c.Nodes.Named(name).IDs(), ","); got != want {
