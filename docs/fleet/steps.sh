@@ -1,99 +1,133 @@
-# The steps of a repair for any way to reach machines. kubernetes/repair.sh and tiup/repair.sh source this file. They set:
-#   stores, lost   names of the stores that are left; ids or addresses of those that are lost for ever
-#   pds            names of all PD members that are left
-#   files, data    directories on each machine: for small files, and of TiKV; of PD: pddata
-#   on NAME COMMAND…, put NAME FILE REMOTE, get NAME REMOTE FILE     NAME is a store or a PD member
-tool=${TOOL:-/usr/local/bin/tikv-repair} # on this machine
-work=${WORK:-work}                       # on this machine: reports, plan, results
+# The steps of a repair, for kubernetes/repair.sh, tiup/repair.sh and the playbooks. Each step is a
+# command of tikv-repair on this machine, with HOST:DIR. The caller sources this file, calls
+# `arguments`, sets these arrays, and calls `step`:
+#   stores, pds   HOST:DIR of the stores, and of the PD members, that are left
+#   lost          ids or addresses of the stores that are lost for ever
+#   reach         flags that say how the hosts are reached
+#   no_pd         flags that keep collect from finding PD by itself
+set -eo pipefail # no -u: bash before 4.4 takes an empty array for unset
+umask 077 # plans and answers can hold rows
 
-repair() { on "$1" "$files/tikv-repair" "${@:2}" ${FLAGS-}; }
+tool=${TOOL:-/usr/local/bin/tikv-repair} work=${WORK:-work}
+plan=$work/plan.json
+stores=() pds=() lost=() reach=() no_pd=()
 
-# reach NAME… ends the script unless each machine runs a command. tiup reports success for a name
-# that matches no host, and repeats the command: so the answer is not a part of the command.
-reach() {
-  local name answer
-  for name; do
-    answer=$(on "$name" printf %s-%s is here < /dev/null) && [[ $answer == *is-here* ]] && continue
-    printf '%s\n' "$answer" "cannot begin: ${name#pd@} does not answer" \
-      "  next: check the machine, and its name in STORES or PD. Write a host without a port" >&2
-    exit 1
+# refuse STATUS REASON NEXT
+refuse() {
+  printf 'cannot begin: %s\n  next: %s\n' "$2" "$3" >&2
+  exit "$1"
+}
+
+# arguments 'STEP | …' STEP ARGUMENT… refuses all that a step would ignore.
+arguments() {
+  [[ ${2-} =~ ^[a-z]+$ && " $1 " == *" $2 "* ]] || refuse 16 "unknown step '${2-}'" "$0 $1"
+  (($# == 2)) || [[ $2 == plan ]] || refuse 16 "$2 takes no arguments, and got: ${*:3}" \
+    "$0 plan shows what would change, and takes the flags"
+}
+
+# flags_of COMMAND sets flags to the part of FLAGS that the command takes. status gets all flags
+# that are not listed here, so that a wrong one stops a step at its start.
+flags_of() {
+  local word words takers=
+  read -rd '' -a words <<< "${FLAGS-}" || true
+  flags=()
+  for word in "${words[@]}"; do
+    case ${word%%=*} in
+      --force) takers='plan apply' ;;
+      --look-in) takers='collect apply' ;;
+      --quick | --raft-lost) takers=collect ;;
+      --*-dir) takers='collect apply verify clean release undo' ;;
+      -*) takers='status collect apply verify clean release undo' ;;
+    esac
+    [[ $takers ]] || refuse 16 "FLAGS begins with $word, which is no flag" "correct FLAGS"
+    [[ $takers != *$1* ]] || flags+=("$word")
   done
 }
 
+# repair COMMAND ARGUMENT… runs a command on the hosts.
+repair() {
+  flags_of "$1"
+  "$tool" "$1" "${reach[@]}" "${flags[@]}" "${@:2}"
+}
+
+answer() { repair status --quiet "$@" > /dev/null; }
+rewinds() { grep -q '"to_ts":' "$plan"; }
+
+# failed STATUS FILE shows the output of a command that has failed, and ends with its status.
+failed() { cat "$2"; exit "$1"; }
+
 decide() {
-  local answers=("$work"/*.answers)
-  [[ -e ${answers[0]} ]] || answers=()
-  "$tool" plan "$work"/*.report "${answers[@]}" "$@" ${lost:+"--failed-stores=${lost// /,}"} \
-    ${TO_TS:+"--to-ts=$TO_TS"} -o "$work/plan.json"
+  flags_of plan
+  rm -f "$plan" # a refusal must leave no plan of an earlier round
+  "$tool" plan --quiet "${flags[@]}" "${lost[@]/#/--failed-stores=}" ${to:+"--to-ts=$to"} \
+    -o "$plan" "$@" &> "$work/plan.txt" || failed $? "$work/plan.txt"
 }
 
-release() { # after all stores are done
-  cat "$work"/*.result > "$work/all.results"
-  for name in $stores; do
-    put "$name" "$work/all.results" "$files/all.results"
-    repair "$name" release --plan "$files/plan.json" --yes "$data" "$files/all.results"
-  done | awk '/^1\. / { n++ } n < 2 || /^Released/' # the steps to a running cluster, once
+step_plan() {
+  local to=${TO_TS-} files=("$work/all.report") pd=("${pds[@]/#/--pd=}") round store
+  ! compgen -G "$work/*.result" > /dev/null || refuse 1 "apply has begun" \
+    "repeat it, or undo. If TiKV has run since, move $work away: it is of an old repair"
+  answer "${stores[@]}" "${pds[@]}"
+  mkdir -p "$work"
+  rm -f "$work"/*.report "$work"/*.answers "$plan"
+  ((${#pds[@]})) || pd=("${no_pd[@]}")
+  repair collect "${pd[@]}" ${to:+"--to-ts=$to"} -o "${files[0]}" "${stores[@]}" 2>&1 > /dev/null |
+    tee "$work/collect.txt" >&2
+  if [[ $to == min-resolved-ts ]]; then # collect has asked PD
+    to=$(sed -n 's/^min-resolved-ts is \([0-9]*\) .*/\1/p' "$work/collect.txt")
+    : "${to:?collect has named no time}"
+  fi
+  decide "${files[@]}" "$@"
+  for round in {1..12}; do # answers can lead to more questions
+    grep -q 'questions":\[' "$plan" || break
+    files+=("$work/$round.answers")
+    repair collect --quiet --answer "$plan" -o "${files[round]}" "${stores[@]}"
+    decide "${files[@]}" "$@"
+  done
+  cat "$work/plan.txt"
+  rewinds || return 0
+  for store in "${stores[@]}"; do # only the store knows how many rows it loses
+    repair apply --plan "$plan" --dry-run "$store" || { set -- $?; rm "$plan"; exit "$1"; }
+  done
 }
 
-case ${1:-} in
-  plan | apply) reach $pds $stores ;;
-  release | undo) reach $stores ;;
-esac
+step_apply() {
+  local dir id hash=()
+  answer "${stores[@]}" "${pds[@]}"
+  for dir in "${stores[@]}"; do
+    repair apply --plan "$plan" --yes --quiet -o "$work/${dir//[:\/]/_}.result" "$dir" \
+      > "$work/apply.txt" || failed $? "$work/apply.txt"
+    echo "Applied: $dir"
+  done
+  ! rewinds || hash=(--hash)
+  repair verify --plan "$plan" --quiet "${hash[@]}" "${stores[@]}"
+  for dir in "${pds[@]}"; do # with its old region-meta, PD would reject the repaired regions
+    id=$(repair clean --yes --quiet --json "$dir" | sed -n 's/^ *"repair_id": "\(.*\)".*/\1/p')
+    [[ -z $id ]] || echo "$id $dir" >> "$work/pd.cleaned"
+  done
+  [[ -n ${HOLD-} ]] || step_release
+}
 
-case ${1:-} in
-  plan) # writes nothing to any store; more arguments are flags of tikv-repair plan
-    mkdir -p "$work"
-    if compgen -G "$work/*.result"; then 
-      echo "apply has begun: repeat it, or undo. If TiKV has run since, move $work away: it is of an old repair" >&2
-      exit 1
-    fi
-    rm -f "$work"/*.report "$work"/*.answers "$work/plan.json"
-    for name in $pds $stores; do
-      put "$name" "$tool" "$files/tikv-repair"
-      on "$name" chmod +x "$files/tikv-repair"
-    done
-    for name in $pds; do
-      repair "$name" collect --quiet --pd "$pddata" -o "$files/report"
-      get "$name" "$files/report" "$work/$name.report"
-    done
-    for name in $stores; do
-      repair "$name" collect --quiet ${TO_TS:+"--to-ts=$TO_TS"} "$data" -o "$files/report"
-      get "$name" "$files/report" "$work/$name.report"
-    done
-    decide "${@:2}" > "$work/plan.txt"
-    for round in {1..12}; do # answers can lead to more questions
-      grep -q 'questions":\[' "$work/plan.json" || break
-      for name in $stores; do
-        put "$name" "$work/plan.json" "$files/plan.json"
-        repair "$name" collect --quiet --answer "$files/plan.json" "$data" -o "$files/answers"
-        get "$name" "$files/answers" "$work/$name.$round.answers"
-      done
-      decide "${@:2}" > "$work/plan.txt"
-    done
-    cat "$work/plan.txt"
-    ;;
-  apply) # if it stops half-way: again, or undo
-    for name in $stores; do # TiKV cannot start on a store that is done: the fence
-      put "$name" "$work/plan.json" "$files/plan.json"
-      repair "$name" apply --plan "$files/plan.json" --yes --quiet -o "$files/result" "$data"
-      get "$name" "$files/result" "$work/$name.result"
-      repair "$name" verify --plan "$files/plan.json" --quiet "$data"
-    done
-    for name in $pds; do # PD would reject the repaired regions. It makes region-meta anew, also after undo
-      repair "$name" clean --yes --quiet "$pddata" > /dev/null
-    done
-    [[ -n ${HOLD-} ]] || release
-    ;;
-  release) release ;; # if HOLD was set for apply: TiKV could not start until now
-  undo) # before TiKV starts on any store
-    for name in $stores; do
-      put "$name" "$work/plan.json" "$files/plan.json"
-      repair "$name" undo --plan "$files/plan.json" --yes --quiet "$data"
-    done
-    rm -f "$work"/*.result
-    ;;
-  *)
-    sed -n 2p "$0" >&2
-    exit 16
-    ;;
-esac
+step_release() {
+  repair release --plan "$plan" --yes "${stores[@]}"
+  [[ -n ${HOLD-} ]] || printf '\nNext: start PD, and no TiKV. Then: %q resume --pd-url URL --plan %q\n' \
+    "$tool" "$plan"
+}
+
+step_undo() {
+  local id dir
+  repair undo --plan "$plan" --yes "${stores[@]}"
+  rm -f "$work"/*.result
+  [[ -e $work/pd.cleaned ]] || return 0
+  while read -r id dir; do
+    repair undo --plan-id "$id" --yes "$dir" < /dev/null ||
+      echo "warning: $dir does not get its old region-meta back. PD makes a new one" >&2
+  done < "$work/pd.cleaned"
+  rm "$work/pd.cleaned"
+}
+
+# step STEP ARGUMENT…
+step() {
+  [[ $1 == plan || -e $plan ]] || refuse 16 "$plan is missing" "run the step plan, or set WORK"
+  "step_$1" "${@:2}"
+}
