@@ -51,11 +51,11 @@ func TestReleasedRecreate(t *testing.T) {
 	}
 }
 
-// status has each directory as it was typed.
+// status has each directory as it was typed, and by its absolute path.
 func TestStatusKeys(t *testing.T) {
 	a, _, stdout, _ := inMemory(t, "single-default")
 	a.Run(context.Background(), []string{"status", "--json", "/data/"})
-	if want := "{\n  \"/data/\": []\n}\n"; stdout.String() != want {
+	if want := "{\n  \"/data\": [],\n  \"/data/\": []\n}\n"; stdout.String() != want {
 		t.Errorf("%s, want %s", stdout, want)
 	}
 }

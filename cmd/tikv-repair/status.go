@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) statusCmd() *cobra.Command {
-	var typed []string // the keys of the JSON document
+	var typed []string
 	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
 		dirs, err := a.backups(args)
 		if err != nil {
@@ -28,7 +28,8 @@ func (a *app) statusCmd() *cobra.Command {
 		all := map[string][]*repair.Backup{}
 		var stores []storeStatus
 		for i, s := range found {
-			all[typed[i]] = s.Repairs
+			// Programs look a store up by its absolute path, or by the argument as they gave it.
+			all[args[i]], all[typed[i]] = s.Repairs, s.Repairs
 			stores = append(stores, storeStatus{dirs[i].Dir(), s.Repairs, s.Mark})
 		}
 		return a.OutputDoc(all, statusDoc(stores))
