@@ -13,7 +13,7 @@ import (
 // Go printed it: a decimal TSO, or a time with a zone. A time covers its whole millisecond.
 //
 // It refuses each text with more than one reading: a time without a zone, a zone such as CST, and a
-// number that is a Unix time. The error names the cause.
+// number that is a Unix time, a date or a TSO that has lost digits. The error names the cause.
 func ParseTS(s string) (TS, error) {
 	s = strings.Trim(s, " \t\r\n\"'`[]")
 	if s == "" {
@@ -51,6 +51,17 @@ func parseTSO(s string) (TS, error) {
 			return 0, fmt.Errorf("%s is a Unix time in %s, not a TSO: it means %s, which is the "+
 				"TSO %s", s, unit.name, ts.RFC3339(), ts)
 		}
+	}
+	for _, layout := range []string{"20060102", "2006010215", "200601021504", "20060102150405"} {
+		if t, err := time.Parse(layout, s); err == nil && 2015 <= t.Year() && t.Year() < 2100 {
+			return 0, fmt.Errorf("%s is a date, not a TSO: write it with a zone, for example %s", s,
+				t.Format(time.RFC3339))
+		}
+	}
+	// Smaller numbers are plainly no times, such as the safe point 1.
+	if 1e10 <= v && v < 1e17 {
+		return 0, fmt.Errorf("timestamp %s has %d digits and would mean %s: a TSO has 18, so copy "+
+			"it again", s, len(s), TS(v).RFC3339())
 	}
 	return TS(v), nil
 }

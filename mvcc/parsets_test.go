@@ -80,6 +80,11 @@ func TestParseTS(t *testing.T) {
 		"1795237440":                "1795237440 is a Unix time in seconds, not a TSO",
 		"1795237440000":             "it means 2026-11-21T05:04:00.000Z, which is the TSO " + at(0).String(),
 		"1795237440209000":          "it means 2026-11-21T05:04:00.209Z, which is the TSO " + at(209).String(),
+		"20261121":                  "is a date, not a TSO: write it with a zone, for example 2026-11-21T00:00:00Z",
+		"20261121050400":            "for example 2026-11-21T05:04:00Z",
+		"202611210504":              "is a date",
+		"47120650452913357":         "has 17 digits",
+		"471206504529":              "has 12 digits",
 		"1795237440000000000":       "Unix time in nanoseconds",
 		"[1795237440000000000]":     "Unix time in nanoseconds",
 	} {

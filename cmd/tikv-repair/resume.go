@@ -36,7 +36,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Cert, "cert", "", "certificate `file` of this client")
 	f.StringVar(&o.Key, "key", "", "key `file` of this client")
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
-	f.StringVar(&o.Release, "tikv-release", "", "`release` of TiKV, if it changes: 8.5.7")
+	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "print the requests, and send none")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")

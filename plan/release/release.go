@@ -24,9 +24,14 @@ const (
 // takes it for an earlier one.
 var patched = regexp.MustCompile(`-20[0-9]{6}(-[0-9a-f]+)?$`)
 
-// Parse reads a release number, with or without the "v".
+// label finds what stands before a release: in TiDB's VERSION(), which begins with a release of
+// MySQL; in the output of tikv-server --version; and in the name of an image.
+var label = regexp.MustCompile(`^(?i:[0-9.]+-TiDB-|Release Version:\s*|\S*(?:tikv|tidb|pd):)?[vV]?`)
+
+// Parse reads a release number, with or without the "v", also as TiDB and TiKV print it.
 func Parse(s string) (Version, error) {
-	v := "v" + patched.ReplaceAllString(strings.TrimPrefix(s, "v"), "")
+	number := label.ReplaceAllString(strings.Trim(s, " \t\r\n\"'|"), "")
+	v := "v" + patched.ReplaceAllString(number, "")
 	if !semver.IsValid(v) || strings.Count(strings.SplitN(v, "-", 2)[0], ".") != 2 {
 		return "", fmt.Errorf("%q is not a release of TiKV: write all three numbers, as 8.5.7", s)
 	}

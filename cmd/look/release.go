@@ -1,0 +1,18 @@
+package look
+
+import "github.com/tikv-repair/tikv-repair/plan/release"
+
+// Release is a flag with a release of TiKV. It holds the bare number; empty means none.
+type Release string
+
+func (r *Release) Set(text string) error {
+	if *r = ""; text == "" {
+		return nil
+	}
+	v, err := release.Parse(text)
+	*r = Release(v.String())
+	return err
+}
+
+func (r *Release) Type() string   { return "string" }
+func (r *Release) String() string { return string(*r) }
