@@ -50,7 +50,7 @@ func (a *App) diffCmd() *cobra.Command {
 		if safePoint != "" && err == nil {
 			o.safePoint, err = ParseT("safe-point", safePoint)
 		}
-		if err = errors.Join(err, o.keys.parse()); err != nil {
+		if err = errors.Join(err, o.keys.parse(a)); err != nil {
 			return err
 		}
 		o.sql = format == string(export.SQL)

@@ -72,7 +72,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.bounds()
+	lower, upper, err := o.bounds(a)
 	if err != nil {
 		return err
 	}
@@ -98,9 +98,9 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	})
 }
 
-func (o *dumpOptions) bounds() (lower, upper []byte, err error) {
-	if lower, err = userKey("from", o.from); err == nil {
-		upper, err = userKey("to", o.to)
+func (o *dumpOptions) bounds(a *App) (lower, upper []byte, err error) {
+	if lower, err = a.userKey("from", o.from); err == nil {
+		upper, err = a.userKey("to", o.to)
 	}
 	if lower != nil && upper != nil && bytes.Compare(lower, upper) > 0 {
 		err = console.Usagef("--from must be before --to")

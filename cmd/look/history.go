@@ -16,7 +16,7 @@ func (a *App) historyCmd() *cobra.Command {
 	var keys *keyRange
 	cmd := console.Command("history", func(cmd *cobra.Command, args []string) error {
 		t1, t2, err := twoTimes("since", since, "until", until)
-		if err = errors.Join(err, keys.parse()); err != nil {
+		if err = errors.Join(err, keys.parse(a)); err != nil {
 			return err
 		}
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {

@@ -16,8 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// userKey reads a user key that is not encoded; nil when the flag is not set.
-func userKey(flag, text string) ([]byte, error) {
+// userKey reads a user key; nil when the flag is not set. It decodes a key of a TiDB table that is
+// encoded, as PD prints it. Another key that looks encoded may be a user key, and stays as it is.
+func (a *App) userKey(flag, text string) ([]byte, error) {
 	if text == "" {
 		return nil, nil
 	}
@@ -25,6 +26,36 @@ func userKey(flag, text string) ([]byte, error) {
 	if err != nil {
 		return nil, console.Usagef("--%s: %v", flag, err)
 	}
+	switch user, encoded := show.Decoded(b); {
+	case !encoded || show.IsTableKey(b):
+	case show.IsTableKey(user):
+		a.Say("--%s is encoded: its user key is %X", flag, user)
+		return user, nil
+	default:
+		a.Warn("--%s is read as a user key, but looks encoded: if it is from PD or from a log, "+
+			"give %X", flag, user)
+	}
+	return b, nil
+}
+
+// dbBound reads a bound of database keys. It converts the other forms of a TiDB table's key, which
+// would lie before all rows.
+func (a *App) dbBound(flag, text string) ([]byte, error) {
+	b, err := dbKey(flag, text)
+	const local = 0x01 // begins the store's own keys
+	if len(b) == 0 || b[0] <= local || b[0] >= mvcc.DataPrefix {
+		return b, err
+	}
+	switch user, encoded := show.Decoded(b); {
+	case show.IsTableKey(b):
+		b = mvcc.LockKey(b)
+	case encoded && show.IsTableKey(user):
+		b = append([]byte{mvcc.DataPrefix}, b...)
+	default:
+		a.Warn("--%s lies before all rows: their database keys begin with 7A ('z')", flag)
+		return b, nil
+	}
+	a.Say("--%s is not a database key: it is read as %X", flag, b)
 	return b, nil
 }
 
@@ -45,7 +76,6 @@ type oneKey struct {
 	user, db      string
 	table, handle int64
 	flags         *pflag.FlagSet
-	text          bool // --key may be text
 }
 
 func (k *oneKey) addFlags(f *pflag.FlagSet) {
@@ -76,14 +106,12 @@ func (k *oneKey) check() error {
 // of returns the user key. It needs the form of the raw data to decode a database key.
 func (k *oneKey) of(raw scan.RawMode) ([]byte, error) {
 	switch {
-	case k.user != "" && k.text:
+	case k.user != "":
 		user, err := show.ParseKey(k.user)
 		if err != nil {
 			return nil, console.Usagef("--key: %v", err)
 		}
 		return user, nil
-	case k.user != "":
-		return userKey("key", k.user)
 	case k.db == "":
 		return show.TableRowKey(k.table, k.handle), nil
 	}
@@ -111,9 +139,9 @@ func keyFlags(cmd *cobra.Command) *keyRange {
 	return k
 }
 
-func (k *keyRange) parse() (err error) {
-	if k.lower, err = userKey("key-from", k.from); err == nil {
-		k.upper, err = userKey("key-to", k.to)
+func (k *keyRange) parse(a *App) (err error) {
+	if k.lower, err = a.userKey("key-from", k.from); err == nil {
+		k.upper, err = a.userKey("key-to", k.to)
 	}
 	return err
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func (a *App) mvccCmd() *cobra.Command {
-	k := oneKey{text: true}
+	var k oneKey
 	cmd := console.Command("mvcc", func(cmd *cobra.Command, args []string) error {
 		if err := k.check(); err != nil {
 			return err

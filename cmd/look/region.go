@@ -66,7 +66,7 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	}
 	q := show.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone}
 	var err error
-	if q.Key, err = userKey("key", o.key); err != nil {
+	if q.Key, err = a.userKey("key", o.key); err != nil {
 		return err
 	}
 	if q.DBKey, err = dbKey("db-key", o.db); err != nil {

@@ -49,10 +49,10 @@ func (a *App) scan(cmd *cobra.Command, dir string, o *rawScanFlags) error {
 		return console.Usagef("--limit %d: the limit must not be negative", o.Limit)
 	}
 	var err error
-	if o.Lower, err = dbKey("from", o.from); err != nil {
+	if o.Lower, err = a.dbBound("from", o.from); err != nil {
 		return err
 	}
-	if o.Upper, err = dbKey("to", o.to); err != nil {
+	if o.Upper, err = a.dbBound("to", o.to); err != nil {
 		return err
 	}
 	if o.Lower != nil && o.Upper != nil && bytes.Compare(o.Lower, o.Upper) > 0 {

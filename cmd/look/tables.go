@@ -85,7 +85,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.bounds()
+	lower, upper, err := o.bounds(a)
 	if err != nil {
 		return err
 	}

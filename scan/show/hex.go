@@ -8,12 +8,16 @@ import (
 	"strings"
 )
 
-// ParseBytes decodes upper- or lower-case hexadecimal, with or without 0x, and TiKV's list of
-// decimal bytes, as in "DefaultNotFound { key: [116, 128, 0] }".
+// ParseBytes decodes the forms in which tools print keys, with or without quotes: upper- or
+// lower-case hexadecimal, also with 0x; text with tikv-ctl's escapes; and TiKV's list of decimal
+// bytes, as in "DefaultNotFound { key: [116, 128, 0] }".
 func ParseBytes(text string) ([]byte, error) {
-	text = strings.TrimSpace(text)
-	if strings.HasPrefix(text, "[") {
+	text = unquoted(text)
+	switch {
+	case strings.HasPrefix(text, "["):
 		return parseList(text)
+	case strings.Contains(text, `\`):
+		return unescape(text)
 	}
 	b, err := hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(text, "0x"), "0X"))
 	if err != nil {
@@ -22,9 +26,23 @@ func ParseBytes(text string) ([]byte, error) {
 	return b, nil
 }
 
+// unquoted removes spaces, and a pair of quotes around more than nothing.
+func unquoted(text string) string {
+	text = strings.TrimSpace(text)
+	if n := len(text); n > 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
+		return text[1 : n-1]
+	}
+	return text
+}
+
 // ParseKey is ParseBytes, and also takes a key as text, with tikv-ctl's escapes. A text that only
 // has the digits of hex is hex.
 func ParseKey(text string) ([]byte, error) {
+	if unquoted(text) != strings.TrimSpace(text) { // quotes around other text are a part of the key
+		if b, err := ParseBytes(text); err == nil {
+			return b, nil
+		}
+	}
 	t := strings.ToLower(strings.TrimSpace(text))
 	if strings.HasPrefix(t, "[") || strings.HasPrefix(t, "0x") ||
 		strings.Trim(t, "0123456789abcdef") == "" {

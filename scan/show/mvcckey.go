@@ -171,9 +171,8 @@ func (r *KeyReport) join() {
 // ParseDBKey decodes a database key as tools and logs print it: in a form of ParseBytes, or in
 // tikv-ctl's escaped form, which begins with 'z' ("zt\200\000…": Go's escapes, octal ones too).
 func ParseDBKey(text string) ([]byte, error) {
-	text = strings.TrimSpace(text)
-	if strings.HasPrefix(text, "z") {
-		return unescape(text)
+	if t := unquoted(text); strings.HasPrefix(t, "z") {
+		return unescape(t)
 	}
 	return ParseBytes(text)
 }
@@ -185,15 +184,8 @@ func ParseUserKey(text string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	encoded := b
-	if len(b) == 0 || b[0] != mvcc.DataPrefix {
-		encoded = append([]byte{mvcc.DataPrefix}, b...)
-	}
-	if user, err := mvcc.UserKey(encoded); err == nil {
+	if user, ok := Decoded(b); ok {
 		return user, nil
-	}
-	if prefix, _, ok := mvcc.SplitKey(encoded); ok {
-		return mvcc.UserKey(prefix)
 	}
 	return b, nil
 }
