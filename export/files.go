@@ -330,13 +330,13 @@ func (f *folder) keep(j job, format Format) (bool, error) {
 // write writes the file of a job, and beside it one with the rows that do not fit.
 func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 	final, unfit := f.paths(j, o.Format)
-	rows, err := f.fs.Create(final+unfinished, base.DiskWriteCategory)
+	rows, err := base.CreatePrivate(f.fs, final+unfinished)
 	if err != nil {
-		return nil, base.IO("create", final, err)
+		return nil, err
 	}
-	bad, err := f.fs.Create(unfit+unfinished, base.DiskWriteCategory)
+	bad, err := base.CreatePrivate(f.fs, unfit+unfinished)
 	if err != nil {
-		return nil, errors.Join(base.IO("create", unfit, err), rows.Close())
+		return nil, errors.Join(err, rows.Close())
 	}
 	out := newWriter(j.done.Table, o, rows, bad)
 	err = r.Next(out.row)

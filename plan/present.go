@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
@@ -62,6 +64,8 @@ func DecodePlan(b []byte) (*Plan, error) {
 		PlanID string `json:"plan_id"`
 		Tool   string `json:"tool"`
 		Hash   string `json:"hash"`
+
+		ClusterID json.Number `json:"cluster_id"`
 	}
 	b = bytes.TrimSpace(b)
 	if err := json.Unmarshal(b, &head); err != nil {
@@ -75,8 +79,15 @@ func DecodePlan(b []byte) (*Plan, error) {
 			"plan %s has format %d, and this version reads formats up to %d", head.PlanID,
 			head.Format, PlanFormat)}
 	}
-	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+head.Hash+`"}`))
-	if !ok || hashOf(append(slices.Clone(body), `"hash":""}`...)) != head.Hash {
+	if !sealed(b, head.Hash) {
+		b = compacted(b)
+	}
+	if !sealed(b, head.Hash) {
+		if mayBeRounded(head.ClusterID) {
+			return nil, fmt.Errorf("plan %s was changed after tikv-repair made it: its cluster_id "+
+				"%s looks rounded, as by jq before 1.7; give the file that plan has written",
+				head.PlanID, head.ClusterID)
+		}
 		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+
 			"match): run plan again instead of editing the file", head.PlanID)
 	}
@@ -97,6 +108,28 @@ func DecodePlan(b []byte) (*Plan, error) {
 			err)}
 	}
 	return p, nil
+}
+
+// sealed tells whether the bytes of a plan have its hash.
+func sealed(b []byte, hash string) bool {
+	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+hash+`"}`))
+	return ok && hashOf(append(slices.Clone(body), `"hash":""}`...)) == hash
+}
+
+// compacted takes back what an editor or jq does to show a plan: spaces, and <, > and & without
+// their escapes. b is valid JSON.
+func compacted(b []byte) []byte {
+	var plain, escaped bytes.Buffer
+	_ = json.Compact(&plain, b)
+	json.HTMLEscape(&escaped, plain.Bytes())
+	return escaped.Bytes()
+}
+
+// mayBeRounded tells whether a number is too large for a float64, and is printed as one would be.
+func mayBeRounded(n json.Number) bool {
+	f, err := n.Float64()
+	return err == nil && f > 1<<53 && (strings.ContainsAny(string(n), "eE") ||
+		strconv.FormatFloat(f, 'f', -1, 64) == string(n))
 }
 
 // Store returns the part of the plan for one store; nil if the store is not in the plan.

@@ -1,12 +1,8 @@
 package repair
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
-	"io"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -16,22 +12,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
+// MaxPlanFile is the size of the largest plan file, in bytes.
+const MaxPlanFile = 1 << 30
+
 // ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
 // plan that was edited.
 func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
-	f, err := fs.Open(path, vfs.SequentialReadsOption)
+	st, err := fs.Stat(path)
 	if err != nil {
 		return nil, base.IO("open", path, err)
 	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return nil, base.IO("stat", path, err)
-	}
 	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
-	b, err := io.ReadAll(bufio.NewReader(f))
+	b, err := base.ReadText(fs, path, MaxPlanFile)
 	if err != nil {
-		return nil, base.IO("read", path, err)
+		return nil, err
 	}
 	p, err := decodePlan(b)
 	if err != nil {
@@ -54,14 +48,17 @@ func decodePlan(b []byte) (*plan.Plan, error) {
 	return plan.DecodePlan(b)
 }
 
-// WritePlan writes a plan file completely or not at all. It replaces an existing file.
+// WritePlan writes a plan file completely or not at all. See base.WriteOutput.
 func WritePlan(fs base.FS, path string, p *plan.Plan) error {
+	if err := report.MayReplace(fs, path, report.PlanFile); err != nil {
+		return err
+	}
 	defer progress.Begin(fs, "writing "+path).End()
 	b, err := p.Encode()
 	if err != nil {
 		return err
 	}
-	return base.ReplaceFile(fs, path, report.TempSuffix, b, "")
+	return base.WriteOutputBytes(fs, path, b)
 }
 
 // instead returns the next step for a plan that this version cannot carry out.

@@ -91,6 +91,9 @@ func Missing(p *plan.Plan, results []*Result) []string {
 			out = append(out, fmt.Sprintf("store %d: the result belongs to another plan, %s",
 				s.StoreID,
 				r.PlanID))
+		case r.ClusterID != p.ClusterID && float64(r.ClusterID) == float64(p.ClusterID):
+			out = append(out, fmt.Sprintf("store %d: the cluster_id of the result was rounded, as by "+
+				"jq before 1.7; give the file that apply has written", s.StoreID))
 		case r.ClusterID != p.ClusterID:
 			out = append(out, fmt.Sprintf("store %d: the result belongs to another cluster, %d",
 				s.StoreID, r.ClusterID))

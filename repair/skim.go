@@ -7,8 +7,6 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
@@ -26,9 +24,9 @@ type skimmer struct {
 
 // skimFile calls read with a skimmer for a file. kind names the file in errors.
 func skimFile(fs base.FS, path, kind string, read func(*skimmer) error) error {
-	f, err := fs.Open(path, vfs.SequentialReadsOption)
+	f, err := base.OpenText(fs, path)
 	if err != nil {
-		return base.IO("open", path, err)
+		return err
 	}
 	defer f.Close()
 	in := &failedRead{Reader: f}

@@ -12,6 +12,9 @@ import (
 // Plans, results and pages are the operator's own files. They are on the control host, and never
 // touch the disk of a store.
 
+// maxOwnFile is the size of the largest file that is sent to a host, in bytes.
+const maxOwnFile = 1 << 30
+
 type ownFile struct {
 	Path string
 	Data []byte
@@ -19,11 +22,11 @@ type ownFile struct {
 
 var (
 	readErrand = NewErrand("read", func(_ context.Context, a *App, path string) ([]byte, error) {
-		return base.ReadFile(a.FS, path)
+		return base.ReadSupplied(a.FS, path, maxOwnFile)
 	})
 	writeErrand = NewErrand("write",
 		func(_ context.Context, a *App, f ownFile) (remote.None, error) {
-			return remote.None{}, base.ReplacePrivate(a.FS, f.Path, ".tikv-repair.tmp", f.Data)
+			return remote.None{}, base.ReplacePrivate(a.FS, f.Path, base.OutputSuffix, f.Data)
 		})
 )
 

@@ -53,7 +53,7 @@ func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 
 // ShowReport hands the report that a command has written to a.Page.
 func (a *App) ShowReport(file string) error {
-	if a.Page == nil {
+	if a.Page == nil || base.IsStream(a.FS, file) {
 		return nil
 	}
 	var in plan.Input

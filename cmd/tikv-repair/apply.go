@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 type applyOptions struct {
@@ -73,6 +74,9 @@ func (a *app) planFile(path string) (*plan.Plan, error) {
 // writeJSON writes the file of -o.
 func (a *app) writeJSON(path string, v any) error {
 	return a.WriteOwn(path, func(fs base.FS, path string) error {
+		if err := report.MayReplace(fs, path, report.ResultFile); err != nil {
+			return err
+		}
 		return commit.WriteJSON(fs, path, v)
 	})
 }

@@ -97,7 +97,8 @@ func (o *collectOptions) check(dirs []string) error {
 }
 
 func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) error {
-	if err := cmp.Or(a.OneStore(dirs), o.check(dirs)); err != nil {
+	if err := cmp.Or(a.OneStore(dirs), o.check(dirs),
+		report.MayReplace(a.FS, o.out, report.ReportFile)); err != nil {
 		return err
 	}
 	stores, err := a.Reach(slices.Concat(dirs, o.pd))
@@ -115,7 +116,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	}
 	if o.answer != "" && len(ro.Answer.plan.AllQuestions()) == 0 {
 		// a script takes the same steps for every plan
-		if err := base.WriteFileSync(a.FS, o.out, nil, ""); err != nil {
+		if err := base.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
 		}
 		var d console.Doc

@@ -203,9 +203,16 @@ func ReplaceFile(fs FS, name, suffix string, content []byte, like string) error 
 	return RenameSync(fs, name+suffix, name)
 }
 
-// ReplacePrivate writes content to name+suffix and renames that file to name, durably. No other
-// user can read the file at any moment.
+// ReplacePrivate is WriteOutputBytes for a file that stays with the user who runs the tool, even in
+// the directory of another user.
 func ReplacePrivate(fs FS, name, suffix string, content []byte) error {
+	if IsStream(fs, name) {
+		return writeStream(name, content)
+	}
+	name, err := replaceable(fs, name)
+	if err != nil {
+		return err
+	}
 	f, err := fs.Create(name+suffix, DiskWriteCategory)
 	if err != nil {
 		return IO("create", name+suffix, err)

@@ -3,6 +3,7 @@ package base
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -42,6 +43,20 @@ func (o osFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 		_ = syscall.Fchown(int(f.Fd()), to.UID, to.GID)
 	}
 	return f, err
+}
+
+// giveToSudoer gives a private file of root to the user who has called sudo, and who is going to
+// copy it to another host.
+func giveToSudoer(f vfs.File) {
+	uid, errU := strconv.Atoi(os.Getenv("SUDO_UID"))
+	gid, errG := strconv.Atoi(os.Getenv("SUDO_GID"))
+	st, err := f.Stat()
+	if errU != nil || errG != nil || err != nil {
+		return
+	}
+	if o, ok := OwnerOf(st); ok && o.UID == 0 {
+		_ = syscall.Fchown(int(f.Fd()), uid, gid) // see Create
+	}
 }
 
 // MkdirAll gives each new directory an owner as Create does.

@@ -6,6 +6,8 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"os"
+	"sync"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -19,7 +21,7 @@ func OpenText(fs FS, name string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, IO("open", name, err)
 	}
-	r, err := decodeText(f)
+	r, err := DecodeText(f)
 	if err != nil {
 		f.Close()
 		return nil, IO("read", name, err)
@@ -30,7 +32,8 @@ func OpenText(fs FS, name string) (io.ReadCloser, error) {
 	}{r, f}, nil
 }
 
-func decodeText(from io.Reader) (io.Reader, error) {
+// DecodeText returns the text in from as OpenText does.
+func DecodeText(from io.Reader) (io.Reader, error) {
 	r := bufio.NewReader(from)
 	head, err := r.Peek(4)
 	if err != nil && err != io.EOF {
@@ -66,22 +69,71 @@ func decodeText(from io.Reader) (io.Reader, error) {
 	return r, nil
 }
 
-// ReadText returns the text of OpenText. It refuses a text of more than limit bytes, without
-// reading the rest.
+// ReadText returns the text of OpenText. It refuses a file or a text of more than limit bytes,
+// without reading the rest.
 func ReadText(fs FS, name string, limit int64) ([]byte, error) {
-	r, err := OpenText(fs, name)
-	if err != nil {
-		return nil, err
+	b, err := ReadSupplied(fs, name, limit)
+	if err != nil || bytes.HasPrefix(b, []byte(`{"`)) { // a large plan is not copied
+		return b, err
 	}
-	defer r.Close()
+	r, err := DecodeText(bytes.NewReader(b))
+	if err != nil {
+		return nil, IO("read", name, err)
+	}
+	return readAtMost(r, name, limit)
+}
+
+// piped has the bytes of pipes by their names. A pipe gives them once, but a command asks for a key
+// or a configuration for each store.
+var piped = struct {
+	sync.Mutex
+	bytes map[string][]byte
+}{bytes: map[string][]byte{}}
+
+// ReadSupplied is ReadText for a file that may be binary: it returns the bytes as they are.
+func ReadSupplied(fs FS, name string, limit int64) (b []byte, err error) {
+	st, err := fs.Stat(name)
+	switch {
+	case err != nil:
+		return nil, IO("open", name, err)
+	case st.Mode().IsRegular() && st.Size() > limit:
+		return nil, tooLarge(name, limit)
+	case st.Mode()&os.ModeNamedPipe != 0:
+		piped.Lock()
+		defer piped.Unlock()
+		if b, ok := piped.bytes[name]; ok {
+			return bytes.Clone(b), nil
+		}
+		defer func() {
+			if err == nil {
+				piped.bytes[name] = bytes.Clone(b)
+			}
+		}()
+	}
+	f, err := fs.Open(name)
+	if err != nil {
+		return nil, IO("open", name, err)
+	}
+	defer f.Close()
+	return readAtMost(f, name, limit)
+}
+
+func readAtMost(r io.Reader, name string, limit int64) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return nil, IO("read", name, err)
 	}
 	if int64(len(b)) > limit {
-		return nil, &Error{Class: ErrUsage, Op: "read", Path: name,
-			Reason: fmt.Sprintf("a file of this kind has at most %d KiB", limit>>10),
-			Next:   "check that this is the right file"}
+		return nil, tooLarge(name, limit)
 	}
 	return b, nil
+}
+
+func tooLarge(name string, limit int64) error {
+	size := fmt.Sprintf("%d KiB", limit>>10)
+	if limit >= 1<<20 {
+		size = fmt.Sprintf("%d MiB", limit>>20)
+	}
+	return &Error{Class: ErrUsage, Op: "read", Path: name,
+		Reason: "a file of this kind has at most " + size, Next: "check that this is the right file"}
 }

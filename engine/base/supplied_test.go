@@ -35,10 +35,11 @@ func TestReadText(t *testing.T) {
 			if err := WriteFileSync(fs, name, content, ""); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := ReadText(fs, name, int64(len(text))); string(got) != text {
+			limit := int64(max(len(content), len(text))) // it holds for the file and for the text
+			if got, err := ReadText(fs, name, limit); string(got) != text {
 				t.Errorf("%s: %q, %v", name, got, err)
 			}
-			if _, err := ReadText(fs, name, int64(len(text))-1); !errors.Is(err, ErrUsage) {
+			if _, err := ReadText(fs, name, limit-1); !errors.Is(err, ErrUsage) {
 				t.Errorf("%s is beyond the limit: %v", name, err)
 			}
 		}
@@ -57,6 +58,9 @@ func TestReadTextFromPipe(t *testing.T) {
 	}
 	if got, err := ReadText(fs, fmt.Sprint("/dev/fd/", r.Fd()), 9); string(got) != "x" {
 		t.Errorf("%q, %v", got, err)
+	}
+	if got, err := ReadText(fs, fmt.Sprint("/dev/fd/", r.Fd()), 9); string(got) != "x" {
+		t.Errorf("the second time: %q, %v", got, err)
 	}
 	if _, err := ReadText(NewOS(), "/dev/zero", 1<<20); !errors.Is(err, ErrUsage) {
 		t.Errorf("a file without end: %v", err)

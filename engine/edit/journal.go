@@ -120,20 +120,27 @@ type Saved struct {
 // writeJSON replaces a file atomically and durably.
 func writeJSON(fs base.FS, path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
-	return write(fs, path, b, err)
-}
-
-// writeLine is writeJSON without indentation.
-func writeLine(fs base.FS, path string, v any) error {
-	b, err := json.Marshal(v)
-	return write(fs, path, b, err)
-}
-
-func write(fs base.FS, path string, b []byte, err error) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
 	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), "")
+}
+
+// writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
+func writeLine(fs base.FS, path string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", path, err)
+	}
+	f, err := base.CreatePrivate(fs, path+".tmp")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(append(b, '\n'))
+	if err := base.Finish(f, err); err != nil {
+		return base.IO("write", path+".tmp", err)
+	}
+	return base.RenameSync(fs, path+".tmp", path)
 }
 
 func readJSON(fs base.FS, path string, v any) error {

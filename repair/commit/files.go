@@ -30,5 +30,5 @@ func WriteJSON(fs base.FS, path string, v any) error {
 	if err != nil {
 		return err
 	}
-	return base.WriteFileSync(fs, path, append(b, '\n'), "")
+	return base.WriteOutputBytes(fs, path, append(b, '\n'))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/zstd"
@@ -21,39 +22,17 @@ import (
 const maxReportLine = 256 << 20
 
 // TempSuffix ends the name of a report file that is not complete yet.
-const TempSuffix = ".tikv-repair.tmp"
+const TempSuffix = base.OutputSuffix
 
-// WriteFile creates the file path from the output of write, compressed with zstd. The file gets its
-// name only when it is complete and on disk. It replaces an existing file.
-func WriteFile(fs base.FS, path string, write func(io.Writer) error) (err error) {
-	tmp := path + TempSuffix
-	f, err := fs.Create(tmp, base.DiskWriteCategory)
-	if err != nil {
-		return base.IO("create", tmp, err)
-	}
-	defer func() {
-		if f != nil {
-			err = errors.Join(err, f.Close())
-		}
+// WriteFile writes the output of write to path, compressed with zstd. See base.WriteOutput.
+func WriteFile(fs base.FS, path string, write func(io.Writer) error) error {
+	return base.WriteOutput(fs, progress.Unrefused(fs), path, func(w io.Writer) error {
+		z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 		if err != nil {
-			_ = progress.Unrefused(fs).Remove(tmp) // err already has the first error
+			return err
 		}
-	}()
-	z, err := zstd.NewWriter(f, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(write(z), z.Close()); err != nil {
-		return err
-	}
-	if err := f.Sync(); err != nil {
-		return base.IO("sync", tmp, err)
-	}
-	err, f = f.Close(), nil
-	if err != nil {
-		return base.IO("close", tmp, err)
-	}
-	return base.RenameSync(fs, tmp, path)
+		return errors.Join(write(z), z.Close())
+	})
 }
 
 // ReadFiles adds the lines of report files to in, and closes it. Before that, it calls room with
@@ -100,6 +79,7 @@ func ReadFile(fs base.FS, path string, in *plan.Input) error {
 	}
 	sc := bufio.NewScanner(r)
 	sc.Buffer(make([]byte, 64<<10), maxReportLine)
+	sc.Split(reportLines)
 	for sc.Scan() {
 		n++
 		if err := in.Add(sc.Bytes()); err != nil {
@@ -116,6 +96,14 @@ func ReadFile(fs base.FS, path string, in *plan.Input) error {
 	return nil
 }
 
+// reportLines is bufio.ScanLines. It does not search the end of a line that cannot be JSON.
+func reportLines(data []byte, atEOF bool) (int, []byte, error) {
+	if len(data) > 0 && !strings.ContainsRune("{ \t\r\n", rune(data[0])) {
+		return 0, nil, errors.New("not a line of a report: it does not begin with {")
+	}
+	return bufio.ScanLines(data, atEOF)
+}
+
 // zstdMagic begins a zstd frame (RFC 8878, 3.1.1).
 const zstdMagic = "\x28\xb5\x2f\xfd"
 
@@ -127,7 +115,7 @@ func plainReader(r io.Reader) (io.Reader, error) {
 		return nil, err
 	}
 	if string(head) != zstdMagic {
-		return b, nil
+		return base.DecodeText(b)
 	}
 	return zstd.NewReader(b, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
 }

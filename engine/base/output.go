@@ -1,0 +1,101 @@
+package base
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// OutputSuffix ends the name of an output file that is not complete yet.
+const OutputSuffix = ".tikv-repair.tmp"
+
+// CreatePrivate creates a file that can hold rows. It has the owner that Create gives it, and no
+// other user can read it.
+func CreatePrivate(fs FS, name string) (vfs.File, error) {
+	f, err := fs.Create(name, DiskWriteCategory)
+	if err != nil {
+		return nil, IO("create", name, err)
+	}
+	if err = fs.Private(name); err == nil {
+		err = fs.CopyAttrs(name, name) // Private has taken the file from the directory's owner
+	}
+	// A file system without owners and modes, such as FAT, refuses both.
+	if err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// IsStream tells whether name is a pipe or a character device, such as /dev/null.
+func IsStream(fs FS, name string) bool {
+	st, err := fs.Stat(name)
+	return err == nil && st.Mode()&(os.ModeNamedPipe|os.ModeCharDevice) != 0
+}
+
+// WriteOutput writes a file that the operator has named: all that write produces, or nothing. It
+// writes into a stream. Otherwise a private file replaces the old one, or the target of a link.
+// cleanup is the file system that deletes the temporary file after an error.
+func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error {
+	if IsStream(fs, name) {
+		var b bytes.Buffer // what a stream has got cannot be taken back
+		if err := write(&b); err != nil {
+			return err
+		}
+		return writeStream(name, b.Bytes())
+	}
+	name, err := replaceable(fs, name)
+	if err != nil {
+		return err
+	}
+	tmp := name + OutputSuffix
+	f, err := CreatePrivate(fs, tmp)
+	if err == nil {
+		giveToSudoer(f)
+		if err = write(f); err != nil {
+			f.Close()
+		} else if err = IO("write", tmp, Finish(f, nil)); err == nil {
+			err = RenameSync(fs, tmp, name)
+		}
+	}
+	if err != nil {
+		_ = cleanup.Remove(tmp) // err already has the first error
+	}
+	return err
+}
+
+// WriteOutputBytes is WriteOutput for contents in memory.
+func WriteOutputBytes(fs FS, name string, content []byte) error {
+	return WriteOutput(fs, fs, name, func(w io.Writer) error {
+		_, err := w.Write(content)
+		return IO("write", name, err)
+	})
+}
+
+// replaceable returns the path of the regular file that an output replaces or creates.
+func replaceable(fs FS, name string) (string, error) {
+	st, err := fs.Stat(name)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return name, nil
+	case err != nil:
+		return "", IO("stat", name, err)
+	case !st.Mode().IsRegular():
+		return "", &Error{Class: ErrUsage, Op: "write", Path: name,
+			Reason: "this is a directory, a disk or a socket", Next: "name a file or a pipe"}
+	}
+	return RealPath(fs, name)
+}
+
+// writeStream waits for the reader of a pipe. FS cannot: it opens files for reading, too.
+func writeStream(name string, content []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		return IO("open", name, err)
+	}
+	_, err = f.Write(content)
+	return IO("write", name, errors.Join(err, f.Close()))
+}
