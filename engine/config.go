@@ -128,6 +128,7 @@ func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, e
 // an unexpected type become warnings. Only text that is not TOML is an error.
 func ParseConfig(path string, b []byte) (*Config, error) {
 	var tree map[string]any
+	b = bytes.TrimPrefix(b, []byte("\ufeff")) // TiKV's parser skips a byte order mark
 	if err := toml.Unmarshal(b, &tree); err != nil {
 		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
 	}

@@ -1,24 +1,9 @@
 package engine
 
-import "github.com/tikv-repair/tikv-repair/engine/base"
-
 // infoLogs finds the info logs of the two RocksDBs: in info-log-dir, else in the data directory.
 func (d *discovery) infoLogs() error {
-	configs := []*Config{d.l.Config}
-	if path := d.o.Config; path != "" {
-		b, err := base.ReadFile(d.fs, path)
-		if err != nil {
-			return err
-		}
-		c, err := ParseConfig(path, b)
-		if err != nil {
-			return &base.Error{Class: base.ErrUsage, Op: "read the configuration file", Err: err,
-				Next: "give the file with which you start TiKV"}
-		}
-		configs = append(configs, c)
-	}
 	kv, raft := d.l.Dir, d.l.Dir
-	for _, c := range configs {
+	for _, c := range []*Config{d.l.Config, d.given} {
 		if c == nil {
 			continue
 		}

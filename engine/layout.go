@@ -91,6 +91,8 @@ type Layout struct {
 	// OPTIONS file of another place. They may belong to another store on this machine. A command
 	// that writes needs the operator to name them.
 	Foreign []string
+	// Shared are links to directories of another store. Lock refuses a command that writes.
+	Shared []SharedLink
 
 	// Warnings are sentences for the operator.
 	Warnings []string
@@ -122,8 +124,8 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	}
 	d := &discovery{fs: fs, l: l, o: o}
 	d.origin()
-	steps := []func() error{d.encryption, d.names, d.titanDir, d.raftStore, d.kvOptions,
-		d.walDirs, d.titan, d.infoLogs}
+	steps := []func() error{d.givenConfig, d.encryption, d.names, d.titanDir, d.raftStore,
+		d.kvOptions, d.walDirs, d.givenPaths, d.titan, d.infoLogs, d.links}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, err
@@ -138,8 +140,9 @@ type discovery struct {
 	l  *Layout
 	o  Overrides
 
-	recorded string // storage.data-dir of last_tikv.toml; "" if unknown
-	moved    bool   // last_tikv.toml was written for another directory, or for an unknown one
+	given    *Config // of o.Config; nil without one
+	recorded string  // storage.data-dir of last_tikv.toml; "" if unknown
+	moved    bool    // last_tikv.toml was written for another directory, or for an unknown one
 }
 
 func (d *discovery) warnf(format string, args ...any) {
@@ -222,10 +225,7 @@ func (l *Layout) StaleConfig() bool {
 }
 
 // inside tells whether path is the data directory or below it.
-func (d *discovery) inside(path string) bool {
-	rel, err := filepath.Rel(d.l.Dir, path)
-	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")
-}
+func (d *discovery) inside(path string) bool { return below(d.l.Dir, path) }
 
 // resolve converts a recorded path into a present one. A path below the recorded data directory has
 // moved with it. Any other path is unchanged.

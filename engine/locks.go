@@ -52,8 +52,11 @@ func (l *Layout) lockFiles(fs base.FS) []lockFile {
 // Lock locks every lock file that exists, or none. It does not create, truncate or change any file.
 // If a running process holds a lock, the error has class ErrInUse and names the process if the
 // kernel knows it. A shared lock needs only read permission, so it works on a read-only mount. An
-// exclusive lock needs write permission.
+// exclusive lock needs write permission, and is refused if a part of the store is Shared.
 func (l *Layout) Lock(fs base.FS, mode base.LockMode) (*Locks, error) {
+	if mode == base.LockExclusive && len(l.Shared) > 0 {
+		return nil, l.Shared[0].refusal(l.Dir)
+	}
 	locks := &Locks{}
 	for _, lf := range l.lockFiles(fs) {
 		there, err := base.Exists(fs, lf.path)

@@ -135,5 +135,6 @@ func tooLarge(name string, limit int64) error {
 		size = fmt.Sprintf("%d MiB", limit>>20)
 	}
 	return &Error{Class: ErrUsage, Op: "read", Path: name,
-		Reason: "a file of this kind has at most " + size, Next: "check that this is the right file"}
+		Reason: "a file of this kind has at most " + size,
+		Next:   "check that this is the right file"}
 }

@@ -72,7 +72,7 @@ func (c *target) settings(raw []byte) ([]restart.Setting, error) {
 		in.Raw = rawFormat(o.Collectors)
 	}
 	if c.o.Config != "" {
-		b, err := base.ReadFile(c.fs, c.o.Config)
+		b, err := base.ReadText(c.fs, c.o.Config, engine.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

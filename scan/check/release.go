@@ -34,7 +34,7 @@ func NewTarget(fs base.FS, number, config string, of TargetPD) (*Target, error) 
 	}
 	t := &Target{Release: v, cluster: of.Cluster, clusterID: of.ClusterID}
 	if config != "" {
-		b, err := base.ReadFile(fs, config)
+		b, err := base.ReadText(fs, config, engine.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

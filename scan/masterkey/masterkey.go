@@ -2,9 +2,11 @@
 package masterkey
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -87,11 +89,7 @@ func (k *Keys) settings(fs base.FS, dir string) (*engine.Config, error) {
 		c, _, err := engine.LoadConfig(fs, dir)
 		return c, err
 	}
-	b, err := base.ReadFile(fs, k.Config)
-	if err != nil {
-		return nil, err
-	}
-	return engine.ParseConfig(k.Config, b)
+	return engine.ReadConfig(fs, k.Config)
 }
 
 // run asks the command of the operator. It gets the encrypted key of a key management service in
@@ -114,8 +112,11 @@ func (k *Keys) run(s crypt.Seal) ([]byte, error) {
 	return key, nil
 }
 
+// maxKeyFile is the size of the largest file with a key, in bytes.
+const maxKeyFile = 64 << 10
+
 func readKey(fs base.FS, name string) ([]byte, error) {
-	b, err := base.ReadFile(fs, name)
+	b, err := base.ReadSupplied(fs, name, maxKeyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +138,16 @@ func notAKey(b []byte) string {
 // services print it, or as it is.
 func parseKey(b []byte) ([]byte, bool) {
 	const size = 32
+	if len(b) == size { // too short for a text, even if it begins with a byte order mark
+		return b, true
+	}
+	r, err := base.DecodeText(bytes.NewReader(b))
+	if err != nil {
+		return nil, false
+	}
+	if b, err = io.ReadAll(io.LimitReader(r, maxKeyFile)); err != nil {
+		return nil, false
+	}
 	text := strings.TrimSpace(string(b))
 	if key, err := hex.DecodeString(text); err == nil && len(key) == size {
 		return key, true
@@ -144,5 +155,5 @@ func parseKey(b []byte) ([]byte, bool) {
 	if key, err := base64.StdEncoding.DecodeString(text); err == nil && len(key) == size {
 		return key, true
 	}
-	return b, len(b) == size
+	return nil, false
 }

@@ -16,7 +16,8 @@ func FuzzTableKeyForms(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, table uint32, handle int64, more []byte) {
 		row := append(TableRowKey(int64(table), handle), more...)
-		for _, user := range [][]byte{row, row[:9], row[:11], append([]byte("x\x00\x00\x01"), row...)} {
+		inKeyspace := append([]byte("x\x00\x00\x01"), row...)
+		for _, user := range [][]byte{row, row[:9], row[:11], inKeyspace} {
 			db := mvcc.LockKey(user)
 			version := mvcc.AppendTS(bytes.Clone(db), 470610466230763527)
 			if !IsTableKey(user) {

@@ -185,7 +185,8 @@ func (f *finder) disks() {
 // and files with other hard links, because their space would not become free. It also skips a
 // directory that may belong to another store.
 func (f *finder) files(kind Kind, dir string, fits func(name string) bool) error {
-	if slices.Contains(f.l.Foreign, dir) {
+	shared := func(s engine.SharedLink) bool { return strings.HasPrefix(dir+"/", s.Path+"/") }
+	if slices.Contains(f.l.Foreign, dir) || slices.ContainsFunc(f.l.Shared, shared) {
 		return nil
 	}
 	names, err := f.fs.List(dir)

@@ -1,0 +1,107 @@
+package engine
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// SharedLink is a part of a store that a symbolic link puts outside the data directory, and that
+// another store uses, too. cp and rsync copy such a link, and not its target.
+type SharedLink struct {
+	Path   string // in the data directory
+	Target string
+	Other  string // the data directory of the other store
+}
+
+func (s SharedLink) String() string {
+	return fmt.Sprintf("%s leads to %s, which the store %s uses, too", s.Path, s.Target, s.Other)
+}
+
+// refusal is the error of a command that would write through the link.
+func (s SharedLink) refusal(dir string) error {
+	return refused(dir, s.String()+": a repair would change both stores",
+		fmt.Sprintf("in the store that is the copy, replace the link by a copy of %s; if the other "+
+			"store is not needed, remove its link or its db", advice.Quote(s.Target)))
+}
+
+// links finds the shared links of a store that was moved. A store in the place where TiKV last ran
+// owns the targets of its links. A directory that the operator has named is not questioned.
+func (d *discovery) links() error {
+	l := d.l
+	home, err := base.RealPath(d.fs, l.Dir)
+	if err != nil || !d.moved {
+		return err
+	}
+	seen := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
+	homes := []string{home} // a part below a linked part is not named again
+	for _, part := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
+		l.SpillDir, l.SnapDir, l.ImportDir} {
+		if slices.Contains(seen, part) || !d.inside(part) || !isDir(d.fs, part) {
+			continue
+		}
+		seen = append(seen, part)
+		target, err := base.RealPath(d.fs, part)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(homes, func(h string) bool { return below(h, target) }) {
+			continue
+		}
+		homes = append(homes, target)
+		if other := d.otherUser(part, target); other != "" {
+			s := SharedLink{part, target, other}
+			l.Shared = append(l.Shared, s)
+			d.warnf("%s", s)
+		} else {
+			d.warnf("%s leads to %s, and the store was moved: if the store is a copy, make sure "+
+				"that the original does not use that directory", part, target)
+		}
+	}
+	return nil
+}
+
+// otherUser returns another store that has the target of a link; "" if it finds none. Nothing in
+// the target names its users, so this searches the places where an original usually is.
+func (d *discovery) otherUser(part, target string) string {
+	isOther := func(dir string) bool {
+		marks, _ := base.Existing(d.fs, []string{d.join(dir, lockName), d.join(dir, LastConfig)})
+		return len(marks) > 0 && isDir(d.fs, d.join(dir, "db")) && !base.SameDir(d.fs, dir, d.l.Dir)
+	}
+	if dir := filepath.Dir(target); isOther(dir) {
+		return dir
+	}
+	rel, _ := filepath.Rel(d.l.Dir, part) // part is inside
+	for _, dir := range append([]string{d.recorded}, d.similarPaths()...) {
+		if dir != "" && base.SameDir(d.fs, d.join(dir, rel), target) && isOther(dir) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// similarPaths returns the paths that lack one element of the data directory, or have another name
+// in its place: /data/tikv and /data/old/tikv for /data/trial/tikv.
+func (d *discovery) similarPaths() (out []string) {
+	const mostNames = 1000 // of one directory
+	rest := ""
+	for dir := d.l.Dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		parent := filepath.Dir(dir)
+		names, _ := list(d.fs, parent) // a directory that cannot be read shows no store
+		for _, n := range append([]string{""}, names[:min(len(names), mostNames)]...) {
+			out = append(out, filepath.Join(parent, n, rest))
+		}
+		rest = filepath.Join(filepath.Base(dir), rest)
+	}
+	return out
+}
+
+// below tells whether path is dir or below it.
+func below(dir, path string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")
+}
