@@ -23,15 +23,18 @@ type Input struct {
 	Logged   []*LoggedTxn
 	Answers  []*Answer
 	PD       []*PDReport
+	// Unidentified are the first reports of stores that have lost their identity.
+	Unidentified []*Unidentified
 	// Tables are the names of tables and partitions, by id.
 	Tables map[int64]TableName
 	// TablesOf has the ids in the schema of each store.
 	TablesOf map[uint64][]int64
 
-	open   *StoreReport // the store whose report is being read
-	counts EndReport
-	shared map[uint64]*PeerRecords // by region id: the records that equal replicas share
-	store  reportStore
+	open     *StoreReport // the store whose report is being read
+	skipping bool         // another report replaces that one
+	counts   EndReport
+	shared   map[uint64]*PeerRecords // by region id: the records that equal replicas share
+	store    reportStore
 }
 
 // TableName returns the name of a table for messages: "db.table". For the id of a partition, it

@@ -43,7 +43,9 @@ type Plan struct {
 	// ByHand are the operator's decisions about single regions.
 	ByHand []ByHand `json:"by_hand,omitempty"`
 
-	Stores []StorePlan `json:"stores"`
+	// Recalls are the lost records that damaged stores get back before their parts.
+	Recalls []Recall    `json:"recalls,omitempty"`
+	Stores  []StorePlan `json:"stores"`
 	// Regions has every region that the plan changes, by start key.
 	Regions   []RegionPlan     `json:"regions"`
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
@@ -57,6 +59,8 @@ type Plan struct {
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency   `json:"consistency,omitempty"`
 	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included
+	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
+	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
 	RowsCompared bool     `json:"rows_compared,omitempty"`
 	Forced       []string `json:"forced,omitempty"`

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"encoding/json"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -27,6 +29,8 @@ const (
 	AskNewer QuestionKind = "newer"
 	// AskCollected asks a store whether GC can have deleted versions that were visible at a time.
 	AskCollected QuestionKind = "collected"
+	// AskPreview asks a store for the preview of its rewind.
+	AskPreview QuestionKind = "preview"
 )
 
 // Question asks stores for facts that the planner needs.
@@ -53,6 +57,9 @@ type Question struct {
 	Starts []mvcc.TS `json:"transactions,omitempty"` // AskCommits: their start_ts, sorted
 	// At is the time of AskNewer and AskCollected, and the last commit_ts of AskCommits.
 	At mvcc.TS `json:"at_ts,omitempty"`
+
+	// Consistent, At and SafePoint are the arguments of collect for AskReport.
+	Consistent bool `json:"to_consistent,omitempty"`
 
 	Query *RowQuery `json:"query,omitempty"` // AskDigests, AskVersions
 }
@@ -88,6 +95,8 @@ type Answer struct {
 	Commits   []FoundCommit   `json:"commits,omitempty"`
 	Newer     *txn.Sample     `json:"newer,omitempty"`
 	Collected problem.GCTrace `json:"collected,omitempty"`
+	// Preview answers AskPreview. Only package repair reads it.
+	Preview json.RawMessage `json:"preview,omitempty"`
 }
 
 // KeyFact is one thing that is known about a transaction at one key. Exactly one of Commit,

@@ -30,6 +30,8 @@ const (
 	LineAnswer   = "answer"
 	LinePD       = "pd"
 	LineEnd      = "end"
+
+	LineUnidentified = "unidentified"
 )
 
 // Fingerprint is the first half of a SHA-256 of the bytes that a decision was made from. Its text
@@ -104,6 +106,8 @@ type StoreReport struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// RegionsLost is true if region records may be lost. The store can have rows without them.
 	RegionsLost bool `json:"regions_lost,omitempty"`
+	// Recall has the lost records that the store was given for this report; nil: none.
+	Recall *Recall `json:"recall,omitempty"`
 	// Logs has the last log entry of each region of which the store has a log and no record. An
 	// unapplied split can create such a region again.
 	Logs map[uint64]uint64 `json:"logs_without_region,omitempty"`

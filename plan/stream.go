@@ -8,8 +8,8 @@ import (
 )
 
 // MarshalLine encodes a pointer to one of StoreReport, PeerReport, SchemaReport, LockReport,
-// Activity, LoggedTxn, Answer, PDReport, EndReport as a line, the newline included. Kind and format
-// are filled in.
+// Activity, LoggedTxn, Answer, PDReport, Unidentified, EndReport as a line, the newline included.
+// Kind and format are filled in.
 func MarshalLine(v any) ([]byte, error) {
 	switch x := v.(type) {
 	case *StoreReport:
@@ -32,6 +32,8 @@ func MarshalLine(v any) ([]byte, error) {
 		x.Kind = LineAnswer
 	case *PDReport:
 		x.Kind, x.Format = LinePD, ReportFormat
+	case *Unidentified:
+		x.Kind = LineUnidentified
 	case *EndReport:
 		x.Kind = LineEnd
 	default:
@@ -72,7 +74,13 @@ func (in *Input) Add(line []byte) error {
 	if err != nil {
 		return fmt.Errorf("not a line of a report: %w", err)
 	}
-	if kind != LineStore && kind != LinePD && in.open == nil {
+	if in.skipping {
+		if in.skipping = kind != LineEnd; !in.skipping {
+			in.open = nil
+		}
+		return nil
+	}
+	if kind != LineStore && kind != LinePD && kind != LineUnidentified && in.open == nil {
 		return fmt.Errorf("a %q line before the first \"store\" line", kind)
 	}
 	switch kind {
@@ -135,6 +143,10 @@ func (in *Input) Add(line []byte) error {
 		}
 		in.PD = append(in.PD, p)
 		return nil
+	case LineUnidentified:
+		u, err := decode[Unidentified](line)
+		in.Unidentified = append(in.Unidentified, u)
+		return err
 	case LineEnd:
 		return in.end(line)
 	}
@@ -162,7 +174,7 @@ func (in *Input) begin(line []byte) error {
 	}
 	s.Kind = LineStore
 	in.open, in.counts = s, EndReport{StoreID: s.StoreID}
-	if s.Answers == "" {
+	if in.skipping = s.Answers == "" && in.replaced(s); s.Answers == "" && !in.skipping {
 		in.Stores = append(in.Stores, s)
 	}
 	return nil

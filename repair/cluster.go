@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -189,12 +187,8 @@ func (c *conductor) compare(ctx context.Context) error {
 		return err
 	}
 	differ, compared, _ := verify.Compare(c.plan, proofs)
-	if c.res.Compared = compared; len(differ) == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrPartial, Op: "verify",
-		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
-			text.Plural(len(differ), "problem", "problems")), Advice: c.undoAll()}
+	c.res.Compared = compared
+	return replicasDiffer(differ, c.undoAll())
 }
 
 // finish completes the result of all stores.

@@ -3,19 +3,19 @@ package repair
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// GuardPlan runs the guard on the reports and answers from which a plan was made. If answers are
+// guardPlan runs the guard on the reports and answers from which a plan was made. If answers are
 // missing, it adds the next questions to the plan. Otherwise it adds the guard's problems, and
 // apply need not look at the rows again.
-func GuardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Options) error {
+func guardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Options) error {
 	if !p.Final || p.Alone || !guard.Decides(p) {
 		return nil
 	}
@@ -38,7 +38,6 @@ func GuardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Op
 	if r.Idle() {
 		return nil
 	}
-	defer p.Seal()
 	found, err := guard.Check(ctx, r)
 	if errors.Is(err, guard.ErrUnanswered) {
 		open := &p.Optional
@@ -57,27 +56,22 @@ func GuardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Op
 	}
 	guard.Settle(p, found)
 	for _, s := range p.Stores {
-		p.Problems = append(p.Problems, problem.Describe(found[s.StoreID])...)
+		addProblems(p, problem.Describe(found[s.StoreID]))
 		noteDeleted(p, found[s.StoreID])
 	}
-	slices.SortStableFunc(p.Problems, func(a, b problem.JSON) int {
-		return int(b.Severity) - int(a.Severity)
-	})
 	p.RowsCompared, p.Losses = true, p.Loss()
 	return nil
 }
 
 // afterPart returns a store as its part of a plan leaves it. Only the store's view changes.
 func afterPart(ctx context.Context, s *opened, o CollectOptions,
-	memory int64) (guard.Store, error) {
+	memory int64) (*planned, error) {
+	s.problems = report.StoreProblems(s.Store)
 	a := newPlanned(s, o.Plan, o.Threads, memory)
 	a.part = o.Plan.Store(s.Ident.StoreID)
 	if a.part == nil {
 		return nil, a.mismatch("the plan has no part for this store",
 			advice.Say("make the plan again"))
 	}
-	if err := a.edit(ctx, &Options{Now: o.Now}); err != nil {
-		return nil, err
-	}
-	return guarded(s.Store, a.erased), nil
+	return a, a.edit(ctx, &Options{Now: o.Now})
 }

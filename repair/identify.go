@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -23,15 +22,15 @@ func identifyByRegions(s *scan.Store) error {
 		return err
 	}
 	if len(ids) != 1 {
-		return lostIdentity(s, ids)
+		return lostIdentity(s.Layout.Dir, ids)
 	}
 	s.Ident.StoreID = ids[0]
 	return nil
 }
 
-func lostIdentity(s *scan.Store, possible []uint64) error {
-	p := &problem.LostIdentity{Dir: s.Layout.Dir, Candidates: possible}
-	return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.Dir,
+func lostIdentity(dir string, possible []uint64) error {
+	p := &problem.LostIdentity{Dir: dir, Candidates: possible}
+	return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: dir,
 		Reason: problem.What(p), Advice: problem.Advice(p)}
 }
 
@@ -48,26 +47,56 @@ func identify(s *scan.Store, r IdentifyRequest) error {
 		APIVersion: raftstate.APIVersion(r.APIVersion)})
 }
 
+// identifiable is the part of Store that gives a store lost records back.
+type identifiable interface {
+	Place
+	Regions(context.Context) ([]raftstate.Region, error)
+	Identify(context.Context, IdentifyRequest) (*Opened, error)
+	RestoreRegions(context.Context, []raftstate.Region) error
+}
+
+// identified is a store with its latest state.
+type identified struct {
+	identifiable
+	*Opened
+}
+
+// identifier has all that tells which records damaged stores have lost.
+type identifier struct {
+	stores []identified
+	pd     []*plan.PDReport
+	o      plan.Options
+	say    func(format string, args ...any)
+}
+
+func (c *conductor) identify(ctx context.Context) error {
+	by := identifier{pd: c.o.PD, o: c.o.Plan, say: c.o.Say}
+	for _, s := range c.stores {
+		if s.gone == nil {
+			by.stores = append(by.stores, identified{s.Store, &s.Opened})
+		}
+	}
+	return by.identify(ctx)
+}
+
 // identify gives damaged stores the records back that PD and the other stores know: the identity,
 // and the records of regions that no other store has.
-func (c *conductor) identify(ctx context.Context) error {
-	stores := slices.DeleteFunc(slices.Clone(c.stores), func(s *clusterStore) bool {
-		return s.gone != nil
-	})
-	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
+func (c *identifier) identify(ctx context.Context) error {
+	stores := c.stores
+	if !slices.ContainsFunc(stores, func(s identified) bool {
 		return s.StoreID == 0 || s.RegionsLost
 	}) {
 		return nil
 	}
 	live := make([][]raftstate.Region, len(stores))
 	if err := each(ctx, stores, inTurn,
-		func(ctx context.Context, i int, s *clusterStore) (err error) {
+		func(ctx context.Context, i int, s identified) (err error) {
 			live[i], err = s.Regions(ctx)
 			return err
 		}); err != nil {
 		return err
 	}
-	if err := c.findIDs(ctx, stores, byID(live...)); err != nil {
+	if err := c.findIDs(ctx, byID(live...)); err != nil {
 		return err
 	}
 	for i, s := range stores {
@@ -88,19 +117,18 @@ func (c *conductor) identify(ctx context.Context) error {
 }
 
 // findIDs identifies the stores without an id. live are the regions of all stores.
-func (c *conductor) findIDs(ctx context.Context, stores []*clusterStore,
-	live map[uint64]raftstate.Region) error {
-	ask := func(s *clusterStore, r IdentifyRequest) error {
+func (c *identifier) findIDs(ctx context.Context, live map[uint64]raftstate.Region) error {
+	ask := func(s identified, r IdentifyRequest) error {
 		o, err := s.Identify(ctx, r)
 		if err == nil {
-			s.Opened = *o
+			*s.Opened = *o
 		}
 		return err
 	}
 	known := append(slices.Collect(maps.Values(live)), c.regionsOfPD()...)
 	for again := true; again; { // one id less for the others
 		again = false
-		for _, s := range stores {
+		for _, s := range c.stores {
 			cluster, api := c.clusterOf(s)
 			if s.StoreID != 0 || cluster == 0 {
 				continue
@@ -110,12 +138,12 @@ func (c *conductor) findIDs(ctx context.Context, stores []*clusterStore,
 				return err
 			}
 			if s.StoreID != 0 {
-				c.o.Say("%s has lost its identity: it is store %d", s.Dir(), s.StoreID)
+				c.say("%s has lost its identity: it is store %d", s.Dir(), s.StoreID)
 				again = true
 			}
 		}
 	}
-	for _, s := range stores {
+	for _, s := range c.stores {
 		if s.StoreID == 0 {
 			if err := ask(s, IdentifyRequest{}); err != nil {
 				return err
@@ -135,16 +163,16 @@ func byID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
 	return out
 }
 
-func (c *conductor) regionsOfPD() (all []raftstate.Region) {
-	for _, pd := range c.o.PD {
+func (c *identifier) regionsOfPD() (all []raftstate.Region) {
+	for _, pd := range c.pd {
 		all = append(all, pd.Regions...)
 	}
 	return all
 }
 
 // freeIDs returns the ids of stores that are neither opened nor lost; nil if nobody knows them.
-func (c *conductor) freeIDs(live map[uint64]raftstate.Region) []uint64 {
-	free := storesOf(c.o.PD)
+func (c *identifier) freeIDs(live map[uint64]raftstate.Region) []uint64 {
+	free := storesOf(c.pd)
 	if len(free) == 0 {
 		for _, r := range live {
 			for _, p := range r.Peers {
@@ -158,7 +186,7 @@ func (c *conductor) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	for _, s := range c.stores {
 		delete(free, s.StoreID)
 	}
-	for _, id := range slices.Concat(c.o.Plan.FailedStores, c.o.Plan.TiFlashStores) {
+	for _, id := range slices.Concat(c.o.FailedStores, c.o.TiFlashStores) {
 		delete(free, id)
 	}
 	return append([]uint64{}, slices.Sorted(maps.Keys(free))...)
@@ -178,13 +206,13 @@ func storesOf(pds []*plan.PDReport) map[uint64]bool {
 }
 
 // clusterOf returns the cluster of a store without identity, and the form of its keys.
-func (c *conductor) clusterOf(s *clusterStore) (cluster uint64, api int32) {
+func (c *identifier) clusterOf(s identified) (cluster uint64, api int32) {
 	for _, other := range c.stores {
 		if other.StoreID != 0 {
 			return other.ClusterID, other.APIVersion
 		}
 	}
-	for _, pd := range c.o.PD {
+	for _, pd := range c.pd {
 		return pd.ClusterID, s.APIVersion
 	}
 	return 0, 0
@@ -202,23 +230,17 @@ func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 			return err
 		}
 	}
-	return identifyByRegions(s)
+	ids, err := s.PossibleIDs()
+	if len(ids) == 1 {
+		s.Ident.StoreID = ids[0] // its cluster stays unknown, which is enough for a report
+	}
+	return err
 }
 
-// identifyBy gives a store its lost identity back: the plan was made from its report.
+// identifyBy gives a store its lost records back: the plan was made from its report.
 func identifyBy(p *plan.Plan, s *scan.Store) error {
-	if s.Ident.StoreID != 0 {
-		return nil
-	}
-	now, err := report.Fingerprint(s)
-	if err != nil {
+	if err := recall(p, s); err != nil || s.Ident.StoreID != 0 {
 		return err
 	}
-	for _, part := range p.Stores {
-		if part.Fingerprint == now {
-			return s.Identify(raftstate.StoreIdent{ClusterID: p.ClusterID, StoreID: part.StoreID,
-				APIVersion: s.Ident.APIVersion})
-		}
-	}
-	return lostIdentity(s, nil)
+	return lostIdentity(s.Layout.Dir, nil)
 }

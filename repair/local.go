@@ -19,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )
@@ -215,9 +214,7 @@ func (l *local) Fence(ctx context.Context, r FenceRequest) error {
 }
 
 func (l *local) Hashes(ctx context.Context) (map[uint64]scan.RegionHash, error) {
-	phase := progress.Begin(l.fs, "verify").Needs(progress.Bytes, 0, "")
-	defer phase.End()
-	return verify.Hashes(ctx, l.opened.Store, l.planned.p, phase.Meter)
+	return l.planned.hashReplicas(ctx)
 }
 
 // id returns the id of the store for a message, even if its regions cannot be read.

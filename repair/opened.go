@@ -2,10 +2,12 @@ package repair
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -98,13 +100,38 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 	if err != nil {
 		return nil, err
 	}
-	if err := identifyAlone(s.Store, o.PD); err != nil {
-		return s.Store, err
+	if o.Plan != nil {
+		err = recall(o.Plan, s.Store)
 	}
+	if err == nil {
+		err = identifyAlone(s.Store, o.PD)
+	}
+	switch {
+	case err != nil:
+		return s.Store, err
+	case s.Ident.StoreID == 0:
+		o.Say("%s has lost its identity: plan looks for it in the other reports", s.Layout.Dir)
+		return s.Store, reportUnidentified(out, s.Store, o.Options)
+	}
+	o.reportAgain(s.Ident.StoreID)
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.healSelf(o.Threads, o.Quick)
 	}
-	o.AfterPlan = func() (guard.Store, error) { return afterPart(ctx, s, o, so.Memory) }
+	after := sync.OnceValues(func() (*planned, error) { return afterPart(ctx, s, o, so.Memory) })
+	o.AfterPlan = func() (guard.Store, error) {
+		a, err := after()
+		if err != nil {
+			return nil, err
+		}
+		return guarded(s.Store, a.erased), nil
+	}
+	o.Preview = func() (json.RawMessage, error) {
+		a, err := after()
+		if err != nil {
+			return nil, err
+		}
+		return a.answerPreview(ctx, o)
+	}
 	if err == nil {
 		err = s.report(ctx, out, o.Options)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -71,7 +72,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 			}
 			a = newPlanned(&opened{Store: s, problems: report.StoreProblems(s)}, o.Plan, o.Threads,
 				o.Memory)
-			a.unasked = o.Confirm == nil
+			a.unasked, a.hashes = o.Confirm == nil, verify.Compares(o.Plan)
 			ro.follow(o.Plan, plan.Options{}, nil)
 			if done, err := a.resume(ro); done || err != nil {
 				return &a.Part, err
@@ -80,7 +81,7 @@ func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 			if err == nil {
 				err = a.read(ctx, ro)
 			}
-			if err == nil && a.part.Rewind {
+			if err == nil && a.part.Rewind && !o.Plan.Previewed {
 				a.loss()
 			}
 			problem.Sort(a.Problems)
@@ -112,6 +113,7 @@ type planned struct {
 	heal    *heal.Healing // nil: no file is damaged
 	quick   bool          // do not read the values at T
 	unasked bool          // see PreviewRequest.Unasked
+	hashes  bool          // the result needs Hashes
 	alone   bool          // the plan has no evidence about locks but that of this store
 
 	records *rocks.Run // of the raft column family
@@ -133,12 +135,22 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
 	a.Verify = func(ctx context.Context) (string, error) {
 		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, threads)
+		if err == nil && len(found) == 0 && a.hashes {
+			a.Result.Hashes, err = a.hashReplicas(ctx)
+		}
 		if err != nil || len(found) == 0 {
 			return "", err
 		}
 		return fmt.Sprintf("%s (%s)", found[0], text.Plural(len(found), "problem", "problems")), nil
 	}
 	return a
+}
+
+// hashReplicas returns the hashes of the replicas that a rewind keeps on several stores.
+func (a *planned) hashReplicas(ctx context.Context) (map[uint64]scan.RegionHash, error) {
+	phase := progress.Begin(a.Store.FS, "verify").Needs(progress.Bytes, 0, "")
+	defer phase.End()
+	return verify.Hashes(ctx, a.Store, a.p, phase.Meter)
 }
 
 // plannedRecord is the record of one store's part of a plan.

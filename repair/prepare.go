@@ -119,7 +119,7 @@ func (c *conductor) replans(err error) (bool, error) {
 	if err != nil || c.resumed { // other stores have the interrupted plan already
 		return false, err
 	}
-	if spare := c.replicasToSpare(); len(spare) > 0 {
+	if spare := replicasToSpare(c.plan, c.reports, c.rewinds()); len(spare) > 0 {
 		c.o.Say("planning again without %s: rows of them cannot be read, and other stores have "+
 			"these rows", text.Plural(len(spare), "replica", "replicas"))
 		c.o.Plan.Unreadable = append(c.o.Plan.Unreadable, spare...)

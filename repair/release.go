@@ -12,8 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -108,6 +110,26 @@ func Missing(p *plan.Plan, results []*Result) []string {
 	return out
 }
 
+// compareResults compares the replicas that a rewind keeps on several stores.
+func compareResults(p *plan.Plan, results []*Result) (compared, missing int, _ error) {
+	var proofs []*verify.Proof
+	for _, r := range results {
+		proofs = append(proofs, &verify.Proof{StoreID: r.StoreID, Hashes: r.Hashes})
+	}
+	differ, compared, missing := verify.Compare(p, proofs)
+	return compared, missing, replicasDiffer(differ, advice.Say("`undo DIR` on each store"))
+}
+
+// replicasDiffer returns why no store must be released; nil if no replicas differ.
+func replicasDiffer(differ []verify.Violation, undo advice.Text) error {
+	if len(differ) == 0 {
+		return nil
+	}
+	return &base.Error{Class: base.ErrPartial, Op: "verify",
+		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
+			text.Plural(len(differ), "problem", "problems")), Advice: undo}
+}
+
 // ReleaseOptions of Release.
 type ReleaseOptions struct {
 	Plan      *plan.Plan
@@ -124,6 +146,10 @@ type Released struct {
 	// State is "released", or "unchanged" if the store had no fence.
 	State string `json:"state"`
 	Dir   string `json:"dir"`
+	// Compared counts the regions whose replicas are equal. NotCompared counts those with a replica
+	// on a store whose result has no hashes: an older release has written it.
+	Compared    int `json:"regions_compared,omitempty"`
+	NotCompared int `json:"regions_not_compared,omitempty"`
 }
 
 // StateReleased: the fence is gone.
@@ -131,7 +157,7 @@ const StateReleased = "released"
 
 // Release removes the fence of a plan from one store. It refuses until every store of the plan has
 // done its part: if a store started earlier, it would copy old peers, or data newer than T, from
-// the stores that are not done.
+// the stores that are not done. It also refuses if the replicas of a rewind differ.
 func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	out, err := release(fs, dir, o)
 	return out, commit.Stopped(fs, dir, "release", false, err)
@@ -201,6 +227,9 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if now != own.After {
 		return nil, refuse("the store has changed since apply",
 			advice.Say("`verify --plan PLAN %D`", dir))
+	}
+	if out.Compared, out.NotCompared, err = compareResults(o.Plan, results); err != nil {
+		return nil, err
 	}
 	if o.Confirm != nil {
 		ok, err := o.Confirm()

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
@@ -43,6 +44,9 @@ type Result struct {
 	Backup   string         `json:"backup"`
 	// PDDirs are the directories of PD whose region-meta the same repair sets aside.
 	PDDirs []string `json:"pd_dirs,omitempty"`
+
+	// Hashes are those of the replicas that a rewind keeps on several stores, for Release.
+	Hashes map[uint64]scan.RegionHash `json:"region_hashes,omitempty"`
 
 	// Lost names what mend takes away: the parts of files that cannot be read. Tables counts the
 	// tables that it writes again or drops.

@@ -43,12 +43,12 @@ func (a *App) ReadPD(dirs []string) (*show.PDEvidence, error) {
 	return e, nil
 }
 
-// minResolvedTS is the name of a timestamp that only PD knows.
-const minResolvedTS = "min-resolved-ts"
+// MinResolvedTS is the name of a timestamp that only PD knows.
+const MinResolvedTS = "min-resolved-ts"
 
 // ParseTWithPD reads a timestamp flag. The value min-resolved-ts needs the evidence of PD.
 func (a *App) ParseTWithPD(flag, text string, e *show.PDEvidence) (mvcc.TS, error) {
-	if text != minResolvedTS {
+	if text != MinResolvedTS {
 		return ParseT(flag, text)
 	}
 	if e == nil {

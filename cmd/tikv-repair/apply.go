@@ -133,6 +133,14 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 		if res.State == repair.StateReleased {
 			released, text = true, "Released: %s"
 		}
+		if res.NotCompared > 0 {
+			a.Warn("the replicas of %d regions were not compared, because a result has no hashes; "+
+				"to compare them: verify --hash", res.NotCompared)
+		}
+		// If the plan changes one store, apply leaves no fence.
+		if part := p.Store(res.StoreID); part != nil && !part.Idle() && p.Busy() == 1 {
+			released = true
+		}
 		if !a.JSON {
 			var d console.Doc
 			d.Line(text, dir)

@@ -176,7 +176,9 @@ func (a *app) collectArgs(o *collectOptions, stores []console.Store,
 	if evidence != nil {
 		c.PDDirs = evidence.Dirs
 	}
-	if c.Consistent = o.toTS == console.Consistent; o.toTS != "" && !c.Consistent {
+	// Without PD, min-resolved-ts is a T that plan has yet to find.
+	c.Consistent = o.toTS == console.Consistent || o.toTS == look.MinResolvedTS && evidence == nil
+	if o.toTS != "" && !c.Consistent {
 		if c.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return c, err
 		}
@@ -264,6 +266,10 @@ func (c *collected) doc(answers bool) *console.Doc {
 			text.Plural(p.Stores, "store", "stores"), text.Plural(p.Regions, "region", "regions"))
 	}
 	for _, s := range c.Stores {
+		if s.StoreID == 0 {
+			d.Line("%s: a store without identity", s.Dir)
+			continue
+		}
 		d.Line("%s: store %d, %s", s.Dir, s.StoreID, text.Plural(s.Regions, "region", "regions"))
 	}
 	next := advice.Say("`plan %F …`", c.File)

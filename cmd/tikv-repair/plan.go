@@ -13,6 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -66,7 +67,8 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 	if err != nil {
 		return out, nil, err
 	}
-	if out.Consistent = o.toTS == console.Consistent; o.toTS != "" && !out.Consistent {
+	if out.Consistent = o.toTS == console.Consistent; o.toTS != "" && !out.Consistent &&
+		!(command == "plan" && o.toTS == look.MinResolvedTS && evidence == nil) {
 		if out.ToTS, err = a.ParseTWithPD("to-ts", o.toTS, evidence); err != nil {
 			return out, nil, err
 		}
@@ -164,21 +166,34 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err := a.nameStores(&po, o, in.PD); err != nil {
 		return err
 	}
-	var p *plan.Plan
-	err = a.Compute("deciding for all regions", func() (err error) {
-		if p, err = repair.MakePlan(in, po); err != nil {
+	if o.toTS == look.MinResolvedTS && len(o.pd) == 0 {
+		if po.ToTS, err = a.minResolvedTS(in.PD); err != nil {
 			return err
 		}
-		return repair.GuardPlan(ctx, p, &in, po)
+	}
+	var sum *repair.Summary
+	err = a.Compute("deciding for all regions", func() (err error) {
+		sum, err = repair.PlanReports(repair.WithSay(ctx, a.Say), &in, po)
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	sum, screen := &repair.Summary{Plan: p, Reports: &in}, a.screen("plan", p.Forced)
+	p := sum.Plan
+	screen := a.screen("plan", p.Forced)
 	// The screen is the result of plan, so --quiet does not hide it. --json does.
 	screen.Consistent, screen.Quiet = a.planCure(p), a.JSON
 	a.onPage(sum)
-	show := func(*plan.Plan) *console.Doc { return screen.Cluster(sum) }
+	show := func(*plan.Plan) *console.Doc {
+		if len(p.Stores) > 0 {
+			return screen.Cluster(sum)
+		}
+		d := new(console.Doc)
+		for _, q := range p.Questions {
+			d.Line("No plan yet for %s: %s.", text.Stores(q.Stores), q.Reason)
+		}
+		return d
+	}
 	if err := outcome(a, p, nil, show); err != nil {
 		return err
 	}
@@ -198,7 +213,10 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err := repair.WritePlan(a.FS, out, p); err != nil {
 		return err
 	}
-	if p.Final {
+	if p.Final && p.ToTS != 0 && !p.Previewed {
+		a.Warn("the stores have yet to count the rows that the rewind deletes; without that, " +
+			"apply can refuse a store after it has changed others")
+	} else if p.Final {
 		if len(p.Optional) > 0 {
 			if slices.ContainsFunc(p.Optional, plan.Question.OfGuard) {
 				a.Warn("the stores have yet to show that this plan keeps all rows")
@@ -211,9 +229,29 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return nil
 	}
 	a.SayNext("Written to %s. It has %s. Next, on each store: `collect --answer %F DIR -o "+
-		"ANSWERS`", out, text.Plural(len(p.Questions), "question", "questions"), out)
+		"ANSWERS`", out, text.Plural(len(p.AllQuestions()), "question", "questions"), out)
 	a.Say("Then plan again with the reports and the answers.")
 	return nil
+}
+
+// minResolvedTS returns the newest time up to which a report of PD proves the data complete.
+func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
+	if len(pds) == 0 {
+		return a.ParseTWithPD("to-ts", look.MinResolvedTS, nil)
+	}
+	newest := pds[0]
+	for _, pd := range pds {
+		if pd.ConsistentTS == 0 {
+			return 0, console.Usagef("%s: no T is known to be consistent: %s; give a timestamp "+
+				"with --to-ts", pd.DataDir, pd.ConsistentWhy)
+		}
+		if pd.ConsistentTS > newest.ConsistentTS {
+			newest = pd
+		}
+	}
+	t := newest.ConsistentTS
+	a.Say("min-resolved-ts is %s = %s: %s", t, t.RFC3339(), newest.ConsistentWhy)
+	return t, nil
 }
 
 // optionalTopic says what the optional questions of a plan are about.

@@ -12,18 +12,30 @@ import (
 // Candidates returns the ids that a store without identity can have. possible are those that no
 // other store has; nil: unknown. known are descriptors of regions from PD or other stores.
 func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]uint64, error) {
-	out, err := s.PossibleIDs()
+	own, err := s.PossibleIDs()
+	if err != nil {
+		return nil, err
+	}
+	if out := Narrow(own, nil, possible, nil); len(out) < 2 {
+		return out, nil
+	}
+	logs, err := s.Raft.Regions()
+	if err != nil {
+		return nil, err
+	}
+	return Narrow(own, logs, possible, known), nil
+}
+
+// Narrow is Candidates for a store whose regions allow the ids own, and that has these raft logs.
+func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
+	out := slices.Clone(own)
 	if out == nil {
 		out = possible
 	} else if possible != nil {
 		out = slices.DeleteFunc(out, func(id uint64) bool { return !slices.Contains(possible, id) })
 	}
-	if err != nil || len(out) < 2 {
-		return out, err
-	}
-	logs, err := s.Raft.Regions()
-	if err != nil {
-		return nil, err
+	if len(out) < 2 {
+		return out
 	}
 	sure := out
 	for _, r := range known {
@@ -35,9 +47,9 @@ func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]u
 		}
 	}
 	if len(out) != 1 { // some of these regions may have left the store since
-		return sure, nil
+		return sure
 	}
-	return out, nil
+	return out
 }
 
 // RestoreRegions gives a store the records of regions back that a damaged file had. It takes the

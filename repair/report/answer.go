@@ -33,9 +33,12 @@ func (c *collector) answers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The guard has at most one question for a store. It changes the view, so it comes last.
+	// The guard's question and the preview change the view, so they come last.
+	turn := func(q plan.Question) int {
+		return plan.Btoi(q.OfGuard()) + 2*plan.Btoi(q.Kind == plan.AskPreview)
+	}
 	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
-		func(a, b plan.Question) int { return plan.Btoi(a.OfGuard()) - plan.Btoi(b.OfGuard()) }) {
+		func(a, b plan.Question) int { return turn(a) - turn(b) }) {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
@@ -69,6 +72,8 @@ func (c *collector) answers(ctx context.Context) error {
 			if after, err = c.o.AfterPlan(); err == nil {
 				err = guard.Answer(ctx, after, q, a)
 			}
+		case plan.AskPreview:
+			a.Preview, err = c.o.Preview()
 		default:
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
 				Path: c.s.Layout.Dir,

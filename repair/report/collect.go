@@ -4,6 +4,7 @@ package report
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"io"
 	"slices"
 	"time"
@@ -38,6 +39,10 @@ type Options struct {
 	PlanID    string
 	// AfterPlan changes the view of the store as that plan does, for the question of the guard.
 	AfterPlan func() (guard.Store, error) `json:"-"`
+	// Preview answers plan.AskPreview, in that view.
+	Preview func() (json.RawMessage, error) `json:"-"`
+	// Recall has the lost records that the store was given; nil: none.
+	Recall *plan.Recall
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
 	// out. Nil: no file is damaged.
 	Harm func(scan.Region) Harm `json:"-"`
@@ -207,7 +212,7 @@ func (c *collector) store() error {
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
-		Host: c.o.Host,
+		Host: c.o.Host, Recall: c.o.Recall,
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom

@@ -38,11 +38,10 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 			}))
 			must(f.t, report.ReadFile(fs, "/lines", &in))
 		}
-		p, err := repair.MakePlan(in, f.o)
+		sum, err := repair.PlanReports(ctx, &in, f.o)
 		must(f.t, err)
-		must(f.t, repair.GuardPlan(ctx, p, &in, f.o))
-		must(f.t, repair.WritePlan(fs, "/plan.json", p))
-		p, err = repair.ReadPlan(fs, "/plan.json")
+		must(f.t, repair.WritePlan(fs, "/plan.json", sum.Plan))
+		p, err := repair.ReadPlan(fs, "/plan.json")
 		must(f.t, err)
 		if len(p.AllQuestions()) == 0 || rounds > 8 {
 			return p, rounds

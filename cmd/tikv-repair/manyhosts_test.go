@@ -1,0 +1,69 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// roundTrips runs a repair on n hosts, and counts the calls of the busiest host by name. The
+// cluster has more regions, with ten rows each, and has lost two stores.
+func roundTrips(t *testing.T, n, more int) map[string]int {
+	const toTS = 470610466663301130
+	s := newTwoSides(t, "single-default")
+	fs := base.NewMem(s.far)
+	if err := many.Grow(fs, "/data", toTS, more, 0); err != nil {
+		t.Fatal(err)
+	}
+	var dirs []string
+	args := strings.Fields("recover --failed-stores 1,2 --to-ts consistent --safe-point 0 --yes")
+	for i := 1; i <= n+2; i++ {
+		dirs = append(dirs, fmt.Sprint("/kv", i))
+		if _, err := vfs.Clone(s.far, s.far, "/data", dirs[i-1]); err != nil {
+			t.Fatal(err)
+		}
+		if i > 2 {
+			args = append(args, fmt.Sprintf("h%d:/kv%d", i, i))
+		}
+	}
+	if err := many.Spread(fs, dirs); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	net := new(hosts.Net)
+	if status := newApp(s.env(net, &out, "yes")).Run(t.Context(), args); status != 0 {
+		t.Fatalf("status %d\n%s", status, &out)
+	}
+	calls, _ := net.Wait()
+	byHost, most := map[*remote.Session]map[string]int{}, map[string]int{}
+	for _, c := range calls {
+		if byHost[c.Session] == nil {
+			byHost[c.Session] = map[string]int{}
+		}
+		byHost[c.Session][c.Name]++
+		most[c.Name] = max(most[c.Name], byHost[c.Session][c.Name])
+	}
+	t.Logf("%d hosts, %d more regions: %d calls, at most %v", n, more, len(calls), most)
+	return most
+}
+
+func TestRoundTripsDoNotGrowWithHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it repairs 53 stores")
+	}
+	small := roundTrips(t, 3, 10)
+	large := roundTrips(t, 50, 100)
+	if diff := cmp.Diff(small, large); diff != "" || len(small) == 0 {
+		t.Errorf("calls of %v: -small +large\n%s", slices.Sorted(maps.Keys(small)), diff)
+	}
+}

@@ -1,0 +1,75 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// AskReport asks a damaged store for a new report, made with its Recall in the plan. The new report
+// replaces the earlier one.
+const AskReport QuestionKind = "report"
+
+// Recall has the records that a damaged store has lost, as PD and the other stores know them.
+type Recall struct {
+	Fingerprint Fingerprint `json:"fingerprint"` // finds a store that has no id
+	ClusterID   uint64      `json:"cluster_id"`
+	StoreID     uint64      `json:"store_id"`
+	APIVersion  int32       `json:"api_version"` // a raftstate.APIVersion
+	// Regions are descriptors of PD. The store takes those whose records it has lost.
+	Regions []raftstate.Region `json:"regions,omitempty"`
+}
+
+// Unidentified is the whole report of a store that has lost its identity, and cannot tell it from
+// its own regions.
+type Unidentified struct {
+	Kind        string      `json:"kind"` // LineUnidentified
+	Fingerprint Fingerprint `json:"fingerprint"`
+	Dir         string      `json:"data_dir"`
+	Host        string      `json:"host,omitempty"`
+	APIVersion  int32       `json:"api_version"` // a raftstate.APIVersion
+	// Possible are the stores that have a peer in all of Regions; nil if there is no region.
+	Possible    []uint64           `json:"possible_store_ids"`
+	Regions     []raftstate.Region `json:"regions"`
+	Logs        []uint64           `json:"logs"` // the regions that have a raft log
+	RegionsLost bool               `json:"regions_lost,omitempty"`
+
+	// These are the arguments of collect; see StoreReport.
+	ToTS       mvcc.TS `json:"to_ts,omitempty"`
+	SafePoint  mvcc.TS `json:"safe_point,omitempty"`
+	Consistent bool    `json:"to_consistent,omitempty"`
+}
+
+// recalled counts the records that a store was given for its report.
+func (s *StoreReport) recalled() int {
+	if s.Recall == nil {
+		return 0
+	}
+	return 1 + len(s.Recall.Regions)
+}
+
+// replaced tells whether the input has a report that replaces s. If s replaces a report of the
+// input, that one is deleted.
+func (in *Input) replaced(s *StoreReport) bool {
+	i := slices.IndexFunc(in.Stores, func(old *StoreReport) bool {
+		return old.Fingerprint == s.Fingerprint && old.StoreID == s.StoreID &&
+			old.recalled()+s.recalled() > 0
+	})
+	if i < 0 || in.Stores[i].recalled() >= s.recalled() {
+		return i >= 0
+	}
+	id := s.StoreID
+	in.Stores = slices.Delete(in.Stores, i, i+1)
+	in.Peers = slices.DeleteFunc(in.Peers, func(p *PeerReport) bool { return p.StoreID == id })
+	in.Tombs = slices.DeleteFunc(in.Tombs, func(t Tombstone) bool { return t.StoreID == id })
+	in.Locks = slices.DeleteFunc(in.Locks, func(l *LockReport) bool { return l.StoreID == id })
+	in.Logged = slices.DeleteFunc(in.Logged, func(t *LoggedTxn) bool { return t.StoreID == id })
+	for at := range in.Activity {
+		if at.Store == id {
+			delete(in.Activity, at)
+		}
+	}
+	delete(in.TablesOf, id)
+	return false
+}
