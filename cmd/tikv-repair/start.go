@@ -12,16 +12,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
 
-// days are the rows of the table in README.md: what happened, and what to type.
+// days are the rows of the table in README.md: what happened, and what to type. The table has the
+// commands as forTiup returns them.
 var days = [][2]string{
 	{"Power failed. Some TiKV do not start",
 		"recover --pd PD-DIR --dry-run DIR…"},
 	{"Stores are lost. Regions have no leader",
-		"recover --failed-stores IDS --to-ts consistent --pd PD-DIR --dry-run DIR…"},
+		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
 	{"A site is lost. Only learners are left",
-		"recover --failed-stores IDS --to-ts consistent --pd PD-DIR --dry-run DIR…"},
+		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
 	{"A site is lost. DR Auto-Sync was async",
-		"recover --failed-stores IDS --to-ts consistent --pd PD-DIR --dry-run DIR…"},
+		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
 	{"All stores were restored from snapshots",
 		"reset --to-ts consistent --pd PD-DIR --dry-run DIR…"},
 	{"A release or a person corrupted rows",
@@ -41,6 +42,12 @@ var days = [][2]string{
 	{"One region or one table is in the way", "region DIR"},
 }
 
+// forTiup returns a command of days for a cluster of tiup.
+func forTiup(command string) string {
+	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
+		" DIR…", " --tiup CLUSTER").Replace(command)
+}
+
 // start prints what to type, with the data directories of this machine.
 func (a *app) start(*cobra.Command, []string) error {
 	f := machine.Find(a.FS)
@@ -55,7 +62,11 @@ func startDoc(found machine.Found) *console.Doc {
 	d := new(console.Doc)
 	d.Line("What happened? Stop TiKV and PD first, and keep them stopped. Then type:")
 	for _, day := range days {
-		d.Section("%s", day[0]).Line("%s", filled(day[1], f))
+		command := day[1]
+		if len(found.Stores) == 0 {
+			command = forTiup(command)
+		}
+		d.Section("%s", day[0]).Line("%s", filled(command, f))
 	}
 	d.Gap()
 	addFound(d, "Found on this machine", f.PDs, f.Stores, f.Running)
@@ -65,10 +76,16 @@ func startDoc(found machine.Found) *console.Doc {
 				found.Running)
 		}
 	}
-	d.Field("DIR…", "the data directories of all stores that are left")
-	d.Field("DIR", "the data directory of one store")
-	d.Field("PD-DIR", "the data directory of PD")
-	d.Field("IDS", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
+	if len(found.Stores) == 0 {
+		d.Field("CLUSTER", "its name in tiup. Without tiup: HOST:DIR of each store that is left, "+
+			"and --pd HOST:DIR")
+	} else {
+		d.Field("DIR…", "all stores that are left. Add those of other machines as HOST:DIR, or "+
+			"replace all directories by --tiup CLUSTER")
+	}
+	d.Field("DIR", "the data directory of one store, or HOST:DIR")
+	d.Field("PD-DIR", "the data directory of PD, or HOST:DIR")
+	d.Field("LOST", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
 	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
 	d.Field("RELEASE", "a release of TiKV, as 8.5")
 	d.Gap()

@@ -23,7 +23,7 @@ func TestStartIsREADME(t *testing.T) {
 	for i, d := range days {
 		same := strings.HasPrefix(rows[i][2], "the same")
 		what := strings.ReplaceAll(rows[i][1], "`", "")
-		if what != d[0] || !same && rows[i][2] != "`tikv-repair "+d[1]+"`" {
+		if what != d[0] || !same && rows[i][2] != "`tikv-repair "+forTiup(d[1])+"`" {
 			t.Errorf("%q is %q in the README", d, rows[i][1:])
 		}
 	}
@@ -34,7 +34,7 @@ func TestStartFillsInDirectories(t *testing.T) {
 		found machine.Found
 		want  []string
 	}{
-		{machine.Found{}, []string{"recover --pd PD-DIR --dry-run DIR…", "check DIR"}},
+		{machine.Found{}, []string{"recover --dry-run --tiup CLUSTER", "check DIR"}},
 		{machine.Found{Stores: []string{"/my data"}},
 			[]string{"recover --pd PD-DIR --dry-run '/my data'", "check '/my data'",
 				"compare DIR DIR…"}},

@@ -79,6 +79,8 @@ type cluster struct {
 	began     time.Time
 	rand      *rand.Rand
 	processes []*process
+	far       map[string]string // HOST:DIR by directory, after toHosts
+	env       []string          // for all programs
 
 	pd                *process
 	pdAddress, pdPeer string

@@ -34,7 +34,7 @@ func readmeTable(t *testing.T) (table []advice) {
 }
 
 // readme returns the command of the row that begins with happened. DIR… are all stores that are
-// left. values has a value for each other placeholder, except PD-DIR and IDS.
+// left. values has a value for each other placeholder, except CLUSTER and LOST.
 func (c *cluster) readme(happened string, values ...any) []string {
 	c.Helper()
 	table := readmeTable(c.T)
@@ -45,13 +45,13 @@ func (c *cluster) readme(happened string, values ...any) []string {
 		c.Fatalf("the README has no row %q", happened)
 	}
 	var args []string
-	for _, word := range strings.Fields(strings.Replace(table[i].command, "DIR DIR…", "DIR…", 1)) {
+	for _, word := range strings.Fields(withoutTiup(table[i].command)) {
 		switch word {
 		case "DIR…":
 			args = append(args, c.dirs()...)
 		case "PD-DIR":
-			args = append(args, "pd")
-		case "IDS":
+			args = append(args, c.place("pd"))
+		case "LOST":
 			args = append(args, join(c.lostIDs()))
 		case "DIR", "T":
 			args, values = append(args, fmt.Sprint(values[0])), values[1:]
@@ -62,9 +62,24 @@ func (c *cluster) readme(happened string, values ...any) []string {
 	return args
 }
 
+// withoutTiup returns a command with the directories that tiup would give it.
+func withoutTiup(command string) string {
+	command, tiup := strings.CutSuffix(command, " --tiup CLUSTER")
+	switch {
+	case !tiup:
+		return command
+	case strings.HasPrefix(command, "re"): // recover, reset
+		command += " --pd PD-DIR"
+	}
+	return command + " DIR…"
+}
+
+// place returns the argument for a directory of the cluster.
+func (c *cluster) place(dir string) string { return cmp.Or(c.far[dir], dir) }
+
 func (c *cluster) dirs() (dirs []string) {
 	for _, i := range c.all() {
-		dirs = append(dirs, c.stores[i].dir)
+		dirs = append(dirs, c.place(c.stores[i].dir))
 	}
 	return dirs
 }
@@ -95,6 +110,7 @@ func (c *cluster) execute(program string, args ...string) (stdout, stderr []byte
 	var out, talk bytes.Buffer
 	cmd := exec.CommandContext(c.Context(), program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, &out, &talk
+	cmd.Env = append(cmd.Environ(), c.env...)
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		c.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func (c *cluster) spawn(name, program string, args ...string) *process {
 	defer out.Close()
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = c.dir, out, out
 	// TiKV locks its address in this folder, whatever its network namespace is.
-	p.cmd.Env = append(os.Environ(), "TMPDIR="+c.dir)
+	p.cmd.Env = append(append(os.Environ(), "TMPDIR="+c.dir), c.env...)
 	// In the session of the suite, a frozen store would bring SIGHUP on all when a shell ends.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
 	started := make(chan error)
