@@ -37,7 +37,24 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 			out = append(out, h.damageIn(g, in)...)
 		}
 	}
+	// A value of RawKV has no write record, so FindBroken does not miss it.
+	if lost, ok := h.lostBlobs[r.ID]; ok && h.mayBeRaw(lost) {
+		if in, ok := lost.Cut(d.StartKey, d.EndKey); ok {
+			out = append(out, plan.Damage{Gap: plan.Gap{Span: in}, Cause: plan.LossSST})
+		}
+	}
 	return condense(append(out, h.brokenRows(r)...))
+}
+
+// noteLostBlob adds a key to lostBlobs. The keys must come in ascending order.
+func (h *Healing) noteLostBlob(region uint64, key []byte) {
+	s := rows.SpanOf(key, key)
+	if first, ok := h.lostBlobs[region]; ok {
+		s.Start = first.Start
+	} else if h.lostBlobs == nil {
+		h.lostBlobs = map[uint64]plan.Span{}
+	}
+	h.lostBlobs[region] = s
 }
 
 // damageIn returns what a gap has cost in the part of it that one region has.

@@ -56,6 +56,8 @@ type Healing struct {
 	reached  []plan.Span
 	searched bool
 	gapCosts map[string]*gapCost
+	// lostBlobs has, by region, the keys from the first to the last value that Titan has lost.
+	lostBlobs map[uint64]plan.Span
 }
 
 // Find reads all files of a store, and plans to take out what cannot be read. It deletes no records

@@ -155,7 +155,11 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 	}
 	ov := h.Store.DB.NewOverlay()
 	defer ov.Close()
+	regions := h.Store.RegionFinder()
 	for _, r := range moved {
+		if r.kind == ikey.KindDelete {
+			h.noteLostBlob(regions.ID(r.user), r.user)
+		}
 		if err := ov.Add(scan.CFDefault, r.kind, r.user, r.value); err != nil {
 			return nil, err
 		}
