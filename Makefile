@@ -126,7 +126,7 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
 	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
-	CGO_ENABLED=1 $(TEST) -race -short -skip 'Released|InterruptedAnywhere' -run 'Check|Together|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -skip 'Released|InterruptedAnywhere' -run 'Check|Together|ResetOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters

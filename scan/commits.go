@@ -107,35 +107,21 @@ func (s *Store) FindCommits(starts []mvcc.TS, until mvcc.TS) (map[mvcc.TS]mvcc.T
 	})
 }
 
-// Commits finds the commit records of the transactions that hold locks on some stores. It searches
+// Commits finds the commit records of the transactions that hold locks on a store. It searches
 // once, at the first call, for all of them. Several goroutines may use it.
 type Commits struct {
 	found func() (map[mvcc.TS]mvcc.TS, error)
 }
 
-// NewCommits returns the search for commits up to until. more are the start_ts of transactions
-// whose locks are not in the data.
-func NewCommits(stores []*Store, until mvcc.TS, more ...mvcc.TS) *Commits {
+// NewCommits returns the search for commits up to until.
+func NewCommits(s *Store, until mvcc.TS) *Commits {
 	return &Commits{sync.OnceValues(func() (map[mvcc.TS]mvcc.TS, error) {
-		starts, all := slices.Clone(more), map[mvcc.TS]mvcc.TS{}
-		for _, s := range stores {
-			var err error
-			if starts, err = s.appendStarts(starts, until); err != nil {
-				return nil, err
-			}
+		starts, err := s.appendStarts(nil, until)
+		if err != nil {
+			return nil, err
 		}
 		slices.Sort(starts)
-		starts = slices.Compact(starts)
-		for _, s := range stores {
-			found, err := s.FindCommits(starts, until)
-			if err != nil {
-				return nil, err
-			}
-			for start, commit := range found {
-				all[start] = commit
-			}
-		}
-		return all, nil
+		return s.FindCommits(starts, until)
 	})}
 }
 

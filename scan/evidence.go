@@ -85,7 +85,7 @@ type OpenEvidence func() (LockEvidence, error)
 
 // ownEvidence returns the evidence of this store alone, for decisions at t.
 func (s *Store) ownEvidence(t mvcc.TS) OpenEvidence {
-	commits := NewCommits([]*Store{s}, t)
+	commits := NewCommits(s, t)
 	return func() (LockEvidence, error) {
 		ev, err := s.Evidence()
 		return struct {

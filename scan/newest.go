@@ -91,7 +91,7 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 		return 0, lost
 	}
 	files := cf.Files()
-	ph := progress.Begin(s.FS, "looking for the newest commit").Items(len(files), "tables")
+	ph := progress.Begin(s.FS, "looking for the newest commit").Items(len(files), "SSTs")
 	defer ph.End()
 	for _, f := range files {
 		if err := ph.Did(1); err != nil {

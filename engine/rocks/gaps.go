@@ -192,7 +192,7 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 			}
 		}
 	}
-	defer progress.Begin(db.FS, "reading all tables").Reads(size).End()
+	defer progress.Begin(db.FS, "reading all SSTs").Reads(size).End()
 	var mu sync.Mutex
 	damaged := map[uint64]bool{}
 	heads := map[*CF]*Heads{}

@@ -202,7 +202,7 @@ func (b *builder) read() error {
 		size += st.Size()
 		todo = append(todo, t)
 	}
-	ph := progress.Begin(b.fs, "reading all tables").Reads(size)
+	ph := progress.Begin(b.fs, "reading all SSTs").Reads(size)
 	defer ph.End()
 	for _, t := range todo {
 		g.Go(func() error {

@@ -86,7 +86,7 @@ func (b *builder) relate(tables []*table) (*relations, error) {
 	for _, t := range tables {
 		size += int64(t.Size)
 	}
-	defer progress.Begin(b.fs, "comparing the tables").Reads(size).End()
+	defer progress.Begin(b.fs, "comparing the SSTs").Reads(size).End()
 	var open cursors
 	defer func() {
 		for _, c := range open {
