@@ -137,7 +137,7 @@ func (cf *CF) Heads() (*Heads, error) {
 	dels := make([]bool, len(files))
 	lost := make([]error, len(files))
 	ph := progress.Begin(cf.db.FS, "reading the properties of family "+
-		cf.Meta.Name).Items(len(files), "tables")
+		cf.Meta.Name).Items(len(files), "SSTs")
 	defer ph.End()
 	known := cf.known()
 	var next atomic.Int64
