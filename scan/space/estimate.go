@@ -25,7 +25,7 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 	for _, name := range s.DB.Names() {
 		files := s.DB.CF(name).Files()
 		ph := progress.Begin(s.FS, "reading the properties of family "+name).Items(len(files),
-			"tables")
+			"SSTs")
 		for _, f := range files {
 			if err := ph.Did(1); err != nil {
 				return nil, err
