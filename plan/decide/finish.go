@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -111,6 +112,9 @@ func (pl *planner) summarise(p *plan.Plan) {
 		}
 	}
 	s.Data, s.DataGone = data.String(), gone.String()
+	if s.DataGone == "" && len(s.EmptyRegions) > 0 {
+		s.DataGone = "the key ranges of the new " + text.Regions(s.EmptyRegions)
+	}
 	s.AffectedTables = append(append(s.AffectedTables, data.Tables()...), gone.Tables()...)
 	slices.Sort(s.AffectedTables)
 	s.AffectedTables = slices.Compact(s.AffectedTables)
