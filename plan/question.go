@@ -23,6 +23,8 @@ const (
 	AskRows QuestionKind = "rows"
 	// AskRowsAfter is AskRows for a copy that lags: its rows as they are after the Entries.
 	AskRowsAfter QuestionKind = "rows-after"
+	// AskReplicaSum asks stores for sums of a replica as it is after the log entry Last.
+	AskReplicaSum QuestionKind = "replica-sum"
 	// AskCommits asks a store for the commit records of some transactions, at any key.
 	AskCommits QuestionKind = "commits"
 	// AskNewer asks a store for the transactions that committed after a time.
@@ -50,6 +52,7 @@ type Question struct {
 	Spans     []Span   `json:"spans,omitempty"`      // AskSums, AskHeld
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
 	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
+	OnlyLocks bool     `json:"only_locks,omitempty"` // AskReplicaSum
 
 	Void    []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
 	Entries [][]byte  `json:"entries,omitempty"`      // AskRowsAfter: they continue the log
@@ -84,7 +87,7 @@ type Answer struct {
 	// Entries are the log entries that the question asks for, up to the first one that cannot be
 	// read.
 	Entries [][]byte `json:"entries,omitempty"`
-	// Sums answer AskSums; Rows answer AskRows.
+	// Sums answer AskSums and AskReplicaSum; Rows answer AskRows.
 	Sums []RowSum `json:"sums,omitempty"`
 	Rows []Rows   `json:"rows,omitempty"`
 	Held []Held   `json:"held,omitempty"` // answers AskHeld

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -120,13 +121,26 @@ func TestConsistentContinues(t *testing.T) {
 func TestConsistentAfterDamage(t *testing.T) {
 	t.Parallel()
 	const fixture, flags = "v857-power3-walsize", " --safe-point 0 --force=wal-damage,certain-loss"
-	s := survivors(t, fixture, "/store0")
+	survivor := func() *site { // with a whole raft log, it would get all rows back
+		s := survivors(t, fixture, "/store0")
+		f, err := s.mem.OpenReadWrite("/store0/raft-engine/0000000000000001.raftlog",
+			vfs.WriteCategoryUnspecified)
+		if err == nil {
+			defer f.Close()
+			_, err = f.WriteAt([]byte("damage"), 30000)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	s := survivor()
 	first := s.recover(0, flags)
 	p := s.recover(0, "--to-ts consistent"+flags)
 	if p.ToTS == 0 || p.ToTS > first.Consistency.TS || p.Consistency.Incomplete.Regions == 0 {
 		t.Errorf("T was %s, and rows were lost; now: %+v", first.Consistency.TS, p.Consistency)
 	}
-	one := survivors(t, fixture, "/store0").recover(0, "--to-ts consistent"+flags)
+	one := survivor().recover(0, "--to-ts consistent"+flags)
 	if one.ToTS != first.Consistency.TS || one.Consistency.Incomplete.Regions == 0 {
 		t.Errorf("in one step, T is %s, want %s: %+v", one.ToTS, first.Consistency.TS,
 			one.Consistency)

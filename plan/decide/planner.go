@@ -101,9 +101,13 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 		problem.Sort(general)
 		return nil, general
 	}
+	in, proofs := withoutFalseGaps(facts, in, opt)
 	refused := map[plan.RegionStore]string{}
 	for {
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))
+		for _, q := range proofs {
+			pl.ask[q.ID], pl.optional[q.ID] = q, true
+		}
 		pl.problems = slices.Clone(general)
 		p := pl.make()
 		n, found := len(refused), len(pl.found)

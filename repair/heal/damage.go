@@ -22,14 +22,12 @@ import (
 func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 	d, db := r.State.Region, h.Store.DB
 	all := plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey}}
-	if db.Salvaged && (!h.refilled[r.ID] || h.Stops[r.ID] != "") {
-		out = append(out, plan.Damage{Gap: all, Cause: plan.LossWAL})
+	if h.walOf(r) == walLost {
+		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.walFamily(r)},
+			Cause: plan.LossWAL})
 	}
-	for _, key := range [][]byte{raftstate.RegionStateKey(r.ID), raftstate.ApplyStateKey(r.ID)} {
-		if db.CF(scan.CFRaft).GapAt(key) != nil { // nothing tells which entries the data have
-			out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
-			break
-		}
+	if h.recordsInGap(r) { // nothing tells which entries the data have
+		out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
 	}
 	for _, g := range db.Gaps() {
 		if in, ok := rows.SpanOf(g.First, g.Last).Cut(d.StartKey, d.EndKey); ok &&

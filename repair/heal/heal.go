@@ -39,12 +39,12 @@ type Healing struct {
 	Collected bool
 	// Stops has the regions with which TiKV would not start, and the reasons. Ingests are unapplied
 	// log entries whose file is missing.
-	Stops    map[uint64]string
-	Ingests  map[uint64]*problem.IngestFile
-	blobs    map[uint64]bool // damaged files of Titan
-	refilled map[uint64]bool // regions that have the writes of the lost part of the logs again
-	broken   []broken        // records to delete
-	renew    bool            // the raft store is written anew
+	Stops   map[uint64]string
+	Ingests map[uint64]*problem.IngestFile
+	blobs   map[uint64]bool     // damaged files of Titan
+	wal     map[uint64]walState // by region: see walOf
+	broken  []broken            // records to delete
+	renew   bool                // the raft store is written anew
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
 	odd       bool // survey has found records that TiKV cannot use
@@ -257,17 +257,21 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	for _, g := range h.Store.DB.Gaps() {
 		if g.CF != scan.CFRaft {
 			add(g.CF, g.First, g.Last)
-		} else if string(g.First) <= string(raftstate.ApplyStateKey(r.ID)) &&
-			string(g.Last) >= string(raftstate.ApplyStateKey(r.ID)) {
-			return nil
 		}
 	}
 	for _, b := range h.broken {
-		if b.region == r.ID && !b.lock && len(out) <= most {
+		if b.region == r.ID && (!b.lock || b.put != nil) && len(out) <= most {
 			add("", b.at, b.at)
 		}
 	}
-	if h.Store.DB.Salvaged || len(out) > most {
+	if h.Store.DB.Salvaged {
+		if h.walFamily(r) == "" {
+			return nil
+		}
+		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
+			CF: h.walFamily(r)})
+	}
+	if h.recordsInGap(r) || len(out) > most {
 		return nil
 	}
 	return out
@@ -277,18 +281,10 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 // whole.
 func (h *Healing) Lacks(r scan.Region) string {
 	lower, upper := r.Bounds()
-	touches := func(g rocks.Gap, lower, upper []byte) bool {
-		return string(g.First) < string(upper) && string(g.Last) >= string(lower)
-	}
 	for _, g := range h.Store.DB.Gaps() {
-		if g.CF != scan.CFRaft && touches(g, lower, upper) {
+		if g.CF != scan.CFRaft && string(g.First) < string(upper) &&
+			string(g.Last) >= string(lower) {
 			return "some of its rows cannot be read"
-		}
-		records := [][]byte{raftstate.RegionStateKey(r.ID), raftstate.ApplyStateKey(r.ID)}
-		for _, key := range records {
-			if g.CF == scan.CFRaft && touches(g, key, append(slices.Clone(key), 0)) {
-				return "its records may be old"
-			}
 		}
 	}
 	lost := 0
@@ -298,12 +294,21 @@ func (h *Healing) Lacks(r scan.Region) string {
 		}
 	}
 	switch {
+	case h.recordsInGap(r):
+		return "its records may be old"
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
-	case h.Store.DB.Salvaged && (!h.refilled[r.ID] || h.Stops[r.ID] != ""):
+	case h.walOf(r) != walWhole:
 		return "it may lack writes of the damaged write-ahead log"
 	}
 	return ""
+}
+
+// recordsInGap tells whether a damaged SST may have had the region state or the apply state.
+func (h *Healing) recordsInGap(r scan.Region) bool {
+	cf := h.Store.DB.CF(scan.CFRaft)
+	return cf.GapAt(raftstate.RegionStateKey(r.ID)) != nil ||
+		cf.GapAt(raftstate.ApplyStateKey(r.ID)) != nil
 }
 
 // Solves tells whether the healing solves a problem of the store.

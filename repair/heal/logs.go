@@ -70,34 +70,86 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 // logs have all entries since, a region is whole. Else it gets back the rows that the other entries
 // have.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
-	s := h.Store
-	l := rows.Lost{Unflushed: unflushed(s, scan.CFRaft) == max(len(s.DB.Log.Problems), 1)}
+	s, damaged := h.Store, h.Store.DB.Log.Problems
+	l := rows.Lost{Unflushed: unflushed(s, scan.CFRaft) == max(len(damaged), 1)}
+	if len(damaged) > 0 {
+		l.FirstLog = damaged[0].Log
+	}
 	for _, cf := range rows.Families {
 		if unflushed(s, cf) > 0 {
 			l.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
 		}
 	}
+	var uncovered map[uint64]bool
+	if len(l.Spans[scan.CFWrite]) > 0 {
+		var err error
+		if uncovered, err = uncoveredByGC(s, s.DB.LastSeq-s.DB.Overlaid()); err != nil {
+			return err
+		}
+	}
 	n, reached, err := logs.Refill(l)
-	if h.Restored += n; err != nil || !l.Unflushed {
+	// The GC of RawKV deletes versions, too, and uncoveredByGC does not see them.
+	if h.Restored += n; err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return err
 	}
 	applied, err := relog.AppliedAround(s, l)
 	if err != nil {
 		return err
 	}
-	h.refilled = map[uint64]bool{}
+	h.wal = map[uint64]walState{}
 	return s.EachRegion(func(r scan.Region) error {
-		from := applied[r.ID].Before
-		switch d := r.State.Region; {
-		case !r.Live() || r.Apply == nil:
-		case from >= r.Apply.AppliedIndex && s.LogCut(): // SSTs may have writes of lost entries
-		case len(l.Spans) == 0 || plan.HasSpan(reached, d.StartKey, d.EndKey):
-			h.refilled[r.ID] = true
-		case from > 0:
-			return addLost(s, r, from)
+		if !r.Live() || r.Apply == nil {
+			return nil
+		}
+		d, from := r.State.Region, applied[r.ID].Before
+		idle := from >= r.Apply.AppliedIndex
+		switch {
+		case s.LogCut() && (idle || !l.Unflushed): // SSTs may have writes of lost entries
+		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
+			if from > 0 && l.Unflushed {
+				return addLost(s, r, from)
+			}
+		case uncovered[r.ID]:
+		case l.Unflushed || idle:
+			h.wal[r.ID] = walWhole
+		default:
+			h.wal[r.ID] = walRestored
 		}
 		return nil
 	})
+}
+
+// walState says what a region has of the lost part of the write-ahead logs.
+type walState int
+
+const (
+	walLost walState = iota
+	// walRestored: it has all records that commands have written. But the raft logs had to begin
+	// before the damage, and may have undone changes that are in no log.
+	walRestored
+	walWhole
+)
+
+// walOf returns what the damaged write-ahead logs have cost a region.
+func (h *Healing) walOf(r scan.Region) walState {
+	switch {
+	case !h.Store.DB.Salvaged:
+		return walWhole
+	case h.Stops[r.ID] != "":
+		return walLost
+	}
+	return h.wal[r.ID]
+}
+
+// walFamily returns the only column family of a region that may lack records of the write-ahead
+// logs; "": any may. The lock column family is told apart, because no GC changes it.
+func (h *Healing) walFamily(r scan.Region) string {
+	s := h.Store
+	others := unflushed(s, scan.CFRaft) + unflushed(s, scan.CFWrite) + unflushed(s, scan.CFDefault)
+	if others == 0 && unflushed(s, scan.CFLock) > 0 && h.Stops[r.ID] == "" {
+		return scan.CFLock
+	}
+	return ""
 }
 
 // unflushed counts the damaged places of the write-ahead logs from which a column family may lack

@@ -1,12 +1,14 @@
 package heal
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -25,8 +27,7 @@ func (h *Healing) guessApplied() error {
 		if err != nil || raft == nil {
 			continue // nothing tells how far the data are
 		}
-		next, err := raftstate.ParseRaftApplyState(
-			raftstate.InitialApplyState().WithApplied(raft.LastIndex, 0, 0))
+		next, err := h.appliedAll(r.ID, raft.LastIndex)
 		if err != nil {
 			return err
 		}
@@ -35,8 +36,40 @@ func (h *Healing) guessApplied() error {
 			next.Raw); err != nil {
 			return err
 		}
+		if !h.recordsInGap(*r) {
+			continue
+		}
+		// The replica has gaps, so it stays only if another one confirms the guess.
+		if why, err := commit.CannotGoOn(h.Store, *r); err != nil {
+			return err
+		} else if why == "" {
+			delete(h.Stops, r.ID)
+		}
 	}
 	return nil
+}
+
+// appliedAll returns the apply state of a replica that has applied its log up to last.
+func (h *Healing) appliedAll(region, last uint64) (a raftstate.RaftApplyState, err error) {
+	first, _, ok, err := h.Store.Raft.Bounds(region)
+	terms := raftlog.Terms{Store: h.Store.Raft, Region: region}
+	var from, to, committed uint64
+	if ok && err == nil {
+		from, _ = terms.Term(first)
+		to, _ = terms.Term(last)
+	}
+	if err := ignoreDamage(cmp.Or(err, terms.Err)); err != nil {
+		return a, err
+	}
+	if to != 0 {
+		committed = last
+	}
+	a, err = raftstate.ParseRaftApplyState(
+		raftstate.InitialApplyState().WithApplied(last, committed, to))
+	if err != nil || from == 0 || to == 0 || first == raftstate.InitLogIndex+1 {
+		return a, err
+	}
+	return a.WithTruncated(raftstate.TruncatedState{Index: first, Term: from})
 }
 
 // Remain is a region of which a store has only a log or an apply state. TiKV writes the region

@@ -23,14 +23,16 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 	}
 	defer p.Close()
 	out, done := map[uint64]Around{}, []byte(nil)
+	fresh := map[uint64]bool{}  // Before is the index of a snapshot
 	for ; p.Valid(); p.Next() { // of each key, the newest record comes first
-		// A compaction clears the sequence numbers at the last level.
-		if p.Kind() != ikey.KindPut || p.Seq() == 0 && !lost.Unflushed ||
-			bytes.Equal(p.User(), done) {
+		// A compaction clears the sequence numbers at the last level. Then the file must be old.
+		old := p.File() != nil && (lost.Unflushed || p.File().Number < lost.FirstLog)
+		before := old || p.Seq() != 0 && p.Seq() < lost.Oldest
+		if p.Kind() != ikey.KindPut || bytes.Equal(p.User(), done) {
 			continue
 		}
 		kind, id, _, _ := raftstate.ParseLocalKey(p.User())
-		at, before := out[id], p.Seq() < lost.Oldest || lost.Unflushed && p.File() != nil
+		at := out[id]
 		if before {
 			done = append(done[:0], p.User()...)
 		}
@@ -38,12 +40,15 @@ func AppliedAround(s *scan.Store, lost rows.Lost) (map[uint64]Around, error) {
 		case raftstate.KeyApplyState:
 			if a, _ := raftstate.ParseRaftApplyState(p.Value()); before {
 				at.Before = a.AppliedIndex
+				fresh[id] = a.AppliedIndex == a.TruncatedState.Index &&
+					a.AppliedIndex > raftstate.InitLogIndex
 			} else if lost.Newest > 0 && p.Seq() > lost.Newest {
 				at.After = a.AppliedIndex
 			}
 		case raftstate.KeyRegionState: // TiKV writes the rows of a snapshot after its apply state
+			// A flush may have dropped the record with Applying, and kept only the later one.
 			if r, _ := raftstate.ParseRegionLocalState(p.Value()); before &&
-				r.State == raftstate.Applying {
+				r.State == raftstate.Applying || !before && fresh[id] && !lost.Unflushed {
 				at.Before = 0
 			}
 		}

@@ -65,6 +65,8 @@ func (c *collector) answers(ctx context.Context) error {
 			a.Sums, err = rows.Sums(c.s, q)
 		case plan.AskRows, plan.AskRowsAfter:
 			err = c.rows(a, q)
+		case plan.AskReplicaSum:
+			err = c.replicaSums(a, q)
 		case plan.AskHeld:
 			a.Held, err = guard.Held(ctx, c.s, q.Spans...)
 		case plan.AskDigests, plan.AskVersions:
@@ -114,6 +116,21 @@ func (c *collector) rows(a *plan.Answer, q plan.Question) (err error) {
 			a.Here, a.RegionID = true, r.ID
 			a.Rows, err = rows.Differing(c.s, r, q)
 		}
+	}
+	return err
+}
+
+// replicaSums adds the sums of a replica to the answer. A store that meets damage only now has
+// none: its report has called the replica whole.
+func (c *collector) replicaSums(a *plan.Answer, q plan.Question) (err error) {
+	r, ok := c.s.Region(q.RegionID)
+	if !ok || !r.Live() {
+		return nil
+	}
+	a.Here, a.RegionID = true, r.ID
+	a.Sums, err = rows.ReplicaSums(c.s, r, q)
+	if base.Unreadable(err) || c.o.Harm == nil && len(c.s.DB.Gaps()) > 0 {
+		a.Sums, err = nil, nil
 	}
 	return err
 }

@@ -21,6 +21,9 @@ type Lost struct {
 	Oldest, Newest uint64
 	// Unflushed: the records were in write-ahead logs, and the region records in SSTs are older.
 	Unflushed bool
+	// FirstLog is the first write-ahead log that had such records; 0: unknown. SSTs with lower
+	// numbers are older than they are.
+	FirstLog uint64
 }
 
 // Families are the column families that have rows.

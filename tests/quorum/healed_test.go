@@ -62,10 +62,10 @@ var damages = []struct {
 		cuts(flip("/store0/db/000024.sst", .1), flip("/store1/db/000024.sst", .7),
 			flip("/store2/db/000027.sst", .4))},
 	// Only the raft logs have the rows.
-	{"a table on all stores", "v857-power3", "unreadable-keys", 0,
+	{"a table on all stores", "v857-power3", "", 0,
 		cuts(gone("/store0/db/000024.sst"), gone("/store1/db/000024.sst"),
 			gone("/store2/db/000024.sst"))},
-	{"the same block on all stores", "v857-power3", "unreadable-keys", 0,
+	{"the same block on all stores", "v857-power3", "", 0,
 		cuts(flip("/store0/db/000024.sst", .4), flip("/store1/db/000024.sst", .4),
 			flip("/store2/db/000024.sst", .4))},
 	{"a MANIFEST", "multi3-merging-late", "", 0, cuts(gone("/store0/db/MANIFEST-000005"))},

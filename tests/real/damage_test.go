@@ -32,15 +32,20 @@ func (c *cluster) dial(i int) *grpc.ClientConn {
 
 // compact moves all data of running stores into SSTs, and collects their garbage.
 func (c *cluster) compact(stores ...int) {
+	c.compactOnly([]string{"write", "default", "lock", "raft"}, stores...)
+}
+
+// compactOnly is compact for some column families. The others still need the write-ahead logs.
+func (c *cluster) compactOnly(families []string, stores ...int) {
 	for _, i := range stores {
 		debug := debugpb.NewDebugClient(c.dial(i))
-		for _, cf := range []string{"write", "default", "lock", "raft"} {
+		for _, cf := range families {
 			_, err := debug.Compact(c.Context(), &debugpb.CompactRequest{Db: debugpb.DB_KV, Cf: cf,
 				Threads: 1, BottommostLevelCompaction: debugpb.BottommostLevelCompaction_Force})
 			check(c.T, err)
 		}
 	}
-	c.tell("stores %v have compacted", stores)
+	c.tell("stores %v have compacted %v", stores, families)
 }
 
 // eraseRows deletes the first rows of a table on one running store, past raft.

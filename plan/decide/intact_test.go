@@ -1,0 +1,93 @@
+package decide
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// A replica with gaps stays only if everything agrees: the region, the log entry, and the sums.
+func TestProofOfIntactReplicas(t *testing.T) {
+	type peers = []*plan.PeerReport
+	epoch := raftstate.Epoch{ConfVer: 3, Version: 2}
+	allDamaged := func(p peers) { p[1].Gaps, p[2].Gaps = "gaps", "gaps" }
+	for _, c := range []struct {
+		what   string
+		change func(peers)
+		sums   string // of each store; -: it has none
+		want   string // the stores without gaps
+	}{
+		{"equal", func(peers) {}, "aaa", "123"},
+		{"other rows", func(peers) {}, "baa", "23"},
+		{"values are missing", func(peers) {}, "---", "23"},
+		{"it lags", func(p peers) { p[0].Applied = 8 }, "aaa", "123"},
+		{"it lags behind a range deletion", func(p peers) {
+			p[0].Applied, p[0].Log[0].Write.DeleteRanges = 8, 1
+		}, "aaa", "23"},
+		{"another term", func(p peers) {
+			p[0].Log[0].Term, p[0].AppliedTerm, p[0].LastTerm = 6, 6, 6
+		}, "aaa", "23"},
+		{"an old region record", func(p peers) { p[0].Region.Epoch.ConfVer-- }, "aaa", "23"},
+		{"its applied index is a guess", func(p peers) {
+			p[1].Applied, p[1].Commit, p[2].Applied, p[2].Commit = 8, 8, 8, 8
+		}, "aaa", "23"},
+		{"all may lack the same rows", allDamaged, "aaa", ""},
+		{"one is restored", func(p peers) { allDamaged(p); p[1].Restored = true }, "aaa", "123"},
+		{"one is restored, and another has more", func(p peers) {
+			allDamaged(p)
+			p[1].Restored = true
+		}, "aab", ""},
+	} {
+		var in plan.Input
+		for id := uint64(1); id <= 3; id++ {
+			in.Stores = append(in.Stores, &plan.StoreReport{StoreID: id, Damaged: true,
+				Engine: plan.EngineV1})
+			records := &plan.PeerRecords{
+				RegionID: 7, Usable: true, Region: &raftstate.Region{ID: 7, Epoch: epoch,
+					Peers: []raftstate.Peer{{ID: 11, StoreID: 1}, {ID: 12, StoreID: 2},
+						{ID: 13, StoreID: 3}}},
+				RaftNumbers: plan.RaftNumbers{Applied: 9, AppliedTerm: 7, Last: 9, LastTerm: 7,
+					Commit: 9},
+				Log: []plan.LogGroup{{First: 6, Last: 9, Term: 7, Kind: plan.GroupWrite,
+					Epoch: epoch, Write: &raftstate.WriteSum{Records: 4}}}}
+			in.Peers = append(in.Peers, &plan.PeerReport{StoreID: id, PeerRecords: records})
+		}
+		in.Peers[0].Gaps, in.Locks = "gaps", []*plan.LockReport{{StartTS: 50}}
+		c.change(in.Peers)
+		prove := func() (plan.Input, []*plan.Question) {
+			opt := plan.Options{SafePoint: 100}
+			f, problems := cluster.New(in, opt)
+			if f == nil {
+				t.Fatal(problems)
+			}
+			return withoutFalseGaps(f, in, opt)
+		}
+		_, questions := prove()
+		for _, q := range questions {
+			if q.SafePoint != mvcc.TS(50) {
+				t.Errorf("%s: the sums begin at %d, and a lock at 50", c.what, q.SafePoint)
+			}
+			for _, id := range q.Stores {
+				a := &plan.Answer{StoreID: id, Question: q.ID}
+				if sum := c.sums[id-1]; sum != '-' {
+					a.Sums = []plan.RowSum{{Sum: plan.FingerprintOf([]byte{sum})}}
+				}
+				in.Answers = append(in.Answers, a)
+			}
+		}
+		out, open := prove()
+		got := ""
+		for _, p := range out.Peers {
+			if p.Gaps == "" {
+				got += fmt.Sprint(p.StoreID)
+			}
+		}
+		if got != c.want || len(open) > 0 || in.Peers[0].Gaps == "" {
+			t.Errorf("%s: the stores %q are whole, want %q; open: %v", c.what, got, c.want, open)
+		}
+	}
+}
