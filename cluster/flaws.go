@@ -19,7 +19,8 @@ type Flaw struct {
 	Store uint64
 	// Reason belongs to Gaps and Lagging.
 	Reason string
-	// Reached belongs to Unreached: the newest commit on the stores that have the range.
+	// Reached belongs to Unreached: the newest commit, or T of a rewind, on the stores that have
+	// the range.
 	Reached mvcc.TS
 }
 
@@ -120,7 +121,7 @@ func (s *Snapshot) flaw(r ranked) (Flaw, bool) {
 func (s *Snapshot) unreached(r ranked) (Flaw, bool) {
 	f := Flaw{Kind: Unreached}
 	for _, p := range r.claims {
-		f.Reached = max(f.Reached, p.on.Newest)
+		f.Reached = max(f.Reached, p.on.Newest, p.on.Rewound)
 	}
 	missing := func(peer raftstate.Peer) bool {
 		return !slices.ContainsFunc(r.claims, func(p claim) bool {

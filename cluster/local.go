@@ -71,6 +71,13 @@ func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error)
 			return nil, err
 		}
 	}
+	rewinds, err := scan.Rewinds(s.FS, s.Layout.Dir)
+	if err != nil && !base.Unreadable(err) {
+		return nil, err
+	}
+	for _, r := range rewinds {
+		info.Rewound = max(info.Rewound, r.T)
+	}
 	info.Newest, err = s.NewestCommit()
 	if info.NewestHidden = base.Unreadable(err); info.NewestHidden {
 		err = nil

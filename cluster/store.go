@@ -80,6 +80,9 @@ type Info struct {
 	// Newest is the newest commit. With NewestHidden, damage may hide a newer one.
 	Newest       mvcc.TS
 	NewestHidden bool
+	// Rewound is the latest T to which a repair has rewound the store; 0: none. The cluster has
+	// continued with the rows that the store had at T.
+	Rewound mvcc.TS
 	// AsOf is when a running store was read; zero for a stopped store.
 	AsOf time.Time
 	// Files is a hash of the numbers and sizes of the SSTs.

@@ -16,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -214,7 +213,7 @@ func (l *localBackups) Discard(context.Context) (*Backup, error) {
 	if !l.request.LeavePD {
 		b.Notes = discardMeta(l.fs, l.tx)
 	}
-	err := l.tx.Discard(func() error { return rows.MarkRewind(l.fs, l.dir, l.tx) })
+	err := l.tx.Discard(func() error { return scan.MarkRewind(l.fs, l.dir, l.tx) })
 	return b, commit.Stopped(l.fs, l.dir, "discard", false, err)
 }
 

@@ -24,13 +24,13 @@ import (
 //     together with the later one that hides it. If the store shows that a Put or a Delete was
 //     deleted, by its tombstone or by its missing value, no earlier version comes back.
 //  2. A dropped table is deleted like that, too, unless whole files are deleted.
-//  3. A rewind deletes versions and locks: see Rewind.
+//  3. A rewind deletes versions and locks: see scan.Rewind.
 //  4. A record that is newer than all lost ones stays, whatever wrote it.
 //
 // A value comes back only for a write record or a lock, and these come back only with their value.
 type restoring struct {
 	*Restorer
-	rewinds []Rewind
+	rewinds []scan.Rewind
 	out     *rocks.Overlay
 	stored  map[string]*rocks.Pass // of the store, by column family
 	values  *rocks.Pass            // of the logs

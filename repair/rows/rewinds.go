@@ -3,95 +3,25 @@ package rows
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Rewind is an earlier rewind of a store. It has deleted the versions in (T, Until], and all locks.
-// The raft logs can still have them. Later transactions have timestamps above Until.
-type Rewind struct{ T, Until mvcc.TS }
-
-// rewindMark is the name of an empty file in the data directory that outlasts the backup of a
-// rewind.
-const rewindMark = "tikv-repair.rewound-%d-%d"
-
-// rewindOf returns the rewind that a repair has done; false if it has done none.
-func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
-	var record struct {
-		T       mvcc.TS `json:"to_ts"`
-		Cluster struct {
-			Floors plan.Floors `json:"floors"`
-		} `json:"cluster_plan"`
-	}
-	if tx.J.State != edit.Done && tx.J.State != edit.Published {
-		return Rewind{}, false, nil
-	}
-	err := tx.Plan(&record)
-	if base.Unreadable(err) {
-		return Rewind{}, false, nil
-	}
-	r := Rewind{record.T, record.Cluster.Floors.TSO}
-	return r, err == nil && r.T != 0 && r.Until != 0, err
-}
-
-// MarkRewind leaves the mark of a repair that has rewound a store. Call it before the backup is
-// deleted.
-func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
-	r, ok, err := rewindOf(tx)
-	if !ok {
-		return err
-	}
-	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
-	if err := base.WriteFileSync(fs, path, nil, ""); err != nil {
-		return err
-	}
-	return base.SyncDir(fs, dir)
-}
-
-// Rewinds returns the rewinds of which a store has a backup or a mark.
-func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
-	names, err := fs.List(dir)
-	if err != nil {
-		return nil, base.IO("list", dir, err)
-	}
-	for _, name := range names {
-		var r Rewind
-		if _, err := fmt.Sscanf(name, rewindMark, &r.T, &r.Until); err == nil {
-			out = append(out, r)
-		}
-	}
-	repairs, err := edit.List(fs, dir)
-	for _, tx := range repairs {
-		r, ok, err := rewindOf(tx)
-		if err != nil {
-			return nil, err
-		}
-		if ok {
-			out = append(out, r)
-		}
-	}
-	return out, err
-}
-
 // rewound tells whether a rewind has deleted the versions with a timestamp.
-func rewound(rewinds []Rewind, ts mvcc.TS) bool {
-	return slices.ContainsFunc(rewinds, func(r Rewind) bool { return r.T < ts && ts <= r.Until })
+func rewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
+	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool { return r.T < ts && ts <= r.Until })
 }
 
-func lockRewound(rewinds []Rewind, l mvcc.Lock) bool {
-	return slices.ContainsFunc(rewinds, func(r Rewind) bool { return l.StartTS <= r.Until })
+func lockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
+	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool { return l.StartTS <= r.Until })
 }
 
 // afterRewinds returns a write record that no rewind has deleted, as the rewinds have left it.
-func afterRewinds(rewinds []Rewind, ts mvcc.TS, value []byte) []byte {
+func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 	if w, err := mvcc.ParseWrite(value); err == nil && rewound(rewinds, w.GCFence) {
 		if d, _ := mvcc.Rewind(ts, ts, value); d.Action == mvcc.ClearGCFence {
 			return d.Value
@@ -108,7 +38,7 @@ const mostTraces = 64
 // its value although no damage explains that, somebody has deleted it. All versions around it count
 // as deleted, too, up to the nearest ones that the store has.
 func (x *restoring) findRewinds() (err error) {
-	if x.rewinds, err = Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
+	if x.rewinds, err = scan.Rewinds(x.s.FS, x.s.Layout.Dir); err != nil || x.lost.Unflushed {
 		return err
 	}
 	var kept, gone []mvcc.TS
@@ -148,7 +78,7 @@ func (x *restoring) findRewinds() (err error) {
 // traces returns the times around deleted versions in which no version is kept. A rewind deletes
 // all versions of its time. So it leaves one such time, and a dropped table leaves many short ones:
 // of too many, the longest count.
-func traces(kept, gone []mvcc.TS) (out []Rewind) {
+func traces(kept, gone []mvcc.TS) (out []scan.Rewind) {
 	slices.Sort(kept)
 	slices.Sort(gone)
 	for _, ts := range gone {
@@ -156,7 +86,7 @@ func traces(kept, gone []mvcc.TS) (out []Rewind) {
 		if found || len(out) > 0 && ts <= out[len(out)-1].Until {
 			continue
 		}
-		r := Rewind{Until: mvcc.MaxTS}
+		r := scan.Rewind{Until: mvcc.MaxTS}
 		if i > 0 {
 			r.T = kept[i-1]
 		}
@@ -165,7 +95,7 @@ func traces(kept, gone []mvcc.TS) (out []Rewind) {
 		}
 		out = append(out, r)
 	}
-	slices.SortStableFunc(out, func(a, b Rewind) int {
+	slices.SortStableFunc(out, func(a, b scan.Rewind) int {
 		return cmp.Compare(b.Until-b.T, a.Until-a.T)
 	})
 	return out[:min(len(out), mostTraces)]

@@ -1,0 +1,76 @@
+package scan
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Rewind is an earlier rewind of a store. It has deleted the versions in (T, Until], and all locks.
+// The raft logs can still have them. Later transactions have timestamps above Until.
+type Rewind struct{ T, Until mvcc.TS }
+
+// rewindMark is the name of an empty file in the data directory that outlasts the backup of a
+// rewind.
+const rewindMark = "tikv-repair.rewound-%d-%d"
+
+// rewindOf returns the rewind that a repair has done; false if it has done none.
+func rewindOf(tx *edit.Tx) (Rewind, bool, error) {
+	var record struct {
+		T       mvcc.TS `json:"to_ts"`
+		Cluster struct {
+			Floors plan.Floors `json:"floors"`
+		} `json:"cluster_plan"`
+	}
+	if tx.J.State != edit.Done && tx.J.State != edit.Published {
+		return Rewind{}, false, nil
+	}
+	err := tx.Plan(&record)
+	if base.Unreadable(err) {
+		return Rewind{}, false, nil
+	}
+	r := Rewind{record.T, record.Cluster.Floors.TSO}
+	return r, err == nil && r.T != 0 && r.Until != 0, err
+}
+
+// MarkRewind leaves the mark of a repair that has rewound a store. Call it before the backup is
+// deleted.
+func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
+	r, ok, err := rewindOf(tx)
+	if !ok {
+		return err
+	}
+	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
+	if err := base.WriteFileSync(fs, path, nil, ""); err != nil {
+		return err
+	}
+	return base.SyncDir(fs, dir)
+}
+
+// Rewinds returns the rewinds of which a store has a backup or a mark.
+func Rewinds(fs base.FS, dir string) (out []Rewind, err error) {
+	names, err := fs.List(dir)
+	if err != nil {
+		return nil, base.IO("list", dir, err)
+	}
+	for _, name := range names {
+		var r Rewind
+		if _, err := fmt.Sscanf(name, rewindMark, &r.T, &r.Until); err == nil {
+			out = append(out, r)
+		}
+	}
+	repairs, err := edit.List(fs, dir)
+	for _, tx := range repairs {
+		r, ok, err := rewindOf(tx)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			out = append(out, r)
+		}
+	}
+	return out, err
+}
