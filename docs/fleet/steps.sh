@@ -1,4 +1,4 @@
-# The steps of a repair, for kubernetes/repair.sh, tiup/repair.sh and the playbooks. Each step is a
+# The steps of a repair, for kubernetes/repair.sh and tiup/repair.sh. Each step is a
 # command of tikv-repair on this machine, with HOST:DIR. The caller sources this file, calls
 # `arguments`, sets these arrays, and calls `step`:
 #   stores, pds   HOST:DIR of the stores, and of the PD members, that are left

@@ -1,65 +1,111 @@
-# The shipped playbooks and inventory. Both stores that are left are on one host, behind a stand-in
-# for ssh; PD has a local connection.
+# The shipped playbooks and inventory. All entries are on one host, and share the directory remote.
+# The connection is not ssh, and the stand-in for sudo wants a password.
 . tests/fleet/lib.sh || exit
-program ssh << EOF
+program sudo << 'END'
 #!/usr/bin/env bash
-[[ " \$* " == *" -l admin -p 2222 -i /a key -o ConnectTimeout=12 10.0.1.1 env "* ]] || exit 255
-[[ ! -e $t/down ]] || exit 255
-while [[ \$1 != env ]]; do shift; done
-exec sh -c "\$*"
-EOF
-mkdir -m 1777 "$t/remote"
-cat > "$t/here.yml" << EOF
+while [[ $1 != -u ]]; do
+  [[ $1 != -p ]] || { printf %s "$2" >&2 && read -r password; }
+  shift
+done
+[[ $password == secret ]] && exec "${@:3}"
+END
+program ssh <<< $'#!/bin/sh\nexit 255'
+echo secret > "$t/password"
+cat > "$t/here.yml" << END
 all:
   vars:
     { tool: $TOOL, work: $WORK, remote: $t/remote, run: "{{ remote }}/tikv-repair --raft-lost",
-      ansible_become: true, ansible_user: admin, ansible_port: 2222,
-      ansible_ssh_private_key_file: /a key, ansible_python_interpreter: $ANSIBLE_BIN/python }
+      ansible_connection: local, ansible_python_interpreter: $ANSIBLE_BIN/python,
+      ansible_remote_tmp: $t/tmp }
   hosts:
     tikv-1: { data_dir: $d/store0 }
-    tikv-2: { data_dir: $d/store1, ansible_host: 10.0.1.1 }
+    tikv-2: { data_dir: $d/store1, ansible_connection: "{{ second | default('local') }}" }
     tikv-3: { address: "127.0.0.1:24030" }
     tikv-4: { address: "127.0.0.1:24040" }
     tikv-5: { address: "127.0.0.1:24050" }
-    pd-1: { data_dir: $d/pd, ansible_connection: local }
-EOF
+    pd-1: { data_dir: $d/pd }
+END
 export ANSIBLE_PIPELINING=1 ANSIBLE_HOME=$t/ansible PYTHONWARNINGS=ignore
-export TIKV_REPAIR_REMOTE_PATH=$TOOL # saves the time of the copies
+export ANSIBLE_BECOME_ALLOW_SAME_USER=1
+inventory=(-i "$FLEET/ansible/inventory.yml" -i "$t/here.yml")
 play() {
-  "$ANSIBLE_BIN/ansible-playbook" -i "$FLEET/ansible/inventory.yml" -i "$t/here.yml" \
+  "$ANSIBLE_BIN/ansible-playbook" "${inventory[@]}" --become-password-file "$t/password" \
     "$FLEET/ansible/$1" "${@:2}"
 }
+gone() { [[ ! -e $t/remote ]] || fail "files stay on the host: $(find "$t/remote")"; }
 
 fixture multi5-lost3
 printf '\377%.0s' {1..64} | # one store is damaged, too
   dd of="$d/store1/db/000004.log" bs=1 seek=1540000 conv=notrunc status=none
 remember
 
-title 'two stores on one host get a plan'
+title 'two stores on one host get a plan, with all questions answered'
 ends 0 play plan.yml -e plan_flags=--force=wal-damage
 says 'wal-damage'
+! grep -q 'questions":' "$WORK/plan.json" || fail 'questions are left'
 unchanged store0 store1 pd
+gone
 
-title 'a part of the hosts, or a silent host, stops apply before it begins'
-ends 2 play apply.yml --limit tikv-1
-says 'Leave --limit out'
-touch "$t/down"
-ends 2 play apply.yml
-says "reach tikv-1:$d/store0"
-rm "$t/down"
+title 'a silent host stops apply before it begins'
+ends 4 play apply.yml -e second=ssh
+says 'tikv-2.*UNREACHABLE'
 unchanged store0 store1 pd
+gone
+
+title '--limit changes one store, which stays fenced'
+ends 2 play apply.yml --limit tikv-1
+says 'leaves out pd-1, tikv-2'
+fenced store0
+unchanged store1 pd
+gone
 
 title 'apply leaves no file of root'
 ends 0 play apply.yml
-says 'resume --pd-url'
+says "resume .*$WORK/plan.json"
 released store0 store1 pd
 tidy
+gone
 
 title 'no new plan on changed stores'
 ends 2 play answer.yml
-says 'apply has begun'
+says 'apply.yml has begun'
 
-title 'undo takes back PD, too; the copies of the program are gone'
-TIKV_REPAIR_REMOTE_PATH='' ends 0 play undo.yml
+title 'undo takes back PD, too'
+ends 0 play undo.yml
 unchanged store0 store1 pd
-rmdir "$t/remote"
+gone
+
+# left FIXTURE LINE… puts another cluster into the inventory.
+left() {
+  fixture "$1"
+  remember
+  sed '/^  hosts:/,$d' "$t/here.yml" > "$t/other.yml"
+  printf '  %s\n' 'children:' "  pd: { hosts: { pd-1: { data_dir: $d/pd } } }" "${@:2}" >> "$t/other.yml"
+  inventory=(-i "$t/other.yml")
+}
+
+title 'a rewind is previewed, and refused by plan'
+left v857-restored3 "  tikv: { vars: { data_dir: '$d/{{ inventory_hostname }}' }," \
+  '    hosts: { store0: , store1: , store2: } }'
+ends 2 play plan.yml -e to_ts=471206527097896961
+says most-rows-lost
+says '567 versions of 476 rows' # as reset counts them
+[[ ! -e $WORK/plan.json ]] || fail 'a refused plan can be applied'
+unchanged store0 store1 store2
+gone
+
+title 'release gets the hashes of all replicas of a rewind'
+ends 0 play answer.yml -e to_ts=471206527097896961 -e plan_flags=--force=most-rows-lost
+ends 0 play apply.yml
+(($(grep -c region_hashes "$WORK/all.results") == 3)) || fail 'a result has no hashes'
+lacks 'not compared'
+released store0 store1 store2
+
+title 'min-resolved-ts; only one store changes'
+left multi3-dr-autosync "  tikv: { hosts: { store2: { data_dir: $d/store2 } } }" \
+  '  lost: { hosts: { a: { address: 1 }, b: { address: 3 } } }'
+ends 0 play plan.yml -e to_ts=min-resolved-ts -e plan_flags=--force=most-rows-lost
+says 470610604671107073
+ends 0 play apply.yml
+says "resume .*$WORK/plan.json"
+released store2

@@ -1,10 +1,11 @@
 # One entry for each store. A machine with two stores has two entries with the same ansible_host.
 all:
   vars:
-    tool: /usr/local/bin/tikv-repair # on this machine; it brings itself to the others
+    ansible_become: true
+    tool: /usr/local/bin/tikv-repair # on this machine; the playbooks copy it to the others
     work: "{{ playbook_dir }}/work" # on this machine: reports, plan, results
-    remote: /var/tmp # on the others: holds the running program, without a name
-    run: tikv-repair # for encrypted stores add --master-key-file=FILE
+    remote: /var/tmp/tikv-repair # the same on the others, while a playbook runs
+    run: "{{ remote }}/tikv-repair" # for encrypted stores add --master-key-file=FILE
   children:
     tikv:
       vars: { data_dir: /data/tikv }

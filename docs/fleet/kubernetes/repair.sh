@@ -27,12 +27,24 @@ suspend() {
     -p '{"spec":{"suspendAction":{"suspendCompute":'"$1"'}}}'
 }
 
+# need_pods refuses a cluster that somebody else has suspended: Jobs are derived from its pods.
+need_pods() {
+  [[ $(k get pod -l "$servers" -o json | q 'all(.items[]; .metadata.deletionTimestamp)') == true &&
+    $(k get cluster.core.pingcap.com "$cluster" -o json | q .spec.suspendAction.suspendCompute) == true ]] ||
+    return 0
+  refuse 1 "$cluster is suspended already, and has no pods to derive the Jobs from" \
+    "$kubectl patch cluster.core.pingcap.com $cluster --type merge -p '{\"spec\":{\"suspendAction\":{\"suspendCompute\":false}}}'
+        Repeat this step when the pods exist, even if they crash. PD and TiKV run until then. If they
+        must not, make pods on their volumes yourself, and use tikv-repair with --rsh"
+}
+
 # The pods are gone after stop. So the cluster keeps a record of them, until end.
 members=$(k get configmap "$record" --ignore-not-found -o 'jsonpath={.data.members}')
 recorded=${members:+1}
 if [[ ! $recorded ]]; then
   [[ $1 != end ]] || { k delete job -l "$ours"; exit; }
   [[ $1 == stop ]] || refuse 16 "$cluster in $namespace has no helper pods" "$0 stop"
+  [[ $operator == 1 ]] || need_pods
   members=$({
     k get pod,statefulset -l "$servers" -o json && k get configmap,pvc -o json
   } | q '{items: map(.items[])} | members($namespace; $names | words | map(., "\($cluster)-\(.)"))' \
