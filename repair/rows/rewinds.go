@@ -13,7 +13,9 @@ import (
 
 // rewound tells whether a rewind has deleted the versions with a timestamp.
 func rewound(rewinds []scan.Rewind, ts mvcc.TS) bool {
-	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool { return r.T < ts && ts <= r.Until })
+	return slices.ContainsFunc(rewinds, func(r scan.Rewind) bool {
+		return r.T < ts && ts <= r.Until
+	})
 }
 
 func lockRewound(rewinds []scan.Rewind, l mvcc.Lock) bool {
