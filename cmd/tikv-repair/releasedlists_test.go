@@ -141,6 +141,15 @@ func play(t *testing.T, session []string) map[string]bool {
 	for _, line := range session[1:] {
 		var stdout, stderr bytes.Buffer
 		args := strings.Fields(line)
+		if args[0] == "damage" {
+			hurt(t, mem, args[1], func(b []byte) []byte {
+				for i := range 64 {
+					b[len(b)/10+i] ^= 0xff
+				}
+				return b
+			})
+			continue
+		}
 		status := newApp(memEnv(mem, &stdout, &stderr)).Run(context.Background(),
 			append(args, "--json"))
 		if status == 16 || status == 70 {

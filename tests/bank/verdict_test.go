@@ -46,7 +46,7 @@ func (r rows) change(a Account, from, to State) {
 
 func tableLoss(kind LossKind, table int64, after mvcc.TS) Loss {
 	return Loss{kind, mvcc.EncodeBytes(nil, TableStart(table)),
-		mvcc.EncodeBytes(nil, TableStart(table+1)), after}
+		mvcc.EncodeBytes(nil, TableStart(table+1)), after, 0}
 }
 
 func TestJudge(t *testing.T) {

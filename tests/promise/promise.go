@@ -93,5 +93,6 @@ var changed = []struct {
 		16,
 		"a Unix time is named before a store is read",
 	},
+	{"quorum.txtar", "dump --at 470610676202602500 n/store0", 2, "it lacks a range, and says so"},
 	{"quorum.txtar", "exists m/store3/panic_mark_file", Skip, "release takes several stores"},
 }

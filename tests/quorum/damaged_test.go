@@ -312,33 +312,39 @@ func TestDamagedLogOfARaftRocksDB(t *testing.T) {
 	t.Error("the report does not name the log")
 }
 
-// A rewind keeps the replicas whose rows can all be read. Nothing has to be accepted, because
-// nothing is lost.
+// A rewind keeps the replicas whose rows can all be read, or are back from the raft log. Nothing
+// has to be accepted, because nothing is lost.
 func TestRewindSparesDamagedReplicas(t *testing.T) {
 	a := load(t, "multi3-dr-autosync")
 	s, at := a.survivors(a.dirs...), mvcc.TS(a.facts.T4)
-	mem := s.copyOf(t)
-	store := lean(t, mem, "/store2")
-	table := store.DB.TablePath(store.DB.CF(scan.CFDefault).Files()[0].Number)
-	must(t, store.Close())
-	change(t, mem, table, func(b []byte) []byte { clear(b[40000:40100]); return b })
-	o := s.options(at)
-	o.Forced = nil
-	res, accepted, err := accept(t, mem, s, o)
-	if err != nil || len(accepted) > 0 {
-		t.Fatalf("accepted %v; %v", accepted, err)
-	}
-	r := s.look(t, mem, res.Plan)
-	defer r.close(t)
-	r.check(t, &counts{})
-	spared := 0
-	for _, region := range res.Plan.Regions {
-		if len(region.KeptStores) == 2 {
-			spared++
+	for _, logDamaged := range []bool{false, true} {
+		mem := s.copyOf(t)
+		store := lean(t, mem, "/store2")
+		table := store.DB.TablePath(store.DB.CF(scan.CFDefault).Files()[0].Number)
+		must(t, store.Close())
+		change(t, mem, table, func(b []byte) []byte { clear(b[40000:40100]); return b })
+		if logDamaged {
+			change(t, mem, "/store2/raft-engine/0000000000000001.raftlog",
+				func(b []byte) []byte { clear(b[4096 : 4096+300000]); return b })
 		}
-	}
-	if spared == 0 || spared == len(res.Plan.Regions) {
-		t.Errorf("%d of %d regions leave out a replica", spared, len(res.Plan.Regions))
+		o := s.options(at)
+		o.Forced = nil
+		res, accepted, err := accept(t, mem, s, o)
+		if err != nil || len(accepted) > 0 {
+			t.Fatalf("accepted %v; %v", accepted, err)
+		}
+		r := s.look(t, mem, res.Plan)
+		r.check(t, &counts{})
+		r.close(t)
+		spared := 0
+		for _, region := range res.Plan.Regions {
+			if len(region.KeptStores) == 2 {
+				spared++
+			}
+		}
+		if (spared > 0) != logDamaged {
+			t.Errorf("log damaged: %v; %d regions leave out a replica", logDamaged, spared)
+		}
 	}
 }
 
