@@ -11,6 +11,7 @@ CGO_ENABLED=0 go run -trimpath -buildvcs=false ./tests/demo/unpack single-levels
 CGO_ENABLED=0 go run -trimpath -buildvcs=false ./tests/demo/unpack -pd bank-lost3-both-lag-6 "$work/bank"
 CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$work/books" ./tests/demo/books
 store=$work/data
+stores=("$store")
 expect=$work/expect
 bin=$PWD/bin/tikv-repair
 
@@ -24,7 +25,7 @@ run() {
   "$bin" "$@" 2>&1 | sed "s#$work#…#g"
 }
 same() { # same FILE TS WHAT: rows at TS are those that the cluster answered with at FILE's timestamp
-  "$bin" --quiet dump --at "$2" "$store" > "$work/rows" 2> "$work/talk" || { cat "$work/talk"; exit 1; }
+  "$bin" --quiet dump --at "$2" "${stores[@]}" > "$work/rows" 2> "$work/talk" || { cat "$work/talk"; exit 1; }
   cmp "$work/rows" "$expect/$1.tsv"
   printf '  %s: %s rows, byte for byte what the live cluster answered.\n' "$3" "$(wc -l < "$work/rows")"
 }
@@ -76,7 +77,16 @@ run collect --quiet "$fleet/store0" -o "$fleet/0.report"
 run collect --quiet "$fleet/store1" -o "$fleet/1.report"
 
 say "9. What can be kept? One plan for all stores, with a reason for each region. The stores are not touched."
-run plan --quiet "$fleet/0.report" "$fleet/1.report" --failed-stores 1,5,9 -o "$fleet/plan"
+planned=(plan --quiet "$fleet/0.report" "$fleet/1.report" --failed-stores 1,5,9 -o "$fleet/plan")
+for round in 1 2 3 4 5; do # the stores answer the questions of the plan, until it has none
+  [[ $("$bin" "${planned[@]}" 2>&1) == *'have yet to'* ]] || break
+  for i in 0 1; do
+    "$bin" collect --quiet --answer "$fleet/plan" "$fleet/store$i" -o "$fleet/$i.answers-$round" 2> /dev/null
+    [[ ! -e $fleet/$i.answers-$round ]] || planned+=("$fleet/$i.answers-$round")
+  done
+done
+echo "  The plan had questions. Each store has answered them: collect --answer PLAN DIR -o FILE"
+run "${planned[@]}"
 
 say "10. Each store does its part and stays locked: one that starts too early would bring back what the others gave up."
 run apply --quiet --yes --plan "$fleet/plan" "$fleet/store0"
@@ -84,7 +94,7 @@ run apply --quiet --yes --plan "$fleet/plan" "$fleet/store1"
 
 say "11. The proof, on both stores; and the rows, as of a time before the first store was lost."
 run verify --quiet --plan "$fleet/plan" "$fleet/store0" "$fleet/store1"
-store=$fleet/store1
+stores=("$fleet/store0" "$fleet/store1")
 expect=$fleet/expect
 same $t $t "at $t"
 
