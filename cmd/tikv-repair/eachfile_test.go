@@ -140,7 +140,8 @@ func (o *operator) unnamed(got, want map[string]string) (keys []string) {
 		if user[0] == 'm' {
 			name = "TiDB's schema"
 		}
-		return strings.Contains(named, name+",") || strings.Contains(named, name+":")
+		return strings.Contains(named, name+",") || strings.Contains(named, name+":") ||
+			strings.Contains(named, name+" (")
 	}
 	all := maps.Clone(want)
 	maps.Copy(all, got)

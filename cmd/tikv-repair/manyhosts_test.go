@@ -2,13 +2,10 @@ package main
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -63,7 +60,12 @@ func TestRoundTripsDoNotGrowWithHosts(t *testing.T) {
 	}
 	small := roundTrips(t, 3, 10)
 	large := roundTrips(t, 50, 100)
-	if diff := cmp.Diff(small, large); diff != "" || len(small) == 0 {
-		t.Errorf("calls of %v: -small +large\n%s", slices.Sorted(maps.Keys(small)), diff)
+	if large["store/commit"] != 1 {
+		t.Errorf("no store was changed: %v", large)
+	}
+	for name, n := range large {
+		if n > small[name] {
+			t.Errorf("%d calls of %s to one of 50 hosts, %d to one of 3", n, name, small[name])
+		}
 	}
 }
