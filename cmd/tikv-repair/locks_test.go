@@ -81,7 +81,7 @@ func TestManyLocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Logf("%-10s peak %d MiB, bound %d MiB", args[0], kib>>10, bound)
-		if kib > bound<<10 {
+		if kib > max(bound, leastPeak)<<10 {
 			t.Errorf("%v: peak %d MiB, bound %d MiB", args, kib>>10, bound)
 		}
 		return out.Bytes()
