@@ -32,8 +32,11 @@ type RowQuery struct {
 	SafePoint mvcc.TS `json:"safe_point"`
 	Until     mvcc.TS `json:"until_ts"`
 	// Primaries: commit records and locks that write no value count, too.
-	Primaries bool       `json:"primaries,omitempty"`
-	Ranges    []RowRange `json:"ranges"`
+	Primaries bool `json:"primaries,omitempty"`
+	// Strays: the store skips each range that begins in one of its live replicas. So one query
+	// serves all stores.
+	Strays bool       `json:"strays,omitempty"`
+	Ranges []RowRange `json:"ranges"`
 }
 
 // RowRange selects the rows of one span.

@@ -25,15 +25,12 @@ func guardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Op
 	if o.safePoint != nil {
 		r.SafePoint = *o.safePoint
 	}
-	var stores []*guard.Answered
+	answers := guard.NewAnswers(in, p)
 	for _, report := range in.Sorted().Stores {
-		part := p.Store(report.StoreID)
-		if part == nil {
-			continue
+		if part := p.Store(report.StoreID); part != nil {
+			r.Stores = append(r.Stores,
+				guard.Member{Store: answers.Of(report), Actions: part.Actions})
 		}
-		s := guard.NewAnswered(in, report, part)
-		stores = append(stores, s)
-		r.Stores = append(r.Stores, guard.Member{Store: s, Actions: part.Actions})
 	}
 	if r.Idle() {
 		return nil
@@ -44,11 +41,7 @@ func guardPlan(ctx context.Context, p *plan.Plan, in *plan.Input, stated plan.Op
 		if len(p.Blocking()) > 0 { // the answers can solve these problems
 			open, p.Final = &p.Questions, false
 		}
-		for _, s := range stores {
-			if s.Open != nil {
-				*open = append(*open, *s.Open)
-			}
-		}
+		*open = append(*open, answers.Open()...)
 		return nil
 	}
 	if err != nil {

@@ -279,7 +279,7 @@ func (a *app) planCure(p *plan.Plan) advice.Text {
 // makeRoom raises the limit of the memory if reports of this size need more. The planner holds all
 // of them. Below that, the garbage collector would take most of the time, and free nothing.
 func (a *app) makeRoom(size int64) {
-	const unpacked = 14 // what a byte of a report takes, with the decisions about it
+	const unpacked = 17 // what a byte of a report takes, with the decisions about it
 	if need := size * unpacked; need > int64(a.Memory) {
 		a.Say("the reports need about %s of memory", console.Bytes(uint64(need)))
 		debug.SetMemoryLimit(need)

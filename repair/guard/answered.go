@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -13,20 +16,46 @@ import (
 // ErrUnanswered is the error of Check if an Answered store lacks an answer.
 var ErrUnanswered = errors.New("a store has yet to answer a question of the guard")
 
-// Answered is a Store of which only files are here: its report, and its answers to earlier plans.
+// Answers has the reports of all stores, and their answers to earlier plans.
+type Answers struct {
+	in    *plan.Input
+	plan  *plan.Plan
+	peers map[uint64][]*plan.PeerReport // the live ones, by store
+
+	mu     sync.Mutex
+	strays string // the id of the question for all stores, once it is known
+	open   map[string]*plan.Question
+}
+
+// NewAnswers returns the answers from which a plan was made.
+func NewAnswers(in *plan.Input, p *plan.Plan) *Answers {
+	a := &Answers{in: in, plan: p, peers: map[uint64][]*plan.PeerReport{},
+		open: map[string]*plan.Question{}}
+	for _, p := range in.Peers {
+		if p.Live() {
+			a.peers[p.StoreID] = append(a.peers[p.StoreID], p)
+		}
+	}
+	return a
+}
+
+// Open returns the questions that the stores have to answer next.
+func (a *Answers) Open() (out []plan.Question) {
+	for _, id := range slices.Sorted(maps.Keys(a.open)) {
+		slices.Sort(a.open[id].Stores)
+		out = append(out, *a.open[id])
+	}
+	return out
+}
+
+// Answered is a Store of which only files are here.
 type Answered struct {
-	// Open is the question that the store has to answer next; nil: there is none.
-	Open *plan.Question
-
-	in     *plan.Input
+	*Answers
 	report *plan.StoreReport
-	part   *plan.StorePlan
 }
 
-// NewAnswered returns the store of a report, with its part of a plan.
-func NewAnswered(in *plan.Input, report *plan.StoreReport, part *plan.StorePlan) *Answered {
-	return &Answered{in: in, report: report, part: part}
-}
+// Of returns the store of a report.
+func (a *Answers) Of(report *plan.StoreReport) *Answered { return &Answered{a, report} }
 
 // Describe implements Store.
 func (s *Answered) Describe(context.Context) (Description, error) {
@@ -36,11 +65,10 @@ func (s *Answered) Describe(context.Context) (Description, error) {
 	} else if s.report.RawData && !s.report.RawBeside {
 		d.Raw = plan.RawPairs
 	}
-	for _, p := range s.in.Peers {
-		if p.StoreID == d.StoreID && p.Live() {
-			d.Replicas = append(d.Replicas, Replica{Region: p.Region, Applied: p.Applied,
-				Commit: p.Commit, Last: p.Last, Applying: p.State == raftstate.Applying})
-		}
+	d.Replicas = make([]Replica, len(s.peers[d.StoreID]))
+	for i, p := range s.peers[d.StoreID] {
+		d.Replicas[i] = Replica{Region: p.Region, Applied: p.Applied, Commit: p.Commit,
+			Last: p.Last, Applying: p.State == raftstate.Applying}
 	}
 	for _, t := range s.in.Tombs {
 		if t.StoreID == d.StoreID && t.Merged {
@@ -76,22 +104,42 @@ func (s *Answered) Rows(_ context.Context, q plan.RowQuery, fn func(plan.Row) er
 	return err
 }
 
-// answer finds the answer to a query. The id of its question depends on the store's part of the
-// plan, so an answer does not count for a plan that leaves other rows there.
+// answer finds the answer to a query.
 func (s *Answered) answer(kind plan.QuestionKind, q plan.RowQuery) (*plan.Answer, error) {
-	asked, err := json.Marshal([]any{s.part, q})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id, err := s.questionID(kind, q)
 	if err != nil {
 		return nil, err
 	}
-	id := fmt.Sprintf("%s-%s", kind, plan.FingerprintOf(asked))
 	for _, a := range s.in.Answers {
 		if a.Question == id && a.StoreID == s.report.StoreID {
 			return a, nil
 		}
 	}
-	s.Open = &plan.Question{ID: id, Kind: kind, Stores: []uint64{s.report.StoreID}, Query: &q,
-		Reason: "the replicas that stay must have the rows of those that the plan deletes"}
+	if s.open[id] == nil {
+		s.open[id] = &plan.Question{ID: id, Kind: kind, Query: &q,
+			Reason: "the replicas that stay must have the rows of those that the plan deletes"}
+	}
+	s.open[id].Stores = append(s.open[id].Stores, s.report.StoreID)
 	return nil, ErrUnanswered
+}
+
+// questionID depends on the parts of the stores that are asked, so an answer does not count for a
+// plan that leaves other rows there.
+func (s *Answered) questionID(kind plan.QuestionKind, q plan.RowQuery) (string, error) {
+	parts := s.plan.Stores
+	if !q.Strays {
+		parts = []plan.StorePlan{*s.plan.Store(s.report.StoreID)}
+	} else if s.strays != "" {
+		return s.strays, nil
+	}
+	asked, err := json.Marshal([]any{parts, q})
+	id := fmt.Sprintf("%s-%s", kind, plan.FingerprintOf(asked))
+	if q.Strays {
+		s.strays = id
+	}
+	return id, err
 }
 
 // Answer answers a question of an Answered store.

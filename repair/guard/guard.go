@@ -67,6 +67,7 @@ type member struct {
 	// returned: the cluster has gone on without the store, so equal log indexes prove nothing.
 	returned bool
 	digests  map[int][]plan.RowDigest // of the last round, by range
+	strays   map[int][]plan.RowDigest // the same for the query of all stores
 	tables   map[int64]plan.TableName // nil until they are needed
 	// deleted is by problem.RowsDeleted.Named.
 	deleted map[bool]*finding
@@ -161,8 +162,8 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 
 // comparisons yields one comparison for each span and each store that loses its rows there. Its
 // list of replicas is valid until the next one.
-func (g *guard) comparisons() iter.Seq[*comparison] {
-	return func(yield func(*comparison) bool) {
+func (g *guard) comparisons() iter.Seq[comparison] {
+	return func(yield func(comparison) bool) {
 		forgets := slices.ContainsFunc(g.members, func(s *member) bool { return s.Forgets })
 		erased := map[*replica]bool{}
 		for span, here := range spans(g.replicas) {
@@ -180,7 +181,7 @@ func (g *guard) comparisons() iter.Seq[*comparison] {
 					!(s.Forgets && old == nil || changed && loses(s.StoreID, here, all)):
 					continue
 				}
-				if !yield(&comparison{span: span, from: s, old: old, here: here, all: all,
+				if !yield(comparison{span: span, from: s, old: old, here: here, all: all,
 					erased: own != nil}) {
 					return
 				}

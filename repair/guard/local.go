@@ -100,7 +100,17 @@ const (
 // Digests implements Store.
 func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
+	var own []plan.Span
+	for i := 0; q.Strays && i < len(l.Store.Regions); i++ {
+		if r := &l.Store.Regions[i]; r.Live() {
+			own = append(own, plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
+		}
+	}
+	own = plan.Union(own)
 	for i, in := range q.Ranges {
+		if plan.HasKey(own, in.Start) {
+			continue
+		}
 		if in.Erased {
 			for _, h := range l.Erased[in.RegionID] {
 				d.out = append(d.out, plan.RowDigest{Range: i, Span: h.Span, Table: h.Table,

@@ -60,7 +60,11 @@ func (g *guard) findReplicas() {
 			merged[id] = true
 		}
 	}
-	var all []replica
+	n := 0
+	for _, s := range g.members {
+		n += len(s.Replicas) + len(s.Actions)
+	}
+	all := make([]replica, 0, n)
 	for store, actions := range g.actions {
 		records, byID := map[uint64]*Replica{}, map[uint64]*plan.Action{}
 		if s := g.stores[store]; s != nil {

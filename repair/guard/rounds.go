@@ -40,16 +40,23 @@ func atOnce(stores []*member, fn func(*member) error) error {
 
 // digests asks all stores of a round. Each then has its digests.
 func (g *guard) digests(ctx context.Context, r round) error {
-	return atOnce(g.members, func(s *member) error {
-		if s.digests = map[int][]plan.RowDigest{}; len(r[s]) == 0 {
-			return nil
-		}
-		all, err := s.Digests(ctx, g.query(r[s]))
-		for _, d := range all {
-			s.digests[d.Range], s.damaged = append(s.digests[d.Range], d), s.damaged || d.Damaged
-		}
+	return atOnce(g.members, func(s *member) (err error) {
+		s.digests, err = s.byRange(ctx, g.query(r[s]))
 		return err
 	})
+}
+
+// byRange returns the digests of a query by the index of their range.
+func (s *member) byRange(ctx context.Context, q plan.RowQuery) (map[int][]plan.RowDigest, error) {
+	if len(q.Ranges) == 0 {
+		return nil, nil
+	}
+	all, err := s.Digests(ctx, q)
+	out := map[int][]plan.RowDigest{}
+	for _, d := range all {
+		out[d.Range], s.damaged = append(out[d.Range], d), s.damaged || d.Damaged
+	}
+	return out, err
 }
 
 // stretch has the raw rows, or the others, of one comparison.
@@ -78,35 +85,66 @@ func (g *guard) ask(r round, s *stretch, history bool) (parts []plan.Span) {
 }
 
 // findRows is the first round: the stores say which rows they lose. Most spans have none.
+//
+// Any store can have stray rows in a span of which it has no replica. These spans are in one query
+// for all stores: a list for each would grow with the product of stores and regions.
 func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stretch, err error) {
-	r := round{}
+	r, strays := round{}, g.query(nil)
+	strays.Strays = true
 	for c := range g.comparisons() {
-		r[c.from] = append(r[c.from], c.ranges(g.raw)...)
+		if n := len(strays.Ranges); !c.stray() {
+			r[c.from] = append(r[c.from], c.ranges(g.raw)...)
+		} else if n == 0 || !bytes.Equal(strays.Ranges[n-1].Start, c.span.Start) {
+			strays.Ranges = append(strays.Ranges, c.ranges(g.raw)...)
+		}
 	}
-	if err := g.digests(ctx, r); err != nil {
+	if err := cmp.Or(g.digests(ctx, r), atOnce(g.members, func(s *member) (err error) {
+		s.strays, err = s.byRange(ctx, strays)
+		return err
+	})); err != nil {
 		return nil, nil, err
 	}
-	next := map[*member]int{}
+	next, stray := map[*member]int{}, 0 // the first ranges of a comparison in the two queries
 	for c := range g.comparisons() {
-		begun := len(out)
-		for _, in := range c.ranges(g.raw) {
-			if open := c.from.digests[next[c.from]]; len(open) > 0 {
-				out = append(out, &stretch{comparison: c, in: in, open: open})
-			}
-			next[c.from]++
-		}
-		if len(out) == begun {
+		digests, first := c.from.digests, next[c.from]
+		switch {
+		case !c.stray():
+			next[c.from] += len(c.ranges(g.raw))
+		case len(c.from.strays) == 0:
 			continue
+		default:
+			for !bytes.Equal(strays.Ranges[stray].Start, c.span.Start) {
+				stray++
+			}
+			digests, first = c.from.strays, stray
 		}
-		found, c.here, c.spaces = append(found, c), slices.Clone(c.here), map[space]*tally{}
-		for _, k := range c.all {
-			if g.stores[k.store] != nil && !beginsEmpty(c.all) {
-				c.keepers = append(c.keepers, newKeeper(k, c.here))
+		var kept *comparison
+		for i, in := range c.ranges(g.raw) {
+			if open := digests[first+i]; len(open) > 0 {
+				if kept == nil {
+					kept = g.begin(c)
+					found = append(found, kept)
+				}
+				out = append(out, &stretch{comparison: kept, in: in, open: open})
 			}
 		}
 	}
 	return found, out, nil
 }
+
+// begin prepares a comparison in whose span the store has rows.
+func (g *guard) begin(c comparison) *comparison {
+	c.here, c.spaces = slices.Clone(c.here), map[space]*tally{}
+	for _, k := range c.all {
+		if g.stores[k.store] != nil && !beginsEmpty(c.all) {
+			c.keepers = append(c.keepers, newKeeper(k, c.here))
+		}
+	}
+	return &c
+}
+
+// stray tells whether the store has had no replica in the span.
+func (c *comparison) stray() bool { return c.old == nil && !c.erased && !c.from.Forgets }
 
 // ranges selects the rows that the store loses.
 func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {

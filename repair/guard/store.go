@@ -10,8 +10,9 @@ import (
 // Store is all that the guard asks of a store, here or on another machine. Its replicas are those
 // before the repair, and its rows are those after it.
 //
-// Check calls Describe once, Digests and Rows at most twice, and Tables at most once, whatever the
-// number of regions and rows. Calls to different stores overlap; calls to one store do not.
+// Check calls Describe once, Digests at most three times, Rows at most twice, and Tables at most
+// once, whatever the number of regions and rows. Calls to different stores overlap; calls to one
+// store do not.
 type Store interface {
 	Describe(context.Context) (Description, error)
 	// Digests returns the digests of all ranges, in the order of the query.
