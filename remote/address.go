@@ -56,3 +56,10 @@ func (a Address) Login() string {
 	}
 	return a.User + "@" + a.Host
 }
+
+// Namer returns a function that turns DIR, and the paths below it, into HOST:DIR in a sentence.
+func (a Address) Namer() func(string) string {
+	const before, after = `(^|[\s"'(])(`, `)($|[\s"'),:;/])`
+	own := regexp.MustCompile(before + regexp.QuoteMeta(a.Dir) + after)
+	return func(s string) string { return own.ReplaceAllString(s, "${1}"+a.Path("")+"${2}${3}") }
+}

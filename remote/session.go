@@ -59,16 +59,28 @@ func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: 
 
 // Open starts the far end. When ctx ends, the far end is interrupted as by Ctrl-C, and the link
 // stays up for its answers.
-func (s *Session) Open(ctx context.Context) (err error) {
-	var pipes io.ReadWriteCloser
-	if s.o.Link == nil {
-		pipes, err = s.start(ctx)
-	} else if pipes, err = s.o.Link(s.Address); err != nil {
-		err = s.unreachable(err.Error())
-	}
+func (s *Session) Open(ctx context.Context) error {
+	pipes, err := s.Dial(ctx)
 	if err != nil {
 		return err
 	}
+	return s.OpenOver(ctx, pipes)
+}
+
+// Dial is the first half of Open: it starts the far end, and sets Dir and Home.
+func (s *Session) Dial(ctx context.Context) (io.ReadWriteCloser, error) {
+	if s.o.Link == nil {
+		return s.start(ctx)
+	}
+	pipes, err := s.o.Link(s.Address)
+	if err != nil {
+		return nil, s.unreachable(err.Error())
+	}
+	return pipes, nil
+}
+
+// OpenOver is the second half of Open. Another process may have called Dial.
+func (s *Session) OpenOver(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
 	s.conn = newConn(pipes)
 	t := &http.Transport{DisableCompression: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
@@ -86,6 +98,16 @@ func (s *Session) Close() {
 	if s.http != nil {
 		s.stop()
 		s.conn.Close()
+	}
+}
+
+// Cut tells whether the link of an opened session has ended.
+func (s *Session) Cut() bool {
+	select {
+	case <-s.conn.closed:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -244,11 +266,8 @@ func (a *answer) broken() error {
 
 func (a *answer) outcome() error {
 	if a.s.o.Trace != nil {
-		a.s.o.Trace(a.s, a.name, true)
-		select {
-		case <-a.s.conn.closed:
+		if a.s.o.Trace(a.s, a.name, true); a.s.Cut() {
 			return a.s.cut()
-		default:
 		}
 	}
 	var o outcome

@@ -71,7 +71,7 @@ func (p *Part) guard(ctx context.Context, o *Options) error {
 	members := []guard.Member{
 		{Store: guarded(p.Store, p.erased), Actions: p.Actions, Forgets: p.Forgets}}
 	for _, s := range p.Others {
-		members = append(members, guard.Member{Store: guarded(s, nil)})
+		members = append(members, guard.Member{Store: s})
 	}
 	defer progress.Begin(p.Store.FS, guarding).End()
 	found, err := guardRows(ctx, o, members, p.Result.Problems)
@@ -82,6 +82,9 @@ func (p *Part) guard(ctx context.Context, o *Options) error {
 	}
 	return err
 }
+
+// Guarded returns an opened store that a command only reads, for Part.Others.
+func Guarded(s *scan.Store) guard.Store { return guarded(s, nil) }
 
 // guarded returns an opened store as the guard sees it.
 func guarded(s *scan.Store, erased map[uint64][]plan.Held) guard.Store {

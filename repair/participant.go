@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -37,7 +38,7 @@ type Part struct {
 	// Actions are the replicas that the change writes or deletes, and Others are stores that the
 	// command only reads. The guard compares their rows.
 	Actions []plan.Action
-	Others  []*scan.Store
+	Others  []guard.Store
 	Forgets bool // see guard.Store
 
 	erased map[uint64][]plan.Held // see guard.Store

@@ -166,6 +166,10 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	// garbage is collected, the heap grows by a few MiB above its limit.
 	debug.SetMemoryLimit(max(int64(a.Memory)-40<<20, int64(a.Memory)/3))
 	a.understood, a.cmd = true, cmd
+	a.Hosts.typed = a.typedFlags()
+	if err := a.checkFlagHosts(args); err != nil {
+		return err
+	}
 	if a.logFile != "" {
 		// The log tells of an interruption, too.
 		if err := a.Log.open(a.bare, a.logFile); err != nil {

@@ -5,15 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
-	"github.com/spf13/pflag"
-
-	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -21,10 +20,9 @@ import (
 // it needs of the control host, such as an answer or a file, is an Errand.
 
 type commandLine struct {
-	Args    []string
-	At      remote.Address
-	Carried []advice.Arg // see Hosts.carried
-	Columns int          // of standard output; 0: no terminal
+	Args []string
+	origin
+	Columns int // of standard output; 0: no terminal
 	Colors  bool
 	// Terminal: standard error is one.
 	Terminal bool
@@ -49,8 +47,9 @@ var (
 
 // RunBeside runs the current command at the far end of a store, which becomes its only argument.
 func (a *App) RunBeside(s Store) error {
-	line := commandLine{At: s.Session.Address, Carried: a.Hosts.carried(), Colors: a.Colors,
+	line := commandLine{origin: origin{s.Session.Address, a.Hosts.carried()}, Colors: a.Colors,
 		Terminal: a.Terminal}
+	a.Hosts.beside = s.Session
 	if a.OutColumns != nil {
 		line.Columns = a.OutColumns()
 	}
@@ -63,20 +62,17 @@ func (a *App) RunBeside(s Store) error {
 		return err
 	}
 	defer r.Close()
-	var unwritten, failed error
+	var unwritten error
 	for d, ctx := json.NewDecoder(r), context.WithoutCancel(a.ctx); ; {
 		var e event
 		if err = d.Decode(&e); err == io.EOF {
 			return unwritten
 		}
 		switch {
-		case err != nil && failed != nil && err.Error() == s.Session.Host+": "+failed.Error():
-			return failed // it has not happened on that host
 		case err != nil:
 			return err
 		case e.Errand != "":
-			var result json.RawMessage
-			result, failed = errands[e.Errand](a, e.Arg)
+			result, failed := errands[e.Errand](a, e.Arg)
 			_, err = replyCall.Do(ctx, s.Session, errandReply{result, base.Pack(failed)})
 		case e.Stderr != nil:
 			_ = putRaw(a.Stderr, e.Stderr) // as for every message
@@ -105,35 +101,33 @@ func putRaw(w io.Writer, text []byte) error {
 // farArgs returns the command line of this run for the far end of s.
 func (a *App) farArgs(s Store) ([]string, error) {
 	args := []string{a.cmd.Name()}
-	err := a.cmd.Flags().ParseAll(a.Args, func(f *pflag.Flag, value string) (err error) {
+	for _, f := range a.Hosts.typed {
+		var err error
 		switch f.Value.(type) {
-		case *Places, *OnePlace: // an Errand resolves it
-			value, err = Place(value)
-		case *Directory, *Directories:
-			value, err = onHost(s, f.Name, value)
+		case *Places, *OnePlace:
+			f.value, err = a.placeFor(s, f)
 		}
-		switch f.Name {
-		case "config", "master-key-file":
-			value, err = onHost(s, f.Name, value)
-		case "log-file", "progress":
-			return nil
+		if err != nil {
+			return nil, err
 		}
-		if !slices.Contains(hostFlags, f.Name) {
-			args = append(args, "--"+f.Name+"="+value)
+		if f.Name != "log-file" && f.Name != "progress" && !slices.Contains(hostFlags, f.Name) {
+			args = append(args, f.on(s.Session)...)
 		}
-		return err
-	})
-	return append(args, s.Dir), err
+	}
+	return append(args, s.Dir), nil
 }
 
-// onHost returns the path that a flag names on the host of s.
-func onHost(s Store, flag, value string) (string, error) {
-	at := remote.Parse(value)
-	if at.Remote() && at.Host != s.Session.Host {
-		return "", Usagef("--%s %s: this flag names a path on the host of the store, %s", flag,
-			value, s.Session.Host)
+// placeFor returns a directory of a flag, for a command beside s. A plain path of --from that the
+// control host lacks is on the host of s.
+func (a *App) placeFor(s Store, f typedFlag) (string, error) {
+	place, err := Place(f.value)
+	if err != nil || f.Name != "from" || remote.Parse(place).Remote() {
+		return place, err
 	}
-	return s.Session.Abs(at.Dir), nil
+	if here, _ := base.Exists(a.FS, place); here {
+		return place, nil
+	}
+	return s.Session.Path(s.Session.Abs(f.value)), nil
 }
 
 // control is the way from a command that runs beside a store to the control host.
@@ -144,6 +138,8 @@ type control struct {
 	broken  atomic.Bool // nobody reads standard output any more
 	errand  sync.Mutex  // one at a time
 	replies chan errandReply
+	relay   sync.Mutex // one at a time
+	relays  chan net.Conn
 	ended   <-chan struct{}
 }
 
@@ -169,6 +165,7 @@ func (f WriterFunc) Write(p []byte) (int, error) {
 // serveCommands registers the far end of RunBeside.
 func serveCommands(s *remote.Server, e Env, add func(*App)) {
 	c := &control{replies: make(chan errandReply, 1)}
+	c.serveRelays(s)
 	replyCall.Handle(s, func(_ context.Context, r errandReply) (remote.None, error) {
 		c.replies <- r
 		return remote.None{}, nil
@@ -189,10 +186,21 @@ func serveCommands(s *remote.Server, e Env, add func(*App)) {
 		e.OutColumns, e.Colors, e.Terminal = func() int { return l.Columns }, l.Colors, l.Terminal
 		a := New(e)
 		add(a)
-		a.Hosts.control = c
-		s.Show(a.pulse.Sign)
+		a.Hosts.control, a.Hosts.origin = c, &l.origin
+		s.Show(a.besideSign)
 		return a.runFar(ctx, l.Args)
 	})
+}
+
+// besideSign is the progress of a command beside a store, or of another store that it waits for.
+func (a *App) besideSign() (progress.Sign, bool) {
+	all := a.signs()
+	if len(all) == 0 {
+		return progress.Sign{}, false
+	}
+	last := all[len(all)-1]
+	last.Step = last.prefix() + last.Step
+	return last.Sign, true
 }
 
 // Errand is a function that always runs on the control host, also if its command runs beside a
@@ -238,7 +246,7 @@ func (e Errand[A, R]) Do(a *App, arg A) (r R, err error) {
 	select {
 	case reply := <-c.replies:
 		if reply.Error != nil {
-			return r, reply.Error.Unpack()
+			return r, remote.Returned(reply.Error)
 		}
 		return r, json.Unmarshal(reply.Result, &r)
 	case <-c.ended:

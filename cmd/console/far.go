@@ -14,16 +14,14 @@ import (
 
 // FarStores is what the console needs to know of stores to reach them.
 type FarStores interface {
-	// Flags returns the store flags of this run as arguments for a far end.
-	Flags(*remote.Session) []string
-	// AddFlags defines these flags at the far end.
+	// AddFlags defines the store flags at the far end.
 	AddFlags(*pflag.FlagSet)
 	// Serve registers the calls of the store in dir.
 	Serve(s *remote.Server, dir string)
 }
 
 type beginning struct {
-	Dir   string
+	origin
 	Flags []string
 }
 
@@ -51,7 +49,7 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 // serveStore starts a run that lasts until the session ends. Its calls use the App as commands do.
 func (a *App) serveStore(s *remote.Server, b beginning) error {
 	ready, end, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	a.Hosts.notes = s.Notes()
+	a.Hosts.notes, a.Hosts.origin = s.Notes(), &b.origin
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
 	a.Root.RunE = func(*cobra.Command, []string) error {
 		s.Show(a.pulse.Sign)
@@ -64,7 +62,7 @@ func (a *App) serveStore(s *remote.Server, b beginning) error {
 			}
 			return remote.None{}, err
 		})
-		a.Hosts.Stores.Serve(s, b.Dir)
+		a.Hosts.Stores.Serve(s, b.At.Dir)
 		close(ready)
 		<-end
 		return nil

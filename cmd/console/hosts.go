@@ -57,13 +57,20 @@ func (p *OnePlace) String() string { return string(*p) }
 type Hosts struct {
 	// Stores gives far ends their calls.
 	Stores FarStores
+	// Add is the function that has given the App its commands.
+	Add func(*App)
 	// SSHFlags returns more arguments of ssh for a directory; it may be nil.
 	SSHFlags func(remote.Address) []string
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
 
 	flags   *pflag.FlagSet
+	typed   []typedFlag
+	origin  *origin  // of a far end
 	control *control // of a command that runs beside a store
+
+	beside *remote.Session // at which RunBeside runs the command
+	relays sync.WaitGroup
 
 	notes io.Writer // of the far end of a store
 	far   *error    // of a far end: gets the error of the run, which the control host prints
@@ -131,7 +138,16 @@ func (a *App) Reach(args []string) ([]Store, error) {
 }
 
 // TryReach is Reach for a command that goes on without some stores.
-func (a *App) TryReach(args []string) []Store {
+func (a *App) TryReach(args []string) []Store { return a.tryReach(args, false) }
+
+// ReachFlag is Reach for the directory of a flag. If the command runs beside a store, a path
+// without a host is on the control host, and has a session, too.
+func (a *App) ReachFlag(place string) (Store, error) {
+	s := a.tryReach([]string{place}, a.Beside())[0]
+	return s, s.Err
+}
+
+func (a *App) tryReach(args []string, allFar bool) []Store {
 	h, perHost := &a.Hosts, map[string]int{}
 	for _, arg := range args {
 		perHost[remote.Parse(arg).Host]++
@@ -145,7 +161,7 @@ func (a *App) TryReach(args []string) []Store {
 			func(l *link) bool { return l.arg == arg || l.name == arg })
 		if known >= 0 {
 			links[i] = h.links[known]
-		} else if at.Remote() {
+		} else if at.Remote() || allFar {
 			l := &link{Session: remote.NewSession(at, a.remoteOptions()), arg: arg}
 			links[i], h.links = l, append(h.links, l)
 			wg.Go(func() { l.err = a.beginFar(l.Session, perHost[at.Host]) })
@@ -163,20 +179,33 @@ func (a *App) TryReach(args []string) []Store {
 	return stores
 }
 
-// beginFar starts a far end. It shares the memory of its host with the other stores there.
-func (a *App) beginFar(s *remote.Session, stores int) error {
-	if err := s.Open(a.ctx); err != nil {
-		return err
+// beginFar starts a far end.
+func (a *App) beginFar(s *remote.Session, stores int) (err error) {
+	var b beginning
+	if a.Beside() {
+		b, err = a.openRelayed(s)
+	} else if err = s.Open(a.ctx); err == nil {
+		b = a.beginning(s, stores)
 	}
+	if err == nil {
+		_, err = beginCall.Do(a.ctx, s, b)
+	}
+	return err
+}
+
+// storeFlags are the flags that a far end gets, besides those that name a path on its host.
+var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "master-key-command"}
+
+// beginning returns the flags of a far end. It shares the memory of its host with other stores.
+func (a *App) beginning(s *remote.Session, stores int) beginning {
 	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
-	flags := append(a.Hosts.Stores.Flags(s), fmt.Sprint("--memory=", memory))
-	for _, name := range []string{"threads", "quiet", "verbose"} {
-		if f := a.Hosts.flags.Lookup(name); f.Changed {
-			flags = append(flags, "--"+name+"="+f.Value.String())
+	b := beginning{origin{s.Address, a.Hosts.carried()}, []string{fmt.Sprint("--memory=", memory)}}
+	for _, f := range a.Hosts.typed {
+		if f.besideStore() || slices.Contains(storeFlags, f.Name) {
+			b.Flags = append(b.Flags, f.on(s)...)
 		}
 	}
-	_, err := beginCall.Do(a.ctx, s, beginning{Dir: s.Dir, Flags: flags})
-	return err
+	return b
 }
 
 // FirstError returns the first of the errors of several stores, and prints the others.
@@ -205,6 +234,7 @@ func (a *App) endSessions(err error) error {
 		})
 	}
 	wg.Wait()
+	a.Hosts.relays.Wait()
 	for i, s := range a.Hosts.links {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),

@@ -34,8 +34,7 @@ var describe = remote.Call[remote.None, string]("describe")
 
 type damagedStores struct{ a *App }
 
-func (damagedStores) Flags(*remote.Session) []string { return nil }
-func (damagedStores) AddFlags(*pflag.FlagSet)        {}
+func (damagedStores) AddFlags(*pflag.FlagSet) {}
 func (d damagedStores) Serve(s *remote.Server, dir string) {
 	describe.Handle(s, func(context.Context, remote.None) (string, error) {
 		d.a.Warn("damage")

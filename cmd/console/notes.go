@@ -51,18 +51,19 @@ func sendNote(w io.Writer, n note) error { return json.NewEncoder(w).Encode(n) }
 
 // printNotes prints messages of a far end.
 func (a *App) printNotes(s *remote.Session, notes string) {
+	host := strings.TrimPrefix(s.Host+": ", ": ") // a relay may lead to the control host
 	for d := json.NewDecoder(strings.NewReader(notes)); ; {
 		var n note
 		if d.Decode(&n) != nil {
 			return
 		}
 		if n.Kind != "" {
-			n.Text = s.Host + ": " + n.Text
+			n.Text = host + n.Text
 			a.repeat(n)
 			continue
 		}
 		for line := range strings.Lines(n.Text) {
-			fmt.Fprint(a.Stderr, s.Host+": "+line)
+			fmt.Fprint(a.Stderr, host+line)
 		}
 		a.Log.Info(strings.TrimSpace(n.Text), "host", s.Host)
 	}

@@ -35,7 +35,7 @@ func (a *App) PrintJSON(v any) error {
 	e := json.NewEncoder(a.Stdout)
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
-	return base.IO("write", "the output", e.Encode(v))
+	return base.IO("write", "the output", e.Encode(a.spellJSON(v)))
 }
 
 // JSONEach prints the elements of a JSON array one at a time, because all of them may not fit in

@@ -13,8 +13,8 @@ var hostFlags = []string{"rsh", "remote-path", "tiup", "without"}
 
 // carried returns the hostFlags of this run.
 func (h *Hosts) carried() (args []advice.Arg) {
-	if h.control != nil {
-		return h.control.Carried
+	if h.origin != nil {
+		return h.origin.Carried
 	}
 	for _, name := range hostFlags {
 		if f := h.flags.Lookup(name); f != nil && f.Changed {
@@ -27,9 +27,7 @@ func (h *Hosts) carried() (args []advice.Arg) {
 
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
 func (a *App) Spell(t advice.Text) advice.Text {
-	if c := a.Hosts.control; c != nil {
-		t = c.At.Advice(t)
-	}
+	t = t.MapDirs(a.Locate)
 	carried := a.Hosts.carried()
 	if len(carried) == 0 {
 		return t

@@ -26,23 +26,3 @@ func (f farStores) AddFlags(set *pflag.FlagSet) {
 	f.a.readFlags(set)
 	f.a.LookInFlag(set)
 }
-
-// Flags name files on the host of the store, so that master keys stay there.
-func (f farStores) Flags(s *remote.Session) (args []string) {
-	a := f.a
-	for name, paths := range map[string][]string{
-		"config": {a.Keys.Config}, "master-key-file": a.Keys.Files, "look-in": a.lookIn,
-		"wal-dir": {a.walDir}, "raft-dir": {a.raftDir}, "raft-wal-dir": {a.raftWALDir},
-		"titan-dir": {a.titanDir},
-	} {
-		for _, p := range paths {
-			if p != "" {
-				args = append(args, "--"+name+"="+s.Abs(p))
-			}
-		}
-	}
-	if a.noManifest {
-		args = append(args, "--without-manifest")
-	}
-	return append(args, "--master-key-command="+a.Keys.Command)
-}

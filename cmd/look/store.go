@@ -183,7 +183,7 @@ func (a *App) TellDamage(s *scan.Store) {
 		}
 		var d console.Doc
 		d.Problems([]problem.JSON{j}, nil)
-		fmt.Fprint(a.Stderr, d.Text(console.Format{Fit: a.Fit}))
+		fmt.Fprint(a.Stderr, d.Text(console.Format{Fit: a.Fit, Spell: a.Spell}))
 		a.Log.Error(p.Name()+": "+problem.What(p), "where", p.Where(), "next", problem.Next(p))
 		if a.Known(p) {
 			continue

@@ -99,5 +99,5 @@ func (a *App) fail(f *failures, dir string, err error, several bool) {
 		a.PrintError(err)
 	}
 	f.first = cmp.Or(f.first, err)
-	f.Failed = append(f.Failed, failedDir{dir, err.Error(), base.Next(err)})
+	f.Failed = append(f.Failed, failedDir{dir, err.Error(), a.Spell(base.Advice(err)).String()})
 }

@@ -16,7 +16,7 @@ func (a *app) applyTailCmd() *cobra.Command {
 			region.Args{Regions: o.ids(), From: from, To: to}, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
-	cmd.Flags().Var((*console.Directories)(&from), "from",
+	cmd.Flags().Var((*console.Places)(&from), "from",
 		"data `directory` of a more complete store; repeat for more")
 	cmd.Flags().Uint64Var(&to, "to-index", 0, "apply entries up to this `index`")
 	return cmd

@@ -64,12 +64,12 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	}
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Threads: a.Threads, Now: a.Now(), Version: a.Version, Say: a.Say,
-		Elsewhere: otherHosts{a.App.App}}
+		Reach: func(place string) (region.Other, error) { return a.other(dir, place) }}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	var shown []problem.JSON
 	ho.Preview = func(r *repair.Result) {
 		shown = r.Problems
-		a.ShowDoc(screen.Store(r, dir))
+		a.ShowDoc(screen.Store(r, a.Locate(dir)))
 	}
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	so := a.ScanOptions()

@@ -6,6 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/repair/remotestore"
 )
 
 // runBeside are the commands that run beside a remote store as a whole, if it is their only
@@ -28,9 +30,22 @@ func (a *app) onHosts(cmd *cobra.Command) {
 			return err
 		}
 		err = a.RunBeside(stores[0])
-		if dry := cmd.Flag("dry-run"); dry != nil && dry.Value.String() == "false" {
+		if dry := cmd.Flag("dry-run"); dry != nil && dry.Value.String() == "false" &&
+			stores[0].Session.Cut() {
 			err = partWay(err)
 		}
 		return err
 	}
+}
+
+// other is region.Options.Reach for a command that changes the store in dir.
+func (a *app) other(dir, place string) (region.Other, error) {
+	if place == a.Locate(dir) {
+		return region.LocalOther(a.FS, dir, a.Threads, a.Say), nil
+	}
+	s, err := a.ReachFlag(place)
+	if err != nil || s.Session == nil {
+		return nil, err
+	}
+	return remotestore.Other(s.Session, a.FS, a.Temp), nil
 }

@@ -71,7 +71,7 @@ func withoutHosts(out string) []string {
 }
 
 // sameAsLocal runs each line with HOST:DIR and, on a copy, with DIR. A line starts with its status.
-// After status 32, the answer is no.
+// * is any status. After status 32, the answer is no.
 func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 	t.Helper()
 	s, local := newTwoSides(t, fixture), fixtures.Mem(t, fixture, fixtures.WithPD())
@@ -82,8 +82,8 @@ func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 		localStatus := newApp(answering(memEnv(local, &here, &here), answer)).Run(t.Context(),
 			strings.Fields(hostName.ReplaceAllString(line, "")))
 		status, there := s.run(t, line, answer)
-		if fmt.Sprint(status) != want || localStatus != status {
-			t.Fatalf("%s: status %d, locally %d\n%s", l, status, localStatus, there)
+		if fmt.Sprint(status) != want && want != "*" || localStatus != status {
+			t.Errorf("%s: status %d, locally %d\n%s", l, status, localStatus, there)
 		}
 		if diff := cmp.Diff(withoutHosts(here.String()), withoutHosts(there)); diff != "" {
 			t.Errorf("%s: -local +remote\n%s", l, diff)

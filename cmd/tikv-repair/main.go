@@ -40,6 +40,7 @@ type app struct {
 // addCommands lists the commands in the order in which an operator needs them.
 func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
+	a.Hosts.Add = addCommands
 	addTiupFlags(a.Root.PersistentFlags())
 	a.AddGroups(
 		console.Group{Title: "Look (nothing is written)", Commands: a.Commands()},

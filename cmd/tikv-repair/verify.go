@@ -115,7 +115,7 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 			d.Line("%s", f)
 		}
 		if len(fs) == 0 {
-			d.Verdict(console.Unmarked, holds, dir, t.RFC3339())
+			d.Verdict(console.Unmarked, holds, a.Locate(dir), t.RFC3339())
 		}
 		err = a.PrintDoc(&d)
 	}

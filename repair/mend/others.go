@@ -8,9 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
 // look reads the other stores that the operator has given, as directories or as reports. Then it
@@ -42,31 +40,18 @@ func (m *mending) look() error {
 }
 
 func (m *mending) readOther(path string, in *plan.Input) error {
-	if e := m.Options.Elsewhere; e != nil && e.Has(path) {
-		return e.Report(path, in)
-	}
-	fs := m.Store.FS
-	st, err := fs.Stat(path)
+	other, err := m.Other(path)
 	if err != nil {
-		return base.IO("open", path, err)
+		return err
 	}
-	if !st.IsDir() {
-		return report.ReadFile(fs, path, in)
+	if file, err := other.IsFile(m.Ctx); err != nil {
+		return err
+	} else if !file {
+		m.Options.Say("looking for whole replicas in %s", path)
+		m.Others = append(m.Others, other)
 	}
-	m.Options.Say("looking for whole replicas in %s", path)
-	o := repair.CollectOptions{Threads: m.Options.Threads, Say: m.Options.Say}
-	o.Now, o.Tool = m.Options.Now, m.Options.Version
-	s, err := repair.Collect(m.Ctx, &plan.LineWriter{Add: in.Add}, scan.Options{
-		Mode: base.LockShared, NoRegions: true}, o, func(so scan.Options) (*scan.Store, error) {
-		return scan.Open(fs, path, so)
-	})
-	if s != nil {
-		m.Others = append(m.Others, s)
-	}
-	if err == nil {
-		err = s.ReadRegions()
-	}
-	return err
+	return other.Report(m.Ctx,
+		region.ReportRequest{Name: path, Version: m.Options.Version, Now: m.Options.Now}, in)
 }
 
 // serving returns the regions of which a majority of the voters is whole, by start key.

@@ -19,16 +19,14 @@ import (
 // the store, and the regions. It takes them from PD. TiKV would delete data that are in no region.
 func (m *mending) lostRecords() error {
 	var k *region.PDRecords
-	var err error
-	switch dir, e := m.args.PD, m.Options.Elsewhere; {
-	case dir == "":
-	case e != nil && e.Has(dir):
-		k, err = e.PD(dir)
-	default:
-		k, err = region.ReadPD(m.Store.FS, dir)
-	}
-	if err != nil {
-		return err
+	if m.args.PD != "" {
+		pd, err := m.Other(m.args.PD)
+		if err == nil {
+			k, err = pd.PD(m.Ctx)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	if err := m.identity(k); err != nil {
 		return err

@@ -54,13 +54,28 @@ func Absolute(path string) string {
 	return path
 }
 
+// withoutHosts returns the arguments by which two runs are the same command. The sources of
+// apply-tail have other names if a run on the store's own host continues one from another host.
+func withoutHosts(a Arguments) Arguments {
+	args, ok := a.(Args)
+	if !ok {
+		return a
+	}
+	args.From = slices.Clone(args.From)
+	for i, place := range args.From {
+		args.From[i] = remote.Parse(place).Dir
+	}
+	return args
+}
+
 // OpensDamaged implements Arguments.
 func (a Args) OpensDamaged() bool { return false }
 
 // regionEdit plans one run of a command of this package.
 type regionEdit struct {
 	*Edits
-	args Args
+	args    Args
+	sources []*Logs // of apply-tail
 }
 
 // Plan plans the change of every chosen region.
@@ -77,7 +92,7 @@ func (h *regionEdit) planEach() error {
 	if err != nil {
 		return err
 	}
-	if err := h.openSources(); err != nil {
+	if err := h.openSources(regions); err != nil {
 		return err
 	}
 	ph := progress.Begin(h.Store.FS, "planning the edits").Items(len(regions), "regions")

@@ -1,6 +1,7 @@
 package region
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,8 +36,14 @@ func (h *regionEdit) region(rp *replay.RegionPlan) (*repair.Line, error) {
 // tell how far the log is committed.
 func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*repair.Line, error) {
 	before := rp.Derived
-	t, found, err := replay.BringTo(h.Store, &h.Batch, rp,
-		replay.Goal{To: h.args.To, Sources: h.sources})
+	goal := replay.Goal{To: h.args.To}
+	for _, s := range h.sources {
+		goal.Sources = append(goal.Sources, s.Source)
+	}
+	t, found, err := replay.BringTo(h.Store, &h.Batch, rp, goal)
+	for _, s := range h.sources {
+		err = cmp.Or(err, s.Err)
+	}
 	h.Problems = append(h.Problems, found...)
 	if err != nil || t.To == t.From {
 		return nil, err

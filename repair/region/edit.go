@@ -35,8 +35,9 @@ type Options struct {
 	Preview func(*repair.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
-	// Elsewhere may be nil: then all directories are on this machine.
-	Elsewhere Elsewhere
+	// Reach returns a path of the arguments that is on another host, and nil for one of this
+	// machine. It may be nil.
+	Reach func(place string) (Other, error)
 }
 
 // Command is the name of a command that changes regions of one store.
@@ -71,7 +72,7 @@ func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Option
 	so.Mode = base.LockExclusive
 	open := func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) }
 	e := &Edits{Options: o}
-	defer e.closeSources()
+	defer e.closeOthers()
 	ro := repair.Options{Command: string(o.Command), Version: o.Version, Force: o.Force,
 		DryRun: o.DryRun, Now: o.Now, Confirm: o.Confirm, Say: o.Say}
 	ro.Preview = func() {
@@ -150,7 +151,7 @@ func (e *Edits) resume(o *repair.Options) (published bool, err error) {
 			return false, err
 		}
 		// Older versions stored paths as they were typed.
-		same = reflect.DeepEqual(r.Args.Absolute(), e.Options.Args.Absolute())
+		same = reflect.DeepEqual(withoutHosts(r.Args.Absolute()), withoutHosts(e.Options.Args))
 	}
 	if !same {
 		return false, commit.CannotContinue(e.Store.Layout.Dir, tx,
@@ -167,7 +168,8 @@ func (e *Edits) resume(o *repair.Options) (published bool, err error) {
 }
 
 func (e *Edits) record(r *commit.Record) (any, error) {
-	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(e.Options.Args), r.Written)
+	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(withoutHosts(e.Options.Args)),
+		r.Written)
 	r.Broken = e.broken
 	r.Fingerprint = cmp.Or(e.Before, r.Fingerprint)
 	return &record{Record: *r, Args: e.Options.Args, Lines: e.Result.Lines,

@@ -27,8 +27,8 @@ type Edits struct {
 	Damaged map[uint64]bool // tables to write again
 	Before  string          // the fingerprint, if Plan has added records to the store
 
-	broken  []uint64        // regions that TiKV would not start before the edit, either
-	sources []replay.Source // of apply-tail
+	broken []uint64 // regions that TiKV would not start before the edit, either
+	opened []Other
 }
 
 // Put writes a record of the raft column family.

@@ -1,8 +1,6 @@
 package remotestore
 
 import (
-	"regexp"
-
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -12,21 +10,13 @@ import (
 // paths in the answers of the far end.
 type place struct {
 	Session *remote.Session
-	own     *regexp.Regexp // finds the directory in a sentence
+	text    func(string) string // see remote.Address.Namer
 }
 
-func placeOf(s *remote.Session) place {
-	const before, after = `(^|[\s"'(])(`, `)($|[\s"'),:;/])`
-	return place{s, regexp.MustCompile(before + regexp.QuoteMeta(s.Dir) + after)}
-}
+func placeOf(s *remote.Session) place { return place{s, s.Namer()} }
 
 func (p place) Dir() string  { return p.Session.String() }
 func (p place) Host() string { return p.Session.Host }
-
-// text turns DIR and the paths below it into HOST:DIR.
-func (p place) text(s string) string {
-	return p.own.ReplaceAllString(s, "${1}"+p.Session.Path("")+"${2}${3}")
-}
 
 func (p place) texts(all []string) {
 	for i, s := range all {
@@ -36,16 +26,16 @@ func (p place) texts(all []string) {
 
 func (p place) problems(all []problem.JSON) {
 	for i := range all {
-		j := &all[i]
-		j.Where, j.What, j.Next = p.text(j.Where), p.text(j.What), p.text(j.Next)
-		if j.Details != nil {
-			j.Details = []byte(p.text(string(j.Details)))
-		}
-		if j.Advice != nil {
-			j.Advice = p.Session.Advice(j.Advice)
-			j.Next = j.Advice.String()
-		}
+		p.problem(&all[i])
 	}
+}
+
+func (p place) problem(j *problem.JSON) {
+	j.Where, j.What, j.Next = p.text(j.Where), p.text(j.What), p.text(j.Next)
+	if j.Details != nil {
+		j.Details = []byte(p.text(string(j.Details)))
+	}
+	*j = j.MapDirs(p.Session.Locate)
 }
 
 func (p place) result(r *repair.Result, err error) (*repair.Result, error) {

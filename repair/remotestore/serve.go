@@ -11,6 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -20,6 +22,7 @@ type Host struct {
 	FS      base.FS
 	Scan    scan.Options
 	Threads int // the control host may have other cores
+	Say     func(format string, args ...any)
 }
 
 type server struct {
@@ -27,6 +30,8 @@ type server struct {
 	Host
 	// streams is held by the calls whose reader may go away before they end. Close waits for them.
 	streams sync.RWMutex
+	// guarded is the store as the session has opened it: to change it, or as a region.Other.
+	guarded guard.Store
 }
 
 // Serve registers the calls for the directory dir, of TiKV or of PD. It opens nothing. The end of
@@ -36,6 +41,7 @@ func Serve(rs *remote.Server, h Host, dir string) {
 	s.serveStore(repair.Local(h.FS, []string{dir}, h.Scan)[0])
 	s.serveBackups(repair.LocalBackups(h.FS, dir, repair.BackupOptions{Overrides: h.Scan.Overrides,
 		Memory: h.Scan.Memory, TempDir: h.Scan.TempDir}))
+	s.serveOther(region.LocalOther(h.FS, dir, h.Threads, h.Say))
 	member := repair.LocalPD(h.FS, []string{dir})[0]
 	hasRegionMeta.handle(s, ask(member.HasRegionMeta))
 	setAside.handle(s, tell(member.SetAside))
@@ -78,8 +84,13 @@ func (s *server) serveStore(l repair.Store) {
 	restore.handle(s, tell(l.RestoreRegions))
 	salvage.handle(s, l.Salvage)
 	fingerprint.handle(s, ask(l.Fingerprint))
-	describe.handle(s, ask(l.Describe))
-	digests.handle(s, l.Digests)
+	s.guarded = l
+	describe.handle(s, func(ctx context.Context, _ none) (guard.Description, error) {
+		return s.guarded.Describe(ctx)
+	})
+	digests.handle(s, func(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
+		return s.guarded.Digests(ctx, q)
+	})
 	survey.handle(s, l.Survey)
 	lookUp.handle(s, l.LookUp)
 	preview.handle(s, l.Preview)
@@ -111,11 +122,11 @@ func (s *server) serveStreams(l repair.Store) {
 		func(ctx context.Context, q plan.RowQuery, send func(plan.Row) error) error {
 			s.streams.RLock()
 			defer s.streams.RUnlock()
-			return l.Rows(ctx, q, send)
+			return s.guarded.Rows(ctx, q, send)
 		})
 	tables.Handle(s.Server,
 		func(ctx context.Context, _ none, send func(plan.TableName) error) error {
 			// If a name cannot be sent, the link is cut.
-			return l.Tables(ctx, func(t plan.TableName) { _ = send(t) })
+			return s.guarded.Tables(ctx, func(t plan.TableName) { _ = send(t) })
 		})
 }

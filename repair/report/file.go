@@ -56,8 +56,14 @@ func ReadFiles(fs base.FS, paths []string, in *plan.Input, room func(size int64)
 	return in.Close()
 }
 
+// Lines takes the lines of reports, as plan.Input does.
+type Lines interface {
+	Add(line []byte) error
+	Whole() error
+}
+
 // ReadFile adds the lines of a report file, compressed or not, to in. Close in after the last file.
-func ReadFile(fs base.FS, path string, in *plan.Input) error {
+func ReadFile(fs base.FS, path string, in Lines) error {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return base.IO("open", path, err)
