@@ -47,6 +47,8 @@ type DirStatus struct {
 	// Mark says whose panic_mark_file is there, if it belongs to none of the repairs.
 	Mark string
 	PD   bool
+	// Err says why StatusAll could not read the directory.
+	Err error `json:"-"`
 }
 
 // ChooseRequest is the request of Backups.Choose. See BackupOptions.
@@ -68,13 +70,16 @@ type Chosen struct {
 	Before map[uint64]plan.Fingerprint
 }
 
-// StatusAll returns the status of each directory.
-func StatusAll(ctx context.Context, dirs []Backups) ([]*DirStatus, error) {
+// StatusAll returns the status of each directory. One that fails does not stop the others.
+func StatusAll(ctx context.Context, dirs []Backups) []*DirStatus {
 	all := make([]*DirStatus, len(dirs))
-	return all, each(ctx, dirs, inTurn, func(ctx context.Context, i int, d Backups) (err error) {
-		all[i], err = d.Status(ctx)
-		return err
+	_ = each(ctx, dirs, inTurn, func(ctx context.Context, i int, d Backups) (err error) {
+		if all[i], err = d.Status(ctx); err != nil {
+			all[i] = &DirStatus{Err: base.InStore(d.Dir(), err)}
+		}
+		return nil
 	})
+	return all
 }
 
 // UndoAll takes back one repair in all its directories: it checks all, fences all, undoes all, and
@@ -92,14 +97,20 @@ func UndoAll(ctx context.Context, dirs []Backups, o BackupOptions) ([]*Backup, e
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context, *groupDir) error{
-		func(ctx context.Context, d *groupDir) error { return d.Fence(ctx) },
-		func(ctx context.Context, d *groupDir) error { return d.Undo(ctx) },
-		func(ctx context.Context, d *groupDir) error { return d.keep(d.Release(ctx)) },
-	} {
-		if err := g.each(ctx, step); err != nil {
-			return nil, g.stopped(err)
-		}
+	err := g.each(ctx, func(ctx context.Context, d *groupDir) error { return d.Fence(ctx) })
+	if err == nil {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error { return d.Undo(ctx) })
+	}
+	if err == nil {
+		err = g.otherPDs(ctx)
+	}
+	if err == nil {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			return d.keep(d.Release(ctx))
+		})
+	}
+	if err != nil {
+		return nil, g.stopped(err)
 	}
 	return g.results(), nil
 }
@@ -115,9 +126,12 @@ func DiscardAll(ctx context.Context, dirs []Backups, o BackupOptions) ([]*Backup
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return d.keep(d.Discard(ctx))
-	})
+	err := g.otherPDs(ctx) // first: only the backups of the stores name them
+	if err == nil {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			return d.keep(d.Discard(ctx))
+		})
+	}
 	if err != nil {
 		return nil, g.stopped(err)
 	}
@@ -139,6 +153,7 @@ type groupDir struct {
 	// cache: this is PD, of which the repair has only moved region-meta. PD works without it, so
 	// that a failure here stops nothing.
 	cache bool
+	notes []string // of otherPDs
 }
 
 func (d *groupDir) keep(b *Backup, err error) error {
@@ -198,9 +213,11 @@ func (g *group) choose(ctx context.Context) error {
 		for _, d := range g.dirs {
 			dirs = append(dirs, d.Backups)
 		}
-		all, err := StatusAll(ctx, dirs)
-		if err != nil {
-			return err
+		all := StatusAll(ctx, dirs)
+		for _, s := range all {
+			if s.Err != nil {
+				return s.Err
+			}
 		}
 		g.agree(all)
 	}
@@ -332,25 +349,10 @@ func (g *group) confirm() error {
 		func() (bool, error) { return g.o.Confirm(chosen) })
 }
 
-// results adds a note for each directory of PD that is out of the stores' reach.
 func (g *group) results() (all []*Backup) {
-	seen := map[string]bool{}
 	for _, d := range g.dirs {
-		seen[d.Dir()] = true
-	}
-	for _, d := range g.dirs {
-		b := d.Backup
-		if all = append(all, b); b.Unchanged || b.Result == nil {
-			continue
-		}
-		for _, pd := range b.Result.PDDirs {
-			if !seen[pd] && (d.request.LeavePD || remote.Parse(pd).Remote() ||
-				d.Host() != "" && len(b.Notes) == 0) {
-				b.Notes = append(b.Notes, advice.Say("%s was not given, and keeps region-meta in "+
-					"its backup: %s", pd, g.again(b.RepairID, pd)).String())
-			}
-			seen[pd] = true
-		}
+		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
+		all = append(all, d.Backup)
 	}
 	return all
 }

@@ -71,6 +71,8 @@ func (c *conductor) setMetaAside(ctx context.Context) error {
 	return nil
 }
 
+const metaIsBack = "region-meta of PD is back: "
+
 // metaBack gives region-meta back to the PD directories of a repair, and says so in b.
 func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
 	r := new(Result)
@@ -88,7 +90,7 @@ func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
 		case err != nil:
 			*b = append(*b, metaStays(false, dir, err))
 		default:
-			*b = append(*b, "region-meta of PD is back: "+dir)
+			*b = append(*b, metaIsBack+dir)
 		}
 	}
 	return nil

@@ -37,6 +37,10 @@ type BackupOptions struct {
 	// Confirm is called once, with the chosen repair of each directory that will change; false
 	// declines. Nil accepts.
 	Confirm func([]*Backup) (bool, error)
+	// Reach returns the directories of PD that a repair has recorded, on any hosts. Spell adapts a
+	// suggested command to the way in which they are reached. Both may be nil.
+	Reach func(places []string) []Backups
+	Spell func(advice.Text) advice.Text
 }
 
 const commandMend = "mend"

@@ -12,6 +12,15 @@ type Undone struct {
 	*repair.Backup
 }
 
+// failed tells whether this is a directory of PD in which undo has failed.
+func (u Undone) failed() bool { return u.Unchanged && u.State == "" && len(u.Notes) > 0 }
+
+func (u Undone) printNotes(d *console.Doc) {
+	for _, n := range u.Notes {
+		d.Line("%s", n)
+	}
+}
+
 // UndoEnd is the result of undo. Directories with the same repair and outcome share their lines.
 func UndoEnd(all []Undone) *console.Doc {
 	type outcome struct {
@@ -23,11 +32,11 @@ func UndoEnd(all []Undone) *console.Doc {
 		given[u.RepairID]++
 	}
 	for _, g := range groupBy(all, func(u Undone) outcome {
-		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.Unchanged && len(u.Notes) > 0}
+		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.failed()}
 	}) {
 		b, dirs := g[0], each(g, func(u Undone) string { return u.Dir })
 		switch {
-		case b.Unchanged && len(b.Notes) > 0: // of PD
+		case b.failed():
 			d.Line("%s: %s", some(dirs, 2), b.Notes[0])
 			continue
 		case b.Unchanged && b.State == "":
@@ -35,6 +44,9 @@ func UndoEnd(all []Undone) *console.Doc {
 			continue
 		case b.Unchanged:
 			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, some(dirs, 2))
+			for _, u := range g {
+				u.printNotes(d)
+			}
 			continue
 		case len(g) == 1:
 			d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", b.Dir,
@@ -49,9 +61,7 @@ func UndoEnd(all []Undone) *console.Doc {
 				d.Line("TiKV wrote this file again before the fence stopped it; kept until "+
 					"discard: %s", p)
 			}
-			for _, n := range u.Notes {
-				d.Line("%s", n)
-			}
+			u.printNotes(d)
 		}
 		if b.Earlier != "" {
 			d.Line("An earlier repair, %s, is still in place. To undo it, too:", b.Earlier)
@@ -85,9 +95,7 @@ func DiscardEnd(all []Undone) *console.Doc {
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
 		}
 		for _, u := range g {
-			for _, n := range u.Notes {
-				d.Line("%s", n)
-			}
+			u.printNotes(d)
 		}
 	}
 	return d

@@ -44,7 +44,10 @@ func (a *app) backupCmd(name, question string,
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		bo := repair.BackupOptions{RepairID: o.planID}
+		bo := repair.BackupOptions{RepairID: o.planID, Spell: a.Spell}
+		if a.tiup == nil || !a.tiup.whole { // else all of PD is given, or left out
+			bo.Reach = func(places []string) []repair.Backups { return a.backups(a.TryReach(places)) }
+		}
 		bo.Confirm = func(chosen []*repair.Backup) (bool, error) {
 			a.sayChosen(chosen)
 			return a.Ask(question, o.yes)
@@ -56,10 +59,11 @@ func (a *app) backupCmd(name, question string,
 				return err
 			}
 		}
-		dirs, err := a.backups(args)
+		stores, err := a.reachOnce(args)
 		if err != nil {
 			return err
 		}
+		dirs := a.backups(stores)
 		var result struct {
 			Stores []*repair.Backup `json:"stores"`
 		}

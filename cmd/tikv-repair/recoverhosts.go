@@ -12,8 +12,8 @@ import (
 
 func init() {
 	look.Serve(func(a *look.App, s *remote.Server, dir string) {
-		remotestore.Serve(s, remotestore.Host{FS: a.FS, Scan: a.ScanOptions(), Threads: a.Threads},
-			dir)
+		remotestore.Serve(s, remotestore.Host{FS: a.FS, Scan: a.ScanOptions(), Threads: a.Threads,
+			Say: a.Say}, dir)
 	})
 }
 
@@ -44,19 +44,26 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 }
 
 // backups returns the backups in directories on any hosts.
-func (a *app) backups(args []string) (all []repair.Backups, err error) {
-	dirs, err := a.reachOnce(args)
-	if err != nil {
-		return nil, err
-	}
+func (a *app) backups(dirs []console.Store) (all []repair.Backups) {
 	var far remotestore.Client
 	for _, d := range dirs {
-		if d.Session != nil {
+		switch {
+		case d.Err != nil:
+			all = append(all, unreached{far.Backups(d.Session), d.Err})
+		case d.Session != nil:
 			all = append(all, far.Backups(d.Session))
-		} else {
+		default:
 			all = append(all, repair.LocalBackups(a.FS, d.Dir, repair.BackupOptions{
 				Overrides: a.ScanOptions().Overrides, Memory: int64(a.Memory), TempDir: a.Temp}))
 		}
 	}
-	return all, nil
+	return all
 }
+
+// unreached is a directory whose far end has not started. Status is the first call of any command.
+type unreached struct {
+	repair.Backups
+	err error
+}
+
+func (u unreached) Status(context.Context) (*repair.DirStatus, error) { return nil, u.err }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -10,35 +11,52 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 func (a *app) statusCmd() *cobra.Command {
 	var typed []string
 	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
-		dirs, err := a.backups(args)
-		if err != nil {
-			return err
-		}
-		found, err := repair.StatusAll(cmd.Context(), dirs)
-		if err != nil {
-			return err
-		}
-		all := map[string][]*repair.Backup{}
-		var stores []storeStatus
-		for i, s := range found {
-			// Programs look a store up by its absolute path, or by the argument as they gave it.
-			all[args[i]], all[typed[i]] = s.Repairs, s.Repairs
-			stores = append(stores, storeStatus{dirs[i].Dir(), s.Repairs, s.Mark})
-		}
-		return a.OutputDoc(all, statusDoc(stores))
+		return a.status(cmd.Context(), args, typed)
 	})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		typed = slices.Clone(args)
 		return console.DirArgs(true)(cmd, args)
 	}
 	return cmd
+}
+
+// status shows all directories that it can read. If one is left, it fails in the end.
+func (a *app) status(ctx context.Context, args, typed []string) error {
+	dirs := a.backups(a.TryReach(args))
+	all := map[string][]*repair.Backup{}
+	var stores []storeStatus
+	var errs []error
+	for i, s := range repair.StatusAll(ctx, dirs) {
+		name := dirs[i].Dir()
+		switch {
+		case base.IsInterrupted(s.Err):
+			return s.Err
+		case remote.Parse(name).Remote() &&
+			slices.ContainsFunc(stores, func(s storeStatus) bool { return s.dir == name }):
+			return console.Usagef("%s is given twice", name)
+		case s.Err != nil:
+			errs = append(errs, s.Err)
+		default:
+			// Programs look a store up by its absolute path, or by the argument as they gave it.
+			all[args[i]], all[typed[i]] = s.Repairs, s.Repairs
+		}
+		stores = append(stores, storeStatus{name, s.Repairs, s.Mark, s.Err != nil})
+	}
+	if len(errs) < len(dirs) {
+		if err := a.OutputDoc(all, statusDoc(stores)); err != nil {
+			return err
+		}
+	}
+	return a.FirstError(errs)
 }
 
 // Without --verbose, status prints this much.
@@ -53,6 +71,7 @@ type storeStatus struct {
 	dir     string
 	repairs []*repair.Backup
 	mark    string // says whose panic_mark_file is there, if it belongs to none of the repairs
+	unread  bool   // nothing is known of it
 }
 
 // current returns the repair that the next step is about; nil if there is none.
@@ -79,6 +98,7 @@ const (
 	repaired         // done, and undo is possible
 	halfUndone       // undone here, but not known to be undone on the other stores of the plan
 	held             // done, but fenced
+	unread           // it may be in any phase
 	marked           // a panic_mark_file that belongs to no repair
 	unfinished
 )
@@ -93,6 +113,7 @@ var verdicts = map[phase]struct {
 	repaired:   {console.OK, "the repair of %s is done, and can be undone"},
 	halfUndone: {console.Warning, "the repair is undone on %s. Start no TiKV until all are undone"},
 	held:       {console.Warning, "the repair of %s is done, but the fence keeps TiKV from starting"},
+	unread:     {console.Failed, "the state of %s is unknown. Start no TiKV"},
 	marked:     {console.Failed, "panic_mark_file keeps TiKV from starting on %s"},
 	unfinished: {console.Failed, "a repair is unfinished on %s. Start no TiKV"},
 }
@@ -100,6 +121,8 @@ var verdicts = map[phase]struct {
 func (s storeStatus) phase(all []storeStatus) phase {
 	b := s.current()
 	switch {
+	case s.unread:
+		return unread
 	case b != nil && b.Unfinished():
 		return unfinished
 	case s.mark != "":
@@ -176,10 +199,13 @@ func statusDoc(all []storeStatus) *console.Doc {
 	return d
 }
 
-// reasons prints why repairs have stopped, and foreign panic marks.
+// reasons prints the unread directories, why repairs have stopped, and foreign panic marks.
 func reasons(d *console.Doc, all []storeStatus) {
 	var lines []string
 	for _, s := range all {
+		if s.unread {
+			d.Line("%s: could not be read", s.dir)
+		}
 		if b := s.current(); b != nil && b.Error != "" {
 			lines = append(lines, fmt.Sprintf("%s: the repair has stopped: %s", s.dir, b.Error))
 		}

@@ -80,7 +80,8 @@ func (a *app) withTiup(cmd *cobra.Command) {
 	}
 }
 
-// tiupArgs returns the directories of a command, and sets its --pd. All of them have answered.
+// tiupArgs returns the directories of a command, and sets its --pd. Except for status, all of
+// them have answered.
 func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	c, err := tiup.Load(a.FS, tiup.Home(), cmd.Flag("tiup").Value.String())
 	if err != nil {
@@ -230,6 +231,9 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 	}
 	if len(t.out) > 0 {
 		a.Say("left out: %s", strings.Join(t.outNames(), ", "))
+	}
+	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
+		return nil
 	}
 	err := a.FirstError(errs)
 	if len(silent) == 0 || len(silent) == len(errs) { // then ssh is more likely at fault
