@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-// roundTrips runs a repair on n hosts, and counts the calls of the busiest host by name. The
+// roundTrips runs a repair that rewinds n hosts, and counts the calls of the busiest host by name. The
 // cluster has more regions, with ten rows each, and has lost two stores.
 func roundTrips(t *testing.T, n, more int) map[string]int {
 	const toTS = 470610466663301130
@@ -22,8 +22,11 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 	if err := many.Grow(fs, "/data", toTS, more, 0); err != nil {
 		t.Fatal(err)
 	}
+	if err := many.Update(fs, "/data", toTS, more); err != nil {
+		t.Fatal(err)
+	}
 	var dirs []string
-	args := strings.Fields("recover --failed-stores 1,2 --to-ts consistent --safe-point 0 --yes")
+	args := strings.Fields(fmt.Sprint("recover --failed-stores 1,2 --safe-point 1 -y --to-ts ", toTS))
 	for i := 1; i <= n+2; i++ {
 		dirs = append(dirs, fmt.Sprint("/kv", i))
 		if _, err := vfs.Clone(s.far, s.far, "/data", dirs[i-1]); err != nil {
@@ -38,7 +41,8 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 	}
 	var out strings.Builder
 	net := new(hosts.Net)
-	if status := newApp(s.env(net, &out, "yes")).Run(t.Context(), args); status != 0 {
+	if status := newApp(s.env(net, &out, "yes")).Run(t.Context(), args); status != 0 ||
+		!strings.Contains(out.String(), fmt.Sprint("change ", n, " stores")) {
 		t.Fatalf("status %d\n%s", status, &out)
 	}
 	calls, _ := net.Wait()

@@ -1,5 +1,5 @@
 // Command spread makes the stores 1, 2, … of one cluster: spread REGIONS DIR…. Each region has ten
-// rows and three replicas.
+// rows and three replicas. One of the rows has changed after T.
 package main
 
 import (
@@ -13,6 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
+
+// toTS is the T of fifty.sh.
+const toTS = 470610466663301130
 
 func main() {
 	if len(os.Args) < 5 {
@@ -37,7 +40,10 @@ func spread(regions string, dirs []string) error {
 		return err
 	}
 	fs, first := base.NewOS(), filepath.Join(tmp, "data")
-	if err := many.Grow(fs, first, 470610466663301130, n, 0); err != nil {
+	if err := many.Grow(fs, first, toTS, n, 0); err != nil {
+		return err
+	}
+	if err := many.Update(fs, first, toTS, n); err != nil {
 		return err
 	}
 	for _, dir := range dirs {
