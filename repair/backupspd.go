@@ -29,8 +29,8 @@ func (g *group) recorded() (all []recordedPD) {
 		}
 	}
 	for _, d := range g.dirs {
-		if d.Backup.Result == nil || given >= len(d.Backup.Result.PDDirs) { // perhaps by other names
-			continue
+		if d.Backup.Result == nil || given >= len(d.Backup.Result.PDDirs) {
+			continue // all are given, perhaps by other names
 		}
 		for _, dir := range d.Backup.Result.PDDirs {
 			if seen[dir] {
@@ -116,6 +116,6 @@ func (g *group) left(pd recordedPD, dir, reason string) {
 	if g.o.Spell != nil {
 		next = g.o.Spell(next)
 	}
-	pd.by.notes = append(pd.by.notes, advice.Say("%s keeps its old region-meta in the backup (%s). "+
-		"When it can be reached, and PD is stopped: %s", dir, reason, next).String())
+	pd.by.notes = append(pd.by.notes, advice.Say("%s keeps its old region-meta in the backup "+
+		"(%s). When it can be reached, and PD is stopped: %s", dir, reason, next).String())
 }

@@ -46,7 +46,9 @@ func (a *app) backupCmd(name, question string,
 		}
 		bo := repair.BackupOptions{RepairID: o.planID, Spell: a.Spell}
 		if a.tiup == nil || !a.tiup.whole { // else all of PD is given, or left out
-			bo.Reach = func(places []string) []repair.Backups { return a.backups(a.TryReach(places)) }
+			bo.Reach = func(places []string) []repair.Backups {
+				return a.backups(a.TryReach(places))
+			}
 		}
 		bo.Confirm = func(chosen []*repair.Backup) (bool, error) {
 			a.sayChosen(chosen)

@@ -66,7 +66,8 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 	}
 	var parts []string
 	for _, cmd := range newApp(memEnv(vfs.NewMem(), io.Discard, io.Discard)).Root.Commands() {
-		i := slices.IndexFunc(lines, func(l string) bool { return strings.Fields(l)[1] == cmd.Name() })
+		i := slices.IndexFunc(lines,
+			func(l string) bool { return strings.Fields(l)[1] == cmd.Name() })
 		if i < 0 {
 			if cmd.Name() != "version" && cmd.Name() != "help" {
 				t.Errorf("%s has no line", cmd.Name())

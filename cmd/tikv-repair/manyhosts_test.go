@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-// roundTrips runs a repair that rewinds n hosts, and counts the calls of the busiest host by name. The
-// cluster has more regions, with ten rows each, and has lost two stores.
+// roundTrips runs a repair that rewinds n hosts, and counts the calls of the busiest host by
+// name. The cluster has more regions, with ten rows each, and has lost two stores.
 func roundTrips(t *testing.T, n, more int) map[string]int {
 	const toTS = 470610466663301130
 	s := newTwoSides(t, "single-default")

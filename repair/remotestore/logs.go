@@ -131,7 +131,7 @@ func (l *logs) Name() string { return l.at.Dir() }
 func (l *logs) Log(id uint64) (replay.SourceLog, string, error) {
 	log, ok := l.regions[id]
 	if !ok {
-		return log.SourceLog, "", fmt.Errorf("the log of region %d was not asked of %s", id, l.Name())
+		return log.SourceLog, "", fmt.Errorf("%s has not sent region %d", l.Name(), id)
 	}
 	return log.SourceLog, log.Absent, nil
 }
