@@ -87,7 +87,7 @@ hosts: build ## repair a fixture through a real sshd in network namespaces (root
 
 # All tests of tests/oracle need a judge: "make oracle" runs them.
 .PHONY: test
-test: ## run all tests, with samples of the exhaustive loops (needs only Go)
+test: ## run the quick tests, and samples of the exhaustive loops (needs only Go)
 	$(TEST) -short $$(go list ./... | grep -v /tests/oracle/)
 	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(TEST) -short .; }
 
@@ -102,11 +102,11 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash". Scripts are whole in "make test".
-SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.Sample\(|testing\.Short\(' cluster cmd compare engine export plan repair restart scan tests \
+SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sample|Long)\(|testing\.Short\(' cluster cmd compare engine export plan repair restart scan tests \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
-exhaustive: ## run the loops whole of which "make test" takes samples
-	$(TEST) -skip '^Test(Scripts|Released)' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
+exhaustive: ## run the long tests, and the loops whole of which "make test" takes samples
+	$(TEST) -skip '^Test(Scripts|Documented)' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
 
 .PHONY: lint
 lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
@@ -126,7 +126,7 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
 	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
-	CGO_ENABLED=1 $(TEST) -race -short -skip 'Released|InterruptedAnywhere' -run 'Check|Together|ResetOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|ResetOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters

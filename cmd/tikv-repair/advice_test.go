@@ -46,6 +46,7 @@ func TestAdviceEnds(t *testing.T) {
 // The same with one to three files that are gone, cut or have a wrong bit. TIKV_REPAIR_ADVICE sets
 // the number of stores.
 func TestAdviceEndsRandom(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	runs := fixtures.Sample(15, 60)
 	if n, err := strconv.Atoi(os.Getenv("TIKV_REPAIR_ADVICE")); err == nil {

@@ -120,6 +120,7 @@ func (s *site) balance(b *bank.Books, t mvcc.TS) {
 }
 
 func TestBankIsTornWithoutT(t *testing.T) {
+	fixtures.Long(t)
 	eachBank(t, func(s *site) {
 		c := s.recover(0, "--pd /pd --dry-run --html /page.html").Consistency
 		if c.State != plan.TxnsTorn || c.Torn == 0 || c.Torn > len(s.facts.Torn)+8 ||
@@ -208,6 +209,7 @@ func (s *site) fleetPlan(flags string) (p *plan.Plan, first string) {
 }
 
 func TestBankOnAFleet(t *testing.T) {
+	fixtures.Long(t)
 	eachBank(t, func(s *site) {
 		here := s.recover(0, "--pd /pd --dry-run").Consistency
 		p, first := s.fleetPlan("")

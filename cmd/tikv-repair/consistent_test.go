@@ -23,6 +23,7 @@ import (
 // Whatever is left of a cluster that split, merged or lost power: at the consistent T its rows are
 // those of the history.
 func TestConsistentRowsAreThoseOfTheHistory(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ name, dirs string }{
 		{"multi3-lost2", "/store2"},

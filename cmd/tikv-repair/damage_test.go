@@ -137,6 +137,7 @@ func clipped(s string) string { return s[:min(len(s), 300)] }
 // Whatever is damaged: a command that reads either says what it says about the sound store, or it
 // names the damage and does not exit with 0. Only collect does: the plan decides what to do.
 func TestReadersNameDamage(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		fixture, dir string

@@ -161,6 +161,7 @@ func (o *operator) tree() map[string]string {
 // follows the advice to its end. A file in lost+found costs no row. Otherwise each row that is
 // missing or old was named before, and dump does not hide the loss.
 func TestEachFile(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	hurts := map[string]func(o *operator, file string){
 		"deleted": func(o *operator, file string) { o.must(o.mem.Remove(file)) },

@@ -21,9 +21,7 @@ import (
 // Each cluster among the fixtures gets the same preview, refusal, result and status on other hosts.
 // The results have the fingerprints of the repaired stores.
 func TestFixturesOnHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("TestRecoverOnHosts is the sample")
-	}
+	fixtures.Long(t)
 	cases := []struct{ fixture, flags, zeroed string }{
 		{"multi5-lost3", "", "/store1/db/000004.log"}, // with the identity of the store
 		{"bank-lost3-both-lag-6", "--to-ts consistent", ""},
@@ -85,9 +83,7 @@ func forceable() []string {
 
 // More regions and more rows cost no more round trips, and the rows stay on their host.
 func TestTrafficOfRecover(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it needs a large store")
-	}
+	fixtures.Long(t)
 	ts := mvcc.TS(fixtures.Facts(t, "single-default").T3)
 	cost := func(regions, rows int) (calls int, sent, stored int64) {
 		dir := filepath.Join(fixtures.Dir(t, "single-default"), "data")

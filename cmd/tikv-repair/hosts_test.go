@@ -122,9 +122,7 @@ func TestOneStoreCommandsOnAHost(t *testing.T) {
 }
 
 func TestStepsOnHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make exhaustive runs it")
-	}
+	fixtures.Long(t)
 	const both = " h1:/store0 h2:/store1"
 	s := sameAsLocal(t, "multi5-lost3",
 		"0 collect -o /r"+both,
@@ -148,9 +146,7 @@ func TestStepsOnHosts(t *testing.T) {
 }
 
 func TestMendLooksAtOtherHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make exhaustive runs it")
-	}
+	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
 	// The first records of the log have the identity of the store.
 	fs := base.NewMem(s.far)

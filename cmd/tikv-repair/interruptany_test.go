@@ -20,6 +20,7 @@ import (
 // what an uninterrupted run prints, or its beginning, or nothing. tests/crash looks at what is left
 // on the disk.
 func TestInterruptedAnywhere(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	points := int64(fixtures.Sample(2, 6))
 	played := 0

@@ -198,6 +198,7 @@ func lifeStories(t *testing.T) []lifeStory {
 // which one happens is heard; one operation of each run takes a minute. The golden file lists them:
 // it is the table of what can last, and of what it counts.
 func TestSignsOfLife(t *testing.T) {
+	fixtures.Long(t)
 	seen := map[string]map[string]string{} // verb, phase, what it counts
 	for _, story := range lifeStories(t) {
 		mem := story.begin(t, fixtures.Mem)

@@ -53,6 +53,7 @@ func manyLocks(t *testing.T, dir string, ts mvcc.TS, locks int) (committed int64
 // Hundreds of thousands of locks are decided, shown, checked, dumped and collected within --memory,
 // and reset makes of each what its transaction says.
 func TestManyLocks(t *testing.T) {
+	fixtures.Long(t)
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Skip("the kernel does not tell the peak")
 	}

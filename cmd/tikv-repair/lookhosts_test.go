@@ -55,9 +55,7 @@ func TestLookAtHosts(t *testing.T) {
 }
 
 func TestCheckOfDamagedHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make exhaustive runs it")
-	}
+	fixtures.Long(t)
 	s := newTwoSides(t, "multi3-lost2")
 	fs := base.NewMem(s.far)
 	const log = "/store0/db/000004.log"

@@ -17,6 +17,7 @@ import (
 
 // No idle table stands among the losses, and no missing row lies outside them.
 func TestBankLossStatement(t *testing.T) {
+	fixtures.Long(t)
 	eachBank(t, func(s *site) {
 		p := s.recover(0, "--pd /pd")
 		for _, r := range p.Losses.Ranges {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -59,9 +60,7 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 }
 
 func TestRoundTripsDoNotGrowWithHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it repairs 53 stores")
-	}
+	fixtures.Long(t)
 	small := roundTrips(t, 3, 10)
 	large := roundTrips(t, 50, 100)
 	if large["store/commit"] != 1 {

@@ -138,6 +138,7 @@ func needed(path string) bool { return strings.HasSuffix(path, ".sst") }
 
 // Whatever the disk cannot read, each command names it. Those that look print everything else.
 func TestReadErrors(t *testing.T) {
+	fixtures.Long(t)
 	const at, since, until = "470610817843200000", "470609716838400000", "470609874124800000"
 	shopped := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, shopped)

@@ -44,9 +44,7 @@ func TestRecoverOnHosts(t *testing.T) {
 }
 
 func TestResetOnHosts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the test of recover is the sample")
-	}
+	fixtures.Long(t)
 	const all = " --pd h1:/pd h1:/store0 h1:/store1 h2:/store2"
 	sameAsLocal(t, "v857-restored3",
 		"0 inspect --limits --json h1:/pd h1:/store0 h1:/store1 h2:/store2",
@@ -191,9 +189,7 @@ func TestLinkIsCutDuringRecover(t *testing.T) {
 }
 
 func TestLinkIsCutDuringUndo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the test of recover is the sample")
-	}
+	fixtures.Long(t)
 	c, _, after := newCutCluster(t)
 	c.cutEverywhere(after, c.undo, func(far *vfs.MemFS, _ bool) map[string]string {
 		c.must(far, c.undo)

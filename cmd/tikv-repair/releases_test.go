@@ -70,6 +70,7 @@ var elsewhere = []string{"tables", "history", "diff", "compare", "apply-tail", "
 // The table in docs/releases.md is what the commands do on a store of each release.
 // UPDATE_SCRIPTS=1 renews it.
 func TestTableOfReleases(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	clock := time.Unix(1_800_000_000, 0)
 	ran, failed := map[string]int{}, map[string]int{} // by command and fixture

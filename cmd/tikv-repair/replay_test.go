@@ -12,6 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/rogpeppe/go-internal/txtar"
 
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -20,6 +21,7 @@ var aboutText = regexp.MustCompile(`^(! )?(stdout|stderr|cmp|cmpenv|grep) `)
 
 // The scripts of earlier releases still end with the same exit statuses.
 func TestReleasedScripts(t *testing.T) {
+	fixtures.Long(t)
 	files := []string{} // nil would mean the current directory
 	dir := t.TempDir()
 	for _, file := range promise.Files(t, "tests/cli/*.txtar") {

@@ -14,6 +14,7 @@ import (
 // Ctrl-C comes at each request, also at those that only read. If PD has changed, the error says so.
 // The same command then sends the rest.
 func TestResumeInterruptedAtEachRequest(t *testing.T) {
+	fixtures.Long(t)
 	plan := must(filepath.Glob(filepath.Join(lost3(t)[0], "tikv-repair", "recover-*", "plan.json")))
 	const fewest = 30 // requests of a run
 	for at := 1; ; at++ {

@@ -174,6 +174,7 @@ var lostQuorums = []quorumLost{
 // power goes off there. What is left is whole and fenced, or as before; a rerun finishes, and the
 // fence stays until release; undo takes it back.
 func TestCrashApplyPlan(t *testing.T) {
+	fixtures.Long(t)
 	for _, q := range lostQuorums[:fixtures.Sample(1, 2)] {
 		t.Run(q.name, func(t *testing.T) {
 			p := q.plan(t)

@@ -199,6 +199,7 @@ func (m *machine) withoutOne(t *testing.T, label string, fs *vfs.MemFS) {
 // One command for all stores is killed between the stores, between the releases, and everywhere
 // else.
 func TestCrashCluster(t *testing.T) {
+	fixtures.Long(t)
 	commits := fixtures.History(t, "multi5-lost3")
 	m := newMachine(t, "multi5-lost3", []string{"/store3", "/store4"}, []uint64{1, 4, 8},
 		mvcc.TS(commits[len(commits)-len(commits)/16].CommitTS))

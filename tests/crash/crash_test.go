@@ -104,6 +104,7 @@ func TestCrashEveryWrite(t *testing.T) {
 // A repair that was interrupted once is interrupted again: a rerun of reset, and an undo, from each
 // state that a plan goes through.
 func TestCrashTwice(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t)
 	defer w.report(time.Now())
 	reset := w.resetVerb("reset", w.before)
@@ -142,6 +143,7 @@ func TestCrashForeignPanicMark(t *testing.T) {
 // original is gone when an engine that ignored the fence has purged it: then the copy is all there
 // is.
 func TestCrashWithoutLinks(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t, withoutLinks)
 	defer w.report(time.Now())
 	w.cutPower(w.resetVerb("reset", w.before), 3)
@@ -152,6 +154,7 @@ func TestCrashWithoutLinks(t *testing.T) {
 
 // An encrypted store: the file dictionary always has the key of each file.
 func TestCrashEncrypted(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t, withEncryption)
 	defer w.report(time.Now())
 	w.failWrites(w.resetVerb("reset", w.before), 11)
@@ -171,6 +174,7 @@ func TestCrashAfterPurge(t *testing.T) {
 
 // Reading operations fail: nothing is lost, and the error says so.
 func TestCrashEveryRead(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t)
 	defer w.report(time.Now())
 	w.failReads(w.resetVerb("reset", w.before), 5)

@@ -102,6 +102,7 @@ func (d disk) attributes(label string) {
 // Real directories, links and permissions: every seventh changing operation fails with EIO; then
 // the command is run again, and on a second directory undone.
 func TestCrashOnDisk(t *testing.T) {
+	fixtures.Long(t)
 	began := time.Now()
 	store := derive(t)
 	ts := mvcc.TS(fixtures.Facts(t, fixture).T1)

@@ -86,6 +86,7 @@ func interruptedError(err error, fenced bool) string {
 // A rewind that changes tables and the raft store, its undo, a second undo of an interrupted one,
 // and discard.
 func TestCrashCtrlCReset(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t)
 	defer w.report(time.Now())
 	reset, undo := w.resetVerb("reset", w.before), w.undoVerb("undo", w.after)
@@ -100,6 +101,7 @@ func TestCrashCtrlCReset(t *testing.T) {
 
 // Edits by hand, on both raft stores.
 func TestCrashCtrlCByHand(t *testing.T) {
+	fixtures.Long(t)
 	for name, mem := range map[string]*vfs.MemFS{
 		"raft-engine": withZeros(t, withTails(t,
 			withZeros(t, storeOf(t, "multi5-lost3", "/store0")))),
@@ -116,6 +118,7 @@ func TestCrashCtrlCByHand(t *testing.T) {
 
 // Entries of two other stores are taken in and applied.
 func TestCrashCtrlCApplyTail(t *testing.T) {
+	fixtures.Long(t)
 	const name = "multi5-lost3"
 	mem := storeOf(t, name, "/store1")
 	var sources []string // in the directory that the states of this suite consist of
@@ -164,6 +167,7 @@ func TestCrashCtrlCApply(t *testing.T) {
 // One command for all stores: no store can be started before all are repaired, and the same command
 // goes on.
 func TestCrashCtrlCCluster(t *testing.T) {
+	fixtures.Long(t)
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
 	fs, asked, _ := ctrlC(base.NewMem(m.before.CrashClone(vfs.CrashCloneCfg{})), 0)
 	if _, err := m.run(fs, now, m.dirs); err != nil {

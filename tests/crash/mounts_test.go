@@ -43,6 +43,7 @@ func withWALDir(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 // there into the backup; still every operation of a reset, of its rerun and of the undo can be the
 // last one before a power failure.
 func TestCrashMounts(t *testing.T) {
+	fixtures.Long(t)
 	rewind := func(fixture string) func(*testing.T) option {
 		return func(t *testing.T) option {
 			drop := dropping(t, fixture)

@@ -223,12 +223,14 @@ func TestCrashCutTailRaftEngine(t *testing.T) {
 
 // The same on a raft RocksDB, where two CURRENT files are switched.
 func TestCrashCutTailRaftRocksDB(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t, cutting(storeOf(t, "multi4-dr-learner", "/store0")))
 	w.everyWrite("cut-tail", false)
 }
 
 // A rewind that drops tails, in both kinds of raft store.
 func TestCrashResetDropsTails(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"single-default", "single-raftdb"} {
 		t.Run(name, func(t *testing.T) {
 			newWorld(t, dropping(t, name)).everyWrite("reset",
@@ -315,6 +317,7 @@ func tailed(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
 // A file of import/ becomes a table of the database by a second name: TiKV ingests it itself, or
 // finds it there.
 func TestCrashIngest(t *testing.T) {
+	fixtures.Long(t)
 	own := raftstate.Peer{ID: 100000027, StoreID: 100000020}
 	w := newWorld(t, byHand(storeOf(t, "ingest-tail", "/store1"), region.SetPeers,
 		region.Args{Regions: []uint64{12}, Peers: []raftstate.Peer{own}}, "multi-store"))

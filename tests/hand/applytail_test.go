@@ -28,6 +28,7 @@ import (
 // A replica that lags learns from the one that is ahead what is committed, and applies it: then
 // both hold the same data.
 func TestApplyTailEqualsTheReplicaThatIsAhead(t *testing.T) {
+	fixtures.Long(t)
 	regions, records := 0, int64(0)
 	for _, name := range multis() {
 		dirs := fixtures.Stores(t, name)

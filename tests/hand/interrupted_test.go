@@ -23,6 +23,7 @@ import (
 // forces, goes on to the same files as without the interruption; one with other arguments is
 // refused; undo gives the old files back.
 func TestInterruptedEditGoesOn(t *testing.T) {
+	fixtures.Long(t)
 	const name, dir = "multi5-lost3", "/store0"
 	start := only(t, name, dir)
 	a := appendTail(t, start, dir, nil, func(_, last uint64) uint64 {

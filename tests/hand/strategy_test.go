@@ -244,6 +244,7 @@ func TestVerifySeesATail(t *testing.T) {
 // A rewind that applies one part of a tail and drops the rest writes to both stores. Broken off at
 // any write, the same command goes on to the same files, and undo gives the old ones back.
 func TestInterruptedRewindWithDroppedTail(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range both {
 		start := only(t, name, dataDir)
 		T := mvcc.TS(fixtures.Facts(t, name).T2)

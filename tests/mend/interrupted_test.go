@@ -34,6 +34,7 @@ func (w *world) durable(t testing.TB) *vfs.MemFS {
 // The power goes off at a write. Then the same command ends with the same store as without it, or
 // undo gives the damaged files back.
 func TestInterrupted(t *testing.T) {
+	fixtures.Long(t)
 	const stride = 4
 	for _, c := range []struct {
 		store  store

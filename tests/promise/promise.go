@@ -7,20 +7,15 @@
 package promise
 
 import (
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// long are the files that take half of the time. TIKV_REPAIR_PROMISES=all plays them, too.
-var long = []string{"restored-snapshots.md", "store-does-not-start.md", "quorum.txtar"}
-
 // Files lists the released files that match a pattern, such as "docs/runbooks/*.md".
-func Files(t testing.TB, pattern string) (out []string) {
+func Files(t testing.TB, pattern string) []string {
 	t.Helper()
 	root, err := fixtures.ModuleRoot()
 	if err != nil {
@@ -30,13 +25,7 @@ func Files(t testing.TB, pattern string) (out []string) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d released files %s, %v", len(files), pattern, err)
 	}
-	all := os.Getenv("TIKV_REPAIR_PROMISES") == "all"
-	for _, file := range files {
-		if all || !slices.Contains(long, filepath.Base(file)) {
-			out = append(out, file)
-		}
-	}
-	return out
+	return files
 }
 
 // Played tells whether today's version of a file has all commands of a released file, in the same

@@ -63,6 +63,7 @@ func unread(t testing.TB, s *scan.Store, p *plan.PeerReport) (out []uint64) {
 // Wherever a bit of the raft log is flipped, the data of every region stay usable, with the same
 // applied index and term, and nothing but the entries that do not read is missing.
 func TestFlippedBitsInTheRaftLogCostNoData(t *testing.T) {
+	fixtures.Long(t)
 	const log = "/store2/raft-engine/0000000000000001.raftlog"
 	pristine := fixtures.File(t, "multi3-lost2", strings.TrimPrefix(log, "/"))
 	end := len(pristine)

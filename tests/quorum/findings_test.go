@@ -106,6 +106,7 @@ func shorter(dir string) func(testing.TB, *vfs.MemFS) {
 // Clusters that repairs once took wrong: one command makes each start again, and says beforehand
 // what is lost.
 func TestFindings(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, f := range findings {
 		t.Run(strings.ReplaceAll(f.what, " ", "-"), func(t *testing.T) { f.run(t) })

@@ -87,6 +87,7 @@ func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
 // On a fleet, collect, plan and apply repair damaged stores as recover does: with the same plan,
 // the same files, and one undo.
 func TestFleetHealsDamagedStores(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range damages {
 		t.Run(strings.ReplaceAll(c.what, " ", "-"), func(t *testing.T) {

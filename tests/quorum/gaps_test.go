@@ -32,6 +32,7 @@ func gone(path string) func(testing.TB, *vfs.MemFS) {
 // Some stores are damaged, and mend keeps their regions with gaps. Another store is whole, so its
 // copies decide: no row is lost.
 func TestGapsDoNotDecide(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		what, name, damaged string

@@ -333,6 +333,7 @@ func TestRowsWithoutRegionRecordsAreAdopted(t *testing.T) {
 // Two stores have leftovers of removed replicas in one hole. TiKV had begun to delete them: some
 // values are gone, and their versions must not stay.
 func TestLeftoversOfRemovedReplicasAreAdopted(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	a := &archive{name: "multi3-lost2", mem: fixtures.Mem(t, "multi3-lost2")}
 	a.read(t, nil)

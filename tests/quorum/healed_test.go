@@ -85,6 +85,7 @@ func damaged(t testing.TB, name string, damage []func(testing.TB, *vfs.MemFS)) s
 // One command repairs damaged stores together with the others: TiKV starts on all of them, and
 // clients find every row. Then undo gives each damaged file back.
 func TestRecoverHealsDamagedStores(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	served := map[string]map[row]bool{}
 	for _, c := range damages {
@@ -218,6 +219,7 @@ func TestQuickRecover(t *testing.T) {
 // The power goes off while damaged stores are repaired together. The same command then finishes, or
 // undo gives the damaged files back.
 func TestHealingInterrupted(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	t.Run("one store is whole", func(t *testing.T) {
 		interruptHealing(t, damaged(t, "v857-power3", cuts(flip("/store0/db/000024.sst", .4),

@@ -175,6 +175,7 @@ func blocking(res *repair.ClusterResult, forced []string) (names []string) {
 
 // Stores that survived, some of which lost the ends of their logs, come up again after one command.
 func TestRandomLosses(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for seed := *lossSeed; seed < *lossSeed+*lossSeeds; seed += fixtures.Sample(3, 1) {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))

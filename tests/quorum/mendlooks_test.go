@@ -12,6 +12,7 @@ import (
 // mend deletes a harmed replica only if it sees a majority of whole ones on the other stores. If it
 // does not look, it names the stores that it relies on. Together with recover, no row is lost.
 func TestMendLooksAtOtherStores(t *testing.T) {
+	fixtures.Long(t)
 	const table = "/db/000024.sst"
 	want, _ := servedAfter(t, "v857-power3", "", nil)
 	for _, c := range []struct {

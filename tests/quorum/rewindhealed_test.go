@@ -26,6 +26,7 @@ func (s subset) rowsAfter(t testing.TB, mem *vfs.MemFS, p *plan.Plan) map[row]bo
 // Damaged stores return to a T in one step, on one machine and on a fleet. They then serve the rows
 // that the cluster had at T.
 func TestRewindHealsDamagedStores(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for i, c := range damages {
 		if testing.Short() && c.what != "a table on all stores" && c.what != "a MANIFEST" {

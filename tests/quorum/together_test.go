@@ -94,6 +94,7 @@ func (a *archive) moments(t testing.TB) []mvcc.TS {
 // Every choice of survivors, each rewound to another moment as well: what a client reads is what
 // the cluster had at T, where any survivor had it.
 func TestRewindOfEverySubset(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, name := range multi {
 		a := load(t, name)

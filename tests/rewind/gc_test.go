@@ -435,6 +435,7 @@ func readAll(t testing.TB, l *lsm) []byte {
 
 // The same for stores of any shape.
 func TestGarbageCollectionInAnyShape(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"single-levels", "single-lz4-ranges"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -61,6 +61,7 @@ func TestResetGivesEveryMomentBack(t *testing.T) {
 // hidden copies of records, fences that newer copies have replaced, deleted records above T, range
 // tombstones, files without properties, no epoch numbers.
 func TestResetInAnyShape(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"single-levels", "single-lz4-ranges", "single-titan",
 		"single-default"} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 // What the README and the runbooks of earlier releases say still works.
 func TestReleasedPages(t *testing.T) {
+	fixtures.Long(t)
 	root, err := fixtures.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)
