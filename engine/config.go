@@ -35,6 +35,9 @@ type Config struct {
 	APIVersion int    // storage.api-version: 1 or 2; default 1
 	EnableTTL  bool   // storage.enable-ttl
 
+	Capacity     uint64 // raftstore.capacity; 0: the whole disk
+	ReserveSpace uint64 // storage.reserve-space; default 5 GiB
+
 	KV   DBConfig // [rocksdb]
 	Raft DBConfig // [raftdb]
 
@@ -137,6 +140,8 @@ func ParseConfig(path string, b []byte) (*Config, error) {
 	c.DataDir = t.str("storage.data-dir")
 	c.APIVersion = int(setting[int64](t, "storage.api-version", 1))
 	c.EnableTTL = setting(t, "storage.enable-ttl", false)
+	c.Capacity = t.size("raftstore.capacity", 0)
+	c.ReserveSpace = t.size("storage.reserve-space", DefaultReserveSpace)
 	c.KV = t.db("rocksdb", "default", "lock", "write", "raft")
 	c.Raft = t.db("raftdb")
 	c.RaftDBPath = t.str("raftstore.raftdb-path")

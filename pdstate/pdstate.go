@@ -85,6 +85,8 @@ type Summary struct {
 	AddPeer map[uint64]float64 `json:"add_peer,omitempty"`
 	// DefaultAddPeer is the same for future stores; 0 if PD does not keep it.
 	DefaultAddPeer float64 `json:"default_add_peer,omitempty"`
+	// LowSpaceRatio is how full a store may be for PD to add replicas to it; 0: unknown.
+	LowSpaceRatio float64 `json:"-"`
 	// ClusterVersion is the oldest release of TiKV in the cluster. PD refuses older ones.
 	ClusterVersion string `json:"cluster_version,omitempty"`
 	// Rules are the placement rules; none when PD does not use them.

@@ -33,7 +33,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 				}
 			}
 		}
-		in.Repair = &with
+		in.Repair, in.PlanID = &with, p.PlanID
 	}
 	in.MaxID, in.MaxTS = pdstate.IDFound{Value: p.Floors.AllocID, Where: where},
 		pdstate.TSFound{Value: p.Floors.TSO, Where: where}

@@ -137,6 +137,7 @@ type StoreReport struct {
 	// the data directory in last_tikv.toml, if it differs from DataDir
 	MovedFrom string `json:"moved_from,omitempty"`
 	Host      string `json:"host,omitempty"` // for people
+	Disk      *Disk  `json:"disk,omitempty"` // nil: unknown
 	// Answers is the id of the plan whose questions the lines answer; "": the lines are a report.
 	Answers string `json:"answers_plan_id,omitempty"`
 	// Fenced is the id of the plan whose fence the store has; "": it has none.
@@ -397,6 +398,9 @@ type PDReport struct {
 	// DRReserve says why a later state may be lost; "": DRState is the last state.
 	DRReserve string `json:"dr_state_reserve,omitempty"`
 	DataDir   string `json:"data_dir,omitempty"` // one for each member, separated by commas
+
+	// LowSpaceRatio is PD's setting; 0: unknown.
+	LowSpaceRatio float64 `json:"low_space_ratio,omitempty"`
 
 	// Left holds what the steps after a repair need; nil in reports of older versions.
 	Left *pdstate.Summary `json:"left,omitempty"`

@@ -260,6 +260,18 @@ func (c *conductor) undoAll() advice.Text {
 	return advice.Say("`undo %D`", undoDirs(stores, pds))
 }
 
+// backupDirs returns the arguments of discard; nil if that is a single store.
+func (c *conductor) backupDirs(pds []string) []string {
+	var stores []string
+	for _, s := range c.stores {
+		stores = append(stores, s.Dir())
+	}
+	if dirs := undoDirs(stores, pds); len(dirs) > 1 {
+		return dirs
+	}
+	return nil
+}
+
 // UndoDirs returns the arguments of undo for a finished repair.
 func (r *ClusterResult) UndoDirs() []string {
 	var stores, pds []string

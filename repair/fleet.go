@@ -44,6 +44,7 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 			addProblems(p, s.Problems)
 		}
 	}
+	sum.checkSpace()
 	p.Seal()
 	return sum, nil
 }

@@ -150,6 +150,7 @@ func (l *local) Report(ctx context.Context, o report.Options, out io.Writer) err
 func (l *local) Prepare(ctx context.Context, r PrepareRequest) (*Prepared, error) {
 	a := newPlanned(l.opened, r.Plan, l.request.Threads, l.request.Memory)
 	a.quick, a.alone, a.Result.PDDirs = r.Quick, l.request.Alone, r.PDDirs
+	a.Result.RepairDirs = r.Dirs
 	l.planned, l.part = a, &a.Part
 	l.o.Say, l.o.started, l.o.began = SayOf(ctx), l.request.Now, time.Now().Add(-r.Elapsed)
 	done, err := a.resume(l.o)

@@ -44,6 +44,8 @@ type Result struct {
 	Backup   string         `json:"backup"`
 	// PDDirs are the directories of PD whose region-meta the same repair sets aside.
 	PDDirs []string `json:"pd_dirs,omitempty"`
+	// RepairDirs are the arguments of discard, if the command has named several directories.
+	RepairDirs []string `json:"repair_dirs,omitempty"`
 
 	// Hashes are those of the replicas that a rewind keeps on several stores, for Release.
 	Hashes map[uint64]scan.RegionHash `json:"region_hashes,omitempty"`

@@ -156,6 +156,7 @@ type PrepareRequest struct {
 	Plan    *plan.Plan
 	Quick   bool          // do not read the values at T
 	PDDirs  []string      // see Result.PDDirs
+	Dirs    []string      // see Result.RepairDirs
 	Elapsed time.Duration // since the command began
 }
 

@@ -13,6 +13,8 @@ type Summary struct {
 	Stores []*Result
 	// Loss is the data that readers lose by a rewind; nil without one.
 	Loss *Loss
+	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.
+	EnoughSpace bool
 	// DroppedTails describe the incomplete ends of files, which TiKV would drop, too.
 	DroppedTails []string
 }
@@ -27,6 +29,12 @@ func (c *conductor) show() {
 	for _, m := range c.members {
 		if m.Changes || len(m.Result.Problems) > 0 {
 			c.summary.Stores = append(c.summary.Stores, m.Result)
+		}
+	}
+	if c.summary.checkSpace() {
+		c.plan.Seal()
+		for _, m := range c.members {
+			m.amended = c.plan
 		}
 	}
 	if c.o.Show != nil {

@@ -113,11 +113,13 @@ func (l *localBackups) Choose(_ context.Context, r ChooseRequest) (*Chosen, erro
 
 func (l *localBackups) choose() (*Chosen, error) {
 	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides)
-	if err != nil {
+	r, inUse := l.request, error(nil)
+	if r.Discard && errors.Is(err, base.ErrInUse) {
+		inUse, locks = err, nil
+	} else if err != nil {
 		return nil, err
 	}
 	l.layout, l.locks = layout, locks
-	r := l.request
 	if r.Plan != nil {
 		r.RepairID = r.Plan.PlanID
 	}
@@ -127,6 +129,9 @@ func (l *localBackups) choose() (*Chosen, error) {
 		}
 	}
 	t, err := l.find(r.RepairID)
+	if err == nil && inUse != nil && !l.needsNoLock(t) {
+		err = inUse
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,9 @@ type Input struct {
 	// Edited: no plan was applied, but mend or a command for single regions has changed a store.
 	// The cluster may have more stores than Stores.
 	Edited bool `json:"-"`
+	// PlanID names that repair. Backups are the directories with its backups; none: unknown.
+	PlanID  string   `json:"plan_id,omitempty"`
+	Backups []string `json:"backups,omitempty"`
 	// MaxID and MaxTS come from the plan of the repair.
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"`
@@ -77,6 +80,7 @@ func Steps(in Input) []Step {
 		s.clusterVersion()
 		s.startTiKV()
 		s.removePeers()
+		s.discard()
 		return s.steps
 	}
 	if in.Live == nil {
@@ -107,6 +111,7 @@ func Steps(in Input) []Step {
 	s.removePeers()
 	s.resumeSchedulers()
 	s.checkData()
+	s.discard()
 	return s.steps
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // Directory is a flag that names a directory. See base.Abs.
@@ -130,15 +131,5 @@ func (s *ByteSize) Set(text string) error {
 func (s *ByteSize) Type() string   { return "size" }
 func (s *ByteSize) String() string { return Bytes(uint64(*s)) }
 
-// Bytes prints a size the way TiKV's configuration does.
-func Bytes(n uint64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	f, i := float64(n), 0
-	for f >= 1024 && i < len(units)-1 {
-		f, i = f/1024, i+1
-	}
-	if f == math.Trunc(f) {
-		return fmt.Sprintf("%.0f%s", f, units[i])
-	}
-	return fmt.Sprintf("%.1f%s", f, units[i])
-}
+// Bytes is text.Bytes.
+func Bytes(n uint64) string { return text.Bytes(n) }

@@ -15,6 +15,7 @@ func (a *App) pdSteps(dirs []string) error {
 	if err != nil {
 		return err
 	}
+	a.SpellSteps(s.Steps)
 	var d console.Doc
 	t := d.Table()
 	for _, n := range s.Numbers {
@@ -36,6 +37,15 @@ func ShortDoc(in restart.Input, repaired ...string) *console.Doc {
 	d.Gap()
 	d.Line("To type every step yourself: `inspect --pd-steps PD-DIR… DIR…`")
 	return d
+}
+
+// SpellSteps gives the commands of --json the flags by which this run reaches its hosts.
+func (a *App) SpellSteps(steps []restart.Step) {
+	for i, s := range steps {
+		if s.Run != nil {
+			steps[i].Commands = []string{a.Spell(s.Run).String()}
+		}
+	}
 }
 
 // RestartDoc has the steps after a repair, or before a restart.

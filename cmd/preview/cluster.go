@@ -106,7 +106,6 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	}, func(d *console.Doc, rest []string) {
 		d.Item(console.Unmarked, "and %s more files with such an end", number(len(rest)))
 	})
-	enough := space(&d, sum.Stores...)
 	var ok []string
 	if p.Alone {
 		d.Item(console.Note, "the other stores of the cluster do not go back to T")
@@ -126,7 +125,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 		}
 		d.Verbose().Item(console.Note, "GC safe point %s, %s", p.SafePoint, p.SafePointSource)
 	}
-	if enough {
+	if sum.EnoughSpace {
 		ok = append(ok, "there is enough space")
 	}
 	if len(ok) > 0 {
@@ -144,34 +143,6 @@ func (s *screen) section(title string, d *console.Doc) {
 		}
 	}
 	to.Section("%s", title).Append(d)
-}
-
-// space warns of the store that a rewind fills most. It returns true if all are known to have room.
-func space(d *console.Doc, rs ...*repair.Result) (enough bool) {
-	var fullest *repair.Result
-	share := func(r *repair.Result) float64 {
-		return float64(r.Preview().SpaceNeeded) / float64(max(r.Preview().SpaceFree, 1))
-	}
-	tight, unknown := 0, false
-	for _, r := range rs {
-		if p := r.Preview(); p == nil || p.SpaceFree < 0 || p.Unchanged {
-			unknown = unknown || p != nil && p.SpaceFree < 0
-			continue
-		}
-		if tight += plan.Btoi(share(r) > 0.8); fullest == nil || share(r) > share(fullest) {
-			fullest = r
-		}
-	}
-	if tight == 0 {
-		return fullest != nil && !unknown
-	}
-	p, more := fullest.Preview(), ""
-	if tight > 1 {
-		more = "; space is tight on " + count(tight-1, "more store", "more stores")
-	}
-	d.Item(console.Warning, "store %d needs about %s, and has %s free%s", fullest.StoreID,
-		size(p.SpaceNeeded), size(p.SpaceFree), more)
-	return false
 }
 
 // work sums the plan up.

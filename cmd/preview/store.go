@@ -46,7 +46,11 @@ func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 		restored(&changes, res)
 		s.section("Changes", &changes)
 		s.notes(&checks, problems.notes)
-		space(&checks, res)
+		if r := res.Preview(); r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
+			r.SpaceNeeded > r.SpaceFree/5*4 {
+			checks.Item(console.Warning, "store %d needs about %s, and has %s free", res.StoreID,
+				size(r.SpaceNeeded), size(r.SpaceFree))
+		}
 		s.section("Checks", &checks)
 		storeDetails(s.Verbose(), res)
 		s.errors(problems.blocking)

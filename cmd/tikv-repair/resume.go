@@ -66,11 +66,16 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
+	var res *resume.Result
+	var err error
 	if a.tiup != nil && a.tiup.whole && o.Plan == "" {
-		res, err := a.resumeWithTiup(cmd.Context(), o, yes)
-		return outcome(a, res, err, resumeDoc)
+		res, err = a.resumeWithTiup(cmd.Context(), o, yes)
+	} else {
+		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
-	res, err := resume.Run(cmd.Context(), a.FS, o)
+	if res != nil {
+		a.SpellSteps(res.Left)
+	}
 	return outcome(a, res, err, resumeDoc)
 }
 

@@ -119,6 +119,7 @@ func config(k *Knowledge, p *pdstate.Summary) {
 			}
 		}
 	}
+	_ = json.Unmarshal(schedule["low-space-ratio"], &p.LowSpaceRatio) // absent in a new PD
 	var limits struct {
 		Stores map[uint64]struct {
 			AddPeer float64 `json:"add-peer"`

@@ -151,6 +151,8 @@ func examples() []Problem {
 		&ReportMismatch{Store: 1, Reason: "r"},
 		&MissingReport{Store: 3, Regions: 2},
 		&BadOverride{Option: "winner", Region: 4, Store: 2, Reason: "r"},
+		&LowSpace{Stores: []uint64{1}, Written: 1, Copied: 9, Pinned: 9, Free: 8, Floor: 2,
+			Limit: LowSpaceRatio},
 		&UnusablePeer{Store: 1, Region: 4, Reason: "r"},
 		&CertainLoss{Region: 4, Store: 1, First: 9, Last: 12, Versions: 3, Why: "w"},
 		&ClusterStart{Stores: []uint64{4, 5}, Dirs: []string{"a", "b", "c"}},

@@ -34,7 +34,7 @@ var templates = sync.OnceValue(func() *template.Template {
 			n := min(len(ids), 5)
 			return regionList(ids[:n], len(ids)-n)
 		},
-		"quoted": advice.Quote,
+		"quoted": advice.Quote, "bytes": text.Bytes,
 		"file": func(path string) advice.Arg {
 			return advice.Arg{Text: path,
 				Kind: advice.File}

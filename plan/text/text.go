@@ -3,6 +3,7 @@ package text
 
 import (
 	"fmt"
+	"math"
 	"strings"
 )
 
@@ -34,4 +35,17 @@ func named(what string, ids []uint64) string {
 		what += "s"
 	}
 	return what + " " + IDs(ids)
+}
+
+// Bytes prints a size the way TiKV's configuration does.
+func Bytes(n uint64) string {
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
+	f, i := float64(n), 0
+	for f >= 1024 && i < len(units)-1 {
+		f, i = f/1024, i+1
+	}
+	if f == math.Trunc(f) {
+		return fmt.Sprintf("%.0f%s", f, units[i])
+	}
+	return fmt.Sprintf("%.1f%s", f, units[i])
 }

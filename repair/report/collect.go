@@ -212,7 +212,7 @@ func (c *collector) store() error {
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
-		Host: c.o.Host, Recall: c.o.Recall,
+		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),
 	}
 	if s.Layout.StaleConfig() {
 		c.head.MovedFrom = s.Layout.MovedFrom

@@ -24,6 +24,7 @@ func FromPD(e *pd.Evidence, tool string) *plan.PDReport {
 		ConsistentWhy: e.ConsistentWhy, TSO: e.TSOFloor, AllocID: e.AllocID.Value,
 		DataDir: strings.Join(e.Dirs, ","), Left: &e.Summary,
 		Stores: slices.Clone(e.Stores), LocksResolved: e.LocksResolved,
+		LowSpaceRatio: e.LowSpaceRatio,
 	}
 	if e.TSOFloor != 0 {
 		p.TSOSource = e.TSOFloorSource.String()

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/restart"
@@ -29,6 +30,9 @@ type memory struct {
 	// Earlier are the steps that unfinished runs for other plans have done and that people take
 	// back later, the last run first.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
+
+	// Discard is Step.Run of the step that deletes the backups. It gets the flags of each run.
+	Discard advice.Text `json:"discard,omitempty"`
 
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`

@@ -129,6 +129,9 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	r.res.Steps = r.m.Steps
 	var later []restart.Step
 	for _, s := range r.m.Steps {
+		if restart.Discards(s) {
+			s.Run = r.m.Discard
+		}
 		if s.Kind == restart.KindAfter {
 			r.res.Left = append(r.res.Left, s)
 		}
@@ -225,6 +228,9 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier}
+	if i := slices.IndexFunc(list, restart.Discards); i >= 0 {
+		r.m.Discard = list[i].Run
+	}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
 			r.m.TiFlash = append(r.m.TiFlash, s.ID)

@@ -27,6 +27,7 @@ func (d *Dir) readRepairs(s *scan.Store) error {
 	for _, t := range txs {
 		var res struct {
 			PlanHash string           `json:"plan_hash"`
+			Dirs     []string         `json:"repair_dirs"`
 			After    plan.Fingerprint `json:"fingerprint_after"`
 			Newest   mvcc.TS          `json:"newest_commit_ts"`
 			Rewind   struct {
@@ -47,7 +48,7 @@ func (d *Dir) readRepairs(s *scan.Store) error {
 			continue
 		}
 		if res.PlanHash != "" {
-			d.PlanID = t.J.PlanID
+			d.PlanID, d.RepairDirs = t.J.PlanID, res.Dirs
 		} else {
 			var began commit.Record
 			if t.Plan(&began) != nil ||

@@ -27,6 +27,7 @@ type Dir struct {
 	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
 	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
+	RepairDirs     []string // of PlanID; see repair.Result
 }
 
 // Local is the Reader of this machine.

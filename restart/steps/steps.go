@@ -90,6 +90,7 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		}
 		in.PD = p
 	}
+	in.Backups = backups(all, dirs)
 	if repaired != nil {
 		in = plan.Repaired(in, repaired.Plan)
 	} else if editID != "" {
@@ -97,6 +98,23 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		repaired = &repair.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
 	}
 	return in, repaired, nil
+}
+
+// backups returns the directories of a repair: all that it has recorded, unless the given stores
+// have other names now.
+func backups(all []Dir, dirs []string) []string {
+	var recorded []string
+	for _, d := range all {
+		if d.PlanID != "" {
+			recorded = d.RepairDirs
+		}
+	}
+	for _, d := range all {
+		if d.Store != nil && !slices.Contains(recorded, d.Store.Dir) {
+			return dirs
+		}
+	}
+	return recorded
 }
 
 // readPD reads the members of PD. A lost member whose database is unreadable adds only its faults.

@@ -48,7 +48,7 @@ var mayImport = map[string][]string{
 	"cmd/preview":  {"cmd/console", "cmd/evidence", "restart", "repair", "plan", "mvcc"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
-	"cmd/console": {"engine/base", "engine/progress", "plan/problem"},
+	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text"},
 	// The steps of restart are pure, and below the planner. Its two subpackages read what repairs
 	// have recorded.
 	"restart/resume": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",

@@ -1,0 +1,233 @@
+// Package space predicts whether the stores have room for a repair, and for the replicas that TiKV
+// copies after it.
+//
+// A repair frees nothing: its backup pins all SSTs that it replaces, and those of the replicas that
+// it deletes. So the new files and the snapshots must fit into the space that is free today.
+package space
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// PD adds no replica to a store that is fuller than low-space-ratio, unless the store has few
+// regions and much room (tikv/pd release-8.5 pkg/core/store.go IsLowSpace).
+const (
+	defaultLowSpaceRatio = 0.8
+	fewRegions           = 100
+	muchRoom             = 8 << 30
+)
+
+// Check returns a warning for each file system, and each raftstore.capacity, that is too small.
+// written has the size of the new files by store, as far as that is known. known is false if a
+// report does not describe its disk.
+func Check(p *plan.Plan, in *plan.Input, written map[uint64]int64) (low []problem.Problem,
+	known bool) {
+	c := &cluster{stores: map[uint64]*store{}, ratio: defaultLowSpaceRatio}
+	for _, pd := range in.PD {
+		c.ratio = cmp.Or(pd.LowSpaceRatio, c.ratio)
+	}
+	if known = c.addStores(p, in, written); len(c.disks) == 0 {
+		return nil, false
+	}
+	c.copyReplicas(p, in)
+	for _, d := range c.disks {
+		low = append(low, c.shortages(d)...)
+	}
+	return low, known
+}
+
+type cluster struct {
+	stores map[uint64]*store // those that stay
+	order  []*store
+	disks  []*disk
+	ratio  float64
+}
+
+// disk is a file system.
+type disk struct {
+	free, growth int64
+	stores       []*store
+}
+
+type store struct {
+	id   uint64
+	disk *disk // nil: unknown
+	plan.Disk
+	regions                  int
+	written, deleted, copied int64
+}
+
+func (c *cluster) addStores(p *plan.Plan, in *plan.Input, written map[uint64]int64) (known bool) {
+	for _, part := range p.Stores {
+		s := &store{id: part.StoreID}
+		c.stores[s.id], c.order = s, append(c.order, s)
+	}
+	disks := map[plan.Fingerprint]*disk{}
+	for _, r := range in.Stores {
+		s := c.stores[r.StoreID]
+		if s == nil || r.Disk == nil || s.disk != nil {
+			continue
+		}
+		if s.Disk, s.disk = *r.Disk, disks[r.Disk.ID]; s.disk == nil {
+			s.disk = &disk{free: int64(s.Free)}
+			disks[s.ID], c.disks = s.disk, append(c.disks, s.disk)
+		}
+		if !p.Store(s.id).Idle() {
+			s.written = cmp.Or(written[s.id], int64(s.Log))
+		}
+		s.disk.stores, s.disk.free = append(s.disk.stores, s), min(s.disk.free, int64(s.Free))
+		s.disk.growth += s.written + s.placeholder() - int64(s.Placeholder)
+	}
+	return len(c.order) > 0 && !slices.ContainsFunc(c.order,
+		func(s *store) bool { return s.disk == nil })
+}
+
+// capacity is the size of the store as TiKV reports it to PD.
+func (s *store) capacity() int64 { return int64(min(s.Size, cmp.Or(s.Capacity, s.Size))) }
+
+// reserve is the free space below which TiKV refuses writes. At each start, TiKV allocates a fifth
+// of it as a file (tikv/tikv release-8.5 components/server/src/common.rs init_fs).
+func (s *store) reserve() int64 {
+	if s.Reserve == 0 {
+		return 0
+	}
+	return max(int64(s.Reserve), s.capacity()/20)
+}
+
+func (s *store) placeholder() int64 { return s.reserve() / 5 }
+
+// floor returns the space that a store must keep free, and the setting that says so.
+func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
+	low := int64(math.Round(float64(s.capacity()) * (1 - c.ratio)))
+	if s.regions < fewRegions {
+		low = min(low, muchRoom)
+	}
+	switch {
+	case receives && low > s.reserve():
+		return low, problem.LowSpaceRatio
+	case s.reserve() > 0:
+		return s.reserve(), problem.ReserveSpace
+	}
+	return 0, ""
+}
+
+// belowCapacity is the room that raftstore.capacity leaves for new replicas. TiKV counts its own
+// files against it, and not those of the backup.
+func (s *store) belowCapacity() int64 {
+	return s.capacity() - max(int64(s.Data)-s.deleted, 0) - s.placeholder()
+}
+
+// room is how much a store can still receive. A store with an unknown disk takes everything.
+func (c *cluster) room(s *store) int64 {
+	if s.disk == nil {
+		return 1 << 62
+	}
+	floor, _ := c.floor(s, true)
+	return min(s.disk.free-s.disk.growth, s.belowCapacity()-s.copied) - floor
+}
+
+// region has the descriptors of a region before and after the plan.
+type region struct {
+	old, new *raftstate.Region
+	bytes    int64
+}
+
+// copyReplicas gives each region as many replicas as it had, if there are enough stores. As PD
+// does, it prefers the store with the most room.
+func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
+	destroyed := map[plan.RegionStore]bool{}
+	for _, part := range p.Stores {
+		for _, a := range part.Actions {
+			if a.Kind == plan.ActionTombstone {
+				destroyed[plan.RegionStore{Region: a.RegionID, Store: part.StoreID}] = true
+			}
+		}
+	}
+	regions := map[uint64]region{}
+	for _, q := range in.Peers {
+		s, r := c.stores[q.StoreID], regions[q.RegionID]
+		if s == nil || q.Region == nil {
+			continue
+		}
+		if destroyed[plan.RegionStore{Region: q.RegionID, Store: s.id}] {
+			s.deleted += int64(q.Bytes)
+		} else {
+			s.regions++
+			r.bytes = max(r.bytes, int64(q.Bytes))
+		}
+		if r.old == nil || q.Region.Epoch.ConfVer > r.old.Epoch.ConfVer {
+			r.old, r.new = q.Region, q.Region
+		}
+		regions[q.RegionID] = r
+	}
+	for i := range p.Regions {
+		if r, ok := regions[p.Regions[i].ID]; ok {
+			r.new = &p.Regions[i].New
+			regions[p.Regions[i].ID] = r
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(regions)) {
+		r, missing := regions[id], 0
+		holds := func(store uint64) bool {
+			_, listed := r.new.PeerOn(store)
+			return listed && !destroyed[plan.RegionStore{Region: id, Store: store}]
+		}
+		for _, q := range r.old.Peers { // peers on other stores, such as TiFlash's, stay there
+			missing += plan.Btoi(c.stores[q.StoreID] != nil ||
+				slices.Contains(p.FailedStores, q.StoreID))
+		}
+		for _, q := range r.new.Peers {
+			missing -= plan.Btoi(c.stores[q.StoreID] != nil && holds(q.StoreID))
+		}
+		if missing <= 0 || len(r.new.Peers) == 0 {
+			continue
+		}
+		free := slices.DeleteFunc(slices.Clone(c.order), func(s *store) bool { return holds(s.id) })
+		slices.SortStableFunc(free,
+			func(a, b *store) int { return cmp.Compare(c.room(b), c.room(a)) })
+		for _, s := range free[:min(missing, len(free))] {
+			s.receive(r.bytes)
+		}
+	}
+}
+
+// receive adds a replica. It takes a third more than its share of the SSTs: snapshots wait in
+// snap/, and the deleted rows stay in the SSTs of other regions until a compaction.
+func (s *store) receive(bytes int64) {
+	bytes += bytes / 3
+	s.regions, s.copied = s.regions+1, s.copied+bytes
+	if s.disk != nil {
+		s.disk.growth += bytes
+	}
+}
+
+func (c *cluster) shortages(d *disk) (out []problem.Problem) {
+	all := &problem.LowSpace{Free: uint64(max(d.free, 0))}
+	for _, s := range d.stores {
+		floor, limit := c.floor(s, s.copied > 0)
+		all.Stores = append(all.Stores, s.id)
+		all.Written += uint64(s.written + max(s.placeholder()-int64(s.Placeholder), 0))
+		all.Copied += uint64(s.copied)
+		all.Pinned += uint64(s.written + s.deleted)
+		if uint64(floor) > all.Floor {
+			all.Floor, all.Limit = uint64(floor), limit
+		}
+		if room := s.belowCapacity(); s.copied > 0 && room-s.copied < floor &&
+			room < d.free-s.written {
+			out = append(out, &problem.LowSpace{Stores: []uint64{s.id}, Copied: uint64(s.copied),
+				Free: uint64(max(room, 0)), Floor: uint64(floor), Limit: limit,
+				Capacity: uint64(s.capacity())})
+		}
+	}
+	if all.Pinned+all.Copied > 0 && all.Missing() > 0 {
+		out = append(out, all)
+	}
+	return out
+}

@@ -1,0 +1,22 @@
+package report
+
+import (
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// disk describes the space of a store; nil if its file system does not tell.
+func disk(s *scan.Store) *plan.Disk {
+	d, ok := s.Layout.Disk(s.FS)
+	if !ok {
+		return nil
+	}
+	out := &plan.Disk{ID: plan.FingerprintOf([]byte(d.ID)), Size: d.Size, Free: d.Free,
+		Placeholder: d.Placeholder, Reserve: engine.DefaultReserveSpace,
+		Data: uint64(s.DataBytes()), Log: uint64(s.LogBytes())}
+	if c := s.Layout.Config; c != nil {
+		out.Capacity, out.Reserve = c.Capacity, c.ReserveSpace
+	}
+	return out
+}
