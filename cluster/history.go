@@ -206,12 +206,16 @@ func largestOf(all []TxnSize, n int) []TxnSize {
 
 // History implements Store.
 func (l *Local) History(ctx context.Context, q HistoryQuery) (*Counts, error) {
-	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "")
+	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
 	out, all := &Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
 	step, dropped := q.step(q.Buckets), int64(0)
+	tracks := make([]*scan.Track, len(q.Spans)) // all at once, so that the total is known
 	for i, s := range q.Spans {
-		track := scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
+		tracks[i] = scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
+	}
+	for i, s := range q.Spans {
+		track := tracks[i]
 		err := l.versions(ctx, q.VersionQuery, s, track, func(r *Row) error {
 			key := text.Hex(r.Key)
 			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}

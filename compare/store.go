@@ -86,7 +86,7 @@ var families = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
 // Digests implements Store.
 func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
-	ph := progress.Begin(l.s.FS, "hashing replicas").Items(len(q.Areas), "regions")
+	ph := progress.Begin(l.s.FS, "hashing replicas").Items(len(q.Areas), "regions").Main()
 	defer ph.End()
 	out := &Digests{Areas: make([]Digest, len(q.Areas))}
 	g, ctx := base.NewGroup(ctx)

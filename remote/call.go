@@ -30,7 +30,8 @@ type outcome struct {
 
 // news is one line of /progress.
 type news struct {
-	Sign  *progress.Sign
+	Sign  *progress.Sign // nil while the far end waits for a call
+	Work  progress.Work
 	Notes string
 }
 

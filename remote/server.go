@@ -215,14 +215,16 @@ func (s *Server) news(w http.ResponseWriter, r *http.Request) {
 		if busy {
 			n.Notes = s.takeNotes()
 		}
-		if busy && show != nil {
-			if sign, ok := show(); ok {
+		if show != nil {
+			sign, ok := show()
+			if n.Work = sign.Work; ok && busy {
 				n.Sign = &sign
 			}
+			n.Work.Since = 0 // else there would always be news
 		}
 		if n != last && e.Encode(n) != nil {
 			return
 		}
-		last = news{Sign: n.Sign}
+		last = news{Sign: n.Sign, Work: n.Work}
 	}
 }

@@ -51,6 +51,7 @@ type Session struct {
 	http  *http.ClientConn
 	calls atomic.Int64
 	sign  atomic.Pointer[progress.Sign]
+	work  atomic.Pointer[progress.Work]
 	stop  func() bool
 }
 
@@ -135,10 +136,14 @@ func (s *Session) Traffic() Traffic {
 	return Traffic{s.conn.sent.Load(), s.conn.received.Load(), s.calls.Load()}
 }
 
-// Progress returns what the far end is doing. ok is false if it waits for a call.
+// Progress returns what the far end is doing. If it waits for a call, ok is false, and only
+// Work is set.
 func (s *Session) Progress() (sign progress.Sign, ok bool) {
 	if p := s.sign.Load(); p != nil {
 		return *p, true
+	}
+	if w := s.work.Load(); w != nil {
+		sign.Work = *w
 	}
 	return sign, false
 }
@@ -157,6 +162,7 @@ func (s *Session) follow() {
 			return
 		}
 		s.sign.Store(n.Sign)
+		s.work.Store(&n.Work)
 		s.note(n.Notes)
 	}
 }

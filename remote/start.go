@@ -224,8 +224,8 @@ func (s *Session) upload(c *child, b build) error {
 	defer s.sign.Store(nil)
 	began := time.Now()
 	for done := int64(0); done < b.size; {
-		s.sign.Store(&progress.Sign{Step: "copy the program", Counting: progress.Bytes, Done: done,
-			Total: b.size, Since: time.Since(began)})
+		s.sign.Store(&progress.Sign{Phase: "copying the program", Counting: progress.Bytes,
+			Done: done, Total: b.size, Since: time.Since(began)})
 		_ = c.in.SetWriteDeadline(time.Now().Add(patience))
 		n, err := io.CopyN(c.in, f, min(b.size-done, 256<<10))
 		if err != nil {

@@ -133,8 +133,9 @@ func (c *conductor) job(s Store) Job {
 	}
 	return Job{Command: c.o.Command, Version: c.o.Version, DryRun: c.o.DryRun, Now: c.o.Now,
 		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1,
-		RaftLost: c.o.RaftLost,
-		StoreID:  c.o.StoreID, ClusterID: c.o.ClusterID}
+		ReadsAll: c.o.Command != "reset" && !c.o.Quick, Quick: c.o.Quick,
+		Rewinds: c.o.Plan.ToTS != 0 || c.o.Plan.Consistent, RaftLost: c.o.RaftLost,
+		StoreID: c.o.StoreID, ClusterID: c.o.ClusterID}
 }
 
 func (c *conductor) close() {
@@ -250,26 +251,19 @@ func (c *conductor) begun() bool {
 
 // undoAll returns the command that takes the repair back.
 func (c *conductor) undoAll() advice.Text {
-	var stores, pds []string
-	for _, s := range c.stores {
-		stores = append(stores, s.Dir())
-	}
+	var pds []string
 	for _, p := range c.o.PDDirs {
 		pds = append(pds, p.Dir())
 	}
-	return advice.Say("`undo %D`", undoDirs(stores, pds))
+	return advice.Say("`undo %D`", undoDirs(c.dirs(), pds))
 }
 
-// backupDirs returns the arguments of discard; nil if that is a single store.
-func (c *conductor) backupDirs(pds []string) []string {
-	var stores []string
+// dirs returns the directories of the stores.
+func (c *conductor) dirs() (dirs []string) {
 	for _, s := range c.stores {
-		stores = append(stores, s.Dir())
+		dirs = append(dirs, s.Dir())
 	}
-	if dirs := undoDirs(stores, pds); len(dirs) > 1 {
-		return dirs
-	}
-	return nil
+	return dirs
 }
 
 // UndoDirs returns the arguments of undo for a finished repair.

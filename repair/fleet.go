@@ -42,6 +42,7 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 		addProblems(p, sum.Loss.Listed)
 		for _, s := range sum.Stores {
 			addProblems(p, s.Problems)
+			sum.Takes = max(sum.Takes, s.preview.Takes()) // each store has a machine of its own
 		}
 	}
 	sum.checkSpace()

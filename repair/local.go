@@ -65,6 +65,7 @@ func (l *local) Open(ctx context.Context, r OpenRequest) (*Opened, error) {
 		return nil, l.stopped(l.unreadable(err))
 	}
 	l.opened, s.problems = s, report.StoreProblems(s.Store)
+	expectJob(s.Store, r.Job, false)
 	o := l.state()
 	note := func(to *[]string) func(string, ...any) {
 		return func(format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
@@ -121,6 +122,7 @@ func (l *local) RestoreRegions(_ context.Context, known []raftstate.Region) erro
 }
 
 func (l *local) Salvage(_ context.Context, r SalvageRequest) (_ *Opened, err error) {
+	defer expectJob(l.opened.Store, l.request.Job, true)
 	behind := false
 	if r.Logs {
 		if behind, err = relog.IsBehind(l.opened.Store); base.Unreadable(err) {
@@ -215,6 +217,7 @@ func (l *local) Fence(ctx context.Context, r FenceRequest) error {
 }
 
 func (l *local) Hashes(ctx context.Context) (map[uint64]scan.RegionHash, error) {
+	defer progress.Expect(l.fs, 0)
 	return l.planned.hashReplicas(ctx)
 }
 

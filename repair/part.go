@@ -415,5 +415,6 @@ func (a *planned) edit(ctx context.Context, o *Options) error {
 		a.Result.Raft = &sum
 	}
 	a.Change = c
+	a.expectPreview(o)
 	return nil
 }

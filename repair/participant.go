@@ -42,6 +42,9 @@ type Part struct {
 	Forgets bool // see guard.Store
 
 	erased map[uint64][]plan.Held // see guard.Store
+	// work is Prepared.Work. workAfter is the part of it that follows Commit.
+	work      progress.Work
+	workAfter int64
 }
 
 // participant is the Participant beside the data.
@@ -69,12 +72,13 @@ func (p *participant) prepared() *Prepared {
 	part := p.part
 	return &Prepared{Result: part.Result, Preview: part.Result.preview,
 		Problems: problem.Describe(part.Problems), Changes: part.Change != nil,
-		Begun: part.Tx != nil, Accepted: slices.Sorted(maps.Keys(p.o.Force))}
+		Work: part.work, Begun: part.Tx != nil, Accepted: slices.Sorted(maps.Keys(p.o.Force))}
 }
 
 func (p *participant) CheckDisk(context.Context) error { return base.DiskFails(p.part.Store.FS) }
 
 func (p *participant) Measure(ctx context.Context) (*Result, error) {
+	defer progress.Expect(p.fs, 0)
 	if c := p.part.Change; c != nil {
 		d, err := c.Write(ctx, rewrite.CountingSink{})
 		if err != nil {
@@ -98,6 +102,7 @@ func (p *participant) Fence(ctx context.Context, r FenceRequest) error {
 
 func (p *participant) Commit(ctx context.Context) (_ *Result, err error) {
 	part := p.part
+	defer progress.Expect(p.fs, part.workAfter)
 	var d *rewrite.Draft
 	if part.Change != nil {
 		d, err = part.Change.Commit(ctx, part.Tx, SayOf(ctx))

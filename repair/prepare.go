@@ -192,7 +192,7 @@ func (c *conductor) prepareRegions(ctx context.Context, o *Options, stores []*cl
 	members := make([]*Member, len(stores))
 	err = each(ctx, stores, perHost, func(ctx context.Context, i int, s *clusterStore) error {
 		p, err := s.Prepare(ctx, PrepareRequest{Plan: c.plan, Quick: c.o.Quick, PDDirs: metas,
-			Dirs: c.backupDirs(metas), Elapsed: time.Since(c.began)})
+			Dirs: append(c.dirs(), metas...), Elapsed: time.Since(c.began)})
 		if err == nil {
 			members[i] = &Member{Participant: s, Prepared: *p}
 		}

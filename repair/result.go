@@ -44,7 +44,7 @@ type Result struct {
 	Backup   string         `json:"backup"`
 	// PDDirs are the directories of PD whose region-meta the same repair sets aside.
 	PDDirs []string `json:"pd_dirs,omitempty"`
-	// RepairDirs are the arguments of discard, if the command has named several directories.
+	// RepairDirs are all directories in which recover or reset makes a backup, or may make one.
 	RepairDirs []string `json:"repair_dirs,omitempty"`
 
 	// Hashes are those of the replicas that a rewind keeps on several stores, for Release.

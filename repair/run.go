@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -85,6 +86,8 @@ type Prepared struct {
 	// Begun: the store has the backup of this repair. Accepted are the problems in its record.
 	Begun    bool
 	Accepted []string
+	// Work is the work on the store so far, and that which the change takes.
+	Work progress.Work
 }
 
 // Member is one store of a Run.

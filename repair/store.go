@@ -76,6 +76,9 @@ type Job struct {
 	Threads int
 	Memory  int64 // the store's share of its host; 0: no limit
 	Alone   bool  // the command names no other store
+	// ReadsAll: the command looks for damage in all files. Rewinds: it has a T, or looks for one.
+	// Quick is ClusterOptions.Quick. They only serve the forecast of the work.
+	ReadsAll, Rewinds, Quick bool
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.

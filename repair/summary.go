@@ -1,6 +1,10 @@
 package repair
 
-import "github.com/tikv-repair/tikv-repair/plan"
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+)
 
 // Summary is all that the operator is told before a repair writes: its changes, losses, problems,
 // space and time. It is plain data. The screen and the page are made from it.
@@ -15,6 +19,8 @@ type Summary struct {
 	Loss *Loss
 	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.
 	EnoughSpace bool
+	// Takes estimates the time from the operator's yes to the end; 0: unknown.
+	Takes time.Duration
 	// DroppedTails describe the incomplete ends of files, which TiKV would drop, too.
 	DroppedTails []string
 }
@@ -25,7 +31,7 @@ func (c *conductor) show() {
 		return
 	}
 	c.summary = &Summary{Plan: c.plan, Reports: c.reports, Loss: c.res.Loss,
-		DroppedTails: c.tails}
+		DroppedTails: c.tails, Takes: timeNeeded(c.members)}
 	for _, m := range c.members {
 		if m.Changes || len(m.Result.Problems) > 0 {
 			c.summary.Stores = append(c.summary.Stores, m.Result)

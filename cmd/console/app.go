@@ -81,6 +81,7 @@ type App struct {
 	Over   func(base.FS) base.FS
 	bare   base.FS // FS without the pulse
 	pulse  *progress.Pulse
+	total  total
 	screen *screen
 	cmd    *cobra.Command  // that runs; nil before the command line is parsed
 	ctx    context.Context // of the run

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -194,13 +195,13 @@ func serveCommands(s *remote.Server, e Env, add func(*App)) {
 
 // besideSign is the progress of a command beside a store, or of another store that it waits for.
 func (a *App) besideSign() (progress.Sign, bool) {
-	all := a.signs()
-	if len(all) == 0 {
-		return progress.Sign{}, false
+	own, ok := a.pulse.Sign()
+	if others := a.otherSigns(nil); len(others) > 0 {
+		last := others[len(others)-1]
+		last.Phase, last.Work = strings.TrimSuffix(last.store+": "+last.Phase, ": "), own.Work
+		return last.Sign, true
 	}
-	last := all[len(all)-1]
-	last.Step = last.prefix() + last.Step
-	return last.Sign, true
+	return own, ok
 }
 
 // Errand is a function that always runs on the control host, also if its command runs beside a

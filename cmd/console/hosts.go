@@ -14,7 +14,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -247,33 +246,4 @@ func (a *App) endSessions(err error) error {
 		}
 	}
 	return err
-}
-
-// hostSign is the progress of a remote store or, without a name, of this process.
-type hostSign struct {
-	store string
-	progress.Sign
-}
-
-func (s hostSign) prefix() string {
-	if s.store == "" {
-		return ""
-	}
-	return Escape(s.store) + ": "
-}
-
-// signs returns the progress of all far ends that work, and that of this process unless it only
-// waits for them.
-func (a *App) signs() (all []hostSign) {
-	a.Hosts.mu.Lock()
-	defer a.Hosts.mu.Unlock()
-	for _, s := range a.Hosts.links {
-		if sign, ok := s.Progress(); ok {
-			all = append(all, hostSign{s.arg, sign})
-		}
-	}
-	if s, ok := a.pulse.Sign(); ok && (len(all) == 0 || s.Done+s.Read+s.Written > 0) {
-		all = slices.Insert(all, 0, hostSign{Sign: s})
-	}
-	return all
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,38 +32,33 @@ func (a *App) beat(command string) (stop func()) {
 	case mode == "":
 		mode = "plain"
 	}
-	every, show := plainEvery, func(all []hostSign) {
-		for _, s := range all {
-			fmt.Fprintln(a.Stderr, s.prefix()+signText(s.Sign))
-		}
-	}
+	every, show := plainEvery, func(r reading) { fmt.Fprintln(a.Stderr, plainText(r)) }
 	switch mode {
 	case "none":
 		return done
 	case "json":
-		show = func(all []hostSign) {
-			for _, s := range all {
-				line := signJSON(s.Sign)
-				line.Store = s.store
-				if b, err := json.Marshal(line); err == nil {
+		show = func(r reading) {
+			for _, s := range r.stores {
+				if b, err := json.Marshal(signJSON(r, s)); err == nil {
 					fmt.Fprintf(a.Stderr, "%s\n", b)
 				}
 			}
 		}
 	case "bar":
-		every, show = barEvery, func(all []hostSign) { a.screen.draw(all, a.Columns()) }
+		every, show = barEvery, func(r reading) { a.screen.draw(r, a.Columns()) }
 	}
+	a.total.last = a.Now()
 	ended := a.Every(every, func() {
-		if all := a.signs(); len(all) > 0 && !a.screen.asking() {
-			show(all)
+		if r, ok := a.read(command); ok {
+			show(r)
 		}
 	})
 	return func() { ended(); a.screen.clear(); done() }
 }
 
-// Watch shows the progress of m, under the name what, until stop is called.
-func (a *App) Watch(what string, m *progress.Meter) (stop func()) {
-	return a.pulse.Begin(what, m).End
+// Watch shows the progress of m as that of the whole work on fs, until stop is called.
+func Watch(fs base.FS, what string, m *progress.Meter) (stop func()) {
+	return progress.Watch(fs, what, m).End
 }
 
 // Compute runs a function that reads no file. Only file operations notice Ctrl-C, so Compute
@@ -82,18 +78,68 @@ func (a *App) Compute(name string, do func() error) error {
 	}
 }
 
-// signText is one line of progress: step, amount, speed, and the time left.
-func signText(s progress.Sign) string {
-	text := s.Step
-	if s.Phase != "" && s.Phase != s.Step {
-		text += ", " + s.Phase
+// plainText is a reading for a log: one line, and one more for each store if several work.
+func plainText(r reading) string {
+	head := r.command + ": "
+	if r.known {
+		head += fmt.Sprintf("%d%%, ", percent(r))
 	}
-	return text + ": " + numbersText(s)
+	lines := r.storeLines()
+	if len(lines) == 1 {
+		return head + r.times() + "; " + lines[0].String()
+	}
+	head += r.times()
+	for _, l := range lines {
+		head += "\n  " + l.String()
+	}
+	return head
 }
 
-// numbersText is the amount, the speed, and the time left or, if that is not known, so far.
-func numbersText(s progress.Sign) string {
-	var parts []string
+func percent(r reading) int { return int(r.share * 100) }
+
+// times is the time so far and, if it is known, the time left.
+func (r reading) times() string {
+	text := r.elapsed.Round(time.Second).String() + " so far"
+	if r.known {
+		text += ", " + roughly(r.left) + " left"
+	}
+	return text
+}
+
+// roughly prints an estimate without the digits that it does not know.
+func roughly(d time.Duration) string {
+	if d < 10*time.Minute {
+		return max(d.Round(time.Second), time.Second).String()
+	}
+	return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+}
+
+// storeLine says what one store does.
+type storeLine struct{ store, doing string }
+
+func (l storeLine) String() string { return strings.TrimPrefix(l.store+": "+l.doing, ": ") }
+
+func (r reading) storeLines() (lines []storeLine) {
+	for _, s := range r.stores {
+		parts := amounts(s.Sign)
+		if s.Phase != "" && s.Phase != r.command {
+			parts = slices.Insert(parts, 0, Escape(s.Phase))
+		}
+		if left, ok := s.Left(); ok && !r.known {
+			parts = append(parts, roughly(left)+" more for this step")
+		}
+		if len(parts) == 0 && s.store != "" {
+			parts = []string{"working"}
+		}
+		if len(parts) > 0 {
+			lines = append(lines, storeLine{Escape(s.store) + s.nth, strings.Join(parts, ", ")})
+		}
+	}
+	return lines
+}
+
+// amounts says how far a phase has come, and at which speed.
+func amounts(s progress.Sign) (parts []string) {
 	amount := func(n int64) string { return Bytes(uint64(max(n, 0))) }
 	if s.Counting == progress.Items {
 		amount = func(n int64) string { return fmt.Sprint(n) }
@@ -112,32 +158,22 @@ func numbersText(s progress.Sign) string {
 	if s.Rows > 0 {
 		parts = append(parts, fmt.Sprintf("%d rows", s.Rows))
 	}
-	if s.Counting == progress.Nothing || s.Counting == progress.Items {
+	if !counts || s.Counting == progress.Items {
 		if s.Read > 0 {
 			parts = append(parts, Bytes(uint64(s.Read))+" read")
 		}
 		if s.Written > 0 {
 			parts = append(parts, Bytes(uint64(s.Written))+" written")
 		}
+	} else if rate := s.Rate(); rate > 0 {
+		parts = append(parts, Bytes(uint64(rate))+"/s")
 	}
-	if rate := s.Rate(); counts && rate > 0 {
-		if s.Counting == progress.Items {
-			parts = append(parts, fmt.Sprintf("%.0f/s", rate))
-		} else {
-			parts = append(parts, Bytes(uint64(rate))+"/s")
-		}
-	}
-	if left, ok := s.Left(); ok && counts {
-		parts = append(parts, left.Round(time.Second).String()+" left")
-	} else {
-		parts = append(parts, s.Since.Round(time.Second).String()+" so far")
-	}
-	return strings.Join(parts, ", ")
+	return parts
 }
 
 // signLine is the form of --progress=json.
 type signLine struct {
-	Store   string   `json:"store,omitempty"` // on another host
+	Store   string   `json:"store,omitempty"`
 	Step    string   `json:"step"`
 	Phase   string   `json:"phase,omitempty"`
 	Done    int64    `json:"done"`
@@ -148,11 +184,23 @@ type signLine struct {
 	Written int64    `json:"bytes_written"`
 	Seconds float64  `json:"seconds"`
 	Left    *float64 `json:"seconds_left,omitempty"`
+	// Whole is the same in all lines of a moment; nil until the command knows its total.
+	Whole *wholeLine `json:"command,omitempty"`
 }
 
-func signJSON(s progress.Sign) signLine {
-	l := signLine{Step: s.Step, Phase: s.Phase, Done: s.Done, Total: s.Total, Unit: "bytes",
-		Rows: s.Rows, Read: s.Read, Written: s.Written, Seconds: s.Since.Seconds()}
+type wholeLine struct {
+	Percent int     `json:"percent"`
+	Seconds float64 `json:"seconds"`
+	Left    float64 `json:"seconds_left"`
+}
+
+func signJSON(r reading, s storeSign) signLine {
+	l := signLine{Store: s.store, Step: r.command, Phase: s.Phase, Done: s.Done, Total: s.Total,
+		Unit: "bytes", Rows: s.Rows, Read: s.Read, Written: s.Written,
+		Seconds: s.Since.Seconds()}
+	if r.known {
+		l.Whole = &wholeLine{percent(r), r.elapsed.Seconds(), r.left.Seconds()}
+	}
 	if s.Counting == progress.Items {
 		l.Unit = s.Unit
 	}

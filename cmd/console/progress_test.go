@@ -51,15 +51,18 @@ func TestProgress(t *testing.T) {
 		phase phase
 		want  string
 	}{
-		{"plain", bytesOf,
-			"reset, reading what is above T: 1GiB of 4GiB, 12 rows, 102.4MiB/s, 30s left\n"},
-		{"plain", items, "reset, collecting: 1000 of 4000 regions, 100/s, 30s left\n"},
+		{"plain", bytesOf, "reset: 1m10s so far; reading what is above T, 1GiB of 4GiB, 12 rows, " +
+			"102.4MiB/s, 30s more for this step\n"},
+		{"plain", items,
+			"reset: 1m10s so far; collecting, 1000 of 4000 regions, 30s more for this step\n"},
+		{"plain", func(a *App) *progress.Phase { return items(a).Main() },
+			"reset: 70%, 1m10s so far, 30s left; collecting, 1000 of 4000 regions\n"},
 		{"plain", func(a *App) *progress.Phase {
 			return progress.Begin(a.FS, "deciding the locks")
-		}, "reset, deciding the locks: 10s so far\n"},
+		}, "reset: 1m10s so far; deciding the locks\n"},
 		{"plain", func(a *App) *progress.Phase {
 			return progress.Begin(a.FS, "replaying").Reads(1 << 20)
-		}, "reset, replaying: 0B of 1MiB, 10s so far\n"},
+		}, "reset: 1m10s so far; replaying, 0B of 1MiB\n"},
 		{"plain", nil, "reset: 1m10s so far\n"},
 		{"json", bytesOf,
 			`{"step":"reset","phase":"reading what is above T","done":1073741824,"total":4294967296,"unit":"bytes","rows":12,"bytes_read":0,"bytes_written":0,"seconds":10,"seconds_left":30}` + "\n"},

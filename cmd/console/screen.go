@@ -8,8 +8,6 @@ import (
 	"sync"
 
 	"github.com/schollz/progressbar/v3"
-
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
 // screen keeps the progress bar and all other output apart. Lines come from several goroutines, and
@@ -75,25 +73,23 @@ func (s *screen) clear() {
 	s.wipe()
 }
 
-// maxBars lines fit on every terminal. Lines that have scrolled away cannot be erased.
-const maxBars = 20
+// maxLines of stores fit on every terminal. Lines that have scrolled away cannot be erased.
+const maxLines = 20
 
-// draw shows a line for each phase.
-func (s *screen) draw(all []hostSign, columns int) {
+// draw shows the bar of the command, and below it a line for each store that works.
+func (s *screen) draw(r reading, columns int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.question {
 		return // the question came after the caller of draw had checked
 	}
-	var lines []string
-	width := cmp.Or(columns, 80) - 1
-	for _, now := range all[:min(len(all), maxBars)] {
-		name := []rune(now.prefix())
-		name = name[:min(len(name), width/2)]
-		lines = append(lines, string(name)+barLine(now.Sign, width-len(name)))
+	width, all := cmp.Or(columns, 80)-1, r.storeLines()
+	lines := []string{barLine(r, width)}
+	for _, l := range all[:min(len(all), maxLines)] {
+		lines = append(lines, "  "+l.fit(width-2))
 	}
-	if len(all) > maxBars {
-		lines = append(lines, fmt.Sprintf("and %d more", len(all)-maxBars))
+	if len(all) > maxLines {
+		lines = append(lines, fmt.Sprintf("  and %d more", len(all)-maxLines))
 	}
 	_, _ = io.WriteString(s.err, s.eraser()+strings.Join(lines, "\n"))
 	s.drawn = len(lines)
@@ -112,36 +108,46 @@ func (s *screen) asking() bool {
 	return s.question
 }
 
-// The bar takes the room that the name of the phase and the numbers leave. The numbers matter more
-// than the name.
-const minBar, maxBar, minName = 5, 40, 12
+// The bar takes the room that the numbers leave.
+const minBar, maxBar = 5, 40
 
 // percentBar is the percentage with its bar. The library would write more than fits into a line, so
 // that only this part of its line is used.
-func percentBar(now progress.Sign, width int) string {
-	b := progressbar.NewOptions64(now.Total, progressbar.OptionSetWriter(io.Discard),
+func percentBar(percent, width int) string {
+	b := progressbar.NewOptions(100, progressbar.OptionSetWriter(io.Discard),
 		progressbar.OptionSetWidth(width), progressbar.OptionSetElapsedTime(false),
 		progressbar.OptionSetPredictTime(false))
 	_ = b.RenderBlank()
-	_ = b.Set64(min(now.Done, now.Total))
+	_ = b.Set(percent)
 	return strings.TrimRight(strings.TrimPrefix(b.String(), "\r"), " ")
 }
 
-// barLine is one line of at most width columns: what is done, how far it is, and how long it takes.
-func barLine(now progress.Sign, width int) string {
-	name, numbers := []rune(Escape(cmp.Or(now.Phase, now.Step))), ": "+numbersText(now)
-	if now.Total > 0 {
-		numbers = numbers[1:]
-		percent := fmt.Sprintf("%4d%%", now.Done*100/now.Total)
-		room := width - len(name) - len(percent) - len(" ||") - len(numbers)
-		if room = min(room, maxBar); room >= minBar {
-			percent = percentBar(now, room)
-		}
-		numbers = percent + numbers
+// barLine is the whole command in one line of at most width columns.
+func barLine(r reading, width int) string {
+	if !r.known {
+		return cut(r.command+": "+r.times(), width)
 	}
-	if room := max(width-len([]rune(numbers)), minName); len(name) > room {
-		name = append(name[:room-1], '…')
+	bar := fmt.Sprintf("%4d%%", percent(r))
+	// The bar keeps its width when the times get longer or shorter.
+	const times = len(" 10m59s so far, 9m59s left")
+	room := width - len(r.command) - len(bar) - len(" ||") - max(times, 1+len(r.times()))
+	if room >= minBar {
+		bar = percentBar(percent(r), min(room, maxBar))
 	}
-	line := append(name, []rune(numbers)...)
-	return string(line[:min(len(line), width)])
+	return cut(r.command+bar+" "+r.times(), width)
+}
+
+// fit shortens a line to width columns. The name of a store loses its middle first: hosts differ at
+// the beginning, and directories at the end.
+func (l storeLine) fit(width int) string {
+	name := []rune(l.store)
+	if room := max(width-len([]rune(l.doing))-2, width/2, 3); len(name) > room {
+		l.store = string(name[:room/3]) + "…" + string(name[len(name)-(room-room/3-1):])
+	}
+	return cut(l.String(), width)
+}
+
+func cut(text string, width int) string {
+	line := []rune(text)
+	return string(line[:max(min(len(line), width), 0)])
 }

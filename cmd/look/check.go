@@ -118,7 +118,9 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 // checkAll checks each directory, then all of them together. It fails only if it is interrupted.
 func (a *App) checkAll(ctx context.Context, c *checked) error {
 	var results []*check.CheckResult
-	for o := range checkTask.Each(ctx, a, a.TryReach(c.stores), c.options, nil) {
+	stores := a.TryReach(c.stores)
+	a.Track(stores)
+	for o := range checkTask.Each(ctx, a, stores, c.options, nil) {
 		switch {
 		case errors.Is(o.Err, base.ErrInterrupted):
 			return o.Err
@@ -199,8 +201,9 @@ func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
 			return c, err
 		}
 	}
-	defer a.Watch("check", o.Meter)()
-	if c.result, err = check.Check(a.Ctx, a.FS, a.Dir, o); err != nil {
+	fs := a.StoreFS(a.Dir)
+	defer console.Watch(fs, "check", o.Meter)()
+	if c.result, err = check.Check(a.Ctx, fs, a.Dir, o); err != nil {
 		return c, err
 	}
 	c.result.Problems, c.Holes = a.copyFirst(c.result.Problems), len(a.rescue.Holes()) > 0

@@ -78,6 +78,7 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 	if err != nil {
 		return err
 	}
+	a.Track(places)
 	stores, errs := make([]cluster.Store, len(places)), make([]error, len(places))
 	far, _ := base.NewGroup(ctx)
 	for i, p := range places {

@@ -129,7 +129,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format, exact bool) error {
 	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
-	stop := a.Watch("dump", o.Meter)
+	stop := console.Watch(a.FS, "dump", o.Meter)
 	done, err := c.PrintPairs(ctx, o, a.Stdout, func(err error) {
 		a.PrintError(err)
 		a.Log.Error(err.Error(), "next", base.Next(err))

@@ -123,7 +123,7 @@ func (a *App) ReadOptions() scan.Options {
 
 // OpenStore opens a store for reading.
 func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
-	s, err := scan.Open(a.FS, dir, o)
+	s, err := scan.Open(a.StoreFS(dir), dir, o)
 	if err != nil {
 		return nil, err
 	}

@@ -161,7 +161,7 @@ func (a *App) withTables(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns 
 			return err
 		}
 		o := export.Options{Threads: a.threads(), Meter: new(scan.Meter), ChunkSize: chunkSize}
-		stop := a.Watch(cmd.Name(), o.Meter)
+		stop := console.Watch(a.FS, cmd.Name(), o.Meter)
 		done, err := do(c, tables, o)
 		if stop(); err != nil {
 			return err

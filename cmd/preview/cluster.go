@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
@@ -157,33 +158,39 @@ func (s *screen) work(sum *repair.Summary) {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
 	}
 	s.ifRoomy(s.Brief()).Line("Each store and region: --verbose, or --html FILE")
-	s.Verdict(console.Unmarked, "Plan: change %s%s%s.", stores(p.Busy()), rewriting(sum.Stores...),
-		then)
+	s.Verdict(console.Unmarked, "Plan: change %s%s%s%s.", stores(p.Busy()),
+		rewriting(sum.Stores...), about(sum.Takes), then)
 }
 
-// rewriting estimates the work of a rewind; "" without one.
+// rewriting names the new files of a rewind; "" without one.
 func rewriting(rs ...*repair.Result) string {
 	var ssts int
 	var bytes int64
-	var seconds float64
 	for _, r := range rs {
 		if p := r.Preview(); p != nil {
 			ssts, bytes = ssts+p.FilesToRewrite, bytes+p.SpaceNeeded
-			seconds += p.SecondsNeeded
 		}
 	}
-	if seconds == 0 {
+	switch {
+	case ssts > 0:
+		return ", rewrite " + count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
+	case bytes > 0:
+		return ", write " + size(bytes)
+	}
+	return ""
+}
+
+// about names an estimated time; "" if it is unknown.
+func about(d time.Duration) string {
+	switch {
+	case d == 0:
 		return ""
+	case d > 3*time.Hour:
+		return fmt.Sprintf(", about %.0f h", d.Hours())
+	case d > 2*time.Minute:
+		return fmt.Sprintf(", about %.0f min", d.Minutes())
 	}
-	took := fmt.Sprintf("%.0f s", max(seconds, 1))
-	if seconds > 120 {
-		took = fmt.Sprintf("%.0f min", seconds/60)
-	}
-	what := "write " + size(bytes)
-	if ssts > 0 {
-		what = "rewrite " + count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
-	}
-	return ", " + what + ", about " + took
+	return fmt.Sprintf(", about %.0f s", max(d.Seconds(), 1))
 }
 
 // Question asks whether to repair a cluster. It repeats the loss of a rewind.

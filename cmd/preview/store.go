@@ -54,7 +54,8 @@ func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 		s.section("Checks", &checks)
 		storeDetails(s.Verbose(), res)
 		s.errors(problems.blocking)
-		s.Verdict(console.Unmarked, "Plan: change %s%s.", changed(res), rewriting(res))
+		s.Verdict(console.Unmarked, "Plan: change %s%s%s.", changed(res), rewriting(res),
+			about(res.Preview().Takes()))
 	})
 }
 

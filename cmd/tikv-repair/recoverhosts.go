@@ -32,12 +32,14 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 			o.PDDirs = append(o.PDDirs, repair.LocalPD(a.FS, []string{m.Dir})...)
 		}
 	}
+	a.Track(dirs)
 	var stores []repair.Store
 	for _, d := range dirs {
 		if d.Session != nil {
 			stores = append(stores, far.Store(d.Session))
 		} else {
-			stores = append(stores, repair.Local(a.FS, []string{d.Dir}, a.ScanOptions())...)
+			stores = append(stores,
+				repair.Local(a.StoreFS(d.Dir), []string{d.Dir}, a.ScanOptions())...)
 		}
 	}
 	return repair.Cluster(ctx, stores, o)

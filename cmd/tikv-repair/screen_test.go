@@ -85,6 +85,7 @@ func TestScreensOfThreeStores(t *testing.T) {
 	}
 	changes := regexp.MustCompile(`(?s)^Recover 3 stores\n|\nChanges\n.*?\n\n|\nPlan: [^\n]*`)
 	planned := terminal(t, mem, 0, "plan /store0.report /store1.report /store2.report")
+	shown = strings.Replace(shown, ", about 1 s", "", 1) // plan has read no store, and has no speed
 	got, want := changes.FindAllString(planned, -1), changes.FindAllString(shown, -1)
 	if len(got) != 3 || !slices.Equal(got, want) {
 		t.Errorf("plan shows\n%s\nrecover shows\n%s", planned, shown)

@@ -49,6 +49,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	v := verifiedPlan{PlanID: p.PlanID, Stores: []*verify.Proof{}, Differ: []verify.Violation{},
 		Consistency: p.Consistency}
 	problems := 0
+	a.Track(stores)
 	for r := range proofTask.Each(cmd.Context(), a.App, stores, proofArgs{sent, o.hash}, nil) {
 		if r.Err != nil {
 			return r.Err
@@ -115,7 +116,7 @@ func proof(a look.Job, o proofArgs) (*verify.Proof, error) {
 	}
 	defer s.Close()
 	m := new(scan.Meter)
-	stop := a.Watch("verify", m)
+	stop := console.Watch(s.FS, "verify", m)
 	defer stop()
 	return verify.Prove(a.Ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
 		Threads: a.Threads, Meter: m})

@@ -27,22 +27,28 @@ type Meter struct {
 // operation it checks whether the run must stop. Phases say what the bytes are for, and how many
 // are expected. All methods may be called from any goroutine.
 type Pulse struct {
-	now  func() time.Time
-	stop func() error
-
-	read, written, ops atomic.Int64
-
-	ending  atomic.Bool
-	refused atomic.Bool
+	*control
+	began         time.Time
+	read, written atomic.Int64
 
 	mu     sync.Mutex
 	phases []*Phase // the phase that began last is the current one
+	// forecast is the last argument of Expect, and goal the work that is done when it comes true.
+	forecast, goal int64
+	known          bool
+}
+
+// control is what the pulses of one run share.
+type control struct {
+	now             func() time.Time
+	stop            func() error
+	ending, refused atomic.Bool
 }
 
 // NewPulse makes a pulse. It calls stop before every file operation. If stop returns an error, the
 // operation is not done and returns that error.
 func NewPulse(now func() time.Time, stop func() error) *Pulse {
-	return &Pulse{now: now, stop: stop}
+	return &Pulse{control: &control{now: now, stop: stop}, began: now()}
 }
 
 // Refused tells whether a file operation was not done because stop returned an error. Results
@@ -51,7 +57,6 @@ func (p *Pulse) Refused() bool { return p.refused.Load() }
 
 // ask is called before every file operation.
 func (p *Pulse) ask() error {
-	p.ops.Add(1)
 	if p.ending.Load() {
 		return nil
 	}
@@ -126,6 +131,7 @@ type Phase struct {
 	counting       Counting
 	began          time.Time
 	read0, written int64
+	main           bool
 }
 
 // Begin starts a phase on the pulse that watches fs. End must be called. A phase inside another
@@ -189,6 +195,7 @@ func (ph *Phase) End() {
 	defer ph.p.mu.Unlock()
 	if i := slices.Index(ph.p.phases, ph); i >= 0 {
 		ph.p.phases = slices.Delete(ph.p.phases, i, i+1)
+		ph.p.known = ph.p.known || ph.main
 	}
 }
 
@@ -206,25 +213,46 @@ type Sign struct {
 	Read, Written int64
 	// Since is the time since the phase began.
 	Since time.Duration
+	// Work is that of all phases.
+	Work Work
 }
 
-// Sign describes the phase that began last. ok is false if no phase runs.
+// Sign describes the phase that began last. If no phase runs, ok is false, and only Work is set.
 func (p *Pulse) Sign() (s Sign, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.phases)
-	if n == 0 {
-		return Sign{}, false
+	if n > 0 {
+		s = p.phases[n-1].sign()
+		s.Step = p.phases[0].name
 	}
-	ph := p.phases[n-1]
-	s = Sign{Step: p.phases[0].name, Counting: ph.counting, Unit: ph.unit,
-		Rows:  ph.Rows.Load(),
+	if n > 1 {
+		s.Phase = p.phases[n-1].name
+	}
+	s.Work = p.work()
+	return s, n > 0
+}
+
+// MainLeft estimates the remaining time of the main phase. ok is false if none runs, or if no
+// estimate is possible.
+func (p *Pulse) MainLeft() (d time.Duration, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, ph := range p.phases {
+		if ph.main {
+			return ph.sign().Left()
+		}
+	}
+	return 0, false
+}
+
+// sign returns the numbers of a phase. It needs the mutex of the pulse.
+func (ph *Phase) sign() Sign {
+	p := ph.p
+	s := Sign{Counting: ph.counting, Unit: ph.unit, Rows: ph.Rows.Load(),
 		Since: p.now().Sub(ph.began),
 		Read:  p.read.Load() - ph.read0, Written: p.written.Load() - ph.written,
 		Done: ph.Done.Load(), Total: ph.Total.Load()}
-	if n > 1 {
-		s.Phase = ph.name
-	}
 	switch s.Counting {
 	case BytesRead:
 		s.Done = s.Read
@@ -234,7 +262,7 @@ func (p *Pulse) Sign() (s Sign, ok bool) {
 	if s.Total > 0 {
 		s.Done = min(s.Done, s.Total)
 	}
-	return s, true
+	return s
 }
 
 // Rate returns the work done per second, or 0 if it is unknown.

@@ -18,12 +18,13 @@ type Estimate struct {
 	// Space is an upper estimate of the size of the new files. Ahead is the part of it that is on
 	// the disk already.
 	Space, Ahead int64
+	// Rewritten is the size of the SSTs that FilesToRewrite counts.
+	Rewritten int64
 }
 
 // Estimate needs the effect that Read has returned.
 func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	out := &Estimate{}
-	var tableBytes int64
 	ph := &physical{w: w}
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
@@ -45,7 +46,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			}
 			if changes {
 				out.FilesToRewrite++
-				tableBytes += int64(f.Size)
+				out.Rewritten += int64(f.Size)
 				if w.ahead.has(f.Number) {
 					out.Ahead += int64(f.Size)
 				}
@@ -54,7 +55,7 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	}
 	// New tables, the records of the WAL with an index and a filter, and a MANIFEST like the old
 	// one. The backup needs no space: it consists of hard links.
-	out.Space = tableBytes + out.LogBytes + out.LogBytes/8 + spoolBytes(e.writeRecords) +
+	out.Space = out.Rewritten + out.LogBytes + out.LogBytes/8 + spoolBytes(e.writeRecords) +
 		spoolBytes(e.defaultRecords) + e.Locks.bytes() + 1<<20
 	var err error
 	out.LogChanges, err = w.logChanges(e)

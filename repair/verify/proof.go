@@ -84,6 +84,9 @@ func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 	return s.RegionHashes(ctx, t, func(id uint64) bool { return several[id] }, m)
 }
 
+// Compared returns the number of regions that Compare looks at.
+func Compared(p *plan.Plan) int { return len(keptRegions(p)) }
+
 // Compares tells whether the plan has replicas for Compare.
 func Compares(p *plan.Plan) bool { return len(keptRegions(p)) > 0 }
 

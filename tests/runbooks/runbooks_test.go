@@ -255,7 +255,8 @@ func (w *world) path(p string) string { return filepath.Join(w.root, filepath.Fr
 var ours = regexp.MustCompile(`(^|[\s=])(/(?:data|repair|mnt)/)`)
 
 // signOfLife is what a command says that lasts: on a busy machine the commands of the pages do.
-var signOfLife = regexp.MustCompile(`^[a-z-]+(, [^:]+)?: .* (left|so far)$`)
+var signOfLife = regexp.MustCompile(
+	`^[a-z-]+: (\d+%, )?\w+ so far\b|^  \S+ \(\d+ of \d+\): `)
 
 // shell runs one command line, in /repair, as an operator would, and returns both outputs together,
 // without the world's own path.

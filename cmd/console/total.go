@@ -1,0 +1,163 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// lane is one of the stores whose work makes up the total of a command.
+type lane struct {
+	Store
+	fs    base.FS // nil for a remote store, as is pulse
+	pulse *progress.Pulse
+}
+
+// total measures a command from its start to its end, on all its stores.
+type total struct {
+	mu    sync.Mutex
+	lanes []lane
+	last  time.Time // of the last reading
+	// elapsed and working leave out the time of questions. working begins with Track.
+	elapsed, working time.Duration
+	share            float64 // that is done; it never falls
+}
+
+// Track makes the work on these stores the total of the progress display.
+func (a *App) Track(stores []Store) {
+	var lanes []lane
+	for _, s := range stores {
+		l := lane{Store: s}
+		if s.Session == nil {
+			l.fs, l.pulse = progress.Part(a.FS)
+		}
+		if s.Err == nil {
+			lanes = append(lanes, l)
+		}
+	}
+	w := &a.total
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pass(a.Now(), false)
+	w.lanes, w.working = lanes, 0
+}
+
+// StoreFS returns FS for the work on a local store. After Track, the progress names that store.
+func (a *App) StoreFS(dir string) base.FS {
+	a.total.mu.Lock()
+	defer a.total.mu.Unlock()
+	for _, l := range a.total.lanes {
+		if l.fs != nil && l.Dir == dir {
+			return l.fs
+		}
+	}
+	return a.FS
+}
+
+// pass moves the clocks, and returns by how much.
+func (w *total) pass(now time.Time, waiting bool) (d time.Duration) {
+	if !waiting && !w.last.IsZero() {
+		d = now.Sub(w.last)
+	}
+	w.last, w.elapsed, w.working = now, w.elapsed+d, w.working+d
+	return d
+}
+
+// reading is the progress of a command at one moment.
+type reading struct {
+	command string
+	elapsed time.Duration
+	// share and left are valid if known is true.
+	known bool
+	share float64
+	left  time.Duration
+	// stores are those that work; there is at least one.
+	stores []storeSign
+}
+
+// storeSign is the progress of a store or, without a name, of this process.
+type storeSign struct {
+	store string
+	nth   string // " (2 of 3)"
+	progress.Sign
+}
+
+// read takes a reading. While a question waits, it only stops the clocks, and ok is false.
+func (a *App) read(command string) (r reading, ok bool) {
+	w := &a.total
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	waiting := a.screen.asking()
+	passed := w.pass(a.Now(), waiting)
+	own, running := a.pulse.Sign()
+	if waiting || !running {
+		return r, false
+	}
+	r = reading{command: command, elapsed: w.elapsed}
+	hosts := map[string][]progress.Work{}
+	for i, l := range w.lanes {
+		s, busy := l.sign(command)
+		s.Work.Since = w.working
+		host := remote.Parse(l.Name).Host
+		hosts[host] = append(hosts[host], s.Work)
+		if busy {
+			r.stores = append(r.stores, storeSign{l.Name, nth(i, len(w.lanes)), s})
+		}
+	}
+	r.stores = append(r.stores, a.otherSigns(w.lanes)...)
+	if len(r.stores) == 0 || own.Phase != "" {
+		r.stores = slices.Insert(r.stores, 0, storeSign{Sign: own})
+	}
+	if len(hosts) == 0 {
+		own.Work.Since = w.working
+		hosts[""] = []progress.Work{own.Work}
+	}
+	if r.left, r.known = a.pulse.MainLeft(); !r.known {
+		r.left, r.known = progress.Left(hosts)
+	}
+	if r.known && w.elapsed > 0 {
+		// If the estimate grows, the rest of the bar stands for more time.
+		w.share += (1 - w.share) * float64(passed) / float64(max(passed+r.left, 1))
+		w.share = min(max(w.share, float64(w.elapsed)/float64(w.elapsed+r.left)), 0.99)
+	}
+	r.share = w.share
+	return r, true
+}
+
+func nth(i, n int) string {
+	if n == 1 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d of %d)", i+1, n)
+}
+
+// sign describes the work on a store. busy is false if the store waits.
+func (l lane) sign(command string) (s progress.Sign, busy bool) {
+	if l.Session != nil {
+		return l.Session.Progress()
+	}
+	s, busy = l.pulse.Sign()
+	if s.Phase == "" {
+		s.Phase = s.Step
+	}
+	s.Step = command
+	return s, busy
+}
+
+// otherSigns returns the progress of the far ends that work, and are no lanes.
+func (a *App) otherSigns(lanes []lane) (all []storeSign) {
+	a.Hosts.mu.Lock()
+	defer a.Hosts.mu.Unlock()
+	for _, s := range a.Hosts.links {
+		tracked := slices.ContainsFunc(lanes, func(l lane) bool { return l.Session == s.Session })
+		if sign, busy := s.Progress(); busy && !tracked {
+			all = append(all, storeSign{store: s.arg, Sign: sign})
+		}
+	}
+	return all
+}

@@ -1,0 +1,131 @@
+package progress
+
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Work is how far a command has come on one store. Its unit is the effort of reading a byte.
+//
+// All bytes that pass the file system count, whichever phase asks for them. So a command need not
+// list its passes: it only tells Expect, now and then, how much is left.
+type Work struct {
+	Done, Left int64
+	// Known is false until Expect is called, or the main phase has a total.
+	Known bool
+	// Since is the time in which Done was done.
+	Since time.Duration
+}
+
+// Writing returns the work of writing n bytes. They are compressed and synced.
+func Writing(n int64) int64 { return 3 * n }
+
+// Part returns fs with a pulse of its own, for one of several stores. That pulse stops with the
+// first one. Part returns fs and nil if fs is not watched.
+func Part(fs base.FS) (base.FS, *Pulse) {
+	w, ok := fs.(watched)
+	if !ok {
+		return fs, nil
+	}
+	p := &Pulse{control: w.p.control, began: w.p.now()}
+	return p.Watch(w.FS), p
+}
+
+// Expect forecasts the work that is left on fs until the command ends. It replaces the last
+// forecast.
+func Expect(fs base.FS, left int64) {
+	if p := pulseOf(fs); p != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.known, p.forecast, p.goal = true, left, p.done()+left
+	}
+}
+
+// Watch begins the main phase on fs: nothing long follows it. The phase counts the bytes of m.
+func Watch(fs base.FS, name string, m *Meter) *Phase {
+	p := pulseOf(fs)
+	if p == nil {
+		return &Phase{Meter: m}
+	}
+	return p.Begin(name, m).Main()
+}
+
+// Main says that nothing long follows this phase, so that its total is the command's.
+func (ph *Phase) Main() *Phase {
+	if ph.p != nil {
+		ph.p.mu.Lock()
+		defer ph.p.mu.Unlock()
+	}
+	ph.main = true
+	return ph
+}
+
+// WorkOn returns the work on fs. It is zero if fs is not watched.
+func WorkOn(fs base.FS) Work {
+	p := pulseOf(fs)
+	if p == nil {
+		return Work{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.work()
+}
+
+func (p *Pulse) done() int64 { return p.read.Load() + Writing(p.written.Load()) }
+
+// work needs p.mu.
+func (p *Pulse) work() Work {
+	w := Work{Done: p.done(), Known: p.known, Since: p.now().Sub(p.began)}
+	// If the forecast was too low, the command is not done all the same.
+	w.Left = max(p.goal-w.Done, p.forecast/20)
+	for _, ph := range p.phases {
+		s := ph.sign()
+		left := s.Total - s.Done
+		if s.Total == 0 || s.Counting == Items && (s.Done == 0 || !ph.main) {
+			continue
+		} else if s.Counting == Items {
+			left *= (s.Read + Writing(s.Written)) / s.Done
+		}
+		w.Left, w.Known = max(w.Left, left), w.Known || ph.main
+	}
+	return w
+}
+
+// Left estimates the time until all stores are done. hosts has the stores by their machine. Stores
+// of one machine share its speed, and machines work side by side. A store without a forecast counts
+// as an average one. ok is false if no estimate is possible.
+func Left(hosts map[string][]Work) (d time.Duration, ok bool) {
+	var known, total int64
+	for _, stores := range hosts {
+		for _, w := range stores {
+			if w.Known {
+				known, total = known+1, total+w.Done+w.Left
+			}
+		}
+	}
+	if known == 0 {
+		return 0, false
+	}
+	// A machine that has waited for the others seems slower than it is. So the one with the most
+	// work left decides.
+	var last Work
+	for _, stores := range hosts {
+		var sum Work
+		for _, w := range stores {
+			if !w.Known {
+				w.Left = max(w.Left, total/known-w.Done)
+			}
+			sum.Done, sum.Left = sum.Done+w.Done, sum.Left+w.Left
+			sum.Since = max(sum.Since, w.Since)
+		}
+		if sum.Done > 0 && (last.Done == 0 || sum.Left > last.Left) {
+			last = sum
+		}
+	}
+	if last.Done == 0 {
+		return 0, false
+	}
+	left := float64(last.Since) * float64(last.Left) / float64(last.Done)
+	return time.Duration(min(max(left, 1), 1e18)), true
+}

@@ -1,0 +1,133 @@
+package repair
+
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The functions of this file forecast the work on a store; see progress.Work. Each knows more than
+// the one before, and replaces its forecast.
+
+// expectJob forecasts a job on a store that was just opened. If checked is true, the search for
+// damage is over.
+func expectJob(s *scan.Store, j Job, checked bool) {
+	if s.Layout.Tablets {
+		return
+	}
+	left := changeWork(s, 0, j.DryRun)
+	if j.ReadsAll && !checked {
+		left += s.DataBytes()
+	}
+	if j.Rewinds {
+		left += rewindReads(s, !j.ReadsAll && !j.Quick)
+	}
+	progress.Expect(s.FS, left)
+}
+
+// rewindReads returns the bytes that the preview of a rewind reads.
+func rewindReads(s *scan.Store, values bool) int64 {
+	if values {
+		return s.DataBytes()
+	}
+	return s.SSTBytes(scan.CFWrite)
+}
+
+// changeWork returns the work from the operator's yes to the verified store. rewritten is the size
+// of the SSTs that are written again.
+func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
+	written := rewritten + s.LogBytes()
+	if dryRun { // the new files are only counted
+		return rewritten + progress.Writing(written)
+	}
+	return rewritten + progress.Writing(written) + written + int64(len(s.Regions))*regionWork
+}
+
+// regionWork is the work of verifying the records of a region.
+const regionWork = 16 << 10
+
+// hashWork returns the bytes of the replicas that a store hashes after a rewind.
+func hashWork(s *scan.Store, p *plan.Plan) int64 {
+	if len(s.Regions) == 0 {
+		return 0
+	}
+	return s.DataBytes() / int64(len(s.Regions)) * int64(min(verify.Compared(p), len(s.Regions)))
+}
+
+// expectPreview forecasts the rest when the plan is known, and its rewind has yet to read.
+func (a *planned) expectPreview(o *Options) {
+	s, left := a.Store, int64(0)
+	a.workAfter = hashWork(s, a.p)
+	if a.Change != nil {
+		rewritten := a.damagedBytes()
+		if a.part.Rewind {
+			left = rewindReads(s, a.readsValues())
+			rewritten += newerBytes(s, a.p)
+		}
+		left += changeWork(s, rewritten, o.DryRun)
+	}
+	if !o.DryRun {
+		left += a.workAfter
+	}
+	progress.Expect(s.FS, left)
+}
+
+// newerBytes returns the size of the SSTs that may have versions newer than T.
+func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
+	bounds, err := s.TimeBounds(scan.CFWrite)
+	if err != nil {
+		return 0 // the rewind will meet this error
+	}
+	for _, f := range s.DB.CF(scan.CFWrite).Files() {
+		if b := bounds.Of(f.Number); !b.Trust || b.Max > p.ToTS {
+			n += int64(f.Size)
+		}
+	}
+	return n
+}
+
+// damagedBytes returns the size of the SSTs that are healed.
+func (a *planned) damagedBytes() (n int64) {
+	if a.heal == nil {
+		return 0
+	}
+	for _, cf := range a.Store.DB.Names() {
+		for _, f := range a.Store.DB.CF(cf).Files() {
+			if a.heal.Tables[f.Number] {
+				n += int64(f.Size)
+			}
+		}
+	}
+	return n
+}
+
+// expectChange forecasts the rest after the preview. rewritten is the size of the SSTs that the
+// rewind has yet to write.
+func (a *planned) expectChange(o *Options, rewritten int64) {
+	s := a.Store
+	rewritten += a.damagedBytes()
+	a.work = progress.WorkOn(s.FS)
+	a.work.Left, a.work.Known = changeWork(s, rewritten, false)+hashWork(s, a.p), true
+	if o.DryRun {
+		progress.Expect(s.FS, changeWork(s, rewritten, true))
+	} else {
+		progress.Expect(s.FS, a.work.Left)
+	}
+}
+
+// timeNeeded estimates how long the change of all members takes, at the speed of the run so far.
+func timeNeeded(members []*Member) time.Duration {
+	hosts := map[string][]progress.Work{}
+	for _, m := range members {
+		w := m.Work
+		if w.Known = true; !m.Changes {
+			w.Left = 0
+		}
+		hosts[m.Host()] = append(hosts[m.Host()], w)
+	}
+	d, _ := progress.Left(hosts)
+	return d
+}
