@@ -193,6 +193,13 @@ func comparePeek(tb testing.TB, b []byte) {
 	if (err == nil) != (perr == nil) {
 		tb.Fatalf("%X: ParseWrite %v, PeekWrite %v", b, err, perr)
 	}
+	bare := Write{Type: w.Type, StartTS: w.StartTS, ShortValue: w.ShortValue,
+		HasShortValue: w.HasShortValue}.Append(nil)
+	usual := err == nil && w.StartTS>>56 != 0 && w.StartTS>>63 == 0
+	if got := IsBareWrite(b); got && (err != nil || w.HasGCFence) ||
+		usual && got != bytes.Equal(b, bare) {
+		tb.Fatalf("%X: IsBareWrite %v, ParseWrite %+v, %v", b, got, w, err)
+	}
 	if err != nil {
 		return
 	}

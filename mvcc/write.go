@@ -137,13 +137,23 @@ func (p Peeked) NeedsDefault() bool { return p.Type == WritePut && !p.HasShortVa
 
 // PeekWrite reads a write record without allocating. It accepts exactly what ParseWrite accepts.
 func PeekWrite(b []byte) (Peeked, error) {
-	if len(b) == 0 || !isWriteType(b[0]) {
-		return Peeked{}, writeError(b)
+	var p Peeked
+	if err := p.Read(b); err != nil {
+		return Peeked{}, err
 	}
-	p := Peeked{Type: b[0]}
+	return p, nil
+}
+
+// Read is PeekWrite without the copy of the result, which takes as long as the reading.
+func (p *Peeked) Read(b []byte) error {
+	if len(b) == 0 || !isWriteType(b[0]) {
+		return writeError(b)
+	}
+	*p = Peeked{}
+	p.Type = b[0]
 	start, n := uvarintTS(b[1:])
 	if n <= 0 {
-		return Peeked{}, writeError(b)
+		return writeError(b)
 	}
 	p.StartTS = TS(start)
 	for off := 1 + n; off < len(b); {
@@ -151,7 +161,7 @@ func PeekWrite(b []byte) (Peeked, error) {
 		switch b[off] {
 		case 'v':
 			if left < 1 || left-1 < int(b[off+1]) {
-				return Peeked{}, writeError(b)
+				return writeError(b)
 			}
 			p.HasShortValue = true
 			off += 2 + int(b[off+1])
@@ -160,7 +170,7 @@ func PeekWrite(b []byte) (Peeked, error) {
 			off++
 		case 'F':
 			if left < 8 {
-				return Peeked{}, writeError(b)
+				return writeError(b)
 			}
 			p.GCFenceAt = off + 1
 			p.GCFence = TS(binary.BigEndian.Uint64(b[off+1:]))
@@ -168,35 +178,44 @@ func PeekWrite(b []byte) (Peeked, error) {
 			off += 9
 		case 'l':
 			if left < 8 {
-				return Peeked{}, writeError(b)
+				return writeError(b)
 			}
 			versions, n := binary.Uvarint(b[off+9:])
 			if n <= 0 || versions == 0 && binary.BigEndian.Uint64(b[off+1:]) != 0 {
-				return Peeked{}, writeError(b)
+				return writeError(b)
 			}
 			off += 9 + n
 		case 'S':
 			_, n := binary.Uvarint(b[off+1:])
 			if n <= 0 {
-				return Peeked{}, writeError(b)
+				return writeError(b)
 			}
 			off += 1 + n
 		default:
-			return p, nil
+			return nil
 		}
 	}
-	return p, nil
+	return nil
+}
+
+// continued has the bits that say in eight bytes of a varint that another byte follows.
+const continued = 0x8080808080808080
+
+// IsBareWrite tells whether b is a valid write record with only a type, a start_ts of nine bytes,
+// and at most a short value. Most records are, and none of them has a gc_fence.
+func IsBareWrite(b []byte) bool {
+	return len(b) >= 10 && isWriteType(b[0]) && ^binary.LittleEndian.Uint64(b[1:])&continued == 0 &&
+		b[9] < 0x80 && (len(b) == 10 || len(b) >= 12 && b[10] == 'v' && len(b) == 12+int(b[11]))
 }
 
 // uvarintTS is binary.Uvarint, faster for timestamps: until the year 3084 they take nine bytes. It
 // moves their groups of seven bits together in three steps.
 func uvarintTS(b []byte) (uint64, int) {
-	const more = 0x8080808080808080
 	if len(b) < 9 || b[8] >= 0x80 {
 		return binary.Uvarint(b)
 	}
 	x := binary.LittleEndian.Uint64(b)
-	if x&more != more {
+	if x&continued != continued {
 		return binary.Uvarint(b)
 	}
 	x = x&0x007f007f007f007f | x&0x7f007f007f007f00>>1

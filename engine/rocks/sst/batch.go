@@ -3,11 +3,9 @@ package sst
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"sort"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -51,7 +49,7 @@ type batchRec struct {
 	trailer   uint64 // with the effective sequence
 	key, klen uint32 // in the arena, without trailer
 	val, vlen uint32 // in payload
-	// The encoded key shares at least this many leading bytes with the record before in the batch.
+	// shared is the length of the prefix that the user key has in common with the one before it.
 	shared uint32
 }
 
@@ -87,13 +85,7 @@ func (b *Batch) User(i int) []byte {
 
 // Shares tells whether the user keys of record i and of the record before it share their first n
 // bytes. i must be above 0.
-func (b *Batch) Shares(i, n int) bool {
-	if int(b.recs[i].shared) >= n {
-		return true
-	}
-	u, before := b.User(i), b.User(i-1)
-	return len(u) >= n && len(before) >= n && bytes.Equal(u[:n], before[:n])
-}
+func (b *Batch) Shares(i, n int) bool { return int(b.recs[i].shared) >= n }
 
 // Trailer is sequence << 8 | kind of record i, with the effective sequence.
 func (b *Batch) Trailer(i int) uint64 { return b.recs[i].trailer }
@@ -123,6 +115,19 @@ func (b *Batch) Search(from int, user []byte) int {
 	return from + sort.Search(hi-from, func(i int) bool {
 		return bytes.Compare(b.User(from+i), user) >= 0
 	})
+}
+
+// Reset empties a batch that is filled with Append.
+func (b *Batch) Reset() { b.recs, b.arena, b.payload = b.recs[:0], b.arena[:0], b.payload[:0] }
+
+// Append copies a record from outside of a table to the end of the batch.
+func (b *Batch) Append(k ikey.Key, value []byte) {
+	r := batchRec{trailer: ikey.Pack(k.Seq, k.Kind), key: uint32(len(b.arena)),
+		klen: uint32(len(k.User)), val: uint32(len(b.payload)), vlen: uint32(len(value))}
+	if n := len(b.recs); n > 0 {
+		r.shared = uint32(commonPrefix(b.User(n-1), k.User))
+	}
+	b.recs, b.arena, b.payload = append(b.recs, r), k.Append(b.arena), append(b.payload, value...)
 }
 
 // Next decodes the next batch. If it returns false, Err is the error, or nil at the end.
@@ -322,97 +327,6 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 		}
 	}
 	return b.ahead[h.off-b.aheadOff : end-b.aheadOff], nil
-}
-
-// decode decodes entries until the block ends or the arena is full.
-func (b *Batches) decode() bool {
-	var (
-		entries = b.block.entries
-		arena   = b.buf.arena[:0]
-		recs    = b.buf.recs[:0]
-		prev    = b.last // encoded key before the next entry
-		ordered = b.ordered
-		start   = b.off
-		off     = b.off
-	)
-	defer func() {
-		b.buf.arena, b.buf.recs, b.arena, b.recs, b.off = arena, recs, arena, recs,
-			off
-	}()
-	for off < len(entries) && len(arena) < arenaLimit {
-		shared, unshared, vlen, n := entryHeader(entries[off:])
-		if n == 0 {
-			return b.corrupt("entry at %d of the block has no valid header", off)
-		}
-		p := off + n
-		if uint64(unshared)+uint64(vlen) > uint64(len(entries)-p) {
-			return b.corrupt("entry at %d of the block reaches beyond it", off)
-		}
-		s := int(shared)
-		if s > len(prev) || off == 0 && s != 0 {
-			return b.corrupt("entry at %d of the block shares %d bytes with no key", off, s)
-		}
-		suffix := entries[p : p+int(unshared)]
-		size := s + len(suffix)
-		if size < 8 {
-			return b.corrupt("entry at %d of the block has a key of %d bytes, less than a trailer",
-				off, size)
-		}
-		at := len(arena)
-		if cap(arena) < at+size {
-			// prev still points to the old memory
-			arena = append(make([]byte, 0, max(2*cap(arena), at+size, 32<<10)), arena...)
-		}
-		arena = arena[:at+size]
-		key := arena[at : at+size : at+size]
-		copy(key, prev[:s])
-		copy(key[s:], suffix)
-		trailer := binary.LittleEndian.Uint64(key[size-8:])
-		if ordered && !ascends(prev, key, trailer, s) {
-			return b.corrupt("entry at %d of the block is not above its predecessor %X", off, prev)
-		}
-		switch ikey.Kind(trailer) {
-		case ikey.KindPut, ikey.KindDelete, ikey.KindSingleDelete, ikey.KindBlobIndex:
-		case ikey.KindRangeDelete:
-			return b.corrupt("range tombstone among the point records")
-		default:
-			e := base.Unsupportedf(b.r.path, "record type %s", kindName(ikey.Kind(trailer)))
-			e.CF, e.Key = b.r.o.CF, bytes.Clone(key[:size-8])
-			b.err = e
-			return false
-		}
-		if b.r.global {
-			if trailer>>8 != 0 {
-				return b.corrupt(
-					"record has a sequence number of its own in a file with a global one")
-			}
-			trailer |= b.r.globalSeq << 8
-		}
-		p += len(suffix)
-		recs = append(recs, batchRec{trailer: trailer, key: uint32(at), klen: uint32(size - 8),
-			val: uint32(p), vlen: vlen, shared: uint32(max(0, min(s, size-8, len(prev)-8)))})
-		prev, ordered = key, true
-		off = p + int(vlen)
-	}
-	if b.whole = start == 0 && off >= len(entries); off >= len(entries) && len(recs) > 0 &&
-		b.r.aboveSeparator(prev, b.blk) {
-		return b.corrupt("last record is above the block's separator")
-	}
-	return true
-}
-
-// ascends tells whether key is above prev. Both are encoded and share at least s bytes.
-func ascends(prev, key []byte, trailer uint64, s int) bool {
-	pu, ku := len(prev)-8, len(key)-8
-	s = min(s, pu, ku)
-	// If the writer shared as many bytes as it could, the byte at s decides.
-	if s < min(pu, ku) && prev[s] < key[s] {
-		return true
-	}
-	if d := bytes.Compare(prev[s:pu], key[s:ku]); d != 0 {
-		return d < 0
-	}
-	return binary.LittleEndian.Uint64(prev[pu:]) > trailer
 }
 
 // Loaded is the number of stored bytes that have been read.

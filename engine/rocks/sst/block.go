@@ -286,12 +286,16 @@ func (b *blockBuilder) reset() {
 
 // add appends an entry. The caller must add the entries in order.
 func (b *blockBuilder) add(key, value []byte) {
-	shared := 0
+	b.addSharing(key, commonPrefix(key, b.last), value)
+	b.last = append(b.last[:0], key...)
+}
+
+// addSharing is add for a key that has shared bytes in common with the key before it. It does not
+// set last.
+func (b *blockBuilder) addSharing(key []byte, shared int, value []byte) {
 	if b.n == 0 || b.count >= b.interval {
 		b.restarts = append(b.restarts, uint32(len(b.buf)))
-		b.count = 0
-	} else {
-		shared = commonPrefix(key, b.last)
+		b.count, shared = 0, 0
 	}
 	b.count++
 	b.n++
@@ -303,7 +307,6 @@ func (b *blockBuilder) add(key, value []byte) {
 		b.buf = binary.AppendUvarint(b.buf, uint64(len(value)))
 	}
 	b.buf = append(append(b.buf, key[shared:]...), value...)
-	b.last = append(b.last[:0], key...)
 }
 
 // commonPrefix returns the number of leading bytes that a and b share.

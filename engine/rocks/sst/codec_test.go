@@ -86,7 +86,7 @@ func TestDecompress(t *testing.T) {
 	for _, code := range []byte{CompressionSnappy, CompressionLZ4, CompressionLZ4HC,
 		CompressionZSTD} {
 		c := compressor{code: code}
-		out, got, err := c.compress(plain)
+		out, got, err := c.compress(plain, c.code)
 		if err != nil || got != code {
 			t.Fatalf("%s: %v, stored as type %d", CompressionName(code), err, got)
 		}
@@ -136,7 +136,7 @@ func TestCompressionThreshold(t *testing.T) {
 		c := compressor{code: code}
 		for _, zeros := range []int{0, 256, 2048} {
 			in := append(bytes.Clone(noise), make([]byte, zeros)...)
-			out, got, err := c.compress(in)
+			out, got, err := c.compress(in, c.code)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -164,7 +164,7 @@ func TestZSTDCoding(t *testing.T) {
 					raw[i] = byte(rng.Uint32())
 				}
 			}
-			out, code, err := c.compress(raw)
+			out, code, err := c.compress(raw, c.code)
 			if err != nil || code != CompressionZSTD || len(out) > len(raw)*2/3 {
 				t.Fatalf("block %d, letters %v: %d bytes of type %d, %v", i, letters, len(out),
 					code, err)

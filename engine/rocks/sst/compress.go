@@ -154,10 +154,14 @@ func decompress(code byte, version uint32, src, dst []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return exact(dec.DecodeAll(src, dst[:0:size]))(int(size))
+	return exact(dec.DecodeAll(src, dst[:0:size+zstdSlack]))(int(size))
 }
 
-// sized returns a buffer of size bytes. It returns an error if that size is impossible.
+// zstdSlack is the room behind a block with which the ZSTD decoder uses its fast copies.
+const zstdSlack = 16
+
+// sized returns a buffer of size bytes, with room for zstdSlack more. It returns an error if that
+// size is impossible.
 func sized(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
 	if size > maxBlock || size > maxExpansion(code, stored) {
 		return nil, fmt.Errorf("%s block of %d bytes claims to decompress to %d",
@@ -165,8 +169,8 @@ func sized(code byte, dst []byte, size uint64, stored int) ([]byte, error) {
 	}
 	// The buffer is never nil, not even for size 0: the assembly code of lz4 subtracts from the
 	// address of the output and would write to address 0.
-	if uint64(cap(dst)) < size || dst == nil {
-		dst = make([]byte, size)
+	if uint64(cap(dst)) < size+zstdSlack {
+		dst = make([]byte, size+zstdSlack)
 	}
 	return dst[:size], nil
 }
@@ -212,9 +216,9 @@ func inflate(code byte, src, dst []byte, size uint64, known bool) ([]byte, error
 	return buf.Bytes(), nil
 }
 
-// ZSTDLevel is the compression level of new blocks. It is twice as fast as the next level, and the
+// zstdLevel is the compression level of new blocks. It is twice as fast as the next level, and the
 // blocks are at most some percent larger. TiKV's next compaction compresses them again.
-const ZSTDLevel = zstd.SpeedFastest
+const zstdLevel = zstd.SpeedFastest
 
 var zstdEncoders, zstdPlainEncoders = zstdPool(false), zstdPool(true)
 
@@ -223,7 +227,7 @@ var zstdEncoders, zstdPlainEncoders = zstdPool(false), zstdPool(true)
 func zstdPool(plain bool) *sync.Pool {
 	return &sync.Pool{New: func() any {
 		e, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1),
-			zstd.WithEncoderLevel(ZSTDLevel), zstd.WithEncoderCRC(false),
+			zstd.WithEncoderLevel(zstdLevel), zstd.WithEncoderCRC(false),
 			zstd.WithNoEntropyCompression(plain))
 		if err != nil {
 			return err
@@ -253,6 +257,7 @@ type compressor struct {
 	zstd   *sync.Pool
 	blocks int    // ZSTD blocks so far
 	second []byte // a block from zstdPlainEncoders, to compare
+	snappy int    // size of the last block for which compressWithin has tried Snappy
 }
 
 // tryEvery is the number of blocks after which both kinds of encoder try a block again.
@@ -277,15 +282,28 @@ func (c *compressor) compressZSTD(raw []byte) ([]byte, error) {
 	return out, nil
 }
 
+// compressWithin is compress, but takes Snappy instead of ZSTD if the result has at most room
+// bytes. It does not try if the last block would not have fitted.
+func (c *compressor) compressWithin(raw []byte, room int) ([]byte, byte, error) {
+	if c.code != CompressionZSTD || room <= c.snappy {
+		return c.compress(raw, c.code)
+	}
+	out, code, err := c.compress(raw, CompressionSnappy)
+	if c.snappy = len(out); len(out) > room {
+		return c.compress(raw, c.code)
+	}
+	return out, code, err
+}
+
 // compress returns the bytes to store and their compression code. A block that does not shrink by
 // an eighth is stored uncompressed, because decompressing it would cost more than reading it. This
 // is RocksDB's own threshold.
-func (c *compressor) compress(raw []byte) ([]byte, byte, error) {
-	if c.code == CompressionNone {
+func (c *compressor) compress(raw []byte, code byte) ([]byte, byte, error) {
+	if code == CompressionNone {
 		return raw, CompressionNone, nil
 	}
 	var out []byte
-	switch c.code {
+	switch code {
 	case CompressionSnappy:
 		// snappy.Encode takes more time to save little.
 		out = s2.EncodeSnappy(c.buf[:cap(c.buf)], raw)
@@ -297,7 +315,7 @@ func (c *compressor) compress(raw []byte) ([]byte, byte, error) {
 		head := binary.PutUvarint(c.buf[:need], uint64(len(raw)))
 		var n int
 		var err error
-		if c.code == CompressionLZ4 {
+		if code == CompressionLZ4 {
 			if c.lz4 == nil {
 				c.lz4 = new(lz4.Compressor)
 			}
@@ -321,7 +339,7 @@ func (c *compressor) compress(raw []byte) ([]byte, byte, error) {
 			return nil, 0, err
 		}
 	default:
-		return nil, 0, errCompression(c.code)
+		return nil, 0, errCompression(code)
 	}
 	if cap(out) > cap(c.buf) {
 		c.buf = out
@@ -329,5 +347,5 @@ func (c *compressor) compress(raw []byte) ([]byte, byte, error) {
 	if len(out) >= len(raw)-len(raw)/8 {
 		return raw, CompressionNone, nil
 	}
-	return out, c.code, nil
+	return out, code, nil
 }

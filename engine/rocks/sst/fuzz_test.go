@@ -35,7 +35,7 @@ func FuzzBlock(f *testing.F) {
 	for _, code := range []byte{CompressionSnappy, CompressionLZ4, CompressionLZ4HC,
 		CompressionZSTD} {
 		c := compressor{code: code}
-		out, _, err := c.compress(bytes.Repeat(raw, 4))
+		out, _, err := c.compress(bytes.Repeat(raw, 4), c.code)
 		if err != nil {
 			f.Fatal(err)
 		}

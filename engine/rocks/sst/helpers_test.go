@@ -80,6 +80,9 @@ func write(tb testing.TB, o WriterOptions, points, dels []record) ([]byte, Meta)
 		tb.Fatal(err)
 	}
 	w := NewWriter(f, o)
+	if o.Quick { // a ZSTD table gets blocks of both kinds
+		w.Allow(8 << 10)
+	}
 	// Tombstones in reverse: the writer has to sort them.
 	for i := len(dels) - 1; i >= 0; i-- {
 		if err := w.AddRangeDel(ikey.RangeDel{Start: dels[i].User, End: []byte(dels[i].Value),

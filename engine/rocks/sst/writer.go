@@ -21,6 +21,7 @@ type WriterOptions struct {
 	Compression byte
 	// Quick compresses the blocks of an LZ4 table with Snappy, which is twice as fast here and
 	// makes blocks of the same size. Each block has its own type, and every TiKV reads Snappy.
+	// For ZSTD tables, see Writer.Allow.
 	Quick bool
 	// BlockSize is the size at which a data block ends, in bytes before compression; default 32
 	// KiB.
@@ -87,6 +88,7 @@ type Writer struct {
 	o      WriterOptions
 	out    []byte // bytes that are not yet written to f
 	off    uint64 // file offset of the next block
+	allow  uint64 // see Allow
 	data   blockBuilder
 	index  blockBuilder
 	comp   compressor
@@ -166,6 +168,10 @@ func (w *Writer) Add(k ikey.Key, value []byte) error {
 	return nil
 }
 
+// Allow lets a ZSTD table store its next blocks with Snappy, as long as they end within size bytes.
+// Snappy is several times as fast as ZSTD, and its blocks are larger.
+func (w *Writer) Allow(size int64) { w.allow = uint64(size) }
+
 // inOrder checks that k comes after the last record.
 func (w *Writer) inOrder(k ikey.Key) error {
 	n := len(w.last) - 8
@@ -195,66 +201,6 @@ func (w *Writer) count(k ikey.Key, value []byte) {
 	for _, c := range w.o.Collectors {
 		c.Add(k.User, byte(k.Kind), value)
 	}
-}
-
-// CopyBlock appends all records of a batch by copying the stored block. It returns false and does
-// nothing if the new table must not hold the block unchanged, or if the block before it would end
-// much too short. The caller then adds the records one by one. Filter, index and properties are
-// exact in both cases.
-func (w *Writer) CopyBlock(b *Batches) (bool, error) {
-	if w.err != nil {
-		return false, w.err
-	}
-	foot := &b.r.foot
-	n := b.Len()
-	if n == 0 || !b.whole || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
-		foot.version < 2 {
-		return false, nil
-	}
-	size := len(b.stored) - trailerSize
-	if !w.mayCopy(b.stored[size], b.r.props.Compression) || len(b.payload) > 2*w.o.BlockSize {
-		return false, nil
-	}
-	if w.data.n > 0 && w.data.size() < w.o.BlockSize/8 {
-		return false, nil
-	}
-	if err := w.flushData(); err != nil {
-		return false, err
-	}
-	if err := w.inOrder(b.Key(0)); err != nil {
-		return false, err
-	}
-	for i := range n {
-		w.count(b.Key(i), b.Value(i))
-	}
-	w.last = b.Key(n - 1).Append(w.last[:0])
-	h := handle{w.off, uint64(size)}
-	w.out = append(w.out, b.stored...)
-	w.off += uint64(len(b.stored))
-	w.indexed(h)
-	if len(w.out) < flushAt {
-		return true, nil
-	}
-	return true, w.flushOut()
-}
-
-// mayCopy tells whether a stored block may be copied unchanged. code is the compression of the
-// block, property the compression name in the properties of its table. The new table names the
-// compression that was requested, whatever its blocks have, as RocksDB does:
-//   - RocksDB (6.4 to 8.10, BlocksMaybeCompressed) never decompresses the blocks of a table that
-//     names NoCompression. So no compressed block may be copied into such a table.
-//   - A block with another compression may be copied: each block has its own type, and the next
-//     compaction compresses it again. Doing so here would cost more than the rest of the copy.
-//   - An uncompressed block may be copied if its table names a compression: that was tried and did
-//     not pay. It may not be copied if its table names none.
-func (w *Writer) mayCopy(code byte, property string) bool {
-	if code == w.o.Compression {
-		return true
-	}
-	if code == CompressionNone {
-		return property != "" && property != CompressionName(CompressionNone)
-	}
-	return w.o.Compression != CompressionNone
 }
 
 // seq counts an entry and extends the sequence range.
@@ -306,7 +252,8 @@ func (w *Writer) writeBlock(payload []byte, compress bool) (handle, error) {
 	stored, code := payload, CompressionNone
 	if compress {
 		var err error
-		if stored, code, err = w.comp.compress(payload); err != nil {
+		if stored, code, err = w.comp.compressWithin(payload,
+			int(w.allow)-int(w.off)-trailerSize); err != nil {
 			return handle{}, w.fail(fmt.Errorf("write table: %w", err))
 		}
 	}

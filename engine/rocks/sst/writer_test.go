@@ -26,6 +26,7 @@ var profiles = []WriterOptions{
 	{CFName: "default", Compression: CompressionSnappy, Filter: true, Checksum: ChecksumXXH3},
 	{CFName: "default", Checksum: ChecksumXXH32},
 	{CFName: "write", Compression: CompressionLZ4, Quick: true, BlockSize: 2 << 10, Filter: true},
+	{CFName: "write", Compression: CompressionZSTD, Quick: true, BlockSize: 2 << 10},
 	{CFName: "raft", CFID: 3, Compression: CompressionLZ4HC,
 		Collectors: []Collector{NewBlobCollector()}},
 }

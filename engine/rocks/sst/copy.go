@@ -1,0 +1,98 @@
+package sst
+
+import "encoding/binary"
+
+// AddBatch appends each record i of a batch unless drop[i] is set. The table is the same as with
+// Add. But the batch has checked the order of its keys, and knows which bytes they share.
+func (w *Writer) AddBatch(b *Batch, drop []bool) error {
+	var last []byte // the last encoded key, if the writer has no copy of it yet
+	keep := func() {
+		if last != nil {
+			w.last, w.data.last = append(w.last[:0], last...), append(w.data.last[:0], last...)
+			last = nil
+		}
+	}
+	shared, before := 0, 0 // with the last added user key, and its length; 0 before the first one
+	for i := range b.recs {
+		r := &b.recs[i]
+		if shared = min(shared, int(r.shared)); drop[i] {
+			continue
+		}
+		n := int(r.klen)
+		key, value := b.arena[r.key:][:n+8], b.Value(i)
+		if shared < min(n, before) && binary.LittleEndian.Uint64(key[n:]) == r.trailer &&
+			len(key)+len(value) <= maxRecord && !w.cutBefore(len(key), len(value)) {
+			w.data.addSharing(key, shared, value)
+			w.count(b.Key(i), value)
+			last = key
+		} else {
+			keep()
+			if err := w.Add(b.Key(i), value); err != nil {
+				return err
+			}
+		}
+		shared, before = n, n
+	}
+	keep()
+	return nil
+}
+
+// CopyBlock appends all records of a batch by copying the stored block. It returns false and does
+// nothing if the new table must not hold the block unchanged, or if the block before it would end
+// much too short. The caller then adds the records one by one. Filter, index and properties are
+// exact in both cases.
+func (w *Writer) CopyBlock(b *Batches) (bool, error) {
+	if w.err != nil {
+		return false, w.err
+	}
+	foot := &b.r.foot
+	n := b.Len()
+	if n == 0 || !b.whole || b.r.global || foot.checksum != w.o.Checksum || foot.base != 0 ||
+		foot.version < 2 {
+		return false, nil
+	}
+	size := len(b.stored) - trailerSize
+	if !w.mayCopy(b.stored[size], b.r.props.Compression) || len(b.payload) > 2*w.o.BlockSize {
+		return false, nil
+	}
+	if w.data.n > 0 && w.data.size() < w.o.BlockSize/8 {
+		return false, nil
+	}
+	if err := w.flushData(); err != nil {
+		return false, err
+	}
+	if err := w.inOrder(b.Key(0)); err != nil {
+		return false, err
+	}
+	for i := range n {
+		w.count(b.Key(i), b.Value(i))
+	}
+	w.last = b.Key(n - 1).Append(w.last[:0])
+	h := handle{w.off, uint64(size)}
+	w.out = append(w.out, b.stored...)
+	w.off += uint64(len(b.stored))
+	w.indexed(h)
+	if len(w.out) < flushAt {
+		return true, nil
+	}
+	return true, w.flushOut()
+}
+
+// mayCopy tells whether a stored block may be copied unchanged. code is the compression of the
+// block, property the compression name in the properties of its table. The new table names the
+// compression that was requested, whatever its blocks have, as RocksDB does:
+//   - RocksDB (6.4 to 8.10, BlocksMaybeCompressed) never decompresses the blocks of a table that
+//     names NoCompression. So no compressed block may be copied into such a table.
+//   - A block with another compression may be copied: each block has its own type, and the next
+//     compaction compresses it again. Doing so here would cost more than the rest of the copy.
+//   - An uncompressed block may be copied if its table names a compression: that was tried and did
+//     not pay. It may not be copied if its table names none.
+func (w *Writer) mayCopy(code byte, property string) bool {
+	if code == w.o.Compression {
+		return true
+	}
+	if code == CompressionNone {
+		return property != "" && property != CompressionName(CompressionNone)
+	}
+	return w.o.Compression != CompressionNone
+}

@@ -1,0 +1,147 @@
+package sst
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+)
+
+// decode decodes entries until the block ends or the arena is full.
+func (b *Batches) decode() bool {
+	start := b.off
+	d := decoder{entries: b.block.entries, off: b.off, prev: b.last, ordered: b.ordered,
+		arena: b.buf.arena[:0], recs: b.buf.recs[:0], fixed: 0xff}
+	if b.r.global {
+		d.fixed, d.global = math.MaxUint64, b.r.globalSeq<<8
+	}
+	for d.off < len(d.entries) && len(d.arena) < arenaLimit {
+		if !b.decodeEntry(&d) {
+			return false
+		}
+		d.usualEntries()
+	}
+	b.buf.arena, b.buf.recs, b.arena, b.recs, b.off = d.arena, d.recs, d.arena, d.recs, d.off
+	ended := d.off >= len(d.entries)
+	if b.whole = start == 0 && ended; ended && len(d.recs) > 0 &&
+		b.r.aboveSeparator(d.prev, b.blk) {
+		return b.corrupt("last record is above the block's separator")
+	}
+	return true
+}
+
+// decoder is the state of decode.
+type decoder struct {
+	entries []byte
+	off     int    // of the next entry
+	prev    []byte // encoded key before the next entry
+	ordered bool   // the next key must be above prev
+	arena   []byte
+	recs    []batchRec
+	// fixed are the bits that all Puts have in common in their stored trailers. global is the
+	// global sequence number, in its place in a trailer.
+	fixed, global uint64
+}
+
+// decodeEntry decodes and checks the next entry.
+func (b *Batches) decodeEntry(d *decoder) bool {
+	off := d.off
+	shared, unshared, vlen, n := entryHeader(d.entries[off:])
+	if n == 0 {
+		return b.corrupt("entry at %d of the block has no valid header", off)
+	}
+	p := off + n
+	if uint64(unshared)+uint64(vlen) > uint64(len(d.entries)-p) {
+		return b.corrupt("entry at %d of the block reaches beyond it", off)
+	}
+	s := int(shared)
+	if s > len(d.prev) || off == 0 && s != 0 {
+		return b.corrupt("entry at %d of the block shares %d bytes with no key", off, s)
+	}
+	size := s + int(unshared)
+	if size < 8 {
+		return b.corrupt("entry at %d of the block has a key of %d bytes, less than a trailer",
+			off, size)
+	}
+	at := len(d.arena)
+	if cap(d.arena) < at+size {
+		// prev still points to the old memory
+		d.arena = append(make([]byte, 0, max(2*cap(d.arena), at+size, 32<<10)), d.arena...)
+	}
+	d.arena = append(append(d.arena, d.prev[:s]...), d.entries[p:p+int(unshared)]...)
+	key := d.arena[at:]
+	user, trailer := key[:size-8], binary.LittleEndian.Uint64(key[size-8:])
+	same := 0
+	if d.ordered {
+		before := d.prev[:len(d.prev)-8]
+		same = commonPrefix(before, user)
+		if c := bytes.Compare(before[same:], user[same:]); c > 0 ||
+			c == 0 && binary.LittleEndian.Uint64(d.prev[len(before):]) <= trailer {
+			return b.corrupt("entry at %d of the block is not above its predecessor %X", off,
+				d.prev)
+		}
+	}
+	switch ikey.Kind(trailer) {
+	case ikey.KindPut, ikey.KindDelete, ikey.KindSingleDelete, ikey.KindBlobIndex:
+	case ikey.KindRangeDelete:
+		return b.corrupt("range tombstone among the point records")
+	default:
+		e := base.Unsupportedf(b.r.path, "record type %s", kindName(ikey.Kind(trailer)))
+		e.CF, e.Key = b.r.o.CF, bytes.Clone(user)
+		b.err = e
+		return false
+	}
+	if b.r.global && trailer>>8 != 0 {
+		return b.corrupt("record has a sequence number of its own in a file with a global one")
+	}
+	p += int(unshared)
+	d.recs = append(d.recs, batchRec{trailer: trailer | d.global, key: uint32(at),
+		klen: uint32(size - 8), val: uint32(p), vlen: vlen, shared: uint32(same)})
+	d.prev, d.ordered, d.off = key, true, p+int(vlen)
+	return true
+}
+
+// word is the unit in which usualEntries copies keys. One instruction moves it.
+type word = [16]byte
+
+// usualEntries is the fast form of decodeEntry, and must follow a call of it. It decodes Puts with
+// short lengths whose first unshared byte shows that they are in order. It stops in front of any
+// other entry, and calls no function, so that its variables stay in registers.
+func (d *decoder) usualEntries() {
+	const slack = len(word{})
+	entries, arena, recs := d.entries, d.arena[:min(cap(d.arena), arenaLimit)], d.recs
+	off, at := d.off, len(d.arena)
+	prev := at - len(d.prev)
+	for off+4 <= len(entries) && len(recs) < cap(recs) {
+		head := binary.LittleEndian.Uint32(entries[off:])
+		s, unshared, vlen, p := int(head&0xff), int(head>>8&0xff), int(head>>16&0xff), off+3
+		if vlen >= 0x80 {
+			vlen, p = vlen&0x7f|int(head>>24)<<7, p+1
+		}
+		val, end := p+unshared, at+s+unshared
+		if head&0x8080 != 0 || vlen >= 1<<14 || unshared <= 8 || prev+s >= at-8 ||
+			val+max(vlen, slack) > len(entries) || end+slack > len(arena) {
+			break
+		}
+		trailer := binary.LittleEndian.Uint64(entries[val-8:])
+		if trailer&d.fixed != uint64(ikey.KindPut) || arena[prev+s] >= entries[p] {
+			break
+		}
+		// Both copies may write up to slack bytes too many, which the next copy overwrites.
+		for i := 0; i < s; i += slack {
+			*(*word)(arena[at+i:]) = *(*word)(arena[prev+i:])
+		}
+		for i := 0; i < unshared; i += slack {
+			*(*word)(arena[at+s+i:]) = *(*word)(entries[p+i:])
+		}
+		recs = recs[:len(recs)+1]
+		r := &recs[len(recs)-1]
+		r.trailer, r.key, r.klen = trailer|d.global, uint32(at), uint32(s+unshared-8)
+		r.val, r.vlen, r.shared = uint32(val), uint32(vlen), uint32(s)
+		prev, at, off = at, end, val+vlen
+	}
+	d.off, d.arena, d.recs = off, d.arena[:at], recs
+	d.prev = d.arena[prev:]
+}
