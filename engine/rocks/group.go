@@ -2,12 +2,12 @@ package rocks
 
 import (
 	"bytes"
+	"encoding/binary"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
-// Part is a range of records of one table: records From to To-1 of a batch. It is valid until the
-// next move of its Pass.
+// Part is a range of records of one table, or of the logs: records From to To-1 of a batch.
 type Part struct {
 	*sst.Batch
 	From, To int
@@ -15,68 +15,166 @@ type Part struct {
 	source *passSource
 }
 
-// Touch marks the file of the part, as Pass.Touch does.
-func (t *Part) Touch() { t.source.touched = true }
+// Touch counts one record of the part, as Pass.Touch does.
+func (t *Part) Touch() { t.source.touched++ }
 
 // Hidden tells whether the record before record i in the part has the same user key.
 func (t *Part) Hidden(i int) bool { return i > t.From && t.Shares(i, len(t.User(i))) }
 
-// Group returns the records whose user keys have the same length and the same first n bytes as the
-// current user key. It returns one part for each table that has such records, in key order.
+// groupSuffix is the number of bytes at the end of a user key in which the keys of a group differ.
+const groupSuffix = 8
+
+// Groups moves forward by groups, and returns the number of records that it has passed. A group are
+// the records whose user keys differ only in their last 8 bytes. take gets one part for each source
+// with such records, in key order. They are valid during the call.
 //
-// It returns nil if the batches in memory do not show the whole group: the logs have such a record,
-// a batch ends with one, the parts overlap, or there are range tombstones.
-func (p *Pass) Group(n int) []Part {
-	p.group, p.groupHeap = p.group[:0], p.groupHeap[:0]
-	if p.dels != nil || !p.collect(0, p.heap[0].user, n) {
-		return nil
+// Groups stops in front of a group if take returns false, or if the batches in memory do not show
+// the whole group: a batch ends with it, its parts overlap, another key has its prefix, or there
+// are range tombstones.
+func (p *Pass) Groups(take func([]Part) bool) (records int) {
+	if p.dels != nil {
+		return 0
 	}
-	g := p.group
-	for i := 1; i < len(g); i++ {
-		for j := i; j > 0 && g[j].source.before(g[j-1].source); j-- {
-			g[j], g[j-1] = g[j-1], g[j]
+	var alone *passSource // the only source of the last group
+	for p.nextGroup() && take(p.group) {
+		for i := range p.group {
+			part := &p.group[i]
+			records += part.To - part.From
+			part.source.skip(part.To - part.From)
+		}
+		if len(p.group) > 1 {
+			alone = nil
+		} else if s := p.group[0].source; s != alone || s.mem != nil {
+			alone = s
+		} else {
+			records += p.groupsOf(s, take)
+			alone = nil
 		}
 	}
-	for i := 1; i < len(g); i++ {
-		if bytes.Compare(g[i-1].User(g[i-1].To-1), g[i].User(g[i].From)) >= 0 {
-			return nil
-		}
+	for i := len(p.heap)/2 - 1; i >= 0 && records > 0; i-- {
+		p.down(i)
 	}
-	return g
+	return records
 }
 
-// collect adds the parts of a group from the source at index at of the heap and from the sources
-// below it. If a source has no such record, the sources below it have none either. False: Group
-// must return nil.
-func (p *Pass) collect(at int, first []byte, n int) bool {
-	if at >= len(p.heap) || !bytes.HasPrefix(p.heap[at].user, first[:n]) {
-		return true
+// nextGroup finds the parts of the lowest group. It does not need the order of the heap: with few
+// sources, one comparison for each is cheaper than keeping that order.
+func (p *Pass) nextGroup() bool {
+	g := p.group[:0]
+	var first []byte // a key of the group
+	for _, s := range p.heap {
+		c := -1
+		if len(g) > 0 {
+			n := len(first) - groupSuffix
+			c = bytes.Compare(s.user[:min(n, len(s.user))], first[:n])
+		}
+		switch {
+		case c > 0:
+			continue
+		case len(s.user) == len(first) && len(g) > 0:
+		case c == 0 || len(s.user) <= groupSuffix ||
+			bytes.HasPrefix(first, s.user[:len(s.user)-groupSuffix]):
+			return false
+		}
+		if c < 0 {
+			g, first = g[:0], s.user
+		}
+		if len(g) == cap(g) {
+			g = append(g, Part{})[:len(g)]
+			p.group = g
+		}
+		g = g[:len(g)+1]
+		g[len(g)-1].source = s
 	}
-	s := p.heap[at]
-	if s.b == nil || len(s.user) != len(first) {
-		return false
+	p.group = g
+	for i := 1; i < len(g); i++ {
+		for j := i; j > 0 && suffix(g[j].source.user) < suffix(g[j-1].source.user); j-- {
+			g[j].source, g[j-1].source = g[j-1].source, g[j].source
+		}
 	}
-	b, to := &s.b.Batch, s.at+1
-	for ; to < b.Len() && b.Shares(to, n); to++ {
-		if len(b.User(to)) != len(first) {
+	for i := range g {
+		if !p.fill(&g[i]) || i > 0 && suffix(g[i-1].User(g[i-1].To-1)) >= suffix(g[i].source.user) {
 			return false
 		}
 	}
-	if to == b.Len() || p.upper != nil && to >= s.inside {
-		return false
-	}
-	p.group = append(p.group, Part{Batch: b, From: s.at, To: to, source: s})
-	p.groupHeap = append(p.groupHeap, at)
-	return p.collect(2*at+1, first, n) && p.collect(2*at+2, first, n)
+	return true
 }
 
-// SkipGroup goes to the first record behind the last result of Group.
-func (p *Pass) SkipGroup() {
-	for _, part := range p.group {
-		part.source.at = part.To
-		part.source.takeRecord()
+func suffix(user []byte) uint64 { return binary.BigEndian.Uint64(user[len(user)-groupSuffix:]) }
+
+// fill makes a part of the records that its source has of the group of its current record. It
+// returns false unless the source shows another record of the pass after them.
+func (p *Pass) fill(part *Part) bool {
+	s := part.source
+	if s.mem == nil {
+		part.Batch, part.From = &s.b.Batch, s.at
+		return part.extend(p.shown(s))
 	}
-	for i := len(p.groupHeap) - 1; i >= 0; i-- { // the lower places of the heap first
-		p.down(p.groupHeap[i])
+	s.copied.Reset()
+	run, prefix := s.mem.m, s.user[:len(s.user)-groupSuffix]
+	for i := s.mem.i; i < run.Len(); i++ {
+		if u := run.user(i); !bytes.HasPrefix(u, prefix) {
+			part.Batch, part.From, part.To = &s.copied, 0, s.copied.Len()
+			return p.upper == nil || bytes.Compare(u, p.upper) < 0
+		} else if len(u) != len(s.user) || s.copied.Len() == maxCopied {
+			return false
+		}
+		s.copied.Append(run.key(i), run.value(i))
 	}
+	return false
+}
+
+// maxCopied limits the records of the logs in one group, and so the memory for their copies.
+const maxCopied = 256
+
+// shown is the number of records in the batch of a source that are known to be in the pass.
+func (p *Pass) shown(s *passSource) int {
+	if p.upper == nil {
+		return s.b.Len()
+	}
+	return s.inside
+}
+
+// extend sets To behind the group of record From. It returns false unless that is below end.
+func (t *Part) extend(end int) bool {
+	b, to := t.Batch, t.From+1
+	size := len(b.User(t.From))
+	for ; to < end && b.Shares(to, size-groupSuffix); to++ {
+		if len(b.User(to)) != size {
+			return false
+		}
+	}
+	t.To = to
+	return to < end
+}
+
+// groupsOf is Groups for the records of one table that come before those of all other sources.
+func (p *Pass) groupsOf(s *passSource, take func([]Part) bool) int {
+	end := p.shown(s)
+	for _, o := range p.heap {
+		if o != s && bytes.Compare(s.b.User(end-1), o.user) >= 0 {
+			if end = s.b.Search(s.at, o.user); end == s.at {
+				return 0
+			}
+		}
+	}
+	part := &p.group[0]
+	part.From = s.at
+	for part.extend(end) && take(p.group) {
+		part.From = part.To
+	}
+	n := part.From - s.at
+	s.skip(n)
+	return n
+}
+
+// skip moves a source forward by n records, to a record that it has in memory.
+func (s *passSource) skip(n int) {
+	if s.mem != nil {
+		s.mem.i += n
+		_, _ = s.takeMemRecord(true)
+		return
+	}
+	s.at += n
+	s.takeRecord()
 }

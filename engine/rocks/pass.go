@@ -23,11 +23,10 @@ type Pass struct {
 	follow       Follow        // may be nil
 	err          error
 
-	touched map[uint64]bool
+	touched map[uint64]uint64
 	read    int64 // bytes of tables that are closed again
 
-	group     []Part // the last result of Group
-	groupHeap []int  // the places of its sources in the heap
+	group []Part // memory of Groups
 }
 
 // passSource is one sorted stream: a part of the logs, an L0 file, or all files of a deeper level
@@ -50,8 +49,9 @@ type passSource struct {
 
 	user    []byte
 	trailer uint64
-	inside  int  // records before this index in the batch are below the upper bound of the pass
-	touched bool // Touch was called for the current file
+	inside  int       // records of the batch before this index are below the upper bound
+	touched uint64    // calls of Touch for the current file
+	copied  sst.Batch // of mem: the records of the current group, see Groups
 	follow  func(*sst.Batches)
 }
 
@@ -73,7 +73,7 @@ func (cf *CF) newPass(lower, upper []byte, aside map[uint64]bool, watch Watch, f
 	if err != nil {
 		return nil, err
 	}
-	p := &Pass{lower: lower, upper: upper, dels: newTombstones(ds), touched: map[uint64]bool{},
+	p := &Pass{lower: lower, upper: upper, dels: newTombstones(ds), touched: map[uint64]uint64{},
 		watch: watch, follow: follow}
 	p.sources = append(p.sources, &passSource{cf: cf, mem: &memIter{m: cf.log.mem}})
 	for _, c := range cf.log.closed {
@@ -242,33 +242,6 @@ func (p *Pass) down(i int) {
 	}
 }
 
-// Stretch returns the records, from the current one on, that follow each other in one batch of one
-// table, with no record of another source in between. It is empty for records in memory and if
-// there are range tombstones.
-func (p *Pass) Stretch() Part {
-	s := p.heap[0]
-	if s.b == nil || p.dels != nil {
-		return Part{}
-	}
-	to := s.b.Len()
-	bound := p.upper
-	for _, o := range p.heap[1:min(3, len(p.heap))] {
-		if bound == nil || bytes.Compare(o.user, bound) < 0 {
-			bound = o.user
-		}
-	}
-	if bound != nil && bytes.Compare(s.b.User(to-1), bound) >= 0 {
-		to = s.b.Search(s.at, bound)
-	}
-	return Part{Batch: &s.b.Batch, From: s.at, To: to, source: s}
-}
-
-// Skip moves forward by n records of a stretch.
-func (p *Pass) Skip(n int) {
-	p.heap[0].at += n - 1
-	p.Next()
-}
-
 // User is the user key of the current record. User and Value are valid until the next move.
 func (p *Pass) User() []byte { return p.heap[0].user }
 
@@ -306,22 +279,21 @@ func (p *Pass) File() *manifest.FileMeta {
 // logs tells whether the source is a part of the logs.
 func (s *passSource) logs() bool { return len(s.files) == 0 || s.ingested }
 
-// Touch marks the file of the current record, or the logs, for Touched and LogTouched.
-func (p *Pass) Touch() { p.heap[0].touched = true }
+// Touch counts the current record for Touched and LogTouched.
+func (p *Pass) Touch() { p.heap[0].touched++ }
 
 // LogTouched tells whether Touch was called on a record of the logs.
 func (p *Pass) LogTouched() bool {
 	for _, s := range p.sources {
-		if s.logs() && s.touched {
+		if s.logs() && s.touched > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// Touched returns the numbers of the files for which Touch was called. It is complete once the pass
-// is closed.
-func (p *Pass) Touched() map[uint64]bool { return p.touched }
+// Touched counts the calls of Touch by file number. It is complete once the pass is closed.
+func (p *Pass) Touched() map[uint64]uint64 { return p.touched }
 
 // Read is the number of stored bytes that have been read, spilled logs included.
 func (p *Pass) Read() int64 {
@@ -376,9 +348,9 @@ func (s *passSource) close(p *Pass) error {
 	if s.t == nil {
 		return nil
 	}
-	if s.touched && !s.logs() {
-		p.touched[s.files[s.i].Number] = true
-		s.touched = false
+	if s.touched > 0 && !s.logs() {
+		p.touched[s.files[s.i].Number] += s.touched
+		s.touched = 0
 	}
 	s.b.Close()
 	t := s.t

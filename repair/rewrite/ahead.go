@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// aheadLevels is how many levels ahead writes. A shard reads one table of each level at a time,
-	// and nearly all data are in the lowest two.
+	// aheadLevels is how many levels ahead follows. A shard reads one table of each level at a
+	// time, and nearly all data are in the lowest two.
 	aheadLevels = 2
 	// aheadSpace is how much free space there must be, as a multiple of the tables that change: the
 	// logs and new records need space, too.
@@ -31,14 +31,17 @@ const (
 // directory of the store may change.
 //
 // ahead takes the tables of the lowest levels that surely change, and that one shard reads
-// completely. The physical pass writes all other tables, and those that ahead could not write. So
-// ahead has no errors.
+// completely. Those of the upper levels are in several shards: ahead reads them by itself, while
+// the logical pass keeps the processors busy. The physical pass writes all other tables, and those
+// that ahead could not write. So ahead has no errors.
 type ahead struct {
 	p       *physical // its sink is ahead itself
 	fs      base.FS
 	certain map[uint64]rocks.LevelFile
 	failed  atomic.Bool // a table could not be written: write no more
 	ending  *base.Group
+	upper   *base.Group
+	stop    context.CancelFunc // ends upper
 
 	mu   sync.Mutex
 	open map[*replacement]bool // incomplete tables
@@ -67,15 +70,22 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 		done: map[uint64]*manifest.FileMeta{}}
 	a.p.sink = a
 	a.ending, _ = base.NewGroup(ctx)
-	a.ending.SetLimit(w.Threads())
+	a.ending.SetLimit(w.writers())
 	files := s.DB.CF(scan.CFWrite).Files()
 	var size uint64
+	var upper []rocks.LevelFile
 	for _, f := range files {
-		if b := bounds.Of(f.Number); b.Trust && b.Max > w.o.T &&
-			f.Level > max(0, files[len(files)-1].Level-aheadLevels) {
+		switch b := bounds.Of(f.Number); {
+		case !b.Trust || b.Max <= w.o.T:
+			continue
+		case f.Level > max(0, files[len(files)-1].Level-aheadLevels):
 			a.certain[f.Number] = f
-			size += f.Size
+		case b.Min > w.o.T: // see onlyAbove
+			continue
+		default:
+			upper = append(upper, f)
 		}
+		size += f.Size
 	}
 	if a.p.numbers, _, err = w.numbers(); err != nil || size == 0 ||
 		a.fs.MkdirAll(w.spill.Dir, 0o700) != nil || !engine.SameDisk(s.FS, w.spill.Dir, s.DB.Dir) {
@@ -84,7 +94,31 @@ func (w *Rewriter) newAhead(ctx context.Context) *ahead {
 	if free, err := engine.FreeSpace(s.FS, w.spill.Dir); err == nil && free < aheadSpace*size {
 		return nil
 	}
+	ctx, a.stop = context.WithCancel(ctx)
+	a.upper, _ = base.NewGroup(ctx)
+	workers := (w.Threads() + 1) / 2
+	for first := range workers {
+		a.upper.Go(func() error {
+			for i := first; i < len(upper) && !a.failed.Load(); i += workers {
+				now, err := a.write(ctx, upper[i])
+				a.ended(upper[i].Number, now, err == nil)
+			}
+			return nil
+		})
+	}
 	return a
+}
+
+// write reads a table and writes its new form.
+func (a *ahead) write(ctx context.Context, f rocks.LevelFile) (*manifest.FileMeta, error) {
+	w := a.p.w
+	r, done, err := w.store.DB.CF(scan.CFWrite).Table(f.FileMeta)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	w.expect(dataSize(r))
+	return a.p.filtered(ctx, scan.CFWrite, f, a.p.numbers[f.Number], r, each(w.rule(scan.CFWrite)))
 }
 
 // follow returns the function that takes the batches of a shard, see rocks.Follow.
@@ -139,29 +173,42 @@ func (a *ahead) end(t *replacement, whole bool) {
 		if whole {
 			now, err = t.end()
 		}
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		delete(a.open, t)
-		if whole && err == nil {
-			a.done[t.old.Number] = now
-			return nil
-		}
-		a.failed.Store(true)
 		t.abandon()
-		a.remove(t.final)
+		a.mu.Lock()
+		delete(a.open, t)
+		a.mu.Unlock()
+		a.ended(t.old.Number, now, whole && err == nil)
 		return nil
 	})
+}
+
+// ended notes the new form of a table if ok is set. Otherwise it deletes the new file.
+func (a *ahead) ended(old uint64, now *manifest.FileMeta, ok bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if ok {
+		a.done[old] = now
+		return
+	}
+	a.failed.Store(true)
+	a.remove(manifest.TableName(a.p.numbers[old]))
 }
 
 // remove deletes a file that nobody needs any more: the disk may be full. If it cannot, the file is
 // deleted with the spill directory.
 func (a *ahead) remove(final string) { _ = a.fs.Remove(a.Staged(final)) }
 
-// wait returns when all tables are complete or given up.
-func (a *ahead) wait() {
+// wait returns when all tables are complete or given up. If the logical pass has failed, it gives
+// up as early as possible.
+func (a *ahead) wait(failed bool) {
 	if a == nil {
 		return
 	}
+	defer a.stop()
+	if failed {
+		a.stop()
+	}
+	_ = a.upper.Wait()
 	_ = a.ending.Wait()
 	for t := range a.open { // the logical pass has ended with an error
 		t.abandon()
@@ -175,7 +222,7 @@ func (a *ahead) has(old uint64) bool {
 		return false
 	}
 	_, ok := a.done[old]
-	return ok && a.p.w.changed[old]
+	return ok && a.p.w.changed[old] > 0
 }
 
 // take moves a table that was written ahead to its place. It returns false if there is no such

@@ -284,3 +284,49 @@ func TestAheadReadsOnce(t *testing.T) {
 		}
 	}
 }
+
+// A table with nothing but versions newer than T is read once, also if somebody confirms the
+// rewind. One record that stays keeps the table.
+func TestDeletedTableIsReadOnce(t *testing.T) {
+	for _, stays := range []bool{false, true} {
+		fs := &reads{FS: fixtures.Disk(fixtures.Mem(t, "single-clean-stop")),
+			bytes: map[string]int{}}
+		o := &oddStore{rng: rand.New(rand.NewPCG(1, 0)), lowest: 1}
+		for i := range 2000 {
+			w := mvcc.Write{Type: 'P', StartTS: oddT - 2, HasShortValue: true,
+				ShortValue: make([]byte, 250)}
+			key := mvcc.DataKey(fmt.Appendf(nil, "%05d", i), oddT+1)
+			if stays && i == 0 {
+				key[0] = 'y' // outside the logical pass
+			}
+			o.ops = append(o.ops, oddOp{ikey.Key{User: key, Seq: uint64(i + 1), Kind: ikey.KindPut},
+				w.Append(nil)})
+		}
+		o.write(t, fs, "/data")
+		s := openStore(t, fs, "/data")
+		w, err := New(t.Context(), s, Options{T: oddT, Threads: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		e, err := w.Read(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		fs.bytes = map[string]int{}
+		got, err := w.Write(t.Context(), CountingSink{}, e, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.Dropped+got.Rewritten == 0 || stays != (got.Rewritten == 1) {
+			t.Errorf("a record stays: %v; %+v", stays, got)
+		}
+		for _, d := range got.Change.Delete {
+			if n := fs.bytes[s.DB.TablePath(d.Number)]; !stays && n > 0 {
+				t.Errorf("%d bytes of a table of %d are read again", n, d.Size)
+			}
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -23,8 +23,8 @@ type Effect struct {
 	// are not rewritten. defaultRecords delete default-CF rows. Both get new sequence numbers, so
 	// that they replace the old records.
 	writeRecords, defaultRecords *rocks.Spool
-	// changed are the numbers of the tables with a record that the rewind deletes or changes.
-	changed map[uint64]bool
+	// changed counts the records that the rewind deletes or changes, by the number of their table.
+	changed map[uint64]uint64
 	// gcFenced are the numbers of the changed tables with a gc_fence above T on a record that is
 	// kept.
 	gcFenced map[uint64]bool
@@ -35,7 +35,7 @@ type Effect struct {
 }
 
 func NewEffect() *Effect {
-	return &Effect{changed: map[uint64]bool{},
+	return &Effect{changed: map[uint64]uint64{},
 		gcFenced: map[uint64]bool{}, Locks: &LockEdit{}, writeRecords: &rocks.Spool{},
 		defaultRecords: &rocks.Spool{}}
 }
@@ -49,7 +49,9 @@ func (e *Effect) merge(o *Effect) {
 	e.Unreadable.merge(o.Unreadable)
 	e.writeRecords.Join(o.writeRecords)
 	e.defaultRecords.Join(o.defaultRecords)
-	maps.Copy(e.changed, o.changed)
+	for number, n := range o.changed {
+		e.changed[number] += n
+	}
 	maps.Copy(e.gcFenced, o.gcFenced)
 	e.logChanged = e.logChanged || o.logChanged
 }

@@ -29,7 +29,7 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 // from later readers, and only the record itself shows the gc_fence.
 // The version that the gc_fence names may not exist any more: tikv-ctl reset-to-version and BR
 // delete such versions, but not the gc_fence.
-func (w *Rewriter) logicalPass(ctx context.Context) (*Effect, error) {
+func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	total := NewEffect()
 	shards := w.shards()
 	parts := make([]*Effect, len(shards))
@@ -44,7 +44,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (*Effect, error) {
 		}
 	}
 	w.ahead = w.newAhead(ctx)
-	defer w.ahead.wait()
+	defer func() { w.ahead.wait(err != nil) }()
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(w.passes())
 	for i, sh := range shards {
@@ -92,15 +92,19 @@ type pass struct {
 	values      *values        // nil without Options.Values
 	table       *TableLoss
 	names       tableNames
-	removedData bool   // the rewind deletes a Put or a Delete of the current row
-	changed     bool   // the rewind deletes or changes a record of the current row
-	last        []byte // user key of the record in the last call of visible
-	n           int    // records since the last call of meter
+	removedData bool     // the rewind deletes a Put or a Delete of the current row
+	tally       *counter // of the current row; nil while table is
+	changed     bool     // the rewind deletes or changes a record of the current row
+	last        []byte   // user key of the record in the last call of visible
+	n           int      // records since the last call of meter
 	rows        int
 	read        int64 // bytes that were reported to the progress display
 
 	atDefault []byte
 }
+
+// rowsBetweenChecks is the number of rows after which a pass checks its memory.
+const rowsBetweenChecks = 256
 
 func (p *pass) run(lower, upper []byte) (err error) {
 	cf := p.w.store.DB.CF(scan.CFWrite)
@@ -119,15 +123,16 @@ func (p *pass) run(lower, upper []byte) (err error) {
 		p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
 	}()
 	for held := 0; p.in.Valid(); {
-		plain, err := p.plainRows()
-		if !plain && err == nil {
-			p.rows++
-			err = p.nextRow()
-		}
-		if err != nil {
+		if err := p.plainRows(held + rowsBetweenChecks); err != nil {
 			return err
 		}
-		if p.rows >= held+256 {
+		if p.rows < held+rowsBetweenChecks {
+			p.rows++
+			if err := p.nextRow(); err != nil {
+				return err
+			}
+		}
+		if p.rows >= held+rowsBetweenChecks {
 			held = p.rows
 			if err := p.limitMemory(false); err != nil {
 				return err
@@ -185,67 +190,23 @@ func (p *pass) count(row []byte, now, then *mvcc.Reading, changed bool) error {
 	return p.values.need(row, then.Start)
 }
 
-// plainRows handles the next rows if they are simple, as most rows are. It returns false if it
-// handled none; nextRow must handle the next row then. Both do the same to a row, but plainRows
-// does not merge the tables record by record.
-func (p *pass) plainRows() (bool, error) {
-	prefix, _, ok := mvcc.SplitKey(p.in.User())
-	if !ok {
-		return false, nil
-	}
-	row := p.in.Group(len(prefix))
-	if len(row) == 1 {
-		return p.stretch()
-	}
-	if row == nil {
-		return false, nil
-	}
-	plain, err := p.plainRow(row, prefix)
-	if !plain || err != nil {
-		return false, err
-	}
-	p.rows++
-	n := 0
-	for _, part := range row {
-		n += part.To - part.From
-	}
-	p.in.SkipGroup()
-	return true, p.moved(n)
-}
-
-// stretch is plainRows for rows that have all their records in one table.
-func (p *pass) stretch() (bool, error) {
-	ahead := p.in.Stretch()
-	row := ahead
-	for row.From < ahead.To {
-		prefix, _, ok := mvcc.SplitKey(row.User(row.From))
-		if !ok {
-			break
+// plainRows handles the next rows as long as they are simple, as most rows are, and until it has
+// counted limit rows. nextRow handles all others. Both do the same to a row, but plainRows does not
+// merge the tables record by record.
+func (p *pass) plainRows(limit int) (err error) {
+	n := p.in.Groups(func(row []rocks.Part) (plain bool) {
+		if p.rows >= limit || err != nil {
+			return false
 		}
-		n := len(prefix)
-		row.To = row.From + 1
-		for row.To < ahead.To && len(row.User(row.To)) == n+8 && row.Shares(row.To, n) {
-			row.To++
+		if prefix, _, ok := mvcc.SplitKey(row[0].User(row[0].From)); ok {
+			plain, err = p.plainRow(row, prefix)
 		}
-		if row.To == ahead.To {
-			break // the next batch may have more records of the row
+		if plain {
+			p.rows++
 		}
-		plain, err := p.plainRow([]rocks.Part{row}, prefix)
-		if err != nil {
-			return false, err
-		}
-		if !plain {
-			break
-		}
-		row.From = row.To
-		p.rows++
-	}
-	n := row.From - ahead.From
-	if n == 0 {
-		return false, nil
-	}
-	p.in.Skip(n)
-	return true, p.moved(n)
+		return plain
+	})
+	return cmp.Or(err, p.moved(n))
 }
 
 // plainRow handles one complete row. It returns false, and does nothing, if the row has a gc_fence
@@ -253,6 +214,7 @@ func (p *pass) stretch() (bool, error) {
 // it. Without such a fence, readers find the same today and at T, unless a record above T decides.
 func (p *pass) plainRow(row []rocks.Part, prefix []byte) (bool, error) {
 	then, above := mvcc.Reading{T: p.w.o.T}, false
+	var w mvcc.Peeked
 	for i := range row {
 		part := &row[i]
 		for k := part.From; k < part.To; k++ {
@@ -260,15 +222,15 @@ func (p *pass) plainRow(row []rocks.Part, prefix []byte) (bool, error) {
 			if kind == ikey.KindBlobIndex {
 				return false, nil
 			}
-			if mvcc.KeyTS(part.User(k)) > p.w.o.T {
+			if mvcc.KeyTS(part.User(k)) > then.T {
 				above = true
 				continue
 			}
-			if kind != ikey.KindPut {
+			value := part.Value(k)
+			if kind != ikey.KindPut || then.Ended && mvcc.IsBareWrite(value) {
 				continue
 			}
-			w, err := mvcc.PeekWrite(part.Value(k))
-			if err != nil || w.GCFence > p.w.o.T {
+			if w.Read(value) != nil || w.GCFence > then.T {
 				return false, nil
 			}
 			if !then.Ended && !part.Hidden(k) {
@@ -354,7 +316,8 @@ func (p *pass) record() error {
 	case above:
 		return p.countRemoved(u, p.in.Value())
 	}
-	w, err := p.peek(u, p.in.Value())
+	var w mvcc.Peeked
+	err := p.peek(&w, u, p.in.Value())
 	if err != nil && !seen {
 		return nil // mend has deleted it
 	}
@@ -422,12 +385,11 @@ func (p *pass) meter() {
 	p.read = read
 }
 
-func (p *pass) peek(user, value []byte) (mvcc.Peeked, error) {
-	w, err := mvcc.PeekWrite(value)
-	if err != nil {
-		err = p.w.store.BadRecord("read write record", scan.CFWrite, user, err)
+func (p *pass) peek(w *mvcc.Peeked, user, value []byte) error {
+	if err := w.Read(value); err != nil {
+		return p.w.store.BadRecord("read write record", scan.CFWrite, user, err)
 	}
-	return w, err
+	return nil
 }
 
 // blob returns the error for a write record in a Titan blob file.
@@ -440,16 +402,18 @@ func (p *pass) blob() error {
 
 // countRemoved counts a visible record of the current row that is above T.
 func (p *pass) countRemoved(u, value []byte) error {
-	d, err := p.peek(u, value)
-	if err != nil {
+	var d mvcc.Peeked
+	if err := p.peek(&d, u, value); err != nil {
 		return err
 	}
-	t := p.counts.of(p.row)
 	if p.table == nil {
-		p.table = t.table(p.names.of(p.row))
+		p.tally = p.counts.of(p.row)
+		p.table = p.tally.table(p.names.of(p.row))
 	}
-	ts := mvcc.KeyTS(u)
-	p.rewind.See(ts, d)
+	t, ts := p.tally, mvcc.KeyTS(u)
+	if !p.rewind.Before.Ended {
+		p.rewind.Before.See(d)
+	}
 	t.countRemoved(ts, int64(len(u)+len(value)), p.table)
 	if d.Type == mvcc.WritePut || d.Type == mvcc.WriteDelete {
 		if !p.removedData {

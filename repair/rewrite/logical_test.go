@@ -332,7 +332,7 @@ func told(t *testing.T, fs base.FS, e *Effect) map[string]any {
 		"rows at T": e.RowsAtT,
 		"oldest":    e.Oldest, "newest": e.Newest, "tables": tables,
 		"histogram": e.Histogram.Buckets(1000),
-		"changed":   slices.Sorted(maps.Keys(e.changed)),
+		"changed":   e.changed,
 		"gcFenced":  slices.Sorted(maps.Keys(e.gcFenced)), "logs change": e.logChanged,
 		"write": records(e.writeRecords), "default": records(e.defaultRecords),
 	}
@@ -505,7 +505,7 @@ func sameFates(t *testing.T, what string, w *Rewriter, count map[string]int) {
 		one, batch := w.rule(scan.CFWrite), w.batchRule(scan.CFWrite, f, w.rule(scan.CFWrite))
 		in := r.NewBatches()
 		var got fates
-		touched, gcFenced := false, false
+		touched, gcFenced := uint64(0), false
 		for in.Next() {
 			got.reset(in.Len())
 			if err := batch(&in.Batch, &got); err != nil {
@@ -526,7 +526,9 @@ func sameFates(t *testing.T, what string, w *Rewriter, count map[string]int) {
 					t.Fatalf("%s: table %d, %v: dropped %v, changed %v, want fate %d", what,
 						f.Number, in.Key(i), got.drop[i], isChanged, fate)
 				}
-				touched, gcFenced = touched || fate != recordKept, gcFenced || fate == recordChanged
+				if gcFenced = gcFenced || fate == recordChanged; fate != recordKept {
+					touched++
+				}
 			}
 		}
 		if err := in.Err(); err != nil {
@@ -543,7 +545,7 @@ func sameFates(t *testing.T, what string, w *Rewriter, count map[string]int) {
 		switch {
 		case gcFenced:
 			count["tables by records"]++
-		case touched:
+		case touched > 0:
 			count["tables by keys alone"]++
 		default:
 			count["tables that stay"]++

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -214,21 +215,44 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 		}
 		return nil
 	}
+	if p.w.onlyAbove(cf.Meta.Name, f, r) {
+		p.w.progress(int64(f.Size))
+		p.replaced(cf.Meta.Name, f, nil)
+		return nil
+	}
 	// Data blocks are counted while they are read, the rest of the table here.
 	defer p.w.progress(int64(f.Size) - dataSize(r))
-	t, err := p.replace(cf.Meta.Name, f, number, r)
-	if err != nil {
-		return err
-	}
-	defer t.abandon()
-	if err := t.filter(ctx, r, p.w.batchRule(cf.Meta.Name, f, rule)); err != nil {
-		return err
-	}
-	now, err := t.end()
+	now, err := p.filtered(ctx, cf.Meta.Name, f, number, r, p.w.batchRule(cf.Meta.Name, f, rule))
 	if err == nil {
 		p.replaced(cf.Meta.Name, f, now)
 	}
 	return err
+}
+
+// filtered writes the new form of a table and reads it back. It returns nil if no record is left.
+func (p *physical) filtered(ctx context.Context, cf string, old rocks.LevelFile, number uint64,
+	r *sst.Reader, rule batchRule) (*manifest.FileMeta, error) {
+	t, err := p.replace(cf, old, number, r)
+	if err != nil {
+		return nil, err
+	}
+	defer t.abandon()
+	if err := t.filter(ctx, r, rule); err != nil {
+		return nil, err
+	}
+	return t.end()
+}
+
+// onlyAbove tells whether the rewind deletes all records of a table, so that nobody has to read it
+// again. The logical pass must have counted them, and the properties must agree.
+func (w *Rewriter) onlyAbove(cf string, f rocks.LevelFile, r *sst.Reader) bool {
+	props := r.Props()
+	if cf != scan.CFWrite || w.o.Damaged[f.Number] || w.gcFenced[f.Number] ||
+		w.changed[f.Number] != props.NumEntries {
+		return false
+	}
+	oldest, _, trust := mvcc.PropTS(props.All, props.NumRangeDels)
+	return trust && oldest > w.o.T
 }
 
 // replacement is the new form of a table.
@@ -318,7 +342,7 @@ func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFi
 		return true, nil
 	}
 	if cf.Meta.Name == scan.CFWrite && p.w.changed != nil {
-		return p.w.changed[f.Number], nil
+		return p.w.changed[f.Number] > 0, nil
 	}
 	return p.changes(ctx, r, rule)
 }

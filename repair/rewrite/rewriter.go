@@ -61,9 +61,9 @@ type Rewriter struct {
 	// rawCandidates are those of the default CF that may hold an API V2 raw entry above T. No other
 	// table is rewritten.
 	candidates, rawCandidates map[uint64]bool
-	// changed are the candidates with a record that the rewind deletes or changes; nil before the
-	// logical pass has found them.
-	changed map[uint64]bool
+	// changed counts the records that the rewind deletes or changes in each candidate; nil before
+	// the logical pass has found them.
+	changed map[uint64]uint64
 	// gcFenced are the candidates with a gc_fence above T on a record that is kept.
 	gcFenced map[uint64]bool
 	// settled are the write-CF tables that Read leaves out; settledRows estimates their rows, and
@@ -171,13 +171,10 @@ func (w *Rewriter) Phase(name string) (end func()) {
 
 // candidateBytes returns the size of the tables that the physical pass may have to rewrite.
 func (w *Rewriter) candidateBytes() (n int64) {
-	set := w.candidates
-	if w.changed != nil {
-		set = w.changed
-	}
 	for _, name := range w.store.DB.Names() {
 		for _, f := range w.store.DB.CF(name).Files() {
-			if name == scan.CFWrite && set[f.Number] && w.candidates[f.Number] ||
+			changes := w.changed == nil || w.changed[f.Number] > 0
+			if name == scan.CFWrite && changes && w.candidates[f.Number] ||
 				name == scan.CFDefault && w.rawCandidates[f.Number] {
 				n += int64(f.Size)
 			}
@@ -223,6 +220,9 @@ type writeFate struct {
 
 func (f *writeFate) of(k ikey.Key, value []byte) (fate, []byte, error) {
 	n := len(k.User) - 8
+	if n > 0 && mvcc.KeyTS(k.User) <= f.w.o.T && mvcc.IsBareWrite(value) {
+		return recordKept, nil, nil
+	}
 	if n <= 0 || n != len(f.row) || !bytes.Equal(k.User[:n], f.row) {
 		prefix, _, ok := mvcc.SplitKey(k.User)
 		if !ok {

@@ -18,6 +18,9 @@ type tableOut struct {
 	final string
 	file  vfs.File
 	fates fates
+	// read is the size of the old table's blocks before the current batch. The new table may take
+	// as much: the room of deleted versions pays for a faster compression.
+	read int64
 	*sst.Writer
 }
 
@@ -65,7 +68,8 @@ func (t *tableOut) filter(ctx context.Context, r *sst.Reader, rule batchRule) er
 // batch adds the records of a batch that the rule keeps or changes. If it keeps all of them, batch
 // copies the block.
 func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
-	f := &t.fates
+	f, room := &t.fates, t.read
+	t.read = in.Loaded()
 	f.reset(in.Len())
 	if err := rule(&in.Batch, f); err != nil {
 		return err
@@ -78,12 +82,16 @@ func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
 			return err
 		}
 	}
+	t.Allow(room)
 	if f.dropped+len(f.changed) == 0 && !t.p.w.o.NoBlockCopy {
 		if done, err := t.CopyBlock(in); done || err != nil {
 			return err
 		}
 	}
 	changed := f.changed
+	if len(changed) == 0 {
+		return t.AddBatch(&in.Batch, f.drop)
+	}
 	for i, drop := range f.drop {
 		if drop {
 			continue

@@ -76,8 +76,26 @@ func (t *Tally) table(name string, id int64) *TableLoss {
 	return t.Tables[name]
 }
 
+// counter fills a Tally. It keeps what would cost an access to a map for each version.
+type counter struct {
+	Tally
+	last *TableLoss // of the last call of table
+	// recent are versions that the histogram does not have yet, by bucket modulo maxBuckets.
+	recent [maxBuckets]struct {
+		ts mvcc.TS // of one of them
+		n  int64
+	}
+}
+
+func (t *counter) table(name string, id int64) *TableLoss {
+	if t.last == nil || t.last.Name != name {
+		t.last = t.Tally.table(name, id)
+	}
+	return t.last
+}
+
 // countRemoved counts one version that the rewind deletes.
-func (t *Tally) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
+func (t *counter) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
 	t.VersionsRemoved++
 	t.BytesRemoved += size
 	table.Versions++
@@ -86,7 +104,25 @@ func (t *Tally) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
 		t.Oldest = ts
 	}
 	t.Newest = max(t.Newest, ts)
-	t.Histogram.add(ts, 1)
+	bucket := ts.Physical() >> t.Histogram.Shift
+	r := &t.recent[uint64(bucket)%maxBuckets]
+	if r.n > 0 && r.ts.Physical()>>t.Histogram.Shift != bucket {
+		t.Histogram.add(r.ts, r.n)
+		r.n = 0
+	}
+	r.ts = ts
+	r.n++
+}
+
+// done completes the tally.
+func (t *counter) done() *Tally {
+	for _, r := range t.recent {
+		if r.n > 0 {
+			t.Histogram.add(r.ts, r.n)
+		}
+	}
+	clear(t.recent[:])
+	return &t.Tally
 }
 
 // TableLosses lists the tables that lose versions, the largest loss first.
@@ -101,15 +137,17 @@ func (t *Tally) TableLosses() []*TableLoss {
 // tallies splits the counts of a pass into those of Options.Served and the others.
 type tallies struct {
 	spans        []plan.Span // those that do not end before the last key
-	served, rest Tally
+	inside       bool        // the last key is in the first span
+	served, rest counter
 }
 
-// of returns the tally of a data key. Keys must ascend.
-func (s *tallies) of(key []byte) *Tally {
+// of returns the counter of a data key. Keys must ascend.
+func (s *tallies) of(key []byte) *counter {
 	for len(s.spans) > 0 && !plan.StartBeforeEnd(key[1:], s.spans[0].End) {
-		s.spans = s.spans[1:]
+		s.spans, s.inside = s.spans[1:], false
 	}
-	if len(s.spans) > 0 && bytes.Compare(s.spans[0].Start, key[1:]) <= 0 {
+	s.inside = s.inside || len(s.spans) > 0 && bytes.Compare(s.spans[0].Start, key[1:]) <= 0
+	if s.inside {
 		return &s.served
 	}
 	return &s.rest
@@ -117,7 +155,7 @@ func (s *tallies) of(key []byte) *Tally {
 
 // addTo adds the counts to an effect.
 func (s *tallies) addTo(e *Effect) {
-	e.Served.Add(&s.served)
-	e.Add(&s.served)
-	e.Add(&s.rest)
+	e.Served.Add(s.served.done())
+	e.Add(s.served.done())
+	e.Add(s.rest.done())
 }
