@@ -130,10 +130,9 @@ func loadConfig(fs base.FS, dir string) (c *Config, warnings []string, damage, e
 // ParseConfig decodes last_tikv.toml (tikv/tikv master src/config/mod.rs TikvConfig). Settings of
 // an unexpected type become warnings. Only text that is not TOML is an error.
 func ParseConfig(path string, b []byte) (*Config, error) {
-	var tree map[string]any
-	b = bytes.TrimPrefix(b, []byte("\ufeff")) // TiKV's parser skips a byte order mark
-	if err := toml.Unmarshal(b, &tree); err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
+	tree, err := parseTOML(path, b)
+	if err != nil {
+		return nil, err
 	}
 	c := &Config{Path: path}
 	t := tomlTree{tree: tree, warn: func(s string) { c.Warnings = append(c.Warnings, path+": "+s) }}
@@ -158,6 +157,49 @@ func ParseConfig(path string, b []byte) (*Config, error) {
 		PreviousKeyPath: t.str("security.encryption.previous-master-key.path"),
 	}
 	return c, nil
+}
+
+// maxNesting bounds the open brackets of a configuration, and the parts of a dotted key.
+const maxNesting = 200
+
+// parseTOML decodes a configuration. Its error names the line.
+func parseTOML(path string, b []byte) (tree map[string]any, err error) {
+	b = bytes.TrimPrefix(b, []byte("\ufeff")) // TiKV's parser skips a byte order mark
+	bad := func(line int, cause any) error {
+		return &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path,
+			Reason: fmt.Sprintf("line %d: %v", line, cause)}
+	}
+	n, open := 0, 0
+	for line := range bytes.Lines(b) {
+		n++
+		if line = bytes.TrimSpace(line); bytes.HasPrefix(line, []byte("#")) {
+			continue
+		}
+		dots := 0 // since the last value or key began
+		for _, c := range line {
+			switch c {
+			case '[', '{':
+				open++
+			case ']', '}':
+				open = max(0, open-1)
+			case '.':
+				dots++
+			case ',', '=':
+				dots = 0
+			}
+			if max(open, dots) > maxNesting {
+				return nil, bad(n, fmt.Sprintf("more than %d levels of nesting", maxNesting))
+			}
+		}
+	}
+	err = toml.Unmarshal(b, &tree)
+	if at := new(toml.DecodeError); errors.As(err, &at) {
+		line, _ := at.Position()
+		return nil, bad(line, at)
+	} else if err != nil {
+		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
+	}
+	return tree, nil
 }
 
 // tomlTree reads settings by dotted path. It reads key by key, so that one unexpected value does

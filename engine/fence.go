@@ -25,6 +25,9 @@ const fenceLine = "tikv-repair plan: "
 // file.
 const fenceTemp = PanicMark + ".tikv-repair.tmp"
 
+// backupRoot is the directory of all backups in a data directory.
+const backupRoot = "tikv-repair"
+
 // Fence is the content of an existing panic_mark_file.
 type Fence struct {
 	PlanID string // of our plan; "" when the file is not ours
@@ -56,7 +59,7 @@ func ReadFence(fs base.FS, dir string) (*Fence, error) {
 // the disk; "" if no repair has a backup. TiKV's own file is empty. The size of the fence tells
 // repairs apart, and after that the time: none begins while the store has the fence of another.
 func lostFence(fs base.FS, dir string, size int) (id string) {
-	root := fs.PathJoin(dir, "tikv-repair")
+	root := fs.PathJoin(dir, backupRoot)
 	names, err := fs.List(root)
 	if err != nil {
 		return ""
@@ -106,7 +109,8 @@ func TakeOverMark(fs base.FS, dir, planID string) error {
 		return err
 	}
 	tmp := fs.PathJoin(dir, fenceTemp)
-	if err := base.WriteFileSync(fs, tmp, fenceText(dir, planID), ""); err != nil {
+	like := base.ModelDir(fs, dir)
+	if err := base.WriteFileSync(fs, tmp, fenceText(dir, planID), like); err != nil {
 		return err
 	}
 	if err := base.IO("rename", tmp, fs.Rename(tmp, fs.PathJoin(dir, PanicMark))); err != nil {

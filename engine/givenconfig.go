@@ -1,11 +1,11 @@
 package engine
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"path/filepath"
-
-	"github.com/pelletier/go-toml/v2"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
@@ -15,74 +15,148 @@ const MaxConfig = 1 << 20
 
 // ReadConfig reads a configuration file of TiKV that the operator has named.
 func ReadConfig(fs base.FS, path string) (*Config, error) {
+	return readGiven(fs, path, ParseConfig)
+}
+
+// ReadSettings is ReadConfig for all settings, see Settings.
+func ReadSettings(fs base.FS, path string) (map[string]string, error) {
+	return readGiven(fs, path, Settings)
+}
+
+func readGiven[T any](fs base.FS, path string, parse func(string, []byte) (T, error)) (T, error) {
+	var none T
 	b, err := base.ReadText(fs, path, MaxConfig)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
-	c, err := ParseConfig(path, b)
-	if err == nil {
-		return c, nil
+	v, err := parse(path, b)
+	if err != nil {
+		return none, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
+			Path: path, Reason: base.Reason(err), Next: "give the file with which you start TiKV"}
 	}
-	reason := base.Reason(err)
-	if bad := new(toml.DecodeError); errors.As(err, &bad) {
-		line, _ := bad.Position()
-		reason = fmt.Sprintf("line %d: %v", line, bad)
-	}
-	return nil, &base.Error{Class: base.ErrUsage, Op: "read the configuration file", Path: path,
-		Reason: reason, Next: "give the file with which you start TiKV"}
+	return v, nil
 }
 
-// givenConfig reads Overrides.Config.
-func (d *discovery) givenConfig() (err error) {
-	if d.o.Config != "" {
-		d.given, err = ReadConfig(d.fs, d.o.Config)
-	}
-	return err
+// givenDir is a directory that Overrides.Config names.
+type givenDir struct {
+	setting, path string
+	flag          string   // that names such a directory; "" if there is none
+	override      *string  // the value of that flag
+	used          *string  // in the layout
+	suffix        string   // of the files that belong there
+	usual         []string // where these files are without Overrides.Config
 }
 
-// givenPaths names the directories of Overrides.Config that are not used. One file serves all
-// stores of a command, and a copy has the file of its original: only a flag can say that such a
-// directory belongs to this store. If it has files that the store lacks, that flag is required.
-func (d *discovery) givenPaths() error {
-	c, l := d.given, d.l
+// givenDirs lists the directories of Overrides.Config, except those that a flag replaces.
+func (d *discovery) givenDirs() []givenDir {
+	c, l, last := d.given, d.l, cmp.Or(d.l.Config, &Config{})
 	if c == nil {
 		return nil
 	}
-	type part struct{ setting, path, flag, override, used, suffix string }
-	parts := []part{
-		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", d.o.WALDir, l.KVWALDir, ".log"},
-		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", d.o.TitanDir, l.TitanDir, ".blob"},
+	rocks := d.candidates(RaftRocks)
+	all := []givenDir{
+		{"rocksdb.wal-dir", c.KV.WALDir, "--wal-dir", &d.o.WALDir, &l.KVWALDir, ".log",
+			[]string{l.KVDir, d.resolve(last.KV.WALDir)}},
+		{"rocksdb.titan.dirname", c.TitanDir, "--titan-dir", &d.o.TitanDir, &l.TitanDir, ".blob",
+			[]string{d.join(l.KVDir, "titandb"), d.resolve(last.TitanDir)}},
+		{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", &d.o.RaftDir, &l.RaftDir, ".raftlog",
+			d.candidates(RaftEngine)},
+		{"raft-engine.spill-dir", c.RaftEngine.SpillDir, "", &d.spillDir, &l.SpillDir, "",
+			[]string{d.resolve(last.RaftEngine.SpillDir)}},
+		{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", &d.o.RaftDir, &l.RaftDir, "CURRENT",
+			rocks},
+		{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", &d.o.RaftWALDir, &l.RaftWALDir, ".log",
+			append(rocks, d.resolve(c.RaftDBPath), d.resolve(last.Raft.WALDir))},
 	}
-	if l.Raft == RaftRocks {
-		parts = append(parts,
-			part{"raftstore.raftdb-path", c.RaftDBPath, "--raft-dir", d.o.RaftDir, l.RaftDir,
-				"CURRENT"},
-			part{"raftdb.wal-dir", c.Raft.WALDir, "--raft-wal-dir", d.o.RaftWALDir, l.RaftWALDir,
-				".log"})
-	} else {
-		parts = append(parts,
-			part{"raft-engine.dir", c.RaftEngine.Dir, "--raft-dir", d.o.RaftDir, l.RaftDir,
-				".raftlog"})
+	all = slices.DeleteFunc(all, func(g givenDir) bool { return g.path == "" || *g.override != "" })
+	for i, g := range all {
+		all[i].path = d.resolve(g.path)
+		if rel, err := filepath.Rel(c.DataDir, g.path); err == nil && c.DataDir != "" &&
+			below(c.DataDir, g.path) {
+			all[i].path = d.join(l.Dir, rel)
+		}
 	}
-	for _, p := range parts {
-		path := d.resolve(p.path)
-		if rel, err := filepath.Rel(c.DataDir, p.path); err == nil && c.DataDir != "" &&
-			below(c.DataDir, p.path) {
-			path = d.join(l.Dir, rel)
+	return all
+}
+
+// needed tells whether a directory has files that are in none of the usual places.
+func (d *discovery) needed(g givenDir) bool {
+	has := func(suffix string) func(string) bool {
+		return func(dir string) bool {
+			there, _ := hasFile(d.fs, dir, suffix) // a directory that cannot be read is only named
+			return dir != "" && there
 		}
-		if p.path == "" || p.override != "" || base.SameDir(d.fs, path, p.used) {
-			continue
+	}
+	// The raft log is in one of two engines. The other one can have left files.
+	hasRaft := slices.ContainsFunc(d.candidates(RaftEngine), has(".raftlog")) ||
+		slices.ContainsFunc(d.candidates(RaftRocks), has("CURRENT"))
+	return has(g.suffix)(g.path) && !slices.ContainsFunc(g.usual, has(g.suffix)) &&
+		!(g.override == &d.o.RaftDir && hasRaft)
+}
+
+// givenConfig reads Overrides.Config, and uses its directories if they have files that the store
+// lacks. One file serves all stores of a command, and a copy has the file of its original. So a
+// directory outside the store is used only if storage.data-dir of the file is this store.
+func (d *discovery) givenConfig() (err error) {
+	if d.o.Config == "" {
+		return nil
+	}
+	if d.given, err = ReadConfig(d.fs, d.o.Config); err != nil {
+		return err
+	}
+	for _, w := range d.given.Warnings {
+		d.unusedf("%s", w)
+	}
+	ours := filepath.IsAbs(d.given.DataDir) && base.SameDir(d.fs, d.given.DataDir, d.l.Dir)
+	for _, g := range d.givenDirs() {
+		if *g.override == "" && (ours || d.inside(g.path)) && d.needed(g) {
+			*g.override = g.path
 		}
-		there, _ := hasFile(d.fs, path, p.suffix) // a directory that cannot be read is only named
-		here, _ := hasFile(d.fs, p.used, p.suffix)
-		names := fmt.Sprintf("%s of %s is %s", p.setting, c.Path, path)
-		if there && !here {
-			return &base.Error{Class: base.ErrUsage, Op: "open store", Path: l.Dir,
-				Reason: names + ", which has files that the store lacks",
-				Next: "if that directory belongs to this store, name it with " + p.flag +
-					"; if not, leave --config out"}
-		}
-		d.warnf("%s, which is not used; to use it, name it with %s", names, p.flag)
 	}
 	return nil
+}
+
+// needsGiven refuses a store that lacks the files of a directory which givenConfig has not used.
+func (d *discovery) needsGiven() error {
+	for _, g := range d.givenDirs() {
+		if base.SameDir(d.fs, g.path, *g.used) || !d.needed(g) {
+			continue
+		}
+		how := "set storage.data-dir of that file to " + d.l.Dir
+		if g.flag != "" {
+			how = "name it with " + g.flag
+		}
+		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.l.Dir,
+			Reason: fmt.Sprintf("%s of %s is %s, which has files that the store lacks", g.setting,
+				d.given.Path, g.path),
+			Next: "if that directory belongs to this store, " + how +
+				"; if not, leave --config out"}
+	}
+	return nil
+}
+
+// givenPaths names the directories of Overrides.Config that are not used.
+func (d *discovery) givenPaths() error {
+	if err := d.needsGiven(); err != nil {
+		return err
+	}
+	for _, g := range d.givenDirs() {
+		ofEngine := strings.HasPrefix(g.setting, "raft-engine.")
+		otherEngine := strings.HasPrefix(g.setting, "raft") && ofEngine != (d.l.Raft == RaftEngine)
+		if otherEngine || base.SameDir(d.fs, g.path, *g.used) {
+			continue
+		}
+		how := ""
+		if g.flag != "" {
+			how = "; to use it, name it with " + g.flag
+		}
+		d.unusedf("%s of %s is %s, which is not used%s", g.setting, d.given.Path, g.path, how)
+	}
+	return nil
+}
+
+func (d *discovery) unusedf(format string, args ...any) {
+	if d.o.Warn != nil {
+		d.o.Warn(fmt.Sprintf(format, args...))
+	}
 }

@@ -14,6 +14,13 @@ func (d *discovery) infoLogs() error {
 			raft = dir
 		}
 	}
+	if c := d.given; c != nil {
+		for _, dir := range []string{c.KV.InfoLogDir, c.Raft.InfoLogDir} {
+			if dir != "" && !isDir(d.fs, d.resolve(dir)) {
+				d.unusedf("info-log-dir of %s is %s, which is not there", c.Path, dir)
+			}
+		}
+	}
 	d.l.InfoLog = InfoLog{d.join(kv, "rocksdb.info"), !d.inside(kv)}
 	d.l.RaftInfoLog = InfoLog{d.join(raft, "raftdb.info"), !d.inside(raft)}
 	return nil

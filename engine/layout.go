@@ -3,6 +3,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -21,8 +22,10 @@ type Overrides struct {
 	RaftDir    string // raft-engine's directory or the raft RocksDB's
 	RaftWALDir string // WAL of the raft RocksDB
 	TitanDir   string
-	// Config is TiKV's configuration file. Its info-log-dir comes before that of last_tikv.toml.
+	// Config is TiKV's configuration file, see discovery.givenConfig.
 	Config string
+	// Warn gets a sentence for each directory of Config that is not used; it may be nil.
+	Warn func(string) `json:"-"`
 	// RaftLost accepts a store without raft data.
 	RaftLost bool
 	// NoRaft is for callers that only read rows: raft data that is missing, or not where it should
@@ -127,7 +130,9 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	steps := []func() error{d.givenConfig, d.encryption, d.names, d.titanDir, d.raftStore,
 		d.kvOptions, d.walDirs, d.givenPaths, d.titan, d.infoLogs, d.links}
 	for _, step := range steps {
-		if err := step(); err != nil {
+		if err := step(); errors.Is(err, base.ErrCorrupt) {
+			return nil, cmp.Or(d.needsGiven(), err)
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -141,6 +146,7 @@ type discovery struct {
 	o  Overrides
 
 	given    *Config // of o.Config; nil without one
+	spillDir string  // of given, if it replaces that of last_tikv.toml
 	recorded string  // storage.data-dir of last_tikv.toml; "" if unknown
 	moved    bool    // last_tikv.toml was written for another directory, or for an unknown one
 }

@@ -40,7 +40,7 @@ func (d *discovery) links() error {
 	seen := []string{"", d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
 	homes := []string{home} // a part below a linked part is not named again
 	for _, part := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
-		l.SpillDir, l.SnapDir, l.ImportDir} {
+		l.SpillDir, l.SnapDir, l.ImportDir, d.join(l.Dir, backupRoot)} {
 		if slices.Contains(seen, part) || !d.inside(part) || !isDir(d.fs, part) {
 			continue
 		}

@@ -52,9 +52,10 @@ func (l *Layout) lockFiles(fs base.FS) []lockFile {
 // Lock locks every lock file that exists, or none. It does not create, truncate or change any file.
 // If a running process holds a lock, the error has class ErrInUse and names the process if the
 // kernel knows it. A shared lock needs only read permission, so it works on a read-only mount. An
-// exclusive lock needs write permission, and is refused if a part of the store is Shared.
+// exclusive lock needs write permission. A writer and its preview are refused if a part of the
+// store is Shared.
 func (l *Layout) Lock(fs base.FS, mode base.LockMode) (*Locks, error) {
-	if mode == base.LockExclusive && len(l.Shared) > 0 {
+	if mode != base.LockShared && len(l.Shared) > 0 {
 		return nil, l.Shared[0].refusal(l.Dir)
 	}
 	locks := &Locks{}

@@ -1,10 +1,13 @@
 package engine
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -65,14 +68,40 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return notStore(dir, fmt.Sprintf("this is %s, not a data directory", part),
 			"name the data directory (storage.data-dir) instead")
 	}
+	if data := cmp.Or(DeployedData(fs, dir, "tikv"), DeployedData(fs, dir, "pd")); data != "" {
+		return notStore(dir, "this is a deploy directory of tiup; the data directory is "+data,
+			"name "+advice.Quote(data)+" instead")
+	}
 	for _, n := range names {
 		child := fs.PathJoin(dir, n)
+		if data := DeployedData(fs, child, "tikv"); data != "" {
+			return notStore(dir, "this directory has deploy directories of tiup; the data directory "+
+				"of "+n+" is "+data, "name "+advice.Quote(data)+" instead")
+		}
 		if ok, err := base.Exists(fs, fs.PathJoin(child, "db", "CURRENT")); err == nil && ok {
 			return notStore(dir, "there is no db/ in it; "+child+" looks like a data directory",
 				"name "+advice.Quote(child)+" instead")
 		}
 	}
 	return notStore(dir, "there is no db/ in it", "name the TiKV data directory (storage.data-dir)")
+}
+
+// dataDirFlag finds the data directory in a start script, with or without quotes.
+var dataDirFlag = regexp.MustCompile(`--data-dir[ =]+(?:"([^"]+)"|'([^']+)'|([^\s\\]+))`)
+
+// DeployedData returns the data directory that belongs to a deploy directory of tiup; "" if dir is
+// none. server is tikv or pd.
+func DeployedData(fs base.FS, dir, server string) string {
+	script, _ := base.ReadText(fs, fs.PathJoin(dir, "scripts", "run_"+server+".sh"), MaxConfig)
+	m := dataDirFlag.FindSubmatch(script)
+	if m == nil {
+		return ""
+	}
+	data := string(bytes.Join(m[1:], nil))
+	if !filepath.IsAbs(data) { // the script starts in the deploy directory
+		return fs.PathJoin(dir, data)
+	}
+	return data
 }
 
 // checkKV returns nil if dir/db is a RocksDB database.

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pelletier/go-toml/v2"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -17,9 +15,9 @@ import (
 // Strings have no quotes, lists have the form of TOML. The result contains all settings, secrets
 // too, so print only selected ones.
 func Settings(path string, b []byte) (map[string]string, error) {
-	var tree map[string]any
-	if err := toml.Unmarshal(b, &tree); err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
+	tree, err := parseTOML(path, b)
+	if err != nil {
+		return nil, err
 	}
 	out := map[string]string{}
 	flatten("", tree, out)
@@ -52,7 +50,7 @@ func flatten(prefix string, v any, out map[string]string) {
 // setAside returns the newest last_tikv.toml that a repair has moved into its backup, or "".
 // Without the file, nothing else in the store names a raft directory outside of it.
 func setAside(fs base.FS, dir string) (string, error) {
-	root := fs.PathJoin(dir, "tikv-repair")
+	root := fs.PathJoin(dir, backupRoot)
 	plans, err := list(fs, root)
 	if err != nil {
 		return "", err

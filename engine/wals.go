@@ -96,7 +96,7 @@ func (d *discovery) walDir(w wal) (string, error) {
 
 // outside returns the directories of the store that are not in the data directory.
 func (d *discovery) outside() (out []string) {
-	dirs := []string{d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir}
+	dirs := []string{d.o.WALDir, d.o.RaftDir, d.o.RaftWALDir, d.o.TitanDir, d.spillDir}
 	if c := d.l.Config; c != nil {
 		dirs = append(dirs, c.KV.WALDir, c.Raft.WALDir, c.RaftDBPath, c.RaftEngine.Dir,
 			c.RaftEngine.SpillDir, c.TitanDir)

@@ -46,7 +46,7 @@ func (l *local) begin(ctx context.Context, j Job) scan.Options {
 	l.o = &Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
 		Say: SayOf(ctx)}
 	so := l.so
-	so.Mode, so.Memory = base.LockExclusive, j.Memory
+	so.Mode, so.Memory = base.LockToWrite(j.DryRun), j.Memory
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
 	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
 	so.Stop = func() error { return context.Cause(ctx) }

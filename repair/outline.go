@@ -104,7 +104,7 @@ func (o *Outline) skim(region func(json.RawMessage) bool) (kept []byte, sum stri
 	defer progress.Begin(o.fs, "reading "+o.path).Reads(st.Size()).End()
 	const inBackup = ".cluster_plan" // see plannedRecord
 	hash, enough := sha256.New(), errors.New("enough")
-	err = skimFile(o.fs, o.path, "plan", func(s *skimmer) error {
+	err = skimFile(o.fs, o.path, planFile, func(s *skimmer) error {
 		s.visit = func(path string, index int) error {
 			switch strings.TrimPrefix(path, inBackup) {
 			case "":

@@ -48,7 +48,7 @@ type ApplyOptions struct {
 // until Release, which runs when all stores are done. After a crash, the same call continues.
 func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	o ApplyOptions) (*Result, error) {
-	so.Mode, so.Memory = base.LockExclusive, o.Memory
+	so.Mode, so.Memory = base.LockToWrite(o.DryRun), o.Memory
 	var a *planned
 	ro := Options{Command: CommandApply, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
 		Force:   accepted(o.Plan.Forced, slices.Collect(maps.Keys(o.Force))),

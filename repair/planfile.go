@@ -23,7 +23,7 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 		return nil, base.IO("open", path, err)
 	}
 	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
-	b, err := base.ReadText(fs, path, MaxPlanFile)
+	b, err := base.ReadJSONText(fs, path, MaxPlanFile)
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +34,8 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 		if errors.As(err, &newer) {
 			next = "use tikv-repair " + newer.Tool + ", which made the plan"
 		}
-		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read plan", Path: path, Err: err,
-			Next: next}
+		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read plan", Path: path,
+			Err: base.WithLine(b, err), Next: next}
 	}
 	return p, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -73,13 +74,24 @@ func (c *conductor) setMetaAside(ctx context.Context) error {
 
 const metaIsBack = "region-meta of PD is back: "
 
+// pdDirsOf returns the directories of PD whose region-meta a repair has set aside. For a copy of
+// the repaired store it only adds a note: these directories belong to the original.
+func pdDirsOf(t *edit.Tx, notes *[]string) []string {
+	r := new(Result)
+	if t.Result(r) != nil { // region-meta is set aside after all results are written
+		return nil
+	}
+	if is, _ := t.IsCopy(); is && len(r.PDDirs) > 0 {
+		*notes = append(*notes, fmt.Sprintf("the store is a copy of %s: PD in %s stays as it is",
+			t.J.Dir, strings.Join(r.PDDirs, ", ")))
+		return nil
+	}
+	return r.PDDirs
+}
+
 // metaBack gives region-meta back to the PD directories of a repair, and says so in b.
 func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
-	r := new(Result)
-	if t.Result(r) != nil {
-		return nil // region-meta is set aside after all results are written
-	}
-	for _, dir := range r.PDDirs {
+	for _, dir := range pdDirsOf(t, b) {
 		if tx, err := edit.Open(fs, dir, t.J.PlanID); err != nil || tx.J.State == edit.Undone {
 			continue // it was undone with another store, or discarded
 		}
@@ -97,12 +109,8 @@ func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
 }
 
 // discardMeta deletes the backups of region-meta that belong to a repair.
-func discardMeta(fs base.FS, t *edit.Tx) []string {
-	r, notes := new(Result), []string(nil)
-	if t.Result(r) != nil {
-		return nil
-	}
-	for _, dir := range r.PDDirs {
+func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
+	for _, dir := range pdDirsOf(t, &notes) {
 		if _, err := edit.Open(fs, dir, t.J.PlanID); err != nil {
 			continue
 		}

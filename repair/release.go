@@ -3,6 +3,7 @@ package repair
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -18,6 +19,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
+
+// maxResults is how many results a file may have.
+const maxResults = 10000
 
 // ReadResults reads results of apply: from a file, which may have several, one behind the other, or
 // from the backup in a store's data directory, which may have none. It leaves out their Lines.
@@ -36,10 +40,18 @@ func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*Result, error) {
 		return []*Result{r}, err
 	}
 	var out []*Result
-	err = skimFile(fs, path, "result", func(s *skimmer) (err error) {
+	err = skimFile(fs, path, resultFile, func(s *skimmer) (err error) {
 		for err == nil && s.d.More() {
+			if len(out) == maxResults {
+				return fmt.Errorf("the file has more than %d results", maxResults)
+			}
 			out = append(out, new(Result))
 			err = s.result(out[len(out)-1])
+		}
+		if err == nil { // More is false at an error, too
+			if _, err = s.d.Token(); err == io.EOF {
+				return nil
+			}
 		}
 		return err
 	})
@@ -168,7 +180,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "release plan " + o.Plan.PlanID,
 			Path: dir, Reason: reason, Advice: next}
 	}
-	l, locks, err := commit.LockStore(fs, dir, o.Overrides)
+	l, locks, err := commit.LockStore(fs, dir, o.Overrides, base.LockExclusive)
 	if err != nil {
 		return nil, err
 	}

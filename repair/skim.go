@@ -4,8 +4,12 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
+	"math"
 	"strconv"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -22,37 +26,78 @@ type skimmer struct {
 	raw   json.RawMessage // the value that keep or skip has read
 }
 
-// skimFile calls read with a skimmer for a file. kind names the file in errors.
-func skimFile(fs base.FS, path, kind string, read func(*skimmer) error) error {
-	f, err := base.OpenText(fs, path)
+// jsonFile is a kind of file with its limits, in bytes.
+type jsonFile struct {
+	name        string
+	size, value int64 // of the file, and of a value that a skimmer keeps or skips
+}
+
+var (
+	planFile   = jsonFile{"plan", MaxPlanFile, MaxPlanFile}
+	resultFile = jsonFile{"result", commit.MaxResultFile, 32 << 20}
+	// A backup is read whatever its size is.
+	backupResult = jsonFile{"result", math.MaxInt64, math.MaxInt64}
+)
+
+// open opens a file of this kind. The bytes of a plan in a pipe stay, because it is read again.
+func (k jsonFile) open(fs base.FS, path string) (io.ReadCloser, error) {
+	if k != planFile || !base.IsStream(fs, path) {
+		return base.OpenLimited(fs, path, k.size)
+	}
+	b, err := base.ReadJSONText(fs, path, k.size)
+	return io.NopCloser(bytes.NewReader(b)), err
+}
+
+// skimFile calls read with a skimmer for a file.
+func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error) error {
+	f, err := kind.open(fs, path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	in := &failedRead{Reader: f}
-	d := json.NewDecoder(bufio.NewReaderSize(in, 64<<10))
-	d.UseNumber()
-	switch err := read(&skimmer{d: d, all: io.Discard}); {
+	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), most: kind.value}
+	in.d = json.NewDecoder(in)
+	in.d.UseNumber()
+	switch err := read(&skimmer{d: in.d, all: io.Discard}); {
 	case in.err != nil:
 		return base.IO("read", path, in.err)
 	case err != nil:
-		return commit.NotOurs(path, kind, err)
+		return commit.NotOurs(path, kind.name, fmt.Errorf("line %d: %w", in.line(), err))
 	}
 	return nil
 }
 
-// failedRead tells an error of the disk from one in the JSON.
-type failedRead struct {
-	io.Reader
-	err error
+// jsonSource is the input of a decoder. It counts the lines, and bounds what the decoder buffers.
+type jsonSource struct {
+	r          io.Reader
+	d          *json.Decoder
+	read, most int64
+	lines      int
+	err        error // of the disk, and not in the JSON
 }
 
-func (r *failedRead) Read(b []byte) (int, error) {
-	n, err := r.Reader.Read(b)
-	if err != nil && err != io.EOF {
-		r.err = err
+func (s *jsonSource) Read(b []byte) (int, error) {
+	if s.read-s.d.InputOffset() > s.most {
+		return 0, fmt.Errorf("a value has more than %d MiB", s.most>>20)
 	}
+	n, err := s.r.Read(b[:min(len(b), 64<<10)])
+	if err != nil && err != io.EOF {
+		s.err = err
+	}
+	s.read, s.lines = s.read+int64(n), s.lines+bytes.Count(b[:n], []byte("\n"))
 	return n, err
+}
+
+// line returns the line at which the decoder has stopped.
+func (s *jsonSource) line() int {
+	rest, _ := io.ReadAll(s.d.Buffered()) // from memory
+	value := bytes.TrimLeft(rest, ",: \t\r\n")
+	at := int64(len(rest) - len(value))
+	if bad := new(json.SyntaxError); errors.As(json.Unmarshal(value, new(json.RawMessage)), &bad) &&
+		!strings.Contains(bad.Error(), "after top-level value") {
+		at += bad.Offset - 1
+	}
+	return s.lines - bytes.Count(rest, []byte("\n")) + base.LineAt(rest, at)
 }
 
 func (s *skimmer) skip() error {
@@ -126,7 +171,9 @@ func (s *skimmer) result(into any) error {
 	s.kept.Reset()
 	s.visit = func(path string, _ int) error {
 		switch path {
-		case "", ".regions":
+		case "[]":
+			return errors.New("this is a list, not a result")
+		case "", ".regions", ".region_hashes":
 			return s.enter(path)
 		case ".regions[]":
 			return s.skip()
@@ -139,7 +186,7 @@ func (s *skimmer) result(into any) error {
 	return json.Unmarshal(s.kept.Bytes(), into)
 }
 
-// SkimResult reads a file with the result of a repair, and leaves out its list of regions.
+// SkimResult reads the result in the backup of a repair, and leaves out its list of regions.
 func SkimResult(fs base.FS, path string, into any) error {
-	return skimFile(fs, path, "result", func(s *skimmer) error { return s.result(into) })
+	return skimFile(fs, path, backupResult, func(s *skimmer) error { return s.result(into) })
 }

@@ -112,7 +112,7 @@ func (l *localBackups) Choose(_ context.Context, r ChooseRequest) (*Chosen, erro
 }
 
 func (l *localBackups) choose() (*Chosen, error) {
-	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides)
+	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides, base.LockExclusive)
 	r, inUse := l.request, error(nil)
 	if r.Discard && errors.Is(err, base.ErrInUse) {
 		inUse, locks = err, nil

@@ -44,7 +44,7 @@ func MarkRewind(fs base.FS, dir string, tx *edit.Tx) error {
 		return err
 	}
 	path := fs.PathJoin(dir, fmt.Sprintf(rewindMark, r.T, r.Until))
-	if err := base.WriteFileSync(fs, path, nil, ""); err != nil {
+	if err := base.WriteFileSync(fs, path, nil, base.ModelDir(fs, dir)); err != nil {
 		return err
 	}
 	return base.SyncDir(fs, dir)

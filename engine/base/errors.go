@@ -126,6 +126,10 @@ func IO(op, path string, err error) error {
 	switch {
 	case errors.Is(err, os.ErrPermission):
 		out.Next = "run the command as the owner of the files, or as root"
+	case errors.Is(err, syscall.EMFILE):
+		out.Next = moreFiles
+	case errors.Is(err, syscall.EROFS):
+		out.Next = "mount the file system for writing; --dry-run works without that"
 	case errors.Is(err, syscall.EIO) && slices.Contains(readOps, op):
 		out.Advice = FailingDisk
 	}

@@ -199,8 +199,7 @@ func (f *Frozen) skip(path string, err error) error {
 		return nil
 	case errors.Is(err, syscall.EMFILE):
 		return &Error{Class: ErrIO, Op: "open", Path: path, Err: err,
-			Reason: "the files of a running store are kept open",
-			Next:   "raise the limit for this command, and run it again: ulimit -n 1000000"}
+			Reason: "the files of a running store are kept open", Next: moreFiles}
 	}
 	return IO("open", path, err)
 }
@@ -212,6 +211,7 @@ func (f *Frozen) hold(path string, newest bool) error {
 	if err != nil {
 		return f.skip(path, err)
 	}
+	file.Fd() // keeps the descriptor: TiKV may delete the file
 	info, err := file.Stat()
 	if err != nil {
 		return errors.Join(IO("stat", path, err), file.Close())

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -18,7 +19,17 @@ const (
 	LockShared LockMode = iota
 	// LockExclusive keeps readers and writers out.
 	LockExclusive
+	// LockPreview is LockShared for a writer that writes nothing. It works on a read-only mount.
+	LockPreview
 )
+
+// LockToWrite returns the mode of a command that writes, unless it is a dry run.
+func LockToWrite(dryRun bool) LockMode {
+	if dryRun {
+		return LockPreview
+	}
+	return LockExclusive
+}
 
 // LockKind is one of two kernel locks. A lock of one kind does not conflict with a lock of the
 // other.
@@ -50,12 +61,14 @@ type FS interface {
 	LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error)
 	// CopyAttrs gives name the owner, group and permission bits of like: TiKV must be able to open
 	// what we write. For that reason, a file of root gets the owner of its directory instead.
+	// If like is a directory, a file does not become executable, and a refusal is no error.
 	CopyAttrs(name, like string) error
 	// Private lets only the owner read and write a file.
 	Private(name string) error
-	// Truncate cuts an existing file to its first size bytes, in place and durably. After a crash
-	// during the call, the file has its old length or the new one. If size is larger than the file,
-	// the error has class ErrIO and nothing changes. All hard links of the file are cut, too.
+	// Truncate cuts an existing file to its first size bytes, durably. After a crash during the
+	// call, the file has its old length or the new one. If size is larger than the file, the error
+	// has class ErrIO and nothing changes. If name is a hard or symbolic link, a copy replaces it:
+	// the other name may belong to another store.
 	Truncate(name string, size int64) error
 }
 
@@ -91,11 +104,12 @@ func (m memFS) Private(name string) error {
 	return IO("chmod", name, err)
 }
 
-// truncatingSuffix marks the shorter copy that takes the place of a file in memory.
-const truncatingSuffix = ".truncating"
+// truncatingSuffix marks the shorter copy that takes the place of a file. It ends like the name of
+// a staged file, so that undo deletes a copy that a crash has left.
+const truncatingSuffix = ".cut.tikv-repair"
 
 // Truncate has no counterpart in pebble's vfs: a synced copy of the first bytes takes the file's
-// place. Other hard links keep the old content, unlike on a disk.
+// place.
 func (m memFS) Truncate(name string, size int64) error {
 	b, err := ReadFile(m, name)
 	if err != nil {
@@ -265,12 +279,48 @@ func Like(fs FS, path string) (string, error) {
 	if err != nil {
 		return "", IO("list", dir, err)
 	}
+	slices.Sort(names)
 	for _, n := range names {
+		if strings.Contains(n, "tikv-repair") { // our own file, which may be the new one
+			continue
+		}
 		if st, err := fs.Stat(fs.PathJoin(dir, n)); err == nil && !st.IsDir() {
 			return fs.PathJoin(dir, n), nil
 		}
 	}
 	return dir, nil
+}
+
+// ModelDir returns the directory whose owner and mode a new entry of dir takes. In a data directory
+// that is db: TiKV has made it, while the data directory is often a mount point of root.
+func ModelDir(fs FS, dir string) string {
+	db := fs.PathJoin(dir, "db")
+	if st, err := fs.Stat(db); err == nil && st.IsDir() {
+		return db
+	}
+	return dir
+}
+
+// MakeDir creates a directory in a store, and its missing parents. They get the store's owner and
+// mode, whatever the umask is.
+func MakeDir(fs FS, dir string) error {
+	st, err := fs.Stat(dir)
+	parent := fs.PathDir(dir)
+	switch {
+	case err == nil && st.IsDir():
+		return nil
+	case errors.Is(err, os.ErrNotExist) && parent != dir:
+		if err := MakeDir(fs, parent); err != nil {
+			return err
+		}
+	case err != nil:
+		return IO("create directory", dir, err)
+	}
+	like := ModelDir(fs, parent)
+	if err := fs.MkdirAll(dir, 0o755); err != nil {
+		return IO("create directory", dir, err)
+	}
+	return fs.CopyAttrs(dir, like)
 }
 
 // Exists tells whether name exists. It returns every error except os.ErrNotExist.

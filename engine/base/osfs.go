@@ -34,8 +34,14 @@ func bare(err error) error {
 }
 
 func (o osFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := o.FS.Open(name, opts...)
-	return f, bare(err)
+	open := func() (vfs.File, error) {
+		f, err := o.FS.Open(name, opts...)
+		return f, bare(err)
+	}
+	if immutable(name) {
+		return processDescriptors().manage(name, open)
+	}
+	return open()
 }
 
 func (o osFS) OpenDir(name string) (vfs.File, error) {
@@ -60,28 +66,39 @@ func (o osFS) Rename(oldname, newname string) error { return bare(o.FS.Rename(ol
 func (o osFS) Link(oldname, newname string) error { return bare(o.FS.Link(oldname, newname)) }
 
 func (osFS) CopyAttrs(name, like string) error {
-	var st unix.Stat_t
-	if err := unix.Stat(like, &st); err != nil {
+	var want, now unix.Stat_t
+	if err := unix.Stat(like, &want); err != nil {
 		return IO("stat", like, err)
 	}
-	if err := os.Chmod(name, os.FileMode(st.Mode&0o777)); err != nil {
-		return IO("chmod", name, err)
-	}
-	if to, ok := heir(name); ok && st.Uid == 0 { // another tool of root has written like
-		st.Uid, st.Gid = uint32(to.UID), uint32(to.GID)
-	}
-	var now unix.Stat_t
 	if err := unix.Stat(name, &now); err != nil {
 		return IO("stat", name, err)
 	}
-	if now.Uid == st.Uid && now.Gid == st.Gid {
+	mode, likeDir := want.Mode&0o777, want.Mode&unix.S_IFMT == unix.S_IFDIR
+	if now.Mode&unix.S_IFMT == unix.S_IFDIR {
+		mode |= want.Mode & unix.S_ISGID
+	} else if likeDir {
+		mode &^= 0o111
+	}
+	if to, ok := heir(name); ok && want.Uid == 0 { // another tool of root has written like
+		want.Uid, want.Gid = uint32(to.UID), uint32(to.GID)
+	}
+	err := IO("chmod", name, unix.Chmod(name, uint32(mode)))
+	if err == nil && (now.Uid != want.Uid || now.Gid != want.Gid) {
+		if e := os.Chown(name, int(want.Uid), int(want.Gid)); e != nil {
+			err = &Error{Class: ErrIO, Op: "chown", Path: name, Err: e,
+				Next: fmt.Sprintf("run as root or as the owner of %s", like)}
+		}
+	}
+	if likeDir && noAttrs(err) {
 		return nil
 	}
-	if err := os.Chown(name, int(st.Uid), int(st.Gid)); err != nil {
-		return &Error{Class: ErrIO, Op: "chown", Path: name, Err: err,
-			Next: fmt.Sprintf("run as root or as the owner of %s", like)}
-	}
-	return nil
+	return err
+}
+
+// noAttrs tells whether an owner or a mode was refused: to a user who does not own the store, or by
+// a file system that has none, such as FAT.
+func noAttrs(err error) bool {
+	return errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported)
 }
 
 func (osFS) Private(name string) error {
@@ -91,7 +108,10 @@ func (osFS) Private(name string) error {
 	return IO("chmod", name, os.Chmod(name, 0o600))
 }
 
-func (osFS) Truncate(name string, size int64) error {
+func (o osFS) Truncate(name string, size int64) error {
+	if st, err := os.Lstat(name); err == nil && (st.Mode()&os.ModeSymlink != 0 || Links(st) > 1) {
+		return o.truncateCopy(name, size)
+	}
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		return IO("open", name, err)
@@ -108,6 +128,35 @@ func (osFS) Truncate(name string, size int64) error {
 		err = e
 	}
 	return IO("truncate", name, err)
+}
+
+// truncateCopy replaces a link by a copy of the first size bytes of its file.
+func (o osFS) truncateCopy(name string, size int64) error {
+	in, err := os.Open(name)
+	if err != nil {
+		return IO("open", name, err)
+	}
+	defer in.Close()
+	st, err := in.Stat()
+	if err != nil {
+		return IO("stat", name, err)
+	}
+	if err := checkTruncate(name, st.Size(), size); err != nil {
+		return err
+	}
+	tmp := name + truncatingSuffix
+	out, err := o.Create(tmp, DiskWriteCategory)
+	if err != nil {
+		return IO("create", tmp, err)
+	}
+	if err = o.CopyAttrs(tmp, name); err == nil {
+		_, err = io.CopyN(out, in, size)
+	}
+	if err := Finish(out, err); err != nil {
+		_ = o.Remove(tmp) // err already has the first error
+		return IO("copy to", tmp, err)
+	}
+	return RenameSync(o, tmp, name)
 }
 
 func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error) {
@@ -139,13 +188,23 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	if !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES) {
 		return nil, IO("lock", name, err)
 	}
-	reason := "another process holds the lock"
-	if pid := lockHolder(f, kind, mode); pid != 0 {
-		reason = fmt.Sprintf("process %d%s holds the lock", pid, processName(pid))
-	}
-	return nil, &Error{Class: ErrInUse, Op: "lock", Path: name, Reason: reason,
+	e := &Error{Class: ErrInUse, Op: "lock", Path: name, Reason: "another process holds the lock",
 		Next: "stop tikv-server and any other tool on this directory, then run the command again; " +
 			"if tikv-server does not stop, kill -9 is safe"}
+	pid := lockHolder(f, kind, mode)
+	if pid != 0 {
+		e.Reason = fmt.Sprintf("process %d%s holds the lock", pid, processName(pid))
+	}
+	switch {
+	case pid == os.Getpid():
+		e.Reason += ": that is this command itself"
+		e.Next = "give each directory once; a copy made by cp -l or cp -s shares its lock with " +
+			"the original"
+	case processName(pid) == " (tikv-repair)":
+		e.Next = "wait until the other run of tikv-repair has ended; if there is none, this " +
+			"command names the directory twice"
+	}
+	return nil, e
 }
 
 // lockHolder returns the pid of a process that holds a conflicting lock. It returns 0 if the pid is

@@ -22,8 +22,7 @@ func CreatePrivate(fs FS, name string) (vfs.File, error) {
 	if err = fs.Private(name); err == nil {
 		err = fs.CopyAttrs(name, name) // Private has taken the file from the directory's owner
 	}
-	// A file system without owners and modes, such as FAT, refuses both.
-	if err != nil && !errors.Is(err, os.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
+	if err != nil && !noAttrs(err) {
 		f.Close()
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -26,11 +28,28 @@ func OpenText(fs FS, name string) (io.ReadCloser, error) {
 		f.Close()
 		return nil, IO("read", name, err)
 	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{r, f}, nil
+	return readCloser{r, f}, nil
 }
+
+type readCloser struct {
+	io.Reader
+	io.Closer
+}
+
+// OpenLimited is OpenText for a kind of file that has at most limit bytes. It refuses a larger file
+// at once. The reader fails if a pipe or a compressed file gives more.
+func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
+	if _, err := statSupplied(fs, name, limit); err != nil {
+		return nil, err
+	}
+	f, err := OpenText(fs, name)
+	if err != nil {
+		return nil, err
+	}
+	return readCloser{newLimited(f, name, limit), f}, nil
+}
+
+const gzipMagic = "\x1f\x8b\x08"
 
 // DecodeText returns the text in from as OpenText does.
 func DecodeText(from io.Reader) (io.Reader, error) {
@@ -39,7 +58,7 @@ func DecodeText(from io.Reader) (io.Reader, error) {
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
-	if bytes.HasPrefix(head, []byte("\x1f\x8b\x08")) {
+	if bytes.HasPrefix(head, []byte(gzipMagic)) {
 		z, err := gzip.NewReader(r)
 		if err != nil {
 			return nil, err
@@ -69,18 +88,72 @@ func DecodeText(from io.Reader) (io.Reader, error) {
 	return r, nil
 }
 
-// ReadText returns the text of OpenText. It refuses a file or a text of more than limit bytes,
-// without reading the rest.
+// ReadText returns the text of OpenText. It refuses a file or a text of more than limit bytes, and
+// a binary file, without reading the rest.
 func ReadText(fs FS, name string, limit int64) ([]byte, error) {
-	b, err := ReadSupplied(fs, name, limit)
+	return readText(fs, name, limit, func(head []byte) error {
+		if i := bytes.IndexByte(head, 0); i >= 0 {
+			return wrongFile(name, fmt.Sprintf("this is not a text: line %d has a zero byte",
+				LineAt(head, int64(i))))
+		}
+		return nil
+	})
+}
+
+// ReadJSONText is ReadText for a JSON object. If the file begins with anything else, it returns
+// only the beginning, in which the parser finds the cause.
+func ReadJSONText(fs FS, name string, limit int64) ([]byte, error) {
+	var wrong []byte
+	b, err := readText(fs, name, limit, func(head []byte) error {
+		var first json.RawMessage
+		err := json.NewDecoder(bytes.NewReader(head)).Decode(&first)
+		text := bytes.TrimSpace(head)
+		if errors.As(err, new(*json.SyntaxError)) || len(text) > 0 && text[0] != '{' {
+			wrong = head
+			return io.EOF
+		}
+		return nil
+	})
+	if wrong != nil {
+		return wrong, nil
+	}
+	return b, err
+}
+
+// readText calls look with the beginning of the text, before it reads the rest.
+func readText(fs FS, name string, limit int64, look func(head []byte) error) ([]byte, error) {
+	b, err := readSupplied(fs, name, limit, func(raw []byte) error {
+		r, err := DecodeText(bytes.NewReader(raw))
+		if err != nil {
+			return IO("read", name, err)
+		}
+		head, _ := io.ReadAll(io.LimitReader(r, headSize)) // raw can end inside compressed data
+		return look(head)
+	})
 	if err != nil || bytes.HasPrefix(b, []byte(`{"`)) { // a large plan is not copied
 		return b, err
 	}
 	r, err := DecodeText(bytes.NewReader(b))
-	if err != nil {
-		return nil, IO("read", name, err)
+	if err == nil && bytes.HasPrefix(b, []byte(gzipMagic)) {
+		b, err = io.ReadAll(unsized(r, name, limit))
+	} else if err == nil {
+		b, err = io.ReadAll(newLimited(r, name, limit))
 	}
-	return readAtMost(r, name, limit)
+	return b, IO("read", name, err)
+}
+
+// LineAt returns the number of the line that has the byte at offset.
+func LineAt(text []byte, offset int64) int {
+	return 1 + bytes.Count(text[:max(0, min(offset, int64(len(text))))], []byte("\n"))
+}
+
+// WithLine adds the line to an error of syntax in a JSON text.
+func WithLine(text []byte, err error) error {
+	if bad := new(json.SyntaxError); errors.As(err, &bad) &&
+		errors.As(json.Unmarshal(text, new(json.RawMessage)), &bad) { // err may be of a part
+		return fmt.Errorf("line %d: %w", LineAt(text, bad.Offset-1), err)
+	}
+	return err
 }
 
 // piped has the bytes of pipes by their names. A pipe gives them once, but a command asks for a key
@@ -90,15 +163,20 @@ var piped = struct {
 	bytes map[string][]byte
 }{bytes: map[string][]byte{}}
 
+// headSize is how many bytes show the kind of a file.
+const headSize = 64 << 10
+
 // ReadSupplied is ReadText for a file that may be binary: it returns the bytes as they are.
-func ReadSupplied(fs FS, name string, limit int64) (b []byte, err error) {
-	st, err := fs.Stat(name)
-	switch {
-	case err != nil:
-		return nil, IO("open", name, err)
-	case st.Mode().IsRegular() && st.Size() > limit:
-		return nil, tooLarge(name, limit)
-	case st.Mode()&os.ModeNamedPipe != 0:
+func ReadSupplied(fs FS, name string, limit int64) ([]byte, error) {
+	return readSupplied(fs, name, limit, func([]byte) error { return nil })
+}
+
+func readSupplied(fs FS, name string, limit int64, look func([]byte) error) (b []byte, err error) {
+	st, err := statSupplied(fs, name, limit)
+	if err != nil {
+		return nil, err
+	}
+	if st.Mode()&os.ModeNamedPipe != 0 {
 		piped.Lock()
 		defer piped.Unlock()
 		if b, ok := piped.bytes[name]; ok {
@@ -115,18 +193,68 @@ func ReadSupplied(fs FS, name string, limit int64) (b []byte, err error) {
 		return nil, IO("open", name, err)
 	}
 	defer f.Close()
-	return readAtMost(f, name, limit)
-}
-
-func readAtMost(r io.Reader, name string, limit int64) ([]byte, error) {
-	b, err := io.ReadAll(io.LimitReader(r, limit+1))
-	if err != nil {
+	var all bytes.Buffer
+	r := newLimited(f, name, limit)
+	if !st.Mode().IsRegular() {
+		r = unsized(f, name, limit)
+	}
+	if _, err := all.ReadFrom(io.LimitReader(r, headSize)); err != nil {
 		return nil, IO("read", name, err)
 	}
-	if int64(len(b)) > limit {
+	if err := look(all.Bytes()); err != nil {
+		return nil, err
+	}
+	all.Grow(int(max(0, min(st.Size(), limit)-int64(all.Len()))) + bytes.MinRead)
+	if _, err := all.ReadFrom(r); err != nil {
+		return nil, IO("read", name, err)
+	}
+	return all.Bytes(), nil
+}
+
+// statSupplied refuses a directory, and a file of more than limit bytes.
+func statSupplied(fs FS, name string, limit int64) (os.FileInfo, error) {
+	st, err := fs.Stat(name)
+	switch {
+	case err != nil:
+		return nil, IO("open", name, err)
+	case st.IsDir():
+		return nil, wrongFile(name, "this is a directory")
+	case st.Mode().IsRegular() && st.Size() > limit:
 		return nil, tooLarge(name, limit)
 	}
-	return b, nil
+	return st, nil
+}
+
+// limited fails with err after some bytes.
+type limited struct {
+	r    io.Reader
+	left int64
+	err  error
+}
+
+func newLimited(r io.Reader, name string, limit int64) *limited {
+	return &limited{r, limit, tooLarge(name, limit)}
+}
+
+// maxUnsized bounds a pipe or a compressed file that is read into memory: only reading it shows
+// that it is too large.
+const maxUnsized = 64 << 20
+
+func unsized(r io.Reader, name string, limit int64) *limited {
+	if limit <= maxUnsized {
+		return newLimited(r, name, limit)
+	}
+	return &limited{r, maxUnsized, &Error{Class: ErrUsage, Op: "read", Path: name,
+		Reason: fmt.Sprintf("a pipe or a compressed file gives at most %d MiB", maxUnsized>>20),
+		Next:   "name a plain file"}}
+}
+
+func (l *limited) Read(b []byte) (int, error) {
+	n, err := l.r.Read(b)
+	if l.left -= int64(n); l.left < 0 {
+		return 0, l.err
+	}
+	return n, err
 }
 
 func tooLarge(name string, limit int64) error {
@@ -134,7 +262,10 @@ func tooLarge(name string, limit int64) error {
 	if limit >= 1<<20 {
 		size = fmt.Sprintf("%d MiB", limit>>20)
 	}
-	return &Error{Class: ErrUsage, Op: "read", Path: name,
-		Reason: "a file of this kind has at most " + size,
-		Next:   "check that this is the right file"}
+	return wrongFile(name, "a file of this kind has at most "+size)
+}
+
+func wrongFile(name, reason string) error {
+	return &Error{Class: ErrUsage, Op: "read", Path: name, Reason: reason,
+		Next: "check that this is the right file"}
 }

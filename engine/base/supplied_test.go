@@ -3,12 +3,16 @@ package base
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 )
 
@@ -65,4 +69,40 @@ func TestReadTextFromPipe(t *testing.T) {
 	if _, err := ReadText(NewOS(), "/dev/zero", 1<<20); !errors.Is(err, ErrUsage) {
 		t.Errorf("a file without end: %v", err)
 	}
+}
+
+// A text reads the same in every encoding, and no bytes make the readers pass their limit.
+func FuzzSuppliedText(f *testing.F) {
+	for _, seed := range []string{"{\"a\": 1}\r\n", "[表]\n", "\xff\xfe{\x00", gzipMagic} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		const limit = 1 << 10
+		read := func(reader func(FS, string, int64) ([]byte, error), file []byte) (string, error) {
+			fs := NewMem(vfs.NewMem())
+			if err := WriteFileSync(fs, "f", file, ""); err != nil {
+				t.Fatal(err)
+			}
+			b, err := reader(fs, "f", limit)
+			return string(b), err
+		}
+		if got, err := read(ReadText, []byte(text)); err == nil && len(got) > limit {
+			t.Errorf("%d bytes", len(got))
+		}
+		if got, err := read(ReadJSONText, []byte(text)); err == nil && json.Valid([]byte(text)) &&
+			got != text {
+			t.Errorf("JSON %q is read as %q", text, got)
+		}
+		if !utf8.ValidString(text) || strings.Contains(text, "\x00") || len(text) > limit/4 {
+			return
+		}
+		for _, e := range []encoding.Encoding{unicode.UTF8BOM,
+			unicode.UTF16(unicode.LittleEndian, unicode.UseBOM),
+			unicode.UTF16(unicode.BigEndian, unicode.UseBOM)} {
+			b, _ := e.NewEncoder().Bytes([]byte(text))
+			if got, err := read(ReadText, b); err != nil || got != text {
+				t.Errorf("%v: %q, %v, want %q", e, got, err, text)
+			}
+		}
+	})
 }

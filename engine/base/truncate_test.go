@@ -87,3 +87,24 @@ func TestTruncateSurvivesPowerCut(t *testing.T) {
 		t.Errorf("%d bytes after the cut, %v", len(b), err)
 	}
 }
+
+func TestTruncateLeavesTheOtherName(t *testing.T) {
+	for kind, link := range map[string]func(string, string) error{"hard": os.Link,
+		"symbolic": os.Symlink} {
+		dir := t.TempDir()
+		original, copied := filepath.Join(dir, "original"), filepath.Join(dir, "copy")
+		err := errors.Join(os.WriteFile(original, []byte("0123456789"), 0o600),
+			os.Chmod(original, 0o640), link(original, copied), NewOS().Truncate(copied, 4))
+		if err != nil {
+			t.Fatal(err)
+		}
+		whole, _ := os.ReadFile(original)
+		cut, _ := os.ReadFile(copied)
+		st, _ := os.Lstat(copied)
+		names, _ := os.ReadDir(dir)
+		if string(whole) != "0123456789" || string(cut) != "0123" || st.Mode() != 0o640 ||
+			len(names) != 2 {
+			t.Errorf("%s link: %s, %s with mode %s, files %v", kind, whole, cut, st.Mode(), names)
+		}
+	}
+}

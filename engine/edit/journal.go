@@ -123,7 +123,8 @@ func writeJSON(fs base.FS, path string, v any) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
-	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), "")
+	like := base.ModelDir(fs, fs.PathDir(path))
+	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), like)
 }
 
 // writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
@@ -252,19 +253,22 @@ func (j *Journal) check(file string) error {
 	return nil
 }
 
+// IsCopy tells whether the directory in which the repair ran is another one, and still has it.
+func (t *Tx) IsCopy() (bool, error) {
+	if t.J.Dir == "" || base.SameDir(t.fs, t.J.Dir, t.dir) {
+		return false, nil
+	}
+	return base.Exists(t.fs, t.fs.PathJoin(BackupDir(t.fs, t.J.Dir, t.J.PlanID), "journal.json"))
+}
+
 // checkOwner refuses to change files outside the data directory if this directory is a copy. Those
 // files belong to the original.
 func (t *Tx) checkOwner() error {
-	if t.J.Dir == "" || t.J.Dir == t.dir {
-		return nil
-	}
 	for _, p := range t.J.paths() {
 		if !filepath.IsAbs(*p) {
 			continue
 		}
-		original := BackupDir(t.fs, t.J.Dir, t.J.PlanID)
-		there, err := base.Exists(t.fs, t.fs.PathJoin(original, "journal.json"))
-		if err != nil || !there || base.SameDir(t.fs, t.J.Dir, t.dir) {
+		if is, err := t.IsCopy(); !is {
 			return err
 		}
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "change the store", Path: t.dir,

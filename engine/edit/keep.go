@@ -19,6 +19,10 @@ func (t *Tx) keep(path, part string) (kept string, copied bool, err error) {
 		return "", false, err
 	}
 	kept = t.fs.PathJoin(t.backup, part, strings.TrimPrefix(r, "/"))
+	// Not left to link: after an error of link, the file is copied.
+	if err := base.MakeDir(t.fs, t.fs.PathDir(kept)); err != nil {
+		return "", false, err
+	}
 	err = t.link(path, kept)
 	if errors.Is(err, syscall.EXDEV) {
 		var dir string
@@ -30,9 +34,6 @@ func (t *Tx) keep(path, part string) (kept string, copied bool, err error) {
 	}
 	if err == nil {
 		return kept, false, nil
-	}
-	if err := t.fs.MkdirAll(t.fs.PathDir(kept), 0o755); err != nil {
-		return "", false, base.IO("create directory", t.fs.PathDir(kept), err)
 	}
 	return kept, true, t.copyFile(path, kept)
 }
@@ -57,7 +58,7 @@ func (t *Tx) beside(dir, part string) (string, error) {
 }
 
 func (t *Tx) link(path, dest string) error {
-	if err := t.fs.MkdirAll(t.fs.PathDir(dest), 0o755); err != nil {
+	if err := base.MakeDir(t.fs, t.fs.PathDir(dest)); err != nil {
 		return err
 	}
 	err := t.fs.Link(path, dest)

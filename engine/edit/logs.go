@@ -72,8 +72,8 @@ func (t *Tx) cut(path string) int {
 }
 
 func (t *Tx) copyTail(path string, from, to int64, tail string) error {
-	if err := t.fs.MkdirAll(t.fs.PathDir(tail), 0o755); err != nil {
-		return base.IO("create directory", t.fs.PathDir(tail), err)
+	if err := base.MakeDir(t.fs, t.fs.PathDir(tail)); err != nil {
+		return err
 	}
 	in, err := t.fs.Open(path)
 	if err != nil {
@@ -364,6 +364,10 @@ func (t *Tx) restoreTails() error {
 			if same {
 				continue
 			}
+		}
+		// A copy of the store may share the file. Truncate ends that before the tail is written.
+		if err := t.fs.Truncate(p, st.Size()); err != nil {
+			return err
 		}
 		if err := t.writeTail(p, c, tail.Size()); err != nil {
 			return err

@@ -27,7 +27,7 @@ func (t *Tx) keepReplaced() error {
 	if left, err := base.Existing(t.fs, paths); len(left) == 0 || err != nil {
 		return err
 	}
-	return writeLine(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced)
+	return writeJSON(t.fs, t.fs.PathJoin(t.dir, replacedPrefix+t.J.PlanID), t.J.Replaced)
 }
 
 // Replaced returns the files of the key-value database that finished edits have replaced. They stay

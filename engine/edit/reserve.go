@@ -54,7 +54,7 @@ func (t *Tx) reserveSpace() error {
 			x = x*6364136223846793005 + 1442695040888963407
 			b[i] = byte(x >> 56)
 		}
-		if err := base.WriteFileSync(t.fs, p, b, ""); err != nil {
+		if err := base.WriteFileSync(t.fs, p, b, t.fs.PathDir(p)); err != nil {
 			return err
 		}
 		need = undoSlack

@@ -106,8 +106,8 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 
 // mkdirDurable makes dir and its missing parents below root, and syncs every parent.
 func mkdirDurable(fs base.FS, root, dir string) error {
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return base.IO("create directory", dir, err)
+	if err := base.MakeDir(fs, dir); err != nil {
+		return err
 	}
 	for d := fs.PathDir(dir); len(d) >= len(strings.TrimSuffix(root, "/")); d = fs.PathDir(d) {
 		if err := base.SyncDir(fs, d); err != nil {

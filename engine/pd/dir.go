@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
@@ -85,6 +87,10 @@ func Check(fs base.FS, dir string) error {
 	if err := hidden(fs, dir); err != nil {
 		return base.IO("open PD directory", dir, err)
 	}
+	if data := engine.DeployedData(fs, dir, "pd"); data != "" {
+		return not("this is a deploy directory of tiup; the data directory is "+data,
+			"name "+advice.Quote(data)+" instead")
+	}
 	return not("there is no member/ with etcd's files in it",
 		"name PD's data directory (data-dir of pd-server)")
 }
@@ -92,14 +98,10 @@ func Check(fs base.FS, dir string) error {
 // Lock takes shared every lock that a running PD holds exclusively: etcd's, and goleveldb's
 // flock(2) on region-meta/LOCK. Nothing is created. A live PD is an error of class ErrInUse that
 // names the process when the kernel tells.
-func Lock(fs base.FS, dir string) (*base.Held, error) { return lock(fs, dir, base.LockShared) }
+func Lock(fs base.FS, dir string) (*base.Held, error) { return LockAs(fs, dir, base.LockShared) }
 
-// LockExclusive is Lock for a writer: it keeps other readers out as well.
-func LockExclusive(fs base.FS, dir string) (*base.Held, error) {
-	return lock(fs, dir, base.LockExclusive)
-}
-
-func lock(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
+// LockAs is Lock with a mode: a writer keeps other readers out as well.
+func LockAs(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
 	l := new(base.Held)
 	e, err := etcd.Lock(fs, fs.PathJoin(dir, memberDir), mode)
 	if err != nil {

@@ -68,8 +68,8 @@ func (r *Renewal) Summary() Summary {
 }
 
 func (r *Renewal) Stage(sink Sink) error {
-	if err := r.fs.MkdirAll(r.dir, 0o755); err != nil {
-		return base.IO("create", r.dir, err)
+	if err := base.MakeDir(r.fs, r.dir); err != nil {
+		return err
 	}
 	// An empty directory has no file to take owner and mode from, but the one above has.
 	like, err := base.Like(r.fs, r.fs.PathJoin(r.dir, "LOCK"))

@@ -152,7 +152,7 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 }
 
 func open(fs base.FS, dir string, o *Options) (*target, error) {
-	l, locks, err := commit.LockDir(fs, dir, o.Overrides)
+	l, locks, err := commit.LockDir(fs, dir, o.Overrides, base.LockToWrite(o.DryRun))
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func Space(fs base.FS, dirs []string, o SpaceOptions) (*SpaceResult, error) {
 				Reason: "the directory is given twice, or belongs to PD",
 				Next:   "give each data directory of TiKV once"}
 		}
-		l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides)
+		l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides, base.LockToWrite(o.DryRun))
 		if err != nil {
 			return nil, err
 		}

@@ -72,13 +72,8 @@ func (c *target) settings(raw []byte) ([]restart.Setting, error) {
 		in.Raw = rawFormat(o.Collectors)
 	}
 	if c.o.Config != "" {
-		b, err := base.ReadText(c.fs, c.o.Config, engine.MaxConfig)
-		if err != nil {
+		if in.Config, err = engine.ReadSettings(c.fs, c.o.Config); err != nil {
 			return nil, err
-		}
-		if in.Config, err = engine.Settings(c.o.Config, b); err != nil {
-			return nil, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
-				Err: err, Next: "give the file with which you start TiKV"}
 		}
 		c.res.Compared = true
 	}

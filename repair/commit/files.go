@@ -6,14 +6,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// MaxResultFile is the size of the largest file with results, in bytes.
+const MaxResultFile = 1 << 30
+
 // ReadJSON reads a JSON file that this tool has written. kind names the file in errors.
 func ReadJSON(fs base.FS, path, kind string, v any) error {
-	b, err := base.ReadFile(fs, path)
+	b, err := base.ReadJSONText(fs, path, MaxResultFile)
 	if err != nil {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return NotOurs(path, kind, err)
+		return NotOurs(path, kind, base.WithLine(b, err))
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Option
 		o.Args = Args{}
 	}
 	o.Args = o.Args.Absolute() // a rerun may start in another directory
-	so.Mode = base.LockExclusive
+	so.Mode = base.LockToWrite(o.DryRun)
 	open := func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) }
 	e := &Edits{Options: o}
 	defer e.closeOthers()

@@ -2,6 +2,7 @@ package report
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -85,7 +86,7 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 	}
 	sc := bufio.NewScanner(r)
 	sc.Buffer(make([]byte, 64<<10), maxReportLine)
-	sc.Split(reportLines)
+	sc.Split(reportLines())
 	for sc.Scan() {
 		n++
 		if err := in.Add(sc.Bytes()); err != nil {
@@ -102,12 +103,23 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 	return nil
 }
 
-// reportLines is bufio.ScanLines. It does not search the end of a line that cannot be JSON.
-func reportLines(data []byte, atEOF bool) (int, []byte, error) {
-	if len(data) > 0 && !strings.ContainsRune("{ \t\r\n", rune(data[0])) {
-		return 0, nil, errors.New("not a line of a report: it does not begin with {")
+// reportLines returns bufio.ScanLines for a report. It searches each byte once, and does not search
+// the end of a line that cannot be JSON.
+func reportLines() bufio.SplitFunc {
+	searched := 0
+	return func(data []byte, atEOF bool) (int, []byte, error) {
+		if len(data) > 0 && !strings.ContainsRune("{ \t\r\n", rune(data[0])) {
+			return 0, nil, errors.New("not a line of a report: it does not begin with {")
+		}
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			if searched = len(data); searched >= maxReportLine {
+				return 0, nil, fmt.Errorf("the line has more than %d MiB", maxReportLine>>20)
+			}
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
 	}
-	return bufio.ScanLines(data, atEOF)
 }
 
 // zstdMagic begins a zstd frame (RFC 8878, 3.1.1).

@@ -34,13 +34,8 @@ func NewTarget(fs base.FS, number, config string, of TargetPD) (*Target, error) 
 	}
 	t := &Target{Release: v, cluster: of.Cluster, clusterID: of.ClusterID}
 	if config != "" {
-		b, err := base.ReadText(fs, config, engine.MaxConfig)
-		if err != nil {
+		if t.config.Values, err = engine.ReadSettings(fs, config); err != nil {
 			return nil, err
-		}
-		if t.config.Values, err = engine.Settings(config, b); err != nil {
-			return nil, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
-				Err: err, Next: "give the file with which you start TiKV"}
 		}
 		t.config.Path = config
 	}

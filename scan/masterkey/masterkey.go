@@ -98,9 +98,11 @@ func (k *Keys) run(s crypt.Seal) ([]byte, error) {
 	c := exec.Command("/bin/sh", "-c", k.Command)
 	c.Env = append(os.Environ(), "TIKV_DATA_DIR="+s.Dir, "TIKV_KMS_VENDOR="+s.Vendor,
 		"TIKV_ENCRYPTED_KEY="+base64.StdEncoding.EncodeToString(s.Wrapped))
-	c.Stderr = os.Stderr
-	out, err := c.Output()
-	if err != nil {
+	var printed keyOutput
+	c.Stdout, c.Stderr = &printed, os.Stderr
+	err := c.Run()
+	out := []byte(printed)
+	if err != nil && len(out) <= maxKeyFile {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "run --master-key-command", Err: err,
 			Next: "run the command by hand: it must print the master key"}
 	}
@@ -114,6 +116,16 @@ func (k *Keys) run(s crypt.Seal) ([]byte, error) {
 
 // maxKeyFile is the size of the largest file with a key, in bytes.
 const maxKeyFile = 64 << 10
+
+// keyOutput has the output of a command. It ends the command after more than maxKeyFile bytes.
+type keyOutput []byte
+
+func (o *keyOutput) Write(b []byte) (int, error) {
+	if *o = append(*o, b...); len(*o) > maxKeyFile {
+		return 0, io.ErrShortWrite
+	}
+	return len(b), nil
+}
 
 func readKey(fs base.FS, name string) ([]byte, error) {
 	b, err := base.ReadSupplied(fs, name, maxKeyFile)

@@ -1,0 +1,198 @@
+package base
+
+import (
+	"container/list"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// moreFiles is the next step if the process has too few file descriptors.
+const moreFiles = "raise the limit for this command, and run it again: ulimit -n 1000000"
+
+// descriptors bounds the open SSTs, blob files and spill files of all stores together. A merge can
+// need more of them at once than the process may open. Above the limit, the file that was opened
+// first loses its descriptor, and its next read opens it again.
+type descriptors struct {
+	limit int
+	mu    sync.Mutex
+	open  list.List // *pooledFile with a descriptor, the oldest first
+}
+
+// processDescriptors leaves half of the limit to locks, logs, new files and sessions.
+var processDescriptors = sync.OnceValue(func() *descriptors {
+	l := syscall.Rlimit{Cur: 1024}
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) // the usual limit stays
+	return &descriptors{limit: int(min(l.Cur, 1<<30) / 2)}
+})
+
+// immutable tells whether a file with this name never changes once it can be read. The file may be
+// staged.
+func immutable(name string) bool {
+	return slices.ContainsFunc([]string{".sst", ".ldb", ".blob", SpillSuffix},
+		func(ext string) bool { return strings.Contains(filepath.Base(name), ext) })
+}
+
+// pooledFile is a file for reading whose descriptor can be taken away between two calls.
+type pooledFile struct {
+	pool *descriptors
+	name string
+	open func() (vfs.File, error)
+
+	mu     sync.RWMutex  // calls on file share it
+	file   vfs.File      // nil without a descriptor
+	info   vfs.FileInfo  // of the file when it lost its descriptor
+	place  *list.Element // in pool.open; guarded by pool.mu
+	closed bool
+}
+
+// manage opens a file within the limit.
+func (d *descriptors) manage(name string, open func() (vfs.File, error)) (vfs.File, error) {
+	file, err := open()
+	if err != nil {
+		return nil, err
+	}
+	f := &pooledFile{pool: d, name: name, open: open, file: file}
+	d.add(f)
+	return f, nil
+}
+
+// add counts the descriptor of f, and closes older ones that are not in a call.
+func (d *descriptors) add(f *pooledFile) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for e := d.open.Front(); e != nil && d.open.Len() >= d.limit; {
+		old := e.Value.(*pooledFile)
+		if e = e.Next(); old.mu.TryLock() {
+			d.open.Remove(old.place)
+			old.place = nil
+			old.release()
+			old.mu.Unlock()
+		}
+	}
+	f.place = d.open.PushBack(f)
+}
+
+// forget leaves the descriptor of f to f.
+func (d *descriptors) forget(f *pooledFile) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if f.place != nil {
+		d.open.Remove(f.place)
+		f.place = nil
+	}
+}
+
+// release closes the descriptor, unless the name no longer leads to the file.
+func (f *pooledFile) release() {
+	info, err := f.file.Stat()
+	if now, e := os.Stat(f.name); err == nil && e == nil && sameFile(info, now) {
+		_ = f.file.Close() // nothing was written
+		f.file, f.info = nil, info
+	}
+}
+
+// sameFile also compares size and time, because a new file can get the inode of a deleted one.
+func sameFile(a, b os.FileInfo) bool {
+	x, _ := inode(a)
+	y, _ := inode(b)
+	return x == y && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+}
+
+// reopen gets a descriptor if f has none. The caller has locked f.mu for writing.
+func (f *pooledFile) reopen() error {
+	if f.file != nil {
+		return nil
+	}
+	if f.closed {
+		return os.ErrClosed
+	}
+	file, err := f.open()
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err == nil {
+		if now, err := file.Stat(); err == nil && sameFile(f.info, now) {
+			f.file = file
+			f.pool.add(f)
+			return nil
+		}
+		file.Close()
+	}
+	// Not os.ErrNotExist: callers would take the file for lost, and go on without it.
+	return &Error{Class: ErrIO, Op: "read", Path: f.name, Next: moreFiles,
+		Reason: "the file was deleted or replaced while too many other files were open"}
+}
+
+// withFile calls do with the open file. After keep, the file has its descriptor until it is closed.
+func withFile[T any](f *pooledFile, keep bool, do func(vfs.File) (T, error)) (v T, err error) {
+	if f.mu.RLock(); f.file != nil {
+		defer f.mu.RUnlock()
+	} else {
+		f.mu.RUnlock()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if err := f.reopen(); err != nil {
+			return v, err
+		}
+	}
+	if keep {
+		f.pool.forget(f)
+	}
+	return do(f.file)
+}
+
+func (f *pooledFile) ReadAt(b []byte, off int64) (int, error) {
+	return withFile(f, false, func(file vfs.File) (int, error) { return file.ReadAt(b, off) })
+}
+
+func (f *pooledFile) Stat() (vfs.FileInfo, error) { return withFile(f, false, vfs.File.Stat) }
+
+// Read keeps the descriptor, which has the offset.
+func (f *pooledFile) Read(b []byte) (int, error) {
+	return withFile(f, true, func(file vfs.File) (int, error) { return file.Read(b) })
+}
+
+// Fd keeps the descriptor, so that the number stays valid.
+func (f *pooledFile) Fd() uintptr {
+	fd, err := withFile(f, true, func(file vfs.File) (uintptr, error) { return file.Fd(), nil })
+	if err != nil {
+		return vfs.InvalidFd
+	}
+	return fd
+}
+
+func (f *pooledFile) Prefetch(off, length int64) error {
+	_, err := withFile(f, false, func(file vfs.File) (int, error) {
+		return 0, file.Prefetch(off, length)
+	})
+	return err
+}
+
+func (f *pooledFile) Sync() error {
+	_, err := withFile(f, false, func(file vfs.File) (int, error) { return 0, file.Sync() })
+	return err
+}
+
+func (f *pooledFile) Close() (err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pool.forget(f)
+	if f.file != nil {
+		err = f.file.Close()
+	}
+	f.file, f.closed = nil, true
+	return err
+}
+
+func (f *pooledFile) SyncData() error                    { return f.Sync() }
+func (f *pooledFile) SyncTo(int64) (bool, error)         { return true, f.Sync() }
+func (f *pooledFile) Write([]byte) (int, error)          { return 0, syscall.EBADF }
+func (f *pooledFile) WriteAt([]byte, int64) (int, error) { return 0, syscall.EBADF }
+func (f *pooledFile) Preallocate(_, _ int64) error       { return syscall.EBADF }
