@@ -179,6 +179,9 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 		a.Log.Info("tikv-repair starts", "version", a.Version, "command", cmd.Name(), "args",
 			strings.Join(args, " "))
 	}
+	if !a.Beside() {
+		a.warnRepeated()
+	}
 	a.beats = a.beat(cmd.Name())
 	return nil
 }
@@ -195,10 +198,11 @@ func (a *App) interrupted() error {
 
 // Run executes one command line and returns the exit status.
 func (a *App) Run(ctx context.Context, args []string) int {
-	a.Args = args
-	a.Root.SetArgs(args)
-	a.ctx = ctx
-	err := a.endSessions(a.Root.ExecuteContext(ctx))
+	args, err := a.joinLists(args)
+	if a.Args, a.ctx = args, ctx; err == nil {
+		a.Root.SetArgs(args)
+		err = a.endSessions(a.Root.ExecuteContext(ctx))
+	}
 	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
 	if ok, e := base.Exists(a.bare, a.Temp); e == nil && ok {
 		if e := a.bare.RemoveAll(a.Temp); e != nil && err == nil {

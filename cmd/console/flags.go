@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -51,7 +52,7 @@ func (l *List) Type() string   { return "list" }
 func (l *List) String() string { return strings.Join(*l, ",") }
 
 // SplitList returns the values of a list. Quotes, and brackets around the whole list, may have been
-// copied with it.
+// copied with it. Backquotes keep a name of SQL together, and stay.
 func SplitList(text string) []string {
 	text = strings.Trim(text, " \t\r\n\"'")
 	if inner, ok := strings.CutPrefix(text, "["); ok {
@@ -59,9 +60,18 @@ func SplitList(text string) []string {
 			text = inner
 		}
 	}
-	return strings.FieldsFunc(text, func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune(",;\"'，、", r)
-	})
+	var values []string
+	start, inName := 0, false
+	for i, r := range text + "," {
+		divides := unicode.IsSpace(r) || strings.ContainsRune(",;\"'，、", r)
+		if inName = inName != (r == '`'); divides && !inName || i == len(text) {
+			if i > start {
+				values = append(values, text[start:i])
+			}
+			start = i + utf8.RuneLen(r)
+		}
+	}
+	return values
 }
 
 // IDs is a List of ids.
@@ -88,7 +98,7 @@ func (l *IDs) String() string { return strings.Trim(fmt.Sprint([]uint64(*l)), "[
 // DirArgs accepts one directory, and more than one if many is true. It replaces each argument by
 // its absolute path: cobra hands the same slice to the command afterwards.
 func DirArgs(many bool) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
+	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) == 0:
 			return Usagef("missing argument: the data directory of a stopped TiKV store")
@@ -101,7 +111,10 @@ func DirArgs(many bool) cobra.PositionalArgs {
 				return err
 			}
 		}
-		return nil
+		if cmd.Flag("dry-run") == nil { // only a repair locks a store against itself
+			return nil
+		}
+		return distinct(args)
 	}
 }
 

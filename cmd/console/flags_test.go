@@ -43,3 +43,28 @@ func TestLists(t *testing.T) {
 		}
 	}
 }
+
+// The values of a list have no separators, and are the same in each way to write the list.
+func FuzzSplitList(f *testing.F) {
+	for _, seed := range []string{"2, 7", `["2","7"]`, "`a b`.c,d.`e", "[::1]:1，\xff"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		values := SplitList(text)
+		for _, v := range values {
+			if v == "" || !strings.Contains(text, v) ||
+				strings.ContainsAny(v, ", \n") && !strings.Contains(v, "`") {
+				t.Errorf("%q has the value %q", text, v)
+			}
+		}
+		if strings.Contains(text, "`") {
+			return
+		}
+		for _, separator := range []string{",", ", ", " ", `","`} {
+			list := "[" + strings.Join(values, separator) + "]"
+			if again := SplitList(list); !slices.Equal(again, values) {
+				t.Errorf("%s: %q, want %q", list, again, values)
+			}
+		}
+	})
+}

@@ -84,7 +84,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	c.given, o.Joined = a.names(all), len(c.stores) > 1
 	if safePoint != "" {
 		var err error
-		if o.SafePoint, err = ParseT("safe-point", safePoint); err != nil {
+		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
 			return err
 		}
 	}

@@ -62,7 +62,7 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 	}
 	var t mvcc.TS
 	if stated != "" {
-		if t, err = ParseT("safe-point", stated); err != nil {
+		if t, err = ParseSafePoint(stated); err != nil {
 			return 0, err
 		}
 	}

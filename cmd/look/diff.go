@@ -48,12 +48,14 @@ func (a *App) diffCmd() *cobra.Command {
 			return console.Usagef("--keep-newer needs --format sql")
 		}
 		if safePoint != "" && err == nil {
-			o.safePoint, err = ParseT("safe-point", safePoint)
+			o.safePoint, err = ParseSafePoint(safePoint)
 		}
 		if err = errors.Join(err, o.keys.parse(a)); err != nil {
 			return err
 		}
-		o.sql = format == string(export.SQL)
+		if o.sql = format == string(export.SQL); o.sql {
+			a.noJSON(format)
+		}
 		how := reading{Strays: !o.sql, NeedsLog: o.sql}
 		err = a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
@@ -139,6 +141,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	switch {
 	case tables == nil && o.sql:
 		err = console.Usagef("--format sql needs tables of TiDB: leave it out")
+	case a.JSON && !o.sql:
+		changes, err = export.PrintChangesJSON(ctx, old, now, tables, a.Stdout)
 	case tables == nil:
 		var c *export.Changes
 		c, err = export.PrintKeys(ctx, old, now, a.Stdout)

@@ -1,7 +1,6 @@
 package look
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -31,6 +30,7 @@ func (a *App) dumpCmd() *cobra.Command {
 	cmd := console.Command("dump", func(cmd *cobra.Command, args []string) error {
 		switch export.Format(o.format) {
 		case export.SQL, export.CSV:
+			a.noJSON(o.format)
 			return a.dumpTables(cmd, args, &o)
 		}
 		if o.out != "" || len(o.tables) > 0 || o.dropped || o.handles != "" {
@@ -54,6 +54,13 @@ func (a *App) dumpCmd() *cobra.Command {
 	f.StringVar(&o.to, "to", "", "user `key` to stop before, in hex")
 	a.readFlags(f)
 	return cmd
+}
+
+// noJSON says that --json does not change the output of a format.
+func (a *App) noJSON(format string) {
+	if a.JSON {
+		a.Warn("--json does not apply to the rows of --format %s", format)
+	}
 }
 
 // pairChunk is the least size of the SSTs whose rows one thread prints at a time.
@@ -99,13 +106,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 }
 
 func (o *dumpOptions) bounds(a *App) (lower, upper []byte, err error) {
-	if lower, err = a.userKey("from", o.from); err == nil {
-		upper, err = a.userKey("to", o.to)
-	}
-	if lower != nil && upper != nil && bytes.Compare(lower, upper) > 0 {
-		err = console.Usagef("--from must be before --to")
-	}
-	return lower, upper, err
+	return bounds(a.userKey, "from", o.from, "to", o.to)
 }
 
 // checkDump says how the kind of data changes a dump. hasT: the operator has given a time.

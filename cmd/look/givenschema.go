@@ -1,6 +1,7 @@
 package look
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +19,11 @@ func schemaFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArray("schema", nil,
 		"`file` or folder with CREATE TABLE, for a lost schema")
 	cmd.Flags().StringArray("table-id", nil, "`id` of a table, as db.table=ID; with --schema")
+	takesList(cmd, "table-id")
+}
+
+func takesList(cmd *cobra.Command, flag string) {
+	cmd.Flag(flag).Annotations = map[string][]string{console.TakesList: nil}
 }
 
 func hasSchema(cmd *cobra.Command) bool {
@@ -31,15 +37,9 @@ func values(cmd *cobra.Command, flag string) []string {
 // tableIDs returns the values of --table-id, by table.
 func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 	ids := map[string][]int64{}
-	for _, w := range values(cmd, "table-id") {
-		at := strings.LastIndex(w, "=")
-		name, ok := tableName(w[:max(at, 0)], func(s string) string { return s })
-		for word := range strings.SplitSeq(w[at+1:], ",") {
-			id, err := strconv.ParseInt(strings.TrimSpace(word), 10, 64)
-			if err != nil || !ok {
-				return nil, console.Usagef("--table-id is db.table=ID, not %q", w)
-			}
-			ids[name] = append(ids[name], id)
+	for _, value := range values(cmd, "table-id") {
+		if !addTableIDs(ids, value) {
+			return nil, console.Usagef("--table-id is db.table=ID, not %q", value)
 		}
 	}
 	if len(ids) > 0 && !hasSchema(cmd) {
@@ -47,6 +47,32 @@ func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 	}
 	return ids, nil
 }
+
+// addTableIDs reads db.table=ID, with a list of ids for a table with partitions, or a list of such.
+func addTableIDs(ids map[string][]int64, value string) bool {
+	entries := []string{value} // the name of a single table needs no backquotes
+	if list := console.SplitList(value); len(list) > 1 && hasID.MatchString(list[0]) {
+		entries = list
+	}
+	name, ok := "", false
+	for _, entry := range entries {
+		if at := strings.LastIndex(entry, "="); at >= 0 {
+			name, ok = tableName(entry[:at], func(s string) string { return s })
+			entry = entry[at+1:]
+		}
+		words := console.SplitList(entry)
+		for _, word := range words {
+			id, err := strconv.ParseInt(word, 10, 64)
+			ok, ids[name] = ok && err == nil, append(ids[name], id)
+		}
+		if !ok || len(words) == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+var hasID = regexp.MustCompile(`\..*=[0-9]+$`)
 
 // givenSchema finds the tables of --schema in the cluster.
 func (a *App) givenSchema(cmd *cobra.Command, c *export.Cluster,

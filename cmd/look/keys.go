@@ -1,7 +1,9 @@
 package look
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 
@@ -19,12 +21,9 @@ import (
 // userKey reads a user key; nil when the flag is not set. It decodes a key of a TiDB table that is
 // encoded, as PD prints it. Another key that looks encoded may be a user key, and stays as it is.
 func (a *App) userKey(flag, text string) ([]byte, error) {
-	if text == "" {
-		return nil, nil
-	}
-	b, err := show.ParseBytes(text)
-	if err != nil {
-		return nil, console.Usagef("--%s: %v", flag, err)
+	b, err := parseKey(flag, text)
+	if b == nil {
+		return nil, err
 	}
 	switch user, encoded := show.Decoded(b); {
 	case !encoded || show.IsTableKey(b):
@@ -41,7 +40,7 @@ func (a *App) userKey(flag, text string) ([]byte, error) {
 // dbBound reads a bound of database keys. It converts the other forms of a TiDB table's key, which
 // would lie before all rows.
 func (a *App) dbBound(flag, text string) ([]byte, error) {
-	b, err := dbKey(flag, text)
+	b, err := parseKey(flag, text)
 	const local = 0x01 // begins the store's own keys
 	if len(b) == 0 || b[0] <= local || b[0] >= mvcc.DataPrefix {
 		return b, err
@@ -59,12 +58,31 @@ func (a *App) dbBound(flag, text string) ([]byte, error) {
 	return b, nil
 }
 
-// dbKey reads a database key in hex or in tikv-ctl's escaped form; nil when the flag is not set.
-func dbKey(flag, text string) ([]byte, error) {
+// encodedKey reads an encoded key, and returns its database key. It converts the other forms of a
+// TiDB table's key.
+func (a *App) encodedKey(flag, text string) ([]byte, error) {
+	b, err := parseKey(flag, text)
+	if err != nil {
+		return nil, err
+	}
+	// The first group of an encoded key looks like the prefix of table 255.
+	const group = 9
+	switch user, encoded := show.Decoded(b); {
+	case show.IsTableKey(b) && (len(b) != group || b[group-1] != 0xFF):
+		b = mvcc.LockKey(b)
+	case !encoded || b[0] != mvcc.DataPrefix || !show.IsTableKey(user):
+		return append([]byte{mvcc.DataPrefix}, b...), nil
+	}
+	a.Say("--%s is not an encoded key: it is read as %X", flag, b[1:])
+	return b, nil
+}
+
+// parseKey reads the bytes of a key; nil when the flag is not set.
+func parseKey(flag, text string) ([]byte, error) {
 	if text == "" {
 		return nil, nil
 	}
-	b, err := show.ParseDBKey(text)
+	b, err := show.ParseKey(text)
 	if err != nil {
 		return nil, console.Usagef("--%s: %v", flag, err)
 	}
@@ -103,27 +121,35 @@ func (k *oneKey) check() error {
 	return nil
 }
 
-// of returns the user key. It needs the form of the raw data to decode a database key.
-func (k *oneKey) of(raw scan.RawMode) ([]byte, error) {
+// readings returns the user keys that the flags can mean, the most literal one first: a raw key can
+// look like an encoded one. It needs the form of the raw data to decode a database key.
+func (k *oneKey) readings(raw scan.RawMode) (keys [][]byte, err error) {
 	switch {
 	case k.user != "":
-		user, err := show.ParseKey(k.user)
-		if err != nil {
-			return nil, console.Usagef("--key: %v", err)
+		if plain, ok := show.PlainKey(k.user); ok {
+			keys = append(keys, plain)
 		}
-		return user, nil
+		b, err := parseKey("key", k.user)
+		if err != nil && keys != nil {
+			return keys, nil
+		}
+		keys = append(keys, b)
+		if user, encoded := show.Decoded(b); encoded {
+			keys = append(keys, user)
+		}
+		return slices.CompactFunc(keys, bytes.Equal), err
 	case k.db == "":
-		return show.TableRowKey(k.table, k.handle), nil
+		return [][]byte{show.TableRowKey(k.table, k.handle)}, nil
 	}
-	db, err := dbKey("db-key", k.db)
+	db, err := parseKey("db-key", k.db)
 	if err != nil {
 		return nil, err
 	}
 	user, err := show.UserKeyOf(raw, db)
 	if err != nil {
-		return nil, console.Usagef("--db-key: %v", err)
+		return nil, console.Usagef("--db-key: %v; --key takes the other forms of a key", err)
 	}
-	return user, nil
+	return [][]byte{user}, nil
 }
 
 // keyRange has the flags that choose keys instead of tables.
@@ -140,10 +166,20 @@ func keyFlags(cmd *cobra.Command) *keyRange {
 }
 
 func (k *keyRange) parse(a *App) (err error) {
-	if k.lower, err = a.userKey("key-from", k.from); err == nil {
-		k.upper, err = a.userKey("key-to", k.to)
-	}
+	k.lower, k.upper, err = bounds(a.userKey, "key-from", k.from, "key-to", k.to)
 	return err
+}
+
+// bounds reads two flags with the ends of a range of keys.
+func bounds(read func(flag, text string) ([]byte, error), fromFlag, from, toFlag,
+	to string) (lower, upper []byte, err error) {
+	if lower, err = read(fromFlag, from); err == nil {
+		upper, err = read(toFlag, to)
+	}
+	if lower != nil && upper != nil && bytes.Compare(lower, upper) > 0 {
+		err = console.Usagef("--%s must be before --%s", fromFlag, toFlag)
+	}
+	return lower, upper, err
 }
 
 // schemaOrKeys is schema for commands that work without tables, too: then tables is nil, and the

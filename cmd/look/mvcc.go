@@ -34,17 +34,15 @@ func (a *App) mvccCmd() *cobra.Command {
 
 // mvcc prints the records of a key in its best replica.
 func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
-	user, err := k.of(c.Raw)
+	keys, err := k.readings(c.Raw)
 	if err != nil {
 		return err
 	}
+	user := keys[0]
 	r, from, err := c.Records(ctx, user)
-	if err == nil && r.Empty() && k.user != "" {
-		// TiKV and PD also print encoded keys. A raw key can look like one, so it is tried first.
-		if decoded, notEncoded := show.ParseUserKey(k.user); notEncoded == nil {
-			user = decoded
-			r, from, err = c.Records(ctx, user)
-		}
+	for i := 1; i < len(keys) && err == nil && r.Empty(); i++ {
+		user = keys[i]
+		r, from, err = c.Records(ctx, user)
 	}
 	if err != nil {
 		return err

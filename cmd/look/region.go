@@ -69,19 +69,17 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	if q.Key, err = a.userKey("key", o.key); err != nil {
 		return err
 	}
-	if q.DBKey, err = dbKey("db-key", o.db); err != nil {
+	if q.DBKey, err = parseKey("db-key", o.db); err != nil {
 		return err
 	}
 	if o.encoded != "" {
-		b, err := show.ParseBytes(o.encoded)
-		if err != nil {
-			return console.Usagef("--encoded-key: %v", err)
+		if q.DBKey, err = a.encodedKey("encoded-key", o.encoded); err != nil {
+			return err
 		}
-		q.DBKey = append([]byte{mvcc.DataPrefix}, b...)
 	}
 	if len(q.DBKey) > 0 && q.DBKey[0] != mvcc.DataPrefix {
 		return console.Usagef("--db-key: a key of the database begins with 7A ('z'); without it, " +
-			"it is an --encoded-key")
+			"it is an --encoded-key; --key takes all forms of a table's key")
 	}
 	stores, err := a.Reach(dirs)
 	if err != nil {

@@ -2,7 +2,6 @@ package look
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -49,14 +48,8 @@ func (a *App) scan(cmd *cobra.Command, dir string, o *rawScanFlags) error {
 		return console.Usagef("--limit %d: the limit must not be negative", o.Limit)
 	}
 	var err error
-	if o.Lower, err = a.dbBound("from", o.from); err != nil {
+	if o.Lower, o.Upper, err = bounds(a.dbBound, "from", o.from, "to", o.to); err != nil {
 		return err
-	}
-	if o.Upper, err = a.dbBound("to", o.to); err != nil {
-		return err
-	}
-	if o.Lower != nil && o.Upper != nil && bytes.Compare(o.Lower, o.Upper) > 0 {
-		return console.Usagef("--from must be before --to")
 	}
 	s, err := a.OpenStore(dir, a.readRows())
 	if err != nil {

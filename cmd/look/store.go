@@ -3,6 +3,7 @@ package look
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -34,7 +35,8 @@ type App struct {
 	holesAre   error
 	statements *export.Statements // of --schema, once they are read
 	// told has the messages about damage that were printed.
-	told map[string]bool
+	told   map[string]bool
+	warned sync.Map // see warnOnce
 	// Page gathers what --html shows; nil without the flag.
 	Page *page.Page
 	// Known is true for damage that does not make the output incomplete: the run does not fail.
@@ -49,13 +51,21 @@ func New(a *console.App) *App {
 	a.Judge = l.failingDisk
 	a.Hosts.Stores = farStores{l}
 	f := a.Root.PersistentFlags()
-	f.StringVar(&l.Keys.Config, "config", "", "TiKV's configuration `file`, instead of "+
-		"last_tikv.toml")
+	f.StringVar(&l.Keys.Config, "config", "",
+		"TiKV's configuration `file`: directories, master key")
 	f.StringArrayVar(&l.Keys.Files, "master-key-file", nil,
 		"`file` with the master key of encrypted stores")
 	f.StringVar(&l.Keys.Command, "master-key-command", "", "`command` that prints this key")
 	for _, name := range []string{"master-key-file", "master-key-command"} {
 		f.Lookup(name).Annotations = map[string][]string{console.Rare: nil}
+	}
+	begin := a.Root.PersistentPreRunE
+	a.Root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		err := begin(cmd, args)
+		if l.Keys.Config != "" && cmd.Flag("wal-dir") == nil && !a.Beside() {
+			a.Warn("%s does not use the directories that --config names", cmd.Name())
+		}
+		return err
 	}
 	return l
 }
@@ -111,7 +121,15 @@ func (a *App) ScanOptions() scan.Options {
 	o.Overrides.WALDir, o.Overrides.RaftDir = a.walDir, a.raftDir
 	o.Overrides.RaftWALDir, o.Overrides.TitanDir = a.raftWALDir, a.titanDir
 	o.Overrides.Config, o.LookIn = a.Keys.Config, a.lookIn
+	o.Overrides.Warn = a.warnOnce
 	return o
+}
+
+// warnOnce prints a warning that can come from each opening of each store.
+func (a *App) warnOnce(msg string) {
+	if _, told := a.warned.LoadOrStore(msg, true); !told {
+		a.Warn("%s", msg)
+	}
 }
 
 // ReadOptions are the options of a store that is only read.

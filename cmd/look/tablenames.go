@@ -49,6 +49,28 @@ func matches(pattern string, t *export.Table) (bool, error) {
 	return is, nil
 }
 
+// matchesAny tells whether a value of --table means one of the tables.
+func matchesAny(pattern string, tables []*export.Table) bool {
+	return slices.ContainsFunc(tables, func(t *export.Table) bool {
+		is, _ := matches(pattern, t) // matching checks the form
+		return is
+	})
+}
+
+// splitPatterns splits the values of --table that are lists. A name can have a comma or a space, so
+// a value that means a table as a whole is no list.
+func splitPatterns(values []string, tables []*export.Table) (patterns []string) {
+	for _, v := range values {
+		list := console.SplitList(v)
+		if len(list) == 0 || matchesAny(v, tables) ||
+			slices.ContainsFunc(list, func(p string) bool { return !strings.Contains(p, ".") }) {
+			list = []string{v}
+		}
+		patterns = append(patterns, list...)
+	}
+	return patterns
+}
+
 // system has TiDB's own databases. They are read only if --table names them.
 var system = []string{"mysql", "information_schema", "performance_schema", "metrics_schema", "sys"}
 
@@ -59,6 +81,7 @@ var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 
 // matching returns the tables that the values of --table mean.
 func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
+	patterns = splitPatterns(patterns, all)
 	for _, t := range all {
 		in := len(patterns) == 0 && !slices.Contains(system, strings.ToLower(t.DB.Name))
 		for _, p := range patterns {
@@ -83,11 +106,8 @@ func matching(all []*export.Table, patterns []string) (out []*export.Table, err 
 
 // allMatch refuses values of --table that mean none of the tables.
 func allMatch(tables []*export.Table, patterns []string) error {
-	unused := slices.DeleteFunc(slices.Clone(patterns), func(p string) bool {
-		return slices.ContainsFunc(tables, func(t *export.Table) bool {
-			is, _ := matches(p, t) // matching has checked the form
-			return is
-		})
+	unused := slices.DeleteFunc(splitPatterns(patterns, tables), func(p string) bool {
+		return matchesAny(p, tables)
 	})
 	if len(unused) == 0 {
 		return nil

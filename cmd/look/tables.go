@@ -64,6 +64,7 @@ func (a *App) tablesCmd() *cobra.Command {
 func tableFlag(cmd *cobra.Command, patterns *[]string) {
 	cmd.Flags().StringArrayVar(patterns, "table", nil,
 		"only this `table`, as db.table; * stands for any name")
+	takesList(cmd, "table")
 	cmd.Flags().Uint32("keyspace", 0, "`id` of the only keyspace to read (API V2)")
 }
 

@@ -32,6 +32,16 @@ func ParseT(flag, text string) (mvcc.TS, error) {
 	return ts, nil
 }
 
+// ParseSafePoint reads --safe-point. 0 says that garbage collection never ran. The result is 1
+// then, which is before all data, too.
+func ParseSafePoint(text string) (mvcc.TS, error) {
+	ts, err := mvcc.ParseTS(text)
+	if err != nil {
+		return 0, console.Usagef("--safe-point: %v", err)
+	}
+	return max(ts, 1), nil
+}
+
 // EchoT prints a timestamp in both forms, and its distance to the newest commit. The operator then
 // notices a wrong zone or a wrong digit.
 func (a *App) EchoT(s *scan.Store, t mvcc.TS) error {

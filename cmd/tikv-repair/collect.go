@@ -184,7 +184,7 @@ func (a *app) collectArgs(o *collectOptions, stores []console.Store,
 		}
 	}
 	if o.safePoint != "" {
-		if c.SafePoint, err = look.ParseT("safe-point", o.safePoint); err != nil {
+		if c.SafePoint, err = look.ParseSafePoint(o.safePoint); err != nil {
 			return c, err
 		}
 	}

@@ -21,7 +21,7 @@ type writeFlags struct {
 }
 
 func (o *writeFlags) addForce(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.force, "force", nil, "accept this `problem`; repeat for more")
+	f.Var((*console.List)(&o.force), "force", "accept this `problem`; repeat for more")
 }
 
 func (o *writeFlags) addAsk(f *pflag.FlagSet) {
@@ -82,17 +82,15 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 // parseForce reads the names of --force.
 func parseForce(list []string) (map[string]bool, error) {
 	force := map[string]bool{}
-	for _, names := range list {
-		for _, n := range console.SplitList(names) {
-			if slices.Contains(retiredProblems, n) {
-				continue
-			}
-			if !slices.Contains(problem.Names(), n) {
-				return nil, console.Usagef("--force=%s: there is no such problem; known are %s", n,
-					strings.Join(problem.Names(), ", "))
-			}
-			force[n] = true
+	for _, n := range list {
+		if slices.Contains(retiredProblems, n) {
+			continue
 		}
+		if !slices.Contains(problem.Names(), n) {
+			return nil, console.Usagef("--force=%s: there is no such problem; known are %s", n,
+				strings.Join(problem.Names(), ", "))
+		}
+		force[n] = true
 	}
 	return force, nil
 }

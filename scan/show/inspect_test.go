@@ -210,7 +210,7 @@ func TestKeyForms(t *testing.T) {
 		`zt\200\000\000\000\000\000\000\377F_r\200\000\000\000\000\377\000\000d\000\000\000\000\000\372`,
 		`zt\x80\x00\x00\x00\x00\x00\x00\xffF_r\x80\x00\x00\x00\x00\xff\x00\x00d\x00\x00\x00\x00\x00\xfa`,
 	} {
-		k, err := show.ParseDBKey(text)
+		k, err := show.ParseKey(text)
 		if err == nil {
 			k, err = show.UserKeyOf(scan.RawNone, k)
 		}
@@ -219,7 +219,7 @@ func TestKeyForms(t *testing.T) {
 		}
 	}
 	for _, text := range []string{`z\`, `z\40`, `z\777`, `z\xg0`, "7A8", "zz\\8"} {
-		if k, err := show.ParseDBKey(text); err == nil {
+		if k, err := show.ParseKey(text); err == nil {
 			t.Errorf("%s: %X", text, k)
 		}
 	}
@@ -229,7 +229,7 @@ func FuzzParseDBKey(f *testing.F) {
 	f.Add(`zt\200\000\xfF\n\\`)
 	f.Add("7A00")
 	f.Fuzz(func(t *testing.T, text string) {
-		b, err := show.ParseDBKey(text)
+		b, err := show.ParseKey(text)
 		if err == nil && len(b) > len(text) {
 			t.Errorf("%q gives %X", text, b)
 		}
@@ -301,11 +301,11 @@ func TestRawScanRanges(t *testing.T) {
 		got[6].DBKey != all[6].DBKey {
 		t.Errorf("limit 7: %d", len(got))
 	}
-	from, err := show.ParseBytes(all[10].DBKey)
+	from, err := show.ParseKey(all[10].DBKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	to, err := show.ParseBytes(all[20].DBKey)
+	to, err := show.ParseKey(all[20].DBKey)
 	if err != nil {
 		t.Fatal(err)
 	}

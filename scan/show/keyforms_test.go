@@ -29,7 +29,7 @@ func FuzzTableKeyForms(f *testing.F) {
 					escaped += fmt.Sprintf(`\%03o`, c)
 				}
 				for _, s := range []string{fmt.Sprintf(`"%X"`, form), escaped, "'" + escaped + "'"} {
-					if b, err := ParseBytes(s); err != nil || !bytes.Equal(b, form) {
+					if b, err := ParseKey(s); err != nil || !bytes.Equal(b, form) {
 						t.Errorf("%s: %X, %v", s, b, err)
 					}
 				}

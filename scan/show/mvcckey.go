@@ -3,7 +3,6 @@ package show
 import (
 	"bytes"
 	"fmt"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -168,19 +167,10 @@ func (r *KeyReport) join() {
 	}
 }
 
-// ParseDBKey decodes a database key as tools and logs print it: in a form of ParseBytes, or in
-// tikv-ctl's escaped form, which begins with 'z' ("zt\200\000…": Go's escapes, octal ones too).
-func ParseDBKey(text string) ([]byte, error) {
-	if t := unquoted(text); strings.HasPrefix(t, "z") {
-		return unescape(t)
-	}
-	return ParseBytes(text)
-}
-
 // ParseUserKey returns the user key of a key as TiKV, PD and TiDB print it. The key is raw or
 // encoded as in the database, there also with a timestamp. A raw key can look like an encoded one.
 func ParseUserKey(text string) ([]byte, error) {
-	b, err := ParseDBKey(text)
+	b, err := ParseKey(text)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,105 @@
+package console
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// TakesList marks a flag that is no List, and whose command calls SplitList.
+const TakesList = "list"
+
+func isList(f *pflag.Flag) bool {
+	switch f.Value.(type) {
+	case *List, *IDs:
+		return true
+	}
+	_, marked := f.Annotations[TakesList]
+	return marked
+}
+
+// bareID is an argument that looks like the next value of a list.
+var bareID = regexp.MustCompile(`^[0-9]+([=@][0-9]+)?,?$`)
+
+// joinLists makes one argument of a list that the shell has split at its spaces, as in
+// --failed-stores 1, 5, 9. Without commas or brackets, a number can also be a directory that is
+// missing: that is an error.
+func (a *App) joinLists(args []string) ([]string, error) {
+	cmd, _, err := a.Root.Find(args)
+	if err != nil {
+		return args, nil // cobra reports it
+	}
+	out := []string{} // for nil, cobra takes the arguments of the process
+	for len(args) > 0 && args[0] != "--" {
+		arg := args[0]
+		out, args = append(out, arg), args[1:]
+		name, list, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		f := cmd.Flag(name)
+		if f == nil || !strings.HasPrefix(arg, "--") || f.NoOptDefVal != "" {
+			continue
+		}
+		if !inline && len(args) > 0 {
+			list = args[0]
+			out, args = append(out, list), args[1:]
+		}
+		for ; isList(f) && len(args) > 0 && a.mayBeValue(args[0]); args = args[1:] {
+			next := args[0]
+			if !strings.HasSuffix(list, ",") && !strings.HasPrefix(next, ",") &&
+				(!strings.HasPrefix(list, "[") || strings.Contains(list, "]")) {
+				if bareID.MatchString(next) {
+					return nil, Usagef("%s is no directory: if it is a value of --%s, "+
+						"write --%[2]s %s,%[1]s", next, name, strings.Join(SplitList(list), ","))
+				}
+				break
+			}
+			list += " " + next
+			out[len(out)-1] += " " + next
+		}
+	}
+	return append(out, args...), nil
+}
+
+// mayBeValue tells whether an argument is neither a flag nor a path.
+func (a *App) mayBeValue(arg string) bool {
+	there, _ := base.Exists(a.bare, arg)
+	return !there && !strings.HasPrefix(arg, "-") && !strings.Contains(arg, "/")
+}
+
+// warnRepeated names the flags that take one value and were given different ones.
+func (a *App) warnRepeated() {
+	last := map[string]string{}
+	for _, f := range a.Hosts.typed {
+		switch f.Value.(type) {
+		case pflag.SliceValue, *List, *IDs, *Places, *Directories:
+			continue
+		}
+		name := f.Name
+		if f.besideStore() { // each host has a value of its own
+			name += ":" + remote.Parse(f.value).Host
+		}
+		if old, given := last[name]; given && old != f.value && f.NoOptDefVal == "" {
+			a.Warn("--%s takes one value: %q is used, and %q is not", f.Name, f.value, old)
+		}
+		last[name] = f.value
+	}
+}
+
+// distinct refuses two paths of one directory.
+func distinct(dirs []string) error {
+	for i, dir := range dirs {
+		same := slices.IndexFunc(dirs[:i], func(other string) bool {
+			return other != dir && base.SameDir(base.NewOS(), other, dir)
+		})
+		if same >= 0 {
+			return &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: dirs[same] + " and " + dir + " are the same directory",
+				Next:   "give each store once"}
+		}
+	}
+	return nil
+}
