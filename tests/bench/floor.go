@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 	"golang.org/x/sync/errgroup"
@@ -27,8 +28,11 @@ import (
 // read, those with something above T first, checks and decompresses them, and compresses,
 // checksums, writes and syncs until as many bytes are written as ours has written: of the deep
 // levels first, because what lies on top is not compressed, and goes as a whole more often than
-// not. No record is looked at.
-func floor(dir string, t mvcc.TS, read, write int64, threads int) error {
+// not. It compresses with Snappy, the fastest codec of a rewind. No record is looked at.
+//
+// With checks, it also looks at each write record for a gc_fence, and reads the new files back from
+// the disk. It decodes no key.
+func floor(dir string, t mvcc.TS, read, write int64, checks bool, threads int) error {
 	s, err := scan.Open(base.NewOS(), dir, scan.Options{Mode: base.LockShared})
 	if err != nil {
 		return err
@@ -51,7 +55,10 @@ func floor(dir string, t mvcc.TS, read, write int64, threads int) error {
 			if err := done(); err != nil {
 				return err
 			}
-			table := func(c *coder) error { return c.table(path, blocks, out) }
+			table := func(c *coder) error {
+				c.search = checks && name == scan.CFWrite
+				return c.table(path, blocks, out, checks)
+			}
 			switch above := name == scan.CFWrite && (!trust || top > t); {
 			case above && f.Level > 0:
 				deep = append(deep, table)
@@ -135,7 +142,7 @@ func verifyFloor(dir string, open bool, threads int) error {
 				}
 				c := <-coders
 				defer func() { coders <- c }()
-				n, err := c.verify(path, blocks)
+				n, err := c.verify(s.FS, path, blocks)
 				total.Add(n)
 				return err
 			})
@@ -152,8 +159,8 @@ func verifyFloor(dir string, open bool, threads int) error {
 const piece = 256 << 10
 
 // verify checks and decompresses blocks that lie one behind the other.
-func (c *coder) verify(path string, blocks []sst.Block) (n int64, err error) {
-	in, err := os.Open(path)
+func (c *coder) verify(fs base.FS, path string, blocks []sst.Block) (n int64, err error) {
+	in, err := fs.Open(path)
 	if err != nil {
 		return 0, err
 	}
@@ -188,19 +195,41 @@ func (c *coder) verify(path string, blocks []sst.Block) (n int64, err error) {
 // block verifies a stored block and decompresses it.
 func (c *coder) block(raw []byte) ([]byte, error) {
 	n := len(raw)
-	sum := crc32.Checksum(raw[:n-4], castagnoli)
-	if masked := (sum>>15 | sum<<17) + 0xa282ead8; masked != binary.LittleEndian.Uint32(raw[n-4:]) {
+	if checksum(raw[:n-4]) != binary.LittleEndian.Uint32(raw[n-4:]) {
 		return nil, errors.New("checksum")
 	}
-	return c.decode(raw[n-5], raw[:n-5])
+	plain, err := c.decode(raw[n-5], raw[:n-5])
+	if c.search && err == nil {
+		err = search(plain)
+	}
+	return plain, err
+}
+
+// search looks at the value of each entry of a block, as the search for a gc_fence must.
+func search(block []byte) error {
+	restarts := int(binary.LittleEndian.Uint32(block[len(block)-4:]))
+	for b := block[:len(block)-4-4*restarts]; len(b) > 0; {
+		var lengths [3]uint64 // shared, unshared, value
+		for i := range lengths {
+			v, n := binary.Uvarint(b)
+			lengths[i], b = v, b[n:]
+		}
+		value := b[lengths[1]:][:lengths[2]]
+		if len(value) > 0 && !mvcc.IsBareWrite(value) {
+			if _, err := mvcc.PeekWrite(value); err != nil {
+				return err
+			}
+		}
+		b = b[lengths[1]+lengths[2]:]
+	}
+	return nil
 }
 
 // coder is one thread with its codecs and buffers.
 type coder struct {
 	left, toWrite *atomic.Int64
 	dec           *zstd.Decoder
-	enc           *zstd.Encoder
-	lz            lz4.Compressor
+	search        bool // block calls search
 	raw, plain    []byte
 	packed, out   []byte
 }
@@ -208,23 +237,26 @@ type coder struct {
 func newCoder(left, toWrite *atomic.Int64) (*coder, error) {
 	c := &coder{left: left, toWrite: toWrite}
 	var err error
-	if c.dec, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); err != nil {
-		return nil, err
-	}
-	c.enc, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1),
-		zstd.WithEncoderLevel(sst.ZSTDLevel), zstd.WithEncoderCRC(false))
+	c.dec, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
 	return c, err
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (c *coder) table(path string, blocks []sst.Block, outDir string) error {
+func checksum(b []byte) uint32 {
+	sum := crc32.Checksum(b, castagnoli)
+	return (sum>>15 | sum<<17) + 0xa282ead8
+}
+
+func (c *coder) table(path string, blocks []sst.Block, outDir string, readBack bool) error {
 	in, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
 	var file *os.File
+	var written []sst.Block
+	var size uint64
 	for _, b := range blocks {
 		if c.left.Add(-int64(b.Size)) < 0 {
 			break
@@ -249,13 +281,16 @@ func (c *coder) table(path string, blocks []sst.Block, outDir string) error {
 				return err
 			}
 		}
-		packed, err := c.encode(code, plain)
-		if err != nil {
-			return err
+		packed := plain
+		if code != sst.CompressionNone {
+			c.packed = s2.EncodeSnappy(c.packed[:cap(c.packed)], plain)
+			packed, code = c.packed, sst.CompressionSnappy
 		}
 		start := len(c.out)
 		c.out = append(append(c.out, packed...), code)
-		c.out = binary.LittleEndian.AppendUint32(c.out, crc32.Checksum(c.out[start:], castagnoli))
+		c.out = binary.LittleEndian.AppendUint32(c.out, checksum(c.out[start:]))
+		written = append(written, sst.Block{Offset: size, Size: uint64(len(c.out) - start)})
+		size += uint64(len(c.out) - start)
 		if len(c.out) >= 256<<10 {
 			if err := c.flush(file); err != nil {
 				return err
@@ -268,10 +303,11 @@ func (c *coder) table(path string, blocks []sst.Block, outDir string) error {
 	if err := c.flush(file); err != nil {
 		return err
 	}
-	if err := file.Sync(); err != nil {
+	if err := errors.Join(file.Sync(), file.Close()); err != nil || !readBack {
 		return err
 	}
-	return file.Close()
+	_, err = c.verify(base.ReadDirect(base.NewOS()), file.Name(), written)
+	return err
 }
 
 func (c *coder) flush(f *os.File) error {
@@ -292,24 +328,12 @@ func (c *coder) decode(code byte, body []byte) ([]byte, error) {
 	if uint64(cap(c.plain)) < size {
 		c.plain = make([]byte, 2*size)
 	}
+	if code == sst.CompressionSnappy {
+		return s2.Decode(c.plain[:size], body)
+	}
 	if code == sst.CompressionZSTD {
 		return c.dec.DecodeAll(body[n:], c.plain[:0])
 	}
 	m, err := lz4.UncompressBlock(body[n:], c.plain[:size])
 	return c.plain[:m], err
-}
-
-func (c *coder) encode(code byte, plain []byte) ([]byte, error) {
-	if need := lz4.CompressBlockBound(len(plain)) + 10; cap(c.packed) < need {
-		c.packed = make([]byte, 2*need)
-	}
-	head := binary.AppendUvarint(c.packed[:0], uint64(len(plain)))
-	switch code {
-	case sst.CompressionZSTD:
-		return c.enc.EncodeAll(plain, head), nil
-	case sst.CompressionLZ4:
-		n, err := c.lz.CompressBlock(plain, c.packed[len(head):cap(c.packed)])
-		return c.packed[:len(head)+n], err
-	}
-	return plain, nil
 }

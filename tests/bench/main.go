@@ -5,29 +5,30 @@
 //	(b) br     the way of BR's snapshot restore: tables skipped by max_ts, large batches
 //	(c) ours   tikv-repair reset, verified
 //	(d) floor  the same bytes read and written through the same codecs with no logic
+//	(e) checks the floor with the checks that a rewind promises
 //
-// (a) and (b) end with a full compaction of the write column family: before that records above T
-// are still in the files. All sides sync. Afterwards real RocksDB reads all three and must see the
-// same data. Seconds are those of the whole process, opening included.
+// (a) and (b) are programs of this project that follow these algorithms. They end with a full
+// compaction of the write column family: before that records above T are still in the files. The
+// table shows them with and without it. All sides sync. Afterwards real RocksDB reads all three and
+// must see the same data. Seconds are those of the whole process, opening included.
 //
-// For check: pure, sums and check, see checks.
+// For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 1); the fastest counts
 //	BENCH_DIR    where the stores are (default .cache/bench); generated once
-//	BENCH_ONLY   "check": no rewinds
-//	BENCH_SHAPES names, comma separated (default all but recent-x10, many-files and large)
+//	BENCH_BINARY the program to measure (default bin/tikv-repair)
+//	BENCH_ONLY   "check": no rewinds; "rewind": no checks; "generate": neither, and no cluster
+//	             is repaired
+//	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large)
 //
 // Of many-files only inspect is measured, of three-stores only our side, of tables only
 // dump --format sql: against mariadb-dump of the same rows.
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,7 +49,7 @@ func main() {
 	var f struct {
 		floor, ts, ours, profile string
 		verify                   string
-		open                     bool
+		open, checks             bool
 		grow                     int
 		read, write              int64
 	}
@@ -59,6 +60,7 @@ func main() {
 	flag.StringVar(&f.verify, "verify", "", "read, checksum and decompress the tables of this "+
 		"`directory`")
 	flag.BoolVar(&f.open, "open", false, "with -verify: open it and read nothing")
+	flag.BoolVar(&f.checks, "checks", false, "with -floor: search and read back, too")
 	flag.IntVar(&f.grow, "grow", 0, "add this many regions to the store of -ours, each with a "+
 		"table that is older than -ts")
 	flag.StringVar(&f.ts, "ts", "", "T")
@@ -79,7 +81,7 @@ func main() {
 	case f.ours != "":
 		err = profile(f.ours, mvcc.TS(t), f.profile)
 	default:
-		err = floor(f.floor, mvcc.TS(t), f.read, f.write, runtime.GOMAXPROCS(0))
+		err = floor(f.floor, mvcc.TS(t), f.read, f.write, f.checks, runtime.GOMAXPROCS(0))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -103,7 +105,8 @@ func bench() error {
 	if err != nil || runs < 1 {
 		return fmt.Errorf("BENCH_RUNS is %q", os.Getenv("BENCH_RUNS"))
 	}
-	b := &runner{dir: env("BENCH_DIR", filepath.Join(".cache", "bench")), runs: runs}
+	b := &runner{dir: env("BENCH_DIR", filepath.Join(".cache", "bench")), runs: runs,
+		only: os.Getenv("BENCH_ONLY")}
 	if b.dir, err = filepath.Abs(b.dir); err != nil {
 		return err
 	}
@@ -113,8 +116,9 @@ func bench() error {
 	fmt.Printf("%d cores, scale %g; fastest of %d; seconds of wall clock (of processor), the "+
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
 	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
-	onlyNamed := []string{grown.name, linked.name, large.name}
-	for _, s := range append(slices.Clone(shapes), cluster, tables, grown, linked, large) {
+	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name}
+	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, grown,
+		largeCluster, linked, large) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -127,23 +131,45 @@ func bench() error {
 			run = b.large
 		case tables.name:
 			run = b.dump
-		case cluster.name:
+		case threeStores.name:
 			run = b.stores
+		case cluster.name, largeCluster.name:
+			run = b.cluster
 		}
 		if err := run(s.scaled(scale), scale); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
-	if len(b.rows) > 0 {
-		fmt.Printf("The table of docs/benchmarks.md:\n\n%s", strings.Join(b.rows, ""))
+	for _, t := range b.tables {
+		fmt.Printf("For docs/benchmarks.md, %s\n\n%s\n", t.title, t.text)
 	}
 	return nil
 }
 
 type runner struct {
-	dir, gendb, peer, ours, self string
-	runs                         int
-	rows                         []string // the table of docs/benchmarks.md
+	dir, gendb, load, peer, ours, self string
+	runs                               int
+	only                               string // BENCH_ONLY
+	tables                             []*table
+}
+
+// table is a table of docs/benchmarks.md.
+type table struct{ title, text string }
+
+// table returns the table with a title. A new one begins with head.
+func (b *runner) table(title, head string) *table {
+	i := slices.IndexFunc(b.tables, func(t *table) bool { return t.title == title })
+	if i < 0 {
+		i, b.tables = len(b.tables), append(b.tables, &table{title, head})
+	}
+	return b.tables[i]
+}
+
+// add adds a row, and prints it.
+func (t *table) add(format string, args ...any) {
+	row := fmt.Sprintf(format+"\n", args...)
+	t.text += row
+	fmt.Print("  ", row)
 }
 
 // build compiles the generator and the peers against the installed RocksDB.
@@ -153,13 +179,17 @@ func (b *runner) build() error {
 		return err
 	}
 	b.gendb, b.peer = filepath.Join(bin, "gendb"), filepath.Join(bin, "peer")
-	b.ours = filepath.Join("bin", "tikv-repair")
+	b.load = filepath.Join(bin, "load")
+	b.ours = env("BENCH_BINARY", filepath.Join("bin", "tikv-repair"))
 	var err error
 	if b.self, err = os.Executable(); err != nil {
 		return err
 	}
-	for _, p := range []string{b.gendb, b.peer} {
+	for _, p := range []string{b.gendb, b.load, b.peer} {
 		src := filepath.Join("tests", "bench", "peers", filepath.Base(p)+".cc")
+		if newer(p, src, filepath.Join(filepath.Dir(src), "tikvlike.h")) {
+			continue
+		}
 		if out, err := exec.Command("g++", "-O2", "-std=c++17", "-o", p, src, "-lrocksdb",
 			"-lpthread").CombinedOutput(); err != nil {
 			return fmt.Errorf("compile %s (it needs g++ and librocksdb-dev): %w\n%s", src, err, out)
@@ -170,9 +200,10 @@ func (b *runner) build() error {
 
 // usage is what one process cost.
 type usage struct {
-	wall, cpu float64 // seconds
-	rss       int64   // bytes, peak
-	out       string
+	wall, cpu     float64 // seconds
+	rss           int64   // bytes, peak
+	read, written int64   // bytes, through system calls
+	out           string
 }
 
 // best runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -198,8 +229,12 @@ func run(name string, args ...string) (usage, error) {
 	cmd := exec.Command(name, args...)
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
+	read, written, err := transferred()
+	if err != nil {
+		return usage{}, err
+	}
 	began := time.Now()
-	err := cmd.Run()
+	err = cmd.Run()
 	u := usage{wall: time.Since(began).Seconds(), out: out.String()}
 	if err != nil {
 		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
@@ -209,7 +244,18 @@ func run(name string, args ...string) (usage, error) {
 	if ru, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {
 		u.rss = ru.Maxrss << 10
 	}
-	return u, nil
+	u.read, u.written, err = transferred()
+	u.read, u.written = u.read-read, u.written-written
+	return u, err
+}
+
+// transferred returns the bytes that this process and its ended children have read and written.
+func transferred() (read, written int64, err error) {
+	text, err := os.ReadFile("/proc/self/io")
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &read, &written)
+	}
+	return read, written, err
 }
 
 var roundLine = regexp.MustCompile(`round \d+ max_commit_ts (\d+)`)
@@ -238,163 +284,4 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 		rounds = append(rounds, m[1])
 	}
 	return dir, rounds, nil
-}
-
-// clone copies a store; tables, which nobody changes, are hard links.
-func clone(src, dst string) error {
-	if err := os.RemoveAll(dst); err != nil {
-		return err
-	}
-	return filepath.WalkDir(src, func(p string, d os.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		to := dst + strings.TrimPrefix(p, src)
-		if d.IsDir() {
-			return os.MkdirAll(to, 0o755)
-		}
-		if strings.HasSuffix(p, ".sst") {
-			return os.Link(p, to)
-		}
-		return copyFile(p, to)
-	})
-}
-
-// copyFile needs no memory: the peak that a child reports is at least that of the process that
-// started it.
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
-}
-
-func (b *runner) shape(s shape, scale float64) error {
-	dir, rounds, err := b.generate(s, scale)
-	if err != nil {
-		return err
-	}
-	size, err := tableBytes(dir)
-	if err != nil {
-		return err
-	}
-	fmt.Printf("%s: %s; %d rows, %d MB of tables: check\n", s.name, s.what, s.keys, size/1e6)
-	if err := b.checks(dir, size); err != nil {
-		return err
-	}
-	fmt.Println()
-	if os.Getenv("BENCH_ONLY") == "check" {
-		return nil
-	}
-	for _, n := range s.above {
-		if n >= len(rounds) {
-			return fmt.Errorf("%d rounds above T, the store has %d", n, len(rounds))
-		}
-		fmt.Printf("%s: %s; %d rows, %d MB of tables, %d of %d rounds above T\n", s.name, s.what,
-			s.keys, size/1e6, n, len(rounds))
-		if err := b.compare(s, dir, rounds, n, size); err != nil {
-			return err
-		}
-		fmt.Println()
-	}
-	return nil
-}
-
-// ourResult is the part of reset --json that is printed.
-type ourResult struct {
-	State     string  `json:"state"`
-	Seconds   float64 `json:"seconds"`
-	Verifying float64 `json:"seconds_verifying"`
-	Read      int64   `json:"bytes_read"`
-	Written   int64   `json:"bytes_written"`
-	Rewritten int     `json:"files_rewritten"`
-	Removed   int64   `json:"versions_removed"`
-}
-
-// compare runs all sides with the last rounds of versions above T.
-func (b *runner) compare(s shape, dir string, rounds []string, above int, size int64) error {
-	t := rounds[len(rounds)-1-above]
-	work := filepath.Join(b.dir, "work")
-	defer os.RemoveAll(work)
-	line := func(name string, u usage, more string) {
-		fmt.Printf("  %-6s %7.2f s (%6.2f)  %7.0f MB/s  rss %4d MB  %s\n", name, u.wall, u.cpu,
-			float64(size)/1e6/u.wall, u.rss>>20, more)
-	}
-	var sums []string
-	sum := func() error {
-		u, err := run(b.peer, append([]string{"sum", work, t}, s.options()...)...)
-		if err != nil {
-			return err
-		}
-		before, above, _ := strings.Cut(strings.TrimSpace(u.out), " tables ")
-		if !strings.HasSuffix(above, " above 0") {
-			return fmt.Errorf("something above T is left: %s", u.out)
-		}
-		sums = append(sums, before)
-		return nil
-	}
-	peers := map[string]usage{}
-	for _, mode := range []string{"ctl", "br"} {
-		u, err := b.best(dir, work, b.peer, append([]string{mode, work, t}, s.options()...)...)
-		if err != nil {
-			return err
-		}
-		peers[mode] = u
-		line(mode, u, strings.TrimSpace(u.out))
-		if err := sum(); err != nil {
-			return err
-		}
-	}
-	ours, err := b.best(dir, work, b.ours, "reset", "--to-ts", t, "--safe-point", "1", "--yes",
-		"--json", "--progress=none", work)
-	if err != nil {
-		return err
-	}
-	var r ourResult
-	if err := json.Unmarshal([]byte(ours.out), &r); err != nil {
-		return err
-	}
-	line("ours", ours, fmt.Sprintf("%s, %d versions removed, %d tables rewritten, %.0f%% "+
-		"verification", r.State, r.Removed, r.Rewritten, 100*r.Verifying/max(r.Seconds, 1e-9)))
-	if err := sum(); err != nil {
-		return err
-	}
-	fl, err := b.best(dir, work, b.self, "-floor", work, "-ts", t, "-read", fmt.Sprint(r.Read),
-		"-write", fmt.Sprint(r.Written))
-	if err != nil {
-		return err
-	}
-	line("floor", fl, fmt.Sprintf("%d MB read, %d MB written", r.Read/1e6, r.Written/1e6))
-	if sums[0] != sums[1] || sums[0] != sums[2] {
-		return fmt.Errorf("the data differ afterwards: ctl %s, br %s, ours %s", sums[0], sums[1],
-			sums[2])
-	}
-	b.rows = append(b.rows, fmt.Sprintf("| %s: %d of %d | %.1f | %.1f | %.2f | %.1f | %.1f | %.1f "+
-		"| %d MiB |\n", s.what, above, len(rounds), peers["ctl"].wall, peers["br"].wall, ours.wall,
-		peers["ctl"].wall/ours.wall, peers["br"].wall/ours.wall, ours.wall/fl.wall, ours.rss>>20))
-	fmt.Printf("  wall: a/c %.1f  b/c %.1f  c/d %.2f   processor: a/c %.1f  b/c %.1f  c/d %.2f   "+
-		"data equal (%s)\n",
-		peers["ctl"].wall/ours.wall, peers["br"].wall/ours.wall, ours.wall/fl.wall,
-		peers["ctl"].cpu/ours.cpu, peers["br"].cpu/ours.cpu, ours.cpu/fl.cpu, sums[2])
-	return nil
-}
-
-func tableBytes(dir string) (int64, error) {
-	var n int64
-	names, err := filepath.Glob(filepath.Join(dir, "db", "*.sst"))
-	for _, p := range names {
-		if st, e := os.Stat(p); e == nil {
-			n += st.Size()
-		} else {
-			err = e
-		}
-	}
-	return n, err
 }

@@ -13,39 +13,67 @@ type shape struct {
 	file   int    // target size of a table, bytes
 	mem    int    // write buffer, bytes
 	bottom string // compression of the levels
-	// above are the runs: how many rounds of versions lie above T.
-	above []int
+	text   bool   // the values are rows of TiDB with text, else half of their bytes are random
+	// runs are the rows of the table in the docs, by the number of rounds of versions above T.
+	runs map[int]string
 }
 
 const million = 1000000
 
-var shapes = []shape{
-	{"nothing", "6 versions of each row, as compaction leaves them, and no locks", million, 6, 100,
-		0, 8 << 20, 64 << 20, "", []int{0}},
-	{"rounds", "6 versions of each row, as compaction leaves them", million, 6, 100, 0, 8 << 20,
-		64 << 20, "", []int{1, 3}},
-	{"recent", "what is above T lies in the top levels only", million, 5, 100, million / 4, 8 << 20,
-		64 << 20, "", []int{3, 1}},
-	{"zstd", "the bottom level compressed with ZSTD", million, 6, 100, 0, 8 << 20, 64 << 20, "zstd",
-		[]int{3}},
-	{"lz4", "the bottom level compressed with LZ4", million, 6, 100, 0, 8 << 20, 64 << 20, "lz4",
-		[]int{3}},
-	{"small-files", "many small tables", million, 3, 100, 0, 256 << 10, 64 << 20, "", []int{1}},
-	{"long-values", "values of 64 KiB in the default column family", million / 300, 4, 64 << 10, 0,
-		8 << 20, 64 << 20, "", []int{1}},
+// usual has 6 versions of each row.
+var usual = shape{keys: million, versions: 6, value: 100, file: 8 << 20, mem: 64 << 20}
+
+// like returns the usual shape with a name and some changes.
+func like(name, what string, change func(*shape)) shape {
+	s := usual
+	s.name, s.what = name, what
+	change(&s)
+	return s
 }
 
-const grownBy = 10
+func withRecent(s *shape) { s.versions, s.recent = 5, million/4 }
+
+var shapes = []shape{
+	like("nothing", "6 versions of each row, as compaction leaves them, and no locks",
+		func(s *shape) { s.runs = map[int]string{0: "none"} }),
+	like("rounds", "6 versions of each row, as compaction leaves them",
+		func(s *shape) { s.runs = map[int]string{1: "1 of 6 of each row", 3: "3 of 6"} }),
+	like("lz4", "the bottom level compressed with LZ4",
+		func(s *shape) { s.bottom, s.runs = "lz4", map[int]string{3: "3 of 6, LZ4"} }),
+	like("zstd", "the bottom level compressed with ZSTD",
+		func(s *shape) { s.bottom, s.runs = "zstd", map[int]string{3: "3 of 6, ZSTD"} }),
+	like("zstd-text", "rows with text, the bottom level compressed with ZSTD", func(s *shape) {
+		s.bottom, s.text, s.runs = "zstd", true, map[int]string{3: "3 of 6, ZSTD, text"}
+	}),
+	like("small-files", "many small tables", func(s *shape) {
+		s.versions, s.file, s.runs = 3, 256<<10, map[int]string{1: "1 of 3, SSTs of 256 KiB"}
+	}),
+	like("long-values", "values of 64 KiB in the default column family", func(s *shape) {
+		s.keys, s.versions, s.value = million/300, 4, 64<<10
+		s.runs = map[int]string{1: "1 of 4, values of 64 KiB"}
+	}),
+	like("recent", "what is above T lies in the top levels only", func(s *shape) {
+		withRecent(s)
+		s.runs = map[int]string{recentRounds: "the last 250,000 of 5 million"}
+	}),
+}
+
+const (
+	grownBy = 10
+	// recentRounds is the number of rounds in which the recent versions are written.
+	recentRounds = 3
+)
 
 // grown is the store ten times larger than recent, with the same change: of the same rows, with
 // locks on the same rows.
-var grown = shape{"recent-x10", "the same change in ten times the rows", grownBy * million, 5, 100,
-	million / 4, 8 << 20, 64 << 20, "", []int{3}}
+var grown = like("recent-x10", "the same change in ten times the rows", func(s *shape) {
+	withRecent(s)
+	s.keys, s.runs = grownBy*million, map[int]string{recentRounds: "the last 250,000 of 50 million"}
+})
 
 // linked is a small store to which very many tables are linked.
-var linked = shape{"many-files",
-	"100,000 tables of the write column family, all but a few by linking", million, 5, 100,
-	million / 4, 8 << 20, 64 << 20, "", nil}
+var linked = like("many-files",
+	"100,000 tables of the write column family, all but a few by linking", withRecent)
 
 const manyTables = 100_000
 
@@ -53,8 +81,14 @@ const manyTables = 100_000
 var large = shape{name: "large", what: "regions, each with a small table"}
 
 // tables has rows of TiDB in eight tables with a schema.
-var tables = shape{"tables", "rows of TiDB, two versions of each", million, 2, 100, 0, 8 << 20,
-	64 << 20, "", nil}
+var tables = like("tables", "rows of TiDB, two versions of each",
+	func(s *shape) { s.versions, s.text = 2, true })
+
+// threeStores is the store recent as three replicas, each in a directory of its own.
+var threeStores = like("three-stores", "one reset of three replicas", withRecent)
+
+// cluster and largeCluster have three stores with many regions, see history.
+var cluster, largeCluster = shape{name: "cluster"}, shape{name: "cluster-x10"}
 
 // scaled is the shape for a part of the rows. The change of the grown store is that of its model.
 func (s shape) scaled(by float64) shape {
@@ -75,10 +109,10 @@ func (s shape) args() []string {
 	if s.name == grown.name {
 		out = append(out, fmt.Sprintf("model=%d", s.keys/grownBy))
 	}
-	if s.name == tables.name {
-		return append(append(out, "schema=1"), s.options()...)
+	if s.text {
+		out = append(out, "schema=1")
 	}
-	if s.name != "nothing" && s.name != linked.name {
+	if s.name != "nothing" && s.name != linked.name && s.name != tables.name {
 		out = append(out, "locks=1000")
 	}
 	return append(out, s.options()...)

@@ -7,10 +7,6 @@ import (
 	"slices"
 )
 
-// cluster is the store recent as three replicas, each in a directory of its own.
-var cluster = shape{"three-stores", "one reset of three replicas", million, 5, 100, million / 4,
-	8 << 20, 64 << 20, "", []int{3}}
-
 const replicas = 3
 
 // stores compares the reset of one store with that of all replicas, which it also compares.
@@ -33,7 +29,7 @@ func (b *runner) stores(s shape, scale float64) error {
 		if err != nil {
 			return err
 		}
-		t = rounds[len(rounds)-1-s.above[0]]
+		t = rounds[len(rounds)-1-recentRounds]
 		dirs = append(dirs, filepath.Join(work, filepath.Base(from)))
 	}
 	fmt.Printf("%s: %s\n", s.name, s.what)

@@ -11,9 +11,7 @@
 
 #include <sys/stat.h>
 
-#include <chrono>
 #include <random>
-#include <thread>
 using namespace tl;
 
 // Protobuf by hand: field number, varint.
@@ -74,18 +72,6 @@ static void Identity(const std::string& dir, DB* db, std::vector<ColumnFamilyHan
   delete rdb;
   // Families without new records would keep every log alive.
   for (auto x : h) Must(db->Flush(FlushOptions(), x));
-}
-
-static void Settle(DB* db, std::vector<ColumnFamilyHandle*>& h) {
-  for (int i = 0; i < 1200; i++) {
-    uint64_t p = 0, q = 0, run = 0, fl = 0;
-    db->GetIntProperty(h[2], "rocksdb.compaction-pending", &p);
-    db->GetIntProperty(h[0], "rocksdb.compaction-pending", &q);
-    db->GetIntProperty("rocksdb.num-running-compactions", &run);
-    db->GetIntProperty("rocksdb.num-running-flushes", &fl);
-    if (!p && !q && !run && !fl) return;
-    std::this_thread::sleep_for(std::chrono::milliseconds(200));
-  }
 }
 
 static std::string MetaKey(const std::string& name, const std::string& field) {

@@ -9,6 +9,7 @@
 #include <rocksdb/table_properties.h>
 
 #include <atomic>
+#include <chrono>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -16,6 +17,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <thread>
 #include <vector>
 
 namespace tl {
@@ -157,6 +159,7 @@ struct Shape {
   uint64_t file = 8 << 20;   // target_file_size_base
   uint64_t mem = 64 << 20;   // write_buffer_size
   std::string bottom;        // compression of everything below L0; empty: as TiKV configures it
+  bool tikv = false;         // two more defaults of TiKV: ZSTD in the lowest level, and write-ahead logs in the MANIFEST
 };
 
 inline ColumnFamilyOptions CfOptions(const std::string& cf, bool compact, const Shape& sh) {
@@ -176,6 +179,7 @@ inline ColumnFamilyOptions CfOptions(const std::string& cf, bool compact, const 
   if (cf == "lock" || cf == "raft") o.compression = kNoCompression;
   else if (!sh.bottom.empty()) o.compression_per_level = {kNoCompression, bottom};
   else o.compression_per_level = {kNoCompression, kNoCompression, kLZ4Compression, kLZ4Compression, kLZ4Compression, kZSTD, kZSTD};
+  if (sh.tikv && cf != "lock" && cf != "raft") o.bottommost_compression = kZSTD;
   o.num_levels = 7;
   o.write_buffer_size = sh.mem;
   o.target_file_size_base = sh.file;
@@ -213,6 +217,7 @@ inline DB* Open(const std::string& dir, std::vector<ColumnFamilyHandle*>* h, boo
   d.max_background_jobs = 2;
   d.max_subcompactions = 2;
   d.wal_recovery_mode = WALRecoveryMode::kPointInTimeRecovery;
+  d.track_and_verify_wals_in_manifest = sh.tikv;
   d.max_open_files = 40960;
   std::vector<ColumnFamilyDescriptor> cfs;
   for (auto s : {"default", "lock", "write", "raft"}) cfs.emplace_back(s, CfOptions(s, compact, sh));
@@ -229,6 +234,19 @@ inline void Must(const Status& s) {
   if (!s.ok()) {
     fprintf(stderr, "%s\n", s.ToString().c_str());
     exit(1);
+  }
+}
+
+// Settle waits until no flush and no compaction is left.
+inline void Settle(DB* db, std::vector<ColumnFamilyHandle*>& h) {
+  for (int i = 0; i < 1200; i++) {
+    uint64_t p = 0, q = 0, run = 0, fl = 0;
+    db->GetIntProperty(h[2], "rocksdb.compaction-pending", &p);
+    db->GetIntProperty(h[0], "rocksdb.compaction-pending", &q);
+    db->GetIntProperty("rocksdb.num-running-compactions", &run);
+    db->GetIntProperty("rocksdb.num-running-flushes", &fl);
+    if (!p && !q && !run && !fl) return;
+    std::this_thread::sleep_for(std::chrono::milliseconds(200));
   }
 }
 

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+)
+
+// raftFileSize is raft-engine's target-file-size.
+const raftFileSize = 128 << 20
+
+// raftFiles writes the files of raft-engine as TiKV fills them: many small batches, and commands
+// that compact a log. raftlog.WriteLog writes neither. See engine/raftlog for the format.
+type raftFiles struct {
+	dir  string
+	seq  uint64 // of the open file
+	file *os.File
+	out  *bufio.Writer // keeps its first error until Flush
+	size int
+	err  error
+}
+
+// append writes an entry of a region, and the new raft state.
+func (r *raftFiles) append(region, index uint64, entry, state []byte) {
+	items := append(binary.AppendUvarint([]byte{2}, region), 0x01, 1)
+	items = binary.AppendUvarint(binary.AppendUvarint(items, index), uint64(len(entry)))
+	items = append(binary.AppendUvarint(items, region), 0x03, 1)
+	r.batch(binary.LittleEndian.AppendUint32(entry, crc32.ChecksumIEEE(entry)),
+		appendSized(appendSized(items, []byte{0x52}), state))
+}
+
+// compact drops the entries of a region below an index.
+func (r *raftFiles) compact(region, index uint64) {
+	r.batch(nil, binary.AppendUvarint(append(binary.AppendUvarint([]byte{1}, region), 0x02, 2),
+		index))
+}
+
+func (r *raftFiles) batch(entries, items []byte) {
+	if r.size >= raftFileSize {
+		r.end()
+	}
+	if r.err == nil && r.file == nil {
+		r.err = r.begin()
+	}
+	if r.err != nil {
+		return
+	}
+	itemsAt := uint64(16 + len(entries))
+	b := binary.BigEndian.AppendUint64(nil, (itemsAt+uint64(len(items))+4)<<8)
+	b = append(append(binary.BigEndian.AppendUint64(b, itemsAt), entries...), items...)
+	b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(items)^uint32(r.seq))
+	_, _ = r.out.Write(b)
+	r.size += len(b)
+}
+
+func (r *raftFiles) begin() (err error) {
+	r.seq++
+	r.file, err = os.Create(filepath.Join(r.dir, raftlog.FileName(raftlog.Append, r.seq)))
+	if err != nil {
+		return err
+	}
+	r.out = bufio.NewWriterSize(r.file, 1<<20)
+	_, err = r.out.Write(raftlog.AppendHeader(nil, 2))
+	return err
+}
+
+// end completes the open file. The next batch begins a new one.
+func (r *raftFiles) end() {
+	if r.file != nil {
+		r.err = errors.Join(r.err, r.out.Flush(), r.file.Close())
+		r.file, r.size = nil, 0
+	}
+}
