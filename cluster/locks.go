@@ -61,8 +61,9 @@ type CommitQuery struct {
 // the schema.
 func (c *Cluster) Unresolved() *Snapshot { return &Snapshot{Cluster: c, T: mvcc.MaxTS} }
 
-// At decides the locks of all stores for a read at t. It takes at most five round trips: for the
-// locks, their primary keys, the other keys of async commits, commit records, and the verdicts.
+// At decides the locks of all stores for a read at t. It takes round trips for the locks, commit
+// records and the verdicts, and for each batch of transactions: for their primary keys, and the
+// other keys of async commits.
 func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	s := &Snapshot{Cluster: c, T: t}
 	served, locked := c.chunks(0, spanOf(nil, nil)), make([][]Locked, len(c.Members))
@@ -74,19 +75,26 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	verdicts, err := s.judge(ctx, slices.Concat(locked...))
+	var all []*Locked
+	for _, list := range locked {
+		for i := range list {
+			all = append(all, &list[i])
+		}
+	}
+	verdicts, err := s.judge(ctx, all)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range slices.Concat(locked...) {
-		if l.Keys > 0 && verdicts[l.Txn].Outcome == txn.OutcomeUnknown {
-			s.undecided = append(s.undecided, l)
+	for _, l := range all {
+		if v, ok := verdicts[l.Txn]; ok && l.Keys > 0 && v.Outcome == txn.OutcomeUnknown {
+			s.undecided = append(s.undecided, *l)
 		}
 	}
 	return s, c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
 		r := Resolution{T: t}
 		for _, l := range locked[i] {
-			if v := verdicts[l.Txn]; v.Outcome == txn.OutcomeCommitted && v.CommitTS <= t {
+			if v, ok := verdicts[l.Txn]; ok && v.Outcome == txn.OutcomeCommitted &&
+				v.CommitTS <= t {
 				r.Committed = append(r.Committed, txn.TxnVerdict{Txn: l.Txn, Verdict: v})
 			}
 		}
@@ -116,34 +124,73 @@ func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
 	return p
 }
 
-// judge runs txn.Judge until it asks nothing new. After each run, it sends all new questions to the
-// stores in one batch. The search for commit records is expensive, so it comes last.
-func (s *Snapshot) judge(ctx context.Context, locked []Locked) (map[mvcc.TxnKey]txn.Verdict,
+// batchSize is how many transactions are judged together. The evidence of one takes about 1 KiB.
+const batchSize = 2048
+
+// judge returns the verdicts of the transactions that have committed, or whose outcome is unknown.
+// The search for commit records is expensive, so it runs once, for all that are open without it.
+func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey]txn.Verdict,
 	error) {
-	e := &evidence{c: s.Cluster, states: map[keyStart]*KeyState{}, locks: map[string]*KeyState{}}
+	slices.SortFunc(locked, func(a, b *Locked) int { return a.Txn.Compare(b.Txn) })
+	verdicts := map[mvcc.TxnKey]txn.Verdict{}
+	open, err := s.judgeBatches(ctx, locked, nil, verdicts)
+	if err != nil || len(open) == 0 {
+		return verdicts, err
+	}
+	commits, err := s.searchCommits(ctx, open)
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.judgeBatches(ctx, slices.DeleteFunc(slices.Clone(locked),
+		func(l *Locked) bool { return commits[l.Txn.StartTS] == 0 }), commits, verdicts)
+	return verdicts, err
+}
+
+// judgeBatches adds to verdicts. It returns the start_ts of the transactions that a commit record
+// would decide. locked is sorted.
+func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits map[mvcc.TS]mvcc.TS,
+	verdicts map[mvcc.TxnKey]txn.Verdict) (open []mvcc.TS, _ error) {
+	for len(locked) > 0 {
+		n := min(batchSize, len(locked))
+		for n < len(locked) && locked[n].Txn == locked[n-1].Txn { // the same one on another store
+			n++
+		}
+		e := &evidence{c: s.Cluster, states: map[keyStart]*KeyState{},
+			locks: map[string]*KeyState{}, commits: commits}
+		if err := e.judge(ctx, s.T, locked[:n], verdicts); err != nil {
+			return nil, err
+		}
+		open, locked = append(open, e.openStarts...), locked[n:]
+	}
+	return open, nil
+}
+
+// judge runs txn.Judge until it asks for no new key. After each run, it sends all new questions to
+// the stores at once.
+func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
+	verdicts map[mvcc.TxnKey]txn.Verdict) error {
 	for {
 		e.openKeys, e.openStarts = nil, nil
-		j, verdicts := txn.NewJudge(s.T, e), map[mvcc.TxnKey]txn.Verdict{}
+		j := txn.NewJudge(t, e)
 		for _, l := range locked {
 			j.Note(txn.LockAt{Lock: mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(l.Txn.Primary),
 				StartTS: l.Txn.StartTS, ForUpdateTS: l.ForUpdateTS, MinCommitTS: l.MinCommitTS}})
 		}
-		var err error
 		for _, l := range locked {
-			if verdicts[l.Txn], err = j.Verdict(l.Txn); err != nil {
-				return nil, err
+			v, err := j.Verdict(l.Txn)
+			if err != nil {
+				return err
+			}
+			delete(verdicts, l.Txn)
+			if v.Outcome == txn.OutcomeCommitted || v.Outcome == txn.OutcomeUnknown {
+				verdicts[l.Txn] = v
 			}
 		}
-		switch {
-		case len(e.openKeys) > 0:
-			err = e.lookUp(ctx)
-		case len(e.openStarts) > 0 && e.commits == nil:
-			err = e.search(ctx, s.T)
-		default:
-			return verdicts, nil
+		if len(e.openKeys) == 0 {
+			return nil
 		}
-		if err != nil {
-			return nil, err
+		if err := e.lookUp(ctx); err != nil {
+			return err
 		}
 	}
 }
@@ -231,17 +278,17 @@ func (e *evidence) lookUp(ctx context.Context) error {
 	})
 }
 
-// search asks all stores for commit records of the open transactions.
-func (e *evidence) search(ctx context.Context, until mvcc.TS) error {
-	slices.Sort(e.openStarts)
-	q := CommitQuery{slices.Compact(e.openStarts), until}
-	e.commits = map[mvcc.TS]mvcc.TS{}
+// searchCommits asks all stores for the commit_ts of transactions, by their start_ts.
+func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvcc.TS]mvcc.TS,
+	error) {
+	slices.Sort(starts)
+	q, commits := CommitQuery{slices.Compact(starts), s.T}, map[mvcc.TS]mvcc.TS{}
 	var mu sync.Mutex
-	return e.c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+	return commits, s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		found, err := m.Commits(ctx, q)
 		mu.Lock()
 		defer mu.Unlock()
-		maps.Copy(e.commits, found)
+		maps.Copy(commits, found)
 		return err
 	})
 }

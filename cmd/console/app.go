@@ -166,6 +166,9 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
 	// garbage is collected, the heap grows by a few MiB above its limit.
 	debug.SetMemoryLimit(max(int64(a.Memory)-40<<20, int64(a.Memory)/3))
+	if a.Memory <= 128<<20 {
+		base.ReleaseCode()
+	}
 	a.understood, a.cmd = true, cmd
 	a.Hosts.typed = a.typedFlags()
 	if err := a.checkFlagHosts(args); err != nil {

@@ -82,20 +82,19 @@ func TestManyLocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Logf("%-10s peak %d MiB, bound %d MiB", args[0], kib>>10, bound)
-		if kib > max(bound, leastPeak)<<10 {
+		if kib > bound<<10 {
 			t.Errorf("%v: peak %d MiB, bound %d MiB", args, kib>>10, bound)
 		}
 		return out.Bytes()
 	}
-	// With 30,000 open transactions, dump and reset exceed the least --memory: docs/limits.md.
-	before := run(fixtures.Sample(64, 100), "dump", "--at", ts.String(), data)
+	before := run(64, "dump", "--at", ts.String(), data)
 	run(64, "inspect", data)
 	run(64, "check", "--quick", data)
 	report := filepath.Join(t.TempDir(), "report")
 	run(64, "collect", "--to-ts", ts.String(), "--safe-point", "1", "-o", report, data)
 	args := []string{"reset", "--to-ts", ts.String(), "--safe-point", "1", "--json", "--yes", data}
 	var res repair.Rewind
-	if err := json.Unmarshal(run(fixtures.Sample(64, 76), args...), &res); err != nil {
+	if err := json.Unmarshal(run(64, args...), &res); err != nil {
 		t.Fatal(err)
 	}
 	if res.State != commit.StateDone || res.LocksCommitted < committed ||

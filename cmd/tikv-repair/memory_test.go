@@ -188,13 +188,10 @@ func within(t *testing.T, mib int, res any, args ...string) {
 		t.Fatal(err)
 	}
 	t.Logf("bound %d MiB, peak %d KiB, %.1f s", mib, kib, time.Since(began).Seconds())
-	if kib > max(mib, leastPeak)<<10 {
+	if kib > mib<<10 {
 		t.Errorf("bound %d MiB, peak %d MiB", mib, kib>>10)
 	}
 }
-
-// leastPeak is the MiB that a command may take with the least --memory: see docs/limits.md.
-const leastPeak = 72
 
 // A file of import/ that is larger than the bound is ingested as a link.
 func TestMemoryBoundOfIngest(t *testing.T) {

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package base
+
+// ReleaseCode does something only on Linux.
+func ReleaseCode() {}
