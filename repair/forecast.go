@@ -18,7 +18,7 @@ func expectJob(s *scan.Store, j Job, checked bool) {
 	if s.Layout.Tablets {
 		return
 	}
-	left := changeWork(s, 0, j.DryRun)
+	left := 2*regionWork(s) + changeWork(s, 0, j.DryRun) // the report takes two passes
 	if j.ReadsAll && !checked {
 		left += s.DataBytes()
 	}
@@ -43,11 +43,11 @@ func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
 	if dryRun { // the new files are only counted
 		return rewritten + progress.Writing(written)
 	}
-	return rewritten + progress.Writing(written) + written + int64(len(s.Regions))*regionWork
+	return rewritten + progress.Writing(written) + written + regionWork(s)
 }
 
-// regionWork is the work of verifying the records of a region.
-const regionWork = 16 << 10
+// regionWork returns the work of a pass over all regions.
+func regionWork(s *scan.Store) int64 { return int64(len(s.Regions)) * progress.PerRegion }
 
 // hashWork returns the bytes of the replicas that a store hashes after a rewind.
 func hashWork(s *scan.Store, p *plan.Plan) int64 {

@@ -51,6 +51,7 @@ func (a *App) RunBeside(s Store) error {
 	line := commandLine{origin: origin{s.Session.Address, a.Hosts.carried()}, Colors: a.Colors,
 		Terminal: a.Terminal}
 	a.Hosts.beside = s.Session
+	a.Track([]Store{s})
 	if a.OutColumns != nil {
 		line.Columns = a.OutColumns()
 	}

@@ -111,6 +111,9 @@ func (a *App) read(command string) (r reading, ok bool) {
 	}
 	r.stores = append(r.stores, a.otherSigns(w.lanes)...)
 	if len(r.stores) == 0 || own.Phase != "" {
+		if len(w.lanes) > 0 && own.Phase == "" {
+			own.Read, own.Written = 0, 0 // they lack the bytes of the stores
+		}
 		r.stores = slices.Insert(r.stores, 0, storeSign{Sign: own})
 	}
 	if len(hosts) == 0 {

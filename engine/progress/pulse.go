@@ -30,6 +30,7 @@ type Pulse struct {
 	*control
 	began         time.Time
 	read, written atomic.Int64
+	regions       atomic.Int64 // that phases have counted
 
 	mu     sync.Mutex
 	phases []*Phase // the phase that began last is the current one
@@ -180,6 +181,9 @@ func (ph *Phase) Items(total int, unit string) *Phase { return ph.Needs(Items, i
 // Did adds n to the work done. It returns the error with which the run must stop, or nil.
 func (ph *Phase) Did(n int64) error {
 	ph.Done.Add(n)
+	if ph.p != nil && ph.unit == "regions" {
+		ph.p.regions.Add(n)
+	}
 	if ph.p == nil || ph.p.ending.Load() {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 
 // Work is how far a command has come on one store. Its unit is the effort of reading a byte.
 //
-// All bytes that pass the file system count, whichever phase asks for them. So a command need not
+// All bytes that pass the file system count, and all regions of any phase. So a command need not
 // list its passes: it only tells Expect, now and then, how much is left.
 type Work struct {
 	Done, Left int64
@@ -20,6 +20,9 @@ type Work struct {
 
 // Writing returns the work of writing n bytes. They are compressed and synced.
 func Writing(n int64) int64 { return 3 * n }
+
+// PerRegion is the work of one pass over the records and the raft log of a region.
+const PerRegion = 96 << 10
 
 // Part returns fs with a pulse of its own, for one of several stores. That pulse stops with the
 // first one. Part returns fs and nil if fs is not watched.
@@ -72,13 +75,16 @@ func WorkOn(fs base.FS) Work {
 	return p.work()
 }
 
-func (p *Pulse) done() int64 { return p.read.Load() + Writing(p.written.Load()) }
+func (p *Pulse) done() int64 {
+	return p.read.Load() + Writing(p.written.Load()) + p.regions.Load()*PerRegion
+}
 
 // work needs p.mu.
 func (p *Pulse) work() Work {
 	w := Work{Done: p.done(), Known: p.known, Since: p.now().Sub(p.began)}
-	// If the forecast was too low, the command is not done all the same.
-	w.Left = max(p.goal-w.Done, p.forecast/20)
+	if p.forecast > 0 { // if it was too low, it is likely to be wrong for some more time
+		w.Left = max(p.goal-w.Done, (w.Done-p.goal)/2, p.forecast/20)
+	}
 	for _, ph := range p.phases {
 		s := ph.sign()
 		left := s.Total - s.Done
