@@ -33,6 +33,8 @@ const (
 	AskCollected QuestionKind = "collected"
 	// AskPreview asks a store for the preview of its rewind.
 	AskPreview QuestionKind = "preview"
+	// AskHistory asks a store for its locks, or for the records of their transactions.
+	AskHistory QuestionKind = "history"
 )
 
 // Question asks stores for facts that the planner needs.
@@ -65,6 +67,8 @@ type Question struct {
 	Consistent bool `json:"to_consistent,omitempty"`
 
 	Query *RowQuery `json:"query,omitempty"` // AskDigests, AskVersions
+	// History is the request of AskHistory. Only package repair reads it.
+	History json.RawMessage `json:"history,omitempty"`
 }
 
 // Answer is the answer of one store to one question of a plan. A store without a replica of the
@@ -98,8 +102,9 @@ type Answer struct {
 	Commits   []FoundCommit   `json:"commits,omitempty"`
 	Newer     *txn.Sample     `json:"newer,omitempty"`
 	Collected problem.GCTrace `json:"collected,omitempty"`
-	// Preview answers AskPreview. Only package repair reads it.
+	// Preview answers AskPreview, and History answers AskHistory. Only package repair reads them.
 	Preview json.RawMessage `json:"preview,omitempty"`
+	History json.RawMessage `json:"history,omitempty"`
 }
 
 // KeyFact is one thing that is known about a transaction at one key. Exactly one of Commit,

@@ -37,8 +37,13 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 	if err := guardPlan(ctx, p, in, o); err != nil {
 		return nil, err
 	}
+	found, err := limitsOfReports(ctx, p, in)
+	if err != nil {
+		return nil, err
+	}
 	if sum.Stores != nil {
 		sum.Loss, p.Previewed = SumLoss(p, in, storePreviews(sum.Stores)), true
+		sum.Loss.Limits = found
 		addProblems(p, sum.Loss.Listed)
 		for _, s := range sum.Stores {
 			addProblems(p, s.Problems)

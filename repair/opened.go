@@ -132,6 +132,13 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		}
 		return a.answerPreview(ctx, o)
 	}
+	o.History = func(request []byte) (json.RawMessage, error) {
+		a, err := after()
+		if err != nil {
+			return nil, err
+		}
+		return a.answerHistory(ctx, request)
+	}
 	if err == nil {
 		err = s.report(ctx, out, o.Options)
 	}

@@ -35,7 +35,8 @@ func (c *collector) answers(ctx context.Context) error {
 	}
 	// The guard's question and the preview change the view, so they come last.
 	turn := func(q plan.Question) int {
-		return plan.Btoi(q.OfGuard()) + 2*plan.Btoi(q.Kind == plan.AskPreview)
+		return plan.Btoi(q.OfGuard() || q.Kind == plan.AskHistory) +
+			2*plan.Btoi(q.Kind == plan.AskPreview)
 	}
 	for _, q := range slices.SortedStableFunc(slices.Values(c.o.Questions),
 		func(a, b plan.Question) int { return turn(a) - turn(b) }) {
@@ -76,6 +77,8 @@ func (c *collector) answers(ctx context.Context) error {
 			}
 		case plan.AskPreview:
 			a.Preview, err = c.o.Preview()
+		case plan.AskHistory:
+			a.History, err = c.o.History(q.History)
 		default:
 			err = &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
 				Path: c.s.Layout.Dir,

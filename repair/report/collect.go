@@ -39,8 +39,9 @@ type Options struct {
 	PlanID    string
 	// AfterPlan changes the view of the store as that plan does, for the question of the guard.
 	AfterPlan func() (guard.Store, error) `json:"-"`
-	// Preview answers plan.AskPreview, in that view.
-	Preview func() (json.RawMessage, error) `json:"-"`
+	// Preview answers plan.AskPreview, and History plan.AskHistory, in that view.
+	Preview func() (json.RawMessage, error)               `json:"-"`
+	History func(request []byte) (json.RawMessage, error) `json:"-"`
 	// Recall has the lost records that the store was given; nil: none.
 	Recall *plan.Recall
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
