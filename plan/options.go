@@ -15,6 +15,8 @@ type Options struct {
 
 	// FailedStores are lost for good: their replicas do not count, and they must never start again.
 	FailedStores []uint64
+	// LostNodes are the nodes of tiup that the operator has left out, for later commands.
+	LostNodes []string
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind

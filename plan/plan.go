@@ -40,6 +40,7 @@ type Plan struct {
 	// have replicas on other stores, and the keys that only those have.
 	Alone        bool     `json:"alone,omitempty"`
 	FailedStores []uint64 `json:"failed_stores"`
+	LostNodes    []string `json:"lost_nodes,omitempty"` // see Options
 	// ByHand are the operator's decisions about single regions.
 	ByHand []ByHand `json:"by_hand,omitempty"`
 

@@ -82,6 +82,17 @@ func StatusAll(ctx context.Context, dirs []Backups) []*DirStatus {
 	return all
 }
 
+// UndoStep names a step after which UndoAll can stop. If no command reaches all stores, the
+// operator takes all of them through one step before the next.
+type UndoStep string
+
+// The steps, in their order. The release follows.
+const (
+	UndoCheck   UndoStep = "check"
+	UndoFence   UndoStep = "fence"
+	UndoRestore UndoStep = "restore"
+)
+
 // UndoAll takes back one repair in all its directories: it checks all, fences all, undoes all, and
 // then releases all. So TiKV never finds an old store and a repaired one that both can start. After
 // a crash or a cut link, the same call continues. It returns a result for each directory.
@@ -94,17 +105,20 @@ func UndoAll(ctx context.Context, dirs []Backups, o BackupOptions) ([]*Backup, e
 	if err := g.complete(ctx); err != nil {
 		return nil, err
 	}
+	if o.Until == UndoCheck {
+		return g.results(), nil
+	}
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error { return d.Fence(ctx) })
-	if err == nil {
+	if err == nil && o.Until != UndoFence {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error { return d.Undo(ctx) })
 	}
-	if err == nil {
+	if err == nil && o.Until == "" {
 		err = g.otherPDs(ctx)
 	}
-	if err == nil {
+	if err == nil && o.Until == "" {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
 			return d.keep(d.Release(ctx))
 		})

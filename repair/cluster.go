@@ -22,6 +22,7 @@ import (
 type ClusterOptions struct {
 	Command  string // reset or recover
 	Plan     plan.Options
+	Given    *plan.Plan // of apply; nil: Cluster plans. Its fences stay until Release
 	PD       []*plan.PDReport
 	PDDirs   []PD // the repair sets their region-meta aside
 	DryRun   bool
@@ -83,7 +84,7 @@ func Cluster(ctx context.Context, stores []Store, o ClusterOptions) (*ClusterRes
 	}
 	defer c.close()
 	ro := Options{Command: o.Command, DryRun: o.DryRun, Say: o.Step, Preview: c.show,
-		Verified: c.verified}
+		Verified: c.verified, StayFenced: o.Given != nil && o.Given.Busy() > 1}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(c.summary) }
 	}
@@ -173,7 +174,7 @@ func (c *conductor) verified(ctx context.Context) error {
 
 // compare compares the replicas that a rewind keeps on several stores.
 func (c *conductor) compare(ctx context.Context) error {
-	if !verify.Compares(c.plan) {
+	if !verify.Compares(c.plan) || c.o.Given != nil { // Release has the hashes in the results
 		return nil
 	}
 	c.o.Say("comparing the replicas")

@@ -31,6 +31,10 @@ func (a Arguments) made(p *plan.Plan) bool {
 
 // resume looks for the plan of an interrupted run in the backups of fenced stores.
 func (c *conductor) resume(ctx context.Context) (resumed bool, err error) {
+	if p := c.o.Given; p != nil {
+		c.plan, c.o.Plan.ToTS = p, p.ToTS
+		return true, nil
+	}
 	if err := each(ctx, c.stores, inTurn, func(ctx context.Context, _ int, s *clusterStore) error {
 		e, err := s.Earlier(ctx, EarlierRequest{c.job(s), c.arguments()})
 		if err == nil {

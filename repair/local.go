@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )
@@ -155,6 +156,12 @@ func (l *local) Prepare(ctx context.Context, r PrepareRequest) (*Prepared, error
 	a.Result.RepairDirs = r.Dirs
 	l.planned, l.part = a, &a.Part
 	l.o.Say, l.o.started, l.o.began = SayOf(ctx), l.request.Now, time.Now().Add(-r.Elapsed)
+	if l.o.Command == CommandApply {
+		if err := commit.Blocked(a.Store, r.Plan); err != nil {
+			return nil, l.stopped(err)
+		}
+		a.hashes = verify.Compares(r.Plan)
+	}
 	done, err := a.resume(l.o)
 	if err == nil && !done {
 		err = a.edit(ctx, l.o)
@@ -202,6 +209,9 @@ func (l *local) Preview(ctx context.Context, r PreviewRequest) (*Prepared, error
 	if a.Change != nil {
 		if err := a.read(ctx, l.o); err != nil {
 			return nil, l.stopped(err)
+		}
+		if l.o.Command == CommandApply && a.part.Rewind && !a.p.Previewed {
+			a.loss()
 		}
 	}
 	problem.Sort(a.Problems)

@@ -29,6 +29,8 @@ type BackupOptions struct {
 	// Plan chooses the repair instead. Then it is no error if the plan has changed nothing on the
 	// store, so that a script can treat all stores alike.
 	Plan *plan.Plan
+	// Until is the last step of an undo; empty: all steps.
+	Until UndoStep
 	// Memory is the most that may be used to compare the undone store with its state before the
 	// repair; 0: no limit.
 	Memory int64

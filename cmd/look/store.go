@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/remote"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -106,6 +107,14 @@ func (a *App) Overridden() bool { return a.walDir+a.raftDir+a.raftWALDir+a.titan
 // OneStore refuses the flags that name directories of a store if there are several stores.
 func (a *App) OneStore(dirs []string) error {
 	if len(dirs) <= 1 || !a.Overridden() {
+		return nil
+	}
+	hosts := map[string]bool{}
+	stores, _ := a.splitPD(dirs)
+	for _, dir := range stores {
+		hosts[remote.Parse(dir).Host] = true
+	}
+	if len(hosts) == len(stores) { // the flags name a path on each host
 		return nil
 	}
 	return &base.Error{Class: base.ErrUsage, Op: "usage",

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -20,16 +19,23 @@ import (
 type applyOptions struct {
 	writeFlags
 	plan, out string
+	pd        []string
 }
 
 func (a *app) applyCmd() *cobra.Command {
 	var o applyOptions
 	cmd := console.Command("apply", func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 || len(o.pd) > 0 {
+			return a.applyAll(cmd.Context(), args, &o)
+		}
 		return a.apply(cmd, args[0], &o)
 	})
+	cmd.Args = dirsOrPD(&o.pd)
 	f := cmd.Flags()
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
 	f.StringVarP(&o.out, "output", "o", "", "write the result, for release, to this `file`")
+	f.Var((*console.Places)(&o.pd), "pd",
+		"data `directory` of the stopped PD; repeat for more members")
 	o.addCommon(a, f)
 	a.LookInFlag(f)
 	return cmd
@@ -160,6 +166,6 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Append(look.ShortDoc(plan.RestartOf(p), "--plan", file))
+	d.Append(a.afterRepairDoc(plan.RestartOf(p), "--plan", file))
 	return a.PrintDoc(d)
 }

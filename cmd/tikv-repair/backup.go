@@ -14,8 +14,8 @@ import (
 )
 
 type backupOptions struct {
-	planID, plan string
-	yes          bool
+	planID, plan, until string
+	yes                 bool
 }
 
 func (o *backupOptions) add(a *app, cmd *cobra.Command) {
@@ -23,8 +23,18 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 	f.StringVar(&o.planID, "plan-id", "",
 		"`id` of the repair, as status prints it (default newest)")
 	f.StringVar(&o.plan, "plan", "", "`file` of the plan that made the repair")
+	if cmd.Name() == "undo" {
+		f.StringVar(&o.until, "until", "", "stop after this `step`: check, fence or restore")
+	}
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)
+}
+
+// undoneUntil has the last line of undo --until.
+var undoneUntil = map[repair.UndoStep]string{
+	repair.UndoCheck:   "Checked; nothing was written. When all stores are, use --until fence.",
+	repair.UndoFence:   "Fenced: TiKV cannot start. When all stores are, use --until restore.",
+	repair.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
 }
 
 func (a *app) undoCmd() *cobra.Command {
@@ -44,7 +54,11 @@ func (a *app) backupCmd(name, question string,
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		bo := repair.BackupOptions{RepairID: o.planID, Spell: a.Spell}
+		bo := repair.BackupOptions{RepairID: o.planID, Spell: a.Spell,
+			Until: repair.UndoStep(o.until)}
+		if o.until != "" && undoneUntil[bo.Until] == "" {
+			return console.Usagef("--until is check, fence or restore, not %q", o.until)
+		}
 		if a.tiup == nil || !a.tiup.whole { // else all of PD is given, or left out
 			bo.Reach = func(places []string) []repair.Backups {
 				return a.backups(a.TryReach(places))
@@ -76,10 +90,17 @@ func (a *app) backupCmd(name, question string,
 		for i, b := range result.Stores {
 			all = append(all, preview.Undone{Dir: dirs[i].Dir(), Backup: b})
 		}
-		if len(dirs) == 1 {
-			return a.OutputDoc(result.Stores[0], end(all))
+		d := end(all)
+		if o.until != "" && slices.ContainsFunc(all, func(u preview.Undone) bool {
+			return !u.Unchanged
+		}) {
+			d = new(console.Doc)
+			d.Line("%s", undoneUntil[bo.Until])
 		}
-		return a.OutputDoc(result, end(all))
+		if len(dirs) == 1 {
+			return a.OutputDoc(result.Stores[0], d)
+		}
+		return a.OutputDoc(result, d)
 	})
 	o.add(a, cmd)
 	return cmd

@@ -37,12 +37,7 @@ func (a *app) collectCmd() *cobra.Command {
 	cmd := console.Command("collect", func(cmd *cobra.Command, args []string) error {
 		return a.collect(cmd, args, &o)
 	})
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 && len(o.pd) > 0 {
-			return nil
-		}
-		return console.DirArgs(true)(cmd, args)
-	}
+	cmd.Args = dirsOrPD(&o.pd)
 	f := cmd.Flags()
 	f.StringVarP(&o.out, "output", "o", "", "write the report to this `file`")
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` to which the plan will return, or: consistent")
@@ -55,6 +50,16 @@ func (a *app) collectCmd() *cobra.Command {
 	a.StoreFlags(f)
 	a.LookInFlag(f)
 	return cmd
+}
+
+// dirsOrPD checks the arguments of a command that needs no store if it has --pd.
+func dirsOrPD(pd *[]string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 && len(*pd) > 0 {
+			return nil
+		}
+		return console.DirArgs(true)(cmd, args)
+	}
 }
 
 // collected is the JSON form of the result.

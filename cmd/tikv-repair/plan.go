@@ -31,6 +31,7 @@ type planOptions struct {
 	allocID             uint64
 	winners, tombstones []string
 	pd                  []string
+	out                 string
 	quick               bool   // reset
 	raftLost            bool   // recover
 	storeID, clusterID  uint64 // recover
@@ -60,6 +61,9 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 	out := plan.Options{PlanID: fmt.Sprintf("%s-%s-%06x", command, now.Format("20060102T150405Z"),
 		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
 		AllocID: o.allocID, Winners: map[uint64]uint64{}}
+	if a.tiup != nil {
+		out.LostNodes = a.tiup.out.IDs()
+	}
 	if err := o.released.options(&out); err != nil {
 		return out, nil, err
 	}
@@ -136,9 +140,8 @@ func pair(text, sign string) (region, store uint64, err error) {
 
 func (a *app) planCmd() *cobra.Command {
 	var o planOptions
-	var out string
 	cmd := console.Command("plan", func(cmd *cobra.Command, args []string) error {
-		return a.plan(cmd.Context(), args, out, &o)
+		return a.plan(cmd.Context(), args, o.out, &o)
 	})
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -148,7 +151,7 @@ func (a *app) planCmd() *cobra.Command {
 		return nil
 	}
 	f := cmd.Flags()
-	f.StringVarP(&out, "output", "o", "", "write the plan to this `file`")
+	f.StringVarP(&o.out, "output", "o", "", "write the plan to this `file`")
 	o.add(f)
 	return cmd
 }

@@ -31,7 +31,7 @@ func (s sentPlan) read() (*plan.Plan, error) {
 // send prepares the plan p of a file for the stores.
 func (a *app) send(p *plan.Plan, file string, stores []console.Store) (s sentPlan, err error) {
 	if s = (sentPlan{Path: file, plan: p}); anyRemote(stores) {
-		s.File, err = base.ReadFile(a.FS, file)
+		s.File, err = base.ReadSupplied(a.FS, file, repair.MaxPlanFile)
 	}
 	return s, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
 func (a *app) recoverCmd() *cobra.Command {
@@ -14,6 +15,9 @@ func (a *app) recoverCmd() *cobra.Command {
 	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
 		if err := a.OneStore(args); err != nil {
 			return err
+		}
+		if o.out != "" && !o.dryRun {
+			return console.Usagef("-o keeps a plan for later: add --dry-run")
 		}
 		return a.repairCluster(cmd, "recover", args, &o)
 	})
@@ -26,6 +30,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")
 	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of its cluster")
 	cmd.MarkFlagsRequiredTogether("store-id", "cluster-id")
+	f.StringVarP(&o.out, "output", "o", "", "with --dry-run: write the plan to this `file`")
 	a.LookInFlag(f)
 	o.addAsk(f)
 	a.StoreFlags(f)
@@ -73,7 +78,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err = a.refusal(screen, shown, err); err == nil && res != nil {
 		err = a.finishPD(command, res, pd, dirs, o)
 	}
+	if err == nil && o.out != "" {
+		err = a.keepPlan(res, o.out)
+	}
 	return outcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
+		if o.out != "" && r.State == commit.StateDryRun {
+			return keptPlanDoc(o.out, dirs, o.pd)
+		}
 		return screen.ClusterEnd(r, func() *console.Doc {
 			return a.afterRepairDoc(r.Restart, r.Stores[0].Dir)
 		})

@@ -20,18 +20,11 @@ func init() {
 // runCluster is repair.Cluster for directories on any hosts.
 func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []string,
 	o repair.ClusterOptions) (*repair.ClusterResult, error) {
-	members, err := a.Reach(pdDirs)
-	if err != nil {
+	var err error
+	if o.PDDirs, err = a.pdMembers(pdDirs); err != nil {
 		return nil, err
 	}
 	var far remotestore.Client
-	for _, m := range members {
-		if m.Session != nil {
-			o.PDDirs = append(o.PDDirs, far.PD(m.Session))
-		} else {
-			o.PDDirs = append(o.PDDirs, repair.LocalPD(a.FS, []string{m.Dir})...)
-		}
-	}
 	a.Track(dirs)
 	var stores []repair.Store
 	for _, d := range dirs {
@@ -43,6 +36,23 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 		}
 	}
 	return repair.Cluster(ctx, stores, o)
+}
+
+// pdMembers returns the directories of PD on any hosts.
+func (a *app) pdMembers(dirs []string) (all []repair.PD, err error) {
+	members, err := a.Reach(dirs)
+	if err != nil {
+		return nil, err
+	}
+	var far remotestore.Client
+	for _, m := range members {
+		if m.Session != nil {
+			all = append(all, far.PD(m.Session))
+		} else {
+			all = append(all, repair.LocalPD(a.FS, []string{m.Dir})...)
+		}
+	}
+	return all, nil
 }
 
 // backups returns the backups in directories on any hosts.

@@ -28,7 +28,7 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 		return cmp.Or(bytes.Compare(a.Range.Start, b.Range.Start), cmp.Compare(a.ID, b.ID))
 	})
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: pl.opt.PlanID, Tool: pl.opt.Tool,
-		Made:      pl.opt.Made,
+		Made: pl.opt.Made, LostNodes: pl.opt.LostNodes,
 		ClusterID: pl.Store(pl.StoreIDs()[0]).ClusterID,
 		ToTS:      pl.opt.ToTS, Consistent: pl.opt.Consistent, Consistency: c, Alone: pl.Alone(),
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(pl.opt.FailedStores))),

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+)
+
+// keepPlan ends a dry run of recover that has -o.
+func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
+	p := r.Plan
+	if r.Loss != nil { // apply need not count the rows again
+		p.Previewed = true
+		p.Seal()
+	}
+	return repair.WritePlan(a.FS, file, p)
+}
+
+// keptPlanDoc follows the preview of that run.
+func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
+	next := advice.Say("`apply --plan %F %D`", file, dirs)
+	for _, dir := range pds {
+		next[0].Command = append(next[0].Command, advice.Arg{Text: "--pd"},
+			advice.Arg{Text: dir, Kind: advice.Dir})
+	}
+	d := new(console.Doc)
+	d.Section("No store has changed. The plan is in %s. To carry it out:", file).Line("%s", next)
+	return d
+}
+
+// applyAll carries out a whole plan as recover does: all stores are fenced before the first one
+// changes. It leaves the comparison of the replicas, and the fences, to release.
+func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) error {
+	p, err := a.planFile(o.plan)
+	if err != nil {
+		return err
+	}
+	if o.out != "" {
+		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
+			return err
+		}
+	}
+	force, err := parseForce(o.force)
+	if err = cmp.Or(err, a.OneStore(dirs)); err != nil {
+		return err
+	}
+	stores, err := a.reachOnce(dirs)
+	if err != nil {
+		return err
+	}
+	pd, known, err := a.PDReports(o.pd)
+	if err != nil {
+		return err
+	}
+	if known != nil && known.ClusterID != p.ClusterID {
+		return console.Usagef("the plan is for cluster %d, and %s is a PD of cluster %d",
+			p.ClusterID, o.pd[0], known.ClusterID)
+	}
+	if len(stores) == 0 {
+		return a.applyToPD(ctx, p, o)
+	}
+	forced := slices.Collect(maps.Keys(force))
+	screen := a.afterPlan("apply", p.Forced, forced)
+	var shown []problem.JSON
+	to := repair.ClusterOptions{Command: repair.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,
+		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced}, RaftLost: p.Heals(),
+		Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
+		Step: a.step, Show: func(s *repair.Summary) {
+			shown = preview.Problems(s)
+			a.ShowDoc(screen.Cluster(s))
+		}}
+	if !o.yes {
+		to.Confirm = func(s *repair.Summary) (bool, error) {
+			return a.Ask(preview.Question(s), false)
+		}
+	}
+	res, err := a.runCluster(ctx, stores, o.pd, to)
+	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, written) {
+		err = cmp.Or(err, a.writeResults(o.out, res.Stores))
+	}
+	return outcome(a, res, a.refusal(screen, shown, err),
+		func(r *repair.ClusterResult) *console.Doc {
+			return screen.ClusterEnd(r, func() *console.Doc {
+				if p.Busy() <= 1 { // there is no fence
+					return a.afterRepairDoc(plan.RestartOf(p), "--plan", o.plan)
+				}
+				d := new(console.Doc)
+				d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)
+				return d
+			})
+		})
+}
+
+// written tells whether a store has changed, or has begun to.
+func written(r *repair.Result) bool {
+	return r.State == commit.StateDone || r.State == commit.Halted(true)
+}
+
+// writeResults writes the results of several stores, one behind the other.
+func (a *app) writeResults(path string, all []*repair.Result) error {
+	var b bytes.Buffer
+	for _, r := range all {
+		if err := json.NewEncoder(&b).Encode(r); err != nil {
+			return err
+		}
+	}
+	return base.WriteOutputBytes(a.FS, path, b.Bytes())
+}
+
+// applyToPD does the part of a plan that concerns PD: region-meta moves into the plan's backup.
+func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) error {
+	if o.dryRun || o.out != "" {
+		return console.Usagef("--dry-run and -o are about stores: leave them out, or name a store")
+	}
+	members, err := a.pdMembers(o.pd)
+	if err != nil {
+		return err
+	}
+	if err := commit.Ask("apply", o.pd[0], func() (bool, error) {
+		return a.Ask("Move region-meta of PD into the backup?", o.yes)
+	}); err != nil {
+		return err
+	}
+	var d console.Doc
+	for _, m := range members {
+		err := m.SetAside(ctx, repair.SetAsideRequest{PlanID: p.PlanID, Version: a.Version,
+			Now: a.Now()})
+		if err != nil {
+			return err
+		}
+		d.Verdict(console.OK, "Done: %s has forgotten the old regions.", m.Dir())
+	}
+	return a.OutputDoc(struct {
+		PlanID string   `json:"plan_id"`
+		PDDirs []string `json:"pd_dirs"`
+	}{p.PlanID, o.pd}, &d)
+}

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/shop"
+)
+
+// fences returns the stores that TiKV would not start on.
+func (s carried) fences() (dirs string) {
+	for _, dir := range s.dirs {
+		if _, err := s.mem.Stat(dir + "/panic_mark_file"); err == nil {
+			dirs += " " + dir
+		}
+	}
+	return dirs
+}
+
+func (s carried) wantFences(after, want string) {
+	s.Helper()
+	if got := s.fences(); got != want {
+		s.Fatalf("after %s, fenced:%s; want:%s", after, got, want)
+	}
+}
+
+func (s carried) hasRegionMeta() bool {
+	_, err := s.mem.Stat("/pd/region-meta")
+	return err == nil
+}
+
+func TestApplyOfAllStoresAndUndoInSteps(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s := newCarried(t, "multi5-lost3", "/store0", "/store1")
+	const recover = "recover --quick --failed-stores 1,5,9 --pd /pd -o /plan"
+	s.run(16, recover+s.all())
+	if out := s.run(0, recover+" -n"+s.all()); !strings.Contains(out,
+		"apply --plan /plan /store0 /store1 --pd /pd") {
+		t.Error(out)
+	}
+	s.run(12, "apply -y --plan /plan --pd /pd /store0")
+	s.wantFences("a refusal", "")
+	s.run(0, "apply -y --plan /plan --pd /pd -o /all"+s.all())
+	if s.wantFences("apply", s.all()); s.hasRegionMeta() {
+		t.Error("PD keeps its old regions")
+	}
+	s.run(0, "release -y --plan /plan /store0 /all")
+	s.run(0, "release -y --plan /plan /store1 /all")
+
+	s.run(16, "undo -y --until all /store0")
+	for _, step := range [][2]string{{"check", ""}, {"fence", s.all()}, {"restore", s.all()},
+		{"", ""}} {
+		for _, dir := range s.dirs {
+			s.run(0, "undo -y --plan /plan --until="+step[0]+" "+dir)
+		}
+		s.wantFences("undo until "+step[0], step[1])
+	}
+	// The stores are as they were, so they get the same plan.
+	s.run(0, "discard -y --plan /plan /pd"+s.all())
+	if out := s.run(0, recover+" -n"+s.all()); !strings.Contains(out, "change 2 stores") ||
+		!s.hasRegionMeta() {
+		t.Error(out)
+	}
+	s.run(0, "apply -y --plan /plan --pd /pd")
+	if s.hasRegionMeta() {
+		t.Error("apply --pd keeps the old regions")
+	}
+	if s.run(0, "undo -y --plan /plan /pd"); !s.hasRegionMeta() {
+		t.Error("undo --plan has not found the backup of PD")
+	}
+}
+
+// No store changes if another one no longer fits the plan.
+func TestApplyOfAllStoresChecksAllFirst(t *testing.T) {
+	t.Parallel()
+	s := newCarried(t, "multi5-lost3", "/store0", "/store1")
+	s.run(0, "recover --quick --failed-stores 1,5,9 -n -o /plan"+s.all())
+	shop.ChangeRow(t, base.NewMem(s.mem), "/store1")
+	s.run(12, "apply -y --plan /plan -o /all"+s.all())
+	s.wantFences("a refusal", "")
+	if _, err := s.mem.Stat("/all"); err == nil {
+		t.Error("a refused plan has results")
+	}
+}
+
+func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
+	shop.ChangeRow(t, base.NewMem(s.mem), "/store3")
+	s.run(0, "recover -n -o /plan --to-ts 470610641898176515 --pd /pd"+s.all())
+	s.run(0, "apply -y --plan /plan"+s.all())
+	out := s.run(3, "release -y --plan /plan"+s.all())
+	if !strings.Contains(out, "replicas-agree") {
+		t.Error(out)
+	}
+	s.wantFences("release", " /store1 /store3 /store4") // the plan changes no other
+}
+
+// An async commit has reached one key, still locks its primary, and is rolled back at the third.
+// The planner does not call it torn: GC may have deleted records below the stated safe point.
+func TestPlanShowsTearsThatLocksProve(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s := newCarried(t, "multi3-lost2", "/store0", "/store1", "/store2")
+	var newest mvcc.TS
+	for _, dir := range s.dirs {
+		shop.Write(t, base.NewMem(s.mem), dir, func(store *scan.Store, ov *rocks.Overlay) {
+			var err error
+			if newest == 0 {
+				newest, err = store.NewestCommit()
+			}
+			start, keys := newest-10, [][]byte{[]byte("torn1"), []byte("torn2"), []byte("torn3")}
+			lock := mvcc.Lock{Type: mvcc.LockDelete, Primary: keys[0], StartTS: start,
+				AsyncCommit: true, MinCommitTS: start + 1, Secondaries: keys[1:]}
+			write := func(key []byte, at mvcc.TS, kind byte) error {
+				return ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(key, at),
+					mvcc.Write{Type: kind, StartTS: start}.Append(nil))
+			}
+			if err := errors.Join(err, write(keys[1], start+1, mvcc.WriteDelete),
+				write(keys[2], start, mvcc.WriteRollback),
+				ov.Add(scan.CFLock, ikey.KindPut, mvcc.LockKey(keys[0]),
+					lock.Append(nil))); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	toTS := "--to-ts " + (newest - 1).String()
+	safePoint := " --safe-point " + (newest - 2).String()
+	warning := regexp.MustCompile(`locks show a torn transaction at \S+`)
+	_, local := s.attempt("reset -n --pd /pd " + toTS + safePoint + s.all())
+	_, planned := s.plan(toTS, safePoint)
+	if want := warning.FindString(local); want == "" || warning.FindString(planned) != want {
+		t.Errorf("reset:\n%s\nplan:\n%s", local, planned)
+	}
+}
