@@ -13,6 +13,10 @@ import (
 // startPD gives the steps after which PD serves again, with the knowledge of its newest member.
 func (s *restart) startPD() {
 	s.cureFiles()
+	if s.in.ReviveAt != "" {
+		s.revive()
+		return
+	}
 	switch s.route {
 	case PDRouteStart:
 		s.disarm()

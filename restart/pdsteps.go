@@ -26,6 +26,8 @@ type Input struct {
 	// that the steps restore.
 	NoRegions bool `json:"-"`
 	Barred    bool `json:"-"`
+	// ReviveAt names the member on which resume carries out the Revival; empty: people do that.
+	ReviveAt string `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included

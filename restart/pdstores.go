@@ -118,6 +118,8 @@ func (s *restart) buryStores() {
 	warnings, unknown := s.unsure(), s.pd.Unknown(failed)
 	if old := cmp.Or(s.in.PD, s.lost); old != nil { // a tombstone may have been deleted since
 		unknown = old.Unknown(unknown)
+	} else if len(s.pd.Stores) == 0 { // a new PD knows no store
+		unknown = nil
 	}
 	if len(unknown) > 0 {
 		warnings = append(warnings, "PD does not know "+text.Stores(unknown)+

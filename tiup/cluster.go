@@ -38,7 +38,8 @@ const (
 
 // Cluster is one cluster of tiup.
 type Cluster struct {
-	Name string
+	Name, Version string
+	Meta          string // the file with the topology
 	// SSHKey opens all hosts. The other files are for the API of PD; they are empty without TLS.
 	SSHKey, CACert, Cert, Key string
 	// UserUnits: the servers are units of systemctl --user.
@@ -51,8 +52,10 @@ type Node struct {
 	Role Role
 	Host string
 	Port int
-	// Name is the name of a member of PD.
-	Name string
+	// Name and PeerURL are those of a member of PD.
+	Name, PeerURL string
+	// Deploy is the directory with the program, its configuration and its certificates.
+	Deploy string
 	// Advertised is the address of a store as PD knows it, or the client URL of a member of PD.
 	Advertised string
 	// Data is the data directory, with the user and the host for ssh.
@@ -150,6 +153,7 @@ func Home() string {
 // meta is meta.yaml.
 type meta struct {
 	User     string
+	Version  string `yaml:"tidb_version"`
 	Topology struct {
 		Global struct {
 			instance    `yaml:",inline"`
@@ -173,7 +177,9 @@ type instance struct {
 	Name       string
 	Port       int
 	ClientPort int    `yaml:"client_port"` // of PD
-	TCPPort    int    `yaml:"tcp_port"`    // of TiFlash
+	PeerPort   int    `yaml:"peer_port"`
+	PeerAddr   string `yaml:"advertise_peer_addr"`
+	TCPPort    int    `yaml:"tcp_port"` // of TiFlash
 	ManageHost string `yaml:"manage_host"`
 	SSHPort    int    `yaml:"ssh_port"`
 	Addr       string `yaml:"advertise_addr"`
@@ -187,7 +193,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	all := path.Join(home, "storage/cluster/clusters")
 	dir := path.Join(all, name)
 	file := path.Join(dir, "meta.yaml")
-	b, err := base.ReadFile(fs, file)
+	b, err := base.ReadText(fs, file, 16<<20)
 	if errors.Is(err, os.ErrNotExist) {
 		e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 			Reason: "tiup has no cluster " + name,
@@ -201,8 +207,9 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 		return nil, err
 	}
 	var m meta
-	c := &Cluster{Name: name}
+	c := &Cluster{Name: name, Meta: file}
 	if err = yaml.Unmarshal(b, &m); err == nil {
+		c.Version = m.Version
 		c.Nodes, err = m.nodes()
 	}
 	if err != nil {
@@ -250,14 +257,15 @@ func (m *meta) node(role Role, port int, i instance) Node {
 		}
 		return path.Join(parent, dir)
 	}
-	deploy := cmp.Or(i.DeployDir, path.Join(cmp.Or(g.DeployDir, "deploy"), sub))
+	deploy := below(path.Join("/", "home", user),
+		cmp.Or(i.DeployDir, path.Join(cmp.Or(g.DeployDir, "deploy"), sub)))
 	data := cmp.Or(g.DataDir, "data")
 	if path.IsAbs(data) {
 		data = path.Join(data, sub)
 	}
 	n := Node{Role: role, Host: i.Host, Port: port, SSHPort: cmp.Or(i.SSHPort, g.SSHPort, 22),
-		Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
-			Dir: below(below(path.Join("/", "home", user), deploy), cmp.Or(i.DataDir, data))}}
+		Deploy: deploy, Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
+			Dir: below(deploy, cmp.Or(i.DataDir, data))}}
 	switch role {
 	case TiKV:
 		n.Advertised = cmp.Or(i.Addr, n.ID())
@@ -268,6 +276,8 @@ func (m *meta) node(role Role, port int, i instance) Node {
 		}
 		n.Name = cmp.Or(i.Name, fmt.Sprintf("pd-%s-%d", i.Host, port))
 		n.Advertised = cmp.Or(i.ClientAddr, scheme+n.ID())
+		n.PeerURL = cmp.Or(i.PeerAddr,
+			scheme+net.JoinHostPort(i.Host, strconv.Itoa(cmp.Or(i.PeerPort, 2380))))
 	}
 	return n
 }

@@ -37,10 +37,10 @@ func (a *App) Spell(t advice.Text) advice.Text {
 		if !slices.ContainsFunc(p.Command, mayBeRemote) || slices.Contains(p.Command, carried[0]) {
 			continue
 		}
-		if a.Hosts.Shorten != nil {
-			p.Command = a.Hosts.Shorten(p.Command)
-		}
 		t[i].Command = slices.Insert(slices.Clone(p.Command), 1, carried...)
+		if a.Hosts.Shorten != nil {
+			t[i].Command = a.Hosts.Shorten(t[i].Command)
+		}
 	}
 	return t
 }

@@ -45,11 +45,12 @@ func (a *app) resumeCmd() *cobra.Command {
 }
 
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
-	if a.tiup != nil {
+	launches := a.tiup != nil && a.tiup.whole && o.Plan == ""
+	if a.tiup != nil && !launches {
 		a.tiup.resumeDefaults(&o)
 	}
 	switch {
-	case o.URL == "":
+	case o.URL == "" && !launches:
 		return console.Usagef("missing flag: --pd-url URL, the client URL of the running PD, " +
 			"such as http://HOST:2379")
 	case (o.Cert == "") != (o.Key == ""):
@@ -68,7 +69,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	var res *resume.Result
 	var err error
-	if a.tiup != nil && a.tiup.whole && o.Plan == "" {
+	if launches {
 		res, err = a.resumeWithTiup(cmd.Context(), o, yes)
 	} else {
 		res, err = resume.Run(cmd.Context(), a.FS, o)

@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/restart"
 	"github.com/tikv-repair/tikv-repair/restart/resume"
 	"github.com/tikv-repair/tikv-repair/tiup"
@@ -19,16 +18,20 @@ import (
 // resumeWithTiup is resume, and starts PD, TiKV and TiDB at the right moments.
 func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
 	error) {
-	t := a.tiup
-	pd := t.left(tiup.PD, tiup.TSO, tiup.Scheduling)
-	stores, tidb := t.left(tiup.TiKV), t.left(tiup.TiDB)
-	members := t.left(tiup.PD).Dirs()
+	t, pd := a.tiup, a.newTiupPD(ctx)
+	t.resumeDefaults(&o)
 	o.Dirs = slices.DeleteFunc(o.Dirs,
-		func(dir string) bool { return slices.Contains(members, dir) })
+		func(dir string) bool { return len(t.Nodes.Of(tiup.PD).Named(dir)) > 0 })
+	stores, tidb := t.left(tiup.TiKV), t.left(tiup.TiDB)
 	// TiDB that has run through the repair keeps an old schema.
-	startPD, startTiKV, startTiDB := t.Command("start", pd), t.Command("start", stores),
-		t.Command("restart", tidb)
-	enable := t.Command("enable", slices.Concat(pd, stores, tidb))
+	startTiKV, startTiDB := t.Command("start", stores), t.Command("restart", tidb)
+	// The members of PD are known only after their directories are read.
+	startPD := func() tiup.Command {
+		return t.Command("start", t.left(tiup.PD, tiup.TSO, tiup.Scheduling))
+	}
+	enable := func() tiup.Command {
+		return t.Command("enable", slices.Concat(t.left(servers...), tidb))
+	}
 	run := func(c tiup.Command) func(context.Context) error {
 		return func(ctx context.Context) error {
 			if c != nil {
@@ -37,13 +40,13 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			return c.Run(ctx)
 		}
 	}
-	o.Launcher = &resume.Launcher{PD: run(startPD), TiKV: run(startTiKV),
-		Stopped: func() (*pdstate.Summary, error) {
-			e, err := a.ReadPD(members)
-			if e == nil {
-				return nil, err
+	o.Launcher = &resume.Launcher{Stopped: pd.stopped, Choose: pd.choose,
+		Stores: len(t.Nodes.Of(tiup.TiKV)), TiKV: run(startTiKV),
+		PD: func(ctx context.Context) error {
+			if err := pd.revive(ctx); err != nil {
+				return err
 			}
-			return &e.Summary, err
+			return run(startPD())(ctx)
 		}}
 	preview := o.Preview
 	o.Preview = func(steps []restart.Step) {
@@ -52,7 +55,7 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 		}
 		var d console.Doc
 		lines := d.Section("resume starts the servers with these lines, each at its moment:")
-		for _, c := range []tiup.Command{startPD, startTiKV, startTiDB, enable} {
+		for _, c := range []tiup.Command{startPD(), startTiKV, startTiDB, enable()} {
 			if c != nil {
 				lines.Verbatim(c.String())
 			}
@@ -68,7 +71,7 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 		res.Left = slices.DeleteFunc(res.Left, restart.RestartsTiDB)
 	}
 	// TiKV serves, so a second resume has nothing to do. The operator gets the lines that fail.
-	for _, c := range []tiup.Command{startTiDB, enable} {
+	for _, c := range []tiup.Command{startTiDB, enable()} {
 		if err := run(c)(ctx); err != nil {
 			res.Left = append(res.Left, restart.Step{What: "Run this line again, without hosts " +
 				"that are lost", Why: base.Reason(err), Commands: []string{c.String()}})
@@ -95,6 +98,10 @@ func (t *tiupRun) afterResume() (steps []restart.Step) {
 			Commands: []string{tiup.Command{"cluster", "scale-in", t.Name, "--force", "-N",
 				strings.Join(gone.IDs(), ",")}.String()}})
 	}
+	if len(t.left(tiup.PD)) < len(t.Nodes.Of(tiup.PD)) {
+		steps = append(steps, restart.Step{What: "Then replace the members that PD has lost",
+			Commands: []string{tiup.Command{"cluster", "scale-out", t.Name, "FILE"}.String()}})
+	}
 	return steps
 }
 
@@ -111,14 +118,16 @@ func (t *tiupRun) resumeDefaults(o *resume.Options) {
 
 // afterRepairDoc has the steps from a repaired cluster to service. repaired name the repair.
 func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc {
-	if t := a.tiup; t == nil || !t.whole && len(t.left(tiup.TiKV).Without(t.chosen)) > 0 {
+	if t := a.tiup; t == nil || !t.allStores() {
 		return look.ShortDoc(in, repaired...)
 	}
 	if in.PD != nil { // the repair has set region-meta aside
 		in.PD = new(*in.PD)
 		in.PD.HasMeta = false
 	}
-	in.PDUnseen = false
+	if in.PDUnseen = false; in.Revival() != nil { // resume chooses the member, and asks
+		in.ReviveAt = "one member"
+	}
 	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
 		What: "Bring the cluster back. This starts PD, TiKV and TiDB through tiup",
 		Run:  advice.Say("`resume %D`", a.tiup.left(tiup.TiKV).Dirs())}))

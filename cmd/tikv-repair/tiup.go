@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,15 +14,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/restart/steps"
+	"github.com/tikv-repair/tikv-repair/restart/resume"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // tiupRun is the cluster of --tiup, as far as this run uses it.
 type tiupRun struct {
 	*tiup.Cluster
-	// out are the nodes that are lost, or that --without names.
-	out tiup.Nodes
+	// out are the nodes that are lost, or that --without names: these are excluded.
+	out, excluded tiup.Nodes
+	// recorded: the last repair tells the commands afterRepair which nodes are out.
+	recorded bool
 	// whole: there are no arguments. Otherwise chosen are the nodes that they name.
 	whole  bool
 	chosen tiup.Nodes
@@ -32,13 +33,21 @@ type tiupRun struct {
 // left returns the nodes of these roles that are not left out.
 func (t *tiupRun) left(roles ...tiup.Role) tiup.Nodes { return t.Nodes.Of(roles...).Without(t.out) }
 
+// allStores tells whether the run has all stores that are left.
+func (t *tiupRun) allStores() bool {
+	return t.whole || len(t.left(tiup.TiKV).Without(t.chosen)) == 0
+}
+
 var (
 	// pdAsArgument are the commands that take the directories of PD among those of the stores.
 	pdAsArgument = []string{"inspect", "check", "status", "undo", "clean", "discard"}
 	// pdAsFlag are the commands that get them with --pd.
-	pdAsFlag = []string{"recover", "reset", "collect"}
+	pdAsFlag = []string{"recover", "reset", "collect", "apply"}
+	// pdIfStopped are the commands that can do without PD, and get the members that are stopped.
+	// Some read them only with this flag.
+	pdIfStopped = map[string]string{"compare": "", "mend": "", "check": "for", "inspect": "space"}
 	// afterRepair are the commands that learn from the last repair which nodes are lost.
-	afterRepair = []string{"resume", "status", "undo", "discard"}
+	afterRepair = []string{"resume", "status", "undo", "clean", "discard"}
 )
 
 func addTiupFlags(f *pflag.FlagSet) {
@@ -95,48 +104,90 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 		}
 		t.out = append(t.out, c.Nodes.Named(name)...)
 	}
+	t.excluded = slices.Clone(t.out)
 	lostHosts := t.takeFailed(list(cmd, "failed-stores"))
 	others, err := t.choose(args)
 	if err != nil {
 		return nil, err
 	}
-	withPD := slices.Contains(pdAsFlag, cmd.Name()) && !cmd.Flags().Changed("pd") &&
-		!cmd.Flags().Changed("answer")
-	nodes := t.chosen
-	if t.whole {
-		nodes = t.left(tiup.TiKV)
-		if slices.Contains(pdAsArgument, cmd.Name()) && !isSet(cmd, "space") ||
-			cmd.Name() == "resume" {
-			nodes = t.left(tiup.TiKV, tiup.PD)
-		}
-	}
-	if len(nodes) > 1 && strings.HasSuffix(strings.TrimSuffix(cmd.Use, " [-o RESULT]"), " DIR") {
+	nodes, members := t.nodesOf(cmd)
+	if len(nodes) > 1 && strings.HasSuffix(cmd.Use, " DIR") {
 		return nil, console.Usagef("%s works on one store: name one of %s", cmd.Name(),
 			strings.Join(nodes.IDs(), ", "))
 	}
-	used := nodes
-	if withPD {
-		used = slices.Concat(nodes, t.left(tiup.PD))
-	}
-	if err := a.reachNodes(cmd, used, lostHosts); err != nil {
+	if err := a.reachNodes(cmd, slices.Concat(nodes, members), lostHosts); err != nil {
 		return nil, err
 	}
-	if withPD {
-		for _, dir := range t.left(tiup.PD).Dirs() {
-			if err := cmd.Flags().Set("pd", dir); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if failed := list(cmd, "failed-stores"); withPD && len(t.left(tiup.PD)) == 0 {
-		// Only PD knows the ids of addresses. The planner names the stores that nobody has named.
-		*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(t.out.Named(s)) > 0 })
-	}
+	nodes, members = nodes.Without(t.out), members.Without(t.out)
 	if len(t.out) > 0 {
 		*list(cmd, "without"), cmd.Flag("without").Changed = t.outNames(), true
 	}
+	t.recorded = cmd.Name() == "recover" || cmd.Name() == "reset" ||
+		slices.Contains(afterRepair, cmd.Name()) && len(t.excluded) == 0
 	a.Hosts.Shorten = t.shorten
-	return append(nodes.Without(t.out).Dirs(), others...), a.refuseUnits(cmd, used.Without(t.out))
+	if err := a.refuseUnits(cmd, slices.Concat(nodes, members)); err != nil {
+		return nil, err
+	}
+	if err := a.setPD(cmd, members); err != nil {
+		return nil, err
+	}
+	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
+		err = a.failedWithoutPD(cmd, nodes)
+	}
+	return append(nodes.Dirs(), others...), err
+}
+
+// nodesOf returns the nodes for the arguments of a command, and those that it needs for --pd.
+func (t *tiupRun) nodesOf(cmd *cobra.Command) (nodes, members tiup.Nodes) {
+	name := cmd.Name()
+	if nodes = t.chosen; t.whole {
+		nodes = t.left(tiup.TiKV)
+		if name == "resume" || slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") {
+			nodes = t.left(tiup.TiKV, tiup.PD)
+		}
+	}
+	if !slices.Contains(pdAsFlag, name) {
+		return nodes, nil
+	}
+	members, nodes = nodes.Of(tiup.PD), nodes.Of(tiup.TiKV)
+	// apply changes some stores without PD.
+	if len(members) == 0 && !cmd.Flags().Changed("pd") && !cmd.Flags().Changed("answer") &&
+		(t.whole || name != "apply") {
+		members = t.left(tiup.PD)
+	}
+	return nodes, members
+}
+
+// setPD gives a command its --pd. members are those that it needs.
+func (a *app) setPD(cmd *cobra.Command, members tiup.Nodes) error {
+	with, optional := pdIfStopped[cmd.Name()]
+	optional = optional && !cmd.Flags().Changed("pd") && (with == "" || cmd.Flags().Changed(with))
+	if optional {
+		members = a.tiup.left(tiup.PD)
+	}
+	known := a.askMembers(cmd.Context(), members)
+	if optional {
+		members = members.Where(func(n tiup.Node) bool {
+			return known[n].State == resume.MemberStopped
+		})
+		if _, one := cmd.Flag("pd").Value.(*console.OnePlace); one && len(members) > 0 {
+			members = members[:1]
+			a.Args = append([]string{"--pd=" + members.Dirs()[0]}, a.Args...) // for the far end
+		}
+	}
+	empty := members.Where(func(n tiup.Node) bool { return known[n].State == resume.MemberEmpty })
+	if len(empty) > 0 {
+		return &base.Error{Class: base.ErrNotStore, Op: "read PD",
+			Path: strings.Join(empty.Dirs(), ", "), Reason: "there are no data of a cluster",
+			Advice: advice.Say("mount the disks; only if they are lost for ever, add: `--without %s`",
+				strings.Join(empty.IDs(), ","))}
+	}
+	for _, dir := range members.Dirs() {
+		if err := cmd.Flags().Set("pd", dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // list returns the value of a flag; an empty one if the command has no such flag.
@@ -204,7 +255,7 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 	t := a.tiup
 	stores := a.TryReach(nodes.Dirs())
 	if slices.Contains(afterRepair, cmd.Name()) && t.whole {
-		lost := a.givenUp(cmd.Context(), nodes, stores)
+		lost := t.givenUp(a.lastRepair(cmd.Context(), nodes))
 		for _, n := range lost {
 			lostHosts = append(lostHosts, n.Host)
 		}
@@ -251,30 +302,6 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
 }
 
-var lastRepairTask = look.NewTask("tiup/last-repair",
-	func(j look.Job, _ remote.None) (steps.LastRepair, error) { return steps.Last(j.FS, j.Dir) })
-
-// givenUp returns the nodes that the newest repair of the stores has taken for lost.
-func (a *app) givenUp(ctx context.Context, nodes tiup.Nodes, stores []console.Store) tiup.Nodes {
-	var asked []console.Store
-	for i, n := range nodes {
-		if n.Role == tiup.TiKV {
-			asked = append(asked, stores[i])
-		}
-	}
-	var last steps.LastRepair
-	// A store that cannot tell is no reason to leave out any. The command reports its error.
-	for o := range lastRepairTask.Each(ctx, a.App, asked, remote.None{}, nil) {
-		if o.Err == nil && o.Result.Started > last.Started {
-			last = o.Result
-		}
-	}
-	return nodes.Where(func(n tiup.Node) bool {
-		return n.Role == tiup.TiKV && slices.Contains(last.LostStores, n.Advertised) ||
-			n.Role == tiup.PD && slices.Contains(last.LostMembers, n.Name)
-	})
-}
-
 // outNames returns a value of --without for the nodes that are left out.
 func (t *tiupRun) outNames() (names []string) {
 	for _, n := range t.out {
@@ -311,6 +338,10 @@ func (t *tiupRun) shorten(command []advice.Arg) []advice.Arg {
 	if len(missing) > 0 {
 		return command
 	}
+	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.recorded &&
+		slices.Contains(afterRepair, short[0].Text) {
+		return slices.Delete(short, i, i+2)
+	}
 	return short
 }
 
@@ -345,7 +376,7 @@ func (a *app) refuseUnits(cmd *cobra.Command, nodes tiup.Nodes) error {
 				"; nothing was written"}
 	}
 	if on := nodes.Where(func(n tiup.Node) bool { return state(n).Enabled }); len(on) > 0 &&
-		a.tiup.whole {
+		a.tiup.allStores() {
 		a.Warn("a reboot would start servers too early. To prevent it:\n  %s",
 			a.tiup.Command("disable", on))
 	}
@@ -362,7 +393,7 @@ var servers = []tiup.Role{tiup.PD, tiup.TSO, tiup.Scheduling, tiup.TiKV}
 func (t *tiupRun) stopAdvice() advice.Text {
 	// Clients have lines of their own: tiup ends at a host that does not answer.
 	lines := slices.Concat(t.Stop(t.left(clients...)), t.Stop(t.left(servers...)))
-	if t.chosen != nil {
+	if !t.allStores() {
 		lines = []tiup.Command{t.Command("stop", t.chosen)}
 	}
 	text := "stop the servers with these lines, and run the same command again"

@@ -1,16 +1,23 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
@@ -31,7 +38,8 @@ func newProd(t *testing.T, pdURL string) prod {
 	const dir = "/tiup/storage/cluster/clusters/prod"
 	meta := `
 topology:
-  pd_servers: [{host: h1, data_dir: /pd, advertise_client_addr: "` + pdURL + `"}]
+  pd_servers:
+  - {host: h1, data_dir: /pd, deploy_dir: /deploy, advertise_client_addr: "` + pdURL + `"}
   tidb_servers: [{host: h1}, {host: h3}]
   tikv_servers:
   - {host: h1, port: 1, data_dir: /store0, advertise_addr: "127.0.0.1:24010"}
@@ -101,8 +109,7 @@ func TestTiupFromStopToService(t *testing.T) {
 	pd := playPD(t)
 	p := newProd(t, pd.URL)
 	p.want(0, "recover --quick --failed-stores h2,h3",
-		"tikv-repair undo --tiup prod --without h2,h3",
-		"tikv-repair resume --tiup prod --without h2,h3")
+		"tikv-repair undo --tiup prod Now:", "tikv-repair resume --tiup prod")
 
 	// PD answers once tiup has started it. The other requests must come before the start of TiKV.
 	const members = "GET /pd/api/v1/members"
@@ -136,6 +143,66 @@ cluster enable prod -y -N h1:2379,h1:1,h1:2,h1:4000
 		!strings.Contains(resumeWrites[before-1], `"true"`) {
 		t.Errorf("%d requests before the start of TiKV, of %q", before, pd.writes)
 	}
+}
+
+func (p prod) write(name, text string) {
+	fs := base.NewMem(p.far)
+	if err := errors.Join(fs.MkdirAll(path.Dir(name), 0o700),
+		base.WriteFileSync(fs, name, []byte(text), "")); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func TestTiupWithAllOfPDLost(t *testing.T) {
+	starting := httptest.NewServer(http.NotFoundHandler())
+	defer starting.Close()
+	p := newProd(t, starting.URL)
+	if err := p.far.RemoveAll("/pd"); err != nil {
+		t.Fatal(err)
+	}
+	const recover = "recover --quick --failed-stores h2,h3"
+	p.want(10, recover, "only if they are lost for ever, add: --without h1:2379")
+	p.want(0, recover+" --without pd", "(lost: 5, 9)", "2 stores changed") // no region lists 1
+	p.want(0, recover+" --without pd", "Nothing to do")
+	p.want(0, "status", "left out: h1:2379, h2, h3")
+	p.want(0, "clean")
+
+	p.want(1, "resume", "ssh tidb@h1 'mkdir -p /deploy/bin",
+		"tiup cluster reload prod -y --skip-restart --force", "no host can run PD")
+	p.write("/deploy/bin/pd-server", "")
+	p.write("/deploy/conf/pd.toml", "")
+	p.want(0, "resume -n", "Make a new PD with the id of this cluster, and start it: tidb@h1:/pd",
+		"tiup cluster start prod -y -N h1:2379 tiup cluster start prod -y -N h1:1,h1:2")
+	p.want(1, "resume -n --without pd", "no host can run PD")
+	if p.ran() != "" {
+		t.Errorf("tiup has run: %s", p.ran())
+	}
+}
+
+func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
+	fixtures.Long(t)
+	p := newProd(t, "")
+	p.want(1, "check --quick --for 8.5.7 h1:1", "cluster-version")
+
+	const log = "/store1/db/000004.log" // it begins with the identity
+	b, err := base.ReadFile(base.NewMem(p.far), log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.write(log, strings.Repeat("\x00", 4096)+string(b[4096:]))
+	p.want(1, "mend -n h1:2 --store-id 8 --without pd", "lost-identity")
+	p.want(1, "mend -n h1:2 --store-id 8", "mend on store 8")
+	p.write(log, string(b))
+
+	// The directory of PD is of another cluster now, so a command that reads it says so.
+	other := fixtures.Mem(t, "multi3-lost2", fixtures.WithPD())
+	if err := p.far.RemoveAll("/pd"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := vfs.Clone(other, p.far, "/pd", "/pd"); err != nil {
+		t.Fatal(err)
+	}
+	p.want(16, "compare --without h3", "the PD directory to cluster")
 }
 
 func TestTiupShortensSuggestions(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
 )
 
@@ -16,7 +18,12 @@ import (
 type Launcher struct {
 	// Stopped reads the directories of PD; nil if none is left. Run calls it if PD does not answer.
 	Stopped func() (*pdstate.Summary, error)
-	// PD starts the members of PD, and TiKV the stores. Some may run already.
+	// Choose returns the directory and the client URL of the member for a revival.
+	Choose func(restart.Revival) (dir, url string, err error)
+	// Stores counts the stores of the cluster, also those that stay stopped.
+	Stores int
+	// PD does that revival, and starts the members of PD. TiKV starts the stores. Some may run
+	// already.
 	PD, TiKV func(context.Context) error
 }
 
@@ -35,12 +42,6 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p == nil {
-		return nil, &base.Error{Class: base.ErrUsage, Op: "resume",
-			Reason: "these stores were not repaired since TiKV last ran",
-			Next: "start the cluster as usual. If resume was interrupted, start PD, and run the " +
-				"same command again"}
-	}
 	if err := r.refuseLost(in); err != nil {
 		return nil, err
 	}
@@ -48,10 +49,35 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	in.PD, in.PDUnseen, in.URL, in.Release = stopped, false, r.pd.URL(), r.Release
+	in.PD, in.PDUnseen, in.Release = stopped, false, r.Release
+	revival := in.Revival()
+	if revival != nil && in.Repair == nil { // only PD needs a repair
+		id := "pd-" + r.Now().UTC().Format("20060102T150405Z")
+		r.onlyPD = &plan.Plan{PlanID: id, ClusterID: in.Stores[0].ClusterID}
+		if stopped != nil { // its regions are those of the stores
+			stopped.HasMeta, r.onlyPD.PD = false, stopped
+		}
+		in, p = r.withOnlyPD(in)
+	}
+	if p == nil {
+		return nil, &base.Error{Class: base.ErrUsage, Op: "resume",
+			Reason: "these stores were not repaired since TiKV last ran",
+			Next: "start the cluster as usual. If resume was interrupted, start PD, and run the " +
+				"same command again"}
+	}
 	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
 		return nil, r.otherCluster(stopped.ClusterID, "the plan", p.ClusterID)
 	}
+	if revival != nil {
+		url := ""
+		if in.ReviveAt, url, err = r.Launcher.Choose(*revival); err != nil {
+			return nil, err
+		}
+		if r.pd, err = r.client(r.fs, url); err != nil {
+			return nil, err
+		}
+	}
+	in.URL = r.pd.URL()
 	if first := restart.BeforeStart(in); first != nil {
 		r.Preview(first)
 		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
@@ -71,6 +97,12 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	}
 	r.confirmed = true
 	return nil, nil
+}
+
+// withOnlyPD gives stores that no plan has changed the steps of a repair that has lost no store.
+func (r *run) withOnlyPD(in restart.Input) (restart.Input, *repair.Outline) {
+	in.Edited, in.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
+	return in, &repair.Outline{Plan: r.onlyPD}
 }
 
 // refuseLost refuses to start a store that the repair has given up: it has the old data.

@@ -77,12 +77,18 @@ type run struct {
 	barred bool
 	// confirmed: the operator has answered before PD was started.
 	confirmed bool
-	unmet     []restart.Step // for people: the waits that ended without success
+	// onlyPD stands for a plan if this run has revived PD, and the stores needed no repair.
+	onlyPD *plan.Plan
+	unmet  []restart.Step // for people: the waits that ended without success
+}
+
+func (o *Options) client(fs base.FS, url string) (*api.Client, error) {
+	return api.New(fs, api.Options{URL: url, CACert: o.CACert, Cert: o.Cert, Key: o.Key})
 }
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
 func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
-	pd, err := api.New(fs, api.Options{URL: o.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key})
+	pd, err := o.client(fs, o.URL)
 	if err != nil {
 		return nil, err
 	}
@@ -103,14 +109,15 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	if err := r.leader(ctx); err != nil {
 		return nil, err
 	}
-	live, err := pd.State(ctx)
+	live, err := r.pd.State(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if o.State == "" {
 		r.State = stateFile(live.ClusterID)
 	}
-	r.res = &Result{URL: pd.URL(), ClusterID: live.ClusterID, File: r.State, Left: []restart.Step{}}
+	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
+		Left: []restart.Step{}}
 	if r.m, err = readMemory(fs, r.State); err != nil {
 		return nil, err
 	}
@@ -250,7 +257,10 @@ func (r *run) read() (restart.Input, *repair.Outline, error) {
 			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
-		if in, p, err = steps.Read(r.Reader, r.Dirs); p != nil && in.PD == nil {
+		if in, p, err = steps.Read(r.Reader, r.Dirs); r.onlyPD != nil {
+			in, p = r.withOnlyPD(in)
+		}
+		if p != nil && in.PD == nil {
 			in.PD, in.PDUnseen = p.PD, p.PD == nil
 		}
 	case r.m == nil || r.m.Finished != "":

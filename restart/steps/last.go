@@ -14,6 +14,11 @@ type LastRepair struct {
 	// LostStores are addresses, and LostMembers names of PD. Both are empty if the repair has not
 	// seen PD.
 	LostStores, LostMembers []string
+	// LostNodes and FailedStores are those of the plan.
+	LostNodes    []string
+	FailedStores []uint64
+	// InPlace: the repair is unfinished, or TiKV has not run since.
+	InPlace bool
 }
 
 // Last reads the backups of a store. It takes no lock, so TiKV may run.
@@ -26,9 +31,12 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 		return last, err
 	}
 	b := backups[len(backups)-1]
-	last.Started = b.Started
+	last.Started, last.InPlace = b.Started, b.Fenced || b.CanUndo
 	p, err := repair.ReadOutline(fs, fs.PathJoin(b.Path, "plan.json"))
-	if err != nil || p.PD == nil { // commands for one store have no plan
+	if err != nil { // commands for one store have no plan
+		return last, nil
+	}
+	if last.LostNodes, last.FailedStores = p.LostNodes, p.FailedStores; p.PD == nil {
 		return last, nil
 	}
 	for _, s := range p.PD.Stores {

@@ -1,0 +1,193 @@
+package resume
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/restart"
+)
+
+// The functions of this file run on the host of a member of PD.
+
+// MemberState says what the data directory of a member is good for.
+type MemberState string
+
+// The states.
+const (
+	MemberStopped MemberState = "stopped"
+	MemberRunning MemberState = "running"
+	// MemberEmpty has no data of a cluster, and MemberBroken cannot start again.
+	MemberEmpty  MemberState = "empty"
+	MemberBroken MemberState = "broken"
+)
+
+// Lost tells whether the member can only start anew.
+func (s MemberState) Lost() bool { return s == MemberEmpty || s == MemberBroken }
+
+// StateOf reads the directory of a member.
+func StateOf(fs base.FS, dir string) (MemberState, error) {
+	if there, err := base.Exists(fs, fs.PathJoin(dir, "member")); err != nil {
+		return "", base.IO("open", dir, err)
+	} else if !there {
+		return MemberEmpty, nil
+	}
+	k, err := pd.Read(fs, dir)
+	switch {
+	case errors.Is(err, base.ErrInUse):
+		return MemberRunning, nil
+	case pdstate.Lost(pd.FaultsOf(err)), err == nil && pdstate.Lost(k.Faults):
+		return MemberBroken, nil
+	case err != nil:
+		return "", err
+	}
+	_, e, err := pd.Join([]*pd.Knowledge{k})
+	if err == nil && e.New {
+		return MemberEmpty, nil
+	}
+	return MemberStopped, err
+}
+
+// Server says how a member runs.
+type Server struct {
+	Name, PeerURL string
+	// Home is the working directory of Program. Config holds its certificates and its master key.
+	Home, Program, Config string
+	CACert, Cert, Key     string // with which it accepts a client; empty without TLS
+}
+
+// reviveFor bounds the run of pd-server. A member with a large database needs minutes.
+const reviveFor = 15 * time.Minute
+
+// keptDir makes the directory for the old files of a member.
+func keptDir(fs base.FS, dir string, now time.Time) (string, error) {
+	kept := fs.PathJoin(dir, "before-resume-"+now.UTC().Format("20060102T150405.000Z"))
+	return kept, base.IO("create", kept, fs.MkdirAll(kept, 0o700))
+}
+
+// Retire moves the files of a member aside, so that it cannot start on them. It returns their
+// directory; "" if there were none.
+func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
+	for _, name := range []string{"join", "region-meta", "hot-region", "member"} {
+		old := fs.PathJoin(dir, name)
+		there, err := base.Exists(fs, old)
+		if there && kept == "" {
+			kept, err = keptDir(fs, dir, now)
+		}
+		if there && err == nil {
+			err = fs.Rename(old, fs.PathJoin(kept, name))
+		}
+		if err != nil {
+			return "", base.IO("move", old, err)
+		}
+	}
+	if kept == "" {
+		return "", nil
+	}
+	return kept, errors.Join(base.SyncDir(fs, kept), base.SyncDir(fs, dir))
+}
+
+// Revive makes the member in dir the whole PD, and leaves it stopped. It returns the directory with
+// the old files. If it is interrupted, the same call starts anew.
+func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Revival,
+	now time.Time) (kept string, err error) {
+	var force []string
+	if r.Dir == "" {
+		kept, err = Retire(fs, dir, now)
+	} else if kept, err = keptDir(fs, dir, now); err == nil {
+		force = []string{"--force-new-cluster"}
+		err = copyTree(fs, fs.PathJoin(dir, "member"), fs.PathJoin(kept, "member"))
+	}
+	if err != nil {
+		return "", err
+	}
+	return kept, s.alone(ctx, fs, dir, force, r.Request(now))
+}
+
+func copyTree(fs base.FS, from, to string) error {
+	st, err := fs.Stat(from)
+	if err != nil || !st.IsDir() {
+		return base.IO("copy", from, cmp.Or(err, vfs.Copy(fs, from, to)))
+	}
+	names, err := fs.List(from)
+	err = base.IO("copy", from, cmp.Or(err, fs.MkdirAll(to, 0o700)))
+	for i := 0; i < len(names) && err == nil; i++ {
+		err = copyTree(fs, fs.PathJoin(from, names[i]), fs.PathJoin(to, names[i]))
+	}
+	return cmp.Or(err, base.SyncDir(fs, to))
+}
+
+// alone runs the server on loopback, where no TiKV or TiDB finds it, and sends it one request.
+func (s Server) alone(ctx context.Context, fs base.FS, dir string, flags []string,
+	request pdstate.Request) error {
+	scheme, _, _ := strings.Cut(s.PeerURL, ":")
+	urls, err := freeURLs(scheme, 2)
+	if err != nil {
+		return base.IO("find", "a free port", err)
+	}
+	client, err := api.New(fs,
+		api.Options{URL: urls[0], CACert: s.CACert, Cert: s.Cert, Key: s.Key})
+	if err != nil {
+		return err
+	}
+	running, stop := context.WithTimeout(ctx, reviveFor)
+	defer stop()
+	cmd := exec.CommandContext(running, s.Program, append(flags, "--name="+s.Name,
+		"--data-dir="+dir, "--config="+s.Config, "--client-urls="+urls[0],
+		"--advertise-client-urls="+urls[0], "--peer-urls="+urls[1],
+		"--advertise-peer-urls="+s.PeerURL, "--initial-cluster="+s.Name+"="+s.PeerURL,
+		"--log-level=error")...)
+	var said bytes.Buffer
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.Home, &said, &said, 10*time.Second
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	if err := cmd.Start(); err != nil {
+		return base.IO("run", s.Program, err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait(); stop() }()
+	ready := false
+	for !ready && Sleep(running, 200*time.Millisecond) == nil {
+		ready, _ = client.Ready(running) // it does not listen yet
+	}
+	if ready {
+		_, err = client.Send(running, request)
+	}
+	stop()
+	switch exit := <-ended; {
+	case ctx.Err() != nil:
+		return base.Interrupted(ctx)
+	case !ready:
+		lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+		return &base.Error{Class: base.ErrIO, Op: "run", Path: s.Program,
+			Reason: fmt.Sprintf("PD has not elected itself (%v): %.400s", exit,
+				lines[len(lines)-1]),
+			Next: "solve this, and run the same command again"}
+	}
+	return err
+}
+
+// freeURLs returns addresses on loopback at which nothing listens.
+func freeURLs(scheme string, n int) (urls []string, _ error) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		urls = append(urls, scheme+"://"+l.Addr().String())
+	}
+	return urls, nil
+}

@@ -1,0 +1,75 @@
+package restart
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// Revival makes one member the whole PD, when a majority of its members is lost. resume does it if
+// it can run pd-server on the hosts.
+type Revival struct {
+	// Dir is the directory of the newest member. If it is empty, all members are lost, and the PD
+	// is a new one.
+	Dir       string
+	ClusterID uint64
+	AllocID   uint64 // above every id that was ever given out
+}
+
+// Revival returns nil if a start as usual is enough, or if only people can make PD start.
+func (in Input) Revival() *Revival {
+	s := newRestart(in)
+	switch {
+	case s.route == PDRouteForce && len(s.faults(pdstate.CureDisarm)) == 0:
+		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID}
+	case s.route == PDRouteRecover && len(in.Stores) > 0:
+		return &Revival{ClusterID: in.Stores[0].ClusterID, AllocID: s.newID}
+	}
+	return nil
+}
+
+// Request writes the ids into PD's etcd, in one transaction. A new PD also gets the records of a
+// cluster that is bootstrapped, as from pd-recover (docs/formats/pd-data.md section 12.1). PD reads
+// them at its next start.
+func (r Revival) Request(now time.Time) pdstate.Request {
+	var puts []any
+	put := func(key string, value []byte) {
+		puts = append(puts, map[string]any{
+			"request_put": map[string][]byte{"key": []byte(key), "value": value}})
+	}
+	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+	root := fmt.Sprintf("/pd/%d", r.ClusterID)
+	put(root+"/alloc_id", number(r.AllocID))
+	if r.Dir == "" {
+		put("/pd/cluster_id", number(r.ClusterID))
+		put(root+"/raft", binary.AppendUvarint([]byte{1 << 3}, r.ClusterID)) // metapb.Cluster.id
+		put(root+"/raft/status/raft_bootstrap_time", number(uint64(now.UnixNano())))
+	}
+	return post("/v3/kv/txn", map[string]any{"success": puts})
+}
+
+// revive describes the Revival on Input.ReviveAt.
+func (s *restart) revive() {
+	if s.route == PDRouteRecover {
+		s.add(Step{What: "Make a new PD with the id of this cluster, and start it: " + s.in.ReviveAt,
+			Why: "no member of PD is left",
+			Warnings: []string{
+				"go on only if the disks of all members are lost for ever. Never start one again",
+				"the new PD has only its configuration file. Placement rules, keyspaces, resource " +
+					"groups, changefeeds and log backups are lost",
+				"it does not know the lost stores, and would accept their old disks: wipe them"}})
+		return
+	}
+	p := s.pd
+	s.add(Step{What: "Let " + orDir(p.Newest) + " forget the other members of PD, and start it",
+		Why: fmt.Sprintf("only %d of %d members can start, and this is the newest", p.Given,
+			p.Voters),
+		Warnings: []string{
+			"go on only if these members are lost for ever: " + strings.Join(p.Lost, ", "),
+			"never start " + strings.Join(p.Others, ", ") + " on the old directories: they would " +
+				"be a second cluster",
+			"PD can lose its last change. The next steps keep ids and timestamps unique"}})
+}
