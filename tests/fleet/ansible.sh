@@ -70,6 +70,16 @@ title 'no new plan on changed stores'
 ends 2 play answer.yml
 says 'apply.yml has begun'
 
+title 'undo fences all stores before it changes one, and keeps them fenced until all are done'
+program failing << END
+#!/bin/sh
+case "\$*" in *--until=restore*store1*) exit 1 ;; esac
+exec $t/remote/tikv-repair "\$@"
+END
+ends 2 play undo.yml -e "run=$t/bin/failing"
+fenced store0 store1
+diff -r --exclude=tikv-repair --exclude=LOCK --exclude=panic_mark_file "$t/before/store0" "$d/store0"
+
 title 'undo takes back PD, too'
 ends 0 play undo.yml
 unchanged store0 store1 pd

@@ -50,6 +50,21 @@ def operator2:
       spec: (spec(.c; .pod; [{name: "disk", mountPath: "/var/lib/disk"}])
         | .volumes += [{name: "disk", persistentVolumeClaim: {claimName: $claim}}])});
 
+# A cluster that is suspended: it has no pods. The overlay of each instance has the pod's settings.
+def suspended:
+  object("core.pingcap.com/v1alpha1"; "Cluster"; "basic") + {spec: {suspendAction: {suspendCompute: true}}},
+  ({kind: "PD", c: "pd", n: "x"}, (["3", "2", "1", "5", "9"] | to_entries[] | {kind: "TiKV", c: "tikv", n: .key, id: .value})
+  | "my-kv-\(.c)-\(.n)" as $pod
+  | claim("data-\($pod)"), claim("raft-\($pod)"),
+    object("v1"; "ConfigMap"; $pod) + {data: {"config.toml": "data-dir = '/var/lib/\(.c)'\n"}},
+    object("core.pingcap.com/v1alpha1"; .kind; "my-kv-\(.n)") * {
+      metadata: {labels: {"pingcap.com/cluster": "basic", "pingcap.com/component": .c}},
+      status: {id},
+      spec: {image: "registry.invalid:5000/\(.c)", version: "v8.5.7", topology: {zone: "a"},
+        volumes: [{name: "data", mounts: [{type: "data"}]}, {name: "raft", mounts: [{mountPath: "/raft"}]}],
+        overlay: {pod: {spec: (spec(.c; ""; []) | del(.volumes[0], .containers[1].image,
+          .containers[1].volumeMounts[0]))}}}});
+
 def crd($group; $kind; $plural):
   object("apiextensions.k8s.io/v1"; "CustomResourceDefinition"; "\($plural).\($group)") + {spec: {
     group: $group, scope: "Namespaced", names: {kind: $kind, plural: $plural},
@@ -58,9 +73,10 @@ def crd($group; $kind; $plural):
 
 def base:
   crd("pingcap.com"; "TidbCluster"; "tidbclusters"), crd("core.pingcap.com"; "Cluster"; "clusters"),
+  crd("core.pingcap.com"; "PD"; "pds"), crd("core.pingcap.com"; "TiKV"; "tikvs"),
   object("v1"; "Node"; "dead") + {status: {conditions: [{type: "Ready", status: "Unknown"}]}},
-  ("one", "two"
+  ("one", "two", "suspended"
   | object("v1"; "Namespace"; .) * {metadata: {labels: {"pod-security.kubernetes.io/enforce": "restricted"}}},
     object("v1"; "ServiceAccount"; "kms") * {metadata: {namespace: .}});
 
-if $what == "base" then base elif $what == "one" then operator1 else operator2 end
+{base: [base], one: [operator1], two: [operator2], suspended: [suspended]}[$what][]

@@ -134,7 +134,7 @@ released store0 store1
 
 title 'operator 2: undo needs no PD; a store without a fence is held, too'
 ends 0 "$repair" undo
-says 'pd-pd-x:/var/lib/disk does not get its old region-meta back'
+says 'pd-pd-x:/var/lib/disk keeps its old region-meta'
 unchanged store0 store1
 ends 0 "$repair" pd
 fenced store0 store1
@@ -145,3 +145,21 @@ title 'operator 2: end lets the lost claims go'
 ends 0 "$repair" end
 k wait --for=delete pvc/disk-kv-tikv-2
 holds '.items | length == 3' pvc disk-kv-tikv-0 disk-kv-tikv-1 disk-pd-pd-x
+
+title 'operator 2: a cluster that is suspended already gets its Jobs, and no default for LOST'
+export NAMESPACE=suspended LOST='' WORK=$t/work-suspended
+create suspended
+volume data-my-kv-tikv-0 store0
+volume data-my-kv-tikv-1 store1
+volume data-my-kv-pd-x pd
+STORES='my-kv-tikv-0 my-kv-tikv-1' ends 0 "$repair" stop
+holds '.items[0].spec | .serviceAccountName == "kms" and .nodeSelector.zone == "a"
+  and any(.volumes[]; .secret.secretName == "key")
+  and any(.volumes[]; .persistentVolumeClaim.claimName == "raft-my-kv-tikv-1")
+  and (.containers[0] | .image == "registry.invalid:5000/tikv:v8.5.7"
+    and [.volumeMounts[].mountPath][:5] == ["/etc/tikv", "/keys", "/raft", "/repair", "/var/lib/tikv"])' \
+  pod -l job-name=repair-my-kv-tikv-1
+STORES='my-kv-tikv-0 my-kv-tikv-1' ends 1 "$repair" plan
+says 'missing: 1, 5, 9'
+LOST='my-kv-tikv-2 5 9' ends 0 "$repair" plan
+says 'lost: 1, 5, 9'

@@ -30,7 +30,7 @@ cluster multi5-lost3 h1:store0 h2:store1
 title 'a refused plan shows its preview, and cannot be applied'
 ends 1 "$repair" plan
 says '--failed-stores'
-[[ -s $WORK/plan.txt ]] && grep -qxF "$(head -n 1 "$WORK/plan.txt")" "$t/out" || fail 'no preview'
+says '^Recover 2 of 5 stores'
 ends 16 "$repair" apply
 
 title 'names that match no node, and flags that a step cannot obey'
@@ -58,6 +58,8 @@ title 'apply leaves no file of root'
 ends 0 "$repair" apply
 released store0 store1 pd
 tidy
+ends 1 "$repair" plan
+says 'apply has begun'
 
 title 'undo changes no store while one is silent'
 touch "$t/h2.down"
@@ -74,7 +76,7 @@ export STORES=h2 PD=h1 LOST='1 3'
 TO_TS=min-resolved-ts ends 0 "$repair" plan --force=most-rows-lost
 says 470610604671107073
 ends 0 "$repair" apply
-says "resume --pd-url URL --plan $WORK/plan.json"
+says "resume --pd-url .* --plan $WORK/plan.json"
 released store2
 
 title 'a rewind that loses most rows is refused by plan; two stores on one host'
@@ -85,4 +87,5 @@ says most-rows-lost
 ends 16 "$repair" apply
 ends 0 "$repair" plan --force=most-rows-lost
 ends 0 "$repair" apply
+lacks 'not compared'
 released store0 store1 store2

@@ -4,31 +4,24 @@
   gather_facts: false
   any_errors_fatal: true
   vars_files: [tasks/vars.yml]
-  vars: { repair_hosts: "tikv:pd:!lost" }
   tasks:
-    - ansible.builtin.import_tasks: tasks/not-begun.yml
+    - name: Forget the last plan, unless stores have changed already
+      run_once: true
+      delegate_to: localhost
+      vars: { ansible_become: false }
+      ansible.builtin.shell: |
+        umask 077 && mkdir -p {{ work | quote }} && cd {{ work | quote }} || exit
+        ! ls ./*.result 2> /dev/null || { echo "apply.yml has begun: run it again, or undo.yml." \
+          "If TiKV has run since, move $PWD away: it is of an old repair" >&2; exit 1; }
+        rm -f plan.json {{ '' if keep_reports is defined else './*.report ./*.answers' }}
     - block:
-        - ansible.builtin.import_tasks: tasks/begin.yml
-        - name: Write a report
+        - import_tasks: tasks/begin.yml
+        - import_tasks: tasks/run.yml
+          when: keep_reports is undefined
           vars:
-            store_flags: >-
-              {{ '--raft-lost' if ' --raft-lost' in run else '' }}
-              {{ '--to-ts=' ~ to_ts | string | quote if to_ts | default('') else '' }}
-          ansible.builtin.command: >-
-            {{ repair_run }} collect --quiet -o {{ repair_files | quote }}/report
-            {{ '--pd' if 'pd' in group_names else store_flags }} {{ repair_dir }}
-        - name: Forget the last plan
-          run_once: true
-          delegate_to: localhost
-          vars: { ansible_become: false }
-          ansible.builtin.shell: >-
-            umask 077 && mkdir -p {{ work | quote }} && cd {{ work | quote }} &&
-            rm -f -- *.report *.answers *.cleaned plan.json
-        - name: Fetch the report
-          ansible.builtin.fetch:
-            src: "{{ repair_files }}/report"
-            dest: "{{ work }}/{{ inventory_hostname }}.report"
-            flat: true
-        - ansible.builtin.import_tasks: tasks/rounds.yml
-      always:
-        - ansible.builtin.import_tasks: tasks/end.yml
+            get: report
+            step: >-
+              collect --quiet {{ '--pd' if is_pd else to_ts_flag }}
+              {{ '--raft-lost' if ' --raft-lost' in run and not is_pd else '' }}
+        - import_tasks: decide.yml
+      always: [import_tasks: tasks/end.yml]

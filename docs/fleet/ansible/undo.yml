@@ -1,39 +1,25 @@
 # Restores all stores and PD as they were before apply.yml. Run it before you start TiKV on any.
-- name: Undo
+- &undo
+  name: Undo. All stores take each step before the next one
   hosts: tikv:!lost
   gather_facts: false
   any_errors_fatal: true
   vars_files: [tasks/vars.yml]
-  vars: { repair_hosts: "tikv:!lost" }
   tasks:
     - block:
-        - ansible.builtin.import_tasks: tasks/begin.yml
-        - ansible.builtin.import_tasks: tasks/put-plan.yml
-        - name: Put the old files back
-          ansible.builtin.command: >-
-            {{ repair_run }} undo --quiet --plan {{ repair_plan | quote }} --yes {{ repair_dir }}
+        - import_tasks: tasks/begin.yml
+        - include_tasks: tasks/run.yml
+          loop: "{{ [''] if is_pd else ['check', 'fence', 'restore', ''] }}"
+          vars:
+            put: "{{ 'plan.json' if is_pd or item == 'check' else '' }}"
+            step: undo --quiet {{ planned }} --until={{ item }}
         - name: Forget the result
           delegate_to: localhost
           vars: { ansible_become: false }
           ansible.builtin.file: { path: "{{ work }}/{{ inventory_hostname }}.result", state: absent }
-      always:
-        - ansible.builtin.import_tasks: tasks/end.yml
+      always: [import_tasks: tasks/end.yml]
 
-- name: Undo in PD
+- <<: *undo
+  name: Put region-meta back. If that fails, PD makes a new one
   hosts: pd:!lost
-  gather_facts: false
-  any_errors_fatal: true
-  vars_files: [tasks/vars.yml]
-  vars: { repair_hosts: "pd:!lost" }
-  tasks:
-    - vars: { id_file: "{{ work }}/{{ inventory_hostname }}.cleaned" }
-      when: id_file is exists
-      block:
-        - ansible.builtin.import_tasks: tasks/begin.yml
-        - name: Put region-meta back. If that fails, PD makes a new one
-          ansible.builtin.command: >-
-            {{ repair_run }} undo --quiet --yes {{ repair_dir }}
-            --plan-id {{ lookup('ansible.builtin.file', id_file) | quote }}
-          ignore_errors: true
-      always:
-        - ansible.builtin.import_tasks: tasks/end.yml
+  ignore_errors: true

@@ -12,16 +12,33 @@ def pods_of_set($names):
   | .spec.volumes += [$set.spec.volumeClaimTemplates[]?.metadata.name
       | {name: ., persistentVolumeClaim: {claimName: "\(.)-\($pod)"}}];
 
+# The pod that operator 2 would make for a TiKV or a PD, without its certificates.
+def pod_of_instance:
+  (.kind | ascii_downcase) as $c | (.metadata.name | sub("-(?<id>[^-]*)$"; "-\($c)-\(.id)")) as $pod
+  | .status.id as $id | .spec | (.overlay.pod.spec // {}) as $over
+  | ([$over.containers[]? | select(.name == $c)][0] // {}) as $server
+  | {metadata: {name: $pod,
+       labels: {"pingcap.com/component": $c, "tidb.pingcap.com/store-id": $id}},
+     spec: ($over + {
+       nodeSelector: ($over.nodeSelector + .topology),
+       volumes: ([{name: "ti-config", configMap: {name: $pod}}, (.volumes[]?.name
+         | {name: "ti-vol-\(.)", persistentVolumeClaim: {claimName: "\(.)-\($pod)"}})] + $over.volumes),
+       containers: [{name: $c, resources: {requests: .resources, limits: .resources},
+           image: (.version as $v | .image // "pingcap/\($c)" | if test("[:@][^/]*$") then . else "\(.):\($v)" end)}
+         * $server + {volumeMounts: ([{name: "ti-config", mountPath: "/etc/\($c)"},
+           (.volumes[]? | "ti-vol-\(.name)" as $name | .mounts[]
+             | {$name, subPath, mountPath: (.mountPath // "/var/lib/\($c)")})] + $server.volumeMounts)}]})};
+
 # A setting of the server: from its start script (operator 1), or its configuration (operator 2).
 def setting($name):
   first((.["startup-script"] // "" | capture("--\($name)=(?<v>[^\\s\"]+)")),
     (.["config.toml"] // "" | capture("(^|\\n)\\s*\($name) *= *['\"](?<v>[^'\"]+)")), {}).v;
 
-# members turns pods, StatefulSets, ConfigMaps and claims into one record for each server.
+# members turns pods, their makers, ConfigMaps and claims into one record for each server.
 def members($namespace; $names):
   . as $all
   | [kind("Pod")] as $pods
-  | $pods + [kind("StatefulSet") | pods_of_set($names)
+  | $pods + [(kind("StatefulSet") | pods_of_set($names)), (kind("TiKV", "PD") | pod_of_instance)
       | select(.metadata.name | IN($pods[].metadata.name) | not)]
   | unique_by(.metadata.name) | map(
     .metadata.name as $pod | component as $component | .spec as $spec

@@ -8,10 +8,12 @@ case $operator in
   1)
     arguments 'stop | plan | apply | release | undo | end' "$@"
     servers="app.kubernetes.io/instance=$cluster,app.kubernetes.io/component in (pd,tikv)"
+    makers=statefulset
     ;;
   2) # It starts PD and TiKV together. So TiKV stays fenced until PD is ready.
     arguments 'stop | plan | apply | undo | pd | release | end' "$@"
     servers="pingcap.com/cluster=$cluster,pingcap.com/component in (pd,tikv)" HOLD=1
+    makers=pds.core.pingcap.com,tikvs.core.pingcap.com
     ;;
   *) refuse 16 "OPERATOR is $operator" "set it to 1 or 2" ;;
 esac
@@ -27,33 +29,21 @@ suspend() {
     -p '{"spec":{"suspendAction":{"suspendCompute":'"$1"'}}}'
 }
 
-# need_pods refuses a cluster that somebody else has suspended: Jobs are derived from its pods.
-need_pods() {
-  [[ $(k get pod -l "$servers" -o json | q 'all(.items[]; .metadata.deletionTimestamp)') == true &&
-    $(k get cluster.core.pingcap.com "$cluster" -o json | q .spec.suspendAction.suspendCompute) == true ]] ||
-    return 0
-  refuse 1 "$cluster is suspended already, and has no pods to derive the Jobs from" \
-    "$kubectl patch cluster.core.pingcap.com $cluster --type merge -p '{\"spec\":{\"suspendAction\":{\"suspendCompute\":false}}}'
-        Repeat this step when the pods exist, even if they crash. PD and TiKV run until then. If they
-        must not, make pods on their volumes yourself, and use tikv-repair with --rsh"
-}
-
 # The pods are gone after stop. So the cluster keeps a record of them, until end.
 members=$(k get configmap "$record" --ignore-not-found -o 'jsonpath={.data.members}')
 recorded=${members:+1}
 if [[ ! $recorded ]]; then
   [[ $1 != end ]] || { k delete job -l "$ours"; exit; }
   [[ $1 == stop ]] || refuse 16 "$cluster in $namespace has no helper pods" "$0 stop"
-  [[ $operator == 1 ]] || need_pods
   members=$({
-    k get pod,statefulset -l "$servers" -o json && k get configmap,pvc -o json
+    k get "pod,$makers" -l "$servers" -o json && k get configmap,pvc -o json
   } | q '{items: map(.items[])} | members($namespace; $names | words | map(., "\($cluster)-\(.)"))' \
     -s -c --arg namespace "$namespace" --arg names "$STORES $PD $LOST")
 fi
 chosen=$(q 'choose($cluster)' <<< "$members")
-stores=($(of '.stores[] | "\(.name):\(.dir)"')) pds=($(of '.pds[] | "\(.name):\(.dir)"'))
+stores=($(of '.stores[] | "\(.name):\(.dir)"')) pds=($(of '.pds[] | "--pd=\(.name):\(.dir)"'))
 lost=($(of '.lost[] | .id // .address'))
-pods=("${stores[@]%%:*}" "${pds[@]%%:*}")
+pods=($(of '(.stores + .pds)[].name'))
 
 stop() {
   local dead jobs kind
@@ -88,7 +78,7 @@ stop() {
   k apply -f - <<< "$jobs"
   k wait '--for=jsonpath={.status.ready}=1' --timeout=10m "${pods[@]/#/job/repair-}"
   printf '\nNext: %s plan. These pods hold the volumes, for any command of tikv-repair:\n' "$0"
-  printf "  --rsh '%s'\n  %s\n" "${reach[1]}" "${pds[*]/#/--pd } ${stores[*]}"
+  printf "  --rsh '%s'\n  %s\n" "${reach[1]}" "${pds[*]} ${stores[*]}"
 }
 
 # old_claims prints the claims with old data: those of stores that the repair has left out.

@@ -1,5 +1,5 @@
 # What the playbooks derive from the inventory.
 repair_files: "{{ remote }}/{{ inventory_hostname }}.files" # one machine can have several entries
-repair_plan: "{{ repair_files }}/plan.json"
-repair_dir: "{{ data_dir | quote }}"
-repair_run: "{{ run | replace(' --raft-lost', '') }}" # only collect has that flag
+is_pd: "{{ 'pd' in group_names }}"
+planned: --plan {{ repair_files | quote }}/plan.json --yes
+to_ts_flag: "{{ '--to-ts=' ~ to_ts | string | quote if to_ts | default('') else '' }}"
