@@ -45,7 +45,7 @@ var days = [][2]string{
 // forTiup returns a command of days for a cluster of tiup.
 func forTiup(command string) string {
 	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
-		" DIR…", " --tiup CLUSTER").Replace(command)
+		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", " HOST:PD-DIR").Replace(command)
 }
 
 // start prints what to type, with the data directories of this machine.
@@ -83,8 +83,8 @@ func startDoc(found machine.Found) *console.Doc {
 		d.Field("DIR…", "all stores that are left. Add those of other machines as HOST:DIR, or "+
 			"replace all directories by --tiup CLUSTER")
 	}
-	d.Field("DIR", "the data directory of one store, or HOST:DIR")
-	d.Field("PD-DIR", "the data directory of PD, or HOST:DIR")
+	d.Field("DIR", "the data directory of one store; on another machine: HOST:DIR")
+	d.Field("PD-DIR", "the data directory of PD")
 	d.Field("LOST", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
 	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
 	d.Field("RELEASE", "a release of TiKV, as 8.5")

@@ -34,7 +34,7 @@ func TestStartFillsInDirectories(t *testing.T) {
 		found machine.Found
 		want  []string
 	}{
-		{machine.Found{}, []string{"recover --dry-run --tiup CLUSTER", "check DIR"}},
+		{machine.Found{}, []string{"recover --dry-run --tiup CLUSTER", "check HOST:DIR"}},
 		{machine.Found{Stores: []string{"/my data"}},
 			[]string{"recover --pd PD-DIR --dry-run '/my data'", "check '/my data'",
 				"compare DIR DIR…"}},
