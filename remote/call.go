@@ -97,18 +97,24 @@ func (c Items[A, R]) Handle(s *Server,
 // All makes the call, in one round trip. An error is the last element.
 func (c Items[A, R]) All(ctx context.Context, s *Session, arg A) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
-		var none R
 		r, err := Stream[A](c).Open(ctx, s, arg, nil)
 		if err != nil {
-			yield(none, err)
+			yield(*new(R), err)
 			return
 		}
 		defer r.Close()
+		Decode[R](r)(yield)
+	}
+}
+
+// Decode yields the JSON values of an output. An error is the last element.
+func Decode[R any](r io.Reader) iter.Seq2[R, error] {
+	return func(yield func(R, error) bool) {
 		for d := json.NewDecoder(bufio.NewReader(r)); ; {
 			var item R
 			if err := d.Decode(&item); err != nil {
 				if err != io.EOF {
-					yield(none, err)
+					yield(*new(R), err)
 				}
 				return
 			}

@@ -20,7 +20,7 @@ import (
 // The raft logs of any number of regions take two calls, and each ingested SST two more.
 const (
 	openLogs   call[[]region.LogStart, openedLogs] = "other/logs"
-	logEntries remote.Items[none, sentEntry]       = "other/entries"
+	logEntries items[none, sentEntry]              = "other/entries"
 	findImport call[raftstate.SST, importFile]     = "other/find-import"
 	readImport remote.Stream[raftstate.SST]        = "other/read-import"
 )
@@ -65,7 +65,7 @@ func (s *server) serveLogs(o region.Other) {
 		}
 		return openedLogs{l.ClusterID, l.StoreID, l.Fenced, problem.Pack(l.Damage), all}, nil
 	})
-	logEntries.Handle(s.Server, func(_ context.Context, _ none, send func(sentEntry) error) error {
+	logEntries.handle(s, func(_ context.Context, _ none, send func(sentEntry) error) error {
 		for _, start := range starts {
 			log := all[start.Region]
 			if log.Absent != "" || log.First > log.Last {
@@ -116,7 +116,7 @@ func (o *other) Logs(ctx context.Context, starts []region.LogStart) (*region.Log
 		return nil, err
 	}
 	l := &logs{other: o, ctx: ctx, regions: a.Regions, fetched: map[string]importFile{}, order: -1}
-	l.pull, l.stop = iter.Pull2(logEntries.All(ctx, o.at.Session, none{}))
+	l.pull, l.stop = iter.Pull2(logEntries.all(ctx, o.at, none{}))
 	l.result = &region.Logs{Source: l, ClusterID: a.ClusterID, StoreID: a.StoreID, Fenced: a.Fenced}
 	for _, p := range a.Damage {
 		o.at.problem(&p.JSON)

@@ -118,15 +118,11 @@ func (s *server) serveStreams(l repair.Store) {
 			defer s.streams.RUnlock()
 			return deflate(out, func(w *flate.Writer) error { return l.Report(ctx, o, w) })
 		})
-	rows.Handle(s.Server,
-		func(ctx context.Context, q plan.RowQuery, send func(plan.Row) error) error {
-			s.streams.RLock()
-			defer s.streams.RUnlock()
-			return s.guarded.Rows(ctx, q, send)
-		})
-	tables.Handle(s.Server,
-		func(ctx context.Context, _ none, send func(plan.TableName) error) error {
-			// If a name cannot be sent, the link is cut.
-			return s.guarded.Tables(ctx, func(t plan.TableName) { _ = send(t) })
-		})
+	rows.handle(s, func(ctx context.Context, q plan.RowQuery, send func(plan.Row) error) error {
+		return s.guarded.Rows(ctx, q, send)
+	})
+	tables.handle(s, func(ctx context.Context, _ none, send func(plan.TableName) error) error {
+		// If a name cannot be sent, the link is cut.
+		return s.guarded.Tables(ctx, func(t plan.TableName) { _ = send(t) })
+	})
 }

@@ -36,8 +36,8 @@ const (
 	prepare     call[repair.PrepareRequest, *repair.Prepared] = "store/prepare"
 	describe    call[none, guard.Description]                 = "store/describe"
 	digests     call[plan.RowQuery, []plan.RowDigest]         = "store/digests"
-	rows        remote.Items[plan.RowQuery, plan.Row]         = "store/rows"
-	tables      remote.Items[none, plan.TableName]            = "store/tables"
+	rows        items[plan.RowQuery, plan.Row]                = "store/rows"
+	tables      items[none, plan.TableName]                   = "store/tables"
 	survey      call[history.SurveyRequest, *history.Survey]  = "store/survey"
 	lookUp      call[history.Questions, *history.Answers]     = "store/look-up"
 	preview     call[repair.PreviewRequest, *repair.Prepared] = "store/preview"
@@ -203,7 +203,7 @@ func (s store) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 }
 
 func (s store) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
-	for row, err := range rows.All(ctx, s.Session, q) {
+	for row, err := range rows.all(ctx, s.place, q) {
 		if err == nil {
 			err = fn(row)
 		}
@@ -215,7 +215,7 @@ func (s store) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) erro
 }
 
 func (s store) Tables(ctx context.Context, fn func(plan.TableName)) error {
-	for table, err := range tables.All(ctx, s.Session, none{}) {
+	for table, err := range tables.all(ctx, s.place, none{}) {
 		if err != nil {
 			return err
 		}

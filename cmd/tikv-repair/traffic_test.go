@@ -1,0 +1,90 @@
+package main
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// restoredT is the consistent time of v857-restored3.
+const restoredT = mvcc.TS(471206527097896961)
+
+// trafficOf runs commands on three snapshots that have more rows. Each row has two versions, one
+// of them after T, and each version is a transaction. It returns the cost of the busiest host for
+// each command, and the size of the smallest store.
+func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, size int64) {
+	s := newTwoSides(t, "v857-restored3")
+	fs, random := base.NewMem(s.far), rand.NewChaCha8([32]byte{})
+	var records []plan.Record
+	for i := range rows {
+		const table = "t\x80\x00\x00\x00\x00\x00\x77\x77_r"
+		key := binary.BigEndian.AppendUint64([]byte(table), uint64(i))
+		for _, start := range []mvcc.TS{restoredT - mvcc.TS(2*i+2), restoredT + mvcc.TS(2*i+1)} {
+			w := mvcc.Write{Type: mvcc.WritePut, StartTS: start, HasShortValue: true,
+				ShortValue: make([]byte, 100)}
+			must(random.Read(w.ShortValue))
+			records = append(records, plan.Record{CF: scan.CFWrite,
+				Key: mvcc.DataKey(key, start+1), Value: w.Append(nil)})
+		}
+	}
+	size = math.MaxInt64
+	for _, dir := range []string{"/store0", "/store1", "/store2"} {
+		if err := many.Put(fs, dir, records...); err != nil {
+			t.Fatal(err)
+		}
+		var own int64
+		for _, name := range must(fs.List(dir + "/db")) {
+			own += must(fs.Stat(dir + "/db/" + name)).Size()
+		}
+		size = min(size, own)
+	}
+	for _, line := range lines {
+		var out strings.Builder
+		n := new(hosts.Net)
+		status := newApp(twoSides{s.control, cloneMem(t, s.far)}.env(n, &out, "yes")).Run(
+			t.Context(), strings.Fields(line+" h1:/store0 h2:/store1 h3:/store2"))
+		calls, _ := n.Wait()
+		if status > 1 || line != "check" && !strings.Contains(out.String(), "all stores are at") {
+			t.Fatalf("%s: status %d\n%s", line, status, &out)
+		}
+		var most remote.Traffic
+		for _, call := range calls {
+			one := call.Session.Traffic()
+			most = remote.Traffic{Sent: max(most.Sent, one.Sent), Calls: max(most.Calls, one.Calls),
+				Received: max(most.Received, one.Received)}
+		}
+		cost = append(cost, most)
+	}
+	return cost, size
+}
+
+// Less than 1 % of a large store crosses the network, and no command takes more round trips than
+// for a small one.
+func TestTrafficOfClusters(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it needs large stores")
+	}
+	const flags = " --pd h4:/pd --force=most-rows-lost --to-ts "
+	lines := []string{"check", fmt.Sprint("reset", flags, restoredT),
+		"reset" + flags + "consistent"}
+	few, _ := trafficOf(t, 10, lines)
+	more, size := trafficOf(t, 100_000, lines)
+	for i, line := range lines {
+		bytes := more[i].Sent + more[i].Received
+		t.Logf("%s: %d calls, %d of %d bytes; small: %+v", line, more[i].Calls, bytes, size, few[i])
+		if bytes*100 >= size || more[i].Calls > few[i].Calls {
+			t.Errorf("%s costs too much", line)
+		}
+	}
+}
