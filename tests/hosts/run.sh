@@ -98,6 +98,16 @@ nothing_left h4
 on h4 ip addr flush dev eth0 # from now on, ssh gives up at once
 on ctl ip route add unreachable 10.0.1.4
 
+begin 'a silent host in status; PD that is not named; a store reads another host'
+run 8 status h1:/srv/kv h4:/srv/kv
+says 'the state of 1 of 2 stores is unknown'
+run 0 undo --yes h1:/srv/kv h2:/srv/kv
+says 'region-meta of PD is back: h3:/srv/pd'
+put store4 h3/srv/kv
+run 0 apply-tail --regions 61 --from h3:/srv/kv --yes h2:/srv/kv
+says 'region 61: apply 1 log entry'
+nothing_left h1 h2 h3
+
 begin 'tiup: two stores on one host, relative directories, manage_host, user units, no sudo'
 mkdir -p tiup/storage/cluster/clusters/prod/ssh
 mv key tiup/storage/cluster/clusters/prod/ssh/id_rsa
