@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -89,7 +90,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		})
 	}
 	if testing.Short() {
-		lines, parts = lines[12:14], parts[:len(partFlags)]
+		lines, parts = lines[13:14], parts[:2]
 	}
 	sameAsLocal(t, "multi5-lost3", append(lines, parts...)...)
 }
@@ -113,6 +114,7 @@ func TestPartOfStoreOnAnotherHost(t *testing.T) {
 
 // The results have the fingerprints of the changed stores.
 func TestApplyTailFromOtherHosts(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const from = " --from h3:/store3 --from h4:/store4 "
 	lines := []string{
@@ -123,11 +125,12 @@ func TestApplyTailFromOtherHosts(t *testing.T) {
 		"16 apply-tail --regions 61 --from h2:/store0 h1:/store1",
 		"16 apply-tail --from h1:/pd --to-index 3 h1:/store1",
 	}
-	sameAsLocal(t, "multi5-lost3", lines[:fixtures.Sample(1, len(lines))]...)
+	sameAsLocal(t, "multi5-lost3", lines...)
 }
 
 // A store fetches the SST that an entry ingests, from wherever the other store is.
 func TestApplyTailFetchesIngestedFiles(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const line = "apply-tail -y --json --regions 10 --to-index 24 --force=not-committed --from "
 	prepare := func() twoSides {
@@ -160,14 +163,14 @@ func TestApplyTailFetchesIngestedFiles(t *testing.T) {
 	}
 	want := result("/store0 /store2")
 	all := []string{"/store0 h2:/store2", "h1:/store0 h2:/store2", "h1:/store0 /store2"}
-	for _, dirs := range all[:fixtures.Sample(1, len(all))] {
+	for _, dirs := range all {
 		if got := result(dirs); got.After != want.After {
 			t.Errorf("%s: fingerprint %s, locally %s", dirs, got.After, want.After)
 		}
 	}
 
 	// The file is not taken for absent if its host stops to answer.
-	for i := 1; !testing.Short(); i++ {
+	for i := 1; ; i++ {
 		s, n := prepare(), &hosts.Net{CutAt: i}
 		before := fixtures.Tree(t, s.control, "/store2", "")
 		var out strings.Builder
@@ -180,8 +183,42 @@ func TestApplyTailFetchesIngestedFiles(t *testing.T) {
 	}
 }
 
+// The other host goes away after some bytes of its relayed session.
+func TestRelayIsCut(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s := newTwoSides(t, "multi5-lost3")
+	before := fixtures.Tree(t, s.far, "/store1", "")
+	for limit := int64(1); ; limit *= 8 {
+		var out strings.Builder
+		n := new(hosts.Net)
+		e := s.env(n, &out, "")
+		link := e.Remote.Link
+		e.Remote.Link = func(at remote.Address) (io.ReadWriteCloser, error) {
+			pipes, err := link(at)
+			if at.Host != "h3" {
+				return pipes, err
+			}
+			return struct {
+				io.Reader
+				io.WriteCloser
+			}{io.LimitReader(pipes, limit), pipes}, err
+		}
+		status := newApp(e).Run(t.Context(),
+			strings.Fields("apply-tail -y --from h3:/store3 h1:/store1"))
+		if n.Wait(); status == 0 && limit > 512 {
+			return
+		}
+		if status != 8 || !strings.Contains(out.String(), "talk to h3:/store3") ||
+			!maps.Equal(before, fixtures.Tree(t, s.far, "/store1", "")) {
+			t.Fatalf("after %d bytes: status %d\n%s", limit, status, &out)
+		}
+	}
+}
+
 // Nothing is written if the other host is silent, and the error names only that host.
 func TestSilentSource(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	var out strings.Builder
 	s, n := newTwoSides(t, "multi3-lagging"), &hosts.Net{Down: []string{"h2"}}
@@ -261,6 +298,7 @@ func TestJSONNamesTheHost(t *testing.T) {
 
 // The operator names only the stores, and one host after the other is silent.
 func TestAfterRepairWithSilentHosts(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const stores = " --rsh my-ssh h1:/store0 h2:/store1"
 	s := newTwoSides(t, "multi5-lost3")

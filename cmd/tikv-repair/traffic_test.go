@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -72,9 +73,7 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 // Less than 1 % of a large store crosses the network, and no command takes more round trips than
 // for a small one.
 func TestTrafficOfClusters(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it needs large stores")
-	}
+	fixtures.Long(t)
 	const flags = " --pd h4:/pd --force=most-rows-lost --to-ts "
 	lines := []string{"check", fmt.Sprint("reset", flags, restoredT),
 		"reset" + flags + "consistent"}
