@@ -3,6 +3,7 @@ package console
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -48,9 +49,16 @@ func (a *App) spellJSON(v any) any {
 }
 
 type speller struct {
-	a    *App
-	name func(string) string // nil on the control host
+	a     *App
+	name  func(string) string // nil on the control host
+	field string              // of the value that walk is in
 }
+
+// Only these fields get a host. All others may have users' text: a table can be called /data.
+var (
+	pathFields     = []string{"Dir", "Path", "Backup", "Source", "DamagedSSTs"}
+	sentenceFields = []string{"Where", "What", "Next", "Details"}
+)
 
 // sealed is a document with a hash of its contents.
 type sealed interface{ Seal() }
@@ -58,14 +66,10 @@ type sealed interface{ Seal() }
 func (s speller) walk(v reflect.Value) {
 	switch t := v.Type(); {
 	case t.Implements(reflect.TypeFor[sealed]()), t == reflect.TypeFor[advice.Text]():
-	case t.Kind() == reflect.String && s.name != nil && v.CanSet():
-		if located := s.a.Locate(v.String()); located != v.String() {
-			v.SetString(located)
-		} else {
-			v.SetString(s.name(located))
-		}
-	case t == reflect.TypeFor[json.RawMessage]() && s.name != nil && v.CanSet() && v.Len() > 0:
-		v.SetBytes([]byte(s.name(string(v.Bytes()))))
+	case t.Kind() == reflect.String && v.CanSet():
+		v.SetString(s.located(v.String()))
+	case t == reflect.TypeFor[json.RawMessage]() && v.CanSet() && v.Len() > 0:
+		v.SetBytes([]byte(s.located(string(v.Bytes()))))
 	case (t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface) && !v.IsNil():
 		s.walk(v.Elem())
 	case t.Kind() == reflect.Slice && t.Elem().Kind() != reflect.Uint8:
@@ -81,6 +85,17 @@ func (s speller) walk(v reflect.Value) {
 	}
 }
 
+func (s speller) located(text string) string {
+	switch {
+	case s.name == nil:
+	case slices.Contains(pathFields, s.field):
+		return s.a.Locate(text)
+	case slices.Contains(sentenceFields, s.field):
+		return s.name(text)
+	}
+	return text
+}
+
 // fields walks a struct. If it has a field Advice, its field Next is the same as a sentence.
 func (s speller) fields(v reflect.Value) {
 	var next, typed reflect.Value
@@ -93,6 +108,7 @@ func (s speller) fields(v reflect.Value) {
 		case f.Type == reflect.TypeFor[advice.Text]():
 			typed = v.Field(i)
 		}
+		s.field = v.Type().Field(i).Name
 		s.walk(v.Field(i))
 	}
 	if typed.CanSet() && typed.Len() > 0 {

@@ -296,6 +296,25 @@ func TestJSONNamesTheHost(t *testing.T) {
 	}
 }
 
+func TestRowsKeepPathsOfTheStore(t *testing.T) {
+	t.Parallel()
+	w := mvcc.Write{Type: mvcc.WritePut, StartTS: 9, HasShortValue: true,
+		ShortValue: []byte("/data/db")}
+	s := twoSides{vfs.NewMem(), withRecords(t, "single-levels", "/data",
+		plan.Record{CF: "write", Key: mvcc.DataKey([]byte("/data"), 10), Value: w.Append(nil)})}
+	for _, line := range []string{"scan --cf write --limit 1", "mvcc --key 2F64617461"} {
+		var here strings.Builder
+		newApp(memEnv(s.far, &here, io.Discard)).Run(t.Context(),
+			strings.Fields(line+" --json /data"))
+		_, there := s.run(t, line+" --json --rsh my-ssh h1:/data", "")
+		value := regexp.MustCompile(`(?i)"[a-z_]*(key|value)[a-z_]*": ?"[^"]*"`)
+		want := value.FindAllString(here.String(), -1)
+		if len(want) == 0 || !slices.Equal(want, value.FindAllString(there, -1)) {
+			t.Errorf("%s:\n%s\nlocally:\n%s", line, there, &here)
+		}
+	}
+}
+
 // The operator names only the stores, and one host after the other is silent.
 func TestAfterRepairWithSilentHosts(t *testing.T) {
 	fixtures.Long(t)
