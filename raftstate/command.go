@@ -6,6 +6,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/import_sstpb"
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // CommandKind sorts log entries by what applying them does.
@@ -146,6 +147,23 @@ func Decode(e Entry) (Command, error) {
 		return decodeConfChange(cc.Context, changes)
 	}
 	return Command{}, corruptf("Entry", "type %d is unknown", int32(e.Type))
+}
+
+// AdminOf returns the admin command of a normal entry; nil if it has none, or does not decode. It
+// is much cheaper than Decode for the entries that write.
+func AdminOf(e Entry) *Admin {
+	const adminRequest = 3
+	has := false
+	_ = fields(e.Data, func(n protowire.Number, _ protowire.Type, _ []byte, _ uint64,
+		_ []byte) error {
+		has = has || n == adminRequest
+		return nil
+	}) // Decode fails on the same bytes
+	if !has || e.Type != EntryNormal {
+		return nil
+	}
+	c, _ := Decode(e)
+	return c.Admin
 }
 
 // decodeConfChange reads the command inside a conf change. raft itself proposes a leave-joint entry

@@ -31,7 +31,8 @@ type ClusterOptions struct {
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
 	// Threads and Memory are for the stores of one host together. See rewrite.Options. With one
-	// thread, they take turns in a fixed order.
+	// thread, they take turns in a fixed order. The stores of this process each start up to Threads
+	// goroutines, so that none is idle at the end: the caller limits GOMAXPROCS.
 	Threads int
 	Memory  int64
 	Now     time.Time
@@ -84,7 +85,8 @@ func Cluster(ctx context.Context, stores []Store, o ClusterOptions) (*ClusterRes
 	}
 	defer c.close()
 	ro := Options{Command: o.Command, DryRun: o.DryRun, Say: o.Step, Preview: c.show,
-		Verified: c.verified, StayFenced: o.Given != nil && o.Given.Busy() > 1}
+		Verified: c.verified, StayFenced: o.Given != nil && o.Given.Busy() > 1,
+		atOnce: c.atOnce()}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(c.summary) }
 	}
@@ -114,6 +116,7 @@ type conductor struct {
 	found   *limits.Limits // the limits of T before the rewind
 	damaged error          // why a rewind will refuse its stores; the preview lacks their gaps
 	heals   bool           // the rewind has met damage, and heals the stores
+	surveys bool           // the stores read all files; see endSurvey
 }
 
 // clusterStore is a store with its latest answers.
@@ -123,6 +126,8 @@ type clusterStore struct {
 	gone    error // the directory is no store
 	Opened
 }
+
+func (c *conductor) atOnce() int { return atOnce(c.o.Threads, c.o.Memory) }
 
 // job returns the command with the store's share of its host's memory.
 func (c *conductor) job(s Store) Job {
@@ -136,6 +141,7 @@ func (c *conductor) job(s Store) Job {
 		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1,
 		ReadsAll: c.o.Command != "reset" && !c.o.Quick, Quick: c.o.Quick,
 		Rewinds: c.o.Plan.ToTS != 0 || c.o.Plan.Consistent, RaftLost: c.o.RaftLost,
+		AtOnce:  min(c.atOnce(), int(sharing)),
 		StoreID: c.o.StoreID, ClusterID: c.o.ClusterID}
 }
 
@@ -179,7 +185,7 @@ func (c *conductor) compare(ctx context.Context) error {
 	}
 	c.o.Say("comparing the replicas")
 	proofs := make([]*verify.Proof, len(c.stores))
-	if err := each(ctx, c.stores, c.o.Threads,
+	if err := each(ctx, c.stores, c.atOnce(),
 		func(ctx context.Context, i int, s *clusterStore) (err error) {
 			if proofs[i] = (&verify.Proof{StoreID: s.StoreID}); c.plan.Store(s.StoreID) != nil {
 				proofs[i].Hashes, err = s.Hashes(ctx)

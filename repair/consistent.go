@@ -38,13 +38,19 @@ func (c *conductor) findsT() bool {
 }
 
 // findT sets the consistent T, if a rewind is needed. The stores were opened as for a repair
-// without T, and without reading their SSTs. findT opens them again as the plan needs them.
+// without T. If they have not read all files, findT opens them again as a rewind needs them.
 func (c *conductor) findT(ctx context.Context) error {
 	c.o.Say("looking for the newest time at which all regions are complete")
 	if err := c.decide(ctx); err != nil {
 		return err
 	}
 	c.o.Plan = c.o.Plan.At(c.plan.Consistency)
+	switch {
+	case c.o.Plan.ToTS == 0 || c.heals:
+		return nil
+	case c.surveys:
+		return c.endSurvey(ctx)
+	}
 	if c.strict() && slices.ContainsFunc(c.stores,
 		func(s *clusterStore) bool { return s.Salvaged }) {
 		if c.mayHeal() {

@@ -25,8 +25,20 @@ func SayOf(ctx context.Context) func(format string, args ...any) {
 	return func(string, ...any) {}
 }
 
-// inTurn is the limit of each for a step that uses all threads of its host, or that writes.
+// inTurn is the limit of each for a short step whose order matters.
 const inTurn = 1
+
+// memoryPerStore is what a long step needs at least for the buffers of one store.
+const memoryPerStore = 64 << 20
+
+// atOnce returns the limit of each for a long step: how many stores of a host fit into its threads
+// and its memory. A memory of 0 has no limit.
+func atOnce(threads int, memory int64) int {
+	if memory > 0 {
+		threads = min(threads, int(memory/memoryPerStore))
+	}
+	return max(threads, 1)
+}
 
 // each runs one step in all places: on all hosts at once, and in at most perHost places of a host
 // at a time, in their order. Messages and error are those of a run in that order: a failure cancels

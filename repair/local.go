@@ -37,6 +37,7 @@ func Local(fs base.FS, dirs []string, so scan.Options) []Store {
 type local struct {
 	participant
 	so      scan.Options
+	memo    scan.Memo
 	request OpenRequest
 	opened  *opened  // nil while the store is closed
 	planned *planned // nil until Prepare
@@ -56,7 +57,9 @@ func (l *local) begin(ctx context.Context, j Job) scan.Options {
 
 func (l *local) Open(ctx context.Context, r OpenRequest) (*Opened, error) {
 	l.Close()
-	s, err := openAny(l.begin(ctx, r.Job), r.Strict, func(so scan.Options) (*scan.Store, error) {
+	so := l.begin(ctx, r.Job)
+	so.History, so.Memo = r.ReadsAll, &l.memo
+	s, err := openAny(so, r.Strict, func(so scan.Options) (*scan.Store, error) {
 		return scan.Open(l.fs, l.dir, so)
 	})
 	switch l.request = r; {
@@ -124,6 +127,10 @@ func (l *local) RestoreRegions(_ context.Context, known []raftstate.Region) erro
 
 func (l *local) Salvage(_ context.Context, r SalvageRequest) (_ *Opened, err error) {
 	defer expectJob(l.opened.Store, l.request.Job, true)
+	if r.Strict {
+		l.request.Strict = true
+		return l.state(), l.stopped(l.opened.FailAtDamage())
+	}
 	behind := false
 	if r.Logs {
 		if behind, err = relog.IsBehind(l.opened.Store); base.Unreadable(err) {
@@ -133,8 +140,6 @@ func (l *local) Salvage(_ context.Context, r SalvageRequest) (_ *Opened, err err
 	switch {
 	case err == nil && behind && l.request.Strict:
 		return nil, ErrDamageMet
-	case err == nil && l.request.Strict && r.Sound:
-		return l.state(), l.opened.sound(l.request.Threads)
 	case err == nil && !l.request.Strict && (!l.opened.unread || behind || l.opened.met()):
 		err = l.opened.healSelf(l.request.Threads, r.Quick && !behind)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/s2"
 
@@ -25,6 +26,7 @@ const maxRounds = 8
 // on it meanwhile.
 func (c *conductor) open(ctx context.Context) error {
 	c.heals = c.heals || c.resumed && c.plan.Heals()
+	c.surveys = c.mayHeal() && !c.o.Quick
 	gone, err := c.openAll(ctx)
 	if c.previews(err) {
 		c.damaged = err
@@ -40,17 +42,36 @@ func (c *conductor) open(ctx context.Context) error {
 	if c.resumed {
 		return cmp.Or(c.allGiven(gone), gone)
 	}
-	if c.strict() && (c.o.Quick || !c.mayHeal()) {
+	if c.strict() {
 		return nil
 	}
-	quick := !c.heals && (c.o.Quick || c.findsT() || c.o.Command == "reset")
 	err = c.salvage(ctx, func(*clusterStore) *SalvageRequest {
-		return &SalvageRequest{Quick: quick, Sound: c.strict()}
+		return &SalvageRequest{Quick: !c.readsAll()}
 	})
 	for _, s := range c.stores {
 		c.res.Unread = c.res.Unread || s.Unread && c.o.Command != "reset"
 	}
-	return err
+	if err != nil || c.o.Plan.ToTS == 0 {
+		return err
+	}
+	return c.endSurvey(ctx)
+}
+
+// endSurvey decides how a rewind goes on that has read all files. If a store is damaged, it heals
+// the stores. Otherwise their readers fail at damage from now on.
+func (c *conductor) endSurvey(ctx context.Context) error {
+	if !c.surveys {
+		return nil
+	}
+	c.surveys = false
+	c.heals = slices.ContainsFunc(c.stores,
+		func(s *clusterStore) bool { return s.Damaged || s.Salvaged })
+	if c.heals {
+		return nil
+	}
+	return c.salvage(ctx, func(*clusterStore) *SalvageRequest {
+		return &SalvageRequest{Strict: true}
+	})
 }
 
 // openAll opens the stores side by side. gone is the error of the first directory that is no store.
@@ -105,7 +126,10 @@ func (c *conductor) allGiven(gone error) error {
 }
 
 // strict tells whether the stores are read as whole ones, for a rewind.
-func (c *conductor) strict() bool { return c.o.Plan.ToTS != 0 && c.damaged == nil && !c.heals }
+func (c *conductor) strict() bool { return c.o.Plan.ToTS != 0 && c.damaged == nil && !c.readsAll() }
+
+// readsAll tells whether the stores look for damage in all their files.
+func (c *conductor) readsAll() bool { return c.surveys || c.heals }
 
 // mayHeal tells whether a rewind that meets damage begins again, and heals the stores.
 func (c *conductor) mayHeal() bool { return c.o.Command != "reset" && !c.heals && !c.resumed }
@@ -118,7 +142,7 @@ func (c *conductor) previews(err error) bool {
 // salvage sends each store its request, if it has one.
 func (c *conductor) salvage(ctx context.Context,
 	request func(*clusterStore) *SalvageRequest) error {
-	return each(ctx, c.stores, inTurn, func(ctx context.Context, _ int, s *clusterStore) error {
+	return each(ctx, c.stores, c.atOnce(), func(ctx context.Context, _ int, s *clusterStore) error {
 		r := request(s)
 		if r == nil {
 			return nil

@@ -48,19 +48,6 @@ func (s *opened) healSelf(threads int, quick bool) (err error) {
 	return err
 }
 
-// sound reads all files of a store that is open for a rewind. It returns ErrDamageMet, or the error
-// of a reader, if the store needs healing.
-func (s *opened) sound(threads int) error {
-	if s.Layout.Tablets {
-		return nil
-	}
-	h, err := heal.All(s.Store, threads)
-	if err == nil && (h != nil || len(s.Damage()) > 0) {
-		return ErrDamageMet
-	}
-	return err
-}
-
 // met tells whether reading the store has met damage that healSelf has not looked for.
 func (s *opened) met() bool { return s.unread && len(s.Damage()) > 0 }
 
@@ -96,6 +83,7 @@ var ErrDamageMet = errors.New("the store is damaged")
 // does, and writes nothing to it. The caller must close the store.
 func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptions,
 	open func(scan.Options) (*scan.Store, error)) (*scan.Store, error) {
+	so.History = !o.Strict && !o.Quick
 	s, err := openAny(so, o.Strict, open)
 	if err != nil {
 		return nil, err

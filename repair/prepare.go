@@ -161,7 +161,7 @@ func (c *conductor) prepare(ctx context.Context, o *Options) error {
 	if c.plan.ToTS != 0 && !c.resumed {
 		reading.Go(func() error { return c.findLimits(ctx, stores) })
 	}
-	err = each(ctx, stores, inTurn, func(ctx context.Context, i int, s *clusterStore) error {
+	err = each(ctx, stores, c.atOnce(), func(ctx context.Context, i int, s *clusterStore) error {
 		m, found := c.members[i], lost[s.StoreID]
 		if m.Changes {
 			SayOf(ctx)("store %d, %s", s.StoreID, s.Dir())
@@ -221,7 +221,7 @@ func (c *conductor) findLimits(ctx context.Context, stores []*clusterStore) (err
 	c.found, err = history.Find(ctx, sources, pd, history.Options{NoLogs: true,
 		Until: c.plan.ToTS, Memory: c.o.Memory,
 		Each: func(ctx context.Context, ask func(context.Context, int) error) error {
-			return each(ctx, stores, inTurn,
+			return each(ctx, stores, c.atOnce(),
 				func(ctx context.Context, i int, _ *clusterStore) error { return ask(ctx, i) })
 		}})
 	return err

@@ -44,6 +44,7 @@ type Options struct {
 	StayFenced bool
 
 	plan      *plan.Plan // that the stores follow; nil for a command without a plan
+	atOnce    int        // stores of a host that write side by side; 0: one
 	safePoint *mvcc.TS   // the highest GC safe point; nil: unknown
 
 	started time.Time // of this run; Now is that of the first one
@@ -147,7 +148,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	case len(busy) == 0:
 		return set(commit.StateUnchanged, nil)
 	case o.DryRun:
-		return set(commit.StateDryRun, each(ctx, busy, inTurn, measure))
+		return set(commit.StateDryRun, each(ctx, busy, o.atOnce, measure))
 	case !slices.ContainsFunc(busy, func(m *Member) bool { return m.Begun }):
 		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
 			return "", err
@@ -191,15 +192,18 @@ func undescribe(described []problem.JSON) (out []problem.Problem) {
 
 // change takes the stores from the operator's yes to the last verification.
 func change(ctx context.Context, o *Options, members []*Member) error {
-	for _, step := range []func(context.Context, int, *Member) error{
-		func(ctx context.Context, _ int, m *Member) error { return m.CheckSpace(ctx) },
-		func(ctx context.Context, _ int, m *Member) error {
+	for _, step := range []struct {
+		perHost int
+		do      func(context.Context, int, *Member) error
+	}{
+		{inTurn, func(ctx context.Context, _ int, m *Member) error { return m.CheckSpace(ctx) }},
+		{inTurn, func(ctx context.Context, _ int, m *Member) error {
 			err := m.Fence(ctx, FenceRequest{Force: o.Force, Plan: m.amended})
 			m.Begun = m.Begun || err == nil || errors.Is(err, base.ErrPartial) ||
 				remote.Unreachable(err)
 			return err
-		},
-		func(ctx context.Context, _ int, m *Member) error {
+		}},
+		{o.atOnce, func(ctx context.Context, _ int, m *Member) error {
 			if len(members) > 1 && m.Changes {
 				SayOf(ctx)("store %d, %s", m.Result.StoreID, m.Dir())
 			}
@@ -208,9 +212,9 @@ func change(ctx context.Context, o *Options, members []*Member) error {
 				m.update(r)
 			}
 			return err
-		},
+		}},
 	} {
-		if err := each(ctx, members, inTurn, step); err != nil {
+		if err := each(ctx, members, step.perHost, step.do); err != nil {
 			return err
 		}
 	}

@@ -74,10 +74,11 @@ type Job struct {
 	DryRun  bool
 	Now     time.Time
 	Threads int
+	AtOnce  int   // so many stores of the host work side by side; 0: one
 	Memory  int64 // the store's share of its host; 0: no limit
 	Alone   bool  // the command names no other store
 	// ReadsAll: the command looks for damage in all files. Rewinds: it has a T, or looks for one.
-	// Quick is ClusterOptions.Quick. They only serve the forecast of the work.
+	// Quick is ClusterOptions.Quick. They only tell the store which work to expect.
 	ReadsAll, Rewinds, Quick bool
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
@@ -150,8 +151,8 @@ type SalvageRequest struct {
 	// Logs compares the data with the raft logs first: only they show that a write-ahead log has
 	// lost its end. If it has, a strict store fails with ErrDamageMet.
 	Logs bool
-	// Sound makes a strict store read all files. If one is damaged, it fails with ErrDamageMet.
-	Sound bool
+	// Strict does nothing but make a store without damage a strict one, see OpenRequest.
+	Strict bool
 }
 
 // PrepareRequest is the request of Store.Prepare.

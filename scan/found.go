@@ -95,7 +95,7 @@ func (s *Store) tellClosed() {
 func (s *Store) misfits(fs base.FS) (n int, err error) {
 	l := *s.Layout
 	t := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
-	t.o.Search = false
+	t.o.Search, t.o.History, t.o.Memo = false, false, nil
 	t.o.NoRegions, t.o.NoRaft, t.o.Strays, t.o.Logs = true, l.NoRaft, false, rocks.LogsWhole
 	defer func() { err = errors.Join(err, t.closeParts()) }()
 	if err := t.open(); base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {

@@ -9,7 +9,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -25,7 +24,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -75,6 +73,11 @@ type Options struct {
 	// usual places or in the folders LookIn, and the records of Store.Unlisted.
 	Search bool
 	LookIn []string
+	// History keeps the positions of compacted log entries, for a repair that may need them.
+	History bool
+	// Memo passes what one Open has read on to the next Open of the same store. With it, the store
+	// also keeps some raft log entries in memory. It may be nil.
+	Memo *Memo
 	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
 	StoreID, ClusterID uint64
 	// Logs and Manifest are those of rocks.Options, for the key-value database.
@@ -129,13 +132,14 @@ type Store struct {
 	Restored   []uint64
 	Superseded map[uint64][]byte // stored region states that a repair has replaced in the view
 	Healed     bool              // a repair has accounted for lost SSTs: they count as empty
-	AllValues  bool              // a repair has found the value of every version
 
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
 	Found found.Result
 	// Unlisted are the SSTs outside of the MANIFEST that have the only copy of records.
 	Unlisted     []*problem.UnlistedSST
 	unlistedRead bool
+
+	checked *checked // nil: no pass has read all rows
 
 	boundsMu sync.Mutex
 	bounds   map[string]*TimeBounds
@@ -148,11 +152,12 @@ type Store struct {
 	// AsOf is when a running store was read. It is zero if TiKV does not run on the store.
 	AsOf time.Time
 
-	before *rocks.DB // only during Reopen
-	locks  *engine.Locks
-	frozen *base.Frozen // the files of a running store
-	o      Options
-	temp   string // name of its part of o.TempDir
+	before     *rocks.DB       // only during Reopen
+	raftBefore *raftlog.Engine // likewise
+	locks      *engine.Locks
+	frozen     *base.Frozen // the files of a running store
+	o          Options
+	temp       string // name of its part of o.TempDir
 }
 
 // Region has the records of the key-value database about one region. Raw is the region state as it
@@ -358,54 +363,6 @@ func (s *Store) applyState(in *rocks.Stream, region uint64) (*raftstate.RaftAppl
 	return &a, nil
 }
 
-func (s *Store) openRaft() error {
-	if s.Raft != nil || s.o.NoRaft && !s.Layout.Tablets {
-		return nil
-	}
-	var err error
-	if s.Layout.Raft == engine.RaftEngine {
-		mode, err := s.recoveryMode()
-		if err != nil {
-			return err
-		}
-		e, rep, err := raftlog.OpenEngineMode(s.FS, s.Layout.RaftDir, s.Layout.SpillDir, mode)
-		if s.o.SkipDamage && (base.Unreadable(err) || errors.Is(err, base.ErrNotStore)) {
-			e, rep, err = raftlog.OpenEngineMode(s.FS, s.Layout.RaftDir, s.Layout.SpillDir,
-				raftlog.Salvage)
-		}
-		if err != nil {
-			return err // a nil *Engine must not become a Store
-		}
-		s.Raft, s.RaftReport = e, rep
-		return nil
-	}
-	if s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir,
-		rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
-			SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
-			Rebuild: rebuild.Options{Families: families[:1],
-				InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}); err != nil {
-		return err
-	}
-	s.Raft, err = raftlog.OpenDB(s.RaftDB)
-	return err
-}
-
-// recoveryMode returns how TiKV treats damaged raft-engine files when it starts on this store: the
-// setting in last_tikv.toml, or the default.
-func (s *Store) recoveryMode() (raftlog.Mode, error) {
-	c := s.Layout.Config
-	if c == nil {
-		return raftlog.TolerateTail, nil
-	}
-	mode, err := raftlog.ParseMode(c.RaftEngine.RecoveryMode)
-	if err != nil {
-		err := base.Unsupportedf(c.Path, "%s: %v", raftlog.ModeSetting, err)
-		err.Next = fmt.Sprintf("set it to %q, TiKV's default", raftlog.TolerateTail)
-		return "", err
-	}
-	return mode, nil
-}
-
 // OpenLocked opens a store that the caller has locked. Close does not release these locks.
 func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	s := &Store{FS: fs, Layout: l, o: o}
@@ -423,17 +380,30 @@ func (s *Store) Strict() {
 	s.FS, s.Found = s.Disk(), found.Result{}
 }
 
+// FailAtDamage ends SkipDamage at once, for a store in which no damage was found.
+func (s *Store) FailAtDamage() (err error) {
+	s.Strict()
+	for _, db := range s.Databases() {
+		err = errors.Join(err, db.FailAtDamage())
+	}
+	if s.Titan != nil {
+		s.Titan.ReadDamaged = false
+	}
+	return err
+}
+
 // Reopen reads the store again after an edit. It keeps the file locks the whole time.
 func (s *Store) Reopen() error {
 	if err := s.closeParts(); err != nil {
 		return err
 	}
 	s.before = s.DB
-	defer func() { s.before = nil }()
+	s.raftBefore, _ = s.Raft.(*raftlog.Engine)
+	defer func() { s.before, s.raftBefore = nil, nil }()
 	s.DB, s.Raft, s.RaftDB, s.Titan, s.Regions = nil, nil, nil, nil, nil
 	s.bounds, s.logged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.lacks, s.Restored, s.IdentLost = nil, nil, nil, false
-	s.Unlisted, s.unlistedRead = nil, false
+	s.Unlisted, s.unlistedRead, s.checked = nil, false, nil
 	return s.open()
 }
 

@@ -39,6 +39,8 @@ type Env struct {
 	Terminal bool
 	// Answers: stdin is a terminal, and questions can be answered.
 	Answers bool
+	// LimitThreads limits how many threads of the process compute at a time. It may be nil.
+	LimitThreads func(int)
 	// Remote has the hooks with which tests replace the network.
 	Remote remote.Options
 }
@@ -168,6 +170,9 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	debug.SetMemoryLimit(max(int64(a.Memory)-40<<20, int64(a.Memory)/3))
 	if a.Memory <= 128<<20 {
 		base.ReleaseCode()
+	}
+	if a.LimitThreads != nil {
+		a.LimitThreads(a.Threads)
 	}
 	a.understood, a.cmd = true, cmd
 	a.Hosts.typed = a.typedFlags()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -24,7 +25,7 @@ func Main(version string, add func(*App)) (status int) {
 	e := Env{
 		Version: version,
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		TempDir: os.TempDir(), Now: time.Now, Every: every,
+		TempDir: os.TempDir(), Now: time.Now, Every: every, LimitThreads: limitThreads,
 		Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
@@ -55,6 +56,13 @@ func Main(version string, add func(*App)) (status int) {
 	a := New(e)
 	add(a)
 	return a.Run(ctx, os.Args[1:])
+}
+
+// limitThreads makes all goroutines of the process share n threads, or all cores if they are fewer.
+func limitThreads(n int) {
+	if n < runtime.GOMAXPROCS(0) {
+		runtime.GOMAXPROCS(n)
+	}
 }
 
 // columns returns the width of the terminal behind f, or 0.

@@ -2,14 +2,12 @@ package raftlog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
-
-// searched is how far soundBatch looks behind the last readable batch. No batch of TiKV is longer.
-const searched = 16 << 20
 
 // soundBatch finds a batch of this file behind bytes that do not decode at off. If there is one,
 // these bytes are damaged, such as sectors that ddrescue could not read. Without one, they are the
@@ -23,7 +21,7 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 	defer f.Close()
 	w := newWindow(f, lf.path, lf.size)
 	sig, b := signature(version, lf.seq), new(batch)
-	end := min(lf.size, off+searched) - batchHeaderLen
+	end := min(lf.size, off+longestBatch) - batchHeaderLen
 	zeros := make([]byte, windowSize)
 	for off++; off <= end; {
 		part, err := w.get(off, int(min(windowSize, end-off+batchHeaderLen)))
@@ -42,10 +40,17 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 			if head[0] != 0 || head[13]|head[14]|head[15] == 0 {
 				continue
 			}
-			if _, err := decodeBatchHeader(head, lf.size-off); err != nil {
+			hdr, err := decodeBatchHeader(head, lf.size-off)
+			if err != nil {
 				continue
 			}
-			err := readBatch(w, off, sig, b)
+			if former, err := formerBatch(w, off, hdr, sig); err != nil {
+				return 0, err
+			} else if former {
+				off += hdr.total - 1
+				continue
+			}
+			err = readBatch(w, off, sig, b)
 			if err == nil {
 				return off, nil
 			}
@@ -55,4 +60,23 @@ func soundBatch(fs base.FS, lf *logFile, version uint64, off int64) (int64, erro
 		}
 	}
 	return 0, nil
+}
+
+// formerBatch tells whether a whole batch with the signature of an older file is at off. No other
+// batch can be inside it. Its header, shifted by a byte, would look like that of a huge batch.
+func formerBatch(w *window, off int64, hdr batchHeader, sig uint32) (bool, error) {
+	if hdr.total > windowSize {
+		return false, nil
+	}
+	b, err := w.get(off, int(hdr.total))
+	if err != nil {
+		return false, err
+	}
+	mixedIn := func(part []byte) uint32 {
+		n := len(part) - 4
+		return crc(part[:n]) ^ binary.LittleEndian.Uint32(part[n:])
+	}
+	entries := b[batchHeaderLen:hdr.itemOff]
+	return mixedIn(b[hdr.itemOff:]) < sig &&
+		(len(entries) == 0 || len(entries) > 4 && mixedIn(entries) == 0), nil
 }

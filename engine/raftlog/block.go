@@ -3,6 +3,7 @@ package raftlog
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/pierrec/lz4/v4"
 )
@@ -27,6 +28,11 @@ const (
 // DecodeBlock checks an entries block with its checksum and returns the entries in it. An
 // uncompressed result shares b.
 func DecodeBlock(b []byte, compression byte) ([]byte, error) {
+	return decodeBlock(b, compression, new([]byte))
+}
+
+// decodeBlock is DecodeBlock. It decompresses into buf, which it enlarges if necessary.
+func decodeBlock(b []byte, compression byte, buf *[]byte) ([]byte, error) {
 	if len(b) < 4 {
 		return nil, fmt.Errorf("entries block: %d bytes", len(b))
 	}
@@ -45,7 +51,8 @@ func DecodeBlock(b []byte, compression byte) ([]byte, error) {
 		if n > maxDecodedBlock || uint64(n) > uint64(len(src))*maxLZ4Ratio {
 			return nil, fmt.Errorf("entries block: %d bytes out of %d of LZ4", n, len(src))
 		}
-		dst := make([]byte, n)
+		*buf = slices.Grow((*buf)[:0], int(n))
+		dst := (*buf)[:n]
 		got, err := lz4.UncompressBlock(src, dst)
 		if err != nil {
 			return nil, fmt.Errorf("entries block: %w", err)

@@ -41,6 +41,29 @@ func (c *blockCursor) load(i uint32) ([]byte, error) {
 		c.data, c.at, c.have = c.e.cached, i, true
 		return c.data, nil
 	}
+	c.at, c.have = i, false
+	raw, err := c.stored(i)
+	if _, bad := err.(*badBatch); bad {
+		return nil, c.corrupt(err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	data, err := DecodeBlock(raw, c.e.blocks[i].compression)
+	if err != nil {
+		return nil, c.corrupt(err)
+	}
+	c.data, c.have = data, true
+	c.e.cached, c.e.cachedAt = data, i
+	return data, nil
+}
+
+// stored returns block i as it is in its file.
+func (c *blockCursor) stored(i uint32) ([]byte, error) {
+	kept := c.e.kept
+	if kept != nil && kept.stored[i] != nil {
+		return kept.stored[i], nil
+	}
 	ref := c.e.blocks[i]
 	lf := &c.e.files[ref.file]
 	if c.file == nil || c.open != ref.file {
@@ -51,21 +74,19 @@ func (c *blockCursor) load(i uint32) ([]byte, error) {
 		}
 		c.file, c.open = f, ref.file
 	}
-	c.at, c.have = i, false
-	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref)
-	if _, bad := err.(*badBatch); bad {
-		return nil, c.corrupt(err)
+	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref, nil)
+	const overhead = 64 // bytes, in the map
+	if err == nil && kept != nil && int(i) < kept.below && ref.len+overhead <= kept.room {
+		kept.stored[i], kept.room = raw, kept.room-ref.len-overhead
 	}
-	if err != nil {
-		return nil, err
-	}
-	data, err := DecodeBlock(raw, ref.compression)
-	if err != nil {
-		return nil, c.corrupt(err)
-	}
-	c.data, c.have = data, true
-	c.e.cached, c.e.cachedAt = data, i
-	return data, nil
+	return raw, err
+}
+
+// keptBlocks has the first entries blocks that were read. Later views of the same files share it.
+type keptBlocks struct {
+	stored map[uint32][]byte // by index in Engine.blocks
+	below  int               // later blocks are in new files: each view reads them back
+	room   int64             // bytes
 }
 
 // corrupt places an error at the block that was loaded last.

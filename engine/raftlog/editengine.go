@@ -222,9 +222,10 @@ func (p *engineEdit) Staged(suffix string) (Store, error) {
 
 func (p *engineEdit) Published() (Store, error) { return p.open(p.e.fs) }
 
-// open reads the directory and compares it with what was there before and with the batch.
+// open reads the new file, and compares the result with what was there before and with the batch.
 func (p *engineEdit) open(fs base.FS) (Store, error) {
-	after, rep, err := OpenEngineMode(fs, p.e.dir, p.e.spill, p.e.mode)
+	after, rep, err := Open(fs, p.e.dir, Options{SpillDir: p.e.spill, Mode: p.e.asked,
+		Salvage: p.e.mode == Salvage, Before: p.e})
 	if err != nil {
 		return nil, err
 	}

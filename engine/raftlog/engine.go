@@ -3,13 +3,10 @@ package raftlog
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -30,12 +27,18 @@ type Engine struct {
 	// times in a row.
 	cached   []byte
 	cachedAt uint32
+	kept     *keptBlocks // nil without Options.Keep
 
 	dir, spill string
 	mode       Mode
 	report     *Report
 	// appendFirst has the first index that each group holds in the append queue alone.
 	appendFirst map[uint64]uint64
+	// apart has the two parts of each group of which the rewrite queue holds something. With them,
+	// a later Open can go on where this one has ended.
+	apart map[uint64]queued
+	asked Mode      // mode is Salvage if damage has made Open give this one up
+	past  *pastRuns // nil unless Options.History has kept it
 }
 
 // Tail is the kind of bytes after the last batch of a file.
@@ -75,7 +78,7 @@ type FileReport struct {
 	Behind int64 `json:"-"`
 }
 
-// Report describes what OpenEngineMode found.
+// Report describes what Open found.
 type Report struct {
 	Dir      string       `json:"dir"`
 	SpillDir string       `json:"spill_dir,omitempty"`
@@ -88,242 +91,6 @@ type Report struct {
 	Entries  uint64       `json:"entries"`
 	// DroppedAtomic is the number of atomic groups of the rewrite queue that never ended.
 	DroppedAtomic int `json:"dropped_atomic,omitempty"`
-}
-
-// OpenEngineMode reads a raft-engine directory as a TiKV with this recovery mode does: the rewrite
-// queue, then the append queue over it. spillDir is the configured second directory, or empty; so
-// is mode, which then is TolerateTail. Errors: class ErrCorrupt where TiKV would refuse to open,
-// ErrUnsupported for files that are encrypted, ErrNotStore when there is no log file, ErrIO.
-func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Report, error) {
-	if mode == "" {
-		mode = TolerateTail
-	}
-	dirs := []string{dir}
-	if spillDir != "" {
-		dirs = append(dirs, spillDir)
-	}
-	l, err := scanDirs(fs, dirs...)
-	if mode == Salvage && errors.Is(err, os.ErrNotExist) {
-		err = nil
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(l.queues[Append])+len(l.queues[Rewrite]) == 0 && mode != Salvage {
-		return nil, nil, &base.Error{Class: base.ErrNotStore, Op: "open raft-engine", Path: dir,
-			Reason: "it holds no .raftlog and no .rewrite file"}
-	}
-	if mode != Salvage {
-		if err := refuseEncrypted(fs, &l); err != nil {
-			return nil, nil, err
-		}
-	}
-	size := int64(0)
-	for _, q := range l.queues {
-		for i := range q {
-			size += q[i].size
-		}
-	}
-	defer progress.Begin(fs, "reading raft-engine").Reads(size).End()
-	e := &Engine{fs: fs, groups: table{}, dir: dir, spill: spillDir, mode: mode,
-		appendFirst: map[uint64]uint64{}}
-	rep := &Report{Dir: dir, SpillDir: spillDir, Mode: mode, Ignored: l.ignored,
-		Reserved: l.reserved, Odd: l.odd}
-	pending := atomicGroups{}
-	err = e.replay(l.queues[Rewrite], rep, func(b *batch) error {
-		return e.applyRewrite(b, pending)
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	rep.DroppedAtomic = len(pending)
-	newer := table{}
-	if err := e.replay(l.queues[Append], rep, func(b *batch) error {
-		return e.applyAppend(b, newer)
-	}); err != nil {
-		return nil, nil, err
-	}
-	for id, g := range newer {
-		if len(g.entries) > 0 {
-			e.appendFirst[id] = g.first
-		}
-	}
-	e.groups.overlay(newer)
-	e.report = rep
-	rep.Groups = len(e.groups)
-	for _, g := range e.groups {
-		rep.Entries += uint64(len(g.entries))
-	}
-	return e, rep, nil
-}
-
-// refuseEncrypted looks at the beginning of every file before any of them is judged. If the file
-// dictionary of an encrypted store is lost, no file begins with the magic, and the default recovery
-// mode would take the last one for an empty one.
-func refuseEncrypted(fs base.FS, l *listing) error {
-	strange := ""
-	for q := range l.queues {
-		for i := range l.queues[q] {
-			lf := &l.queues[q][i]
-			if lf.size < int64(len(magic)) {
-				return nil
-			}
-			head := make([]byte, len(magic))
-			f, err := fs.Open(lf.path)
-			if err != nil {
-				return base.IO("open", lf.path, err)
-			}
-			err = base.ReadFullAt(f, lf.path, head, 0)
-			f.Close()
-			if err != nil {
-				return err
-			}
-			if string(head) == magic || len(bytes.Trim(head, "\x00")) == 0 {
-				return nil
-			}
-			strange = lf.path
-		}
-	}
-	if strange == "" {
-		return nil
-	}
-	return base.Unsupportedf(strange, "no file has raft-engine's header: they are encrypted at "+
-		"rest, and file.dict is lost")
-}
-
-// replay reads the files of one queue in order. The mode says which of them may end badly.
-func (e *Engine) replay(files []logFile, rep *Report, apply func(b *batch) error) error {
-	for i := range files {
-		lf := files[i]
-		last := i == len(files)-1
-		e.files = append(e.files, lf)
-		s, err := scanFile(e.fs, &lf, func(b *batch) error {
-			if err := apply(b); err != nil {
-				return replayFailed(lf.path, b.off, err)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		fr := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq, Version: s.header.Version,
-			Size: lf.size, Valid: s.valid,
-			Batches: s.batches, Torn: s.torn, Tail: TailNone}
-		e.files[len(e.files)-1].version = s.header.Version
-		if s.badHead != nil {
-			fr.BadHeader, s.bad = s.badHead.Error(), s.badHead
-		}
-		if s.bad != nil {
-			if err := e.mode.judge(&lf, last, s.valid, s.bad); err != nil {
-				return err
-			}
-			fr.Stop, fr.Skipped = s.bad.Error(), !last
-			if last && s.badHead == nil {
-				if fr.Behind, err = soundBatch(e.fs, &lf, s.header.Version, s.valid); err != nil {
-					return err
-				}
-			}
-		}
-		if fr.Tail, err = e.tailOf(&lf, s.valid); err != nil {
-			return err
-		}
-		rep.Files = append(rep.Files, fr)
-	}
-	return nil
-}
-
-// replayFailed is the error of a batch that does not fit what was read before it. An engine that
-// reads with several threads replays parts of the queue on their own, and a Clean or Compact of a
-// later part may hide from it what it would panic on otherwise.
-func replayFailed(path string, off int64, cause error) error {
-	return base.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
-		"several raft-engine.recovery-threads, may start without noticing", cause)
-}
-
-// tailOf looks at the first 64 KiB after off.
-func (e *Engine) tailOf(lf *logFile, off int64) (Tail, error) {
-	if off >= lf.size {
-		return TailNone, nil
-	}
-	f, err := e.fs.Open(lf.path)
-	if err != nil {
-		return "", base.IO("open", lf.path, err)
-	}
-	defer f.Close()
-	b := make([]byte, min(lf.size-off, 64<<10))
-	if err := base.ReadFullAt(f, lf.path, b, off); err != nil {
-		return "", err
-	}
-	// Zeros that follow data in one block of an encrypted file look like noise.
-	const cipherBlock = 16
-	if noise := -off & (cipherBlock - 1); noise < int64(len(b)) {
-		b = b[noise:]
-	}
-	if len(bytes.TrimLeft(b, "\x00")) == 0 {
-		return TailZero, nil
-	}
-	return TailOther, nil
-}
-
-// addBlock registers the entries block of b if an item refers to it.
-func (e *Engine) addBlock(b *batch) uint32 {
-	for i := range b.items {
-		if len(b.items[i].spans) > 0 {
-			e.blocks = append(e.blocks, b.blockRef(uint32(len(e.files)-1)))
-			break
-		}
-	}
-	return uint32(len(e.blocks) - 1)
-}
-
-func (e *Engine) applyRewrite(b *batch, pending atomicGroups) error {
-	blk := e.addBlock(b)
-	id, m, ok := marker(b.items)
-	if !ok {
-		return e.applyItems(b.items, blk)
-	}
-	if m > markEnd {
-		return fmt.Errorf("atomic group %d has a mark of %d: raft-engine panics", id, m)
-	}
-	for _, p := range pending.accept(id, m, pendingBatch{section: bytes.Clone(b.section),
-		block: blk}) {
-		items, err := decodeItems(nil, p.section)
-		if err != nil {
-			return err
-		}
-		if err := e.applyItems(items, p.block); err != nil {
-			return err
-		}
-		for i := range items {
-			if !bytes.Equal(items[i].key, atomicKey) {
-				e.groups.at(items[i].group) // as in the engine: there, though it may be empty
-			}
-		}
-	}
-	return nil
-}
-
-func (e *Engine) applyItems(items []item, blk uint32) error {
-	for i := range items {
-		if err := e.groups.apply(&items[i], blk, true); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// applyAppend replays a batch of the append queue. e.groups then is the complete rewrite queue, and
-// tombstones reach it too.
-func (e *Engine) applyAppend(b *batch, newer table) error {
-	blk := e.addBlock(b)
-	for i := range b.items {
-		it := &b.items[i]
-		if err := newer.apply(it, blk, e.mode == Salvage); err != nil {
-			return err
-		}
-		e.groups.bury(it)
-	}
-	return nil
 }
 
 // Close implements Store. Files are open only while entries are read.
@@ -416,9 +183,14 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 	return nil
 }
 
+// within tells whether a decoded block has the place of an entry.
+func (s span) within(data []byte) bool {
+	return s != badSpan && uint64(s.off)+uint64(s.len) <= uint64(len(data))
+}
+
 // cutEntry takes an entry out of its decoded block.
 func cutEntry(data []byte, s span, index uint64) (raftstate.Entry, error) {
-	if s == badSpan || uint64(s.off)+uint64(s.len) > uint64(len(data)) {
+	if !s.within(data) {
 		return raftstate.Entry{}, errors.New("the place of an entry is outside of its block")
 	}
 	entry, err := raftstate.ParseEntry(data[s.off : s.off+s.len : s.off+s.len])

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -99,7 +100,9 @@ type logFile struct {
 	seq     uint64
 	path    string
 	size    int64
+	changed time.Time
 	version uint64 // of its header; 0 until it is read
+	final   int64  // offset of its last good batch; 0 until it is read
 }
 
 // listing is what the directories hold.
@@ -150,7 +153,7 @@ func scanDirs(fs base.FS, dirs ...string) (listing, error) {
 					q = Rewrite
 				}
 				l.queues[q] = append(l.queues[q],
-					logFile{queue: q, seq: seq, path: path, size: st.Size()})
+					logFile{queue: q, seq: seq, path: path, size: st.Size(), changed: st.ModTime()})
 			}
 		}
 	}

@@ -2,6 +2,8 @@ package raftlog
 
 import (
 	"bytes"
+	"math"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -18,44 +20,111 @@ type Run struct {
 	Entries func(from, to uint64, fn func(raftstate.Entry) error) error
 }
 
-// History returns all log entries that the files of a raft store still hold: for each region its
-// runs, the oldest first. It reads all files again, and keeps 12 bytes for each entry of
-// raft-engine. The runs are valid while s is open.
-func History(s Store) (map[uint64][]Run, error) {
+// Past is all that the files of a raft store still hold. It is valid while the store is open.
+type Past struct {
+	// Runs has the runs of each region, the oldest first.
+	Runs map[uint64][]Run
+	// Parents has, by region, the regions with a split command that would create it. Targets has
+	// those with a command that would merge it in. TiKV may never have applied these commands.
+	Parents, Targets map[uint64][]uint64
+}
+
+func newPast() *Past {
+	return &Past{Runs: map[uint64][]Run{}, Parents: map[uint64][]uint64{},
+		Targets: map[uint64][]uint64{}}
+}
+
+// note notes an entry of a region, if it is a split or a merge command.
+func (p *Past) note(region uint64, raw []byte) {
+	e, err := raftstate.ParseEntry(raw)
+	if err != nil {
+		return
+	}
+	a := raftstate.AdminOf(e)
+	if a == nil {
+		return
+	}
+	add := func(to map[uint64][]uint64, id uint64) {
+		if i, known := slices.BinarySearch(to[id], region); !known {
+			to[id] = slices.Insert(to[id], i, region)
+		}
+	}
+	for _, child := range a.Splits {
+		add(p.Parents, child.NewRegionID)
+	}
+	if a.Source != nil {
+		add(p.Targets, a.Source.ID)
+	}
+}
+
+// History returns all log entries that the files of a raft store still hold. It keeps 12 bytes for
+// each entry of raft-engine. It reads all files again, unless Options.History has kept the result.
+func History(s Store) (*Past, error) {
 	switch s := s.(type) {
 	case *Engine:
 		return s.history()
 	case *dbStore:
 		return s.history()
 	}
-	return nil, nil
+	return newPast(), nil
 }
 
-// pastRuns replays the files of raft-engine without their compactions.
+// pastRuns replays the files of raft-engine without their compactions. The rewrite queue comes
+// first. An atomic group without its end has copies of entries that the append queue still has, so
+// its batches count like all others.
 type pastRuns struct {
-	files *Engine // without groups
-	open  table
-	runs  map[uint64][]Run
+	steps  *Past   // without Runs
+	files  *Engine // has the blocks
+	open   table
+	closed map[uint64][]closedRun
+	room   int64  // bytes
+	plain  []byte // memory for a decoded block
 }
 
-func (e *Engine) history() (map[uint64][]Run, error) {
-	p := pastRuns{files: &Engine{fs: e.fs}, open: table{}, runs: map[uint64][]Run{}}
-	// The rewrite queue comes first. An atomic group without its end has copies of entries that the
-	// append queue still has, so its batches count like all others.
+type closedRun struct {
+	*group
+	cleaned bool
+}
+
+func newPastRuns(files *Engine, room int64) *pastRuns {
+	return &pastRuns{steps: newPast(), files: files, open: table{},
+		closed: map[uint64][]closedRun{}, room: room}
+}
+
+// in returns the same runs for another view of the same files. p may be nil.
+func (p *pastRuns) in(files *Engine) *pastRuns {
+	if p == nil {
+		return nil
+	}
+	same := *p
+	same.files = files
+	return &same
+}
+
+func (e *Engine) history() (*Past, error) {
+	if e.past != nil {
+		return e.past.result(), nil
+	}
+	p := newPastRuns(&Engine{fs: e.fs}, math.MaxInt64)
 	for _, lf := range e.files {
 		p.files.files = append(p.files.files, lf)
-		if _, err := scanFile(e.fs, &lf, p.add); err != nil {
+		if _, err := scanFile(e.fs, &lf, true, func(b *batch) error {
+			p.add(b, p.files.addBlock(b))
+			return nil
+		}); err != nil {
 			return nil, err
 		}
 	}
-	for id := range p.open {
-		p.end(id, false)
-	}
-	return p.runs, nil
+	return p.result(), nil
 }
 
-func (p *pastRuns) add(b *batch) error {
-	block := p.files.addBlock(b)
+// add adds a batch with its entries block. It returns false if the runs take too much memory.
+func (p *pastRuns) add(b *batch, block uint32) bool {
+	const perEntry, perRun = 12, 100 // bytes
+	var data []byte
+	if len(b.stored) > 0 { // whoever reads the entries of a broken block gets the error
+		data, _ = decodeBlock(b.stored, b.hdr.compression, &p.plain)
+	}
 	for i := range b.items {
 		switch it := &b.items[i]; {
 		case it.op == opClean:
@@ -64,32 +133,54 @@ func (p *pastRuns) add(b *batch) error {
 			if g := p.open[it.group]; g != nil && it.index > g.last()+1 {
 				p.end(it.group, false)
 			}
-			if err := p.open.apply(it, block, true); err != nil {
-				return err
+			if p.room -= int64(perEntry * len(it.spans)); p.open[it.group] == nil {
+				p.room -= perRun
+			}
+			_ = p.open.apply(it, block, true) // with holes allowed it cannot fail
+			for _, s := range it.spans {
+				if s.within(data) {
+					p.steps.note(it.group, data[s.off:s.off+s.len])
+				}
 			}
 		}
 	}
-	return nil
+	return p.room >= 0
 }
 
 // end closes the open run of a region.
 func (p *pastRuns) end(id uint64, cleaned bool) {
-	g := p.open[id]
-	if g == nil {
-		return
+	if g := p.open[id]; g != nil {
+		delete(p.open, id)
+		p.closed[id] = append(p.closed[id], closedRun{g, cleaned})
 	}
-	delete(p.open, id)
-	p.runs[id] = append(p.runs[id], Run{First: g.first, Last: g.last(), Ended: cleaned,
-		Entries: func(from, to uint64, fn func(raftstate.Entry) error) error {
-			return p.files.entriesOf(g, id, from, to, fn)
-		}})
+}
+
+func (p *pastRuns) result() *Past {
+	out := &Past{Runs: map[uint64][]Run{}, Parents: p.steps.Parents, Targets: p.steps.Targets}
+	add := func(id uint64, g *group, cleaned bool) {
+		out.Runs[id] = append(out.Runs[id], Run{First: g.first, Last: g.last(), Ended: cleaned,
+			Entries: func(from, to uint64, fn func(raftstate.Entry) error) error {
+				return p.files.entriesOf(g, id, from, to, fn)
+			}})
+	}
+	for id, runs := range p.closed {
+		for _, r := range runs {
+			add(id, r.group, r.cleaned)
+		}
+	}
+	for id, g := range p.open {
+		add(id, g, false)
+	}
+	return out
 }
 
 // history finds the entries that tombstones hide, until a compaction of RocksDB drops them.
-func (s *dbStore) history() (map[uint64][]Run, error) {
-	out := map[uint64][]Run{}
+func (s *dbStore) history() (*Past, error) {
+	past := newPast()
+	out := past.Runs
 	start, end := raftstate.RaftRange()
-	err := s.eachWritten(start, end, func(region, index uint64, _ []byte) error {
+	err := s.eachWritten(start, end, func(region, index uint64, raw []byte) error {
+		past.note(region, raw)
 		runs := out[region]
 		if n := len(runs); n > 0 && runs[n-1].Last+1 == index {
 			runs[n-1].Last = index
@@ -108,7 +199,7 @@ func (s *dbStore) history() (map[uint64][]Run, error) {
 		_, live, err := s.RaftState(region)
 		runs[len(runs)-1].Ended = err == nil && !live
 	}
-	return out, nil
+	return past, nil
 }
 
 // written is Entries with the deleted entries.

@@ -161,26 +161,32 @@ func (t table) bury(it *item) {
 	}
 }
 
-// overlay puts the append queue's groups on top of those of the rewrite queue.
-func (t table) overlay(newer table) {
-	for id, n := range newer {
-		g := t.at(id)
-		if len(n.entries) > 0 {
-			_ = g.prepareAppend(n.first, true) // with holes allowed it cannot fail
-			if len(g.entries) == 0 {
-				g.entries = n.entries
-			} else {
-				g.entries = append(g.entries, n.entries...)
-			}
-		}
-		if g.kv == nil {
-			g.kv = n.kv
-			continue
-		}
-		for _, x := range n.kv {
-			g.kv.put(x.key, x.value)
+func (g *group) clone() *group {
+	return &group{first: g.first, entries: slices.Clone(g.entries), kv: slices.Clone(g.kv)}
+}
+
+// queued is what each of the two queues holds of one group. appended may be nil.
+type queued struct{ rewritten, appended *group }
+
+// joined returns the append queue's part on top of the other one. It changes neither.
+func (q queued) joined() *group {
+	n := q.appended
+	if n == nil {
+		return q.rewritten
+	}
+	g := q.rewritten.clone()
+	if len(n.entries) > 0 {
+		_ = g.prepareAppend(n.first, true) // with holes allowed it cannot fail
+		if len(g.entries) == 0 {
+			g.entries = n.entries
+		} else {
+			g.entries = append(g.entries, n.entries...)
 		}
 	}
+	for _, x := range n.kv {
+		g.kv.put(x.key, x.value)
+	}
+	return g
 }
 
 // pendingBatch is a batch of an atomic group that has not ended yet.

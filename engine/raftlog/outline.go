@@ -21,7 +21,8 @@ func ReadOutline(fs base.FS, path string, seq uint64) (*Outline, error) {
 		return nil, base.IO("stat", path, err)
 	}
 	o := &Outline{first: map[uint64]uint64{}, next: map[uint64]uint64{}}
-	s, err := scanFile(fs, &logFile{seq: seq, path: path, size: st.Size()}, func(b *batch) error {
+	lf := &logFile{seq: seq, path: path, size: st.Size()}
+	s, err := scanFile(fs, lf, false, func(b *batch) error {
 		for _, it := range b.items {
 			if it.op != opEntries || len(it.spans) == 0 {
 				continue

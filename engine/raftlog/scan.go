@@ -11,8 +11,11 @@ import (
 )
 
 // windowSize is what one read fetches. Entries blocks larger than it are skipped without being
-// read.
+// read, unless they are asked for.
 const windowSize = 256 << 10
+
+// longestBatch is a length that no batch of TiKV exceeds.
+const longestBatch = 16 << 20
 
 // window reads a file through one buffer.
 type window struct {
@@ -22,22 +25,29 @@ type window struct {
 	buf  []byte
 	at   int64 // file offset of buf[0]
 	n    int   // valid bytes of buf
+	// entries makes readBatch read the entries block, too.
+	entries bool
 }
 
 func newWindow(f vfs.File, path string, size int64) *window {
 	return &window{f: f, path: path, size: size}
 }
 
-// get returns n ≤ windowSize bytes at off, valid until the next call. The caller has checked off +
-// n ≤ size.
+// get returns n bytes at off, valid until the next call. The caller has checked off + n ≤ size.
+// Bytes that the window holds already are not read again.
 func (w *window) get(off int64, n int) ([]byte, error) {
-	if off < w.at || off+int64(n) > w.at+int64(w.n) {
-		if w.buf == nil {
-			w.buf = make([]byte, min(windowSize, w.size))
+	if !w.holds(off, int64(n)) {
+		var kept []byte
+		if w.holds(off, 0) {
+			kept = w.buf[off-w.at : w.n]
 		}
-		want := int(min(int64(len(w.buf)), w.size-off))
+		want := int(min(max(windowSize, int64(n)), w.size-off))
+		if len(w.buf) < want {
+			w.buf = make([]byte, want)
+		}
+		have := copy(w.buf, kept)
 		w.n = 0
-		if err := base.ReadFullAt(w.f, w.path, w.buf[:want], off); err != nil {
+		if err := base.ReadFullAt(w.f, w.path, w.buf[have:want], off+int64(have)); err != nil {
 			return nil, err
 		}
 		w.at, w.n = off, want
@@ -45,6 +55,8 @@ func (w *window) get(off int64, n int) ([]byte, error) {
 	i := int(off - w.at)
 	return w.buf[i : i+n], nil
 }
+
+func (w *window) holds(off, n int64) bool { return w.at <= off && off+n <= w.at+int64(w.n) }
 
 // checksum computes the CRC of [off, off+n) without holding it in memory.
 func (w *window) checksum(off, n int64) (uint32, error) {
@@ -67,6 +79,8 @@ type batch struct {
 	hdr     batchHeader
 	section []byte // item section without its checksum
 	items   []item // slices of section
+	// stored is the entries block, if the window reads it. It is empty if it is known to be broken.
+	stored []byte
 }
 
 func (b *batch) end() int64       { return b.off + b.hdr.total }
@@ -99,6 +113,11 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 		return &badHeader{badBatch{err}}
 	}
 	b.off, b.hdr = off, hdr
+	if hdr.total <= windowSize || w.entries && hdr.total <= longestBatch {
+		if _, err := w.get(off, int(hdr.total)); err != nil {
+			return err
+		}
+	}
 	start, n := off+hdr.itemOff, hdr.total-hdr.itemOff-4
 	// The checksum comes first: only then is the length to be believed and memory spent on it.
 	got, err := w.checksum(start, n)
@@ -128,6 +147,12 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 	if b.items, err = decodeItems(b.items, b.section); err != nil {
 		return &badBatch{err}
 	}
+	if b.stored = b.stored[:0]; w.entries && b.hasEntries() {
+		b.stored, err = readBlock(w, b.blockRef(0), b.stored)
+		if _, bad := err.(*badBatch); !bad {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -139,6 +164,7 @@ type fileScan struct {
 	header  Header
 	badHead error // the file header does not decode
 	valid   int64 // offset after the last good batch; 0 with a bad header
+	final   int64 // offset of that batch
 	batches int
 	bad     error // what stands at valid, nil at a clean end of the file
 	// torn is set when the final batch was dropped because its entries block is broken.
@@ -148,8 +174,8 @@ type fileScan struct {
 // scanFile reads all batches of a file and calls fn for each, in order. The engine's rule for the
 // final batch holds: if its entries block is broken the batch counts as not written (raft-engine
 // 0.4.0 and later; src/file_pipe_log/reader.rs). err is an I/O error or one of fn; bad content is
-// in the result.
-func scanFile(fs base.FS, lf *logFile, fn func(b *batch) error) (fileScan, error) {
+// in the result. If entries is true, each batch comes with its entries block.
+func scanFile(fs base.FS, lf *logFile, entries bool, fn func(b *batch) error) (fileScan, error) {
 	var s fileScan
 	f, err := fs.Open(lf.path)
 	if err != nil {
@@ -157,6 +183,7 @@ func scanFile(fs base.FS, lf *logFile, fn func(b *batch) error) (fileScan, error
 	}
 	defer f.Close()
 	w := newWindow(f, lf.path, lf.size)
+	w.entries = entries
 	head, err := w.get(0, int(min(int64(headerLenV2), lf.size)))
 	if err != nil {
 		return s, err
@@ -189,7 +216,7 @@ func scanFile(fs base.FS, lf *logFile, fn func(b *batch) error) (fileScan, error
 			if err := fn(cur); err != nil {
 				return s, err
 			}
-			s.batches++
+			s.batches, s.final = s.batches+1, cur.off
 		}
 		if !found {
 			return s, nil
@@ -254,7 +281,7 @@ func skipPadding(w *window, off int64, alignment uint64) (int64, bool, error) {
 // blockGood tells whether the entries block of b has its checksum and decompresses.
 func blockGood(w *window, b *batch) (bool, error) {
 	ref := b.blockRef(0)
-	raw, err := readBlock(w, ref)
+	raw, err := readBlock(w, ref, nil)
 	if err != nil {
 		if _, bad := err.(*badBatch); bad {
 			return false, nil
@@ -266,8 +293,9 @@ func blockGood(w *window, b *batch) (bool, error) {
 }
 
 // readBlock returns the bytes of an entries block. A large one is checked before memory is spent on
-// it: its length comes from a header without a checksum. A *badBatch error means bad content.
-func readBlock(w *window, ref block) ([]byte, error) {
+// it: its length comes from a header without a checksum. A *badBatch error means bad content. The
+// result uses the memory of buf if that is large enough.
+func readBlock(w *window, ref block, buf []byte) ([]byte, error) {
 	if ref.off+ref.len > w.size {
 		return nil, &badBatch{fmt.Errorf("entries block: ends at %d of %d", ref.off+ref.len,
 			w.size)}
@@ -275,7 +303,7 @@ func readBlock(w *window, ref block) ([]byte, error) {
 	if ref.len < 4 {
 		return nil, &badBatch{fmt.Errorf("entries block: %d bytes", ref.len)}
 	}
-	if ref.len > windowSize {
+	if ref.len > longestBatch {
 		got, err := w.checksum(ref.off, ref.len-4)
 		if err != nil {
 			return nil, err
@@ -288,6 +316,9 @@ func readBlock(w *window, ref block) ([]byte, error) {
 			return nil, &badBatch{fmt.Errorf("entries block: checksum %08X, expected %08X", got,
 				want)}
 		}
+	}
+	if w.holds(ref.off, ref.len) {
+		return append(buf[:0], w.buf[ref.off-w.at:][:ref.len]...), nil
 	}
 	raw := make([]byte, ref.len)
 	return raw, base.ReadFullAt(w.f, w.path, raw, ref.off)

@@ -2,11 +2,13 @@ package rocks
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sort"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
@@ -168,6 +170,23 @@ func epochs(m *manifest.CF) (largest uint64, all bool) {
 }
 
 // replayInput returns what the version says about the logs.
+// BehindDamage calls fn with the records that LogsWhole would give a column family, from the first
+// damaged write-ahead log on. Their keys and values are valid during the call only.
+func (cf *CF) BehindDamage(fn func(k ikey.Key, value []byte)) error {
+	in, first := cf.db.replayInput(), uint64(math.MaxUint64)
+	for _, p := range cf.db.Log.Problems {
+		first = min(first, p.Log)
+	}
+	in.Salvage, in.MinLogToKeep = true, max(in.MinLogToKeep, first)
+	_, err := wal.Replay(cf.db.FS, in, func(r wal.Record) error {
+		if r.CF == cf.Meta.ID {
+			fn(r.Key, r.Value)
+		}
+		return nil
+	})
+	return err
+}
+
 func (db *DB) replayInput() wal.ReplayInput {
 	in := db.State.ReplayInput(db.WALDir)
 	in.Witness = db.witness

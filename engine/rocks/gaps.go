@@ -161,6 +161,12 @@ func (cf *CF) GapIn(first, last []byte) error {
 	return nil
 }
 
+// FailAtDamage ends Options.SkipDamage, except for the tables that iterators have open.
+func (db *DB) FailAtDamage() error {
+	db.tables.skip = nil
+	return db.tables.closeIdle()
+}
+
 // skipper returns the function that notes the gaps of one table.
 func (db *DB) skipper(cf string, f *manifest.FileMeta) func(sst.Gap) {
 	return func(g sst.Gap) {

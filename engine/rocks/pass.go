@@ -46,6 +46,7 @@ type passSource struct {
 	// ingested: the file is outside the database and counts as a part of the logs.
 	ingested bool
 	aside    bool // see Join
+	landing  landing
 
 	user    []byte
 	trailer uint64
@@ -328,6 +329,7 @@ func (s *passSource) open(i int, p *Pass) error {
 		return err
 	}
 	s.i, s.t, s.b, s.at, s.follow = i, t, t.r.NewBatches(), 0, nil
+	s.b.Until = p.upper
 	if p.watch != nil && !s.ingested {
 		s.b.Watch = p.watch(s.files[i], t.r)
 	}
@@ -372,6 +374,7 @@ func (s *passSource) takeMemRecord(ok bool) (bool, error) {
 }
 
 func (s *passSource) next(p *Pass) (bool, error) {
+	s.landing.there = false
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.Next())
 	}
@@ -401,6 +404,7 @@ func (s *passSource) next(p *Pass) (bool, error) {
 
 // seek goes to the first record with a user key >= user. If begun is set, it never goes back.
 func (s *passSource) seek(user []byte, p *Pass) (bool, error) {
+	s.landing.there = false
 	if s.mem != nil {
 		return s.takeMemRecord(s.mem.SeekGE(user))
 	}

@@ -2,6 +2,7 @@ package rocks
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -35,6 +36,29 @@ func (cf *CF) NewStream(lower, upper []byte, watch Watch) (*Stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	return &Stream{p: p}, nil
+}
+
+// NewStreamOfLogs opens a view for the keys of the logs. It leaves out the tables whose records are
+// all older than those of the logs.
+func (cf *CF) NewStreamOfLogs() (*Stream, error) {
+	oldest := ikey.MaxSeq
+	it := cf.log.Iter()
+	for ok := it.First(); ok; ok = it.Next() {
+		oldest = min(oldest, it.Key().Seq)
+	}
+	if err := cmp.Or(it.Err(), it.Close()); err != nil {
+		return nil, err
+	}
+	older := map[uint64]bool{}
+	for _, f := range cf.Files() {
+		older[f.Number] = f.LargestSeq < oldest
+	}
+	p, err := cf.newPass(nil, nil, older, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	p.sources, p.aside = p.sources[:len(p.sources)-len(p.aside)], nil
 	return &Stream{p: p}, nil
 }
 
@@ -178,13 +202,28 @@ func (p *Pass) jump(user []byte) {
 	}
 	p.heap, p.err = p.heap[:0], nil
 	for _, s := range p.sources {
+		l := &s.landing
+		if l.there && bytes.Compare(l.sought, user) <= 0 &&
+			(!l.found || bytes.Compare(user, s.user) <= 0) {
+			p.add(s, l.found, nil)
+			continue
+		}
 		if s.b != nil && s.b.Err() != nil {
 			_ = s.close(p) // at most an idle table fails to close; the new seek may succeed
 		}
 		s.begun = false
 		ok, err := s.seek(user, p)
+		l.sought, l.found, l.there = append(l.sought[:0], user...), ok, err == nil
 		p.add(s, ok, err)
 	}
+}
+
+// landing is the result of the last jump of a source. The source has no record between the sought
+// key and its position, so a jump to a key between them need not read a block again.
+type landing struct {
+	sought []byte
+	found  bool // false: the source has no later record
+	there  bool // the source has not moved since
 }
 
 // Get reads one user key as the database would; ok is false if the key does not exist. The caller

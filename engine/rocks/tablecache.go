@@ -2,6 +2,7 @@ package rocks
 
 import (
 	"container/list"
+	"errors"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -95,6 +96,18 @@ func (c *tableCache) release(t *cachedTable) error {
 	old := c.idle.Remove(c.idle.Front()).(*cachedTable)
 	delete(c.open, old.number)
 	return old.r.Close()
+}
+
+// closeIdle closes the tables without users.
+func (c *tableCache) closeIdle() (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.idle.Len() > 0 {
+		t := c.idle.Remove(c.idle.Front()).(*cachedTable)
+		delete(c.open, t.number)
+		err = errors.Join(err, t.r.Close())
+	}
+	return err
 }
 
 func (c *tableCache) close() error {

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -21,7 +22,7 @@ import (
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
 	so.SkipDamage, so.Manifest, so.Logs = true, rocks.ManifestMended, rocks.LogsCut
-	so.Search = true
+	so.Search, so.Memo = true, cmp.Or(so.Memo, new(scan.Memo))
 	s, err := open(so)
 	if err != nil || len(s.DB.Log.Problems) == 0 || s.DB.Salvaged {
 		return s, err
@@ -29,18 +30,14 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if allGoOn(s, s.EachRegion) {
 		return s, nil
 	}
-	catchesUp, err := catchesUp(s)
+	cut, err := catchesUp(s)
+	if err == nil && cut && logsReachData(s) {
+		return s, nil
+	}
 	if err = errors.Join(err, s.Close()); err != nil {
 		return nil, err
 	}
-	whole := so
-	whole.Logs = rocks.LogsWhole
-	if s, err = open(whole); err != nil || !catchesUp || !logsReachData(s) {
-		return s, err
-	}
-	if err := s.Close(); err != nil {
-		return nil, err
-	}
+	so.Logs = rocks.LogsWhole
 	return open(so)
 }
 
@@ -72,15 +69,28 @@ func catchesUp(s *scan.Store) (bool, error) {
 	}), err
 }
 
-// logsReachData tells whether the raft logs have the last entry that each region has applied.
+// logsReachData tells whether the raft logs have the last entry that each region has applied, also
+// behind the damage in the write-ahead logs.
 func logsReachData(s *scan.Store) bool {
-	reach := !s.LogCut()
+	applied := map[uint64]uint64{}
 	err := s.EachRegion(func(r scan.Region) error {
-		raft, err := s.RaftStateOf(r.ID)
-		reach = reach && (raft == nil || r.Apply == nil || r.Apply.AppliedIndex <= raft.LastIndex)
-		return err
+		if r.Apply != nil {
+			applied[r.ID] = r.Apply.AppliedIndex
+		}
+		return nil
 	})
-	return err == nil && reach
+	err = cmp.Or(err, s.DB.CF(scan.CFRaft).BehindDamage(func(k ikey.Key, value []byte) {
+		if kind, id, _, _ := raftstate.ParseLocalKey(k.User); kind == raftstate.KeyApplyState {
+			a, _ := raftstate.ParseRaftApplyState(value) // a deletion has no value
+			applied[id] = a.AppliedIndex
+		}
+	}))
+	for id, index := range applied {
+		if raft, err := s.RaftStateOf(id); err != nil || raft != nil && index > raft.LastIndex {
+			return false
+		}
+	}
+	return err == nil && !s.LogCut()
 }
 
 // Forgotten: the database has lost its newest writes, and the raft log has been cut behind them.

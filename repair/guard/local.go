@@ -207,7 +207,7 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 	for _, span := range spans {
 		for _, raw := range kinds(q.Raw) {
 			r := newReader(s, q, plan.RowRange{Span: span, Raw: raw})
-			r.noValues = true
+			r.unchecked = nil
 			names, begun := spaces{}, len(out)
 			for x := range r.rows(ctx, span) {
 				table := names.of(x.Key, raw).table

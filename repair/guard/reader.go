@@ -24,7 +24,7 @@ type reader struct {
 	q            plan.RowQuery
 	in           plan.RowRange
 	lower, upper []byte
-	noValues     bool // do not look whether long values are there
+	unchecked    []plan.Span // the rows for which it looks whether long values are there
 
 	logged  []record // of the log entries, by key
 	ingests bool
@@ -48,7 +48,8 @@ func bounds(in plan.Span) (lower, upper []byte) {
 }
 
 func newReader(s *scan.Store, q plan.RowQuery, in plan.RowRange) *reader {
-	r := &reader{s: s, q: q, in: in, streams: map[string]*rocks.Stream{}}
+	r := &reader{s: s, q: q, in: in, unchecked: s.Unchecked(),
+		streams: map[string]*rocks.Stream{}}
 	r.lower, r.upper = bounds(in.Span)
 	if in.Raw && q.Raw == plan.RawVersioned {
 		r.lower = scan.MaxKey(r.lower, []byte{mvcc.DataPrefix, 'r'})
@@ -221,7 +222,7 @@ func (r *reader) read(x *plan.Row, data []cursor) {
 			if c.lock != nil {
 				x.Locks = append(x.Locks, *c.lock)
 			} else if !obsolete || r.in.History {
-				if c.long && !obsolete && !r.noValues {
+				if c.long && !obsolete && plan.HasKey(r.unchecked, x.Key) {
 					r.long = append(r.long, len(x.Versions))
 				}
 				x.Versions = append(x.Versions, c.RowVersion)

@@ -14,7 +14,7 @@ func (h *Healing) FindBrokenIn(lower, upper []byte) error {
 			h.broken = append(h.broken, b)
 		}
 	}
-	if err := h.lostValues(lower, upper, add); err != nil {
+	if err := h.lostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
 		return err
 	}
 	return h.lostLocks(nil, false, add)

@@ -45,6 +45,8 @@ type Healing struct {
 	wal     map[uint64]walState // by region: see walOf
 	broken  []broken            // records to delete
 	renew   bool                // the raft store is written anew
+	// pointers are the rows that may point into blob files that are damaged or not live.
+	pointers []keyRange
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
 	odd       bool // survey has found records that TiKV cannot use
@@ -63,21 +65,27 @@ type Healing struct {
 // Find reads all files of a store, and plans to take out what cannot be read. It deletes no records
 // of regions yet: see ReadRegions.
 func Find(s *scan.Store, threads int) (*Healing, error) {
-	return (&Healing{Store: s}).find(threads, nil)
+	h := &Healing{Store: s}
+	found, err := h.read(threads)
+	if err != nil {
+		return nil, err
+	}
+	s.Checked(found.Doubts)
+	return h, h.find(threads, found.Good)
 }
 
-// find is Find. It does not read the SSTs in good again.
-func (h *Healing) find(threads int, good map[uint64]bool) (*Healing, error) {
+// find lists the files that the healing replaces or removes. It does not read the SSTs in good.
+func (h *Healing) find(threads int, good map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
 	}
 	var err error
 	if h.Tables, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
-		return nil, err
+		return err
 	}
 	if err := s.FindUnlisted(); err != nil {
-		return nil, err
+		return err
 	}
 	h.Remove = append(h.Remove, s.Found.Surplus...)
 	for _, p := range s.Unlisted { // the view has their records
@@ -91,21 +99,17 @@ func (h *Healing) find(threads int, good map[uint64]bool) (*Healing, error) {
 			}
 		}
 	}
-	if s.Titan != nil {
-		if h.blobs, err = s.Titan.FindDamage(); err != nil {
-			return nil, err
-		}
-	}
-	return h, h.findBadStates()
+	h.pointers = h.unchecked(allData) // the raft logs add only plain values
+	return h.findBadStates()
 }
 
 // All plans the whole healing of a store, for a plan that decides about its regions. It returns nil
 // if no file is damaged. Only for a damaged store it needs all regions in memory.
 func All(s *scan.Store, threads int) (*Healing, error) {
 	h := &Healing{Store: s}
-	good, rewrite, err := h.survey(max(threads, 2))
+	good, rewrite, err := h.survey(threads)
 	if err == nil {
-		_, err = h.find(threads, good)
+		err = h.find(threads, good)
 	}
 	if err == nil {
 		for _, n := range rewrite {

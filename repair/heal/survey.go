@@ -6,24 +6,45 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// survey reads the rows as check does, and returns the SSTs that need no second look. A record that
-// does not decode, and a missing value, become gaps like those of a damaged block: the raft logs or
-// other replicas can fill them.
+// read is the one pass over all blob files and rows. Later steps read only the SSTs that it has not
+// found good, and the rows of scan.Store.Unchecked.
+func (h *Healing) read(threads int) (found *check.Survey, err error) {
+	s := h.Store
+	if s.Titan != nil {
+		if h.blobs, err = s.Titan.FindDamage(); err != nil {
+			return nil, err
+		}
+	}
+	if found, err = check.Records(context.Background(), s, max(threads, 2), h.blobs); err != nil {
+		return nil, err
+	}
+	for _, g := range s.DB.Gaps() {
+		delete(found.Good, g.Number)
+	}
+	return found, nil
+}
+
+// survey reads the store, and returns the SSTs that need no second look, and those to write again.
+//
+// In a store without other damage, a record that does not decode, and a missing value, become gaps
+// like those of a damaged block: the raft logs or other replicas can fill them. Otherwise
+// FindBroken looks at these rows, when the known gaps are filled.
 func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
 	s := h.Store
-	if s.HidesRows() != nil { // FindBroken reads the rows, when the known gaps are filled
-		return nil, nil, nil
-	}
-	found, err := check.Records(context.Background(), s, threads)
-	if err != nil || s.HidesRows() != nil {
+	hidden := s.HidesRows() != nil
+	found, err := h.read(threads)
+	if err != nil {
 		return nil, nil, err
 	}
-	for _, g := range found.Gaps {
-		s.DB.CF(g.CF).NoteGaps(g.First, g.Last, g.Err)
+	if !hidden && len(s.DB.Gaps()) == 0 {
+		for _, g := range found.Gaps {
+			s.DB.CF(g.CF).NoteGaps(g.First, g.Last, g.Err)
+		}
+		for _, p := range found.Disordered {
+			s.Lacks(p)
+		}
+		h.odd, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
 	}
-	for _, p := range found.Disordered {
-		s.Lacks(p)
-	}
-	h.odd, s.AllValues = len(found.Gaps) > 0 || found.Partial, found.AllValues
-	return found.Good, found.Mislabelled, nil
+	s.Checked(found.Doubts)
+	return found.Good, rewrite, nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -14,25 +15,40 @@ import (
 // has lost only the first batch, the newest version that is left is a Put. last is the last
 // sequence number that TiKV has written.
 func uncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err error) {
-	p, err := s.DB.CF(scan.CFWrite).NewPass([]byte{mvcc.DataPrefix}, []byte{mvcc.DataPrefix + 1})
+	cf := s.DB.CF(scan.CFWrite)
+	p, err := cf.NewPass(allData.lower, allData.upper)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = cmp.Or(err, p.Close()) }()
+	logged := cf.Log().Iter() // a flush would have saved the earlier batches, too
+	defer func() { err = cmp.Or(err, logged.Err(), logged.Close(), p.Close()) }()
+	afterDamage := func(kind ikey.Kind, seq uint64) bool {
+		return kind != ikey.KindPut && s.DB.Log.Intact <= seq && seq <= last
+	}
 	regions = map[uint64]bool{}
 	finder := s.RegionFinder()
-	var key, row []byte
+	for ok := logged.First(); ok; ok = logged.Next() {
+		k := logged.Key()
+		if row, _, txn := mvcc.SplitKey(k.User); txn && afterDamage(k.Kind, k.Seq) &&
+			isUncovered(p, row, afterDamage) {
+			regions[finder.ID(k.User)] = true
+		}
+	}
+	return regions, nil
+}
+
+// isUncovered judges one row, and moves the pass behind it. It is false if the pass is there
+// already.
+func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) (is bool) {
+	var key []byte
 	// deleted: the key was deleted after the damage, and its record has yet to come. uncovers: such
 	// a key of the row was a Delete, or may have been one.
 	deleted, uncovers := false, false
-	for ; p.Valid(); p.Next() { // of each key, the newest record comes first
-		newest := !bytes.Equal(p.User(), key)
+	for p.SeekGE(row); p.Valid() && bytes.HasPrefix(p.User(), row); p.Next() {
+		newest := !bytes.Equal(p.User(), key) // of each key, the newest record comes first
 		if newest {
-			uncovers = (uncovers || deleted) && mvcc.IsVersion(p.User(), row)
-			key = append(key[:0], p.User()...)
-			row, _, _ = mvcc.SplitKey(key)
-			deleted = p.Kind() != ikey.KindPut && p.Seq() >= s.DB.Log.Intact && p.Seq() <= last &&
-				p.File() == nil // a flush would have saved the earlier batches, too
+			uncovers, key = uncovers || deleted, append(key[:0], p.User()...)
+			deleted = afterDamage(p.Kind(), p.Seq()) && p.File() == nil
 		}
 		if p.Kind() != ikey.KindPut || !deleted && !(newest && uncovers) {
 			continue
@@ -43,8 +59,8 @@ func uncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err err
 		case p.Covered() || w.Type == mvcc.WriteDelete:
 			uncovers = false
 		case w.Type == mvcc.WritePut:
-			regions[finder.ID(key)] = true
+			is = true
 		}
 	}
-	return regions, p.Err()
+	return is
 }

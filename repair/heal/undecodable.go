@@ -7,10 +7,12 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -21,6 +23,49 @@ type keyRange struct {
 }
 
 var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPrefix + 1}}
+
+// unchecked returns the rows of a range that may be broken.
+func (h *Healing) unchecked(in keyRange) (out []keyRange) {
+	for _, s := range h.Store.Unchecked() {
+		lower, upper := scan.Region{State: raftstate.RegionLocalState{
+			Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
+		lower, upper = scan.MaxKey(lower, in.lower), scan.MinKey(upper, in.upper)
+		if bytes.Compare(lower, upper) < 0 {
+			out = append(out, keyRange{lower: lower, upper: upper})
+		}
+	}
+	return out
+}
+
+// records walks the visible records of a column family in some ranges.
+type records struct {
+	*rocks.Stream
+	in []keyRange // sorted and disjoint: the current one, and those after it
+}
+
+// recordsIn opens the records at or after a key. There must be at least one range.
+func (h *Healing) recordsIn(cf string, in []keyRange, from []byte) (*records, error) {
+	v, err := h.Store.DB.CF(cf).NewStream(scan.MaxKey(from, in[0].lower), in[len(in)-1].upper, nil)
+	return &records{v, in}, err
+}
+
+func (r *records) First() bool { return r.Stream.First() && r.settle() }
+func (r *records) Next() bool  { return r.Stream.Next() && r.settle() }
+
+// settle goes forward to the next record inside a range.
+func (r *records) settle() bool {
+	for {
+		for bytes.Compare(r.User(), r.in[0].upper) >= 0 {
+			r.in = r.in[1:]
+		}
+		if bytes.Compare(r.User(), r.in[0].lower) >= 0 {
+			return true
+		}
+		if !r.SeekGE(r.in[0].lower) {
+			return false
+		}
+	}
+}
 
 // rangesOf returns the records of keys in upper-case hex; all data if there are no keys. A key
 // stands for all versions of a user key. It is also taken as it is, because a key that does not
@@ -46,13 +91,13 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 	return out, nil
 }
 
-// deleteWhere deletes the records of a range for which pick is true from the store's view. pick
+// deleteWhere deletes the records of some ranges for which pick is true from the store's view. pick
 // gets a function that reads the value.
-func (h *Healing) deleteWhere(cf string, in keyRange,
+func (h *Healing) deleteWhere(cf string, in []keyRange,
 	pick func(key []byte, value func() ([]byte, error)) (bool, error)) error {
 	const batch = 1 << 16 // keys in memory
-	for from := in.lower; from != nil; {
-		v, err := h.Store.DB.CF(cf).NewStream(from, in.upper, nil)
+	for from := allData.lower; from != nil && len(in) > 0; {
+		v, err := h.recordsIn(cf, in, from)
 		if err != nil {
 			return err
 		}
@@ -106,9 +151,9 @@ func (h *Healing) rawMode() (scan.RawMode, error) {
 	return scan.RawV1, nil
 }
 
-// dropUndecodable deletes the records of a range that do not decode. It does so at once, because
-// locks cannot be decided beside them.
-func (h *Healing) dropUndecodable(in keyRange, found func(broken)) error {
+// dropUndecodable deletes the records of some ranges that do not decode. It does so at once,
+// because locks cannot be decided beside them.
+func (h *Healing) dropUndecodable(in []keyRange, found func(broken)) error {
 	mode, err := h.rawMode()
 	for _, cf := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
 		if err != nil || cf == scan.CFDefault && mode != scan.RawV2 && mode != scan.RawV1TTL {
@@ -179,7 +224,7 @@ func (h *Healing) DropRaw(keys []string, dropped func(scan.Region)) (*problem.St
 		return true, nil
 	}
 	for _, in := range ranges {
-		if err := h.deleteWhere(scan.CFDefault, in, pick); err != nil {
+		if err := h.deleteWhere(scan.CFDefault, []keyRange{in}, pick); err != nil {
 			return nil, err
 		}
 	}

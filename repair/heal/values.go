@@ -2,6 +2,7 @@ package heal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 
@@ -58,7 +59,7 @@ func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 	}
 	defer progress.Begin(h.Store.FS, "looking for missing values").End()
 	for _, r := range ranges {
-		if err := h.dropUndecodable(r, add); err != nil {
+		if err := h.dropUndecodable(h.unchecked(r), add); err != nil {
 			return err
 		}
 	}
@@ -66,7 +67,7 @@ func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 		if r.single {
 			continue
 		}
-		if err := h.lostValues(r.lower, r.upper, add); err != nil {
+		if err := h.lostValues(r, add); err != nil {
 			return err
 		}
 	}
@@ -86,8 +87,10 @@ func (h *Healing) EmptyBlobs() error {
 	}
 	files, err := base.Existing(h.Store.FS, files)
 	h.Remove = append(h.Remove, files...)
-	defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
-	for from := []byte{mvcc.DataPrefix}; err == nil && from != nil; {
+	if h.BlobsDamaged() {
+		defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
+	}
+	for from := allData.lower; err == nil && from != nil && len(h.pointers) > 0; {
 		from, err = h.moveValues(from)
 	}
 	return err
@@ -119,7 +122,7 @@ func (h *Healing) titanElsewhere() error {
 
 // moveValues moves some values, and returns the key at which to go on; nil at the end.
 func (h *Healing) moveValues(from []byte) (next []byte, err error) {
-	v, err := h.Store.DB.CF(scan.CFDefault).NewStream(from, []byte{mvcc.DataPrefix + 1}, nil)
+	v, err := h.recordsIn(scan.CFDefault, h.pointers, from)
 	if err != nil {
 		return nil, err
 	}
@@ -167,15 +170,19 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 	return next, nil
 }
 
-// lostValues calls found for every version without its value. It walks the write and the default
-// column family side by side.
-func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
-	writes, err := h.Store.DB.CF(scan.CFWrite).NewStream(lower, upper, nil)
+// lostValues calls found for every version of a range without its value. It walks the write and the
+// default column family side by side.
+func (h *Healing) lostValues(r keyRange, found func(broken)) error {
+	in := h.unchecked(r)
+	if len(in) == 0 {
+		return nil
+	}
+	writes, err := h.recordsIn(scan.CFWrite, in, nil)
 	if err != nil {
 		return err
 	}
 	defer writes.Close()
-	values, err := h.Store.DB.CF(scan.CFDefault).NewStream(lower, upper, nil)
+	values, err := h.Store.DB.CF(scan.CFDefault).NewStream(in[0].lower, in[len(in)-1].upper, nil)
 	if err != nil {
 		return err
 	}
@@ -233,7 +240,7 @@ func (h *Healing) lostValues(lower, upper []byte, found func(broken)) error {
 		found(broken{user: user, newest: !old,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
-	return firstError(writes, values)
+	return cmp.Or(writes.Err(), values.Err())
 }
 
 // deleted tells whether the files of the store have a tombstone for a value. GC deletes the value
@@ -262,15 +269,6 @@ func (h *Healing) readable(v *rocks.Stream) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-func firstError(all ...*rocks.Stream) error {
-	for _, v := range all {
-		if err := v.Err(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // lostLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV can

@@ -21,8 +21,8 @@ func (c *CatchUp) bootstrap() (found bool, err error) {
 	if len(c.replicas) > 0 || flushed || store == 0 {
 		return false, nil
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.segments)) {
-		g := segmentAt(c.segments[id], raftstate.InitLogIndex+1)
+	for _, id := range slices.Sorted(maps.Keys(c.Runs)) {
+		g := segmentAt(c.segments(id), raftstate.InitLogIndex+1)
 		if g == nil || g.version != first.Version {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -46,6 +47,7 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if behind, err := IsBehind(s); !behind || err != nil {
 		return nil, ignoreDamage(err)
 	}
+	defer progress.Begin(s.FS, searching).End()
 	h, err := l.history()
 	if err != nil {
 		return nil, err
@@ -58,24 +60,27 @@ func (l *Logs) PlanCatchUp() (*CatchUp, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range slices.Sorted(maps.Keys(h.runs)) {
+	for _, id := range slices.Sorted(maps.Keys(h.Runs)) {
 		if err := c.need(id); err != nil {
 			return nil, err
 		}
 	}
 	// A merged region has lost its log, also if it never had an entry of its own.
-	for _, id := range slices.Sorted(maps.Keys(h.merges)) {
+	for _, id := range slices.Sorted(maps.Keys(h.Targets)) {
 		if err := c.needMerge(id); err != nil {
 			return nil, err
 		}
 	}
 	// TiKV applies the logs side by side, and could reach a merge before the split of its source.
-	for _, id := range slices.Sorted(maps.Keys(h.splits)) {
+	for _, id := range slices.Sorted(maps.Keys(h.Parents)) {
 		if (anew || len(c.parts) > 0) && err == nil {
 			_, err = c.replica(id)
 		}
 	}
-	return c, err
+	if err = cmp.Or(err, h.err); err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 // IsBehind tells whether the raft store shows a later state than the database.
@@ -160,12 +165,18 @@ func (c *CatchUp) need(id uint64) error {
 		return ignoreDamage(err)
 	}
 	compacted := first - 1
+	done := func(x *replica) bool {
+		return x.fixed || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index
+	}
+	if x := c.replicas[id]; x != nil && done(x) { // most regions: their logs are not read
+		return nil
+	}
 	g, err := c.liveSegment(id, compacted, raftstate.Derived{})
 	if g == nil {
 		return err
 	}
 	x, err := c.replica(id)
-	if x == nil || x.fixed || compacted <= raftstate.Derive(nil, x.stored.Apply).Truncated.Index {
+	if x == nil || done(x) {
 		return err
 	}
 	if ok, err := c.advance(x, g, compacted); !ok {
@@ -178,15 +189,17 @@ func (c *CatchUp) need(id uint64) error {
 
 // needMerge finishes the merge of a region whose raft state TiKV has deleted.
 func (c *CatchUp) needMerge(source uint64) error {
-	g := c.merges[source]
 	if x := c.replicas[source]; x != nil && x.state == raftstate.Tombstone {
 		return nil
 	}
 	if raft, err := c.s.RaftStateOf(source); raft != nil || err != nil {
 		return ignoreDamage(err)
 	}
-	_, err := c.pass(g)
-	return err
+	if g := c.mergeOf(source); g != nil {
+		_, err := c.pass(g)
+		return err
+	}
+	return nil
 }
 
 // pass brings a region behind the step of a segment, if the step is committed.
@@ -212,7 +225,7 @@ func (c *CatchUp) committed(g *segment) (bool, error) {
 		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
 		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), err
 	}
-	target, merged := c.merges[g.region], segmentAt(c.sources[g.region], g.last)
+	target, merged := c.mergeOf(g.region), segmentAt(c.merged(g.region), g.last)
 	if merged == nil || merged.last != g.last || merged.version != g.version ||
 		target.after.version <= g.version {
 		return false, nil
@@ -224,14 +237,17 @@ func (c *CatchUp) committed(g *segment) (bool, error) {
 // That proves the commit: TiKV does not save each new commit index.
 func (c *CatchUp) hasSplit(g *segment) bool {
 	return g.step != nil && slices.ContainsFunc(g.step.Splits, func(n raftstate.Split) bool {
-		return segmentAt(c.segments[n.NewRegionID], raftstate.InitLogIndex+1) != nil
+		return segmentAt(c.segments(n.NewRegionID), raftstate.InitLogIndex+1) != nil
 	})
 }
 
 // replica returns a region. If the database has no record of it, its parent applies the split.
 func (c *CatchUp) replica(id uint64) (*replica, error) {
-	if g := c.splits[id]; c.replicas[id] == nil && g != nil && !c.sought[id] {
-		c.sought[id] = true
+	if c.replicas[id] != nil || c.sought[id] {
+		return c.replicas[id], nil
+	}
+	c.sought[id] = true
+	if g := c.splitOf(id); g != nil {
 		if _, err := c.pass(g); err != nil {
 			return nil, err
 		}
@@ -335,7 +351,7 @@ func (c *CatchUp) merge(source raftstate.Region, commit uint64) error {
 	if x == nil {
 		return cmp.Or(err, errStop)
 	}
-	if g := segmentAt(c.sources[source.ID], commit); g != nil {
+	if g := segmentAt(c.merged(source.ID), commit); g != nil {
 		if _, err := c.advance(x, g, commit); err != nil {
 			return err
 		}
@@ -400,7 +416,7 @@ func (c *CatchUp) Apply() (changed []scan.Region, records int64, err error) {
 	for _, cf := range rows.Families {
 		lost.Add(cf, plan.Span{}, 0, ikey.MaxSeq)
 	}
-	if records, _, err = restore(c.s, lost, c.parts); err != nil {
+	if records, _, err = restore(c.s, lost, c.parts, (*rows.Restorer).Restore); err != nil {
 		return nil, 0, err
 	}
 	ov := c.s.DB.NewOverlay()

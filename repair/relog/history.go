@@ -12,8 +12,8 @@
 package relog
 
 import (
+	"cmp"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -22,6 +22,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
+
+const searching = "looking for compacted log entries"
 
 // reader is raftlog.Store.Entries for one region.
 type reader func(from, to uint64, fn func(raftstate.Entry) error) error
@@ -40,14 +42,14 @@ type segment struct {
 	before, after *segment
 }
 
-// history has the segments of all logs in the files of a store.
+// history has the segments of the logs in the files of a store. It reads the log of a region when
+// its segments are first asked for.
 type history struct {
-	runs     map[uint64][]raftlog.Run
-	segments map[uint64][]*segment // by region, the oldest first
-	// splits and merges have the segment whose step creates a region, or merges it in.
-	splits, merges map[uint64]*segment
-	// sources has the log of a merged region, with the entries that the merge command carries.
-	sources map[uint64][]*segment
+	*raftlog.Past
+	s             *scan.Store
+	logs, sources map[uint64][]*segment // by region, the oldest first
+	// err is the first error of reading. The answers are incomplete from then on.
+	err error
 }
 
 // Logs are the raft logs of a store. They are read when they are first needed.
@@ -64,46 +66,70 @@ func (l *Logs) history() (h *history, err error) {
 }
 
 func readHistory(s *scan.Store) (*history, error) {
-	defer progress.Begin(s.FS, "looking for compacted log entries").End()
-	runs, err := raftlog.History(s.Raft)
-	if err != nil && !base.Unreadable(err) {
+	past, err := raftlog.History(s.Raft)
+	if base.Unreadable(err) {
+		past, err = &raftlog.Past{}, nil
+	}
+	if err != nil {
 		return nil, err
 	}
-	h := &history{runs: runs, segments: map[uint64][]*segment{}, splits: map[uint64]*segment{},
-		merges: map[uint64]*segment{}, sources: map[uint64][]*segment{}}
-	for _, id := range slices.Sorted(maps.Keys(runs)) {
-		for _, run := range runs[id] {
-			if err := progress.Stopped(s.FS); err != nil {
-				return nil, err
-			}
-			list, err := cut(id, run.First, run.Last, run.Entries)
-			if err != nil {
-				return nil, err
-			}
-			h.segments[id] = append(h.segments[id], list...)
-			h.noteSteps(list)
-		}
-	}
-	for id, target := range h.merges {
-		if h.sources[id], err = h.sourceLog(id, target); err != nil {
-			return nil, err
-		}
-	}
-	return h, nil
+	return &history{Past: past, s: s, logs: map[uint64][]*segment{},
+		sources: map[uint64][]*segment{}}, nil
 }
 
-func (h *history) noteSteps(list []*segment) {
-	for _, g := range list {
-		if g.step == nil {
-			continue
-		}
-		for _, child := range g.step.Splits {
-			h.splits[child.NewRegionID] = g
-		}
-		if g.step.Source != nil {
-			h.merges[g.step.Source.ID] = g
+// segments returns the segments of a region, the oldest first.
+func (h *history) segments(id uint64) []*segment {
+	all, known := h.logs[id]
+	if known {
+		return all
+	}
+	for _, run := range h.Runs[id] {
+		if h.err = cmp.Or(h.err, progress.Stopped(h.s.FS)); h.err == nil {
+			var list []*segment
+			list, h.err = cut(id, run.First, run.Last, run.Entries)
+			all = append(all, list...)
 		}
 	}
+	h.logs[id] = all
+	return all
+}
+
+// splitOf returns the segment whose step creates a region; nil if there is none.
+func (h *history) splitOf(id uint64) *segment {
+	return h.lastStep(h.Parents[id], func(a *raftstate.Admin) bool {
+		return slices.ContainsFunc(a.Splits,
+			func(n raftstate.Split) bool { return n.NewRegionID == id })
+	})
+}
+
+// mergeOf returns the segment whose step merges a region in; nil if there is none.
+func (h *history) mergeOf(id uint64) *segment {
+	return h.lastStep(h.Targets[id],
+		func(a *raftstate.Admin) bool { return a.Source != nil && a.Source.ID == id })
+}
+
+func (h *history) lastStep(regions []uint64, is func(*raftstate.Admin) bool) (last *segment) {
+	for _, id := range regions {
+		for _, g := range h.segments(id) {
+			if g.step != nil && is(g.step) {
+				last = g
+			}
+		}
+	}
+	return last
+}
+
+// merged returns the result of sourceLog for a region; nil if the logs do not have its merge.
+func (h *history) merged(id uint64) []*segment {
+	all, known := h.sources[id]
+	if known {
+		return all
+	}
+	if target := h.mergeOf(id); target != nil && h.err == nil {
+		all, h.err = h.sourceLog(id, target)
+	}
+	h.sources[id] = all
+	return all
 }
 
 // sourceLog returns the log of a region up to its merge. The store may not have written the last
@@ -122,7 +148,7 @@ func (h *history) sourceLog(id uint64, target *segment) ([]*segment, error) {
 		border = carried[0].Index
 	}
 	own := raftlog.Run{First: border}
-	for _, run := range h.runs[id] {
+	for _, run := range h.Runs[id] {
 		if run.First < border && border-1 <= run.Last {
 			own = run
 		}

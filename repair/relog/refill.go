@@ -2,7 +2,8 @@ package relog
 
 import (
 	"cmp"
-	"maps"
+	"errors"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -19,20 +20,46 @@ func (l *Logs) Refill(lost rows.Lost) (records int64, reached []plan.Span, err e
 	if len(lost.Spans) == 0 {
 		return 0, nil, nil
 	}
+	defer progress.Begin(l.Store.FS, searching).End()
+	applied, err := AppliedAround(l.Store, lost)
+	if err != nil {
+		return 0, nil, err
+	}
+	all := func(raftstate.Region) bool { return true }
+	if lost.Unflushed {
+		return l.refill(lost, applied, all, (*rows.Restorer).Restore)
+	}
+	// The logs of the other regions have no lost record. They can only show a rewind.
+	records, reached, err = l.refill(lost, applied, lost.Touches, (*rows.Restorer).RestoreAlone)
+	if errors.Is(err, rows.ErrMayBeRewound) {
+		return l.refill(lost, applied, all, (*rows.Restorer).Restore)
+	}
+	return records, reached, err
+}
+
+// refill is Refill with the logs of the chosen regions.
+func (l *Logs) refill(lost rows.Lost, applied map[uint64]Around, chosen func(raftstate.Region) bool,
+	end func(*rows.Restorer) (int64, error)) (records int64, reached []plan.Span, err error) {
 	s := l.Store
 	h, err := l.history()
 	if err != nil {
 		return 0, nil, err
 	}
-	t := tracer{history: h, keys: map[*segment][]plan.Span{}, ends: map[*segment]uint64{},
-		ssts: !lost.Unflushed}
-	if t.applied, err = AppliedAround(s, lost); err != nil {
+	t := tracer{history: h, applied: applied, keys: map[*segment][]plan.Span{},
+		waiting: map[uint64][]*segment{}, ends: map[*segment]uint64{}, ssts: !lost.Unflushed}
+	if err := s.EachRegion(func(r scan.Region) error {
+		if !chosen(r.State.Region) {
+			return nil
+		}
+		return t.begin(s, r)
+	}); err != nil {
 		return 0, nil, err
 	}
-	if err := s.EachRegion(func(r scan.Region) error { return t.begin(s, r) }); err != nil {
-		return 0, nil, err
+	parts := t.trace()
+	if h.err != nil {
+		return 0, nil, h.err
 	}
-	records, ingested, err := restore(s, lost, t.trace())
+	records, ingested, err := restore(s, lost, parts, end)
 	if lost.Unflushed { // an ingested file passes no write-ahead log
 		ingested = nil
 	}
@@ -48,8 +75,8 @@ type part struct {
 
 // restore applies parts of logs in the given order, as far as the store has lost their records. It
 // also returns the keys of the parts that ingest files: the logs do not have those records.
-func restore(s *scan.Store, lost rows.Lost, parts []part) (n int64, ingested []plan.Span,
-	err error) {
+func restore(s *scan.Store, lost rows.Lost, parts []part,
+	end func(*rows.Restorer) (int64, error)) (n int64, ingested []plan.Span, err error) {
 	defer progress.Begin(s.FS, "taking records from the raft logs").End()
 	r := rows.NewRestorer(s, lost)
 	defer func() { err = cmp.Or(err, r.Close()) }()
@@ -65,7 +92,7 @@ func restore(s *scan.Store, lost rows.Lost, parts []part) (n int64, ingested []p
 			return 0, nil, err
 		}
 	}
-	n, err = r.Restore()
+	n, err = end(r)
 	return n, ingested, err
 }
 
@@ -75,6 +102,8 @@ type tracer struct {
 	applied map[uint64]Around
 	// keys are those for which all later history is known.
 	keys map[*segment][]plan.Span
+	// waiting has the segments with keys that trace has not reached yet, by version.
+	waiting map[uint64][]*segment
 	// ends has the applied index, if it is in the middle of a segment.
 	ends    map[*segment]uint64
 	reached []plan.Span
@@ -124,9 +153,9 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 			t.born(r.ID, d.Epoch.Version, keys)
 		}
 	case end == g.last && g.step != nil:
-		t.keys[g.after], t.ends[g.after] = keys, end
+		t.endAt(g.after, end, keys)
 	default:
-		t.keys[g], t.ends[g] = keys, end
+		t.endAt(g, end, keys)
 	}
 	return nil
 }
@@ -134,24 +163,27 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 // liveSegment returns the segment of today's log of a region that has an entry; nil if there is
 // none.
 func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment, error) {
-	runs := h.runs[id]
+	runs := h.Runs[id]
 	if len(runs) == 0 || runs[len(runs)-1].Ended || index < runs[len(runs)-1].First ||
 		index > runs[len(runs)-1].Last {
 		return nil, nil
 	}
 	// A raft RocksDB keeps no trace of a snapshot that has replaced the log.
-	if g := segmentAt(h.segments[id], at.Truncated.Index); g != nil &&
+	if g := segmentAt(h.segments(id), at.Truncated.Index); g != nil &&
 		at.Truncated.Index >= runs[len(runs)-1].First {
 		if term, err := g.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
 			return nil, err
 		}
 	}
-	return segmentAt(h.segments[id], index), nil
+	return segmentAt(h.segments(id), index), nil
 }
 
 // born hands the keys of a region to the region from which it was split.
 func (t *tracer) born(id, version uint64, keys []plan.Span) {
-	if g := t.splits[id]; g != nil && g.after.version == version && t.applied[id].Before == 0 {
+	if t.applied[id].Before != 0 && version != 1 {
+		return
+	}
+	if g := t.splitOf(id); g != nil && g.after.version == version && t.applied[id].Before == 0 {
 		t.hand(g, keys)
 	} else if g == nil && version == 1 && t.ssts { // no split has made it: it began empty
 		t.reached = append(t.reached, keys...)
@@ -160,25 +192,29 @@ func (t *tracer) born(id, version uint64, keys []plan.Span) {
 
 func (t *tracer) hand(g *segment, keys []plan.Span) {
 	if end, cut := t.ends[g]; (!cut || end == g.last) && len(keys) > 0 {
-		t.keys[g] = append(t.keys[g], keys...)
+		t.add(g, keys)
 	}
+}
+
+// endAt sets the keys of the segment with the applied index. It drops those that a later step has
+// handed to the segment: the region has not applied that step.
+func (t *tracer) endAt(g *segment, applied uint64, keys []plan.Span) {
+	t.add(g, nil)
+	t.keys[g], t.ends[g] = keys, applied
+}
+
+func (t *tracer) add(g *segment, keys []plan.Span) {
+	if _, known := t.keys[g]; !known {
+		t.waiting[g.version] = append(t.waiting[g.version], g)
+	}
+	t.keys[g] = append(t.keys[g], keys...)
 }
 
 // trace returns the parts of the logs that count, in the order in which TiKV has applied them: each
 // split and each merge raises the version of its keys.
 func (t *tracer) trace() (out []part) {
-	var all []*segment
-	for _, logs := range []map[uint64][]*segment{t.segments, t.sources} {
-		for _, id := range slices.Sorted(maps.Keys(logs)) {
-			all = append(all, logs[id]...)
-		}
-	}
-	slices.SortStableFunc(all, func(a, b *segment) int { return cmp.Compare(b.version, a.version) })
-	for _, g := range all {
+	for g := range t.newestFirst {
 		keys := plan.Union(t.keys[g])
-		if delete(t.keys, g); len(keys) == 0 {
-			continue
-		}
 		intact := t.applied[g.region].Before
 		out = append(out, part{g, max(g.first, intact+1), cmp.Or(t.ends[g], g.last), keys})
 		switch {
@@ -194,6 +230,29 @@ func (t *tracer) trace() (out []part) {
 	return out
 }
 
+// newestFirst yields each waiting segment once, also those that are added meanwhile.
+func (t *tracer) newestFirst(yield func(*segment) bool) {
+	for below := uint64(math.MaxUint64); ; {
+		var version uint64
+		found := false
+		for v := range t.waiting {
+			if v < below {
+				version, found = max(version, v), true
+			}
+		}
+		if !found {
+			return
+		}
+		for _, g := range t.waiting[version] {
+			if !yield(g) {
+				return
+			}
+		}
+		delete(t.waiting, version)
+		below = version
+	}
+}
+
 // back hands keys to the regions that had them before the step of a segment.
 func (t *tracer) back(g *segment, keys []plan.Span) {
 	source := g.step.Source
@@ -204,7 +263,7 @@ func (t *tracer) back(g *segment, keys []plan.Span) {
 	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
 	own := plan.Outside(keys, theirs)
 	t.hand(g, own)
-	if from := segmentAt(t.sources[source.ID], g.step.Commit); from != nil &&
+	if from := segmentAt(t.merged(source.ID), g.step.Commit); from != nil &&
 		from.versionAfter(g.step.Commit) == source.Epoch.Version {
 		t.hand(from, plan.Outside(keys, own))
 	}

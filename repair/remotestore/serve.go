@@ -61,7 +61,7 @@ func (s *server) serveStore(l repair.Store) {
 		return l.Earlier(ctx, r)
 	})
 	open.handle(s, func(ctx context.Context, r repair.OpenRequest) (*repair.Opened, error) {
-		r.Threads = s.Threads
+		r.Threads = max(1, s.Threads/max(1, r.AtOnce)) // each store has its own process
 		return l.Open(ctx, r)
 	})
 	prepare.handleFile(s, func(ctx context.Context, r repair.PrepareRequest,

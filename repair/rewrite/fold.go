@@ -24,7 +24,7 @@ func (p *physical) fold(name string, run *rocks.Run) error {
 	defer p.w.progress(cf.Log().Bytes() + run.Bytes())
 	rule := p.w.rule(name)
 	if p.w.store.DB.Rebuilt != nil {
-		v, err := cf.NewStream(nil, nil, nil)
+		v, err := cf.NewStreamOfLogs()
 		if err != nil {
 			return err
 		}

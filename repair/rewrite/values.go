@@ -6,20 +6,22 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // values checks that the values of rows can be read. Its methods accept nil, except need.
 type values struct {
-	store   *scan.Store
-	in      *scan.Values
-	key     []byte
-	lost    *LostValues
-	regions *scan.RegionFinder // nil until a value is lost
+	store     *scan.Store
+	in        *scan.Values
+	unchecked []plan.Span // the other rows are known to have their values
+	key       []byte
+	lost      *LostValues
+	regions   *scan.RegionFinder // nil until a value is lost
 }
 
 func newValues(s *scan.Store, upper []byte, lost *LostValues) *values {
-	return &values{store: s, in: s.Values(upper), lost: lost}
+	return &values{store: s, in: s.Values(upper), unchecked: s.Unchecked(), lost: lost}
 }
 
 // LostValues are the rows whose value cannot be read, by the region that has them; region 0: none.
@@ -51,6 +53,9 @@ func (l *LostValues) merge(o LostValues) {
 // encoded user key. It counts the row if the value is damaged or missing. Rows must come in key
 // order.
 func (v *values) need(row []byte, start mvcc.TS) error {
+	if !plan.HasKey(v.unchecked, row[1:]) {
+		return nil
+	}
 	v.key = mvcc.AppendTS(append(v.key[:0], row...), start)
 	_, found, err := v.in.Get(v.key)
 	if !found && err == nil {

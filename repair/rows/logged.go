@@ -3,6 +3,7 @@ package rows
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -41,6 +42,18 @@ func (l *Lost) Add(cf string, s plan.Span, oldest, newest uint64) {
 // has tells whether the record with a database key may be lost.
 func (l *Lost) has(cf string, key []byte) bool { return plan.HasKey(l.Spans[cf], key[1:]) }
 
+// Touches tells whether a region may have lost a record.
+func (l *Lost) Touches(r raftstate.Region) bool {
+	for _, spans := range l.Spans {
+		if slices.ContainsFunc(spans, func(s plan.Span) bool {
+			return plan.Overlaps(s.Start, s.End, r.StartKey, r.EndKey)
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
 // Restorer gives a store lost records back from the write commands that it has applied.
 type Restorer struct {
 	s    *scan.Store
@@ -50,6 +63,7 @@ type Restorer struct {
 	in     *rocks.Overlay
 	// dropped are the ranges that commands have deleted, by column family.
 	dropped map[string][]plan.Span
+	alone   bool // see RestoreAlone
 }
 
 func rawFamily(cf string) string { return "raw " + cf }
@@ -149,6 +163,17 @@ func (r *Restorer) ingest(f *raftstate.SST, keys []plan.Span) (err error) {
 		}
 	}
 	return err
+}
+
+// ErrMayBeRewound is the error of RestoreAlone.
+var ErrMayBeRewound = errors.New("the logs of all regions must show whether the store was rewound")
+
+// RestoreAlone is Restore for a Restorer that has only the commands of the regions with lost
+// records. If an unknown rewind could change the result, it does nothing but return
+// ErrMayBeRewound: see findRewinds.
+func (r *Restorer) RestoreAlone() (added int64, err error) {
+	r.alone = true
+	return r.Restore()
 }
 
 // Restore changes the store's view, and returns the number of records that it has added.

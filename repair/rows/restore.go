@@ -34,6 +34,8 @@ type restoring struct {
 	out     *rocks.Overlay
 	stored  map[string]*rocks.Pass // of the store, by column family
 	values  *rocks.Pass            // of the logs
+	// timed: the rewinds decide whether the current step brings a record back.
+	timed bool
 }
 
 // stored is the newest record that a store has for a key.
@@ -65,9 +67,13 @@ func (r *Restorer) decide(changes *rocks.DB) (err error) {
 	}
 	defer x.values.Close()
 	// Later steps replace the changes of earlier ones.
-	for _, step := range []func() error{x.findRewinds, x.ranges, x.raw, x.neededValues, x.writes,
-		x.locks} {
-		if err := step(); err != nil {
+	for _, step := range []struct {
+		run   func() error
+		timed bool
+	}{{x.findRewinds, false}, {x.ranges, false}, {x.raw, true}, {x.neededValues, false},
+		{x.writes, true}, {x.locks, true}} {
+		x.timed = step.timed
+		if err := step.run(); err != nil {
 			return err
 		}
 	}
@@ -101,6 +107,9 @@ func (x *restoring) set(cf string, kind ikey.Kind, key, value []byte, have store
 		if err == nil && bytes.Equal(old, value) || err != nil && !base.Unreadable(err) {
 			return err
 		}
+	}
+	if x.alone && x.timed && (kind == ikey.KindPut || cf != scan.CFLock) {
+		return ErrMayBeRewound
 	}
 	return x.out.Add(cf, kind, key, value)
 }

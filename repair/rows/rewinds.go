@@ -73,6 +73,9 @@ func (x *restoring) findRewinds() (err error) {
 		}
 		return err
 	})
+	if err == nil && x.alone && len(gone) > 0 {
+		return ErrMayBeRewound
+	}
 	x.rewinds = append(x.rewinds, traces(kept, gone)...)
 	return err
 }

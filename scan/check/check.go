@@ -181,7 +181,8 @@ type checker struct {
 	ingests         []unappliedIngest
 	unappliedUnread bool // not all unapplied entries were read
 
-	survey    bool      // see Records
+	survey    bool // see Records
+	badBlobs  map[uint64]bool
 	firstPass *mvccPass // MVCC checks that were made while the tables were read; nil: none
 
 	mu     sync.Mutex

@@ -21,6 +21,7 @@ import (
 // checked again.
 type mvccPass struct {
 	spans  []checkSpan
+	absent []scan.Region // live regions that the spans leave out
 	mode   scan.RawMode
 	shards []*shard
 	reads  *tableReads
@@ -42,8 +43,8 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 		return nil, nil // a table is damaged; tables reports it later
 	}
 	j := &mvccPass{mode: mode}
-	j.spans, _ = spansOf((&scan.Store{Regions: regions}).LiveRegions())
-	reads := &tableReads{tables: map[uint64]*tableRead{}}
+	j.spans, j.absent = spansOf((&scan.Store{Regions: regions}).LiveRegions())
+	reads := &tableReads{tables: map[uint64]*tableRead{}, filters: c.survey}
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
 		for _, f := range c.s.DB.CF(name).Files() {
 			if twin := reads.tables[f.Number]; twin != nil {
@@ -121,8 +122,10 @@ func (r *tableReads) good() map[uint64]bool {
 // tableReads has the tables that several shards read.
 type tableReads struct {
 	tables map[uint64]*tableRead
-	size   int64        // of all tables, bytes
-	done   atomic.Int64 // bytes that were read; blocks on borders of shards count twice
+	// filters: a table is only good if its filter admits all its keys.
+	filters bool
+	size    int64        // of all tables, bytes
+	done    atomic.Int64 // bytes that were read; blocks on borders of shards count twice
 }
 
 // progress adds n bytes to the meter, but never more than the tables have.
@@ -159,12 +162,18 @@ func (r *tableReads) watch() rocks.Watch {
 			return nil
 		}
 		t.open(table)
+		var filter *sst.Filter
+		var err error
+		if r.filters {
+			filter, err = table.Filter()
+		}
 		block, n, odd := -1, 0, false
 		return func(b int, end bool, batch *sst.Batch) {
 			if b != block {
 				block, n, odd = b, 0, false
 			}
-			odd = odd || !t.fits(b, n == 0, end, batch)
+			odd = odd || err != nil || !t.fits(b, n == 0, end, batch) ||
+				filter != nil && filter.Denied(batch) != nil
 			n += batch.Len()
 			if (odd || end) && t.add(b, n, odd) {
 				t.whole = t.restGood(table) // this was the last block

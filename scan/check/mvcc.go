@@ -97,6 +97,9 @@ func (w *shard) next() (prefix []byte, ok bool) {
 			break
 		}
 		count(&w.stray, w.defaults.User())
+		if w.c.survey && w.defaults.Kind() == ikey.KindBlobIndex {
+			w.passesBlob(w.defaults)
+		}
 		w.defaults.Next()
 	}
 	for w.in(w.locks) {
@@ -213,6 +216,7 @@ func (w *shard) write(commit mvcc.TS) {
 			Type:     mvcc.TypeName(p.Type),
 			CommitTS: commit, StartTS: p.StartTS})
 		w.tainted = true // its row, if it has one, cannot be found in order
+		w.doubt(w.key)
 		if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
 			w.newest, w.supersededAt = false, commit
 		}
@@ -258,6 +262,7 @@ func (w *shard) missing(start mvcc.TS, all bool) {
 		if !all && x.start <= start {
 			return false
 		}
+		w.doubt(w.key)
 		safe := w.c.o.SafePoint
 		switch {
 		case x.newest || x.lock:
@@ -289,7 +294,7 @@ func (w *shard) value(cf string, it *rocks.Stream) ([]byte, bool) {
 	if it.Kind() != ikey.KindBlobIndex {
 		return it.Value(), true
 	}
-	if w.c.survey && w.inLiveBlob(it.Value()) {
+	if w.c.survey && w.passesBlob(it) {
 		return nil, false
 	}
 	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())

@@ -18,7 +18,7 @@ import (
 const shardsPerThread = 4
 
 // shards splits the spans into shards with about the same number of bytes. All versions of a user
-// key are in the same shard. A span without a live region is never split, because it is reported as
+// key are in the same shard. A span without a live region is not split, because Check reports it as
 // one problem. The spans must not overlap.
 func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.lower, b.lower) })
@@ -38,8 +38,8 @@ func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 	for _, s := range spans {
 		cut := false
 		for len(cuts) > 0 && bytes.Compare(cuts[0], s.upper) < 0 {
-			if at := cuts[0]; s.live && bytes.Compare(at, s.lower) > 0 {
-				add(checkSpan{keyRange{s.lower, at}, true}, cut)
+			if at := cuts[0]; (s.live || c.survey) && bytes.Compare(at, s.lower) > 0 {
+				add(checkSpan{keyRange{s.lower, at}, s.live}, cut)
 				s.lower = at
 			}
 			cut, cuts = true, cuts[1:]
@@ -68,6 +68,7 @@ type shard struct {
 	stray                   problem.StrayKeys
 	found                   []problem.Problem
 	gaps                    []rocks.Gap // see noteGap
+	doubts                  scan.RowSet // see doubt
 	alike                   map[string]uint64
 	again                   error // why the parts must be checked again after all tables were read
 
@@ -126,7 +127,7 @@ func (w *shard) run(ctx context.Context) error {
 			it.SeekGE(w.at.lower)
 		}
 		look := w.outside
-		if w.at.live {
+		if w.at.live || w.c.survey { // a repair may give these rows a region
 			look = w.live
 		}
 		if err := errors.Join(look(ctx), w.err()); err != nil {
@@ -172,6 +173,9 @@ func (w *shard) close() {
 
 // add keeps a problem for commit. If there are maxAlike problems of that name, add only counts it.
 func (w *shard) add(p problem.Problem) {
+	if w.c.survey && !w.at.live {
+		return
+	}
 	if w.alike[p.Name()]++; w.alike[p.Name()] <= maxAlike {
 		w.found = append(w.found, p)
 	}

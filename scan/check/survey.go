@@ -25,13 +25,17 @@ type Survey struct {
 	Disordered []problem.Problem
 	// Partial: the pass could not read everything.
 	Partial bool
-	// AllValues: every version has its value, also the old ones.
-	AllValues bool
+	// Doubts are the rows that need a second look, see scan.Store.Checked. They are all rows if the
+	// pass could not begin.
+	Doubts scan.RowSet
 }
 
 // Records reads the data column families of an opened store once, and no values of blob files.
-func Records(ctx context.Context, s *scan.Store, threads int) (*Survey, error) {
-	c := &checker{s: s, survey: true, o: CheckOptions{Threads: threads, Meter: new(scan.Meter)},
+// badBlobs are the damaged ones of those files.
+func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
+	error) {
+	c := &checker{s: s, survey: true, badBlobs: badBlobs,
+		o:   CheckOptions{Threads: threads, Meter: new(scan.Meter)},
 		res: &CheckResult{More: map[string]uint64{}}, alike: map[string]int{},
 		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
 	var size int64
@@ -42,14 +46,19 @@ func Records(ctx context.Context, s *scan.Store, threads int) (*Survey, error) {
 	}
 	defer progress.Begin(s.FS, "reading all rows").Reads(size).End()
 	good, err := c.join(ctx)
+	out := &Survey{Good: good}
 	if err != nil || c.firstPass == nil {
-		return &Survey{}, err
+		out.Doubts.Add(nil, []byte{0xFF})
+		return out, err
 	}
-	out := &Survey{Good: good, AllValues: true}
+	for _, r := range c.firstPass.absent {
+		out.Doubts.Add(r.Bounds())
+	}
 	for _, w := range c.firstPass.shards {
 		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.again != nil
-		out.AllValues = out.AllValues && w.again == nil &&
-			w.alike[new(problem.MissingValue).Name()]+w.alike[new(problem.LostValue).Name()] == 0
+		if out.Doubts.Join(&w.doubts); w.again != nil {
+			out.Doubts.Add(w.parts[0].lower, w.parts[len(w.parts)-1].upper)
+		}
 		for _, p := range w.found {
 			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {
 				out.Disordered = append(out.Disordered, p)
@@ -73,10 +82,17 @@ func Records(ctx context.Context, s *scan.Store, threads int) (*Survey, error) {
 	return out, nil
 }
 
+// doubt notes the row of a key for a Survey.
+func (w *shard) doubt(key []byte) {
+	if w.c.survey {
+		w.doubts.Add(key, key)
+	}
+}
+
 // noteGap notes a record for a Survey. From maxAlike records on, it widens the last gap of the
 // column family.
 func (w *shard) noteGap(cf string, key []byte, why error) {
-	if !w.c.survey {
+	if w.doubt(key); !w.c.survey || !w.at.live {
 		return
 	}
 	key = bytes.Clone(key)
@@ -90,12 +106,18 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 		Err: &base.Error{Class: base.ErrCorrupt, Reason: why.Error()}})
 }
 
-// inLiveBlob tells whether a value points into a blob file that Titan knows.
-func (w *shard) inLiveBlob(pointer []byte) bool {
-	x, err := titan.ParseIndex(pointer)
-	if err != nil || w.s.Titan == nil {
-		return false
+// passesBlob tells whether a Survey goes on without reading a value of a blob file. It notes the
+// row if the checksums of that file do not vouch for the value.
+func (w *shard) passesBlob(it *rocks.Stream) bool {
+	s, live := w.s, false
+	x, err := titan.ParseIndex(it.Value())
+	if err == nil && s.Titan != nil {
+		_, live = s.Titan.Manifest().Files[x.File]
 	}
-	_, live := w.s.Titan.Manifest().Files[x.File]
-	return live
+	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0 // a sound file with the same name
+	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2
+	if !live || w.c.badBlobs[x.File] || mayBeOther || hasFormat {
+		w.doubt(it.User())
+	}
+	return live || !w.at.live
 }

@@ -86,10 +86,10 @@ func holdings(t testing.TB, s *scan.Store) []*held {
 // compacted ones. A repair may serve them, and need not.
 func logged(t testing.TB, s *scan.Store) map[version]write {
 	t.Helper()
-	runs, err := raftlog.History(s.Raft)
+	past, err := raftlog.History(s.Raft)
 	must(t, err)
 	h := &held{seen: map[version]write{}}
-	for _, list := range runs {
+	for _, list := range past.Runs {
 		for _, run := range list {
 			err := run.Entries(run.First, run.Last+1, func(e raftstate.Entry) error {
 				cmd, err := raftstate.Decode(e)

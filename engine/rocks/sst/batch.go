@@ -16,6 +16,9 @@ type Batches struct {
 	// Watch, unless nil, is called for every decoded batch, also for those that SeekGE skips. Its
 	// arguments are the number of the block, whether the batch ends the block, and the batch.
 	Watch func(block int, end bool, b *Batch)
+	// Until, unless nil, is a user key behind which the caller reads little: nothing is read ahead
+	// there.
+	Until []byte
 
 	r   *Reader
 	buf *batchBuffers
@@ -23,6 +26,8 @@ type Batches struct {
 	// ahead holds whole blocks of the file, from offset aheadOff on.
 	ahead    []byte
 	aheadOff uint64
+	// sinceSeek is the number of bytes that were read since the last seek; 0 without a seek.
+	sinceSeek uint64
 
 	block   block
 	off     int    // offset of the next entry in the block
@@ -297,6 +302,7 @@ func (b *Batches) begin() bool {
 }
 
 // read returns the stored bytes of block i. If blocks are read in order, it reads several at once.
+// After a seek their number grows slowly, because most lookups end in the next block.
 func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	r := b.r
 	h := r.index[i].h
@@ -305,9 +311,18 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	}
 	end := h.off + h.size + trailerSize
 	most := uint64(cmp.Or(r.o.ReadAhead, readAhead))
+	if !sequential {
+		b.sinceSeek = 1
+	} else if b.sinceSeek > 0 {
+		most = min(most, b.sinceSeek/2)
+		b.sinceSeek += h.size
+	}
 	if b.ahead == nil || h.off < b.aheadOff || end > b.aheadOff+uint64(len(b.ahead)) {
 		to := end
 		for j := i + 1; sequential && j < len(r.index) && to < h.off+most; j++ {
+			if b.Until != nil && bytes.Compare(r.form.user(r.index[j-1].sep), b.Until) >= 0 {
+				break
+			}
 			next := r.index[j].h
 			if e := next.off + next.size + trailerSize; next.off >= to && next.off-to < 4096 &&
 				e <= h.off+most && r.foot.check(next) == "" {

@@ -1,0 +1,319 @@
+package raftlog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+)
+
+// Options of Open.
+type Options struct {
+	// SpillDir is the configured second directory, or empty.
+	SpillDir string
+	// Mode is the recovery mode; empty means TolerateTail.
+	Mode Mode
+	// Salvage goes on in the mode Salvage where TiKV would refuse to open.
+	Salvage bool
+	// History is how many bytes the positions of compacted entries may take. If they fit, the
+	// function History reads no file again.
+	History int64
+	// Keep is how many bytes of entries stay in memory once they were read. A repair looks at the
+	// live entries of all regions several times.
+	Keep int64
+	// Before is an earlier view of the same directories, or nil. If files were only added since,
+	// Open reads only those.
+	Before *Engine
+}
+
+// OpenEngineMode is Open with a recovery mode and no other option.
+func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Report, error) {
+	return Open(fs, dir, Options{SpillDir: spillDir, Mode: mode})
+}
+
+// Open reads a raft-engine directory as TiKV does: the rewrite queue, then the append queue over
+// it. Errors: class ErrCorrupt where TiKV would refuse to open, ErrUnsupported for files that are
+// encrypted, ErrNotStore when there is no log file, ErrIO.
+func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
+	mode := cmp.Or(o.Mode, TolerateTail)
+	r := &recovery{salvage: o.Salvage, rewritten: table{}, appended: table{},
+		Engine: &Engine{fs: fs, dir: dir, spill: o.SpillDir, mode: mode, asked: mode}}
+	l, err := r.list()
+	if err != nil {
+		return nil, nil, err
+	}
+	r.report = &Report{Dir: dir, SpillDir: o.SpillDir, Ignored: l.ignored, Reserved: l.reserved,
+		Odd: l.odd}
+	files := append(l.queues[Rewrite], l.queues[Append]...)
+	if resumed, err := r.resume(o.Before, files); err != nil {
+		return nil, nil, err
+	} else if !resumed && o.History > 0 {
+		r.past = newPastRuns(r.Engine, o.History)
+	}
+	if err := r.replay(files[len(r.files):]); err != nil {
+		return nil, nil, err
+	}
+	r.join()
+	if r.kept == nil && o.Keep > 0 {
+		r.kept = &keptBlocks{below: len(r.blocks), room: o.Keep, stored: map[uint32][]byte{}}
+	}
+	return r.Engine, r.report, nil
+}
+
+// recovery is an Engine whose files are being read.
+type recovery struct {
+	*Engine
+	salvage             bool // see Options
+	rewritten, appended table
+}
+
+// tolerates tells whether the recovery goes on although TiKV would refuse to open.
+func (r *recovery) tolerates() bool {
+	if r.salvage {
+		r.mode = Salvage
+	}
+	return r.mode == Salvage
+}
+
+// list lists the files, and refuses directories that are not those of a readable raft-engine.
+func (r *recovery) list() (listing, error) {
+	dirs := []string{r.dir}
+	if r.spill != "" {
+		dirs = append(dirs, r.spill)
+	}
+	l, err := scanDirs(r.fs, dirs...)
+	switch {
+	case errors.Is(err, os.ErrNotExist) && r.tolerates():
+		return l, nil
+	case err != nil || r.mode == Salvage:
+		return l, err
+	case len(l.queues[Append])+len(l.queues[Rewrite]) == 0 && !r.tolerates():
+		return l, &base.Error{Class: base.ErrNotStore, Op: "open raft-engine", Path: r.dir,
+			Reason: "it holds no .raftlog and no .rewrite file"}
+	}
+	return l, refuseEncrypted(r.fs, &l)
+}
+
+// refuseEncrypted looks at the beginning of every file before any of them is judged. If the file
+// dictionary of an encrypted store is lost, no file begins with the magic, and the default recovery
+// mode would take the last one for an empty one.
+func refuseEncrypted(fs base.FS, l *listing) error {
+	strange := ""
+	for q := range l.queues {
+		for i := range l.queues[q] {
+			lf := &l.queues[q][i]
+			if lf.size < int64(len(magic)) {
+				return nil
+			}
+			head := make([]byte, len(magic))
+			f, err := fs.Open(lf.path)
+			if err != nil {
+				return base.IO("open", lf.path, err)
+			}
+			err = base.ReadFullAt(f, lf.path, head, 0)
+			f.Close()
+			if err != nil {
+				return err
+			}
+			if string(head) == magic || len(bytes.Trim(head, "\x00")) == 0 {
+				return nil
+			}
+			strange = lf.path
+		}
+	}
+	if strange == "" {
+		return nil
+	}
+	return base.Unsupportedf(strange, "no file has raft-engine's header: they are encrypted at "+
+		"rest, and file.dict is lost")
+}
+
+// replay reads files in order, those of the rewrite queue first.
+func (r *recovery) replay(files []logFile) error {
+	if len(files) == 0 {
+		return nil
+	}
+	size := int64(0)
+	for _, lf := range files {
+		size += lf.size
+	}
+	defer progress.Begin(r.fs, "reading raft-engine").Reads(size).End()
+	pending := atomicGroups{}
+	for i, lf := range files {
+		last := i == len(files)-1 || files[i+1].queue != lf.queue
+		if err := r.replayFile(lf, last, pending); err != nil {
+			return err
+		}
+	}
+	r.report.DroppedAtomic += len(pending)
+	return nil
+}
+
+// replayFile reads one file. The mode says whether it may end badly. last is true if no newer file
+// of its queue follows.
+func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error {
+	r.files = append(r.files, lf)
+	s, err := scanFile(r.fs, &lf, r.past != nil, func(b *batch) (err error) {
+		block := r.addBlock(b)
+		if r.past != nil && !r.past.add(b, block) {
+			r.past = nil
+		}
+		if lf.queue == Rewrite {
+			err = r.applyRewrite(b, block, pending)
+		} else {
+			err = r.applyAppend(b, block)
+		}
+		if err != nil {
+			return replayFailed(lf.path, b.off, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	fr := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq, Version: s.header.Version,
+		Size: lf.size, Valid: s.valid, Batches: s.batches, Torn: s.torn, Tail: TailNone}
+	lf.version, lf.final = s.header.Version, s.final
+	r.files[len(r.files)-1] = lf
+	if s.badHead != nil {
+		fr.BadHeader, s.bad = s.badHead.Error(), s.badHead
+	}
+	if s.bad != nil {
+		if err := r.mode.judge(&lf, last, s.valid, s.bad); err != nil && !r.tolerates() {
+			return err
+		}
+		fr.Stop, fr.Skipped = s.bad.Error(), !last
+		if last && s.badHead == nil {
+			if fr.Behind, err = soundBatch(r.fs, &lf, s.header.Version, s.valid); err != nil {
+				return err
+			}
+		}
+	}
+	if fr.Tail, err = r.tailOf(&lf, s.valid); err != nil {
+		return err
+	}
+	r.report.Files = append(r.report.Files, fr)
+	return nil
+}
+
+// replayFailed is the error of a batch that does not fit what was read before it. An engine that
+// reads with several threads replays parts of the queue on their own, and a Clean or Compact of a
+// later part may hide from it what it would panic on otherwise.
+func replayFailed(path string, off int64, cause error) error {
+	return base.Corruptf(path, off, "%v: batches before it are lost; TiKV panics here too, or, with "+
+		"several raft-engine.recovery-threads, may start without noticing", cause)
+}
+
+// tailOf looks at the first 64 KiB after off.
+func (e *Engine) tailOf(lf *logFile, off int64) (Tail, error) {
+	if off >= lf.size {
+		return TailNone, nil
+	}
+	f, err := e.fs.Open(lf.path)
+	if err != nil {
+		return "", base.IO("open", lf.path, err)
+	}
+	defer f.Close()
+	b := make([]byte, min(lf.size-off, 64<<10))
+	if err := base.ReadFullAt(f, lf.path, b, off); err != nil {
+		return "", err
+	}
+	// Zeros that follow data in one block of an encrypted file look like noise.
+	const cipherBlock = 16
+	if noise := -off & (cipherBlock - 1); noise < int64(len(b)) {
+		b = b[noise:]
+	}
+	if len(bytes.TrimLeft(b, "\x00")) == 0 {
+		return TailZero, nil
+	}
+	return TailOther, nil
+}
+
+// addBlock registers the entries block of b if an item refers to it.
+func (e *Engine) addBlock(b *batch) uint32 {
+	for i := range b.items {
+		if len(b.items[i].spans) > 0 {
+			e.blocks = append(e.blocks, b.blockRef(uint32(len(e.files)-1)))
+			break
+		}
+	}
+	return uint32(len(e.blocks) - 1)
+}
+
+func (r *recovery) applyRewrite(b *batch, blk uint32, pending atomicGroups) error {
+	id, m, ok := marker(b.items)
+	if !ok {
+		return r.applyItems(b.items, blk)
+	}
+	if m > markEnd {
+		return fmt.Errorf("atomic group %d has a mark of %d: raft-engine panics", id, m)
+	}
+	for _, p := range pending.accept(id, m, pendingBatch{section: bytes.Clone(b.section),
+		block: blk}) {
+		items, err := decodeItems(nil, p.section)
+		if err != nil {
+			return err
+		}
+		if err := r.applyItems(items, p.block); err != nil {
+			return err
+		}
+		for i := range items {
+			if !bytes.Equal(items[i].key, atomicKey) {
+				r.rewritten.at(items[i].group) // as in the engine: there, though it may be empty
+			}
+		}
+	}
+	return nil
+}
+
+func (r *recovery) applyItems(items []item, blk uint32) error {
+	for i := range items {
+		if err := r.rewritten.apply(&items[i], blk, true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyAppend replays a batch of the append queue. The rewrite queue is complete then, and
+// tombstones reach it too.
+func (r *recovery) applyAppend(b *batch, blk uint32) error {
+	for i := range b.items {
+		it := &b.items[i]
+		err := r.appended.apply(it, blk, false)
+		if err != nil && r.tolerates() {
+			err = r.appended.apply(it, blk, true)
+		}
+		if err != nil {
+			return err
+		}
+		r.rewritten.bury(it)
+	}
+	return nil
+}
+
+// join ends the recovery: it puts the groups of the append queue on top of the others.
+func (r *recovery) join() {
+	r.groups, r.apart, r.appendFirst = r.appended, map[uint64]queued{}, map[uint64]uint64{}
+	for id, g := range r.appended {
+		if len(g.entries) > 0 {
+			r.appendFirst[id] = g.first
+		}
+	}
+	for id, old := range r.rewritten {
+		if len(old.entries)+len(old.kv) == 0 {
+			r.groups.at(id)
+			continue
+		}
+		q := queued{old, r.appended[id]}
+		r.apart[id], r.groups[id] = q, q.joined()
+	}
+	r.report.Mode, r.report.Groups = r.mode, len(r.groups)
+	for _, g := range r.groups {
+		r.report.Entries += uint64(len(g.entries))
+	}
+}

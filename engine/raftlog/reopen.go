@@ -1,0 +1,70 @@
+package raftlog
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// resume takes the result of an earlier view, so that only newer files are left to read. It does
+// nothing unless a recovery of all files would have the same result.
+func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err error) {
+	if before == nil || len(before.files) == 0 || len(files) < len(before.files) ||
+		before.asked != r.asked || before.mode != before.asked && !r.salvage {
+		return false, nil
+	}
+	known, reports := slices.Clone(before.files), slices.Clone(before.report.Files)
+	added := files[len(known):]
+	for i, now := range files[:len(known)] {
+		was, rep := &known[i], &reports[i]
+		followed := i == len(known)-1 && len(added) > 0
+		switch {
+		case now.path != was.path, followed && added[0].queue != Append:
+			return false, nil
+		case followed && was.queue == Append && rep.Stop != "":
+			// An edit truncates the last file before it adds one.
+			if cut, err := endsAtValid(r.fs, now, *was, *rep); !cut {
+				return false, err
+			}
+			was.size, was.changed = now.size, now.changed
+			rep.Size, rep.Stop, rep.Tail, rep.Behind = now.size, "", TailNone, 0
+		case now.size != was.size || !now.changed.Equal(was.changed):
+			return false, nil
+		}
+	}
+	r.mode, r.files, r.blocks, r.kept = before.mode, known, slices.Clip(before.blocks), before.kept
+	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
+	for id, g := range before.groups {
+		if q, ok := before.apart[id]; ok {
+			r.rewritten[id], g = q.rewritten.clone(), q.appended
+		}
+		if g != nil {
+			r.appended[id] = g.clone()
+		}
+	}
+	if len(added) == 0 {
+		r.past = before.past.in(r.Engine)
+	}
+	return true, nil
+}
+
+// endsAtValid tells whether a file has lost the bytes after its last good batch, and nothing else.
+// It reads that batch back.
+func endsAtValid(fs base.FS, now, was logFile, rep FileReport) (bool, error) {
+	// After a torn batch, the engine verifies the entries of the batch before it.
+	if now.size != rep.Valid || rep.Torn || rep.BadHeader != "" || rep.Batches == 0 {
+		return false, nil
+	}
+	f, err := fs.Open(now.path)
+	if err != nil {
+		return false, base.IO("open", now.path, err)
+	}
+	defer f.Close()
+	b := new(batch)
+	err = readBatch(newWindow(f, now.path, now.size), was.final, signature(was.version, was.seq), b)
+	if errors.As(err, new(*badBatch)) || errors.As(err, new(*badHeader)) {
+		return false, nil
+	}
+	return err == nil && b.end() == now.size, err
+}

@@ -1,0 +1,122 @@
+package scan
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// RowSet is a set of rows in bounded memory. If it gets many spans, it joins neighbours, so it can
+// have more rows than were added. The zero value is empty.
+type RowSet struct{ spans []plan.Span }
+
+// mostSpans bounds the spans of a RowSet.
+const mostSpans = 1 << 12
+
+// Add adds the rows that have database keys from first to last, both included.
+func (r *RowSet) Add(first, last []byte) {
+	data := []byte{mvcc.DataPrefix}
+	if bytes.Compare(last, data) < 0 || len(first) > 0 && first[0] > mvcc.DataPrefix {
+		return
+	}
+	var s plan.Span
+	if border, ok := mvcc.RowBorder(first); ok {
+		s.Start = bytes.Clone(border[1:])
+	}
+	if border, ok := mvcc.RowBorder(last); ok {
+		versions := append(bytes.Clone(border), bytes.Repeat([]byte{0xFF}, 9)...)
+		s.End = MaxKey(versions, append(bytes.Clone(last), 0))[1:]
+	}
+	r.add(s)
+}
+
+// Join adds the rows of another set.
+func (r *RowSet) Join(o *RowSet) {
+	for _, s := range o.spans {
+		r.add(s)
+	}
+}
+
+func (r *RowSet) add(s plan.Span) {
+	if r.spans = append(r.spans, s); len(r.spans) < mostSpans {
+		return
+	}
+	all := plan.Union(r.spans)
+	r.spans = r.spans[:0]
+	for some := range slices.Chunk(all, len(all)/(mostSpans/2)+1) {
+		r.spans = append(r.spans, plan.Span{Start: some[0].Start, End: some[len(some)-1].End})
+	}
+}
+
+// Spans returns the rows as plan.Union does.
+func (r *RowSet) Spans() []plan.Span { return plan.Union(r.spans) }
+
+// checked is what a pass over all rows has shown, and what has changed since.
+type checked struct {
+	mu      sync.Mutex
+	doubts  RowSet
+	spans   []plan.Span // of doubts
+	lastSeq uint64      // doubts has the rows of all records that overlays have added up to here
+	gaps    int         // and those of so many gaps
+}
+
+// Checked tells the store that a pass has read all rows of its present view. Outside of doubts, all
+// records decode, every version and lock has its value, and no value is in a damaged blob file.
+func (s *Store) Checked(doubts RowSet) {
+	s.checked = &checked{doubts: doubts, spans: doubts.Spans(), lastSeq: s.DB.LastSeq,
+		gaps: len(s.DB.Gaps())}
+}
+
+// Unchecked returns the rows for which the promise of Checked does not hold, as plan.Union does:
+// its doubts, and the rows that have changed since. Without such a pass, these are all rows.
+func (s *Store) Unchecked() []plan.Span {
+	c := s.checked
+	if c == nil {
+		return []plan.Span{{}}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	gaps := s.DB.GapsSince(c.gaps)
+	if len(gaps) == 0 && c.lastSeq == s.DB.LastSeq {
+		return c.spans
+	}
+	for _, g := range gaps {
+		c.doubts.Add(g.First, g.Last)
+	}
+	for _, cf := range []string{CFDefault, CFLock, CFWrite} {
+		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
+			if err := c.addNewer(chunk); err != nil { // the caller meets the error, too
+				c.doubts.add(plan.Span{})
+			}
+		}
+	}
+	c.spans, c.lastSeq, c.gaps = c.doubts.Spans(), s.DB.LastSeq, c.gaps+len(gaps)
+	return c.spans
+}
+
+// addNewer adds the rows that overlays have changed in a chunk of the logs.
+func (c *checked) addNewer(chunk *rocks.LogChunk) error {
+	if in := chunk.Ingested(); in != nil {
+		if in.Meta.LargestSeq > c.lastSeq {
+			c.doubts.Add(in.Meta.Smallest.User, in.Meta.Largest.User)
+		}
+		return nil
+	}
+	for _, d := range chunk.RangeDels() {
+		if d.Seq > c.lastSeq {
+			c.doubts.Add(d.Start, d.End)
+		}
+	}
+	it := chunk.Iter()
+	for ok := it.First(); ok; ok = it.Next() {
+		if k := it.Key(); k.Seq > c.lastSeq {
+			c.doubts.Add(k.User, k.User)
+		}
+	}
+	return cmp.Or(it.Err(), it.Close())
+}

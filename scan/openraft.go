@@ -1,0 +1,78 @@
+package scan
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/infolog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
+)
+
+// Memo is what an opened store has read, and need not read again while its files stay the same. The
+// zero value knows nothing.
+type Memo struct {
+	raft *raftlog.Engine
+}
+
+// mostKept bounds the bytes of raft log entries that a store keeps in memory.
+const mostKept = 64 << 20
+
+func (s *Store) openRaft() error {
+	if s.Raft != nil || s.o.NoRaft && !s.Layout.Tablets {
+		return nil
+	}
+	var err error
+	if s.Layout.Raft == engine.RaftEngine {
+		mode, err := s.recoveryMode()
+		if err != nil {
+			return err
+		}
+		o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
+			Before: s.raftBefore}
+		if s.o.Memo != nil {
+			o.Before = s.o.Memo.raft
+			o.Keep = min(cmp.Or(s.o.Memory/8, mostKept), mostKept)
+		}
+		if s.o.History {
+			o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)
+		}
+		e, rep, err := raftlog.Open(s.FS, s.Layout.RaftDir, o)
+		if err != nil {
+			return err // a nil *Engine must not become a Store
+		}
+		if s.Raft, s.RaftReport = e, rep; s.o.Memo != nil {
+			s.o.Memo.raft = e
+		}
+		return nil
+	}
+	if s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir,
+		rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.o.Stop,
+			SkipDamage: s.o.SkipDamage, Manifest: s.o.Manifest, Logged: true,
+			Rebuild: rebuild.Options{Families: families[:1],
+				InfoLog: infolog.Place(s.Layout.RaftInfoLog)}}); err != nil {
+		return err
+	}
+	s.Raft, err = raftlog.OpenDB(s.RaftDB)
+	return err
+}
+
+// recoveryMode returns how TiKV treats damaged raft-engine files when it starts on this store: the
+// setting in last_tikv.toml, or the default.
+func (s *Store) recoveryMode() (raftlog.Mode, error) {
+	c := s.Layout.Config
+	if c == nil {
+		return raftlog.TolerateTail, nil
+	}
+	mode, err := raftlog.ParseMode(c.RaftEngine.RecoveryMode)
+	if err != nil {
+		err := base.Unsupportedf(c.Path, "%s: %v", raftlog.ModeSetting, err)
+		err.Next = fmt.Sprintf("set it to %q, TiKV's default", raftlog.TolerateTail)
+		return "", err
+	}
+	return mode, nil
+}

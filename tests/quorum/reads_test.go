@@ -1,0 +1,278 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// withOldRows gives each store of v857-power3 the same old rows with long values. They stand for
+// the bulk of a store. It returns the SSTs of the values.
+func withOldRows(t *testing.T) (s subset, values []string) {
+	const files, rows, size = 4, 500, 1000
+	s = damaged(t, "v857-power3", nil)
+	for _, dir := range s.survive {
+		add := func(records []plan.Record) string {
+			path, err := many.AddSST(fixtures.Disk(s.mem), dir, 6, now, records)
+			must(t, err)
+			return path
+		}
+		rng := fixtures.Rand(t)
+		var writes []plan.Record
+		for f := range files {
+			var long []plan.Record
+			for i := range rows {
+				key, value := fmt.Appendf(nil, "u%d-%04d", f, i), make([]byte, size)
+				for j := range value {
+					value[j] = byte(rng.Uint32())
+				}
+				long = append(long,
+					plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, 5), Value: value})
+				writes = append(writes, plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, 6),
+					Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 5}.Append(nil)})
+			}
+			values = append(values, add(long))
+		}
+		add(writes)
+		// A repair would copy the preallocated space into its backup, and read the copy back.
+		store := open(t, s.mem, dir)
+		last := store.RaftReport.Files[len(store.RaftReport.Files)-1]
+		must(t, store.Close())
+		change(t, s.mem, last.Path, func(b []byte) []byte { return b[:last.Valid] })
+	}
+	return s, values
+}
+
+// Whatever is damaged, a repair reads the values of a store once, and its raft log files once.
+func TestRepairReadsOnce(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s, values := withOldRows(t)
+	var times []mvcc.TS
+	for _, c := range fixtures.History(t, s.name) {
+		times = append(times, mvcc.TS(c.CommitTS))
+	}
+	slices.Sort(times)
+	wal := func(store int) func(testing.TB, *vfs.MemFS) {
+		return flip(fmt.Sprintf("/store%d/db/000004.log", store), .9)
+	}
+	for _, c := range []struct {
+		what string
+		do   []func(testing.TB, *vfs.MemFS)
+		more map[string]float64 // bounds that differ from the usual ones
+	}{
+		{"nothing", nil, nil},
+		// The damaged SST is searched and written again. With T, the replicas of its region, which
+		// has all old rows, are compared.
+		{"old values", cuts(flip(values[1], .5)), map[string]float64{"values": 2.3}},
+		{"new rows", cuts(flip("/store1/db/000024.sst", .4)), nil},
+		{"locks", cuts(flip("/store1/db/000027.sst", .1)), nil},
+		{"region records", cuts(flip("/store1/db/000033.sst", .3)),
+			map[string]float64{"values": 1.85}},
+		// The damage is in the oldest log, and the records after it are kept.
+		{"one write-ahead log", cuts(wal(1)), map[string]float64{"WALs": 1.35, "values": 99}},
+		{"all write-ahead logs", cuts(wal(0), wal(1), wal(2)),
+			map[string]float64{"WALs": 2, "values": 99}},
+		{"a raft log", cuts(zeroed("/store1/raft-engine/0000000000000001.raftlog", 3000)), nil},
+		{"a MANIFEST", cuts(func(t testing.TB, mem *vfs.MemFS) {
+			for _, name := range listed(t, mem, "/store0/db", "MANIFEST-") {
+				gone(name)(t, mem)
+			}
+		}), map[string]float64{"values": 1.85}}, // one store reads them three times
+	} {
+		for _, mode := range []string{"recover", "recover to T", "recover to consistent", "reset"} {
+			if mode == "reset" && c.do != nil {
+				continue
+			}
+			t.Run(strings.ReplaceAll(c.what+"/"+mode, " ", "-"), func(t *testing.T) {
+				mem := s.copyOf(t)
+				for _, do := range c.do {
+					do(t, mem)
+				}
+				o := s.options(0)
+				switch mode {
+				case "recover to T", "reset":
+					o = s.options(times[len(times)*3/4])
+				case "recover to consistent":
+					o.Consistent, o.SafePoint = true, 1
+				}
+				size := sizes(t, mem, s.survive)
+				reads := repairCounted(t, mem, s, strings.Fields(mode)[0], o)
+				ratio := func(paths ...string) float64 {
+					var read, all int64
+					for _, p := range paths {
+						read, all = read+reads.Of(p), all+size[p]
+					}
+					return float64(read) / float64(all)
+				}
+				// The blocks at the borders of threads are read twice, and so are live entries.
+				most := map[string]float64{"values": 1.15, "raft logs": 2.05, "WALs": 1.15}
+				maps.Copy(most, c.more)
+				for kind, got := range map[string]float64{"values": ratio(values...),
+					"raft logs": ratio(named(size, "1.raftlog")...),
+					"WALs":      ratio(named(size, ".log")...)} {
+					t.Logf("%s: %.2f times", kind, got)
+					if got > most[kind] {
+						t.Errorf("the %s were read %.2f times, want %.2f", kind, got, most[kind])
+					}
+				}
+			})
+		}
+	}
+}
+
+// repairCounted repairs a cluster, accepts its problems, and returns the reads of the last run.
+func repairCounted(t *testing.T, mem *vfs.MemFS, s subset, command string,
+	o plan.Options) *fixtures.Reads {
+	for {
+		reads := fixtures.CountReads(fixtures.Disk(mem))
+		res, err := repair.Cluster(t.Context(), repair.Local(reads, s.survive, scan.Options{}),
+			repair.ClusterOptions{Command: command, Now: now, Threads: 2, Plan: o})
+		names := blocking(res, o.Forced)
+		if err == nil || len(names) == 0 {
+			must(t, err)
+			return reads
+		}
+		o.Forced = append(o.Forced, names...)
+	}
+}
+
+// listed returns the paths of the files in a directory whose names have a prefix.
+func listed(t testing.TB, mem *vfs.MemFS, dir, prefix string) (out []string) {
+	names, err := mem.List(dir)
+	must(t, err)
+	for _, name := range names {
+		if strings.HasPrefix(name, prefix) {
+			out = append(out, path.Join(dir, name))
+		}
+	}
+	return out
+}
+
+// sizes returns the sizes of the numbered files of some stores, by path.
+func sizes(t *testing.T, mem *vfs.MemFS, dirs []string) map[string]int64 {
+	out := map[string]int64{}
+	for _, dir := range dirs {
+		for _, p := range slices.Concat(listed(t, mem, dir+"/db", "0"),
+			listed(t, mem, dir+"/raft-engine", "0")) {
+			st, err := mem.Stat(p)
+			must(t, err)
+			out[p] = st.Size()
+		}
+	}
+	return out
+}
+
+func named(files map[string]int64, suffix string) (out []string) {
+	for p := range files {
+		if strings.HasSuffix(p, suffix) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// crowd counts the stores that are in one step at the same time. The first ones wait for each
+// other, so that a step which takes turns fails.
+type crowd struct {
+	want            int
+	full            chan struct{}
+	mu              sync.Mutex
+	now, most, seen int
+}
+
+func (c *crowd) enter() (leave func()) {
+	c.mu.Lock()
+	c.now, c.seen, c.most = c.now+1, c.seen+1, max(c.most, c.now+1)
+	if c.seen == c.want {
+		close(c.full)
+	}
+	c.mu.Unlock()
+	select {
+	case <-c.full:
+	case <-time.After(20 * time.Second):
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.now--
+	}
+}
+
+// crowded is a store that joins a crowd in each long step.
+type crowded struct {
+	repair.Store
+	steps  map[string]*crowd
+	memory *int64
+}
+
+func (s crowded) Open(ctx context.Context, r repair.OpenRequest) (*repair.Opened, error) {
+	*s.memory = r.Memory
+	return s.Store.Open(ctx, r)
+}
+
+func (s crowded) Salvage(ctx context.Context, r repair.SalvageRequest) (*repair.Opened, error) {
+	defer s.steps["reading"].enter()()
+	return s.Store.Salvage(ctx, r)
+}
+
+func (s crowded) Preview(ctx context.Context, r repair.PreviewRequest) (*repair.Prepared, error) {
+	defer s.steps["preview"].enter()()
+	return s.Store.Preview(ctx, r)
+}
+
+func (s crowded) Commit(ctx context.Context) (*repair.Result, error) {
+	defer s.steps["writing"].enter()()
+	return s.Store.Commit(ctx)
+}
+
+// The stores of one machine read and write side by side, as far as threads and memory allow.
+func TestStoresWorkSideBySide(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))
+	commits := fixtures.History(t, s.name)
+	for _, c := range []struct {
+		threads int
+		memory  int64
+		want    int
+	}{{8, 512 << 20, 3}, {2, 512 << 20, 2}, {8, 128 << 20, 2}, {8, 64 << 20, 1},
+		{1, 512 << 20, 1}} {
+		steps := map[string]*crowd{}
+		for _, name := range []string{"reading", "preview", "writing"} {
+			steps[name] = &crowd{want: c.want, full: make(chan struct{})}
+		}
+		stores := repair.Local(fixtures.Disk(s.copyOf(t)), s.survive, scan.Options{})
+		var shares [3]int64
+		for i := range stores {
+			stores[i] = crowded{stores[i], steps, &shares[i]}
+		}
+		_, err := repair.Cluster(t.Context(), stores, repair.ClusterOptions{Command: "recover",
+			Now: now, Threads: c.threads, Memory: c.memory,
+			Plan: s.options(mvcc.TS(commits[len(commits)*3/4].CommitTS))})
+		must(t, err)
+		for name, step := range steps {
+			if step.most != c.want {
+				t.Errorf("%+v: %d stores at once in the step %s", c, step.most, name)
+			}
+		}
+		if sum := shares[0] + shares[1] + shares[2]; sum > c.memory || slices.Min(shares[:]) == 0 {
+			t.Errorf("%+v: the stores may take %d bytes", c, shares)
+		}
+	}
+}
