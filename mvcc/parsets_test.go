@@ -96,14 +96,14 @@ func TestParseTS(t *testing.T) {
 
 // A timestamp that was read comes back from both forms in which it is printed.
 func FuzzParseTS(f *testing.F) {
-	for _, seed := range []string{"470610466230763527", "1", "2026-02-03T04:05:06+01:00",
+	for _, seed := range []string{"18446744073709551615", "1", "2026-02-03T04:05:06+01:00",
 		"[2026/11/21 04:50:13.123 +08:00]", "20261121-04:50:13.000 +0800", "20261121",
 		"Sat Nov 21 04:50:13 PM UTC 2026", "2026年 11月 21日 星期六 04:50:13 JST"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		ts, err := ParseTS(text)
-		if err != nil {
+		if err != nil || ts == 0 { // 0 is not printed as a time
 			return
 		}
 		if again, err := ParseTS(ts.RFC3339()); err != nil || again.Physical() != ts.Physical() {

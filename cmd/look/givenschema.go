@@ -72,7 +72,7 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 	return true
 }
 
-var hasID = regexp.MustCompile(`\..*=[0-9]+$`)
+var hasID = regexp.MustCompile(`(?s)\..*=[0-9]+$`)
 
 // givenSchema finds the tables of --schema in the cluster.
 func (a *App) givenSchema(cmd *cobra.Command, c *export.Cluster,

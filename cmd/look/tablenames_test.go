@@ -30,6 +30,7 @@ func TestTableName(t *testing.T) {
 // In backquotes, any name means its table, alone and in a list.
 func FuzzTableName(f *testing.F) {
 	f.Add("Shop", "a*, `b`.c")
+	f.Add("0", "\n")
 	f.Add("a=1", "[x] \\")
 	f.Fuzz(func(t *testing.T, db, table string) {
 		tableName(db, noWildcards.Replace)

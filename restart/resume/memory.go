@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
 )
 
@@ -73,7 +74,7 @@ func readMemory(fs base.FS, path string) (*memory, error) {
 	if there, err := base.Exists(fs, path); err != nil || !there {
 		return nil, err
 	}
-	b, err := base.ReadFile(fs, path)
+	b, err := base.ReadJSONText(fs, path, repair.MaxPlanFile)
 	if err != nil {
 		return nil, err
 	}

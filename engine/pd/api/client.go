@@ -64,10 +64,13 @@ func New(fs base.FS, o Options) (*Client, error) {
 		}}}, nil
 }
 
+// maxPEM is the size of the largest file with certificates or a key, in bytes.
+const maxPEM = 16 << 20
+
 func certificates(fs base.FS, o Options) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CACert != "" {
-		b, err := base.ReadFile(fs, o.CACert)
+		b, err := base.ReadText(fs, o.CACert, maxPEM)
 		if err != nil {
 			return nil, err
 		}
@@ -78,11 +81,11 @@ func certificates(fs base.FS, o Options) (*tls.Config, error) {
 		}
 	}
 	if o.Cert+o.Key != "" {
-		cert, err := base.ReadFile(fs, o.Cert)
+		cert, err := base.ReadText(fs, o.Cert, maxPEM)
 		if err != nil {
 			return nil, err
 		}
-		key, err := base.ReadFile(fs, o.Key)
+		key, err := base.ReadText(fs, o.Key, maxPEM)
 		if err != nil {
 			return nil, err
 		}
