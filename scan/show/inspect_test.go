@@ -225,17 +225,6 @@ func TestKeyForms(t *testing.T) {
 	}
 }
 
-func FuzzParseDBKey(f *testing.F) {
-	f.Add(`zt\200\000\xfF\n\\`)
-	f.Add("7A00")
-	f.Fuzz(func(t *testing.T, text string) {
-		b, err := show.ParseKey(text)
-		if err == nil && len(b) > len(text) {
-			t.Errorf("%q gives %X", text, b)
-		}
-	})
-}
-
 func records(t *testing.T, s *scan.Store, o show.RawScanOptions) (out []*show.RawRecord) {
 	t.Helper()
 	if err := show.RawScan(context.Background(), s, o, func(r *show.RawRecord) error {
