@@ -43,7 +43,8 @@ func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
 	if dryRun { // the new files are only counted
 		return rewritten + progress.Writing(written)
 	}
-	return rewritten + progress.Writing(written) + written + regionWork(s)
+	// The new files are read back. The regions are verified without their raft logs.
+	return rewritten + progress.Writing(written) + written + regionWork(s)/2
 }
 
 // regionWork returns the work of a pass over all regions.

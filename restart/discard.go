@@ -1,15 +1,8 @@
 package restart
 
 import (
-	"strings"
-
 	"github.com/tikv-repair/tikv-repair/advice"
 )
-
-const discardWhat = "When you have checked your data, delete the backups"
-
-// Discards tells whether a step deletes the backups.
-func Discards(s Step) bool { return strings.HasPrefix(s.What, discardWhat) }
 
 // discard is the last step after a repair.
 func (s *restart) discard() {
@@ -20,9 +13,10 @@ func (s *restart) discard() {
 	if s.in.PlanID != "" {
 		id = []string{"--plan-id", s.in.PlanID}
 	}
-	step := Step{Kind: KindAfter, What: discardWhat,
-		Why: "they pin the old SSTs, so TiKV cannot free their space. TiKV and PD may run",
-		Run: advice.Say("`discard %s %D`", id, s.in.Backups)}
+	step := Step{Kind: KindAfter, Discards: true,
+		What: "When you have checked your data, delete the backups",
+		Why:  "they pin the old SSTs, so TiKV cannot free their space. TiKV and PD may run",
+		Run:  advice.Say("`discard %s %D`", id, s.in.Backups)}
 	if len(s.in.Backups) == 0 {
 		step.What += ", on each repaired store"
 		step.Run = advice.Say("`discard %s DIR`", id)

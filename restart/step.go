@@ -26,6 +26,8 @@ type Step struct {
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
 	Requests     []pdstate.Request `json:"requests,omitempty"`
+	// Discards: the step deletes the backups of the repair.
+	Discards bool `json:"discards,omitempty"`
 	// Stores are the stores that the step keeps, buries or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Peers are those that the requests remove, in the same order.

@@ -136,7 +136,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	r.res.Steps = r.m.Steps
 	var later []restart.Step
 	for _, s := range r.m.Steps {
-		if restart.Discards(s) {
+		if s.Discards {
 			s.Run = r.m.Discard
 		}
 		if s.Kind == restart.KindAfter {
@@ -235,8 +235,10 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier}
-	if i := slices.IndexFunc(list, restart.Discards); i >= 0 {
-		r.m.Discard = list[i].Run
+	for _, s := range list {
+		if s.Discards {
+			r.m.Discard = s.Run
+		}
 	}
 	for _, s := range live.Stores {
 		if s.TiFlash() {
