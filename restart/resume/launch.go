@@ -87,7 +87,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if in.Edited { // PD keeps its regions and its settings
 		in.Live = stopped
 	}
-	list := restart.Steps(in)
+	list := r.steps(in)
 	if r.Preview(list); r.DryRun {
 		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: p.ClusterID, Steps: list,
 			Left: []restart.Step{}}, nil
@@ -103,6 +103,12 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 func (r *run) withOnlyPD(in restart.Input) (restart.Input, *repair.Outline) {
 	in.Edited, in.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
 	return in, &repair.Outline{Plan: r.onlyPD}
+}
+
+// steps returns the steps of this run. A repair of only PD leaves no backup to discard.
+func (r *run) steps(in restart.Input) []restart.Step {
+	return slices.DeleteFunc(restart.Steps(in),
+		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }
 
 // refuseLost refuses to start a store that the repair has given up: it has the old data.

@@ -221,7 +221,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return err
 	}
 	in.NoRegions = known == 0
-	list := restart.Steps(in)
+	list := r.steps(in)
 	if err := r.stopped(ctx, list); err != nil {
 		return err
 	}
