@@ -11,11 +11,11 @@ func TestLeft(t *testing.T) {
 		hosts map[string][]Work
 		want  time.Duration // 0: unknown
 	}{
-		"no forecast":             {map[string][]Work{"": {{Done: 5, Since: time.Second}}}, 0},
-		"one store":               {map[string][]Work{"": {at(10, 30)}}, 30 * time.Second},
-		"two on one machine":      {map[string][]Work{"": {at(10, 0), at(0, 10)}}, 10 * time.Second},
-		"a store is not open yet": {map[string][]Work{"": {at(10, 10), {}}}, 30 * time.Second},
-		"hosts work side by side": {map[string][]Work{"a": {at(10, 10)}, "b": {at(10, 10)}},
+		"no forecast":         {map[string][]Work{"": {{Done: 5, Since: time.Second}}}, 0},
+		"one store":           {map[string][]Work{"": {at(10, 30)}}, 30 * time.Second},
+		"one machine":         {map[string][]Work{"": {at(10, 0), at(0, 10)}}, 10 * time.Second},
+		"one is not open yet": {map[string][]Work{"": {at(10, 10), {}}}, 30 * time.Second},
+		"hosts side by side": {map[string][]Work{"a": {at(10, 10)}, "b": {at(10, 10)}},
 			10 * time.Second},
 		"a slow host decides": {map[string][]Work{"a": {at(90, 10)}, "b": {at(20, 80)}},
 			40 * time.Second},
