@@ -23,7 +23,8 @@ func expectJob(s *scan.Store, j Job, checked bool) {
 		left += s.DataBytes()
 	}
 	if j.Rewinds {
-		left += rewindReads(s, !j.ReadsAll && !j.Quick)
+		// Decoding these bytes takes twice as long as opening the store has taken for its own.
+		left += 2*rewindReads(s, !j.ReadsAll && !j.Quick) + regionWork(s)/2
 	}
 	progress.Expect(s.FS, left)
 }
@@ -50,12 +51,13 @@ func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
 // regionWork returns the work of a pass over all regions.
 func regionWork(s *scan.Store) int64 { return int64(len(s.Regions)) * progress.PerRegion }
 
-// hashWork returns the bytes of the replicas that a store hashes after a rewind.
+// hashWork returns the work of verifying a rewind, and of hashing its replicas.
 func hashWork(s *scan.Store, p *plan.Plan) int64 {
-	if len(s.Regions) == 0 {
+	if len(s.Regions) == 0 || p.ToTS == 0 {
 		return 0
 	}
-	return s.DataBytes() / int64(len(s.Regions)) * int64(min(verify.Compared(p), len(s.Regions)))
+	hashed := min(verify.Compared(p), len(s.Regions))
+	return regionWork(s)/2 + s.DataBytes()/int64(len(s.Regions))*int64(hashed)
 }
 
 // expectPreview forecasts the rest when the plan is known, and its rewind has yet to read.
