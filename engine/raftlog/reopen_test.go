@@ -49,7 +49,7 @@ func TestOpenGoesOn(t *testing.T) {
 		d.write(FileName(Append, 3), file(Append, 3))
 
 		got, gotReport, reads := d.counted(t, Options{Before: before})
-		if n := reads.Of(FileName(Append, 1)); n > 0 {
+		if n := reads.Of(FileName(Append, 1)); n > int64(len(magic)) { // see refuseEncrypted
 			t.Fatalf("round %d: %d bytes of an old file were read", round, n)
 		}
 		want, wantReport, _ := d.counted(t, Options{})
