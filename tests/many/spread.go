@@ -22,7 +22,8 @@ func Spread(fs base.FS, dirs []string) error {
 		return err
 	}
 	for i, dir := range dirs {
-		ident := raftstate.StoreIdent{ClusterID: ident.ClusterID, StoreID: uint64(i + 1)}
+		ident := raftstate.StoreIdent{ClusterID: ident.ClusterID, StoreID: uint64(i + 1),
+			APIVersion: ident.APIVersion}
 		records := []plan.Record{{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(),
 			Value: ident.Encode()}}
 		for k, r := range regions {
