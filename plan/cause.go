@@ -12,6 +12,8 @@ type CauseKind string
 const (
 	CauseNoQuorum   CauseKind = "no-quorum"
 	CauseBadReplica CauseKind = "bad-replica"
+	CauseBadLog     CauseKind = "bad-raft-log"
+	CauseAlike      CauseKind = "equal-damaged-replicas"
 	CauseNoReplica  CauseKind = "no-replica"
 	CauseOrphanRows CauseKind = "rows-without-replica"
 	CauseOldReplica CauseKind = "old-replica"
@@ -30,6 +32,8 @@ const (
 var causeTexts = map[CauseKind]string{
 	CauseNoQuorum:   "a majority of the replicas cannot vote",
 	CauseBadReplica: "a replica cannot stay",
+	CauseBadLog:     "a replica starts with an empty raft log",
+	CauseAlike:      "all replicas are damaged, and have the same rows",
 	CauseNoReplica:  "no replica is left",
 	CauseOrphanRows: "no replica is left, but a store still holds rows",
 	CauseOldReplica: "only an old replica is left",
@@ -44,6 +48,9 @@ var causeTexts = map[CauseKind]string{
 	CauseByHand:     "named on the command line",
 	CauseRewind:     "the rewind needs equal replicas",
 }
+
+// KeepsAll tells whether a region with this cause keeps all its replicas.
+func (k CauseKind) KeepsAll() bool { return k == CauseBadLog || k == CauseAlike }
 
 // Cause is why a plan changes a region. It names no store and no log entry, so that regions with
 // the same cause compare equal. RegionPlan.Reason and RegionPlan.Survivors have the details.

@@ -25,6 +25,8 @@ const (
 	AskRowsAfter QuestionKind = "rows-after"
 	// AskReplicaSum asks stores for sums of a replica as it is after the log entry Last.
 	AskReplicaSum QuestionKind = "replica-sum"
+	// AskRecordSum is AskReplicaSum over all records, whatever their keys are, as RawKV needs it.
+	AskRecordSum QuestionKind = "record-sum"
 	// AskCommits asks a store for the commit records of some transactions, at any key.
 	AskCommits QuestionKind = "commits"
 	// AskNewer asks a store for the transactions that committed after a time.
@@ -55,6 +57,10 @@ type Question struct {
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
 	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
 	OnlyLocks bool     `json:"only_locks,omitempty"` // AskReplicaSum
+	NoValues  bool     `json:"no_values,omitempty"`  // AskReplicaSum
+	Since     mvcc.TS  `json:"since_ts,omitempty"`   // AskReplicaSum: see Doubt
+	// Sources, of AskReplicaSum and AskRecordSum: their entries count before those of RegionID.
+	Sources []MergeSource `json:"merge_sources,omitempty"`
 
 	Void    []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
 	Entries [][]byte  `json:"entries,omitempty"`      // AskRowsAfter: they continue the log
@@ -69,6 +75,13 @@ type Question struct {
 	Query *RowQuery `json:"query,omitempty"` // AskDigests, AskVersions
 	// History is the request of AskHistory. Only package repair reads it.
 	History json.RawMessage `json:"history,omitempty"`
+}
+
+// MergeSource is a region that merges into another one, after its log entry Last.
+type MergeSource struct {
+	RegionID uint64 `json:"region_id"`
+	Version  uint64 `json:"version"`
+	Last     uint64 `json:"last"`
 }
 
 // Answer is the answer of one store to one question of a plan. A store without a replica of the
@@ -91,7 +104,7 @@ type Answer struct {
 	// Entries are the log entries that the question asks for, up to the first one that cannot be
 	// read.
 	Entries [][]byte `json:"entries,omitempty"`
-	// Sums answer AskSums and AskReplicaSum; Rows answer AskRows.
+	// Sums answer AskSums, AskReplicaSum and AskRecordSum; Rows answer AskRows.
 	Sums []RowSum `json:"sums,omitempty"`
 	Rows []Rows   `json:"rows,omitempty"`
 	Held []Held   `json:"held,omitempty"` // answers AskHeld

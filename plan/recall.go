@@ -17,7 +17,7 @@ type Recall struct {
 	ClusterID   uint64      `json:"cluster_id"`
 	StoreID     uint64      `json:"store_id"`
 	APIVersion  int32       `json:"api_version"` // a raftstate.APIVersion
-	// Regions are descriptors of PD. The store takes those whose records it has lost.
+	// Regions are descriptors of PD or of other stores. The store takes those that it has lost.
 	Regions []raftstate.Region `json:"regions,omitempty"`
 }
 
@@ -34,6 +34,7 @@ type Unidentified struct {
 	Regions     []raftstate.Region `json:"regions"`
 	Logs        []uint64           `json:"logs"` // the regions that have a raft log
 	RegionsLost bool               `json:"regions_lost,omitempty"`
+	Unrecorded  []uint64           `json:"regions_without_record,omitempty"` // see StoreReport
 
 	// These are the arguments of collect; see StoreReport.
 	ToTS       mvcc.TS `json:"to_ts,omitempty"`

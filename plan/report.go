@@ -106,6 +106,8 @@ type StoreReport struct {
 	Damaged bool `json:"damaged,omitempty"`
 	// RegionsLost is true if region records may be lost. The store can have rows without them.
 	RegionsLost bool `json:"regions_lost,omitempty"`
+	// Unrecorded are the regions whose records were in a damaged SST.
+	Unrecorded []uint64 `json:"regions_without_record,omitempty"`
 	// Recall has the lost records that the store was given for this report; nil: none.
 	Recall *Recall `json:"recall,omitempty"`
 	// Logs has the last log entry of each region of which the store has a log and no record. An
@@ -183,9 +185,11 @@ type PeerRecords struct {
 	// Usable is true if the data of the range are complete, and the applied index is known. The
 	// raft state and the log may be damaged or missing. Witnesses, Applying and Unavailable peers
 	// are not usable. Reason says why a peer is not usable.
-	Usable  bool   `json:"usable"`
-	NoRaft  bool   `json:"no_raft_state,omitempty"` // the record is missing, or does not decode
-	NoApply bool   `json:"no_apply_state,omitempty"`
+	Usable  bool `json:"usable"`
+	NoRaft  bool `json:"no_raft_state,omitempty"` // the record is missing, or does not decode
+	NoApply bool `json:"no_apply_state,omitempty"`
+	// OnlyLog: TiKV would not start the peer, but its data and both states in them are intact.
+	OnlyLog bool   `json:"only_log_damaged,omitempty"`
 	Reason  string `json:"unusable_reason,omitempty"`
 	// Gaps says why records may be missing among the applied ones; "": the data are whole. No index
 	// shows such gaps, and raft does not close them.
@@ -196,6 +200,8 @@ type PeerRecords struct {
 	// has given all records back. Use Damages to read both.
 	Damage   []Damage `json:"damage,omitempty"`
 	Restored bool     `json:"restored,omitempty"`
+	// Doubt says which records a comparison with another replica must cover. Use Doubts to read it.
+	Doubt *Doubt `json:"doubt,omitempty"`
 	// StartRules are the rules of repair-semantics.md 2.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
 	// Snapshot is set for Applying.

@@ -108,6 +108,7 @@ type conductor struct {
 
 	plan    *plan.Plan
 	reports *plan.Input    // of which the plan was made
+	recalls []plan.Recall  // with which the reports were made
 	tails   []string       // see Summary.DroppedTails
 	summary *Summary       // nil until it is shown
 	resumed bool           // the plan is that of an interrupted run

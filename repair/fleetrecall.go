@@ -55,7 +55,7 @@ func (r *reported) RestoreRegions(_ context.Context, known []raftstate.Region) e
 		if _, here := region.PeerOn(r.state.StoreID); here && has[region.ID].ID == 0 {
 			has[region.ID], r.asked = region, true
 			r.recall.Regions = append(r.recall.Regions, region)
-			// No other store gets the region, until the new report shows that this one lacks it.
+			// The other stores count it as this store's, until the new report shows otherwise.
 			r.Unidentified.Regions = append(r.Unidentified.Regions, region)
 		}
 	}
@@ -69,7 +69,8 @@ func reportedStores(in *plan.Input) (all []*reported) {
 		if !slices.ContainsFunc(reports,
 			func(s *plan.StoreReport) bool { return s.Fingerprint == u.Fingerprint }) {
 			all = append(all, &reported{Unidentified: *u,
-				state: Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost}})
+				state: Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost,
+					Unrecorded: u.Unrecorded}})
 		}
 	}
 	if all == nil && !slices.ContainsFunc(reports,
@@ -84,7 +85,7 @@ func reportedStores(in *plan.Input) (all []*reported) {
 	}
 	for _, s := range reports {
 		r := &reported{state: Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
-			RegionsLost: s.RegionsLost}}
+			RegionsLost: s.RegionsLost, Unrecorded: s.Unrecorded}}
 		r.Unidentified = plan.Unidentified{Fingerprint: s.Fingerprint, Regions: live[s.StoreID],
 			ToTS: s.ToTS, SafePoint: s.SafePoint, Consistent: s.Consistent}
 		for api := raftstate.APIV1; api <= raftstate.APIV2; api++ {
@@ -214,7 +215,7 @@ func (o *CollectOptions) reportAgain(store uint64) {
 func reportUnidentified(out io.Writer, s *scan.Store, o report.Options) (err error) {
 	u := &plan.Unidentified{Dir: s.Layout.Dir, Host: o.Host, RegionsLost: s.RegionsLost(),
 		APIVersion: int32(s.Ident.APIVersion), ToTS: o.ToTS, SafePoint: o.SafePoint,
-		Consistent: o.Consistent}
+		Consistent: o.Consistent, Unrecorded: report.Unrecorded(s)}
 	if u.Fingerprint, err = report.Fingerprint(s); err != nil {
 		return err
 	}

@@ -67,20 +67,28 @@ type identifier struct {
 	pd     []*plan.PDReport
 	o      plan.Options
 	say    func(format string, args ...any)
+	// recalls has the descriptors that stores have borrowed. Those of an interrupted repair count
+	// again: it may have changed the other stores.
+	recalls []plan.Recall
 }
 
 func (c *conductor) identify(ctx context.Context) error {
 	by := identifier{pd: c.o.PD, o: c.o.Plan, say: c.o.Say}
+	if c.resumed {
+		by.recalls = slices.Clone(c.plan.Recalls)
+	}
 	for _, s := range c.stores {
 		if s.gone == nil {
 			by.stores = append(by.stores, identified{s.Store, &s.Opened})
 		}
 	}
-	return by.identify(ctx)
+	err := by.identify(ctx)
+	c.recalls = by.recalls
+	return err
 }
 
 // identify gives damaged stores the records back that PD and the other stores know: the identity,
-// and the records of regions that no other store has.
+// and the records of regions. A descriptor of another store counts only if sums confirm it.
 func (c *identifier) identify(ctx context.Context) error {
 	stores := c.stores
 	if !slices.ContainsFunc(stores, func(s identified) bool {
@@ -104,8 +112,21 @@ func (c *identifier) identify(ctx context.Context) error {
 			continue
 		}
 		others := byID(slices.Concat(live[:i], live[i+1:])...)
-		err := s.RestoreRegions(ctx, slices.DeleteFunc(c.regionsOfPD(),
-			func(r raftstate.Region) bool { return others[r.ID].ID != 0 }))
+		known := slices.DeleteFunc(c.regionsOfPD(),
+			func(r raftstate.Region) bool { return others[r.ID].ID != 0 })
+		for _, id := range s.Unrecorded {
+			if r, ok := others[id]; ok {
+				known = append(known, r)
+			}
+		}
+		if at := slices.IndexFunc(c.recalls,
+			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
+			known = c.recalls[at].Regions
+		} else if len(s.Unrecorded) > 0 {
+			c.recalls = append(c.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
+				APIVersion: s.APIVersion, Regions: known})
+		}
+		err := s.RestoreRegions(ctx, known)
 		if err == nil {
 			live[i], err = s.Regions(ctx)
 		}
@@ -153,11 +174,14 @@ func (c *identifier) findIDs(ctx context.Context, live map[uint64]raftstate.Regi
 	return nil
 }
 
+// byID returns the descriptor with the highest epoch of each region.
 func byID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
 	out := map[uint64]raftstate.Region{}
 	for _, list := range lists {
 		for _, r := range list {
-			out[r.ID] = r
+			if old, ok := out[r.ID]; !ok || plan.CompareEpoch(r.Epoch, old.Epoch) > 0 {
+				out[r.ID] = r
+			}
 		}
 	}
 	return out

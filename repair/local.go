@@ -84,6 +84,7 @@ func (l *local) state() *Opened {
 	return &Opened{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		APIVersion: int32(s.Ident.APIVersion), Damaged: len(s.Damage()) > 0 || s.IdentLost,
 		RegionsLost: s.RegionsLost(), Unread: s.unread, Salvaged: s.heal != nil,
+		Unrecorded:        report.Unrecorded(s.Store),
 		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
 }
 

@@ -213,6 +213,9 @@ func (c *conductor) decide(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if p.Recalls = c.recalls; len(p.Recalls) > 0 {
+		p.Seal()
+	}
 	c.plan, c.reports = p, &in
 	return nil
 }

@@ -128,6 +128,7 @@ type Opened struct {
 	// RegionsLost: PD may know regions whose records are lost. RecordsUnreadable: a damaged SST
 	// has region records.
 	RegionsLost, RecordsUnreadable bool
+	Unrecorded                     []uint64 // see plan.StoreReport
 	// Unread: Salvage has not read the SSTs. Salvaged: it has taken something out.
 	Unread, Salvaged bool
 	// Warnings are no reason to refuse. Notes are those that are usual after a restore.

@@ -52,6 +52,8 @@ func (s *screen) changes(d *console.Doc, p *plan.Plan) {
 		because := ": " + why(e.regions[0])
 		if e.regions[0].Decision == plan.DecisionMerged {
 			because = ""
+		} else if e.regions[0].Cause.Kind.KeepsAll() {
+			e.what = "kept"
 		}
 		d.Item(e.mark, "%s %s%s", theRegions(each(e.regions, regionID)), e.what, because)
 		replicas(d.Verbose().Indent(), e.regions)

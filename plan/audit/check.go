@@ -34,6 +34,8 @@ var Invariants = []Invariant{
 	{"wholeDecides", "No replica with gaps votes beside a whole one.", (*result).wholeDecides},
 	{"sharesRows", "Replicas get the rows that a copy has taken from others.",
 		(*result).sharesRows},
+	{"forgetsSafely", "A replica that stays without its log elects no leader that lacks " +
+		"entries.", (*result).forgetsSafely},
 	{"servesAllKeys", "Every key belongs to a region.", (*result).servesAllKeys},
 	{"namesLosses",
 		"The result has every write that a survivor has applied, or the plan names it " +
@@ -368,6 +370,38 @@ func (c *result) sharesRows() {
 				if end, _ := o.before.LogEnd(); end >= l.act.New.Truncated.Index {
 					c.violated(o.store, l.region.ID,
 						"it would lack the rows that store %d takes from others", l.store)
+				}
+			}
+		}
+	})
+}
+
+// onlyLosesLog tells whether the plan empties the log of a replica, and leaves its region as it is.
+func (l *peerAfter) onlyLosesLog() bool {
+	return l.act != nil && l.before != nil && l.act.Strategy == plan.DropUnapplied &&
+		l.region.Equal(*l.before.Region)
+}
+
+func (c *result) forgetsSafely() {
+	c.eachRegion(func(all []peerAfter) {
+		for _, l := range all {
+			if !l.onlyLosesLog() {
+				continue
+			}
+			needed, _ := l.before.CommittedEnd()
+			ends := map[uint64]uint64{}
+			for _, o := range all {
+				if o.act == nil {
+					ends[o.store], _ = o.before.LogEnd()
+					needed = max(needed, ends[o.store])
+				}
+			}
+			for _, q := range l.region.Peers {
+				end, ok := ends[q.StoreID]
+				if q.StoreID != l.store && q.Role != raftstate.Learner &&
+					(!ok || l.act.New.Last <= end && end < needed) {
+					c.violated(l.store, l.region.ID, "without its log, it could elect store %d, "+
+						"which lacks entry %d", q.StoreID, needed)
 				}
 			}
 		}

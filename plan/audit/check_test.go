@@ -100,6 +100,14 @@ func (s *scene) rewrite(r raftstate.Region, stores ...uint64) {
 	}
 }
 
+// emptyLog deletes the log of a replica, and keeps its descriptor.
+func (s *scene) emptyLog(region, store uint64) {
+	r := *s.replica(region, store).Region
+	s.rewrite(r, store)
+	a := s.action(region, store)
+	a.Strategy, a.New.Region, a.New.Truncated.Index = plan.DropUnapplied, r, a.New.Applied
+}
+
 func (s *scene) create(r raftstate.Region, store uint64) {
 	s.add(store, plan.Action{Kind: plan.ActionCreate, RegionID: r.ID,
 		New: plan.NewState{Region: r, Applied: 5, AppliedTerm: 5, Last: 5, LastTerm: 5, Commit: 5,
@@ -262,6 +270,17 @@ var changes = map[string][]change{
 			a.New.Applied, a.New.Last, a.New.Commit, a.New.Truncated.Index = 21, 21, 21, 21
 		}, ""},
 		{"no other replica", func(s *scene) { s.action(20, 1).Join = &plan.JoinRows{} }, ""},
+	},
+	"forgetsSafely": {
+		{"equal logs", func(s *scene) { s.emptyLog(10, 1) }, ""},
+		{"it would not elect the one that lags", func(s *scene) {
+			s.emptyLog(10, 1)
+			logUpTo(s.replica(10, 2), 19)
+		}, ""},
+		{"it may have had entry 21", func(s *scene) {
+			s.emptyLog(10, 1)
+			logUpTo(s.replica(10, 3), 21)
+		}, "store 1, region 10: without its log, it could elect store 2, which lacks entry 21"},
 	},
 	"servesAllKeys": {
 		{"first", func(s *scene) { s.tombstone(10, 1, 2, 3) },

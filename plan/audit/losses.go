@@ -88,7 +88,7 @@ func (c *result) namesEntries() {
 	kept := map[uint64]*peerAfter{} // by region id: the changed voter with the longest log
 	for i := range c.changed {
 		l := &c.changed[i]
-		if l.before == nil {
+		if l.before == nil || l.onlyLosesLog() {
 			continue
 		}
 		if own, _ := l.region.PeerOn(l.store); own.Role == raftstate.Voter &&

@@ -355,6 +355,7 @@ func (pl *planner) leaveAlone(g *group) {
 		return
 	}
 	pl.noteOldCopies(g)
+	pl.noteAlike(g)
 	now := *pl.Latest(g.peers)
 	pl.block(g, now, pl.unborn(g))
 	var strays []*plan.PeerReport
@@ -381,6 +382,10 @@ func (pl *planner) leaveAlone(g *group) {
 				pl.problem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
 					Reason: p.Reason})
 			}
+			continue
+		}
+		if pl.needsNoLog(g, p) {
+			pl.emptyLog(g, p)
 			continue
 		}
 		// The tombstone's peer list keeps this peer, so that TiKV does not create it again with the

@@ -1,176 +1,310 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// prover finds the replicas of damaged stores that have lost nothing. It compares each of them with
-// another replica at the same log entry. docs/planner.md has the proof.
-type prover struct {
-	*cluster.Facts
-	opt plan.Options
-	// safePoint: no reader and no lock needs a version that a newer one hides at this time.
-	safePoint mvcc.TS
-	ask       []*plan.Question
+// proofs is what sums tell about the replicas of damaged stores, and what they have yet to tell.
+type proofs struct {
+	// alike has the regions whose replicas all have gaps, and all have the same rows. They lack the
+	// same records, if any, so a snapshot would give them nothing.
+	alike map[uint64][]plan.Damage
+	ask   map[string]*plan.Question
 }
 
-// withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps, and
-// the questions that can prove more of them. It does not change in.
-func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input,
-	[]*plan.Question) {
+// prover finds the replicas of damaged stores that have lost nothing. It compares each of them with
+// other replicas at the same log entry. docs/planner.md has the proofs.
+type prover struct {
+	*cluster.Facts
+	proofs
+	opt   plan.Options
+	peers []*plan.PeerReport
+	// targets has the replica whose unapplied entries merge another one in.
+	targets map[*plan.PeerReport]*plan.PeerReport
+	proven  map[*plan.PeerReport]bool
+	// safePoint: no reader and no lock needs a version that a newer one hides at this time.
+	// exact: GC has deleted no other version.
+	safePoint mvcc.TS
+	exact     bool
+	raw       bool // a store has data of RawKV
+}
+
+// withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps. It
+// does not change in.
+func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.Input, proofs) {
 	if !slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.Damaged }) {
-		return in, nil
+		return in, proofs{}
 	}
-	x := prover{Facts: f, opt: opt}
-	x.safePoint, _, _ = f.SafePoint()
-	for _, l := range in.Locks {
-		x.safePoint = min(x.safePoint, l.StartTS)
-	}
-	intact := map[*plan.PeerReport]bool{}
+	x := newProver(f, in, opt)
 	for r := range in.Regions() {
-		for _, p := range x.intact(r.Live) {
-			intact[p] = true
+		if !slices.ContainsFunc(r.Live, x.whole) {
+			x.byEachOther(r.Live)
+		}
+	}
+	for _, p := range in.Peers {
+		if x.suspect(p) && x.byWhole(p) {
+			x.proven[p] = true
 		}
 	}
 	in.Peers = slices.Clone(in.Peers)
 	for i, p := range in.Peers {
-		if intact[p] {
-			q := *p
-			q.PeerRecords = new(*p.PeerRecords)
-			q.Gaps, q.GapKeys, q.Damage, q.Restored = "", nil, nil, false
-			in.Peers[i] = &q
+		// A borrowed descriptor may have keys that the replica never had.
+		unproven := p.Doubts().Borrowed && slices.ContainsFunc(x.replicas(p.RegionID),
+			func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed })
+		if !x.proven[p] && !unproven {
+			continue
+		}
+		q := *p
+		if q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q; x.proven[p] {
+			q.Gaps, q.GapKeys, q.Damage, q.Restored, q.Doubt = "", nil, nil, false, nil
+		} else {
+			q.Usable, q.Reason = false, "its region record is lost"
 		}
 	}
-	return in, x.ask
+	return in, x.proofs
 }
 
-// intact returns the replicas of one region whose gaps are proven to have cost nothing.
-func (x *prover) intact(peers []*plan.PeerReport) (out []*plan.PeerReport) {
-	var whole, suspects []*plan.PeerReport
-	for _, p := range peers {
-		switch {
-		case !p.Usable || x.Abandoned(p.StoreID):
-		case p.Gaps == "":
-			whole = append(whole, p)
-		case x.Store(p.StoreID).Damaged && p.Stops() == "":
-			suspects = append(suspects, p)
+func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
+	x := &prover{Facts: f, opt: opt, peers: in.Peers, proven: map[*plan.PeerReport]bool{},
+		targets: map[*plan.PeerReport]*plan.PeerReport{},
+		proofs:  proofs{map[uint64][]plan.Damage{}, map[string]*plan.Question{}}}
+	x.raw = slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.RawData })
+	x.safePoint, _, x.exact = f.SafePoint()
+	for _, l := range in.Locks {
+		if l.StartTS < x.safePoint {
+			x.safePoint, x.exact = l.StartTS, false
 		}
 	}
-	if len(whole) == 0 {
-		return x.allAgree(suspects)
-	}
-	for _, p := range suspects {
-		i := slices.IndexFunc(whole, func(w *plan.PeerReport) bool { return x.comparable(p, w) })
-		if i >= 0 && x.agree(p, whole[i]) {
-			out = append(out, p)
+	for _, p := range in.Peers {
+		for _, g := range p.EntriesAbove(p.Applied) {
+			if g.Admin != nil && g.Admin.Source != nil {
+				x.targets[x.peer(g.Admin.Source.ID, p.StoreID)] = p
+			}
 		}
 	}
-	return out
+	return x
 }
 
-// allAgree handles a region without a whole replica. The raft log of one replica must have given
-// all its records back, and the other replicas must have nothing that it lacks.
-func (x *prover) allAgree(suspects []*plan.PeerReport) (out []*plan.PeerReport) {
-	var best *plan.PeerReport
-	for _, p := range suspects {
-		if p.Restored && (best == nil || p.Applied > best.Applied) {
-			best = p
-		}
-	}
-	all := true
-	for _, p := range suspects {
-		if best != nil && p != best && x.comparable(p, best) {
-			all, out = x.agree(p, best) && all, append(out, p)
-		}
-	}
-	if !all || len(out) == 0 {
-		return nil
-	}
-	return append(out, best)
+func (x *prover) rewinds() bool { return x.opt.ToTS != 0 || x.opt.Consistent }
+
+// whole tells whether a replica has no gaps, or is proven intact.
+func (x *prover) whole(p *plan.PeerReport) bool {
+	return p.Usable && !x.Abandoned(p.StoreID) && (p.Gaps == "" || x.proven[p])
 }
 
-// comparable tells whether the replica p must have the same rows as w, when both have applied the
-// same log entries.
-func (x *prover) comparable(p, w *plan.PeerReport) bool {
-	index := max(p.Applied, w.Applied)
-	if same, known := plan.SameAt(p, w, index); !same || !known || p.State != w.State ||
-		!p.Region.Equal(*w.Region) {
-		return false
+// suspect tells whether a replica has gaps, and sums can prove it intact. They cannot if its data
+// may have the rows of a split whose records are lost.
+func (x *prover) suspect(p *plan.PeerReport) bool {
+	return p.Usable && p.Gaps != "" && !x.proven[p] && !x.Abandoned(p.StoreID) &&
+		x.Store(p.StoreID).Damaged && p.Stops() == "" &&
+		(p.Restored || len(p.GapKeys) > 0 || !slices.ContainsFunc(p.EntriesAbove(p.Applied),
+			func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 }))
+}
+
+// keys returns the keys at which a suspect can differ from an intact replica. The borders of gaps
+// are those of rows, and RawKV has none.
+func (x *prover) keys(p *plan.PeerReport) []plan.Span {
+	if x.raw || p.Doubts().Raw {
+		return []plan.Span{spanOf(p.Region)}
 	}
-	// The damage may have uncovered an old region record. If it is in an SST, the applied index may
-	// also be a guess, which does not show that the entry is committed.
-	guess := slices.ContainsFunc(p.Damages(), func(d plan.Damage) bool {
-		return d.Cause != plan.LossWAL
+	return plan.Union(p.Holes(""))
+}
+
+// byWhole tells whether a whole replica has the same sums as p. If the other stores have merged the
+// region away, it is a replica of the region that has its keys.
+func (x *prover) byWhole(p *plan.PeerReport) bool {
+	keys := x.keys(p)
+	seen := map[*plan.PeerReport]bool{}
+	for t := p; t != nil && !seen[t]; t = x.targets[t] {
+		seen[t] = true
+		for _, w := range x.replicas(t.RegionID) {
+			if w == t || !x.whole(w) {
+				continue
+			}
+			own, theirs := x.routes(t, w, keys)
+			if own == nil || !slices.Equal(own.peers, []*plan.PeerReport{p}) ||
+				slices.ContainsFunc(theirs.peers,
+					func(o *plan.PeerReport) bool { return !x.whole(o) }) {
+				continue
+			}
+			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
+				slices.Concat(own.sources, theirs.sources))
+			if classes := x.compare(q, p, w); len(classes) == 1 && len(classes[0]) == 2 {
+				return true
+			}
+			// If GC can have made the sums differ, another replica may be more like this one.
+			if x.exact || q.OnlyLocks || q.Since == mvcc.MaxTS {
+				return false
+			}
+		}
+	}
+	return false
+}
+
+// byEachOther handles a region without a whole replica. Replicas with equal sums are intact if each
+// key is outside the gaps of one of them.
+func (x *prover) byEachOther(peers []*plan.PeerReport) {
+	group := slices.DeleteFunc(slices.Clone(peers),
+		func(p *plan.PeerReport) bool { return !x.suspect(p) })
+	if len(group) < 2 {
+		return
+	}
+	top := slices.MaxFunc(group, func(a, b *plan.PeerReport) int {
+		return cmp.Compare(a.Applied, b.Applied)
 	})
-	if !p.Restored && len(p.GapKeys) == 0 &&
-		(p.SplitsOrMerges() || guess && index > max(w.Applied, w.Commit)) {
-		return false
+	keys := []plan.Span{spanOf(top.Region)}
+	group = slices.DeleteFunc(group, func(p *plan.PeerReport) bool {
+		own, _ := x.routes(p, top, keys)
+		back, _ := x.routes(top, p, keys)
+		return own == nil || back == nil || len(own.sources) > 0 ||
+			len(outside(x.keys(p), top.Region)) > 0
+	})
+	if len(group) < 2 {
+		return
+	}
+	classes := x.compare(x.question(group, top.RegionID, top.Applied, nil), group...)
+	for _, class := range classes {
+		// If no replica contradicts the raft logs, the gaps that they have filled do not count.
+		of := gapsOf
+		if len(class) == len(group) {
+			of = (*plan.PeerReport).Damages
+		}
+		switch lost := sharedDamage(class, of); {
+		case len(class) > 1 && len(lost) == 0:
+			for _, p := range class {
+				x.proven[p] = true
+			}
+		case len(class) == len(peers) && !x.rewinds() &&
+			!slices.ContainsFunc(class, func(p *plan.PeerReport) bool { return p.Doubts().States }):
+			x.alike[top.RegionID] = lost
+		}
+	}
+}
+
+// gapsOf returns the gaps of a replica, whether or not its raft log has filled them.
+func gapsOf(p *plan.PeerReport) []plan.Damage {
+	q := *p.PeerRecords
+	q.Damage, q.Restored = nil, false
+	return (&plan.PeerReport{PeerRecords: &q}).Damages()
+}
+
+// sharedDamage returns the records that each of some replicas may lack.
+func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Damage) []plan.Damage {
+	shared := of(peers[0])
+	for _, p := range peers[1:] {
+		var both []plan.Damage
+		theirs := of(p)
+		for _, d := range shared {
+			for _, o := range theirs {
+				in, ok := d.Cut(o.Start, o.End)
+				if !ok || d.CF != o.CF && d.CF != "" && o.CF != "" {
+					continue
+				}
+				part := d
+				if !plan.Covers(o.Start, o.End, d.Start, d.End) {
+					part.Certain, part.Rows = false, 0
+				}
+				part.Span, part.CF = in, cmp.Or(d.CF, o.CF)
+				if both = append(both, part); plan.Covers(o.Start, o.End, d.Start, d.End) &&
+					part.CF == d.CF {
+					break
+				}
+			}
+		}
+		shared = both
+	}
+	return shared
+}
+
+// routes returns how two replicas of a region bring some keys to the last entry that one of them
+// has applied. It returns nil if they need not have the same rows there.
+func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *route) {
+	index := max(p.Applied, w.Applied)
+	if same, known := plan.SameAt(p, w, index); !same || !known {
+		return nil, nil
+	}
+	own, theirs = x.route(p, index, keys), x.route(w, index, keys)
+	if own == nil || theirs == nil || own.state != theirs.state ||
+		!own.region.Equal(*theirs.region) {
+		return nil, nil
+	}
+	// A guessed apply state does not show that its entry is committed. Its log begins one entry
+	// later, and a merge may need that entry.
+	if p.Doubts().States && (index > max(w.Applied, w.Commit) || !p.Region.Equal(*w.Region) ||
+		p.SplitsOrMerges() || w.SplitsOrMerges()) {
+		return nil, nil
 	}
 	// A rewind may drop the entries that make the replicas equal.
-	if p.Applied != w.Applied && (x.opt.ToTS != 0 || x.opt.Consistent) {
-		return false
+	if x.rewinds() && !(own.idle && theirs.idle) {
+		return nil, nil
 	}
-	// The sums leave out the records of RawKV.
-	raw := x.Store(p.StoreID).RawData || x.Store(w.StoreID).RawData
-	return (!raw || onlyLocks(p) && onlyLocks(w)) && reachesByWrites(p, index) &&
-		reachesByWrites(w, index)
+	return own, theirs
 }
 
-// onlyLocks tells whether a replica lacks no record outside the lock column family.
-func onlyLocks(p *plan.PeerReport) bool {
-	return p.Gaps == "" || len(p.GapKeys) > 0 &&
-		!slices.ContainsFunc(p.GapKeys, func(g plan.Gap) bool { return g.CF != plan.CFLock })
-}
-
-// reachesByWrites tells whether the log of a replica has the entries up to index, and they only put
-// and delete single records.
-func reachesByWrites(p *plan.PeerReport, index uint64) bool {
-	return index == p.Applied || index <= p.Last &&
-		!slices.ContainsFunc(between(p.Log, p.Applied, index), func(g plan.LogGroup) bool {
-			if g.Admin != nil {
-				return g.Admin.Type != raftstate.AdminCompactLog
-			}
-			return g.Kind > plan.GroupWrite || beyondRows(g) || g.Write != nil &&
-				(g.Write.DeleteRanges > 0 || g.Epoch.Version != p.Region.Epoch.Version)
+// compare divides replicas into classes with the same answer to a question. A replica that has no
+// sums is in no class. If answers are missing, compare asks for them, and returns no class.
+func (x *prover) compare(q *plan.Question,
+	peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
+	var sums [][]plan.RowSum // of each class
+	open := false
+	for _, p := range peers {
+		a := x.Answer(q.ID, p.StoreID)
+		if a == nil {
+			q, open = cmp.Or(x.ask[q.ID], q), true
+			q.Stores = slices.Compact(slices.Sorted(slices.Values(append(q.Stores, p.StoreID))))
+			x.ask[q.ID] = q
+			continue
+		}
+		i := slices.IndexFunc(sums, func(s []plan.RowSum) bool {
+			return slices.EqualFunc(s, a.Sums,
+				func(a, b plan.RowSum) bool { return a.Sum == b.Sum })
 		})
-}
-
-// agree tells whether two comparable replicas have the same sum over the gaps of both. It asks for
-// the sums that are missing.
-func (x *prover) agree(p, w *plan.PeerReport) bool {
-	q := plan.Question{Kind: plan.AskReplicaSum, RegionID: p.RegionID,
-		Last: max(p.Applied, w.Applied), SafePoint: x.safePoint,
-		Spans:     plan.Union(slices.Concat(p.Holes(""), w.Holes(""))),
-		OnlyLocks: onlyLocks(p) && onlyLocks(w),
-		Reason:    "whether a replica of a damaged store is intact"}
-	if p.Restored { // it has all versions that GC has not deleted, whatever the safe point is
-		q.SafePoint = mvcc.MaxTS
-	}
-	if x.opt.ToTS != 0 || x.opt.Consistent {
-		q.SafePoint = min(x.safePoint, x.opt.ToTS)
-	}
-	q.ID = fmt.Sprintf("replica-%d-%d-%d-%s", p.RegionID, p.StoreID, w.StoreID,
-		plan.FingerprintOf(fmt.Appendf(nil, "%d %d %t %x", q.Last, q.SafePoint, q.OnlyLocks,
-			q.Spans)))
-	var sums [][]plan.RowSum
-	for _, store := range []uint64{p.StoreID, w.StoreID} {
-		if a := x.Answer(q.ID, store); a != nil {
-			sums = append(sums, a.Sums)
-		} else {
-			q.Stores = append(q.Stores, store)
+		if i >= 0 {
+			classes[i] = append(classes[i], p)
+		} else if len(a.Sums) == len(q.Spans) {
+			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
 		}
 	}
-	if len(q.Stores) > 0 {
-		slices.Sort(q.Stores)
-		x.ask = append(x.ask, &q)
-		return false
+	if open {
+		return nil
 	}
-	return len(sums[0]) == len(q.Spans) &&
-		slices.EqualFunc(sums[0], sums[1], func(a, b plan.RowSum) bool { return a.Sum == b.Sum })
+	return classes
+}
+
+// question asks for sums of all records in which some replicas can differ from an intact one, at a
+// log entry of a region.
+func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
+	sources []plan.MergeSource) *plan.Question {
+	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
+		return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.RegionID, b.RegionID))
+	})
+	q := &plan.Question{Kind: plan.AskReplicaSum, RegionID: region, Last: index,
+		Sources: slices.Compact(sources), Reason: "whether a replica of a damaged store is intact"}
+	d := plan.Doubt{Since: mvcc.MaxTS}
+	for _, p := range suspects {
+		d, q.Spans = d.Or(p.Doubts()), append(q.Spans, x.keys(p)...)
+	}
+	q.Spans = plan.Union(q.Spans)
+	switch {
+	case !d.Writes:
+		q.OnlyLocks = true
+	case d.Raw || x.raw:
+		q.Kind = plan.AskRecordSum
+	case x.rewinds():
+		q.NoValues, q.SafePoint = !d.Values, min(x.safePoint, x.opt.ToTS)
+	case x.exact:
+		q.NoValues, q.SafePoint = !d.Values, x.safePoint
+	default:
+		q.NoValues, q.SafePoint, q.Since = !d.Values, x.safePoint, d.Since
+	}
+	q.ID = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
+		"%s %d %d %d %t %t %x %v", q.Kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,
+		q.Spans, q.Sources)))
+	return q
 }

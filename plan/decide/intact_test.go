@@ -35,6 +35,23 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		{"its applied index is a guess", func(p peers) {
 			p[1].Applied, p[1].Commit, p[2].Applied, p[2].Commit = 8, 8, 8, 8
 		}, "aaa", "23"},
+		{"it has yet to prepare a merge", func(p peers) {
+			for _, x := range p {
+				x.Log = append(x.Log, plan.LogGroup{First: 9, Last: 9, Term: 7,
+					Kind: plan.GroupAdmin, Epoch: epoch,
+					Admin: &raftstate.Admin{Type: raftstate.AdminPrepareMerge}})
+				x.Log[0].Last = 8
+			}
+			p[0].Applied, p[0].GapKeys = 7, []plan.Gap{{}}
+			for _, x := range p[1:] {
+				*x.Region, x.State, _ = x.Region.After(x.State, x.Log[1].Admin)
+			}
+		}, "aaa", "123"},
+		{"each key is outside the gaps of one", func(p peers) {
+			allDamaged(p)
+			p[0].GapKeys = []plan.Gap{{Span: plan.Span{End: raftstate.Key("m")}}}
+			p[1].GapKeys = []plan.Gap{{Span: plan.Span{Start: raftstate.Key("m")}}}
+		}, "aab", "12"},
 		{"all may lack the same rows", allDamaged, "aaa", ""},
 		{"one is restored", func(p peers) { allDamaged(p); p[1].Restored = true }, "aaa", "123"},
 		{"one is restored, and another has more", func(p peers) {
@@ -58,7 +75,7 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		}
 		in.Peers[0].Gaps, in.Locks = "gaps", []*plan.LockReport{{StartTS: 50}}
 		c.change(in.Peers)
-		prove := func() (plan.Input, []*plan.Question) {
+		prove := func() (plan.Input, proofs) {
 			opt := plan.Options{SafePoint: 100}
 			f, problems := cluster.New(in, opt)
 			if f == nil {
@@ -67,7 +84,7 @@ func TestProofOfIntactReplicas(t *testing.T) {
 			return withoutFalseGaps(f, in, opt)
 		}
 		_, questions := prove()
-		for _, q := range questions {
+		for _, q := range questions.ask {
 			if q.SafePoint != mvcc.TS(50) {
 				t.Errorf("%s: the sums begin at %d, and a lock at 50", c.what, q.SafePoint)
 			}
@@ -86,8 +103,9 @@ func TestProofOfIntactReplicas(t *testing.T) {
 				got += fmt.Sprint(p.StoreID)
 			}
 		}
-		if got != c.want || len(open) > 0 || in.Peers[0].Gaps == "" {
-			t.Errorf("%s: the stores %q are whole, want %q; open: %v", c.what, got, c.want, open)
+		if got != c.want || len(open.ask) > 0 || in.Peers[0].Gaps == "" {
+			t.Errorf("%s: the stores %q are whole, want %q; open: %v", c.what, got, c.want,
+				open.ask)
 		}
 	}
 }

@@ -132,6 +132,8 @@ func (pl *planner) whyDelete(p *plan.PeerReport) string {
 		return why
 	case pl.usedElsewhere[p]:
 		return "its data are used for keys that no other replica has"
+	case pl.alike[p.RegionID] != nil:
+		return ""
 	}
 	return p.Gaps
 }

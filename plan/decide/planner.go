@@ -33,6 +33,8 @@ type planner struct {
 	refused map[plan.RegionStore]string // copies that must not be kept, and why
 	winners map[uint64]uint64           // region → the store whose copy the operator wants
 
+	alike map[uint64][]plan.Damage // see proofs
+
 	// index and examine
 	groups []group
 	bare   map[uint64][]*plan.PeerReport // region → peers without a range
@@ -105,7 +107,8 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 	refused := map[plan.RegionStore]string{}
 	for {
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))
-		for _, q := range proofs {
+		pl.alike = proofs.alike
+		for _, q := range proofs.ask {
 			pl.ask[q.ID], pl.optional[q.ID] = q, true
 		}
 		pl.problems = slices.Clone(general)

@@ -86,6 +86,7 @@ func (p *simPeer) report() *plan.PeerReport {
 	for i := p.trunc + 1; i <= p.last(); i++ {
 		addEntry(r, p, i)
 	}
+	r.OnlyLog = r.Usable && r.Gaps == "" && r.Stops() != ""
 	return r
 }
 

@@ -65,6 +65,13 @@ func (g *guard) findReplicas() {
 		n += len(s.Replicas) + len(s.Actions)
 	}
 	all := make([]replica, 0, n)
+	// A replica that only loses its log replaces no other, and its leader sends the entries again.
+	onlyLog := map[uint64]bool{}
+	for i := 0; g.Plan != nil && i < len(g.Plan.Regions); i++ {
+		if r := &g.Plan.Regions[i]; r.Cause.Kind == plan.CauseBadLog {
+			onlyLog[r.ID] = true
+		}
+	}
 	for store, actions := range g.actions {
 		records, byID := map[uint64]*Replica{}, map[uint64]*plan.Action{}
 		if s := g.stores[store]; s != nil {
@@ -74,6 +81,9 @@ func (g *guard) findReplicas() {
 		}
 		for i := range actions {
 			a := &actions[i]
+			if onlyLog[a.RegionID] && a.Kind == plan.ActionRewrite {
+				continue
+			}
 			r := replica{Region: &a.New.Region, store: store, action: a}
 			switch byID[a.RegionID] = a; a.Kind {
 			case plan.ActionTombstone:

@@ -15,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -43,6 +42,7 @@ type Healing struct {
 	Ingests map[uint64]*problem.IngestFile
 	blobs   map[uint64]bool     // damaged files of Titan
 	wal     map[uint64]walState // by region: see walOf
+	guessed map[uint64]bool     // regions whose apply state is a guess
 	broken  []broken            // records to delete
 	renew   bool                // the raft store is written anew
 	// pointers are the rows that may point into blob files that are damaged or not live.
@@ -50,7 +50,7 @@ type Healing struct {
 	// badStates are the keys of the raft column family whose records do not decode.
 	badStates [][]byte
 	odd       bool // survey has found records that TiKV cannot use
-	// beforeJoin: other copies may yet show that a lock inside a gap has ended long ago.
+	// beforeJoin: a plan decides the transactions that have locks, with the other stores.
 	beforeJoin bool
 
 	// For Damage: reached are the keys to which the raft logs have given back all records of
@@ -151,8 +151,7 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 			return nil, err
 		}
 	}
-	none, ignore := func(uint64) bool { return false }, func(scan.Region) {}
-	if _, err := h.DropBroken(none, ignore); err != nil {
+	if _, err := h.DropBroken(h.intact(), func(scan.Region) {}); err != nil {
 		return nil, err
 	}
 	if err := h.guessApplied(); err != nil {
@@ -246,7 +245,7 @@ func (h *Healing) Harm(r scan.Region) (why string, stops bool) {
 // Harms returns what the damage has taken from a region.
 func (h *Healing) Harms(r scan.Region) report.Harm {
 	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
-		Damage: h.Damage(r)}
+		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID]}
 }
 
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.
@@ -275,7 +274,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
 			CF: h.walFamily(r)})
 	}
-	if h.recordsInGap(r) || len(out) > most {
+	if h.recordsInGap(r) || h.lostRawValues(r) || len(out) > most {
 		return nil
 	}
 	return out
@@ -300,19 +299,14 @@ func (h *Healing) Lacks(r scan.Region) string {
 	switch {
 	case h.recordsInGap(r):
 		return "its records may be old"
+	case h.lostRawValues(r):
+		return "values of RawKV cannot be read"
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
 	case h.walOf(r) != walWhole:
 		return "it may lack writes of the damaged write-ahead log"
 	}
 	return ""
-}
-
-// recordsInGap tells whether a damaged SST may have had the region state or the apply state.
-func (h *Healing) recordsInGap(r scan.Region) bool {
-	cf := h.Store.DB.CF(scan.CFRaft)
-	return cf.GapAt(raftstate.RegionStateKey(r.ID)) != nil ||
-		cf.GapAt(raftstate.ApplyStateKey(r.ID)) != nil
 }
 
 // Solves tells whether the healing solves a problem of the store.

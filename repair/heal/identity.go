@@ -82,6 +82,9 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region) error {
 			}) {
 			continue
 		}
+		if applying, _ := s.SnapshotState(r.ID); applying != nil {
+			continue
+		}
 		st, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, r, false)
 		if err == nil {
 			ov := s.DB.NewOverlay()
@@ -91,7 +94,7 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region) error {
 		if err != nil {
 			return err
 		}
-		s.Restored, added = append(s.Restored, r.ID), true
+		s.Restored, live, added = append(s.Restored, r.ID), append(live, r), true
 	}
 	if !added {
 		return nil

@@ -18,9 +18,12 @@ import (
 func (h *Healing) guessApplied() error {
 	ov := h.Store.DB.NewOverlay()
 	defer ov.Close()
+	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
 		r := &h.Store.Regions[i]
-		if !r.Live() || r.Apply != nil {
+		// The damage may have uncovered an apply state that is older than the log.
+		if !r.Live() || r.Apply != nil && (h.Stops[r.ID] != commit.Forgotten ||
+			!h.inGap(raftstate.ApplyStateKey(r.ID))) {
 			continue
 		}
 		raft, err := h.Store.RaftStateOf(r.ID)
@@ -31,7 +34,7 @@ func (h *Healing) guessApplied() error {
 		if err != nil {
 			return err
 		}
-		r.Apply, r.ApplyErr = &next, nil
+		r.Apply, r.ApplyErr, h.guessed[r.ID] = &next, nil, true
 		if err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID),
 			next.Raw); err != nil {
 			return err

@@ -296,11 +296,8 @@ func (h *Healing) lostLocks(keys []string, lastCopy bool, found func(broken)) er
 			}
 		}
 		half, err := halfCommitted(ev, d)
-		if err != nil {
+		if half = half && !h.beforeJoin; err != nil {
 			return err
-		}
-		if half && h.beforeJoin {
-			half = h.Store.DB.CF(scan.CFLock).GapAt(mvcc.LockKey(d.UserKey)) == nil
 		}
 		if !resolved && !named && !empty && !half &&
 			!(len(keys) == 0 && d.Act == txn.Undecided && lastCopy) {

@@ -66,7 +66,7 @@ func (c *collector) answers(ctx context.Context) error {
 			a.Sums, err = rows.Sums(c.s, q)
 		case plan.AskRows, plan.AskRowsAfter:
 			err = c.rows(a, q)
-		case plan.AskReplicaSum:
+		case plan.AskReplicaSum, plan.AskRecordSum:
 			err = c.replicaSums(a, q)
 		case plan.AskHeld:
 			a.Held, err = guard.Held(ctx, c.s, q.Spans...)

@@ -210,7 +210,7 @@ func (c *collector) store() error {
 		RaftStore: raftStoreName(s.Layout), TiKV: s.Line().TiKV, RawData: raw != nil,
 		RawBeside: raw != nil && raw.Beside,
 		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
-		RegionsLost: !s.Layout.Tablets && s.RegionsLost(),
+		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
 		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),
@@ -309,13 +309,15 @@ func (c *collector) peer(ctx context.Context, r scan.Region) (*plan.PeerReport, 
 	if err := c.startRules(p, r, raft, bad); err != nil {
 		return nil, err
 	}
-	if c.o.Harm != nil {
+	if p.OnlyLog = r.Apply != nil; c.o.Harm != nil {
 		c.harm(p, r)
 	}
 	if err := c.usable(ctx, p, r, raft); err != nil {
 		return nil, err
 	}
-	return p, c.log(p, r, first)
+	err = c.log(p, r, first)
+	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
+	return p, err
 }
 
 // raftState returns the raft state of a region; nil if there is none. If the raft state cannot be

@@ -50,6 +50,9 @@ type Harm struct {
 	Stops string     // why TiKV would not start it
 	// Damage is what the data still lack, after the raft log has given back what it could.
 	Damage []plan.Damage
+	Doubt  plan.Doubt // counts only with Lacks
+	// Guessed: its apply state was lost, and the new one is a guess.
+	Guessed bool
 }
 
 // harm adds what damaged files have taken from a region.
@@ -60,13 +63,35 @@ func (c *collector) harm(p *plan.PeerReport, r scan.Region) {
 			c.gapKeys[r.ID] = h.Keys
 			// An earlier repair may have written records that no log has.
 			p.Damage, p.Restored = h.Damage, len(h.Damage) == 0 && !c.repaired
+			if p.Doubt = &h.Doubt; c.repaired {
+				p.Doubt.Since = 0
+			}
 		}
 		c.gaps[r.ID] = h.Lacks
 	}
-	if h.Stops != "" && p.Stops() == "" {
+	if p.OnlyLog = p.OnlyLog && !h.Guessed; h.Stops != "" && p.Stops() == "" {
 		p.StartRules = append(p.StartRules, plan.StartRule{
 			Consequence: raftstate.StopsStart.String(), Message: h.Stops})
 	}
+}
+
+// Unrecorded returns the regions that have a raft log, and whose region state was in a damaged SST.
+func Unrecorded(s *scan.Store) (out []uint64) {
+	if s.Layout.Tablets || s.Raft == nil || !s.RegionsLost() {
+		return nil
+	}
+	cf := s.DB.CF(scan.CFRaft)
+	logged, _ := s.Raft.Regions() // the readers of the logs report an error
+	for _, id := range logged {
+		key := raftstate.RegionStateKey(id)
+		if cf.GapAt(key) == nil {
+			continue
+		}
+		if _, _, there, _ := cf.Get(key); !there {
+			out = append(out, id)
+		}
+	}
+	return out
 }
 
 // Gap names a replica that mend has kept although records of it were lost.

@@ -25,8 +25,8 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.
 		o := repair.CollectOptions{Threads: 2, Say: t.Logf}
 		o.Now, o.Tool, o.ToTS = now, "test", to
 		if p != nil {
-			o.Questions, o.PlanID = p.AllQuestions(), p.PlanID
-			o.Healed = func(store uint64) bool { return p.Store(store).Heal }
+			o.Questions, o.PlanID, o.Plan = p.AllQuestions(), p.PlanID, p
+			o.Healed = func(id uint64) bool { return p.Store(id) != nil && p.Store(id).Heal }
 		}
 		st, err := repair.Collect(t.Context(), &plan.LineWriter{Add: in.Add},
 			scan.Options{NoRegions: p == nil}, o, func(so scan.Options) (*scan.Store, error) {
@@ -47,8 +47,9 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS, to mvcc.TS) (*plan.Plan,
 	for o.Forced = nil; ; {
 		with := o
 		with.Forced = slices.Concat(o.Forced, []string{"nothing-left", "most-rows-lost"})
-		p, err := repair.MakePlan(in, with)
+		sum, err := repair.PlanReports(t.Context(), &in, with)
 		must(t, err)
+		p := sum.Plan
 		switch bad := p.Blocking(); {
 		case len(p.AllQuestions()) > 0:
 			s.collected(t, mem, &in, to, p)

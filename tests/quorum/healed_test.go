@@ -225,6 +225,9 @@ func TestHealingInterrupted(t *testing.T) {
 		interruptHealing(t, damaged(t, "v857-power3", cuts(flip("/store0/db/000024.sst", .4),
 			flip("/store1/db/000004.log", .9), gone("/store1/db/000024.sst"))))
 	})
+	t.Run("region records are borrowed", func(t *testing.T) {
+		interruptHealing(t, damaged(t, "v857-power3", cuts(flip("/store2/db/000033.sst", .3))))
+	})
 	t.Run("copies complete each other", func(t *testing.T) {
 		interruptHealing(t, damaged(t, "v857-power3", cuts(flip("/store0/db/000024.sst", .1),
 			flip("/store1/db/000024.sst", .7), flip("/store2/db/000027.sst", .4))),

@@ -1,0 +1,153 @@
+package heal
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// anything is the doubt about a replica of which nothing is known.
+var anything = plan.Doubt{Writes: true, Values: true}
+
+// doubt returns in which records a region can differ from an intact replica. docs/planner.md gives
+// the reasons.
+func (h *Healing) doubt(r scan.Region) plan.Doubt {
+	region := r.State.Region
+	d := h.doubtOfWAL(r).Or(h.doubtOfStates(r))
+	for _, g := range h.Store.DB.Gaps() {
+		if _, ok := rows.SpanOf(g.First, g.Last).Cut(region.StartKey, region.EndKey); ok {
+			d = d.Or(h.doubtOfGap(g))
+		}
+	}
+	if h.lostRawValues(r) || slices.ContainsFunc(h.broken, func(b broken) bool {
+		return b.region == r.ID && (!b.lock || b.put != nil)
+	}) {
+		d = d.Or(anything)
+	}
+	d.Raw = d.Raw || d.Writes && h.mayBeRaw(plan.Span{Start: region.StartKey, End: region.EndKey})
+	return d
+}
+
+func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
+	s := h.Store
+	switch state := h.walOf(r); {
+	case state == walWhole || h.walFamily(r) == scan.CFLock:
+		return plan.Doubt{Since: mvcc.MaxTS}
+	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
+		return anything
+	case state == walLost && unflushed(s, scan.CFWrite) > 0:
+		return plan.Doubt{Writes: true, Values: unflushed(s, scan.CFDefault) > 0}
+	}
+	return plan.Doubt{Writes: true, Values: unflushed(s, scan.CFDefault) > 0, Since: mvcc.MaxTS}
+}
+
+// doubtOfGap returns the doubt that a damaged SST leaves at its keys.
+func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
+	switch {
+	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
+		return plan.Doubt{Since: mvcc.MaxTS}
+	case !h.searched:
+		return anything
+	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
+		return plan.Doubt{Writes: true, Values: true, Since: mvcc.MaxTS}
+	}
+	d, f := plan.Doubt{Writes: true}, h.fileOf(g)
+	if f == nil {
+		return d
+	}
+	t, done, err := h.Store.DB.CF(g.CF).Table(f)
+	if err != nil {
+		return d
+	}
+	p := t.Props()
+	oldest, _, known := mvcc.PropTS(p.All, p.NumRangeDels)
+	if uncovers := p.NumDeletions > 0; done() == nil && known && !uncovers {
+		d.Since = max(oldest, 1) - 1
+	}
+	return d
+}
+
+// doubtOfStates returns the doubt about a region whose records in the raft column family may be
+// lost. It has all rows that it had. But it may not have applied some entries of its raft log.
+func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
+	d := plan.Doubt{Since: mvcc.MaxTS}
+	if !h.recordsInGap(r) {
+		return d
+	}
+	d.Writes, d.States, d.Borrowed = true, true, slices.Contains(h.Store.Restored, r.ID)
+	if !h.guessed[r.ID] && !h.inGap(raftstate.ApplyStateKey(r.ID)) {
+		return d
+	}
+	var f raftstate.Facts
+	first, last, ok, err := h.Store.Raft.Bounds(r.ID)
+	if ok && err == nil {
+		err = h.Store.Raft.Entries(r.ID, first, last+1, func(e raftstate.Entry) error {
+			cmd, err := raftstate.Decode(e)
+			f.Add(&cmd)
+			return err
+		})
+	}
+	if f.Writes.MinCommitTS != 0 {
+		d.Since = f.Writes.MinCommitTS - 1
+	}
+	d.Raw = err != nil || f.Writes.Ingests+f.Writes.DeleteRanges > 0
+	return d
+}
+
+// lostRawValues tells whether Titan may have lost values of a region that no write record needs.
+func (h *Healing) lostRawValues(r scan.Region) bool {
+	lost, ok := h.lostBlobs[r.ID]
+	return ok && h.mayBeRaw(lost)
+}
+
+// recordsInGap tells whether a damaged SST may have had the region state or the apply state.
+func (h *Healing) recordsInGap(r scan.Region) bool {
+	return h.inGap(raftstate.RegionStateKey(r.ID)) || h.inGap(raftstate.ApplyStateKey(r.ID))
+}
+
+// inGap tells whether a damaged SST may have had the newest record of a key of the raft column
+// family. It has not if TiKV has written the key again.
+func (h *Healing) inGap(key []byte) bool {
+	db := h.Store.DB
+	cf := db.CF(scan.CFRaft)
+	if cf.GapAt(key) == nil {
+		return false
+	}
+	p, err := cf.NewPass(key, append(bytes.Clone(key), 0))
+	if err != nil {
+		return true
+	}
+	written := uint64(0)
+	for ; p.Valid() && written == 0; p.Next() {
+		if p.Seq() <= db.LastSeq-db.Overlaid() {
+			written = p.Seq()
+		}
+	}
+	return p.Close() != nil || slices.ContainsFunc(db.Gaps(), func(g rocks.Gap) bool {
+		if g.CF != scan.CFRaft || bytes.Compare(key, g.First) < 0 ||
+			bytes.Compare(key, g.Last) > 0 {
+			return false
+		}
+		f := h.fileOf(g)
+		return f == nil || db.Rebuilt != nil || written <= f.LargestSeq
+	})
+}
+
+// intact returns a function that tells whether a region has lost no record. Such a replica must not
+// change, or it would differ from the others.
+func (h *Healing) intact() func(region uint64) bool {
+	known := map[uint64]bool{}
+	return func(region uint64) bool {
+		if _, ok := known[region]; !ok {
+			r, ok := h.Store.Region(region)
+			known[region] = ok && r.Live() && h.Lacks(r) == ""
+		}
+		return known[region]
+	}
+}
