@@ -73,7 +73,7 @@ type cost struct {
 func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 	pd *plan.PDReport) (c cost, _ *plan.Plan) {
 	t.Helper()
-	dirs := storeDirs(t, sound)
+	dirs := slices.Sorted(slices.Values(storeDirs(t, sound)))
 	o := repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 		Plan: plan.Options{PlanID: planID, Forced: []string{"unreadable-keys", "wal-damage"}}}
 	if pd != nil {
@@ -209,7 +209,7 @@ func TestReplicasStayWithoutTheirLogs(t *testing.T) {
 
 // addSSTs adds SSTs to two copies of a cluster, and damages those of the second one.
 func addSSTs(t *testing.T, sound, mem *vfs.MemFS, ssts []addedSST) {
-	for i, dir := range storeDirs(t, sound) {
+	for i, dir := range slices.Sorted(slices.Values(storeDirs(t, sound))) {
 		var damaged []string
 		for _, a := range ssts {
 			for _, fs := range []*vfs.MemFS{sound, mem} {
