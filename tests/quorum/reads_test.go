@@ -84,10 +84,12 @@ func TestRepairReadsOnce(t *testing.T) {
 		{"locks", cuts(flip("/store1/db/000027.sst", .1)), nil},
 		{"region records", cuts(flip("/store1/db/000033.sst", .3)),
 			map[string]float64{"values": 1.85}},
-		// The damage is in the oldest log, and the records after it are kept.
-		{"one write-ahead log", cuts(wal(1)), map[string]float64{"WALs": 1.35, "values": 99}},
+		// The damage is in the oldest log, and the records after it are kept. The region of
+		// the old rows is in doubt, so its replicas are summed up.
+		{"one write-ahead log", cuts(wal(1)),
+			map[string]float64{"WALs": 1.35, "values": 2.5}},
 		{"all write-ahead logs", cuts(wal(0), wal(1), wal(2)),
-			map[string]float64{"WALs": 2, "values": 99}},
+			map[string]float64{"WALs": 2, "values": 3.15}},
 		{"a raft log", cuts(zeroed("/store1/raft-engine/0000000000000001.raftlog", 3000)), nil},
 		{"a MANIFEST", cuts(func(t testing.TB, mem *vfs.MemFS) {
 			for _, name := range listed(t, mem, "/store0/db", "MANIFEST-") {
