@@ -56,6 +56,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		"0 clean -n h3:/pd" + both,
 		"0 collect -o /report" + pd + both,
 		"0 plan /report -o /plan" + lost + pd,
+		"0 apply -n --plan /plan" + pd + both,
 		"0 apply -n --plan /plan h1:/store0",
 		"1 verify --plan /plan" + both,
 		"12 release --plan /plan" + both,
