@@ -131,7 +131,7 @@ func (l *localBackups) choose() (*Chosen, error) {
 		}
 	}
 	t, err := l.find(r.RepairID)
-	if err == nil && inUse != nil && !l.needsNoLock(t) {
+	if inUse != nil && (err != nil || !l.needsNoLock(t)) {
 		err = inUse
 	}
 	if err != nil {

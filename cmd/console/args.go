@@ -66,8 +66,11 @@ func (a *App) joinLists(args []string) ([]string, error) {
 
 // mayBeValue tells whether an argument is neither a flag nor a path.
 func (a *App) mayBeValue(arg string) bool {
+	if strings.HasPrefix(arg, "-") || strings.Contains(arg, "/") {
+		return false
+	}
 	there, _ := base.Exists(a.bare, arg)
-	return !there && !strings.HasPrefix(arg, "-") && !strings.Contains(arg, "/")
+	return !there
 }
 
 // warnRepeated names the flags that take one value and were given different ones.
