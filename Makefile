@@ -101,12 +101,12 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 	cd $(REAL) && go test -vet=off -count=1 -timeout 0 -v -parallel $(JOBS) -run '$(RUN)' . -seeds '$(SEEDS)' $(ARGS) \
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
-# Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash". Scripts are whole in "make test".
+# Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash".
 SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sample|Long)\(|testing\.Short\(' cluster cmd compare engine export plan repair restart scan tests \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
 exhaustive: ## run the long tests, and the loops whole of which "make test" takes samples
-	$(TEST) -skip '^Test(Scripts|Documented)' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
+	$(TEST) -skip '^TestDocumented' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
 
 .PHONY: lint
 lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
@@ -126,7 +126,8 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
 	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
-	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|ResetOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
+	CGO_ENABLED=1 $(TEST) -race -run StoresWorkSideBySide ./tests/quorum
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters

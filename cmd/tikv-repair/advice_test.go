@@ -28,6 +28,7 @@ var advised = []string{"single-default", "single-raftdb", "single-levels", "sing
 // again. That must end with a store without errors, or with a refusal that names what only people
 // can know, and never in a circle.
 func TestAdviceEnds(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	cuts := fixtures.Sample(2, 6)
 	for _, name := range advised[:fixtures.Sample(2, len(advised))] {

@@ -364,6 +364,7 @@ func TestSafePointAboveTheConsistentT(t *testing.T) {
 
 // If every majority has a survivor, nothing is lost, and nothing is rewound.
 func TestConsistentChangesNothingIfNothingIsLost(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ name, args string }{
 		{"single-default", "reset /data"},

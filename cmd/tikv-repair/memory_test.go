@@ -138,6 +138,7 @@ func longLog(t *testing.T, dir string, ts mvcc.TS, records int) {
 // --memory is a bound: a store whose log and whose list of values to delete are larger is rewound
 // within it.
 func TestMemoryBound(t *testing.T) {
+	fixtures.Long(t)
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Skip("the kernel does not tell the peak")
 	}

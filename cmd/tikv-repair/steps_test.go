@@ -113,6 +113,7 @@ func TestPlanPreviewsRewind(t *testing.T) {
 }
 
 func TestReleaseComparesReplicas(t *testing.T) {
+	fixtures.Long(t)
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
 	shop.ChangeRow(t, base.NewMem(s.mem), "/store3")
 	_, results := s.apply("--to-ts 470610641898176515", "--force=most-rows-lost")
@@ -125,6 +126,7 @@ func TestReleaseComparesReplicas(t *testing.T) {
 }
 
 func TestStepsGiveLostRecordsBack(t *testing.T) {
+	fixtures.Long(t)
 	const log = "/store1/db/000004.log" // it begins with the identity
 	for _, c := range []struct{ dirs, flags string }{
 		{"/store0 /store1", "--failed-stores 1,5,9 --force=wal-damage"},

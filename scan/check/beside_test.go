@@ -89,6 +89,7 @@ func TestCheckRefuses(t *testing.T) {
 // A byte that is wrong anywhere in a table is always found, the padding of the footer aside; one
 // anywhere else never makes the check panic or give up.
 func TestCheckRandomFlips(t *testing.T) {
+	fixtures.Long(t)
 	rng := fixtures.Rand(t)
 	flips := 60
 	if testing.Short() {

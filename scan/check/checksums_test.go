@@ -25,6 +25,7 @@ func checksums(t *testing.T, p *patient) *check.CheckResult {
 // Every flipped byte of a table or blob file is a finding of its file, whoever points to it, and
 // nothing else is one.
 func TestChecksumsFindFlips(t *testing.T) {
+	fixtures.Long(t)
 	rng := fixtures.Rand(t)
 	for _, fixture := range []string{"single-levels", "single-titan", "single-lz4-ranges"} {
 		t.Run(fixture, func(t *testing.T) {

@@ -98,6 +98,7 @@ func changed(id uint64, change func(s *raft_serverpb.RegionLocalState)) func(p *
 // Each contradiction between the stores of a cluster gives exactly its finding. In multi3-lost2
 // region 8 lies between regions 6 and 24.
 func TestTogetherFinds(t *testing.T) {
+	fixtures.Long(t)
 	widen := func(version uint64) func(s *raft_serverpb.RegionLocalState) {
 		return func(s *raft_serverpb.RegionLocalState) {
 			s.Region.EndKey = append(s.Region.EndKey[:len(s.Region.EndKey):len(s.Region.EndKey)], 1)

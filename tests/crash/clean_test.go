@@ -354,6 +354,7 @@ func cleanStore(t *testing.T) *vfs.MemFS {
 // clean and its undo on a store, at every changing operation; and a start that the fence stops,
 // which writes last_tikv.toml, in every state in which the fence is up.
 func TestCrashCleanStore(t *testing.T) {
+	fixtures.Long(t)
 	w := &moving{t: t, before: cleanStore(t), fenced: true, goes: func(p string) bool {
 		return p == engine.LastConfig
 	}}

@@ -128,6 +128,7 @@ func TestCrashTwice(t *testing.T) {
 // TiKV's own panic_mark_file gives its place to the fence and comes back with undo, byte by byte:
 // at no moment could TiKV start.
 func TestCrashForeignPanicMark(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t, withForeignMark)
 	defer w.report(time.Now())
 	if _, there := w.afterTree["panic_mark_file"]; there {
@@ -165,6 +166,7 @@ func TestCrashEncrypted(t *testing.T) {
 
 // The same with links.
 func TestCrashAfterPurge(t *testing.T) {
+	fixtures.Long(t)
 	w := newWorld(t)
 	defer w.report(time.Now())
 	undo := w.undoVerb("undo after a purge", w.purged())

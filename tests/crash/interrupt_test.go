@@ -154,6 +154,7 @@ func TestCrashCtrlCApplyTail(t *testing.T) {
 
 // One store's part of a plan, its undo, and the release.
 func TestCrashCtrlCApply(t *testing.T) {
+	fixtures.Long(t)
 	q := lostQuorums[0]
 	p := q.plan(t)
 	w := newWorld(t, q.applying(t, p))

@@ -45,6 +45,7 @@ func replicas(t *testing.T, fs vfs.FS, dir string) map[uint64]replica {
 // them knows to be committed, and holds then what the other one holds. Only a log that begins too
 // late and a command that changes the region keep it from that, and are named.
 func TestApplyTailFromAnotherStore(t *testing.T) {
+	fixtures.Long(t)
 	var equal, appended, replaced, ahead, snapshots, stops int
 	for _, name := range multis() {
 		dirs := fixtures.Stores(t, name)
@@ -156,6 +157,7 @@ func regionOfProblem(t *testing.T, where string) uint64 {
 // When each store has caught up from all others, all replicas are one, and every commit that a
 // client was told of is in each of them.
 func TestAllReplicasBecomeOne(t *testing.T) {
+	fixtures.Long(t)
 	lacked := 0
 	for _, name := range multis() {
 		mem := fixtures.Mem(t, name)

@@ -86,6 +86,7 @@ func bringsBack(t *testing.T, s *scan.Store, id uint64) string {
 // deletes the others, so that none can bring a deleted version back. What cannot be read is a
 // problem.
 func TestTailsOfARewind(t *testing.T) {
+	fixtures.Long(t)
 	admin := func(kind raft_cmdpb.AdminCmdType) *raft_cmdpb.AdminRequest {
 		return &raft_cmdpb.AdminRequest{CmdType: kind}
 	}

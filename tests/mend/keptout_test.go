@@ -58,6 +58,7 @@ func (w *world) keptOut(t testing.TB) (out []uint64) {
 // PD makes a deleted replica again. TiKV must be able to create it on the same store, whatever was
 // damaged.
 func TestDeletedReplicasCanComeBack(t *testing.T) {
+	fixtures.Long(t)
 	deleted := 0
 	for _, s := range []store{{"v857-power3", "/store1"}, {"multi3-merging-late", "/store0"}} {
 		for _, d := range damages {

@@ -51,6 +51,7 @@ func TestApplyAgainAfterAPanic(t *testing.T) {
 
 // The times in a result are those of the whole run, not only of the writing.
 func TestTimesOfAResult(t *testing.T) {
+	fixtures.Long(t)
 	s := load(t, "multi3-lost2").survivors("/store2")
 	f := &fleet{t, s, s.copyOf(t), s.options(0)}
 	p, _ := f.decide()

@@ -96,6 +96,7 @@ func (c *count) String() string { return fmt.Sprintf("%+v", *c) }
 // Every region of every store is in the report, with the numbers that the store itself gives, and
 // its log is summed up without a gap.
 func TestReportSaysWhatTheStoreHolds(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range multi {
 		mem := fixtures.Mem(t, name)
 		for _, dir := range storeDirs(t, mem) {

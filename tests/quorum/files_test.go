@@ -215,6 +215,7 @@ func (f *fleet) prove(p *plan.Plan) {
 // The commands one by one, with files in between, give the same stores as one command does, byte
 // for byte.
 func TestFilesAndOneCommandAgree(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	asked := 0
 	for i, c := range []struct {

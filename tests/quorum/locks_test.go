@@ -71,6 +71,7 @@ func put(cf string, dbKey, value []byte) *raft_cmdpb.Request {
 // the other another store: the lock at the secondary key is decided by what the other store knows
 // of the primary.
 func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
+	fixtures.Long(t)
 	a := load(t, "multi4-dr-learner")
 	// where the secondary key stays, where the primary does
 	const here, there = "/store0", "/store3"

@@ -60,6 +60,7 @@ func removeFailStores(t testing.TB, mem *vfs.MemFS, dir string) {
 
 // tikv-ctl has removed the other stores from the peers of one store, and they have come back.
 func TestTwoMajorities(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, wentOn := range []bool{false, true} {
 		a := load(t, "multi3-lost2")

@@ -379,6 +379,7 @@ func safePoints(h history, ts mvcc.TS) []mvcc.TS {
 // a row. Removing the same versions with tombstones, as tools that write through RocksDB do, loses
 // rows: the filter drops an older version as soon as it meets a hidden one above T.
 func TestGarbageCollectionAfterRewind(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"single-levels", "single-lz4-ranges", "single-titan"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -288,6 +288,7 @@ func (b *before) checkLocks(t testing.TB, after content, ts mvcc.TS) {
 // A dry run says the numbers of the real one and writes nothing; so does the preview that the
 // operator confirms.
 func TestDryRunTellsTheTruth(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range singles {
 		for _, ts := range named(t, name) {
 			mem := fixtures.Mem(t, name)
