@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -10,6 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Version is a write record as a file holds it. Newer records or tombstones may hide it.
@@ -42,7 +45,8 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 		if b := bounds.Of(f.Number); b.Trust && (b.Max <= after || b.Min > until) {
 			continue
 		}
-		if err := s.EachVersionIn(f, nil, nil, inRange); err != nil {
+		err := s.EachVersionIn(f, []plan.Span{{}}, func(_ int, v *Version) { inRange(v) })
+		if err != nil {
 			return err
 		}
 	}
@@ -51,34 +55,52 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 
 // EachLoggedVersion calls fn for the write records in the write-ahead logs.
 func (s *Store) EachLoggedVersion(fn func(*Version)) error {
-	return s.versions(s.DB.CF(CFWrite).Log().Iter(), fn)
+	return s.eachRecord(s.DB.CF(CFWrite).Log().Iter(), versions(fn))
 }
 
-// EachVersionIn calls fn for the write records in [lower, upper) of one SST. It skips what cannot
-// be read.
-func (s *Store) EachVersionIn(f rocks.LevelFile, lower, upper []byte, fn func(*Version)) error {
+// EachVersionIn calls fn for the write records of one SST in some spans, with the index of their
+// span. If the spans are sorted, it reads no block twice. It skips what cannot be read.
+func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int, *Version)) error {
 	t, done, err := s.DB.CF(CFWrite).Table(f.FileMeta)
-	if err == nil {
-		err = errors.Join(s.versions(t.NewIterRange(lower, upper), fn), done())
-	}
 	if base.Unreadable(err) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	return err
+	b := t.NewBatches()
+	for i := 0; i < len(spans) && err == nil; i++ {
+		lower, upper := Region{State: raftstate.RegionLocalState{
+			Region: raftstate.Region{StartKey: spans[i].Start, EndKey: spans[i].End}}}.Bounds()
+		b.Until = upper
+		take := versions(func(v *Version) { fn(i, v) })
+		for more := b.SeekGE(lower); more && err == nil; err = progress.Stopped(s.FS) {
+			from := b.Search(0, lower)
+			to := b.Search(from, upper)
+			for k := from; k < to; k++ {
+				take(b.Key(k), b.Value(k))
+			}
+			more = to == b.Len() && b.Next()
+		}
+		if base.Unreadable(b.Err()) {
+			b.Close()
+			b = t.NewBatches()
+		}
+		err = cmp.Or(err, b.Err())
+	}
+	b.Close()
+	return errors.Join(err, done())
 }
 
-func (s *Store) versions(it ikey.Iter, fn func(*Version)) error {
+// versions returns a function that passes the write records among its arguments to fn.
+func versions(fn func(*Version)) func(ikey.Key, []byte) {
 	var v Version
-	return s.eachRecord(it, func(k ikey.Key, value []byte) {
+	return func(k ikey.Key, value []byte) {
 		var ok bool
-		if v.Key, v.TS, ok = mvcc.SplitKey(k.User); !ok || k.Kind != ikey.KindPut {
-			return
-		}
-		var err error
-		if v.Peeked, err = mvcc.PeekWrite(value); err == nil {
+		v.Key, v.TS, ok = mvcc.SplitKey(k.User)
+		if ok && k.Kind == ikey.KindPut && v.Read(value) == nil {
 			fn(&v)
 		}
-	})
+	}
 }
 
 // eachRecord calls fn for all records of an iterator, and closes it.

@@ -145,10 +145,9 @@ func (c *collector) activityLines() error {
 // region of several tables, the logs may show only some of those that are being written.
 func (c *collector) activityInSSTs() error {
 	bounds, err := c.s.TimeBounds(scan.CFWrite)
-	if bounds == nil {
+	if bounds == nil { // otherwise the error is of lost SSTs, which the head of the report names
 		return err
 	}
-	err = nil // the head of the report names lost SSTs
 	newest := func(f rocks.LevelFile) mvcc.TS {
 		if b := bounds.Of(f.Number); b.Trust {
 			return b.Max
@@ -158,9 +157,11 @@ func (c *collector) activityInSSTs() error {
 	files := slices.SortedFunc(slices.Values(c.s.DB.CF(scan.CFWrite).Files()),
 		func(a, b rocks.LevelFile) int { return cmp.Compare(newest(b), newest(a)) })
 	for _, f := range files {
+		var spans []plan.Span
+		var of []*activity // by span
 		c.finder.EachTouching(f.Smallest, f.Largest, func(id uint64, start, end []byte) {
 			a := c.watched(id)
-			if a == nil || err != nil {
+			if a == nil {
 				return
 			}
 			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
@@ -169,14 +170,18 @@ func (c *collector) activityInSSTs() error {
 				a.add(false, newest(f))
 				return
 			}
-			lower, upper := scan.Region{State: raftstate.RegionLocalState{
-				Region: raftstate.Region{StartKey: start, EndKey: end}}}.Bounds()
-			err = c.s.EachVersionIn(f, lower, upper, func(v *scan.Version) {
-				a.wrote(true, v.Key[1:], v.TS, v.StartTS)
-			})
+			spans, of = append(spans, plan.Span{Start: start, End: end}), append(of, a)
 		})
+		if len(spans) == 0 {
+			continue
+		}
+		if err := c.s.EachVersionIn(f, spans, func(i int, v *scan.Version) {
+			of[i].wrote(true, v.Key[1:], v.TS, v.StartTS)
+		}); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // txnLines writes the committed transactions of the raft logs. It leaves out those whose commit
