@@ -399,9 +399,9 @@ func (c *result) forgetsSafely() {
 			for _, q := range l.region.Peers {
 				end, ok := ends[q.StoreID]
 				if q.StoreID != l.store && q.Role != raftstate.Learner &&
-					(!ok || l.act.New.Last <= end && end < needed) {
-					c.violated(l.store, l.region.ID, "without its log, it could elect store %d, "+
-						"which lacks entry %d", q.StoreID, needed)
+					(!ok || max(l.act.New.Last, end) < needed) {
+					c.violated(l.store, l.region.ID, "without its log, it could elect a leader "+
+						"with store %d, and both lack entry %d", q.StoreID, needed)
 				}
 			}
 		}

@@ -26,7 +26,7 @@ func (pl *planner) noteAlike(g *group) {
 
 // needsNoLog tells whether a replica with a damaged raft log can go on from its applied index. It
 // forgets its vote and the later entries, which may have been committed with its help. That is safe
-// if all voters have seen the same term, and each one that it would elect has the longest log.
+// if all voters have seen the same term, and either it or all the others have the longest log.
 func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	if !p.OnlyLog || p.Gaps != "" || !pl.usable(p) || p.State != raftstate.Normal ||
 		pl.usedElsewhere[p] || p.SplitsOrMerges() || g.obsolete {
@@ -62,7 +62,7 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	return !slices.ContainsFunc(voters, func(o *plan.PeerReport) bool {
 		last, _ := o.LogEnd()
 		return o.HardTerm != w.HardTerm ||
-			compareEnd(o, w) != 0 && (last >= p.Applied || !sameLog(o, w, last))
+			compareEnd(o, w) != 0 && (p.Applied < end || !sameLog(o, w, last))
 	})
 }
 
