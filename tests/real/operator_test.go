@@ -46,7 +46,7 @@ func (c *cluster) readme(happened string, values ...any) []string {
 	}
 	var args []string
 	for _, word := range strings.Fields(withoutTiup(table[i].command)) {
-		switch word {
+		switch strings.TrimPrefix(word, "HOST:") {
 		case "DIR…":
 			args = append(args, c.dirs()...)
 		case "PD-DIR":
