@@ -5,7 +5,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -145,13 +144,12 @@ func TestOneStorePanics(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.forget(1)
-	var regions []uint64
-	for _, m := range regexp.MustCompile(`tombstone\s+--regions\s+(\d+)`).FindAllStringSubmatch(
-		c.run(1, c.readme("One store panics", "store1")...), -1) {
-		id, _ := strconv.ParseUint(m[1], 10, 64)
-		regions = append(regions, id)
+	out := c.run(1, c.readme("One store panics", "store1")...)
+	m := regexp.MustCompile(`tombstone --regions ([\d,]+)`).FindStringSubmatch(out)
+	if m == nil {
+		t.Fatalf("check suggests no tombstone:\n%s", out)
 	}
-	c.run(0, "tombstone", "--regions", join(regions), "--yes", "store1")
+	c.run(0, "tombstone", "--regions", m[1], "--yes", "store1")
 	c.resume()
 	c.nothingLost()
 }
