@@ -280,7 +280,14 @@ var changes = map[string][]change{
 		{"it may have had entry 21", func(s *scene) {
 			s.emptyLog(10, 1)
 			logUpTo(s.replica(10, 3), 21)
-		}, "store 1, region 10: without its log, it could elect store 2, which lacks entry 21"},
+		}, "store 1, region 10: without its log, it could elect a leader with store 2, and both " +
+			"lack entry 21"},
+		{"the one that lags could elect it", func(s *scene) {
+			s.emptyLog(10, 1)
+			logUpTo(s.replica(10, 2), 19)
+			logUpTo(s.replica(10, 3), 21)
+		}, "store 1, region 10: without its log, it could elect a leader with store 2, and both " +
+			"lack entry 21"},
 	},
 	"servesAllKeys": {
 		{"first", func(s *scene) { s.tombstone(10, 1, 2, 3) },
