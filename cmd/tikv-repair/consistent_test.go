@@ -69,6 +69,7 @@ func (s *site) hasHistory(fixture string, p *plan.Plan) {
 
 // A table that was busy a year ago moves T by nothing, and its SST is not read.
 func TestConsistentDoesNotReadOldRows(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	s := newSite(t, "bank-lost2-catching-up-1")
 	want := s.recover(0, "--pd /pd --to-ts consistent --dry-run").ToTS

@@ -265,6 +265,7 @@ func TestOldestLogDeleted(t *testing.T) {
 // RocksDB's own files do not show the loss of a log if the MANIFEST is lost too, nor that of the
 // oldest log on RocksDB 6.4. The rows, the apply states and the raft logs do.
 func TestLogDeletedWithoutWitness(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	blind := map[string]func(*operator){
 		"no MANIFEST": func(o *operator) { o.must(o.mem.Remove(o.version().Path)) },

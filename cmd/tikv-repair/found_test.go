@@ -130,6 +130,7 @@ func (o *operator) unsafeRemove(number uint64) {
 
 // Whoever has moved the files, check names them, mend takes them back, and undo works without them.
 func TestFoundFiles(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	aside := func(dir string, endings ...string) func(o *operator) {
 		return func(o *operator) {

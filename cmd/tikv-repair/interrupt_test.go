@@ -21,6 +21,7 @@ import (
 // Ctrl-C in any step ends a reset with status 130, and the same command again, or undo, ends in
 // order.
 func TestInterrupt(t *testing.T) {
+	fixtures.Long(t)
 	records := fixtures.Sample(50_000, 200_000)
 	ts := mvcc.TS(fixtures.Facts(t, "single-default").T2)
 	store := filepath.Join(fixtures.Dir(t, "single-default"), "data")

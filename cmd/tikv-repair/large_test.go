@@ -24,6 +24,7 @@ type cost struct{ opens, reads, stats int }
 // No command opens a table more often than it must, and a table that does not change costs the same
 // in a large store. The reads are those of a small table: the end, and its other parts.
 func TestCostOfTable(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const few, more = 400, 600 // more than the tables that stay open
 	ts := mvcc.TS(fixtures.Facts(t, "single-default").T3)

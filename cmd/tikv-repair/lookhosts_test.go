@@ -45,6 +45,7 @@ func looksTheSame(t *testing.T, s twoSides, commands ...string) {
 }
 
 func TestLookAtHosts(t *testing.T) {
+	fixtures.Long(t)
 	names := []string{"multi3-merging-late", "v857-power3", "raw-v1ttl", "tablets-v2",
 		"single-encrypted"}
 	for _, name := range names[:fixtures.Sample(1, len(names))] {

@@ -27,6 +27,7 @@ func runWithKey(t *testing.T, mem *vfs.MemFS, line string) (status int, stdout, 
 // TestMendFileDict damages the dictionary of an encrypted store. Commands read all rows, check says
 // what is wrong, and mend makes the dictionary whole.
 func TestMendFileDict(t *testing.T) {
+	fixtures.Long(t)
 	const file = "/data/" + crypt.FileDict
 	damages := []struct {
 		name   string

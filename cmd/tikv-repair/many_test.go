@@ -20,6 +20,7 @@ import (
 // A store of 100,000 tables opens and answers at the cost of its MANIFEST and one read a table, and
 // no more descriptors are open than a shell allows. What exactly is read is seen in tests/many.
 func TestManyTables(t *testing.T) {
+	fixtures.Long(t)
 	manyTables := fixtures.Sample(10_000, 100_000)
 	dir := filepath.Join(fixtures.Dir(t, "single-levels"), "data")
 	ts := mvcc.TS(fixtures.Facts(t, "single-levels").T3)

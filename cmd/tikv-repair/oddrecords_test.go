@@ -106,6 +106,7 @@ func TestUndecodableRecords(t *testing.T) {
 
 // Whatever check finds in records with good checksums, recover cures it, with a rewind or without.
 func TestRecoverCuresOddRecords(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	user := []byte("t\x80odd")
 	all := []plan.Record{

@@ -122,6 +122,7 @@ func TestReadersLoseTheLink(t *testing.T) {
 
 // Each far end is a child process. The stores grow by many rows, and one row differs.
 func TestReadersWorkBesideTheData(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const name = "multi3-merging-late"
 	dirs := fixtures.Stores(t, name)[:2]

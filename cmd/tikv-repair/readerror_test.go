@@ -25,6 +25,7 @@ import (
 // If the disk cannot read a file, each command says to copy the files first. No command says that
 // the file is missing, or that the same command should run again.
 func TestFailingDisk(t *testing.T) {
+	fixtures.Long(t)
 	const at = "471206511375024129"
 	commands := []string{ // with the exit status
 		"1 check /data",

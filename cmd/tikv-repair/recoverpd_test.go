@@ -139,6 +139,7 @@ func TestPDWithLostMembers(t *testing.T) {
 }
 
 func TestPDDoesNotFitTheStores(t *testing.T) {
+	fixtures.Long(t)
 	w := newWithPDs(t)
 	w.run(0, "check --quick /recovered"+threeStores)
 	w.run(0, "inspect --pd-steps /recovered"+threeStores, "!pd/default", "!max-replicas")

@@ -225,6 +225,7 @@ func constant(e ast.Expr) string {
 // All hints of errors and results are in the code as formats of advice.Say, so none has to happen
 // to be tested. A command in a plain string would escape both this test and the quoting.
 func TestCommandsOfCodeParse(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	total := 0
 	values := slices.Repeat([]any{"VALUE"}, 20)

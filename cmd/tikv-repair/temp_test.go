@@ -14,6 +14,7 @@ import (
 // A $TMPDIR that cannot be used is no matter as long as the memory does for everything, and
 // otherwise a reason to stop that says nothing about the store; one that is not there is not made.
 func TestUnusableTempDir(t *testing.T) {
+	fixtures.Long(t)
 	data := filepath.Join(fixtures.Dir(t, "single-default"), "data")
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {

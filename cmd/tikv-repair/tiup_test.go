@@ -154,6 +154,7 @@ func (p prod) write(name, text string) {
 }
 
 func TestTiupWithAllOfPDLost(t *testing.T) {
+	fixtures.Long(t)
 	starting := httptest.NewServer(http.NotFoundHandler())
 	defer starting.Close()
 	p := newProd(t, starting.URL)

@@ -167,6 +167,7 @@ func describe(files map[string]string) string {
 // What is left always opens, with the state of before or that of after; the same command finishes
 // it; undo gives every byte back.
 func TestCrashEveryWriteOfAnEdit(t *testing.T) {
+	fixtures.Long(t)
 	b := func() *Batch {
 		return script(t, entries(t, 2, 10, 10, 6), put(2, "R", "new"), clean(3), put(3, "R", "x"))
 	}

@@ -167,6 +167,7 @@ var hurts = []struct {
 // Whatever is changed in random tables, both ways find the same, and nothing of what is wrong
 // passes as sound.
 func TestCheckJoinFindsTheSame(t *testing.T) {
+	fixtures.Long(t)
 	const seed = 11
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 2))

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // state decodes a region state for a test to change, and gives its bytes.
@@ -440,6 +441,7 @@ func found(r *check.CheckResult) string {
 }
 
 func TestCheckFindsDamage(t *testing.T) {
+	fixtures.Long(t)
 	met := map[string]bool{}
 	for _, d := range damages {
 		t.Run(d.name, func(t *testing.T) {

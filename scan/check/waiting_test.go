@@ -24,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // table writes a table as an ingest would take it, with one record for each key, and gives its
@@ -112,6 +113,7 @@ func (p *patient) applying() {
 
 // A region that is half way through a snapshot needs the files of exactly that snapshot.
 func TestCheckSnapshots(t *testing.T) {
+	fixtures.Long(t)
 	for _, c := range []struct {
 		name, want, words, quick string
 		hurt                     func(p *patient)

@@ -14,6 +14,7 @@ import (
 // holds everything up to where another one stands, applying it must give the same data, record by
 // record, in all three column families.
 func TestAppliedTailEqualsTheReplicaThatIsAhead(t *testing.T) {
+	fixtures.Long(t)
 	compared, records := 0, int64(0)
 	for _, name := range []string{"multi3-lost2", "multi5-lost3", "multi3-dr-autosync",
 		"multi4-dr-learner", "multi3-merging-early", "multi3-merging-late"} {

@@ -142,6 +142,7 @@ func TestOwnEntriesGiveWay(t *testing.T) {
 
 // What keeps a replica from catching up is named, and nothing is written then.
 func TestCatchingUpIsKept(t *testing.T) {
+	fixtures.Long(t)
 	split := &raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType_BatchSplit,
 		Splits: &raft_cmdpb.BatchSplitRequest{}}
 	for _, k := range []struct {

@@ -74,6 +74,7 @@ func (b *before) tails() []uint64 {
 
 // Every tail of every replica is cut, in both forms and in both kinds of raft store.
 func TestCutTail(t *testing.T) {
+	fixtures.Long(t)
 	regions, cut, over := 0, uint64(0), 0
 	for _, name := range append([]string{"single-raftdb", "single-default"}, multis()...) {
 		for _, dir := range fixtures.Stores(t, name) {

@@ -225,6 +225,7 @@ var damages = []damage{
 // Every damage in every store: mend makes the store start again, loses nothing that can be read,
 // and undo gives the damaged files back.
 func TestMend(t *testing.T) {
+	fixtures.Long(t)
 	for i, s := range stores {
 		t.Run(s.name, func(t *testing.T) {
 			whole := &world{s, fixtures.Mem(t, s.name)}

@@ -103,6 +103,7 @@ func TestFleetComparesRows(t *testing.T) {
 // A store returns after the cluster was repaired without it. The operator has to accept that only
 // if it has rows that the others lack.
 func TestReturnedStore(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		kept, returns string

@@ -293,6 +293,7 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 
 // The raft directory of a store is missing. Only the operator knows whether it is lost for good.
 func TestLostRaftDirectory(t *testing.T) {
+	fixtures.Long(t)
 	s := damaged(t, "v857-power3", nil)
 	mem := s.copyOf(t)
 	must(t, mem.RemoveAll("/store1/raft-engine"))

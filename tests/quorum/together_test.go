@@ -49,6 +49,7 @@ func (s subset) whole(t *testing.T, ts mvcc.TS, n *counts) {
 
 // Every choice of survivors of every archive: peers dropped, nothing rewound.
 func TestRecoverEverySubset(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, name := range multi {
 		a := load(t, name)

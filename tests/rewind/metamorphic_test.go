@@ -28,6 +28,7 @@ const spilling = 32 << 10
 // or made anew, in one go or interrupted anywhere and continued: the same data come out, and every
 // table below L0 has the same properties.
 func TestMetamorphic(t *testing.T) {
+	fixtures.Long(t)
 	rng := fixtures.Rand(t)
 	var spilled atomic.Int64
 	names := []string{"single-default", "single-levels", "raw-v2"}

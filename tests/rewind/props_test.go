@@ -126,6 +126,7 @@ func eachTable(t testing.TB, s *scan.Store, do func(cf *rocks.CF, f rocks.LevelF
 // TiKV's own tables give the same properties once more, byte for byte; and so does every table that
 // a rewind writes, with the same collectors in the same order as its family's other tables.
 func TestTablesCarryTiKVsProperties(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"single-levels", "single-lz4-ranges", "single-titan",
 		"single-default", "raw-v2"} {
 		t.Run(name, func(t *testing.T) {

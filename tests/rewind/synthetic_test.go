@@ -24,6 +24,7 @@ func plain() shape { return shape{rng: rand.New(rand.NewPCG(1, 2)), deep: 3} }
 // A record whose fence is above T can lie in a file that has nothing above T and is left alone. It
 // is then written once more, on top.
 func TestFenceInFileThatStays(t *testing.T) {
+	fixtures.Long(t)
 	total := 0
 	for _, name := range singles {
 		mem := shapedMem(t, name, plain())

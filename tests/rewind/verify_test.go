@@ -37,6 +37,7 @@ func truths(t testing.TB, mem *vfs.MemFS, ts mvcc.TS, full bool) []string {
 // A rewound store that is then spoilt in one way is found out, by the name of the truth that does
 // not hold any more.
 func TestVerifyFindsWhatIsWrong(t *testing.T) {
+	fixtures.Long(t)
 	const name = "single-levels"
 	ts := named(t, name)
 	at := ts[1]
