@@ -177,7 +177,9 @@ func written(t *testing.T, o *opt.Options, f func(*leveldb.DB)) (pdDir string) {
 // goleveldb itself reads.
 func TestAgainstGoleveldb(t *testing.T) {
 	rng := fixtures.Rand(t)
-	dir := written(t, &opt.Options{WriteBuffer: 16 << 10, CompactionTableSize: 8 << 10},
+	// The tables are so small that there are several, however far the compactions have come.
+	dir := written(t, &opt.Options{WriteBuffer: 16 << 10, CompactionTableSize: 1 << 10,
+		BlockSize: 1 << 9},
 		func(db *leveldb.DB) {
 			for i := range 3000 {
 				id := rng.Uint64N(700) + 1
