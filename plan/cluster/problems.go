@@ -74,6 +74,27 @@ func (f *Facts) SafePoint() (sp mvcc.TS, source string, known bool) {
 	return sp, source, known
 }
 
+// LowestSafePoint returns the lowest GC safe point from the operator, the stores and PD. No reader
+// needs a version that a newer one hides at this time. exact is true if it is the highest one, too:
+// then GC has deleted no other version. Keyspaces can have a GC of their own that never ran, so
+// the result is 0 in a cluster with keyspaces.
+func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
+	highest, _, known := f.SafePoint()
+	sp = highest
+	if f.opt.SafePoint != 0 || f.opt.GCNeverRan {
+		sp = min(sp, f.opt.SafePoint)
+	}
+	for _, s := range f.in.Stores {
+		sp = min(sp, cmp.Or(s.SafePoint, sp))
+	}
+	for _, p := range f.in.PD {
+		if p.SafePoint != 0 || p.GCNeverRan {
+			sp = min(sp, p.LocksResolved)
+		}
+	}
+	return sp, known && sp == highest
+}
+
 // CutOff tells whether the GC safe point may be above T, and the stores may not have known it: they
 // lag behind stores that are lost. Then their files have to tell what GC has deleted.
 func (f *Facts) CutOff() bool {

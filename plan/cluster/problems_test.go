@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
@@ -16,6 +17,30 @@ func TestStoreGivenTwice(t *testing.T) {
 	for _, got := range []string{twice(old, now), twice(now, old)} {
 		if got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestLowestSafePoint(t *testing.T) {
+	for what, c := range map[string]struct {
+		pd            plan.PDReport
+		stated, store mvcc.TS
+		want          mvcc.TS
+		exact         bool
+	}{
+		"one":               {plan.PDReport{SafePoint: 40, LocksResolved: 40}, 0, 0, 40, true},
+		"TiDB's is higher":  {plan.PDReport{SafePoint: 50, LocksResolved: 40}, 0, 0, 40, false},
+		"keyspaces":         {plan.PDReport{SafePoint: 50}, 0, 0, 0, false},
+		"GC never ran":      {plan.PDReport{GCNeverRan: true}, 0, 0, 0, true},
+		"PD knows none":     {plan.PDReport{SafePointUnsure: true}, 0, 0, 0, false},
+		"only stated":       {plan.PDReport{SafePointUnsure: true}, 30, 0, 30, true},
+		"stated lower":      {plan.PDReport{SafePoint: 40, LocksResolved: 40}, 30, 0, 30, false},
+		"stated to collect": {plan.PDReport{SafePointUnsure: true}, 30, 20, 20, false},
+	} {
+		f := &Facts{opt: plan.Options{SafePoint: c.stated}, in: plan.Input{
+			PD: []*plan.PDReport{&c.pd}, Stores: []*plan.StoreReport{{SafePoint: c.store}}}}
+		if sp, exact := f.LowestSafePoint(); sp != c.want || exact != c.exact {
+			t.Errorf("%s: %d, exact %t; want %d, %t", what, sp, exact, c.want, c.exact)
 		}
 	}
 }

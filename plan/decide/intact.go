@@ -75,7 +75,7 @@ func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
 		targets: map[*plan.PeerReport]*plan.PeerReport{},
 		proofs:  proofs{map[uint64][]plan.Damage{}, map[string]*plan.Question{}}}
 	x.raw = slices.ContainsFunc(in.Stores, func(s *plan.StoreReport) bool { return s.RawData })
-	x.safePoint, _, x.exact = f.SafePoint()
+	x.safePoint, x.exact = f.LowestSafePoint()
 	for _, l := range in.Locks {
 		if l.StartTS < x.safePoint {
 			x.safePoint, x.exact = l.StartTS, false

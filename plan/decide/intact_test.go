@@ -75,6 +75,10 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		}
 		in.Peers[0].Gaps, in.Locks = "gaps", []*plan.LockReport{{StartTS: 50}}
 		c.change(in.Peers)
+		oldest := mvcc.TS(50) // the lock
+		if c.what == "equal" {
+			oldest, in.PD = 40, []*plan.PDReport{{SafePoint: 100, LocksResolved: 40}}
+		}
 		prove := func() (plan.Input, proofs) {
 			opt := plan.Options{SafePoint: 100}
 			f, problems := cluster.New(in, opt)
@@ -85,8 +89,8 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		}
 		_, questions := prove()
 		for _, q := range questions.ask {
-			if q.SafePoint != mvcc.TS(50) {
-				t.Errorf("%s: the sums begin at %d, and a lock at 50", c.what, q.SafePoint)
+			if q.SafePoint != oldest {
+				t.Errorf("%s: the sums begin at %d, want %d", c.what, q.SafePoint, oldest)
 			}
 			for _, id := range q.Stores {
 				a := &plan.Answer{StoreID: id, Question: q.ID}
