@@ -119,25 +119,31 @@ func (s scene) undo(t *testing.T, what string, fs base.FS) {
 	}
 }
 
-// rows compares each store with the digest that the release has computed after the repair.
+// digest returns a hash of the newest rows of a store. Unlike dump, it applies no raft log entries.
+func digest(t *testing.T, fs base.FS, dir string) string {
+	t.Helper()
+	store, err := scan.Open(fs, dir, scan.Options{})
+	must(t, err)
+	defer store.Close()
+	v, err := store.NewView(mvcc.MaxTS)
+	must(t, err)
+	h := sha256.New()
+	_, err = viewdump.Write(context.Background(), v, h,
+		viewdump.Options{Bad: func(err error) { t.Error(err) }})
+	must(t, err)
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// rows compares each store with the digest that it had when the release itself finished the repair.
 func (s scene) rows(t *testing.T, fs base.FS) {
 	t.Helper()
 	for _, dir := range s.stores {
 		if f, err := engine.ReadFence(fs, "/"+dir); err != nil || f != nil {
 			t.Errorf("%s is still fenced: %+v, %v", dir, f, err)
 		}
-		store, err := scan.Open(fs, "/"+dir, scan.Options{})
-		must(t, err)
-		defer store.Close()
-		v, err := store.NewView(mvcc.MaxTS)
-		must(t, err)
-		h := sha256.New()
-		_, err = viewdump.Write(context.Background(), v, h,
-			viewdump.Options{Bad: func(err error) { t.Error(err) }})
-		must(t, err)
 		want, err := base.ReadFile(fs, "/"+dir+".rows")
 		must(t, err)
-		if got := hex.EncodeToString(h.Sum(nil)); got != string(bytes.TrimSpace(want)) {
+		if digest(t, fs, "/"+dir) != string(bytes.TrimSpace(want)) {
 			t.Errorf("%s has other rows than the release left", dir)
 		}
 	}

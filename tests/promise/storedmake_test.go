@@ -3,8 +3,6 @@ package promise
 import (
 	"archive/tar"
 	"bytes"
-	"crypto/sha256"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -194,9 +193,8 @@ func (o *old) begin(s scene) bool {
 		o.run(recoverAll)
 	}
 	for _, dir := range s.stores {
-		rows := sha256.Sum256(o.shell("$T dump --quiet --at 18446744073709551615 " + dir))
-		must(o, os.WriteFile(filepath.Join(began, dir+".rows"), fmt.Appendf(nil, "%x\n", rows),
-			0o644))
+		rows := digest(o.T, base.NewOS(), filepath.Join(o.root, dir))
+		must(o, os.WriteFile(filepath.Join(began, dir+".rows"), []byte(rows+"\n"), 0o644))
 	}
 	o.root = began
 	return true
