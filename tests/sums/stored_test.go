@@ -1,0 +1,145 @@
+// Package sums tests the sums, digests and hashes by which replicas are compared.
+package sums
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"hash"
+	"path"
+	"slices"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// Reports, plans and results of earlier releases hold these sums, and are compared with new ones.
+// The values come from such a release. Never renew them.
+func TestStoredSumsKeepTheirBytes(t *testing.T) {
+	for _, c := range []struct{ fixture, want string }{
+		{"bank-lost3-both-lag-6", "6e32b3c1 0498f542 eda7a441 706c4d0e"},
+		{"ingest-tail", "e1a43dae d7061450 f2ed911b ebbe0cdd"},
+		{"multi3-lagging", "90c85fe4 257128f7 001ea84e 5d0e759f"},
+		{"multi3-merging-late", "53b5748a e838d2e6 260d3fc3 c5c6f0bf"},
+		{"raw-v1", "c6e661b7 5b85cb15 f9b60184 c2dff19a"},
+		{"raw-v1ttl", "20e6b5c8 5b85cb15 300571e3 c3156176"},
+		{"raw-v2", "802d3048 5b85cb15 ffb5e116 663ea743"},
+		{"single-titan", "9cbc6201 c6cc506a eb2088e8 019e81bf"},
+		{"v857-power3", "a9e6f111 32611999 ccbc3df9 c9ed2b20"},
+	} {
+		t.Run(c.fixture, func(t *testing.T) {
+			fs := fixtures.Disk(fixtures.Mem(t, c.fixture))
+			p := pinned{t, sha256.New(), sha256.New(), sha256.New(), sha256.New()}
+			for _, dir := range fixtures.Stores(t, c.fixture) {
+				s, err := scan.Open(fs, path.Join("/", dir), scan.Options{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer s.Close()
+				p.store(s)
+			}
+			got := fmt.Sprintf("%.4x %.4x %.4x %.4x", p.replicaSums.Sum(nil), p.rowSums.Sum(nil),
+				p.digests.Sum(nil), p.hashes.Sum(nil))
+			if got != c.want {
+				t.Errorf("replica sums, row sums, digests, region hashes: got %q, want %q", got,
+					c.want)
+			}
+		})
+	}
+}
+
+// pinned hashes the results of each kind.
+type pinned struct {
+	t                                     *testing.T
+	replicaSums, rowSums, digests, hashes hash.Hash
+}
+
+func (p pinned) add(h hash.Hash, result any, err error) {
+	p.t.Helper()
+	if err == nil {
+		err = json.NewEncoder(h).Encode(result)
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func (p pinned) store(s *scan.Store) {
+	ctx, local := p.t.Context(), guard.Local{Store: s}
+	d, err := local.Describe(ctx)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	middle := middleTS(p.t, local, d.Raw)
+	q := plan.RowQuery{Raw: d.Raw, SafePoint: middle, Until: mvcc.MaxTS}
+	for _, x := range d.Replicas {
+		r, _ := s.Region(x.Region.ID)
+		span := plan.Span{Start: x.Region.StartKey, End: x.Region.EndKey}
+		p.replica(s, r, span, x.Last, middle)
+		for _, raw := range []bool{false, true} {
+			q.Ranges = append(q.Ranges, plan.RowRange{Span: span, Raw: raw, RegionID: r.ID,
+				Applied: x.Applied, Last: x.Last, History: r.ID%2 == 0})
+		}
+	}
+	digests, err := local.Digests(ctx, q)
+	p.add(p.digests, digests, err)
+	for i, one := range digests {
+		if in := &q.Ranges[one.Range]; i%3 != 0 {
+			in.Parts = append(in.Parts, one.Span)
+		}
+	}
+	q.Primaries, q.SafePoint = true, 0
+	digests, err = local.Digests(ctx, q)
+	p.add(p.digests, digests, err)
+	q.Until = middle
+	p.add(p.digests, nil, local.Rows(ctx, q, func(x plan.Row) error {
+		p.add(p.digests, x, nil)
+		return nil
+	}))
+	held, err := guard.Held(ctx, s, plan.Span{})
+	p.add(p.digests, held, err)
+	for _, at := range []mvcc.TS{middle, mvcc.MaxTS} {
+		hashes, err := s.RegionHashes(ctx, at, func(id uint64) bool { return id%7 != 0 }, nil)
+		p.add(p.hashes, hashes, err)
+	}
+}
+
+func (p pinned) replica(s *scan.Store, r scan.Region, span plan.Span, last uint64, middle mvcc.TS) {
+	spans := []plan.Span{span}
+	for _, q := range []plan.Question{{}, {SafePoint: middle}, {Since: middle, NoValues: true},
+		{OnlyLocks: true}, {Kind: plan.AskRecordSum}} {
+		q.Spans, q.Last = spans, last
+		sums, err := rows.ReplicaSums(s, r, q)
+		p.add(p.replicaSums, sums, err)
+	}
+	sums, err := rows.Sums(s, plan.Question{Spans: spans, SafePoint: middle})
+	p.add(p.rowSums, sums, err)
+	sums[0].Sum = plan.Fingerprint{1}
+	sent, err := rows.Differing(s, r, plan.Question{Spans: spans, Sums: sums, SafePoint: middle})
+	p.add(p.rowSums, sent, err)
+}
+
+// middleTS returns a time with versions before and after it.
+func middleTS(t *testing.T, l guard.Local, raw plan.RawForm) mvcc.TS {
+	var all []mvcc.TS
+	q := plan.RowQuery{Raw: raw, Until: mvcc.MaxTS,
+		Ranges: []plan.RowRange{{History: true, Raw: raw == plan.RawVersioned}}}
+	if err := l.Rows(t.Context(), q, func(x plan.Row) error {
+		for _, v := range x.Versions {
+			all = append(all, v.Commit)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if len(all) == 0 { // raw data of API V1
+		return 1
+	}
+	slices.Sort(all)
+	return all[len(all)/2]
+}
