@@ -1,50 +1,28 @@
 package raftstate
 
-import "fmt"
-
-// EpochSim follows the region epoch through the unapplied entries. An entry is a no-op if its
-// header has another epoch than the region has at that entry. EpochSim changes only the epoch, not
-// the data. See Region.After for what each command compares and changes. Writes compare the
-// version.
-//
-// Source: tikv/tikv master components/raftstore/src/store/util.rs (check_req_region_epoch).
+// EpochSim follows the region epoch through the unapplied entries. A Follower also tells the other
+// reasons why TiKV refuses an entry.
 type EpochSim struct {
-	Epoch  Epoch
-	region Region
-	known  bool // without a region record nothing can be said
+	Epoch Epoch
+	f     Follower
 }
 
-// NewEpochSim begins with the epoch and the peers of a region record.
+// NewEpochSim begins with a region record.
 func NewEpochSim(s RegionLocalState) *EpochSim {
-	return &EpochSim{Epoch: s.Region.Epoch, region: s.Region, known: s.Region.Initialized()}
+	return &EpochSim{Epoch: s.Region.Epoch, f: *NewFollower(s, 0)}
 }
 
-// Apply takes the next unapplied entry. It returns the reason if the entry is a no-op, or "".
+// Apply takes the next unapplied entry. It returns the reason if the entry is a no-op because it is
+// empty or has another epoch, or "". Without a region record, it knows only the empty entries.
 func (m *EpochSim) Apply(e Entry) string {
 	c, err := Decode(e)
-	if err != nil {
+	if err != nil || !m.f.exact && c.Kind != CommandEmpty {
 		return ""
 	}
-	if c.Kind == CommandEmpty {
-		return "empty entry of a new leader"
-	}
-	epoch, ok := c.Epoch()
-	if !ok || !m.known {
+	m.f.Region.Epoch = m.Epoch
+	o := m.f.Apply(c)
+	if m.Epoch = m.f.Region.Epoch; o.Refusal > WrongVersion {
 		return ""
 	}
-	check := EpochCheck{Version: true} // of writes
-	if c.Admin != nil {
-		check = c.Admin.Type.Checks()
-	}
-	if check.ConfVer && epoch.ConfVer != m.Epoch.ConfVer {
-		return fmt.Sprintf("its conf_ver %d is not the region's %d", epoch.ConfVer, m.Epoch.ConfVer)
-	}
-	if check.Version && epoch.Version != m.Epoch.Version {
-		return fmt.Sprintf("its version %d is not the region's %d", epoch.Version, m.Epoch.Version)
-	}
-	if c.Admin != nil {
-		m.region, _, _ = m.region.After(Normal, c.Admin)
-		m.Epoch = m.region.Epoch
-	}
-	return ""
+	return o.NoOp()
 }
