@@ -144,28 +144,12 @@ func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
 // each calls fn for the keys of an area. key is the database key without a timestamp.
 func (l *Local) each(ctx context.Context, a Area, now uint64,
 	fn func(key []byte, k *item) error) (err error) {
-	if a.Empty() {
-		return nil
-	}
-	c, err := newCursor(l.s, a.Raw, a.Lower, a.Upper, now)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.close()) }()
-	var key []byte
-	for n := 0; ; n++ {
-		if n%1024 == 0 {
-			if err := base.Interrupted(ctx); err != nil {
-				return err
-			}
-		}
-		key = append(key[:0], c.at()...)
-		// At the end, take returns the error that has ended a stream.
-		if err := c.take(key); err != nil || len(key) == 0 {
-			return err
-		}
-		if err := fn(key, &c.key); err != nil {
-			return err
+	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw})
+	var k item
+	for err == nil && c.Next() {
+		if err = k.load(c, a.Raw, now); err == nil {
+			err = fn(c.Key, &k)
 		}
 	}
+	return errors.Join(err, c.Close())
 }

@@ -49,6 +49,18 @@ func (m *RawMode) UnmarshalText(name []byte) error {
 // Versioned reports whether the data has timestamps, so that it can be read as of a time.
 func (m RawMode) Versioned() bool { return m == RawNone || m == RawV2 }
 
+// Parse takes a stored raw value apart. expire is in seconds since 1970; 0 means never.
+func (m RawMode) Parse(stored []byte) (value []byte, expire uint64, deleted bool, err error) {
+	switch m {
+	case RawV2:
+		return mvcc.ParseRawV2(stored)
+	case RawV1TTL:
+		value, expire, err = mvcc.ParseRawV1TTL(stored)
+		return value, expire, false, err
+	}
+	return stored, 0, false, nil
+}
+
 // RawMode detects the form of the raw data. The store identity names API V2. V1 with TTL shows in
 // last_tikv.toml, or in the name of the properties collector of a table of the default column
 // family.

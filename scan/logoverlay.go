@@ -1,0 +1,106 @@
+package scan
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// LogOverlay holds in memory the puts and deletes of log entries that TiKV applies. A Cursor shows
+// them on top of the stored records. The store does not change.
+//
+// It leaves out range deletes and ingested files. Package replay applies those, too.
+type LogOverlay struct {
+	// Spans are the keys that it takes, as plan.Union returns them.
+	Spans []plan.Span
+	// Keep, unless nil, selects the requests that it takes.
+	Keep func(raftstate.Request) bool
+	// History: an entry deletes and replaces nothing. The cursor yields the stored record of a
+	// database key, and then each put of that key.
+	History bool
+	// Ingests is set once an entry has ingested a file.
+	Ingests bool
+
+	follower *raftstate.Follower
+	after    uint64
+	changes  map[string][]change // by column family
+	sorted   bool
+}
+
+// change is a put or a delete in a log entry.
+type change struct {
+	key   []byte // of the database
+	value []byte // nil: deleted
+}
+
+func compareChange(c change, key []byte) int { return bytes.Compare(c.key, key) }
+
+// Begin starts with the log of a replica, of which the entries above an index count. It returns the
+// first index that Add needs: earlier unapplied entries decide which later ones TiKV refuses.
+func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
+	state, applied := raftstate.RegionLocalState{}, after
+	if r.Apply != nil && r.Apply.AppliedIndex <= after {
+		state, applied = r.State, r.Apply.AppliedIndex
+	}
+	l.follower, l.after = raftstate.NewFollower(state, applied), after
+	l.follower.TrustHeaders = true
+	return applied + 1
+}
+
+// Add takes the next entry that can be read. It returns false if the entry does not decode.
+func (l *LogOverlay) Add(e raftstate.Entry) bool {
+	o, err := l.follower.Next(e)
+	if err != nil || !o.Applied() || e.Index <= l.after {
+		return err == nil
+	}
+	if l.changes == nil {
+		l.changes = map[string][]change{}
+	}
+	for _, q := range o.Requests {
+		l.Ingests = l.Ingests || q.Op == raftstate.OpIngest
+		put := q.Op == raftstate.OpPut
+		if (put || q.Op == raftstate.OpDelete && !l.History) && plan.HasKey(l.Spans, q.Key) &&
+			(l.Keep == nil || l.Keep(q)) {
+			c := change{key: append([]byte{mvcc.DataPrefix}, q.Key...)}
+			if put {
+				c.value = append([]byte{}, q.Value...)
+			}
+			l.changes[q.CF], l.sorted = append(l.changes[q.CF], c), false
+		}
+	}
+	return true
+}
+
+// of returns the changes of a column family by key. Without History, a key has only its last one.
+func (l *LogOverlay) of(cf string) []change {
+	if l == nil {
+		return nil
+	}
+	if !l.sorted {
+		for name, all := range l.changes {
+			slices.SortStableFunc(all, func(a, b change) int { return compareChange(a, b.key) })
+			kept := all[:0]
+			for i, c := range all {
+				if l.History || i+1 == len(all) || !bytes.Equal(c.key, all[i+1].key) {
+					kept = append(kept, c)
+				}
+			}
+			l.changes[name] = kept
+		}
+		l.sorted = true
+	}
+	return l.changes[cf]
+}
+
+// Value returns what the entries do to a database key of the default column family. The value is
+// nil if they delete it.
+func (l *LogOverlay) Value(key []byte) (value []byte, changed bool) {
+	all := l.of(CFDefault)
+	if i, found := slices.BinarySearchFunc(all, key, compareChange); found {
+		return all[i].value, true
+	}
+	return nil, false
+}
