@@ -19,9 +19,9 @@ type RegionFinder struct {
 // regionSpan is the range of one live region, without the 'z' of data keys. An empty end means the
 // end of the key space.
 type regionSpan struct {
-	start, end []byte
-	id         uint64
-	region     *Region // nil if the store was opened with NoRegions
+	start, end  []byte
+	id, version uint64
+	region      *Region // nil if the store was opened with NoRegions
 }
 
 // Region returns the region with an id.
@@ -45,7 +45,7 @@ func FinderOf(regions []Region) RegionFinder {
 	for i := range regions {
 		r := &regions[i]
 		f.spans = append(f.spans, regionSpan{r.State.Region.StartKey, r.State.Region.EndKey, r.ID,
-			r})
+			r.State.Region.Epoch.Version, r})
 	}
 	return f
 }
@@ -57,7 +57,8 @@ func (s *Store) LeanFinder() (RegionFinder, error) {
 	err := s.EachRegion(func(r Region) error {
 		if r.Live() {
 			f.spans = append(f.spans, regionSpan{start: bytes.Clone(r.State.Region.StartKey),
-				end: bytes.Clone(r.State.Region.EndKey), id: r.ID})
+				end: bytes.Clone(r.State.Region.EndKey), id: r.ID,
+				version: r.State.Region.Epoch.Version})
 		}
 		return nil
 	})
@@ -85,6 +86,25 @@ func (s *Store) LiveRegions() []Region {
 	slices.SortStableFunc(out, func(a, b Region) int {
 		return bytes.Compare(a.State.Region.StartKey, b.State.Region.StartKey)
 	})
+	return out
+}
+
+// Overlapped maps each region to one with a higher version that has some of its keys. TiKV would
+// destroy the older replica, and delete these keys with it.
+func (f RegionFinder) Overlapped() map[uint64]uint64 {
+	out := map[uint64]uint64{}
+	for i, a := range f.spans {
+		for _, b := range f.spans[i+1:] {
+			if len(a.end) > 0 && bytes.Compare(b.start, a.end) >= 0 {
+				break
+			}
+			if a.version < b.version {
+				out[a.id] = b.id
+			} else if b.version < a.version {
+				out[b.id] = a.id
+			}
+		}
+	}
 	return out
 }
 

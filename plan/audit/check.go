@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -28,6 +29,7 @@ var Invariants = []Invariant{
 	{"noOverlap",
 		"No two replicas of a store overlap: TiKV would delete the files of one of them.",
 		(*result).noOverlap},
+	{"sameEpochs", "Voters with equal applied indexes have equal epochs.", (*result).sameEpochs},
 	{"starts", "TiKV starts with every record that the plan writes.", (*result).starts},
 	{"electsLeader", "Every region that changes has a majority of its voters.",
 		(*result).electsLeader},
@@ -166,54 +168,56 @@ func (c *result) actionsFit() {
 	}
 }
 
-// noOverlap compares each changed replica with its neighbours on the store. It ignores unchanged
-// replicas that overlap each other: they are a different problem.
+// noOverlap blames the replica that the plan changes, or else the one with the lower version. It
+// ignores two unchanged replicas of a store that is repaired alone: the plan cannot delete them.
 func (c *result) noOverlap() {
-	changed := slices.Clone(c.changed)
-	order := func(a, b peerAfter) int {
-		return cmp.Or(cmp.Compare(a.store, b.store),
-			bytes.Compare(a.region.StartKey, b.region.StartKey))
-	}
-	slices.SortFunc(changed, order)
-	report := func(a, b peerAfter) {
-		c.violated(b.store, b.region.ID, "it overlaps region %d on the same store: TiKV deletes "+
-			"the files of one of them", a.region.ID)
-	}
-	for i := 1; i < len(changed); i++ {
-		a, b := changed[i-1], changed[i]
-		if a.store == b.store && plan.StartBeforeEnd(b.region.StartKey, a.region.EndKey) {
-			if a.region.Epoch.Version < b.region.Epoch.Version {
-				a, b = b, a
-			}
-			report(a, b)
-		}
-	}
 	stores := map[uint64][]peerAfter{}
-	for len(changed) > 0 {
-		store := changed[0].store
-		n := slices.IndexFunc(changed, func(p peerAfter) bool { return p.store != store })
-		if n < 0 {
-			n = len(changed)
+	c.eachRegion(func(all []peerAfter) {
+		for _, l := range all {
+			stores[l.store] = append(stores[l.store], l)
 		}
-		stores[store], changed = changed[:n], changed[n:]
-	}
-	for i, r := range c.in.Peers {
-		here := stores[r.StoreID]
-		if len(here) == 0 || !r.Live() || c.actions[i] != nil {
-			continue
-		}
-		l := peerAfter{store: r.StoreID, region: r.Region}
-		// the first changed replica that does not begin before r
-		next := sort.Search(len(here), func(i int) bool {
-			return bytes.Compare(here[i].region.StartKey, r.Region.StartKey) >= 0
+	})
+	for _, store := range slices.Sorted(maps.Keys(stores)) {
+		here := stores[store]
+		slices.SortFunc(here, func(a, b peerAfter) int {
+			return bytes.Compare(a.region.StartKey, b.region.StartKey)
 		})
-		if next < len(here) && plan.StartBeforeEnd(here[next].region.StartKey, r.Region.EndKey) {
-			report(l, here[next])
-		}
-		if next > 0 && plan.StartBeforeEnd(r.Region.StartKey, here[next-1].region.EndKey) {
-			report(l, here[next-1])
+		for i, a := range here {
+			for _, b := range here[i+1:] {
+				if !plan.StartBeforeEnd(b.region.StartKey, a.region.EndKey) {
+					break
+				}
+				other, blamed := a, b
+				if cmp.Or(plan.Btoi(b.act != nil)-plan.Btoi(a.act != nil),
+					cmp.Compare(a.region.Epoch.Version, b.region.Epoch.Version)) < 0 {
+					other, blamed = b, a
+				}
+				if !c.p.Alone || blamed.act != nil {
+					c.violated(store, blamed.region.ID, "it overlaps region %d on the same store: "+
+						"TiKV deletes the files of one of them", other.region.ID)
+				}
+			}
 		}
 	}
+}
+
+// sameEpochs tests the voters that stay as they are. Other replicas may wait for a snapshot.
+func (c *result) sameEpochs() {
+	c.eachRegion(func(all []peerAfter) {
+		newest := newestOf(all)
+		for _, l := range all {
+			own, _ := l.region.PeerOn(l.store)
+			q, _ := newest.region.PeerOn(l.store)
+			if l.act != nil || newest.act != nil || q.ID != own.ID || q.Role == raftstate.Learner ||
+				!l.before.Usable || !newest.before.Usable {
+				continue
+			}
+			if l.before.Applied == newest.before.Applied && l.region.Epoch != newest.region.Epoch {
+				c.violated(l.store, l.region.ID, "it has an older epoch than store %d at the "+
+					"same applied index", newest.store)
+			}
+		}
+	})
 }
 
 // starts tests the start rules of docs/formats/repair-semantics.md 2.2.

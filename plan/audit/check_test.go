@@ -71,6 +71,12 @@ func (s *scene) replica(region, store uint64) *plan.PeerReport {
 	})]
 }
 
+func (s *scene) olderEpoch(region, store uint64) {
+	p := s.replica(region, store)
+	p.Region = new(*p.Region)
+	p.Region.Epoch.ConfVer--
+}
+
 func (s *scene) add(store uint64, a plan.Action) {
 	s.p.Stores[store-1].Actions = append(s.p.Stores[store-1].Actions, a)
 }
@@ -200,10 +206,20 @@ var changes = map[string][]change{
 			"store 1, region 20: it overlaps region 10"},
 		{"ends in an unchanged one", func(s *scene) { s.replicas(region(50, "x", "y", 3), 3) },
 			"store 3, region 40: it overlaps region 50"},
+		{"two unchanged ones", func(s *scene) { s.replicas(region(50, "a", "ab", 2), 2) },
+			"store 2, region 50: it overlaps region 10"},
 		{"on another store", func(s *scene) { s.replicas(region(50, "x", "y", 2), 2) }, ""},
 		{"with a destroyed one", func(s *scene) {
 			s.replicas(region(50, "x", "y", 3), 3)
 			s.tombstone(50, 3)
+		}, ""},
+	},
+	"sameEpochs": {
+		{"a conf change is lost", func(s *scene) { s.olderEpoch(10, 2) },
+			"store 2, region 10: it has an older epoch"},
+		{"the replica lags", func(s *scene) {
+			s.olderEpoch(10, 2)
+			s.replica(10, 2).Applied--
 		}, ""},
 	},
 	"starts": {

@@ -132,6 +132,8 @@ func (pl *planner) whyDelete(p *plan.PeerReport) string {
 		return why
 	case pl.usedElsewhere[p]:
 		return "its data are used for keys that no other replica has"
+	case p.Overlaps != 0:
+		return fmt.Sprintf("it overlaps region %d, which is newer", p.Overlaps)
 	case pl.alike[p.RegionID] != nil:
 		return ""
 	}

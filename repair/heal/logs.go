@@ -97,6 +97,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		return err
 	}
 	h.wal = map[uint64]walState{}
+	overlapped := s.RegionFinder().Overlapped()
 	return s.EachRegion(func(r scan.Region) error {
 		if !r.Live() || r.Apply == nil {
 			return nil
@@ -109,9 +110,13 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			if from > 0 && l.Unflushed {
 				return addLost(s, r, from)
 			}
-		case uncovered[r.ID]:
+		case uncovered[r.ID], overlapped[r.ID] != 0:
 		case l.Unflushed || idle:
-			h.wal[r.ID] = walWhole
+			old, err := recordMayBeOld(s, r, from)
+			if h.wal[r.ID] = walWhole; old {
+				h.wal[r.ID] = walRestored
+			}
+			return err
 		default:
 			h.wal[r.ID] = walRestored
 		}
@@ -119,13 +124,43 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 	})
 }
 
+// recordMayBeOld tells whether the lost part of the write-ahead logs may have had a newer region
+// record. from is an applied index from before the damage. If the entry that changed the record is
+// compacted, the header of the CompactLog still has the new epoch.
+func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err error) {
+	if unflushed(s, scan.CFRaft) == 0 {
+		return false, nil
+	}
+	raft, err := s.RaftStateOf(r.ID)
+	// TiKV deletes the raft state when it destroys a replica. No header shows that a flashback has
+	// ended.
+	if raft == nil || err != nil || r.State.Region.IsInFlashback {
+		return true, ignoreDamage(err)
+	}
+	has, first := r.State.Region.Epoch, max(from, r.Apply.TruncatedState.Index)+1
+	if first > r.Apply.AppliedIndex {
+		return false, nil
+	}
+	err = s.Raft.Entries(r.ID, first, r.Apply.AppliedIndex+1, func(e raftstate.Entry) error {
+		cmd, err := raftstate.Decode(e)
+		g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
+		g.Epoch, _ = cmd.Epoch()
+		old = old || err != nil || g.Epoch.ConfVer > has.ConfVer || g.Epoch.Version > has.Version ||
+			cmd.Admin != nil && g.Changes(has) ||
+			cmd.Admin == nil && cmd.Kind == raftstate.CommandConfChange
+		return nil
+	})
+	return old || err != nil, ignoreDamage(err)
+}
+
 // walState says what a region has of the lost part of the write-ahead logs.
 type walState int
 
 const (
 	walLost walState = iota
-	// walRestored: it has all records that commands have written. But the raft logs had to begin
-	// before the damage, and may have undone changes that are in no log.
+	// walRestored: it has all rows that commands have written. But its region record may be old.
+	// Or the raft logs had to begin before the damage, and may have undone changes that are in no
+	// log.
 	walRestored
 	walWhole
 )

@@ -85,12 +85,13 @@ type collector struct {
 	head plan.StoreReport
 	end  plan.EndReport
 
-	finder  scan.RegionFinder
-	bytes   map[uint64]uint64 // by region
-	lost    map[uint64]error  // by region: the error of a table that may hold its data
-	gaps    map[uint64]string // by region: why records may be missing in its data
-	gapKeys map[uint64][]plan.Gap
-	regions int // number of regions
+	finder   scan.RegionFinder
+	bytes    map[uint64]uint64 // by region
+	lost     map[uint64]error  // by region: the error of a table that may hold its data
+	gaps     map[uint64]string // by region: why records may be missing in its data
+	gapKeys  map[uint64][]plan.Gap
+	overlaps map[uint64]uint64 // see scan.RegionFinder.Overlapped
+	regions  int               // number of regions
 
 	unappliedLocks []plan.LockReport    // that unapplied entries would write
 	named          map[regionTxn]bool   // see reports
@@ -233,7 +234,7 @@ func (c *collector) store() error {
 	if c.finder, err = s.LeanFinder(); err != nil {
 		return err
 	}
-	c.bytes = dataBytes(s, c.finder)
+	c.bytes, c.overlaps = dataBytes(s, c.finder), c.finder.Overlapped()
 	if err := c.mended(repairs); err != nil {
 		return err
 	}
@@ -303,6 +304,7 @@ func (c *collector) peer(ctx context.Context, r scan.Region) (*plan.PeerReport, 
 		p.Reason = "it has no range yet, because it has received no snapshot"
 		return p, nil
 	}
+	p.Overlaps = c.overlaps[r.ID]
 	if err := c.numbers(p, r, raft); err != nil {
 		return nil, err
 	}
