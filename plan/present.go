@@ -74,6 +74,10 @@ func DecodePlan(b []byte) (*Plan, error) {
 	if head.Format < 1 || head.PlanID == "" {
 		return nil, errors.New("not a plan: it has no format or no plan id")
 	}
+	// The id names a directory in each store, and the plan may come from another host.
+	if strings.Contains(head.PlanID, "/") || strings.HasPrefix(head.PlanID, ".") {
+		return nil, fmt.Errorf("not a plan: its id %q is a path", head.PlanID)
+	}
 	if head.Format > PlanFormat {
 		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf(
 			"plan %s has format %d, and this version reads formats up to %d", head.PlanID,

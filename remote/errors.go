@@ -33,6 +33,8 @@ func encodeError(err error) *wireError {
 func causes(err error) (texts []string) {
 	switch e := err.(type) {
 	case nil:
+	case *farError:
+		return slices.Concat(e.causes, causes(e.error))
 	case interface{ Unwrap() error }:
 		return causes(e.Unwrap())
 	case interface{ Unwrap() []error }:

@@ -61,15 +61,15 @@ func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: 
 // Open starts the far end. When ctx ends, the far end is interrupted as by Ctrl-C, and the link
 // stays up for its answers.
 func (s *Session) Open(ctx context.Context) error {
-	pipes, err := s.Dial(ctx)
+	pipes, err := s.dial(ctx)
 	if err != nil {
 		return err
 	}
 	return s.OpenOver(ctx, pipes)
 }
 
-// Dial is the first half of Open: it starts the far end, and sets Dir and Home.
-func (s *Session) Dial(ctx context.Context) (io.ReadWriteCloser, error) {
+// dial starts the far end, and sets Dir and Home.
+func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	if s.o.Link == nil {
 		return s.start(ctx)
 	}
@@ -80,7 +80,7 @@ func (s *Session) Dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	return pipes, nil
 }
 
-// OpenOver is the second half of Open. Another process may have called Dial.
+// OpenOver is Open for a far end that runs already.
 func (s *Session) OpenOver(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
 	s.conn = newConn(pipes)
 	t := &http.Transport{DisableCompression: true,

@@ -4,21 +4,22 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // A command for one store runs beside that store as a whole. Its output comes back as events. What
-// it needs of the control host, such as an answer or a file, is an Errand.
+// it needs of the control host, such as an answer or a file, is an Errand. The control host does
+// not trust the far end: an errand gets only what the command line names.
 
 type commandLine struct {
 	Args []string
@@ -74,13 +75,17 @@ func (a *App) RunBeside(s Store) error {
 		case err != nil:
 			return err
 		case e.Errand != "":
-			result, failed := errands[e.Errand](a, e.Arg)
-			_, err = replyCall.Do(ctx, s.Session, errandReply{result, base.Pack(failed)})
+			var reply errandReply
+			if reply, err = a.errand(e); err != nil {
+				s.Session.Close() // the far end waits for a reply, and would not end
+				return err
+			}
+			_, err = replyCall.Do(ctx, s.Session, reply)
 		case e.Stderr != nil:
-			_ = putRaw(a.Stderr, e.Stderr) // as for every message
+			_ = a.putFar(a.Stderr, e.Stderr) // as for every message
 		case unwritten == nil:
 			// The command decides whether it can stop here. A repair must not.
-			unwritten = base.IO("write", "the output", putRaw(a.Stdout, e.Stdout))
+			unwritten = base.IO("write", "the output", a.putFar(a.Stdout, e.Stdout))
 			if unwritten != nil {
 				_, err = brokenCall.Do(ctx, s.Session, remote.None{})
 			}
@@ -91,16 +96,45 @@ func (a *App) RunBeside(s Store) error {
 	}
 }
 
-// putRaw writes text that a far end has escaped and coloured already.
-func putRaw(w io.Writer, text []byte) error {
-	if t, ok := w.(talker); ok {
-		return t.put(nil, text)
+// errand carries out an errand of the command beside a store, and returns the reply.
+func (a *App) errand(e event) (errandReply, error) {
+	do := errands[e.Errand]
+	if do == nil {
+		return errandReply{}, a.forbidden("do", e.Errand)
 	}
-	_, err := w.Write(text)
-	return err
+	result, err := do(a, e.Arg)
+	if errors.Is(err, errForbidden) {
+		return errandReply{}, err // the far end must not be able to hide it
+	}
+	return errandReply{result, base.Pack(err)}, nil
 }
 
-// farArgs returns the command line of this run for the far end of s.
+var errForbidden = errors.New("this command line does not allow that")
+
+// forbidden is the error for a request that this program never sends.
+func (a *App) forbidden(verb, object string) error {
+	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: a.Hosts.beside.String(),
+		Reason: fmt.Sprintf("the host asks to %s %q", verb, object), Err: errForbidden,
+		Next: "find out who has changed tikv-repair on that host, before you use the host again"}
+}
+
+// putFar writes output of a far end. It escapes as Write does, but keeps the styles of a Doc.
+func (a *App) putFar(w io.Writer, text []byte) error {
+	t, ok := w.(talker)
+	if !ok || t.filter == nil || !a.Colors {
+		_, err := w.Write(text)
+		return err
+	}
+	var shown []byte
+	done := 0
+	for _, m := range anyStyle.FindAllIndex(text, -1) {
+		shown = append(append(shown, t.filter.escape(text[done:m[0]])...), text[m[0]:m[1]]...)
+		done = m[1]
+	}
+	return t.put(nil, append(shown, t.filter.escape(text[done:])...))
+}
+
+// farArgs returns the command line of this run for the far end of s, and notes its places.
 func (a *App) farArgs(s Store) ([]string, error) {
 	args := []string{a.cmd.Name()}
 	for _, f := range a.Hosts.typed {
@@ -108,6 +142,7 @@ func (a *App) farArgs(s Store) ([]string, error) {
 		switch f.Value.(type) {
 		case *Places, *OnePlace:
 			f.value, err = a.placeFor(s, f)
+			a.Hosts.places = append(a.Hosts.places, remote.Parse(f.value))
 		}
 		if err != nil {
 			return nil, err
@@ -189,20 +224,9 @@ func serveCommands(s *remote.Server, e Env, add func(*App)) {
 		a := New(e)
 		add(a)
 		a.Hosts.control, a.Hosts.origin = c, &l.origin
-		s.Show(a.besideSign)
+		s.Show(a.pulse.Sign)
 		return a.runFar(ctx, l.Args)
 	})
-}
-
-// besideSign is the progress of a command beside a store, or of another store that it waits for.
-func (a *App) besideSign() (progress.Sign, bool) {
-	own, ok := a.pulse.Sign()
-	if others := a.otherSigns(nil); len(others) > 0 {
-		last := others[len(others)-1]
-		last.Phase, last.Work = strings.TrimSuffix(last.store+": "+last.Phase, ": "), own.Work
-		return last.Sign, true
-	}
-	return own, ok
 }
 
 // Errand is a function that always runs on the control host, also if its command runs beside a

@@ -62,13 +62,17 @@ type Hosts struct {
 	SSHFlags func(remote.Address) []string
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
+	// Relayed are the calls that a command beside a store may make to the directory of a flag.
+	// They must only read that directory.
+	Relayed []string
 
 	flags   *pflag.FlagSet
 	typed   []typedFlag
 	origin  *origin  // of a far end
 	control *control // of a command that runs beside a store
 
-	beside *remote.Session // at which RunBeside runs the command
+	beside *remote.Session  // at which RunBeside runs the command
+	places []remote.Address // that the flags of this command name
 	relays sync.WaitGroup
 
 	notes io.Writer // of the far end of a store
@@ -180,14 +184,16 @@ func (a *App) tryReach(args []string, allFar bool) []Store {
 
 // beginFar starts a far end.
 func (a *App) beginFar(s *remote.Session, stores int) (err error) {
-	var b beginning
-	if a.Beside() {
-		b, err = a.openRelayed(s)
-	} else if err = s.Open(a.ctx); err == nil {
-		b = a.beginning(s, stores)
+	switch {
+	case a.Beside():
+		return a.openRelayed(s)
+	case s.Remote():
+		err = s.Open(a.ctx)
+	default:
+		err = a.openLocal(s)
 	}
 	if err == nil {
-		_, err = beginCall.Do(a.ctx, s, b)
+		_, err = beginCall.Do(a.ctx, s, a.beginning(s, stores))
 	}
 	return err
 }
@@ -226,7 +232,7 @@ func (a *App) endSessions(err error) error {
 	var wg sync.WaitGroup
 	for i, s := range a.Hosts.links {
 		wg.Go(func() {
-			if err != nil && s.err == nil {
+			if err != nil && s.err == nil && !a.Beside() { // the control host asks relayed ones
 				_, judged[i] = judgeCall.Do(context.Background(), s.Session, base.Pack(err))
 			}
 			errs[i] = s.End()

@@ -22,15 +22,27 @@ type ownFile struct {
 
 var (
 	readErrand = NewErrand("read", func(_ context.Context, a *App, path string) ([]byte, error) {
+		if !a.flagNames("plan", path) {
+			return nil, a.forbidden("read", path)
+		}
 		return base.ReadSupplied(a.FS, path, maxOwnFile)
 	})
 	writeErrand = NewErrand("write",
 		func(_ context.Context, a *App, f ownFile) (remote.None, error) {
+			if !a.flagNames("output", f.Path) && !a.flagNames("html", f.Path) {
+				return remote.None{}, a.forbidden("write", f.Path)
+			}
 			return remote.None{}, base.ReplacePrivate(a.FS, f.Path, base.OutputSuffix, f.Data)
 		})
 )
 
-// ReadOwn calls read for a file of the operator.
+// flagNames tells whether the operator has given path as the value of a flag.
+func (a *App) flagNames(flag, path string) bool {
+	f := a.cmd.Flag(flag)
+	return f != nil && path != "" && f.Value.String() == path
+}
+
+// ReadOwn calls read for the file of --plan.
 func ReadOwn[T any](a *App, path string, read func(base.FS, string) (T, error)) (v T, err error) {
 	if !a.Beside() {
 		return read(a.FS, path)
@@ -52,7 +64,7 @@ func ReadBytes[T any](path string, b []byte,
 	return read(mem, mem.PathBase(path))
 }
 
-// WriteOwn calls write for a file of the operator.
+// WriteOwn calls write for the file of -o or --html.
 func (a *App) WriteOwn(path string, write func(fs base.FS, path string) error) error {
 	if !a.Beside() {
 		return write(a.FS, path)

@@ -151,7 +151,7 @@ func amounts(s progress.Sign) (parts []string) {
 			p += " of " + amount(s.Total)
 		}
 		if s.Unit != "" {
-			p += " " + s.Unit
+			p += " " + Escape(s.Unit)
 		}
 		parts = append(parts, p)
 	}

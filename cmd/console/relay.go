@@ -4,59 +4,61 @@ import (
 	"context"
 	"io"
 	"net"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// Hosts need not reach each other. If a command beside a store needs another directory, the control
-// host starts its far end, and passes the bytes of that session on:
+// Hosts need not reach each other. If a command beside a store needs the directory of a flag, the
+// control host opens that session with its own flags, and passes the calls of Hosts.Relayed on:
 //
 //	host of the store ══ run/relay ══ control host ── ssh ── other host
 
 var relayCall = remote.Stream[remote.None]("run/relay")
 
-// relayed is a far end that the control host has started.
-type relayed struct {
-	At    remote.Address
-	Home  string
-	Begin beginning
-}
+var relayErrand Errand[remote.Address, remote.Address]
 
-var relayErrand = NewErrand("relay", func(ctx context.Context, a *App, place string) (relayed,
-	error) {
-	s := remote.NewSession(remote.Parse(place), a.remoteOptions())
-	pipes, err := a.dial(ctx, s)
-	if err != nil {
-		return relayed{}, err
+func init() { relayErrand = NewErrand("relay", relay) } // relay refers to relayErrand
+
+// relay connects the command beside a store to a directory, and returns its absolute address.
+func relay(ctx context.Context, a *App, at remote.Address) (remote.Address, error) {
+	if !slices.Contains(a.Hosts.places, at) {
+		return at, a.forbidden("reach", at.String())
+	}
+	s := a.tryReach([]string{at.String()}, true)[0]
+	if s.Err != nil {
+		return at, s.Err
 	}
 	// After Ctrl-C, the command still has to end its session.
-	back, err := relayCall.Open(context.WithoutCancel(ctx), a.Hosts.beside, remote.None{}, pipes)
+	ctx = context.WithoutCancel(ctx)
+	near, far := net.Pipe()
+	back, err := relayCall.Open(ctx, a.Hosts.beside, remote.None{}, near)
 	if err != nil {
-		pipes.Close()
-		return relayed{}, err
+		near.Close()
+		return at, err
 	}
+	server := remote.NewServer(ctx)
+	server.Forward(s.Session, a.Hosts.Relayed)
+	a.Hosts.relays.Go(func() { server.Serve(far) })
 	a.Hosts.relays.Go(func() {
-		defer pipes.Close()
-		defer back.Close()
-		_, _ = io.Copy(pipes, back) // the session notices the end of its link
+		defer back.Close() // it waits until near is closed
+		defer near.Close()
+		_, _ = io.Copy(near, back) // the session notices the end of its link
 	})
-	return relayed{s.Address, s.Home, a.beginning(s, 1)}, nil
-})
+	return s.Session.Address, nil
+}
 
-// dial starts the far end of a session. That of a local directory runs in this process.
-func (a *App) dial(ctx context.Context, s *remote.Session) (_ io.ReadWriteCloser, err error) {
-	if s.Remote() {
-		return s.Dial(ctx)
-	}
+// openLocal opens a session with a directory of this machine. Its far end runs in this process.
+func (a *App) openLocal(s *remote.Session) (err error) {
 	if s.Home, err = base.Abs("."); err != nil {
-		return nil, err
+		return err
 	}
 	near, far := net.Pipe()
 	e := a.Env
 	e.FS = a.bare
-	a.Hosts.relays.Go(func() { ServeFar(context.WithoutCancel(ctx), e, a.Hosts.Add, far) })
-	return near, nil
+	a.Hosts.relays.Go(func() { ServeFar(context.WithoutCancel(a.ctx), e, a.Hosts.Add, far) })
+	return s.OpenOver(a.ctx, near)
 }
 
 // serveRelays registers the far end of relayErrand.
@@ -81,19 +83,19 @@ func (c *control) serveRelays(s *remote.Server) {
 }
 
 // openRelayed opens a session of a command that runs beside a store.
-func (a *App) openRelayed(s *remote.Session) (beginning, error) {
+func (a *App) openRelayed(s *remote.Session) error {
 	c := a.Hosts.control
 	c.relay.Lock()
 	defer c.relay.Unlock()
-	r, err := relayErrand.Do(a, s.String())
+	at, err := relayErrand.Do(a, s.Address)
 	if err != nil {
-		return r.Begin, err
+		return err
 	}
-	s.Address, s.Home = r.At, r.Home
+	s.Address = at
 	select {
 	case pipes := <-c.relays:
-		return r.Begin, s.OpenOver(a.ctx, pipes)
+		return s.OpenOver(a.ctx, pipes)
 	case <-c.ended:
-		return r.Begin, remote.ErrUnreachable
+		return remote.ErrUnreachable
 	}
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -34,6 +35,9 @@ const (
 )
 
 var (
+	// anyStyle matches the styles above, and the end of a style.
+	anyStyle = regexp.MustCompile(`\x1b\[([01]|3[1236])m`)
+
 	markStyles = map[Mark]style{Added: green, OK: green, Changed: yellow, Warning: yellow,
 		Removed: red, Failed: red}
 	severityStyles = map[problem.Severity]style{problem.Warning: bold + yellow,

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/remotestore"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 // runBeside are the commands that run beside a remote store as a whole, if it is their only
@@ -25,6 +26,12 @@ func (a *app) onHosts(cmd *cobra.Command) {
 		if len(args) != 1 || !remote.Parse(args[0]).Remote() ||
 			cmd.Name() == "apply" && cmd.Flag("pd").Changed {
 			return run(cmd, args)
+		}
+		// The far end cannot see which file its result would replace.
+		if out := cmd.Flag("output"); out != nil && out.Changed {
+			if err := report.MayReplace(a.FS, out.Value.String(), report.ResultFile); err != nil {
+				return err
+			}
 		}
 		stores, err := a.Reach(args)
 		if err != nil {

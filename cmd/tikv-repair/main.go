@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/repair/remotestore"
 )
 
 // Stamped by -ldflags "-X main.version=… -X main.revision=…".
@@ -40,7 +41,7 @@ type app struct {
 // addCommands lists the commands in the order in which an operator needs them.
 func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
-	a.Hosts.Add = addCommands
+	a.Hosts.Add, a.Hosts.Relayed = addCommands, remotestore.OtherCalls
 	addTiupFlags(a.Root.PersistentFlags())
 	a.AddGroups(
 		console.Group{Title: "Look (nothing is written)", Commands: a.Commands()},

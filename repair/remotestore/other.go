@@ -21,6 +21,11 @@ const (
 	otherReport remote.Stream[region.ReportRequest] = "other/report"
 )
 
+// OtherCalls are all calls that Other makes. They only read the directory of their session.
+var OtherCalls = []string{string(otherPD), string(otherIsFile), string(otherReport),
+	string(describe), string(digests), string(rows), string(tables),
+	string(openLogs), string(logEntries), string(findImport), string(readImport)}
+
 func (s *server) serveOther(l region.Other) {
 	s.Defer(func() error { l.Close(); return nil })
 	otherPD.handle(s, ask(l.PD))
