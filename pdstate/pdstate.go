@@ -39,6 +39,12 @@ func (s Store) MarshalJSON() ([]byte, error) {
 	}{plain(s), s.TiFlash()})
 }
 
+// UnmarshalJSON accepts the field tiflash also for a decoder that refuses unknown fields.
+func (s *Store) UnmarshalJSON(b []byte) error {
+	type plain Store
+	return json.Unmarshal(b, (*plain)(s))
+}
+
 // IDFound is an id with where it was found.
 type IDFound struct {
 	Value uint64 `json:"value"`

@@ -59,9 +59,6 @@ func (c *conductor) planOnce(ctx context.Context, o *Options) ([]*Member, error)
 	}
 	o.Refused = cmp.Or(c.damaged, o.Refused)
 	for _, m := range c.members {
-		if m.Result.PlanHash != c.plan.Hash {
-			m.amended = c.plan
-		}
 		if c.resumed && m.Changes { // a disk may have got worse since the interruption
 			m.Problems = append(m.Problems, problem.Describe(c.unreadableRows(m))...)
 		}

@@ -5,11 +5,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/space"
 )
 
-// checkSpace adds a warning to the plan for each disk that is too small. It returns true if it has
-// changed the plan.
-func (s *Summary) checkSpace() bool {
+// checkSpace adds a warning to the plan for each disk that is too small. The caller must seal the
+// plan, also without a warning: the order of its problems may have changed.
+func (s *Summary) checkSpace() {
 	if s.Reports == nil || !s.Plan.Final || s.Plan.Busy() == 0 {
-		return false
+		return
 	}
 	written := map[uint64]int64{}
 	for _, r := range s.Stores {
@@ -20,5 +20,4 @@ func (s *Summary) checkSpace() bool {
 	low, known := space.Check(s.Plan, s.Reports, written)
 	s.EnoughSpace = known && len(low) == 0
 	addProblems(s.Plan, problem.Describe(low))
-	return len(low) > 0
 }

@@ -37,9 +37,12 @@ func (c *conductor) show() {
 			c.summary.Stores = append(c.summary.Stores, m.Result)
 		}
 	}
-	if c.summary.checkSpace() {
+	c.summary.checkSpace()
+	if c.reports != nil { // this run has made the plan, and changes it no more
 		c.plan.Seal()
-		for _, m := range c.members {
+	}
+	for _, m := range c.members {
+		if m.Result.PlanHash != c.plan.Hash {
 			m.amended = c.plan
 		}
 	}

@@ -48,7 +48,7 @@ func (d *Dir) readRepairs(s *scan.Store) error {
 			continue
 		}
 		if res.PlanHash != "" {
-			d.PlanID, d.RepairDirs = t.J.PlanID, res.Dirs
+			d.PlanID, d.RepairDirs, d.Started = t.J.PlanID, res.Dirs, t.J.Started
 		} else {
 			var began commit.Record
 			if t.Plan(&began) != nil ||

@@ -28,6 +28,7 @@ type Dir struct {
 	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
 	RepairDirs     []string // of PlanID; see repair.Result
+	Started        string   // of PlanID; see edit.Journal
 }
 
 // Local is the Reader of this machine.

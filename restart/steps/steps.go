@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -53,9 +54,8 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		return nil
 	}
 	var pds []string
-	var planned []int // of dirs
+	var last Dir // has the newest plan: a repair leaves no backup on stores that it does not change
 	var editID string
-	var repaired *repair.Outline
 	for i, d := range all {
 		if d.Store == nil {
 			pds = append(pds, dirs[i])
@@ -65,17 +65,14 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 			return in, nil, err
 		}
 		d.Store.Destroyed = d.Destroyed
-		if in.Stores = append(in.Stores, *d.Store); d.PlanID != "" {
-			planned = append(planned, i)
+		if in.Stores = append(in.Stores, *d.Store); d.PlanID != "" && d.Started >= last.Started {
+			last = d
 		}
 		editID = max(editID, d.EditID)
 	}
-	for _, i := range slices.Backward(planned) {
-		if repaired, err = r.Outline(dirs[i], all[i].PlanID); err == nil {
-			break
-		} else if !errors.Is(err, base.ErrPlanMismatch) { // an older version of this tool wrote it
-			return in, nil, err
-		}
+	repaired, err := outline(r, last.PlanID, all, dirs)
+	if err != nil {
+		return in, nil, err
 	}
 	if len(pds) > 0 {
 		p, err := readPD(r, pds)
@@ -90,7 +87,7 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		}
 		in.PD = p
 	}
-	in.Backups = backups(all, dirs)
+	in.Backups = backups(last.RepairDirs, all, dirs)
 	if repaired != nil {
 		in = plan.Repaired(in, repaired.Plan)
 	} else if editID != "" {
@@ -100,15 +97,28 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 	return in, repaired, nil
 }
 
-// backups returns the directories of a repair: all that it has recorded, unless the given stores
-// have other names now.
-func backups(all []Dir, dirs []string) []string {
-	var recorded []string
-	for _, d := range all {
-		if d.PlanID != "" {
-			recorded = d.RepairDirs
+// outline reads a plan from the first backup in which it is intact. It returns nil for an empty id.
+func outline(r Reader, id string, all []Dir, dirs []string) (o *repair.Outline, err error) {
+	if id == "" {
+		return nil, nil
+	}
+	for i, d := range all {
+		if d.PlanID != id {
+			continue
+		}
+		if o, err = r.Outline(dirs[i], id); !errors.Is(err, base.ErrPlanMismatch) {
+			return o, err
 		}
 	}
+	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "compute the steps for PD",
+		Reason: "no backup has a readable plan of the repair " + id, Err: err,
+		Advice: advice.Say("start no TiKV. Take the repair back with `undo %D`, and run it again",
+			dirs)}
+}
+
+// backups returns the directories of a repair: all that it has recorded, unless the given stores
+// have other names now.
+func backups(recorded []string, all []Dir, dirs []string) []string {
 	for _, d := range all {
 		if d.Store != nil && !slices.Contains(recorded, d.Store.Dir) {
 			return dirs

@@ -1,0 +1,79 @@
+package quorum
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/restart/steps"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// A disk returns after the cluster has gone on without it, and PD has its store as a tombstone. The
+// second repair changes only that store. resume must find this repair.
+func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
+	t.Parallel()
+	a := &archive{name: "multi3-lost2", mem: fixtures.Mem(t, "multi3-lost2", fixtures.WithPD())}
+	a.read(t, nil)
+	fs, first := fixtures.Disk(a.mem), a.survivors("/store0")
+	_, err := together(t, fs, first, first.options(0))
+	must(t, err)
+
+	member, err := pd.Read(fs, "/pd")
+	must(t, err)
+	_, e, err := pd.Join([]*pd.Knowledge{member})
+	must(t, err)
+	returned := a.ids["/store2"]
+	for i := range e.Stores {
+		if e.Stores[i].ID == returned {
+			e.Stores[i].State = pdstate.StoreTombstone
+		}
+	}
+	s := a.survivors("/store0", "/store2")
+	o := s.plain()
+	o.PlanID = "second"
+	_, err = repair.Cluster(t.Context(), repair.Local(fs, s.survive, scan.Options{}),
+		repair.ClusterOptions{Command: "recover", Now: now.Add(time.Hour), Threads: 1, Plan: o,
+			PD: []*plan.PDReport{report.FromPD(e, "test")}})
+	must(t, err)
+
+	for _, dirs := range [][]string{{"/store0", "/store2"}, {"/store2", "/store0"}} {
+		in, _, err := steps.Read(steps.Local{FS: fs}, dirs)
+		if err != nil || in.PlanID != "second" ||
+			!slices.Equal(in.Repair.TombstoneStores, []uint64{returned}) {
+			t.Errorf("%s: plan %q, %+v, %v", dirs, in.PlanID, in.Repair, err)
+		}
+	}
+
+	// If the plan is damaged, the stores are still repaired. They must not start as usual.
+	file := steps.Local{FS: fs}.PlanFile("/store2", "second")
+	b, err := base.ReadFile(fs, file)
+	must(t, err)
+	b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))
+	must(t, base.WriteFileSync(fs, file, b, ""))
+	if _, _, err := steps.Read(steps.Local{FS: fs}, s.survive); !errors.Is(err,
+		base.ErrPlanMismatch) {
+		t.Errorf("with a damaged plan: %v", err)
+	}
+}
+
+// The plan has PD's list of stores, which marks those of TiFlash with a field of its own.
+func TestPlanWithTiFlashCanBeRead(t *testing.T) {
+	p := &plan.Plan{Format: plan.PlanFormat, PlanID: planID, PD: &pdstate.Summary{
+		Stores: []pdstate.Store{{ID: 9, Labels: map[string]string{"engine": "tiflash"}}}}}
+	p.Seal()
+	b, err := p.Encode()
+	must(t, err)
+	if p, err = plan.DecodePlan(b); err != nil || !p.PD.Stores[0].TiFlash() {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
