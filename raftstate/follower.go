@@ -6,11 +6,11 @@ import "fmt"
 // applies it. It changes only the region's descriptor, not the data.
 //
 // Without a region record, and after a missing entry, it knows only what the later entries show.
-// Each header has an epoch that the region has had. It then refuses a command only if a newer epoch
-// or the begin or end of a flashback has come before. The zero value begins in this state.
+// Each header has an epoch that the region has had. An admin command that fits the headers counts
+// as applied, until a later header contradicts that. The zero value begins in this state.
 type Follower struct {
-	// Region and State are those after the last entry. If Exact returns false, only Region.Epoch
-	// has a meaning: the region has at least this epoch.
+	// Region and State are those after the last entry. Without a region record or after a missing
+	// entry, only Region.Epoch has a meaning.
 	Region Region
 	State  PeerState
 	// TrustHeaders is for a region record that damage may have made older than the log. A header
@@ -19,20 +19,21 @@ type Follower struct {
 
 	next                  uint64 // index
 	exact, knowsFlashback bool
+	proven                Epoch // the region has had it, whatever the missing entries are
 }
 
 // NewFollower begins with the record of a region that has applied the entry at this index.
 func NewFollower(s RegionLocalState, applied uint64) *Follower {
 	known := s.Region.Initialized()
 	return &Follower{Region: s.Region, State: s.State, next: applied + 1, exact: known,
-		knowsFlashback: known}
+		knowsFlashback: known, proven: s.Region.Epoch}
 }
 
 // Outcome is a command, and what TiKV does with it.
 type Outcome struct {
 	Command
 	Refusal Refusal
-	// Children are the regions that a split creates, if the Follower is exact.
+	// Children are the regions that a split creates; nil after a missing entry.
 	Children []Region
 
 	region Epoch // before the command
@@ -40,6 +41,14 @@ type Outcome struct {
 
 // Applied tells whether TiKV executes the command.
 func (o Outcome) Applied() bool { return o.Refusal == NotRefused }
+
+// Changes tells whether the command changes the region's descriptor or state.
+func (o Outcome) Changes() bool {
+	if o.Admin == nil {
+		return o.Kind == CommandConfChange
+	}
+	return o.Applied() && o.Admin.Type.Checks() != EpochCheck{}
+}
 
 // NoOp returns why the entry has no effect; "" if TiKV executes a command.
 func (o Outcome) NoOp() string {
@@ -55,11 +64,13 @@ func (o Outcome) NoOp() string {
 	return o.Refusal.String()
 }
 
-// Exact tells whether the Follower has had a region record and all entries since.
-func (f *Follower) Exact() bool { return f.exact }
-
 // Miss takes the place of entries that cannot be read.
-func (f *Follower) Miss() { f.exact, f.knowsFlashback = false, false }
+func (f *Follower) Miss() {
+	if f.exact {
+		f.proven = f.Region.Epoch
+	}
+	f.exact, f.knowsFlashback = false, false
+}
 
 // Next takes the next entry that can be read. The error is that of Decode; such an entry counts as
 // missing.
@@ -77,15 +88,21 @@ func (f *Follower) Next(e Entry) (Outcome, error) {
 // Apply is Next for a command that is decoded already. The caller must call Miss at a hole.
 func (f *Follower) Apply(c Command) Outcome {
 	now, h := &f.Region.Epoch, c.Header.Epoch
-	if f.TrustHeaders && (h.ConfVer > now.ConfVer || h.Version > now.Version) {
-		f.Miss()
+	if f.exact {
+		f.proven = *now
 	}
-	if !f.exact {
-		*now = Epoch{ConfVer: max(now.ConfVer, h.ConfVer), Version: max(now.Version, h.Version)}
+	// These commands show that a missing entry may have made TiKV refuse an earlier one.
+	newer := h.ConfVer > f.proven.ConfVer || h.Version > f.proven.Version
+	flashback := !f.knowsFlashback && (c.OfFlashback() || c.Admin.switchesFlashback())
+	if newer && f.TrustHeaders || !f.exact && (newer || flashback) {
+		f.Miss()
+		f.proven.ConfVer, f.proven.Version = max(f.proven.ConfVer, h.ConfVer),
+			max(f.proven.Version, h.Version)
+		*now = Epoch{ConfVer: max(now.ConfVer, h.ConfVer), Version: f.proven.Version}
 	}
 	o := Outcome{Command: c, Refusal: f.Region.refuses(c, f.knowsFlashback, f.exact), region: *now}
 	switch a := c.Admin; {
-	case !o.Applied() || a == nil && c.Kind != CommandConfChange:
+	case !o.Changes():
 	case !f.exact && (a == nil || a.Type == AdminChangePeerV2 && len(a.Changes) == 0):
 		now.ConfVer++ // at least one peer leaves the joint state
 	case !f.exact && len(a.Splits) > 0:
