@@ -246,15 +246,20 @@ func (c *Cursor) RawValue(r Record) ([]byte, error) {
 // Value returns the long value that a transaction has written to the current row. It is valid until
 // the next call. An error concerns only this value; with found, it is that of a blob file.
 func (c *Cursor) Value(start mvcc.TS) (value []byte, found bool, err error) {
-	value, kind, found, err := c.Find(start)
+	value, kind, found, err := c.find(start)
 	if found {
 		value, err = c.s.Value(CFDefault, kind, c.next, value)
 	}
 	return value, found, err
 }
 
-// Find is Value, but returns the record as it is stored. It reads no blob file.
-func (c *Cursor) Find(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, err error) {
+// HasValue tells whether Value finds a value. It reads no blob file.
+func (c *Cursor) HasValue(start mvcc.TS) (bool, error) {
+	_, _, found, err := c.find(start)
+	return found, err
+}
+
+func (c *Cursor) find(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, err error) {
 	c.next = mvcc.AppendTS(append(c.next[:0], c.Key...), start)
 	if value, changed := c.in.Log.Value(c.next); changed {
 		return value, ikey.KindPut, value != nil, nil
@@ -286,7 +291,7 @@ func (c *Cursor) Close() error {
 		}
 	}
 	if p := c.values; p != nil {
-		if known, err := p.Err(), p.Close(); known == nil { // Find has returned a known error
+		if known, err := p.Err(), p.Close(); known == nil { // find has returned a known error
 			c.note(err)
 		}
 	}

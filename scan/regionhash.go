@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -99,22 +100,18 @@ func (v *View) hash(ctx context.Context, regions []Region, m *Meter) (map[uint64
 		return nil, err
 	}
 	h.end = nil // the locks start again at the first region
-	locks, err := v.Store.DB.CF(CFLock).NewStream(lower, upper, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer locks.Close()
-	for ok := locks.First(); ok; ok = locks.Next() {
-		l, err := v.Store.parseLock(locks.User(), locks.Value())
+	locks := v.Store.NewCursor(ctx, Selection{Lower: lower, Upper: upper, NoVersions: true})
+	for locks.Next() {
+		l, err := v.Store.parseLock(locks.Key, locks.Lock())
 		if err != nil {
-			return nil, err
+			return nil, errors.Join(err, locks.Close())
 		}
-		if sum := h.at(locks.User()); sum != nil {
+		if sum := h.at(locks.Key); sum != nil {
 			sum.locks++
 			sum.add(l.User, l.Raw, 0)
 		}
 	}
-	return h.sums, locks.Err()
+	return h.sums, locks.Close()
 }
 
 type regionSum struct {

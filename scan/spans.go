@@ -5,6 +5,8 @@ import (
 	"sort"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // span is a half-open range of database keys.
@@ -68,6 +70,12 @@ func (v *View) segments(lower, upper []byte) []segment {
 		}
 	}
 	return out
+}
+
+// Bounds returns a span as database keys.
+func Bounds(s plan.Span) (lower, upper []byte) {
+	return Region{State: raftstate.RegionLocalState{
+		Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
 }
 
 // MinKey returns the smaller of two keys.

@@ -70,13 +70,13 @@ func (l Local) Tables(ctx context.Context, fn func(plan.TableName)) error {
 // Rows implements Store.
 func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
 	for i, in := range q.Ranges {
-		r, parts := newReader(l.Store, q, in), in.Parts
+		r, parts := newReader(ctx, l.Store, q, in), in.Parts
 		if parts == nil {
 			parts = []plan.Span{in.Span}
 		}
 		var err error
 		for _, part := range parts {
-			for x := range r.rows(ctx, part) {
+			for x := range r.rows(part) {
 				if err = fn(plan.Row{Range: i, Key: bytes.Clone(x.Key), Locks: x.Locks,
 					Versions: append([]plan.RowVersion(nil), x.Versions...)}); err != nil {
 					return cmp.Or(err, r.close())
@@ -118,16 +118,16 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 			}
 			continue
 		}
-		r := newReader(l.Store, q, in)
-		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.ingests}, in.Raw
+		r := newReader(ctx, l.Store, q, in)
+		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests}, in.Raw
 		for _, part := range in.Parts {
-			for x := range r.rows(ctx, part) {
+			for x := range r.rows(part) {
 				d.add(x)
 			}
 			d.end()
 		}
 		if in.Parts == nil {
-			d.divide(ctx, r, in.Span)
+			d.divide(r, in.Span)
 		}
 		if err := r.close(); err != nil {
 			return nil, err
@@ -154,9 +154,9 @@ type digester struct {
 }
 
 // divide makes the digests of a span. Each has rows of one space.
-func (d *digester) divide(ctx context.Context, r *reader, in plan.Span) {
+func (d *digester) divide(r *reader, in plan.Span) {
 	var names spaces
-	for x := range r.rows(ctx, in) {
+	for x := range r.rows(in) {
 		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
 		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index}) {
 			d.full += plan.Btoi(full)
@@ -206,10 +206,10 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 	}
 	for _, span := range spans {
 		for _, raw := range kinds(q.Raw) {
-			r := newReader(s, q, plan.RowRange{Span: span, Raw: raw})
+			r := newReader(ctx, s, q, plan.RowRange{Span: span, Raw: raw})
 			r.unchecked = nil
 			names, begun := spaces{}, len(out)
-			for x := range r.rows(ctx, span) {
+			for x := range r.rows(span) {
 				table := names.of(x.Key, raw).table
 				if len(out) == begun || out[len(out)-1].Table != table {
 					out = append(out, plan.Held{Table: table,

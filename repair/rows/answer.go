@@ -1,7 +1,8 @@
 package rows
 
 import (
-	"bytes"
+	"cmp"
+	"context"
 	"encoding/binary"
 	"slices"
 
@@ -16,16 +17,9 @@ const inSum = 128
 // Sums sums up the rows of a store in some spans.
 func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
 	for _, span := range q.Spans {
-		r, err := open(s, span, nil)
-		if err != nil {
-			return nil, err
-		}
+		c := open(s, span, nil)
 		var have []*row
-		for x, err := r.next(); x != nil || err != nil; x, err = r.next() {
-			if err != nil {
-				r.close()
-				return nil, err
-			}
+		for x := range rowsIn(c, span, nil) {
 			if len(have) == inSum {
 				border := x.key[1:] // without the prefix of data keys
 				out = append(out, plan.RowSum{Span: plan.Span{Start: span.Start, End: border},
@@ -34,7 +28,7 @@ func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
 			}
 			have = append(have, x)
 		}
-		if err := r.close(); err != nil {
+		if err := c.Close(); err != nil {
 			return nil, err
 		}
 		out = append(out, plan.RowSum{Span: span, Sum: sumOf(have, q.SafePoint)})
@@ -88,51 +82,32 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 	if err != nil {
 		return nil, err
 	}
-	for _, span := range q.Spans {
+	send := func(span plan.Span, have []*row) (err error) {
 		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
-		for _, x := range log {
-			if within(span, x.key) {
-				if rows.Records, err = x.appendTo(rows.Records, s, q.SafePoint); err != nil {
-					return nil, err
-				}
-			}
+		for i := 0; i < len(have) && err == nil; i++ {
+			rows.Records, err = have[i].appendTo(rows.Records, s, q.SafePoint)
 		}
 		out = append(out, rows)
+		return err
 	}
-	if len(q.Sums) == 0 {
-		return out, nil
-	}
-	d := region.State.Region
-	r, err := open(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
-	if err != nil {
-		return nil, err
-	}
-	defer r.close()
-	var x *row
-	for _, c := range q.Sums {
-		if lower, _ := bounds(c.Span); x == nil || bytes.Compare(x.key, lower) < 0 {
-			r.seek(lower)
-			if x, err = r.next(); err != nil {
-				return nil, err
-			}
-		}
-		var have []*row
-		for ; x != nil && within(c.Span, x.key); x, err = r.next() {
-			have = append(have, x)
-		}
-		if err != nil {
+	for _, span := range q.Spans {
+		c := s.NewCursor(context.Background(), scan.Selection{Log: log}) // no stored records
+		if err := cmp.Or(send(span, slices.Collect(rowsIn(c, span, log))), c.Close()); err != nil {
 			return nil, err
 		}
-		if sumOf(have, q.SafePoint) == c.Sum {
-			continue
-		}
-		rows := plan.Rows{Span: c.Span, StoreID: s.Ident.StoreID, AllTypes: true}
-		for _, x := range have {
-			if rows.Records, err = x.appendTo(rows.Records, s, q.SafePoint); err != nil {
-				return nil, err
+	}
+	d := region.State.Region
+	c := open(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
+	for _, theirs := range q.Sums {
+		have := slices.Collect(rowsIn(c, theirs.Span, log))
+		if sumOf(have, q.SafePoint) != theirs.Sum {
+			if err = send(theirs.Span, have); err != nil {
+				break
 			}
 		}
-		out = append(out, rows)
+	}
+	if err = cmp.Or(c.Close(), err); err != nil {
+		return nil, err
 	}
 	return out, nil
 }

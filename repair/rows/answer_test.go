@@ -23,17 +23,11 @@ func TestDifferingSendsEachRow(t *testing.T) {
 		d := r.State.Region
 		whole := plan.Span{Start: d.StartKey, End: d.EndKey}
 		var want [][]byte
-		in, err := open(s, whole, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for x, err := in.next(); x != nil; x, err = in.next() {
-			if err != nil {
-				t.Fatal(err)
-			}
+		in := open(s, whole, nil)
+		for x := range rowsIn(in, whole, nil) {
 			want = append(want, x.key)
 		}
-		if err := in.close(); err != nil {
+		if err := in.Close(); err != nil {
 			t.Fatal(err)
 		}
 		regions, keys = regions+1, keys+len(want)
@@ -56,7 +50,7 @@ func TestDifferingSendsEachRow(t *testing.T) {
 			for _, one := range rows {
 				for _, rec := range one.Records {
 					key, _, _ := split(rec.CF, rec.Key)
-					if !within(one.Span, key) {
+					if !plan.HasKey([]plan.Span{one.Span}, key[1:]) {
 						t.Errorf("region %d: a row is in the wrong span", r.ID)
 					}
 					got[string(key)] = true
@@ -78,14 +72,11 @@ func TestDifferingSendsEachRow(t *testing.T) {
 // needed tells whether a row has a record that travels.
 func needed(t *testing.T, s *scan.Store, key []byte) bool {
 	t.Helper()
-	in, err := open(s, SpanOf(key, key), nil)
-	if err != nil {
-		t.Fatal(err)
+	in := open(s, SpanOf(key, key), nil)
+	found := slices.Collect(rowsIn(in, SpanOf(key, key), nil))
+	if err := in.Close(); err != nil || len(found) != 1 {
+		t.Fatal(found, err)
 	}
-	defer in.close()
-	x, err := in.next()
-	if err != nil || x == nil {
-		t.Fatal(x, err)
-	}
+	x := found[0]
 	return slices.ContainsFunc(x.writes, version.changesRow) || x.lock != nil
 }

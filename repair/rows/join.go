@@ -196,38 +196,22 @@ func wholeOf(r plan.Rows) plan.Whole {
 // readOwn replaces the rows by those of the store. If a copy is whole, all own rows are needed: the
 // whole copy may have deleted some.
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
-	own, err := open(s, sent[0].Span, nil)
-	if err != nil {
-		return err
-	}
-	defer own.close()
-	if slices.ContainsFunc(sent, func(r plan.Rows) bool {
+	spans := []plan.Span{sent[0].Span}
+	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
 		return wholeOf(r).Or(r.KeptWholeIn).Any()
 	}) {
-		for x, err := own.next(); x != nil || err != nil; x, err = own.next() {
-			if err != nil {
-				return err
-			}
+		spans = nil
+		for _, x := range sorted(all) {
+			spans = append(spans, plan.Span{Start: x.key[1:], End: append(x.key[1:], 0)})
+		}
+	}
+	own := open(s, sent[0].Span, nil)
+	for _, span := range spans {
+		for x := range rowsIn(own, span, nil) {
 			all[string(x.key)] = x
 		}
-		return nil
 	}
-	var ahead *row // the next own row
-	for _, x := range sorted(all) {
-		if ahead == nil || bytes.Compare(ahead.key, x.key) < 0 {
-			own.seek(x.key)
-			if ahead, err = own.next(); err != nil {
-				return err
-			}
-			if ahead == nil {
-				return nil
-			}
-		}
-		if bytes.Equal(ahead.key, x.key) {
-			all[string(x.key)] = ahead
-		}
-	}
-	return nil
+	return own.Close()
 }
 
 // joinSpan plans the changes for a span of which other copies have sent their rows.

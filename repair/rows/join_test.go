@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -172,27 +171,5 @@ func TestJoinNeedsValues(t *testing.T) {
 	got := result(t, joined{own: copied{row: newRow(h.now.key)}, others: []copied{{row: h.now}}})
 	if got.read(90) != string(valueOf(10)) || got.lock != nil {
 		t.Error(copied{row: got})
-	}
-}
-
-func TestFlashbackRefusesOtherWrites(t *testing.T) {
-	admin := func(t raftstate.AdminType) raftstate.Command {
-		return raftstate.Command{Admin: &raftstate.Admin{Type: t}}
-	}
-	var plain, own raftstate.Command
-	own.Header.Flags = 8
-	f := flashback{next: 1}
-	for _, c := range []struct {
-		index uint64
-		cmd   raftstate.Command
-		want  bool
-	}{
-		{1, plain, true}, {2, admin(raftstate.AdminPrepareFlashback), false}, {3, plain, false},
-		{4, own, true}, {5, admin(raftstate.AdminFinishFlashback), true}, {6, plain, true},
-		{7, admin(raftstate.AdminPrepareFlashback), false}, {9, plain, true},
-	} {
-		if f.reach(c.index); f.allows(c.cmd) != c.want {
-			t.Errorf("entry %d: want %v", c.index, c.want)
-		}
 	}
 }

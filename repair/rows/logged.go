@@ -128,7 +128,7 @@ func (r *Restorer) forget(family string, s plan.Span) error {
 	if r.logged.CF(family) == nil {
 		return nil
 	}
-	lower, upper := bounds(s)
+	lower, upper := scan.Bounds(s)
 	return r.in.Add(family, ikey.KindRangeDelete, lower, upper)
 }
 
@@ -204,7 +204,7 @@ func (r *Restorer) Restore() (added int64, err error) {
 // followTombstones forgets the records below range tombstones that are newer than all lost records.
 func (r *Restorer) followTombstones() error {
 	for cf, spans := range r.lost.Spans {
-		lower, upper := bounds(plan.Span{Start: spans[0].Start, End: spans[len(spans)-1].End})
+		lower, upper := scan.Bounds(plan.Span{Start: spans[0].Start, End: spans[len(spans)-1].End})
 		ranges, err := r.s.DB.CF(cf).RangeDels(lower, upper)
 		if err != nil {
 			return err

@@ -6,11 +6,12 @@ package rows
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"iter"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -22,8 +23,6 @@ type row struct {
 	key    []byte // database key without a timestamp
 	writes []version
 	lock   []byte // nil: none
-	// unlocked: an unapplied log entry has deleted the lock.
-	unlocked bool
 	// values are those that do not have to be read from the store, by start_ts.
 	values map[mvcc.TS][]byte
 }
@@ -106,91 +105,48 @@ func split(cf string, key []byte) (row []byte, ts mvcc.TS, ok bool) {
 	return mvcc.SplitKey(key)
 }
 
-// reader reads the rows of a copy, one after the other: those in its data, and those in the
-// unapplied entries of its log.
-type reader struct {
-	writes, locks *rocks.Stream
-	log           []*row
+// open returns a cursor for the rows that a store has in a span. log may be nil.
+func open(s *scan.Store, data plan.Span, log *scan.LogOverlay) *scan.Cursor {
+	lower, upper := scan.Bounds(data)
+	return s.NewCursor(context.Background(), scan.Selection{Lower: lower, Upper: upper, Log: log})
 }
 
-// bounds returns a span as database keys.
-func bounds(s plan.Span) (lower, upper []byte) {
-	return scan.Region{State: raftstate.RegionLocalState{
-		Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
-}
-
-func open(s *scan.Store, data plan.Span, log []*row) (r *reader, err error) {
-	r = &reader{log: log}
-	lower, upper := bounds(data)
-	if r.writes, err = s.DB.CF(scan.CFWrite).NewStream(lower, upper, nil); err != nil {
-		return nil, err
-	}
-	if r.locks, err = s.DB.CF(scan.CFLock).NewStream(lower, upper, nil); err != nil {
-		r.writes.Close()
-		return nil, err
-	}
-	r.writes.First()
-	r.locks.First()
-	return r, nil
-}
-
-func (r *reader) close() error { return cmp.Or(r.writes.Close(), r.locks.Close()) }
-
-// seek goes forward to the first row at or behind a key.
-func (r *reader) seek(key []byte) {
-	r.writes.SeekGE(key)
-	r.locks.SeekGE(key)
-	for len(r.log) > 0 && bytes.Compare(r.log[0].key, key) < 0 {
-		r.log = r.log[1:]
+// rowsIn yields copies of the rows of a span, with the values that they have in log. It skips
+// malformed keys.
+func rowsIn(c *scan.Cursor, span plan.Span, log *scan.LogOverlay) iter.Seq[*row] {
+	return func(yield func(*row) bool) {
+		for from := range c.Rows(scan.Bounds(span)) {
+			x, isRow := newRow(from.Key), from.Lock() != nil
+			x.lock = bytes.Clone(from.Lock())
+			for _, v := range from.Versions {
+				if v.Stamped {
+					x.put(v.TS, bytes.Clone(v.Value))
+					isRow = true
+				}
+			}
+			if log != nil {
+				x.takeValues(log)
+			}
+			if isRow && !yield(x) {
+				return
+			}
+		}
 	}
 }
 
-// next returns the next row; nil at the end.
-func (r *reader) next() (*row, error) {
-	var first []byte
-	see := func(key []byte) {
-		if first == nil || bytes.Compare(key, first) < 0 {
-			first = key
+// takeValues adds the values that log entries have for the versions and the lock.
+func (x *row) takeValues(log *scan.LogOverlay) {
+	take := func(start mvcc.TS) {
+		if v, ok := log.Value(mvcc.AppendTS(x.key, start)); ok {
+			x.setValue(start, v)
 		}
 	}
-	for ; r.writes.Valid(); r.writes.Next() {
-		if key, _, ok := mvcc.SplitKey(r.writes.User()); ok {
-			see(key)
-			break
-		}
+	for _, v := range x.writes {
+		take(v.StartTS)
 	}
-	if r.locks.Valid() {
-		see(r.locks.User())
+	if l, ok := x.holder(); ok {
+		take(l.StartTS)
 	}
-	if len(r.log) > 0 {
-		see(r.log[0].key)
-	}
-	if first == nil {
-		return nil, cmp.Or(r.writes.Err(), r.locks.Err())
-	}
-	x := newRow(first)
-	for ; r.writes.Valid(); r.writes.Next() {
-		key, ts, ok := mvcc.SplitKey(r.writes.User())
-		if !ok || !bytes.Equal(key, x.key) {
-			break
-		}
-		x.put(ts, bytes.Clone(r.writes.Value()))
-	}
-	if r.locks.Valid() && bytes.Equal(r.locks.User(), x.key) {
-		x.lock = bytes.Clone(r.locks.Value())
-		r.locks.Next()
-	}
-	if len(r.log) > 0 && bytes.Equal(r.log[0].key, x.key) {
-		later := r.log[0]
-		r.log = r.log[1:]
-		for _, v := range later.writes {
-			x.put(v.ts, v.raw)
-		}
-		if x.values = later.values; later.lock != nil || later.unlocked {
-			x.lock = later.lock
-		}
-	}
-	return x, cmp.Or(r.writes.Err(), r.locks.Err())
 }
 
 // value returns the value that a transaction has written to a row; nil if the copy lacks it.
@@ -209,26 +165,31 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	return append([]byte{}, v...), err
 }
 
-// logged returns the rows that the readable unapplied entries of a log write in the given spans.
-// Entries behind a hole, or behind a merge that cannot be finished, are never applied. But their
+// logged returns the records that the readable unapplied entries of a log write in the given spans.
+// Entries after a hole, or after a merge that cannot be finished, are never applied. But their
 // commit records show what clients were told. The question names the entries that do not count, and
 // has those that continue the log.
-func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.Question) ([]*row, error) {
+func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.Question) (*scan.LogOverlay,
+	error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || r.Apply == nil {
 		return nil, err
 	}
-	l := logRows{spans: spans, rows: map[string]*row{},
-		flashback: flashback{on: r.State.Region.IsInFlashback, next: r.Apply.AppliedIndex + 1}}
+	// A version that an entry deletes can still be one that the other replica needs.
+	log := &scan.LogOverlay{Spans: plan.Union(spans), Keep: func(q raftstate.Request) bool {
+		return q.Op == raftstate.OpPut || q.CF == scan.CFLock
+	}}
+	first := log.Begin(r, r.Apply.AppliedIndex)
 	if raft != nil {
-		d := raftstate.Derive(raft, r.Apply)
-		err = raftlog.Readable(s.Raft, r.ID, d.Applied+1, raftlog.After(d.Last), s.Met,
+		last := raftstate.Derive(raft, r.Apply).Last
+		err = raftlog.Readable(s.Raft, r.ID, first, raftlog.After(last), s.Met,
 			func(e raftstate.Entry) error {
-				if l.reach(e.Index); !slices.ContainsFunc(q.Void, func(v plan.Indexes) bool {
+				if slices.ContainsFunc(q.Void, func(v plan.Indexes) bool {
 					return v.First <= e.Index && e.Index <= v.Last
 				}) {
-					l.add(e)
+					e = raftstate.Entry{Index: e.Index} // it does nothing, but is no hole
 				}
+				log.Add(e)
 				return nil
 			})
 	}
@@ -240,64 +201,9 @@ func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.Question) ([
 		if err != nil {
 			return nil, err
 		}
-		l.add(e)
+		log.Add(e)
 	}
-	return sorted(l.rows), nil
-}
-
-// logRows collects the rows that log entries write in some spans.
-type logRows struct {
-	flashback
-	spans []plan.Span
-	rows  map[string]*row
-}
-
-// add takes the next entry. It ignores one that does not decode.
-func (l *logRows) add(e raftstate.Entry) {
-	cmd, err := raftstate.Decode(e)
-	if err != nil || !l.allows(cmd) {
-		return
-	}
-	for _, q := range cmd.Requests {
-		if q.Op != raftstate.OpPut && q.Op != raftstate.OpDelete {
-			continue
-		}
-		key, ts, ok := split(q.CF, append([]byte{mvcc.DataPrefix}, q.Key...))
-		if !ok || !slices.ContainsFunc(l.spans, func(s plan.Span) bool { return within(s, key) }) {
-			continue
-		}
-		x := l.rows[string(key)]
-		if x == nil {
-			x = newRow(key)
-			l.rows[string(key)] = x
-		}
-		if q.Op == raftstate.OpPut {
-			x.add(q.CF, ts, bytes.Clone(q.Value))
-		} else if q.CF == scan.CFLock {
-			x.lock, x.unlocked = nil, true
-		}
-	}
-}
-
-// flashback follows the state of a region's flashback through its log.
-//
-// Source: tikv/tikv v8.5.7 components/raftstore/src/store/util.rs (check_flashback_state).
-type flashback struct {
-	on   bool
-	next uint64 // index
-}
-
-// reach goes on to an entry. Entries that cannot be read may have ended the flashback.
-func (f *flashback) reach(index uint64) { f.on, f.next = f.on && index == f.next, index+1 }
-
-// allows takes a command, and tells whether TiKV applies its writes. During a flashback it applies
-// only those of the flashback itself.
-func (f *flashback) allows(c raftstate.Command) bool {
-	if c.Admin != nil {
-		f.on = c.Admin.Type == raftstate.AdminPrepareFlashback ||
-			f.on && c.Admin.Type != raftstate.AdminFinishFlashback
-	}
-	return !f.on || c.OfFlashback()
+	return log, nil
 }
 
 func sorted(rows map[string]*row) []*row {
@@ -318,10 +224,4 @@ func SpanOf(first, last []byte) (s plan.Span) {
 		s.End = append(bytes.Clone(border[1:]), bytes.Repeat([]byte{0xFF}, 9)...) // all timestamps
 	}
 	return s
-}
-
-// within tells whether a span has a row.
-func within(s plan.Span, key []byte) bool {
-	lower, upper := bounds(s)
-	return bytes.Compare(lower, key) <= 0 && bytes.Compare(key, upper) < 0
 }

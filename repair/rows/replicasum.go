@@ -3,16 +3,13 @@ package rows
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"hash"
-	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -24,10 +21,8 @@ var errIncomplete = errors.New("a value or a log entry is missing")
 // ReplicaSums returns a sum for each span of a question, over the records that the replica has
 // after the log entry q.Last. It returns nil if the replica lacks a value or a log entry.
 func ReplicaSums(s *scan.Store, r scan.Region, q plan.Question) (out []plan.RowSum, err error) {
-	h := replicaSum{Hash: sha256.New(), s: s, q: q, logged: map[string]map[string][]byte{}}
-	for _, cf := range Families {
-		h.logged[cf] = map[string][]byte{}
-	}
+	h := replicaSum{Hash: sha256.New(), s: s, q: q,
+		log: &scan.LogOverlay{Spans: plan.Union(slices.Clone(q.Spans))}}
 	for _, m := range q.Sources {
 		if source, ok := s.Region(m.RegionID); ok && source.Live() && err == nil {
 			err = h.readLog(source, m.Last)
@@ -49,12 +44,10 @@ func ReplicaSums(s *scan.Store, r scan.Region, q plan.Question) (out []plan.RowS
 
 type replicaSum struct {
 	hash.Hash
-	s *scan.Store
-	q plan.Question
-	// logged has the last change of each record in the unapplied entries, by column family and
-	// database key. A deleted record has the value nil.
-	logged map[string]map[string][]byte
-	values *rocks.Pass // nil: the sum leaves the values out
+	s   *scan.Store
+	q   plan.Question
+	log *scan.LogOverlay
+	key []byte // of the current record
 }
 
 // readLog reads the unapplied entries up to last. The planner has checked that they only put and
@@ -66,21 +59,10 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 		return nil
 	}
 	missing := last - r.Apply.AppliedIndex
-	err := h.s.Raft.Entries(r.ID, r.Apply.AppliedIndex+1, last+1,
+	err := h.s.Raft.Entries(r.ID, h.log.Begin(r, r.Apply.AppliedIndex), last+1,
 		func(e raftstate.Entry) error {
-			cmd, err := raftstate.Decode(e)
-			if missing--; err != nil {
+			if missing--; !h.log.Add(e) {
 				return errIncomplete
-			}
-			for _, q := range cmd.Requests {
-				key := string([]byte{mvcc.DataPrefix}) + string(q.Key)
-				switch cf := h.logged[q.CF]; {
-				case cf == nil:
-				case q.Op == raftstate.OpPut:
-					cf[key] = append([]byte{}, q.Value...)
-				case q.Op == raftstate.OpDelete:
-					cf[key] = nil
-				}
 			}
 			return nil
 		})
@@ -93,18 +75,9 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 func (h *replicaSum) addSpan(span plan.Span) (err error) {
 	if h.q.Kind == plan.AskRecordSum {
 		for _, cf := range Families {
-			err = cmp.Or(err, h.each(cf, span, func(key, value []byte) error {
-				h.add(key, value)
-				return nil
-			}))
+			err = cmp.Or(err, h.each(cf, span, h.addRecord))
 		}
 		return err
-	}
-	if !h.q.OnlyLocks && !h.q.NoValues {
-		if h.values, err = h.s.DB.CF(scan.CFDefault).NewPass(bounds(span)); err != nil {
-			return err
-		}
-		defer func() { err = cmp.Or(err, h.values.Close()) }()
 	}
 	if err := h.each(scan.CFLock, span, h.addLock); err != nil || h.q.OnlyLocks {
 		return err
@@ -113,39 +86,37 @@ func (h *replicaSum) addSpan(span plan.Span) (err error) {
 }
 
 // each calls fn with the records of a column family, in the order of their keys.
-func (h *replicaSum) each(cf string, span plan.Span, fn func(key, value []byte) error) error {
-	lower, upper := bounds(span)
-	v, err := h.s.DB.CF(cf).NewStream(lower, upper, nil)
-	if err != nil {
-		return err
+func (h *replicaSum) each(cf string, span plan.Span,
+	fn func(*scan.Cursor, scan.Record) error) (err error) {
+	in := scan.Selection{Log: h.log, NoVersions: cf == scan.CFLock, NoLocks: cf != scan.CFLock}
+	if in.Lower, in.Upper = scan.Bounds(span); cf == scan.CFDefault {
+		in.Raw = scan.RawV1 // takes each key as it is
 	}
 	h.add(nil, []byte(cf))
-	logged := slices.DeleteFunc(slices.Sorted(maps.Keys(h.logged[cf])),
-		func(key string) bool { return key < string(lower) || key >= string(upper) })
-	for more := v.First(); err == nil && (more || len(logged) > 0); {
-		if len(logged) > 0 && (!more || logged[0] <= string(v.User())) {
-			if more && logged[0] == string(v.User()) {
-				more = v.Next()
-			}
-			if value := h.logged[cf][logged[0]]; value != nil {
-				err = fn([]byte(logged[0]), value)
-			}
-			logged = logged[1:]
-			continue
+	c := h.s.NewCursor(context.Background(), in)
+	for err == nil && c.Next() {
+		records := c.Versions
+		if cf == scan.CFLock {
+			records = c.Locks
 		}
-		var value []byte
-		if value, err = h.s.Value(cf, v.Kind(), v.User(), v.Value()); err == nil {
-			err = cmp.Or(fn(v.User(), value), progress.Stopped(h.s.FS))
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = fn(c, records[i])
 		}
-		more = v.Next()
 	}
-	return cmp.Or(err, v.Err(), v.Close())
+	return cmp.Or(err, c.Close())
 }
 
-func (h *replicaSum) addLock(key, value []byte) error {
-	h.add(key, value)
-	if l, err := mvcc.ParseLock(value); err == nil && l.NeedsDefault() {
-		return h.addValue(key, l.StartTS)
+func (h *replicaSum) addRecord(c *scan.Cursor, r scan.Record) error {
+	value, err := c.RawValue(r)
+	h.key = c.AppendKey(h.key[:0], r)
+	h.add(h.key, value)
+	return err
+}
+
+func (h *replicaSum) addLock(c *scan.Cursor, r scan.Record) error {
+	h.add(c.Key, r.Value)
+	if l, err := mvcc.ParseLock(r.Value); err == nil && l.NeedsDefault() && !h.q.OnlyLocks {
+		return h.addValue(c, l.StartTS)
 	}
 	return nil
 }
@@ -157,46 +128,38 @@ func (h *replicaSum) addWrites(span plan.Span) error {
 	// hidden: the row has a newer Put or Delete. passed: it has one that is not after the horizon.
 	var hidden, passed bool
 	horizon := max(h.q.SafePoint, h.q.Since)
-	return h.each(scan.CFWrite, span, func(key, value []byte) error {
-		prefix, ts, ok := mvcc.SplitKey(key)
-		w, err := mvcc.ParseWrite(value)
-		if !ok || err != nil {
-			h.add(key, value)
-			return nil
+	return h.each(scan.CFWrite, span, func(c *scan.Cursor, r scan.Record) error {
+		w, err := mvcc.ParseWrite(r.Value)
+		if !r.Stamped || err != nil {
+			return h.addRecord(c, r)
 		}
-		if !bytes.Equal(prefix, row) {
-			row, hidden, passed = append(row[:0], prefix...), false, false
+		if !bytes.Equal(c.Key, row) {
+			row, hidden, passed = append(row[:0], c.Key...), false, false
 		}
-		counts := ts > horizon ||
+		counts := r.TS > horizon ||
 			w.Type == mvcc.WritePut && !passed && (!hidden || horizon == h.q.SafePoint)
 		if (version{Write: w}).changesRow() {
-			hidden, passed = true, ts <= horizon
+			hidden, passed = true, r.TS <= horizon
 		}
 		if !counts {
 			return nil
 		}
-		if h.add(key, value); w.NeedsDefault() {
-			return h.addValue(row, w.StartTS)
+		if err := h.addRecord(c, r); err != nil || !w.NeedsDefault() {
+			return err
 		}
-		return nil
+		return h.addValue(c, w.StartTS)
 	})
 }
 
-// addValue adds the value that a transaction has written to a row.
-func (h *replicaSum) addValue(row []byte, start mvcc.TS) error {
-	p := h.values
-	if p == nil {
+// addValue adds the value that a transaction has written to the current row.
+func (h *replicaSum) addValue(c *scan.Cursor, start mvcc.TS) error {
+	if h.q.NoValues {
 		return nil
 	}
-	key := mvcc.AppendTS(slices.Clip(row), start)
-	if value, ok := h.logged[scan.CFDefault][string(key)]; ok && value != nil {
-		h.add(nil, value)
-		return nil
-	} else if ok || !p.Find(key) || p.Covered() || p.Kind() == ikey.KindDelete ||
-		p.Kind() == ikey.KindSingleDelete {
-		return cmp.Or(p.Err(), errIncomplete)
+	value, found, err := c.Value(start)
+	if !found {
+		return cmp.Or(err, errIncomplete)
 	}
-	value, err := h.s.Value(scan.CFDefault, p.Kind(), key, p.Value())
 	h.add(nil, value)
 	return err
 }

@@ -129,7 +129,7 @@ func (x *restoring) ranges() error {
 
 // deleteUnlogged deletes the records of a span that no command has written since its deletion.
 func (x *restoring) deleteUnlogged(cf string, s plan.Span) error {
-	lower, upper := bounds(s)
+	lower, upper := scan.Bounds(s)
 	v, err := x.s.DB.CF(cf).NewStream(lower, upper, nil)
 	if err != nil {
 		return err
