@@ -3,12 +3,12 @@ package heal
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
@@ -170,58 +170,39 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 	return next, nil
 }
 
-// lostValues calls found for every version of a range without its value. It walks the write and the
-// default column family side by side.
+// lostValues calls found for every version of a range without its value.
 func (h *Healing) lostValues(r keyRange, found func(broken)) error {
 	in := h.unchecked(r)
 	if len(in) == 0 {
 		return nil
 	}
-	writes, err := h.recordsIn(scan.CFWrite, in, nil)
-	if err != nil {
-		return err
-	}
-	defer writes.Close()
-	values, err := h.Store.DB.CF(scan.CFDefault).NewStream(in[0].lower, in[len(in)-1].upper, nil)
-	if err != nil {
-		return err
-	}
-	defer values.Close()
-	var row []byte // prefix of the current row
-	var have []mvcc.TS
-	var newest []byte // key of the newest Put or Delete of the last row that has one
-	more := values.First()
-	for ok := writes.First(); ok; ok = writes.Next() {
-		prefix, commit, txn := mvcc.SplitKey(writes.User())
-		w, err := mvcc.ParseWrite(writes.Value())
-		changes := txn && err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
-		old := changes && mvcc.IsVersion(newest, prefix)
-		if changes && !old {
-			newest = append(newest[:0], writes.User()...)
+	c := h.Store.NewCursor(context.Background(),
+		scan.Selection{Lower: in[0].lower, Upper: in[len(in)-1].upper, NoLocks: true})
+	for _, part := range in {
+		for range c.Rows(part.lower, part.upper) {
+			if err := h.lostInRow(c, found); err != nil {
+				return cmp.Or(err, c.Close())
+			}
 		}
-		if !changes || !w.NeedsDefault() {
+	}
+	return c.Close()
+}
+
+// lostInRow is lostValues for the current row of a cursor.
+func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
+	prefix, changed := c.Key, false
+	for _, v := range c.Versions {
+		w, err := mvcc.ParseWrite(v.Value)
+		if !v.Stamped || err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 			continue
 		}
-		if !bytes.Equal(prefix, row) {
-			row, have = append(row[:0], prefix...), have[:0]
-			if more = more && values.Jump(prefix); !more {
-				if err := values.Err(); err != nil {
-					return err
-				}
-			}
-			for ; more && bytes.HasPrefix(values.User(), prefix); more = values.Next() {
-				p, ts, ok := mvcc.SplitKey(values.User())
-				if !ok || !bytes.Equal(p, prefix) {
-					continue
-				}
-				if readable, err := h.readable(values); err != nil {
-					return err
-				} else if readable {
-					have = append(have, ts)
-				}
-			}
+		commit, old := v.TS, changed
+		if changed = true; !w.NeedsDefault() {
+			continue
 		}
-		if slices.Contains(have, w.StartTS) {
+		if has, err := h.hasValue(c, w.StartTS); err != nil {
+			return err
+		} else if has {
 			continue
 		}
 		if old && !h.Collected {
@@ -240,7 +221,7 @@ func (h *Healing) lostValues(r keyRange, found func(broken)) error {
 		found(broken{user: user, newest: !old,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
-	return cmp.Or(writes.Err(), values.Err())
+	return nil
 }
 
 // deleted tells whether the files of the store have a tombstone for a value. GC deletes the value
@@ -256,19 +237,17 @@ func (h *Healing) deleted(key []byte) (bool, error) {
 	return found, p.Close()
 }
 
-// readable tells whether the value of a record can be read, if it lies in a damaged blob file.
-func (h *Healing) readable(v *rocks.Stream) (bool, error) {
-	if v.Kind() != ikey.KindBlobIndex {
-		return true, nil
-	}
+// hasValue tells whether the current row has a value. A value in a damaged blob file counts only if
+// it can be read.
+func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 	if h.blobs != nil { // EmptyBlobs has removed the others
-		return true, nil
+		return c.HasValue(start)
 	}
-	_, err := h.Store.Value(scan.CFDefault, v.Kind(), v.User(), v.Value())
-	if base.Unreadable(err) && h.Store.Titan != nil {
+	_, found, err := c.Value(start)
+	if found && base.Unreadable(err) && h.Store.Titan != nil {
 		return false, nil
 	}
-	return err == nil, err
+	return found, err
 }
 
 // lostLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV can
