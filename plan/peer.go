@@ -101,7 +101,7 @@ func (p *PeerReport) Inert() bool {
 		case GroupWrite:
 			return g.Blocked != "" || g.Write != nil && g.Epoch.Version == now.Version
 		case GroupAdmin:
-			return g.Changes(now) || g.Admin.Type == raftstate.AdminComputeHash ||
+			return g.Changes(p.Region) || g.Admin.Type == raftstate.AdminComputeHash ||
 				g.Admin.Type == raftstate.AdminVerifyHash
 		}
 		return true
@@ -252,17 +252,33 @@ func structural(t raftstate.AdminType) bool {
 	return false
 }
 
-// Changes tells whether an admin entry takes effect on a region with this epoch.
-func (g LogGroup) Changes(e raftstate.Epoch) bool {
+// Command returns the parts of an entry of the group that a report has. It has no requests and no
+// flags.
+func (g LogGroup) Command() raftstate.Command {
+	c := raftstate.Command{Header: raftstate.Header{Epoch: g.Epoch}, Admin: g.Admin}
+	switch g.Kind {
+	case GroupWrite:
+		c.Kind = raftstate.CommandWrite
+	case GroupAdmin:
+		c.Kind = raftstate.CommandAdmin
+	case GroupConfChange:
+		c.Kind = raftstate.CommandConfChange
+	}
+	return c
+}
+
+// Changes tells whether an admin entry takes effect on a region. A split or a peer change counts
+// even if it does not fit the peers: another tool may have changed them on this store only.
+func (g LogGroup) Changes(r *raftstate.Region) bool {
 	if g.Kind != GroupAdmin && g.Kind != GroupConfChange {
 		return false
 	}
 	if g.Admin == nil {
 		return true
 	}
-	c := g.Admin.Type.Checks()
-	return !harmless(g.Admin.Type) && (!c.ConfVer || g.Epoch.ConfVer == e.ConfVer) &&
-		(!c.Version || g.Epoch.Version == e.Version)
+	why := r.Refuses(g.Command())
+	return !harmless(g.Admin.Type) && (why == raftstate.NotRefused || why == raftstate.WrongSplit ||
+		why == raftstate.WrongPeerChange)
 }
 
 // harmless tells whether a repair can ignore an admin command: it changes no data and no region

@@ -83,7 +83,7 @@ func (pl *planner) follow(p *plan.PeerReport) outcome {
 			// The hash covers the region's record, which changes: TiKV would take the difference
 			// for corruption and stop.
 			needed = g.Admin.HashIndex > p.Applied
-		case g.Changes(cur.Epoch):
+		case g.Changes(cur):
 			if why := pl.cannot(p, g); why != "" {
 				return halt(first, why)
 			}

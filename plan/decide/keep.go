@@ -55,7 +55,7 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	// earlier entries.
 	if p.Applied < end && (p.Applied < w.Truncated.Index || end > w.Last) ||
 		slices.ContainsFunc(between(w.Log, p.Applied, end), func(e plan.LogGroup) bool {
-			return !plainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region.Epoch))
+			return !plainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region))
 		}) {
 		return false
 	}

@@ -111,7 +111,7 @@ func (r *rest) skip(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bo
 				continue
 			}
 			fits := g.Kind == plan.GroupEmpty || g.Epoch.Version == x.Region.Epoch.Version &&
-				!g.Changes(x.Region.Epoch)
+				!g.Changes(x.Region)
 			if fits && g.First > end+1 && (last == 0 || g.First-1 < last) {
 				last = g.First - 1
 				if t, ok := p.TermAt(last); ok {

@@ -49,7 +49,7 @@ func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
 		if g.First > index || g.Kind == plan.GroupMissing {
 			break
 		}
-		if r := all[len(all)-1]; g.Changes(r.Epoch) {
+		if r := all[len(all)-1]; g.Changes(r) {
 			next, _, _ := r.After(p.State, g.Admin)
 			all = append(all, &next)
 		}
@@ -77,7 +77,7 @@ func rivalry(g *group) string {
 				continue
 			}
 			all := descriptors(p, e.First-1)
-			if r := all[len(all)-1]; e.Changes(r.Epoch) && lostPeers(r, e.Admin) {
+			if r := all[len(all)-1]; e.Changes(r) && lostPeers(r, e.Admin) {
 				return fmt.Sprintf("store %d lists too few peers for the split in log entry %d",
 					p.StoreID, e.First)
 			}

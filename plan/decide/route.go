@@ -37,7 +37,7 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 				return nil
 			}
 			r.idle = r.idle && g.Write == nil
-		case g.Changes(r.region.Epoch):
+		case g.Changes(r.region):
 			if g.Admin != nil && slices.Contains(notForLearners, g.Admin.Type) {
 				return nil
 			}

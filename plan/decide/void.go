@@ -17,9 +17,11 @@ func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
 	}
 	valid := pl.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
-		checked := g.Kind == plan.GroupWrite || g.Admin != nil && g.Admin.Type.Checks().Version
+		checked := g.Kind == plan.GroupWrite || g.Admin != nil
 		if checked && g.First <= valid && slices.ContainsFunc(raised, func(v versionAt) bool {
-			return v.index <= g.First && v.version > g.Epoch.Version
+			atLeast := raftstate.Epoch{ConfVer: g.Epoch.ConfVer,
+				Version: max(v.version, g.Epoch.Version)}
+			return v.index <= g.First && atLeast.Refuses(g.Epoch, g.Admin) != raftstate.NotRefused
 		}) {
 			out = append(out, plan.Indexes{First: g.First, Last: min(g.Last, valid)})
 		}
@@ -44,19 +46,19 @@ type versionAt struct{ index, version uint64 }
 // versions returns how the version of a region grows along the log of a copy. Unlike follow, it
 // goes on behind entries that cannot be read: the epoch in a header is one that the region has had.
 func (pl *planner) versions(p *plan.PeerReport) []versionAt {
-	r, valid := *p.Region, pl.validEnd(p)
-	out := []versionAt{{p.Applied + 1, r.Epoch.Version}}
+	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
+	log.TrustHeaders = true
+	out, valid := []versionAt{{p.Applied + 1, p.Region.Epoch.Version}}, pl.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		if g.First > valid {
 			break
 		}
-		r.Epoch = raftstate.Epoch{ConfVer: max(r.Epoch.ConfVer, g.Epoch.ConfVer),
-			Version: max(r.Epoch.Version, g.Epoch.Version)}
-		if g.Changes(r.Epoch) {
-			r, _, _ = r.After(p.State, g.Admin)
+		if g.Kind == plan.GroupMissing || g.Kind == plan.GroupOpaque {
+			log.Miss()
 		}
-		if r.Epoch.Version > out[len(out)-1].version {
-			out = append(out, versionAt{g.First + 1, r.Epoch.Version})
+		log.Apply(g.Command())
+		if v := log.Region.Epoch.Version; v > out[len(out)-1].version {
+			out = append(out, versionAt{g.First + 1, v})
 		}
 	}
 	return out

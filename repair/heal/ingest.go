@@ -20,15 +20,14 @@ func lostIngest(s *scan.Store, r scan.Region, files []pending.Import) (*problem.
 	}
 	var found *problem.IngestFile
 	d := raftstate.Derive(raft, r.Apply)
-	sim := raftstate.NewEpochSim(r.State)
+	log := raftstate.NewFollower(r.State, d.Applied)
 	err = s.Raft.Entries(r.ID, d.Applied+1, raftlog.After(d.Last), func(e raftstate.Entry) error {
-		cmd, err := raftstate.Decode(e)
-		if err != nil || sim.Apply(e) != "" || found != nil {
+		cmd, err := log.Next(e)
+		if err != nil || !cmd.Applied() || found != nil {
 			return nil
 		}
 		for _, q := range cmd.Requests {
-			if q.Op == raftstate.OpIngest && q.SST != nil && q.SST.RegionID == r.ID &&
-				q.SST.Epoch == sim.Epoch && !slices.ContainsFunc(files,
+			if q.Op == raftstate.OpIngest && !slices.ContainsFunc(files,
 				func(f pending.Import) bool { return f.Holds(q.SST) }) {
 				found = &problem.IngestFile{Store: s.Ident.StoreID, Region: r.ID, Index: e.Index,
 					Committed: e.Index <= d.Committed, Missing: true, Reason: "the file is missing",

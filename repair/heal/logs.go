@@ -146,7 +146,7 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 		g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
 		g.Epoch, _ = cmd.Epoch()
 		old = old || err != nil || g.Epoch.ConfVer > has.ConfVer || g.Epoch.Version > has.Version ||
-			cmd.Admin != nil && g.Changes(has) ||
+			cmd.Admin != nil && g.Changes(&r.State.Region) ||
 			cmd.Admin == nil && cmd.Kind == raftstate.CommandConfChange
 		return nil
 	})

@@ -301,22 +301,13 @@ func (x *replica) follow(e raftstate.Entry) error {
 	if err != nil {
 		return err
 	}
-	epoch, _ := cmd.Epoch()
-	switch a, now := cmd.Admin, x.region.Epoch; {
-	case a == nil && cmd.Kind == raftstate.CommandConfChange:
-		x.region, _, _ = x.region.After(x.state, nil)
-	case a == nil:
-	case a.Type.Checks().ConfVer && epoch.ConfVer != now.ConfVer:
-	case a.Type.Checks().Version && epoch.Version != now.Version:
-	case a.Unknown || a.Type == raftstate.AdminBatchSwitchWitness:
+	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: x.region}, x.applied)
+	if a := cmd.Admin; log.Apply(cmd).Applied() && a != nil &&
+		(a.Unknown || a.Type == raftstate.AdminBatchSwitchWitness) ||
+		log.Region.Epoch.Version != x.region.Epoch.Version { // the segments say it was refused
 		return errStop
-	default:
-		next, _, _ := x.region.After(x.state, a)
-		if next.Epoch.Version != now.Version { // the segments say that TiKV has refused it
-			return errStop
-		}
-		x.region = next
 	}
+	x.region = log.Region
 	x.applied, x.term = e.Index, e.Term
 	return nil
 }

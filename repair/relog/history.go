@@ -189,8 +189,7 @@ func (g *segment) termAt(index uint64) (term uint64, err error) {
 	return term, err
 }
 
-// cutter cuts a log into segments. It has no descriptor of the region: it follows the epoch through
-// the headers of the commands, each of which has an epoch that the region has had.
+// cutter cuts a log into segments. It has no descriptor of the region.
 type cutter struct {
 	region uint64
 	read   reader
@@ -198,9 +197,8 @@ type cutter struct {
 
 	open       *segment // nil at a hole
 	next, term uint64
-	confVer    uint64 // at least
+	log        raftstate.Follower
 	stepConf   uint64 // conf_ver in the header of the last step
-	flashback  bool
 }
 
 // cut returns the segments of the entries from first to last.
@@ -236,24 +234,17 @@ func (c *cutter) add(e raftstate.Entry) {
 	epoch, _ := cmd.Epoch()
 	if !c.continues(e, epoch) {
 		c.begin(e.Index, nil, 0)
-		c.confVer, c.stepConf, c.flashback = 0, 0, false
+		c.log, c.stepConf = raftstate.Follower{}, 0
 	}
 	g := c.open
 	g.last, g.version = e.Index, max(g.version, epoch.Version)
 	c.next, c.term = e.Index+1, e.Term
-	sameVersion, samePeers := epoch.Version == g.version, epoch.ConfVer >= c.confVer
-	c.confVer = max(c.confVer, epoch.ConfVer)
-	switch {
-	case cmd.Kind == raftstate.CommandWrite:
-		if !sameVersion || c.flashback && !cmd.OfFlashback() {
-			g.refused = append(g.refused, e.Index)
-		}
-	case cmd.Kind == raftstate.CommandConfChange:
-		if samePeers || cmd.Admin == nil {
-			c.confVer++
-		}
-	case cmd.Admin != nil && sameVersion && samePeers:
-		c.admin(cmd.Admin, epoch)
+	switch applied := c.log.Apply(cmd).Applied(); {
+	case !applied && cmd.Kind == raftstate.CommandWrite:
+		g.refused = append(g.refused, e.Index)
+	case c.log.Region.Epoch.Version > g.version:
+		g.step, c.stepConf = cmd.Admin, epoch.ConfVer
+		c.begin(c.next, g, c.log.Region.Epoch.Version)
 	}
 }
 
@@ -268,25 +259,10 @@ func (c *cutter) continues(e raftstate.Entry, epoch raftstate.Epoch) bool {
 	case g.version == 0 || epoch.Version == 0:
 		return true
 	case epoch.Version < g.version && g.before != nil:
-		return epoch.ConfVer <= c.stepConf // else TiKV had refused the step
+		// Otherwise TiKV had refused the step.
+		return epoch.ConfVer <= c.stepConf && epoch.Version <= g.before.version
 	default:
 		return epoch.Version <= g.version // else a step is missing, and writes were refused
-	}
-}
-
-// admin follows an admin command that takes effect.
-func (c *cutter) admin(a *raftstate.Admin, epoch raftstate.Epoch) {
-	g := c.open
-	switch a.Type {
-	case raftstate.AdminPrepareFlashback, raftstate.AdminFinishFlashback:
-		c.flashback = a.Type == raftstate.AdminPrepareFlashback
-	case raftstate.AdminSplit, raftstate.AdminBatchSplit:
-		g.step, c.stepConf = a, epoch.ConfVer
-		c.begin(c.next, g, g.version+uint64(len(a.Splits)))
-	case raftstate.AdminPrepareMerge, raftstate.AdminCommitMerge, raftstate.AdminRollbackMerge:
-		r, _, _ := raftstate.Region{Epoch: epoch}.After(raftstate.Normal, a)
-		g.step, c.stepConf, c.confVer = a, epoch.ConfVer, r.Epoch.ConfVer
-		c.begin(c.next, g, r.Epoch.Version)
 	}
 }
 

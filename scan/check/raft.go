@@ -131,7 +131,7 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 	}
 	at := d.Truncated.Index + 1
 	var n uint64
-	sim := raftstate.NewEpochSim(r.State)
+	log := raftstate.NewFollower(r.State, d.Applied)
 	err := c.s.Raft.Entries(region, at, raftlog.After(d.Last), func(e raftstate.Entry) error {
 		if n&255 == 0 {
 			if err := base.Interrupted(ctx); err != nil {
@@ -143,12 +143,14 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 			lost(at, e.Index-1, missing)
 		}
 		at = e.Index + 1
-		cmd, err := raftstate.Decode(e)
-		switch {
-		case err != nil:
+		var err error
+		if e.Index > d.Applied {
+			err = c.unappliedEntry(r, d, log, e)
+		} else {
+			_, err = raftstate.Decode(e)
+		}
+		if err != nil {
 			lost(e.Index, e.Index, "it does not decode: "+err.Error())
-		case e.Index > d.Applied:
-			c.unappliedEntry(r, d, sim, e, cmd)
 		}
 		return nil
 	})

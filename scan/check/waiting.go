@@ -97,23 +97,24 @@ type unappliedIngest struct {
 	sst       *raftstate.SST
 }
 
-// unappliedEntry remembers the ingests of an unapplied entry. It skips an entry with an old region
-// epoch, because such an entry changes nothing. It also skips a file of another region or epoch:
-// TiKV refuses such a file before it opens the file (fsm/apply.rs, check_sst_for_ingestion).
-func (c *checker) unappliedEntry(r scan.Region, d raftstate.Derived, sim *raftstate.EpochSim,
-	e raftstate.Entry, cmd raftstate.Command) {
-	if sim.Apply(e) != "" {
-		return
+// unappliedEntry remembers the ingests of an unapplied entry, unless TiKV refuses the entry: then
+// it opens no file. The error is that of an entry that does not decode.
+func (c *checker) unappliedEntry(r scan.Region, d raftstate.Derived, log *raftstate.Follower,
+	e raftstate.Entry) error {
+	cmd, err := log.Next(e)
+	if err != nil || !cmd.Applied() {
+		return err
 	}
 	if cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
 		c.res.splitting = append(c.res.splitting, r.State.Region)
 	}
 	for _, q := range cmd.Requests {
-		if q.Op == raftstate.OpIngest && q.SST.RegionID == r.ID && q.SST.Epoch == sim.Epoch {
+		if q.Op == raftstate.OpIngest {
 			c.ingests = append(c.ingests, unappliedIngest{r, e.Index, e.Index <= d.Committed,
 				q.SST})
 		}
 	}
+	return nil
 }
 
 // imports checks the files that unapplied log entries need, and sums up the others.

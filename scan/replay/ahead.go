@@ -19,6 +19,7 @@ type Course struct {
 	Stop string
 
 	start scan.Region
+	log   *raftstate.Follower
 	turns []turn
 }
 
@@ -32,7 +33,8 @@ type turn struct {
 
 // NewCourse begins at the applied index of a replica.
 func NewCourse(r scan.Region) *Course {
-	return &Course{start: r, End: raftstate.Derive(nil, r.Apply).Applied}
+	applied := raftstate.Derive(nil, r.Apply).Applied
+	return &Course{start: r, End: applied, log: raftstate.NewFollower(r.State, applied)}
 }
 
 // Take accepts the entry after End, and ignores all others. It never fails.
@@ -40,18 +42,15 @@ func (c *Course) Take(e raftstate.Entry) error {
 	if e.Index != c.End+1 || c.Stop != "" {
 		return nil
 	}
-	cmd, err := raftstate.Decode(e)
-	now, _ := c.At(c.End)
-	g := plan.LogGroup{Kind: plan.GroupAdmin, Admin: cmd.Admin}
-	g.Epoch, _ = cmd.Epoch()
+	cmd, err := c.log.Next(e)
 	switch {
 	case err != nil:
 		c.Stop = fmt.Sprintf("it does not decode: %v", err)
 		return nil
 	case cmd.Unknown || cmd.Admin != nil && cmd.Admin.Unknown:
-		c.Stop = blockedBy(cmd, now.Region)
+		c.Stop = blockedBy(cmd.Command, c.log.Region)
 		return nil
-	case cmd.Admin == nil && cmd.Kind != raftstate.CommandConfChange, !g.Changes(now.Region.Epoch):
+	case !cmd.Changes():
 		c.End++
 		return nil
 	}
@@ -62,7 +61,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 	if t.Type == raftstate.AdminCommitMerge {
 		t.merge = cmd.Admin
 	}
-	t.Region, t.state, t.children = now.Region.After(now.State, cmd.Admin)
+	t.Region, t.state, t.children = c.log.Region, c.log.State, cmd.Children
 	c.turns, c.End = append(c.turns, t), e.Index
 	return nil
 }

@@ -28,7 +28,7 @@ type Applied struct {
 	Records int64  `json:"records"`
 	Ranges  int64  `json:"range_deletes"`
 	Files   int64  `json:"files_ingested,omitempty"` // their records are in Records
-	// empty, without effect on data, or with an epoch that does not fit
+	// empty, without effect on data, or refused by TiKV
 	NoOps   int64 `json:"no_op_entries"`
 	Stopped *Stop `json:"stopped,omitempty"`
 	// Committed is the last of the applied entries that is known to be committed.
@@ -136,7 +136,9 @@ func (w *walk) apply(e raftstate.Entry) (reason string, err error) {
 	if w.log.steps != nil && w.log.tablet == nil && fromNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
 	}
-	if cmd.Kind != raftstate.CommandWrite || !writeFits(cmd, w.region.State.Region) {
+	// A key outside the region goes on to recordOf, which stops there.
+	if why := w.region.State.Region.Refuses(cmd); cmd.Kind != raftstate.CommandWrite ||
+		why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion {
 		if a := cmd.Admin; a != nil && (a.Type == raftstate.AdminComputeHash ||
 			a.Type == raftstate.AdminVerifyHash) {
 			w.done.hashes++
@@ -228,15 +230,6 @@ func (w *writes) put(t *Applied, ov *rocks.Overlay) error {
 	return nil
 }
 
-// writeFits tells whether TiKV executes a write command on a region with this descriptor. If one
-// file of the command does not fit, the whole command is a no-op.
-func writeFits(c raftstate.Command, r raftstate.Region) bool {
-	return epochFits(c, r.Epoch) && !slices.ContainsFunc(c.Requests,
-		func(q raftstate.Request) bool {
-			return q.Op == raftstate.OpIngest && !ingestFits(q.SST, r)
-		})
-}
-
 // fromNewerPeers tells whether a command ingests a file for a newer conf_ver than the region has.
 // Plans of format 1 do not list the entries that change peers.
 func fromNewerPeers(c raftstate.Command, r raftstate.Region) bool {
@@ -245,23 +238,9 @@ func fromNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 	})
 }
 
-// epochFits tells whether a command passes TiKV's check of the region epoch. If not, TiKV applies
-// the command as a no-op. A write needs the same version as the region. For an admin command, the
-// type decides which parts of the epoch must be the same.
-//
-// Source: tikv/tikv components/raftstore/src/store/util.rs (check_region_epoch).
-func epochFits(c raftstate.Command, e raftstate.Epoch) bool {
-	check := raftstate.EpochCheck{Version: true}
-	if c.Admin != nil {
-		check = c.Admin.Type.Checks()
-	}
-	h, _ := c.Epoch()
-	return (!check.ConfVer || h.ConfVer == e.ConfVer) && (!check.Version || h.Version == e.Version)
-}
-
 // blockedBy returns the reason why an entry cannot be applied offline; "" if it can.
 func blockedBy(c raftstate.Command, r raftstate.Region) string {
-	admin := c.Admin != nil
+	admin, fits := c.Admin != nil, r.Epoch.Refuses(c.Header.Epoch, c.Admin) == raftstate.NotRefused
 	switch {
 	case c.Unknown || admin && c.Admin.Unknown:
 		return "it holds fields that this version does not know"
@@ -269,7 +248,7 @@ func blockedBy(c raftstate.Command, r raftstate.Region) string {
 		return "its effect is not known"
 	case c.Kind == raftstate.CommandConfChange && !admin:
 		return "it changes the peers of the region"
-	case admin && c.Admin.Type.Checks() != raftstate.EpochCheck{} && !epochFits(c, r.Epoch):
+	case admin && !fits:
 		return ""
 	case c.Kind == raftstate.CommandConfChange:
 		return "it changes the peers of the region"
@@ -280,7 +259,7 @@ func blockedBy(c raftstate.Command, r raftstate.Region) string {
 			return "" // they change no data; CompactLog only allows TiKV to delete log entries
 		}
 		return "admin command " + c.Admin.Type.String()
-	case c.Kind == raftstate.CommandWrite && r.IsInFlashback && epochFits(c, r.Epoch):
+	case c.Kind == raftstate.CommandWrite && r.IsInFlashback && fits:
 		return "the region is in flashback, which allows only some writes"
 	}
 	return ""
@@ -301,7 +280,7 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 			return rec, "it contains a delete-range that only notifies"
 		}
 		rec.kind, rec.rest = ikey.KindRangeDelete, append([]byte{'z'}, q.EndKey...)
-		if len(q.EndKey) == 0 || bytes.Compare(rec.rest, upper) > 0 {
+		if len(q.EndKey) == 0 {
 			rec.rest = upper
 		}
 	default:
@@ -313,7 +292,8 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 		return rec, fmt.Sprintf("it writes column family %q", q.CF)
 	}
 	if bytes.Compare(user, lower) < 0 || bytes.Compare(user, upper) >= 0 {
-		return rec, "it writes outside the region's range"
+		// TiKV refuses the command. But no leader proposes it, so the region record may be wrong.
+		return rec, raftstate.KeyOutsideRegion.String()
 	}
 	return rec, ""
 }

@@ -1,7 +1,6 @@
 package replay
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -13,19 +12,6 @@ import (
 )
 
 const beyondRegion = "the file that it ingests reaches beyond the region"
-
-// ingestFits tells whether TiKV ingests the file that an ingest command names. If not, the whole
-// command is a no-op. An ingest needs the same conf_ver as the region, too; a write does not.
-//
-// Source: tikv/tikv components/raftstore/src/store/fsm/apply.rs (check_sst_for_ingestion).
-func ingestFits(m *raftstate.SST, r raftstate.Region) bool {
-	inside := func(key raftstate.Key) bool {
-		return bytes.Compare(key, r.StartKey) >= 0 &&
-			(len(r.EndKey) == 0 || bytes.Compare(key, r.EndKey) < 0)
-	}
-	return m != nil && len(m.UUID) == 16 && (m.CF == scan.CFDefault || m.CF == scan.CFWrite) &&
-		m.RegionID == r.ID && m.Epoch == r.Epoch && inside(m.Start) && inside(m.End)
-}
 
 // importedTable opens and verifies the file of an ingest command. If the file cannot be ingested,
 // the second result is the reason.

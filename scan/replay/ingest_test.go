@@ -12,31 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// TiKV passes over an ingest whose description does not fit the region when its turn comes.
-func TestIngestFits(t *testing.T) {
-	r := raftstate.Region{ID: 7, StartKey: []byte("b"), EndKey: []byte("d"),
-		Epoch: raftstate.Epoch{ConfVer: 3, Version: 5}}
-	good := raftstate.SST{UUID: make([]byte, 16), CF: scan.CFWrite, RegionID: 7, Epoch: r.Epoch,
-		Start: []byte("b"), End: []byte("c")}
-	if !ingestFits(&good, r) || ingestFits(nil, r) {
-		t.Error("a fitting file, or none")
-	}
-	for name, change := range map[string]func(*raftstate.SST){
-		"no uuid":        func(m *raftstate.SST) { m.UUID = nil },
-		"lock family":    func(m *raftstate.SST) { m.CF = scan.CFLock },
-		"another region": func(m *raftstate.SST) { m.RegionID++ },
-		"conf_ver":       func(m *raftstate.SST) { m.Epoch.ConfVer-- },
-		"version":        func(m *raftstate.SST) { m.Epoch.Version++ },
-		"starts before":  func(m *raftstate.SST) { m.Start = []byte("a") },
-		"ends behind":    func(m *raftstate.SST) { m.End = []byte("d") },
-	} {
-		m := good
-		if change(&m); ingestFits(&m, r) {
-			t.Errorf("%s: it fits", name)
-		}
-	}
-}
-
 // The file of an ingest command is found and read, and what is wrong with it is named.
 func TestImportedTable(t *testing.T) {
 	const dir = "/store1/import/"

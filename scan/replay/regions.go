@@ -92,18 +92,19 @@ func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS)
 	if d.Last <= d.Applied {
 		return c, nil
 	}
+	log := raftstate.NewFollower(r.State, d.Applied)
 	err := s.Raft.Entries(r.ID, d.Applied+1, d.Last+1, func(e raftstate.Entry) error {
 		c.Entries++
-		cmd, err := raftstate.Decode(e)
+		cmd, err := log.Next(e)
 		if err != nil {
 			c.Opaque++
 			return nil
 		}
 		f := raftstate.Facts{MaxEpoch: c.MaxEpoch}
-		f.Add(&cmd)
+		f.Add(&cmd.Command)
 		c.MaxEpoch = f.MaxEpoch
-		if !epochFits(cmd, r.State.Region.Epoch) {
-			return nil // a no-op in any case
+		if !cmd.Applied() {
+			return nil
 		}
 		c.Opaque += int64(f.Writes.Ingests)
 		for _, q := range cmd.Requests {

@@ -170,12 +170,13 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 	}
 	res.Unapplied = UnappliedReport{UnappliedSummary: sum, NoOps: []NoOpEntry{}}
 	res.Unapplied.bounds()
-	sim := raftstate.NewEpochSim(res.region.State)
+	follower := raftstate.NewFollower(res.region.State, d.Applied)
 	why := map[uint64]string{}
 	if d.Applied < d.Last {
 		if err := log.Entries(res.RegionID, d.Applied+1, raftlog.After(d.Last),
 			func(e raftstate.Entry) error {
-				if reason := sim.Apply(e); reason != "" {
+				o, err := follower.Next(e)
+				if reason := o.NoOp(); err == nil && reason != "" {
 					why[e.Index] = reason
 					res.Unapplied.NoOps = append(res.Unapplied.NoOps, NoOpEntry{e.Index, reason})
 				}
@@ -184,7 +185,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 			return err
 		}
 	}
-	res.Unapplied.EpochAfter = sim.Epoch
+	res.Unapplied.EpochAfter = follower.Region.Epoch
 	from, to := o.From, o.To
 	if from == 0 {
 		from = d.Truncated.Index + 1

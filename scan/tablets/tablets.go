@@ -203,34 +203,24 @@ var errMerge = errors.New("merge")
 func (t *opening) changes(x *Tablet, stored uint64) error {
 	region, state := x.Region.State.Region, x.Region.State.State
 	from := x.Region.Apply.AppliedIndex
+	log := raftstate.NewFollower(x.Region.State, from)
 	x.Known = x.To
 	err := t.log.Entries(x.Log, from+1, raftlog.After(x.To), func(e raftstate.Entry) error {
-		c, err := raftstate.Decode(e)
-		if err != nil {
-			return nil // it ends the replay, which says so
-		}
-		g := plan.LogGroup{Admin: c.Admin, Epoch: c.Header.Epoch}
-		switch c.Kind {
-		case raftstate.CommandAdmin:
-			g.Kind = plan.GroupAdmin
-		case raftstate.CommandConfChange:
-			g.Kind = plan.GroupConfChange
-		}
+		c, err := log.Next(e)
 		switch {
-		case !g.Changes(region.Epoch):
-			return nil
+		case err != nil || !c.Changes():
+			return nil // an entry that does not decode ends the replay, which says so
 		case c.Admin != nil && c.Admin.Type == raftstate.AdminCommitMerge:
 			x.Known = e.Index - 1
 			return errMerge
 		}
-		var children []raftstate.Region
-		region, state, children = region.After(state, c.Admin)
+		region, state = log.Region, log.State
 		step := plan.RegionStep{Index: e.Index, Region: region}
 		if c.Admin != nil {
 			step.Type = c.Admin.Type
 		}
 		x.Steps = append(x.Steps, step)
-		for _, child := range children {
+		for _, child := range c.Children {
 			if err := t.born(x, e.Index, child); err != nil {
 				return err
 			}
