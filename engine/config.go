@@ -47,6 +47,7 @@ type Config struct {
 	Encryption EncryptionConfig
 	LogFile    string // log.file.filename; empty: standard error
 	Address    string // server.advertise-addr, by which PD knows the store
+	Engine     string // server.labels.engine, which TiFlash sets
 
 	// Warnings name the settings that could not be read.
 	Warnings []string
@@ -151,6 +152,7 @@ func ParseConfig(path string, b []byte) (*Config, error) {
 	c.RaftEngine.RecoveryMode = t.str("raft-engine.recovery-mode")
 	c.TitanDir = t.str("rocksdb.titan.dirname")
 	c.LogFile, c.Address = t.str("log.file.filename"), t.str("server.advertise-addr")
+	c.Engine = t.str("server.labels.engine")
 	c.Encryption = EncryptionConfig{
 		Method:          t.str("security.encryption.data-encryption-method"),
 		MasterKeyPath:   t.str("security.encryption.master-key.path"),

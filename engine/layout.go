@@ -33,6 +33,9 @@ type Overrides struct {
 	NoRaft bool
 	// Tablets accepts a store of partitioned-raft-kv.
 	Tablets bool
+	// TiFlash accepts the directory of TiFlash's proxy, to take back what an older release has done
+	// there.
+	TiFlash bool
 }
 
 // RaftKind is the engine that holds the raft log.
@@ -105,13 +108,15 @@ type Layout struct {
 const migratingMarker = "MIGRATING-RAFT"
 
 // Discover finds the parts of the data directory dir. The class of its error says why it failed:
-//   - ErrNotStore: dir is no TiKV data directory.
+//   - ErrNotStore: dir is no TiKV data directory. It may be one of TiFlash, see ErrTiFlash.
 //   - ErrUnsupported: this tool does not support such a store (tablets, two raft data sets), or the
 //     master key of an encrypted store is not known.
 //   - ErrCorrupt: a needed part is missing.
 //   - ErrUsage: an override does not fit.
 func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
-	if err := checkStore(fs, dir, o.Tablets); err != nil {
+	if err := checkStore(fs, dir, o.Tablets); errors.Is(err, base.ErrNotStore) {
+		return nil, cmp.Or(aroundTiFlash(fs, dir), err)
+	} else if err != nil {
 		return nil, err
 	}
 	l := &Layout{
@@ -124,6 +129,9 @@ func Discover(fs base.FS, dir string, o Overrides) (*Layout, error) {
 	var err error
 	if l.Config, l.Warnings, l.BadConfig, err = loadConfig(fs, dir); err != nil {
 		return nil, err
+	}
+	if sign := proxySign(fs, dir, l.Config); sign != "" && !o.TiFlash {
+		return nil, TiFlashError(dir, sign)
 	}
 	d := &discovery{fs: fs, l: l, o: o}
 	d.origin()

@@ -30,6 +30,16 @@ func (s Store) TiFlash() bool {
 	return s.Labels[engineLabel] == "tiflash" || s.Labels[engineLabel] == "tiflash_compute"
 }
 
+// TiFlashIDs returns the ids of the stores of TiFlash.
+func TiFlashIDs(stores []Store) (ids []uint64) {
+	for _, s := range stores {
+		if s.TiFlash() {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
 // MarshalJSON adds the field tiflash, for readers that do not know the label.
 func (s Store) MarshalJSON() ([]byte, error) {
 	type plain Store

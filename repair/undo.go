@@ -105,6 +105,7 @@ func (l *localBackups) Close() {
 
 func (l *localBackups) Choose(_ context.Context, r ChooseRequest) (*Chosen, error) {
 	command := "discard"
+	l.o.Overrides.TiFlash = true
 	if l.request = r; !r.Discard {
 		// mend may have been interrupted before it made a raft store.
 		command, l.o.Overrides.RaftLost = "undo", true

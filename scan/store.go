@@ -206,6 +206,10 @@ func Open(fs base.FS, dir string, o Options) (*Store, error) {
 		s.Close()
 		return nil, mendable(dir, err)
 	}
+	if err := s.RefuseTiFlash(); err != nil {
+		s.Close()
+		return nil, err
+	}
 	return s, nil
 }
 

@@ -117,7 +117,6 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 
 // checkAll checks each directory, then all of them together. It fails only if it is interrupted.
 func (a *App) checkAll(ctx context.Context, c *checked) error {
-	var results []*check.CheckResult
 	stores := a.TryReach(c.stores)
 	a.Track(stores)
 	for o := range checkTask.Each(ctx, a, stores, c.options, nil) {
@@ -129,7 +128,7 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 		default:
 			r := a.checkedStore(o)
 			c.holes = c.holes || o.Result.Holes
-			c.Stores, results = append(c.Stores, r), append(results, r.CheckResult)
+			c.Stores = append(c.Stores, r)
 		}
 	}
 	var members []*check.PDResult
@@ -144,6 +143,7 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 			c.PD, members = append(c.PD, r), append(members, r.PDResult)
 		}
 	}
+	results := a.withoutTiFlash(c, members)
 	if len(c.given) == 1 || len(results) == 0 || c.options.Checksums {
 		return nil
 	}

@@ -1,6 +1,8 @@
 package look
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -46,6 +48,20 @@ func (a *App) checkPD(dir console.Store) (checkedPD, error) {
 	}
 	a.Page.Problems(c.Findings)
 	return c, nil
+}
+
+// withoutTiFlash refuses the stores that PD knows as TiFlash, and returns the other results.
+func (a *App) withoutTiFlash(c *checked, members []*check.PDResult) (rest []*check.CheckResult) {
+	c.Stores = slices.DeleteFunc(c.Stores, func(s checkedStore) bool {
+		err := s.KnowTiFlash(members)
+		if err != nil {
+			a.fail(&c.failures, s.Dir, err, true)
+		} else {
+			rest = append(rest, s.CheckResult)
+		}
+		return err != nil
+	})
+	return rest
 }
 
 // PDNext returns what to do about the errors of PD; nil if there is none. dirs are all directories

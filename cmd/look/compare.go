@@ -15,8 +15,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
@@ -59,6 +61,12 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 	if id := c.ID; e != nil && e.ClusterID != id {
 		return 0, console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
 			id, e.ClusterID)
+	}
+	for i := 0; e != nil && i < len(c.Members); i++ {
+		m := c.Members[i]
+		if err := engine.RefuseTiFlash(m.Dir, m.StoreID, pdstate.TiFlashIDs(e.Stores)); err != nil {
+			return 0, err
+		}
 	}
 	var t mvcc.TS
 	if stated != "" {

@@ -126,8 +126,11 @@ func first(g []problem.JSON) problem.JSON {
 	p := g[0]
 	if missing := missingStores(g); len(missing) > 1 {
 		next := advice.Say("add their data directories; if they are lost for ever: "+
-			"`--failed-stores %s`; name TiFlash stores with `--tiflash-stores IDS`",
-			idList(missing))
+			"`--failed-stores %s`", idList(missing))
+		if p.NextStep().HasFlag("tiflash-stores") { // PD was not asked
+			next = advice.Say("%s; if some are TiFlash: `--pd PD-DIR` or `--tiflash-stores IDS`",
+				next)
+		}
 		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
 			What: "their data directories were not given", Next: next.String(), Advice: next}
 	}

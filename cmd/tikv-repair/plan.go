@@ -43,7 +43,8 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 		"`ids` or addresses of the stores lost for ever")
 	f.StringVar(&o.toTS, "to-ts", "", "also return all stores to the time `T`, or: consistent")
 	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
-	f.Var((*console.List)(&o.tiflash), "tiflash-stores", "`ids` or addresses of the TiFlash stores")
+	f.Var((*console.List)(&o.tiflash), "tiflash-stores",
+		"`ids` of the TiFlash stores; not needed with --pd")
 	f.Uint64Var(&o.allocID, "alloc-id", 0, "`id` above all ids of PD, if PD is lost")
 	f.Var((*console.List)(&o.winners), "winner",
 		"keep this replica: `region=store`; repeat for more")

@@ -85,6 +85,16 @@ func (s Store) common() pdstate.Store {
 	return out
 }
 
+// TiFlashIDs returns the ids of the stores of TiFlash.
+func (k *Knowledge) TiFlashIDs() (ids []uint64) {
+	for _, s := range k.Stores {
+		if s.common().TiFlash() {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
 // maxID raises m to the largest id in the records of a member. It ignores the bound of allocated
 // ids, because that is not an id of a record.
 func maxID(k *Knowledge, m *pdstate.IDFound) {

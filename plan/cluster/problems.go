@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -298,6 +299,11 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		stores[s.StoreID] = s
 	}
 	for _, p := range in.PD {
+		for _, id := range pdstate.TiFlashIDs(p.Stores) {
+			if s := stores[id]; s != nil && s.ClusterID == p.ClusterID {
+				out = append(out, &problem.TiFlashStore{Store: id, Dir: s.DataDir})
+			}
+		}
 		if p.ClusterID != first.ClusterID && p.Left != nil && p.Left.New {
 			out = append(out, &problem.PDNew{Dir: p.DataDir, ClusterID: first.ClusterID})
 		} else if p.ClusterID != first.ClusterID {

@@ -65,3 +65,13 @@ type PDIDs struct {
 func (*PDIDs) Name() string       { return "pd-ids" }
 func (*PDIDs) Severity() Severity { return Error }
 func (p *PDIDs) Where() string    { return p.Dir }
+
+// TiFlashStore: a store that PD knows as TiFlash was given like one of TiKV.
+type TiFlashStore struct {
+	Store uint64 `json:"store_id"`
+	Dir   string `json:"dir,omitempty"`
+}
+
+func (*TiFlashStore) Name() string       { return "tiflash-store" }
+func (*TiFlashStore) Severity() Severity { return Fatal }
+func (p *TiFlashStore) Where() string    { return atStore(p.Store) }

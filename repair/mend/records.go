@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -23,6 +24,9 @@ func (m *mending) lostRecords() error {
 		pd, err := m.Other(m.args.PD)
 		if err == nil {
 			k, err = pd.PD(m.Ctx)
+		}
+		if err == nil {
+			err = engine.RefuseTiFlash(m.Store.Layout.Dir, m.Store.Ident.StoreID, k.TiFlash)
 		}
 		if err != nil {
 			return err

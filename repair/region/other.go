@@ -55,6 +55,7 @@ type PDRecords struct {
 	// Regions are the live regions; HasRegions is false if PD has no region-meta.
 	Regions    []raftstate.Region
 	HasRegions bool
+	TiFlash    []uint64 // the ids of its stores
 }
 
 // Other returns a path of the command's arguments. Edit closes it.
@@ -97,6 +98,7 @@ func (l *localOther) PD(context.Context) (*PDRecords, error) {
 		return nil, err
 	}
 	r := &PDRecords{ClusterID: k.ClusterID.Value, HasRegions: len(k.Tilings) > 0}
+	r.TiFlash = k.TiFlashIDs()
 	if r.HasRegions {
 		r.Regions = k.Tilings[0].Live
 	}

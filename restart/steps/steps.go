@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -82,6 +83,15 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		if !p.New && p.ClusterID != 0 {
 			const lost = "; if the PD of these stores is lost, name no directory of PD"
 			if err := one(p.ClusterID, pds[0], lost); err != nil {
+				return in, nil, err
+			}
+		}
+		for i, d := range all {
+			if d.Store == nil {
+				continue
+			}
+			err := engine.RefuseTiFlash(dirs[i], d.Store.StoreID, pdstate.TiFlashIDs(p.Stores))
+			if err != nil {
 				return in, nil, err
 			}
 		}

@@ -84,6 +84,7 @@ type CheckResult struct {
 	regions     []scan.Region      // for CheckTogether
 	regionsRead bool               // all of them
 	survivors   []uint64           // for CheckTogether, see checker.survivors
+	tiflash     []uint64           // for CheckTogether, see KnowTiFlash
 	splitting   []raftstate.Region // for CheckTogether: regions with an unapplied split
 	readOnce    int                // number of tables that join has checked completely
 }
@@ -143,7 +144,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		c.res.Release = o.For.Release.String()
 	}
 	steps := []func(context.Context) error{c.marks, c.files, c.blobFiles, c.identity, c.regions,
-		c.raft, c.filesToIngest, c.records, c.unlisted}
+		c.tiflash, c.raft, c.filesToIngest, c.records, c.unlisted}
 	if o.For != nil {
 		steps = append(steps, c.release)
 	}
@@ -306,6 +307,9 @@ func (c *checker) damagedOnce(p *problem.DamagedFile) {
 		c.addLocked(p)
 	}
 }
+
+// tiflash ends the check if the regions show that the directory belongs to TiFlash.
+func (c *checker) tiflash(context.Context) error { return c.s.RefuseTiFlash() }
 
 // owner checks that TiKV can open the files.
 func (c *checker) owner(context.Context) error {

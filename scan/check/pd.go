@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -40,6 +41,17 @@ func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 	r.Starts = !slices.ContainsFunc(faults, func(f pdstate.Fault) bool { return !f.Starts })
 	problem.Sort(r.Problems)
 	return r, nil
+}
+
+// KnowTiFlash tells a result which stores PD knows as TiFlash, so that CheckTogether does not miss
+// their directories. It returns an error if the store is one of them.
+func (r *CheckResult) KnowTiFlash(members []*PDResult) error {
+	for _, m := range members {
+		if m.known != nil && m.ClusterID == r.ClusterID {
+			r.tiflash = append(r.tiflash, m.known.TiFlashIDs()...)
+		}
+	}
+	return engine.RefuseTiFlash(r.Dir, r.StoreID, r.tiflash)
 }
 
 // WithPD adds the problems that show when the members of PD are compared with the stores.

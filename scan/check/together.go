@@ -240,7 +240,7 @@ func (j *clusterCheck) absent() {
 		there := false
 		voters, here := 0, 0
 		for _, peer := range r.newest.Peers {
-			if !shown[peer.StoreID] {
+			if !shown[peer.StoreID] && !slices.Contains(j.stores[0].tiflash, peer.StoreID) {
 				missing[peer.StoreID], there = true, true
 			}
 			if peer.Role != raftstate.Learner {

@@ -14,10 +14,24 @@ import (
 )
 
 // Put writes records to the store in dir as another program would: in a new write-ahead log.
+func Put(fs base.FS, dir string, records ...plan.Record) error {
+	return write(fs, dir, 0x05, records)
+}
+
+// DeleteRows deletes all rows of the store in dir, and leaves its regions.
+func DeleteRows(fs base.FS, dir string) error {
+	var ranges []plan.Record
+	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+		ranges = append(ranges, plan.Record{CF: cf, Key: []byte("z"), Value: []byte("{")})
+	}
+	return write(fs, dir, 0x0E, ranges)
+}
+
+// write adds a write-ahead log with one batch. The value of a range deletion is its end.
 //
 //	batch  : sequence u64 LE | count u32 LE | records
-//	record : 05 cf varint | length, key | length, value
-func Put(fs base.FS, dir string, records ...plan.Record) (err error) {
+//	record : tag | cf varint | length, key | length, value
+func write(fs base.FS, dir string, tag byte, records []plan.Record) (err error) {
 	s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockExclusive})
 	if err != nil {
 		return err
@@ -26,7 +40,7 @@ func Put(fs base.FS, dir string, records ...plan.Record) (err error) {
 	b := binary.LittleEndian.AppendUint64(nil, s.DB.Log.NextSequence)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(records)))
 	for _, r := range records {
-		b = binary.AppendUvarint(append(b, 0x05), uint64(s.DB.CF(r.CF).Meta.ID))
+		b = binary.AppendUvarint(append(b, tag), uint64(s.DB.CF(r.CF).Meta.ID))
 		for _, x := range [][]byte{r.Key, r.Value} {
 			b = append(binary.AppendUvarint(b, uint64(len(x))), x...)
 		}

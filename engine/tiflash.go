@@ -1,0 +1,92 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// TiFlash contains a changed TiKV, its proxy. The directory of the proxy has the files of a store,
+// with region records and raft logs. But TiFlash keeps the rows in files of its own, so a repair
+// would take each of these replicas for an empty one.
+//
+//	deployed by     the proxy          TiFlash's own files
+//	tiup            DIR/flash          DIR/metadata, DIR/data, DIR/kvstore
+//	TiDB Operator   /data0/proxy       /data0/db/metadata, /data0/db/data, /data0/kvstore
+//
+// Sources: pingcap/tiflash dbms/src/Server/Server.cpp and StorageConfigParser.cpp;
+// pingcap/tidb-engine-ext proxy_components/proxy_server/src/setup.rs and run.rs.
+
+// ErrTiFlash is the reason why a directory of TiFlash is refused.
+var ErrTiFlash = errors.New("this directory belongs to TiFlash, whose rows tikv-repair cannot read")
+
+// TiFlashError refuses a directory of TiFlash. sign says how it was recognised.
+func TiFlashError(dir, sign string) error {
+	return &base.Error{Class: base.ErrNotStore, Op: "open store", Path: dir,
+		Err: fmt.Errorf("%w (%s)", ErrTiFlash, sign),
+		Advice: advice.Say("leave it out: TiFlash copies its rows from TiKV. If TiFlash does not " +
+			"start, remove its store from PD, and start it on empty directories")}
+}
+
+// RefuseTiFlash returns an error if a store is among those that PD knows as TiFlash.
+func RefuseTiFlash(dir string, store uint64, tiflash []uint64) error {
+	if !slices.Contains(tiflash, store) {
+		return nil
+	}
+	return TiFlashError(dir, fmt.Sprintf("PD has store %d with the label of TiFlash", store))
+}
+
+// Labelled tells whether last_tikv.toml shows the labels of the store. A file that is cut off
+// before storage.data-dir may have lost them.
+func (c *Config) Labelled() bool { return c != nil && c.DataDir != "" }
+
+// proxySign returns what shows that a directory with the files of a store is that of TiFlash's
+// proxy; "" if nothing does. c is its last_tikv.toml, and may be nil.
+func proxySign(fs base.FS, dir string, c *Config) string {
+	if c != nil && strings.HasPrefix(c.Engine, "tiflash") {
+		return fmt.Sprintf("%s has the label engine = %q", LastConfig, c.Engine)
+	}
+	if c.Labelled() {
+		return ""
+	}
+	// This empty file is there if TiFlash keeps the raft logs in its own files, too.
+	const placeholder = "raft-engine/ps_engine.raftlog"
+	if ok, _ := base.Exists(fs, fs.PathJoin(dir, placeholder)); ok {
+		return "it has the file " + placeholder
+	}
+	if abs, err := filepath.Abs(dir); err == nil &&
+		slices.Contains([]string{"flash", "proxy"}, filepath.Base(abs)) &&
+		hasTiFlashFiles(fs, above(dir)) {
+		return "the other files of TiFlash are beside it"
+	}
+	return ""
+}
+
+// hasTiFlashFiles tells whether TiFlash keeps its own files in a directory, or is deployed there.
+func hasTiFlashFiles(fs base.FS, dir string) bool {
+	has := func(elem ...string) bool { return isDir(fs, fs.PathJoin(dir, fs.PathJoin(elem...))) }
+	deployed, _ := base.Exists(fs, fs.PathJoin(dir, "scripts", "run_tiflash.sh"))
+	return deployed || has("metadata") && has("data") || has("db", "metadata") && has("db", "data")
+}
+
+// aroundTiFlash returns an error if a directory that is no store has the files of TiFlash, or the
+// directory of its proxy.
+func aroundTiFlash(fs base.FS, dir string) error {
+	if hasTiFlashFiles(fs, dir) {
+		return TiFlashError(dir, "it has the files of TiFlash")
+	}
+	for _, name := range []string{"flash", "proxy"} {
+		if proxy := fs.PathJoin(dir, name); isDir(fs, proxy) {
+			c, _, _ := LoadConfig(fs, proxy) // without the file, other signs count
+			if sign := proxySign(fs, proxy, c); sign != "" {
+				return TiFlashError(proxy, sign)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package scan
+
+import (
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// RefuseTiFlash recognises TiFlash's proxy after it has lost its last_tikv.toml, in a copy without
+// the other files of TiFlash: all replicas are learners, and none has a row. A store of TiKV in
+// that state has nothing to give to a repair, either.
+func (s *Store) RefuseTiFlash() error {
+	if s.DB == nil || s.Layout.Config.Labelled() || s.Layout.Tablets || !s.onlyLearners() {
+		return nil
+	}
+	for _, name := range []string{CFWrite, CFLock, CFDefault} {
+		v, err := s.DB.CF(name).NewStream([]byte{mvcc.DataPrefix}, []byte{mvcc.DataPrefix + 1}, nil)
+		if err != nil {
+			return nil // later steps report the damage
+		}
+		if rows := v.First(); errors.Join(v.Err(), v.Close()) != nil || rows {
+			return nil
+		}
+	}
+	if s.HidesRows() != nil {
+		return nil
+	}
+	return engine.TiFlashError(s.Layout.Dir, "it has only learners, and no rows")
+}
+
+// onlyLearners tells whether the store has replicas, and all are learners.
+func (s *Store) onlyLearners() bool {
+	learners, errOther := false, errors.New("no learner")
+	return s.EachRegion(func(r Region) error {
+		if !r.Live() {
+			return nil
+		}
+		p, _ := r.State.Region.PeerOn(s.Ident.StoreID)
+		if learners = p.Role == raftstate.Learner; !learners {
+			return errOther
+		}
+		return nil
+	}) == nil && learners
+}
