@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -121,11 +122,10 @@ func (pl *planner) closed(x *piece) mvcc.TS {
 		return 0
 	}
 	g, e := x.g, &pl.ends
-	if !e.skewed && e.site != nil && e.site.DRState == "sync" && e.site.DRReserve == "" &&
-		!e.logDamaged[x.p.StoreID] {
-		return mvcc.MaxTS // every commit has needed both sites
-	}
 	now, _ := g.outcome.region(x.p, g.outcome.index)
+	if !e.skewed && pl.siteRemembers(g, now) && pl.siteRemembers(g, x.p.Region) {
+		return mvcc.MaxTS
+	}
 	// knownUntil tells whether each majority has a survivor that was running at ts.
 	knownUntil := func(ts mvcc.TS) bool {
 		away := func(q raftstate.Peer) bool {
@@ -149,6 +149,26 @@ func (pl *planner) closed(x *piece) mvcc.TS {
 		}
 	}
 	return until
+}
+
+// siteRemembers tells whether DR Auto-Sync proves that the result has all committed entries of a
+// region. In the state sync, a commit needs a voter of each site that has voters. Any voter of the
+// site may have been that one, and learners never count.
+func (pl *planner) siteRemembers(g *group, r *raftstate.Region) bool {
+	pd := pl.ends.site
+	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
+		return false
+	}
+	sites, all := pd.Left.Sites, map[string]bool{}
+	for _, q := range r.Peers {
+		i := slices.IndexFunc(pd.Stores, func(s pdstate.Store) bool { return s.ID == q.StoreID })
+		if i >= 0 && q.Role != raftstate.Learner {
+			site := pd.Stores[i].Labels[sites.LabelKey]
+			before, seen := all[site]
+			all[site] = (before || !seen) && pl.remembers(g, q)
+		}
+	}
+	return all[sites.Primary] || all[sites.DR]
 }
 
 // mayLag tells whether any kept copy may lack committed entries or rows.

@@ -61,11 +61,13 @@ func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
 // changed peers.
 func rivalry(g *group) string {
 	newest := cluster.Newest(g.peers)
-	for i, p := range g.peers {
+	peers := slices.DeleteFunc(slices.Clone(g.peers),
+		func(p *plan.PeerReport) bool { return getsSnapshot(p, g.best) })
+	for i, p := range peers {
 		if outlived(p, newest) {
 			continue
 		}
-		for _, o := range g.peers[:i] {
+		for _, o := range peers[:i] {
 			if c := conflict(o, p); c != plan.NoConflict && !outlived(o, newest) {
 				return fmt.Sprintf("stores %d and %d disagree about its %s", o.StoreID,
 					p.StoreID, c)
@@ -84,6 +86,15 @@ func rivalry(g *group) string {
 		}
 	}
 	return ""
+}
+
+// getsSnapshot tells whether p is a learner of w's group whose log ends before that of w begins. It
+// cannot lead, and a snapshot replaces it. An earlier repair may have raised its conf_ver, so that
+// it skips its unapplied entries.
+func getsSnapshot(p, w *plan.PeerReport) bool {
+	own, _ := p.Region.PeerOn(p.StoreID)
+	end, _ := p.LogEnd()
+	return w != nil && own.Role == raftstate.Learner && end < w.Truncated.Index && !rivals(p, w)
 }
 
 // lostPeers tells whether a command is a split with ids for more peers than a region has.

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
@@ -245,6 +246,14 @@ func (c *simCluster) again(opt plan.Options) error {
 	opt.AllocID = c.nextID
 	in := c.report(0)
 	p, problems := c.planFor(in, opt)
+	for r := range in.Regions() { // as check compares them
+		for _, x := range r.Live {
+			if newest := cluster.Newest(r.Live); !outlived(x, newest) &&
+				plan.ConflictOf(newest.Region, x.Region) != plan.NoConflict {
+				return fmt.Errorf("check finds that stores disagree: about region %d", r.ID)
+			}
+		}
+	}
 	for _, s := range p.Stores {
 		for _, a := range s.Actions {
 			c.plans = append(c.plans, simPlan{in, opt, p, problems})
@@ -263,9 +272,13 @@ var simWanted = []string{"clean stop", "stores lost", "power failure", "lying di
 	"applied, not persisted", "unreadable entry", "file gone", "waiting ingest", "gaps",
 	"waiting BatchSplit", "waiting CommitMerge", "waiting PrepareMerge", "waiting ChangePeerV2"}
 
-// simRare are clusters that hardly ever come up: a merge takes in a copy with gaps on one of the
-// stores of a rewind, and a merge counts on log entries that a lying disk has lost.
-var simRare = []int64{5479, 516120, 517089}
+// simRare are clusters that hardly ever come up.
+var simRare = []int64{
+	5479,   // a replica without its log stays beside a voter that lags: no leader
+	6505,   // two learners wait for a snapshot, and one skips a PrepareMerge: they are no rivals
+	516120, // a merge takes in a copy with gaps on one of the stores of a rewind
+	517089, // a merge counts on log entries that a lying disk has lost
+}
 
 // TestSimulator plans for random clusters, carries the plans out and runs the survivors on. Every
 // write that a survivor had must be there, or named as lost; all replicas must agree.
