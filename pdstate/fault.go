@@ -17,6 +17,8 @@ type Fault struct {
 	Spare []string `json:"spare,omitempty"`
 	// Alarms are the ids of the members that have raised etcd's alarm NOSPACE.
 	Alarms []uint64 `json:"alarms,omitempty"`
+	// Rules are the records to add, with CureRules.
+	Rules *RuleCure `json:"rules,omitempty"`
 }
 
 // Cure is the way to get rid of a fault. It is empty if PD repairs the fault at its start.
@@ -27,6 +29,7 @@ const (
 	CureClean   Cure = "clean"   // Path is a LevelDB that PD makes anew: clean sets it aside
 	CureMove    Cure = "move"    // PD starts without Spare, and loses nothing
 	CureDisarm  Cure = "disarm"  // etcd's alarm must be taken back
+	CureRules   Cure = "rules"   // placement rules must be added through etcd
 	CureReplace Cure = "replace" // the member is lost
 )
 

@@ -204,6 +204,9 @@ type PeerRecords struct {
 	Restored bool     `json:"restored,omitempty"`
 	// Doubt says which records a comparison with another replica must cover. Use Doubts to read it.
 	Doubt *Doubt `json:"doubt,omitempty"`
+	// LockedAt is at or after the log entries that have written the stale locks that the repair
+	// deletes here; 0: there are none.
+	LockedAt uint64 `json:"stale_locks_index,omitempty"`
 	// StartRules are the rules of repair-semantics.md 2.2 that the records break.
 	StartRules []StartRule `json:"start_rules,omitempty"`
 	// Snapshot is set for Applying.

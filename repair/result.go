@@ -65,8 +65,10 @@ type Result struct {
 	Gaps []report.Gap `json:"gaps,omitempty"`
 	// Restored counts the lost records that the raft logs have given back.
 	Restored int64 `json:"records_restored,omitempty"`
-	Tables   int   `json:"tables_mended,omitempty"`
-	Locks    int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
+	// StaleLocks counts the deleted locks that were beside the commit record of their transaction.
+	StaleLocks int64 `json:"stale_locks_deleted,omitempty"`
+	Tables     int   `json:"tables_mended,omitempty"`
+	Locks      int64 `json:"locks_removed,omitempty"` // by mend, or by a rewind
 
 	// DamagedSSTs are the paths of the SSTs that Tables counts.
 	DamagedSSTs []string `json:"damaged_ssts,omitempty"`

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -107,6 +108,52 @@ func (s *restart) disarm() {
 			"long enough for the request",
 		Commands: []string{"until " + strings.Join(requests, " && ") + "; do sleep 0.2; done"},
 		Done:     "the command has ended, and PD has exited with ErrEtcdMemberList"})
+}
+
+// ruleCure returns the fault of the newest member's placement rules; nil if PD loads them.
+func (s *restart) ruleCure() *pdstate.Fault {
+	for _, f := range s.faults(pdstate.CureRules) {
+		if s.pd != nil && f.Dir == s.pd.Newest.Dir {
+			return &f
+		}
+	}
+	return nil
+}
+
+// addRules returns the request that writes the rules of a cure. Without a leader PD's own API does
+// not answer, but that of its etcd does.
+func (s *restart) addRules(c *pdstate.RuleCure) pdstate.Request {
+	var puts []any
+	put := func(key string, record any) {
+		value, _ := json.Marshal(record) // plain data
+		puts = append(puts, map[string]any{"request_put": map[string][]byte{
+			"key": fmt.Appendf(nil, "/pd/%d/%s", s.pd.ClusterID, key), "value": value}})
+	}
+	put("rule_group/"+c.Group.ID, c.Group)
+	for _, r := range c.Rules {
+		put(fmt.Sprintf("rules/%x-%x", r.GroupID, r.ID), r)
+	}
+	return post("/v3/kv/txn", map[string]any{"success": puts})
+}
+
+// cureRules overrides the placement rules with which no member can become the leader. url is where
+// PD listens meanwhile; "": at its usual address.
+func (s *restart) cureRules(url string) {
+	f := s.ruleCure()
+	if f == nil {
+		return
+	}
+	at := *s
+	at.in.URL = cmp.Or(url, s.in.URL)
+	s.add(Step{What: "Run this command, and do the next step while it waits. It adds the rule " +
+		"group " + f.Rules.Group.ID + ", which overrides the wrong placement rules with " +
+		Demand(f.Rules.Rules[0]),
+		Why:      "PD gets no leader: " + f.Reason,
+		Commands: []string{"until " + at.curl(s.addRules(f.Rules)) + " -sf; do sleep 0.2; done"},
+		Done:     "the command has ended",
+		Later: "when you have corrected your placement rules, delete the group " +
+			f.Rules.Group.ID,
+		LaterCommand: s.curl(del("config/placement-rule/%s", f.Rules.Group.ID))})
 }
 
 // lostText says why the lost members cannot start.

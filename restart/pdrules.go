@@ -154,6 +154,9 @@ func (s *restart) placementRules() {
 		return
 	}
 	rules, stores := s.pd.Rules, s.remaining()
+	if f := s.ruleCure(); f != nil && s.in.Live == nil {
+		rules = slices.Concat(rules, f.Rules.Rules)
+	}
 	for _, id := range s.pd.Unknown(slices.Sorted(maps.Keys(s.stays))) {
 		// After pd-recover, a store registers when TiKV starts. Until then its labels are unknown.
 		stores = append(stores, pdstate.Store{ID: id})

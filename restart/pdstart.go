@@ -20,6 +20,7 @@ func (s *restart) startPD() {
 	switch s.route {
 	case PDRouteStart:
 		s.disarm()
+		s.cureRules("")
 		s.startAll()
 		s.replaceMembers()
 	case PDRouteForce:
@@ -78,6 +79,7 @@ func (s *restart) oneMember() {
 	}
 	dir, where := onItsHost(p.Newest.Dir)
 	d, port := advice.Quote(dir), peerPort(p.Newest.PeerURLs)
+	s.cureRules("http://127.0.0.2:" + port)
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",

@@ -23,7 +23,7 @@ type Revival struct {
 func (in Input) Revival() *Revival {
 	s := newRestart(in)
 	switch {
-	case s.route == PDRouteForce && len(s.faults(pdstate.CureDisarm)) == 0:
+	case s.route == PDRouteForce && len(s.faults(pdstate.CureDisarm)) == 0 && s.ruleCure() == nil:
 		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID}
 	case s.route == PDRouteRecover && len(in.Stores) > 0:
 		return &Revival{ClusterID: in.Stores[0].ClusterID, AllocID: s.newID}

@@ -98,7 +98,8 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	}
 	several := len(c.Stores) > 1
 	switch {
-	case several && (len(files) > 0 || slices.ContainsFunc(errors, is[*problem.ClusterStart])):
+	case several && (len(files) > 0 || slices.ContainsFunc(errors, is[*problem.ClusterStart]) ||
+		slices.ContainsFunc(errors, is[*problem.StaleLock])):
 		// The replicas of a region may complete each other.
 		pd := repeated("--pd", advice.Dir, c.pds)
 		if pd == nil {
@@ -106,7 +107,9 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 		}
 		return nextStep{advice.Say("preview the repair, with all stores that are left: %s%s",
 			withFlags(advice.Say("`recover --dry-run %D`", c.stores), pd, folders), restore),
-			func(p problem.Problem) bool { return ofFiles(p) || ofStart(p) }}
+			func(p problem.Problem) bool {
+				return ofFiles(p) || ofStart(p) || is[*problem.StaleLock](p)
+			}}
 	case len(files) > 0:
 		return nextStep{advice.Say("repair the store, then check again: %s%s",
 			withFlags(advice.Say("`mend %D`", files), folders), restore), ofFiles}

@@ -17,6 +17,7 @@ import (
 
 type regionOptions struct {
 	ids           console.IDs
+	peerOn        console.IDs
 	key           string
 	encoded       string
 	db            string
@@ -34,6 +35,7 @@ func (a *App) regionCmd() *cobra.Command {
 	f.StringVar(&o.key, "key", "", "show the region that holds this user `key`, in hex")
 	f.StringVar(&o.encoded, "encoded-key", "", "the same, with the encoded `key` of a boundary")
 	f.StringVar(&o.db, "db-key", "", "the same, with a database `key`, in hex or escaped")
+	f.Var(&o.peerOn, "peer-on", "only regions with a peer on this `store`")
 	f.BoolVar(&o.all, "all", false, "list all regions, not only the first ones")
 	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "leave out tombstones")
 	a.readFlags(f)
@@ -64,7 +66,7 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	case keys > 1:
 		return console.Usagef("give one of --key, --encoded-key and --db-key")
 	}
-	q := show.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone}
+	q := show.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone, PeerOn: o.peerOn}
 	var err error
 	if q.Key, err = a.userKey("key", o.key); err != nil {
 		return err
@@ -104,7 +106,7 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 		out = append(out, one)
 	}
 	chosen := len(q.IDs) > 0 || keys > 0
-	missing := chosen && found == 0
+	missing := (chosen || len(q.PeerOn) > 0) && found == 0
 	switch {
 	case !a.JSON && missing:
 	case !a.JSON:

@@ -3,8 +3,10 @@ package look
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/space"
 )
 
@@ -35,7 +37,14 @@ func (a *App) space(dirs []string) error {
 	if err != nil {
 		return err
 	}
+	var stalled []problem.JSON
+	if known != nil {
+		if p := check.StalledGC(known); p != nil {
+			stalled = problem.Describe([]problem.Problem{p})
+		}
+	}
 	var d console.Doc
+	versioned := false
 	for _, r := range all {
 		d.Append(SpaceDoc(r))
 		if r.Bytes > 0 {
@@ -56,6 +65,14 @@ func (a *App) space(dirs []string) error {
 		if r.Compaction != nil && len(pdDirs) == 0 {
 			d.Line("To estimate the space of old versions, give the directory of PD, too.")
 		}
+		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
+			versioned, r.GC = true, &stalled[0]
+			d.Line("Estimate: if the GC safe point advances, GC frees about %s more.",
+				console.Bytes(uint64(c.Kept)))
+		}
+	}
+	if versioned {
+		d.Problems(stalled, nil)
 	}
 	return a.OutputDoc(all, &d)
 }

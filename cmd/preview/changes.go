@@ -106,11 +106,15 @@ func locks(d *console.Doc, c *repair.Counts) {
 	}
 }
 
-// restored adds the records that the raft logs give back to damaged stores.
+// restored adds the records that the raft logs give back to damaged stores, and their stale locks.
 func restored(d *console.Doc, rs ...*repair.Result) {
-	var n int64
+	var n, stale int64
 	for _, r := range rs {
-		n += r.Restored
+		n, stale = n+r.Restored, stale+r.StaleLocks
+	}
+	if stale > 0 {
+		d.Item(console.Removed, "%s deleted, counted on each replica; no row changes",
+			count(stale, "stale lock", "stale locks"))
 	}
 	if n > 0 {
 		d.Item(console.Added, "%s restored from the raft logs", count(n, "record", "records"))

@@ -75,7 +75,8 @@ var rules = []rule{
 }
 
 // vital are the patterns of the keys that a member must decode to become the leader.
-var vital = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp", "R/config"}
+var vital = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp", "R/config",
+	"R/schedule/store_weight/*/*"}
 
 // match fits a key to a pattern; root is /pd/<id>, services /ms/<id>.
 func match(pattern, key, root, services string) (args []string, ok bool) {
@@ -120,7 +121,7 @@ func (d *decoder) source(kv etcd.KV) Source {
 // decode decodes every key of a database. It fails only when it is not even PD's.
 func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	k := &Knowledge{Dir: dir, Members: []Member{}, Stores: []Store{}, Rules: []pdstate.Rule{},
-		RuleGroups: []RuleGroup{}, LabelRules: []LabelRule{},
+		RuleGroups: []pdstate.RuleGroup{}, LabelRules: []LabelRule{},
 		Keyspaces: []Keyspace{}, Named: []KeyInfo{}, Unknown: []KeyInfo{}, Bad: []string{},
 		Markers: []string{}, Warnings: []string{}}
 	k.GC.All, k.GC.Services, k.TSO.All, k.DR.Records, k.DR.History = []Timestamp{},

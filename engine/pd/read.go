@@ -101,6 +101,9 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
 	}
 	k.Faults, err = faults(fs, k.Dir, st, badKey)
+	if !k.lost() && len(k.Etcd.Damage) == 0 { // else rules may be missing only here
+		k.Faults = append(k.Faults, k.ruleFaults()...)
+	}
 	for i := range k.Faults {
 		f := &k.Faults[i]
 		f.Members = len(k.Etcd.Members)

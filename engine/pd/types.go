@@ -62,10 +62,10 @@ type Knowledge struct {
 	ExternalTimestamp *Timestamp `json:"external_timestamp,omitempty"`
 	DR                DR         `json:"replication_mode"`
 
-	Rules      []pdstate.Rule `json:"placement_rules"`
-	RuleGroups []RuleGroup    `json:"rule_groups"`
-	LabelRules []LabelRule    `json:"region_label_rules"`
-	Keyspaces  []Keyspace     `json:"keyspaces"`
+	Rules      []pdstate.Rule      `json:"placement_rules"`
+	RuleGroups []pdstate.RuleGroup `json:"rule_groups"`
+	LabelRules []LabelRule         `json:"region_label_rules"`
+	Keyspaces  []Keyspace          `json:"keyspaces"`
 	// Schedulers are the persisted configurations by name; Config the persisted sections of PD's
 	// configuration, those that have values. They override the configuration file at the next
 	// start.
@@ -196,13 +196,6 @@ type GC struct {
 	// saved.
 	All      []Timestamp        `json:"all"`
 	Services []ServiceSafePoint `json:"service_safe_points"`
-}
-
-// RuleGroup orders the rules of a group.
-type RuleGroup struct {
-	ID       string `json:"id"`
-	Index    int    `json:"index,omitempty"`
-	Override bool   `json:"override,omitempty"`
 }
 
 // LabelRule puts labels on key ranges.

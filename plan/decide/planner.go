@@ -104,6 +104,7 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 		return nil, general
 	}
 	in, proofs := withoutFalseGaps(facts, in, opt)
+	in = withoutRelocking(in)
 	refused := map[plan.RegionStore]string{}
 	for {
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))

@@ -75,3 +75,27 @@ type TiFlashStore struct {
 func (*TiFlashStore) Name() string       { return "tiflash-store" }
 func (*TiFlashStore) Severity() Severity { return Fatal }
 func (p *TiFlashStore) Where() string    { return atStore(p.Store) }
+
+// OrphanRegion: PD knows none of the other stores of some replicas.
+type OrphanRegion struct {
+	Store   uint64   `json:"store_id"`
+	Dir     string   `json:"dir"`
+	Regions []uint64 `json:"region_ids"`
+	Unknown []uint64 `json:"unknown_store_ids"`
+	// Superseded: PD has newer regions for all their keys.
+	Superseded bool `json:"superseded,omitempty"`
+}
+
+func (*OrphanRegion) Name() string       { return "orphan-region" }
+func (*OrphanRegion) Severity() Severity { return Warning }
+func (p *OrphanRegion) Where() string    { return atStore(p.Store) }
+
+// GCStalled: the GC safe point does not advance, so that old versions fill the disks.
+type GCStalled struct {
+	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // 0: GC has never run
+	Services  []string `json:"services,omitempty"`   // whose service safe points hold it back
+}
+
+func (*GCStalled) Name() string       { return "gc-stalled" }
+func (*GCStalled) Severity() Severity { return Info }
+func (*GCStalled) Where() string      { return "" }

@@ -24,6 +24,9 @@ func examples() []Problem {
 		&MissingValue{Store: 1, Key: "AB", CommitTS: 7, StartTS: 6},
 		&UnappliedData{Store: 1, Region: 9, Applied: 5, Commit: 5, Last: 6},
 		&SafePointAboveT{T: 5, SafePoint: 6},
+		&TiFlashStore{Store: 9}, &GCStalled{},
+		&StaleLock{Store: 1, Key: "AB", StartTS: 6, CommitTS: 7},
+		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
 		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&UnresolvedLocks{Keys: 3, Txns: []mvcc.TxnKey{
 			{Primary: "p\x00", StartTS: 470610466230763527}}},

@@ -87,6 +87,25 @@ func (*TimestampOrder) Name() string       { return "timestamp-order" }
 func (*TimestampOrder) Severity() Severity { return Error }
 func (p *TimestampOrder) Where() string    { return places(atStore(p.Store), "key "+p.Key) }
 
+// StaleLock: a key has a lock, and the commit record of the same transaction.
+type StaleLock struct {
+	Store    uint64  `json:"store_id,omitempty"`
+	Key      string  `json:"key"` // user key, upper-case hex
+	StartTS  mvcc.TS `json:"start_ts"`
+	CommitTS mvcc.TS `json:"commit_ts"`
+	// Pessimistic: the lock was not prewritten. TiKV expects such locks, and clients remove them.
+	Pessimistic bool `json:"pessimistic,omitempty"`
+}
+
+func (*StaleLock) Name() string { return "stale-lock" }
+func (p *StaleLock) Severity() Severity {
+	if p.Pessimistic {
+		return Info
+	}
+	return Error
+}
+func (p *StaleLock) Where() string { return places(atStore(p.Store), "key "+p.Key) }
+
 // StrayKeys: keys that TiKV does not write into this column family.
 type StrayKeys struct {
 	Dir     string `json:"dir,omitempty"`

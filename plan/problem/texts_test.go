@@ -23,6 +23,9 @@ func fill(r *rand.Rand, v reflect.Value, words []string) {
 		for i := range v.Len() {
 			fill(r, v.Index(i), words)
 		}
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(r, v.Elem(), words)
 	case reflect.Map:
 		v.Set(reflect.ValueOf(map[string]uint64{"write": r.Uint64N(3)}))
 	case reflect.String:

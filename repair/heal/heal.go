@@ -53,6 +53,12 @@ type Healing struct {
 	// beforeJoin: a plan decides the transactions that have locks, with the other stores.
 	beforeJoin bool
 
+	// StaleLocks counts the locks that dropStaleLocks has deleted; staleLocks: survey has found
+	// some. lockedAt has plan.PeerRecords.LockedAt, by region.
+	StaleLocks int64
+	staleLocks bool
+	lockedAt   map[uint64]uint64
+
 	// For Damage: reached are the keys to which the raft logs have given back all records of
 	// damaged SSTs. searched: FindBroken has read the whole store.
 	reached  []plan.Span
@@ -154,7 +160,7 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	if _, err := h.DropBroken(h.intact(), func(scan.Region) {}); err != nil {
 		return nil, err
 	}
-	if err := h.guessApplied(); err != nil {
+	if err := cmp.Or(h.dropStaleLocks(), h.guessApplied()); err != nil {
 		return nil, err
 	}
 	s.Healed = true
@@ -220,7 +226,7 @@ func (h *Healing) FilesDamaged() bool {
 
 // Damaged tells whether any file of the store is damaged. ReadRegions must have been called.
 func (h *Healing) Damaged() bool {
-	return h.FilesDamaged() || h.renew ||
+	return h.FilesDamaged() || h.renew || h.staleLocks ||
 		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
 }
 
@@ -245,7 +251,8 @@ func (h *Healing) Harm(r scan.Region) (why string, stops bool) {
 // Harms returns what the damage has taken from a region.
 func (h *Healing) Harms(r scan.Region) report.Harm {
 	return report.Harm{Lacks: h.Lacks(r), Keys: h.gapKeys(r), Stops: h.Stops[r.ID],
-		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID]}
+		Damage: h.Damage(r), Doubt: h.doubt(r), Guessed: h.guessed[r.ID],
+		LockedAt: h.lockedAt[r.ID]}
 }
 
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.

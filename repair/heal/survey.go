@@ -46,5 +46,6 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 		h.odd, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
 	}
 	s.Checked(found.Doubts)
+	h.staleLocks = found.StaleLocks
 	return found.Good, rewrite, nil
 }

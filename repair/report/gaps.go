@@ -52,13 +52,14 @@ type Harm struct {
 	Damage []plan.Damage
 	Doubt  plan.Doubt // counts only with Lacks
 	// Guessed: its apply state was lost, and the new one is a guess.
-	Guessed bool
+	Guessed  bool
+	LockedAt uint64 // see plan.PeerRecords
 }
 
 // harm adds what damaged files have taken from a region.
 func (c *collector) harm(p *plan.PeerReport, r scan.Region) {
 	h := c.o.Harm(r)
-	if h.Lacks != "" {
+	if p.LockedAt = h.LockedAt; h.Lacks != "" {
 		if c.gaps[r.ID] == "" {
 			c.gapKeys[r.ID] = h.Keys
 			// An earlier repair may have written records that no log has.

@@ -135,6 +135,7 @@ func (w *shard) versions(ctx context.Context) error {
 	if w.locks.Valid() && bytes.Equal(w.locks.User(), w.key) {
 		w.lock()
 		w.locks.Next()
+		defer func() { w.held = nil }()
 	}
 	return w.rest(ctx)
 }
@@ -185,6 +186,7 @@ func (w *shard) lock() {
 		w.badRecord(scan.CFLock, w.locks.User(), err)
 		return
 	}
+	w.held = locks
 	for _, l := range locks {
 		if l.NeedsDefault() {
 			w.wants = append(w.wants, want{start: l.StartTS, lock: true})
@@ -222,6 +224,7 @@ func (w *shard) write(commit mvcc.TS) {
 		}
 		return
 	}
+	w.besideLock(p, commit)
 	if p.NeedsDefault() {
 		w.wants = append(w.wants, want{start: p.StartTS, commit: commit,
 			supersededAt: w.supersededAt,
@@ -235,11 +238,9 @@ func (w *shard) write(commit mvcc.TS) {
 // row checks a row of the default column family.
 func (w *shard) row(start mvcc.TS) {
 	w.counts.Values++
-	i := slices.IndexFunc(w.wants, func(x want) bool { return x.start == start })
-	owned := i >= 0 || slices.Contains(w.owners, start)
-	if i >= 0 {
-		w.wants = slices.Delete(w.wants, i, i+1)
-	}
+	wanted := len(w.wants) // a stale lock wants the same row as its version
+	w.wants = slices.DeleteFunc(w.wants, func(x want) bool { return x.start == start })
+	owned := len(w.wants) < wanted || slices.Contains(w.owners, start)
 	if !owned && !w.tainted {
 		w.add(&problem.OrphanRow{Store: w.c.store(), Key: w.user(), StartTS: start,
 			SafePoint: w.c.o.SafePoint})

@@ -81,6 +81,9 @@ type shard struct {
 	supersededAt mvcc.TS
 	latest       mvcc.TS // commit_ts of the last record that plain read
 	tainted      bool    // a record of the key does not decode: its default row is unknown
+
+	held       []mvcc.Lock // the locks of the key; their slices are no longer valid
+	staleLocks bool        // see besideLock
 }
 
 // want is a default row that must exist.

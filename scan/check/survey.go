@@ -23,6 +23,8 @@ type Survey struct {
 	Gaps []rocks.Gap
 	// Disordered are versions whose timestamps contradict each other.
 	Disordered []problem.Problem
+	// StaleLocks: Doubts has a prewritten lock beside the commit record of its transaction.
+	StaleLocks bool
 	// Partial: the pass could not read everything.
 	Partial bool
 	// Doubts are the rows that need a second look, see scan.Store.Checked. They are all rows if the
@@ -56,6 +58,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	}
 	for _, w := range c.firstPass.shards {
 		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.again != nil
+		out.StaleLocks = out.StaleLocks || w.staleLocks
 		if out.Doubts.Join(&w.doubts); w.again != nil {
 			out.Doubts.Add(w.parts[0].lower, w.parts[len(w.parts)-1].upper)
 		}

@@ -82,6 +82,7 @@ type RegionQuery struct {
 	// boundaries
 	DBKey         []byte
 	SkipTombstone bool
+	PeerOn        []uint64 // only live regions with a peer on one of these stores; nil: any
 }
 
 // Regions describes the selected regions, by id. It skips ids that the store does not know.
@@ -106,6 +107,10 @@ func Regions(s *scan.Store, q RegionQuery) (RegionInfos, error) {
 	for _, r := range s.Regions {
 		if !all && !slices.Contains(ids, r.ID) || q.SkipTombstone &&
 			r.State.State == raftstate.Tombstone {
+			continue
+		}
+		onStore := func(p raftstate.Peer) bool { return slices.Contains(q.PeerOn, p.StoreID) }
+		if len(q.PeerOn) > 0 && !(r.Live() && slices.ContainsFunc(r.State.Region.Peers, onStore)) {
 			continue
 		}
 		info, err := regionInfo(s, r)

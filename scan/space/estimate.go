@@ -1,8 +1,11 @@
 package space
 
 import (
+	"cmp"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -15,13 +18,18 @@ type Compaction struct {
 	// Old are versions below the GC safe point that have a newer one; 0 without a safe point.
 	Old       int64   `json:"old_version_bytes"`
 	SafePoint mvcc.TS `json:"gc_safe_point,omitempty"`
+	// Kept are the other versions that have a newer one. GC deletes them later.
+	Kept int64 `json:"kept_version_bytes"`
+	// Versioned: the store has rows of transactions. Other data need no GC.
+	Versioned bool `json:"versioned"`
 }
 
 // estimate reads the ends of all tables.
 func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
-	c := &Compaction{SafePoint: safePoint}
+	write := s.DB.CF(scan.CFWrite)
+	c := &Compaction{SafePoint: safePoint, Versioned: len(write.Files())+write.Log().Len() > 0}
 	in := sst.NewHeadReader(s.FS, mvcc.GarbageProps[:])
-	var versions, old, values float64 // records of the write CF, bytes of the default CF
+	var versions, old, kept, values float64 // records of the write CF, bytes of the default CF
 	for _, name := range s.DB.Names() {
 		files := s.DB.CF(name).Files()
 		ph := progress.Begin(s.FS, "reading the properties of family "+name).Items(len(files),
@@ -48,6 +56,8 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 			case scan.CFWrite:
 				c.Old += int64(record * float64(g.Old))
 				versions, old = versions+float64(g.Entries), old+float64(g.Old)
+				newer := float64(mvcc.GarbageOf(head.Values, mvcc.MaxTS).Old - g.Old)
+				c.Kept, kept = c.Kept+int64(record*newer), kept+newer
 			case scan.CFDefault:
 				values += float64(f.Size)
 			}
@@ -56,6 +66,30 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 	}
 	if versions > 0 {
 		c.Old += int64(values * old / versions) // the values of the old versions
+		c.Kept += int64(values * kept / versions)
 	}
-	return c, nil
+	logged, err := keptInLogs(write, safePoint)
+	c.Kept += logged
+	return c, err
+}
+
+// keptInLogs is Compaction.Kept for the write records that are in no SST yet.
+func keptInLogs(write *rocks.CF, safePoint mvcc.TS) (size int64, err error) {
+	for _, chunk := range write.Log().Chunks() {
+		if chunk.Ingested() != nil {
+			continue
+		}
+		var newer []byte // the key before
+		it := chunk.Iter()
+		for ok := it.First(); ok; ok = it.Next() {
+			key := it.Key().User
+			if row, _, ok := mvcc.SplitKey(key); ok && mvcc.IsVersion(newer, row) &&
+				mvcc.KeyTS(newer) > safePoint {
+				size += int64(len(key) + len(it.Value()))
+			}
+			newer = append(newer[:0], key...)
+		}
+		err = cmp.Or(err, it.Err(), it.Close())
+	}
+	return size, err
 }

@@ -86,6 +86,8 @@ type Report struct {
 	Kept []problem.JSON `json:"kept,omitempty"`
 	// Compaction is nil without Options.Estimate, or if the database was not read.
 	Compaction *Compaction `json:"compaction,omitempty"`
+	// GC says why garbage collection keeps old versions. The caller sets it, if PD tells.
+	GC *problem.JSON `json:"gc,omitempty"`
 }
 
 // Options of Find.

@@ -1,0 +1,43 @@
+package pd
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+)
+
+// ruleFaults returns a fault if PD cannot load its placement rules.
+func (k *Knowledge) ruleFaults() []pdstate.Fault {
+	var p pdstate.Summary
+	config(k, &p)
+	set := pdstate.RuleSet{Rules: p.Rules, Groups: k.RuleGroups,
+		MaxReplicas: cmp.Or(p.MaxReplicas, 3)}
+	for _, s := range k.Stores {
+		set.Stores = append(set.Stores, s.common())
+	}
+	bad := set.BadRanges()
+	if len(bad) == 0 || !k.Bootstrapped {
+		return nil
+	}
+	first := bad[0]
+	reason := fmt.Sprintf("its placement rules fail with %q for the keys from %s to %s", first.Why,
+		cmp.Or(strings.ToUpper(first.Start), "the first"),
+		cmp.Or(strings.ToUpper(first.End), "the last"))
+	if len(bad) > 1 {
+		reason += ", and for others"
+	}
+	for _, r := range first.Rules {
+		reason += fmt.Sprintf("; %s/%s has the role %s", r.GroupID, r.ID, r.Role)
+	}
+	for _, r := range set.Rules {
+		if !set.Loads(r) {
+			reason += fmt.Sprintf("; PD deletes %s/%s, which is invalid or fits no store",
+				r.GroupID, r.ID)
+			break
+		}
+	}
+	return []pdstate.Fault{{Dir: k.Dir, Path: k.Etcd.Backend, Reason: reason,
+		Cure: pdstate.CureRules, Rules: set.Cure(bad)}}
+}

@@ -1,0 +1,141 @@
+package pdstate
+
+import (
+	"cmp"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// RuleGroup orders the rules of a group. Its JSON is the one of PD's API.
+type RuleGroup struct {
+	ID       string `json:"id"`
+	Index    int    `json:"index,omitempty"`
+	Override bool   `json:"override,omitempty"`
+}
+
+// RuleSet is all that PD reads when it loads its placement rules (tikv/pd release-8.5
+// pkg/schedule/placement: rule_manager.go Initialize, rule_list.go buildRuleList).
+type RuleSet struct {
+	Rules       []Rule
+	Groups      []RuleGroup
+	Stores      []Store
+	MaxReplicas int
+}
+
+// BadRange is a key range whose rules PD refuses. Then no member becomes the leader.
+type BadRange struct {
+	Start, End string // lower-case hex; End "": the end of the key space
+	Why        string // as in PD's log
+	Rules      []Rule // that apply there
+}
+
+// Loads tells whether PD keeps a rule. It deletes the others at its start.
+func (s RuleSet) Loads(r Rule) bool {
+	start, badStart := hex.DecodeString(r.StartKey)
+	end, badEnd := hex.DecodeString(r.EndKey)
+	badConstraint := func(c LabelConstraint) bool {
+		return !slices.Contains([]string{"in", "notIn", "exists", "notExists"}, c.Op) ||
+			r.IsWitness && c.Key == engineLabel && slices.Contains(c.Values, "tiflash")
+	}
+	return badStart == nil && badEnd == nil && (len(end) == 0 || string(start) < string(end)) &&
+		r.GroupID != "" && r.ID != "" && r.Count > 0 &&
+		slices.Contains([]string{"leader", "voter", "follower", "learner"}, r.Role) &&
+		(r.Role != "leader" || r.Count == 1) && (!r.IsWitness || r.Count <= s.MaxReplicas/2) &&
+		!slices.ContainsFunc(r.LabelConstraints, badConstraint) &&
+		(len(s.Stores) == 0 || slices.ContainsFunc(s.Stores, r.Matches))
+}
+
+// BadRanges returns the ranges that PD refuses, in key order. Like PD, it accepts a set without
+// rules, and keys before the first rule.
+func (s RuleSet) BadRanges() (out []BadRange) {
+	groups := map[string]RuleGroup{}
+	for _, g := range s.Groups {
+		groups[g.ID] = g
+	}
+	rules := slices.DeleteFunc(slices.Clone(s.Rules), func(r Rule) bool { return !s.Loads(r) })
+	slices.SortFunc(rules, func(a, b Rule) int {
+		return cmp.Or(cmp.Compare(groups[a.GroupID].Index, groups[b.GroupID].Index),
+			cmp.Compare(a.GroupID, b.GroupID), cmp.Compare(a.Index, b.Index),
+			cmp.Compare(a.ID, b.ID))
+	})
+	borders := map[string][]int{} // the rules that begin or end at a key
+	for i, r := range rules {
+		start, end := strings.ToLower(r.StartKey), strings.ToLower(r.EndKey)
+		if borders[start] = append(borders[start], i); end != "" {
+			borders[end] = append(borders[end], i)
+		}
+	}
+	keys := append(slices.Sorted(maps.Keys(borders)), "")
+	var open []int // sorted
+	for k, key := range keys[:len(keys)-1] {
+		for _, i := range borders[key] {
+			if at, ends := slices.BinarySearch(open, i); ends {
+				open = slices.Delete(open, at, at+1)
+			} else {
+				open = slices.Insert(open, at, i)
+			}
+		}
+		var applied []Rule
+		for n, i := range open {
+			r := rules[i]
+			if groups[r.GroupID].Override && (n == 0 || rules[open[n-1]].GroupID != r.GroupID) {
+				applied = nil
+			} else if r.Override {
+				applied = slices.DeleteFunc(applied,
+					func(o Rule) bool { return o.GroupID == r.GroupID })
+			}
+			applied = append(applied, r)
+		}
+		if why := refusal(applied); why != "" {
+			out = append(out, BadRange{key, keys[k+1], why, applied})
+		}
+	}
+	return out
+}
+
+// refusal returns why PD refuses the rules that apply to one range; "" if it does not.
+func refusal(applied []Rule) string {
+	leaders := 0
+	for _, r := range applied {
+		if r.Role == "leader" {
+			leaders++
+		}
+	}
+	switch {
+	case len(applied) == 0:
+		return "no rule for range"
+	case leaders > 1:
+		return "multiple leader replicas"
+	case !slices.ContainsFunc(applied, Rule.Leads):
+		return "needs at least one leader or voter"
+	}
+	return ""
+}
+
+// RuleCure are a group and its rules that override the rules of bad ranges.
+type RuleCure struct {
+	Group RuleGroup `json:"group"`
+	Rules []Rule    `json:"rules"`
+}
+
+// Cure returns rules that give each bad range MaxReplicas voters. They delete no rule, and the
+// learners of TiFlash stay if their group comes last, as it does by default.
+func (s RuleSet) Cure(bad []BadRange) *RuleCure {
+	c := &RuleCure{Group: RuleGroup{ID: "tikv-repair", Index: 1, Override: true}}
+	for _, g := range s.Groups {
+		if g.ID != c.Group.ID && (g.ID != "tiflash" || g.Override) {
+			c.Group.Index = max(c.Group.Index, g.Index+1)
+		}
+	}
+	for i, b := range bad {
+		if i > 0 && bad[i-1].End == b.Start {
+			c.Rules[len(c.Rules)-1].EndKey = b.End
+			continue
+		}
+		c.Rules = append(c.Rules, Rule{GroupID: c.Group.ID, ID: "voters-" + b.Start,
+			StartKey: b.Start, EndKey: b.End, Role: "voter", Count: s.MaxReplicas})
+	}
+	return c
+}

@@ -1,0 +1,108 @@
+package heal
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// dropStaleLocks deletes the prewritten locks that are beside the commit record of their own
+// transaction: TiKV panics when a client rolls one back. No row changes. Unlike other broken
+// records, they are deleted in intact replicas, too, because each store deletes the same ones.
+// Healing.lockedAt tells the planner about replicas that have yet to write them.
+func (h *Healing) dropStaleLocks() error {
+	if !h.staleLocks {
+		return nil
+	}
+	ev, err := h.Store.Evidence()
+	if err != nil {
+		return err
+	}
+	defer ev.Close()
+	keys := map[uint64]map[string]bool{} // by region, without the data prefix
+	shared := map[string][]byte{}        // locks that other transactions still hold
+	pick := func(key []byte, value func() ([]byte, error)) (bool, error) {
+		user, bad := mvcc.UserKey(key)
+		v, err := value()
+		r, live := ev.Region(user)
+		if err != nil || bad != nil || !live {
+			return false, ignoreDamage(err)
+		}
+		rest, stale, err := withoutStale(ev, user, v)
+		if err != nil || !stale {
+			return false, ignoreDamage(err)
+		}
+		if h.StaleLocks++; keys[r.ID] == nil {
+			keys[r.ID] = map[string]bool{}
+		}
+		if keys[r.ID][string(key[1:])] = true; rest != nil {
+			shared[string(key)] = rest
+		}
+		return rest == nil, nil
+	}
+	if err := h.deleteWhere(scan.CFLock, h.unchecked(allData), pick); err != nil {
+		return err
+	}
+	h.lockedAt = map[uint64]uint64{}
+	for id, some := range keys {
+		r, _ := h.Store.Region(id)
+		h.lockedAt[id] = h.lastLocking(r, some)
+	}
+	ov := h.Store.DB.NewOverlay()
+	defer ov.Close()
+	for key, rest := range shared {
+		err = errors.Join(err, ov.Add(scan.CFLock, ikey.KindPut, []byte(key), rest))
+	}
+	return err
+}
+
+// withoutStale tells whether a record of the lock column family has a stale lock. rest is the
+// record with the locks of other transactions; nil if there are none.
+func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bool, err error) {
+	locks, _, bad := mvcc.ParseLocks(record)
+	if bad != nil {
+		return nil, false, nil // dropUndecodable deals with it
+	}
+	committed := map[mvcc.TS]bool{}
+	for _, l := range locks {
+		_, _, found, err := ev.WriteByStart(user, l.StartTS)
+		if err != nil {
+			return nil, false, err
+		}
+		if found && !l.Pessimistic() {
+			committed[l.StartTS] = true
+		}
+	}
+	if len(committed) == 0 || len(committed) == len(locks) {
+		return nil, len(committed) > 0, nil
+	}
+	rest, _, err = mvcc.RemoveShared(bytes.Clone(record),
+		func(l mvcc.Lock) bool { return committed[l.StartTS] })
+	return rest, true, err
+}
+
+// lastLocking returns an index at or after the applied entries that have written locks at some
+// keys.
+func (h *Healing) lastLocking(r scan.Region, keys map[string]bool) uint64 {
+	if r.Apply == nil {
+		return 0 // the plan does not keep this replica beside others
+	}
+	index, applied := r.Apply.TruncatedState.Index, r.Apply.AppliedIndex
+	if index < applied && h.Store.Raft.Entries(r.ID, index+1, applied+1,
+		func(e raftstate.Entry) error {
+			cmd, err := raftstate.Decode(e)
+			for _, q := range cmd.Requests {
+				if q.Op == raftstate.OpPut && q.CF == scan.CFLock && keys[string(q.Key)] {
+					index = e.Index
+				}
+			}
+			return err
+		}) != nil {
+		return applied // any entry may have written them
+	}
+	return index
+}

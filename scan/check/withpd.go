@@ -1,0 +1,99 @@
+package check
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// orphans returns the replicas of a store whose other stores PD does not know. No peer can tell
+// such a replica that it was removed. A PD that has lost records proves nothing: that shows if it
+// does not know one of the given stores.
+func orphans(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
+	for _, s := range stores {
+		if s.ClusterID != e.ClusterID {
+			continue
+		}
+		if e.Damaged != "" || len(e.Unknown([]uint64{s.StoreID})) > 0 {
+			return nil
+		}
+		out = append(out, orphansOn(e, s)...)
+	}
+	return out
+}
+
+func orphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
+	var all []*problem.OrphanRegion // one for each set of other stores
+	for _, r := range s.regions {
+		d := r.State.Region
+		others := slices.Sorted(slices.Values(d.OtherStores(s.StoreID)))
+		if !r.Live() || len(others) == 0 || len(e.Unknown(others)) < len(others) {
+			continue
+		}
+		gone := superseded(e.Regions, d, s.StoreID)
+		i := slices.IndexFunc(all, func(p *problem.OrphanRegion) bool {
+			return p.Superseded == gone && slices.Equal(p.Unknown, others)
+		})
+		if i < 0 {
+			p := &problem.OrphanRegion{Store: s.StoreID, Dir: s.Dir, Unknown: others,
+				Superseded: gone}
+			i, all, out = len(all), append(all, p), append(out, p)
+		}
+		all[i].Regions = append(all[i].Regions, r.ID)
+	}
+	return out
+}
+
+// superseded tells whether newer regions have all keys of a replica. known are sorted by start key.
+func superseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
+	from := old.StartKey
+	for _, r := range known {
+		_, here := r.PeerOn(store)
+		newer := r.ID != old.ID && r.Epoch.Version > old.Epoch.Version ||
+			r.ID == old.ID && !here && plan.CompareEpoch(r.Epoch, old.Epoch) > 0
+		if !newer || bytes.Compare(r.StartKey, from) > 0 || !plan.StartBeforeEnd(from, r.EndKey) {
+			continue
+		}
+		if plan.CompareEnds(r.EndKey, old.EndKey) >= 0 {
+			return true
+		}
+		from = r.EndKey
+	}
+	return false
+}
+
+// gcStalls is how far the GC safe point may lag before that is worth a word. TiDB's default is ten
+// minutes.
+const gcStalls = 24 * time.Hour
+
+// StalledGC returns a problem if the GC safe point is more than a day older than the last timestamp
+// of PD, or if GC has never run. Otherwise it returns nil.
+func StalledGC(e *pd.Evidence) *problem.GCStalled {
+	p := &problem.GCStalled{SafePoint: e.SafePoint.TS}
+	if !e.SafePointKnown ||
+		p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < gcStalls {
+		return nil
+	}
+	for _, s := range e.ServiceSafePoints {
+		if s.ServiceID != "gc_worker" && p.SafePoint != 0 && s.TS <= p.SafePoint+1 {
+			p.Services = append(p.Services, s.ServiceID)
+		}
+	}
+	return p
+}
+
+// garbage returns StalledGC for a cluster that has transactions, and is older than a day.
+func garbage(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
+	born, err := time.Parse(time.RFC3339, k.BootstrapTime)
+	p := StalledGC(e)
+	if p == nil || err == nil && e.TSOFloor.Time().Sub(born) < gcStalls ||
+		!slices.ContainsFunc(stores, func(s *CheckResult) bool { return s.Counts.Writes > 0 }) {
+		return nil
+	}
+	return []problem.Problem{p}
+}
