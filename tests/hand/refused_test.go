@@ -58,6 +58,10 @@ func TestRefusedWritesCountNowhere(t *testing.T) {
 		{"beside a key of another region", false, func(a *author) {
 			a.write(a.region.Epoch, row[0], del("lock", []byte("z\x00")))
 		}},
+		{"beside an empty range delete", false, func(a *author) {
+			key := mvcc.LockKey([]byte(user))
+			a.write(a.region.Epoch, row[0], delRange("lock", key, key))
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := only(t, "single-clean-stop", dir)
