@@ -98,8 +98,8 @@ type cluster struct {
 	firstRow time.Duration
 }
 
-// newBank starts a cluster with a bank under load.
-func newBank(t *testing.T, l layout) *cluster {
+// newCluster returns a cluster that has its configuration, and no data yet.
+func newCluster(t *testing.T, l layout) *cluster {
 	if testing.Short() {
 		t.Skip("needs real servers: make real")
 	}
@@ -120,6 +120,12 @@ func newBank(t *testing.T, l layout) *cluster {
 	}
 	c.write("tikv.toml", fmt.Sprintf(tikvConfig, reserve, l.raftstore))
 	c.write("pd.toml", fmt.Sprintf(pdConfig, min(3, len(c.stores)), l.pd))
+	return c
+}
+
+// newBank starts a cluster with a bank under load.
+func newBank(t *testing.T, l layout) *cluster {
+	c := newCluster(t, l)
 	c.startPD()
 	c.start(c.all()...)
 	c.awaitStores()
@@ -240,6 +246,24 @@ func (c *cluster) crash() {
 	c.bank.close()
 	kill(c.pd)
 	c.tell("all servers are down after %d commits", len(c.bank.ledger()))
+}
+
+// stop ends the clients, the stores and PD cleanly, in this order.
+func (c *cluster) stop() {
+	c.bank.close()
+	var stores []*process
+	for _, i := range c.all() {
+		stores = append(stores, c.stores[i].process)
+	}
+	for _, servers := range [][]*process{stores, {c.pd}} {
+		for _, p := range servers {
+			p.mayEnd = true
+			p.signal(syscall.SIGINT) // after SIGTERM, TiKV first tries to give its leaders away
+		}
+		c.await(fmt.Sprint(len(servers), " servers have stopped"), func() bool {
+			return !slices.ContainsFunc(servers, (*process).runs)
+		})
+	}
 }
 
 // lose crashes the cluster, and deletes stores.

@@ -31,11 +31,20 @@ func (c *cluster) toHosts() {
 		here, there := filepath.Join(c.dir, dir), filepath.Join(work, host, "srv", "data")
 		check(c.T, os.Rename(here, there))
 		check(c.T, os.Symlink(there, here))
-		run("chown", "-R", "2379:2379", there)
 		c.far[dir] = host + ":/srv/data"
 	}
+	c.giveToOwner()
 	// Only ssh runs on the control host of the script: resume must reach PD on this loopback.
 	c.env = []string{fmt.Sprintf("TIKV_REPAIR_RSH='%s' on '%s' ctl ssh", script, work)}
+}
+
+// giveToOwner gives all files on test hosts to the user of these hosts. The servers run as root.
+func (c *cluster) giveToOwner() {
+	for dir := range c.far {
+		if _, stderr, status := c.execute("chown", "-RH", "2379:2379", dir); status != 0 {
+			c.Fatalf("chown: %s", stderr)
+		}
+	}
 }
 
 func TestStoresAreLostOnHosts(t *testing.T) {

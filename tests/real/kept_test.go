@@ -1,12 +1,18 @@
 package real
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tests/bank"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // idleRegions returns a bank in which most regions are idle, and have old versions.
@@ -24,8 +30,7 @@ func idleRegions(t *testing.T) *cluster {
 	return c
 }
 
-// keepsReplicas repairs the cluster without --force, and wants few replicas deleted. After the
-// verdict, which collects garbage and moves the leaders, the stopped replicas must be equal.
+// keepsReplicas repairs the cluster without --force, and wants few replicas deleted.
 func (c *cluster) keepsReplicas(preview []string) *plan.Plan {
 	p := c.parse(c.run(0, append(preview, "--json")...)).Plan
 	if c.Logf("the plan deletes %d replicas", p.Summary.Tombstoned); p.Summary.Tombstoned > 10 {
@@ -34,8 +39,6 @@ func (c *cluster) keepsReplicas(preview []string) *plan.Plan {
 	c.repair(preview)
 	c.resume()
 	c.nothingLost()
-	c.crash()
-	c.run(0, append([]string{"compare", "--pd", c.place("pd")}, c.dirs()...)...)
 	return p
 }
 
@@ -66,5 +69,46 @@ func TestReplicasStayWithoutTheirStates(t *testing.T) {
 	if !slices.ContainsFunc(p.Regions,
 		func(r plan.RegionPlan) bool { return r.Cause.Kind == plan.CauseBadLog }) {
 		t.Error("no replica goes on with an empty log")
+	}
+}
+
+// The lost part of a write-ahead log has a region record. A replica that kept the old record would
+// skip the next split and all later writes (conf-change), or delete rows of its neighbour (merge).
+func TestRegionRecordIsLost(t *testing.T) {
+	const fixture = "v857-power3"
+	t.Parallel()
+	for _, lost := range many.LostRecords {
+		if lost.Name != "conf-change" && lost.Name != "merge" {
+			continue
+		}
+		t.Run(lost.Name, func(t *testing.T) {
+			c := newCluster(t, threeStores)
+			c.disks.Hold = map[bank.Version]bool{} // there is no bank for noteDisks
+			fixtures.DirAt(t, fixture, c.dir, fixtures.WithPD())
+			check(t, lost.Make(base.NewOS(), c.path("store0")))
+			c.run(0, append(without(c.readme("Files of several stores"), "--dry-run"), "--yes")...)
+			c.run(0, append([]string{"clean", "--yes"}, c.dirs()...)...) // the stores have moved
+			c.resume()
+			c.awaitStores()
+			c.replicate(nil)
+			c.bank = &clients{Client: c.connect(), stop: func() {}}
+			rows := string(fixtures.File(t, fixture, "expect/END.tsv"))
+			c.eachStoreServes(c.bank.Client, rows)
+
+			// The first and the last region have had the conf change, and table 89 the merge.
+			txn, err := c.bank.Begin()
+			check(t, err)
+			for _, key := range [][]byte{[]byte("a"), row(89, 300), []byte("z")} {
+				border := append(slices.Clip(key), 2)
+				c.split(border)
+				for _, key := range [][]byte{append(slices.Clip(key), 1), border} {
+					check(t, txn.Set(key, []byte{1}))
+					rows += fmt.Sprintf("%X\t01\n", key)
+				}
+			}
+			check(t, txn.Commit(c.Context()))
+			c.eachStoreServes(c.bank.Client, strings.Join(slices.Sorted(strings.Lines(rows)), ""))
+			c.sameReplicas()
+		})
 	}
 }

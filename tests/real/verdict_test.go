@@ -2,6 +2,7 @@ package real
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/txnkv"
 
@@ -23,7 +25,9 @@ var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
 // have its old limits then.
 func (c *cluster) resume() {
 	c.Helper()
-	c.startPD()
+	if c.startPD(); c.limits == nil {
+		c.limits = c.scheduleLimits()
+	}
 	began := time.Now()
 	args := append([]string{"resume", "--yes", "--pd-url", "http://" + c.pdAddress}, c.dirs()...)
 	p := c.spawn("resume", *tool, args...)
@@ -89,7 +93,7 @@ func scan(ctx context.Context, client *txnkv.Client, f func(key, value []byte) e
 	if err != nil {
 		return err
 	}
-	it, err := client.GetSnapshot(ts).Iter([]byte("t"), []byte("u"))
+	it, err := client.GetSnapshot(ts).Iter(nil, nil)
 	for err == nil && it.Valid() {
 		err = errors.Join(f(it.Key(), it.Value()), it.Next())
 	}
@@ -97,7 +101,8 @@ func scan(ctx context.Context, client *txnkv.Client, f func(key, value []byte) e
 }
 
 // verdict holds the rows that the cluster serves against the ledger and the claims of the repair.
-// Each replica must serve the same rows, also after GC, and all regions must take writes.
+// Each replica must serve the same rows, also after GC, and all regions must take writes. It ends
+// with sameReplicas.
 func (c *cluster) verdict() bank.Verdict {
 	c.Helper()
 	client := c.connect()
@@ -113,31 +118,18 @@ func (c *cluster) verdict() bank.Verdict {
 			c.Errorf("fault %d of %d: %s", i+1, len(v.Faults), f)
 		}
 	}
-	same := func(when string) {
-		c.Helper()
-		if again := c.read(client); again != rows {
-			other, _ := bank.Read(again)
-			c.Fatalf("other rows %s: %s; before: %s", when, other, books)
-		}
-		c.tell("the same rows %s", when)
-	}
 
 	c.stopBalancing()
 	c.collectGarbage(client)
-	same("after GC")
-	for _, id := range c.ids(c.all()...) {
-		c.moveLeaders(func(r region) []uint64 {
-			return slices.DeleteFunc(r.voters(), func(voter uint64) bool { return voter != id })
-		})
-		same(fmt.Sprint("with the leaders on store ", id))
-	}
+	c.serves(client, rows, "after GC")
+	c.eachStoreServes(client, rows)
 	txn, err := client.Begin()
 	check(c.T, err)
 	check(c.T, scan(c.Context(), client, func(key, value []byte) error {
 		return txn.Set(key, value)
 	}))
 	check(c.T, txn.Commit(c.Context()))
-	same("after all were written again")
+	c.serves(client, rows, "after all were written again")
 
 	said := "whole"
 	if c.claims.MayBeTorn {
@@ -148,7 +140,56 @@ func (c *cluster) verdict() bank.Verdict {
 		line += fmt.Sprintf("; first row after %.1f s", c.firstRow.Seconds())
 	}
 	c.Log(line)
+	c.sameReplicas()
 	return v
+}
+
+// serves demands that a client reads these rows.
+func (c *cluster) serves(client *txnkv.Client, rows, when string) {
+	c.Helper()
+	if got := c.read(client); got != rows {
+		c.Fatalf("other rows %s: -want +got\n%.2000s", when,
+			cmp.Diff(strings.Split(rows, "\n"), strings.Split(got, "\n")))
+	}
+	c.tell("the same rows %s", when)
+}
+
+// eachStoreServes is serves with the leaders on one store after the other.
+func (c *cluster) eachStoreServes(client *txnkv.Client, rows string) {
+	c.Helper()
+	for _, id := range c.ids(c.all()...) {
+		c.moveLeaders(func(r region) []uint64 {
+			return slices.DeleteFunc(r.voters(), func(voter uint64) bool { return voter != id })
+		})
+		c.serves(client, rows, fmt.Sprint("with the leaders on store ", id))
+	}
+}
+
+// sameReplicas stops the cluster. Then check must find no error, and compare no difference. This
+// also covers learners, old versions and region records, which no client sees.
+func (c *cluster) sameReplicas() {
+	c.Helper()
+	alone := func(r region) bool { return len(r.Peers) < 2 }
+	replicated := len(slices.DeleteFunc(c.regions(), alone))
+	c.stop()
+	c.giveToOwner()
+	args := append([]string{"--pd", c.place("pd")}, c.dirs()...)
+	c.run(0, append([]string{"check"}, args...)...)
+	if len(c.all()) == 1 {
+		return
+	}
+	var compared struct{ Regions []struct{ Verdict string } }
+	output, status := c.attempt(append([]string{"compare", "--json"}, args...)...)
+	check(c.T, json.Unmarshal([]byte(output), &compared))
+	verdicts := map[string]int{}
+	for _, r := range compared.Regions {
+		verdicts[r.Verdict]++
+	}
+	// PD may have been moving some replicas. compare calls their regions unclear, and ends with 0.
+	if c.Log("replicas:", verdicts); status != 0 || 2*verdicts["equal"] < replicated {
+		c.attempt(append([]string{"compare"}, args...)...) // for the story
+		c.Errorf("compare: exit status %d for %d regions with several replicas", status, replicated)
+	}
 }
 
 // collectGarbage resolves all locks, and lets each store delete all old versions.
