@@ -58,18 +58,16 @@ func (r *RowSet) Spans() []plan.Span { return plan.Union(r.spans) }
 
 // checked is what a pass over all rows has shown, and what has changed since.
 type checked struct {
-	mu      sync.Mutex
-	doubts  RowSet
-	spans   []plan.Span // of doubts
-	lastSeq uint64      // doubts has the rows of all records that overlays have added up to here
-	gaps    int         // and those of so many gaps
+	mu     sync.Mutex
+	doubts RowSet
+	spans  []plan.Span // of doubts
+	seen   changes     // doubts has their rows
 }
 
 // Checked tells the store that a pass has read all rows of its present view. Outside of doubts, all
 // records decode, every version and lock has its value, and no value is in a damaged blob file.
 func (s *Store) Checked(doubts RowSet) {
-	s.checked = &checked{doubts: doubts, spans: doubts.Spans(), lastSeq: s.DB.LastSeq,
-		gaps: len(s.DB.Gaps())}
+	s.checked = &checked{doubts: doubts, spans: doubts.Spans(), seen: s.changes()}
 }
 
 // Unchecked returns the rows for which the promise of Checked does not hold, as plan.Union does:
@@ -81,41 +79,59 @@ func (s *Store) Unchecked() []plan.Span {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	gaps := s.DB.GapsSince(c.gaps)
-	if len(gaps) == 0 && c.lastSeq == s.DB.LastSeq {
-		return c.spans
+	if c.seen.addTo(&c.doubts, s) {
+		c.spans = c.doubts.Spans()
 	}
-	for _, g := range gaps {
-		c.doubts.Add(g.First, g.Last)
-	}
-	for _, cf := range []string{CFDefault, CFLock, CFWrite} {
-		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
-			if err := c.addNewer(chunk); err != nil { // the caller meets the error, too
-				c.doubts.add(plan.Span{})
-			}
-		}
-	}
-	c.spans, c.lastSeq, c.gaps = c.doubts.Spans(), s.DB.LastSeq, c.gaps+len(gaps)
 	return c.spans
 }
 
+// changes names the changes of a view so far: the records of overlays up to a sequence number, and
+// the first gaps.
+type changes struct {
+	lastSeq uint64
+	gaps    int
+}
+
+func (s *Store) changes() changes { return changes{s.DB.LastSeq, len(s.DB.Gaps())} }
+
+// addTo adds the rows of all later changes to a set, and moves c after them. It returns false if
+// there are none.
+func (c *changes) addTo(rows *RowSet, s *Store) bool {
+	gaps := s.DB.GapsSince(c.gaps)
+	if len(gaps) == 0 && c.lastSeq == s.DB.LastSeq {
+		return false
+	}
+	for _, g := range gaps {
+		rows.Add(g.First, g.Last)
+	}
+	for _, cf := range []string{CFDefault, CFLock, CFWrite} {
+		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
+			if err := c.addNewer(rows, chunk); err != nil { // the caller meets the error, too
+				rows.add(plan.Span{})
+			}
+		}
+	}
+	*c = changes{s.DB.LastSeq, c.gaps + len(gaps)}
+	return true
+}
+
 // addNewer adds the rows that overlays have changed in a chunk of the logs.
-func (c *checked) addNewer(chunk *rocks.LogChunk) error {
+func (c *changes) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
 	if in := chunk.Ingested(); in != nil {
 		if in.Meta.LargestSeq > c.lastSeq {
-			c.doubts.Add(in.Meta.Smallest.User, in.Meta.Largest.User)
+			rows.Add(in.Meta.Smallest.User, in.Meta.Largest.User)
 		}
 		return nil
 	}
 	for _, d := range chunk.RangeDels() {
 		if d.Seq > c.lastSeq {
-			c.doubts.Add(d.Start, d.End)
+			rows.Add(d.Start, d.End)
 		}
 	}
 	it := chunk.Iter()
 	for ok := it.First(); ok; ok = it.Next() {
 		if k := it.Key(); k.Seq > c.lastSeq {
-			c.doubts.Add(k.User, k.User)
+			rows.Add(k.User, k.User)
 		}
 	}
 	return cmp.Or(it.Err(), it.Close())

@@ -78,6 +78,8 @@ type Options struct {
 	// Memo passes what one Open has read on to the next Open of the same store. With it, the store
 	// also keeps some raft log entries in memory. It may be nil.
 	Memo *Memo
+	// Sums gets the sums of the replicas from each pass over all rows. It may be nil.
+	Sums *Sums
 	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
 	StoreID, ClusterID uint64
 	// Logs and Manifest are those of rocks.Options, for the key-value database.
@@ -140,6 +142,7 @@ type Store struct {
 	unlistedRead bool
 
 	checked *checked // nil: no pass has read all rows
+	saved   bool     // see Savepoint
 
 	boundsMu sync.Mutex
 	bounds   map[string]*TimeBounds
@@ -254,6 +257,9 @@ func (s *Store) open() error {
 	}
 	if err := cmp.Or(s.checkNewestLog(), s.findLostLog()); err != nil {
 		return err
+	}
+	if s.o.Sums != nil {
+		s.o.Sums.seen = s.changes()
 	}
 	return s.recallIdent()
 }
@@ -398,6 +404,7 @@ func (s *Store) FailAtDamage() (err error) {
 
 // Reopen reads the store again after an edit. It keeps the file locks the whole time.
 func (s *Store) Reopen() error {
+	s.Sums() // the new view does not show which rows the old one has changed
 	if err := s.closeParts(); err != nil {
 		return err
 	}

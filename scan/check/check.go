@@ -164,6 +164,9 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if err := progress.Refused(fs); err != nil {
 		return nil, err // a step has taken the refusal for damage, or for nothing
 	}
+	if c.res.Worst() < problem.Error { // else other readers may have another view
+		c.keepSums()
+	}
 	return c.done(), nil
 }
 
@@ -184,6 +187,7 @@ type checker struct {
 
 	survey    bool // see Records
 	badBlobs  map[uint64]bool
+	summing   *summing  // nil: the shards add up nothing
 	firstPass *mvccPass // MVCC checks that were made while the tables were read; nil: none
 
 	mu     sync.Mutex

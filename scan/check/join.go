@@ -43,7 +43,11 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 		return nil, nil // a table is damaged; tables reports it later
 	}
 	j := &mvccPass{mode: mode}
-	j.spans, j.absent = spansOf((&scan.Store{Regions: regions}).LiveRegions())
+	regions = (&scan.Store{Regions: regions}).LiveRegions()
+	j.spans, j.absent = spansOf(regions)
+	if sums := c.s.Sums(); sums != nil {
+		c.sumUp(sums.Rule, regions)
+	}
 	reads := &tableReads{tables: map[uint64]*tableRead{}, filters: c.survey}
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
 		for _, f := range c.s.DB.CF(name).Files() {

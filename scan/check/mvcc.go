@@ -88,7 +88,7 @@ func (w *shard) next() (prefix []byte, ok bool) {
 			take(p)
 			break
 		}
-		w.badRecord(scan.CFWrite, w.writes.User(), scan.ErrNotTxn)
+		w.badKey(scan.CFWrite, w.writes, scan.ErrNotTxn)
 		w.writes.Next()
 	}
 	for w.in(w.defaults) {
@@ -108,10 +108,18 @@ func (w *shard) next() (prefix []byte, ok bool) {
 			take(w.locks.User())
 			break
 		}
-		w.badRecord(scan.CFLock, w.locks.User(), err)
+		w.badKey(scan.CFLock, w.locks, err)
 		w.locks.Next()
 	}
 	return prefix, ok
+}
+
+// badKey reports a record that belongs to no user key.
+func (w *shard) badKey(cf string, it *rocks.Stream, err error) {
+	w.sum.begin(it.User())
+	w.sum.always(0, it.Value())
+	w.sum.to = nil // the next key may be a lower one, of another column family
+	w.badRecord(cf, it.User(), err)
 }
 
 func (w *shard) badRecord(cf string, key []byte, err error) {
@@ -180,6 +188,7 @@ func (w *shard) lock() {
 		w.tainted = true
 		return
 	}
+	sum := w.sum.always(0, value)
 	locks, _, err := mvcc.ParseLocks(value)
 	if err != nil {
 		w.tainted = true
@@ -189,7 +198,7 @@ func (w *shard) lock() {
 	w.held = locks
 	for _, l := range locks {
 		if l.NeedsDefault() {
-			w.wants = append(w.wants, want{start: l.StartTS, lock: true})
+			w.wants = append(w.wants, want{start: l.StartTS, lock: true, sum: sum})
 		} else {
 			// A pipelined transaction may have written a value first and something else later.
 			w.owners = append(w.owners, l.StartTS)
@@ -208,9 +217,11 @@ func (w *shard) write(commit mvcc.TS) {
 	p, err := mvcc.PeekWrite(value)
 	if err != nil {
 		w.tainted = true
+		w.sum.always(commit, value)
 		w.badRecord(scan.CFWrite, w.writes.User(), err)
 		return
 	}
+	sum := w.sum.version(commit, p.Type, value)
 	// An import writes start_ts = commit_ts (tikv/tikv components/sst_importer/src/sst_writer.rs),
 	// a transaction start_ts < commit_ts.
 	if p.Type == mvcc.WriteRollback && p.StartTS != commit || p.StartTS > commit {
@@ -228,7 +239,7 @@ func (w *shard) write(commit mvcc.TS) {
 	if p.NeedsDefault() {
 		w.wants = append(w.wants, want{start: p.StartTS, commit: commit,
 			supersededAt: w.supersededAt,
-			newest:       w.newest})
+			newest:       w.newest, sum: sum})
 	}
 	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
 		w.newest, w.supersededAt = false, commit
@@ -238,6 +249,10 @@ func (w *shard) write(commit mvcc.TS) {
 // row checks a row of the default column family.
 func (w *shard) row(start mvcc.TS) {
 	w.counts.Values++
+	var sum *uint64
+	if i := slices.IndexFunc(w.wants, func(x want) bool { return x.start == start }); i >= 0 {
+		sum = w.wants[i].sum
+	}
 	wanted := len(w.wants) // a stale lock wants the same row as its version
 	w.wants = slices.DeleteFunc(w.wants, func(x want) bool { return x.start == start })
 	owned := len(w.wants) < wanted || slices.Contains(w.owners, start)
@@ -246,7 +261,9 @@ func (w *shard) row(start mvcc.TS) {
 			SafePoint: w.c.o.SafePoint})
 	}
 	w.missing(start, false)
-	w.value(scan.CFDefault, w.defaults)
+	if value, ok := w.value(scan.CFDefault, w.defaults); ok {
+		w.sum.add(sum, ^start, value)
+	}
 }
 
 var errNoValue = errors.New("the value of a version or of a lock is missing")
@@ -295,12 +312,13 @@ func (w *shard) value(cf string, it *rocks.Stream) ([]byte, bool) {
 	if it.Kind() != ikey.KindBlobIndex {
 		return it.Value(), true
 	}
-	if w.c.survey && w.passesBlob(it) {
+	passes := w.c.survey && w.passesBlob(it)
+	if passes && w.sum.to == nil {
 		return nil, false
 	}
 	v, err := w.s.Value(cf, it.Kind(), it.User(), it.Value())
-	if err == nil {
-		return v, true
+	if err == nil || passes {
+		return v, err == nil
 	}
 	if w.s.Titan == nil {
 		w.c.noTitan(err)

@@ -1,12 +1,14 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/restart"
@@ -85,6 +87,23 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 		}
 	}
 	problem.Sort(t.Problems)
+}
+
+// SafePoint returns the highest safe point that GC may have used, by the members of PD and by the
+// operator; mvcc.MaxTS if it is not known. stated may be 0.
+func SafePoint(members []*PDResult, stated mvcc.TS) mvcc.TS {
+	var known []*pd.Knowledge
+	for _, m := range members {
+		if m.known != nil && m.known.Bootstrapped {
+			known = append(known, m.known)
+		}
+	}
+	if len(known) > 0 {
+		if _, e, err := pd.Join(known); err == nil && (e.SafePointKnown || stated != 0) {
+			return max(stated, e.SafePoint.TS)
+		}
+	}
+	return cmp.Or(stated, mvcc.MaxTS)
 }
 
 // maxID returns the largest id of a store, a region or a peer in one cluster.

@@ -88,6 +88,7 @@ func (w *shard) plainRecord(user []byte, trailer uint64, value []byte) plainness
 		}
 		w.key = append(w.key[:0], prefix...)
 		w.newest, w.supersededAt, w.latest = true, 0, ts
+		w.sum.begin(prefix)
 	} else {
 		ts := mvcc.KeyTS(user)
 		if ts == w.latest {
@@ -113,6 +114,7 @@ func (w *shard) plainRecord(user []byte, trailer uint64, value []byte) plainness
 	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
 		w.newest, w.supersededAt = false, w.latest
 	}
+	w.sum.version(w.latest, p.Type, value)
 	w.counts.Writes++
 	return plainRecord
 }

@@ -56,6 +56,7 @@ func (w *shard) rawVersions(ctx context.Context) error {
 		if !ok {
 			continue
 		}
+		w.sum.pair(scan.RawV2, mvcc.KeyTS(w.defaults.User()), v)
 		if _, _, _, err := mvcc.ParseRawV2(v); err != nil {
 			w.badRecord(scan.CFDefault, w.defaults.User(), err)
 		}
@@ -70,7 +71,11 @@ func (w *shard) bare(ctx context.Context) error {
 			return err
 		}
 		w.counts.Values++
+		w.sum.begin(w.defaults.User())
 		v, ok := w.value(scan.CFDefault, w.defaults)
+		if ok {
+			w.sum.pair(w.mode, 0, v)
+		}
 		if !ok || w.mode != scan.RawV1TTL {
 			continue
 		}

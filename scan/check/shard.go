@@ -66,6 +66,7 @@ type shard struct {
 	n                       uint64
 	counts                  CheckCounts
 	stray                   problem.StrayKeys
+	sum                     summer
 	found                   []problem.Problem
 	gaps                    []rocks.Gap // see noteGap
 	doubts                  scan.RowSet // see doubt
@@ -91,6 +92,7 @@ type want struct {
 	start, commit mvcc.TS
 	supersededAt  mvcc.TS // commit_ts of the version that supersedes this one
 	newest, lock  bool
+	sum           *uint64 // see summer.add
 }
 
 // runAfterTables checks spans after all their tables were read. It returns an error only if it was
@@ -120,7 +122,7 @@ func (w *shard) runAfterTables(ctx context.Context) error {
 
 // run checks all parts.
 func (w *shard) run(ctx context.Context) error {
-	w.found, w.alike = nil, map[string]uint64{}
+	w.found, w.alike, w.sum = nil, map[string]uint64{}, summer{summing: w.c.summing}
 	defer w.close()
 	if err := w.open(); err != nil {
 		return err
@@ -286,6 +288,7 @@ func (w *shard) live(ctx context.Context) error {
 			return nil
 		}
 		w.key = append(w.key[:0], key...)
+		w.sum.begin(w.key)
 		look := w.versions
 		if w.mode == scan.RawV2 && mvcc.IsRawV2Prefix(w.key) {
 			look = w.rawVersions

@@ -32,14 +32,11 @@ type Survey struct {
 	Doubts scan.RowSet
 }
 
-// Records reads the data column families of an opened store once, and no values of blob files.
-// badBlobs are the damaged ones of those files.
+// Records reads the data column families of an opened store once. It reads the values of blob files
+// only for scan.Options.Sums. badBlobs are the damaged ones of those files.
 func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
 	error) {
-	c := &checker{s: s, survey: true, badBlobs: badBlobs,
-		o:   CheckOptions{Threads: threads, Meter: new(scan.Meter)},
-		res: &CheckResult{More: map[string]uint64{}}, alike: map[string]int{},
-		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
+	c := surveyor(s, threads, badBlobs)
 	var size int64
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
 		for _, f := range s.DB.CF(name).Files() {
@@ -53,6 +50,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.Doubts.Add(nil, []byte{0xFF})
 		return out, err
 	}
+	c.keepSums()
 	for _, r := range c.firstPass.absent {
 		out.Doubts.Add(r.Bounds())
 	}
@@ -83,6 +81,14 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		}
 	}
 	return out, nil
+}
+
+// surveyor returns a checker for an opened store, whose problems nobody prints.
+func surveyor(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
+	return &checker{s: s, survey: true, badBlobs: badBlobs,
+		o:   CheckOptions{Threads: threads, Meter: new(scan.Meter)},
+		res: &CheckResult{More: map[string]uint64{}}, alike: map[string]int{},
+		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
 }
 
 // doubt notes the row of a key for a Survey.

@@ -23,6 +23,14 @@ type Together struct {
 	alike map[string]int
 }
 
+// Add adds problems that the rows or the history of the stores show.
+func (t *Together) Add(problems ...problem.Problem) {
+	for _, p := range problems {
+		t.add(p)
+	}
+	problem.Sort(t.Problems)
+}
+
 func (t *Together) add(p problem.Problem) {
 	if t.alike[p.Name()]++; t.alike[p.Name()] > maxAlike {
 		t.More[p.Name()]++
@@ -87,12 +95,15 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 	return t
 }
 
-// OfRegions returns a result for CheckTogether of a store of which only the regions are known.
-// splitting are those with an unapplied split.
+// OfRegions returns a result for CheckTogether of a store of which only the regions are known. Its
+// problems are their overlaps. splitting are the regions with an unapplied split.
 func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 	splitting []raftstate.Region) *CheckResult {
-	return &CheckResult{Dir: dir, ClusterID: id.ClusterID, StoreID: id.StoreID, regions: regions,
-		regionsRead: true, splitting: splitting}
+	c := surveyor(&scan.Store{Ident: id, Regions: regions}, 1, nil)
+	c.o.Joined, c.ident, c.regionsRead = true, true, true
+	c.res.Dir, c.res.splitting = dir, splitting
+	c.ranges()
+	return c.done()
 }
 
 // clusterCheck compares the stores of one cluster.
