@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
@@ -33,13 +34,19 @@ type Log struct {
 type Goal struct {
 	Region, Index uint64
 	Logs          []Log
+	Uncommitted   bool // see Lag
 }
 
 // CaughtUp is a replica after a Goal.
 type CaughtUp struct {
 	Replica Replica
 	// Short says why the replica has not reached the index; "" if it has.
-	Short string
+	Short    string
+	Conflict bool // see Lag
+	// Born are the replicas that its splits have created. Merged are the regions whose replicas its
+	// merges have taken in.
+	Born   []Replica `json:",omitempty"`
+	Merged []uint64  `json:",omitempty"`
 }
 
 // Lag is a replica that is to reach the index of another replica of its region.
@@ -48,8 +55,16 @@ type Lag struct {
 	Replica *Replica
 	Ahead   *Member
 	Index   uint64
+	// Uncommitted also applies entries that no replica knows to be committed.
+	Uncommitted bool
 	// Short is set by CatchUp. It says why the replica has not reached Index; "" if it has.
-	Short string
+	// Conflict: the reason is that two replicas have committed different entries.
+	Short    string
+	Conflict bool
+	// Born are the replicas that splits have created. Later calls can ask the store about them.
+	// Merged tells that merges have made other replicas of the store tombstones.
+	Born   []Replica
+	Merged bool
 }
 
 // CatchUp applies committed entries to lagging replicas, in memory, and updates each Lag and its
@@ -67,7 +82,8 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 			var mine []*Lag
 			for i, l := range lags[:len(logs)] {
 				if l.On == m {
-					goals = append(goals, Goal{l.Replica.Region.ID, l.Index, logs[i]})
+					goals = append(goals,
+						Goal{l.Replica.Region.ID, l.Index, logs[i], l.Uncommitted})
 					mine = append(mine, l)
 				}
 			}
@@ -76,12 +92,7 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 			}
 			results, err := m.CatchUp(ctx, goals)
 			for i, r := range results {
-				p, now := mine[i].Replica, r.Replica
-				p.Region, p.State, p.Record = now.Region, now.State, now.Record
-				if now.Index > p.Index {
-					p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
-				}
-				p.Children, mine[i].Short = append(p.Children, now.Children...), r.Short
+				mine[i].take(r, regions)
 			}
 			return err
 		})
@@ -91,6 +102,31 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 		lags = lags[len(logs):]
 	}
 	return nil
+}
+
+// take updates a lag and the replicas of its store. Gaps go with the rows.
+func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
+	p, now := l.Replica, r.Replica
+	p.Region, p.State, p.Record = now.Region, now.State, now.Record
+	if now.Index > p.Index {
+		p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
+	}
+	p.Children = append(p.Children, now.Children...)
+	l.Short, l.Conflict, l.Born, l.Merged = r.Short, r.Conflict, r.Born, len(r.Merged) > 0
+	for _, id := range r.Merged {
+		for _, source := range regions[id] {
+			if source.on != l.On {
+				continue
+			}
+			if source.State = raftstate.Tombstone; source.Gaps != "" {
+				p.Gaps, p.GapSpans = source.Gaps, nil
+			}
+		}
+	}
+	for i := range l.Born {
+		b := &l.Born[i]
+		b.Gaps, b.GapSpans, b.Parent = p.Gaps, p.GapSpans, cmp.Or(p.Parent, p.Region.ID)
+	}
 }
 
 // logsFor returns the logs of the other replicas for the first lags, at least for one. The log of
@@ -214,41 +250,59 @@ func (l *Local) CatchUp(_ context.Context, goals []Goal) (out []CaughtUp, err er
 	ph := progress.Begin(l.s.FS, "applying log entries").Items(len(goals), "regions")
 	defer ph.End()
 	for _, g := range goals {
-		short, children, err := l.catchUp(g)
+		var c CaughtUp
+		children, err := l.catchUp(g, &c)
 		if base.Unreadable(err) {
-			short, err = err.Error(), nil
+			c.Short, err = err.Error(), nil
 		}
 		if err = cmp.Or(err, ph.Did(1)); err != nil {
 			return nil, err
 		}
-		p := l.replica(l.regions[g.Region])
-		p.Children = children
-		out = append(out, CaughtUp{p, short})
+		c.Replica = l.replica(l.regions[g.Region])
+		c.Replica.Children, c.Born = children, l.bear(children)
+		out = append(out, c)
 	}
 	return out, nil
 }
 
-// catchUp applies the entries of a goal. It returns why the replica has not reached it, and the
-// regions that the entries have split off.
-func (l *Local) catchUp(g Goal) (short string, children []raftstate.Region, err error) {
+// bear creates the replicas that splits have cut off, unless the store has records of them.
+func (l *Local) bear(children []raftstate.Region) (out []Replica) {
+	for _, d := range children {
+		if _, recorded := l.s.Region(d.ID); !recorded {
+			r := scan.Region{ID: d.ID, State: raftstate.RegionLocalState{Region: d},
+				Apply: new(raftstate.InitialApplyState())}
+			l.regions[d.ID], out = r, append(out, l.replica(r))
+		}
+	}
+	return out
+}
+
+// catchUp applies the entries of a goal. It notes in out why the replica has not reached it, and
+// returns the regions that the entries have split off.
+func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
 	s, r := l.s, l.regions[g.Region]
 	if s.Raft == nil {
-		return "its raft log cannot be read", nil, nil
+		out.Short = "its raft log cannot be read"
+		return nil, nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil && !base.Unreadable(err) {
-		return "", nil, err
+		return nil, err
+	}
+	if raft == nil && raftstate.Derive(nil, r.Apply).Applied == raftstate.InitLogIndex {
+		raft = new(raftstate.InitialRaftState()) // as TiKV does for a new replica
 	}
 	if raft == nil || err != nil {
-		return "its raft state cannot be read", nil, nil
+		out.Short = "its raft state cannot be read"
+		return nil, nil
 	}
-	goal := replay.Goal{To: g.Index, Proven: true}
+	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
 	for _, log := range g.Logs {
 		source := &sentLog{replay.ListSource{From: log.Dir, Region: r.ID}, log}
 		for _, raw := range log.Entries {
 			e, err := raftstate.ParseEntry(raw)
 			if err != nil {
-				return "", nil, err
+				return nil, err
 			}
 			source.List = append(source.List, e)
 		}
@@ -260,12 +314,17 @@ func (l *Local) catchUp(g Goal) (short string, children []raftstate.Region, err 
 	for _, from := range slices.Concat(first, []replay.Source{l.ownLog}, goal.Sources) {
 		err := from.Entries(r.ID, course.End+1, g.Index+1, course.Take)
 		if err != nil && !base.Unreadable(err) {
-			return "", nil, err
+			return nil, err
 		}
 	}
 	// Without steps, BringTo stops at the first entry that changes the region, and says why.
-	if steps := course.Steps(); course.End == g.Index && !course.Merges() && len(steps) > 0 {
-		goal.Steps = steps
+	if steps := course.Steps(); course.End == g.Index && len(steps) > 0 {
+		var ok bool
+		if out.Merged, ok, err = course.ApplySources(s, l.regions); err != nil {
+			return nil, err
+		} else if ok {
+			goal.Steps = steps
+		}
 	}
 	rp := replay.RegionPlan{Region: r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}
 	// The batch has what a repair would write to the raft log. Nobody writes it here.
@@ -274,9 +333,14 @@ func (l *Local) catchUp(g Goal) (short string, children []raftstate.Region, err 
 		rp.Region.State, children = course.At(done.To)
 	}
 	if l.regions[r.ID] = rp.Region; err != nil || done.To == g.Index {
-		return "", children, err
+		return children, err
 	}
-	return whyShort(done.To, problems), children, nil
+	out.Short = whyShort(done.To, problems)
+	out.Conflict = slices.ContainsFunc(problems, func(p problem.Problem) bool {
+		_, conflict := p.(*problem.LogConflict)
+		return conflict
+	})
+	return children, nil
 }
 
 // whyShort says why BringTo has ended at an index.

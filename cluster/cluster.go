@@ -25,6 +25,7 @@ type Cluster struct {
 	// Raw is the form of the raw data.
 	Raw scan.RawMode
 
+	inTurn  bool
 	regions map[uint64][]claim // see byRegion
 	ranges  []ranked
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
@@ -59,18 +60,31 @@ type part struct {
 type Options struct {
 	// Applied reads only the entries that the replicas had applied when they stopped.
 	Applied bool
+	// InTurn asks the stores one after the other.
+	InTurn bool
+	// Suspects are replicas whose rows differ from those of other replicas, each with the reason.
+	// They count as replicas with gaps.
+	Suspects map[plan.RegionStore]string `json:"-"`
 }
 
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
 // applies its whole log in memory, as a repair does with the replica that it keeps.
 func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
-	c := &Cluster{}
+	c := &Cluster{inTurn: o.InTurn}
 	for _, s := range stores {
 		c.Members = append(c.Members, &Member{Store: s})
 	}
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
-		m.Info, err = m.Describe(ctx, !o.Applied)
-		return err
+		if m.Info, err = m.Describe(ctx, !o.Applied); err != nil {
+			return err
+		}
+		for i := range m.Replicas {
+			p := &m.Replicas[i]
+			if why, ok := o.Suspects[plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}]; ok {
+				p.Gaps, p.GapSpans = why, nil
+			}
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -99,10 +113,23 @@ func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
 	return c, nil
 }
 
+// Reset takes back all that was applied to some stores in memory, so that they can be opened again.
+// It goes on if ctx is cancelled: a repair must never write these entries.
+func Reset(ctx context.Context, stores []Store) error {
+	g, ctx := base.NewGroup(context.WithoutCancel(ctx))
+	for _, s := range stores {
+		g.Go(func() error { return s.Reset(ctx) })
+	}
+	return g.Wait()
+}
+
 // Each calls do for all members at the same time. i is the place of m in Members.
 func (c *Cluster) Each(ctx context.Context,
 	do func(ctx context.Context, i int, m *Member) error) error {
 	g, ctx := base.NewGroup(ctx)
+	if c.inTurn {
+		g.SetLimit(1)
+	}
 	for i, m := range c.Members {
 		g.Go(func() error { return do(ctx, i, m) })
 	}

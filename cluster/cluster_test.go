@@ -33,7 +33,7 @@ func (d *described) Logs(_ context.Context, ranges []LogRange) ([]Log, error) {
 
 func (d *described) CatchUp(_ context.Context, goals []Goal) (out []CaughtUp, _ error) {
 	for range goals {
-		out = append(out, CaughtUp{d.info.Replicas[0], "no log"})
+		out = append(out, CaughtUp{Replica: d.info.Replicas[0], Short: "no log"})
 	}
 	return out, nil
 }

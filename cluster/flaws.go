@@ -53,7 +53,7 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	met := slices.Clone(s.met)
 	s.mu.Unlock()
 	var all []Flaw
-	for _, span := range union(spans) {
+	for _, span := range Union(spans) {
 		for _, r := range overlapping(s.ranges, span) {
 			if f, ok := s.flaw(r); ok {
 				f.Span = r.Within(span)
@@ -121,7 +121,10 @@ func (s *Snapshot) flaw(r ranked) (Flaw, bool) {
 func (s *Snapshot) unreached(r ranked) (Flaw, bool) {
 	f := Flaw{Kind: Unreached}
 	for _, p := range r.claims {
-		f.Reached = max(f.Reached, p.on.Newest, p.on.Rewound)
+		f.Reached = max(f.Reached, p.on.Newest)
+		for _, r := range p.on.Rewinds {
+			f.Reached = max(f.Reached, r.T)
+		}
 	}
 	missing := func(peer raftstate.Peer) bool {
 		return !slices.ContainsFunc(r.claims, func(p claim) bool {

@@ -23,10 +23,15 @@ import (
 )
 
 // Local is the Store beside the data. It applies log entries to the view of its scan.Store, so
-// nobody else may use that store.
+// nobody else may use that store between Describe and Reset.
 type Local struct {
-	s       *scan.Store
-	threads int
+	// Gaps replaces the search for damage, for a store whose damage a repair has dealt with. It
+	// returns Replica.Gaps, and the keys of Replica.GapSpans.
+	Gaps func(scan.Region) (string, []plan.Span)
+
+	s        *scan.Store
+	threads  int
+	rollBack func() error // nil: the view is as it was before Describe
 
 	raw scan.RawMode
 	// regions are the live replicas by id, with the entries that were applied in memory.
@@ -50,8 +55,11 @@ var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 // Describe implements Store.
 func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error) {
 	s := l.s
+	l.rollBack = s.Savepoint()
 	var ahead map[uint64]*replay.Ahead
 	if readAhead && s.Raft != nil {
+		undo, regions := l.rollBack, slices.Clone(s.Regions) // ReadAhead moves their apply states
+		l.rollBack = func() error { s.Regions = regions; return undo() }
 		if ahead, err = replay.ReadAhead(s); err != nil {
 			return nil, err
 		}
@@ -71,12 +79,8 @@ func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error)
 			return nil, err
 		}
 	}
-	rewinds, err := scan.Rewinds(s.FS, s.Layout.Dir)
-	if err != nil && !base.Unreadable(err) {
+	if info.Rewinds, err = scan.Rewinds(s.FS, s.Layout.Dir); err != nil && !base.Unreadable(err) {
 		return nil, err
-	}
-	for _, r := range rewinds {
-		info.Rewound = max(info.Rewound, r.T)
 	}
 	info.Newest, err = s.NewestCommit()
 	if info.NewestHidden = base.Unreadable(err); info.NewestHidden {
@@ -84,6 +88,20 @@ func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error)
 	}
 	return info, err
 }
+
+// Reset implements Store.
+func (l *Local) Reset(context.Context) (err error) {
+	if l.rollBack != nil {
+		err = l.rollBack()
+	}
+	l.rollBack, l.counted = nil, nil
+	clear(l.regions)
+	clear(l.views)
+	return err
+}
+
+// Region returns a live replica, with the log entries that were applied to it in memory.
+func (l *Local) Region(id uint64) scan.Region { return l.regions[id] }
 
 func (l *Local) files() uint64 {
 	h := fnv.New64a()
@@ -117,10 +135,18 @@ func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err err
 			p.Stopped = a.Stopped.Reason
 		}
 		switch {
+		case l.Gaps != nil && gaps == "":
+			var keys []plan.Span
+			p.Gaps, keys = l.Gaps(r)
+			for _, k := range plan.Union(keys) {
+				p.GapSpans = append(p.GapSpans, spanOf(k.Start, k.End))
+			}
 		case s.DB.Log.Err() != nil:
 			p.Gaps = "the write-ahead log is damaged"
 		case Overlap(damaged, p.Span()):
-			p.Gaps = "an SST is damaged or missing"
+			if p.Gaps = "an SST is damaged or missing"; gaps == "" {
+				p.GapSpans = overlapping(damaged, p.Span())
+			}
 		}
 		// tikv-ctl recreate-region begins with conf_ver 1, PD's recovery and ours with version 1.
 		if d := &p.Region; r.ID != 0 && len(p.Children) == 0 &&
@@ -157,7 +183,10 @@ func (l *Local) replica(r scan.Region) Replica {
 		if term, ok := d.TermOf(p.Index, terms.Term); ok {
 			p.Term = term
 		}
-		p.Committed = d.Committed
+		p.Committed, p.Truncated, p.Last = d.Committed, d.Truncated.Index, d.Last
+		if p.LastTerm = p.Term; d.Last > p.Index {
+			p.LastTerm, _ = d.TermOf(d.Last, terms.Term)
+		}
 	}
 	return p
 }
@@ -176,7 +205,7 @@ func (l *Local) Damaged(families ...string) []Span {
 			spans = append(spans, l.rowsBetween(g.First, g.Last))
 		}
 	}
-	return union(spans)
+	return Union(spans)
 }
 
 // rowsBetween returns the span of the rows that have a database key from first to last. It does not

@@ -132,7 +132,7 @@ func (d *damageWatch) tell(s Span, to rowSink) error {
 			for _, damaged := range d.l.Damaged(scan.CFDefault) {
 				d.spans = append(d.spans, damaged.Within(raw))
 			}
-			d.spans = union(d.spans)
+			d.spans = Union(d.spans)
 		}
 	}
 	if d.told {

@@ -109,7 +109,7 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 // Their rows are read as if the transactions had not committed.
 func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
 	const listed = 1 << 16
-	p, spans := &problem.UnresolvedLocks{}, union(spans)
+	p, spans := &problem.UnresolvedLocks{}, Union(spans)
 	for _, l := range s.undecided {
 		if Overlap(spans, l.Span) {
 			p.Keys, p.Txns = p.Keys+l.Keys, append(p.Txns, l.Txn)

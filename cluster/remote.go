@@ -12,6 +12,7 @@ import (
 // One call for each method of Store.
 var (
 	describeCall     = remote.Call[bool, *Info]("read/describe")
+	resetCall        = remote.Call[remote.None, remote.None]("read/reset")
 	damageCall       = remote.Call[remote.None, Damage]("read/damage")
 	logsCall         = remote.Call[[]LogRange, []Log]("read/logs")
 	catchUpCall      = remote.Call[[]Goal, []CaughtUp]("read/catch-up")
@@ -32,6 +33,9 @@ var (
 // Serve answers the calls of a Remote from a store.
 func Serve(srv *remote.Server, s Store) {
 	describeCall.Handle(srv, s.Describe)
+	resetCall.Handle(srv, func(ctx context.Context, _ remote.None) (remote.None, error) {
+		return remote.None{}, s.Reset(ctx)
+	})
 	damageCall.Handle(srv, func(ctx context.Context, _ remote.None) (Damage, error) {
 		return s.Damage(ctx)
 	})
@@ -71,6 +75,12 @@ func (r Remote) Describe(ctx context.Context, readAhead bool) (*Info, error) {
 		info.Dir, info.Host = r.Session.String(), r.Session.Host
 	}
 	return info, err
+}
+
+// Reset implements Store.
+func (r Remote) Reset(ctx context.Context) error {
+	_, err := resetCall.Do(ctx, r.Session, remote.None{})
+	return err
 }
 
 // Damage implements Store.

@@ -217,7 +217,7 @@ func (p *patcher) damage(s Span) {
 	for _, other := range p.spares(s) {
 		f := Flaw{Span: other.Within(s), Kind: Unreadable, Store: p.chunk.on.StoreID}
 		if other.on != nil {
-			p.holes = union(append(p.holes, f.Span))
+			p.holes = Union(append(p.holes, f.Span))
 			f.Kind, f.Store = Spare, other.on.StoreID
 		}
 		if p.layer == 0 { // the next layers are read beyond the holes

@@ -49,8 +49,8 @@ func overlapping[E interface{ span() Span }](all []E, s Span) []E {
 	})]
 }
 
-// union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.
-func union(spans []Span) (out []Span) {
+// Union returns the keys of the spans as spans that are sorted, and neither overlap nor touch.
+func Union(spans []Span) (out []Span) {
 	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int {
 		return bytes.Compare(a.Lower, b.Lower)
 	}) {

@@ -28,6 +28,8 @@ type Store interface {
 	// Describe returns the store with its replicas. It must be the first call. With readAhead, the
 	// store first applies its unapplied log entries in memory.
 	Describe(ctx context.Context, readAhead bool) (*Info, error)
+	// Reset takes back all log entries that were applied in memory. Describe must be the next call.
+	Reset(ctx context.Context) error
 	// Damage tells what the calls so far have met.
 	Damage(ctx context.Context) (Damage, error)
 
@@ -80,9 +82,9 @@ type Info struct {
 	// Newest is the newest commit. With NewestHidden, damage may hide a newer one.
 	Newest       mvcc.TS
 	NewestHidden bool
-	// Rewound is the latest T to which a repair has rewound the store; 0: none. The cluster has
-	// continued with the rows that the store had at T.
-	Rewound mvcc.TS
+	// Rewinds are the repairs that have rewound the store. The cluster has continued with the rows
+	// that the store had at their T.
+	Rewinds []scan.Rewind `json:",omitempty"`
 	// AsOf is when a running store was read; zero for a stopped store.
 	AsOf time.Time
 	// Files is a hash of the numbers and sizes of the SSTs.
@@ -104,9 +106,13 @@ type Replica struct {
 	Record uint64 `json:",omitempty"`
 	// Children are the regions that splits have cut off in memory. The store has their rows.
 	Children []raftstate.Region `json:",omitempty"`
+	// Parent is the region whose split has created the replica in memory; 0: the store has it.
+	Parent uint64 `json:"-"`
 	// Term and Index name the last applied entry. Committed is the last entry that the replica
 	// knows to be committed.
 	Term, Index, Committed uint64
+	// The raft log has the entries after Truncated, up to Last. LastTerm is the term of that one.
+	Truncated, Last, LastTerm uint64
 
 	// Witness: the replica has no rows.
 	Witness bool `json:",omitempty"`
@@ -116,6 +122,8 @@ type Replica struct {
 	Blank bool `json:",omitempty"`
 	// Gaps says why applied records may be missing; "" if the replica is intact.
 	Gaps string `json:",omitempty"`
+	// GapSpans are the only keys that may lack records, sorted; nil with Gaps: any key may.
+	GapSpans []Span `json:",omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:",omitempty"`
 }

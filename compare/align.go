@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // replica is one replica of a region.
@@ -16,13 +18,16 @@ type replica struct {
 	on *cluster.Member
 	// apart says why the replica is not at the index of the others; "" if it is.
 	apart string
-	// empty: the replica has no complete data to compare.
+	// empty: the replica has no data to compare, or TiKV gives them up when it starts.
 	empty bool
+	// replaced: TiKV deletes the replica when it starts, or sends it a snapshot.
+	replaced bool
+	sum      scan.Sum
 }
 
-// at returns the applied index; 0 for an empty replica.
+// at returns the applied index; 0 for a replica without data.
 func (p *replica) at() uint64 {
-	if p.empty {
+	if p.empty && !p.replaced {
 		return 0
 	}
 	return p.Index
@@ -33,25 +38,33 @@ type group struct {
 	id       uint64
 	index    uint64 // the highest applied index; align sets it
 	replicas []*replica
+	rivals   bool // see Region.Rivals
 }
 
 // groups returns the regions of which at least two stores have a replica, by id, and the number of
 // regions that only one store has.
-func groups(c *cluster.Cluster, wanted func(uint64) bool) (out []*group, single int) {
-	all := map[uint64][]*replica{}
+func groups(c *cluster.Cluster, wanted func(*cluster.Replica) bool) (out []*group, single int) {
+	all, chosen := map[uint64][]*replica{}, map[uint64]bool{}
 	for _, m := range c.Members {
 		for i := range m.Replicas {
-			if r := &m.Replicas[i]; wanted(r.Region.ID) {
-				all[r.Region.ID] = append(all[r.Region.ID], newReplica(m, r))
+			r := &m.Replicas[i]
+			if r.State == raftstate.Tombstone { // a merge has taken it in
+				continue
+			}
+			all[r.Region.ID] = append(all[r.Region.ID], newReplica(m, r))
+			if r.Region.ID != 0 && wanted(r) {
+				chosen[r.Region.ID] = true
 			}
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(all)) {
+	for _, id := range slices.Sorted(maps.Keys(chosen)) {
 		if len(all[id]) == 1 {
 			single++
-		} else {
-			out = append(out, &group{id: id, replicas: all[id]})
+			continue
 		}
+		g := &group{id: id, replicas: all[id]}
+		g.start()
+		out = append(out, g)
 	}
 	return out, single
 }
@@ -70,26 +83,117 @@ func newReplica(m *cluster.Member, r *cluster.Replica) *replica {
 	return p
 }
 
-// align applies committed log entries, in memory, until all replicas of a region are at the index
-// of the one that is ahead.
-func align(ctx context.Context, c *cluster.Cluster, all []*group) error {
-	var lags []*cluster.Lag
-	var lagging []*replica
-	for _, g := range all {
-		ahead := slices.MaxFunc(g.replicas,
-			func(a, b *replica) int { return cmp.Compare(a.at(), b.at()) })
-		g.index = ahead.at()
-		for _, p := range g.replicas {
-			if !p.empty && p.Index < g.index {
-				lagging = append(lagging, p)
-				lags = append(lags, &cluster.Lag{On: p.on, Replica: p.Replica, Ahead: ahead.on,
-					Index: g.index})
+// start finds the replicas that do not outlast the start of TiKV. The leader tells a peer that the
+// region has removed to destroy itself. It sends a snapshot to one whose log ends before its own.
+func (g *group) start() {
+	now := &slices.MaxFunc(g.replicas, func(a, b *replica) int {
+		return cmp.Compare(a.Region.Epoch.ConfVer, b.Region.Epoch.ConfVer)
+	}).Region
+	role := func(p *replica) (_ raftstate.PeerRole, listed bool) {
+		own, _ := p.Region.PeerOn(p.on.StoreID)
+		q, ok := now.PeerOn(p.on.StoreID)
+		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == now.Epoch.ConfVer
+	}
+	var voters []*replica
+	for _, p := range g.replicas {
+		switch r, listed := role(p); {
+		case p.empty:
+		case !listed:
+			p.apart = "the region has removed it, so TiKV deletes it"
+			p.empty, p.replaced = true, true
+		case r != raftstate.Learner:
+			voters = append(voters, p)
+		}
+	}
+	for _, p := range g.replicas {
+		if p.empty {
+			continue
+		}
+		// remove-fail-stores of tikv-ctl removes peers, and keeps the epoch.
+		g.rivals = g.rivals || len(p.Region.Peers) != len(now.Peers) &&
+			plan.ConflictOf(&p.Region, now) == plan.PeersConflict
+		ahead := slices.DeleteFunc(slices.Clone(voters), func(v *replica) bool {
+			return v.Index <= max(p.Index, p.Last)
+		})
+		if len(ahead) > 0 && !slices.ContainsFunc(ahead,
+			func(v *replica) bool { return v.Truncated <= max(p.Index, p.Last) }) {
+			p.replaced = true
+			// Until then a voter counts, as the only other evidence of its rows.
+			if r, _ := role(p); r == raftstate.Learner {
+				p.apart, p.empty = "it is a learner that gets a snapshot", true
 			}
 		}
 	}
-	err := c.CatchUp(ctx, lags)
-	for i, p := range lagging {
-		p.apart = lags[i].Short
+}
+
+// goal returns the replica that another one of its region has to reach, and the index.
+type goal func(*group) (ahead *replica, index uint64)
+
+// applied is the goal of the highest applied index.
+func applied(g *group) (ahead *replica, index uint64) {
+	for _, p := range g.replicas {
+		if !p.empty && (ahead == nil || p.Index > index) {
+			ahead, index = p, p.Index
+		}
 	}
-	return err
+	return ahead, index
+}
+
+// logEnd is the goal of the last entry of the log that would win an election.
+func logEnd(g *group) (ahead *replica, index uint64) {
+	for _, p := range g.replicas {
+		if !p.empty && (ahead == nil ||
+			cmp.Or(cmp.Compare(p.LastTerm, ahead.LastTerm), cmp.Compare(p.Last, index)) > 0) {
+			ahead, index = p, p.Last
+		}
+	}
+	return ahead, index
+}
+
+// align applies log entries, in memory, until all replicas of each region are at its goal, or as
+// near to it as they get. It returns true if splits or merges have changed which replicas the
+// stores have. Then the groups are out of date.
+func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool, error) {
+	var lags []*cluster.Lag
+	var lagging []*replica
+	var owners []*group
+	for _, g := range all {
+		ahead, index := to(g)
+		_, committed := applied(g)
+		for _, p := range g.replicas {
+			if !p.empty && p.Index < index {
+				lagging, owners = append(lagging, p), append(owners, g)
+				lags = append(lags, &cluster.Lag{On: p.on, Replica: p.Replica, Ahead: ahead.on,
+					Index: index, Uncommitted: index > committed})
+			}
+		}
+	}
+	if err := c.CatchUp(ctx, lags); err != nil {
+		return false, err
+	}
+	for _, g := range all {
+		_, g.index = applied(g)
+	}
+	changed := false
+	for i, p := range lagging {
+		g := owners[i]
+		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
+		if p.apart, g.rivals = "", g.rivals || lags[i].Conflict; p.Index < g.index {
+			p.apart = lags[i].Short
+		}
+	}
+	for _, l := range lags {
+		l.On.Replicas = append(l.On.Replicas, l.Born...)
+	}
+	return changed, nil
+}
+
+// level sets the index of a region whose rows are not read, so that no replica needs to catch up.
+func (g *group) level() {
+	_, g.index = applied(g)
+	for _, p := range g.replicas {
+		if !p.empty && p.Index < g.index {
+			p.apart = "it lags, and the rows are not read"
+		}
+	}
 }

@@ -3,10 +3,7 @@
 package compare
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,14 +15,30 @@ import (
 
 // Options of Run.
 type Options struct {
-	Regions []uint64 // only these; none: all
-	// SafePoint is the GC safe point; MaxTS: unknown.
+	Regions []uint64       // only these; none: all
+	Spans   []cluster.Span // only the regions with such keys, sorted and disjoint; nil: all
+	// Unread tells the regions of which only the records are compared; nil: none.
+	Unread func(region uint64) bool
+	// SafePoint is the GC safe point; MaxTS: unknown. With Stale, GC may have gone further, and
+	// only the newest version of each row must be on all replicas.
 	SafePoint mvcc.TS
-	Rows      int // how many keys are listed for each region
-	Threads   int
-	Now       time.Time // raw pairs that have expired by then count as deleted
-	// Schema is nil if no store has the schema of TiDB.
-	Schema Schema
+	Stale     bool
+	// Reader: SafePoint is only the time of a reader. If GC has gone further, the majority can lack
+	// a version that is right.
+	Reader bool
+	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
+	// can decide between other replicas.
+	SkipDamaged bool
+	Rows        int // how many keys are listed for each region
+	Threads     int
+	Now         time.Time // raw pairs that have expired by then count as deleted
+	// Schema reads the schema, if keys may differ. Its result is nil if no store has that of TiDB.
+	Schema func(context.Context) (Schema, error)
+}
+
+// Rule returns the rule of the sums that Run asks for.
+func (o Options) Rule() scan.SumRule {
+	return scan.SumRule{SafePoint: o.SafePoint, Now: uint64(o.Now.Unix())}
 }
 
 // Schema knows the tables that exist.
@@ -54,7 +67,7 @@ type Result struct {
 	Regions []Region   `json:"regions"`
 	// Single counts the regions of which only one of the stores has a replica.
 	Single int `json:"regions_on_one_store"`
-	// NoSchema: no store has the schema, so rows of dropped tables count, too.
+	// NoSchema: keys differ, and no store has the schema. So rows of dropped tables count, too.
 	NoSchema bool `json:"no_schema,omitempty"`
 }
 
@@ -72,6 +85,8 @@ type Region struct {
 	StoreIDs []uint64 `json:"store_ids"` // the replicas at this index
 	// Apart are the replicas that cannot be brought to this index.
 	Apart []Apart `json:"not_at_index,omitempty"`
+	// Unsplit maps a store to the region whose replica has these rows there, until it splits.
+	Unsplit map[uint64]uint64 `json:"unsplit_region_ids,omitempty"`
 	// Record says how the region records differ; "": they are equal.
 	Record string `json:"region_record,omitempty"`
 	Keys   int64  `json:"keys_that_differ"`
@@ -79,6 +94,12 @@ type Region struct {
 	// region record differs. Undecided counts the keys without a majority.
 	Odd       []Odd `json:"against_majority,omitempty"`
 	Undecided int64 `json:"keys_without_majority,omitempty"`
+	// NoMajority: intact replicas differ, and none is right by the majority.
+	NoMajority bool `json:"no_majority,omitempty"`
+	// Rivals: the replicas differ, and do not have the same raft log.
+	Rivals bool `json:"different_logs,omitempty"`
+	// Unread: only the region records were compared.
+	Unread bool `json:"rows_not_read,omitempty"`
 	// Dropped counts keys of dropped tables. Each store deletes them by itself.
 	Dropped int64 `json:"keys_of_dropped_tables,omitempty"`
 	Rows    []Row `json:"rows,omitempty"` // the first keys that differ
@@ -92,177 +113,111 @@ type Apart struct {
 	Reason  string `json:"reason"`
 	// NoData: it was not compared at all.
 	NoData bool `json:"not_compared,omitempty"`
+	// Replaced: TiKV deletes it when it starts, or sends it a snapshot.
+	Replaced bool `json:"replaced_by_tikv,omitempty"`
 }
 
 // Odd is a store that contradicts the majority.
 type Odd struct {
 	StoreID uint64 `json:"store_id"`
 	Keys    int64  `json:"keys"`
+	Record  bool   `json:"region_record,omitempty"`
+	// Damaged: known damage explains all of it. See also Options.SkipDamaged.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // comparison is one call of Run.
 type comparison struct {
 	o       Options
 	cluster *cluster.Cluster
-	damaged map[*cluster.Member][]cluster.Span // see Digests.Damaged
+	out     *Result
+	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
+	schema  Schema
+}
+
+// collected returns the time up to which GC may have deleted versions.
+func (c *comparison) collected() mvcc.TS {
+	if c.o.Stale {
+		return mvcc.MaxTS
+	}
+	return c.o.SafePoint
 }
 
 // Run compares all regions of which several stores have a replica. The cluster must have been
 // opened with Options.Applied, and each of its stores must be a Store. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
-	c := &comparison{o, stores, map[*cluster.Member][]cluster.Span{}}
 	out := &Result{Regions: []Region{}}
+	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir})
 	}
-	all, single := groups(stores, func(id uint64) bool {
-		return len(o.Regions) == 0 || slices.Contains(o.Regions, id)
-	})
-	if out.Single = single; len(all) == 0 {
-		return out, nil
+	all, err := c.align(ctx)
+	if err == nil {
+		out.Regions, err = c.compare(ctx, all)
 	}
-	if err := align(ctx, stores, all); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	out.NoSchema, out.Regions = o.Schema == nil, make([]Region, len(all))
-	var tallies []*tally
+	// After a crash, the rows of a replica can be ahead of its apply state. TiKV then applies the
+	// same entries again. So a difference counts only if it outlasts the log.
+	var again []*group
+	var places []int
 	for i, g := range all {
-		if t := c.begin(g, &out.Regions[i]); len(t.all()) > 1 {
-			t.records()
-			tallies = append(tallies, t)
+		r := &out.Regions[i]
+		if _, end := logEnd(g); r.Verdict == Differs && !r.Rivals && !r.Unread && end > g.index {
+			again, places = append(again, g), append(places, i)
 		}
 	}
-	if err := c.narrow(ctx, tallies); err != nil {
+	if _, err := align(ctx, stores, again, logEnd); err != nil {
+		return nil, err
+	}
+	later, err := c.compare(ctx, again)
+	for i, r := range later {
+		if !r.Rivals {
+			out.Regions[places[i]] = r
+		}
+	}
+	return out, err
+}
+
+func (c *comparison) unread(g *group) bool { return c.o.Unread != nil && c.o.Unread(g.id) }
+
+// align returns the regions to compare, with their replicas at the highest applied index.
+func (c *comparison) align(ctx context.Context) (all []*group, err error) {
+	wanted := func(r *cluster.Replica) bool {
+		return (len(c.o.Regions) == 0 || slices.Contains(c.o.Regions, r.Region.ID)) &&
+			(c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span()))
+	}
+	for again := true; again && err == nil; {
+		all, c.out.Single = groups(c.cluster, wanted)
+		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.unread), applied)
+	}
+	return all, err
+}
+
+// compare compares the replicas of some regions as they are now.
+func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error) {
+	out := make([]Region, len(all))
+	var tallies, read []*tally
+	for i, g := range all {
+		if c.unread(g) {
+			g.level()
+		}
+		t := c.begin(g, &out[i])
+		if len(t.all()) < 2 {
+			continue
+		}
+		t.records()
+		if tallies, out[i].Unread = append(tallies, t), c.unread(g); !out[i].Unread {
+			read = append(read, t)
+		}
+	}
+	if err := c.narrow(ctx, read); err != nil {
 		return nil, err
 	}
 	for _, t := range tallies {
 		t.end()
 	}
-	return out, c.listRows(ctx, tallies)
-}
-
-// tally collects the disputes of one region.
-type tally struct {
-	c     *comparison
-	level []*replica // those at the index of the region
-	late  []*replica // those at earlier ones
-	out   *Region
-	odd   map[uint64]int64 // keys by store
-	first []listed         // the first keys that differ
-}
-
-func (t *tally) all() []*replica { return slices.Concat(t.level, t.late) }
-
-// begin sorts the replicas of a region by whether they have reached its index.
-func (c *comparison) begin(g *group, out *Region) *tally {
-	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{}}
-	t := &tally{c: c, out: out, odd: map[uint64]int64{}}
-	for _, p := range g.replicas {
-		if p.apart == "" {
-			t.level, out.StoreIDs = append(t.level, p), append(out.StoreIDs, p.on.StoreID)
-			continue
-		}
-		out.Verdict = Unclear
-		if out.Apart = append(out.Apart, Apart{p.on.StoreID, p.at(), p.apart, p.empty}); !p.empty {
-			t.late = append(t.late, p)
-		}
-	}
-	return t
-}
-
-// end completes the result of the region.
-func (t *tally) end() {
-	for _, id := range slices.Sorted(maps.Keys(t.odd)) {
-		t.out.Odd = append(t.out.Odd, Odd{id, t.odd[id]})
-	}
-	if t.out.Keys > 0 || t.out.Record != "" {
-		t.out.Verdict = Differs
-	}
-}
-
-// records compares the region records of replicas at the same index.
-func (t *tally) records() {
-	level, d := t.level, &dispute{}
-	for _, p := range level {
-		says := fmt.Sprint(p.Record)
-		if p.on.Tablets { // the index of the tablet differs between healthy replicas
-			says = fmt.Sprint(p.State, p.Region)
-		}
-		if p.Record == 0 {
-			says = abstains
-		}
-		d.says = append(d.says, says)
-	}
-	if !d.real() {
-		return
-	}
-	odd, ok := d.odd()
-	right := slices.IndexFunc(d.says, func(s string) bool { return s != abstains })
-	for i, p := range level {
-		if ok && !slices.Contains(odd, i) && d.says[i] != abstains {
-			right = i
-		}
-		if ok && slices.Contains(odd, i) {
-			t.odd[p.on.StoreID] = 0
-		}
-	}
-	for i, p := range level {
-		if d.says[i] != abstains && d.says[i] != d.says[right] {
-			t.out.Record = fmt.Sprintf("the %s of the region on store %d is not that on store %d",
-				partOf(level[right], p), p.on.StoreID,
-				level[right].on.StoreID)
-		}
-	}
-}
-
-// partOf returns the part in which two region records differ.
-func partOf(a, b *replica) string {
-	x, y := a.Region, b.Region
-	switch {
-	case x.Epoch != y.Epoch:
-		return "epoch"
-	case !bytes.Equal(x.StartKey, y.StartKey) || !bytes.Equal(x.EndKey, y.EndKey):
-		return "range"
-	case a.State != b.State:
-		return "state"
-	case !slices.Equal(x.Peers, y.Peers):
-		return "list of peers"
-	}
-	return "record"
-}
-
-// add counts a key that differs.
-func (t *tally) add(mode scan.RawMode, key []byte, keys []*item, d *dispute) {
-	all := t.all()
-	user := key[1:]
-	if mode.Versioned() {
-		if u, err := mvcc.UserKey(key); err == nil {
-			user = u
-		}
-	}
-	if s := t.c.o.Schema; s != nil && s.Dropped(user) &&
-		!slices.ContainsFunc(keys, func(k *item) bool {
-			return len(k.versions) > 0 && k.versions[0].ts > t.c.o.SafePoint
-		}) {
-		t.out.Dropped++
-		return
-	}
-	t.out.Keys++
-	odd, ok := d.odd()
-	records := cluster.Span{Lower: key, Upper: append(mvcc.AppendTS(bytes.Clone(key), 0), 0)}
-	for i, p := range all { // damage may hide the record from a replica of the majority
-		ok = ok && (d.says[i] == abstains || slices.Contains(odd, i) ||
-			!cluster.Overlap(t.c.damaged[p.on], records))
-	}
-	if !ok {
-		t.out.Undecided++
-	} else {
-		for _, i := range odd {
-			t.odd[all[i].on.StoreID]++
-		}
-	}
-	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listed{bytes.Clone(user), d})
-	}
+	return out, c.listRows(ctx, read)
 }

@@ -66,7 +66,7 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 		t.Fatal(err)
 	}
 	if catalog != nil {
-		o.Schema = catalog
+		o.Schema = func(context.Context) (Schema, error) { return catalog, nil }
 	}
 	r, err := Run(t.Context(), c, o)
 	if err != nil {
@@ -81,10 +81,10 @@ func TestUntouchedReplicasAreEqual(t *testing.T) {
 	for name, want := range map[string]struct{ equal, unclear int }{
 		"multi3-lost2": {16, 0}, "multi5-lost3": {28, 0}, "multi3-dr-autosync": {12, 0},
 		"multi4-dr-learner": {14, 0}, "multi3-ingest": {5, 0}, "multi3-merging-late": {13, 0},
-		// Merges cannot be applied offline.
-		"multi3-merging-early": {36, 4}, "v857-power3": {15, 5},
+		// Replicas lag behind splits and merges.
+		"multi3-merging-early": {40, 0}, "v857-power3": {20, 0},
 		// The other stores have truncated their logs too far.
-		"multi3-lagging": {12, 4}, "v857-restored3": {17, 7}, "lost-promise": {15, 1},
+		"multi3-lagging": {12, 4}, "v857-restored3": {21, 7}, "lost-promise": {15, 1},
 	} {
 		if testing.Short() && name != "multi5-lost3" {
 			continue
@@ -304,7 +304,8 @@ func TestReplicaBehind(t *testing.T) {
 		change func(e edit, key, value []byte)
 		want   string
 	}{
-		{"a changed value", 4, change, "differs 1×4"},
+		// The other two agree, and TiKV replaces the replica with a snapshot of theirs.
+		{"a changed value", 4, change, "unclear"},
 		// Only the version on store 4 shows which of the other two is right.
 		{"a changed value on another store", 1, change, "differs 1×1"},
 		{"an additional row", 4, func(e edit, key, value []byte) {
@@ -315,7 +316,7 @@ func TestReplicaBehind(t *testing.T) {
 		{"an additional version", 4, func(e edit, key, value []byte) {
 			prefix, _, _ := mvcc.SplitKey(key)
 			e.put(scan.CFWrite, mvcc.AppendTS(prefix, mvcc.MaxTS-1), value)
-		}, "differs 1×4"},
+		}, "unclear"},
 		{"a lost row", 4, func(e edit, key, _ []byte) { e.drop(scan.CFWrite, key) }, "unclear"},
 	} {
 		stores := openAll(t, fs, fixtures.Stores(t, "multi3-lagging")...)

@@ -18,6 +18,9 @@ type dispute struct {
 // abstains is the word of a replica that lacks a record, if garbage collection may have deleted it.
 const abstains = ""
 
+// none is the word of a replica that lacks a record which it should have.
+const none = "none"
+
 // judge finds the newest record of one key that the replicas should have in common, and do not.
 // level are those at the same log index, late those at earlier ones.
 func judge(level, late []*item, safePoint mvcc.TS) *dispute {
@@ -114,7 +117,7 @@ func behind(others []*item, k *item, safePoint mvcc.TS) *dispute {
 		for _, o := range others {
 			says := abstains
 			if o.lacks(v.ts, safePoint) {
-				says = "none"
+				says = none
 			}
 			d.says, d.at = append(d.says, says), append(d.at, o.tsOf(o.newest(v.ts)))
 		}
@@ -169,7 +172,7 @@ func compareOne(keys []*item, t mvcc.TS, pick func(*item) int) *dispute {
 	}
 	d := &dispute{}
 	for _, k := range keys {
-		says := "none"
+		says := none
 		i := pick(k)
 		if i >= 0 {
 			says = k.text(i)
@@ -239,27 +242,37 @@ func (d *dispute) real() bool {
 	return false
 }
 
-// odd returns the replicas that contradict the majority. It returns false if there is no majority.
-func (d *dispute) odd() (out []int, ok bool) {
+// odd returns the replicas that contradict the majority of those with a vote, and the number of
+// votes. It returns false if there is no majority.
+func (d *dispute) odd(noVote func(replica int) bool) (out []int, votes int, ok bool) {
 	count := map[string]int{}
-	voters := 0
-	for _, s := range d.says {
-		if s != abstains {
+	for i, s := range d.says {
+		if s != abstains && !noVote(i) {
 			count[s]++
-			voters++
+			votes++
 		}
 	}
 	for i, s := range d.says {
-		if s == abstains {
-			continue
-		}
-		if 2*count[s] > voters {
+		if 2*count[s] > votes {
 			ok = true
-		} else {
+		} else if s != abstains {
 			out = append(out, i)
 		}
 	}
-	return out, ok
+	return out, votes, ok
+}
+
+// mayBeCollected tells whether most replicas lack a version that a newer one hides on the others.
+func (d *dispute) mayBeCollected(keys []*item) bool {
+	lacking, hidden := 0, false
+	for i, s := range d.says {
+		if k := keys[i]; s == none {
+			lacking++
+		} else if s != abstains && !d.lock {
+			hidden = hidden || k.tsOf(k.newest(mvcc.MaxTS)) > d.at[i]
+		}
+	}
+	return hidden && 2*lacking > len(d.says)
 }
 
 // text returns everything that a replica has of a version: the record, and the hash of its value.
@@ -303,7 +316,7 @@ func (k *item) committed(i int) string {
 // lockText returns the lock with the hashes of its values.
 func (k *item) lockText() string {
 	if len(k.lock) == 0 {
-		return "none"
+		return none
 	}
 	b := bytes.NewBuffer(bytes.Clone(k.lock))
 	locks, _, err := mvcc.ParseLocks(k.lock)

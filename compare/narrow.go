@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -16,7 +17,7 @@ import (
 // A comparison narrows down the keys that differ in three rounds. Each round is one call to each
 // store, for all regions:
 //
-//  1. one hash of each region;
+//  1. the sum of each replica, which the store may know from an earlier pass;
 //  2. for the regions that differ, one hash of each bucket of keys;
 //  3. the records of the buckets that differ.
 //
@@ -37,14 +38,15 @@ type job struct {
 	Area
 }
 
-// jobs returns the areas in which all replicas at the region's index have data.
-func (t *tally) jobs() (out []*job) {
+// jobs returns the areas in which all replicas at the region's index have data. garbage is
+// Area.Garbage.
+func (t *tally) jobs(garbage bool) (out []*job) {
 	s := t.level[0].Span()
 	for _, p := range t.level[1:] {
 		s = s.Within(p.Span())
 	}
 	// A replica at an earlier index can show differences in all its records.
-	a := Area{Span: s, Raw: t.c.cluster.Raw, Exact: len(t.late) > 0}
+	a := Area{Span: s, Raw: t.c.cluster.Raw, Exact: len(t.late) > 0, Garbage: garbage}
 	if a.Raw == scan.RawV2 { // its pairs have a range of their own in the default column family
 		raw := a
 		raw.Span = s.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
@@ -62,8 +64,7 @@ func (c *comparison) queries(jobs []*job, buckets int) map[*cluster.Member]*Quer
 	for _, j := range jobs {
 		for _, p := range j.all() {
 			if out[p.on] == nil {
-				out[p.on] = &Query{SafePoint: c.o.SafePoint, Now: uint64(c.o.Now.Unix()),
-					Buckets: buckets}
+				out[p.on] = &Query{SumRule: c.o.Rule(), Buckets: buckets}
 			}
 			a := j.Area
 			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
@@ -71,6 +72,37 @@ func (c *comparison) queries(jobs []*job, buckets int) map[*cluster.Member]*Quer
 		}
 	}
 	return out
+}
+
+// sum fetches the sums of the replicas that are at the index of their region.
+func (c *comparison) sum(ctx context.Context, tallies []*tally) error {
+	asked := map[*cluster.Member][]*replica{}
+	for _, t := range tallies {
+		for _, p := range t.level {
+			asked[p.on] = append(asked[p.on], p)
+		}
+	}
+	var mu sync.Mutex
+	return c.cluster.Each(ctx, func(ctx context.Context, _ int, m *cluster.Member) error {
+		q := SumQuery{SumRule: c.o.Rule()}
+		for _, p := range asked[m] {
+			q.Regions = append(q.Regions, p.Region.ID)
+		}
+		if q.Regions == nil {
+			return nil
+		}
+		a, err := m.Store.(Store).Sums(ctx, q)
+		if err != nil {
+			return err
+		}
+		for i, p := range asked[m] {
+			p.sum = a.Replicas[i]
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		c.damaged[m] = a.Damaged
+		return nil
+	})
 }
 
 // hash fetches the digests of the jobs, and sets Wanted to the buckets that differ.
@@ -85,14 +117,14 @@ func (c *comparison) hash(ctx context.Context, jobs []*job, buckets int) error {
 	if err != nil {
 		return err
 	}
-	left := map[*cluster.Member][]Digest{}
+	left := map[*cluster.Member][][]byte{}
 	for i, m := range c.cluster.Members {
 		if answers[i] != nil {
 			left[m], c.damaged[m] = answers[i].Areas, answers[i].Damaged
 		}
 	}
 	for _, j := range jobs {
-		var digests []Digest
+		var digests [][]byte
 		for _, p := range j.all() {
 			digests, left[p.on] = append(digests, left[p.on][0]), left[p.on][1:]
 		}
@@ -101,13 +133,11 @@ func (c *comparison) hash(ctx context.Context, jobs []*job, buckets int) error {
 	return nil
 }
 
-// weigh sets Wanted and Garbage from the digests of the replicas.
-func (j *job) weigh(digests []Digest, buckets int) {
-	j.Wanted = nil
-	garbage := uint64(0)
+// weigh sets Wanted from the digests of the replicas.
+func (j *job) weigh(digests [][]byte, buckets int) {
 	for _, d := range digests {
 		for b := range buckets {
-			if bytes.Equal(d.Buckets[8*b:8*b+8], digests[0].Buckets[8*b:8*b+8]) {
+			if bytes.Equal(d[8*b:8*b+8], digests[0][8*b:8*b+8]) {
 				continue
 			}
 			if j.Wanted == nil {
@@ -115,35 +145,41 @@ func (j *job) weigh(digests []Digest, buckets int) {
 			}
 			j.Wanted[b/8] |= 1 << (b % 8)
 		}
-		if d.Garbage != 0 && j.c.o.SafePoint == mvcc.MaxTS {
-			j.Garbage = j.Garbage || !j.Exact && garbage != 0 && garbage != d.Garbage
-			garbage = d.Garbage
-		}
 	}
 }
 
 // narrow runs the three rounds, and adds each key that differs to its tally.
 func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
-	var jobs []*job
-	for _, t := range tallies {
-		jobs = append(jobs, t.jobs()...)
-	}
-	if err := c.hash(ctx, jobs, 1); err != nil {
+	if err := c.sum(ctx, tallies); err != nil {
 		return err
 	}
-	differ := slices.DeleteFunc(slices.Clone(jobs), func(j *job) bool { return j.Wanted == nil })
+	var jobs, differ []*job
+	for _, t := range tallies {
+		switch kept, garbage := t.weighSums(); {
+		case kept:
+			// Without a safe point, old versions count, too. Exact has them in the buckets.
+			mine := t.jobs(c.o.SafePoint == mvcc.MaxTS && len(t.late) == 0)
+			jobs, differ = append(jobs, mine...), append(differ, mine...)
+		case garbage:
+			jobs = append(jobs, t.jobs(true)...)
+		}
+	}
 	const replicas = 3 // as a rule
 	buckets := max(1, min(maxBuckets, bucketMemory/(8*replicas*max(1, len(differ)))))
 	if err := c.hash(ctx, differ, buckets); err != nil {
+		return err
+	}
+	jobs = slices.DeleteFunc(jobs, func(j *job) bool { return j.Wanted == nil && !j.Garbage })
+	if len(jobs) == 0 {
+		return nil
+	}
+	if err := c.readSchema(ctx); err != nil {
 		return err
 	}
 	// The jobs of one region share their tally, so they go to one thread.
 	lanes, lane := make([][]*job, c.cluster.Threads(c.o.Threads)), 0
 	var last *tally
 	for _, j := range jobs {
-		if j.Wanted == nil && !j.Garbage {
-			continue
-		}
 		if j.tally != last {
 			last, lane = j.tally, (lane+1)%len(lanes)
 		}
@@ -154,6 +190,15 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 		g.Go(func() error { return c.read(ctx, mine, buckets) })
 	}
 	return g.Wait()
+}
+
+// readSchema reads the schema, unless it has done so.
+func (c *comparison) readSchema(ctx context.Context) (err error) {
+	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
+		c.schema, err = c.o.Schema(ctx)
+	}
+	c.out.NoSchema = c.schema == nil
+	return err
 }
 
 // read compares the wanted records of the jobs, with one stream from each store.
@@ -210,7 +255,7 @@ func (j *job) merge(in []*itemReader, buckets int) error {
 		switch {
 		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
 		case j.wants(bucketOf(key, buckets)):
-			d = judge(keys[:len(j.level)], keys[len(j.level):], j.c.o.SafePoint)
+			d = judge(keys[:len(j.level)], keys[len(j.level):], j.c.collected())
 		default: // only the replicas with garbage have sent the key
 			d = common(keys)
 		}

@@ -9,6 +9,7 @@ import (
 )
 
 var (
+	sumsCall    = remote.Call[SumQuery, *Sums]("compare/sums")
 	digestsCall = remote.Call[Query, *Digests]("compare/digests")
 	recordsCall = remote.Stream[Query]("compare/records")
 )
@@ -16,12 +17,18 @@ var (
 // Serve answers the calls of a Remote from a store.
 func Serve(srv *remote.Server, s Store) {
 	cluster.Serve(srv, s)
+	sumsCall.Handle(srv, s.Sums)
 	digestsCall.Handle(srv, s.Digests)
 	cluster.HandleStream(srv, recordsCall, s.Records)
 }
 
 // Remote is a Store on another host, where Serve answers.
 type Remote struct{ cluster.Remote }
+
+// Sums implements Store.
+func (r Remote) Sums(ctx context.Context, q SumQuery) (*Sums, error) {
+	return sumsCall.Do(ctx, r.Session, q)
+}
 
 // Digests implements Store.
 func (r Remote) Digests(ctx context.Context, q Query) (*Digests, error) {

@@ -1,9 +1,12 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -22,6 +25,16 @@ type Row struct {
 	Copies     []Copy       `json:"copies"`
 }
 
+// Name names the row for people.
+func (r *Row) Name() string {
+	name := r.KeyDecoded.String()
+	if r.Table == "" {
+		return name
+	}
+	id := fmt.Sprintf("table %d ", r.KeyDecoded.TableID)
+	return r.Table + ", " + cmp.Or(r.Row, strings.TrimPrefix(name, id))
+}
+
 // Copy is what some replicas have of the record. Without Version, Lock and Value they have nothing.
 type Copy struct {
 	StoreIDs []uint64        `json:"store_ids"`
@@ -29,6 +42,17 @@ type Copy struct {
 	Lock     []show.LockView `json:"locks,omitempty"`
 	Value    *show.ValueView `json:"value,omitempty"` // of the default column family
 	Columns  string          `json:"columns,omitempty"`
+}
+
+// Hex returns the value of the record in hex; "" if it has none.
+func (c *Copy) Hex() string {
+	switch {
+	case c.Value != nil:
+		return c.Value.Value
+	case c.Version != nil && c.Version.ShortValue != nil:
+		return *c.Version.ShortValue
+	}
+	return ""
 }
 
 // listed is a key that differs.
@@ -100,7 +124,7 @@ func (t *tally) row(l listed, reports map[*cluster.Member][]*show.KeyReport) (Ro
 			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.on.StoreID)
 		}
 	}
-	if s := t.c.o.Schema; s != nil {
+	if s := t.c.schema; s != nil {
 		var columns []string
 		r.Table, r.Row, columns = s.Describe(l.user, stored)
 		for i := range columns {

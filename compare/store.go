@@ -12,14 +12,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
 // Store is a cluster.Store whose replicas can be compared. It hashes them beside the data, and
 // sends only the records of keys whose hashes differ.
 type Store interface {
 	cluster.Store
+	// Sums adds up the records of whole replicas.
+	Sums(ctx context.Context, q SumQuery) (*Sums, error)
 	// Digests hashes each area.
 	Digests(ctx context.Context, q Query) (*Digests, error)
 	// Records writes the wanted keys of each area in key order, and then an empty key. See
@@ -27,12 +29,23 @@ type Store interface {
 	Records(ctx context.Context, q Query, w io.Writer) error
 }
 
+// SumQuery names replicas by the ids of their regions.
+type SumQuery struct {
+	scan.SumRule
+	Regions []uint64
+}
+
+// Sums answer a SumQuery.
+type Sums struct {
+	Replicas []scan.Sum
+	// Damaged are the rows that may have records in damaged blocks, sorted and disjoint.
+	Damaged []cluster.Span
+}
+
 // Query names areas.
 type Query struct {
-	Areas     []Area
-	SafePoint mvcc.TS
-	// Now is in seconds since 1970. Raw pairs that have expired by then count as deleted.
-	Now uint64
+	scan.SumRule
+	Areas []Area
 	// Buckets is into how many buckets the keys of an area are divided, by their hash.
 	Buckets int
 }
@@ -51,17 +64,9 @@ type Area struct {
 
 // Digests answer a Query.
 type Digests struct {
-	Areas []Digest
-	// Damaged are the rows that may have records in damaged blocks, sorted and disjoint.
-	Damaged []cluster.Span
-}
-
-// Digest has the hashes of one area.
-type Digest struct {
-	// Buckets has 8 bytes for each bucket: the sum of the hashes of its keys.
-	Buckets []byte
-	// Garbage is that sum for the keys with Puts or Deletes that GC may delete; 0: there are none.
-	Garbage uint64 `json:",omitempty"`
+	// Areas have 8 bytes for each bucket: the sum of the hashes of its keys.
+	Areas   [][]byte
+	Damaged []cluster.Span // see Sums
 }
 
 func bucketOf(key []byte, buckets int) int { return int(xxh3.Hash(key) % uint64(buckets)) }
@@ -84,28 +89,35 @@ func NewLocal(s *scan.Store, threads int) *Local {
 
 var families = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
+// Sums implements Store.
+func (l *Local) Sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
+	ph := progress.Begin(l.s.FS, "hashing replicas").Needs(progress.Bytes, 0, "")
+	defer ph.End()
+	replicas, out := make([]scan.Region, len(q.Regions)), new(Sums)
+	for i, id := range q.Regions {
+		replicas[i] = l.Region(id)
+	}
+	out.Replicas, err = check.Sums(ctx, l.s, l.threads, q.SumRule, replicas, ph.Meter)
+	out.Damaged = l.Damaged(families...)
+	return out, err
+}
+
 // Digests implements Store.
 func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
-	ph := progress.Begin(l.s.FS, "hashing replicas").Items(len(q.Areas), "regions").Main()
+	ph := progress.Begin(l.s.FS, "looking for the keys that differ").Items(len(q.Areas), "regions")
 	defer ph.End()
-	out := &Digests{Areas: make([]Digest, len(q.Areas))}
+	out := &Digests{Areas: make([][]byte, len(q.Areas))}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(l.s.Threads(l.threads, families...))
 	for i, a := range q.Areas {
 		g.Go(func() error {
-			d, sums := &out.Areas[i], make([]uint64, q.Buckets)
+			sums := make([]uint64, q.Buckets)
 			var buf []byte
 			err := l.each(ctx, a, q.Now, func(key []byte, k *item) error {
-				versions := k.keptAt(q.SafePoint)
-				garbage := versions.hasGarbage()
-				if garbage || a.Exact {
+				if a.Exact {
 					buf = k.append(buf[:0], key)
-				}
-				if garbage {
-					d.Garbage += xxh3.Hash(buf)
-				}
-				if !a.Exact {
-					buf = versions.appendRequired(buf[:0], key)
+				} else {
+					buf = k.keptAt(q.SafePoint).appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
 					sums[bucketOf(key, q.Buckets)] += xxh3.Hash(buf)
@@ -113,7 +125,7 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 				return nil
 			})
 			for _, sum := range sums {
-				d.Buckets = binary.BigEndian.AppendUint64(d.Buckets, sum)
+				out.Areas[i] = binary.BigEndian.AppendUint64(out.Areas[i], sum)
 			}
 			return errors.Join(err, ph.Did(1))
 		})

@@ -38,10 +38,7 @@ func (c *Cluster) Incomplete(tables []*Table) Incomplete {
 		return c.IncompleteKeys(in.spans...)
 	}
 	out := Incomplete{T: c.T}
-	var schema []cluster.Span
-	if !c.given {
-		schema = []cluster.Span{c.span(tidb.DatabaseRange()), c.span(tidb.TableRange())}
-	}
+	schema := c.schemaSpans()
 	for _, f := range c.Flaws(schema...) {
 		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Schema: true})
 	}
@@ -52,6 +49,19 @@ func (c *Cluster) Incomplete(tables []*Table) Incomplete {
 	}
 	out.Locks = c.Undecided(append(schema, in.spans...))
 	return out
+}
+
+// Spans returns the keys that are read for some tables: their rows, and the schema.
+func (c *Cluster) Spans(tables []*Table) []cluster.Span {
+	in, _ := c.selected(tables) // reading the rows fails with the same error
+	return append(c.schemaSpans(), in.spans...)
+}
+
+func (c *Cluster) schemaSpans() []cluster.Span {
+	if c.given {
+		return nil
+	}
+	return []cluster.Span{c.span(tidb.DatabaseRange()), c.span(tidb.TableRange())}
 }
 
 // IncompleteKeys returns the flaws of keys that are read without tables.

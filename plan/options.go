@@ -37,7 +37,9 @@ type Options struct {
 	Recreate   []uint64      // regions whose peers are all destroyed
 	// Unreadable are peers that lack the values of rows at ToTS, while another replica has them.
 	Unreadable []RegionStore
-	Forced     []string // names of problems that the operator accepts
+	// Examination is empty if nobody has compared the stores.
+	Examination Examination
+	Forced      []string // names of problems that the operator accepts
 }
 
 // At returns the options for the rewind to the time that a plan without T has found.

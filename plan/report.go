@@ -196,6 +196,8 @@ type PeerRecords struct {
 	// Gaps says why records may be missing among the applied ones; "": the data are whole. No index
 	// shows such gaps, and raft does not close them.
 	Gaps string `json:"gaps,omitempty"`
+	// Differs: a comparison has found these gaps, so no proof can take them back.
+	Differs bool `json:"-"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.
 	GapKeys []Gap `json:"gap_keys,omitempty"`
 	// Damage says what the gaps have cost. Restored is true if they have cost nothing: the raft log

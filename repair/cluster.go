@@ -9,13 +9,14 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
@@ -48,14 +49,15 @@ type ClusterOptions struct {
 
 // ClusterResult is the result of Cluster.
 type ClusterResult struct {
-	PlanID   string     `json:"plan_id"`
-	State    string     `json:"state"` // done, unchanged, dry-run, refused, unfinished
-	Plan     *plan.Plan `json:"plan"`
-	Stores   []*Result  `json:"stores"`
-	Compared int        `json:"regions_compared"` // whose replicas are equal
-	Loss     *Loss      `json:"loss,omitempty"`   // by the rewind; nil after a resume
+	PlanID           string     `json:"plan_id"`
+	State            string     `json:"state"` // done, unchanged, dry-run, refused, unfinished
+	Plan             *plan.Plan `json:"plan"`
+	Stores           []*Result  `json:"stores"`
+	examine.Coverage            // of the last examination
+	Loss             *Loss      `json:"loss,omitempty"` // by the rewind; nil after a resume
 	// Losses is the statement of the plan, with the rows that the guard has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
+	Dirs   []string     `json:"-"` // of all stores
 	// Unread: damage in the tables was not looked for.
 	Unread bool `json:"tables_not_read,omitempty"`
 	// DoneBefore: an earlier run of the same command has done everything.
@@ -138,12 +140,16 @@ func (c *conductor) job(s Store) Job {
 			sharing++
 		}
 	}
+	var sums *scan.SumRule
+	if len(c.stores) > 1 && c.comparesAll() {
+		sums = new(c.comparing().Rule())
+	}
 	return Job{Command: c.o.Command, Version: c.o.Version, DryRun: c.o.DryRun, Now: c.o.Now,
 		Threads: c.o.Threads, Memory: c.o.Memory / sharing, Alone: len(c.stores) == 1,
 		ReadsAll: c.o.Command != "reset" && !c.o.Quick, Quick: c.o.Quick,
 		Rewinds: c.o.Plan.ToTS != 0 || c.o.Plan.Consistent, RaftLost: c.o.RaftLost,
 		AtOnce:  min(c.atOnce(), int(sharing)),
-		StoreID: c.o.StoreID, ClusterID: c.o.ClusterID}
+		StoreID: c.o.StoreID, ClusterID: c.o.ClusterID, Sums: sums}
 }
 
 func (c *conductor) close() {
@@ -173,38 +179,17 @@ func (c *conductor) verified(ctx context.Context) error {
 	if slices.ContainsFunc(c.members, (*Member).released) {
 		return nil
 	}
-	if err := c.compare(ctx); err != nil {
+	if err := c.examineResult(ctx); err != nil {
 		return err
 	}
 	return c.setMetaAside(ctx)
-}
-
-// compare compares the replicas that a rewind keeps on several stores.
-func (c *conductor) compare(ctx context.Context) error {
-	if !verify.Compares(c.plan) || c.o.Given != nil { // Release has the hashes in the results
-		return nil
-	}
-	c.o.Say("comparing the replicas")
-	proofs := make([]*verify.Proof, len(c.stores))
-	if err := each(ctx, c.stores, c.atOnce(),
-		func(ctx context.Context, i int, s *clusterStore) (err error) {
-			if proofs[i] = (&verify.Proof{StoreID: s.StoreID}); c.plan.Store(s.StoreID) != nil {
-				proofs[i].Hashes, err = s.Hashes(ctx)
-			}
-			return err
-		}); err != nil {
-		return err
-	}
-	differ, compared, _ := verify.Compare(c.plan, proofs)
-	c.res.Compared = compared
-	return replicasDiffer(differ, c.undoAll())
 }
 
 // finish completes the result of all stores.
 func (c *conductor) finish(state string) {
 	r := c.res
 	r.State = cmp.Or(r.State, state, commit.Halted(c.begun()))
-	r.Seconds = time.Since(c.began).Seconds()
+	r.Seconds, r.Dirs = time.Since(c.began).Seconds(), c.dirs()
 	if c.resumed && c.plan.PD == nil { // always so in a plan of format 1
 		shown := *c.plan // the stores keep the plan with its hash
 		shown.PD, r.Plan = plan.JoinPDSummaries(c.o.PD), &shown

@@ -101,13 +101,18 @@ func eachTable(ctx context.Context, s *scan.Store, fn func(plan.TableName)) erro
 // follow tells the guard which plan the stores follow. pd may be empty.
 func (o *Options) follow(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) {
 	o.plan = p
-	highest := max(p.SafePoint, stated.SafePoint)
-	known := p.KnowsSafePoint() || stated.SafePoint != 0 || stated.GCNeverRan
+	if highest, known := knownSafePoint(stated, pd); known || p.KnowsSafePoint() {
+		o.safePoint = new(max(highest, p.SafePoint))
+	}
+}
+
+// knownSafePoint returns the highest GC safe point of the operator and of PD, and whether one of
+// them is sure of it.
+func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, known bool) {
+	highest, known = stated.SafePoint, stated.SafePoint != 0 || stated.GCNeverRan
 	for _, r := range pd {
 		highest = max(highest, r.SafePoint)
 		known = known || r.GCNeverRan || r.SafePoint != 0 && !r.SafePointUnsure
 	}
-	if known {
-		o.safePoint = &highest
-	}
+	return highest, known
 }

@@ -59,6 +59,9 @@ func (l *local) Open(ctx context.Context, r OpenRequest) (*Opened, error) {
 	l.Close()
 	so := l.begin(ctx, r.Job)
 	so.History, so.Memo = r.ReadsAll, &l.memo
+	if r.Sums != nil {
+		so.Sums = &scan.Sums{Rule: *r.Sums}
+	}
 	s, err := openAny(so, r.Strict, func(so scan.Options) (*scan.Store, error) {
 		return scan.Open(l.fs, l.dir, so)
 	})
@@ -230,11 +233,6 @@ func (l *local) Fence(ctx context.Context, r FenceRequest) error {
 		a.p, a.part = r.Plan, r.Plan.Store(a.part.StoreID)
 	}
 	return l.participant.Fence(ctx, r)
-}
-
-func (l *local) Hashes(ctx context.Context) (map[uint64]scan.RegionHash, error) {
-	defer progress.Expect(l.fs, 0)
-	return l.planned.hashReplicas(ctx)
 }
 
 // id returns the id of the store for a message, even if its regions cannot be read.

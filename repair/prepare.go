@@ -82,6 +82,9 @@ func (c *conductor) findPlan(ctx context.Context) (done bool, err error) {
 		}
 		return done, err
 	}
+	if err := c.examineFirst(ctx); err != nil {
+		return false, err
+	}
 	if c.findsT() {
 		if err := c.findT(ctx); err != nil {
 			return false, err

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -53,6 +54,8 @@ type Store interface {
 	Salvage(context.Context, SalvageRequest) (*Opened, error)
 	// Fingerprint changes with each start of TiKV and each repair.
 	Fingerprint(context.Context) (plan.Fingerprint, error)
+	// Replicas returns the store for an examination: as it is before Prepare, or after Commit.
+	Replicas(context.Context) (compare.Store, error)
 	// Report writes the report of the store, or its answers to the questions of a plan.
 	Report(context.Context, report.Options, io.Writer) error
 
@@ -63,8 +66,6 @@ type Store interface {
 	history.Source
 	// Preview reads the rows that the plan rewinds, and completes the change.
 	Preview(context.Context, PreviewRequest) (*Prepared, error)
-	// Hashes returns the hashes of the replicas that a rewind keeps on several stores.
-	Hashes(context.Context) (map[uint64]scan.RegionHash, error)
 }
 
 // Job is the command for which a store works.
@@ -80,6 +81,8 @@ type Job struct {
 	// ReadsAll: the command looks for damage in all files. Rewinds: it has a T, or looks for one.
 	// Quick is ClusterOptions.Quick. They only tell the store which work to expect.
 	ReadsAll, Rewinds, Quick bool
+	// Sums is the rule by which the pass over all rows sums up the replicas; nil: it does not.
+	Sums *scan.SumRule
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.

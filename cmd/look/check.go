@@ -8,7 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -59,6 +61,7 @@ type checkedTogether struct {
 	Findings   []problem.JSON    `json:"findings"`
 	More       map[string]uint64 `json:"more_findings"`
 	NotChecked []string          `json:"not_checked"`
+	examine.Coverage
 }
 
 // checked is the result of check for all directories.
@@ -71,6 +74,8 @@ type checked struct {
 	given, stores, pds []string // directories
 	options            checkArgs
 	together           check.Together
+	comparing          compare.Options
+	coverage           examine.Coverage
 	holes              bool // a disk cannot read some sectors
 }
 
@@ -117,6 +122,14 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 
 // checkAll checks each directory, then all of them together. It fails only if it is interrupted.
 func (a *App) checkAll(ctx context.Context, c *checked) error {
+	members, err := a.checkPDs(c)
+	if err != nil {
+		return err
+	}
+	c.comparing = a.comparing(check.SafePoint(members, c.options.SafePoint))
+	if c.options.Joined && !c.options.Quick {
+		c.options.Sums = new(c.comparing.Rule())
+	}
 	stores := a.TryReach(c.stores)
 	a.Track(stores)
 	for o := range checkTask.Each(ctx, a, stores, c.options, nil) {
@@ -131,18 +144,6 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 			c.Stores = append(c.Stores, r)
 		}
 	}
-	var members []*check.PDResult
-	for _, dir := range a.TryReach(c.pds) {
-		r, err := a.checkPD(dir)
-		switch {
-		case errors.Is(err, base.ErrInterrupted):
-			return err
-		case err != nil:
-			a.fail(&c.failures, dir.Name, err, len(c.given) > 1)
-		default:
-			c.PD, members = append(c.PD, r), append(members, r.PDResult)
-		}
-	}
 	results := a.withoutTiFlash(c, members)
 	if len(c.given) == 1 || len(results) == 0 || c.options.Checksums {
 		return nil
@@ -150,18 +151,38 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 	t := &check.Together{More: map[string]uint64{}, NotChecked: []string{}}
 	if len(c.stores) > 1 {
 		t = check.CheckTogether(results, len(c.stores)-len(results))
+		if err := a.checkReplicas(ctx, c, t); err != nil {
+			return err
+		}
 	}
 	t.WithPD(members, results)
 	c.together = *t
-	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked}
+	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked, c.coverage}
 	a.Page.Problems(c.Together.Findings)
 	return nil
+}
+
+// checkPDs checks the directories of PD. It fails only if it is interrupted.
+func (a *App) checkPDs(c *checked) (members []*check.PDResult, _ error) {
+	for _, dir := range a.TryReach(c.pds) {
+		r, err := a.checkPD(dir)
+		switch {
+		case errors.Is(err, base.ErrInterrupted):
+			return nil, err
+		case err != nil:
+			a.fail(&c.failures, dir.Name, err, len(c.given) > 1)
+		default:
+			c.PD, members = append(c.PD, r), append(members, r.PDResult)
+		}
+	}
+	return members, nil
 }
 
 // checkArgs say how each store is checked.
 type checkArgs struct {
 	Quick, Checksums, Joined bool
 	SafePoint                mvcc.TS
+	Sums                     *scan.SumRule // nil: nobody compares the replicas
 	Release                  string
 	PD                       check.TargetPD
 }
@@ -196,6 +217,10 @@ func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
+	if args.Sums != nil {
+		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
+		a.sums[a.Dir] = o.Open.Sums
+	}
 	if args.Release != "" {
 		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
 			return c, err

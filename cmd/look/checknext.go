@@ -85,6 +85,10 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	ofStart := func(p problem.Problem) bool {
 		return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p)
 	}
+	ofCluster := func(p problem.Problem) bool {
+		return is[*problem.ClusterStart](p) || is[*problem.OddReplica](p) ||
+			is[*problem.NoMajority](p) || is[*problem.StaleLock](p)
+	}
 	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
 	for _, p := range errors {
 		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
@@ -98,8 +102,7 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	}
 	several := len(c.Stores) > 1
 	switch {
-	case several && (len(files) > 0 || slices.ContainsFunc(errors, is[*problem.ClusterStart]) ||
-		slices.ContainsFunc(errors, is[*problem.StaleLock])):
+	case several && (len(files) > 0 || slices.ContainsFunc(errors, ofCluster)):
 		// The replicas of a region may complete each other.
 		pd := repeated("--pd", advice.Dir, c.pds)
 		if pd == nil {
@@ -107,9 +110,7 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 		}
 		return nextStep{advice.Say("preview the repair, with all stores that are left: %s%s",
 			withFlags(advice.Say("`recover --dry-run %D`", c.stores), pd, folders), restore),
-			func(p problem.Problem) bool {
-				return ofFiles(p) || ofStart(p) || is[*problem.StaleLock](p)
-			}}
+			func(p problem.Problem) bool { return ofFiles(p) || ofStart(p) || ofCluster(p) }}
 	case len(files) > 0:
 		return nextStep{advice.Say("repair the store, then check again: %s%s",
 			withFlags(advice.Say("`mend %D`", files), folders), restore), ofFiles}

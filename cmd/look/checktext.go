@@ -298,6 +298,9 @@ func (c *checked) read(d *console.Doc) {
 	if len(parts) > 0 {
 		d.Line("Read %s.", strings.Join(parts, ", "))
 	}
+	if n := c.coverage.Compared; n > 0 {
+		d.Line("The replicas of %s hold the same data.", text.Plural(n, "region", "regions"))
+	}
 	if v := verified; v.Bytes > 0 {
 		d.Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.", console.Bytes(uint64(v.Bytes)),
 			v.Seconds, float64(v.Bytes)/1e6/max(v.Seconds, 1e-6))

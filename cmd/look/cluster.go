@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -29,6 +30,11 @@ type reading struct {
 	// If a raft log cannot be read, the run fails in the end. With NeedsLog it fails at once, and
 	// with LogOptional not at all.
 	NeedsLog, LogOptional bool
+	// Checked: check has read the stores, and has said all that there is to say of each.
+	Checked bool
+	// Compared: all replicas are read before the best one is chosen. So a damaged block makes the
+	// output incomplete only if the flaws say so.
+	Compared bool
 }
 
 // allRows reads as much as the stores have.
@@ -44,9 +50,9 @@ func init() {
 		cluster.HandleStream(srv, reportCall, before.report)
 		openForReading.Handle(srv, func(_ context.Context, how reading) (remote.None, error) {
 			_ = before.close()
-			s, err := a.openWithLog(dir, how)
+			s, done, err := a.openAs(dir, how)
 			if err == nil {
-				srv.Defer(func() error { a.closeStore(s); return nil })
+				srv.Defer(func() error { done(); return nil })
 				compare.Serve(srv, compare.NewLocal(s, a.threads()))
 			}
 			return remote.None{}, err
@@ -74,6 +80,18 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
 func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 	do func(*cluster.Cluster) error) error {
+	return a.withStores(ctx, dirs, how, func(stores []cluster.Store) error {
+		c, err := cluster.Open(ctx, stores, how.Options)
+		if err != nil {
+			return err
+		}
+		return do(c)
+	})
+}
+
+// withStores is withCluster for a caller that opens the cluster itself.
+func (a *App) withStores(ctx context.Context, dirs []string, how reading,
+	do func([]cluster.Store) error) error {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return err
@@ -94,21 +112,35 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 		if p.Session != nil {
 			continue
 		}
-		var s *scan.Store
-		if s, errs[i] = a.openWithLog(p.Dir, how); errs[i] != nil {
+		s, done, err := a.openAs(p.Dir, how)
+		if errs[i] = err; err != nil {
 			break
 		}
-		defer a.closeStore(s)
+		defer done()
 		stores[i] = compare.NewLocal(s, a.threads())
 	}
 	if err := errors.Join(far.Wait(), a.FirstError(errs)); err != nil {
 		return err
 	}
-	c, err := cluster.Open(ctx, stores, how.Options)
-	if err != nil {
-		return err
+	return do(stores)
+}
+
+// openAs opens one store of a cluster, and returns the function that closes it.
+func (a *App) openAs(dir string, how reading) (s *scan.Store, done func(), err error) {
+	if how.Checked {
+		o := a.readAll()
+		o.Sums = a.sums[dir]
+		s, err = scan.Open(a.StoreFS(dir), dir, o)
+		return s, func() { s.Close() }, err
 	}
-	return do(c)
+	if how.Compared {
+		a.Known = func(p problem.Problem) bool {
+			keys, ok := p.(*problem.UnreadableKeys)
+			return ok && keys.CF != scan.CFRaft
+		}
+	}
+	s, err = a.openWithLog(dir, how)
+	return s, func() { a.closeStore(s) }, err
 }
 
 // openWithLog opens a store with its raft log, which has the newest writes. Without the log, all

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/examine"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 
 	"github.com/spf13/cobra"
 
@@ -85,22 +87,22 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 
 func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options) error {
 	dirs := map[uint64]string{}
+	var names []string
 	for _, m := range c.Members {
 		if other := dirs[m.StoreID]; other != "" {
 			return console.Usagef("%s and %s are the same store: %d", other, m.Dir, m.StoreID)
 		}
-		dirs[m.StoreID] = m.Dir
+		dirs[m.StoreID], names = m.Dir, append(names, m.Dir)
 	}
 	a.warnBare(c, "compared")
-	newest := export.Cluster{Snapshot: c.Unresolved()}
-	if catalog, err := newest.Catalog(ctx); err != nil {
-		return err
-	} else if catalog != nil {
-		o.Schema = catalog
-	}
-	r, err := compare.Run(ctx, c, o)
+	found, err := examine.Cluster(ctx, c, o)
 	if err != nil {
 		return err
+	}
+	r := found.Replicas
+	if r == nil {
+		return &base.Error{Class: base.ErrCorrupt, Op: "compare",
+			Reason: "a store has lost its identity", Advice: advice.Say("`check %D`", names)}
 	}
 	damage, err := c.Damage(ctx)
 	if err != nil {
@@ -114,48 +116,45 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	if err := a.OutputDoc(r, compareDoc(r)); err != nil {
 		return err
 	}
-	differ, next := wrongReplicas(r, dirs)
-	if differ == 0 {
+	if len(found.Differences) == 0 {
 		return nil
 	}
-	return &base.Error{Class: base.ErrProblems, Op: "compare",
-		Reason: text.Plural(differ, "region has replicas that differ",
-			"regions have replicas that differ"), Advice: next}
+	e := &base.Error{Class: base.ErrProblems, Op: "compare",
+		Advice: wrongReplicas(found, dirs, names),
+		Reason: text.Plural(len(found.Differences), "region has replicas that differ",
+			"regions have replicas that differ")}
+	if p := found.Rewind; p != nil {
+		e.Reason, e.Advice = e.Reason+": "+problem.What(p), problem.Advice(p)
+	}
+	return e
 }
 
-// wrongReplicas counts the regions that differ, and returns the command that deletes the replicas
-// that contradict the majority.
-func wrongReplicas(r *compare.Result, dirs map[uint64]string) (differ int, next advice.Text) {
-	decided := 0
-	wrong := map[uint64][]uint64{} // regions by store
-	for _, g := range r.Regions {
-		if g.Verdict != compare.Differs {
-			continue
-		}
-		differ++
-		// The only replica at the newest index may have writes that no other one has.
-		if len(g.Odd) == 1 && g.Undecided == 0 && slices.ContainsFunc(g.StoreIDs,
-			func(id uint64) bool { return id != g.Odd[0].StoreID }) {
-			decided++
-			wrong[g.Odd[0].StoreID] = append(wrong[g.Odd[0].StoreID], g.RegionID)
+// wrongReplicas returns the commands that delete the replicas that contradict the majority. names
+// are the directories of all stores.
+func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
+	wrong, decided := map[uint64][]uint64{}, true // regions by store
+	for _, d := range r.Differences {
+		odd := slices.Concat(d.Odd, d.Damaged)
+		if d.NoMajority || d.Rivals || len(odd) != 1 {
+			decided = false
+		} else {
+			wrong[odd[0]] = append(wrong[odd[0]], d.Region)
 		}
 	}
-	add := func(step advice.Text) {
-		if next != nil {
-			step = advice.Say("%s; %s", next, step)
+	next := advice.Say("if all stores are stopped: `recover --dry-run --pd PD-DIR %D`", names)
+	for i, store := range slices.Sorted(maps.Keys(wrong)) {
+		step := advice.Say("`tombstone --regions %s --dry-run %D`", commas(wrong[store]),
+			dirs[store])
+		if i == 0 {
+			step = advice.Say("otherwise: %s", step)
 		}
-		next = step
+		next = advice.Say("%s; %s", next, step)
 	}
-	for _, s := range r.Stores {
-		if ids := wrong[s.StoreID]; len(ids) > 0 {
-			add(advice.Say("`tombstone --regions %s --dry-run %D`",
-				strings.ReplaceAll(text.IDs(ids), " ", ""), dirs[s.StoreID]))
-		}
+	if !decided {
+		next = advice.Say("%s; where no majority shows the wrong replica, give the directory of "+
+			"one more store", next)
 	}
-	if decided < differ {
-		add(advice.Say("where no majority shows the wrong replica, give the directory of one more store"))
-	}
-	return differ, next
+	return next
 }
 
 func compareDoc(r *compare.Result) *console.Doc {
@@ -232,12 +231,7 @@ func regionDiffers(d *console.Doc, g *compare.Region) {
 }
 
 func addRow(d *console.Doc, r *compare.Row) {
-	name := r.KeyDecoded.String()
-	if r.Table != "" {
-		id := fmt.Sprintf("table %d ", r.KeyDecoded.TableID)
-		name = r.Table + ", " + cmp.Or(r.Row, strings.TrimPrefix(name, id))
-	}
-	d.Line("%s, key %s", name, r.Key)
+	d.Line("%s, key %s", r.Name(), r.Key)
 	t := d.Indent().Table()
 	same := sharedStart(r.Copies)
 	for _, c := range r.Copies {
@@ -245,24 +239,13 @@ func addRow(d *console.Doc, r *compare.Row) {
 	}
 }
 
-// valueOf returns the value of a record in hex; "" if it has none.
-func valueOf(c *compare.Copy) string {
-	switch {
-	case c.Value != nil:
-		return c.Value.Value
-	case c.Version != nil && c.Version.ShortValue != nil:
-		return *c.Version.ShortValue
-	}
-	return ""
-}
-
 // sharedStart returns how many digits at the start of long values to leave out, so that the first
 // difference is not cut off.
 func sharedStart(copies []compare.Copy) int {
 	const shown = 16 // in front of the difference
-	first, n := valueOf(&copies[0]), 0
+	first, n := copies[0].Hex(), 0
 	for i := range copies {
-		v := valueOf(&copies[i])
+		v := copies[i].Hex()
 		at := 0
 		for at < len(first) && at < len(v) && first[at] == v[at] {
 			at++
@@ -279,7 +262,7 @@ func sharedStart(copies []compare.Copy) int {
 
 // copyCells describes a record as mvcc does. It leaves out the first digits of the value.
 func copyCells(c *compare.Copy, omit int) []any {
-	value := valueOf(c)
+	value := c.Hex()
 	if omit > 0 && omit < len(value) {
 		value = "…" + value[omit:]
 	}

@@ -89,7 +89,13 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 			return err
 		}
 	}
-	return a.withCluster(cmd.Context(), dirs, allRows, func(stores *cluster.Cluster) error {
+	var wanted func(*cluster.Cluster) []cluster.Span
+	if lower != nil || upper != nil {
+		wanted = func(c *cluster.Cluster) []cluster.Span {
+			return []cluster.Span{c.Span(lower, upper)}
+		}
+	}
+	return a.withCompared(cmd.Context(), dirs, t, wanted, func(stores *cluster.Cluster) error {
 		if space != nil && stores.Raw != scan.RawV2 {
 			return console.Usagef("--keyspace is for stores of API V2: leave it out")
 		}

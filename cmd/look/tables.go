@@ -43,7 +43,7 @@ func (a *App) tablesCmd() *cobra.Command {
 			others, err := nameless(cmd, patterns)(c, slices.Concat(all, out))
 			return append(out, others...), err
 		}
-		return a.withTables(cmd, args, t, patterns, more, false, func(c *export.Cluster,
+		count := a.onTables(cmd, t, patterns, more, false, func(c *export.Cluster,
 			tables []*export.Table, _ export.Options) ([]*export.Done, error) {
 			done, err := c.Count(cmd.Context(), tables)
 			if err != nil {
@@ -51,6 +51,7 @@ func (a *App) tablesCmd() *cobra.Command {
 			}
 			return done, a.OutputDoc(tableLines(done), tablesDoc(done))
 		})
+		return a.withCluster(cmd.Context(), args, allRows, count)
 	})
 	cmd.Flags().StringVar(&at, "at", "", "time `T` to read at; without it, the newest rows")
 	tableFlag(cmd, &patterns)
@@ -97,7 +98,17 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		}
 	}
 	exact := o.at != console.Consistent
-	return a.withTables(cmd, dirs, t, o.tables, more, exact, func(c *export.Cluster,
+	var wanted func(*cluster.Cluster) []cluster.Span
+	if len(o.tables) > 0 {
+		wanted = func(stores *cluster.Cluster) []cluster.Span {
+			c, tables, _, err := a.schema(cmd, stores, t, o.tables, more)
+			if err != nil {
+				return nil // all rows: the schema may be that of a wrong replica
+			}
+			return c.Spans(tables)
+		}
+	}
+	write := a.onTables(cmd, t, o.tables, more, exact, func(c *export.Cluster,
 		tables []*export.Table, eo export.Options) ([]*export.Done, error) {
 		c.Lower, c.Upper, eo.Format = lower, upper, export.Format(o.format)
 		if err := c.Where(o.handles); err != nil {
@@ -121,6 +132,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		done, err := c.Print(cmd.Context(), tables[0], eo, a.Stdout, unfit)
 		return []*export.Done{done}, err
 	})
+	return a.withCompared(cmd.Context(), dirs, t, wanted, write)
 }
 
 func written(done []*export.Done, dir string) string {
@@ -145,12 +157,12 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// withTables opens the stores, reads the schema at t, calls do with the tables that match, and says
-// what is missing. exact is that of App.incomplete.
-func (a *App) withTables(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns []string,
-	more findTables, exact bool,
-	do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error)) error {
-	return a.withCluster(cmd.Context(), dirs, allRows, func(stores *cluster.Cluster) error {
+// onTables returns a function that reads the schema of a cluster at t, calls do with the tables
+// that match, and says what is missing. exact is that of App.incomplete.
+func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more findTables,
+	exact bool, do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error),
+) func(*cluster.Cluster) error {
+	return func(stores *cluster.Cluster) error {
 		if t != mvcc.MaxTS {
 			a.readsAt(stores, t)
 		}
@@ -168,7 +180,7 @@ func (a *App) withTables(cmd *cobra.Command, dirs []string, t mvcc.TS, patterns 
 			return err
 		}
 		return a.missing(c, tables, done, unread, exact)
-	})
+	}
 }
 
 // openCluster returns the cluster at t, in the keyspace of --keyspace.

@@ -66,10 +66,11 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	if p.ToTS != 0 {
 		what = fmt.Sprintf("all stores are at %s (%s)", p.ToTS, p.ToTime)
 	}
-	done(d, p, res.Seconds, what)
-	if res.Compared > 0 {
-		d.Line("The replicas of %s hold the same data.", regions(res.Compared))
+	if n := res.Coverage.Unread; n > 0 {
+		what += "; the rows of " + regions(n) + " were not compared"
 	}
+	done(d, p, res.Seconds, what)
+	compared(d, res)
 	var loss console.Doc
 	fields(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool { return f.Name == Unlikely }))
 	if loss.String() != "" {
@@ -82,6 +83,21 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	d.Title("Now:")
 	d.Append(next())
 	return d
+}
+
+// compared says what the examination of the result has covered.
+func compared(d *console.Doc, res *repair.ClusterResult) {
+	c := res.Coverage
+	if c.Compared > 0 {
+		d.Line("The replicas of %s hold the same data.", regions(c.Compared))
+	}
+	if c.InPart > 0 {
+		d.Line("In %s, a replica cannot catch up without TiKV: the others have its rows.",
+			regions(c.InPart))
+	}
+	if c.Unread > 0 {
+		d.Line("The region records agree. To compare all rows: `check %D`", res.Dirs)
+	}
 }
 
 // ApplyEnd follows the preview of apply. planFile and resultFile are those of the command line.

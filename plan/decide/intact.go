@@ -101,8 +101,8 @@ func (x *prover) whole(p *plan.PeerReport) bool {
 // suspect tells whether a replica has gaps, and sums can prove it intact. They cannot if its data
 // may have the rows of a split whose records are lost.
 func (x *prover) suspect(p *plan.PeerReport) bool {
-	return p.Usable && p.Gaps != "" && !x.proven[p] && !x.Abandoned(p.StoreID) &&
-		x.Store(p.StoreID).Damaged && p.Stops() == "" &&
+	return p.Usable && p.Gaps != "" && !p.Differs && !x.proven[p] &&
+		!x.Abandoned(p.StoreID) && x.Store(p.StoreID).Damaged && p.Stops() == "" &&
 		(p.Restored || len(p.GapKeys) > 0 || !slices.ContainsFunc(p.EntriesAbove(p.Applied),
 			func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 }))
 }

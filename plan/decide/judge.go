@@ -197,7 +197,7 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 				fmt.Sprintf("region %d is newer and has keys of it", x.g.id))
 		}
 	}
-	if why := rivalry(g); why != "" {
+	if why := cmp.Or(rivalry(g), pl.otherHistory(g)); why != "" {
 		return g.because(plan.CauseRivals, why)
 	}
 	if pl.agree(g) {

@@ -98,11 +98,13 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 }
 
 func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
+	in, examined := withDifferences(in, opt)
 	facts, general := cluster.New(in, opt)
 	if facts == nil {
 		problem.Sort(general)
 		return nil, general
 	}
+	general = append(general, examined...)
 	in, proofs := withoutFalseGaps(facts, in, opt)
 	in = withoutRelocking(in)
 	refused := map[plan.RegionStore]string{}
@@ -163,7 +165,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 }
 
 func (pl *planner) make() *plan.Plan {
-	if !pl.rewind() || pl.heals() {
+	if !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0 {
 		pl.findForgetful()
 		pl.completeLogs()
 	}

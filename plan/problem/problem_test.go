@@ -77,6 +77,13 @@ func examples() []Problem {
 			Records: []string{"raft state of a snapshot"}},
 		&ClusterMix{Clusters: []ClusterDirs{{1, []string{"a"}}, {2, []string{"b", "c"}}}},
 		&StoreTwice{Store: 1, Dirs: []string{"a", "b"}},
+		&OddReplica{Replicas: replicas, Odd: []uint64{4}},
+		&OddReplica{Replicas: replicas, Odd: []uint64{4}, Replaced: true},
+		&OddReplica{Replicas: replicas, Odd: []uint64{1, 7}, Replaced: true, Winner: 4},
+		&NoMajority{Replicas: replicas, Kept: 1},
+		&NoMajority{Replicas: Replicas{Region: 2, Stores: []uint64{1, 4}, Keys: 1}, Rivals: true},
+		&PartialRewind{T: 7, Stores: []uint64{1}, Others: []uint64{4, 7}, Rewound: []string{"a"},
+			Dirs: []string{"a", "b", "c"}},
 		&StoreAbsent{Stores: []uint64{4, 5}, Regions: 7},
 		&StoreAbsent{Stores: []uint64{4}, Regions: 1},
 		&ClusterGap{Start: "74", End: "75", After: 2, Before: 3},
@@ -261,3 +268,8 @@ func TestBlocks(t *testing.T) {
 		}
 	}
 }
+
+var replicas = Replicas{Region: 2, Stores: []uint64{1, 4, 7}, Keys: 2,
+	Dirs: []string{"a", "b", "c"},
+	Rows: []DifferentRow{{Key: "74", Name: "table 5 row 1", Copies: []RowCopy{
+		{Stores: []uint64{1, 7}, Type: "put", TS: 7, Value: "AB"}, {Stores: []uint64{4}}}}}}

@@ -245,7 +245,7 @@ func (g *guard) note(s *member, rows []plan.Held, here, keepers []*replica) {
 				plan.ByHand{Region: old.ID, Store: store, What: "tombstone"})
 	}
 	for _, r := range here {
-		named = named || g.named[subject{region: r.ID}]
+		named = named || g.named[subject{region: r.ID}] || g.named[subject{store, r.ID}]
 	}
 	f := s.deleted[named]
 	f.add(rows, ids...)
@@ -255,18 +255,26 @@ func (g *guard) note(s *member, rows []plan.Held, here, keepers []*replica) {
 // subject is a region, a store, or a replica.
 type subject struct{ store, region uint64 }
 
-// findNamed finds the losses that the operator has asked for, or has to accept by another name.
+// findNamed finds the losses that the operator has asked for, or has to accept by another name, and
+// those of replicas that the majority contradicts.
 func (g *guard) findNamed() {
 	for _, p := range g.Problems {
 		var at struct {
-			Store  uint64 `json:"store_id"`
-			Region uint64 `json:"region_id"`
+			Store  uint64   `json:"store_id"`
+			Region uint64   `json:"region_id"`
+			Odd    []uint64 `json:"odd_store_ids"`
 		}
-		if p.Severity != problem.Error || json.Unmarshal(p.Details, &at) != nil {
+		if odd := p.Name == new(problem.OddReplica).Name(); p.Severity != problem.Error && !odd ||
+			json.Unmarshal(p.Details, &at) != nil {
 			continue
 		}
 		switch p.Name {
-		case new(problem.CertainLoss).Name(), new(problem.RecreatedRegion).Name():
+		case new(problem.OddReplica).Name():
+			for _, store := range at.Odd {
+				g.named[subject{store, at.Region}] = true
+			}
+		case new(problem.CertainLoss).Name(), new(problem.RecreatedRegion).Name(),
+			new(problem.NoMajority).Name():
 			g.named[subject{region: at.Region}] = true
 		case new(problem.ReturnedStore).Name():
 			g.named[subject{store: at.Store}] = true

@@ -255,6 +255,14 @@ func (h *Healing) Harms(r scan.Region) report.Harm {
 		LockedAt: h.lockedAt[r.ID]}
 }
 
+// Gaps returns Harm.Lacks and Harm.Keys.
+func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
+	if why = h.Lacks(r); why != "" {
+		keys = h.gapKeys(r)
+	}
+	return why, keys
+}
+
 // gapKeys returns the rows of a region that may lack records; nil if it can be any.
 func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 	const most = 100 // parts, in the report of a region

@@ -7,6 +7,7 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -98,7 +99,13 @@ func (s *server) serveStore(l repair.Store) {
 	measure.handle(s, ask(l.Measure))
 	checkSpace.handle(s, step(l.CheckSpace))
 	commit.handle(s, ask(l.Commit))
-	hashes.handle(s, ask(l.Hashes))
+	var examined struct{ compare.Store }
+	serve := sync.OnceFunc(func() { compare.Serve(s.Server, &examined) })
+	replicas.handle(s, step(func(ctx context.Context) (err error) {
+		examined.Store, err = l.Replicas(ctx)
+		serve()
+		return err
+	}))
 	release.handle(s, step(l.Release))
 	s.serveStreams(l)
 }

@@ -10,13 +10,14 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
@@ -32,6 +33,7 @@ const (
 	restore     call[[]raftstate.Region, none]                = "store/restore-regions"
 	salvage     call[repair.SalvageRequest, *repair.Opened]   = "store/salvage"
 	fingerprint call[none, plan.Fingerprint]                  = "store/fingerprint"
+	replicas    call[none, none]                              = "store/replicas"
 	reportLines remote.Stream[report.Options]                 = "store/report"
 	prepare     call[repair.PrepareRequest, *repair.Prepared] = "store/prepare"
 	describe    call[none, guard.Description]                 = "store/describe"
@@ -46,7 +48,6 @@ const (
 	checkSpace  call[none, none]                              = "store/check-space"
 	fence       call[repair.FenceRequest, none]               = "store/fence"
 	commit      call[none, *repair.Result]                    = "store/commit"
-	hashes      call[none, map[uint64]scan.RegionHash]        = "store/hashes"
 	release     call[none, none]                              = "store/release"
 
 	hasRegionMeta call[none, bool]                   = "pd/has-region-meta"
@@ -159,6 +160,12 @@ func (s store) Fingerprint(ctx context.Context) (plan.Fingerprint, error) {
 	return fingerprint.do(ctx, s.place, none{}, nil)
 }
 
+// Replicas makes the far end answer the calls of compare.Remote.
+func (s store) Replicas(ctx context.Context) (compare.Store, error) {
+	return compare.Remote{Remote: cluster.Remote{Session: s.Session}},
+		failure(replicas.do(ctx, s.place, none{}, nil))
+}
+
 // Report names the host in the first line: the planner takes the directory of a store from it.
 func (s store) Report(ctx context.Context, o report.Options, out io.Writer) error {
 	in, err := reportLines.Open(ctx, s.Session, o, nil)
@@ -263,10 +270,6 @@ func (s store) Fence(ctx context.Context, r repair.FenceRequest) error {
 
 func (s store) Commit(ctx context.Context) (*repair.Result, error) {
 	return s.result(commit.do(ctx, s.place, none{}, nil))
-}
-
-func (s store) Hashes(ctx context.Context) (map[uint64]scan.RegionHash, error) {
-	return hashes.do(ctx, s.place, none{}, nil)
 }
 
 func (s store) Release(ctx context.Context) error {

@@ -73,15 +73,20 @@ func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (*Proof, error) {
 // Hashes returns the hashes that Compare needs of one store.
 func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 	m *scan.Meter) (map[uint64]scan.RegionHash, error) {
-	several := map[uint64]bool{}
-	for _, r := range keptRegions(p) {
-		several[r.id] = true
-	}
-	t := mvcc.MaxTS
+	several, t := Kept(p), mvcc.MaxTS
 	if p.ToTS != 0 {
 		t = p.ToTS
 	}
 	return s.RegionHashes(ctx, t, func(id uint64) bool { return several[id] }, m)
+}
+
+// Kept returns the ids of the regions that a rewind keeps on several stores.
+func Kept(p *plan.Plan) map[uint64]bool {
+	out := map[uint64]bool{}
+	for _, r := range keptRegions(p) {
+		out[r.id] = true
+	}
+	return out
 }
 
 // Compared returns the number of regions that Compare looks at.

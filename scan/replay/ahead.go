@@ -29,6 +29,7 @@ type turn struct {
 	state    raftstate.PeerState
 	children []raftstate.Region
 	merge    *raftstate.Admin // a CommitMerge
+	entry    []byte           // of the merge
 }
 
 // NewCourse begins at the applied index of a replica.
@@ -59,7 +60,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 		t.Type = cmd.Admin.Type
 	}
 	if t.Type == raftstate.AdminCommitMerge {
-		t.merge = cmd.Admin
+		t.merge, t.entry = cmd.Admin, slices.Clone(e.Raw)
 	}
 	t.Region, t.state, t.children = c.log.Region, c.log.State, cmd.Children
 	c.turns, c.End = append(c.turns, t), e.Index
@@ -86,11 +87,6 @@ func (c *Course) Steps() map[uint64]plan.RegionStep {
 		steps[t.Index] = t.RegionStep
 	}
 	return steps
-}
-
-// Merges tells whether an entry merges another region in.
-func (c *Course) Merges() bool {
-	return slices.ContainsFunc(c.turns, func(t turn) bool { return t.merge != nil })
 }
 
 // Ahead is a replica to which ReadAhead has applied log entries.
@@ -185,21 +181,23 @@ func (a *readAhead) addMergeEntries(target *pendingLog) error {
 		if source == nil {
 			continue
 		}
-		id := source.region.ID
-		list, err := mergeEntries(a.s, id, &plan.MergeEntries{RegionID: target.region.ID,
-			Index: t.Index})
-		if err != nil {
-			return err
-		}
-		if len(list) > 0 {
-			source.view.src, source.view.match = &ListSource{Region: id, List: list},
-				list[0].Index-1
-		}
-		if err := source.follow(t.merge.Commit); err != nil {
+		if err := source.endWith(&plan.MergeEntries{Entry: t.entry}, t.merge.Commit); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// endWith follows the log up to last, with the entries that a merge carries.
+func (l *pendingLog) endWith(merge *plan.MergeEntries, last uint64) error {
+	list, err := mergeEntries(l.view.s, l.region.ID, merge)
+	if err != nil {
+		return err
+	}
+	if len(list) > 0 {
+		l.view.src, l.view.match = &ListSource{Region: l.region.ID, List: list}, list[0].Index-1
+	}
+	return l.follow(last)
 }
 
 // sourceOf returns the log of the region that an entry merges in. It returns nil if the entry is no

@@ -35,13 +35,13 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "restart", "repair", "cluster", "export", "compare", "scan", "plan",
+	"cmd": {"tiup", "restart", "repair", "examine", "cluster", "export", "compare", "scan", "plan",
 		"engine/base", "mvcc",
 		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "restart", "repair", "cluster",
-		"export",
+		"examine", "export",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
@@ -55,7 +55,9 @@ var mayImport = map[string][]string{
 		"raftstate"},
 	"restart/steps": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
 		"raftstate"},
-	"repair":         {"restart", "scan", "plan", "engine", "tidb", "mvcc", "pdstate", "raftstate"},
+	"repair": {"restart", "examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
+		"pdstate", "raftstate"},
+	"examine":        {"compare", "export", "cluster", "scan", "plan", "engine/base", "raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"cluster":        {"remote", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"compare":        {"cluster", "remote", "scan", "plan", "engine", "mvcc", "raftstate"},
@@ -87,7 +89,7 @@ var mayImport = map[string][]string{
 	// knows no MVCC.
 	"engine/rocks": {"engine"},
 	"tests": {"cmd", "restart", "repair", "cluster", "export", "compare", "scan", "plan", "engine",
-		"tidb",
+		"examine", "tidb",
 		"mvcc", "pdstate", "raftstate"},
 	// A module of its own, which reads binaries and no store.
 	"packaging": {},

@@ -41,7 +41,8 @@ func (l LostRecord) Make(fs base.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	return change(fs, fs.PathJoin(dir, "db", fmt.Sprintf("%06d.log", l.log)), func(b []byte) []byte {
+	path := fs.PathJoin(dir, "db", fmt.Sprintf("%06d.log", l.log))
+	return change(fs, path, func(b []byte) []byte {
 		b[l.offset] ^= 0xff
 		return b
 	})

@@ -1,0 +1,58 @@
+package examine
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// difference sums up the comparison of a region. dirs are those of all stores.
+func difference(g *compare.Region, dirs []string) plan.Difference {
+	d := plan.Difference{NoMajority: g.NoMajority, Rivals: g.Rivals, Unsplit: g.Unsplit,
+		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
+			Record: g.Record, Keys: g.Keys, Dirs: dirs}}
+	for _, p := range g.Apart {
+		if !p.NoData {
+			d.Stores = append(d.Stores, p.StoreID)
+		}
+	}
+	slices.Sort(d.Stores)
+	for _, o := range g.Odd {
+		if o.Damaged {
+			d.Damaged = append(d.Damaged, o.StoreID)
+		} else {
+			d.Odd = append(d.Odd, o.StoreID)
+		}
+	}
+	for _, r := range g.Rows {
+		row := problem.DifferentRow{Key: r.Key, Name: r.Name()}
+		for _, c := range r.Copies {
+			row.Copies = append(row.Copies, rowCopy(c))
+		}
+		d.Rows = append(d.Rows, row)
+	}
+	return d
+}
+
+// valueShown is how many characters of a value a problem has. compare shows more.
+const valueShown = 40
+
+func rowCopy(c compare.Copy) problem.RowCopy {
+	out := problem.RowCopy{Stores: c.StoreIDs}
+	switch {
+	case len(c.Lock) > 0:
+		out.Type, out.TS = "lock", c.Lock[0].StartTS
+	case c.Version != nil:
+		out.Type, out.TS = c.Version.Type, c.Version.CommitTS
+	case c.Value != nil:
+		out.Type = "value"
+	}
+	value := []rune(cmp.Or(c.Columns, c.Hex()))
+	if out.Value = string(value); len(value) > valueShown {
+		out.Value = string(value[:valueShown]) + "…"
+	}
+	return out
+}

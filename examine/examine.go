@@ -1,0 +1,154 @@
+// Package examine looks at the stores of a cluster together, and says where they contradict each
+// other. check and compare print the result. recover plans from it, and looks again before it
+// removes a fence. dump reads no replica that it has found wrong.
+//
+// The package knows the files only: nothing of a plan, and none of the planner's proofs. It is a
+// part of the program tikv-repair. Its names may change with each release.
+package examine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// Result of an examination.
+type Result struct {
+	plan.Examination
+	// Replicas has the comparison of each region.
+	Replicas *compare.Result
+
+	members []*cluster.Member
+}
+
+// Stores opens some stores as a cluster, examines it, and leaves the stores as they were. Each of
+// them must be a compare.Store.
+func Stores(ctx context.Context, stores []cluster.Store, o compare.Options) (r *Result, err error) {
+	defer func() { err = cmp.Or(err, cluster.Reset(ctx, stores)) }()
+	c, err := cluster.Open(ctx, stores, cluster.Options{Applied: true, InTurn: o.Threads == 1})
+	if err != nil {
+		return nil, err
+	}
+	return Cluster(ctx, c, o)
+}
+
+// Cluster examines a cluster that is opened as compare.Run needs it. It sets o.Schema.
+func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Result, err error) {
+	r := &Result{members: c.Members}
+	if mixed(c.Members) {
+		return r, nil // Regions names the directories
+	}
+	o.Schema = func(ctx context.Context) (compare.Schema, error) {
+		catalog, err := (&export.Cluster{Snapshot: c.Unresolved()}).Catalog(ctx)
+		if catalog != nil {
+			return catalog, nil
+		} else if errors.Is(err, base.ErrCorrupt) {
+			return nil, nil
+		}
+		return nil, err
+	}
+	if r.Replicas, err = compare.Run(ctx, c, o); err != nil {
+		return nil, err
+	}
+	var dirs []string
+	for _, m := range c.Members {
+		dirs = append(dirs, m.Dir)
+	}
+	for i := range r.Replicas.Regions {
+		if g := &r.Replicas.Regions[i]; g.Verdict == compare.Differs {
+			r.Differences = append(r.Differences, difference(g, dirs))
+		}
+	}
+	r.Rewind = partialRewind(c.Members, r.Replicas)
+	return r, nil
+}
+
+// mixed tells whether a store is given twice, or does not know its id.
+func mixed(members []*cluster.Member) bool {
+	for i, m := range members {
+		if m.StoreID == 0 || i > 0 && members[i-1].StoreID == m.StoreID {
+			return true
+		}
+	}
+	return false
+}
+
+// Problems returns the problems of the replicas. It leaves out differences that known damage
+// explains, and all differences if a rewind explains them.
+func (r *Result) Problems() (out []problem.Problem) {
+	if r.Rewind != nil {
+		return []problem.Problem{r.Rewind}
+	}
+	for _, d := range r.Differences {
+		if p := d.Problem(); p != nil {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// Regions returns the problems of the regions' ranges and peers, as check finds them: on each
+// store, and on all stores together.
+func (r *Result) Regions() []problem.Problem {
+	var stores []*check.CheckResult
+	var out []problem.Problem
+	for _, m := range r.members {
+		var regions []scan.Region
+		var unapplied []raftstate.Region // an entry may be a split
+		for _, p := range m.Replicas {
+			regions = append(regions, scan.Region{ID: p.Region.ID,
+				State: raftstate.RegionLocalState{State: p.State, Region: p.Region}})
+			if p.Last > p.Index {
+				unapplied = append(unapplied, p.Region)
+			}
+			unapplied = append(unapplied, p.Children...)
+		}
+		s := check.OfRegions(m.Dir, raftstate.StoreIdent{ClusterID: m.ClusterID,
+			StoreID: m.StoreID}, regions, unapplied)
+		stores, out = append(stores, s), append(out, s.Problems...)
+	}
+	return append(out, check.CheckTogether(stores, 0).Problems...)
+}
+
+// Coverage says how many regions with several replicas an examination has compared.
+type Coverage struct {
+	// Compared have at least two replicas with the same rows.
+	Compared int `json:"regions_compared"`
+	// Unread were compared only by their region records.
+	Unread int `json:"regions_not_read,omitempty"`
+	// InPart have a replica that stays, and that cannot be brought to the index of the others
+	// offline. Only the rows that it has were compared.
+	InPart int `json:"regions_compared_in_part,omitempty"`
+}
+
+// Coverage counts the regions.
+func (r *Result) Coverage() (c Coverage) {
+	if r.Replicas == nil {
+		return c
+	}
+	for _, g := range r.Replicas.Regions {
+		switch {
+		case g.Unread:
+			c.Unread++
+		case g.Verdict == compare.Differs:
+		case slices.ContainsFunc(g.Apart, func(p compare.Apart) bool {
+			return !p.Replaced && !p.NoData
+		}):
+			c.InPart++
+		case len(g.StoreIDs) > 1:
+			c.Compared++
+		}
+	}
+	return c
+}

@@ -1,0 +1,67 @@
+package replay
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// ApplySources applies the last entries of the regions that the course merges in, on top of the
+// store's view. regions are the replicas of the store, by id. It makes each source a tombstone
+// there, and returns their ids. ok is false if the store lacks a source, or one of its entries.
+func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (merged []uint64,
+	ok bool, err error) {
+	_, children := c.At(c.End)
+	for _, t := range c.turns {
+		if t.merge == nil {
+			continue
+		}
+		// A source that this course splits off has its first rows only afterwards.
+		if t.merge.Source == nil || slices.ContainsFunc(children,
+			func(r raftstate.Region) bool { return r.ID == t.merge.Source.ID }) {
+			return merged, false, nil
+		}
+		more, ok, err := applySource(s, regions, t)
+		if merged = append(merged, more...); !ok || err != nil {
+			return merged, false, err
+		}
+	}
+	return merged, true, nil
+}
+
+func applySource(s *scan.Store, regions map[uint64]scan.Region, t turn) (merged []uint64, ok bool,
+	err error) {
+	want := t.merge.Source
+	r := regions[want.ID]
+	if st := r.State.State; !r.Live() || r.Apply == nil ||
+		st != raftstate.Normal && st != raftstate.Merging {
+		return nil, false, nil
+	}
+	raft, err := s.RaftStateOf(r.ID)
+	if err != nil {
+		return nil, false, err
+	}
+	l := &pendingLog{region: &r, view: ownLog(s, r.ID),
+		plan: RegionPlan{Region: r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
+	if err := l.endWith(&plan.MergeEntries{Entry: t.entry}, t.merge.Commit); err != nil {
+		return nil, false, err
+	}
+	end, _ := l.course.At(t.merge.Commit)
+	if l.course.End < t.merge.Commit || !bytes.Equal(end.Region.StartKey, want.StartKey) ||
+		!bytes.Equal(end.Region.EndKey, want.EndKey) {
+		return nil, false, nil
+	}
+	gone := r
+	gone.State.State = raftstate.Tombstone
+	regions[r.ID] = gone // also ends a cycle of merges in damaged logs
+	if merged, ok, err = l.course.ApplySources(s, regions); ok {
+		l.view.steps = l.course.Steps()
+		var done Applied
+		done, err = applyLog(s, &l.plan, l.view, max(t.merge.Commit, l.plan.Derived.Applied))
+		ok = err == nil && done.Stopped == nil
+	}
+	return append(merged, r.ID), ok, err
+}

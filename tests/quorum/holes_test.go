@@ -1,0 +1,91 @@
+package quorum
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	readers "github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// holey is a store whose reports make a proof of the planner wrong.
+type holey struct {
+	repair.Store
+	right *regexp.Regexp
+	wrong string
+	blind bool // the next examination sees no replica
+}
+
+func (h *holey) Report(ctx context.Context, o report.Options, out io.Writer) error {
+	var b bytes.Buffer
+	err := h.Store.Report(ctx, o, &b)
+	if err == nil {
+		_, err = out.Write(h.right.ReplaceAll(b.Bytes(), []byte(h.wrong)))
+	}
+	return err
+}
+
+func (h *holey) Replicas(ctx context.Context) (compare.Store, error) {
+	s, err := h.Store.Replicas(ctx)
+	if h.blind {
+		s, h.blind = withoutReplicas{s}, false
+	}
+	return s, err
+}
+
+type withoutReplicas struct{ compare.Store }
+
+func (s withoutReplicas) Describe(ctx context.Context, ahead bool) (*readers.Info, error) {
+	info, err := s.Store.Describe(ctx, ahead)
+	if err == nil {
+		info.Replicas = nil
+	}
+	return info, err
+}
+
+// One store has lost old rows, which no raft log has. Each hole lets the planner prove its replica
+// intact. The examination finds it before the plan. If it does not, it keeps the fence.
+func TestExaminationFindsHolesInProofs(t *testing.T) {
+	t.Parallel()
+	s, _ := withOldRows(t)
+	ssts := slices.DeleteFunc(listed(t, s.mem, "/store0/db", ""),
+		func(path string) bool { return !strings.HasSuffix(path, ".sst") })
+	flip(slices.Max(ssts), .2)(t, s.mem) // that of the old write records
+	for _, hole := range []struct{ name, right, wrong string }{
+		{"the raft log has given all records back", `"gaps":"[^"]*"`, `"gaps":""`},
+		{"the sums cover only the locks", `"doubt":\{[^}]*\}`, `"doubt":{}`},
+		{"all sums are equal", `"sum":"[0-9a-f]*"`, `"sum":""`},
+	} {
+		for _, blind := range []bool{false, true} {
+			mem := s.copyOf(t)
+			var stores []repair.Store
+			for _, store := range repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
+				stores = append(stores,
+					&holey{store, regexp.MustCompile(hole.right), hole.wrong, blind})
+			}
+			res, err := repair.Cluster(t.Context(), stores, repair.ClusterOptions{
+				Command: "recover", Now: now, Threads: 2, Version: "test", Plan: s.options(0)})
+			fence, bad := engine.ReadFence(fixtures.Disk(mem), "/store0")
+			must(t, bad)
+			switch {
+			case blind && (!errors.Is(err, base.ErrPartial) || fence == nil ||
+				!strings.Contains(err.Error(), "the replicas of region")):
+				t.Errorf("%s, not examined first: fence %v, %v", hole.name, fence, err)
+			case !blind && (err != nil || fence != nil || len(res.Plan.Stores[0].Actions) != 1):
+				t.Errorf("%s: fence %v, %v", hole.name, fence, err)
+			}
+		}
+	}
+}
