@@ -33,14 +33,6 @@ func TiFlashError(dir, sign string) error {
 			"start, remove its store from PD, and start it on empty directories")}
 }
 
-// RefuseTiFlash returns an error if a store is among those that PD knows as TiFlash.
-func RefuseTiFlash(dir string, store uint64, tiflash []uint64) error {
-	if !slices.Contains(tiflash, store) {
-		return nil
-	}
-	return TiFlashError(dir, fmt.Sprintf("PD has store %d with the label of TiFlash", store))
-}
-
 // Labelled tells whether last_tikv.toml shows the labels of the store. A file that is cut off
 // before storage.data-dir may have lost them.
 func (c *Config) Labelled() bool { return c != nil && c.DataDir != "" }

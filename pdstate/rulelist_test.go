@@ -13,7 +13,7 @@ func TestBadRanges(t *testing.T) {
 	learner := rule("x", "l", "10", "2A", "learner", 1)
 	overriding, elsewhere := rule("pd", "z", "10", "20", "follower", 1), voters
 	overriding.Override = true
-	elsewhere.LabelConstraints = []LabelConstraint{{Key: "zone", Op: "in", Values: []string{"east"}}}
+	elsewhere.LabelConstraints = []LabelConstraint{{Key: "zone", Op: "exists"}}
 	const noVoter = "needs at least one leader or voter"
 	for what, c := range map[string]struct {
 		rules  []Rule

@@ -2,11 +2,22 @@ package scan
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
+
+// RefuseIfTiFlash returns an error if a store is among those that PD knows as TiFlash.
+func RefuseIfTiFlash(dir string, store uint64, tiflash []uint64) error {
+	if !slices.Contains(tiflash, store) {
+		return nil
+	}
+	return engine.TiFlashError(dir,
+		fmt.Sprintf("PD has store %d with the label of TiFlash", store))
+}
 
 // RefuseTiFlash recognises TiFlash's proxy after it has lost its last_tikv.toml, in a copy without
 // the other files of TiFlash: all replicas are learners, and none has a row. A store of TiKV in

@@ -17,11 +17,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 func (a *App) compareCmd() *cobra.Command {
@@ -66,7 +66,7 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 	}
 	for i := 0; e != nil && i < len(c.Members); i++ {
 		m := c.Members[i]
-		if err := engine.RefuseTiFlash(m.Dir, m.StoreID, pdstate.TiFlashIDs(e.Stores)); err != nil {
+		if err := scan.RefuseIfTiFlash(m.Dir, m.StoreID, pdstate.TiFlashIDs(e.Stores)); err != nil {
 			return 0, err
 		}
 	}

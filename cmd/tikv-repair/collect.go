@@ -15,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -255,7 +254,7 @@ func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
 			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",
 				a.Name, s.Ident.ClusterID, c.PDDirs[0], c.PD[0].ClusterID), s.Close())
 		} else if err == nil && c.PD != nil {
-			err = engine.RefuseTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(c.PD[0].Stores))
+			err = scan.RefuseIfTiFlash(a.Name, s.Ident.StoreID, pdstate.TiFlashIDs(c.PD[0].Stores))
 			if err != nil {
 				return nil, errors.Join(err, s.Close())
 			}

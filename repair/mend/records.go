@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -26,7 +25,7 @@ func (m *mending) lostRecords() error {
 			k, err = pd.PD(m.Ctx)
 		}
 		if err == nil {
-			err = engine.RefuseTiFlash(m.Store.Layout.Dir, m.Store.Ident.StoreID, k.TiFlash)
+			err = scan.RefuseIfTiFlash(m.Store.Layout.Dir, m.Store.Ident.StoreID, k.TiFlash)
 		}
 		if err != nil {
 			return err

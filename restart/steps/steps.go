@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Restart is the result of ForPD.
@@ -90,7 +90,7 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 			if d.Store == nil {
 				continue
 			}
-			err := engine.RefuseTiFlash(dirs[i], d.Store.StoreID, pdstate.TiFlashIDs(p.Stores))
+			err := scan.RefuseIfTiFlash(dirs[i], d.Store.StoreID, pdstate.TiFlashIDs(p.Stores))
 			if err != nil {
 				return in, nil, err
 			}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // PDResult is the result of PD.
@@ -53,7 +53,7 @@ func (r *CheckResult) KnowTiFlash(members []*PDResult) error {
 			r.tiflash = append(r.tiflash, m.known.TiFlashIDs()...)
 		}
 	}
-	return engine.RefuseTiFlash(r.Dir, r.StoreID, r.tiflash)
+	return scan.RefuseIfTiFlash(r.Dir, r.StoreID, r.tiflash)
 }
 
 // WithPD adds the problems that show when the members of PD are compared with the stores.
