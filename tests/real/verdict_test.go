@@ -173,13 +173,13 @@ func (c *cluster) sameReplicas() {
 	replicated := len(slices.DeleteFunc(c.regions(), alone))
 	c.stop()
 	c.giveToOwner()
-	args := append([]string{"--pd", c.place("pd")}, c.dirs()...)
-	c.run(0, append([]string{"check"}, args...)...)
+	c.run(0, append([]string{"check", c.place("pd")}, c.dirs()...)...)
 	if len(c.all()) == 1 {
 		return
 	}
 	var compared struct{ Regions []struct{ Verdict string } }
-	output, status := c.attempt(append([]string{"compare", "--json"}, args...)...)
+	compare := append([]string{"compare", "--pd", c.place("pd")}, c.dirs()...)
+	output, status := c.attempt(append(compare, "--json")...)
 	check(c.T, json.Unmarshal([]byte(output), &compared))
 	verdicts := map[string]int{}
 	for _, r := range compared.Regions {
@@ -187,7 +187,7 @@ func (c *cluster) sameReplicas() {
 	}
 	// PD may have been moving some replicas. compare calls their regions unclear, and ends with 0.
 	if c.Log("replicas:", verdicts); status != 0 || 2*verdicts["equal"] < replicated {
-		c.attempt(append([]string{"compare"}, args...)...) // for the story
+		c.attempt(compare...) // for the story
 		c.Errorf("compare: exit status %d for %d regions with several replicas", status, replicated)
 	}
 }
