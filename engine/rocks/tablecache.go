@@ -68,6 +68,8 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	}
 	if c.clip && f.Number < firstIngested {
 		o.Lower, o.Upper = clip(f)
+	} else if f.Number < firstIngested {
+		o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
 	}
 	t.r, t.err = sst.Open(c.fs, c.path(f.Number), o)
 	if t.err != nil {

@@ -147,25 +147,33 @@ func (b *Batches) Next() bool {
 			if b.blk+1 >= len(b.r.index) {
 				return false
 			}
-			if !b.load(b.blk + 1) {
-				if !b.r.skips(b.blk, b.err) {
+			if !b.load(b.blk+1) || !b.begin() {
+				if !b.skip() {
 					return false
 				}
-				b.err, b.block, b.off = nil, block{}, 0
 				continue
 			}
-			if !b.begin() {
+		}
+		if !b.decode() || !b.vet() {
+			if !b.skip() {
 				return false
 			}
-		}
-		if !b.decode() {
-			return false
+			continue
 		}
 		if b.Watch != nil {
 			b.Watch(b.blk, b.off >= len(b.block.entries), &b.Batch)
 		}
 		b.clip()
 	}
+	return true
+}
+
+// skip gives up the loaded block after an error, if the reader continues behind damage.
+func (b *Batches) skip() bool {
+	if b.recs = b.recs[:0]; !b.r.skips(b.blk, b.err) {
+		return false
+	}
+	b.err, b.block, b.off, b.sought = nil, block{}, 0, nil
 	return true
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"math"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -83,18 +82,8 @@ func (b *Batches) decodeEntry(d *decoder) bool {
 				d.prev)
 		}
 	}
-	switch ikey.Kind(trailer) {
-	case ikey.KindPut, ikey.KindDelete, ikey.KindSingleDelete, ikey.KindBlobIndex:
-	case ikey.KindRangeDelete:
-		return b.corrupt("range tombstone among the point records")
-	default:
-		e := base.Unsupportedf(b.r.path, "record type %s", kindName(ikey.Kind(trailer)))
-		e.CF, e.Key = b.r.o.CF, bytes.Clone(user)
-		b.err = e
+	if b.err = b.r.badRecord(b.blk, user, trailer); b.err != nil {
 		return false
-	}
-	if b.r.global && trailer>>8 != 0 {
-		return b.corrupt("record has a sequence number of its own in a file with a global one")
 	}
 	p += int(unshared)
 	d.recs = append(d.recs, batchRec{trailer: trailer | d.global, key: uint32(at),

@@ -5,7 +5,6 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 )
 
@@ -85,6 +84,9 @@ func (it *iter) readBlock(i int) bool {
 	b, bad := parseBlock(payload)
 	if bad != "" {
 		return it.corrupt(e.h, bad)
+	}
+	if err := it.r.vet(i, b); err != nil {
+		return it.fail(err)
 	}
 	it.c.load(b)
 	it.blk = i
@@ -201,20 +203,10 @@ func (it *iter) beyondUpper() bool {
 // accept decodes and checks the record of the cursor.
 func (it *iter) accept() bool {
 	k, _ := ikey.Decode(it.c.key)
-	switch k.Kind {
-	case ikey.KindPut, ikey.KindDelete, ikey.KindSingleDelete, ikey.KindBlobIndex:
-	case ikey.KindRangeDelete:
-		return it.corrupt(it.r.index[it.blk].h, "range tombstone among the point records")
-	default:
-		e := base.Unsupportedf(it.r.path, "record type %s", kindName(k.Kind))
-		e.CF, e.Key = it.r.o.CF, bytes.Clone(k.User)
-		return it.fail(e)
+	if err := it.r.badRecord(it.blk, k.User, ikey.Pack(k.Seq, k.Kind)); err != nil {
+		return it.fail(err)
 	}
 	if it.r.global {
-		if k.Seq != 0 {
-			return it.corrupt(it.r.index[it.blk].h, "record has a sequence number of its own in "+
-				"a file with a global one")
-		}
 		k.Seq = it.r.globalSeq
 	}
 	if it.upper != nil && bytes.Compare(k.User, it.upper) >= 0 {
@@ -223,21 +215,6 @@ func (it *iter) accept() bool {
 	}
 	it.key, it.valid = k, true
 	return true
-}
-
-// kindName returns the name of a record type, also of those types of RocksDB that a TiKV store does
-// not hold.
-// Source: tikv/rocksdb 8.10.tikv db/dbformat.h (ValueType).
-func kindName(k ikey.Kind) string {
-	switch k {
-	case 0x14:
-		return "deletion with timestamp (0x14)"
-	case 0x16:
-		return "wide-column entity (0x16)"
-	case 0x19:
-		return "BlobDB index (0x19)"
-	}
-	return k.String()
 }
 
 func (it *iter) Key() ikey.Key { return it.key }

@@ -23,6 +23,9 @@ type ReaderOptions struct {
 	// (external_sst_file.version >= 2) every record has this sequence. ikey.MaxSeq means unknown:
 	// the property of the file counts.
 	LargestSeq uint64
+	// Smallest and Largest are the user keys of the boundaries in the MANIFEST; nil: unknown. With
+	// Skip, a block is damaged if it has a record outside of them, or above LargestSeq.
+	Smallest, Largest []byte
 	// IgnoreStoredSeq ignores the sequence number that is stored in a file made for ingestion. An
 	// ingest that a crash interrupted leaves one there.
 	IgnoreStoredSeq bool
@@ -58,7 +61,8 @@ type Reader struct {
 	global    bool
 	globalSeq uint64
 	// whole: a table without its index has all its data blocks, see salvage.
-	whole bool
+	whole  bool
+	vetted blockSet
 }
 
 // Keys of the metaindex. Source: tikv/rocksdb 8.10.tikv
@@ -404,11 +408,16 @@ func (r *Reader) RangeDels() ([]ikey.RangeDel, error) {
 	if !ok {
 		return nil, nil
 	}
-	b, err := r.metaBlock(h)
+	out, err := r.rangeDels(h)
 	if r.o.Skip != nil && base.Unreadable(err) {
 		r.o.Skip(Gap{Err: err})
 		return nil, nil
 	}
+	return out, err
+}
+
+func (r *Reader) rangeDels(h handle) ([]ikey.RangeDel, error) {
+	b, err := r.metaBlock(h)
 	if err != nil {
 		return nil, err
 	}
