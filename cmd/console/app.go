@@ -90,6 +90,8 @@ type App struct {
 	beats  func()          // ends the progress
 	failed error           // see FailWith
 	told   error           // see Told
+	// operands are the arguments of cmd that are no flags.
+	operands []string
 	// understood: the command line was parsed. Later errors are not about usage.
 	understood bool
 }
@@ -174,7 +176,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	if a.LimitThreads != nil {
 		a.LimitThreads(a.Threads)
 	}
-	a.understood, a.cmd = true, cmd
+	a.understood, a.cmd, a.operands = true, cmd, args
 	a.Hosts.typed = a.typedFlags()
 	if err := a.checkFlagHosts(args); err != nil {
 		return err
@@ -246,7 +248,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		if err != a.told {
 			a.PrintError(err)
 		}
-		a.Log.Error(err.Error(), "next", base.Next(err))
+		a.Log.Error(err.Error(), "next", a.NextStep(err).String())
 	}
 	a.Log.Info("tikv-repair ends", "exit_status", fmt.Sprint(status))
 	if err := a.Log.close(); err != nil {

@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 const (
 	exitOK          = 0
+	exitDamaged     = 2
 	exitBug         = 70
 	exitInterrupted = 130
 )
@@ -29,7 +32,7 @@ func ExitStatus(err error) int {
 	case errors.Is(class, base.ErrProblems):
 		return 1
 	case errors.Is(class, base.ErrCorrupt), errors.Is(class, base.ErrUnsupported):
-		return 2
+		return exitDamaged
 	case errors.Is(class, base.ErrNotStore):
 		return 10
 	case errors.Is(class, base.ErrInUse):
@@ -75,8 +78,37 @@ const exitHelp = `Exit status:
 func (a *App) PrintError(err error) {
 	f := a.Format()
 	f.Width, f.Colors = 0, a.Terminal && a.Colors
-	d := &Doc{[]block{message{problem.Error, err.Error()}, nextStep(base.Advice(err))}}
+	d := &Doc{[]block{message{problem.Error, err.Error()}, nextStep(a.NextStep(err))}}
 	_ = putDoc(a.Stderr, d, f) // there is no other place to tell
+}
+
+// NextStep returns the next step of an error of a command on dirs, which may be unknown. Every
+// error with exit status 2 has one: damage can be met in any place that reads, and few of these
+// places know a repair.
+func NextStep(err error, dirs []string) advice.Text {
+	if own := base.Advice(err); own != nil || ExitStatus(err) != exitDamaged {
+		return own
+	}
+	check := advice.Say("`check DIR…`")
+	if len(dirs) > 0 {
+		check = advice.Say("`check %D`", dirs)
+	}
+	next := advice.Say("%s names the damage and its repair; if that repair fails, leave out the "+
+		"damaged store: `recover --failed-stores ID DIR…`", check)
+	if errors.Is(ClassOf(err), base.ErrUnsupported) {
+		next = advice.Say("try a newer release of this tool; if a file may be damaged, %s", next)
+	}
+	return next
+}
+
+// NextStep is the function NextStep for the directories of the running command.
+func (a *App) NextStep(err error) advice.Text {
+	var dirs []string
+	if a.cmd != nil && !a.Beside() &&
+		strings.HasSuffix(strings.TrimSuffix(a.cmd.Use, "…"), " DIR") {
+		dirs = a.operands
+	}
+	return NextStep(err, dirs)
 }
 
 // Usagef is an error of the command line.

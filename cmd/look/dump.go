@@ -139,7 +139,7 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 	stop := console.Watch(a.FS, "dump", o.Meter)
 	done, err := c.PrintPairs(ctx, o, a.Stdout, func(err error) {
 		a.PrintError(err)
-		a.Log.Error(err.Error(), "next", base.Next(err))
+		a.Log.Error(err.Error(), "next", a.NextStep(err).String())
 	})
 	if stop(); err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 // Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
@@ -99,5 +98,5 @@ func (a *App) fail(f *failures, dir string, err error, several bool) {
 		a.PrintError(err)
 	}
 	f.first = cmp.Or(f.first, err)
-	f.Failed = append(f.Failed, failedDir{dir, err.Error(), a.Spell(base.Advice(err)).String()})
+	f.Failed = append(f.Failed, failedDir{dir, err.Error(), a.Spell(a.NextStep(err)).String()})
 }

@@ -362,7 +362,8 @@ func (v *view) judge(p *Page, failed error) {
 }
 
 func (v *view) failure(p *Page, failed error) {
-	v.Mood, v.Error, v.Next = "error", sentence(failed.Error()), p.steps(base.Advice(failed), "")
+	v.Mood, v.Error = "error", sentence(failed.Error())
+	v.Next = p.steps(console.NextStep(failed, nil), "")
 	switch {
 	case errors.Is(failed, base.ErrPartial):
 		v.Verdict = "Stopped half-way"
