@@ -242,7 +242,7 @@ func (a *planned) raft(act *plan.Action) error {
 	old := raftstate.RaftLocalState{}
 	if act.Kind == plan.ActionRewrite {
 		st, err := a.Store.RaftStateOf(id)
-		if err != nil {
+		if err != nil && !base.Unreadable(err) { // the new state replaces a damaged one
 			return err
 		}
 		if st != nil {

@@ -73,6 +73,10 @@ func (k *dbKV) Get(key []byte) ([]byte, bool, error) {
 		}
 	}
 	v, kind, ok, err := k.cf.Get(key)
+	if err != nil && err == k.cf.GapAt(key) {
+		// As in raft-engine, a state is missing if damage has taken it. The database lists the gap.
+		return nil, false, nil
+	}
 	if ok && kind == ikey.KindBlobIndex {
 		return nil, false, errBlob(key)
 	}
