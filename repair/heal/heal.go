@@ -106,7 +106,7 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 		}
 	}
 	h.pointers = h.unchecked(allData) // the raft logs add only plain values
-	return h.findBadStates()
+	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
 }
 
 // All plans the whole healing of a store, for a plan that decides about its regions. It returns nil
@@ -200,16 +200,16 @@ func (h *Healing) ReadRegions(threads int) error {
 	if err != nil {
 		return err
 	}
-	if db := s.RaftDB; db != nil {
-		damaged, err := db.FindDamage(threads, nil)
-		h.renew = len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil
-		return err
-	}
 	h.renew = slices.ContainsFunc(s.Damage(), func(p problem.Problem) bool {
 		_, log := p.(*problem.RaftLogDamage)
 		return log
 	})
-	return nil
+	if db := s.RaftDB; db != nil {
+		var damaged map[uint64]bool
+		damaged, err = db.FindDamage(threads, nil)
+		h.renew = h.renew || len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil
+	}
+	return err
 }
 
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.

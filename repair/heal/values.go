@@ -13,9 +13,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -31,8 +34,9 @@ type broken struct {
 	delete  []recordKey
 	put     *recordKey
 	content []byte
-	lock    bool // the record is a lock
-	newest  bool // the record is the newest version of its row
+	value   []byte // the database key of the value that it lacks; nil: it lacks none
+	lock    bool   // the record is a lock
+	newest  bool   // the record is the newest version of its row
 }
 
 type recordKey struct {
@@ -42,7 +46,7 @@ type recordKey struct {
 
 // FindBroken looks for broken records: at the given user keys, in upper-case hex, or in the whole
 // store if there are none. If lastCopy is true, no other store has these regions. Then a lock that
-// this store cannot decide is broken, too.
+// this store cannot decide is broken, too. A record whose value is in the raft logs gets it back.
 func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 	ranges, err := rangesOf(keys)
 	if err != nil {
@@ -63,15 +67,55 @@ func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 			return err
 		}
 	}
-	for _, r := range ranges {
-		if r.single {
+	withoutValues := func() error {
+		for _, r := range ranges {
+			if r.single {
+				continue
+			}
+			if err := h.lostValues(r, add); err != nil {
+				return err
+			}
+		}
+		return h.lostLocks(keys, lastCopy, add)
+	}
+	first := len(h.broken)
+	if err := withoutValues(); err != nil {
+		return err
+	}
+	if n, err := h.valuesFromLogs(h.broken[first:]); n == 0 || err != nil {
+		return err
+	}
+	h.broken = h.broken[:first]
+	return withoutValues()
+}
+
+// valuesFromLogs restores the values that broken records lack, whatever has taken them. It returns
+// their number.
+func (h *Healing) valuesFromLogs(all []broken) (int64, error) {
+	s := h.Store
+	var spans []plan.Span
+	for _, b := range all {
+		if b.value == nil {
 			continue
 		}
-		if err := h.lostValues(r, add); err != nil {
-			return err
+		// GC may have deleted the value of an old version. If write records are lost, an old
+		// version can look like the newest one.
+		old := !b.newest && b.delete[0].cf == scan.CFWrite || s.DB.Salvaged ||
+			s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
+		if collected, err := h.deleted(b.value); err != nil {
+			return 0, err
+		} else if !collected || !old {
+			spans = append(spans, plan.Span{Start: b.value[1:],
+				End: append(bytes.Clone(b.value[1:]), 0)})
 		}
 	}
-	return h.lostLocks(keys, lastCopy, add)
+	if len(spans) == 0 || s.Raft == nil {
+		return 0, nil
+	}
+	n, _, err := (&relog.Logs{Store: s}).Refill(rows.Lost{Newest: ikey.MaxSeq, Needed: true,
+		Spans: map[string][]plan.Span{scan.CFDefault: plan.Union(spans)}})
+	h.Restored += n
+	return n, err
 }
 
 // EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the tables,
@@ -94,6 +138,29 @@ func (h *Healing) EmptyBlobs() error {
 		from, err = h.moveValues(from)
 	}
 	return err
+}
+
+// findCollectedBlobs counts a blob file as damaged if Titan has deleted it, and a row of a live
+// region points into it.
+func (h *Healing) findCollectedBlobs() error {
+	if h.Store.Titan == nil || len(h.pointers) == 0 {
+		return nil
+	}
+	v, err := h.recordsIn(scan.CFDefault, h.pointers, nil)
+	if err != nil {
+		return err
+	}
+	regions := h.Store.RegionFinder()
+	for ok := v.First(); ok; ok = v.Next() {
+		if v.Kind() != ikey.KindBlobIndex || regions.ID(v.User()) == 0 {
+			continue
+		}
+		x, bad := titan.ParseIndex(v.Value())
+		if _, live := h.Store.Titan.Manifest().Files[x.File]; !live || bad != nil {
+			h.blobs[x.File] = true
+		}
+	}
+	return errors.Join(v.Err(), v.Close())
 }
 
 // titanElsewhere returns an error if tables point to blob files, but Titan's directory is not
@@ -205,8 +272,9 @@ func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
 		} else if has {
 			continue
 		}
+		value := mvcc.AppendTS(bytes.Clone(prefix), w.StartTS)
 		if old && !h.Collected {
-			collected, err := h.deleted(mvcc.AppendTS(bytes.Clone(prefix), w.StartTS))
+			collected, err := h.deleted(value)
 			if err != nil {
 				return err
 			}
@@ -218,7 +286,7 @@ func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
 		if err != nil {
 			return err
 		}
-		found(broken{user: user, newest: !old,
+		found(broken{user: user, newest: !old, value: value,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return nil
@@ -286,6 +354,7 @@ func (h *Healing) lostLocks(keys []string, lastCopy bool, found func(broken)) er
 			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
 		switch {
 		case empty:
+			b.value = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
 		case resolved && commit > 0:
 		case d.Act == txn.Commit:
 			b.put = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}

@@ -20,7 +20,7 @@ func (m *mending) planKeys() (changes bool, err error) {
 		}
 	}
 	raw, err := m.dropRaw(keys)
-	return m.heal.Broken() > 0 || raw, err
+	return m.heal.Broken() > 0 || m.heal.Restored > 0 || raw, err
 }
 
 // dropRaw deletes the raw keys among keys, or all if the arguments have RawKeys. It returns whether

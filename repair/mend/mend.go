@@ -93,7 +93,8 @@ func (a Args) Plan(e *region.Edits) (bool, error) {
 		return false, err
 	}
 	err = m.heal.Complete(m.Change, &m.Batch, m.Options.Now)
-	return len(m.Result.Lines)+m.heal.Broken() > 0 || m.heal.Damaged() || raw, err
+	return len(m.Result.Lines)+m.heal.Broken() > 0 || m.heal.Restored > 0 || m.heal.Damaged() ||
+		raw, err
 }
 
 // planAll takes everything unreadable out of the files, and decides about the regions.
@@ -113,7 +114,6 @@ func (m *mending) planAll() (err error) {
 	if err := cmp.Or(m.heal.DropBadStates(), m.heal.FromLogs()); err != nil {
 		return err
 	}
-	m.Result.Restored = m.heal.Restored
 	if err := m.heal.EmptyBlobs(); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (m *mending) dropBroken() error {
 		}
 	})
 	m.Result.Lost = append(m.Result.Lost, problem.Describe(m.heal.BadRecords())...)
-	if m.Result.Locks = m.heal.Locks; lost != nil {
+	if m.Result.Locks, m.Result.Restored = m.heal.Locks, m.heal.Restored; lost != nil {
 		m.Result.Lost = append(m.Result.Lost, problem.Describe([]problem.Problem{lost})...)
 	}
 	return err

@@ -22,6 +22,8 @@ type Lost struct {
 	Oldest, Newest uint64
 	// Unflushed: the records were in write-ahead logs, and the region records in SSTs are older.
 	Unflushed bool
+	// Needed: the records are values that readers need. A tombstone of one is not GC's.
+	Needed bool
 	// FirstLog is the first write-ahead log that had such records; 0: unknown. SSTs with lower
 	// numbers are older than they are.
 	FirstLog uint64

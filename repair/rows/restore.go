@@ -197,7 +197,9 @@ func (x *restoring) neededValues() error {
 }
 
 // removed tells whether the store has deleted a value after the logs have written it.
-func (x *restoring) removed(have stored) bool { return have.deleted && !x.lost.Unflushed }
+func (x *restoring) removed(have stored) bool {
+	return have.deleted && !x.lost.Unflushed && !x.lost.Needed
+}
 
 // startsOf returns the transactions whose values a row of the store needs, ascending.
 func (x *restoring) startsOf(row []byte) (out []mvcc.TS, err error) {
