@@ -3,6 +3,7 @@ package scan
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -25,6 +26,16 @@ func (s *Store) loadIdent() error {
 			Reason: "no readable record has it, and part of the write-ahead log is damaged",
 			Err:    lost, Advice: advice.Say("`check %D`", s.Layout.Dir)}
 	}
+	var bad error
+	if ok {
+		s.Ident, bad = raftstate.ParseStoreIdent(v)
+	} else if err == nil && s.hasRegionRecords() { // TiKV writes the identity first
+		bad = errors.New("the record is missing")
+	}
+	if bad != nil {
+		err = &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
+			CF: CFDefault, Err: bad}
+	}
 	if s.o.SkipDamage && base.Unreadable(err) {
 		s.IdentLost = true
 		// The rows can be read without it, if their form is known.
@@ -46,11 +57,17 @@ func (s *Store) loadIdent() error {
 			Advice: advice.Say("look for the missing files: `check %D`; if they are lost, leave "+
 				"this directory out, and recover asks for the number of the store", s.Layout.Dir)}
 	}
-	if s.Ident, err = raftstate.ParseStoreIdent(v); err != nil {
-		return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: s.Layout.KVDir,
-			CF: CFDefault, Err: err}
-	}
 	return nil
+}
+
+// hasRegionRecords tells whether the raft column family has a readable record.
+func (s *Store) hasRegionRecords() bool {
+	v, err := s.DB.CF(CFRaft).NewStream(nil, nil, nil)
+	if err != nil {
+		return false
+	}
+	defer v.Close()
+	return v.First()
 }
 
 // Identify gives a store its lost identity back, in the view of its database.
