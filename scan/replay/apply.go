@@ -191,7 +191,7 @@ func (w *writes) take(s *scan.Store, r scan.Region, q raftstate.Request,
 	find importFinder) (reason string, err error) {
 	lower, upper := r.Bounds()
 	if q.Op == raftstate.OpIngest {
-		x, reason, err := importedTable(s, q.SST, find)
+		x, reason, _, err := importedTable(s, q.SST, find)
 		if x != nil && !x.Within(lower, upper) {
 			reason = beyondRegion
 		}

@@ -14,19 +14,20 @@ import (
 const beyondRegion = "the file that it ingests reaches beyond the region"
 
 // importedTable opens and verifies the file of an ingest command. If the file cannot be ingested,
-// the second result is the reason.
-func importedTable(s *scan.Store, m *raftstate.SST, find importFinder) (*rocks.External, string,
-	error) {
+// it returns the reason, and whether the file is missing or damaged.
+func importedTable(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks.External,
+	reason string, lost bool, err error) {
 	path, absent := find(m)
 	if absent != "" {
-		return nil, absent, nil
+		return nil, absent, true, nil
 	}
-	x, err := s.DB.External(m.CF, path)
+	x, err = s.DB.External(m.CF, path)
 	switch {
 	case errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrUnsupported):
-		return nil, fmt.Sprintf("the file that it ingests cannot be used: %v", err), nil
+		return nil, fmt.Sprintf("the file that it ingests cannot be used: %v", err),
+			errors.Is(err, base.ErrCorrupt), nil
 	}
-	return x, "", err
+	return x, "", false, err
 }
 
 // importFinder finds the file that an ingest command names. If there is none, absent is the reason.
@@ -68,16 +69,14 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 				q.SST.Epoch.Version < now.Epoch.Version {
 				continue
 			}
-			absent := ""
-			x, reason, err := importedTable(s, q.SST, func(m *raftstate.SST) (path, no string) {
-				path, absent = importFile(s, m)
-				return path, absent
+			x, reason, lost, err := importedTable(s, q.SST, func(m *raftstate.SST) (string, string) {
+				return importFile(s, m)
 			})
 			if x != nil && q.SST.Epoch == now.Epoch && !x.Within(lower, upper) {
 				reason = beyondRegion
 			}
 			if reason != "" || err != nil {
-				return reason, absent != "", err
+				return reason, lost, err
 			}
 		case q.Op == raftstate.OpOther:
 			return "request " + q.Name, false, nil
