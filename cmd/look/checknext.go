@@ -83,16 +83,18 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 		return mend && value
 	}
 	ofStart := func(p problem.Problem) bool {
-		return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p)
+		return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p) || badLog(p)
 	}
 	ofCluster := func(p problem.Problem) bool {
 		return is[*problem.ClusterStart](p) || is[*problem.OddReplica](p) ||
-			is[*problem.NoMajority](p) || is[*problem.StaleLock](p)
+			is[*problem.NoMajority](p) || is[*problem.StaleLock](p) || badLog(p)
 	}
 	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
 	for _, p := range errors {
 		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
 			stuck = append(stuck, start.Region)
+		} else if badLog(p) {
+			stuck = append(stuck, problem.Facts(p).(*problem.RaftEntries).Region)
 		}
 	}
 	folders := repeated("--look-in", advice.File, lookIn)
@@ -126,6 +128,12 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 			"`tombstone --regions %s %D`", commas(stuck), c.stores), ofStart}
 	}
 	return nextStep{}
+}
+
+// badLog tells whether a problem is a damaged log entry of a region that has other replicas.
+func badLog(p problem.Problem) bool {
+	e, ok := problem.Facts(p).(*problem.RaftEntries)
+	return ok && !e.Compacted && len(e.Others) > 0
 }
 
 // need is the kind of repair that the errors of one store need.

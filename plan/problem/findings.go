@@ -215,6 +215,8 @@ type RaftEntries struct {
 	// Compacted: they are the first ones of the log, and applied. The log was truncated, and the
 	// apply state that says so is lost.
 	Compacted bool `json:"compacted,omitempty"`
+	// Others are the stores with other replicas of the region.
+	Others []uint64 `json:"other_store_ids,omitempty"`
 }
 
 func (*RaftEntries) Name() string { return "raft-entries" }

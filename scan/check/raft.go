@@ -107,7 +107,7 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 	const missing = "missing"
 	lost := func(from, to uint64, why string) {
 		c.add(&problem.RaftEntries{Store: c.store(), Region: region, From: from, To: to,
-			Applied: d.Applied, Reason: why,
+			Applied: d.Applied, Reason: why, Others: r.State.Region.OtherStores(c.store()),
 			// A merge reads applied entries again.
 			Compacted: why == missing && from == d.Truncated.Index+1 && to < d.Applied &&
 				r.State.State == raftstate.Normal})
