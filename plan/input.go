@@ -184,7 +184,8 @@ func (r *PeerRecords) Plain() bool {
 
 // equal tells whether two usual replicas have the same records.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
-	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.LockedAt == o.LockedAt &&
+	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Tail == o.Tail &&
+		r.LockedAt == o.LockedAt &&
 		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
 		r.usual() && o.usual()
 }

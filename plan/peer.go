@@ -146,7 +146,8 @@ func (p *PeerReport) NewestCommit() (ts mvcc.TS) {
 func SameAt(a, b *PeerReport, index uint64) (same, known bool) {
 	ga, oka := a.GroupAt(index)
 	gb, okb := b.GroupAt(index)
-	if oka && okb && ga.Kind != GroupMissing && gb.Kind != GroupMissing {
+	if oka && okb && ga.Kind != GroupMissing && gb.Kind != GroupMissing && !ga.Undecodable() &&
+		!gb.Undecodable() {
 		return ga.Term == gb.Term && ga.Kind == gb.Kind && ga.Epoch == gb.Epoch, true
 	}
 	ta, oka := a.TermAt(index)
@@ -221,6 +222,9 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 	}
 	return 0
 }
+
+// Undecodable tells whether the group is an entry whose command is damaged. Only its term is known.
+func (g LogGroup) Undecodable() bool { return g.Kind == GroupOpaque && g.StopsTiKV }
 
 // onlyAbove tells whether all changes of a group to the data are above t, so that a rewind to t
 // removes them again. The deletion of a lock has no timestamp and does not count: if the lock still

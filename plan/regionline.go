@@ -76,6 +76,9 @@ func (l *regionLine) peer(p *PeerReport) bool {
 		}
 		l.want(`]`)
 	}
+	if l.has(`,"log_tail":`) {
+		p.Tail = LogTail(l.quoted())
+	}
 	l.want(`}`)
 	return !l.failed && len(l.rest) == 0
 }

@@ -217,7 +217,8 @@ type PeerRecords struct {
 	RaftNumbers
 	// Log sums up the entries of (truncated, last], in index order, without gaps. Entries that are
 	// missing or cannot be read are groups of kind GroupMissing.
-	Log []LogGroup `json:"log,omitempty"`
+	Log  []LogGroup `json:"log,omitempty"`
+	Tail LogTail    `json:"log_tail,omitempty"`
 }
 
 // RaftNumbers are the indexes and terms of one peer, from its records and its log.

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -12,17 +13,46 @@ import (
 // can lack its end, too.
 func (pl *planner) findForgetful() {
 	for _, s := range pl.in.Stores {
-		if slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
-			return p.Name == (*problem.RaftLogDamage)(nil).Name()
-		}) {
+		if logDamaged(s) {
 			pl.forgetful[s.StoreID] = true
 		}
 	}
-	for _, p := range pl.in.Peers {
-		if p.Live() && p.State != raftstate.Applying && p.Commit > p.Last {
+	for r := range pl.in.Regions() {
+		for _, p := range r.Live {
+			if p.State != raftstate.Applying && p.Commit > p.Last {
+				pl.forgetful[p.StoreID] = true
+			}
+			for _, g := range p.Log {
+				if a := g.Admin; a != nil && a.Type == raftstate.AdminCommitMerge && a.Source != nil {
+					pl.findForgetfulSources(a)
+				}
+			}
+		}
+	}
+}
+
+// findForgetfulSources finds the stores that cannot finish a merge. The leader of the source leaves
+// only those entries out of the command that all its peers have acknowledged.
+func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
+	peers := pl.in.Peers
+	i, _ := slices.BinarySearchFunc(peers, merge.Source.ID, func(p *plan.PeerReport, id uint64) int {
+		return cmp.Compare(p.RegionID, id)
+	})
+	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
+		p := peers[i]
+		own, _ := p.Region.PeerOn(p.StoreID)
+		if q, listed := merge.Source.PeerOn(p.StoreID); listed && q.ID == own.ID && p.Live() &&
+			p.LacksMerge(merge) {
 			pl.forgetful[p.StoreID] = true
 		}
 	}
+}
+
+// logDamaged tells whether the files of a raft store are damaged.
+func logDamaged(s *plan.StoreReport) bool {
+	return slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
+		return p.Name == (*problem.RaftLogDamage)(nil).Name()
+	})
 }
 
 // ackedEnd returns the last entry of a copy that clients may have been told about, with its term.

@@ -130,6 +130,8 @@ func (pl *planner) whyDelete(p *plan.PeerReport) string {
 	switch {
 	case why != "":
 		return why
+	case p.Snapshot != nil && !p.Snapshot.Complete:
+		return "it cannot finish its snapshot: " + p.Snapshot.Reason
 	case pl.usedElsewhere[p]:
 		return "its data are used for keys that no other replica has"
 	case p.Overlaps != 0:

@@ -48,7 +48,7 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	end, _ := w.LogEnd()
 	committed, _ := p.CommittedEnd()
 	if same, known := plan.SameAt(p, w, p.Applied); !same || !known || end < committed ||
-		w.State != raftstate.Normal || !w.Region.Equal(*p.Region) {
+		p.CommitTerm > w.HardTerm || w.State != raftstate.Normal || !w.Region.Equal(*p.Region) {
 		return false
 	}
 	// The leader sends the later entries again. An ingest would lack its file, and a merge may need

@@ -37,6 +37,8 @@ func (pl *planner) stuckMerge(g *group) string {
 				} else if source == nil && pl.pendingReplicas[e.Admin.Source.ID][p.StoreID] {
 					log := max(raftstate.InitLogIndex, pl.Store(p.StoreID).Logs[e.Admin.Source.ID])
 					stuck = log+uint64(e.Admin.SourceEntries) < e.Admin.Commit
+				} else if pl.Store(p.StoreID).Damaged { // it may have lost the record of the source
+					stuck = stuck || e.Epoch.Version >= p.Region.Epoch.Version
 				}
 				if stuck {
 					return fmt.Sprintf(

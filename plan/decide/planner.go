@@ -105,7 +105,7 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 		return nil, general
 	}
 	general = append(general, examined...)
-	in, proofs := withoutFalseGaps(facts, in, opt)
+	in, proofs := withoutFalseGaps(facts, withoutWrongRecords(facts, in, opt), opt)
 	in = withoutRelocking(in)
 	refused := map[plan.RegionStore]string{}
 	for {
