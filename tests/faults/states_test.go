@@ -1,0 +1,66 @@
+package faults
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// The states of this file have more than one fault, or need a certain place.
+
+// The last entry of region 47 on store 8 is committed and does not decode. The plan rebuilds the
+// region for a transaction. It must not take the damage for a contradiction, and keep store 7,
+// which lags by 95 entries.
+func TestBadEntryInRebuiltRegion(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "multi4-dr-learner", "as-written")
+	s := store{t, c.mem, "/store2"}
+	s.look(func(o *scan.Store) {
+		log := s.entries(o, 47)
+		last := log[len(log)-1]
+		last.Raw[bytes.Index(last.Raw, last.Data)] |= 7
+		state, err := o.RaftStateOf(47)
+		must(t, err)
+		committed, err := state.WithCommit(last.Index)
+		must(t, err)
+		s.commit(o.RaftDB, change{scan.CFDefault, raftstate.RaftLogKey(47, last.Index), last.Raw},
+			change{scan.CFDefault, raftstate.RaftStateKey(47), committed.Raw})
+	})
+	must(t, c.repairs(c.mem))
+}
+
+// Each disk has lost its last 30 syncs, and the only sign is a merge that store 5 cannot finish.
+// Entry 71 of region 500 was acknowledged, and only the log of store 4 still has it.
+func TestAcknowledgedInOneLog(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "v857-power3", "as-written")
+	var acknowledged raftstate.Request
+	for i, end := range []struct{ raft, wal int }{{777287, 33720}, {785575, 37834}, {769201, 20275}} {
+		s := store{t, c.mem, c.dirs[i]}
+		raft, wal := s.dir+"/raft-engine/0000000000000001.raftlog", s.dir+"/db/000031.log"
+		b := s.read(raft)
+		clear(b[end.raft:])
+		s.write(raft, b)
+		s.write(wal, s.read(wal)[:end.wal])
+		s.look(func(o *scan.Store) {
+			if log := s.entries(o, 500); log[len(log)-1].Index == 71 {
+				acknowledged, _ = firstPut(log[len(log)-1])
+			}
+		})
+	}
+	at := slot{acknowledged.CF, string(acknowledged.Key)}
+	if acknowledged.Value == nil {
+		t.Fatal("no log has the entry")
+	}
+	_, err := c.recover(c.mem)
+	must(t, err)
+	w, err := start(fixtures.Disk(c.mem), c.dirs)
+	must(t, err)
+	got, err := w.served()
+	if must(t, err); got[at] != string(acknowledged.Value) {
+		t.Errorf("the worst leader serves %X for %v", got[at], at)
+	}
+}

@@ -1,0 +1,186 @@
+// Package faults walks the fault model of docs/faults.md: it gives one store of a cluster one
+// fault, runs recover, and compares the result with the undamaged cluster.
+package faults
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+var (
+	places = flag.Uint64("places", 0, "damage other files, offsets and records")
+	keep   = flag.String("keep", "", "copy each damaged cluster below this `directory`")
+)
+
+// clusters are the fixtures of the walk. Those with a pattern get only the faults that match it.
+var clusters = []struct{ fixture, only string }{
+	{"v857-power3", ""},       // raft-engine; splits and merges under way
+	{"multi4-dr-learner", ""}, // raft RocksDB; a learner, and stores that lag
+	{"single-titan", ""},      // Titan; replicate makes three stores of it
+	{"v857-power3" + fixtures.Encrypted, `\.dict/`},
+	{"multi3-ingest", `^ingest/`},
+}
+
+// cluster is an undamaged fixture in one flush state.
+type cluster struct {
+	mem    *vfs.MemFS
+	dirs   []string
+	pd     []*plan.PDReport
+	pdDirs []string
+	truth  *truth
+}
+
+func newCluster(t testing.TB, fixture, flush string) *cluster {
+	c := &cluster{mem: fixtures.Mem(t, fixture, fixtures.WithPD()), dirs: storesOf(t, fixture)}
+	if len(fixtures.Stores(t, fixture)) == 1 { // no PD knows the new stores
+		replicate(t, c.mem, c.dirs)
+	} else {
+		pd, err := show.ReadPD(fixtures.Disk(c.mem), []string{"/pd"})
+		must(t, err)
+		c.pd, c.pdDirs = []*plan.PDReport{report.FromPD(pd.Evidence, "test")}, []string{"/pd"}
+	}
+	w, err := start(fixtures.Disk(c.mem), c.dirs)
+	must(t, err)
+	c.truth, err = w.truth()
+	must(t, err)
+	for _, dir := range c.dirs {
+		flushStates[flush](store{t, c.mem, dir})
+	}
+	return c
+}
+
+func storesOf(t testing.TB, fixture string) []string {
+	if dirs := fixtures.Stores(t, fixture); len(dirs) > 1 {
+		return dirs
+	}
+	return []string{"/store0", "/store1", "/store2"}
+}
+
+func (c *cluster) copy(t testing.TB) *vfs.MemFS {
+	mem := vfs.NewMem()
+	_, err := vfs.Clone(c.mem, mem, "/", "/")
+	must(t, errors.Join(err, mem.MkdirAll("/tmp", 0o755)))
+	return mem
+}
+
+// recover is "recover --yes --pd", without --force.
+func (c *cluster) recover(mem *vfs.MemFS) (*repair.ClusterResult, error) {
+	fs := fixtures.Disk(mem)
+	return repair.Cluster(context.Background(),
+		repair.Local(fs, c.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
+			Command: "recover", Plan: plan.Options{PlanID: "recover-1", Tool: "test"},
+			PD: c.pd, PDDirs: repair.LocalPD(fs, c.pdDirs),
+			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
+}
+
+// repairs returns an error unless recover alone repairs a damaged copy of the cluster.
+func (c *cluster) repairs(mem *vfs.MemFS) error {
+	res, err := c.recover(mem)
+	if err != nil {
+		how := errRefuses
+		if console.ExitStatus(err) == 3 || base.Next(err) == "" {
+			how = errors.New("recover fails")
+		}
+		return fmt.Errorf("%w with exit status %d: %v\nnext: %s", how, console.ExitStatus(err), err,
+			base.Next(err))
+	}
+	if l := res.Losses; l != nil && !l.Complete() {
+		return fmt.Errorf("%w: %+v", errNamesLoss, l.Tables)
+	}
+	w, err := start(fixtures.Disk(mem), c.dirs)
+	if err == nil {
+		err = c.truth.judge(w)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %v", errUnnoticed, err)
+	}
+	return nil
+}
+
+// A case is named fixture/flush state/victim/kind/fault. The name decides where the fault is, so
+// that a sample has the cases of the whole walk.
+func TestWalk(t *testing.T) {
+	faults := slices.Concat(fileFaults(), recordFaults())
+	slices.SortFunc(faults, func(a, b fault) int { return strings.Compare(a.name, b.name) })
+	n := 0
+	for _, of := range clusters {
+		only := regexp.MustCompile(of.only)
+		for _, flush := range slices.Sorted(maps.Keys(flushStates)) {
+			sound := sync.OnceValue(func() *cluster { return newCluster(t, of.fixture, flush) })
+			for _, dir := range storesOf(t, of.fixture) {
+				for _, f := range faults {
+					if !only.MatchString(f.name) || flush != "as-written" && !f.byFlush {
+						continue
+					}
+					if n++; !fixtures.Takes(n, 149) {
+						continue
+					}
+					t.Run(of.fixture+"/"+flush+dir+"/"+f.name, func(t *testing.T) {
+						walk(t, sound(), dir, f)
+					})
+				}
+			}
+		}
+	}
+}
+
+func walk(t *testing.T, c *cluster, dir string, f fault) {
+	t.Parallel()
+	name := fnv.New64()
+	name.Write([]byte(t.Name()))
+	v := victim{store{t, c.copy(t), dir}, rand.New(rand.NewPCG(name.Sum64(), *places))}
+	if !f.do(v) {
+		t.Skip("the store has nothing of this kind")
+	}
+	keepCopy(t, v.mem)
+	if err := c.repairs(v.mem); err != nil {
+		beyondLimit(t, err)
+	}
+}
+
+func keepCopy(t *testing.T, mem *vfs.MemFS) {
+	if *keep != "" {
+		fixtures.CopyToDisk(t, mem, "/", *keep+"/"+strings.ReplaceAll(t.Name(), "/", "_"))
+	}
+}
+
+// The flush states are no faults: recover changes nothing.
+func TestUndamaged(t *testing.T) {
+	fixtures.Long(t)
+	for _, of := range clusters {
+		for flush := range flushStates {
+			t.Run(of.fixture+"/"+flush, func(t *testing.T) {
+				c := newCluster(t, of.fixture, flush)
+				mem := c.copy(t)
+				keepCopy(t, mem)
+				must(t, c.repairs(mem))
+				for _, dir := range c.dirs {
+					fixtures.SameTree(t, dir, fixtures.Tree(t, mem, dir, "LOCK"),
+						fixtures.Tree(t, c.mem, dir, "LOCK"))
+				}
+			})
+		}
+	}
+}
