@@ -9,7 +9,9 @@ import (
 
 // Cuts returns the keys that split column families into n parts of about the same size.
 // All versions of a row are in the same part. It can return fewer keys, if there are few rows.
-func (s *Store) Cuts(n int, mode RawMode, families ...string) (out [][]byte) {
+// Only the SSTs count that are wanted; nil: all.
+func (s *Store) Cuts(n int, mode RawMode, wanted func(smallest, largest []byte) bool,
+	families ...string) (out [][]byte) {
 	type weight struct {
 		key  []byte
 		size uint64
@@ -24,7 +26,9 @@ func (s *Store) Cuts(n int, mode RawMode, families ...string) (out [][]byte) {
 	}
 	for _, name := range families {
 		cf := s.DB.CF(name)
-		files := cf.Files()
+		files := slices.DeleteFunc(slices.Clone(cf.Files()), func(f rocks.LevelFile) bool {
+			return wanted != nil && !wanted(f.Smallest.User, f.Largest.User)
+		})
 		for _, f := range files {
 			if len(files) >= manyFiles*n || !cutsInside(cf, f, n, add) {
 				add(f.Largest.User, f.Size)

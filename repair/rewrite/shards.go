@@ -21,7 +21,7 @@ func (w *Rewriter) shards() []shard {
 		}
 	}
 	out := []shard{{lower: []byte{'z'}}}
-	for _, at := range w.store.Cuts(4*w.Threads(), scan.RawNone, scan.CFWrite) {
+	for _, at := range w.store.Cuts(4*w.Threads(), scan.RawNone, nil, scan.CFWrite) {
 		if len(lowest) >= 2*w.Threads() {
 			at = tableBorder(lowest, at)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -34,7 +35,12 @@ func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 		}
 		last.parts = append(last.parts, s)
 	}
-	cuts := c.s.Cuts(shardsPerThread*c.o.Threads, mode, scan.CFWrite, scan.CFDefault)
+	wanted := func(smallest, largest []byte) bool {
+		after := sort.Search(len(spans),
+			func(i int) bool { return bytes.Compare(spans[i].lower, largest) > 0 })
+		return after > 0 && bytes.Compare(spans[after-1].upper, smallest) > 0
+	}
+	cuts := c.s.Cuts(shardsPerThread*c.o.Threads, mode, wanted, scan.CFWrite, scan.CFDefault)
 	for _, s := range spans {
 		cut := false
 		for len(cuts) > 0 && bytes.Compare(cuts[0], s.upper) < 0 {
