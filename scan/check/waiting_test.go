@@ -249,7 +249,8 @@ func (p *patient) tail(region uint64, committed bool,
 			}
 		}
 		meta := &import_sstpb.SSTMeta{Uuid: []byte("0123456789abcdef"), CfName: "write",
-			RegionId: region, RegionEpoch: d.RegionEpoch}
+			RegionId: region, RegionEpoch: d.RegionEpoch,
+			Range: &import_sstpb.Range{Start: d.StartKey, End: d.StartKey}}
 		cmd := &raft_cmdpb.RaftCmdRequest{Header: &raft_cmdpb.RaftRequestHeader{RegionId: region,
 			Peer: d.Peers[0], RegionEpoch: d.RegionEpoch, Term: st.HardState.Term},
 			Requests: []*raft_cmdpb.Request{
