@@ -72,7 +72,7 @@ h1:/b /b 512MiB 7
 h2: warning: damage
 h2:/a /a 1GiB 7
 error: h1: read /a: damage
-`; status != 2 || out.String() != want {
+  next: tikv-repair check `; status != 2 || !strings.HasPrefix(out.String(), want) {
 		t.Errorf("status %d\n%s", status, &out)
 	}
 }

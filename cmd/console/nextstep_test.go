@@ -17,15 +17,15 @@ func TestDamageHasANextStep(t *testing.T) {
 	own := base.Corruptf("a/CURRENT", 0, "it is empty")
 	own.Next = "restore the file"
 	for want, err := range map[string]error{
-		"next: tikv-repair check a b names": base.Corruptf("a/000007.sst", 9, "bad block"),
-		"next: try a newer release":         base.Unsupportedf("a/000007.sst", "version 9"),
-		"next: restore the file":            own,
+		"next: tikv-repair check /a /b names": base.Corruptf("a/000007.sst", 9, "bad block"),
+		"next: try a newer release":           base.Unsupportedf("a/000007.sst", "version 9"),
+		"next: restore the file":              own,
 	} {
 		var out bytes.Buffer
 		a := New(Env{FS: base.NewMem(vfs.NewMem()), Stdout: &out, Stderr: &out, Now: time.Now,
 			Every: func(time.Duration, func()) func() { return func() {} }})
 		a.Root.AddCommand(Command("recover", func(*cobra.Command, []string) error { return err }))
-		status := a.Run(context.Background(), []string{"recover", "--progress=none", "a", "b"})
+		status := a.Run(context.Background(), []string{"recover", "--progress=none", "/a", "/b"})
 		if status != 2 || !strings.Contains(out.String(), want) {
 			t.Errorf("exit status %d, and no %q in:\n%s", status, want, &out)
 		}
