@@ -10,15 +10,18 @@
 package oracle
 
 import (
+	"archive/zip"
 	"bufio"
 	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -152,6 +155,9 @@ func classes(v Version) (string, error) {
 	if _, err := run("javac", args...); err != nil {
 		return "", err
 	}
+	if err := unpackLibrary(jarFile, tmp); err != nil {
+		return "", err
+	}
 	// Test processes run side by side: whoever is first wins, the others find the same classes.
 	if err := os.Rename(tmp, dir); err != nil {
 		if _, err2 := os.Stat(dir); err2 != nil {
@@ -159,6 +165,25 @@ func classes(v Version) (string, error) {
 		}
 	}
 	return dir, nil
+}
+
+// unpackLibrary copies the native library out of a jar. Each start of Java would otherwise do that,
+// and on other systems it still does.
+func unpackLibrary(jarFile, dir string) error {
+	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
+		return nil
+	}
+	z, err := zip.OpenReader(jarFile)
+	if err != nil {
+		return err
+	}
+	defer z.Close()
+	const name = "librocksdbjni-linux64.so"
+	library, err := fs.ReadFile(z, name)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, name), library, 0o644)
 }
 
 // Available skips the test (or fails it, see the package comment) unless Java and the jars of the
@@ -233,7 +258,8 @@ func java(tb testing.TB, v Version, tmp, class string, args ...string) []string 
 	}
 	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ErrorFile=" +
 		filepath.Join(tmp, "hs_err.log"),
-		"-Djava.io.tmpdir=" + tmp, "-cp", jarFile + string(filepath.ListSeparator) + classDir,
+		"-Djava.io.tmpdir=" + tmp, "-Djava.library.path=" + classDir,
+		"-cp", jarFile + string(filepath.ListSeparator) + classDir,
 		class}, args...)
 }
 
