@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -78,17 +79,16 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 // Stores of real clusters, killed at different moments, have equal replicas, down to each old
 // version: garbage collection had not run.
 func TestUntouchedReplicasAreEqual(t *testing.T) {
-	for name, want := range map[string]struct{ equal, unclear int }{
+	wants := map[string]struct{ equal, unclear int }{
 		"multi3-lost2": {16, 0}, "multi5-lost3": {28, 0}, "multi3-dr-autosync": {12, 0},
 		"multi4-dr-learner": {14, 0}, "multi3-ingest": {5, 0}, "multi3-merging-late": {13, 0},
 		// Replicas lag behind splits and merges.
 		"multi3-merging-early": {40, 0}, "v857-power3": {20, 0},
 		// The other stores have truncated their logs too far.
 		"multi3-lagging": {12, 4}, "v857-restored3": {21, 7}, "lost-promise": {15, 1},
-	} {
-		if testing.Short() && name != "multi5-lost3" {
-			continue
-		}
+	}
+	for _, name := range fixtures.Some(2, slices.Sorted(maps.Keys(wants))) {
+		want := wants[name]
 		fs := base.NewMem(fixtures.Mem(t, name))
 		r := run(t, openAll(t, fs, fixtures.Stores(t, name)...), Options{SafePoint: 1})
 		count := map[Verdict]int{}

@@ -41,7 +41,7 @@ const blobFile = "/data/db/titandb/000008.blob"
 // However many threads print however small chunks, the output is that of the store's own view.
 func TestPairs(t *testing.T) {
 	names := []string{"single-titan", "raw-v2", "raw-v1", "single-levels", "single-lz4-ranges"}
-	for _, name := range names[:fixtures.Sample(3, len(names))] {
+	for _, name := range fixtures.Some(3, names) {
 		var without []string
 		if name == "single-titan" {
 			without = []string{blobFile}

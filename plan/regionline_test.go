@@ -54,7 +54,7 @@ func TestRegionLinesAreFast(t *testing.T) {
 // A damaged line is never read in another way than encoding/json reads it.
 func TestRegionLineDamaged(t *testing.T) {
 	for _, line := range realRegions(t) {
-		for i := 0; i < len(line); i += fixtures.Sample(5, 1) {
+		for i := range fixtures.Every(5, 0, len(line)-1) {
 			checkRegionLine(t, line[:i])
 			checkRegionLine(t, append(bytes.Clone(line[:i]), line[i+1:]...))
 			for _, c := range []byte(`0"\}, ` + "\x00\xff") {

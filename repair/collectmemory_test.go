@@ -132,8 +132,7 @@ func (l *lines) Write(p []byte) (int, error) {
 func TestCollectMemory(t *testing.T) {
 	const n = 20_000
 	const limit = 50 << 20
-	for _, name := range []string{"single-default",
-		"single-raftdb"}[:fixtures.Sample(1, 2)] {
+	for _, name := range fixtures.Some(1, []string{"single-default", "single-raftdb"}) {
 		t.Run(name, func(t *testing.T) {
 			mem := fixtures.Mem(t, name)
 			fs := fixtures.Disk(mem)

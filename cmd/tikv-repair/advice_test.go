@@ -30,11 +30,11 @@ var advised = []string{"single-default", "single-raftdb", "single-levels", "sing
 func TestAdviceEnds(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
-	cuts := fixtures.Sample(2, 6)
-	for _, name := range advised[:fixtures.Sample(2, len(advised))] {
+	const cuts = 6
+	for _, name := range fixtures.Some(2, advised) {
 		sound := fixtures.Mem(t, name)
 		for _, file := range storeFiles(t, sound, "/data") {
-			for cut := 1; cut < cuts; cut++ {
+			for cut := range fixtures.Every(cuts, 1, cuts-1) {
 				mem := fixtures.Mem(t, name)
 				obey(t, mem, name, hurt(t, mem, file, func(b []byte) []byte {
 					return b[:len(b)*cut/cuts]

@@ -105,7 +105,7 @@ func (w *ward) try(f sick, label string, hurt []byte) {
 	}
 	defer put(whole)
 	for i, args := range w.args {
-		if w.runs++; w.runs%fixtures.Sample(5, 1) != 0 {
+		if w.runs++; !fixtures.Takes(w.runs, 5) {
 			continue // each file gets other commands
 		}
 		got, good := w.run(args), w.good[i]
@@ -206,7 +206,7 @@ func (w *ward) damage(f sick, r *rand.Rand) {
 		for whole[cut] == 0 && cut < end-1 {
 			cut++ // an end of zeros is preallocated space
 		}
-		if n%fixtures.Sample(12, 1) != 0 {
+		if !fixtures.Takes(n, min(12, f.tries)) {
 			continue
 		}
 		hurt := slices.Clone(whole)

@@ -168,7 +168,7 @@ func TestEachFile(t *testing.T) {
 		"emptied": func(o *operator, file string) { o.write(file, nil) },
 		"aside":   func(o *operator, file string) { o.move(file, "/data/lost+found/#131077") },
 	}
-	n, every := 0, fixtures.Sample(13, 1)
+	n := 0
 	for _, name := range []string{"v65-levels", "v857-levels", "single-titan", "single-raftdb"} {
 		sound := newOperator(t, name)
 		files := storeFiles(t, sound.mem, "/data")
@@ -176,7 +176,7 @@ func TestEachFile(t *testing.T) {
 		want := sound.served()
 		for _, file := range files {
 			for _, how := range slices.Sorted(maps.Keys(hurts)) {
-				if n++; n%every != 0 {
+				if n++; !fixtures.Takes(n, 13) {
 					continue
 				}
 				t.Run(name+strings.TrimPrefix(file, "/data")+" "+how, func(t *testing.T) {
@@ -204,13 +204,14 @@ func TestRecoverEachFile(t *testing.T) {
 			}
 		},
 	}
-	n, done, every := 0, 0, fixtures.Sample(151, 19)
+	const every = 19
+	n, done := 0, 0
 	for _, name := range []string{"v65-levels", "v857-levels", "single-titan", "single-raftdb"} {
 		rewind := []string{"--safe-point", "1", "--to-ts", fmt.Sprint(fixtures.Facts(t, name).T2)}
 		for _, file := range storeFiles(t, fixtures.Mem(t, name), "/data") {
 			for how, hurt := range hurts {
 				for _, more := range [][]string{nil, rewind} {
-					if n++; n%every != 0 {
+					if n++; n%every != 0 || !fixtures.Takes(n/every, 8) {
 						continue
 					}
 					o := newOperator(t, name)
@@ -226,7 +227,7 @@ func TestRecoverEachFile(t *testing.T) {
 			}
 		}
 	}
-	if done < n/every/2 {
+	if done < n/every/2 && !fixtures.Sampled() {
 		t.Errorf("recover has ended well in only %d of %d cases", done, n/every)
 	}
 }
@@ -275,7 +276,7 @@ func TestLogDeletedWithoutWitness(t *testing.T) {
 			o.writeManifest(st.NextFile+1, st, &manifest.Edit{})
 		},
 	}
-	n, every := 0, fixtures.Sample(11, 1)
+	n := 0
 	for _, name := range []string{"v65-levels", "v857-levels", "single-levels"} {
 		sound := newOperator(t, name)
 		stored, _ := sound.dump("/data")
@@ -284,7 +285,7 @@ func TestLogDeletedWithoutWitness(t *testing.T) {
 			func(file string) bool { return !strings.HasSuffix(file, ".log") })
 		for i, file := range append([]string{""}, logs...) {
 			for _, how := range slices.Sorted(maps.Keys(blind)) {
-				if n++; n%every != 0 || how == "RocksDB 6.4" && i > 1 {
+				if n++; !fixtures.Takes(n, 11) || how == "RocksDB 6.4" && i > 1 {
 					continue
 				}
 				t.Run(name+" "+path.Base(file)+" "+how, func(t *testing.T) {

@@ -90,10 +90,10 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 			}
 		})
 	}
-	if testing.Short() {
-		lines, parts = lines[13:14], parts[:2]
-	}
-	sameAsLocal(t, "multi5-lost3", append(lines, parts...)...)
+	t.Run("same as local", func(t *testing.T) {
+		fixtures.Long(t)
+		sameAsLocal(t, "multi5-lost3", append(lines, fixtures.Some(len(parts)/8, parts)...)...)
+	})
 }
 
 func TestPartOfStoreOnAnotherHost(t *testing.T) {
@@ -268,7 +268,7 @@ func TestJSONNamesTheHost(t *testing.T) {
 	lines := []string{"tombstone -y --regions 4 --force=last-replica", "status", "undo -y",
 		"verify --quick --to-ts 470610466663301130", "", "cut-tail --all -n", "mend -n", "check",
 		"scan --cf write --limit 1", "region"}
-	for _, line := range lines[:fixtures.Sample(4, len(lines))] {
+	for _, line := range lines {
 		if line == "" { // from here on, the store has problems
 			for path := range fixtures.Tree(t, s.far, "/data/db", "") {
 				if strings.HasSuffix(path, ".sst") {

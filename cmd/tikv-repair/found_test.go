@@ -168,7 +168,7 @@ func TestFoundFiles(t *testing.T) {
 			o.write("/data/db/000213.sst", b)
 		}, []string{"--look-in", "/aside"}},
 	}
-	for _, c := range cases[:fixtures.Sample(3, len(cases))] {
+	for _, c := range fixtures.Some(3, cases) {
 		t.Run(c.name, func(t *testing.T) {
 			want := newOperator(t, c.fixture).served()
 			o := newOperator(t, c.fixture)
@@ -219,8 +219,8 @@ func TestFoundFilesInterrupted(t *testing.T) {
 		return o, before, count.Load()
 	}
 	_, _, all := mend(math.MaxInt64)
-	steps := int64(fixtures.Sample(2, 40))
-	for i := range steps {
+	const steps = 40
+	for i := range fixtures.Every(19, int64(0), steps-1) {
 		o, before, _ := mend(all - 1 - (i+1)*all/2/steps)
 		if _, err := o.mem.Stat("/data/panic_mark_file"); i%2 == 0 || err != nil {
 			o.expect(0, "mend", "--yes", "/data")
@@ -248,7 +248,7 @@ func TestForeignFilesAreNotTaken(t *testing.T) {
 	const fixture = "v857-power3"
 	files := storeFiles(t, fixtures.Mem(t, fixture), "/store0")
 	for i, file := range files {
-		if !holdsData(file) || i%fixtures.Sample(5, 1) != 0 {
+		if !holdsData(file) || !fixtures.Takes(i, 5) {
 			continue
 		}
 		o := newOperator(t, fixture)
@@ -297,7 +297,7 @@ func TestUnlistedSST(t *testing.T) {
 		{203, forgotten, "column family default"},
 		{217, (*operator).unsafeRemove, "column family lock"},
 	}
-	for _, c := range cases[:fixtures.Sample(2, len(cases))] {
+	for _, c := range fixtures.Some(2, cases) {
 		o := newOperator(t, "v857-levels")
 		c.hurt(o, c.number)
 		file := "/data/db/" + manifest.TableName(c.number)

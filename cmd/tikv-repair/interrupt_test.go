@@ -40,7 +40,7 @@ func TestInterrupt(t *testing.T) {
 		{"publishing", false},
 		{"verifying", false},
 	} {
-		if i%fixtures.Sample(3, 1) != 0 {
+		if !fixtures.Takes(i, 3) {
 			continue
 		}
 		dir := filepath.Join(t.TempDir(), "data")

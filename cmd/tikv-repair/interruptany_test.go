@@ -22,7 +22,7 @@ import (
 func TestInterruptedAnywhere(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
-	points := int64(fixtures.Sample(2, 6))
+	points := int64(6)
 	played := 0
 	for _, story := range lifeStories(t) {
 		mem := story.begin(t, fixtures.CrashMem)
@@ -43,7 +43,7 @@ func TestInterruptedAnywhere(t *testing.T) {
 				status = newApp(e).Run(ctx, args)
 				return status, out.String(), errs.String(), n.Load()
 			}
-			if played++; played%fixtures.Sample(3, 1) != 0 {
+			if played++; !fixtures.Takes(played, 7) {
 				run(mem, 0)
 				continue
 			}

@@ -48,10 +48,10 @@ func TestLookAtHosts(t *testing.T) {
 	fixtures.Long(t)
 	names := []string{"multi3-merging-late", "v857-power3", "raw-v1ttl", "tablets-v2",
 		"single-encrypted"}
-	for _, name := range names[:fixtures.Sample(1, len(names))] {
+	for _, name := range fixtures.Some(1, names) {
 		commands := []string{"check --verbose", "inspect --json", "region --json", "check --json",
 			"check --for 7.5", "inspect --verbose", "inspect --space --json", "region --verbose"}
-		looksTheSame(t, newTwoSides(t, name), commands[:fixtures.Sample(3, len(commands))]...)
+		looksTheSame(t, newTwoSides(t, name), fixtures.Some(3, commands)...)
 	}
 }
 

@@ -79,7 +79,7 @@ func TestMissingSSTIsACertainLoss(t *testing.T) {
 		"mend --raft-lost"}
 	// The rows of a lost SST of write records are estimated, those without values are counted.
 	for file, factor := range map[string]int64{"000213.sst": 3, "000175.sst": 1} {
-		for _, command := range commands[:fixtures.Sample(1, 2)] {
+		for _, command := range fixtures.Some(1, commands) {
 			l, missing := withoutSST(t, file, command)
 			var rows int64
 			for _, table := range l.Of(plan.FateLost) {
@@ -99,7 +99,7 @@ func TestMissingSSTIsACertainLoss(t *testing.T) {
 
 func TestSSTFromTheRaftLogsIsNoLoss(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{"recover", "mend"}[:fixtures.Sample(1, 2)] {
+	for _, command := range fixtures.Some(1, []string{"recover", "mend"}) {
 		if l, missing := withoutSST(t, "000213.sst", command); !l.Complete() || len(missing) > 0 {
 			t.Errorf("%s: %d rows are missing: %+v", command, len(missing), l.Tables)
 		}

@@ -51,7 +51,7 @@ func TestMendFileDict(t *testing.T) {
 			t.Fatalf("%s: exit status %d, no rows\n%s", archive, status, errs)
 		}
 		for _, d := range damages {
-			if run++; run%fixtures.Sample(4, 1) != 0 {
+			if run++; !fixtures.Takes(run, 4) {
 				continue
 			}
 			name := d.name

@@ -57,12 +57,10 @@ func shell(t *testing.T, dir, script string, attr *syscall.SysProcAttr) string {
 
 // forEachRepair calls test with a directory that has the stores in "original". A short run takes
 // the repair with the index sample.
-func forEachRepair(t *testing.T, sample int, test func(t *testing.T, dir, command, stores string)) {
+func forEachRepair(t *testing.T, test func(t *testing.T, dir, command, stores string)) {
 	t.Parallel()
-	for i, r := range eachRepair {
-		if testing.Short() && i != sample {
-			continue
-		}
+	for i := range fixtures.Every(len(eachRepair), 0, len(eachRepair)-1) {
+		r := eachRepair[i]
 		t.Run(fmt.Sprint(i, strings.Fields(r.command)[0]), func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
@@ -94,7 +92,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
-	forEachRepair(t, 4, func(t *testing.T, dir, command, stores string) {
+	forEachRepair(t, func(t *testing.T, dir, command, stores string) {
 		dir = filepath.Join(dir, "original")
 		shell(t, dir, "chown -R 1234:1235 *; chmod -R u=rwX,g=rX,o= *; "+
 			"find . -type f -exec chmod a-x {} +", nil)
@@ -129,7 +127,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 
 // Neither a repair nor its undo changes the store of which its files are links.
 func TestRepairsOfLinkedCopies(t *testing.T) {
-	forEachRepair(t, 1, func(t *testing.T, dir, command, stores string) {
+	forEachRepair(t, func(t *testing.T, dir, command, stores string) {
 		copies := []string{"cp -al"}
 		if strings.Contains(command, "cut-tail") || strings.Contains(command, " --pd ") {
 			copies = append(copies, "cp -as")
@@ -166,7 +164,7 @@ func readOnly(t *testing.T, dir, script string) string {
 }
 
 func TestPreviewsOnReadOnlyMounts(t *testing.T) {
-	forEachRepair(t, 9, func(t *testing.T, dir, command, _ string) {
+	forEachRepair(t, func(t *testing.T, dir, command, _ string) {
 		if strings.Contains(command, "tombstone") {
 			command += " --memory 20KiB" // records spill to the disk
 		}

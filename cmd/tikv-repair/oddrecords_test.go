@@ -68,7 +68,7 @@ func TestUndecodableRecords(t *testing.T) {
 		{CF: "write", Key: append(mvcc.DataKey(user, oddT), 0), Value: junk},
 		{CF: "lock", Key: []byte("ztodd"), Value: junk},
 	}
-	for _, r := range all[:fixtures.Sample(2, len(all))] {
+	for _, r := range fixtures.Some(2, all) {
 		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
 			mem := withRecords(t, "v857-levels", "/data", r)
 			advice, _ := runOn(t, mem, 1, "check", "/data")
@@ -120,7 +120,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 			Value: mvcc.Lock{Type: mvcc.LockPut, Primary: user, StartTS: 8}.Append(nil)},
 	}
 	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
-	for _, r := range all[:fixtures.Sample(1, len(all))] {
+	for _, r := range fixtures.Some(1, all) {
 		t.Run(r.CF+" "+text.Hex(r.Key), func(t *testing.T) {
 			for _, more := range [][]string{nil, resetOdd[2 : len(resetOdd)-1]} {
 				mem := withRecords(t, "v857-levels", "/data", r)
@@ -171,7 +171,7 @@ func TestUndecodableRegionRecords(t *testing.T) {
 		raftstate.SnapshotRaftStateKey(8)}
 	commands := [][]string{{"recover", "--yes", "/store0", "/store1", "/store2"},
 		{"mend", "--yes", "--other-replicas=whole", "/store0"}}
-	for _, key := range keys[:fixtures.Sample(1, len(keys))] {
+	for _, key := range fixtures.Some(1, keys) {
 		for _, command := range commands {
 			mem := withRecords(t, "multi3-lost2", "/store0",
 				plan.Record{CF: "raft", Key: key, Value: []byte{0xFF}})

@@ -38,14 +38,11 @@ func read(t *testing.T, mem *vfs.MemFS, line string, dirs ...string) said {
 	return said{status, out.String(), talk.String()}
 }
 
-// clusterFixtures returns the fixtures with several stores; with -short, only those of the sample.
-func clusterFixtures(t *testing.T, sample ...string) []string {
-	if testing.Short() {
-		return sample
-	}
-	return slices.DeleteFunc(fixtures.Names(), func(name string) bool {
+// clusterFixtures returns the fixtures with several stores. A sample takes one.
+func clusterFixtures(t *testing.T) []string {
+	return fixtures.Some(1, slices.DeleteFunc(fixtures.Names(), func(name string) bool {
 		return len(fixtures.Stores(t, name)) < 2
-	})
+	}))
 }
 
 // rotations returns orders in which each directory is the first one once, and the reverse order.
@@ -61,13 +58,13 @@ func rotations(dirs []string) (out [][]string) {
 // The command line sorts its directories. Here, they also get each other's names.
 func TestOrderOfDirectories(t *testing.T) {
 	t.Parallel()
-	for _, name := range clusterFixtures(t, "multi3-merging-early") {
+	for _, name := range clusterFixtures(t) {
 		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)
 		lines := []string{dumpAll + " --format jsonl", diffAll, historyOf + " --json",
 			"mvcc --table 80 --handle 1"}
 		var want []said
 		orders := rotations(dirs)
-		for n, order := range orders[:fixtures.Sample(2, len(orders))] {
+		for n, order := range fixtures.Some(2, orders) {
 			var renamed []string
 			for i, dir := range order {
 				renamed = append(renamed, fmt.Sprint("/dir", i))
@@ -75,7 +72,7 @@ func TestOrderOfDirectories(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for i, line := range lines[:fixtures.Sample(2, len(lines))] {
+			for i, line := range fixtures.Some(2, lines) {
 				got := read(t, mem, line, renamed...)
 				if n == 0 {
 					want = append(want, got)
@@ -98,11 +95,11 @@ func TestOrderOfDirectories(t *testing.T) {
 // Each store alone, and all together.
 func TestDumpBeforeARepairEqualsDumpAfterIt(t *testing.T) {
 	t.Parallel()
-	for _, name := range clusterFixtures(t, "multi3-merging-early") {
+	for _, name := range clusterFixtures(t) {
 		all := fixtures.Stores(t, name)
 		choices := append(slices.Collect(slices.Chunk(all, 1)), all)
 		repaired := 0
-		for _, dirs := range choices[:fixtures.Sample(1, len(choices))] {
+		for _, dirs := range fixtures.Some(1, choices) {
 			mem := fixtures.Mem(t, name)
 			before := read(t, mem, dumpAll, dirs...)
 			if !recoverWithout(t, mem, dirs) {
@@ -116,7 +113,7 @@ func TestDumpBeforeARepairEqualsDumpAfterIt(t *testing.T) {
 					strings.Count(before.out, "\n"), strings.Count(after.out, "\n"), before.talk)
 			}
 		}
-		if repaired == 0 {
+		if repaired == 0 && !fixtures.Sampled() {
 			t.Errorf("%s: recover refuses", name)
 		}
 	}

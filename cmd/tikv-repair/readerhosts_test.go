@@ -53,7 +53,7 @@ func sameOnHosts(t *testing.T, mem *vfs.MemFS, dirs []string, lines ...string) {
 
 func TestReadersOnHosts(t *testing.T) {
 	t.Parallel()
-	for _, name := range clusterFixtures(t, "multi3-lost2") {
+	for _, name := range clusterFixtures(t) {
 		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)
 		if name == "multi3-lost2" {
 			shop.ChangeRow(t, base.NewMem(mem), dirs[0])
@@ -68,7 +68,7 @@ func TestReadersOnHosts(t *testing.T) {
 	sameOnHosts(t, mem, []string{"/data"}, lines...)
 	hurt(t, mem, "/data/db/000018.sst", nil)
 	sameOnHosts(t, mem, []string{"/data"}, "tables", dumpAll)
-	for _, name := range []string{"raw-v1ttl", "raw-v2", "tablets-v2"}[:fixtures.Sample(1, 3)] {
+	for _, name := range fixtures.Some(1, []string{"raw-v1ttl", "raw-v2", "tablets-v2"}) {
 		sameOnHosts(t, fixtures.Mem(t, name), fixtures.Stores(t, name), dumpAll)
 	}
 }
@@ -110,7 +110,7 @@ func TestReadersLoseTheLink(t *testing.T) {
 		whole := new(hosts.Net)
 		want := readOnHosts(t, mem, whole, line, "/data")
 		calls, _ := whole.Wait()
-		for at := 1; at <= len(calls); at += fixtures.Sample(7, 1) {
+		for at := range fixtures.Every(7, 1, len(calls)) {
 			n := &hosts.Net{CutAt: at, CutAfter: at%2 == 0}
 			got := readOnHosts(t, mem, n, line, "/data")
 			if _, cut := n.Wait(); got.status != 8 && (got.out != want.out || cut.Name != "end") {

@@ -109,8 +109,8 @@ func eachReadError(t *testing.T, mem *vfs.MemFS, line string,
 		t.Errorf("%s: exit status %d\n%s", line, usual, said)
 		return
 	}
-	for i := range fixtures.Sample(min(4, len(reads)), len(reads)) {
-		bad := reads[i*len(reads)/fixtures.Sample(min(4, len(reads)), len(reads))]
+	for i := range fixtures.Every(len(reads)/4+1, 0, len(reads)-1) {
+		bad := reads[i]
 		disk := clone(mem)
 		_, status, out, said := onDisk(disk, line, bad)
 		why := ""

@@ -131,7 +131,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		fence := strings.HasSuffix(name, "/fence")
 		// Until the first fence, one cut stands for all calls of its kind.
 		if writes = writes || fence; !writes && seen[name] ||
-			testing.Short() && (!fence || seen[name] || i%2 == 0) {
+			fixtures.Sampled() && (!fence || seen[name] || i%2 == 0) && !fixtures.Takes(i, 23) {
 			continue
 		}
 		seen[name] = true

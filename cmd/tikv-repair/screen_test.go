@@ -93,9 +93,8 @@ func TestScreensOfThreeStores(t *testing.T) {
 }
 
 func TestScreensOfThirtyStores(t *testing.T) {
-	if t.Parallel(); testing.Short() {
-		t.Skip("opens 30 stores several times")
-	}
+	fixtures.Long(t)
+	t.Parallel()
 	mem := fixtures.Mem(t, "multi3-lost2")
 	var dirs []string
 	for i := range 30 {

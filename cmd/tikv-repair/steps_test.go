@@ -95,15 +95,13 @@ func (s carried) sameLoss(local, planned string) {
 }
 
 func TestPlanPreviewsRewind(t *testing.T) {
+	fixtures.Long(t)
 	const toTS = "--to-ts 471206527097896961"
 	s := newCarried(t, "v857-restored3", "/store0", "/store1", "/store2")
 	local := s.run(1, "reset -n --pd /pd "+toTS+s.all())
 	status, out := s.plan(toTS, "")
 	if s.sameLoss(local, out); status != 1 || !strings.Contains(out, "most-rows-lost") {
 		t.Fatalf("status %d\n%s", status, out)
-	}
-	if testing.Short() {
-		return
 	}
 	_, results := s.apply(toTS, "--force=most-rows-lost")
 	out = s.run(0, "release -y --json --plan /plan /store1"+results)
@@ -131,7 +129,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 	for _, c := range []struct{ dirs, flags string }{
 		{"/store0 /store1", "--failed-stores 1,5,9 --force=wal-damage"},
 		{"/store1", "--failed-stores 1,4,5,9 --force=wal-damage,empty-region"},
-	}[:fixtures.Sample(1, 2)] {
+	} {
 		var sites [2]carried
 		for i := range sites {
 			sites[i] = newCarried(t, "multi5-lost3", strings.Fields(c.dirs)...)

@@ -25,10 +25,12 @@ func TestFindKeys(t *testing.T) {
 			delete(want, "/data/db/IDENTITY")
 		}
 		dict := read(t, fs, whole.Path)
-		step := len(dict) / fixtures.Sample(12, 400)
+		step := len(dict) / 400
 		for at := 0; at < len(dict); at += step {
 			if at == 0 {
 				must(t, mem.Remove(whole.Path))
+			} else if !fixtures.Takes(at/step, 33) {
+				continue
 			} else {
 				b := []byte(dict)
 				b[at] ^= 0x21
@@ -60,7 +62,7 @@ func TestWrongKeyByte(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-encrypted")
 	fs := base.NewMem(mem)
 	whole := read(t, fs, name)
-	for at := 0; at < len(whole); at += max(1, len(whole)/fixtures.Sample(40, 1000)) {
+	for at := range fixtures.Every(5, 0, len(whole)-1) {
 		b := []byte(whole)
 		if b[at] ^= 0x93; at > 0 && at < 4 {
 			continue // TiKV ignores these bytes

@@ -85,7 +85,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 	cures := map[pdstate.Cure]int{}
 	for i, line := range slices.Collect(strings.Lines(string(table))) {
 		w := strings.Fields(line)
-		if w[0][0] == '#' || i%fixtures.Sample(5, 1) != 0 && w[1] != "-" {
+		if w[0][0] == '#' || !fixtures.Takes(i, 5) && w[1] != "-" {
 			continue
 		}
 		mem, dir := fixtures.Mem(t, "pd/states"), "/"+w[0]
@@ -111,7 +111,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 			t.Errorf("%safter moving %v: %+v", line, away, still)
 		}
 	}
-	if len(cures) != 4 {
+	if len(cures) != 4 && !fixtures.Sampled() {
 		t.Errorf("not all cures were needed: %v", cures)
 	}
 }
@@ -120,7 +120,7 @@ func TestStartsLikeRealPD(t *testing.T) {
 func TestNoFaultInFixtures(t *testing.T) {
 	names := []string{"v857-power3", "multi3-dr-autosync", "v857-power3-nosst", "v857-restored3",
 		"bank-lost3-both-lag-6", "lost-promise"}
-	for _, name := range names[:fixtures.Sample(1, len(names))] {
+	for _, name := range fixtures.Some(1, names) {
 		fs := base.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))
 		if found, _ := faultsIn(t, fs, "/pd"); len(found) > 0 {
 			t.Errorf("%s: %+v", name, found)

@@ -190,7 +190,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 			if got := content(t, taken.mem); !maps.Equal(got, files) {
 				t.Fatalf("undone: %s", describe(got))
 			}
-			for step := 1; step <= done.n; step += fixtures.Sample(7, 1) {
+			for step := range fixtures.Every(7, 1, done.n) {
 				for _, cut := range []bool{true, false} {
 					r := newRun(before, step, cut)
 					if err := apply(r.fs, b()); err == nil && (cut || !r.link) {
@@ -203,7 +203,7 @@ func TestCrashEveryWriteOfAnEdit(t *testing.T) {
 					}
 				}
 			}
-			for step := 1; step <= taken.n; step += fixtures.Sample(7, 1) {
+			for step := range fixtures.Every(7, 1, taken.n) {
 				for _, cut := range []bool{true, false} {
 					r := newRun(done.mem, step, cut)
 					if err := undo(r.fs); err == nil && (cut || !r.link) {

@@ -152,9 +152,9 @@ func jumps(t *testing.T, cf *rocks.CF, lower, upper []byte, want []seenRecord, r
 func TestStreamGivesWhatIsVisible(t *testing.T) {
 	const seed = 7
 	t.Logf("seed %d", seed)
-	for _, name := range fixtures.Names() {
+	for i, name := range fixtures.Names() {
 		if fixtures.Refused(name) || // it has a database for each region
-			testing.Short() && name != "single-levels" && name != "single-lz4-ranges" {
+			!fixtures.Takes(i, 12) && name != "single-levels" && name != "single-lz4-ranges" {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -140,8 +140,7 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	step := fixtures.Sample(61, 1)
-	for i := 0; i < len(content); i += step {
+	for i := range fixtures.Every(59, 0, len(content)-1) {
 		if i > 4096 && i < len(content)-64 && i%61 != 0 {
 			continue // the middle is like the beginning
 		}

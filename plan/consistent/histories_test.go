@@ -11,23 +11,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // Two transactions of every protocol run together, overlap, or follow each other. Each region is
 // cut at each entry. The regions were busy or idle before, and their logs are truncated or not.
 func TestEveryCutOfSmallHistories(t *testing.T) {
 	var all tally
-	every, n := 1, 0
-	if testing.Short() {
-		every = 31
-	}
+	n := 0
 	for _, first := range protocols {
 		for _, second := range protocols {
 			for i, ahead := range []int{0, 4, 20} {
 				h := run(first, second, ahead, i == 1)
 				for _, cut := range h.cuts() {
 					for _, v := range [][2]bool{{true, true}, {true, false}, {false, true}} {
-						if n++; n%every == 0 {
+						if n++; fixtures.Takes(n, 31) {
 							h.survivor(cut, v[0], v[1]).judge(t, &all)
 						}
 					}
@@ -36,7 +34,7 @@ func TestEveryCutOfSmallHistories(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", all)
-	if all.torn == 0 || all.named == 0 || all.completed == 0 || all.refused == 0 || all.kept == 0 {
+	if min(all.torn, all.named, all.completed, all.refused, all.kept) == 0 && !fixtures.Sampled() {
 		t.Errorf("the histories do not reach every case: %+v", all)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 var (
@@ -294,13 +295,8 @@ func TestSimulator(t *testing.T) {
 	}
 	if *simSeed != 0 {
 		first, n = *simSeed, 1
-	} else if testing.Short() {
-		n = min(n, 500)
 	}
-	var seeds []int64
-	for seed := first; seed < first+n; seed++ {
-		seeds = append(seeds, seed)
-	}
+	seeds := slices.Collect(fixtures.Every(6, first, first+n-1))
 	st, failed := simStats{}, map[string][]*simFailure{}
 	for _, seed := range append(seeds, simRare...) {
 		if f := simulate(seed, *simSteps, st); f != nil {
@@ -311,7 +307,7 @@ func TestSimulator(t *testing.T) {
 		t.Logf("%7d %s", st[k], k)
 	}
 	for _, k := range simWanted {
-		if st[k] == 0 && n >= 1000 {
+		if st[k] == 0 && len(seeds) >= 1000 {
 			t.Errorf("this never came up: %s", k)
 		}
 	}
@@ -322,7 +318,7 @@ func TestSimulator(t *testing.T) {
 		f := simShrink(fs)
 		t.Errorf("%d of %d clusters. The smallest: go test ./plan -run 'TestSimulator$' "+
 			"-sim-seed %d "+
-			"-sim-steps %d\n%v\n%s", len(fs), n, f.seed, f.steps, f.err, f.story)
+			"-sim-steps %d\n%v\n%s", len(fs), len(seeds), f.seed, f.steps, f.err, f.story)
 	}
 }
 

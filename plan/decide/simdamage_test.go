@@ -88,13 +88,15 @@ func (c *simCluster) fork(seed int64) *simCluster {
 // replica, or committed in any log.
 func TestEachDamage(t *testing.T) {
 	failed := map[string]int{}
-	clusters, all := fixtures.Sample(2, 40), 0
+	clusters, all := 40, 0
 	for seed := int64(1); clusters > 0; seed++ {
 		c := newSim(rand.New(rand.NewSource(seed)))
 		if len(c.stores) > 3 {
 			continue
 		}
-		clusters--
+		if clusters--; !fixtures.Takes(clusters, 20) {
+			continue
+		}
 		c.live(restoredSnapshots, 20+c.rnd.Intn(200)) // it keeps copies of an earlier moment
 		done := make([]bool, len(c.writes))
 		for i, w := range c.writes {

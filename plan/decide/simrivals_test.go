@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // checked returns the first error that the command check finds in all stores together. After a
@@ -137,11 +138,9 @@ func TestSimulatorRivals(t *testing.T) {
 	first, n := int64(1), int64(*simSeeds)
 	if *simSeed != 0 {
 		first, n = *simSeed, 1
-	} else if testing.Short() {
-		n = min(n, 300)
 	}
 	st, failed := simStats{}, map[string][]*simFailure{}
-	for seed := first; seed < first+n; seed++ {
+	for seed := range fixtures.Every(10, first, first+n-1) {
 		if f := simulateRivals(seed, st); f != nil {
 			failed[f.cause()] = append(failed[f.cause()], f)
 		}

@@ -188,7 +188,7 @@ func TestAheadNeverFails(t *testing.T) {
 		t.Fatal(got.ahead, err)
 	}
 	points := 0
-	for k, more := 1, true; more; k += fixtures.Sample(13, 1) {
+	for k, more := 1+fixtures.Offset(13), true; more; k += fixtures.Sample(13, 1) {
 		points++
 		for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 			for _, stuck := range []bool{false, true} {

@@ -48,7 +48,7 @@ func TestJoinRestoresTheKey(t *testing.T) {
 			}
 			for i, own := range all {
 				for k, second := range all {
-					for m := (i + k) % every; m < len(all); m += every {
+					for m := (i + k + fixtures.Offset(every)) % every; m < len(all); m += every {
 						got := exchange(t, p, own, second, all[m])
 						copies := []copied{own.copied, second.copied, all[m].copied}
 						if why := h.judge(got, copies, p.Resolved); why != "" {

@@ -91,10 +91,7 @@ func TestCheckRefuses(t *testing.T) {
 func TestCheckRandomFlips(t *testing.T) {
 	fixtures.Long(t)
 	rng := fixtures.Rand(t)
-	flips := 60
-	if testing.Short() {
-		flips = 12
-	}
+	flips := fixtures.Sample(12, 60)
 	for _, fixture := range []string{"single-levels", "single-titan", "single-raftdb"} {
 		p := admit(t, fixture)
 		var tables, all []string

@@ -41,7 +41,7 @@ func names(r *check.CheckResult) string {
 // at.
 func TestCheckFixturesAreSound(t *testing.T) {
 	for i, name := range fixtures.Names() {
-		if testing.Short() && i%4 != 0 {
+		if !fixtures.Takes(i, 4) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -70,8 +70,8 @@ func at(l []string, i int) string {
 
 // In a sound store almost all tables are read once, and the result is the same.
 func TestCheckReadsTablesOnce(t *testing.T) {
-	for _, name := range fixtures.Names() {
-		if testing.Short() && name != "single-levels" {
+	for i, name := range fixtures.Names() {
+		if !fixtures.Takes(i, 12) && name != "single-levels" {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -172,11 +172,7 @@ func TestCheckJoinFindsTheSame(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	names := map[string]int{}
-	rounds := 60
-	if testing.Short() {
-		rounds = 13
-	}
-	for round := range rounds {
+	for round := range fixtures.Sample(13, 60) {
 		fixture := []string{"single-levels", "single-lz4-ranges"}[rng.IntN(2)]
 		p := admit(t, fixture)
 		var safe mvcc.TS

@@ -402,10 +402,6 @@ func TestDamage(t *testing.T) {
 		{name: "db/OPTIONS-000015", flip: 101, cut: 503},
 		{name: "last_tikv.toml", flip: 101, cut: 503},
 	}
-	stride := 1
-	if testing.Short() {
-		stride = 23
-	}
 	// raft-engine drops a last batch that does not check, whatever is wrong with it, as if the file
 	// ended before it.
 	raftLog := path.Join(DataDir, "raft-engine/0000000000000001.raftlog")
@@ -430,12 +426,13 @@ func TestDamage(t *testing.T) {
 		if !ok {
 			t.Fatalf("%s is not there: %v", f.name, slices.Sorted(maps.Keys(l.files)))
 		}
-		for at := 0; at < len(b); at += f.flip * stride {
+		for i := range fixtures.Every(23, 0, (len(b)-1)/f.flip) {
+			at := i * f.flip
 			// One bit, all bits, or another digit: what a flip means differs.
 			jobs = append(jobs, job{f, at, []byte{0x01, 0x80, 0xff, 0x10}[at%4]})
 		}
-		for at := 0; at < len(b); at += f.cut * stride {
-			jobs = append(jobs, job{file: f, at: at})
+		for i := range fixtures.Every(23, 0, (len(b)-1)/f.cut) {
+			jobs = append(jobs, job{file: f, at: i * f.cut})
 		}
 		jobs = append(jobs, job{file: f, at: -1})
 	}
@@ -500,14 +497,11 @@ func TestDamagedText(t *testing.T) {
 	}
 	counts := map[string]int{}
 	var mu sync.Mutex
-	stride := 3
-	if testing.Short() {
-		stride = 67
-	}
 	for _, name := range []string{"db/OPTIONS-000015", "last_tikv.toml"} {
 		p := path.Join(DataDir, name)
 		var jobs []job
-		for at := 0; at < len(l.files[p]); at += stride {
+		for i := range fixtures.Every(23, 0, (len(l.files[p])-1)/3) {
+			at := 3 * i
 			jobs = append(jobs, job{file{name: name}, at,
 				[]byte{0x01, 0x80, 0xff, 0x10, 0x20}[at%5]})
 		}

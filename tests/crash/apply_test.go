@@ -175,7 +175,7 @@ var lostQuorums = []quorumLost{
 // fence stays until release; undo takes it back.
 func TestCrashApplyPlan(t *testing.T) {
 	fixtures.Long(t)
-	for _, q := range lostQuorums[:fixtures.Sample(1, 2)] {
+	for _, q := range lostQuorums {
 		t.Run(q.name, func(t *testing.T) {
 			p := q.plan(t)
 			w := newWorld(t, q.applying(t, p))

@@ -85,7 +85,7 @@ func (w *moving) writes(v moveVerb) int {
 // everywhere makes every changing operation fail, and cuts the power there with every outcome.
 func (w *moving) everywhere(v moveVerb) {
 	n := w.writes(v)
-	for k := 1; k <= n; k += fixtures.Sample(7, 1) {
+	for k := range fixtures.Every(7, 1, n) {
 		for _, m := range []struct {
 			err   error
 			stuck bool

@@ -212,7 +212,7 @@ func TestCrashCluster(t *testing.T) {
 	for i, n := range count.names {
 		// Around everything that has to do with a fence, and else here and there.
 		if strings.Contains(n, engine.PanicMark) || strings.Contains(n, "journal.json") &&
-			strings.HasPrefix(n, "rename") || i%sparser(16) == 0 {
+			strings.HasPrefix(n, "rename") || i%16 == 0 && fixtures.Takes(i/16, sparse()) {
 			marks = append(marks, i+1)
 		}
 	}

@@ -133,7 +133,10 @@ func TestCrashOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	points := 0
-	for k := 1; k <= all.writes; k += fixtures.Sample(28, 7) {
+	for k := 1; k <= all.writes; k += 7 {
+		if !fixtures.Takes(k/7, 4) {
+			continue
+		}
 		for _, then := range []string{"reset", "undo"} {
 			points++
 			d := fresh()

@@ -39,9 +39,8 @@ func (w *world) interruptions(v verb, stride int) {
 	if err := v.run(fs); err != nil {
 		w.t.Fatalf("%s: %v", v.name, err)
 	}
-	// What is on the disk then is there after a failure, too: see TestCrashEveryWrite. A short run
-	// looks at a third of the points.
-	n, stride := int(asked.Load()), sparser(stride*fixtures.Sample(3, 1))
+	// What is on the disk then is there after a failure, too: see TestCrashEveryWrite.
+	n := int(asked.Load())
 	each(n, stride, func(k int) {
 		w.points.Add(1)
 		label := fmt.Sprintf("%s, Ctrl-C at question %d", v.name, k)
@@ -175,7 +174,7 @@ func TestCrashCtrlCCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	n, points := asked.Load(), 0
-	stride := min(int64(sparser(48)), n/6)
+	stride := min(int64(48*fixtures.Sample(sparse(), 1)), n/6)
 	seen := map[[2]int]int{}
 	for k := int64(1); k <= n; k += stride {
 		mem := m.before.CrashClone(vfs.CrashCloneCfg{})
@@ -200,7 +199,7 @@ func (w *moving) interruptions(v moveVerb) {
 	fs, asked, _ := ctrlC(base.NewMem(v.start.CrashClone(vfs.CrashCloneCfg{})), 0)
 	must(w.t, v.run(fs))
 	n := asked.Load()
-	for k := int64(1); k <= n; k += int64(fixtures.Sample(7, 1)) {
+	for k := range fixtures.Every(7, 1, n) {
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
 		fs, _, p := ctrlC(base.NewMem(mem), k)
 		err := v.run(fs)

@@ -73,7 +73,7 @@ func TestCrashMounts(t *testing.T) {
 		{"import", waiting, []string{"/import"}, 14},
 		{"titandb", blobs, []string{"/db/titandb"}, 14},
 	} {
-		if i%fixtures.Sample(3, 1) != 0 {
+		if !fixtures.Takes(i, 3) {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {

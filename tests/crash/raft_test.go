@@ -254,7 +254,7 @@ func TestCrashByHand(t *testing.T) {
 			return storeOf(t, "multi4-dr-learner", "/store0")
 		}, 4},
 	} {
-		if i%fixtures.Sample(2, 1) != 0 {
+		if !fixtures.Takes(i, 2) {
 			continue
 		}
 		before := store.mem(t)

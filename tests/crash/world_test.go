@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path"
 	"regexp"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +17,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -252,36 +251,28 @@ func (w *world) interrupted(v verb, what string) *vfs.MemFS {
 	return nil
 }
 
-// sparser leaves most points out of a short run, and as many as TIKV_REPAIR_CRASH_EVERY says out of
-// any other: 4 takes every fourth.
-func sparser(stride int) int {
+// sparse is the number of points of which a sample takes one.
+func sparse() int {
 	if testing.Short() {
-		return stride * 40
+		return 40
 	}
-	if every, err := strconv.Atoi(os.Getenv("TIKV_REPAIR_CRASH_EVERY")); err == nil && every > 1 {
-		return stride * every
-	}
-	return stride
+	return 8
 }
 
 // each runs fn for 1..n, every stride-th, on all cores. It begins in the middle of a stride: a long
-// one does not try the first operation alone.
+// one does not try the first operation alone. A sample takes some of these points.
 func each(n, stride int, fn func(k int)) {
-	first := (min(n, stride) + 1) / 2
-	var wg sync.WaitGroup
-	next := atomic.Int64{}
-	for range runtime.GOMAXPROCS(0) {
-		wg.Go(func() {
-			for {
-				k := int(next.Add(1)-1)*stride + first
-				if k > n {
-					return
-				}
-				fn(k)
-			}
-		})
+	var all []int
+	for k := (min(n, stride) + 1) / 2; 0 < k && k <= n; k += stride {
+		all = append(all, k)
 	}
-	wg.Wait()
+	var g errgroup.Group
+	g.SetLimit(runtime.GOMAXPROCS(0))
+	for i := range fixtures.Every(sparse(), 0, len(all)-1) {
+		// From the middle, for the same reason.
+		g.Go(func() error { fn(all[(i+len(all)/2)%len(all)]); return nil })
+	}
+	_ = g.Wait()
 }
 
 var digits = regexp.MustCompile(`[0-9]+`)
@@ -301,7 +292,7 @@ func (w *world) fail(label, format string, args ...any) {
 // failWrites makes every changing operation of a verb fail with EIO, with ENOSPC, and with ENOSPC
 // from there on.
 func (w *world) failWrites(v verb, stride int) {
-	n, stride := w.counted(v).writes, sparser(stride)
+	n := w.counted(v).writes
 	each(n, stride, func(k int) {
 		for _, m := range []struct {
 			name  string
@@ -321,7 +312,7 @@ func (w *world) failWrites(v verb, stride int) {
 
 // failReads makes reading operations fail, every stride-th, once and from there on.
 func (w *world) failReads(v verb, stride int) {
-	n, stride := w.counted(v).reads, sparser(stride)
+	n := w.counted(v).reads
 	each(n, stride, func(k int) {
 		for _, stuck := range []bool{false, true} {
 			w.failed(v, &faults{read: k, err: syscall.EIO, stuck: stuck},
@@ -390,7 +381,7 @@ func (w *world) checkError(label string, err error, f *faults, s state) {
 //	directory was not synced); everything as it was (a killed process); all names, and only the synced content (a journal that
 //	is ahead of the data).
 func (w *world) cutPower(v verb, stride int) {
-	n, stride := w.counted(v).writes, sparser(stride)
+	n := w.counted(v).writes
 	each(n, stride, func(k int) {
 		label := fmt.Sprintf("%s, power off at write %d", v.name, k)
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})

@@ -294,7 +294,7 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 	whole := clone()
 	must(t, run(fixtures.FailFrom(whole, 0, &writes)))
 	want := tree(t, whole, lags)
-	for n := int64(1); n <= writes.Load(); n += int64(fixtures.Sample(7, 1)) {
+	for n := range fixtures.Every(7, 1, writes.Load()) {
 		mem := clone()
 		if err := run(fixtures.FailFrom(mem, n, new(atomic.Int64))); !errors.Is(err, syscall.EIO) {
 			t.Errorf("EIO from write %d on: %v", n, err)

@@ -22,7 +22,8 @@ import (
 func multis() []string {
 	all := []string{"multi3-merging-late", "multi3-lost2", "multi3-merging-early",
 		"multi3-dr-autosync", "multi5-lost3", "multi4-dr-learner"}
-	return all[:fixtures.Sample(2, len(all))]
+	// The first two have all that the tests count on.
+	return slices.Concat(all[:2], fixtures.Some(1, all[2:]))
 }
 
 // before is a store as TiKV left it.
@@ -180,10 +181,10 @@ func (b *before) isCut(t *testing.T, fs vfs.FS, ids []uint64, keep bool) {
 // own, so that without a judge only that one is skipped.
 func (b *before) judged(t *testing.T, fs vfs.FS) {
 	t.Helper()
-	if testing.Short() {
-		return
-	}
-	t.Run("judge", func(t *testing.T) { b.judge(t, fs) })
+	t.Run("judge", func(t *testing.T) {
+		fixtures.Long(t)
+		b.judge(t, fs)
+	})
 }
 
 func (b *before) judge(t *testing.T, fs vfs.FS) {

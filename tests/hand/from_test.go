@@ -140,7 +140,7 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 	t.Logf("%d replicas equal to the other one, %d further on; %d entries appended, %d replaced; "+
 		"%d need a snapshot, %d stop", equal, ahead, appended, replaced, snapshots, stops)
 	if want := fixtures.Sample(50, 500); equal < want || appended < want ||
-		stops == 0 && !testing.Short() {
+		stops == 0 && !fixtures.Sampled() {
 		t.Error("the fixtures should give more")
 	}
 }

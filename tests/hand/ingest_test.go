@@ -152,10 +152,8 @@ func TestWaitingIngest(t *testing.T) {
 // sameAsRocksDB lets real RocksDB open the key-value database for writing and compares every row.
 func sameAsRocksDB(t *testing.T, mem vfs.FS, dir string) {
 	t.Helper()
-	if testing.Short() {
-		return
-	}
 	t.Run("judge", func(t *testing.T) {
+		fixtures.Long(t)
 		c := contentOf(t, open(t, mem, dir))
 		for _, v := range oracle.Versions() {
 			oracle.Available(t, v)

@@ -261,11 +261,10 @@ func TestInterruptedRewindWithDroppedTail(t *testing.T) {
 		_, err := r.run(t, fixtures.FailFrom(whole, 0, &writes))
 		must(t, err)
 		want := tree(t, whole, dataDir)
-		step := int64(1)
-		if testing.Short() {
-			step = 7
-		}
-		for n := int64(1); n <= writes.Load() && !t.Failed(); n += step {
+		for n := range fixtures.Every(7, 1, writes.Load()) {
+			if t.Failed() {
+				break
+			}
 			mem := cloneOf(t, start, dataDir)
 			if _, err := r.run(t, fixtures.FailFrom(mem, n, new(atomic.Int64))); !errors.Is(err,
 				syscall.EIO) {

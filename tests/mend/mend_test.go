@@ -231,7 +231,7 @@ func TestMend(t *testing.T) {
 			whole := &world{s, fixtures.Mem(t, s.name)}
 			before := whole.started(t).records(t)
 			for j, d := range damages {
-				if (i+j)%fixtures.Sample(3, 1) != 0 {
+				if !fixtures.Takes(i+j, 3) {
 					continue
 				}
 				w := &world{s, fixtures.Mem(t, s.name)}

@@ -115,7 +115,7 @@ func TestCompactedEntriesAreAppliedAgain(t *testing.T) {
 	for _, name := range []string{"v857-levels", "single-levels"} {
 		whole := newWorld(t, store{name, "/data"})
 		want, logs := whole.read(t), whole.files(t, "db", ".log")
-		for i := range min(fixtures.Sample(1, 100), len(logs)) { // the oldest i logs are left
+		for i := range fixtures.Every(100, 0, len(logs)-1) { // the oldest i logs are left
 			t.Run(fmt.Sprint(name, "-", i), func(t *testing.T) {
 				w := whole.clone(t)
 				for _, file := range logs[i:] {
@@ -149,10 +149,10 @@ func TestStoreComesFromItsRaftLogs(t *testing.T) {
 // The lost end of the write-ahead log has splits, merges and changes of peers. Afterwards the store
 // has the same rows, and each key is in one region.
 func TestCatchUpThroughSplitsAndMerges(t *testing.T) {
-	for _, s := range []store{{"multi3-merging-late", "/store0"}, {"multi3-lost2", "/store1"},
-		{"single-default", "/data"}}[:fixtures.Sample(1, 3)] {
+	for _, s := range fixtures.Some(1, []store{{"multi3-merging-late", "/store0"},
+		{"multi3-lost2", "/store1"}, {"single-default", "/data"}}) {
 		want := newWorld(t, s).read(t)
-		for _, share := range []float64{.02, .3, .6, .9}[:fixtures.Sample(1, 4)] {
+		for _, share := range fixtures.Some(1, []float64{.02, .3, .6, .9}) {
 			t.Run(fmt.Sprint(s.name, share), func(t *testing.T) {
 				w := newWorld(t, s)
 				inFile("db", ".log", false, cut(share))(t, w)
@@ -168,15 +168,14 @@ func TestCatchUpThroughSplitsAndMerges(t *testing.T) {
 
 // Each SST is lost in turn. The raft logs have all writes since the cluster began.
 func TestLostSSTsComeFromTheLogs(t *testing.T) {
-	for i, s := range []store{{"v857-levels", "/data"}, {"single-raftdb", "/data"},
+	for _, s := range fixtures.Some(2, []store{{"v857-levels", "/data"}, {"single-raftdb", "/data"},
 		{"single-lz4-ranges", "/data"}, {"single-titan", "/data"}, {"raw-v1", "/data"},
-		{"raw-v2", "/data"}, {"v857-power3", "/store2"}} {
+		{"raw-v2", "/data"}, {"v857-power3", "/store2"}}) {
 		whole := newWorld(t, s)
 		want := whole.read(t)
-		for j, file := range whole.tables(t) {
-			if j > 0 && j%fixtures.Sample(100, 3) != 0 || i >= fixtures.Sample(2, 100) {
-				continue
-			}
+		files := whole.tables(t)
+		for j := range fixtures.Every(100, 0, (len(files)+2)/3-1) {
+			file := files[3*j]
 			t.Run(s.name+"-"+path.Base(file), func(t *testing.T) {
 				w := newWorld(t, s)
 				w.lose(t, file)
@@ -226,10 +225,8 @@ func TestLogsDoNotUndoARewind(t *testing.T) {
 			must(t, whole.mem.RemoveAll(whole.path(edit.BackupRoot)))
 		}
 		want, files := whole.read(t), whole.tables(t)
-		for j, file := range files {
-			if j%fixtures.Sample(100, 3) != 0 {
-				continue
-			}
+		for j := range fixtures.Every(100, 0, (len(files)+2)/3-1) {
+			file := files[3*j]
 			t.Run(trace+"-"+path.Base(file), func(t *testing.T) {
 				w := whole.clone(t)
 				w.lose(t, file)

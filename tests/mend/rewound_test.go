@@ -14,11 +14,14 @@ import (
 // mend takes none of them back, and names no loss.
 func TestLostManifestAfterARewind(t *testing.T) {
 	facts := fixtures.Facts(t, "v857-levels")
-	for _, c := range []struct {
+	for i, c := range []struct {
 		to           uint64
 		discard, all bool // all: the MANIFEST from before the rewind is lost, too
 	}{{facts.T4, true, true}, {facts.T2, false, false}, {facts.T2, true, false},
-		{facts.T1, false, true}}[:fixtures.Sample(1, 4)] {
+		{facts.T1, false, true}} {
+		if !fixtures.Takes(i, 4) {
+			continue
+		}
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			w := rewound(t, c.to, c.discard)
 			want := w.records(t)

@@ -223,7 +223,7 @@ func TestWhichEntriesCount(t *testing.T) {
 			after: func(s *scene) { s.applies(unlocks("y1")) }},
 	} {
 		for j, name := range []string{"single-default", "single-raftdb"} {
-			if testing.Short() && (i > 4 || i%2 != j) {
+			if !fixtures.Takes(2*i+j, 5) {
 				continue
 			}
 			t.Run(name+"-"+c.name, func(t *testing.T) {

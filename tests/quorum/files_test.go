@@ -70,7 +70,7 @@ func (f *fleet) decide() (*plan.Plan, int) {
 	files := f.collect(".report", report.Options{})
 	p := f.plan(files)
 	asked := len(p.Questions)
-	if asked == 0 {
+	if asked == 0 && !fixtures.Sampled() {
 		return p, 0
 	}
 	if p.Final {
@@ -231,7 +231,7 @@ func TestFilesAndOneCommandAgree(t *testing.T) {
 		{"multi3-merging-early", []string{"/store0", "/store2"}, true},
 		{"multi3-merging-late", []string{"/store1", "/store2"}, true},
 	} {
-		if i%fixtures.Sample(3, 1) != 0 {
+		if !fixtures.Takes(i, 3) {
 			continue
 		}
 		a := load(t, c.name)
@@ -266,7 +266,7 @@ func TestFilesAndOneCommandAgree(t *testing.T) {
 			s.undo(t, f.fs, p)
 		})
 	}
-	if asked == 0 {
+	if asked == 0 && !fixtures.Sampled() {
 		t.Error("no plan had questions")
 	}
 }

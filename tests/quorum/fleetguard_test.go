@@ -60,7 +60,7 @@ func layHeir(t *testing.T, mem *vfs.MemFS) {
 // A fleet gets the verdict of recover, before any store is changed.
 func TestFleetComparesRows(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
+	for i, c := range []struct {
 		name    string
 		dirs    []string
 		hurt    func(*testing.T, *vfs.MemFS)
@@ -72,7 +72,10 @@ func TestFleetComparesRows(t *testing.T) {
 			map[uint64]uint64{61: 8}, 0},
 		{"stores are lost", []string{"/store0", "/store1", "/store2"},
 			func(*testing.T, *vfs.MemFS) {}, nil, 0},
-	}[:fixtures.Sample(1, 3)] {
+	} {
+		if !fixtures.Takes(i, 3) {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			s, mem := five(t, c.dirs...)
 			c.hurt(t, mem)

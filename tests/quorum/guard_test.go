@@ -191,7 +191,7 @@ func (s subset) plain() plan.Options {
 // The old rows come back from under every kind of empty region.
 func TestEmptyRegionOverOldReplicas(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
+	for i, c := range []struct {
 		name  string
 		dirs  []string
 		empty func(r *raftstate.Region)
@@ -204,7 +204,10 @@ func TestEmptyRegionOverOldReplicas(t *testing.T) {
 		{"tikv-ctl, and the old replicas lag", nil, func(r *raftstate.Region) {
 			r.Epoch = raftstate.Epoch{ConfVer: 1, Version: r.Epoch.Version + 7}
 		}},
-	}[:fixtures.Sample(2, 4)] {
+	} {
+		if !fixtures.Takes(i, 2) {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			s, mem := five(t, c.dirs...)
 			old := regionOn(t, mem, "/store1", 61)
@@ -305,8 +308,8 @@ func TestEmptyRegionLooksLikeAnHeir(t *testing.T) {
 // A deleted write-ahead log had all region records. All rows are still there.
 func TestRowsWithoutRegionRecordsAreAdopted(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"single-levels", "raw-v1", "single-titan",
-		"raw-v2"}[:fixtures.Sample(2, 4)] {
+	for _, name := range fixtures.Some(2,
+		[]string{"single-levels", "raw-v1", "single-titan", "raw-v2"}) {
 		t.Run(name, func(t *testing.T) {
 			mem := fixtures.Mem(t, name)
 			s := subset{survive: []string{"/data"}}

@@ -260,8 +260,11 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 		return r.served(t)
 	}
 	want := rows(whole, res.Plan)
-	step := writes.Load()/int64(fixtures.Sample(9, 60)) + 1
+	step := writes.Load()/60 + 1
 	for n := int64(1); n <= writes.Load(); n += step {
+		if !fixtures.Takes(int(n/step), 7) {
+			continue
+		}
 		mem := durable()
 		if _, err := together(t, fixtures.FailFrom(mem, n, new(atomic.Int64)), s, o); err == nil {
 			continue // a write that does not matter, such as a note

@@ -148,10 +148,13 @@ func TestIntactReplicasStay(t *testing.T) {
 		{"db/000025.log", "1"}, {"db/000031.log", "1"}, {"db/000025.log", "012"},
 		{"db/000031.log", "012"},
 	}
-	positions := fixtures.Sample(1, 3)
-	for _, c := range cases[:fixtures.Sample(3, len(cases))] {
+	const positions = 3
+	for n, c := range cases {
 		for i := range positions {
-			at := (float64(i) + random.Float64()) / float64(positions)
+			at := (float64(i) + random.Float64()) / positions
+			if !fixtures.Takes(n*positions+i, 7) {
+				continue
+			}
 			pd := []*plan.PDReport{nil, {GCNeverRan: true}}[i%2]
 			what := fmt.Sprintf("%s on %s at %.3f", path.Base(c.file), c.stores, at)
 			t.Run(what, func(t *testing.T) {
@@ -268,7 +271,7 @@ func TestSumsDecide(t *testing.T) {
 			sstOn("rrr", 6, value(10, "first")), sstOn("drr", 5, value(10, "second"))},
 			cost{deleted: 1}},
 	}
-	for _, c := range cases[:fixtures.Sample(2, len(cases))] {
+	for _, c := range fixtures.Some(2, cases) {
 		t.Run(c.name, func(t *testing.T) {
 			sound, mem := fixtures.Mem(t, "v857-power3"), fixtures.Mem(t, "v857-power3")
 			addSSTs(t, sound, mem, c.ssts)

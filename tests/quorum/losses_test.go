@@ -177,7 +177,7 @@ func blocking(res *repair.ClusterResult, forced []string) (names []string) {
 func TestRandomLosses(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
-	for seed := *lossSeed; seed < *lossSeed+*lossSeeds; seed += fixtures.Sample(3, 1) {
+	for seed := range fixtures.Every(3, *lossSeed, *lossSeed+*lossSeeds-1) {
 		r := rand.New(rand.NewPCG(uint64(seed), 0))
 		name := lossy[r.IntN(len(lossy))]
 		cuts := randomCuts(t, r, name)

@@ -29,7 +29,7 @@ func TestRewindHealsDamagedStores(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	for i, c := range damages {
-		if testing.Short() && c.what != "a table on all stores" && c.what != "a MANIFEST" {
+		if !fixtures.Takes(i, 3) {
 			continue
 		}
 		t.Run(strings.ReplaceAll(c.what, " ", "-"), func(t *testing.T) {

@@ -22,7 +22,7 @@ func checkErrors(t testing.TB, mem *vfs.MemFS, dirs []string) (found []problem.P
 	var all []*check.CheckResult
 	for _, dir := range dirs {
 		r, err := check.Check(t.Context(), fixtures.Disk(mem), dir,
-			check.CheckOptions{Threads: 1, Quick: testing.Short(), Joined: len(dirs) > 1})
+			check.CheckOptions{Threads: 1, Joined: len(dirs) > 1})
 		must(t, err)
 		all, found = append(all, r), append(found, r.Problems...)
 	}

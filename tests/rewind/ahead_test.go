@@ -22,12 +22,12 @@ func TestResetWithoutQuestion(t *testing.T) {
 	names := append([]string{"v857-levels", "single-levels" + fixtures.Encrypted}, singles...)
 	var ahead atomic.Int64
 	for i, name := range names {
-		if i%fixtures.Sample(3, 1) != 0 {
+		shape, stamps := randomShape(rand.New(rand.NewPCG(rng.Uint64(), 1))), named(t, name)
+		o := to(stamps[rng.IntN(len(stamps)/2+1)])
+		if !fixtures.Takes(i, 3) {
 			continue
 		}
-		mem := shapedMem(t, name, randomShape(rand.New(rand.NewPCG(rng.Uint64(), 1))))
-		stamps := named(t, name)
-		o := to(stamps[rng.IntN(len(stamps)/2+1)])
+		mem := shapedMem(t, name, shape)
 		o.Threads, o.Memory = 1, 64<<20
 		run := func(ask bool) (*repair.Rewind, map[string]string) {
 			mem := cloneMem(t, mem)
@@ -53,7 +53,7 @@ func TestResetWithoutQuestion(t *testing.T) {
 		}
 		fixtures.SameTree(t, name, tree, wantTree)
 	}
-	if t.Logf("%d tables ahead", ahead.Load()); ahead.Load() == 0 {
+	if t.Logf("%d tables ahead", ahead.Load()); ahead.Load() == 0 && !fixtures.Sampled() {
 		t.Error("no table is written while the store is read")
 	}
 }

@@ -32,9 +32,6 @@ func TestMetamorphic(t *testing.T) {
 	rng := fixtures.Rand(t)
 	var spilled atomic.Int64
 	names := []string{"single-default", "single-levels", "raw-v2"}
-	if testing.Short() {
-		names = names[:1]
-	}
 	for _, name := range names {
 		stamps := named(t, name)
 		ts := stamps[rng.IntN(len(stamps)/2+1)] // there must be something to do
@@ -54,7 +51,11 @@ func TestMetamorphic(t *testing.T) {
 			for _, memory := range []int64{64 << 20, 512 << 20, spilling} {
 				for _, noCopy := range []bool{false, true} {
 					for _, interrupted := range []bool{false, true} {
-						if n++; (n-1)%fixtures.Sample(5, 1) != 0 {
+						at := 0 // a sample draws the same numbers as the whole loop
+						if interrupted {
+							at = 1 + rng.IntN(120)
+						}
+						if n++; !fixtures.Takes(n-1, 5) {
 							continue
 						}
 						what := fmt.Sprintf("%s at %s (%v), %d threads, %d KiB, copy %v, "+
@@ -74,7 +75,7 @@ func TestMetamorphic(t *testing.T) {
 							o = forced(o, "raw-data")
 						}
 						if interrupted {
-							interrupt(t, fs, o, rng)
+							interrupt(t, fs, o, at)
 						}
 						res := reset(t, fs, dataDir, o)
 						// The failure may have come after everything was done.
@@ -121,10 +122,9 @@ func TestMetamorphic(t *testing.T) {
 }
 
 // interrupt runs a reset that fails at some file operation.
-func interrupt(t *testing.T, fs base.FS, o resets.Options, rng *rand.Rand) {
+func interrupt(t *testing.T, fs base.FS, o resets.Options, at int) {
 	t.Helper()
 	stop := errors.New("stop")
-	at := 1 + rng.IntN(120)
 	var n atomic.Int64
 	broken := fixtures.Disk(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {

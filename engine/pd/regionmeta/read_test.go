@@ -455,7 +455,7 @@ func TestTornLog(t *testing.T) {
 	ends := recordEnds(t, fs[log])
 	for at := range len(fs[log]) {
 		border := slices.Contains(ends, at)
-		if !border && at%fixtures.Sample(17, 1) != 0 {
+		if !border && !fixtures.Takes(at, 17) {
 			continue
 		}
 		bad := maps.Clone(fs)

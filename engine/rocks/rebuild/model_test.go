@@ -302,7 +302,7 @@ func TestAllOrders(t *testing.T) {
 	l := remains{}
 	l.explore(lsm{next: 1}.flush("a=,b=,c="), 4, false)
 	wrong, ids := 0, slices.Sorted(maps.Keys(l))
-	for i := 0; i < len(ids); i += fixtures.Sample(16, 1) {
+	for i := range fixtures.Every(16, 0, len(ids)-1) {
 		s := l[ids[i]]
 		got, doubts := s.open(t, nil)
 		for how := range s.rows {
@@ -322,7 +322,7 @@ func TestAllOrdersWithInfoLog(t *testing.T) {
 		l := remains{}
 		l.explore(lsm{next: 1}.flush("a=,b=,c="), 3, missing == 0)
 		n, ids := 0, slices.Sorted(maps.Keys(l))
-		for i := 0; i < len(ids); i += fixtures.Sample(16, 1) {
+		for i := range fixtures.Every(16, 0, len(ids)-1) {
 			s := l[ids[i]]
 			for how, log := range s.logs {
 				got, doubts := s.open(t, log[:max(0, len(log)-missing)])

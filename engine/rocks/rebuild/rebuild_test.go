@@ -87,7 +87,7 @@ func withoutManifest(t testing.TB, fs vfs.FS, db string) {
 
 // Without any MANIFEST, readers find the same data as before.
 func TestWithoutManifest(t *testing.T) {
-	for _, name := range stores[:fixtures.Sample(3, len(stores))] {
+	for _, name := range fixtures.Some(3, stores) {
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := fixtures.Mem(t, name)
 			want := content(t, base.NewMem(mem), dir, rocks.ManifestNeeded)

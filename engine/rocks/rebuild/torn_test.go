@@ -59,7 +59,8 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 				whole, err := base.ReadFile(fs, path)
 				must(t, err)
 				at := ends(whole)
-				for k := 2; k <= min(len(at), 40); k += fixtures.Sample(14, 2) {
+				for half := range fixtures.Every(7, 1, min(len(at), 40)/2) {
+					k := 2 * half
 					must(t, base.WriteFileSync(fs, path, whole[:at[len(at)-k]], ""))
 					got := content(t, fs, dir, rocks.ManifestMended)
 					same(t, fmt.Sprintf("%s%s without %d records", name, dir, k-1), got, want)

@@ -92,15 +92,14 @@ func TestEveryDamagedByte(t *testing.T) {
 					t.Fatalf("%s: other content without an error: %v", what, err)
 				}
 			}
-			stride := fixtures.Sample(31, 1)
-			for i := 0; i < len(table); i += stride {
+			for i := range fixtures.Every(31, 0, len(table)-1) {
 				for _, x := range []byte{0x01, 0x04, 0x80, 0xff} {
 					b := bytes.Clone(table)
 					b[i] ^= x
 					check(fmt.Sprintf("byte %d ^ %02x", i, x), b)
 				}
 			}
-			for n := 0; n < len(table); n += stride {
+			for n := range fixtures.Every(31, 0, len(table)-1) {
 				if _, _, err := readAll(t, table[:n]); err == nil {
 					t.Fatalf("cut to %d of %d bytes: no error", n, len(table))
 				}

@@ -33,7 +33,10 @@ func TestTableWithoutItsEnd(t *testing.T) {
 		table, meta := write(t, o, manyRecords(200), dels)
 		points, _, _ := salvaged(t, table)
 		data, complete := int(meta.Props.DataSize), 0
-		for n := len(table) - 1; n > 0; n -= fixtures.Sample(397, 61) {
+		for n := len(table) - 1; n > 0; n -= 61 {
+			if n < len(table)-1 && !fixtures.Takes(n/61, 7) {
+				continue
+			}
 			got, gotDels, whole := salvaged(t, table[:n])
 			if n >= data && len(got) != len(points) || whole && n < data {
 				t.Fatalf("cut to %d bytes, of %d of data: %d of %d records", n, data, len(got),
@@ -61,7 +64,10 @@ func TestSalvagedRecordsAreTrue(t *testing.T) {
 	for _, p := range points {
 		there[fmt.Sprint(p)] = true
 	}
-	for i := 0; i < len(table); i += fixtures.Sample(29, 3) {
+	for i := 0; i < len(table); i += 3 {
+		if !fixtures.Takes(i/3, 10) {
+			continue
+		}
 		b := bytes.Clone(table)
 		b[i] ^= 0x04
 		got, _, whole := salvaged(t, b)
