@@ -14,6 +14,8 @@ FUZZ_JOBS ?= $(shell nproc)
 FUZZ_TOTAL ?= 0
 # How long an input that reaches new code, or fails, is shrunk: .ci/fuzz says why so briefly.
 FUZZ_MINIMIZE ?= 10x
+# Whose coverage guides the fuzzer: that of all packages, or only of our own.
+FUZZ_GUIDE ?= all
 # Random clusters for the planner's simulator in "make fuzz"; 0 is none.
 SIM_SEEDS ?= 100000
 
@@ -23,12 +25,17 @@ BENCH ?= .
 TEST_TIMEOUT ?= 50m
 
 # All targets build as "make build" does: with other flags, Go would compile every package once more.
+# With these tags, the standard library is the same with cgo, which the tests against RocksDB need.
+# No target keeps debug information.
+TAGS := netgo,osusergo
 export CGO_ENABLED ?= 0
-export GOFLAGS += -trimpath
+export GOFLAGS += -trimpath -gcflags=all=-dwarf=false -tags=$(TAGS)
 
 # "make lint" vets, so that tests need not. Tests start a thousand short processes: with a larger heap these have no garbage
 # collection before their first line.
-TEST = GOGC=200 go test -vet=off -timeout $(TEST_TIMEOUT)
+TEST = GOGC=200 go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
+TEST_FLAGS ?=
+JUDGED_TEST = CGO_ENABLED=1 TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -tags $(TAGS),rocksdb
 
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
@@ -102,23 +109,24 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash".
-SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sample|Long)\(|testing\.Short\(' cluster cmd compare engine export plan repair restart scan tests \
+SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sampled?|Takes|Every|Some|Long)\(|testing\.Short\(' * \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
 exhaustive: ## run the long tests, and the loops whole of which "make test" takes samples
 	$(TEST) -skip '^TestDocumented' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
 
+# No file is left out by a tag, so one pass with all tags sees them all.
+ROCKSDB = $(wildcard /usr/include/rocksdb/c.h)$(filter 1,$(TIKV_REPAIR_ORACLE))
+ALL_FILES = CGO_ENABLED=$(if $(ROCKSDB),1,0) GOFLAGS="$$GOFLAGS -tags=$(TAGS),browser,$(if $(ROCKSDB),rocksdb)"
 .PHONY: lint
 lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
-	@unformatted=$$(gofmt -l $$(find . -name '*.go' -not -path './.cache/*' -not -path './.git/*')); \
+	@unformatted=$$(gofmt -l $$(find * -name '*.go')); \
 	if [[ -n "$$unformatted" ]]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
-	go vet ./...
-	@if [[ -e /usr/include/rocksdb/c.h || "$${TIKV_REPAIR_ORACLE:-}" = 1 ]]; then \
-		echo 'CGO_ENABLED=1 go vet -tags rocksdb ./...'; CGO_ENABLED=1 go vet -tags rocksdb ./...; \
-	else echo 'SKIPPED: go vet -tags rocksdb (no rocksdb/c.h; install librocksdb-dev)'; fi
-	go run $(STATICCHECK) ./...
+	$(if $(ROCKSDB),,@echo 'SKIPPED: the files with the tag rocksdb (no rocksdb/c.h; install librocksdb-dev)')
+	$(ALL_FILES) go vet ./...
+	$(ALL_FILES) go run $(STATICCHECK) ./...
 	cd $(REAL) && go vet . && go run $(STATICCHECK) .
-	go test -count=1 ./tests/arch
+	$(TEST) -count=1 ./tests/arch
 
 # Where nothing runs at the same time there is no race: only packages whose text starts goroutines (of scan: check; of the commands:
 # those with a progress report), and the rewind as a whole. Skipped are tests with --threads=1.
@@ -131,21 +139,18 @@ race: ## short tests under the race detector, of packages that start goroutines;
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters
-	FUZZTIME='$(FUZZTIME)' FUZZ_JOBS='$(FUZZ_JOBS)' FUZZ_TOTAL='$(FUZZ_TOTAL)' FUZZ_MINIMIZE='$(FUZZ_MINIMIZE)' .ci/fuzz
-	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -count=1 -timeout 0 -v -run 'TestSimulator$$' ./plan/decide
-
-# Of the points at which a crash test stops a repair, 4 takes every fourth.
-CRASH_EVERY ?= 1
+	FUZZTIME='$(FUZZTIME)' FUZZ_JOBS='$(FUZZ_JOBS)' FUZZ_TOTAL='$(FUZZ_TOTAL)' FUZZ_MINIMIZE='$(FUZZ_MINIMIZE)' FUZZ_GUIDE='$(FUZZ_GUIDE)' .ci/fuzz
+	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./plan/decide
 
 .PHONY: crash
-crash: ## cut the power at every write: the crash tests on whole directories (CRASH_EVERY)
-	TIKV_REPAIR_CRASH_EVERY='$(CRASH_EVERY)' $(TEST) -count=1 -run Crash ./tests/crash/...
+crash: ## cut the power at every write: the crash tests on whole directories
+	$(TEST) -count=1 -run Crash ./tests/crash/...
 
 # RENEW=-renew takes the new screenshots for the expected ones, which are means of 12 × 12 pixels.
 RENEW ?=
 .PHONY: browser
 browser: ## click through the page of --html in headless Chromium, and compare its screenshots (chromium, fonts-dejavu-core)
-	go test -timeout 5m -count=1 -tags browser -run Browser ./cmd/page $(RENEW)
+	go test -vet=off -timeout 5m -count=1 -tags $(TAGS),browser -run Browser ./cmd/page $(RENEW)
 
 # datadriven registers -rewrite; test binaries without it would reject the flag. What was expected before is kept by git alone,
 # so golden files with changes that are not committed are not overwritten. GOLDEN="./mvcc ./plan" limits it to these packages.
@@ -188,8 +193,13 @@ JUDGED = go list -tags rocksdb -f '{{.ImportPath}} {{join .Imports " "}} {{join 
 
 .PHONY: oracle
 oracle: oracle-deps ## compare with real RocksDB, raft-engine, etcd and MariaDB; a missing judge fails (librocksdb-dev, rocksdb-tools, Java, Rust, mariadb-server)
-	CGO_ENABLED=1 TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -tags rocksdb $$($(JUDGED))
+	$(JUDGED_TEST) $$($(JUDGED))
 	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -run RocksDB ./tests/badinput
+
+PACKAGES ?= ./...
+.PHONY: test-all
+test-all: oracle-deps ## the tests of test, exhaustive, crash and oracle, each once (PACKAGES; TIKV_REPAIR_SAMPLE=N takes samples)
+	$(JUDGED_TEST) $(PACKAGES)
 
 .PHONY: oracle-deps
 oracle-deps: $(ORACLE_JARS) $(RAFTENGINE_JUDGE) $(ETCD_JUDGE) ## fetch real RocksDB (rocksdbjni, Maven Central), build real raft-engine (crates.io) and etcd
@@ -205,5 +215,5 @@ $(ETCD_JUDGE): $(ETCD)/go.mod $(ETCD)/go.sum $(wildcard $(ETCD)/*.go)
 # Into a directory of its own first: a half-fetched jar must not look like a whole one.
 $(ORACLE_DIR)/rocksdbjni-%.jar:
 	@mkdir -p $(ORACLE_DIR)/part-$*
-	mvn -q -B dependency:copy -Dartifact=org.rocksdb:rocksdbjni:$* -DoutputDirectory=$(CURDIR)/$(ORACLE_DIR)/part-$*
+	MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -q -B dependency:copy -Dartifact=org.rocksdb:rocksdbjni:$* -DoutputDirectory=$(CURDIR)/$(ORACLE_DIR)/part-$*
 	@mv $(ORACLE_DIR)/part-$*/rocksdbjni-$*.jar $@ && rmdir $(ORACLE_DIR)/part-$*

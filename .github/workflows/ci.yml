@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run needs Debian with Go, and installs all other tools itself.
     container: golang:1.26-bookworm
-    timeout-minutes: 180
+    timeout-minutes: 60
     env:
       GOTOOLCHAIN: auto # the version in go.mod
     steps:
