@@ -104,8 +104,9 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 		problem.Sort(general)
 		return nil, general
 	}
-	general = append(general, examined...)
-	in, proofs := withoutFalseGaps(facts, withoutWrongRecords(facts, in, opt), opt)
+	in, disputes := withoutWrongRecords(facts, in, opt)
+	general = slices.Concat(general, examined, disputes)
+	in, proofs := withoutFalseGaps(facts, in, opt)
 	in = withoutRelocking(in)
 	refused := map[plan.RegionStore]string{}
 	for {

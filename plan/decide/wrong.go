@@ -6,45 +6,59 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // withoutWrongRecords returns the reports with the replicas marked whose raft records are wrong,
 // although their checksums are good. The planner then believes none of their claims that the fault
 // explains, and the replicas cannot stay as they are.
-func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) plan.Input {
+func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
+	problems []problem.Problem) {
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
-	mark := func(p *plan.PeerReport, why string) *plan.PeerReport {
+	mark := func(p *plan.PeerReport, format string, args ...any) *plan.PeerReport {
 		q := *p
 		q.PeerRecords, marked[p] = new(*p.PeerRecords), &q
-		q.StartRules = slices.Concat([]plan.StartRule{{
-			Consequence: raftstate.StopsStart.String(), Message: why}}, p.StartRules)
+		q.StartRules = slices.Concat([]plan.StartRule{{Message: fmt.Sprintf(format, args...),
+			Consequence: raftstate.StopsStart.String()}}, p.StartRules)
 		return &q
+	}
+	giveUp := func(q *plan.PeerReport) {
+		q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
 	}
 	lone := loneClaim(in)
 	for r := range in.Regions() {
+		if len(r.Live) == 0 || f.Shared(r.Live) {
+			continue
+		}
 		for _, p := range r.Live {
-			if p.State == raftstate.Applying || f.Shared(r.Live) {
-				continue
-			}
-			named := opt.Winners[p.RegionID] == p.StoreID
-			if p.HardCommit > p.Last { // TiKV writes both in one record
+			switch {
+			case p.State == raftstate.Applying:
+			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
 				mark(p, "its raft state has a commit index after its last entry").Commit = p.Applied
-			} else if p.Truncated.Index > p.Applied { // likewise
+			case p.Truncated.Index > p.Applied: // likewise
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
-			} else if p == lone && !named && nobodyHas(f, p, r.Live) {
-				q := mark(p, fmt.Sprintf("its apply state names log entry %d, which no replica has",
-					max(p.Applied, p.Commit)))
-				q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
+			case p == lone && opt.Winners[r.ID] != p.StoreID && nobodyHas(f, p, r.Live):
+				q := mark(p, "its apply state names log entry %d, which no replica has",
+					max(p.Applied, p.Commit))
 				q.Applied, q.Commit = min(p.Applied, p.HardCommit), p.HardCommit
-			} else if at := outvotedEntry(p, r.Live); at != 0 && !named {
-				q := mark(p, fmt.Sprintf("its log entry %d differs from that of a majority", at))
-				q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
-				q.Commit = min(p.Commit, at-1)
-			} else if at := badAppliedEntry(p); at != 0 && p.Stops() == "" {
-				q := mark(p, fmt.Sprintf("its log entry %d is damaged, and followers may need it", at))
+				giveUp(q)
+			case badAppliedEntry(p) != 0 && p.Stops() == "":
+				q := mark(p, "its log entry %d is damaged, and followers may need it",
+					badAppliedEntry(p))
 				q.OnlyLog = p.Usable && p.Gaps == "" && !p.NoApply
+			}
+		}
+		if d := findDispute(r.Live, opt.Winners[r.ID]); d != nil {
+			for _, p := range d.wrong {
+				q := mark(p, "its log entry %d differs from that of store %d", d.index,
+					d.right.StoreID)
+				q.Commit = min(p.Commit, d.index-1)
+				giveUp(q)
+			}
+			if !d.settled {
+				problems = append(problems, d.problem(in))
 			}
 		}
 	}
@@ -56,7 +70,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) plan
 			}
 		}
 	}
-	return in
+	return in, problems
 }
 
 // farAhead is how many entries TiKV applies by default before it has logged them:
@@ -98,29 +112,78 @@ func nobodyHas(f *cluster.Facts, p *plan.PeerReport, peers []*plan.PeerReport) b
 		})
 }
 
-// outvotedEntry returns the first unapplied entry of p for which a majority has another command in
-// the same term; 0 if there is none.
-func outvotedEntry(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
-	g := group{peers: peers}
-	for n := p.Tail.Len(); n > 0; n-- {
-		at := p.Last + 1 - n
-		term, _ := p.TermAt(at)
-		sumOf := func(o *plan.PeerReport) string {
-			if o == nil {
-				return ""
-			} else if t, _ := o.TermAt(at); t != term {
-				return ""
-			}
-			return o.Tail.At(at, o.Last)
-		}
-		for _, o := range peers {
-			if sum := sumOf(o); sum != "" && sum != sumOf(p) && plan.Quorum(o.Region,
-				func(q raftstate.Peer) bool { return sumOf(g.peerOn(q.StoreID)) == sum }) {
-				return at
+// dispute is a log entry that no replica has applied, and that differs between replicas although it
+// has the same term.
+type dispute struct {
+	index uint64
+	right *plan.PeerReport
+	wrong []*plan.PeerReport
+	// settled: a majority or the operator has chosen right. Otherwise it has the longest log.
+	settled bool
+}
+
+// findDispute returns the first dispute of a region; nil if there is none. If a replica has applied
+// an entry, the examination compares the rows instead. winner is a store; 0: none.
+func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
+	applied := uint64(0)
+	for _, p := range peers {
+		applied = max(applied, p.Applied)
+	}
+	for _, p := range peers {
+		for n := p.Tail.Len(); n > 0; n-- {
+			if at := p.Last + 1 - n; at > applied {
+				if d := disputeAt(at, p, peers, winner); d != nil {
+					return d
+				}
 			}
 		}
 	}
-	return 0
+	return nil
+}
+
+// disputeAt compares an entry of p with those of the same term in the other logs.
+func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winner uint64) *dispute {
+	sum := func(o *plan.PeerReport) string { return o.Tail.At(index, o.Last) }
+	term, _ := p.TermAt(index)
+	holds := func(o *plan.PeerReport) bool {
+		g, _ := o.GroupAt(index)
+		return sum(o) != "" && g.Term == term && !g.Undecodable() && !rivals(p, o)
+	}
+	if !slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
+		return sum(o) != sum(p) && holds(o) && holds(p)
+	}) {
+		return nil
+	}
+	holders := group{peers: slices.DeleteFunc(slices.Clone(peers),
+		func(o *plan.PeerReport) bool { return !holds(o) })}
+	d := &dispute{index: index, right: slices.MaxFunc(holders.peers, compareEnd)}
+	for _, o := range holders.peers {
+		if plan.Quorum(o.Region, func(q raftstate.Peer) bool {
+			h := holders.peerOn(q.StoreID)
+			return h != nil && sum(h) == sum(o)
+		}) {
+			d.right, d.settled = o, true
+		}
+	}
+	if w := holders.peerOn(winner); w != nil {
+		d.right, d.settled = w, true
+	}
+	d.wrong = slices.DeleteFunc(holders.peers,
+		func(o *plan.PeerReport) bool { return sum(o) == sum(d.right) })
+	return d
+}
+
+func (d *dispute) problem(in plan.Input) problem.Problem {
+	p := &problem.NoMajority{Entry: d.index, Kept: d.right.StoreID,
+		Replicas: problem.Replicas{Region: d.right.RegionID, Stores: []uint64{d.right.StoreID}}}
+	for _, o := range d.wrong {
+		p.Stores = append(p.Stores, o.StoreID)
+	}
+	slices.Sort(p.Stores)
+	for _, s := range in.Stores {
+		p.Dirs = append(p.Dirs, s.DataDir)
+	}
+	return p
 }
 
 // badAppliedEntry returns the first applied entry that is missing or does not decode; 0 if there is

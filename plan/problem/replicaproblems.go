@@ -102,6 +102,8 @@ type NoMajority struct {
 	Replicas
 	// Rivals: they do not have the same raft log.
 	Rivals bool `json:"different_logs,omitempty"`
+	// Entry is the unapplied log entry that differs; 0: the records do.
+	Entry uint64 `json:"log_index,omitempty"`
 	// Kept is the store whose replica a plan keeps if the operator accepts the problem; 0: no plan.
 	Kept uint64 `json:"kept_store_id,omitempty"`
 }

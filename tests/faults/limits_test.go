@@ -31,6 +31,8 @@ var limits = []struct {
 		"the directory looks like another store, or one of another cluster"},
 	{`/apply-state/ahead`, []error{errRefuses, errNamesLoss},
 		"an applied index that is a little too high looks as if the others had lost synced writes"},
+	{`/unapplied-entry/wrong-(value|epoch)`, []error{errRefuses},
+		"if only two replicas have the entry, no majority shows which one is right: --winner"},
 	{`multi3-ingest/.*/store2/ingest/`, []error{errUnnoticed},
 		"the log of this store does not have the entries that ingest its files yet"},
 }
