@@ -277,6 +277,24 @@ func (l *Local) bear(children []raftstate.Region) (out []Replica) {
 	return out
 }
 
+// uncommitted returns the entries up to an index that a replica does not know to be committed, as
+// far as they decode.
+func (l *Local) uncommitted(region uint64, d raftstate.Derived, to uint64) (
+	map[uint64]raftstate.Entry, error) {
+	own := map[uint64]raftstate.Entry{}
+	err := l.s.Raft.Entries(region, max(d.Applied, d.Commit)+1, raftlog.After(min(d.Last, to)),
+		func(e raftstate.Entry) (err error) {
+			if _, bad := raftstate.Decode(e); bad == nil {
+				own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
+			}
+			return err
+		})
+	if base.Unreadable(err) {
+		err = nil
+	}
+	return own, err
+}
+
 // catchUp applies the entries of a goal. It notes in out why the replica has not reached it, and
 // returns the regions that the entries have split off.
 func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err error) {
@@ -297,12 +315,20 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return nil, nil
 	}
 	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
+	own, err := l.uncommitted(r.ID, raftstate.Derive(raft, r.Apply), g.Index)
+	if err != nil {
+		return nil, err
+	}
 	for _, log := range g.Logs {
 		source := &sentLog{replay.ListSource{From: log.Dir, Region: r.ID}, log}
 		for _, raw := range log.Entries {
 			e, err := raftstate.ParseEntry(raw)
 			if err != nil {
 				return nil, err
+			}
+			// Raft keeps an own entry that has the leader's term, even if its command is wrong.
+			if mine, ok := own[e.Index]; ok && mine.Term == e.Term {
+				e = mine
 			}
 			source.List = append(source.List, e)
 		}
