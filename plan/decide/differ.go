@@ -21,7 +21,11 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, problems []
 	if len(e.Differences) > 0 {
 		in.Peers = slices.Clone(in.Peers)
 	}
+	refuted := refutedClaim(in, opt)
 	for _, d := range e.Differences {
+		if refuted != nil && refuted.RegionID == d.Region {
+			continue // the other replicas could not catch up with an index that does not exist
+		}
 		if !d.Rivals { // the logs decide, see otherHistory
 			problems = append(problems, settle(d, in.Peers, opt.Winners[d.Region])...)
 		}

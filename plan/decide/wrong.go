@@ -26,7 +26,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	giveUp := func(q *plan.PeerReport) {
 		q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
 	}
-	lone := loneClaim(in)
+	refuted := refutedClaim(in, opt)
 	for r := range in.Regions() {
 		if len(r.Live) == 0 || f.Shared(r.Live) {
 			continue
@@ -39,11 +39,14 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			case p.Truncated.Index > p.Applied: // likewise
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
-			case p == lone && opt.Winners[r.ID] != p.StoreID && nobodyHas(f, p, r.Live):
+			case p == refuted:
 				q := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
 				q.Applied, q.Commit = min(p.Applied, p.HardCommit), p.HardCommit
 				giveUp(q)
+			case p.Commit <= p.Last && termUnknown(p, r.Live):
+				giveUp(mark(p, "its apply state names term %d, which no replica has seen",
+					p.CommitTerm))
 			case badAppliedEntry(p) != 0 && p.Stops() == "":
 				q := mark(p, "its log entry %d is damaged, and followers may need it",
 					badAppliedEntry(p))
@@ -77,6 +80,29 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 // raftstore.max-apply-unpersisted-log-limit.
 const farAhead = 1024
 
+// refutedClaim returns the replica whose apply state names an entry that cannot exist; nil if there
+// is none. If the claim is true after all, the guard finds the rows of that replica.
+func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
+	p := loneClaim(in)
+	if p == nil || opt.Winners[p.RegionID] == p.StoreID {
+		return nil
+	}
+	for r := range in.Regions() {
+		if r.ID == p.RegionID && allOthers(p, r.Live, func(o *plan.PeerReport) bool {
+			return max(o.Last, o.Applied)+farAhead < max(p.Applied, p.Commit)
+		}) {
+			return p
+		}
+	}
+	return nil
+}
+
+// termUnknown tells whether the apply state of p has a term that no voter has reached.
+func termUnknown(p *plan.PeerReport, peers []*plan.PeerReport) bool {
+	return p.CommitTerm > p.HardTerm &&
+		allOthers(p, peers, func(o *plan.PeerReport) bool { return p.CommitTerm > o.HardTerm })
+}
+
 // loneClaim returns the replica whose apply state is far ahead of its log, if nothing else in the
 // cluster shows that a raft log has lost entries. Disks that lose synced writes lose them in all
 // regions that were being written.
@@ -97,14 +123,14 @@ func loneClaim(in plan.Input) (lone *plan.PeerReport) {
 	return lone
 }
 
-// nobodyHas tells whether all other voters of a region are intact, are a majority, and are far from
-// the index that p claims. If the claim is true after all, the guard finds the rows of p.
-func nobodyHas(f *cluster.Facts, p *plan.PeerReport, peers []*plan.PeerReport) bool {
+// allOthers tells whether the other voters of a region are a majority, are intact, and all
+// contradict p.
+func allOthers(p *plan.PeerReport, peers []*plan.PeerReport,
+	contradicts func(*plan.PeerReport) bool) bool {
 	g := group{peers: peers}
 	denies := func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
-		return o != nil && o != p && o.Usable && o.Gaps == "" && !f.Abandoned(o.StoreID) &&
-			max(o.Last, o.Applied)+farAhead < max(p.Applied, p.Commit)
+		return o != nil && o != p && o.Usable && o.Gaps == "" && contradicts(o)
 	}
 	return plan.Quorum(p.Region, denies) && !slices.ContainsFunc(p.Region.Peers,
 		func(q raftstate.Peer) bool {

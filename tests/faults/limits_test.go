@@ -33,8 +33,6 @@ var limits = []struct {
 		"an applied index that is a little too high looks as if the others had lost synced writes"},
 	{`multi4-dr-learner/.*/store[03]/apply-state/ahead`, []error{errUnnoticed},
 		"the replica lags, and looks like a leader that has applied entries before it logged them"},
-	{`multi4-dr-learner/.*/store[03]/apply-state/wrong-applied`, []error{errRefuses},
-		"the replica lags and claims to lead, so nobody catches up and the rows have no majority"},
 	{`multi4-dr-learner/.*/store[03]/region-state/wrong-border`, []error{errRefuses},
 		"no replica is at the index of one that lags, so none contradicts its range: plan-fault"},
 	{`/write/wrong`, []error{errRefuses},
