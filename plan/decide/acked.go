@@ -23,8 +23,8 @@ func (pl *planner) findForgetful() {
 				pl.forgetful[p.StoreID] = true
 			}
 			for _, g := range p.Log {
-				if a := g.Admin; a != nil && a.Type == raftstate.AdminCommitMerge && a.Source != nil {
-					pl.findForgetfulSources(a)
+				if g.Admin != nil && g.Admin.Source != nil {
+					pl.findForgetfulSources(g.Admin)
 				}
 			}
 		}
@@ -35,9 +35,8 @@ func (pl *planner) findForgetful() {
 // only those entries out of the command that all its peers have acknowledged.
 func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
 	peers := pl.in.Peers
-	i, _ := slices.BinarySearchFunc(peers, merge.Source.ID, func(p *plan.PeerReport, id uint64) int {
-		return cmp.Compare(p.RegionID, id)
-	})
+	i, _ := slices.BinarySearchFunc(peers, merge.Source.ID,
+		func(p *plan.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) })
 	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
 		p := peers[i]
 		own, _ := p.Region.PeerOn(p.StoreID)

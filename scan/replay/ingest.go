@@ -69,9 +69,8 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 				q.SST.Epoch.Version < now.Epoch.Version {
 				continue
 			}
-			x, reason, lost, err := importedTable(s, q.SST, func(m *raftstate.SST) (string, string) {
-				return importFile(s, m)
-			})
+			x, reason, lost, err := importedTable(s, q.SST,
+				func(m *raftstate.SST) (string, string) { return importFile(s, m) })
 			if x != nil && q.SST.Epoch == now.Epoch && !x.Within(lower, upper) {
 				reason = beyondRegion
 			}

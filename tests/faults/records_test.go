@@ -209,7 +209,8 @@ func entry(applied bool) func(victim, *scan.Store, func([]byte) []byte) bool {
 		i := at.index - log[0].Index
 		raw := to(log[i].Raw)
 		if s.RaftDB != nil {
-			v.commit(s.RaftDB, change{scan.CFDefault, raftstate.RaftLogKey(at.region, at.index), raw})
+			key := raftstate.RaftLogKey(at.region, at.index)
+			v.commit(s.RaftDB, change{scan.CFDefault, key, raw})
 			return true
 		}
 		// The log of raft-engine has no holes, and its writer takes only entries.

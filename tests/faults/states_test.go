@@ -38,7 +38,8 @@ func TestAcknowledgedInOneLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "v857-power3", "as-written")
 	var acknowledged raftstate.Request
-	for i, end := range []struct{ raft, wal int }{{777287, 33720}, {785575, 37834}, {769201, 20275}} {
+	ends := []struct{ raft, wal int }{{777287, 33720}, {785575, 37834}, {769201, 20275}}
+	for i, end := range ends {
 		s := store{t, c.mem, c.dirs[i]}
 		raft, wal := s.dir+"/raft-engine/0000000000000001.raftlog", s.dir+"/db/000031.log"
 		b := s.read(raft)

@@ -110,7 +110,8 @@ func (n *node) loadLogs() error {
 			continue
 		}
 		l := newLog()
-		l.entries, l.last, l.commit = map[uint64]raftstate.Entry{}, st.LastIndex, st.HardState.Commit
+		l.entries = map[uint64]raftstate.Entry{}
+		l.last, l.commit = st.LastIndex, st.HardState.Commit
 		if err := n.Raft.Entries(id, 0, l.last+1, func(e raftstate.Entry) (err error) {
 			l.lastTerm = e.Term
 			l.entries[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
