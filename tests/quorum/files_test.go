@@ -70,7 +70,7 @@ func (f *fleet) decide() (*plan.Plan, int) {
 	files := f.collect(".report", report.Options{})
 	p := f.plan(files)
 	asked := len(p.Questions)
-	if asked == 0 && !fixtures.Sampled() {
+	if asked == 0 {
 		return p, 0
 	}
 	if p.Final {
