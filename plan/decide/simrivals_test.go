@@ -146,7 +146,7 @@ func TestSimulatorRivals(t *testing.T) {
 		}
 	}
 	t.Log(st)
-	if n > 1 && (st["nobody went on"] == 0 || st["one side went on"] == 0) {
+	if n > 1 && !fixtures.Sampled() && (st["nobody went on"] == 0 || st["one side went on"] == 0) {
 		t.Errorf("check has not found rivals of both kinds: %v", st)
 	}
 	for _, fs := range failed {

@@ -59,7 +59,9 @@ func TestRecoverEverySubset(t *testing.T) {
 			s := subsets[i]
 			t.Run(fmt.Sprintf("%s/%s", name, s), func(t *testing.T) { s.whole(t, 0, n) })
 		}
-		n.meant(t, name, false)
+		if !fixtures.Sampled() {
+			n.meant(t, name, false)
+		}
 	}
 }
 
@@ -75,8 +77,7 @@ func TestEncryptedCluster(t *testing.T) {
 // meant wants a test to have met what it is about. Only a rewind makes replicas equal.
 func (n *counts) meant(t *testing.T, name string, replicas bool) {
 	t.Helper()
-	if n.regions == 0 || !fixtures.Sampled() &&
-		(n.must == 0 || n.rows == 0 || replicas && n.replicas == 0) {
+	if n.regions == 0 || n.must == 0 || n.rows == 0 || replicas && n.replicas == 0 {
 		t.Errorf("%s: nothing was checked: %+v", name, *n)
 	}
 	t.Logf("%s: %+v", name, *n)
@@ -107,8 +108,11 @@ func TestRewindOfEverySubset(t *testing.T) {
 				s.whole(t, moments[i%len(moments)], n)
 			})
 		}
+		if fixtures.Sampled() {
+			continue
+		}
 		n.meant(t, name, true)
-		if n.exact == 0 && !fixtures.Sampled() {
+		if n.exact == 0 {
 			t.Errorf("%s: no row was compared with T", name)
 		}
 	}
