@@ -213,11 +213,13 @@ func (d *dispute) problem(in plan.Input) problem.Problem {
 }
 
 // badAppliedEntry returns the first applied entry that is missing or does not decode; 0 if there is
-// none. Entries that are missing at the start of the log were compacted.
+// none. Entries that are missing at the start of the log were compacted. A missing last entry
+// breaks a start rule.
 func badAppliedEntry(p *plan.PeerReport) uint64 {
 	for i, g := range p.Log {
-		if g.Last <= p.Applied && (g.Undecodable() ||
-			g.Kind == plan.GroupMissing && i > 0 && p.Log[i-1].Kind != plan.GroupMissing) {
+		hole := g.Kind == plan.GroupMissing && g.Last < p.Last && i > 0 &&
+			p.Log[i-1].Kind != plan.GroupMissing
+		if g.Last <= p.Applied && (hole || g.Undecodable()) {
 			return g.First
 		}
 	}
