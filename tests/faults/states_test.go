@@ -2,6 +2,8 @@ package faults
 
 import (
 	"bytes"
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -63,5 +65,39 @@ func TestAcknowledgedInOneLog(t *testing.T) {
 	got, err := w.served()
 	if must(t, err); got[at] != string(acknowledged.Value) {
 		t.Errorf("the worst leader serves %X for %v", got[at], at)
+	}
+}
+
+// A value is wrong in an entry that no replica has applied. Three logs have a majority; two have
+// none.
+func TestDisputedEntry(t *testing.T) {
+	t.Parallel()
+	const region, index = 304, 76
+	c := newCluster(t, "v857-power3", "as-written")
+	v := victim{store: store{t, c.mem, "/store1"}}
+	v.look(func(o *scan.Store) {
+		log := v.entries(o, region)
+		e := &log[index-log[0].Index]
+		e.Raw = wrongEntries["wrong-value"](v, e.Raw)
+		state, _, err := o.Raft.RaftState(region)
+		must(t, err)
+		v.replaceLog(o, region, state, log)
+	})
+	must(t, c.repairs(c.copy(t)))
+
+	s := store{t, c.mem, "/store2"}
+	s.look(func(o *scan.Store) {
+		log := s.entries(o, region)
+		state, err := o.RaftStateOf(region)
+		must(t, err)
+		hard := state.HardState
+		hard.Commit = min(hard.Commit, index-1)
+		shorter, err := state.With(hard, index-1)
+		must(t, err)
+		s.replaceLog(o, region, shorter.Raw, log[:index-log[0].Index])
+	})
+	if err := c.repairs(c.mem); !errors.Is(err, errRefuses) ||
+		!strings.Contains(err.Error(), "their log entry 76 is not the same") {
+		t.Errorf("no refusal for the entry: %v", err)
 	}
 }
