@@ -92,7 +92,8 @@ func (g *group) start() {
 	role := func(p *replica) (_ raftstate.PeerRole, listed bool) {
 		own, _ := p.Region.PeerOn(p.on.StoreID)
 		q, ok := now.PeerOn(p.on.StoreID)
-		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == now.Epoch.ConfVer
+		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == now.Epoch.ConfVer ||
+			p.on.StoreID == 0 // it has lost its identity
 	}
 	var voters []*replica
 	for _, p := range g.replicas {

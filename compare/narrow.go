@@ -26,9 +26,9 @@ import (
 // then, the third round also reads the keys that have any.
 
 const (
-	maxBuckets = 1024
-	// bucketMemory bounds the hashes of the second round. With many regions, there are fewer
-	// buckets.
+	keysPerBucket = 16
+	// bucketMemory bounds the hashes of the second round. With many regions, there are more
+	// keys in a bucket.
 	bucketMemory = 64 << 20
 )
 
@@ -38,33 +38,52 @@ type job struct {
 	Area
 }
 
-// jobs returns the areas in which all replicas at the region's index have data. garbage is
-// Area.Garbage.
+// jobs returns the areas in which all replicas at the region's index have data. If these agree, it
+// returns only the areas of the replicas at earlier indexes. garbage is Area.Garbage.
 func (t *tally) jobs(garbage bool) (out []*job) {
-	s := t.level[0].Span()
-	for _, p := range t.level[1:] {
-		s = s.Within(p.Span())
+	whole, agree, keys := t.level[0].Span(), true, int64(0)
+	for _, p := range t.level {
+		keys = max(keys, p.sum.Keys)
+		whole, agree = whole.Within(p.Span()), agree && p.sum.Kept == t.level[0].sum.Kept
 	}
-	// A replica at an earlier index can show differences in all its records.
-	a := Area{Span: s, Raw: t.c.cluster.Raw, Exact: len(t.late) > 0, Garbage: garbage}
-	if a.Raw == scan.RawV2 { // its pairs have a range of their own in the default column family
-		raw := a
-		raw.Span = s.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
-			Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
-		out, a.Raw = append(out, &job{tally: t, Area: raw}), scan.RawNone
+	// A replica has all of an area or nothing, so that its borders make no bucket differ.
+	borders := [][]byte{whole.Lower, whole.Upper}
+	for _, p := range t.late {
+		if s := whole.Within(p.Span()); !s.Empty() {
+			borders = append(borders, s.Lower, s.Upper)
+		}
 	}
-	return slices.DeleteFunc(append(out, &job{tally: t, Area: a}), func(j *job) bool {
-		return j.Empty()
-	})
+	slices.SortFunc(borders, bytes.Compare)
+	for i := 1; i < len(borders) && !whole.Empty(); i++ {
+		s := cluster.Span{Lower: borders[i-1], Upper: borders[i]}
+		// A replica at an earlier index can show differences in all its records.
+		late := slices.ContainsFunc(t.late, func(p *replica) bool { return p.has(s) })
+		if agree && !late && !garbage {
+			continue
+		}
+		a := Area{Span: s, Raw: t.c.cluster.Raw, Buckets: 1 + int(keys/keysPerBucket),
+			Exact: late, Garbage: garbage && !late}
+		if a.Raw == scan.RawV2 { // its pairs have a range of their own in the default column family
+			raw := a
+			raw.Span = s.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
+				Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
+			out, a.Raw = append(out, &job{tally: t, Area: raw}), scan.RawNone
+		}
+		out = append(out, &job{tally: t, Area: a})
+	}
+	return slices.DeleteFunc(out, func(j *job) bool { return j.Empty() })
 }
 
+// has tells whether the range of a replica meets a span.
+func (p *replica) has(s cluster.Span) bool { return !s.Within(p.Span()).Empty() }
+
 // queries returns the query of each store that has a replica in the jobs.
-func (c *comparison) queries(jobs []*job, buckets int) map[*cluster.Member]*Query {
+func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 	out := map[*cluster.Member]*Query{}
 	for _, j := range jobs {
 		for _, p := range j.all() {
 			if out[p.on] == nil {
-				out[p.on] = &Query{SumRule: c.o.Rule(), Buckets: buckets}
+				out[p.on] = &Query{SumRule: c.o.Rule()}
 			}
 			a := j.Area
 			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
@@ -106,8 +125,8 @@ func (c *comparison) sum(ctx context.Context, tallies []*tally) error {
 }
 
 // hash fetches the digests of the jobs, and sets Wanted to the buckets that differ.
-func (c *comparison) hash(ctx context.Context, jobs []*job, buckets int) error {
-	queries, answers := c.queries(jobs, buckets), make([]*Digests, len(c.cluster.Members))
+func (c *comparison) hash(ctx context.Context, jobs []*job) error {
+	queries, answers := c.queries(jobs), make([]*Digests, len(c.cluster.Members))
 	err := c.cluster.Each(ctx, func(ctx context.Context, i int, m *cluster.Member) (err error) {
 		if q := queries[m]; q != nil {
 			answers[i], err = m.Store.(Store).Digests(ctx, *q)
@@ -126,22 +145,25 @@ func (c *comparison) hash(ctx context.Context, jobs []*job, buckets int) error {
 	for _, j := range jobs {
 		var digests [][]byte
 		for _, p := range j.all() {
-			digests, left[p.on] = append(digests, left[p.on][0]), left[p.on][1:]
+			if p.has(j.Span) {
+				digests = append(digests, left[p.on][0])
+			}
+			left[p.on] = left[p.on][1:]
 		}
-		j.weigh(digests, buckets)
+		j.weigh(digests)
 	}
 	return nil
 }
 
 // weigh sets Wanted from the digests of the replicas.
-func (j *job) weigh(digests [][]byte, buckets int) {
+func (j *job) weigh(digests [][]byte) {
 	for _, d := range digests {
-		for b := range buckets {
+		for b := range j.Buckets {
 			if bytes.Equal(d[8*b:8*b+8], digests[0][8*b:8*b+8]) {
 				continue
 			}
 			if j.Wanted == nil {
-				j.Wanted = make([]byte, (buckets+7)/8)
+				j.Wanted = make([]byte, (j.Buckets+7)/8)
 			}
 			j.Wanted[b/8] |= 1 << (b % 8)
 		}
@@ -155,18 +177,21 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	}
 	var jobs, differ []*job
 	for _, t := range tallies {
-		switch kept, garbage := t.weighSums(); {
-		case kept:
-			// Without a safe point, old versions count, too. Exact has them in the buckets.
-			mine := t.jobs(c.o.SafePoint == mvcc.MaxTS && len(t.late) == 0)
-			jobs, differ = append(jobs, mine...), append(differ, mine...)
-		case garbage:
-			jobs = append(jobs, t.jobs(true)...)
+		if kept, garbage := t.weighSums(); kept || garbage {
+			mine := t.jobs(garbage)
+			if jobs = append(jobs, mine...); kept {
+				differ = append(differ, mine...)
+			}
 		}
 	}
-	const replicas = 3 // as a rule
-	buckets := max(1, min(maxBuckets, bucketMemory/(8*replicas*max(1, len(differ)))))
-	if err := c.hash(ctx, differ, buckets); err != nil {
+	size := 0
+	for _, j := range differ {
+		size += 8 * j.Buckets * len(j.all())
+	}
+	for _, j := range differ {
+		j.Buckets = max(1, j.Buckets/(1+size/bucketMemory))
+	}
+	if err := c.hash(ctx, differ); err != nil {
 		return err
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *job) bool { return j.Wanted == nil && !j.Garbage })
@@ -187,7 +212,7 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	}
 	g, ctx := base.NewGroup(ctx)
 	for _, mine := range lanes {
-		g.Go(func() error { return c.read(ctx, mine, buckets) })
+		g.Go(func() error { return c.read(ctx, mine) })
 	}
 	return g.Wait()
 }
@@ -202,9 +227,9 @@ func (c *comparison) readSchema(ctx context.Context) (err error) {
 }
 
 // read compares the wanted records of the jobs, with one stream from each store.
-func (c *comparison) read(ctx context.Context, jobs []*job, buckets int) error {
+func (c *comparison) read(ctx context.Context, jobs []*job) error {
 	readers := map[*cluster.Member]*itemReader{}
-	for m, q := range c.queries(jobs, buckets) {
+	for m, q := range c.queries(jobs) {
 		s := cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
 			return m.Store.(Store).Records(ctx, *q, w)
 		})
@@ -218,7 +243,7 @@ func (c *comparison) read(ctx context.Context, jobs []*job, buckets int) error {
 			in, err = append(in, readers[p.on]), errors.Join(err, readers[p.on].next())
 		}
 		if err == nil {
-			err = j.merge(in, buckets)
+			err = j.merge(in)
 		}
 		if err != nil {
 			return err
@@ -233,7 +258,7 @@ func (c *comparison) read(ctx context.Context, jobs []*job, buckets int) error {
 }
 
 // merge judges each key that one of the replicas has sent.
-func (j *job) merge(in []*itemReader, buckets int) error {
+func (j *job) merge(in []*itemReader) error {
 	keys := make([]*item, len(in))
 	var key []byte
 	for {
@@ -254,7 +279,7 @@ func (j *job) merge(in []*itemReader, buckets int) error {
 		var d *dispute
 		switch {
 		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
-		case j.wants(bucketOf(key, buckets)):
+		case j.wants(key):
 			d = judge(keys[:len(j.level)], keys[len(j.level):], j.c.collected())
 		default: // only the replicas with garbage have sent the key
 			d = common(keys)

@@ -46,14 +46,14 @@ type Sums struct {
 type Query struct {
 	scan.SumRule
 	Areas []Area
-	// Buckets is into how many buckets the keys of an area are divided, by their hash.
-	Buckets int
 }
 
 // Area is the part of a replica whose keys have one form.
 type Area struct {
 	cluster.Span
 	Raw scan.RawMode
+	// Buckets is into how many buckets the keys are divided, by their hash.
+	Buckets int
 	// Exact makes Digests cover all records, also those that GC may delete.
 	Exact bool `json:",omitempty"`
 	// Wanted has one bit for each bucket whose keys Records sends. With Garbage, it also sends all
@@ -69,9 +69,10 @@ type Digests struct {
 	Damaged []cluster.Span // see Sums
 }
 
-func bucketOf(key []byte, buckets int) int { return int(xxh3.Hash(key) % uint64(buckets)) }
+func (a *Area) bucketOf(key []byte) int { return int(xxh3.Hash(key) % uint64(a.Buckets)) }
 
-func (a *Area) wants(bucket int) bool {
+func (a *Area) wants(key []byte) bool {
+	bucket := a.bucketOf(key)
 	return bucket/8 < len(a.Wanted) && a.Wanted[bucket/8]&(1<<(bucket%8)) != 0
 }
 
@@ -111,7 +112,7 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 	g.SetLimit(l.s.Threads(l.threads, families...))
 	for i, a := range q.Areas {
 		g.Go(func() error {
-			sums := make([]uint64, q.Buckets)
+			sums := make([]uint64, a.Buckets)
 			var buf []byte
 			err := l.each(ctx, a, q.Now, func(key []byte, k *item) error {
 				if a.Exact {
@@ -120,7 +121,7 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 					buf = k.keptAt(q.SafePoint).appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
-					sums[bucketOf(key, q.Buckets)] += xxh3.Hash(buf)
+					sums[a.bucketOf(key)] += xxh3.Hash(buf)
 				}
 				return nil
 			})
@@ -140,8 +141,7 @@ func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
 		err := l.each(ctx, a, q.Now, func(key []byte, k *item) (err error) {
-			if a.wants(bucketOf(key, q.Buckets)) ||
-				a.Garbage && k.keptAt(q.SafePoint).hasGarbage() {
+			if a.wants(key) || a.Garbage && k.keptAt(q.SafePoint).hasGarbage() {
 				_, err = out.Write(k.append(out.AvailableBuffer(), key))
 			}
 			return err

@@ -172,7 +172,7 @@ func (t *tally) weighSums() (kept, garbage bool) {
 	case slices.ContainsFunc(t.level, func(p *replica) bool {
 		return p.sum.Kept != intact[0].sum.Kept && (!damaged(p) || agree(p) > agree(intact[0]))
 	}):
-		return true, false
+		return true, t.c.o.SafePoint == mvcc.MaxTS // then old versions count, too
 	default:
 		for _, p := range t.level {
 			if p.sum.Kept != intact[0].sum.Kept {

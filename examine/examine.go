@@ -74,10 +74,10 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	return r, nil
 }
 
-// mixed tells whether a store is given twice, or does not know its id.
+// mixed tells whether a store is given twice.
 func mixed(members []*cluster.Member) bool {
 	for i, m := range members {
-		if m.StoreID == 0 || i > 0 && members[i-1].StoreID == m.StoreID {
+		if i > 0 && members[i-1].StoreID == m.StoreID {
 			return true
 		}
 	}

@@ -55,9 +55,10 @@ func (c *conductor) examine(ctx context.Context, o compare.Options) (*examine.Re
 
 // examineFirst gives the planner the result of the examination.
 func (c *conductor) examineFirst(ctx context.Context) error {
-	if len(c.stores) < 2 || slices.ContainsFunc(c.stores,
-		func(s *clusterStore) bool { return s.ClusterID != c.stores[0].ClusterID }) {
-		return nil // the planner refuses stores of different clusters
+	if len(c.stores) < 2 || slices.ContainsFunc(c.stores, func(s *clusterStore) bool {
+		return s.ClusterID != c.stores[0].ClusterID || s.StoreID == 0
+	}) {
+		return nil // the planner refuses stores of different clusters, and those without an id
 	}
 	o := c.comparing()
 	if o.SkipDamaged = true; !c.comparesAll() {

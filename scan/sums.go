@@ -24,6 +24,7 @@ type Sum struct {
 	// other Puts and Deletes.
 	Kept    uint64
 	Garbage uint64 `json:",omitempty"`
+	Keys    int64  `json:",omitempty"`
 	// Newest is the newest commit; mvcc.MaxTS if there is a lock.
 	Newest mvcc.TS `json:"-"`
 }
@@ -31,6 +32,7 @@ type Sum struct {
 // Add adds the sum of other keys.
 func (s *Sum) Add(o Sum) {
 	s.Kept, s.Garbage, s.Newest = s.Kept+o.Kept, s.Garbage+o.Garbage, max(s.Newest, o.Newest)
+	s.Keys += o.Keys
 }
 
 // Sums remembers the sums of the replicas of one store, so that nobody reads their rows twice. It

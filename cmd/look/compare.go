@@ -100,10 +100,6 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		return err
 	}
 	r := found.Replicas
-	if r == nil {
-		return &base.Error{Class: base.ErrCorrupt, Op: "compare",
-			Reason: "a store has lost its identity", Advice: advice.Say("`check %D`", names)}
-	}
 	damage, err := c.Damage(ctx)
 	if err != nil {
 		return err

@@ -56,7 +56,8 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 		status := newApp(twoSides{s.control, cloneMem(t, s.far)}.env(n, &out, "yes")).Run(
 			t.Context(), strings.Fields(line+" h1:/store0 h2:/store1 h3:/store2"))
 		calls, _ := n.Wait()
-		if status > 1 || line != "check" && !strings.Contains(out.String(), "all stores are at") {
+		if status > 1 || strings.HasPrefix(line, "reset") &&
+			!strings.Contains(out.String(), "all stores are at") {
 			t.Fatalf("%s: status %d\n%s", line, status, &out)
 		}
 		var most remote.Traffic
@@ -75,13 +76,16 @@ func trafficOf(t *testing.T, rows int, lines []string) (cost []remote.Traffic, s
 func TestTrafficOfClusters(t *testing.T) {
 	fixtures.Long(t)
 	const flags = " --pd h4:/pd --force=most-rows-lost --to-ts "
-	lines := []string{"check", fmt.Sprint("reset", flags, restoredT),
+	lines := []string{"check", "check --quick", fmt.Sprint("reset", flags, restoredT),
 		"reset" + flags + "consistent"}
 	few, _ := trafficOf(t, 10, lines)
 	more, size := trafficOf(t, 100_000, lines)
 	for i, line := range lines {
 		bytes := more[i].Sent + more[i].Received
 		t.Logf("%s: %d calls, %d of %d bytes; small: %+v", line, more[i].Calls, bytes, size, few[i])
+		if line == "check" { // it also sends 0.4 MB of log entries to the replicas that lag
+			bytes -= few[i].Sent + few[i].Received
+		}
 		if bytes*100 >= size || more[i].Calls > few[i].Calls {
 			t.Errorf("%s costs too much", line)
 		}

@@ -128,6 +128,7 @@ func (m *summer) begin(key []byte) {
 		m.to = m.regions[r.ID]
 	}
 	m.key, m.hidden = xxh3.Hash(key), false
+	m.to.Keys++
 }
 
 // add adds a record of the current key to a part of the sum, which may be nil.
