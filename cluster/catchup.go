@@ -135,10 +135,11 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 	error) {
 	ranges, places := map[*Member][]LogRange{}, map[*Member][]int{}
 	for i, l := range lags {
-		id := l.Replica.Region.ID
+		// Two logs must share an entry. A leader applies entries before it has logged them.
+		id, shared := l.Replica.Region.ID, min(l.Replica.Index, l.Replica.Last)
 		for _, p := range regions[id] {
 			if p.on != l.On {
-				ranges[p.on] = append(ranges[p.on], LogRange{id, l.Replica.Index, l.Index})
+				ranges[p.on] = append(ranges[p.on], LogRange{id, shared, l.Index})
 				places[p.on] = append(places[p.on], i)
 			}
 		}

@@ -101,7 +101,8 @@ func (t *tally) vote(all []*replica, d *dispute, about cluster.Span) (out []*Odd
 	return out, true
 }
 
-// records compares the region records of replicas at the same index.
+// records compares the region records of replicas at the same index. If they agree, it compares the
+// ranges of all replicas with their version: only a new version changes a range.
 func (t *tally) records() {
 	level, d := t.level, &dispute{}
 	// The index of a tablet differs between healthy replicas.
@@ -113,6 +114,14 @@ func (t *tally) records() {
 		} else {
 			r := p.Region
 			d.says = append(d.says, fmt.Sprint(p.State, r.Epoch, r.StartKey, r.EndKey, peers(p)))
+		}
+	}
+	if !d.real() && len(level) > 1 {
+		d.says, level = nil, slices.DeleteFunc(t.all(), func(p *replica) bool {
+			return p.Region.Epoch.Version != t.level[0].Region.Epoch.Version
+		})
+		for _, p := range level {
+			d.says = append(d.says, fmt.Sprint(p.Span()))
 		}
 	}
 	if !d.real() {
@@ -141,10 +150,11 @@ func peers(p *replica) []raftstate.Peer {
 func partOf(a, b *replica) string {
 	x, y := a.Region, b.Region
 	switch {
+	case x.Epoch.Version == y.Epoch.Version &&
+		(!bytes.Equal(x.StartKey, y.StartKey) || !bytes.Equal(x.EndKey, y.EndKey)):
+		return "range"
 	case x.Epoch != y.Epoch:
 		return "epoch"
-	case !bytes.Equal(x.StartKey, y.StartKey) || !bytes.Equal(x.EndKey, y.EndKey):
-		return "range"
 	case a.State != b.State:
 		return "state"
 	case !slices.Equal(x.Peers, y.Peers):
