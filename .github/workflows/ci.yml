@@ -16,6 +16,8 @@ jobs:
     timeout-minutes: 60
     env:
       GOTOOLCHAIN: auto # the version in go.mod
+      # Each run on main takes another sample of the long loops.
+      TIKV_REPAIR_SAMPLE: ${{ github.event_name == 'push' && github.run_number || '' }}
     steps:
       - uses: actions/checkout@v4
         with:
