@@ -51,7 +51,7 @@ func decodeBlock(b []byte, compression byte, buf *[]byte) ([]byte, error) {
 		if n > maxDecodedBlock || uint64(n) > uint64(len(src))*maxLZ4Ratio {
 			return nil, fmt.Errorf("entries block: %d bytes out of %d of LZ4", n, len(src))
 		}
-		*buf = slices.Grow((*buf)[:0], int(n))
+		*buf = slices.Grow((*buf)[:0], int(n)+1) // lz4 crashes on a nil buffer
 		dst := (*buf)[:n]
 		got, err := lz4.UncompressBlock(src, dst)
 		if err != nil {

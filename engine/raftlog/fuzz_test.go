@@ -93,6 +93,7 @@ func FuzzBlock(f *testing.F) {
 		byte(1))
 	f.Add(entryBytes(6, 10, "abc"), byte(0))
 	f.Add([]byte{0xFF, 0xFF, 0xFF, 0xFF, 0}, byte(1))
+	f.Add([]byte("\x00\x00\x00\x00\x7f\x10\x06\x18\xab\xab\n\":a\x01@!Paaaa"), byte(1)) // size 0
 	f.Fuzz(func(t *testing.T, body []byte, compression byte) {
 		b := binary.LittleEndian.AppendUint32(bytes.Clone(body), crc(body))
 		got, err := DecodeBlock(b, compression)
