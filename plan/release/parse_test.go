@@ -14,6 +14,8 @@ var printed = map[string]Version{
 	"8.0.11-TiDB-None":                    "",
 	"8.0.11-TiDB-v8.5":                    "",
 	"5.7.25-TiDB-v4.0.16":                 "",
+	"8.0.11-TiDB-v9.0.1-TiDB-":            "",
+	"9.0.0+-20260101-20260101-20260101":   "",
 	"pingcap/tikv:latest":                 "",
 }
 

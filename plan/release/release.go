@@ -22,7 +22,7 @@ const (
 
 // patched finds the end of "8.5.6-20260424-74347d1", a later build of 8.5.6. Semantic versioning
 // takes it for an earlier one.
-var patched = regexp.MustCompile(`-20[0-9]{6}(-[0-9a-f]+)?$`)
+var patched = regexp.MustCompile(`(-20[0-9]{6}(-[0-9a-f]+)?)+$`)
 
 // label finds what stands before a release: in TiDB's VERSION(), which begins with a release of
 // MySQL; in the output of tikv-server --version; and in the name of an image.
@@ -32,7 +32,8 @@ var label = regexp.MustCompile(`^(?i:[0-9.]+-TiDB-|Release Version:\s*|\S*(?:tik
 func Parse(s string) (Version, error) {
 	number := label.ReplaceAllString(strings.Trim(s, " \t\r\n\"'|"), "")
 	v := "v" + patched.ReplaceAllString(number, "")
-	if !semver.IsValid(v) || strings.Count(strings.SplitN(v, "-", 2)[0], ".") != 2 {
+	if !semver.IsValid(v) || strings.Count(strings.SplitN(v, "-", 2)[0], ".") != 2 ||
+		label.FindString(number) != "" {
 		return "", fmt.Errorf("%q is not a release of TiKV: write all three numbers, as 8.5.7", s)
 	}
 	if semver.Compare(v, string(oldest)) < 0 {
