@@ -97,7 +97,8 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
 	shop.ChangeRow(t, base.NewMem(s.mem), "/store3")
-	s.run(0, "recover -n -o /plan --to-ts 470610641898176515 --pd /pd"+s.all())
+	// Without --quick, the plan would replace that replica.
+	s.run(0, "recover -n --quick -o /plan --to-ts 470610641898176515 --pd /pd"+s.all())
 	s.run(0, "apply -y --plan /plan"+s.all())
 	out := s.run(3, "release -y --plan /plan"+s.all())
 	if !strings.Contains(out, "replicas-agree") {

@@ -128,7 +128,7 @@ func TestReadersWorkBesideTheData(t *testing.T) {
 	dirs := fixtures.Stores(t, name)[:2]
 	lines := []string{historyOf, "compare"}
 	calls := map[string]int64{}
-	for _, rows := range []int{100, fixtures.Sample(4_000, 50_000)} {
+	for _, rows := range []int{100, 50_000} {
 		root, size := fixtures.Dir(t, name), int64(0)
 		args := []string{"--rsh", hosts.Rsh, "--remote-path", "tikv-repair", "--threads", "1"}
 		for i, dir := range dirs {
