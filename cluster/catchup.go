@@ -42,7 +42,8 @@ type CaughtUp struct {
 	Replica Replica
 	// Short says why the replica has not reached the index; "" if it has.
 	Short    string
-	Conflict bool // see Lag
+	Conflict bool                // see Lag
+	Ingest   *problem.IngestFile `json:",omitempty"` // see Lag
 	// Born are the replicas that its splits have created. Merged are the regions whose replicas its
 	// merges have taken in.
 	Born   []Replica `json:",omitempty"`
@@ -61,6 +62,9 @@ type Lag struct {
 	// Conflict: the reason is that two replicas have committed different entries.
 	Short    string
 	Conflict bool
+	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file
+	// it has lost.
+	Ingest *problem.IngestFile
 	// Born are the replicas that splits have created. Later calls can ask the store about them.
 	// Merged tells that merges have made other replicas of the store tombstones.
 	Born   []Replica
@@ -112,7 +116,8 @@ func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
 		p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
 	}
 	p.Children = append(p.Children, now.Children...)
-	l.Short, l.Conflict, l.Born, l.Merged = r.Short, r.Conflict, r.Born, len(r.Merged) > 0
+	l.Short, l.Conflict, l.Ingest = r.Short, r.Conflict, r.Ingest
+	l.Born, l.Merged = r.Born, len(r.Merged) > 0
 	for _, id := range r.Merged {
 		for _, source := range regions[id] {
 			if source.on != l.On {
@@ -278,12 +283,11 @@ func (l *Local) bear(children []raftstate.Region) (out []Replica) {
 	return out
 }
 
-// uncommitted returns the entries up to an index that a replica does not know to be committed, as
-// far as they decode.
-func (l *Local) uncommitted(region uint64, d raftstate.Derived, to uint64) (
+// unapplied returns the unapplied entries of a replica up to an index, as far as they decode.
+func (l *Local) unapplied(region uint64, d raftstate.Derived, to uint64) (
 	map[uint64]raftstate.Entry, error) {
 	own := map[uint64]raftstate.Entry{}
-	err := l.s.Raft.Entries(region, max(d.Applied, d.Commit)+1, raftlog.After(min(d.Last, to)),
+	err := l.s.Raft.Entries(region, d.Applied+1, raftlog.After(min(d.Last, to)),
 		func(e raftstate.Entry) (err error) {
 			if _, bad := raftstate.Decode(e); bad == nil {
 				own[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
@@ -316,7 +320,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return nil, nil
 	}
 	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
-	own, err := l.uncommitted(r.ID, raftstate.Derive(raft, r.Apply), g.Index)
+	own, err := l.unapplied(r.ID, raftstate.Derive(raft, r.Apply), g.Index)
 	if err != nil {
 		return nil, err
 	}
@@ -363,6 +367,11 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return children, err
 	}
 	out.Short = whyShort(done.To, problems)
+	if stop := done.Stopped; stop != nil && stop.Lost != nil && stop.Index > raft.LastIndex {
+		out.Ingest = &problem.IngestFile{Store: s.Ident.StoreID, Region: r.ID, Index: stop.Index,
+			Committed: !g.Uncommitted, File: raftstate.UUIDText(stop.Lost.UUID) + "_….sst",
+			Reason: "the file is missing or damaged, and the replica has yet to receive the entry"}
+	}
 	out.Conflict = slices.ContainsFunc(problems, func(p problem.Problem) bool {
 		_, conflict := p.(*problem.LogConflict)
 		return conflict

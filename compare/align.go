@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -22,6 +23,7 @@ type replica struct {
 	empty bool
 	// replaced: TiKV deletes the replica when it starts, or sends it a snapshot.
 	replaced bool
+	ingest   *problem.IngestFile // see cluster.Lag
 	sum      scan.Sum
 }
 
@@ -182,6 +184,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 		if p.apart, g.rivals = "", g.rivals || lags[i].Conflict; p.Index < g.index {
 			p.apart = lags[i].Short
 		}
+		p.ingest = lags[i].Ingest
 	}
 	for _, l := range lags {
 		l.On.Replicas = append(l.On.Replicas, l.Born...)

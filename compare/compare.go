@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -98,6 +99,9 @@ type Region struct {
 	NoMajority bool `json:"no_majority,omitempty"`
 	// Rivals: the replicas differ, and do not have the same raft log.
 	Rivals bool `json:"different_logs,omitempty"`
+	// Unfounded is the store of a replica whose applied index is beyond all raft logs, although it
+	// has no record that the others lack; 0: there is none.
+	Unfounded uint64 `json:"unfounded_store_id,omitempty"`
 	// Unread: only the region records were compared.
 	Unread bool `json:"rows_not_read,omitempty"`
 	// Dropped counts keys of dropped tables. Each store deletes them by itself.
@@ -115,6 +119,8 @@ type Apart struct {
 	NoData bool `json:"not_compared,omitempty"`
 	// Replaced: TiKV deletes it when it starts, or sends it a snapshot.
 	Replaced bool `json:"replaced_by_tikv,omitempty"`
+	// Ingest is the entry at which TiKV will panic; nil: there is none. See cluster.Lag.
+	Ingest *problem.IngestFile `json:"-"`
 }
 
 // Odd is a store that contradicts the majority.

@@ -132,6 +132,27 @@ func behind(others []*item, k *item, safePoint mvcc.TS) *dispute {
 	return common(append(slices.Clone(others), k))
 }
 
+// within tells whether another replica has come at least as far with a key: it has the newest
+// version or a later one, and it has the lock or the end of its transaction.
+func (k *item) within(o *item) bool {
+	if len(k.versions) > 0 && (len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts) ||
+		k.tsOf(k.newest(mvcc.MaxTS)) > o.tsOf(o.newest(mvcc.MaxTS)) {
+		return false
+	}
+	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {
+		return true
+	}
+	locks, _, err := mvcc.ParseLocks(k.lock)
+	return err == nil && !slices.ContainsFunc(locks, func(l mvcc.Lock) bool {
+		for i := range o.versions {
+			if w, err := mvcc.PeekWrite(o.record(i)); err == nil && w.StartTS == l.StartTS {
+				return false
+			}
+		}
+		return true
+	})
+}
+
 // lacks tells whether a replica has lost a committed version. Below the safe point, a newer version
 // replaces it, and if the key has none at all, it may have been deleted.
 func (k *item) lacks(ts, safePoint mvcc.TS) bool {

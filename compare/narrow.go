@@ -280,7 +280,10 @@ func (j *job) merge(in []*itemReader) error {
 		switch {
 		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
 		case j.wants(key):
-			d = judge(keys[:len(j.level)], keys[len(j.level):], j.c.collected())
+			level, late := keys[:len(j.level)], keys[len(j.level):]
+			d = judge(level, late, j.c.collected())
+			j.ahead = j.ahead || j.Raw != scan.RawNone ||
+				!slices.ContainsFunc(late, level[0].within)
 		default: // only the replicas with garbage have sent the key
 			d = common(keys)
 		}

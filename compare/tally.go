@@ -21,6 +21,7 @@ type tally struct {
 	out   *Region
 	odd   map[*replica]*Odd
 	first []listed // the first keys that differ
+	ahead bool     // a replica at the index has a record that no replica at an earlier one has
 }
 
 func (t *tally) all() []*replica { return slices.Concat(t.level, t.late) }
@@ -43,7 +44,8 @@ func (c *comparison) begin(g *group, out *Region) *tally {
 			continue
 		}
 		out.Verdict = Unclear
-		out.Apart = append(out.Apart, Apart{p.on.StoreID, p.at(), p.apart, p.empty, p.replaced})
+		out.Apart = append(out.Apart,
+			Apart{p.on.StoreID, p.at(), p.apart, p.empty, p.replaced, p.ingest})
 		if !p.empty {
 			t.late = append(t.late, p)
 		}
@@ -58,6 +60,9 @@ func (t *tally) end() {
 	}) {
 		t.out.Odd = append(t.out.Odd, *t.odd[p])
 	}
+	if t.unfounded() {
+		t.out.Unfounded = t.level[0].on.StoreID
+	}
 	if t.out.Keys == 0 && t.out.Record == "" && len(t.odd) == 0 {
 		t.out.Rivals = false
 		return
@@ -70,6 +75,20 @@ func (t *tally) end() {
 		}) {
 		t.out.NoMajority = true
 	}
+}
+
+// unfounded tells whether one replica alone has applied entries that no raft log has, and these
+// entries have left no trace in its rows or in its region record.
+func (t *tally) unfounded() bool {
+	if t.out.Unread || t.out.Rivals || t.ahead || len(t.level) != 1 {
+		return false
+	}
+	p := t.level[0]
+	return !slices.ContainsFunc(t.all(), func(o *replica) bool { return o.Last >= p.Index }) &&
+		slices.ContainsFunc(t.late, func(o *replica) bool {
+			return o.Region.Epoch.Version >= p.Region.Epoch.Version &&
+				o.Region.Epoch.ConfVer >= p.Region.Epoch.ConfVer
+		})
 }
 
 // damaged tells whether known damage may have changed the records of a replica in a span.

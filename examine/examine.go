@@ -66,8 +66,18 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 		dirs = append(dirs, m.Dir)
 	}
 	for i := range r.Replicas.Regions {
-		if g := &r.Replicas.Regions[i]; g.Verdict == compare.Differs {
+		g := &r.Replicas.Regions[i]
+		if g.Verdict == compare.Differs {
 			r.Differences = append(r.Differences, difference(g, dirs))
+		}
+		if g.Unfounded != 0 {
+			r.Unfounded = append(r.Unfounded,
+				plan.RegionStore{Region: g.RegionID, Store: g.Unfounded})
+		}
+		for _, p := range g.Apart {
+			if p.Ingest != nil && !p.Replaced {
+				r.Ingests = append(r.Ingests, p.Ingest)
+			}
 		}
 	}
 	r.Rewind = partialRewind(c.Members, r.Replicas)
@@ -87,8 +97,11 @@ func mixed(members []*cluster.Member) bool {
 // Problems returns the problems of the replicas. It leaves out differences that known damage
 // explains, and all differences if a rewind explains them.
 func (r *Result) Problems() (out []problem.Problem) {
+	for _, p := range r.Ingests {
+		out = append(out, p)
+	}
 	if r.Rewind != nil {
-		return []problem.Problem{r.Rewind}
+		return append(out, r.Rewind)
 	}
 	for _, d := range r.Differences {
 		if p := d.Problem(); p != nil {

@@ -9,6 +9,11 @@ import (
 // Examination is what a comparison of the stores has found. No report of a single store shows it.
 type Examination struct {
 	Differences []Difference // by region id
+	// Unfounded are the replicas whose applied index is beyond all raft logs, although they have no
+	// record that the others lack.
+	Unfounded []RegionStore
+	// Ingests are the entries that replicas have yet to receive, and whose files they have lost.
+	Ingests []*problem.IngestFile
 	// Rewind is a rewind that only some stores have; nil: there is none.
 	Rewind *problem.PartialRewind
 }
@@ -17,7 +22,7 @@ type Examination struct {
 // only some stores have has changed nothing up to its own T.
 func (e Examination) Before(t mvcc.TS) Examination {
 	if e.Rewind != nil && t != 0 && t <= e.Rewind.T {
-		return Examination{}
+		return Examination{Ingests: e.Ingests}
 	}
 	return e
 }

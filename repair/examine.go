@@ -96,6 +96,9 @@ func (c *conductor) examineResult(ctx context.Context) error {
 			fmt.Sprintf("the replicas of region %d differ: %s", d.Region, d.How()))
 	}
 	others := r.Regions()
+	for _, p := range r.Ingests {
+		others = append(others, p)
+	}
 	if r.Rewind != nil && !slices.Contains(c.plan.Forced, r.Rewind.Name()) {
 		others = append(others, r.Rewind)
 	}

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -18,8 +19,16 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, problems []
 			return in, problems
 		}
 	}
-	if len(e.Differences) > 0 {
+	if len(e.Differences)+len(e.Ingests) > 0 {
 		in.Peers = slices.Clone(in.Peers)
+	}
+	for _, p := range e.Ingests {
+		if i := livePeer(in.Peers, plan.RegionStore{Region: p.Region, Store: p.Store}); i >= 0 {
+			q := *in.Peers[i]
+			q.PeerRecords, in.Peers[i] = new(*q.PeerRecords), &q
+			q.Differs, q.GapKeys, q.Damage, q.Restored = true, nil, nil, false
+			q.Gaps = fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index)
+		}
 	}
 	refuted := refutedClaim(in, opt)
 	for _, d := range e.Differences {

@@ -83,13 +83,21 @@ const farAhead = 1024
 // refutedClaim returns the replica whose apply state names an entry that cannot exist; nil if there
 // is none. If the claim is true after all, the guard finds the rows of that replica.
 func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
-	p := loneClaim(in)
+	// How far an index must be beyond a log to be wrong.
+	margin := func(p *plan.PeerReport) uint64 {
+		if slices.Contains(opt.Examination.Unfounded,
+			plan.RegionStore{Region: p.RegionID, Store: p.StoreID}) {
+			return 0
+		}
+		return farAhead
+	}
+	p := loneClaim(in, margin)
 	if p == nil || opt.Winners[p.RegionID] == p.StoreID {
 		return nil
 	}
 	for r := range in.Regions() {
 		if r.ID == p.RegionID && allOthers(p, r.Live, func(o *plan.PeerReport) bool {
-			return max(o.Last, o.Applied)+farAhead < max(p.Applied, p.Commit)
+			return max(o.Last, o.Applied)+margin(p) < max(p.Applied, p.Commit)
 		}) {
 			return p
 		}
@@ -103,12 +111,12 @@ func termUnknown(p *plan.PeerReport, peers []*plan.PeerReport) bool {
 		allOthers(p, peers, func(o *plan.PeerReport) bool { return p.CommitTerm > o.HardTerm })
 }
 
-// loneClaim returns the replica whose apply state is far ahead of its log, if nothing else in the
-// cluster shows that a raft log has lost entries. Disks that lose synced writes lose them in all
-// regions that were being written.
-func loneClaim(in plan.Input) (lone *plan.PeerReport) {
+// loneClaim returns the replica whose apply state is too far ahead of its log, if nothing else in
+// the cluster shows that a raft log has lost entries. Disks that lose synced writes lose them in
+// all regions that were being written.
+func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.PeerReport) {
 	for _, p := range in.Peers {
-		far := max(p.Applied, p.Commit) > p.Last+farAhead
+		far := max(p.Applied, p.Commit) > p.Last+margin(p)
 		if !p.Live() || p.State == raftstate.Applying || !far && p.Commit <= p.Last {
 			continue
 		}

@@ -47,6 +47,8 @@ type Applied struct {
 type Stop struct {
 	Index  uint64 `json:"index"`
 	Reason string `json:"reason"`
+	// Lost is the file that the entry ingests, if it is missing or damaged: TiKV stops there, too.
+	Lost *raftstate.SST `json:"-"`
 }
 
 // record is one change that a write command makes to the database.
@@ -85,12 +87,13 @@ type walk struct {
 	log    logView
 	ov     *rocks.Overlay
 	done   Applied
-	term   uint64 // of the last applied entry
+	term   uint64         // of the last applied entry
+	lost   *raftstate.SST // see Stop
 }
 
 // stop ends the walk in front of the next entry.
 func (w *walk) stop(reason string) error {
-	w.done.Stopped = &Stop{Index: w.done.To + 1, Reason: reason}
+	w.done.Stopped = &Stop{Index: w.done.To + 1, Reason: reason, Lost: w.lost}
 	return errStop
 }
 
@@ -159,6 +162,7 @@ func (w *walk) write(requests []raftstate.Request) (reason string, err error) {
 		}
 		if reason, err := out.take(w.store, w.region, q, w.log.importFile); reason != "" ||
 			err != nil {
+			w.lost = out.lost
 			return reason, err
 		}
 	}
@@ -184,6 +188,7 @@ func isStep(c raftstate.Command, s plan.RegionStep) bool {
 type writes struct {
 	files   []*rocks.External
 	records []record
+	lost    *raftstate.SST // see Stop
 }
 
 // take adds the changes of a request. If the request cannot be applied, take returns the reason.
@@ -191,7 +196,10 @@ func (w *writes) take(s *scan.Store, r scan.Region, q raftstate.Request,
 	find importFinder) (reason string, err error) {
 	lower, upper := r.Bounds()
 	if q.Op == raftstate.OpIngest {
-		x, reason, _, err := importedTable(s, q.SST, find)
+		x, reason, lost, err := importedTable(s, q.SST, find)
+		if lost {
+			w.lost = q.SST
+		}
 		if x != nil && !x.Within(lower, upper) {
 			reason = beyondRegion
 		}
