@@ -264,6 +264,10 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		out = append(out,
 			&problem.ReportMismatch{Store: store, Reason: fmt.Sprintf(format, args...)})
 	}
+	otherCluster := func(store uint64, format string, args ...any) {
+		out = append(out, &problem.ReportMismatch{Store: store, OtherCluster: true,
+			Reason: fmt.Sprintf(format, args...)})
+	}
 	if len(in.Stores) == 0 {
 		wrong(0, "there is no report of a store")
 		return out
@@ -273,7 +277,7 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 	for _, s := range in.Stores {
 		switch {
 		case s.ClusterID != first.ClusterID:
-			wrong(s.StoreID, "it belongs to cluster %d, store %d belongs to cluster %d",
+			otherCluster(s.StoreID, "it belongs to cluster %d, store %d belongs to cluster %d",
 				s.ClusterID, first.StoreID, first.ClusterID)
 		case s.StoreID == 0:
 			wrong(0, "a report has no store id")
@@ -307,8 +311,8 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		if p.ClusterID != first.ClusterID && p.Left != nil && p.Left.New {
 			out = append(out, &problem.PDNew{Dir: p.DataDir, ClusterID: first.ClusterID})
 		} else if p.ClusterID != first.ClusterID {
-			wrong(0, "the report of PD is of cluster %d, but the stores belong to cluster %d",
-				p.ClusterID, first.ClusterID)
+			otherCluster(first.StoreID, "it belongs to cluster %d, PD belongs to cluster %d",
+				first.ClusterID, p.ClusterID)
 		}
 	}
 	for _, p := range in.Peers {

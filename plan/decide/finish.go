@@ -54,6 +54,9 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 	p.Floors = plan.Floors{AllocID: max(pl.lastID, pl.MaxID()), TSO: pl.MaxTS(),
 		TSOTime: pl.MaxTS().RFC3339()}
 	pl.healed()
+	pl.problems = slices.DeleteFunc(pl.problems, func(x problem.Problem) bool {
+		return plan.Solve(pl.actions[problem.StoreOf(x)], x)
+	})
 	problem.Sort(pl.problems)
 	p.Problems = problem.Describe(pl.problems)
 	p.Forced = slices.Compact(slices.Sorted(slices.Values(pl.opt.Forced)))

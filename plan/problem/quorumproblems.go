@@ -11,6 +11,8 @@ import (
 type ReportMismatch struct {
 	Store  uint64 `json:"store_id,omitempty"`
 	Reason string `json:"reason"`
+	// OtherCluster: the reason is that the cluster ids differ.
+	OtherCluster bool `json:"other_cluster,omitempty"`
 }
 
 // Name is part of Problem, as are Severity and Where of this and the following types.

@@ -1,6 +1,8 @@
 package problem
 
 import (
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -86,6 +88,20 @@ type TimestampOrder struct {
 func (*TimestampOrder) Name() string       { return "timestamp-order" }
 func (*TimestampOrder) Severity() Severity { return Error }
 func (p *TimestampOrder) Where() string    { return places(atStore(p.Store), "key "+p.Key) }
+
+// WrongRecord returns the user key of a TimestampOrder, also of one from a report.
+func WrongRecord(p Problem) (user []byte, ok bool) {
+	if p.Name() != (*TimestampOrder)(nil).Name() {
+		return nil, false
+	}
+	var x TimestampOrder
+	b, err := json.Marshal(p)
+	if err == nil {
+		err = json.Unmarshal(b, &x)
+	}
+	user, bad := hex.DecodeString(x.Key)
+	return user, err == nil && bad == nil
+}
 
 // StaleLock: a key has a lock, and the commit record of the same transaction.
 type StaleLock struct {
