@@ -137,6 +137,13 @@ func (w *world) truth() (*truth, error) {
 				for _, q := range cmd.Requests {
 					t.proposed[write{slot{q.CF, string(q.Key)}, string(q.Value),
 						q.Op == raftstate.OpPut}] = true
+					ingested := map[slot]string{}
+					if q.Op == raftstate.OpIngest {
+						err = cmp.Or(err, n.ingest(q.SST, ingested))
+					}
+					for at, value := range ingested {
+						t.proposed[write{at, value, true}] = true
+					}
 				}
 			}
 		}

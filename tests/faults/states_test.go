@@ -31,7 +31,7 @@ func TestBadEntryInRebuiltRegion(t *testing.T) {
 		s.commit(o.RaftDB, change{scan.CFDefault, raftstate.RaftLogKey(47, last.Index), last.Raw},
 			change{scan.CFDefault, raftstate.RaftStateKey(47), committed.Raw})
 	})
-	must(t, c.repairs(c.mem))
+	must(t, c.repairs(c.mem, operator{dirs: c.dirs}))
 }
 
 // Each disk has lost its last 30 syncs, and the only sign is a merge that store 5 cannot finish.
@@ -58,7 +58,7 @@ func TestAcknowledgedInOneLog(t *testing.T) {
 	if acknowledged.Value == nil {
 		t.Fatal("no log has the entry")
 	}
-	_, err := c.recover(c.mem)
+	_, err := c.recover(c.mem, operator{dirs: c.dirs})
 	must(t, err)
 	w, err := start(fixtures.Disk(c.mem), c.dirs)
 	must(t, err)
@@ -66,6 +66,40 @@ func TestAcknowledgedInOneLog(t *testing.T) {
 	if must(t, err); got[at] != string(acknowledged.Value) {
 		t.Errorf("the worst leader serves %X for %v", got[at], at)
 	}
+}
+
+// All logs have lost entry 37 of region 548, a commit, and only store 4 has applied it. That looks
+// like a wrong applied index, but the replica has a version that the others lack: it must win.
+func TestAppliedEntryInNoLog(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "v857-power3", "as-written")
+	var applied raftstate.Request
+	for _, dir := range c.dirs {
+		s := store{t, c.mem, dir}
+		s.look(func(o *scan.Store) { applied, _ = firstPut(s.cutLog(o, 548, 37)) })
+	}
+	_, err := c.recover(c.mem, operator{dirs: c.dirs})
+	must(t, err)
+	w, err := start(fixtures.Disk(c.mem), c.dirs)
+	must(t, err)
+	got, err := w.served()
+	at := slot{applied.CF, string(applied.Key)}
+	if must(t, err); applied.Value == nil || got[at] != string(applied.Value) {
+		t.Errorf("the worst leader serves %X for %v", got[at], at)
+	}
+}
+
+// cutLog takes the entries from an index on out of a raft log, and returns the first of them.
+func (s store) cutLog(o *scan.Store, region, index uint64) raftstate.Entry {
+	log := s.entries(o, region)
+	state, err := o.RaftStateOf(region)
+	must(s.t, err)
+	hard := state.HardState
+	hard.Commit = min(hard.Commit, index-1)
+	shorter, err := state.With(hard, index-1)
+	must(s.t, err)
+	s.replaceLog(o, region, shorter.Raw, log[:index-log[0].Index])
+	return log[index-log[0].Index]
 }
 
 // A value is wrong in an entry that no replica has applied. Three logs have a majority; two have
@@ -83,20 +117,11 @@ func TestDisputedEntry(t *testing.T) {
 		must(t, err)
 		v.replaceLog(o, region, state, log)
 	})
-	must(t, c.repairs(c.copy(t)))
+	must(t, c.repairs(c.copy(t), operator{dirs: c.dirs}))
 
 	s := store{t, c.mem, "/store2"}
-	s.look(func(o *scan.Store) {
-		log := s.entries(o, region)
-		state, err := o.RaftStateOf(region)
-		must(t, err)
-		hard := state.HardState
-		hard.Commit = min(hard.Commit, index-1)
-		shorter, err := state.With(hard, index-1)
-		must(t, err)
-		s.replaceLog(o, region, shorter.Raw, log[:index-log[0].Index])
-	})
-	if err := c.repairs(c.mem); !errors.Is(err, errRefuses) ||
+	s.look(func(o *scan.Store) { s.cutLog(o, region, index) })
+	if err := c.repairs(c.mem, operator{dirs: c.dirs}); !errors.As(err, new(*refusal)) ||
 		!strings.Contains(err.Error(), "their log entry 76 is not the same") {
 		t.Errorf("no refusal for the entry: %v", err)
 	}

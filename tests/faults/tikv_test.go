@@ -321,7 +321,7 @@ func (w *world) apply(n *node, r *replica, e raftstate.Entry) error {
 			delete(n.records, slot{q.CF, string(q.Key)})
 		case raftstate.OpIngest:
 			if at == r.Epoch {
-				err = cmp.Or(err, n.ingest(q.SST))
+				err = cmp.Or(err, n.ingest(q.SST, n.records))
 			}
 		default:
 			err = fmt.Errorf("the model lacks the request %v", q.Op)
@@ -373,7 +373,8 @@ func (w *world) finishSource(n *node, merge raftstate.Entry, a *raftstate.Admin)
 	return nil
 }
 
-func (n *node) ingest(m *raftstate.SST) error {
+// ingest adds the records of a file in import/ to some records.
+func (n *node) ingest(m *raftstate.SST, to map[slot]string) error {
 	files, err := pending.Imports(n.Store)
 	i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(m) })
 	if i < 0 {
@@ -385,7 +386,7 @@ func (n *node) ingest(m *raftstate.SST) error {
 	}
 	it := r.NewIter()
 	for ok := it.First(); ok; ok = it.Next() {
-		n.records[slot{m.CF, string(it.Key().User[1:])}] = string(it.Value())
+		to[slot{m.CF, string(it.Key().User[1:])}] = string(it.Value())
 	}
 	return errors.Join(it.Close(), r.VerifyChecksums(), r.Close())
 }

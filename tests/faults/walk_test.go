@@ -49,6 +49,7 @@ type cluster struct {
 	dirs   []string
 	pd     []*plan.PDReport
 	pdDirs []string
+	ids    map[string]uint64 // of the stores, by directory
 	truth  *truth
 }
 
@@ -63,6 +64,10 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 	}
 	w, err := start(fixtures.Disk(c.mem), c.dirs)
 	must(t, err)
+	c.ids = map[string]uint64{}
+	for i, n := range w.nodes {
+		c.ids[c.dirs[i]] = n.id
+	}
 	c.truth, err = w.truth()
 	must(t, err)
 	for _, dir := range c.dirs {
@@ -85,36 +90,46 @@ func (c *cluster) copy(t testing.TB) *vfs.MemFS {
 	return mem
 }
 
-// recover is "recover --yes --pd", without --force.
-func (c *cluster) recover(mem *vfs.MemFS) (*repair.ClusterResult, error) {
+// operator has the arguments of "recover --yes --pd". There is no --force.
+type operator struct {
+	dirs     []string
+	failed   []uint64
+	winners  map[uint64]uint64
+	raftLost bool
+}
+
+func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, error) {
 	fs := fixtures.Disk(mem)
 	return repair.Cluster(context.Background(),
-		repair.Local(fs, c.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
-			Command: "recover", Plan: plan.Options{PlanID: "recover-1", Tool: "test"},
+		repair.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
+			Command: "recover", RaftLost: o.raftLost, Plan: plan.Options{PlanID: "recover-1",
+				Tool: "test", FailedStores: o.failed, Winners: o.winners},
 			PD: c.pd, PDDirs: repair.LocalPD(fs, c.pdDirs),
 			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
 }
 
-// repairs returns an error unless recover alone repairs a damaged copy of the cluster.
-func (c *cluster) repairs(mem *vfs.MemFS) error {
-	res, err := c.recover(mem)
+// repairs returns an error unless recover repairs a damaged copy of the cluster. If it refuses, the
+// error is a *refusal.
+func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
+	res, err := c.recover(mem, o)
 	if err != nil {
-		how := errRefuses
-		if console.ExitStatus(err) == 3 || base.Next(err) == "" {
-			how = errors.New("recover fails")
+		status := console.ExitStatus(err)
+		err = fmt.Errorf("exit status %d: %w\nnext: %s", status, err, base.Next(err))
+		if status == 3 || base.Next(err) == "" {
+			return fmt.Errorf("recover fails with %w", err)
 		}
-		return fmt.Errorf("%w with exit status %d: %v\nnext: %s", how, console.ExitStatus(err), err,
-			base.Next(err))
+		return &refusal{err, res}
 	}
-	if l := res.Losses; l != nil && !l.Complete() {
-		return fmt.Errorf("%w: %+v", errNamesLoss, l.Tables)
-	}
-	w, err := start(fixtures.Disk(mem), c.dirs)
+	w, err := start(fixtures.Disk(mem), o.dirs)
 	if err == nil {
 		err = c.truth.judge(w)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %v", errUnnoticed, err)
+		return fmt.Errorf("recover ends well, but %w", err)
+	}
+	// A store that is given up may have had writes that no other store has.
+	if l := res.Losses; l != nil && !l.Complete() && o.failed == nil {
+		return fmt.Errorf("recover names a loss: %+v", l.Tables)
 	}
 	return nil
 }
@@ -155,9 +170,12 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 		t.Skip("the store has nothing of this kind")
 	}
 	keepCopy(t, v.mem)
-	if err := c.repairs(v.mem); err != nil {
-		beyondLimit(t, err)
+	o := operator{dirs: c.dirs}
+	err := c.repairs(v.mem, o)
+	if r := (*refusal)(nil); errors.As(err, &r) && o.decides(t, culprit{dir, c.ids[dir]}, r) {
+		err = c.repairs(v.mem, o)
 	}
+	must(t, err)
 }
 
 func keepCopy(t *testing.T, mem *vfs.MemFS) {
@@ -175,7 +193,7 @@ func TestUndamaged(t *testing.T) {
 				c := newCluster(t, of.fixture, flush)
 				mem := c.copy(t)
 				keepCopy(t, mem)
-				must(t, c.repairs(mem))
+				must(t, c.repairs(mem, operator{dirs: c.dirs}))
 				for _, dir := range c.dirs {
 					fixtures.SameTree(t, dir, fixtures.Tree(t, mem, dir, "LOCK"),
 						fixtures.Tree(t, c.mem, dir, "LOCK"))
