@@ -74,6 +74,7 @@ var mayImport = map[string][]string{
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
 	"remote":       {"engine/base", "engine/progress"},
+	"ask":          {"engine/base"},
 	"tiup":         {"engine/base"},
 	"advice":       {}, // everybody may import it
 	"engine":       {"mvcc", "pdstate", "raftstate"},
@@ -209,7 +210,8 @@ func TestArrowsGoDown(t *testing.T) {
 		for _, imp := range imports(t, parse(t, s)) {
 			to, ours := strings.CutPrefix(imp, module)
 			if !ours || below(to, from) || to == "advice" ||
-				to == "remote" && !isPure(s.name) && !below(from, "engine") {
+				(to == "remote" || to == "ask" && from != "remote") &&
+					!isPure(s.name) && !below(from, "engine") {
 				continue
 			}
 			if !slices.ContainsFunc(mayImport[from], func(dir string) bool {

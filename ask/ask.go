@@ -1,0 +1,141 @@
+// Package ask is the one way to ask a data directory something, or to make it do something.
+//
+// A question is a type for its argument, and a function that runs beside the data:
+//
+//	var count = ask.New("count", (*reader).count) // func (r *reader) count(ctx, Span) (int, error)
+//
+//	n, err := count.Of(ctx, store, span)
+//
+// The question does not know how it travels. That is up to the Store:
+//
+//	Local     a call in this process
+//	Remote    JSON over ssh, to a Local on the host
+//	Recorded  files that people carry
+//
+// So arguments and answers are plain data that survive JSON. A store only answers: it has no way to
+// ask.
+//
+// The package is a part of the program tikv-repair. Its names may change with each release.
+package ask
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+)
+
+// Store is a data directory of TiKV or PD. It may use the context of a question until it is closed.
+type Store interface {
+	// Dir names the directory for the operator: DIR, or HOST:DIR.
+	Dir() string
+	// Host is "" for this machine. The directories of one host share its threads and memory.
+	Host() string
+	Ask(context.Context, Call) error
+}
+
+// Call is one question on its way to a Store.
+type Call struct {
+	Name   string
+	Arg    any
+	Answer any       // points to the answer
+	Out    io.Writer // takes the output
+
+	endless bool // see NewStream
+	direct  func(context.Context, *Local) error
+}
+
+// None is the argument or the answer of a question that has none.
+type None struct{}
+
+// Question has an argument A and an answer R.
+type Question[A, R any] struct {
+	name    string
+	endless bool
+	do      func(context.Context, *Local, A, io.Writer) (R, error)
+}
+
+// decoded is a question whose argument is JSON.
+type decoded func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
+
+// questions has all questions of the program, by name.
+var questions = map[string]decoded{}
+
+// New defines a question, as the value of a package variable. The first argument of f is the state
+// of its type that is attached to the Local.
+func New[S, A, R any](name string, f func(S, context.Context, A) (R, error)) Question[A, R] {
+	return NewOutput(name,
+		func(s S, ctx context.Context, arg A, _ io.Writer) (R, error) { return f(s, ctx, arg) })
+}
+
+// NewOutput is New for a question that also writes bytes. A host may send MaxAnswer of them.
+func NewOutput[S, A, R any](name string,
+	f func(S, context.Context, A, io.Writer) (R, error)) Question[A, R] {
+	q := Question[A, R]{name: name}
+	q.do = func(ctx context.Context, l *Local, arg A, out io.Writer) (r R, err error) {
+		s, ok := State[S](l)
+		if !ok {
+			return r, fmt.Errorf("%s is not ready for the question %s", l.dir, name)
+		}
+		return f(s, ctx, arg, out)
+	}
+	if questions[name] != nil {
+		panic("two questions have the name " + name)
+	}
+	questions[name] = func(ctx context.Context, l *Local, raw []byte, out io.Writer) (any, error) {
+		var arg A
+		if err := json.Unmarshal(raw, &arg); err != nil {
+			return nil, fmt.Errorf("decode the argument of %s: %w", name, err)
+		}
+		r, err := q.do(ctx, l, arg, out)
+		return &r, err
+	}
+	return q
+}
+
+// NewStream is NewOutput without a limit, for output that the caller does not keep in memory.
+func NewStream[S, A, R any](name string,
+	f func(S, context.Context, A, io.Writer) (R, error)) Question[A, R] {
+	q := NewOutput(name, f)
+	q.endless = true
+	return q
+}
+
+// Of asks a store. If the function returns both an answer and an error, Of does so, too.
+func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
+	return q.To(ctx, s, arg, io.Discard)
+}
+
+// To is Of for a question with output. When it returns, the function has returned.
+func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
+	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, endless: q.endless,
+		direct: func(ctx context.Context, l *Local) (err error) {
+			r, err = q.do(ctx, l, arg, out)
+			return err
+		}})
+	return r, err
+}
+
+// Do is Of for a question whose answer nobody needs.
+func (q Question[A, R]) Do(ctx context.Context, s Store, arg A) error {
+	_, err := q.Of(ctx, s, arg)
+	return err
+}
+
+type sayKey struct{}
+
+// WithSay returns a context whose stores give their messages for the operator to say.
+func WithSay(ctx context.Context, say func(format string, args ...any)) context.Context {
+	return context.WithValue(ctx, sayKey{}, say)
+}
+
+// SayOf returns the function of WithSay, or one that does nothing.
+func SayOf(ctx context.Context) func(format string, args ...any) {
+	if say, _ := ctx.Value(sayKey{}).(func(string, ...any)); say != nil {
+		return say
+	}
+	return func(string, ...any) {}
+}
+
+// Say gives the operator a message, wherever the question runs.
+func Say(ctx context.Context, format string, args ...any) { SayOf(ctx)(format, args...) }

@@ -1,0 +1,121 @@
+package ask
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// InTurn is the limit of Each for a short step whose order matters.
+const InTurn = 1
+
+// ErrUnanswered is the error of a store that is not here, and whose files lack the answer.
+var ErrUnanswered = errors.New("a store has yet to answer")
+
+// Each runs one step on all stores: on all hosts at once, and on at most perHost stores of a host
+// at a time, in their order. Messages and error are those of a run in that order: a failure cancels
+// the later stores, and their messages are dropped. ErrUnanswered cancels none.
+func Each[S Store](ctx context.Context, stores []S, perHost int,
+	step func(ctx context.Context, i int, s S) error) error {
+	f := &fanOut{say: SayOf(ctx), steps: make([]fanStep, len(stores))}
+	queues := map[string]chan int{}
+	for i, p := range stores {
+		if queues[p.Host()] == nil {
+			queues[p.Host()] = make(chan int, len(stores))
+		}
+		queues[p.Host()] <- i
+	}
+	workers, _ := base.NewGroup(ctx)
+	for _, queue := range queues {
+		close(queue)
+		for range min(max(perHost, 1), len(queue)) {
+			workers.Go(func() error {
+				for i := range queue {
+					if ctx := f.begin(ctx, i); ctx != nil {
+						f.end(i, base.InStore(stores[i].Dir(), step(ctx, i, stores[i])))
+					}
+				}
+				return nil
+			})
+		}
+	}
+	_ = workers.Wait() // the errors are in f
+	return f.err()
+}
+
+// fanOut is the state of one call of Each.
+type fanOut struct {
+	say   func(string, ...any)
+	mu    sync.Mutex
+	steps []fanStep
+	first int   // the step whose messages are said at once
+	cut   error // of a host that does not answer; it ends all steps
+
+	unanswered error
+}
+
+type fanStep struct {
+	// cancel is called only after a failure: a store uses the context of a call until Close.
+	cancel context.CancelFunc
+	held   []string // messages
+	done   bool
+	err    error
+}
+
+// begin returns the context of a step; nil if the step must not begin.
+func (f *fanOut) begin(ctx context.Context, i int) context.Context {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	failed := func(s fanStep) bool { return s.err != nil }
+	if f.cut != nil || slices.ContainsFunc(f.steps[:i], failed) {
+		return nil
+	}
+	ctx, f.steps[i].cancel = context.WithCancel(ctx)
+	return WithSay(ctx, func(format string, args ...any) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if i <= f.first {
+			f.say(format, args...)
+		} else {
+			f.steps[i].held = append(f.steps[i].held, fmt.Sprintf(format, args...))
+		}
+	})
+}
+
+func (f *fanOut) end(i int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if errors.Is(err, ErrUnanswered) {
+		f.unanswered, err = err, nil
+	}
+	f.steps[i].done, f.steps[i].err = true, err
+	if f.cut == nil && remote.Unreachable(err) {
+		f.cut = err
+	}
+	for k, s := range f.steps {
+		if err != nil && (k > i || f.cut != nil) && s.cancel != nil && !s.done {
+			s.cancel()
+		}
+	}
+	for f.first+1 < len(f.steps) && f.steps[f.first].done && f.steps[f.first].err == nil {
+		f.first++
+		for _, message := range f.steps[f.first].held {
+			f.say("%s", message)
+		}
+	}
+}
+
+func (f *fanOut) err() error {
+	for _, s := range f.steps {
+		if f.cut == nil && s.err != nil {
+			return s.err
+		}
+	}
+	return cmp.Or(f.cut, f.unanswered)
+}

@@ -1,0 +1,92 @@
+package ask
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"sync"
+)
+
+// Local is the Store beside the data. It has the states that the functions of questions need, such
+// as an opened store.
+type Local struct {
+	dir string
+
+	mu       sync.Mutex
+	states   []any
+	deferred []func() error
+}
+
+// NewLocal returns a directory of this machine.
+func NewLocal(dir string, states ...any) *Local { return &Local{dir: dir, states: states} }
+
+// Dir implements Store.
+func (l *Local) Dir() string { return l.dir }
+
+// Host implements Store.
+func (l *Local) Host() string { return "" }
+
+// Ask implements Store.
+func (l *Local) Ask(ctx context.Context, c Call) error { return c.direct(ctx, l) }
+
+// Attach adds a state. It replaces one of the same type.
+func (l *Local) Attach(state any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.states = append(slices.DeleteFunc(l.states, func(old any) bool {
+		return reflect.TypeOf(old) == reflect.TypeOf(state)
+	}), state)
+}
+
+// State returns the newest state of a type.
+func State[S any](l *Local) (s S, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, state := range slices.Backward(l.states) {
+		if s, ok = state.(S); ok {
+			return s, true
+		}
+	}
+	s, ok = any(l).(S)
+	return s, ok
+}
+
+// Defer registers a function for Close.
+func (l *Local) Defer(f func() error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.deferred = append(l.deferred, f)
+}
+
+// Close runs the deferred functions, the last one first.
+func (l *Local) Close() (err error) {
+	l.mu.Lock()
+	deferred := l.deferred
+	l.deferred = nil
+	l.mu.Unlock()
+	for _, f := range slices.Backward(deferred) {
+		err = errors.Join(err, f())
+	}
+	return err
+}
+
+// ErrUnknown is the error for a question that this program does not have.
+var ErrUnknown = errors.New("there is no such question")
+
+// Answer answers a question from a file. Argument and answer are JSON.
+func (l *Local) Answer(ctx context.Context, name string, arg json.RawMessage) (json.RawMessage,
+	error) {
+	q := questions[name]
+	if q == nil {
+		return nil, fmt.Errorf("%w: %q", ErrUnknown, name)
+	}
+	answer, err := q(ctx, l, arg, io.Discard)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(answer)
+}

@@ -1,0 +1,205 @@
+package ask
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/flate"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// A question is one call of a session. Both directions are deflated. The request is the argument as
+// JSON. The response is a list of frames:
+//
+//	kind (1 byte) | length (2 bytes, big endian) | bytes
+const (
+	frameOutput  = 'o'
+	frameMessage = 'm' // see Say
+	frameAnswer  = 'a' // a part of the answer as JSON
+
+	maxFrame = 1<<16 - 1
+)
+
+// MaxAnswer is how many bytes a host may send for one question, after decompression.
+var MaxAnswer int64 = 1 << 30
+
+// Host names the paths in the answers of a host: all hosts have the same ones.
+type Host struct {
+	remote.Address
+	// Text turns DIR, and the paths below it, into HOST:DIR in a sentence.
+	Text func(string) string
+}
+
+// Located is an answer that has paths. Remote calls Locate.
+type Located interface{ Locate(Host) }
+
+// Remote returns the directory of a session. Serve answers there.
+func Remote(s *remote.Session) Store { return far{s, Host{s.Address, s.Namer()}} }
+
+type far struct {
+	session *remote.Session
+	at      Host
+}
+
+func (f far) Dir() string  { return f.at.String() }
+func (f far) Host() string { return f.at.Host }
+
+func (f far) Ask(ctx context.Context, c Call) error {
+	arg, err := deflated(c.Arg)
+	if err != nil {
+		return fmt.Errorf("encode the argument of %s: %w", c.Name, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	in, err := remote.Stream[None](c.Name).Open(ctx, f.session, None{}, bytes.NewReader(arg))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	answer, err := f.receive(ctx, c, &watched{Reader: in}, cancel)
+	if answer == nil {
+		return cmp.Or(err, f.malformed(c, errors.New("it is empty")))
+	}
+	if bad := json.Unmarshal(answer, c.Answer); bad != nil {
+		return cmp.Or(err, f.malformed(c, bad))
+	}
+	f.locate(c.Answer)
+	return err
+}
+
+// locate gives an answer the name of its host.
+func (f far) locate(answer any) {
+	v := reflect.ValueOf(answer)
+	if v.Elem().Kind() == reflect.Pointer {
+		v = v.Elem()
+	}
+	if l, ok := v.Interface().(Located); ok && !v.IsNil() {
+		l.Locate(f.at)
+	}
+}
+
+// watched remembers how the response has ended.
+type watched struct {
+	io.Reader
+	end error
+}
+
+func (w *watched) Read(p []byte) (n int, err error) {
+	n, w.end = w.Reader.Read(p)
+	return n, w.end
+}
+
+// receive reads a response to its end. If the output cannot be written, it stops the function, and
+// waits until that has returned.
+func (f far) receive(ctx context.Context, c Call, in *watched, stop func()) (answer []byte,
+	err error) {
+	frames := bufio.NewReader(flate.NewReader(in))
+	var unwritten, bad error
+	var frame []byte
+	for size := int64(0); bad == nil; {
+		var kind byte
+		if kind, frame, bad = readFrame(frames, frame); bad != nil {
+			break
+		}
+		if kind != frameOutput || !c.endless || unwritten != nil {
+			size += int64(len(frame)) + 3
+		}
+		switch {
+		case size > MaxAnswer:
+			return nil, f.malformed(c, fmt.Errorf("it has more than %d MiB", MaxAnswer>>20))
+		case kind == frameAnswer:
+			answer = append(answer, frame...)
+		case kind == frameMessage:
+			Say(ctx, "%s", f.at.Text(string(frame)))
+		case kind != frameOutput:
+			return nil, f.malformed(c, fmt.Errorf("it has a frame of kind %d", kind))
+		case unwritten == nil:
+			if _, unwritten = c.Out.Write(frame); unwritten != nil {
+				stop()
+			}
+		}
+	}
+	if bad == io.EOF && in.end == nil { // the outcome follows
+		_, _ = io.CopyN(io.Discard, in, 1)
+	}
+	switch {
+	case unwritten != nil:
+		return nil, unwritten
+	case in.end != nil && in.end != io.EOF:
+		return answer, in.end
+	case bad != io.EOF || in.end == nil:
+		return nil, f.malformed(c, errors.New("its frames cannot be read"))
+	}
+	return answer, nil
+}
+
+func readFrame(in *bufio.Reader, buf []byte) (kind byte, frame []byte, err error) {
+	var head [3]byte
+	if _, err := io.ReadFull(in, head[:]); err != nil {
+		return 0, nil, err
+	}
+	n := int(binary.BigEndian.Uint16(head[1:]))
+	frame = slices.Grow(buf[:0], n)[:n]
+	if _, err = io.ReadFull(in, frame); err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	return head[0], frame, err
+}
+
+func (f far) malformed(c Call, why error) error {
+	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: f.Dir(), Err: why,
+		Reason: "its answer to " + c.Name + " is not one of this program",
+		Advice: advice.Words("find out who has changed tikv-repair on that host, before you " +
+			"use the host again")}
+}
+
+// Shared is a large argument that many stores get. It is encoded once.
+type Shared[T any] struct {
+	Value T
+
+	once sync.Once
+	sent []byte
+	err  error
+}
+
+func (s *Shared[T]) deflated() ([]byte, error) {
+	s.once.Do(func() { s.sent, s.err = deflated(struct{ Value T }{s.Value}) })
+	return s.sent, s.err
+}
+
+func deflated(arg any) ([]byte, error) {
+	if s, ok := arg.(interface{ deflated() ([]byte, error) }); ok {
+		return s.deflated()
+	}
+	var b bytes.Buffer
+	w := deflater(&b)
+	defer deflaters.Put(w)
+	err := cmp.Or(json.NewEncoder(w).Encode(arg), w.Close())
+	return b.Bytes(), err
+}
+
+// JSON deflates to about a tenth. Unlike zstd, the format needs little memory for each of many
+// stores.
+var deflaters = sync.Pool{New: func() any {
+	w, _ := flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	return w
+}}
+
+func deflater(to io.Writer) *flate.Writer {
+	w := deflaters.Get().(*flate.Writer)
+	w.Reset(to)
+	return w
+}

@@ -1,0 +1,92 @@
+package ask
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/flate"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// Serve makes a far end answer all questions from l. The end of the session closes l.
+func Serve(s *remote.Server, l *Local) {
+	s.Defer(l.Close)
+	for name, q := range questions {
+		remote.Stream[None](name).Handle(s,
+			func(call context.Context, _ None, in io.Reader, out io.Writer) error {
+				arg, err := io.ReadAll(flate.NewReader(in))
+				if err != nil {
+					return fmt.Errorf("read the argument of %s: %w", name, err)
+				}
+				// The store may keep the context. So only a call that still runs is cancelled.
+				ctx, cancel := context.WithCancel(s.Context())
+				defer context.AfterFunc(call, cancel)()
+				r := &response{out: out, w: deflater(out)}
+				answer, err := q(WithSay(ctx, r.say), l, arg, output{r, ctx})
+				return cmp.Or(err, r.end(answer))
+			})
+	}
+}
+
+// response writes the frames of one call.
+type response struct {
+	mu  sync.Mutex
+	out io.Writer
+	w   *flate.Writer // nil after the end: a store may keep its Say
+}
+
+func (r *response) write(kind byte, p []byte) (err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.w == nil {
+		return io.ErrClosedPipe
+	}
+	for frame := range slices.Chunk(p, maxFrame) {
+		if _, err = r.w.Write([]byte{kind, byte(len(frame) >> 8), byte(len(frame))}); err == nil {
+			_, err = r.w.Write(frame)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if kind == frameMessage {
+		return cmp.Or(r.w.Flush(), remote.Flush(r.out))
+	}
+	return nil
+}
+
+// say has no error to report: if the link is cut, the context ends.
+func (r *response) say(format string, args ...any) {
+	_ = r.write(frameMessage, fmt.Appendf(nil, format, args...))
+}
+
+func (r *response) end(answer any) error {
+	b, err := json.Marshal(answer)
+	err = cmp.Or(err, r.write(frameAnswer, b))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer deflaters.Put(r.w)
+	w := r.w
+	r.w = nil
+	return cmp.Or(err, w.Close())
+}
+
+// output is the writer of a question. It fails when the call is cancelled.
+type output struct {
+	*response
+	ctx context.Context
+}
+
+func (o output) Write(p []byte) (int, error) {
+	if err := base.Interrupted(o.ctx); err != nil {
+		return 0, err
+	}
+	return len(p), o.write(frameOutput, p)
+}
