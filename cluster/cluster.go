@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -100,7 +101,7 @@ func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
 		if known = cmp.Or(known, m); known.ClusterID != m.ClusterID {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir, m.Dir),
-				Next:   "name the directories of one cluster"}
+				Advice: advice.Words("name the directories of one cluster")}
 		}
 		c.ID = m.ClusterID
 	}

@@ -147,10 +147,10 @@ func mismatch(name string, there *Fence, planID string) error {
 	if there.Ours {
 		e.Reason = fmt.Sprintf("the store has the fence of plan %s, this is plan %s", there.PlanID,
 			planID)
-		e.Next = "finish, release or undo plan " + there.PlanID + " first"
+		e.Advice = advice.Words("finish, release or undo plan " + there.PlanID + " first")
 	} else {
 		e.Reason = "the file is not tikv-repair's: TiKV writes it when it finds its data corrupted"
-		e.Next = "find the reason in TiKV's log first"
+		e.Advice = advice.Words("find the reason in TiKV's log first")
 	}
 	return e
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -32,7 +33,8 @@ func readGiven[T any](fs base.FS, path string, parse func(string, []byte) (T, er
 	v, err := parse(path, b)
 	if err != nil {
 		return none, &base.Error{Class: base.ErrUsage, Op: "read the configuration file",
-			Path: path, Reason: base.Reason(err), Next: "give the file with which you start TiKV"}
+			Path: path, Reason: base.Reason(err),
+			Advice: advice.Words("give the file with which you start TiKV")}
 	}
 	return v, nil
 }
@@ -129,8 +131,8 @@ func (d *discovery) needsGiven() error {
 		return &base.Error{Class: base.ErrUsage, Op: "open store", Path: d.l.Dir,
 			Reason: fmt.Sprintf("%s of %s is %s, which has files that the store lacks", g.setting,
 				d.given.Path, g.path),
-			Next: "if that directory belongs to this store, " + how +
-				"; if not, leave --config out"}
+			Advice: advice.Words("if that directory belongs to this store, " + how + "; if " +
+				"not, leave --config out")}
 	}
 	return nil
 }

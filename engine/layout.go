@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/options"
 	"github.com/tikv-repair/tikv-repair/engine/titan"
@@ -389,12 +390,12 @@ func (d *discovery) options(dir string) (*options.Options, error) {
 
 func missingPart(path, reason, next string) *base.Error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "open store", Path: path, Reason: reason,
-		Next: next}
+		Advice: advice.Words(next)}
 }
 
 func refused(path, reason, next string) error {
 	return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: path, Reason: reason,
-		Next: next}
+		Advice: advice.Words(next)}
 }
 
 func notADir(flag, path string) error {

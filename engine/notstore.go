@@ -149,7 +149,7 @@ func insideStore(names []string) string {
 
 func notStore(dir, reason, next string) *base.Error {
 	return &base.Error{Class: base.ErrNotStore, Op: "open store", Path: dir, Reason: reason,
-		Next: next}
+		Advice: advice.Words(next)}
 }
 
 // above returns the parent of dir. dir can be relative.

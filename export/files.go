@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -230,7 +231,8 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 			return n != "metadata"+unfinished && n != "lost+found"
 		}) {
 			return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
-				Reason: "the folder has other files", Next: "name an empty folder with -o"}
+				Reason: "the folder has other files",
+				Advice: advice.Say("name an empty folder with `-o`")}
 		}
 		return f.put("metadata", id)
 	}
@@ -238,7 +240,7 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 		return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
 			Reason: "the folder has a dump of another time, format or schema, or from other " +
 				"directories",
-			Next: "name an empty folder with -o"}
+			Advice: advice.Say("name an empty folder with `-o`")}
 	}
 	return nil
 }

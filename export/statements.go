@@ -66,7 +66,7 @@ func definingFiles(fs base.FS, path string) (files []string, err error) {
 	if len(files) == 0 {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: path,
 			Reason: "the folder has no file DB.TABLE-schema.sql, as Dumpling writes them",
-			Next:   "name the files of SQL themselves"}
+			Advice: advice.Words("name the files of SQL themselves")}
 	}
 	slices.Sort(files)
 	return files, nil

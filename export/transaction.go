@@ -58,7 +58,7 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 	case at < 0 && len(h.Largest) > 1:
 		return nil, &base.Error{Class: base.ErrUsage, Op: "find the transaction",
 			Reason: fmt.Sprintf("%d transactions committed at %s", len(h.Largest), ts),
-			Next:   "name one by its start, which the command history shows"}
+			Advice: advice.Words("name one by its start, which the command history shows")}
 	}
 	t := h.Largest[max(at, 0)]
 	first, _ := hex.DecodeString(t.FirstKey)

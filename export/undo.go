@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -77,7 +78,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		if t.Info.ComputedKey() {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "make the statements",
 				Reason: "the primary key of " + t.Name() + " has a generated column",
-				Next:   "name the other tables with --table"}
+				Advice: advice.Say("name the other tables with `--table`")}
 		}
 		x, err := u.prepare(ctx, t)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
@@ -198,7 +199,7 @@ func (s *Session) cut() error {
 	}
 	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: s.String(),
 		Reason: cmp.Or(reason, "the link is cut"), Err: ErrUnreachable,
-		Next: "when the host answers, run the same command again"}
+		Advice: advice.Words("when the host answers, run the same command again")}
 }
 
 // open sends a call. The end of ctx cancels the context of the handler, and the answer is still

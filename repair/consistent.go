@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -59,7 +60,7 @@ func (c *conductor) findT(ctx context.Context) error {
 		return &base.Error{Class: base.ErrCorrupt, Op: c.o.Command,
 			Reason: "the consistent time is " + c.plan.Consistency.Time +
 				", but reset needs stores without damage; nothing was written",
-			Next: "the same command with recover in place of reset"}
+			Advice: advice.Words("the same command with recover in place of reset")}
 	}
 	c.close()
 	c.res.Unread = false

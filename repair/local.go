@@ -270,8 +270,8 @@ func (l *local) unreadable(err error) error {
 		}
 		return &base.Error{Class: base.ErrCorrupt, Op: r.Command, Path: l.dir,
 			Reason: "the store has no raft directory", Err: err,
-			Next: "mount it, or " + elsewhere + "; if it is lost for good: the same command " +
-				"with --raft-lost"}
+			Advice: advice.Words("mount it, or " + elsewhere + "; if it is lost for good: the " +
+				"same command with --raft-lost")}
 	}
 	return &base.Error{Class: base.ErrCorrupt, Op: l.request.Command, Path: l.dir, Err: err,
 		Reason: "the regions of this store cannot be read",

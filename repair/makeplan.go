@@ -201,7 +201,7 @@ func (c *conductor) decide(ctx context.Context) error {
 			return &base.Error{Class: base.ErrUsage, Op: c.o.Command, Path: c.stores[0].Dir(),
 				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
 					"cluster %d", in.Stores[0].ClusterID, p.ClusterID),
-				Next: "name the PD directory of the store's own cluster"}
+				Advice: advice.Words("name the PD directory of the store's own cluster")}
 		}
 	}
 	in.PD = append(in.PD, c.o.PD...)

@@ -35,7 +35,7 @@ func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
 			next = "use tikv-repair " + newer.Tool + ", which made the plan"
 		}
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read plan", Path: path,
-			Err: base.WithLine(b, err), Next: next}
+			Err: base.WithLine(b, err), Advice: advice.Words(next)}
 	}
 	return p, nil
 }

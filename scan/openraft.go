@@ -2,9 +2,9 @@ package scan
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -71,7 +71,7 @@ func (s *Store) recoveryMode() (raftlog.Mode, error) {
 	mode, err := raftlog.ParseMode(c.RaftEngine.RecoveryMode)
 	if err != nil {
 		err := base.Unsupportedf(c.Path, "%s: %v", raftlog.ModeSetting, err)
-		err.Next = fmt.Sprintf("set it to %q, TiKV's default", raftlog.TolerateTail)
+		err.Advice = advice.Say("set it to %q, TiKV's default", raftlog.TolerateTail)
 		return "", err
 	}
 	return mode, nil

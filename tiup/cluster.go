@@ -197,10 +197,10 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 			Reason: "tiup has no cluster " + name,
-			Next:   "run the command as the user who runs tiup, or set TIUP_HOME"}
+			Advice: advice.Words("run the command as the user who runs tiup, or set TIUP_HOME")}
 		if names, _ := fs.List(all); len(names) > 0 {
 			slices.Sort(names)
-			e.Next = "name one of its clusters: " + strings.Join(names, ", ")
+			e.Advice = advice.Words("name one of its clusters: " + strings.Join(names, ", "))
 		}
 		return nil, e
 	} else if err != nil {

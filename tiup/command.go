@@ -61,7 +61,8 @@ func (c Command) Run(ctx context.Context) error {
 		return base.Interrupted(ctx)
 	}
 	return &base.Error{Class: base.ErrIO, Op: "run", Path: c.String(), Reason: lastError(out),
-		Err: err, Next: "make this line of tiup work, and run the same command again"}
+		Err:    err,
+		Advice: advice.Words("make this line of tiup work, and run the same command again")}
 }
 
 // lastError returns the last line that starts with Error, or else the last line.

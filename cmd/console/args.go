@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -101,7 +102,7 @@ func distinct(dirs []string) error {
 		if same >= 0 {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: dirs[same] + " and " + dir + " are the same directory",
-				Next:   "give each store once"}
+				Advice: advice.Words("give each store once")}
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -25,7 +26,7 @@ func ask(_ context.Context, a *App, question string) (bool, error) {
 	if !a.Answers {
 		return false, &base.Error{Class: base.ErrDeclined, Op: "ask for confirmation",
 			Reason: "standard input is not a terminal; nothing was written",
-			Next:   "run the same command with --yes"}
+			Advice: advice.Say("run the same command with `--yes`")}
 	}
 	a.screen.ask(true)
 	fmt.Fprintf(a.Stderr, "%s Type yes to go on: ", question)
@@ -58,5 +59,5 @@ func ask(_ context.Context, a *App, question string) (bool, error) {
 	}
 	return false, &base.Error{Class: base.ErrDeclined, Op: "ask for confirmation",
 		Reason: fmt.Sprintf("you typed %q, not \"yes\"; nothing was written", line),
-		Next:   "run the same command again"}
+		Advice: advice.Words("run the same command again")}
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -115,7 +116,8 @@ var errForbidden = errors.New("this command line does not allow that")
 func (a *App) forbidden(verb, object string) error {
 	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: a.Hosts.beside.String(),
 		Reason: fmt.Sprintf("the host asks to %s %q", verb, object), Err: errForbidden,
-		Next: "find out who has changed tikv-repair on that host, before you use the host again"}
+		Advice: advice.Words("find out who has changed tikv-repair on that host, before you " +
+			"use the host again")}
 }
 
 // putFar writes output of a far end. It escapes as Write does, but keeps the styles of a Doc.

@@ -10,12 +10,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
 func TestDamageHasANextStep(t *testing.T) {
 	own := base.Corruptf("a/CURRENT", 0, "it is empty")
-	own.Next = "restore the file"
+	own.Advice = advice.Words("restore the file")
 	for want, err := range map[string]error{
 		"next: tikv-repair check /a /b names": base.Corruptf("a/000007.sst", 9, "bad block"),
 		"next: try a newer release":           base.Unsupportedf("a/000007.sst", "version 9"),

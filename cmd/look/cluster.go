@@ -3,7 +3,6 @@ package look
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"runtime"
 	"slices"
@@ -180,7 +179,7 @@ func (a *App) settled(c *cluster.Cluster, t mvcc.TS) {
 		}
 		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir,
 			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
-			Next: fmt.Sprintf("run the command again after %s, or choose an earlier time",
+			Advice: advice.Say("run the command again after %s, or choose an earlier time",
 				t.Time().Add(settles).Format(time.RFC3339))})
 	}
 }
@@ -204,10 +203,11 @@ func (a *App) incomplete(in export.Incomplete, exact bool) error {
 	err := &base.Error{Class: base.ErrCorrupt, Op: "read the rows"}
 	switch {
 	case in.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable, cluster.Lagging):
-		err.Reason, err.Next = "the output is incomplete: see the warnings", moreStores
+		err.Reason = "the output is incomplete: see the warnings"
+		err.Advice = advice.Words(moreStores)
 	case exact && in.Has(cluster.Unreached):
 		err.Reason = "the last writes before " + in.T.RFC3339() + " may be missing"
-		err.Next = moreStores + ", or choose an earlier time"
+		err.Advice = advice.Words(moreStores + ", or choose an earlier time")
 	default:
 		return nil
 	}

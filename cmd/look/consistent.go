@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -37,7 +38,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	if c.Incomplete.Regions > 0 {
 		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read at the consistent time",
 			Reason: consistent.Lost(c),
-			Next:   "give the directories of all stores that are left"})
+			Advice: advice.Words("give the directories of all stores that are left")})
 	}
 	return t, nil
 }

@@ -62,7 +62,8 @@ func (a *App) diffCmd() *cobra.Command {
 		})
 		if o.sql && errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
 			return &base.Error{Class: base.ErrCorrupt, Op: "make the statements", Err: err,
-				Next: "leave out the damaged directory; without --format sql, diff reads past damage"}
+				Advice: advice.Words("leave out the damaged directory; without --format sql, " +
+					"diff reads past damage")}
 		}
 		return err
 	})
@@ -192,7 +193,7 @@ func (a *App) collected(old *export.Cluster, o *diffOptions) error {
 		return &base.Error{Class: base.ErrUsage, Op: "compare the rows",
 			Reason: fmt.Sprintf(
 				"garbage collection has deleted old rows of the time %s: rows that "+
-					"were there would look new", old.T.RFC3339()), Next: next}
+					"were there would look new", old.T.RFC3339()), Advice: advice.Words(next)}
 	}
 	young := len(old.All()) > 0 && !slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
 		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= keeps
@@ -204,8 +205,8 @@ func (a *App) collected(old *export.Cluster, o *diffOptions) error {
 		"garbage collection has deleted would look new"
 	if o.sql {
 		return &base.Error{Class: base.ErrUsage, Op: "make the statements", Reason: why,
-			Next: "add --safe-point with what TiDB answers to: SELECT variable_value FROM mysql.tidb " +
-				"WHERE variable_name='tikv_gc_safe_point'"}
+			Advice: advice.Words("add --safe-point with what TiDB answers to: SELECT " +
+				"variable_value FROM mysql.tidb WHERE variable_name='tikv_gc_safe_point'")}
 	}
 	a.Warn(why)
 	return nil

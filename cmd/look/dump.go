@@ -3,6 +3,7 @@ package look
 import (
 	"context"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 
 	"github.com/spf13/cobra"
@@ -151,7 +152,8 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 		return &base.Error{Class: base.ErrCorrupt, Op: "dump",
 			Reason: text.Plural(done.Bad, "row is", "rows are") +
 				" not in the output, because the value could not be read",
-			Next: "give the directories of more stores: another replica may have the value"}
+			Advice: advice.Words("give the directories of more stores: another replica may " +
+				"have the value")}
 	case err != nil || in.Locks == nil:
 		return err
 	}

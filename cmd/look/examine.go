@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -103,7 +104,7 @@ func (a *App) suspects(ctx context.Context, stores []cluster.Store, t mvcc.TS,
 		a.Warn("%s: %s", p.Name(), problem.What(p))
 		a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the rows",
 			Reason: "the stores have different rows after " + p.T.RFC3339(),
-			Next: fmt.Sprintf("give only the directories of %s, or read at %s",
+			Advice: advice.Say("give only the directories of %s, or read at %s",
 				text.Stores(p.Others), p.T)})
 		return nil, nil
 	}

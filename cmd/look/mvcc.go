@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/export"
 
@@ -63,7 +64,7 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 	if unreadable(r) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir,
 			Reason: "the key has a record that cannot be read",
-			Next:   "another replica of region " + fmt.Sprint(r.Region) + " may have it"}
+			Advice: advice.Say("another replica of region %d may have it", r.Region)}
 	}
 	return nil
 }

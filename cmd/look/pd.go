@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -55,13 +56,14 @@ func (a *App) ParseTWithPD(flag, text string, e *show.PDEvidence) (mvcc.TS, erro
 		return 0, &base.Error{Class: base.ErrUsage, Op: "usage",
 			Reason: fmt.Sprintf("--%s %s is known to PD only, and no PD directory was given", flag,
 				text),
-			Next: "give the data directory of the stopped PD with --pd, or a timestamp"}
+			Advice: advice.Say("give the data directory of the stopped PD with `--pd`, or a " +
+				"timestamp")}
 	}
 	if e.ConsistentTS == nil {
 		return 0, &base.Error{Class: base.ErrUsage, Op: "usage", Path: e.Dirs[0],
 			Reason: "no T is known to be consistent: " + e.ConsistentWhy,
-			Next: fmt.Sprintf("give a timestamp with --%s; some data of that time may be missing",
-				flag)}
+			Advice: advice.Say("give a timestamp with --%s; some data of that time may be "+
+				"missing", flag)}
 	}
 	a.Say("min-resolved-ts is %s = %s: %s", e.ConsistentTS.TS, e.ConsistentTS.Time, e.ConsistentWhy)
 	return e.ConsistentTS.TS, nil

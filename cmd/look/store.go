@@ -121,8 +121,8 @@ func (a *App) OneStore(dirs []string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage",
 		Reason: fmt.Sprintf("--wal-dir, --raft-dir, --raft-wal-dir and --titan-dir are for one "+
 			"store, not %d", len(dirs)),
-		Next: "link each directory to its usual place with ln -s, or take the stores one by one: " +
-			"collect and apply have these flags"}
+		Advice: advice.Words("link each directory to its usual place with ln -s, or take the " +
+			"stores one by one: collect and apply have these flags")}
 }
 
 // ScanOptions are the options of an opened store.
@@ -192,7 +192,7 @@ func (a *App) tellStrays(s *scan.Store) {
 		"has them: some may be of regions that this store had given away", s.Layout.Dir)
 	a.FailWith(&base.Error{Class: base.ErrCorrupt, Op: "read the region records",
 		Path: s.Layout.Dir, Reason: "some rows may be too many, or old",
-		Next: moreStores})
+		Advice: advice.Words(moreStores)})
 }
 
 // TellDamage prints each problem that was met while reading the store, once. Unless the

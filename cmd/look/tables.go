@@ -238,8 +238,8 @@ func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, pat
 	if len(all) == 0 && c.Collected > 0 {
 		return nil, nil, nil, &base.Error{Class: base.ErrUsage, Op: "read the schema",
 			Reason: "garbage collection has deleted the schema of this time",
-			Next: fmt.Sprintf("choose a time from the GC safe point on: %s = %s", c.Collected,
-				c.Collected.RFC3339())}
+			Advice: advice.Say("choose a time from the GC safe point on: %s = %s",
+				c.Collected, c.Collected.RFC3339())}
 	}
 	if len(all)+len(unread) == 0 {
 		others, err := c.Keyspaces(cmd.Context())
@@ -309,12 +309,12 @@ func (a *App) missing(c *export.Cluster, tables []*export.Table, done []*export.
 	case lost > 0 || in.Locks != nil:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "something is missing: see the warnings",
-			Next:   moreStores}
+			Advice: advice.Words(moreStores)}
 	case unfit > 0:
 		return &base.Error{Class: base.ErrCorrupt, Op: "read the tables",
 			Reason: "some rows are not as their table wants them",
-			Next: "in the output, their columns have defaults; with -o, *.unfit.tsv has these " +
-				"rows as they are"}
+			Advice: advice.Words("in the output, their columns have defaults; with -o, " +
+				"*.unfit.tsv has these rows as they are")}
 	}
 	return nil
 }

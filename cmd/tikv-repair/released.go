@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -43,7 +44,7 @@ func (o *releasedFlags) add(f *pflag.FlagSet) {
 func (o *releasedFlags) options(out *plan.Options) error {
 	instead := func(flag, reason, next string) error {
 		return &base.Error{Class: base.ErrUsage, Op: "usage", Reason: flag + ": " + reason,
-			Next: next}
+			Advice: advice.Words(next)}
 	}
 	switch o.keep {
 	case "", "all": // "": reset has no such flags

@@ -76,7 +76,7 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			res.Left = append(res.Left, restart.Step{What: "Run this line again, without hosts " +
 				"that are lost", Why: base.Reason(err), Commands: []string{c.String()}})
 			a.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
-				Next: "TiKV serves: do the steps that are left for you"})
+				Advice: advice.Words("TiKV serves: do the steps that are left for you")})
 		}
 	}
 	res.Left = append(res.Left, t.afterResume()...)

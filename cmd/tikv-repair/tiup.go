@@ -205,8 +205,8 @@ func isSet(cmd *cobra.Command, flag string) bool {
 func (t *tiupRun) unknown(name string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage",
 		Reason: fmt.Sprintf("cluster %s has no node %s", t.Name, name),
-		Next: "name a host, or one of " +
-			strings.Join(t.Nodes.Of(tiup.TiKV, tiup.PD).IDs(), ", ")}
+		Advice: advice.Words("name a host, or one of " + strings.Join(t.Nodes.Of(tiup.TiKV,
+			tiup.PD).IDs(), ", "))}
 }
 
 // choose finds the nodes that arguments name. It returns the other arguments.

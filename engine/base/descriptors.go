@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // moreFiles is the next step if the process has too few file descriptors.
@@ -126,7 +128,7 @@ func (f *pooledFile) reopen() error {
 		file.Close()
 	}
 	// Not os.ErrNotExist: callers would take the file for lost, and go on without it.
-	return &Error{Class: ErrIO, Op: "read", Path: f.name, Next: moreFiles,
+	return &Error{Class: ErrIO, Op: "read", Path: f.name, Advice: advice.Words(moreFiles),
 		Reason: "the file was deleted or replaced while too many other files were open"}
 }
 

@@ -55,8 +55,7 @@ type Error struct {
 	Region uint64 // region id
 	Key    []byte // raw database key, printed in upper-case hex
 	Reason string // why
-	Next   string // what to do next, if words suffice
-	// Advice replaces Next if the next step has a command or a flag.
+	// Advice is what to do next.
 	Advice advice.Text
 	Err    error // cause
 }
@@ -125,11 +124,11 @@ func IO(op, path string, err error) error {
 	out := &Error{Class: ErrIO, Op: op, Path: path, Err: err}
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		out.Next = "run the command as the owner of the files, or as root"
+		out.Advice = advice.Words("run the command as the owner of the files, or as root")
 	case errors.Is(err, syscall.EMFILE):
-		out.Next = moreFiles
+		out.Advice = advice.Words(moreFiles)
 	case errors.Is(err, syscall.EROFS):
-		out.Next = "mount the file system for writing; --dry-run works without that"
+		out.Advice = advice.Words("mount the file system for writing; --dry-run works without that")
 	case errors.Is(err, syscall.EIO) && slices.Contains(readOps, op):
 		out.Advice = FailingDisk
 	}
@@ -157,9 +156,6 @@ func Unreadable(err error) bool {
 func Advice(err error) advice.Text {
 	var e *Error
 	for ; errors.As(err, &e); err = e.Err {
-		if e.Next != "" {
-			return advice.Words(e.Next)
-		}
 		if e.Advice != nil {
 			return e.Advice
 		}

@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // Frozen shows directories of a running store as they were at one moment. It keeps every file open,
@@ -53,7 +55,8 @@ func (f *Frozen) Take(stop func() error) error {
 		}
 	}
 	return &Error{Class: ErrInUse, Op: "read the running store", Path: f.roots[0],
-		Reason: "its engines delete files all the time", Next: "run the command again"}
+		Reason: "its engines delete files all the time",
+		Advice: advice.Words("run the command again")}
 }
 
 func (f *Frozen) pass(stop func() error) (quiet bool, err error) {
@@ -199,7 +202,7 @@ func (f *Frozen) skip(path string, err error) error {
 		return nil
 	case errors.Is(err, syscall.EMFILE):
 		return &Error{Class: ErrIO, Op: "open", Path: path, Err: err,
-			Reason: "the files of a running store are kept open", Next: moreFiles}
+			Reason: "the files of a running store are kept open", Advice: advice.Words(moreFiles)}
 	}
 	return IO("open", path, err)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // frozen tells whether a path is in a directory that stands still.
@@ -78,7 +80,7 @@ func (f *Frozen) refuse(name string) error {
 		return nil
 	}
 	return &Error{Class: ErrInUse, Op: "write", Path: name, Reason: "TiKV runs on the store",
-		Next: "stop TiKV, and run the command again"}
+		Advice: advice.Words("stop TiKV, and run the command again")}
 }
 
 // Create refuses to write into a running store.

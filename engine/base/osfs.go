@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 type osFS struct{ vfs.FS }
@@ -86,7 +88,7 @@ func (osFS) CopyAttrs(name, like string) error {
 	if err == nil && (now.Uid != want.Uid || now.Gid != want.Gid) {
 		if e := os.Chown(name, int(want.Uid), int(want.Gid)); e != nil {
 			err = &Error{Class: ErrIO, Op: "chown", Path: name, Err: e,
-				Next: fmt.Sprintf("run as root or as the owner of %s", like)}
+				Advice: advice.Say("run as root or as the owner of %s", like)}
 		}
 	}
 	if likeDir && noAttrs(err) {
@@ -189,8 +191,8 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 		return nil, IO("lock", name, err)
 	}
 	e := &Error{Class: ErrInUse, Op: "lock", Path: name, Reason: "another process holds the lock",
-		Next: "stop tikv-server and any other tool on this directory, then run the command again; " +
-			"if tikv-server does not stop, kill -9 is safe"}
+		Advice: advice.Words("stop tikv-server and any other tool on this directory, then run " +
+			"the command again; if tikv-server does not stop, kill -9 is safe")}
 	pid := lockHolder(f, kind, mode)
 	if pid != 0 {
 		e.Reason = fmt.Sprintf("process %d%s holds the lock", pid, processName(pid))
@@ -198,11 +200,11 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	switch {
 	case pid == os.Getpid():
 		e.Reason += ": that is this command itself"
-		e.Next = "give each directory once; a copy made by cp -l or cp -s shares its lock with " +
-			"the original"
+		e.Advice = advice.Words("give each directory once; a copy made by cp -l or cp -s shares " +
+			"its lock with the original")
 	case processName(pid) == " (tikv-repair)":
-		e.Next = "wait until the other run of tikv-repair has ended; if there is none, this " +
-			"command names the directory twice"
+		e.Advice = advice.Words("wait until the other run of tikv-repair has ended; if there is " +
+			"none, this command names the directory twice")
 	}
 	return nil, e
 }

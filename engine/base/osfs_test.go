@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
 )
@@ -192,7 +193,8 @@ func TestWriteFileSyncTakesAttributes(t *testing.T) {
 func TestErrorText(t *testing.T) {
 	cause := errors.New("cause")
 	e := &base.Error{Class: base.ErrCorrupt, Op: "read", Path: "/d/1.sst", Offset: 12, CF: "write",
-		Region: 4, Key: []byte{0x7a, 0xab}, Reason: "why", Err: cause, Next: "type this"}
+		Region: 4, Key: []byte{0x7a, 0xab}, Reason: "why", Err: cause,
+		Advice: advice.Words("type this")}
 	if got, want := e.Error(), "read /d/1.sst at offset 12, column family write, region 4, key "+
 		"7AAB: why: cause"; got != want {
 		t.Errorf("%s\nwant %s", got, want)

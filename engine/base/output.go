@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // OutputSuffix ends the name of an output file that is not complete yet.
@@ -84,7 +86,8 @@ func replaceable(fs FS, name string) (string, error) {
 		return "", IO("stat", name, err)
 	case !st.Mode().IsRegular():
 		return "", &Error{Class: ErrUsage, Op: "write", Path: name,
-			Reason: "this is a directory, a disk or a socket", Next: "name a file or a pipe"}
+			Reason: "this is a directory, a disk or a socket",
+			Advice: advice.Words("name a file or a pipe")}
 	}
 	return RealPath(fs, name)
 }

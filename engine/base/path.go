@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // Abs returns the absolute and clean form of a path that the operator has typed. Symbolic links in
@@ -12,7 +14,7 @@ func Abs(path string) (string, error) {
 	if path == "" {
 		return "", &Error{Class: ErrUsage, Op: "read the command line",
 			Reason: "the name of a directory is empty",
-			Next:   "check the variable that should hold it"}
+			Advice: advice.Words("check the variable that should hold it")}
 	}
 	p, err := filepath.Abs(path)
 	return p, IO("find out the current directory for", path, err)

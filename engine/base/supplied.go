@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // OpenText opens a text that a person has supplied: a file or a pipe, also compressed by gzip. The
@@ -246,7 +248,7 @@ func unsized(r io.Reader, name string, limit int64) *limited {
 	}
 	return &limited{r, maxUnsized, &Error{Class: ErrUsage, Op: "read", Path: name,
 		Reason: fmt.Sprintf("a pipe or a compressed file gives at most %d MiB", maxUnsized>>20),
-		Next:   "name a plain file"}}
+		Advice: advice.Words("name a plain file")}}
 }
 
 func (l *limited) Read(b []byte) (int, error) {
@@ -267,5 +269,5 @@ func tooLarge(name string, limit int64) error {
 
 func wrongFile(name, reason string) error {
 	return &Error{Class: ErrUsage, Op: "read", Path: name, Reason: reason,
-		Next: "check that this is the right file"}
+		Advice: advice.Words("check that this is the right file")}
 }

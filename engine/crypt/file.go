@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/emmansun/gmsm/sm4"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -33,7 +34,7 @@ func newFile(f vfs.File, e Entry, key []byte) (vfs.File, error) {
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: e.Path,
 			Reason: fmt.Sprintf("its data key %d does not fit %s", e.KeyID, e.Method), Err: err,
-			Next: "restore " + KeyDict + " from a copy of this store"}
+			Advice: advice.Words("restore " + KeyDict + " from a copy of this store")}
 	}
 	return &file{File: f, block: block, iv: e.IV}, nil
 }

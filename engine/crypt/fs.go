@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -130,7 +131,7 @@ func (f *FS) part(dir string, is func(string) bool) (place, error) {
 			if found.store != nil && found.store != p.store {
 				return place{}, &base.Error{Class: base.ErrUnsupported, Op: "open", Path: dir,
 					Reason: "it may belong to several encrypted stores",
-					Next:   "give these stores one at a time"}
+					Advice: advice.Words("give these stores one at a time")}
 			}
 			found = place{store: p.store, path: dir, name: name}
 		}
@@ -146,7 +147,8 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 	if layer == nil {
 		layer = New(fs, func(Seal) ([][]byte, error) {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir,
-				Reason: "the store is encrypted at rest", Next: "name its master key"}
+				Reason: "the store is encrypted at rest",
+				Advice: advice.Words("name its master key")}
 		})
 	}
 	layer.mu.Lock()
@@ -397,7 +399,7 @@ func (f *FS) both(oldname, newname string) (from, to place, replaces bool, err e
 	if from.store != to.store {
 		return from, to, false, &base.Error{Class: base.ErrUnsupported, Op: "rename to",
 			Path: newname, Reason: "only one of the two directories belongs to the encrypted store",
-			Next: "mount both where TiKV has them, and run the command again"}
+			Advice: advice.Words("mount both where TiKV has them, and run the command again")}
 	}
 	replaces, err = base.Exists(f.FS, newname)
 	return from, to, replaces, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -58,7 +59,7 @@ func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
 				"right value follows from the checksum", base.Reason(e)), whole}, nil
 		}
 	}
-	e.Next = restore
+	e.Advice = advice.Words(restore)
 	return nil, err
 }
 
@@ -88,7 +89,8 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 		if plain = open(&sealed, candidates); plain == nil {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: name,
 				Reason: "this is not the master key of the store, or the file is damaged",
-				Next:   "name the right key with --master-key-file or --master-key-command"}
+				Advice: advice.Words("name the right key with --master-key-file or " +
+					"--master-key-command")}
 		}
 	default:
 		return nil, base.Unsupportedf(name, "it is sealed with %q; aes256-gcm is known", method)
@@ -104,7 +106,7 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 func missing(name string) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: name,
 		Reason: "the file is missing, and without it nobody can read the encrypted files",
-		Next:   restore}
+		Advice: advice.Words(restore)}
 }
 
 // restore is the next step for a store without a good dictionary.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -218,7 +219,7 @@ func (s *store) dataKey(id uint64) ([]byte, error) {
 	return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt",
 		Path:   s.fs.PathJoin(s.dir, KeyDict),
 		Reason: fmt.Sprintf("it lacks data key %d: it is older than the encrypted files", id),
-		Next:   restore}
+		Advice: advice.Words(restore)}
 }
 
 // newEntry returns the entry of a new file, encrypted as TiKV would do it now. It is nil if TiKV
@@ -328,7 +329,7 @@ func (s *store) begin() error {
 		} else if changed {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "write", Path: s.dict.Path,
 				Reason: "TiKV has changed the file since this run began",
-				Next:   "stop TiKV, and run the command again"}
+				Advice: advice.Words("stop TiKV, and run the command again")}
 		}
 		s.wrote = true
 	}

@@ -151,8 +151,8 @@ func readJSON(fs base.FS, path string, v any) error {
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: path, Err: err,
-			Next: "restore this file of tikv-repair from a copy, or move the saved files " +
-				"back by hand"}
+			Advice: advice.Words("restore this file of tikv-repair from a copy, or move the " +
+				"saved files back by hand")}
 	}
 	return nil
 }
@@ -247,7 +247,8 @@ func (j *Journal) check(file string) error {
 			return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: file,
 				Reason: fmt.Sprintf("the path %q is neither absolute nor below the data directory",
 					*p),
-				Next: "restore the file from a copy, or move the saved files back by hand"}
+				Advice: advice.Words("restore the file from a copy, or move the saved files " +
+					"back by hand")}
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -145,7 +146,7 @@ func (t *Tx) digest(path string) (size int64, sum string, err error) {
 func (t *Tx) changed(path, format string, args ...any) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "compare with journal", Path: path,
 		Reason: fmt.Sprintf(format, args...) + ": TiKV or another tool has changed the store since",
-		Next:   "the saved files are in " + t.backup}
+		Advice: advice.Words("the saved files are in " + t.backup)}
 }
 
 // published is true if every file of Cuts must have its new length. Once the first created file is

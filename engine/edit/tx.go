@@ -92,7 +92,8 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	if st, err := fs.Stat(root); err == nil && !st.IsDir() {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "make the backup directory", Path: root,
 			Reason: "there is a file with this name; nothing was written",
-			Next:   "mv " + root + " " + t.dir + "/..   (if it is the program, run it from there)"}
+			Advice: advice.Words("mv " + root + " " + t.dir + "/..   (if it is the program, " +
+				"run it from there)")}
 	}
 	if err := mkdirDurable(fs, t.dir, t.backup); err != nil {
 		return nil, err
@@ -136,7 +137,7 @@ func Open(fs base.FS, dataDir, planID string) (*Tx, error) {
 	if t.J.Format != journalFormat || t.J.PlanID != planID {
 		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "open backup", Path: t.backup,
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
-			Next:   "use the version of tikv-repair that wrote the journal"}
+			Advice: advice.Words("use the version of tikv-repair that wrote the journal")}
 	}
 	t.J.mend()
 	return t, t.J.check(file)
@@ -442,7 +443,7 @@ func (t *Tx) Check() error {
 				Reason: fmt.Sprintf("it holds %q; before the repair it held %q, after it %q: "+
 					"TiKV or another tool has changed the store since",
 					bytes.TrimSpace(now), strings.TrimSpace(s.old()), strings.TrimSpace(s.New)),
-				Next: "the saved files are in " + t.backup}
+				Advice: advice.Words("the saved files are in " + t.backup)}
 		}
 	}
 	return nil

@@ -247,7 +247,7 @@ func (t *Tx) giveBack(s Saved) error {
 	if err == nil {
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo", Path: p,
 			Reason: fmt.Sprintf("it has %d bytes, before the repair it had %d", st.Size(), s.Bytes),
-			Next:   "the saved file is " + b}
+			Advice: advice.Words("the saved file is " + b)}
 	}
 	if err := t.fs.Link(b, p); err == nil {
 		return nil

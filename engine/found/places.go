@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -284,5 +285,5 @@ func noSpace(c *candidate, err error) error {
 		return err
 	}
 	return &base.Error{Class: base.ErrIO, Op: "unpack", Path: c.path, Err: err,
-		Next: "set TMPDIR to a directory with free space"}
+		Advice: advice.Words("set TMPDIR to a directory with free space")}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -53,7 +54,7 @@ func Compare(ks []*Knowledge) (Comparison, error) {
 		if a, b := k.Etcd.ClusterID, first.Etcd.ClusterID; a != b && a != 0 && b != 0 {
 			return c, &base.Error{Class: base.ErrUsage, Op: "compare PD members", Path: k.Dir,
 				Reason: fmt.Sprintf("it belongs to etcd cluster %x, %s to %x", a, first.Dir, b),
-				Next:   "name directories of one PD cluster"}
+				Advice: advice.Words("name directories of one PD cluster")}
 		}
 		if other, twice := dirs[k.Etcd.MemberID]; twice && k.Etcd.MemberID != 0 {
 			c.warn("%s and %s are the same member %x, one of them is a copy: never start both",

@@ -62,7 +62,7 @@ func Inside(fs base.FS, dir string) bool {
 func Check(fs base.FS, dir string) error {
 	not := func(reason, next string) error {
 		return &base.Error{Class: base.ErrNotStore, Op: "open PD directory", Path: dir,
-			Reason: reason, Next: next}
+			Reason: reason, Advice: advice.Words(next)}
 	}
 	if Is(fs, dir) {
 		return nil
@@ -117,7 +117,7 @@ func LockAs(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
 		c, err := fs.LockFile(path, base.Flock, mode)
 		var in *base.Error
 		if errors.As(err, &in) && errors.Is(in, base.ErrInUse) {
-			in.Next = "stop pd-server on this directory, then run the command again"
+			in.Advice = advice.Words("stop pd-server on this directory, then run the command again")
 		}
 		if err != nil {
 			return nil, errors.Join(err, l.Close())

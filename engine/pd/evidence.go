@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -73,7 +74,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 			return Comparison{}, nil, &base.Error{Class: base.ErrUsage, Op: "read PD", Path: k.Dir,
 				Reason: fmt.Sprintf("this is a PD of cluster %d, %s one of cluster %d",
 					k.ClusterID.Value, ks[0].Dir, ks[0].ClusterID.Value),
-				Next: "give directories of one cluster"}
+				Advice: advice.Words("give directories of one cluster")}
 		}
 	}
 	c, err := Compare(ks)

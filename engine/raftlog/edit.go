@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -99,7 +100,8 @@ func PlanEdit(s Store, b *Batch, now time.Time) (Edit, error) {
 		return planRocks(s, b, out, now, false)
 	}
 	return nil, &base.Error{Class: base.ErrUnsupported, Op: "plan raft edit",
-		Reason: fmt.Sprintf("a %T can only be read", s), Next: "open the raft database with OpenDB"}
+		Reason: fmt.Sprintf("a %T can only be read", s),
+		Advice: advice.Words("open the raft database with OpenDB")}
 }
 
 // readBack returns the error for an edited store with unexpected content.

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -59,7 +60,7 @@ func (m Mode) judge(lf *logFile, last bool, off int64, cause error) error {
 	err := base.Corruptf(lf.path, off,
 		"%v; TiKV does not open this raft-engine either, because %s is %q", cause, ModeSetting, m)
 	if last {
-		err.Next = fmt.Sprintf("a TiKV that was killed, or stopped by SIGTERM, leaves such an "+
+		err.Advice = advice.Say("a TiKV that was killed, or stopped by SIGTERM, leaves such an "+
 			"end of its last file behind; to read and start without it, "+
 			"set %s to %q in TiKV's configuration and in last_tikv.toml", ModeSetting, TolerateTail)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -188,7 +189,7 @@ func (s Spill) unusable(err error) error {
 	}
 	return &base.Error{Class: base.ErrIO, Op: "write records that exceed --memory",
 		Path: s.Temp, Err: err,
-		Next: "set TMPDIR to a directory with free space, or raise --memory"}
+		Advice: advice.Words("set TMPDIR to a directory with free space, or raise --memory")}
 }
 
 // spillLog moves the log records of a family from memory into a file.

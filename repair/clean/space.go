@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
@@ -39,7 +40,7 @@ func Space(fs base.FS, dirs []string, o SpaceOptions) (*SpaceResult, error) {
 		if pd.Is(fs, dir) || slices.Contains(dirs[:i], dir) {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "clean --space", Path: dir,
 				Reason: "the directory is given twice, or belongs to PD",
-				Next:   "give each data directory of TiKV once"}
+				Advice: advice.Words("give each data directory of TiKV once")}
 		}
 		l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides, base.LockToWrite(o.DryRun))
 		if err != nil {
@@ -81,8 +82,8 @@ func deleteGroup(fs base.FS, g *space.Group) error {
 	for _, f := range g.Files {
 		if err := fs.Remove(f.Path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return &base.Error{Class: base.ErrIO, Op: "delete", Path: f.Path, Err: err,
-				Next: "look for the cause in the kernel's log and permissions, then run the same " +
-					"command again"}
+				Advice: advice.Words("look for the cause in the kernel's log and permissions, " +
+					"then run the same command again")}
 		}
 	}
 	return base.SyncDir(fs, g.Dir)

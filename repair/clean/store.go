@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -83,7 +84,7 @@ func (c *target) settings(raw []byte) ([]restart.Setting, error) {
 			return nil, &base.Error{Class: base.ErrProblems, Op: Command, Path: c.o.Config,
 				Reason: "only last_tikv.toml keeps TiKV from reading all values wrongly: the " +
 					"store needs " + s.Line + ", and this file says otherwise",
-				Next: "write " + s.Line + " into " + s.Section + " of this file"}
+				Advice: advice.Words("write " + s.Line + " into " + s.Section + " of this file")}
 		}
 	}
 	return out, nil

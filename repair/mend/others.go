@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -32,7 +33,8 @@ func (m *mending) look() error {
 			return &base.Error{Class: base.ErrUsage, Op: string(Command), Path: s.DataDir,
 				Reason: fmt.Sprintf("this is store %d of cluster %d, and not another store of "+
 					"cluster %d", s.StoreID, s.ClusterID, own.ClusterID),
-				Next: "give --other-store the directories or reports of the other stores"}
+				Advice: advice.Say("give `--other-store` the directories or reports of the " +
+					"other stores")}
 		}
 	}
 	m.serving = serving(in.Peers)

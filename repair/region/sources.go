@@ -14,7 +14,7 @@ import (
 func (h *regionEdit) openSources(regions []scan.Region) error {
 	usage := func(dir, reason, next string) error {
 		return &base.Error{Class: base.ErrUsage, Op: "take log entries from", Path: dir,
-			Reason: reason, Next: next}
+			Reason: reason, Advice: advice.Words(next)}
 	}
 	if h.args.To != 0 && len(h.args.Regions) != 1 {
 		return usage(h.Store.Layout.Dir, "--to-index needs exactly one region",

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -84,7 +85,7 @@ func (c *collector) answers(ctx context.Context) error {
 				Path: c.s.Layout.Dir,
 				Reason: fmt.Sprintf("question %s has the unknown kind %q: a newer version made "+
 					"the plan", q.ID, q.Kind),
-				Next: "use the version of tikv-repair that made the plan"}
+				Advice: advice.Words("use the version of tikv-repair that made the plan")}
 		}
 		if err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -42,5 +43,5 @@ func MayReplace(fs base.FS, path string, with FileKind) error {
 		return nil
 	}
 	return &base.Error{Class: base.ErrUsage, Op: "write the " + string(with), Path: path,
-		Reason: "this file is a " + string(old), Next: "name another file with -o"}
+		Reason: "this file is a " + string(old), Advice: advice.Say("name another file with `-o`")}
 }

@@ -397,7 +397,7 @@ func (p *pass) blob() error {
 	return &base.Error{Class: base.ErrUnsupported, Op: "rewind", Path: p.w.store.Layout.KVDir,
 		CF: scan.CFWrite, Key: bytes.Clone(p.in.User()),
 		Reason: "a write record is in a Titan blob file, although TiKV writes none there",
-		Next:   "commands that only read still work on this store"}
+		Advice: advice.Words("commands that only read still work on this store")}
 }
 
 // countRemoved counts a visible record of the current row that is above T.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/restart"
@@ -28,7 +29,7 @@ func (r *run) claim(in restart.Input, p *repair.Outline, pd uint64) error {
 	case 0:
 		return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.State,
 			Reason: "this file does not name its cluster",
-			Next: fmt.Sprintf("give the plan or the data directories of its first run. Or, if "+
+			Advice: advice.Say("give the plan or the data directories of its first run. Or, if "+
 				"you are sure that it is for cluster %d, rename it to %s", pd, stateFile(pd))}
 	}
 	return r.otherCluster(pd, r.State, r.m.ClusterID)
@@ -75,5 +76,6 @@ func (r *run) otherCluster(pd uint64, what string, cluster uint64) error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "resume", Path: r.pd.URL(),
 		Reason: fmt.Sprintf("this is the PD of cluster %d, and %s is for cluster %d", pd, what,
 			cluster),
-		Next: "give the URL of the other PD with --pd-url. Each cluster needs its own --state"}
+		Advice: advice.Say("give the URL of the other PD with `--pd-url`. Each cluster needs " +
+			"its own `--state`")}
 }

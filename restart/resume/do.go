@@ -89,9 +89,10 @@ func partial(err error) error {
 	case errors.Is(err, base.ErrPartial):
 		return err
 	case errors.Is(err, base.ErrInterrupted):
-		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Next: next}
+		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted",
+			Advice: advice.Words(next)}
 	}
-	return &base.Error{Class: base.ErrPartial, Op: "resume", Err: err, Next: next}
+	return &base.Error{Class: base.ErrPartial, Op: "resume", Err: err, Advice: advice.Words(next)}
 }
 
 // send sends the requests of a step. Once begun, a step is not interrupted: PD must not keep the
@@ -109,7 +110,8 @@ func (r *run) send(ctx context.Context, s restart.Step) error {
 	}
 	if first != nil && strings.Contains(first.Error(), restart.TooFarAhead) {
 		return &base.Error{Class: base.ErrPartial, Op: "resume", Err: first,
-			Next: strings.Join(s.Warnings, "; ") + "; then run the same command again"}
+			Advice: advice.Words(strings.Join(s.Warnings, "; ") + "; then run the same command " +
+				"again")}
 	}
 	return first
 }

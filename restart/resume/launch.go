@@ -62,8 +62,8 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if p == nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "resume",
 			Reason: "these stores were not repaired since TiKV last ran",
-			Next: "start the cluster as usual. If resume was interrupted, start PD, and run the " +
-				"same command again"}
+			Advice: advice.Words("start the cluster as usual. If resume was interrupted, start " +
+				"PD, and run the same command again")}
 	}
 	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
 		return nil, r.otherCluster(stopped.ClusterID, "the plan", p.ClusterID)
@@ -82,7 +82,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		r.Preview(first)
 		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
 			Reason: "a start as usual is not enough; nothing was started",
-			Next:   "do the steps above, and run the same command again"}
+			Advice: advice.Words("do the steps above, and run the same command again")}
 	}
 	if in.Edited { // PD keeps its regions and its settings
 		in.Live = stopped

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
@@ -174,7 +175,7 @@ func (s Server) alone(ctx context.Context, fs base.FS, dir string, flags []strin
 		return &base.Error{Class: base.ErrIO, Op: "run", Path: s.Program,
 			Reason: fmt.Sprintf("PD has not elected itself (%v): %.400s", exit,
 				lines[len(lines)-1]),
-			Next: "solve this, and run the same command again"}
+			Advice: advice.Words("solve this, and run the same command again")}
 	}
 	return err
 }

@@ -83,7 +83,7 @@ func readMemory(fs base.FS, path string) (*memory, error) {
 		m.Done < 0 || m.Done > len(m.Steps) || startOf(m.Steps) < 0 {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read", Path: path, Err: err,
 			Reason: "this is not a file of this version of resume",
-			Next:   "give another file with --state"}
+			Advice: advice.Say("give another file with `--state`")}
 	}
 	return m, nil
 }

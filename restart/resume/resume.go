@@ -201,8 +201,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if p == nil {
 		return &base.Error{Class: base.ErrUsage, Op: "resume",
 			Reason: "these stores were not repaired since TiKV last ran",
-			Next: "start TiKV as usual. To resume after a repair, give the plan with --plan, or " +
-				"the data directories of the repaired stores"}
+			Advice: advice.Say("start TiKV as usual. To resume after a repair, give the plan " +
+				"with `--plan`, or the data directories of the repaired stores")}
 	}
 	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
 		return nil

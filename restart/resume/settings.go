@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -66,19 +67,18 @@ func (r *run) withChanges(ctx context.Context, err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	e.Next = base.Next(err) + "\n"
 	c := r.changed(ctx)
 	r.res.Changed = c
 	if len(c.Settings) == 0 {
-		e.Next += "PD has its old settings."
+		e.Advice = advice.Say("%s\nPD has its old settings.", base.Next(err))
 		return err
 	}
 	verb := "has"
 	if c.Unread {
 		verb = "may have"
 	}
-	e.Next += fmt.Sprintf("PD %s other values than before for %s. If you do not continue, "+
-		"restore them:\n  %s", verb, strings.Join(c.Settings, ", "),
+	e.Advice = advice.Say("%s\nPD %s other values than before for %s. If you do not continue, "+
+		"restore them:\n  %s", base.Next(err), verb, strings.Join(c.Settings, ", "),
 		strings.Join(c.Restore, "\n  "))
 	return err
 }

@@ -47,7 +47,7 @@ func (r *run) stopped(ctx context.Context, steps []restart.Step) error {
 	}
 	return &base.Error{Class: base.ErrInUse, Op: "resume", Path: r.pd.URL(),
 		Reason: "TiKV runs on " + text.Stores(running) + reason,
-		Next:   "stop TiKV on all stores, restart PD, and run the same command again"}
+		Advice: advice.Words("stop TiKV on all stores, restart PD, and run the same command again")}
 }
 
 // silent names the kept stores that send no heartbeats, and says what to do; "" if there are none.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/restart"
@@ -73,7 +74,7 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 		case err == nil && idle > giveUp:
 			return &base.Error{Class: base.ErrPartial, Op: "resume",
 				Reason: fmt.Sprintf("no progress for %s while %s: %s", giveUp, w.what, w.explain()),
-				Next:   "solve this, and run the same command again: it continues"}
+				Advice: advice.Words("solve this, and run the same command again: it continues")}
 		case idle < due:
 		case err != nil:
 			r.Say("still %s: %v. Check that PD runs", w.what, err)

@@ -49,7 +49,7 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 			return &base.Error{Class: base.ErrUsage, Op: "compute the steps for PD", Path: dir,
 				Reason: fmt.Sprintf("it belongs to cluster %d, %s to cluster %d", id,
 					from, cluster),
-				Next: "name directories of one cluster" + otherwise}
+				Advice: advice.Words("name directories of one cluster" + otherwise)}
 		}
 		cluster, from = id, dir
 		return nil

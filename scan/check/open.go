@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -61,7 +62,7 @@ func (c *checker) damage() {
 	for _, path := range c.s.RaftReport.Odd {
 		c.fail("raft store", &base.Error{Class: base.ErrUnsupported, Op: "list", Path: path,
 			Reason: "the name of this file is not UTF-8: TiKV panics when it lists the directory",
-			Next:   "rename or move the file"})
+			Advice: advice.Words("rename or move the file")})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -129,7 +130,7 @@ func oneCluster(surveys []*Survey, pd *plan.PDReport) error {
 		bad := func(format string, args ...any) error {
 			return &base.Error{Class: base.ErrUsage, Op: "find what limits T", Path: s.Dir,
 				Reason: fmt.Sprintf(format, args...),
-				Next:   "name the stores of one cluster, each once, and its PD"}
+				Advice: advice.Words("name the stores of one cluster, each once, and its PD")}
 		}
 		switch first := surveys[0]; {
 		case s.ClusterID != first.ClusterID:

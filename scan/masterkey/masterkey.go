@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
@@ -52,7 +53,8 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	}
 	refuse := func(next, format string, args ...any) error {
 		return &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: s.Dir,
-			Reason: "the store is encrypted, and " + fmt.Sprintf(format, args...), Next: next}
+			Reason: "the store is encrypted, and " + fmt.Sprintf(format, args...),
+			Advice: advice.Words(next)}
 	}
 	if s.Vendor != "" {
 		return nil, refuse("name a command that prints the master key with --master-key-command: "+
@@ -104,12 +106,13 @@ func (k *Keys) run(s crypt.Seal) ([]byte, error) {
 	out := []byte(printed)
 	if err != nil && len(out) <= maxKeyFile {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "run --master-key-command", Err: err,
-			Next: "run the command by hand: it must print the master key"}
+			Advice: advice.Words("run the command by hand: it must print the master key")}
 	}
 	key, ok := parseKey(out)
 	if !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "run --master-key-command",
-			Reason: notAKey(out), Next: "the command must print the key as hex, base64 or 32 bytes"}
+			Reason: notAKey(out),
+			Advice: advice.Words("the command must print the key as hex, base64 or 32 bytes")}
 	}
 	return key, nil
 }
@@ -135,8 +138,9 @@ func readKey(fs base.FS, name string) ([]byte, error) {
 	key, ok := parseKey(b)
 	if !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read master key", Path: name,
-			Reason: notAKey(b), Next: "name the file that security.encryption.master-key of " +
-				"TiKV's configuration names"}
+			Reason: notAKey(b),
+			Advice: advice.Words("name the file that security.encryption.master-key of TiKV's " +
+				"configuration names")}
 	}
 	return key, nil
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
@@ -125,7 +126,7 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 			return nil, nil
 		}
 		return nil, &base.Error{Class: base.ErrPartial, Op: "change PD", Err: no,
-			Next: "solve this, and run the same command again"}
+			Advice: advice.Words("solve this, and run the same command again")}
 	}
 	return b, err
 }
@@ -155,7 +156,7 @@ func (c *Client) read(ctx context.Context, method, path, body string, limit int6
 		return nil, &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: ctx.Err()}
 	case err != nil:
 		return nil, &base.Error{Class: base.ErrIO, Op: "reach PD", Path: c.url, Err: err,
-			Next: "start PD, and check --pd-url"}
+			Advice: advice.Words("start PD, and check --pd-url")}
 	}
 	if answer.StatusCode != http.StatusOK {
 		return nil, &Refusal{Request: method + " " + path, Status: answer.StatusCode,
@@ -186,7 +187,7 @@ func (c *Client) get(ctx context.Context, path string, into any) error {
 func unread(err error) error {
 	if no, ok := err.(*Refusal); ok {
 		return &base.Error{Class: base.ErrIO, Op: "read PD's state", Err: no,
-			Next: "check that PD works, and run the same command again"}
+			Advice: advice.Words("check that PD works, and run the same command again")}
 	}
 	return err
 }
@@ -194,7 +195,7 @@ func unread(err error) error {
 func (c *Client) decode(b []byte, into any) error {
 	if err := json.Unmarshal(b, into); err != nil {
 		return &base.Error{Class: base.ErrUnsupported, Op: "read the answer of PD", Path: c.url,
-			Err: err, Next: "check that --pd-url is the client URL of PD"}
+			Err: err, Advice: advice.Words("check that --pd-url is the client URL of PD")}
 	}
 	return nil
 }

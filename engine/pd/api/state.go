@@ -69,7 +69,8 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 	}
 	if len(keys) != 1 || len(keys[0].Value) != 8 {
 		return 0, &base.Error{Class: base.ErrUnsupported, Op: "read PD's records", Path: c.url,
-			Reason: "PD has no cluster id", Next: "check that --pd-url is the client URL of PD"}
+			Reason: "PD has no cluster id",
+			Advice: advice.Words("check that --pd-url is the client URL of PD")}
 	}
 	return binary.BigEndian.Uint64(keys[0].Value), nil
 }

@@ -3,6 +3,7 @@ package etcd
 import (
 	"errors"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -21,8 +22,8 @@ func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) 
 		if err != nil {
 			var e *base.Error
 			if errors.As(err, &e) && errors.Is(e, base.ErrInUse) {
-				e.Next = "stop pd-server (and any etcd tool) on this directory, then run the " +
-					"command again"
+				e.Advice = advice.Words("stop pd-server (and any etcd tool) on this directory, " +
+					"then run the command again")
 			}
 			return errors.Join(err, l.Close())
 		}

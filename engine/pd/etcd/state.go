@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
@@ -147,7 +148,7 @@ func readNewest(fs base.FS, memberDir string, opt Options) (*State, error) {
 	}
 	return nil, &base.Error{Class: base.ErrNotStore, Op: "open PD's etcd", Path: memberDir,
 		Reason: "there is no database (snap/db)",
-		Next:   "name PD's data directory as it was when PD was stopped"}
+		Advice: advice.Words("name PD's data directory as it was when PD was stopped")}
 }
 
 // checkDir tells a member directory from everything else.
@@ -158,10 +159,10 @@ func checkDir(fs base.FS, dir string) error {
 	}
 	e := &base.Error{Class: base.ErrNotStore, Op: "open PD's etcd", Path: dir,
 		Reason: "there is no " + snapDir + "/ in it",
-		Next:   "name PD's data directory (data-dir) as it was when PD was stopped"}
+		Advice: advice.Words("name PD's data directory (data-dir) as it was when PD was stopped")}
 	if in, err := base.Exists(fs, fs.PathJoin(dir, "member", snapDir)); err == nil && in {
 		e.Reason = "the etcd member directory is member/ below it"
-		e.Next = "name " + fs.PathJoin(dir, "member") + " instead"
+		e.Advice = advice.Words("name " + fs.PathJoin(dir, "member") + " instead")
 	}
 	return e
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/opt"
 	"github.com/syndtr/goleveldb/leveldb/storage"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -111,7 +112,8 @@ func classed(dir string, err error) error {
 		return err
 	case isCorrupted(err), errors.Is(err, os.ErrNotExist):
 		return &base.Error{Class: base.ErrCorrupt, Op: "read", Path: dir, Err: err,
-			Next: "region-meta is a cache: PD does without it and fills it again from heartbeats"}
+			Advice: advice.Words("region-meta is a cache: PD does without it and fills it " +
+				"again from heartbeats")}
 	}
 	return base.IO("read", dir, err)
 }
@@ -212,8 +214,8 @@ func (m *Meta) add(key string, value []byte) error {
 			Reason: fmt.Sprintf(
 				"PD's region-meta is encrypted (data key %d), which is not supported",
 				enc.EncryptionMeta.KeyId),
-			Next: "the ranges of regions are taken from the TiKV stores alone; everything else " +
-				"in PD's directory is read"}
+			Advice: advice.Words("the ranges of regions are taken from the TiKV stores alone; " +
+				"everything else in PD's directory is read")}
 	}
 	r, err := raftstate.ParseRegion(value)
 	if err != nil {
