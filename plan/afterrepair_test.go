@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // What a plan leaves to PD is read from the plan itself: one voter with learners, destroyed peers

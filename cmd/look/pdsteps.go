@@ -2,8 +2,8 @@ package look
 
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/restart"
-	"github.com/tikv-repair/tikv-repair/restart/steps"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
 
 // pdSteps prints the steps to a running cluster.

@@ -8,9 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/restart"
-	"github.com/tikv-repair/tikv-repair/restart/resume"
+	"github.com/tikv-repair/tikv-repair/resume"
 )
 
 func (a *app) resumeCmd() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/restart/resume"
+	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 

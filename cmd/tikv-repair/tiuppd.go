@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/restart"
-	"github.com/tikv-repair/tikv-repair/restart/resume"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/resume"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 

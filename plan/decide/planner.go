@@ -12,8 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
-	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // planner makes one plan, from facts that it cannot change. It works in this order:

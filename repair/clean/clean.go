@@ -15,8 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/crypt"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // Command is the command name of Run in journals and repair records.

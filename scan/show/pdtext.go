@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 // Fact is one named value for people. A fact without a name continues the one before it.

@@ -35,41 +35,36 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "restart", "repair", "examine", "cluster", "export", "compare", "scan", "plan",
+	"cmd": {"tiup", "resume", "repair", "examine", "cluster", "export", "compare", "scan", "plan",
 		"engine/base", "mvcc",
 		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
-	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "restart", "repair", "cluster",
+	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "resume", "repair", "cluster",
 		"examine", "export",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},
-	"cmd/preview":  {"cmd/console", "cmd/evidence", "restart", "repair", "plan", "mvcc"},
+	"cmd/preview":  {"cmd/console", "cmd/evidence", "repair", "plan", "mvcc"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
 	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text"},
-	// The steps of restart are pure, and below the planner. Its two subpackages read what repairs
-	// have recorded.
-	"restart/resume": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
-		"raftstate"},
-	"restart/steps": {"restart", "repair", "scan", "plan", "engine", "mvcc", "pdstate",
-		"raftstate"},
-	"repair": {"restart", "examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
+	"resume":      {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
 		"pdstate", "raftstate"},
 	"examine":        {"compare", "export", "cluster", "scan", "plan", "engine/base", "raftstate"},
 	"repair/rewrite": {"repair/report", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"cluster":        {"remote", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"compare":        {"cluster", "remote", "scan", "plan", "engine", "mvcc", "raftstate"},
 	"export":         {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
-	"scan":           {"restart", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
-	"plan":           {"restart", "mvcc", "pdstate", "raftstate"},
+	"plan":           {"mvcc", "pdstate", "raftstate"},
 	"plan/audit":     {"plan", "mvcc", "raftstate"},
 	"plan/cluster":   {"plan", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.
 	"plan/txn":     {"plan/problem", "plan/text", "mvcc", "raftstate"},
-	"restart":      {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
+	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
 	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
@@ -89,15 +84,14 @@ var mayImport = map[string][]string{
 	// TiKV's property collectors reach RocksDB's files through an interface: the engine of bytes
 	// knows no MVCC.
 	"engine/rocks": {"engine"},
-	"tests": {"cmd", "restart", "repair", "cluster", "export", "compare", "scan", "plan", "engine",
+	"tests": {"cmd", "resume", "repair", "cluster", "export", "compare", "scan", "plan", "engine",
 		"examine", "tidb",
 		"mvcc", "pdstate", "raftstate"},
 	// A module of its own, which reads binaries and no store.
 	"packaging": {},
 }
 
-// pure rooms see no files, no clock, no log, no network and no process. So does restart, without
-// its subpackages.
+// pure rooms see no files, no clock, no log, no network and no process.
 var pure = []string{"advice", "mvcc", "raftstate", "pdstate", "tidb", "plan"}
 
 var impureImports = []string{"os", "os/", "io/fs", "io/ioutil", "log", "log/", "net", "net/",
@@ -224,8 +218,7 @@ func TestArrowsGoDown(t *testing.T) {
 }
 
 func isPure(name string) bool {
-	return path.Dir(name) == "restart" ||
-		slices.ContainsFunc(pure, func(dir string) bool { return below(name, dir) })
+	return slices.ContainsFunc(pure, func(dir string) bool { return below(name, dir) })
 }
 
 func TestPureRooms(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // TestStandInForPD is the program that Revive runs. It leaves its flags, and the request.

@@ -27,9 +27,9 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/restart"
 )
 
 var manyRegions = flag.Int("regions", 6000, "size of the cluster in TestManyRegions")
@@ -258,7 +258,7 @@ func peakHeap(f func()) (peak, allocated uint64) {
 }
 
 // The memory of resume does not grow with the regions, and its requests and allocations grow in
-// proportion. To try a million: go test ./restart/resume -run ManyRegions -v -regions 1000000
+// proportion. To try a million: go test ./resume -run ManyRegions -v -regions 1000000
 func TestManyRegions(t *testing.T) {
 	c := &large{n: *manyRegions}
 	file, size := c.files(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // After any number of failures, only an answer that nothing is left ends a wait with success.

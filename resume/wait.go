@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // waiting is a state of PD that takes time.

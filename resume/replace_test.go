@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // PD forgets the first removal of a peer, as it does when it restarts, and refuses the second one.

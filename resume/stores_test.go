@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/restart"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 // scaleIn plays PD's records of store 2, with the refusals of PD 8.5.7. It returns the state; "" if
