@@ -17,13 +17,13 @@ import (
 func stateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // claim refuses unless the state file of an unfinished run, and the stores, belong to PD's cluster.
-func (r *run) claim(in restart.Input, p *repair.Outline, pd uint64) error {
+func (r *run) claim(ctx context.Context, in restart.Input, p *repair.Outline, pd uint64) error {
 	for _, s := range in.Stores {
 		if s.ClusterID != pd {
 			return r.otherCluster(pd, s.Dir, s.ClusterID)
 		}
 	}
-	switch r.m.ClusterID = r.owner(p, pd); r.m.ClusterID {
+	switch r.m.ClusterID = r.owner(ctx, p, pd); r.m.ClusterID {
 	case pd:
 		return nil
 	case 0:
@@ -37,15 +37,15 @@ func (r *run) claim(in restart.Input, p *repair.Outline, pd uint64) error {
 
 // owner returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only its plan.
 // The stores have that plan in their backups, also while TiKV runs.
-func (r *run) owner(p *repair.Outline, pd uint64) uint64 {
+func (r *run) owner(ctx context.Context, p *repair.Outline, pd uint64) uint64 {
 	switch {
 	case r.m.ClusterID != 0:
 		return r.m.ClusterID
 	case p != nil && p.PlanID == r.m.PlanID:
 		return p.ClusterID
 	}
-	for _, dir := range r.Dirs {
-		if p, err := r.Reader.Outline(dir, r.m.PlanID); err == nil { // idle stores have no backup
+	for i := range r.dirs.Stores {
+		if p, err := r.dirs.Outline(ctx, i, r.m.PlanID); err == nil { // idle stores have no backup
 			return p.ClusterID
 		}
 	}

@@ -38,7 +38,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	if ready, _ := r.pd.Ready(probe); ready {
 		return nil, nil
 	}
-	in, p, err := r.read()
+	in, p, err := r.read(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -26,8 +26,9 @@ type Options struct {
 	URL, CACert, Cert, Key string // of PD; the last three are files
 	Plan                   string // file; or else Dirs
 	Dirs                   []string
-	Results                []string     // of Plan: files, or data directories
-	Reader                 steps.Reader // of Dirs; nil: they are on this machine
+	Results                []string // of Plan: files, or data directories
+	// Reach connects to the hosts of Dirs.
+	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: repair.ReadResults.
 	ReadResults func(path string, p *plan.Plan) ([]*repair.Result, error)
 	State       string // file; empty: stateFile
@@ -70,6 +71,8 @@ type run struct {
 	pd  *api.Client
 	m   *memory
 	res *Result
+	// dirs are those of Options.Dirs, once read has reached them.
+	dirs steps.Dirs
 	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
 	begun bool
 	sent  int
@@ -91,9 +94,6 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	pd, err := o.client(fs, o.URL)
 	if err != nil {
 		return nil, err
-	}
-	if o.Reader == nil {
-		o.Reader = steps.Local{FS: fs}
 	}
 	if o.ReadResults == nil {
 		o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
@@ -174,7 +174,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 
 // prepare finds the steps: in the file of an interrupted run, or from the plan.
 func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
-	in, p, err := r.read()
+	in, p, err := r.read(ctx)
 	unfinished := r.m != nil && r.m.Finished == ""
 	if err != nil && !(unfinished && errors.Is(err, base.ErrInUse)) {
 		return err
@@ -186,7 +186,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return r.otherCluster(live.ClusterID, "the plan", p.ClusterID)
 	}
 	if unfinished {
-		if err := r.claim(in, p, live.ClusterID); err != nil {
+		if err := r.claim(ctx, in, p, live.ClusterID); err != nil {
 			return err
 		}
 		r.begun = true
@@ -249,7 +249,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 }
 
 // read returns the repair that was done.
-func (r *run) read() (restart.Input, *repair.Outline, error) {
+func (r *run) read(ctx context.Context) (restart.Input, *repair.Outline, error) {
 	var in restart.Input
 	var p *repair.Outline
 	var err error
@@ -259,7 +259,10 @@ func (r *run) read() (restart.Input, *repair.Outline, error) {
 			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
-		if in, p, err = steps.Read(r.Reader, r.Dirs); r.onlyPD != nil {
+		if r.dirs, err = r.Reach(r.Dirs); err != nil {
+			return in, nil, err
+		}
+		if in, p, err = r.dirs.Read(ctx); r.onlyPD != nil {
 			in, p = r.withOnlyPD(in)
 		}
 		if p != nil && in.PD == nil {

@@ -1,25 +1,18 @@
 package look
 
 import (
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-var pdTask = NewTask("pd/read", func(j Job, _ remote.None) (show.PortablePD, error) {
-	return show.PackPD(show.ReadPDMember(j.FS, j.Dir)), nil
-})
+func init() {
+	Attach(func(a *App, l *ask.Local) { l.Attach(show.PDDir{FS: a.FS, Dir: l.Dir()}) })
+}
 
 // ReadPDMember is show.ReadPDMember for a directory on any host.
 func (a *App) ReadPDMember(dir console.Store) (*show.PDMember, error) {
-	if dir.Session == nil {
-		return show.ReadPDMember(a.FS, dir.Dir)
-	}
-	p, err := pdTask.On(a.Root.Context(), a, dir, remote.None{}, nil)
-	if err != nil {
-		return nil, err
-	}
-	return p.Unpack(dir.Session.Host, dir.Session.Locate)
+	return show.AskPDMember(a.Root.Context(), a.At(dir))
 }
 
 // readPD is show.ReadPD for directories on any hosts.

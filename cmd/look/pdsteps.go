@@ -1,17 +1,37 @@
 package look
 
 import (
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
+
+func init() {
+	Attach(func(a *App, l *ask.Local) { steps.Attach(l, a.FS, a.ReadOptions()) })
+}
+
+// StepsDirs reaches the directories from which the steps are computed.
+func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
+	places, err := a.Reach(dirs)
+	d := steps.Dirs{FS: a.FS, Temp: a.Temp}
+	for _, p := range places {
+		d.Stores = append(d.Stores, a.At(p))
+	}
+	return d, err
+}
 
 // pdSteps prints the steps to a running cluster.
 func (a *App) pdSteps(dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	s, err := steps.ForPD(a.StepsReader(a.Root.Context(), true), dirs)
+	from, err := a.StepsDirs(dirs)
+	if err != nil {
+		return err
+	}
+	from.Tablets = true
+	s, err := from.ForPD(a.Root.Context())
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return console.Usagef("--cert and --key need each other")
 	}
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
-	o.Reader = a.StepsReader(cmd.Context(), false)
+	o.Reach = a.StepsDirs
 	o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
 		at, sent, err := a.reachWithPlan([]string{path}, p, o.Plan)
 		if err != nil {

@@ -1,7 +1,6 @@
 package pd
 
 import (
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/regionmeta"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
@@ -13,30 +12,33 @@ type Portable struct {
 	Resolved  []Timestamp
 	// Faults are those of the error. See FaultsOf.
 	Faults []pdstate.Fault
-	Error  *base.Portable
 }
 
-// Pack takes the results of Read.
+// Pack takes the results of Read. The error travels beside the Portable.
 func Pack(k *Knowledge, err error) Portable {
 	if err != nil {
-		return Portable{Faults: FaultsOf(err), Error: base.Pack(err)}
+		return Portable{Faults: FaultsOf(err)}
 	}
 	return Portable{Knowledge: k, Tilings: k.Tilings, Resolved: k.resolved}
 }
 
-// Unpack returns the results of Read, with HOST:DIR as the directory of the member and its faults.
-// locate adds the host to a path.
-func (p Portable) Unpack(host string, locate func(string) string) (*Knowledge, error) {
-	k, faults := p.Knowledge, p.Faults
-	if k != nil {
-		k.Dir, k.Tilings, k.resolved, faults = locate(k.Dir), p.Tilings, p.Resolved, k.Faults
+// MapDirs replaces the directory of the member and of its faults, for example by HOST:DIR.
+func (p Portable) MapDirs(to func(dir string) string) {
+	faults := p.Faults
+	if k := p.Knowledge; k != nil {
+		k.Dir, faults = to(k.Dir), k.Faults
 	}
 	for i := range faults {
-		faults[i].Dir = locate(faults[i].Dir)
+		faults[i].Dir = to(faults[i].Dir)
 	}
-	if e := p.Error; e != nil {
-		e.Text, e.Path, e.Next = host+": "+e.Text, locate(e.Path), e.Next.MapDirs(locate)
-		return nil, &unreadable{e.Unpack(), faults}
+}
+
+// Unpack returns the results of Read. err is the error that has come with p.
+func (p Portable) Unpack(err error) (*Knowledge, error) {
+	if err != nil {
+		return nil, &unreadable{err, p.Faults}
 	}
+	k := p.Knowledge
+	k.Tilings, k.resolved = p.Tilings, p.Resolved
 	return k, nil
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // readRepairs reads the backups of a store, and adds what they tell about PD.
-func (d *Dir) readRepairs(s *scan.Store) error {
+func (d *facts) readRepairs(s *scan.Store) error {
 	txs, err := edit.List(s.FS, s.Layout.Dir)
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (d *Dir) readRepairs(s *scan.Store) error {
 	}
 	now, err := report.Fingerprint(s)
 	if now != after {
-		*d = Dir{Store: d.Store}
+		*d = facts{Store: d.Store}
 	}
 	return err
 }

@@ -1,12 +1,15 @@
-// Package steps lists how a stopped cluster gets back to service.
+// Package steps reads the stopped directories of TiKV and PD, and the backups of their repairs, for
+// package plan/restart. That package computes how the cluster gets back to service.
 package steps
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -14,7 +17,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
 )
+
+// Dirs are the directories of the remaining PD members and stores, in any order. At least one is
+// needed, and all must belong to one cluster. Each answers the questions of Attach.
+type Dirs struct {
+	Stores []ask.Store
+	// Tablets accepts stores of partitioned-raft-kv.
+	Tablets bool
+	// FS is that of this machine, and Temp a directory that the caller deletes.
+	FS   base.FS
+	Temp string
+}
 
 // Restart is the result of ForPD.
 type Restart struct {
@@ -23,11 +38,9 @@ type Restart struct {
 	Steps   []restart.Step     `json:"steps"`
 }
 
-// ForPD returns the steps until a stopped cluster serves again. It reads the directories of the
-// remaining PD members and stores, in any order, and writes nothing. At least one directory is
-// needed, and all must belong to one cluster.
-func ForPD(r Reader, dirs []string) (*Restart, error) {
-	in, _, err := Read(r, dirs)
+// ForPD returns the steps until a stopped cluster serves again. It changes no directory.
+func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
+	in, _, err := d.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -37,9 +50,13 @@ func ForPD(r Reader, dirs []string) (*Restart, error) {
 // Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
 // is nil if there was none, or if TiKV has run since. After edits of single stores alone, it has
 // only an id and a cluster.
-func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
+func (d Dirs) Read(ctx context.Context) (restart.Input, *repair.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
-	all, err := r.ReadAll(dirs)
+	all, dirs := make([]facts, len(d.Stores)), d.names()
+	err := ask.Each(ctx, d.Stores, 1, func(ctx context.Context, i int, s ask.Store) (err error) {
+		all[i], err = readFacts.Of(ctx, s, d.Tablets)
+		return err
+	})
 	if err != nil {
 		return in, nil, err
 	}
@@ -54,50 +71,47 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 		cluster, from = id, dir
 		return nil
 	}
-	var pds []string
-	var last Dir // has the newest plan: a repair leaves no backup on stores that it does not change
+	var pds []ask.Store
+	var last facts // has the newest plan: a repair leaves no backup on an idle store
 	var editID string
-	for i, d := range all {
-		if d.Store == nil {
-			pds = append(pds, dirs[i])
+	for i, f := range all {
+		if f.Store == nil {
+			pds = append(pds, d.Stores[i])
 			continue
 		}
-		if err := one(d.Store.ClusterID, dirs[i], ""); err != nil {
+		if err := one(f.Store.ClusterID, dirs[i], ""); err != nil {
 			return in, nil, err
 		}
-		d.Store.Destroyed = d.Destroyed
-		if in.Stores = append(in.Stores, *d.Store); d.PlanID != "" && d.Started >= last.Started {
-			last = d
+		f.Store.Dir, f.Store.Destroyed = dirs[i], f.Destroyed
+		if in.Stores = append(in.Stores, *f.Store); f.PlanID != "" && f.Started >= last.Started {
+			last = f
 		}
-		editID = max(editID, d.EditID)
+		editID = max(editID, f.EditID)
 	}
-	repaired, err := outline(r, last.PlanID, all, dirs)
+	repaired, err := d.intactOutline(ctx, last.PlanID, all)
 	if err != nil {
 		return in, nil, err
 	}
 	if len(pds) > 0 {
-		p, err := readPD(r, pds)
+		p, err := readPD(ctx, pds)
 		if err != nil {
 			return in, nil, err
 		}
 		if !p.New && p.ClusterID != 0 {
 			const lost = "; if the PD of these stores is lost, name no directory of PD"
-			if err := one(p.ClusterID, pds[0], lost); err != nil {
+			if err := one(p.ClusterID, pds[0].Dir(), lost); err != nil {
 				return in, nil, err
 			}
 		}
-		for i, d := range all {
-			if d.Store == nil {
-				continue
-			}
-			err := scan.RefuseIfTiFlash(dirs[i], d.Store.StoreID, pdstate.TiFlashIDs(p.Stores))
+		for _, s := range in.Stores {
+			err := scan.RefuseIfTiFlash(s.Dir, s.StoreID, pdstate.TiFlashIDs(p.Stores))
 			if err != nil {
 				return in, nil, err
 			}
 		}
 		in.PD = p
 	}
-	in.Backups = backups(last.RepairDirs, all, dirs)
+	in.Backups = backups(last.RepairDirs, in.Stores, dirs)
 	if repaired != nil {
 		in = plan.Repaired(in, repaired.Plan)
 	} else if editID != "" {
@@ -107,30 +121,39 @@ func Read(r Reader, dirs []string) (restart.Input, *repair.Outline, error) {
 	return in, repaired, nil
 }
 
-// outline reads a plan from the first backup in which it is intact. It returns nil for an empty id.
-func outline(r Reader, id string, all []Dir, dirs []string) (o *repair.Outline, err error) {
+func (d Dirs) names() (dirs []string) {
+	for _, s := range d.Stores {
+		dirs = append(dirs, s.Dir())
+	}
+	return dirs
+}
+
+// intactOutline reads a plan from the first backup in which it is intact. It returns nil for an
+// empty id.
+func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *repair.Outline,
+	err error) {
 	if id == "" {
 		return nil, nil
 	}
-	for i, d := range all {
-		if d.PlanID != id {
+	for i, f := range all {
+		if f.PlanID != id {
 			continue
 		}
-		if o, err = r.Outline(dirs[i], id); !errors.Is(err, base.ErrPlanMismatch) {
+		if o, err = d.Outline(ctx, i, id); !errors.Is(err, base.ErrPlanMismatch) {
 			return o, err
 		}
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "compute the steps for PD",
 		Reason: "no backup has a readable plan of the repair " + id, Err: err,
 		Advice: advice.Say("start no TiKV. Take the repair back with `undo %D`, and run it again",
-			dirs)}
+			d.names())}
 }
 
 // backups returns the directories of a repair: all that it has recorded, unless the given stores
 // have other names now.
-func backups(recorded []string, all []Dir, dirs []string) []string {
-	for _, d := range all {
-		if d.Store != nil && !slices.Contains(recorded, d.Store.Dir) {
+func backups(recorded []string, stores []restart.KeptStore, dirs []string) []string {
+	for _, s := range stores {
+		if !slices.Contains(recorded, s.Dir) {
 			return dirs
 		}
 	}
@@ -138,11 +161,11 @@ func backups(recorded []string, all []Dir, dirs []string) []string {
 }
 
 // readPD reads the members of PD. A lost member whose database is unreadable adds only its faults.
-func readPD(r Reader, dirs []string) (*pdstate.Summary, error) {
+func readPD(ctx context.Context, dirs []ask.Store) (*pdstate.Summary, error) {
 	var members []*pd.Knowledge
 	var lost []pdstate.Fault
 	for _, dir := range dirs {
-		k, err := r.ReadPD(dir)
+		k, err := show.AskPDMember(ctx, dir)
 		switch faults := pd.FaultsOf(err); {
 		case err == nil:
 			members = append(members, k)

@@ -3,6 +3,8 @@ package steps
 import (
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -12,7 +14,7 @@ import (
 // The steps learn from the directories alone whether a repair has happened.
 func TestReadFindsTheRepair(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "multi3-lost2", fixtures.WithPD()))
-	in, outline, err := Read(Local{FS: fs}, []string{"/pd", "/store2"})
+	in, outline, err := stepsDirs(fs, "/pd", "/store2").Read(t.Context())
 	if err != nil || in.PD == nil || len(in.Stores) != 1 || in.Repair != nil || outline != nil {
 		t.Fatalf("before the repair: %+v, %v, %v", in, outline, err)
 	}
@@ -23,7 +25,7 @@ func TestReadFindsTheRepair(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in, outline, err = Read(Local{FS: fs}, []string{"/store2"})
+	in, outline, err = stepsDirs(fs, "/store2").Read(t.Context())
 	if err != nil || in.Repair == nil || outline == nil || in.Stores[0].StoreID != 4 {
 		t.Fatalf("after the repair: %+v, %v, %v", in, outline, err)
 	}
@@ -31,4 +33,15 @@ func TestReadFindsTheRepair(t *testing.T) {
 		t.Errorf("the steps have the timestamp %s, the plan %s", in.MaxTS.Value,
 			res.Plan.Floors.TSO)
 	}
+}
+
+// stepsDirs returns directories of this machine.
+func stepsDirs(fs base.FS, dirs ...string) Dirs {
+	d := Dirs{FS: fs}
+	for _, dir := range dirs {
+		l := ask.NewLocal(dir)
+		Attach(l, fs, scan.Options{})
+		d.Stores = append(d.Stores, l)
+	}
+	return d
 }

@@ -54,12 +54,6 @@ type PDMember = pd.Knowledge
 // ReadPDMember reads one directory. GroupPD combines the results.
 func ReadPDMember(fs base.FS, dir string) (*PDMember, error) { return pd.Read(fs, dir) }
 
-// PortablePD is the result of ReadPDMember for another host.
-type PortablePD = pd.Portable
-
-// PackPD takes the results of ReadPDMember.
-func PackPD(m *PDMember, err error) PortablePD { return pd.Pack(m, err) }
-
 // GroupPD groups members by cluster, in the given order. Members with different etcd clusters are
 // in different groups, even if PD's cluster id is the same: one of them was restored from a copy.
 func GroupPD(ks []*PDMember) ([]*PD, error) {

@@ -7,7 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/decide"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -21,7 +20,7 @@ func TestPlanAndStepsAgreeOnMaxima(t *testing.T) {
 			in := read(t, reportOf(t, s, report.Options{}))
 			// Without a PD, the plan has no other source of timestamps.
 			p, _ := decide.Make(*in, plan.Options{PlanID: "plan-test"})
-			r, err := steps.ForPD(steps.Local{FS: fixtures.Disk(mem)}, []string{dir})
+			r, err := stepsDirs(fixtures.Disk(mem), dir).ForPD(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -47,7 +49,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 	must(t, err)
 
 	for _, dirs := range [][]string{{"/store0", "/store2"}, {"/store2", "/store0"}} {
-		in, _, err := steps.Read(steps.Local{FS: fs}, dirs)
+		in, _, err := stepsDirs(fs, dirs...).Read(t.Context())
 		if err != nil || in.PlanID != "second" ||
 			!slices.Equal(in.Repair.TombstoneStores, []uint64{returned}) {
 			t.Errorf("%s: plan %q, %+v, %v", dirs, in.PlanID, in.Repair, err)
@@ -55,12 +57,12 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 	}
 
 	// If the plan is damaged, the stores are still repaired. They must not start as usual.
-	file := steps.Local{FS: fs}.PlanFile("/store2", "second")
+	file := fs.PathJoin(edit.BackupDir(fs, "/store2", "second"), "plan.json")
 	b, err := base.ReadFile(fs, file)
 	must(t, err)
 	b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))
 	must(t, base.WriteFileSync(fs, file, b, ""))
-	if _, _, err := steps.Read(steps.Local{FS: fs}, s.survive); !errors.Is(err,
+	if _, _, err := stepsDirs(fs, s.survive...).Read(t.Context()); !errors.Is(err,
 		base.ErrPlanMismatch) {
 		t.Errorf("with a damaged plan: %v", err)
 	}
@@ -76,4 +78,15 @@ func TestPlanWithTiFlashCanBeRead(t *testing.T) {
 	if p, err = plan.DecodePlan(b); err != nil || !p.PD.Stores[0].TiFlash() {
 		t.Errorf("%+v, %v", p, err)
 	}
+}
+
+// stepsDirs returns directories of this machine.
+func stepsDirs(fs base.FS, dirs ...string) steps.Dirs {
+	d := steps.Dirs{FS: fs}
+	for _, dir := range dirs {
+		l := ask.NewLocal(dir)
+		steps.Attach(l, fs, scan.Options{})
+		d.Stores = append(d.Stores, l)
+	}
+	return d
 }

@@ -1,0 +1,111 @@
+package steps
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// local is the state beside the data. It holds no lock between questions.
+type local struct {
+	fs   base.FS
+	dir  string
+	scan scan.Options
+}
+
+// Attach lets a directory of TiKV or PD answer the questions of this package.
+func Attach(l *ask.Local, fs base.FS, o scan.Options) {
+	l.Attach(local{fs, l.Dir(), o})
+	l.Attach(show.PDDir{FS: fs, Dir: l.Dir()})
+}
+
+var (
+	readFacts = ask.New("steps/read", local.facts)
+	readPlan  = ask.NewStream("steps/plan", local.plan)
+)
+
+// facts is what the steps need of one data directory.
+type facts struct {
+	Store     *restart.KeptStore      // nil: the directory is PD's
+	Destroyed []restart.DestroyedPeer // that field of Store
+	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
+	// of this store alone. Both are empty if TiKV has run since.
+	PlanID, EditID string
+	RepairDirs     []string // of PlanID; see repair.Result
+	Started        string   // of PlanID; see edit.Journal
+}
+
+// facts refuses a store of partitioned-raft-kv, unless tablets is set.
+func (l local) facts(_ context.Context, tablets bool) (facts, error) {
+	if pd.Is(l.fs, l.dir) || pd.Inside(l.fs, l.dir) {
+		return facts{}, nil
+	}
+	if !tablets {
+		l.scan.Tablets = nil
+	}
+	s, err := scan.Open(l.fs, l.dir, l.scan)
+	if err != nil {
+		return facts{}, err
+	}
+	defer s.Close()
+	m, err := s.Maxima()
+	if err != nil {
+		return facts{}, err
+	}
+	d := facts{Store: &restart.KeptStore{ClusterID: s.Ident.ClusterID,
+		StoreID: s.Ident.StoreID, MaxID: pdstate.IDFound{Value: m.ID, Where: m.IDWhere},
+		MaxTS: pdstate.TSFound{Value: m.TS, Where: m.TSWhere}, Moved: s.Layout.StaleConfig()}}
+	if err := d.readRepairs(s); err != nil {
+		return facts{}, err
+	}
+	return d, s.Close()
+}
+
+// plan writes the plan in the backup of a repair.
+func (l local) plan(_ context.Context, planID string, out io.Writer) (ask.None, error) {
+	path := planFile(l.fs, l.dir, planID)
+	f, err := l.fs.Open(path)
+	if err == nil {
+		defer f.Close()
+		_, err = io.Copy(out, f)
+	}
+	return ask.None{}, base.IO("read", path, err)
+}
+
+func planFile(fs base.FS, dir, planID string) string {
+	return fs.PathJoin(edit.BackupDir(fs, dir, planID), "plan.json")
+}
+
+// Outline reads the plan in the backup of a repair on Stores[i]. It works while TiKV runs. It
+// copies the plan of another host into Temp: a plan is read more than once, and may not fit into
+// memory.
+func (d Dirs) Outline(ctx context.Context, i int, planID string) (*repair.Outline, error) {
+	s := d.Stores[i]
+	if s.Host() == "" {
+		return repair.ReadOutline(d.FS, planFile(d.FS, s.Dir(), planID))
+	}
+	if err := d.FS.MkdirAll(d.Temp, 0o700); err != nil {
+		return nil, base.IO("create directory", d.Temp, err)
+	}
+	path := d.FS.PathJoin(d.Temp, "plan-"+rand.Text()+".json")
+	f, err := d.FS.Create(path, base.DiskWriteCategory)
+	if err != nil {
+		return nil, base.IO("create", path, err)
+	}
+	_, err = readPlan.To(ctx, s, planID, f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, base.IO("write", path, err)
+	}
+	return repair.ReadOutline(d.FS, path)
+}
