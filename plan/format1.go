@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -18,10 +19,9 @@ type plan1 struct {
 	Stages    unused `json:"stages"`
 	NextSteps unused `json:"next_steps"`
 
-	Stores    []storePlan1  `json:"stores"`
-	Regions   []regionPlan1 `json:"regions"`
-	Questions []question1   `json:"questions"`
-	Summary   struct {
+	Stores  []storePlan1  `json:"stores"`
+	Regions []regionPlan1 `json:"regions"`
+	Summary struct {
 		Summary
 		MetaRegions []uint64 `json:"affected_meta_regions"` // with TiDB's schema
 	} `json:"summary"`
@@ -55,14 +55,6 @@ type regionPlan1 struct {
 	WinnerPeer unused `json:"winner_peer"`
 }
 
-// question1 can also ask for log entries. Plans no longer need those answers.
-type question1 struct {
-	Question
-	RegionID unused `json:"region_id"`
-	From     unused `json:"from"`
-	To       unused `json:"to"`
-}
-
 // unused is a field that has no effect on the repair.
 type unused struct{}
 
@@ -89,11 +81,8 @@ func (old *plan1) plan() *Plan {
 	for _, r := range old.Regions {
 		p.Regions = append(p.Regions, r.RegionPlan)
 	}
-	for _, q := range old.Questions {
-		if q.Kind == AskKey {
-			p.Questions = append(p.Questions, q.Question)
-		}
-	}
+	// Format 1 also asked for log entries. Plans no longer need those answers.
+	p.Questions = slices.DeleteFunc(p.Questions, func(q Question) bool { return !AskKey.Is(q) })
 	if p.Final {
 		p.AfterRepair = AfterRepair(p, Input{})
 	}

@@ -1,19 +1,18 @@
 package plan
 
-import (
-	"fmt"
+import "github.com/tikv-repair/tikv-repair/mvcc"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
-)
+// AskHeld asks stores which rows they hold in some spans, with or without a replica there.
+const AskHeld Kind[HeldQuery, HeldRows] = "held"
 
-// AskHeld asks stores which rows they hold in a span, with or without a replica there.
-const AskHeld QuestionKind = "held"
+// HeldQuery names the spans.
+type HeldQuery struct {
+	Spans []Span `json:"spans,omitempty"`
+}
 
-// HeldQuestion returns the question for the rows that some stores hold in a span.
-func HeldQuestion(s Span, stores []uint64, reason string) *Question {
-	id := fmt.Sprintf("held-%s", FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
-		[]byte(s.End))))
-	return &Question{ID: id, Kind: AskHeld, Stores: stores, Spans: []Span{s}, Reason: reason}
+// HeldRows answers AskHeld.
+type HeldRows struct {
+	Held []Held `json:"held,omitempty"`
 }
 
 // Held sums up the rows of one table that one store holds in a span.

@@ -1,91 +1,30 @@
 package plan
 
 import (
+	"bytes"
 	"encoding/json"
-
-	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/txn"
-	"github.com/tikv-repair/tikv-repair/raftstate"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
 )
 
-// QuestionKind is the kind of a question.
-type QuestionKind string
-
-const (
-	// AskKey asks a store for its facts about one transaction at one key.
-	AskKey QuestionKind = "key"
-	// AskLog asks a store for entries of a region's raft log.
-	AskLog QuestionKind = "log"
-	// AskSums asks the store of a kept copy with gaps for sums of its rows.
-	AskSums QuestionKind = "sums"
-	// AskRows asks a store for the rows of its copy where they differ from these sums.
-	AskRows QuestionKind = "rows"
-	// AskRowsAfter is AskRows for a copy that lags: its rows as they are after the Entries.
-	AskRowsAfter QuestionKind = "rows-after"
-	// AskReplicaSum asks stores for sums of a replica as it is after the log entry Last.
-	AskReplicaSum QuestionKind = "replica-sum"
-	// AskRecordSum is AskReplicaSum over all records, whatever their keys are, as RawKV needs it.
-	AskRecordSum QuestionKind = "record-sum"
-	// AskCommits asks a store for the commit records of some transactions, at any key.
-	AskCommits QuestionKind = "commits"
-	// AskNewer asks a store for the transactions that committed after a time.
-	AskNewer QuestionKind = "newer"
-	// AskCollected asks a store whether GC can have deleted versions that were visible at a time.
-	AskCollected QuestionKind = "collected"
-	// AskPreview asks a store for the preview of its rewind.
-	AskPreview QuestionKind = "preview"
-	// AskHistory asks a store for its locks, or for the records of their transactions.
-	AskHistory QuestionKind = "history"
-)
+// Kind names a kind of question, with the types of its argument and of its answer. Both are
+// structs. Package repair/report has the function that answers each kind.
+type Kind[A, R any] string
 
 // Question asks stores for facts that the planner needs.
 type Question struct {
-	ID     string       `json:"question_id"`
-	Kind   QuestionKind `json:"kind"`
-	Stores []uint64     `json:"stores"` // the stores that have to answer
-	Reason string       `json:"reason"`
-
-	Key     raftstate.Key `json:"key,omitempty"`      // AskKey: raw user key
-	StartTS mvcc.TS       `json:"start_ts,omitempty"` // AskKey: the transaction
-
-	RegionID uint64 `json:"region_id,omitempty"` // AskLog, AskSums, AskRows
-	First    uint64 `json:"first,omitempty"`     // AskLog: the first entry
-	Last     uint64 `json:"last,omitempty"`      // AskLog: the last entry
-
-	Spans     []Span   `json:"spans,omitempty"`      // AskSums, AskHeld
-	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // AskSums, AskRows: JoinRows.Resolved
-	Sums      []RowSum `json:"sums,omitempty"`       // AskRows
-	OnlyLocks bool     `json:"only_locks,omitempty"` // AskReplicaSum
-	NoValues  bool     `json:"no_values,omitempty"`  // AskReplicaSum
-	Since     mvcc.TS  `json:"since_ts,omitempty"`   // AskReplicaSum: see Doubt
-	// Sources, of AskReplicaSum and AskRecordSum: their entries count before those of RegionID.
-	Sources []MergeSource `json:"merge_sources,omitempty"`
-
-	Void    []Indexes `json:"void_entries,omitempty"` // AskRows: log entries that must not count
-	Entries [][]byte  `json:"entries,omitempty"`      // AskRowsAfter: they continue the log
-
-	Starts []mvcc.TS `json:"transactions,omitempty"` // AskCommits: their start_ts, sorted
-	// At is the time of AskNewer and AskCollected, and the last commit_ts of AskCommits.
-	At mvcc.TS `json:"at_ts,omitempty"`
-
-	// Consistent, At and SafePoint are the arguments of collect for AskReport.
-	Consistent bool `json:"to_consistent,omitempty"`
-
-	Query *RowQuery `json:"query,omitempty"` // AskDigests, AskVersions
-	// History is the request of AskHistory. Only package repair reads it.
-	History json.RawMessage `json:"history,omitempty"`
+	// ID finds the answers. Two questions with the same id must have the same answer.
+	ID     string   `json:"question_id"`
+	Kind   string   `json:"kind"`
+	Stores []uint64 `json:"stores"` // the stores that have to answer
+	Reason string   `json:"reason"`
+	// Argument is a JSON object. In a file, its fields follow those above.
+	Argument json.RawMessage `json:"-"`
 }
 
-// MergeSource is a region that merges into another one, after its log entry Last.
-type MergeSource struct {
-	RegionID uint64 `json:"region_id"`
-	Version  uint64 `json:"version"`
-	Last     uint64 `json:"last"`
-}
-
-// Answer is the answer of one store to one question of a plan. A store without a replica of the
-// region answers with Here = false. Its answer shows that the store was asked.
+// Answer is the answer of one store to one question of a plan.
 type Answer struct {
 	Kind     string `json:"kind"` // LineAnswer
 	StoreID  uint64 `json:"store_id"`
@@ -94,55 +33,129 @@ type Answer struct {
 	// Fingerprint is that of the store at the time of the answer. The planner refuses an answer if
 	// the store has changed since its report.
 	Fingerprint Fingerprint `json:"fingerprint"`
-
-	// RegionID is the region of the key.
-	RegionID uint64 `json:"region_id,omitempty"`
-	Here     bool   `json:"here"`
-	// Facts about the transaction of the question at its key, in index order: from the data (Index
-	// 0), and from the unapplied entries (Index of the entry).
-	Facts []KeyFact `json:"facts,omitempty"`
-	// Entries are the log entries that the question asks for, up to the first one that cannot be
-	// read.
-	Entries [][]byte `json:"entries,omitempty"`
-	// Sums answer AskSums, AskReplicaSum and AskRecordSum; Rows answer AskRows.
-	Sums []RowSum `json:"sums,omitempty"`
-	Rows []Rows   `json:"rows,omitempty"`
-	Held []Held   `json:"held,omitempty"` // answers AskHeld
-	// Digests answer AskDigests; Versions answer AskVersions.
-	Digests  []RowDigest `json:"digests,omitempty"`
-	Versions []Row       `json:"versions,omitempty"`
-	// Commits answer AskCommits, Newer answers AskNewer, and Collected answers AskCollected.
-	Commits   []FoundCommit   `json:"commits,omitempty"`
-	Newer     *txn.Sample     `json:"newer,omitempty"`
-	Collected problem.GCTrace `json:"collected,omitempty"`
-	// Preview answers AskPreview, and History answers AskHistory. Only package repair reads them.
-	Preview json.RawMessage `json:"preview,omitempty"`
-	History json.RawMessage `json:"history,omitempty"`
+	// Value is a json.RawMessage, until Kind.Value replaces it by a pointer to the decoded value.
+	// In a file, its fields follow those above.
+	Value any `json:"-"`
+	// Err is set if Kind.Value could not decode the value. No plan may rest on such an answer.
+	Err error `json:"-"`
 }
 
-// KeyFact is one thing that is known about a transaction at one key. Exactly one of Commit,
-// Rollback, Lock, Unlock is set.
-type KeyFact struct {
-	// 0: in the data; else the index of the unapplied entry
-	Index  uint64      `json:"index,omitempty"`
-	Commit *CommitFact `json:"commit,omitempty"`
-	// Rollback is true for a Rollback record, or an overlapped rollback flag, at start_ts.
-	Rollback bool        `json:"rollback,omitempty"`
-	Lock     *LockReport `json:"lock,omitempty"`   // also a pessimistic one: type S
-	Unlock   bool        `json:"unlock,omitempty"` // an entry deletes the key's lock
+// Pose returns a question of this kind.
+func (k Kind[A, R]) Pose(id string, stores []uint64, reason string, argument A) *Question {
+	b, err := json.Marshal(argument)
+	if err != nil {
+		panic(err) // every field is plain data
+	}
+	return &Question{ID: id, Kind: string(k), Stores: stores, Reason: reason, Argument: b}
 }
 
-// CommitFact is a Put, Delete or Lock record with the transaction's start_ts.
-type CommitFact struct {
-	CommitTS mvcc.TS `json:"commit_ts"`
-	Type     string  `json:"type"` // P, D, L
+// Is tells whether a question is of this kind.
+func (k Kind[A, R]) Is(q Question) bool { return q.Kind == string(k) }
+
+// Argument decodes the argument of a question. It refuses a field that this version does not know:
+// the answer would be that to another question.
+func (k Kind[A, R]) Argument(q Question) (argument A, err error) {
+	d := json.NewDecoder(bytes.NewReader(q.Argument))
+	d.DisallowUnknownFields()
+	return argument, d.Decode(&argument)
 }
 
-// FoundCommit is a commit record that a store has found at some key.
-type FoundCommit struct {
-	StartTS  mvcc.TS `json:"start_ts"`
-	CommitTS mvcc.TS `json:"commit_ts"`
-	// RegionID and Index name the unapplied entry that has the record; 0: it is in the data.
-	RegionID uint64 `json:"region_id,omitempty"`
-	Index    uint64 `json:"index,omitempty"`
+// Value returns the value of an answer to a question of this kind; nil if a is nil. The first call
+// decodes it, so two goroutines must not share the answer.
+func (k Kind[A, R]) Value(a *Answer) *R {
+	if a == nil {
+		return nil
+	}
+	if r, ok := a.Value.(*R); ok {
+		return r
+	}
+	r := new(R)
+	raw, _ := a.Value.(json.RawMessage)
+	if err := json.Unmarshal(raw, r); err != nil {
+		a.Err = fmt.Errorf("its answer to question %s cannot be read: %w", a.Question, err)
+	}
+	a.Value = r
+	return r
+}
+
+// Values yields the answers whose question id begins with the name of this kind, and their values.
+func (k Kind[A, R]) Values(answers []*Answer) iter.Seq2[*Answer, *R] {
+	return func(yield func(*Answer, *R) bool) {
+		prefix := string(k) + "-"
+		for _, a := range answers {
+			if strings.HasPrefix(a.Question, prefix) && !yield(a, k.Value(a)) {
+				return
+			}
+		}
+	}
+}
+
+// The envelopes lack the methods below.
+type (
+	questionEnvelope Question
+	answerEnvelope   Answer
+)
+
+// MarshalJSON writes the envelope and the argument as one object.
+func (q Question) MarshalJSON() ([]byte, error) { return flatten(questionEnvelope(q), q.Argument) }
+
+// UnmarshalJSON keeps the bytes of the argument, so that a plan keeps its hash.
+func (q *Question) UnmarshalJSON(b []byte) (err error) {
+	q.Argument, err = unflatten(b, (*questionEnvelope)(q), "question_id", "kind", "stores",
+		"reason")
+	return err
+}
+
+// MarshalJSON writes the envelope and the value as one object.
+func (a Answer) MarshalJSON() ([]byte, error) { return flatten(answerEnvelope(a), a.Value) }
+
+// UnmarshalJSON leaves the value to Kind.Value: only the question tells its type.
+func (a *Answer) UnmarshalJSON(b []byte) (err error) {
+	a.Value, err = unflatten(b, (*answerEnvelope)(a), "kind", "store_id", "question_id", "plan_id",
+		"fingerprint")
+	return err
+}
+
+// flatten returns one JSON object with the fields of two values.
+func flatten(envelope, content any) ([]byte, error) {
+	outer, err := json.Marshal(envelope)
+	if err != nil {
+		return nil, err
+	}
+	inner, err := json.Marshal(content)
+	if err != nil || string(inner) == "{}" || string(inner) == "null" {
+		return outer, err
+	}
+	return slices.Concat(outer[:len(outer)-1], []byte(","), inner[1:]), nil
+}
+
+// unflatten decodes the named fields of a JSON object into envelope. It returns an object with all
+// other fields, in their order.
+func unflatten(object []byte, envelope any, names ...string) (json.RawMessage, error) {
+	d := json.NewDecoder(bytes.NewReader(object))
+	if t, err := d.Token(); err != nil || t != json.Delim('{') {
+		return nil, fmt.Errorf("%.20q is not a JSON object", object)
+	}
+	var outer, inner [][]byte
+	for d.More() {
+		start := d.InputOffset()
+		name, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		if err := d.Decode(new(unused)); err != nil {
+			return nil, err
+		}
+		field := bytes.TrimLeft(object[start:d.InputOffset()], ", \t\r\n")
+		if slices.Contains(names, name.(string)) {
+			outer = append(outer, field)
+		} else {
+			inner = append(inner, field)
+		}
+	}
+	return objectOf(inner), json.Unmarshal(objectOf(outer), envelope)
+}
+
+func objectOf(fields [][]byte) []byte {
+	return slices.Concat([]byte("{"), bytes.Join(fields, []byte(",")), []byte("}"))
 }

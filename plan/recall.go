@@ -9,7 +9,14 @@ import (
 
 // AskReport asks a damaged store for a new report, made with its Recall in the plan. The new report
 // replaces the earlier one.
-const AskReport QuestionKind = "report"
+const AskReport Kind[ReportQuery, struct{}] = "report"
+
+// ReportQuery has the arguments of collect.
+type ReportQuery struct {
+	SafePoint  mvcc.TS `json:"safe_point,omitempty"`
+	ToTS       mvcc.TS `json:"at_ts,omitempty"`
+	Consistent bool    `json:"to_consistent,omitempty"`
+}
 
 // Recall has the records that a damaged store has lost, as PD and the other stores know them.
 type Recall struct {

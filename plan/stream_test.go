@@ -51,8 +51,8 @@ func exampleLines() []any {
 		&LockReport{StoreID: 1, RegionID: 4, Key: raftstate.Key("k"), Type: "P",
 			Primary: raftstate.Key("p"), StartTS: mvcc.TS(8), AsyncCommit: true,
 			Secondaries: []raftstate.Key{raftstate.Key("k")}},
-		&Answer{StoreID: 1, Question: "q1", PlanID: "p", RegionID: 4, Here: true,
-			Facts: []KeyFact{{Commit: &CommitFact{CommitTS: 9, Type: "P"}}}},
+		&Answer{StoreID: 1, Question: "q1", PlanID: "p", Value: &KeyFacts{RegionID: 4, Here: true,
+			Facts: []KeyFact{{Commit: &CommitFact{CommitTS: 9, Type: "P"}}}}},
 		&EndReport{StoreID: 1, Regions: 1, Locks: 1, Answers: 1},
 	}
 }
@@ -79,6 +79,7 @@ func TestReportLinesRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	AskKey.Value(in.Answers[0])
 	tables := []TableName{in.Tables[80]}
 	got := []any{in.PD[0], in.Stores[0], in.Peers[0], &SchemaReport{LineSchema, 1, tables},
 		in.Locks[0], in.Answers[0], want[6]}

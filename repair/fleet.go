@@ -88,12 +88,13 @@ func previews(p *plan.Plan, in *plan.Input) (all []*Result, _ error) {
 		id := fmt.Sprintf("%s-%s", plan.AskPreview, plan.FingerprintOf(own))
 		i := slices.IndexFunc(in.Answers, func(a *plan.Answer) bool { return a.Question == id })
 		if i < 0 {
-			p.Optional = append(p.Optional, plan.Question{ID: id, Kind: plan.AskPreview,
-				Stores: []uint64{part.StoreID}, Reason: "the rewind deletes rows"})
+			p.Optional = append(p.Optional, *plan.AskPreview.Pose(id, []uint64{part.StoreID},
+				"the rewind deletes rows", struct{}{}))
 			continue
 		}
 		var answer Prepared
-		if err := json.Unmarshal(in.Answers[i].Preview, &answer); err != nil {
+		preview := plan.AskPreview.Value(in.Answers[i]).Preview
+		if err := json.Unmarshal(preview, &answer); err != nil {
 			return nil, fmt.Errorf("read the preview of store %d: %w", part.StoreID, err)
 		}
 		if answer.Result == nil || answer.Preview == nil {

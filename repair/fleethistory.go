@@ -79,12 +79,11 @@ func (h answeredHistory) ask(r historyRequest, answer any) error {
 	id := fmt.Sprintf("%s-%s", plan.AskHistory, plan.FingerprintOf(all))
 	for _, a := range h.in.Answers {
 		if a.Question == id {
-			return json.Unmarshal(a.History, answer)
+			return json.Unmarshal(plan.AskHistory.Value(a).History, answer)
 		}
 	}
-	h.p.Optional = append(h.p.Optional, plan.Question{ID: id, Kind: plan.AskHistory,
-		Stores: []uint64{h.part.StoreID}, Reason: "locks can show a torn transaction",
-		History: request})
+	h.p.Optional = append(h.p.Optional, *plan.AskHistory.Pose(id, []uint64{h.part.StoreID},
+		"locks can show a torn transaction", plan.History{History: request}))
 	return errAsked
 }
 

@@ -122,10 +122,9 @@ func askRecalled(ctx context.Context, in *plan.Input, o plan.Options) (*plan.Pla
 		p.Recalls = append(p.Recalls, plan.Recall{Fingerprint: r.Fingerprint, StoreID: id,
 			ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion,
 			Regions: r.recall.Regions})
-		p.Questions = append(p.Questions, plan.Question{ID: fmt.Sprintf("report-%d", id),
-			Kind: plan.AskReport, Stores: []uint64{id}, At: r.ToTS, SafePoint: r.SafePoint,
-			Consistent: r.Consistent,
-			Reason:     "the store has lost records that PD or the other stores know"})
+		p.Questions = append(p.Questions, *plan.AskReport.Pose(fmt.Sprintf("report-%d", id),
+			[]uint64{id}, "the store has lost records that PD or the other stores know",
+			plan.ReportQuery{ToTS: r.ToTS, SafePoint: r.SafePoint, Consistent: r.Consistent}))
 	}
 	if len(p.Questions) == 0 {
 		return nil, nil
@@ -200,15 +199,17 @@ func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
 }
 
 // reportAgain turns the options of answers into those of a report, if the plan asks for one.
-func (o *CollectOptions) reportAgain(store uint64) {
+func (o *CollectOptions) reportAgain(store uint64) error {
 	for _, q := range o.Questions {
-		if q.Kind == plan.AskReport && slices.Contains(q.Stores, store) {
-			o.ToTS, o.SafePoint, o.Consistent = q.At, q.SafePoint, q.Consistent
+		if plan.AskReport.Is(q) && slices.Contains(q.Stores, store) {
+			again, err := plan.AskReport.Argument(q)
+			o.ToTS, o.SafePoint, o.Consistent = again.ToTS, again.SafePoint, again.Consistent
 			o.Recall = recallOf(o.Plan, store)
 			o.Questions, o.PlanID, o.Healed = nil, "", nil
-			return
+			return err
 		}
 	}
+	return nil
 }
 
 // reportUnidentified writes the report of a store without an id.

@@ -101,7 +101,9 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		o.Say("%s has lost its identity: plan looks for it in the other reports", s.Layout.Dir)
 		return s.Store, reportUnidentified(out, s.Store, o.Options)
 	}
-	o.reportAgain(s.Ident.StoreID)
+	if err := o.reportAgain(s.Ident.StoreID); err != nil {
+		return s.Store, err
+	}
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		err = s.healSelf(o.Threads, o.Quick)
 	}

@@ -260,8 +260,7 @@ func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 
 // optionalTopic says what the optional questions of a plan are about.
 func optionalTopic(p *plan.Plan) string {
-	held := func(q plan.Question) bool { return q.Kind == plan.AskHeld }
-	if slices.ContainsFunc(p.Optional, held) {
+	if slices.ContainsFunc(p.Optional, plan.AskHeld.Is) {
 		return "rows that the empty regions would delete"
 	}
 	if slices.ContainsFunc(p.Optional, func(q plan.Question) bool { return !q.OfGuard() }) {

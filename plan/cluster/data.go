@@ -135,8 +135,8 @@ func (f *Facts) findTables() {
 	for _, r := range f.pd {
 		add(r.StartKey)
 	}
-	for _, a := range f.in.Answers {
-		for _, h := range a.Held {
+	for _, rows := range plan.AskHeld.Values(f.in.Answers) {
+		for _, h := range rows.Held {
 			if h.Table != 0 {
 				f.tables = append(f.tables, h.Table)
 			}

@@ -1,6 +1,7 @@
 package consistent_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -273,23 +274,38 @@ func (s *survivor) report(t mvcc.TS) plan.Input {
 }
 
 func (s *survivor) answer(q plan.Question) *plan.Answer {
-	a := &plan.Answer{StoreID: 1, Question: q.ID, Newer: new(txn.Sample)}
-	if key := string(q.Key); q.Kind == plan.AskKey {
-		a.Here, a.RegionID = true, uint64(10+regionOf(key))
+	a := &plan.Answer{StoreID: 1, Question: q.ID}
+	switch {
+	case plan.AskKey.Is(q):
+		arg, _ := plan.AskKey.Argument(q)
+		key := string(arg.Key)
+		at := &plan.KeyFacts{Here: true, RegionID: uint64(10 + regionOf(key))}
 		if c := s.commits[key]; c != nil {
-			a.Facts = []plan.KeyFact{{Commit: &plan.CommitFact{CommitTS: c.commit, Type: "P"}}}
+			at.Facts = []plan.KeyFact{{Commit: &plan.CommitFact{CommitTS: c.commit, Type: "P"}}}
 		} else if s.locks[key] != nil {
-			a.Facts = []plan.KeyFact{{Lock: s.lockReport(key)}}
+			at.Facts = []plan.KeyFact{{Lock: s.lockReport(key)}}
 		}
-	}
-	for _, c := range s.clients {
-		switch {
-		case !s.hasCommit(c):
-		case q.Kind == plan.AskCommits && slices.Contains(q.Starts, c.start) && c.commit <= q.At:
-			a.Commits = append(a.Commits, plan.FoundCommit{StartTS: c.start, CommitTS: c.commit})
-		case q.Kind == plan.AskNewer && c.commit > q.At:
-			a.Newer.Add(c.start)
+		a.Value = at
+	case plan.AskCommits.Is(q):
+		arg, _ := plan.AskCommits.Argument(q)
+		var found []plan.FoundCommit
+		for _, c := range s.clients {
+			if s.hasCommit(c) && slices.Contains(arg.Starts, c.start) && c.commit <= arg.Until {
+				found = append(found, plan.FoundCommit{StartTS: c.start, CommitTS: c.commit})
+			}
 		}
+		a.Value = &plan.FoundCommits{Commits: found}
+	case plan.AskNewer.Is(q):
+		arg, _ := plan.AskNewer.Argument(q)
+		newer := new(txn.Sample)
+		for _, c := range s.clients {
+			if s.hasCommit(c) && c.commit > arg.At {
+				newer.Add(c.start)
+			}
+		}
+		a.Value = &plan.NewerTxns{Sample: newer}
+	default:
+		a.Value = json.RawMessage("{}")
 	}
 	return a
 }

@@ -135,15 +135,15 @@ func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 
 // price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
 func (pl *planner) price(c *plan.Consistency) {
-	q := &plan.Question{ID: fmt.Sprintf("newer-%s", c.TS), Kind: plan.AskNewer, At: c.TS,
-		Stores: pl.StoreIDs(), Reason: "how many transactions committed after " + c.TS.String()}
+	q := plan.AskNewer.Pose(fmt.Sprintf("newer-%s", c.TS), pl.StoreIDs(),
+		"how many transactions committed after "+c.TS.String(), plan.TimeQuery{At: c.TS})
 	if !pl.HasActivity() || !pl.ev.has(q, pl.opt.Consistent) {
 		return
 	}
 	var all txn.Sample
 	for _, a := range pl.Answers(q.ID) {
-		if a.Newer != nil {
-			all.Join(a.Newer)
+		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
+			all.Join(newer)
 		}
 	}
 	for start, commit := range pl.ends.lockCommits {
@@ -164,9 +164,9 @@ func (pl *planner) safePoint() (collected bool) {
 	if !pl.CutOff() {
 		return false
 	}
-	q := &plan.Question{ID: fmt.Sprintf("collected-%s", pl.opt.ToTS), Kind: plan.AskCollected,
-		At: pl.opt.ToTS, Stores: pl.StoreIDs(),
-		Reason: "whether GC has deleted versions since " + pl.opt.ToTS.String()}
+	q := plan.AskCollected.Pose(fmt.Sprintf("collected-%s", pl.opt.ToTS), pl.StoreIDs(),
+		"whether GC has deleted versions since "+pl.opt.ToTS.String(),
+		plan.TimeQuery{At: pl.opt.ToTS})
 	if !pl.answeredBy(q) {
 		pl.ask[q.ID] = q
 		return false
@@ -174,8 +174,9 @@ func (pl *planner) safePoint() (collected bool) {
 	p := &problem.SafePointAboveT{T: pl.opt.ToTS, Trace: problem.GCNone}
 	p.SafePoint, _, _ = pl.SafePoint()
 	for _, a := range pl.Answers(q.ID) {
-		if a.Collected != problem.GCNone && (p.Trace == problem.GCNone || p.Trace == a.Collected) {
-			p.Trace, p.Stores = a.Collected, append(p.Stores, a.StoreID)
+		trace := plan.AskCollected.Value(a).Trace
+		if trace != problem.GCNone && (p.Trace == problem.GCNone || p.Trace == trace) {
+			p.Trace, p.Stores = trace, append(p.Stores, a.StoreID)
 		}
 	}
 	if p.SafePoint > p.T {

@@ -10,10 +10,13 @@ import (
 )
 
 func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *plan.Question {
-	return &plan.Question{ID: fmt.Sprintf("key-%s-%s", key, start), Kind: plan.AskKey,
-		Stores: stores,
-		Key:    key, StartTS: start,
-		Reason: "whether the transaction with this start_ts committed: " + start.String()}
+	return plan.AskKey.Pose(keyQuestionID(key, start), stores,
+		"whether the transaction with this start_ts committed: "+start.String(),
+		plan.KeyQuery{Key: key, StartTS: start})
+}
+
+func keyQuestionID(key raftstate.Key, start mvcc.TS) string {
+	return fmt.Sprintf("key-%s-%s", key, start)
 }
 
 // answeredBy tells whether every store that a question goes to has answered it.
@@ -45,8 +48,8 @@ func (pl *planner) newAnswered() *answered {
 	for _, t := range pl.in.Logged {
 		e.commits[t.StartTS] = t.CommitTS
 	}
-	for _, a := range pl.in.Answers {
-		for _, c := range a.Commits {
+	for a, found := range plan.AskCommits.Values(pl.in.Answers) {
+		for _, c := range found.Commits {
 			if e.counts(a.StoreID, c.RegionID, c.Index) {
 				e.commits[c.StartTS] = c.CommitTS
 			}
@@ -101,9 +104,10 @@ func (e *answered) counts(store, region, index uint64) bool {
 }
 
 func (e *answered) facts(user []byte, start mvcc.TS, f func(a *plan.Answer, k plan.KeyFact) bool) {
-	for _, a := range e.pl.Answers(keyQuestion(user, start, nil).ID) {
-		for _, k := range a.Facts {
-			if e.counts(a.StoreID, a.RegionID, k.Index) && f(a, k) {
+	for _, a := range e.pl.Answers(keyQuestionID(user, start)) {
+		at := plan.AskKey.Value(a)
+		for _, k := range at.Facts {
+			if e.counts(a.StoreID, at.RegionID, k.Index) && f(a, k) {
 				return
 			}
 		}
@@ -127,7 +131,7 @@ func (e *answered) state(user []byte, start mvcc.TS) keyState {
 	if x.claim == nil {
 		return keyMissing
 	}
-	a := e.pl.Answer(keyQuestion(user, start, nil).ID, x.p.StoreID)
+	a := plan.AskKey.Value(e.pl.Answer(keyQuestionID(user, start), x.p.StoreID))
 	if a == nil || !a.Here {
 		return keyUnknown
 	}
@@ -210,6 +214,6 @@ func (e *answered) Here(user []byte) bool {
 	if h == nil {
 		return false
 	}
-	a := e.pl.Answer(keyQuestion(user, e.start, nil).ID, h.StoreID)
+	a := plan.AskKey.Value(e.pl.Answer(keyQuestionID(user, e.start), h.StoreID))
 	return a != nil && a.Here
 }

@@ -249,16 +249,19 @@ func (x *prover) routes(p, w *plan.PeerReport, keys []plan.Span) (own, theirs *r
 
 // compare divides replicas into classes with the same answer to a question. A replica that has no
 // sums is in no class. If answers are missing, compare asks for them, and returns no class.
-func (x *prover) compare(q *plan.Question,
-	peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
+func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]*plan.PeerReport) {
 	var sums [][]plan.RowSum // of each class
 	open := false
 	for _, p := range peers {
-		a := x.Answer(q.ID, p.StoreID)
+		a := q.kind.Value(x.Answer(q.id, p.StoreID))
 		if a == nil {
-			q, open = cmp.Or(x.ask[q.ID], q), true
-			q.Stores = slices.Compact(slices.Sorted(slices.Values(append(q.Stores, p.StoreID))))
-			x.ask[q.ID] = q
+			stores := []uint64{p.StoreID}
+			if old := x.ask[q.id]; old != nil {
+				stores = slices.Compact(slices.Sorted(slices.Values(append(stores, old.Stores...))))
+			}
+			x.ask[q.id] = q.kind.Pose(q.id, stores,
+				"whether a replica of a damaged store is intact", q.ReplicaQuery)
+			open = true
 			continue
 		}
 		i := slices.IndexFunc(sums, func(s []plan.RowSum) bool {
@@ -277,15 +280,22 @@ func (x *prover) compare(q *plan.Question,
 	return classes
 }
 
+// sumQuestion is a question for sums of replicas, before its stores are known.
+type sumQuestion struct {
+	plan.ReplicaQuery
+	kind plan.Kind[plan.ReplicaQuery, plan.RowSums]
+	id   string
+}
+
 // question asks for sums of all records in which some replicas can differ from an intact one, at a
 // log entry of a region.
 func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
-	sources []plan.MergeSource) *plan.Question {
+	sources []plan.MergeSource) sumQuestion {
 	slices.SortFunc(sources, func(a, b plan.MergeSource) int {
 		return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.RegionID, b.RegionID))
 	})
-	q := &plan.Question{Kind: plan.AskReplicaSum, RegionID: region, Last: index,
-		Sources: slices.Compact(sources), Reason: "whether a replica of a damaged store is intact"}
+	q := sumQuestion{kind: plan.AskReplicaSum, ReplicaQuery: plan.ReplicaQuery{RegionID: region,
+		Last: index, Sources: slices.Compact(sources)}}
 	d := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
 		d, q.Spans = d.Or(p.Doubts()), append(q.Spans, x.keys(p)...)
@@ -295,7 +305,7 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	case !d.Writes:
 		q.OnlyLocks = true
 	case d.Raw || x.raw:
-		q.Kind = plan.AskRecordSum
+		q.kind = plan.AskRecordSum
 	case x.rewinds():
 		q.NoValues, q.SafePoint = !d.Values, min(x.safePoint, x.opt.ToTS)
 	case x.exact:
@@ -303,8 +313,8 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 	default:
 		q.NoValues, q.SafePoint, q.Since = !d.Values, x.safePoint, d.Since
 	}
-	q.ID = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
-		"%s %d %d %d %t %t %x %v", q.Kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,
+	q.id = fmt.Sprintf("replica-%d-%s", q.RegionID, plan.FingerprintOf(fmt.Appendf(nil,
+		"%s %d %d %d %t %t %x %v", q.kind, q.Last, q.SafePoint, q.Since, q.OnlyLocks, q.NoValues,
 		q.Spans, q.Sources)))
 	return q
 }

@@ -89,15 +89,15 @@ func TestProofOfIntactReplicas(t *testing.T) {
 		}
 		_, questions := prove()
 		for _, q := range questions.ask {
-			if q.SafePoint != oldest {
-				t.Errorf("%s: the sums begin at %d, want %d", c.what, q.SafePoint, oldest)
+			if arg, _ := plan.AskReplicaSum.Argument(*q); arg.SafePoint != oldest {
+				t.Errorf("%s: the sums begin at %d, want %d", c.what, arg.SafePoint, oldest)
 			}
 			for _, id := range q.Stores {
-				a := &plan.Answer{StoreID: id, Question: q.ID}
+				a := new(plan.RowSums)
 				if sum := c.sums[id-1]; sum != '-' {
 					a.Sums = []plan.RowSum{{Sum: plan.FingerprintOf([]byte{sum})}}
 				}
-				in.Answers = append(in.Answers, a)
+				in.Answers = append(in.Answers, &plan.Answer{StoreID: id, Question: q.ID, Value: a})
 			}
 		}
 		out, open := prove()

@@ -92,7 +92,13 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
 	if opt.Consistent && opt.ToTS == 0 && p != nil && p.Final && p.Consistency.TS != 0 {
-		return makeAudited(in, opt.At(p.Consistency))
+		p, problems = makeAudited(in, opt.At(p.Consistency))
+	}
+	for _, a := range in.Answers {
+		if a.Err != nil {
+			return nil, []problem.Problem{
+				&problem.ReportMismatch{Store: a.StoreID, Reason: a.Err.Error()}}
+		}
 	}
 	return p, problems
 }

@@ -159,14 +159,17 @@ func (c *contest) addTo(all []*contest) []*contest {
 // question to the plan and returns false. needed: the plan is not final without the answers.
 func (pl *planner) held(s plan.Span, stores []uint64, needed bool,
 	reason string) (map[uint64][]plan.Held, bool) {
-	q := plan.HeldQuestion(s, slices.Compact(slices.Sorted(slices.Values(stores))), reason)
+	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
+		[]byte(s.End))))
+	q := plan.AskHeld.Pose(id, slices.Compact(slices.Sorted(slices.Values(stores))), reason,
+		plan.HeldQuery{Spans: []plan.Span{s}})
 	if !pl.answeredBy(q) {
 		pl.ask[q.ID], pl.optional[q.ID] = q, !needed
 		return nil, false
 	}
 	out := map[uint64][]plan.Held{}
 	for _, store := range q.Stores {
-		out[store] = pl.Answer(q.ID, store).Held
+		out[store] = plan.AskHeld.Value(pl.Answer(q.ID, store)).Held
 	}
 	return out, true
 }

@@ -79,7 +79,7 @@ func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.Peer
 		}
 		to := reachOf(from, next)
 		q := logQuestion(w.RegionID, from.StoreID, next+1, to)
-		a := pl.Answer(q.ID, from.StoreID)
+		a := plan.AskLog.Value(pl.Answer(q.ID, from.StoreID))
 		if a == nil {
 			pl.ask[q.ID], asked = q, true
 		} else if uint64(len(a.Entries)) != to-next {
@@ -218,7 +218,7 @@ func between(log []plan.LogGroup, from, to uint64) []plan.LogGroup {
 }
 
 func logQuestion(region, store, first, last uint64) *plan.Question {
-	return &plan.Question{ID: fmt.Sprintf("log-%d-%d-%d", region, store, first),
-		Kind: plan.AskLog, Stores: []uint64{store}, RegionID: region, First: first, Last: last,
-		Reason: "log entries that a whole copy of the region lacks"}
+	return plan.AskLog.Pose(fmt.Sprintf("log-%d-%d-%d", region, store, first), []uint64{store},
+		"log entries that a whole copy of the region lacks",
+		plan.LogQuery{RegionID: region, First: first, Last: last})
 }

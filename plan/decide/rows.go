@@ -162,8 +162,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		j.SafePoint = sp
 	}
 	j.Resolved = min(pl.locksResolved(), j.SafePoint)
-	ask := plan.Question{Kind: plan.AskRows, SafePoint: j.Resolved, Spans: t.spans,
-		Reason: "rows that the kept copy may lack"}
+	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
 	var own wholeSpans
 	others := make([]wholeSpans, len(t.from))
 	if !t.logs {
@@ -174,10 +173,10 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	name := fmt.Sprintf("%d-%d-%s", region, t.copy.StoreID,
 		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.logs, j.Resolved, ask.Spans)))
 	if !t.logs {
-		q := &plan.Question{ID: "sums-" + name, Kind: plan.AskSums,
-			Stores: []uint64{t.copy.StoreID}, RegionID: t.copy.RegionID, Spans: ask.Spans,
-			SafePoint: j.Resolved, Reason: "which rows the kept copy has"}
-		a := pl.Answer(q.ID, t.copy.StoreID)
+		q := plan.AskSums.Pose("sums-"+name, []uint64{t.copy.StoreID},
+			"which rows the kept copy has",
+			plan.SumsQuery{RegionID: t.copy.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
+		a := plan.AskSums.Value(pl.Answer(q.ID, t.copy.StoreID))
 		if a == nil {
 			pl.ask[q.ID] = q
 		}
@@ -192,18 +191,19 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		kept[string(sum.Start)] = own.at(sum.Span)
 	}
 	for i, p := range t.from {
-		q := ask
-		q.Stores, q.RegionID, q.Void = []uint64{p.StoreID}, p.RegionID, pl.void(p)
-		q.ID = fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
+		q, kind := ask, plan.AskRows
+		q.RegionID, q.Void = p.RegionID, pl.void(p)
+		id := fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
 		if q.Entries = others[i].entries; len(q.Entries) > 0 {
-			q.Kind = plan.AskRowsAfter
+			kind = plan.AskRowsAfter
 		}
 		if len(q.Void)+len(q.Entries) > 0 {
-			q.ID += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void, len(q.Entries))).String()
+			id += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void, len(q.Entries))).String()
 		}
-		a := pl.Answer(q.ID, p.StoreID)
+		a := kind.Value(pl.Answer(id, p.StoreID))
 		if a == nil {
-			pl.ask[q.ID], t.waits = &q, true
+			pl.ask[id] = kind.Pose(id, []uint64{p.StoreID}, "rows that the kept copy may lack", q)
+			t.waits = true
 			continue
 		}
 		differs := map[string]bool{}

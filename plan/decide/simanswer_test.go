@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -19,50 +20,64 @@ func (c *simCluster) planFor(in plan.Input, opt plan.Options) (*plan.Plan, []pro
 		}
 		for _, q := range p.Questions {
 			for _, store := range q.Stores {
-				in.Answers = append(in.Answers, c.answer(in, &q, store))
+				in.Answers = append(in.Answers, c.answer(in, q, store))
 			}
 		}
 	}
 }
 
-func (c *simCluster) answer(in plan.Input, q *plan.Question, store uint64) *plan.Answer {
-	a := &plan.Answer{StoreID: store, Question: q.ID, RegionID: q.RegionID, Here: true}
+func (c *simCluster) answer(in plan.Input, q plan.Question, store uint64) *plan.Answer {
+	a := &plan.Answer{StoreID: store, Question: q.ID}
 	for _, s := range in.Stores {
 		if s.StoreID == a.StoreID {
 			a.Fingerprint = s.Fingerprint
 		}
 	}
-	p := c.store(a.StoreID).peer(q.RegionID)
-	switch q.Kind {
-	case plan.AskHeld:
-		for k := simSpanOf(q.Spans[0].Start, q.Spans[0].End); k.lo < k.hi; k.lo++ {
-			if v := c.store(store).data[k.lo]; v != nil {
-				a.Held = append(a.Held, plan.Held{Rows: 1, Last: v.write.ts, Span: plan.Span{
+	s := c.store(store)
+	switch {
+	case plan.AskHeld.Is(q):
+		span, rows := argument(plan.AskHeld, q).Spans[0], new(plan.HeldRows)
+		for k := simSpanOf(span.Start, span.End); k.lo < k.hi; k.lo++ {
+			if v := s.data[k.lo]; v != nil {
+				rows.Held = append(rows.Held, plan.Held{Rows: 1, Last: v.write.ts, Span: plan.Span{
 					Start: raftstate.Key{'a' + byte(k.lo)}, End: raftstate.Key{'b' + byte(k.lo)}}})
 			}
 		}
-		return a
-	case plan.AskSums:
-		a.Sums = c.sums(p, q)
-		return a
-	case plan.AskRows, plan.AskRowsAfter:
-		a.Rows = c.rows(p, q)
-		return a
-	}
-	if c.sent == nil {
-		c.sent = map[string]*simEntry{}
-	}
-	for i := q.First; i <= q.Last; i++ {
-		name := fmt.Sprintf("store %d, region %d, entry %d", a.StoreID, q.RegionID, i)
-		c.sent[name] = p.at(i)
-		a.Entries = append(a.Entries, []byte(name))
+		a.Value = rows
+	case plan.AskSums.Is(q):
+		arg := argument(plan.AskSums, q)
+		a.Value = &plan.RowSums{Sums: c.sums(s.peer(arg.RegionID), arg.Spans)}
+	case plan.AskRows.Is(q), plan.AskRowsAfter.Is(q):
+		arg := argument(plan.AskRows, q)
+		a.Value = &plan.DifferingRows{Rows: c.rows(s.peer(arg.RegionID), arg)}
+	case plan.AskLog.Is(q):
+		arg, log := argument(plan.AskLog, q), new(plan.LogEntries)
+		if c.sent == nil {
+			c.sent = map[string]*simEntry{}
+		}
+		for i := arg.First; i <= arg.Last; i++ {
+			name := fmt.Sprintf("store %d, region %d, entry %d", store, arg.RegionID, i)
+			c.sent[name] = s.peer(arg.RegionID).at(i)
+			log.Entries = append(log.Entries, []byte(name))
+		}
+		a.Value = log
+	default:
+		a.Value = json.RawMessage("{}")
 	}
 	return a
 }
 
+func argument[A, R any](kind plan.Kind[A, R], q plan.Question) A {
+	arg, err := kind.Argument(q)
+	if err != nil {
+		panic(err)
+	}
+	return arg
+}
+
 // sums sums up the keys of a copy, one by one.
-func (c *simCluster) sums(p *simPeer, q *plan.Question) (out []plan.RowSum) {
-	for _, s := range q.Spans {
+func (c *simCluster) sums(p *simPeer, spans []plan.Span) (out []plan.RowSum) {
+	for _, s := range spans {
 		for k := simSpanOf(s.Start, s.End); k.lo < k.hi; k.lo++ {
 			v := c.store(p.store).data[k.lo]
 			one := plan.Span{Start: raftstate.Key{'a' + byte(k.lo)},
@@ -82,8 +97,8 @@ func (v *simVersions) print() plan.Fingerprint {
 
 // rows gives the writes of a copy that differ from those of another one: in its data, and in the
 // part of its log that it has not applied.
-func (c *simCluster) rows(p *simPeer, q *plan.Question) (out []plan.Rows) {
-	for _, s := range append(c.sums(p, &plan.Question{Spans: q.Spans}), q.Sums...) {
+func (c *simCluster) rows(p *simPeer, q plan.DiffQuery) (out []plan.Rows) {
+	for _, s := range append(c.sums(p, q.Spans), q.Sums...) {
 		k := simSpanOf(s.Start, s.End).lo
 		var d simData
 		if len(q.Sums) > 0 && p.span.has('a'+byte(k)) {

@@ -295,8 +295,7 @@ func (s *storyParser) line(line string) error {
 	case "answer":
 		m := pairs(w[2:])
 		start := mvcc.TS(num(m["start"]))
-		a := &plan.Answer{StoreID: s.store.StoreID, Fingerprint: s.store.Fingerprint,
-			Question: fmt.Sprintf("key-%s-%s", raftstate.Key(w[1]), start), Here: true}
+		a := &plan.KeyFacts{Here: true}
 		switch {
 		case m["commit"] != "":
 			a.Facts = []plan.KeyFact{{Commit: &plan.CommitFact{CommitTS: mvcc.TS(num(m["commit"])),
@@ -306,7 +305,8 @@ func (s *storyParser) line(line string) error {
 		case slices.Contains(w, "away"):
 			a.Here = false
 		}
-		s.in.Answers = append(s.in.Answers, a)
+		s.in.Answers = append(s.in.Answers, &plan.Answer{StoreID: s.store.StoreID, Value: a,
+			Fingerprint: s.store.Fingerprint, Question: keyQuestionID(raftstate.Key(w[1]), start)})
 	default:
 		return fmt.Errorf("unknown line")
 	}

@@ -95,9 +95,7 @@ func (pl *planner) transactions() {
 // searchCommits asks all stores for commit records of the transactions, at keys that no lock names.
 // It returns false if the answers are missing.
 func (pl *planner) searchCommits(j *txn.Judge, all []*locked) bool {
-	q := &plan.Question{Kind: plan.AskCommits, Stores: pl.StoreIDs(),
-		At:     cmp.Or(pl.opt.ToTS, mvcc.MaxTS),
-		Reason: "whether transactions with locks have committed at other keys"}
+	q := plan.CommitsQuery{Until: cmp.Or(pl.opt.ToTS, mvcc.MaxTS)}
 	for _, t := range all {
 		if j.Late(t.TxnKey) == "" {
 			q.Starts = append(q.Starts, t.StartTS)
@@ -106,8 +104,10 @@ func (pl *planner) searchCommits(j *txn.Judge, all []*locked) bool {
 	if q.Starts = slices.Compact(q.Starts); len(q.Starts) == 0 || !pl.HasActivity() {
 		return true
 	}
-	q.ID = fmt.Sprintf("commits-%s-%s", q.At, plan.FingerprintOf(fmt.Append(nil, q.Starts)))
-	return pl.ev.has(q, pl.rewind() || pl.opt.Consistent)
+	id := fmt.Sprintf("commits-%s-%s", q.Until, plan.FingerprintOf(fmt.Append(nil, q.Starts)))
+	return pl.ev.has(plan.AskCommits.Pose(id, pl.StoreIDs(),
+		"whether transactions with locks have committed at other keys", q),
+		pl.rewind() || pl.opt.Consistent)
 }
 
 // verdict returns the outcome of a transaction, and whether the stores were asked about its keys.

@@ -13,7 +13,7 @@ import (
 // rowsQuestion returns what the plan for two logs of one region asks store 1. Entry 9 is lost in
 // both, so that later entries count only as rows. The logs are written as in TestStories.
 func rowsQuestion(t *testing.T, first, second string,
-	change func(*plan.Input, *plan.Options)) plan.Question {
+	change func(*plan.Input, *plan.Options)) plan.DiffQuery {
 	t.Helper()
 	const peer = "store %d\n region 4 [,) 5:2 41@1,42@2 | | a=8 c=10 | 6-8w 9gone 10w@20 %s\n"
 	in, opt, err := parseStory(&datadriven.TestData{Cmd: "plan",
@@ -24,12 +24,12 @@ func rowsQuestion(t *testing.T, first, second string,
 	change(&in, &opt)
 	p, _ := Make(in, opt)
 	for _, q := range p.Questions {
-		if q.Kind == plan.AskRows && q.Stores[0] == 1 {
-			return q
+		if arg, _ := plan.AskRows.Argument(q); plan.AskRows.Is(q) && q.Stores[0] == 1 {
+			return arg
 		}
 	}
 	t.Fatalf("store 1 is not asked for rows: %+v", p.Questions)
-	return plan.Question{}
+	return plan.DiffQuery{}
 }
 
 func TestVoidEntries(t *testing.T) {
@@ -71,8 +71,8 @@ func TestRowsAboveResolvedLocks(t *testing.T) {
 				s.NewestCommit = c.newest
 			}
 		})
-		if q.SafePoint != c.wanted {
-			t.Errorf("%s: %d, want %d", c.what, q.SafePoint, c.wanted)
+		if q.Resolved != c.wanted {
+			t.Errorf("%s: %d, want %d", c.what, q.Resolved, c.wanted)
 		}
 	}
 }

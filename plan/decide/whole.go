@@ -88,7 +88,7 @@ func (pl *planner) catchUp(to *wholeSpans, p *plan.PeerReport, last, end uint64)
 		}
 		q := logQuestion(o.RegionID, o.StoreID, last+1, end)
 		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
-		if a := pl.Answer(q.ID, o.StoreID); a == nil {
+		if a := plan.AskLog.Value(pl.Answer(q.ID, o.StoreID)); a == nil {
 			pl.ask[q.ID], to.asked = q, true
 			return true
 		} else if uint64(len(a.Entries)) == end-last {

@@ -104,8 +104,10 @@ func (s *Answered) Rows(_ context.Context, q plan.RowQuery, fn func(plan.Row) er
 	return err
 }
 
+type questionKind = plan.Kind[plan.GuardQuery, plan.GuardRows]
+
 // answer finds the answer to a query.
-func (s *Answered) answer(kind plan.QuestionKind, q plan.RowQuery) (*plan.Answer, error) {
+func (s *Answered) answer(kind questionKind, q plan.RowQuery) (*plan.GuardRows, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id, err := s.questionID(kind, q)
@@ -114,12 +116,14 @@ func (s *Answered) answer(kind plan.QuestionKind, q plan.RowQuery) (*plan.Answer
 	}
 	for _, a := range s.in.Answers {
 		if a.Question == id && a.StoreID == s.report.StoreID {
-			return a, nil
+			rows := kind.Value(a)
+			return rows, a.Err
 		}
 	}
 	if s.open[id] == nil {
-		s.open[id] = &plan.Question{ID: id, Kind: kind, Query: &q,
-			Reason: "the replicas that stay must have the rows of those that the plan deletes"}
+		s.open[id] = kind.Pose(id, nil,
+			"the replicas that stay must have the rows of those that the plan deletes",
+			plan.GuardQuery{Query: q})
 	}
 	s.open[id].Stores = append(s.open[id].Stores, s.report.StoreID)
 	return nil, ErrUnanswered
@@ -127,7 +131,7 @@ func (s *Answered) answer(kind plan.QuestionKind, q plan.RowQuery) (*plan.Answer
 
 // questionID depends on the parts of the stores that are asked, so an answer does not count for a
 // plan that leaves other rows there.
-func (s *Answered) questionID(kind plan.QuestionKind, q plan.RowQuery) (string, error) {
+func (s *Answered) questionID(kind questionKind, q plan.RowQuery) (string, error) {
 	parts := s.plan.Stores
 	if !q.Strays {
 		parts = []plan.StorePlan{*s.plan.Store(s.report.StoreID)}
@@ -140,19 +144,4 @@ func (s *Answered) questionID(kind plan.QuestionKind, q plan.RowQuery) (string, 
 		s.strays = id
 	}
 	return id, err
-}
-
-// Answer answers a question of an Answered store.
-func Answer(ctx context.Context, s Store, q plan.Question, a *plan.Answer) (err error) {
-	if q.Query == nil {
-		return fmt.Errorf("question %s has no query", q.ID)
-	}
-	if q.Kind == plan.AskDigests {
-		a.Digests, err = s.Digests(ctx, *q.Query)
-		return err
-	}
-	return s.Rows(ctx, *q.Query, func(x plan.Row) error {
-		a.Versions = append(a.Versions, x)
-		return nil
-	})
 }

@@ -27,7 +27,8 @@ func TestQuestionsDoNotGrowWithStoresTimesRegions(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := answers.Open()
-	if len(open) != 1 || len(open[0].Stores) != n || len(open[0].Query.Ranges) != n {
+	first, _ := plan.AskDigests.Argument(open[0])
+	if len(open) != 1 || len(open[0].Stores) != n || len(first.Query.Ranges) != n {
 		t.Errorf("%d questions, want one about %d ranges for %d stores", len(open), n, n)
 	}
 }

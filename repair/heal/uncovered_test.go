@@ -29,7 +29,7 @@ func TestLostBatchOfGC(t *testing.T) {
 		user := []byte("t\x80\x00\x00\x00\x00\x00\x00\x01_r1")
 		r, _ := s.RegionFinder().Find(mvcc.LockKey(user))
 		sums := func() []plan.RowSum {
-			out, err := rows.ReplicaSums(s, r, plan.Question{Last: r.Apply.AppliedIndex,
+			out, err := rows.ReplicaSums(s, r, plan.ReplicaQuery{Last: r.Apply.AppliedIndex,
 				SafePoint: mvcc.MaxTS, Spans: []plan.Span{{Start: r.State.Region.StartKey,
 					End: r.State.Region.EndKey}}})
 			if err != nil || out == nil {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -65,6 +66,7 @@ type Options struct {
 func Collect(ctx context.Context, s *scan.Store, out io.Writer, o Options) error {
 	c := &collector{s: s, out: out, o: o, end: plan.EndReport{StoreID: s.Ident.StoreID},
 		active: map[uint64]*activity{}, named: map[regionTxn]bool{}}
+	c.unapplied = sync.OnceValues(c.readUnapplied)
 	return c.run(ctx)
 }
 
@@ -98,6 +100,10 @@ type collector struct {
 	active         map[uint64]*activity // by region
 	logged         consistent.Logged
 	repaired       bool // an earlier repair has changed the store
+
+	// For the answers.
+	evidence  *scan.Evidence
+	unapplied func() (*unapplied, error)
 }
 
 func (c *collector) line(v any) error {

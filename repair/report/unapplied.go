@@ -12,32 +12,30 @@ import (
 
 // unapplied is what the unapplied entries of a store say to the questions about transactions.
 type unapplied struct {
-	asked   map[string][]*plan.Question // those of kind AskKey, by encoded key
-	facts   map[regionQuestion][]plan.KeyFact
+	asked   map[string][]plan.KeyQuery // by encoded key
+	facts   map[regionKey][]plan.KeyFact
 	commits []plan.FoundCommit // one for each transaction and entry
 }
 
-type regionQuestion struct {
-	region   uint64
-	question string
+// regionKey is a plan.KeyQuery in the raft log of one region.
+type regionKey struct {
+	region uint64
+	key    string
+	start  mvcc.TS
 }
 
 // readUnapplied reads the unapplied entries of all regions, once for all questions.
 func (c *collector) readUnapplied() (*unapplied, error) {
-	u := &unapplied{asked: map[string][]*plan.Question{},
-		facts: map[regionQuestion][]plan.KeyFact{}}
-	needed := false
-	for i := range c.o.Questions {
-		q := &c.o.Questions[i]
-		if q.Kind == plan.AskKey {
-			key := string(mvcc.EncodeBytes(nil, q.Key))
-			u.asked[key] = append(u.asked[key], q)
+	u := &unapplied{asked: map[string][]plan.KeyQuery{}, facts: map[regionKey][]plan.KeyFact{}}
+	for _, q := range c.o.Questions {
+		if plan.AskKey.Is(q) {
+			at, _ := plan.AskKey.Argument(q) // answers refuses a bad one
+			key := string(mvcc.EncodeBytes(nil, at.Key))
+			u.asked[key] = append(u.asked[key], at)
 		}
-		needed = needed || q.Kind == plan.AskKey || q.Kind == plan.AskCommits ||
-			q.Kind == plan.AskNewer
 	}
 	for _, r := range c.s.Regions {
-		if !needed || !r.Live() {
+		if !r.Live() {
 			continue
 		}
 		raft, _, err := c.raftState(r.ID)
@@ -77,8 +75,8 @@ func (c *collector) addUnapplied(u *unapplied, region, index uint64, requests []
 			}
 		}
 		for _, q := range u.asked[string(key)] {
-			if f, ok := c.factOf(req, key, region, index, *q); ok {
-				at := regionQuestion{region, q.ID}
+			if f, ok := c.factOf(req, key, region, index, q); ok {
+				at := regionKey{region, string(q.Key), q.StartTS}
 				u.facts[at] = append(u.facts[at], f)
 			}
 		}
@@ -88,7 +86,7 @@ func (c *collector) addUnapplied(u *unapplied, region, index uint64, requests []
 // factOf returns the change that a request would make at the key of q; false if it makes none that
 // concerns the transaction of q. enc is the encoded key.
 func (c *collector) factOf(req raftstate.Request, enc []byte, region, index uint64,
-	q plan.Question) (plan.KeyFact, bool) {
+	q plan.KeyQuery) (plan.KeyFact, bool) {
 	f := plan.KeyFact{Index: index}
 	switch {
 	case req.CF == scan.CFLock && slices.Equal(req.Key, enc):

@@ -15,7 +15,7 @@ import (
 const inSum = 128
 
 // Sums sums up the rows of a store in some spans.
-func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
+func Sums(s *scan.Store, q plan.SumsQuery) (out []plan.RowSum, err error) {
 	for _, span := range q.Spans {
 		c := open(s, span, nil)
 		var have []*row
@@ -23,7 +23,7 @@ func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
 			if len(have) == inSum {
 				border := x.key[1:] // without the prefix of data keys
 				out = append(out, plan.RowSum{Span: plan.Span{Start: span.Start, End: border},
-					Sum: sumOf(have, q.SafePoint)})
+					Sum: sumOf(have, q.Resolved)})
 				span.Start, have = border, nil
 			}
 			have = append(have, x)
@@ -31,7 +31,7 @@ func Sums(s *scan.Store, q plan.Question) (out []plan.RowSum, err error) {
 		if err := c.Close(); err != nil {
 			return nil, err
 		}
-		out = append(out, plan.RowSum{Span: span, Sum: sumOf(have, q.SafePoint)})
+		out = append(out, plan.RowSum{Span: span, Sum: sumOf(have, q.Resolved)})
 	}
 	return out, nil
 }
@@ -73,7 +73,7 @@ func (x *row) needed(resolved mvcc.TS) []version {
 
 // Differing returns the rows of a region where they differ from the sums of another copy. Without
 // sums, it returns those that are only in the log.
-func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.Rows, err error) {
+func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.Rows, err error) {
 	spans := slices.Clone(q.Spans)
 	for _, c := range q.Sums {
 		spans = append(spans, c.Span)
@@ -85,7 +85,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 	send := func(span plan.Span, have []*row) (err error) {
 		rows := plan.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
 		for i := 0; i < len(have) && err == nil; i++ {
-			rows.Records, err = have[i].appendTo(rows.Records, s, q.SafePoint)
+			rows.Records, err = have[i].appendTo(rows.Records, s, q.Resolved)
 		}
 		out = append(out, rows)
 		return err
@@ -100,7 +100,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.Question) (out []plan.R
 	c := open(s, plan.Span{Start: d.StartKey, End: d.EndKey}, log)
 	for _, theirs := range q.Sums {
 		have := slices.Collect(rowsIn(c, theirs.Span, log))
-		if sumOf(have, q.SafePoint) != theirs.Sum {
+		if sumOf(have, q.Resolved) != theirs.Sum {
 			if err = send(theirs.Span, have); err != nil {
 				break
 			}

@@ -32,7 +32,7 @@ func TestDifferingSendsEachRow(t *testing.T) {
 		}
 		regions, keys = regions+1, keys+len(want)
 		for step := 1; step <= 3; step++ {
-			q := plan.Question{SafePoint: mvcc.MaxTS}
+			q := plan.DiffQuery{Resolved: mvcc.MaxTS}
 			from := whole.Start
 			for i := 0; i < len(want); i += step { // each border is a row, or lies behind one
 				border := append(bytes.Clone(want[i][1:]), 0xFF)[:len(want[i])-i%2]

@@ -169,7 +169,7 @@ func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 // Entries after a hole, or after a merge that cannot be finished, are never applied. But their
 // commit records show what clients were told. The question names the entries that do not count, and
 // has those that continue the log.
-func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.Question) (*scan.LogOverlay,
+func logged(s *scan.Store, r scan.Region, spans []plan.Span, q plan.DiffQuery) (*scan.LogOverlay,
 	error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || r.Apply == nil {

@@ -20,7 +20,17 @@ var errIncomplete = errors.New("a value or a log entry is missing")
 
 // ReplicaSums returns a sum for each span of a question, over the records that the replica has
 // after the log entry q.Last. It returns nil if the replica lacks a value or a log entry.
-func ReplicaSums(s *scan.Store, r scan.Region, q plan.Question) (out []plan.RowSum, err error) {
+func ReplicaSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSum, error) {
+	return spanSums(s, r, q, (*replicaSum).addRows)
+}
+
+// RecordSums is ReplicaSums over all records, whatever their keys are.
+func RecordSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery) ([]plan.RowSum, error) {
+	return spanSums(s, r, q, (*replicaSum).addRecords)
+}
+
+func spanSums(s *scan.Store, r scan.Region, q plan.ReplicaQuery,
+	add func(*replicaSum, plan.Span) error) (out []plan.RowSum, err error) {
 	h := replicaSum{Hash: sha256.New(), s: s, q: q,
 		log: &scan.LogOverlay{Spans: plan.Union(slices.Clone(q.Spans))}}
 	for _, m := range q.Sources {
@@ -33,7 +43,7 @@ func ReplicaSums(s *scan.Store, r scan.Region, q plan.Question) (out []plan.RowS
 	}
 	for i := 0; i < len(q.Spans) && err == nil; i++ {
 		h.Reset()
-		err = h.addSpan(q.Spans[i])
+		err = add(&h, q.Spans[i])
 		out = append(out, plan.RowSum{Span: q.Spans[i], Sum: plan.FingerprintOf(h.Sum(nil))})
 	}
 	if errors.Is(err, errIncomplete) {
@@ -45,7 +55,7 @@ func ReplicaSums(s *scan.Store, r scan.Region, q plan.Question) (out []plan.RowS
 type replicaSum struct {
 	hash.Hash
 	s   *scan.Store
-	q   plan.Question
+	q   plan.ReplicaQuery
 	log *scan.LogOverlay
 	key []byte // of the current record
 }
@@ -72,13 +82,14 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 	return err
 }
 
-func (h *replicaSum) addSpan(span plan.Span) (err error) {
-	if h.q.Kind == plan.AskRecordSum {
-		for _, cf := range Families {
-			err = cmp.Or(err, h.each(cf, span, h.addRecord))
-		}
-		return err
+func (h *replicaSum) addRecords(span plan.Span) (err error) {
+	for _, cf := range Families {
+		err = cmp.Or(err, h.each(cf, span, h.addRecord))
 	}
+	return err
+}
+
+func (h *replicaSum) addRows(span plan.Span) error {
 	if err := h.each(scan.CFLock, span, h.addLock); err != nil || h.q.OnlyLocks {
 		return err
 	}

@@ -81,12 +81,12 @@ func TestRefusedWritesCountNowhere(t *testing.T) {
 				return nil
 			}))
 			sum := func(index uint64) plan.Fingerprint {
-				sums, err := rows.ReplicaSums(s, r, plan.Question{Spans: spans, Last: index})
+				sums, err := rows.ReplicaSums(s, r, plan.ReplicaQuery{Spans: spans, Last: index})
 				must(t, err)
 				return sums[0].Sum
 			}
 			counts["replica sum"] = sum(last) != sum(r.Apply.AppliedIndex)
-			sent, err := rows.Differing(s, r, plan.Question{Spans: spans})
+			sent, err := rows.Differing(s, r, plan.DiffQuery{Spans: spans})
 			must(t, err)
 			counts["join"] = slices.ContainsFunc(sent,
 				func(x plan.Rows) bool { return len(x.Records) > 0 })

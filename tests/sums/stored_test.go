@@ -111,16 +111,18 @@ func (p pinned) store(s *scan.Store) {
 
 func (p pinned) replica(s *scan.Store, r scan.Region, span plan.Span, last uint64, middle mvcc.TS) {
 	spans := []plan.Span{span}
-	for _, q := range []plan.Question{{}, {SafePoint: middle}, {Since: middle, NoValues: true},
-		{OnlyLocks: true}, {Kind: plan.AskRecordSum}} {
+	for _, q := range []plan.ReplicaQuery{{}, {SafePoint: middle}, {Since: middle, NoValues: true},
+		{OnlyLocks: true}} {
 		q.Spans, q.Last = spans, last
 		sums, err := rows.ReplicaSums(s, r, q)
 		p.add(p.replicaSums, sums, err)
 	}
-	sums, err := rows.Sums(s, plan.Question{Spans: spans, SafePoint: middle})
+	sums, err := rows.RecordSums(s, r, plan.ReplicaQuery{Spans: spans, Last: last})
+	p.add(p.replicaSums, sums, err)
+	sums, err = rows.Sums(s, plan.SumsQuery{Spans: spans, Resolved: middle})
 	p.add(p.rowSums, sums, err)
 	sums[0].Sum = plan.Fingerprint{1}
-	sent, err := rows.Differing(s, r, plan.Question{Spans: spans, Sums: sums, SafePoint: middle})
+	sent, err := rows.Differing(s, r, plan.DiffQuery{Spans: spans, Sums: sums, Resolved: middle})
 	p.add(p.rowSums, sent, err)
 }
 

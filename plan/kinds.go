@@ -1,0 +1,169 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// AskKey asks a store for its facts about one transaction at one key.
+const AskKey Kind[KeyQuery, KeyFacts] = "key"
+
+// KeyQuery names a transaction and one of its keys.
+type KeyQuery struct {
+	Key     raftstate.Key `json:"key,omitempty"` // raw user key
+	StartTS mvcc.TS       `json:"start_ts,omitempty"`
+}
+
+// KeyFacts is what a store has of a transaction at a key.
+type KeyFacts struct {
+	RegionID uint64 `json:"region_id,omitempty"`
+	// Here is false if the store has no replica with the key, or if damage may hide the facts.
+	Here bool `json:"here"`
+	// Facts are in index order: from the data (Index 0), then from the unapplied entries.
+	Facts []KeyFact `json:"facts,omitempty"`
+}
+
+// KeyFact is one thing that is known about a transaction at one key. Exactly one of Commit,
+// Rollback, Lock, Unlock is set.
+type KeyFact struct {
+	// 0: in the data; else the index of the unapplied entry
+	Index  uint64      `json:"index,omitempty"`
+	Commit *CommitFact `json:"commit,omitempty"`
+	// Rollback is true for a Rollback record, or an overlapped rollback flag, at start_ts.
+	Rollback bool        `json:"rollback,omitempty"`
+	Lock     *LockReport `json:"lock,omitempty"`   // also a pessimistic one: type S
+	Unlock   bool        `json:"unlock,omitempty"` // an entry deletes the key's lock
+}
+
+// CommitFact is a Put, Delete or Lock record with the transaction's start_ts.
+type CommitFact struct {
+	CommitTS mvcc.TS `json:"commit_ts"`
+	Type     string  `json:"type"` // P, D, L
+}
+
+// AskCommits asks a store for the commit records of some transactions, at any key.
+const AskCommits Kind[CommitsQuery, FoundCommits] = "commits"
+
+// CommitsQuery names transactions.
+type CommitsQuery struct {
+	Starts []mvcc.TS `json:"transactions,omitempty"` // their start_ts, sorted
+	Until  mvcc.TS   `json:"at_ts,omitempty"`        // the last commit_ts that counts
+}
+
+// FoundCommits answers AskCommits.
+type FoundCommits struct {
+	Commits []FoundCommit `json:"commits,omitempty"`
+}
+
+// FoundCommit is a commit record that a store has found at some key.
+type FoundCommit struct {
+	StartTS  mvcc.TS `json:"start_ts"`
+	CommitTS mvcc.TS `json:"commit_ts"`
+	// RegionID and Index name the unapplied entry that has the record; 0: it is in the data.
+	RegionID uint64 `json:"region_id,omitempty"`
+	Index    uint64 `json:"index,omitempty"`
+}
+
+const (
+	// AskNewer asks a store for the transactions that committed after a time.
+	AskNewer Kind[TimeQuery, NewerTxns] = "newer"
+	// AskCollected asks a store whether GC can have deleted versions that were visible at a time.
+	AskCollected Kind[TimeQuery, Collected] = "collected"
+)
+
+// TimeQuery names a time.
+type TimeQuery struct {
+	At mvcc.TS `json:"at_ts,omitempty"`
+}
+
+// NewerTxns answers AskNewer.
+type NewerTxns struct {
+	Sample *txn.Sample `json:"newer,omitempty"`
+}
+
+// Collected answers AskCollected.
+type Collected struct {
+	Trace problem.GCTrace `json:"collected,omitempty"`
+}
+
+// AskLog asks a store for entries of a region's raft log.
+const AskLog Kind[LogQuery, LogEntries] = "log"
+
+// LogQuery names the entries from First to Last, both included.
+type LogQuery struct {
+	RegionID uint64 `json:"region_id,omitempty"`
+	First    uint64 `json:"first,omitempty"`
+	Last     uint64 `json:"last,omitempty"`
+}
+
+// LogEntries has these entries, up to the first one that cannot be read.
+type LogEntries struct {
+	Entries [][]byte `json:"entries,omitempty"`
+}
+
+// AskSums asks the store of a kept replica with gaps for sums of its rows.
+const AskSums Kind[SumsQuery, RowSums] = "sums"
+
+// SumsQuery names rows of a replica.
+type SumsQuery struct {
+	RegionID uint64  `json:"region_id,omitempty"`
+	Spans    []Span  `json:"spans,omitempty"`
+	Resolved mvcc.TS `json:"safe_point,omitempty"` // see JoinRows
+}
+
+// RowSums has sums in key order.
+type RowSums struct {
+	Sums []RowSum `json:"sums,omitempty"`
+}
+
+const (
+	// AskRows asks a store for the rows of its replica where they differ from the sums of another.
+	AskRows Kind[DiffQuery, DifferingRows] = "rows"
+	// AskRowsAfter is AskRows with Entries, which a release that knows only AskRows would ignore.
+	AskRowsAfter Kind[DiffQuery, DifferingRows] = "rows-after"
+)
+
+// DiffQuery names rows of a replica.
+type DiffQuery struct {
+	RegionID uint64    `json:"region_id,omitempty"`
+	Spans    []Span    `json:"spans,omitempty"`        // here only the rows of the raft log count
+	Resolved mvcc.TS   `json:"safe_point,omitempty"`   // see JoinRows
+	Sums     []RowSum  `json:"sums,omitempty"`         // of the kept replica
+	Void     []Indexes `json:"void_entries,omitempty"` // log entries that must not count
+	Entries  [][]byte  `json:"entries,omitempty"`      // they continue the log of a replica that lags
+}
+
+// DifferingRows answers AskRows and AskRowsAfter.
+type DifferingRows struct {
+	Rows []Rows `json:"rows,omitempty"`
+}
+
+const (
+	// AskReplicaSum asks stores for one sum for each span of a replica. A store that lacks a value
+	// or a log entry has no sums.
+	AskReplicaSum Kind[ReplicaQuery, RowSums] = "replica-sum"
+	// AskRecordSum is AskReplicaSum over all records, whatever their keys are, as RawKV needs it.
+	AskRecordSum Kind[ReplicaQuery, RowSums] = "record-sum"
+)
+
+// ReplicaQuery names records of a replica, as it is after the log entry Last.
+type ReplicaQuery struct {
+	RegionID  uint64  `json:"region_id,omitempty"`
+	Last      uint64  `json:"last,omitempty"`
+	Spans     []Span  `json:"spans,omitempty"`
+	SafePoint mvcc.TS `json:"safe_point,omitempty"`
+	OnlyLocks bool    `json:"only_locks,omitempty"`
+	NoValues  bool    `json:"no_values,omitempty"`
+	Since     mvcc.TS `json:"since_ts,omitempty"` // see Doubt
+	// Sources: their entries count before those of RegionID.
+	Sources []MergeSource `json:"merge_sources,omitempty"`
+}
+
+// MergeSource is a region that merges into another one, after its log entry Last.
+type MergeSource struct {
+	RegionID uint64 `json:"region_id"`
+	Version  uint64 `json:"version"`
+	Last     uint64 `json:"last"`
+}

@@ -1,0 +1,75 @@
+package report
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The planner's questions about the rows and the raft logs of replicas.
+var (
+	_ = Define(plan.AskLog, (*collector).entries)
+	_ = Define(plan.AskSums, (*collector).sums)
+	_ = Define(plan.AskRows, (*collector).differing)
+	_ = Define(plan.AskRowsAfter, (*collector).differing)
+	_ = Define(plan.AskReplicaSum, (*collector).replicaSums)
+	_ = Define(plan.AskRecordSum, (*collector).recordSums)
+	_ = Define(plan.AskHeld, (*collector).held)
+)
+
+func (c *collector) entries(_ context.Context, q plan.LogQuery) (a plan.LogEntries, err error) {
+	err = c.s.Raft.Entries(q.RegionID, q.First, q.Last+1, func(e raftstate.Entry) error {
+		if e.Index == q.First+uint64(len(a.Entries)) {
+			a.Entries = append(a.Entries, bytes.Clone(e.Raw))
+		}
+		return nil
+	})
+	return a, unlessUnreadable(err)
+}
+
+func (c *collector) sums(_ context.Context, q plan.SumsQuery) (a plan.RowSums, err error) {
+	a.Sums, err = rows.Sums(c.s, q)
+	return a, err
+}
+
+func (c *collector) differing(_ context.Context, q plan.DiffQuery) (a plan.DifferingRows,
+	err error) {
+	if r, ok := c.s.Region(q.RegionID); ok && r.Live() {
+		a.Rows, err = rows.Differing(c.s, r, q)
+	}
+	return a, err
+}
+
+func (c *collector) replicaSums(_ context.Context, q plan.ReplicaQuery) (plan.RowSums, error) {
+	return c.sumsOf(q, rows.ReplicaSums)
+}
+
+func (c *collector) recordSums(_ context.Context, q plan.ReplicaQuery) (plan.RowSums, error) {
+	return c.sumsOf(q, rows.RecordSums)
+}
+
+// sumsOf returns the sums of a replica. A store that meets damage only now has none: its report has
+// called the replica intact.
+func (c *collector) sumsOf(q plan.ReplicaQuery, sum func(*scan.Store, scan.Region,
+	plan.ReplicaQuery) ([]plan.RowSum, error)) (plan.RowSums, error) {
+	r, ok := c.s.Region(q.RegionID)
+	if !ok || !r.Live() {
+		return plan.RowSums{}, nil
+	}
+	sums, err := sum(c.s, r, q)
+	if base.Unreadable(err) || c.o.Harm == nil && len(c.s.DB.Gaps()) > 0 {
+		return plan.RowSums{}, nil
+	}
+	return plan.RowSums{Sums: sums}, err
+}
+
+func (c *collector) held(ctx context.Context, q plan.HeldQuery) (a plan.HeldRows, err error) {
+	a.Held, err = guard.Held(ctx, c.s, q.Spans...)
+	return a, err
+}

@@ -1,0 +1,120 @@
+package report
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The planner's questions about transactions.
+var (
+	_ = Define(plan.AskKey, (*collector).keyFacts)
+	_ = Define(plan.AskCommits, (*collector).commits)
+	_ = Define(plan.AskNewer, (*collector).newer)
+	_ = Define(plan.AskCollected, (*collector).collected)
+)
+
+func (c *collector) keyFacts(_ context.Context, q plan.KeyQuery) (plan.KeyFacts, error) {
+	a, err := c.appliedFacts(q)
+	if err != nil || !a.Here {
+		return a, err
+	}
+	u, err := c.unapplied()
+	if err != nil {
+		return a, err
+	}
+	a.Facts = append(a.Facts, u.facts[regionKey{a.RegionID, string(q.Key), q.StartTS}]...)
+	return a, nil
+}
+
+// appliedFacts returns the records that the data have of one transaction at one key.
+func (c *collector) appliedFacts(q plan.KeyQuery) (a plan.KeyFacts, _ error) {
+	region, ok := c.evidence.Region(q.Key)
+	if !ok {
+		return a, nil
+	}
+	a.Here, a.RegionID = true, region.ID
+	commit, w, found, err := c.evidence.WriteByStart(q.Key, q.StartTS)
+	if err != nil {
+		return a, err
+	}
+	if found {
+		a.Facts = append(a.Facts, plan.KeyFact{
+			Commit: &plan.CommitFact{CommitTS: commit, Type: string(rune(w.Type))}})
+	}
+	rolled, err := c.evidence.RollbackAt(q.Key, q.StartTS)
+	if err != nil {
+		return a, err
+	}
+	if rolled {
+		a.Facts = append(a.Facts, plan.KeyFact{Rollback: true})
+	}
+	locks, err := c.evidence.LockOf(q.Key)
+	if errors.Is(err, txn.ErrHidden) {
+		if len(a.Facts) == 0 { // this store does not know, as if it did not have the region
+			return plan.KeyFacts{}, nil
+		}
+		err = nil
+	}
+	for _, l := range locks {
+		if l.StartTS == q.StartTS {
+			r := reportLock(c.s.Ident.StoreID, region.ID, 0, q.Key, l)
+			a.Facts = append(a.Facts, plan.KeyFact{Lock: &r})
+		}
+	}
+	return a, err
+}
+
+func (c *collector) commits(_ context.Context, q plan.CommitsQuery) (a plan.FoundCommits, _ error) {
+	u, err := c.unapplied()
+	if err != nil {
+		return a, err
+	}
+	found, err := c.s.FindCommits(q.Starts, q.Until)
+	for _, start := range slices.Sorted(maps.Keys(found)) {
+		a.Commits = append(a.Commits, plan.FoundCommit{StartTS: start, CommitTS: found[start]})
+	}
+	for _, x := range u.commits {
+		if _, ok := slices.BinarySearch(q.Starts, x.StartTS); ok && found[x.StartTS] == 0 {
+			a.Commits = append(a.Commits, x)
+		}
+	}
+	return a, err
+}
+
+func (c *collector) newer(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, error) {
+	u, err := c.unapplied()
+	if err != nil {
+		return plan.NewerTxns{}, err
+	}
+	all := new(txn.Sample)
+	for _, x := range u.commits {
+		if x.CommitTS > q.At {
+			all.Add(x.StartTS)
+		}
+	}
+	return plan.NewerTxns{Sample: all}, c.s.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
+		if v.Commits() {
+			all.Add(v.StartTS)
+		}
+	})
+}
+
+func (c *collector) collected(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
+	if c.repaired {
+		return plan.Collected{Trace: problem.GCRepaired}, nil
+	}
+	trace, err := c.s.GCTrace(q.At)
+	if base.Unreadable(err) { // the SST may be of a compaction
+		return plan.Collected{Trace: problem.GCCompaction}, nil
+	}
+	return plan.Collected{Trace: trace}, err
+}
