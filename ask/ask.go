@@ -41,7 +41,8 @@ type Call struct {
 	Answer any       // points to the answer
 	Out    io.Writer // takes the output
 
-	endless bool // see NewStream
+	endless bool        // see NewStream
+	fits    func() bool // see Checked
 	direct  func(context.Context, *Local) error
 }
 
@@ -52,6 +53,7 @@ type None struct{}
 type Question[A, R any] struct {
 	name    string
 	endless bool
+	fits    func(A, R) bool
 	do      func(context.Context, *Local, A, io.Writer) (R, error)
 }
 
@@ -101,6 +103,27 @@ func NewStream[S, A, R any](name string,
 	return q
 }
 
+// Writes fits a function that has an output, and no answer, to NewOutput and NewStream.
+func Writes[S, A any](f func(S, context.Context, A, io.Writer) error) func(S, context.Context, A,
+	io.Writer) (None, error) {
+	return func(s S, ctx context.Context, arg A, out io.Writer) (None, error) {
+		return None{}, f(s, ctx, arg, out)
+	}
+}
+
+// Checked returns the question with a test that the answer of a host must pass. It names all that
+// the caller relies on, such as the length of a list: someone may have changed the program there.
+func (q Question[A, R]) Checked(fits func(A, R) bool) Question[A, R] {
+	q.fits = fits
+	return q
+}
+
+// OneEach is a test for Checked: the answer has one element for each one of the argument.
+func OneEach[A, R any](arg []A, answer []R) bool { return len(arg) == len(answer) }
+
+// NotNil is a test for Checked.
+func NotNil[A, R any](_ A, answer *R) bool { return answer != nil }
+
 // Of asks a store. If the function returns both an answer and an error, Of does so, too.
 func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 	return q.To(ctx, s, arg, io.Discard)
@@ -109,11 +132,18 @@ func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 // To is Of for a question with output. When it returns, the function has returned.
 func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
 	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, endless: q.endless,
+		fits: func() bool { return q.fits == nil || q.fits(arg, r) },
 		direct: func(ctx context.Context, l *Local) (err error) {
 			r, err = q.do(ctx, l, arg, out)
 			return err
 		}})
 	return r, err
+}
+
+// Copy is To for a question whose answer nobody needs.
+func (q Question[A, R]) Copy(ctx context.Context, s Store, arg A, out io.Writer) error {
+	_, err := q.To(ctx, s, arg, out)
+	return err
 }
 
 // Do is Of for a question whose answer nobody needs.

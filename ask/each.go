@@ -15,6 +15,10 @@ import (
 // InTurn is the limit of Each for a short step whose order matters.
 const InTurn = 1
 
+// HereInTurn is the limit of Each for a step that may use all memory of its process. The stores of
+// this machine take turns. Each other store has a process with its share of its host's memory.
+const HereInTurn = -1
+
 // ErrUnanswered is the error of a store that is not here, and whose files lack the answer.
 var ErrUnanswered = errors.New("a store has yet to answer")
 
@@ -32,9 +36,13 @@ func Each[S Store](ctx context.Context, stores []S, perHost int,
 		queues[p.Host()] <- i
 	}
 	workers, _ := base.NewGroup(ctx)
-	for _, queue := range queues {
+	for host, queue := range queues {
 		close(queue)
-		for range min(max(perHost, 1), len(queue)) {
+		atOnce := min(max(perHost, 1), len(queue))
+		if perHost == HereInTurn && host != "" {
+			atOnce = len(queue)
+		}
+		for range atOnce {
 			workers.Go(func() error {
 				for i := range queue {
 					if ctx := f.begin(ctx, i); ctx != nil {

@@ -76,6 +76,9 @@ func (f far) Ask(ctx context.Context, c Call) error {
 	if bad := json.Unmarshal(answer, c.Answer); bad != nil {
 		return cmp.Or(err, f.malformed(c, bad))
 	}
+	if err == nil && !c.fits() {
+		return f.malformed(c, errors.New("it does not fit the question"))
+	}
 	f.locate(c.Answer)
 	return err
 }

@@ -23,7 +23,7 @@ type LogRange struct{ Region, First, Last uint64 }
 
 // Log has the entries of a LogRange that one replica has.
 type Log struct {
-	Dir string // Info.Dir of the store; the Cluster sets it
+	Dir string // of the store; the Cluster sets it
 	// Absent says why the store has no usable log of the region; "" if it has one.
 	Absent string
 	replay.SourceLog
@@ -94,11 +94,14 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 			if len(goals) == 0 {
 				return nil
 			}
-			results, err := m.CatchUp(ctx, goals)
+			results, err := askCatchUp.Of(ctx, m, goals)
+			if err != nil {
+				return err
+			}
 			for i, r := range results {
 				mine[i].take(r, regions)
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			return err
@@ -152,15 +155,18 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 	answers := make([][]Log, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		if len(ranges[m]) > 0 {
-			answers[i], err = m.Logs(ctx, ranges[m])
+			answers[i], err = askLogs.Of(ctx, m, ranges[m])
 		}
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
 	out, answered := make([][]Log, len(lags)), len(lags)
 	for i, m := range c.Members {
 		for n, log := range answers[i] {
 			at := places[m][n]
-			if log.Dir = m.Dir; m == lags[at].Ahead {
+			if log.Dir = m.Dir(); m == lags[at].Ahead {
 				out[at] = slices.Insert(out[at], 0, log)
 			} else {
 				out[at] = append(out[at], log)
@@ -170,7 +176,7 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 			answered = min(answered, places[m][n])
 		}
 	}
-	return out[:answered], err
+	return out[:answered], nil
 }
 
 // continueIntact gives the best replica of each region the committed entries that only replicas
@@ -213,11 +219,11 @@ func newer(best claim, all []claim) (claim, uint64) {
 	return out, most
 }
 
-// logBudget is the size of the entries after which Logs answers no more ranges.
+// logBudget is the size of the entries after which logs answers no more ranges.
 var logBudget = 8 << 20
 
-// Logs implements Store.
-func (l *Local) Logs(_ context.Context, ranges []LogRange) (out []Log, err error) {
+// logs returns log entries for other replicas. If they are large, it answers only the first ranges.
+func (l *Local) logs(_ context.Context, ranges []LogRange) (out []Log, err error) {
 	source, size := l.ownLog, 0
 	for _, r := range ranges {
 		log := Log{Absent: "the raft log cannot be read"}
@@ -251,8 +257,8 @@ func (s *sentLog) Log(uint64) (replay.SourceLog, string, error) {
 	return s.log.SourceLog, s.log.Absent, nil
 }
 
-// CatchUp implements Store.
-func (l *Local) CatchUp(_ context.Context, goals []Goal) (out []CaughtUp, err error) {
+// catchUpAll applies committed log entries to lagging replicas, in memory.
+func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err error) {
 	ph := progress.Begin(l.s.FS, "applying log entries").Items(len(goals), "regions")
 	defer ph.End()
 	for _, g := range goals {

@@ -30,7 +30,7 @@ func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, st
 	var was *Row
 	return readAll(ctx, s.chunks(0, spans...),
 		func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
-			return m.Changes(ctx, ChangeQuery{Query{s.T, spans}, from.T, strict}, w)
+			return askChanges.Copy(ctx, m, ChangeQuery{Query{s.T, spans}, from.T, strict}, w)
 		}, func(kind byte, r *Row) error {
 			switch kind {
 			case kindOld:
@@ -45,8 +45,9 @@ func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, st
 		})
 }
 
-// Changes implements Store. A deleted row comes with its earlier value.
-func (l *Local) Changes(ctx context.Context, q ChangeQuery, w io.Writer) error {
+// allChanges writes the rows of each span that have changed. A deleted row comes with its earlier
+// value.
+func (l *Local) allChanges(ctx context.Context, q ChangeQuery, w io.Writer) error {
 	ph := progress.Begin(l.s.FS, "comparing rows").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	out := newEncoder(w)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -26,7 +27,7 @@ type Cluster struct {
 	// Raw is the form of the raw data.
 	Raw scan.RawMode
 
-	inTurn  bool
+	perHost int                // see ask.Each
 	regions map[uint64][]claim // see byRegion
 	ranges  []ranked
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
@@ -35,7 +36,7 @@ type Cluster struct {
 
 // Member is a store of a Cluster.
 type Member struct {
-	Store
+	ask.Store
 	*Info
 }
 
@@ -61,7 +62,7 @@ type part struct {
 type Options struct {
 	// Applied reads only the entries that the replicas had applied when they stopped.
 	Applied bool
-	// InTurn asks the stores one after the other.
+	// InTurn asks the stores of a host one after the other.
 	InTurn bool
 	// Suspects are replicas whose rows differ from those of other replicas, each with the reason.
 	// They count as replicas with gaps.
@@ -70,13 +71,16 @@ type Options struct {
 
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
 // applies its whole log in memory, as a repair does with the replica that it keeps.
-func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
-	c := &Cluster{inTurn: o.InTurn}
+func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
+	c := &Cluster{perHost: len(stores)}
+	if o.InTurn {
+		c.perHost = ask.InTurn
+	}
 	for _, s := range stores {
 		c.Members = append(c.Members, &Member{Store: s})
 	}
 	err := c.Each(ctx, func(ctx context.Context, _ int, m *Member) (err error) {
-		if m.Info, err = m.Describe(ctx, !o.Applied); err != nil {
+		if m.Info, err = askDescribe.Of(ctx, m, !o.Applied); err != nil {
 			return err
 		}
 		for i := range m.Replicas {
@@ -91,7 +95,7 @@ func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(c.Members, func(a, b *Member) int {
-		return cmp.Or(cmp.Compare(a.StoreID, b.StoreID), cmp.Compare(a.Dir, b.Dir))
+		return cmp.Or(cmp.Compare(a.StoreID, b.StoreID), cmp.Compare(a.Dir(), b.Dir()))
 	})
 	var known *Member
 	for _, m := range c.Members {
@@ -100,7 +104,7 @@ func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
 		}
 		if known = cmp.Or(known, m); known.ClusterID != m.ClusterID {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "usage",
-				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir, m.Dir),
+				Reason: fmt.Sprintf("%s and %s belong to different clusters", known.Dir(), m.Dir()),
 				Advice: advice.Words("name the directories of one cluster")}
 		}
 		c.ID = m.ClusterID
@@ -116,25 +120,19 @@ func Open(ctx context.Context, stores []Store, o Options) (*Cluster, error) {
 
 // Reset takes back all that was applied to some stores in memory, so that they can be opened again.
 // It goes on if ctx is cancelled: a repair must never write these entries.
-func Reset(ctx context.Context, stores []Store) error {
-	g, ctx := base.NewGroup(context.WithoutCancel(ctx))
-	for _, s := range stores {
-		g.Go(func() error { return s.Reset(ctx) })
+func Reset(ctx context.Context, stores []ask.Store) error {
+	for _, o := range askReset.Try(context.WithoutCancel(ctx), stores, ask.None{}) {
+		if o.Err != nil {
+			return o.Err
+		}
 	}
-	return g.Wait()
+	return nil
 }
 
-// Each calls do for all members at the same time. i is the place of m in Members.
+// Each is ask.Each for the members. i is the place of m in Members.
 func (c *Cluster) Each(ctx context.Context,
 	do func(ctx context.Context, i int, m *Member) error) error {
-	g, ctx := base.NewGroup(ctx)
-	if c.inTurn {
-		g.SetLimit(1)
-	}
-	for i, m := range c.Members {
-		g.Go(func() error { return do(ctx, i, m) })
-	}
-	return g.Wait()
+	return ask.Each(ctx, c.Members, c.perHost, do)
 }
 
 // byRegion returns all replicas by region id, in the order of Members.
@@ -250,18 +248,21 @@ func spansOn(m *Member, chunks []Chunk) (spans []Span, places []int) {
 
 // scatter asks each store once about all its chunks, and returns one answer for each chunk.
 func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
-	ask func(context.Context, *Member, []Span) ([]A, error)) ([]A, error) {
+	question func(context.Context, *Member, []Span) ([]A, error)) ([]A, error) {
 	out := make([]A, len(chunks))
 	return out, c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 		spans, places := spansOn(m, chunks)
 		if len(spans) == 0 {
 			return nil
 		}
-		answers, err := ask(ctx, m, spans)
+		answers, err := question(ctx, m, spans)
+		if err != nil {
+			return err
+		}
 		for i, a := range answers {
 			out[places[i]] = a
 		}
-		return err
+		return nil
 	})
 }
 
@@ -270,10 +271,10 @@ func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
 func (c *Cluster) Threads(want int) int {
 	stores := map[string]int{}
 	for _, m := range c.Members {
-		stores[m.Host]++
+		stores[m.Host()]++
 	}
 	for _, m := range c.Members {
-		want = min(want, m.Readers/stores[m.Host])
+		want = min(want, m.Readers/stores[m.Host()])
 	}
 	return max(1, want)
 }
@@ -303,7 +304,7 @@ func (c *Cluster) Source() uint64 {
 func (c *Cluster) Damage(ctx context.Context) (all Damage, err error) {
 	each := make([]Damage, len(c.Members))
 	err = c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
-		each[i], err = m.Damage(ctx)
+		each[i], err = askDamage.Of(ctx, m, ask.None{})
 		return err
 	})
 	for _, d := range each {
@@ -320,7 +321,7 @@ func (c *Cluster) Records(ctx context.Context, user []byte) (*show.KeyReport, *M
 		members = []*Member{k.on}
 	}
 	for i := 0; ; i++ {
-		found, err := members[i].Keys(ctx, [][]byte{user})
+		found, err := AskKeys.Of(ctx, members[i], [][]byte{user})
 		if err != nil {
 			return nil, nil, err
 		}

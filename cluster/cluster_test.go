@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -20,22 +21,25 @@ func must(t testing.TB, err error) {
 
 // described is a store without rows, locks and logs.
 type described struct {
-	Store
+	dir  string
 	info Info
 }
 
-func (d *described) Describe(context.Context, bool) (*Info, error)  { return &d.info, nil }
-func (d *described) Locks(context.Context, Query) ([]Locked, error) { return nil, nil }
+func (d *described) Dir() string  { return d.dir }
+func (d *described) Host() string { return "" }
 
-func (d *described) Logs(_ context.Context, ranges []LogRange) ([]Log, error) {
-	return make([]Log, len(ranges)), nil
-}
-
-func (d *described) CatchUp(_ context.Context, goals []Goal) (out []CaughtUp, _ error) {
-	for range goals {
-		out = append(out, CaughtUp{Replica: d.info.Replicas[0], Short: "no log"})
+func (d *described) Ask(_ context.Context, c ask.Call) error {
+	switch a := c.Answer.(type) {
+	case **Info:
+		*a = &d.info
+	case *[]Log:
+		*a = make([]Log, len(c.Arg.([]LogRange)))
+	case *[]CaughtUp:
+		for range c.Arg.([]Goal) {
+			*a = append(*a, CaughtUp{Replica: d.info.Replicas[0], Short: "no log"})
+		}
 	}
-	return out, nil
+	return nil
 }
 
 func region(id uint64, start, end string, version uint64) raftstate.Region {
@@ -101,7 +105,7 @@ func TestBestReplicaAndFlaws(t *testing.T) {
 		{"a majority before T", []Replica{{Region: all}, {Region: all}}, 101, "-:1"},
 	} {
 		for _, reversed := range []bool{false, true} {
-			var stores []Store
+			var stores []ask.Store
 			for i, r := range c.replicas {
 				stores = append(stores, &described{info: Info{StoreID: uint64(i + 1), Newest: 100,
 					Replicas: []Replica{r}}})
@@ -125,7 +129,7 @@ func TestBestReplicaAndFlaws(t *testing.T) {
 	}
 }
 
-func snapshot(t testing.TB, at mvcc.TS, stores ...Store) *Snapshot {
+func snapshot(t testing.TB, at mvcc.TS, stores ...ask.Store) *Snapshot {
 	t.Helper()
 	c, err := Open(t.Context(), stores, Options{})
 	must(t, err)
@@ -135,9 +139,8 @@ func snapshot(t testing.TB, at mvcc.TS, stores ...Store) *Snapshot {
 }
 
 func TestStoresOfTwoClusters(t *testing.T) {
-	_, err := Open(t.Context(), []Store{&described{info: Info{ClusterID: 1, Dir: "/a"}},
-		&described{info: Info{Dir: "/unknown"}}, &described{info: Info{ClusterID: 2, Dir: "/b"}}},
-		Options{})
+	_, err := Open(t.Context(), []ask.Store{&described{"/a", Info{ClusterID: 1}},
+		&described{dir: "/unknown"}, &described{"/b", Info{ClusterID: 2}}}, Options{})
 	if err == nil || !strings.Contains(err.Error(), "/a and /b belong to different clusters") {
 		t.Error(err)
 	}

@@ -79,14 +79,14 @@ const (
 // transactions, and then adds its share to the largest ones of the cluster.
 func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w Window, buckets,
 	largest int) (*History, error) {
-	chunks, counts := s.chunks(0, spans...), make([]*Counts, len(s.Members))
+	chunks, counts := s.chunks(0, spans...), make([]Counts, len(s.Members))
 	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		mine, places := spansOn(m, chunks)
 		q := HistoryQuery{VersionQuery{Query{s.T, mine}, w}, nil, buckets, largest * candidates}
 		for _, at := range places {
 			q.Tables = append(q.Tables, tables[chunks[at].Of])
 		}
-		counts[i], err = m.History(ctx, q)
+		counts[i], err = askHistory.Of(ctx, m, q)
 		return err
 	})
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *Snapshot) transactions(ctx context.Context, starts []mvcc.TS) (map[mvcc
 	error) {
 	shares := make([][]Transaction, len(s.Members))
 	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
-		shares[i], err = m.Transactions(ctx, starts)
+		shares[i], err = askTransactions.Of(ctx, m, starts)
 		return err
 	})
 	all := map[mvcc.TS]*Transaction{}
@@ -204,11 +204,11 @@ func largestOf(all []TxnSize, n int) []TxnSize {
 	return all[:min(n, len(all))]
 }
 
-// History implements Store.
-func (l *Local) History(ctx context.Context, q HistoryQuery) (*Counts, error) {
+// history counts the versions of a time.
+func (l *Local) history(ctx context.Context, q HistoryQuery) (Counts, error) {
 	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
-	out, all := &Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
+	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
 	step, dropped := q.step(q.Buckets), int64(0)
 	tracks := make([]*scan.Track, len(q.Spans)) // all at once, so that the total is known
 	for i, s := range q.Spans {
@@ -234,7 +234,7 @@ func (l *Local) History(ctx context.Context, q HistoryQuery) (*Counts, error) {
 			return nil
 		})
 		if err != nil {
-			return nil, err
+			return Counts{}, err
 		}
 	}
 	out.Largest = largestOf(sizesOf(all), q.Largest)
@@ -244,8 +244,8 @@ func (l *Local) History(ctx context.Context, q HistoryQuery) (*Counts, error) {
 	return out, nil
 }
 
-// Transactions implements Store. It leaves out those that the last History has not counted.
-func (l *Local) Transactions(_ context.Context, starts []mvcc.TS) (out []Transaction, _ error) {
+// transactions returns some transactions of the last call of history.
+func (l *Local) transactions(_ context.Context, starts []mvcc.TS) (out []Transaction, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, start := range starts {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -22,8 +23,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// Local is the Store beside the data. It applies log entries to the view of its scan.Store, so
-// nobody else may use that store between Describe and Reset.
+// Local answers a Cluster beside the data. It applies log entries to the view of its scan.Store, so
+// nobody else may use that store between Open and Reset.
 type Local struct {
 	// Gaps replaces the search for damage, for a store whose damage a repair has dealt with. It
 	// returns Replica.Gaps, and the keys of Replica.GapSpans.
@@ -31,7 +32,7 @@ type Local struct {
 
 	s        *scan.Store
 	threads  int
-	rollBack func() error // nil: the view is as it was before Describe
+	rollBack func() error // nil: the view is as it was before describe
 
 	raw scan.RawMode
 	// regions are the live replicas by id, with the entries that were applied in memory.
@@ -40,20 +41,23 @@ type Local struct {
 
 	mu      sync.Mutex
 	views   map[mvcc.TS]*scan.View
-	counted map[mvcc.TS]*Transaction // by the last call of History; the key is start_ts
+	counted map[mvcc.TS]*Transaction // by the last call of history; the key is start_ts
 }
 
-// NewLocal returns the Store of an opened store. Count uses at most so many threads.
-func NewLocal(s *scan.Store, threads int) *Local {
-	return &Local{s: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
+// Attach makes to answer a Cluster from an opened store. It counts rows with so many threads.
+func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
+	l := &Local{s: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
 		views: map[mvcc.TS]*scan.View{}}
+	to.Attach(l)
+	return l
 }
 
 // dataFamilies are the column families with the rows of clients.
 var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
-// Describe implements Store.
-func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error) {
+// describe returns the store with its replicas. It must be the first question. With readAhead, the
+// store first applies its unapplied log entries in memory.
+func (l *Local) describe(_ context.Context, readAhead bool) (_ *Info, err error) {
 	s := l.s
 	l.rollBack = s.Savepoint()
 	var ahead map[uint64]*replay.Ahead
@@ -68,7 +72,7 @@ func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error)
 	if l.raw, err = s.RawMode(); err != nil {
 		return nil, err
 	}
-	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Dir: s.Layout.Dir,
+	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		Raw: l.raw, AsOf: s.AsOf, Files: l.files(), Tablets: s.Layout.Tablets,
 		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
 	if info.Replicas, err = l.replicas(ahead); err != nil {
@@ -89,15 +93,15 @@ func (l *Local) Describe(_ context.Context, readAhead bool) (_ *Info, err error)
 	return info, err
 }
 
-// Reset implements Store.
-func (l *Local) Reset(context.Context) (err error) {
+// reset takes back all log entries that were applied in memory. describe must come next.
+func (l *Local) reset(context.Context, ask.None) (_ ask.None, err error) {
 	if l.rollBack != nil {
 		err = l.rollBack()
 	}
 	l.rollBack, l.counted = nil, nil
 	clear(l.regions)
 	clear(l.views)
-	return err
+	return ask.None{}, err
 }
 
 // Region returns a live replica, with the log entries that were applied to it in memory.
@@ -223,8 +227,8 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 	return all.Within(Span{first, keySpan(last).Upper})
 }
 
-// Damage implements Store.
-func (l *Local) Damage(context.Context) (Damage, error) {
+// damage tells what the questions so far have met.
+func (l *Local) damage(context.Context, ask.None) (Damage, error) {
 	d := Damage{Any: len(l.s.Damage()) > 0}
 	if p := l.s.HidesRows(); p != nil {
 		d.HidesRows = base.Pack(&base.Error{Class: base.ErrCorrupt, Op: "read",
@@ -234,8 +238,8 @@ func (l *Local) Damage(context.Context) (Damage, error) {
 	return d, nil
 }
 
-// Keys implements Store.
-func (l *Local) Keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
+// keys returns all records of user keys.
+func (l *Local) keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
 	out = make([]*show.KeyReport, len(keys))
 	for i, user := range keys {
 		if out[i], err = show.Key(l.s, user); err != nil {
@@ -245,16 +249,16 @@ func (l *Local) Keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, e
 	return out, nil
 }
 
-// Resolve implements Store.
-func (l *Local) Resolve(_ context.Context, r Resolution) error {
+// resolve makes all later reads at a time see the locks of committed transactions as versions.
+func (l *Local) resolve(_ context.Context, r Resolution) (ask.None, error) {
 	v, err := l.s.NewViewBy(r.T, r.Committed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.views[r.T] = v
-	return err
+	return ask.None{}, err
 }
 
-// view returns the rows at t. Without a call of Resolve, it ignores all locks.
+// view returns the rows at t. Without a call of resolve, it ignores all locks.
 func (l *Local) view(t mvcc.TS) (_ *scan.View, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

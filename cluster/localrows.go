@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Cut implements Store.
-func (l *Local) Cut(_ context.Context, q CutQuery) ([][]Piece, error) {
+// cut divides each span at the ends of SSTs.
+func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 	var ends []Piece // one for each SST
 	for _, cf := range []string{scan.CFWrite, scan.CFDefault} {
 		for _, f := range l.s.DB.CF(cf).Files() {
@@ -147,8 +147,8 @@ func (d *damageWatch) tell(s Span, to rowSink) error {
 	return nil
 }
 
-// Rows implements Store.
-func (l *Local) Rows(ctx context.Context, q RowQuery, w io.Writer) error {
+// rows writes the rows of each span.
+func (l *Local) rows(ctx context.Context, q RowQuery, w io.Writer) error {
 	to := &rowStream{encoder: newEncoder(w), rows: q.Limit, spans: len(q.Spans)}
 	err := l.read(ctx, q.Query, to)
 	if errors.Is(err, errEnough) {
@@ -188,9 +188,9 @@ func (s *rowStream) end() error {
 // countSize is the size of the SSTs that one thread of Count reads at a time.
 const countSize = 64 << 20
 
-// Count implements Store.
-func (l *Local) Count(ctx context.Context, q Query) ([]Tally, error) {
-	pieces, err := l.Cut(ctx, CutQuery{q.Spans, countSize})
+// count counts the rows of each span.
+func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
+	pieces, err := l.cut(ctx, CutQuery{q.Spans, countSize})
 	if err != nil {
 		return nil, err
 	}

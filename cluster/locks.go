@@ -69,7 +69,7 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	served, locked := c.chunks(0, spanOf(nil, nil)), make([][]Locked, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		spans, _ := spansOn(m, served)
-		locked[i], err = m.Locks(ctx, Query{t, spans})
+		locked[i], err = askLocks.Of(ctx, m, Query{t, spans})
 		return err
 	})
 	if err != nil {
@@ -101,7 +101,7 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 		if len(r.Committed) == 0 {
 			return nil
 		}
-		return m.Resolve(ctx, r)
+		return askResolve.Do(ctx, m, r)
 	})
 }
 
@@ -267,14 +267,17 @@ func (e *evidence) lookUp(ctx context.Context) error {
 		if len(keys[m]) == 0 {
 			return nil
 		}
-		states, err := m.Lookup(ctx, keys[m])
+		states, err := askLookup.Of(ctx, m, keys[m])
+		if err != nil {
+			return err
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		for i := range states {
 			k := keyStart{string(keys[m][i].Key), keys[m][i].StartTS}
 			e.states[k], e.locks[k.key] = &states[i], &states[i]
 		}
-		return err
+		return nil
 	})
 }
 
@@ -285,7 +288,7 @@ func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvc
 	q, commits := CommitQuery{slices.Compact(starts), s.T}, map[mvcc.TS]mvcc.TS{}
 	var mu sync.Mutex
 	return commits, s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
-		found, err := m.Commits(ctx, q)
+		found, err := askCommits.Of(ctx, m, q)
 		mu.Lock()
 		defer mu.Unlock()
 		maps.Copy(commits, found)
@@ -293,9 +296,9 @@ func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvc
 	})
 }
 
-// Locks implements Store. The spans must be sorted. It leaves out the transactions that began at or
-// after q.T.
-func (l *Local) Locks(_ context.Context, q Query) (out []Locked, err error) {
+// locks returns the transactions that have prewritten locks. The spans must be sorted. It leaves
+// out the transactions that began at or after q.T.
+func (l *Local) locks(_ context.Context, q Query) (out []Locked, err error) {
 	if !l.raw.Versioned() {
 		return nil, nil
 	}
@@ -325,8 +328,8 @@ func (l *Local) Locks(_ context.Context, q Query) (out []Locked, err error) {
 	return out, err
 }
 
-// Lookup implements Store.
-func (l *Local) Lookup(_ context.Context, keys []TxnAtKey) ([]KeyState, error) {
+// lookup returns the records that transactions have left at keys.
+func (l *Local) lookup(_ context.Context, keys []TxnAtKey) ([]KeyState, error) {
 	ev, err := l.s.Evidence()
 	if err != nil {
 		return nil, err
@@ -354,7 +357,7 @@ func (l *Local) Lookup(_ context.Context, keys []TxnAtKey) ([]KeyState, error) {
 	return out, nil
 }
 
-// Commits implements Store.
-func (l *Local) Commits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
+// commits searches all keys for commit records, and returns commit_ts by start_ts.
+func (l *Local) commits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
 	return l.s.FindCommits(q.Starts, q.Until)
 }

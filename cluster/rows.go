@@ -59,7 +59,7 @@ func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chu
 	whole := c.chunks(0, spans...)
 	pieces, err := scatter(ctx, c, whole, func(ctx context.Context, m *Member,
 		spans []Span) ([][]Piece, error) {
-		return m.Cut(ctx, CutQuery{spans, size})
+		return askCut.Of(ctx, m, CutQuery{spans, size})
 	})
 	for i, k := range whole {
 		for _, p := range pieces[i] {
@@ -76,7 +76,7 @@ func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, 
 	chunks := s.chunks(0, spans...)
 	tallies, err := scatter(ctx, s.Cluster, chunks, func(ctx context.Context, m *Member,
 		spans []Span) ([]Tally, error) {
-		return m.Count(ctx, Query{s.T, spans})
+		return askCount.Of(ctx, m, Query{s.T, spans})
 	})
 	if err != nil {
 		return nil, nil, err
@@ -147,7 +147,7 @@ func (s *Snapshot) Read(ctx context.Context, chunks []Chunk) *Reader {
 func (s *Snapshot) reader(ctx context.Context, layer int, chunks []Chunk, limit int) *Reader {
 	return &Reader{s, ctx, layer, chunks, open(ctx, chunks,
 		func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
-			return m.Rows(ctx, RowQuery{Query{s.T, spans}, limit}, w)
+			return askRows.Copy(ctx, m, RowQuery{Query{s.T, spans}, limit}, w)
 		})}
 }
 

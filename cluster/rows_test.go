@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,13 +12,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-func openFixture(t testing.TB, name string, dirs ...string) (out []*Local) {
+func openFixture(t testing.TB, name string, dirs ...string) (out []ask.Store) {
 	t.Helper()
 	fs := base.NewMem(fixtures.Mem(t, name))
 	if dirs == nil {
@@ -29,27 +29,29 @@ func openFixture(t testing.TB, name string, dirs ...string) (out []*Local) {
 		s, err := scan.Open(fs, dir, scan.Options{Mode: base.LockShared})
 		must(t, err)
 		t.Cleanup(func() { s.Close() })
-		out = append(out, NewLocal(s, 2))
+		l := ask.NewLocal(dir)
+		Attach(l, s, 2)
+		out = append(out, l)
 	}
 	return out
 }
 
 // edited is a store whose description a test changes.
 type edited struct {
-	*Local
+	ask.Store
 	edit func(*Info)
 }
 
-func (e edited) Describe(ctx context.Context, readAhead bool) (*Info, error) {
-	info, err := e.Local.Describe(ctx, readAhead)
-	if err == nil {
-		e.edit(info)
+func (e edited) Ask(ctx context.Context, c ask.Call) error {
+	err := e.Store.Ask(ctx, c)
+	if info, ok := c.Answer.(**Info); ok && err == nil {
+		e.edit(*info)
 	}
-	return info, err
+	return err
 }
 
 // dealt deals the regions of a store to three stores, in turn.
-func dealt(t testing.TB, name string) (out []Store) {
+func dealt(t testing.TB, name string) (out []ask.Store) {
 	for n, l := range openFixture(t, name, "/data", "/data", "/data") {
 		out = append(out, edited{l, func(info *Info) {
 			var mine []Replica
@@ -134,7 +136,7 @@ func TestHistoryDoesNotDependOnWhereRegionsAre(t *testing.T) {
 	facts := fixtures.Facts(t, name)
 	w := Window{After: mvcc.TS(facts.T1), Until: mvcc.TS(facts.END), Locks: true}
 	var got [2]*History
-	for i, stores := range [][]Store{{openFixture(t, name)[0]}, dealt(t, name)} {
+	for i, stores := range [][]ask.Store{{openFixture(t, name)[0]}, dealt(t, name)} {
 		s := snapshot(t, w.Until, stores...)
 		h, err := s.History(t.Context(), []Span{s.Span(nil, nil)}, []int64{0}, w, 7, 20)
 		must(t, err)
@@ -182,8 +184,8 @@ func TestIntactReplicaCatchesUp(t *testing.T) {
 		}
 	}})
 	for _, k := range s.chunks(0, s.Span(nil, nil)) {
-		if k.on.Dir != behind {
-			t.Errorf("%X is read from %s", k.Lower, k.on.Dir)
+		if k.on.Dir() != behind {
+			t.Errorf("%X is read from %s", k.Lower, k.on.Dir())
 		}
 	}
 	if flaws := s.Flaws(s.Span(nil, nil)); rowsOf(t, s) != want || len(flaws) > 0 {
@@ -199,9 +201,13 @@ type scripted struct {
 	calls atomic.Int32
 }
 
-func (s *scripted) Rows(_ context.Context, q RowQuery, w io.Writer) error {
+func (s *scripted) Ask(ctx context.Context, c ask.Call) error {
+	q, ok := c.Arg.(RowQuery)
+	if !ok {
+		return s.described.Ask(ctx, c)
+	}
 	s.calls.Add(1)
-	out := newEncoder(w)
+	out := newEncoder(c.Out)
 	for _, span := range q.Spans {
 		for rest := []byte(s.rows); len(rest) > 0; rest = rest[1:] {
 			r := Row{Value: fmt.Append(nil, s.info.StoreID)}
@@ -242,7 +248,7 @@ func TestDamagedRowsComeFromTheNextReplica(t *testing.T) {
 		{[]string{"a(bd)cd"}, "a1 c1 d1 unreadable"},
 		{[]string{"a(bd)d", "ab?"}, "a1 the disk is gone spare"},
 	} {
-		var stores []Store
+		var stores []ask.Store
 		for i, rows := range c.stores {
 			stores = append(stores, &scripted{rows: rows, described: described{info: Info{
 				StoreID: uint64(i + 1), Replicas: []Replica{{Region: region(7, "", "", 5)}}}}})

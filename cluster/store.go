@@ -2,17 +2,16 @@
 // entries, and locks that are decided from all stores. It names each range whose rows may be
 // incomplete. It changes nothing on disk.
 //
-//	Snapshot (one time) ── Cluster (ranks the replicas) ── Store ── Local ── scan.Store
-//	                                                         └── Remote ── ssh ── Local
+//	Snapshot (one time) ── Cluster (ranks the replicas) ── ask.Store ── Local ── scan.Store
 //
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package cluster
 
 import (
-	"context"
-	"io"
+	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -21,48 +20,45 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// Store is all that a Cluster asks of one store. The store may be on another host. So arguments and
-// results are plain data that survive JSON, and one call covers any number of regions or keys. If
-// both argument and result are lists, they have the same order.
-type Store interface {
-	// Describe returns the store with its replicas. It must be the first call. With readAhead, the
-	// store first applies its unapplied log entries in memory.
-	Describe(ctx context.Context, readAhead bool) (*Info, error)
-	// Reset takes back all log entries that were applied in memory. Describe must be the next call.
-	Reset(ctx context.Context) error
-	// Damage tells what the calls so far have met.
-	Damage(ctx context.Context) (Damage, error)
+// These are all questions that a Cluster asks a store. One of them covers any number of regions or
+// keys. If both argument and answer are lists, they have the same order.
+var (
+	askDescribe = ask.New("read/describe", (*Local).describe).Checked(ask.NotNil)
+	askReset    = ask.New("read/reset", (*Local).reset)
+	askDamage   = ask.New("read/damage", (*Local).damage)
 
-	// Logs returns log entries for other replicas. If they are large, it answers only the first
-	// ranges.
-	Logs(ctx context.Context, ranges []LogRange) ([]Log, error)
-	// CatchUp applies committed log entries to lagging replicas, in memory.
-	CatchUp(ctx context.Context, goals []Goal) ([]CaughtUp, error)
+	askLogs = ask.New("read/logs", (*Local).logs).Checked(func(q []LogRange, a []Log) bool {
+		return 0 < len(a) && len(a) <= len(q)
+	})
+	askCatchUp = ask.New("read/catch-up", (*Local).catchUpAll).Checked(ask.OneEach)
 
-	// Locks returns the transactions that have prewritten locks.
-	Locks(ctx context.Context, q Query) ([]Locked, error)
-	// Lookup returns the records that transactions have left at keys.
-	Lookup(ctx context.Context, keys []TxnAtKey) ([]KeyState, error)
-	// Commits searches all keys for commit records, and returns commit_ts by start_ts.
-	Commits(ctx context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error)
-	// Resolve makes all later reads at a time see the locks of committed transactions as versions.
-	Resolve(ctx context.Context, r Resolution) error
+	askLocks   = ask.New("read/locks", (*Local).locks)
+	askLookup  = ask.New("read/lookup", (*Local).lookup).Checked(ask.OneEach)
+	askCommits = ask.New("read/commits", (*Local).commits)
+	askResolve = ask.New("read/resolve", (*Local).resolve)
 
-	// Cut divides each span at the ends of SSTs.
-	Cut(ctx context.Context, q CutQuery) ([][]Piece, error)
-	// Count counts the rows of each span.
-	Count(ctx context.Context, q Query) ([]Tally, error)
-	// History counts the versions of a time. Transactions then returns some of their transactions.
-	History(ctx context.Context, q HistoryQuery) (*Counts, error)
-	Transactions(ctx context.Context, starts []mvcc.TS) ([]Transaction, error)
-	// Keys returns all records of user keys.
-	Keys(ctx context.Context, keys [][]byte) ([]*show.KeyReport, error)
+	askCut = ask.New("read/cut", (*Local).cut).Checked(func(q CutQuery, a [][]Piece) bool {
+		return len(a) == len(q.Spans)
+	})
+	askCount = ask.New("read/count", (*Local).count).Checked(func(q Query, a []Tally) bool {
+		return len(a) == len(q.Spans)
+	})
+	askHistory = ask.New("read/history", (*Local).history).Checked(
+		func(q HistoryQuery, a Counts) bool {
+			return len(a.Buckets) == len(emptyBuckets(q.Window, q.Buckets))
+		})
+	askTransactions = ask.New("read/transactions", (*Local).transactions)
+	// AskKeys returns all records of user keys.
+	AskKeys = ask.New("read/keys", (*Local).keys).Checked(
+		func(q [][]byte, a []*show.KeyReport) bool {
+			return len(a) == len(q) && !slices.Contains(a, nil)
+		})
 
-	// Rows, Versions and Changes write a stream of the format in stream.go.
-	Rows(ctx context.Context, q RowQuery, w io.Writer) error
-	Versions(ctx context.Context, q VersionQuery, w io.Writer) error
-	Changes(ctx context.Context, q ChangeQuery, w io.Writer) error
-}
+	// These write a stream of the format in stream.go.
+	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).rows))
+	askVersions = ask.NewStream("read/versions", ask.Writes((*Local).allVersions))
+	askChanges  = ask.NewStream("read/changes", ask.Writes((*Local).allChanges))
+)
 
 // Query names keys at a time.
 type Query struct {
@@ -74,9 +70,7 @@ type Query struct {
 type Info struct {
 	// ClusterID and StoreID are 0 if a damaged store does not know them.
 	ClusterID, StoreID uint64
-	// Dir is the data directory, as the operator has named it. Host is "" for this machine.
-	Dir, Host string
-	Raw       scan.RawMode
+	Raw                scan.RawMode
 	// BareKeys is the result of scan.Store.BareKeys.
 	BareKeys uint64
 	// Newest is the newest commit. With NewestHidden, damage may hide a newer one.

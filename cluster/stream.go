@@ -104,8 +104,8 @@ func (s *Stream) Close() { s.stop() }
 // decoder reads the stream of one store.
 type decoder struct {
 	*Stream
-	dir  string // Info.Dir
-	left int    // spans
+	dir  string
+	left int // spans
 	buf  []byte
 }
 
@@ -148,7 +148,7 @@ func open(ctx context.Context, chunks []Chunk,
 	}
 	all := streams{}
 	for m, mine := range spans {
-		all[m] = &decoder{dir: m.Dir, left: len(mine), Stream: NewStream(ctx,
+		all[m] = &decoder{dir: m.Dir(), left: len(mine), Stream: NewStream(ctx,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}
 	return all

@@ -37,12 +37,12 @@ func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 	fn func(*Row) error) error {
 	return readAll(ctx, s.chunks(0, spans...),
 		func(ctx context.Context, m *Member, spans []Span, out io.Writer) error {
-			return m.Versions(ctx, VersionQuery{Query{s.T, spans}, w}, out)
+			return askVersions.Copy(ctx, m, VersionQuery{Query{s.T, spans}, w}, out)
 		}, func(_ byte, r *Row) error { return fn(r) })
 }
 
-// Versions implements Store.
-func (l *Local) Versions(ctx context.Context, q VersionQuery, w io.Writer) error {
+// allVersions writes the versions of each span.
+func (l *Local) allVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
 	out := newEncoder(w)
 	for _, s := range q.Spans {
 		if err := errors.Join(l.versions(ctx, q, s, nil, out.row), out.end()); err != nil {

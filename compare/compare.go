@@ -156,7 +156,7 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	out := &Result{Regions: []Region{}}
 	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{}}
 	for _, m := range stores.Members {
-		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir})
+		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
 	}
 	all, err := c.align(ctx)
 	if err == nil {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -13,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/export"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -49,14 +48,20 @@ func copies(t *testing.T, fs base.FS, n int) []*scan.Store {
 	return all
 }
 
+func attached(s *scan.Store) ask.Store {
+	l := ask.NewLocal(s.Layout.Dir)
+	Attach(l, s, 2)
+	return l
+}
+
 func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 	t.Helper()
 	if o.Threads = 2; o.Now.IsZero() {
 		o.Now = time.Unix(1_800_000_000, 0)
 	}
-	var all []cluster.Store
+	var all []ask.Store
 	for _, s := range stores {
-		all = append(all, NewLocal(s, 2))
+		all = append(all, attached(s))
 	}
 	c, err := cluster.Open(t.Context(), all, cluster.Options{Applied: true})
 	if err != nil {
@@ -373,16 +378,17 @@ func TestRegionRecords(t *testing.T) {
 
 // counting counts the bytes of the records that a store sends.
 type counting struct {
-	*Local
+	ask.Store
 	sent *atomic.Int64
 }
 
-func (c counting) Records(ctx context.Context, q Query, w io.Writer) error {
-	var b bytes.Buffer
-	err := c.Local.Records(ctx, q, &b)
-	c.sent.Add(int64(b.Len()))
-	_, _ = b.WriteTo(w)
-	return err
+func (c counting) Ask(ctx context.Context, call ask.Call) error {
+	if q, ok := call.Arg.(Query); ok && call.Name == "compare/records" {
+		var b bytes.Buffer
+		_ = askRecords.Copy(ctx, c.Store, q, &b)
+		c.sent.Add(int64(b.Len()))
+	}
+	return c.Store.Ask(ctx, call)
 }
 
 // One store has collected all its garbage. That is no difference. With a safe point, no records
@@ -407,8 +413,8 @@ func TestGarbageDoesNotTravel(t *testing.T) {
 	}
 	ov.Close()
 	var sent atomic.Int64
-	c, err := cluster.Open(t.Context(), []cluster.Store{counting{NewLocal(stores[0], 1), &sent},
-		counting{NewLocal(stores[1], 1), &sent}}, cluster.Options{Applied: true})
+	c, err := cluster.Open(t.Context(), []ask.Store{counting{attached(stores[0]), &sent},
+		counting{attached(stores[1]), &sent}}, cluster.Options{Applied: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,7 +110,7 @@ func (c *comparison) sum(ctx context.Context, tallies []*tally) error {
 		if q.Regions == nil {
 			return nil
 		}
-		a, err := m.Store.(Store).Sums(ctx, q)
+		a, err := askSums.Of(ctx, m, q)
 		if err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func (c *comparison) hash(ctx context.Context, jobs []*job) error {
 	queries, answers := c.queries(jobs), make([]*Digests, len(c.cluster.Members))
 	err := c.cluster.Each(ctx, func(ctx context.Context, i int, m *cluster.Member) (err error) {
 		if q := queries[m]; q != nil {
-			answers[i], err = m.Store.(Store).Digests(ctx, *q)
+			answers[i], err = askDigests.Of(ctx, m, *q)
 		}
 		return err
 	})
@@ -231,7 +231,7 @@ func (c *comparison) read(ctx context.Context, jobs []*job) error {
 	readers := map[*cluster.Member]*itemReader{}
 	for m, q := range c.queries(jobs) {
 		s := cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
-			return m.Store.(Store).Records(ctx, *q, w)
+			return askRecords.Copy(ctx, m, *q, w)
 		})
 		defer s.Close()
 		readers[m] = &itemReader{in: s.Reader}

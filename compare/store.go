@@ -6,9 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -16,18 +18,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// Store is a cluster.Store whose replicas can be compared. It hashes them beside the data, and
-// sends only the records of keys whose hashes differ.
-type Store interface {
-	cluster.Store
-	// Sums adds up the records of whole replicas.
-	Sums(ctx context.Context, q SumQuery) (*Sums, error)
-	// Digests hashes each area.
-	Digests(ctx context.Context, q Query) (*Digests, error)
-	// Records writes the wanted keys of each area in key order, and then an empty key. See
-	// item.append for their form.
-	Records(ctx context.Context, q Query, w io.Writer) error
-}
+// A store hashes its replicas beside the data, and sends only the records of keys whose hashes
+// differ.
+var (
+	askSums = ask.New("compare/sums", (*local).sums).Checked(func(q SumQuery, a *Sums) bool {
+		return a != nil && len(a.Replicas) == len(q.Regions)
+	})
+	askDigests = ask.New("compare/digests", (*local).digests).Checked(
+		func(q Query, a *Digests) bool {
+			return a != nil && slices.EqualFunc(q.Areas, a.Areas,
+				func(area Area, sums []byte) bool { return len(sums) == 8*area.Buckets })
+		})
+	askRecords = ask.NewStream("compare/records", ask.Writes((*local).records))
+)
 
 // SumQuery names replicas by the ids of their regions.
 type SumQuery struct {
@@ -54,9 +57,9 @@ type Area struct {
 	Raw scan.RawMode
 	// Buckets is into how many buckets the keys are divided, by their hash.
 	Buckets int
-	// Exact makes Digests cover all records, also those that GC may delete.
+	// Exact makes digests cover all records, also those that GC may delete.
 	Exact bool `json:",omitempty"`
-	// Wanted has one bit for each bucket whose keys Records sends. With Garbage, it also sends all
+	// Wanted has one bit for each bucket whose keys records sends. With Garbage, it also sends all
 	// keys with Puts or Deletes that GC may delete.
 	Wanted  []byte `json:",omitempty"`
 	Garbage bool   `json:",omitempty"`
@@ -76,22 +79,24 @@ func (a *Area) wants(key []byte) bool {
 	return bucket/8 < len(a.Wanted) && a.Wanted[bucket/8]&(1<<(bucket%8)) != 0
 }
 
-// Local is the Store beside the data.
-type Local struct {
+// local answers a comparison beside the data.
+type local struct {
 	*cluster.Local
 	s       *scan.Store
 	threads int
 }
 
-// NewLocal is cluster.NewLocal for a Store.
-func NewLocal(s *scan.Store, threads int) *Local {
-	return &Local{cluster.NewLocal(s, threads), s, max(1, threads)}
+// Attach is cluster.Attach for a store whose replicas are compared, too.
+func Attach(to *ask.Local, s *scan.Store, threads int) *cluster.Local {
+	l := &local{cluster.Attach(to, s, threads), s, max(1, threads)}
+	to.Attach(l)
+	return l.Local
 }
 
 var families = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
-// Sums implements Store.
-func (l *Local) Sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
+// sums adds up the records of whole replicas.
+func (l *local) sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
 	ph := progress.Begin(l.s.FS, "hashing replicas").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	replicas, out := make([]scan.Region, len(q.Regions)), new(Sums)
@@ -103,8 +108,8 @@ func (l *Local) Sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
 	return out, err
 }
 
-// Digests implements Store.
-func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
+// digests hashes each area.
+func (l *local) digests(ctx context.Context, q Query) (*Digests, error) {
 	ph := progress.Begin(l.s.FS, "looking for the keys that differ").Items(len(q.Areas), "regions")
 	defer ph.End()
 	out := &Digests{Areas: make([][]byte, len(q.Areas))}
@@ -136,8 +141,9 @@ func (l *Local) Digests(ctx context.Context, q Query) (*Digests, error) {
 	return out, err
 }
 
-// Records implements Store.
-func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
+// records writes the wanted keys of each area in key order, and then an empty key. See item.append
+// for their form.
+func (l *local) records(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
 		err := l.each(ctx, a, q.Now, func(key []byte, k *item) (err error) {
@@ -154,7 +160,7 @@ func (l *Local) Records(ctx context.Context, q Query, w io.Writer) error {
 }
 
 // each calls fn for the keys of an area. key is the database key without a timestamp.
-func (l *Local) each(ctx context.Context, a Area, now uint64,
+func (l *local) each(ctx context.Context, a Area, now uint64,
 	fn func(key []byte, k *item) error) (err error) {
 	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw})
 	var k item

@@ -29,7 +29,7 @@ func (k *item) append(dst, key []byte) []byte {
 	return dst
 }
 
-// itemReader reads the stream of Store.Records. Its first error stays.
+// itemReader reads the stream of askRecords. Its first error stays.
 type itemReader struct {
 	in  *bufio.Reader
 	err error

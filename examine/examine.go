@@ -12,6 +12,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -33,8 +34,8 @@ type Result struct {
 }
 
 // Stores opens some stores as a cluster, examines it, and leaves the stores as they were. Each of
-// them must be a compare.Store.
-func Stores(ctx context.Context, stores []cluster.Store, o compare.Options) (r *Result, err error) {
+// them needs compare.Attach.
+func Stores(ctx context.Context, stores []ask.Store, o compare.Options) (r *Result, err error) {
 	defer func() { err = cmp.Or(err, cluster.Reset(ctx, stores)) }()
 	c, err := cluster.Open(ctx, stores, cluster.Options{Applied: true, InTurn: o.Threads == 1})
 	if err != nil {
@@ -63,7 +64,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	}
 	var dirs []string
 	for _, m := range c.Members {
-		dirs = append(dirs, m.Dir)
+		dirs = append(dirs, m.Dir())
 	}
 	for i := range r.Replicas.Regions {
 		g := &r.Replicas.Regions[i]
@@ -127,7 +128,7 @@ func (r *Result) Regions() []problem.Problem {
 			}
 			unapplied = append(unapplied, p.Children...)
 		}
-		s := check.OfRegions(m.Dir, raftstate.StoreIdent{ClusterID: m.ClusterID,
+		s := check.OfRegions(m.Dir(), raftstate.StoreIdent{ClusterID: m.ClusterID,
 			StoreID: m.StoreID}, regions, unapplied)
 		stores, out = append(stores, s), append(out, s.Problems...)
 	}

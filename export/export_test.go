@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -36,9 +36,11 @@ func openShop(t testing.TB) *scan.Store {
 
 func openAt(t testing.TB, at mvcc.TS, stores ...*scan.Store) (*Cluster, error) {
 	t.Helper()
-	var all []cluster.Store
+	var all []ask.Store
 	for _, s := range stores {
-		all = append(all, cluster.NewLocal(s, 2))
+		l := ask.NewLocal(s.Layout.Dir)
+		cluster.Attach(l, s, 2)
+		all = append(all, l)
 	}
 	c, err := cluster.Open(t.Context(), all, cluster.Options{})
 	must(t, err)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
@@ -38,10 +38,10 @@ func (c *conductor) comparesAll() bool {
 
 // examine examines the stores as they are now.
 func (c *conductor) examine(ctx context.Context, o compare.Options) (*examine.Result, error) {
-	stores := make([]cluster.Store, len(c.stores))
+	stores := make([]ask.Store, len(c.stores))
 	if err := each(ctx, c.stores, c.o.Threads,
 		func(ctx context.Context, i int, s *clusterStore) (err error) {
-			stores[i], err = s.Replicas(ctx)
+			stores[i], err = s.Replicas(ctx, ask.NewLocal(s.Dir()))
 			return err
 		}); err != nil {
 		return nil, err
@@ -117,9 +117,9 @@ func (c *conductor) examineResult(ctx context.Context) error {
 
 // Replicas implements Store. Until the change is written, the healing says which replicas have
 // gaps. It says nothing about the result.
-func (l *local) Replicas(context.Context) (compare.Store, error) {
+func (l *local) Replicas(_ context.Context, to *ask.Local) (ask.Store, error) {
 	s := l.opened
-	c := compare.NewLocal(s.Store, l.request.Threads)
+	c := compare.Attach(to, s.Store, l.request.Threads)
 	switch a := l.planned; {
 	case a == nil && s.heal != nil:
 		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
@@ -132,5 +132,5 @@ func (l *local) Replicas(context.Context) (compare.Store, error) {
 	case a != nil && a.part.Rewind:
 		s.Sums().Rewound(a.p.ToTS)
 	}
-	return c, nil
+	return to, nil
 }

@@ -1,23 +1,18 @@
 package repair
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
-// errAsked: a store has yet to answer, and the plan has the question.
-var errAsked = errors.New("the plan has a new question")
-
-// historyRequest is the request of plan.AskHistory: one call of history.Source.
+// historyRequest is the request of plan.AskHistory: one question of history.Find.
 type historyRequest struct {
 	Survey *history.SurveyRequest `json:"survey,omitempty"`
 	LookUp *history.Questions     `json:"look_up,omitempty"`
@@ -34,7 +29,7 @@ func limitsOfReports(ctx context.Context, p *plan.Plan, in *plan.Input) (*limits
 	if err != nil {
 		return nil, err
 	}
-	var sources []history.Source
+	var sources []ask.Store
 	for i := range p.Stores {
 		sources = append(sources, answeredHistory{p, in, shared, &p.Stores[i]})
 	}
@@ -42,24 +37,14 @@ func limitsOfReports(ctx context.Context, p *plan.Plan, in *plan.Input) (*limits
 	if len(in.PD) > 0 {
 		pd = in.PD[0]
 	}
-	found, err := history.Find(ctx, sources, pd, history.Options{NoLogs: true, Until: p.ToTS,
-		Each: func(ctx context.Context, ask func(context.Context, int) error) (asked error) {
-			for i := range sources { // all stores get their questions in the same round
-				if err := ask(ctx, i); errors.Is(err, errAsked) {
-					asked = err
-				} else if err != nil {
-					return err
-				}
-			}
-			return asked
-		}})
-	if errors.Is(err, errAsked) {
+	found, err := history.Find(ctx, sources, pd, history.Options{NoLogs: true, Until: p.ToTS})
+	if errors.Is(err, ask.ErrUnanswered) {
 		return nil, nil
 	}
 	return found, err
 }
 
-// answeredHistory is the history.Source of the answers of one store.
+// answeredHistory is the ask.Store of the answers of one store.
 type answeredHistory struct {
 	p      *plan.Plan
 	in     *plan.Input
@@ -84,35 +69,22 @@ func (h answeredHistory) ask(r historyRequest, answer any) error {
 	}
 	h.p.Optional = append(h.p.Optional, *plan.AskHistory.Pose(id, []uint64{h.part.StoreID},
 		"locks can show a torn transaction", plan.History{History: request}))
-	return errAsked
+	return ask.ErrUnanswered
 }
 
-func (h answeredHistory) Survey(_ context.Context, r history.SurveyRequest) (*history.Survey,
-	error) {
-	s := new(history.Survey)
-	return s, h.ask(historyRequest{Survey: &r}, s)
-}
+func (h answeredHistory) Dir() string  { return storeIDText(h.part.StoreID) }
+func (h answeredHistory) Host() string { return "" }
 
-// LookUp sorts the keys, so that each run of plan asks the same question.
-func (h answeredHistory) LookUp(_ context.Context, q history.Questions) (*history.Answers, error) {
-	order := func(a, b history.TxnKey) int {
-		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))
+func (h answeredHistory) Ask(_ context.Context, c ask.Call) error {
+	q, ok := c.Arg.(history.Questions)
+	if !ok {
+		return h.ask(historyRequest{Survey: new(c.Arg.(history.SurveyRequest))}, c.Answer)
 	}
-	keys := q.Keys
-	q.Keys = slices.SortedFunc(slices.Values(keys), order)
-	a := new(history.Answers)
-	if err := h.ask(historyRequest{LookUp: &q}, a); err != nil {
-		return nil, err
+	err := h.ask(historyRequest{LookUp: &q}, c.Answer)
+	if err == nil && !q.Answered(*c.Answer.(**history.Answers)) {
+		return fmt.Errorf("an answer of store %d lacks keys", h.part.StoreID)
 	}
-	if len(a.Keys) != len(q.Keys) || len(a.Logs) != len(q.Logs) {
-		return nil, fmt.Errorf("an answer of store %d lacks keys", h.part.StoreID)
-	}
-	sorted := slices.Clone(a.Keys)
-	for i, k := range keys {
-		at, _ := slices.BinarySearchFunc(q.Keys, k, order)
-		a.Keys[i] = sorted[at]
-	}
-	return a, nil
+	return err
 }
 
 // answerHistory returns the answer to plan.AskHistory.

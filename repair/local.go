@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -203,12 +204,9 @@ func (l *local) Tables(ctx context.Context, fn func(plan.TableName)) error {
 	return l.stopped(l.guarded().Tables(ctx, fn))
 }
 
-func (l *local) Survey(ctx context.Context, r history.SurveyRequest) (*history.Survey, error) {
-	return history.Local{Store: l.opened.Store}.Survey(ctx, r)
-}
-
-func (l *local) LookUp(ctx context.Context, q history.Questions) (*history.Answers, error) {
-	return history.Local{Store: l.opened.Store}.LookUp(ctx, q)
+func (l *local) History(_ context.Context, to *ask.Local) (ask.Store, error) {
+	history.Attach(to, l.opened.Store)
+	return to, nil
 }
 
 func (l *local) Preview(ctx context.Context, r PreviewRequest) (*Prepared, error) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -213,17 +214,17 @@ func (c *conductor) findLimits(ctx context.Context, stores []*clusterStore) (err
 	if len(c.o.PD) > 0 {
 		pd = c.o.PD[0]
 	}
-	var sources []history.Source
+	var sources []ask.Store
 	for _, s := range stores {
-		sources = append(sources, s)
+		source, err := s.History(ctx, ask.NewLocal(s.Dir()))
+		if err != nil {
+			return err
+		}
+		sources = append(sources, source)
 	}
 	// The unapplied entries are applied already or never will be, so the raft logs add no limit.
 	c.found, err = history.Find(ctx, sources, pd, history.Options{NoLogs: true,
-		Until: c.plan.ToTS, Memory: c.o.Memory,
-		Each: func(ctx context.Context, ask func(context.Context, int) error) error {
-			return each(ctx, stores, c.atOnce(),
-				func(ctx context.Context, i int, _ *clusterStore) error { return ask(ctx, i) })
-		}})
+		Until: c.plan.ToTS, Memory: c.o.Memory, PerHost: c.atOnce()})
 	return err
 }
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -13,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // Place is a data directory on some host.
@@ -55,7 +54,7 @@ type Store interface {
 	// Fingerprint changes with each start of TiKV and each repair.
 	Fingerprint(context.Context) (plan.Fingerprint, error)
 	// Replicas returns the store for an examination: as it is before Prepare, or after Commit.
-	Replicas(context.Context) (compare.Store, error)
+	Replicas(context.Context, *ask.Local) (ask.Store, error)
 	// Report writes the report of the store, or its answers to the questions of a plan.
 	Report(context.Context, report.Options, io.Writer) error
 
@@ -63,7 +62,7 @@ type Store interface {
 	Prepare(context.Context, PrepareRequest) (*Prepared, error)
 	// The guard and the limits of T see the data after Prepare.
 	guard.Store
-	history.Source
+	History(context.Context, *ask.Local) (ask.Store, error)
 	// Preview reads the rows that the plan rewinds, and completes the change.
 	Preview(context.Context, PreviewRequest) (*Prepared, error)
 }

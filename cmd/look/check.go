@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -16,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 func (a *App) checkCmd() *cobra.Command {
@@ -132,15 +134,15 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 	}
 	stores := a.TryReach(c.stores)
 	a.Track(stores)
-	for o := range checkTask.Each(ctx, a, stores, c.options, nil) {
+	for _, o := range askCheck.Try(ctx, a.AtAll(stores), c.options) {
 		switch {
 		case errors.Is(o.Err, base.ErrInterrupted):
 			return o.Err
 		case o.Err != nil:
-			a.fail(&c.failures, o.Name, o.Err, len(c.given) > 1)
+			a.fail(&c.failures, o.Dir(), o.Err, len(c.given) > 1)
 		default:
-			r := a.checkedStore(o)
-			c.holes = c.holes || o.Result.Holes
+			r := a.checkedStore(o.Answer.result)
+			c.holes = c.holes || o.Answer.Holes
 			c.Stores = append(c.Stores, r)
 		}
 	}
@@ -196,7 +198,7 @@ func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
 	if _, err := check.NewTarget(a.FS, o.Release, config, o.PD); err != nil || pd == "" {
 		return err
 	}
-	k, err := a.ReadPDMember(a.TryReach([]string{pd})[0])
+	k, err := show.AskPDMember(a.Root.Context(), a.At(a.TryReach([]string{pd})[0]))
 	if err == nil {
 		o.PD, err = check.ReadTargetPD(k)
 	}
@@ -210,9 +212,19 @@ type storeChecked struct {
 	Holes  bool
 }
 
-var checkTask = NewTask("check", checkStore)
+// Locate implements ask.Located.
+func (c *storeChecked) Locate(h ask.Host) {
+	if c.packed() {
+		c.result = c.Packed.Unpack(h.Locate)
+	}
+}
 
-func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
+func (c *storeChecked) packed() bool { return c.Packed != nil && c.Packed.Result != nil }
+
+var askCheck = ask.New("check", checkStore).Checked(
+	func(_ checkArgs, c storeChecked) bool { return c.packed() })
+
+func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err error) {
 	a.holesAre = base.ErrProblems
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
@@ -228,7 +240,7 @@ func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
 	}
 	fs := a.StoreFS(a.Dir)
 	defer console.Watch(fs, "check", o.Meter)()
-	if c.result, err = check.Check(a.Ctx, fs, a.Dir, o); err != nil {
+	if c.result, err = check.Check(ctx, fs, a.Dir, o); err != nil {
 		return c, err
 	}
 	c.result.Problems, c.Holes = a.copyFirst(c.result.Problems), len(a.rescue.Holes()) > 0
@@ -238,11 +250,7 @@ func checkStore(a Job, args checkArgs) (c storeChecked, err error) {
 	return c, nil
 }
 
-func (a *App) checkedStore(o Outcome[storeChecked]) checkedStore {
-	r := o.Result.result
-	if r == nil {
-		r = o.Result.Packed.Unpack(o.Session.Locate)
-	}
+func (a *App) checkedStore(r *check.CheckResult) checkedStore {
 	c := checkedStore{CheckResult: r, Findings: problem.Describe(r.Problems)}
 	if len(r.Problems) > 0 {
 		c.Worst = r.Worst().String()

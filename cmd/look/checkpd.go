@@ -1,12 +1,13 @@
 package look
 
 import (
+	"context"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -18,18 +19,18 @@ type checkedPD struct {
 	Findings []problem.JSON `json:"findings"`
 }
 
-var isPDTask = NewTask("is-pd", func(j Job, _ remote.None) (bool, error) {
+var askIsPD = ask.New("is-pd", func(j Job, _ context.Context, _ ask.None) (bool, error) {
 	return show.IsPD(j.FS, j.Dir), nil
 })
 
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached
 // counts as a store, and fails when it is read.
 func (a *App) splitPD(dirs []string) (stores, pds []string) {
-	for o := range isPDTask.Each(a.Root.Context(), a, a.TryReach(dirs), remote.None{}, nil) {
-		if o.Result {
-			pds = append(pds, o.Name)
+	for _, o := range askIsPD.Try(a.Root.Context(), a.AtAll(a.TryReach(dirs)), ask.None{}) {
+		if o.Answer {
+			pds = append(pds, o.Dir())
 		} else {
-			stores = append(stores, o.Name)
+			stores = append(stores, o.Dir())
 		}
 	}
 	return stores, pds
@@ -37,7 +38,7 @@ func (a *App) splitPD(dirs []string) (stores, pds []string) {
 
 // checkPD checks the directory of one member.
 func (a *App) checkPD(dir console.Store) (checkedPD, error) {
-	k, err := a.ReadPDMember(dir)
+	k, err := show.AskPDMember(a.Root.Context(), a.At(dir))
 	r, err := check.OfPD(dir.Name, k, err)
 	if err != nil {
 		return checkedPD{}, err

@@ -8,16 +8,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -39,25 +38,18 @@ type reading struct {
 // allRows reads as much as the stores have.
 var allRows = reading{Strays: true}
 
-// openForReading opens the store of a far end. The calls of compare.Serve exist after it.
-var openForReading = remote.Call[reading, remote.None]("read/open")
-
-func init() {
-	Serve(func(a *App, srv *remote.Server, dir string) {
-		before := &reporter{a: a, dir: dir}
-		srv.Defer(before.close)
-		cluster.HandleStream(srv, reportCall, before.report)
-		openForReading.Handle(srv, func(_ context.Context, how reading) (remote.None, error) {
-			_ = before.close()
-			s, done, err := a.openAs(dir, how)
-			if err == nil {
-				srv.Defer(func() error { done(); return nil })
-				compare.Serve(srv, compare.NewLocal(s, a.threads()))
-			}
-			return remote.None{}, err
-		})
-	})
-}
+// askOpen makes a store answer the questions of the packages cluster and compare.
+var askOpen = ask.New("read/open", func(j Job, _ context.Context, how reading) (ask.None, error) {
+	if before, ok := ask.State[*reporter](j.local); ok {
+		_ = before.close()
+	}
+	s, done, err := j.openAs(j.Dir, how)
+	if err == nil {
+		j.local.Defer(func() error { done(); return nil })
+		compare.Attach(j.local, s, j.threads())
+	}
+	return ask.None{}, err
+})
 
 func (a *App) threads() int {
 	if a.Threads > 0 {
@@ -79,7 +71,7 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
 func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 	do func(*cluster.Cluster) error) error {
-	return a.withStores(ctx, dirs, how, func(stores []cluster.Store) error {
+	return a.withStores(ctx, dirs, how, func(stores []ask.Store) error {
 		c, err := cluster.Open(ctx, stores, how.Options)
 		if err != nil {
 			return err
@@ -90,35 +82,15 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 
 // withStores is withCluster for a caller that opens the cluster itself.
 func (a *App) withStores(ctx context.Context, dirs []string, how reading,
-	do func([]cluster.Store) error) error {
+	do func([]ask.Store) error) error {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return err
 	}
 	a.Track(places)
-	stores, errs := make([]cluster.Store, len(places)), make([]error, len(places))
-	far, _ := base.NewGroup(ctx)
-	for i, p := range places {
-		if p.Session != nil {
-			stores[i] = compare.Remote{Remote: cluster.Remote{Session: p.Session}}
-			far.Go(func() error {
-				_, errs[i] = openForReading.Do(ctx, p.Session, how)
-				return nil
-			})
-		}
-	}
-	for i, p := range places {
-		if p.Session != nil {
-			continue
-		}
-		s, done, err := a.openAs(p.Dir, how)
-		if errs[i] = err; err != nil {
-			break
-		}
-		defer done()
-		stores[i] = compare.NewLocal(s, a.threads())
-	}
-	if err := errors.Join(far.Wait(), a.FirstError(errs)); err != nil {
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	if _, err := askOpen.All(ctx, stores, how, nil); err != nil {
 		return err
 	}
 	return do(stores)
@@ -177,7 +149,7 @@ func (a *App) settled(c *cluster.Cluster, t mvcc.TS) {
 		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settles {
 			continue
 		}
-		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir,
+		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir(),
 			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
 			Advice: advice.Say("run the command again after %s, or choose an earlier time",
 				t.Time().Add(settles).Format(time.RFC3339))})

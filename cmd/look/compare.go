@@ -66,7 +66,8 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 	}
 	for i := 0; e != nil && i < len(c.Members); i++ {
 		m := c.Members[i]
-		if err := scan.RefuseIfTiFlash(m.Dir, m.StoreID, pdstate.TiFlashIDs(e.Stores)); err != nil {
+		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(e.Stores))
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -90,9 +91,9 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	var names []string
 	for _, m := range c.Members {
 		if other := dirs[m.StoreID]; other != "" {
-			return console.Usagef("%s and %s are the same store: %d", other, m.Dir, m.StoreID)
+			return console.Usagef("%s and %s are the same store: %d", other, m.Dir(), m.StoreID)
 		}
-		dirs[m.StoreID], names = m.Dir, append(names, m.Dir)
+		dirs[m.StoreID], names = m.Dir(), append(names, m.Dir())
 	}
 	a.warnBare(c, "compared")
 	found, err := examine.Cluster(ctx, c, o)

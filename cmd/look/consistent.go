@@ -6,17 +6,14 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-
-	"github.com/tikv-repair/tikv-repair/plan"
-
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -46,16 +43,24 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 // reporter writes the reports of a store from which the planner finds the consistent time. The
 // planner must not see the entries that a cluster applies, so the store is opened for it alone.
 type reporter struct {
-	a   *App
-	dir string
-	s   *scan.Store // nil: not open
+	Job
+	s *scan.Store // nil: not open
 }
 
-var reportCall = remote.Stream[report.Options]("read/report")
+func init() {
+	Attach(func(_ *App, l *ask.Local) {
+		j, _ := ask.State[Job](l)
+		r := &reporter{Job: j}
+		l.Attach(r)
+		l.Defer(r.close)
+	})
+}
+
+var askReport = ask.NewOutput("read/report", ask.Writes((*reporter).report))
 
 func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
 	if r.s == nil {
-		if r.s, err = scan.Open(r.a.FS, r.dir, r.a.readAll()); err != nil {
+		if r.s, err = scan.Open(r.FS, r.Dir, r.readAll()); err != nil {
 			return err
 		}
 	}
@@ -64,7 +69,7 @@ func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (e
 
 func (r *reporter) close() error {
 	if r.s != nil {
-		r.a.closeStore(r.s)
+		r.closeStore(r.s)
 	}
 	r.s = nil
 	return nil
@@ -75,28 +80,10 @@ func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consiste
 	if err != nil {
 		return nil, err
 	}
-	local := make([]reporter, len(places))
-	for i, p := range places {
-		local[i] = reporter{a: a, dir: p.Dir}
-		defer local[i].close()
-	}
-	return repair.FindConsistent(func(o report.Options, w io.Writer) (err error) {
-		far := make([]*cluster.Stream, len(places)) // all hosts begin at once
-		for i, p := range places {
-			if p.Session != nil {
-				far[i] = cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
-					return reportCall.Copy(ctx, p.Session, o, nil, w)
-				})
-				defer far[i].Close()
-			}
-		}
-		for i := 0; i < len(places) && err == nil; i++ {
-			if far[i] == nil {
-				err = local[i].report(ctx, o, w)
-			} else {
-				_, err = io.Copy(w, far[i])
-			}
-		}
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	return repair.FindConsistent(func(o report.Options, w io.Writer) error {
+		_, err := askReport.All(ctx, stores, o, w)
 		return err
 	})
 }

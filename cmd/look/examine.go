@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -41,7 +42,7 @@ func (a *App) checkReplicas(ctx context.Context, c *checked, t *check.Together) 
 	if c.options.Quick {
 		o.Unread = func(uint64) bool { return true }
 	}
-	err := a.withStores(ctx, dirs, reading{Checked: true}, func(stores []cluster.Store) error {
+	err := a.withStores(ctx, dirs, reading{Checked: true}, func(stores []ask.Store) error {
 		r, err := examine.Stores(ctx, stores, o)
 		if err == nil {
 			t.Add(r.Problems()...)
@@ -63,7 +64,7 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 	wanted func(*cluster.Cluster) []cluster.Span, do func(*cluster.Cluster) error) error {
 	how := allRows
 	how.Compared = len(dirs) > 1
-	return a.withStores(ctx, dirs, how, func(stores []cluster.Store) (err error) {
+	return a.withStores(ctx, dirs, how, func(stores []ask.Store) (err error) {
 		if how.Compared {
 			if how.Suspects, err = a.suspects(ctx, stores, t, wanted); err != nil {
 				return err
@@ -78,7 +79,7 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 }
 
 // suspects returns the replicas that may have wrong rows at t, and warns of them.
-func (a *App) suspects(ctx context.Context, stores []cluster.Store, t mvcc.TS,
+func (a *App) suspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	wanted func(*cluster.Cluster) []cluster.Span) (map[plan.RegionStore]string, error) {
 	o := a.comparing(t)
 	o.Reader, o.Rows = true, 0

@@ -2,6 +2,8 @@ package look
 
 import (
 	"context"
+	"slices"
+
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -9,12 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-var services []func(a *App, s *remote.Server, dir string)
+var services []func(a *App, s *remote.Server, l *ask.Local)
 
 // Serve registers calls for every far end; call it from init. serve runs once for each session,
 // beside the directory dir, which may be that of TiKV or of PD. It must not open dir before a call
 // asks for it. The App has the store flags of the control host, which also prints its messages.
-func Serve(serve func(a *App, s *remote.Server, dir string)) { services = append(services, serve) }
+func Serve(serve func(*App, *remote.Server, *ask.Local)) { services = append(services, serve) }
 
 var attached []func(*App, *ask.Local)
 
@@ -34,9 +36,44 @@ func (a *App) At(s console.Store) ask.Store {
 	return a.local(s.Dir)
 }
 
+// AtAll is At for several directories.
+func (a *App) AtAll(places []console.Store) (stores []ask.Store) {
+	for _, p := range places {
+		stores = append(stores, a.At(p))
+	}
+	return stores
+}
+
+// closeLocal closes what questions have opened on this machine. A far end does so when it ends.
+func closeLocal(stores []ask.Store) {
+	for _, s := range slices.Backward(stores) {
+		if l, ok := s.(*ask.Local); ok {
+			_ = l.Close() // they were only read
+		}
+	}
+}
+
+// Job is the state of a question that needs only the flags of the run, and its directory.
+type Job struct {
+	*App
+	// Name is Dir as the operator types it: HOST:DIR, if this is a far end.
+	Name, Dir string
+
+	local *ask.Local
+}
+
+// names returns the directories as ask.Store.Dir names them.
+func (a *App) names(dirs []string) (names []string) {
+	for _, s := range a.TryReach(dirs) {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
 // local returns a directory of this machine with its states.
 func (a *App) local(dir string) *ask.Local {
 	l := ask.NewLocal(dir)
+	l.Attach(Job{a, a.Locate(dir), dir, l})
 	for _, attach := range attached {
 		attach(a, l)
 	}
@@ -55,9 +92,10 @@ func (u unreached) Ask(context.Context, ask.Call) error { return u.err }
 type farStores struct{ a *App }
 
 func (f farStores) Serve(s *remote.Server, dir string) {
-	ask.Serve(s, f.a.local(dir))
+	l := f.a.local(dir)
+	ask.Serve(s, l)
 	for _, serve := range services {
-		serve(f.a, s, dir)
+		serve(f.a, s, l)
 	}
 }
 

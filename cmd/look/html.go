@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -70,7 +71,7 @@ func (a *App) ShowReport(file string) error {
 func (a *App) mapStores(ctx context.Context, dirs []string) {
 	var in plan.Input
 	for i, s := range a.TryReach(dirs) {
-		if _, err := mapTask.On(ctx, a, s, a.Now(), &plan.LineWriter{Add: in.Add}); err != nil {
+		if err := askMap.Copy(ctx, a.At(s), a.Now(), &plan.LineWriter{Add: in.Add}); err != nil {
 			a.Page.Missing = append(a.Page.Missing,
 				fmt.Sprintf("The map lacks %s: %v", s.Name, err))
 			// A part of its report may be in the input.
@@ -83,17 +84,19 @@ func (a *App) mapStores(ctx context.Context, dirs []string) {
 	}
 }
 
-// mapTask writes what collect reports of a store, and nothing for a file or for PD.
-var mapTask = NewTask("map", func(j Job, now time.Time) (_ remote.None, err error) {
+var askMap = ask.NewOutput("map", ask.Writes(Job.writeMap))
+
+// writeMap writes what collect reports of a store, and nothing for a file or for PD.
+func (j Job) writeMap(ctx context.Context, now time.Time, out io.Writer) (err error) {
 	if st, err := j.FS.Stat(j.Dir); err != nil || !st.IsDir() || show.IsPD(j.FS, j.Dir) {
-		return remote.None{}, nil
+		return nil
 	}
 	o := j.ScanOptions()
 	o.NoRegions = true
 	s, err := scan.Open(j.FS, j.Dir, o)
 	if err != nil {
-		return remote.None{}, err
+		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	return remote.None{}, report.Collect(j.Ctx, s, j.Out, report.Options{Now: now, Tool: j.Version})
-})
+	return report.Collect(ctx, s, out, report.Options{Now: now, Tool: j.Version})
+}

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -55,21 +55,21 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	}
 	out := &inspected{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
 	var members []*show.PDMember
-	for o := range inspectTask.Each(ctx, a, a.TryReach(dirs), remote.None{}, nil) {
-		in, err := o.Result, o.Err
+	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), ask.None{}) {
+		in, err := o.Answer, o.Err
 		var m *show.PDMember
 		if in == nil && err == nil {
-			m, err = a.ReadPDMember(o.Store)
+			m, err = show.AskPDMember(ctx, o.Store)
 		}
 		switch {
 		case err != nil:
-			a.fail(&out.failures, o.Name, err, len(dirs) > 1)
+			a.fail(&out.failures, o.Dir(), err, len(dirs) > 1)
 		case m != nil:
 			members = append(members, m)
 		default:
-			in.Dir, out.Stores = o.Name, append(out.Stores, in)
+			in.Dir, out.Stores = o.Dir(), append(out.Stores, in)
 			if len(in.Unreadable) > 0 && out.first == nil {
-				out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: o.Name,
+				out.first = &base.Error{Class: base.ErrCorrupt, Op: "inspect", Path: o.Dir(),
 					Reason: in.Unreadable[0]}
 			}
 		}
@@ -88,11 +88,11 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	return out.first
 }
 
-var inspectTask = NewTask("inspect", inspectOne)
+var askInspect = ask.New("inspect", inspectOne)
 
 // inspectOne shows one store, and returns nil for PD. If only the raft store is damaged, it shows
 // the rest.
-func inspectOne(a Job, _ remote.None) (*show.Inspection, error) {
+func inspectOne(a Job, _ context.Context, _ ask.None) (*show.Inspection, error) {
 	if show.IsPD(a.FS, a.Dir) {
 		return nil, nil
 	}

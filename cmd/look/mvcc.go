@@ -49,7 +49,7 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 		return err
 	}
 	if len(c.Members) > 1 {
-		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir)
+		a.Say("the records are those of store %d, %s", from.StoreID, from.Dir())
 	}
 	if err := a.OutputDoc(r, keyDoc(r)); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 		_ = a.incomplete(in, false)
 	}
 	if unreadable(r) {
-		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir,
+		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir(),
 			Reason: "the key has a record that cannot be read",
 			Advice: advice.Say("another replica of region %d may have it", r.Region)}
 	}

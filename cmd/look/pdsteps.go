@@ -14,11 +14,7 @@ func init() {
 // StepsDirs reaches the directories from which the steps are computed.
 func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
 	places, err := a.Reach(dirs)
-	d := steps.Dirs{FS: a.FS, Temp: a.Temp}
-	for _, p := range places {
-		d.Stores = append(d.Stores, a.At(p))
-	}
-	return d, err
+	return steps.Dirs{FS: a.FS, Temp: a.Temp, Stores: a.AtAll(places)}, err
 }
 
 // pdSteps prints the steps to a running cluster.

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -87,16 +89,16 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	if err != nil {
 		return err
 	}
+	all, err := askRegions.All(ctx, a.AtAll(stores), q, nil)
+	if err != nil {
+		return err
+	}
 	var out []storeRegions
 	var raftErr error
 	found, stopped := 0, 0
-	for read := range regionsTask.Each(ctx, a, stores, q, nil) {
-		if read.Err != nil {
-			return read.Err
-		}
-		r := read.Result
-		one := storeRegions{read.Name, r.ClusterID, r.StoreID, r.Regions}
-		raftErr = cmp.Or(raftErr, read.Unpack(r.RaftErr))
+	for i, r := range all {
+		one := storeRegions{stores[i].Name, r.ClusterID, r.StoreID, r.Regions}
+		raftErr = cmp.Or(raftErr, stores[i].Unpack(r.RaftErr))
 		found += len(one.Regions)
 		for _, r := range one.Regions {
 			if r.Verdict.Starts == show.StartsNo {
@@ -141,11 +143,12 @@ type regionsRead struct {
 	RaftErr            *base.Portable
 }
 
-var regionsTask = NewTask("region", regionsOf)
+var askRegions = ask.New("region", regionsOf).Checked(
+	func(_ show.RegionQuery, r regionsRead) bool { return !slices.Contains(r.Regions, nil) })
 
 // regionsOf reads the regions of one store. If the raft store is damaged, it sets RaftErr and reads
 // only the key-value database.
-func regionsOf(a Job, q show.RegionQuery) (r regionsRead, err error) {
+func regionsOf(a Job, _ context.Context, q show.RegionQuery) (r regionsRead, err error) {
 	s, err := a.OpenStore(a.Dir, a.readAll())
 	if errors.Is(err, base.ErrCorrupt) {
 		first := err

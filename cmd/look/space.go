@@ -1,23 +1,23 @@
 package look
 
 import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/space"
 )
 
-var spaceTask = NewTask("space", func(j Job, safePoint mvcc.TS) (*space.Report, error) {
-	r, err := clean.FindSpace(j.FS, j.Dir,
+var askSpace = ask.New("space", Job.findSpace).Checked(ask.NotNil)
+
+func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*space.Report, error) {
+	return clean.FindSpace(j.FS, j.Dir,
 		space.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
-	if err == nil {
-		r.Locate(remote.Parse(j.Name).Locate)
-	}
-	return r, err
-})
+}
 
 // space shows what can be deleted. With a directory of PD, it knows the GC safe point.
 func (a *App) space(dirs []string) error {
@@ -33,7 +33,7 @@ func (a *App) space(dirs []string) error {
 	if known != nil && known.SafePointKnown {
 		safePoint = known.SafePoint.TS
 	}
-	all, err := spaceTask.All(a.Root.Context(), a, a.TryReach(stores), safePoint, nil)
+	all, err := askSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint, nil)
 	if err != nil {
 		return err
 	}

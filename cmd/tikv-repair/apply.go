@@ -113,13 +113,14 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	}
 	ro := releaseArgs{Plan: sent}
 	var dirs []console.Store
-	for o := range resultsTask.Each(ctx, a.App, stores, sent, nil) {
-		if o.Err != nil {
-			return o.Err
-		}
-		ro.Results = append(ro.Results, o.Result...) // Release names the stores without a result
-		if a.isDir(o.Store) {
-			dirs = append(dirs, o.Store)
+	results, err := askResults.All(ctx, a.AtAll(stores), sent, nil)
+	if err != nil {
+		return err
+	}
+	ro.Results = slices.Concat(results...) // Release names the stores without a result
+	for _, s := range stores {
+		if a.isDir(s) {
+			dirs = append(dirs, s)
 		}
 	}
 	if len(dirs) == 0 {

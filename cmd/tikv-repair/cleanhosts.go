@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -27,13 +28,19 @@ func cleanOptions(a *look.App, dryRun bool) clean.Options {
 		DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
 }
 
-var seeTask = look.NewTask("clean/see", func(j look.Job, _ remote.None) (clean.Seen, error) {
+var (
+	askSee   = ask.New("clean/see", see)
+	askClean = ask.New("clean", cleanOne).Checked(ask.NotNil)
+	askSpace = ask.New("clean/space", cleanSpace).Checked(ask.NotNil)
+)
+
+func see(j look.Job, _ context.Context, _ ask.None) (clean.Seen, error) {
 	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, false))
 	s.Dir = j.Name
 	return s, err
-})
+}
 
-var cleanTask = look.NewTask("clean", func(j look.Job, c cleanArgs) (res *clean.Result, err error) {
+func cleanOne(j look.Job, _ context.Context, c cleanArgs) (res *clean.Result, err error) {
 	o := cleanOptions(j.App, c.DryRun)
 	o.OnlyDamaged = c.OnlyDamaged
 	o.Elsewhere = slices.DeleteFunc(slices.Clone(c.Seen),
@@ -46,17 +53,12 @@ var cleanTask = look.NewTask("clean", func(j look.Job, c cleanArgs) (res *clean.
 	}
 	res.Dirs[0].Dir = j.Name
 	return res, nil
-})
+}
 
-var spaceTask = look.NewTask("clean/space",
-	func(j look.Job, c cleanArgs) (*clean.SpaceResult, error) {
-		res, err := clean.Space(j.FS, []string{j.Dir},
-			clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
-		if err == nil {
-			res.Stores[0].Locate(remote.Parse(j.Name).Locate)
-		}
-		return res, err
-	})
+func cleanSpace(j look.Job, _ context.Context, c cleanArgs) (*clean.SpaceResult, error) {
+	return clean.Space(j.FS, []string{j.Dir},
+		clean.SpaceOptions{Open: j.ScanOptions(), DryRun: !c.Yes})
+}
 
 // cleanAll is clean.Run for directories on any hosts.
 func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*clean.Result, error) {
@@ -69,14 +71,14 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	}
 	args := cleanArgs{DryRun: o.DryRun, OnlyDamaged: o.OnlyDamaged}
 	if len(stores) > 1 {
-		if args.Seen, err = seeTask.All(ctx, a.App, stores, remote.None{}, nil); err != nil {
+		if args.Seen, err = askSee.All(ctx, a.AtAll(stores), ask.None{}, nil); err != nil {
 			return nil, err
 		}
 	}
 	res := new(clean.Result)
 	round := func() error {
 		*res = clean.Result{State: commit.StateUnchanged}
-		return allOf(ctx, a, cleanTask, stores, args, func(r *clean.Result) {
+		return allOf(ctx, a, askClean, stores, args, func(r *clean.Result) {
 			if res.Dirs = append(res.Dirs, r.Dirs...); r.State != commit.StateUnchanged {
 				res.State = r.State
 			}
@@ -108,7 +110,7 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 	res := new(clean.SpaceResult)
 	round := func(yes bool) error {
 		*res = clean.SpaceResult{State: commit.StateUnchanged}
-		return allOf(ctx, a, spaceTask, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
+		return allOf(ctx, a, askSpace, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
 			res.Stores, res.Bytes = append(res.Stores, r.Stores...), res.Bytes+r.Bytes
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
@@ -139,13 +141,13 @@ func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
 	return stores, err
 }
 
-// allOf runs a task to its end on all stores, also if it fails on some.
-func allOf[R any](ctx context.Context, a *app, t look.Task[cleanArgs, R], stores []console.Store,
-	args cleanArgs, add func(R)) error {
+// allOf asks all stores, also if it fails on some.
+func allOf[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
+	stores []console.Store, args cleanArgs, add func(R)) error {
 	var errs []error
-	for o := range t.Each(ctx, a.App, stores, args, nil) {
+	for _, o := range q.Try(ctx, a.AtAll(stores), args) {
 		if errs = append(errs, o.Err); o.Err == nil {
-			add(o.Result)
+			add(o.Answer)
 		}
 	}
 	return a.FirstError(errs)

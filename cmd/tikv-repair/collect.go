@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -158,7 +159,7 @@ func (a *app) writeReport(ctx context.Context, stores []console.Store, file stri
 			c.PD = append(c.PD, collectedPD{args.PDDirs, p.ClusterID, len(p.Stores),
 				len(p.Regions)})
 		}
-		all, err := collectTask.All(ctx, a.App, stores, args, w)
+		all, err := askCollect.All(ctx, a.AtAll(stores), args, w)
 		for _, s := range all {
 			c.Stores, c.tablets = append(c.Stores, s.Store), c.tablets || s.Tablets
 		}
@@ -232,10 +233,11 @@ type storeReported struct {
 	Tablets bool
 }
 
-var collectTask = look.NewTask("collect", collectStore)
+var askCollect = ask.NewOutput("collect", collectStore)
 
 // collectStore writes the report of one store.
-func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
+func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer) (r storeReported,
+	err error) {
 	a.Known = func(problem.Problem) bool { return true } // the report names all damage
 	o, err := c.options(a.App)
 	if err != nil {
@@ -248,7 +250,7 @@ func collectStore(a look.Job, c collectArgs) (r storeReported, err error) {
 	so.NoRegions, so.Overrides.RaftLost = o.PlanID == "", o.RaftLost
 	regions := uint64(0)
 	o.Regions = &regions
-	s, err := repair.Collect(a.Ctx, a.Out, so, o, func(so scan.Options) (*scan.Store, error) {
+	s, err := repair.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
 		s, err := scan.Open(a.FS, a.Dir, so)
 		if err == nil && c.PD != nil && !s.IdentLost && s.Ident.ClusterID != c.PD[0].ClusterID {
 			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -59,13 +60,16 @@ func (a *app) isDir(s console.Store) bool {
 	return err == nil && st.IsDir()
 }
 
-var resultsTask = look.NewTask("results", func(j look.Job, s sentPlan) ([]*repair.Result, error) {
+var askResults = ask.New("results", readResults).Checked(
+	func(_ sentPlan, all []*repair.Result) bool { return !slices.Contains(all, nil) })
+
+func readResults(j look.Job, _ context.Context, s sentPlan) ([]*repair.Result, error) {
 	p, err := s.read()
 	if err != nil {
 		return nil, err
 	}
 	return repair.ReadResults(j.FS, j.Dir, p)
-})
+}
 
 type releaseArgs struct {
 	Plan    sentPlan
@@ -74,9 +78,9 @@ type releaseArgs struct {
 	ask     func() (bool, error) // on this machine
 }
 
-var releaseTask = look.NewTask("release", releaseStore)
+var askRelease = ask.New("release", releaseStore).Checked(ask.NotNil)
 
-func releaseStore(j look.Job, o releaseArgs) (*repair.Released, error) {
+func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*repair.Released, error) {
 	p, err := o.Plan.read()
 	if err != nil {
 		return nil, err
@@ -97,7 +101,7 @@ func releaseStore(j look.Job, o releaseArgs) (*repair.Released, error) {
 func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
 	yes bool) (*repair.Released, error) {
 	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
-	r, declined := releaseTask.On(ctx, a.App, s, o, nil)
+	r, declined := askRelease.Of(ctx, a.At(s), o)
 	if s.Session == nil || !errors.Is(declined, base.ErrDeclined) {
 		return r, declined
 	}
@@ -105,5 +109,5 @@ func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
 	if o.Yes, err = o.ask(); !o.Yes {
 		return nil, cmp.Or(err, declined)
 	}
-	return releaseTask.On(ctx, a.App, s, o, nil)
+	return askRelease.Of(ctx, a.At(s), o)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -11,9 +12,9 @@ import (
 )
 
 func init() {
-	look.Serve(func(a *look.App, s *remote.Server, dir string) {
+	look.Serve(func(a *look.App, s *remote.Server, l *ask.Local) {
 		remotestore.Serve(s, remotestore.Host{FS: a.FS, Scan: a.ScanOptions(), Threads: a.Threads,
-			Say: a.Say}, dir)
+			Say: a.Say, Local: l}, l.Dir())
 	})
 }
 

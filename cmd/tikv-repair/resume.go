@@ -63,7 +63,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		if err != nil {
 			return nil, err
 		}
-		return resultsTask.On(cmd.Context(), a.App, at[0], sent, nil)
+		return askResults.Of(cmd.Context(), a.At(at[0]), sent)
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -345,9 +347,9 @@ func (t *tiupRun) shorten(command []advice.Arg) []advice.Arg {
 	return short
 }
 
-var unitTask = look.NewTask("tiup/unit",
-	func(j look.Job, units map[string]tiup.Unit) (tiup.UnitState, error) {
-		return units[j.Name].State(j.Ctx), nil
+var askUnit = ask.New("tiup/unit",
+	func(j look.Job, ctx context.Context, units map[string]tiup.Unit) (tiup.UnitState, error) {
+		return units[j.Name].State(ctx), nil
 	})
 
 // refuseUnits refuses a change while systemd would start a server. One that crashes holds no lock
@@ -365,7 +367,7 @@ func (a *app) refuseUnits(cmd *cobra.Command, nodes tiup.Nodes) error {
 	for i, n := range nodes {
 		units[stores[i].Name] = tiup.Unit{Name: n.Unit(), User: a.tiup.UserUnits}
 	}
-	states, err := unitTask.All(cmd.Context(), a.App, stores, units, nil)
+	states, err := askUnit.All(cmd.Context(), a.AtAll(stores), units, nil)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -16,22 +17,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
-var lastRepairTask = look.NewTask("tiup/last-repair",
-	func(j look.Job, _ remote.None) (steps.LastRepair, error) { return steps.Last(j.FS, j.Dir) })
+var askLastRepair = ask.New("tiup/last-repair",
+	func(j look.Job, _ context.Context, _ ask.None) (steps.LastRepair, error) {
+		return steps.Last(j.FS, j.Dir)
+	})
 
 // lastRepair returns the newest repair of the stores among nodes.
 func (a *app) lastRepair(ctx context.Context, nodes tiup.Nodes) (last steps.LastRepair) {
 	stores := a.TryReach(nodes.Of(tiup.TiKV).Dirs())
 	// A store that cannot tell is no reason to leave out any. The command reports its error.
-	for o := range lastRepairTask.Each(ctx, a.App, stores, remote.None{}, nil) {
-		if o.Err == nil && o.Result.Started > last.Started {
-			last = o.Result
+	for _, o := range askLastRepair.Try(ctx, a.AtAll(stores), ask.None{}) {
+		if o.Err == nil && o.Answer.Started > last.Started {
+			last = o.Answer
 		}
 	}
 	return last
@@ -96,11 +98,11 @@ func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learn
 	}
 	var reports bytes.Buffer
 	args := collectArgs{Now: a.Now(), Quick: true, RaftLost: isSet(cmd, "raft-lost")}
-	_, err = collectTask.All(cmd.Context(), a.App, stores, args, &reports)
+	_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
 	if errors.Is(err, repair.ErrDamageMet) {
 		reports.Reset()
 		args.Quick = false
-		_, err = collectTask.All(cmd.Context(), a.App, stores, args, &reports)
+		_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
 	}
 	var in plan.Input
 	if err == nil {

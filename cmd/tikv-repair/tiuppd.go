@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -22,8 +23,8 @@ type member struct {
 	Installed bool               // it has the program and its configuration
 }
 
-var memberTask = look.NewTask("tiup/member",
-	func(j look.Job, servers map[string]resume.Server) (m member, err error) {
+var askMember = ask.New("tiup/member",
+	func(j look.Job, _ context.Context, servers map[string]resume.Server) (m member, err error) {
 		program, _ := base.Exists(j.FS, servers[j.Name].Program)
 		config, _ := base.Exists(j.FS, servers[j.Name].Config)
 		m.Installed = program && config
@@ -37,12 +38,11 @@ func (a *app) askMembers(ctx context.Context, nodes tiup.Nodes) map[tiup.Node]me
 	for i, n := range nodes {
 		servers[stores[i].Name] = serverOf(n)
 	}
-	all, i := map[tiup.Node]member{}, 0
-	for o := range memberTask.Each(ctx, a.App, stores, servers, nil) {
+	all := map[tiup.Node]member{}
+	for i, o := range askMember.Try(ctx, a.AtAll(stores), servers) {
 		if o.Err == nil {
-			all[nodes[i]] = o.Result
+			all[nodes[i]] = o.Answer
 		}
-		i++
 	}
 	return all
 }
@@ -58,19 +58,21 @@ func serverOf(n tiup.Node) resume.Server {
 	return s
 }
 
-// revival is the argument of reviveTask. Without a Server, the member is only retired.
+// revival is the argument of askRevive. Without a Server, the member is only retired.
 type revival struct {
 	Server *resume.Server
 	restart.Revival
 	Now time.Time
 }
 
-var reviveTask = look.NewTask("tiup/revive", func(j look.Job, r revival) (string, error) {
+var askRevive = ask.New("tiup/revive", revive)
+
+func revive(j look.Job, ctx context.Context, r revival) (string, error) {
 	if r.Server == nil {
 		return resume.Retire(j.FS, j.Dir, r.Now)
 	}
-	return resume.Revive(j.Ctx, j.FS, j.Dir, *r.Server, r.Revival, r.Now)
-})
+	return resume.Revive(ctx, j.FS, j.Dir, *r.Server, r.Revival, r.Now)
+}
 
 // tiupPD is the PD that resume starts.
 type tiupPD struct {
@@ -161,7 +163,7 @@ func (p *tiupPD) revive(ctx context.Context) error {
 			r.Server = new(serverOf(n))
 			p.Say("making %s the only member of PD", n.ID())
 		}
-		kept, err := reviveTask.On(ctx, p.App, stores[i], r, nil)
+		kept, err := askRevive.Of(ctx, p.At(stores[i]), r)
 		if err != nil {
 			return err
 		}

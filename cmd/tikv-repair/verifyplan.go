@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -46,17 +48,15 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	if err != nil {
 		return err
 	}
-	v := verifiedPlan{PlanID: p.PlanID, Stores: []*verify.Proof{}, Differ: []verify.Violation{},
-		Consistency: p.Consistency}
+	v := verifiedPlan{PlanID: p.PlanID, Differ: []verify.Violation{}, Consistency: p.Consistency}
 	problems := 0
 	a.Track(stores)
-	for r := range proofTask.Each(cmd.Context(), a.App, stores, proofArgs{sent, o.hash}, nil) {
-		if r.Err != nil {
-			return r.Err
-		}
-		proof := r.Result
+	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores), proofArgs{sent, o.hash}, nil)
+	if err != nil {
+		return err
+	}
+	for _, proof := range v.Stores {
 		problems += len(proof.Violations)
-		v.Stores = append(v.Stores, proof)
 		a.Page.Violations(proof.Violations)
 	}
 	if o.out != "" {
@@ -87,10 +87,10 @@ type proofArgs struct {
 	Hash bool
 }
 
-var proofTask = look.NewTask("verify", proof)
+var askProof = ask.New("verify/plan", proof).Checked(ask.NotNil)
 
 // proof verifies a store, or reads the result of a verify on another machine.
-func proof(a look.Job, o proofArgs) (*verify.Proof, error) {
+func proof(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
 	p, err := o.Plan.read()
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func proof(a look.Job, o proofArgs) (*verify.Proof, error) {
 	m := new(scan.Meter)
 	stop := console.Watch(s.FS, "verify", m)
 	defer stop()
-	return verify.Prove(a.Ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
+	return verify.Prove(ctx, s, verify.ProofOptions{Plan: p, Hash: o.Hash,
 		Threads: a.Threads, Meter: m})
 }
 

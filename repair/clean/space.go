@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
@@ -28,6 +29,13 @@ type SpaceResult struct {
 	State  string          `json:"state"` // unchanged, dry-run or done
 	Stores []*space.Report `json:"stores"`
 	Bytes  int64           `json:"bytes"` // of all files that are deleted
+}
+
+// Locate implements ask.Located.
+func (r *SpaceResult) Locate(h ask.Host) {
+	for _, s := range r.Stores {
+		s.Locate(h)
+	}
 }
 
 // Space deletes the files that space.Find lists, for good. It writes nothing, so it works on a full

@@ -7,7 +7,7 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
-	"github.com/tikv-repair/tikv-repair/compare"
+	asked "github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/remote"
@@ -20,6 +20,7 @@ import (
 
 // Host is what a far end has of its own.
 type Host struct {
+	Local   *asked.Local
 	FS      base.FS
 	Scan    scan.Options
 	Threads int // the control host may have other cores
@@ -92,18 +93,17 @@ func (s *server) serveStore(l repair.Store) {
 	digests.handle(s, func(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 		return s.guarded.Digests(ctx, q)
 	})
-	survey.handle(s, l.Survey)
-	lookUp.handle(s, l.LookUp)
+	survey.handle(s, step(func(ctx context.Context) error {
+		_, err := l.History(ctx, s.Local)
+		return err
+	}))
 	preview.handle(s, l.Preview)
 	checkDisk.handle(s, step(l.CheckDisk))
 	measure.handle(s, ask(l.Measure))
 	checkSpace.handle(s, step(l.CheckSpace))
 	commit.handle(s, ask(l.Commit))
-	var examined struct{ compare.Store }
-	serve := sync.OnceFunc(func() { compare.Serve(s.Server, &examined) })
-	replicas.handle(s, step(func(ctx context.Context) (err error) {
-		examined.Store, err = l.Replicas(ctx)
-		serve()
+	replicas.handle(s, step(func(ctx context.Context) error {
+		_, err := l.Replicas(ctx, s.Local)
 		return err
 	}))
 	release.handle(s, step(l.Release))

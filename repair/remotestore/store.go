@@ -10,15 +10,13 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
-	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/compare"
+	asked "github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // The calls of repair.Store. A plan travels as its file, whose hash the far end checks.
@@ -40,8 +38,7 @@ const (
 	digests     call[plan.RowQuery, []plan.RowDigest]         = "store/digests"
 	rows        items[plan.RowQuery, plan.Row]                = "store/rows"
 	tables      items[none, plan.TableName]                   = "store/tables"
-	survey      call[history.SurveyRequest, *history.Survey]  = "store/survey"
-	lookUp      call[history.Questions, *history.Answers]     = "store/look-up"
+	survey      call[none, none]                              = "store/history"
 	preview     call[repair.PreviewRequest, *repair.Prepared] = "store/preview"
 	checkDisk   call[none, none]                              = "store/check-disk"
 	measure     call[none, *repair.Result]                    = "store/measure"
@@ -160,10 +157,8 @@ func (s store) Fingerprint(ctx context.Context) (plan.Fingerprint, error) {
 	return fingerprint.do(ctx, s.place, none{}, nil)
 }
 
-// Replicas makes the far end answer the calls of compare.Remote.
-func (s store) Replicas(ctx context.Context) (compare.Store, error) {
-	return compare.Remote{Remote: cluster.Remote{Session: s.Session}},
-		failure(replicas.do(ctx, s.place, none{}, nil))
+func (s store) Replicas(ctx context.Context, _ *asked.Local) (asked.Store, error) {
+	return asked.Remote(s.Session), failure(replicas.do(ctx, s.place, none{}, nil))
 }
 
 // Report names the host in the first line: the planner takes the directory of a store from it.
@@ -231,16 +226,8 @@ func (s store) Tables(ctx context.Context, fn func(plan.TableName)) error {
 	return nil
 }
 
-func (s store) Survey(ctx context.Context, r history.SurveyRequest) (*history.Survey, error) {
-	v, err := survey.do(ctx, s.place, r, nil)
-	if err == nil {
-		v.Dir = s.Dir()
-	}
-	return v, err
-}
-
-func (s store) LookUp(ctx context.Context, q history.Questions) (*history.Answers, error) {
-	return lookUp.do(ctx, s.place, q, nil)
+func (s store) History(ctx context.Context, _ *asked.Local) (asked.Store, error) {
+	return asked.Remote(s.Session), failure(survey.do(ctx, s.place, none{}, nil))
 }
 
 func (s store) Preview(ctx context.Context, r repair.PreviewRequest) (*repair.Prepared, error) {

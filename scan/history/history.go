@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -16,15 +17,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Source is one store, in this process or on another host. Requests and answers are plain data,
-// and hold no value of a row.
-type Source interface {
-	// Survey reads SST properties, write-ahead logs, locks and raft logs. It reads a whole SST of
-	// the write column family only if its properties cannot be trusted.
-	Survey(context.Context, SurveyRequest) (*Survey, error)
-	// LookUp answers each question, in the order given.
-	LookUp(context.Context, Questions) (*Answers, error)
-}
+// The questions and their answers hold no value of a row.
+var (
+	askSurvey = ask.New("history/survey", Local.Survey).Checked(ask.NotNil)
+	askLookUp = ask.New("history/look-up", Local.LookUp).Checked(Questions.Answered)
+)
 
 // SurveyRequest has the fields of Options that a store needs. Memory is the share of one store.
 type SurveyRequest struct {
@@ -48,6 +45,9 @@ type Survey struct {
 	Unreadable []string
 }
 
+// Locate implements ask.Located.
+func (s *Survey) Locate(h ask.Host) { s.Dir = h.String() }
+
 // Replica is a region without its peers, and its applied index on one store.
 type Replica struct {
 	Region  raftstate.Region
@@ -70,28 +70,29 @@ type Options struct {
 	Until mvcc.TS
 	// Memory bounds the locks of all stores together; 0: each store's own bound applies.
 	Memory int64
-	// Each calls ask with the index of every source, maybe side by side. Nil: one after the other.
-	Each func(ctx context.Context, ask func(ctx context.Context, source int) error) error
+	// PerHost is the limit of ask.Each.
+	PerHost int
 }
 
 // Limits is Find for stores that this process has opened, with their raft stores.
 func Limits(ctx context.Context, stores []*scan.Store, pd *plan.PDReport,
 	o Options) (*limits.Limits, error) {
-	var sources []Source
+	var sources []ask.Store
 	for _, s := range stores {
-		sources = append(sources, Local{s})
+		sources = append(sources, ask.NewLocal(s.Layout.Dir, Local{s}))
 	}
 	return Find(ctx, sources, pd, o)
 }
 
-// Find finds the timestamps to which the stores of one cluster can return. pd may be nil. An error
-// of class ErrUsage means that the stores, or PD, do not belong together.
-func Find(ctx context.Context, sources []Source, pd *plan.PDReport,
+// Find finds the timestamps to which the stores of one cluster can return. Each store needs
+// Attach. pd may be nil. An error of class ErrUsage means that the stores, or PD, do not
+// belong together.
+func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 	o Options) (*limits.Limits, error) {
 	q := newInquiry(sources, o)
 	surveys := make([]*Survey, len(sources))
-	err := q.o.Each(ctx, func(ctx context.Context, i int) (err error) {
-		surveys[i], err = sources[i].Survey(ctx, SurveyRequest{NoLogs: o.NoLogs,
+	err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
+		surveys[i], err = askSurvey.Of(ctx, s, SurveyRequest{NoLogs: o.NoLogs,
 			Memory: o.Memory / int64(len(sources))})
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -344,7 +345,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := newInquiry([]Source{Local{s}}, Options{})
+	q := newInquiry([]ask.Store{ask.NewLocal("", Local{s})}, Options{})
 	one := q.store(0, survey)
 	hide := behind{one.View, region, since}
 	one.View = hide

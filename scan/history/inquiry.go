@@ -1,11 +1,13 @@
 package history
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -15,11 +17,17 @@ import (
 
 // Questions are the lookups of one round on one store.
 type Questions struct {
+	// Keys are sorted, so that each run of plan writes the same question into its file.
 	Keys []TxnKey
 	Logs []LogRange
 	// Starts are sorted. Their commit records up to Until are searched at all keys.
 	Starts []mvcc.TS
 	Until  mvcc.TS
+}
+
+// Answered tells whether a has an answer for each key and log range.
+func (q Questions) Answered(a *Answers) bool {
+	return a != nil && len(a.Keys) == len(q.Keys) && len(a.Logs) == len(q.Logs)
 }
 
 // TxnKey is one transaction at one raw user key.
@@ -59,24 +67,20 @@ type LogAnswer struct {
 // and finds nothing. Then each store answers all its open questions at once, and Find runs again.
 // So the rounds depend on how lookups depend on each other, and not on their number.
 type inquiry struct {
-	sources []Source
+	sources []ask.Store
 	o       Options
 	views   []*answered
 	commits map[mvcc.TS]mvcc.TS // by start_ts; 0: none
 	starts  map[mvcc.TS]bool    // whose commit is not known yet
 }
 
-func newInquiry(sources []Source, o Options) *inquiry {
-	if o.Each == nil {
-		o.Each = func(ctx context.Context, ask func(context.Context, int) error) (err error) {
-			for i := 0; i < len(sources) && err == nil; i++ {
-				err = ask(ctx, i)
-			}
-			return err
-		}
-	}
+func newInquiry(sources []ask.Store, o Options) *inquiry {
 	return &inquiry{sources: sources, o: o, views: make([]*answered, len(sources)),
 		commits: map[mvcc.TS]mvcc.TS{}}
+}
+
+func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.Store) error) error {
+	return ask.Each(ctx, q.sources, q.o.PerHost, do)
 }
 
 // store returns the input of limits.Find for one source.
@@ -111,8 +115,8 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 		l, err := limits.Find(in)
 		switch {
 		case slices.ContainsFunc(q.views, (*answered).asks):
-			err = q.o.Each(ctx, func(ctx context.Context, i int) error {
-				return q.views[i].ask(ctx, q.sources[i])
+			err = q.each(ctx, func(ctx context.Context, i int, s ask.Store) error {
+				return q.views[i].ask(ctx, s)
 			})
 		case len(q.starts) > 0: // last, because this search reads whole SSTs
 			err = q.searchCommits(ctx)
@@ -126,16 +130,16 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 }
 
 func (q *inquiry) searchCommits(ctx context.Context) error {
-	ask := Questions{Starts: slices.Sorted(maps.Keys(q.starts)),
+	open := Questions{Starts: slices.Sorted(maps.Keys(q.starts)),
 		Until: cmp.Or(q.o.Until, mvcc.MaxTS)}
 	found := make([]*Answers, len(q.sources))
-	if err := q.o.Each(ctx, func(ctx context.Context, i int) (err error) {
-		found[i], err = q.sources[i].LookUp(ctx, ask)
+	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
+		found[i], err = askLookUp.Of(ctx, s, open)
 		return err
 	}); err != nil {
 		return err
 	}
-	for _, start := range ask.Starts {
+	for _, start := range open.Starts {
 		for _, a := range found {
 			q.commits[start] = max(q.commits[start], a.Commits[start])
 		}
@@ -155,11 +159,14 @@ type answered struct {
 
 func (v *answered) asks() bool { return len(v.open.Keys)+len(v.open.Logs) > 0 }
 
-func (v *answered) ask(ctx context.Context, s Source) error {
+func (v *answered) ask(ctx context.Context, s ask.Store) error {
 	if !v.asks() {
 		return nil
 	}
-	a, err := s.LookUp(ctx, v.open)
+	slices.SortFunc(v.open.Keys, func(a, b TxnKey) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))
+	})
+	a, err := askLookUp.Of(ctx, s, v.open)
 	if err != nil {
 		return err
 	}

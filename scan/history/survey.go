@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -14,10 +15,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Local is the Source of a store that this process has opened, with its raft store.
+// Local answers Find beside the data.
 type Local struct{ Store *scan.Store }
 
-// Survey implements Source.
+// Attach makes to answer Find from a store that is opened with its raft store.
+func Attach(to *ask.Local, s *scan.Store) { to.Attach(Local{s}) }
+
+// Survey reads SST properties, write-ahead logs, locks and raft logs. It reads a whole SST of the
+// write column family only if its properties cannot be trusted.
 func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
 	v, err := openView(l.Store)
 	if err != nil {
@@ -26,7 +31,7 @@ func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
 	return v.survey(ctx, r)
 }
 
-// LookUp implements Source.
+// LookUp answers each question, in the order given.
 func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) {
 	a = new(Answers)
 	if a.Keys, err = l.keys(ctx, q.Keys); err != nil {

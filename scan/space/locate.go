@@ -1,7 +1,12 @@
 package space
 
-// Locate replaces the directories that name the store and its disks, for example by HOST:DIR.
-func (r *Report) Locate(to func(dir string) string) {
+import (
+	"github.com/tikv-repair/tikv-repair/ask"
+)
+
+// Locate implements ask.Located.
+func (r *Report) Locate(h ask.Host) {
+	to := h.Locate
 	r.Dir = to(r.Dir)
 	for _, d := range r.Disks {
 		d.Dir = to(d.Dir)

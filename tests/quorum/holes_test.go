@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	readers "github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -37,22 +37,22 @@ func (h *holey) Report(ctx context.Context, o report.Options, out io.Writer) err
 	return err
 }
 
-func (h *holey) Replicas(ctx context.Context) (compare.Store, error) {
-	s, err := h.Store.Replicas(ctx)
+func (h *holey) Replicas(ctx context.Context, to *ask.Local) (ask.Store, error) {
+	s, err := h.Store.Replicas(ctx, to)
 	if h.blind {
 		s, h.blind = withoutReplicas{s}, false
 	}
 	return s, err
 }
 
-type withoutReplicas struct{ compare.Store }
+type withoutReplicas struct{ ask.Store }
 
-func (s withoutReplicas) Describe(ctx context.Context, ahead bool) (*readers.Info, error) {
-	info, err := s.Store.Describe(ctx, ahead)
-	if err == nil {
-		info.Replicas = nil
+func (s withoutReplicas) Ask(ctx context.Context, c ask.Call) error {
+	err := s.Store.Ask(ctx, c)
+	if info, ok := c.Answer.(**readers.Info); ok && err == nil {
+		(*info).Replicas = nil
 	}
-	return info, err
+	return err
 }
 
 // One store has lost old rows, which no raft log has. Each hole lets the planner prove its replica

@@ -1,0 +1,73 @@
+package ask
+
+import (
+	"context"
+	"io"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// All asks all stores with the limit HereInTurn. Answers and outputs have the order of the stores.
+func (q Question[A, R]) All(ctx context.Context, stores []Store, arg A, out io.Writer) ([]R,
+	error) {
+	all, turns := make([]R, len(stores)), make([]chan struct{}, len(stores)+1)
+	for i := range turns {
+		turns[i] = make(chan struct{})
+	}
+	close(turns[0])
+	err := Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) (err error) {
+		w := turn{ctx, turns[i], out}
+		if all[i], err = q.To(ctx, s, arg, w); err != nil {
+			return err
+		}
+		if err = w.wait(); err == nil {
+			close(turns[i+1])
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// turn holds back the output of a store until the stores before it are done.
+type turn struct {
+	ctx   context.Context
+	begun <-chan struct{}
+	out   io.Writer
+}
+
+func (t turn) wait() error {
+	select {
+	case <-t.begun:
+		return nil
+	case <-t.ctx.Done():
+		return base.Interrupted(t.ctx)
+	}
+}
+
+func (t turn) Write(p []byte) (int, error) {
+	if err := t.wait(); err != nil {
+		return 0, err
+	}
+	return t.out.Write(p)
+}
+
+// Outcome is the answer or the error of one store.
+type Outcome[R any] struct {
+	Store
+	Answer R
+	Err    error
+}
+
+// Try is All for a question without output, and for a caller that goes on without some stores.
+func (q Question[A, R]) Try(ctx context.Context, stores []Store, arg A) []Outcome[R] {
+	all := make([]Outcome[R], len(stores))
+	_ = Each(ctx, stores, HereInTurn, func(ctx context.Context, i int, s Store) error {
+		answer, err := q.Of(ctx, s, arg)
+		all[i] = Outcome[R]{s, answer, err}
+		return nil
+	})
+	return all
+}
