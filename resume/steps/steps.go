@@ -145,8 +145,8 @@ func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *rep
 	}
 	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "compute the steps for PD",
 		Reason: "no backup has a readable plan of the repair " + id, Err: err,
-		Advice: advice.Say("start no TiKV. Take the repair back with `undo %D`, and run it again",
-			d.names())}
+		Advice: advice.Say("start no TiKV. Take the repair back with `undo --plan-id %s %D`, "+
+			"and run it again", id, d.names())}
 }
 
 // backups returns the directories of a repair: all that it has recorded, unless the given stores
