@@ -1,11 +1,9 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -64,18 +62,12 @@ func commands(a *txtar.Archive) (out []string) {
 	return out
 }
 
-// statusesOnly takes out of a script what compares texts, and puts in the exit statuses of today.
+// statusesOnly takes out of a script what compares texts, and puts in the exceptions.
 func statusesOnly(file, script string) string {
 	lines := strings.Split(script, "\n")
 	for i, l := range lines {
-		was := 0
-		_, err := fmt.Sscanf(l, "status %d ", &was)
-		now := promise.Status(file, l, was)
-		switch {
-		case aboutText.MatchString(l), now == promise.Skip:
+		if lines[i] = promise.Today(file, l); aboutText.MatchString(l) {
 			lines[i] = ""
-		case err == nil:
-			lines[i] = strings.Replace(l, strconv.Itoa(was), strconv.Itoa(now), 1)
 		}
 	}
 	return strings.Join(lines, "\n")

@@ -37,29 +37,26 @@ func TestReleasedPages(t *testing.T) {
 	}
 }
 
-// commands returns the directives and the commands of a page, each command with the exit status
-// that it must have today. Without a file, that is the status that the page shows.
+// commands returns the directives and the commands of a page, each command with its exit status.
+// With the name of a released file, they are those of promise.Today.
 func (p *page) commands(file string) (out []string) {
 	for i, s := range p.steps {
 		if len(s.directive) > 0 {
 			out = append(out, strings.Join(s.directive, " "))
 		} else if s.command != askStatus {
-			out = append(out, fmt.Sprintf("%s: %d", s.command, p.status(i, file)))
+			out = append(out, fmt.Sprintf("%s: %d", promise.Today(file, s.command), p.status(i)))
 		}
 	}
 	return out
 }
 
-// status returns how command i must end today.
-func (p *page) status(i int, file string) int {
+// status returns the exit status that the page shows for command i.
+func (p *page) status(i int) int {
 	want := 0
 	if i+1 < len(p.steps) && p.steps[i+1].command == askStatus {
 		want, _ = strconv.Atoi(p.lines[p.steps[i+1].from])
 	}
-	if file == "" {
-		return want
-	}
-	return promise.Status(file, p.steps[i].command, want)
+	return want
 }
 
 // replay plays a page, and compares the exit statuses and the rows, not the texts.
@@ -74,9 +71,9 @@ func (p *page) replay(t *testing.T, file string) {
 		if s.command == askStatus {
 			continue
 		}
-		want := p.status(i, file)
-		if out, got := at.world.shell(t, s.command); got != want {
-			t.Errorf("%s: %s\nended with status %d, not %d\n%s", where, s.command, got, want,
+		command, want := promise.Today(file, s.command), p.status(i)
+		if out, got := at.world.shell(t, command); got != want {
+			t.Errorf("%s: %s\nended with status %d, not %d\n%s", where, command, got, want,
 				strings.Join(out, "\n"))
 		}
 	}
