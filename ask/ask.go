@@ -43,7 +43,7 @@ type Call struct {
 
 	endless bool        // see NewStream
 	fits    func() bool // see Checked
-	direct  func(context.Context, *Local) error
+	direct  func(context.Context, *Local, io.Writer) error
 }
 
 // None is the argument or the answer of a question that has none.
@@ -58,16 +58,21 @@ type Question[A, R any] struct {
 }
 
 // decoded is a question whose argument is JSON.
-type decoded func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
+type decoded struct {
+	output bool
+	do     func(ctx context.Context, l *Local, arg []byte, out io.Writer) (any, error)
+}
 
 // questions has all questions of the program, by name.
-var questions = map[string]decoded{}
+var questions = map[string]*decoded{}
 
 // New defines a question, as the value of a package variable. The first argument of f is the state
 // of its type that is attached to the Local.
 func New[S, A, R any](name string, f func(S, context.Context, A) (R, error)) Question[A, R] {
-	return NewOutput(name,
+	q := NewOutput(name,
 		func(s S, ctx context.Context, arg A, _ io.Writer) (R, error) { return f(s, ctx, arg) })
+	questions[name].output = false
+	return q
 }
 
 // NewOutput is New for a question that also writes bytes. A host may send MaxAnswer of them.
@@ -84,7 +89,7 @@ func NewOutput[S, A, R any](name string,
 	if questions[name] != nil {
 		panic("two questions have the name " + name)
 	}
-	questions[name] = func(ctx context.Context, l *Local, raw []byte, out io.Writer) (any, error) {
+	decode := func(ctx context.Context, l *Local, raw []byte, out io.Writer) (any, error) {
 		var arg A
 		if err := json.Unmarshal(raw, &arg); err != nil {
 			return nil, fmt.Errorf("decode the argument of %s: %w", name, err)
@@ -92,6 +97,7 @@ func NewOutput[S, A, R any](name string,
 		r, err := q.do(ctx, l, arg, out)
 		return &r, err
 	}
+	questions[name] = &decoded{output: true, do: decode}
 	return q
 }
 
@@ -124,6 +130,9 @@ func OneEach[A, R any](arg []A, answer []R) bool { return len(arg) == len(answer
 // NotNil is a test for Checked.
 func NotNil[A, R any](_ A, answer *R) bool { return answer != nil }
 
+// Name returns the name by which the question travels.
+func (q Question[A, R]) Name() string { return q.name }
+
 // Of asks a store. If the function returns both an answer and an error, Of does so, too.
 func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 	return q.To(ctx, s, arg, io.Discard)
@@ -133,7 +142,7 @@ func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
 	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, endless: q.endless,
 		fits: func() bool { return q.fits == nil || q.fits(arg, r) },
-		direct: func(ctx context.Context, l *Local) (err error) {
+		direct: func(ctx context.Context, l *Local, out io.Writer) (err error) {
 			r, err = q.do(ctx, l, arg, out)
 			return err
 		}})

@@ -1,11 +1,11 @@
 package ask
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
 	"slices"
 	"sync"
@@ -31,7 +31,7 @@ func (l *Local) Dir() string { return l.dir }
 func (l *Local) Host() string { return "" }
 
 // Ask implements Store.
-func (l *Local) Ask(ctx context.Context, c Call) error { return c.direct(ctx, l) }
+func (l *Local) Ask(ctx context.Context, c Call) error { return c.direct(ctx, l, c.Out) }
 
 // Attach adds a state. It replaces one of the same type.
 func (l *Local) Attach(state any) {
@@ -77,16 +77,25 @@ func (l *Local) Close() (err error) {
 // ErrUnknown is the error for a question that this program does not have.
 var ErrUnknown = errors.New("there is no such question")
 
-// Answer answers a question from a file. Argument and answer are JSON.
+// Answer answers a question from a file. Argument and answer are JSON. The output of a question
+// must be lines of JSON: the answer is then a list of them.
 func (l *Local) Answer(ctx context.Context, name string, arg json.RawMessage) (json.RawMessage,
 	error) {
 	q := questions[name]
 	if q == nil {
 		return nil, fmt.Errorf("%w: %q", ErrUnknown, name)
 	}
-	answer, err := q(ctx, l, arg, io.Discard)
+	var out bytes.Buffer
+	answer, err := q.do(ctx, l, arg, &out)
 	if err != nil {
 		return nil, err
+	}
+	if q.output {
+		var lines []json.RawMessage
+		for line := range bytes.Lines(out.Bytes()) {
+			lines = append(lines, line)
+		}
+		answer = lines
 	}
 	return json.Marshal(answer)
 }

@@ -43,6 +43,12 @@ type Host struct {
 	Text func(string) string
 }
 
+// HostOf returns the Host of a store on another machine.
+func HostOf(s Store) Host {
+	at := remote.Parse(s.Dir())
+	return Host{at, at.Namer()}
+}
+
 // Located is an answer that has paths. Remote calls Locate.
 type Located interface{ Locate(Host) }
 

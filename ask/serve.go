@@ -29,7 +29,7 @@ func Serve(s *remote.Server, l *Local) {
 				ctx, cancel := context.WithCancel(s.Context())
 				defer context.AfterFunc(call, cancel)()
 				r := &response{out: out, w: deflater(out)}
-				answer, err := q(WithSay(ctx, r.say), l, arg, output{r, ctx})
+				answer, err := q.do(WithSay(ctx, r.say), l, arg, output{r, ctx})
 				return cmp.Or(err, r.end(answer))
 			})
 	}

@@ -1,47 +1,21 @@
 package plan
 
 import (
-	"encoding/json"
-
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The driver asks these questions. A store answers with its data after its part of the plan.
+// The driver asks these kinds of questions. A store answers with its data after its part of the
+// plan. Only package repair/agent knows their arguments and answers.
 const (
-	// AskDigests asks a store for digests of its rows.
-	AskDigests Kind[GuardQuery, GuardRows] = "digests"
-	// AskVersions asks a store for the keys and timestamps of its rows, without their values.
-	AskVersions Kind[GuardQuery, GuardRows] = "versions"
-	// AskPreview asks a store for the preview of its rewind.
-	AskPreview Kind[struct{}, Preview] = "preview"
-	// AskHistory asks a store for its locks, or for the records of their transactions.
-	AskHistory Kind[History, History] = "history"
+	AskDigests  = "digests"  // of its rows, for the guard
+	AskVersions = "versions" // the keys and timestamps of its rows, for the guard
+	AskPreview  = "preview"  // of its rewind
+	AskHistory  = "history"  // its locks, or the records of their transactions
 )
 
-// GuardQuery is the argument of the guard's questions.
-type GuardQuery struct {
-	Query RowQuery `json:"query"`
-}
-
-// GuardRows answers the guard's questions.
-type GuardRows struct {
-	Digests  []RowDigest `json:"digests,omitempty"`
-	Versions []Row       `json:"versions,omitempty"`
-}
-
-// Preview answers AskPreview. Only package repair reads it.
-type Preview struct {
-	Preview json.RawMessage `json:"preview,omitempty"`
-}
-
-// History is the argument and the answer of AskHistory. Only package repair reads it.
-type History struct {
-	History json.RawMessage `json:"history,omitempty"`
-}
-
 // OfGuard tells whether the guard asks the question.
-func (q Question) OfGuard() bool { return AskDigests.Is(q) || AskVersions.Is(q) }
+func (q Question) OfGuard() bool { return q.Kind == AskDigests || q.Kind == AskVersions }
 
 // RawForm is the form of a cluster's RawKV data.
 type RawForm uint8

@@ -82,13 +82,14 @@ func (c Stream[A]) Copy(ctx context.Context, s *Session, arg A, in io.Reader, ou
 	return err
 }
 
-// Forward makes s pass the named calls, which have no input, on to another far end.
+// Forward makes s pass the named calls on to another far end.
 func (s *Server) Forward(to *Session, names []string) {
 	for _, name := range names {
 		c := Stream[json.RawMessage](name)
-		c.Handle(s, func(ctx context.Context, arg json.RawMessage, _ io.Reader, w io.Writer) error {
-			return c.Copy(ctx, to, arg, nil, w)
-		})
+		c.Handle(s,
+			func(ctx context.Context, arg json.RawMessage, in io.Reader, w io.Writer) error {
+				return c.Copy(ctx, to, arg, in, w)
+			})
 	}
 }
 

@@ -2,108 +2,69 @@ package repair
 
 import (
 	"context"
-	"maps"
+	"errors"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-const guarding = "comparing the rows of deleted replicas"
+// guard judges the change of a cluster. An interrupted repair has passed the guard before, and its
+// stores may be half changed.
+func (d *driver) guard(ctx context.Context, o *Options) error {
+	if d.begun() || d.plan.RowsCompared {
+		return nil
+	}
+	var stores []guard.Member
+	for i, m := range d.members {
+		stores = append(stores, guard.Member{Store: m, Actions: d.plan.Stores[i].Actions})
+	}
+	r := guard.Repair{Plan: d.plan, Stores: stores, SafePoint: guardsFrom(d.plan, d.o.Plan, d.o.PD)}
+	found, err := guardRows(ctx, r, d.members)
+	if errors.Is(err, ask.ErrUnanswered) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if d.guarded = !r.Idle(); !d.mode.continues && guard.Settle(d.plan, found) {
+		d.plan.Seal()
+	}
+	return nil
+}
 
-// guardRows returns the problems of the stores that lose rows which the result lacks, by store id.
-// known are the problems that the stores have found themselves.
-func guardRows(ctx context.Context, o *Options, stores []guard.Member,
-	known []problem.JSON) (map[uint64][]problem.Problem, error) {
-	r := guard.Repair{Stores: stores, Plan: o.plan, Problems: known, SafePoint: mvcc.MaxTS}
-	if o.safePoint != nil {
-		r.SafePoint = *o.safePoint
+// guardRows gives the members the problems of the rows that they lose, and that the result lacks.
+// It adds these rows to the losses of the plan, and returns the problems by store id.
+func guardRows(ctx context.Context, r guard.Repair,
+	members []*Member) (map[uint64][]problem.Problem, error) {
+	if r.Plan != nil {
+		r.Problems = slices.Clone(r.Plan.Problems)
 	}
-	if o.plan != nil {
-		r.Problems = slices.Concat(o.plan.Problems, known)
-	}
-	if r.Idle() || o.plan != nil && o.plan.RowsCompared {
-		return nil, nil
+	for _, m := range members {
+		r.Problems = append(r.Problems, m.Result.Problems...)
 	}
 	found, err := guard.Check(ctx, r)
-	for _, store := range slices.Sorted(maps.Keys(found)) {
-		noteDeleted(o.plan, found[store])
+	for _, m := range members {
+		m.guarded = problem.Describe(found[m.Result.StoreID])
+		m.addGuarded()
+		for _, p := range found[m.Result.StoreID] {
+			if deleted, ok := p.(*problem.RowsDeleted); ok && r.Plan != nil {
+				loss.AddDeleted(r.Plan, deleted)
+			}
+		}
 	}
 	return found, err
 }
 
-// noteDeleted adds the rows that the guard misses to the losses of a plan. p may be nil.
-func noteDeleted(p *plan.Plan, found []problem.Problem) {
-	for _, x := range found {
-		if d, ok := x.(*problem.RowsDeleted); ok && p != nil {
-			loss.AddDeleted(p, d)
-		}
-	}
-}
-
-// guard judges the change of a cluster. An interrupted repair has passed the guard before, and its
-// stores may be half changed.
-func (c *conductor) guard(ctx context.Context, o *Options,
-	stores []*clusterStore) (map[uint64][]problem.Problem, error) {
-	if c.begun() {
-		return nil, nil
-	}
-	var members []guard.Member
-	var known []problem.JSON
-	for i, s := range stores {
-		members = append(members, guard.Member{Store: s, Actions: c.plan.Stores[i].Actions})
-		known = append(known, c.members[i].Result.Problems...)
-	}
-	return guardRows(ctx, o, members, known)
-}
-
-// guard judges the change of a single store, and adds the problems to it.
-func (p *Part) guard(ctx context.Context, o *Options) error {
-	if p.Tx != nil {
-		return nil
-	}
-	members := []guard.Member{
-		{Store: guarded(p.Store, p.erased), Actions: p.Actions, Forgets: p.Forgets}}
-	for _, s := range p.Others {
-		members = append(members, guard.Member{Store: s})
-	}
-	defer progress.Begin(p.Store.FS, guarding).End()
-	found, err := guardRows(ctx, o, members, p.Result.Problems)
-	if more := found[p.Store.Ident.StoreID]; len(more) > 0 {
-		p.Problems = slices.Concat(p.Problems, more)
-		problem.Sort(p.Problems)
-		p.Result.Problems = problem.Describe(p.Problems)
-	}
-	return err
-}
-
-// Guarded returns an opened store that a command only reads, for Part.Others.
-func Guarded(s *scan.Store) guard.Store { return guarded(s, nil) }
-
-// guarded returns an opened store as the guard sees it.
-func guarded(s *scan.Store, erased map[uint64][]plan.Held) guard.Store {
-	return guard.Local{Store: s, Erased: erased, Schema: eachTable}
-}
-
-func eachTable(ctx context.Context, s *scan.Store, fn func(plan.TableName)) error {
-	return report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
-		fn(t)
-		return nil
-	})
-}
-
-// follow tells the guard which plan the stores follow. pd may be empty.
-func (o *Options) follow(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) {
-	o.plan = p
+// guardsFrom returns the time up to which GC may have deleted versions; mvcc.MaxTS if nobody knows.
+func guardsFrom(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
 	if highest, known := knownSafePoint(stated, pd); known || p.KnowsSafePoint() {
-		o.safePoint = new(max(highest, p.SafePoint))
+		return max(highest, p.SafePoint)
 	}
+	return mvcc.MaxTS
 }
 
 // knownSafePoint returns the highest GC safe point of the operator and of PD, and whether one of

@@ -3,7 +3,11 @@ package repair
 import (
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/space"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // Summary is all that the operator is told before a repair writes: its changes, losses, problems,
@@ -14,7 +18,7 @@ type Summary struct {
 	// Reports are those of which the plan was made; nil if an interrupted repair continues.
 	Reports *plan.Input
 	// Stores are the previews of the stores that change or have problems of their own.
-	Stores []*Result
+	Stores []*agent.Result
 	// Loss is the data that readers lose by a rewind; nil without one.
 	Loss *Loss
 	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.
@@ -26,27 +30,64 @@ type Summary struct {
 }
 
 // show hands the summary to the caller, once. A run that fails after planning shows it too.
-func (c *conductor) show() {
-	if c.summary != nil || c.res.Plan == nil || c.res.DoneBefore {
+func (d *driver) show() {
+	if d.summary != nil || d.res.Plan == nil || d.res.DoneBefore {
 		return
 	}
-	c.summary = &Summary{Plan: c.plan, Reports: c.reports, Loss: c.res.Loss,
-		DroppedTails: c.tails, Takes: timeNeeded(c.members)}
-	for _, m := range c.members {
+	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.res.Loss,
+		DroppedTails: d.tails, Takes: timeNeeded(d.members)}
+	for _, m := range d.members {
 		if m.Changes || len(m.Result.Problems) > 0 {
-			c.summary.Stores = append(c.summary.Stores, m.Result)
+			d.summary.Stores = append(d.summary.Stores, m.Result)
 		}
 	}
-	c.summary.checkSpace()
-	if c.reports != nil { // this run has made the plan, and changes it no more
-		c.plan.Seal()
+	d.summary.checkSpace()
+	if d.reports != nil { // this run has made the plan, and changes it no more
+		d.plan.Seal()
 	}
-	for _, m := range c.members {
-		if m.Result.PlanHash != c.plan.Hash {
-			m.amended = c.plan
+	amended := agent.Send(d.plan)
+	for _, m := range d.members {
+		if m.Result.PlanHash != d.plan.Hash {
+			m.amended = amended
 		}
 	}
-	if c.o.Show != nil {
-		c.o.Show(c.summary)
+	if d.o.Show != nil {
+		d.o.Show(d.summary)
 	}
+}
+
+// checkSpace adds a warning to the plan for each disk that is too small. The caller must seal the
+// plan, also without a warning: the order of its problems may have changed.
+func (s *Summary) checkSpace() {
+	if s.Reports == nil || !s.Plan.Final || s.Plan.Busy() == 0 {
+		return
+	}
+	written := map[uint64]int64{}
+	for _, r := range s.Stores {
+		if p := r.Preview; p != nil {
+			written[r.StoreID] = p.SpaceNeeded
+		}
+	}
+	low, known := space.Check(s.Plan, s.Reports, written)
+	s.EnoughSpace = known && len(low) == 0
+	addProblems(s.Plan, problem.Describe(low))
+}
+
+// timeNeeded estimates how long the change of all members takes, at the speed of the run so far.
+func timeNeeded(members []*Member) time.Duration {
+	hosts := map[string][]progress.Work{}
+	for _, m := range members {
+		w := m.Work
+		if w.Known = true; !m.Changes {
+			w.Left = 0
+		}
+		hosts[m.Host()] = append(hosts[m.Host()], w)
+	}
+	d, _ := progress.Left(hosts)
+	return d
+}
+
+// addProblems adds the problems that a plan lacks.
+func addProblems(p *plan.Plan, found []problem.JSON) {
+	p.Problems = problem.Merge(p.Problems, found)
 }

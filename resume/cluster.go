@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // Store ids repeat from cluster to cluster. So the steps of one cluster would destroy stores of
@@ -17,7 +17,7 @@ import (
 func stateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // claim refuses unless the state file of an unfinished run, and the stores, belong to PD's cluster.
-func (r *run) claim(ctx context.Context, in restart.Input, p *repair.Outline, pd uint64) error {
+func (r *run) claim(ctx context.Context, in restart.Input, p *backup.Outline, pd uint64) error {
 	for _, s := range in.Stores {
 		if s.ClusterID != pd {
 			return r.otherCluster(pd, s.Dir, s.ClusterID)
@@ -37,7 +37,7 @@ func (r *run) claim(ctx context.Context, in restart.Input, p *repair.Outline, pd
 
 // owner returns the cluster of the state file; 0: unknown. A file of 0.2.0 names only its plan.
 // The stores have that plan in their backups, also while TiKV runs.
-func (r *run) owner(ctx context.Context, p *repair.Outline, pd uint64) uint64 {
+func (r *run) owner(ctx context.Context, p *backup.Outline, pd uint64) uint64 {
 	switch {
 	case r.m.ClusterID != 0:
 		return r.m.ClusterID

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // Only the coverage of the keys decides, whatever number of regions the plan has.
@@ -88,7 +88,7 @@ func TestRejected(t *testing.T) {
 			x.Epoch.Version, x.Epoch.ConfVer = c.version, c.confVer
 			f.regions = append(f.regions, x)
 		}
-		known, stale, err := f.remembered(t.Context(), &repair.Outline{Plan: p})
+		known, stale, err := f.remembered(t.Context(), &backup.Outline{Plan: p})
 		if err != nil || known != len(f.regions) || stale != c.stale {
 			t.Errorf("%+v: %d of %d, %v", c, stale, known, err)
 		}

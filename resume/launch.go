@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // Launcher lets Run start the servers itself.
@@ -100,9 +100,9 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 }
 
 // withOnlyPD gives stores that no plan has changed the steps of a repair that has lost no store.
-func (r *run) withOnlyPD(in restart.Input) (restart.Input, *repair.Outline) {
+func (r *run) withOnlyPD(in restart.Input) (restart.Input, *backup.Outline) {
 	in.Edited, in.Repair = false, &restart.AfterRepair{Replicas: r.Launcher.Stores}
-	return in, &repair.Outline{Plan: r.onlyPD}
+	return in, &backup.Outline{Plan: r.onlyPD}
 }
 
 // steps returns the steps of this run. A repair of only PD leaves no backup to discard.

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 const memoryFormat = 1
@@ -74,7 +74,7 @@ func readMemory(fs base.FS, path string) (*memory, error) {
 	if there, err := base.Exists(fs, path); err != nil || !there {
 		return nil, err
 	}
-	b, err := base.ReadJSONText(fs, path, repair.MaxPlanFile)
+	b, err := base.ReadJSONText(fs, path, agent.MaxPlanFile)
 	if err != nil {
 		return nil, err
 	}

@@ -14,12 +14,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // remembered counts the regions that PD knows, and those of them for which it would reject a
 // repaired region. It reads both kinds side by side, in the order of their keys.
-func (r *run) remembered(ctx context.Context, p *repair.Outline) (known, stale int, err error) {
+func (r *run) remembered(ctx context.Context, p *backup.Outline) (known, stale int, err error) {
 	var next func() (raftstate.Region, error, bool)
 	var n raftstate.Region // the first repaired region that does not end before x
 	var start, end string  // of n

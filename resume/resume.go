@@ -17,7 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 )
 
@@ -29,8 +30,8 @@ type Options struct {
 	Results                []string // of Plan: files, or data directories
 	// Reach connects to the hosts of Dirs.
 	Reach func(dirs []string) (steps.Dirs, error)
-	// ReadResults reads one of Results; nil: repair.ReadResults.
-	ReadResults func(path string, p *plan.Plan) ([]*repair.Result, error)
+	// ReadResults reads one of Results; nil: backup.ReadResults.
+	ReadResults func(path string, p *plan.Plan) ([]*agent.Result, error)
 	State       string // file; empty: stateFile
 	Release     string // of the TiKV that starts; empty: the same as before
 	DryRun      bool
@@ -96,8 +97,8 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	if o.ReadResults == nil {
-		o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
-			return repair.ReadResults(fs, path, p)
+		o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
+			return backup.ReadResults(fs, path, p)
 		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
@@ -249,13 +250,13 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 }
 
 // read returns the repair that was done.
-func (r *run) read(ctx context.Context) (restart.Input, *repair.Outline, error) {
+func (r *run) read(ctx context.Context) (restart.Input, *backup.Outline, error) {
 	var in restart.Input
-	var p *repair.Outline
+	var p *backup.Outline
 	var err error
 	switch {
 	case r.Plan != "":
-		if p, err = repair.ReadOutline(r.fs, r.Plan); err == nil {
+		if p, err = backup.ReadOutline(r.fs, r.Plan); err == nil {
 			in, err = plan.RestartOf(p.Plan), r.applied(p.Plan)
 		}
 	case len(r.Dirs) > 0:
@@ -286,7 +287,7 @@ func (r *run) applied(p *plan.Plan) error {
 		}
 		all = append(all, some...)
 	}
-	missing := repair.Missing(p, all)
+	missing := backup.Missing(p, all)
 	switch {
 	case len(missing) == 0:
 		return nil
@@ -310,7 +311,7 @@ func (r *run) applied(p *plan.Plan) error {
 
 // beside returns the results of the plan that lie in its directory, where the scripts for fleets
 // put them.
-func (r *run) beside(p *plan.Plan) (out []*repair.Result) {
+func (r *run) beside(p *plan.Plan) (out []*agent.Result) {
 	dir := r.fs.PathDir(r.Plan)
 	names, err := r.fs.List(dir)
 	if err != nil {
@@ -320,7 +321,7 @@ func (r *run) beside(p *plan.Plan) (out []*repair.Result) {
 		if !strings.HasSuffix(name, ".result") && !strings.HasSuffix(name, ".results") {
 			continue
 		}
-		some, err := repair.ReadResults(r.fs, r.fs.PathJoin(dir, name), p)
+		some, err := backup.ReadResults(r.fs, r.fs.PathJoin(dir, name), p)
 		if err != nil {
 			continue
 		}

@@ -29,7 +29,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 var manyRegions = flag.Int("regions", 6000, "size of the cluster in TestManyRegions")
@@ -130,12 +130,12 @@ func (c *large) files(t *testing.T) (name string, size int64) {
 		p.Hash = fmt.Sprintf("%x", hash.Sum(nil))
 		_, _ = f.WriteAt([]byte(p.Hash+`"}`), n-2)
 	})
-	line := func(r raftstate.Region) any { return repair.Line{Region: r.ID} }
+	line := func(r raftstate.Region) any { return agent.Line{Region: r.ID} }
 	for _, s := range p.Stores {
 		create(fmt.Sprint(s.StoreID, ".result"), func(w io.Writer) {
-			c.write(w, repair.Result{PlanID: p.PlanID, PlanHash: p.Hash, ClusterID: 7,
-				StoreID: s.StoreID, State: "done", Lines: []repair.Line{{}}},
-				map[string]func(raftstate.Region) any{jsonOf(repair.Line{}): line})
+			c.write(w, agent.Result{PlanID: p.PlanID, PlanHash: p.Hash, ClusterID: 7,
+				StoreID: s.StoreID, State: "done", Lines: []agent.Line{{}}},
+				map[string]func(raftstate.Region) any{jsonOf(agent.Line{}): line})
 		}, func(*os.File, int64) {})
 	}
 	return filepath.Join(dir, "plan.json"), size

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // decisions says what a plan does with a region, the most harmful first.
@@ -107,7 +108,7 @@ func locks(d *console.Doc, c *repair.Counts) {
 }
 
 // restored adds the records that the raft logs give back to damaged stores, and their stale locks.
-func restored(d *console.Doc, rs ...*repair.Result) {
+func restored(d *console.Doc, rs ...*agent.Result) {
 	var n, stale int64
 	for _, r := range rs {
 		n, stale = n+r.Restored, stale+r.StaleLocks
@@ -122,15 +123,15 @@ func restored(d *console.Doc, rs ...*repair.Result) {
 }
 
 // edits adds the changes of the replicas of one store. Equal ones share an entry.
-func (s *screen) edits(d *console.Doc, lines []repair.Line, what func(repair.Line) string) {
-	list(d, groupBy(lines, what), max(s.most, 1), func(d *console.Doc, g []repair.Line) {
+func (s *screen) edits(d *console.Doc, lines []agent.Line, what func(agent.Line) string) {
+	list(d, groupBy(lines, what), max(s.most, 1), func(d *console.Doc, g []agent.Line) {
 		mark := console.Changed
 		if g[0].Kind == plan.ActionCreate {
 			mark = console.Added
 		} else if g[0].Kind == plan.ActionTombstone || g[0].Replaced {
 			mark = console.Removed
 		}
-		d.Item(mark, "%s: %s", theRegions(each(g, func(l repair.Line) uint64 { return l.Region })),
+		d.Item(mark, "%s: %s", theRegions(each(g, func(l agent.Line) uint64 { return l.Region })),
 			what(g[0]))
 		if len(lines) > 3 { // else the operator has named them, or can check them at a glance
 			d = d.Verbose()
@@ -138,12 +139,12 @@ func (s *screen) edits(d *console.Doc, lines []repair.Line, what func(repair.Lin
 		for _, l := range g[:min(len(g), longest)] {
 			edit(d.Indent(), l, len(g) > 1)
 		}
-	}, func(d *console.Doc, rest [][]repair.Line) {
+	}, func(d *console.Doc, rest [][]agent.Line) {
 		d.Item(console.Changed, "%s changed in other ways", regions(len(slices.Concat(rest...))))
 	})
 }
 
-func edit(d *console.Doc, l repair.Line, named bool) {
+func edit(d *console.Doc, l agent.Line, named bool) {
 	if named {
 		d.Field("region", "%d", l.Region)
 	}
@@ -161,8 +162,8 @@ func edit(d *console.Doc, l repair.Line, named bool) {
 }
 
 // storeDetails adds what a rewind does on one store, for --verbose.
-func storeDetails(d *console.Doc, r *repair.Result) {
-	p := r.Preview()
+func storeDetails(d *console.Doc, r *agent.Result) {
+	p := r.Preview
 	if p == nil {
 		return
 	}

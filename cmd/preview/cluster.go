@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // Problems returns all problems of a repair, each once, the worst first.
@@ -163,11 +164,11 @@ func (s *screen) work(sum *repair.Summary) {
 }
 
 // rewriting names the new files of a rewind; "" without one.
-func rewriting(rs ...*repair.Result) string {
+func rewriting(rs ...*agent.Result) string {
 	var ssts int
 	var bytes int64
 	for _, r := range rs {
-		if p := r.Preview(); p != nil {
+		if p := r.Preview; p != nil {
 			ssts, bytes = ssts+p.FilesToRewrite, bytes+p.SpaceNeeded
 		}
 	}

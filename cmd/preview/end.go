@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 )
@@ -101,7 +102,7 @@ func compared(d *console.Doc, res *repair.ClusterResult) {
 }
 
 // ApplyEnd follows the preview of apply. planFile and resultFile are those of the command line.
-func (r Run) ApplyEnd(p *plan.Plan, res *repair.Result,
+func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	dir, planFile, resultFile string) *console.Doc {
 	d := new(console.Doc)
 	switch {
@@ -126,13 +127,13 @@ func (r Run) ApplyEnd(p *plan.Plan, res *repair.Result,
 	return d
 }
 
-func undo(d *console.Doc, res *repair.Result, dir string) {
+func undo(d *console.Doc, res *agent.Result, dir string) {
 	d.Section("To go back, until you start TiKV:").Line("`undo %D`", dir)
 	d.Verbose().Line("The backup is in %s", res.Backup)
 }
 
 // StoreEnd follows the preview of mend, and of the commands that edit single regions.
-func (r Run) StoreEnd(res *repair.Result, dir string) *console.Doc {
+func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	d := new(console.Doc)
 	switch res.State {
 	case commit.StateUnchanged:

@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // blocks tells whether a problem refuses the repair.
@@ -80,7 +80,7 @@ func (r Run) sort(all []problem.JSON) (out sorted) {
 }
 
 // repaired returns the damage that the repair of a store takes out.
-func repaired(r *repair.Result) []problem.JSON {
+func repaired(r *agent.Result) []problem.JSON {
 	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
 	named := map[string]bool{}
 	for _, p := range ps {

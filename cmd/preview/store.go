@@ -10,14 +10,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 // Apply is the preview of one store's part of a plan.
-func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
+func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 	problems := r.sort(res.Problems)
 	problems.damage = append(problems.damage, repaired(res)...)
 	problems.notes = append(problems.notes, lostRecords(res)...)
-	loss, scope := res.Preview().Loss(), ""
+	loss, scope := repair.LossOf(res.Preview), ""
 	if loss != nil {
 		scope = " on this store"
 	}
@@ -26,7 +27,7 @@ func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 	for i := range p.Regions {
 		causes[p.Regions[i].ID] = p.Regions[i].Cause.String()
 	}
-	what := func(l repair.Line) string {
+	what := func(l agent.Line) string {
 		if l.Kind == plan.ActionTombstone { // its reason is that of the replica, not of the region
 			return "delete the replica, because " + l.Reason
 		}
@@ -46,7 +47,7 @@ func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 		restored(&changes, res)
 		s.section("Changes", &changes)
 		s.notes(&checks, problems.notes)
-		if r := res.Preview(); r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
+		if r := res.Preview; r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
 			r.SpaceNeeded > r.SpaceFree/5*4 {
 			checks.Item(console.Warning, "store %d needs about %s, and has %s free", res.StoreID,
 				size(r.SpaceNeeded), size(r.SpaceFree))
@@ -55,12 +56,12 @@ func (r Run) Apply(p *plan.Plan, res *repair.Result) *console.Doc {
 		storeDetails(s.Verbose(), res)
 		s.errors(problems.blocking)
 		s.Verdict(console.Unmarked, "Plan: change %s%s%s.", changed(res), rewriting(res),
-			about(res.Preview().Takes()))
+			about(res.Preview.Takes()))
 	})
 }
 
 // changed names what a repair of one store changes.
-func changed(res *repair.Result) string {
+func changed(res *agent.Result) string {
 	switch {
 	case len(res.Lines) > 0:
 		return regions(len(res.Lines))
@@ -71,7 +72,7 @@ func changed(res *repair.Result) string {
 }
 
 // Store is the preview of mend, and of the commands that edit single regions.
-func (r Run) Store(res *repair.Result, dir string) *console.Doc {
+func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 	problems := r.sort(res.Problems)
 	return r.fit(func(s *screen) {
 		s.Title("%s on store %d, %s", r.Command, res.StoreID, dir)
@@ -80,7 +81,7 @@ func (r Run) Store(res *repair.Result, dir string) *console.Doc {
 		fields(loss.Verbose(), storeLosses(res, longest))
 		s.section("Data loss", &loss)
 		s.damage(slices.Concat(problems.damage, repaired(res)))
-		s.edits(&changes, res.Lines, func(l repair.Line) string { return l.Action })
+		s.edits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
 		restored(&changes, res)
 		if res.Locks > 0 {
 			changes.Item(console.Removed, "%s removed", count(res.Locks, "lock", "locks"))
@@ -105,12 +106,12 @@ func (r Run) Store(res *repair.Result, dir string) *console.Doc {
 }
 
 // lostRecords returns the entries of Result.Lost that name records, and not a file.
-func lostRecords(res *repair.Result) []problem.JSON {
+func lostRecords(res *agent.Result) []problem.JSON {
 	return slices.DeleteFunc(slices.Clone(res.Lost), isDamage)
 }
 
 // storeLosses returns what the repair of one store loses.
-func storeLosses(res *repair.Result, most int) (out []Fact) {
+func storeLosses(res *agent.Result, most int) (out []Fact) {
 	var versions int64
 	var ids []uint64
 	for _, l := range res.Lines {

@@ -3,13 +3,13 @@ package preview
 import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // Undone is the result of undo in one directory.
 type Undone struct {
 	Dir string
-	*repair.Backup
+	*backup.Backup
 }
 
 // failed tells whether this is a directory of PD in which undo has failed.
@@ -68,7 +68,7 @@ func UndoEnd(all []Undone) *console.Doc {
 			d.Command("`undo %D`", dirs)
 		}
 		if given[b.RepairID] <= len(b.OtherStores) {
-			step, next := repair.OthersToUndo(b.Backup), d.Section("Next")
+			step, next := backup.OthersToUndo(b.Backup), d.Section("Next")
 			next.Line("%s", step[:len(step)-1])
 			next.Command("%s", step[len(step)-1:])
 		}

@@ -12,6 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
@@ -53,7 +55,7 @@ func (a *app) apply(cmd *cobra.Command, dir string, o *applyOptions) error {
 	}
 	screen := a.afterPlan("apply", p.Forced, slices.Collect(maps.Keys(ao.Force)))
 	var shown []problem.JSON
-	ao.Preview = func(r *repair.Result) {
+	ao.Preview = func(r *agent.Result) {
 		shown = r.Problems
 		a.ShowDoc(screen.Apply(p, r))
 	}
@@ -64,7 +66,7 @@ func (a *app) apply(cmd *cobra.Command, dir string, o *applyOptions) error {
 	if err == nil && o.out != "" && !o.dryRun {
 		err = a.writeJSON(o.out, res)
 	}
-	return outcome(a, res, a.refusal(screen, shown, err), func(r *repair.Result) *console.Doc {
+	return outcome(a, res, a.refusal(screen, shown, err), func(r *agent.Result) *console.Doc {
 		return screen.ApplyEnd(p, r, dir, o.plan, o.out)
 	})
 }
@@ -74,7 +76,7 @@ func (a *app) planFile(path string) (*plan.Plan, error) {
 	if path == "" {
 		return nil, console.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
-	return console.ReadOwn(a.App.App, path, repair.ReadPlan)
+	return console.ReadOwn(a.App.App, path, agent.ReadPlan)
 }
 
 // writeJSON writes the file of -o.
@@ -137,7 +139,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 		out.Stores = append(out.Stores, res)
 		out.Released = out.Stores[0]
 		text := "%s has no fence: there is nothing to release."
-		if res.State == repair.StateReleased {
+		if res.State == backup.StateReleased {
 			released, text = true, "Released: %s"
 		}
 		if res.NotCompared > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
@@ -26,7 +27,7 @@ func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 		p.Previewed = true
 		p.Seal()
 	}
-	return repair.WritePlan(a.FS, file, p)
+	return agent.WritePlan(a.FS, file, p)
 }
 
 // keptPlanDoc follows the preview of that run.
@@ -75,7 +76,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	forced := slices.Collect(maps.Keys(force))
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
-	to := repair.ClusterOptions{Command: repair.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,
+	to := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced}, RaftLost: p.Heals(),
 		Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		Step: a.step, Show: func(s *repair.Summary) {
@@ -105,12 +106,12 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 }
 
 // written tells whether a store has changed, or has begun to.
-func written(r *repair.Result) bool {
+func written(r *agent.Result) bool {
 	return r.State == commit.StateDone || r.State == commit.Halted(true)
 }
 
 // writeResults writes the results of several stores, one behind the other.
-func (a *app) writeResults(path string, all []*repair.Result) error {
+func (a *app) writeResults(path string, all []*agent.Result) error {
 	var b bytes.Buffer
 	for _, r := range all {
 		if err := json.NewEncoder(&b).Encode(r); err != nil {
@@ -125,7 +126,7 @@ func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) erro
 	if o.dryRun || o.out != "" {
 		return console.Usagef("--dry-run and -o are about stores: leave them out, or name a store")
 	}
-	members, err := a.pdMembers(o.pd)
+	members, err := a.Reach(o.pd)
 	if err != nil {
 		return err
 	}
@@ -135,8 +136,8 @@ func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) erro
 		return err
 	}
 	var d console.Doc
-	for _, m := range members {
-		err := m.SetAside(ctx, repair.SetAsideRequest{PlanID: p.PlanID, Version: a.Version,
+	for _, m := range a.AtAll(members) {
+		err := agent.SetMetaAside.Do(ctx, m, agent.Stamp{PlanID: p.PlanID, Version: a.Version,
 			Now: a.Now()})
 		if err != nil {
 			return err

@@ -7,10 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 type backupOptions struct {
@@ -31,40 +32,40 @@ func (o *backupOptions) add(a *app, cmd *cobra.Command) {
 }
 
 // undoneUntil has the last line of undo --until.
-var undoneUntil = map[repair.UndoStep]string{
-	repair.UndoCheck:   "Checked; nothing was written. When all stores are, use --until fence.",
-	repair.UndoFence:   "Fenced: TiKV cannot start. When all stores are, use --until restore.",
-	repair.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
+var undoneUntil = map[backup.UndoStep]string{
+	backup.UndoCheck:   "Checked; nothing was written. When all stores are, use --until fence.",
+	backup.UndoFence:   "Fenced: TiKV cannot start. When all stores are, use --until restore.",
+	backup.UndoRestore: "Restored, and still fenced. When all stores are, leave --until out.",
 }
 
 func (a *app) undoCmd() *cobra.Command {
-	return a.backupCmd("undo", "Undo this repair?", repair.UndoAll, preview.UndoEnd)
+	return a.backupCmd("undo", "Undo this repair?", backup.UndoAll, preview.UndoEnd)
 }
 
 func (a *app) discardCmd() *cobra.Command {
-	return a.backupCmd("discard", "Delete this backup for good?", repair.DiscardAll,
+	return a.backupCmd("discard", "Delete this backup for good?", backup.DiscardAll,
 		preview.DiscardEnd)
 }
 
 func (a *app) backupCmd(name, question string,
-	run func(context.Context, []repair.Backups, repair.BackupOptions) ([]*repair.Backup, error),
+	run func(context.Context, []ask.Store, backup.Options) ([]*backup.Backup, error),
 	end func([]preview.Undone) *console.Doc) *cobra.Command {
 	var o backupOptions
 	cmd := console.Command(name, func(cmd *cobra.Command, args []string) (err error) {
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		bo := repair.BackupOptions{RepairID: o.planID, Spell: a.Spell,
-			Until: repair.UndoStep(o.until)}
+		bo := backup.Options{RepairID: o.planID, Spell: a.Spell,
+			Until: backup.UndoStep(o.until)}
 		if o.until != "" && undoneUntil[bo.Until] == "" {
 			return console.Usagef("--until is check, fence or restore, not %q", o.until)
 		}
 		if a.tiup == nil || !a.tiup.whole { // else all of PD is given, or left out
-			bo.Reach = func(places []string) []repair.Backups {
-				return a.backups(a.TryReach(places))
+			bo.Reach = func(places []string) []ask.Store {
+				return a.AtAll(a.TryReach(places))
 			}
 		}
-		bo.Confirm = func(chosen []*repair.Backup) (bool, error) {
+		bo.Confirm = func(chosen []*backup.Backup) (bool, error) {
 			a.sayChosen(chosen)
 			return a.Ask(question, o.yes)
 		}
@@ -79,9 +80,9 @@ func (a *app) backupCmd(name, question string,
 		if err != nil {
 			return err
 		}
-		dirs := a.backups(stores)
+		dirs := a.AtAll(stores)
 		var result struct {
-			Stores []*repair.Backup `json:"stores"`
+			Stores []*backup.Backup `json:"stores"`
 		}
 		if result.Stores, err = run(cmd.Context(), dirs, bo); err != nil {
 			return err
@@ -107,9 +108,9 @@ func (a *app) backupCmd(name, question string,
 }
 
 // sayChosen describes each repair once, with the backups of all its directories.
-func (a *app) sayChosen(chosen []*repair.Backup) {
+func (a *app) sayChosen(chosen []*backup.Backup) {
 	for i, b := range chosen {
-		same := func(other *repair.Backup) bool { return other.RepairID == b.RepairID }
+		same := func(other *backup.Backup) bool { return other.RepairID == b.RepairID }
 		if slices.IndexFunc(chosen, same) < i {
 			continue
 		}

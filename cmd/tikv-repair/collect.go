@@ -22,7 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -133,7 +133,7 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	}
 	ro.PD = known
 	c, err := a.writeReport(cmd.Context(), stores, o.out, ro)
-	if errors.Is(err, repair.ErrDamageMet) {
+	if errors.Is(err, agent.ErrDamageMet) {
 		ro.Quick = false
 		c, err = a.writeReport(cmd.Context(), stores, o.out, ro)
 	}
@@ -196,7 +196,7 @@ func (a *app) collectArgs(o *collectOptions, stores []console.Store,
 		}
 	}
 	if o.answer != "" {
-		p, err := repair.ReadPlan(a.FS, o.answer)
+		p, err := agent.ReadPlan(a.FS, o.answer)
 		if err != nil {
 			return c, err
 		}
@@ -207,7 +207,7 @@ func (a *app) collectArgs(o *collectOptions, stores []console.Store,
 	return c, nil
 }
 
-func (c collectArgs) options(a *look.App) (ro repair.CollectOptions, err error) {
+func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
 	ro.Now, ro.Tool, ro.Threads, ro.Say = c.Now, a.Version, a.Threads, a.Say
 	ro.Quick, ro.RaftLost, ro.PD = c.Quick, c.RaftLost, c.PD
 	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
@@ -250,7 +250,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	so.NoRegions, so.Overrides.RaftLost = o.PlanID == "", o.RaftLost
 	regions := uint64(0)
 	o.Regions = &regions
-	s, err := repair.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
+	s, err := agent.Collect(ctx, out, so, o, func(so scan.Options) (*scan.Store, error) {
 		s, err := scan.Open(a.FS, a.Dir, so)
 		if err == nil && c.PD != nil && !s.IdentLost && s.Ident.ClusterID != c.PD[0].ClusterID {
 			err = errors.Join(console.Usagef("%s is a store of cluster %d, %s a PD of cluster %d",

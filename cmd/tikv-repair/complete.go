@@ -5,7 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // completeValues tells the shell which values some flags can have.
@@ -40,7 +40,7 @@ func repairIDs(dirs []string) []string {
 	var ids []string
 	for _, dir := range dirs {
 		// The shell has no place for an error: it then offers nothing.
-		backups, _ := repair.Status(base.NewOS(), dir)
+		backups, _ := backup.Status(base.NewOS(), dir)
 		for _, b := range backups {
 			ids = append(ids, b.RepairID)
 		}

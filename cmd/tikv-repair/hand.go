@@ -10,7 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
@@ -67,7 +67,7 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 		Reach: func(place string) (region.Other, error) { return a.other(dir, place) }}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	var shown []problem.JSON
-	ho.Preview = func(r *repair.Result) {
+	ho.Preview = func(r *agent.Result) {
 		shown = r.Problems
 		a.ShowDoc(screen.Store(r, a.Locate(dir)))
 	}
@@ -76,7 +76,7 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	so.Overrides.RaftLost = o.raftLost
 	res, err := region.Edit(cmd.Context(), a.FS, dir, so, ho)
 	return outcome(a, res, a.refusal(screen, shown, err),
-		func(r *repair.Result) *console.Doc { return screen.StoreEnd(r, dir) })
+		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }
 
 // parseForce reads the names of --force.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/remotestore"
@@ -49,7 +50,7 @@ func (a *app) onHosts(cmd *cobra.Command) {
 // other is region.Options.Reach for a command that changes the store in dir.
 func (a *app) other(dir, place string) (region.Other, error) {
 	if place == a.Locate(dir) {
-		return region.LocalOther(a.FS, dir, a.Threads, a.Say), nil
+		return region.LocalOther(a.FS, ask.NewLocal(dir), a.Threads, a.Say), nil
 	}
 	s, err := a.ReachFlag(place)
 	if err != nil || s.Session == nil {

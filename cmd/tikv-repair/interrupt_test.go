@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -70,7 +70,7 @@ func TestInterrupt(t *testing.T) {
 				t.Errorf("%q: after undo: %v\n%s", c.at, err, out)
 			}
 		}
-		var res repair.Result
+		var res agent.Result
 		out, err := exec.Command("tikv-repair", args...).Output()
 		if err == nil {
 			err = json.Unmarshal(out, &res)

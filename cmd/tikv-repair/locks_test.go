@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -93,7 +93,7 @@ func TestManyLocks(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report")
 	run(64, "collect", "--to-ts", ts.String(), "--safe-point", "1", "-o", report, data)
 	args := []string{"reset", "--to-ts", ts.String(), "--safe-point", "1", "--json", "--yes", data}
-	var res repair.Rewind
+	var res agent.Rewind
 	if err := json.Unmarshal(run(64, args...), &res); err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -149,7 +149,7 @@ func TestMemoryBound(t *testing.T) {
 		data := filepath.Join(dir, "data")
 		before := rowsAt(t, data, ts)
 		longLog(t, data, ts, longLogRecords)
-		var res repair.Result
+		var res agent.Result
 		within(t, mib, &res, "reset", "--to-ts", ts.String(), "--safe-point", "1",
 			"--force=most-rows-lost", data)
 		if res.State != commit.StateDone || res.DefaultRows < int64(longLogRecords) {
@@ -229,7 +229,7 @@ func TestMemoryBoundOfIngest(t *testing.T) {
 	if meta.Size < 2*mib<<20 {
 		t.Fatalf("a table of %d bytes", meta.Size)
 	}
-	var res repair.Result
+	var res agent.Result
 	within(t, mib, &res, "apply-tail", "--regions", "12", data)
 	if res.State != commit.StateDone || res.Lines[0].Applied.Records != int64(records) ||
 		res.Written > 4<<20 {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -20,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
@@ -177,7 +179,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	}
 	var sum *repair.Summary
 	err = a.Compute("deciding for all regions", func() (err error) {
-		sum, err = repair.PlanReports(repair.WithSay(ctx, a.Say), &in, po)
+		sum, err = repair.PlanReports(ask.WithSay(ctx, a.Say), &in, po)
 		return err
 	})
 	if err != nil {
@@ -214,7 +216,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		a.Say("The plan was not written. To write it: -o FILE")
 		return nil
 	}
-	if err := repair.WritePlan(a.FS, out, p); err != nil {
+	if err := agent.WritePlan(a.FS, out, p); err != nil {
 		return err
 	}
 	if p.Final && p.ToTS != 0 && !p.Previewed {

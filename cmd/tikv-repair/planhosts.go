@@ -11,7 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // sentPlan is a plan on its way to the stores. Far ends get the file, and check its hash as apply
@@ -26,13 +27,13 @@ func (s sentPlan) read() (*plan.Plan, error) {
 	if s.plan != nil {
 		return s.plan, nil
 	}
-	return console.ReadBytes(s.Path, s.File, repair.ReadPlan)
+	return console.ReadBytes(s.Path, s.File, agent.ReadPlan)
 }
 
 // send prepares the plan p of a file for the stores.
 func (a *app) send(p *plan.Plan, file string, stores []console.Store) (s sentPlan, err error) {
 	if s = (sentPlan{Path: file, plan: p}); anyRemote(stores) {
-		s.File, err = base.ReadSupplied(a.FS, file, repair.MaxPlanFile)
+		s.File, err = base.ReadSupplied(a.FS, file, agent.MaxPlanFile)
 	}
 	return s, err
 }
@@ -61,26 +62,26 @@ func (a *app) isDir(s console.Store) bool {
 }
 
 var askResults = ask.New("results", readResults).Checked(
-	func(_ sentPlan, all []*repair.Result) bool { return !slices.Contains(all, nil) })
+	func(_ sentPlan, all []*agent.Result) bool { return !slices.Contains(all, nil) })
 
-func readResults(j look.Job, _ context.Context, s sentPlan) ([]*repair.Result, error) {
+func readResults(j look.Job, _ context.Context, s sentPlan) ([]*agent.Result, error) {
 	p, err := s.read()
 	if err != nil {
 		return nil, err
 	}
-	return repair.ReadResults(j.FS, j.Dir, p)
+	return backup.ReadResults(j.FS, j.Dir, p)
 }
 
 type releaseArgs struct {
 	Plan    sentPlan
-	Results []*repair.Result
+	Results []*agent.Result
 	Yes     bool
 	ask     func() (bool, error) // on this machine
 }
 
 var askRelease = ask.New("release", releaseStore).Checked(ask.NotNil)
 
-func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*repair.Released, error) {
+func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Released, error) {
 	p, err := o.Plan.read()
 	if err != nil {
 		return nil, err
@@ -88,7 +89,7 @@ func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*repair.Release
 	if o.ask == nil {
 		o.ask = func() (bool, error) { return o.Yes, nil }
 	}
-	r, err := repair.Release(j.FS, j.Dir, repair.ReleaseOptions{Plan: p, Results: o.Results,
+	r, err := backup.Release(j.FS, j.Dir, backup.ReleaseOptions{Plan: p, Results: o.Results,
 		Overrides: j.ScanOptions().Overrides, Memory: int64(j.Memory), Confirm: o.ask})
 	if r != nil {
 		r.Dir = j.Name
@@ -99,7 +100,7 @@ func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*repair.Release
 // releaseOne releases a store. A far end cannot ask: it stops at the question, and begins again
 // after the answer.
 func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
-	yes bool) (*repair.Released, error) {
+	yes bool) (*backup.Released, error) {
 	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }
 	r, declined := askRelease.Of(ctx, a.At(s), o)
 	if s.Session == nil || !errors.Is(declined, base.ErrDeclined) {

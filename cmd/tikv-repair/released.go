@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // This file has the names that earlier releases promised and that have better ones today: in the
@@ -100,6 +101,6 @@ func (a *app) PrintJSON(v any) error {
 // releasedStores is the result of release. At first, the command released one store, and its result
 // was the whole document.
 type releasedStores struct {
-	*repair.Released
-	Stores []*repair.Released `json:"stores"`
+	*backup.Released
+	Stores []*backup.Released `json:"stores"`
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
@@ -58,7 +58,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach = a.StepsDirs
-	o.ReadResults = func(path string, p *plan.Plan) ([]*repair.Result, error) {
+	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
 		at, sent, err := a.reachWithPlan([]string{path}, p, o.Plan)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 func (a *app) statusCmd() *cobra.Command {
@@ -31,11 +31,11 @@ func (a *app) statusCmd() *cobra.Command {
 
 // status shows all directories that it can read. If one is left, it fails in the end.
 func (a *app) status(ctx context.Context, args, typed []string) error {
-	dirs := a.backups(a.TryReach(args))
-	all := map[string][]*repair.Backup{}
+	dirs := a.AtAll(a.TryReach(args))
+	all := map[string][]*backup.Backup{}
 	var stores []storeStatus
 	var errs []error
-	for i, s := range repair.StatusAll(ctx, dirs) {
+	for i, s := range backup.StatusAll(ctx, dirs) {
 		name := dirs[i].Dir()
 		switch {
 		case base.IsInterrupted(s.Err):
@@ -69,13 +69,13 @@ const (
 // storeStatus has the repairs of one directory, the oldest first.
 type storeStatus struct {
 	dir     string
-	repairs []*repair.Backup
+	repairs []*backup.Backup
 	mark    string // says whose panic_mark_file is there, if it belongs to none of the repairs
 	unread  bool   // nothing is known of it
 }
 
 // current returns the repair that the next step is about; nil if there is none.
-func (s storeStatus) current() *repair.Backup {
+func (s storeStatus) current() *backup.Backup {
 	for _, b := range slices.Backward(s.repairs) {
 		if b.CanUndo || b.Fenced {
 			return b
@@ -142,7 +142,7 @@ func (s storeStatus) phase(all []storeStatus) phase {
 }
 
 // onAllStores tells whether all other stores of a plan were given, and have it in the same state.
-func onAllStores(b *repair.Backup, all []storeStatus) bool {
+func onAllStores(b *backup.Backup, all []storeStatus) bool {
 	left := slices.Clone(b.OtherStores)
 	for _, s := range all {
 		for _, o := range s.repairs {
@@ -245,7 +245,7 @@ func repairTable(d *console.Doc, all []storeStatus) {
 	}
 }
 
-func operationTable(d *console.Doc, b *repair.Backup) {
+func operationTable(d *console.Doc, b *backup.Backup) {
 	d.Line("%s, begun %s, ended %s; %s in the backup", b.Command, cmp.Or(b.Started, "never"),
 		cmp.Or(b.Ended, "never"), text.Plural(b.SavedFiles, "file", "files"))
 	t := d.Table("id", "region", "kind")

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -58,7 +58,7 @@ func (s carried) plan(toTS, flags string) (status int, out string) {
 		if status != 0 {
 			return status, out
 		}
-		p, err := repair.ReadPlan(base.NewMem(s.mem), "/plan")
+		p, err := agent.ReadPlan(base.NewMem(s.mem), "/plan")
 		if err != nil {
 			s.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 		local := one.run(0, "recover -y --pd /pd "+c.flags+one.all())
 		out, _ := steps.apply("", c.flags)
 		steps.sameLoss(local, out)
-		p, err := repair.ReadPlan(base.NewMem(steps.mem), "/plan")
+		p, err := agent.ReadPlan(base.NewMem(steps.mem), "/plan")
 		if err != nil || len(p.Recalls) != 1 || len(p.Recalls[0].Regions) == 0 {
 			t.Errorf("the plan gives no records back: %v", err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
@@ -99,7 +99,7 @@ func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learn
 	var reports bytes.Buffer
 	args := collectArgs{Now: a.Now(), Quick: true, RaftLost: isSet(cmd, "raft-lost")}
 	_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
-	if errors.Is(err, repair.ErrDamageMet) {
+	if errors.Is(err, agent.ErrDamageMet) {
 		reports.Reset()
 		args.Quick = false
 		_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)

@@ -11,7 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
@@ -59,7 +60,7 @@ type verifyResult struct {
 
 func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 	if o.toTS == "" {
-		bs, err := repair.Status(a.FS, dir)
+		bs, err := backup.Status(a.FS, dir)
 		if err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
 	if err != nil {
 		return err
 	}
-	before, err := repair.RewoundBefore(s, t)
+	before, err := agent.RewoundBefore(s, t)
 	unread := base.Unreadable(err) // the backup of an earlier repair
 	if err != nil && !unread {
 		return err

@@ -13,6 +13,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
@@ -21,7 +22,7 @@ import (
 
 // Member is a store with its part of a repair.
 type Member struct {
-	Store
+	Store   ask.Store
 	Actions []plan.Action
 	// Forgets: the repair gives up replicas whose records are lost. Their rows may be at any key
 	// outside the live regions.
@@ -142,7 +143,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 			&member{Member: s, deleted: map[bool]*finding{false: {}, true: {}}})
 	}
 	if err := atOnce(g.members, func(s *member) (err error) {
-		s.Description, err = s.Describe(ctx)
+		s.Description, err = Describe.Of(ctx, s.Store, ask.None{})
 		return err
 	}); err != nil {
 		return nil, err
@@ -301,7 +302,11 @@ func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName
 		return s.tables, nil
 	}
 	s.tables = map[int64]plan.TableName{}
-	return s.tables, s.Tables(ctx, func(t plan.TableName) { s.tables[t.ID] = t })
+	all, err := Tables.Of(ctx, s.Store, ask.None{})
+	for _, t := range all {
+		s.tables[t.ID] = t
+	}
+	return s.tables, err
 }
 
 // dropped tells whether the schema on the other stores is newer than a table, and lacks it.

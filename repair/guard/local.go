@@ -15,16 +15,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Local is a Store that this process has opened. The repair's changes are in its overlay.
+// Local answers the guard from an opened store. The repair's changes are in its overlay.
 type Local struct {
 	Store *scan.Store
 	// Erased are the rows that empty regions have taken out of the data already, by region id.
 	Erased map[uint64][]plan.Held
-	// Schema calls fn for each table in the schema that a store has.
-	Schema func(ctx context.Context, s *scan.Store, fn func(plan.TableName)) error
+	// Schema returns the tables in the schema that the store has.
+	Schema func(context.Context) ([]plan.TableName, error)
+	// Failed adds the state of the store to an error; may be nil.
+	Failed func(error) error
 }
 
-// Describe implements Store.
+// Describe returns the store before the repair.
 func (l Local) Describe(context.Context) (d Description, err error) {
 	s := l.Store
 	d = Description{StoreID: s.Ident.StoreID, Dir: s.Layout.Dir}
@@ -62,12 +64,7 @@ func rawForm(s *scan.Store) (plan.RawForm, error) {
 	return plan.RawPairs, nil
 }
 
-// Tables implements Store.
-func (l Local) Tables(ctx context.Context, fn func(plan.TableName)) error {
-	return l.Schema(ctx, l.Store, fn)
-}
-
-// Rows implements Store.
+// Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.
 func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
 	for i, in := range q.Ranges {
 		r, parts := newReader(ctx, l.Store, q, in), in.Parts
@@ -97,7 +94,7 @@ const (
 	digestsPerSize = 1 << 14
 )
 
-// Digests implements Store.
+// Digests returns the digests of all ranges, in the order of the query.
 func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
 	d := digester{hash: sha256.New(), safePoint: q.SafePoint}
 	var own []plan.Span

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -51,7 +52,7 @@ func (s *member) byRange(ctx context.Context, q plan.RowQuery) (map[int][]plan.R
 	if len(q.Ranges) == 0 {
 		return nil, nil
 	}
-	all, err := s.Digests(ctx, q)
+	all, err := Digests.Of(ctx, s.Store, q)
 	out := map[int][]plan.RowDigest{}
 	for _, d := range all {
 		out[d.Range], s.damaged = append(out[d.Range], d), s.damaged || d.Damaged
@@ -70,8 +71,8 @@ type stretch struct {
 	kept []int
 }
 
-// ask adds the open parts of a stretch to the queries of its keepers.
-func (g *guard) ask(r round, s *stretch, history bool) (parts []plan.Span) {
+// askKeepers adds the open parts of a stretch to the queries of its keepers.
+func (g *guard) askKeepers(r round, s *stretch, history bool) (parts []plan.Span) {
 	for _, d := range s.open {
 		parts = append(parts, d.Span)
 	}
@@ -166,7 +167,7 @@ func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	r := round{}
 	for _, s := range all {
-		g.ask(r, s, false)
+		g.askKeepers(r, s, false)
 	}
 	if err := g.digests(ctx, r); err != nil {
 		return err
@@ -205,13 +206,13 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	r := round{}
 	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
 	for _, s := range all {
-		s.in.Parts = g.ask(r, s, true)
+		s.in.Parts = g.askKeepers(r, s, true)
 		s.own = r.add(s.from, s.in)
 	}
 	streams := map[*member]*stream{}
 	for _, s := range g.members {
 		if len(r[s]) > 0 {
-			streams[s] = newStream(ctx, s, g.query(r[s]))
+			streams[s] = newStream(ctx, s.Store, g.query(r[s]))
 			defer streams[s].stop()
 		}
 	}
@@ -253,10 +254,10 @@ type stream struct {
 	stop func()
 }
 
-func newStream(ctx context.Context, s Store, q plan.RowQuery) *stream {
+func newStream(ctx context.Context, s ask.Store, q plan.RowQuery) *stream {
 	v := new(stream)
 	v.pull, v.stop = iter.Pull(func(yield func(plan.Row) bool) {
-		v.err = s.Rows(ctx, q, func(x plan.Row) error {
+		v.err = rowsOf(ctx, s, q, func(x plan.Row) error {
 			if !yield(x) {
 				return context.Canceled
 			}
@@ -316,7 +317,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		if q.Primaries = true; len(q.Ranges) == 0 {
 			return nil
 		}
-		return s.Rows(ctx, q, func(x plan.Row) error {
+		return rowsOf(ctx, s.Store, q, func(x plan.Row) error {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, v := range x.Versions {

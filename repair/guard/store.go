@@ -2,25 +2,85 @@ package guard
 
 import (
 	"context"
+	"encoding/json"
+	"io"
+	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Store is all that the guard asks of a store, here or on another machine. Its replicas are those
-// before the repair, and its rows are those after it.
+// These are all that the guard asks of a store. Its replicas are those before the repair, and its
+// rows are those after it.
 //
-// Check calls Describe once, Digests at most three times, Rows at most twice, and Tables at most
-// once, whatever the number of regions and rows. Calls to different stores overlap; calls to one
-// store do not.
-type Store interface {
-	Describe(context.Context) (Description, error)
+// Check asks Describe once, Digests at most three times, Rows at most twice, and Tables at most
+// once, whatever the number of regions and rows. Questions to different stores overlap; those to
+// one store do not.
+var (
+	Describe = ask.New("guard/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
-	Digests(context.Context, plan.RowQuery) ([]plan.RowDigest, error)
-	// Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.
-	Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error
-	// Tables calls fn for each table in the schema that the store has.
-	Tables(ctx context.Context, fn func(plan.TableName)) error
+	Digests = ask.New("guard/digests", Local.digests)
+	// Rows writes the rows of all ranges as lines of JSON, in the order of the query.
+	Rows = ask.NewStream("guard/rows", Local.writeRows)
+	// Tables returns the tables in the schema that the store has.
+	Tables = ask.New("guard/tables", Local.tables)
+)
+
+func hasRegions(_ ask.None, d Description) bool {
+	return !slices.ContainsFunc(d.Replicas, func(r Replica) bool { return r.Region == nil })
+}
+
+const comparing = "comparing the rows of deleted replicas"
+
+func (l Local) failed(err error) error {
+	if l.Failed == nil {
+		return err
+	}
+	return l.Failed(err)
+}
+
+func (l Local) describe(ctx context.Context, _ ask.None) (Description, error) {
+	d, err := l.Describe(ctx)
+	return d, l.failed(err)
+}
+
+func (l Local) digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
+	defer progress.Begin(l.Store.FS, comparing).End()
+	d, err := l.Digests(ctx, q)
+	return d, l.failed(err)
+}
+
+func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (ask.None, error) {
+	defer progress.Begin(l.Store.FS, comparing).End()
+	e := json.NewEncoder(out)
+	var unwritten error
+	err := l.Rows(ctx, q, func(x plan.Row) error {
+		unwritten = e.Encode(x)
+		return unwritten
+	})
+	if unwritten != nil { // the guard needs no more rows
+		return ask.None{}, unwritten
+	}
+	return ask.None{}, l.failed(err)
+}
+
+func (l Local) tables(ctx context.Context, _ ask.None) ([]plan.TableName, error) {
+	all, err := l.Schema(ctx)
+	return all, l.failed(err)
+}
+
+// rowsOf calls fn for the answer to Rows.
+func rowsOf(ctx context.Context, s ask.Store, q plan.RowQuery, fn func(plan.Row) error) error {
+	_, err := Rows.To(ctx, s, q, &plan.LineWriter{Add: func(line []byte) error {
+		var x plan.Row
+		if err := json.Unmarshal(line, &x); err != nil {
+			return err
+		}
+		return fn(x)
+	}})
+	return err
 }
 
 // Description is a store before the repair.
@@ -39,4 +99,28 @@ type Replica struct {
 	Commit   uint64            `json:"commit"`
 	Last     uint64            `json:"last"`
 	Applying bool              `json:"applying_snapshot,omitempty"`
+}
+
+// Locate implements ask.Located.
+func (d *Description) Locate(h ask.Host) { d.Dir = h.String() }
+
+// DescribeReport returns the Description that follows from a report, with its live replicas.
+func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
+	tombs []plan.Tombstone) Description {
+	d := Description{StoreID: s.StoreID, Dir: s.DataDir, Replicas: make([]Replica, len(live))}
+	if s.APIVersion == raftstate.APIV2.String() {
+		d.Raw = plan.RawVersioned
+	} else if s.RawData && !s.RawBeside {
+		d.Raw = plan.RawPairs
+	}
+	for i, p := range live {
+		d.Replicas[i] = Replica{Region: p.Region, Applied: p.Applied, Commit: p.Commit,
+			Last: p.Last, Applying: p.State == raftstate.Applying}
+	}
+	for _, t := range tombs {
+		if t.StoreID == d.StoreID && t.Merged {
+			d.Merged = append(d.Merged, t.RegionID)
+		}
+	}
+	return d
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -194,7 +194,7 @@ func (m *mending) sort(ps []problem.Problem) {
 }
 
 // mend decides what happens to a region.
-func (m *mending) mend(r scan.Region) (*repair.Line, error) {
+func (m *mending) mend(r scan.Region) (*agent.Line, error) {
 	why, stops := m.heal.Harm(r)
 	alone := replay.OnlyPeerHere(m.Store, r)
 	switch {
@@ -237,7 +237,7 @@ func (m *mending) ask(r scan.Region) {
 }
 
 // beginAnew lets a region start from its applied state, with an empty raft log.
-func (m *mending) beginAnew(r scan.Region, why string) (*repair.Line, error) {
+func (m *mending) beginAnew(r scan.Region, why string) (*agent.Line, error) {
 	raft, err := m.Store.RaftStateOf(r.ID)
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
@@ -279,7 +279,7 @@ func (m *mending) beginAnew(r scan.Region, why string) (*repair.Line, error) {
 	m.Put(raftstate.ApplyStateKey(r.ID), now.Raw)
 	m.CheckStart(raftstate.StartInput{Region: r.State, Raft: &next, Apply: &now,
 		EntryTerm: func(uint64) (uint64, bool) { return 0, false }})
-	return &repair.Line{Region: r.ID, Action: "start from the applied state, because " + why,
+	return &agent.Line{Region: r.ID, Action: "start from the applied state, because " + why,
 		Before: fmt.Sprintf("applied %d, last %d", d.Applied, d.Last),
 		After: fmt.Sprintf("applied %d, last %d; %s deleted", at.Index, at.Index,
 			text.Plural(max(d.Last, at.Index)-at.Index, "log entry is", "log entries are"))}, nil

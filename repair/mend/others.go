@@ -50,7 +50,7 @@ func (m *mending) readOther(path string, in *plan.Input) error {
 		return err
 	} else if !file {
 		m.Options.Say("looking for whole replicas in %s", path)
-		m.Others = append(m.Others, other)
+		m.Others = append(m.Others, other.Rows())
 	}
 	return other.Report(m.Ctx,
 		region.ReportRequest{Name: path, Version: m.Options.Version, Now: m.Options.Now}, in)

@@ -8,7 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -94,7 +94,7 @@ func (m *mending) lostRegions(k *region.PDRecords) error {
 			return err
 		}
 		m.Forgets = true
-		m.Result.Lines = append(m.Result.Lines, repair.Line{Region: id, Before: "no region record",
+		m.Result.Lines = append(m.Result.Lines, agent.Line{Region: id, Before: "no region record",
 			Action: "delete its raft log, because its record is lost",
 			After:  "not on this store", Replaced: true})
 	}
@@ -198,7 +198,7 @@ func (m *mending) merged(live []raftstate.Region, unsure func(uint64) bool) (err
 			return false
 		}
 		m.Result.Lines = append(m.Result.Lines,
-			repair.Line{Region: r.ID, Before: r.State.State.String(),
+			agent.Line{Region: r.ID, Before: r.State.State.String(),
 				Action: "delete its record, because other regions have its range by now",
 				After:  raftstate.Tombstone.String()})
 		return true
@@ -219,14 +219,14 @@ func (m *mending) letIn() error {
 		}
 	}
 	for _, id := range ids {
-		if slices.ContainsFunc(m.Result.Lines, func(l repair.Line) bool { return l.Region == id }) {
+		if slices.ContainsFunc(m.Result.Lines, func(l agent.Line) bool { return l.Region == id }) {
 			continue
 		}
 		if err := commit.Forget(m.Store, id, m.Change.Records, &m.Batch); err != nil {
 			return err
 		}
 		m.Result.Lines = append(m.Result.Lines,
-			repair.Line{Region: id, Before: "an apply state, no replica",
+			agent.Line{Region: id, Before: "an apply state, no replica",
 				Action: "delete its old apply state, so that TiKV can create a replica again",
 				After:  "not on this store", Replaced: true})
 	}

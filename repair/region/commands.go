@@ -11,12 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
 // region plans the change of one region. It returns nil if there is nothing to do.
-func (h *regionEdit) region(rp *replay.RegionPlan) (*repair.Line, error) {
+func (h *regionEdit) region(rp *replay.RegionPlan) (*agent.Line, error) {
 	switch h.Options.Command {
 	case ApplyTail:
 		return h.applyTail(rp)
@@ -34,7 +34,7 @@ func (h *regionEdit) region(rp *replay.RegionPlan) (*repair.Line, error) {
 // applyTail applies the committed entries. If the only peer of the region is on this store, all
 // entries of its log count as committed. Otherwise, the records of this replica and of the sources
 // tell how far the log is committed.
-func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*repair.Line, error) {
+func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	before := rp.Derived
 	goal := replay.Goal{To: h.args.To}
 	for _, s := range h.sources {
@@ -48,7 +48,7 @@ func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*repair.Line, error) {
 	if err != nil || t.To == t.From {
 		return nil, err
 	}
-	return &repair.Line{Region: rp.Region.ID, Action: applyText(t),
+	return &agent.Line{Region: rp.Region.ID, Action: applyText(t),
 		Before: fmt.Sprintf("applied %d, last %d", before.Applied, before.Last),
 		After:  fmt.Sprintf("applied %d, last %d", t.To, rp.Derived.Last), Applied: &t}, nil
 }
@@ -71,7 +71,7 @@ func applyText(t replay.Applied) string {
 }
 
 // cutTail truncates the raft log at the applied index (repair-semantics.md 4.3).
-func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*repair.Line, error) {
+func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	if rp.Derived.Last == rp.Derived.Applied {
 		return nil, nil
 	}
@@ -118,7 +118,7 @@ func (h *regionEdit) cutTail(rp *replay.RegionPlan) (*repair.Line, error) {
 		action = "truncate the raft log at the applied index: it lacks entries that were " +
 			"applied before they were persisted"
 	}
-	return &repair.Line{Region: rp.Region.ID, Action: action, Lost: rp.Unapplied.Lost,
+	return &agent.Line{Region: rp.Region.ID, Action: action, Lost: rp.Unapplied.Lost,
 		Before: fmt.Sprintf("applied %d, last %d", rp.Derived.Applied, rp.Derived.Last),
 		After:  fmt.Sprintf("applied %d, last %d", d.Index, d.Index)}, nil
 }
@@ -144,7 +144,7 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 // still applies writes (strategy K of repair-semantics.md 4.2), and a peer that returns with the
 // old list is recognised as stale. TiKV would also skip ingests and delete their files, so setPeers
 // applies them first.
-func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*repair.Line, error) {
+func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*agent.Line, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: string(SetPeers),
@@ -162,7 +162,7 @@ func (h *regionEdit) setPeers(rp *replay.RegionPlan) (*repair.Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	line := &repair.Line{Region: r.ID, Action: "replace the peer list",
+	line := &agent.Line{Region: r.ID, Action: "replace the peer list",
 		Before: replay.PeersText(r.State.Region), After: replay.PeersText(next.Region)}
 	if line.Applied, err = h.applySkipped(rp); err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -32,7 +33,7 @@ type Options struct {
 	Threads int
 	Now     time.Time
 	Version string
-	Preview func(*repair.Result)
+	Preview func(*agent.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
 	// Reach returns a path of the arguments that is on another host, and nil for one of this
@@ -57,13 +58,13 @@ type Arguments interface {
 // record is the repair record of an edit.
 type record struct {
 	commit.Record
-	Args  Arguments     `json:"args"`
-	Lines []repair.Line `json:"lines"`
-	Gaps  []report.Gap  `json:"gaps,omitempty"`
+	Args  Arguments    `json:"args"`
+	Lines []agent.Line `json:"lines"`
+	Gaps  []report.Gap `json:"gaps,omitempty"`
 }
 
 // Edit changes regions of one stopped store, with preview, backup and undo.
-func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Options) (*repair.Result,
+func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Options) (*agent.Result,
 	error) {
 	if o.Args == nil {
 		o.Args = Args{}
@@ -73,14 +74,14 @@ func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Option
 	open := func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) }
 	e := &Edits{Options: o}
 	defer e.closeOthers()
-	ro := repair.Options{Command: string(o.Command), Version: o.Version, Force: o.Force,
-		DryRun: o.DryRun, Now: o.Now, Confirm: o.Confirm, Say: o.Say}
+	ro := repair.Options{Confirm: o.Confirm, Options: agent.Options{Command: string(o.Command),
+		Version: o.Version, Force: o.Force, DryRun: o.DryRun, Now: o.Now, Say: o.Say}}
 	ro.Preview = func() {
 		if o.Preview != nil && (e.Tx == nil || e.Change != nil) {
 			o.Preview(e.Result)
 		}
 	}
-	err := repair.One(ctx, fs, dir, ro, func() (*scan.Store, error) {
+	err := repair.One(ctx, fs, dir, ro, nil, func() (*scan.Store, error) {
 		if o.Args.OpensDamaged() {
 			return commit.OpenDamaged(so, open)
 		}
@@ -93,10 +94,10 @@ func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Option
 }
 
 // plan continues an interrupted edit, or plans a new one. It writes nothing.
-func (e *Edits) plan(ctx context.Context, s *scan.Store, o *repair.Options) (*repair.Part, error) {
+func (e *Edits) plan(ctx context.Context, s *scan.Store, o *agent.Options) (*agent.Part, error) {
 	e.Ctx, e.Options.Say = ctx, o.Say
 	e.Store, e.Record, e.Verify = s, e.record, e.verify
-	e.Result = &repair.Result{Command: string(e.Options.Command), Lines: []repair.Line{},
+	e.Result = &agent.Result{Command: string(e.Options.Command), Lines: []agent.Line{},
 		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
 	if published, err := e.resume(o); published || err != nil {
 		return &e.Part, err
@@ -134,7 +135,7 @@ func (e *Edits) plan(ctx context.Context, s *scan.Store, o *repair.Options) (*re
 
 // resume looks for an interrupted edit with the same arguments. It returns true if the edit only
 // has to be finished.
-func (e *Edits) resume(o *repair.Options) (published bool, err error) {
+func (e *Edits) resume(o *agent.Options) (published bool, err error) {
 	tx, err := commit.Unfinished(e.Store)
 	if err != nil || tx == nil {
 		return false, err
@@ -162,7 +163,7 @@ func (e *Edits) resume(o *repair.Options) (published bool, err error) {
 	e.broken, e.Result.Lines = r.Broken, r.Lines
 	e.Result.Gaps, e.Result.Kept = r.Gaps, len(r.Gaps) > 0
 	if published, err = e.Resume(tx, &r.Record, o); !published {
-		e.Result.Lines, e.Result.Gaps, e.Result.Kept = []repair.Line{}, nil, false
+		e.Result.Lines, e.Result.Gaps, e.Result.Kept = []agent.Line{}, nil, false
 	}
 	return published, err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -20,7 +20,7 @@ import (
 
 // Edits collect what a command changes on one store. Change is never nil in Arguments.Plan.
 type Edits struct {
-	repair.Part
+	agent.Part
 	Ctx     context.Context // of the run
 	Options Options
 	Batch   raftlog.Batch   // changes of the raft store, unless Change.Raft is set
@@ -78,7 +78,7 @@ func (e *Edits) MultiStore(peers []raftstate.Peer) {
 // Tombstone marks the peer as destroyed. At the next start, TiKV deletes the peer's log. It also
 // deletes the data, because no region covers them any more. The backup keeps the tables that hold
 // these data.
-func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repair.Line, error) {
+func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent.Line, error) {
 	next, err := r.State.WithState(raftstate.Tombstone)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*repai
 			Region: r.ID})
 	}
 	tables := commit.SaveTables(e.Store, r, &e.Change.Save)
-	return &repair.Line{
+	return &agent.Line{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
 			"next start (the backup keeps %s)", text.Plural(tables, "SST", "SSTs")),

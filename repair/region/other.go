@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -21,9 +21,9 @@ import (
 type Other interface {
 	PD(context.Context) (*PDRecords, error)
 	IsFile(context.Context) (bool, error)
-	// Report reads the file, or opens the store. After that, guard.Store has the store's rows.
+	// Report reads the file, or opens the store. After that, Rows answers the guard.
 	Report(context.Context, ReportRequest, report.Lines) error
-	guard.Store
+	Rows() ask.Store
 	// Logs opens the store for its raft logs. The caller must ask for the entries of no other
 	// regions, and in this order.
 	Logs(context.Context, []LogStart) (*Logs, error)
@@ -66,7 +66,7 @@ func (e *Edits) Other(place string) (o Other, err error) {
 		}
 	}
 	if o == nil {
-		o = LocalOther(e.Store.FS, place, e.Options.Threads, e.Options.Say)
+		o = LocalOther(e.Store.FS, ask.NewLocal(place), e.Options.Threads, e.Options.Say)
 	}
 	e.opened = append(e.opened, o)
 	return o, nil
@@ -80,17 +80,20 @@ func (e *Edits) closeOthers() {
 }
 
 // LocalOther returns a path of this machine.
-func LocalOther(fs base.FS, path string, threads int, say func(string, ...any)) Other {
-	return &localOther{fs: fs, path: path, o: repair.CollectOptions{Threads: threads, Say: say}}
+func LocalOther(fs base.FS, at *ask.Local, threads int, say func(string, ...any)) Other {
+	return &localOther{fs: fs, at: at, path: at.Dir(),
+		o: agent.CollectOptions{Threads: threads, Say: say}}
 }
 
 type localOther struct {
-	guard.Store
+	at     *ask.Local
 	fs     base.FS
 	path   string
-	o      repair.CollectOptions
+	o      agent.CollectOptions
 	opened []*scan.Store
 }
+
+func (l *localOther) Rows() ask.Store { return l.at }
 
 func (l *localOther) PD(context.Context) (*PDRecords, error) {
 	k, err := pd.Read(l.fs, l.path)
@@ -117,12 +120,13 @@ func (l *localOther) Report(ctx context.Context, r ReportRequest, in report.Line
 		return report.ReadFile(l.fs, l.path, in)
 	}
 	l.o.Name, l.o.Now, l.o.Tool = r.Name, r.Now, r.Version
-	s, err := repair.Collect(ctx, &plan.LineWriter{Add: in.Add}, scan.Options{
+	s, err := agent.Collect(ctx, &plan.LineWriter{Add: in.Add}, scan.Options{
 		Mode: base.LockShared, NoRegions: true}, l.o, func(so scan.Options) (*scan.Store, error) {
 		return scan.Open(l.fs, l.path, so)
 	})
 	if s != nil {
-		l.opened, l.Store = append(l.opened, s), repair.Guarded(s)
+		l.opened = append(l.opened, s)
+		l.at.Attach(agent.Guarded(s))
 	}
 	if err == nil {
 		err = s.ReadRegions()

@@ -1,6 +1,4 @@
-// Package remotestore is repair.Store, repair.PD and repair.Backups for a directory on another
-// host. The client sends each method as one call. The server hands it to the local implementation
-// beside the data, and decides nothing.
+// Package remotestore is region.Other for a directory on another host.
 package remotestore
 
 import (
@@ -10,10 +8,11 @@ import (
 	"io"
 	"sync"
 
+	asked "github.com/tikv-repair/tikv-repair/ask"
+
 	"github.com/klauspost/compress/flate"
 
 	"github.com/tikv-repair/tikv-repair/remote"
-	"github.com/tikv-repair/tikv-repair/repair"
 )
 
 // call is a method with the request A and the answer R. It may have a file as input.
@@ -42,7 +41,7 @@ func (c call[A, R]) do(ctx context.Context, at place, request A, in io.Reader) (
 		case f.Answer != nil:
 			r = *f.Answer
 		case f.Say != "":
-			repair.SayOf(ctx)("%s", at.text(f.Say))
+			asked.SayOf(ctx)("%s", at.text(f.Say))
 		}
 	}
 }
@@ -64,7 +63,7 @@ func (c call[A, R]) handleFile(s *server, do func(context.Context, A, io.Reader)
 			return deflate(out, func(w *flate.Writer) error {
 				var mu sync.Mutex
 				e := json.NewEncoder(w)
-				r, err := do(repair.WithSay(lasting, func(format string, args ...any) {
+				r, err := do(asked.WithSay(lasting, func(format string, args ...any) {
 					mu.Lock()
 					defer mu.Unlock()
 					// If the link is cut, the context ends.
@@ -83,18 +82,7 @@ func (c call[A, R]) handleFile(s *server, do func(context.Context, A, io.Reader)
 
 type none = remote.None
 
-// ask, tell and step fit methods without a request or an answer to handle.
+// ask fits a method without a request to handle.
 func ask[R any](f func(context.Context) (R, error)) func(context.Context, none) (R, error) {
 	return func(ctx context.Context, _ none) (R, error) { return f(ctx) }
 }
-
-func tell[A any](f func(context.Context, A) error) func(context.Context, A) (none, error) {
-	return func(ctx context.Context, request A) (none, error) { return none{}, f(ctx, request) }
-}
-
-func step(f func(context.Context) error) func(context.Context, none) (none, error) {
-	return func(ctx context.Context, _ none) (none, error) { return none{}, f(ctx) }
-}
-
-// failure drops the empty answer of a call.
-func failure(_ none, err error) error { return err }

@@ -17,8 +17,6 @@ type items[A, R any] string
 func (c items[A, R]) handle(s *server, do func(context.Context, A, func(R) error) error) {
 	remote.Stream[A](c).Handle(s.Server,
 		func(ctx context.Context, request A, _ io.Reader, out io.Writer) error {
-			s.streams.RLock()
-			defer s.streams.RUnlock()
 			return deflate(out, func(w *flate.Writer) error {
 				e := json.NewEncoder(w)
 				return do(ctx, request, func(r R) error { return e.Encode(&r) })

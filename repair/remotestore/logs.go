@@ -9,10 +9,13 @@ import (
 	"io"
 	"iter"
 
+	asked "github.com/tikv-repair/tikv-repair/ask"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
@@ -119,7 +122,9 @@ func (o *other) Logs(ctx context.Context, starts []region.LogStart) (*region.Log
 	l.pull, l.stop = iter.Pull2(logEntries.all(ctx, o.at, none{}))
 	l.result = &region.Logs{Source: l, ClusterID: a.ClusterID, StoreID: a.StoreID, Fenced: a.Fenced}
 	for _, p := range a.Damage {
-		o.at.problem(&p.JSON)
+		located := []problem.JSON{p.JSON}
+		agent.LocateProblems(asked.HostOf(o.Rows()), located)
+		p.JSON = located[0]
 		l.result.Damage = append(l.result.Damage, p.Unpack())
 	}
 	o.logs = l

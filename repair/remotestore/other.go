@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 
+	asked "github.com/tikv-repair/tikv-repair/ask"
+
 	"github.com/klauspost/compress/flate"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -14,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// The calls of region.Other. Its rows have the calls of repair.Store.
+// The calls of region.Other.
 const (
 	otherPD     call[none, *region.PDRecords]       = "other/pd"
 	otherIsFile call[none, bool]                    = "other/is-file"
@@ -23,7 +25,7 @@ const (
 
 // OtherCalls are all calls that Other makes. They only read the directory of their session.
 var OtherCalls = []string{string(otherPD), string(otherIsFile), string(otherReport),
-	string(describe), string(digests), string(rows), string(tables),
+	guard.Describe.Name(), guard.Digests.Name(), guard.Rows.Name(), guard.Tables.Name(),
 	string(openLogs), string(logEntries), string(findImport), string(readImport)}
 
 func (s *server) serveOther(l region.Other) {
@@ -32,7 +34,6 @@ func (s *server) serveOther(l region.Other) {
 	otherIsFile.handle(s, ask(l.IsFile))
 	otherReport.Handle(s.Server,
 		func(_ context.Context, r region.ReportRequest, _ io.Reader, out io.Writer) error {
-			s.guarded = l
 			return deflate(out, func(w *flate.Writer) error {
 				return l.Report(s.Context(), r, &sentLines{out: w}) // the store keeps the context
 			})
@@ -58,16 +59,17 @@ func (l *sentLines) Add(line []byte) error {
 // ingests are fetched into the directory temp of fs.
 func Other(s *remote.Session, fs base.FS, temp string) region.Other {
 	at := placeOf(s)
-	return &other{Store: store{place: at}, at: at, fs: fs, temp: temp}
+	return &other{at: at, fs: fs, temp: temp}
 }
 
 type other struct {
-	guard.Store
 	at   place
 	fs   base.FS
 	temp string
 	logs *logs
 }
+
+func (o *other) Rows() asked.Store { return asked.Remote(o.at.Session) }
 
 func (o *other) PD(ctx context.Context) (*region.PDRecords, error) {
 	return otherPD.do(ctx, o.at, none{}, nil)

@@ -2,6 +2,8 @@ package report
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -43,10 +45,7 @@ func (c *collector) answers(ctx context.Context) (err error) {
 		if !slices.Contains(q.Stores, c.s.Ident.StoreID) {
 			continue
 		}
-		if err := c.understands(q); err != nil {
-			return err
-		}
-		value, err := here.Answer(ctx, q.Kind, q.Argument)
+		value, err := c.answer(ctx, here, q)
 		if err != nil {
 			return err
 		}
@@ -59,18 +58,29 @@ func (c *collector) answers(ctx context.Context) (err error) {
 	return nil
 }
 
-// understands returns an error if this version does not know the kind of a question, or a field of
-// its argument.
-func (c *collector) understands(q plan.Question) error {
+// turn puts the driver's questions last, and among them the preview: they change the store's view.
+func turn(q plan.Question) int {
+	return plan.Btoi(kinds[q.Kind] == nil) + plan.Btoi(q.Kind == plan.AskPreview)
+}
+
+// answer returns an error if this version does not know the kind of a question, or a field of its
+// argument.
+func (c *collector) answer(ctx context.Context, here *ask.Local,
+	q plan.Question) (json.RawMessage, error) {
 	fault := fmt.Sprintf("the unknown kind %q", q.Kind)
 	if check := kinds[q.Kind]; check != nil {
 		err := check(q)
 		if err == nil {
-			return nil
+			return here.Answer(ctx, q.Kind, q.Argument)
 		}
 		fault = fmt.Sprintf("an unknown argument (%v)", err)
+	} else if c.o.AfterPlan != nil {
+		if value, err := c.o.AfterPlan(q); !errors.Is(err, ask.ErrUnknown) {
+			return value, err
+		}
 	}
-	return &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan", Path: c.s.Layout.Dir,
+	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "answer the plan",
+		Path:   c.s.Layout.Dir,
 		Reason: fmt.Sprintf("question %s has %s: a newer version made the plan", q.ID, fault),
 		Advice: advice.Words("use the version of tikv-repair that made the plan")}
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
@@ -38,11 +37,8 @@ type Options struct {
 	// nothing else.
 	Questions []plan.Question
 	PlanID    string
-	// AfterPlan changes the view of the store as that plan does, for the question of the guard.
-	AfterPlan func() (guard.Store, error) `json:"-"`
-	// Preview answers plan.AskPreview, and History plan.AskHistory, in that view.
-	Preview func() (json.RawMessage, error)               `json:"-"`
-	History func(request []byte) (json.RawMessage, error) `json:"-"`
+	// AfterPlan answers a question of the driver, in the view that the plan gives the store.
+	AfterPlan func(plan.Question) (json.RawMessage, error) `json:"-"`
 	// Recall has the lost records that the store was given; nil: none.
 	Recall *plan.Recall
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts

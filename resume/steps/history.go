@@ -11,7 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -35,7 +36,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 			} `json:"rewind"` // of apply
 		}
 		if t.J.State == "" ||
-			repair.SkimResult(s.FS, s.FS.PathJoin(t.Backup(), "result.json"), &res) != nil {
+			backup.SkimResult(s.FS, s.FS.PathJoin(t.Backup(), "result.json"), &res) != nil {
 			continue
 		}
 		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
@@ -72,7 +73,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 // destroyedBy returns the peers that an edit has destroyed, and that their regions still list.
 func destroyedBy(t *edit.Tx, s *scan.Store) (peers []restart.DestroyedPeer) {
 	var res struct {
-		Lines []repair.Line `json:"regions"`
+		Lines []agent.Line `json:"regions"`
 	}
 	_ = t.Result(&res) // readRepairs has read the file
 	for _, l := range res.Lines {

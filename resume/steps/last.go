@@ -5,7 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
 // LastRepair says which servers the newest repair of a store has taken for lost.
@@ -23,16 +23,16 @@ type LastRepair struct {
 
 // Last reads the backups of a store. It takes no lock, so TiKV may run.
 func Last(fs base.FS, dir string) (last LastRepair, err error) {
-	backups, err := repair.Status(fs, dir)
+	backups, err := backup.Status(fs, dir)
 	// clean may follow any repair.
 	backups = slices.DeleteFunc(backups,
-		func(b *repair.Backup) bool { return b.Command == "clean" })
+		func(b *backup.Backup) bool { return b.Command == "clean" })
 	if err != nil || len(backups) == 0 {
 		return last, err
 	}
 	b := backups[len(backups)-1]
 	last.Started, last.InPlace = b.Started, b.Fenced || b.CanUndo
-	p, err := repair.ReadOutline(fs, fs.PathJoin(b.Path, "plan.json"))
+	p, err := backup.ReadOutline(fs, fs.PathJoin(b.Path, "plan.json"))
 	if err != nil { // commands for one store have no plan
 		return last, nil
 	}

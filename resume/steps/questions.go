@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -42,7 +42,7 @@ type facts struct {
 	// PlanID names the last repair with a plan, and EditID the last mend, tombstone or other edit
 	// of this store alone. Both are empty if TiKV has run since.
 	PlanID, EditID string
-	RepairDirs     []string // of PlanID; see repair.Result
+	RepairDirs     []string // of PlanID; see agent.Result
 	Started        string   // of PlanID; see edit.Journal
 }
 
@@ -90,10 +90,10 @@ func planFile(fs base.FS, dir, planID string) string {
 // Outline reads the plan in the backup of a repair on Stores[i]. It works while TiKV runs. It
 // copies the plan of another host into Temp: a plan is read more than once, and may not fit into
 // memory.
-func (d Dirs) Outline(ctx context.Context, i int, planID string) (*repair.Outline, error) {
+func (d Dirs) Outline(ctx context.Context, i int, planID string) (*backup.Outline, error) {
 	s := d.Stores[i]
 	if s.Host() == "" {
-		return repair.ReadOutline(d.FS, planFile(d.FS, s.Dir(), planID))
+		return backup.ReadOutline(d.FS, planFile(d.FS, s.Dir(), planID))
 	}
 	if err := d.FS.MkdirAll(d.Temp, 0o700); err != nil {
 		return nil, base.IO("create directory", d.Temp, err)
@@ -107,5 +107,5 @@ func (d Dirs) Outline(ctx context.Context, i int, planID string) (*repair.Outlin
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, base.IO("write", path, err)
 	}
-	return repair.ReadOutline(d.FS, path)
+	return backup.ReadOutline(d.FS, path)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -50,7 +50,7 @@ func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
 // Read returns the input from which restart.Steps works, and the plan of the last repair. The plan
 // is nil if there was none, or if TiKV has run since. After edits of single stores alone, it has
 // only an id and a cluster.
-func (d Dirs) Read(ctx context.Context) (restart.Input, *repair.Outline, error) {
+func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
 	err := ask.Each(ctx, d.Stores, 1, func(ctx context.Context, i int, s ask.Store) (err error) {
@@ -116,7 +116,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *repair.Outline, error) 
 		in = plan.Repaired(in, repaired.Plan)
 	} else if editID != "" {
 		in.Edited = true
-		repaired = &repair.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
+		repaired = &backup.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
 	}
 	return in, repaired, nil
 }
@@ -130,7 +130,7 @@ func (d Dirs) names() (dirs []string) {
 
 // intactOutline reads a plan from the first backup in which it is intact. It returns nil for an
 // empty id.
-func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *repair.Outline,
+func (d Dirs) intactOutline(ctx context.Context, id string, all []facts) (o *backup.Outline,
 	err error) {
 	if id == "" {
 		return nil, nil

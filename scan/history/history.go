@@ -19,8 +19,8 @@ import (
 
 // The questions and their answers hold no value of a row.
 var (
-	askSurvey = ask.New("history/survey", Local.Survey).Checked(ask.NotNil)
-	askLookUp = ask.New("history/look-up", Local.LookUp).Checked(Questions.Answered)
+	TakeSurvey = ask.New("history/survey", Local.Survey).Checked(ask.NotNil)
+	LookUp     = ask.New("history/look-up", Local.LookUp).Checked(Questions.Answered)
 )
 
 // SurveyRequest has the fields of Options that a store needs. Memory is the share of one store.
@@ -92,7 +92,7 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 	q := newInquiry(sources, o)
 	surveys := make([]*Survey, len(sources))
 	err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
-		surveys[i], err = askSurvey.Of(ctx, s, SurveyRequest{NoLogs: o.NoLogs,
+		surveys[i], err = TakeSurvey.Of(ctx, s, SurveyRequest{NoLogs: o.NoLogs,
 			Memory: o.Memory / int64(len(sources))})
 		return err
 	})

@@ -134,7 +134,7 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 		Until: cmp.Or(q.o.Until, mvcc.MaxTS)}
 	found := make([]*Answers, len(q.sources))
 	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
-		found[i], err = askLookUp.Of(ctx, s, open)
+		found[i], err = LookUp.Of(ctx, s, open)
 		return err
 	}); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (v *answered) ask(ctx context.Context, s ask.Store) error {
 	slices.SortFunc(v.open.Keys, func(a, b TxnKey) int {
 		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))
 	})
-	a, err := askLookUp.Of(ctx, s, v.open)
+	a, err := LookUp.Of(ctx, s, v.open)
 	if err != nil {
 		return err
 	}

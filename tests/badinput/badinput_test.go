@@ -26,7 +26,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -128,7 +128,7 @@ func (l *lab) try(damage map[string][]byte) outcome {
 	fs := fixtures.Disk(mem)
 	o.walk, o.rows, o.reported, o.open, o.walkErr, o.dumpErr = l.read(fs)
 	safe := mvcc.TS(1)
-	var res *repair.Rewind
+	var res *agent.Rewind
 	res, o.reset = resets.Run(context.Background(), fs, DataDir, scan.Options{},
 		resets.Options{
 			SafePoint: &safe, Options: rewrite.Options{T: l.ts, Now: now, Threads: 1},

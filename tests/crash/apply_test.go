@@ -14,6 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -118,13 +120,13 @@ func (q quorumLost) applying(t *testing.T, p *plan.Plan) option {
 	before := storeOf(t, q.name, q.subject)
 	return func(w *world) {
 		w.before, w.stays = before, true
-		w.edit = func(fs base.FS, at time.Time) (*repair.Rewind, error) {
+		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
 			res, err := repair.Apply(context.Background(), fs, dataDir, scan.Options{},
 				repair.ApplyOptions{Plan: p, Threads: 1, Now: at})
 			if res == nil {
 				return nil, err
 			}
-			out := &repair.Rewind{State: res.State, RepairID: res.PlanID}
+			out := &agent.Rewind{State: res.State, RepairID: res.PlanID}
 			if res.DoneBefore {
 				out.State = commit.StateUnchanged
 			}
@@ -136,9 +138,9 @@ func (q quorumLost) applying(t *testing.T, p *plan.Plan) option {
 // releaseVerb removes the fence, given that the other stores are done.
 func (w *world) releaseVerb(p *plan.Plan, start *vfs.MemFS) verb {
 	return verb{"release", start, func(fs base.FS) error {
-		res, err := repair.Release(fs, dataDir,
-			repair.ReleaseOptions{Plan: p, Results: othersDone(p)})
-		if err == nil && res.State != repair.StateReleased && res.State != commit.StateUnchanged {
+		res, err := backup.Release(fs, dataDir,
+			backup.ReleaseOptions{Plan: p, Results: othersDone(p)})
+		if err == nil && res.State != backup.StateReleased && res.State != commit.StateUnchanged {
 			return fmt.Errorf("release says %q", res.State)
 		}
 		return err
@@ -152,10 +154,10 @@ func (w *world) releaseVerb(p *plan.Plan, start *vfs.MemFS) verb {
 
 // othersDone are results of all stores, as if they had been done elsewhere; the own one is read
 // from the store.
-func othersDone(p *plan.Plan) (out []*repair.Result) {
+func othersDone(p *plan.Plan) (out []*agent.Result) {
 	for _, s := range p.Stores {
 		if !s.Idle() {
-			out = append(out, &repair.Result{PlanID: p.PlanID, PlanHash: p.Hash,
+			out = append(out, &agent.Result{PlanID: p.PlanID, PlanHash: p.Hash,
 				ClusterID: p.ClusterID, StoreID: s.StoreID, State: commit.StateDone})
 		}
 	}
@@ -203,15 +205,15 @@ func (w *world) refusesToRelease(p *plan.Plan) {
 	half := w.interrupted(w.resetVerb("apply", w.before), "rename "+dataDir+"/db/CURRENT")
 	for what, c := range map[string]struct {
 		mem     *vfs.MemFS
-		results []*repair.Result
+		results []*agent.Result
 	}{
 		"half published":            {half, othersDone(p)},
 		"another store is not done": {w.after.CrashClone(vfs.CrashCloneCfg{}), nil},
 	} {
 		before, err := tree(c.mem, dataDir)
 		must(t, err)
-		_, err = repair.Release(base.NewMem(c.mem), dataDir,
-			repair.ReleaseOptions{Plan: p, Results: c.results})
+		_, err = backup.Release(base.NewMem(c.mem), dataDir,
+			backup.ReleaseOptions{Plan: p, Results: c.results})
 		if !errors.Is(err, base.ErrPlanMismatch) || base.Next(err) == "" {
 			t.Errorf("%s: %v", what, err)
 		}

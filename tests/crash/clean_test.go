@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -66,7 +66,7 @@ func (w *moving) cleanVerb(start *vfs.MemFS) moveVerb {
 
 func (w *moving) undoVerb(start *vfs.MemFS) moveVerb {
 	return moveVerb{"undo", start, func(fs base.FS) error {
-		_, err := repair.Undo(fs, dataDir, repair.BackupOptions{})
+		_, err := backup.Undo(fs, dataDir, backup.Options{})
 		return err
 	}}
 }
@@ -222,7 +222,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 			w.t.Errorf("%s: %v", label, err)
 			return
 		}
-		if _, err := repair.Undo(base.NewMem(mem), dataDir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{}); err != nil {
 			w.t.Errorf("%s: undo: %v", label, err)
 			return
 		}
@@ -259,7 +259,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	_, err = repair.Undo(base.NewMem(mem), dataDir, repair.BackupOptions{})
+	_, err = backup.Undo(base.NewMem(mem), dataDir, backup.Options{})
 	is, terr := tree(mem, dataDir)
 	must(w.t, terr)
 	if err != nil {
@@ -279,7 +279,7 @@ func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 		w.t.Errorf("%s: %s", label, d)
 	}
 	w.whole(label, mem, also)
-	if _, err := repair.Undo(base.NewMem(mem), dataDir, repair.BackupOptions{}); err != nil {
+	if _, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{}); err != nil {
 		w.t.Errorf("%s: a second time: %v", label, err)
 	}
 	if again, err := tree(mem, dataDir); err != nil || differ(again, is) != "" {
@@ -384,7 +384,7 @@ func TestCleanKeepsPanicMark(t *testing.T) {
 		check("clean")
 	}
 	for range 2 {
-		_, err := repair.Undo(base.NewMem(mem), dataDir, repair.BackupOptions{})
+		_, err := backup.Undo(base.NewMem(mem), dataDir, backup.Options{})
 		must(t, err)
 		check("undo")
 	}
@@ -469,7 +469,7 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	}
 	half = settle(t, half)
 	began(half)
-	if _, err := repair.Undo(base.NewMem(half), dataDir, repair.BackupOptions{}); !errors.Is(err,
+	if _, err := backup.Undo(base.NewMem(half), dataDir, backup.Options{}); !errors.Is(err,
 		base.ErrPlanMismatch) {
 		t.Errorf("undo after PD was started: %v", err)
 	}
@@ -484,7 +484,7 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	began(half)
 	is, err := tree(half, dataDir)
 	must(t, err)
-	if _, err := repair.Undo(base.NewMem(half), dataDir, repair.BackupOptions{}); !errors.Is(err,
+	if _, err := backup.Undo(base.NewMem(half), dataDir, backup.Options{}); !errors.Is(err,
 		base.ErrPlanMismatch) || base.Next(err) == "" {
 		t.Errorf("undo after PD was started: %v", err)
 	}

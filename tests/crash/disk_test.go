@@ -15,7 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -35,7 +36,7 @@ type disk struct {
 
 func (d disk) fs(f *faults) base.FS { return faultFS{base.NewOS(), f} }
 
-func (d disk) reset(f *faults) (*repair.Rewind, error) {
+func (d disk) reset(f *faults) (*agent.Rewind, error) {
 	safe := mvcc.TS(1)
 	return resets.Run(context.Background(), d.fs(f), d.dir, scan.Options{}, resets.Options{
 		SafePoint: &safe, Options: rewrite.Options{T: d.ts, Now: now, Threads: 1,
@@ -43,7 +44,7 @@ func (d disk) reset(f *faults) (*repair.Rewind, error) {
 }
 
 func (d disk) undo(f *faults) error {
-	_, err := repair.Undo(d.fs(f), d.dir, repair.BackupOptions{})
+	_, err := backup.Undo(d.fs(f), d.dir, backup.Options{})
 	return err
 }
 

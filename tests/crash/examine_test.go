@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -91,7 +91,7 @@ func (w *world) examine(label string, live *vfs.MemFS) {
 		if !s.fenced {
 			w.whole(label, s)
 		}
-		all, err := repair.Status(base.NewMem(mem), dataDir)
+		all, err := backup.Status(base.NewMem(mem), dataDir)
 		if err != nil {
 			w.fail(label, "status: %v", err)
 		}
@@ -179,15 +179,15 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 		if d := differ(withoutSpill(t), withoutSpill(s.all)); err != nil || d != "" {
 			w.fail(label, "a refused reset has written: %v %s", err, d)
 		}
-		if _, err := repair.Undo(w.fs(mem, &faults{}), dataDir,
-			repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(w.fs(mem, &faults{}), dataDir,
+			backup.Options{}); err != nil {
 			w.fail(label, "undo: %v", err)
 			return
 		}
 		if w.stays {
 			// A plan that was taken back is not done by accident: its backup goes first.
-			if _, err := repair.Discard(w.fs(mem, &faults{}), dataDir,
-				repair.BackupOptions{}); err != nil {
+			if _, err := backup.Discard(w.fs(mem, &faults{}), dataDir,
+				backup.Options{}); err != nil {
 				w.fail(label, "discard: %v", err)
 				return
 			}
@@ -230,7 +230,7 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 // takeBack: undo restores the store file by file, TiKV's own mark included, wherever the repair
 // stands.
 func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
-	_, err := repair.Undo(w.fs(mem, &faults{}), dataDir, repair.BackupOptions{})
+	_, err := backup.Undo(w.fs(mem, &faults{}), dataDir, backup.Options{})
 	n, ok := w.look(label, mem)
 	if !ok {
 		return
@@ -257,7 +257,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 	if d := differ(withoutHarmless(n.store), w.beforeTree); d != "" {
 		w.fail(label, "%s", d)
 	}
-	if _, err := repair.Undo(w.fs(mem, &faults{}), dataDir, repair.BackupOptions{}); err != nil {
+	if _, err := backup.Undo(w.fs(mem, &faults{}), dataDir, backup.Options{}); err != nil {
 		w.fail(label, "a second time: %v", err)
 	}
 	if t, err := tree(mem, dataDir); err != nil || differ(t, n.all) != "" {
@@ -289,7 +289,7 @@ func needed(fs *vfs.MemFS) bool {
 // drop: discard frees the backup of a finished repair and refuses, without a touch, while anybody
 // could need it.
 func (w *world) drop(label string, mem *vfs.MemFS, s state) {
-	_, err := repair.Discard(w.fs(mem, &faults{}), dataDir, repair.BackupOptions{})
+	_, err := backup.Discard(w.fs(mem, &faults{}), dataDir, backup.Options{})
 	n, ok := w.look(label, mem)
 	if !ok {
 		return

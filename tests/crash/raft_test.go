@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -114,7 +114,7 @@ func withZeros(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 func byHand(before *vfs.MemFS, v region.Command, args region.Args, force ...string) option {
 	return func(w *world) {
 		w.before = before
-		w.edit = func(fs base.FS, at time.Time) (*repair.Rewind, error) {
+		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
 			o := region.Options{Command: v, Args: args, Now: at, Threads: 1,
 				Force: map[string]bool{}}
 			for _, f := range force {
@@ -124,7 +124,7 @@ func byHand(before *vfs.MemFS, v region.Command, args region.Args, force ...stri
 			if res == nil {
 				return nil, err
 			}
-			return &repair.Rewind{State: res.State, RepairID: res.RepairID}, err
+			return &agent.Rewind{State: res.State, RepairID: res.RepairID}, err
 		}
 	}
 }
@@ -140,7 +140,7 @@ func dropping(t *testing.T, name string) option {
 	before := withTails(t, storeOf(t, name, "/data"))
 	return func(w *world) {
 		w.before = before
-		w.edit = func(fs base.FS, at time.Time) (*repair.Rewind, error) {
+		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
 			safe := mvcc.TS(1)
 			return resets.Run(context.Background(), fs, dataDir, scan.Options{},
 				resets.Options{SafePoint: &safe, Options: rewrite.Options{

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -111,7 +111,7 @@ func TestRealMounts(t *testing.T) {
 
 	m.reset("")
 	m.fill()
-	if _, err := repair.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := backup.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
 		t.Error(err)
 	}
 	m.free()
@@ -132,9 +132,9 @@ type realStore struct {
 
 func (m *realStore) overrides() engine.Overrides { return engine.Overrides{WALDir: m.wal} }
 
-func (m *realStore) backup() repair.BackupOptions {
+func (m *realStore) backup() backup.Options {
 	// So little memory that the records of the write-ahead logs have to go to a disk.
-	return repair.BackupOptions{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp}
+	return backup.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp}
 }
 
 // files has the content of the store, and the names of what is in backups.
@@ -172,10 +172,10 @@ func (m *realStore) reset(fullAt string) error {
 
 func (m *realStore) undo(label string, want map[string]string) {
 	m.t.Helper()
-	if _, err := repair.Undo(base.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := backup.Undo(base.NewOS(), m.dir, m.backup()); err != nil {
 		m.t.Fatalf("%s: undo: %v\nnext: %s", label, err, base.Next(err))
 	}
-	if _, err := repair.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := backup.Discard(base.NewOS(), m.dir, m.backup()); err != nil {
 		m.t.Errorf("%s: discard: %v", label, err)
 	}
 	m.free()

@@ -22,7 +22,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -51,10 +52,10 @@ type world struct {
 	noLinks               bool
 	encrypted             bool
 	mounts                []string
-	result                *repair.Rewind
+	result                *agent.Rewind
 	// edit is the command under test; nil: reset. between is the digest of what it leaves between
 	// its two switches, if it has two.
-	edit    func(fs base.FS, at time.Time) (*repair.Rewind, error)
+	edit    func(fs base.FS, at time.Time) (*agent.Rewind, error)
 	between string
 	// stays: the command leaves the fence up, for release; releasing: release is among the commands
 	// under test.
@@ -163,7 +164,7 @@ func (w *world) fs(mem *vfs.MemFS, f *faults) base.FS {
 	return fs
 }
 
-func (w *world) reset(fs base.FS, at time.Time) (*repair.Rewind, error) {
+func (w *world) reset(fs base.FS, at time.Time) (*agent.Rewind, error) {
 	if w.edit != nil {
 		return w.edit(fs, at)
 	}
@@ -202,7 +203,7 @@ func (w *world) resetVerb(name string, start *vfs.MemFS) verb {
 
 func (w *world) undoVerb(name string, start *vfs.MemFS) verb {
 	return verb{name, start, func(fs base.FS) error {
-		_, err := repair.Undo(fs, dataDir, repair.BackupOptions{})
+		_, err := backup.Undo(fs, dataDir, backup.Options{})
 		return err
 	}, func(s state) string {
 		if s.sum != w.beforeSum || s.fenced {
@@ -214,7 +215,7 @@ func (w *world) undoVerb(name string, start *vfs.MemFS) verb {
 
 func (w *world) discardVerb(name string, start *vfs.MemFS) verb {
 	return verb{name, start, func(fs base.FS) error {
-		_, err := repair.Discard(fs, dataDir, repair.BackupOptions{})
+		_, err := backup.Discard(fs, dataDir, backup.Options{})
 		return err
 	}, func(s state) string {
 		if s.backup {

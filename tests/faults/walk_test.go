@@ -104,7 +104,7 @@ func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, er
 		repair.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
 			Command: "recover", RaftLost: o.raftLost, Plan: plan.Options{PlanID: "recover-1",
 				Tool: "test", FailedStores: o.failed, Winners: o.winners},
-			PD: c.pd, PDDirs: repair.LocalPD(fs, c.pdDirs),
+			PD: c.pd, PDDirs: repair.Local(fs, c.pdDirs, scan.Options{}),
 			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
 }
 

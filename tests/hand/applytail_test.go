@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -292,7 +292,7 @@ func TestApplyTailStopsAtCommit(t *testing.T) {
 func TestResetWithTail(t *testing.T) {
 	for _, name := range both {
 		T := mvcc.TS(fixtures.Facts(t, name).T2)
-		reset := func(mem *vfs.MemFS, force ...string) (*repair.Rewind, error) {
+		reset := func(mem *vfs.MemFS, force ...string) (*agent.Rewind, error) {
 			safe := mvcc.TS(1)
 			return resets.Run(t.Context(), memFS(mem), dataDir, scan.Options{},
 				resets.Options{SafePoint: &safe, Force: forced(force...),

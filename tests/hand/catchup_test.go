@@ -17,7 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -308,7 +308,7 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 			s := open(t, mem, lags)
 			fenced := s.Fenced()
 			s.Close()
-			if _, err := repair.Undo(memFS(mem), lags, repair.BackupOptions{}); err != nil &&
+			if _, err := backup.Undo(memFS(mem), lags, backup.Options{}); err != nil &&
 				fenced {
 				t.Errorf("EIO from write %d on, then undo: %v", n, err)
 			}

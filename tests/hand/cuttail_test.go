@@ -10,7 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -293,7 +293,7 @@ func TestCutTailIsRefused(t *testing.T) {
 }
 
 func repairDry(t *testing.T, fs vfs.FS, dir string, verb region.Command,
-	args region.Args) (*repair.Result, error) {
+	args region.Args) (*agent.Result, error) {
 	t.Helper()
 	res, err := region.Edit(t.Context(), memFS(fs), dir, scan.Options{},
 		region.Options{Command: verb, Args: args, Now: now, Threads: 1, DryRun: true})

@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -65,7 +65,7 @@ func TestApplyTailFromAnotherStore(t *testing.T) {
 				for _, p := range res.Problems {
 					named[regionOfProblem(t, p.Where)] = p.Name
 				}
-				lines := map[uint64]repair.Line{}
+				lines := map[uint64]agent.Line{}
 				for _, l := range res.Lines {
 					lines[l.Region] = l
 				}

@@ -19,7 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -58,14 +59,14 @@ func forced(names ...string) map[string]bool {
 
 // try runs an edit.
 func try(fs vfs.FS, dir string, verb region.Command, args region.Args,
-	force ...string) (*repair.Result, error) {
+	force ...string) (*agent.Result, error) {
 	return region.Edit(context.Background(), fixtures.Disk(fs), dir, scan.Options{},
 		region.Options{Command: verb, Args: args, Force: forced(force...), Now: now, Threads: 2})
 }
 
 // do runs an edit and wants it done.
 func do(t testing.TB, fs vfs.FS, dir string, verb region.Command, args region.Args,
-	force ...string) *repair.Result {
+	force ...string) *agent.Result {
 	t.Helper()
 	res, err := try(fs, dir, verb, args, force...)
 	if err != nil {
@@ -102,7 +103,7 @@ func refused(t testing.TB, fs vfs.FS, dir, problem string, verb region.Command,
 	fixtures.SameTree(t, fmt.Sprintf("%s %s, refused", verb, dir), tree(t, fs, dir), before)
 }
 
-func problems(res *repair.Result) []string {
+func problems(res *agent.Result) []string {
 	var out []string
 	for _, p := range res.Problems {
 		out = append(out, p.Name)
@@ -113,7 +114,7 @@ func problems(res *repair.Result) []string {
 // undo takes the newest edit back and wants every file as it was.
 func undo(t testing.TB, fs vfs.FS, dir string, want map[string]string) {
 	t.Helper()
-	b, err := repair.Undo(fixtures.Disk(fs), dir, repair.BackupOptions{})
+	b, err := backup.Undo(fixtures.Disk(fs), dir, backup.Options{})
 	if err != nil {
 		t.Fatalf("undo %s: %v\nnext: %s", dir, err, base.Next(err))
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -51,7 +51,7 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 			[]string{"multi-store"}},
 	} {
 		run := func(fs base.FS, args region.Args, at time.Time,
-			force ...string) (*repair.Result, error) {
+			force ...string) (*agent.Result, error) {
 			return region.Edit(context.Background(), fs, dir, scan.Options{},
 				region.Options{Command: c.verb, Args: args, Force: forced(force...), Now: at,
 					Threads: 1})

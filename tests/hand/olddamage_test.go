@@ -6,7 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -17,7 +17,7 @@ func TestEditBesideOldDamage(t *testing.T) {
 	const dir = "/store1"
 	mem := only(t, "multi3-lost2", dir)
 	do(t, mem, dir, region.CutTail, region.Args{}, "raft-tail", "multi-store")
-	_, err := repair.Discard(memFS(mem), dir, repair.BackupOptions{})
+	_, err := backup.Discard(memFS(mem), dir, backup.Options{})
 	must(t, err)
 	s := open(t, mem, dir)
 	args := region.Args{Regions: []uint64{mostData(t, s).ID}}

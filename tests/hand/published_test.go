@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -48,7 +48,7 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 		{"multi4-dr-learner", "/store3", "raft"}} {
 		t.Run(c.name+c.dir, func(t *testing.T) {
 			start := only(t, c.name, c.dir)
-			run := func(fs base.FS) (*repair.Result, error) {
+			run := func(fs base.FS) (*agent.Result, error) {
 				return region.Edit(context.Background(), fs, c.dir, scan.Options{},
 					region.Options{Command: region.CutTail,
 						Force: forced("raft-tail", "multi-store"), Now: now, Threads: 1})

@@ -19,7 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -34,7 +35,7 @@ type rewinding struct {
 	dry bool
 }
 
-func (r rewinding) run(t *testing.T, fs base.FS, force ...string) (*repair.Rewind, error) {
+func (r rewinding) run(t *testing.T, fs base.FS, force ...string) (*agent.Rewind, error) {
 	t.Helper()
 	safe := mvcc.TS(1)
 	return resets.Run(t.Context(), fs, dataDir, scan.Options{},
@@ -275,7 +276,7 @@ func TestInterruptedRewindWithDroppedTail(t *testing.T) {
 			fenced := s.Fenced()
 			s.Close()
 			if fenced {
-				if _, err := repair.Undo(memFS(back), dataDir, repair.BackupOptions{}); err != nil {
+				if _, err := backup.Undo(memFS(back), dataDir, backup.Options{}); err != nil {
 					t.Errorf("%s, EIO from write %d on, then undo: %v", name, n, err)
 				}
 				fixtures.SameTree(t, fmt.Sprintf("%s, EIO from write %d on, then undo", name, n),

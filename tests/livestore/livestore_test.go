@@ -14,7 +14,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -101,7 +101,7 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 		},
 		"reset, dry run": func() error { return reset(resets.Options{DryRun: true}) },
 		"undo": func() error {
-			_, err := repair.Undo(fs, dir, repair.BackupOptions{})
+			_, err := backup.Undo(fs, dir, backup.Options{})
 			return err
 		},
 		"clean": func() error {
@@ -115,7 +115,7 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 			return err
 		},
 		"discard": func() error {
-			_, err := repair.Discard(fs, dir, repair.BackupOptions{})
+			_, err := backup.Discard(fs, dir, backup.Options{})
 			return err
 		},
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/lockholder"
@@ -31,11 +31,11 @@ func TestLivePDIsLeftAlone(t *testing.T) {
 		"clean":               clean(dir),
 		"clean, a store, too": clean(filepath.Join(root, "store0"), dir),
 		"undo": func() error {
-			_, err := repair.Undo(fs, dir, repair.BackupOptions{})
+			_, err := backup.Undo(fs, dir, backup.Options{})
 			return err
 		},
 		"discard": func() error {
-			_, err := repair.Discard(fs, dir, repair.BackupOptions{})
+			_, err := backup.Discard(fs, dir, backup.Options{})
 			return err
 		},
 	}

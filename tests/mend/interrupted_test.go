@@ -9,7 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -85,7 +85,7 @@ func TestInterrupted(t *testing.T) {
 					txs[0].J.State == "" {
 					continue // nothing was begun
 				}
-				if _, err := repair.Undo(fs, w.dir, repair.BackupOptions{}); err != nil {
+				if _, err := backup.Undo(fs, w.dir, backup.Options{}); err != nil {
 					t.Errorf("undo after write %d: %v\nnext: %s", n, err, base.Next(err))
 					continue
 				}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -22,7 +22,7 @@ func (w *world) open(t testing.TB) *scan.Store {
 	return s
 }
 
-func (w *world) mend(t testing.TB, others mend.Others) *repair.Result {
+func (w *world) mend(t testing.TB, others mend.Others) *agent.Result {
 	t.Helper()
 	res, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
 		region.Options{Command: mend.Command, Now: now, Threads: 2,

@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
@@ -289,7 +289,7 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	if res.State == commit.StateUnchanged {
 		return
 	}
-	_, err = repair.Undo(fs, w.dir, repair.BackupOptions{})
+	_, err = backup.Undo(fs, w.dir, backup.Options{})
 	if err != nil {
 		t.Fatalf("undo: %v\nnext: %s", err, base.Next(err))
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -204,7 +204,7 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 		SafePoint: &never, Options: rewrite.Options{T: mvcc.TS(to), Threads: 2, Now: now}})
 	must(t, err)
 	if discard {
-		_, err = repair.Discard(fs, w.dir, repair.BackupOptions{})
+		_, err = backup.Discard(fs, w.dir, backup.Options{})
 		must(t, err)
 	}
 	return w

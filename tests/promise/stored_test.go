@@ -20,6 +20,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -93,7 +95,7 @@ func copyOf(t *testing.T, from *vfs.MemFS) *vfs.MemFS {
 // status: the first store has the repair, and its fence unless the repair was done.
 func (s scene) status(t *testing.T, fs base.FS) {
 	t.Helper()
-	list, err := repair.Status(fs, "/"+s.stores[0])
+	list, err := backup.Status(fs, "/"+s.stores[0])
 	must(t, err)
 	if len(list) != 1 {
 		t.Fatalf("status: %d repairs", len(list))
@@ -109,9 +111,9 @@ func (s scene) undo(t *testing.T, what string, fs base.FS) {
 	before := fixtures.Mem(t, s.fixture)
 	for _, dir := range s.stores {
 		dir = "/" + dir
-		if list, err := repair.Status(fs, dir); err != nil || len(list) > 0 {
+		if list, err := backup.Status(fs, dir); err != nil || len(list) > 0 {
 			must(t, err)
-			_, err := repair.Undo(fs, dir, repair.BackupOptions{})
+			_, err := backup.Undo(fs, dir, backup.Options{})
 			must(t, err)
 		}
 		fixtures.SameTree(t, what, fixtures.Tree(t, fs, dir, "tikv-repair"),
@@ -153,9 +155,9 @@ func (s scene) rows(t *testing.T, fs base.FS) {
 // back.
 func TestOutdatedPlan(t *testing.T) {
 	fs := fixtures.Disk(load(t, "54c56aa", scenes[2]))
-	list, err := repair.Status(fs, "/store0")
+	list, err := backup.Status(fs, "/store0")
 	must(t, err)
-	p, err := repair.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))
+	p, err := agent.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))
 	must(t, err)
 	p.Outdated = "it ends a merge"
 	_, err = repair.Apply(t.Context(), fs, "/store1", scan.Options{}, repair.ApplyOptions{Plan: p})
@@ -164,16 +166,16 @@ func TestOutdatedPlan(t *testing.T) {
 		!strings.Contains(base.Next(err), "tikv-repair recover") {
 		t.Errorf("%v\nnext: %s", err, base.Next(err))
 	}
-	if list, err := repair.Status(fs, "/store1"); err != nil || len(list) > 0 {
+	if list, err := backup.Status(fs, "/store1"); err != nil || len(list) > 0 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }
 
 // releaseAll verifies the stores of a plan and lets TiKV start on them.
 func releaseAll(t *testing.T, fs base.FS, s scene) {
-	p, err := repair.ReadPlan(fs, "/plan.json")
+	p, err := agent.ReadPlan(fs, "/plan.json")
 	must(t, err)
-	var results []*repair.Result
+	var results []*agent.Result
 	for _, dir := range s.stores {
 		store, err := scan.Open(fs, "/"+dir, scan.Options{})
 		must(t, err)
@@ -183,12 +185,12 @@ func releaseAll(t *testing.T, fs base.FS, s scene) {
 			t.Errorf("verify: %v", proof.Violations)
 		}
 		must(t, store.Close())
-		r, err := repair.ReadResults(fs, "/"+dir, p)
+		r, err := backup.ReadResults(fs, "/"+dir, p)
 		must(t, err)
 		results = append(results, r...)
 	}
 	for _, dir := range s.stores {
-		_, err := repair.Release(fs, "/"+dir, repair.ReleaseOptions{Plan: p, Results: results})
+		_, err := backup.Release(fs, "/"+dir, backup.ReleaseOptions{Plan: p, Results: results})
 		must(t, err)
 	}
 	samePlan(t, fs, p)

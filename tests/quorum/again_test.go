@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -59,7 +60,7 @@ func TestTimesOfAResult(t *testing.T) {
 	for _, dry := range []bool{true, false} {
 		res, err := repair.Apply(t.Context(), fixtures.Disk(f.fs), "/store2", scan.Options{},
 			repair.ApplyOptions{Plan: p, Force: young, Threads: 2, Now: now, DryRun: dry,
-				Preview: func(*repair.Result) { time.Sleep(pause) }})
+				Preview: func(*agent.Result) { time.Sleep(pause) }})
 		must(t, err)
 		if res.Seconds < pause.Seconds() {
 			t.Errorf("dry run %v: %.3f s", dry, res.Seconds)

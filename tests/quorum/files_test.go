@@ -15,6 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -58,8 +60,8 @@ func (f *fleet) plan(files []string) *plan.Plan {
 	for _, v := range audit.Check(in, p) {
 		f.t.Error(v)
 	}
-	must(f.t, repair.WritePlan(fs, "/plan.json", p))
-	p, err = repair.ReadPlan(fs, "/plan.json")
+	must(f.t, agent.WritePlan(fs, "/plan.json", p))
+	p, err = agent.ReadPlan(fs, "/plan.json")
 	must(f.t, err)
 	return p
 }
@@ -92,20 +94,20 @@ func (f *fleet) decide() (*plan.Plan, int) {
 // young accepts that most rows of a history are younger than T: they begin in an empty cluster.
 var young = map[string]bool{"nothing-left": true, "most-rows-lost": true}
 
-func (f *fleet) apply(p *plan.Plan, dir string) (*repair.Result, error) {
+func (f *fleet) apply(p *plan.Plan, dir string) (*agent.Result, error) {
 	return repair.Apply(f.t.Context(), fixtures.Disk(f.fs), dir, scan.Options{},
 		repair.ApplyOptions{Plan: p, Force: young, Threads: 2, Now: now, Version: "test"})
 }
 
-func (f *fleet) release(p *plan.Plan, dir string, results ...string) (*repair.Released, error) {
+func (f *fleet) release(p *plan.Plan, dir string, results ...string) (*backup.Released, error) {
 	f.t.Helper()
-	o := repair.ReleaseOptions{Plan: p}
+	o := backup.ReleaseOptions{Plan: p}
 	for _, r := range results {
-		res, err := repair.ReadResults(fixtures.Disk(f.fs), r, p)
+		res, err := backup.ReadResults(fixtures.Disk(f.fs), r, p)
 		must(f.t, err)
 		o.Results = append(o.Results, res...)
 	}
-	return repair.Release(fixtures.Disk(f.fs), dir, o)
+	return backup.Release(fixtures.Disk(f.fs), dir, o)
 }
 
 // undoneDoesNotCount: a store whose part was taken back has its result still, and keeps the others
@@ -120,7 +122,7 @@ func (f *fleet) undoneDoesNotCount(p *plan.Plan, busy []string) {
 			t.Fatal(ok, err)
 		}
 	}
-	_, err := repair.Undo(fixtures.Disk(other.fs), busy[1], repair.BackupOptions{})
+	_, err := backup.Undo(fixtures.Disk(other.fs), busy[1], backup.Options{})
 	must(t, err)
 	if _, err := other.release(p, busy[0], f.s.survive...); !errors.Is(err, base.ErrPlanMismatch) ||
 		!open(t, other.fs, busy[0]).Fenced() {
@@ -179,7 +181,7 @@ func (f *fleet) repairAll(p *plan.Plan) {
 			!strings.Contains(err.Error(), "no result") {
 			t.Errorf("release of %s without the others' results: %v", d, err)
 		}
-		for again, want := range []string{repair.StateReleased, commit.StateUnchanged} {
+		for again, want := range []string{backup.StateReleased, commit.StateUnchanged} {
 			if res, err := f.release(p, d, f.s.survive...); err != nil || res.State != want {
 				t.Errorf("release of %s, time %d: %+v, %v", d, again, res, err)
 			}

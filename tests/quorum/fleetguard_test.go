@@ -9,12 +9,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
@@ -27,11 +29,11 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 	f.t.Helper()
 	ctx, fs := f.t.Context(), fixtures.Disk(f.fs)
 	var in plan.Input
-	for o := (repair.CollectOptions{Threads: 2, Say: f.t.Logf}); ; rounds++ {
+	for o := (agent.CollectOptions{Threads: 2, Say: f.t.Logf}); ; rounds++ {
 		o.Now, o.ToTS, o.SafePoint = now, f.o.ToTS, f.o.SafePoint
 		for _, dir := range f.s.survive {
 			must(f.t, report.WriteFile(fs, "/lines", func(w io.Writer) error {
-				s, err := repair.Collect(ctx, w, scan.Options{}, o,
+				s, err := agent.Collect(ctx, w, scan.Options{}, o,
 					func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) })
 				must(f.t, err)
 				return s.Close()
@@ -40,8 +42,8 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 		}
 		sum, err := repair.PlanReports(ctx, &in, f.o)
 		must(f.t, err)
-		must(f.t, repair.WritePlan(fs, "/plan.json", sum.Plan))
-		p, err := repair.ReadPlan(fs, "/plan.json")
+		must(f.t, agent.WritePlan(fs, "/plan.json", sum.Plan))
+		p, err := agent.ReadPlan(fs, "/plan.json")
 		must(f.t, err)
 		if len(p.AllQuestions()) == 0 || rounds > 8 {
 			return p, rounds
@@ -139,23 +141,32 @@ func TestReturnedStore(t *testing.T) {
 	}
 }
 
-// counted is a store that counts its calls and the rows that it sends.
-type counted struct {
-	guard.Local
+// twin is a store under another id. It counts the questions about rows, and the rows that it sends.
+type twin struct {
+	ask.Store
+	id          uint64
+	behind      bool
 	calls, rows int
 }
 
-func (s *counted) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
-	s.calls++
-	return s.Local.Digests(ctx, q)
-}
-
-func (s *counted) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
-	s.calls++
-	return s.Local.Rows(ctx, q, func(x plan.Row) error {
-		s.rows++
-		return fn(x)
-	})
+func (s *twin) Ask(ctx context.Context, c ask.Call) error {
+	if _, aboutRows := c.Arg.(plan.RowQuery); aboutRows {
+		s.calls++
+	}
+	c.Out = io.MultiWriter(&plan.LineWriter{Add: func([]byte) error { s.rows++; return nil }},
+		c.Out)
+	err := s.Store.Ask(ctx, c)
+	if d, ok := c.Answer.(*guard.Description); ok {
+		d.StoreID = s.id
+		for i := range d.Replicas {
+			if r := &d.Replicas[i]; s.behind {
+				r.Applied--
+				r.Last = r.Applied
+			}
+			d.Replicas[i].Commit = d.Replicas[i].Applied
+		}
+	}
+	return err
 }
 
 // twins are two copies of one store. A plan deletes all replicas of /old, and keeps those of /new.
@@ -176,49 +187,29 @@ func newTwins(t *testing.T) *twins {
 	return w
 }
 
-// twin is a store under another id.
-type twin struct {
-	*counted
-	id     uint64
-	behind bool
-}
-
-func (s twin) Describe(ctx context.Context) (guard.Description, error) {
-	d, err := s.counted.Describe(ctx)
-	d.StoreID = s.id
-	for i := range d.Replicas {
-		if r := &d.Replicas[i]; s.behind {
-			r.Applied--
-			r.Last = r.Applied
-		}
-		d.Replicas[i].Commit = d.Replicas[i].Applied
-	}
-	return d, err
-}
-
 // lost returns how many rows the guard misses, and what it has asked of /new.
-func (w *twins) lost() (rows int64, kept *counted) {
-	var stores []*counted
-	for _, dir := range []string{"/old", "/new"} {
-		s := open(w.t, w.mem, dir)
-		defer s.Close()
-		stores = append(stores, &counted{Local: guard.Local{Store: s,
-			Schema: func(_ context.Context, _ *scan.Store, fn func(plan.TableName)) error {
-				for _, id := range w.schema {
-					fn(plan.TableName{ID: id})
-				}
-				return nil
-			}}})
-	}
-	var drop []plan.Action
-	for _, r := range stores[0].Store.LiveRegions() {
-		drop = append(drop, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID})
+func (w *twins) lost() (rows int64, kept *twin) {
+	schema := func(context.Context) (all []plan.TableName, _ error) {
+		for _, id := range w.schema {
+			all = append(all, plan.TableName{ID: id})
+		}
+		return all, nil
 	}
 	const old = 900
+	gone, stays := open(w.t, w.mem, "/old"), open(w.t, w.mem, "/new")
+	defer gone.Close()
+	defer stays.Close()
+	stores := []*twin{
+		{Store: ask.NewLocal("/old", guard.Local{Store: gone, Schema: schema}), id: old},
+		{Store: ask.NewLocal("/new", guard.Local{Store: stays, Schema: schema}),
+			id: stays.Ident.StoreID, behind: w.behind}}
+	var drop []plan.Action
+	for _, r := range gone.LiveRegions() {
+		drop = append(drop, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID})
+	}
 	found, err := guard.Check(w.t.Context(), guard.Repair{SafePoint: w.safePoint,
-		Plan: &plan.Plan{ToTS: w.toTS}, Stores: []guard.Member{
-			{Store: twin{stores[0], old, false}, Actions: drop},
-			{Store: twin{stores[1], stores[1].Store.Ident.StoreID, w.behind}}}})
+		Plan:   &plan.Plan{ToTS: w.toTS},
+		Stores: []guard.Member{{Store: stores[0], Actions: drop}, {Store: stores[1]}}})
 	must(w.t, err)
 	for _, p := range found[old] {
 		rows += p.(*problem.RowsDeleted).Rows.Total()

@@ -12,6 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -22,13 +24,13 @@ func (s subset) collected(t testing.TB, mem *vfs.MemFS, in *plan.Input, to mvcc.
 	p *plan.Plan) {
 	t.Helper()
 	for _, dir := range s.survive {
-		o := repair.CollectOptions{Threads: 2, Say: t.Logf}
+		o := agent.CollectOptions{Threads: 2, Say: t.Logf}
 		o.Now, o.Tool, o.ToTS = now, "test", to
 		if p != nil {
 			o.Questions, o.PlanID, o.Plan = p.AllQuestions(), p.PlanID, p
 			o.Healed = func(id uint64) bool { return p.Store(id) != nil && p.Store(id).Heal }
 		}
-		st, err := repair.Collect(t.Context(), &plan.LineWriter{Add: in.Add},
+		st, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add},
 			scan.Options{NoRegions: p == nil}, o, func(so scan.Options) (*scan.Store, error) {
 				return scan.Open(fixtures.Disk(mem), dir, so)
 			})
@@ -67,7 +69,7 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS, to mvcc.TS) (*plan.Plan,
 // applied applies a plan to all stores, and releases them.
 func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
 	t.Helper()
-	var results []*repair.Result
+	var results []*agent.Result
 	for _, dir := range s.survive {
 		r, err := repair.Apply(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
 			repair.ApplyOptions{Plan: p, Threads: 2, Now: now, Version: "test"})
@@ -79,8 +81,8 @@ func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
 		}
 	}
 	for _, dir := range s.survive {
-		_, err := repair.Release(fixtures.Disk(mem), dir,
-			repair.ReleaseOptions{Plan: p, Results: results})
+		_, err := backup.Release(fixtures.Disk(mem), dir,
+			backup.ReleaseOptions{Plan: p, Results: results})
 		must(t, err)
 	}
 }

@@ -11,12 +11,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
@@ -410,10 +412,11 @@ func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store)
 	unseen int64) {
 	t.Helper()
 	r := guard.Repair{Plan: p, SafePoint: safePoint}
-	noSchema := func(context.Context, *scan.Store, func(plan.TableName)) error { return nil }
+	noSchema := func(context.Context) ([]plan.TableName, error) { return nil, nil }
 	for _, s := range stores {
-		r.Stores = append(r.Stores, guard.Member{Store: guard.Local{Store: s, Schema: noSchema},
-			Actions: p.Store(s.Ident.StoreID).Actions})
+		r.Stores = append(r.Stores,
+			guard.Member{Store: ask.NewLocal("", guard.Local{Store: s, Schema: noSchema}),
+				Actions: p.Store(s.Ident.StoreID).Actions})
 	}
 	found, err := guard.Check(t.Context(), r)
 	must(t, err)
@@ -560,7 +563,7 @@ func TestGuardKnowsGC(t *testing.T) {
 func TestTombstoneCountsRows(t *testing.T) {
 	t.Parallel()
 	_, mem := five(t)
-	drop := func(dir string, id uint64) (*repair.Result, error) {
+	drop := func(dir string, id uint64) (*agent.Result, error) {
 		return region.Edit(t.Context(), fixtures.Disk(mem), dir, scan.Options{}, region.Options{
 			Command: region.Tombstone, Args: region.Args{Regions: []uint64{id}}, DryRun: true})
 	}
@@ -589,7 +592,7 @@ func TestMendComparesRows(t *testing.T) {
 	t.Parallel()
 	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))
 	mem := s.copyOf(t)
-	run := func() (*repair.Result, error) {
+	run := func() (*agent.Result, error) {
 		return region.Edit(t.Context(), fixtures.Disk(mem), "/store1", scan.Options{},
 			region.Options{Command: mend.Command, Now: now, Threads: 2, DryRun: true,
 				Args: mend.Args{Stores: []string{"/store0", "/store2"}}})

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -199,9 +200,12 @@ func TestQuickRecover(t *testing.T) {
 	for _, c := range []struct {
 		damage []func(testing.TB, *vfs.MemFS)
 		state  string
+		unread bool
 	}{
-		{nil, commit.StateUnchanged}, {cuts(flip("/store1/db/000024.sst", .4)), commit.StateDryRun},
-		{cuts(gone("/store1/db/000024.sst")), commit.StateDryRun},
+		{nil, commit.StateUnchanged, true},
+		// The report meets the block, so all stores are read again, and all their files.
+		{cuts(flip("/store1/db/000024.sst", .4)), commit.StateDryRun, false},
+		{cuts(gone("/store1/db/000024.sst")), commit.StateDryRun, true},
 	} {
 		s := damaged(t, "v857-power3", c.damage)
 		o := s.options(0)
@@ -210,7 +214,7 @@ func TestQuickRecover(t *testing.T) {
 			repair.Local(fixtures.Disk(s.mem), s.survive, scan.Options{}),
 			repair.ClusterOptions{Command: "recover", Now: now, Threads: 2, Version: "test",
 				Plan: o, DryRun: true, Quick: true})
-		if err != nil || res.State != c.state || !res.Unread {
+		if err != nil || res.State != c.state || res.Unread != c.unread {
 			t.Errorf("want %s: %+v, %v", c.state, res, err)
 		}
 	}
@@ -283,8 +287,8 @@ func interruptHealing(t *testing.T, s subset, accept ...string) {
 			txs, err := edit.List(fixtures.Disk(back), dir)
 			must(t, err)
 			if slices.ContainsFunc(txs, func(tx *edit.Tx) bool { return tx.J.State != "" }) {
-				if _, err := repair.Undo(fixtures.Disk(back), dir,
-					repair.BackupOptions{}); err != nil {
+				if _, err := backup.Undo(fixtures.Disk(back), dir,
+					backup.Options{}); err != nil {
 					t.Errorf("undo of %s after write %d: %v\nnext: %s", dir, n, err,
 						base.Next(err))
 				}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,43 +14,34 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // holey is a store whose reports make a proof of the planner wrong.
 type holey struct {
-	repair.Store
+	ask.Store
 	right *regexp.Regexp
 	wrong string
 	blind bool // the next examination sees no replica
 }
 
-func (h *holey) Report(ctx context.Context, o report.Options, out io.Writer) error {
+func (h *holey) Ask(ctx context.Context, c ask.Call) error {
 	var b bytes.Buffer
-	err := h.Store.Report(ctx, o, &b)
-	if err == nil {
-		_, err = out.Write(h.right.ReplaceAll(b.Bytes(), []byte(h.wrong)))
+	out := c.Out
+	c.Out = &b
+	if err := h.Store.Ask(ctx, c); err != nil {
+		return err
 	}
-	return err
-}
-
-func (h *holey) Replicas(ctx context.Context, to *ask.Local) (ask.Store, error) {
-	s, err := h.Store.Replicas(ctx, to)
-	if h.blind {
-		s, h.blind = withoutReplicas{s}, false
+	if info, ok := c.Answer.(**readers.Info); ok && h.blind {
+		(*info).Replicas, h.blind = nil, false
 	}
-	return s, err
-}
-
-type withoutReplicas struct{ ask.Store }
-
-func (s withoutReplicas) Ask(ctx context.Context, c ask.Call) error {
-	err := s.Store.Ask(ctx, c)
-	if info, ok := c.Answer.(**readers.Info); ok && err == nil {
-		(*info).Replicas = nil
+	text := b.Bytes()
+	if c.Name == agent.Report.Name() {
+		text = h.right.ReplaceAll(text, []byte(h.wrong))
 	}
+	_, err := out.Write(text)
 	return err
 }
 
@@ -70,7 +60,7 @@ func TestExaminationFindsHolesInProofs(t *testing.T) {
 	} {
 		for _, blind := range []bool{false, true} {
 			mem := s.copyOf(t)
-			var stores []repair.Store
+			var stores []ask.Store
 			for _, store := range repair.Local(fixtures.Disk(mem), s.survive, scan.Options{}) {
 				stores = append(stores,
 					&holey{store, regexp.MustCompile(hole.right), hole.wrong, blind})

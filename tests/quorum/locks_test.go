@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -145,7 +145,7 @@ func TestLockWhosePrimaryIsOnAnotherStore(t *testing.T) {
 				}
 			}
 			for _, d := range s.survive {
-				_, err := repair.Undo(fixtures.Disk(mem), d, repair.BackupOptions{})
+				_, err := backup.Undo(fixtures.Disk(mem), d, backup.Options{})
 				must(t, err)
 			}
 			same(t, "after undo", s.trees(t, mem, false), before)
@@ -194,7 +194,7 @@ func TestLocksOutsideRegionsAreReported(t *testing.T) {
 	_, err := region.Edit(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now, Threads: 1,
 		Command: region.Tombstone, Args: region.Args{Regions: regions}})
 	must(t, err)
-	_, err = repair.Discard(fs, dir, repair.BackupOptions{})
+	_, err = backup.Discard(fs, dir, backup.Options{})
 	must(t, err)
 	if regions, after := reported(); !slices.Equal(after, before) ||
 		slices.Max(regions) != 0 {

@@ -13,9 +13,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -218,29 +220,23 @@ func (c *crowd) enter() (leave func()) {
 
 // crowded is a store that joins a crowd in each long step.
 type crowded struct {
-	repair.Store
+	ask.Store
 	steps  map[string]*crowd
 	memory *int64
 }
 
-func (s crowded) Open(ctx context.Context, r repair.OpenRequest) (*repair.Opened, error) {
-	*s.memory = r.Memory
-	return s.Store.Open(ctx, r)
-}
-
-func (s crowded) Salvage(ctx context.Context, r repair.SalvageRequest) (*repair.Opened, error) {
-	defer s.steps["reading"].enter()()
-	return s.Store.Salvage(ctx, r)
-}
-
-func (s crowded) Preview(ctx context.Context, r repair.PreviewRequest) (*repair.Prepared, error) {
-	defer s.steps["preview"].enter()()
-	return s.Store.Preview(ctx, r)
-}
-
-func (s crowded) Commit(ctx context.Context) (*repair.Result, error) {
-	defer s.steps["writing"].enter()()
-	return s.Store.Commit(ctx)
+func (s crowded) Ask(ctx context.Context, c ask.Call) error {
+	switch c.Name {
+	case agent.Open.Name():
+		*s.memory = c.Arg.(agent.Job).Memory
+	case agent.Salvage.Name():
+		defer s.steps["reading"].enter()()
+	case agent.MakePreview.Name():
+		defer s.steps["preview"].enter()()
+	case agent.Commit.Name():
+		defer s.steps["writing"].enter()()
+	}
+	return s.Store.Ask(ctx, c)
 }
 
 // The stores of one machine read and write side by side, as far as threads and memory allow.

@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -435,7 +435,7 @@ func (s subset) undo(t testing.TB, fs vfs.FS, p *plan.Plan) {
 		if part := p.Store(s.ids[d]); part == nil || part.Idle() {
 			continue
 		}
-		b, err := repair.Undo(fixtures.Disk(fs), d, repair.BackupOptions{})
+		b, err := backup.Undo(fixtures.Disk(fs), d, backup.Options{})
 		if err != nil {
 			t.Fatalf("undo %s: %v\nnext: %s", d, err, base.Next(err))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -40,7 +41,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	const dir = "/store0"
 	check := func(when, state, next, wrong string, fenced bool) {
 		t.Helper()
-		bs, err := repair.Status(fixtures.Disk(f.fs), dir)
+		bs, err := backup.Status(fixtures.Disk(f.fs), dir)
 		must(t, err)
 		if len(bs) != 1 {
 			t.Fatalf("%s: %d repairs", when, len(bs))
@@ -83,7 +84,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	_, err = f.release(p, dir, s.survive...)
 	must(t, err)
 	check("released", "done", "start PD, then run: tikv-repair resume ", "", false)
-	_, err = repair.Undo(fixtures.Disk(f.fs), dir, repair.BackupOptions{})
+	_, err = backup.Undo(fixtures.Disk(f.fs), dir, backup.Options{})
 	must(t, err)
 	check("undone", "undone", "tikv-repair discard --plan-id plan-test /store0", "", false)
 }
@@ -111,7 +112,7 @@ func TestAnotherPathIsTheSameStore(t *testing.T) {
 	if ok, err := vfs.Clone(moved, back, elsewhere, third); err != nil || !ok {
 		t.Fatal(ok, err)
 	}
-	_, err := repair.Undo(fixtures.Disk(back), third, repair.BackupOptions{})
+	_, err := backup.Undo(fixtures.Disk(back), third, backup.Options{})
 	must(t, err)
 	after := map[string]string{}
 	for path, what := range tree(t, back, third, false) {

@@ -16,7 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
@@ -118,7 +118,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 			editRegions(t, fs)
 			read(t, fs, "after the edits", lines[i:i+2]...)
 			for range 3 {
-				_, err := repair.Undo(base.NewMem(fs), dataDir, repair.BackupOptions{})
+				_, err := backup.Undo(base.NewMem(fs), dataDir, backup.Options{})
 				must(t, err)
 			}
 			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, edit.BackupRoot), before)

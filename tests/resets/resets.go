@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -25,13 +26,13 @@ type Options struct {
 	DryRun    bool
 	Quick     bool
 	Ask       bool // somebody confirms the preview
-	Preview   func(*repair.Result)
+	Preview   func(*agent.Result)
 	Say       func(format string, args ...any)
 }
 
 // Run does what the command reset does to one store.
 func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
-	o Options) (*repair.Rewind, error) {
+	o Options) (*agent.Rewind, error) {
 	before, err := edit.List(fs, dir)
 	if err != nil { // the command does not look for this id
 		return nil, commit.Stopped(fs, dir, "reset", false, err)
@@ -56,5 +57,5 @@ func Run(ctx context.Context, fs base.FS, dir string, so scan.Options,
 	if res == nil {
 		return nil, err
 	}
-	return (*repair.Rewind)(res.Totals), err
+	return (*agent.Rewind)(res.Totals), err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -34,7 +35,7 @@ func TestLaterTWantsUndo(t *testing.T) {
 		"rewound-before")); res.State != commit.StateUnchanged {
 		t.Errorf("accepted: %+v", res)
 	}
-	if _, err := repair.Undo(fs, dataDir, repair.BackupOptions{}); err != nil {
+	if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	reset(t, fs, dataDir, to(ts[2]))
@@ -70,7 +71,7 @@ func TestLaterTWantsUndoOnEachStore(t *testing.T) {
 		t.Error(got)
 	}
 	for _, dir := range dirs {
-		if _, err := repair.Undo(fs, dir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(fs, dir, backup.Options{}); err != nil {
 			t.Fatal(err)
 		}
 	}

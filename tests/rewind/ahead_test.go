@@ -10,7 +10,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -29,7 +29,7 @@ func TestResetWithoutQuestion(t *testing.T) {
 		}
 		mem := shapedMem(t, name, shape)
 		o.Threads, o.Memory = 1, 64<<20
-		run := func(ask bool) (*repair.Rewind, map[string]string) {
+		run := func(ask bool) (*agent.Rewind, map[string]string) {
 			mem := cloneMem(t, mem)
 			o := o
 			o.Ask = ask

@@ -28,7 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -64,7 +64,7 @@ func closing(t testing.TB, c io.Closer) {
 }
 
 // reset rewinds and wants no error.
-func reset(t testing.TB, fs base.FS, dir string, o resets.Options) *repair.Rewind {
+func reset(t testing.TB, fs base.FS, dir string, o resets.Options) *agent.Rewind {
 	t.Helper()
 	res, err := tryReset(fs, dir, o)
 	if err != nil {
@@ -73,7 +73,7 @@ func reset(t testing.TB, fs base.FS, dir string, o resets.Options) *repair.Rewin
 	return res
 }
 
-func tryReset(fs base.FS, dir string, o resets.Options) (*repair.Rewind, error) {
+func tryReset(fs base.FS, dir string, o resets.Options) (*agent.Rewind, error) {
 	o.Now, o.Memory = now, cmp.Or(o.Memory, 64<<20) // a command always has a limit
 	return resets.Run(context.Background(), fs, dir, scan.Options{}, o)
 }

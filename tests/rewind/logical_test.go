@@ -1,15 +1,18 @@
 package rewind_test
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -18,10 +21,15 @@ import (
 func TestLossCountsRowsOnce(t *testing.T) {
 	const at = mvcc.TS(471206526023106561)
 	fs := fixtures.Disk(fixtures.Mem(t, "v857-restored3"))
+	var first *repair.Loss
 	for _, dirs := range [][]string{{"/store0", "/store1", "/store2"},
 		{"/store2", "/store0", "/store1"}} {
 		var s *repair.Summary
-		_, err := repair.Cluster(t.Context(), repair.Local(fs, dirs, scan.Options{}),
+		stores := repair.Local(fs, dirs, scan.Options{})
+		for i := 0; first != nil && i < len(stores); i++ {
+			stores[i] = throughJSON{stores[i]}
+		}
+		_, err := repair.Cluster(t.Context(), stores,
 			repair.ClusterOptions{
 				Command: "reset", Now: now, DryRun: true,
 				Show: func(got *repair.Summary) { s = got },
@@ -32,16 +40,22 @@ func TestLossCountsRowsOnce(t *testing.T) {
 		if l := s.Loss; l.Logical.RowsAtT != 184 || l.RowsAtT != 3*184 {
 			t.Errorf("%v: %d rows at T, %d in all replicas", dirs, l.Logical.RowsAtT, l.RowsAtT)
 		}
-		var sent, received []repair.StorePreview
-		for _, r := range slices.Backward(s.Stores) {
-			sent = append(sent, repair.StorePreview{ID: r.StoreID, Preview: r.Preview()})
-		}
-		if b, err := json.Marshal(sent); err != nil || json.Unmarshal(b, &received) != nil {
-			t.Fatal(err, string(b))
-		}
-		got := repair.SumLoss(s.Plan, s.Reports, received)
-		if got.Limits = s.Loss.Limits; !reflect.DeepEqual(got, s.Loss) {
-			t.Errorf("through JSON: %+v, want %+v", got, s.Loss)
+		if first = cmp.Or(first, s.Loss); !reflect.DeepEqual(s.Loss.Logical, first.Logical) ||
+			!reflect.DeepEqual(s.Loss.Counts, first.Counts) {
+			t.Errorf("through JSON: %+v, want %+v", s.Loss, first)
 		}
 	}
+}
+
+// throughJSON is a store whose previews travel as they do from a host.
+type throughJSON struct{ ask.Store }
+
+func (s throughJSON) Ask(ctx context.Context, c ask.Call) error {
+	err := s.Store.Ask(ctx, c)
+	if p, ok := c.Answer.(**agent.Prepared); ok && err == nil {
+		b, _ := json.Marshal(*p)
+		*p = nil
+		return json.Unmarshal(b, p)
+	}
+	return err
 }

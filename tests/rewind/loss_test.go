@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -216,10 +217,10 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 	if err != nil || len(p.Blocking()) > 0 {
 		t.Fatal(err, p.Blocking())
 	}
-	if err := repair.WritePlan(fs, "/plan", p); err != nil {
+	if err := agent.WritePlan(fs, "/plan", p); err != nil {
 		t.Fatal(err)
 	}
-	if p, err = repair.ReadPlan(fs, "/plan"); err != nil {
+	if p, err = agent.ReadPlan(fs, "/plan"); err != nil {
 		t.Fatal(err)
 	}
 	o := repair.ApplyOptions{Plan: p, Now: now}

@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -93,7 +93,7 @@ func TestRawV2(t *testing.T) {
 		if err != nil || again.State != commit.StateUnchanged || len(tried) > 0 {
 			t.Errorf("second reset: %v %+v, wrote %v", err, again, tried)
 		}
-		if _, err := repair.Undo(fs, dataDir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, "after undo", tree(t, mem, dataDir), was)
@@ -185,11 +185,11 @@ func TestForeignPanicMark(t *testing.T) {
 		s := open(t, fs, dataDir)
 		same(t, "rows", dump(t, s, mvcc.MaxTS), fixtures.ExpectAt(t, "single-levels", uint64(ts)))
 		closing(t, s)
-		if _, err := repair.Undo(fs, dataDir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, "after undo, mark "+strconv.Quote(text), tree(t, mem, dataDir), was)
-		if _, err := repair.Discard(fs, dataDir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Discard(fs, dataDir, backup.Options{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -214,8 +214,8 @@ func TestUndoOneByOne(t *testing.T) {
 			t.Fatalf("%s: both plans are %s", name, res1.RepairID)
 		}
 		third := tree(t, mem, dataDir)
-		if _, err := repair.Undo(fs, dataDir,
-			repair.BackupOptions{RepairID: res1.RepairID}); !errors.Is(err, base.ErrPlanMismatch) {
+		if _, err := backup.Undo(fs, dataDir,
+			backup.Options{RepairID: res1.RepairID}); !errors.Is(err, base.ErrPlanMismatch) {
 			t.Errorf("%s: undo of the older plan: %v", name, err)
 		}
 		fixtures.SameTree(t, name+": after the refused undo", tree(t, mem, dataDir), third)
@@ -223,8 +223,8 @@ func TestUndoOneByOne(t *testing.T) {
 			plan string
 			want map[string]string
 		}{{res2.RepairID, second}, {res1.RepairID, first}} {
-			if _, err := repair.Undo(fs, dataDir,
-				repair.BackupOptions{RepairID: step.plan}); err != nil {
+			if _, err := backup.Undo(fs, dataDir,
+				backup.Options{RepairID: step.plan}); err != nil {
 				t.Fatalf("%s: undo of %s: %v", name, step.plan, err)
 			}
 			fixtures.SameTree(t, name+": after undo", tree(t, mem, dataDir), step.want)

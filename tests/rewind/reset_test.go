@@ -11,7 +11,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -120,7 +121,7 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 		t.Errorf("second reset: %v %+v, wrote %v", err, again, tried)
 	}
 
-	if _, err := repair.Undo(fs, dataDir, repair.BackupOptions{}); err != nil {
+	if _, err := backup.Undo(fs, dataDir, backup.Options{}); err != nil {
 		t.Fatalf("undo: %v", err)
 	}
 	fixtures.SameTree(t, "files after undo", tree(t, mem, dataDir), b.tree)
@@ -300,8 +301,8 @@ func TestDryRunTellsTheTruth(t *testing.T) {
 				t.Fatalf("%s at %s: %v %+v, wrote %v", name, ts, err, dry, tried)
 			}
 			o = to(ts)
-			var shown *repair.Preview
-			o.Preview = func(r *repair.Result) { shown = r.Preview() }
+			var shown *agent.Preview
+			o.Preview = func(r *agent.Result) { shown = r.Preview }
 			real := reset(t, fixtures.Disk(mem), dataDir, o)
 			dry.State, dry.Seconds, dry.RepairID, dry.Backup = real.State, real.Seconds,
 				real.RepairID,
@@ -325,7 +326,7 @@ type counts struct {
 	read, written                                                             int64
 }
 
-func noSlices(r *repair.Rewind) *counts {
+func noSlices(r *agent.Rewind) *counts {
 	return &counts{r.VersionsRemoved, r.RowsChanged, r.DefaultRows, r.RawRemoved, r.LocksRemoved,
 		r.LocksCommitted, r.FencesCleared,
 		r.RegionsNeutralised, r.FilesRewritten, r.FilesDropped, r.FilesKept, r.BytesRead,

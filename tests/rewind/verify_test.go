@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -170,7 +170,7 @@ func TestOnDisk(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 		fixtures.SameTree(t, name+": after the second reset", stamp(), after)
-		if _, err := repair.Undo(fs, dir, repair.BackupOptions{}); err != nil {
+		if _, err := backup.Undo(fs, dir, backup.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		fixtures.SameTree(t, name+": after undo", tree(t, fs, dir), was)

@@ -8,7 +8,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -42,11 +43,11 @@ func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var shown *repair.Result
+	var shown *agent.Result
 	sp := mvcc.TS(1)
 	at := mvcc.TS(470610469876137985)
 	o := resets.Options{SafePoint: &sp, Options: rewrite.Options{T: at,
-		Now: time.Unix(1700000000, 0)}, Preview: func(p *repair.Result) { shown = p }}
+		Now: time.Unix(1700000000, 0)}, Preview: func(p *agent.Result) { shown = p }}
 	if _, err := resets.Run(context.Background(), fs, "/data", scan.Options{}, o); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +66,7 @@ func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 			t.Errorf("%s: there %v, %v", name, ok, err)
 		}
 	}
-	if _, err := repair.Undo(fs, "/data", repair.BackupOptions{}); err != nil {
+	if _, err := backup.Undo(fs, "/data", backup.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range files {

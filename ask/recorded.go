@@ -1,0 +1,74 @@
+package ask
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+)
+
+// Recorded is a Store that is not here. People carry questions to it, and bring back what
+// Local.Answer has returned.
+type Recorded struct {
+	Name string
+	// Implied are the answers that follow from other files of the store.
+	Implied []Reply
+	// Find returns the answer to any other question. If there is none, it notes the question for
+	// the next round, and returns ErrUnanswered.
+	Find func(name string, arg any) (json.RawMessage, error)
+}
+
+// Reply answers one question in place of its function.
+type Reply struct {
+	name string
+	do   func(Call) error
+}
+
+// Reply returns a Reply. If f returns ErrUnanswered, Recorded.Find has its turn.
+func (q Question[A, R]) Reply(f func(A) (R, error)) Reply {
+	return Reply{q.name, func(c Call) (err error) {
+		*c.Answer.(*R), err = f(c.Arg.(A))
+		return err
+	}}
+}
+
+// Always returns a Reply that does not depend on the argument.
+func (q Question[A, R]) Always(r R) Reply { return q.Reply(func(A) (R, error) { return r, nil }) }
+
+// Dir implements Store.
+func (r *Recorded) Dir() string { return r.Name }
+
+// Host implements Store.
+func (r *Recorded) Host() string { return "" }
+
+// Ask implements Store.
+func (r *Recorded) Ask(_ context.Context, c Call) error {
+	for _, reply := range r.Implied {
+		if reply.name == c.Name {
+			if err := reply.do(c); !errors.Is(err, ErrUnanswered) {
+				return err
+			}
+		}
+	}
+	answer, err := r.Find(c.Name, c.Arg)
+	if err != nil {
+		return err
+	}
+	var lines []json.RawMessage
+	into := c.Answer
+	if questions[c.Name].output {
+		into = &lines
+	}
+	if err := json.Unmarshal(answer, into); err != nil {
+		return fmt.Errorf("read the answer of %s to %s: %w", r.Name, c.Name, err)
+	}
+	if !c.fits() {
+		return fmt.Errorf("the answer of %s does not fit the question %s", r.Name, c.Name)
+	}
+	for _, line := range lines {
+		if _, err := c.Out.Write(append(line, '\n')); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+// Package agent is the half of a repair that runs beside the data. It opens one store, answers the
+// questions of the driver, and writes and verifies the store's part of the plan. It decides nothing
+// that concerns another store.
+//
+// The driver asks in this order:
+//
+//	earlier.go  is there an earlier run of the same command?
+//	open.go     open the store, give it lost records back, look for damage
+//	report.go   report to the planner, and answer its questions
+//	prepare.go  plan the store's part; then the guard reads the result, and the preview counts it
+//	write.go    fence, write, verify, release
+//
+// An error says in which state it leaves the store.
+//
+// The package is a part of the program tikv-repair. Its names may change with each release.
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Host is what the machine of a store has of its own.
+type Host struct {
+	FS      base.FS
+	Scan    scan.Options
+	Threads int // see Job.Threads
+}
+
+// Attach makes a directory answer the questions of this package. It opens nothing.
+func Attach(at *ask.Local, h Host) { attach(at, h) }
+
+func attach(at *ask.Local, h Host) *agent {
+	a := &agent{at: at, host: h, writer: writer{fs: h.FS, dir: at.Dir(), o: &Options{}}}
+	at.Attach(a)
+	at.Attach(&a.writer)
+	at.Defer(func() error { a.free(); return nil })
+	return a
+}
+
+// agent is the state of one store.
+type agent struct {
+	writer
+	at      *ask.Local
+	host    Host
+	memo    scan.Memo
+	job     Job
+	opened  *opened    // nil while the store is closed
+	plan    *plan.Plan // see TakePlan
+	planned *planned   // nil until Prepare
+}
+
+// Job is the command for which a store works.
+type Job struct {
+	Command string
+	Version string // of the tool
+	DryRun  bool
+	Now     time.Time
+	// Threads is 0 if the store takes its share of Host.Threads: AtOnce stores of the host work
+	// side by side.
+	Threads, AtOnce int
+	Memory          int64 // the store's share of its host; 0: no limit
+	Alone           bool  // the command names no other store
+	Reading         Reading
+	// Rewinds: the command has a T, or looks for one. With Quick, it does not read the values at T.
+	Rewinds, Quick bool
+	// Sums is the rule by which the pass over all rows sums up the replicas; nil: it does not.
+	Sums *scan.SumRule
+	// RaftLost: a raft directory that is missing is lost for good.
+	RaftLost bool
+	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
+	StoreID, ClusterID uint64
+}
+
+// Reading says what a store does about damage.
+type Reading int
+
+const (
+	// ReadAll looks for damage in all files, and heals it.
+	ReadAll Reading = iota
+	// ReadQuick is ReadAll if opening the store shows damage. Otherwise it looks for none.
+	ReadQuick
+	// ReadStrict looks for no damage, and fails if it meets any.
+	ReadStrict
+)
+
+// Options are what the change of a store knows of its command.
+type Options struct {
+	Command string
+	Version string          // of the tool
+	Force   map[string]bool // accepted problems
+	DryRun  bool
+	// Now is the start of the repair. That of an interrupted run replaces it.
+	Now time.Time
+	// Say tells the operator which step begins.
+	Say func(format string, args ...any)
+	// StayFenced: the operator repairs the stores one by one, and release removes the fence.
+	StayFenced bool
+
+	started time.Time // of this run
+	began   time.Time // the same by the clock: tests set Now
+}
+
+// begin forgets an earlier job, and returns the options with which this one opens the store.
+func (a *agent) begin(ctx context.Context, j Job) scan.Options {
+	j.Threads = cmp.Or(j.Threads, max(1, a.host.Threads/max(1, j.AtOnce)))
+	a.job, a.o = j, &Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
+		Say: ask.SayOf(ctx)}
+	so := a.host.Scan
+	so.Mode, so.Memory = base.LockToWrite(j.DryRun), j.Memory
+	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
+	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
+	so.Stop = func() error { return context.Cause(ctx) }
+	return so
+}

@@ -1,0 +1,120 @@
+package agent
+
+import (
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// The functions of this file forecast the work on a store; see progress.Work. Each knows more than
+// the one before, and replaces its forecast.
+
+// expectJob forecasts a job on a store that was just opened. If checked is true, the search for
+// damage is over.
+func expectJob(s *scan.Store, j Job, checked bool) {
+	if s.Layout.Tablets {
+		return
+	}
+	left := 2*regionWork(s) + changeWork(s, 0, j.DryRun) // the report takes two passes
+	if j.Reading == ReadAll && !checked {
+		left += s.DataBytes()
+	}
+	if j.Rewinds {
+		// Decoding these bytes takes twice as long as opening the store has taken for its own.
+		left += 2*rewindReads(s, j.Reading != ReadAll && !j.Quick) + regionWork(s)/2
+	}
+	progress.Expect(s.FS, left)
+}
+
+// rewindReads returns the bytes that the preview of a rewind reads.
+func rewindReads(s *scan.Store, values bool) int64 {
+	if values {
+		return s.DataBytes()
+	}
+	return s.SSTBytes(scan.CFWrite)
+}
+
+// changeWork returns the work from the operator's yes to the verified store. rewritten is the size
+// of the SSTs that are written again.
+func changeWork(s *scan.Store, rewritten int64, dryRun bool) int64 {
+	written := rewritten + s.LogBytes()
+	if dryRun { // the new files are only counted
+		return rewritten + progress.Writing(written)
+	}
+	// The new files are read back. The regions are verified without their raft logs.
+	return rewritten + progress.Writing(written) + written + regionWork(s)/2
+}
+
+// regionWork returns the work of a pass over all regions.
+func regionWork(s *scan.Store) int64 { return int64(len(s.Regions)) * progress.PerRegion }
+
+// hashWork returns the work of verifying a rewind, and of hashing its replicas.
+func hashWork(s *scan.Store, p *plan.Plan) int64 {
+	if len(s.Regions) == 0 || p.ToTS == 0 {
+		return 0
+	}
+	hashed := min(verify.Compared(p), len(s.Regions))
+	return regionWork(s)/2 + s.DataBytes()/int64(len(s.Regions))*int64(hashed)
+}
+
+// expectPreview forecasts the rest when the plan is known, and its rewind has yet to read.
+func (a *planned) expectPreview(o *Options) {
+	s, left := a.Store, int64(0)
+	a.workAfter = hashWork(s, a.p)
+	if a.Change != nil {
+		rewritten := a.damagedBytes()
+		if a.part.Rewind {
+			left = rewindReads(s, a.readsValues())
+			rewritten += newerBytes(s, a.p)
+		}
+		left += changeWork(s, rewritten, o.DryRun)
+	}
+	if !o.DryRun {
+		left += a.workAfter
+	}
+	progress.Expect(s.FS, left)
+}
+
+// newerBytes returns the size of the SSTs that may have versions newer than T.
+func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
+	bounds, err := s.TimeBounds(scan.CFWrite)
+	if err != nil {
+		return 0 // the rewind will meet this error
+	}
+	for _, f := range s.DB.CF(scan.CFWrite).Files() {
+		if b := bounds.Of(f.Number); !b.Trust || b.Max > p.ToTS {
+			n += int64(f.Size)
+		}
+	}
+	return n
+}
+
+// damagedBytes returns the size of the SSTs that are healed.
+func (a *planned) damagedBytes() (n int64) {
+	if a.heal == nil {
+		return 0
+	}
+	for _, cf := range a.Store.DB.Names() {
+		for _, f := range a.Store.DB.CF(cf).Files() {
+			if a.heal.Tables[f.Number] {
+				n += int64(f.Size)
+			}
+		}
+	}
+	return n
+}
+
+// expectChange forecasts the rest after the preview. rewritten is the size of the SSTs that the
+// rewind has yet to write.
+func (a *planned) expectChange(o *Options, rewritten int64) {
+	s := a.Store
+	rewritten += a.damagedBytes()
+	a.work = progress.WorkOn(s.FS)
+	a.work.Left, a.work.Known = changeWork(s, rewritten, false)+hashWork(s, a.p), true
+	if o.DryRun {
+		progress.Expect(s.FS, changeWork(s, rewritten, true))
+	} else {
+		progress.Expect(s.FS, a.work.Left)
+	}
+}

@@ -1,0 +1,190 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Identity is the argument of Identify.
+type Identity struct {
+	// ClusterID is 0 if the store has to find its id from its own regions, or else fail.
+	ClusterID  uint64
+	APIVersion int32
+	Free       []uint64           // the ids that no other store has; nil: unknown
+	Known      []raftstate.Region // to PD and the other stores
+}
+
+// Identify gives a store its lost identity back, if only one id fits.
+var Identify = ask.New("store/identify", (*agent).identify).Checked(ask.NotNil)
+
+func (a *agent) identify(_ context.Context, r Identity) (*Opened, error) {
+	if err := identify(a.opened.Store, r); err != nil {
+		return nil, a.stopped(a.unreadable(err))
+	}
+	a.opened.problems = report.StoreProblems(a.opened.Store)
+	return a.state(), nil
+}
+
+// Regions returns the descriptors of the live replicas.
+var Regions = ask.New("store/regions", (*agent).regions)
+
+func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ error) {
+	for _, r := range a.opened.LiveRegions() {
+		live = append(live, r.State.Region)
+	}
+	return live, nil
+}
+
+// RestoreRegions takes lost region records from the given descriptors.
+var RestoreRegions = ask.New("store/restore-regions", (*agent).restoreRegions)
+
+func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (ask.None, error) {
+	err := heal.RestoreRegions(a.opened.Store, known)
+	if err == nil {
+		a.opened.problems = report.StoreProblems(a.opened.Store)
+	}
+	return ask.None{}, a.stopped(err)
+}
+
+// identifyByRegions gives a store the only id that fits its regions. Its cluster stays unknown,
+// which is enough for a report. If several ids fit, identifyByRegions returns an error.
+func identifyByRegions(s *scan.Store) error {
+	ids, err := s.PossibleIDs()
+	if err != nil {
+		return err
+	}
+	if len(ids) != 1 {
+		return LostIdentity(s.Layout.Dir, ids)
+	}
+	s.Ident.StoreID = ids[0]
+	return nil
+}
+
+// LostIdentity returns the error for a store that may have any of some ids.
+func LostIdentity(dir string, possible []uint64) error {
+	p := &problem.LostIdentity{Dir: dir, Candidates: possible}
+	return &base.Error{Class: base.ErrCorrupt, Op: "read store identity", Path: dir,
+		Reason: problem.What(p), Advice: problem.Advice(p)}
+}
+
+// identify gives a store its lost identity back, if only one id fits. See Identity.
+func identify(s *scan.Store, r Identity) error {
+	if r.ClusterID == 0 {
+		return identifyByRegions(s)
+	}
+	ids, err := heal.Candidates(s, r.Free, r.Known)
+	if err != nil || len(ids) != 1 {
+		return err
+	}
+	return s.Identify(raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: ids[0],
+		APIVersion: raftstate.APIVersion(r.APIVersion)})
+}
+
+// StoresOf returns the stores of TiKV that PD knows.
+func StoresOf(pds []*plan.PDReport) map[uint64]bool {
+	out := map[uint64]bool{}
+	for _, pd := range pds {
+		for _, s := range pd.Stores {
+			if s.State != pdstate.StoreTombstone && !s.TiFlash() {
+				out[s.ID] = true
+			}
+		}
+	}
+	return out
+}
+
+// identifyAlone gives a store its lost identity back, if PD and its own regions tell it.
+func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
+	if s.Ident.StoreID != 0 {
+		return nil
+	}
+	for _, pd := range pds {
+		err := identify(s, Identity{ClusterID: pd.ClusterID, Known: pd.Regions,
+			APIVersion: int32(s.Ident.APIVersion), Free: slices.Sorted(maps.Keys(StoresOf(pds)))})
+		if err != nil || s.Ident.StoreID != 0 {
+			return err
+		}
+	}
+	ids, err := s.PossibleIDs()
+	if len(ids) == 1 {
+		s.Ident.StoreID = ids[0] // its cluster stays unknown, which is enough for a report
+	}
+	return err
+}
+
+// identifyBy gives a store its lost records back: the plan was made from its report.
+func identifyBy(p *plan.Plan, s *scan.Store) error {
+	if err := recall(p, s); err != nil || s.Ident.StoreID != 0 {
+		return err
+	}
+	return LostIdentity(s.Layout.Dir, nil)
+}
+
+func recallOf(p *plan.Plan, store uint64) *plan.Recall {
+	for i := range p.Recalls {
+		if p.Recalls[i].StoreID == store {
+			return &p.Recalls[i]
+		}
+	}
+	return nil
+}
+
+// recall gives a store the lost records back with which a plan knows it. It leaves a store without
+// an id if the plan does not know it.
+func recall(p *plan.Plan, s *scan.Store) error {
+	id, err := plannedID(p, s)
+	if err != nil || id == 0 {
+		return err
+	}
+	r := recallOf(p, id)
+	if r == nil {
+		r = &plan.Recall{ClusterID: p.ClusterID, APIVersion: int32(s.Ident.APIVersion)}
+	}
+	if s.Ident.StoreID == 0 {
+		if err := s.Identify(raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: id,
+			APIVersion: raftstate.APIVersion(r.APIVersion)}); err != nil {
+			return err
+		}
+	}
+	return heal.RestoreRegions(s, r.Regions)
+}
+
+// plannedID returns the id of a store in a plan; 0 if it has none.
+func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
+	if s.Ident.StoreID != 0 {
+		return s.Ident.StoreID, nil
+	}
+	now, err := report.Fingerprint(s)
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range p.Recalls {
+		if r.Fingerprint == now {
+			return r.StoreID, nil
+		}
+	}
+	for _, part := range p.Stores {
+		if part.Fingerprint == now {
+			return part.StoreID, nil
+		}
+	}
+	// An interrupted apply can have published the raft store, and not yet the identity.
+	var record plannedRecord
+	if tx, err := edit.Open(s.FS, s.Layout.Dir, p.PlanID); err == nil &&
+		tx.Plan(&record) == nil && record.Preview != nil {
+		return record.Preview.StoreID, nil
+	}
+	return 0, nil
+}

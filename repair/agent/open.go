@@ -1,0 +1,229 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/compare"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// opened is a store that is open for a plan.
+type opened struct {
+	*scan.Store
+	problems []problem.Problem // that opening it has shown; the planner knows the others
+	heal     *heal.Healing     // nil: no file is damaged
+	unread   bool              // nobody has looked for damage in the SSTs
+}
+
+// openAny opens a store for a plan, also a damaged one, unless it is read strictly.
+func openAny(so scan.Options, how Reading, open func(scan.Options) (*scan.Store, error)) (*opened,
+	error) {
+	so.History = how == ReadAll
+	if how == ReadStrict {
+		s, err := open(so)
+		return &opened{Store: s}, err
+	}
+	s, err := commit.OpenDamaged(so, open)
+	return &opened{Store: s}, err
+}
+
+// salvage takes everything that cannot be read out of the store's view, and keeps all the rest.
+func (s *opened) salvage(threads int, how Reading) (err error) {
+	if s.unread = how != ReadAll && len(s.Damage()) == 0; !s.unread && !s.Layout.Tablets {
+		s.heal, err = heal.All(s.Store, threads)
+	}
+	s.problems = report.StoreProblems(s.Store)
+	return err
+}
+
+// met tells whether reading the store has met damage that salvage has not looked for.
+func (s *opened) met() bool { return s.unread && len(s.Damage()) > 0 }
+
+// Opened is the state of an opened store.
+type Opened struct {
+	ClusterID, StoreID uint64 // 0: unknown
+	APIVersion         int32  // a raftstate.APIVersion
+	// Damaged: damage was met so far, or the identity is lost.
+	Damaged bool
+	// RegionsLost: PD may know regions whose records are lost. RecordsUnreadable: a damaged SST
+	// has region records.
+	RegionsLost, RecordsUnreadable bool
+	Unrecorded                     []uint64 // see plan.StoreReport
+	// Unread: Salvage has not read the SSTs.
+	Unread bool
+	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
+	Warnings, Notes []string
+	DroppedTails    []string // see scan.Store
+}
+
+// Locate implements ask.Located.
+func (o *Opened) Locate(h ask.Host) {
+	locateTexts(h, o.Warnings)
+	locateTexts(h, o.Notes)
+	locateTexts(h, o.DroppedTails)
+}
+
+func (a *agent) state() *Opened {
+	s := a.opened
+	return &Opened{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
+		APIVersion: int32(s.Ident.APIVersion), Damaged: len(s.Damage()) > 0 || s.IdentLost,
+		RegionsLost: s.RegionsLost(), Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
+		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
+}
+
+// Open locks and opens the store.
+var Open = ask.New("store/open", (*agent).open).Checked(ask.NotNil)
+
+func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
+	a.free()
+	so := a.begin(ctx, j)
+	if so.Memo = &a.memo; j.Sums != nil {
+		so.Sums = &scan.Sums{Rule: *j.Sums}
+	}
+	s, err := openAny(so, j.Reading, func(so scan.Options) (*scan.Store, error) {
+		return scan.Open(a.fs, a.dir, so)
+	})
+	if err != nil {
+		return nil, a.stopped(a.unreadable(err))
+	}
+	a.opened, s.problems = s, report.StoreProblems(s.Store)
+	expectJob(s.Store, j, false)
+	o := a.state()
+	note := func(to *[]string) func(string, ...any) {
+		return func(format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
+	}
+	commit.Notes(s.Store, note(&o.Warnings), note(&o.Notes))
+	o.DroppedTails = s.DroppedTails()
+	return o, nil
+}
+
+// Close frees the lock, and keeps the fence. The store can be opened again.
+var Close = ask.New("store/close", func(a *agent, _ context.Context, _ ask.None) (ask.None, error) {
+	a.free()
+	return ask.None{}, nil
+})
+
+func (a *agent) free() {
+	if a.opened != nil {
+		a.opened.Close()
+	}
+	a.opened, a.plan, a.planned, a.part = nil, nil, nil, nil
+}
+
+// Salvage looks for damage as the job says, and takes it out of the store's view.
+var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
+
+func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
+	s := a.opened
+	defer expectJob(s.Store, a.job, true)
+	err := s.salvage(a.job.Threads, a.job.Reading)
+	o := a.state()
+	if err == nil && a.job.Rewinds && !o.Damaged && !s.unread && s.heal == nil {
+		err = s.FailAtDamage() // a rewind must not pass over a block that has failed since
+	}
+	return o, a.stopped(err)
+}
+
+// Suspicion is the argument of MetDamage.
+type Suspicion struct {
+	// Logs compares the data with the raft logs: only they show that a write-ahead log has lost its
+	// end.
+	Logs bool
+}
+
+// MetDamage tells whether the store has damage that nobody has looked for.
+var MetDamage = ask.New("store/met-damage", (*agent).metDamage)
+
+func (a *agent) metDamage(_ context.Context, s Suspicion) (bool, error) {
+	if met := a.opened.met(); met || !s.Logs {
+		return met, nil
+	}
+	behind, err := relog.IsBehind(a.opened.Store)
+	if base.Unreadable(err) {
+		return true, nil
+	}
+	return behind || a.opened.met(), a.stopped(err)
+}
+
+// Examine makes the store answer the questions of an examination: as it is before Prepare, or after
+// Commit.
+var Examine = ask.New("store/examine", (*agent).examine)
+
+func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
+	s := a.opened
+	c := compare.Attach(a.at, s.Store, a.job.Threads)
+	switch p := a.planned; {
+	case p == nil && s.heal != nil: // the healing says nothing about the result
+		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
+			why, gaps := s.heal.Gaps(r)
+			for _, g := range gaps {
+				keys = append(keys, g.Span)
+			}
+			return why, keys
+		}
+	case p != nil && p.part.Rewind:
+		s.Sums().Rewound(p.p.ToTS)
+	}
+	return ask.None{}, nil
+}
+
+// id returns the id of the store for a message, even if its regions cannot be read.
+func (a *agent) id() uint64 {
+	if a.opened != nil {
+		return a.opened.Ident.StoreID
+	}
+	so := a.host.Scan
+	so.Mode, so.NoRegions, so.NoRaft = base.LockShared, true, true
+	s, err := scan.Open(a.fs, a.dir, so)
+	if err != nil {
+		return 0
+	}
+	defer s.Close()
+	return s.Ident.StoreID
+}
+
+// unreadable adds to err how to continue without a store whose regions cannot be read.
+func (a *agent) unreadable(err error) error {
+	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
+		return err
+	}
+	if j := a.job; base.Advice(err).HasFlag("raft-lost") && j.Reading != ReadStrict {
+		elsewhere := "name it with --raft-dir"
+		if !j.Alone { // that flag is for one store
+			elsewhere = "link it: ln -s RAFT-DIR " +
+				advice.Quote(a.fs.PathJoin(a.dir, "raft-engine"))
+		}
+		return &base.Error{Class: base.ErrCorrupt, Op: j.Command, Path: a.dir,
+			Reason: "the store has no raft directory", Err: err,
+			Advice: advice.Say("mount it, or %s; if it is lost for good: the same command with "+
+				"`--raft-lost`", elsewhere)}
+	}
+	return &base.Error{Class: base.ErrCorrupt, Op: a.job.Command, Path: a.dir, Err: err,
+		Reason: "the regions of this store cannot be read",
+		Advice: WithoutStore(a.dir, a.id(), err)}
+}
+
+// WithoutStore returns the next step if err keeps a store from being read. id may be 0.
+func WithoutStore(dir string, id uint64, err error) advice.Text {
+	next, name := advice.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
+	// Another step is better than mend: to mount a directory, or to restore a file.
+	if better := base.Advice(err); better != nil && !better.Suggests("mend") {
+		next = advice.Say("%s; only if the store is lost for good", better)
+	}
+	if id != 0 {
+		name = fmt.Sprint(id)
+	}
+	return advice.Say("%s: leave out %s, and add `--failed-stores %s`", next, dir, name)
+}

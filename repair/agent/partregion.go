@@ -1,0 +1,292 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/rows"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+// maxPointDeletes is the largest number of records that deleteRange deletes one by one. Above it,
+// deleteRange writes one range tombstone for each column family. TiKV avoids range tombstones where
+// it can, because they slow down every read of the range.
+const maxPointDeletes = 100_000
+
+// act plans one action of the plan. The changes go into the overlay of the data, the new records of
+// the raft column family and the raft batch.
+func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
+	r, found := a.Store.Region(act.RegionID)
+	line := &Line{Region: act.RegionID, Kind: act.Kind, Reason: act.Reason,
+		Before: "not on this store", After: replay.PeersText(act.New.Region)}
+	if found {
+		line.Before = r.State.State.String() + ", " + replay.PeersText(r.State.Region)
+	}
+	switch act.Kind {
+	case plan.ActionTombstone, plan.ActionRewrite, plan.ActionCreate:
+	default:
+		return nil, a.mismatch(fmt.Sprintf("region %d: this version has no action %q",
+			act.RegionID, act.Kind), advice.Say("use the version that made the plan"))
+	}
+	if act.Kind == plan.ActionRewrite && !found {
+		return nil, a.mismatch(fmt.Sprintf("region %d is not on this store", act.RegionID),
+			advice.Say("make the plan again from fresh reports"))
+	}
+	if act.Kind == plan.ActionCreate {
+		// The new region replaces a tombstone with the same id, and keeps nothing of it.
+		r = scan.Region{ID: act.RegionID}
+	}
+	if act.Apply != nil {
+		if err := a.applyEntries(act, r, line); err != nil {
+			return nil, err
+		}
+	}
+	if act.Join != nil {
+		n, err := rows.Join(a.Store, act.Join)
+		if err != nil {
+			return nil, err
+		}
+		line.After += fmt.Sprintf("; %s from %s", text.Plural(n, "record", "records"),
+			text.Stores(act.Join.Stores()))
+	}
+	if act.Kind == plan.ActionTombstone {
+		// The entries above are applied even if the peer is destroyed: after a merge, the data of
+		// the source belong to the target.
+		return line, a.tombstone(act, r, line)
+	}
+	if act.DeleteData {
+		n := act.New.Region
+		var err error
+		a.erased[n.ID], err = guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
+		if err == nil {
+			line.Deleted, err = a.deleteRange(n)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, c := range act.Commits {
+		if err := commitLock(a.Store, c); err != nil {
+			return nil, err
+		}
+	}
+	if n := len(act.Commits); n > 0 {
+		line.After += "; " + text.Plural(n, "key", "keys") + " of finished transactions committed"
+	}
+	if err := a.rewrite(act, r); err != nil {
+		return nil, err
+	}
+	if err := a.raft(act); err != nil {
+		return nil, err
+	}
+	if err := a.describeUnapplied(act, r, line); err != nil {
+		return nil, err
+	}
+	n := act.New
+	line.After = fmt.Sprintf("%s; applied %d, last %d", line.After, n.Applied, n.Last)
+	if act.Strategy != "" {
+		line.After += ", unapplied entries: " + string(act.Strategy)
+	}
+	return line, nil
+}
+
+func (a *planned) put(key, value []byte) {
+	a.records.Add(ikey.Key{User: key, Kind: ikey.KindPut}, value)
+}
+
+// corrupt returns the error for a region record that cannot be changed.
+func (a *planned) corrupt(op string, region uint64, err error) error {
+	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: a.Store.Layout.KVDir, CF: scan.CFRaft,
+		Region: region, Err: err, Advice: a.look(region)}
+}
+
+// look returns the next step after an error in the records of a region.
+func (a *planned) look(region uint64) advice.Text {
+	return advice.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
+		"replicas are sound", region, a.dir(), region, a.Store.Ident.StoreID)
+}
+
+// tombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
+// because no region covers them any more. The backup keeps the tables that hold these data.
+func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
+	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, false)
+	if err != nil {
+		return a.corrupt("write a tombstone", act.RegionID, err)
+	}
+	a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
+	if err := commit.Forget(a.Store, act.RegionID, a.records, &a.batch); err != nil {
+		return err
+	}
+	if r.Live() {
+		tables := commit.SaveTables(a.Store, r, &a.save)
+		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
+			"keeps %s)", text.Plural(tables, "table", "tables"))
+	}
+	return nil
+}
+
+// applyEntries applies the log entries of an action to the overlay of the data.
+func (a *planned) applyEntries(act *plan.Action, r scan.Region, line *Line) error {
+	t, reason, err := replay.ApplyPlanned(a.Store, r, act.Apply)
+	if err != nil {
+		return err
+	}
+	if reason != "" {
+		return a.mismatch(fmt.Sprintf("region %d: %s", r.ID, reason), Instead(a.p))
+	}
+	line.Applied = &t
+	return nil
+}
+
+// bounds returns the range of a region as database keys.
+func bounds(r raftstate.Region) (lower, upper []byte) {
+	return scan.Region{State: raftstate.RegionLocalState{Region: r}}.Bounds()
+}
+
+// deleteRange deletes all records of a region's range in the data column families, and returns
+// their number.
+func (a *planned) deleteRange(want raftstate.Region) (int64, error) {
+	lower, upper := bounds(want)
+	total := int64(0)
+	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+		v, err := a.Store.DB.CF(name).NewStream(lower, upper, nil)
+		if err != nil {
+			return total, err
+		}
+		var keys [][]byte
+		n := int64(0)
+		for ok := v.First(); ok; ok = v.Next() {
+			if n++; n <= maxPointDeletes {
+				keys = append(keys, bytes.Clone(v.User()))
+			}
+		}
+		err = v.Err()
+		v.Close()
+		if err != nil {
+			return total, err
+		}
+		ov := a.Store.DB.NewOverlay()
+		if n > maxPointDeletes {
+			keys, err = nil, ov.Add(name, ikey.KindRangeDelete, lower, upper)
+		}
+		for _, k := range keys {
+			if err == nil {
+				err = ov.Add(name, ikey.KindDelete, k, nil)
+			}
+		}
+		ov.Close()
+		if err != nil {
+			return total, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+// rewrite writes the region state and the apply state of a kept or new peer.
+func (a *planned) rewrite(act *plan.Action, r scan.Region) error {
+	n := act.New
+	corrupt := func(op string, err error) error { return a.corrupt(op, act.RegionID, err) }
+	next, err := r.State.Rewrite(n.State, n.Region, n.State == raftstate.Merging)
+	if err != nil {
+		return corrupt("rewrite the region state", err)
+	}
+	if !bytes.Equal(next.Raw, r.Raw) {
+		a.put(raftstate.RegionStateKey(act.RegionID), next.Raw)
+	}
+	old := raftstate.RaftApplyState{}
+	if r.Apply != nil {
+		old = *r.Apply
+	}
+	applied := old
+	if len(old.Raw) == 0 || n.Applied != old.AppliedIndex {
+		raw := old.WithApplied(n.Applied, 0, 0)
+		if raw == nil {
+			return corrupt("move the applied index",
+				fmt.Errorf("the apply state does not decode strictly"))
+		}
+		if applied, err = raftstate.ParseRaftApplyState(raw); err != nil {
+			return corrupt("move the applied index", err)
+		}
+	}
+	if applied.TruncatedState != n.Truncated {
+		if applied, err = applied.WithTruncated(n.Truncated); err != nil {
+			return corrupt("move the truncated index", err)
+		}
+	}
+	if act.Strategy == plan.DropUnapplied && applied.CommitIndex != n.Applied ||
+		n.Applied > applied.CommitIndex && n.Applied > old.AppliedIndex {
+		if applied, err = applied.WithCommit(n.Applied, n.AppliedTerm); err != nil {
+			return corrupt("set the commit index", err)
+		}
+	}
+	if !bytes.Equal(applied.Raw, old.Raw) {
+		a.put(raftstate.ApplyStateKey(act.RegionID), applied.Raw)
+	}
+	return nil
+}
+
+// raft writes the raft state of a kept or new peer, and deletes its log if the plan says so.
+func (a *planned) raft(act *plan.Action) error {
+	id, n := act.RegionID, act.New
+	old := raftstate.RaftLocalState{}
+	if act.Kind == plan.ActionRewrite {
+		st, err := a.Store.RaftStateOf(id)
+		if err != nil && !base.Unreadable(err) { // the new state replaces a damaged one
+			return err
+		}
+		if st != nil {
+			old = *st
+		}
+	}
+	next, err := old.With(raftstate.HardState{Term: n.Term, Vote: n.Vote, Commit: n.Commit}, n.Last)
+	if err != nil {
+		return &base.Error{Class: base.ErrCorrupt, Op: "rewrite the raft state",
+			Path: a.Store.Layout.RaftDir, Region: id, Err: err, Advice: a.look(id)}
+	}
+	switch {
+	case act.Kind == plan.ActionCreate || act.Strategy == plan.DropUnapplied:
+		a.batch.Clean(id)
+	case bytes.Equal(next.Raw, old.Raw):
+		return nil
+	}
+	return a.batch.PutState(id, next)
+}
+
+// describeUnapplied notes what a rewind does with the unapplied entries of a region.
+func (a *planned) describeUnapplied(act *plan.Action, r scan.Region, line *Line) error {
+	if !a.part.Rewind || act.Kind != plan.ActionRewrite {
+		return nil
+	}
+	raft, err := a.Store.RaftStateOf(r.ID)
+	if err != nil {
+		return err
+	}
+	d := raftstate.Derive(raft, r.Apply)
+	if d.Last <= d.Applied {
+		return nil
+	}
+	old, now := r.State.Region.Epoch, act.New.Region.Epoch
+	l := RegionLine{Region: r.ID, Applied: d.Applied, Last: d.Last, Strategy: "drop",
+		Reason: act.Reason, Unapplied: d.Last - d.Applied,
+		OldEpoch: replay.EpochText(old.ConfVer, old.Version),
+		NewEpoch: replay.EpochText(now.ConfVer, now.Version)}
+	if act.Apply != nil {
+		l.AppliedFirst, l.RecordsApplied = act.Apply.To, line.Applied.Records+line.Applied.Ranges
+	}
+	if l.AppliedFirst >= l.Last {
+		l.Strategy = "apply"
+	}
+	a.unapplied = append(a.unapplied, l)
+	return nil
+}

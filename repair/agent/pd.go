@@ -1,0 +1,29 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+)
+
+// HasRegionMeta tells whether the directory of a PD has a region-meta to set aside.
+var HasRegionMeta = ask.New("pd/has-region-meta", (*agent).hasRegionMeta)
+
+func (a *agent) hasRegionMeta(context.Context, ask.None) (bool, error) {
+	return clean.HasRegionMeta(a.fs, a.dir), nil
+}
+
+// Stamp names a repair.
+type Stamp struct {
+	PlanID, Version string
+	Now             time.Time
+}
+
+// SetMetaAside moves region-meta into the backup of a repair. A second call does nothing.
+var SetMetaAside = ask.New("pd/set-aside", (*agent).setMetaAside)
+
+func (a *agent) setMetaAside(_ context.Context, r Stamp) (ask.None, error) {
+	return ask.None{}, clean.RegionMetaOf(a.fs, a.dir, r.PlanID, r.Version, r.Now)
+}

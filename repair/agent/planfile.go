@@ -1,0 +1,99 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+)
+
+// MaxPlanFile is the size of the largest plan file, in bytes.
+const MaxPlanFile = 1 << 30
+
+// ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
+// plan that was edited.
+func ReadPlan(fs base.FS, path string) (*plan.Plan, error) {
+	st, err := fs.Stat(path)
+	if err != nil {
+		return nil, base.IO("open", path, err)
+	}
+	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
+	b, err := base.ReadJSONText(fs, path, MaxPlanFile)
+	if err != nil {
+		return nil, err
+	}
+	p, err := decodePlan(b)
+	if err != nil {
+		next := "make the plan again"
+		var newer *plan.NewerError
+		if errors.As(err, &newer) {
+			next = "use tikv-repair " + newer.Tool + ", which made the plan"
+		}
+		return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "read plan", Path: path,
+			Err: base.WithLine(b, err), Advice: advice.Words(next)}
+	}
+	return p, nil
+}
+
+func decodePlan(b []byte) (*plan.Plan, error) {
+	var inBackup plannedRecord
+	if json.Unmarshal(b, &inBackup) == nil && inBackup.Cluster != nil {
+		return inBackup.cluster()
+	}
+	return plan.DecodePlan(b)
+}
+
+// WritePlan writes a plan file completely or not at all. See base.WriteOutput.
+func WritePlan(fs base.FS, path string, p *plan.Plan) error {
+	if err := report.MayReplace(fs, path, report.PlanFile); err != nil {
+		return err
+	}
+	defer progress.Begin(fs, "writing "+path).End()
+	b, err := p.Encode()
+	if err != nil {
+		return err
+	}
+	return base.WriteOutputBytes(fs, path, b)
+}
+
+// Instead returns the next step for a plan that this version cannot carry out.
+func Instead(p *plan.Plan) advice.Text {
+	again := advice.Say("`collect DIR -o FILE` on each store, and plan again with all reports")
+	switch {
+	case !OneCommand(p.PlanID):
+	case p.ToTS == 0:
+		again = advice.Say("`recover --pd PD-DIR DIR…`")
+	default:
+		again = advice.Say("`reset --to-ts %s --pd PD-DIR DIR…`", p.ToTS)
+	}
+	return advice.Say("`undo DIR`, on each store that the plan has fenced; then %s", again)
+}
+
+// HasPlan tells whether a repair was one store's part of a plan.
+func HasPlan(tx *edit.Tx) bool {
+	var p plannedRecord
+	return tx.Plan(&p) == nil && p.Cluster != nil
+}
+
+// OneCommand tells whether recover or reset made the plan for several directories, and not the
+// command plan. The first release called recover drop-peers.
+func OneCommand(planID string) bool {
+	return slices.ContainsFunc([]string{"recover-", "reset-", "drop-peers-"},
+		func(command string) bool { return strings.HasPrefix(planID, command) })
+}
+
+// PlanOf returns the plan in the backup of a repair.
+func PlanOf(tx *edit.Tx) (*plan.Plan, error) {
+	var r plannedRecord
+	if err := tx.Plan(&r); err != nil {
+		return nil, err
+	}
+	return r.cluster()
+}

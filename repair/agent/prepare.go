@@ -1,0 +1,185 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/history"
+)
+
+// PlanFile is a plan that travels as its file, whose hash the receiver checks.
+type PlanFile struct{ *plan.Plan }
+
+// MarshalJSON implements json.Marshaler.
+func (f PlanFile) MarshalJSON() ([]byte, error) {
+	if f.Plan == nil {
+		return []byte("null"), nil
+	}
+	b, err := f.Encode()
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(string(b)) // as a string, no byte of it changes
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (f *PlanFile) UnmarshalJSON(b []byte) (err error) {
+	var file string
+	if err = json.Unmarshal(b, &file); err == nil && file != "" {
+		f.Plan, err = plan.DecodePlan([]byte(file))
+	}
+	return err
+}
+
+// SentPlan is the plan for all stores.
+type SentPlan = ask.Shared[PlanFile]
+
+// Send returns the argument of TakePlan for a sealed plan.
+func Send(p *plan.Plan) *SentPlan { return &SentPlan{Value: PlanFile{p}} }
+
+// TakePlan gives the store the plan. After Prepare, it is the same plan as the previews have
+// amended it.
+var TakePlan = ask.New("store/take-plan", (*agent).takePlan)
+
+func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
+	a.plan = sent.Value.Plan
+	if p := a.planned; p != nil {
+		p.p, p.part = a.plan, a.plan.Store(p.part.StoreID)
+	}
+	return ask.None{}, nil
+}
+
+// Preparation is the argument of Prepare.
+type Preparation struct {
+	Force   map[string]bool // accepted problems
+	PDDirs  []string        // see Result.PDDirs
+	Dirs    []string        // see Result.RepairDirs
+	Elapsed time.Duration   // since the command began
+	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
+	Unasked bool
+}
+
+// Prepared describes the planned change of one store.
+type Prepared struct {
+	// Result is the preview. Commit makes it the result.
+	Result  *Result
+	Preview *Preview // nil without a rewind
+	// Problems refuse the change, unless the operator accepts them.
+	Problems []problem.JSON
+	// Changes is false if there is nothing to write: the store needs no change, or has it already.
+	Changes bool
+	// Begun: the store has the backup of this repair. Accepted are the problems in its record.
+	Begun    bool
+	Accepted []string
+	// Work is the work on the store so far, and that which the change takes.
+	Work progress.Work
+}
+
+// Locate implements ask.Located.
+func (p *Prepared) Locate(h ask.Host) {
+	LocateProblems(h, p.Problems)
+	if p.Preview != nil && p.Preview.RewoundBefore != nil {
+		p.Preview.RewoundBefore.Dir = h.String()
+	}
+	if p.Result != nil {
+		p.Result.Locate(h)
+	}
+}
+
+// Prepare plans the store's changes of regions, or continues those of an interrupted run. From then
+// on, the store answers the questions of the guard and of package history about the changed data.
+var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
+
+func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
+	p := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
+	p.quick, p.alone, p.unasked = a.job.Quick, a.job.Alone, r.Unasked
+	p.Result.PDDirs, p.Result.RepairDirs = r.PDDirs, r.Dirs
+	a.planned = p
+	a.follow(a.at, p)
+	a.o.Say, a.o.Force = ask.SayOf(ctx), maps.Clone(r.Force)
+	a.o.started, a.o.began = a.job.Now, time.Now().Add(-r.Elapsed)
+	if a.o.Command == CommandApply {
+		if err := commit.Blocked(p.Store, a.plan); err != nil {
+			return nil, a.stopped(err)
+		}
+		p.hashes = verify.Compares(a.plan)
+	}
+	done, err := p.resume(a.o)
+	if err == nil && !done {
+		err = p.edit(ctx, a.o)
+	}
+	if err != nil {
+		return nil, a.stopped(err)
+	}
+	return a.prepared(), nil
+}
+
+// follow makes a store answer about its data as a part of a plan leaves them.
+func (w *writer) follow(at *ask.Local, p *planned) {
+	w.take(at, &p.Part)
+	history.Attach(at, p.Store)
+	at.Attach(previewer{w, p})
+}
+
+// previewer is the state of MakePreview. It is apart from the writer, because plan files ask it.
+type previewer struct {
+	w *writer
+	p *planned
+}
+
+// MakePreview reads the rows that the plan rewinds, and completes the change.
+var MakePreview = ask.New("store/preview", previewer.preview).Checked(hasResult)
+
+func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
+
+func (v previewer) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
+	v.w.o.Say = ask.SayOf(ctx)
+	if err := v.p.complete(ctx, v.w.o); err != nil {
+		return nil, v.w.stopped(err)
+	}
+	return v.w.prepared(), nil
+}
+
+// complete reads the rows that the plan rewinds, and puts all problems into the result.
+func (a *planned) complete(ctx context.Context, o *Options) error {
+	if a.Change != nil {
+		if err := a.read(ctx, o); err != nil {
+			return err
+		}
+		if o.Command == CommandApply && a.part.Rewind && !a.p.Previewed {
+			a.loss()
+		}
+	}
+	problem.Sort(a.Problems)
+	a.Result.Problems = problem.Describe(a.Problems)
+	return nil
+}
+
+// PartOf plans the part of a plan for a store that apply changes by itself.
+func PartOf(ctx context.Context, s *scan.Store, p *plan.Plan, j Job, unasked bool,
+	o *Options) (*Part, error) {
+	if err := cmp.Or(identifyBy(p, s), commit.Blocked(s, p)); err != nil {
+		return nil, err
+	}
+	a := newPlanned(&opened{Store: s, problems: report.StoreProblems(s)}, p, j.Threads, j.Memory)
+	a.unasked, a.hashes = unasked, verify.Compares(p)
+	if done, err := a.resume(o); done || err != nil {
+		return &a.Part, err
+	}
+	err := a.edit(ctx, o)
+	if err == nil {
+		err = a.complete(ctx, o)
+	}
+	return &a.Part, err
+}

@@ -1,0 +1,187 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Preview describes the rewind of one store before anything is written. It is plain data: SumLoss
+// needs nothing else of a store.
+type Preview struct {
+	// Rewind is the result, as far as that is known.
+	*Rewind
+	// All counts all keys of the store. Served counts those of which it has the best replica.
+	All, Served rewrite.Tally
+	// Unreadable are the rows whose values at T cannot be read, by region.
+	Unreadable rewrite.LostValues
+	// RewoundBefore is nil unless an earlier rewind has deleted versions of T.
+	RewoundBefore *problem.RewoundBefore
+	Locks         []rewrite.LockLine
+
+	FilesLive, FilesToRewrite int
+	SpaceNeeded               int64
+	SpaceFree                 int64 // -1: unknown
+	SecondsNeeded             float64
+	// Unchanged: the store is already at T, and the rewind would write nothing.
+	Unchanged bool
+}
+
+// Takes returns SecondsNeeded; 0 without a preview.
+func (p *Preview) Takes() time.Duration {
+	if p == nil {
+		return 0
+	}
+	return time.Duration(p.SecondsNeeded * float64(time.Second))
+}
+
+// read reads the rows that the plan rewinds, and completes the change. It sees the data after the
+// log entries of all regions were applied. Without a rewind, it reads nothing.
+func (a *planned) read(ctx context.Context, o *Options) (err error) {
+	ro := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
+	c := a.Change
+	if a.heal != nil {
+		ro.Damaged = a.heal.Tables
+	}
+	if !a.part.Rewind {
+		c.Tables, c.Effect = rewrite.KeepAll(a.Store, ro), rewrite.NewEffect()
+		a.expectChange(o, 0)
+		return nil
+	}
+	ro.Values = !a.quick && len(a.Store.Unchecked()) > 0
+	ro.T, ro.Served = a.p.ToTS, served(a.p, a.Store)
+	general, err := a.general()
+	if err != nil {
+		return err
+	}
+	ro.Ahead = !o.DryRun && (a.unasked || a.Tx != nil) &&
+		commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
+	if c.Tables, err = rewrite.New(ctx, a.Store, ro); err != nil {
+		return err
+	}
+	o.Say("reading versions newer than %s", ro.T)
+	end := c.Tables.Phase("reading versions newer than T")
+	c.Effect, err = c.Tables.Read(ctx)
+	if end(); err != nil {
+		return err
+	}
+	defer c.Tables.Phase("planning the new version")()
+	var locks []problem.Problem
+	if a.alone {
+		locks, err = c.Tables.DecideLocks(c.Effect)
+	} else {
+		locks, err = c.Tables.DecideLocksBy(c.Effect, a.p.Txns)
+	}
+	if err != nil {
+		return err
+	}
+	files, pending, err := rewrite.PendingFiles(a.Store, ro.T)
+	if err != nil {
+		return err
+	}
+	c.Remove = append(c.Remove, files...)
+	a.Problems = slices.Concat(a.Problems, general, locks, pending)
+	if c.Effect.RawRemoved > 0 {
+		a.Problems = append(a.Problems, &problem.RawData{Store: a.part.StoreID,
+			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(c.Effect.RawRemoved)})
+	}
+	return a.preview(ctx, o, ro)
+}
+
+// readsValues tells whether the preview of a rewind reads the values of all rows at T.
+func (a *planned) readsValues() bool {
+	return !a.quick && plan.HasSpan(a.Store.Unchecked(), nil, nil)
+}
+
+// served returns the keys of which a store has the best replica after a plan with a rewind. Each
+// key of the cluster belongs to one store. The replicas that the plan does not rewrite are equal,
+// so the lowest store id decides.
+func served(p *plan.Plan, s *scan.Store) []plan.Span {
+	var spans []plan.Span
+	me, rewritten := s.Ident.StoreID, map[uint64]bool{}
+	for i := range p.Regions {
+		r := &p.Regions[i]
+		rewritten[r.ID] = r.Decision != plan.DecisionHealthy
+		if r.WinnerStore == me {
+			spans = append(spans, plan.Span{Start: r.Range.Start, End: r.Range.End})
+		}
+	}
+	lower := map[uint64]bool{}
+	for _, other := range p.Stores {
+		lower[other.StoreID] = other.StoreID < me
+	}
+	for _, r := range s.LiveRegions() {
+		d := r.State.Region
+		own, _ := d.PeerOn(me)
+		if !rewritten[r.ID] && !own.IsWitness && !slices.ContainsFunc(d.Peers,
+			func(q raftstate.Peer) bool { return lower[q.StoreID] && !q.IsWitness }) {
+			spans = append(spans, plan.Span{Start: d.StartKey, End: d.EndKey})
+		}
+	}
+	return plan.Union(spans)
+}
+
+// general returns the problems of a rewind that are known before any data is read.
+func (a *planned) general() (ps []problem.Problem, err error) {
+	if !a.p.KnowsSafePoint() && !a.p.Consistent { // else the plan has dealt with it
+		ps = append(ps, &problem.UnknownSafePoint{})
+	}
+	raw, err := report.RawProblem(a.Store)
+	if raw != nil {
+		ps = append(ps, raw)
+	}
+	return ps, err
+}
+
+func (a *planned) preview(ctx context.Context, o *Options, ro rewrite.Options) error {
+	e, s, c := a.Change.Effect, a.Store, a.Change
+	newest, err := s.NewestCommit()
+	if err != nil {
+		return err
+	}
+	newest = max(newest, e.Newest)
+	est, err := c.Tables.Estimate(ctx, e)
+	if err != nil {
+		return err
+	}
+	r := &Rewind{State: commit.StateDryRun, ToTS: ro.T, ToTime: ro.T.RFC3339(),
+		NewestCommitTS: newest, NewestCommitTime: newest.RFC3339(),
+		VersionsRemoved: e.VersionsRemoved, RowsChanged: e.RowsChanged,
+		DefaultRows: e.DefaultRows + e.Locks.Rows, RawRemoved: e.RawRemoved,
+		LocksRemoved: e.LocksRemoved, LocksCommitted: e.LocksCommitted,
+		FencesCleared: e.GCFencesCleared, FilesKept: est.FilesLive, Unapplied: a.unapplied,
+		Problems: []problem.JSON{}}
+	for _, l := range a.unapplied {
+		if l.AppliedFirst < l.Last {
+			r.RegionsNeutralised++
+		}
+	}
+	p := &Preview{Rewind: r, All: e.Tally, Served: e.Served, Unreadable: e.Unreadable,
+		Locks: e.Locks.Lines, FilesLive: est.FilesLive, FilesToRewrite: est.FilesToRewrite,
+		SpaceNeeded: est.Space + c.Raft.Bytes(), SpaceFree: -1}
+	a.expectChange(o, est.Rewritten-est.Ahead)
+	took, _ := progress.Left(map[string][]progress.Work{"": {a.work}})
+	p.SecondsNeeded = took.Seconds()
+	if p.RewoundBefore, err = RewoundBefore(s, ro.T); err != nil {
+		return err
+	}
+	p.Unchanged = len(a.part.Actions) == 0 && !s.DB.Salvaged && a.heal == nil &&
+		est.FilesToRewrite == 0 && !est.LogChanges && len(e.Locks.Lines) == 0 &&
+		e.GCFencesCleared == 0 && e.RawRemoved == 0 && e.VersionsRemoved == 0 && len(c.Remove) == 0
+	if free, err := engine.FreeSpace(s.FS, s.Layout.KVDir); err == nil {
+		p.SpaceFree = int64(free) + est.Ahead
+	}
+	a.Result.Preview, a.Result.Rewind = p, r
+	return nil
+}

@@ -1,0 +1,167 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Report writes the report of the store, or its answers to the planner.
+var Report = ask.NewOutput("store/report", (*agent).report)
+
+func (a *agent) report(ctx context.Context, o report.Options, out io.Writer) (ask.None, error) {
+	return ask.None{}, a.stopped(a.unreadable(a.opened.report(ctx, out, o)))
+}
+
+func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) error {
+	if o.Harm = nil; s.heal != nil {
+		o.Harm = s.heal.Harms
+	}
+	return report.Collect(ctx, s.Store, out, o)
+}
+
+// CollectOptions of Collect.
+type CollectOptions struct {
+	report.Options
+	Threads int
+	Quick   bool // do not look for damage in all tables
+	// RaftLost: a raft directory that is missing is lost for good.
+	RaftLost bool
+	Say      func(format string, args ...any)
+	// Healed: the plan whose questions are answered heals this store.
+	Healed func(store uint64) bool
+	// Strict: that plan is a rewind, and heals no store.
+	Strict bool
+	Plan   *plan.Plan       // that plan; nil for a report
+	PD     []*plan.PDReport // for a store that has lost its identity
+}
+
+// ErrDamageMet is the error of a quick reading that has met damage. Its report is of no use: read
+// the store again, and all of it.
+var ErrDamageMet = errors.New("the store is damaged")
+
+// Collect writes the report of one store, for a plan. It opens and heals the store as a repair
+// does, and writes nothing to it. The caller must close the store.
+func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptions,
+	open func(scan.Options) (*scan.Store, error)) (*scan.Store, error) {
+	how := ReadAll
+	if o.Strict {
+		how = ReadStrict
+	} else if o.Quick {
+		how = ReadQuick
+	}
+	s, err := openAny(so, how, open)
+	if err != nil {
+		return nil, err
+	}
+	if o.Plan != nil {
+		err = recall(o.Plan, s.Store)
+	}
+	if err == nil {
+		err = identifyAlone(s.Store, o.PD)
+	}
+	switch {
+	case err != nil:
+		return s.Store, err
+	case s.Ident.StoreID == 0:
+		o.Say("%s has lost its identity: plan looks for it in the other reports", s.Layout.Dir)
+		return s.Store, reportUnidentified(out, s.Store, o.Options)
+	}
+	if err := o.reportAgain(s.Ident.StoreID); err != nil {
+		return s.Store, err
+	}
+	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
+		err = s.salvage(o.Threads, how)
+	}
+	after := sync.OnceValues(func() (*ask.Local, error) { return afterPart(ctx, s, o, so.Memory) })
+	o.AfterPlan = func(q plan.Question) (json.RawMessage, error) {
+		at, err := after()
+		if err != nil {
+			return nil, err
+		}
+		return answerPosed(ask.WithSay(ctx, o.Say), at, q)
+	}
+	if err == nil {
+		err = s.report(ctx, out, o.Options)
+	}
+	if err == nil && s.met() {
+		err = ErrDamageMet
+	}
+	if s.heal != nil && err == nil {
+		for _, n := range slices.Sorted(maps.Keys(s.heal.Tables)) {
+			o.Say("%s is damaged: apply writes what is left of it into a new file",
+				s.DB.TablePath(n))
+		}
+	}
+	return s.Store, err
+}
+
+// reportAgain turns the options of answers into those of a report, if the plan asks for one.
+func (o *CollectOptions) reportAgain(store uint64) error {
+	for _, q := range o.Questions {
+		if plan.AskReport.Is(q) && slices.Contains(q.Stores, store) {
+			again, err := plan.AskReport.Argument(q)
+			o.ToTS, o.SafePoint, o.Consistent = again.ToTS, again.SafePoint, again.Consistent
+			o.Recall = recallOf(o.Plan, store)
+			o.Questions, o.PlanID, o.Healed = nil, "", nil
+			return err
+		}
+	}
+	return nil
+}
+
+// reportUnidentified writes the report of a store without an id.
+func reportUnidentified(out io.Writer, s *scan.Store, o report.Options) (err error) {
+	u := &plan.Unidentified{Dir: s.Layout.Dir, Host: o.Host, RegionsLost: s.RegionsLost(),
+		APIVersion: int32(s.Ident.APIVersion), ToTS: o.ToTS, SafePoint: o.SafePoint,
+		Consistent: o.Consistent, Unrecorded: report.Unrecorded(s)}
+	if u.Fingerprint, err = report.Fingerprint(s); err != nil {
+		return err
+	}
+	if u.Possible, err = s.PossibleIDs(); err != nil {
+		return err
+	}
+	if u.Logs, err = s.Raft.Regions(); err != nil {
+		return err
+	}
+	if err := s.EachRegion(func(r scan.Region) error {
+		if r.Live() {
+			u.Regions = append(u.Regions, r.State.Region)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	line, err := plan.MarshalLine(u)
+	if err != nil {
+		return err
+	}
+	_, err = out.Write(line)
+	return base.IO("write", "the report", err)
+}
+
+// afterPart returns a store that answers about its data as its part of a plan leaves them. Only its
+// view changes, and it answers no question that writes.
+func afterPart(ctx context.Context, s *opened, o CollectOptions, memory int64) (*ask.Local, error) {
+	s.problems = report.StoreProblems(s.Store)
+	p := newPlanned(s, o.Plan, o.Threads, memory)
+	if p.part = o.Plan.Store(s.Ident.StoreID); p.part == nil {
+		return nil, p.mismatch("the plan has no part for this store",
+			advice.Say("make the plan again"))
+	}
+	at := ask.NewLocal(p.dir())
+	w := &writer{fs: s.FS, dir: at.Dir(), o: &Options{Command: "collect", DryRun: true, Now: o.Now}}
+	w.follow(at, p)
+	return at, p.edit(ctx, w.o)
+}

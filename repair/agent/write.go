@@ -1,0 +1,266 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Part is the planned change of one store, beside its data.
+type Part struct {
+	Store    *scan.Store
+	Problems []problem.Problem
+	// Result is the preview. Run makes it the result.
+	Result *Result
+	// Change is nil if there is nothing to write: the store needs no change, or has it already.
+	Change *commit.Change
+	// Tx is the repair that an interrupted run has begun; nil for a new one. Resume sets it.
+	Tx *edit.Tx
+	// Record adds the facts of the command to the record of a new repair, and returns the content
+	// of plan.json, with that record.
+	Record func(*commit.Record) (any, error)
+	// Verify returns why the published store is not as planned; "" if it is.
+	Verify func(ctx context.Context) (string, error)
+	// Actions are the replicas that the change writes or deletes, and Others are stores that the
+	// command only reads. The guard compares their rows.
+	Actions []plan.Action
+	Others  []ask.Store
+	Forgets bool // see guard.Member
+
+	erased map[uint64][]plan.Held // see guard.Local
+	// work is Prepared.Work. workAfter is the part of it that follows Commit.
+	work      progress.Work
+	workAfter int64
+}
+
+// writer carries out a Part.
+type writer struct {
+	fs   base.FS
+	dir  string
+	o    *Options
+	part *Part // nil until the change is planned
+}
+
+// Plan makes a store answer the questions of this file, and those of the guard, for the change that
+// a command plans by itself. plan may change the options, if an interrupted repair continues.
+func Plan(at *ask.Local, s *scan.Store, o *Options, plan func() (*Part, error)) (*Prepared, error) {
+	o.started, o.began = o.Now, time.Now()
+	commit.Notes(s, o.Say, o.Say)
+	for _, tail := range s.DroppedTails() {
+		o.Say("note: %s", tail)
+	}
+	w := &writer{fs: s.FS, dir: at.Dir(), o: o}
+	at.Attach(w)
+	part, err := plan()
+	if w.part = part; err != nil {
+		return nil, w.stopped(err)
+	}
+	w.take(at, part)
+	return w.prepared(), nil
+}
+
+// take sets the part, and shows its result to the guard.
+func (w *writer) take(at *ask.Local, part *Part) {
+	w.part = part
+	g := Guarded(part.Store)
+	g.Erased, g.Failed = part.erased, w.stopped
+	at.Attach(g)
+}
+
+// Guarded returns the state with which an opened store answers the guard.
+func Guarded(s *scan.Store) guard.Local {
+	return guard.Local{Store: s, Schema: func(ctx context.Context) (all []plan.TableName, _ error) {
+		err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
+			all = append(all, t)
+			return nil
+		})
+		return all, err
+	}}
+}
+
+// stopped adds the state of the store and the next step to an error, and notes it in the journal.
+func (w *writer) stopped(err error) error {
+	var tx *edit.Tx
+	if w.part != nil {
+		tx = w.part.Tx
+	}
+	commit.Note(tx, err)
+	return commit.Stopped(w.fs, w.dir, w.o.Command, tx != nil && tx.J.State != edit.Done, err)
+}
+
+func (w *writer) prepared() *Prepared {
+	part := w.part
+	return &Prepared{Result: part.Result, Preview: part.Result.Preview,
+		Problems: problem.Describe(part.Problems), Changes: part.Change != nil,
+		Work: part.work, Begun: part.Tx != nil, Accepted: slices.Sorted(maps.Keys(w.o.Force))}
+}
+
+// CheckDisk fails if the disk could not read a file.
+var CheckDisk = ask.New("store/check-disk", (*writer).checkDisk)
+
+func (w *writer) checkDisk(context.Context, ask.None) (ask.None, error) {
+	return ask.None{}, base.DiskFails(w.part.Store.FS)
+}
+
+// Measure plans the new files without writing them. It ends a dry run.
+var Measure = ask.New("store/measure", (*writer).measure).Checked(ask.NotNil)
+
+func (w *writer) measure(ctx context.Context, _ ask.None) (*Result, error) {
+	defer progress.Expect(w.fs, 0)
+	if c := w.part.Change; c != nil {
+		d, err := c.Write(ctx, rewrite.CountingSink{})
+		if err != nil {
+			return nil, w.stopped(err)
+		}
+		w.part.Result.wrote(d)
+	}
+	return w.part.Result, nil
+}
+
+// CheckSpace fails if a file system has too little room for the change.
+var CheckSpace = ask.New("store/check-space", (*writer).checkSpace)
+
+func (w *writer) checkSpace(ctx context.Context, _ ask.None) (_ ask.None, err error) {
+	if w.part.Change != nil {
+		err = w.part.Change.CheckSpace(ctx)
+	}
+	return ask.None{}, w.stopped(err)
+}
+
+// Consent is the argument of Fence.
+type Consent struct {
+	Force map[string]bool // accepted problems
+	// Guarded are the problems that the guard has found in this store.
+	Guarded []problem.JSON
+}
+
+// Fence makes the backup with the record of the repair. From then on, TiKV does not start.
+var Fence = ask.New("store/fence", (*writer).fence)
+
+func (w *writer) fence(ctx context.Context, c Consent) (ask.None, error) {
+	r := w.part.Result
+	r.Problems = problem.Merge(r.Problems, c.Guarded)
+	return ask.None{}, w.stopped(w.part.fence(w.o, c.Force, ask.SayOf(ctx)))
+}
+
+// Commit writes and verifies the change, and records its result. The store stays fenced.
+var Commit = ask.New("store/commit", (*writer).commit).Checked(ask.NotNil)
+
+func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) {
+	part := w.part
+	defer progress.Expect(w.fs, part.workAfter)
+	var d *rewrite.Draft
+	if part.Change != nil {
+		d, err = part.Change.Commit(ctx, part.Tx, ask.SayOf(ctx))
+	}
+	if err == nil && part.Tx.J.State != edit.Done {
+		err = part.verify(ctx, w.o, d)
+	}
+	return part.Result, w.stopped(err)
+}
+
+// Release lets TiKV start again.
+var Release = ask.New("store/release", (*writer).release)
+
+func (w *writer) release(context.Context, ask.None) (ask.None, error) {
+	return ask.None{}, w.stopped(w.part.Tx.RemoveFence())
+}
+
+func (p *Part) dir() string { return p.Store.Layout.Dir }
+
+// fence begins the repair, unless an interrupted run has.
+func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)) error {
+	if p.Tx != nil {
+		return nil
+	}
+	r, err := commit.NewRecord(p.Store, o.Command, o.Version, force, o.Now)
+	if err != nil {
+		return err
+	}
+	file, err := p.Record(&r)
+	if err != nil {
+		return err
+	}
+	p.Tx, err = p.Change.Begin(&r, file, say)
+	return err
+}
+
+// verify checks the published files, and records the result. d is nil if an earlier run wrote them.
+func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
+	ask.Say(ctx, "verifying")
+	defer progress.Begin(p.Store.FS, "verifying").End()
+	began := time.Now()
+	p.Store.Strict() // mend opens damaged stores
+	if err := commit.VerifyPublished(p.Store, p.Tx, p.raft()); err != nil {
+		return err
+	}
+	why, err := p.Verify(ctx)
+	if err != nil {
+		return err
+	}
+	if why != "" {
+		return commit.NotVerified(p.Store, why)
+	}
+	r := p.Result
+	r.RepairID, r.PlanID = p.Tx.J.PlanID, p.Tx.J.PlanID
+	if r.After, err = report.Fingerprint(p.Store); err != nil {
+		return err
+	}
+	if d != nil {
+		r.wrote(d)
+	}
+	r.State, r.Fenced = commit.StateDone, o.StayFenced
+	r.Backup, r.Saved = p.Tx.Backup(), len(p.Tx.J.Saved)
+	r.Started, r.Ended = commit.ToSecond(p.Tx.J.Started),
+		o.started.Add(time.Since(o.began)).UTC().Format(time.RFC3339)
+	r.Seconds = time.Since(o.began).Seconds()
+	r.finished(time.Since(began))
+	return p.Tx.FinishFenced(r)
+}
+
+// raft returns the edit of the raft store; nil after a resume that only had to publish.
+func (p *Part) raft() raftlog.Edit {
+	if p.Change == nil {
+		return nil
+	}
+	return p.Change.Raft
+}
+
+// Resume continues the repair tx of an interrupted run, whose plan.json holds the record r. The
+// planner calls it. If the store is published already, the part needs no change any more.
+func (p *Part) Resume(tx *edit.Tx, r *commit.Record, o *Options) (published bool, err error) {
+	dir := p.dir()
+	switch {
+	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
+		return false, commit.CannotContinue(dir, tx, "an undo of this repair was interrupted",
+			advice.Say("`undo %D`", dir))
+	case o.DryRun:
+		return false, commit.CannotPreview(dir, tx)
+	}
+	p.Tx, o.Now = tx, r.Written // the same files as before
+	r.Accept(&o.Force)
+	if tx.J.State == edit.Done {
+		return true, tx.Result(p.Result)
+	}
+	o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
+	// The journal may be older than the fence.
+	if err := tx.Fence(); err != nil {
+		return false, err
+	}
+	return commit.ResumeCommit(p.Store, tx, r)
+}

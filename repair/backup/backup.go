@@ -1,0 +1,395 @@
+// Package backup is about the backups that repairs leave in the directories of stores and of PD. It
+// says in which state each repair is, takes it back, releases its fence, and deletes its backup.
+//
+// The package is a part of the program tikv-repair. Its names may change with each release.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+)
+
+// DirStatus has the repairs of one directory, the oldest first.
+type DirStatus struct {
+	Repairs []*Backup
+	// Mark says whose panic_mark_file is there, if it belongs to none of the repairs.
+	Mark string
+	PD   bool
+	// Err says why StatusAll could not read the directory.
+	Err error `json:"-"`
+}
+
+// Locate implements ask.Located.
+func (s *DirStatus) Locate(h ask.Host) {
+	for _, b := range s.Repairs {
+		b.Locate(h)
+	}
+}
+
+// choice is the argument of askChoose. See Options.
+type choice struct {
+	Discard  bool // else undo
+	RepairID string
+	Plan     agent.PlanFile
+	// Optional: it is no error if the directory has no backup of RepairID.
+	Optional bool
+	// LeavePD: the caller has the directories of PD. Else a store sees to those on its own host.
+	LeavePD bool
+}
+
+// Chosen is the answer of askChoose.
+type Chosen struct {
+	// Backup is Unchanged if there is nothing to do.
+	Backup *Backup
+	// Before has the fingerprints of all stores that the plan of the repair changes, by store id.
+	Before map[uint64]plan.Fingerprint
+}
+
+// Locate implements ask.Located.
+func (c *Chosen) Locate(h ask.Host) { c.Backup.Locate(h) }
+
+// StatusAll returns the status of each directory. One that fails does not stop the others.
+func StatusAll(ctx context.Context, dirs []ask.Store) []*DirStatus {
+	all := make([]*DirStatus, len(dirs))
+	_ = ask.Each(ctx, dirs, ask.InTurn, func(ctx context.Context, i int, d ask.Store) (err error) {
+		if all[i], err = askStatus.Of(ctx, d, ask.None{}); err != nil {
+			all[i] = &DirStatus{Err: base.InStore(d.Dir(), err)}
+		}
+		return nil
+	})
+	return all
+}
+
+// UndoStep names a step after which UndoAll can stop. If no command reaches all stores, the
+// operator takes all of them through one step before the next.
+type UndoStep string
+
+// The steps, in their order. The release follows.
+const (
+	UndoCheck   UndoStep = "check"
+	UndoFence   UndoStep = "fence"
+	UndoRestore UndoStep = "restore"
+)
+
+// UndoAll takes back one repair in all its directories: it checks all, fences all, undoes all, and
+// then releases all. So TiKV never finds an old store and a repaired one that both can start. After
+// a crash or a cut link, the same call continues. It returns a result for each directory.
+func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
+	g := newGroup(dirs, o, false)
+	defer g.close()
+	if err := g.choose(ctx); err != nil {
+		return nil, err
+	}
+	if err := g.complete(ctx); err != nil {
+		return nil, err
+	}
+	if o.Until == UndoCheck {
+		return g.results(), nil
+	}
+	if err := g.confirm(); err != nil {
+		return nil, err
+	}
+	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		return askFence.Do(ctx, d, ask.None{})
+	})
+	if err == nil && o.Until != UndoFence {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			return askUndo.Do(ctx, d, ask.None{})
+		})
+	}
+	if err == nil && o.Until == "" {
+		err = g.otherPDs(ctx)
+	}
+	if err == nil && o.Until == "" {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			return d.keep(askRelease.Of(ctx, d, ask.None{}))
+		})
+	}
+	if err != nil {
+		return nil, g.stopped(err)
+	}
+	return g.results(), nil
+}
+
+// DiscardAll deletes the backups of one repair, if it is finished or undone in all directories. It
+// returns a result for each directory.
+func DiscardAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
+	g := newGroup(dirs, o, true)
+	defer g.close()
+	if err := g.choose(ctx); err != nil {
+		return nil, err
+	}
+	if err := g.confirm(); err != nil {
+		return nil, err
+	}
+	err := g.otherPDs(ctx) // first: only the backups of the stores name them
+	if err == nil {
+		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			return d.keep(askDiscard.Of(ctx, d, ask.None{}))
+		})
+	}
+	if err != nil {
+		return nil, g.stopped(err)
+	}
+	return g.results(), nil
+}
+
+// group is one run of UndoAll or DiscardAll.
+type group struct {
+	o       Options
+	discard bool
+	dirs    []*groupDir
+	id      string // of the repair; "" until it is known
+}
+
+type groupDir struct {
+	ask.Store
+	Chosen
+	request choice
+	// cache: this is PD, of which the repair has only moved region-meta. PD works without it, so
+	// that a failure here stops nothing.
+	cache bool
+	notes []string // of otherPDs
+}
+
+func (d *groupDir) keep(b *Backup, err error) error {
+	if err == nil {
+		d.Backup = b
+	}
+	return err
+}
+
+func newGroup(dirs []ask.Store, o Options, discard bool) *group {
+	g := &group{o: o, discard: discard, id: o.RepairID}
+	for _, d := range dirs {
+		g.dirs = append(g.dirs, &groupDir{Store: d,
+			request: choice{Discard: discard, RepairID: o.RepairID,
+				Plan: agent.PlanFile{Plan: o.Plan}}})
+	}
+	if o.Plan != nil {
+		g.id = o.Plan.PlanID
+	}
+	return g
+}
+
+func (g *group) command() string {
+	if g.discard {
+		return "discard"
+	}
+	return "undo"
+}
+
+// close has no error to report: a far end that loses its link frees the lock itself.
+func (g *group) close() {
+	for _, d := range g.dirs {
+		_ = askUnlock.Do(context.Background(), d, ask.None{})
+	}
+}
+
+// each runs a step in the directories that have something to do.
+func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) error) error {
+	return ask.Each(ctx, g.dirs, ask.InTurn, func(ctx context.Context, _ int, d *groupDir) error {
+		if d.Backup != nil && d.Backup.Unchanged {
+			return nil
+		}
+		err := step(ctx, d)
+		if err == nil || !d.cache || remote.Unreachable(err) || base.IsInterrupted(err) {
+			return err
+		}
+		d.Backup = &Backup{RepairID: g.id, PlanID: g.id, Unchanged: true,
+			Notes: []string{metaStays(g.discard, d.Dir(), err)}}
+		return nil
+	})
+}
+
+// choose locks all directories, and finds the repair in each.
+func (g *group) choose(ctx context.Context) error {
+	if len(g.dirs) > 1 {
+		var dirs []ask.Store
+		for _, d := range g.dirs {
+			dirs = append(dirs, d.Store)
+		}
+		all := StatusAll(ctx, dirs)
+		for _, s := range all {
+			if s.Err != nil {
+				return s.Err
+			}
+		}
+		g.agree(all)
+	}
+	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
+		c, err := askChoose.Of(ctx, d, d.request)
+		if err == nil {
+			d.Chosen = *c
+		}
+		return err
+	})
+}
+
+// agree names the repair for each directory. Each would choose its newest one by itself, and after
+// an interrupted run these differ.
+func (g *group) agree(all []*DirStatus) {
+	target := g.target(all)
+	if target == nil {
+		return // Choose says what is missing
+	}
+	g.id = target.RepairID
+	withPD := slices.ContainsFunc(all, func(s *DirStatus) bool { return s.PD })
+	for i, d := range g.dirs {
+		r := &d.request
+		r.RepairID, r.Optional, r.LeavePD = g.id, true, withPD
+		if d.cache = all[i].PD && target.ofPlan(); d.cache {
+			r.Plan.Plan = nil
+		}
+		// A command that repairs directories one by one gives each an id of its own.
+		if own := g.next(all[i]); own != nil && g.o.RepairID == "" && !target.ofPlan() &&
+			!own.ofPlan() && own.Command == target.Command && own.Fenced == target.Fenced {
+			r.RepairID = own.RepairID
+		}
+	}
+}
+
+// target returns the repair that the operator has named, else one with a fence, else the newest.
+func (g *group) target(all []*DirStatus) (newest *Backup) {
+	var undone *Backup
+	later := func(a, b *Backup) *Backup {
+		if a == nil || b.Started > a.Started {
+			return b
+		}
+		return a
+	}
+	for _, s := range all {
+		for _, b := range s.Repairs {
+			switch {
+			case g.id == b.RepairID, g.id == "" && b.Fenced:
+				return b
+			case g.id != "":
+			case b == g.next(s) && !g.covered(b, all):
+				newest = later(newest, b)
+			case b.Undone():
+				undone = later(undone, b)
+			}
+		}
+	}
+	return cmp.Or(newest, undone)
+}
+
+// next returns the repair that the command would choose in one directory; nil if there is none.
+func (g *group) next(s *DirStatus) *Backup {
+	for _, b := range slices.Backward(s.Repairs) {
+		if g.discard || b.inPlace() {
+			return b
+		}
+	}
+	return nil
+}
+
+// covered tells whether some directory has a newer repair on top of b. The clocks of hosts may
+// differ, so that this counts more than the time.
+func (g *group) covered(b *Backup, all []*DirStatus) bool {
+	return slices.ContainsFunc(all, func(s *DirStatus) bool {
+		return slices.ContainsFunc(s.Repairs, func(own *Backup) bool {
+			return own.RepairID == b.RepairID && (g.discard || own.inPlace()) && own != g.next(s)
+		})
+	})
+}
+
+// complete refuses to undo a plan on several of its stores, but not on all. A store without a
+// backup counts if it is as before the plan.
+func (g *group) complete(ctx context.Context) error {
+	missing := map[uint64]plan.Fingerprint{}
+	for _, d := range g.dirs {
+		if !d.Backup.Unchanged {
+			maps.Copy(missing, d.Before)
+		}
+	}
+	for _, d := range g.dirs {
+		delete(missing, d.Backup.StoreID)
+	}
+	if len(g.dirs) == 1 || len(missing) == 0 {
+		return nil
+	}
+	now := make([]plan.Fingerprint, len(g.dirs))
+	if err := ask.Each(ctx, g.dirs, ask.InTurn,
+		func(ctx context.Context, i int, d *groupDir) (err error) {
+			if d.Backup.StoreID == 0 && !d.cache {
+				now[i], err = askFingerprint.Of(ctx, d, ask.None{})
+			}
+			return err
+		}); err != nil {
+		return err
+	}
+	maps.DeleteFunc(missing, func(_ uint64, f plan.Fingerprint) bool {
+		return slices.Contains(now, f)
+	})
+	if len(missing) == 0 {
+		return nil
+	}
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id,
+		Reason: fmt.Sprintf("the repair has also changed %s, and no given directory has that "+
+			"backup; nothing was written", text.Stores(slices.Sorted(maps.Keys(missing)))),
+		Advice: advice.Say("give the directories of all its stores; if a store is lost for good, " +
+			"take the others one by one: `undo DIR`")}
+}
+
+func (g *group) confirm() error {
+	var chosen []*Backup
+	for _, d := range g.dirs {
+		if !d.Backup.Unchanged {
+			chosen = append(chosen, d.Backup)
+		}
+	}
+	if g.o.Confirm == nil || len(chosen) == 0 {
+		return nil
+	}
+	return commit.Ask("change the store", chosen[0].Path,
+		func() (bool, error) { return g.o.Confirm(chosen) })
+}
+
+func (g *group) results() (all []*Backup) {
+	for _, d := range g.dirs {
+		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
+		all = append(all, d.Backup)
+	}
+	return all
+}
+
+// stopped adds the next step to an error after the first write.
+func (g *group) stopped(err error) error {
+	if len(g.dirs) == 1 && !remote.Unreachable(err) {
+		return err
+	}
+	var dirs []string
+	for _, d := range g.dirs {
+		dirs, g.id = append(dirs, d.Dir()), cmp.Or(g.id, d.Backup.RepairID)
+	}
+	e := &base.Error{Class: base.ErrPartial, Op: g.command() + " stopped part way", Err: err}
+	if errors.Is(err, context.Canceled) && !remote.Unreachable(err) {
+		e.Class = base.ErrInterrupted
+	}
+	if e.Advice = advice.Say("remove the cause, then: %s", g.again(g.id, dirs...)); !g.discard {
+		e.Advice = advice.Say("start no TiKV; %s", e.Advice)
+	}
+	return e
+}
+
+// again returns this command for one repair.
+func (g *group) again(id string, dirs ...string) advice.Text {
+	if g.discard {
+		return advice.Say("`discard --plan-id %s %D`", id, dirs)
+	}
+	return advice.Say("`undo --plan-id %s %D`", id, dirs)
+}

@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// The result of a store names the directories of PD whose region-meta the repair has set aside. If
+// the operator names none, a store sees to those on its own host, and the group to all others.
+
+// recordedPD is a directory of PD that the result of a store names.
+type recordedPD struct {
+	by *groupDir
+	// places are where it may be. A name without a host is that of the machine on which the repair
+	// ran: this one, or the store's.
+	places []string
+}
+
+// recorded returns the directories of PD that the results name, and the operator has not.
+func (g *group) recorded() (all []recordedPD) {
+	seen, given := map[string]bool{}, 0
+	for _, d := range g.dirs {
+		if seen[d.Dir()] = true; d.cache {
+			given++
+		}
+	}
+	for _, d := range g.dirs {
+		if d.Backup.Result == nil || given >= len(d.Backup.Result.PDDirs) {
+			continue // all are given, perhaps by other names
+		}
+		for _, dir := range d.Backup.Result.PDDirs {
+			if seen[dir] {
+				continue
+			}
+			pd := recordedPD{d, []string{dir}}
+			if seen[dir] = true; d.Host() != "" && !remote.Parse(dir).Remote() {
+				pd.places = append(pd.places, remote.Parse(d.Dir()).Path(dir))
+			}
+			all = append(all, pd)
+		}
+	}
+	return all
+}
+
+// otherPDs runs the command in the recorded directories, and notes the outcomes. It fails only if
+// it is interrupted: PD works without its region-meta.
+func (g *group) otherPDs(ctx context.Context) error {
+	var open []recordedPD
+	var places []string
+	for _, pd := range g.recorded() {
+		local := pd.by.Host() == "" && !remote.Parse(pd.places[0]).Remote()
+		switch {
+		case pd.by.request.LeavePD || g.o.Reach == nil && !local:
+			g.left(pd, pd.places[0], "it was not given")
+		case !local:
+			open, places = append(open, pd), append(places, pd.places...)
+		}
+	}
+	if len(open) == 0 {
+		return nil
+	}
+	dirs := g.o.Reach(places)
+	status := StatusAll(ctx, dirs)
+	for _, pd := range open {
+		n := len(pd.places)
+		if err := g.otherPD(ctx, pd, dirs[:n], status[:n]); err != nil {
+			return err
+		}
+		dirs, status = dirs[n:], status[n:]
+	}
+	return nil
+}
+
+func (g *group) otherPD(ctx context.Context, pd recordedPD, dirs []ask.Store,
+	status []*DirStatus) (err error) {
+	o, dir := Options{RepairID: pd.by.Backup.RepairID}, pd.places[0]
+	var backup *Backup
+	i := slices.IndexFunc(status, func(s *DirStatus) bool {
+		j := slices.IndexFunc(s.Repairs, func(b *Backup) bool { return b.RepairID == o.RepairID })
+		if j >= 0 {
+			backup = s.Repairs[j]
+		}
+		return j >= 0
+	})
+	switch {
+	case i < 0 && slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }):
+		return nil // the backup was discarded, or never made
+	case i < 0 && status[0].Err == nil:
+		g.left(pd, dir, "PD is not there")
+		return nil
+	case i < 0:
+		err = status[0].Err
+	case g.discard:
+		dir = dirs[i].Dir()
+		_, err = DiscardAll(ctx, dirs[i:i+1], o)
+	case !backup.Undone():
+		dir = dirs[i].Dir()
+		if _, err = UndoAll(ctx, dirs[i:i+1], o); err == nil {
+			pd.by.notes = append(pd.by.notes, metaIsBack+dir)
+		}
+	}
+	if err != nil && !base.IsInterrupted(err) {
+		g.left(pd, dir, err.Error())
+		return nil
+	}
+	return err
+}
+
+// left notes that the command is still to be done in a directory of PD.
+func (g *group) left(pd recordedPD, dir, reason string) {
+	next := g.again(pd.by.Backup.RepairID, dir)
+	if g.o.Spell != nil {
+		next = g.o.Spell(next)
+	}
+	pd.by.notes = append(pd.by.notes, advice.Say("%s keeps its old region-meta in the backup "+
+		"(%s). When it can be reached, and PD is stopped: %s", dir, reason, next).String())
+}

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// A repair sets region-meta of PD aside, and undo gives it back.
+
+const metaIsBack = "region-meta of PD is back: "
+
+// pdDirsOf returns the directories of PD whose region-meta a repair has set aside. For a copy of
+// the repaired store it only adds a note: these directories belong to the original.
+func pdDirsOf(t *edit.Tx, notes *[]string) []string {
+	r := new(agent.Result)
+	if t.Result(r) != nil { // region-meta is set aside after all results are written
+		return nil
+	}
+	if is, _ := t.IsCopy(); is && len(r.PDDirs) > 0 {
+		*notes = append(*notes, fmt.Sprintf("the store is a copy of %s: PD in %s stays as it is",
+			t.J.Dir, strings.Join(r.PDDirs, ", ")))
+		return nil
+	}
+	return r.PDDirs
+}
+
+// metaBack gives region-meta back to the PD directories of a repair, and says so in b.
+func metaBack(fs base.FS, t *edit.Tx, b *[]string) error {
+	for _, dir := range pdDirsOf(t, b) {
+		if tx, err := edit.Open(fs, dir, t.J.PlanID); err != nil || tx.J.State == edit.Undone {
+			continue // it was undone with another store, or discarded
+		}
+		_, err := Undo(fs, dir, Options{RepairID: t.J.PlanID})
+		switch {
+		case errors.Is(err, base.ErrInterrupted):
+			return err
+		case err != nil:
+			*b = append(*b, metaStays(false, dir, err))
+		default:
+			*b = append(*b, metaIsBack+dir)
+		}
+	}
+	return nil
+}
+
+// discardMeta deletes the backups of region-meta that belong to a repair.
+func discardMeta(fs base.FS, t *edit.Tx) (notes []string) {
+	for _, dir := range pdDirsOf(t, &notes) {
+		if _, err := edit.Open(fs, dir, t.J.PlanID); err != nil {
+			continue
+		}
+		if _, err := Discard(fs, dir, Options{RepairID: t.J.PlanID}); err != nil {
+			notes = append(notes, metaStays(true, dir, err))
+		}
+	}
+	return notes
+}
+
+// metaStays says that undo, or discard, has failed for the region-meta of a directory.
+func metaStays(discard bool, dir string, err error) string {
+	if discard {
+		return advice.Say("the backup of region-meta is still there: %v. When PD is stopped: "+
+			"`discard %D`", err, dir).String()
+	}
+	return fmt.Sprintf("PD works without its old region-meta, which stays in the backup: %v", err)
+}

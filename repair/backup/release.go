@@ -1,0 +1,230 @@
+package backup
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// maxResults is how many results a file may have.
+const maxResults = 10000
+
+// ReadResults reads results of apply: from a file, which may have several, one behind the other, or
+// from the backup in a store's data directory, which may have none. It leaves out their Lines.
+func ReadResults(fs base.FS, path string, p *plan.Plan) ([]*agent.Result, error) {
+	st, err := fs.Stat(path)
+	if err != nil {
+		return nil, base.IO("open", path, err)
+	}
+	if st.IsDir() {
+		r, err := agent.ResultIn(fs, path, p, func(file string, r *agent.Result) error {
+			return SkimResult(fs, file, r)
+		})
+		if r == nil {
+			return nil, err
+		}
+		return []*agent.Result{r}, err
+	}
+	var out []*agent.Result
+	err = skimFile(fs, path, resultFile, func(s *skimmer) (err error) {
+		for err == nil && s.d.More() {
+			if len(out) == maxResults {
+				return fmt.Errorf("the file has more than %d results", maxResults)
+			}
+			out = append(out, new(agent.Result))
+			err = s.result(out[len(out)-1])
+		}
+		if err == nil { // More is false at an error, too
+			if _, err = s.d.Token(); err == io.EOF {
+				return nil
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// Missing lists the stores of a plan that have no valid result, each with the reason.
+func Missing(p *plan.Plan, results []*agent.Result) []string {
+	have := map[uint64]*agent.Result{}
+	for _, r := range results {
+		have[r.StoreID] = r
+	}
+	var out []string
+	for _, s := range p.Stores {
+		r := have[s.StoreID]
+		switch {
+		case s.Idle():
+		case r == nil:
+			out = append(out, fmt.Sprintf("store %d: no result", s.StoreID))
+		case r.PlanID != p.PlanID || r.PlanHash != p.Hash:
+			out = append(out, fmt.Sprintf("store %d: the result belongs to another plan, %s",
+				s.StoreID,
+				r.PlanID))
+		case r.ClusterID != p.ClusterID && float64(r.ClusterID) == float64(p.ClusterID):
+			out = append(out,
+				fmt.Sprintf("store %d: the cluster_id of the result was rounded, as by "+
+					"jq before 1.7; give the file that apply has written", s.StoreID))
+		case r.ClusterID != p.ClusterID:
+			out = append(out, fmt.Sprintf("store %d: the result belongs to another cluster, %d",
+				s.StoreID, r.ClusterID))
+		case r.State != commit.StateDone:
+			out = append(out, fmt.Sprintf("store %d: its part is in state %q", s.StoreID, r.State))
+		}
+		delete(have, s.StoreID)
+	}
+	for _, id := range slices.Sorted(maps.Keys(have)) {
+		out = append(out, fmt.Sprintf("store %d: the plan has no part for this store", id))
+	}
+	return out
+}
+
+// compareResults compares the replicas that a rewind keeps on several stores.
+func compareResults(p *plan.Plan, results []*agent.Result) (compared, missing int, _ error) {
+	var proofs []*verify.Proof
+	for _, r := range results {
+		proofs = append(proofs, &verify.Proof{StoreID: r.StoreID, Hashes: r.Hashes})
+	}
+	differ, compared, missing := verify.Compare(p, proofs)
+	return compared, missing, replicasDiffer(differ, advice.Say("`undo DIR` on each store"))
+}
+
+// replicasDiffer returns why no store must be released; nil if no replicas differ.
+func replicasDiffer(differ []verify.Violation, undo advice.Text) error {
+	if len(differ) == 0 {
+		return nil
+	}
+	return &base.Error{Class: base.ErrPartial, Op: "verify",
+		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", differ[0],
+			text.Plural(len(differ), "problem", "problems")), Advice: undo}
+}
+
+// ReleaseOptions of Release.
+type ReleaseOptions struct {
+	Plan      *plan.Plan
+	Results   []*agent.Result // of all other stores of the plan; Release reads that of this store
+	Overrides engine.Overrides
+	Memory    int64 // use at most this much memory for the store; 0: no limit
+	Confirm   func() (bool, error)
+}
+
+// Released is the result of Release.
+type Released struct {
+	PlanID  string `json:"plan_id"`
+	StoreID uint64 `json:"store_id"`
+	// State is "released", or "unchanged" if the store had no fence.
+	State string `json:"state"`
+	Dir   string `json:"dir"`
+	// Compared counts the regions whose replicas are equal. NotCompared counts those with a replica
+	// on a store whose result has no hashes: an older release has written it.
+	Compared    int `json:"regions_compared,omitempty"`
+	NotCompared int `json:"regions_not_compared,omitempty"`
+}
+
+// StateReleased: the fence is gone.
+const StateReleased = "released"
+
+// Release removes the fence of a plan from one store. It refuses until every store of the plan has
+// done its part: if a store started earlier, it would copy old peers, or data newer than T, from
+// the stores that are not done. It also refuses if the replicas of a rewind differ.
+func Release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
+	out, err := release(fs, dir, o)
+	return out, commit.Stopped(fs, dir, "release", false, err)
+}
+
+func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
+	refuse := func(reason string, next advice.Text) error {
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "release plan " + o.Plan.PlanID,
+			Path: dir, Reason: reason, Advice: next}
+	}
+	l, locks, err := commit.LockStore(fs, dir, o.Overrides, base.LockExclusive)
+	if err != nil {
+		return nil, err
+	}
+	defer locks.Close()
+	s, err := scan.OpenLocked(fs, l, scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive,
+		Memory: o.Memory})
+	if err != nil {
+		return nil, err
+	}
+	defer s.Close()
+	if part := o.Plan.Store(s.Ident.StoreID); part != nil && part.Idle() && !s.Fenced() {
+		return &Released{PlanID: o.Plan.PlanID, StoreID: s.Ident.StoreID,
+			State: commit.StateUnchanged,
+			Dir:   dir}, nil
+	}
+	tx, err := edit.Open(fs, l.Dir, o.Plan.PlanID)
+	if err != nil {
+		return nil, err
+	}
+	if tx.J.State != edit.Done {
+		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
+			advice.Say("`apply --plan PLAN %D`", dir))
+	}
+	own := new(agent.Result)
+	if err := tx.Result(own); err != nil {
+		return nil, err
+	}
+	results := append([]*agent.Result{own}, slices.DeleteFunc(slices.Clone(o.Results),
+		func(r *agent.Result) bool { return r.StoreID == own.StoreID })...)
+	if missing := Missing(o.Plan, results); len(missing) > 0 {
+		return nil, refuse(fmt.Sprintf("%s (not done: %d of %d stores)", missing[0],
+			len(missing), len(o.Plan.Stores)),
+			advice.Say("finish apply on all stores, and give the result.json of each, or its "+
+				"data directory"))
+	}
+	out := &Released{PlanID: o.Plan.PlanID, StoreID: own.StoreID, State: StateReleased, Dir: dir}
+	f, err := engine.ReadFence(fs, l.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if f != nil && !f.Ours {
+		return nil, refuse("the panic_mark_file is not a fence, but TiKV's own: TiKV does not "+
+			"start while the file exists", advice.Say("`check %D`", dir))
+	}
+	if f == nil {
+		out.State = commit.StateUnchanged
+		return out, nil
+	}
+	if f.PlanID != o.Plan.PlanID {
+		return nil, refuse("the store is fenced by plan "+f.PlanID, advice.Say("`status %D`", dir))
+	}
+	now, err := report.Fingerprint(s)
+	if err != nil {
+		return nil, err
+	}
+	if now != own.After {
+		return nil, refuse("the store has changed since apply",
+			advice.Say("`verify --plan PLAN %D`", dir))
+	}
+	if out.Compared, out.NotCompared, err = compareResults(o.Plan, results); err != nil {
+		return nil, err
+	}
+	if o.Confirm != nil {
+		ok, err := o.Confirm()
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			return nil, &base.Error{Class: base.ErrDeclined, Op: "release", Path: dir,
+				Reason: "the store is still fenced"}
+		}
+	}
+	return out, tx.RemoveFence()
+}

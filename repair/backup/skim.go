@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+)
+
+// skimmer reads a JSON file that may not fit into memory, and keeps a part of it.
+type skimmer struct {
+	d *json.Decoder
+	// visit is called before each value, and reads it with enter, keep or skip. A path looks like
+	// ".stores[].actions". index counts the elements of an array.
+	visit func(path string, index int) error
+	kept  bytes.Buffer
+	all   io.Writer       // gets the skipped values, too, and no white space
+	raw   json.RawMessage // the value that keep or skip has read
+}
+
+// jsonFile is a kind of file with its limits, in bytes.
+type jsonFile struct {
+	name        string
+	size, value int64 // of the file, and of a value that a skimmer keeps or skips
+}
+
+var (
+	planFile   = jsonFile{"plan", agent.MaxPlanFile, agent.MaxPlanFile}
+	resultFile = jsonFile{"result", commit.MaxResultFile, 32 << 20}
+	// A backup is read whatever its size is.
+	backupResult = jsonFile{"result", math.MaxInt64, math.MaxInt64}
+)
+
+// open opens a file of this kind. The bytes of a plan in a pipe stay, because it is read again.
+func (k jsonFile) open(fs base.FS, path string) (io.ReadCloser, error) {
+	if k != planFile || !base.IsStream(fs, path) {
+		return base.OpenLimited(fs, path, k.size)
+	}
+	b, err := base.ReadJSONText(fs, path, k.size)
+	return io.NopCloser(bytes.NewReader(b)), err
+}
+
+// skimFile calls read with a skimmer for a file.
+func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error) error {
+	f, err := kind.open(fs, path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	in := &jsonSource{r: bufio.NewReaderSize(f, 64<<10), most: kind.value}
+	in.d = json.NewDecoder(in)
+	in.d.UseNumber()
+	switch err := read(&skimmer{d: in.d, all: io.Discard}); {
+	case in.err != nil:
+		return base.IO("read", path, in.err)
+	case err != nil:
+		return commit.NotOurs(path, kind.name, fmt.Errorf("line %d: %w", in.line(), err))
+	}
+	return nil
+}
+
+// jsonSource is the input of a decoder. It counts the lines, and bounds what the decoder buffers.
+type jsonSource struct {
+	r          io.Reader
+	d          *json.Decoder
+	read, most int64
+	lines      int
+	err        error // of the disk, and not in the JSON
+}
+
+func (s *jsonSource) Read(b []byte) (int, error) {
+	if s.read-s.d.InputOffset() > s.most {
+		return 0, fmt.Errorf("a value has more than %d MiB", s.most>>20)
+	}
+	n, err := s.r.Read(b[:min(len(b), 64<<10)])
+	if err != nil && err != io.EOF {
+		s.err = err
+	}
+	s.read, s.lines = s.read+int64(n), s.lines+bytes.Count(b[:n], []byte("\n"))
+	return n, err
+}
+
+// line returns the line at which the decoder has stopped.
+func (s *jsonSource) line() int {
+	rest, _ := io.ReadAll(s.d.Buffered()) // from memory
+	value := bytes.TrimLeft(rest, ",: \t\r\n")
+	at := int64(len(rest) - len(value))
+	if bad := new(json.SyntaxError); errors.As(json.Unmarshal(value, new(json.RawMessage)), &bad) &&
+		!strings.Contains(bad.Error(), "after top-level value") {
+		at += bad.Offset - 1
+	}
+	return s.lines - bytes.Count(rest, []byte("\n")) + base.LineAt(rest, at)
+}
+
+func (s *skimmer) skip() error {
+	if err := s.d.Decode(&s.raw); err != nil {
+		return err
+	}
+	if bytes.IndexByte(s.raw, '\n') >= 0 {
+		var line bytes.Buffer
+		if err := json.Compact(&line, s.raw); err != nil {
+			return err
+		}
+		s.raw = line.Bytes()
+	}
+	_, err := s.all.Write(s.raw)
+	return err
+}
+
+func (s *skimmer) keep() error {
+	err := s.skip()
+	s.kept.Write(s.raw)
+	return err
+}
+
+// enter visits the values in an object or array. Of an array, only the first ones can be kept.
+func (s *skimmer) enter(path string) error {
+	both := func(text string) {
+		s.kept.WriteString(text)
+		_, _ = io.WriteString(s.all, text) // a hash does not fail
+	}
+	open, err := s.d.Token()
+	if err != nil {
+		return err
+	}
+	if open != json.Delim('{') && open != json.Delim('[') {
+		b, err := json.Marshal(open)
+		both(string(b))
+		return err
+	}
+	both(open.(json.Delim).String())
+	for i := 0; s.d.More(); i++ {
+		before, inner := s.kept.Len(), path+"[]"
+		if i > 0 {
+			both(",")
+		}
+		if open == json.Delim('{') {
+			key, err := s.d.Token()
+			if err != nil {
+				return err
+			}
+			inner = path + "." + key.(string)
+			both(strconv.Quote(key.(string)) + ":")
+		}
+		start := s.kept.Len()
+		if err := s.visit(inner, i); err != nil {
+			return err
+		}
+		if s.kept.Len() == start {
+			s.kept.Truncate(before)
+		}
+	}
+	end, err := s.d.Token()
+	if err != nil {
+		return err
+	}
+	both(end.(json.Delim).String())
+	return nil
+}
+
+// result decodes the next value, the result of a repair, without its list of regions.
+func (s *skimmer) result(into any) error {
+	s.kept.Reset()
+	s.visit = func(path string, _ int) error {
+		switch path {
+		case "[]":
+			return errors.New("this is a list, not a result")
+		case "", ".regions", ".region_hashes":
+			return s.enter(path)
+		case ".regions[]":
+			return s.skip()
+		}
+		return s.keep()
+	}
+	if err := s.visit("", 0); err != nil {
+		return err
+	}
+	return json.Unmarshal(s.kept.Bytes(), into)
+}
+
+// SkimResult reads the result in the backup of a repair, and leaves out its list of regions.
+func SkimResult(fs base.FS, path string, into any) error {
+	return skimFile(fs, path, backupResult, func(s *skimmer) error { return s.result(into) })
+}

@@ -1,0 +1,254 @@
+package backup
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+)
+
+// Backup describes one repair of a data directory, for status, undo and discard.
+type Backup struct {
+	RepairID string `json:"repair_id"`
+	PlanID   string `json:"plan_id"` // the same
+	Command  string `json:"verb,omitempty"`
+	StoreID  uint64 `json:"store_id,omitempty"`
+	State    string `json:"state"` // an edit.State; "" if the repair never began
+	Started  string `json:"started,omitempty"`
+	// Ended is when the result was written, RFC 3339. It is the modification time of the result
+	// file.
+	Ended  string  `json:"ended,omitempty"`
+	ToTS   mvcc.TS `json:"to_ts,omitempty"`
+	ToTime string  `json:"to_time,omitempty"`
+	Path   string  `json:"path"`
+	// SavedFiles and SavedBytes count the files in the backup. They are hard links: they take space
+	// only after TiKV has deleted its own files.
+	SavedFiles int    `json:"saved_files"`
+	SavedBytes int64  `json:"saved_bytes"`
+	Fenced     bool   `json:"fenced"`
+	Next       string `json:"next,omitempty"`
+	// Advice is Next as a value.
+	Advice advice.Text `json:"advice,omitempty"`
+	// Error is why the last run of an unfinished repair stopped, if that run could still write it
+	// down.
+	Error string `json:"error,omitempty"`
+	// WrittenAgain are the backup's paths of files that were written again after the repair had
+	// moved them away. For example, a start of TiKV that the fence stops writes last_tikv.toml.
+	WrittenAgain []string `json:"written_again,omitempty"`
+	// OtherStores have parts in the same plan. An undo must undo them, too.
+	OtherStores []uint64 `json:"other_stores,omitempty"`
+	// CanUndo: the next undo takes back this repair. It is false after a start of TiKV, and while a
+	// newer repair is in place.
+	CanUndo bool `json:"can_undo"`
+	// Earlier is the repair that the next undo takes back, after this one was undone.
+	Earlier string `json:"earlier_repair,omitempty"`
+	// Unchanged: undo found that this repair was already undone.
+	Unchanged bool `json:"unchanged,omitempty"`
+	// Notes tell what undo and discard did to PD.
+	Notes []string `json:"notes,omitempty"`
+	// Operations are the parts of the repair. All have the same state and times, because a repair
+	// is published as a whole.
+	Operations []Operation `json:"operations"`
+	// Result exists once the repair is done; clean has none.
+	Result *agent.Result `json:"result,omitempty"`
+}
+
+// Operation is one thing that a repair does to a store.
+type Operation struct {
+	ID     int    `json:"id"`                  // within the plan, from 1
+	Region uint64 `json:"region_id,omitempty"` // 0: the whole store
+	// such as rewrite, tombstone, create, rewind, cut-tail
+	Kind    string `json:"kind"`
+	Store   uint64 `json:"store_id,omitempty"`
+	State   string `json:"state"`
+	Started string `json:"started,omitempty"`
+	Ended   string `json:"ended,omitempty"`
+	Error   string `json:"error,omitempty"`
+}
+
+// anyRecord is the record of any command, with the fields that describe regions.
+type anyRecord struct {
+	commit.Record
+	// Preview of a plan's part.
+	Preview *struct {
+		Regions []agent.Line          `json:"regions"`
+		Rewind  json.RawMessage `json:"rewind"`
+	} `json:"preview"`
+	// Lines of the region edits.
+	Lines []agent.Line `json:"lines"`
+}
+
+// describeBackup describes a repair. newer is the id of a later repair that is in place, or "".
+func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
+	b := &Backup{
+		RepairID:   t.J.PlanID,
+		PlanID:     t.J.PlanID,
+		Command:    t.J.Command,
+		State:      string(t.J.State),
+		Started:    commit.ToSecond(t.J.Started),
+		Path:       t.Backup(),
+		Operations: []Operation{},
+		SavedFiles: len(t.J.Saved),
+		SavedBytes: t.Bytes(),
+		Fenced: f != nil && f.Ours &&
+			f.PlanID == t.J.PlanID,
+	}
+	var p anyRecord
+	if t.Plan(&p) == nil {
+		b.StoreID, b.ToTS, b.ToTime = p.StoreID, p.T, p.ToTime
+	}
+	if t.J.State != "" {
+		if res := new(agent.Result); t.J.Command != clean.Command && t.Result(res) == nil {
+			res.RepairID, res.PlanID = t.J.PlanID, t.J.PlanID
+			if is, _ := t.IsCopy(); is {
+				res.PDDirs = nil // see pdDirsOf
+			}
+			b.Result = res
+		}
+		b.Ended = t.Ended()
+	}
+	if unfinished := t.J.State == edit.Begun || t.J.State == edit.Staged ||
+		t.J.State == edit.Published || t.J.State == edit.Undoing; unfinished {
+		b.Error = t.Stopped()
+	}
+	if again, err := t.Again(); err == nil {
+		b.WrittenAgain = again
+	}
+	b.operations(&p)
+	whole := planOf(t)
+	b.OtherStores = otherStores(whole, b.StoreID)
+	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || t.CheckUndo() == nil)
+	b.Advice = b.next(t, f, newer, dir)
+	if t.J.State == edit.Begun && whole != nil && whole.Outdated != "" {
+		b.Advice = agent.Instead(whole)
+	}
+	b.Next = b.Advice.String()
+	return b
+}
+
+// planOf returns the plan for several stores that a repair belongs to; nil if there is none.
+func planOf(t *edit.Tx) *plan.Plan {
+	if p, err := agent.PlanOf(t); err == nil {
+		return p
+	}
+	return nil
+}
+
+// otherStores returns the stores that a plan changes, without this one.
+func otherStores(p *plan.Plan, own uint64) []uint64 {
+	if p == nil {
+		return nil
+	}
+	var out []uint64
+	for _, s := range p.Stores {
+		if !s.Idle() && s.StoreID != own {
+			out = append(out, s.StoreID)
+		}
+	}
+	return out
+}
+
+func (b *Backup) operations(p *anyRecord) {
+	add := func(region uint64, kind string) {
+		b.Operations = append(b.Operations, Operation{ID: len(b.Operations) + 1, Region: region,
+			Kind: kind, Store: b.StoreID, State: b.State, Started: b.Started, Ended: b.Ended,
+			Error: b.Error})
+	}
+	for _, l := range p.Lines {
+		add(l.Region, l.Action)
+	}
+	if v := p.Preview; v != nil {
+		for _, r := range v.Regions {
+			if r.Kind != "" {
+				add(r.Region, string(r.Kind))
+			}
+		}
+		if b.Command == "reset" || len(v.Rewind) > 0 {
+			add(0, "rewind")
+		}
+	}
+	if b.Command == clean.Command {
+		add(0, "set aside")
+	}
+}
+
+// Done tells whether the repair is complete on this store. The fence may still be there.
+func (b *Backup) Done() bool { return b.State == string(edit.Done) }
+
+// inPlace is edit.Tx.InPlace.
+func (b *Backup) inPlace() bool {
+	return (&edit.Tx{J: edit.Journal{State: edit.State(b.State)}}).InPlace()
+}
+
+// ofPlan tells whether the repair has the same id in all directories of a cluster.
+func (b *Backup) ofPlan() bool {
+	return agent.OneCommand(b.RepairID) || b.Command == agent.CommandApply
+}
+
+// Undone tells whether the old files are back.
+func (b *Backup) Undone() bool { return b.State == string(edit.Undone) }
+
+// Unfinished tells whether a repair or its undo has stopped half-way, or still runs.
+func (b *Backup) Unfinished() bool {
+	return b.Fenced && !b.Done() || slices.Contains([]edit.State{edit.Begun, edit.Staged,
+		edit.Published, edit.Undoing}, edit.State(b.State))
+}
+
+// MarkText says whose panic_mark_file is in a data directory without repairs; "" if there is none.
+func MarkText(fs base.FS, dir string) (string, error) {
+	f, err := engine.ReadFence(fs, dir)
+	switch {
+	case err != nil || f == nil:
+		return "", err
+	case f.Ours:
+		return engine.PanicMark + " is the fence of " + f.PlanID + ", but its backup is lost", nil
+	}
+	return engine.PanicMark + " is TiKV's: TiKV has found damage, and does not start while the " +
+		"file exists", nil
+}
+
+// Status lists the repairs of a data directory, the oldest first. It takes no locks, so that it
+// works while a repair runs.
+func Status(fs base.FS, dir string) ([]*Backup, error) {
+	txs, err := edit.List(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	f, err := engine.ReadFence(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]*Backup, len(txs))
+	newer := ""
+	for i, t := range slices.Backward(txs) {
+		out[i] = describeBackup(t, f, newer, dir)
+		if newer == "" && t.InPlace() {
+			newer = t.J.PlanID
+		}
+	}
+	return out, nil
+}
+
+// Locate implements ask.Located.
+func (b *Backup) Locate(h ask.Host) {
+	if b == nil {
+		return
+	}
+	b.Path, b.Advice = h.Locate(b.Path), h.Advice(b.Advice)
+	b.Next = b.Advice.String()
+	for i, s := range b.WrittenAgain {
+		b.WrittenAgain[i] = h.Text(s)
+	}
+	if b.Result != nil {
+		b.Result.Locate(h)
+	}
+}

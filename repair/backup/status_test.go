@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+)
+
+// status names the true next step in every state of a journal, and never a start that a
+// panic_mark_file would stop.
+func TestStatusNext(t *testing.T) {
+	const (
+		none    = ""
+		ours    = "tikv-repair plan: p\n"
+		others  = "tikv-repair plan: q\n"
+		foreign = "\x00"
+	)
+	reset, byHand := edit.Journal{Command: "reset"}, edit.Journal{Command: "cut-tail"}
+	part := edit.Journal{Command: agent.CommandApply}
+	pd := edit.Journal{Command: clean.Command, Unfenced: true}
+	started := edit.Journal{Command: "reset", Switches: []edit.Switch{
+		{Path: "CURRENT", Old: "1", New: "2"}}}
+	const again = "to finish: tikv-repair reset --to-ts 7 /data; "
+	for _, c := range []struct {
+		name  string
+		j     edit.Journal
+		state edit.State
+		mark  string
+		next  string // how it begins
+		undo  bool   // it names undo
+	}{
+		{"no journal", reset, "", none, "tikv-repair discard --plan-id p /data", false},
+		{"killed before the fence", reset, edit.Begun, none, again, true},
+		{"killed while it staged", reset, edit.Begun, ours, again, true},
+		{"killed before it published", reset, edit.Staged, ours, again, true},
+		{"killed before it verified", reset, edit.Published, ours, again, true},
+		{"killed before the fence went", reset, edit.Done, ours, "run the same reset command again",
+			true},
+		{"done", reset, edit.Done, none, "start PD, then run: ", true},
+		{"by hand, done", byHand, edit.Done, none, "start TiKV; ", true},
+		{"done; TiKV has marked it", reset, edit.Done, foreign, "read TiKV's log", true},
+		{"done; another one in progress", reset, edit.Done, others, "finish or undo plan q first",
+			true},
+		{"done; TiKV has been started", started, edit.Done, none, "undo is no longer possible",
+			false},
+		{"undo killed", reset, edit.Undoing, ours, "tikv-repair undo /data", true},
+		{"undo killed before it verified", reset, edit.Undone, ours, "tikv-repair undo /data",
+			true},
+		{"undone", reset, edit.Undone, none, "start TiKV; ", false},
+		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, "read TiKV's log",
+			false},
+		{"discard killed", reset, edit.Discarding, none, "tikv-repair discard --plan-id p /data",
+			false},
+		{"by hand, killed", byHand, edit.Begun, ours, "run the same cut-tail command again", true},
+		{"part of a plan, killed", part, edit.Begun, ours,
+			"to finish: tikv-repair apply --plan PLAN /data; ", true},
+		{"PD, done", pd, edit.Done, none, "start PD; ", true},
+		{"PD, undone", pd, edit.Undone, none, "start PD; ", false},
+	} {
+		fs := base.NewMem(vfs.NewMem())
+		write := func(path, text string) {
+			t.Helper()
+			if err := fs.MkdirAll(fs.PathDir(path), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			if err := base.WriteFileSync(fs, path, []byte(text), ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write("/data/CURRENT", "3")
+		write("/data/tikv-repair/p/plan.json", `{"verb": "reset", "to_ts": "7"}`)
+		if c.state != "" {
+			c.j.Format, c.j.PlanID, c.j.State = 1, "p", c.state
+			text, err := json.Marshal(&c.j)
+			if err != nil {
+				t.Fatal(err)
+			}
+			write("/data/tikv-repair/p/journal.json", string(text))
+		}
+		if c.mark != none {
+			write("/data/"+engine.PanicMark, strings.TrimPrefix(c.mark, foreign))
+		}
+		all, err := Status(fs, "/data")
+		if err != nil || len(all) != 1 {
+			t.Errorf("%s: %d repairs, %v", c.name, len(all), err)
+			continue
+		}
+		next := all[0].Next
+		undo := strings.Contains(next, "tikv-repair undo /data")
+		if !strings.HasPrefix(next, c.next) || undo != c.undo {
+			t.Errorf("%s: next: %s", c.name, next)
+		}
+		if c.mark != none && strings.Contains(next, "start TiKV") {
+			t.Errorf("%s: the server does not start; next: %s", c.name, next)
+		}
+	}
+}

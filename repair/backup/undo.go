@@ -1,0 +1,397 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"syscall"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Options of Undo and Discard. Overrides, Memory and TempDir belong to the host of the
+// directory: UndoAll and DiscardAll leave them to Attach.
+type Options struct {
+	Overrides engine.Overrides
+	// RepairID chooses the repair. If it is empty, the repair that the fence names is chosen, else
+	// the newest possible one.
+	RepairID string
+	// Plan chooses the repair instead. Then it is no error if the plan has changed nothing on the
+	// store, so that a script can treat all stores alike.
+	Plan *plan.Plan
+	// Until is the last step of an undo; empty: all steps.
+	Until UndoStep
+	// Memory is the most that may be used to compare the undone store with its state before the
+	// repair; 0: no limit.
+	Memory int64
+	// TempDir is for data that fits neither into Memory nor on the disk of the store.
+	TempDir string
+	// Confirm is called once, with the chosen repair of each directory that will change; false
+	// declines. Nil accepts.
+	Confirm func([]*Backup) (bool, error)
+	// Reach returns the directories of PD that a repair has recorded, on any hosts. Spell adapts a
+	// suggested command to the way in which they are reached. Both may be nil.
+	Reach func(places []string) []ask.Store
+	Spell func(advice.Text) advice.Text
+}
+
+const commandMend = "mend"
+
+// Undo takes back the newest repair that is in place, whatever its state. Before it removes the
+// fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
+// been started since. If every repair is undone already, it returns no error.
+func Undo(fs base.FS, dir string, o Options) (*Backup, error) {
+	all, err := UndoAll(context.Background(), []ask.Store{local(fs, dir, o)}, o)
+	if err != nil {
+		return nil, err
+	}
+	return all[0], nil
+}
+
+// Discard deletes the backup of a finished or undone repair.
+func Discard(fs base.FS, dir string, o Options) (*Backup, error) {
+	all, err := DiscardAll(context.Background(), []ask.Store{local(fs, dir, o)}, o)
+	if err != nil {
+		return nil, err
+	}
+	return all[0], nil
+}
+
+func local(fs base.FS, dir string, o Options) ask.Store {
+	at := ask.NewLocal(dir)
+	Attach(at, fs, o)
+	return at
+}
+
+// Attach makes a directory answer StatusAll, UndoAll and DiscardAll.
+func Attach(at *ask.Local, fs base.FS, o Options) {
+	l := &directory{fs: fs, dir: at.Dir(), o: o, metaBack: metaBack, discardMeta: discardMeta}
+	at.Attach(l)
+	at.Defer(func() error { l.free(); return nil })
+}
+
+// directory is the state of one directory.
+type directory struct {
+	fs      base.FS
+	dir     string
+	o       Options
+	request choice
+	layout  *engine.Layout // nil for PD
+	locks   io.Closer
+	tx      *edit.Tx // nil: there is nothing to do
+	notes   []string // about PD
+	// These ask the directories of PD in turn. A question must not refer to itself.
+	metaBack    func(base.FS, *edit.Tx, *[]string) error
+	discardMeta func(base.FS, *edit.Tx) []string
+}
+
+// askStatus takes no lock.
+var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNil)
+
+func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
+	s = &DirStatus{PD: pd.Is(l.fs, l.dir)}
+	s.Repairs, err = Status(l.fs, l.dir)
+	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Backup) bool { return b.Fenced }) {
+		s.Mark, err = MarkText(l.fs, l.dir)
+	}
+	return s, err
+}
+
+var askUnlock = ask.New("backups/close", (*directory).unlock)
+
+func (l *directory) unlock(context.Context, ask.None) (ask.None, error) {
+	l.free()
+	return ask.None{}, nil
+}
+
+func (l *directory) free() {
+	if l.locks != nil {
+		l.locks.Close()
+	}
+	l.locks, l.tx = nil, nil
+}
+
+// askChoose locks the directory until askUnlock, and chooses the repair for the questions below. It
+// writes nothing, and fails if the command would be refused.
+var askChoose = ask.New("backups/choose", (*directory).choose).Checked(
+	func(_ choice, c *Chosen) bool { return c != nil && c.Backup != nil })
+
+func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
+	command := "discard"
+	l.o.Overrides.TiFlash = true
+	if l.request = r; !r.Discard {
+		// mend may have been interrupted before it made a raft store.
+		command, l.o.Overrides.RaftLost = "undo", true
+	}
+	c, err := l.lock()
+	return c, commit.Stopped(l.fs, l.dir, command, false, err)
+}
+
+func (l *directory) lock() (*Chosen, error) {
+	layout, locks, err := commit.LockDir(l.fs, l.dir, l.o.Overrides, base.LockExclusive)
+	r, inUse := l.request, error(nil)
+	if r.Discard && errors.Is(err, base.ErrInUse) {
+		inUse, locks = err, nil
+	} else if err != nil {
+		return nil, err
+	}
+	l.layout, l.locks = layout, locks
+	if r.Plan.Plan != nil {
+		r.RepairID = r.Plan.PlanID
+	}
+	if r.Plan.Plan != nil || r.Optional {
+		if c, err := l.withoutBackup(r); c != nil || err != nil {
+			return c, err
+		}
+	}
+	t, err := l.find(r.RepairID)
+	if inUse != nil && (err != nil || !l.needsNoLock(t)) {
+		err = inUse
+	}
+	if err != nil {
+		return nil, err
+	}
+	f, err := engine.ReadFence(l.fs, l.dir)
+	if err != nil {
+		return nil, err
+	}
+	c := &Chosen{Backup: describeBackup(t, f, "", l.dir), Before: map[uint64]plan.Fingerprint{}}
+	if l.tx = t; r.Discard {
+		return c, t.MayDiscard()
+	}
+	c.Backup.Unchanged = t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID)
+	if p := planOf(t); p != nil {
+		for _, s := range p.Stores {
+			if !s.Idle() {
+				c.Before[s.StoreID] = s.Fingerprint
+			}
+		}
+	}
+	return c, t.MayUndo()
+}
+
+// withoutBackup returns the answer of a directory in which a repair has not begun; else nil.
+func (l *directory) withoutBackup(r choice) (*Chosen, error) {
+	path := edit.BackupDir(l.fs, l.dir, r.RepairID)
+	// A repair that was stopped before it wrote the journal has changed nothing.
+	proof := l.fs.PathJoin(path, "journal.json")
+	if r.Discard && r.Plan.Plan == nil {
+		proof = path
+	}
+	there, err := base.Exists(l.fs, proof)
+	if there || err != nil {
+		return nil, base.IO("open", l.dir, err)
+	}
+	if r.Plan.Plan != nil && !r.Discard && l.layout != nil {
+		err = l.verifyUntouched(r.Plan.Plan)
+	}
+	return &Chosen{Backup: &Backup{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
+		Unchanged: true}}, err
+}
+
+func (l *directory) find(id string) (*edit.Tx, error) {
+	if !l.request.Discard {
+		return chooseRepair(l.fs, l.dir, id, (*edit.Tx).InPlace,
+			func(t *edit.Tx) bool { return t.J.State == edit.Undone })
+	}
+	t, err := chooseRepair(l.fs, l.dir, id, func(*edit.Tx) bool { return true })
+	if errors.Is(err, base.ErrCorrupt) || err != nil && l.request.Optional {
+		return withoutJournal(l.fs, l.dir, id, err)
+	}
+	return t, err
+}
+
+// askFence begins the undo. From then on TiKV does not start, and the repair cannot be finished.
+var askFence = ask.New("backups/fence", (*directory).fence)
+
+func (l *directory) fence(context.Context, ask.None) (ask.None, error) {
+	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, l.tx.BeginUndo())
+}
+
+// askUndo puts the old files back, and verifies them. The store stays fenced.
+var askUndo = ask.New("backups/undo", (*directory).undo)
+
+func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
+	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, l.tx.Restore(func() error {
+		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil || l.request.LeavePD {
+			return err
+		}
+		return l.metaBack(l.fs, l.tx, &l.notes)
+	}))
+}
+
+// askRelease ends the undo.
+var askRelease = ask.New("backups/release", (*directory).release).Checked(ask.NotNil)
+
+func (l *directory) release(context.Context, ask.None) (*Backup, error) {
+	var all []*Backup
+	err := l.tx.EndUndo()
+	if err == nil {
+		all, err = Status(l.fs, l.dir)
+	}
+	if err != nil {
+		return nil, commit.Stopped(l.fs, l.dir, "undo", true, err)
+	}
+	own := all[slices.IndexFunc(all, func(b *Backup) bool { return b.RepairID == l.tx.J.PlanID })]
+	own.Notes = l.notes
+	for _, b := range all {
+		if b.CanUndo {
+			own.Earlier = b.RepairID
+		}
+	}
+	return own, nil
+}
+
+// askDiscard deletes the backup.
+var askDiscard = ask.New("backups/discard", (*directory).discard).Checked(ask.NotNil)
+
+func (l *directory) discard(context.Context, ask.None) (*Backup, error) {
+	b := describeBackup(l.tx, nil, "", l.dir)
+	if !l.request.LeavePD {
+		b.Notes = l.discardMeta(l.fs, l.tx)
+	}
+	err := l.tx.Discard(func() error { return scan.MarkRewind(l.fs, l.dir, l.tx) })
+	return b, commit.Stopped(l.fs, l.dir, "discard", false, err)
+}
+
+// open opens the locked store, also a damaged one.
+func (l *directory) open() (*scan.Store, error) {
+	return commit.OpenDamaged(scan.Options{Overrides: l.o.Overrides, Mode: base.LockExclusive,
+		Memory: l.o.Memory}, func(so scan.Options) (*scan.Store, error) {
+		return scan.OpenLocked(l.fs, l.layout, so)
+	})
+}
+
+// askFingerprint is agent.Fingerprint for a locked directory.
+var askFingerprint = ask.New("backups/fingerprint", (*directory).fingerprint)
+
+func (l *directory) fingerprint(context.Context, ask.None) (f plan.Fingerprint, err error) {
+	s, err := l.open()
+	if err == nil {
+		defer s.Close()
+		f, err = report.Fingerprint(s)
+	}
+	return f, commit.Stopped(l.fs, l.dir, "undo", false, err)
+}
+
+// verifyUntouched returns an error if a store without a backup of the plan is not as it was before
+// the plan: the backup may have been discarded.
+func (l *directory) verifyUntouched(p *plan.Plan) error {
+	s, err := l.open()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	refuse := func(reason string) error {
+		return &base.Error{Class: base.ErrPlanMismatch, Op: "undo plan " + p.PlanID, Path: l.dir,
+			Reason: reason, Advice: advice.Say("`status %D`", l.dir)}
+	}
+	part := p.Store(s.Ident.StoreID)
+	if part == nil || p.ClusterID != s.Ident.ClusterID {
+		return refuse(fmt.Sprintf("the plan has no part for store %d of cluster %d",
+			s.Ident.StoreID, s.Ident.ClusterID))
+	}
+	if part.Idle() {
+		return nil
+	}
+	if now, err := report.Fingerprint(s); err != nil {
+		return err
+	} else if now != part.Fingerprint {
+		return refuse("the store has no backup of this plan, and differs from its report")
+	}
+	return nil
+}
+
+// verifyUndone compares the store with the fingerprint that was taken before the repair wrote
+// anything.
+func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o Options) error {
+	var p commit.Record
+	if err := t.Plan(&p); err != nil {
+		return err
+	}
+	differs := &base.Error{Class: base.ErrPartial, Op: "undo", Path: l.Dir,
+		Reason: fmt.Sprintf("the store can be read, but differs from the store before repair "+
+			"%s; it is still fenced", t.J.PlanID),
+		Advice: advice.Say("`inspect %D`", l.Dir)}
+	if p.Listing != "" {
+		if got, err := commit.Listing(fs, l); err != nil || got == p.Listing {
+			return err
+		}
+		return differs
+	}
+	so := scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive, Memory: o.Memory}
+	open := func() (*scan.Store, error) {
+		if p.Command != commandMend && !p.Damaged {
+			return scan.OpenLocked(fs, l, so)
+		}
+		// The store has its damage again.
+		return commit.OpenDamaged(so, func(so scan.Options) (*scan.Store, error) {
+			so.Search = false // the repair has found nothing
+			return scan.OpenLocked(fs, l, so)
+		})
+	}
+	s, err := open()
+	if errors.Is(err, syscall.ENOSPC) && o.TempDir != "" {
+		so.Mode, so.TempDir = base.LockShared, o.TempDir // as a command that only reads
+		s, err = open()
+	}
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if got, err := report.LongFingerprint(s); err != nil {
+		return err
+	} else if got != p.Fingerprint {
+		return differs
+	}
+	return nil
+}
+
+// chooseRepair returns the repair with the given id. Without an id, it returns the repair that the
+// fence names, else the newest one of the first kind, else the newest one of the next kind.
+func chooseRepair(fs base.FS, dir, id string, kinds ...func(*edit.Tx) bool) (*edit.Tx, error) {
+	if f, err := engine.ReadFence(fs, dir); err != nil {
+		return nil, err
+	} else if id == "" && f != nil && f.Ours {
+		id = f.PlanID
+	}
+	if id != "" {
+		return edit.Open(fs, dir, id)
+	}
+	txs, err := edit.List(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	slices.Reverse(txs)
+	for _, fits := range kinds {
+		if i := slices.IndexFunc(txs, fits); i >= 0 {
+			return txs[i], nil
+		}
+	}
+	return nil, &base.Error{Class: base.ErrPlanMismatch, Op: "find a backup",
+		Path:   fs.PathJoin(dir, edit.BackupRoot),
+		Reason: "this directory has no backup of a repair", Advice: advice.Say("`status %D`", dir)}
+}
+
+// withoutJournal returns a repair whose journal is missing or unreadable, or the given error.
+func withoutJournal(fs base.FS, dir, id string, cause error) (*edit.Tx, error) {
+	txs, err := edit.List(fs, dir)
+	i := slices.IndexFunc(txs, func(t *edit.Tx) bool {
+		return t.J.PlanID == id && (t.J.State == edit.Unreadable || t.J.State == "")
+	})
+	if err != nil || i < 0 {
+		return nil, cause
+	}
+	return txs[i], nil
+}

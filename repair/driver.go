@@ -1,0 +1,193 @@
+// Package repair drives the repair of a cluster. It runs on the control host, and knows the stores
+// only by their answers.
+//
+//	earlier.go  continue an interrupted run, or find that nothing is left to do
+//	open.go     open all stores; identify.go gives them lost records back
+//	examine.go  compare their replicas
+//	plan.go     collect the reports, and let the planner decide
+//	prepare.go  let each store plan its part; guard.go and loss.go judge what it deletes
+//	run.go      show, ask, fence, write, examine again, release
+//
+// recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
+// files.go has stores that answer from files. Package agent answers beside the data, and package
+// backup takes a repair back.
+//
+// The package is a part of the program tikv-repair. Its names may change with each release.
+package repair
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// driver is one run of a command.
+type driver struct {
+	o      ClusterOptions
+	began  time.Time
+	stores []*clusterStore // in the order of the command line
+	attempt
+
+	summary *Summary // nil until it is shown
+}
+
+// attempt is all that the driver forgets if it begins again.
+type attempt struct {
+	mode    mode
+	res     *ClusterResult
+	recalls []plan.Recall // with which the reports were made
+	tails   []string      // see Summary.DroppedTails
+	reports *plan.Input   // of which the plan was made
+	plan    *plan.Plan
+	members []*Member   // the prepared stores, in the order of the plan; also idle ones
+	metas   []ask.Store // the directories of PD that have a region-meta
+	guarded bool        // the guard has compared the rows
+}
+
+// clusterStore is a store with its latest answers.
+type clusterStore struct {
+	ask.Store
+	earlier agent.Earlier
+	gone    error // the directory is no store
+	agent.Opened
+}
+
+func newDriver(stores []ask.Store, o ClusterOptions) *driver {
+	if o.Say == nil {
+		o.Say = func(string, ...any) {}
+	}
+	if o.Step == nil {
+		o.Step = o.Say
+	}
+	d := &driver{o: o, began: time.Now()}
+	for _, s := range stores {
+		d.stores = append(d.stores, &clusterStore{Store: s})
+	}
+	return d
+}
+
+// Cluster repairs the stores of a cluster. It does at once what collect, plan, apply, verify and
+// release do step by step. After a crash or a cut link, the same call continues, on any machine:
+// every store that it has begun to change has the plan in its backup.
+func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
+	d := newDriver(stores, o)
+	defer d.close()
+	ro := Options{Preview: d.show, Verified: d.verified, atOnce: d.atOnce(),
+		Options: agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step,
+			StayFenced: o.Given != nil && o.Given.Busy() > 1}}
+	if o.Confirm != nil {
+		ro.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
+	}
+	state, err := Run(ctx, ro, d.planAll)
+	d.show()
+	d.finish(state)
+	if err = d.stopped(ctx, err); d.res.Plan == nil {
+		return nil, err
+	}
+	return d.res, err
+}
+
+// errAgain ends an attempt that has changed the options for the next one.
+var errAgain = errors.New("the repair begins again")
+
+// planAll is the Planner of a cluster. A rare state costs a second attempt, which opens the stores
+// again: damage that nobody has looked for, or rows that only a rewind finds unreadable.
+func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
+	asked := d.o.Plan
+	for {
+		d.attempt, o.Refused = attempt{res: &ClusterResult{Stores: []*agent.Result{}}}, nil
+		switch err := d.try(ctx, o); {
+		case d.mode.readsAgain && (errors.Is(err, agent.ErrDamageMet) || base.Unreadable(err)):
+			d.o.Say("a store is damaged: reading all files")
+			d.o.damage, d.o.Plan = err, asked
+		case !errors.Is(err, errAgain):
+			return d.members, err
+		}
+		d.close()
+	}
+}
+
+// try takes the stores from their directories to the preview.
+func (d *driver) try(ctx context.Context, o *Options) (err error) {
+	if d.plan, err = d.unfinished(ctx); err != nil {
+		return err
+	}
+	d.mode = modeOf(&d.o, d.plan)
+	if err := d.open(ctx); err != nil {
+		return err
+	}
+	if !d.mode.continues {
+		// A new plan for the same decisions of the operator would not be empty.
+		if err := d.doneBefore(ctx); err != nil || d.res.DoneBefore {
+			return err
+		}
+		if err := d.examineFirst(ctx); err != nil {
+			return err
+		}
+		if err := d.makePlan(ctx); err != nil {
+			return err
+		}
+	}
+	d.res.PlanID, d.res.Plan = d.plan.PlanID, d.plan
+	return d.prepare(ctx, o)
+}
+
+// verified runs when all stores are verified, and before TiKV can start on any.
+func (d *driver) verified(ctx context.Context) error {
+	// If one store has no fence, an earlier run has done this. That store and PD may have been
+	// started since, so that only the other fences have to be removed.
+	if slices.ContainsFunc(d.members, (*Member).released) {
+		return nil
+	}
+	if err := d.examineResult(ctx); err != nil {
+		return err
+	}
+	return d.setMetaAside(ctx)
+}
+
+// memoryPerStore is what a long step needs at least for the buffers of one store.
+const memoryPerStore = 64 << 20
+
+// atOnce returns how many stores of a host fit into its threads and its memory, for a long step.
+func (d *driver) atOnce() int {
+	n := d.o.Threads
+	if d.o.Memory > 0 {
+		n = min(n, int(d.o.Memory/memoryPerStore))
+	}
+	return max(n, 1)
+}
+
+// store returns an opened store; nil if it was not given.
+func (d *driver) store(id uint64) *clusterStore {
+	for _, s := range d.stores {
+		if s.StoreID == id {
+			return s
+		}
+	}
+	return nil
+}
+
+// dirs returns the directories of the stores.
+func (d *driver) dirs() (dirs []string) {
+	for _, s := range d.stores {
+		dirs = append(dirs, s.Dir())
+	}
+	return dirs
+}
+
+// Local returns the stores in directories of this machine. It opens none.
+func Local(fs base.FS, dirs []string, so scan.Options) (stores []ask.Store) {
+	for _, dir := range dirs {
+		at := ask.NewLocal(dir)
+		agent.Attach(at, agent.Host{FS: fs, Scan: so})
+		stores = append(stores, at)
+	}
+	return stores
+}

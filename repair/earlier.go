@@ -1,0 +1,71 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// unfinished returns the plan that is given, or that of an interrupted run in the backups of fenced
+// stores; nil if there is none.
+func (d *driver) unfinished(ctx context.Context) (p *plan.Plan, err error) {
+	if p := d.o.Given; p != nil {
+		d.o.Plan.ToTS = p.ToTS
+		return p, nil
+	}
+	o := d.o.Plan
+	args := agent.Arguments{ToTS: o.ToTS, Consistent: o.Consistent, ByHand: o.ByHand(),
+		FailedStores: slices.Compact(slices.Sorted(slices.Values(o.FailedStores)))}
+	if err := ask.Each(ctx, d.stores, ask.InTurn,
+		func(ctx context.Context, _ int, s *clusterStore) (err error) {
+			s.earlier, err = agent.FindEarlier.Of(ctx, s,
+				agent.Rerun{Job: d.job(s), Arguments: args})
+			return err
+		}); err != nil {
+		return nil, err
+	}
+	for _, s := range d.stores {
+		if e := s.earlier; e.Unfinished {
+			stored, err := agent.StoredPlan.Of(ctx, s, e.PlanID)
+			if err == nil {
+				d.o.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
+				d.o.Plan.ToTS = stored.ToTS
+			}
+			return stored.Plan, err
+		}
+	}
+	return nil, nil
+}
+
+// doneBefore looks for a plan with the same arguments that is done and released on every store, and
+// puts it into the result. It does not count if a store has changed since.
+func (d *driver) doneBefore(ctx context.Context) error {
+	i := slices.IndexFunc(d.stores, func(s *clusterStore) bool { return s.earlier.PlanID != "" })
+	if i < 0 {
+		return nil
+	}
+	stored, err := agent.StoredPlan.Of(ctx, d.stores[i], d.stores[i].earlier.PlanID)
+	p := stored.Plan
+	if err != nil || len(p.Stores) != len(d.stores) || slices.ContainsFunc(p.Stores,
+		func(part plan.StorePlan) bool { return d.store(part.StoreID) == nil }) {
+		return err
+	}
+	changed := make([]bool, len(d.stores))
+	err = ask.Each(ctx, d.stores, d.o.Threads,
+		func(ctx context.Context, i int, s *clusterStore) error {
+			part, e := p.Store(s.StoreID), s.earlier
+			if part.Idle() && e.PlanID == "" {
+				e = agent.Earlier{PlanHash: p.Hash, After: part.Fingerprint}
+			}
+			now, err := agent.Fingerprint.Of(ctx, s, ask.None{})
+			changed[i] = s.ClusterID != p.ClusterID || e.PlanHash != p.Hash || now != e.After
+			return err
+		})
+	if err == nil && !slices.Contains(changed, true) {
+		d.plan, d.res.Plan, d.res.PlanID, d.res.DoneBefore = p, p, p.PlanID, true
+	}
+	return err
+}

@@ -1,0 +1,128 @@
+package repair
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+)
+
+// PlanReports is the driver, up to the preview, over stores of which only reports and answers are
+// here. The plan has the questions that they have yet to answer. The summary has the loss of a
+// rewind when all stores have answered.
+func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
+	f := newFiles(in)
+	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: in.PD, DryRun: true,
+		Threads: 1, Say: ask.SayOf(ctx), reports: in})
+	ctx = ask.WithSay(ctx, nil) // no store is at work
+	if _, err := d.planAll(ctx, new(Options)); errors.Is(err, ask.ErrUnanswered) {
+		return &Summary{Reports: in, Plan: f.reportAgain(o)}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	p := d.plan
+	sum := &Summary{Plan: p, Reports: in, Loss: d.res.Loss}
+	p.Recalls = f.recalls()
+	f.askNext(p)
+	for _, m := range d.members {
+		addProblems(p, m.Result.Problems)
+		if sum.Loss != nil && m.Preview != nil {
+			sum.Stores = append(sum.Stores, m.Result)
+			sum.Takes = max(sum.Takes, m.Preview.Takes()) // each store has a machine of its own
+		}
+	}
+	if d.guarded { // apply need not look at the rows again
+		p.RowsCompared, p.Losses = true, p.Loss()
+	}
+	if p.Previewed = sum.Loss != nil; p.Previewed {
+		addProblems(p, sum.Loss.Listed)
+	}
+	sum.checkSpace()
+	p.Seal()
+	return sum, nil
+}
+
+// files has the reports and answers of all stores, and the questions of the next round.
+type files struct {
+	in  *plan.Input
+	all []*reported
+
+	mu      sync.Mutex
+	answers map[answerID]*plan.Answer
+	poser   agent.Poser // has the plan that the stores were given
+	open    map[string]*plan.Question
+}
+
+type answerID struct {
+	store    uint64
+	question string
+}
+
+func newFiles(in *plan.Input) *files {
+	f := &files{in: in, all: reportedStores(in), answers: map[answerID]*plan.Answer{}}
+	for _, a := range in.Answers {
+		f.answers[answerID{a.StoreID, a.Question}] = a
+	}
+	return f
+}
+
+func (f *files) stores() (out []ask.Store) {
+	for _, r := range f.all {
+		out = append(out, &ask.Recorded{Name: r.dir, Implied: r.replies(f),
+			Find: func(name string, arg any) (json.RawMessage, error) {
+				return f.find(r.state.StoreID, name, arg)
+			}})
+	}
+	return out
+}
+
+// take forgets the questions about an earlier plan.
+func (f *files) take(p *plan.Plan) {
+	if f.poser.Plan != p {
+		f.poser, f.open = agent.Poser{Plan: p}, map[string]*plan.Question{}
+	}
+}
+
+// find implements ask.Recorded.Find.
+func (f *files) find(store uint64, name string, arg any) (json.RawMessage, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.poser.Plan == nil {
+		return nil, ask.ErrUnanswered // the plan has the planner's questions itself
+	}
+	q, err := f.poser.Pose(store, name, arg)
+	if err != nil {
+		return nil, err
+	}
+	if a := f.answers[answerID{store, q.ID}]; a != nil {
+		return agent.ValueOf(q, a), nil
+	}
+	if f.open[q.ID] == nil {
+		f.open[q.ID] = &q
+	}
+	f.open[q.ID].Stores = append(f.open[q.ID].Stores, store)
+	return nil, ask.ErrUnanswered
+}
+
+// askNext adds the open questions to a plan.
+func (f *files) askNext(p *plan.Plan) {
+	if f.poser.Plan != p {
+		return
+	}
+	solves := len(p.Blocking()) > 0 && guard.Decides(p) // the guard's answers can solve them
+	for _, id := range slices.Sorted(maps.Keys(f.open)) {
+		q := *f.open[id]
+		if slices.Sort(q.Stores); solves && q.OfGuard() {
+			p.Questions, p.Final = append(p.Questions, q), false
+		} else {
+			p.Optional = append(p.Optional, q)
+		}
+	}
+}

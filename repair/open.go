@@ -1,0 +1,139 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// job returns the command with the store's share of its host.
+func (d *driver) job(s ask.Store) agent.Job {
+	sharing := 0
+	for _, other := range d.stores {
+		sharing += plan.Btoi(other.Host() == s.Host())
+	}
+	o := &d.o
+	j := agent.Job{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
+		AtOnce: min(d.atOnce(), sharing), Memory: o.Memory / int64(sharing),
+		Alone: len(d.stores) == 1, Reading: d.mode.reading, Quick: o.Quick,
+		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
+		StoreID: o.StoreID, ClusterID: o.ClusterID}
+	if s.Host() == "" { // another host has other cores
+		j.Threads = o.Threads
+	}
+	if len(d.stores) > 1 && d.mode.compares {
+		j.Sums = new(d.comparing().Rule())
+	}
+	return j
+}
+
+// open opens all stores, and takes their damage out of their view. They stay open until the end:
+// each is read once, and no server can start on it meanwhile.
+func (d *driver) open(ctx context.Context) error {
+	gone, err := d.openAll(ctx)
+	if err != nil || gone != nil && !d.mode.continues {
+		return cmp.Or(err, gone)
+	}
+	if err := d.identify(ctx); err != nil {
+		return err
+	}
+	if d.mode.continues { // each store heals itself as the plan says
+		return cmp.Or(d.allGiven(gone), gone)
+	}
+	if d.mode.reading == agent.ReadStrict {
+		return nil
+	}
+	err = ask.Each(ctx, d.stores, d.atOnce(),
+		func(ctx context.Context, _ int, s *clusterStore) error {
+			o, err := agent.Salvage.Of(ctx, s, ask.None{})
+			if err == nil {
+				s.Opened = *o
+			}
+			return err
+		})
+	d.res.Unread = !d.mode.onlyRewinds &&
+		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Unread })
+	return err
+}
+
+// openAll opens the stores side by side. gone is the error of the first directory that is no store.
+func (d *driver) openAll(ctx context.Context) (gone, err error) {
+	err = ask.Each(ctx, d.stores, d.o.Threads,
+		func(ctx context.Context, _ int, s *clusterStore) error {
+			o, err := agent.Open.Of(ctx, s, d.job(s))
+			switch {
+			case errors.Is(err, base.ErrNotStore):
+				s.gone = err
+				return nil
+			case err != nil:
+				return err
+			case d.refusesDamage() && o.RecordsUnreadable:
+				return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(),
+					Reason: "there is no preview, because region records are lost: they say which " +
+						"rows the store has", Err: d.o.damage}
+			case o.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
+				return agent.ErrDamageMet
+			}
+			s.Opened = *o
+			return nil
+		})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range d.stores {
+		gone, d.tails = cmp.Or(gone, s.gone), append(d.tails, s.DroppedTails...)
+		for _, warning := range s.Warnings {
+			d.o.Say("%s", warning)
+		}
+		for _, note := range s.Notes {
+			d.o.Step("%s", note)
+		}
+	}
+	return gone, nil
+}
+
+// refusesDamage tells whether this attempt only previews a rewind that refuses its stores.
+func (d *driver) refusesDamage() bool {
+	return d.mode.onlyRewinds && d.o.damage != nil && d.o.Plan.ToTS != 0
+}
+
+// damageRefusal returns why such a rewind does not change the stores.
+func (d *driver) damageRefusal() error {
+	s := d.stores[max(0, slices.IndexFunc(d.stores, func(s *clusterStore) bool {
+		return s.Dir() == base.StoreOf(d.o.damage)
+	}))]
+	return &base.Error{Class: base.ErrCorrupt, Op: d.o.Command, Path: s.Dir(), Err: d.o.damage,
+		Reason: "a rewind needs a store without damage; the preview lacks the rows that " +
+			"cannot be read",
+		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.o.damage)}
+}
+
+// allGiven refuses to continue a plan without one of its stores.
+func (d *driver) allGiven(gone error) error {
+	for _, p := range d.plan.Stores {
+		if d.store(p.StoreID) == nil {
+			return &base.Error{Class: base.ErrPlanMismatch, Op: d.o.Command,
+				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
+					"not given", d.plan.PlanID, p.StoreID), Err: gone,
+				Advice: advice.Say("give the directories of all stores in one command; or " +
+					"undo the plan on each fenced store: `undo DIR`")}
+		}
+	}
+	return nil
+}
+
+// close has no error to report: a far end that loses its link closes the store itself.
+func (d *driver) close() {
+	for _, s := range d.stores {
+		_ = agent.Close.Do(context.Background(), s, ask.None{})
+		*s = clusterStore{Store: s.Store}
+	}
+}

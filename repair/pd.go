@@ -1,0 +1,48 @@
+package repair
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// PD rejects every region whose epoch is older than the one in its region-meta. So a repair also
+// sets region-meta of the given PD directories aside, and undo gives it back. It is a cache: if
+// that fails, PD and the stores still work, and resume finds out whether it is in the way.
+
+// findMetas finds the directories of PD that have a region-meta, and returns their names.
+func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
+	has := make([]bool, len(d.o.PDDirs))
+	err = ask.Each(ctx, d.o.PDDirs, ask.InTurn,
+		func(ctx context.Context, i int, p ask.Store) (err error) {
+			has[i], err = agent.HasRegionMeta.Of(ctx, p, ask.None{})
+			return err
+		})
+	for i, p := range d.o.PDDirs {
+		if has[i] {
+			d.metas, dirs = append(d.metas, p), append(dirs, p.Dir())
+		}
+	}
+	return dirs, err
+}
+
+func (d *driver) setMetaAside(ctx context.Context) error {
+	for _, p := range d.metas {
+		d.o.Say("setting region-meta of PD aside: %s", p.Dir())
+		err := agent.SetMetaAside.Do(ctx, p,
+			agent.Stamp{PlanID: d.plan.PlanID, Version: d.o.Version, Now: d.o.Now})
+		if errors.Is(err, base.ErrInterrupted) || remote.Unreachable(err) || ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			d.o.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
+				advice.Say("`clean %D`", p.Dir()))
+		}
+	}
+	return nil
+}

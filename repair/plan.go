@@ -1,0 +1,194 @@
+package repair
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/klauspost/compress/s2"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/decide"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+)
+
+// makePlan makes the plan. If the operator has asked for the consistent T, a first plan finds it.
+func (d *driver) makePlan(ctx context.Context) error {
+	o := d.o.Plan
+	if o.Consistent && o.Found == nil && !d.mode.fromFiles {
+		d.o.Say("looking for the newest time at which all regions are complete")
+		o.Consistent = false
+		if err := d.decide(ctx, o); err != nil {
+			return err
+		}
+		if d.o.Plan = d.o.Plan.At(d.plan.Consistency); modeOf(&d.o, nil) != d.mode {
+			return errAgain // a rewind reads strictly
+		}
+	}
+	return d.decide(ctx, d.o.Plan)
+}
+
+// decide collects the reports of all stores, and plans from them.
+func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
+	d.reports = nil
+	in := d.o.reports
+	if in == nil {
+		in = &plan.Input{PD: slices.Clone(d.o.PD)}
+	}
+	if err := d.collect(ctx, in, report.Options{}); err != nil {
+		return err
+	}
+	if err := cmp.Or(d.noDamageMet(ctx, in), d.oneCluster(in)); err != nil {
+		return err
+	}
+	for _, head := range in.Stores {
+		if s := d.store(head.StoreID); s != nil && s.Host() != "" {
+			head.DataDir = s.Dir()
+			agent.LocateProblems(ask.HostOf(s), head.Problems)
+		}
+	}
+	p, err := planWithAnswers(in, o, func(in *plan.Input, o report.Options) error {
+		return d.collect(ctx, in, o)
+	})
+	if err != nil {
+		return err
+	}
+	if p.Recalls = d.recalls; len(p.Recalls) > 0 {
+		p.Seal()
+	}
+	d.plan, d.reports = p, in
+	return nil
+}
+
+// noDamageMet returns agent.ErrDamageMet if the reports have met damage that nobody had looked for.
+func (d *driver) noDamageMet(ctx context.Context, in *plan.Input) error {
+	if !d.mode.readsAgain {
+		return nil
+	}
+	stops := map[uint64]bool{}
+	for _, p := range in.Peers {
+		stops[p.StoreID] = stops[p.StoreID] || p.Stops() != ""
+	}
+	return ask.Each(ctx, d.stores, d.atOnce(),
+		func(ctx context.Context, _ int, s *clusterStore) error {
+			unread := s.Unread || d.mode.reading == agent.ReadStrict
+			met, err := agent.MetDamage.Of(ctx, s,
+				agent.Suspicion{Logs: unread && stops[s.StoreID] && d.mode.healsIfMet()})
+			if met {
+				return agent.ErrDamageMet
+			}
+			return err
+		})
+}
+
+// oneCluster makes the PD of another cluster a usage error of reset. To the planner, it is a
+// problem.
+func (d *driver) oneCluster(in *plan.Input) error {
+	for _, p := range d.o.PD {
+		if d.mode.onlyRewinds && len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID {
+			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: d.stores[0].Dir(),
+				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
+					"cluster %d", in.Stores[0].ClusterID, p.ClusterID),
+				Advice: advice.Words("name the PD directory of the store's own cluster")}
+		}
+	}
+	return nil
+}
+
+// maxRounds is how often the stores answer questions of the planner.
+const maxRounds = 8
+
+// planWithAnswers makes a plan. As long as it has questions, answer adds the answers to in, and the
+// planner starts again. The plan keeps the questions that stores have yet to answer.
+func planWithAnswers(in *plan.Input, o plan.Options,
+	answer func(*plan.Input, report.Options) error) (*plan.Plan, error) {
+	for round := 0; ; round++ {
+		p, err := MakePlan(*in, o)
+		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
+			return p, err
+		}
+		err = answer(in, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
+		if errors.Is(err, ask.ErrUnanswered) {
+			return p, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// MakePlan makes a plan. If the problems allow no plan, MakePlan returns an error.
+func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
+	p, problems := decide.Make(in, o)
+	if p == nil {
+		e := &base.Error{Class: base.ErrProblems, Op: "plan",
+			Reason: "no plan is possible for these reports"}
+		if len(problems) > 0 {
+			p := problems[0]
+			e.Reason = fmt.Sprintf("%s, %s: %s", p.Name(), p.Where(), problem.What(p))
+			e.Advice = problem.Advice(p)
+		}
+		return nil, e
+	}
+	return p, nil
+}
+
+// collect reads the report, or the answers, of every store. The planner takes one report after the
+// other, so those that are made side by side wait in compressed form.
+func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) error {
+	o.ToTS, o.SafePoint, o.Now, o.Tool = d.o.Plan.ToTS, d.o.Plan.SafePoint, d.o.Now, d.o.Version
+	o.Consistent = d.o.Plan.Consistent
+	o.NoLocks = len(d.stores) == 1 && o.ToTS != 0 && len(d.o.Plan.FailedStores) == 0
+	waiting := make([]bytes.Buffer, len(d.stores))
+	err := ask.Each(ctx, d.stores, d.o.Threads,
+		func(ctx context.Context, i int, s *clusterStore) error {
+			if i == 0 {
+				_, err := agent.Report.To(ctx, s, o, &plan.LineWriter{Add: in.Add})
+				return err
+			}
+			w := s2.NewWriter(&waiting[i], s2.WriterConcurrency(1), s2.WriterBlockSize(reportBlock))
+			_, err := agent.Report.To(ctx, s, o, w)
+			return cmp.Or(err, w.Close())
+		})
+	for i := 1; i < len(waiting) && err == nil; i++ {
+		_, err = io.Copy(&plan.LineWriter{Add: in.Add},
+			s2.NewReader(&waiting[i], s2.ReaderMaxBlockSize(reportBlock)))
+		waiting[i] = bytes.Buffer{}
+	}
+	if err != nil {
+		return err
+	}
+	return in.Close()
+}
+
+const reportBlock = 64 << 10
+
+// FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
+// finds it. reports writes the result of report.Collect for each store, one after the other. The
+// stores must have their raft logs.
+func FindConsistent(reports func(report.Options, io.Writer) error) (*plan.Consistency, error) {
+	collect := func(in *plan.Input, o report.Options) error {
+		o.Consistent = true
+		if err := reports(o, &plan.LineWriter{Add: in.Add}); err != nil {
+			return err
+		}
+		return in.Close()
+	}
+	var in plan.Input
+	if err := collect(&in, report.Options{}); err != nil {
+		return nil, err
+	}
+	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, collect)
+	if err != nil {
+		return nil, err
+	}
+	return p.Consistency, nil
+}

@@ -1,0 +1,174 @@
+package repair
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+)
+
+// reported is a store of which only the report is here. It answers the questions that a report
+// covers, and notes the lost records that the driver gives it, for a new report.
+type reported struct {
+	plan.Unidentified                   // Regions has those that the driver has given it, too
+	head              *plan.StoreReport // nil if the store has no identity
+	peers             []*plan.PeerReport
+	dir               string
+	state             agent.Opened
+	recall            plan.Recall
+	outdated          bool // recall has more than the store had for its report
+}
+
+// reportedStores returns the stores of all reports.
+func reportedStores(in *plan.Input) (all []*reported) {
+	for _, u := range in.Unidentified {
+		if !slices.ContainsFunc(in.Stores,
+			func(s *plan.StoreReport) bool { return s.Fingerprint == u.Fingerprint }) {
+			all = append(all, &reported{Unidentified: *u,
+				dir: strings.TrimPrefix(u.Host+":"+u.Dir, ":"),
+				state: agent.Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost,
+					Unrecorded: u.Unrecorded}})
+		}
+	}
+	sorted, live := in.Sorted(), map[uint64][]*plan.PeerReport{}
+	for _, p := range sorted.Peers {
+		if p.Live() {
+			live[p.StoreID] = append(live[p.StoreID], p)
+		}
+	}
+	for _, s := range sorted.Stores {
+		r := &reported{head: s, peers: live[s.StoreID], dir: s.DataDir,
+			Unidentified: plan.Unidentified{Fingerprint: s.Fingerprint, ToTS: s.ToTS,
+				SafePoint: s.SafePoint, Consistent: s.Consistent},
+			state: agent.Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
+				RegionsLost: s.RegionsLost, Unrecorded: s.Unrecorded}}
+		for api := raftstate.APIV1; api <= raftstate.APIV2; api++ {
+			if api.String() == s.APIVersion {
+				r.state.APIVersion = int32(api)
+			}
+		}
+		if s.Recall != nil {
+			r.recall.Regions = slices.Clone(s.Recall.Regions)
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// replies returns the answers that follow from the report.
+func (r *reported) replies(f *files) []ask.Reply {
+	none := ask.None{}
+	prepared := func() *agent.Prepared {
+		id := r.state.StoreID
+		return &agent.Prepared{Result: &agent.Result{StoreID: id, Dir: r.dir},
+			Changes: !f.poser.Plan.Store(id).Idle()}
+	}
+	return []ask.Reply{
+		agent.FindEarlier.Always(agent.Earlier{}),
+		agent.Open.Always(&r.state),
+		agent.Salvage.Always(&r.state),
+		agent.Close.Always(none),
+		agent.Regions.Reply(func(ask.None) ([]raftstate.Region, error) { return r.regions(), nil }),
+		agent.Identify.Reply(r.identify),
+		agent.RestoreRegions.Reply(r.restoreRegions),
+		agent.Report.Reply(func(o report.Options) (ask.None, error) {
+			if f.take(nil); r.outdated || o.Questions != nil {
+				return none, ask.ErrUnanswered
+			}
+			return none, nil // the driver has it
+		}),
+		agent.TakePlan.Reply(func(sent *agent.SentPlan) (ask.None, error) {
+			f.take(sent.Value.Plan)
+			return none, nil
+		}),
+		agent.Prepare.Reply(func(agent.Preparation) (*agent.Prepared, error) {
+			return prepared(), nil
+		}),
+		agent.MakePreview.Reply(func(ask.None) (*agent.Prepared, error) {
+			if f.poser.Plan.ToTS != 0 {
+				return nil, ask.ErrUnanswered
+			}
+			return prepared(), nil
+		}),
+		guard.Describe.Reply(func(ask.None) (guard.Description, error) {
+			return guard.DescribeReport(r.head, r.peers, f.in.Tombs), nil
+		}),
+		guard.Tables.Reply(func(ask.None) (names []plan.TableName, _ error) {
+			for _, id := range f.in.TablesOf[r.state.StoreID] {
+				names = append(names, f.in.Tables[id])
+			}
+			return names, nil
+		}),
+	}
+}
+
+func (r *reported) regions() []raftstate.Region {
+	all := make([]raftstate.Region, 0, len(r.peers)+len(r.Regions))
+	for _, p := range r.peers {
+		all = append(all, *p.Region)
+	}
+	return append(all, r.Regions...)
+}
+
+func (r *reported) identify(q agent.Identity) (*agent.Opened, error) {
+	ids := heal.Narrow(r.Possible, r.Logs, q.Free, q.Known)
+	if q.ClusterID == 0 {
+		return nil, agent.LostIdentity(r.dir, ids)
+	}
+	if len(ids) == 1 {
+		r.state.ClusterID, r.state.StoreID, r.state.APIVersion = q.ClusterID, ids[0], q.APIVersion
+		r.outdated = true
+	}
+	return &r.state, nil
+}
+
+// restoreRegions makes the other stores count the regions as this store's, until the new report
+// shows otherwise.
+func (r *reported) restoreRegions(known []raftstate.Region) (ask.None, error) {
+	has := byID(r.regions(), r.recall.Regions)
+	for _, region := range known {
+		if _, here := region.PeerOn(r.state.StoreID); here && has[region.ID].ID == 0 {
+			has[region.ID], r.outdated = region, true
+			r.recall.Regions = append(r.recall.Regions, region)
+			r.Regions = append(r.Regions, region)
+		}
+	}
+	return ask.None{}, nil
+}
+
+// reportAgain returns a plan that only asks damaged stores for new reports, with the records that
+// they have lost.
+func (f *files) reportAgain(o plan.Options) *plan.Plan {
+	p := &plan.Plan{Format: plan.PlanFormat, PlanID: o.PlanID, Tool: o.Tool, Made: o.Made}
+	for _, r := range f.all {
+		if !r.outdated {
+			continue
+		}
+		id := r.state.StoreID
+		p.ClusterID = r.state.ClusterID
+		p.Recalls = append(p.Recalls, plan.Recall{Fingerprint: r.Fingerprint, StoreID: id,
+			ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion,
+			Regions: r.recall.Regions})
+		p.Questions = append(p.Questions, *plan.AskReport.Pose(fmt.Sprintf("report-%d", id),
+			[]uint64{id}, "the store has lost records that PD or the other stores know",
+			plan.ReportQuery{ToTS: r.ToTS, SafePoint: r.SafePoint, Consistent: r.Consistent}))
+	}
+	return p
+}
+
+// recalls returns the records with which the reports were made.
+func (f *files) recalls() (all []plan.Recall) {
+	for _, r := range f.all {
+		if r.head != nil && r.head.Recall != nil {
+			all = append(all, *r.head.Recall)
+		}
+	}
+	return all
+}
