@@ -27,7 +27,7 @@ type ClusterOptions struct {
 	PD       []*plan.PDReport
 	PDDirs   []ask.Store // the repair sets their region-meta aside
 	DryRun   bool
-	Quick    bool // do not read the values at T; without T: do not read all tables
+	Quick    bool // do not read the values at T; without T: do not read all SSTs
 	RaftLost bool // see agent.Job
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
@@ -61,7 +61,7 @@ type ClusterResult struct {
 	// Losses is the statement of the plan, with the rows that the guard has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	Dirs   []string     `json:"-"` // of all stores
-	// Unread: damage in the tables was not looked for.
+	// Unread: damage in the SSTs was not looked for.
 	Unread bool `json:"tables_not_read,omitempty"`
 	// DoneBefore: an earlier run of the same command has done everything.
 	DoneBefore    bool    `json:"done_before,omitempty"`

@@ -40,15 +40,15 @@ type driver struct {
 
 // attempt is all that the driver forgets if it begins again.
 type attempt struct {
-	mode    mode
-	res     *ClusterResult
-	recalls []plan.Recall // with which the reports were made
-	tails   []string      // see Summary.DroppedTails
-	reports *plan.Input   // of which the plan was made
-	plan    *plan.Plan
-	members []*Member   // the prepared stores, in the order of the plan; also idle ones
-	metas   []ask.Store // the directories of PD that have a region-meta
-	guarded bool        // the guard has compared the rows
+	mode     mode
+	res      *ClusterResult
+	borrowed []plan.Recall // lost records that the stores had for their reports
+	dropped  []string      // see Summary.DroppedTails
+	reports  *plan.Input   // of which the plan was made
+	plan     *plan.Plan
+	members  []*Member   // the prepared stores, in the order of the plan; also idle ones
+	metas    []ask.Store // the directories of PD that have a region-meta
+	guarded  bool        // the guard has compared the rows
 }
 
 // clusterStore is a store with its latest answers.

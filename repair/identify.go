@@ -16,7 +16,7 @@ import (
 func (d *driver) identify(ctx context.Context) error {
 	stores := d.present()
 	if d.mode.continues { // the interrupted repair may have changed the other stores
-		d.recalls = slices.Clone(d.plan.Recalls)
+		d.borrowed = slices.Clone(d.plan.Recalls)
 	}
 	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
 		return s.StoreID == 0 || s.RegionsLost
@@ -46,11 +46,11 @@ func (d *driver) identify(ctx context.Context) error {
 				known = append(known, r)
 			}
 		}
-		if at := slices.IndexFunc(d.recalls,
+		if at := slices.IndexFunc(d.borrowed,
 			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
-			known = d.recalls[at].Regions
+			known = d.borrowed[at].Regions
 		} else if len(s.Unrecorded) > 0 {
-			d.recalls = append(d.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
+			d.borrowed = append(d.borrowed, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
 				APIVersion: s.APIVersion, Regions: known})
 		}
 		err := agent.RestoreRegions.Do(ctx, s, known)

@@ -89,7 +89,7 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 		return nil, err
 	}
 	for _, s := range d.stores {
-		gone, d.tails = cmp.Or(gone, s.gone), append(d.tails, s.DroppedTails...)
+		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)
 		for _, warning := range s.Warnings {
 			d.o.Say("%s", warning)
 		}

@@ -62,7 +62,7 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if p.Recalls = d.recalls; len(p.Recalls) > 0 {
+	if p.Recalls = d.borrowed; len(p.Recalls) > 0 {
 		p.Seal()
 	}
 	d.plan, d.reports = p, in

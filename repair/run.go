@@ -25,7 +25,7 @@ type Options struct {
 	// Preview is called before anything is written; may be nil.
 	Preview func()
 	// Confirm is called after Preview, unless an interrupted repair continues. False declines. If
-	// it is nil, nobody waits for the preview, and a rewind writes tables while it reads.
+	// it is nil, nobody waits for the preview, and a rewind writes SSTs while it reads.
 	Confirm func() (bool, error)
 	// Verified is called when each store is verified, and all are still fenced; may be nil.
 	Verified func(ctx context.Context) error

@@ -35,7 +35,7 @@ func (d *driver) show() {
 		return
 	}
 	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.res.Loss,
-		DroppedTails: d.tails, Takes: timeNeeded(d.members)}
+		DroppedTails: d.dropped, Takes: timeNeeded(d.members)}
 	for _, m := range d.members {
 		if m.Changes || len(m.Result.Problems) > 0 {
 			d.summary.Stores = append(d.summary.Stores, m.Result)

@@ -12,7 +12,7 @@ import (
 )
 
 // commitLock commits one key in the overlay of the data. It changes nothing if the key has its
-// commit record already, because other copies have brought it.
+// commit record already, because other replicas have brought it.
 func commitLock(s *scan.Store, c plan.LockCommit) error {
 	ev, err := s.Evidence()
 	if err != nil {

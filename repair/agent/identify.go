@@ -126,7 +126,7 @@ func identifyAlone(s *scan.Store, pds []*plan.PDReport) error {
 
 // identifyBy gives a store its lost records back: the plan was made from its report.
 func identifyBy(p *plan.Plan, s *scan.Store) error {
-	if err := recall(p, s); err != nil || s.Ident.StoreID != 0 {
+	if err := restoreRecords(p, s); err != nil || s.Ident.StoreID != 0 {
 		return err
 	}
 	return LostIdentity(s.Layout.Dir, nil)
@@ -141,9 +141,9 @@ func recallOf(p *plan.Plan, store uint64) *plan.Recall {
 	return nil
 }
 
-// recall gives a store the lost records back with which a plan knows it. It leaves a store without
-// an id if the plan does not know it.
-func recall(p *plan.Plan, s *scan.Store) error {
+// restoreRecords gives a store the lost records back with which a plan knows it. It leaves a store
+// without an id if the plan does not know it.
+func restoreRecords(p *plan.Plan, s *scan.Store) error {
 	id, err := plannedID(p, s)
 	if err != nil || id == 0 {
 		return err

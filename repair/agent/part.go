@@ -42,7 +42,7 @@ type planned struct {
 
 	records *rocks.Run // of the raft column family
 	batch   raftlog.Batch
-	save    []string // tables that TiKV deletes at its next start
+	save    []string // SSTs that TiKV deletes at its next start
 	// regions that TiKV would not start before the plan, and that the plan does not change
 	broken []uint64
 	// unapplied are the regions with unapplied entries that the plan rewinds

@@ -117,7 +117,7 @@ func (a *planned) look(region uint64) advice.Text {
 }
 
 // tombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
-// because no region covers them any more. The backup keeps the tables that hold these data.
+// because no region covers them any more. The backup keeps the SSTs that hold these data.
 func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, false)
 	if err != nil {
@@ -128,9 +128,9 @@ func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
 		return err
 	}
 	if r.Live() {
-		tables := commit.SaveTables(a.Store, r, &a.save)
+		ssts := commit.SaveTables(a.Store, r, &a.save)
 		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
-			"keeps %s)", text.Plural(tables, "table", "tables"))
+			"keeps %s)", text.Plural(ssts, "SST", "SSTs"))
 	}
 	return nil
 }

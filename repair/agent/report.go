@@ -35,7 +35,7 @@ func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) er
 type CollectOptions struct {
 	report.Options
 	Threads int
-	Quick   bool // do not look for damage in all tables
+	Quick   bool // do not look for damage in all SSTs
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
 	Say      func(format string, args ...any)
@@ -66,7 +66,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		return nil, err
 	}
 	if o.Plan != nil {
-		err = recall(o.Plan, s.Store)
+		err = restoreRecords(o.Plan, s.Store)
 	}
 	if err == nil {
 		err = identifyAlone(s.Store, o.PD)

@@ -57,7 +57,7 @@ type Result struct {
 	Hashes map[uint64]scan.RegionHash `json:"region_hashes,omitempty"`
 
 	// Lost names what mend takes away: the parts of files that cannot be read. Tables counts the
-	// tables that it writes again or drops.
+	// SSTs that it writes again or drops.
 	Lost []problem.JSON `json:"lost,omitempty"`
 	// MayLack names the tables that may have lost rows by it, and "the schema".
 	MayLack string `json:"may_lack_rows,omitempty"`
@@ -156,7 +156,7 @@ type Rewind struct {
 	BytesRead      int64        `json:"bytes_read"`
 	BytesWritten   int64        `json:"bytes_written"`
 	Seconds        float64      `json:"seconds"`
-	// SecondsVerifying is the part of Seconds for reading back and verifying the new tables.
+	// SecondsVerifying is the part of Seconds for reading back and verifying the new SSTs.
 	SecondsVerifying float64        `json:"seconds_verifying"`
 	Problems         []problem.JSON `json:"problems"`
 	Limits           *limits.Limits `json:"limits,omitempty"`
