@@ -1,12 +1,11 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -33,22 +32,6 @@ type Locked struct {
 	// Keys counts its locks in the spans of the query. All of them are in Span.
 	Keys int
 	Span Span
-}
-
-// TxnAtKey names the records that a transaction has left at a user key.
-type TxnAtKey struct {
-	Key     []byte
-	StartTS mvcc.TS
-}
-
-// KeyState answers a TxnAtKey, with the results of txn.Evidence.
-type KeyState struct {
-	CommitTS   mvcc.TS `json:",omitempty"` // 0: there is no commit record
-	Type       byte    `json:",omitempty"` // of that record
-	RolledBack bool    `json:",omitempty"`
-	// Locks are those of all transactions. With Hidden, damage may hide what became of the key.
-	Locks  []mvcc.Lock `json:",omitempty"`
-	Hidden bool        `json:",omitempty"`
 }
 
 // CommitQuery asks for the commits up to Until of the transactions with some start_ts, sorted.
@@ -155,8 +138,7 @@ func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits m
 		for n < len(locked) && locked[n].Txn == locked[n-1].Txn { // the same one on another store
 			n++
 		}
-		e := &evidence{c: s.Cluster, states: map[keyStart]*KeyState{},
-			locks: map[string]*KeyState{}, commits: commits}
+		e := &evidence{c: s.Cluster, lookups: map[*Member]*txn.Lookups{}, commits: commits}
 		if err := e.judge(ctx, s.T, locked[:n], verdicts); err != nil {
 			return nil, err
 		}
@@ -170,7 +152,7 @@ func (s *Snapshot) judgeBatches(ctx context.Context, locked []*Locked, commits m
 func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
 	verdicts map[mvcc.TxnKey]txn.Verdict) error {
 	for {
-		e.openKeys, e.openStarts = nil, nil
+		e.openStarts = nil
 		j := txn.NewJudge(t, e)
 		for _, l := range locked {
 			j.Note(txn.LockAt{Lock: mvcc.Lock{Type: mvcc.LockPut, Primary: []byte(l.Txn.Primary),
@@ -186,29 +168,17 @@ func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
 				verdicts[l.Txn] = v
 			}
 		}
-		if len(e.openKeys) == 0 {
-			return nil
-		}
-		if err := e.lookUp(ctx); err != nil {
+		if asked, err := e.lookUp(ctx); err != nil || !asked {
 			return err
 		}
 	}
 }
 
-type keyStart struct {
-	key   string
-	start mvcc.TS
-}
-
-// evidence is the txn.Evidence of the answers so far. It notes each question that it cannot answer
-// yet, and says that there is no such record.
+// evidence is the txn.Evidence of the answers so far, each from the best replica of its key.
 type evidence struct {
-	c       *Cluster
-	states  map[keyStart]*KeyState
-	locks   map[string]*KeyState // the same states, by key
-	commits map[mvcc.TS]mvcc.TS  // nil: not searched yet
-
-	openKeys   []TxnAtKey
+	c          *Cluster
+	lookups    map[*Member]*txn.Lookups
+	commits    map[mvcc.TS]mvcc.TS // nil: not searched yet
 	openStarts []mvcc.TS
 }
 
@@ -217,68 +187,47 @@ func (e *evidence) home(user []byte) *Member {
 	return overlapping(e.c.layers[0], keySpan(mvcc.LockKey(user)))[0].on
 }
 
-func (e *evidence) state(user []byte, start mvcc.TS) *KeyState {
-	k := keyStart{string(user), start}
-	if e.states[k] == nil {
-		e.states[k] = &KeyState{}
-		e.openKeys = append(e.openKeys, TxnAtKey{user, start})
+func (e *evidence) at(user []byte) *txn.Lookups {
+	m := e.home(user)
+	if e.lookups[m] == nil {
+		e.lookups[m] = new(txn.Lookups)
 	}
-	return e.states[k]
+	return e.lookups[m]
 }
 
 func (e *evidence) Here(user []byte) bool { return e.home(user) != nil }
 
 func (e *evidence) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
-	k := e.state(user, start)
-	return k.CommitTS, mvcc.Write{Type: k.Type, StartTS: start}, k.CommitTS != 0, nil
+	return e.at(user).WriteByStart(user, start)
 }
 
 func (e *evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
-	return e.state(user, start).RolledBack, nil
+	return e.at(user).RollbackAt(user, start)
 }
 
-// LockOf asks no question: txn.Judge calls WriteByStart for each key first.
-func (e *evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
-	switch k := e.locks[string(user)]; {
-	case k == nil:
-		return nil, nil
-	case k.Hidden:
-		return nil, txn.ErrHidden
-	default:
-		return k.Locks, nil
-	}
-}
+func (e *evidence) LockOf(user []byte) ([]mvcc.Lock, error) { return e.at(user).LockOf(user) }
 
 func (e *evidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	e.openStarts = append(e.openStarts, start)
 	return e.commits[start], nil
 }
 
-// lookUp asks the best replica of each open key.
-func (e *evidence) lookUp(ctx context.Context) error {
-	slices.SortFunc(e.openKeys, func(a, b TxnAtKey) int { return bytes.Compare(a.Key, b.Key) })
-	keys := map[*Member][]TxnAtKey{}
-	for _, k := range e.openKeys {
-		m := e.home(k.Key)
-		keys[m] = append(keys[m], k)
-	}
-	var mu sync.Mutex
-	return e.c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
-		if len(keys[m]) == 0 {
+// lookUp asks each store for its open keys. It returns false if there are none.
+func (e *evidence) lookUp(ctx context.Context) (bool, error) {
+	var asked atomic.Bool
+	err := e.c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+		l := e.lookups[m]
+		if l == nil || len(l.Open()) == 0 {
 			return nil
 		}
-		states, err := askLookup.Of(ctx, m, keys[m])
-		if err != nil {
-			return err
+		asked.Store(true)
+		states, err := askLookup.Of(ctx, m, l.Open())
+		if err == nil {
+			l.Take(states)
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		for i := range states {
-			k := keyStart{string(keys[m][i].Key), keys[m][i].StartTS}
-			e.states[k], e.locks[k.key] = &states[i], &states[i]
-		}
-		return nil
+		return err
 	})
+	return asked.Load(), err
 }
 
 // searchCommits asks all stores for the commit_ts of transactions, by their start_ts.
@@ -329,32 +278,8 @@ func (l *Local) locks(_ context.Context, q Query) (out []Locked, err error) {
 }
 
 // lookup returns the records that transactions have left at keys.
-func (l *Local) lookup(_ context.Context, keys []TxnAtKey) ([]KeyState, error) {
-	ev, err := l.s.Evidence()
-	if err != nil {
-		return nil, err
-	}
-	defer ev.Close()
-	out := make([]KeyState, len(keys))
-	for i, k := range keys {
-		state := &out[i]
-		var w mvcc.Write
-		if state.CommitTS, w, _, err = ev.WriteByStart(k.Key, k.StartTS); err != nil {
-			return nil, err
-		}
-		if state.RolledBack, err = ev.RollbackAt(k.Key, k.StartTS); err != nil {
-			return nil, err
-		}
-		state.Type = w.Type
-		state.Locks, err = ev.LockOf(k.Key)
-		if state.Hidden = errors.Is(err, txn.ErrHidden); err != nil && !state.Hidden {
-			return nil, err
-		}
-		for n := range state.Locks {
-			state.Locks[n].ShortValue = nil // no verdict needs it
-		}
-	}
-	return out, nil
+func (l *Local) lookup(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, error) {
+	return l.s.LookUp(ctx, keys)
 }
 
 // commits searches all keys for commit records, and returns commit_ts by start_ts.

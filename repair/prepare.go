@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
@@ -15,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // prepare lets all stores plan their changes, and judges them. Each store is read once: it keeps
@@ -155,8 +155,9 @@ func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 		stores = append(stores, m)
 	}
 	// The unapplied entries are applied already or never will be, so the raft logs add no limit.
-	found, err := history.Find(ctx, stores, pd, history.Options{NoLogs: true, Until: d.plan.ToTS,
-		Memory: d.o.Memory, PerHost: d.atOnce()})
+	found, err := rewindlimits.Find(ctx, stores, pd,
+		rewindlimits.Options{NoLogs: true, Until: d.plan.ToTS,
+			Memory: d.o.Memory, PerHost: d.atOnce()})
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil, nil
 	}

@@ -2,6 +2,9 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -249,4 +252,32 @@ func (s *Store) noteLocks(d *txn.Decider) (n int, err error) {
 		return nil
 	})
 	return n, err
+}
+
+// LookUp returns the records that transactions have left at keys.
+func (s *Store) LookUp(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, error) {
+	ev, err := s.Evidence()
+	if err != nil {
+		return nil, err
+	}
+	defer ev.Close()
+	out := make([]txn.KeyState, len(keys))
+	for i, k := range keys {
+		commit, w, found, err1 := ev.WriteByStart(k.Key, k.Start)
+		if found {
+			out[i].CommitTS, out[i].Type = commit, w.Type
+		}
+		rolledBack, err2 := ev.RollbackAt(k.Key, k.Start)
+		locks, err3 := ev.LockOf(k.Key)
+		if out[i].RolledBack = rolledBack; errors.Is(err3, txn.ErrHidden) {
+			out[i].Hidden, err3 = true, nil
+		}
+		if err := cmp.Or(context.Cause(ctx), err1, err2, err3); err != nil {
+			return nil, err
+		}
+		for _, l := range locks {
+			out[i].Locks = append(out[i].Locks, txn.WithoutValue(l))
+		}
+	}
+	return out, nil
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // limits prints the evidence about a time T to return to.
@@ -32,7 +32,7 @@ func (a *App) limits(ctx context.Context, dirs []string) error {
 	if _, err := askOpenForLimits.All(ctx, stores, ask.None{}, nil); err != nil {
 		return err
 	}
-	l, err := history.Find(ctx, stores, pd, history.Options{Memory: int64(a.Memory),
+	l, err := rewindlimits.Find(ctx, stores, pd, rewindlimits.Options{Memory: int64(a.Memory),
 		PerHost: ask.HereInTurn})
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (j Job) openForLimits(context.Context, ask.None) (ask.None, error) {
 	s, err := j.OpenStore(j.Dir, j.ReadOptions().PastDamage())
 	if err == nil {
 		j.local.Defer(func() error { j.closeStore(s); return nil })
-		history.Attach(j.local, s)
+		rewindlimits.Attach(j.local, s)
 	}
 	return ask.None{}, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -15,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // PlanFile is a plan that travels as its file, whose hash the receiver checks.
@@ -98,7 +98,8 @@ func (p *Prepared) Locate(h ask.Host) {
 }
 
 // Prepare plans the store's changes of regions, or continues those of an interrupted run. From then
-// on, the store answers the questions of the guard and of package history about the changed data.
+// on, the store answers the questions of the guard and of package rewindlimits about the changed
+// data.
 var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
 func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
@@ -128,7 +129,7 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 // follow makes a store answer about its data as a part of a plan leaves them.
 func (w *writer) follow(at *ask.Local, p *planned) {
 	w.take(at, &p.Part)
-	history.Attach(at, p.Store)
+	rewindlimits.Attach(at, p.Store)
 	at.Attach(previewer{w, p})
 }
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster/rewindlimits"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/scan/history"
 )
 
 // A plan file has the questions of the driver beside those of the planner, and a store answers them
@@ -29,9 +29,9 @@ const forGuard = "the replicas that stay must have the rows of those that the pl
 var releasedForms = []form{
 	{guard.Digests.Name(), plan.AskDigests, []string{"query"}, forGuard},
 	{guard.Rows.Name(), plan.AskVersions, []string{"query"}, forGuard},
-	{history.TakeSurvey.Name(), plan.AskHistory, []string{"history", "survey"},
+	{rewindlimits.TakeSurvey.Name(), plan.AskHistory, []string{"history", "survey"},
 		"locks can show a torn transaction"},
-	{history.LookUp.Name(), plan.AskHistory, []string{"history", "look_up"},
+	{rewindlimits.LookUp.Name(), plan.AskHistory, []string{"history", "look_up"},
 		"locks can show a torn transaction"},
 	{MakePreview.Name(), plan.AskPreview, nil, "the rewind deletes rows"},
 }

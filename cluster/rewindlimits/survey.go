@@ -1,10 +1,8 @@
-package history
+package rewindlimits
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -18,7 +16,7 @@ import (
 // Local answers Find beside the data.
 type Local struct{ Store *scan.Store }
 
-// Attach makes to answer Find from a store that is opened with its raft store.
+// Attach makes a directory answer Find. The store must be opened with its raft store.
 func Attach(to *ask.Local, s *scan.Store) { to.Attach(Local{s}) }
 
 // Survey reads SST properties, write-ahead logs, locks and raft logs. It reads a whole SST of the
@@ -34,7 +32,7 @@ func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
 // LookUp answers each question, in the order given.
 func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) {
 	a = new(Answers)
-	if a.Keys, err = l.keys(ctx, q.Keys); err != nil {
+	if a.Keys, err = l.Store.LookUp(ctx, q.Keys); err != nil {
 		return nil, err
 	}
 	for _, r := range q.Logs {
@@ -46,44 +44,6 @@ func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) 
 	}
 	a.Commits, err = l.Store.FindCommits(q.Starts, q.Until)
 	return a, err
-}
-
-func (l Local) keys(ctx context.Context, keys []TxnKey) (out []KeyAnswer, err error) {
-	ev, err := l.Store.Evidence()
-	if err != nil {
-		return nil, err
-	}
-	defer ev.Close()
-	for _, k := range keys {
-		var a KeyAnswer
-		commit, w, found, err1 := ev.WriteByStart(k.Key, k.Start)
-		if found {
-			a.CommitTS, a.Type = commit, w.Type
-		}
-		rolledBack, err2 := ev.RollbackAt(k.Key, k.Start)
-		locks, err3 := ev.LockOf(k.Key)
-		if a.RolledBack, a.Hidden = rolledBack, errors.Is(err3, txn.ErrHidden); a.Hidden {
-			err3 = nil
-		}
-		if err := cmp.Or(context.Cause(ctx), err1, err2, err3); err != nil {
-			return nil, err
-		}
-		for _, l := range locks {
-			a.Locks = append(a.Locks, withoutValue(l))
-		}
-		out = append(out, a)
-	}
-	return out, nil
-}
-
-// withoutValue returns a copy of the fields of a lock that decide about its transaction.
-func withoutValue(l mvcc.Lock) mvcc.Lock {
-	l.Primary, l.ShortValue, l.Tail = bytes.Clone(l.Primary), nil, nil
-	l.Secondaries = slices.Clone(l.Secondaries)
-	for i, k := range l.Secondaries {
-		l.Secondaries[i] = bytes.Clone(k)
-	}
-	return l
 }
 
 // limitsPerLock is the memory bound per lock. The locks get an eighth of the memory. A lock takes
@@ -105,7 +65,7 @@ func (o *oldestLocks) add(l scan.LockAt) error {
 	for _, one := range locks {
 		if o.cut == 0 || one.StartTS < o.cut {
 			o.locks = append(o.locks,
-				txn.LockAt{UserKey: l.User, Lock: withoutValue(one), Shared: l.Shared})
+				txn.LockAt{UserKey: l.User, Lock: txn.WithoutValue(one), Shared: l.Shared})
 		}
 	}
 	if o.most > 0 && len(o.locks) > o.most {

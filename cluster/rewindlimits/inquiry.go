@@ -1,7 +1,6 @@
-package history
+package rewindlimits
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"maps"
@@ -17,8 +16,7 @@ import (
 
 // Questions are the lookups of one round on one store.
 type Questions struct {
-	// Keys are sorted, so that each run of plan writes the same question into its file.
-	Keys []TxnKey
+	Keys []txn.AtKey
 	Logs []LogRange
 	// Starts are sorted. Their commit records up to Until are searched at all keys.
 	Starts []mvcc.TS
@@ -30,31 +28,14 @@ func (q Questions) Answered(a *Answers) bool {
 	return a != nil && len(a.Keys) == len(q.Keys) && len(a.Logs) == len(q.Logs)
 }
 
-// TxnKey is one transaction at one raw user key.
-type TxnKey struct {
-	Key   []byte
-	Start mvcc.TS
-}
-
-func (k TxnKey) id() limits.KeyStart { return limits.KeyStart{User: string(k.Key), Start: k.Start} }
-
 // LogRange names the raft log entries (From, To] of a region.
 type LogRange struct{ Region, From, To uint64 }
 
 // Answers has an answer for each key and log range of Questions, and the commit_ts by start_ts.
 type Answers struct {
-	Keys    []KeyAnswer
+	Keys    []txn.KeyState
 	Logs    []LogAnswer
 	Commits map[mvcc.TS]mvcc.TS
-}
-
-// KeyAnswer has the records of a transaction at a key, and the locks of that key.
-type KeyAnswer struct {
-	CommitTS   mvcc.TS     `json:",omitempty"` // 0: there is no commit record
-	Type       byte        `json:",omitempty"` // of that record
-	RolledBack bool        `json:",omitempty"`
-	Locks      []mvcc.Lock `json:",omitempty"`
-	Hidden     bool        `json:",omitempty"` // see txn.ErrHidden
 }
 
 // LogAnswer is the result of limits.View.NewestLogged.
@@ -63,9 +44,7 @@ type LogAnswer struct {
 	Whole  bool
 }
 
-// inquiry runs limits.Find on stores that may be far away. A lookup without an answer is noted,
-// and finds nothing. Then each store answers all its open questions at once, and Find runs again.
-// So the rounds depend on how lookups depend on each other, and not on their number.
+// inquiry runs limits.Find again and again, until no store has an open lookup. See txn.Lookups.
 type inquiry struct {
 	sources []ask.Store
 	o       Options
@@ -85,8 +64,7 @@ func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.St
 
 // store returns the input of limits.Find for one source.
 func (q *inquiry) store(source int, s *Survey) limits.Store {
-	v := &answered{applied: map[uint64]uint64{}, keys: map[limits.KeyStart]*KeyAnswer{},
-		locks: map[string]*KeyAnswer{}, logs: map[LogRange]LogAnswer{}}
+	v := &answered{applied: map[uint64]uint64{}, logs: map[LogRange]LogAnswer{}}
 	regions := make([]scan.Region, len(s.Replicas))
 	for i, r := range s.Replicas {
 		regions[i].ID, regions[i].State.Region = r.Region.ID, r.Region
@@ -97,7 +75,7 @@ func (q *inquiry) store(source int, s *Survey) limits.Store {
 		PeerStores: s.PeerStores, Unreadable: s.Unreadable,
 		Pending: map[limits.KeyStart]limits.PendingWrite{}}
 	for _, p := range s.Pending {
-		out.Pending[p.id()] = p.PendingWrite
+		out.Pending[limits.KeyStart{User: string(p.Key), Start: p.Start}] = p.PendingWrite
 	}
 	return out
 }
@@ -149,66 +127,29 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 
 // answered is the limits.View of the answers that one store has given.
 type answered struct {
-	finder  scan.RegionFinder
-	applied map[uint64]uint64 // by region
-	keys    map[limits.KeyStart]*KeyAnswer
-	locks   map[string]*KeyAnswer // any answer about the key
-	logs    map[LogRange]LogAnswer
-	open    Questions
+	txn.Lookups
+	finder   scan.RegionFinder
+	applied  map[uint64]uint64 // by region
+	logs     map[LogRange]LogAnswer
+	openLogs []LogRange
 }
 
-func (v *answered) asks() bool { return len(v.open.Keys)+len(v.open.Logs) > 0 }
+func (v *answered) asks() bool { return len(v.Open())+len(v.openLogs) > 0 }
 
 func (v *answered) ask(ctx context.Context, s ask.Store) error {
 	if !v.asks() {
 		return nil
 	}
-	slices.SortFunc(v.open.Keys, func(a, b TxnKey) int {
-		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))
-	})
-	a, err := LookUp.Of(ctx, s, v.open)
+	a, err := LookUp.Of(ctx, s, Questions{Keys: v.Open(), Logs: v.openLogs})
 	if err != nil {
 		return err
 	}
-	for i, k := range v.open.Keys {
-		*v.keys[k.id()] = a.Keys[i]
-	}
-	for i, r := range v.open.Logs {
+	v.Take(a.Keys)
+	for i, r := range v.openLogs {
 		v.logs[r] = a.Logs[i]
 	}
-	v.open = Questions{}
+	v.openLogs = nil
 	return nil
-}
-
-func (v *answered) key(user []byte, start mvcc.TS) *KeyAnswer {
-	id := limits.KeyStart{User: string(user), Start: start}
-	a := v.keys[id]
-	if a == nil {
-		a = new(KeyAnswer)
-		v.keys[id], v.locks[id.User] = a, a
-		v.open.Keys = append(v.open.Keys, TxnKey{[]byte(id.User), start})
-	}
-	return a
-}
-
-func (v *answered) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
-	a := v.key(user, start)
-	return a.CommitTS, mvcc.Write{Type: a.Type, StartTS: start}, a.CommitTS != 0, nil
-}
-
-func (v *answered) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
-	return v.key(user, start).RolledBack, nil
-}
-
-func (v *answered) LockOf(user []byte) ([]mvcc.Lock, error) {
-	a := v.locks[string(user)]
-	if a == nil {
-		a = v.key(user, mvcc.MaxTS)
-	}
-	if a.Hidden {
-		return nil, txn.ErrHidden
-	}
-	return a.Locks, nil
 }
 
 func (v *answered) Holder(user []byte) (raftstate.Region, uint64, bool) {
@@ -220,7 +161,7 @@ func (v *answered) NewestLogged(region, from, to uint64) (mvcc.TS, bool, error) 
 	r := LogRange{region, from, to}
 	a, known := v.logs[r]
 	if !known {
-		v.open.Logs = append(v.open.Logs, r)
+		v.openLogs = append(v.openLogs, r)
 		// The other replicas are asked only if this log turns out to lack entries.
 		return 0, true, nil
 	}

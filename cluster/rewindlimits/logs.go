@@ -1,4 +1,4 @@
-package history
+package rewindlimits
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -118,7 +119,7 @@ func (v *view) prewrite(q *raftstate.Request, applied bool) {
 		if l.Pessimistic() {
 			continue
 		}
-		v.logged.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: withoutValue(l),
+		v.logged.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: txn.WithoutValue(l),
 			Applied: applied})
 	}
 }
@@ -135,12 +136,13 @@ func appendPending(to []Pending, q *raftstate.Request) []Pending {
 	case err != nil:
 		return to
 	case w.Type == mvcc.WriteRollback:
-		return append(to, Pending{TxnKey: TxnKey{user, w.StartTS}})
+		return append(to, Pending{AtKey: txn.AtKey{Key: user, Start: w.StartTS}})
 	case w.OverlappedRollback:
-		to = append(to, Pending{TxnKey: TxnKey{user, ts}})
+		to = append(to, Pending{AtKey: txn.AtKey{Key: user, Start: ts}})
 	}
 	return append(to,
-		Pending{TxnKey{user, w.StartTS}, limits.PendingWrite{CommitTS: ts, Type: w.Type}})
+		Pending{txn.AtKey{Key: user, Start: w.StartTS},
+			limits.PendingWrite{CommitTS: ts, Type: w.Type}})
 }
 
 // newestLogged returns the largest commit_ts in a range of log entries. whole is false if entries

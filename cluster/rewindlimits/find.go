@@ -1,5 +1,6 @@
-// Package history finds the timestamps to which stopped stores can return.
-package history
+// Package rewindlimits reads what stopped stores know about the times to which they can return. It
+// serves inspect --limits and the preview of a rewind; package plan/limits draws the conclusions.
+package rewindlimits
 
 import (
 	"context"
@@ -19,8 +20,8 @@ import (
 
 // The questions and their answers hold no value of a row.
 var (
-	TakeSurvey = ask.New("history/survey", Local.Survey).Checked(ask.NotNil)
-	LookUp     = ask.New("history/look-up", Local.LookUp).Checked(Questions.Answered)
+	TakeSurvey = ask.New("limits/survey", Local.Survey).Checked(ask.NotNil)
+	LookUp     = ask.New("limits/look-up", Local.LookUp).Checked(Questions.Answered)
 )
 
 // SurveyRequest has the fields of Options that a store needs. Memory is the share of one store.
@@ -29,7 +30,7 @@ type SurveyRequest struct {
 	Memory int64
 }
 
-// Survey is what a store tells without being asked. See limits.Store.
+// Survey has the replicas and locks of a store, from which the lookups follow. See limits.Store.
 type Survey struct {
 	ClusterID uint64
 	limits.StoreLimits
@@ -56,7 +57,7 @@ type Replica struct {
 
 // Pending is a write record in an unapplied log entry.
 type Pending struct {
-	TxnKey
+	txn.AtKey
 	limits.PendingWrite
 }
 

@@ -1,0 +1,102 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// AtKey names the records that a transaction has left at a user key.
+type AtKey struct {
+	Key   []byte
+	Start mvcc.TS
+}
+
+// KeyState answers an AtKey.
+type KeyState struct {
+	CommitTS   mvcc.TS `json:",omitempty"` // 0: there is no commit record
+	Type       byte    `json:",omitempty"` // of that record
+	RolledBack bool    `json:",omitempty"`
+	// Locks are those of all transactions, without their values. Hidden: see ErrHidden.
+	Locks  []mvcc.Lock `json:",omitempty"`
+	Hidden bool        `json:",omitempty"`
+}
+
+// Lookups has the methods of Evidence about keys, for a store that may be far away. A lookup
+// without an answer is noted, and finds nothing. The caller then asks the store for all open keys
+// at once, and judges again. So the round trips depend on how lookups depend on each other, and not
+// on their number.
+type Lookups struct {
+	states map[keyStart]*KeyState
+	locks  map[string]*KeyState // any state of the key
+	open   []AtKey
+}
+
+type keyStart struct {
+	key   string
+	start mvcc.TS
+}
+
+// Open returns the keys that have no answer. They are sorted: neighbouring keys are in the same
+// blocks, and each run of plan writes the same question into its file.
+func (l *Lookups) Open() []AtKey {
+	slices.SortFunc(l.open, func(a, b AtKey) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))
+	})
+	return l.open
+}
+
+// Take takes one state for each key of Open.
+func (l *Lookups) Take(states []KeyState) {
+	for i, k := range l.open {
+		*l.states[keyStart{string(k.Key), k.Start}] = states[i]
+	}
+	l.open = nil
+}
+
+func (l *Lookups) state(user []byte, start mvcc.TS) *KeyState {
+	if l.states == nil {
+		l.states, l.locks = map[keyStart]*KeyState{}, map[string]*KeyState{}
+	}
+	k := keyStart{string(user), start}
+	if l.states[k] == nil {
+		l.states[k] = new(KeyState)
+		l.locks[k.key], l.open = l.states[k], append(l.open, AtKey{[]byte(k.key), start})
+	}
+	return l.states[k]
+}
+
+// WriteByStart is that of Evidence.
+func (l *Lookups) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
+	k := l.state(user, start)
+	return k.CommitTS, mvcc.Write{Type: k.Type, StartTS: start}, k.CommitTS != 0, nil
+}
+
+// RollbackAt is that of Evidence.
+func (l *Lookups) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
+	return l.state(user, start).RolledBack, nil
+}
+
+// LockOf is that of Evidence.
+func (l *Lookups) LockOf(user []byte) ([]mvcc.Lock, error) {
+	k := l.locks[string(user)]
+	if k == nil {
+		k = l.state(user, mvcc.MaxTS)
+	}
+	if k.Hidden {
+		return nil, ErrHidden
+	}
+	return k.Locks, nil
+}
+
+// WithoutValue returns a copy of the fields of a lock that decide about its transaction.
+func WithoutValue(l mvcc.Lock) mvcc.Lock {
+	l.Primary, l.ShortValue, l.Tail = bytes.Clone(l.Primary), nil, nil
+	l.Secondaries = slices.Clone(l.Secondaries)
+	for i, k := range l.Secondaries {
+		l.Secondaries[i] = bytes.Clone(k)
+	}
+	return l
+}
