@@ -38,12 +38,12 @@ func (r *run) do(ctx context.Context) error {
 		if err != nil && s.Kind == restart.KindRules && r.postpone(err) {
 			continue
 		}
-		if errors.Is(err, base.ErrIO) { // only the answer may be lost
+		if errors.Is(err, base.ErrIO) { // PD may have done it, and only its answer is lost
 			r.sent = r.m.Done + 1
 		}
 		if err == nil {
 			r.sent = r.m.Done + 1
-			err = r.settle(ctx, s)
+			err = r.awaitEffect(ctx, s)
 		}
 		if err == nil { // PD may have restarted meanwhile
 			err = r.sameCluster(ctx)
@@ -64,10 +64,10 @@ func (r *run) do(ctx context.Context) error {
 // begin sends the requests of a step, as soon as PD is ready for them.
 func (r *run) begin(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
-	case restart.KindReplace: // see replace
+	case restart.KindReplace: // replace sends them, as often as needed
 		return nil
-	case restart.KindUnbar:
-		if ok, err := r.mayUnbar(ctx, s.Stores); !ok || err != nil {
+	case restart.KindAnyLabels:
+		if ok, err := r.mayAcceptAnyLabels(ctx, s.Stores); !ok || err != nil {
 			return err
 		}
 	}
@@ -75,14 +75,14 @@ func (r *run) begin(ctx context.Context, s restart.Step) error {
 	if temporary(err) != "" {
 		err = r.wait(ctx, r.expired(s))
 	}
-	if no := new(api.Refusal); s.Kind == restart.KindBar && errors.As(err, &no) {
+	if no := new(api.Refusal); s.Kind == restart.KindStrictLabels && errors.As(err, &no) {
 		r.Say("%v. So TiKV must wait for the tombstones", no)
-		return r.wait(ctx, r.buried(s.Stores))
+		return r.wait(ctx, r.tombstoned(s.Stores))
 	}
 	return err
 }
 
-// partial tells that the same command continues.
+// partial gives the error of a step the advice to run the same command again.
 func partial(err error) error {
 	const next = "run the same command again: it continues"
 	switch {
@@ -121,7 +121,7 @@ func startOf(steps []restart.Step) int {
 	return slices.IndexFunc(steps, func(s restart.Step) bool { return s.Kind == restart.KindStart })
 }
 
-// postpone moves a change of placement rules behind the start of TiKV, if PD refuses it because no
+// postpone moves a change of placement rules after the start of TiKV, if PD refuses it because no
 // registered store fits.
 func (r *run) postpone(err error) bool {
 	m := r.m
@@ -134,16 +134,16 @@ func (r *run) postpone(err error) bool {
 	return true
 }
 
-// settle waits until the effect of a step is there.
-func (r *run) settle(ctx context.Context, s restart.Step) error {
+// awaitEffect waits until PD shows the effect of a step whose requests are sent.
+func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 	switch s.Kind {
 	case restart.KindLeader:
 		return r.elect(ctx)
-	case restart.KindKeep:
+	case restart.KindCancelScaleIn:
 		return r.wait(ctx, r.admitted(s.Stores))
-	case restart.KindBury:
-		if !restart.Has(r.m.Steps, restart.KindBar) {
-			return r.wait(ctx, r.buried(s.Stores))
+	case restart.KindTombstone:
+		if !restart.Has(r.m.Steps, restart.KindStrictLabels) {
+			return r.wait(ctx, r.tombstoned(s.Stores))
 		}
 	case restart.KindStart:
 		if err := r.wait(ctx, r.admitted(s.Stores)); err != nil {

@@ -101,8 +101,8 @@ func Retire(fs base.FS, dir string, now time.Time) (kept string, err error) {
 	return kept, errors.Join(base.SyncDir(fs, kept), base.SyncDir(fs, dir))
 }
 
-// Revive makes the member in dir the whole PD, and leaves it stopped. It returns the directory with
-// the old files. If it is interrupted, the same call starts anew.
+// Revive makes the member in dir the only one of PD, and leaves it stopped. It returns the
+// directory with the old files. If it is interrupted, the same call starts anew.
 func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Revival,
 	now time.Time) (kept string, err error) {
 	var force []string

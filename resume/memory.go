@@ -56,7 +56,7 @@ func (m *memory) kept() []uint64 {
 // lost returns the stores that become tombstones.
 func lost(steps []restart.Step) []uint64 {
 	for _, s := range steps {
-		if s.Kind == restart.KindBury {
+		if s.Kind == restart.KindTombstone {
 			return s.Stores
 		}
 	}

@@ -1,5 +1,5 @@
 // Package resume brings a repaired cluster back to service. It carries out the steps of package
-// restart on a running PD, and waits where they need time.
+// plan/restart on a running PD, and waits where they need time.
 package resume
 
 import (
@@ -77,8 +77,8 @@ type run struct {
 	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
 	begun bool
 	sent  int
-	// barred: PD must go on refusing the lost stores by their labels.
-	barred bool
+	// staysStrict: PD must go on refusing the lost stores by their labels.
+	staysStrict bool
 	// confirmed: the operator has answered before PD was started.
 	confirmed bool
 	// onlyPD stands for a plan if this run has revived PD, and the stores needed no repair.
@@ -209,7 +209,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return nil
 	}
 	old, earlier := live, []restart.Step(nil)
-	in.Barred = restart.Barred(live)
+	in.LeftStrict = restart.LeftStrict(live)
 	if unfinished { // of an earlier repair: PD still has its settings
 		old, earlier = r.m.old(), r.m.lasting()
 	} else if restart.Halted(live) && in.PD != nil { // by a run whose file is lost

@@ -53,7 +53,7 @@ func (r *run) changed(ctx context.Context) restart.Changed {
 	if err != nil || now.ClusterID != r.m.ClusterID {
 		if now = nil; r.m.Finished != "" { // PD has accepted the old values
 			now = r.m.old()
-			now.StrictLabels = r.barred
+			now.StrictLabels = r.staysStrict
 		}
 	}
 	c := restart.Compare(r.pd.URL(), r.m.old(), now, r.m.Steps, max(r.sent, r.m.Done))

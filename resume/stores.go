@@ -59,16 +59,16 @@ func (r *run) silent(stores []api.Store) string {
 		return ""
 	}
 	how := ""
-	if restart.Has(r.m.Steps[r.m.Done:], restart.KindUnbar) {
+	if restart.Has(r.m.Steps[r.m.Done:], restart.KindAnyLabels) {
 		how = ", with the labels that it had before"
 	}
 	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, run: "+
 		"`check DIR`", text.Stores(ids), how).String()
 }
 
-// buried waits until PD has made tombstones of lost stores, so that their old disks cannot join. PD
-// keeps a store that has regions until it has replaced their replicas: that is not waited for.
-func (r *run) buried(ids []uint64) waiting {
+// tombstoned waits until PD has made tombstones of lost stores, so that their old disks cannot
+// join. It does not wait for a store with regions: PD first replaces their replicas.
+func (r *run) tombstoned(ids []uint64) waiting {
 	var left []uint64
 	return waiting{what: "waiting until the lost stores are tombstones", unit: "stores",
 		stall: storeStall,
@@ -85,18 +85,18 @@ func (r *run) buried(ids []uint64) waiting {
 		}}
 }
 
-// mayUnbar waits for the tombstones of barred stores, and tells whether PD has made all of them.
-func (r *run) mayUnbar(ctx context.Context, ids []uint64) (bool, error) {
-	if err := r.wait(ctx, r.buried(ids)); err != nil {
+// mayAcceptAnyLabels waits for the tombstones of lost stores, and tells whether PD has made all.
+func (r *run) mayAcceptAnyLabels(ctx context.Context, ids []uint64) (bool, error) {
+	if err := r.wait(ctx, r.tombstoned(ids)); err != nil {
 		return false, err
 	}
 	stores, err := r.pd.Stores(ctx)
 	left := among(stores, ids, func(s api.Store) bool { return s.State != pdstate.StoreTombstone })
-	if r.barred = len(left) > 0; r.barred {
+	if r.staysStrict = len(left) > 0; r.staysStrict {
 		r.unmet = append(r.unmet, restart.Step{What: "Keep strictly-match-label on until PD has " +
 			"made tombstones of " + text.Stores(left), Why: "else PD would accept their old disks"})
 	}
-	return !r.barred, err
+	return !r.staysStrict, err
 }
 
 // admitted waits until PD accepts stores that stay. PD makes a tombstone of an Offline store as

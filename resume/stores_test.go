@@ -61,7 +61,7 @@ func stepOf(kind restart.Kind, in restart.Input) restart.Step {
 func TestSurvivorIsAccepted(t *testing.T) {
 	in := restart.Input{Stores: []restart.KeptStore{{StoreID: 1}, {StoreID: 2}},
 		Live: &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2, State: "Offline"}}}}
-	for _, kind := range []restart.Kind{restart.KindKeep, restart.KindStart} {
+	for _, kind := range []restart.Kind{restart.KindCancelScaleIn, restart.KindStart} {
 		for _, c := range []struct {
 			state     string
 			destroyed bool
@@ -79,12 +79,12 @@ func TestSurvivorIsAccepted(t *testing.T) {
 }
 
 // After Ctrl-C, a lost store may be in any state when its step is repeated.
-func TestBuryAgain(t *testing.T) {
+func TestTombstoneAgain(t *testing.T) {
 	in := restart.Input{Stores: []restart.KeptStore{{StoreID: 1}},
 		Live: &pdstate.Summary{Stores: []pdstate.Store{{ID: 1}, {ID: 2}}}}
 	for _, was := range []string{"Up", "Offline", "Tombstone", ""} {
 		f := newFake(t)
-		f.m.Steps = []restart.Step{stepOf(restart.KindBury, in)}
+		f.m.Steps = []restart.Step{stepOf(restart.KindTombstone, in)}
 		state := scaleIn(f, was, true)
 		if err := f.do(t.Context()); err != nil || was != "" && *state != "Tombstone" {
 			t.Errorf("%q: the store is %q, %v", was, *state, err)

@@ -85,7 +85,7 @@ func TestWaitsExplain(t *testing.T) {
 			"missing in regions 1, 2, 3, 4, 5 and 4 more", true},
 		{func(f *fake) waiting { f.missing = cover(1); return f.replicas(true) }, up, cover(9),
 			"missing in region 1.", true},
-		{func(f *fake) waiting { return f.buried([]uint64{5}) }, store(5, "Offline", "0B"), nil,
+		{func(f *fake) waiting { return f.tombstoned([]uint64{5}) }, store(5, "Offline", "0B"), nil,
 			"PD still accepts store 5. Start no TiKV on a lost store", true},
 		{func(f *fake) waiting { return f.admitted([]uint64{5}) }, store(5, "Offline", "0B"), nil,
 			"PD has store 5 as physically destroyed", true},

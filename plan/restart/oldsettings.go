@@ -104,7 +104,7 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 	}
 	stores := slices.DeleteFunc(slices.Sorted(maps.Keys(old.AddPeer)), func(id uint64) bool {
 		return slices.ContainsFunc(steps, func(s Step) bool {
-			return s.Kind == KindBury && slices.Contains(s.Stores, id)
+			return s.Kind == KindTombstone && slices.Contains(s.Stores, id)
 		})
 	})
 	if now == nil || slices.ContainsFunc(stores, func(id uint64) bool {
@@ -113,7 +113,7 @@ func Compare(url string, old, now *pdstate.Summary, steps []Step, sent int) Chan
 		c.Settings = append(c.Settings, "store-limit")
 		restore(slowDown(old, stores)...)
 	}
-	if Has(steps, KindUnbar) && (now == nil || now.StrictLabels) {
+	if Has(steps, KindAnyLabels) && (now == nil || now.StrictLabels) {
 		c.Settings = append(c.Settings, strictSetting)
 		restore(strictLabels(false))
 	}
@@ -144,7 +144,7 @@ func (c *Changed) Add(sent []Step) {
 // setting names the setting that a step changes for good.
 func (p Step) setting() string {
 	switch path := p.Requests[0].Path; {
-	case p.Kind == KindKeep:
+	case p.Kind == KindCancelScaleIn:
 		return fmt.Sprint("the state of store ", p.Stores[0])
 	case path == "config/replicate":
 		return "max-replicas"

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// These steps make a PD start that has faults in its directories.
+// These steps cure the faults in the directories of PD that keep it from starting.
 
 // FaultProblems returns a problem for each fault.
 func FaultProblems(faults []pdstate.Fault) []problem.Problem {

@@ -83,7 +83,7 @@ func (s *restart) oneMember() {
 	s.add(Step{What: "Only if the other members are lost for ever: let " + orDir(p.Newest) +
 		" forget them. After that, start it as usual",
 		Why: alone + ". Alone, it cannot get a majority",
-		// On loopback, no TiKV or TiDB reaches it. The port is its own, and free while it stands.
+		// On loopback, no TiKV or TiDB reaches it. Its own peer port is free while it is stopped.
 		Commands: []string{fmt.Sprintf("%s --name=%s --data-dir=%s --force-new-cluster -L error "+
 			"--peer-urls=http://127.0.0.1:%[4]s --client-urls=http://127.0.0.2:%[4]s & "+
 			"while kill -0 $! && ! curl -sfo /dev/null http://127.0.0.2:%[4]s/pd/api/v1/leader; "+

@@ -1,5 +1,6 @@
 // Package restart lists what PD and TiKV need before a cluster serves again: the steps of the
-// operator, and the settings that TiKV took from a file which a repair sets aside.
+// operator, and the settings that TiKV took from a file which a repair sets aside. It is pure:
+// package resume/steps reads its input, and package resume sends the steps to PD.
 package restart
 
 import (
@@ -22,10 +23,10 @@ type Input struct {
 	// Live is the state of a PD that runs, and URL its address. PD is then the PD that was stopped.
 	Live *pdstate.Summary `json:"live,omitempty"`
 	URL  string           `json:"url,omitempty"`
-	// NoRegions: the running PD knows no region. Barred is Barred(Live), before Live got the limits
-	// that the steps restore.
-	NoRegions bool `json:"-"`
-	Barred    bool `json:"-"`
+	// NoRegions: the running PD knows no region. LeftStrict is LeftStrict(Live), before Live got
+	// the limits that the steps restore.
+	NoRegions  bool `json:"-"`
+	LeftStrict bool `json:"-"`
 	// ReviveAt names the member on which resume carries out the Revival; empty: people do that.
 	ReviveAt string `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
@@ -96,19 +97,19 @@ func Steps(in Input) []Step {
 	if in.Live == nil {
 		s.startPD()
 	}
-	s.keepStores()
+	s.cancelScaleIn()
 	s.raiseIDs()
 	s.raiseTimestamps()
 	s.unmark()
 	s.removeTombstones()
-	s.buryStores()
+	s.tombstoneLostStores()
 	s.placementRules()
 	s.replicationMode()
 	s.stopSchedulers()
 	s.clusterVersion()
-	s.barStores()
+	s.refuseLostStores()
 	s.startTiKV()
-	s.unbarStores()
+	s.acceptAnyLabels()
 	s.completeReplicas()
 	s.removePeers()
 	s.resumeSchedulers()
@@ -121,15 +122,15 @@ type restart struct {
 	in Input
 	pd *pdstate.Summary
 	// lost is the PD of the input if the steps make a new one. pd and in.PD are nil then.
-	lost   *pdstate.Summary
-	found  []pdstate.Fault
-	route  PDRoute
-	maxID  pdstate.IDFound
-	maxTS  pdstate.TSFound
-	newID  uint64 // above every id that was ever given out
-	stays  map[uint64]bool
-	buried []uint64 // the stores that become tombstones
-	steps  []Step
+	lost       *pdstate.Summary
+	found      []pdstate.Fault
+	route      PDRoute
+	maxID      pdstate.IDFound
+	maxTS      pdstate.TSFound
+	newID      uint64 // above every id that was ever given out
+	stays      map[uint64]bool
+	tombstones []uint64 // the stores that become tombstones
+	steps      []Step
 }
 
 func newRestart(in Input) *restart {

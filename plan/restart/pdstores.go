@@ -30,11 +30,11 @@ func (s *restart) leaving() (ids []uint64) {
 	return ids
 }
 
-// keepStores ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
+// cancelScaleIn ends the scale-in of stores that stay: they may have the last replicas (tikv/pd
 // release-8.5 server/cluster/cluster.go checkStores).
-func (s *restart) keepStores() {
+func (s *restart) cancelScaleIn() {
 	for _, id := range s.leaving() {
-		step := Step{Kind: KindKeep, Stores: []uint64{id},
+		step := Step{Kind: KindCancelScaleIn, Stores: []uint64{id},
 			What: fmt.Sprintf("End the scale-in of store %d", id),
 			Why: "PD knows no regions after a repair. So it takes the store for empty, and makes " +
 				"a tombstone of it within seconds",
@@ -91,15 +91,15 @@ func (s *restart) storesIn(state string) []pdstate.Store {
 	return out
 }
 
-// buryStores makes tombstones of the stores that are lost.
-func (s *restart) buryStores() {
+// tombstoneLostStores makes tombstones of the stores that are lost.
+func (s *restart) tombstoneLostStores() {
 	var failed []uint64
 	if s.in.Repair != nil {
 		failed = s.in.Repair.FailedStores
 	}
 	if s.pd == nil || len(s.in.Stores) == 0 {
 		if len(failed) > 0 && s.route == PDRouteUnseen {
-			s.bury(failed, "Tell PD which stores are lost: "+text.IDs(failed), nil)
+			s.tombstone(failed, "Tell PD which stores are lost: "+text.IDs(failed), nil)
 		}
 		return
 	}
@@ -132,7 +132,7 @@ func (s *restart) buryStores() {
 	if len(ids) == 0 {
 		what = "Check the ids of the lost stores"
 	}
-	s.bury(ids, what, warnings)
+	s.tombstone(ids, what, warnings)
 }
 
 // unsure returns a warning if no plan names the lost stores: then all stores without a directory
@@ -144,14 +144,14 @@ func (s *restart) unsure() []string {
 	return []string{"this step takes every store for lost whose directory you did not give"}
 }
 
-func (s *restart) bury(ids []uint64, what string, warnings []string) {
+func (s *restart) tombstone(ids []uint64, what string, warnings []string) {
 	step := Step{What: what, Warnings: warnings}
 	for _, id := range ids {
 		// force marks the store as destroyed. Without it PD refuses to go below max-replicas.
 		s.send(&step, del("store/%d?force", id))
 	}
 	if len(ids) > 0 {
-		step.Kind, step.Stores, s.buried = KindBury, ids, ids
+		step.Kind, step.Stores, s.tombstones = KindTombstone, ids, ids
 		step.Why = "PD then makes a tombstone of each, and refuses TiKV on an old disk. It forgets " +
 			"a tombstone 30 days after the last heartbeat: wipe the old disks before"
 		step.Done = fmt.Sprintf("after some seconds %s shows the state Tombstone, or that the "+

@@ -9,8 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// Revival makes one member the whole PD, when a majority of its members is lost. resume does it if
-// it can run pd-server on the hosts.
+// Revival makes one member the only one, when a majority of PD's members is lost. resume does it
+// if it can run pd-server on the hosts.
 type Revival struct {
 	// Dir is the directory of the newest member. If it is empty, all members are lost, and the PD
 	// is a new one.

@@ -65,7 +65,7 @@ func (s *restart) raised() bool {
 }
 
 // raiseOld raises the ids of a PD that lacks the request (before 6.3): it writes their bound into
-// PD's etcd. A new leader continues behind it.
+// PD's etcd. A new leader continues above it.
 func (s *restart) raiseOld(why string) {
 	key := fmt.Sprintf("/pd/%d/alloc_id", s.pd.ClusterID)
 	step := Step{Kind: KindLeader, Why: why,
@@ -181,7 +181,7 @@ func (s *restart) replicationMode() {
 }
 
 // clusterVersion lets another release of TiKV register. It comes last: PD sets the version again
-// when it buries a store (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
+// with a new tombstone (tikv/pd release-8.5 server/cluster/cluster.go BuryStoreLocked).
 func (s *restart) clusterVersion() {
 	if s.in.Release == "" || s.pd != nil && s.pd.ClusterVersion == s.in.Release {
 		return

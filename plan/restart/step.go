@@ -28,7 +28,7 @@ type Step struct {
 	Requests     []pdstate.Request `json:"requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
-	// Stores are the stores that the step keeps, buries or starts.
+	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
@@ -37,19 +37,30 @@ type Step struct {
 // Kind names the steps after which resume waits, and those that people must not miss.
 type Kind string
 
-// The kinds.
+// The kinds. Their values are in --json and in the state files of resume.
 const (
-	KindByHand   Kind = "by-hand"  // people, unless they use resume
-	KindLeader   Kind = "leader"   // until PD has elected a leader again
-	KindKeep     Kind = "keep"     // until PD accepts a store that it was removing
-	KindBury     Kind = "bury"     // until the lost stores are tombstones
-	KindBar      Kind = "bar"      // makes that wait needless before TiKV starts
-	KindUnbar    Kind = "unbar"    // that wait comes before its request
-	KindRules    Kind = "rules"    // PD may refuse it until a store has registered
-	KindStart    Kind = "start"    // people start TiKV: until every region has a leader
-	KindComplete Kind = "complete" // until every region has all replicas
-	KindReplace  Kind = "replace"  // the same, after peers were removed
-	KindAfter    Kind = "after"    // people: when the cluster serves again
+	// KindByHand is for people who do not use resume.
+	KindByHand Kind = "by-hand"
+	// KindLeader waits until PD has elected a leader again.
+	KindLeader Kind = "leader"
+	// KindCancelScaleIn waits until PD accepts a store that it was removing.
+	KindCancelScaleIn Kind = "keep"
+	// KindTombstone removes the lost stores, and waits until they are tombstones.
+	KindTombstone Kind = "bury"
+	// KindStrictLabels makes PD refuse the lost stores at once, so TiKV starts without that wait.
+	KindStrictLabels Kind = "bar"
+	// KindAnyLabels waits for the tombstones, and then takes KindStrictLabels back.
+	KindAnyLabels Kind = "unbar"
+	// KindRules changes placement rules. PD may refuse that until a store has registered.
+	KindRules Kind = "rules"
+	// KindStart lets people start TiKV, and waits until every region has a leader.
+	KindStart Kind = "start"
+	// KindComplete waits until every region has all replicas.
+	KindComplete Kind = "complete"
+	// KindReplace removes destroyed peers, and then waits like KindComplete.
+	KindReplace Kind = "replace"
+	// KindAfter is for people, when the cluster serves again.
+	KindAfter Kind = "after"
 )
 
 // Has tells whether one of the steps is of a kind.

@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-func barInput() Input {
+func labelInput() Input {
 	zone := func(id uint64) pdstate.Store {
 		return pdstate.Store{ID: id, Labels: map[string]string{"zone": "a"}}
 	}
@@ -18,8 +18,8 @@ func barInput() Input {
 }
 
 // Labels take the place of tombstones only if PD will accept every store that stays.
-func TestBar(t *testing.T) {
-	if steps := Steps(barInput()); !Has(steps, KindBar) || !Has(steps, KindUnbar) {
+func TestStrictLabels(t *testing.T) {
+	if steps := Steps(labelInput()); !Has(steps, KindStrictLabels) || !Has(steps, KindAnyLabels) {
 		t.Errorf("%+v", steps)
 	}
 	for name, change := range map[string]func(*Input){
@@ -36,8 +36,8 @@ func TestBar(t *testing.T) {
 				pdstate.Store{ID: 8, Labels: map[string]string{"engine": "tiflash"}})
 		},
 	} {
-		in := barInput()
-		if change(&in); Has(Steps(in), KindBar) || Has(Steps(in), KindUnbar) {
+		in := labelInput()
+		if change(&in); Has(Steps(in), KindStrictLabels) || Has(Steps(in), KindAnyLabels) {
 			t.Error(name)
 		}
 	}
@@ -45,18 +45,18 @@ func TestBar(t *testing.T) {
 
 // If an attempt has left strictly-match-label on, the next one switches it off, also without the
 // file of the first. The operator's own choice stays.
-func TestBarredBefore(t *testing.T) {
-	in := barInput()
+func TestLeftStrict(t *testing.T) {
+	in := labelInput()
 	in.Live.StrictLabels, in.Live.Stores[1].Labels[LostLabel] = true, "lost"
-	if Barred(in.Live) {
+	if LeftStrict(in.Live) {
 		t.Error("the schedulers run, so no attempt is under way")
 	}
 	for _, l := range scheduleLimits {
 		in.Live.Limits = append(in.Live.Limits, pdstate.Limit{Name: l.Name})
 	}
-	in.Barred = Barred(in.Live)
+	in.LeftStrict = LeftStrict(in.Live)
 	steps := Steps(in)
-	if Has(steps, KindBar) || !Has(steps, KindUnbar) ||
+	if Has(steps, KindStrictLabels) || !Has(steps, KindAnyLabels) ||
 		!slices.Equal(Compare("", in.Live, in.Live, steps, 0).Settings, []string{strictSetting}) {
 		t.Errorf("%+v", steps)
 	}
@@ -64,7 +64,7 @@ func TestBarredBefore(t *testing.T) {
 
 // With the marker that raises the ids, TiKV does not serve.
 func TestMarkerIsLeft(t *testing.T) {
-	in := barInput()
+	in := labelInput()
 	in.MaxID.Value = 5
 	now := &pdstate.Summary{Markers: []string{"snapshot-recovering"}}
 	if c := Compare("http://pd", in.Live, now, Steps(in), 0); !slices.Equal(c.Restore,

@@ -79,7 +79,7 @@ func TestLostStoreRuns(t *testing.T) {
 	f := newFake(t)
 	f.stores = store(1, "Up", "0B") + "," + store(3, "Up", "1TiB")
 	err := f.stopped(t.Context(), append(f.m.Steps,
-		restart.Step{Kind: restart.KindBury, Stores: []uint64{3}}))
+		restart.Step{Kind: restart.KindTombstone, Stores: []uint64{3}}))
 	if !errors.Is(err, base.ErrInUse) || !strings.Contains(err.Error(), "store 3, which") {
 		t.Error(err)
 	}

@@ -22,15 +22,15 @@ func strictLabels(on bool) pdstate.Request {
 	return post("config/replicate", map[string]string{strictSetting: strconv.FormatBool(on)})
 }
 
-// Barred tells whether an unfinished attempt at the steps has switched strictly-match-label on.
-func Barred(p *pdstate.Summary) bool {
+// LeftStrict tells whether an unfinished attempt at the steps has switched strictly-match-label on.
+func LeftStrict(p *pdstate.Summary) bool {
 	return p.StrictLabels && Halted(p) && slices.ContainsFunc(p.Stores, func(s pdstate.Store) bool {
 		return s.Labels[LostLabel] != ""
 	})
 }
 
-// mayBar tells whether TiKV can start before the lost stores are tombstones.
-func (s *restart) mayBar() bool {
+// mayUseStrictLabels tells whether TiKV can start before the lost stores are tombstones.
+func (s *restart) mayUseStrictLabels() bool {
 	// PD makes no tombstone of a store with regions, and each tombstone resets the cluster version.
 	if !s.in.NoRegions || s.in.Release != "" || s.pd.StrictLabels ||
 		slices.Contains(s.pd.LocationLabels, LostLabel) {
@@ -48,27 +48,28 @@ func (s *restart) mayBar() bool {
 	})
 }
 
-// barStores lets PD refuse the lost stores until they are tombstones.
-func (s *restart) barStores() {
-	if len(s.buried) == 0 || !s.mayBar() {
+// refuseLostStores lets PD refuse the lost stores until they are tombstones.
+func (s *restart) refuseLostStores() {
+	if len(s.tombstones) == 0 || !s.mayUseStrictLabels() {
 		return
 	}
-	step := Step{Kind: KindBar, Stores: s.buried, What: "Let PD refuse the lost stores at once",
+	step := Step{Kind: KindStrictLabels, Stores: s.tombstones,
+		What: "Let PD refuse the lost stores at once",
 		Why: "then TiKV need not wait for their tombstones. PD refuses the stores whose labels " +
 			"differ from its location-labels",
 		Warnings: []string{"start TiKV with the labels that it had before"}}
-	for _, id := range s.buried {
+	for _, id := range s.tombstones {
 		s.send(&step, post(fmt.Sprintf("store/%d/label", id), map[string]string{LostLabel: "lost"}))
 	}
 	s.send(&step, strictLabels(true))
 	s.add(step)
 }
 
-func (s *restart) unbarStores() {
-	if !s.in.Barred && !Has(s.steps, KindBar) {
+func (s *restart) acceptAnyLabels() {
+	if !s.in.LeftStrict && !Has(s.steps, KindStrictLabels) {
 		return
 	}
-	step := Step{Kind: KindUnbar, Stores: s.buried,
+	step := Step{Kind: KindAnyLabels, Stores: s.tombstones,
 		What: "When the lost stores are tombstones, let PD accept all labels again"}
 	s.send(&step, strictLabels(false))
 	s.add(step)
