@@ -128,7 +128,7 @@ func (a *planned) tombstone(act *plan.Action, r scan.Region, line *Line) error {
 		return err
 	}
 	if r.Live() {
-		ssts := commit.SaveTables(a.Store, r, &a.save)
+		ssts := commit.SaveSSTs(a.Store, r, &a.save)
 		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the backup "+
 			"keeps %s)", text.Plural(ssts, "SST", "SSTs"))
 	}

@@ -55,7 +55,7 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 		ro.Damaged = a.heal.Tables
 	}
 	if !a.part.Rewind {
-		c.Tables, c.Effect = rewrite.KeepAll(a.Store, ro), rewrite.NewEffect()
+		c.SSTs, c.Effect = rewrite.KeepAll(a.Store, ro), rewrite.NewEffect()
 		a.expectChange(o, 0)
 		return nil
 	}
@@ -67,21 +67,21 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 	}
 	ro.Ahead = !o.DryRun && (a.unasked || a.Tx != nil) &&
 		commit.Refusal(o.Command, a.dir(), general, o.Force) == nil
-	if c.Tables, err = rewrite.New(ctx, a.Store, ro); err != nil {
+	if c.SSTs, err = rewrite.New(ctx, a.Store, ro); err != nil {
 		return err
 	}
 	o.Say("reading versions newer than %s", ro.T)
-	end := c.Tables.Phase("reading versions newer than T")
-	c.Effect, err = c.Tables.Read(ctx)
+	end := c.SSTs.Phase("reading versions newer than T")
+	c.Effect, err = c.SSTs.Read(ctx)
 	if end(); err != nil {
 		return err
 	}
-	defer c.Tables.Phase("planning the new version")()
+	defer c.SSTs.Phase("planning the new version")()
 	var locks []problem.Problem
 	if a.alone {
-		locks, err = c.Tables.DecideLocks(c.Effect)
+		locks, err = c.SSTs.DecideLocks(c.Effect)
 	} else {
-		locks, err = c.Tables.DecideLocksBy(c.Effect, a.p.Txns)
+		locks, err = c.SSTs.DecideLocksBy(c.Effect, a.p.Txns)
 	}
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (a *planned) preview(ctx context.Context, o *Options, ro rewrite.Options) e
 		return err
 	}
 	newest = max(newest, e.Newest)
-	est, err := c.Tables.Estimate(ctx, e)
+	est, err := c.SSTs.Estimate(ctx, e)
 	if err != nil {
 		return err
 	}

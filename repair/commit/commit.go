@@ -29,11 +29,11 @@ import (
 // it.
 type Change struct {
 	Store   *scan.Store
-	Tables  *rewrite.Rewriter // writes the new tables
+	SSTs    *rewrite.Rewriter // writes the new SSTs
 	Effect  *rewrite.Effect   // the changes of a rewind; empty without one
 	Records *rocks.Run        // region and apply states, in the raft column family
 	Raft    raftlog.Edit      // raft states and log entries
-	Save    []string          // tables that TiKV deletes at its next start
+	Save    []string          // SSTs that TiKV deletes at its next start
 	Titan   [][]byte          // records of a new MANIFEST for Titan; nil keeps the old one
 	// files of snap/ and import/ from which TiKV could read newer versions
 	Remove []string
@@ -41,9 +41,9 @@ type Change struct {
 	space int64 // that CheckSpace has computed
 }
 
-// Write writes the new tables into a sink. A dry run passes a sink that only counts.
+// Write writes the new SSTs into a sink. A dry run passes a sink that only counts.
 func (c *Change) Write(ctx context.Context, sink rewrite.Sink) (*rewrite.Draft, error) {
-	d, err := c.Tables.Write(ctx, sink, c.Effect, c.Records)
+	d, err := c.SSTs.Write(ctx, sink, c.Effect, c.Records)
 	if err == nil {
 		d.BytesWritten += c.Raft.Bytes()
 	}
@@ -53,7 +53,7 @@ func (c *Change) Write(ctx context.Context, sink rewrite.Sink) (*rewrite.Draft, 
 // CheckSpace refuses if a file system has too little free space. It runs before anything is
 // written.
 func (c *Change) CheckSpace(ctx context.Context) error {
-	est, err := c.Tables.Estimate(ctx, c.Effect)
+	est, err := c.SSTs.Estimate(ctx, c.Effect)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 		// rerun compares the raft store with the digest, because it did not write the files itself.
 		{"reading the new files back", func() (err error) {
 			if tx.J.Proof, err = stagedDigest(c.Store, c.Raft); err == nil {
-				err = c.Tables.Stage(ctx, tx, d)
+				err = c.SSTs.Stage(ctx, tx, d)
 			}
 			if err == nil && c.Titan != nil {
 				err = c.stageTitan(tx)
@@ -204,7 +204,7 @@ func (c *Change) stageTitan(tx *edit.Tx) error {
 	return err
 }
 
-// backUp saves the files that no new file replaces. Tables.Stage has saved the others.
+// backUp saves the files that no new file replaces. SSTs.Stage has saved the others.
 func (c *Change) backUp(tx *edit.Tx) error {
 	ph := progress.Begin(c.Store.FS, "saving files for the backup").Items(len(c.Save)+len(c.Remove),
 		"files")

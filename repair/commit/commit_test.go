@@ -56,7 +56,7 @@ func deletion(t *testing.T, s *scan.Store) *Change {
 	state, err := r.State.Rewrite(raftstate.Tombstone, r.State.Region, false)
 	must(t, err)
 	c := &Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{},
-		Tables: rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Now: now, Threads: 1})}
+		SSTs: rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Now: now, Threads: 1})}
 	var batch raftlog.Batch
 	must(t, Forget(s, r.ID, c.Records, &batch))
 	c.Records.Add(ikey.Key{User: raftstate.RegionStateKey(r.ID), Kind: ikey.KindPut}, state.Raw)

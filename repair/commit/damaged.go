@@ -18,7 +18,7 @@ import (
 //
 // A damaged write-ahead log is cut at the damage if every region can then continue: TiKV applies
 // the rest again from the raft logs, or the healing does if they are compacted, so nothing is lost.
-// Otherwise the records behind the damage are kept, and some before them are missing.
+// Otherwise the records after the damage are kept, and some before them are missing.
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
 	so.SkipDamage, so.Manifest, so.Logs = true, rocks.ManifestMended, rocks.LogsCut
@@ -43,15 +43,15 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 
 // allGoOn tells whether all regions can continue.
 func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
-	whole, recorded := true, false
+	all, recorded := true, false
 	err := each(func(r scan.Region) error {
-		if recorded = true; whole && r.Live() {
+		if recorded = true; all && r.Live() {
 			why, err := CannotGoOn(s, r)
-			whole = err == nil && why == ""
+			all = err == nil && why == ""
 		}
 		return nil
 	})
-	return err == nil && whole && recorded // without region records TiKV deletes all rows
+	return err == nil && all && recorded // without region records TiKV deletes all rows
 }
 
 // catchesUp tells whether all regions can continue when they have applied compacted entries.
@@ -70,7 +70,7 @@ func catchesUp(s *scan.Store) (bool, error) {
 }
 
 // logsReachData tells whether the raft logs have the last entry that each region has applied, also
-// behind the damage in the write-ahead logs.
+// after the damage in the write-ahead logs.
 func logsReachData(s *scan.Store) bool {
 	applied := map[uint64]uint64{}
 	err := s.EachRegion(func(r scan.Region) error {
@@ -93,7 +93,7 @@ func logsReachData(s *scan.Store) bool {
 	return err == nil && !s.LogCut()
 }
 
-// Forgotten: the database has lost its newest writes, and the raft log has been cut behind them.
+// Forgotten: the database has lost its newest writes, and the raft log has been cut after them.
 const Forgotten = "the newest writes are lost"
 
 // CannotGoOn returns why TiKV would not start a region, or would stop when it applies the log; ""

@@ -10,8 +10,8 @@ import (
 )
 
 // Forget deletes all records of a replica except its region state: the raft state, the log, and the
-// keys of raftstate.KeysOfReplica. Who gives up a replica and deletes its raft state must call it:
-// TiKV does not delete the rest then, and creates no new replica beside it, see scan.Store.KeptOut.
+// keys of raftstate.KeysOfReplica. A command that deletes the raft state of a replica must call it.
+// TiKV would keep the other records, and create no new replica beside them: see scan.Store.KeptOut.
 func Forget(s *scan.Store, region uint64, records *rocks.Run, batch *raftlog.Batch) error {
 	cf := s.DB.CF(scan.CFRaft)
 	for _, key := range raftstate.KeysOfReplica(region) {

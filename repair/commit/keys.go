@@ -7,7 +7,7 @@ import (
 )
 
 // keepKeys copies damaged dictionaries into the backup. The first new file of the repair makes them
-// whole, and undo leaves them so.
+// intact, and undo leaves them so.
 func keepKeys(s *scan.Store, backup string) error {
 	if s.Layout.BadKeys == nil {
 		return nil

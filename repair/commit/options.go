@@ -20,7 +20,7 @@ func optionsDir(fs base.FS, d *options.Damage) string {
 }
 
 // stageOptions writes a new OPTIONS file for each database whose newest one is damaged or missing.
-// It is the newest older file that is whole, or has only the options that TiKV needs.
+// It is the newest older file that is intact, or has only the options that TiKV needs.
 func stageOptions(s *scan.Store, tx *edit.Tx) error {
 	for _, d := range s.Layout.BadOptions {
 		dir := optionsDir(s.FS, d)

@@ -18,7 +18,7 @@ import (
 // Stopped adds the state of the store and the next step to an error of a command that writes.
 //
 // If the store is fenced, TiKV does not start, and the error says that first. If it is not, the
-// store is whole: as before the repair, or completely repaired. If the fence cannot be read, begun
+// store is as before the repair, or completely repaired. If the fence cannot be read, begun
 // decides: it tells whether this run has begun to write. Refusals are returned unchanged.
 func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	if err == nil {

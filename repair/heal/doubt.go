@@ -37,7 +37,7 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s := h.Store
 	switch state := h.walOf(r); {
-	case state == walWhole || h.walFamily(r) == scan.CFLock:
+	case state == walIntact || h.walFamily(r) == scan.CFLock:
 		return plan.Doubt{Since: mvcc.MaxTS}
 	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
 		return anything

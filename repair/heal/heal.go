@@ -1,5 +1,6 @@
-// Package heal takes everything that cannot be read out of the files of one store, and keeps all
-// the rest. It says which regions that harms. Who calls it decides what happens to them.
+// Package heal salvages the readable records of the damaged files of one store. It plans new files
+// without the unreadable parts, and tells which replicas then have gaps. The planner decides what
+// happens to these replicas.
 package heal
 
 import (
@@ -98,7 +99,7 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 		h.Remove = append(h.Remove, p.Path)
 	}
 	for _, db := range []*rocks.DB{s.DB, s.RaftDB} {
-		if db != nil && db.Rebuilt != nil { // RocksDB deletes tables that are not in the version
+		if db != nil && db.Rebuilt != nil { // RocksDB deletes SSTs that are not in the version
 			h.Save = slices.Concat(h.Save, db.Rebuilt.Replaced, db.Rebuilt.Unreadable)
 			for _, l := range db.Rebuilt.Lost {
 				h.Save = append(h.Save, l.Path)
@@ -109,7 +110,7 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
 }
 
-// All plans the whole healing of a store, for a plan that decides about its regions. It returns nil
+// All plans all healing of a store, for a plan that decides about its regions. It returns nil
 // if no file is damaged. Only for a damaged store it needs all regions in memory.
 func All(s *scan.Store, threads int) (*Healing, error) {
 	h := &Healing{Store: s}
@@ -296,7 +297,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 }
 
 // Lacks returns why the data of a region may lack records that it has applied; "" if they are
-// whole.
+// intact.
 func (h *Healing) Lacks(r scan.Region) string {
 	lower, upper := r.Bounds()
 	for _, g := range h.Store.DB.Gaps() {
@@ -318,7 +319,7 @@ func (h *Healing) Lacks(r scan.Region) string {
 		return "values of RawKV cannot be read"
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
-	case h.walOf(r) != walWhole:
+	case h.walOf(r) != walIntact:
 		return "it may lack writes of the damaged write-ahead log"
 	}
 	return ""

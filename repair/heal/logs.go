@@ -36,23 +36,23 @@ func (h *Healing) FromLogs() error {
 func (h *Healing) lostInFiles() (l rows.Lost) {
 	s := h.Store
 	type seqs struct{ oldest, newest uint64 }
-	tables := map[uint64]seqs{}
+	ssts := map[uint64]seqs{}
 	for _, cf := range rows.Families {
 		for _, f := range s.DB.CF(cf).Files() {
 			if h.Tables[f.Number] {
-				tables[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
+				ssts[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
 			}
 		}
 	}
 	if s.DB.Rebuilt != nil {
 		for _, f := range s.DB.Rebuilt.Lost {
 			if f.Size > 0 { // else only the info log names it
-				tables[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
+				ssts[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
 			}
 		}
 	}
 	for _, g := range s.DB.Gaps() {
-		at, known := tables[g.Number]
+		at, known := ssts[g.Number]
 		if !known {
 			at.newest = ikey.MaxSeq
 		}
@@ -67,8 +67,8 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 }
 
 // refillWAL gives back the writes that were in the lost part of the write-ahead logs. If the raft
-// logs have all entries since, a region is whole. Else it gets back the rows that the other entries
-// have.
+// logs have all entries since, a replica is intact. Else it gets back the rows that the other
+// entries have.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
 	s, damaged := h.Store, h.Store.DB.Log.Problems
 	l := rows.Lost{Unflushed: unflushed(s, scan.CFRaft) == max(len(damaged), 1)}
@@ -113,7 +113,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		case uncovered[r.ID], overlapped[r.ID] != 0:
 		case l.Unflushed || idle:
 			old, err := recordMayBeOld(s, r, from)
-			if h.wal[r.ID] = walWhole; old {
+			if h.wal[r.ID] = walIntact; old {
 				h.wal[r.ID] = walRestored
 			}
 			return err
@@ -162,14 +162,14 @@ const (
 	// Or the raft logs had to begin before the damage, and may have undone changes that are in no
 	// log.
 	walRestored
-	walWhole
+	walIntact
 )
 
 // walOf returns what the damaged write-ahead logs have cost a region.
 func (h *Healing) walOf(r scan.Region) walState {
 	switch {
 	case !h.Store.DB.Salvaged:
-		return walWhole
+		return walIntact
 	case h.Stops[r.ID] != "":
 		return walLost
 	}
@@ -188,7 +188,7 @@ func (h *Healing) walFamily(r scan.Region) string {
 }
 
 // unflushed counts the damaged places of the write-ahead logs from which a column family may lack
-// records. If it was flushed behind a place, it has them all. Then nothing tells which of its
+// records. If it was flushed after a place, it has them all. Then nothing tells which of its
 // records are older than the damage, and GC may have deleted some.
 func unflushed(s *scan.Store, cf string) (n int) {
 	for _, p := range s.DB.Log.Problems {
@@ -197,7 +197,7 @@ func unflushed(s *scan.Store, cf string) (n int) {
 	return n
 }
 
-// addLost adds the records that a region lacks, from the readable log entries behind from. It
+// addLost adds the records that a region lacks, from the readable log entries after from. It
 // leaves out locks: nobody knows whether an unreadable entry has deleted them.
 func addLost(s *scan.Store, r scan.Region, from uint64) error {
 	first, _, ok, err := s.Raft.Bounds(r.ID)

@@ -108,7 +108,7 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 	}); err != nil {
 		return nil, err
 	}
-	whole := map[uint64]int{} // those with all log entries, and their places in out
+	complete := map[uint64]int{} // those with all log entries, and their places in out
 	for _, id := range logged {
 		if recorded[id] {
 			continue
@@ -126,15 +126,15 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 			return nil, err
 		}
 		if log && ok && err == nil && first == raftstate.InitLogIndex+1 {
-			whole[id] = len(out)
+			complete[id] = len(out)
 		}
 		out = append(out, Remain{Region: id, log: log})
 	}
-	if len(whole) == 0 {
+	if len(complete) == 0 {
 		return out, nil
 	}
 	return out, eachSplit(s, func(parent, child uint64) {
-		if i, ok := whole[child]; ok {
+		if i, ok := complete[child]; ok {
 			out[i].Parent = parent
 		}
 	})

@@ -37,8 +37,8 @@ func uncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err err
 	return regions, nil
 }
 
-// isUncovered judges one row, and moves the pass behind it. It is false if the pass is there
-// already.
+// isUncovered judges one row, and moves the pass to the next row. It is false if the pass is
+// there already.
 func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) (is bool) {
 	var key []byte
 	// deleted: the key was deleted after the damage, and its record has yet to come. uncovers: such

@@ -45,9 +45,10 @@ type recordKey struct {
 }
 
 // FindBroken looks for broken records: at the given user keys, in upper-case hex, or in the whole
-// store if there are none. If lastCopy is true, no other store has these regions. Then a lock that
-// this store cannot decide is broken, too. A record whose value is in the raft logs gets it back.
-func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
+// store if there are none. If lastReplica is true, no other store has these regions. Then a lock
+// that this store cannot decide is broken, too. A record gets its value back if the raft logs have
+// it.
+func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	ranges, err := rangesOf(keys)
 	if err != nil {
 		return err
@@ -76,7 +77,7 @@ func (h *Healing) FindBroken(keys []string, lastCopy bool) error {
 				return err
 			}
 		}
-		return h.lostLocks(keys, lastCopy, add)
+		return h.lostLocks(keys, lastReplica, add)
 	}
 	first := len(h.broken)
 	if err := withoutValues(); err != nil {
@@ -118,7 +119,7 @@ func (h *Healing) valuesFromLogs(all []broken) (int64, error) {
 	return n, err
 }
 
-// EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the tables,
+// EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the SSTs,
 // and pointers to the others are deleted. Titan reads a whole file when it collects garbage, and
 // TiKV stops if that fails.
 func (h *Healing) EmptyBlobs() error {
@@ -163,7 +164,7 @@ func (h *Healing) findCollectedBlobs() error {
 	return errors.Join(v.Err(), v.Close())
 }
 
-// titanElsewhere returns an error if tables point to blob files, but Titan's directory is not
+// titanElsewhere returns an error if SSTs point to blob files, but Titan's directory is not
 // known. All large values would look lost.
 func (h *Healing) titanElsewhere() error {
 	cf := h.Store.DB.CF(scan.CFDefault)
@@ -321,8 +322,8 @@ func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 // lostLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV can
 // reach. A lock whose transaction has a record at the same key was resolved before; it is back
 // because its deletion is lost. A lock whose value is lost would become a version without a value.
-// Of a given key, every lock goes.
-func (h *Healing) lostLocks(keys []string, lastCopy bool, found func(broken)) error {
+// If keys are given, it finds all their locks.
+func (h *Healing) lostLocks(keys []string, lastReplica bool, found func(broken)) error {
 	ev, err := h.Store.Evidence()
 	if err != nil {
 		return err
@@ -347,7 +348,7 @@ func (h *Healing) lostLocks(keys []string, lastCopy bool, found func(broken)) er
 			return err
 		}
 		if !resolved && !named && !empty && !half &&
-			!(len(keys) == 0 && d.Act == txn.Undecided && lastCopy) {
+			!(len(keys) == 0 && d.Act == txn.Undecided && lastReplica) {
 			return nil
 		}
 		b := broken{user: bytes.Clone(d.UserKey), lock: !empty,

@@ -127,7 +127,7 @@ func (e *Edits) plan(ctx context.Context, s *scan.Store, o *agent.Options) (*age
 		e.Change = nil
 		return &e.Part, nil
 	}
-	e.Change.Tables = rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS,
+	e.Change.SSTs = rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS,
 		Threads: e.Options.Threads, Now: o.Now, Damaged: e.Damaged})
 	e.Change.Save, err = base.Existing(s.FS, e.Change.Save)
 	return &e.Part, err
@@ -180,7 +180,7 @@ func (e *Edits) record(r *commit.Record) (any, error) {
 // verify checks that the tables are sound, and that TiKV starts every region that it would have
 // started before.
 func (e *Edits) verify(context.Context) (string, error) {
-	for _, f := range commit.CheckTables(e.Store, e.Tx) {
+	for _, f := range commit.CheckSSTs(e.Store, e.Tx) {
 		return f.String(), nil
 	}
 	broken, err := commit.WontStart(e.Store)

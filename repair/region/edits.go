@@ -94,7 +94,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 		e.Problems = append(e.Problems, &problem.LastReplica{Store: e.Store.Ident.StoreID,
 			Region: r.ID})
 	}
-	tables := commit.SaveTables(e.Store, r, &e.Change.Save)
+	tables := commit.SaveSSTs(e.Store, r, &e.Change.Save)
 	return &agent.Line{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+

@@ -202,7 +202,7 @@ func (c *CatchUp) needMerge(source uint64) error {
 	return nil
 }
 
-// pass brings a region behind the step of a segment, if the step is committed.
+// pass brings a region past the split or merge that ends a segment, if that entry is committed.
 func (c *CatchUp) pass(g *segment) (bool, error) {
 	if ok, err := c.committed(g); !ok {
 		return false, err
@@ -295,7 +295,7 @@ func (c *CatchUp) advance(x *replica, last *segment, index uint64) (bool, error)
 	return true, nil
 }
 
-// follow applies an entry that leaves the range of the region alone.
+// follow applies an entry that does not change the range of the region.
 func (x *replica) follow(e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {

@@ -184,13 +184,14 @@ func (t *tracer) born(id, version uint64, keys []plan.Span) {
 		return
 	}
 	if g := t.splitOf(id); g != nil && g.after.version == version && t.applied[id].Before == 0 {
-		t.hand(g, keys)
+		t.handBack(g, keys)
 	} else if g == nil && version == 1 && t.ssts { // no split has made it: it began empty
 		t.reached = append(t.reached, keys...)
 	}
 }
 
-func (t *tracer) hand(g *segment, keys []plan.Span) {
+// handBack gives keys to an earlier segment, if the region has applied all its entries.
+func (t *tracer) handBack(g *segment, keys []plan.Span) {
 	if end, cut := t.ends[g]; (!cut || end == g.last) && len(keys) > 0 {
 		t.add(g, keys)
 	}
@@ -257,14 +258,14 @@ func (t *tracer) newestFirst(yield func(*segment) bool) {
 func (t *tracer) back(g *segment, keys []plan.Span) {
 	source := g.step.Source
 	if source == nil {
-		t.hand(g, keys)
+		t.handBack(g, keys)
 		return
 	}
 	theirs := []plan.Span{{Start: source.StartKey, End: source.EndKey}}
 	own := plan.Outside(keys, theirs)
-	t.hand(g, own)
+	t.handBack(g, own)
 	if from := segmentAt(t.merged(source.ID), g.step.Commit); from != nil &&
 		from.versionAfter(g.step.Commit) == source.Epoch.Version {
-		t.hand(from, plan.Outside(keys, own))
+		t.handBack(from, plan.Outside(keys, own))
 	}
 }

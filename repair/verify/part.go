@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Part checks one store's part of a plan on the opened store: the tables are sound, TiKV starts
+// Part checks one store's part of a plan on the opened store: the SSTs are intact, TiKV starts
 // every region, and the records of every action are there. With a rewind, it checks all that Rewind
 // checks. tx is the repair that did that part; nil if its backup is gone.
 func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan,
@@ -32,7 +32,7 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 		}
 		out = append(out, fs...)
 	} else {
-		for _, f := range commit.CheckTables(s, tx) {
+		for _, f := range commit.CheckSSTs(s, tx) {
 			out = append(out, Violation{Truth: "sound-version", CF: f.CF, Path: f.Path,
 				What: f.String()})
 		}

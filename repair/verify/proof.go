@@ -105,11 +105,11 @@ func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missi
 	}
 	for _, r := range keptRegions(p) {
 		var first *Proof
-		whole := true
+		hashed := true
 		for _, id := range r.stores {
 			x := by[id]
 			if x == nil || x.Hashes == nil {
-				whole = false
+				hashed = false
 				continue
 			}
 			h, ok := x.Hashes[r.id]
@@ -127,7 +127,7 @@ func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missi
 						first.Hashes[r.id].Hash, id, h.Rows, h.Locks, h.Hash)})
 			}
 		}
-		if whole {
+		if hashed {
 			compared++
 		} else {
 			missing++

@@ -26,14 +26,14 @@ import (
 type Options struct {
 	T       mvcc.TS
 	Threads int
-	// Full reads every table completely and checks every record, including gc_fences and the values
+	// Full reads every SST completely and checks every record, including gc_fences and the values
 	// of the rows at T. Without it, Rewind opens only the files that could contain something newer
 	// than T.
 	Full bool
 	// Cluster: the store was rewound together with all other remaining stores. Then Rewind also
 	// checks the unapplied entries of regions with peers on other stores.
 	Cluster bool
-	// Quick opens no table without data newer than T. The rewind has already read these tables back
+	// Quick opens no SST without data newer than T. The rewind has already read these SSTs back
 	// before it published them.
 	Quick bool
 }
@@ -73,7 +73,7 @@ func (f Violation) String() string {
 	return s
 }
 
-// Rewind checks the result of a rewind to T on an opened store. The tables must be sound, and no
+// Rewind checks the result of a rewind to T on an opened store. The SSTs must be intact, and no
 // file or raft log may contain a version, a lock or a gc_fence newer than T. Every row at T must
 // have its value. TiKV must start every region, and no unapplied entry may bring a deleted version
 // back.

@@ -351,7 +351,7 @@ func save(t testing.TB, s *scan.Store) {
 	raft, err := raftlog.PlanEdit(s.Raft, &raftlog.Batch{}, now)
 	must(t, err)
 	c := &commit.Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{}, Raft: raft,
-		Tables: rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Now: now})}
+		SSTs: rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Now: now})}
 	r, err := commit.NewRecord(s, "shop", "test", nil, now)
 	must(t, err)
 	r.RepairID = "shop"
