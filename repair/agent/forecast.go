@@ -97,7 +97,7 @@ func (a *planned) damagedBytes() (n int64) {
 	}
 	for _, cf := range a.Store.DB.Names() {
 		for _, f := range a.Store.DB.CF(cf).Files() {
-			if a.heal.Tables[f.Number] {
+			if a.heal.SSTs[f.Number] {
 				n += int64(f.Size)
 			}
 		}

@@ -243,7 +243,7 @@ func (a *planned) healed() {
 		}
 	}
 	a.Problems, a.Result.Lost = rest, problem.Describe(lost)
-	a.Result.Tables, a.Result.Locks = len(a.heal.Tables), a.heal.Locks
+	a.Result.Tables, a.Result.Locks = len(a.heal.SSTs), a.heal.Locks
 	a.Result.StaleLocks = a.heal.StaleLocks
 	a.Result.Restored, a.Result.DamagedSSTs = a.heal.Restored, a.heal.Paths()
 }

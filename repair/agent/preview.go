@@ -52,7 +52,7 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 	ro := rewrite.Options{T: mvcc.MaxTS, Threads: a.threads, Memory: a.memory, Now: o.Now}
 	c := a.Change
 	if a.heal != nil {
-		ro.Damaged = a.heal.Tables
+		ro.Damaged = a.heal.SSTs
 	}
 	if !a.part.Rewind {
 		c.SSTs, c.Effect = rewrite.KeepAll(a.Store, ro), rewrite.NewEffect()

@@ -99,7 +99,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		err = ErrDamageMet
 	}
 	if s.heal != nil && err == nil {
-		for _, n := range slices.Sorted(maps.Keys(s.heal.Tables)) {
+		for _, n := range slices.Sorted(maps.Keys(s.heal.SSTs)) {
 			o.Say("%s is damaged: apply writes what is left of it into a new file",
 				s.DB.TablePath(n))
 		}

@@ -80,7 +80,7 @@ type anyRecord struct {
 	commit.Record
 	// Preview of a plan's part.
 	Preview *struct {
-		Regions []agent.Line          `json:"regions"`
+		Regions []agent.Line    `json:"regions"`
 		Rewind  json.RawMessage `json:"rewind"`
 	} `json:"preview"`
 	// Lines of the region edits.

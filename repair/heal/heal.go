@@ -27,7 +27,7 @@ import (
 // been opened with commit.OpenDamaged. Changes of records are in the store's view already.
 type Healing struct {
 	Store  *scan.Store
-	Tables map[uint64]bool // to write again, without the parts that cannot be read
+	SSTs   map[uint64]bool // to write again, without the parts that cannot be read
 	Save   []string        // files that RocksDB deletes
 	Remove []string        // files that must not stay
 	Locks  int64           // broken locks that were removed
@@ -88,7 +88,7 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
 	}
 	var err error
-	if h.Tables, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
+	if h.SSTs, err = s.DB.FindDamage(max(threads, 2), good); err != nil {
 		return err
 	}
 	if err := s.FindUnlisted(); err != nil {
@@ -120,7 +120,7 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	}
 	if err == nil {
 		for _, n := range rewrite {
-			h.Tables[n] = true
+			h.SSTs[n] = true
 		}
 		err = h.ReadRegions(threads)
 	}
@@ -219,7 +219,7 @@ func (h *Healing) BlobsDamaged() bool { return len(h.blobs) > 0 }
 // FilesDamaged tells whether a file of the key-value database is damaged.
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
-	return len(h.Tables)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
+	return len(h.SSTs)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
 		db.Mended != nil || h.odd ||
 		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost

@@ -39,7 +39,7 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 	ssts := map[uint64]seqs{}
 	for _, cf := range rows.Families {
 		for _, f := range s.DB.CF(cf).Files() {
-			if h.Tables[f.Number] {
+			if h.SSTs[f.Number] {
 				ssts[f.Number] = seqs{f.SmallestSeq, f.LargestSeq}
 			}
 		}

@@ -102,7 +102,7 @@ func (m *mending) planAll() (err error) {
 	if m.heal, err = heal.Find(m.Store, m.Options.Threads); err != nil {
 		return err
 	}
-	m.Damaged = m.heal.Tables
+	m.Damaged = m.heal.SSTs
 	m.Result.Tables = len(m.Damaged)
 	m.Result.DamagedSSTs = m.heal.Paths()
 	if m.Before, err = report.LongFingerprint(m.Store); err != nil {
