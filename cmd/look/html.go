@@ -42,8 +42,7 @@ func (a *App) WithHTML(cmd *cobra.Command) *cobra.Command {
 		if !a.Page.HasReports() {
 			a.mapStores(cmd.Context(), args)
 		}
-		write := func(fs base.FS, file string) error { return a.Page.Write(fs, file, err) }
-		if e := a.WriteOwn(file, write); e != nil {
+		if e := a.Page.Write(a.FS, file, err); e != nil {
 			return errors.Join(err, e)
 		}
 		a.Say("Open this file in a browser: %s", file)

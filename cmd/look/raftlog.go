@@ -3,6 +3,7 @@ package look
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -22,7 +24,7 @@ import (
 
 type raftLogOptions struct {
 	show.RaftLogOptions
-	format string
+	Format string // text, jsonl, or json for --json
 }
 
 func (a *App) raftLogCmd() *cobra.Command {
@@ -36,7 +38,7 @@ func (a *App) raftLogCmd() *cobra.Command {
 	f.Uint64Var(&o.To, "to", 0, "last `index`")
 	f.BoolVar(&o.Unapplied, "tail", false, "print only unapplied entries")
 	f.BoolVar(&o.Full, "full", false, "print long values in full")
-	f.StringVar(&o.format, "format", "text", "`form` of the entries: text or jsonl")
+	f.StringVar(&o.Format, "format", "text", "`form` of the entries: text or jsonl")
 	a.readFlags(f)
 	return cmd
 }
@@ -46,12 +48,21 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	case o.Region == 0:
 		return console.Usagef("missing flag: --region ID; %s lists the regions",
 			advice.Say("`region %D`", dir))
-	case o.format != "text" && o.format != "jsonl":
-		return console.Usagef("--format is text or jsonl, not %q", o.format)
+	case o.Format != "text" && o.Format != "jsonl":
+		return console.Usagef("--format is text or jsonl, not %q", o.Format)
 	case o.To != 0 && o.From > o.To:
 		return console.Usagef("--from must be before --to")
 	}
-	s, err := a.OpenStore(dir, a.readAll())
+	if a.JSON {
+		o.Format = "json"
+	}
+	return printFrom(cmd.Context(), a, dir, askRaftLog, o)
+}
+
+var askRaftLog = ask.NewStream("raft-log", ask.Writes(Job.printRaftLog))
+
+func (a Job) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) error {
+	s, err := a.OpenStore(a.Dir, a.readAll())
 	if err != nil {
 		return err
 	}
@@ -64,12 +75,12 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 		a.Warn("the key-value database has no record of region %d: the applied index is not known",
 			o.Region)
 	}
-	out := bufio.NewWriterSize(a.Stdout, 64<<10)
+	out := bufio.NewWriterSize(w, 64<<10)
 	emit := func(e *show.LogEntry) error { return entryText(out, e) }
-	switch {
-	case a.JSON:
+	switch o.Format {
+	case "json":
 		emit = console.JSONEach[show.LogEntry](out, "{\"entries\":[\n")
-	case o.format == "jsonl":
+	case "jsonl":
 		emit = func(e *show.LogEntry) error {
 			b, err := json.Marshal(e)
 			if err == nil {
@@ -78,28 +89,26 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 			return err
 		}
 	}
-	err = show.RaftLog(cmd.Context(), s, res, o.RaftLogOptions, func(e *show.LogEntry) error {
-		return base.IO("write", "the output", emit(e))
-	})
-	if e := a.raftLogEnd(out, res, o.format, err); err == nil {
+	err = show.RaftLog(ctx, s, res, o.RaftLogOptions, emit)
+	if e := raftLogEnd(ctx, out, res, o.Format, err); err == nil {
 		err = e
 	}
 	if err != nil {
 		return err
 	}
 	if res.Bad > 0 || len(res.Missing) > 0 {
-		return &base.Error{Class: base.ErrCorrupt, Op: "raft-log", Path: dir, Region: o.Region,
+		return &base.Error{Class: base.ErrCorrupt, Op: "raft-log", Path: a.Dir, Region: o.Region,
 			Reason: fmt.Sprintf("%d entries do not decode; missing: %s", res.Bad,
-				rangesText(res.Missing)), Advice: advice.Say("`check %D`", dir)}
+				rangesText(res.Missing)), Advice: advice.Say("`check %D`", a.Dir)}
 	}
 	return nil
 }
 
 // raftLogEnd closes the output and adds the summary.
-func (a *App) raftLogEnd(out *bufio.Writer, res *show.RaftLogResult, format string,
+func raftLogEnd(ctx context.Context, out *bufio.Writer, res *show.RaftLogResult, format string,
 	failed error) error {
 	switch {
-	case a.JSON:
+	case format == "json":
 		b, err := json.Marshal(res)
 		if err != nil {
 			return err
@@ -109,21 +118,21 @@ func (a *App) raftLogEnd(out *bufio.Writer, res *show.RaftLogResult, format stri
 			opening = ""
 		}
 		if _, err := fmt.Fprintf(out, "%s],\n\"log\":%s}\n", opening, b); err != nil {
-			return base.IO("write", "the output", err)
+			return err
 		}
 	case failed != nil:
 	case format == "jsonl":
-		a.Say("%s", strings.TrimSuffix(logSummary(res), "\n"))
+		ask.Say(ctx, "%s", strings.TrimSuffix(logSummary(res), "\n"))
 	default:
 		sep := ""
 		if res.Shown > 0 {
 			sep = "\n"
 		}
 		if _, err := io.WriteString(out, sep+logSummary(res)); err != nil {
-			return base.IO("write", "the output", err)
+			return err
 		}
 	}
-	return base.IO("write", "the output", out.Flush())
+	return out.Flush()
 }
 
 func entryText(out io.Writer, e *show.LogEntry) error {

@@ -2,12 +2,15 @@ package look
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -17,6 +20,7 @@ import (
 
 type rawScanFlags struct {
 	show.RawScanOptions
+	JSON     bool
 	from, to string
 }
 
@@ -51,49 +55,70 @@ func (a *App) scan(cmd *cobra.Command, dir string, o *rawScanFlags) error {
 	if o.Lower, o.Upper, err = bounds(a.dbBound, "from", o.from, "to", o.to); err != nil {
 		return err
 	}
-	s, err := a.OpenStore(dir, a.readRows())
+	o.JSON = a.JSON
+	return printFrom(cmd.Context(), a, dir, askScan, o)
+}
+
+var askScan = ask.NewStream("scan", ask.Writes(Job.printRecords))
+
+func (a Job) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) error {
+	s, err := a.OpenStore(a.Dir, a.readRows())
 	if err != nil {
 		return err
 	}
 	defer a.closeStore(s)
-	out := bufio.NewWriterSize(a.Stdout, 64<<10)
+	out := bufio.NewWriterSize(w, 64<<10)
 	emit := func(r *show.RawRecord) error {
 		_, err := fmt.Fprintln(out, recordText(r))
 		return err
 	}
-	if a.JSON {
+	if o.JSON {
 		emit = console.JSONEach[show.RawRecord](out, "[\n")
 	}
 	n, bad := 0, 0
-	err = show.RawScan(cmd.Context(), s, o.RawScanOptions, func(r *show.RawRecord) error {
+	err = show.RawScan(ctx, s, o.RawScanOptions, func(r *show.RawRecord) error {
 		n++
 		if r.Unreadable() {
 			bad++
 		}
-		return base.IO("write", "the output", emit(r))
+		return emit(r)
 	})
-	if a.JSON {
+	if o.JSON {
 		// Close the document even after an error: programs can use the records before it.
 		closing := "]\n"
 		if n == 0 {
 			closing = "[]\n"
 		}
 		if _, e := out.WriteString(closing); err == nil {
-			err = base.IO("write", "the output", e)
+			err = e
 		}
 	}
 	if e := out.Flush(); err == nil {
-		err = base.IO("write", "the output", e)
+		err = e
 	}
 	if err != nil {
 		return err
 	}
-	a.Say("%s", text.Plural(n, "record", "records"))
+	ask.Say(ctx, "%s", text.Plural(n, "record", "records"))
 	if bad > 0 {
-		return &base.Error{Class: base.ErrCorrupt, Op: "scan", Path: dir, CF: o.CF,
+		return &base.Error{Class: base.ErrCorrupt, Op: "scan", Path: a.Dir, CF: o.CF,
 			Reason: fmt.Sprintf("%d of %d records cannot be read", bad, n)}
 	}
 	return nil
+}
+
+// printFrom prints the output of a question to one directory.
+func printFrom[A any](ctx context.Context, a *App, dir string, q ask.Question[A, ask.None],
+	arg A) error {
+	places, err := a.Reach([]string{dir})
+	if err != nil {
+		return err
+	}
+	return q.Copy(ask.WithSay(ctx, a.Say), a.At(places[0]), arg,
+		console.WriterFunc(func(p []byte) error {
+			_, err := a.Stdout.Write(p)
+			return base.IO("write", "the output", err)
+		}))
 }
 
 // recordText prints a record in one line: key, decoded key, file, value.

@@ -14,8 +14,7 @@ import (
 
 // runBeside are the commands that run beside a remote store as a whole, if it is their only
 // argument. All other commands call the far ends of their stores.
-var runBeside = []string{"raft-log", "scan", "mend", "apply", "verify", "apply-tail", "cut-tail",
-	"tombstone", "set-peers"}
+var runBeside = []string{"mend", "apply", "apply-tail", "cut-tail", "tombstone", "set-peers"}
 
 // onHosts lets a command take HOST:DIR.
 func (a *app) onHosts(cmd *cobra.Command) {

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -37,7 +41,7 @@ func (a *app) verifyCmd() *cobra.Command {
 		case len(args) > 1 || o.hash || o.out != "":
 			return console.Usagef("several directories, --hash and -o need --plan")
 		}
-		return a.verify(cmd, args[0], &o)
+		return a.verify(cmd.Context(), args[0], &o)
 	})
 	f := cmd.Flags()
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` (default that of the newest rewind)")
@@ -58,73 +62,111 @@ type verifyResult struct {
 	Findings []verify.Violation `json:"findings"`
 }
 
-func (a *app) verify(cmd *cobra.Command, dir string, o *verifyOptions) error {
-	if o.toTS == "" {
-		bs, err := backup.Status(a.FS, dir)
-		if err != nil {
-			return err
-		}
-		for _, b := range bs { // the newest is the last
-			if b.State == "done" && b.ToTS != 0 {
-				o.toTS = b.ToTS.String()
-			}
+// verified is the answer of a store to verify --to-ts.
+type verified struct {
+	verifyResult
+	// Unread: a part of the store cannot be read.
+	Unread bool
+	Next   advice.Text
+}
+
+// Locate implements ask.Located.
+func (v *verified) Locate(h ask.Host) {
+	v.Dir, v.Next = h.String(), h.Advice(v.Next)
+	verify.Locate(v.Findings, h)
+}
+
+type verifyArgs struct {
+	T    mvcc.TS // 0: that of the newest rewind
+	Full bool
+}
+
+var askVerify = ask.New("verify", verifyStore)
+
+func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verified, err error) {
+	t := o.T
+	if t == 0 {
+		if t, err = newestRewind(j.FS, j.Dir); err != nil {
+			return v, err
 		}
 	}
-	t, err := look.ParseT("to-ts", o.toTS)
+	s, err := j.OpenStore(j.Dir, j.ScanOptions().PastDamage())
 	if err != nil {
-		return err
-	}
-	s, err := a.OpenStore(dir, a.ScanOptions().PastDamage())
-	if err != nil {
-		return err
+		return v, err
 	}
 	defer s.Close()
-	if err := a.EchoT(s, t); err != nil {
-		return err
+	if err := j.EchoT(s, t); err != nil {
+		return v, err
 	}
-	fs, err := verify.Rewind(cmd.Context(), s, verify.Options{T: t, Threads: a.Threads,
-		Full: !o.quick})
+	found, err := verify.Rewind(ctx, s, verify.Options{T: t, Threads: j.Threads, Full: o.Full})
 	if err != nil {
-		return err
+		return v, err
 	}
 	before, err := agent.RewoundBefore(s, t)
 	unread := base.Unreadable(err) // the backup of an earlier repair
 	if err != nil && !unread {
-		return err
+		return v, err
 	}
-	a.FailWith(err)
-	next := advice.Say("`reset --to-ts %s %D`", t, dir)
+	j.FailWith(err)
+	v.Next = advice.Say("`reset --to-ts %s %D`", t, j.Dir)
 	if p := before; p != nil {
-		fs = append(fs, verify.Violation{Truth: p.Name(), What: problem.What(p)})
-		next = problem.Advice(p)
+		found = append(found, verify.Violation{Truth: p.Name(), What: problem.What(p)})
+		v.Next = problem.Advice(p)
 	}
-	a.Page.Violations(fs)
-	a.TellDamage(s)
-	holds := "%s is at %s: everything holds."
-	if unread = unread || len(s.Damage()) > 0; unread {
-		holds = "%s: all that can be read is at %s. The rest is not verified."
+	j.TellDamage(s)
+	v.Unread = unread || len(s.Damage()) > 0
+	v.verifyResult = verifyResult{Dir: j.Dir, ToTS: t.String(), ToTime: t.RFC3339(), Full: o.Full,
+		Holds: len(found) == 0 && !v.Unread, Findings: append([]verify.Violation{}, found...)}
+	return v, nil
+}
+
+// newestRewind returns the T of the newest rewind that is done.
+func newestRewind(fs base.FS, dir string) (mvcc.TS, error) {
+	backups, err := backup.Status(fs, dir)
+	if err != nil {
+		return 0, err
 	}
-	if a.JSON {
-		if fs == nil {
-			fs = []verify.Violation{}
+	for _, b := range slices.Backward(backups) {
+		if b.State == "done" && b.ToTS != 0 {
+			return b.ToTS, nil
 		}
-		err = a.PrintJSON(verifyResult{Dir: dir, ToTS: t.String(), ToTime: t.RFC3339(),
-			Full: !o.quick, Holds: len(fs) == 0 && !unread, Findings: fs})
-	} else {
-		var d console.Doc
-		for _, f := range fs {
-			d.Line("%s", f)
-		}
-		if len(fs) == 0 {
-			d.Verdict(console.Unmarked, holds, a.Locate(dir), t.RFC3339())
-		}
-		err = a.PrintDoc(&d)
 	}
-	if err != nil || len(fs) == 0 {
+	return 0, look.MissingTime("to-ts")
+}
+
+func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err error) {
+	args := verifyArgs{Full: !o.quick}
+	if o.toTS != "" {
+		if args.T, err = look.ParseT("to-ts", o.toTS); err != nil {
+			return err
+		}
+	}
+	places, err := a.Reach([]string{dir})
+	if err != nil {
 		return err
 	}
-	return &base.Error{Class: base.ErrProblems, Op: "verify", Path: dir,
+	v, err := askVerify.Of(ctx, a.At(places[0]), args)
+	if err != nil {
+		return err
+	}
+	a.Page.Violations(v.Findings)
+	var d console.Doc
+	for _, f := range v.Findings {
+		d.Line("%s", f)
+	}
+	switch {
+	case len(v.Findings) > 0:
+	case v.Unread:
+		d.Verdict(console.Unmarked, "%s: all that can be read is at %s. The rest is not verified.",
+			v.Dir, v.ToTime)
+	default:
+		d.Verdict(console.Unmarked, "%s is at %s: everything holds.", v.Dir, v.ToTime)
+	}
+	if err := a.OutputDoc(v.verifyResult, &d); err != nil || len(v.Findings) == 0 {
+		return err
+	}
+	return &base.Error{Class: base.ErrProblems, Op: "verify", Path: v.Dir,
 		Reason: fmt.Sprintf("%s: this store is not at %s",
-			text.Plural(len(fs), "problem", "problems"), t.RFC3339()),
-		Advice: next}
+			text.Plural(len(v.Findings), "problem", "problems"), v.ToTime),
+		Advice: v.Next}
 }
