@@ -16,8 +16,6 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -169,10 +167,7 @@ func readFrame(in *bufio.Reader, buf []byte) (kind byte, frame []byte, err error
 }
 
 func (f far) malformed(c Call, why error) error {
-	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: f.Dir(), Err: why,
-		Reason: "its answer to " + c.Name + " is not one of this program",
-		Advice: advice.Words("find out who has changed tikv-repair on that host, before you " +
-			"use the host again")}
+	return remote.Malformed(f.Dir(), "its answer to "+c.Name+" is not one of this program", why)
 }
 
 // Shared is a large argument that many stores get. It is encoded once.

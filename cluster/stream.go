@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -10,8 +11,10 @@ import (
 	"io"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // A stream has the records of each span of its query, in the order of the query, and after each
@@ -79,11 +82,13 @@ func (e encoder) end() error { return e.record(kindEnd, &Row{}) }
 // Stream is the output of a call that runs in the background.
 type Stream struct {
 	*bufio.Reader
+	dir  string
 	stop func()
 }
 
-// NewStream starts a call. A read returns the error of the call in place of io.EOF.
-func NewStream(ctx context.Context, call func(context.Context, io.Writer) error) *Stream {
+// NewStream starts a call to a store. A read returns the error of the call in place of io.EOF.
+func NewStream(ctx context.Context, from ask.Store,
+	call func(context.Context, io.Writer) error) *Stream {
 	ctx, cancel := context.WithCancel(ctx)
 	r, w := io.Pipe()
 	done := make(chan struct{})
@@ -91,7 +96,7 @@ func NewStream(ctx context.Context, call func(context.Context, io.Writer) error)
 		defer close(done)
 		w.CloseWithError(base.Catch(func() error { return call(ctx, w) }))
 	}()
-	return &Stream{bufio.NewReaderSize(r, streamBuffer), func() {
+	return &Stream{bufio.NewReaderSize(r, streamBuffer), from.Dir(), func() {
 		cancel()
 		r.Close()
 		<-done
@@ -101,39 +106,91 @@ func NewStream(ctx context.Context, call func(context.Context, io.Writer) error)
 // Close ends the call, and waits for it.
 func (s *Stream) Close() { s.stop() }
 
+// Number reads a uvarint.
+func (s *Stream) Number() (uint64, error) {
+	b, err := s.Peek(binary.MaxVarintLen64)
+	n, size := binary.Uvarint(b)
+	if size <= 0 {
+		return 0, s.failed(cmp.Or(err, io.EOF))
+	}
+	_, _ = s.Discard(size)
+	return n, nil
+}
+
+// Bytes reads n bytes into buf. It takes memory only for bytes that have arrived.
+func (s *Stream) Bytes(buf []byte, n uint64) (_ []byte, err error) {
+	if n > uint64(ask.MaxAnswer) {
+		return nil, s.Malformed(fmt.Sprintf("a record has %d bytes", n))
+	}
+	for buf = buf[:0]; len(buf) < int(n) && err == nil; {
+		from, more := len(buf), min(int(n)-len(buf), 1<<20)
+		buf = slices.Grow(buf, more)[:from+more]
+		_, err = io.ReadFull(s.Reader, buf[from:])
+	}
+	return buf, s.failed(err)
+}
+
+// End fails if the call fails after its last record, or sends more.
+func (s *Stream) End() error {
+	_, err := s.ReadByte()
+	if err == io.EOF {
+		return nil
+	}
+	return cmp.Or(err, s.Malformed("it goes on after its end"))
+}
+
+// failed replaces the error of a stream that ends too early.
+func (s *Stream) failed(err error) error {
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return s.Malformed("a record is incomplete")
+	}
+	return err
+}
+
+// Malformed is the error of a stream that this program has not written.
+func (s *Stream) Malformed(why string) error {
+	return remote.Malformed(s.dir, "its rows cannot be read: "+why, nil)
+}
+
+// flawSize is more than the memory that a Flaw takes, without its keys.
+const flawSize = 1 << 10
+
 // decoder reads the stream of one store.
 type decoder struct {
 	*Stream
-	dir  string
-	left int // spans
-	buf  []byte
+	left    int   // spans
+	damaged int64 // the bytes that the caller keeps of the damaged spans
+	buf     []byte
 }
 
 func (d *decoder) next(r *Row) (kind byte, err error) {
 	kind, err = d.ReadByte()
 	var n [5]uint64
 	for i := 0; i < len(n) && err == nil; i++ {
-		n[i], err = binary.ReadUvarint(d.Reader)
+		n[i], err = d.Number()
 	}
 	if err == nil {
-		d.buf = slices.Grow(d.buf[:0], int(n[3]+n[4]))[:n[3]+n[4]]
-		_, err = io.ReadFull(d.Reader, d.buf)
-	}
-	if err == io.EOF {
-		err = fmt.Errorf("read the rows of a store: %w", io.ErrUnexpectedEOF)
+		d.buf, err = d.Bytes(d.buf, max(n[3], n[4], n[3]+n[4])) // the sum may overflow
 	}
 	if err != nil {
-		return 0, err
+		return 0, d.failed(err)
+	}
+	if kind == kindDamage {
+		if d.damaged += int64(len(d.buf)) + flawSize; d.damaged > ask.MaxAnswer {
+			return 0, d.Malformed("it has too many damaged blocks")
+		}
 	}
 	*r = Row{CommitTS: mvcc.TS(n[0]), StartTS: mvcc.TS(n[1]), Expire: n[2],
 		Key: d.buf[:n[3]:n[3]], Value: d.buf[n[3]:], Deleted: kind == kindDelete}
 	if kind == kindUnreadable {
 		var p base.Portable
-		err = json.Unmarshal(r.Value, &p)
+		if json.Unmarshal(r.Value, &p) != nil {
+			return 0, d.Malformed("an error is not JSON")
+		}
 		p.Next = p.Next.MapDirs(func(string) string { return d.dir }) // with its host
 		r.Value, r.Err = nil, p.Unpack()
 	}
-	return kind, err
+	return kind, nil
 }
 
 // streams has one stream from each store that serves one of some chunks.
@@ -148,7 +205,7 @@ func open(ctx context.Context, chunks []Chunk,
 	}
 	all := streams{}
 	for m, mine := range spans {
-		all[m] = &decoder{dir: m.Dir(), left: len(mine), Stream: NewStream(ctx,
+		all[m] = &decoder{left: len(mine), Stream: NewStream(ctx, m,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}
 	return all
@@ -173,8 +230,7 @@ func (all streams) read(k Chunk, fn func(kind byte, r *Row) error) error {
 	if d.left--; d.left > 0 {
 		return nil
 	}
-	_, err := io.Copy(io.Discard, d.Reader) // the call can still fail
-	return err
+	return d.End()
 }
 
 func (all streams) close() {

@@ -230,11 +230,11 @@ func (c *comparison) readSchema(ctx context.Context) (err error) {
 func (c *comparison) read(ctx context.Context, jobs []*job) error {
 	readers := map[*cluster.Member]*itemReader{}
 	for m, q := range c.queries(jobs) {
-		s := cluster.NewStream(ctx, func(ctx context.Context, w io.Writer) error {
+		s := cluster.NewStream(ctx, m, func(ctx context.Context, w io.Writer) error {
 			return askRecords.Copy(ctx, m, *q, w)
 		})
 		defer s.Close()
-		readers[m] = &itemReader{in: s.Reader}
+		readers[m] = &itemReader{in: s}
 	}
 	for _, j := range jobs {
 		var in []*itemReader
@@ -250,7 +250,7 @@ func (c *comparison) read(ctx context.Context, jobs []*job) error {
 		}
 	}
 	for _, r := range readers {
-		if _, err := io.Copy(io.Discard, r.in); err != nil { // the call can still fail
+		if err := r.in.End(); err != nil {
 			return err
 		}
 	}

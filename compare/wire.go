@@ -1,11 +1,9 @@
 package compare
 
 import (
-	"bufio"
 	"encoding/binary"
-	"io"
-	"slices"
 
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -29,9 +27,12 @@ func (k *item) append(dst, key []byte) []byte {
 	return dst
 }
 
+// maxVersions of one key take about as much memory as ask.MaxAnswer.
+const maxVersions = 1 << 25
+
 // itemReader reads the stream of askRecords. Its first error stays.
 type itemReader struct {
-	in  *bufio.Reader
+	in  *cluster.Stream
 	err error
 
 	key  []byte // empty at the end of an area
@@ -40,37 +41,44 @@ type itemReader struct {
 
 func (r *itemReader) number() (n uint64) {
 	if r.err == nil {
-		n, r.err = binary.ReadUvarint(r.in)
+		n, r.err = r.in.Number()
 	}
 	return n
 }
 
-func (r *itemReader) fill(b []byte) []byte {
+func (r *itemReader) bytes(buf []byte, n uint64) []byte {
 	if r.err == nil {
-		_, r.err = io.ReadFull(r.in, b)
+		buf, r.err = r.in.Bytes(buf, n)
 	}
-	return b
+	return buf
 }
 
-func (r *itemReader) bytes(buf []byte) []byte {
-	n := int(r.number())
-	return r.fill(slices.Grow(buf[:0], n)[:n])
+// check fails the reader unless ok is true, and tells whether it can go on.
+func (r *itemReader) check(ok bool, why string) bool {
+	if r.err == nil && !ok {
+		r.err = r.in.Malformed(why)
+	}
+	return r.err == nil
 }
 
 func (r *itemReader) next() error {
-	if r.key = r.bytes(r.key); len(r.key) == 0 {
+	if r.key = r.bytes(r.key, r.number()); len(r.key) == 0 {
 		return r.err
 	}
 	k := &r.item
-	k.data, k.lock = r.bytes(k.data), r.bytes(k.lock)
+	k.data, k.lock = r.bytes(k.data, r.number()), r.bytes(k.lock, r.number())
 	k.versions, k.values = k.versions[:0], k.values[:0]
-	for range r.number() {
-		k.versions = append(k.versions, version{mvcc.TS(r.number()), int(r.number())})
+	n, from := r.number(), uint64(0)
+	for r.check(n <= maxVersions, "a key has too many versions") && len(k.versions) < int(n) {
+		ts, end := r.number(), r.number()
+		r.check(from <= end && end <= uint64(len(k.data)), "a version is outside of its key")
+		k.versions, from = append(k.versions, version{mvcc.TS(ts), int(end)}), end
 	}
-	for range r.number() {
-		v := value{start: mvcc.TS(r.number())}
-		r.fill(v.sum[:])
-		k.values = append(k.values, v)
+	n = r.number()
+	for r.check(n <= maxVersions, "a key has too many values") && len(k.values) < int(n) {
+		k.values = append(k.values, value{start: mvcc.TS(r.number())})
+		sum := &k.values[len(k.values)-1].sum
+		r.bytes(sum[:], uint64(len(sum)))
 	}
 	return r.err
 }

@@ -95,3 +95,10 @@ var ErrUnreachable = errors.New("the host is unreachable")
 
 // Unreachable tells whether err is an error of the link.
 func Unreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
+
+// Malformed is the error for something that this program never sends. dir is HOST:DIR.
+func Malformed(dir, reason string, cause error) error {
+	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: dir, Reason: reason, Err: cause,
+		Advice: advice.Words("find out who has changed tikv-repair on that host, before you " +
+			"use the host again")}
+}

@@ -1,11 +1,13 @@
 package remote
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -54,7 +56,17 @@ type Session struct {
 	sign  atomic.Pointer[progress.Sign]
 	work  atomic.Pointer[progress.Work]
 	stop  func() bool
+
+	noted   atomic.Int64           // bytes of notes
+	refused atomic.Pointer[string] // why this end has closed the link
 }
+
+// Limits of what a host may send besides the output of calls, in bytes.
+const (
+	maxNews    = 16 << 20 // one line of the progress, or the outcome of one call
+	maxNotes   = 64 << 20 // all messages of a session
+	maxSignLen = 200      // a text of the progress
+)
 
 // NewSession returns a session that is not open yet.
 func NewSession(a Address, o Options) *Session { return &Session{Address: a, o: o} }
@@ -84,7 +96,7 @@ func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 // OpenOver is Open for a far end that runs already.
 func (s *Session) OpenOver(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
 	s.conn = newConn(pipes)
-	t := &http.Transport{DisableCompression: true,
+	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
 	t.Protocols, t.HTTP2 = protocol()
 	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
@@ -157,21 +169,38 @@ func (s *Session) follow() {
 		return
 	}
 	defer resp.Body.Close()
-	for d := json.NewDecoder(resp.Body); ; {
+	lines := bufio.NewScanner(resp.Body)
+	lines.Buffer(nil, maxNews)
+	for lines.Scan() {
 		var n news
-		if d.Decode(&n) != nil {
-			return
+		if json.Unmarshal(lines.Bytes(), &n) != nil {
+			break // a link that is cut may leave half a line
+		}
+		if p := n.Sign; p != nil && len(p.Step+p.Phase+p.Unit) > maxSignLen {
+			p.Step, p.Phase, p.Unit = "", "", ""
 		}
 		s.sign.Store(n.Sign)
 		s.work.Store(&n.Work)
 		s.note(n.Notes)
 	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		s.refuse("the host sends a progress line of more than 16 MiB")
+	}
 }
 
 func (s *Session) note(text string) {
-	if text != "" && s.o.Note != nil {
+	switch {
+	case s.noted.Add(int64(len(text))) > maxNotes:
+		s.refuse("the host sends more than 64 MiB of messages")
+	case text != "" && s.o.Note != nil:
 		s.o.Note(s, text)
 	}
+}
+
+// refuse closes the link to a host that sends too much. All calls then fail with the reason.
+func (s *Session) refuse(reason string) {
+	s.refused.CompareAndSwap(nil, &reason)
+	s.conn.Close()
 }
 
 func (s *Session) post(path, id string, body io.Reader) (*http.Response, error) {
@@ -193,6 +222,9 @@ func (s *Session) signal(path, id string) {
 // cut closes a link that has failed, and returns the error of its calls.
 func (s *Session) cut() error {
 	s.conn.Close()
+	if why := s.refused.Load(); why != nil {
+		return Malformed(s.String(), *why, ErrUnreachable)
+	}
 	reason := ""
 	if c, ok := s.conn.pipes.(*child); ok {
 		reason = c.lastWords()
@@ -282,7 +314,12 @@ func (a *answer) outcome() error {
 	if err != nil || json.Unmarshal(b, &o) != nil {
 		return a.s.cut()
 	}
-	a.s.note(o.Notes)
+	if a.s.note(o.Notes); a.s.refused.Load() != nil {
+		return a.s.cut()
+	}
+	if o.Error != nil && o.Error.Portable == nil {
+		return Malformed(a.s.String(), "its answer to "+a.name+" has an error without a text", nil)
+	}
 	if o.Error != nil {
 		return a.s.decodeError(o.Error)
 	}

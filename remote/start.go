@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -32,6 +33,12 @@ const marker = "tikv-repair: "
 // install is the way on if this program cannot be brought to a host.
 var install = advice.Say("install this version of the program on the hosts, and add " +
 	"`--remote-path PATH`")
+
+// maxGreeting is how many bytes a host may send before its far end runs.
+const maxGreeting = 1 << 20
+
+// machineKind is OS-ARCH. A host must not be able to name another file than a build.
+var machineKind = regexp.MustCompile(`^(linux|darwin|[a-z]+bsd)-[a-z0-9]+$`)
 
 const unknownKey = "Host key verification failed."
 
@@ -112,12 +119,13 @@ func (s *Session) greet(c *child, loggedIn func()) error {
 	if s.o.Prompt == nil { // otherwise someone may be typing a password
 		_ = c.out.SetReadDeadline(time.Now().Add(2 * patience))
 	}
-	for {
-		line, err := c.ReadString('\n')
-		if err != nil {
+	for left := maxGreeting; left > 0; {
+		raw, err := c.ReadSlice('\n')
+		if err != nil && err != bufio.ErrBufferFull { // a banner may have long lines
 			return err
 		}
-		line, ours := strings.CutPrefix(strings.TrimSuffix(line, "\n"), marker)
+		left, err = left-len(raw), nil
+		line, ours := strings.CutPrefix(strings.TrimSuffix(string(raw), "\n"), marker)
 		if !ours {
 			continue
 		}
@@ -152,6 +160,8 @@ func (s *Session) greet(c *child, loggedIn func()) error {
 		}
 		_ = c.out.SetReadDeadline(time.Now().Add(2 * patience))
 	}
+	return s.cannotStart(base.ErrIO, "the login prints more than 1 MiB",
+		advice.Words("make the login scripts of that host print less"))
 }
 
 // Abs returns the absolute form of a path on the host.
@@ -191,10 +201,14 @@ func (s *Session) buildFor(uname string) (build, error) {
 		return own, err
 	}
 	name := own.path
-	kind := strings.NewReplacer(" ", "-", "x86_64", "amd64", "aarch64", "arm64", "/", "").
+	kind := strings.NewReplacer(" ", "-", "x86_64", "amd64", "aarch64", "arm64").
 		Replace(strings.ToLower(uname))
 	if here := runtime.GOOS + "-" + runtime.GOARCH; kind != here {
 		name = path.Join(path.Dir(name), "tikv-repair-"+kind)
+		if !machineKind.MatchString(kind) {
+			return own, s.cannotStart(base.ErrUnsupported,
+				fmt.Sprintf("there is no build for a host of the kind %q", uname), install)
+		}
 		if ok, _ := base.Exists(base.NewOS(), name); !ok {
 			return own, s.cannotStart(base.ErrUnsupported,
 				fmt.Sprintf("the host is %s, and this program is for %s", kind, here),

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,7 +24,9 @@ import (
 // are written as they are. Source: the unified log format of TiKV, tikv
 // components/tikv_util/src/logger/formatter.rs, master.
 type logger struct {
-	now  func() time.Time
+	now func() time.Time
+
+	mu   sync.Mutex // hosts send their messages at any time
 	f    vfs.File
 	path string
 	off  int64
@@ -48,6 +51,8 @@ func (l *logger) Warn(msg string, kv ...string)  { l.line("WARN", msg, kv) }
 func (l *logger) Error(msg string, kv ...string) { l.line("ERROR", msg, kv) }
 
 func (l *logger) line(level, msg string, kv []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.f == nil || l.err != nil {
 		return
 	}
@@ -79,10 +84,12 @@ func logText(s string) string {
 	if err != nil {
 		return `"?"`
 	}
-	return string(b)
+	return Escape(string(b)) // JSON leaves some control characters as they are
 }
 
 func (l *logger) close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.f == nil {
 		return nil
 	}
