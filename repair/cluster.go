@@ -46,6 +46,8 @@ type ClusterOptions struct {
 	// nil, Say gets them, too.
 	Say, Step func(format string, args ...any)
 
+	onePart bool // see Apply
+
 	damage  error       // that an earlier attempt has met
 	reports *plan.Input // of stores that are not here
 }
@@ -84,7 +86,8 @@ func (d *driver) finish(state string) {
 		shown.PD, r.Plan = plan.JoinPDSummaries(d.o.PD), &shown
 	}
 	for _, m := range d.members {
-		if m.Changes || m.Begun || state == commit.StateRefused && len(m.Result.Problems) > 0 {
+		if m.Changes || m.Begun || d.mode.onePart ||
+			state == commit.StateRefused && len(m.Result.Problems) > 0 {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
 		}

@@ -20,8 +20,9 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 		return nil
 	}
 	var stores []guard.Member
-	for i, m := range d.members {
-		stores = append(stores, guard.Member{Store: m, Actions: d.plan.Stores[i].Actions})
+	for _, m := range d.members {
+		stores = append(stores,
+			guard.Member{Store: m, Actions: d.plan.Store(m.Result.StoreID).Actions})
 	}
 	r := guard.Repair{Plan: d.plan, Stores: stores, SafePoint: guardsFrom(d.plan, d.o.Plan, d.o.PD)}
 	found, err := guardRows(ctx, r, d.members)

@@ -20,6 +20,9 @@ type mode struct {
 	// fromFiles: each question costs the operator a round. So there is no examination, and the
 	// reports are not made again for a consistent T.
 	fromFiles bool
+	// onePart: the plan has more stores than the one that is here. Only the plan can give that
+	// store its lost records back.
+	onePart bool
 }
 
 // healsIfMet tells whether a sign of damage is worth a second attempt.
@@ -29,9 +32,11 @@ func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	reset := o.Command == "reset"
 	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
-		onlyRewinds: reset, fromFiles: o.reports != nil}
+		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil}
 	switch {
-	case m.continues && continued.ToTS != 0 && !continued.Heals():
+	case m.onePart && continued.Heals():
+		m.reading = agent.ReadQuick
+	case m.onePart, m.continues && continued.ToTS != 0 && !continued.Heals():
 		m.reading = agent.ReadStrict
 	case o.damage != nil || !reset && !o.Quick:
 		m.reading = agent.ReadAll

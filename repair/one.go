@@ -2,69 +2,30 @@ package repair
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// ApplyOptions of Apply.
-type ApplyOptions struct {
-	Plan    *plan.Plan
-	Force   map[string]bool // accepted problems, in addition to those of the plan
-	DryRun  bool
-	Threads int
-	Memory  int64 // see rewrite.Options
-	Now     time.Time
-	Version string
-	Preview func(*agent.Result)
-	Confirm func() (bool, error)
-	Say     func(format string, args ...any)
-}
-
-// Apply does one store's part of a plan. If the plan changes several stores, the store stays fenced
-// until Release, which runs when all stores are done. After a crash, the same call continues.
-func Apply(ctx context.Context, fs base.FS, dir string, so scan.Options,
-	o ApplyOptions) (*agent.Result, error) {
-	so.Mode, so.Memory = base.LockToWrite(o.DryRun), o.Memory
-	var a *agent.Part
-	ro := Options{Confirm: o.Confirm, Options: agent.Options{Command: agent.CommandApply,
-		Version: o.Version, DryRun: o.DryRun, Now: o.Now, Say: o.Say, StayFenced: o.Plan.Busy() > 1,
-		Force: accepted(o.Plan.Forced, slices.Collect(maps.Keys(o.Force)))}}
-	ro.Preview = func() {
-		if o.Preview != nil && (a.Change != nil || a.Tx == nil && len(a.Result.Problems) > 0) {
-			o.Preview(a.Result)
-		}
-	}
-	open := func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) }
-	err := One(ctx, fs, dir, ro, o.Plan, func() (*scan.Store, error) {
-		if o.Plan.Heals() {
-			so.Overrides.RaftLost = true // else the store differs from its report
-			return commit.OpenDamaged(so, open)
-		}
-		return open(so)
-	}, func(ctx context.Context, s *scan.Store, ao *agent.Options) (_ *agent.Part, err error) {
-		a, err = agent.PartOf(ctx, s, o.Plan, agent.Job{Threads: o.Threads, Memory: o.Memory},
-			o.Confirm == nil, ao)
-		return a, err
-	})
-	if a == nil || err != nil && a.Result.State != commit.StateRefused {
+// Apply is Cluster for one store of the plan o.Given, whose other stores are not here. If the plan
+// changes several stores, this one stays fenced until release. The result is nil after an error
+// other than a refusal.
+func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Result, error) {
+	o.Command, o.RaftLost, o.onePart = agent.CommandApply, o.Given.Heals(), true
+	all, err := Cluster(ctx, []ask.Store{store}, o)
+	if all == nil || len(all.Stores) == 0 || err != nil && all.State != commit.StateRefused {
 		return nil, err
 	}
-	return a.Result, err
+	return all.Stores[0], err
 }
 
-// One runs a command that changes a single store. p is the plan that it follows; nil: it has none.
-// The error says in which state the store is.
-func One(ctx context.Context, fs base.FS, dir string, o Options, p *plan.Plan,
+// One runs a command that changes a single store. The error says in which state the store is.
+func One(ctx context.Context, fs base.FS, dir string, o Options,
 	open func() (*scan.Store, error),
 	planPart func(context.Context, *scan.Store, *agent.Options) (*agent.Part, error)) error {
 	s, err := open()
@@ -83,14 +44,11 @@ func One(ctx context.Context, fs base.FS, dir string, o Options, p *plan.Plan,
 			return nil, err
 		}
 		members := []*Member{{Store: at, Prepared: *prepared}}
-		if prepared.Begun || p != nil && p.RowsCompared {
+		if prepared.Begun {
 			return members, nil
 		}
-		r := guard.Repair{Plan: p, SafePoint: mvcc.MaxTS,
+		r := guard.Repair{SafePoint: mvcc.MaxTS,
 			Stores: []guard.Member{{Store: at, Actions: part.Actions, Forgets: part.Forgets}}}
-		if p != nil {
-			r.SafePoint = guardsFrom(p, plan.Options{}, nil)
-		}
 		for _, other := range part.Others {
 			r.Stores = append(r.Stores, guard.Member{Store: other})
 		}

@@ -23,7 +23,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 	o := &d.o
 	j := agent.Job{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
 		AtOnce: min(d.atOnce(), sharing), Memory: o.Memory / int64(sharing),
-		Alone: len(d.stores) == 1, Reading: d.mode.reading, Quick: o.Quick,
+		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID}
 	if s.Host() == "" { // another host has other cores
@@ -39,7 +39,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 // each is read once, and no server can start on it meanwhile.
 func (d *driver) open(ctx context.Context) error {
 	gone, err := d.openAll(ctx)
-	if err != nil || gone != nil && !d.mode.continues {
+	if err != nil || gone != nil && !d.mode.continues || d.mode.onePart {
 		return cmp.Or(err, gone)
 	}
 	if err := d.identify(ctx); err != nil {

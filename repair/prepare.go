@@ -93,16 +93,21 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		perHost = ask.InTurn
 	}
 	var members []*Member
-	for _, part := range d.plan.Stores {
-		members = append(members, &Member{Store: d.store(part.StoreID)})
-	}
 	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
+	if d.mode.onePart {
+		members, dirs = []*Member{{Store: d.stores[0]}}, nil
+	} else {
+		for _, part := range d.plan.Stores {
+			members = append(members, &Member{Store: d.store(part.StoreID)})
+		}
+	}
 	err = ask.Each(ctx, members, perHost, func(ctx context.Context, _ int, m *Member) error {
 		if err := agent.TakePlan.Do(ctx, m, sent); err != nil {
 			return err
 		}
 		p, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: metas,
-			Dirs: dirs, Elapsed: time.Since(d.began), Unasked: d.o.Confirm == nil})
+			Dirs: dirs, Elapsed: time.Since(d.began), Unasked: d.o.Confirm == nil,
+			Recall: d.mode.onePart})
 		if err == nil {
 			m.Prepared = *p
 		}
@@ -132,7 +137,9 @@ func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) 
 		if !m.Changes {
 			return nil
 		}
-		ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
+		if !d.mode.onePart {
+			ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
+		}
 		p, err := agent.MakePreview.Of(ctx, m, ask.None{})
 		if err == nil {
 			m.Preview, m.Problems, m.Work = p.Preview, p.Problems, p.Work

@@ -29,7 +29,7 @@ func (a *App) limits(ctx context.Context, dirs []string) error {
 	}
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
-	if _, err := askOpenForLimits.All(ctx, stores, ask.None{}, nil); err != nil {
+	if _, err := askOpenFor.All(ctx, stores, forLimits, nil); err != nil {
 		return err
 	}
 	l, err := rewindlimits.Find(ctx, stores, pd, rewindlimits.Options{Memory: int64(a.Memory),
@@ -38,15 +38,4 @@ func (a *App) limits(ctx context.Context, dirs []string) error {
 		return err
 	}
 	return a.OutputDoc(l, evidence.All(l))
-}
-
-var askOpenForLimits = ask.New("limits/open", Job.openForLimits)
-
-func (j Job) openForLimits(context.Context, ask.None) (ask.None, error) {
-	s, err := j.OpenStore(j.Dir, j.ReadOptions().PastDamage())
-	if err == nil {
-		j.local.Defer(func() error { j.closeStore(s); return nil })
-		rewindlimits.Attach(j.local, s)
-	}
-	return ask.None{}, err
 }

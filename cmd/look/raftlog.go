@@ -56,18 +56,13 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	if a.JSON {
 		o.Format = "json"
 	}
-	return printFrom(cmd.Context(), a, dir, askRaftLog, o)
+	return printFrom(cmd.Context(), a, dir, forRaftLog, askRaftLog, o)
 }
 
-var askRaftLog = ask.NewStream("raft-log", ask.Writes(Job.printRaftLog))
+var askRaftLog = ask.NewStream("raft-log", ask.Writes(opened.printRaftLog))
 
-func (a Job) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) error {
-	s, err := a.OpenStore(a.Dir, a.readAll())
-	if err != nil {
-		return err
-	}
-	defer a.closeStore(s)
-	res, err := show.RaftLogOf(s, o.Region)
+func (a opened) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) error {
+	res, err := show.RaftLogOf(a.s, o.Region)
 	if err != nil {
 		return err
 	}
@@ -89,7 +84,7 @@ func (a Job) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) e
 			return err
 		}
 	}
-	err = show.RaftLog(ctx, s, res, o.RaftLogOptions, emit)
+	err = show.RaftLog(ctx, a.s, res, o.RaftLogOptions, emit)
 	if e := raftLogEnd(ctx, out, res, o.Format, err); err == nil {
 		err = e
 	}

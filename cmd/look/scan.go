@@ -56,17 +56,12 @@ func (a *App) scan(cmd *cobra.Command, dir string, o *rawScanFlags) error {
 		return err
 	}
 	o.JSON = a.JSON
-	return printFrom(cmd.Context(), a, dir, askScan, o)
+	return printFrom(cmd.Context(), a, dir, forRecords, askScan, o)
 }
 
-var askScan = ask.NewStream("scan", ask.Writes(Job.printRecords))
+var askScan = ask.NewStream("scan", ask.Writes(opened.printRecords))
 
-func (a Job) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) error {
-	s, err := a.OpenStore(a.Dir, a.readRows())
-	if err != nil {
-		return err
-	}
-	defer a.closeStore(s)
+func (a opened) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	emit := func(r *show.RawRecord) error {
 		_, err := fmt.Fprintln(out, recordText(r))
@@ -76,7 +71,7 @@ func (a Job) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) err
 		emit = console.JSONEach[show.RawRecord](out, "[\n")
 	}
 	n, bad := 0, 0
-	err = show.RawScan(ctx, s, o.RawScanOptions, func(r *show.RawRecord) error {
+	err := show.RawScan(ctx, a.s, o.RawScanOptions, func(r *show.RawRecord) error {
 		n++
 		if r.Unreadable() {
 			bad++
@@ -105,20 +100,6 @@ func (a Job) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) err
 			Reason: fmt.Sprintf("%d of %d records cannot be read", bad, n)}
 	}
 	return nil
-}
-
-// printFrom prints the output of a question to one directory.
-func printFrom[A any](ctx context.Context, a *App, dir string, q ask.Question[A, ask.None],
-	arg A) error {
-	places, err := a.Reach([]string{dir})
-	if err != nil {
-		return err
-	}
-	return q.Copy(ask.WithSay(ctx, a.Say), a.At(places[0]), arg,
-		console.WriterFunc(func(p []byte) error {
-			_, err := a.Stdout.Write(p)
-			return base.IO("write", "the output", err)
-		}))
 }
 
 // recordText prints a record in one line: key, decoded key, file, value.

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -30,7 +29,7 @@ func (a *app) applyCmd() *cobra.Command {
 		if len(args) != 1 || len(o.pd) > 0 {
 			return a.applyAll(cmd.Context(), args, &o)
 		}
-		return a.apply(cmd, args[0], &o)
+		return a.apply(cmd.Context(), args[0], &o)
 	})
 	cmd.Args = dirsOrPD(&o.pd)
 	f := cmd.Flags()
@@ -43,32 +42,59 @@ func (a *app) applyCmd() *cobra.Command {
 	return cmd
 }
 
-func (a *app) apply(cmd *cobra.Command, dir string, o *applyOptions) error {
-	p, err := a.planFile(o.plan)
+// apply carries out the part of one store.
+func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
+	p, forced, err := a.givenPlan(o)
 	if err != nil {
 		return err
 	}
-	ao := repair.ApplyOptions{Plan: p, DryRun: o.dryRun, Threads: a.Threads,
-		Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say}
-	if ao.Force, err = parseForce(o.force); err != nil {
+	stores, err := a.Reach([]string{dir})
+	if err != nil {
 		return err
 	}
-	screen := a.afterPlan("apply", p.Forced, slices.Collect(maps.Keys(ao.Force)))
+	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
-	ao.Preview = func(r *agent.Result) {
-		shown = r.Problems
-		a.ShowDoc(screen.Apply(p, r))
+	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
+		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say}
+	to.Show = func(s *repair.Summary) {
+		for _, tail := range s.DroppedTails {
+			a.Say("note: %s", tail)
+		}
+		for _, r := range s.Stores {
+			if !r.DoneBefore {
+				shown = r.Problems
+				a.ShowDoc(screen.Apply(p, r))
+			}
+		}
 	}
 	if !o.yes {
-		ao.Confirm = func() (bool, error) { return a.Ask("Change this store?", false) }
+		to.Confirm = func(*repair.Summary) (bool, error) {
+			return a.Ask("Change this store?", false)
+		}
 	}
-	res, err := repair.Apply(cmd.Context(), a.FS, dir, a.ScanOptions(), ao)
+	a.Track(stores)
+	res, err := repair.Apply(ctx, a.At(stores[0]), to)
 	if err == nil && o.out != "" && !o.dryRun {
-		err = a.writeJSON(o.out, res)
+		err = commit.WriteJSON(a.FS, o.out, res)
 	}
 	return outcome(a, res, a.refusal(screen, shown, err), func(r *agent.Result) *console.Doc {
-		return screen.ApplyEnd(p, r, dir, o.plan, o.out)
+		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
 	})
+}
+
+// givenPlan returns the plan of apply, and the problems of --force. It makes sure that the result
+// can be written.
+func (a *app) givenPlan(o *applyOptions) (p *plan.Plan, forced []string, err error) {
+	if p, err = a.planFile(o.plan); err != nil {
+		return nil, nil, err
+	}
+	if o.out != "" {
+		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
+			return nil, nil, err
+		}
+	}
+	force, err := parseForce(o.force)
+	return p, slices.Collect(maps.Keys(force)), err
 }
 
 // planFile reads --plan.
@@ -76,17 +102,7 @@ func (a *app) planFile(path string) (*plan.Plan, error) {
 	if path == "" {
 		return nil, console.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
-	return console.ReadOwn(a.App.App, path, agent.ReadPlan)
-}
-
-// writeJSON writes the file of -o.
-func (a *app) writeJSON(path string, v any) error {
-	return a.WriteOwn(path, func(fs base.FS, path string) error {
-		if err := report.MayReplace(fs, path, report.ResultFile); err != nil {
-			return err
-		}
-		return commit.WriteJSON(fs, path, v)
-	})
+	return agent.ReadPlan(a.FS, path)
 }
 
 func (a *app) releaseCmd() *cobra.Command {
@@ -109,13 +125,13 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	if err != nil {
 		return err
 	}
-	stores, sent, err := a.reachWithPlan(paths, p, file)
+	stores, err := a.Reach(paths)
 	if err != nil {
 		return err
 	}
-	ro := releaseArgs{Plan: sent}
+	ro := releaseArgs{Plan: send(p, file)}
 	var dirs []console.Store
-	results, err := askResults.All(ctx, a.AtAll(stores), sent, nil)
+	results, err := askResults.All(ctx, a.AtAll(stores), ro.Plan, nil)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -17,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 // keepPlan ends a dry run of recover that has -o.
@@ -45,16 +43,7 @@ func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 // applyAll carries out a whole plan as recover does: all stores are fenced before the first one
 // changes. It leaves the comparison of the replicas, and the fences, to release.
 func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) error {
-	p, err := a.planFile(o.plan)
-	if err != nil {
-		return err
-	}
-	if o.out != "" {
-		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
-			return err
-		}
-	}
-	force, err := parseForce(o.force)
+	p, forced, err := a.givenPlan(o)
 	if err = cmp.Or(err, a.OneStore(dirs)); err != nil {
 		return err
 	}
@@ -73,7 +62,6 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	if len(stores) == 0 {
 		return a.applyToPD(ctx, p, o)
 	}
-	forced := slices.Collect(maps.Keys(force))
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,

@@ -117,11 +117,11 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 	if err != nil {
 		return err
 	}
-	ro, err := a.collectArgs(o, stores, evidence)
+	ro, err := a.collectArgs(o, evidence)
 	if err != nil {
 		return err
 	}
-	if o.answer != "" && len(ro.Answer.plan.AllQuestions()) == 0 {
+	if o.answer != "" && len(ro.Answer.File.AllQuestions()) == 0 {
 		// a script takes the same steps for every plan
 		if err := base.WriteOutputBytes(a.FS, o.out, nil); err != nil {
 			return err
@@ -177,8 +177,7 @@ type collectArgs struct {
 	PDDirs                      []string
 }
 
-func (a *app) collectArgs(o *collectOptions, stores []console.Store,
-	evidence *show.PDEvidence) (c collectArgs, err error) {
+func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c collectArgs, err error) {
 	c.Now, c.Quick, c.RaftLost = a.Now(), o.quick, o.raftLost || o.answer != ""
 	if evidence != nil {
 		c.PDDirs = evidence.Dirs
@@ -200,9 +199,7 @@ func (a *app) collectArgs(o *collectOptions, stores []console.Store,
 		if err != nil {
 			return c, err
 		}
-		sent, err := a.send(p, o.answer, stores)
-		c.Answer = &sent
-		return c, err
+		c.Answer = new(send(p, o.answer))
 	}
 	return c, nil
 }
@@ -215,10 +212,7 @@ func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
 	if c.Answer == nil {
 		return ro, nil
 	}
-	p, err := c.Answer.read()
-	if err != nil {
-		return ro, err
-	}
+	p := c.Answer.File.Plan
 	ro.Questions, ro.PlanID, ro.ToTS = p.AllQuestions(), p.PlanID, p.ToTS
 	ro.Plan, ro.Strict = p, p.ToTS != 0 && !p.Heals()
 	ro.Healed = func(store uint64) bool {

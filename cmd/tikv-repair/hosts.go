@@ -9,12 +9,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/remotestore"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 // runBeside are the commands that run beside a remote store as a whole, if it is their only
 // argument. All other commands call the far ends of their stores.
-var runBeside = []string{"mend", "apply", "apply-tail", "cut-tail", "tombstone", "set-peers"}
+var runBeside = []string{"mend", "apply-tail", "cut-tail", "tombstone", "set-peers"}
 
 // onHosts lets a command take HOST:DIR.
 func (a *app) onHosts(cmd *cobra.Command) {
@@ -23,15 +22,8 @@ func (a *app) onHosts(cmd *cobra.Command) {
 		return
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || !remote.Parse(args[0]).Remote() ||
-			cmd.Name() == "apply" && cmd.Flag("pd").Changed {
+		if len(args) != 1 || !remote.Parse(args[0]).Remote() {
 			return run(cmd, args)
-		}
-		// The far end cannot see which file its result would replace.
-		if out := cmd.Flag("output"); out != nil && out.Changed {
-			if err := report.MayReplace(a.FS, out.Value.String(), report.ResultFile); err != nil {
-				return err
-			}
 		}
 		stores, err := a.Reach(args)
 		if err != nil {

@@ -15,38 +15,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// sentPlan is a plan on its way to the stores. Far ends get the file, and check its hash as apply
-// does.
+// sentPlan is a plan on its way to the stores, with the name of its file.
 type sentPlan struct {
 	Path string
-	File []byte
-	plan *plan.Plan
+	File agent.PlanFile
 }
 
-func (s sentPlan) read() (*plan.Plan, error) {
-	if s.plan != nil {
-		return s.plan, nil
-	}
-	return console.ReadBytes(s.Path, s.File, agent.ReadPlan)
-}
-
-// send prepares the plan p of a file for the stores.
-func (a *app) send(p *plan.Plan, file string, stores []console.Store) (s sentPlan, err error) {
-	if s = (sentPlan{Path: file, plan: p}); anyRemote(stores) {
-		s.File, err = base.ReadSupplied(a.FS, file, agent.MaxPlanFile)
-	}
-	return s, err
-}
-
-func (a *app) reachWithPlan(args []string, p *plan.Plan, file string) ([]console.Store, sentPlan,
-	error) {
-	stores, err := a.Reach(args)
-	if err != nil {
-		return nil, sentPlan{}, err
-	}
-	sent, err := a.send(p, file, stores)
-	return stores, sent, err
-}
+func send(p *plan.Plan, file string) sentPlan { return sentPlan{file, agent.PlanFile{Plan: p}} }
 
 func anyRemote(stores []console.Store) bool {
 	return slices.ContainsFunc(stores, func(s console.Store) bool { return s.Session != nil })
@@ -65,11 +40,7 @@ var askResults = ask.New("results", readResults).Checked(
 	func(_ sentPlan, all []*agent.Result) bool { return !slices.Contains(all, nil) })
 
 func readResults(j look.Job, _ context.Context, s sentPlan) ([]*agent.Result, error) {
-	p, err := s.read()
-	if err != nil {
-		return nil, err
-	}
-	return backup.ReadResults(j.FS, j.Dir, p)
+	return backup.ReadResults(j.FS, j.Dir, s.File.Plan)
 }
 
 type releaseArgs struct {
@@ -82,15 +53,12 @@ type releaseArgs struct {
 var askRelease = ask.New("release", releaseStore).Checked(ask.NotNil)
 
 func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Released, error) {
-	p, err := o.Plan.read()
-	if err != nil {
-		return nil, err
-	}
 	if o.ask == nil {
 		o.ask = func() (bool, error) { return o.Yes, nil }
 	}
-	r, err := backup.Release(j.FS, j.Dir, backup.ReleaseOptions{Plan: p, Results: o.Results,
-		Overrides: j.ScanOptions().Overrides, Memory: int64(j.Memory), Confirm: o.ask})
+	r, err := backup.Release(j.FS, j.Dir, backup.ReleaseOptions{Plan: o.Plan.File.Plan,
+		Results: o.Results, Overrides: j.ScanOptions().Overrides, Memory: int64(j.Memory),
+		Confirm: o.ask})
 	if r != nil {
 		r.Dir = j.Name
 	}

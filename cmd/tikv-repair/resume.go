@@ -59,11 +59,11 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach = a.StepsDirs
 	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
-		at, sent, err := a.reachWithPlan([]string{path}, p, o.Plan)
+		at, err := a.Reach([]string{path})
 		if err != nil {
 			return nil, err
 		}
-		return askResults.Of(cmd.Context(), a.At(at[0]), sent)
+		return askResults.Of(cmd.Context(), a.At(at[0]), send(p, o.Plan))
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }

@@ -57,33 +57,14 @@ func withMock(t *testing.T, control *vfs.MemFS, line string,
 func TestHostGetsOnlyWhatTheLineNames(t *testing.T) {
 	t.Parallel()
 	errands := map[string]func(a *console.App, path string) error{
-		"read": func(a *console.App, path string) error {
-			b, err := console.ReadOwn(a, path, base.ReadFile)
-			if err == nil && string(b) != path {
-				t.Errorf("%s contains %q", path, b)
-			}
-			return err
-		},
-		"write": func(a *console.App, path string) error {
-			return a.WriteOwn(path, func(fs base.FS, path string) error {
-				return base.WriteFileSync(fs, path, []byte("new"), "")
-			})
-		},
 		"reach": func(a *console.App, place string) error {
 			_, err := a.ReachFlag(place)
 			return err
 		},
 	}
-	const verify = "verify --plan /plan -o /proof --html /page --log-file /log"
 	const mend = "mend --pd /pd --other-store h2:/data"
 	for _, c := range []struct{ command, errand, allowed, forbidden string }{
-		{verify, "read", "/plan", "/secret /proof /log /plan/../secret"},
-		{verify, "write", "/proof /page", "/secret /plan /log /new"},
-		{verify, "reach", "", "/plan /pd h2:/data"},
-		{mend, "read", "", "/secret /pd/file"},
-		{mend, "write", "", "/pd/file /pd"},
 		{mend, "reach", "/pd h2:/data", "/ /pd/file h2:/ root@h2:/data h3:/data"},
-		{"scan --cf lock", "read", "", "/plan"},
 	} {
 		for i, path := range strings.Fields(c.allowed + " " + c.forbidden) {
 			control, granted := controlHost(t), false

@@ -16,6 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -44,14 +46,15 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	if err := a.OneStore(args); err != nil {
 		return err
 	}
-	stores, sent, err := a.reachWithPlan(args, p, o.plan)
+	stores, err := a.Reach(args)
 	if err != nil {
 		return err
 	}
 	v := verifiedPlan{PlanID: p.PlanID, Differ: []verify.Violation{}, Consistency: p.Consistency}
 	problems := 0
 	a.Track(stores)
-	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores), proofArgs{sent, o.hash}, nil)
+	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores),
+		proofArgs{send(p, o.plan), o.hash}, nil)
 	if err != nil {
 		return err
 	}
@@ -60,7 +63,10 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		a.Page.Violations(proof.Violations)
 	}
 	if o.out != "" {
-		if err := a.writeJSON(o.out, v.Stores[0]); err != nil {
+		if err := report.MayReplace(a.FS, o.out, report.ResultFile); err != nil {
+			return err
+		}
+		if err := commit.WriteJSON(a.FS, o.out, v.Stores[0]); err != nil {
 			return err
 		}
 	}
@@ -91,10 +97,7 @@ var askProof = ask.New("verify/plan", proof).Checked(ask.NotNil)
 
 // proof verifies a store, or reads the result of a verify on another machine.
 func proof(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
-	p, err := o.Plan.read()
-	if err != nil {
-		return nil, err
-	}
+	p := o.Plan.File.Plan
 	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
 	arg := a.Dir
 	st, err := a.FS.Stat(arg)

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -15,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // PlanFile is a plan that travels as its file, whose hash the receiver checks.
@@ -68,6 +66,8 @@ type Preparation struct {
 	Elapsed time.Duration   // since the command began
 	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	Unasked bool
+	// Recall: the store takes its lost identity and region records from the plan.
+	Recall bool
 }
 
 // Prepared describes the planned change of one store.
@@ -103,6 +103,12 @@ func (p *Prepared) Locate(h ask.Host) {
 var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
 func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
+	if s := a.opened; r.Recall {
+		if err := identifyBy(a.plan, s.Store); err != nil {
+			return nil, a.stopped(err)
+		}
+		s.problems = report.StoreProblems(s.Store)
+	}
 	p := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
 	p.quick, p.alone, p.unasked = a.job.Quick, a.job.Alone, r.Unasked
 	p.Result.PDDirs, p.Result.RepairDirs = r.PDDirs, r.Dirs
@@ -114,7 +120,7 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 		if err := commit.Blocked(p.Store, a.plan); err != nil {
 			return nil, a.stopped(err)
 		}
-		p.hashes = verify.Compares(a.plan)
+		p.hashes, a.o.StayFenced = verify.Compares(a.plan), a.plan.Busy() > 1
 	}
 	done, err := p.resume(a.o)
 	if err == nil && !done {
@@ -165,22 +171,4 @@ func (a *planned) complete(ctx context.Context, o *Options) error {
 	problem.Sort(a.Problems)
 	a.Result.Problems = problem.Describe(a.Problems)
 	return nil
-}
-
-// PartOf plans the part of a plan for a store that apply changes by itself.
-func PartOf(ctx context.Context, s *scan.Store, p *plan.Plan, j Job, unasked bool,
-	o *Options) (*Part, error) {
-	if err := cmp.Or(identifyBy(p, s), commit.Blocked(s, p)); err != nil {
-		return nil, err
-	}
-	a := newPlanned(&opened{Store: s, problems: report.StoreProblems(s)}, p, j.Threads, j.Memory)
-	a.unasked, a.hashes = unasked, verify.Compares(p)
-	if done, err := a.resume(o); done || err != nil {
-		return &a.Part, err
-	}
-	err := a.edit(ctx, o)
-	if err == nil {
-		err = a.complete(ctx, o)
-	}
-	return &a.Part, err
 }

@@ -81,7 +81,7 @@ func Edit(ctx context.Context, fs base.FS, dir string, so scan.Options, o Option
 			o.Preview(e.Result)
 		}
 	}
-	err := repair.One(ctx, fs, dir, ro, nil, func() (*scan.Store, error) {
+	err := repair.One(ctx, fs, dir, ro, func() (*scan.Store, error) {
 		if o.Args.OpensDamaged() {
 			return commit.OpenDamaged(so, open)
 		}

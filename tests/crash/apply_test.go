@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -121,8 +122,8 @@ func (q quorumLost) applying(t *testing.T, p *plan.Plan) option {
 	return func(w *world) {
 		w.before, w.stays = before, true
 		w.edit = func(fs base.FS, at time.Time) (*agent.Rewind, error) {
-			res, err := repair.Apply(context.Background(), fs, dataDir, scan.Options{},
-				repair.ApplyOptions{Plan: p, Threads: 1, Now: at})
+			res, err := edits.Apply(context.Background(), fs, dataDir,
+				repair.ClusterOptions{Given: p, Threads: 1, Now: at})
 			if res == nil {
 				return nil, err
 			}

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine"
@@ -28,8 +26,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // scene is a repair that a release has begun, on the stores of a fixture.
@@ -160,7 +160,7 @@ func TestOutdatedPlan(t *testing.T) {
 	p, err := agent.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))
 	must(t, err)
 	p.Outdated = "it ends a merge"
-	_, err = repair.Apply(t.Context(), fs, "/store1", scan.Options{}, repair.ApplyOptions{Plan: p})
+	_, err = edits.Apply(t.Context(), fs, "/store1", repair.ClusterOptions{Given: p})
 	if !errors.Is(err, base.ErrPlanMismatch) ||
 		!strings.HasPrefix(base.Next(err), "tikv-repair undo DIR") ||
 		!strings.Contains(base.Next(err), "tikv-repair recover") {

@@ -6,11 +6,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -58,9 +58,10 @@ func TestTimesOfAResult(t *testing.T) {
 	p, _ := f.decide()
 	const pause = 1200 * time.Millisecond
 	for _, dry := range []bool{true, false} {
-		res, err := repair.Apply(t.Context(), fixtures.Disk(f.fs), "/store2", scan.Options{},
-			repair.ApplyOptions{Plan: p, Force: young, Threads: 2, Now: now, DryRun: dry,
-				Preview: func(*agent.Result) { time.Sleep(pause) }})
+		res, err := edits.Apply(t.Context(), fixtures.Disk(f.fs), "/store2",
+			repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: young},
+				Threads: 2, Now: now, DryRun: dry,
+				Show: func(*repair.Summary) { time.Sleep(pause) }})
 		must(t, err)
 		if res.Seconds < pause.Seconds() {
 			t.Errorf("dry run %v: %.3f s", dry, res.Seconds)

@@ -20,7 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -92,11 +92,12 @@ func (f *fleet) decide() (*plan.Plan, int) {
 }
 
 // young accepts that most rows of a history are younger than T: they begin in an empty cluster.
-var young = map[string]bool{"nothing-left": true, "most-rows-lost": true}
+var young = []string{"nothing-left", "most-rows-lost"}
 
 func (f *fleet) apply(p *plan.Plan, dir string) (*agent.Result, error) {
-	return repair.Apply(f.t.Context(), fixtures.Disk(f.fs), dir, scan.Options{},
-		repair.ApplyOptions{Plan: p, Force: young, Threads: 2, Now: now, Version: "test"})
+	return edits.Apply(f.t.Context(), fixtures.Disk(f.fs), dir,
+		repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: young},
+			Threads: 2, Now: now, Version: "test"})
 }
 
 func (f *fleet) release(p *plan.Plan, dir string, results ...string) (*backup.Released, error) {

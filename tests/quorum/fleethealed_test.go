@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -71,8 +72,8 @@ func (s subset) applied(t testing.TB, mem *vfs.MemFS, p *plan.Plan) {
 	t.Helper()
 	var results []*agent.Result
 	for _, dir := range s.survive {
-		r, err := repair.Apply(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
-			repair.ApplyOptions{Plan: p, Threads: 2, Now: now, Version: "test"})
+		r, err := edits.Apply(t.Context(), fixtures.Disk(mem), dir,
+			repair.ClusterOptions{Given: p, Threads: 2, Now: now, Version: "test"})
 		if err != nil {
 			t.Fatalf("%v\nnext: %s", err, base.Next(err))
 		}

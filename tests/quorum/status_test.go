@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -70,8 +70,8 @@ func TestStatusOfAPlan(t *testing.T) {
 		}
 	}
 	broken := stuck{fixtures.Disk(f.fs), "/db/CURRENT"}
-	_, err := repair.Apply(t.Context(), broken, dir, scan.Options{},
-		repair.ApplyOptions{Plan: p, Threads: 2, Now: now})
+	_, err := edits.Apply(t.Context(), broken, dir,
+		repair.ClusterOptions{Given: p, Threads: 2, Now: now})
 	if !errors.Is(err, base.ErrPartial) || !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
 	}
@@ -101,8 +101,8 @@ func TestAnotherPathIsTheSameStore(t *testing.T) {
 		t.Fatal(ok, err)
 	}
 	before := tree(t, moved, elsewhere, false)
-	if res, err := repair.Apply(t.Context(), fixtures.Disk(moved), elsewhere, scan.Options{},
-		repair.ApplyOptions{Plan: p, Threads: 2, Now: now}); err != nil ||
+	if res, err := edits.Apply(t.Context(), fixtures.Disk(moved), elsewhere,
+		repair.ClusterOptions{Given: p, Threads: 2, Now: now}); err != nil ||
 		res.State != commit.StateDone {
 		t.Fatal(res, err)
 	}

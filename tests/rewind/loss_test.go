@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -24,8 +22,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // defaultKeys are keys of the default column family: of the values that a reader at T needs, and of
@@ -223,13 +223,13 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 	if p, err = agent.ReadPlan(fs, "/plan"); err != nil {
 		t.Fatal(err)
 	}
-	o := repair.ApplyOptions{Plan: p, Now: now}
-	if _, err := repair.Apply(t.Context(), fs, dataDir, scan.Options{}, o); !errors.Is(err,
+	o := repair.ClusterOptions{Given: p, Now: now}
+	if _, err := edits.Apply(t.Context(), fs, dataDir, o); !errors.Is(err,
 		base.ErrProblems) ||
 		!strings.Contains(err.Error(), "nothing-left: ") {
 		t.Errorf("%v", err)
 	}
-	o.Force = map[string]bool{"nothing-left": true}
+	o.Plan.Forced = []string{"nothing-left"}
 	// A store whose fence stays is not done.
 	fenced := fixtures.Disk(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpRemove && strings.HasSuffix(op.Path, engine.PanicMark) {
@@ -237,11 +237,11 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 		}
 		return nil
 	})))
-	if res, err := repair.Apply(t.Context(), fenced, dataDir, scan.Options{},
+	if res, err := edits.Apply(t.Context(), fenced, dataDir,
 		o); err == nil || res != nil {
 		t.Errorf("still fenced: %+v, %v", res, err)
 	}
-	if res, err := repair.Apply(t.Context(), fs, dataDir, scan.Options{}, o); err != nil ||
+	if res, err := edits.Apply(t.Context(), fs, dataDir, o); err != nil ||
 		res.State != commit.StateDone {
 		t.Errorf("accepted: %v", err)
 	}
