@@ -116,13 +116,18 @@ func stageOf(t *testing.T, mem vfs.FS) stage {
 // The disk fails from each write on. The fence comes first and goes last, and the raft store
 // changes before the database. The error tells whether the store is fenced, and a rerun finishes.
 func TestOrderOfWrites(t *testing.T) {
+	t.Run("raft-engine", func(t *testing.T) { testOrderOfWrites(t, fixture) })
+	t.Run("raft RocksDB", func(t *testing.T) { testOrderOfWrites(t, "single-raftdb") })
+}
+
+func testOrderOfWrites(t *testing.T, fixture string) {
 	order := []stage{{}, {fence: true}, {fence: true, raftStore: true}, {true, true, true},
 		{raftStore: true, database: true}}
 	done := order[len(order)-1]
 	var writes atomic.Int64
 	must(t, run(t, fixtures.FailFrom(fixtures.Mem(t, fixture), 0, &writes), "first"))
 	at, seen := 0, map[stage]bool{}
-	for n := range fixtures.Every(8, 1, writes.Load()) {
+	for n := range fixtures.Every(12, 1, writes.Load()) {
 		mem := fixtures.Mem(t, fixture)
 		failing := fixtures.FailFrom(mem, n, new(atomic.Int64))
 		err := Stopped(failing, dir, "test", true, run(t, failing, "first"))
@@ -204,6 +209,9 @@ func TestVerifyPublishedComparesTheRaftStore(t *testing.T) {
 	_, err = c.Commit(t.Context(), tx, quiet)
 	must(t, err)
 	must(t, VerifyPublished(c.Store, tx, c.Raft))
+	if tx.J.Proof == "" || tx.J.Proof == old {
+		t.Errorf("the journal has the digest %q", tx.J.Proof)
+	}
 
 	tx.J.Proof = old
 	if err := VerifyPublished(c.Store, tx, nil); !errors.Is(err, base.ErrPartial) {
