@@ -121,6 +121,9 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 			if same(other) {
 				dirs, files, bytes = dirs+1, files+other.SavedFiles, bytes+other.SavedBytes
 				states = append(states, other.State)
+				if b.Command == "clean" { // PD's share of a repair is a clean with the repair's id
+					b = other
+				}
 			}
 		}
 		slices.Sort(states)
