@@ -30,7 +30,9 @@ func (pl *planner) consistency() *plan.Consistency {
 	}
 	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
 		c.TS, c.Newest, c.Price = min(cmp.Or(c.TS, at), at), f.Newest, f.Price
-	} else if c.TS != 0 && c.TS < at && !c.Unanswered {
+	} else if c.TS != 0 && c.TS < at && c.Unanswered {
+		pl.askPriceEarly(c.TS)
+	} else if c.TS != 0 && c.TS < at {
 		if pl.price(c); c.TS == 0 {
 			c.Behind, c.Idle = plan.Tables{}, pl.Tables(append(idle, behind...))
 		}
@@ -133,10 +135,27 @@ func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	return curable
 }
 
+func (pl *planner) newerQuestion(at mvcc.TS) *plan.Question {
+	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), pl.StoreIDs(),
+		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
+}
+
+// askPriceEarly saves a round: the answers about transactions rarely move the consistent time. The
+// answers about replicas often do.
+func (pl *planner) askPriceEarly(at mvcc.TS) {
+	for _, q := range pl.ask {
+		if !plan.AskKey.Is(*q) && !plan.AskCommits.Is(*q) {
+			return
+		}
+	}
+	if pl.HasActivity() {
+		pl.ev.has(pl.newerQuestion(at), false)
+	}
+}
+
 // price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
 func (pl *planner) price(c *plan.Consistency) {
-	q := plan.AskNewer.Pose(fmt.Sprintf("newer-%s", c.TS), pl.StoreIDs(),
-		"how many transactions committed after "+c.TS.String(), plan.TimeQuery{At: c.TS})
+	q := pl.newerQuestion(c.TS)
 	if !pl.HasActivity() || !pl.ev.has(q, pl.opt.Consistent) {
 		return
 	}

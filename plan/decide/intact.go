@@ -33,6 +33,8 @@ type prover struct {
 	safePoint mvcc.TS
 	exact     bool
 	raw       bool // a store has data of RawKV
+	// hopes: sums that have yet to come count as equal. Only the questions of such a prover count.
+	hopes bool
 }
 
 // withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps. It
@@ -42,15 +44,11 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 		return in, proofs{}
 	}
 	x := newProver(f, in, opt)
-	for r := range in.Regions() {
-		if !slices.ContainsFunc(r.Live, x.whole) {
-			x.byEachOther(r.Live)
-		}
-	}
-	for _, p := range in.Peers {
-		if x.suspect(p) && x.byWhole(p) {
-			x.proven[p] = true
-		}
+	if x.prove(in); len(x.ask) > 0 {
+		// A replica that is proven intact proves others. To save a round, ask for their sums, too.
+		next := newProver(f, in, opt)
+		next.ask, next.hopes = x.ask, true
+		next.prove(in)
 	}
 	in.Peers = slices.Clone(in.Peers)
 	for i, p := range in.Peers {
@@ -89,6 +87,19 @@ func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
 		}
 	}
 	return x
+}
+
+func (x *prover) prove(in plan.Input) {
+	for r := range in.Regions() {
+		if !slices.ContainsFunc(r.Live, x.whole) {
+			x.byEachOther(r.Live)
+		}
+	}
+	for _, p := range in.Peers {
+		if x.suspect(p) && x.byWhole(p) {
+			x.proven[p] = true
+		}
+	}
 }
 
 func (x *prover) rewinds() bool { return x.opt.ToTS != 0 || x.opt.Consistent }
@@ -274,7 +285,9 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
 		}
 	}
-	if open {
+	if open && x.hopes {
+		return [][]*plan.PeerReport{peers}
+	} else if open {
 		return nil
 	}
 	return classes

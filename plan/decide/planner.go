@@ -3,10 +3,12 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
@@ -192,6 +194,9 @@ func (pl *planner) problem(p problem.Problem) { pl.problems = append(pl.problems
 
 // rewind tells whether the plan rewinds the stores to a T.
 func (pl *planner) rewind() bool { return pl.opt.ToTS != 0 }
+
+// lastTS returns the newest timestamp that the result keeps.
+func (pl *planner) lastTS() mvcc.TS { return cmp.Or(pl.opt.ToTS, mvcc.MaxTS) }
 
 // overrides refuses the copies that the options name, and checks --tombstone and --winner.
 func (pl *planner) overrides() {

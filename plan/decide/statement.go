@@ -199,7 +199,7 @@ func (s *statement) openLocks() {
 		return
 	}
 	earliest := map[*piece]mvcc.TS{}
-	for _, t := range s.lockedTxns() {
+	for _, t := range s.lockedTxns(s.lastTS()) {
 		if rolledBack, _ := s.ev.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
 			s.ends.lockCommits[t.StartTS] != 0 {
 			continue

@@ -21,11 +21,11 @@ type locked struct {
 	keys  []string // that its locks name: the primary, and the secondaries of an async commit
 }
 
-// lockedTxns returns the transactions of the reported locks, by start_ts.
-func (pl *planner) lockedTxns() (out []*locked) {
+// lockedTxns returns the transactions of the reported locks, by start_ts, up to until.
+func (pl *planner) lockedTxns(until mvcc.TS) (out []*locked) {
 	all := map[mvcc.TxnKey]*locked{}
 	for _, l := range pl.in.Locks {
-		if pl.rewind() && l.StartTS > pl.opt.ToTS {
+		if l.StartTS > until {
 			continue // in a report that was made without T
 		}
 		k := txn.KeyOf(l.Lock())
@@ -51,8 +51,8 @@ func (pl *planner) transactions() {
 	pl.ev = pl.newAnswered()
 	pl.findEnds()
 	pl.findTears()
-	j := txn.NewJudge(cmp.Or(pl.opt.ToTS, mvcc.MaxTS), pl.ev)
-	all := pl.lockedTxns()
+	j := txn.NewJudge(pl.lastTS(), pl.ev)
+	all := pl.lockedTxns(pl.lastTS())
 	for _, t := range all {
 		for _, l := range t.locks {
 			j.Note(txn.LockAt{UserKey: l.Key, Lock: l.Lock()})
@@ -64,13 +64,12 @@ func (pl *planner) transactions() {
 	if !pl.rewind() && !lags {
 		all = slices.DeleteFunc(all, func(t *locked) bool { return !pl.mayBeStuck(t) })
 	}
-	needed := func(t *locked) bool {
-		return pl.rewind() || lags && (pl.opt.Consistent || pl.mayBeStuck(t))
-	}
+	// Without a rewind, a plan without the answers only leaves the locks as they are.
+	needed := pl.rewind() || lags && pl.opt.Consistent
 	searched := !pl.rewind() && !lags || pl.searchCommits(j, all)
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range all {
-		v, answered := pl.verdict(j, t, needed(t))
+		v, answered := pl.verdict(j, t, needed)
 		if pl.rewind() {
 			pl.txns = append(pl.txns,
 				txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
@@ -95,19 +94,31 @@ func (pl *planner) transactions() {
 // searchCommits asks all stores for commit records of the transactions, at keys that no lock names.
 // It returns false if the answers are missing.
 func (pl *planner) searchCommits(j *txn.Judge, all []*locked) bool {
-	q := plan.CommitsQuery{Until: cmp.Or(pl.opt.ToTS, mvcc.MaxTS)}
-	for _, t := range all {
-		if j.Late(t.TxnKey) == "" {
-			q.Starts = append(q.Starts, t.StartTS)
-		}
-	}
-	if q.Starts = slices.Compact(q.Starts); len(q.Starts) == 0 || !pl.HasActivity() {
+	q := pl.commitsQuestion(pl.lastTS(), slices.DeleteFunc(slices.Clone(all),
+		func(t *locked) bool { return j.Late(t.TxnKey) != "" }))
+	if q == nil || !pl.HasActivity() {
 		return true
 	}
-	id := fmt.Sprintf("commits-%s-%s", q.Until, plan.FingerprintOf(fmt.Append(nil, q.Starts)))
-	return pl.ev.has(plan.AskCommits.Pose(id, pl.StoreIDs(),
-		"whether transactions with locks have committed at other keys", q),
-		pl.rewind() || pl.opt.Consistent)
+	// The plan that has found T has asked about all locks, and about all times.
+	if pl.opt.Found != nil &&
+		pl.answeredBy(pl.commitsQuestion(mvcc.MaxTS, pl.lockedTxns(mvcc.MaxTS))) {
+		return true
+	}
+	return pl.ev.has(q, pl.rewind() || pl.opt.Consistent)
+}
+
+// commitsQuestion returns nil if there is no transaction.
+func (pl *planner) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Question {
+	q := plan.CommitsQuery{Until: until}
+	for _, t := range txns {
+		q.Starts = append(q.Starts, t.StartTS)
+	}
+	if q.Starts = slices.Compact(q.Starts); len(q.Starts) == 0 {
+		return nil
+	}
+	id := fmt.Sprintf("commits-%s-%s", until, plan.FingerprintOf(fmt.Append(nil, q.Starts)))
+	return plan.AskCommits.Pose(id, pl.StoreIDs(),
+		"whether transactions with locks have committed at other keys", q)
 }
 
 // verdict returns the outcome of a transaction, and whether the stores were asked about its keys.
