@@ -51,10 +51,12 @@ type Plan struct {
 	Regions   []RegionPlan     `json:"regions"`
 	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
 	Questions []Question       `json:"questions,omitempty"` // by id
-	// Optional are questions without whose answers the plan is final, too. The answers tell more
-	// about transactions, and about rows of which no replica is left.
+	// Optional are questions without whose answers the plan is final, too. It then assumes the
+	// worst, and may delete replicas that are intact.
 	Optional []Question `json:"optional_questions,omitempty"`
-	Summary  Summary    `json:"summary"`
+	// Unchecked is OpenChecks, for the readers of the file. Plans of older versions lack it.
+	Unchecked []Check `json:"unchecked,omitempty"`
+	Summary   Summary `json:"summary"`
 	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
 	Losses *Losses `json:"losses,omitempty"`
 	// Consistency is nil in plans of older versions.

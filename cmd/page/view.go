@@ -321,6 +321,9 @@ func (v *view) judge(p *Page, failed error) {
 	}
 	v.Mood = "warning"
 	switch harmed := v.Map.harm; {
+	case p.Command == "plan" && p.plan != nil && p.plan.Unchecked != nil:
+		v.Verdict, v.Next = "The plan has questions; its loss is not checked yet", p.Next
+		return
 	case slices.Contains(harmed, allData):
 		v.Mood, but = "error", "data is lost"
 	case c != nil && c.State == plan.TxnsTorn:
@@ -380,7 +383,8 @@ func sentence(s string) string {
 	return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):]
 }
 
-var lossNames = map[string]string{preview.Certain: "Lost", preview.Possible: "May be lost",
+var lossNames = map[string]string{preview.Unchecked: "Not checked yet", preview.Certain: "Lost",
+	preview.Possible: "May be lost",
 	preview.Unlikely: "Probably complete"}
 
 // facts fills the first lines: what the plan does, and what is lost.

@@ -18,14 +18,23 @@ type Fact struct{ Name, Text string }
 
 // The names of facts, from the worst to the best.
 const (
-	Certain  = "certain"
-	Possible = "possible"
-	Unlikely = "unlikely"
+	Unchecked = "unchecked"
+	Certain   = "certain"
+	Possible  = "possible"
+	Unlikely  = "unlikely"
 )
 
-// Losses returns what a plan loses besides the versions newer than its T. It is empty only if the
-// result is proven to be complete. A list of names has about most entries.
+// Losses returns what a plan has not checked, and what it loses besides the versions newer than its
+// T. It is empty only if the result is proven to be complete. A list of names has about most
+// entries.
 func Losses(p *plan.Plan, most int) (out []Fact) {
+	for _, c := range p.OpenChecks() {
+		out = append(out, Fact{Unchecked, c.String()})
+	}
+	return append(out, knownLosses(p, most)...)
+}
+
+func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	if l := p.Loss(); l != nil {
 		out = facts(l, most)
 	} else {
@@ -150,11 +159,15 @@ func counts(l *repair.Loss) *repair.Counts {
 func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
 	rewound, all := Rewound(p, l), Losses(p, s.most)
 	var d *console.Doc
+	verdict := ""
+	if len(all) > 0 && all[0].Name == Unchecked {
+		verdict = ": not checked yet"
+	}
 	switch {
 	case rewound != "":
 		d = s.Section("Data loss%s: %s", scope, rewound)
 	case len(all) > 0:
-		d = s.Section("Data loss")
+		d = s.Section("Data loss%s", verdict)
 	case p.ToTS != 0:
 		d = s.Section("Data loss%s: none; no version is newer than T", scope)
 	default:
@@ -164,11 +177,11 @@ func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
 		s.rewound(d, &l.Logical)
 	}
 	if rewound != "" && len(all) > 0 {
-		d = s.Section("Other data loss")
+		d = s.Section("Other data loss%s", verdict)
 	}
 	fields(d.Brief(), all)
 	fields(d.Verbose(), Losses(p, longest))
-	if l := p.Loss(); l != nil && len(all) > 0 && l.CompleteTables > 0 {
+	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 {
 		s.ifRoomy(d).Field("none", "%s proven complete",
 			count(l.CompleteTables, "table is", "tables are"))
 	}

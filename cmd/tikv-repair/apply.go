@@ -52,6 +52,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
+	a.warnUnchecked(p, o.plan)
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,

@@ -62,6 +62,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	if len(stores) == 0 {
 		return a.applyToPD(ctx, p, o)
 	}
+	a.warnUnchecked(p, o.plan)
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,

@@ -186,6 +186,9 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return err
 	}
 	p := sum.Plan
+	if p.Unchecked = p.OpenChecks(); p.Unchecked != nil {
+		p.Seal()
+	}
 	screen := a.screen("plan", p.Forced)
 	// The screen is the result of plan, so --quiet does not hide it. --json does.
 	screen.Consistent, screen.Quiet = a.planCure(p), a.JSON
@@ -212,32 +215,48 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if reason, next := screen.Refusal(bad); reason != "" {
 		return &base.Error{Class: base.ErrProblems, Op: "plan", Reason: reason, Advice: next}
 	}
-	if out == "" {
+	if out != "" {
+		if err := agent.WritePlan(a.FS, out, p); err != nil {
+			return err
+		}
+	}
+	a.afterPlanning(p, out)
+	return nil
+}
+
+// afterPlanning says what to do with a plan. out is its file; "" if it has none.
+func (a *app) afterPlanning(p *plan.Plan, out string) {
+	questions := text.Plural(len(p.AllQuestions()), "question", "questions")
+	switch {
+	case out == "" && p.Unchecked == nil:
 		a.Say("The plan was not written. To write it: -o FILE")
-		return nil
-	}
-	if err := agent.WritePlan(a.FS, out, p); err != nil {
-		return err
-	}
-	if p.Final && p.ToTS != 0 && !p.Previewed {
-		a.Warn("the stores have yet to count the rows that the rewind deletes; without that, " +
-			"apply can refuse a store after it has changed others")
-	} else if p.Final {
+	case out == "":
+		a.SayNext("The plan was not written. It has %s. Write it with -o FILE. Then, on each "+
+			"store: `collect --answer FILE DIR -o ANSWERS`", questions)
+	case p.Unchecked != nil:
+		a.Say("Written to %s. It has %s. Plan again with the reports and the answers.", out,
+			questions)
+		a.SayNext("Next, on each store: `collect --answer %F DIR -o ANSWERS`", out)
+	default:
 		if len(p.Optional) > 0 {
-			if slices.ContainsFunc(p.Optional, plan.Question.OfGuard) {
-				a.Warn("the stores have yet to show that this plan keeps all rows")
-			}
-			a.SayNext("To learn more about %s, on each store: `collect --answer %F DIR -o ANSWERS`",
-				optionalTopic(p), out)
-			a.Say("Then plan again with the reports and the answers.")
+			a.SayNext("The plan is complete. To learn more about transactions, plan again after: "+
+				"`collect --answer %F DIR -o ANSWERS`", out)
 		}
 		a.SayNext("Written to %s. Next, on each store: `apply --plan %F DIR`", out, out)
-		return nil
 	}
-	a.SayNext("Written to %s. It has %s. Next, on each store: `collect --answer %F DIR -o "+
-		"ANSWERS`", out, text.Plural(len(p.AllQuestions()), "question", "questions"), out)
-	a.Say("Then plan again with the reports and the answers.")
-	return nil
+}
+
+// warnUnchecked warns before apply carries out a plan that answers could still change.
+func (a *app) warnUnchecked(p *plan.Plan, file string) {
+	open := p.OpenChecks()
+	if !p.Final || len(open) == 0 { // apply refuses a plan that is not final
+		return
+	}
+	for _, c := range open {
+		a.Warn("the plan has not checked %s", c)
+	}
+	a.Say("%s", a.Spell(advice.Say("To check that, plan again after this command on each store: "+
+		"`collect --answer %F DIR -o ANSWERS`", file)))
 }
 
 // minResolvedTS returns the newest time up to which a report of PD proves the data complete.
@@ -258,17 +277,6 @@ func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	t := newest.ConsistentTS
 	a.Say("min-resolved-ts is %s = %s: %s", t, t.RFC3339(), newest.ConsistentWhy)
 	return t, nil
-}
-
-// optionalTopic says what the optional questions of a plan are about.
-func optionalTopic(p *plan.Plan) string {
-	if slices.ContainsFunc(p.Optional, plan.AskHeld.Is) {
-		return "rows that the empty regions would delete"
-	}
-	if slices.ContainsFunc(p.Optional, func(q plan.Question) bool { return !q.OfGuard() }) {
-		return "transactions"
-	}
-	return "rows that the plan would delete"
 }
 
 // planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T

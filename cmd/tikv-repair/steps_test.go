@@ -100,10 +100,11 @@ func TestPlanPreviewsRewind(t *testing.T) {
 	s := newCarried(t, "v857-restored3", "/store0", "/store1", "/store2")
 	local := s.run(1, "reset -n --pd /pd "+toTS+s.all())
 	status, out := s.plan(toTS, "")
-	if s.sameLoss(local, out); status != 1 || !strings.Contains(out, "most-rows-lost") {
+	if status != 1 || !strings.Contains(out, "most-rows-lost") {
 		t.Fatalf("status %d\n%s", status, out)
 	}
-	_, results := s.apply(toTS, "--force=most-rows-lost")
+	out, results := s.apply(toTS, "--force=most-rows-lost")
+	s.sameLoss(local, out)
 	out = s.run(0, "release -y --json --plan /plan /store1"+results)
 	if !strings.Contains(out, "regions_compared") || strings.Contains(out, "not_compared") {
 		t.Error(out)

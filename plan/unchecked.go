@@ -1,0 +1,61 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Check is something that a plan cannot know from the reports alone.
+type Check string
+
+// The checks. String explains each.
+const (
+	CheckReplicas     Check = "damaged-replicas"
+	CheckOrphans      Check = "rows-without-replica"
+	CheckTransactions Check = "transactions"
+	CheckDeleted      Check = "deleted-rows"
+	CheckRewind       Check = "rewind"
+	CheckOther        Check = "other"
+)
+
+var checkTexts = map[Check]string{
+	CheckReplicas:     "whether damaged replicas are intact; the plan takes them for lost",
+	CheckOrphans:      "whether a store has rows where the plan makes an empty region",
+	CheckTransactions: "which transactions are torn, or have locks that clients cannot resolve",
+	CheckDeleted:      "whether the kept replicas have all rows that the plan deletes",
+	CheckRewind:       "which rows the rewind deletes; apply can still refuse a store",
+	CheckOther:        "which rows and log entries the stores can give each other",
+}
+
+func (c Check) String() string { return checkTexts[c] }
+
+// checks has the check of each kind of question. That of all other kinds is CheckOther.
+var checks = map[string]Check{
+	string(AskReplicaSum): CheckReplicas, string(AskRecordSum): CheckReplicas,
+	string(AskReport): CheckReplicas, string(AskHeld): CheckOrphans,
+	string(AskKey): CheckTransactions, string(AskCommits): CheckTransactions,
+	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
+	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
+	AskPreview: CheckRewind,
+}
+
+// OpenChecks returns the checks whose answers can still change an action or the loss statement.
+func (p *Plan) OpenChecks() (open []Check) {
+	for _, q := range p.AllQuestions() {
+		c := cmp.Or(checks[q.Kind], CheckOther)
+		if !p.onlyInforms(q) && !slices.Contains(open, c) {
+			open = append(open, c)
+		}
+	}
+	return open
+}
+
+// onlyInforms tells whether no answer to a question can change an action or the loss statement.
+func (p *Plan) onlyInforms(q Question) bool {
+	if !AskNewer.Is(q) || p.Consistent || p.Losses == nil {
+		return q.Kind == AskHistory
+	}
+	// The answer is the price of a rewind that nobody has asked for. But if no commit is newer, no
+	// transaction is torn, and a statement without another loss says so.
+	return len(p.Losses.Of(FateLost))+len(p.Losses.Of(FatePossible)) > 0
+}
