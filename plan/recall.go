@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// AskReport asks a damaged store for a new report, made with its Recall in the plan. The new report
+// AskReport asks a damaged store for a new report, made with its Recall. The new report
 // replaces the earlier one.
 const AskReport Kind[ReportQuery, struct{}] = "report"
 
@@ -16,6 +16,8 @@ type ReportQuery struct {
 	SafePoint  mvcc.TS `json:"safe_point,omitempty"`
 	ToTS       mvcc.TS `json:"at_ts,omitempty"`
 	Consistent bool    `json:"to_consistent,omitempty"`
+	// Recall is set if the question is optional. The plan itself is then one without these records.
+	Recall *Recall `json:"recall,omitempty"`
 }
 
 // Recall has the records that a damaged store has lost, as PD and the other stores know them.

@@ -19,12 +19,33 @@ import (
 // rewind when all stores have answered.
 func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
 	f := newFiles(in)
+	sum, err := f.plan(ctx, o)
+	if !errors.Is(err, ask.ErrUnanswered) {
+		return sum, err
+	}
+	// Stores have lost records that others know. A plan can also give these replicas up. It asks
+	// nothing else, because the answers would not hold for the new reports.
+	without := newFiles(in)
+	without.noRecalls = true
+	sum, err = without.plan(ask.WithSay(ctx, nil), o)
+	if err != nil || !sum.Plan.Final || len(sum.Plan.Blocking()) > 0 {
+		return &Summary{Reports: in, Plan: f.reportAgain(o)}, nil
+	}
+	sum.Plan.Optional = nil
+	for _, r := range f.outdated() {
+		sum.Plan.Optional = append(sum.Plan.Optional, r.askAgain(r.newRecall()))
+	}
+	sum.Plan.Seal()
+	return sum, nil
+}
+
+// plan returns ask.ErrUnanswered if a store has to make its report again.
+func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
+	in := f.in
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: in.PD, DryRun: true,
 		Threads: 1, Say: ask.SayOf(ctx), reports: in})
 	ctx = ask.WithSay(ctx, nil) // no store is at work
-	if _, err := d.planAll(ctx, new(Options)); errors.Is(err, ask.ErrUnanswered) {
-		return &Summary{Reports: in, Plan: f.reportAgain(o)}, nil
-	} else if err != nil {
+	if _, err := d.planAll(ctx, new(Options)); err != nil {
 		return nil, err
 	}
 	p := d.plan
@@ -53,6 +74,8 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 type files struct {
 	in  *plan.Input
 	all []*reported
+	// noRecalls: the stores do not take the region records that they have lost.
+	noRecalls bool
 
 	mu      sync.Mutex
 	answers map[answerID]*plan.Answer

@@ -77,7 +77,12 @@ func (r *reported) replies(f *files) []ask.Reply {
 		agent.Close.Always(none),
 		agent.Regions.Reply(func(ask.None) ([]raftstate.Region, error) { return r.regions(), nil }),
 		agent.Identify.Reply(r.identify),
-		agent.RestoreRegions.Reply(r.restoreRegions),
+		agent.RestoreRegions.Reply(func(known []raftstate.Region) (ask.None, error) {
+			if !f.noRecalls {
+				r.restoreRegions(known)
+			}
+			return none, nil
+		}),
 		agent.Report.Reply(func(o report.Options) (ask.None, error) {
 			if f.take(nil); r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
@@ -131,7 +136,7 @@ func (r *reported) identify(q agent.Identity) (*agent.Opened, error) {
 
 // restoreRegions makes the other stores count the regions as this store's, until the new report
 // shows otherwise.
-func (r *reported) restoreRegions(known []raftstate.Region) (ask.None, error) {
+func (r *reported) restoreRegions(known []raftstate.Region) {
 	has := byID(r.regions(), r.recall.Regions)
 	for _, region := range known {
 		if _, here := region.PeerOn(r.state.StoreID); here && has[region.ID].ID == 0 {
@@ -140,27 +145,35 @@ func (r *reported) restoreRegions(known []raftstate.Region) (ask.None, error) {
 			r.Regions = append(r.Regions, region)
 		}
 	}
-	return ask.None{}, nil
 }
 
 // reportAgain returns a plan that only asks damaged stores for new reports, with the records that
 // they have lost.
 func (f *files) reportAgain(o plan.Options) *plan.Plan {
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: o.PlanID, Tool: o.Tool, Made: o.Made}
-	for _, r := range f.all {
-		if !r.outdated {
-			continue
-		}
-		id := r.state.StoreID
+	for _, r := range f.outdated() {
 		p.ClusterID = r.state.ClusterID
-		p.Recalls = append(p.Recalls, plan.Recall{Fingerprint: r.Fingerprint, StoreID: id,
-			ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion,
-			Regions: r.recall.Regions})
-		p.Questions = append(p.Questions, *plan.AskReport.Pose(fmt.Sprintf("report-%d", id),
-			[]uint64{id}, "the store has lost records that PD or the other stores know",
-			plan.ReportQuery{ToTS: r.ToTS, SafePoint: r.SafePoint, Consistent: r.Consistent}))
+		p.Recalls = append(p.Recalls, *r.newRecall())
+		p.Questions = append(p.Questions, r.askAgain(nil))
 	}
 	return p
+}
+
+func (f *files) outdated() []*reported {
+	return slices.DeleteFunc(slices.Clone(f.all), func(r *reported) bool { return !r.outdated })
+}
+
+func (r *reported) newRecall() *plan.Recall {
+	return &plan.Recall{Fingerprint: r.Fingerprint, StoreID: r.state.StoreID,
+		ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion, Regions: r.recall.Regions}
+}
+
+// askAgain returns the question for a new report. recall is nil if the plan has it.
+func (r *reported) askAgain(recall *plan.Recall) plan.Question {
+	id := r.state.StoreID
+	return *plan.AskReport.Pose(fmt.Sprintf("report-%d", id), []uint64{id},
+		"the store has lost records that PD or the other stores know", plan.ReportQuery{
+			ToTS: r.ToTS, SafePoint: r.SafePoint, Consistent: r.Consistent, Recall: recall})
 }
 
 // recalls returns the records with which the reports were made.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -78,7 +80,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		o.Say("%s has lost its identity: plan looks for it in the other reports", s.Layout.Dir)
 		return s.Store, reportUnidentified(out, s.Store, o.Options)
 	}
-	if err := o.reportAgain(s.Ident.StoreID); err != nil {
+	if err := o.reportAgain(s.Store); err != nil {
 		return s.Store, err
 	}
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
@@ -108,13 +110,17 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 }
 
 // reportAgain turns the options of answers into those of a report, if the plan asks for one.
-func (o *CollectOptions) reportAgain(store uint64) error {
+func (o *CollectOptions) reportAgain(s *scan.Store) error {
+	store := s.Ident.StoreID
 	for _, q := range o.Questions {
 		if plan.AskReport.Is(q) && slices.Contains(q.Stores, store) {
 			again, err := plan.AskReport.Argument(q)
 			o.ToTS, o.SafePoint, o.Consistent = again.ToTS, again.SafePoint, again.Consistent
-			o.Recall = recallOf(o.Plan, store)
+			o.Recall = cmp.Or(again.Recall, recallOf(o.Plan, store))
 			o.Questions, o.PlanID, o.Healed = nil, "", nil
+			if err == nil && again.Recall != nil {
+				err = heal.RestoreRegions(s, again.Recall.Regions)
+			}
 			return err
 		}
 	}

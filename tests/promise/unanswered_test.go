@@ -4,46 +4,77 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // 0.2.0 had no question for these stores, so its users run collect, plan and apply, and answer
-// nothing. Some locks here may be of async commits that clients cannot resolve.
+// nothing.
 func TestPlanWithoutAnswers(t *testing.T) {
-	for name, lost := range map[string][]uint64{
-		"bank-lost3-both-lag-6": {3, 10, 11}, "bank-lost2-catching-up-1": {1, 2}} {
-		t.Run(name, func(t *testing.T) {
+	for _, c := range []struct {
+		fixture   string
+		lost      []uint64
+		damaged   string // an SST with region records
+		unchecked plan.Check
+	}{
+		// Some locks may be of async commits that clients cannot resolve.
+		{"bank-lost3-both-lag-6", []uint64{3, 10, 11}, "", plan.CheckTransactions},
+		{"bank-lost2-catching-up-1", []uint64{1, 2}, "", plan.CheckTransactions},
+		{"v857-power3", nil, "/store1/db/000033.sst", plan.CheckReplicas},
+	} {
+		t.Run(c.fixture, func(t *testing.T) {
 			t.Parallel()
-			fs, dirs := fixtures.Disk(fixtures.Mem(t, name)), fixtures.Stores(t, name)
-			var in plan.Input
-			for _, dir := range dirs {
-				s, err := scan.Open(fs, dir, scan.Options{})
+			fs, dirs := fixtures.Disk(fixtures.Mem(t, c.fixture)), fixtures.Stores(t, c.fixture)
+			if c.damaged != "" {
+				b, err := base.ReadFile(fs, c.damaged)
 				must(t, err)
-				must(t, report.Collect(t.Context(), s, &plan.LineWriter{Add: in.Add},
-					report.Options{}))
-				must(t, s.Close())
+				b[100] ^= 1
+				must(t, base.WriteFileSync(fs, c.damaged, b, ""))
 			}
-			must(t, in.Close())
-			p, err := repair.MakePlan(in, plan.Options{PlanID: "plan-1", FailedStores: lost})
-			must(t, err)
-			if !p.Final || p.AfterRepair == nil {
-				t.Fatalf("%d questions; after the repair: %+v", len(p.Questions), p.AfterRepair)
+			in := new(plan.Input)
+			p := planAgain(t, fs, dirs, in, c.lost, nil)
+			if !p.Final || p.AfterRepair == nil || !slices.Contains(p.OpenChecks(), c.unchecked) {
+				t.Fatalf("%d questions; unchecked: %q", len(p.Questions), p.OpenChecks())
 			}
-			if !slices.Contains(p.OpenChecks(), plan.CheckTransactions) || p.Consistency.Holds() {
-				t.Errorf("the plan does not say what it has not checked: %+v", p.Consistency)
+			if c.damaged != "" { // only the answers give the store its records back
+				if next := planAgain(t, fs, dirs, in, c.lost, p); len(p.Recalls) != 0 ||
+					len(next.Recalls) != 1 {
+					t.Errorf("%d recalls, then %d", len(p.Recalls), len(next.Recalls))
+				}
 			}
 			for _, dir := range dirs {
 				res, err := repair.Apply(t.Context(), fs, dir, scan.Options{},
 					repair.ApplyOptions{Plan: p, Threads: 1})
-				if must(t, err); res.State != commit.StateDone {
+				if must(t, err); res.State != commit.StateDone && !p.Store(res.StoreID).Idle() {
 					t.Errorf("%s is %s", dir, res.State)
 				}
 			}
 		})
 	}
+}
+
+// planAgain adds the answers to the last plan to in, or the reports if there is none, and plans.
+func planAgain(t *testing.T, fs base.FS, dirs []string, in *plan.Input, lost []uint64,
+	last *plan.Plan) *plan.Plan {
+	t.Helper()
+	o := agent.CollectOptions{Threads: 1, Say: t.Logf, Plan: last}
+	if last != nil {
+		o.PlanID, o.Questions = last.PlanID, last.AllQuestions()
+	}
+	for _, dir := range dirs {
+		s, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add}, scan.Options{}, o,
+			func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, dir, so) })
+		must(t, err)
+		must(t, s.Close())
+	}
+	must(t, in.Close())
+	sum, err := repair.PlanReports(t.Context(), in,
+		plan.Options{PlanID: "plan-1", FailedStores: lost})
+	must(t, err)
+	return sum.Plan
 }
