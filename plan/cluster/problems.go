@@ -32,7 +32,7 @@ func (f *Facts) problems() (out []problem.Problem) {
 	}
 	if rewind {
 		sp, _, known := f.SafePoint()
-		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil && !f.CutOff() {
+		if p := problem.CheckSafePoint(f.opt.ToTS, sp, known); p != nil && !f.CutOff(f.opt.ToTS) {
 			out = append(out, p)
 		}
 	}
@@ -98,12 +98,12 @@ func (f *Facts) LowestSafePoint() (sp mvcc.TS, exact bool) {
 
 // CutOff tells whether the GC safe point may be above T, and the stores may not have known it: they
 // lag behind stores that are lost. Then their files have to tell what GC has deleted.
-func (f *Facts) CutOff() bool {
+func (f *Facts) CutOff(t mvcc.TS) bool {
 	sp, _, known := f.SafePoint()
-	if f.opt.ToTS == 0 || !f.HasActivity() {
+	if t == 0 || !f.HasActivity() {
 		return false
 	}
-	if sp > f.opt.ToTS {
+	if sp > t {
 		return f.opt.Consistent || len(f.opt.FailedStores) > 0
 	}
 	return !known && f.opt.Consistent

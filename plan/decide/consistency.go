@@ -31,7 +31,7 @@ func (pl *planner) consistency() *plan.Consistency {
 	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
 		c.TS, c.Newest, c.Price = min(cmp.Or(c.TS, at), at), f.Newest, f.Price
 	} else if c.TS != 0 && c.TS < at && c.Unanswered {
-		pl.askPriceEarly(c.TS)
+		pl.askAhead(c.TS)
 	} else if c.TS != 0 && c.TS < at {
 		if pl.price(c); c.TS == 0 {
 			c.Behind, c.Idle = plan.Tables{}, pl.Tables(append(idle, behind...))
@@ -140,9 +140,14 @@ func (pl *planner) newerQuestion(at mvcc.TS) *plan.Question {
 		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
 }
 
-// askPriceEarly saves a round: the answers about transactions rarely move the consistent time. The
-// answers about replicas often do.
-func (pl *planner) askPriceEarly(at mvcc.TS) {
+func (pl *planner) collectedQuestion(at mvcc.TS) *plan.Question {
+	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), pl.StoreIDs(),
+		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
+}
+
+// askAhead saves rounds: it asks about the consistent time before that is certain. The answers
+// about transactions rarely move that time. Those about replicas often do.
+func (pl *planner) askAhead(at mvcc.TS) {
 	for _, q := range pl.ask {
 		if !plan.AskKey.Is(*q) && !plan.AskCommits.Is(*q) {
 			return
@@ -150,6 +155,9 @@ func (pl *planner) askPriceEarly(at mvcc.TS) {
 	}
 	if pl.HasActivity() {
 		pl.ev.has(pl.newerQuestion(at), false)
+	}
+	if pl.opt.Consistent && pl.CutOff(at) {
+		pl.ev.has(pl.collectedQuestion(at), false)
 	}
 }
 
@@ -180,12 +188,10 @@ func (pl *planner) price(c *plan.Consistency) {
 // safePoint asks the stores what GC has deleted, if they may have been cut off from it. It
 // returns true if they may have deleted versions that were visible at T.
 func (pl *planner) safePoint() (collected bool) {
-	if !pl.CutOff() {
+	if !pl.CutOff(pl.opt.ToTS) {
 		return false
 	}
-	q := plan.AskCollected.Pose(fmt.Sprintf("collected-%s", pl.opt.ToTS), pl.StoreIDs(),
-		"whether GC has deleted versions since "+pl.opt.ToTS.String(),
-		plan.TimeQuery{At: pl.opt.ToTS})
+	q := pl.collectedQuestion(pl.opt.ToTS)
 	if !pl.answeredBy(q) {
 		pl.ask[q.ID] = q
 		return false
