@@ -47,11 +47,11 @@ func TestPlanWithoutAnswers(t *testing.T) {
 					t.Errorf("%d recalls, then %d", len(p.Recalls), len(next.Recalls))
 				}
 			}
-			for _, dir := range dirs {
-				res, err := repair.Apply(t.Context(), fs, dir, scan.Options{},
-					repair.ApplyOptions{Plan: p, Threads: 1})
+			for _, s := range repair.Local(fs, dirs, scan.Options{}) {
+				res, err := repair.Apply(t.Context(), s,
+					repair.ClusterOptions{Given: p, Threads: 1})
 				if must(t, err); res.State != commit.StateDone && !p.Store(res.StoreID).Idle() {
-					t.Errorf("%s is %s", dir, res.State)
+					t.Errorf("%s is %s", s.Dir(), res.State)
 				}
 			}
 		})
