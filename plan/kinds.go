@@ -132,7 +132,7 @@ type DiffQuery struct {
 	Resolved mvcc.TS   `json:"safe_point,omitempty"`   // see JoinRows
 	Sums     []RowSum  `json:"sums,omitempty"`         // of the kept replica
 	Void     []Indexes `json:"void_entries,omitempty"` // log entries that must not count
-	Entries  [][]byte  `json:"entries,omitempty"`      // they continue the log of a replica that lags
+	Entries  [][]byte  `json:"entries,omitempty"`      // they continue the replica's log
 }
 
 // DifferingRows answers AskRows and AskRowsAfter.

@@ -86,10 +86,11 @@ func (s *survivor) torn(t *testing.T, p *plan.Plan) (out []*client) {
 		if p.ToTS != 0 {
 			n, stuck = s.rewound(p, c), false
 		}
-		if stuck {
+		// Only a plan that warns of it may leave such locks.
+		if stuck && !slices.Contains(p.OpenChecks(), plan.CheckTransactions) {
 			t.Fatalf("%s: clients cannot resolve the locks of %s", s, c.keys)
 		}
-		if 0 < n && n < len(c.keys) {
+		if stuck || 0 < n && n < len(c.keys) {
 			out = append(out, c)
 		}
 		if !p.Consistency.Unanswered && s.onDisk(c) && (p.ToTS == 0 || c.commit <= p.ToTS) &&

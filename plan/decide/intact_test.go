@@ -52,6 +52,10 @@ func TestProofOfIntactReplicas(t *testing.T) {
 			p[0].GapKeys = []plan.Gap{{Span: plan.Span{End: raftstate.Key("m")}}}
 			p[1].GapKeys = []plan.Gap{{Span: plan.Span{Start: raftstate.Key("m")}}}
 		}, "aab", "12"},
+		{"one round, although the first can then prove the third", func(p peers) {
+			p[0].GapKeys = []plan.Gap{{Span: plan.Span{End: raftstate.Key("m")}}}
+			p[2].Gaps = "gaps"
+		}, "aaa", "123"},
 		{"all may lack the same rows", allDamaged, "aaa", ""},
 		{"one is restored", func(p peers) { allDamaged(p); p[1].Restored = true }, "aaa", "123"},
 		{"one is restored, and another has more", func(p peers) {
