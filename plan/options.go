@@ -37,6 +37,8 @@ type Options struct {
 	Recreate   []uint64      // regions whose peers are all destroyed
 	// Unreadable are peers that lack the values of rows at ToTS, while another replica has them.
 	Unreadable []RegionStore
+	// Mend is nil if the plan may write all stores.
+	Mend *Mend
 	// Examination is empty if nobody has compared the stores.
 	Examination Examination
 	Forced      []string // names of problems that the operator accepts

@@ -36,9 +36,11 @@ type Plan struct {
 	SafePoint       mvcc.TS `json:"safe_point,omitempty"`        // the highest known one, with ToTS
 	GCNeverRan      bool    `json:"gc_never_ran,omitempty"`      // PD proves that there is no safe point
 	SafePointSource string  `json:"safe_point_source,omitempty"` // who states the safe point
-	// Alone: the plan rewinds one store without the rest of its cluster. It leaves all regions that
-	// have replicas on other stores, and the keys that only those have.
+	// Alone: the plan rewinds or mends one store without the rest of its cluster. It keeps the
+	// descriptors of regions with replicas on other stores, and leaves the keys that only those
+	// have.
 	Alone        bool     `json:"alone,omitempty"`
+	Mend         *Mended  `json:"mend,omitempty"`
 	FailedStores []uint64 `json:"failed_stores"`
 	LostNodes    []string `json:"lost_nodes,omitempty"` // see Options
 	// ByHand are the operator's decisions about single regions.

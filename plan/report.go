@@ -108,6 +108,10 @@ type StoreReport struct {
 	RegionsLost bool `json:"regions_lost,omitempty"`
 	// Unrecorded are the regions whose records were in a damaged SST.
 	Unrecorded []uint64 `json:"regions_without_record,omitempty"`
+	// LostRecords are the regions whose records any damage has taken, and that no split creates.
+	LostRecords []uint64 `json:"lost_region_records,omitempty"`
+	// LogCut is true if the raft store is damaged, so that any raft log may lack its end.
+	LogCut bool `json:"raft_log_cut,omitempty"`
 	// Recall has the lost records that the store was given for this report; nil: none.
 	Recall *Recall `json:"recall,omitempty"`
 	// Logs has the last log entry of each region of which the store has a log and no record. An
@@ -196,6 +200,8 @@ type PeerRecords struct {
 	// Gaps says why records may be missing among the applied ones; "": the data are whole. No index
 	// shows such gaps, and raft does not close them.
 	Gaps string `json:"gaps,omitempty"`
+	// Mended: an earlier mend has left these gaps, and no new damage adds to them.
+	Mended bool `json:"gaps_of_mend,omitempty"`
 	// Differs: a comparison has found these gaps, so no proof can take them back.
 	Differs bool `json:"-"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.

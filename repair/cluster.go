@@ -50,6 +50,7 @@ type ClusterOptions struct {
 
 	damage  error       // that an earlier attempt has met
 	reports *plan.Input // of stores that are not here
+	filed   *plan.Input // the reports that a mend has in files; they answer nothing
 }
 
 // ClusterResult is the result of Cluster.
@@ -86,7 +87,7 @@ func (d *driver) finish(state string) {
 		shown.PD, r.Plan = plan.JoinPDSummaries(d.o.PD), &shown
 	}
 	for _, m := range d.members {
-		if m.Changes || m.Begun || d.mode.onePart ||
+		if m.Changes || m.Begun || d.mode.onePart || d.mode.mends ||
 			state == commit.StateRefused && len(m.Result.Problems) > 0 {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)

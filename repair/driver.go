@@ -143,7 +143,7 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 func (d *driver) verified(ctx context.Context) error {
 	// If one store has no fence, an earlier run has done this. That store and PD may have been
 	// started since, so that only the other fences have to be removed.
-	if slices.ContainsFunc(d.members, (*Member).released) {
+	if d.mode.mends || slices.ContainsFunc(d.members, (*Member).released) {
 		return nil
 	}
 	if err := d.examineResult(ctx); err != nil {

@@ -21,14 +21,18 @@ func (d *driver) unfinished(ctx context.Context) (p *plan.Plan, err error) {
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(o.FailedStores)))}
 	if err := ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, _ int, s *clusterStore) (err error) {
-			s.earlier, err = agent.FindEarlier.Of(ctx, s,
-				agent.Rerun{Job: d.job(s), Arguments: args})
+			if !d.onlyAnswers(s) {
+				s.earlier, err = agent.FindEarlier.Of(ctx, s,
+					agent.Rerun{Job: d.job(s), Arguments: args})
+			}
 			return err
 		}); err != nil {
 		return nil, err
 	}
 	for _, s := range d.stores {
-		if e := s.earlier; e.Unfinished {
+		if e := s.earlier; e.Finished != nil {
+			return nil, &endOfMend{result: e.Finished}
+		} else if e.Unfinished {
 			stored, err := agent.StoredPlan.Of(ctx, s, e.PlanID)
 			if err == nil {
 				d.o.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())

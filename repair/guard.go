@@ -21,8 +21,14 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 	}
 	var stores []guard.Member
 	for _, m := range d.members {
-		stores = append(stores,
-			guard.Member{Store: m, Actions: d.plan.Store(m.Result.StoreID).Actions})
+		stores = append(stores, guard.Member{Store: m,
+			Actions: d.plan.Store(m.Result.StoreID).Actions,
+			Forgets: d.mode.mends && d.plan.Mend.Forgets})
+	}
+	for _, s := range d.stores {
+		if d.onlyAnswers(s) {
+			stores = append(stores, guard.Member{Store: s})
+		}
 	}
 	r := guard.Repair{Plan: d.plan, Stores: stores, SafePoint: guardsFrom(d.plan, d.o.Plan, d.o.PD)}
 	found, err := guardRows(ctx, r, d.members)

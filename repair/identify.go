@@ -91,6 +91,9 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 			}
 		}
 	}
+	if d.mode.mends && d.stores[0].StoreID == 0 {
+		return d.unidentified()
+	}
 	for _, s := range d.present() {
 		if s.StoreID == 0 {
 			if err := identify(s, agent.Identity{}); err != nil {

@@ -23,6 +23,9 @@ type mode struct {
 	// onePart: the plan has more stores than the one that is here. Only the plan can give that
 	// store its lost records back.
 	onePart bool
+	// mends: the command may write only the first store, whose result is all that it shows. The
+	// others may still be damaged afterwards, so it does not compare them again.
+	mends bool
 }
 
 // healsIfMet tells whether a sign of damage is worth a second attempt.
@@ -32,7 +35,8 @@ func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
 	reset := o.Command == "reset"
 	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
-		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil}
+		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil,
+		mends: o.Plan.Mend != nil}
 	switch {
 	case m.onePart && continued.Heals():
 		m.reading = agent.ReadQuick

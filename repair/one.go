@@ -17,7 +17,11 @@ import (
 // other than a refusal.
 func Apply(ctx context.Context, store ask.Store, o ClusterOptions) (*agent.Result, error) {
 	o.Command, o.RaftLost, o.onePart = agent.CommandApply, o.Given.Heals(), true
-	all, err := Cluster(ctx, []ask.Store{store}, o)
+	return onlyResult(Cluster(ctx, []ask.Store{store}, o))
+}
+
+// onlyResult returns the result of the one store that a repair may write.
+func onlyResult(all *ClusterResult, err error) (*agent.Result, error) {
 	if all == nil || len(all.Stores) == 0 || err != nil && all.State != commit.StateRefused {
 		return nil, err
 	}
@@ -48,10 +52,7 @@ func One(ctx context.Context, fs base.FS, dir string, o Options,
 			return members, nil
 		}
 		r := guard.Repair{SafePoint: mvcc.MaxTS,
-			Stores: []guard.Member{{Store: at, Actions: part.Actions, Forgets: part.Forgets}}}
-		for _, other := range part.Others {
-			r.Stores = append(r.Stores, guard.Member{Store: other})
-		}
+			Stores: []guard.Member{{Store: at, Actions: part.Actions}}}
 		_, err = guardRows(ctx, r, members)
 		return members, err
 	})

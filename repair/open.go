@@ -26,6 +26,9 @@ func (d *driver) job(s ask.Store) agent.Job {
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID}
+	if j.OnlyAnswers = d.onlyAnswers(s); !j.OnlyAnswers {
+		j.Mend = o.Plan.Mend
+	}
 	if s.Host() == "" { // another host has other cores
 		j.Threads = o.Threads
 	}

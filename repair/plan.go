@@ -42,13 +42,19 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	d.reports = nil
 	in := d.o.reports
 	if in == nil {
-		in = &plan.Input{PD: slices.Clone(d.o.PD)}
+		in = cmp.Or(d.o.filed, &plan.Input{})
+		in.PD = slices.Clone(d.o.PD)
 	}
 	if err := d.collect(ctx, in, report.Options{}); err != nil {
 		return err
 	}
 	if err := cmp.Or(d.noDamageMet(ctx, in), d.oneCluster(in)); err != nil {
 		return err
+	}
+	if d.mode.mends {
+		if err := d.nameMended(in); err != nil {
+			return err
+		}
 	}
 	for _, head := range in.Stores {
 		if s := d.store(head.StoreID); s != nil && s.Host() != "" {
@@ -116,8 +122,9 @@ func planWithAnswers(in *plan.Input, o plan.Options,
 		if err != nil || len(p.AllQuestions()) == 0 || round == maxRounds {
 			return p, err
 		}
+		answered := len(in.Answers)
 		err = answer(in, report.Options{Questions: p.AllQuestions(), PlanID: p.PlanID})
-		if errors.Is(err, ask.ErrUnanswered) {
+		if errors.Is(err, ask.ErrUnanswered) || err == nil && len(in.Answers) == answered {
 			return p, nil
 		} else if err != nil {
 			return nil, err

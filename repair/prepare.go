@@ -72,7 +72,7 @@ func accepted(planned, now []string) map[string]bool {
 // a rewind goes on, and shows what would be lost if the operator accepted it.
 func (d *driver) worthPreparing(o *Options) bool {
 	bad := d.plan.Blocking()
-	if len(bad) == 0 || d.mode.continues {
+	if len(bad) == 0 || d.mode.continues || d.mode.mends { // the store of a mend refuses itself
 		return true
 	}
 	o.Refused = &base.Error{Class: base.ErrProblems, Op: d.o.Command,

@@ -37,7 +37,7 @@ func (d *driver) show() {
 	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.res.Loss,
 		DroppedTails: d.dropped, Takes: timeNeeded(d.members)}
 	for _, m := range d.members {
-		if m.Changes || len(m.Result.Problems) > 0 {
+		if m.Changes || d.mode.mends || len(m.Result.Problems) > 0 {
 			d.summary.Stores = append(d.summary.Stores, m.Result)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Mended is what the backups of earlier repairs say about the replicas of a store.
@@ -21,19 +20,15 @@ type Mended struct {
 	// Deleted has the fingerprint of the store after each mend that has deleted replicas. It is
 	// zero if a released version has not kept it.
 	Deleted []plan.Fingerprint
+	// Kept are the replicas of the last mend that has kept some, by region id. Their details are
+	// true as long as the store has the fingerprint After.
+	Kept  map[uint64]plan.KeptReplica
+	After plan.Fingerprint
 }
 
-// MendGap names a replica that mend has kept although records of it were lost.
-type MendGap struct {
-	RegionID uint64        `json:"region_id"`
-	PeerID   uint64        `json:"peer_id"`
-	Start    raftstate.Key `json:"start_key"`
-	End      raftstate.Key `json:"end_key"`
-}
-
-// in tells whether a region of the same store may have the gap. A split leaves it in both halves. A
-// replica with another peer id was made from a snapshot.
-func (g MendGap) in(r Region, store uint64) bool {
+// inherits tells whether a region of the same store may have the gaps of g. A split leaves them in
+// both halves. A replica with another peer id was made from a snapshot.
+func inherits(r Region, g plan.KeptReplica, store uint64) bool {
 	d := r.State.Region
 	own, _ := d.PeerOn(store)
 	if r.ID == g.RegionID {
@@ -64,9 +59,9 @@ func (s *Store) Mended(repairs []*edit.Tx) (Mended, error) {
 // addMend adds the gaps that a mend has left.
 func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	var result struct {
-		Kept    bool             `json:"kept_with_gaps"`
-		Gaps    []MendGap        `json:"gaps"`
-		After   plan.Fingerprint `json:"fingerprint_after"`
+		Kept    bool               `json:"kept_with_gaps"`
+		Gaps    []plan.KeptReplica `json:"gaps"`
+		After   plan.Fingerprint   `json:"fingerprint_after"`
 		Regions []struct {
 			Replaced bool `json:"replaced"`
 		} `json:"regions"`
@@ -89,7 +84,13 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 		return nil
 	}
 	gaps := result.Gaps
-	slices.SortFunc(gaps, func(a, b MendGap) int { return bytes.Compare(a.Start, b.Start) })
+	m.Kept, m.After = map[uint64]plan.KeptReplica{}, result.After
+	for _, g := range gaps {
+		m.Kept[g.RegionID] = g
+	}
+	slices.SortFunc(gaps, func(a, b plan.KeptReplica) int {
+		return bytes.Compare(a.Start, b.Start)
+	})
 	return s.EachRegion(func(r Region) error {
 		d := &r.State.Region
 		// A replica that is alone has nobody to differ from.
@@ -102,7 +103,7 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 			return plan.StartBeforeEnd(d.StartKey, gaps[i].End)
 		})
 		for ; i < len(gaps) && !hit && plan.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
-			hit = gaps[i].in(r, s.Ident.StoreID)
+			hit = inherits(r, gaps[i], s.Ident.StoreID)
 		}
 		if hit {
 			m.Gaps[r.ID] = "mend has kept it with gaps (" + tx.J.PlanID + ")"

@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
 )
 
 // done begins the end of a repair. It says "verified" only if nothing speaks against the
@@ -159,14 +158,15 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 			strings.ReplaceAll(text.IDs(replaced), ",", ""), res.StoreID))
 		d.Line("If it is stopped, start PD and no TiKV. Then:")
 		d.Command("`resume --pd-url PD-URL %D`", dir)
-		if r.Command == string(mend.Command) {
+		if r.Command == agent.CommandMend {
 			d.Verdict(console.Warning,
 				"Until the new replicas are there, do not mend another store "+
 					"with --other-replicas=whole: that could delete the last replicas.")
 		}
 	}
 	if res.Kept {
-		d.Section("The regions of this store have lost data. When all stores are mended:").
+		d.Section("Replicas of this store may lack rows that others have. Before you start it, " +
+			"stop all stores that are left:").
 			Line("`recover --pd PD-DIR DIR…`")
 	}
 	return d

@@ -387,13 +387,15 @@ func TestConsistentChangesNothingIfNothingIsLost(t *testing.T) {
 // split is committed.
 func TestBankComesFromItsRaftLog(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, "v757-only-raft-log")
-	s.run(0, "mend --yes --pd /pd --store-id 1", s.dirs...)
-	s.run(0, "apply-tail --yes", s.dirs...)
-	s.run(0, "check", s.dirs...)
-	ledger, err := bank.ReadLedger(string(s.file("/ledger.tsv")))
-	v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{})
-	if err != nil || len(ledger) == 0 || len(v.Faults) > 0 {
-		t.Errorf("%d commits: %v, %v", len(ledger), v.Faults, err)
+	for _, repair := range []string{"mend --store-id 1", "recover --force=wal-damage"} {
+		s := newSite(t, "v757-only-raft-log")
+		s.run(0, repair+" --yes --pd /pd", s.dirs...)
+		s.run(0, "apply-tail --yes", s.dirs...)
+		s.run(0, "check", s.dirs...)
+		ledger, err := bank.ReadLedger(string(s.file("/ledger.tsv")))
+		v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{})
+		if err != nil || len(ledger) == 0 || len(v.Faults) > 0 {
+			t.Errorf("%s: %d commits: %.300v, %v", repair, len(ledger), v.Faults, err)
+		}
 	}
 }

@@ -308,6 +308,7 @@ func TestUnlistedSST(t *testing.T) {
 		o.expect(0, "mend", "--yes", "/data")
 		o.expect(0, "undo", "--yes", "/data")
 		fixtures.SameTree(t, "after undo", o.tree(), before)
+		o.expect(0, "discard", "--yes", "/data") // by the clock of the test, the id is the same
 		if !o.obey() || !maps.Equal(o.served(), want) {
 			t.Errorf("%s: the rows differ:\n%s", file, o.said)
 		}

@@ -22,7 +22,8 @@ func (a *app) onHosts(cmd *cobra.Command) {
 		return
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || !remote.Parse(args[0]).Remote() {
+		if len(args) != 1 || !remote.Parse(args[0]).Remote() ||
+			cmd.Name() == "mend" && !editsKeys(cmd) {
 			return run(cmd, args)
 		}
 		stores, err := a.Reach(args)

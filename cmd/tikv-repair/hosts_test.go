@@ -161,7 +161,8 @@ func TestMendLooksAtOtherHosts(t *testing.T) {
 	}
 	const line = "mend -n h1:/store0 --pd h4:/pd --other-store h2:/store1 --other-store h3:/store2"
 	// mend gives up regions only if it has seen that other stores serve them.
-	if status, out := s.run(t, line, ""); status != 1 || !strings.Contains(out, "16 regions") {
+	if status, out := s.run(t, line, ""); status != 0 || !strings.Contains(out, "it is store 1") ||
+		!strings.Contains(out, "10 regions: delete this replica") {
 		t.Errorf("status %d\n%s", status, out)
 	}
 }

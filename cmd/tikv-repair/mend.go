@@ -1,56 +1,118 @@
 package main
 
 import (
+	"context"
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// allKeys is the value of --key for all keys of the store.
+const allKeys = "all"
+
+// mendOptions are the flags of mend.
+type mendOptions struct {
+	handOptions
+	others, pd         string
+	storeID, clusterID uint64
+	keys, stores       []string
+}
+
 func (a *app) mendCmd() *cobra.Command {
-	var o handOptions
-	var others, pd string
-	var store, cluster uint64
-	var keys, stores []string
+	var o mendOptions
 	cmd := console.Command("mend", func(cmd *cobra.Command, args []string) error {
-		switch mend.Others(others) {
-		case "", mend.OthersWhole, mend.OthersLost:
-		default:
-			return console.Usagef("--other-replicas is whole or lost, not %q", others)
+		if err := o.parse(); err != nil {
+			return err
 		}
-		ra := mend.Args{Others: mend.Others(others), PD: pd, StoreID: store,
-			ClusterID: cluster, Stores: stores}
-		if len(stores) > 0 && ra.Others == mend.OthersLost {
+		if editsKeys(cmd) {
+			return a.hand(cmd, args[0], mend.Command, mend.Args{Keys: o.keys}, &o.handOptions)
+		}
+		return a.mendStore(cmd.Context(), args[0], &o)
+	})
+	f := cmd.Flags()
+	o.addCommon(a, f)
+	a.LookInFlag(f)
+	f.StringVar(&o.others, "other-replicas", "",
+		"`state` of the replicas on other stores: whole or lost")
+	f.Var((*console.Places)(&o.stores), "other-store",
+		"look in this `directory` or report for whole replicas")
+	f.StringArrayVar(&o.keys, "key", nil, "drop the broken records of this `key`; all: everywhere")
+	f.Var((*console.OnePlace)(&o.pd), "pd", "data `directory` of the stopped PD, for lost records")
+	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of this store, if its identity is lost")
+	f.Uint64Var(&o.clusterID, "cluster-id", 0, "`id` of the cluster, if that is lost, too")
+	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft logs are lost for good: make new ones")
+	return cmd
+}
+
+// editsKeys tells whether a mend changes nothing but the records of given keys.
+func editsKeys(mend *cobra.Command) bool {
+	keys, _ := mend.Flags().GetStringArray("key")
+	return len(keys) > 0 && !slices.Contains(keys, allKeys)
+}
+
+// parse checks the flags, and turns the keys into hex.
+func (o *mendOptions) parse() error {
+	switch plan.OtherReplicas(o.others) {
+	case "", plan.OthersWhole:
+	case plan.OthersLost:
+		if len(o.stores) > 0 {
 			return console.Usagef("--other-store is for stores that are left: leave " +
 				"--other-replicas=lost out")
 		}
-		for _, k := range keys {
-			if k != mend.AllKeys && k != mend.RawKeys {
-				user, err := show.ParseUserKey(k)
-				if err != nil {
-					return console.Usagef("--key=%s: %v", k, err)
-				}
-				k = text.Hex(user)
+	default:
+		return console.Usagef("--other-replicas is whole or lost, not %q", o.others)
+	}
+	for i, k := range o.keys {
+		if k != allKeys && k != mend.RawKeys {
+			user, err := show.ParseUserKey(k)
+			if err != nil {
+				return console.Usagef("--key=%s: %v", k, err)
 			}
-			ra.Keys = append(ra.Keys, k)
+			o.keys[i] = text.Hex(user)
 		}
-		return a.hand(cmd, args[0], mend.Command, ra, &o)
-	})
-	o.addCommon(a, cmd.Flags())
-	a.LookInFlag(cmd.Flags())
-	cmd.Flags().StringVar(&others, "other-replicas", "",
-		"`state` of the replicas on other stores: whole or lost")
-	cmd.Flags().Var((*console.Places)(&stores), "other-store",
-		"look in this `directory` or report for whole replicas")
-	cmd.Flags().StringArrayVar(&keys, "key", nil,
-		"drop the broken records of this `key`; all: everywhere")
-	cmd.Flags().Var((*console.OnePlace)(&pd), "pd",
-		"data `directory` of the stopped PD, for lost records")
-	cmd.Flags().Uint64Var(&store, "store-id", 0, "`id` of this store, if its identity is lost")
-	cmd.Flags().Uint64Var(&cluster, "cluster-id", 0, "`id` of the cluster, if that is lost, too")
-	cmd.Flags().BoolVar(&o.raftLost, "raft-lost", false,
-		"the raft logs are lost for good: make new ones")
-	return cmd
+	}
+	return nil
+}
+
+// mendStore repairs the files and the replicas of one store.
+func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
+	flags := planOptions{writeFlags: o.writeFlags}
+	if o.pd != "" {
+		flags.pd = []string{o.pd}
+	}
+	stores, err := a.Reach(append([]string{dir}, o.stores...))
+	if err != nil {
+		return err
+	}
+	po, pd, err := a.planOptions(agent.CommandMend, &flags)
+	if err != nil {
+		return err
+	}
+	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
+		Raw: slices.Contains(o.keys, mend.RawKeys)}
+	to := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
+		Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
+		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID}
+	screen := a.screen(agent.CommandMend, po.Forced)
+	var shown []problem.JSON
+	to.Show = func(s *repair.Summary) {
+		for _, r := range s.Stores {
+			shown = r.Problems
+			a.ShowDoc(screen.Store(r, dir))
+		}
+	}
+	to.Confirm = func(*repair.Summary) (bool, error) { return a.Ask("Change this store?", o.yes) }
+	a.Track(stores)
+	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, to)
+	return outcome(a, res, a.refusal(screen, shown, err),
+		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
@@ -23,6 +24,10 @@ func TestMendNamesTables(t *testing.T) {
 		{"/data/raft-engine/0000000000000001.raftlog", 0, "possible  TiDB's schema, mysql."},
 	} {
 		bad := clone(mem)
+		// After a repair, the raft logs are no proof: they lack the records that it has written.
+		if err := bad.RemoveAll("/data/" + edit.BackupRoot); err != nil {
+			t.Fatal(err)
+		}
 		disk := base.NewMem(bad)
 		b, err := base.ReadFile(disk, c.file)
 		if err != nil {

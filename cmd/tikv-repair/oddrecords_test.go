@@ -140,7 +140,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 	}
 }
 
-// mend deletes no record from one of several replicas: it replaces the replica.
+// mend deletes a record from one of several replicas only if the others show that they lack it.
 func TestUndecodableRecordOnOneReplica(t *testing.T) {
 	t.Parallel()
 	mem := withRecords(t, "multi3-lost2", "/store0",
@@ -149,8 +149,8 @@ func TestUndecodableRecordOnOneReplica(t *testing.T) {
 	runOn(t, mem, 1, mend...)
 	out, _ := runOn(t, mem, 0, append(mend, "--other-store", "/store1", "--other-store",
 		"/store2")...)
-	contains(t, out, "delete this replica")
-	runOn(t, mem, 0, "check", "/store0")
+	contains(t, out, "Plan: change the damaged files")
+	runOn(t, mem, 0, "check", "/store0", "/store1", "/store2")
 }
 
 func TestUndecodableRawValues(t *testing.T) {

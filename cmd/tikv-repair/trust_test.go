@@ -62,7 +62,7 @@ func TestHostGetsOnlyWhatTheLineNames(t *testing.T) {
 			return err
 		},
 	}
-	const mend = "mend --pd /pd --other-store h2:/data"
+	const mend = "mend --key raw --pd /pd --other-store h2:/data"
 	for _, c := range []struct{ command, errand, allowed, forbidden string }{
 		{mend, "reach", "/pd h2:/data", "/ /pd/file h2:/ root@h2:/data h3:/data"},
 	} {
@@ -101,7 +101,7 @@ func TestHostGetsOnlyWhatTheLineNames(t *testing.T) {
 func TestRelayOnlyReads(t *testing.T) {
 	t.Parallel()
 	for _, place := range []string{"/pd", "h2:/"} {
-		status, out, _ := withMock(t, controlHost(t), "mend --pd "+place+" h1:/data",
+		status, out, _ := withMock(t, controlHost(t), "mend --key=raw --pd "+place+" h1:/data",
 			func(a *console.App) error {
 				s, err := a.ReachFlag(place)
 				if err != nil {
@@ -142,7 +142,8 @@ func sending(event map[string]any) *hosts.Net {
 func TestUnknownErrandIsAnError(t *testing.T) {
 	var out strings.Builder
 	e := overNet(memEnv(vfs.NewMem(), &out, &out), sending(map[string]any{"Errand": "dance"}))
-	if status := newApp(e).Run(t.Context(), []string{"mend", "h1:/data"}); status != 8 ||
+	if status := newApp(e).Run(t.Context(),
+		[]string{"mend", "--key=raw", "h1:/data"}); status != 8 ||
 		!strings.Contains(out.String(), `the host asks to do "dance"`) {
 		t.Errorf("status %d\n%s", status, &out)
 	}
@@ -168,7 +169,8 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 		e := overNet(memEnv(vfs.NewMem(), &out, &out),
 			sending(map[string]any{c.stream: []byte(text)}))
 		e.OutColumns, e.Colors = func() int { return c.columns }, c.colors
-		if status := newApp(e).Run(t.Context(), []string{"mend", "h1:/data"}); status != 0 ||
+		if status := newApp(e).Run(t.Context(),
+			[]string{"mend", "--key=raw", "h1:/data"}); status != 0 ||
 			out.String() != c.want {
 			t.Errorf("%+v: status %d, %q", c, status, &out)
 		}

@@ -48,9 +48,13 @@ var Invariants = []Invariant{
 // result.
 func Check(in plan.Input, p *plan.Plan) []Violation {
 	c := carryOut(in.Sorted(), p)
-	results := make([]result, len(Invariants))
+	invariants := Invariants
+	if p.Mend != nil {
+		invariants = mendInvariants
+	}
+	results := make([]result, len(invariants))
 	var tests sync.WaitGroup
-	for i, invariant := range Invariants {
+	for i, invariant := range invariants {
 		results[i] = *c
 		tests.Go(func() { invariant.check(&results[i]) })
 	}
@@ -313,6 +317,9 @@ func (c *result) electsLeader() {
 func (c *result) keepsMajority() {
 	stays := map[uint64]bool{}
 	for _, s := range c.p.Stores {
+		stays[s.StoreID] = true
+	}
+	for _, s := range c.in.Stores { // a mend has no part for the other stores
 		stays[s.StoreID] = true
 	}
 	for i := range c.p.Regions {

@@ -296,7 +296,8 @@ func mismatches(in plan.Input, opt plan.Options) (out []problem.Problem) {
 		case opt.Consistent && !s.HasActivity():
 			wrong(s.StoreID, "an older version made its report, which is not enough for --to-ts "+
 				"consistent: run collect again")
-		case s.ToTS != opt.ToTS && !(s.ToTS == 0 && (opt.Consistent || s.Consistent)):
+		case opt.Mend == nil && s.ToTS != opt.ToTS &&
+			!(s.ToTS == 0 && (opt.Consistent || s.Consistent)):
 			wrong(s.StoreID, "its report was made for T %s, but the plan is for %s: run collect "+
 				"again with the same --to-ts", tsText(s.ToTS), tsText(opt.ToTS))
 		}

@@ -368,7 +368,7 @@ func (pl *planner) leaveAlone(g *group) {
 	rival := len(strays) > 0 && pl.electable(strays, func(q raftstate.Peer) bool {
 		return pl.canBeCreated(g.id, q, strays[0].Region.Epoch)
 	})
-	for i, p := range g.peers {
+	for _, p := range g.peers {
 		if slices.Contains(strays, p) && rival || leftover(g, p) || pl.Abandoned(p.StoreID) &&
 			(g.obsolete || slices.Contains(strays, p)) {
 			pl.tombstone(p,
@@ -384,21 +384,26 @@ func (pl *planner) leaveAlone(g *group) {
 			}
 			continue
 		}
-		if pl.needsNoLog(g, p) {
-			pl.emptyLog(g, p)
-			continue
-		}
-		// The tombstone's peer list keeps this peer, so that TiKV does not create it again with the
-		// same id and an empty log. Other replicas may rely on a vote that this peer has given.
-		why := pl.whyDelete(p)
-		pl.tombstone(p, why, *p.Region)
-		rp := pl.regionPlan(g, plan.DecisionHealthy)
-		rp.Reason = "one of its replicas is destroyed: " + why
-		rp.Cause = pl.countReplicas(g, plan.CauseBadReplica)
-		rp.New, rp.Loss, rp.CopyBytes = now, plan.Loss{Certainty: plan.LossNone}, p.Bytes
-		rp.Survivors[i].Why = why
-		pl.regions = append(pl.regions, rp)
+		pl.replace(g, p)
 	}
+}
+
+// replace handles a replica that cannot stay as it is, in a region that needs no repair.
+func (pl *planner) replace(g *group, p *plan.PeerReport) {
+	if pl.needsNoLog(g, p) {
+		pl.emptyLog(g, p, p.Applied)
+		return
+	}
+	// The tombstone's peer list keeps this peer, so that TiKV does not create it again with the
+	// same id and an empty log. Other replicas may rely on a vote that this peer has given.
+	why := pl.whyDelete(p)
+	pl.tombstone(p, why, *p.Region)
+	rp := pl.regionPlan(g, plan.DecisionHealthy)
+	rp.Reason = "one of its replicas is destroyed: " + why
+	rp.Cause = pl.countReplicas(g, plan.CauseBadReplica)
+	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.Loss{Certainty: plan.LossNone}, p.Bytes
+	rp.Survivors[slices.Index(g.peers, p)].Why = why
+	pl.regions = append(pl.regions, rp)
 }
 
 // retire destroys all copies of a region if newer regions have its keys, or if no copy is usable.

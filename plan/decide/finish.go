@@ -55,11 +55,17 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 		TSOTime: pl.MaxTS().RFC3339()}
 	pl.healed()
 	pl.problems = slices.DeleteFunc(pl.problems, func(x problem.Problem) bool {
-		return plan.Solve(pl.actions[problem.StoreOf(x)], x)
+		return plan.Solve(pl.actions[problem.StoreOf(x)], x) ||
+			pl.opt.Mend != nil && !concernsMend(pl.opt.Mend, x)
 	})
 	problem.Sort(pl.problems)
 	p.Problems = problem.Describe(pl.problems)
 	p.Forced = slices.Compact(slices.Sorted(slices.Values(pl.opt.Forced)))
+	if pl.opt.Mend != nil {
+		pl.finishMend(p)
+		p.Seal()
+		return p
+	}
 	pl.summarise(p)
 	p.Losses = pl.losses()
 	if p.Final {

@@ -55,7 +55,8 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 		// A borrowed descriptor may have keys that the replica never had.
 		unproven := p.Doubts().Borrowed && slices.ContainsFunc(x.replicas(p.RegionID),
 			func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed })
-		if !x.proven[p] && !unproven {
+		// The backup of a mend names its gaps until a plan changes the replica.
+		if !x.proven[p] && !unproven || p.Mended {
 			continue
 		}
 		q := *p
@@ -113,7 +114,8 @@ func (x *prover) whole(p *plan.PeerReport) bool {
 // may have the rows of a split whose records are lost.
 func (x *prover) suspect(p *plan.PeerReport) bool {
 	return p.Usable && p.Gaps != "" && !p.Differs && !x.proven[p] &&
-		!x.Abandoned(p.StoreID) && x.Store(p.StoreID).Damaged && p.Stops() == "" &&
+		!x.Abandoned(p.StoreID) && p.Stops() == "" &&
+		(x.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil) &&
 		(p.Restored || len(p.GapKeys) > 0 || !slices.ContainsFunc(p.EntriesAbove(p.Applied),
 			func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 }))
 }
@@ -191,8 +193,9 @@ func (x *prover) byEachOther(peers []*plan.PeerReport) {
 			for _, p := range class {
 				x.proven[p] = true
 			}
-		case len(class) == len(peers) && !x.rewinds() &&
-			!slices.ContainsFunc(class, func(p *plan.PeerReport) bool { return p.Doubts().States }):
+		case len(class) == len(peers) && !x.rewinds() && x.opt.Mend.Sees(top.Region) &&
+			!slices.ContainsFunc(class,
+				func(p *plan.PeerReport) bool { return p.Doubts().States || p.Mended }):
 			x.alike[top.RegionID] = lost
 		}
 	}

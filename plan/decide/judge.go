@@ -71,7 +71,8 @@ func (pl *planner) judge() {
 			// The merge may need a peer that the plan has to delete.
 			if pl.winners[g.id] != 0 || g.whyUnhealthy != "" || g.commits ||
 				pl.rewind() && !pl.equal(g) ||
-				teams[team]&merging != 0 && slices.ContainsFunc(g.peers, pl.mustDelete) {
+				teams[team]&merging != 0 && slices.ContainsFunc(g.peers,
+					func(p *plan.PeerReport) bool { return pl.mustDelete(p) && !pl.leaving[p] }) {
 				teams[team] |= touched
 			}
 		}
@@ -136,6 +137,10 @@ func (pl *planner) whyDelete(p *plan.PeerReport) string {
 		return "its data are used for keys that no other replica has"
 	case p.Overlaps != 0:
 		return fmt.Sprintf("it overlaps region %d, which is newer", p.Overlaps)
+	case pl.mayHaveForgotten(p):
+		return "its raft state may be older than its last vote"
+	case pl.leaving[p]:
+		return cmp.Or(p.Gaps, leavesMerge)
 	case pl.alike[p.RegionID] != nil:
 		return ""
 	}

@@ -29,7 +29,7 @@ func (pl *planner) noteAlike(g *group) {
 // if all voters have seen the same term, and either it or all the others have the longest log.
 func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	if !p.OnlyLog || p.Gaps != "" || !pl.usable(p) || p.State != raftstate.Normal ||
-		pl.usedElsewhere[p] || p.SplitsOrMerges() || g.obsolete {
+		pl.usedElsewhere[p] || p.SplitsOrMerges() || g.obsolete || !pl.opt.Mend.Sees(p.Region) {
 		return false
 	}
 	var voters []*plan.PeerReport
@@ -66,12 +66,14 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 	})
 }
 
-// emptyLog keeps a replica, and deletes its raft log.
-func (pl *planner) emptyLog(g *group, p *plan.PeerReport) {
+// emptyLog keeps a replica, applies its raft log up to an index, and deletes the log.
+func (pl *planner) emptyLog(g *group, p *plan.PeerReport, to uint64) {
 	why := "its raft log is emptied: " + p.Stops()
+	state := pl.newState(g, p, *p.Region, to, plan.DropUnapplied)
+	state.State = p.State
 	pl.actions[p.StoreID] = append(pl.actions[p.StoreID], plan.Action{Kind: plan.ActionRewrite,
 		RegionID: g.id, Old: p.Fingerprint, Reason: why, Strategy: plan.DropUnapplied,
-		New: pl.newState(g, p, *p.Region, p.Applied, plan.DropUnapplied)})
+		Apply: pl.apply(p, to), New: state})
 	pl.keepAll(g, plan.CauseBadLog, "one of its replicas keeps its rows, and "+why,
 		plan.Loss{Certainty: plan.LossNone})
 }

@@ -53,6 +53,7 @@ type planner struct {
 	// judge
 	pendingReplicas map[uint64]map[uint64]bool // region → stores on which a split will create it
 	usedElsewhere   map[*plan.PeerReport]bool  // copies whose data fill keys outside their region
+	leaving         map[*plan.PeerReport]bool  // see leaveMerges
 
 	rests     map[*plan.PeerReport]*rest // copies whose logs other stores complete
 	forgetful map[uint64]bool            // stores whose raft logs have lost entries
@@ -69,6 +70,7 @@ type output struct {
 	ranges       map[uint64]*ranges               // by store: see peersAt
 	oldCopies    map[uint64][]uint64              // store → regions of which it has an old copy
 	lacking      map[uint64]bool                  // stores that may have lost data for good
+	kept         []plan.KeptReplica               // by mend
 	healthy      int
 	lastID       uint64 // the last id that the plan gave to a region or peer; 0: none
 
@@ -182,10 +184,16 @@ func (pl *planner) make() *plan.Plan {
 	pl.overrides()
 	pl.examine()
 	pl.sweep()
-	pl.transactions()
-	pl.judge()
-	pl.act()
-	p := pl.finish(pl.consistency())
+	var c *plan.Consistency
+	if pl.opt.Mend == nil {
+		pl.transactions()
+		pl.judge()
+		pl.act()
+		c = pl.consistency()
+	} else { // transactions span stores that may be running
+		pl.mend()
+	}
+	p := pl.finish(c)
 	pl.groups, pl.pieces, pl.teams, pl.ends = nil, nil, nil, ends{} // audit.Check needs the memory
 	return p
 }

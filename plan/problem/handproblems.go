@@ -19,6 +19,8 @@ type OtherReplicas struct {
 	Others  []uint64 `json:"other_stores"` // of the first region
 	// Keys: mend has looked at single records, which recover does not.
 	Keys bool `json:"keys,omitempty"`
+	// Seen: other stores were given, and do not serve these regions without this one.
+	Seen bool `json:"other_stores_seen,omitempty"`
 }
 
 func (*OtherReplicas) Name() string       { return "other-replicas" }

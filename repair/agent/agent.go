@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -76,6 +77,10 @@ type Job struct {
 	RaftLost bool
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
+	// Mend is set for the one store that a mend may write, and OnlyAnswers for its other stores.
+	// The ids, and the flags that name directories, are not about these.
+	Mend        *plan.Mend
+	OnlyAnswers bool
 }
 
 // Reading says what a store does about damage.
@@ -116,6 +121,10 @@ func (a *agent) begin(ctx context.Context, j Job) scan.Options {
 	so.Mode, so.Memory = base.LockToWrite(j.DryRun), j.Memory
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
 	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
+	if j.OnlyAnswers {
+		so.Mode, so.StoreID, so.ClusterID = base.LockShared, 0, 0
+		so.Overrides = engine.Overrides{Warn: so.Overrides.Warn}
+	}
 	so.Stop = func() error { return context.Cause(ctx) }
 	return so
 }

@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -15,10 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
-	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -31,8 +28,9 @@ type Arguments struct {
 }
 
 // made tells whether a plan was made with these arguments.
-func (a Arguments) made(p *plan.Plan) bool {
+func (a Rerun) made(p *plan.Plan) bool {
 	return (p.ToTS == a.ToTS && !a.Consistent || p.Consistent && a.Consistent) &&
+		a.Mend.Made(p.Mend) &&
 		slices.Equal(p.ByHand, a.ByHand) && slices.Equal(p.FailedStores, a.FailedStores)
 }
 
@@ -49,6 +47,15 @@ type Earlier struct {
 	// fingerprint After.
 	Unfinished bool
 	After      plan.Fingerprint
+	// Finished is the result of an interrupted mend without a plan, which FindEarlier has finished.
+	Finished *Result
+}
+
+// Locate implements ask.Located.
+func (e *Earlier) Locate(h ask.Host) {
+	if e.Finished != nil {
+		e.Finished.Locate(h)
+	}
 }
 
 // FindEarlier looks for an earlier run of the same command. The store must not be open.
@@ -56,8 +63,8 @@ var FindEarlier = ask.New("store/earlier", (*agent).earlier)
 
 func (a *agent) earlier(ctx context.Context, r Rerun) (Earlier, error) {
 	e, err := a.unfinished(ctx, r, a.begin(ctx, r.Job))
-	if e == nil && err == nil {
-		e, err = a.finished(r.Arguments)
+	if e == nil && err == nil && r.Mend == nil { // a second mend finds nothing to do by itself
+		e, err = a.finished(r)
 	}
 	return *cmp.Or(e, &Earlier{}), err
 }
@@ -111,8 +118,8 @@ func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earl
 		return &base.Error{Class: base.ErrPlanMismatch, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
-	if own.Command == "reset" && own.Cluster == nil {
-		return nil, a.finishReset(ctx, r, so, tx, &own.Record)
+	if own.Cluster == nil && (own.Command == "reset" || r.Mend != nil && mendedFiles(tx)) {
+		return a.finishUnplanned(ctx, r, so, tx, &own.Record)
 	}
 	if own.Cluster == nil {
 		return nil, refuse("the store is fenced by an unfinished %s, repair %s", own.Command,
@@ -131,7 +138,7 @@ func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earl
 }
 
 // finished returns the newest finished repair with a plan, if it had the same arguments.
-func (a *agent) finished(args Arguments) (*Earlier, error) {
+func (a *agent) finished(args Rerun) (*Earlier, error) {
 	txs, err := edit.List(a.fs, a.dir)
 	if err != nil {
 		return &Earlier{}, nil // Open says what is wrong with the directory
@@ -152,76 +159,4 @@ func (a *agent) finished(args Arguments) (*Earlier, error) {
 		return &Earlier{PlanID: p.PlanID, PlanHash: res.PlanHash, After: res.After}, nil
 	}
 	return &Earlier{}, nil
-}
-
-// finishReset finishes the interrupted rewind of a single store that v0.1.0 or an older version has
-// begun. That version kept no plan. If it has published nothing, its files are deleted, and this
-// run plans anew.
-func (a *agent) finishReset(ctx context.Context, job Rerun, so scan.Options, tx *edit.Tx,
-	r *commit.Record) error {
-	dir := a.dir
-	refuse := func(reason string, next advice.Text) error {
-		return commit.CannotContinue(dir, tx, reason, next)
-	}
-	undo := advice.Say("`undo %D`", dir)
-	switch {
-	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
-		return refuse("an undo of this repair was interrupted", undo)
-	case r.T != job.ToTS:
-		return refuse(fmt.Sprintf("the store is fenced by an unfinished reset to %s (%s)", r.T,
-			r.T.RFC3339()),
-			advice.Say("`reset --to-ts %s %D`   (finish it), or: %s", r.T, dir, undo))
-	case job.DryRun:
-		return commit.CannotPreview(dir, tx)
-	case tx.J.State == edit.Done:
-		return tx.RemoveFence()
-	}
-	a.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
-	s, err := scan.Open(a.fs, dir, so)
-	if err != nil {
-		return commit.Stopped(a.fs, dir, job.Command, true, err)
-	}
-	defer s.Close()
-	return commit.Stopped(a.fs, dir, job.Command, true, publishReset(ctx, s, tx, r, a.job.Threads))
-}
-
-func publishReset(ctx context.Context, s *scan.Store, tx *edit.Tx, r *commit.Record,
-	threads int) error {
-	published, err := commit.ResumeCommit(s, tx, r)
-	if err != nil {
-		return err
-	}
-	if !published {
-		if err := tx.Undo(func() error { return nil }); err != nil {
-			return err
-		}
-		return tx.Discard()
-	}
-	if err := commit.VerifyPublished(s, tx, nil); err != nil {
-		return err
-	}
-	found, err := verify.Rewind(ctx, s, verify.Options{T: r.T, Threads: threads, Quick: true})
-	if err != nil {
-		return err
-	}
-	for _, f := range found {
-		if !slices.Contains(r.Broken, f.Region) {
-			return commit.NotVerified(s, f.String())
-		}
-	}
-	var p struct {
-		Preview json.RawMessage `json:"preview"`
-	}
-	if err := tx.Plan(&p); err != nil {
-		return err
-	}
-	// The preview has the numbers of the result.
-	res := &Result{RepairID: r.RepairID, PlanID: r.RepairID, Command: r.Command,
-		StoreID: r.StoreID, ClusterID: r.ClusterID, State: commit.StateDone, Backup: tx.Backup(),
-		Lines: []Line{}, Problems: []problem.JSON{}, Rewind: &Rewind{}}
-	if err := json.Unmarshal(p.Preview, res.Rewind); err != nil {
-		return err
-	}
-	res.finished(0)
-	return tx.Finish(res)
 }

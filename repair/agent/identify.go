@@ -51,7 +51,7 @@ func (a *agent) regions(context.Context, ask.None) (live []raftstate.Region, _ e
 var RestoreRegions = ask.New("store/restore-regions", (*agent).restoreRegions)
 
 func (a *agent) restoreRegions(_ context.Context, known []raftstate.Region) (ask.None, error) {
-	err := heal.RestoreRegions(a.opened.Store, known)
+	err := heal.RestoreRegions(a.opened.Store, known, a.job.Mend != nil)
 	if err == nil {
 		a.opened.problems = report.StoreProblems(a.opened.Store)
 	}
@@ -158,7 +158,7 @@ func restoreRecords(p *plan.Plan, s *scan.Store) error {
 			return err
 		}
 	}
-	return heal.RestoreRegions(s, r.Regions)
+	return heal.RestoreRegions(s, r.Regions, false)
 }
 
 // plannedID returns the id of a store in a plan; 0 if it has none.

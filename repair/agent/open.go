@@ -24,6 +24,7 @@ type opened struct {
 	*scan.Store
 	problems []problem.Problem // that opening it has shown; the planner knows the others
 	heal     *heal.Healing     // nil: no file is damaged
+	possible []uint64          // see Opened.Possible
 	unread   bool              // nobody has looked for damage in the SSTs
 }
 
@@ -40,9 +41,9 @@ func openAny(so scan.Options, how Reading, open func(scan.Options) (*scan.Store,
 }
 
 // salvage takes everything that cannot be read out of the store's view, and keeps all the rest.
-func (s *opened) salvage(threads int, how Reading) (err error) {
+func (s *opened) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
 	if s.unread = how != ReadAll && len(s.Damage()) == 0; !s.unread && !s.Layout.Tablets {
-		s.heal, err = heal.All(s.Store, threads)
+		s.heal, err = heal.All(s.Store, threads, mend)
 	}
 	s.problems = report.StoreProblems(s.Store)
 	return err
@@ -61,6 +62,8 @@ type Opened struct {
 	// has region records.
 	RegionsLost, RecordsUnreadable bool
 	Unrecorded                     []uint64 // see plan.StoreReport
+	// Possible are the ids that the regions allow, if the store of a mend has lost its identity.
+	Possible []uint64
 	// Unread: Salvage has not read the SSTs.
 	Unread bool
 	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
@@ -79,7 +82,8 @@ func (a *agent) state() *Opened {
 	s := a.opened
 	return &Opened{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		APIVersion: int32(s.Ident.APIVersion), Damaged: len(s.Damage()) > 0 || s.IdentLost,
-		RegionsLost: s.RegionsLost(), Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
+		RegionsLost: s.RegionsLost() || a.job.Mend != nil, Possible: s.possible,
+		Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
 		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
 }
 
@@ -98,7 +102,14 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	if err != nil {
 		return nil, a.stopped(a.unreadable(err))
 	}
-	a.opened, s.problems = s, report.StoreProblems(s.Store)
+	if a.opened = s; j.OnlyAnswers {
+		a.at.Attach(Guarded(s.Store))
+	} else if j.Mend != nil && s.IdentLost {
+		if s.possible, err = identifyAsTold(s.Store, j); err != nil {
+			return nil, a.stopped(err)
+		}
+	}
+	s.problems = report.StoreProblems(s.Store)
 	expectJob(s.Store, j, false)
 	o := a.state()
 	note := func(to *[]string) func(string, ...any) {
@@ -128,7 +139,7 @@ var Salvage = ask.New("store/salvage", (*agent).salvage).Checked(ask.NotNil)
 func (a *agent) salvage(context.Context, ask.None) (*Opened, error) {
 	s := a.opened
 	defer expectJob(s.Store, a.job, true)
-	err := s.salvage(a.job.Threads, a.job.Reading)
+	err := s.salvage(a.job.Threads, a.job.Reading, a.job.Mend)
 	o := a.state()
 	if err == nil && a.job.Rewinds && !o.Damaged && !s.unread && s.heal == nil {
 		err = s.FailAtDamage() // a rewind must not pass over a block that has failed since
@@ -196,7 +207,7 @@ func (a *agent) id() uint64 {
 
 // unreadable adds to err how to continue without a store whose regions cannot be read.
 func (a *agent) unreadable(err error) error {
-	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
+	if !base.Unreadable(err) || errors.Is(err, base.ErrNotStore) || a.job.Command == CommandMend {
 		return err
 	}
 	if j := a.job; base.Advice(err).HasFlag("raft-lost") && j.Reading != ReadStrict {

@@ -56,6 +56,9 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	a.Store, a.Problems = s.Store, s.problems
 	a.Result = &Result{RepairID: p.PlanID, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Lines: []Line{}, Problems: []problem.JSON{}}
+	if p.Mend != nil {
+		a.describeMend()
+	}
 	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
 	a.Verify = func(ctx context.Context) (string, error) {
 		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, threads)
@@ -180,7 +183,7 @@ func (a *planned) unchanged() error {
 	}
 	if a.part.Heal && a.heal == nil { // an interrupted run, or apply
 		var err error
-		if a.heal, err = heal.All(a.Store, a.threads); err != nil {
+		if a.heal, err = heal.All(a.Store, a.threads, a.p.Mend.Asked()); err != nil {
 			return err
 		}
 		a.Problems = report.StoreProblems(a.Store)
@@ -266,6 +269,11 @@ func (a *planned) forget() error {
 		if err := commit.Forget(a.Store, r.Region, a.records, &a.batch); err != nil {
 			return err
 		}
+		if a.p.Mend != nil {
+			a.Result.Lines = append(a.Result.Lines, Line{Region: r.Region, Replaced: true,
+				Action: "delete its raft records, so that TiKV can create a replica again",
+				Before: "no replica", After: "not on this store"})
+		}
 	}
 	return nil
 }
@@ -324,6 +332,11 @@ func (a *planned) edit(ctx context.Context, o *Options) error {
 	}
 	if err := a.dropWithoutValue(); err != nil {
 		return err
+	}
+	if a.p.Mend != nil {
+		if err := a.finishMend(); err != nil {
+			return err
+		}
 	}
 	c := &commit.Change{Store: a.Store, Records: a.records, Save: a.save}
 	if a.heal != nil {

@@ -26,9 +26,12 @@ func (a *agent) report(ctx context.Context, o report.Options, out io.Writer) (as
 	return ask.None{}, a.stopped(a.unreadable(a.opened.report(ctx, out, o)))
 }
 
-func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) error {
+func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) (err error) {
 	if o.Harm = nil; s.heal != nil {
 		o.Harm = s.heal.Harms
+		if o.LostRecords, err = s.heal.LostRecords(); err != nil {
+			return err
+		}
 	}
 	return report.Collect(ctx, s.Store, out, o)
 }
@@ -84,7 +87,7 @@ func Collect(ctx context.Context, out io.Writer, so scan.Options, o CollectOptio
 		return s.Store, err
 	}
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
-		err = s.salvage(o.Threads, how)
+		err = s.salvage(o.Threads, how, nil)
 	}
 	after := sync.OnceValues(func() (*ask.Local, error) { return afterPart(ctx, s, o, so.Memory) })
 	o.AfterPlan = func(q plan.Question) (json.RawMessage, error) {
@@ -119,7 +122,7 @@ func (o *CollectOptions) reportAgain(s *scan.Store) error {
 			o.Recall = cmp.Or(again.Recall, recallOf(o.Plan, store))
 			o.Questions, o.PlanID, o.Healed = nil, "", nil
 			if err == nil && again.Recall != nil {
-				err = heal.RestoreRegions(s, again.Recall.Regions)
+				err = heal.RestoreRegions(s, again.Recall.Regions, false)
 			}
 			return err
 		}

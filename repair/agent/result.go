@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -68,7 +67,7 @@ type Result struct {
 	// Unseen are the stores whose replicas mend relies on, although it has not looked at them.
 	Unseen []uint64 `json:"stores_not_seen,omitempty"`
 	// Gaps are these regions. Reports of the store name them until a plan decides about them.
-	Gaps []report.Gap `json:"gaps,omitempty"`
+	Gaps []plan.KeptReplica `json:"gaps,omitempty"`
 	// Restored counts the lost records that the raft logs have given back.
 	Restored int64 `json:"records_restored,omitempty"`
 	// StaleLocks counts the deleted locks that were beside the commit record of their transaction.

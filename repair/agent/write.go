@@ -36,11 +36,8 @@ type Part struct {
 	Record func(*commit.Record) (any, error)
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
-	// Actions are the replicas that the change writes or deletes, and Others are stores that the
-	// command only reads. The guard compares their rows.
+	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
 	Actions []plan.Action
-	Others  []ask.Store
-	Forgets bool // see guard.Member
 
 	erased map[uint64][]plan.Held // see guard.Local
 	// work is Prepared.Work. workAfter is the part of it that follows Commit.

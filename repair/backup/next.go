@@ -53,7 +53,7 @@ func (b *Backup) next(t *edit.Tx, f *engine.Fence, newer, dir string) advice.Tex
 				discard)
 		case f != nil:
 		case b.Result != nil && b.Result.Kept:
-			start = advice.Say("when all stores are mended: `recover --pd PD-DIR DIR…`")
+			start = advice.Say("before you start TiKV, with all stores that are left: `recover --pd PD-DIR DIR…`")
 		case b.Command == agent.CommandApply || b.Command == "reset" || b.Command == "recover":
 			start = advice.Say("start PD, then run: `resume --pd-url PD-URL DIR…`")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -45,8 +46,6 @@ type Options struct {
 	Reach func(places []string) []ask.Store
 	Spell func(advice.Text) advice.Text
 }
-
-const commandMend = "mend"
 
 // Undo takes back the newest repair that is in place, whatever its state. Before it removes the
 // fence, it compares the store with the fingerprint from before the repair. It refuses if TiKV has
@@ -332,7 +331,7 @@ func verifyUndone(fs base.FS, l *engine.Layout, t *edit.Tx, o Options) error {
 	}
 	so := scan.Options{Overrides: o.Overrides, Mode: base.LockExclusive, Memory: o.Memory}
 	open := func() (*scan.Store, error) {
-		if p.Command != commandMend && !p.Damaged {
+		if p.Command != agent.CommandMend && !p.Damaged {
 			return scan.OpenLocked(fs, l, so)
 		}
 		// The store has its damage again.

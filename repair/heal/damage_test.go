@@ -24,12 +24,9 @@ func TestLostBlobOfRawKV(t *testing.T) {
 		t.Fatal(err)
 	}
 	ov.Close()
-	h, err := Find(s, 1)
-	if err == nil {
-		err = h.EmptyBlobs()
-	}
-	if err != nil {
-		t.Fatal(err)
+	h, err := All(s, 1, nil)
+	if h == nil {
+		t.Fatal("no damage:", err)
 	}
 	r, _ := s.RegionFinder().Find(key)
 	if d := h.Damage(r); len(d) != 1 {

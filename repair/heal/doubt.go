@@ -106,9 +106,11 @@ func (h *Healing) lostRawValues(r scan.Region) bool {
 	return ok && h.mayBeRaw(lost)
 }
 
-// recordsInGap tells whether a damaged SST may have had the region state or the apply state.
+// recordsInGap tells whether a damaged SST may have had the region state or the apply state, or
+// whether both are lost for a reason that walOf does not know.
 func (h *Healing) recordsInGap(r scan.Region) bool {
-	return h.inGap(raftstate.RegionStateKey(r.ID)) || h.inGap(raftstate.ApplyStateKey(r.ID))
+	return h.inGap(raftstate.RegionStateKey(r.ID)) || h.inGap(raftstate.ApplyStateKey(r.ID)) ||
+		!h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)
 }
 
 // inGap tells whether a damaged SST may have had the newest record of a key of the raft column

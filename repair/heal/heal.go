@@ -53,6 +53,11 @@ type Healing struct {
 	odd       bool // survey has found records that TiKV cannot use
 	// beforeJoin: a plan decides the transactions that have locks, with the other stores.
 	beforeJoin bool
+	// mend is zero in a plan for all stores. raw are the keys that it has deleted, and rawIn has
+	// the other stores of each of their regions.
+	mend  plan.Mend
+	raw   *problem.StrayKeys
+	rawIn [][]uint64
 
 	// StaleLocks counts the locks that dropStaleLocks has deleted; staleLocks: survey has found
 	// some. lockedAt has plan.PeerRecords.LockedAt, by region.
@@ -67,18 +72,6 @@ type Healing struct {
 	gapCosts map[string]*gapCost
 	// lostBlobs has, by region, the keys from the first to the last value that Titan has lost.
 	lostBlobs map[uint64]plan.Span
-}
-
-// Find reads all files of a store, and plans to take out what cannot be read. It deletes no records
-// of regions yet: see ReadRegions.
-func Find(s *scan.Store, threads int) (*Healing, error) {
-	h := &Healing{Store: s}
-	found, err := h.read(threads)
-	if err != nil {
-		return nil, err
-	}
-	s.Checked(found.Doubts)
-	return h, h.find(threads, found.Good)
 }
 
 // find lists the files that the healing replaces or removes. It does not read the SSTs in good.
@@ -111,12 +104,19 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 }
 
 // All plans all healing of a store, for a plan that decides about its regions. It returns nil
-// if no file is damaged. Only for a damaged store it needs all regions in memory.
-func All(s *scan.Store, threads int) (*Healing, error) {
+// if no file is damaged. Only for a damaged store it needs all regions in memory. mend is nil
+// unless the store is the only one that the plan may write.
+func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	h := &Healing{Store: s}
+	if mend != nil {
+		h.mend, h.Collected = *mend, mend.Records
+	}
 	good, rewrite, err := h.survey(threads)
 	if err == nil {
 		err = h.find(threads, good)
+	}
+	if err == nil && mend != nil && s.Titan == nil {
+		err = h.titanElsewhere()
 	}
 	if err == nil {
 		for _, n := range rewrite {
@@ -127,21 +127,21 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	if err != nil {
 		return nil, err
 	}
-	orphans := false
+	leftovers := false
 	if !h.Damaged() {
 		// The store may have lost replicas, and still have their logs.
 		remains, err := FindRemains(s)
-		orphans = slices.ContainsFunc(remains, func(r Remain) bool {
-			return r.log && r.Parent == 0
-		})
-		if err != nil || !orphans && len(h.Stops) == 0 {
+		leftovers = slices.ContainsFunc(remains, func(r Remain) bool {
+			return (r.log || mend != nil) && r.Parent == 0
+		}) || mend != nil && len(h.Ingests)+len(s.Restored) > 0
+		if err != nil || !leftovers && len(h.Stops) == 0 && !h.Collected {
 			return nil, err
 		}
 	}
 	if err = h.FromLogs(); err == nil && len(h.CaughtUp) > 0 {
 		err = h.ReadRegions(threads)
 	}
-	if err != nil || !h.Damaged() && !orphans {
+	if err != nil || !h.Damaged() && !leftovers && !h.Collected {
 		return nil, err
 	}
 	if err := cmp.Or(h.DropBadStates(), s.ReadRegions()); err != nil {
@@ -152,9 +152,9 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 	}
 	// Any store can have old versions without values, because GC was deleting them. They are damage
 	// only if rows may be missing.
-	if h.BlobsDamaged() || s.HidesRows() != nil {
-		h.beforeJoin = true
-		if err := h.FindBroken(nil, false); err != nil {
+	if h.Collected || h.BlobsDamaged() || s.HidesRows() != nil {
+		h.beforeJoin = !h.mend.Alone && !h.Collected
+		if err := h.FindBroken(nil, h.mend.Others == plan.OthersLost); err != nil {
 			return nil, err
 		}
 	}
@@ -162,6 +162,9 @@ func All(s *scan.Store, threads int) (*Healing, error) {
 		return nil, err
 	}
 	if err := cmp.Or(h.dropStaleLocks(), h.guessApplied()); err != nil {
+		return nil, err
+	}
+	if asked, err := h.dropAsked(); err != nil || !asked && !leftovers && !h.Damaged() {
 		return nil, err
 	}
 	s.Healed = true
@@ -233,21 +236,6 @@ func (h *Healing) Damaged() bool {
 
 // Broken returns the number of broken records.
 func (h *Healing) Broken() int { return len(h.broken) }
-
-// Harm returns how the damage concerns a region; "" if it does not. stops tells whether TiKV would
-// not start with the region.
-func (h *Healing) Harm(r scan.Region) (why string, stops bool) {
-	if why = h.Stops[r.ID]; why != "" {
-		return why, true
-	}
-	if h.Ingests[r.ID] != nil {
-		return "it ingests a file that is missing", false
-	}
-	if why = h.Lacks(r); why == "" && h.renew {
-		why = "its raft state may be older than its last vote"
-	}
-	return why, false
-}
 
 // Harms returns what the damage has taken from a region.
 func (h *Healing) Harms(r scan.Region) report.Harm {

@@ -6,6 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/relog"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -54,8 +55,10 @@ func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 
 // RestoreRegions gives a store the records of regions back that a damaged file had. It takes the
 // descriptors from known. The store must have a log of the region, and no region in its range.
-func RestoreRegions(s *scan.Store, known []raftstate.Region) error {
-	if !s.RegionsLost() || len(known) == 0 {
+// With anyCause, log entries are enough to show that a record is lost: mend has no other way to
+// keep the rows of the region.
+func RestoreRegions(s *scan.Store, known []raftstate.Region, anyCause bool) error {
+	if !s.RegionsLost() && !anyCause || len(known) == 0 {
 		return nil
 	}
 	logs, err := s.Raft.Regions()
@@ -71,11 +74,23 @@ func RestoreRegions(s *scan.Store, known []raftstate.Region) error {
 	}); err != nil {
 		return err
 	}
+	if len(live) == 0 { // if the raft logs rebuild the store, they need it without regions
+		if c, err := (&relog.Logs{Store: s}).PlanCatchUp(); err != nil {
+			return err
+		} else if c != nil {
+			if rebuilt, _, err := c.Regions(); err != nil || len(rebuilt) > 0 {
+				return err
+			}
+		}
+	}
 	added := false
 	for _, r := range known {
 		key := raftstate.RegionStateKey(r.ID)
-		if _, here := r.PeerOn(s.Ident.StoreID); !here || !slices.Contains(logs, r.ID) ||
-			s.DB.CF(scan.CFRaft).GapAt(key) == nil && s.DB.Log.Err() == nil ||
+		lost := s.DB.CF(scan.CFRaft).GapAt(key) != nil || s.DB.Log.Err() != nil
+		if _, recorded := s.Region(r.ID); !lost && anyCause && !recorded {
+			_, _, lost, _ = s.Raft.Bounds(r.ID) // heal.All reports an error
+		}
+		if _, here := r.PeerOn(s.Ident.StoreID); !here || !lost || !slices.Contains(logs, r.ID) ||
 			slices.ContainsFunc(live, func(q raftstate.Region) bool {
 				return q.ID == r.ID ||
 					plan.Overlaps(q.StartKey, q.EndKey, r.StartKey, r.EndKey)

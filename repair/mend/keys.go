@@ -1,39 +1,58 @@
+// Package mend has the edit by hand of the command mend: it deletes the broken records of given
+// keys. Damaged files are the job of repair.Cluster, with plan.Mend.
 package mend
 
 import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// planKeys changes nothing but the records of the given keys.
-func (m *mending) planKeys() (changes bool, err error) {
-	keys := slices.DeleteFunc(slices.Clone(m.args.Keys),
-		func(k string) bool { return k == RawKeys })
-	if len(keys) > 0 {
-		if err := m.heal.FindBroken(keys, false); err != nil {
-			return false, err
-		}
-		if err := m.dropBroken(); err != nil {
-			return false, err
-		}
-	}
-	raw, err := m.dropRaw(keys)
-	return m.heal.Broken() > 0 || m.heal.Restored > 0 || raw, err
+// Command is the name of the command.
+const Command region.Command = "mend"
+
+// RawKeys in Args.Keys means all raw keys beside transactional data.
+const RawKeys = "raw"
+
+// Args are the arguments of mend --key.
+type Args struct {
+	Keys []string `json:"keys,omitempty"` // user keys, in upper-case hex
 }
 
-// dropRaw deletes the raw keys among keys, or all if the arguments have RawKeys. It returns whether
-// there are any.
-func (m *mending) dropRaw(keys []string) (bool, error) {
-	if slices.Contains(m.args.Keys, RawKeys) {
+// Absolute implements region.Arguments.
+func (a Args) Absolute() region.Arguments { return a }
+
+// OpensDamaged implements region.Arguments.
+func (a Args) OpensDamaged() bool { return false }
+
+// Plan implements region.Arguments.
+func (a Args) Plan(e *region.Edits) (changes bool, err error) {
+	h := &heal.Healing{Store: e.Store, Collected: true}
+	changed := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
+	keys := slices.DeleteFunc(slices.Clone(a.Keys), func(k string) bool { return k == RawKeys })
+	var lost []problem.Problem
+	if len(keys) > 0 {
+		if err := h.FindBroken(keys, false); err != nil {
+			return false, err
+		}
+		versions, err := h.DropBroken(func(uint64) bool { return false }, changed)
+		if err != nil {
+			return false, err
+		}
+		if lost = h.BadRecords(); versions != nil {
+			lost = append(lost, versions)
+		}
+	}
+	if slices.Contains(a.Keys, RawKeys) {
 		keys = nil
-	} else if len(keys) == 0 {
-		return false, nil
 	}
-	p, err := m.heal.DropRaw(keys, func(r scan.Region) { m.MultiStore(r.State.Region.Peers) })
-	if p != nil {
-		m.Result.Lost = append(m.Result.Lost, problem.Describe([]problem.Problem{p})...)
+	raw, err := h.DropRaw(keys, changed)
+	if raw != nil {
+		lost = append(lost, raw)
 	}
-	return p != nil, err
+	e.Result.Lost, e.Result.Locks, e.Result.Restored = problem.Describe(lost), h.Locks, h.Restored
+	return h.Broken() > 0 || h.Restored > 0 || raw != nil, err
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -60,7 +59,6 @@ type record struct {
 	commit.Record
 	Args  Arguments    `json:"args"`
 	Lines []agent.Line `json:"lines"`
-	Gaps  []report.Gap `json:"gaps,omitempty"`
 }
 
 // Edit changes regions of one stopped store, with preview, backup and undo.
@@ -161,9 +159,8 @@ func (e *Edits) resume(o *agent.Options) (published bool, err error) {
 			advice.Say("`undo %D`", e.Store.Layout.Dir))
 	}
 	e.broken, e.Result.Lines = r.Broken, r.Lines
-	e.Result.Gaps, e.Result.Kept = r.Gaps, len(r.Gaps) > 0
 	if published, err = e.Resume(tx, &r.Record, o); !published {
-		e.Result.Lines, e.Result.Gaps, e.Result.Kept = []agent.Line{}, nil, false
+		e.Result.Lines = []agent.Line{}
 	}
 	return published, err
 }
@@ -173,8 +170,7 @@ func (e *Edits) record(r *commit.Record) (any, error) {
 		r.Written)
 	r.Broken = e.broken
 	r.Fingerprint = cmp.Or(e.Before, r.Fingerprint)
-	return &record{Record: *r, Args: e.Options.Args, Lines: e.Result.Lines,
-		Gaps: e.Result.Gaps}, nil
+	return &record{Record: *r, Args: e.Options.Args, Lines: e.Result.Lines}, nil
 }
 
 // verify checks that the tables are sound, and that TiKV starts every region that it would have

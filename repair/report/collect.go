@@ -44,9 +44,11 @@ type Options struct {
 	// Harm says what damaged files have taken from a region. The repair takes the unreadable parts
 	// out. Nil: no file is damaged.
 	Harm func(scan.Region) Harm `json:"-"`
-	Now  time.Time
-	Tool string // version
-	Host string
+	// LostRecords is that of plan.StoreReport, if Harm is set.
+	LostRecords []uint64 `json:"-"`
+	Now         time.Time
+	Tool        string // version
+	Host        string
 	// Name is HOST:DIR, if the operator has named the store so.
 	Name string
 	// Regions is set to the number of regions in the report; nil is fine.
@@ -88,6 +90,8 @@ type collector struct {
 	lost     map[uint64]error  // by region: the error of a table that may hold its data
 	gaps     map[uint64]string // by region: why records may be missing in its data
 	gapKeys  map[uint64][]plan.Gap
+	mendGaps map[uint64]string // the part of gaps that mend has left
+	kept     map[uint64]plan.KeptReplica
 	overlaps map[uint64]uint64 // see scan.RegionFinder.Overlapped
 	regions  int               // number of regions
 
@@ -214,6 +218,7 @@ func (c *collector) store() error {
 		RawBeside: raw != nil && raw.Beside,
 		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
+		LostRecords: c.o.LostRecords, LogCut: s.LogCut(),
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
 		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),
@@ -410,6 +415,7 @@ func (c *collector) usable(ctx context.Context, p *plan.PeerReport, r scan.Regio
 	default:
 		if p.Usable, p.Gaps = true, c.gaps[r.ID]; p.Gaps != "" {
 			p.GapKeys = c.gapKeys[r.ID]
+			c.keptByMend(p)
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ type earlierPlan struct {
 	Failed      []uint64          `json:"failed_stores"`
 	ToTS        mvcc.TS           `json:"to_ts"`
 	Consistency *plan.Consistency `json:"consistency"`
+	Mend        *struct{}         `json:"mend"` // such a plan decides no transactions
 }
 
 // earlier adds what earlier repairs of this store knew: the stores that are failed for good, and
@@ -35,7 +36,7 @@ func (c *collector) earlier(repairs []*edit.Tx) error {
 			return err
 		}
 		c.repaired = c.repaired || tx.J.Command != "clean"
-		if p.Cluster == nil {
+		if p.Cluster == nil || p.Cluster.Mend != nil {
 			continue
 		}
 		c.head.FailedBefore = append(c.head.FailedBefore, p.Cluster.Failed...)

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -16,12 +17,23 @@ import (
 func (c *collector) mended(repairs []*edit.Tx) error {
 	m, err := c.s.Mended(repairs)
 	c.gaps, c.gapKeys = m.Gaps, map[uint64][]plan.Gap{}
+	if c.mendGaps = maps.Clone(m.Gaps); m.After == c.head.Fingerprint {
+		c.kept = m.Kept
+	}
 	for _, after := range m.Deleted {
 		if after == (plan.Fingerprint{}) || after == c.head.Fingerprint {
 			c.head.MendDeleted = true // and undo can still take it back
 		}
 	}
 	return err
+}
+
+// keptByMend adds what the last mend knew about the gaps of a replica that has no newer ones.
+func (c *collector) keptByMend(p *plan.PeerReport) {
+	if p.Mended = p.Gaps != "" && p.Gaps == c.mendGaps[p.RegionID]; p.Mended {
+		k := c.kept[p.RegionID]
+		p.GapKeys, p.Damage, p.Restored, p.Doubt = k.GapKeys, k.Damage, k.Restored, k.Doubt
+	}
 }
 
 // unreadable finds the regions that may have rows in a part of a table that cannot be read.
@@ -93,14 +105,4 @@ func Unrecorded(s *scan.Store) (out []uint64) {
 		}
 	}
 	return out
-}
-
-// Gap names a replica that mend has kept although records of it were lost.
-type Gap = scan.MendGap
-
-// GapOf returns the gap of a region on a store.
-func GapOf(r scan.Region, store uint64) Gap {
-	d := r.State.Region
-	own, _ := d.PeerOn(store)
-	return Gap{RegionID: r.ID, PeerID: own.ID, Start: d.StartKey, End: d.EndKey}
 }

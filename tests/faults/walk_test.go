@@ -23,15 +23,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 var (
 	places = flag.Uint64("places", 0, "damage other files, offsets and records")
 	keep   = flag.String("keep", "", "copy each damaged cluster below this `directory`")
+
+	mendFirst = flag.String("mend", "", "mend the store first, with the other `stores`, or "+
+		"with the word that they are whole")
 )
 
 // clusters are the fixtures of the walk. Those with a pattern get only the faults that match it.
@@ -170,12 +175,40 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 		t.Skip("the store has nothing of this kind")
 	}
 	keepCopy(t, v.mem)
+	if *mendFirst != "" && c.mends(t, v) {
+		return
+	}
 	o := operator{dirs: c.dirs}
 	err := c.repairs(v.mem, o)
 	if r := (*refusal)(nil); errors.As(err, &r) && o.decides(t, culprit{dir, c.ids[dir]}, r) {
 		err = c.repairs(v.mem, o)
 	}
 	must(t, err)
+}
+
+// mends mends the victim, and judges the result. It returns false if mend leaves work to recover.
+func (c *cluster) mends(t *testing.T, v victim) bool {
+	o := mends.Options{Others: plan.OthersWhole, RaftLost: true}
+	if *mendFirst == "stores" {
+		o.Stores = slices.DeleteFunc(slices.Clone(c.dirs),
+			func(d string) bool { return d == v.dir })
+	}
+	res, err := mends.Run(t.Context(), fixtures.Disk(v.mem), v.dir, o)
+	if err != nil && console.ExitStatus(err) == 3 {
+		t.Fatal(err)
+	}
+	if err != nil || res.Kept || res.State == commit.StateUnchanged {
+		t.Logf("mend leaves the fault to recover: %v", err)
+		return false
+	}
+	w, err := start(fixtures.Disk(v.mem), c.dirs)
+	if err == nil {
+		err = c.truth.judge(w)
+	}
+	if err != nil {
+		t.Errorf("mend ends well, but %v", err)
+	}
+	return true
 }
 
 func keepCopy(t *testing.T, mem *vfs.MemFS) {

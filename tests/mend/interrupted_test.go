@@ -9,12 +9,11 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 // durable copies a store into a file system that forgets what is not synced.
@@ -53,12 +52,10 @@ func TestInterrupted(t *testing.T) {
 				t.Fatal("the store has no such file")
 			}
 			damaged := fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot)
-			so := scan.Options{}
-			so.Overrides.RaftLost = c.damage == "the raft log is gone"
+			raftLost := c.damage == "the raft log is gone"
 			run := func(fs base.FS) error {
-				res, err := region.Edit(t.Context(), fs, w.dir, so, region.Options{
-					Command: mend.Command, Now: now, Threads: 1,
-					Args: mend.Args{Others: mend.OthersLost}})
+				res, err := mends.Run(t.Context(), fs, w.dir,
+					mends.Options{Others: plan.OthersLost, RaftLost: raftLost, Threads: 1})
 				if err == nil && res.State != commit.StateDone {
 					t.Errorf("state %s", res.State)
 				}

@@ -7,10 +7,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
@@ -26,11 +26,10 @@ func TestRealEnginesReadTheResults(t *testing.T) {
 				continue
 			}
 			t.Run(s.name+"/"+strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) {
-				so := scan.Options{}
-				so.Overrides.RaftLost = strings.Contains(d.name, "gone")
+				raftLost := strings.Contains(d.name, "gone")
 				fs := fixtures.Disk(w.mem)
-				_, err := region.Edit(t.Context(), fs, w.dir, so, region.Options{Now: now,
-					Command: mend.Command, Args: mend.Args{Others: mend.OthersLost}})
+				_, err := mends.Run(t.Context(), fs, w.dir,
+					mends.Options{Others: plan.OthersLost, RaftLost: raftLost})
 				must(t, err)
 				w.judged(t)
 			})
@@ -44,8 +43,8 @@ func TestRealEnginesReadOldLogs(t *testing.T) {
 	raftjudge.Available(t)
 	const name, dir = "v857-power3-nosst", "/store0"
 	w := &world{store{name, dir}, fixtures.Mem(t, name)}
-	_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), dir, scan.Options{}, region.Options{
-		Now: now, Command: mend.Command, Args: mend.Args{Others: mend.OthersLost}})
+	_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir,
+		mends.Options{Others: plan.OthersLost})
 	must(t, err)
 	w.judged(t)
 }

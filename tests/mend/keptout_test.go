@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 func (w *world) open(t testing.TB) *scan.Store {
@@ -22,11 +22,10 @@ func (w *world) open(t testing.TB) *scan.Store {
 	return s
 }
 
-func (w *world) mend(t testing.TB, others mend.Others) *agent.Result {
+func (w *world) mend(t testing.TB, others plan.OtherReplicas) *agent.Result {
 	t.Helper()
-	res, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
-		region.Options{Command: mend.Command, Now: now, Threads: 2,
-			Args: mend.Args{Others: others}})
+	res, err := mends.Run(t.Context(), fixtures.Disk(w.mem), w.dir,
+		mends.Options{Others: others})
 	must(t, err)
 	return res
 }
@@ -70,7 +69,7 @@ func TestDeletedReplicasCanComeBack(t *testing.T) {
 				continue
 			}
 			t.Run(s.name+"/"+strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) {
-				deleted += len(w.mend(t, mend.OthersWhole).Lines)
+				deleted += len(w.mend(t, plan.OthersWhole).Lines)
 				if ids := w.keptOut(t); len(ids) > 0 {
 					t.Errorf("TiKV cannot create replicas of regions %v", ids)
 				}
@@ -98,7 +97,7 @@ func TestMendLetsReplicasIn(t *testing.T) {
 	}) {
 		t.Error("check does not find the apply state")
 	}
-	w.mend(t, mend.OthersLost)
+	w.mend(t, plan.OthersLost)
 	if ids := w.keptOut(t); len(ids) > 0 {
 		t.Errorf("still kept out: %v", ids)
 	}

@@ -13,10 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 // After a power failure, the tables with the records of all regions are gone, and the MANIFEST
@@ -24,8 +25,7 @@ import (
 func TestLostTablesAreStillInTheLogs(t *testing.T) {
 	for _, dir := range []string{"/store0", "/store2"} {
 		w := &world{store{"v857-power3-nosst", dir}, fixtures.Mem(t, "v857-power3-nosst")}
-		o := region.Options{Command: mend.Command, Args: mend.Args{}, Now: now, Threads: 2}
-		res, err := region.Edit(t.Context(), fixtures.Disk(w.mem), dir, scan.Options{}, o)
+		res, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, mends.Options{})
 		must(t, err)
 		if len(res.Problems) > 0 {
 			t.Errorf("%s: mend asks although nothing is lost: %+v", dir, res.Problems)
@@ -52,24 +52,25 @@ func TestLostTablesAreStillInTheLogs(t *testing.T) {
 // regions: none may keep the range that it had before.
 func TestOldRegionRecords(t *testing.T) {
 	const name, dir = "multi3-lost2", "/store1"
-	run := func(w *world, o region.Options) {
+	run := func(w *world, o mends.Options) {
 		t.Helper()
-		o.Now, o.Threads = now, 2
-		_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), dir, scan.Options{}, o)
+		_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, o)
 		must(t, err)
 		must(t, w.mem.RemoveAll(w.path(edit.BackupRoot)))
 	}
 	before := &world{store{name, dir}, fixtures.Mem(t, name)}
 	log := before.files(t, "db", ".log")[0]
 	before.edit(t, log, func(b []byte) []byte { return b[:2500] }) // the split comes later
-	run(before, region.Options{Command: region.ApplyTail, Args: region.Args{Regions: []uint64{2}},
-		Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
+	_, err := region.Edit(t.Context(), fixtures.Disk(before.mem), dir, scan.Options{},
+		region.Options{Command: region.ApplyTail, Args: region.Args{Regions: []uint64{2}}, Now: now,
+			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
+	must(t, err)
 	old, err := base.ReadFile(fixtures.Disk(before.mem), before.table(t, scan.CFRaft))
 	must(t, err)
 
 	w := &world{store{name, dir}, fixtures.Mem(t, name, fixtures.WithPD())}
 	remove("db", "CURRENT")(t, w)
-	o := region.Options{Command: mend.Command, Args: mend.Args{Others: mend.OthersLost}}
+	o := mends.Options{Others: plan.OthersLost}
 	run(w, o) // all records are in tables now
 	newest := w.table(t, scan.CFRaft)
 	for _, part := range []string{"CURRENT", "MANIFEST", ".log"} {
@@ -77,7 +78,7 @@ func TestOldRegionRecords(t *testing.T) {
 	}
 	w.edit(t, newest, cut(0.3))
 	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("db/000015.sst"), old, ""))
-	o.Args = mend.Args{Others: mend.OthersLost, PD: "/pd"}
+	o.PD = "/pd"
 	run(w, o)
 
 	s, err := scan.Open(fixtures.Disk(w.mem), dir, scan.Options{})
@@ -102,14 +103,14 @@ func TestOldRegionRecords(t *testing.T) {
 func TestLostIngest(t *testing.T) {
 	const name, dir = "multi3-ingest", "/store1"
 	for _, c := range []struct {
-		others mend.Others
+		others plan.OtherReplicas
 		says   string
-	}{{"", "other-replicas"}, {mend.OthersLost, "ingest-file"}, {mend.OthersWhole, ""}} {
+	}{{"", "other-replicas"}, {plan.OthersLost, "ingest-file"}, {plan.OthersWhole, ""}} {
 		w := &world{store{name, dir}, fixtures.Mem(t, name)}
 		inFile("db", ".log", false, cut(0.5))(t, w)
 		fs := fixtures.Disk(w.mem)
-		_, err := region.Edit(t.Context(), fs, dir, scan.Options{}, region.Options{
-			Command: mend.Command, Now: now, Args: mend.Args{Others: c.others}})
+		_, err := mends.Run(t.Context(), fs, dir,
+			mends.Options{Others: c.others})
 		if c.says == "" {
 			must(t, err)
 			w.sound(t)
@@ -132,7 +133,7 @@ func TestOldVersionsWithoutValues(t *testing.T) {
 func TestCollectedValuesAreNoLoss(t *testing.T) {
 	w := collecting(t)
 	must(t, base.WriteFileSync(fixtures.Disk(w.mem), w.path("db/900001.sst"), nil, ""))
-	if res := w.mend(t, mend.OthersLost); res.MayLack != "" || len(res.Gaps) > 0 {
+	if res := w.mend(t, plan.OthersLost); res.MayLack != "" || len(res.Gaps) > 0 {
 		t.Errorf("%+v", res)
 	}
 }

@@ -13,14 +13,15 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 var now = time.Unix(1_800_000_000, 0)
@@ -249,11 +250,9 @@ func TestMend(t *testing.T) {
 func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	damaged := fixtures.Tree(t, w.mem, w.dir, edit.BackupRoot)
 	fs := fixtures.Disk(w.mem)
-	so := scan.Options{}
-	so.Overrides.RaftLost = strings.Contains(d.name, "gone")
-	o := region.Options{Command: mend.Command, Now: now, Threads: 2,
-		Args: mend.Args{Others: mend.OthersLost}}
-	res, err := region.Edit(t.Context(), fs, w.dir, so, o)
+	raftLost := strings.Contains(d.name, "gone")
+	res, err := mends.Run(t.Context(), fs, w.dir,
+		mends.Options{Others: plan.OthersLost, RaftLost: raftLost})
 	if err != nil {
 		t.Fatalf("%v\nnext: %s", err, base.Next(err))
 	}
@@ -353,8 +352,8 @@ func (w *world) sound(t testing.TB) {
 func TestTitanElsewhere(t *testing.T) {
 	w := &world{store{"single-titan", "/data"}, fixtures.Mem(t, "single-titan")}
 	must(t, w.mem.RemoveAll(w.path("db/titandb")))
-	_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{}, region.Options{
-		Command: mend.Command, Now: now, Args: mend.Args{Others: mend.OthersLost}})
+	_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), w.dir,
+		mends.Options{Others: plan.OthersLost})
 	if next := base.Next(err); !strings.Contains(next, "--titan-dir") {
 		t.Fatalf("%v\nnext: %s", err, next)
 	}

@@ -9,13 +9,13 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
@@ -98,12 +98,11 @@ func (w *world) tables(t testing.TB) (out []string) {
 func (w *world) lose(t testing.TB, file string) {
 	t.Helper()
 	s := w.open(t)
-	args := mend.Args{Others: mend.OthersLost, StoreID: s.Ident.StoreID,
+	args := mends.Options{Others: plan.OthersLost, StoreID: s.Ident.StoreID,
 		ClusterID: s.Ident.ClusterID}
 	must(t, s.Close())
 	must(t, w.mem.Remove(file))
-	_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
-		region.Options{Command: mend.Command, Now: now, Threads: 2, Args: args})
+	_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), w.dir, args)
 	must(t, err)
 }
 
@@ -136,11 +135,10 @@ func TestCompactedEntriesAreAppliedAgain(t *testing.T) {
 func TestStoreComesFromItsRaftLogs(t *testing.T) {
 	w := newWorld(t, store{"single-default", "/data"})
 	want, s := w.read(t), w.open(t)
-	args := mend.Args{StoreID: s.Ident.StoreID, ClusterID: s.Ident.ClusterID}
+	args := mends.Options{StoreID: s.Ident.StoreID, ClusterID: s.Ident.ClusterID}
 	must(t, s.Close())
 	must(t, w.mem.Remove("/data/db/000004.log"))
-	_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
-		region.Options{Command: mend.Command, Now: now, Threads: 2, Args: args})
+	_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), w.dir, args)
 	must(t, err)
 	sameRowsAs(t, w.read(t), want)
 	w.sound(t)

@@ -7,10 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 // flip inverts 64 bytes of a file at a part of its length.
@@ -75,9 +74,8 @@ func servedAfter(t *testing.T, name, damaged string,
 		d(t, a.mem)
 	}
 	for _, n := range strings.Fields(damaged) {
-		_, err := region.Edit(t.Context(), fixtures.Disk(a.mem), "/store"+n, scan.Options{},
-			region.Options{Command: mend.Command, Now: now, Threads: 2,
-				Args: mend.Args{Others: mend.OthersLost}})
+		_, err := mends.Run(t.Context(), fixtures.Disk(a.mem), "/store"+n,
+			mends.Options{Others: plan.OthersLost})
 		must(t, err)
 	}
 	dirs := fixtures.Stores(t, name)
@@ -101,9 +99,8 @@ func TestAllReplicasDeletedByMend(t *testing.T) {
 	dirs := fixtures.Stores(t, a.name)
 	for _, dir := range dirs {
 		flip(dir+"/db/000004.log", .9)(t, a.mem)
-		_, err := region.Edit(t.Context(), fixtures.Disk(a.mem), dir, scan.Options{},
-			region.Options{Command: mend.Command, Now: now, Threads: 2,
-				Args: mend.Args{Others: mend.OthersWhole}})
+		_, err := mends.Run(t.Context(), fixtures.Disk(a.mem), dir,
+			mends.Options{Others: plan.OthersWhole})
 		must(t, err)
 	}
 	a.read(t, dirs)

@@ -21,11 +21,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 // forgery changes a store as another tool, or TiKV, would.
@@ -587,15 +587,15 @@ func TestTombstoneCountsRows(t *testing.T) {
 }
 
 // mend relies on a majority of whole replicas. Their records are whole, but another tool has taken
-// all versions but the oldest from their rows.
+// all versions but the oldest from their rows. The majority decides, as in recover, and the guard
+// names the rows that only this store has.
 func TestMendComparesRows(t *testing.T) {
 	t.Parallel()
 	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))
 	mem := s.copyOf(t)
 	run := func() (*agent.Result, error) {
-		return region.Edit(t.Context(), fixtures.Disk(mem), "/store1", scan.Options{},
-			region.Options{Command: mend.Command, Now: now, Threads: 2, DryRun: true,
-				Args: mend.Args{Stores: []string{"/store0", "/store2"}}})
+		return mends.Run(t.Context(), fixtures.Disk(mem), "/store1",
+			mends.Options{Stores: []string{"/store0", "/store2"}, DryRun: true})
 	}
 	if res, err := run(); err != nil || len(res.Problems) > 0 {
 		t.Fatal(res, err)
@@ -612,7 +612,7 @@ func TestMendComparesRows(t *testing.T) {
 		})
 	}
 	res, err := run()
-	wantRefusal(t, err, "rows-deleted")
+	must(t, err)
 	if p := details[problem.RowsDeleted](t, res.Problems); len(p) != 1 || p[0].Rows.Total() == 0 {
 		t.Errorf("%+v", p)
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
 // A store has lost the write-ahead log with its identity. By the other stores, only one id is left
@@ -51,15 +51,13 @@ func TestTwoIdentitiesLost(t *testing.T) {
 	if next := base.Next(err); !strings.Contains(next, "tikv-repair mend /store") {
 		t.Fatalf("%v\nnext: %s", err, next)
 	}
-	o := region.Options{Command: mend.Command, Now: now, Threads: 2,
-		Args: mend.Args{Others: mend.OthersWhole}}
-	if _, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store2", scan.Options{},
-		o); err == nil || !strings.Contains(base.Next(err), "--store-id") {
+	o := mends.Options{Others: plan.OthersWhole}
+	if _, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store2", o); err == nil ||
+		!strings.Contains(base.Next(err), "--store-id") {
 		t.Fatalf("%v\nnext: %s", err, base.Next(err))
 	}
-	o.Args = mend.Args{Others: mend.OthersWhole, StoreID: 5,
-		ClusterID: 7720243361347873084}
-	res, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store2", scan.Options{}, o)
+	o.StoreID, o.ClusterID = 5, 7720243361347873084
+	res, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store2", o)
 	must(t, err)
 	if res.StoreID != 5 {
 		t.Errorf("the result names store %d", res.StoreID)
@@ -70,8 +68,7 @@ func TestTwoIdentitiesLost(t *testing.T) {
 func TestIdentityLostWithATable(t *testing.T) {
 	s := damaged(t, "multi3-lagging", cuts(gone("/store0/db/000032.sst")))
 	mem := s.copyOf(t)
-	_, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store0", scan.Options{},
-		region.Options{Command: mend.Command, Now: now, Threads: 2, Args: mend.Args{}})
+	_, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store0", mends.Options{})
 	if err == nil || !strings.Contains(err.Error(), "lost-identity") {
 		t.Errorf("%v\nnext: %s", err, base.Next(err))
 	}
@@ -90,9 +87,8 @@ func TestMendWithPDLeavesNoHole(t *testing.T) {
 	})
 	must(t, many.Put(fixtures.Disk(mem), "/store0", plan.Record{CF: scan.CFRaft,
 		Key: raftstate.RegionStateKey(before[3].ID), Value: []byte{0xFF}}))
-	_, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store0", scan.Options{},
-		region.Options{Command: mend.Command, Now: now, Threads: 2,
-			Args: mend.Args{PD: "/pd", Others: mend.OthersLost}})
+	_, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store0",
+		mends.Options{PD: "/pd", Others: plan.OthersLost})
 	must(t, err)
 	for _, r := range before {
 		got := regionOn(t, mem, "/store0", r.ID)

@@ -3,14 +3,14 @@ package quorum
 import (
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/repair/mend"
-	"github.com/tikv-repair/tikv-repair/repair/region"
-	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
-// mend deletes a harmed replica only if it sees a majority of whole ones on the other stores. If it
-// does not look, it names the stores that it relies on. Together with recover, no row is lost.
+// mend keeps a damaged replica if an intact one on another store has the same records. If it does
+// not look, it deletes the replica, and names the stores that it relies on. Together with recover,
+// no row is lost.
 func TestMendLooksAtOtherStores(t *testing.T) {
 	fixtures.Long(t)
 	const table = "/db/000024.sst"
@@ -18,14 +18,15 @@ func TestMendLooksAtOtherStores(t *testing.T) {
 	for _, c := range []struct {
 		what                    string
 		also                    string // damaged in the same way
-		args                    mend.Args
+		args                    mends.Options
 		deletes, keeps, relying bool
 	}{
-		{"whole stores", "", mend.Args{Stores: []string{"/store0", "/store2"}}, true, false, false},
-		{"one other store", "", mend.Args{Stores: []string{"/store0"}}, false, true, false},
-		{"another damaged store", "/store0", mend.Args{Others: mend.OthersWhole,
-			Stores: []string{"/store0", "/store2"}}, false, true, false},
-		{"no look", "", mend.Args{Others: mend.OthersWhole}, true, false, true},
+		{"whole stores", "", mends.Options{Stores: []string{"/store0", "/store2"}},
+			false, false, false},
+		{"one other store", "", mends.Options{Stores: []string{"/store0"}}, false, false, false},
+		{"another damaged store", "/store0", mends.Options{Others: plan.OthersWhole,
+			Stores: []string{"/store0", "/store2"}}, false, false, false},
+		{"no look", "", mends.Options{Others: plan.OthersWhole}, true, false, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			damage := cuts(flip("/store1"+table, .4))
@@ -34,8 +35,7 @@ func TestMendLooksAtOtherStores(t *testing.T) {
 			}
 			s := damaged(t, "v857-power3", damage)
 			mem := s.copyOf(t)
-			res, err := region.Edit(t.Context(), fixtures.Disk(mem), "/store1", scan.Options{},
-				region.Options{Command: mend.Command, Now: now, Threads: 2, Args: c.args})
+			res, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store1", c.args)
 			must(t, err)
 			deletes := false
 			for _, l := range res.Lines {

@@ -17,7 +17,7 @@ func TestOneStoreIsDamaged(t *testing.T) {
 	c.closeBank()
 	c.crash()
 	c.flip(anSST, 1)
-	c.repair(c.readme("Files of several stores"))
+	c.repair(c.readme("Files are damaged"))
 	c.resume()
 	c.nothingLost()
 }

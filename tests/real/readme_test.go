@@ -124,7 +124,7 @@ func TestFilesOfSeveralStoresAreDamaged(t *testing.T) {
 	c.crash()
 	c.flip(anSST, 0)
 	c.flip(theWAL, 1)
-	c.repair(c.readme("Files of several stores"))
+	c.repair(c.readme("Files are damaged"))
 	c.resume()
 	c.nothingLost()
 }

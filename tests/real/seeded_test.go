@@ -25,7 +25,7 @@ func TestSeeded(t *testing.T) {
 			c := newBank(t, []layout{fiveStores, threeStores, threeStores}[seed%3])
 			steps := c.trouble()
 			steps = append(steps, c.disaster()...)
-			command := c.readme("Files of several stores")
+			command := c.readme("Files are damaged")
 			if len(c.lostIDs()) > 0 {
 				command = without(c.readme("Stores are lost"), "--to-ts", "consistent")
 			}

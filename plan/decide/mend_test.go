@@ -1,0 +1,116 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Store 1 is mended. Its replica is deleted only if the others are known to serve the region.
+func TestMend(t *testing.T) {
+	gaps := func(in plan.Input) { in.Peers[0].Gaps = "gaps" }
+	twoGaps := func(in plan.Input) { gaps(in); in.Peers[1].Gaps = "gaps" }
+	oldGaps := func(in plan.Input) { gaps(in); in.Peers[0].Mended = true }
+	cut := func(in plan.Input) { in.Stores[0].LogCut = true }
+	noLog := func(in plan.Input) {
+		in.Peers[0].OnlyLog, in.Peers[0].StartRules = true, []plan.StartRule{
+			{Consequence: raftstate.StopsStart.String(), Message: "no log"}}
+	}
+	lostRecord := func(in plan.Input) { in.Stores[0].LostRecords = []uint64{8} }
+	for _, c := range []struct {
+		roles  string
+		others string // the word of the operator, or the stores that are stopped or running
+		damage func(plan.Input)
+		want   string
+	}{
+		{"vvv", "", gaps, "other-replicas"},
+		{"vvv", "whole", gaps, "tombstone unseen"},
+		{"vvv", "lost", gaps, "kept loss"},
+		{"vvv", "stopped", gaps, "tombstone"},
+		{"vvv", "running", gaps, "tombstone"},
+		{"vvv", "stopped", twoGaps, "kept loss"},
+		{"vvvv", "stopped", gaps, "kept loss"}, // store 4 is not given
+		{"v", "whole", gaps, "loss"},
+
+		{"vvv", "", oldGaps, ""},
+		{"vvv", "whole", oldGaps, ""},
+		{"vvv", "stopped", oldGaps, "tombstone"},
+
+		{"vvv", "", cut, "other-replicas"},
+		{"vvv", "stopped", cut, ""},
+		{"vvv", "running", cut, "tombstone"},
+
+		{"vvv", "lost", noLog, "rewrite kept loss"},
+		{"vvv", "stopped", noLog, "rewrite"},
+		{"vvv", "running", noLog, "tombstone"},
+		{"vvv", "stopped", func(in plan.Input) { noLog(in); in.Peers[1].Gaps = "gaps" },
+			"other-replicas"},
+		{"v", "", noLog, "rewrite loss"},
+
+		{"vvv", "lost", lostRecord, "lost-regions"},
+		{"vvv", "stopped", lostRecord, "lost-regions"},
+		{"vvv", "whole", lostRecord, ""},
+	} {
+		m, given := &plan.Mend{Store: 1}, []uint64{1, 2, 3}
+		switch c.others {
+		case "stopped":
+			m.Stopped = given[1:]
+		case "running":
+		default:
+			m.Alone, m.Others, given = true, plan.OtherReplicas(c.others), given[:1]
+		}
+		in := oneRegion(c.roles, given...)
+		c.damage(in)
+		if got := mended(Make(in, plan.Options{Mend: m})); got != c.want {
+			t.Errorf("%s, others %q: %q, want %q", c.roles, c.others, got, c.want)
+		}
+	}
+}
+
+// The source of a merge is damaged. Without it, the target on the same store would wait for ever.
+func TestMendLeavesBothRegionsOfAMerge(t *testing.T) {
+	in, target := oneRegion("vvv", 1, 2, 3), oneRegion("vvv", 1, 2, 3).Peers
+	for i, source := range in.Peers {
+		target[i].RegionID, target[i].Region.ID = 8, 8
+		source.Region.EndKey, target[i].Region.StartKey = raftstate.Key("m"), raftstate.Key("m")
+		source.State, source.MergeState = raftstate.Merging,
+			&raftstate.MergeState{Target: target[i].Region, Commit: 9}
+	}
+	in.Peers[0].Gaps, in.Peers = "gaps", slices.Concat(in.Peers, target)
+	for want, m := range map[string]*plan.Mend{
+		"tombstone tombstone": {Store: 1},
+		"kept loss":           {Store: 1, Stopped: []uint64{2, 3}}, // recover finishes the merge
+	} {
+		if got := mended(Make(in, plan.Options{Mend: m})); got != want {
+			t.Errorf("%+v: %q, want %q", m, got, want)
+		}
+	}
+}
+
+// mended sums up a plan for one store.
+func mended(p *plan.Plan, problems []problem.Problem) string {
+	if p == nil || len(p.Stores) != 1 {
+		return fmt.Sprint("no plan for one store: ", problems)
+	}
+	var words []string
+	for _, a := range p.Stores[0].Actions {
+		words = append(words, string(a.Kind))
+	}
+	for _, x := range problems {
+		words = append(words, x.Name())
+	}
+	add := func(word string, n int) {
+		if n > 0 {
+			words = append(words, word)
+		}
+	}
+	add("unseen", len(p.Mend.Unseen))
+	add("kept", len(p.Mend.Kept))
+	add("loss", len(p.Losses.Ranges))
+	return strings.Join(words, " ")
+}

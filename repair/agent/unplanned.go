@@ -1,0 +1,122 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/repair/verify"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// unplanned is the record of a reset or a mend of a release that kept no plan for these commands.
+type unplanned struct {
+	Preview json.RawMessage `json:"preview"` // of reset; it has the numbers of the result
+	Args    struct {
+		Keys []string `json:"keys"`
+	} `json:"args"`
+	Lines []Line             `json:"lines"`
+	Gaps  []plan.KeptReplica `json:"gaps"`
+}
+
+// mendedFiles tells whether a repair is a mend, and not the edit of single keys.
+func mendedFiles(tx *edit.Tx) bool {
+	var u unplanned
+	return tx.J.Command == CommandMend && tx.Plan(&u) == nil &&
+		(len(u.Args.Keys) == 0 || slices.Contains(u.Args.Keys, "all"))
+}
+
+// finishUnplanned finishes such a repair. If it has published nothing, its files are deleted, and
+// this run plans anew.
+func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options, tx *edit.Tx,
+	r *commit.Record) (*Earlier, error) {
+	dir := a.dir
+	undo := advice.Say("`undo %D`", dir)
+	switch {
+	case tx.J.State == edit.Undoing || tx.J.State == edit.Undone:
+		return nil, commit.CannotContinue(dir, tx, "an undo of this repair was interrupted", undo)
+	case r.T != job.ToTS:
+		return nil, commit.CannotContinue(dir, tx, fmt.Sprintf(
+			"the store is fenced by an unfinished reset to %s (%s)", r.T, r.T.RFC3339()),
+			advice.Say("`reset --to-ts %s %D`   (finish it), or: %s", r.T, dir, undo))
+	case job.DryRun:
+		return nil, commit.CannotPreview(dir, tx)
+	}
+	res := &Result{RepairID: r.RepairID, PlanID: r.RepairID, Command: r.Command,
+		StoreID: r.StoreID, ClusterID: r.ClusterID, State: commit.StateDone, Backup: tx.Backup(),
+		Lines: []Line{}, Problems: []problem.JSON{}}
+	var err error
+	if tx.J.State != edit.Done {
+		a.o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
+		res, err = a.publishUnplanned(ctx, so, tx, r, res)
+	} else if err = tx.RemoveFence(); err == nil && r.Command == CommandMend {
+		err = tx.Result(res)
+	}
+	if err != nil || res == nil || r.Command != CommandMend {
+		return nil, commit.Stopped(a.fs, dir, job.Command, true, err)
+	}
+	return &Earlier{Finished: res}, nil
+}
+
+// publishUnplanned completes res. It returns nil if it has taken the repair back.
+func (a *agent) publishUnplanned(ctx context.Context, so scan.Options, tx *edit.Tx,
+	r *commit.Record, res *Result) (*Result, error) {
+	how := ReadStrict
+	if r.Command == CommandMend {
+		how = ReadQuick
+	}
+	s, err := openAny(so, how, func(so scan.Options) (*scan.Store, error) {
+		return scan.Open(a.fs, a.dir, so)
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer s.Close()
+	if published, err := commit.ResumeCommit(s.Store, tx, r); err != nil {
+		return nil, err
+	} else if !published {
+		if err := tx.Undo(func() error { return nil }); err != nil {
+			return nil, err
+		}
+		return nil, tx.Discard()
+	}
+	s.Strict()
+	if err := verifyUnplanned(ctx, s.Store, tx, r, a.job.Threads); err != nil {
+		return nil, err
+	}
+	var u unplanned
+	if err = tx.Plan(&u); err == nil && r.T != 0 {
+		res.Rewind = &Rewind{}
+		err = json.Unmarshal(u.Preview, res.Rewind)
+	} else if err == nil {
+		res.Lines, res.Gaps, res.Kept = append(res.Lines, u.Lines...), u.Gaps, len(u.Gaps) > 0
+		res.After, err = report.Fingerprint(s.Store)
+	}
+	if err != nil {
+		return nil, err
+	}
+	res.finished(0)
+	return res, tx.Finish(res)
+}
+
+func verifyUnplanned(ctx context.Context, s *scan.Store, tx *edit.Tx, r *commit.Record,
+	threads int) error {
+	if err := commit.VerifyPublished(s, tx, nil); err != nil {
+		return err
+	}
+	found, err := verify.Part(ctx, s, &plan.Plan{ToTS: r.T, Alone: true},
+		&plan.StorePlan{Rewind: r.T != 0}, tx, threads)
+	for _, f := range found {
+		if !slices.Contains(r.Broken, f.Region) {
+			return commit.NotVerified(s, f.String())
+		}
+	}
+	return err
+}

@@ -1,0 +1,73 @@
+package heal
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// dropAsked deletes the raw keys that a mend was asked to delete. It returns false if the store
+// needs no change.
+func (h *Healing) dropAsked() (changes bool, err error) {
+	if h.mend.Raw {
+		h.raw, err = h.DropRaw(nil, func(r scan.Region) {
+			h.rawIn = append(h.rawIn, r.State.Region.OtherStores(h.Store.Ident.StoreID))
+		})
+	}
+	return h.raw != nil || h.Broken() > 0 || h.Restored > 0, err
+}
+
+// FinishMend returns the records that a mend takes from the replicas that stay, and the problems
+// with which these stay. deleted are the other replicas. If no plan for all stores decides the
+// broken locks of intact replicas, FinishMend deletes them.
+func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
+	err error) {
+	store, intact := h.Store.Ident.StoreID, h.intact()
+	h.Locks = 0
+	versions, err := h.DropBroken(func(id uint64) bool {
+		return deleted[id] || !h.mend.Alone && !h.mend.Records && intact(id)
+	}, func(scan.Region) {})
+	writes := &problem.LostWrites{Store: store}
+	for _, id := range slices.Sorted(maps.Keys(h.Stops)) {
+		if h.Stops[id] == commit.Forgotten {
+			writes.Regions = append(writes.Regions, id)
+		}
+	}
+	if len(writes.Regions) > 0 {
+		lost = append(lost, writes)
+	}
+	if lost = append(lost, h.BadRecords()...); versions != nil {
+		lost = append(lost, versions)
+	}
+	if h.raw != nil {
+		lost = append(lost, h.raw)
+	}
+	others := slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.rawIn...))))
+	if len(others) > 0 {
+		problems = append(problems, &problem.MultiStore{Given: []uint64{store}, Missing: others,
+			Regions: len(h.rawIn), Command: "mend"})
+	}
+	for _, id := range slices.Sorted(maps.Keys(h.Ingests)) {
+		if !deleted[id] {
+			problems = append(problems, h.Ingests[id])
+		}
+	}
+	return lost, problems, err
+}
+
+// LostRecords returns the regions whose records the damage has taken, and that no split creates
+// again. The store may still have their rows.
+func (h *Healing) LostRecords() (ids []uint64, err error) {
+	remains, err := FindRemains(h.Store)
+	for _, r := range remains {
+		if r.log && r.Parent == 0 ||
+			h.Store.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(r.Region)) != nil {
+			ids = append(ids, r.Region)
+		}
+	}
+	return ids, err
+}

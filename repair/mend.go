@@ -1,0 +1,97 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Mend is Cluster with one store that it may write. The others only answer, and may be files with
+// reports. The result is nil after an error that is no refusal.
+func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
+	o ClusterOptions) (*agent.Result, error) {
+	m.Alone = len(others) == 0
+	o.Command, o.Plan.Mend, o.filed = agent.CommandMend, &m, &plan.Input{}
+	for _, p := range o.PD {
+		o.ClusterID = cmp.Or(p.ClusterID, o.ClusterID)
+	}
+	m.ClusterID = o.ClusterID
+	stores := []ask.Store{store}
+	for _, s := range others {
+		file, err := agent.ReportFile.To(ctx, s, ask.None{}, &plan.LineWriter{Add: o.filed.Add})
+		if err != nil {
+			return nil, err
+		} else if !file {
+			stores = append(stores, s)
+		}
+	}
+	all, err := Cluster(ctx, stores, o)
+	if early, ok := errors.AsType[*endOfMend](err); ok {
+		if early.err != nil && o.Show != nil {
+			o.Show(&Summary{Stores: []*agent.Result{early.result}})
+		}
+		return early.result, early.err
+	}
+	return onlyResult(all, err)
+}
+
+// endOfMend ends a mend before it has a plan.
+type endOfMend struct {
+	result *agent.Result
+	err    error // nil if the mend is done
+}
+
+func (*endOfMend) Error() string { return "mend needs no plan" }
+
+// unidentified refuses the store of a mend if nothing has told its identity.
+func (d *driver) unidentified() error {
+	s := d.stores[0]
+	p := []problem.Problem{
+		&problem.LostIdentity{Dir: s.Dir(), Candidates: s.Possible, Cluster: d.o.ClusterID}}
+	return &endOfMend{err: commit.Refusal(d.o.Command, s.Dir(), p, nil),
+		result: &agent.Result{Command: d.o.Command, StoreID: d.o.StoreID, ClusterID: d.o.ClusterID,
+			State: commit.StateRefused, Lines: []agent.Line{}, Problems: problem.Describe(p)}}
+}
+
+// onlyAnswers tells whether a store is one of the others of a mend.
+func (d *driver) onlyAnswers(s ask.Store) bool {
+	return d.o.Plan.Mend != nil && s != ask.Store(d.stores[0])
+}
+
+// nameMended tells the planner which store it may write. All reports must be of its cluster.
+func (d *driver) nameMended(in *plan.Input) error {
+	m, own := d.o.Plan.Mend, d.stores[0]
+	m.Store, m.Stopped = own.StoreID, nil
+	for _, s := range d.stores[1:] {
+		m.Stopped = append(m.Stopped, s.StoreID)
+	}
+	reports := 0
+	for _, s := range in.Stores {
+		if reports += plan.Btoi(s.StoreID == own.StoreID); reports > 1 ||
+			s.ClusterID != own.ClusterID {
+			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: s.DataDir,
+				Reason: fmt.Sprintf("this is store %d of cluster %d, and not another store of "+
+					"cluster %d", s.StoreID, s.ClusterID, own.ClusterID),
+				Advice: advice.Words(
+					"give --other-store the directories or reports of the other stores")}
+		}
+	}
+	for _, p := range d.o.PD {
+		err := scan.RefuseIfTiFlash(own.Dir(), m.Store, pdstate.TiFlashIDs(p.Stores))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

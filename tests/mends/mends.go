@@ -1,0 +1,47 @@
+// Package mends mends one store, for tests.
+package mends
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/report"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+)
+
+// Options are the flags of mend.
+type Options struct {
+	Others             plan.OtherReplicas
+	Stores             []string
+	PD                 string
+	StoreID, ClusterID uint64
+	RaftLost, DryRun   bool
+	Threads            int // 0: two
+}
+
+// Run does what the command mend does.
+func Run(ctx context.Context, fs base.FS, dir string, o Options) (*agent.Result, error) {
+	before, _ := edit.List(fs, dir) // only for the id: the repair reports the error
+	to := repair.ClusterOptions{DryRun: o.DryRun, Threads: o.Threads,
+		Now: time.Unix(1_800_000_000, 0), RaftLost: o.RaftLost, StoreID: o.StoreID,
+		ClusterID: o.ClusterID, Plan: plan.Options{PlanID: fmt.Sprintf("mend-%06d", len(before))}}
+	if o.Threads == 0 {
+		to.Threads = 2
+	}
+	if o.PD != "" {
+		e, err := show.ReadPD(fs, []string{o.PD})
+		if err != nil {
+			return nil, err
+		}
+		to.PD = []*plan.PDReport{report.FromPD(e.Evidence, "")}
+	}
+	stores := repair.Local(fs, append([]string{dir}, o.Stores...), scan.Options{})
+	return repair.Mend(ctx, stores[0], stores[1:], plan.Mend{Others: o.Others}, to)
+}
