@@ -15,7 +15,7 @@ const (
 	MaxTail = 32
 )
 
-// With returns the tail with the data of the next entry.
+// With returns the checksums with that of the next entry.
 func (t LogTail) With(data []byte) LogTail {
 	return t + LogTail(fmt.Sprintf("%08x", crc32.ChecksumIEEE(data)))
 }
@@ -23,7 +23,7 @@ func (t LogTail) With(data []byte) LogTail {
 // Len returns the number of entries.
 func (t LogTail) Len() uint64 { return uint64(len(t) / sumDigits) }
 
-// At returns the checksum of an entry of a log that ends at last; "" if the tail lacks it.
+// At returns the checksum of an entry of a log that ends at last; "" if it is not among them.
 func (t LogTail) At(index, last uint64) string {
 	if index > last || last-index >= t.Len() {
 		return ""

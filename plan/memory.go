@@ -47,7 +47,7 @@ func (s *reportStore) records(r, old *PeerRecords) *PeerRecords {
 // slab allocates values one behind the other. It holds the allocation that is being filled.
 type slab[T any] []T
 
-// add returns a copy of values; nil if there are none.
+// add returns a replica of values; nil if there are none.
 func (s *slab[T]) add(values ...T) []T {
 	if len(values) == 0 {
 		return nil

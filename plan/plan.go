@@ -1,5 +1,6 @@
-// Package plan decides what a repair does to the stores of a cluster, and why. It reads no file and
-// no clock: the same reports always give the same plan.
+// Package plan has the data of the planner: reports, questions and answers, and the plan that says
+// what a repair does to the stores of a cluster. Package decide makes it. Neither reads a file or
+// a clock: the same reports always give the same plan.
 //
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package plan
@@ -134,7 +135,7 @@ type Action struct {
 
 	// Apply lists the log entries to apply to the data first; nil: there are none.
 	Apply *ApplyLog `json:"apply_log,omitempty"`
-	// Join adds rows that only other copies have; nil: there are none.
+	// Join adds rows that only other replicas have; nil: there are none.
 	Join *JoinRows `json:"join_rows,omitempty"`
 	// DeleteData deletes all records in the range of a new empty region from default, lock and
 	// write.
@@ -339,7 +340,8 @@ type Summary struct {
 	LossMaybe   int `json:"regions_with_possible_loss"`
 
 	// Data names, for people, the tables that may lack writes. DataGone names the tables with
-	// ranges of which no store has a copy. Window names the time from which writes may be missing.
+	// ranges of which no store has a replica. Window names the time from which writes may be
+	// missing.
 	Data           string   `json:"affected_data"`
 	DataGone       string   `json:"lost_data,omitempty"`
 	Window         string   `json:"missing_writes,omitempty"`

@@ -197,8 +197,8 @@ type PeerRecords struct {
 	Reason  string `json:"unusable_reason,omitempty"`
 	// Overlaps is a region with a higher version that has keys of this one on the same store.
 	Overlaps uint64 `json:"overlaps_region_id,omitempty"`
-	// Gaps says why records may be missing among the applied ones; "": the data are whole. No index
-	// shows such gaps, and raft does not close them.
+	// Gaps says why records may be missing among the applied ones; "": the data are intact. No
+	// index shows such gaps, and raft does not close them.
 	Gaps string `json:"gaps,omitempty"`
 	// Mended: an earlier mend has left these gaps, and no new damage adds to them.
 	Mended bool `json:"gaps_of_mend,omitempty"`

@@ -27,7 +27,7 @@ func (s Span) Cut(start, end raftstate.Key) (Span, bool) {
 	return s, true
 }
 
-// Gap is a span in which a copy may lack records.
+// Gap is a span in which a replica may lack records.
 type Gap struct {
 	Span
 	// CF is the column family that may lack them; "": any. A gap in the default column family hides
@@ -58,20 +58,21 @@ func (p *PeerReport) Holes(cf string) (out []Span) {
 	return out
 }
 
-// Whole says of which records a copy lacks none in a span: it has no gap there, and has every log
-// entry that any copy has. Such a copy also proves that the records which it lacks were deleted.
+// Whole says of which records a replica lacks none in a span: it has no gap there, and has every
+// log entry that any replica has. Such a replica also proves that the records which it lacks were
+// deleted.
 type Whole struct {
 	Writes bool `json:"write,omitempty"` // with their values
 	Locks  bool `json:"lock,omitempty"`
 }
 
-// Or returns what two copies have together.
+// Or returns what two replicas have together.
 func (w Whole) Or(o Whole) Whole { return Whole{w.Writes || o.Writes, w.Locks || o.Locks} }
 
-// All tells whether the copy lacks nothing.
+// All tells whether the replica lacks nothing.
 func (w Whole) All() bool { return w.Writes && w.Locks }
 
-// Any tells whether the write records or the locks are whole.
+// Any tells whether the write records or the locks are intact.
 func (w Whole) Any() bool { return w.Writes || w.Locks }
 
 // Indexes are the log entries from First to Last, both included.
@@ -80,13 +81,13 @@ type Indexes struct {
 	Last  uint64 `json:"last"`
 }
 
-// RowSum sums up the records that one copy would send as Rows for a span, without the values.
+// RowSum sums up the records that one replica would send as Rows for a span, without the values.
 type RowSum struct {
 	Span
 	Sum Fingerprint `json:"sum"`
 }
 
-// Rows are the records that one copy has in a span: the locks, the write records above
+// Rows are the records that one replica has in a span: the locks, the write records above
 // JoinRows.Resolved, the newest Put or Delete of each key at or below it, and their values.
 type Rows struct {
 	Span
@@ -94,9 +95,9 @@ type Rows struct {
 	// AllTypes is false in the answers of older versions. They have only the locks of the types Put
 	// and Delete, and count from JoinRows.SafePoint instead of JoinRows.Resolved.
 	AllTypes bool `json:"all_types,omitempty"`
-	// Whole: the copy lacks nothing in this span that any copy has ever had.
+	// Whole: the replica lacks nothing in this span that any replica has ever had.
 	Whole bool `json:"whole,omitempty"`
-	// WholeIn says the same for each column family, and KeptWholeIn says it of the kept copy.
+	// WholeIn says the same for each column family, and KeptWholeIn says it of the kept replica.
 	WholeIn     Whole    `json:"whole_in,omitzero"`
 	KeptWholeIn Whole    `json:"kept_whole_in,omitzero"`
 	Records     []Record `json:"records"`
@@ -109,7 +110,8 @@ type Record struct {
 	Value []byte `json:"value"`
 }
 
-// JoinRows gives a copy with gaps the records that other copies have. repair/rows has the rules.
+// JoinRows gives a replica with gaps the records that other replicas have. repair/rows has the
+// rules.
 type JoinRows struct {
 	// SafePoint: GC may have deleted versions up to here.
 	SafePoint mvcc.TS `json:"safe_point"`

@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// findForgetful finds the stores whose raft logs have lost entries. There, a log that looks whole
+// findForgetful finds the stores whose raft logs have lost entries. There, a log that looks intact
 // can lack its end, too.
 func (pl *planner) findForgetful() {
 	for _, s := range pl.in.Stores {
@@ -54,9 +54,9 @@ func logDamaged(s *plan.StoreReport) bool {
 	})
 }
 
-// ackedEnd returns the last entry of a copy that clients may have been told about, with its term.
-// The copy may not know yet that the entry is committed. Raft keeps such an entry as long as a
-// majority has it. But stores can forget it, and a copy with gaps does not vote any more.
+// ackedEnd returns the last entry of a replica that clients may have been told about, with its
+// term. The replica may not know yet that the entry is committed. Raft keeps such an entry as long
+// as a majority has it. But stores can forget it, and a replica with gaps does not vote any more.
 func (pl *planner) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
 	index, term = p.CommittedEnd()
 	end, endTerm := p.LogEnd()

@@ -47,8 +47,8 @@ func (pl *planner) act() {
 	}
 }
 
-// rewrite keeps a region with its best copy as the only voter. In a rewind, all equal replicas are
-// voters.
+// rewrite keeps a region with its best replica as the only voter. In a rewind, all equal replicas
+// are voters.
 //
 // If possible, the region keeps its log and its version, so that TiKV applies the unapplied writes.
 // In other cases, the plan empties the log and raises the version: in a rewind, if the range
@@ -205,8 +205,8 @@ func (pl *planner) termOf(g *group, p *plan.PeerReport, index uint64) uint64 {
 	return p.HardTerm // a group of one peer can continue from any term
 }
 
-// apply returns the log entries that a repair applies to a copy, up to the index to; nil if the
-// copy has applied them. If merges are among them, apply notes their sources in pl.sourceMerges.
+// apply returns the log entries that a repair applies to a replica, up to the index to; nil if the
+// replica has applied them. If merges are among them, apply notes their sources in pl.sourceMerges.
 func (pl *planner) apply(p *plan.PeerReport, to uint64) *plan.ApplyLog {
 	if to <= p.Applied {
 		return nil
@@ -314,7 +314,7 @@ func (pl *planner) unlisted(g *group, n *raftstate.Region, record raftstate.Regi
 		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
 		have, _ := p.CommittedEnd()
 		end, _ := p.LogEnd()
-		// A later plan must not take this copy for the newer one.
+		// A later plan must not take this replica for the newer one.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
 			p.Region.Epoch.Version > n.Epoch.Version || rivals(g.best, p)
 		if pl.rewind() || rival || ahead || pl.mustDelete(p) || pl.Abandoned(p.StoreID) ||
@@ -354,7 +354,7 @@ func (pl *planner) leaveAlone(g *group) {
 		}
 		return
 	}
-	pl.noteOldCopies(g)
+	pl.noteOldReplicas(g)
 	pl.noteAlike(g)
 	now := *pl.Latest(g.peers)
 	pl.block(g, now, pl.unborn(g))
@@ -406,7 +406,8 @@ func (pl *planner) replace(g *group, p *plan.PeerReport) {
 	pl.regions = append(pl.regions, rp)
 }
 
-// retire destroys all copies of a region if newer regions have its keys, or if no copy is usable.
+// retire destroys all replicas of a region if newer regions have its keys, or if no replica is
+// usable.
 func (pl *planner) retire(g *group) {
 	rp := pl.regionPlan(g, plan.DecisionSuperseded)
 	rp.Loss.Certainty = plan.LossNone
@@ -423,7 +424,7 @@ func (pl *planner) retire(g *group) {
 		rp.Loss = plan.Loss{Certainty: plan.LossCertain,
 			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
-	pl.noteOldCopies(g)
+	pl.noteOldReplicas(g)
 	record := *pl.Latest(g.peers)
 	record.Epoch.ConfVer = pl.NewEpoch().ConfVer
 	pl.blockOldGroup(g, record)

@@ -80,7 +80,7 @@ func (pl *planner) evidenceOfTime() (e *consistent.Evidence, incomplete []plan.S
 // countTears adds the transactions that are torn at a time. It returns the oldest commit_ts of
 // those that an earlier T would delete; 0 if there is none.
 func (pl *planner) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
-	joined := map[string]bool{} // pieces that take rows from other copies, maybe the missing ones
+	joined := map[string]bool{} // pieces that take rows from other replicas, maybe the missing ones
 	for _, actions := range pl.actions {
 		for _, a := range actions {
 			if a.Join != nil || a.Adopt {

@@ -12,8 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// createFrom creates a new region for keys that only a copy of another region has. The data stay on
-// the store of that copy.
+// createFrom creates a new region for keys that only a replica of another region has. The data stay
+// on the store of that replica.
 func (pl *planner) createFrom(x piece) {
 	r := pl.newRegion(x.start, x.end, x.p.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", x.p.StoreID, x.g.id)

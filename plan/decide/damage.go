@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// damageOf returns what damaged files have taken from a copy, and from those that it merges in.
+// damageOf returns what damaged files have taken from a replica, and from those that it merges in.
 func (pl *planner) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	all := p.Damages()
 	for _, s := range o.steps {
@@ -22,8 +22,8 @@ func (pl *planner) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	return all
 }
 
-// noteDamage adds the records that the kept copy p lacks in a span, and that no other copy brings.
-// t and j are what it takes from others. It returns false if the result lacks nothing.
+// noteDamage adds the records that the kept replica p lacks in a span, and that no other replica
+// brings. t and j are what it takes from others. It returns false if the result lacks nothing.
 func (pl *planner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *taking,
 	j *plan.JoinRows) bool {
 	before := len(pl.found)
@@ -49,7 +49,7 @@ func (pl *planner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *ta
 	return len(pl.found) > before
 }
 
-// uncured returns the parts of a span in which no other copy has all records of a column family;
+// uncured returns the parts of a span in which no other replica has all records of a column family;
 // "": of all.
 func (t *taking) uncured(s plan.Span, cf string) []plan.Span {
 	if cf == "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// ends is the evidence for how far the kept copies reach in time.
+// ends is the evidence for how far the kept replicas reach in time.
 type ends struct {
 	// skewed: the stores are copies of different moments, or their disks have lost synced writes.
 	// Then even a majority can lack committed entries.
@@ -171,7 +171,7 @@ func (pl *planner) siteRemembers(g *group, r *raftstate.Region) bool {
 	return all[sites.Primary] || all[sites.DR]
 }
 
-// mayLag tells whether any kept copy may lack committed entries or rows.
+// mayLag tells whether any kept replica may lack committed entries or rows.
 func (pl *planner) mayLag() bool {
 	for i := range pl.pieces {
 		if x := &pl.pieces[i]; pl.closed(x) != mvcc.MaxTS || !pl.asReported(x) {
@@ -181,7 +181,7 @@ func (pl *planner) mayLag() bool {
 	return false
 }
 
-// activity returns the activity of the copy that serves a piece; zero if it has no recent one.
+// activity returns the activity of the replica that serves a piece; zero if it has no recent one.
 func (pl *planner) activity(x *piece) plan.Activity {
 	a := pl.in.Activity[plan.RegionStore{Region: x.p.RegionID, Store: x.p.StoreID}]
 	for _, g := range x.p.EntriesAbove(pl.follow(x.p).index) {
@@ -192,7 +192,7 @@ func (pl *planner) activity(x *piece) plan.Activity {
 	return a
 }
 
-// rangeAt describes the end of the copy that serves a piece.
+// rangeAt describes the end of the replica that serves a piece.
 func (pl *planner) rangeAt(x *piece, newest mvcc.TS) consistent.Range {
 	a, e := pl.activity(x), &pl.ends
 	r := consistent.Range{Span: plan.Span{Start: x.start, End: x.end}, Store: x.p.StoreID,

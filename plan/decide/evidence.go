@@ -77,7 +77,7 @@ func (pl *planner) pieceOf(user []byte) *piece {
 	return &pl.winnersOf(mvcc.EncodeBytes(nil, user), nil)[0]
 }
 
-// home returns the copy that serves a key after the repair; nil without one.
+// home returns the replica that serves a key after the repair; nil without one.
 func (e *answered) home(user []byte) *plan.PeerReport {
 	if x := e.pl.pieceOf(user); x.claim != nil {
 		return x.p
@@ -85,14 +85,14 @@ func (e *answered) home(user []byte) *plan.PeerReport {
 	return nil
 }
 
-// kept tells whether a lock is on the copy that serves its key after the repair.
+// kept tells whether a lock is on the replica that serves its key after the repair.
 func (e *answered) kept(l *plan.LockReport) bool {
 	home := e.home(l.Key)
 	return home != nil && home.StoreID == l.StoreID
 }
 
 // counts tells whether a fact is part of the result. Facts from the data always are. A fact from a
-// log entry is, if the kept copy has the same entry.
+// log entry is, if the kept replica has the same entry.
 func (e *answered) counts(store, region, index uint64) bool {
 	if index == 0 {
 		return true
@@ -125,7 +125,7 @@ const (
 	keyCommitted
 )
 
-// state returns what the kept copy has of a transaction at a key.
+// state returns what the kept replica has of a transaction at a key.
 func (e *answered) state(user []byte, start mvcc.TS) keyState {
 	x := e.pl.pieceOf(user)
 	if x.claim == nil {

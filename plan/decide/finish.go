@@ -21,8 +21,8 @@ func rangeOf(r raftstate.Region) plan.Range {
 }
 
 func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
-	for _, store := range slices.Sorted(maps.Keys(pl.oldCopies)) {
-		pl.problem(&problem.ReturnedStore{Store: store, Regions: pl.oldCopies[store]})
+	for _, store := range slices.Sorted(maps.Keys(pl.oldReplicas)) {
+		pl.problem(&problem.ReturnedStore{Store: store, Regions: pl.oldReplicas[store]})
 	}
 	slices.SortStableFunc(pl.regions, func(a, b plan.RegionPlan) int {
 		return cmp.Or(bytes.Compare(a.Range.Start, b.Range.Start), cmp.Compare(a.ID, b.ID))

@@ -9,8 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// outcome is the state of a copy after the repair or TiKV has applied its log, up to the last entry
-// that can be applied.
+// outcome is the state of a replica after the repair or TiKV has applied its log, up to the last
+// entry that can be applied.
 type outcome struct {
 	index, term uint64 // of the last entry that is in the result
 	// offline is the last entry that the repair has to apply itself. After the repair has raised
@@ -36,7 +36,7 @@ func (o outcome) span(p *plan.PeerReport) (start, end raftstate.Key) {
 	return r.StartKey, r.EndKey
 }
 
-// region returns the descriptor and the state of a copy after the log entry at index.
+// region returns the descriptor and the state of a replica after the log entry at index.
 func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, raftstate.PeerState) {
 	for i := len(o.steps) - 1; i >= 0; i-- {
 		if s := &o.steps[i]; s.index <= index {
@@ -46,7 +46,7 @@ func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, ra
 	return p.Region, p.State
 }
 
-// follow returns the outcome of the unapplied entries of a copy.
+// follow returns the outcome of the unapplied entries of a replica.
 func (pl *planner) follow(p *plan.PeerReport) outcome {
 	o := outcome{}
 	o.index, o.term = p.LogEnd()

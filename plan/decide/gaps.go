@@ -9,11 +9,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// differs is why a replica cannot stay beside a kept copy with gaps.
+// differs is why a replica cannot stay beside a kept replica with gaps.
 const differs = "the kept copy may lack records that this one has"
 
-// gaps returns why a copy may lack records among those that it has applied; "" if it is whole. o is
-// the outcome of its log: a merge brings in the gaps of its source.
+// gaps returns why a replica may lack records among those that it has applied; "" if it is intact.
+// o is the outcome of its log: a merge brings in the gaps of its source.
 func (pl *planner) gaps(p *plan.PeerReport, o outcome) string {
 	if p.Gaps != "" {
 		return p.Gaps
@@ -31,8 +31,8 @@ func (pl *planner) gaps(p *plan.PeerReport, o outcome) string {
 
 func outlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// joinAndNote returns the rows that the kept copy p of a region takes from others. It adds the gaps
-// that remain in the span to the region's loss.
+// joinAndNote returns the rows that the kept replica p of a region takes from others. It adds the
+// gaps that remain in the span to the region's loss.
 func (pl *planner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome, in plan.Span,
 	t *taking) *plan.JoinRows {
 	j, l := pl.joinRows(rp.ID, t), &rp.Loss
@@ -56,8 +56,8 @@ func (pl *planner) heals() bool {
 }
 
 // healed decides whether damaged files cost data. The repair takes out what cannot be read. That is
-// a loss only if a kept copy of the store lacks records. A damaged raft log may have had committed
-// entries that no other log has, if a majority of a region has such logs.
+// a loss only if a kept replica of the store lacks records. A damaged raft log may have had
+// committed entries that no other log has, if a majority of a region has such logs.
 func (pl *planner) healed() {
 	logs := map[uint64]bool{}
 	for _, p := range pl.problems {

@@ -92,12 +92,12 @@ func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
 
 func (x *prover) prove(in plan.Input) {
 	for r := range in.Regions() {
-		if !slices.ContainsFunc(r.Live, x.whole) {
+		if !slices.ContainsFunc(r.Live, x.intact) {
 			x.byEachOther(r.Live)
 		}
 	}
 	for _, p := range in.Peers {
-		if x.suspect(p) && x.byWhole(p) {
+		if x.suspect(p) && x.byIntact(p) {
 			x.proven[p] = true
 		}
 	}
@@ -105,8 +105,8 @@ func (x *prover) prove(in plan.Input) {
 
 func (x *prover) rewinds() bool { return x.opt.ToTS != 0 || x.opt.Consistent }
 
-// whole tells whether a replica has no gaps, or is proven intact.
-func (x *prover) whole(p *plan.PeerReport) bool {
+// intact tells whether a replica has no gaps, or is proven intact.
+func (x *prover) intact(p *plan.PeerReport) bool {
 	return p.Usable && !x.Abandoned(p.StoreID) && (p.Gaps == "" || x.proven[p])
 }
 
@@ -129,21 +129,21 @@ func (x *prover) keys(p *plan.PeerReport) []plan.Span {
 	return plan.Union(p.Holes(""))
 }
 
-// byWhole tells whether a whole replica has the same sums as p. If the other stores have merged the
-// region away, it is a replica of the region that has its keys.
-func (x *prover) byWhole(p *plan.PeerReport) bool {
+// byIntact tells whether an intact replica has the same sums as p. If the other stores have merged
+// the region away, it is a replica of the region that has its keys.
+func (x *prover) byIntact(p *plan.PeerReport) bool {
 	keys := x.keys(p)
 	seen := map[*plan.PeerReport]bool{}
 	for t := p; t != nil && !seen[t]; t = x.targets[t] {
 		seen[t] = true
 		for _, w := range x.replicas(t.RegionID) {
-			if w == t || !x.whole(w) {
+			if w == t || !x.intact(w) {
 				continue
 			}
 			own, theirs := x.routes(t, w, keys)
 			if own == nil || !slices.Equal(own.peers, []*plan.PeerReport{p}) ||
 				slices.ContainsFunc(theirs.peers,
-					func(o *plan.PeerReport) bool { return !x.whole(o) }) {
+					func(o *plan.PeerReport) bool { return !x.intact(o) }) {
 				continue
 			}
 			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
@@ -160,8 +160,8 @@ func (x *prover) byWhole(p *plan.PeerReport) bool {
 	return false
 }
 
-// byEachOther handles a region without a whole replica. Replicas with equal sums are intact if each
-// key is outside the gaps of one of them.
+// byEachOther handles a region without an intact replica. Replicas with equal sums are intact if
+// each key is outside the gaps of one of them.
 func (x *prover) byEachOther(peers []*plan.PeerReport) {
 	group := slices.DeleteFunc(slices.Clone(peers),
 		func(p *plan.PeerReport) bool { return !x.suspect(p) })

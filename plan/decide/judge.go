@@ -315,7 +315,7 @@ func leftover(g *group, p *plan.PeerReport) bool {
 
 // alive tells whether a replica that a region names takes part in elections. An empty replica,
 // which TiKV creates when a candidate asks for its vote, does not count beside one that the plan
-// deletes: too few copies would carry the region.
+// deletes: too few replicas would carry the region.
 func (pl *planner) alive(g *group, q raftstate.Peer) bool {
 	p := g.peerOn(q.StoreID)
 	if p == nil && slices.ContainsFunc(g.peers, pl.mustDelete) {
@@ -329,8 +329,8 @@ func (pl *planner) alive(g *group, q raftstate.Peer) bool {
 }
 
 // staleLeader returns a reason if a majority can elect a leader that lacks committed entries of
-// another replica. This happens if disks lost synced writes, or if the stores are copies from
-// different times. Such a leader would overwrite the last good copy.
+// another replica. This happens if disks lost synced writes, or if the stores are replicas from
+// different times. Such a leader would overwrite the last good replica.
 func (pl *planner) staleLeader(g *group) string {
 	var who []uint64
 	var from raftstate.Epoch

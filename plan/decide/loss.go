@@ -84,7 +84,7 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 	return l
 }
 
-// onMajority tells whether a majority of the region has a log entry of the best copy. Then the
+// onMajority tells whether a majority of the region has a log entry of the best replica. Then the
 // entry is committed, even if no replica has learned it yet.
 func (pl *planner) onMajority(g *group, index uint64) bool {
 	return plan.Quorum(pl.Latest(g.peers), func(q raftstate.Peer) bool {
@@ -133,8 +133,8 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 	return l
 }
 
-// noteStale reports a copy if anything proves that a newer one existed. The writes since then are
-// lost.
+// noteStale reports a replica if anything proves that a newer one existed. The writes since then
+// are lost.
 func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
@@ -172,9 +172,9 @@ func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		Newest: x.p.NewestCommit(), Data: pl.DataIn(x.start, x.end)})
 }
 
-// noteOldCopies notes the copies that are older than an earlier repair. Newer copies keep their
-// keys. Rows that only the old copies have are lost.
-func (pl *planner) noteOldCopies(g *group) {
+// noteOldReplicas notes the replicas that are older than an earlier repair. Newer replicas keep
+// their keys. Rows that only the old replicas have are lost.
+func (pl *planner) noteOldReplicas(g *group) {
 	if g.uncovered || g.covered || g.losesRows { // uncover has named the problem
 		return
 	}
@@ -184,14 +184,14 @@ func (pl *planner) noteOldCopies(g *group) {
 		q, _ := now.PeerOn(p.StoreID)
 		if pl.usable(p) && (pl.Abandoned(p.StoreID) || pl.DeletedInPD(g.id) && !pl.mergedAway(p) ||
 			(g.won == 0 || own.ID != q.ID) && pl.repairedSince(p)) {
-			pl.oldCopies[p.StoreID] = append(pl.oldCopies[p.StoreID], g.id)
+			pl.oldReplicas[p.StoreID] = append(pl.oldReplicas[p.StoreID], g.id)
 			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 }
 
-// mergedAway tells whether a merge explains that a copy's region is gone. Then each region that has
-// its keys now has a higher version, and a conf_ver that no repair has raised.
+// mergedAway tells whether a merge explains that a replica's region is gone. Then each region that
+// has its keys now has a higher version, and a conf_ver that no repair has raised.
 func (pl *planner) mergedAway(p *plan.PeerReport) bool {
 	was := p.Region.Epoch
 	return !slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
@@ -201,9 +201,9 @@ func (pl *planner) mergedAway(p *plan.PeerReport) bool {
 		})
 }
 
-// repairedSince tells whether an earlier repair separates a copy from the region that has its keys
-// now. Either a recovery created that region empty, or the copy's conf_ver is so high that only a
-// repair can have raised it.
+// repairedSince tells whether an earlier repair separates a replica from the region that has its
+// keys now. Either a recovery created that region empty, or the replica's conf_ver is so high that
+// only a repair can have raised it.
 func (pl *planner) repairedSince(p *plan.PeerReport) bool {
 	return slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {

@@ -1,5 +1,5 @@
-// Package decide is the planner. It chooses the copy that each region keeps, and the changes that
-// each store needs for that. docs/planner.md explains the steps.
+// Package decide is the planner. It chooses the replica that each region keeps, and the changes
+// that each store needs for that. docs/planner.md explains the steps.
 package decide
 
 import (
@@ -21,8 +21,8 @@ import (
 // planner makes one plan, from facts that it cannot change. It works in this order:
 //
 //	index         sort the reports into groups, one for each region id
-//	examine       choose the best copy of each region, and follow its raft log to the end
-//	sweep         give each piece of the key space to the newest copy
+//	examine       choose the best replica of each region, and follow its raft log to the end
+//	sweep         give each piece of the key space to the newest replica
 //	transactions  decide the locks, and look for torn transactions
 //	judge         find the regions that need nothing: a majority of their replicas agrees
 //	act           write down what happens to all the others
@@ -32,8 +32,8 @@ type planner struct {
 	*cluster.Facts
 	in      plan.Input
 	opt     plan.Options
-	refused map[plan.RegionStore]string // copies that must not be kept, and why
-	winners map[uint64]uint64           // region → the store whose copy the operator wants
+	refused map[plan.RegionStore]string // replicas that must not be kept, and why
+	winners map[uint64]uint64           // region → the store whose replica the operator wants
 
 	alike map[uint64][]plan.Damage // see proofs
 
@@ -52,10 +52,10 @@ type planner struct {
 
 	// judge
 	pendingReplicas map[uint64]map[uint64]bool // region → stores on which a split will create it
-	usedElsewhere   map[*plan.PeerReport]bool  // copies whose data fill keys outside their region
+	usedElsewhere   map[*plan.PeerReport]bool  // replicas whose data fill keys outside their region
 	leaving         map[*plan.PeerReport]bool  // see leaveMerges
 
-	rests     map[*plan.PeerReport]*rest // copies whose logs other stores complete
+	rests     map[*plan.PeerReport]*rest // replicas whose logs other stores complete
 	forgetful map[uint64]bool            // stores whose raft logs have lost entries
 
 	output
@@ -68,14 +68,14 @@ type output struct {
 	sourceMerges map[plan.RegionStore]sourceMerge // sources of merges that the plan carries out
 	destroyed    map[*plan.PeerReport]bool        // peers that the plan destroys
 	ranges       map[uint64]*ranges               // by store: see peersAt
-	oldCopies    map[uint64][]uint64              // store → regions of which it has an old copy
+	oldReplicas  map[uint64][]uint64              // store → regions of which it has an old replica
 	lacking      map[uint64]bool                  // stores that may have lost data for good
 	kept         []plan.KeptReplica               // by mend
 	healthy      int
 	lastID       uint64 // the last id that the plan gave to a region or peer; 0: none
 
-	// For the loss statement. stale has the pieces of which only an old copy is left, by start key;
-	// true: the region went on without it.
+	// For the loss statement. stale has the pieces of which only an old replica is left, by start
+	// key; true: the region went on without it.
 	found []loss.Finding
 	stale map[string]bool
 
@@ -89,9 +89,9 @@ type output struct {
 // and opt, with the reports in any order. The plan contains the problems, too; apply refuses it if
 // Plan.Blocking returns any of them. The plan is nil if the reports do not belong together.
 //
-// audit.Check tests each plan. If a copy violates an invariant, Make reports the problem
-// RefusedCopy and plans again without that copy. So a fault of the planner costs one copy of a
-// region, not the whole plan.
+// audit.Check tests each plan. If a replica violates an invariant, Make reports the problem
+// RefusedCopy and plans again without that replica. So a fault of the planner costs one replica of
+// a region, not the whole plan.
 func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
@@ -135,7 +135,7 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 			case v.Lost != nil:
 				pl.unnamed(p, v)
 			case pl.refused[at] != "" || v.Region == 0:
-				// No other copy can be refused: the plan itself is wrong.
+				// No other replica can be refused: the plan itself is wrong.
 				fault := &problem.PlanFault{Fault: problem.Fault{Store: v.Store, Region: v.Region,
 					What: v.What}}
 				p.Fault(fault)
@@ -166,7 +166,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		rests:           map[*plan.PeerReport]*rest{},
 		forgetful:       map[uint64]bool{},
 		commits:         map[string][]plan.LockCommit{},
-		output: output{actions: map[uint64][]plan.Action{}, oldCopies: map[uint64][]uint64{},
+		output: output{actions: map[uint64][]plan.Action{}, oldReplicas: map[uint64][]uint64{},
 			stale:        map[string]bool{},
 			lacking:      map[uint64]bool{},
 			sourceMerges: map[plan.RegionStore]sourceMerge{},
@@ -206,7 +206,7 @@ func (pl *planner) rewind() bool { return pl.opt.ToTS != 0 }
 // lastTS returns the newest timestamp that the result keeps.
 func (pl *planner) lastTS() mvcc.TS { return cmp.Or(pl.opt.ToTS, mvcc.MaxTS) }
 
-// overrides refuses the copies that the options name, and checks --tombstone and --winner.
+// overrides refuses the replicas that the options name, and checks --tombstone and --winner.
 func (pl *planner) overrides() {
 	for _, t := range pl.opt.Unreadable {
 		pl.refused[t] = "values of its rows cannot be read"

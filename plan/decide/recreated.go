@@ -104,8 +104,8 @@ type contest struct {
 	own, old []plan.Held
 }
 
-// weigh chooses between two copies of a span. It returns nil if the stores have yet to count their
-// rows, or if only the newer copy has any.
+// weigh chooses between two replicas of a span. It returns nil if the stores have yet to count
+// their rows, or if only the newer replica has any.
 func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
 	held, ok := pl.held(s, []uint64{top.p.StoreID, old.p.StoreID}, true,
 		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))

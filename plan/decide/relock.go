@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// withoutRelocking returns the input in which no replica counts as whole that has yet to write a
+// withoutRelocking returns the input in which no replica counts as intact that has yet to write a
 // stale lock. The other replicas delete that lock now, so this one would differ from them, and
 // panic as a leader. It does not change in.
 func withoutRelocking(in plan.Input) plan.Input {

@@ -8,18 +8,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// rest are log entries that a whole copy takes from other stores, which no copy can send it: the
-// logs that have them belong to copies with gaps, or begin behind the data of these copies.
+// rest are log entries that an intact replica takes from other stores, which no replica can send
+// it: the logs that have them belong to replicas with gaps, or begin behind the data of these
+// replicas.
 type rest struct {
-	after   uint64 // the last entry that the copy has itself
+	after   uint64 // the last entry that the replica has itself
 	entries [][]byte
 	// holes are committed entries that no log has any more. Empty entries take their place, so that
 	// the later ones are not lost, too.
 	holes []plan.LostEntries
 }
 
-// completeLogs gives each region whose whole copies all lack committed entries the missing ones
-// from the logs of the other copies. From then on, the planner sees the longer log.
+// completeLogs gives each region whose intact replicas all lack committed entries the missing ones
+// from the logs of the other replicas. From then on, the planner sees the longer log.
 func (pl *planner) completeLogs() {
 	peers, cloned := pl.in.Peers, false
 	for i := 0; i < len(peers); {
@@ -39,8 +40,9 @@ func (pl *planner) completeLogs() {
 	pl.in.Peers = peers
 }
 
-// complete returns the best whole copy of a region with a longer log, and its index in peers. It
-// returns nil if that copy needs no entries of others, or if the stores have yet to send them.
+// complete returns the best intact replica of a region with a longer log, and its index in peers.
+// It returns nil if that replica needs no entries of others, or if the stores have yet to send
+// them.
 func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.PeerReport, r *rest) {
 	var w *plan.PeerReport
 	known, most, end := uint64(0), uint64(0), uint64(0)
@@ -135,8 +137,8 @@ func (r *rest) skip(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bo
 	return true
 }
 
-// reach returns the last entry that a copy can apply itself, without those that contradict
-// committed entries of another copy.
+// reach returns the last entry that a replica can apply itself, without those that contradict
+// committed entries of another replica.
 func (pl *planner) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 	end, _ := p.CommittedEnd()
 	if p.HasSnapshot() {
@@ -157,8 +159,8 @@ func (pl *planner) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 	return end
 }
 
-// donor returns the copy whose log continues x behind the entry at end, and reaches farthest. known
-// is the last entry that is known to be committed.
+// donor returns the replica whose log continues x behind the entry at end, and reaches farthest.
+// known is the last entry that is known to be committed.
 func (pl *planner) donor(x *plan.PeerReport, peers []*plan.PeerReport,
 	end, known uint64) (best *plan.PeerReport) {
 	for _, p := range peers {

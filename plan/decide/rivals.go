@@ -144,7 +144,7 @@ func usedLater(a, b *plan.PeerReport) int {
 }
 
 // markWentOn marks the claims of a side that has taken writes without its rivals. Both sides may
-// have split their regions, so versions do not tell which copy clients have used last.
+// have split their regions, so versions do not tell which replica clients have used last.
 func (pl *planner) markWentOn(claims []claim) {
 	without := map[[2]uint64]bool{} // the first store has gone on without the second
 	went := map[uint64]bool{}       // the first stores
@@ -179,11 +179,11 @@ func (pl *planner) markWentOn(claims []claim) {
 	}
 }
 
-// noteOverrun notes a kept copy that loses keys to a side that has gone on without it.
+// noteOverrun notes a kept replica that loses keys to a side that has gone on without it.
 func (pl *planner) noteOverrun(g *group) {
 	if !g.keeps.wentOn && slices.ContainsFunc(pl.winnersOf(g.outcome.span(g.best)),
 		func(x piece) bool { return x.claim != nil && x.wentOn && x.p.StoreID != g.best.StoreID }) {
-		pl.oldCopies[g.best.StoreID] = append(pl.oldCopies[g.best.StoreID], g.id)
+		pl.oldReplicas[g.best.StoreID] = append(pl.oldReplicas[g.best.StoreID], g.id)
 	}
 }
 
@@ -214,8 +214,8 @@ func (pl *planner) secondGroup(g *group) string {
 // ownHistory is why a replica cannot stay if wentOwnWay is true.
 const ownHistory = "it has other peers, and may have followed another leader"
 
-// wentOwnWay tells whether p is a rival of the kept copy w that may have other writes. Raft would
-// never notice them. Only equal logs with equal timestamps rule that out.
+// wentOwnWay tells whether p is a rival of the kept replica w that may have other writes. Raft
+// would never notice them. Only equal logs with equal timestamps rule that out.
 func wentOwnWay(w, p *plan.PeerReport) bool {
 	if !rivals(w, p) {
 		return false
@@ -240,7 +240,7 @@ func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, w
 	return sum, first > last
 }
 
-// forked tells whether the logs of two copies differ at or below an index. If so, it returns the
+// forked tells whether the logs of two replicas differ at or below an index. If so, it returns the
 // last entry that they are known to share.
 func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 	if rivals(w, p) {
@@ -262,8 +262,8 @@ func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 	return parted(w, p, index), true
 }
 
-// skippedSplit returns the first split in the log that a copy has refused; 0 if there is none. The
-// version of the region has stayed the same after such a split.
+// skippedSplit returns the first split in the log that a replica has refused; 0 if there is none.
+// The version of the region has stayed the same after such a split.
 func skippedSplit(p *plan.PeerReport) uint64 {
 	for _, g := range p.Log {
 		if lostPeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) ||
@@ -301,7 +301,7 @@ func within(part, all raftstate.WriteSum) bool {
 		both.MaxStartTS == all.MaxStartTS
 }
 
-// rivalNotes names the rivals of the kept copy whose last writes its log cannot confirm.
+// rivalNotes names the rivals of the kept replica whose last writes its log cannot confirm.
 func rivalNotes(g *group) (notes []string) {
 	for _, p := range g.peers {
 		if wentOwnWay(g.best, p) {

@@ -10,26 +10,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// taking is what a kept copy can take from others, because no copy of the region is whole.
+// taking is what a kept replica can take from others, because no replica of the region is intact.
 // repair/rows has the rules for single rows.
 type taking struct {
-	copy  *plan.PeerReport
+	kept  *plan.PeerReport
 	after outcome // of its log
 	spans []plan.Span
-	from  []*plan.PeerReport // copies that may have more rows
-	// logs: the data of the copy are whole. It only takes rows from log entries that nobody can
+	from  []*plan.PeerReport // replicas that may have more rows
+	// logs: the data of the replica are intact. It only takes rows from log entries that nobody can
 	// apply, because earlier entries are lost.
 	logs bool
-	// behind: the copy lacks log entries, of its own region or of one that it was merged into.
+	// behind: the replica lacks log entries, of its own region or of one that it was merged into.
 	behind bool
 
-	// joinRows sets these. current has, for each copy of from, the spans in which it has all log
+	// joinRows sets these. current has, for each replica of from, the spans in which it has all log
 	// entries. waits: answers are missing.
 	current [][]plan.Span
 	waits   bool
 }
 
-// take returns what a kept copy can take in a span; nil if there is nothing.
+// take returns what a kept replica can take in a span; nil if there is nothing.
 func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	// A rewind keeps several replicas, unless the best one has gaps.
 	if pl.rewind() && (pl.gaps(w, o) == "" || !pl.heals()) {
@@ -40,7 +40,7 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 		!appliesOffline(w, o) {
 		return nil
 	}
-	t := &taking{copy: w, after: o, spans: pl.holes(w, o, in, "")}
+	t := &taking{kept: w, after: o, spans: pl.holes(w, o, in, "")}
 	lost := uint64(0) // the first log entry that the region loses
 	if all := pl.group(w.RegionID).lostEntries; len(all) > 0 {
 		lost = all[0].First
@@ -52,7 +52,7 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 		t.logs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
 	t.from = pl.sources(t)
-	// The data of another copy may have what the log lacks.
+	// The data of another replica may have what the log lacks.
 	t.logs = t.logs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
 		return p.RegionID == w.RegionID && lost != 0 && p.Applied >= lost && p != w ||
 			p.RegionID != w.RegionID && p.StoreID != w.StoreID &&
@@ -69,7 +69,8 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	return t
 }
 
-// holes returns the parts of a span in which a kept copy has gaps in a column family; "": in any.
+// holes returns the parts of a span in which a kept replica has gaps in a column family; "": in
+// any.
 func (pl *planner) holes(w *plan.PeerReport, o outcome, in plan.Span, cf string) (out []plan.Span) {
 	all := w.Holes(cf)
 	for _, s := range o.steps {
@@ -111,7 +112,7 @@ func mergesIn(e plan.LogGroup, s plan.Span) bool {
 		plan.Overlaps(e.Admin.Source.StartKey, e.Admin.Source.EndKey, s.Start, s.End)
 }
 
-// hasWrites tells whether the log of a copy has writes that the kept copy w does not apply.
+// hasWrites tells whether the log of a replica has writes that the kept replica w does not apply.
 func hasWrites(p, w *plan.PeerReport, o outcome) bool {
 	from := p.Applied
 	if p.RegionID == w.RegionID && sameLog(p, w, o.index) {
@@ -122,14 +123,14 @@ func hasWrites(p, w *plan.PeerReport, o outcome) bool {
 	})
 }
 
-// sources returns the copies that have rows in the spans. A copy that is older than an earlier
+// sources returns the replicas that have rows in the spans. A replica that is older than an earlier
 // repair is none: its rows may have been deleted since.
 func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
 	see := func(p *plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
-		if (p != t.copy || end > t.after.index) && p.Usable && pl.refused[at] == "" &&
-			!pl.isOld(p) && !outlived(p, t.copy) && !slices.Contains(out, p) {
+		if (p != t.kept || end > t.after.index) && p.Usable && pl.refused[at] == "" &&
+			!pl.isOld(p) && !outlived(p, t.kept) && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
 	}
@@ -151,8 +152,8 @@ func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
 	return out
 }
 
-// joinRows returns the rows that a kept copy takes from others. It first asks the store of the kept
-// copy for sums of its rows, and then the others for the rows that differ.
+// joinRows returns the rows that a kept replica takes from others. It first asks the store of the
+// kept replica for sums of its rows, and then the others for the rows that differ.
 func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	if t == nil {
 		return nil
@@ -163,24 +164,24 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	}
 	j.Resolved = min(pl.locksResolved(), j.SafePoint)
 	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
-	var own wholeSpans
-	others := make([]wholeSpans, len(t.from))
+	var own intactSpans
+	others := make([]intactSpans, len(t.from))
 	if !t.logs {
-		own, others = pl.wholes(t)
-		ask.Spans = pieces(t.spans, append([]wholeSpans{own}, others...))
+		own, others = pl.intactParts(t)
+		ask.Spans = pieces(t.spans, append([]intactSpans{own}, others...))
 	}
 	// An answer counts only for the same question.
-	name := fmt.Sprintf("%d-%d-%s", region, t.copy.StoreID,
+	name := fmt.Sprintf("%d-%d-%s", region, t.kept.StoreID,
 		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.logs, j.Resolved, ask.Spans)))
 	if !t.logs {
-		q := plan.AskSums.Pose("sums-"+name, []uint64{t.copy.StoreID},
+		q := plan.AskSums.Pose("sums-"+name, []uint64{t.kept.StoreID},
 			"which rows the kept copy has",
-			plan.SumsQuery{RegionID: t.copy.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
-		a := plan.AskSums.Value(pl.Answer(q.ID, t.copy.StoreID))
+			plan.SumsQuery{RegionID: t.kept.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
+		a := plan.AskSums.Value(pl.Answer(q.ID, t.kept.StoreID))
 		if a == nil {
 			pl.ask[q.ID] = q
 		}
-		if a == nil || slices.ContainsFunc(others, func(w wholeSpans) bool { return w.asked }) {
+		if a == nil || slices.ContainsFunc(others, func(w intactSpans) bool { return w.asked }) {
 			t.waits = true
 			return nil
 		}
@@ -213,7 +214,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 			r.Whole = r.WholeIn.All()
 			j.Rows = append(j.Rows, r)
 		}
-		// Where the sums are equal, the kept copy is as whole as this one.
+		// Where the sums are equal, the kept replica is as intact as this one.
 		for _, sum := range q.Sums {
 			if at := string(sum.Start); !differs[at] {
 				kept[at] = kept[at].Or(others[i].at(sum.Span))

@@ -277,7 +277,7 @@ var simWanted = []string{"clean stop", "stores lost", "power failure", "lying di
 var simRare = []int64{
 	5479,   // a replica without its log stays beside a voter that lags: no leader
 	6505,   // two learners wait for a snapshot, and one skips a PrepareMerge: they are no rivals
-	516120, // a merge takes in a copy with gaps on one of the stores of a rewind
+	516120, // a merge takes in a replica with gaps on one of the stores of a rewind
 	517089, // a merge counts on log entries that a lying disk has lost
 }
 

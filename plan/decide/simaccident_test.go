@@ -16,7 +16,7 @@ const (
 	// are whole. Stores may be lost, too.
 	powerFailure
 	lyingDisks        // both go back, to different moments: promises to others are forgotten
-	restoredSnapshots // each store is a copy of another moment
+	restoredSnapshots // each store is a replica of another moment
 	simKinds
 )
 
@@ -25,7 +25,8 @@ var simKindNames = []string{"clean stop", "stores lost", "power failure", "lying
 
 func (k simKind) String() string { return simKindNames[k] }
 
-// live runs the cluster until the accident, and keeps the copies that this kind of accident needs.
+// live runs the cluster until the accident, and keeps the replicas that this kind of accident
+// needs.
 func (c *simCluster) live(kind simKind, steps int) {
 	c.unsynced = kind == powerFailure
 	data, raft := make([]int, len(c.stores)), make([]int, len(c.stores))

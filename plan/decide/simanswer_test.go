@@ -75,7 +75,7 @@ func argument[A, R any](kind plan.Kind[A, R], q plan.Question) A {
 	return arg
 }
 
-// sums sums up the keys of a copy, one by one.
+// sums sums up the keys of a replica, one by one.
 func (c *simCluster) sums(p *simPeer, spans []plan.Span) (out []plan.RowSum) {
 	for _, s := range spans {
 		for k := simSpanOf(s.Start, s.End); k.lo < k.hi; k.lo++ {
@@ -95,7 +95,7 @@ func (v *simVersions) print() plan.Fingerprint {
 	return simPrint(v.sum, 1)
 }
 
-// rows gives the writes of a copy that differ from those of another one: in its data, and in the
+// rows gives the writes of a replica that differ from those of another one: in its data, and in the
 // part of its log that it has not applied.
 func (c *simCluster) rows(p *simPeer, q plan.DiffQuery) (out []plan.Rows) {
 	for _, s := range append(c.sums(p, q.Spans), q.Sums...) {
@@ -130,7 +130,8 @@ func (c *simCluster) rows(p *simPeer, q plan.DiffQuery) (out []plan.Rows) {
 	return out
 }
 
-// join gives a store the writes that other copies have. Each write is there once, the newest first.
+// join gives a store the writes that other replicas have. Each write is there once, the newest
+// first.
 func (c *simCluster) join(s *simStore, j *plan.JoinRows) {
 	for _, r := range j.Rows {
 		k := r.Start[0] - 'a'

@@ -108,7 +108,7 @@ func (p *simPeer) rewrite(a *plan.Action) error {
 		return nil
 	}
 	p.setRegion(n.Region)
-	p.gaps = nil // this copy decides from now on
+	p.gaps = nil // this replica decides from now on
 	p.state, p.term = n.State, n.Term
 	if p.state != raftstate.Merging {
 		p.merge = nil

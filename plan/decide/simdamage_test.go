@@ -97,7 +97,7 @@ func TestEachDamage(t *testing.T) {
 		if clusters--; !fixtures.Takes(clusters, 20) {
 			continue
 		}
-		c.live(restoredSnapshots, 20+c.rnd.Intn(200)) // it keeps copies of an earlier moment
+		c.live(restoredSnapshots, 20+c.rnd.Intn(200)) // it keeps replicas of an earlier moment
 		done := make([]bool, len(c.writes))
 		for i, w := range c.writes {
 			done[i] = w.done

@@ -49,9 +49,9 @@ func (v *simVersions) without(i int) *simVersions {
 	return versionsOf(kept)
 }
 
-// inData lists by id the writes in the data of the copies. A copy does not count where another one
-// is newer by a split, a merge or a repair, or if its store was gone for a while: the other one may
-// have later writes.
+// inData lists by id the writes in the data of the replicas. A replica does not count where another
+// one is newer by a split, a merge or a repair, or if its store was gone for a while: the other one
+// may have later writes.
 func (c *simCluster) inData() []bool {
 	var newest, repaired [26]uint64
 	each := func(f func(*simStore, *simPeer, int)) {
@@ -78,7 +78,7 @@ func (c *simCluster) inData() []bool {
 	return out
 }
 
-// mayLack tells whether a plan has said that it keeps a copy with gaps for a key. After an
+// mayLack tells whether a plan has said that it keeps a replica with gaps for a key. After an
 // interrupted apply that can be the earlier plan.
 func (c *simCluster) mayLack(key byte) bool {
 	return slices.ContainsFunc(c.plans, func(made simPlan) bool {

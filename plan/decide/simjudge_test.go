@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// simNamed tells whether a plan says that a write is lost: it names the log entry, or an old copy
-// of the keys.
+// simNamed tells whether a plan says that a write is lost: it names the log entry, or an old
+// replica of the keys.
 // That an empty region takes the place is no answer here: only writes that a survivor holds are
 // asked for, and no piece of the key space falls to an empty region while a survivor holds it.
 func simNamed(p *plan.Plan, problems []problem.Problem, w *simWrite) bool {
@@ -151,8 +151,8 @@ func (c *simCluster) replaced(reps []*simPeer) bool {
 }
 
 // losses demands that every write that survived is served, or named by the plan. For a write in the
-// data of a copy, it is no excuse that the kept copy may lack records. Only a rewind takes no rows
-// from other copies.
+// data of a replica, it is no excuse that the kept replica may lack records. Only a rewind takes no
+// rows from other replicas.
 func (c *simCluster) losses(p *plan.Plan, problems []problem.Problem, had, data,
 	gone []bool) (lost int, err error) {
 	now := c.served()

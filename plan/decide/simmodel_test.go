@@ -175,7 +175,7 @@ type simStore struct {
 	data         simData
 	failed       []uint64 // stores that repairs done here counted as gone for good
 	returned     bool     // it was gone for a while
-	// Copies of earlier moments, for accidents.
+	// Replicas of earlier moments, for accidents.
 	unsynced         *simStore // a moment behind the last sync of the write-ahead log
 	oldData, oldRaft *simStore
 }
@@ -208,7 +208,7 @@ func (s *simStore) destroy(p *simPeer) {
 	s.unsynced = nil
 }
 
-// copy is a copy of everything; what both share does not change any more.
+// replica is a replica of everything; what both share does not change any more.
 func (s *simStore) copy() *simStore {
 	n := &simStore{id: s.id, data: s.data, failed: s.failed}
 	clone := func(list []*simPeer) []*simPeer {
@@ -235,7 +235,7 @@ type simCluster struct {
 	ts       uint64
 	moves    int    // grows with everything that happens
 	crash    string // the first reason for which a TiKV stopped
-	unsynced bool   // keep copies for a power failure
+	unsynced bool   // keep replicas for a power failure
 	plans    []simPlan
 	dead     []*simStore          // stores that died while a plan was applied
 	sound    bool                 // the accident did no harm that TiKV does not repair by itself

@@ -107,7 +107,7 @@ func (s *statement) provenUntil(x *piece) mvcc.TS {
 	return min(since, cmp.Or(lags, mvcc.MaxTS)-1)
 }
 
-// logEnd adds a piece whose log may have gone on after the end of the kept copy.
+// logEnd adds a piece whose log may have gone on after the end of the kept replica.
 func (s *statement) logEnd(x *piece) {
 	since := s.provenUntil(x)
 	if since == mvcc.MaxTS {
@@ -230,7 +230,7 @@ func (s *statement) openLocks() {
 // tornKeys adds the keys that committed transactions are proven to lack.
 func (s *statement) tornKeys() {
 	for _, t := range s.ends.tears {
-		if t.in.claim == nil || t.in.g.joins { // another copy may bring the key
+		if t.in.claim == nil || t.in.g.joins { // another replica may bring the key
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, t.key)

@@ -10,20 +10,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// claim is a part of the key space that one copy can serve.
+// claim is a part of the key space that one replica can serve.
 type claim struct {
 	region *raftstate.Region
 	g      *group
 	p      *plan.PeerReport
 	child  bool // region is created by a split in the log of p
-	made   bool // and another survivor has applied the split: its copy is newer
-	wonAll bool // no newer copy has any of its keys
+	made   bool // and another survivor has applied the split: its replica is newer
+	wonAll bool // no newer replica has any of its keys
 
-	// These fields decide which copy is the newest, in this order.
-	current     bool // the copy is not abandoned: see isOld
+	// These fields decide which replica is the newest, in this order.
+	current     bool // the replica is not abandoned: see isOld
 	wentOn      bool // see markWentOn
 	version     uint64
-	best        bool // its region keeps this copy
+	best        bool // its region keeps this replica
 	term, index uint64
 }
 
@@ -38,19 +38,19 @@ func (c *claim) newer(o *claim) bool {
 		cmp.Compare(o.p.StoreID, c.p.StoreID)) > 0
 }
 
-// piece is a part of the key space, with the claim of the newest copy; nil: no survivor has these
-// keys.
+// piece is a part of the key space, with the claim of the newest replica; nil: no survivor has
+// these keys.
 type piece struct {
 	start, end raftstate.Key
 	*claim
 }
 
-// whole tells whether the copy won its whole claim.
+// whole tells whether the replica won its whole claim.
 func (p piece) whole() bool {
 	return bytes.Equal(p.start, p.region.StartKey) && bytes.Equal(p.end, p.region.EndKey)
 }
 
-// sweep divides the key space into pieces, and finds the newest copy of each.
+// sweep divides the key space into pieces, and finds the newest replica of each.
 func (pl *planner) sweep() {
 	claims := pl.claims()
 	pl.markWentOn(claims)
@@ -139,9 +139,9 @@ func (h *claimHeap) Pop() any {
 	return x
 }
 
-// claims returns the claims of all regions. Normally, only the best copy of a region has claims.
-// Another copy has claims if it has keys that the best copy lacks: a replica that lags behind a
-// split still has the other half.
+// claims returns the claims of all regions. Normally, only the best replica of a region has claims.
+// Another replica has claims if it has keys that the best replica lacks: a replica that lags behind
+// a split still has the other half.
 func (pl *planner) claims() []claim {
 	out := make([]claim, 0, len(pl.groups))
 	for i := range pl.groups {
@@ -162,9 +162,9 @@ func (pl *planner) claims() []claim {
 	return out
 }
 
-// claim adds the claims of one copy to out: for the region itself, and for the regions that splits
-// in its log create. top is the version of the region's best copy. No other copy of the region gets
-// a higher version.
+// claim adds the claims of one replica to out: for the region itself, and for the regions that
+// splits in its log create. top is the version of the region's best replica. No other replica of
+// the region gets a higher version.
 func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, top uint64) []claim {
 	region, _ := o.region(p, o.index)
 	c := claim{region: region, g: g, p: p, current: !pl.isOld(p),
@@ -186,8 +186,8 @@ func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, t
 	return out
 }
 
-// isOld tells whether a copy is known to be old: an earlier repair counted its store as failed, or
-// PD no longer has its region.
+// isOld tells whether a replica is known to be old: an earlier repair counted its store as failed,
+// or PD no longer has its region.
 func (pl *planner) isOld(p *plan.PeerReport) bool {
 	return pl.Abandoned(p.StoreID) || pl.DeletedInPD(p.RegionID)
 }

@@ -47,7 +47,7 @@ func (pl *planner) findTears() {
 		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS),
 			cmp.Compare(a.StoreID, b.StoreID))
 	})
-	// The reports alone show the keys whose copies end before the transaction began.
+	// The reports alone show the keys whose replicas end before the transaction began.
 	for _, t := range logged {
 		for _, key := range t.Keys {
 			if x := pl.pieceOf(key); pl.endsBefore(x, key, t) {

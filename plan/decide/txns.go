@@ -228,8 +228,8 @@ func (pl *planner) commitLocks(t *locked, commit mvcc.TS) {
 	}
 }
 
-// appliesOffline tells whether the repair can apply the whole log of a copy, and so can change its
-// data afterwards.
+// appliesOffline tells whether the repair can apply the whole log of a replica, and so can change
+// its data afterwards.
 func appliesOffline(p *plan.PeerReport, o outcome) bool {
 	return !p.HasSnapshot() && !slices.ContainsFunc(p.EntriesAbove(p.Applied),
 		func(g plan.LogGroup) bool {

@@ -7,9 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// void returns the unapplied entries of a copy whose records no other copy may take: TiKV refuses
-// them for their epoch, or a newer leader has replaced them. A refused one-phase commit leaves no
-// rollback record, so only the log tells that it failed.
+// void returns the unapplied entries of a replica whose records no other replica may take: TiKV
+// refuses them for their epoch, or a newer leader has replaced them. A refused one-phase commit
+// leaves no rollback record, so only the log tells that it failed.
 func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
 	var raised []versionAt
 	for _, o := range pl.sameHistory(p) {
@@ -32,7 +32,7 @@ func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
 	return out
 }
 
-// sameHistory returns the copies of p's region that no earlier repair has parted from p, with p.
+// sameHistory returns the replicas of p's region that no earlier repair has parted from p, with p.
 func (pl *planner) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
 	return slices.DeleteFunc(slices.Clone(pl.group(p.RegionID).peers),
 		func(o *plan.PeerReport) bool {
@@ -43,7 +43,7 @@ func (pl *planner) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
 // versionAt says that a region had at least this version when it applied the entry at index.
 type versionAt struct{ index, version uint64 }
 
-// versions returns how the version of a region grows along the log of a copy. Unlike follow, it
+// versions returns how the version of a region grows along the log of a replica. Unlike follow, it
 // goes on behind entries that cannot be read: the epoch in a header is one that the region has had.
 func (pl *planner) versions(p *plan.PeerReport) []versionAt {
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
@@ -64,7 +64,7 @@ func (pl *planner) versions(p *plan.PeerReport) []versionAt {
 	return out
 }
 
-// validEnd returns the last entry of a copy that is committed, or may be. If another log has a
+// validEnd returns the last entry of a replica that is committed, or may be. If another log has a
 // newer term, the entry must be in that log: a leader has all committed entries of earlier terms.
 // A log that has an entry of a term also has all earlier entries of that term.
 func (pl *planner) validEnd(p *plan.PeerReport) uint64 {
@@ -96,7 +96,7 @@ func (pl *planner) validEnd(p *plan.PeerReport) uint64 {
 	return end
 }
 
-// lastOfTerm returns the last entry of a term that a copy is known to have; 0 if there is none.
+// lastOfTerm returns the last entry of a term that a replica is known to have; 0 if there is none.
 func lastOfTerm(p *plan.PeerReport, term uint64) (index uint64) {
 	if p.Truncated.Term == term {
 		index = p.Truncated.Index
@@ -109,7 +109,7 @@ func lastOfTerm(p *plan.PeerReport, term uint64) (index uint64) {
 	return index
 }
 
-// lastWrite returns the last entry from which a copy has records, in its data or in its log.
+// lastWrite returns the last entry from which a replica has records, in its data or in its log.
 func (pl *planner) lastWrite(p *plan.PeerReport) uint64 {
 	last, valid := p.Applied, pl.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {

@@ -1,4 +1,5 @@
-// Package report tells the planner what one stopped store holds.
+// Package report tells the planner what one stopped store holds: first in a report, then in answers
+// to the questions of a plan.
 package report
 
 import (
@@ -87,7 +88,7 @@ type collector struct {
 
 	finder   scan.RegionFinder
 	bytes    map[uint64]uint64 // by region
-	lost     map[uint64]error  // by region: the error of a table that may hold its data
+	lost     map[uint64]error  // by region: the error of an SST that may hold its data
 	gaps     map[uint64]string // by region: why records may be missing in its data
 	gapKeys  map[uint64][]plan.Gap
 	mendGaps map[uint64]string // the part of gaps that mend has left
@@ -131,7 +132,7 @@ func (c *collector) run(ctx context.Context) error {
 	// The head is the first line, but it needs numbers from all raft logs. To hold no region in
 	// memory, Collect reads the regions twice.
 	m, err := c.s.Maxima()
-	if err != nil && !base.Unreadable(err) { // the report names damaged tables, logs and regions
+	if err != nil && !base.Unreadable(err) { // the report names damaged SSTs, logs and regions
 		return err
 	}
 	c.head.NewestCommit, c.head.NewestTime = m.Newest, m.Newest.RFC3339()
@@ -172,7 +173,7 @@ func (c *collector) run(ctx context.Context) error {
 	return c.line(&c.end)
 }
 
-// logs returns the last log entry of each region that has a whole log and no record.
+// logs returns the last log entry of each region that has a complete log and no record.
 func (c *collector) logs() (map[uint64]uint64, error) {
 	ids, err := c.s.Raft.Regions()
 	if err != nil {
@@ -247,7 +248,7 @@ func (c *collector) store() error {
 	}
 	if c.o.Harm == nil {
 		c.unreadable()
-		if err := c.lostTables(); err != nil {
+		if err := c.lostSSTs(); err != nil {
 			return err
 		}
 	}
@@ -256,8 +257,8 @@ func (c *collector) store() error {
 	return nil
 }
 
-// lostTables finds the regions whose data may be in a table that is missing or does not open.
-func (c *collector) lostTables() error {
+// lostSSTs finds the regions whose data may be in an SST that is missing or does not open.
+func (c *collector) lostSSTs() error {
 	c.lost = map[uint64]error{}
 	for _, name := range dataFamilies {
 		heads, err := c.s.DB.CF(name).Heads()
@@ -424,7 +425,7 @@ func (c *collector) usable(ctx context.Context, p *plan.PeerReport, r scan.Regio
 // dataFamilies are the column families that hold the data of regions.
 var dataFamilies = []string{scan.CFDefault, scan.CFLock, scan.CFWrite}
 
-// dataBytes estimates the size of the data of each region. If a table touches several regions, each
+// dataBytes estimates the size of the data of each region. If an SST touches several regions, each
 // of them gets an equal part of its size.
 func dataBytes(s *scan.Store, at scan.RegionFinder) map[uint64]uint64 {
 	out := map[uint64]uint64{}

@@ -36,7 +36,7 @@ func (c *collector) keptByMend(p *plan.PeerReport) {
 	}
 }
 
-// unreadable finds the regions that may have rows in a part of a table that cannot be read.
+// unreadable finds the regions that may have rows in a part of an SST that cannot be read.
 func (c *collector) unreadable() {
 	for _, g := range c.s.DB.Gaps() {
 		if !slices.Contains(dataFamilies, g.CF) {
@@ -57,7 +57,7 @@ func (c *collector) unreadable() {
 
 // Harm is what damaged files have taken from a region.
 type Harm struct {
-	Lacks string     // why its data may lack records; "": they are whole
+	Lacks string     // why its data may lack records; "": they are intact
 	Keys  []plan.Gap // the rows that may lack records; nil with Lacks: any row
 	Stops string     // why TiKV would not start it
 	// Damage is what the data still lack, after the raft log has given back what it could.

@@ -39,7 +39,7 @@ func RawProblem(s *scan.Store) (*problem.RawData, error) {
 	if modeErr != nil && !base.Unreadable(modeErr) {
 		return nil, modeErr
 	}
-	// BareKeys also finds raw data beside transactional data, and reads no tables.
+	// BareKeys also finds raw data beside transactional data, and reads no SSTs.
 	keys, err := s.BareKeys()
 	version := s.Ident.APIVersion.String()
 	switch {

@@ -36,7 +36,7 @@ func Sums(s *scan.Store, q plan.SumsQuery) (out []plan.RowSum, err error) {
 	return out, nil
 }
 
-// sumOf sums up the records that some rows would send, without their values. So a copy with the
+// sumOf sums up the records that some rows would send, without their values. So a replica with the
 // same sum has nothing to add.
 func sumOf(rows []*row, resolved mvcc.TS) plan.Fingerprint {
 	var parts [][]byte
@@ -71,8 +71,8 @@ func (x *row) needed(resolved mvcc.TS) []version {
 	return out
 }
 
-// Differing returns the rows of a region where they differ from the sums of another copy. Without
-// sums, it returns those that are only in the log.
+// Differing returns the rows of a region where they differ from the sums of another replica.
+// Without sums, it returns those that are only in the log.
 func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.Rows, err error) {
 	spans := slices.Clone(q.Spans)
 	for _, c := range q.Sums {
@@ -112,7 +112,7 @@ func Differing(s *scan.Store, region scan.Region, q plan.DiffQuery) (out []plan.
 	return out, nil
 }
 
-// appendTo appends the records of a row that another copy may need.
+// appendTo appends the records of a row that another replica may need.
 func (x *row) appendTo(out []plan.Record, s *scan.Store, resolved mvcc.TS) ([]plan.Record, error) {
 	value := func(start mvcc.TS) error {
 		v, err := x.value(s, start)

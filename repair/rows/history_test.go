@@ -128,8 +128,8 @@ func (h *history) collected() (out []version) {
 	return out
 }
 
-// copyOf returns a copy with these records. A healed copy has the value of each.
-func (h *history) copyOf(writes []version, lock []byte, whole plan.Whole) copied {
+// replicaOf returns a replica with these records. A healed replica has the value of each.
+func (h *history) replicaOf(writes []version, lock []byte, whole plan.Whole) offer {
 	x := newRow(h.now.key)
 	for _, v := range writes {
 		if x.put(v.ts, v.raw); v.NeedsDefault() {
@@ -140,16 +140,16 @@ func (h *history) copyOf(writes []version, lock []byte, whole plan.Whole) copied
 	if l, ok := x.holder(); ok && l.NeedsDefault() {
 		x.setValue(l.StartTS, valueOf(l.StartTS))
 	}
-	return copied{row: x, whole: whole}
+	return offer{row: x, intact: whole}
 }
 
-// copies returns all that GC and damage can make of a history. Write records with a gap are any of
-// those ever written. A lock with a gap is any of those ever written, or none.
-func (h *history) copies() (out []copied) {
+// replicas returns all that GC and damage can make of a history. Write records with a gap are any
+// of those ever written. A lock with a gap is any of those ever written, or none.
+func (h *history) replicas() (out []offer) {
 	add := func(writes []version, whole bool) {
-		out = append(out, h.copyOf(writes, h.now.lock, plan.Whole{Writes: whole, Locks: true}))
+		out = append(out, h.replicaOf(writes, h.now.lock, plan.Whole{Writes: whole, Locks: true}))
 		for _, l := range append(slices.Clip(h.locks), nil) {
-			out = append(out, h.copyOf(writes, l, plan.Whole{Writes: whole}))
+			out = append(out, h.replicaOf(writes, l, plan.Whole{Writes: whole}))
 		}
 	}
 	add(h.now.writes, true)
@@ -166,15 +166,15 @@ func (h *history) copies() (out []copied) {
 	return out
 }
 
-// left returns the write records that some copies have: of each timestamp, the last one written.
-func (h *history) left(copies []copied) *row {
+// left returns the write records that some replicas have: of each timestamp, the last one written.
+func (h *history) left(copies []offer) *row {
 	var out []version
 	for _, v := range h.writes {
-		if slices.ContainsFunc(copies, func(c copied) bool { return c.has(v) }) {
+		if slices.ContainsFunc(copies, func(c offer) bool { return c.has(v) }) {
 			out = append(out, v)
 		}
 	}
-	return h.copyOf(out, nil, plan.Whole{}).row
+	return h.replicaOf(out, nil, plan.Whole{}).row
 }
 
 func (x *row) has(v version) bool {
@@ -198,8 +198,8 @@ func (x *row) read(at mvcc.TS) string {
 	return ""
 }
 
-func (c copied) String() string {
-	out := fmt.Sprintf("whole %+v, lock %q, writes", c.whole, c.lock)
+func (c offer) String() string {
+	out := fmt.Sprintf("whole %+v, lock %q, writes", c.intact, c.lock)
 	for _, v := range c.writes {
 		out += fmt.Sprintf(" %c@%d", v.Type, v.ts)
 	}

@@ -10,36 +10,37 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// change is a record that a copy gets or loses.
+// change is a record that a replica gets or loses.
 type change struct {
 	kind ikey.Kind
 	plan.Record
 }
 
-// copied is the row of one copy.
-type copied struct {
+// offer is the row of one replica.
+type offer struct {
 	*row
-	whole plan.Whole
+	intact plan.Whole
 	// resolved: at or below it, the row may have only its newest Put or Delete.
 	resolved mvcc.TS
 	// someLocks: the row has its lock only if that is of the type Put or Delete.
 	someLocks bool
 }
 
-// joined is one user key in a copy with gaps, and in the others.
+// joined is one user key in a replica with gaps, and in the others.
 //
 // # The rule
 //
-// The copy gets the records that the key had before the damage. The join never looks at another
+// The replica gets the records that the key had before the damage. The join never looks at another
 // key, and decides no transaction: it leaves the lock and the write records for those who do.
 //
 // Damage takes records away, and uncovers the records that they had replaced or deleted. So a
-// record that only some copies have is either lost in the others, or deleted on purpose. A copy
-// that is whole in the column family tells which. TiKV deletes or replaces for these reasons only:
+// record that only some replicas have is either lost in the others, or deleted on purpose. A
+// replica that is intact in the column family tells which. TiKV deletes or replaces for these
+// reasons only:
 //
 //  1. GC deletes write records at or below the safe point, on each store at its own pace. Only one
-//     of them does harm if it comes back: a Put whose later Delete is gone. See collected. The copy
-//     takes all other write records, of every type: a lock at another key may need them.
+//     of them does harm if it comes back: a Put whose later Delete is gone. See collected. The
+//     replica takes all other write records, of every type: a lock at another key may need them.
 //  2. A transaction replaces its lock, or ends and deletes it. See trueLock.
 //  3. A rollback deletes the value. The value comes back only with a commit record or a lock that
 //     needs it. A rollback record wins over a commit record of the same transaction: the latter was
@@ -50,11 +51,11 @@ type copied struct {
 //
 // No record is added without its value: a read would fail instead of finding the version before.
 type joined struct {
-	own    copied
-	others []copied
+	own    offer
+	others []offer
 	// safePoint and resolved are those of plan.JoinRows.
 	safePoint, resolved mvcc.TS
-	// value reads a value of the own copy; nil if the copy lacks it.
+	// value reads a value of the own replica; nil if the replica lacks it.
 	value   func(start mvcc.TS) ([]byte, error)
 	changes []change
 }
@@ -67,13 +68,13 @@ func (j *joined) delete(cf string, key []byte) {
 	j.changes = append(j.changes, change{ikey.KindDelete, plan.Record{CF: cf, Key: key}})
 }
 
-// copies returns all copies, the own one first.
-func (j *joined) copies() []copied { return append([]copied{j.own}, j.others...) }
+// replicas returns all replicas, the own one first.
+func (j *joined) replicas() []offer { return append([]offer{j.own}, j.others...) }
 
-// join plans what the copy with gaps must change at this key.
+// join plans what the replica with gaps must change at this key.
 func (j *joined) join() error {
 	for _, v := range j.own.writes {
-		if v.Type == mvcc.WritePut && !j.own.whole.Writes && j.collected(v) {
+		if v.Type == mvcc.WritePut && !j.own.intact.Writes && j.collected(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
 		}
 	}
@@ -99,12 +100,12 @@ func (j *joined) join() error {
 	return j.joinLock()
 }
 
-// collected tells whether a whole copy proves that GC has deleted a write record, and every version
-// before it. If that copy has an earlier Put or Delete, the record can only be one that a later
-// version hides from all readers.
+// collected tells whether an intact replica proves that GC has deleted a write record, and every
+// version before it. If that replica has an earlier Put or Delete, the record can only be one that
+// a later version hides from all readers.
 func (j *joined) collected(v version) bool {
-	return v.ts <= j.safePoint && slices.ContainsFunc(j.copies(), func(c copied) bool {
-		return c.whole.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
+	return v.ts <= j.safePoint && slices.ContainsFunc(j.replicas(), func(c offer) bool {
+		return c.intact.Writes && !slices.ContainsFunc(c.writes, func(o version) bool {
 			return o.ts == v.ts || o.changesRow() && o.ts <= max(v.ts, c.resolved)
 		})
 	})
@@ -128,24 +129,25 @@ func (v version) rank() int {
 	return plan.Btoi(v.Protected())
 }
 
-// rolledBack tells whether a copy has a rollback record for the transaction of a commit record.
+// rolledBack tells whether a replica has a rollback record for the transaction of a commit record.
 func (j *joined) rolledBack(v version) bool {
-	return v.Type != mvcc.WriteRollback && slices.ContainsFunc(j.copies(), func(c copied) bool {
+	return v.Type != mvcc.WriteRollback && slices.ContainsFunc(j.replicas(), func(c offer) bool {
 		o, ok := c.at(v.StartTS)
 		return ok && (o.Type == mvcc.WriteRollback || o.OverlappedRollback)
 	})
 }
 
-// any tells whether a version of any copy fits.
+// any tells whether a version of any replica fits.
 func (j *joined) any(fits func(version) bool) bool {
-	return slices.ContainsFunc(j.copies(), func(c copied) bool {
+	return slices.ContainsFunc(j.replicas(), func(c offer) bool {
 		return slices.ContainsFunc(c.writes, fits)
 	})
 }
 
-// bring gives the own copy the value of a record that it takes from a copy. It returns false if no
-// copy has the value. That of the same copy comes first: pipelined DML overwrites its values.
-func (j *joined) bring(start mvcc.TS, from copied) (bool, error) {
+// bring gives the own replica the value of a record that it takes from a replica. It returns false
+// if no replica has the value. That of the same replica comes first: pipelined DML overwrites its
+// values.
+func (j *joined) bring(start mvcc.TS, from offer) (bool, error) {
 	have, err := j.value(start)
 	if err != nil {
 		return false, err
@@ -160,12 +162,12 @@ func (j *joined) bring(start mvcc.TS, from copied) (bool, error) {
 	return ok || have != nil, nil
 }
 
-// Join gives the copy of a store the records that only other copies have, and deletes those that
-// the damage has uncovered. It returns how many records it has added.
+// Join gives the replica of a store the records that only other replicas have, and deletes those
+// that the damage has uncovered. It returns how many records it has added.
 func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 	var changes []change
 	for i := 0; i < len(p.Rows); {
-		n := i + 1 // copies that have sent rows of the same span
+		n := i + 1 // replicas that have sent rows of the same span
 		for n < len(p.Rows) && bytes.Equal(p.Rows[n].Start, p.Rows[i].Start) {
 			n++
 		}
@@ -188,17 +190,18 @@ func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 	return added, nil
 }
 
-// wholeOf returns in which column families a copy is whole. Older plans do not tell them apart.
-func wholeOf(r plan.Rows) plan.Whole {
+// intactOf returns in which column families a replica is intact. Older plans do not tell them
+// apart.
+func intactOf(r plan.Rows) plan.Whole {
 	return r.WholeIn.Or(plan.Whole{Writes: r.Whole, Locks: r.Whole})
 }
 
-// readOwn replaces the rows by those of the store. If a copy is whole, all own rows are needed: the
-// whole copy may have deleted some.
+// readOwn replaces the rows by those of the store. If a replica is intact, all own rows are needed:
+// the intact replica may have deleted some.
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	spans := []plan.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
-		return wholeOf(r).Or(r.KeptWholeIn).Any()
+		return intactOf(r).Or(r.KeptWholeIn).Any()
 	}) {
 		spans = nil
 		for _, x := range sorted(all) {
@@ -214,7 +217,7 @@ func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	return own.Close()
 }
 
-// joinSpan plans the changes for a span of which other copies have sent their rows.
+// joinSpan plans the changes for a span of which other replicas have sent their rows.
 func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, error) {
 	others := make([]map[string]*row, len(sent))
 	all := map[string]*row{}
@@ -236,14 +239,14 @@ func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, erro
 	}
 	var changes []change
 	for _, x := range sorted(all) {
-		j := joined{own: copied{row: x, whole: sent[0].KeptWholeIn}, safePoint: p.SafePoint,
+		j := joined{own: offer{row: x, intact: sent[0].KeptWholeIn}, safePoint: p.SafePoint,
 			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
 		for i, r := range sent {
 			o := others[i][string(x.key)]
 			if o == nil {
 				o = newRow(x.key)
 			}
-			c := copied{row: o, whole: wholeOf(r), resolved: p.Resolved}
+			c := offer{row: o, intact: intactOf(r), resolved: p.Resolved}
 			if !r.AllTypes {
 				c.resolved, c.someLocks = p.SafePoint, true
 			}

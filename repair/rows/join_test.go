@@ -14,14 +14,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// answered is a copy with its sum, and with the records that it sends if its sum differs.
+// answered is a replica with its sum, and with the records that it sends if its sum differs.
 type answered struct {
-	copied
+	offer
 	sum  plan.Fingerprint
 	sent *row
 }
 
-func answer(t *testing.T, c copied, resolved mvcc.TS) answered {
+func answer(t *testing.T, c offer, resolved mvcc.TS) answered {
 	t.Helper()
 	records, err := c.appendTo(nil, nil, resolved)
 	if err != nil {
@@ -35,26 +35,26 @@ func answer(t *testing.T, c copied, resolved mvcc.TS) answered {
 	return a
 }
 
-// Three copies of a key are in every state that GC and damage can give them. The join may miss only
-// records that no copy has, and may keep an old record only if no copy can tell.
+// Three replicas of a key are in every state that GC and damage can give them. The join may miss
+// only records that no replica has, and may keep an old record only if no replica can tell.
 func TestJoinRestoresTheKey(t *testing.T) {
-	n, every := 0, fixtures.Sample(29, 1) // of the third copies
+	n, every := 0, fixtures.Sample(29, 1) // of the third replicas
 	for _, h := range histories() {
 		for _, p := range []plan.JoinRows{{SafePoint: gcAt, Resolved: gcAt}, {SafePoint: gcAt},
 			{SafePoint: 63, Resolved: 15}, {SafePoint: mvcc.MaxTS}} {
 			var all []answered
-			for _, c := range h.copies() {
+			for _, c := range h.replicas() {
 				all = append(all, answer(t, c, p.Resolved))
 			}
 			for i, own := range all {
 				for k, second := range all {
 					for m := (i + k + fixtures.Offset(every)) % every; m < len(all); m += every {
 						got := exchange(t, p, own, second, all[m])
-						copies := []copied{own.copied, second.copied, all[m].copied}
+						copies := []offer{own.offer, second.offer, all[m].offer}
 						if why := h.judge(got, copies, p.Resolved); why != "" {
 							t.Fatalf("%s, safe points %d and %d: %s\n%v\n%v\n%v\nresult: %v",
 								h.name, p.Resolved, p.SafePoint, why, copies[0], copies[1],
-								copies[2], copied{row: got})
+								copies[2], offer{row: got})
 						}
 						n++
 					}
@@ -65,26 +65,26 @@ func TestJoinRestoresTheKey(t *testing.T) {
 	t.Logf("%d cases", n)
 }
 
-// exchange joins copies as a plan does: a copy with the sum of the own one sends nothing.
+// exchange joins replicas as a plan does: a replica with the sum of the own one sends nothing.
 func exchange(t *testing.T, p plan.JoinRows, own answered, others ...answered) *row {
-	j := joined{own: own.copied, safePoint: p.SafePoint, resolved: p.Resolved}
+	j := joined{own: own.offer, safePoint: p.SafePoint, resolved: p.Resolved}
 	for _, o := range others {
 		if o.sum == own.sum {
-			j.own.whole = j.own.whole.Or(o.whole)
+			j.own.intact = j.own.intact.Or(o.intact)
 		} else {
-			j.others = append(j.others, copied{row: o.sent, whole: o.whole, resolved: p.Resolved})
+			j.others = append(j.others, offer{row: o.sent, intact: o.intact, resolved: p.Resolved})
 		}
 	}
 	return result(t, j)
 }
 
 // judge returns what is wrong with the result of a join; "" if nothing is.
-func (h *history) judge(got *row, copies []copied, resolved mvcc.TS) string {
+func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
 	var whole plan.Whole
 	for _, c := range copies {
-		whole = whole.Or(c.whole)
+		whole = whole.Or(c.intact)
 	}
-	want := h.copyOf(h.now.writes, nil, whole).row
+	want := h.replicaOf(h.now.writes, nil, whole).row
 	if !whole.Writes {
 		want = h.left(copies)
 	}
@@ -94,9 +94,10 @@ func (h *history) judge(got *row, copies []copied, resolved mvcc.TS) string {
 		}
 	}
 	for _, v := range want.writes {
-		// Only resolved, or a whole copy that has collected it, shows that no lock needs a record.
-		if v.ts > resolved && !got.has(v) && !slices.ContainsFunc(copies, func(c copied) bool {
-			return c.whole.Writes && !c.has(v)
+		// Only resolved, or an intact replica that has collected it, shows that no lock needs a
+		// record.
+		if v.ts > resolved && !got.has(v) && !slices.ContainsFunc(copies, func(c offer) bool {
+			return c.intact.Writes && !c.has(v)
 		}) {
 			return fmt.Sprintf("the write record at %d is missing", v.ts)
 		}
@@ -113,7 +114,7 @@ func (h *history) judge(got *row, copies []copied, resolved mvcc.TS) string {
 	}
 	truth, _, _ := mvcc.ParseLocks(h.now.lock)
 	survives := len(truth) > 0 && !truth[0].Pessimistic() &&
-		slices.ContainsFunc(copies, func(c copied) bool { return bytes.Equal(c.lock, h.now.lock) })
+		slices.ContainsFunc(copies, func(c offer) bool { return bytes.Equal(c.lock, h.now.lock) })
 	switch {
 	case bytes.Equal(got.lock, h.now.lock):
 	case whole.Locks:
@@ -128,7 +129,7 @@ func (h *history) judge(got *row, copies []copied, resolved mvcc.TS) string {
 	return ""
 }
 
-// result joins the copies, and returns the row that the own one then has.
+// result joins the replicas, and returns the row that the own one then has.
 func result(t *testing.T, j joined) *row {
 	x := &row{key: j.own.key, writes: slices.Clone(j.own.writes), lock: j.own.lock,
 		values: maps.Clone(j.own.values)}
@@ -151,16 +152,16 @@ func result(t *testing.T, j joined) *row {
 }
 
 // The plans of older versions have only the newest version up to the safe point, and only locks of
-// the types Put and Delete. That a whole copy has sent no other record proves nothing.
+// the types Put and Delete. That an intact replica has sent no other record proves nothing.
 func TestJoinOfOlderPlans(t *testing.T) {
 	for _, kind := range []byte{mvcc.LockPut, mvcc.LockLock} {
 		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
-		sent := h.copyOf(h.now.writes[:1], nil, wholeOf(plan.Rows{Whole: true}))
+		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(plan.Rows{Whole: true}))
 		sent.resolved, sent.someLocks = mvcc.MaxTS, true
-		got := result(t, joined{own: h.copyOf(h.now.writes, h.now.lock, plan.Whole{}),
-			others: []copied{sent}, safePoint: mvcc.MaxTS})
+		got := result(t, joined{own: h.replicaOf(h.now.writes, h.now.lock, plan.Whole{}),
+			others: []offer{sent}, safePoint: mvcc.MaxTS})
 		if len(got.writes) != 2 || (got.lock != nil) != (kind == mvcc.LockLock) {
-			t.Errorf("with a lock of type %c: %v", kind, copied{row: got})
+			t.Errorf("with a lock of type %c: %v", kind, offer{row: got})
 		}
 	}
 }
@@ -168,8 +169,8 @@ func TestJoinOfOlderPlans(t *testing.T) {
 // A commit record or a lock never comes without its value.
 func TestJoinNeedsValues(t *testing.T) {
 	h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 60), lock(mvcc.LockPut, 80, 0))
-	got := result(t, joined{own: copied{row: newRow(h.now.key)}, others: []copied{{row: h.now}}})
+	got := result(t, joined{own: offer{row: newRow(h.now.key)}, others: []offer{{row: h.now}}})
 	if got.read(90) != string(valueOf(10)) || got.lock != nil {
-		t.Error(copied{row: got})
+		t.Error(offer{row: got})
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// held is the lock record of a copy, without the holders that have ended.
+// held is the lock record of a replica, without the holders that have ended.
 type held struct {
 	mvcc.Lock // of a shared lock, that of its latest holder
 	raw       []byte
-	from      copied
+	from      offer
 }
 
-// joinLock gives the own copy the lock that the key had before the damage, or none.
+// joinLock gives the own replica the lock that the key had before the damage, or none.
 func (j *joined) joinLock() error {
 	l := j.trueLock()
 	if l.raw != nil && l.NeedsDefault() {
@@ -37,20 +37,20 @@ func (j *joined) joinLock() error {
 	return nil
 }
 
-// trueLock returns the lock of a copy whose locks are whole; its raw is nil if there is none.
-// Without such a copy, it returns the latest lock that is not known to have ended.
+// trueLock returns the lock of a replica whose locks are intact; its raw is nil if there is none.
+// Without such a replica, it returns the latest lock that is not known to have ended.
 func (j *joined) trueLock() (latest held) {
-	for _, c := range j.copies() {
-		if !c.whole.Locks {
+	for _, c := range j.replicas() {
+		if !c.intact.Locks {
 			continue
 		}
 		if l, _ := j.own.holder(); c.someLocks && c.lock == nil &&
 			l.Type != mvcc.LockPut && l.Type != mvcc.LockDelete {
-			c = j.own // the whole copy does not tell
+			c = j.own // the intact replica does not tell
 		}
 		return c.open(j.recorded)
 	}
-	for _, c := range j.copies() {
+	for _, c := range j.replicas() {
 		if l := c.open(j.ended); l.raw != nil && (latest.raw == nil || l.after(latest)) {
 			latest = l
 		}
@@ -58,9 +58,9 @@ func (j *joined) trueLock() (latest held) {
 	return latest
 }
 
-// open returns the lock of a copy without the holders that have ended. A record that does not
+// open returns the lock of a replica without the holders that have ended. A record that does not
 // decode stays as it is.
-func (c copied) open(ended func(l mvcc.Lock, shared bool) bool) held {
+func (c offer) open(ended func(l mvcc.Lock, shared bool) bool) held {
 	h := held{raw: c.lock, from: c}
 	locks, shared, err := mvcc.ParseLocks(c.lock)
 	if err != nil || len(locks) == 0 {
@@ -80,7 +80,7 @@ func (c copied) open(ended func(l mvcc.Lock, shared bool) bool) held {
 	return h
 }
 
-// recorded tells whether a copy has the commit record or the rollback record of a lock.
+// recorded tells whether a replica has the commit record or the rollback record of a lock.
 func (j *joined) recorded(l mvcc.Lock, _ bool) bool {
 	return j.any(func(v version) bool {
 		return v.StartTS == l.StartTS || v.OverlappedRollback && v.ts == l.StartTS
@@ -97,7 +97,7 @@ func (j *joined) ended(l mvcc.Lock, shared bool) bool {
 		return v.ts > max(l.StartTS, l.ForUpdateTS) &&
 			(v.changesRow() || v.Type == mvcc.WriteLock && !shared)
 	}) || l.StartTS < j.resolved &&
-		slices.ContainsFunc(j.copies(), func(c copied) bool { return c.whole.Writes })
+		slices.ContainsFunc(j.replicas(), func(c offer) bool { return c.intact.Writes })
 }
 
 func (h held) after(o held) bool { return compareLocks(h.Lock, o.Lock) > 0 }

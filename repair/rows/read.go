@@ -1,6 +1,6 @@
-// Package rows moves rows between the copies of a region if no copy is whole. The store of the kept
-// copy sums up its rows. The other stores send theirs where the sums differ. The kept copy takes
-// what it lacks.
+// Package rows moves rows between the replicas of a region if no replica is intact. The store of
+// the kept replica sums up its rows. The other stores send theirs where the sums differ. The kept
+// replica takes what it lacks.
 package rows
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// row has the records of one user key in one copy.
+// row has the records of one user key in one replica.
 type row struct {
 	key    []byte // database key without a timestamp
 	writes []version
@@ -149,7 +149,7 @@ func (x *row) takeValues(log *scan.LogOverlay) {
 	}
 }
 
-// value returns the value that a transaction has written to a row; nil if the copy lacks it.
+// value returns the value that a transaction has written to a row; nil if the replica lacks it.
 func (x *row) value(s *scan.Store, start mvcc.TS) ([]byte, error) {
 	if v, ok := x.values[start]; ok || s == nil {
 		return v, nil

@@ -8,24 +8,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// wholeSpans are the spans in which a copy lacks no write record, and those in which it lacks no
-// lock.
-type wholeSpans struct {
+// intactSpans are the spans in which a replica lacks no write record, and those in which it lacks
+// no lock.
+type intactSpans struct {
 	writes, locks []plan.Span
-	// entries are the log entries that the copy needs for that. asked: they have yet to come.
+	// entries are the log entries that the replica needs for that. asked: they have yet to come.
 	entries [][]byte
 	asked   bool
 }
 
-func (w wholeSpans) at(s plan.Span) plan.Whole {
+func (w intactSpans) at(s plan.Span) plan.Whole {
 	return plan.Whole{Writes: has(w.writes, s), Locks: has(w.locks, s)}
 }
 
-// wholes returns where the kept copy is whole, and where each copy of t.from is. The records may be
-// in the unapplied writes of their logs.
-func (pl *planner) wholes(t *taking) (own wholeSpans, others []wholeSpans) {
-	w, all := t.copy, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
-	others, t.current = make([]wholeSpans, len(t.from)), make([][]plan.Span, len(t.from))
+// intactParts returns where the kept replica is intact, and where each replica of t.from is. The
+// records may be in the unapplied writes of their logs.
+func (pl *planner) intactParts(t *taking) (own intactSpans, others []intactSpans) {
+	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
+	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
 	end := max(t.after.index, pl.group(w.RegionID).known)
 	for _, p := range t.from {
 		if p.RegionID == w.RegionID {
@@ -68,13 +68,13 @@ func beyondRows(g plan.LogGroup) bool {
 		g.Admin != nil && g.Admin.Type.Checks().Version
 }
 
-// maxLag is how many log entries a plan sends to a copy that lags.
+// maxLag is how many log entries a plan sends to a replica that lags.
 const maxLag = 10_000
 
-// catchUp gets the entries (last, end] for a copy from another log; false if no log has them. Under
-// load, most copies lack the last entries of the leader. Without them they could not tell whether a
-// record is deleted, or has yet to come.
-func (pl *planner) catchUp(to *wholeSpans, p *plan.PeerReport, last, end uint64) bool {
+// catchUp gets the entries (last, end] for a replica from another log; false if no log has them.
+// Under load, most replicas lack the last entries of the leader. Without them they could not tell
+// whether a record is deleted, or has yet to come.
+func (pl *planner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64) bool {
 	if end-last > maxLag {
 		return false
 	}
@@ -99,10 +99,10 @@ func (pl *planner) catchUp(to *wholeSpans, p *plan.PeerReport, last, end uint64)
 	return false
 }
 
-// pieces cuts spans so that each copy is whole in all of a piece, or nowhere in it.
-func pieces(spans []plan.Span, copies []wholeSpans) (out []plan.Span) {
+// pieces cuts spans so that each replica is intact in all of a piece, or nowhere in it.
+func pieces(spans []plan.Span, replicas []intactSpans) (out []plan.Span) {
 	var borders []string
-	for _, c := range copies {
+	for _, c := range replicas {
 		for _, s := range slices.Concat(c.writes, c.locks) {
 			borders = append(borders, string(s.Start), string(s.End))
 		}

@@ -14,10 +14,10 @@ import (
 type group struct {
 	id    uint64
 	at    int32              // its index in planner.groups and planner.teams
-	won   int32              // pieces that copies of this region won in the sweep
+	won   int32              // pieces that replicas of this region won in the sweep
 	peers []*plan.PeerReport // live, with a range; by store
 
-	// best is the copy that the region keeps; nil: no copy is usable.
+	// best is the replica that the region keeps; nil: no replica is usable.
 	best    *plan.PeerReport
 	outcome outcome // of best
 	// known is the last log entry that must not be lost: see ackedEnd.
@@ -34,7 +34,7 @@ type group struct {
 	awaitsSplit  bool   // unapplied splits in other logs create replicas of it
 	commits      bool   // the plan commits locks in its data
 	touched      bool   // the plan changes it
-	joins        bool   // its kept copy takes rows from others
+	joins        bool   // its kept replica takes rows from others
 
 	cause       plan.CauseKind // of whyUnhealthy
 	lostEntries []plan.LostEntries
@@ -100,7 +100,8 @@ func (g *group) peerOn(store uint64) *plan.PeerReport {
 	return nil
 }
 
-// usable tells whether the region can keep a copy: the data are complete. Its log may be damaged.
+// usable tells whether the region can keep a replica: the data are complete. Its log may be
+// damaged.
 func (pl *planner) usable(p *plan.PeerReport) bool {
 	own, here := p.Region.PeerOn(p.StoreID)
 	if !here || own.IsWitness || pl.refused[plan.RegionStore{Region: p.RegionID,
@@ -111,7 +112,7 @@ func (pl *planner) usable(p *plan.PeerReport) bool {
 		p.State == raftstate.Merging)
 }
 
-// whyNot returns why a copy is not usable.
+// whyNot returns why a replica is not usable.
 func (pl *planner) whyNot(p *plan.PeerReport) string {
 	return cmp.Or(pl.refused[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}], p.Reason,
 		"it has no data")
@@ -138,7 +139,7 @@ func (pl *planner) eachGroup(f func(*group)) {
 	workers.Wait()
 }
 
-// examine chooses the best copy of each region, and follows its log.
+// examine chooses the best replica of each region, and follows its log.
 func (pl *planner) examine() {
 	pl.eachGroup(func(g *group) {
 		for _, p := range pl.Current(g.peers) {
