@@ -78,8 +78,8 @@ run collect --quiet "$fleet/store1" -o "$fleet/1.report"
 
 say "9. What can be kept? One plan for all stores, with a reason for each region. The stores are not touched."
 planned=(plan --quiet "$fleet/0.report" "$fleet/1.report" --failed-stores 1,5,9 -o "$fleet/plan")
-for round in 1 2 3 4 5; do # the stores answer the questions of the plan, until it has none
-  [[ $("$bin" "${planned[@]}" 2>&1) == *'have yet to'* ]] || break
+for round in 1 2 3 4 5; do # the stores answer the questions of the plan, until its loss is checked
+  [[ $("$bin" "${planned[@]}" 2>&1) == *'not checked yet'* ]] || break
   for i in 0 1; do
     "$bin" collect --quiet --answer "$fleet/plan" "$fleet/store$i" -o "$fleet/$i.answers-$round" 2> /dev/null
     [[ ! -e $fleet/$i.answers-$round ]] || planned+=("$fleet/$i.answers-$round")
