@@ -24,13 +24,6 @@ type Data struct {
 	tables []int64
 }
 
-// OfTables returns the facts that name the data of a store with these tables and regions.
-func OfTables(tables map[int64]plan.TableName, regions []raftstate.Region) *Facts {
-	f := &Facts{in: plan.Input{Tables: tables}, pd: regions}
-	f.findTables()
-	return f
-}
-
 // Catalog returns the known tables, with those of which the reports show writes.
 func (f *Facts) Catalog() *loss.Catalog {
 	ids := slices.Clone(f.tables)
