@@ -38,6 +38,17 @@ func FlagNames(args []Arg) (names []string) {
 	return names
 }
 
+// Speller returns a text as the operator must type it, for example with the flag --rsh.
+type Speller func(Text) Text
+
+// Respell replaces a next step, and its form as a sentence. It leaves one without a value.
+func (spell Speller) Respell(value *Text, sentence *string) {
+	if *value != nil {
+		*value = spell(*value)
+		*sentence = value.String()
+	}
+}
+
 // MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
 func (t Text) MapDirs(to func(dir string) string) Text {
 	mapped := func(args []Arg) []Arg {

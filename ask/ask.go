@@ -39,7 +39,7 @@ type Call struct {
 	Name   string
 	Arg    any
 	Answer any       // points to the answer
-	Out    io.Writer // takes the output
+	Out    io.Writer // takes the output; nil: the question has none
 
 	endless bool        // see NewStream
 	fits    func() bool // see Checked
@@ -140,6 +140,9 @@ func (q Question[A, R]) Of(ctx context.Context, s Store, arg A) (R, error) {
 
 // To is Of for a question with output. When it returns, the function has returned.
 func (q Question[A, R]) To(ctx context.Context, s Store, arg A, out io.Writer) (r R, err error) {
+	if !questions[q.name].output {
+		out = nil
+	}
 	err = s.Ask(ctx, Call{Name: q.name, Arg: arg, Answer: &r, Out: out, endless: q.endless,
 		fits: func() bool { return q.fits == nil || q.fits(arg, r) },
 		direct: func(ctx context.Context, l *Local, out io.Writer) (err error) {

@@ -54,12 +54,10 @@ func (s *shelf) recite(_ context.Context, n int, out io.Writer) (i int, err erro
 	return i, err
 }
 
-// overLink returns the directory /data of a host whose far end serve prepares.
-func overLink(t *testing.T, serve func(*remote.Server)) Store {
+// overLink returns the directory /data of a host, at which l answers.
+func overLink(t *testing.T, l *Local) Store {
 	near, far := net.Pipe()
-	server := remote.NewServer(t.Context())
-	serve(server)
-	go server.Serve(far)
+	go Serve(remote.NewServer(t.Context()), far, func() *Local { return l })
 	s := remote.NewSession(remote.Parse("tikv1:/data"), remote.Options{
 		Link: func(remote.Address) (io.ReadWriteCloser, error) { return near, nil }})
 	if err := s.Open(t.Context()); err != nil {
@@ -77,7 +75,7 @@ func TestLocalAndRemoteAgree(t *testing.T) {
 	books := &shelf{books: []string{"Raft"}}
 	l := NewLocal("/data", books)
 	for host, s := range map[string]Store{"": l,
-		"tikv1:": overLink(t, func(s *remote.Server) { Serve(s, l) })} {
+		"tikv1:": overLink(t, l)} {
 		var said []string
 		ctx := WithSay(t.Context(), func(format string, args ...any) {
 			said = append(said, fmt.Sprintf(format, args...))
@@ -118,7 +116,7 @@ func TestLocalAndRemoteAgree(t *testing.T) {
 func TestLimitOfAnswers(t *testing.T) {
 	defer func(old int64) { MaxAnswer = old }(MaxAnswer)
 	MaxAnswer = 1 << 20
-	s := overLink(t, func(s *remote.Server) { Serve(s, NewLocal("/data", new(shelf))) })
+	s := overLink(t, NewLocal("/data", new(shelf)))
 	if err := recite.Do(t.Context(), s, -1); err == nil ||
 		!strings.Contains(err.Error(), "more than 1 MiB") {
 		t.Errorf("endless output: %v", err)

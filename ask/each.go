@@ -46,7 +46,12 @@ func Each[S Store](ctx context.Context, stores []S, perHost int,
 			workers.Go(func() error {
 				for i := range queue {
 					if ctx := f.begin(ctx, i); ctx != nil {
-						f.end(i, base.InStore(stores[i].Dir(), step(ctx, i, stores[i])))
+						// A panic, too, must cancel the steps that wait for this one.
+						err := base.Catch(func() error { return step(ctx, i, stores[i]) })
+						f.end(i, base.InStore(stores[i].Dir(), err))
+						if p, ok := err.(*base.Panic); ok {
+							panic(p)
+						}
 					}
 				}
 				return nil

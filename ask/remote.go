@@ -68,7 +68,7 @@ func (f far) Ask(ctx context.Context, c Call) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	in, err := remote.Stream[None](c.Name).Open(ctx, f.session, None{}, bytes.NewReader(arg))
+	in, err := f.session.Call(ctx, c.Name, arg)
 	if err != nil {
 		return err
 	}
@@ -80,11 +80,39 @@ func (f far) Ask(ctx context.Context, c Call) error {
 	if bad := json.Unmarshal(answer, c.Answer); bad != nil {
 		return cmp.Or(err, f.malformed(c, bad))
 	}
+	if listsNil(reflect.ValueOf(c.Answer)) {
+		reflect.ValueOf(c.Answer).Elem().SetZero()
+		return cmp.Or(err, f.malformed(c, errors.New("a list has a null")))
+	}
 	if err == nil && !c.fits() {
 		return f.malformed(c, errors.New("it does not fit the question"))
 	}
 	f.locate(c.Answer)
 	return err
+}
+
+// listsNil tells whether a list in v has a nil pointer. No answer of this program has one.
+func listsNil(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Pointer:
+		return !v.IsNil() && listsNil(v.Elem())
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if listsNil(v.Field(i)) {
+				return true
+			}
+		}
+	case reflect.Slice, reflect.Map:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return false
+		}
+		for _, e := range v.Seq2() {
+			if e.Kind() == reflect.Pointer && e.IsNil() || listsNil(e) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // locate gives an answer the name of its host.
@@ -131,7 +159,7 @@ func (f far) receive(ctx context.Context, c Call, in *watched, stop func()) (ans
 			answer = append(answer, frame...)
 		case kind == frameMessage:
 			Say(ctx, "%s", f.at.Text(string(frame)))
-		case kind != frameOutput:
+		case kind != frameOutput || c.Out == nil:
 			return nil, f.malformed(c, fmt.Errorf("it has a frame of kind %d", kind))
 		case unwritten == nil:
 			if _, unwritten = c.Out.Write(frame); unwritten != nil {

@@ -1,6 +1,7 @@
 package ask
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -15,30 +16,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// Serve makes a far end answer all questions from l. The end of the session closes l.
-func Serve(s *remote.Server, l *Local) {
-	s.Defer(l.Close)
-	for name, q := range questions {
-		remote.Stream[None](name).Handle(s,
-			func(call context.Context, _ None, in io.Reader, out io.Writer) error {
-				arg, err := io.ReadAll(flate.NewReader(in))
-				if err != nil {
-					return fmt.Errorf("read the argument of %s: %w", name, err)
-				}
-				// The store may keep the context. So only a call that still runs is cancelled.
-				ctx, cancel := context.WithCancel(s.Context())
-				defer context.AfterFunc(call, cancel)()
-				r := &response{out: out, w: deflater(out)}
-				answer, err := q.do(WithSay(ctx, r.say), l, arg, output{r, ctx})
-				return cmp.Or(err, r.end(answer))
-			})
-	}
+// Serve answers all questions at a far end, until the link ends. at returns the directory: a first
+// question may say which one it is.
+func Serve(s *remote.Server, pipes io.ReadWriteCloser, at func() *Local) {
+	s.Serve(pipes, func(call context.Context, name string, in io.Reader, out *bufio.Writer) error {
+		q := questions[name]
+		if q == nil {
+			return fmt.Errorf("%w: %q", ErrUnknown, name)
+		}
+		arg, err := io.ReadAll(flate.NewReader(in))
+		if err != nil {
+			return fmt.Errorf("read the argument of %s: %w", name, err)
+		}
+		// The store may keep the context. So only a call that still runs is cancelled.
+		ctx, cancel := context.WithCancel(s.Context())
+		defer context.AfterFunc(call, cancel)()
+		r := &response{out: out, w: deflater(out)}
+		answer, err := q.do(WithSay(ctx, r.say), at(), arg, output{r, ctx})
+		return cmp.Or(err, r.end(answer))
+	})
 }
 
 // response writes the frames of one call.
 type response struct {
 	mu  sync.Mutex
-	out io.Writer
+	out *bufio.Writer
 	w   *flate.Writer // nil after the end: a store may keep its Say
 }
 
@@ -57,7 +59,7 @@ func (r *response) write(kind byte, p []byte) (err error) {
 		}
 	}
 	if kind == frameMessage {
-		return cmp.Or(r.w.Flush(), remote.Flush(r.out))
+		return cmp.Or(r.w.Flush(), r.out.Flush())
 	}
 	return nil
 }

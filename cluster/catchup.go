@@ -18,18 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// LogRange names the entries from First to Last in the raft log of a region.
-type LogRange struct{ Region, First, Last uint64 }
-
-// Log has the entries of a LogRange that one replica has.
-type Log struct {
-	Dir string // of the store; the Cluster sets it
-	// Absent says why the store has no usable log of the region; "" if it has one.
-	Absent string
-	replay.SourceLog
-	Entries [][]byte
-}
-
 // Goal asks for the entries of a region up to an index. Logs are those of the other replicas.
 type Goal struct {
 	Region, Index uint64
@@ -73,7 +61,7 @@ type Lag struct {
 
 // CatchUp applies committed entries to lagging replicas, in memory, and updates each Lag and its
 // Replica. The entries come from the replica's own log or from that of another replica. It takes
-// two round trips for each logBudget of entries. It does not rank the replicas again.
+// two round trips for each LogBudget of entries. It does not rank the replicas again.
 func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 	regions := c.byRegion()
 	for len(lags) > 0 {
@@ -219,42 +207,19 @@ func newer(best claim, all []claim) (claim, uint64) {
 	return out, most
 }
 
-// logBudget is the size of the entries after which logs answers no more ranges.
-var logBudget = 8 << 20
-
 // logs returns log entries for other replicas. If they are large, it answers only the first ranges.
 func (l *Local) logs(_ context.Context, ranges []LogRange) (out []Log, err error) {
-	source, size := l.ownLog, 0
-	for _, r := range ranges {
+	for size := 0; len(out) < len(ranges) && err == nil && size <= LogBudget; {
 		log := Log{Absent: "the raft log cannot be read"}
 		if l.s.Raft != nil {
-			log.SourceLog, log.Absent, err = source.Log(r.Region)
-		}
-		if err == nil && log.Absent == "" {
-			err = source.Entries(r.Region, max(r.First, log.Before.Index+1), r.Last+1,
-				func(e raftstate.Entry) error {
-					log.Entries, size = append(log.Entries, bytes.Clone(e.Raw)), size+len(e.Raw)
-					return nil
-				})
+			log, err = ReadLog(l.ownLog, ranges[len(out)])
 		}
 		if base.Unreadable(err) {
 			log.Absent, log.Entries, err = base.Reason(err), nil, nil
 		}
-		if out = append(out, log); err != nil || size > logBudget {
-			break
-		}
+		out, size = append(out, log), size+log.Size()
 	}
 	return out, err
-}
-
-// sentLog is a Log as a replay.Source.
-type sentLog struct {
-	replay.ListSource
-	log Log
-}
-
-func (s *sentLog) Log(uint64) (replay.SourceLog, string, error) {
-	return s.log.SourceLog, s.log.Absent, nil
 }
 
 // catchUpAll applies committed log entries to lagging replicas, in memory.
@@ -331,17 +296,15 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return nil, err
 	}
 	for _, log := range g.Logs {
-		source := &sentLog{replay.ListSource{From: log.Dir, Region: r.ID}, log}
-		for _, raw := range log.Entries {
-			e, err := raftstate.ParseEntry(raw)
-			if err != nil {
-				return nil, err
-			}
+		source, err := log.Source(r.ID)
+		if err != nil {
+			return nil, err
+		}
+		for i, e := range source.List {
 			// Raft keeps an own entry that has the leader's term, even if its command is wrong.
 			if mine, ok := own[e.Index]; ok && mine.Term == e.Term {
-				e = mine
+				source.List[i] = mine
 			}
-			source.List = append(source.List, e)
 		}
 		goal.Sources = append(goal.Sources, source)
 	}

@@ -170,8 +170,8 @@ func TestWave(t *testing.T) {
 
 // The intact store lags, and gets the entries of a store with gaps, in many small batches.
 func TestIntactReplicaCatchesUp(t *testing.T) {
-	defer func(old int) { logBudget = old }(logBudget)
-	logBudget = 1
+	defer func(old int) { LogBudget = old }(LogBudget)
+	LogBudget = 1
 	const name, ahead, behind = "multi3-lost2", "/store0", "/store2"
 	want := rowsOf(t, snapshot(t, mvcc.MaxTS, openFixture(t, name, ahead)[0]))
 	if rowsOf(t, snapshot(t, mvcc.MaxTS, openFixture(t, name, behind)[0])) == want {

@@ -8,7 +8,6 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
@@ -17,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
 // These are all questions that a Cluster asks a store. One of them covers any number of regions or
@@ -49,10 +47,7 @@ var (
 		})
 	askTransactions = ask.New("read/transactions", (*Local).transactions)
 	// AskKeys returns all records of user keys.
-	AskKeys = ask.New("read/keys", (*Local).keys).Checked(
-		func(q [][]byte, a []*show.KeyReport) bool {
-			return len(a) == len(q) && !slices.Contains(a, nil)
-		})
+	AskKeys = ask.New("read/keys", (*Local).keys).Checked(ask.OneEach)
 
 	// These write a stream of the format in stream.go.
 	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).rows))

@@ -3,8 +3,8 @@
 //	control host                                  host of the store
 //	Session ── HTTP/2 ── pipes of ssh HOST sh ──  Server, as the owner of the store
 //
-// A session serves one directory. It opens no port and leaves no file. If the link is cut, both
-// ends notice it within 15 seconds, and the far end exits.
+// Package ask makes all calls. A session serves one directory. It opens no port and leaves no file.
+// If the link is cut, both ends notice it within 15 seconds, and the far end exits.
 package remote
 
 import (

@@ -50,6 +50,15 @@ func (c *conn) Close() error {
 	return nil
 }
 
+func (c *conn) ended() bool {
+	select {
+	case <-c.closed:
+		return true
+	default:
+		return false
+	}
+}
+
 func (c *conn) LocalAddr() net.Addr              { return &net.UnixAddr{Net: "pipe"} }
 func (c *conn) RemoteAddr() net.Addr             { return c.LocalAddr() }
 func (c *conn) SetDeadline(time.Time) error      { return nil }

@@ -15,8 +15,6 @@ type wireError struct {
 	*base.Portable
 	// Causes are the texts of the leaves of the error's tree. They identify all sentinels.
 	Causes []string `json:"causes"`
-	// Foreign: the error has arisen on another host, and says so itself.
-	Foreign bool `json:"foreign,omitempty"`
 }
 
 func encodeError(err error) *wireError {
@@ -26,15 +24,12 @@ func encodeError(err error) *wireError {
 	if p, ok := errors.AsType[*base.Panic](err); ok {
 		err = fmt.Errorf("internal error: %v\n%s", p.Cause, p.Stack)
 	}
-	far, ok := errors.AsType[*farError](err)
-	return &wireError{base.Pack(err), causes(err), ok && far.Error() == err.Error()}
+	return &wireError{base.Pack(err), causes(err)}
 }
 
 func causes(err error) (texts []string) {
 	switch e := err.(type) {
 	case nil:
-	case *farError:
-		return slices.Concat(e.causes, causes(e.error))
 	case interface{ Unwrap() error }:
 		return causes(e.Unwrap())
 	case interface{ Unwrap() []error }:
@@ -57,15 +52,8 @@ func (e farError) Unwrap() error        { return e.error }
 func (e farError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
 
 func (a Address) decodeError(w *wireError) error {
-	if w.Foreign {
-		a = Address{}
-	}
 	return &farError{a.Unpack(w.Portable), w.Causes}
 }
-
-// Returned returns an error of the control host at a far end. If a call fails with it, the control
-// host gets it back without the name of that far end.
-func Returned(p *base.Portable) error { return &farError{error: p.Unpack()} }
 
 // Unpack returns an error of the host with its name, because all hosts have the same paths.
 func (a Address) Unpack(packed *base.Portable) error {

@@ -1,7 +1,7 @@
 package remote_test
 
 import (
-	"bytes"
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -23,45 +22,56 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
-var (
-	echo  = remote.Stream[int]("echo")
-	count = remote.Items[int, int]("count")
-	fail  = remote.Call[string, int]("fail")
-	wait  = remote.Call[remote.None, remote.None]("wait")
-	whoIs = remote.Call[remote.None, int]("uid")
+var errOwn = errors.New("a sentinel of another package")
 
-	errOwn = errors.New("a sentinel of another package")
-)
-
-func server() *remote.Server {
-	s := remote.NewServer(context.Background())
+// serve answers the calls of these tests.
+func serve(s *remote.Server, pipes io.ReadWriteCloser) {
 	s.Show(func() (progress.Sign, bool) { return progress.Sign{Step: "wait", Done: 7}, true })
-	echo.Handle(s, func(_ context.Context, n int, in io.Reader, out io.Writer) error {
-		fmt.Fprint(out, n)
-		_, err := io.Copy(out, in)
-		return err
-	})
-	count.Handle(s, func(_ context.Context, n int, send func(int) error) (err error) {
-		for i := 0; i < n && err == nil; i++ {
-			err = send(i)
+	s.Serve(pipes, func(ctx context.Context, name string, in io.Reader, out *bufio.Writer) error {
+		arg, err := io.ReadAll(in)
+		switch name {
+		case "echo":
+			_, err = out.Write(arg)
+		case "endless":
+			for err == nil {
+				_, err = out.WriteString("more")
+			}
+		case "fail":
+			if len(arg) == 0 {
+				panic("no directory")
+			}
+			fmt.Fprintln(s.Notes(), "a note")
+			fmt.Fprint(out, 5)
+			return &base.Error{Class: base.ErrPartial, Op: "repair", Path: string(arg), Err: errOwn,
+				Advice: advice.Say("`undo %D`", string(arg))}
+		case "note":
+			_, err = s.Notes().Write(arg)
+		case "note-and-wait":
+			_, _ = s.Notes().Write(arg)
+			fallthrough
+		case "wait":
+			<-ctx.Done()
+			return &base.Error{Class: base.ErrPartial, Op: "stopped in order"}
+		case "uid":
+			fmt.Fprint(out, os.Geteuid())
+		case "end":
+			return s.End()
 		}
 		return err
 	})
-	fail.Handle(s, func(_ context.Context, dir string) (int, error) {
-		if dir == "" {
-			panic("no directory")
-		}
-		fmt.Fprintln(s.Notes(), "a note")
-		return 5, &base.Error{Class: base.ErrPartial, Op: "repair", Path: dir, Err: errOwn,
-			Advice: advice.Say("`undo %D`", dir)}
-	})
-	wait.Handle(s, func(ctx context.Context, _ remote.None) (remote.None, error) {
-		<-ctx.Done()
-		return remote.None{}, &base.Error{Class: base.ErrPartial, Op: "stopped in order"}
-	})
-	whoIs.Handle(s, func(context.Context, remote.None) (int, error) { return os.Geteuid(), nil })
-	return s
 }
+
+func call(ctx context.Context, s *remote.Session, name, arg string) (string, error) {
+	r, err := s.Call(ctx, name, []byte(arg))
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	b, err := io.ReadAll(r)
+	return string(b), err
+}
+
+func server() *remote.Server { return remote.NewServer(context.Background()) }
 
 func TestMain(m *testing.M) {
 	if os.Args[len(os.Args)-1] == remote.FarFlag {
@@ -69,7 +79,7 @@ func TestMain(m *testing.M) {
 		if err != nil {
 			panic(err)
 		}
-		server().Serve(pipes)
+		serve(server(), pipes)
 		return
 	}
 	m.Run()
@@ -86,7 +96,7 @@ func open(t *testing.T, arg string, o remote.Options) *remote.Session {
 }
 
 func inProcess() *hosts.Net {
-	return &hosts.Net{Far: func(_ remote.Address, p io.ReadWriteCloser) { server().Serve(p) }}
+	return &hosts.Net{Far: func(_ remote.Address, p io.ReadWriteCloser) { serve(server(), p) }}
 }
 
 func TestParse(t *testing.T) {
@@ -109,27 +119,22 @@ func TestParse(t *testing.T) {
 
 func TestStreams(t *testing.T) {
 	s := open(t, "h1:/data", inProcess().Options())
-	in := bytes.Repeat([]byte("12\x00\xff"), 1<<19)
-	var out bytes.Buffer
-	if err := echo.Copy(t.Context(), s, 3, bytes.NewReader(in), &out); err != nil ||
-		out.String() != "3"+string(in) {
-		t.Errorf("%d bytes, %v", out.Len(), err)
+	in := strings.Repeat("12\x00\xff", 1<<19)
+	if out, err := call(t.Context(), s, "echo", in); err != nil || out != in {
+		t.Errorf("%d bytes, %v", len(out), err)
 	}
-	if err := echo.Copy(t.Context(), s, 3, iotest.ErrReader(errOwn), &out); err != errOwn {
-		t.Errorf("the input fails: %v", err)
+	r, err := s.Call(t.Context(), "endless", nil)
+	if err == nil {
+		_, err = io.CopyN(io.Discard, r, 1<<20)
+		r.Close()
 	}
-	for i, err := range count.All(t.Context(), s, 1<<40) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if i == 1000 {
-			break
-		}
+	if err != nil {
+		t.Fatal(err)
 	}
-	if c := s.Traffic(); c.Calls != 3 || c.Sent < 2<<20 || c.Received < 2<<20 {
+	if c := s.Traffic(); c.Calls != 2 || c.Sent < 2<<20 || c.Received < 2<<20 {
 		t.Errorf("%+v", c)
 	}
-	if err := s.End(); err != nil {
+	if _, err := call(t.Context(), s, "end", ""); err != nil {
 		t.Error(err)
 	}
 }
@@ -138,14 +143,14 @@ func TestErrorKeepsClassAndGainsHost(t *testing.T) {
 	o, notes := inProcess().Options(), ""
 	o.Note = func(_ *remote.Session, text string) { notes += text }
 	s := open(t, "tidb@h1:/my data", o)
-	n, err := fail.Do(t.Context(), s, s.Dir)
-	if n != 5 || !errors.Is(err, base.ErrPartial) || !errors.Is(err, errOwn) ||
+	n, err := call(t.Context(), s, "fail", s.Dir)
+	if n != "5" || !errors.Is(err, base.ErrPartial) || !errors.Is(err, errOwn) ||
 		errors.Is(err, base.ErrIO) || remote.Unreachable(err) || notes != "a note\n" ||
 		err.Error() != "h1: repair /my data: "+errOwn.Error() ||
 		base.Next(err) != "tikv-repair undo 'tidb@h1:/my data'" {
-		t.Errorf("%d, %v, next: %s, notes: %q", n, err, base.Next(err), notes)
+		t.Errorf("%s, %v, next: %s, notes: %q", n, err, base.Next(err), notes)
 	}
-	if _, err := fail.Do(t.Context(), s, ""); err == nil || errors.As(err, new(*base.Error)) ||
+	if _, err := call(t.Context(), s, "fail", ""); err == nil || errors.As(err, new(*base.Error)) ||
 		!strings.Contains(err.Error(), "remote_test.go") {
 		t.Errorf("a panic: %v", err)
 	}
@@ -163,11 +168,26 @@ func TestCancelledCallStillAnswers(t *testing.T) {
 			cancel()
 		})
 		for range 2 {
-			if _, err := wait.Do(ctx, s, remote.None{}); !errors.Is(err, base.ErrPartial) {
+			if _, err := call(ctx, s, "wait", ""); !errors.Is(err, base.ErrPartial) {
 				t.Error(err)
 			}
 		}
 	})
+}
+
+func TestLimitsOfNotes(t *testing.T) {
+	s := open(t, "h1:/data", inProcess().Options())
+	_, err := call(t.Context(), s, "note-and-wait", strings.Repeat("x", 17<<20))
+	if !remote.Unreachable(err) || !strings.Contains(err.Error(), "line of more than 16 MiB") {
+		t.Errorf("one long note: %v", err)
+	}
+	s, err = open(t, "h1:/data", inProcess().Options()), nil
+	for i := 0; i < 9 && err == nil; i++ {
+		_, err = call(t.Context(), s, "note", strings.Repeat("x", 8<<20))
+	}
+	if !remote.Unreachable(err) || !strings.Contains(err.Error(), "more than 64 MiB of messages") {
+		t.Errorf("many notes: %v", err)
+	}
 }
 
 // cable loses all bytes once it is cut, and tells nobody.
@@ -192,12 +212,12 @@ func TestBothEndsNoticeCutLink(t *testing.T) {
 		var cut atomic.Bool
 		srv, freed := server(), make(chan time.Time, 1)
 		srv.Defer(func() error { freed <- time.Now(); return nil })
-		go srv.Serve(cable{far, &cut})
+		go serve(srv, cable{far, &cut})
 		link := func(remote.Address) (io.ReadWriteCloser, error) { return cable{near, &cut}, nil }
 		s := open(t, "h1:/data", remote.Options{Link: link})
 		at := time.Now().Add(10 * time.Second)
 		time.AfterFunc(time.Until(at), func() { cut.Store(true) })
-		_, err := wait.Do(t.Context(), s, remote.None{})
+		_, err := call(t.Context(), s, "wait", "")
 		if !remote.Unreachable(err) || time.Since(at) > 15*time.Second {
 			t.Errorf("after %v: %v", time.Since(at), err)
 		}
@@ -213,7 +233,7 @@ func TestCutAtCall(t *testing.T) {
 		n.CutAt, n.CutAfter = 2, after
 		s := open(t, "h1:/data", n.Options())
 		for i := 1; i <= 3; i++ {
-			_, err := whoIs.Do(t.Context(), s, remote.None{})
+			_, err := call(t.Context(), s, "uid", "")
 			if remote.Unreachable(err) != (i > 1) {
 				t.Errorf("call %d: %v", i, err)
 			}
@@ -245,8 +265,8 @@ func TestProgramIsCopiedAndLeavesNothing(t *testing.T) {
 		want = 2379
 	}
 	s := open(t, "h1:"+dir, remote.Options{Version: "v1", Rsh: tools(t, nil)})
-	if uid, err := whoIs.Do(t.Context(), s, remote.None{}); err != nil || uid != want {
-		t.Errorf("uid %d, want %d: %v", uid, want, err)
+	if uid, err := call(t.Context(), s, "uid", ""); err != nil || uid != fmt.Sprint(want) {
+		t.Errorf("uid %s, want %d: %v", uid, want, err)
 	}
 	if files, err := os.ReadDir(tmp); err != nil || len(files) > 0 || s.Dir != dir {
 		t.Errorf("%v, %v, %s", files, err, s.Dir)
@@ -263,13 +283,16 @@ func TestHostCannotRunProgram(t *testing.T) {
 	}
 	for want, o := range map[string]remote.Options{
 		"/tikv-repair-linux-riscv64": with("uname", "[ $1 = -s ] && echo Linux || echo riscv64"),
-		"/var/tmp is full":           with("df", "echo; echo disk 9 9 0"),
-		"/tmp is mounted noexec":     with("chmod", ""),
-		"has another hash":           with("sha256sum", "echo 00"),
-		"No space left":              with("head", "echo No space left >&2; exit 1"),
-		"/nowhere is not there":      {Rsh: hosts.Rsh, Program: "/nowhere"},
-		"is v1, and this one is v2":  {Rsh: hosts.Rsh, Program: self, Version: "v2"},
-		"reach h1:/data: no route":   {Rsh: `sh -c 'echo no route >&2; exit 255'`},
+		// The file tikv-repair-plan-x.json beside the program is not for the host.
+		"no build for a host":       with("uname", "[ $1 = -s ] && echo plan || echo x.json"),
+		"more than 1 MiB":           {Rsh: `sh -c 'head -c 2000000 /dev/zero; cat >&2'`},
+		"/var/tmp is full":          with("df", "echo; echo disk 9 9 0"),
+		"/tmp is mounted noexec":    with("chmod", ""),
+		"has another hash":          with("sha256sum", "echo 00"),
+		"No space left":             with("head", "echo No space left >&2; exit 1"),
+		"/nowhere is not there":     {Rsh: hosts.Rsh, Program: "/nowhere"},
+		"is v1, and this one is v2": {Rsh: hosts.Rsh, Program: self, Version: "v2"},
+		"reach h1:/data: no route":  {Rsh: `sh -c 'echo no route >&2; exit 255'`},
 	} {
 		err := remote.NewSession(remote.Parse("h1:/data"), o).Open(t.Context())
 		if !strings.Contains(fmt.Sprint(err, base.Next(err)), want) || base.Next(err) == "" ||

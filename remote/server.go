@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -25,16 +24,15 @@ const (
 	grace = 2 * time.Second
 )
 
-type handler func(ctx context.Context, in io.Reader, out io.Writer) error
+// Handler answers all calls of a session.
+type Handler func(ctx context.Context, name string, in io.Reader, out *bufio.Writer) error
 
 // Server is the far end of a session.
 type Server struct {
 	ctx       context.Context
 	interrupt context.CancelCauseFunc
-	cut       chan struct{}
 
 	mu       sync.Mutex
-	handlers map[string]handler
 	running  map[string]context.CancelFunc // by id; nil: cancelled before it has arrived
 	idle     *sync.Cond
 	active   int
@@ -43,21 +41,16 @@ type Server struct {
 	notes    strings.Builder
 }
 
-// NewServer returns a server without calls.
+// NewServer returns a server that does not serve yet.
 func NewServer(ctx context.Context) *Server {
-	s := &Server{handlers: map[string]handler{}, running: map[string]context.CancelFunc{},
-		cut: make(chan struct{})}
+	s := &Server{running: map[string]context.CancelFunc{}}
 	s.idle = sync.NewCond(&s.mu)
 	s.ctx, s.interrupt = context.WithCancelCause(ctx)
-	endCall.Handle(s, func(context.Context, None) (None, error) { return None{}, s.end(1) })
 	return s
 }
 
 // Context ends when the control host is interrupted, or the link is cut.
 func (s *Server) Context() context.Context { return s.ctx }
-
-// Cut is closed when the link has ended.
-func (s *Server) Cut() <-chan struct{} { return s.cut }
 
 // Defer registers a function for the end of the session, such as one that closes a store. The last
 // one runs first, after all calls have returned.
@@ -92,19 +85,12 @@ func (s *Server) takeNotes() string {
 	return s.notes.String()
 }
 
-func (s *Server) handle(name string, h handler) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.handlers[name] != nil {
-		panic("two calls have the name " + name)
-	}
-	s.handlers[name] = h
-}
-
 // Serve answers calls until the link ends.
-func (s *Server) Serve(pipes io.ReadWriteCloser) {
+func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 	mux := http.NewServeMux()
-	mux.HandleFunc(pathCall+"{name...}", s.call)
+	mux.HandleFunc(pathCall+"{name...}", func(w http.ResponseWriter, r *http.Request) {
+		s.call(handle, w, r)
+	})
 	mux.HandleFunc(pathProgress, s.news)
 	mux.HandleFunc(pathInterrupt, func(http.ResponseWriter, *http.Request) { s.interrupt(nil) })
 	mux.HandleFunc(pathCancel, func(_ http.ResponseWriter, r *http.Request) {
@@ -120,7 +106,6 @@ func (s *Server) Serve(pipes io.ReadWriteCloser) {
 	h.Protocols, h.HTTP2 = protocol()
 	_ = h.Serve(&listener{conn: newConn(pipes)}) // it always fails: the link has ended
 	s.interrupt(ErrUnreachable)
-	close(s.cut)
 	ended := make(chan error, 1)
 	go func() { ended <- s.end(0) }()
 	select {
@@ -128,6 +113,9 @@ func (s *Server) Serve(pipes io.ReadWriteCloser) {
 	case <-time.After(grace):
 	}
 }
+
+// End is for the last call. It cancels all others, waits for them, and runs the deferred functions.
+func (s *Server) End() error { return s.end(1) }
 
 // end waits until only the given number of calls run. Then it runs the deferred functions.
 func (s *Server) end(calls int) (err error) {
@@ -149,7 +137,7 @@ func (s *Server) end(calls int) (err error) {
 	return err
 }
 
-func (s *Server) call(w http.ResponseWriter, r *http.Request) {
+func (s *Server) call(handle Handler, w http.ResponseWriter, r *http.Request) {
 	name, id := r.PathValue("name"), r.Header.Get(headerID)
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -158,7 +146,6 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request) {
 	if _, cancelled := s.running[id]; cancelled {
 		cancel()
 	}
-	h := s.handlers[name]
 	s.running[id] = cancel
 	s.active++
 	s.mu.Unlock()
@@ -172,13 +159,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request) {
 
 	w.Header().Set("Content-Type", "application/octet-stream")
 	out := bufio.NewWriterSize(flusher{w}, 32<<10)
-	if r.ContentLength < 0 { // with an input, the caller must not wait for the first output
-		_, _ = flusher{w}.Write(nil)
-	}
-	err := fmt.Errorf("the far end has no call %s", name)
-	if h != nil {
-		err = base.Catch(func() error { return h(ctx, r.Body, out) })
-	}
+	err := base.Catch(func() error { return handle(ctx, name, r.Body, out) })
 	// Without the trailer, the caller takes the link for cut.
 	b, e := json.Marshal(outcome{Error: encodeError(err), Notes: s.takeNotes()})
 	if _, ew := (flusher{w}).Write(nil); e == nil && ew == nil && out.Flush() == nil {

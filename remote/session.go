@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -78,7 +77,16 @@ func (s *Session) Open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.OpenOver(ctx, pipes)
+	s.conn = newConn(pipes)
+	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
+	t.Protocols, t.HTTP2 = protocol()
+	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
+		return s.cut()
+	}
+	s.stop = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
+	go s.follow()
+	return nil
 }
 
 // dial starts the far end, and sets Dir and Home.
@@ -93,46 +101,12 @@ func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	return pipes, nil
 }
 
-// OpenOver is Open for a far end that runs already.
-func (s *Session) OpenOver(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
-	s.conn = newConn(pipes)
-	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
-	t.Protocols, t.HTTP2 = protocol()
-	if s.http, err = t.NewClientConn(context.WithoutCancel(ctx), "http", "far:80"); err != nil {
-		return s.cut()
-	}
-	s.stop = context.AfterFunc(ctx, func() { s.signal(pathInterrupt, "") })
-	go s.follow()
-	return nil
-}
-
-// Close ends the link. The far end then exits. To know that its locks are free, call End first.
+// Close ends the link. The far end then exits. Its locks are free only after Server.End.
 func (s *Session) Close() {
 	if s.http != nil {
 		s.stop()
 		s.conn.Close()
 	}
-}
-
-// Cut tells whether the link of an opened session has ended.
-func (s *Session) Cut() bool {
-	select {
-	case <-s.conn.closed:
-		return true
-	default:
-		return false
-	}
-}
-
-// End makes the far end run its deferred functions, and closes the session.
-func (s *Session) End() error {
-	if s.http == nil {
-		return nil
-	}
-	defer s.Close()
-	_, err := endCall.Do(context.Background(), s, None{})
-	return err
 }
 
 // Traffic is what a session has cost, without the copy of the program.
@@ -234,50 +208,28 @@ func (s *Session) cut() error {
 		Advice: advice.Words("when the host answers, run the same command again")}
 }
 
-// open sends a call. The end of ctx cancels the context of the handler, and the answer is still
-// awaited: only the handler knows how far it has come.
-func (s *Session) open(ctx context.Context, name string, arg any, in io.Reader) (*answer, error) {
-	b, err := json.Marshal(arg)
-	if err != nil {
-		return nil, fmt.Errorf("encode the argument of %s: %w", name, err)
-	}
+// Call sends a request. The reader returns the error of the handler in place of io.EOF, and the
+// caller must close it. The end of ctx cancels the context of the handler, and the response is
+// still awaited: only the handler knows how far it has come.
+func (s *Session) Call(ctx context.Context, name string, request []byte) (_ io.ReadCloser,
+	err error) {
 	a := &answer{s: s, name: name}
-	var body io.Reader = bytes.NewReader(b)
-	if in != nil {
-		a.in = &input{Reader: in}
-		body = io.MultiReader(body, a.in)
-	}
 	id := strconv.FormatInt(s.calls.Add(1), 10)
 	if s.o.Trace != nil {
 		s.o.Trace(s, name, false)
 	}
 	a.stop = context.AfterFunc(ctx, func() { s.signal(pathCancel, id) })
-	if a.resp, err = s.post(pathCall+name, id, body); err != nil {
+	if a.resp, err = s.post(pathCall+name, id, bytes.NewReader(request)); err != nil {
 		a.stop()
-		return nil, a.broken()
+		return nil, s.cut()
 	}
 	return a, nil
-}
-
-// input remembers the error of the caller's reader, which is no fault of the link.
-type input struct {
-	io.Reader
-	err atomic.Pointer[error]
-}
-
-func (in *input) Read(p []byte) (int, error) {
-	n, err := in.Reader.Read(p)
-	if err != nil && err != io.EOF {
-		in.err.Store(&err)
-	}
-	return n, err
 }
 
 // answer is the output of a call. It ends with io.EOF only if the handler has succeeded.
 type answer struct {
 	s    *Session
 	name string
-	in   *input
 	resp *http.Response
 	stop func() bool
 	err  error
@@ -291,21 +243,14 @@ func (a *answer) Read(p []byte) (n int, err error) {
 	case err == io.EOF:
 		a.err = a.outcome()
 	case err != nil:
-		a.err = a.broken()
+		a.err = a.s.cut()
 	}
 	return n, a.err
 }
 
-func (a *answer) broken() error {
-	if a.in != nil && a.in.err.Load() != nil {
-		return *a.in.err.Load()
-	}
-	return a.s.cut()
-}
-
 func (a *answer) outcome() error {
 	if a.s.o.Trace != nil {
-		if a.s.o.Trace(a.s, a.name, true); a.s.Cut() {
+		if a.s.o.Trace(a.s, a.name, true); a.s.conn.ended() {
 			return a.s.cut()
 		}
 	}

@@ -77,6 +77,20 @@ type ClusterResult struct {
 	Restart    restart.Input  `json:"-"`
 }
 
+// Spell replaces the next steps of the problems, except in the plan: its hash covers them.
+func (r *ClusterResult) Spell(spell advice.Speller) {
+	problem.Spell(spell, r.PDProblems)
+	for _, s := range r.Stores {
+		s.Spell(spell)
+	}
+	if r.Loss != nil {
+		problem.Spell(spell, r.Loss.Listed)
+	}
+	if r.Totals != nil {
+		problem.Spell(spell, r.Totals.Problems)
+	}
+}
+
 // finish completes the result of all stores.
 func (d *driver) finish(state string) {
 	r := d.res

@@ -6,10 +6,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Apply is Cluster for one store of the plan o.Given, whose other stores are not here. If the plan
@@ -28,33 +29,34 @@ func onlyResult(all *ClusterResult, err error) (*agent.Result, error) {
 	return all.Stores[0], err
 }
 
-// One runs a command that changes a single store. The error says in which state the store is.
-func One(ctx context.Context, fs base.FS, dir string, o Options,
-	open func() (*scan.Store, error),
-	planPart func(context.Context, *scan.Store, *agent.Options) (*agent.Part, error)) error {
-	s, err := open()
-	if err != nil {
-		return commit.Stopped(fs, dir, o.Command, false, err)
+// One runs a command without a plan that changes a single store. prepare plans the change, and
+// returns the replicas that it writes or deletes. The result is nil after an error other than a
+// refusal.
+func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Result),
+	prepare func(context.Context) (*agent.Prepared, []plan.Action, error)) (*agent.Result, error) {
+	m := &Member{Store: store}
+	o.Preview = func() {
+		if preview != nil && (m.Changes || !m.Begun) {
+			preview(m.Result)
+		}
 	}
-	defer s.Close()
-	_, err = Run(ctx, o, func(ctx context.Context, o *Options) ([]*Member, error) {
-		at := ask.NewLocal(dir)
-		var part *agent.Part
-		prepared, err := agent.Plan(at, s, &o.Options, func() (_ *agent.Part, err error) {
-			part, err = planPart(ctx, s, &o.Options)
-			return part, err
-		})
+	state, err := Run(ctx, o, func(ctx context.Context, o *Options) ([]*Member, error) {
+		prepared, actions, err := prepare(ctx)
 		if err != nil {
 			return nil, err
 		}
-		members := []*Member{{Store: at, Prepared: *prepared}}
-		if prepared.Begun {
-			return members, nil
+		m.Prepared, o.Force = *prepared, accepted(prepared.Accepted, nil)
+		if !m.Begun {
+			_, err = guardRows(ctx, guard.Repair{SafePoint: mvcc.MaxTS,
+				Stores: []guard.Member{{Store: store, Actions: actions}}}, []*Member{m})
 		}
-		r := guard.Repair{SafePoint: mvcc.MaxTS,
-			Stores: []guard.Member{{Store: at, Actions: part.Actions}}}
-		_, err = guardRows(ctx, r, members)
-		return members, err
+		return []*Member{m}, err
 	})
-	return err
+	switch {
+	case err == nil || state == commit.StateRefused:
+		return m.Result, err
+	case m.Begun && remote.Unreachable(err):
+		return nil, &base.Error{Class: base.ErrPartial, Op: "stopped half-way", Err: err}
+	}
+	return nil, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
@@ -96,6 +97,8 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
 	if d.mode.onePart {
 		members, dirs = []*Member{{Store: d.stores[0]}}, nil
+	} else if err := d.allGiven(nil); err != nil { // a host may have reported another store
+		return err
 	} else {
 		for _, part := range d.plan.Stores {
 			members = append(members, &Member{Store: d.store(part.StoreID)})
@@ -108,6 +111,9 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		p, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: metas,
 			Dirs: dirs, Elapsed: time.Since(d.began), Unasked: d.o.Confirm == nil,
 			Recall: d.mode.onePart})
+		if err == nil && d.plan.Store(p.Result.StoreID) == nil {
+			return remote.Malformed(m.Dir(), "it answers for a store that the plan lacks", nil)
+		}
 		if err == nil {
 			m.Prepared = *p
 		}

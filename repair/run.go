@@ -50,6 +50,7 @@ func (m *Member) addGuarded() {
 // update takes a newer result. Callers of Run keep the pointer to the first one.
 func (m *Member) update(r *agent.Result) {
 	if r != m.Result {
+		r.StoreID = m.Result.StoreID // it has been checked, and a host must not change it
 		*m.Result = *r
 	}
 	m.Result.Preview = m.Preview

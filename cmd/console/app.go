@@ -189,9 +189,7 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 		a.Log.Info("tikv-repair starts", "version", a.Version, "command", cmd.Name(), "args",
 			strings.Join(args, " "))
 	}
-	if !a.Beside() {
-		a.warnRepeated()
-	}
+	a.warnRepeated()
 	a.beats = a.beat(cmd.Name())
 	return nil
 }

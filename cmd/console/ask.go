@@ -2,7 +2,6 @@ package console
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -17,12 +16,6 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 	if yes {
 		return true, nil
 	}
-	return askErrand.Do(a, question)
-}
-
-var askErrand = NewErrand("ask", ask)
-
-func ask(_ context.Context, a *App, question string) (bool, error) {
 	if !a.Answers {
 		return false, &base.Error{Class: base.ErrDeclined, Op: "ask for confirmation",
 			Reason: "standard input is not a terminal; nothing was written",

@@ -104,8 +104,7 @@ func NextStep(err error, dirs []string) advice.Text {
 // NextStep is the function NextStep for the directories of the running command.
 func (a *App) NextStep(err error) advice.Text {
 	var dirs []string
-	if a.cmd != nil && !a.Beside() &&
-		strings.HasSuffix(strings.TrimSuffix(a.cmd.Use, "…"), " DIR") {
+	if a.cmd != nil && strings.HasSuffix(strings.TrimSuffix(a.cmd.Use, "…"), " DIR") {
 		dirs = a.operands
 	}
 	return NextStep(err, dirs)

@@ -4,10 +4,13 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -16,20 +19,29 @@ import (
 type FarStores interface {
 	// AddFlags defines the store flags at the far end.
 	AddFlags(*pflag.FlagSet)
-	// Serve registers the calls of the store in dir.
-	Serve(s *remote.Server, dir string)
+	// Local returns the store that answers for dir.
+	Local(dir string) *ask.Local
 }
 
+// beginning tells a far end how the control host reaches it, and gives it its flags.
 type beginning struct {
-	origin
-	Flags []string
+	At      remote.Address
+	Carried []advice.Arg // see Hosts.carried
+	Flags   []string
 }
 
+// The first and the last question of a session.
 var (
-	beginCall = remote.Call[beginning, remote.None]("begin")
-	// judgeCall fails if App.Judge of the far end replaces the error of the run.
-	judgeCall = remote.Call[*base.Portable, remote.None]("judge")
+	askBegin = ask.New("begin", (*farEnd).begin)
+	askEnd   = ask.New("end", (*farEnd).end)
 )
+
+// farEnd is the state of a session on its host.
+type farEnd struct {
+	server *remote.Server
+	app    *App
+	at     atomic.Pointer[ask.Local]
+}
 
 // ServeFar is the far end of a session. It returns when the link ends.
 func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteCloser) {
@@ -37,48 +49,59 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 	notes := WriterFunc(func(p []byte) error { return sendNote(s.Notes(), note{Text: string(p)}) })
 	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), notes, notes
 	e.OutColumns, e.Terminal, e.Answers, e.Colors = nil, false, false, false
-	beginCall.Handle(s, func(_ context.Context, b beginning) (remote.None, error) {
-		a := New(e)
-		add(a)
-		return remote.None{}, a.serveStore(s, b)
-	})
-	serveCommands(s, e, add)
-	s.Serve(pipes)
+	f := &farEnd{server: s, app: New(e)}
+	add(f.app)
+	f.at.Store(ask.NewLocal("", f))
+	ask.Serve(s, pipes, f.at.Load)
 }
 
-// serveStore starts a run that lasts until the session ends. Its calls use the App as commands do.
-func (a *App) serveStore(s *remote.Server, b beginning) error {
+// begin starts a run that lasts until the session ends. Its questions use the App as commands do.
+// It leaves the progress and the error of the run to the control host.
+func (f *farEnd) begin(_ context.Context, b beginning) (ask.None, error) {
+	a, s := f.app, f.server
 	ready, end, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	a.Hosts.notes, a.Hosts.origin = s.Notes(), &b.origin
+	var failed error
+	a.progress, a.Hosts.far, a.Hosts.notes, a.Hosts.origin = "none", &failed, s.Notes(), &b
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
 	a.Root.RunE = func(*cobra.Command, []string) error {
 		s.Show(a.pulse.Sign)
 		s.Defer(func() error { close(end); return <-ended })
-		judgeCall.Handle(s, func(_ context.Context, p *base.Portable) (_ remote.None, err error) {
-			if failed := p.Unpack(); a.Judge != nil {
-				if err, a.Judge = a.Judge(failed), nil; err == failed {
-					err = nil
-				}
-			}
-			return remote.None{}, err
-		})
-		a.Hosts.Stores.Serve(s, b.At.Dir)
+		at := a.Hosts.Stores.Local(b.At.Dir)
+		s.Defer(at.Close)
+		at.Attach(f)
+		f.at.Store(at)
 		close(ready)
 		<-end
 		return nil
 	}
-	go func() { ended <- a.runFar(s.Context(), b.Flags) }()
+	go func() {
+		a.Run(s.Context(), b.Flags)
+		ended <- failed
+	}()
 	select {
 	case <-ready:
-		return nil
+		return ask.None{}, nil
 	case err := <-ended:
-		return err
+		return ask.None{}, err
 	}
 }
 
-// runFar is Run, but leaves the progress and the error to the control host.
-func (a *App) runFar(ctx context.Context, args []string) (err error) {
-	a.progress, a.Hosts.far = "none", &err
-	a.Run(ctx, args)
-	return err
+// end frees the locks, and returns the error of the far end's own run. failed is the error of the
+// control host. If App.Judge replaces it, the answer has the new one.
+func (f *farEnd) end(_ context.Context, failed *base.Portable) (judged *base.Portable, _ error) {
+	if a, err := f.app, failed.Unpack(); err != nil && a.Judge != nil {
+		if replaced := a.Judge(err); replaced != err {
+			judged = base.Pack(replaced)
+		}
+		a.Judge = nil
+	}
+	return judged, f.server.End()
+}
+
+// Locate returns a path of this run as the operator types it on the control host.
+func (a *App) Locate(path string) string {
+	if o := a.Hosts.origin; o != nil {
+		return o.At.Locate(path)
+	}
+	return path
 }

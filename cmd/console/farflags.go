@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -63,4 +64,25 @@ func (a *App) checkFlagHosts(args []string) error {
 		}
 	}
 	return nil
+}
+
+// PlacesBeside returns the directories of a flag, for a command that changes s. A plain path that
+// this machine lacks is on the host of s.
+func (a *App) PlacesBeside(s Store, flag string) (places []string, _ error) {
+	for _, f := range a.Hosts.typed {
+		if f.Name != flag {
+			continue
+		}
+		place, err := Place(f.value)
+		if err != nil {
+			return nil, err
+		}
+		if s.Session != nil && !remote.Parse(place).Remote() {
+			if here, _ := base.Exists(a.FS, place); !here {
+				place = s.Session.Path(s.Session.Abs(f.value))
+			}
+		}
+		places = append(places, place)
+	}
+	return places, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -54,29 +55,20 @@ func (p *OnePlace) String() string { return string(*p) }
 
 // Hosts are the links of a run to stores on other hosts.
 type Hosts struct {
-	// Stores gives far ends their calls.
+	// Stores gives far ends their stores.
 	Stores FarStores
-	// Add is the function that has given the App its commands.
-	Add func(*App)
 	// SSHFlags returns more arguments of ssh for a directory; it may be nil.
 	SSHFlags func(remote.Address) []string
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
-	// Relayed are the calls that a command beside a store may make to the directory of a flag.
-	// They must only read that directory.
-	Relayed []string
 
-	flags   *pflag.FlagSet
-	typed   []typedFlag
-	origin  *origin  // of a far end
-	control *control // of a command that runs beside a store
+	flags *pflag.FlagSet
+	typed []typedFlag
 
-	beside *remote.Session  // at which RunBeside runs the command
-	places []remote.Address // that the flags of this command name
-	relays sync.WaitGroup
-
-	notes io.Writer // of the far end of a store
-	far   *error    // of a far end: gets the error of the run, which the control host prints
+	// These are set at a far end. far gets the error of the run, which the control host prints.
+	origin *beginning
+	notes  io.Writer
+	far    *error
 
 	mu      sync.Mutex
 	links   []*link
@@ -141,16 +133,7 @@ func (a *App) Reach(args []string) ([]Store, error) {
 }
 
 // TryReach is Reach for a command that goes on without some stores.
-func (a *App) TryReach(args []string) []Store { return a.tryReach(args, false) }
-
-// ReachFlag is Reach for the directory of a flag. If the command runs beside a store, a path
-// without a host is on the control host, and has a session, too.
-func (a *App) ReachFlag(place string) (Store, error) {
-	s := a.tryReach([]string{place}, a.Beside())[0]
-	return s, s.Err
-}
-
-func (a *App) tryReach(args []string, allFar bool) []Store {
+func (a *App) TryReach(args []string) []Store {
 	h, perHost := &a.Hosts, map[string]int{}
 	for _, arg := range args {
 		perHost[remote.Parse(arg).Host]++
@@ -164,7 +147,7 @@ func (a *App) tryReach(args []string, allFar bool) []Store {
 			func(l *link) bool { return l.arg == arg || l.name == arg })
 		if known >= 0 {
 			links[i] = h.links[known]
-		} else if at.Remote() || allFar {
+		} else if at.Remote() {
 			l := &link{Session: remote.NewSession(at, a.remoteOptions()), arg: arg}
 			links[i], h.links = l, append(h.links, l)
 			wg.Go(func() { l.err = a.beginFar(l.Session, perHost[at.Host]) })
@@ -183,19 +166,11 @@ func (a *App) tryReach(args []string, allFar bool) []Store {
 }
 
 // beginFar starts a far end.
-func (a *App) beginFar(s *remote.Session, stores int) (err error) {
-	switch {
-	case a.Beside():
-		return a.openRelayed(s)
-	case s.Remote():
-		err = s.Open(a.ctx)
-	default:
-		err = a.openLocal(s)
+func (a *App) beginFar(s *remote.Session, stores int) error {
+	if err := s.Open(a.ctx); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = beginCall.Do(a.ctx, s, a.beginning(s, stores))
-	}
-	return err
+	return askBegin.Do(a.ctx, ask.Remote(s), a.beginning(s, stores))
 }
 
 // storeFlags are the flags that a far end gets, besides those that name a path on its host.
@@ -204,7 +179,7 @@ var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "ma
 // beginning returns the flags of a far end. It shares the memory of its host with other stores.
 func (a *App) beginning(s *remote.Session, stores int) beginning {
 	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
-	b := beginning{origin{s.Address, a.Hosts.carried()}, []string{fmt.Sprint("--memory=", memory)}}
+	b := beginning{s.Address, a.Hosts.carried(), []string{fmt.Sprint("--memory=", memory)}}
 	for _, f := range a.Hosts.typed {
 		if f.besideStore() || slices.Contains(storeFlags, f.Name) {
 			b.Flags = append(b.Flags, f.on(s)...)
@@ -232,21 +207,20 @@ func (a *App) endSessions(err error) error {
 	var wg sync.WaitGroup
 	for i, s := range a.Hosts.links {
 		wg.Go(func() {
-			if err != nil && s.err == nil && !a.Beside() { // the control host asks relayed ones
-				_, judged[i] = judgeCall.Do(context.Background(), s.Session, base.Pack(err))
+			defer s.Close()
+			if s.err == nil {
+				var p *base.Portable
+				p, errs[i] = askEnd.Of(context.Background(), ask.Remote(s.Session), base.Pack(err))
+				judged[i] = s.Unpack(p)
 			}
-			errs[i] = s.End()
 		})
 	}
 	wg.Wait()
-	a.Hosts.relays.Wait()
 	for i, s := range a.Hosts.links {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),
 			"bytes_sent", fmt.Sprint(t.Sent), "bytes_received", fmt.Sprint(t.Received))
-		if judged[i] != nil && !remote.Unreachable(judged[i]) {
-			err = judged[i]
-		}
+		err = cmp.Or(judged[i], err)
 		if errs[i] != nil && !remote.Unreachable(errs[i]) {
 			a.FailWith(errs[i])
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -30,18 +31,16 @@ func TestExistingPathWithColonIsLocal(t *testing.T) {
 	}
 }
 
-var describe = remote.Call[remote.None, string]("describe")
+var describe = ask.New("describe", func(a *App, _ context.Context, dir string) (string, error) {
+	a.Warn("damage")
+	a.FailWith(base.Corruptf(dir, 0, "damage"))
+	return fmt.Sprint(dir, " ", &a.Memory, " ", a.Threads), nil
+})
 
 type damagedStores struct{ a *App }
 
-func (damagedStores) AddFlags(*pflag.FlagSet) {}
-func (d damagedStores) Serve(s *remote.Server, dir string) {
-	describe.Handle(s, func(context.Context, remote.None) (string, error) {
-		d.a.Warn("damage")
-		d.a.FailWith(base.Corruptf(dir, 0, "damage"))
-		return fmt.Sprint(dir, " ", &d.a.Memory, " ", d.a.Threads), nil
-	})
-}
+func (damagedStores) AddFlags(*pflag.FlagSet)       {}
+func (d damagedStores) Local(dir string) *ask.Local { return ask.NewLocal(dir, d.a) }
 
 func TestReach(t *testing.T) {
 	var out strings.Builder
@@ -58,7 +57,7 @@ func TestReach(t *testing.T) {
 	a.Root.RunE = func(cmd *cobra.Command, args []string) error {
 		stores, err := a.Reach(args)
 		for _, s := range stores[1:] {
-			text, _ := describe.Do(cmd.Context(), s.Session, remote.None{})
+			text, _ := describe.Of(cmd.Context(), ask.Remote(s.Session), s.Dir)
 			fmt.Fprintln(a.Stdout, s.Name, text)
 		}
 		return err

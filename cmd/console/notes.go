@@ -51,7 +51,7 @@ func sendNote(w io.Writer, n note) error { return json.NewEncoder(w).Encode(n) }
 
 // printNotes prints messages of a far end.
 func (a *App) printNotes(s *remote.Session, notes string) {
-	host := strings.TrimPrefix(s.Host+": ", ": ") // a relay may lead to the control host
+	host := s.Host + ": "
 	for d := json.NewDecoder(strings.NewReader(notes)); ; {
 		var n note
 		if d.Decode(&n) != nil {

@@ -5,8 +5,19 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
+
+// WriterFunc is an io.Writer that takes all bytes or fails.
+type WriterFunc func([]byte) error
+
+func (f WriterFunc) Write(p []byte) (int, error) {
+	if len(p) == 0 {
+		return 0, nil
+	}
+	return len(p), f(p)
+}
 
 // Record also writes to w all that the run prints from now on, except the progress.
 func (a *App) Record(w io.Writer) {
@@ -27,15 +38,21 @@ func (a *App) whole() error {
 	return nil
 }
 
+// Advised is a document of --json that has next steps. Spell replaces each of them.
+type Advised interface{ Spell(advice.Speller) }
+
 // PrintJSON prints the one document of --json.
 func (a *App) PrintJSON(v any) error {
 	if err := a.whole(); err != nil {
 		return err
 	}
+	if d, ok := v.(Advised); ok && len(a.Hosts.carried()) > 0 {
+		d.Spell(a.Spell)
+	}
 	e := json.NewEncoder(a.Stdout)
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
-	return base.IO("write", "the output", e.Encode(a.spellJSON(v)))
+	return base.IO("write", "the output", e.Encode(v))
 }
 
 // JSONEach prints the elements of a JSON array one at a time, because all of them may not fit in

@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -35,9 +34,6 @@ const (
 )
 
 var (
-	// anyStyle matches the styles above, and the end of a style.
-	anyStyle = regexp.MustCompile(`\x1b\[([01]|3[1236])m`)
-
 	markStyles = map[Mark]style{Added: green, OK: green, Changed: yellow, Warning: yellow,
 		Removed: red, Failed: red}
 	severityStyles = map[problem.Severity]style{problem.Warning: bold + yellow,

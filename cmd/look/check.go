@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/compare"
@@ -79,6 +80,19 @@ type checked struct {
 	comparing          compare.Options
 	coverage           examine.Coverage
 	holes              bool // a disk cannot read some sectors
+}
+
+// Spell implements console.Advised.
+func (c *checked) Spell(spell advice.Speller) {
+	for _, s := range c.Stores {
+		problem.Spell(spell, s.Findings)
+	}
+	for _, p := range c.PD {
+		problem.Spell(spell, p.Findings)
+	}
+	if c.Together != nil {
+		problem.Spell(spell, c.Together.Findings)
+	}
 }
 
 func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint string) error {
@@ -216,6 +230,7 @@ type storeChecked struct {
 func (c *storeChecked) Locate(h ask.Host) {
 	if c.packed() {
 		c.result = c.Packed.Unpack(h.Locate)
+		c.result.Dir = h.String() // check goes there again, so the host must not choose it
 	}
 }
 

@@ -8,15 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/remote"
 )
-
-var services []func(a *App, s *remote.Server, l *ask.Local)
-
-// Serve registers calls for every far end; call it from init. serve runs once for each session,
-// beside the directory dir, which may be that of TiKV or of PD. It must not open dir before a call
-// asks for it. The App has the store flags of the control host, which also prints its messages.
-func Serve(serve func(*App, *remote.Server, *ask.Local)) { services = append(services, serve) }
 
 var attached []func(*App, *ask.Local)
 
@@ -91,13 +83,7 @@ func (u unreached) Ask(context.Context, ask.Call) error { return u.err }
 // farStores is the console.FarStores of an App.
 type farStores struct{ a *App }
 
-func (f farStores) Serve(s *remote.Server, dir string) {
-	l := f.a.local(dir)
-	ask.Serve(s, l)
-	for _, serve := range services {
-		serve(f.a, s, l)
-	}
-}
+func (f farStores) Local(dir string) *ask.Local { return f.a.local(dir) }
 
 func (f farStores) AddFlags(set *pflag.FlagSet) {
 	f.a.readFlags(set)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -143,8 +142,7 @@ type regionsRead struct {
 	RaftErr            *base.Portable
 }
 
-var askRegions = ask.New("region", regionsOf).Checked(
-	func(_ show.RegionQuery, r regionsRead) bool { return !slices.Contains(r.Regions, nil) })
+var askRegions = ask.New("region", regionsOf)
 
 // regionsOf reads the regions of one store. If the raft store is damaged, it sets RaftErr and reads
 // only the key-value database.

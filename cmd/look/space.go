@@ -74,7 +74,7 @@ func (a *App) space(dirs []string) error {
 	if versioned {
 		d.Problems(stalled, nil)
 	}
-	return a.OutputDoc(all, &d)
+	return a.OutputDoc(space.Reports(all), &d)
 }
 
 // SpaceDoc lists the files that can be deleted.

@@ -64,7 +64,7 @@ func New(a *console.App) *App {
 	begin := a.Root.PersistentPreRunE
 	a.Root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		err := begin(cmd, args)
-		if l.Keys.Config != "" && cmd.Flag("wal-dir") == nil && !a.Beside() {
+		if l.Keys.Config != "" && cmd.Flag("wal-dir") == nil {
 			a.Warn("%s does not use the directories that --config names", cmd.Name())
 		}
 		return err

@@ -9,14 +9,27 @@ import (
 
 func (a *app) applyTailCmd() *cobra.Command {
 	var o handOptions
-	var from []string
 	var to uint64
 	cmd := console.Command("apply-tail", func(cmd *cobra.Command, args []string) error {
-		return a.hand(cmd, args[0], region.ApplyTail,
-			region.Args{Regions: o.ids(), From: from, To: to}, &o)
+		stores, err := a.Reach(args)
+		if err != nil {
+			return err
+		}
+		from, err := a.PlacesBeside(stores[0], "from")
+		if err == nil {
+			o.sources, err = a.Reach(from)
+		}
+		if err != nil {
+			return err
+		}
+		ra := region.Args{Regions: o.ids(), To: to}
+		for _, s := range o.sources {
+			ra.From = append(ra.From, s.Name)
+		}
+		return a.hand(cmd, args[0], region.ApplyTail, ra, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
-	cmd.Flags().Var((*console.Places)(&from), "from",
+	cmd.Flags().Var(new(console.Places), "from",
 		"data `directory` of a more complete store; repeat for more")
 	cmd.Flags().Uint64Var(&to, "to-index", 0, "apply entries up to this `index`")
 	return cmd

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
@@ -81,9 +82,7 @@ func (a *app) backupCmd(name, question string,
 			return err
 		}
 		dirs := a.AtAll(stores)
-		var result struct {
-			Stores []*backup.Backup `json:"stores"`
-		}
+		var result finishedBackups
 		if result.Stores, err = run(cmd.Context(), dirs, bo); err != nil {
 			return err
 		}
@@ -135,5 +134,17 @@ func (a *app) sayChosen(chosen []*backup.Backup) {
 			strings.TrimSuffix(b.Command+" to "+b.ToTime, " to "), b.Started,
 			strings.Join(slices.Compact(states), " or "), text.Plural(files, "file", "files"),
 			console.Bytes(uint64(bytes)), where)
+	}
+}
+
+// finishedBackups is the JSON form of the result of undo and discard for several stores.
+type finishedBackups struct {
+	Stores []*backup.Backup `json:"stores"`
+}
+
+// Spell implements console.Advised.
+func (f finishedBackups) Spell(spell advice.Speller) {
+	for _, b := range f.Stores {
+		b.Spell(spell)
 	}
 }

@@ -176,7 +176,7 @@ func TestApplyTailFetchesIngestedFiles(t *testing.T) {
 		before := fixtures.Tree(t, s.control, "/store2", "")
 		var out strings.Builder
 		status := newApp(s.env(n, &out, "")).Run(t.Context(), strings.Fields(line+all[2]))
-		if _, cut := n.Wait(); cut == nil || cut.Name == "end" {
+		if _, cut := n.Wait(); cut == nil || cut.Name == "region/close" {
 			break
 		} else if status != 8 || !maps.Equal(before, fixtures.Tree(t, s.control, "/store2", "")) {
 			t.Errorf("cut at %s: status %d\n%s", cut.Name, status, &out)
@@ -184,8 +184,8 @@ func TestApplyTailFetchesIngestedFiles(t *testing.T) {
 	}
 }
 
-// The other host goes away after some bytes of its relayed session.
-func TestRelayIsCut(t *testing.T) {
+// The other host goes away after some bytes of its session.
+func TestSourceIsCut(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	s := newTwoSides(t, "multi5-lost3")
@@ -267,7 +267,7 @@ func TestJSONNamesTheHost(t *testing.T) {
 	fs := base.NewMem(s.far)
 	lines := []string{"tombstone -y --regions 4 --force=last-replica", "status", "undo -y",
 		"verify --quick --to-ts 470610466663301130", "", "cut-tail --all -n", "mend -n", "check",
-		"scan --cf write --limit 1", "region"}
+		"scan --cf write --limit 1", "region", "inspect --space", "clean --space -n", "recover -n"}
 	for _, line := range lines {
 		if line == "" { // from here on, the store has problems
 			for path := range fixtures.Tree(t, s.far, "/data/db", "") {

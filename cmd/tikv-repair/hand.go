@@ -32,9 +32,9 @@ func (o *writeFlags) addAsk(f *pflag.FlagSet) {
 // handOptions are the flags that the commands for one region share.
 type handOptions struct {
 	writeFlags
-	regions  console.IDs
-	all      bool
-	raftLost bool // mend
+	regions console.IDs
+	all     bool
+	sources []console.Store // apply-tail
 }
 
 func (o *handOptions) add(a *app, cmd *cobra.Command, regions string) {
@@ -62,21 +62,23 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	if err != nil {
 		return err
 	}
+	stores, err := a.Reach([]string{dir})
+	if err != nil {
+		return err
+	}
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
-		Threads: a.Threads, Now: a.Now(), Version: a.Version, Say: a.Say,
-		Reach: func(place string) (region.Other, error) { return a.other(dir, place) }}
+		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources)}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	var shown []problem.JSON
 	ho.Preview = func(r *agent.Result) {
 		shown = r.Problems
-		a.ShowDoc(screen.Store(r, a.Locate(dir)))
+		a.ShowDoc(screen.Store(r, stores[0].Name))
 	}
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
-	so := a.ScanOptions()
-	so.Overrides.RaftLost = o.raftLost
-	res, err := region.Edit(cmd.Context(), a.FS, dir, so, ho)
+	a.Track(stores)
+	res, err := region.Edit(cmd.Context(), a.At(stores[0]), ho)
 	return outcome(a, res, a.refusal(screen, shown, err),
-		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
+		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 
 // parseForce reads the names of --force.

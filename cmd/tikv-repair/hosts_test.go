@@ -198,7 +198,12 @@ func TestSameCommandFinishesAfterCutLink(t *testing.T) {
 		if cut == nil {
 			return
 		}
-		if want := map[string]int{"begin": 8, "run": 3, "run/reply": 3}[cut.Name]; status != want {
+		want, late := map[string]int{"store/fence": 3, "store/commit": 3, "store/release": 3,
+			"region/close": 0, "end": 0}[cut.Name]
+		if !late {
+			want = 8 // nothing was written
+		}
+		if status != want {
 			t.Errorf("cut at %s: status %d\n%s", cut.Name, status, &out)
 		}
 		if status, out := s.run(t, line, "yes"); status != 0 {

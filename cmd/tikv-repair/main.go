@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/repair/remotestore"
 )
 
 // Stamped by -ldflags "-X main.version=… -X main.revision=…".
@@ -41,7 +40,6 @@ type app struct {
 // addCommands lists the commands in the order in which an operator needs them.
 func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
-	a.Hosts.Add, a.Hosts.Relayed = addCommands, remotestore.OtherCalls
 	addTiupFlags(a.Root.PersistentFlags())
 	a.AddGroups(
 		console.Group{Title: "Look (nothing is written)", Commands: a.Commands()},
@@ -60,7 +58,6 @@ func addCommands(c *console.App) {
 	)
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
-		a.onHosts(cmd)
 		a.withTiup(cmd)
 	}
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}

@@ -22,6 +22,7 @@ const allKeys = "all"
 // mendOptions are the flags of mend.
 type mendOptions struct {
 	handOptions
+	raftLost           bool
 	others, pd         string
 	storeID, clusterID uint64
 	keys, stores       []string

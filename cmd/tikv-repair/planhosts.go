@@ -36,8 +36,7 @@ func (a *app) isDir(s console.Store) bool {
 	return err == nil && st.IsDir()
 }
 
-var askResults = ask.New("results", readResults).Checked(
-	func(_ sentPlan, all []*agent.Result) bool { return !slices.Contains(all, nil) })
+var askResults = ask.New("results", readResults)
 
 func readResults(j look.Job, _ context.Context, s sentPlan) ([]*agent.Result, error) {
 	return backup.ReadResults(j.FS, j.Dir, s.File.Plan)

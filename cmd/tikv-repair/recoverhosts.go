@@ -6,20 +6,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/repair/remotestore"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
 func init() {
-	look.Serve(func(a *look.App, s *remote.Server, l *ask.Local) {
-		remotestore.Serve(s, remotestore.Host{FS: a.FS, Threads: a.Threads, Say: a.Say, Local: l})
-	})
 	look.Attach(func(a *look.App, l *ask.Local) {
 		so := a.ScanOptions()
-		agent.Attach(l, agent.Host{FS: a.StoreFS(l.Dir()), Scan: so, Threads: a.Threads})
+		host := agent.Host{FS: a.StoreFS(l.Dir()), Scan: so, Threads: a.Threads}
+		agent.Attach(l, host)
+		region.Attach(l, host)
 		backup.Attach(l, a.FS,
 			backup.Options{Overrides: so.Overrides, Memory: so.Memory, TempDir: so.TempDir})
 	})

@@ -29,10 +29,22 @@ func (a *app) statusCmd() *cobra.Command {
 	return cmd
 }
 
+// statuses is the JSON form of the result of status, by directory.
+type statuses map[string][]*backup.Backup
+
+// Spell implements console.Advised.
+func (all statuses) Spell(spell advice.Speller) {
+	for _, repairs := range all {
+		for _, b := range repairs {
+			b.Spell(spell)
+		}
+	}
+}
+
 // status shows all directories that it can read. If one is left, it fails in the end.
 func (a *app) status(ctx context.Context, args, typed []string) error {
 	dirs := a.AtAll(a.TryReach(args))
-	all := map[string][]*backup.Backup{}
+	all := statuses{}
 	var stores []storeStatus
 	var errs []error
 	for i, s := range backup.StatusAll(ctx, dirs) {

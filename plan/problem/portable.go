@@ -3,6 +3,8 @@ package problem
 import (
 	"encoding/json"
 	"reflect"
+
+	"github.com/tikv-repair/tikv-repair/advice"
 )
 
 // Portable is a problem on its way to another process of the same build.
@@ -53,4 +55,13 @@ func (j JSON) MapDirs(to func(dir string) string) JSON {
 		j.Next = j.Advice.String()
 	}
 	return j
+}
+
+// Spell replaces the next step of each problem in some lists.
+func Spell(spell advice.Speller, lists ...[]JSON) {
+	for _, list := range lists {
+		for i := range list {
+			spell.Respell(&list[i].Advice, &list[i].Next)
+		}
+	}
 }

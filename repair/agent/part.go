@@ -305,9 +305,8 @@ func (a *planned) dropWithoutValue() (err error) {
 
 // edit plans the changes of single regions. Log entries are applied on top of the store's view.
 func (a *planned) edit(ctx context.Context, o *Options) error {
-	a.Actions = a.part.Actions
 	a.Problems = slices.DeleteFunc(slices.Clone(a.Problems),
-		func(p problem.Problem) bool { return plan.Solve(a.Actions, p) })
+		func(p problem.Problem) bool { return plan.Solve(a.part.Actions, p) })
 	a.healed()
 	if err := a.forget(); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -92,6 +93,14 @@ func (r *Result) Locate(h ask.Host) {
 	if w := r.Rewind; w != nil {
 		w.Backup = h.Locate(w.Backup)
 		LocateProblems(h, w.Problems)
+	}
+}
+
+// Spell replaces the next steps of the problems.
+func (r *Result) Spell(spell advice.Speller) {
+	problem.Spell(spell, r.Problems, r.Lost)
+	if r.Rewind != nil {
+		problem.Spell(spell, r.Rewind.Problems)
 	}
 }
 

@@ -36,8 +36,6 @@ type Part struct {
 	Record func(*commit.Record) (any, error)
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
-	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
-	Actions []plan.Action
 
 	erased map[uint64][]plan.Held // see guard.Local
 	// work is Prepared.Work. workAfter is the part of it that follows Commit.
@@ -53,23 +51,28 @@ type writer struct {
 	part *Part // nil until the change is planned
 }
 
-// Plan makes a store answer the questions of this file, and those of the guard, for the change that
-// a command plans by itself. plan may change the options, if an interrupted repair continues.
-func Plan(at *ask.Local, s *scan.Store, o *Options, plan func() (*Part, error)) (*Prepared, error) {
+// Planning is a change that a command plans by itself, with questions of its own.
+type Planning struct{ w *writer }
+
+// Begin makes a store answer the questions of this file, and those of the guard, for a part that
+// the caller goes on to plan.
+func Begin(at *ask.Local, part *Part, o *Options) Planning {
 	o.started, o.began = o.Now, time.Now()
-	commit.Notes(s, o.Say, o.Say)
-	for _, tail := range s.DroppedTails() {
+	commit.Notes(part.Store, o.Say, o.Say)
+	for _, tail := range part.Store.DroppedTails() {
 		o.Say("note: %s", tail)
 	}
-	w := &writer{fs: s.FS, dir: at.Dir(), o: o}
+	w := &writer{fs: part.Store.FS, dir: at.Dir(), o: o}
 	at.Attach(w)
-	part, err := plan()
-	if w.part = part; err != nil {
-		return nil, w.stopped(err)
-	}
 	w.take(at, part)
-	return w.prepared(), nil
+	return Planning{w}
 }
+
+// Stopped adds the state of the store and the next step to an error.
+func (p Planning) Stopped(err error) error { return p.w.stopped(err) }
+
+// Prepared describes the change, when it is planned.
+func (p Planning) Prepared() *Prepared { return p.w.prepared() }
 
 // take sets the part, and shows its result to the guard.
 func (w *writer) take(at *ask.Local, part *Part) {

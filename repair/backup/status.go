@@ -62,6 +62,13 @@ type Backup struct {
 	Result *agent.Result `json:"result,omitempty"`
 }
 
+// Spell replaces the next steps.
+func (b *Backup) Spell(spell advice.Speller) {
+	if spell.Respell(&b.Advice, &b.Next); b.Result != nil {
+		b.Result.Spell(spell)
+	}
+}
+
 // Operation is one thing that a repair does to a store.
 type Operation struct {
 	ID     int    `json:"id"`                  // within the plan, from 1

@@ -38,6 +38,9 @@ func (r *SpaceResult) Locate(h ask.Host) {
 	}
 }
 
+// Spell replaces the next steps.
+func (r *SpaceResult) Spell(spell advice.Speller) { space.Reports(r.Stores).Spell(spell) }
+
 // Space deletes the files that space.Find lists, for good. It writes nothing, so it works on a full
 // disk. It locks all stores before it deletes the first file.
 //

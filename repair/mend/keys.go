@@ -22,11 +22,10 @@ type Args struct {
 	Keys []string `json:"keys,omitempty"` // user keys, in upper-case hex
 }
 
+func init() { region.Define[Args](Command) }
+
 // Absolute implements region.Arguments.
 func (a Args) Absolute() region.Arguments { return a }
-
-// OpensDamaged implements region.Arguments.
-func (a Args) OpensDamaged() bool { return false }
 
 // Plan implements region.Arguments.
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {

@@ -1,9 +1,12 @@
 package region
 
 import (
+	"io"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -68,33 +71,55 @@ func withoutHosts(a Arguments) Arguments {
 	return args
 }
 
-// OpensDamaged implements Arguments.
-func (a Args) OpensDamaged() bool { return false }
+func init() { Define[Args](ApplyTail, CutTail, Tombstone, SetPeers) }
 
 // regionEdit plans one run of a command of this package.
 type regionEdit struct {
 	*Edits
-	args    Args
-	sources []*Logs // of apply-tail
+	args Args
+	left []scan.Region // the chosen regions that are not planned yet
+
+	sources []*source      // of apply-tail
+	temp    string         // directory for the SSTs of sources
+	copying io.WriteCloser // the last of them; nil: it is complete
 }
 
-// Plan plans the change of every chosen region.
+// Plan plans the change of the chosen regions that are left.
 func (a Args) Plan(e *Edits) (bool, error) {
-	h := &regionEdit{Edits: e, args: a}
-	err := h.planEach()
-	return len(h.Result.Lines) > 0, err
+	err := e.hand.planNext(len(e.hand.left))
+	return len(e.Result.Lines) > 0, err
 }
 
-// planEach plans the change of every chosen region.
-func (h *regionEdit) planEach() error {
+// choose finds the regions to change, and returns the entries of theirs that sources must send:
+// from the one at which replay.BringTo begins to compare the logs.
+func (h *regionEdit) choose() (wanted []cluster.LogRange, err error) {
 	h.Problems = append(h.Problems, report.StoreProblems(h.Store)...)
-	regions, err := h.chosen()
-	if err != nil {
-		return err
+	if h.left, err = h.chosen(); err != nil {
+		return nil, err
 	}
-	if err := h.openSources(regions); err != nil {
-		return err
+	if h.args.To != 0 && len(h.args.Regions) != 1 {
+		return nil, badSource(h.Store.Layout.Dir, "--to-index needs exactly one region",
+			"name one region with --regions, or leave out --to-index")
 	}
+	if len(h.args.From) == 0 {
+		return nil, nil
+	}
+	for _, r := range h.left {
+		raft, err := h.Store.RaftStateOf(r.ID)
+		if err != nil {
+			return nil, err
+		}
+		d := raftstate.Derive(raft, r.Apply)
+		wanted = append(wanted,
+			cluster.LogRange{Region: r.ID, First: min(d.Applied, d.Last), Last: math.MaxUint64})
+	}
+	return wanted, nil
+}
+
+// planNext plans the change of the next n regions.
+func (h *regionEdit) planNext(n int) error {
+	regions := h.left[:n]
+	h.left = h.left[n:]
 	ph := progress.Begin(h.Store.FS, "planning the edits").Items(len(regions), "regions")
 	defer ph.End()
 	for _, r := range regions {
@@ -118,7 +143,7 @@ func (h *regionEdit) planEach() error {
 }
 
 func (h *regionEdit) refuse(region uint64, reason string) error {
-	return &base.Error{Class: base.ErrUsage, Op: string(h.Options.Command),
+	return &base.Error{Class: base.ErrUsage, Op: string(h.command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,
 		Advice: advice.Say("`region %D`", h.Store.Layout.Dir)}
 }
@@ -127,7 +152,7 @@ func (h *regionEdit) refuse(region uint64, reason string) error {
 func (h *regionEdit) chosen() ([]scan.Region, error) {
 	var out []scan.Region
 	all := len(h.args.Regions) == 0
-	if all && h.Options.Command != ApplyTail && h.Options.Command != CutTail {
+	if all && h.command != ApplyTail && h.command != CutTail {
 		return nil, h.refuse(0, "no region is named")
 	}
 	want := map[uint64]bool{}
@@ -140,7 +165,7 @@ func (h *regionEdit) chosen() ([]scan.Region, error) {
 		switch {
 		case all && r.Live(), named && r.Live():
 			out = append(out, r)
-		case named && h.Options.Command == Tombstone && r.State.State == raftstate.Tombstone:
+		case named && h.command == Tombstone && r.State.State == raftstate.Tombstone:
 			// Done before.
 		case named:
 			return nil, h.refuse(r.ID, "the region is "+r.State.State.String()+

@@ -1,7 +1,6 @@
 package region
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,7 +16,7 @@ import (
 
 // region plans the change of one region. It returns nil if there is nothing to do.
 func (h *regionEdit) region(rp *replay.RegionPlan) (*agent.Line, error) {
-	switch h.Options.Command {
+	switch h.command {
 	case ApplyTail:
 		return h.applyTail(rp)
 	case CutTail:
@@ -27,7 +26,7 @@ func (h *regionEdit) region(rp *replay.RegionPlan) (*agent.Line, error) {
 	case SetPeers:
 		return h.setPeers(rp)
 	}
-	return nil, &base.Error{Class: base.ErrUsage, Op: string(h.Options.Command),
+	return nil, &base.Error{Class: base.ErrUsage, Op: string(h.command),
 		Reason: "there is no such command"}
 }
 
@@ -38,12 +37,9 @@ func (h *regionEdit) applyTail(rp *replay.RegionPlan) (*agent.Line, error) {
 	before := rp.Derived
 	goal := replay.Goal{To: h.args.To}
 	for _, s := range h.sources {
-		goal.Sources = append(goal.Sources, s.Source)
+		goal.Sources = append(goal.Sources, regionLog{s.logs[rp.Region.ID], s})
 	}
 	t, found, err := replay.BringTo(h.Store, &h.Batch, rp, goal)
-	for _, s := range h.sources {
-		err = cmp.Or(err, s.Err)
-	}
 	h.Problems = append(h.Problems, found...)
 	if err != nil || t.To == t.From {
 		return nil, err

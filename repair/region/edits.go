@@ -1,7 +1,6 @@
 package region
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,14 +20,17 @@ import (
 // Edits collect what a command changes on one store. Change is never nil in Arguments.Plan.
 type Edits struct {
 	agent.Part
-	Ctx     context.Context // of the run
-	Options Options
-	Batch   raftlog.Batch   // changes of the raft store, unless Change.Raft is set
-	Damaged map[uint64]bool // tables to write again
-	Before  string          // the fingerprint, if Plan has added records to the store
+	Batch raftlog.Batch // changes of the raft store
+	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
+	Actions []plan.Action
 
-	broken []uint64 // regions that TiKV would not start before the edit, either
-	opened []Other
+	command   Command
+	arguments Arguments
+	threads   int
+	o         *agent.Options
+	planning  agent.Planning
+	hand      *regionEdit // nil unless the arguments are Args
+	broken    []uint64    // regions that TiKV would not start before the edit, either
 }
 
 // Put writes a record of the raft column family.
@@ -71,12 +73,12 @@ func (e *Edits) MultiStore(peers []raftstate.Peer) {
 	if len(others) > 0 {
 		e.Problems = append(e.Problems, &problem.MultiStore{Given: []uint64{e.Store.Ident.StoreID},
 			Missing: slices.Sorted(maps.Keys(others)), Regions: 1,
-			Command: string(e.Options.Command)})
+			Command: string(e.command)})
 	}
 }
 
 // Tombstone marks the peer as destroyed. At the next start, TiKV deletes the peer's log. It also
-// deletes the data, because no region covers them any more. The backup keeps the tables that hold
+// deletes the data, because no region covers them any more. The backup keeps the SSTs that hold
 // these data.
 func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent.Line, error) {
 	next, err := r.State.WithState(raftstate.Tombstone)
@@ -94,11 +96,11 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 		e.Problems = append(e.Problems, &problem.LastReplica{Store: e.Store.Ident.StoreID,
 			Region: r.ID})
 	}
-	tables := commit.SaveSSTs(e.Store, r, &e.Change.Save)
+	ssts := commit.SaveSSTs(e.Store, r, &e.Change.Save)
 	return &agent.Line{
 		Region: r.ID,
 		Action: fmt.Sprintf("tombstone; TiKV deletes its data at the "+
-			"next start (the backup keeps %s)", text.Plural(tables, "SST", "SSTs")),
+			"next start (the backup keeps %s)", text.Plural(ssts, "SST", "SSTs")),
 		Before:   r.State.State.String(),
 		After:    raftstate.Tombstone.String(),
 		Replaced: !last,

@@ -1,101 +1,208 @@
 package region
 
 import (
+	"bufio"
+	"context"
 	"fmt"
+	"io"
+	"path"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// openSources opens, for reading, the other stores from which apply-tail may take entries. Each
-// must be another stopped store of the same cluster, without an unfinished repair.
-func (h *regionEdit) openSources(regions []scan.Region) error {
-	usage := func(dir, reason, next string) error {
-		return &base.Error{Class: base.ErrUsage, Op: "take log entries from", Path: dir,
-			Reason: reason, Advice: advice.Words(next)}
+// apply-tail takes log entries from other stores. No store asks another one: the control host asks
+// each source, and hands its answers to the store that changes. It holds about cluster.LogBudget of
+// each source at a time, or the log of one region if that is larger.
+//
+//	source ── entries, ingested SSTs ──> control host ──> store (received.go)
+var (
+	askSource = ask.New("region/source", (*beside).openSource)
+	askLogs   = ask.New("region/logs", openedSource.logs).Checked(
+		func(q []cluster.LogRange, a []cluster.Log) bool { return 0 < len(a) && len(a) <= len(q) })
+	askImport = ask.NewOutput("region/import", openedSource.importFile)
+)
+
+// handLogs lets a store plan all its regions with the logs of the sources.
+func handLogs(ctx context.Context, store ask.Store, b begun, sources []ask.Store) error {
+	next := batch{Logs: make([][]cluster.Log, len(sources))}
+	for _, s := range sources {
+		damage, err := checkSource(ctx, s, store, b)
+		if err != nil {
+			return err
+		}
+		next.Damage = append(next.Damage, damage...)
 	}
-	if h.args.To != 0 && len(h.args.Regions) != 1 {
-		return usage(h.Store.Layout.Dir, "--to-index needs exactly one region",
-			"name one region with --regions, or leave out --to-index")
+	held := make([][]cluster.Log, len(sources)) // of the first regions of wanted
+	for wanted := b.Wanted; len(wanted) > 0 || next.Damage != nil; next.Damage = nil {
+		n := len(wanted)
+		for i, s := range sources {
+			if len(held[i]) == 0 && n > 0 {
+				var err error
+				if held[i], err = askLogs.Of(ctx, s, wanted); err != nil {
+					return err
+				}
+			}
+			n = min(n, len(held[i]))
+		}
+		for i, s := range sources {
+			next.Logs[i], held[i] = held[i][:n], held[i][n:]
+			for k := range n {
+				next.Logs[i][k].Dir = s.Dir()
+			}
+		}
+		if err := handBatch(ctx, store, next, sources); err != nil {
+			return err
+		}
+		wanted = wanted[n:]
 	}
-	starts, err := h.logStarts(regions)
+	return nil
+}
+
+// checkSource opens a source, and returns its damage. It must be another stopped store of the same
+// cluster, without an unfinished repair.
+func checkSource(ctx context.Context, source, store ask.Store, b begun) ([]problem.Portable,
+	error) {
+	const another = "give the directory of another store of the cluster to --from"
+	dir := source.Dir()
+	if path.Clean(dir) == path.Clean(store.Dir()) {
+		return nil, badSource(dir, "this is the store that the command changes", another)
+	}
+	switch s, err := askSource.Of(ctx, source, ask.None{}); {
+	case err != nil:
+		return nil, err
+	case s.ClusterID != b.ClusterID:
+		return nil, badSource(dir, fmt.Sprintf("the store belongs to cluster %d, not %d",
+			s.ClusterID, b.ClusterID), "give a store of the same cluster to --from")
+	case s.StoreID == b.StoreID:
+		return nil, badSource(dir, fmt.Sprintf("it is store %d, too: a copy of the store that "+
+			"the command changes", s.StoreID), another)
+	case s.Fenced:
+		return nil, &base.Error{Class: base.ErrUsage, Op: "take log entries", Path: dir,
+			Reason: "a repair of this store is unfinished", Advice: advice.Say("`status %D`", dir)}
+	default:
+		return s.Damage, nil
+	}
+}
+
+func badSource(dir, reason, next string) error {
+	return &base.Error{Class: base.ErrUsage, Op: "take log entries from", Path: dir, Reason: reason,
+		Advice: advice.Words(next)}
+}
+
+// handBatch gives a store some logs, and the SSTs that it lacks for them. Then it plans their
+// regions.
+func handBatch(ctx context.Context, store ask.Store, b batch, sources []ask.Store) error {
+	lacking, err := askTake.Of(ctx, store, b)
 	if err != nil {
 		return err
 	}
-	for _, dir := range h.args.From {
-		other, err := h.Other(dir)
-		if err != nil {
-			return err
+	for _, sst := range lacking {
+		for i, s := range sources {
+			if err := handFile(ctx, store, filePart{Source: i, SST: sst}, s); err != nil {
+				return err
+			}
 		}
-		if l, ok := other.(*localOther); ok &&
-			h.Store.FS.PathJoin(l.path) == h.Store.FS.PathJoin(h.Store.Layout.Dir) {
-			return usage(dir, "this is the store that the command changes",
-				"give the directory of another store of the cluster to --from")
-		}
-		s, err := other.Logs(h.Ctx, starts)
-		if err != nil {
-			return err
-		}
-		switch {
-		case s.ClusterID != h.Store.Ident.ClusterID:
-			return usage(dir, fmt.Sprintf("the store belongs to cluster %d, not %d",
-				s.ClusterID,
-				h.Store.Ident.ClusterID), "give a store of the same cluster to --from")
-		case s.StoreID == h.Store.Ident.StoreID:
-			return usage(dir,
-				fmt.Sprintf("it is store %d, too: a copy of the store that the command changes",
-					s.StoreID),
-				"give the directory of another store of the cluster to --from")
-		case s.Fenced:
-			return &base.Error{Class: base.ErrUsage, Op: "take log entries", Path: dir,
-				Reason: "a repair of this store is unfinished",
-				Advice: advice.Say("`status %D`", dir)}
-		}
-		h.Problems = append(h.Problems, s.Damage...)
-		h.sources = append(h.sources, s)
 	}
-	return h.absent()
+	return askPlanTaken.Do(ctx, store, ask.None{})
 }
 
-// logStarts returns the entries at which replay.BringTo begins to compare the logs.
-func (h *regionEdit) logStarts(regions []scan.Region) (starts []LogStart, _ error) {
-	if len(h.args.From) == 0 {
-		return nil, nil
+// handFile copies an SST, if the source has it. If both stores are here, its path is enough.
+func handFile(ctx context.Context, store ask.Store, f filePart, source ask.Store) (err error) {
+	if store.Host() == "" && source.Host() == "" {
+		if f.Path, err = askImport.Of(ctx, source, importRequest{SST: f.SST}); f.Path == "" {
+			return err
+		}
+		return askTakeFile.Do(ctx, store, f)
 	}
-	for _, r := range regions {
-		raft, err := h.Store.RaftStateOf(r.ID)
+	parts := bufio.NewWriterSize(partWriter{ctx, store, f}, 4<<20)
+	if err := askImport.Copy(ctx, source, importRequest{f.SST, true}, parts); err != nil {
+		return err
+	}
+	return parts.Flush()
+}
+
+// partWriter hands each write to a store.
+type partWriter struct {
+	ctx   context.Context
+	store ask.Store
+	part  filePart
+}
+
+func (w partWriter) Write(p []byte) (int, error) {
+	w.part.Data = p
+	return len(p), askTakeFile.Do(w.ctx, w.store, w.part)
+}
+
+// sourceInfo describes a source.
+type sourceInfo struct {
+	ClusterID, StoreID uint64
+	Fenced             bool
+	Damage             []problem.Portable
+}
+
+// Locate implements ask.Located.
+func (s *sourceInfo) Locate(h ask.Host) {
+	for i, p := range s.Damage {
+		one := []problem.JSON{p.JSON}
+		agent.LocateProblems(h, one)
+		s.Damage[i].JSON = one[0]
+	}
+}
+
+// openedSource is the state of a source.
+type openedSource struct {
+	replay.Source
+	fs base.FS
+}
+
+// openSource opens a store for reading. The flags that name directories are not for it.
+func (b *beside) openSource(context.Context, ask.None) (sourceInfo, error) {
+	s, err := scan.Open(b.FS, b.at.Dir(), scan.Options{Mode: base.LockShared})
+	if err != nil {
+		return sourceInfo{}, err
+	}
+	b.opened = append(b.opened, s)
+	b.at.Attach(openedSource{replay.StoreSource(s), b.FS})
+	return sourceInfo{s.Ident.ClusterID, s.Ident.StoreID, s.Fenced(), problem.Pack(s.Damage())}, nil
+}
+
+// logs returns the first ranges, at least one.
+func (s openedSource) logs(_ context.Context, ranges []cluster.LogRange) (out []cluster.Log,
+	_ error) {
+	for size := 0; len(out) < len(ranges) && size <= cluster.LogBudget; {
+		log, err := cluster.ReadLog(s, ranges[len(out)])
 		if err != nil {
 			return nil, err
 		}
-		d := raftstate.Derive(raft, r.Apply)
-		starts = append(starts, LogStart{r.ID, min(d.Applied, d.Last)})
+		out, size = append(out, log), size+log.Size()
 	}
-	return starts, nil
+	return out, nil
 }
 
-// absent refuses if no source has a log for a region that the operator named: the command could not
-// change that region.
-func (h *regionEdit) absent() error {
-	for _, id := range h.args.Regions {
-		var why string
-		for _, src := range h.sources {
-			_, absent, err := src.Log(id)
-			if err != nil {
-				return err
-			}
-			if absent == "" {
-				why = ""
-				break
-			}
-			why = src.Name() + ": " + absent
-		}
-		if why != "" {
-			return &base.Error{Class: base.ErrUsage, Op: "take log entries",
-				Path: h.Store.Layout.Dir, Region: id, Reason: why,
-				Advice: advice.Say("`region %D`", h.sources[0].Name())}
-		}
+type importRequest struct {
+	SST  raftstate.SST
+	Copy bool // write the file to the output
+}
+
+// importFile returns the path of the file that an entry ingests; "" if the source lacks it.
+func (s openedSource) importFile(_ context.Context, r importRequest, out io.Writer) (string,
+	error) {
+	path, _ := s.ImportFile(&r.SST)
+	if path == "" || !r.Copy {
+		return path, nil
 	}
-	return nil
+	f, err := s.fs.Open(path)
+	if err == nil {
+		defer f.Close()
+		_, err = io.Copy(out, f)
+	}
+	return path, base.IO("read", path, err)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -258,7 +259,7 @@ func TestCrashBetweenReleases(t *testing.T) {
 		t.Fatal("the first store is not released")
 	}
 	// What a server that runs does to its logs, as far as this is about.
-	if res, err := region.Edit(context.Background(), base.NewMem(mem), first, scan.Options{},
+	if res, err := edits.Regions(context.Background(), base.NewMem(mem), first, scan.Options{},
 		region.Options{Command: region.CutTail, Now: later,
 			Force: map[string]bool{"raft-tail": true, "multi-store": true}}); err != nil ||
 		res.State != commit.StateDone {

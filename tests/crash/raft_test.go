@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
@@ -120,7 +121,7 @@ func byHand(before *vfs.MemFS, v region.Command, args region.Args, force ...stri
 			for _, f := range force {
 				o.Force[f] = true
 			}
-			res, err := region.Edit(context.Background(), fs, dataDir, scan.Options{}, o)
+			res, err := edits.Regions(context.Background(), fs, dataDir, scan.Options{}, o)
 			if res == nil {
 				return nil, err
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -286,7 +287,7 @@ func TestInterruptedCatchingUpGoesOn(t *testing.T) {
 		return to
 	}
 	run := func(fs base.FS) error {
-		_, err := region.Edit(t.Context(), fs, lags, scan.Options{},
+		_, err := edits.Regions(t.Context(), fs, lags, scan.Options{},
 			region.Options{Command: region.ApplyTail, Args: args, Now: now, Threads: 1})
 		return err
 	}

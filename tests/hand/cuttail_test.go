@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
@@ -295,7 +296,7 @@ func TestCutTailIsRefused(t *testing.T) {
 func repairDry(t *testing.T, fs vfs.FS, dir string, verb region.Command,
 	args region.Args) (*agent.Result, error) {
 	t.Helper()
-	res, err := region.Edit(t.Context(), memFS(fs), dir, scan.Options{},
+	res, err := edits.Regions(t.Context(), memFS(fs), dir, scan.Options{},
 		region.Options{Command: verb, Args: args, Now: now, Threads: 1, DryRun: true})
 	if res == nil {
 		t.Fatalf("%s: %v", dir, err)

@@ -24,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -60,7 +61,7 @@ func forced(names ...string) map[string]bool {
 // try runs an edit.
 func try(fs vfs.FS, dir string, verb region.Command, args region.Args,
 	force ...string) (*agent.Result, error) {
-	return region.Edit(context.Background(), fixtures.Disk(fs), dir, scan.Options{},
+	return edits.Regions(context.Background(), fixtures.Disk(fs), dir, scan.Options{},
 		region.Options{Command: verb, Args: args, Force: forced(force...), Now: now, Threads: 2})
 }
 

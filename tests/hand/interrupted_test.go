@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -52,7 +53,7 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 	} {
 		run := func(fs base.FS, args region.Args, at time.Time,
 			force ...string) (*agent.Result, error) {
-			return region.Edit(context.Background(), fs, dir, scan.Options{},
+			return edits.Regions(context.Background(), fs, dir, scan.Options{},
 				region.Options{Command: c.verb, Args: args, Force: forced(force...), Now: at,
 					Threads: 1})
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -49,7 +50,7 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 		t.Run(c.name+c.dir, func(t *testing.T) {
 			start := only(t, c.name, c.dir)
 			run := func(fs base.FS) (*agent.Result, error) {
-				return region.Edit(context.Background(), fs, c.dir, scan.Options{},
+				return edits.Regions(context.Background(), fs, c.dir, scan.Options{},
 					region.Options{Command: region.CutTail,
 						Force: forced("raft-tail", "multi-store"), Now: now, Threads: 1})
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -61,7 +62,7 @@ func TestOldRegionRecords(t *testing.T) {
 	before := &world{store{name, dir}, fixtures.Mem(t, name)}
 	log := before.files(t, "db", ".log")[0]
 	before.edit(t, log, func(b []byte) []byte { return b[:2500] }) // the split comes later
-	_, err := region.Edit(t.Context(), fixtures.Disk(before.mem), dir, scan.Options{},
+	_, err := edits.Regions(t.Context(), fixtures.Disk(before.mem), dir, scan.Options{},
 		region.Options{Command: region.ApplyTail, Args: region.Args{Regions: []uint64{2}}, Now: now,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
@@ -307,7 +308,7 @@ func (w *world) clone(t testing.TB) *world {
 func (w *world) started(t testing.TB) *world {
 	t.Helper()
 	n := w.clone(t)
-	_, err := region.Edit(t.Context(), fixtures.Disk(n.mem), w.dir, scan.Options{},
+	_, err := edits.Regions(t.Context(), fixtures.Disk(n.mem), w.dir, scan.Options{},
 		region.Options{Command: region.ApplyTail, Now: now.Add(time.Hour), Threads: 2,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -66,12 +67,7 @@ type scene struct {
 	play func(*scene)
 }
 
-func (s *scene) Absolute() region.Arguments   { return s }
-func (s *scene) OpensDamaged() bool           { return false }
-func (s *scene) MarshalJSON() ([]byte, error) { return []byte("{}"), nil }
-func (s *scene) String() string               { return "scene" }
-
-func (s *scene) Plan(e *region.Edits) (bool, error) {
+func (s *scene) plan(e *region.Edits) error {
 	s.Edits = e
 	s.r, _ = e.Store.RegionFinder().Find(mvcc.LockKey([]byte("y0")))
 	raft, err := e.Store.RaftStateOf(s.r.ID)
@@ -79,7 +75,7 @@ func (s *scene) Plan(e *region.Edits) (bool, error) {
 	s.raft = *raft
 	s.play(s)
 	e.Put(raftstate.ApplyStateKey(s.r.ID), s.r.Apply.Raw)
-	return true, e.Batch.PutState(s.r.ID, s.raft)
+	return e.Batch.PutState(s.r.ID, s.raft)
 }
 
 // logs appends a command with an epoch that is some versions old. Without requests, a new leader
@@ -166,10 +162,8 @@ func (s *scene) snapshot(list requests) {
 func (w *world) plays(t *testing.T, n int, play func(*scene)) {
 	t.Helper()
 	if play != nil {
-		_, err := region.Edit(t.Context(), fixtures.Disk(w.mem), w.dir, scan.Options{},
-			region.Options{Command: "scene", Now: now.Add(time.Duration(n-9) * time.Minute),
-				Threads: 2, Args: &scene{t: t, play: play}})
-		must(t, err)
+		must(t, edits.Forge(t.Context(), fixtures.Disk(w.mem), w.dir,
+			now.Add(time.Duration(n-9)*time.Minute), (&scene{t: t, play: play}).plan))
 	}
 }
 

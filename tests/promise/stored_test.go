@@ -239,7 +239,7 @@ func resetAgain(t *testing.T, fs base.FS, s scene) {
 }
 
 func applyTailAgain(t *testing.T, fs base.FS, s scene) {
-	res, err := region.Edit(t.Context(), fs, "/"+s.stores[0], scan.Options{},
+	res, err := edits.Regions(t.Context(), fs, "/"+s.stores[0], scan.Options{},
 		region.Options{Command: region.ApplyTail, Args: region.Args{}, Threads: 1,
 			Now: time.Unix(1, 0)})
 	must(t, err)

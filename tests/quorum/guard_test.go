@@ -24,27 +24,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
-// forgery changes a store as another tool, or TiKV, would.
-type forgery struct{ do func(*region.Edits) }
-
-func (f forgery) Plan(e *region.Edits) (bool, error) {
-	f.do(e)
-	e.Actions, e.Problems = nil, nil
-	return true, nil
-}
-func (f forgery) Absolute() region.Arguments { return f }
-func (forgery) OpensDamaged() bool           { return false }
-
 // forge leaves no backup, so that the store does not look repaired.
 func forge(t testing.TB, mem *vfs.MemFS, dir string, do func(*region.Edits)) {
 	t.Helper()
-	_, err := region.Edit(t.Context(), fixtures.Disk(mem), dir, scan.Options{},
-		region.Options{Command: "forge", Args: forgery{do}, Now: now, Threads: 2})
-	must(t, err)
+	must(t, edits.Forge(t.Context(), fixtures.Disk(mem), dir, now, func(e *region.Edits) error {
+		do(e)
+		e.Actions, e.Problems = nil, nil
+		return nil
+	}))
 	must(t, mem.RemoveAll(dir+"/tikv-repair"))
 }
 
@@ -564,7 +556,7 @@ func TestTombstoneCountsRows(t *testing.T) {
 	t.Parallel()
 	_, mem := five(t)
 	drop := func(dir string, id uint64) (*agent.Result, error) {
-		return region.Edit(t.Context(), fixtures.Disk(mem), dir, scan.Options{}, region.Options{
+		return edits.Regions(t.Context(), fixtures.Disk(mem), dir, scan.Options{}, region.Options{
 			Command: region.Tombstone, Args: region.Args{Regions: []uint64{id}}, DryRun: true})
 	}
 	res, err := drop("/store1", 61)

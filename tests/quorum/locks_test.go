@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -191,8 +192,8 @@ func TestLocksOutsideRegionsAreReported(t *testing.T) {
 	if len(regions) == 0 || slices.Contains(regions, 0) {
 		t.Fatalf("locks in the regions %v", regions)
 	}
-	_, err := region.Edit(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now, Threads: 1,
-		Command: region.Tombstone, Args: region.Args{Regions: regions}})
+	_, err := edits.Regions(t.Context(), fs, dir, scan.Options{}, region.Options{Now: now,
+		Threads: 1, Command: region.Tombstone, Args: region.Args{Regions: regions}})
 	must(t, err)
 	_, err = backup.Discard(fs, dir, backup.Options{})
 	must(t, err)

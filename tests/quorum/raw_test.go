@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/tests/viewdump"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -13,7 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/viewdump"
 )
 
 // Raw data have no versions to go back to, but a lost quorum is repaired like any other: RawKV
@@ -31,7 +31,7 @@ func TestRecoverRawKV(t *testing.T) {
 				own, _ := r.State.Region.PeerOn(store)
 				args := region.Args{Regions: []uint64{r.ID},
 					Peers: []raftstate.Peer{own, {ID: 9001, StoreID: 7}, {ID: 9002, StoreID: 8}}}
-				_, err := region.Edit(t.Context(), fs, dir, scan.Options{},
+				_, err := edits.Regions(t.Context(), fs, dir, scan.Options{},
 					region.Options{Command: region.SetPeers,
 						Args: args, Force: map[string]bool{"multi-store": true}, Now: now.Add(-1),
 						Threads: 1})

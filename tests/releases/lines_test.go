@@ -22,6 +22,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/tests/edits"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
@@ -61,7 +62,7 @@ func editRegions(t testing.TB, fs vfs.FS) {
 	} {
 		o.Now, o.Threads = now, 2
 		o.Force = map[string]bool{(&problem.LastReplica{}).Name(): true, "multi-store": true}
-		res, err := region.Edit(context.Background(), base.NewMem(fs), dataDir, scan.Options{}, o)
+		res, err := edits.Regions(context.Background(), base.NewMem(fs), dataDir, scan.Options{}, o)
 		if err != nil || res.State != commit.StateDone {
 			t.Fatalf("%s: %+v, %v\nnext: %s", o.Command, res, err, base.Next(err))
 		}

@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"bytes"
+
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+// LogRange names the entries from First to Last in the raft log of a region.
+type LogRange struct{ Region, First, Last uint64 }
+
+// Log has the entries of a LogRange that one replica has.
+type Log struct {
+	Dir string // of the store; the caller sets it
+	// Absent says why the store has no usable log of the region; "" if it has one.
+	Absent string
+	replay.SourceLog
+	Entries [][]byte
+}
+
+// LogBudget is the size of the entries after which a store answers no more ranges, in bytes.
+var LogBudget = 8 << 20
+
+// ReadLog copies a range of a raft log.
+func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
+	if log.SourceLog, log.Absent, err = from.Log(r.Region); err != nil || log.Absent != "" {
+		return log, err
+	}
+	err = from.Entries(r.Region, max(r.First, log.Before.Index+1), min(r.Last, log.Last)+1,
+		func(e raftstate.Entry) error {
+			log.Entries = append(log.Entries, bytes.Clone(e.Raw))
+			return nil
+		})
+	return log, err
+}
+
+// Size returns the bytes of the entries.
+func (l Log) Size() (n int) {
+	for _, raw := range l.Entries {
+		n += len(raw)
+	}
+	return n
+}
+
+// SentLog is a Log as a replay.Source.
+type SentLog struct {
+	replay.ListSource
+	log Log
+}
+
+// Source returns the log of a region as a source of entries.
+func (l Log) Source(region uint64) (*SentLog, error) {
+	s := &SentLog{replay.ListSource{From: l.Dir, Region: region}, l}
+	for _, raw := range l.Entries {
+		e, err := raftstate.ParseEntry(raw)
+		if err != nil {
+			return nil, err
+		}
+		s.List = append(s.List, e)
+	}
+	return s, nil
+}
+
+// Log implements replay.Source.
+func (s *SentLog) Log(uint64) (replay.SourceLog, string, error) {
+	return s.log.SourceLog, s.log.Absent, nil
+}

@@ -1,0 +1,181 @@
+package region
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+// These questions give the store of apply-tail what the control host has from the sources.
+var (
+	askTake      = ask.New("region/take", (*regionEdit).take)
+	askTakeFile  = ask.New("region/take-file", (*regionEdit).takeFile)
+	askPlanTaken = ask.New("region/plan-taken", (*regionEdit).planTaken)
+)
+
+// batch has, for each source, the logs of the same next regions.
+type batch struct {
+	Logs   [][]cluster.Log
+	Damage []problem.Portable // of the sources
+}
+
+// source is what the store has received of another one.
+type source struct {
+	logs  map[uint64]*cluster.SentLog // of the last batch, by region
+	files map[string]string           // paths, by fileKey
+}
+
+func fileKey(m *raftstate.SST) string { return string(m.UUID) + m.CF }
+
+// regionLog is a source as the replay.Source of one region.
+type regionLog struct {
+	*cluster.SentLog
+	from *source
+}
+
+// ImportFile implements replay.Source.
+func (l regionLog) ImportFile(m *raftstate.SST) (path, absent string) {
+	if path = l.from.files[fileKey(m)]; path == "" {
+		return "", "the other store lacks the file, too"
+	}
+	return path, ""
+}
+
+// take keeps a batch, and returns the SSTs that its regions may ingest and that the store lacks.
+func (h *regionEdit) take(_ context.Context, b batch) (lacking []raftstate.SST, err error) {
+	defer func() { err = h.planning.Stopped(err) }()
+	for _, p := range b.Damage {
+		h.Problems = append(h.Problems, p.Unpack())
+	}
+	h.sources = nil
+	for _, logs := range b.Logs {
+		s := &source{map[uint64]*cluster.SentLog{}, map[string]string{}}
+		for i, log := range logs {
+			if s.logs[h.left[i].ID], err = log.Source(h.left[i].ID); err != nil {
+				return nil, err
+			}
+		}
+		h.sources = append(h.sources, s)
+	}
+	own := replay.StoreSource(h.Store)
+	for _, r := range h.left[:len(b.Logs[0])] {
+		if err := h.needsSource(r.ID); err != nil {
+			return nil, err
+		}
+		more, err := h.lacking(own, r)
+		if err != nil {
+			return nil, err
+		}
+		lacking = append(lacking, more...)
+	}
+	return lacking, nil
+}
+
+// needsSource refuses if no source has a log for a region that the operator has named: the command
+// could not change that region.
+func (h *regionEdit) needsSource(region uint64) error {
+	var why string
+	for _, s := range h.sources {
+		_, absent, _ := s.logs[region].Log(region) // a log in memory has no error
+		if absent == "" || len(h.args.Regions) == 0 {
+			return nil
+		}
+		why = s.logs[region].Name() + ": " + absent
+	}
+	return &base.Error{Class: base.ErrUsage, Op: "take log entries", Path: h.Store.Layout.Dir,
+		Region: region, Reason: why, Advice: advice.Say("`region %D`", h.args.From[0])}
+}
+
+// lacking returns the SSTs that the unapplied entries of a region ingest, in its own log and in
+// those of the sources, and that are not in import/.
+func (h *regionEdit) lacking(own replay.Source, r scan.Region) (out []raftstate.SST, _ error) {
+	logs, seen := []replay.Source{own}, map[string]bool{}
+	for _, s := range h.sources {
+		logs = append(logs, s.logs[r.ID])
+	}
+	for _, log := range logs {
+		state, absent, err := log.Log(r.ID)
+		if err == nil && absent == "" {
+			first := max(raftstate.Derive(nil, r.Apply).Applied, state.Before.Index) + 1
+			last := min(cmp.Or(h.args.To, state.Last), state.Last)
+			err = log.Entries(r.ID, first, max(first, last+1), func(e raftstate.Entry) error {
+				// Decode returns no requests for a bad entry. BringTo stops there, and says why.
+				cmd, _ := raftstate.Decode(e)
+				for _, q := range cmd.Requests {
+					if q.Op != raftstate.OpIngest || q.SST == nil || seen[fileKey(q.SST)] {
+						continue
+					}
+					seen[fileKey(q.SST)] = true
+					if path, _ := own.ImportFile(q.SST); path == "" {
+						out = append(out,
+raftstate.SST{UUID: bytes.Clone(q.SST.UUID), CF: q.SST.CF})
+					}
+				}
+				return nil
+			})
+		}
+		if err != nil && !base.Unreadable(err) { // BringTo meets the damage, too
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// filePart is the next bytes of an SST of a source, or its path on this machine.
+type filePart struct {
+	Source int
+	SST    raftstate.SST
+	Data   []byte
+	Path   string
+}
+
+// takeFile keeps an SST until the run ends. By its suffix, a copy is encrypted if the store is.
+func (h *regionEdit) takeFile(_ context.Context, p filePart) (ask.None, error) {
+	s, key := h.sources[p.Source], fileKey(&p.SST)
+	if p.Path != "" {
+		s.files[key] = p.Path
+		return ask.None{}, nil
+	}
+	return ask.None{}, h.planning.Stopped(h.appendTo(s, key, p.Data))
+}
+
+func (h *regionEdit) appendTo(s *source, key string, data []byte) (err error) {
+	if fs := h.Store.FS; s.files[key] == "" {
+		if err := cmp.Or(h.endCopy(), fs.MkdirAll(h.temp, 0o700)); err != nil {
+			return base.IO("write to", h.temp, err)
+		}
+		s.files[key] = fs.PathJoin(h.temp, rand.Text()+base.SpillSuffix)
+		if h.copying, err = fs.Create(s.files[key], base.DiskWriteCategory); err != nil {
+			return base.IO("create", s.files[key], err)
+		}
+	}
+	_, err = h.copying.Write(data)
+	return base.IO("write", s.files[key], err)
+}
+
+// endCopy closes the last copy of an SST.
+func (h *regionEdit) endCopy() (err error) {
+	if h.copying != nil {
+		err, h.copying = h.copying.Close(), nil
+	}
+	return base.IO("write to", h.temp, err)
+}
+
+// planTaken plans the regions of the last batch.
+func (h *regionEdit) planTaken(context.Context, ask.None) (ask.None, error) {
+	err := h.endCopy()
+	if err == nil {
+		err = h.planNext(len(h.sources[0].logs))
+	}
+	return ask.None{}, h.planning.Stopped(err)
+}

@@ -1,0 +1,225 @@
+package region
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// These questions take a store to a planned change. Those of package agent carry it out.
+var (
+	askBegin = ask.New("region/begin", (*beside).begin)
+	askPlan  = ask.New("region/plan", (*Edits).plan).Checked(func(_ ask.None, p planned) bool {
+		return p.Prepared != nil && p.Result != nil
+	})
+	askClose = ask.New("region/close", (*beside).close)
+)
+
+// beside is the state of a directory that is changed, or that is a source.
+type beside struct {
+	agent.Host
+	at     *ask.Local
+	opened []io.Closer
+}
+
+// Attach makes a directory answer Edit. It opens nothing.
+func Attach(at *ask.Local, h agent.Host) {
+	b := &beside{Host: h, at: at}
+	at.Attach(b)
+	at.Defer(func() error { return askClose.Do(context.Background(), at, ask.None{}) })
+}
+
+// close has no error to report: all that was written has been synced.
+func (b *beside) close(context.Context, ask.None) (ask.None, error) {
+	for _, c := range b.opened {
+		c.Close()
+	}
+	b.opened = nil
+	return ask.None{}, nil
+}
+
+// request has the fields of Options that the store needs.
+type request struct {
+	Command Command
+	Args    json.RawMessage
+	Force   map[string]bool
+	DryRun  bool
+	Threads int
+	Now     time.Time
+	Version string
+}
+
+// begun describes a store that is open for an edit.
+type begun struct {
+	ClusterID, StoreID uint64
+	// Fenced: an interrupted edit continues. Published: it only has to be finished.
+	Fenced, Published bool
+	// Wanted are the entries that apply-tail may need of other stores, one range for each region.
+	Wanted []cluster.LogRange
+}
+
+// begin opens the store, and looks for an interrupted edit. It writes nothing for a new one.
+func (b *beside) begin(ctx context.Context, r request) (out begun, err error) {
+	args, err := decoders[r.Command](r.Args)
+	if err != nil {
+		return out, err
+	}
+	so := b.Scan
+	so.Mode = base.LockToWrite(r.DryRun)
+	s, err := scan.Open(b.FS, b.at.Dir(), so)
+	if err != nil {
+		return out, commit.Stopped(b.FS, b.at.Dir(), string(r.Command), false, err)
+	}
+	b.opened = append(b.opened, s)
+	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
+		o: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
+			DryRun: r.DryRun, Now: r.Now, Say: ask.SayOf(ctx)}}
+	e.Store, e.Record, e.Verify = s, e.record, e.verify
+	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
+		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}
+	e.planning = agent.Begin(b.at, &e.Part, e.o)
+	b.at.Attach(e)
+	published, err := e.resume()
+	out = begun{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Fenced: e.Tx != nil,
+		Published: published}
+	if err != nil || published {
+		return out, e.planning.Stopped(err)
+	}
+	e.Change = &commit.Change{Store: s, Effect: rewrite.NewEffect(), Records: &rocks.Run{}}
+	if own, ok := args.(Args); ok {
+		e.hand = &regionEdit{Edits: e, args: own, temp: so.TempDir}
+		b.at.Attach(e.hand)
+		out.Wanted, err = e.hand.choose()
+	}
+	return out, e.planning.Stopped(err)
+}
+
+// planned is the planned change, with the replicas that it writes or deletes.
+type planned struct {
+	*agent.Prepared
+	Actions []plan.Action
+}
+
+// Locate implements ask.Located.
+func (p *planned) Locate(h ask.Host) {
+	if p.Prepared != nil {
+		p.Prepared.Locate(h)
+	}
+}
+
+// plan completes the change. It writes nothing.
+func (e *Edits) plan(context.Context, ask.None) (planned, error) {
+	if e.Change != nil {
+		if err := e.complete(); err != nil {
+			return planned{}, e.planning.Stopped(err)
+		}
+	}
+	return planned{e.planning.Prepared(), e.Actions}, nil
+}
+
+func (e *Edits) complete() error {
+	s := e.Store
+	changes, err := e.arguments.Plan(e)
+	if err != nil {
+		return err
+	}
+	if e.Change.Raft, err = raftlog.PlanEdit(s.Raft, &e.Batch, e.o.Now); err != nil {
+		return err
+	}
+	if !e.Change.Raft.Empty() {
+		e.Result.Raft = new(e.Change.Raft.Summary())
+	}
+	if e.broken, err = commit.WontStart(s); err != nil {
+		return err
+	}
+	problem.Sort(e.Problems)
+	e.Result.Problems = problem.Describe(e.Problems)
+	if !changes {
+		e.Change = nil
+		return nil
+	}
+	e.Change.SSTs = rewrite.KeepAll(s, rewrite.Options{T: mvcc.MaxTS, Threads: e.threads,
+		Now: e.o.Now})
+	e.Change.Save, err = base.Existing(s.FS, e.Change.Save)
+	return err
+}
+
+// record is the repair record of an edit.
+type record struct {
+	commit.Record
+	Args  json.RawMessage `json:"args"`
+	Lines []agent.Line    `json:"lines"`
+}
+
+// resume looks for an interrupted edit with the same arguments. It returns true if the edit only
+// has to be finished.
+func (e *Edits) resume() (published bool, err error) {
+	tx, err := commit.Unfinished(e.Store)
+	if err != nil || tx == nil {
+		return false, err
+	}
+	var r record
+	if err := tx.Plan(&r.Record); err != nil {
+		return false, err
+	}
+	same := r.Command == string(e.command)
+	if same {
+		if err := tx.Plan(&r); err != nil {
+			return false, err
+		}
+		args, err := decoders[e.command](r.Args)
+		same = err == nil && reflect.DeepEqual(withoutHosts(args), withoutHosts(e.arguments))
+	}
+	if !same {
+		return false, commit.CannotContinue(e.Store.Layout.Dir, tx,
+			fmt.Sprintf("the store is fenced by an unfinished %s with other arguments", r.Command),
+			advice.Say("`undo %D`", e.Store.Layout.Dir))
+	}
+	e.broken, e.Result.Lines = r.Broken, r.Lines
+	if published, err = e.Resume(tx, &r.Record, e.o); !published {
+		e.Result.Lines = []agent.Line{}
+	}
+	return published, err
+}
+
+func (e *Edits) record(r *commit.Record) (any, error) {
+	r.RepairID = commit.NewID(r.Command, r.Fingerprint, fmt.Sprint(withoutHosts(e.arguments)),
+		r.Written)
+	r.Broken = e.broken
+	args, err := json.Marshal(e.arguments)
+	return &record{Record: *r, Args: args, Lines: e.Result.Lines}, err
+}
+
+// verify checks that the SSTs are intact, and that TiKV starts every region that it would have
+// started before.
+func (e *Edits) verify(context.Context) (string, error) {
+	for _, f := range commit.CheckSSTs(e.Store, e.Tx) {
+		return f.String(), nil
+	}
+	broken, err := commit.WontStart(e.Store)
+	for _, id := range broken {
+		if !slices.Contains(e.broken, id) {
+			return fmt.Sprintf("TiKV would not start region %d", id), err
+		}
+	}
+	return "", err
+}
