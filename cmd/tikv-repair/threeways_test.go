@@ -238,14 +238,14 @@ func (o repairer) mendEach() (loss []string, done bool) {
 	return loss, done
 }
 
-// mend ends with recover, for the regions that need a change on several stores. If a mend has named
-// recover, the statement of recover replaces those of the single stores.
+// mend ends with recover only if a mend has named it, for regions that need a change on several
+// stores. Its statement then replaces those of the single stores.
 func (o repairer) mend() []string {
 	loss, done := o.mendEach()
 	if !done {
-		loss = nil
+		return o.recover()
 	}
-	return slices.Compact(slices.Sorted(slices.Values(append(loss, o.recover()...))))
+	return slices.Compact(slices.Sorted(slices.Values(loss)))
 }
 
 // replicas describes each live replica: range, peers, applied index, and a hash of its records.
