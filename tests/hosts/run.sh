@@ -91,14 +91,15 @@ cut=$SECONDS status=0
 echo yes >&3
 wait $! || status=$?
 exec 3>&-
-((status == 3 && SECONDS - cut <= 15)) || fail "status $status after $((SECONDS - cut)) s"
+# The link is cut before the fence, so nothing was written.
+((status == 8 && SECONDS - cut <= 15)) || fail "status $status after $((SECONDS - cut)) s"
 flock -w $((cut + 16 - SECONDS)) h4/srv/kv/LOCK true || fail 'the far end keeps the lock'
 sleep 0.3
 nothing_left h4
 on h4 ip addr flush dev eth0 # from now on, ssh gives up at once
 on ctl ip route add unreachable 10.0.1.4
 
-begin 'a silent host in status; PD that is not named; a store reads another host'
+begin 'a silent host in status; PD that is not named; log entries of another host'
 run 8 status h1:/srv/kv h4:/srv/kv
 says 'the state of 1 of 2 stores is unknown'
 run 0 undo --yes h1:/srv/kv h2:/srv/kv
