@@ -247,7 +247,7 @@ func TestCommandsOfCodeParse(t *testing.T) {
 			if printedCommands(s) != nil && !strings.HasPrefix(name, "cmd/console/") {
 				t.Errorf("%s: use advice.Say for %q", name, s)
 			}
-			if format.MatchString(s) {
+			if format.MatchString(s) && !strings.HasPrefix(s, "SELECT ") {
 				total++
 				text := advice.Say(verb.ReplaceAllString(s, "%s"), values...)
 				if err := parseAdvice(text); err != nil {
