@@ -136,21 +136,22 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 func (w *writer) follow(at *ask.Local, p *planned) {
 	w.take(at, &p.Part)
 	rewindlimits.Attach(at, p.Store)
-	at.Attach(previewer{w, p})
+	at.Attach(reader{w, p})
 }
 
-// previewer is the state of MakePreview. It is apart from the writer, because plan files ask it.
-type previewer struct {
+// reader is the state of the questions that only read a prepared store. A plan file may ask these,
+// but none of agent or writer: collect must not write.
+type reader struct {
 	w *writer
 	p *planned
 }
 
 // MakePreview reads the rows that the plan rewinds, and completes the change.
-var MakePreview = ask.New("store/preview", previewer.preview).Checked(hasResult)
+var MakePreview = ask.New("store/preview", reader.preview).Checked(hasResult)
 
 func hasResult[A any](_ A, p *Prepared) bool { return p != nil && p.Result != nil }
 
-func (v previewer) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
+func (v reader) preview(ctx context.Context, _ ask.None) (*Prepared, error) {
 	v.w.o.Say = ask.SayOf(ctx)
 	if err := v.p.complete(ctx, v.w.o); err != nil {
 		return nil, v.w.stopped(err)
