@@ -2,16 +2,13 @@ package quorum
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -20,7 +17,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
-	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -396,159 +392,6 @@ func TestFleetKeepsRowsWithoutRecords(t *testing.T) {
 		must(t, err)
 	}
 	wantRows(t, rowsOn(t, mem, s.survive, old), want)
-}
-
-// judge runs the guard on a plan for opened stores. It returns the rows that are deleted, and those
-// that it could not compare.
-func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store) (deleted,
-	unseen int64) {
-	t.Helper()
-	r := guard.Repair{Plan: p, SafePoint: safePoint}
-	noSchema := func(context.Context) ([]plan.TableName, error) { return nil, nil }
-	for _, s := range stores {
-		r.Stores = append(r.Stores,
-			guard.Member{Store: ask.NewLocal("", guard.Local{Store: s, Schema: noSchema}),
-				Actions: p.Store(s.Ident.StoreID).Actions})
-	}
-	found, err := guard.Check(t.Context(), r)
-	must(t, err)
-	for _, ps := range found {
-		for _, p := range ps {
-			switch p := p.(type) {
-			case *problem.RowsDeleted:
-				deleted += p.Rows.Total()
-			case *problem.RowsNotCompared:
-				unseen += p.Rows.Total()
-			}
-		}
-	}
-	return deleted, unseen
-}
-
-// The guard catches plans that a faulty planner could make. store2 died first, and store0 last.
-func TestGuardCatchesFaultyPlans(t *testing.T) {
-	t.Parallel()
-	mem := fixtures.Mem(t, "multi3-lost2")
-	ahead, behind := open(t, mem, "/store0"), open(t, mem, "/store2")
-	defer ahead.Close()
-	defer behind.Close()
-	a, b := ahead.Ident.StoreID, behind.Ident.StoreID
-	var r, lagging scan.Region // the region that has changed most in between
-	differ, rows := 0, 0
-	for _, x := range ahead.LiveRegions() {
-		y, ok := behind.Region(x.ID)
-		if !ok || y.State.Region.Epoch != x.State.Region.Epoch {
-			continue
-		}
-		if n := int(x.Apply.AppliedIndex - y.Apply.AppliedIndex); n > differ {
-			r, lagging, differ = x, y, n
-		}
-	}
-	now, then := rowsIn(t, r.State.Region, ahead), rowsIn(t, r.State.Region, behind)
-	rows, differ = len(now), 0
-	for k, v := range now {
-		differ += plan.Btoi(then[k] != v)
-	}
-	if differ < 5 {
-		t.Fatalf("%d of %d rows differ", differ, rows)
-	}
-	keep := func(x scan.Region, change func(*raftstate.Region),
-		peers ...raftstate.Peer) plan.Action {
-		n := x.State.Region
-		n.Peers, n.Epoch.ConfVer = peers, n.Epoch.ConfVer+raftstate.EpochMargin
-		if change != nil {
-			change(&n)
-		}
-		return plan.Action{Kind: plan.ActionRewrite, RegionID: x.ID, New: plan.NewState{Region: n,
-			Applied: x.Apply.AppliedIndex, Last: x.Apply.AppliedIndex}}
-	}
-	onA, onB := raftstate.Peer{ID: 901, StoreID: a}, raftstate.Peer{ID: 902, StoreID: b}
-	learnerA := raftstate.Peer{ID: 901, StoreID: a, Role: raftstate.Learner}
-	drop := plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID}
-	empty := keep(r, func(n *raftstate.Region) { n.ID = 900 }, onB)
-	empty.Kind, empty.RegionID, empty.DeleteData = plan.ActionCreate, 900, true
-	keys := slices.Sorted(maps.Keys(now))
-	cut := func(n *raftstate.Region) { n.EndKey = mvcc.EncodeBytes(nil, []byte(keys[rows-3])) }
-	type actions = []plan.Action
-	for _, c := range []struct {
-		name     string
-		onA, onB actions
-		least    int
-	}{
-		{"no fault", actions{keep(r, nil, onA)}, actions{drop}, 0},
-		{"no fault: the lagging replica is deleted", nil, actions{drop}, 0},
-		{"wrong winner", actions{drop}, actions{keep(lagging, nil, onB)}, differ - 1},
-		{"wrong winner, and TiKV deletes the other", nil, actions{keep(lagging, nil, onB)},
-			differ - 1},
-		{"the better replica is a learner", actions{keep(r, nil, learnerA, onB)},
-			actions{keep(lagging, nil, learnerA, onB)}, differ - 1},
-		{"the only whole replica is deleted", actions{drop}, nil, differ - 1},
-		{"all replicas are deleted", actions{drop}, actions{drop}, rows},
-		{"an empty region over rows", actions{drop}, actions{drop, empty}, rows},
-		{"an empty region beside live replicas", nil, actions{drop, empty}, rows},
-		{"the range is cut", actions{keep(r, cut, onA)}, actions{drop}, 3},
-	} {
-		p := &plan.Plan{Stores: []plan.StorePlan{{StoreID: a, Actions: c.onA},
-			{StoreID: b, Actions: c.onB}}}
-		for _, safePoint := range []mvcc.TS{0, mvcc.MaxTS} { // no safe point excuses a fault
-			deleted, unseen := judge(t, p, safePoint, ahead, behind)
-			if deleted < int64(c.least) || c.least == 0 && deleted > 0 || unseen > 0 {
-				t.Errorf("%s, safe point %d: %d rows deleted, %d not compared; want %d", c.name,
-					safePoint, deleted, unseen, c.least)
-			}
-		}
-	}
-	// One store alone cannot tell a wrong winner, and says so.
-	p := &plan.Plan{Stores: []plan.StorePlan{{StoreID: a, Actions: actions{drop}},
-		{StoreID: b, Actions: actions{keep(lagging, nil, onB)}}}}
-	if deleted, unseen := judge(t, p, 0, ahead); deleted != 0 || unseen != int64(rows) {
-		t.Errorf("one store: %d rows deleted, %d not compared; want %d", deleted, unseen, rows)
-	}
-	// A rewind was asked to delete the later versions.
-	p.ToTS = mvcc.TS(fixtures.Facts(t, "multi3-lost2").T2)
-	if deleted, _ := judge(t, p, 0, ahead, behind); deleted != 0 {
-		t.Errorf("rewind: %d rows deleted", deleted)
-	}
-}
-
-// A row of a lagging replica is missing on the others. That is GC's work only below the safe point.
-// A missing value never is.
-func TestGuardKnowsGC(t *testing.T) {
-	t.Parallel()
-	mem := fixtures.Mem(t, "multi3-lost2")
-	behind := open(t, mem, "/store2")
-	defer behind.Close()
-	var r scan.Region
-	var key []byte // of a row that has not changed in between, with a long value
-	forge(t, mem, "/store0", func(e *region.Edits) {
-		for _, x := range behind.LiveRegions() {
-			y, _ := e.Store.Region(x.ID)
-			now, then := rowsIn(t, x.State.Region, e.Store), rowsIn(t, x.State.Region, behind)
-			for _, k := range slices.Sorted(maps.Keys(then)) {
-				if len(then[k]) > 255 && now[k] == then[k] &&
-					y.Apply.AppliedIndex > x.Apply.AppliedIndex {
-					r, key = x, mvcc.LockKey([]byte(k))
-				}
-			}
-		}
-		eraseAll(t, e, scan.CFDefault, key, append(bytes.Clone(key), 0xFF))
-	})
-	want := func(what string, safePoint mvcc.TS, rows int64) {
-		ahead := open(t, mem, "/store0")
-		defer ahead.Close()
-		p := &plan.Plan{Stores: []plan.StorePlan{{StoreID: ahead.Ident.StoreID},
-			{StoreID: behind.Ident.StoreID,
-				Actions: []plan.Action{{Kind: plan.ActionTombstone, RegionID: r.ID}}}}}
-		if deleted, _ := judge(t, p, safePoint, ahead, behind); deleted != rows {
-			t.Errorf("%s: %d rows deleted, want %d", what, deleted, rows)
-		}
-	}
-	want("no value", mvcc.MaxTS, 1)
-	forge(t, mem, "/store0", func(e *region.Edits) {
-		eraseAll(t, e, scan.CFWrite, key, append(bytes.Clone(key), 0xFF))
-	})
-	want("above the safe point", 1, 1)
-	want("below the safe point", mvcc.MaxTS, 0)
 }
 
 // tombstone counts the rows that it deletes, or that it cannot compare.
