@@ -184,7 +184,7 @@ func (r *PeerRecords) Plain() bool {
 
 // equal tells whether two usual replicas have the same records.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
-	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Tail == o.Tail &&
+	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
 		r.LockedAt == o.LockedAt &&
 		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
 		r.usual() && o.usual()

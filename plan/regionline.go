@@ -76,8 +76,8 @@ func (l *regionLine) peer(p *PeerReport) bool {
 		}
 		l.want(`]`)
 	}
-	if l.has(`,"log_tail":`) {
-		p.Tail = LogTail(l.quoted())
+	if l.has(`,"entry_sums":`) {
+		p.Sums = EntrySums(l.quoted())
 	}
 	l.want(`}`)
 	return !l.failed && len(l.rest) == 0

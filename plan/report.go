@@ -224,7 +224,7 @@ type PeerRecords struct {
 	// Log sums up the entries of (truncated, last], in index order, without gaps. Entries that are
 	// missing or cannot be read are groups of kind GroupMissing.
 	Log  []LogGroup `json:"log,omitempty"`
-	Tail LogTail    `json:"log_tail,omitempty"`
+	Sums EntrySums  `json:"entry_sums,omitempty"`
 }
 
 // RaftNumbers are the indexes and terms of one peer, from its records and its log.

@@ -58,22 +58,22 @@ func (p *PeerReport) Holes(cf string) (out []Span) {
 	return out
 }
 
-// Whole says of which records a replica lacks none in a span: it has no gap there, and has every
+// Intact says of which records a replica lacks none in a span: it has no gap there, and has every
 // log entry that any replica has. Such a replica also proves that the records which it lacks were
 // deleted.
-type Whole struct {
+type Intact struct {
 	Writes bool `json:"write,omitempty"` // with their values
 	Locks  bool `json:"lock,omitempty"`
 }
 
 // Or returns what two replicas have together.
-func (w Whole) Or(o Whole) Whole { return Whole{w.Writes || o.Writes, w.Locks || o.Locks} }
+func (w Intact) Or(o Intact) Intact { return Intact{w.Writes || o.Writes, w.Locks || o.Locks} }
 
 // All tells whether the replica lacks nothing.
-func (w Whole) All() bool { return w.Writes && w.Locks }
+func (w Intact) All() bool { return w.Writes && w.Locks }
 
 // Any tells whether the write records or the locks are intact.
-func (w Whole) Any() bool { return w.Writes || w.Locks }
+func (w Intact) Any() bool { return w.Writes || w.Locks }
 
 // Indexes are the log entries from First to Last, both included.
 type Indexes struct {
@@ -95,12 +95,12 @@ type Rows struct {
 	// AllTypes is false in the answers of older versions. They have only the locks of the types Put
 	// and Delete, and count from JoinRows.SafePoint instead of JoinRows.Resolved.
 	AllTypes bool `json:"all_types,omitempty"`
-	// Whole: the replica lacks nothing in this span that any replica has ever had.
-	Whole bool `json:"whole,omitempty"`
-	// WholeIn says the same for each column family, and KeptWholeIn says it of the kept replica.
-	WholeIn     Whole    `json:"whole_in,omitzero"`
-	KeptWholeIn Whole    `json:"kept_whole_in,omitzero"`
-	Records     []Record `json:"records"`
+	// Intact: the replica lacks nothing in this span that any replica has ever had.
+	Intact bool `json:"whole,omitempty"`
+	// IntactIn says the same for each column family, and KeptIntactIn says it of the kept replica.
+	IntactIn     Intact   `json:"whole_in,omitzero"`
+	KeptIntactIn Intact   `json:"kept_whole_in,omitzero"`
+	Records      []Record `json:"records"`
 }
 
 // Record is one record of the data, with its key in the database.

@@ -17,8 +17,8 @@ type intactSpans struct {
 	asked   bool
 }
 
-func (w intactSpans) at(s plan.Span) plan.Whole {
-	return plan.Whole{Writes: has(w.writes, s), Locks: has(w.locks, s)}
+func (w intactSpans) at(s plan.Span) plan.Intact {
+	return plan.Intact{Writes: has(w.writes, s), Locks: has(w.locks, s)}
 }
 
 // intactParts returns where the kept replica is intact, and where each replica of t.from is. The

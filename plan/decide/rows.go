@@ -187,7 +187,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		}
 		ask.Spans, ask.Sums = nil, a.Sums
 	}
-	kept := map[string]plan.Whole{} // by the start of a sum
+	kept := map[string]plan.Intact{} // by the start of a sum
 	for _, sum := range ask.Sums {
 		kept[string(sum.Start)] = own.at(sum.Span)
 	}
@@ -210,8 +210,8 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		differs := map[string]bool{}
 		for _, r := range a.Rows {
 			differs[string(r.Start)] = true
-			r.WholeIn = others[i].at(r.Span)
-			r.Whole = r.WholeIn.All()
+			r.IntactIn = others[i].at(r.Span)
+			r.Intact = r.IntactIn.All()
 			j.Rows = append(j.Rows, r)
 		}
 		// Where the sums are equal, the kept replica is as intact as this one.
@@ -222,10 +222,10 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		}
 	}
 	for i := range j.Rows {
-		j.Rows[i].KeptWholeIn = kept[string(j.Rows[i].Start)]
+		j.Rows[i].KeptIntactIn = kept[string(j.Rows[i].Start)]
 	}
 	j.Rows = slices.DeleteFunc(j.Rows, func(r plan.Rows) bool {
-		return r.KeptWholeIn.All() || len(r.Records) == 0 && !r.WholeIn.Any()
+		return r.KeptIntactIn.All() || len(r.Records) == 0 && !r.IntactIn.Any()
 	})
 	slices.SortStableFunc(j.Rows, func(a, b plan.Rows) int {
 		return cmp.Or(cmp.Compare(string(a.Start), string(b.Start)),

@@ -164,7 +164,7 @@ func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
 		applied = max(applied, p.Applied)
 	}
 	for _, p := range peers {
-		for n := p.Tail.Len(); n > 0; n-- {
+		for n := p.Sums.Len(); n > 0; n-- {
 			if at := p.Last + 1 - n; at > applied {
 				if d := disputeAt(at, p, peers, winner); d != nil {
 					return d
@@ -177,7 +177,7 @@ func findDispute(peers []*plan.PeerReport, winner uint64) *dispute {
 
 // disputeAt compares an entry of p with those of the same term in the other logs.
 func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winner uint64) *dispute {
-	sum := func(o *plan.PeerReport) string { return o.Tail.At(index, o.Last) }
+	sum := func(o *plan.PeerReport) string { return o.Sums.At(index, o.Last) }
 	term, _ := p.TermAt(index)
 	holds := func(o *plan.PeerReport) bool {
 		g, _ := o.GroupAt(index)

@@ -22,8 +22,8 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64) error {
 		if err := g.entry(e); err != nil {
 			return err
 		}
-		if e.Index > p.Applied && p.Last-e.Index < plan.MaxTail {
-			p.Tail = p.Tail.With(e.Data)
+		if e.Index > p.Applied && p.Last-e.Index < plan.MaxEntrySums {
+			p.Sums = p.Sums.With(e.Data)
 		}
 		g.next = e.Index + 1
 		return nil
@@ -56,7 +56,7 @@ func (g *grouper) missing(index uint64) {
 			}
 		}
 		g.out = append(g.out, plan.LogGroup{First: g.next, Last: last, Kind: plan.GroupMissing})
-		g.next, g.p.Tail = last+1, ""
+		g.next, g.p.Sums = last+1, ""
 	}
 }
 

@@ -129,7 +129,7 @@ func (h *history) collected() (out []version) {
 }
 
 // replicaOf returns a replica with these records. A healed replica has the value of each.
-func (h *history) replicaOf(writes []version, lock []byte, whole plan.Whole) offer {
+func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) offer {
 	x := newRow(h.now.key)
 	for _, v := range writes {
 		if x.put(v.ts, v.raw); v.NeedsDefault() {
@@ -147,9 +147,9 @@ func (h *history) replicaOf(writes []version, lock []byte, whole plan.Whole) off
 // of those ever written. A lock with a gap is any of those ever written, or none.
 func (h *history) replicas() (out []offer) {
 	add := func(writes []version, whole bool) {
-		out = append(out, h.replicaOf(writes, h.now.lock, plan.Whole{Writes: whole, Locks: true}))
+		out = append(out, h.replicaOf(writes, h.now.lock, plan.Intact{Writes: whole, Locks: true}))
 		for _, l := range append(slices.Clip(h.locks), nil) {
-			out = append(out, h.replicaOf(writes, l, plan.Whole{Writes: whole}))
+			out = append(out, h.replicaOf(writes, l, plan.Intact{Writes: whole}))
 		}
 	}
 	add(h.now.writes, true)
@@ -174,7 +174,7 @@ func (h *history) left(copies []offer) *row {
 			out = append(out, v)
 		}
 	}
-	return h.replicaOf(out, nil, plan.Whole{}).row
+	return h.replicaOf(out, nil, plan.Intact{}).row
 }
 
 func (x *row) has(v version) bool {

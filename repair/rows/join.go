@@ -19,7 +19,7 @@ type change struct {
 // offer is the row of one replica.
 type offer struct {
 	*row
-	intact plan.Whole
+	intact plan.Intact
 	// resolved: at or below it, the row may have only its newest Put or Delete.
 	resolved mvcc.TS
 	// someLocks: the row has its lock only if that is of the type Put or Delete.
@@ -192,8 +192,8 @@ func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
 
 // intactOf returns in which column families a replica is intact. Older plans do not tell them
 // apart.
-func intactOf(r plan.Rows) plan.Whole {
-	return r.WholeIn.Or(plan.Whole{Writes: r.Whole, Locks: r.Whole})
+func intactOf(r plan.Rows) plan.Intact {
+	return r.IntactIn.Or(plan.Intact{Writes: r.Intact, Locks: r.Intact})
 }
 
 // readOwn replaces the rows by those of the store. If a replica is intact, all own rows are needed:
@@ -201,7 +201,7 @@ func intactOf(r plan.Rows) plan.Whole {
 func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 	spans := []plan.Span{sent[0].Span}
 	if !slices.ContainsFunc(sent, func(r plan.Rows) bool {
-		return intactOf(r).Or(r.KeptWholeIn).Any()
+		return intactOf(r).Or(r.KeptIntactIn).Any()
 	}) {
 		spans = nil
 		for _, x := range sorted(all) {
@@ -239,7 +239,7 @@ func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, erro
 	}
 	var changes []change
 	for _, x := range sorted(all) {
-		j := joined{own: offer{row: x, intact: sent[0].KeptWholeIn}, safePoint: p.SafePoint,
+		j := joined{own: offer{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
 			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
 		for i, r := range sent {
 			o := others[i][string(x.key)]

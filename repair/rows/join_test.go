@@ -80,7 +80,7 @@ func exchange(t *testing.T, p plan.JoinRows, own answered, others ...answered) *
 
 // judge returns what is wrong with the result of a join; "" if nothing is.
 func (h *history) judge(got *row, copies []offer, resolved mvcc.TS) string {
-	var whole plan.Whole
+	var whole plan.Intact
 	for _, c := range copies {
 		whole = whole.Or(c.intact)
 	}
@@ -156,9 +156,9 @@ func result(t *testing.T, j joined) *row {
 func TestJoinOfOlderPlans(t *testing.T) {
 	for _, kind := range []byte{mvcc.LockPut, mvcc.LockLock} {
 		h := historyOf("", txn(mvcc.LockPut, 10), txn(mvcc.LockPut, 20), lock(kind, 60, 0))
-		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(plan.Rows{Whole: true}))
+		sent := h.replicaOf(h.now.writes[:1], nil, intactOf(plan.Rows{Intact: true}))
 		sent.resolved, sent.someLocks = mvcc.MaxTS, true
-		got := result(t, joined{own: h.replicaOf(h.now.writes, h.now.lock, plan.Whole{}),
+		got := result(t, joined{own: h.replicaOf(h.now.writes, h.now.lock, plan.Intact{}),
 			others: []offer{sent}, safePoint: mvcc.MaxTS})
 		if len(got.writes) != 2 || (got.lock != nil) != (kind == mvcc.LockLock) {
 			t.Errorf("with a lock of type %c: %v", kind, offer{row: got})

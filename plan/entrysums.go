@@ -1,0 +1,32 @@
+package plan
+
+import (
+	"fmt"
+	"hash/crc32"
+)
+
+// EntrySums has the checksums of the last unapplied entries of a raft log, eight hex digits each.
+// No rows show yet what these entries hold, so only the logs can be compared.
+type EntrySums string
+
+const (
+	sumDigits = 8
+	// MaxEntrySums is how many entries EntrySums has at most.
+	MaxEntrySums = 32
+)
+
+// With returns the checksums with that of the next entry.
+func (s EntrySums) With(data []byte) EntrySums {
+	return s + EntrySums(fmt.Sprintf("%08x", crc32.ChecksumIEEE(data)))
+}
+
+// Len returns the number of entries.
+func (s EntrySums) Len() uint64 { return uint64(len(s) / sumDigits) }
+
+// At returns the checksum of an entry of a log that ends at last; "" if it is not among them.
+func (s EntrySums) At(index, last uint64) string {
+	if index > last || last-index >= s.Len() {
+		return ""
+	}
+	return string(s[(s.Len()-1-(last-index))*sumDigits:][:sumDigits])
+}
