@@ -37,6 +37,9 @@ func (h *holey) Ask(ctx context.Context, c ask.Call) error {
 	if info, ok := c.Answer.(**readers.Info); ok && h.blind {
 		(*info).Replicas, h.blind = nil, false
 	}
+	if out == nil {
+		return nil
+	}
 	text := b.Bytes()
 	if c.Name == agent.Report.Name() {
 		text = h.right.ReplaceAll(text, []byte(h.wrong))
