@@ -132,7 +132,7 @@ lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
 # those with a progress report), and the rewind as a whole. Skipped are tests with --threads=1.
 .PHONY: race
 race: ## short tests under the race detector, of packages that start goroutines; of the suites on whole directories only a run with parallel passes
-	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair restart remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
+	@pkgs=$$(grep -rlE --include='*.go' '^[[:space:]]+go (func|[A-Za-z_.]+)\(|\.Go\(' repair resume ask remote cluster export compare scan/replay plan engine mvcc raftstate | xargs -n1 dirname | sort -u | sed 's|^|./|' | xargs); \
 	echo CGO_ENABLED=1 $(TEST) -race -short $$pkgs; CGO_ENABLED=1 $(TEST) -race -short $$pkgs
 	CGO_ENABLED=1 $(TEST) -race -short -skip Released -run 'Check|Together|RecoverOnHosts|Interrupted|LogFile|Scripts/(check|dump|reset)|DryRun|OnDisk|Verify' ./scan/... ./cmd/tikv-repair ./tests/rewind
 	CGO_ENABLED=1 $(TEST) -race -run StoresWorkSideBySide ./tests/quorum

@@ -118,7 +118,7 @@ func (h *regionEdit) lacking(own replay.Source, r scan.Region) (out []raftstate.
 					seen[fileKey(q.SST)] = true
 					if path, _ := own.ImportFile(q.SST); path == "" {
 						out = append(out,
-raftstate.SST{UUID: bytes.Clone(q.SST.UUID), CF: q.SST.CF})
+							raftstate.SST{UUID: bytes.Clone(q.SST.UUID), CF: q.SST.CF})
 					}
 				}
 				return nil
