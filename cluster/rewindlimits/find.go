@@ -15,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // The questions and their answers hold no value of a row.
@@ -73,16 +72,6 @@ type Options struct {
 	Memory int64
 	// PerHost is the limit of ask.Each.
 	PerHost int
-}
-
-// Limits is Find for stores that this process has opened, with their raft stores.
-func Limits(ctx context.Context, stores []*scan.Store, pd *plan.PDReport,
-	o Options) (*limits.Limits, error) {
-	var sources []ask.Store
-	for _, s := range stores {
-		sources = append(sources, ask.NewLocal(s.Layout.Dir, Local{s}))
-	}
-	return Find(ctx, sources, pd, o)
 }
 
 // Find finds the timestamps to which the stores of one cluster can return. Each store needs

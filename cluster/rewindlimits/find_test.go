@@ -37,7 +37,7 @@ func openAll(t *testing.T, name string) []*scan.Store {
 
 func limitsOf(t *testing.T, stores []*scan.Store, o Options) *limits.Limits {
 	t.Helper()
-	l, err := Limits(context.Background(), stores, nil, o)
+	l, err := findIn(context.Background(), stores, nil, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -430,7 +430,7 @@ func TestLimitsOfStrangers(t *testing.T) {
 		{[]*scan.Store{a, a}, nil, "it is store 1, and so is /data"},
 		{[]*scan.Store{a}, &plan.PDReport{ClusterID: 1}, "PD to 1"},
 	} {
-		if _, err := Limits(context.Background(), c.stores, c.pd,
+		if _, err := findIn(context.Background(), c.stores, c.pd,
 			Options{}); !errors.Is(err, base.ErrUsage) ||
 			!strings.Contains(err.Error(), c.says) {
 			t.Errorf("%v, want %q", err, c.says)
@@ -438,7 +438,7 @@ func TestLimitsOfStrangers(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := Limits(ctx, []*scan.Store{a}, nil, Options{}); !errors.Is(err,
+	if _, err := findIn(ctx, []*scan.Store{a}, nil, Options{}); !errors.Is(err,
 		context.Canceled) {
 		t.Error(err)
 	}
@@ -512,4 +512,14 @@ func TestNewestLogged(t *testing.T) {
 				r.ID, d.Truncated.Index, err)
 		}
 	}
+}
+
+// findIn is Find for stores that this process has opened, with their raft stores.
+func findIn(ctx context.Context, stores []*scan.Store, pd *plan.PDReport,
+	o Options) (*limits.Limits, error) {
+	var sources []ask.Store
+	for _, s := range stores {
+		sources = append(sources, ask.NewLocal(s.Layout.Dir, Local{s}))
+	}
+	return Find(ctx, sources, pd, o)
 }

@@ -76,12 +76,6 @@ func Instead(p *plan.Plan) advice.Text {
 	return advice.Say("`undo DIR`, on each store that the plan has fenced; then %s", again)
 }
 
-// HasPlan tells whether a repair was one store's part of a plan.
-func HasPlan(tx *edit.Tx) bool {
-	var p plannedRecord
-	return tx.Plan(&p) == nil && p.Cluster != nil
-}
-
 // OneCommand tells whether recover or reset made the plan for several directories, and not the
 // command plan. The first release called recover drop-peers.
 func OneCommand(planID string) bool {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -24,14 +23,8 @@ type PDResult struct {
 	known *pd.Knowledge
 }
 
-// PD tells whether the member of a stopped PD starts on its directory. Damage becomes a problem in
-// the result.
-func PD(fs base.FS, dir string) (*PDResult, error) {
-	k, err := pd.Read(fs, dir)
-	return OfPD(dir, k, err)
-}
-
-// OfPD is PD for the results of pd.Read.
+// OfPD tells from the results of pd.Read whether the member of a stopped PD starts on its
+// directory. Damage becomes a problem in the result.
 func OfPD(dir string, k *pd.Knowledge, err error) (*PDResult, error) {
 	r, faults := &PDResult{Dir: dir, known: k}, pd.FaultsOf(err)
 	if err == nil {

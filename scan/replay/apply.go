@@ -306,12 +306,6 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 	return rec, ""
 }
 
-// applyOwn applies the region's own log up to limit. The caller must know that these entries are
-// committed.
-func applyOwn(s *scan.Store, rp *RegionPlan, limit uint64) (Applied, error) {
-	return applyLog(s, rp, ownLog(s, rp.Region.ID), limit)
-}
-
 // OnlyPeerHere tells whether the region has all its peers on this store.
 func OnlyPeerHere(s *scan.Store, r scan.Region) bool {
 	for _, p := range r.State.Region.Peers {

@@ -131,3 +131,9 @@ func firstDifference(t *testing.T, a, b *scan.Store, cf string, lower, upper []b
 	}
 	return ""
 }
+
+// applyOwn applies the region's own log up to limit. The caller must know that these entries are
+// committed.
+func applyOwn(s *scan.Store, rp *RegionPlan, limit uint64) (Applied, error) {
+	return applyLog(s, rp, ownLog(s, rp.Region.ID), limit)
+}
