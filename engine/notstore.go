@@ -107,7 +107,9 @@ func DeployedData(fs base.FS, dir, server string) string {
 // checkKV returns nil if dir/db is a RocksDB database.
 func checkKV(fs base.FS, dir string) error {
 	kv := fs.PathJoin(dir, "db")
-	if !isDir(fs, kv) {
+	if st, err := fs.Stat(kv); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return base.IO("stat", kv, err)
+	} else if err != nil || !st.IsDir() {
 		return notStore(dir, "db is not a directory", "")
 	}
 	// Check the common case first: listing the directory can be slow.

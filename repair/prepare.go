@@ -53,7 +53,9 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	}
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
 	d.res.Loss.Limits, o.Problems = found, d.res.Loss.Problems
-	d.leaveUnchanged()
+	if !d.mode.fromFiles { // apply takes hours by hand, so each store of a rewind needs its fence
+		d.leaveUnchanged()
+	}
 	if d.refusesDamage() {
 		o.Refused = d.damageRefusal()
 	}
