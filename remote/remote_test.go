@@ -182,8 +182,8 @@ func TestLimitsOfNotes(t *testing.T) {
 		t.Errorf("one long note: %v", err)
 	}
 	s, err = open(t, "h1:/data", inProcess().Options()), nil
-	for i := 0; i < 9 && err == nil; i++ {
-		_, err = call(t.Context(), s, "note", strings.Repeat("x", 8<<20))
+	for i := 0; i < 65 && err == nil; i++ { // on a busy machine, larger ones hold up the pings
+		_, err = call(t.Context(), s, "note", strings.Repeat("x", 1<<20))
 	}
 	if !remote.Unreachable(err) || !strings.Contains(err.Error(), "more than 64 MiB of messages") {
 		t.Errorf("many notes: %v", err)
