@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
@@ -175,13 +176,17 @@ func TestCancelledCallStillAnswers(t *testing.T) {
 	})
 }
 
-func TestLimitsOfNotes(t *testing.T) {
+func TestLimitOfOneNote(t *testing.T) {
 	s := open(t, "h1:/data", inProcess().Options())
 	_, err := call(t.Context(), s, "note-and-wait", strings.Repeat("x", 17<<20))
 	if !remote.Unreachable(err) || !strings.Contains(err.Error(), "line of more than 16 MiB") {
 		t.Errorf("one long note: %v", err)
 	}
-	s, err = open(t, "h1:/data", inProcess().Options()), nil
+}
+
+func TestLimitOfAllNotes(t *testing.T) {
+	fixtures.Long(t)
+	s, err := open(t, "h1:/data", inProcess().Options()), error(nil)
 	for i := 0; i < 65 && err == nil; i++ { // on a busy machine, larger ones hold up the pings
 		_, err = call(t.Context(), s, "note", strings.Repeat("x", 1<<20))
 	}
