@@ -130,6 +130,16 @@ func (c *Cursor) Seek(key []byte) {
 	c.begun = true
 }
 
+// Jump is Seek in both directions.
+func (c *Cursor) Jump(key []byte) {
+	for _, f := range [...]*family{&c.versions, &c.locks} {
+		if f.log = c.in.Log.of(f.cf); f.stream != nil {
+			f.stream.Jump(key)
+		}
+	}
+	c.Seek(key)
+}
+
 // Next moves to the next row. It returns false at the end, and after an error: see Close.
 func (c *Cursor) Next() bool {
 	if !c.begun {

@@ -208,6 +208,14 @@ func (pl *planner) termOf(g *group, p *plan.PeerReport, index uint64) uint64 {
 // apply returns the log entries that a repair applies to a replica, up to the index to; nil if the
 // replica has applied them. If merges are among them, apply notes their sources in pl.sourceMerges.
 func (pl *planner) apply(p *plan.PeerReport, to uint64) *plan.ApplyLog {
+	return pl.entriesTo(p, to, func(source uint64, m sourceMerge) {
+		pl.sourceMerges[plan.RegionStore{Region: source, Store: p.StoreID}] = m
+	})
+}
+
+// entriesTo is apply, and calls merges for the source of each merge.
+func (pl *planner) entriesTo(p *plan.PeerReport, to uint64,
+	merges func(source uint64, m sourceMerge)) *plan.ApplyLog {
 	if to <= p.Applied {
 		return nil
 	}
@@ -228,8 +236,7 @@ func (pl *planner) apply(p *plan.PeerReport, to uint64) *plan.ApplyLog {
 				if r := pl.rests[p]; r != nil && s.index > r.after {
 					m.Entry = r.entries[s.index-r.after-1]
 				}
-				pl.sourceMerges[plan.RegionStore{Region: s.admin.Source.ID,
-					Store: p.StoreID}] = sourceMerge{m, s.admin.Commit}
+				merges(s.admin.Source.ID, sourceMerge{m, s.admin.Commit})
 			}
 		}
 		a.Steps = append(a.Steps, step)

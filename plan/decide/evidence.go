@@ -64,12 +64,18 @@ func (e *answered) has(q *plan.Question, needed bool) bool {
 	if e.pl.answeredBy(q) {
 		return true
 	}
-	if old := e.pl.ask[q.ID]; old != nil {
-		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
-		needed = needed || !e.pl.optional[q.ID]
-	}
-	e.pl.ask[q.ID], e.pl.optional[q.ID], e.open = q, !needed, true
+	e.pl.pose(q, needed)
+	e.open = true
 	return false
+}
+
+// pose adds a question to the plan. needed: the plan is not final without the answer.
+func (pl *planner) pose(q *plan.Question, needed bool) {
+	if old := pl.ask[q.ID]; old != nil {
+		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
+		needed = needed || !pl.optional[q.ID]
+	}
+	pl.ask[q.ID], pl.optional[q.ID] = q, !needed
 }
 
 // pieceOf returns the piece of the key space that has a raw user key.

@@ -1,0 +1,113 @@
+package decide
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// edges returns the first and the last row of each span, as the kept replicas have them after their
+// unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the plan
+// is not final without the answers. It runs after the transactions are decided.
+func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
+	needed bool) []plan.Edges {
+	type part struct {
+		span  int
+		store uint64
+		at    int // in the question to the store
+	}
+	var parts []part
+	out := make([]plan.Edges, len(spans))
+	queries, logs := map[uint64]*plan.EdgesQuery{}, pl.newKeptLogs()
+	for i, span := range spans {
+		for _, x := range pl.winnersOf(span.Start, span.End) {
+			s, ok := span.Cut(x.start, x.end)
+			if !ok || x.claim == nil {
+				continue
+			}
+			out[i].Unsure = out[i].Unsure || x.p.HasSnapshot() || pl.gaps(x.p, pl.follow(x.p)) != ""
+			if x.p.HasSnapshot() { // the database has the rows from before it
+				continue
+			}
+			store := x.p.StoreID
+			if queries[store] == nil {
+				queries[store] = &plan.EdgesQuery{Seek: seek}
+			}
+			q := queries[store]
+			logs.add(x.p)
+			if n := len(parts) - 1; n >= 0 && parts[n].span == i && parts[n].store == store &&
+				bytes.Equal(q.Spans[parts[n].at].End, s.Start) {
+				q.Spans[parts[n].at].End = s.End
+			} else {
+				parts, q.Spans = append(parts, part{i, store, len(q.Spans)}), append(q.Spans, s)
+			}
+		}
+	}
+	answers := map[uint64][]plan.Edges{}
+	for store, q := range queries {
+		q.Logs, q.Committed = logs.of[store], pl.committedIn(q.Spans, seek.At)
+		asked := plan.AskEdges.Pose("", []uint64{store}, reason, *q)
+		asked.ID = "edges-" + plan.FingerprintOf(asked.Argument).String()
+		if a := plan.AskEdges.Value(pl.Answer(asked.ID, store)); a == nil {
+			pl.pose(asked, needed)
+		} else if len(a.Edges) == len(q.Spans) {
+			answers[store] = a.Edges
+		}
+	}
+	if len(answers) < len(queries) {
+		return nil
+	}
+	for _, p := range parts {
+		out[p.span].Append(answers[p.store][p.at])
+	}
+	return out
+}
+
+// committedIn returns the transactions that have locks in some spans, and have committed by a time.
+func (pl *planner) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
+	if at == mvcc.MaxTS {
+		return nil
+	}
+	spans, starts := plan.Union(slices.Clone(spans)), map[mvcc.TS]bool{}
+	for _, l := range pl.in.Locks {
+		if commit := pl.ends.lockCommits[l.StartTS]; commit != 0 && commit <= at &&
+			plan.HasKey(spans, mvcc.EncodeBytes(nil, l.Key)) {
+			starts[l.StartTS] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(starts))
+}
+
+// keptLogs collects the unapplied entries that bring some replicas to the result of the plan.
+type keptLogs struct {
+	pl   *planner
+	of   map[uint64][]plan.KeptLog // by store
+	seen map[*plan.PeerReport]bool
+}
+
+func (pl *planner) newKeptLogs() *keptLogs {
+	return &keptLogs{pl, map[uint64][]plan.KeptLog{}, map[*plan.PeerReport]bool{}}
+}
+
+// add adds the entries of a replica, after those of the regions that it merges in.
+func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.pl.follow(p).index, nil) }
+
+func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
+	if p == nil || to <= p.Applied || k.seen[p] {
+		return
+	}
+	k.seen[p] = true
+	a := k.pl.entriesTo(p, min(to, k.pl.follow(p).index), func(source uint64, m sourceMerge) {
+		k.addTo(k.pl.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
+	})
+	if a == nil {
+		a = &plan.ApplyLog{From: p.Applied}
+	}
+	if a.To < to {
+		a.To, a.Term, a.Merge = to, 0, merge
+	}
+	k.of[p.StoreID] = append(k.of[p.StoreID], plan.KeptLog{RegionID: p.RegionID, ApplyLog: *a})
+}

@@ -1,0 +1,69 @@
+package plan
+
+import (
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// AskEdges asks a store for the first and the last row of some spans. The store only seeks.
+const AskEdges Kind[EdgesQuery, SpanEdges] = "edges"
+
+// EdgesQuery names spans that the store serves after the repair.
+type EdgesQuery struct {
+	Seek
+	Spans []Span `json:"spans"`
+	// Logs are applied to the store's view first, in this order.
+	Logs []KeptLog `json:"logs,omitempty"`
+	// Committed has the start_ts of the locks that count at At, sorted.
+	Committed []mvcc.TS `json:"committed,omitempty"`
+}
+
+// Seek says which rows count.
+type Seek struct {
+	// At is the time of the reader. At mvcc.MaxTS, each lock of a write counts as committed.
+	At mvcc.TS `json:"at_ts"`
+	// Deleted: a row counts even if it was deleted before At.
+	Deleted bool `json:"deleted,omitempty"`
+	// OnlyFirst saves the search for the last row, which takes some dozen seeks.
+	OnlyFirst bool `json:"only_first,omitempty"`
+}
+
+// KeptLog has the unapplied entries of a replica that are part of the result.
+type KeptLog struct {
+	RegionID uint64 `json:"region_id"`
+	ApplyLog
+}
+
+// SpanEdges answers AskEdges, with one element for each span.
+type SpanEdges struct {
+	Edges []Edges `json:"edges,omitempty"`
+}
+
+// Edges are the first and the last row of a span. Both are zero if the span has no row.
+type Edges struct {
+	First Edge `json:"first,omitzero"`
+	Last  Edge `json:"last,omitzero"`
+	// Unsure: the result may have other rows. A part of the span is damaged, waits in a snapshot,
+	// or takes rows from other replicas.
+	Unsure bool `json:"unsure,omitempty"`
+}
+
+// Edge is a row.
+type Edge struct {
+	Key raftstate.Key `json:"key"` // raw user key
+	// TS is the commit_ts of the version that counts, or the start_ts of a lock.
+	TS mvcc.TS `json:"ts"`
+}
+
+// Found tells whether the span has a row.
+func (e Edges) Found() bool { return e.First.Key != nil }
+
+// Append adds the edges of a later part of the span.
+func (e *Edges) Append(later Edges) {
+	if e.Unsure = e.Unsure || later.Unsure; !later.Found() {
+		return
+	}
+	if e.Last = later.Last; !e.Found() {
+		e.First = later.First
+	}
+}

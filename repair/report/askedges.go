@@ -1,0 +1,52 @@
+package report
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+var _ = Define(plan.AskEdges, (*collector).edges)
+
+func (c *collector) edges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
+	err := c.afterLogs(q.Logs, func(unapplied []plan.Span) error {
+		for _, s := range q.Spans {
+			e, err := c.s.Edges(ctx, s, q.Seek, q.Committed)
+			if err != nil {
+				return err
+			}
+			for _, u := range unapplied {
+				e.Unsure = e.Unsure || plan.Overlaps(s.Start, s.End, u.Start, u.End)
+			}
+			a.Edges = append(a.Edges, e)
+		}
+		return nil
+	})
+	return a, err
+}
+
+// afterLogs calls read while the store's view has some log entries applied. unapplied are the
+// ranges of the regions whose entries could not all be applied.
+func (c *collector) afterLogs(logs []plan.KeptLog,
+	read func(unapplied []plan.Span) error) (err error) {
+	if len(logs) == 0 {
+		return read(nil)
+	}
+	rollBack := c.s.Savepoint()
+	defer func() { err = cmp.Or(err, rollBack()) }()
+	var unapplied []plan.Span
+	for _, l := range logs {
+		r, _ := c.s.Region(l.RegionID)
+		_, reason, err := replay.ApplyPlanned(c.s, r, &l.ApplyLog)
+		if err != nil && !base.Unreadable(err) {
+			return err
+		}
+		if d := r.State.Region; err != nil || reason != "" {
+			unapplied = append(unapplied, plan.Span{Start: d.StartKey, End: d.EndKey})
+		}
+	}
+	return read(unapplied)
+}

@@ -1,0 +1,102 @@
+package scan
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Edges returns the first and the last transactional row of a span, whatever the regions are.
+// committed has the sorted start_ts of the locks that count. Damage makes the result unsure.
+func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
+	committed []mvcc.TS) (plan.Edges, error) {
+	lower, upper := Bounds(span)
+	f := edgeFinder{Seek: seek, committed: committed, upper: upper,
+		c: s.NewCursor(ctx, Selection{Lower: lower, Upper: upper})}
+	var e plan.Edges
+	if f.from(lower) {
+		if e.First = f.edge; !seek.OnlyFirst {
+			f.last()
+			e.Last = f.edge
+		}
+	}
+	err := f.c.Close()
+	if e.Unsure = f.undecodable; base.Unreadable(err) {
+		e.Unsure, err = true, nil
+	}
+	return e, err
+}
+
+// edgeFinder has the highest row that it has found so far.
+type edgeFinder struct {
+	plan.Seek
+	committed []mvcc.TS
+	c         *Cursor
+
+	key         []byte // of edge, in the database
+	edge        plan.Edge
+	upper       []byte // no row counts from here on
+	undecodable bool
+}
+
+// from goes to the first row that counts from a database key on. It returns false without one.
+func (f *edgeFinder) from(key []byte) bool {
+	if bytes.Compare(key, f.upper) >= 0 {
+		return false
+	}
+	for f.c.Jump(key); f.c.nextBelow(f.upper); {
+		if ts, ok := f.counts(&f.c.Row); ok {
+			user, err := mvcc.UserKey(f.c.Key)
+			if err == nil {
+				f.key, f.edge = bytes.Clone(f.c.Key), plan.Edge{Key: bytes.Clone(user), TS: ts}
+				return true
+			}
+			f.undecodable = true
+		}
+	}
+	f.upper = key
+	return false
+}
+
+// last goes to the last row. SSTs are read forward only, so it bisects one byte of the key after
+// the other: no encoded key is a prefix of another. It passes each row at most once.
+func (f *edgeFinder) last() {
+	for i := 0; i < len(f.key); i++ {
+		for high := 0xFF; int(f.key[i]) < high; {
+			mid := (int(f.key[i]) + high + 1) / 2
+			if !f.from(append(f.key[:i:i], byte(mid))) {
+				high = mid - 1
+			}
+		}
+	}
+}
+
+// counts tells whether a row counts, and since when.
+func (f *edgeFinder) counts(x *Row) (mvcc.TS, bool) {
+	if raw := x.Lock(); raw != nil {
+		locks, _, err := mvcc.ParseLocks(raw)
+		f.undecodable = f.undecodable || err != nil
+		for _, l := range locks {
+			_, committed := slices.BinarySearch(f.committed, l.StartTS)
+			if (committed || f.At == mvcc.MaxTS) &&
+				(l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete) {
+				return l.StartTS, f.Deleted || l.Type == mvcc.LockPut
+			}
+		}
+	}
+	versions := x.Versions
+	w, commit, visible, err := mvcc.Visible(f.At, func() (mvcc.TS, []byte, bool) {
+		if len(versions) == 0 {
+			return 0, nil, false
+		}
+		v := versions[0]
+		versions = versions[1:]
+		return v.TS, v.Value, true
+	})
+	f.undecodable = f.undecodable || err != nil
+	return commit, err == nil && (visible || f.Deleted && w.Type != 0)
+}
