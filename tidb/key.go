@@ -29,6 +29,16 @@ func DatabaseRange() (lower, upper []byte) { return []byte("mDBs"), []byte("mDBt
 // TableRange holds the keys of all tables, and counters between them.
 func TableRange() (lower, upper []byte) { return []byte("mDB:"), []byte("mDB;") }
 
+// GlobalIDRange holds one key, NextGlobalID. Its value is the last id that TiDB has given to a
+// database, a table, a partition or a job, as decimal text.
+func GlobalIDRange() (lower, upper []byte) {
+	key := func(kind uint64) []byte {
+		return binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte("NextGlobalID")),
+			kind)
+	}
+	return key('s'), key('s' + 1)
+}
+
 // DatabaseKey reads the id of a database from the user key of its schema.
 func DatabaseKey(user []byte) (id int64, ok bool) {
 	name, field := hashKey(user)

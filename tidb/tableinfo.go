@@ -38,6 +38,7 @@ type TableInfo struct {
 	TTL             *TTL                    `json:"ttl_info"`
 	Policy          *PolicyRef              `json:"policy_ref_info"`
 	TiFlash         *struct{ Count uint64 } `json:"tiflash_replica"`
+	MaxIndexID      int64                   `json:"max_idx_id"` // the last id that an index has got
 }
 
 // Public is the state of what clients see. Other states belong to schema changes that run.
@@ -161,6 +162,9 @@ type Partitioning struct {
 	Enable      bool         `json:"enable"`
 	Num         uint64       `json:"num"`
 	Definitions []Definition `json:"definitions"`
+	// Adding and Dropping are partitions that a running DDL job adds and drops.
+	Adding   []Definition `json:"adding_definitions"`
+	Dropping []Definition `json:"dropping_definitions"`
 }
 
 // Definition is one partition.
@@ -341,6 +345,26 @@ func (t *TableInfo) Only(fits func(id int64) bool) bool {
 // HasRows tells whether rows of the table are stored in TiKV.
 func (t *TableInfo) HasRows() bool {
 	return t.View == nil && t.Sequence == nil && t.Temporary == 0
+}
+
+// Changing tells whether the table, a column, an index or a partition is not public.
+func (t *TableInfo) Changing() bool {
+	return t.State != Public ||
+		slices.ContainsFunc(t.Columns, func(c *Column) bool { return c.State != Public }) ||
+		slices.ContainsFunc(t.Indexes, func(x *Index) bool { return x.State != Public }) ||
+		t.Partition != nil && len(t.Partition.Adding)+len(t.Partition.Dropping) > 0
+}
+
+// Sparse tells whether a row may have no entry of an index in TiKV. That holds for a clustered
+// primary key, a partial index, an index of an array, and an index that TiFlash keeps.
+func (t *TableInfo) Sparse(x *Index) bool {
+	for _, c := range x.Columns {
+		if t.Columns[c.Offset].Type.Array {
+			return true
+		}
+	}
+	return x.Primary && t.IsCommonHandle || x.Condition != "" || x.Vector != nil ||
+		x.FullText != nil || x.Inverted != nil
 }
 
 // Primary returns the primary index; nil if there is none, or if the key is one integer column.

@@ -49,6 +49,7 @@ type planner struct {
 	ev      *answered
 	ends    ends
 	commits map[string][]plan.LockCommit // by the start key of their piece
+	schemas map[mvcc.TS]*plan.Schema     // see schemaAt
 
 	// judge
 	pendingReplicas map[uint64]map[uint64]bool // region → stores on which a split will create it
@@ -165,6 +166,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		usedElsewhere:   map[*plan.PeerReport]bool{},
 		rests:           map[*plan.PeerReport]*rest{},
 		forgetful:       map[uint64]bool{},
+		schemas:         map[mvcc.TS]*plan.Schema{},
 		commits:         map[string][]plan.LockCommit{},
 		output: output{actions: map[uint64][]plan.Action{}, oldReplicas: map[uint64][]uint64{},
 			stale:        map[string]bool{},

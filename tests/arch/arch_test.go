@@ -59,7 +59,7 @@ var mayImport = map[string][]string{
 	"export":         {"cluster", "scan", "plan", "engine", "tidb", "mvcc", "raftstate"},
 	"scan":           {"plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"scan/masterkey": {"engine"},
-	"plan":           {"mvcc", "pdstate", "raftstate"},
+	"plan":           {"tidb", "mvcc", "pdstate", "raftstate"},
 	"plan/audit":     {"plan", "mvcc", "raftstate"},
 	"plan/cluster":   {"plan", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.

@@ -1,0 +1,89 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// schemaAt returns TiDB's schema as the kept replicas have it at a time. It returns nil if the
+// cluster has no TiDB, or if an answer is missing; then the plan has the question. needed: the plan
+// is not final without the answer. It must run after transactions.
+func (pl *planner) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
+	if len(pl.in.Tables) == 0 {
+		return nil
+	}
+	if s := pl.schemas[at]; s != nil {
+		return s
+	}
+	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
+		userSpan(tidb.GlobalIDRange())}
+	parts, whole, answered := askKept(pl, plan.AskSchema, spans, needed, "TiDB's schema",
+		func(rows plan.KeptRows) plan.SchemaQuery { return plan.SchemaQuery{At: at, KeptRows: rows} })
+	if !answered {
+		return nil
+	}
+	s := plan.JoinSchemas(parts)
+	s.Partial = s.Partial || !whole
+	pl.schemas[at] = s
+	return s
+}
+
+// userSpan returns the span of a range of user keys.
+func userSpan(lower, upper []byte) plan.Span {
+	return plan.Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
+}
+
+// askKept asks each store about its kept replicas in some spans, and returns the answers. whole is
+// false if the result of the plan has other rows in the spans than these replicas show.
+func askKept[A, R any](pl *planner, kind plan.Kind[A, R], spans []plan.Span, needed bool,
+	reason string, query func(plan.KeptRows) A) (answers []*R, whole, answered bool) {
+	kept, whole := pl.keptRows(spans)
+	answered = true
+	for _, store := range slices.Sorted(maps.Keys(kept)) {
+		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
+		q.ID = fmt.Sprintf("%s-%d-%s", kind, store, plan.FingerprintOf(q.Argument))
+		if a := pl.Answer(q.ID, store); a != nil {
+			answers = append(answers, kind.Value(a))
+		} else {
+			pl.pose(q, needed)
+			answered = false
+		}
+	}
+	return answers, whole, answered
+}
+
+// keptRows divides spans among the stores whose replicas the plan keeps.
+func (pl *planner) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, whole bool) {
+	kept, whole = map[uint64]*plan.KeptRows{}, true
+	regions, logs := map[plan.RegionStore]bool{}, pl.newKeptLogs()
+	for _, s := range plan.Union(spans) {
+		for _, x := range pl.winnersOf(s.Start, s.End) {
+			if x.claim == nil || x.p.HasSnapshot() {
+				whole = false
+				continue
+			}
+			whole = whole && pl.gaps(x.p, pl.follow(x.p)) == ""
+			store := x.p.StoreID
+			if kept[store] == nil {
+				kept[store] = &plan.KeptRows{}
+			}
+			logs.add(x.p)
+			part, _ := s.Cut(x.start, x.end)
+			kept[store].Spans, kept[store].Logs = append(kept[store].Spans, part), logs.of[store]
+			regions[plan.RegionStore{Region: x.p.RegionID, Store: store}] = true
+		}
+	}
+	for _, l := range pl.in.Locks {
+		c := plan.FoundCommit{StartTS: l.StartTS, CommitTS: pl.ends.lockCommits[l.StartTS]}
+		if c.CommitTS != 0 && regions[plan.RegionStore{Region: l.RegionID, Store: l.StoreID}] &&
+			!slices.Contains(kept[l.StoreID].Commits, c) {
+			kept[l.StoreID].Commits = append(kept[l.StoreID].Commits, c)
+		}
+	}
+	return kept, whole
+}

@@ -1,0 +1,134 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// AskSchema asks a store for the part of TiDB's schema that its kept replicas have at a time.
+const AskSchema Kind[SchemaQuery, Schema] = "schema"
+
+// SchemaQuery names a time, and the keys of the schema that one store keeps.
+type SchemaQuery struct {
+	At mvcc.TS `json:"at_ts"`
+	KeptRows
+}
+
+// KeptRows names rows of one store, as a repair leaves them.
+type KeptRows struct {
+	Spans []Span `json:"spans"`
+	// Logs are applied to the store's view first, in this order.
+	Logs []KeptLog `json:"logs,omitempty"`
+	// Commits are transactions that have committed, and still have locks.
+	Commits []FoundCommit `json:"commits,omitempty"`
+}
+
+// Schema is TiDB's schema at one time, or the part of it that one store has.
+type Schema struct {
+	// NextGlobalID is the last id that TiDB has given out, in spite of its name; 0: not known.
+	NextGlobalID int64            `json:"next_global_id,omitempty"`
+	Databases    map[int64]string `json:"databases,omitempty"`
+	Tables       []SchemaTable    `json:"tables,omitempty"`
+	Counters     []Counter        `json:"counters,omitempty"`
+	// Partial: some keys of the schema are lost or cannot be read. Anything may be missing.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// SchemaTable is a table, a view or a sequence.
+type SchemaTable struct {
+	ID   int64  `json:"id"`
+	DBID int64  `json:"db_id"`
+	Name string `json:"name"`
+	// DB and Counters are set by JoinSchemas.
+	DB       string    `json:"-"`
+	Counters []Counter `json:"-"`
+
+	Public bool `json:"public,omitempty"`
+	// Changing: a DDL job has left the table or one of its parts in a state that is not public.
+	Changing bool `json:"changing,omitempty"`
+	// NoRows is true for a view, a sequence and a temporary table.
+	NoRows     bool              `json:"no_rows,omitempty"`
+	Sequence   bool              `json:"sequence,omitempty"`
+	Partitions []SchemaPartition `json:"partitions,omitempty"`
+	Indexes    []SchemaIndex     `json:"indexes,omitempty"`
+	MaxIndexID int64             `json:"max_index_id,omitempty"`
+}
+
+// SchemaPartition is a public partition. Its rows and its local indexes are under its id.
+type SchemaPartition struct {
+	ID   int64  `json:"id"`
+	Name string `json:"name"`
+}
+
+// SchemaIndex is an index.
+type SchemaIndex struct {
+	ID     int64  `json:"id"`
+	Name   string `json:"name"`
+	Public bool   `json:"public,omitempty"`
+	Global bool   `json:"global,omitempty"` // its entries are under the id of the table
+	// Sparse: a row need not have an entry in TiKV. See tidb.TableInfo.Sparse.
+	Sparse bool `json:"sparse,omitempty"`
+}
+
+// Counter is the last number that TiDB has reserved for a table. See tidb.CounterKey.
+type Counter struct {
+	Kind    string `json:"counter"`
+	DBID    int64  `json:"db_id"` // a table that was moved has its counters in its first database
+	TableID int64  `json:"table_id"`
+	Value   int64  `json:"value"`
+}
+
+// FullName returns the name with that of the database.
+func (t *SchemaTable) FullName() string { return t.DB + "." + t.Name }
+
+// RowIDs returns the ids under which the rows of the table are stored.
+func (t *SchemaTable) RowIDs() (ids []int64) {
+	for _, p := range t.Partitions {
+		ids = append(ids, p.ID)
+	}
+	if len(ids) == 0 && !t.NoRows {
+		return []int64{t.ID}
+	}
+	return ids
+}
+
+// Table returns the table with an id, of a result of JoinSchemas; nil if there is none.
+func (s *Schema) Table(id int64) *SchemaTable {
+	i, ok := slices.BinarySearchFunc(s.Tables, id,
+		func(t SchemaTable, id int64) int { return cmp.Compare(t.ID, id) })
+	if !ok {
+		return nil
+	}
+	return &s.Tables[i]
+}
+
+// JoinSchemas returns the schema of which the stores have these parts. Its tables are sorted by id,
+// and have their counters. It leaves out the tables of databases that do not exist.
+func JoinSchemas(parts []*Schema) *Schema {
+	s := &Schema{Databases: map[int64]string{}}
+	for _, p := range parts {
+		s.NextGlobalID, s.Partial = max(s.NextGlobalID, p.NextGlobalID), s.Partial || p.Partial
+		for id, name := range p.Databases {
+			s.Databases[id] = name
+		}
+	}
+	for _, p := range parts {
+		for _, t := range p.Tables {
+			var exists bool
+			if t.DB, exists = s.Databases[t.DBID]; exists {
+				s.Tables = append(s.Tables, t)
+			}
+		}
+	}
+	slices.SortStableFunc(s.Tables, func(a, b SchemaTable) int { return cmp.Compare(a.ID, b.ID) })
+	for _, p := range parts {
+		for _, c := range p.Counters {
+			if t := s.Table(c.TableID); t != nil {
+				t.Counters = append(t.Counters, c)
+			}
+		}
+	}
+	return s
+}

@@ -1,0 +1,73 @@
+package report
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+var _ = Define(plan.AskSchema, (*collector).schemaAt)
+
+func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Schema, err error) {
+	s.Databases = map[int64]string{}
+	s.Partial, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+		value, err := r.at(q.At)
+		if err == nil && value != nil && addToSchema(&s, r.user, value) != nil {
+			return errUnread
+		}
+		return err
+	})
+	return s, err
+}
+
+// addToSchema adds one key of the schema. It fails if the value does not decode.
+func addToSchema(s *plan.Schema, key, value []byte) (err error) {
+	if id, ok := tidb.DatabaseKey(key); ok {
+		db, err := tidb.ParseDatabase(value)
+		if err == nil {
+			s.Databases[id] = db.Name
+		}
+		return err
+	}
+	if db, _, ok := tidb.TableKey(key); ok {
+		t, err := schemaTable(db, value)
+		if err == nil {
+			s.Tables = append(s.Tables, t)
+		}
+		return err
+	}
+	if kind, db, id, ok := tidb.CounterKey(key); ok {
+		n, err := strconv.ParseInt(string(value), 10, 64)
+		if err == nil {
+			s.Counters = append(s.Counters, plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n})
+		}
+		return err
+	}
+	if globalID, _ := tidb.GlobalIDRange(); bytes.Equal(key, globalID) {
+		s.NextGlobalID, err = strconv.ParseInt(string(value), 10, 64)
+	}
+	return err
+}
+
+func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
+	info, err := tidb.ParseTableInfo(value)
+	if err != nil {
+		return plan.SchemaTable{}, err
+	}
+	t := plan.SchemaTable{ID: info.ID, DBID: db, Name: string(info.Name),
+		Public: info.State == tidb.Public, Changing: info.Changing(), NoRows: !info.HasRows(),
+		Sequence: info.Sequence != nil, MaxIndexID: info.MaxIndexID}
+	if info.Partition != nil && info.Partition.Enable {
+		for _, p := range info.Partition.Definitions {
+			t.Partitions = append(t.Partitions, plan.SchemaPartition{ID: p.ID, Name: string(p.Name)})
+		}
+	}
+	for _, x := range info.Indexes {
+		t.Indexes = append(t.Indexes, plan.SchemaIndex{ID: x.ID, Name: string(x.Name),
+			Public: x.State == tidb.Public, Global: x.Global, Sparse: info.Sparse(x)})
+	}
+	return t, nil
+}

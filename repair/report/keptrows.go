@@ -1,0 +1,123 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// keptRow is a key with its committed puts and deletes, the newest first.
+type keptRow struct {
+	user     []byte
+	versions []version
+	cursor   *scan.Cursor
+}
+
+type version struct {
+	commit mvcc.TS
+	mvcc.Write
+}
+
+// errUnread is the error of a row whose value is missing, or does not decode.
+var errUnread = errors.New("the row cannot be read")
+
+// at returns the value that the row has at a time; nil if it has none.
+func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
+	i := slices.IndexFunc(r.versions, func(v version) bool { return v.commit <= ts })
+	if i < 0 {
+		return nil, nil
+	}
+	return r.value(r.versions[i])
+}
+
+// value returns the value of a version; nil for a delete. It is valid until the next call.
+func (r *keptRow) value(v version) ([]byte, error) {
+	if !v.NeedsDefault() {
+		return v.ShortValue, nil
+	}
+	value, found, err := r.cursor.Value(v.StartTS)
+	if err == nil && !found {
+		err = errUnread
+	}
+	return value, err
+}
+
+// eachKept calls fn for rows as the repair leaves them: with the unapplied entries, and with the
+// locks of committed transactions as versions. partial is true if damage or errUnread hides a row.
+func (c *collector) eachKept(ctx context.Context, q plan.KeptRows,
+	fn func(*keptRow) error) (partial bool, _ error) {
+	readable := func(err error) error {
+		if base.Unreadable(err) || errors.Is(err, errUnread) {
+			partial = true
+			return nil
+		}
+		return err
+	}
+	err := c.afterLogs(q.Logs, func(unapplied []plan.Span) error {
+		partial = len(unapplied) > 0
+		evidence, err := c.s.Evidence()
+		if err != nil {
+			return err
+		}
+		defer evidence.Close()
+		judge := txn.NewJudge(mvcc.MaxTS, struct {
+			*scan.Evidence
+			*scan.Commits
+		}{evidence, scan.NewCommits(c.s, mvcc.MaxTS)})
+		for i := 0; i < len(q.Spans) && err == nil; i++ {
+			lower, upper := scan.Bounds(q.Spans[i])
+			cursor := c.s.NewCursor(ctx, scan.Selection{Lower: lower, Upper: upper})
+			for err == nil && cursor.Next() {
+				row := &keptRow{cursor: cursor}
+				if err = row.read(q.Commits, judge); err == nil {
+					err = fn(row)
+				}
+				err = readable(err)
+			}
+			err = cmp.Or(err, readable(cursor.Close()))
+		}
+		return err
+	})
+	err = readable(err)
+	return partial, err
+}
+
+// read takes the current row of the cursor. commits and judge know which locks have committed.
+func (r *keptRow) read(commits []plan.FoundCommit, judge *txn.Judge) (err error) {
+	if r.user, err = mvcc.UserKey(r.cursor.Key); err != nil {
+		return errUnread
+	}
+	add := func(commit mvcc.TS, w mvcc.Write) {
+		if w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete {
+			r.versions = append(r.versions, version{commit, w})
+		}
+	}
+	if l, err := mvcc.ParseLock(r.cursor.Lock()); err == nil && !l.Pessimistic() {
+		var v txn.Verdict
+		if i := slices.IndexFunc(commits,
+			func(c plan.FoundCommit) bool { return c.StartTS == l.StartTS }); i >= 0 {
+			v.CommitTS = commits[i].CommitTS
+		} else if v, err = judge.Verdict(txn.KeyOf(l)); err != nil &&
+			!errors.Is(err, txn.ErrHidden) {
+			return err
+		}
+		if v.CommitTS != 0 {
+			add(v.CommitTS, l.CommitRecord(v.CommitTS))
+		}
+	}
+	for _, record := range r.cursor.Versions {
+		w, err := mvcc.ParseWrite(record.Value)
+		if err != nil || !record.Stamped {
+			return errUnread
+		}
+		add(record.TS, w)
+	}
+	return nil
+}
