@@ -149,6 +149,9 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		if err := r.wait(ctx, r.admitted(s.Stores)); err != nil {
 			return err
 		}
+		if err := r.awaitClients(ctx); err != nil {
+			return err
+		}
 		if r.Launcher == nil {
 			r.Say("PD is ready. Start TiKV now on %s", text.Stores(s.Stores))
 		} else if err := r.Launcher.TiKV(ctx); err != nil {
@@ -158,6 +161,8 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 			r.Say("careful: %s", w)
 		}
 		return r.wait(ctx, r.leaders())
+	case restart.KindStartClients:
+		return r.startClients(ctx, s)
 	case restart.KindReplace:
 		if err := r.wait(ctx, r.replace(s)); err != nil {
 			return err

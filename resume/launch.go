@@ -22,9 +22,12 @@ type Launcher struct {
 	Choose func(restart.Revival) (dir, url string, err error)
 	// Stores counts the stores of the cluster, also those that stay stopped.
 	Stores int
-	// PD does that revival, and starts the members of PD. TiKV starts the stores. Some may run
-	// already.
-	PD, TiKV func(context.Context) error
+	// PD does that revival, and starts the members of PD. TiKV starts the stores, and TiDB its
+	// servers; TiDB is nil if there are none. Some may run already.
+	PD, TiKV, TiDB func(context.Context) error
+	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
+	StopClients func(context.Context) error
+	Clients     []string
 }
 
 // probeFor is how long a running PD may take to answer.
@@ -124,7 +127,8 @@ func (r *run) refuseLost(in restart.Input) error {
 	return nil
 }
 
-// confirm asks whether to go on, and then starts all members of PD.
+// confirm asks whether to go on, and then stops the clients and starts all members of PD. Each
+// run before the start of TiKV stops the clients, because they may have started since the last one.
 func (r *run) confirm(ctx context.Context) error {
 	if r.confirmed {
 		return nil
@@ -135,8 +139,13 @@ func (r *run) confirm(ctx context.Context) error {
 	case !ok:
 		return &base.Error{Class: base.ErrDeclined, Op: "resume",
 			Reason: "you did not answer yes; nothing was sent"}
-	case r.Launcher != nil:
-		return r.Launcher.PD(ctx)
+	case r.Launcher == nil:
+		return nil
 	}
-	return nil
+	if r.m == nil || r.m.Done <= startOf(r.m.Steps) {
+		if err := r.Launcher.StopClients(ctx); err != nil {
+			return err
+		}
+	}
+	return r.Launcher.PD(ctx)
 }

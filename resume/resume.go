@@ -134,6 +134,9 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
+	if r.m.Finished == "" {
+		r.m.Steps = restart.WithStartOfTiDB(r.m.Steps, r.m.Done, r.Launcher != nil)
+	}
 	r.res.Steps = r.m.Steps
 	var later []restart.Step
 	for _, s := range r.m.Steps {

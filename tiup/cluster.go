@@ -26,14 +26,18 @@ type Role string
 
 // The roles that a repair concerns.
 const (
-	PD         Role = "pd"
-	TSO        Role = "tso"
-	Scheduling Role = "scheduling"
-	TiKV       Role = "tikv"
-	TiDB       Role = "tidb"
-	TiFlash    Role = "tiflash"
-	CDC        Role = "cdc"
-	KVCDC      Role = "tikv-cdc"
+	PD          Role = "pd"
+	TSO         Role = "tso"
+	Scheduling  Role = "scheduling"
+	TiKV        Role = "tikv"
+	TiDB        Role = "tidb"
+	TiFlash     Role = "tiflash"
+	CDC         Role = "cdc"
+	KVCDC       Role = "tikv-cdc"
+	Pump        Role = "pump"
+	Drainer     Role = "drainer"
+	SparkMaster Role = "tispark-master"
+	SparkWorker Role = "tispark-worker"
 )
 
 // Cluster is one cluster of tiup.
@@ -161,14 +165,18 @@ type meta struct {
 			TLS         bool   `yaml:"enable_tls"`
 			SystemdMode string `yaml:"systemd_mode"`
 		}
-		PD         []instance `yaml:"pd_servers"`
-		TSO        []instance `yaml:"tso_servers"`
-		Scheduling []instance `yaml:"scheduling_servers"`
-		TiKV       []instance `yaml:"tikv_servers"`
-		TiDB       []instance `yaml:"tidb_servers"`
-		TiFlash    []instance `yaml:"tiflash_servers"`
-		CDC        []instance `yaml:"cdc_servers"`
-		KVCDC      []instance `yaml:"kvcdc_servers"`
+		PD          []instance `yaml:"pd_servers"`
+		TSO         []instance `yaml:"tso_servers"`
+		Scheduling  []instance `yaml:"scheduling_servers"`
+		TiKV        []instance `yaml:"tikv_servers"`
+		TiDB        []instance `yaml:"tidb_servers"`
+		TiFlash     []instance `yaml:"tiflash_servers"`
+		CDC         []instance `yaml:"cdc_servers"`
+		KVCDC       []instance `yaml:"kvcdc_servers"`
+		Pump        []instance `yaml:"pump_servers"`
+		Drainer     []instance `yaml:"drainer_servers"`
+		SparkMaster []instance `yaml:"tispark_masters"`
+		SparkWorker []instance `yaml:"tispark_workers"`
 	}
 }
 
@@ -233,7 +241,8 @@ func (m *meta) nodes() (all Nodes, err error) {
 		instances []instance
 	}{{PD, 2379, t.PD}, {TSO, 3379, t.TSO}, {Scheduling, 3379, t.Scheduling}, {TiKV, 20160, t.TiKV},
 		{TiDB, 4000, t.TiDB}, {TiFlash, 9000, t.TiFlash}, {CDC, 8300, t.CDC},
-		{KVCDC, 8600, t.KVCDC}} {
+		{KVCDC, 8600, t.KVCDC}, {Pump, 8250, t.Pump}, {Drainer, 8249, t.Drainer},
+		{SparkMaster, 7077, t.SparkMaster}, {SparkWorker, 7078, t.SparkWorker}} {
 		for _, i := range group.instances {
 			n := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
 			if remote.Parse(n.Data.String()) != n.Data || !n.Data.Remote() {

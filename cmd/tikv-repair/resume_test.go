@@ -200,7 +200,7 @@ func TestResume(t *testing.T) {
 			}
 			status, out := runApp(t, args...)
 			if status != 0 ||
-				!strings.Contains(out, "Left for you:\n1. Restart all TiDB servers") ||
+				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.HasSuffix(out, "than before for max-replicas. To restore them later:\n"+
 					"  curl -X POST "+pd.URL+"/pd/api/v1/config/replicate "+
 					`-d '{"max-replicas":3}'`+"\n") {

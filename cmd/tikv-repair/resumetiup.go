@@ -15,15 +15,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
-// resumeWithTiup is resume, and starts PD, TiKV and TiDB at the right moments.
+// resumeWithTiup is resume. It also stops the clients, and starts PD, TiKV and TiDB.
 func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
 	error) {
 	t, pd := a.tiup, a.newTiupPD(ctx)
 	t.resumeDefaults(&o)
 	o.Dirs = slices.DeleteFunc(o.Dirs,
 		func(dir string) bool { return len(t.Nodes.Of(tiup.PD).Named(dir)) > 0 })
-	stores, tidb := t.left(tiup.TiKV), t.left(tiup.TiDB)
-	// TiDB that has run through the repair keeps an old schema.
+	stores, tidb := t.left(tiup.TiKV), t.left(earlyClients...)
+	stop := t.Stop(t.left(clients...))
+	// A TiDB runs already if a release has begun this resume.
 	startTiKV, startTiDB := t.Command("start", stores), t.Command("restart", tidb)
 	// The members of PD are known only after their directories are read.
 	startPD := func() tiup.Command {
@@ -40,22 +41,51 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			return c.Run(ctx)
 		}
 	}
+	// again is for the end of the run. An interrupted run may have failed to start TiDB.
+	again := t.Command("start", tidb)
 	o.Launcher = &resume.Launcher{Stopped: pd.stopped, Choose: pd.choose,
-		Stores: len(t.Nodes.Of(tiup.TiKV)), TiKV: run(startTiKV),
+		Stores: len(t.Nodes.Of(tiup.TiKV)), TiKV: run(startTiKV), Clients: t.left(clients...).IDs(),
+		StopClients: func(ctx context.Context) error {
+			for _, c := range stop {
+				if err := run(c)(ctx); err != nil && ctx.Err() == nil {
+					return advise(err, advice.Say("TiKV must not start while clients run. Make "+
+						"this line work; only if a host is off, add: `--without HOST`"))
+				} else if err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+		TiDB: func(ctx context.Context) error { // the replicas must not wait for a TiDB that fails
+			err := run(startTiDB)(ctx)
+			if again = nil; err == nil || ctx.Err() != nil {
+				return err
+			}
+			again = startTiDB
+			a.Warn("TiDB has not started: %s. resume tries again at its end", base.Reason(err))
+			return nil
+		},
 		PD: func(ctx context.Context) error {
 			if err := pd.revive(ctx); err != nil {
 				return err
 			}
 			return run(startPD())(ctx)
 		}}
+	if len(tidb) == 0 {
+		o.Launcher.TiDB = nil
+	}
 	preview := o.Preview
 	o.Preview = func(steps []restart.Step) {
-		if preview(steps); !restart.Has(steps, restart.KindStart) {
+		preview(steps)
+		all := []tiup.Command{startPD(), startTiDB, enable()}
+		if restart.Has(steps, restart.KindStart) {
+			all = slices.Concat(stop, slices.Insert(all, 1, startTiKV))
+		} else if !restart.Has(steps, restart.KindStartClients) {
 			return
 		}
 		var d console.Doc
-		lines := d.Section("resume starts the servers with these lines, each at its moment:")
-		for _, c := range []tiup.Command{startPD(), startTiKV, startTiDB, enable()} {
+		lines := d.Section("resume runs these lines, each at its moment:")
+		for _, c := range all {
 			if c != nil {
 				lines.Verbatim(c.String())
 			}
@@ -67,11 +97,8 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 	if err != nil || res.State != resume.StateDone {
 		return res, err
 	}
-	if len(tidb) > 0 && len(tidb) == len(t.Nodes.Of(tiup.TiDB)) {
-		res.Left = slices.DeleteFunc(res.Left, restart.RestartsTiDB)
-	}
 	// TiKV serves, so a second resume has nothing to do. The operator gets the lines that fail.
-	for _, c := range []tiup.Command{startTiDB, enable()} {
+	for _, c := range []tiup.Command{again, enable()} {
 		if err := run(c)(ctx); err != nil {
 			res.Left = append(res.Left, restart.Step{What: "Run this line again, without hosts " +
 				"that are lost", Why: base.Reason(err), Commands: []string{c.String()}})
@@ -85,8 +112,13 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 
 // afterResume returns the steps with tiup that resume leaves to the operator.
 func (t *tiupRun) afterResume() (steps []restart.Step) {
-	if rest := t.left(tiup.TiFlash, tiup.CDC, tiup.KVCDC); len(rest) > 0 {
-		steps = append(steps, restart.Step{What: "After the steps above, start TiFlash and TiCDC",
+	if out := t.Nodes.Of(clients...).Without(t.left(clients...)); len(out) > 0 {
+		steps = append(steps, restart.Step{
+			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
+			Why:  "resume has left them out, so they may have their state from before the repair"})
+	}
+	if rest := t.left(lateClients...); len(rest) > 0 {
+		steps = append(steps, restart.Step{What: "After the steps above, start the other clients",
 			Commands: []string{t.Command("start", rest).String(),
 				t.Command("enable", rest).String()}})
 	}
@@ -128,7 +160,11 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 	if in.PDUnseen = false; in.Revival() != nil { // resume chooses the member, and asks
 		in.ReviveAt = "one member"
 	}
+	what := "stops the clients, and starts PD, TiKV and TiDB"
+	if len(a.tiup.left(tiup.TiDB)) == 0 {
+		what = "starts PD and TiKV"
+	}
 	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
-		What: "Bring the cluster back. This starts PD, TiKV and TiDB through tiup",
+		What: "Bring the cluster back. This " + what + " through tiup",
 		Run:  advice.Say("`resume %D`", a.tiup.left(tiup.TiKV).Dirs())}))
 }

@@ -385,8 +385,15 @@ func (a *app) refuseUnits(cmd *cobra.Command, nodes tiup.Nodes) error {
 	return nil
 }
 
-// clients are the roles that read or write the data of TiKV.
-var clients = []tiup.Role{tiup.TiDB, tiup.TiFlash, tiup.CDC, tiup.KVCDC}
+var (
+	// earlyClients start as soon as TiKV serves. A TiDB that writes a binlog needs Pump.
+	earlyClients = []tiup.Role{tiup.Pump, tiup.TiDB}
+	// lateClients have copies or jobs from before the repair, so the operator starts them.
+	lateClients = []tiup.Role{tiup.TiFlash, tiup.CDC, tiup.KVCDC, tiup.Drainer, tiup.SparkMaster,
+		tiup.SparkWorker}
+	// clients are the roles that read or write the data of TiKV. TiProxy reaches only TiDB.
+	clients = slices.Concat(earlyClients, lateClients)
+)
 
 // servers are the roles that make up PD, and TiKV.
 var servers = []tiup.Role{tiup.PD, tiup.TSO, tiup.Scheduling, tiup.TiKV}

@@ -116,7 +116,7 @@ func TestTiupFromStopToService(t *testing.T) {
 	recorded := pd.answers[members][1:] // the first says that PD is starting
 	var before int
 	pd.asked = func() {
-		if pd.answers[members] = recorded; p.ran() == "" {
+		if pd.answers[members] = recorded; !strings.Contains(p.ran(), "start") {
 			pd.answers[members] = []exchange{{Status: 503}}
 		}
 		if !strings.Contains(p.ran(), "h1:1") {
@@ -132,7 +132,9 @@ func TestTiupFromStopToService(t *testing.T) {
 	// h2 answers, and still has its old data.
 	p.want(0, "resume", "all regions have a leader",
 		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000")
-	if want := `cluster start prod -y -N h1:2379
+	if want := `cluster stop prod -y -N h1:4000
+cluster disable prod -y -N h1:4000
+cluster start prod -y -N h1:2379
 cluster start prod -y -N h1:1,h1:2
 cluster restart prod -y -N h1:4000
 cluster enable prod -y -N h1:2379,h1:1,h1:2,h1:4000

@@ -71,6 +71,8 @@ type AfterRepair struct {
 	// TableNames are the names of Tables in SQL. Some may be unknown.
 	TableNames map[int64]string `json:"table_names,omitempty"`
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
+	// NoTiDB: the stores show that the cluster has no TiDB.
+	NoTiDB bool `json:"no_tidb,omitempty"`
 }
 
 // Steps lists the steps until the cluster serves again, in this order (docs/formats/pd-data.md
@@ -86,6 +88,7 @@ func Steps(in Input) []Step {
 		s.discard()
 		return s.steps
 	}
+	s.stopClients()
 	if in.Live == nil {
 		s.look()
 		if s.route == PDRouteUnseen {
@@ -109,6 +112,7 @@ func Steps(in Input) []Step {
 	s.clusterVersion()
 	s.refuseLostStores()
 	s.startTiKV()
+	s.startClients()
 	s.acceptAnyLabels()
 	s.completeReplicas()
 	s.removePeers()

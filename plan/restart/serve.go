@@ -30,9 +30,9 @@ func (s *restart) startTiKV() {
 	// A PD that knows no region has no holes either.
 	step.Done = s.get("regions/count") + " shows more than 0. After that, " +
 		s.get("regions/range-holes") + " shows []"
-	if r := s.in.Repair; r != nil && r.mayLose() {
-		step.Warnings = []string{"keep TiDB, TiCDC and TiFlash stopped, and stop log backups " +
-			"(br log stop): they would go on from a state that no longer exists"}
+	if r := s.in.Repair; r != nil && r.mayLose() && !r.NoTiDB {
+		step.Warnings = []string{"stop log backups (br log stop): they would go on from a state " +
+			"that no longer exists"}
 	}
 	s.add(step)
 }
@@ -111,21 +111,13 @@ func (s *restart) removePeers() {
 	s.add(step)
 }
 
-var restartTiDB = Step{Kind: KindAfter, What: "Restart all TiDB servers",
-	Why: "a TiDB server that ran through the repair keeps the old schema and old ranges of " +
-		"AUTO_INCREMENT in memory"}
-
-// RestartsTiDB tells whether a step is the restart of TiDB.
-func RestartsTiDB(s Step) bool { return s.What == restartTiDB.What }
-
 // checkData lists what people do when TiKV serves again after a repair.
 func (s *restart) checkData() {
 	r := s.in.Repair
-	if r == nil {
+	if r == nil || r.NoTiDB {
 		return
 	}
 	after := func(p Step) { p.Kind = KindAfter; s.add(p) }
-	s.add(restartTiDB)
 	if s.pd != nil && slices.ContainsFunc(s.pd.Stores, pdstate.Store.TiFlash) {
 		after(Step{What: "Remove all TiFlash replicas with ALTER TABLE … SET TIFLASH REPLICA 0. " +
 			"Empty the data directories of TiFlash, start it, and add the replicas again",

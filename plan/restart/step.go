@@ -41,6 +41,8 @@ type Kind string
 const (
 	// KindByHand is for people who do not use resume.
 	KindByHand Kind = "by-hand"
+	// KindStopClients is for people, or for tiup. KindStart waits until PD shows no clients.
+	KindStopClients Kind = "stop-clients"
 	// KindLeader waits until PD has elected a leader again.
 	KindLeader Kind = "leader"
 	// KindCancelScaleIn waits until PD accepts a store that it was removing.
@@ -55,6 +57,8 @@ const (
 	KindRules Kind = "rules"
 	// KindStart lets people start TiKV, and waits until every region has a leader.
 	KindStart Kind = "start"
+	// KindStartClients starts TiDB, or lets people start it.
+	KindStartClients Kind = "start-clients"
 	// KindComplete waits until every region has all replicas.
 	KindComplete Kind = "complete"
 	// KindReplace removes destroyed peers, and then waits like KindComplete.
@@ -76,6 +80,7 @@ func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 func Short(in Input, repaired ...string) []Step {
 	s := newRestart(in)
 	if s.route == PDRouteUnseen { // resume reads what it needs from the running PD
+		s.stopClients()
 		s.setConfigAside()
 		s.add(Step{What: "Start PD as usual, and no TiKV yet",
 			Warnings: []string{advice.Say("if all directories of PD are lost, make a new PD " +
@@ -97,16 +102,16 @@ func Short(in Input, repaired ...string) []Step {
 		certificates = append(certificates, advice.Arg{Text: flag})
 	}
 	resume[0].Command = slices.Insert(resume[0].Command, 1, certificates...)
-	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV, and waits " +
-		"until all regions serve", Commands: []string{resume.String()}, Run: resume}
+	step := Step{What: "Let tikv-repair prepare PD. It tells you when to start TiKV",
+		Commands: []string{resume.String()}, Run: resume}
+	if in.Repair != nil {
+		step.What += ", and when to start " + s.clients()
+	}
 	if ids := s.leaving(); len(ids) > 0 {
 		step.Warnings = []string{"a scale-in of " + text.Stores(ids) + " is under way, and PD " +
 			"would refuse TiKV there. resume ends the scale-in: wipe no store"}
 	}
 	s.add(step)
-	if in.Repair != nil {
-		s.add(restartTiDB)
-	}
 	return s.steps
 }
 

@@ -1,0 +1,70 @@
+package resume
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+// liveClients names the clients of TiKV that PD takes for running, and that this run has not
+// stopped. It names none if TiKV runs since an interrupted run: they may have started after it.
+func (r *run) liveClients(ctx context.Context) (names []string, err error) {
+	all, err := r.pd.Registered(ctx)
+	for _, c := range all {
+		if r.Launcher == nil || !slices.Contains(r.Launcher.Clients, c.Address) {
+			names = append(names, fmt.Sprintf("%s %q", c.Program, c.Address))
+		}
+	}
+	if err != nil || len(names)+len(r.m.TiFlash) == 0 {
+		return nil, err
+	}
+	stores, err := r.pd.Stores(ctx)
+	up := func(s api.Store) bool { return s.Reported && s.State == "Up" }
+	if len(among(stores, r.m.kept(), up)) == len(r.m.kept()) {
+		return nil, err
+	}
+	for _, id := range among(stores, r.m.TiFlash, up) {
+		names = append(names, fmt.Sprintf("TiFlash on store %d", id))
+	}
+	return names, err
+}
+
+// awaitClients waits until PD shows no client that would work with its state from before the
+// repair.
+func (r *run) awaitClients(ctx context.Context) error {
+	if !restart.Has(r.m.Steps, restart.KindStartClients) {
+		return nil
+	}
+	var live []string
+	explain := func() string {
+		names := strings.Join(live[:min(len(live), named)], ", ")
+		if len(live) > named {
+			names += fmt.Sprintf(" and %d more", len(live)-named)
+		}
+		return "PD shows " + names + ". Stop them, and keep them stopped. PD forgets a stopped " +
+			"client within a minute"
+	}
+	said := false
+	return r.wait(ctx, waiting{what: "waiting until the clients have stopped", unit: "clients",
+		explain: explain,
+		check: func(ctx context.Context) (left int, err error) {
+			if live, err = r.liveClients(ctx); len(live) > 0 && !said {
+				r.Say("TiKV must not start yet: %s", explain())
+				said = true
+			}
+			return len(live), err
+		}})
+}
+
+// startClients starts TiDB, or tells people to.
+func (r *run) startClients(ctx context.Context, s restart.Step) error {
+	if r.Launcher != nil && r.Launcher.TiDB != nil {
+		return r.Launcher.TiDB(ctx)
+	}
+	r.Say("All keys have a leader. %s now: resume goes on with the replicas", s.What)
+	return nil
+}
