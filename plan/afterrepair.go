@@ -24,7 +24,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	const where = "the plan of the repair"
 	if a := p.AfterRepair; a != nil {
 		with := *a
-		with.RemovePeers = peerIDs(p, a.RemovePeers)
+		with.RemovePeers, with.Counters = peerIDs(p, a.RemovePeers), p.Counters
 		if len(in.Stores) > 0 && len(in.Stores) >= len(p.Stores) { // clean may have run since
 			with.MovedDirs = nil
 			for _, s := range in.Stores {

@@ -63,8 +63,10 @@ type Plan struct {
 	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
 	Losses *Losses `json:"losses,omitempty"`
 	// Consistency is nil in plans of older versions.
-	Consistency *Consistency   `json:"consistency,omitempty"`
-	Problems    []problem.JSON `json:"problems"` // sorted; accepted ones included
+	Consistency *Consistency `json:"consistency,omitempty"`
+	// Counters is nil if no counter of TiDB needs anything.
+	Counters *restart.Counters `json:"counters,omitempty"`
+	Problems []problem.JSON    `json:"problems"` // sorted; accepted ones included
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // AskSchema asks a store for the part of TiDB's schema that its kept replicas have at a time.
@@ -32,6 +33,8 @@ type Schema struct {
 	Databases    map[int64]string `json:"databases,omitempty"`
 	Tables       []SchemaTable    `json:"tables,omitempty"`
 	Counters     []Counter        `json:"counters,omitempty"`
+	// Written is the newest commit_ts of these keys.
+	Written mvcc.TS `json:"written_ts,omitempty"`
 	// Partial: some keys of the schema are lost or cannot be read. Anything may be missing.
 	Partial bool `json:"partial,omitempty"`
 }
@@ -54,6 +57,7 @@ type SchemaTable struct {
 	Partitions []SchemaPartition `json:"partitions,omitempty"`
 	Indexes    []SchemaIndex     `json:"indexes,omitempty"`
 	MaxIndexID int64             `json:"max_index_id,omitempty"`
+	AutoIDs    []tidb.AutoID     `json:"auto_ids,omitempty"`
 }
 
 // SchemaPartition is a public partition. Its rows and its local indexes are under its id.
@@ -110,6 +114,7 @@ func JoinSchemas(parts []*Schema) *Schema {
 	s := &Schema{Databases: map[int64]string{}}
 	for _, p := range parts {
 		s.NextGlobalID, s.Partial = max(s.NextGlobalID, p.NextGlobalID), s.Partial || p.Partial
+		s.Written = max(s.Written, p.Written)
 		for id, name := range p.Databases {
 			s.Databases[id] = name
 		}

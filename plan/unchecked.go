@@ -15,6 +15,7 @@ const (
 	CheckTransactions Check = "transactions"
 	CheckDeleted      Check = "deleted-rows"
 	CheckRewind       Check = "rewind"
+	CheckCounters     Check = "counters"
 	CheckOther        Check = "other"
 )
 
@@ -24,6 +25,7 @@ var checkTexts = map[Check]string{
 	CheckTransactions: "which transactions are torn, or have locks that clients cannot resolve",
 	CheckDeleted:      "whether the kept replicas have all rows that the plan deletes",
 	CheckRewind:       "which rows the rewind deletes; apply can still refuse a store",
+	CheckCounters:     "whether TiDB's counters are above the ids of all rows",
 	CheckOther:        "which rows and log entries the stores can give each other",
 }
 
@@ -36,7 +38,7 @@ var checks = map[string]Check{
 	string(AskKey): CheckTransactions, string(AskCommits): CheckTransactions,
 	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
 	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
-	AskPreview: CheckRewind,
+	AskPreview: CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
 }
 
 // OpenChecks returns the checks whose answers can still change an action or the loss statement.

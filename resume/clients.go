@@ -62,9 +62,14 @@ func (r *run) awaitClients(ctx context.Context) error {
 
 // startClients starts TiDB, or tells people to.
 func (r *run) startClients(ctx context.Context, s restart.Step) error {
-	if r.Launcher != nil && r.Launcher.TiDB != nil {
+	counters := slices.DeleteFunc(slices.Clone(r.m.Steps),
+		func(s restart.Step) bool { return s.Kind != restart.KindCounters })
+	if r.Launcher != nil && r.Launcher.TiDB != nil && len(counters) == 0 {
 		return r.Launcher.TiDB(ctx)
 	}
 	r.Say("All keys have a leader. %s now: resume goes on with the replicas", s.What)
+	if len(counters) > 0 {
+		r.Preview(counters)
+	}
 	return nil
 }

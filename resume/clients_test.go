@@ -1,8 +1,11 @@
 package resume
 
 import (
+	"context"
 	"slices"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
 func TestTiFlashIsAClientWhileItSendsHeartbeats(t *testing.T) {
@@ -20,6 +23,21 @@ func TestTiFlashIsAClientWhileItSendsHeartbeats(t *testing.T) {
 		f.stores, f.m.TiFlash = stores, []uint64{9}
 		if got, err := f.liveClients(t.Context()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %q, %v", stores, got, err)
+		}
+	}
+}
+
+func TestTiDBIsNotStartedOverCountersThatAreBehind(t *testing.T) {
+	for _, c := range []restart.Counters{{Behind: []restart.Counter{{SQL: "ALTER"}}},
+		{Unchecked: []restart.Counter{{Table: "d.s"}}}} {
+		f := newFake(t)
+		var shown []restart.Step
+		started := false
+		f.m.Steps, f.Preview = c.Steps(), func(s []restart.Step) { shown = s }
+		f.Launcher = &Launcher{TiDB: func(context.Context) error { started = true; return nil }}
+		err := f.startClients(t.Context(), restart.Step{})
+		if err != nil || started != c.Holds() || len(shown) != len(c.Behind) {
+			t.Errorf("%+v: started %t, shown %v, %v", c, started, shown, err)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 		if s.Discards {
 			s.Run = r.m.Discard
 		}
-		if s.Kind == restart.KindAfter {
+		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters {
 			r.res.Left = append(r.res.Left, s)
 		}
 	}

@@ -39,6 +39,9 @@ type TableInfo struct {
 	Policy          *PolicyRef              `json:"policy_ref_info"`
 	TiFlash         *struct{ Count uint64 } `json:"tiflash_replica"`
 	MaxIndexID      int64                   `json:"max_idx_id"` // the last id that an index has got
+
+	// MaxShardRowIDBits is the highest ShardRowIDBits that the table has had.
+	MaxShardRowIDBits uint64 `json:"max_shard_row_id_bits"`
 }
 
 // Public is the state of what clients see. Other states belong to schema changes that run.

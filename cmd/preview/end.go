@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -15,19 +16,22 @@ import (
 )
 
 // done begins the end of a repair. It says "verified" only if nothing speaks against the
-// transactions of the plan.
-func done(d *console.Doc, p *plan.Plan, seconds float64, what string) {
+// transactions and the counters.
+func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds float64,
+	what string) {
 	mark, word := console.OK, "Done and verified"
-	if p != nil && !p.Consistency.Holds() {
+	if !txns.Holds() || !ids.Holds() {
 		mark, word = console.Warning, "Done"
 	}
 	d.Verdict(mark, "%s in %.2f s: %s.", word, seconds, what)
 }
 
-// Transactions repeats the verdict of a plan on transactions when the stores have been written.
+// Transactions repeats the verdict of a plan on transactions when the stores have been written,
+// and adds the steps for TiDB's counters.
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.transactions(d, p, " before TiKV starts")
+	counters(d, p.Counters)
 	return d
 }
 
@@ -37,6 +41,7 @@ func (r Run) verdict(p *plan.Plan, shown bool) *console.Doc {
 	if r.Quiet || !shown {
 		r.transactions(d, p, "")
 	}
+	counters(d, p.Counters)
 	return d
 }
 
@@ -69,7 +74,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	if n := res.Coverage.Unread; n > 0 {
 		what += "; the rows of " + regions(n) + " were not compared"
 	}
-	done(d, p, res.Seconds, what)
+	done(d, p.Consistency, p.Counters, res.Seconds, what)
 	compared(d, res)
 	var loss console.Doc
 	fields(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool { return f.Name == Unlikely }))
@@ -113,7 +118,8 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	case res.DoneBefore:
 		nothing(d, "this plan was done on store %d before", res.StoreID)
 	default:
-		done(d, p, res.Seconds, fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
+		done(d, p.Consistency, p.Counters, res.Seconds,
+			fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
 	}
 	d.Append(r.Transactions(p))
 	undo(d, res, dir)
@@ -138,10 +144,12 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	case commit.StateUnchanged:
 		return nothing(d, "store %d needs no change", res.StoreID)
 	case commit.StateDryRun:
+		counters(d, res.Counters)
 		return dryRun(d)
 	}
-	done(d, nil, res.Seconds, fmt.Sprintf("%s has changed %s, %s written", r.Command, changed(res),
-		size(res.Written)))
+	done(d, nil, res.Counters, res.Seconds,
+		fmt.Sprintf("%s has changed %s, %s written", r.Command, changed(res), size(res.Written)))
+	counters(d, res.Counters)
 	undo(d, res, dir)
 	var replaced []uint64
 	for _, l := range res.Lines {

@@ -78,6 +78,9 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 	o.Preview = func(steps []restart.Step) {
 		preview(steps)
 		all := []tiup.Command{startPD(), startTiDB, enable()}
+		if restart.Has(steps, restart.KindCounters) {
+			all[1] = nil
+		}
 		if restart.Has(steps, restart.KindStart) {
 			all = slices.Concat(stop, slices.Insert(all, 1, startTiKV))
 		} else if !restart.Has(steps, restart.KindStartClients) {
@@ -96,6 +99,11 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 	res, err := resume.Run(ctx, a.FS, o)
 	if err != nil || res.State != resume.StateDone {
 		return res, err
+	}
+	if restart.Has(res.Steps, restart.KindCounters) && again != nil {
+		res.Left = slices.Insert(res.Left, 0, restart.Step{Commands: []string{again.String()},
+			What: "Keep applications from connecting to TiDB, and start it"})
+		again = nil
 	}
 	// TiKV serves, so a second resume has nothing to do. The operator gets the lines that fail.
 	for _, c := range []tiup.Command{again, enable()} {
@@ -163,6 +171,8 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 	what := "stops the clients, and starts PD, TiKV and TiDB"
 	if len(a.tiup.left(tiup.TiDB)) == 0 {
 		what = "starts PD and TiKV"
+	} else if in.Repair != nil && !in.Repair.Counters.Holds() {
+		what = "stops the clients, and starts PD and TiKV"
 	}
 	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
 		What: "Bring the cluster back. This " + what + " through tiup",

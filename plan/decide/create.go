@@ -34,7 +34,7 @@ func (pl *planner) createFrom(x piece) {
 func (pl *planner) fillHole(at int) {
 	x := pl.pieces[at]
 	all, asked := pl.findOrphans(x)
-	if len(all) == 0 {
+	if pl.adopted[string(x.start)] = all; len(all) == 0 {
 		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: pl.storeFor(at)}}
 	}
 	for _, o := range all {

@@ -11,7 +11,7 @@ import (
 
 // edges returns the first and the last row of each span, as the kept replicas have them after their
 // unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the plan
-// is not final without the answers. It runs after the transactions are decided.
+// is not final without the answers. Before act, it misses the rows that a hole adopts.
 func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
 	needed bool) []plan.Edges {
 	type part struct {
@@ -22,27 +22,36 @@ func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
 	var parts []part
 	out := make([]plan.Edges, len(spans))
 	queries, logs := map[uint64]*plan.EdgesQuery{}, pl.newKeptLogs()
+	add := func(i int, store uint64, kept plan.Span) {
+		s, ok := spans[i].Cut(kept.Start, kept.End)
+		if !ok {
+			return
+		}
+		if queries[store] == nil {
+			queries[store] = &plan.EdgesQuery{Seek: seek}
+		}
+		q := queries[store]
+		if n := len(parts) - 1; n >= 0 && parts[n].span == i && parts[n].store == store &&
+			bytes.Equal(q.Spans[parts[n].at].End, s.Start) {
+			q.Spans[parts[n].at].End = s.End
+		} else {
+			parts, q.Spans = append(parts, part{i, store, len(q.Spans)}), append(q.Spans, s)
+		}
+	}
 	for i, span := range spans {
 		for _, x := range pl.winnersOf(span.Start, span.End) {
-			s, ok := span.Cut(x.start, x.end)
-			if !ok || x.claim == nil {
-				continue
-			}
-			out[i].Unsure = out[i].Unsure || x.p.HasSnapshot() || pl.gaps(x.p, pl.follow(x.p)) != ""
-			if x.p.HasSnapshot() { // the database has the rows from before it
-				continue
-			}
-			store := x.p.StoreID
-			if queries[store] == nil {
-				queries[store] = &plan.EdgesQuery{Seek: seek}
-			}
-			q := queries[store]
-			logs.add(x.p)
-			if n := len(parts) - 1; n >= 0 && parts[n].span == i && parts[n].store == store &&
-				bytes.Equal(q.Spans[parts[n].at].End, s.Start) {
-				q.Spans[parts[n].at].End = s.End
-			} else {
-				parts, q.Spans = append(parts, part{i, store, len(q.Spans)}), append(q.Spans, s)
+			switch {
+			case x.claim == nil:
+				out[i].Unsure = out[i].Unsure || pl.opt.Mend != nil // another store may have it
+				for _, o := range pl.adopted[string(x.start)] {
+					add(i, o.store, o.Span)
+				}
+			case x.p.HasSnapshot(): // the database has the rows from before it
+				out[i].Unsure = true
+			default:
+				out[i].Unsure = out[i].Unsure || pl.gaps(x.p, pl.follow(x.p)) != ""
+				logs.add(x.p)
+				add(i, x.p.StoreID, x.span())
 			}
 		}
 	}

@@ -80,7 +80,8 @@ func (pl *planner) pose(q *plan.Question, needed bool) {
 
 // pieceOf returns the piece of the key space that has a raw user key.
 func (pl *planner) pieceOf(user []byte) *piece {
-	return &pl.winnersOf(mvcc.EncodeBytes(nil, user), nil)[0]
+	key := mvcc.EncodeBytes(nil, user)
+	return &pl.winnersOf(key, append(key, 0))[0]
 }
 
 // home returns the replica that serves a key after the repair; nil without one.

@@ -31,6 +31,7 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 		Made: pl.opt.Made, LostNodes: pl.opt.LostNodes,
 		ClusterID: pl.Store(pl.StoreIDs()[0]).ClusterID,
 		ToTS:      pl.opt.ToTS, Consistent: pl.opt.Consistent, Consistency: c, Alone: pl.Alone(),
+		Counters:     pl.counters,
 		FailedStores: slices.Compact(slices.Sorted(slices.Values(pl.opt.FailedStores))),
 		ByHand:       pl.opt.ByHand(), Stores: pl.storePlans(), Regions: pl.regions, Txns: pl.txns}
 	if p.FailedStores == nil {

@@ -71,6 +71,7 @@ type output struct {
 	ranges       map[uint64]*ranges               // by store: see peersAt
 	oldReplicas  map[uint64][]uint64              // store → regions of which it has an old replica
 	lacking      map[uint64]bool                  // stores that may have lost data for good
+	adopted      map[string][]orphans             // by the start key of their hole
 	kept         []plan.KeptReplica               // by mend
 	healthy      int
 	lastID       uint64 // the last id that the plan gave to a region or peer; 0: none
@@ -81,6 +82,7 @@ type output struct {
 	stale map[string]bool
 
 	txns     []txn.TxnVerdict
+	counters *restart.Counters
 	ask      map[string]*plan.Question
 	optional map[string]bool // ids in ask
 	problems []problem.Problem
@@ -170,6 +172,7 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		commits:         map[string][]plan.LockCommit{},
 		output: output{actions: map[uint64][]plan.Action{}, oldReplicas: map[uint64][]uint64{},
 			stale:        map[string]bool{},
+			adopted:      map[string][]orphans{},
 			lacking:      map[uint64]bool{},
 			sourceMerges: map[plan.RegionStore]sourceMerge{},
 			destroyed:    map[*plan.PeerReport]bool{},
@@ -191,9 +194,11 @@ func (pl *planner) make() *plan.Plan {
 		pl.transactions()
 		pl.judge()
 		pl.act()
+		pl.counters = pl.checkCounters()
 		c = pl.consistency()
 	} else { // transactions span stores that may be running
 		pl.mend()
+		pl.counters = pl.checkCounters()
 	}
 	p := pl.finish(c)
 	pl.groups, pl.pieces, pl.teams, pl.ends = nil, nil, nil, ends{} // audit.Check needs the memory

@@ -34,8 +34,16 @@ func (s *restart) startClients() {
 	if s.in.Repair == nil {
 		return
 	}
-	s.add(Step{Kind: KindStartClients, What: "Start " + s.clients(),
-		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"})
+	step := Step{Kind: KindStartClients, What: "Start " + s.clients(),
+		Why: "all keys have a leader, so TiKV serves while PD completes the replicas"}
+	counters := s.in.Repair.Counters.Steps()
+	if Has(counters, KindCounters) {
+		step.What = "Keep applications from connecting to TiDB, and start it"
+	}
+	s.add(step)
+	for _, p := range counters {
+		s.add(p)
+	}
 }
 
 // WithStartOfTiDB returns steps that start TiDB as soon as TiKV serves. The first done steps stay

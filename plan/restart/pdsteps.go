@@ -73,6 +73,8 @@ type AfterRepair struct {
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
 	// NoTiDB: the stores show that the cluster has no TiDB.
 	NoTiDB bool `json:"no_tidb,omitempty"`
+	// Counters are those of the plan, which has them also for mend.
+	Counters *Counters `json:"-"`
 }
 
 // Steps lists the steps until the cluster serves again, in this order (docs/formats/pd-data.md

@@ -63,6 +63,9 @@ const (
 	KindComplete Kind = "complete"
 	// KindReplace removes destroyed peers, and then waits like KindComplete.
 	KindReplace Kind = "replace"
+	// KindCounters is for people, who must do it before applications reach TiDB. So resume leaves
+	// the start of TiDB to them.
+	KindCounters Kind = "counters"
 	// KindAfter is for people, when the cluster serves again.
 	KindAfter Kind = "after"
 )

@@ -24,7 +24,7 @@ const CommandMend = "mend"
 func (a *planned) describeMend() {
 	r, m := a.Result, a.p.Mend
 	r.Command, r.Losses, r.MayLack = CommandMend, a.p.Losses, a.p.Summary.Data
-	r.Gaps, r.Kept, r.Unseen = m.Kept, len(m.Kept) > 0, m.Unseen
+	r.Gaps, r.Kept, r.Unseen, r.Counters = m.Kept, len(m.Kept) > 0, m.Unseen, a.p.Counters
 	for _, p := range a.p.Problems {
 		a.Problems = append(slices.Clip(a.Problems), p.At(0))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -63,6 +64,8 @@ type Result struct {
 	MayLack string `json:"may_lack_rows,omitempty"`
 	// Losses has the keys of these rows. It says nothing about other keys: mend sees one store.
 	Losses *plan.Losses `json:"losses,omitempty"`
+	// Counters are those of the plan of mend.
+	Counters *restart.Counters `json:"counters,omitempty"`
 	// Kept: regions stay that have lost something, although they have other replicas.
 	Kept bool `json:"kept_with_gaps,omitempty"`
 	// Unseen are the stores whose replicas mend relies on, although it has not looked at them.

@@ -14,6 +14,11 @@ var _ = Define(plan.AskSchema, (*collector).schemaAt)
 func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Schema, err error) {
 	s.Databases = map[int64]string{}
 	s.Partial, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+		for _, v := range r.versions {
+			if v.commit <= q.At {
+				s.Written = max(s.Written, v.commit)
+			}
+		}
 		value, err := r.at(q.At)
 		if err == nil && value != nil && addToSchema(&s, r.user, value) != nil {
 			return errUnread
@@ -59,7 +64,7 @@ func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
 	}
 	t := plan.SchemaTable{ID: info.ID, DBID: db, Name: string(info.Name),
 		Public: info.State == tidb.Public, Changing: info.Changing(), NoRows: !info.HasRows(),
-		Sequence: info.Sequence != nil, MaxIndexID: info.MaxIndexID}
+		Sequence: info.Sequence != nil, MaxIndexID: info.MaxIndexID, AutoIDs: info.AutoIDs()}
 	if info.Partition != nil && info.Partition.Enable {
 		for _, p := range info.Partition.Definitions {
 			t.Partitions = append(t.Partitions, plan.SchemaPartition{ID: p.ID, Name: string(p.Name)})

@@ -1,0 +1,202 @@
+package decide
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+const (
+	// maxGlobalID is the last id that TiDB gives out. Some of its own tables have fixed ids above.
+	maxGlobalID = 1<<48 - 1 - 1000
+	// maxCounterSeeks bounds the question: a table needs a seek for each shard of each partition.
+	maxCounterSeeks = 1 << 18
+)
+
+// counterCheck compares TiDB's counters with the ids in the result.
+type counterCheck struct {
+	restart.Counters
+	pl     *planner
+	schema *plan.Schema
+	spans  []plan.Span // of the ids above the counters
+	tables []tableCounter
+}
+
+// tableCounter is a number of a table whose counter is in doubt.
+type tableCounter struct {
+	tidb.AutoID
+	table    *plan.SchemaTable
+	value    uint64
+	home     *piece // of the counter
+	from, to int    // in spans
+	skipped  bool   // no seek finds its highest number, or it takes too many
+}
+
+// checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
+// are none. It runs after act, and before consistency: an id above its counter shows that the
+// replica of the counter lags.
+func (pl *planner) checkCounters() *restart.Counters {
+	if len(pl.in.Tables) == 0 || pl.Alone() || !pl.doubtsCountersIn(plan.SchemaSpan) {
+		return nil
+	}
+	c := counterCheck{pl: pl, schema: pl.schemaAt(pl.lastTS(), pl.opt.Consistent)}
+	if c.schema == nil {
+		return &restart.Counters{Unanswered: true}
+	}
+	c.spans = []plan.Span{{Start: plan.TableSpan(c.schema.NextGlobalID).End,
+		End: plan.TableSpan(maxGlobalID).End}}
+	for _, system := range []bool{false, true} {
+		for i := range c.schema.Tables {
+			if t := &c.schema.Tables[i]; t.Public && ofTiDB(t.DB) == system {
+				c.addTable(t)
+			}
+		}
+	}
+	edges := pl.edges(plan.Seek{At: pl.lastTS(), Deleted: true}, c.spans,
+		"whether rows have ids above TiDB's counters", pl.opt.Consistent)
+	if edges == nil {
+		return &restart.Counters{Unanswered: true}
+	}
+	c.checkGlobalID(edges[0])
+	c.checkTables(edges)
+	if c.Holds() && len(c.Unchecked) == 0 {
+		return nil
+	}
+	return &c.Counters
+}
+
+func ofTiDB(database string) bool { return strings.EqualFold(database, "mysql") }
+
+// doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
+func (pl *planner) doubtsCountersIn(s plan.Span) bool {
+	pieces := pl.winnersOf(s.Start, s.End)
+	for i := range pieces {
+		if pl.doubtsCountersOf(&pieces[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+func (pl *planner) doubtsCountersOf(x *piece) bool {
+	if m := pl.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
+		return x.claim != nil && x.p.StoreID == m.Store && !shared(x.p) &&
+			(x.p.Gaps != "" || x.p.Stops() != "" || pl.Store(m.Store).LogCut)
+	}
+	return x.claim == nil || max(pl.closed(x), pl.activity(x).Mark) < pl.lastTS() ||
+		pl.rests[x.p] != nil && len(pl.rests[x.p].holes) > 0 || pl.gaps(x.p, pl.follow(x.p)) != ""
+}
+
+// addTable adds the keys of a table that have ids above its counters.
+func (c *counterCheck) addTable(t *plan.SchemaTable) {
+	if t.Sequence && c.pl.doubtsCountersIn(userSpan(tidb.TableRange())) {
+		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
+	}
+	for _, a := range t.AutoIDs {
+		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
+		for _, n := range t.Counters { // a table that was moved may have left an old one
+			if n.Kind == a.Counter && (n.Value > 0 || a.Unsigned) && uint64(n.Value) > x.value {
+				x.value, db = uint64(n.Value), n.DBID
+			}
+		}
+		if x.home = c.pl.pieceOf(a.Key(db, t.ID)); !c.pl.doubtsCountersOf(x.home) {
+			continue
+		}
+		ids := t.RowIDs()
+		if a.Global {
+			ids = []int64{t.ID}
+		}
+		x.skipped = a.Unordered || len(c.spans)+len(ids)<<a.ShardBits > maxCounterSeeks
+		if x.skipped {
+			ids = nil
+		}
+		for _, id := range ids {
+			for _, r := range a.Above(id, x.value) {
+				c.spans = append(c.spans, userSpan(r[0], r[1]))
+			}
+		}
+		x.to = len(c.spans)
+		c.tables = append(c.tables, x)
+	}
+}
+
+// checkGlobalID compares NextGlobalID with the rows above it, and with the schema.
+func (c *counterCheck) checkGlobalID(above plan.Edges) {
+	value := c.schema.NextGlobalID
+	if value == 0 {
+		c.Unread = c.schema.Partial
+		return
+	}
+	ids := slices.Collect(maps.Keys(c.schema.Databases))
+	for i := range c.schema.Tables {
+		ids = append(append(ids, c.schema.Tables[i].ID), c.schema.Tables[i].RowIDs()...)
+	}
+	highest := plan.TableOf(mvcc.EncodeBytes(nil, above.Last.Key))
+	for _, id := range ids {
+		if id <= maxGlobalID {
+			highest = max(highest, id)
+		}
+	}
+	if highest <= value {
+		return
+	}
+	scratch, names := "tikv_repair_ids", slices.Collect(maps.Values(c.schema.Databases))
+	for slices.ContainsFunc(names, func(s string) bool { return strings.EqualFold(s, scratch) }) {
+		scratch += "_"
+	}
+	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
+	key, _ := tidb.GlobalIDRange()
+	c.lag(c.pl.pieceOf(key), cmp.Or(c.since(above), c.pl.newest()))
+}
+
+func (c *counterCheck) checkTables(edges []plan.Edges) {
+	type shared struct {
+		table   int64
+		counter string
+	}
+	at := map[shared]int{} // in Behind
+	for _, x := range c.tables {
+		found := restart.Counter{Table: x.table.FullName(), Use: x.Use, Value: x.value}
+		unsure := x.skipped
+		for _, e := range edges[x.from:x.to] {
+			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
+			c.lag(x.home, c.since(e))
+		}
+		if unsure || found.Highest == x.Max() { // no counter is above the highest number
+			c.Unchecked = append(c.Unchecked, found)
+		}
+		if found.Highest == 0 {
+			continue
+		}
+		found.SQL = x.Raise(x.table.DB, x.table.Name, min(found.Highest, x.Max()-1)+1)
+		if i, ok := at[shared{x.table.ID, x.Counter}]; !ok {
+			at[shared{x.table.ID, x.Counter}], c.Behind = len(c.Behind), append(c.Behind, found)
+		} else if found.Highest > c.Behind[i].Highest {
+			c.Behind[i] = found
+		}
+	}
+}
+
+// since returns a time at which a counter was already above some rows; 0: none is known. A restored
+// or imported row has a time from before its ingest, which the schema may have reached.
+func (c *counterCheck) since(e plan.Edges) (ts mvcc.TS) {
+	for _, row := range []plan.Edge{e.First, e.Last} {
+		if row.TS > c.schema.Written {
+			ts = min(cmp.Or(ts, row.TS), row.TS)
+		}
+	}
+	return ts
+}
+
+// lag notes that the replica of a counter lacks a write, unless damage explains that.
+func (c *counterCheck) lag(x *piece, ts mvcc.TS) {
+	if ts != 0 && c.pl.opt.Mend == nil && !c.schema.Partial && c.pl.doubtsCountersOf(x) {
+		c.pl.ends.lag(x, ts)
+	}
+}

@@ -1,0 +1,112 @@
+package restart
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// Counters names the counters of TiDB that are behind the data after a repair, or may be.
+type Counters struct {
+	GlobalID *GlobalID `json:"next_global_id,omitempty"`
+	// Behind and Unchecked have the tables of users first.
+	Behind    []Counter `json:"behind,omitempty"`
+	Unchecked []Counter `json:"unchecked,omitempty"`
+	// Unread: NextGlobalID is lost, or waits in a snapshot.
+	Unread bool `json:"unread,omitempty"`
+	// Unanswered: the plan was made without the answers about the counters.
+	Unanswered bool `json:"unanswered,omitempty"`
+}
+
+// GlobalID is a NextGlobalID that is below the id of a table.
+type GlobalID struct {
+	Value   int64 `json:"value"`
+	Highest int64 `json:"highest_id"`
+	// Command raises it. See RaiseGlobalID.
+	Command string `json:"command"`
+}
+
+// Counter is a counter of a table, or a sequence.
+type Counter struct {
+	Table   string `json:"table"`
+	Use     string `json:"counter"` // AUTO_INCREMENT, AUTO_RANDOM, _tidb_rowid, SEQUENCE
+	Value   uint64 `json:"value,omitempty"`
+	Highest uint64 `json:"highest_id,omitempty"`
+	SQL     string `json:"sql,omitempty"`
+}
+
+// Holds tells whether no counter is known to be behind, after a look at all that can be checked.
+func (c *Counters) Holds() bool {
+	return c == nil || c.GlobalID == nil && len(c.Behind) == 0 && !c.Unread && !c.Unanswered
+}
+
+// globalIDMargin is for the ids of lost jobs, and of lost tables without rows. Rows of TiDB's own
+// tables may name them, such as those of the ranges that GC has yet to delete.
+const globalIDMargin = 100
+
+// RaiseGlobalID returns the way from a value of NextGlobalID to one above highest. No statement
+// sets that counter. But a database takes one id, and so does each job that creates or drops it. No
+// table gets an id meanwhile, so no row is read or deleted. database must be an unused name that
+// needs no quotes. If it exists after all, mysql stops at the error, before the DROP.
+func RaiseGlobalID(value, highest int64, database string) *GlobalID {
+	return &GlobalID{value, highest, fmt.Sprintf("yes 'CREATE DATABASE %[1]s; DROP DATABASE "+
+		"%[1]s;' | head -n %d | mysql -h TIDB-HOST -P 4000 -u root -p", database,
+		(highest+globalIDMargin-value)/3+1)}
+}
+
+// maxUnchecked is how many counters a step names.
+const maxUnchecked = 8
+
+// Steps returns the steps between the start of TiDB and that of the applications.
+func (c *Counters) Steps() (steps []Step) {
+	if c == nil {
+		return nil
+	}
+	add := func(kind Kind, p Step) {
+		p.Kind, p.What = kind, "Before applications connect to TiDB, "+p.What
+		steps = append(steps, p)
+	}
+	if g := c.GlobalID; g != nil {
+		add(KindCounters, Step{What: "raise NextGlobalID", Commands: []string{g.Command},
+			Why: fmt.Sprintf("it is %d, but id %d is in use. A new table could begin with the rows "+
+				"of a lost one. Only DDL raises it", g.Value, g.Highest),
+			Done: fmt.Sprintf("ADMIN SHOW DDL JOBS 1 shows a JOB_ID above %d",
+				g.Highest+globalIDMargin)})
+	}
+	if len(c.Behind) > 0 {
+		p := Step{What: "raise " + text.Plural(len(c.Behind), "counter", "counters"),
+			Why: "TiDB would give out ids that rows already have"}
+		for _, x := range c.Behind {
+			p.Commands = append(p.Commands, x.SQL)
+		}
+		add(KindCounters, p)
+	}
+	const how = ". SHOW TABLE t NEXT_ROW_ID shows a counter. ALTER TABLE t AUTO_INCREMENT = n " +
+		"or AUTO_RANDOM_BASE = n raises it, and SELECT SETVAL(s, n) raises a sequence"
+	if c.Unanswered || c.Unread {
+		why := "the repair cannot read NextGlobalID"
+		if c.Unanswered {
+			why = "the stores have not answered the plan's questions about them"
+		}
+		add(KindCounters, Step{What: "compare the counters of all written tables with their ids",
+			Why: "they may have gone back, and " + why + how,
+			Warnings: []string{"create no table until ADMIN SHOW DDL JOBS 1 shows a JOB_ID above " +
+				"the ids of all tables that had rows"}})
+	} else if len(c.Unchecked) > 0 {
+		add(KindAfter, Step{What: "compare with the highest values in use: " + c.uncheckedNames(),
+			Why: "they may have gone back, and the repair cannot check them" + how})
+	}
+	return steps
+}
+
+func (c *Counters) uncheckedNames() string {
+	var names []string
+	for _, x := range c.Unchecked[:min(len(c.Unchecked), maxUnchecked)] {
+		names = append(names, fmt.Sprintf("%s (%s)", x.Table, x.Use))
+	}
+	if more := len(c.Unchecked) - maxUnchecked; more > 0 {
+		names = append(names, fmt.Sprintf("and %d more in counters.unchecked of --json", more))
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,181 @@
+package tidb
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strings"
+	"unicode"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// The uses of an AutoID, as SQL names them.
+const (
+	AutoIncrement = "AUTO_INCREMENT"
+	AutoRandom    = "AUTO_RANDOM"
+	RowID         = "_tidb_rowid"
+)
+
+// AutoID is a number that TiDB gives to the new rows of a table, and the keys that begin with it.
+//
+// Source: pingcap/tidb v8.5 pkg/meta/autoid/autoid.go, pkg/meta/meta_autoid.go.
+type AutoID struct {
+	Use string `json:"use"`
+	// Counter is the kind of its counter: see CounterKey. Two AutoIDs can share one.
+	Counter string `json:"counter"`
+	// Index has the number in its first column; 0: the keys of the rows have it.
+	Index  int64 `json:"index_id,omitempty"`
+	Global bool  `json:"global,omitempty"` // that index is under the id of the table
+	// Unordered: no key begins with the number.
+	Unordered bool `json:"unordered,omitempty"`
+	// Flagged: a byte with the type is in front of the number.
+	Flagged  bool `json:"flagged,omitempty"`
+	Unsigned bool `json:"unsigned,omitempty"`
+	// Bits come from the counter. ShardBits are random, and come before them.
+	Bits      uint8 `json:"bits"`
+	ShardBits uint8 `json:"shard_bits,omitempty"`
+	// Apart: AUTO_ID_CACHE=1 gives AUTO_INCREMENT a counter of its own.
+	Apart bool `json:"apart,omitempty"`
+}
+
+// maxShardBits is the most that TiDB accepts.
+const maxShardBits = 15
+
+// AutoIDs returns the numbers that TiDB gives to the rows of the table.
+func (t *TableInfo) AutoIDs() (ids []AutoID) {
+	if !t.HasRows() {
+		return nil
+	}
+	add := func(a AutoID, c *Column, width, shard uint64) {
+		a.Unsigned = c != nil && c.Type.has(flagUnsigned)
+		a.ShardBits = uint8(min(shard, maxShardBits))
+		a.Bits = uint8(min(max(width, 32), 64)) - a.ShardBits
+		if !a.Unsigned {
+			a.Bits--
+		}
+		ids = append(ids, a)
+	}
+	apart, first := t.Version >= 5 && t.AutoIDCache == 1, t.first()
+	if !t.PKIsHandle && !t.IsCommonHandle { // old rows may have more shard bits than new ones
+		add(AutoID{Use: RowID, Counter: "TID", Apart: apart}, nil, 64,
+			max(t.ShardRowIDBits, t.MaxShardRowIDBits))
+	}
+	if t.AutoRandomBits > 0 && first != nil {
+		add(AutoID{Use: AutoRandom, Counter: "TARID", Flagged: t.IsCommonHandle}, first,
+			cmp.Or(t.AutoRandomRange, 64), t.AutoRandomBits)
+	}
+	for _, c := range t.Columns {
+		if !c.Type.has(flagAutoIncrement) || c.State != Public {
+			continue
+		}
+		a := AutoID{Use: AutoIncrement, Counter: "TID", Apart: apart, Flagged: t.IsCommonHandle}
+		if apart {
+			a.Counter = "IID"
+		}
+		if c != first {
+			x := t.indexOf(c)
+			if a.Unordered = x == nil; x != nil {
+				a.Index, a.Global, a.Flagged = x.ID, x.Global, true
+			}
+		}
+		a.Unordered = a.Unordered || integerBits[c.Type.Tp] == 0
+		add(a, c, 64, 0)
+	}
+	return ids
+}
+
+// indexOf returns an index that begins with a column, and has all rows; nil if there is none.
+func (t *TableInfo) indexOf(c *Column) *Index {
+	for _, x := range t.Indexes {
+		if x.State == Public && !t.Sparse(x) && len(x.Columns) > 0 &&
+			t.Columns[x.Columns[0].Offset] == c {
+			return x
+		}
+	}
+	return nil
+}
+
+// Max returns the highest number that the counter can give.
+func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
+
+// prefix returns the bytes in front of the number, and the bits that a key has inverted in it.
+func (a AutoID) prefix(id int64) (prefix []byte, inverted uint64) {
+	prefix = rowPrefix(id, 'r')
+	if a.Index != 0 {
+		prefix = binary.BigEndian.AppendUint64(rowPrefix(id, 'i'), uint64(a.Index)^1<<63)
+	}
+	switch {
+	case !a.Flagged: // an unsigned handle has the form of a signed one
+		return prefix, 1 << 63
+	case a.Unsigned:
+		return append(prefix, 4), 0
+	}
+	return append(prefix, 3), 1 << 63
+}
+
+// Above returns the user keys under the id of a table or a partition whose numbers are above last.
+// In each range, the numbers rise with the keys. TiDB gives out no negative number.
+func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
+	if last >= a.Max() {
+		return nil
+	}
+	prefix, inverted := a.prefix(id)
+	key := func(n uint64) []byte {
+		return binary.BigEndian.AppendUint64(prefix[:len(prefix):len(prefix)], n^inverted)
+	}
+	for shard := range uint64(1) << a.ShardBits {
+		from, to := shard<<a.Bits|(last+1), shard<<a.Bits|a.Max()
+		if from^inverted > to^inverted {
+			ranges = append(ranges, [2][]byte{key(from), append(key(math.MaxInt64), 0xFF)})
+			from = 1 << 63
+		}
+		// No key goes on with 0xFF behind a number.
+		ranges = append(ranges, [2][]byte{key(from), append(key(to), 0xFF)})
+	}
+	return ranges
+}
+
+// Of returns the number in a key of Above, without its shard bits; 0 if the key is too short.
+func (a AutoID) Of(key []byte) uint64 {
+	prefix, inverted := a.prefix(0)
+	if len(key) < len(prefix)+8 {
+		return 0
+	}
+	return (binary.BigEndian.Uint64(key[len(prefix):]) ^ inverted) & a.Max()
+}
+
+// Key returns the user key of the counter.
+func (a AutoID) Key(database, table int64) []byte {
+	key := mvcc.EncodeBytes([]byte("m"), fmt.Appendf(nil, "DB:%d", database))
+	return mvcc.EncodeBytes(binary.BigEndian.AppendUint64(key, 'h'),
+		fmt.Appendf(nil, "%s:%d", a.Counter, table))
+}
+
+// Raise returns one line of SQL after which TiDB gives out no number below next. It never lowers
+// the counter.
+//
+// Source: pingcap/tidb v8.5 pkg/ddl/table.go (onRebaseAutoID), pkg/executor/insert_common.go
+// (rebaseImplicitRowID).
+func (a AutoID) Raise(database, table string, next uint64) string {
+	name := Quote(database) + "." + Quote(table)
+	switch {
+	case a.Use == AutoRandom:
+		return printable(fmt.Sprintf("ALTER TABLE %s AUTO_RANDOM_BASE = %d", name, next))
+	case a.Use == RowID && a.Apart: // no ALTER reaches this counter, and no ROLLBACK lowers it
+		return "SET tidb_opt_write_row_id = ON; BEGIN; " +
+			printable(fmt.Sprintf("INSERT IGNORE INTO %s (_tidb_rowid) VALUES (%d)", name, next)) +
+			" ROLLBACK;"
+	}
+	return printable(fmt.Sprintf("ALTER TABLE %s AUTO_INCREMENT = %d", name, next))
+}
+
+// printable ends a statement. If a terminal cannot show it, the result has it in hex.
+func printable(statement string) string {
+	if !strings.ContainsFunc(statement, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return statement + ";"
+	}
+	return fmt.Sprintf("SET @s = CONVERT(x'%X' USING utf8mb4); PREPARE s FROM @s; EXECUTE s;",
+		statement)
+}
