@@ -100,6 +100,9 @@ func TestCountersBehindTheRowsOfTiDB(t *testing.T) {
 		counter("TID", 143, "1", end)))
 	var res struct{ Plan plan.Plan }
 	must(t, json.Unmarshal([]byte(quiet(t, dir, append(withoutT, "--dry-run", "--json")...)), &res))
+	if res.Plan.Counters == nil {
+		t.Fatal("the plan names no counter")
+	}
 	var got []string
 	for _, c := range res.Plan.Counters.Behind {
 		got = append(got, c.SQL)
