@@ -76,7 +76,7 @@ func (c *Cluster) Keyspaces(ctx context.Context) (ids []uint64, err error) {
 	for _, m := range c.Members {
 		for _, r := range m.Replicas {
 			if key, err := mvcc.UserKey(r.Span().Lower); err == nil && mvcc.IsTxnV2Key(key) {
-				seen[*mvcc.DescribeUserKey(key).KeyspaceID] = true
+				seen[*mvcc.DescribeKey(key, true).KeyspaceID] = true
 			}
 		}
 	}

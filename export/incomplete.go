@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
@@ -28,6 +29,8 @@ type Flaw struct {
 	// Table is nil for the schema, and for keys that are read without tables.
 	Table  *Table
 	Schema bool
+
+	keyspaces bool // the cluster has API V2
 }
 
 // Incomplete returns the flaws of the tables and of their schema. Without tables, they are those of
@@ -68,7 +71,8 @@ func (c *Cluster) schemaSpans() []cluster.Span {
 func (c *Cluster) IncompleteKeys(spans ...cluster.Span) Incomplete {
 	out := Incomplete{T: c.T, Locks: c.Undecided(spans)}
 	for _, f := range c.Flaws(spans...) {
-		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span)})
+		out.Flaws = append(out.Flaws, Flaw{Flaw: f, Keys: c.gap(f.Span),
+			keyspaces: c.Raw == scan.RawV2})
 	}
 	return out
 }
@@ -209,10 +213,11 @@ func (f Flaw) rows() string {
 	case f.Keys.Lower == nil && f.Keys.Upper == nil:
 		return "all keys"
 	case f.Keys.Lower == nil:
-		return "the keys before " + mvcc.DescribeUserKey(f.Keys.Upper).String()
+		return "the keys before " + f.key(f.Keys.Upper)
 	case f.Keys.Upper == nil:
-		return "the keys from " + mvcc.DescribeUserKey(f.Keys.Lower).String() + " on"
+		return "the keys from " + f.key(f.Keys.Lower) + " on"
 	}
-	return fmt.Sprintf("the keys from %s to %s", mvcc.DescribeUserKey(f.Keys.Lower),
-		mvcc.DescribeUserKey(f.Keys.Upper))
+	return "the keys from " + f.key(f.Keys.Lower) + " to " + f.key(f.Keys.Upper)
 }
+
+func (f Flaw) key(user []byte) string { return mvcc.DescribeKey(user, f.keyspaces).String() }

@@ -32,7 +32,7 @@ func (c *Cluster) PairSpans() []cluster.Span {
 		return []cluster.Span{bounds}
 	}
 	var out []cluster.Span
-	id := *mvcc.DescribeUserKey(c.prefix).KeyspaceID
+	id := *mvcc.DescribeKey(c.prefix, true).KeyspaceID
 	for _, mode := range []uint32{'r', 'x'} {
 		first := mode<<24 | id
 		out = append(out, bounds.Within(c.Span(binary.BigEndian.AppendUint32(nil, first),

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"strconv"
 	"strings"
@@ -47,8 +48,17 @@ type KeyInfo struct {
 
 // DescribeUserKey decodes a user key (no 'z', no timestamp, memcomparable form undone). It never
 // fails: what does not parse is left as hex.
+//
+// It is DescribeKey for callers that do not know the API version. PD counts keyspaces from 0, so
+// it takes a text such as "root" for a key of API V1.
 func DescribeUserKey(user []byte) KeyInfo {
-	if !IsTxnV2Key(user) && !IsRawV2Key(user) {
+	return DescribeKey(user, len(user) > 1 && !isPrintable(user[1]))
+}
+
+// DescribeKey decodes a user key. keyspaces says that the cluster has API V2. PD splits regions at
+// the prefixes of keyspaces in other clusters, too.
+func DescribeKey(user []byte, keyspaces bool) KeyInfo {
+	if !keyspaces || !IsTxnV2Key(user) && !IsRawV2Key(user) {
 		return describe(user, KeyOther)
 	}
 	id := uint32(user[1])<<16 | uint32(user[2])<<8 | uint32(user[3])
@@ -80,7 +90,7 @@ func describe(key []byte, unknown string) KeyInfo {
 }
 
 func describeTable(b []byte) (KeyInfo, bool) {
-	if len(b) < 8 {
+	if len(b) < 8 || b[0] != 0x80 { // the ids of tables with rows are positive, and below 1<<56
 		return KeyInfo{}, false
 	}
 	k := KeyInfo{Kind: KeyTable, TableID: decodeI64(b)}
@@ -126,7 +136,7 @@ func describeMeta(b []byte) (KeyInfo, bool) {
 }
 
 // String is short enough for a table cell: "table 70 row 100", "table 70 index 2", "meta DB:1
-// Table:70".
+// Table:70". A key that is not TiDB's is a quoted text if it looks like one, and else hex.
 func (k KeyInfo) String() string {
 	var b strings.Builder
 	if k.KeyspaceID != nil {
@@ -148,10 +158,40 @@ func (k KeyInfo) String() string {
 	case KeyMeta:
 		fmt.Fprintf(&b, "meta %s %s %s", k.MetaKey, k.MetaField, k.Rest)
 	default:
-		fmt.Fprintf(&b, "%s %s", k.Kind, k.Rest)
+		if k.KeyspaceID != nil {
+			b.WriteString(k.Kind + " ")
+		}
+		if rest, _ := hex.DecodeString(k.Rest); len(rest) > 0 || k.KeyspaceID == nil {
+			return b.String() + keyText(rest)
+		}
 	}
 	return strings.Join(strings.Fields(b.String()), " ")
 }
+
+// keyText quotes a key that begins with printable bytes, or has a word: "vol\xFDA\x02". Other keys
+// are hex.
+func keyText(key []byte) string {
+	const word = 6
+	start := min(3, (len(key)+3)/4)
+	text, isText, run := []byte{'"'}, len(key) == 0, 0
+	for i, c := range key {
+		switch run++; {
+		case !isPrintable(c):
+			text, run = fmt.Appendf(text, `\x%02X`, c), 0
+		case c == '"' || c == '\\':
+			text = append(text, '\\', c)
+		default:
+			text = append(text, c)
+		}
+		isText = isText || run == word || run == start && run == i+1
+	}
+	if !isText {
+		return fmt.Sprintf("%X", key)
+	}
+	return string(append(text, '"'))
+}
+
+func isPrintable(c byte) bool { return c >= ' ' && c <= '~' }
 
 // decodeI64 reads TiDB's integer form: big endian with the sign bit flipped. b has at least 8
 // bytes.

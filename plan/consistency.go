@@ -79,7 +79,7 @@ type Consistency struct {
 type Tables struct {
 	Regions int     `json:"regions"`
 	IDs     []int64 `json:"table_ids,omitempty"`
-	Names   string  `json:"names,omitempty"` // the first ones, for people; "": no known table
+	Names   string  `json:"names,omitempty"` // the first ones, for people, or keys
 }
 
 // Price is what a rewind deletes.

@@ -279,6 +279,11 @@ type RegionPeers struct {
 	Bare []*PeerReport // TiKV created them for a raft message
 }
 
+// Keyspaces tells whether the cluster has API V2.
+func (in Input) Keyspaces() bool {
+	return len(in.Stores) > 0 && in.Stores[0].APIVersion == raftstate.APIV2.String()
+}
+
 // Regions returns the peers of one region after the other. The input must be sorted.
 func (in Input) Regions() iter.Seq[RegionPeers] {
 	return func(yield func(RegionPeers) bool) {

@@ -77,6 +77,7 @@ type Losses struct {
 	// Ranges are sorted and do not overlap. Those of a plan cover all keys. A range that is not
 	// complete lies in one table, or outside of all known tables, unless it has Tables.
 	Ranges []LossRange `json:"ranges"`
+	Layout
 }
 
 // Missing says which writes some keys lack.
@@ -112,8 +113,8 @@ type LossRange struct {
 // SchemaName is the name of the keys that hold the schema, in a cluster of TiDB.
 const SchemaName = "TiDB's schema"
 
-// TableLoss sums up the ranges of one table that have the same fate. Each range outside of TiDB's
-// keys is an entry of its own, without a Name. Cause is that of the range with the most rows.
+// TableLoss sums up the ranges of one table that have the same fate. Outside of TiDB's keys, ranges
+// that lie side by side are one entry without a Name. Cause is that of the range with the most rows.
 type TableLoss struct {
 	Table int64  `json:"table_id,omitempty"`
 	Name  string `json:"table,omitempty"`

@@ -2,6 +2,8 @@ package plan
 
 import (
 	"encoding/binary"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -9,6 +11,19 @@ import (
 
 // SchemaSpan has the keys of TiDB's schema: those with the prefix m.
 var SchemaSpan = Span{Start: raftstate.Key("m"), End: raftstate.Key("n")}
+
+// Layout says which kinds of keys a cluster has.
+type Layout struct {
+	Keyspaces bool `json:"keyspaces,omitempty"` // API V2
+	// NoTiDB: the stores show that there is no schema of TiDB. Keys may still look like its rows.
+	NoTiDB bool `json:"no_tidb,omitempty"`
+}
+
+// SystemDB tells whether a database is one of TiDB's own.
+func SystemDB(name string) bool {
+	return slices.Contains([]string{"mysql", "information_schema", "performance_schema",
+		"metrics_schema", "sys"}, strings.ToLower(name))
+}
 
 // TableSpan returns the keys of a table.
 func TableSpan(id int64) Span { return Span{Start: tableKey(id), End: tableKey(id + 1)} }

@@ -175,7 +175,9 @@ func compareDoc(r *compare.Result) *console.Doc {
 		d.Line("not compared: %s of which only one of these stores has a replica",
 			text.Plural(r.Single, "region", "regions"))
 	}
-	if r.NoSchema && count[compare.Differs] > 0 {
+	if r.NoSchema && slices.ContainsFunc(r.Regions, func(g compare.Region) bool {
+		return slices.ContainsFunc(g.Rows, func(r compare.Row) bool { return r.KeyDecoded.TableID != 0 })
+	}) {
 		d.Line("note: no store here has the schema of TiDB, so rows of dropped tables count, " +
 			"too")
 	}

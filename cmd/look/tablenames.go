@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // tableName reads db.table, and returns it in lower case. Each half may stand in backquotes, as SQL
@@ -71,9 +72,6 @@ func splitPatterns(values []string, tables []*export.Table) (patterns []string) 
 	return patterns
 }
 
-// system has TiDB's own databases. They are read only if --table names them.
-var system = []string{"mysql", "information_schema", "performance_schema", "metrics_schema", "sys"}
-
 var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 	Reason: "there are no tables of TiDB in these stores at this time",
 	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
@@ -83,7 +81,7 @@ var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
 	patterns = splitPatterns(patterns, all)
 	for _, t := range all {
-		in := len(patterns) == 0 && !slices.Contains(system, strings.ToLower(t.DB.Name))
+		in := len(patterns) == 0 && !plan.SystemDB(t.DB.Name)
 		for _, p := range patterns {
 			is, err := matches(p, t)
 			if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -414,7 +415,7 @@ func describe(in plan.Input, bound string) (id, last int64, space, key string) {
 	if err != nil {
 		user = []byte(bound) // raw data of API V1 is not encoded
 	}
-	k := mvcc.DescribeUserKey(user)
+	k := mvcc.DescribeKey(user, in.Keyspaces())
 	space, key = k.Space(), k.String()
 	switch {
 	case k.TableID != 0:
@@ -431,6 +432,9 @@ func describe(in plan.Input, bound string) (id, last int64, space, key string) {
 }
 
 func shorten(key string) string {
+	if strings.HasSuffix(key, `"`) {
+		return loss.Shorten(key)
+	}
 	words := strings.Fields(key)
 	for i, w := range words {
 		if len(w) > 12 && strings.Trim(w, "-0123456789ABCDEF") == "" {

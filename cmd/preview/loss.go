@@ -51,25 +51,60 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 }
 
 // facts has one line for each table with a certain loss, and one for all that may lack writes for
-// the same reason.
+// the same reason. Keys outside of tables share a line for each reason, too. With the longest
+// lists, each range of such keys has its own line.
 func facts(l *plan.Losses, most int) (out []Fact) {
-	lost := l.Of(plan.FateLost)
-	for i := range lost {
-		if i == max(most, 1) && len(lost) > i+1 {
-			out = append(out, Fact{Certain, alike(lost[i:], 1, false)})
-			break
+	type line struct {
+		cause plan.LossCause
+		own   int
+	}
+	lines := func(f plan.Fate) [][]plan.TableLoss {
+		n := 0
+		return groupBy(l.Of(f), func(t plan.TableLoss) line {
+			if n++; t.Name != "" && f == plan.FateLost || t.Name == "" && most == longest {
+				return line{own: n}
+			} else if f == plan.FateIdle {
+				return line{}
+			}
+			return line{cause: t.Cause}
+		})
+	}
+	add := func(name string, f plan.Fate, limit int, say func([]plan.TableLoss, bool) string) {
+		all := lines(f)
+		for i, g := range all {
+			if i == limit && len(all) > i+1 {
+				out = append(out, Fact{name, say(slices.Concat(all[i:]...), false)})
+				break
+			}
+			out = append(out, Fact{name, say(g, true)})
 		}
-		out = append(out, Fact{Certain, alike(lost[i:i+1], 1, true)})
 	}
-	cause := func(t plan.TableLoss) plan.LossCause { return t.Cause }
-	for _, g := range groupBy(l.Of(plan.FatePossible), cause) {
-		out = append(out, Fact{Possible, alike(g, most, true)})
-	}
-	if idle := l.Of(plan.FateIdle); len(idle) > 0 {
-		out = append(out, Fact{Unlikely, some(each(idle, plan.TableLoss.Label), most) +
-			": no sign of a recent write"})
-	}
+	add(Certain, plan.FateLost, max(most, 1),
+		func(g []plan.TableLoss, why bool) string { return alike(g, 1, why) })
+	add(Possible, plan.FatePossible, longest,
+		func(g []plan.TableLoss, why bool) string { return alike(g, most, why) })
+	add(Unlikely, plan.FateIdle, longest, func(g []plan.TableLoss, _ bool) string {
+		return labels(g, most) + ": no sign of a recent write"
+	})
 	return out
+}
+
+// labels names the first of some losses. Keys come after tables, and are long: it names few.
+func labels(ts []plan.TableLoss, most int) string {
+	const keyColumns = 72
+	ts = slices.SortedStableFunc(slices.Values(ts), func(a, b plan.TableLoss) int {
+		return plan.Btoi(a.Name == "") - plan.Btoi(b.Name == "")
+	})
+	all, columns := each(ts, plan.TableLoss.Label), 0
+	for i, t := range ts[:min(len(ts), most+1)] {
+		if t.Name != "" {
+			continue
+		}
+		if columns += len(t.Keys); columns > keyColumns && i > 0 {
+			return strings.Join(all[:i], ", ") + " and " + number(len(all)-i) + " more"
+		}
+	}
+	return some(all, most)
 }
 
 // alike sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is left".
@@ -101,7 +136,7 @@ func alike(ts []plan.TableLoss, most int, why bool) string {
 	if why && sum.Cause != "" {
 		what += "; " + sum.Cause.String()
 	}
-	return some(each(ts, plan.TableLoss.Label), most) + ": " + what
+	return labels(ts, most) + ": " + what
 }
 
 // summedUp is facts for a plan without a loss statement.

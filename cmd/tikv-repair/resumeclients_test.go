@@ -52,7 +52,7 @@ func TestResumeWaitsForClients(t *testing.T) {
 		status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 			"--state", state}, dirs...)...)
 		inOrder(t, out, `TiKV must not start yet: PD shows TiDB "db1:4000", TiCDC "db2:8300"`,
-			"Start TiKV now", "Start TiDB now", "complete the replicas", "Done")
+			"Start TiKV now", "All keys have a leader. Start", "complete the replicas", "Done")
 		if status != 0 || strings.Contains(out, "Restart all TiDB") {
 			t.Errorf("status %d, %s", status, out)
 		}

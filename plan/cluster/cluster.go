@@ -14,6 +14,8 @@ import (
 
 // Facts are what all reports say together.
 type Facts struct {
+	Layout plan.Layout
+
 	in     plan.Input
 	opt    plan.Options
 	stores map[uint64]*plan.StoreReport
@@ -55,6 +57,7 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	}
 	f.findMissing()
 	f.findTables()
+	f.findLayout()
 	return f, append(problems, f.missingProblems()...)
 }
 

@@ -5,16 +5,45 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// SchemaIn tells whether a range has keys of TiDB's schema, in a cluster with tables.
+// SchemaIn tells whether a range has keys of TiDB's schema, in a cluster that may have one.
 func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 	_, overlaps := plan.SchemaSpan.Cut(start, end)
-	return len(f.tables) > 0 && overlaps
+	return len(f.tables) > 0 && !f.Layout.NoTiDB && overlaps
+}
+
+// findLayout finds out whether the cluster has TiDB. It has none if a replica of the schema names
+// no table. If that replica is lost, it has none if a replica of the tables' keys shows no table.
+func (f *Facts) findLayout() {
+	f.Layout.Keyspaces = f.in.Keyspaces()
+	if len(f.in.Tables) > 0 {
+		return
+	}
+	noTables := len(f.tables)+len(f.writtenTables()) == 0
+	for _, p := range f.in.Peers {
+		if !p.Live() {
+			continue
+		}
+		r := p.Region
+		if f.Layout.Keyspaces { // reports have no schema of a TiDB in a keyspace
+			user, _, _ := mvcc.DecodeBytes(r.StartKey)
+			if k := mvcc.DescribeKey(user, true); k.KeyspaceID != nil && k.TableID != 0 {
+				f.Layout.NoTiDB = false
+				return
+			}
+		}
+		has := func(s plan.Span) bool { return plan.Covers(r.StartKey, r.EndKey, s.Start, s.End) }
+		if p.State == raftstate.Normal && p.Gaps == "" && !f.stores[p.StoreID].Damaged &&
+			(has(plan.SchemaSpan) || noTables && has(plan.TableSpan(1))) {
+			f.Layout.NoTiDB = true
+		}
+	}
 }
 
 // Data collects whose data are in some ranges.
@@ -22,30 +51,33 @@ type Data struct {
 	f      *Facts
 	schema bool
 	tables []int64
+	keys   []plan.Span // all ranges, as long as none has a table
 }
 
 // Catalog returns the known tables, with those of which the reports show writes.
 func (f *Facts) Catalog() *loss.Catalog {
-	ids := slices.Clone(f.tables)
+	c := loss.NewCatalog(f.in.Tables, slices.Concat(f.tables, f.writtenTables())...)
+	c.Layout = f.Layout
+	return c
+}
+
+// writtenTables returns the tables that only the writes in the reports show.
+func (f *Facts) writtenTables() (ids []int64) {
 	for _, a := range f.in.Activity {
 		for _, t := range a.Tables {
-			if _, known := slices.BinarySearch(f.tables, t.Table); !known {
+			if _, known := slices.BinarySearch(f.tables, t.Table); !known && t.Table != 0 {
 				ids = append(ids, t.Table)
 			}
 		}
 	}
-	return loss.NewCatalog(f.in.Tables, ids...)
+	return ids
 }
 
 // Data returns an empty collection.
 func (f *Facts) Data() *Data { return &Data{f: f} }
 
-// DataIn names the data in a range for messages: the schema and the first tables, or the keys in a
-// cluster without TiDB.
+// DataIn names the data in a range for messages; see Data.String.
 func (f *Facts) DataIn(start, end raftstate.Key) string {
-	if len(f.tables) == 0 {
-		return loss.Keys(plan.Span{Start: start, End: end})
-	}
 	d := f.Data()
 	d.Add(start, end)
 	return d.String()
@@ -63,7 +95,9 @@ func (f *Facts) Tables(spans []plan.Span) plan.Tables {
 // Add adds a range.
 func (d *Data) Add(start, end raftstate.Key) {
 	d.schema = d.schema || d.f.SchemaIn(start, end)
-	d.tables = append(d.tables, d.f.tablesIn(start, end)...)
+	if d.tables = append(d.tables, d.f.tablesIn(start, end)...); len(d.tables) == 0 {
+		d.keys = append(d.keys, plan.Span{Start: start, End: end})
+	}
 }
 
 // Tables returns the ids of the tables, sorted.
@@ -73,19 +107,36 @@ func (d *Data) Tables() []int64 {
 	return d.tables
 }
 
-// String names the first tables, and gives the number of the others.
+// String names the first tables, and gives the number of the others. Without tables, it names the
+// first keys. Ranges that lie side by side count as one.
 func (d *Data) String() string {
 	out := d.names()
 	if d.schema {
 		out = slices.Insert(out, 0, "the schema")
 	}
-	return strings.Join(out, ", ")
+	if len(out) > 0 || len(d.keys) == 0 {
+		return strings.Join(out, ", ")
+	}
+	ranges := plan.Union(d.keys)
+	keys := loss.Keys(d.f.Layout, ranges[0])
+	if len(ranges) > 1 {
+		keys += " and " + text.Plural(len(ranges)-1, "more range", "more ranges")
+	}
+	return keys
 }
 
-// names has one name for all partitions of a table.
+// names has one name for all partitions of a table. TiDB's own tables come last.
 func (d *Data) names() (out []string) {
 	const most = 5
-	ids := d.Tables()
+	var ids, system []int64
+	for _, id := range d.Tables() {
+		if plan.SystemDB(d.f.in.Tables[id].DB) {
+			system = append(system, id)
+		} else {
+			ids = append(ids, id)
+		}
+	}
+	ids = append(ids, system...)
 	more := 0
 	for i, next := 0, 0; i < len(ids); i = next {
 		t, named := d.f.in.Tables[ids[i]]

@@ -121,7 +121,7 @@ func (pl *planner) rewrite(g *group) {
 		}
 		n.Peers = append(n.Peers, q)
 	}
-	rp.New, rp.Range, rp.WinnerStore = n, rangeOf(n), w.StoreID
+	rp.New, rp.Range, rp.WinnerStore = n, pl.rangeOf(n), w.StoreID
 	if w.HasSnapshot() {
 		rp.Decision = plan.DecisionWait
 	}

@@ -17,7 +17,7 @@ import (
 func (pl *planner) createFrom(x piece) {
 	r := pl.newRegion(x.start, x.end, x.p.StoreID)
 	why := fmt.Sprintf("store %d has these keys, as a part of region %d", x.p.StoreID, x.g.id)
-	rp := plan.RegionPlan{ID: r.ID, Range: rangeOf(r), Decision: plan.DecisionStale, Reason: why,
+	rp := plan.RegionPlan{ID: r.ID, Range: pl.rangeOf(r), Decision: plan.DecisionStale, Reason: why,
 		New: r, Cause: plan.Cause{Kind: plan.CauseOldReplica},
 		WinnerStore: x.p.StoreID, KeptStores: []uint64{x.p.StoreID},
 		Loss: plan.Loss{Certainty: plan.LossPossible}}
@@ -44,7 +44,7 @@ func (pl *planner) fillHole(at int) {
 		}
 		r := pl.newRegion(o.Start, o.End, o.store)
 		pl.noteHole(r, o, asked)
-		rp := plan.RegionPlan{ID: r.ID, Range: rangeOf(r), New: r, WinnerStore: o.store,
+		rp := plan.RegionPlan{ID: r.ID, Range: pl.rangeOf(r), New: r, WinnerStore: o.store,
 			KeptStores: []uint64{o.store}}
 		if len(o.rows) == 0 {
 			rp.Decision, rp.Reason = plan.DecisionCreate, "no survivor holds these keys"

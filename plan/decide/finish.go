@@ -10,14 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/audit"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // rangeOf describes a region's range.
-func rangeOf(r raftstate.Region) plan.Range {
-	return plan.Range{Start: r.StartKey, End: r.EndKey, StartText: loss.Key(r.StartKey),
-		EndText: loss.Key(r.EndKey)}
+func (pl *planner) rangeOf(r raftstate.Region) plan.Range {
+	return plan.Range{Start: r.StartKey, End: r.EndKey, StartText: loss.Key(pl.Layout, r.StartKey),
+		EndText: loss.Key(pl.Layout, r.EndKey)}
 }
 
 func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
@@ -71,6 +70,7 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 	p.Losses = pl.losses()
 	if p.Final {
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(pl.in.PD), plan.AfterRepair(p, pl.in)
+		p.AfterRepair.NoTiDB = pl.Layout.NoTiDB
 	}
 	p.Seal()
 	return p
@@ -122,9 +122,6 @@ func (pl *planner) summarise(p *plan.Plan) {
 		}
 	}
 	s.Data, s.DataGone = data.String(), gone.String()
-	if s.DataGone == "" && len(s.EmptyRegions) > 0 {
-		s.DataGone = "the key ranges of the new " + text.Regions(s.EmptyRegions)
-	}
 	s.AffectedTables = append(append(s.AffectedTables, data.Tables()...), gone.Tables()...)
 	slices.Sort(s.AffectedTables)
 	s.AffectedTables = slices.Compact(s.AffectedTables)
@@ -140,7 +137,7 @@ func (pl *planner) summarise(p *plan.Plan) {
 // regionPlan returns the plan for an existing region, with its survivors and without the result.
 func (pl *planner) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
 	old := *pl.Latest(g.peers)
-	rp := plan.RegionPlan{ID: g.id, Range: rangeOf(old), Decision: d,
+	rp := plan.RegionPlan{ID: g.id, Range: pl.rangeOf(old), Decision: d,
 		LostQuorum: g.whyUnhealthy != "", Old: old}
 	rp.Cause, rp.Reason = pl.causeOf(g)
 	for _, p := range g.peers {

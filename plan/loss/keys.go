@@ -3,7 +3,8 @@ package loss
 import (
 	"bytes"
 	"fmt"
-	"strconv"
+	"regexp"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -17,62 +18,72 @@ type border struct {
 	after bool
 }
 
-func borderOf(k []byte) border {
+func borderOf(k []byte, keyspaces bool) border {
 	user, rest, err := mvcc.DecodeBytes(k)
 	if err != nil {
 		user, rest = k, nil // raw data of API V1 are not encoded
 	}
-	return border{mvcc.DescribeUserKey(user), user, len(rest) > 0}
+	return border{mvcc.DescribeKey(user, keyspaces), user, len(rest) > 0}
 }
 
-// Key describes an encoded key for people. A key of TiDB is decoded, and a printable one is quoted.
-// The result has no control characters. It is "" for the ends of the key space.
-func Key(k []byte) string {
-	const keyspacePrefix = 4
-	switch b := borderOf(k); {
-	case len(k) == 0:
+// Key describes an encoded key for people. The result has no control characters. It is "" for the
+// ends of the key space.
+func Key(l plan.Layout, k []byte) string {
+	if len(k) == 0 {
 		return ""
-	case b.Kind == mvcc.KeyOther, b.KeyspaceID == nil && b.TableID != 0 && plan.TableOf(k) == 0:
-		return quoted(b.user)
-	case b.Kind == mvcc.KeyRaw || b.Kind == mvcc.KeyTxn:
-		return fmt.Sprintf("keyspace %d %s %s", *b.KeyspaceID, b.Kind,
-			quoted(b.user[keyspacePrefix:]))
-	default:
-		return b.String()
 	}
+	return borderOf(k, l.Keyspaces).String()
 }
 
-// quoted returns a key as text if three quarters of its bytes are printable, else as hex.
-func quoted(key []byte) string {
-	binary := 0
-	for _, c := range key {
-		binary += plan.Btoi(c < ' ' || c > '~')
+// escapes finds four or more bytes in a row that are not printable. It matches other escapes, too,
+// so that the second half of one starts no match.
+var escapes = regexp.MustCompile(`(\\x..){4,}|\\.`)
+
+// Shorten makes a result of Key fit into a list: "vol\xFDA\x02…Df152". The JSON has the whole key.
+func Shorten(key string) string {
+	const width = 48
+	key = escapes.ReplaceAllStringFunc(key, func(run string) string {
+		if len(run) == len(`\\`) {
+			return run
+		}
+		return run[:len(`\x00`)] + "…"
+	})
+	text := []rune(key)
+	if len(text) <= width {
+		return key
 	}
-	if 4*binary > len(key) {
-		return fmt.Sprintf("%X", key)
+	cut := string(text[:width-2])
+	if i := strings.LastIndexByte(cut, '\\'); i > len(cut)-len(`\x00`) { // a part of an escape
+		cut = strings.TrimRight(cut[:i], `\`)
 	}
-	return strconv.QuoteToASCII(string(key))
+	if cut = strings.TrimSuffix(cut, "…") + "…"; strings.HasSuffix(key, `"`) {
+		return cut + `"`
+	}
+	return cut
 }
 
 // Keys describes a span without the names of tables.
-func Keys(s plan.Span) string {
-	from, to := Key(s.Start), Key(s.End)
-	switch {
+func Keys(l plan.Layout, s plan.Span) string {
+	start, end := Key(l, s.Start), Key(l, s.End)
+	switch from, to := Shorten(start), Shorten(end); {
 	case from == "" && to == "":
 		return "all keys"
 	case from == "":
 		return "keys up to " + to
 	case to == "":
 		return "keys from " + from
-	case from == to:
+	case start == end:
 		return "key " + from
+	case from == to:
+		return "some keys " + from
+	default:
+		return "keys from " + from + " to " + to
 	}
-	return "keys from " + from + " to " + to
 }
 
 // within describes a part of a table; "" for the whole table.
 func within(table int64, s plan.Span) string {
-	all, a, b := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
+	all, a, b := plan.TableSpan(table), borderOf(s.Start, false), borderOf(s.End, false)
 	first, last := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if first && !last && !b.after {
 		return "below " + b.place()
@@ -110,5 +121,5 @@ func (b border) place() string {
 	case b.Kind == mvcc.KeyIndex:
 		return fmt.Sprintf("index %d", b.IndexID)
 	}
-	return "key " + quoted(b.user[min(len(b.user), 9):])
+	return "key " + Shorten(mvcc.DescribeKey(b.user[min(len(b.user), 9):], false).String())
 }

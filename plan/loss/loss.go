@@ -27,6 +27,7 @@ type Finding struct {
 
 // Catalog has the known tables of a cluster. A cluster without any is not one of TiDB.
 type Catalog struct {
+	plan.Layout
 	names map[int64]string
 	ids   []int64
 	// schema: the names come from TiDB's schema, so that no other table exists.
@@ -76,7 +77,9 @@ func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 		fn(part, table)
 		s.Start, done = part.End, bytes.Equal(part.End, s.End)
 	}
-	cut(plan.SchemaSpan, 0)
+	if !c.NoTiDB {
+		cut(plan.SchemaSpan, 0)
+	}
 	for _, id := range c.in(s) {
 		cut(plan.TableSpan(id), id)
 	}
@@ -87,7 +90,8 @@ func (c *Catalog) Parts(s plan.Span, fn func(part plan.Span, table int64)) {
 
 // isSchema tells whether a span lies in TiDB's schema.
 func (c *Catalog) isSchema(s plan.Span) bool {
-	return len(c.ids) > 0 && plan.Covers(plan.SchemaSpan.Start, plan.SchemaSpan.End, s.Start, s.End)
+	return len(c.ids) > 0 && !c.NoTiDB &&
+		plan.Covers(plan.SchemaSpan.Start, plan.SchemaSpan.End, s.Start, s.End)
 }
 
 // fates lists the fates of findings, the worst first.
@@ -152,7 +156,7 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 	for _, fate := range fates {
 		all = below(all, c.merge(byFate[fate]))
 	}
-	l := &plan.Losses{Ranges: make([]plan.LossRange, len(all))}
+	l := &plan.Losses{Ranges: make([]plan.LossRange, len(all)), Layout: c.Layout}
 	for i, f := range all {
 		l.Ranges[i] = c.describe(f)
 	}
@@ -258,7 +262,7 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 		r.Tables = slices.Clone(c.in(r.Span))
 		r.Name = c.list(r.Span, r.Tables)
 	default:
-		r.Keys = Keys(r.Span)
+		r.Keys = Keys(c.Layout, r.Span)
 	}
 	return r
 }
@@ -267,7 +271,7 @@ func (c *Catalog) describe(f Finding) plan.LossRange {
 func (c *Catalog) list(s plan.Span, ids []int64) string {
 	const most = 4
 	var names []string
-	if _, ok := plan.SchemaSpan.Cut(s.Start, s.End); ok {
+	if _, ok := plan.SchemaSpan.Cut(s.Start, s.End); ok && !c.NoTiDB {
 		names = append(names, plan.SchemaName)
 	}
 	for _, id := range ids[:min(most, len(ids))] {
@@ -287,12 +291,12 @@ func (c *Catalog) empty(r plan.LossRange) bool {
 		return false
 	case r.Name == plan.SchemaName:
 		return !c.schema && r.Fate == plan.FateIdle
-	case r.Fate == plan.FateIdle, plan.CompareEnds(r.End, plan.SchemaSpan.Start) <= 0:
+	case r.Fate == plan.FateIdle, plan.CompareEnds(r.End, plan.SchemaSpan.Start) <= 0 && !c.NoTiDB:
 		return true
 	}
 	// The keys of API V2 begin with r or x, and the schema does not tell what they hold.
 	return c.schema && plan.CompareEnds(r.End, []byte("u")) <= 0 &&
-		!bytes.HasPrefix(r.Start, []byte("r"))
+		!(c.Keyspaces && bytes.HasPrefix(r.Start, []byte("r")))
 }
 
 // byTable sums up the ranges of each table and fate. A table with a loss is not listed as idle.
@@ -304,12 +308,24 @@ func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
 	}
 	var groups [][]plan.LossRange
 	index := map[key]int{}
+	// reach is the end of the last group of keys outside of tables, for each fate. A worse loss
+	// within such keys does not end the group.
+	reach := map[plan.Fate][]byte{}
 	for _, r := range ranges {
 		k := key{r.Fate, r.Table, r.Name}
-		if i, ok := index[k]; ok && r.Name != "" {
+		if r.Name == "" && c.empty(r) {
+			continue
+		}
+		if i, ok := index[k]; ok && (r.Name != "" || bytes.Equal(reach[r.Fate], r.Start)) {
 			groups[i] = append(groups[i], r)
 		} else if !c.empty(r) {
 			index[k], groups = len(groups), append(groups, []plan.LossRange{r})
+		}
+		for _, f := range fates[slices.Index(fates, r.Fate):] {
+			if r.Name == "" && (f == r.Fate || r.Fate == plan.FateLost &&
+				bytes.Equal(reach[f], r.Start)) {
+				reach[f] = r.End
+			}
 		}
 	}
 	out := []plan.TableLoss{}
@@ -317,7 +333,7 @@ func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
 		_, lost := index[key{plan.FateLost, g[0].Table, g[0].Name}]
 		_, possible := index[key{plan.FatePossible, g[0].Table, g[0].Name}]
 		if g[0].Fate != plan.FateIdle || g[0].Name == "" || !lost && !possible {
-			out = append(out, sum(g))
+			out = append(out, c.sum(g))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b plan.TableLoss) int {
@@ -328,7 +344,7 @@ func (c *Catalog) byTable(ranges []plan.LossRange) []plan.TableLoss {
 }
 
 // sum sums up the sorted ranges of one table and fate.
-func sum(ranges []plan.LossRange) plan.TableLoss {
+func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	r := ranges[0]
 	t := plan.TableLoss{Table: r.Table, Name: r.Name, Keys: r.Keys, Ranges: len(ranges),
 		Missing: r.Missing}
@@ -339,8 +355,11 @@ func sum(ranges []plan.LossRange) plan.TableLoss {
 		}
 		t.Rows += r.Rows
 	}
-	if len(ranges) > 1 && t.Table != 0 {
-		t.Keys = within(t.Table, plan.Span{Start: r.Start, End: ranges[len(ranges)-1].End})
+	all := plan.Span{Start: r.Start, End: ranges[len(ranges)-1].End}
+	if t.Name == "" {
+		t.Keys = Keys(c.Layout, all)
+	} else if len(ranges) > 1 && t.Table != 0 {
+		t.Keys = within(t.Table, all)
 		if t.Fate == plan.FateLost && strings.HasPrefix(t.Keys, "rows ") {
 			t.Keys = fmt.Sprintf("%d ranges in %s", len(ranges), t.Keys)
 		} else if t.Fate == plan.FateLost {
@@ -369,7 +388,7 @@ func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 
 func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
 	before := tablesOf(l.Ranges)
-	c := &Catalog{names: maps.Clone(before),
+	c := &Catalog{Layout: l.Layout, names: maps.Clone(before),
 		schema: !slices.ContainsFunc(l.Tables, func(t plan.TableLoss) bool { return t.Name == "" })}
 	var found []Finding
 	for _, r := range l.Ranges {

@@ -42,6 +42,13 @@ func lines(l *plan.Losses) string {
 func TestLabels(t *testing.T) {
 	shared := finding(rowKey(10, 5), rowKey(12, 7), plan.FateLost, 900)
 	shared.Shared = true
+	v2, bank := shop(), NewCatalog(nil, 70)
+	v2.Keyspaces, bank.NoTiDB = true, true
+	between := func(start, end string, fate plan.Fate, cause plan.LossCause) Finding {
+		f := finding(encoded(start), encoded(end), fate, 0)
+		f.Cause = cause
+		return f
+	}
 	for _, c := range []struct {
 		catalog *Catalog
 		found   []Finding
@@ -57,13 +64,28 @@ func TestLabels(t *testing.T) {
 		{shop(), []Finding{shared, finding(rowKey(12, 0), nil, plan.FateIdle, 0)},
 			"lost: shop.orders, shop.items (900); no-recent-write: shop.items (from row 7) (0); " +
 				"no-recent-write: shop.users (0); 0 complete"},
-		{shop(), []Finding{finding(encoded("r\x00\x00\x01a"), encoded("r\x00\x00\x01b"),
+		{v2, []Finding{finding(encoded("r\x00\x00\x01a"), encoded("r\x00\x00\x01b"),
 			plan.FateLost, 0)},
 			`lost: keys from keyspace 1 raw "a" to keyspace 1 raw "b" (0); 3 complete`},
 		{NewCatalog(nil), []Finding{finding(encoded("mail"), encoded("total/\x1b[0m"),
 			plan.FatePossible, 0), finding(encoded("\xfe\x01"), nil, plan.FateLost, 0)},
-			`lost: keys from FE01 (0); possibly-lost: keys from "mail" to "total/\x1b[0m" (0); ` +
+			`lost: keys from FE01 (0); possibly-lost: keys from "mail" to "total/\x1B[0m" (0); ` +
 				"0 complete"},
+		{bank, []Finding{finding(nil, encoded("r\x00\x00\x01"), plan.FatePossible, 0)},
+			`possibly-lost: keys up to "r\x00\x00\x01" (0); 1 complete`},
+		// Neither another cause nor a lost key ends a range. Complete keys do.
+		{NewCatalog(nil), []Finding{between("a", "c", plan.FatePossible, plan.LossSST),
+			between("c", "f", plan.FatePossible, plan.LossEntries),
+			between("d", "e", plan.FateLost, plan.LossSST),
+			between("g", "h", plan.FatePossible, plan.LossSST)},
+			`lost: keys from "d" to "e" (0); possibly-lost: keys from "a" to "f" (0); ` +
+				`possibly-lost: keys from "g" to "h" (0); 0 complete`},
+		{NewCatalog(nil), []Finding{between("vol"+strings.Repeat("\xfd", 20)+"a",
+			"vol"+strings.Repeat("\xfd", 20)+"b", plan.FateLost, plan.LossSST)},
+			`lost: keys from "vol\xFD…a" to "vol\xFD…b" (0); 0 complete`},
+		{NewCatalog(nil), []Finding{between(strings.Repeat("dir\x00", 20)+"a",
+			strings.Repeat("dir\x00", 20)+"b", plan.FateLost, plan.LossSST)},
+			`lost: some keys "` + strings.Repeat(`dir\x00`, 6) + `dir…" (0); 0 complete`},
 	} {
 		if got := lines(c.catalog.OfCluster(c.found)); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)

@@ -114,7 +114,7 @@ func (s *restart) removePeers() {
 // checkData lists what people do when TiKV serves again after a repair.
 func (s *restart) checkData() {
 	r := s.in.Repair
-	if r == nil || r.NoTiDB {
+	if r == nil {
 		return
 	}
 	after := func(p Step) { p.Kind = KindAfter; s.add(p) }
@@ -129,10 +129,15 @@ func (s *restart) checkData() {
 			why = "they may have copied changes later than " + r.ToTime +
 				", which the repair removed"
 		}
-		after(Step{What: "Remove all changefeeds and log backups. Start them again from a new " +
-			"full copy", Why: why})
+		what := "Remove all changefeeds and log backups. Start them again from a new full copy"
+		if r.NoTiDB {
+			what = "If other systems copy the changes of this cluster, give them a new full copy"
+		}
+		after(Step{What: what, Why: why})
 	}
-	s.checkTables()
+	if !r.NoTiDB {
+		s.checkTables()
+	}
 }
 
 // checkTables names the tables whose rows and index entries may differ.

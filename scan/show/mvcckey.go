@@ -42,9 +42,9 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 		prefix = append([]byte{mvcc.DataPrefix}, user...)
 	}
 	r := &KeyReport{
-		Key: text.Hex(user), DBKey: text.Hex(prefix), KeyDecoded: mvcc.DescribeUserKey(user),
-		Region: s.RegionOf(prefix),
-		Locks:  []LockView{}, Writes: []WriteView{}, Values: []ValueView{}, Raw: []ValueView{},
+		Key: text.Hex(user), DBKey: text.Hex(prefix),
+		KeyDecoded: mvcc.DescribeKey(user, s.HasRawV2()), Region: s.RegionOf(prefix),
+		Locks: []LockView{}, Writes: []WriteView{}, Values: []ValueView{}, Raw: []ValueView{},
 	}
 	if bare {
 		return r, barePair(s, r, prefix, mode)

@@ -191,7 +191,7 @@ func (c *rawScan) give(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 		}
 		return c.fn(r)
 	}
-	info := mvcc.DescribeUserKey(user)
+	info := mvcc.DescribeKey(user, c.s.HasRawV2())
 	r.Key, r.KeyDecoded = text.Hex(user), &info
 	c.data(r, user, key, ts, kind, value, hasValue)
 	return c.fn(r)

@@ -128,7 +128,7 @@ func regionInfo(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 		local.Region.Peers = []raftstate.Peer{}
 	}
 	in := &RegionInfo{RegionID: r.ID, Local: &local, Apply: r.Apply, Flags: []string{}}
-	in.Start, in.End = boundary(r.State.Region.StartKey), boundary(r.State.Region.EndKey)
+	in.Start, in.End = boundary(s, r.State.Region.StartKey), boundary(s, r.State.Region.EndKey)
 	if p, ok := r.State.Region.PeerOn(s.Ident.StoreID); ok {
 		in.OwnPeer = &p
 	}
@@ -199,16 +199,19 @@ func verdictOf(vs []raftstate.Violation, unreadable error) StartVerdict {
 	return v
 }
 
-// boundary decodes a region boundary: a user key in memcomparable form.
-func boundary(k raftstate.Key) *mvcc.KeyInfo {
+// boundary decodes a region boundary: a user key in memcomparable form, or a raw key of API V1.
+func boundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
 	if len(k) == 0 {
 		return nil
 	}
 	user, rest, err := mvcc.DecodeBytes(k)
-	if err != nil || len(rest) > 0 {
+	switch {
+	case err != nil && !s.HasRawV2():
+		user = k
+	case err != nil || len(rest) > 0:
 		return nil
 	}
-	info := mvcc.DescribeUserKey(user)
+	info := mvcc.DescribeKey(user, s.HasRawV2())
 	return &info
 }
 

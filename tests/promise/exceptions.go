@@ -43,7 +43,7 @@ var exceptions = []exception{
 	// The release gave a new region the id after the highest one that it had seen. PD may have
 	// given that id to a region on a lost store.
 	{"54c56aa", "docs/runbooks/quorum-lost.md", "region --region 1001 /data/tikv-8",
-		"region --all /data/tikv-8 | grep -E '^1[0-9]{8} +keyspace 0 txn.* keyspace 1 txn'"},
+		"region --all /data/tikv-8 | grep -E '^1[0-9]{8} +.x.x00.x00.x00. +.x.x00.x00.x01'"},
 	// release of two stores ended with 0, and left the second one fenced.
 	{"54c56aa", quorum, "exists m/store3/panic_mark_file", "! exists m/store3/panic_mark_file"},
 	// A Unix time was a problem that --force accepts, and the rewind would have deleted every row.
@@ -55,7 +55,7 @@ var exceptions = []exception{
 	// it again. The next lines of the script assert that the other store has all rows.
 	{"54c56aa", quorum, "status 0 dump --at " + quorumT + " n/store0",
 		"status 2 dump --at " + quorumT + " n/store0\n" +
-			"stderr '^390 rows'\nstderr 'no directory has the keys from keyspace 1 raw'\n" +
+			"stderr '^390 rows'\nstderr 'no directory has the keys from .r.x00.x00.x01'\n" +
 			"status 0 dump --at " + quorumT + " n/store0 n/store3\nstderr '^417 rows'"},
 	{"54c56aa", quorum, "status 0 dump --at " + quorumT + " n/store3",
 		"status 0 dump --at " + quorumT + " n/store3\nstderr '^417 rows'"},
