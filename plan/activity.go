@@ -18,6 +18,9 @@ type Activity struct {
 	Bound mvcc.TS `json:"bound_ts"`
 	// Busy is true if the region was written all the time until Mark.
 	Busy bool `json:"busy,omitempty"`
+	// PauseMS is the longest time between two of its last 32 timestamps, in milliseconds; 0 if
+	// there are fewer, and in reports of older versions.
+	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Tables are the tables with known writes, by id; nil in reports of older versions.
 	Tables []TableActivity `json:"tables,omitempty"`
 }
@@ -29,6 +32,8 @@ type TableActivity struct {
 	Last  mvcc.TS `json:"last_ts"`
 	// PauseMS is the longest time between two of the last writes, in milliseconds.
 	PauseMS int64 `json:"pause_ms,omitempty"`
+	// Importing: the log ends with an ingest into the table, or a file of it waits in import/.
+	Importing bool `json:"importing,omitempty"`
 }
 
 // LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name

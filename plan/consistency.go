@@ -31,8 +31,8 @@ type Consistency struct {
 	TornSinceTime string  `json:"torn_since_time,omitempty"`
 	TornIn        Tables  `json:"torn_in,omitzero"`
 
-	// TS is the newest time at which all regions are complete, if the Idle ones were idle. It is 0
-	// if no commit is later: then a rewind would gain nothing.
+	// TS is the newest time at which no replica shows a lag. It is 0 if no commit is later: then a
+	// rewind would gain nothing.
 	TS   mvcc.TS `json:"consistent_ts,omitempty"`
 	Time string  `json:"consistent_time,omitempty"`
 	// Newest is the newest commit_ts before a rewind.
@@ -48,11 +48,19 @@ type Consistency struct {
 	// Behind have replicas that end before the time of the result, although they were being
 	// written.
 	Behind Tables `json:"behind,omitzero"`
-	// Idle have replicas whose last write is before the time of the result. The files cannot tell
-	// whether nothing was written later, or nothing was received.
+	// Unproven were being written, and have replicas whose last write is before the time of the
+	// result. They show no lag, but the files cannot tell whether nothing was written later, or
+	// nothing was received.
+	Unproven Tables `json:"unproven,omitzero"`
+	// SafeTS is the newest time at which all replicas with recent writes are proven complete; 0 if
+	// it is not between the safe point and TS. SafePrice is what a rewind to it deletes.
+	SafeTS    mvcc.TS `json:"safe_ts,omitempty"`
+	SafeTime  string  `json:"safe_time,omitempty"`
+	SafePrice *Price  `json:"safe_price,omitempty"`
+	// Idle are like Unproven, but show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
-	// Silent are those of them that were busy until SilentSince, long before the end, and whose
-	// logs end with writes. Either their work has ended while a peer was down, or they lag.
+	// Silent were being written until SilentSince, long before the end. Either their work has
+	// ended, or they lag.
 	Silent          Tables  `json:"silent,omitzero"`
 	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
@@ -68,6 +76,9 @@ type Consistency struct {
 	// Stuck counts committed transactions whose primary key the plan cannot commit.
 	Stuck int `json:"stuck_transactions,omitempty"`
 
+	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent and Unproven that
+	// the schema names. Users' tables come first.
+	CheckSQL []string `json:"check_sql,omitempty"`
 	// Written were written shortly before the end of their replicas, and may lack later writes.
 	Written Tables `json:"recently_written,omitzero"`
 	// Completed counts committed transactions whose locks the plan commits. Clients would roll them
@@ -91,8 +102,11 @@ type Price struct {
 // At returns the newest time at which a reader finds whole transactions.
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
-// Holds tells whether nothing speaks against the result: transactions are whole, at least if the
-// Idle tables were idle. Plans of older versions have no Consistency, and hold.
+// Verified tells whether transactions are whole, at least if the Idle tables were idle.
+func (c *Consistency) Verified() bool { return c == nil || c.Holds() && c.Unproven.Regions == 0 }
+
+// Holds tells whether nothing speaks against the result: transactions are whole, unless a replica
+// lags without a sign. Plans of older versions have no Consistency, and hold.
 func (c *Consistency) Holds() bool {
 	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
 		c.Stuck == 0 && !c.Collected && !c.Unanswered && !c.OldVersion

@@ -20,8 +20,7 @@ type Options struct {
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind
-	// Consistent rewinds to the newest time at which all regions are complete, if any commit is
-	// later.
+	// Consistent rewinds to the newest time at which no replica shows a lag, if a commit is later.
 	Consistent bool
 	// Found is the result of the plan without T that has found ToTS: see At.
 	Found      *Consistency

@@ -25,7 +25,7 @@ import (
 func (d *driver) makePlan(ctx context.Context) error {
 	o := d.o.Plan
 	if o.Consistent && o.Found == nil && !d.mode.fromFiles {
-		d.o.Say("looking for the newest time at which all regions are complete")
+		d.o.Say("looking for the newest time at which no replica shows a lag")
 		o.Consistent = false
 		if err := d.decide(ctx, o); err != nil {
 			return err

@@ -316,7 +316,7 @@ func (v *view) judge(p *Page, failed error) {
 	if p.plan != nil {
 		c = p.plan.Consistency
 	}
-	if !c.Holds() && did == done["recover"] {
+	if !c.Verified() && did == done["recover"] {
 		did = "repaired"
 	}
 	v.Mood = "warning"

@@ -115,7 +115,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 		ok = append(ok, "all "+stores(len(p.Stores))+" are present")
 	}
 	if p.Consistent && p.ToTS != 0 {
-		d.Item(console.OK, "T is the newest time at which all regions are complete")
+		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
 	} else if p.Consistent && p.Final {
 		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
 	}

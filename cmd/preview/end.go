@@ -15,12 +15,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// done begins the end of a repair. It says "verified" only if nothing speaks against the
+// done begins the end of a repair. It says "verified" only if no doubt is left about the
 // transactions and the counters.
 func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds float64,
 	what string) {
 	mark, word := console.OK, "Done and verified"
-	if !txns.Holds() || !ids.Holds() {
+	if !txns.Verified() || !ids.Holds() {
 		mark, word = console.Warning, "Done"
 	}
 	d.Verdict(mark, "%s in %.2f s: %s.", word, seconds, what)
@@ -31,6 +31,7 @@ func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
 	r.transactions(d, p, " before TiKV starts")
+	checkTables(d, p)
 	counters(d, p.Counters)
 	return d
 }

@@ -282,7 +282,7 @@ func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
 	mark := console.Warning
 	if p.Consistency.Torn > 0 {
 		mark = console.Failed
-	} else if p.Consistency.Holds() {
+	} else if p.Consistency.Verified() {
 		mark = console.OK
 	}
 	d.Verdict(mark, "Transactions: %s", verdict[0])
@@ -290,14 +290,34 @@ func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
 	for _, sentence := range verdict[1:] {
 		d.Line("%s", sentence)
 	}
-	if !consistent.Cures(p) || r.Consistent == nil {
+	c := p.Consistency
+	if consistent.Cures(p) && r.Consistent != nil {
+		what := "whole transactions"
+		if c.Incomplete.Regions > 0 {
+			what += " in the rows that are left"
+		}
+		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
+		d.Command("%s", r.Consistent)
+	} else if c.SafeTS != 0 && c.Holds() {
+		d.Line("Replicas with recent writes are proven up to %s. --to-ts %s deletes %s.",
+			c.SafeTime, c.SafeTS, consistent.SafePrice(c))
+	}
+}
+
+// checkTables adds the SQL that looks for torn transactions in the tables in doubt.
+func checkTables(d *console.Doc, p *plan.Plan) {
+	const most = 3
+	if p.Consistency == nil || len(p.Consistency.CheckSQL) == 0 {
 		return
 	}
-	what := "whole transactions"
-	if p.Consistency.Incomplete.Regions > 0 {
-		what += " in the rows that are left"
+	all := p.Consistency.CheckSQL
+	d = d.Indent()
+	d.Line("When TiDB runs, compare their rows and indexes:")
+	d = d.Indent()
+	d.Verbatim(strings.Join(all[:min(most, len(all))], "\n"))
+	if len(all) > most {
+		d.Brief().Line("and %s: --verbose and --json list all",
+			count(len(all)-most, "more table", "more tables"))
+		d.Verbose().Verbatim(strings.Join(all[most:], "\n"))
 	}
-	d.Line("For %s, return to %s%s. That deletes %s:", what, p.Consistency.Time, when,
-		consistent.Price(p.Consistency))
-	d.Command("%s", r.Consistent)
 }

@@ -152,7 +152,7 @@ func TestBankIsTornWithoutT(t *testing.T) {
 			force = " --force=safe-point-above-t"
 		}
 		out, _ = s.run(0, command+" --yes"+force)
-		if strings.Contains(out, "Done and verified") != (force == "") ||
+		if strings.Contains(out, "TORN") || strings.Contains(out, "GC may have") == (force == "") ||
 			!strings.Contains(out, c.TS.String()) {
 			s.Errorf("%s:\n%s", command, out)
 		}
@@ -224,14 +224,48 @@ func TestBankOnAFleet(t *testing.T) {
 		}
 		for _, dir := range s.dirs {
 			out, _ := s.run(0, "apply --plan /plan.json --yes", dir)
-			if !strings.Contains(out, "Done and verified") ||
-				!strings.Contains(out, "Transactions:") {
+			if strings.Contains(out, "Done and verified") != p.Consistency.Verified() ||
+				!p.Consistency.Holds() || !strings.Contains(out, "Transactions:") {
 				s.Errorf("apply:\n%s", out)
 			}
 		}
 		s.run(0, "release --plan /plan.json --yes", s.dirs...)
 		s.balance(s.books(s.facts.End), p.ToTS)
 	})
+}
+
+// A table of this bank has a write in some seconds. Its mark is before the consistent T.
+func TestSafeTimeIsVerified(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "bank-lost3-both-lag-6")
+	c := s.recover(0, "--to-ts consistent --pd /pd").Consistency
+	if c.Verified() || !slices.Equal(c.Unproven.IDs, []int64{120}) ||
+		c.SafePrice.Commits <= c.Price.Commits {
+		t.Fatalf("%+v", c)
+	}
+	if again := s.recover(0, "--pd /pd --dry-run").Consistency; again.Verified() {
+		t.Errorf("a second run has forgotten the doubt: %+v", again)
+	}
+	if c = s.recover(0, "--pd /pd --to-ts "+c.SafeTS.String()).Consistency; !c.Verified() {
+		t.Errorf("at the safe time: %+v", c)
+	}
+}
+
+// The banks have 250 and 330 regions with few writes each. In the second one, a survivor stopped
+// 50 s before the other. Their oldest marks are 6 s and 157 s before the first missing commit.
+func TestWideBanks(t *testing.T) {
+	t.Parallel()
+	for name, whole := range map[string]uint64{"wide-lost2-sudden-1": 471409395884097539,
+		"wide-lost3-both-lag-3": 471409500933324801} {
+		s := newSite(t, name)
+		s.facts.WholeUntil = whole
+		p := s.recover(0, "--to-ts consistent --pd /pd --dry-run")
+		s.balance(s.books(p.ToTS), p.ToTS)
+		if c := p.Consistency; !c.Holds() || c.Verified() ||
+			!slices.Equal(c.Idle.IDs, s.facts.Idle) {
+			t.Errorf("%s: %+v", name, c)
+		}
+	}
 }
 
 func TestRewindAboveATearIsRefused(t *testing.T) {

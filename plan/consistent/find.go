@@ -1,11 +1,12 @@
-// Package consistent finds the newest time at which all regions of a cluster are complete, and says
-// how sure that is. docs/consistency.md has the proofs and the assumptions.
+// Package consistent is the model of where each replica ends. The consistent T, the verdict on
+// transactions and the loss statement all read it. docs/consistency.md has the proofs and the
+// assumptions.
 package consistent
 
 import (
 	"cmp"
-	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -18,8 +19,12 @@ const (
 	margin = 500 * time.Millisecond
 	// commitDelay is how long after its commit_ts a transaction may still lack a commit record.
 	commitDelay = 3 * time.Second
-	// Reach is how long a replica can have been silent and still count as lagging, without other
-	// evidence. An older silence is a workload that has ended.
+	// spread is how far a replica may be behind its store without a sign of it.
+	spread = time.Second
+	// together is how far apart two signs of a lag may be, and still have one cause.
+	together = 5 * time.Second
+	// Reach is how long a silence can be and still count as a lag, without a proof. A longer one
+	// may be a workload that has ended.
 	Reach = 10 * time.Minute
 )
 
@@ -28,206 +33,288 @@ func Before(ts mvcc.TS, d time.Duration) mvcc.TS {
 	if ts == mvcc.MaxTS {
 		return ts
 	}
-	return ts - min(ts, mvcc.FromTime(time.UnixMilli(d.Milliseconds()), false))
+	return ts - min(ts, length(d))
 }
 
-// MayLack tells whether a replica that has all entries up to end may lack a part of a transaction
-// with this commit_ts.
-func MayLack(end, commit mvcc.TS) bool { return Complete(end) < commit }
+func length(d time.Duration) mvcc.TS {
+	return mvcc.FromTime(time.UnixMilli(d.Milliseconds()), false)
+}
 
-// Complete returns the time up to which a replica has all commits, if it has all entries up to end.
-func Complete(end mvcc.TS) mvcc.TS { return Before(end, commitDelay) }
+// Decided returns the time up to which a replica has all commit records, if it has all entries up
+// to end.
+func Decided(end mvcc.TS) mvcc.TS { return Before(end, commitDelay) }
+
+// Store is how a store ends.
+type Store struct {
+	Last mvcc.TS // the newest mark of its replicas
+	// Streaming: it ends in the middle of a stream of writes.
+	Streaming bool
+}
+
+// Replica is how a replica ends.
+type Replica struct {
+	Store uint64
+	// Mark and Pause are those of plan.Activity.
+	Mark  mvcc.TS
+	Pause time.Duration
+	// CutOff: it was busy, and its log ends with writes.
+	CutOff bool
+	// Short: it lacks entries that may follow its mark at once.
+	Short bool
+	// Lacks is the oldest time of which it is known to lack a write; 0: none.
+	Lacks mvcc.TS
+	// Locked is the oldest commit_ts of its locks that is after its mark; 0: none. Nothing names
+	// the keys of a large transaction, so it may have only some of them.
+	Locked mvcc.TS
+}
 
 // Range is a part of the key space, with the replica that serves it after the repair.
 type Range struct {
 	plan.Span
-	Store uint64
-	// Mark and Busy are those of plan.Activity; Quiet is plan.PeerRecords.Quiet.
-	Mark        mvcc.TS
-	Busy, Quiet bool
+	Replica
+	// Others are the stores of the region's other replicas. This one has all that they have.
+	Others []uint64
 	// Closed is the time up to which the other replicas prove this one complete; mvcc.MaxTS: it
 	// lacks nothing.
 	Closed mvcc.TS
-	// Stopped is when the last store with a replica stopped; 0 if that is not known.
-	Stopped mvcc.TS
-	// Lags is the oldest commit_ts that the replica is known to lack; 0: none. If it only is known
-	// that entries are missing, Lags is Evidence.Newest.
-	Lags mvcc.TS
 }
-
-// complete returns the time up to which the range has all log entries.
-func (r *Range) complete() mvcc.TS { return max(r.Mark, r.Closed) }
-
-// cutOff tells whether the replica ends in the middle of a stream of writes.
-func (r *Range) cutOff() bool { return r.Busy && !r.Quiet }
 
 // Undecided is a transaction with locks and without a commit record.
 type Undecided struct {
 	Earliest mvcc.TS // its lowest possible commit_ts
-	Closed   mvcc.TS // Range.Closed of its primary key
+	Primary  []byte  // encoded like the borders of a region
 }
 
 // Evidence is what the reports say about the ends of all replicas.
 type Evidence struct {
-	// Ranges may leave out those that lack nothing.
-	Ranges    []Range
+	Stores map[uint64]Store
+	// Ranges are sorted. They may leave out those that lack nothing.
+	Ranges []Range
+	// Behind are replicas that lack writes which another one has.
+	Behind    []Replica
 	Undecided []Undecided
 	// Newest is the newest commit_ts of the result.
 	Newest mvcc.TS
 	// Floor is a time that PD proves to be complete; 0: none.
 	Floor mvcc.TS
-	// Lagging has, for each store that is known to lag, a time at which it did.
-	Lagging map[uint64]mvcc.TS
+}
+
+// End is where a range ends. Its times are those up to which it has all commits.
+type End struct {
+	// Proven needs no assumption. Believed holds if no replica lags without a sign; it is
+	// mvcc.MaxTS if nothing shows an end.
+	Proven, Believed mvcc.TS
+	// Decided is Proven for the commit records of its locks.
+	Decided mvcc.TS
+	// Heard is until when the replica is believed to have received entries. A table that was
+	// silent then was idle.
+	Heard mvcc.TS
+	// Silent: it or its store may have ended too long ago for Believed to say so.
+	Silent bool
+
+	believedDecided mvcc.TS
 }
 
 // Time is the result of Find.
 type Time struct {
-	// TS is the newest time at which all ranges are complete; 0 if no commit is later.
+	// TS is the newest time before all believed ends; 0 if no commit is later.
 	TS mvcc.TS
-	// Proven is the same without taking any range for idle. It is at most Evidence.Newest.
+	// Proven is the newest time before all proven ends. It is at most Evidence.Newest.
 	Proven mvcc.TS
 
-	e    *Evidence
-	ends []mvcc.TS // by range: where it is believed to end; mvcc.MaxTS: it is taken for idle
+	ranges []Range
+	ends   []End
 }
 
-// Find returns the newest time at which all ranges are complete.
+// At returns the end of the range with an encoded key; nil if Evidence.Ranges leave it out.
+func (t *Time) At(key []byte) *End {
+	i := sort.Search(len(t.ranges), func(i int) bool {
+		return plan.StartBeforeEnd(key, t.ranges[i].End)
+	})
+	if i == len(t.ranges) || string(t.ranges[i].Start) > string(key) {
+		return nil
+	}
+	return &t.ends[i]
+}
+
+// Find returns where each range ends.
 //
-// A replica is a prefix of its region's log, so it is complete up to its mark. But most regions are
-// idle, and their old marks bound nothing. So only three kinds of ranges count: those that end in a
-// stream of writes, those whose stores have stopped, and those that are known to lack something.
+// A replica is a prefix of its region's log, so it is proven complete up to its mark. But of
+// thousands of regions, some always have an old mark. So a replica is believed to end with its
+// store, and a store ends where the first of its replicas shows a lag.
 func Find(e *Evidence) *Time {
-	t := &Time{e: e, Proven: e.Newest, ends: make([]mvcc.TS, len(e.Ranges))}
-	reach := e.reach()
+	t := &Time{Proven: e.Newest, ranges: e.Ranges, ends: make([]End, len(e.Ranges))}
+	m := newModel(e)
 	ts := mvcc.MaxTS
 	for i := range e.Ranges {
-		r := &e.Ranges[i]
-		switch oldest := reach(r.Store); {
-		case r.cutOff() && r.Mark >= oldest:
-			t.ends[i] = r.complete()
-		case r.Stopped != 0 && r.Stopped >= oldest:
-			t.ends[i] = max(r.complete(), r.Stopped)
-		default:
-			t.ends[i] = mvcc.MaxTS
-		}
-		ts = min(ts, e.safe(t.ends[i]))
-		t.Proven = min(t.Proven, max(e.safe(r.complete()), e.Floor))
+		t.ends[i] = m.end(&e.Ranges[i])
+		ts, t.Proven = min(ts, t.ends[i].Believed), min(t.Proven, t.ends[i].Proven)
 	}
-	ts = max(e.undecided(ts), e.Floor)
-	explained := ts // a lag that begins later is that of the busy ranges
-	for i := range e.Ranges {
-		r := &e.Ranges[i]
-		if r.Lags == 0 || r.Lags > explained {
-			continue
+	// The commit record of an undecided transaction may be in the entries that its primary lacks.
+	for _, u := range e.Undecided {
+		if end := t.At(u.Primary); end != nil {
+			ts = min(ts, max(u.Earliest-1, end.believedDecided))
+			t.Proven = min(t.Proven, max(u.Earliest-1, end.Decided))
 		}
-		t.ends[i] = min(r.Lags-1, r.complete())
-		if e.Floor == 0 && t.ends[i] < Before(r.Lags, Reach) {
-			t.ends[i] = r.Lags - 1 // the first write after a long silence
-		}
-		ts = min(ts, r.Lags-1, max(e.undecided(e.safe(t.ends[i])), e.Floor))
 	}
-	if t.Proven = min(t.Proven, ts); ts < e.Newest {
+	if ts < e.Newest {
 		t.TS = max(ts, 1)
 	}
 	return t
 }
 
-// safe returns the time up to which a range has all commits, if it has all entries up to end.
-// It is mvcc.MaxTS if no commit is later.
-func (e *Evidence) safe(end mvcc.TS) mvcc.TS {
-	if ts := Before(end, margin); ts < e.Newest {
-		return ts
-	}
-	return mvcc.MaxTS
+// lag is a sign that a replica has stopped to receive entries between two times.
+type lag struct{ after, by mvcc.TS }
+
+// storeEnd is until when a store is believed to have received the entries of all its replicas.
+type storeEnd struct {
+	at     mvcc.TS
+	binds  bool // the cluster may have gone on
+	silent bool
 }
 
-// reach returns a function with the oldest mark that counts as a lag on a store. If one busy
-// replica is known to lag, the others that ended with it lag, too.
-func (e *Evidence) reach() func(store uint64) mvcc.TS {
-	since := map[uint64]mvcc.TS{}
-	note := func(store uint64, ts mvcc.TS) {
-		if old, ok := since[store]; !ok || ts < old {
-			since[store] = ts
-		}
+type model struct {
+	*Evidence
+	pauses time.Duration // see overduePauses
+	ends   map[uint64]storeEnd
+}
+
+func newModel(e *Evidence) *model {
+	m := &model{Evidence: e, ends: map[uint64]storeEnd{}}
+	n := 0
+	for i := range e.Ranges {
+		n += plan.Btoi(e.Ranges[i].CutOff)
 	}
-	for store, ts := range e.Lagging {
-		note(store, ts)
+	m.pauses = overduePauses(n)
+	proven := map[uint64][]lag{}
+	note := func(r Replica) {
+		if r.Locked != 0 && !m.underWay(r) {
+			r.Lacks = min(cmp.Or(r.Lacks, r.Locked), r.Locked)
+		}
+		if r.Short || r.Lacks != 0 {
+			proven[r.Store] = append(proven[r.Store], m.provenLag(r))
+		}
 	}
 	for i := range e.Ranges {
-		if r := &e.Ranges[i]; r.Lags != 0 && r.cutOff() {
-			note(r.Store, r.Mark)
+		note(e.Ranges[i].replica())
+	}
+	for _, r := range e.Behind {
+		note(r)
+	}
+	for id, s := range e.Stores {
+		end := storeEnd{at: firstLag(s, proven[id])}
+		if len(proven[id]) > 0 {
+			end.binds = true
+		} else if end.silent = s.Last < Before(e.Newest, Reach); !end.silent {
+			end.binds = s.Streaming || s.Last < Before(e.Newest, spread)
+		}
+		m.ends[id] = end
+	}
+	lags := proven
+	for i := range e.Ranges {
+		if r := e.Ranges[i].replica(); m.overdue(r) && m.near(r) {
+			lags[r.Store] = append(lags[r.Store], lag{r.Mark, m.due(r)})
 		}
 	}
-	return func(store uint64) mvcc.TS {
-		note(store, e.Newest)
-		return Before(since[store], Reach)
+	for id, list := range lags {
+		m.ends[id] = storeEnd{at: min(m.ends[id].at, firstLag(e.Stores[id], list)), binds: true}
 	}
+	return m
 }
 
-// undecided lowers ts below the transactions that may have committed before it. Their commit
-// records may be in log entries that are lost. Older locks were still undecided at ts.
-func (e *Evidence) undecided(ts mvcc.TS) mvcc.TS {
-	lowest := ts
-	for _, u := range e.Undecided {
-		if ts < e.Newest && u.Earliest <= ts && u.Earliest > Before(ts, commitDelay) &&
-			MayLack(u.Closed, ts) {
-			lowest = min(lowest, u.Earliest-1)
-		}
-	}
-	return lowest
-}
-
-// Unproven returns the ranges that are not proven to be complete at a time: those that are believed
-// to end earlier, and those that are taken for idle.
-func (t *Time) Unproven(at mvcc.TS) (behind, idle []plan.Span) {
-	if at <= t.e.Floor && (t.TS == 0 || at <= t.TS) {
-		return nil, nil
-	}
-	for i := range t.e.Ranges {
-		switch r := &t.e.Ranges[i]; {
-		case t.TS != 0 && at > t.TS && t.e.safe(t.ends[i]) < at:
-			behind = append(behind, r.Span)
-		case t.e.safe(r.complete()) < at:
-			idle = append(idle, r.Span)
-		}
-	}
-	return behind, idle
-}
-
-// Silent returns the ranges that end in a stream of writes, too long before the others to count as
-// lagging, and the time at which the first of them is complete. at is the time of the result.
-func (t *Time) Silent(at mvcc.TS) (spans []plan.Span, since mvcc.TS) {
-	for i := range t.e.Ranges {
-		r := &t.e.Ranges[i]
-		if end := max(t.e.safe(r.complete()), t.e.Floor); r.cutOff() && end < at &&
-			t.ends[i] != r.complete() && r.Lags == 0 {
-			spans, since = append(spans, r.Span), min(cmp.Or(since, end), end)
-		}
-	}
-	return spans, since
-}
-
-// Written returns the ranges that may lack writes, and were written shortly before the end.
-func (t *Time) Written() (out []plan.Span) {
-	end := slices.Min(append([]mvcc.TS{t.e.Newest}, t.ends...))
-	for i := range t.e.Ranges {
-		r := &t.e.Ranges[i]
-		if r.Lags != 0 || r.Closed != mvcc.MaxTS && r.Mark >= Before(end, Window) {
-			out = append(out, r.Span)
-		}
+// replica returns the kept replica, with the time up to which it has all entries as its mark.
+func (r *Range) replica() Replica {
+	out := r.Replica
+	if r.Closed != mvcc.MaxTS {
+		out.Mark = max(r.Mark, r.Closed)
 	}
 	return out
 }
 
-// StoreEnds returns, for each store that is believed to lag or to have stopped, when the first of
-// its ranges ends.
-func (t *Time) StoreEnds() map[uint64]mvcc.TS {
-	out := map[uint64]mvcc.TS{}
-	maps.Copy(out, t.e.Lagging)
-	for i, r := range t.e.Ranges {
-		if t.ends[i] != mvcc.MaxTS && t.ends[i] != 0 {
-			out[r.Store] = min(cmp.Or(out[r.Store], mvcc.MaxTS), t.ends[i])
+// overduePauses returns for how many of its longest pauses a busy replica may be silent. If n such
+// replicas are written at random, one in 20 clusters has one that is silent for longer: a pause
+// exceeds k times the longest of 16 with a chance of 1 in (16+k choose k). The oldest
+// mark of a few replicas costs little, so these get no allowance.
+func overduePauses(n int) (k time.Duration) {
+	const few = 8
+	for odds := 1; n > few && odds < 20*n; odds = odds * (busyStamps/2 + int(k)) / int(k) {
+		k++
+	}
+	return k
+}
+
+// due returns the time by which a busy replica would have got its next write.
+func (m *model) due(r Replica) mvcc.TS { return r.Mark + length(m.pauses*r.Pause) }
+
+// overdue tells whether a busy replica has fallen silent while its store went on.
+func (m *model) overdue(r Replica) bool { return r.CutOff && m.due(r) < m.Stores[r.Store].Last }
+
+// underWay tells whether the locks of a replica are those of a commit in the last moments of its
+// store. These are no sign of a lag.
+func (m *model) underWay(r Replica) bool {
+	last := m.Stores[r.Store].Last
+	return Decided(last) < r.Locked && r.Locked <= last
+}
+
+// near tells whether the silence of a replica began shortly before the end of its store.
+func (m *model) near(r Replica) bool {
+	end := m.ends[r.Store]
+	return !end.silent && r.Mark >= Before(end.at, Reach)
+}
+
+func (m *model) provenLag(r Replica) lag {
+	by := cmp.Or(r.Lacks, mvcc.MaxTS)
+	switch {
+	case r.Short:
+		by = min(by, r.Mark)
+	case r.CutOff:
+		by = min(by, m.due(r))
+	case r.Mark < Before(by, Reach) && m.Floor == 0 && (r.Pause == 0 || r.Pause > Reach):
+		return lag{by, by} // the first write after a long silence
+	}
+	return lag{min(r.Mark, by), by}
+}
+
+// firstLag returns when the first lag on a store began. Its own end is one. The signs that show
+// first are taken to have one cause, and the replica that was written last tells its time best.
+func firstLag(s Store, lags []lag) (at mvcc.TS) {
+	lags = append(slices.Clip(lags), lag{s.Last, s.Last})
+	first := slices.MinFunc(lags, func(a, b lag) int { return cmp.Compare(a.by, b.by) }).by
+	for _, l := range lags {
+		if Before(l.by, together) <= first {
+			at = max(at, min(l.after, first))
 		}
 	}
-	return out
+	return at
+}
+
+func (m *model) end(x *Range) End {
+	r, store := x.replica(), m.ends[x.Store]
+	for _, id := range x.Others {
+		if other := m.ends[id]; !r.Short && r.Lacks == 0 && other.at > store.at {
+			store = other
+		}
+	}
+	end := End{Heard: store.at, Silent: store.silent && r.Mark >= max(Before(store.at, Window), 1)}
+	ended := r.Short || m.overdue(r)
+	if ended {
+		end.Heard, end.Silent = r.Mark, !r.Short && !m.near(r)
+	}
+	commits := func(entries mvcc.TS, d time.Duration) mvcc.TS {
+		return min(max(Before(entries, d), m.Floor), cmp.Or(r.Lacks, mvcc.MaxTS)-1)
+	}
+	end.Proven, end.Decided = commits(r.Mark, margin), commits(r.Mark, commitDelay)
+	switch {
+	case ended && !end.Silent:
+		end.Believed, end.believedDecided = end.Proven, end.Decided
+	case store.binds:
+		end.Believed = max(end.Proven, commits(store.at, spread+margin))
+		end.believedDecided = max(end.Decided, commits(store.at, commitDelay))
+	default:
+		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
+	}
+	if r.Locked != 0 {
+		end.Believed = min(end.Believed, max(end.Proven, r.Locked-1))
+	}
+	return end
 }

@@ -1,8 +1,13 @@
 package consistent
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -12,75 +17,115 @@ var end = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func ago(d time.Duration) mvcc.TS { return mvcc.FromTime(end.Add(-d), false) }
 
-func TestWhichMarksCount(t *testing.T) {
-	const s, h, year = time.Second, time.Hour, 365 * 24 * time.Hour
-	busy := func(d time.Duration) Range { return Range{Store: 1, Mark: ago(d), Busy: true} }
-	quiet := func(d time.Duration) Range {
-		return Range{Store: 1, Mark: ago(d), Busy: true, Quiet: true}
+// evidence gives ranges their keys, and their stores their ends.
+func evidence(e Evidence) *Evidence {
+	e.Newest, e.Stores = ago(0), map[uint64]Store{}
+	for i := range e.Ranges {
+		r := &e.Ranges[i]
+		r.Start, r.End = fmt.Appendf(nil, "%05d", i), fmt.Appendf(nil, "%05d", i+1)
+		s := e.Stores[r.Store]
+		e.Stores[r.Store] = Store{max(s.Last, r.Mark), s.Streaming || r.CutOff}
 	}
-	lags := func(r Range, d time.Duration) Range { r.Lags = ago(d); return r }
+	return &e
+}
+
+func TestWhereReplicasEnd(t *testing.T) {
+	const s, m, h, year = time.Second, time.Minute, time.Hour, 365 * 24 * time.Hour
+	const slack, first = spread + margin, "00000"
+	rare := func(d time.Duration) Range { return Range{Replica: Replica{Mark: ago(d)}} }
+	busy := func(d, pause time.Duration) Range {
+		return Range{Replica: Replica{Mark: ago(d), Pause: pause, CutOff: true}}
+	}
+	hot := func(d time.Duration) Range { return busy(d, time.Millisecond) }
+	slow := func(d time.Duration) Range { return Range{Replica: Replica{Mark: ago(d), Pause: m}} }
+	lacks := func(r Range, d time.Duration) Range { r.Lacks = ago(d); return r }
+	locked := func(r Range, d time.Duration) Range { r.Locked = ago(d); return r }
+	on2 := func(r Range) Range { r.Store = 2; return r }
+	many := slices.Clip(slices.Repeat([]Range{hot(0)}, 8))
+	of := func(ranges ...Range) Evidence { return Evidence{Ranges: ranges} }
 	for _, c := range []struct {
-		what string
-		e    Evidence
-		want mvcc.TS
-		idle int
+		what   string
+		e      Evidence
+		want   mvcc.TS
+		silent int
 	}{
-		{"all is idle", Evidence{Ranges: []Range{quiet(s), quiet(year), {}}}, 0, 3},
-		{"regions that were busy long ago, also with an uncompacted log",
-			Evidence{Ranges: []Range{busy(s), quiet(time.Minute), quiet(year), busy(year)}},
-			ago(s + margin), 3},
-		{"a region that is rarely written", Evidence{Ranges: []Range{busy(s), {Mark: ago(20 * s)}}},
-			ago(s + margin), 1},
+		{"all is idle", of(rare(0), rare(year), Range{}), 0, 0},
+		{"only hot regions", of(hot(0), hot(s/5)), ago(s/5 + margin), 0},
+		{"a region that is rarely written", of(hot(0), rare(20*s)), ago(slack), 0},
+		{"a busy region is silent for one of its pauses", of(hot(0), busy(5*s, 5*s)),
+			ago(5*s + margin), 0},
+		{"among many busy ones", of(append(many, busy(5*s, 5*s))...), ago(slack), 0},
+		{"for many of its pauses", of(append(many, busy(20*s, s))...), ago(20*s + margin), 0},
+		{"since long ago", of(hot(0), hot(h)), ago(slack), 1},
 		{"a lag of an hour: one tear shows it for the whole store",
-			Evidence{Ranges: []Range{busy(0), lags(busy(h), 5*s), busy(h + s), busy(year)}},
-			ago(h + s + margin), 1},
-		{"a lag of an hour: another survivor shows it",
-			Evidence{Ranges: []Range{busy(0), busy(h)}, Lagging: map[uint64]mvcc.TS{1: ago(h)}},
-			ago(h + margin), 0},
-		{"only a rarely written region lacks a key",
-			Evidence{Ranges: []Range{busy(0), lags(Range{Mark: ago(20 * s)}, 5*s)}},
-			ago(20*s + margin), 0},
-		{"the lag of the busy regions explains that",
-			Evidence{Ranges: []Range{busy(8 * s), lags(Range{Mark: ago(20 * s)}, 5*s)}},
-			ago(8*s + margin), 1},
-		{"the first write for a year is missing",
-			Evidence{Ranges: []Range{busy(0), lags(quiet(year), 5*s)}}, ago(5*s+margin) - 1, 1},
-		{"the only store of an idle region has stopped",
-			Evidence{Ranges: []Range{busy(0), {Quiet: true, Stopped: ago(30 * s)}}},
-			ago(30*s + margin), 1},
-		{"PD proves more", Evidence{Ranges: []Range{busy(9 * s), {}}, Floor: ago(4 * s)},
+			of(hot(0), lacks(hot(h), 5*s), hot(h+2*s), hot(year)), ago(h + 2*s + slack), 1},
+		{"a lag of an hour: another survivor shows it, in a region that is not busy",
+			Evidence{Ranges: []Range{on2(hot(0)), rare(h)},
+				Behind: []Replica{{Mark: ago(h), Lacks: ago(0)}}}, ago(h + margin), 0},
+		{"nothing shows it", of(on2(hot(0)), rare(h)), ago(margin), 1},
+		{"a store has stopped", of(on2(hot(0)), rare(m), rare(3*m)), ago(m + slack), 0},
+		{"that explains what it lacks", of(on2(hot(0)), rare(m), lacks(rare(3*m), 50*s)),
+			ago(m + slack), 0},
+		{"a store lags in one region: the others end with it",
+			of(hot(0), lacks(rare(20*s), 10*s), rare(m)), ago(20*s + slack), 0},
+		{"the replica that was written last tells when",
+			of(hot(0), lacks(rare(m), 10*s), lacks(rare(12*s), 9*s)), ago(12*s + slack), 0},
+		{"but not one that has caught up since",
+			of(hot(0), lacks(rare(m), 50*s), lacks(rare(12*s), 9*s)), ago(m + margin), 0},
+		{"a slow table lacks a write", of(hot(0), lacks(slow(25*m), 10*s)), ago(25*m + margin), 0},
+		{"the first write for a year is missing", of(hot(0), lacks(rare(year), 10*s)),
+			ago(10*s + slack), 0},
+		{"a lock of a committed transaction", of(hot(0), locked(rare(m), 10*s)),
+			ago(m + margin), 0},
+		{"of one that has just committed", of(rare(0), locked(rare(m), s)), ago(s) - 1, 0},
+		{"another store has heard of the region later",
+			of(on2(hot(0)), Range{Replica: Replica{Mark: ago(m)}, Others: []uint64{2}}),
+			ago(slack), 0},
+		{"PD proves more", Evidence{Ranges: []Range{hot(0), hot(9 * s)}, Floor: ago(4 * s)},
 			ago(4 * s), 0},
-		{"a young lock, and an old one", Evidence{Ranges: []Range{busy(s)},
-			Undecided: []Undecided{{Earliest: ago(2 * s)}, {Earliest: ago(time.Minute)}}},
-			ago(2*s) - 1, 0},
-		{"a young lock whose primary lacks nothing", Evidence{Ranges: []Range{busy(s)},
-			Undecided: []Undecided{{Earliest: ago(2 * s), Closed: mvcc.MaxTS}}},
-			ago(s + margin), 0},
+		{"a young lock", Evidence{Ranges: []Range{hot(0)},
+			Undecided: []Undecided{{ago(2 * s), []byte(first)}}}, ago(2*s) - 1, 0},
+		{"an old one", Evidence{Ranges: []Range{hot(0)},
+			Undecided: []Undecided{{ago(m), []byte(first)}}}, ago(commitDelay), 0},
+		{"a lock whose primary lacks nothing", Evidence{Ranges: []Range{hot(0)},
+			Undecided: []Undecided{{ago(2 * s), []byte("z")}}}, ago(margin), 0},
 	} {
-		c.e.Newest = ago(0)
-		got := Find(&c.e)
-		at := got.TS
-		if at == 0 {
-			at = mvcc.MaxTS
+		got, silent := Find(evidence(c.e)), 0
+		for _, end := range got.ends {
+			if silent += plan.Btoi(end.Silent); end.Proven > end.Believed {
+				t.Errorf("%s: %+v", c.what, end)
+			}
 		}
-		behind, idle := got.Unproven(at)
-		if got.TS != c.want || len(behind) != 0 || len(idle) != c.idle || got.Proven > at {
-			t.Errorf("%s: T %s, want %s; %d ranges behind, %d idle; proven until %s", c.what,
-				got.TS.RFC3339(), c.want.RFC3339(), len(behind), len(idle), got.Proven.RFC3339())
+		if got.TS != c.want || silent != c.silent || got.TS != 0 && got.Proven > got.TS {
+			t.Errorf("%s: T %s, want %s; %d ranges silent; proven until %s", c.what,
+				got.TS.RFC3339(), c.want.RFC3339(), silent, got.Proven.RFC3339())
 		}
 	}
 }
 
-// A log that has ended with writes long ago moves no T, but it is a doubt.
-func TestSilent(t *testing.T) {
-	found := Find(&Evidence{Newest: ago(0), Ranges: []Range{{Mark: ago(0), Busy: true},
-		{Mark: ago(time.Hour), Busy: true}, {Mark: ago(2 * time.Hour), Busy: true, Quiet: true}}})
-	spans, since := found.Silent(found.TS)
-	if found.TS != ago(margin) || len(spans) != 1 || since != ago(time.Hour+margin) {
-		t.Errorf("T %s; %d ranges are silent since %s", found.TS, len(spans), since.RFC3339())
-	}
-	if spans, _ = found.Silent(since); len(spans) != 0 {
-		t.Errorf("%d ranges are silent at the T that the plan names", len(spans))
+// Regions are written at random, region i with 1/i of the rate of the first one. All stores stop at
+// once.
+func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
+	rng := fixtures.Rand(t)
+	for _, regions := range []int{20, 200, 2000} {
+		var prices []time.Duration
+		for range 21 {
+			var e Evidence
+			for i := range regions {
+				var r Recent
+				for at := time.Duration(0); !r.Regular(); {
+					at += time.Duration(rng.ExpFloat64()*float64(i+1)*5000) * time.Microsecond
+					r.Add(ago(at))
+					r.Add(ago(at + 2*time.Millisecond))
+				}
+				e.Ranges = append(e.Ranges,
+					Range{Replica: Replica{Mark: r.Mark(), Pause: r.Pause(), CutOff: r.Busy()}})
+			}
+			prices = append(prices, end.Sub(Find(evidence(e)).TS.Time()))
+		}
+		if slices.Sort(prices); prices[len(prices)*3/4] > spread+margin+100*time.Millisecond {
+			t.Errorf("%d regions: %v", regions, prices)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package consistent_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -14,35 +15,46 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// Two transactions of every protocol run together, overlap, or follow each other. Each region is
-// cut at each entry. The regions were busy or idle before, and their logs are truncated or not.
+// Two transactions of every protocol run together, overlap, or follow each other, at once or a
+// minute later. Some histories end with an ingest. Each region is cut at each entry. The regions
+// were busy, slow or idle before, and their logs are truncated or not.
 func TestEveryCutOfSmallHistories(t *testing.T) {
 	var all tally
 	n := 0
-	for _, first := range protocols {
-		for _, second := range protocols {
-			for i, ahead := range []int{0, 4, 20} {
-				h := run(first, second, ahead, i == 1)
-				for _, cut := range h.cuts() {
-					for _, v := range [][2]bool{{true, true}, {true, false}, {false, true}} {
-						if n++; fixtures.Takes(n, 31) {
-							h.survivor(cut, v[0], v[1]).judge(t, &all)
-						}
-					}
+	each := func(h *history, before rhythm, logged ...bool) {
+		for _, cut := range h.cuts() {
+			for _, logged := range logged {
+				if n++; fixtures.Takes(n, 41) {
+					h.survivor(cut, before, logged).judge(t, &all)
 				}
 			}
 		}
 	}
+	for _, first := range protocols {
+		for _, second := range protocols {
+			if second.large {
+				continue
+			}
+			for i, ahead := range []int{0, 4, 20} {
+				h := run(first, second, ahead, 0, i == 1)
+				each(h, busy, true, false)
+				each(h, idle, true)
+			}
+			each(run(first, second, 20, slow, false), slow, true, false)
+		}
+		each(run(first, protocols[0], 20, 0, false).ingest(), idle, false)
+	}
 	t.Logf("%+v", all)
-	if min(all.torn, all.named, all.completed, all.refused, all.kept) == 0 && !fixtures.Sampled() {
+	if min(all.torn, all.named, all.completed, all.refused, all.kept, all.safe) == 0 &&
+		!fixtures.Sampled() {
 		t.Errorf("the histories do not reach every case: %+v", all)
 	}
 }
 
 // tally counts the cases: all, with torn transactions, of these the ones that the plan proves,
-// those with locks that the plan commits, refused rewinds, and transactions that a consistent T
-// keeps.
-type tally struct{ cases, torn, named, completed, refused, kept int }
+// those with locks that the plan commits, refused rewinds, transactions that a consistent T
+// keeps, and plans that name a safe time.
+type tally struct{ cases, torn, named, completed, refused, kept, safe int }
 
 func (h *history) cuts() (out [][regions]int) {
 	for a := range len(h.logs[0]) + 1 {
@@ -110,12 +122,49 @@ func (s *survivor) claims(t *testing.T, p *plan.Plan) (torn bool) {
 		fail(fmt.Sprintf("only %d transactions are torn", len(truth)))
 	case len(truth) > 0 && c.State == plan.TxnsWhole:
 		fail("torn, and called whole")
-	case len(truth) > 0 && s.busy && c.Holds():
+	case len(truth) > 0 && s.steady() && c.Holds():
+		fail("torn, and nothing speaks against it")
+	case len(truth) > 0 && c.Verified() && (s.rhythm != idle || s.halfLocked()):
 		fail("torn, and called verified")
 	case c.Proven > s.trueT() && !c.Unanswered:
 		fail(fmt.Sprintf("the true T is %s", s.trueT()))
 	}
+	s.viewsAgree(p, fail)
 	return len(truth) > 0
+}
+
+// steady tells whether all regions were written until their ends.
+func (s *survivor) steady() bool { return s.rhythm == busy && !s.clients[0].large }
+
+// halfLocked tells whether a region has only some of the locks of a large transaction.
+func (s *survivor) halfLocked() bool {
+	return s.clients[0].large && s.prewritten("b1") != s.prewritten("b3") &&
+		s.commits["b1"] == nil && s.commits["b3"] == nil && s.hasCommit(s.clients[0])
+}
+
+// viewsAgree holds the loss statement against the truth, and against the verdict.
+func (s *survivor) viewsAgree(p *plan.Plan, fail func(string)) {
+	c, at := p.Consistency, cmp.Or(p.ToTS, mvcc.MaxTS)
+	fate := func(key string) *plan.LossRange {
+		return p.Losses.At(mvcc.EncodeBytes(nil, []byte(key)))
+	}
+	for _, x := range s.clients {
+		for _, key := range x.keys {
+			if r := fate(key); x.commit <= at && s.commits[key] == nil && !s.prewritten(key) &&
+				(r.Fate == plan.FateComplete || r.Since >= x.commit) {
+				fail(fmt.Sprintf("%s is missing, and the loss statement has %+v", key, r))
+			}
+		}
+	}
+	if r := fate("b9"); s.ingestAt != 0 && s.ingestAt <= at && s.cut[1] < len(s.logs[1]) &&
+		(r.Fate == plan.FateComplete || r.Fate == plan.FateIdle || r.Since != 0 || c.Verified()) {
+		fail(fmt.Sprintf("an ingest is missing, and the loss statement has %+v", r))
+	}
+	for _, r := range p.Losses.Ranges {
+		if r.Fate == plan.FatePossible && r.Since < min(at, c.Newest) && c.Verified() {
+			fail(fmt.Sprintf("verified, and the loss statement has %+v", r))
+		}
+	}
 }
 
 func (s *survivor) judge(t *testing.T, all *tally) {
@@ -144,8 +193,17 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 		t.Fatalf("%s: T %s was announced; the plan has %s, %+v, %v", s, p.Consistency.TS,
 			found.ToTS, found.Consistency, found.Blocking())
 	}
-	if s.busy && found.ToTS != 0 {
+	if s.steady() && found.ToTS != 0 {
 		s.judgeT(t, found, all)
+	}
+	if s.halfLocked() && slices.Contains(s.torn(t, found), s.clients[0]) {
+		t.Fatalf("%s: T %s keeps a part of the large transaction", s, found.ToTS)
+	}
+	if safe := found.Consistency.SafeTS; safe != 0 && s.rhythm != idle {
+		all.safe++
+		if at := s.plan(t, plan.Options{ToTS: safe}, true); safe > s.trueT() || s.claims(t, at) {
+			t.Fatalf("%s: at the safe time %s: %+v", s, safe, at.Consistency)
+		}
 	}
 }
 

@@ -22,6 +22,8 @@ const (
 	// underWay is how long the prewrite of an async commit takes: longer than a tick, so that it
 	// can commit below the entry before it.
 	underWay = 450 * time.Millisecond
+	// longStep is how long a large transaction takes between two keys of one region.
+	longStep = 90 * time.Second
 )
 
 var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -29,13 +31,14 @@ var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 func stamp(d time.Duration) mvcc.TS { return mvcc.FromTime(epoch.Add(d), false) }
 
 type protocol struct {
-	name                       string
-	pessimistic, async, single bool
+	name                              string
+	pessimistic, async, single, large bool
 }
 
 var protocols = []protocol{{name: "2PC"}, {name: "async", async: true},
 	{name: "1PC", async: true, single: true}, {name: "pessimistic", pessimistic: true},
-	{name: "pessimistic async", pessimistic: true, async: true}}
+	{name: "pessimistic async", pessimistic: true, async: true},
+	{name: "large", large: true}}
 
 // client runs one transaction. Its first key is the primary.
 type client struct {
@@ -44,7 +47,7 @@ type client struct {
 	start, forUpdate, commit mvcc.TS
 }
 
-// entry is a log entry: it puts a lock, or commits a key.
+// entry is a log entry: it puts a lock, or commits a key. Without a client, it ingests a file.
 type entry struct {
 	c    *client
 	key  string
@@ -52,7 +55,9 @@ type entry struct {
 }
 
 func (e entry) stamps() []mvcc.TS {
-	if e.lock != nil {
+	if e.c == nil {
+		return nil
+	} else if e.lock != nil {
 		return []mvcc.TS{e.lock.StartTS, e.lock.ForUpdateTS}
 	}
 	return []mvcc.TS{e.c.start, e.c.commit}
@@ -63,6 +68,8 @@ type history struct {
 	clients []*client
 	logs    [regions][]entry
 	now     time.Duration
+	// ingestAt is when a file was ingested; 0: never. All replicas have it in import/ before.
+	ingestAt mvcc.TS
 }
 
 func regionOf(key string) int { return int(key[0] - 'a') }
@@ -99,6 +106,9 @@ func (h *history) steps(c *client, reversed bool) []func() {
 		})
 	}
 	each(c.keys, func(key string) {
+		if c.large && key == "b3" {
+			h.now += longStep
+		}
 		l := lock(mvcc.LockPut)
 		if l.AsyncCommit = c.async; c.async {
 			l.MinCommitTS = minCommit()
@@ -120,14 +130,17 @@ func (h *history) steps(c *client, reversed bool) []func() {
 	return out
 }
 
-// run lets two clients take turns, after the first one has taken ahead steps alone.
-func run(first, second protocol, ahead int, reversed bool) *history {
+// run lets two clients take turns, after the first one has taken ahead steps alone. When that
+// one is done, nothing happens for the time between.
+func run(first, second protocol, ahead int, between time.Duration, reversed bool) *history {
 	h := &history{clients: []*client{{protocol: first, keys: []string{"a1", "b1", "c1"}},
 		{protocol: second, keys: []string{"b2", "a2"}}}}
 	var steps [2][]func()
 	for i, c := range h.clients {
 		if c.single {
 			c.keys = c.keys[:1]
+		} else if c.large {
+			c.keys = []string{"a1", "b1", "b3"}
 		}
 		steps[i] = h.steps(c, reversed)
 	}
@@ -139,7 +152,9 @@ func run(first, second protocol, ahead int, reversed bool) *history {
 		if len(steps[i]) == 0 {
 			i = 1
 		}
-		h.now += tick
+		if h.now += tick; len(steps[0]) == 0 {
+			h.now, between = h.now+between, 0
+		}
 		steps[i][0]()
 		steps[i] = steps[i][1:]
 	}
@@ -149,21 +164,35 @@ func run(first, second protocol, ahead int, reversed bool) *history {
 	return h
 }
 
+// ingest lets the log of the second region end with an ingest.
+func (h *history) ingest() *history {
+	h.ingestAt = stamp(h.now)
+	h.logs[1] = append(h.logs[1], entry{key: "b9"})
+	return h
+}
+
+// rhythm is the time between two writes to each region before the history; 0: they were idle.
+type rhythm = time.Duration
+
+const idle, busy, slow rhythm = 0, tick, time.Minute
+
 // survivor is the only store that is left: it has a prefix of each log.
 type survivor struct {
 	*history
-	cut [regions]int
-	// busy: the regions were written all the time before the history. logged: the applied entries
-	// are still in the raft logs.
-	busy, logged bool
-	locks        map[string]*mvcc.Lock
-	commits      map[string]*client
+	cut     [regions]int
+	rhythm  rhythm
+	logged  bool // the applied entries are still in the raft logs
+	locks   map[string]*mvcc.Lock
+	commits map[string]*client
 }
 
-func (h *history) survivor(cut [regions]int, busy, logged bool) *survivor {
-	s := &survivor{h, cut, busy, logged, map[string]*mvcc.Lock{}, map[string]*client{}}
+func (h *history) survivor(cut [regions]int, before rhythm, logged bool) *survivor {
+	s := &survivor{h, cut, before, logged, map[string]*mvcc.Lock{}, map[string]*client{}}
 	for r, log := range h.logs {
 		for _, e := range log[:cut[r]] {
+			if e.c == nil {
+				continue
+			}
 			if s.locks[e.key] = e.lock; e.lock == nil {
 				delete(s.locks, e.key)
 				s.commits[e.key] = e.c
@@ -174,8 +203,8 @@ func (h *history) survivor(cut [regions]int, busy, logged bool) *survivor {
 }
 
 func (s *survivor) String() string {
-	return fmt.Sprintf("%s and %s, cut at %v, busy %t, logged %t", s.clients[0].name,
-		s.clients[1].name, s.cut, s.busy, s.logged)
+	return fmt.Sprintf("%s and %s, cut at %v, rhythm %s, logged %t", s.clients[0].name,
+		s.clients[1].name, s.cut, s.rhythm, s.logged)
 }
 
 func (s *survivor) prewritten(key string) bool {
@@ -244,14 +273,16 @@ func (s *survivor) report(t mvcc.TS) plan.Input {
 			Log: []plan.LogGroup{{First: 6, Last: last, Term: 6, Kind: plan.GroupWrite,
 				Epoch: region.Epoch, Write: &raftstate.WriteSum{Records: 1}}}}})
 		var recent consistent.Recent
-		for i := 0; i == 0 || s.busy && i < 40; i++ {
-			recent.Add(stamp(-time.Duration(i) * tick))
+		for i := 0; i == 0 || s.rhythm != idle && i < 40; i++ {
+			recent.Add(stamp(-time.Duration(i) * s.rhythm))
 		}
 		for _, e := range s.logs[r][:s.cut[r]] {
 			for _, ts := range e.stamps() {
 				recent.Add(ts)
 			}
-			if e.lock == nil {
+			if e.c == nil {
+				continue
+			} else if e.lock == nil {
 				head.NewestCommit = max(head.NewestCommit, e.c.commit)
 				logged.Commit(id, nil, e.c.start, e.c.commit, false)
 			} else if s.logged {
@@ -260,7 +291,11 @@ func (s *survivor) report(t mvcc.TS) plan.Input {
 		}
 		head.MaxTS = max(head.MaxTS, recent.Mark())
 		in.Activity[plan.RegionStore{Region: id, Store: 1}] = plan.Activity{Mark: recent.Mark(),
-			Bound: recent.Mark(), Busy: recent.Busy()}
+			Bound: recent.Mark(), Busy: recent.Busy(),
+			PauseMS: recent.Pause().Milliseconds() * int64(plan.Btoi(recent.Regular())),
+			Tables: []plan.TableActivity{{Last: recent.Mark(),
+				PauseMS:   recent.Pause().Milliseconds(),
+				Importing: r == 1 && s.ingestAt != 0}}}
 	}
 	for _, x := range logged.Txns() {
 		in.Logged = append(in.Logged, &x.LoggedTxn)

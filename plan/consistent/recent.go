@@ -9,8 +9,7 @@ import (
 )
 
 // A region is busy if it has busyStamps distinct timestamps in the Window before its mark. Each
-// transaction leaves two. A region that is written more rarely would cost many seconds of commits,
-// and seldom lacks one.
+// transaction leaves two.
 const (
 	Window     = time.Minute
 	busyStamps = 32
@@ -46,9 +45,10 @@ func (r *Recent) Mark() mvcc.TS {
 }
 
 // Busy tells whether the region was written all the time until its mark.
-func (r *Recent) Busy() bool {
-	return len(r.newest) == busyStamps && r.newest[0] >= Before(r.Mark(), Window)
-}
+func (r *Recent) Busy() bool { return r.Regular() && r.newest[0] >= Before(r.Mark(), Window) }
+
+// Regular tells whether there are enough timestamps for Pause to show a rhythm.
+func (r *Recent) Regular() bool { return len(r.newest) == busyStamps }
 
 // Pause returns the longest time between two of the newest timestamps.
 func (r *Recent) Pause() (d time.Duration) {
@@ -67,5 +67,5 @@ const (
 // BeingWritten tells whether the writes to a table were still going on at a time.
 func BeingWritten(t plan.TableActivity, at mvcc.TS) bool {
 	pause := time.Duration(t.PauseMS) * time.Millisecond
-	return t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))
+	return t.Importing || t.Last >= Before(at, min(max(silentPauses*pause, minSilence), Reach))
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
+
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -43,7 +45,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	say(c.Collected, "GC may have deleted rows of that time")
 	say(c.OldVersion, "an older version made the reports: run collect again")
 	say(c.Unanswered, "the stores have yet to answer the questions of this plan")
-	if c.Holds() && c.State != plan.TxnsWhole {
+	say(c.Holds() && !c.Verified(), "a replica may lag unseen in: %s", names(c.Unproven))
+	if c.Verified() && c.State != plan.TxnsWhole {
 		say(true, "whole, if these were idle at the end: %s", names(c.Idle))
 		say(true, "all other regions are proven to be complete")
 	} else if c.State == plan.TxnsNotProvable {
@@ -60,8 +63,12 @@ func Lost(c *plan.Consistency) string {
 }
 
 // Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
-func Price(c *plan.Consistency) string {
-	p := c.Price
+func Price(c *plan.Consistency) string { return price(c.Price, c.TS, c.Newest) }
+
+// SafePrice is Price for c.SafeTS.
+func SafePrice(c *plan.Consistency) string { return price(c.SafePrice, c.SafeTS, c.Newest) }
+
+func price(p *plan.Price, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"
 	}
@@ -69,7 +76,7 @@ func Price(c *plan.Consistency) string {
 	if p.Estimated {
 		about = "about "
 	}
-	last := max(0, c.Newest.Time().Sub(c.TS.Time())).Round(100 * time.Millisecond)
+	last := max(0, newest.Time().Sub(at.Time())).Round(100 * time.Millisecond)
 	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
 		last)
 }

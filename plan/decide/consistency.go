@@ -15,28 +15,26 @@ import (
 func (pl *planner) consistency() *plan.Consistency {
 	e, incomplete := pl.evidenceOfTime()
 	t := consistent.Find(e)
-	pl.ends.time = t
+	pl.ends.doubts = pl.findDoubts(t)
 	at := cmp.Or(pl.opt.ToTS, mvcc.MaxTS-1)
-	behind, idle := t.Unproven(at)
-	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven, Behind: pl.Tables(behind),
-		Idle: pl.Tables(idle), Incomplete: pl.Tables(incomplete), Written: pl.Tables(t.Written()),
-		Unanswered: pl.ev.open, OldVersion: !pl.HasActivity() && pl.mayLag(),
-		Collected: pl.safePoint(), Stuck: pl.ends.stuck, Completed: pl.ends.completed}
-	silent, since := t.Silent(at)
-	c.Silent, c.SilentSince, c.SilentSinceTime = pl.Tables(silent), since, since.RFC3339()
+	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven,
+		Incomplete: pl.Tables(incomplete), Unanswered: pl.ev.open,
+		OldVersion: !pl.HasActivity() && pl.mayLag(), Collected: pl.safePoint(),
+		Stuck: pl.ends.stuck, Completed: pl.ends.completed}
 	curable := pl.countTears(c, at)
 	if old := pl.inherit(c, at); old != 0 {
 		curable = min(cmp.Or(curable, old), old)
 	}
 	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
-		c.TS, c.Newest, c.Price = min(cmp.Or(c.TS, at), at), f.Newest, f.Price
+		if c.TS, c.Newest, c.Price = at, f.Newest, f.Price; c.Price == nil {
+			pl.price(c)
+		}
 	} else if c.TS != 0 && c.TS < at && c.Unanswered {
 		pl.askAhead(c.TS)
 	} else if c.TS != 0 && c.TS < at {
-		if pl.price(c); c.TS == 0 {
-			c.Behind, c.Idle = plan.Tables{}, pl.Tables(append(idle, behind...))
-		}
+		pl.price(c)
 	}
+	pl.nameDoubts(c, t)
 	if pl.rewind() && curable != 0 && !pl.Alone() {
 		pl.problem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
 			Data: c.TornIn.Names})
@@ -44,7 +42,7 @@ func (pl *planner) consistency() *plan.Consistency {
 	switch {
 	case c.Torn > 0:
 		c.State = plan.TxnsTorn
-	case c.Holds() && c.Idle.Regions == 0:
+	case c.Verified() && c.Idle.Regions == 0:
 		c.State = plan.TxnsWhole
 	default:
 		c.State = plan.TxnsNotProvable
@@ -56,8 +54,8 @@ func (pl *planner) consistency() *plan.Consistency {
 
 // evidenceOfTime returns the input of consistent.Find, and the spans that lack rows at every time.
 func (pl *planner) evidenceOfTime() (e *consistent.Evidence, incomplete []plan.Span) {
-	e = &consistent.Evidence{Newest: pl.newest(), Undecided: pl.ends.undecided,
-		Lagging: pl.ends.lagging}
+	e = &consistent.Evidence{Newest: pl.newest(), Stores: pl.ends.stores, Behind: pl.ends.behind,
+		Undecided: pl.ends.undecided}
 	if pl.ends.site != nil {
 		e.Floor = pl.ends.site.ConsistentTS
 	}
@@ -67,12 +65,15 @@ func (pl *planner) evidenceOfTime() (e *consistent.Evidence, incomplete []plan.S
 			pl.rests[x.p] != nil && len(pl.rests[x.p].holes) > 0 {
 			incomplete = append(incomplete, plan.Span{Start: x.start, End: x.end})
 		}
-		if x.claim != nil && (pl.ends.lags[x] != 0 || pl.closed(x) != mvcc.MaxTS) {
-			e.Ranges = append(e.Ranges, pl.rangeAt(x, e.Newest))
+		if x.claim == nil {
+			continue
+		}
+		if r, open := pl.rangeAt(x, e.Newest); open {
+			e.Ranges = append(e.Ranges, r)
 		}
 	}
 	if e.Newest == 0 { // there are no transactions
-		return &consistent.Evidence{}, nil
+		return e, nil
 	}
 	return e, incomplete
 }
@@ -112,6 +113,12 @@ func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	for _, s := range pl.in.Stores {
 		old := s.Earlier
 		if old == nil {
+			continue
+		}
+		if at > old.SafeTS && old.Unproven.Regions > c.Unproven.Regions {
+			c.Unproven = old.Unproven
+		}
+		if old.Holds() {
 			continue
 		}
 		if c.Incomplete.Regions == 0 {
@@ -158,24 +165,27 @@ func (pl *planner) askAhead(at mvcc.TS) {
 
 // price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
 func (pl *planner) price(c *plan.Consistency) {
-	q := pl.newerQuestion(c.TS)
-	if !pl.HasActivity() || !pl.ev.has(q, pl.opt.Consistent) {
+	mayBeNone := c.Torn == 0 && !pl.rewind()
+	if !pl.HasActivity() || !pl.ev.has(pl.newerQuestion(c.TS), pl.opt.Consistent && mayBeNone) {
 		return
 	}
+	if c.Price = pl.commitsAfter(c.TS); c.Price.Commits == 0 && mayBeNone {
+		c.TS, c.Price = 0, nil // only rollbacks are later
+	}
+}
+
+// commitsAfter counts the commits after a time, from the answers to its newerQuestion.
+func (pl *planner) commitsAfter(at mvcc.TS) *plan.Price {
 	var all txn.Sample
-	for _, a := range pl.Answers(q.ID) {
+	for _, a := range pl.Answers(pl.newerQuestion(at).ID) {
 		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
 			all.Join(newer)
 		}
 	}
 	for start, commit := range pl.ends.lockCommits {
-		if commit > c.TS {
+		if commit > at {
 			all.Add(start)
 		}
 	}
-	if all.Count() == 0 && c.Torn == 0 && !pl.rewind() { // only rollbacks are later
-		c.TS = 0
-		return
-	}
-	c.Price = &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
+	return &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
 }

@@ -1,8 +1,8 @@
 package decide
 
 import (
-	"cmp"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -17,30 +17,38 @@ type ends struct {
 	// skewed: the stores are copies of different moments, or their disks have lost synced writes.
 	// Then even a majority can lack committed entries.
 	skewed     bool
-	logDamaged map[uint64]bool    // by store
-	busy       map[uint64]bool    // stores that were being written when they stopped
-	lagging    map[uint64]mvcc.TS // see consistent.Evidence
-	repaired   bool               // an earlier repair has left a doubt
-	site       *plan.PDReport     // if all stores of one site of DR Auto-Sync are left
+	logDamaged map[uint64]bool // by store
+	repaired   bool            // an earlier repair has left a doubt
+	site       *plan.PDReport  // if all stores of one site of DR Auto-Sync are left
 
-	lags        map[*piece]mvcc.TS // see consistent.Range
-	tears       []tear
-	undecided   []consistent.Undecided
-	lockCommits map[mvcc.TS]mvcc.TS // committed transactions that have locks, by start_ts
+	// See consistent.Evidence.
+	stores    map[uint64]consistent.Store
+	behind    []consistent.Replica
+	undecided []consistent.Undecided
 
-	time *consistent.Time // the result of all this evidence
+	lags, locked map[*piece]mvcc.TS  // see Lacks and Locked of consistent.Replica
+	lacking      map[pieceTable]bool // the tables of these writes
+	tears        []tear
+	lockCommits  map[mvcc.TS]mvcc.TS // committed transactions that have locks, by start_ts
+
+	doubts []doubt // the result of all this evidence
 
 	completed, stuck int // see plan.Consistency
+}
+
+type pieceTable struct {
+	x     *piece
+	table int64
 }
 
 // findEnds sums up what the reports say about whole stores.
 func (pl *planner) findEnds() {
 	e := &pl.ends
-	*e = ends{logDamaged: map[uint64]bool{}, busy: map[uint64]bool{}, site: pl.WholeSite(),
-		lagging: map[uint64]mvcc.TS{}, lags: map[*piece]mvcc.TS{},
+	*e = ends{logDamaged: map[uint64]bool{}, site: pl.WholeSite(), lags: map[*piece]mvcc.TS{},
+		locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{},
 		lockCommits: map[mvcc.TS]mvcc.TS{}}
 	for _, s := range pl.in.Stores {
-		e.repaired = e.repaired || s.Earlier != nil
+		e.repaired = e.repaired || !s.Earlier.Holds()
 		e.logDamaged[s.StoreID] = slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
 			return p.Name == (*problem.RaftLogDamage)(nil).Name()
 		})
@@ -51,22 +59,73 @@ func (pl *planner) findEnds() {
 			e.logDamaged[p.StoreID] = true
 		}
 	}
-	for at, a := range pl.in.Activity {
-		g := pl.group(at.Region)
-		p := g.peerOn(at.Store)
-		if p == nil || !a.Busy || p.Quiet() {
-			continue
-		}
-		if a.Mark >= consistent.Before(pl.horizon(at.Store), consistent.Window) {
-			e.busy[at.Store] = true
-		}
-		if g.best != nil && g.best.Applied > max(p.Last, p.Applied) {
-			e.lagging[at.Store] = min(cmp.Or(e.lagging[at.Store], mvcc.MaxTS), a.Mark)
-		}
-	}
+	e.stores, e.behind = pl.storeEnds(), pl.replicasBehind()
 	for i := 0; i < len(pl.groups) && !e.skewed; i++ {
 		e.skewed = pl.minorityCommit(&pl.groups[i])
 	}
+}
+
+// storeEnds returns how each store ends.
+func (pl *planner) storeEnds() map[uint64]consistent.Store {
+	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
+	for _, s := range pl.in.Stores {
+		out[s.StoreID], open[s.StoreID] = consistent.Store{Last: s.NewestCommit},
+			new(consistent.Recent)
+	}
+	busy := map[uint64]mvcc.TS{}
+	for at, a := range pl.in.Activity {
+		p := pl.group(at.Region).peerOn(at.Store)
+		if p == nil {
+			continue
+		}
+		if out[at.Store] = (consistent.Store{Last: max(out[at.Store].Last, a.Mark)}); p.Quiet() {
+			continue
+		}
+		if open[at.Store].Add(a.Mark); a.Busy {
+			busy[at.Store] = max(busy[at.Store], a.Mark)
+		}
+	}
+	for id, s := range out {
+		if open[id].Busy() { // many replicas with few writes each
+			busy[id] = open[id].Mark()
+		}
+		s.Streaming = busy[id] > consistent.Before(s.Last, consistent.Window)
+		out[id] = s
+	}
+	return out
+}
+
+// replicasBehind returns the replicas that lack writes which the best one of their region has.
+func (pl *planner) replicasBehind() (out []consistent.Replica) {
+	for at, best := range pl.in.Activity {
+		g := pl.group(at.Region)
+		if g == nil || g.best == nil || g.best.StoreID != at.Store {
+			continue
+		}
+		for _, p := range pl.Current(g.peers) {
+			last := max(p.Last, p.Applied)
+			r := replicaEnd(p, pl.in.Activity[plan.RegionStore{Region: g.id, Store: p.StoreID}])
+			if g.best.Applied <= last || best.Mark <= r.Mark {
+				continue
+			}
+			// The leader truncates entries that a follower lacks only after a long lag.
+			r.Short = g.best.Truncated.Index > last &&
+				r.Mark >= consistent.Before(best.Mark, consistent.Reach)
+			r.Lacks = best.Mark
+			for _, e := range g.best.EntriesAbove(last) {
+				if w := e.Write; w != nil && max(w.MaxCommitTS, w.MaxStartTS) > r.Mark {
+					r.Lacks = min(r.Lacks, max(w.MaxCommitTS, w.MaxStartTS))
+				}
+			}
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
+	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
+		Pause: time.Duration(a.PauseMS) * time.Millisecond}
 }
 
 // horizon returns the newest timestamp on a store. The store was running until then.
@@ -192,24 +251,31 @@ func (pl *planner) activity(x *piece) plan.Activity {
 	return a
 }
 
-// rangeAt describes the end of the replica that serves a piece.
-func (pl *planner) rangeAt(x *piece, newest mvcc.TS) consistent.Range {
-	a, e := pl.activity(x), &pl.ends
-	r := consistent.Range{Span: plan.Span{Start: x.start, End: x.end}, Store: x.p.StoreID,
-		Mark: a.Mark, Busy: a.Busy, Quiet: x.p.Quiet() && !x.child, Closed: pl.closed(x),
-		Lags: e.lags[x]}
+// rangeAt describes the end of the replica that serves a piece. It is false if that lacks nothing.
+func (pl *planner) rangeAt(x *piece, newest mvcc.TS) (consistent.Range, bool) {
+	e := &pl.ends
+	r := consistent.Range{Span: x.span(), Closed: pl.closed(x)}
+	if _, old := pl.stale[string(x.start)]; old {
+		r.Closed = 0
+	}
+	if r.Closed == mvcc.MaxTS && e.lags[x] == 0 {
+		return r, false
+	}
+	a := pl.activity(x)
+	r.Replica = replicaEnd(x.p, a)
+	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, e.lags[x], e.locked[x]
 	async := e.site != nil && e.site.DRState != "sync" && r.Closed != mvcc.MaxTS
-	if r.Lags == 0 && (pl.short(x) || async && !r.Quiet) {
-		r.Lags = newest
+	if short := pl.short(x); short && r.Mark >= consistent.Before(newest, consistent.Reach) {
+		r.Short = true
+	} else if r.Lacks == 0 && (short || async && !x.p.Quiet()) {
+		r.Lacks = newest
 	}
 	for _, p := range x.g.peers {
-		if !e.busy[p.StoreID] { // an idle store looks like one that has stopped
-			r.Stopped = 0
-			break
+		if p != x.p {
+			r.Others = append(r.Others, p.StoreID)
 		}
-		r.Stopped = max(r.Stopped, pl.horizon(p.StoreID))
 	}
-	return r
+	return r, true
 }
 
 // newest returns the newest commit_ts of the result.

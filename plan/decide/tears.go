@@ -18,10 +18,16 @@ type tear struct {
 
 func (e *ends) tear(start, commit mvcc.TS, key []byte, x *piece) {
 	e.tears = append(e.tears, tear{start, commit, key, x})
+	e.lacks(x, key, commit)
+}
+
+// lacks notes that a piece lacks a part of a transaction, at a raw user key.
+func (e *ends) lacks(x *piece, key []byte, commit mvcc.TS) {
+	e.lacking[pieceTable{x, tableOf(key)}] = true
 	e.lag(x, commit)
 }
 
-// lag notes that a piece lacks a part of a transaction.
+// lag notes that a piece lacks a write of a time.
 func (e *ends) lag(x *piece, commit mvcc.TS) {
 	if x.claim != nil {
 		e.lags[x] = min(cmp.Or(e.lags[x], mvcc.MaxTS), commit)
@@ -62,7 +68,7 @@ func (pl *planner) findTears() {
 			x := pl.pieceOf(key)
 			if x.claim == nil || pl.endsBefore(x, key, t) || pl.collected(t.CommitTS) ||
 				pl.rewind() && t.CommitTS > pl.opt.ToTS ||
-				!consistent.MayLack(max(pl.closed(x), pl.activity(x).Mark), t.CommitTS) {
+				consistent.Decided(max(pl.closed(x), pl.activity(x).Mark)) >= t.CommitTS {
 				continue
 			}
 			if asked++; asked > maxTearQuestions {

@@ -21,6 +21,14 @@ type locked struct {
 	keys  []string // that its locks name: the primary, and the secondaries of an async commit
 }
 
+// earliest returns the lowest commit_ts that the locks allow.
+func (t *locked) earliest() (ts mvcc.TS) {
+	for _, l := range t.locks {
+		ts = max(ts, l.StartTS+1, l.ForUpdateTS+1, l.MinCommitTS)
+	}
+	return ts
+}
+
 // lockedTxns returns the transactions of the reported locks, by start_ts, up to until.
 func (pl *planner) lockedTxns(until mvcc.TS) (out []*locked) {
 	all := map[mvcc.TxnKey]*locked{}
@@ -167,11 +175,8 @@ func (pl *planner) noteLocked(t *locked, v txn.Verdict) {
 		if rolledBack || !slices.ContainsFunc(t.locks, pl.ev.kept) {
 			return
 		}
-		u := consistent.Undecided{Closed: pl.closed(pl.pieceOf(primary))}
-		for _, l := range t.locks {
-			u.Earliest = max(u.Earliest, l.StartTS+1, l.ForUpdateTS+1, l.MinCommitTS)
-		}
-		pl.ends.undecided = append(pl.ends.undecided, u)
+		pl.ends.undecided = append(pl.ends.undecided,
+			consistent.Undecided{Earliest: t.earliest(), Primary: mvcc.EncodeBytes(nil, primary)})
 		return
 	}
 	pl.ends.lockCommits[t.StartTS] = commit
@@ -182,7 +187,14 @@ func (pl *planner) noteLocked(t *locked, v txn.Verdict) {
 	}
 	// A two-phase commit commits its primary first.
 	if pl.ev.state(primary, t.StartTS) == keyLocked {
-		pl.ends.lag(pl.pieceOf(primary), commit)
+		pl.ends.lacks(pl.pieceOf(primary), primary, commit)
+	}
+	for _, l := range t.locks {
+		if x := pl.pieceOf(l.Key); pl.ev.kept(l) && !pl.collected(commit) &&
+			max(pl.closed(x), pl.activity(x).Mark) < commit {
+			pl.ends.locked[x] = min(cmp.Or(pl.ends.locked[x], commit), commit)
+			pl.ends.lacking[pieceTable{x, tableOf(l.Key)}] = true
+		}
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/scan/pending"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -18,8 +20,11 @@ import (
 type activity struct {
 	consistent.Recent
 	tables map[int64]*consistent.Recent
-	bound  mvcc.TS
-	split  bool // an unapplied split was seen: later entries are of a part of the range
+	// ingested are the tables with an ingest after the last compaction of the log, or with a file
+	// in import/.
+	ingested []int64
+	bound    mvcc.TS
+	split    bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
@@ -34,7 +39,22 @@ func (a *activity) add(sure bool, stamps ...mvcc.TS) {
 // wrote adds a write to an encoded key.
 func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
 	a.add(sure, stamps...)
-	id := plan.TableOf(key)
+	t := a.table(plan.TableOf(key))
+	for _, ts := range stamps {
+		t.Add(ts)
+	}
+}
+
+// ingest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
+// nothing.
+func (a *activity) ingest(key []byte) {
+	if id := plan.TableOf(key); !slices.Contains(a.ingested, id) {
+		a.ingested = append(a.ingested, id)
+		a.table(id)
+	}
+}
+
+func (a *activity) table(id int64) *consistent.Recent {
 	t := a.tables[id]
 	if t == nil {
 		if t = new(consistent.Recent); a.tables == nil {
@@ -42,18 +62,20 @@ func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
 		}
 		a.tables[id] = t
 	}
-	for _, ts := range stamps {
-		t.Add(ts)
-	}
+	return t
 }
 
 // line returns the line of the report.
 func (a *activity) line(store, region uint64) *plan.Activity {
 	l := &plan.Activity{StoreID: store, RegionID: region, Mark: a.Mark(), Bound: a.bound,
 		Busy: a.Busy()}
+	if a.Regular() {
+		l.PauseMS = a.Pause().Milliseconds()
+	}
 	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
 		l.Tables = append(l.Tables, plan.TableActivity{Table: id, Last: a.tables[id].Mark(),
-			PauseMS: a.tables[id].Pause().Milliseconds()})
+			PauseMS:   a.tables[id].Pause().Milliseconds(),
+			Importing: slices.Contains(a.ingested, id)})
 	}
 	return l
 }
@@ -66,9 +88,14 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 	if !applied && cmd.Admin != nil && len(cmd.Admin.Splits) > 0 {
 		a.split = true
 	}
+	if cmd.Admin != nil && cmd.Admin.Type == raftstate.AdminCompactLog {
+		a.ingested = nil // the log of an idle region keeps its last ingest for ever
+	}
 	epoch, _ := cmd.Epoch()
 	for i := range cmd.Requests {
 		switch q := &cmd.Requests[i]; {
+		case q.SST != nil:
+			a.ingest(q.SST.Start)
 		case q.Op != raftstate.OpPut:
 		case q.CF == scan.CFLock:
 			locks, shared, _ := mvcc.ParseLocks(q.Value) // check reports those that do not decode
@@ -100,7 +127,7 @@ func (c *collector) watch(p *plan.PeerReport, a activity) {
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
 		!c.head.Damaged
 	if p.Usable && !alone && (recent || !p.Quiet()) {
-		if c.active[p.RegionID] = nil; a.bound != 0 {
+		if c.active[p.RegionID] = nil; a.bound != 0 || a.ingested != nil {
 			c.active[p.RegionID] = new(a)
 		}
 	}
@@ -119,8 +146,8 @@ func (c *collector) watched(region uint64) *activity {
 
 // activityLines adds the timestamps of the data to the watched replicas, and writes their lines.
 func (c *collector) activityLines() error {
-	if len(c.active) == 0 {
-		return nil
+	if err := c.waitingImports(); err != nil || len(c.active) == 0 {
+		return err
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.watched(c.finder.ID(v.Key)); a != nil {
@@ -131,7 +158,7 @@ func (c *collector) activityLines() error {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
-		if a := c.active[id]; a != nil && a.Mark() != 0 {
+		if a := c.active[id]; a != nil && (a.Mark() != 0 || a.ingested != nil) {
 			c.end.Evidence++
 			if err := c.line(a.line(c.head.StoreID, id)); err != nil {
 				return err
@@ -139,6 +166,25 @@ func (c *collector) activityLines() error {
 		}
 	}
 	return nil
+}
+
+// waitingImports adds the files in import/. An importer writes a file to all replicas before it
+// proposes the ingest, and TiKV deletes the file afterwards.
+func (c *collector) waitingImports() error {
+	files, err := pending.Imports(c.s)
+	for _, f := range files {
+		key := f.FirstKey(c.s.FS)
+		if len(key) == 0 { // check reports the file
+			continue
+		}
+		id := c.finder.ID(key)
+		if c.active[id] == nil {
+			c.active[id] = new(activity)
+		}
+		c.active[id].ingest(key[1:])
+	}
+	delete(c.active, 0) // no replica has these keys
+	return unlessUnreadable(err)
 }
 
 // activityInSSTs reads the recent SSTs of the replicas that the logs do not show to be busy. In a
@@ -165,8 +211,11 @@ func (c *collector) activityInSSTs() error {
 				return
 			}
 			mark := cmp.Or(a.Mark(), consistent.Before(c.head.MaxTS, consistent.Reach))
-			if a.Busy() && !(plan.Span{Start: start, End: end}).ManyTables() ||
-				newest(f) < consistent.Before(mark, consistent.Window) {
+			oldest := consistent.Before(mark, consistent.Window)
+			if a.Mark() != 0 && !a.Busy() { // a slow rhythm shows only in a longer time
+				oldest = consistent.Before(mark, consistent.Reach)
+			}
+			if a.Busy() && !(plan.Span{Start: start, End: end}).ManyTables() || newest(f) < oldest {
 				a.add(false, newest(f))
 				return
 			}

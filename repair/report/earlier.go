@@ -52,13 +52,12 @@ func (c *collector) earlier(repairs []*edit.Tx) error {
 	return nil
 }
 
-// doubt returns why the transactions may not be whole after the plan; nil if nothing speaks against
-// them.
+// doubt returns why the transactions may not be whole after the plan; nil if they are verified.
 func (p *earlierPlan) doubt() *plan.Consistency {
 	switch {
 	case p.Consistency == nil && p.ToTS == 0:
 		return &plan.Consistency{State: plan.TxnsNotProvable, OldVersion: true}
-	case !p.Consistency.Holds():
+	case !p.Consistency.Verified():
 		return p.Consistency
 	}
 	return nil

@@ -198,10 +198,11 @@ func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
 // unapplied entries.
 func (c *collector) locks() error {
 	err := c.s.EachLock(func(l scan.LockAt) error {
-		region := c.finder.ID(mvcc.LockKey(l.User))
+		key := mvcc.LockKey(l.User)
+		region := c.finder.ID(key)
 		for _, one := range l.Locks {
 			if a := c.watched(region); a != nil {
-				a.add(true, one.StartTS, one.ForUpdateTS)
+				a.wrote(true, key[1:], one.StartTS, one.ForUpdateTS)
 			}
 			if l.Shared || !c.reports(region, l.User, one) {
 				continue

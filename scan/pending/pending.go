@@ -3,6 +3,7 @@
 package pending
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -268,6 +269,21 @@ type Import struct {
 	File  string // base name
 	Path  string
 	Bytes int64
+}
+
+// FirstKey returns the lowest key of a file; nil if it cannot be read.
+func (f Import) FirstKey(fs base.FS) []byte {
+	r, err := sst.Open(fs, f.Path, sst.ReaderOptions{CF: f.CF, LargestSeq: ikey.MaxSeq})
+	if err != nil {
+		return nil
+	}
+	defer r.Close()
+	it := r.NewIter()
+	defer it.Close()
+	if !it.First() {
+		return nil
+	}
+	return bytes.Clone(it.Key().User)
 }
 
 // Imports returns the tables in import/, sorted by name. It skips files with other names,

@@ -61,7 +61,7 @@ var mayImport = map[string][]string{
 	"scan/masterkey": {"engine"},
 	"plan":           {"tidb", "mvcc", "pdstate", "raftstate"},
 	"plan/audit":     {"plan", "mvcc", "raftstate"},
-	"plan/cluster":   {"plan", "mvcc", "pdstate", "raftstate"},
+	"plan/cluster":   {"plan", "tidb", "mvcc", "pdstate", "raftstate"},
 	// The planner uses these; they know nothing of it.
 	"plan/txn":     {"plan/problem", "plan/text", "mvcc", "raftstate"},
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},

@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// CheckTables returns an ADMIN CHECK TABLE for each of these tables that the schema names. Users'
+// tables come first, and the partitions of a table are one.
+func (f *Facts) CheckTables(ids []int64) (out []string) {
+	var named []plan.TableName
+	for _, id := range ids {
+		if t, ok := f.in.Tables[id]; ok && t.DB != "" {
+			named = append(named, t)
+		}
+	}
+	slices.SortFunc(named, func(a, b plan.TableName) int {
+		return cmp.Or(plan.Btoi(a.System())-plan.Btoi(b.System()), cmp.Compare(a.DB, b.DB),
+			cmp.Compare(a.Name, b.Name))
+	})
+	for _, t := range named {
+		out = append(out, "ADMIN CHECK TABLE "+tidb.Quote(t.DB)+"."+tidb.Quote(t.Name)+";")
+	}
+	return slices.Compact(out)
+}

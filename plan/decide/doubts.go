@@ -1,0 +1,201 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
+)
+
+// doubt is a part of a piece that may lack the writes after Since. The loss statement and the
+// verdict on transactions are made from the same doubts. docs/planner.md has the rules.
+type doubt struct {
+	loss.Finding
+	x     *piece
+	table int64
+	whole bool // the part is the whole piece, with all its tables
+	// written: the keys themselves show recent writes, not only other regions of their table.
+	written bool
+	// importing: the rows that may be missing are ingested ones, with timestamps of any age.
+	importing bool
+}
+
+// doubts gathers them. Keys without a finding are proven complete, so every doubt has to end up
+// here.
+type doubts struct {
+	*planner
+	time    *consistent.Time
+	catalog *loss.Catalog
+	all     []doubt
+}
+
+// findDoubts returns the doubts about writes that the result should have.
+func (pl *planner) findDoubts(t *consistent.Time) []doubt {
+	d := &doubts{planner: pl, time: t, catalog: pl.Catalog()}
+	for i := range pl.pieces {
+		if x := &pl.pieces[i]; x.claim != nil {
+			d.logEnd(x)
+			d.lostEntries(x)
+		}
+	}
+	if len(d.all)+len(pl.found) == 0 {
+		return nil
+	}
+	d.openLocks()
+	written := d.writtenTables()
+	for i := range d.all {
+		// The next write to a table can go to any of its regions.
+		if p := &d.all[i]; p.Fate == plan.FateIdle && written[p.table] {
+			p.Fate = plan.FatePossible
+			p.Since = max(p.Since, consistent.Before(d.heard(p.x), consistent.Window))
+		}
+	}
+	return slices.DeleteFunc(d.all, func(p doubt) bool { return p.Since >= pl.lastTS() })
+}
+
+// writtenTables returns the tables that were being written, in any region. A table can have a
+// rhythm that none of its regions shows.
+func (d *doubts) writtenTables() map[int64]bool {
+	type onStore struct {
+		table int64
+		store uint64
+	}
+	out, pooled := map[int64]bool{}, map[onStore]*consistent.Recent{}
+	note := func(t plan.TableActivity, store uint64) {
+		out[t.Table] = out[t.Table] ||
+			consistent.BeingWritten(t, min(d.ends.stores[store].Last, d.lastTS()))
+	}
+	for at, a := range d.in.Activity {
+		for _, t := range a.Tables {
+			k := onStore{t.Table, at.Store}
+			if note(t, at.Store); pooled[k] == nil {
+				pooled[k] = new(consistent.Recent)
+			}
+			pooled[k].Add(t.Last)
+		}
+	}
+	for k, r := range pooled {
+		note(plan.TableActivity{Table: k.table, Last: r.Mark(), PauseMS: r.Pause().Milliseconds()},
+			k.store)
+	}
+	for _, p := range d.all {
+		out[p.table] = out[p.table] || p.written
+	}
+	delete(out, 0)
+	return out
+}
+
+// heard returns the time at which a table of a piece has to be silent to count as idle.
+func (d *doubts) heard(x *piece) mvcc.TS {
+	if end := d.time.At(x.start); end != nil {
+		return min(end.Heard, d.lastTS())
+	}
+	return min(d.ends.stores[x.p.StoreID].Last, d.lastTS())
+}
+
+// logEnd adds a piece whose log may have gone on after the end of the kept replica.
+func (d *doubts) logEnd(x *piece) {
+	end := d.time.At(x.start)
+	if end == nil {
+		return
+	}
+	m := plan.Missing{Fate: plan.FatePossible, Cause: d.whyOpen(x), Since: end.Proven}
+	if d.stale[string(x.start)] { // the silence of a removed replica says nothing
+		d.add(x, loss.Finding{Span: x.span(), Missing: m})
+	} else {
+		d.byTable(x, m)
+	}
+}
+
+func (d *doubts) add(x *piece, f loss.Finding) {
+	d.all = append(d.all, doubt{Finding: f, x: x, whole: true, written: true})
+}
+
+// byTable adds the tables of a piece: those that were being written with m, all others as idle.
+func (d *doubts) byTable(x *piece, m plan.Missing) {
+	store, a, end := d.Store(x.p.StoreID), d.activity(x), d.heard(x)
+	// Reports have no activity of raw data and of snapshots. Older ones have none for each table.
+	blind := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
+		a.Tables == nil && a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
+	d.catalog.Parts(x.span(), func(part plan.Span, table int64) {
+		p := doubt{Finding: loss.Finding{Span: part, Missing: m}, x: x, table: table}
+		i, found := slices.BinarySearchFunc(a.Tables, table,
+			func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
+		// The keys between two tables are not those that were written outside of all tables.
+		found = found && (table != 0 || plan.TableOf(part.Start) == 0 || len(part.End) == 0)
+		p.importing = found && a.Tables[i].Importing
+		p.written = blind || found && consistent.BeingWritten(a.Tables[i], end) ||
+			d.ends.lacking[pieceTable{x, table}]
+		if !p.written {
+			p.Fate = plan.FateIdle
+		}
+		d.all = append(d.all, p)
+	})
+}
+
+// lostEntries adds the committed log entries that the region of a piece lacks.
+func (d *doubts) lostEntries(x *piece) {
+	for _, e := range x.g.lostEntries {
+		f := loss.Finding{Span: x.span(),
+			Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossEntries}}
+		if e.First > x.g.outcome.index { // the entries follow those that the result has
+			f.Since = consistent.Decided(d.activity(x).Mark)
+		}
+		if d.rewind() { // the entries have changes up to T
+			f.Since = min(f.Since, cmp.Or(e.MinCommitTS, 1)-1, d.opt.ToTS-1)
+		}
+		switch {
+		case e.StoreID == 0: // nobody knows what they have written
+			d.byTable(x, f.Missing)
+		case e.Versions > 0 && x == x.g.keeps && !x.g.joins && !d.rewind():
+			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
+			fallthrough
+		default:
+			d.add(x, f)
+		}
+	}
+}
+
+// openLocks adds the locks whose transactions may have committed in lost log entries. Clients roll
+// them back, also in a region that lacks nothing itself.
+func (d *doubts) openLocks() {
+	earliest := map[*piece]mvcc.TS{}
+	for _, t := range d.lockedTxns(d.lastTS()) {
+		if rolledBack, _ := d.ev.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
+			d.ends.lockCommits[t.StartTS] != 0 {
+			continue
+		}
+		since := mvcc.MaxTS
+		for _, key := range t.keys {
+			if x := d.pieceOf([]byte(key)); x.claim == nil {
+				since = 0
+			} else if end := d.time.At(x.start); end != nil && key == t.Primary {
+				since = min(since, end.Decided)
+			} else if end != nil {
+				since = min(since, end.Proven)
+			}
+		}
+		m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
+			Since: max(since, t.earliest()-1)}
+		for _, l := range t.locks {
+			if x := d.pieceOf(l.Key); m.Since < d.lastTS() && d.ev.kept(l) && x.claim != nil {
+				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), m.Since)
+				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: m}, x: x, written: true}
+				if p.table = tableOf(l.Key); p.table != 0 {
+					p.Span, _ = plan.TableSpan(p.table).Cut(x.start, x.end)
+				}
+				d.all = append(d.all, p)
+			}
+		}
+	}
+	// A report has only one of the locks of a transaction in each region.
+	for x, since := range earliest {
+		d.byTable(x, plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since})
+	}
+}
+
+// tableOf returns the table of a raw user key; 0 if it has none.
+func tableOf(user []byte) int64 { return plan.TableOf(mvcc.EncodeBytes(nil, user)) }

@@ -1,0 +1,97 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+)
+
+// nameDoubts fills the fields of c that say why transactions are not proven to be whole. They sort
+// the doubts of the loss statement: a table is idle here only if it is idle there.
+func (pl *planner) nameDoubts(c *plan.Consistency, t *consistent.Time) {
+	var written, behind, silent, unproven, idle, idleBehind []doubt
+	at, safe := min(pl.lastTS(), c.Newest), mvcc.MaxTS
+	for _, d := range pl.ends.doubts {
+		if d.written {
+			written = append(written, d)
+		}
+		if d.Since >= at && !d.importing { // no commit that is left can lack a key here
+			continue
+		}
+		end := cmp.Or(t.At(d.x.start), &consistent.End{Believed: mvcc.MaxTS})
+		late := c.TS != 0 && at > c.TS && end.Believed < at
+		switch {
+		case d.Fate == plan.FateIdle && late:
+			idleBehind = append(idleBehind, d)
+		case d.Fate == plan.FateIdle:
+			idle = append(idle, d)
+		case late:
+			behind = append(behind, d)
+		case end.Silent && d.written && end.Proven < at:
+			silent, c.SilentSince = append(silent, d), min(cmp.Or(c.SilentSince, at), end.Proven)
+		default:
+			unproven = append(unproven, d)
+		}
+		if d.importing { // no time is before its rows
+			safe = 0
+		} else if d.written {
+			safe = min(safe, d.Since)
+		}
+	}
+	if len(behind) == 0 {
+		behind, idleBehind = idleBehind, nil
+	}
+	// An earlier repair had more evidence.
+	if c.Behind.Regions == 0 || len(behind) > 0 {
+		c.Behind = pl.tablesOf(behind)
+	}
+	if len(unproven) > 0 {
+		c.Unproven = pl.tablesOf(unproven)
+	}
+	c.Written, c.Silent, c.Idle = pl.tablesOf(written), pl.tablesOf(silent),
+		pl.tablesOf(append(idle, idleBehind...))
+	c.SilentSinceTime = c.SilentSince.RFC3339()
+	c.CheckSQL = pl.CheckTables(slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs,
+		c.Unproven.IDs))
+	pl.nameSafeTime(c, safe)
+}
+
+// nameSafeTime sets the time that the marks prove, if it is a choice, and counts the commits after
+// it. It asks together with the question about c.TS, so that it costs no round.
+func (pl *planner) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
+	if sp, _, _ := pl.SafePoint(); safe <= sp || safe >= min(c.At(), pl.lastTS()) ||
+		!pl.HasActivity() {
+		return
+	}
+	if f := pl.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
+		c.SafeTS, c.SafePrice = f.SafeTS, f.SafePrice
+	} else if q := pl.newerQuestion(safe); pl.answeredBy(q) {
+		c.SafeTS, c.SafePrice = safe, pl.commitsAfter(safe)
+	} else {
+		c.SafeTS = safe
+		pl.pose(q, false)
+	}
+	c.SafeTime = c.SafeTS.RFC3339()
+}
+
+// tablesOf names what a person can check: the tables of some doubts, or else their keys.
+func (pl *planner) tablesOf(doubts []doubt) plan.Tables {
+	var tables, others []plan.Span
+	regions := map[*piece]bool{}
+	for _, d := range doubts {
+		if regions[d.x] = true; d.table != 0 || d.whole {
+			tables = append(tables, d.Span)
+		} else {
+			others = append(others, d.Span)
+		}
+	}
+	if len(tables) == 0 {
+		tables = others
+	}
+	t := pl.Tables(plan.Union(tables))
+	t.Regions = len(regions)
+	return t
+}
