@@ -114,7 +114,8 @@ type LossRange struct {
 const SchemaName = "TiDB's schema"
 
 // TableLoss sums up the ranges of one table that have the same fate. Outside of TiDB's keys, ranges
-// that lie side by side are one entry without a Name. Cause is that of the range with the most rows.
+// that lie side by side are one entry without a Name. Cause is that of the range with the most
+// rows.
 type TableLoss struct {
 	Table int64  `json:"table_id,omitempty"`
 	Name  string `json:"table,omitempty"`

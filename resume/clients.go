@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
@@ -70,6 +71,19 @@ func (r *run) startClients(ctx context.Context, s restart.Step) error {
 	r.Say("All keys have a leader. %s now: resume goes on with the replicas", s.What)
 	if len(counters) > 0 {
 		r.Preview(counters)
+	}
+	return nil
+}
+
+// retryAtEnd repeats a start of TiDB that has failed, once, after all other steps: the replicas
+// must not wait for it. The Launcher reports the last failure.
+func (r *run) retryAtEnd(ctx context.Context, s restart.Step, err error) error {
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	if !restart.Has(r.m.Steps[:r.m.Done], s.Kind) {
+		r.Say("warning: TiDB has not started: %s. resume tries again at its end", base.Reason(err))
+		r.m.Steps = append(r.m.Steps, s)
 	}
 	return nil
 }

@@ -162,7 +162,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		}
 		return r.wait(ctx, r.leaders())
 	case restart.KindStartClients:
-		return r.startClients(ctx, s)
+		return r.retryAtEnd(ctx, s, r.startClients(ctx, s))
 	case restart.KindReplace:
 		if err := r.wait(ctx, r.replace(s)); err != nil {
 			return err

@@ -176,7 +176,8 @@ func compareDoc(r *compare.Result) *console.Doc {
 			text.Plural(r.Single, "region", "regions"))
 	}
 	if r.NoSchema && slices.ContainsFunc(r.Regions, func(g compare.Region) bool {
-		return slices.ContainsFunc(g.Rows, func(r compare.Row) bool { return r.KeyDecoded.TableID != 0 })
+		return slices.ContainsFunc(g.Rows,
+			func(r compare.Row) bool { return r.KeyDecoded.TableID != 0 })
 	}) {
 		d.Line("note: no store here has the schema of TiDB, so rows of dropped tables count, " +
 			"too")

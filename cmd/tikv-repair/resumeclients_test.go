@@ -126,12 +126,12 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 		"stop"+allClients, "disable"+allClients, tikvStarts, tidbStarts, addReplicas)
 
 	before := p.ran()
-	p.want(0, "resume", "Keep these clients off, or restart them: h3:4000, h3:8300",
+	p.want(3, "resume", "Run this line again", tidbStarts, "Keep these clients off, or restart them: h3:4000, h3:8300",
 		"tiup cluster start prod -y -N h1:9000,h1:8300,h1:8249,h1:7078")
 	last := strings.TrimPrefix(p.ran(), before)
-	inOrder(t, last, "cluster start prod -y -N h1:4000,h1:8250", "enable")
-	if strings.Contains(last, "stop") || strings.Contains(last, "restart") {
-		t.Errorf("it has stopped a TiDB that may serve:\n%s", last)
+	inOrder(t, last, "merge-schedule-limit", tidbStarts, "enable")
+	if strings.Contains(last, "stop") {
+		t.Errorf("it has stopped clients after the start of TiKV:\n%s", last)
 	}
 }
 

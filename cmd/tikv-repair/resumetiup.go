@@ -41,8 +41,7 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			return c.Run(ctx)
 		}
 	}
-	// again is for the end of the run. An interrupted run may have failed to start TiDB.
-	again := t.Command("start", tidb)
+	var tidbErr error // of the last start
 	o.Launcher = &resume.Launcher{Stopped: pd.stopped, Choose: pd.choose,
 		Stores: len(t.Nodes.Of(tiup.TiKV)), TiKV: run(startTiKV), Clients: t.left(clients...).IDs(),
 		StopClients: func(ctx context.Context) error {
@@ -56,30 +55,26 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			}
 			return nil
 		},
-		TiDB: func(ctx context.Context) error { // the replicas must not wait for a TiDB that fails
-			err := run(startTiDB)(ctx)
-			if again = nil; err == nil || ctx.Err() != nil {
-				return err
-			}
-			again = startTiDB
-			a.Warn("TiDB has not started: %s. resume tries again at its end", base.Reason(err))
-			return nil
-		},
 		PD: func(ctx context.Context) error {
 			if err := pd.revive(ctx); err != nil {
 				return err
 			}
 			return run(startPD())(ctx)
 		}}
-	if len(tidb) == 0 {
-		o.Launcher.TiDB = nil
+	if len(tidb) > 0 {
+		o.Launcher.TiDB = func(ctx context.Context) error {
+			tidbErr = run(startTiDB)(ctx)
+			return tidbErr
+		}
 	}
 	preview := o.Preview
 	o.Preview = func(steps []restart.Step) {
 		preview(steps)
 		all := []tiup.Command{startPD(), startTiDB, enable()}
 		if restart.Has(steps, restart.KindCounters) {
-			all[1] = nil
+			if all[1] = nil; len(tidb) > 0 {
+				a.Say("you start TiDB yourself: %s", t.Command("start", tidb))
+			}
 		}
 		if restart.Has(steps, restart.KindStart) {
 			all = slices.Concat(stop, slices.Insert(all, 1, startTiKV))
@@ -100,20 +95,22 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 	if err != nil || res.State != resume.StateDone {
 		return res, err
 	}
-	if restart.Has(res.Steps, restart.KindCounters) && again != nil {
-		res.Left = slices.Insert(res.Left, 0, restart.Step{Commands: []string{again.String()},
-			What: "Keep applications from connecting to TiDB, and start it"})
-		again = nil
+	if restart.Has(res.Steps, restart.KindCounters) && len(tidb) > 0 {
+		res.Left = slices.Insert(res.Left, 0, restart.Step{
+			Commands: []string{t.Command("start", tidb).String()},
+			What:     "Keep applications from connecting to TiDB, and start it"})
 	}
 	// TiKV serves, so a second resume has nothing to do. The operator gets the lines that fail.
-	for _, c := range []tiup.Command{again, enable()} {
-		if err := run(c)(ctx); err != nil {
+	leave := func(c tiup.Command, err error) {
+		if err != nil {
 			res.Left = append(res.Left, restart.Step{What: "Run this line again, without hosts " +
 				"that are lost", Why: base.Reason(err), Commands: []string{c.String()}})
 			a.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
 				Advice: advice.Words("TiKV serves: do the steps that are left for you")})
 		}
 	}
+	leave(startTiDB, tidbErr)
+	leave(enable(), run(enable())(ctx))
 	res.Left = append(res.Left, t.afterResume()...)
 	return res, nil
 }

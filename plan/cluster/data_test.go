@@ -44,7 +44,7 @@ func TestNoTiDB(t *testing.T) {
 		"an empty schema": {[]*plan.PeerReport{replica(keys("a", "r"), ""),
 			replica(plan.TableSpan(70), "")}, true},
 		"no table":              {[]*plan.PeerReport{replica(keys("r", "x"), "")}, true},
-		"a damaged schema":      {[]*plan.PeerReport{replica(keys("a", "r"), "an SST is lost")}, false},
+		"a damaged schema":      {[]*plan.PeerReport{replica(keys("a", "r"), "damage")}, false},
 		"a lost schema":         {[]*plan.PeerReport{replica(plan.TableSpan(70), "")}, false},
 		"all keys of TiDB lost": {[]*plan.PeerReport{replica(keys("x", "y"), "")}, false},
 		"tables in a keyspace": {[]*plan.PeerReport{replica(keys("a", "r"), ""),
