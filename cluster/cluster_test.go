@@ -48,7 +48,8 @@ func region(id uint64, start, end string, version uint64) raftstate.Region {
 		Peers: []raftstate.Peer{{ID: 11, StoreID: 1}, {ID: 12, StoreID: 2}, {ID: 13, StoreID: 3}}}
 }
 
-var kindNames = []string{"absent", "gaps", "stray", "unreadable", "lagging", "unreached", "spare"}
+var kindNames = []string{"absent", "gaps", "stray", "unreadable", "destroyed", "lagging",
+	"unreached", "spare"}
 
 // Store n has the n-th replica. All stores have their newest commit at 100.
 func TestBestReplicaAndFlaws(t *testing.T) {

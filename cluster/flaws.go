@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -37,6 +38,8 @@ const (
 	Stray
 	// Unreadable: the rows are in damaged blocks, and no other replica has them.
 	Unreadable
+	// Destroyed: the store has deleted whole SSTs or rows, maybe after the time of the read.
+	Destroyed
 	// Lagging: log entries exist that the best replica cannot apply.
 	Lagging
 	// Unreached: a majority of the voters is missing, and no store with the range has a commit as
@@ -133,6 +136,34 @@ func (s *Snapshot) unreached(r ranked) (Flaw, bool) {
 	}
 	return f, s.T != mvcc.MaxTS && s.Raw.Versioned() && f.Reached < s.T &&
 		plan.Quorum(&r.claims[0].Region, missing)
+}
+
+// findDestroyed notes the keys that the stores have destroyed since the time of the read. A store
+// without a later commit has seen no DROP. If it lags, its ranges are Unreached.
+func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
+	return s.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
+		if s.T >= m.Newest || !s.Raw.Versioned() {
+			return nil
+		}
+		found, err := askDestroyed.Of(ctx, m, s.T)
+		spans, _ := spansOn(m, served)
+		for _, d := range found {
+			for _, span := range overlapping(spans, d) {
+				s.meet(Flaw{Span: d.Within(span), Kind: Destroyed, Store: m.StoreID})
+			}
+		}
+		return err
+	})
+}
+
+func (l *Local) destroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
+	c, err := l.s.Collected(t)
+	for _, d := range c.Destroyed {
+		if !d.Early {
+			out = append(out, spanOf(d.Start, d.End))
+		}
+	}
+	return out, err
 }
 
 // meet notes a flaw that a read has found.

@@ -55,6 +55,9 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 		locked[i], err = askLocks.Of(ctx, m, Query{t, spans})
 		return err
 	})
+	if err == nil {
+		err = s.findDestroyed(ctx, served)
+	}
 	if err != nil {
 		return nil, err
 	}

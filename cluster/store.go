@@ -25,6 +25,8 @@ var (
 	askReset    = ask.New("read/reset", (*Local).reset)
 	askDamage   = ask.New("read/damage", (*Local).damage)
 
+	askDestroyed = ask.New("read/destroyed", (*Local).destroyed)
+
 	askLogs = ask.New("read/logs", (*Local).logs).Checked(func(q []LogRange, a []Log) bool {
 		return 0 < len(a) && len(a) <= len(q)
 	})

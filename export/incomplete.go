@@ -159,6 +159,9 @@ func (in Incomplete) why(flaws []Flaw) string {
 	case cluster.Unreadable:
 		return fmt.Sprintf("store %d has damaged blocks there, and no other replica is given",
 			f.Store)
+	case cluster.Destroyed:
+		return fmt.Sprintf("rows of that time may be missing: store %d has deleted whole SSTs or "+
+			"rows there, as GC does after DROP or TRUNCATE", f.Store)
 	case cluster.Lagging:
 		return fmt.Sprintf("the best replica, on store %d, lacks the last writes: %s", f.Store,
 			f.Reason)

@@ -107,9 +107,12 @@ func (c *Consistency) Verified() bool { return c == nil || c.Holds() && c.Unprov
 
 // Holds tells whether nothing speaks against the result: transactions are whole, unless a replica
 // lags without a sign. Plans of older versions have no Consistency, and hold.
-func (c *Consistency) Holds() bool {
+func (c *Consistency) Holds() bool { return c.HoldsWithoutGC() && (c == nil || !c.Collected) }
+
+// HoldsWithoutGC is Holds without the doubt about GC, which no earlier T would cure.
+func (c *Consistency) HoldsWithoutGC() bool {
 	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
-		c.Stuck == 0 && !c.Collected && !c.Unanswered && !c.OldVersion
+		c.Stuck == 0 && !c.Unanswered && !c.OldVersion
 }
 
 // LockCommit commits one key of a transaction that has committed at another key. A prewritten lock

@@ -85,7 +85,27 @@ type NewerTxns struct {
 
 // Collected answers AskCollected.
 type Collected struct {
+	// Trace says why GC may have deleted versions at any key.
 	Trace problem.GCTrace `json:"collected,omitempty"`
+	// Destroyed are the keys at which the files show it. Older versions did not look for these, and
+	// leave Searched false.
+	Destroyed []Destroyed `json:"destroyed,omitempty"`
+	Searched  bool        `json:"searched,omitempty"`
+}
+
+// Destroyed is a span of live replicas in which RocksDB has deleted write records, maybe after the
+// time of the question. TiDB's GC does that to a table or an index that was dropped.
+type Destroyed struct {
+	Span
+	// Rows counts the rows of that time that are below tombstones.
+	Rows int64 `json:"rows,omitempty"`
+	// Early: the tombstones precede the store's first record after that time. They are later only
+	// if the store has lagged.
+	Early bool `json:"early,omitempty"`
+	// OldSSTs: SSTs from before that time were deleted whole. With MaybeCompacted, tombstones may
+	// have hidden all their records already.
+	OldSSTs        bool `json:"old_ssts,omitempty"`
+	MaybeCompacted bool `json:"maybe_compacted,omitempty"`
 }
 
 // AskLog asks a store for entries of a region's raft log.

@@ -43,6 +43,7 @@ const (
 	LossSkewed      LossCause = "stores-of-different-times"
 	LossTorn        LossCause = "torn-transaction"
 	LossOutcome     LossCause = "lost-commit-record"
+	LossCollected   LossCause = "garbage-collected"
 	LossUnexplained LossCause = "unexplained"
 )
 
@@ -61,6 +62,7 @@ var lossCauses = map[LossCause]string{
 	LossSkewed:      "the stores end at different times",
 	LossTorn:        "committed transactions lack these keys",
 	LossOutcome:     "the commit records of locked rows may be lost",
+	LossCollected:   "GC has deleted records after T",
 	LossUnexplained: "the check of the plan has found writes that the result lacks",
 }
 

@@ -28,8 +28,23 @@ func SystemDB(name string) bool {
 // TableSpan returns the keys of a table.
 func TableSpan(id int64) Span { return Span{Start: tableKey(id), End: tableKey(id + 1)} }
 
-func tableKey(id int64) raftstate.Key {
-	return mvcc.EncodeBytes(nil, binary.BigEndian.AppendUint64([]byte{'t'}, uint64(id)^1<<63))
+// RowSpan returns the keys of the rows of a table, without its indexes.
+func RowSpan(id int64) Span {
+	return Span{Start: tableKey(id, '_', 'r'), End: tableKey(id, '_', 's')}
+}
+
+// IndexSpan returns the keys of an index.
+func IndexSpan(table, index int64) Span {
+	return Span{Start: tableKey(table, appendID([]byte("_i"), index)...),
+		End: tableKey(table, appendID([]byte("_i"), index+1)...)}
+}
+
+func tableKey(id int64, rest ...byte) raftstate.Key {
+	return mvcc.EncodeBytes(nil, append(appendID([]byte{'t'}, id), rest...))
+}
+
+func appendID(b []byte, id int64) []byte {
+	return binary.BigEndian.AppendUint64(b, uint64(id)^1<<63)
 }
 
 // TableOf returns the id of the table that an encoded key is in; 0 if there is none. The key begins

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -15,85 +18,101 @@ import (
 // gcLife is how long after a time the GC safe point passes it, at least. TiDB waits ten minutes.
 const gcLife = time.Minute
 
-// GCTrace tells whether GC can have deleted versions of this store that were visible at t.
+// Collected tells whether GC can have deleted versions of this store that were visible at t.
 //
-// GC deletes such a version only below a newer one. That takes a compaction of records newer than
-// t, or tombstones. Or another store has done it, and has sent a snapshot. GCNone means that none
-// of the three has happened. GCTrace reads only the files that are newer than t.
-func (s *Store) GCTrace(t mvcc.TS) (problem.GCTrace, error) {
+// GC deletes such a version below a newer one. That takes a compaction of records newer than t, or
+// tombstones. Or it destroys the keys of a dropped table: it deletes whole SSTs, and writes
+// tombstones for the rest. That passes no raft log, so it also reaches a store that lags. Or
+// another store has done one of these, and has sent a snapshot.
+//
+// Collected reads only the files that are newer than t.
+func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	cf := s.DB.CF(CFWrite)
-	bounds, err := s.TimeBounds(CFWrite)
-	if err != nil {
-		return "", err
-	}
-	w := gcWalk{t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
+	w := gcWalk{s: s, t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
+		since: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
 		firstNewer: ikey.MaxSeq, firstLate: ikey.MaxSeq}
-	w.addRanges(cf.Log().RangeDels())
-	if err := s.eachRecord(cf.Log().Iter(), w.add); err != nil {
-		return "", err
+	w.addDrops()
+	err := w.addFiles()
+	snapshot := false
+	if err == nil {
+		snapshot, err = s.snapshotSince(w.firstLate)
 	}
-	for _, f := range cf.Files() {
-		b := bounds.Of(f.Number)
-		if b.Trust && b.Max <= t && int64(b.Created) < w.late.Time().Unix() {
-			continue
-		}
-		flushed, err := w.addSST(s, f)
-		if err != nil || !flushed {
-			return problem.GCCompaction, err
-		}
+	if base.Unreadable(err) { // the SST may be of a compaction
+		w.compacted, err = true, nil
 	}
-	snapshot, err := s.snapshotSince(w.firstLate)
+	a := plan.Collected{Trace: problem.GCNone, Destroyed: w.destroyed(), Searched: true}
 	switch {
-	case w.lastDelete > w.firstNewer:
-		return problem.GCTombstones, err
+	case w.compacted:
+		a.Trace = problem.GCCompaction
+	case w.lastDelete > w.firstNewer || w.blind:
+		a.Trace = problem.GCTombstones
 	case snapshot:
-		return problem.GCSnapshot, err
+		a.Trace = problem.GCSnapshot
+	case !w.since.Complete:
+		a.Trace = problem.GCRestarted
 	}
-	return problem.GCNone, err
+	return a, err
 }
 
 // gcWalk looks at the records of one file after the other.
 type gcWalk struct {
+	s       *Store
 	t, late mvcc.TS // only a store that has seen the time late can know a safe point above t
+	since   manifest.Since
+	live    []span
+
 	// Sequence numbers: of the first records above t and late, and of the last tombstone that may
 	// hide a version.
 	firstNewer, firstLate, lastDelete uint64
 
-	key           []byte
-	belowRollback bool // the last record of key that is no tombstone is a rollback
+	compacted bool
+	blind     bool // a flush has dropped the record below a tombstone, which may have been a row
+	found     []destroyed
 }
 
-func (w *gcWalk) add(k ikey.Key, value []byte) {
-	key, ts, ok := mvcc.SplitKey(k.User)
-	if !ok {
-		return
+// addFiles adds the write-ahead logs, and the SSTs that may be newer than t.
+func (w *gcWalk) addFiles() error {
+	cf := w.s.DB.CF(CFWrite)
+	bounds, err := w.s.TimeBounds(CFWrite)
+	if err != nil {
+		return err
 	}
-	if !bytes.Equal(key, w.key) {
-		w.key, w.belowRollback = append(w.key[:0], key...), false
+	ranges, err := cf.RangeDels(nil, nil)
+	if err != nil {
+		return err
 	}
-	if ts > w.t {
-		w.firstNewer = min(w.firstNewer, k.Seq)
+	w.addRanges(ranges)
+	if err := w.addRecords(cf.Log().Iter()); err != nil {
+		return err
 	}
-	if ts >= w.late {
-		w.firstLate = min(w.firstLate, k.Seq)
+	for _, f := range cf.Files() {
+		b := bounds.Of(f.Number)
+		created := time.Unix(max(int64(b.Created), f.Created().Unix()), 0)
+		// The MANIFEST of RocksDB 6.4 has no times, but it is older than the files after it.
+		if b.Created != 0 && f.Created().IsZero() && f.Number > w.s.DB.State.Number &&
+			w.s.DB.Mended == nil && created.Before(w.t.Time()) {
+			w.since.Complete = true
+		}
+		olderThan := func(t mvcc.TS) bool {
+			return b.Trust && b.Max <= w.t && created.Before(t.Time())
+		}
+		// After a compaction, the deeper levels would cost much and tell little more.
+		if olderThan(w.t) || w.compacted && f.Level > 0 {
+			continue
+		}
+		flushed, err := w.addSST(f)
+		if err != nil {
+			return err
+		}
+		w.compacted = w.compacted || !flushed && !olderThan(w.late)
 	}
-	if k.Kind == ikey.KindPut {
-		w.belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
-	} else if !w.belowRollback { // a new rollback record deletes the one before it
-		w.lastDelete = max(w.lastDelete, k.Seq)
-	}
-}
-
-func (w *gcWalk) addRanges(tombstones []ikey.RangeDel) {
-	for _, d := range tombstones {
-		w.lastDelete = max(w.lastDelete, d.Seq)
-	}
+	return nil
 }
 
 // addSST adds the records of an SST if a flush has written it. Only a flush records the time of its
 // oldest key, and only a flush of recovered write-ahead logs has no creation time.
-func (w *gcWalk) addSST(s *Store, f rocks.LevelFile) (flushed bool, err error) {
-	t, done, err := s.DB.CF(CFWrite).Table(f.FileMeta)
+func (w *gcWalk) addSST(f rocks.LevelFile) (flushed bool, err error) {
+	t, done, err := w.s.DB.CF(CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err
 	}
@@ -101,10 +120,43 @@ func (w *gcWalk) addSST(s *Store, f rocks.LevelFile) (flushed bool, err error) {
 	if p.ExternalVersion != 0 || p.OldestKeyTime == 0 && p.FileCreationTime != 0 {
 		return false, done()
 	}
-	ranges, err := t.RangeDels()
-	w.addRanges(ranges)
-	w.key = nil
-	return true, errors.Join(err, s.eachRecord(t.NewIter(), w.add), done())
+	return true, errors.Join(w.addRecords(t.NewIter()), done())
+}
+
+// addRecords adds the records of one file, and closes the iterator.
+func (w *gcWalk) addRecords(it ikey.Iter) error {
+	all, err := w.s.DB.CF(CFWrite).NewPass(nil, nil)
+	if err != nil {
+		return errors.Join(err, it.Close())
+	}
+	var row []byte
+	var belowRollback bool // the last record of row that is no tombstone is a rollback
+	var looked bool        // addTombstone has seen row
+	err = w.s.eachRecord(it, func(k ikey.Key, value []byte) {
+		key, ts, ok := mvcc.SplitKey(k.User)
+		if !ok {
+			return
+		}
+		if !bytes.Equal(key, row) {
+			row, belowRollback, looked = append(row[:0], key...), false, false
+		}
+		if ts > w.t {
+			w.firstNewer = min(w.firstNewer, k.Seq)
+		}
+		if ts >= w.late {
+			w.firstLate = min(w.firstLate, k.Seq)
+		}
+		if k.Kind == ikey.KindPut {
+			belowRollback = len(value) > 0 && value[0] == mvcc.WriteRollback
+		} else if !belowRollback { // a new rollback record deletes the one before it
+			w.lastDelete = max(w.lastDelete, k.Seq)
+			if ts <= w.t && k.Seq > w.since.Seq && !looked {
+				looked = true
+				w.addTombstone(all, key)
+			}
+		}
+	})
+	return errors.Join(err, all.Close())
 }
 
 // snapshotSince tells whether the store may have applied a snapshot after a sequence number. TiKV

@@ -12,7 +12,7 @@ import (
 )
 
 // A store that was cut off at t, and has caught up in part. Each case adds what TiKV could have
-// written afterwards.
+// written afterwards. The store was restarted after t, so at best there is no trace and no proof.
 func TestGCTrace(t *testing.T) {
 	const at mvcc.TS = 471378644235714561
 	type record struct {
@@ -30,9 +30,9 @@ func TestGCTrace(t *testing.T) {
 		records []record
 		want    problem.GCTrace
 	}{
-		{"nothing", nil, problem.GCNone},
+		{"nothing", nil, problem.GCRestarted},
 		{"a rollback replaces an older one", []record{write(at+5, mvcc.WriteRollback), tombstone},
-			problem.GCNone},
+			problem.GCRestarted},
 		{"GC deletes an old version", []record{write(at+5, mvcc.WritePut), tombstone},
 			problem.GCTombstones},
 		{"GC deletes a whole row", []record{tombstone}, problem.GCTombstones},
@@ -53,8 +53,8 @@ func TestGCTrace(t *testing.T) {
 			}
 		}
 		ov.Close()
-		if got, err := s.GCTrace(at); got != c.want || err != nil {
-			t.Errorf("%s: %q, %v; want %q", c.what, got, err, c.want)
+		if got, err := s.Collected(at); got.Trace != c.want || err != nil {
+			t.Errorf("%s: %q, %v; want %q", c.what, got.Trace, err, c.want)
 		}
 		s.Close()
 	}

@@ -174,7 +174,8 @@ func (a *App) incomplete(in export.Incomplete, exact bool) error {
 	}
 	err := &base.Error{Class: base.ErrCorrupt, Op: "read the rows"}
 	switch {
-	case in.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable, cluster.Lagging):
+	case in.Has(cluster.Absent, cluster.Gaps, cluster.Stray, cluster.Unreadable, cluster.Lagging,
+		cluster.Destroyed):
 		err.Reason = "the output is incomplete: see the warnings"
 		err.Advice = advice.Words(moreStores)
 	case exact && in.Has(cluster.Unreached):

@@ -41,6 +41,11 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 		out = summedUp(p)
 	}
 	harmed := func(f Fact) bool { return f.Name != Unlikely }
+	if mayBeCollected(p) {
+		at := len(out) - plan.Btoi(len(out) > 0 && !harmed(out[len(out)-1]))
+		out = slices.Insert(out, at,
+			Fact{Possible, "any row that was changed or dropped between T and the GC safe point"})
+	}
 	switch c := p.Consistency; {
 	case c != nil && c.Torn > 0 && (len(out) == 0 || out[0].Name != Certain):
 		out = slices.Insert(out, 0, Fact{Certain, "parts of committed transactions"})
@@ -49,6 +54,9 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	}
 	return out
 }
+
+// mayBeCollected tells whether GC may have deleted rows that the loss statement does not name.
+func mayBeCollected(p *plan.Plan) bool { return p.Consistency != nil && p.Consistency.Collected }
 
 // facts has one line for each table with a certain loss, and one for all that may lack writes for
 // the same reason. Keys outside of tables share a line for each reason, too. With the longest
@@ -216,7 +224,8 @@ func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
 	}
 	fields(d.Brief(), all)
 	fields(d.Verbose(), Losses(p, longest))
-	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 {
+	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 &&
+		!mayBeCollected(p) {
 		s.ifRoomy(d).Field("none", "%s proven complete",
 			count(l.CompleteTables, "table is", "tables are"))
 	}

@@ -166,8 +166,10 @@ func TestBankBalancesAtTheConsistentT(t *testing.T) {
 		blind := s.recover(0, "--to-ts consistent --dry-run")
 		s.balance(before, blind.ToTS) // dump has no PD either
 		p := s.recover(0, "--to-ts consistent --pd /pd")
-		if c := p.Consistency; !c.Holds() || c.TS != p.ToTS || c.Price.Commits == 0 ||
-			c.State != plan.TxnsWhole && !slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
+		// The site of DR Auto-Sync was restarted after T, so its MANIFEST proves nothing about GC.
+		if c := p.Consistency; !c.HoldsWithoutGC() || c.Collected != (s.facts.Failed[0] == 4) ||
+			c.TS != p.ToTS || c.Price.Commits == 0 ||
+			c.State != plan.TxnsWhole && !c.Collected && !slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
 			s.Errorf("%+v", c)
 		}
 		s.balance(s.books(s.facts.End), p.ToTS)

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -13,29 +14,52 @@ func (pl *planner) collectedQuestion(at mvcc.TS) *plan.Question {
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
 
-// safePoint asks the stores what GC has deleted, if they may have been cut off from it. It
-// returns true if they may have deleted versions that were visible at T.
+// safePoint asks the stores what GC has deleted since T, unless the GC safe point is known to be at
+// or below T. It adds the rows that are gone to the loss statement. It returns true if GC may have
+// deleted versions that were visible at T.
 func (pl *planner) safePoint() (collected bool) {
-	if !pl.CutOff(pl.opt.ToTS) {
-		return false
+	at, cutOff := pl.opt.ToTS, pl.CutOff(pl.opt.ToTS)
+	sp, _, known := pl.SafePoint()
+	// Without cutOff, a higher safe point is fatal, and an unknown one is a problem already.
+	if !cutOff && (known || sp > at || !pl.rewind() || !pl.HasActivity()) {
+		// An earlier rewind may have left that doubt.
+		return slices.ContainsFunc(pl.in.Stores, func(s *plan.StoreReport) bool {
+			return s.Earlier != nil && s.Earlier.Collected
+		})
 	}
-	q := pl.collectedQuestion(pl.opt.ToTS)
+	q := pl.collectedQuestion(at)
+	schema := pl.schemaAt(at, false)
 	if !pl.answeredBy(q) {
-		pl.ask[q.ID] = q
+		pl.pose(q, cutOff)
 		return false
 	}
-	p := &problem.SafePointAboveT{T: pl.opt.ToTS, Trace: problem.GCNone}
-	p.SafePoint, _, _ = pl.SafePoint()
-	for _, a := range pl.Answers(q.ID) {
-		trace := plan.AskCollected.Value(a).Trace
-		if trace != problem.GCNone && (p.Trace == problem.GCNone || p.Trace == trace) {
-			p.Trace, p.Stores = trace, append(p.Stores, a.StoreID)
-		}
-	}
-	if p.SafePoint > p.T {
+	g := pl.newGarbage(pl.Answers(q.ID), schema)
+	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: g.addLosses()}
+	p.Trace, p.Stores = g.worstTrace()
+	switch {
+	case !cutOff:
+	case sp > at:
 		pl.problem(p)
-	} else if p.Trace != problem.GCNone {
+	case p.Severity() == problem.Error:
 		pl.problem(&problem.UnknownSafePoint{})
 	}
-	return p.SafePoint > p.T && p.Trace != problem.GCNone
+	return p.Trace != problem.GCNone
+}
+
+// worstTrace returns the trace that says most, and the stores that have it.
+func (g *garbage) worstTrace() (worst problem.GCTrace, stores []uint64) {
+	rank := func(t problem.GCTrace) int {
+		return plan.Btoi(t != problem.GCNone) + plan.Btoi(t.Seen()) +
+			plan.Btoi(t == problem.GCDestroyed)
+	}
+	worst = problem.GCNone
+	for _, store := range g.StoreIDs() {
+		switch t := g.traces[store]; {
+		case rank(t) > rank(worst):
+			worst, stores = t, []uint64{store}
+		case t == worst && t != problem.GCNone:
+			stores = append(stores, store)
+		}
+	}
+	return worst, stores
 }

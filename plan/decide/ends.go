@@ -48,7 +48,7 @@ func (pl *planner) findEnds() {
 		locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{},
 		lockCommits: map[mvcc.TS]mvcc.TS{}}
 	for _, s := range pl.in.Stores {
-		e.repaired = e.repaired || !s.Earlier.Holds()
+		e.repaired = e.repaired || !s.Earlier.HoldsWithoutGC()
 		e.logDamaged[s.StoreID] = slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
 			return p.Name == (*problem.RaftLogDamage)(nil).Name()
 		})

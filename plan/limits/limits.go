@@ -301,6 +301,11 @@ func (l *Limits) words(in Input) {
 			"they have is not included", text.IDs(l.Absent))
 	}
 	l.pdWords(say)
+	if p := in.PD; p != nil && p.ConsistentTS != 0 && p.SafePoint > p.ConsistentTS {
+		say("the GC safe point %s (%s) is above that time: GC may have deleted its rows, also all "+
+			"rows of a table that was dropped since; recover --dry-run looks for traces of that",
+			p.SafePoint, p.SafePoint.RFC3339())
+	}
 }
 
 // pdWords writes the conclusions from the timestamps of PD.

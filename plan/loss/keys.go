@@ -85,6 +85,14 @@ func Keys(l plan.Layout, s plan.Span) string {
 func within(table int64, s plan.Span) string {
 	all, a, b := plan.TableSpan(table), borderOf(s.Start, false), borderOf(s.End, false)
 	first, last := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
+	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
+		bytes.Equal(s.End, plan.RowSpan(table).End) {
+		return "all rows"
+	}
+	if index := plan.IndexSpan(table, a.IndexID); bytes.Equal(s.Start, index.Start) &&
+		bytes.Equal(s.End, index.End) {
+		return a.place()
+	}
 	if first && !last && !b.after {
 		return "below " + b.place()
 	}

@@ -21,6 +21,8 @@ type Finding struct {
 	plan.Missing
 	// Shared: the finding is true of the span as a whole, and nobody knows of which of its tables.
 	Shared bool
+	// Name is that of the span's table, if the Catalog may not know it: it was dropped after T.
+	Name string
 
 	table int64 // 0: the span is outside of all tables, or Shared
 }
@@ -136,9 +138,11 @@ func tablesOf(ranges []plan.LossRange) map[int64]string {
 // Of returns the statement of the findings alone. If findings overlap, the worst fate counts.
 func (c *Catalog) Of(found []Finding) *plan.Losses {
 	for _, f := range found { // lost rows can be all that shows a table
-		if id := plan.TableOf(f.Start); f.Rows > 0 && id != 0 && c.names[id] == "" {
-			i, _ := slices.BinarySearch(c.ids, id)
-			c.ids, c.names[id] = slices.Insert(c.ids, i, id), plan.Input{}.TableName(id)
+		if id := plan.TableOf(f.Start); id != 0 && (f.Rows > 0 || f.Name != "") {
+			if i, known := slices.BinarySearch(c.ids, id); !known {
+				c.ids = slices.Insert(c.ids, i, id)
+			}
+			c.names[id] = cmp.Or(f.Name, c.names[id], plan.Input{}.TableName(id))
 		}
 	}
 	byFate := map[plan.Fate][]Finding{}
@@ -148,7 +152,8 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			continue
 		}
 		c.Parts(f.Span, func(part plan.Span, table int64) {
-			byFate[f.Fate] = append(byFate[f.Fate], Finding{part, f.Missing, false, table})
+			byFate[f.Fate] = append(byFate[f.Fate], Finding{Span: part, Missing: f.Missing,
+				table: table})
 			f.Rows = 0
 		})
 	}
@@ -393,7 +398,8 @@ func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
 	var found []Finding
 	for _, r := range l.Ranges {
 		if r.Fate != plan.FateComplete {
-			found = append(found, Finding{r.Span, r.Missing, len(r.Tables) > 0, 0})
+			found = append(found, Finding{Span: r.Span, Missing: r.Missing,
+				Shared: len(r.Tables) > 0})
 		}
 	}
 	for _, d := range deleted {

@@ -17,14 +17,23 @@ func (*TornTransactions) Where() string      { return "" }
 // GCTrace is what the files of a store show of garbage collection since some time.
 type GCTrace string
 
-// GC deletes versions in compactions, or with tombstones. A snapshot brings in the result of both.
+// GC deletes versions in compactions, with tombstones, or as whole SSTs. A snapshot brings in the
+// result of all three.
 const (
 	GCNone       GCTrace = "none"
 	GCCompaction GCTrace = "compaction"
 	GCTombstones GCTrace = "tombstones"
 	GCSnapshot   GCTrace = "snapshot"
-	GCRepaired   GCTrace = "repaired" // an earlier repair has rewritten the files
+	GCRepaired   GCTrace = "repaired"  // an earlier repair has rewritten the files
+	GCDestroyed  GCTrace = "destroyed" // see plan.Destroyed
+	// GCRestarted: there is no trace, but the MANIFEST is newer, and cannot show deleted SSTs.
+	GCRestarted GCTrace = "restarted"
+	// GCUnsearched: there is no trace, but the answer is from a version that ignores the MANIFEST.
+	GCUnsearched GCTrace = "unsearched"
 )
+
+// Seen tells whether the files show something that GC may have done.
+func (t GCTrace) Seen() bool { return t != GCNone && t != GCRestarted && t != GCUnsearched }
 
 // SafePointAboveT: GC may have deleted versions that were visible at T.
 type SafePointAboveT struct {
@@ -34,6 +43,8 @@ type SafePointAboveT struct {
 	// those with this trace.
 	Trace  GCTrace  `json:"gc_trace,omitempty"`
 	Stores []uint64 `json:"stores,omitempty"`
+	// Data names the first tables and indexes that lack rows of T, or may lack them.
+	Data string `json:"data,omitempty"`
 }
 
 func (*SafePointAboveT) Name() string  { return "safe-point-above-t" }
@@ -41,11 +52,13 @@ func (*SafePointAboveT) Where() string { return "" }
 
 // Severity depends on Trace.
 func (p *SafePointAboveT) Severity() Severity {
-	switch p.Trace {
-	case "":
+	switch {
+	case p.Trace == "":
 		return Fatal
-	case GCNone:
+	case p.Trace == GCNone:
 		return Info
+	case p.Trace.Seen() || p.Data != "":
+		return Error
 	}
-	return Error
+	return Warning
 }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -109,12 +108,9 @@ func (c *collector) newer(_ context.Context, q plan.TimeQuery) (plan.NewerTxns, 
 }
 
 func (c *collector) collected(_ context.Context, q plan.TimeQuery) (plan.Collected, error) {
+	a, err := c.s.Collected(q.At)
 	if c.repaired {
-		return plan.Collected{Trace: problem.GCRepaired}, nil
+		a.Trace = problem.GCRepaired
 	}
-	trace, err := c.s.GCTrace(q.At)
-	if base.Unreadable(err) { // the SST may be of a compaction
-		return plan.Collected{Trace: problem.GCCompaction}, nil
-	}
-	return plan.Collected{Trace: trace}, err
+	return a, err
 }

@@ -18,6 +18,13 @@ func Put(fs base.FS, dir string, records ...plan.Record) error {
 	return write(fs, dir, 0x05, records)
 }
 
+// Delete adds a tombstone for each record, which must have no value.
+func Delete(fs base.FS, dir string, records ...plan.Record) error {
+	return write(fs, dir, tagDelete, records)
+}
+
+const tagDelete = 0x04
+
 // DeleteRows deletes all rows of the store in dir, and leaves its regions.
 func DeleteRows(fs base.FS, dir string) error {
 	var ranges []plan.Record
@@ -41,8 +48,9 @@ func write(fs base.FS, dir string, tag byte, records []plan.Record) (err error) 
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(records)))
 	for _, r := range records {
 		b = binary.AppendUvarint(append(b, tag), uint64(s.DB.CF(r.CF).Meta.ID))
-		for _, x := range [][]byte{r.Key, r.Value} {
-			b = append(binary.AppendUvarint(b, uint64(len(x))), x...)
+		b = append(binary.AppendUvarint(b, uint64(len(r.Key))), r.Key...)
+		if tag != tagDelete {
+			b = append(binary.AppendUvarint(b, uint64(len(r.Value))), r.Value...)
 		}
 	}
 	var framed bytes.Buffer

@@ -14,6 +14,9 @@ type past struct {
 	removed bool   // see removes
 	logs    []logNumber
 	ingests []uint64 // LastSeq after each ingested SST
+	created []uint32 // the column families that a change has added
+	clock   []tick
+	drops   []Drop
 }
 
 // logNumber is the LogNumber of one edit.
@@ -31,6 +34,7 @@ func (p *past) note(s *State, e *Edit) {
 		if p.changes++; p.changes == 1 {
 			p.from, p.removed = s.LastSeq, removes(e)
 		}
+		p.noteTime(s, e)
 	}
 	switch {
 	case e.LogNumber != nil:
@@ -67,6 +71,7 @@ func (s *State) Tampered() bool { return s.past.removed }
 
 func (p past) clone() past {
 	p.logs, p.ingests = slices.Clip(p.logs), slices.Clip(p.ingests)
+	p.created, p.clock, p.drops = slices.Clip(p.created), slices.Clip(p.clock), slices.Clip(p.drops)
 	return p
 }
 

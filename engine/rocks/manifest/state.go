@@ -288,6 +288,7 @@ func (s *State) applyFiles(cf *CF, e *Edit) error {
 			return s.corrupt("deletes file %d from level %d of column family %s, it is on level %d",
 				d.Number, d.Level, cf.Name, p.level)
 		}
+		s.past.noteDrop(e, p)
 		delete(cf.files, d.Number)
 		cf.added[p.at] = nil
 	}

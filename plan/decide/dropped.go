@@ -1,0 +1,321 @@
+package decide
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// garbage finds the rows of T that GC has deleted, above all those of tables and indexes that were
+// dropped after T. An empty table is no loss, so each finding needs evidence. docs/consistency.md
+// lists it.
+type garbage struct {
+	*planner
+	traces map[uint64]problem.GCTrace // by store
+	// blind are the stores on which GC can have deleted rows at keys that no file names.
+	blind     map[uint64]bool
+	objects   []object // of the schema at T, by key
+	destroyed []destroyedPart
+	// remains has the tables and partitions with a row or an index entry at T, or maybe with one.
+	remains map[int64]bool
+	names   []string // of the objects with a finding
+}
+
+// object is what DROP and TRUNCATE delete: the rows of a table or a partition, or one index there.
+type object struct {
+	plan.Span
+	id    int64 // of the table or the partition in its keys
+	table *plan.SchemaTable
+	index *plan.SchemaIndex // nil: the rows
+
+	dropped bool // a later schema lacks it
+	// Whether it has keys at T. Both are false if that is not known.
+	filled, empty bool
+}
+
+// destroyedPart is the part of a plan.Destroyed in one object, or outside of all of them.
+type destroyedPart struct {
+	plan.Destroyed
+	in *object // nil: outside
+	// doubtful: no table of the schema at T has these keys, but GC may have deleted its schema.
+	doubtful bool
+}
+
+// newGarbage sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
+func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garbage {
+	g := &garbage{planner: pl, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
+		objects: objectsOf(schema), remains: map[int64]bool{}}
+	seen := false
+	for _, a := range answers {
+		c := plan.AskCollected.Value(a)
+		if g.traces[a.StoreID] = c.Trace; c.Trace == problem.GCNone && !c.Searched {
+			g.traces[a.StoreID] = problem.GCUnsearched
+		}
+		g.blind[a.StoreID], seen = g.traces[a.StoreID] != problem.GCNone, seen || c.Trace.Seen()
+	}
+	for _, a := range answers {
+		n := len(g.destroyed)
+		for _, d := range plan.AskCollected.Value(a).Destroyed {
+			// Without lost stores, the result has no replica that lags.
+			if d.Early && len(pl.opt.FailedStores) == 0 {
+				continue
+			}
+			kept := g.keptOn(a.StoreID, d.Span)
+			for _, d.Span = range kept {
+				g.divide(d, schema != nil && !schema.Partial, seen)
+				d.Rows = 0
+			}
+		}
+		counts := func(d destroyedPart) bool { return !d.doubtful }
+		if slices.ContainsFunc(g.destroyed[n:], counts) && !g.traces[a.StoreID].Seen() {
+			g.traces[a.StoreID] = problem.GCDestroyed
+		}
+	}
+	return g
+}
+
+// objectsOf returns the objects that clients see, sorted by key.
+func objectsOf(s *plan.Schema) (out []object) {
+	if s == nil {
+		return nil
+	}
+	for i := range s.Tables {
+		t := &s.Tables[i]
+		if !t.Public || t.NoRows {
+			continue
+		}
+		for _, id := range t.RowIDs() {
+			out = append(out, object{Span: plan.RowSpan(id), id: id, table: t})
+		}
+		for k := range t.Indexes {
+			x, ids := &t.Indexes[k], t.RowIDs()
+			if !x.Public {
+				continue
+			} else if x.Global {
+				ids = []int64{t.ID}
+			}
+			for _, id := range ids {
+				out = append(out, object{Span: plan.IndexSpan(id, x.ID), id: id, table: t,
+					index: x})
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b object) int { return bytes.Compare(a.Start, b.Start) })
+	return out
+}
+
+// keptOn returns the parts of a span that a store still has after the plan.
+func (g *garbage) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
+	for _, x := range g.winnersOf(s.Start, s.End) {
+		if part, ok := s.Cut(x.start, x.end); ok && x.claim != nil {
+			if p := x.g.peerOn(store); x.p.StoreID == store || p != nil && !g.output.destroyed[p] {
+				parts = append(parts, part)
+			}
+		}
+	}
+	return plan.Union(parts)
+}
+
+// divide adds the parts of some destroyed keys. Other tables than those of the schema at T were
+// dropped before T, or created after it, unless the schema is not known, or GC has changed it.
+func (g *garbage) divide(d plan.Destroyed, known, schemaCollected bool) {
+	add := func(s plan.Span, in *object, doubtful bool) {
+		part := destroyedPart{d, in, doubtful}
+		part.Span = s
+		g.destroyed, d.Rows = append(g.destroyed, part), 0
+	}
+	others := []plan.Span{d.Span}
+	i := sort.Search(len(g.objects), func(i int) bool {
+		return plan.StartBeforeEnd(d.Start, g.objects[i].End)
+	})
+	for ; i < len(g.objects) && plan.StartBeforeEnd(g.objects[i].Start, d.End); i++ {
+		o := &g.objects[i]
+		s, _ := d.Cut(o.Start, o.End)
+		add(s, o, false)
+		others = plan.Outside(others, []plan.Span{plan.TableSpan(o.id)})
+	}
+	for _, s := range others {
+		switch {
+		case !known || plan.TableOf(s.Start) == 0 || plan.TableOf(s.End) == 0:
+			add(s, nil, false)
+		case schemaCollected && plan.TableOf(s.Start) == plan.TableOf(s.End):
+			add(s, nil, true)
+		}
+	}
+}
+
+// addLosses adds the findings to the loss statement, and names their first objects.
+func (g *garbage) addLosses() string {
+	if len(g.destroyed) == 0 && !slices.Contains(slices.Collect(maps.Values(g.blind)), true) {
+		return ""
+	}
+	g.markDropped()
+	left := g.seek()
+	g.compareIndexes()
+	for i, d := range g.destroyed {
+		gone := left != nil && !left[i].Found() && !left[i].Unsure
+		m := plan.Missing{Fate: plan.FatePossible}
+		switch {
+		case d.doubtful:
+		case d.Rows > 0 && !d.Early:
+			m.Fate, m.Rows = plan.FateLost, d.Rows
+		case gone && d.OldSSTs && (!d.MaybeCompacted || d.in != nil && d.in.dropped):
+			m.Fate = plan.FateLost
+		}
+		g.add(d.Span, d.in, m)
+	}
+	g.emptiedOnStores()
+	slices.Sort(g.names)
+	g.names = slices.Compact(g.names)
+	if most := 5; len(g.names) > most {
+		g.names = append(g.names[:most], text.Plural(len(g.names)-most, "other", "others"))
+	}
+	return strings.Join(g.names, ", ")
+}
+
+// tidbGCLife is the shortest tidb_gc_life_time.
+const tidbGCLife = 10 * time.Minute
+
+// markDropped marks the objects that were dropped or truncated before the GC safe point.
+func (g *garbage) markDropped() {
+	until := g.newest()
+	if sp, _, known := g.SafePoint(); known {
+		until = min(until, sp)
+	} else if len(g.opt.FailedStores) == 0 {
+		until = mvcc.FromTime(until.Time().Add(-tidbGCLife), false)
+	}
+	if len(g.objects) == 0 || until <= g.opt.ToTS {
+		return
+	}
+	later := g.schemaAt(until, false)
+	if later == nil || later.Partial {
+		return
+	}
+	stays := map[string]bool{}
+	for _, o := range objectsOf(later) {
+		stays[string(o.Start)] = true
+	}
+	for i := range g.objects {
+		g.objects[i].dropped = !stays[string(g.objects[i].Start)]
+	}
+}
+
+// firstRows returns the first row of each span at T; nil if the stores have yet to answer.
+func (g *garbage) firstRows(spans []plan.Span) []plan.Edges {
+	found := g.edges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
+		"whether tables and indexes have rows at "+g.opt.ToTS.String(), false)
+	for i := range found {
+		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
+			g.winnersOf(spans[i].Start, spans[i].End), func(x piece) bool { return x.claim == nil })
+	}
+	return found
+}
+
+// seek finds out which objects have keys at T, and returns what is left of each destroyed part.
+func (g *garbage) seek() []plan.Edges {
+	var spans []plan.Span
+	for _, d := range g.destroyed {
+		spans = append(spans, d.Span)
+	}
+	for _, o := range g.objects {
+		spans = append(spans, o.Span)
+	}
+	found := g.firstRows(spans)
+	for i := 0; found != nil && i < len(g.objects); i++ {
+		o, e := &g.objects[i], found[len(g.destroyed)+i]
+		o.filled, o.empty = e.Found(), !e.Found() && !e.Unsure
+		g.remains[o.id] = g.remains[o.id] || !o.empty
+	}
+	return found
+}
+
+// compareIndexes adds each index without entries beside rows, and the reverse.
+func (g *garbage) compareIndexes() {
+	hasRows, hasEntries, rowsDropped := map[int64]bool{}, map[int64]bool{}, map[int64]bool{}
+	for _, o := range g.objects {
+		rowsDropped[o.id] = rowsDropped[o.id] || o.index == nil && o.dropped
+		if o.filled && o.index == nil {
+			hasRows[o.id], hasRows[o.table.ID] = true, true // the second is for global indexes
+		} else if o.filled {
+			hasEntries[o.id] = true
+		}
+	}
+	for i := range g.objects {
+		o := &g.objects[i]
+		switch {
+		case !o.empty:
+		case o.index == nil && hasEntries[o.id], o.index != nil && hasRows[o.id] && !o.index.Sparse:
+			g.add(o.Span, o, plan.Missing{Fate: plan.FateLost})
+		case o.index != nil && hasRows[o.id] && o.dropped && !rowsDropped[o.id]:
+			g.add(o.Span, o, plan.Missing{Fate: plan.FatePossible})
+		}
+	}
+}
+
+// emptiedOnStores adds the dropped tables of which a blind store has no row. Each store destroys a
+// table by itself, so the rows of other stores prove nothing.
+func (g *garbage) emptiedOnStores() {
+	type part struct {
+		*object
+		store uint64
+	}
+	var parts []part
+	var spans []plan.Span
+	for i := range g.objects {
+		o := &g.objects[i]
+		if !o.dropped || o.index != nil {
+			continue
+		}
+		for _, x := range g.winnersOf(o.Start, o.End) {
+			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.blind[x.p.StoreID] {
+				parts, spans = append(parts, part{o, x.p.StoreID}), append(spans, s)
+			}
+		}
+	}
+	found, filled := g.firstRows(spans), map[part]bool{}
+	for i, e := range found {
+		filled[parts[i]] = filled[parts[i]] || e.Found()
+	}
+	for i := range found {
+		if !filled[parts[i]] {
+			g.add(spans[i], parts[i].object, plan.Missing{Fate: plan.FatePossible})
+		}
+	}
+}
+
+// add adds a finding, for all of o if nothing is left of it. o is nil for keys outside of the
+// schema at T.
+func (g *garbage) add(s plan.Span, o *object, m plan.Missing) {
+	m.Cause, m.Until = plan.LossCollected, g.opt.ToTS
+	f, index := loss.Finding{Span: s, Missing: m}, ""
+	if o != nil {
+		f.Name = o.table.FullName()
+		for _, p := range o.table.Partitions {
+			if p.ID == o.id {
+				f.Name += " partition " + p.Name
+			}
+		}
+		if o.empty {
+			f.Span = o.Span
+		}
+		if o.empty && !g.remains[o.id] && !(o.index != nil && o.index.Global) {
+			f.Span = plan.TableSpan(o.id)
+		} else if o.index != nil {
+			index = " index " + o.index.Name
+		}
+	} else if id := plan.TableOf(s.Start); id != 0 {
+		f.Name = g.in.TableName(id)
+	}
+	g.found = append(g.found, f)
+	g.names = append(g.names, cmp.Or(f.Name, loss.Keys(g.Layout, s))+index)
+}

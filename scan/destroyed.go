@@ -1,0 +1,141 @@
+package scan
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// destroyed is a plan.Destroyed with the sequence number of its last tombstone; 0: it has none.
+type destroyed struct {
+	plan.Destroyed
+	seq uint64
+}
+
+// served tells whether a live replica has keys of a span. TiKV also deletes SSTs and writes
+// tombstones when a replica has moved to another store. That is no loss.
+func (w *gcWalk) served(s plan.Span) bool {
+	i := sort.Search(len(w.live), func(i int) bool {
+		return plan.StartBeforeEnd(s.Start, w.live[i].upper[1:])
+	})
+	return i < len(w.live) && plan.StartBeforeEnd(w.live[i].lower[1:], s.End)
+}
+
+// rowSpan returns the rows from one database key to another, both included. A key outside of the
+// data stands for the end of the key space on its side.
+func rowSpan(first, last []byte) (s plan.Span) {
+	if row, ok := mvcc.RowBorder(first); ok {
+		s.Start = bytes.Clone(row[1:])
+	}
+	if row, ok := mvcc.RowBorder(last); ok {
+		s.End = append(bytes.Clone(row[1:]), 0)
+	}
+	return s
+}
+
+// addDrops adds the SSTs that RocksDB has deleted without writing others.
+func (w *gcWalk) addDrops() {
+	for _, d := range w.since.Drops {
+		first := len(w.found)
+		byKey := func(a, b *manifest.FileMeta) int { return ikey.Compare(a.Smallest, b.Smallest) }
+		for _, f := range slices.SortedFunc(slices.Values(d.Files), byKey) {
+			x := plan.Destroyed{Span: rowSpan(f.Smallest.User, f.Largest.User),
+				OldSSTs:        !f.Created().IsZero() && f.Created().Before(w.t.Time()),
+				MaybeCompacted: d.Top < manifest.NumLevels-1}
+			switch {
+			case !w.served(x.Span):
+			case d.Top == 0: // the keys of such a file can be far apart
+				w.compacted = true
+			default:
+				w.add(first, destroyed{Destroyed: x})
+			}
+		}
+	}
+}
+
+func (w *gcWalk) addRanges(tombstones []ikey.RangeDel) {
+	for _, d := range tombstones {
+		w.lastDelete = max(w.lastDelete, d.Seq)
+		s := rowSpan(d.Start, d.End)
+		if len(s.End) > 0 {
+			s.End = s.End[:len(s.End)-1]
+		}
+		if d.Seq > w.since.Seq && w.served(s) {
+			w.found = append(w.found, destroyed{plan.Destroyed{Span: s}, d.Seq})
+		}
+	}
+}
+
+// addTombstone adds a row if a tombstone hides the version that a reader at t needs. The rows of
+// one pass must ascend.
+func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
+	s := rowSpan(row, row)
+	if !w.served(s) {
+		return
+	}
+	p.SeekGE(mvcc.AppendTS(row, w.t))
+	for p.Valid() && mvcc.IsVersion(p.User(), row) {
+		version, seq, deleted := bytes.Clone(p.User()), p.Seq(), p.Kind() != ikey.KindPut
+		var kind byte // of the newest write record with this key
+		for ; p.Valid() && bytes.Equal(p.User(), version); p.Next() {
+			if kind == 0 && p.Kind() == ikey.KindPut && len(p.Value()) > 0 {
+				kind = p.Value()[0]
+			}
+		}
+		switch {
+		case kind == mvcc.WriteRollback || kind == mvcc.WriteLock:
+			continue
+		case deleted && kind == mvcc.WritePut:
+			w.add(0, destroyed{plan.Destroyed{Span: s, Rows: 1}, seq})
+		case deleted && kind == 0:
+			w.blind = true
+		}
+		return
+	}
+}
+
+// add adds keys. It extends the last span instead if that is of the same kind and the same index,
+// and not before found[first].
+func (w *gcWalk) add(first int, x destroyed) {
+	if n := len(w.found) - 1; n >= first {
+		last := &w.found[n]
+		if (last.Rows > 0) == (x.Rows > 0) && len(last.End) > 0 && sameIndex(last.End, x.Start) &&
+			bytes.Compare(last.Start, x.Start) <= 0 {
+			if plan.CompareEnds(x.End, last.End) > 0 {
+				last.End = x.End
+			}
+			last.Rows, last.seq = last.Rows+x.Rows, max(last.seq, x.seq)
+			last.OldSSTs = last.OldSSTs || x.OldSSTs
+			return
+		}
+	}
+	w.found = append(w.found, x)
+}
+
+// sameIndex tells whether two encoded keys are rows of one table, entries of one index, or both
+// outside of all tables.
+func sameIndex(a, b []byte) bool {
+	const rows, index = 12, 21 // the encoded lengths of t{id}_r and t{id}_i{id}
+	if plan.TableOf(a) == 0 || plan.TableOf(b) == 0 {
+		return plan.TableOf(a) == plan.TableOf(b)
+	}
+	n := rows
+	if a[rows-1] == 'i' {
+		n = min(index, len(a))
+	}
+	return bytes.HasPrefix(b, a[:n])
+}
+
+func (w *gcWalk) destroyed() (out []plan.Destroyed) {
+	for _, d := range w.found {
+		d.Early = d.seq != 0 && d.seq < w.firstNewer
+		out = append(out, d.Destroyed)
+	}
+	return out
+}
