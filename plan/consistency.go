@@ -39,6 +39,8 @@ type Consistency struct {
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 	// Price is what a rewind to TS deletes; nil if the stores have not counted it.
 	Price *Price `json:"price,omitempty"`
+	// Step is set if --to-ts consistent goes further back, because a job is open at that time.
+	Step *JobStep `json:"before_job,omitempty"`
 	// Proven is the time up to which all regions are complete without an assumption; 0: none.
 	Proven     mvcc.TS `json:"proven_ts,omitempty"`
 	ProvenTime string  `json:"proven_time,omitempty"`

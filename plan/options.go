@@ -22,6 +22,8 @@ type Options struct {
 	ToTS          mvcc.TS // the timestamp to rewind to; 0: no rewind
 	// Consistent rewinds to the newest time at which no replica shows a lag, if a commit is later.
 	Consistent bool
+	// FindsT: the plan does not rewind, and the next one takes its T from it.
+	FindsT bool
 	// Found is the result of the plan without T that has found ToTS: see At.
 	Found      *Consistency
 	SafePoint  mvcc.TS // as stated by the operator; 0: not stated
@@ -45,6 +47,10 @@ type Options struct {
 
 // At returns the options for the rewind to the time that a plan without T has found.
 func (o Options) At(found *Consistency) Options {
+	if s := found.Step; s != nil {
+		found = new(*found)
+		found.TS, found.Price = s.To, nil
+	}
 	o.ToTS, o.Found = found.TS, found
 	return o
 }

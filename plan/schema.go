@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -49,8 +50,6 @@ type SchemaTable struct {
 	Counters []Counter `json:"-"`
 
 	Public bool `json:"public,omitempty"`
-	// Changing: a DDL job has left the table or one of its parts in a state that is not public.
-	Changing bool `json:"changing,omitempty"`
 	// NoRows is true for a view, a sequence and a temporary table.
 	NoRows     bool              `json:"no_rows,omitempty"`
 	Sequence   bool              `json:"sequence,omitempty"`
@@ -58,6 +57,8 @@ type SchemaTable struct {
 	Indexes    []SchemaIndex     `json:"indexes,omitempty"`
 	MaxIndexID int64             `json:"max_index_id,omitempty"`
 	AutoIDs    []tidb.AutoID     `json:"auto_ids,omitempty"`
+	// Info is TiDB's TableInfo, if tidb.IsJobTable is true for the name.
+	Info json.RawMessage `json:"info,omitempty"`
 }
 
 // SchemaPartition is a public partition. Its rows and its local indexes are under its id.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sort"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Union returns the keys of some spans as spans that are sorted, and neither overlap nor touch. It
@@ -31,6 +33,18 @@ func HasKey(spans []Span, key []byte) bool {
 func HasSpan(spans []Span, start, end []byte) bool {
 	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(start, spans[i].End) })
 	return i < len(spans) && Covers(spans[i].Start, spans[i].End, start, end)
+}
+
+// SpanOfRows returns the span from one raw user key to another, with all versions of both.
+func SpanOfRows(first, last []byte) Span {
+	return Span{Start: mvcc.EncodeBytes(nil, first),
+		End: mvcc.EncodeBytes(nil, append(slices.Clip(last), 0))}
+}
+
+// Touches tells whether a result of Union has some key of a span.
+func Touches(spans []Span, s Span) bool {
+	i := sort.Search(len(spans), func(i int) bool { return StartBeforeEnd(s.Start, spans[i].End) })
+	return i < len(spans) && StartBeforeEnd(spans[i].Start, s.End)
 }
 
 // Outside returns the parts of some spans that are outside of others.

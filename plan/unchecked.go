@@ -13,6 +13,7 @@ const (
 	CheckReplicas     Check = "damaged-replicas"
 	CheckOrphans      Check = "rows-without-replica"
 	CheckTransactions Check = "transactions"
+	CheckJobs         Check = "jobs"
 	CheckDeleted      Check = "deleted-rows"
 	CheckRewind       Check = "rewind"
 	CheckCounters     Check = "counters"
@@ -23,6 +24,7 @@ var checkTexts = map[Check]string{
 	CheckReplicas:     "whether damaged replicas are intact; the plan takes them for lost",
 	CheckOrphans:      "whether a store has rows where the plan makes an empty region",
 	CheckTransactions: "which transactions are torn, or have locks that clients cannot resolve",
+	CheckJobs:         "whether T is inside a DDL job, an import or a restore",
 	CheckDeleted:      "whether the kept replicas have all rows that the plan deletes",
 	CheckRewind:       "which rows the rewind deletes; apply can still refuse a store",
 	CheckCounters:     "whether TiDB's counters are above the ids of all rows",
@@ -37,6 +39,7 @@ var checks = map[string]Check{
 	string(AskReport): CheckReplicas, string(AskHeld): CheckOrphans,
 	string(AskKey): CheckTransactions, string(AskCommits): CheckTransactions,
 	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
+	string(AskJobs): CheckJobs, string(AskIngests): CheckJobs,
 	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
 	AskPreview: CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
 }

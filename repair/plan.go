@@ -26,7 +26,7 @@ func (d *driver) makePlan(ctx context.Context) error {
 	o := d.o.Plan
 	if o.Consistent && o.Found == nil && !d.mode.fromFiles {
 		d.o.Say("looking for the newest time at which no replica shows a lag")
-		o.Consistent = false
+		o.Consistent, o.FindsT = false, true
 		if err := d.decide(ctx, o); err != nil {
 			return err
 		}
@@ -178,24 +178,45 @@ func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) 
 
 const reportBlock = 64 << 10
 
-// FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
-// finds it. reports writes the result of report.Collect for each store, one after the other. The
-// stores must have their raft logs.
-func FindConsistent(reports func(report.Options, io.Writer) error) (*plan.Consistency, error) {
-	collect := func(in *plan.Input, o report.Options) error {
-		o.Consistent = true
-		if err := reports(o, &plan.LineWriter{Add: in.Add}); err != nil {
-			return err
-		}
-		return in.Close()
+// Reports writes the result of report.Collect for some stores, one after the other. The stores must
+// have their raft logs.
+type Reports func(report.Options, io.Writer) error
+
+func (r Reports) collect(in *plan.Input, o report.Options) error {
+	o.Consistent = true
+	if err := r(o, &plan.LineWriter{Add: in.Add}); err != nil {
+		return err
 	}
+	return in.Close()
+}
+
+// FindConsistent returns the consistent time of some stores, as a repair of exactly these stores
+// finds it.
+func FindConsistent(reports Reports) (*plan.Consistency, error) {
 	var in plan.Input
-	if err := collect(&in, report.Options{}); err != nil {
+	if err := reports.collect(&in, report.Options{}); err != nil {
 		return nil, err
 	}
-	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, collect)
+	p, err := planWithAnswers(&in, plan.Options{PlanID: "read", Consistent: true}, reports.collect)
 	if err != nil {
 		return nil, err
 	}
 	return p.Consistency, nil
+}
+
+// FindJobs returns the periods in which a rewind of some stores refuses T, because a job is open.
+func FindJobs(reports Reports) ([]plan.JobPeriod, error) {
+	var in plan.Input
+	var o report.Options
+	for range maxRounds {
+		if err := reports.collect(&in, o); err != nil {
+			return nil, err
+		}
+		periods, questions := decide.Jobs(in)
+		if len(questions) == 0 {
+			return periods, nil
+		}
+		o = report.Options{Questions: questions, PlanID: "read"}
+	}
+	return nil, ask.ErrUnanswered
 }

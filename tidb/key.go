@@ -39,6 +39,24 @@ func GlobalIDRange() (lower, upper []byte) {
 	return key('s'), key('s' + 1)
 }
 
+// MaxGlobalID is the last id that TiDB gives out. Some system tables have fixed ids above it.
+const MaxGlobalID = 1<<48 - 1 - 1000
+
+// TablesAbove holds the keys of all tables and partitions that can get an id above a given one.
+func TablesAbove(id int64) (lower, upper []byte) {
+	const idEnd = 1 + 8
+	return rowPrefix(id+1, 0)[:idEnd], rowPrefix(MaxGlobalID+1, 0)[:idEnd]
+}
+
+// IndexesAbove holds the entries of a table's or a partition's indexes with ids above a given one.
+// It ends before the temporary indexes, whose ids have upper bits set.
+func IndexesAbove(table, index int64) (lower, upper []byte) {
+	key := func(index int64) []byte {
+		return binary.BigEndian.AppendUint64(rowPrefix(table, 'i'), uint64(index)^1<<63)
+	}
+	return key(index + 1), key(1 << 48)
+}
+
 // DatabaseKey reads the id of a database from the user key of its schema.
 func DatabaseKey(user []byte) (id int64, ok bool) {
 	name, field := hashKey(user)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
@@ -44,9 +45,27 @@ func All(l *limits.Limits) *console.Doc {
 	if len(l.Differ) > 0 {
 		replicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)
 	}
+	if len(l.Jobs) > 0 {
+		jobPeriods(d.Section("open jobs: a rewind refuses a T between these two").Table(), l.Jobs)
+	}
 	d.Gap()
 	Locks(d, l)
 	return d
+}
+
+// jobPeriods lists the periods by the good times around them, the newest first.
+func jobPeriods(t *console.Table, periods []plan.JobPeriod) {
+	t.Limit = console.LinesShown
+	for _, p := range slices.Backward(periods) {
+		after, jobs := "the end", p.At(p.Begin)[0].String()
+		if p.End != 0 {
+			after = p.End.String()
+		}
+		if p.At(cmp.Or(p.End, mvcc.MaxTS) - 1)[0] != p.At(p.Begin)[0] {
+			jobs += ", and more"
+		}
+		t.Add(stampText(p.Begin-1, (p.Begin-1).RFC3339()), after, jobs)
+	}
 }
 
 // regionLimits lists the regions, the one with the newest commit first.

@@ -114,7 +114,10 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(missingStores(problems.blocking)) == 0 {
 		ok = append(ok, "all "+stores(len(p.Stores))+" are present")
 	}
-	if p.Consistent && p.ToTS != 0 {
+	if c := p.Consistency; p.Consistent && p.ToTS != 0 && c != nil && c.Step != nil {
+		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
+			"replica shows a lag", c.Step.Job, between(c.Step.To, c.Step.From))
+	} else if p.Consistent && p.ToTS != 0 {
 		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
 	} else if p.Consistent && p.Final {
 		d.Item(console.OK, "no rewind is needed: no replica is known to lag")

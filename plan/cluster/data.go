@@ -100,6 +100,16 @@ func (d *Data) Add(start, end raftstate.Key) {
 	}
 }
 
+// AddRows adds the keys from one row to another. The tables of both rows need not be known.
+func (d *Data) AddRows(s plan.Span) {
+	d.Add(s.Start, s.End)
+	for _, id := range []int64{plan.TableOf(s.Start), plan.TableOf(s.End)} {
+		if id != 0 {
+			d.tables = append(d.tables, id)
+		}
+	}
+}
+
 // Tables returns the ids of the tables, sorted.
 func (d *Data) Tables() []int64 {
 	slices.Sort(d.tables)

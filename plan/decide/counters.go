@@ -12,12 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-const (
-	// maxGlobalID is the last id that TiDB gives out. Some of its own tables have fixed ids above.
-	maxGlobalID = 1<<48 - 1 - 1000
-	// maxCounterSeeks bounds the question: a table needs a seek for each shard of each partition.
-	maxCounterSeeks = 1 << 18
-)
+// maxCounterSeeks bounds the question: a table needs a seek for each shard of each partition.
+const maxCounterSeeks = 1 << 18
 
 // counterCheck compares TiDB's counters with the ids in the result.
 type counterCheck struct {
@@ -42,15 +38,15 @@ type tableCounter struct {
 // are none. It runs after act, and before consistency: an id above its counter shows that the
 // replica of the counter lags.
 func (pl *planner) checkCounters() *restart.Counters {
-	if len(pl.in.Tables) == 0 || pl.Alone() || !pl.doubtsCountersIn(plan.SchemaSpan) {
+	if len(pl.in.Tables) == 0 || pl.Alone() ||
+		pl.reused == nil && !pl.doubtsCountersIn(plan.SchemaSpan) {
 		return nil
 	}
 	c := counterCheck{pl: pl, schema: pl.schemaAt(pl.lastTS(), pl.opt.Consistent)}
 	if c.schema == nil {
 		return &restart.Counters{Unanswered: true}
 	}
-	c.spans = []plan.Span{{Start: plan.TableSpan(c.schema.NextGlobalID).End,
-		End: plan.TableSpan(maxGlobalID).End}}
+	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
 	for _, system := range []bool{false, true} {
 		for i := range c.schema.Tables {
 			if t := &c.schema.Tables[i]; t.Public && ofTiDB(t.DB) == system {
@@ -139,7 +135,7 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	highest := plan.TableOf(mvcc.EncodeBytes(nil, above.Last.Key))
 	for _, id := range ids {
-		if id <= maxGlobalID {
+		if id <= tidb.MaxGlobalID {
 			highest = max(highest, id)
 		}
 	}
@@ -152,7 +148,9 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.lag(c.pl.pieceOf(key), cmp.Or(c.since(above), c.pl.newest()))
+	if x := c.pl.pieceOf(key); c.pl.doubtsCountersOf(x) { // otherwise a restore has made the rows
+		c.lag(x, cmp.Or(c.since(above), c.pl.newest()))
+	}
 }
 
 func (c *counterCheck) checkTables(edges []plan.Edges) {

@@ -83,6 +83,7 @@ type output struct {
 
 	txns     []txn.TxnVerdict
 	counters *restart.Counters
+	reused   []plan.Span // see reusedIDs
 	ask      map[string]*plan.Question
 	optional map[string]bool // ids in ask
 	problems []problem.Problem
@@ -180,7 +181,8 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 			optional: map[string]bool{}}}
 }
 
-func (pl *planner) make() *plan.Plan {
+// choose finds the replica that serves each key after the repair.
+func (pl *planner) choose() {
 	if !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0 {
 		pl.findForgetful()
 		pl.completeLogs()
@@ -189,13 +191,19 @@ func (pl *planner) make() *plan.Plan {
 	pl.overrides()
 	pl.examine()
 	pl.sweep()
+}
+
+func (pl *planner) make() *plan.Plan {
+	pl.choose()
 	var c *plan.Consistency
 	if pl.opt.Mend == nil {
 		pl.transactions()
 		pl.judge()
 		pl.act()
+		pl.lateRows()
 		pl.counters = pl.checkCounters()
 		c = pl.consistency()
+		pl.jobs(c)
 	} else { // transactions span stores that may be running
 		pl.mend()
 		pl.counters = pl.checkCounters()

@@ -23,7 +23,9 @@ func (pl *planner) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
 		userSpan(tidb.GlobalIDRange())}
 	parts, whole, answered := askKept(pl, plan.AskSchema, spans, needed, "TiDB's schema",
-		func(rows plan.KeptRows) plan.SchemaQuery { return plan.SchemaQuery{At: at, KeptRows: rows} })
+		func(rows plan.KeptRows) plan.SchemaQuery {
+			return plan.SchemaQuery{At: at, KeptRows: rows}
+		})
 	if !answered {
 		return nil
 	}

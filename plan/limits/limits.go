@@ -45,6 +45,8 @@ type Limits struct {
 	// Unreadable are parts of logs that could not be looked at, in sentences.
 	Unreadable []string  `json:"unreadable,omitempty"`
 	PD         *PDLimits `json:"pd,omitempty"`
+	// Jobs are the periods in which a rewind refuses T. Find does not set them.
+	Jobs []plan.JobPeriod `json:"job_periods,omitempty"`
 	// Words are the conclusions, in sentences.
 	Words []string `json:"words"`
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // examples has at least one problem of each type.
@@ -28,6 +29,10 @@ func examples() []Problem {
 		&StaleLock{Store: 1, Key: "AB", StartTS: 6, CommitTS: 7},
 		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
 		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
+		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 9}}, More: 1,
+			Before: GoodTime{TS: 4, Commits: new(int64(1))}, After: GoodTime{None: NeverEnded}},
+		&IngestedAfterT{T: 6, Data: "table 9", Tables: []int64{9}, Oldest: 5, Logged: true},
+		&ReusedIDs{T: 6, NextGlobalID: 8, Data: "table 9"},
 		&UnresolvedLocks{Keys: 3, Txns: []mvcc.TxnKey{
 			{Primary: "p\x00", StartTS: 470610466230763527}}},
 		&RegionState{Store: 2, Region: 4, State: "Applying"},

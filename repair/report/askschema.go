@@ -47,7 +47,8 @@ func addToSchema(s *plan.Schema, key, value []byte) (err error) {
 	if kind, db, id, ok := tidb.CounterKey(key); ok {
 		n, err := strconv.ParseInt(string(value), 10, 64)
 		if err == nil {
-			s.Counters = append(s.Counters, plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n})
+			s.Counters = append(s.Counters,
+				plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n})
 		}
 		return err
 	}
@@ -63,11 +64,15 @@ func schemaTable(db int64, value []byte) (plan.SchemaTable, error) {
 		return plan.SchemaTable{}, err
 	}
 	t := plan.SchemaTable{ID: info.ID, DBID: db, Name: string(info.Name),
-		Public: info.State == tidb.Public, Changing: info.Changing(), NoRows: !info.HasRows(),
+		Public: info.State == tidb.Public, NoRows: !info.HasRows(),
 		Sequence: info.Sequence != nil, MaxIndexID: info.MaxIndexID, AutoIDs: info.AutoIDs()}
+	if tidb.IsJobTable(t.Name) {
+		t.Info = bytes.Clone(value)
+	}
 	if info.Partition != nil && info.Partition.Enable {
 		for _, p := range info.Partition.Definitions {
-			t.Partitions = append(t.Partitions, plan.SchemaPartition{ID: p.ID, Name: string(p.Name)})
+			t.Partitions = append(t.Partitions,
+				plan.SchemaPartition{ID: p.ID, Name: string(p.Name)})
 		}
 	}
 	for _, x := range info.Indexes {

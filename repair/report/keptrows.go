@@ -28,6 +28,8 @@ type version struct {
 // errUnread is the error of a row whose value is missing, or does not decode.
 var errUnread = errors.New("the row cannot be read")
 
+func hidesRow(err error) bool { return base.Unreadable(err) || errors.Is(err, errUnread) }
+
 // at returns the value that the row has at a time; nil if it has none.
 func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
 	i := slices.IndexFunc(r.versions, func(v version) bool { return v.commit <= ts })
@@ -54,7 +56,7 @@ func (r *keptRow) value(v version) ([]byte, error) {
 func (c *collector) eachKept(ctx context.Context, q plan.KeptRows,
 	fn func(*keptRow) error) (partial bool, _ error) {
 	readable := func(err error) error {
-		if base.Unreadable(err) || errors.Is(err, errUnread) {
+		if hidesRow(err) {
 			partial = true
 			return nil
 		}

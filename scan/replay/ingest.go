@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -46,6 +47,16 @@ func importFile(s *scan.Store, m *raftstate.SST) (path, absent string) {
 	}
 	return "", fmt.Sprintf("it ingests a file that is not in import/ (%s_…_%s….sst)",
 		raftstate.UUIDText(m.UUID), m.CF)
+}
+
+// ImportTime returns when the file of an ingest command was written; zero if it is not in import/.
+func ImportTime(s *scan.Store, m *raftstate.SST) time.Time {
+	if path, absent := importFile(s, m); absent == "" {
+		if info, err := s.FS.Stat(path); err == nil {
+			return info.ModTime()
+		}
+	}
+	return time.Time{}
 }
 
 // Blocked returns the reason why a write command cannot be executed with the files of this store

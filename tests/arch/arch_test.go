@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 	"plan/txn":     {"plan/problem", "plan/text", "mvcc", "raftstate"},
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
-	"plan/problem": {"plan/text", "mvcc", "pdstate", "raftstate"},
+	"plan/problem": {"plan/text", "tidb", "mvcc", "pdstate", "raftstate"},
 	"plan/text":    {},
 	"remote":       {"engine/base", "engine/progress"},
 	"ask":          {"engine/base"},

@@ -76,7 +76,9 @@ func TestSchemaLags(t *testing.T) {
 	contains(t, tool(t, dir, 0, "inspect", "--pd-steps", "s1", "s4"), raise)
 
 	tool(t, dir, 0, "undo", "--yes", "s1", "s4")
-	out = tool(t, dir, 0, lost...)
+	// The schema ends with a DDL job, so T steps before it.
+	out = tool(t, dir, 0, append(slices.Clone(withoutT), "--to-ts", "consistent", "--safe-point",
+		"1")...)
 	if n := count(tool(t, dir, 0, "dump", "--at", later, "s1", "s4"), 180); n > 0 ||
 		strings.Contains(out, raise) {
 		t.Errorf("the consistent T keeps %d rows of a table that the schema lacks", n)

@@ -23,7 +23,7 @@ func AddSST(fs base.FS, dir string, level int, created time.Time,
 	if err != nil {
 		return "", err
 	}
-	g.created, path = created, s.DB.TablePath(g.next)
+	g.created, g.ancestor, path = created, uint64(created.Unix()), s.DB.TablePath(g.next)
 	var all []record
 	for _, r := range records {
 		all = append(all, record{r.Key, r.Value})

@@ -168,6 +168,8 @@ type grower struct {
 	next    uint64 // number of the next file
 	created time.Time
 	change  rocks.Change
+	// ancestor is when the oldest input of a table was written, in unix seconds; 0: not known.
+	ancestor uint64
 }
 
 func newGrower(db *rocks.DB) (*grower, error) {
@@ -184,7 +186,7 @@ func (g *grower) table(cf string, level int, seq uint64, records []record) error
 	}
 	meta := g.db.CF(cf).Meta
 	o := sst.WriterOptions{CFID: meta.ID, CFName: cf, FileNumber: g.next,
-		FileCreationTime: uint64(g.created.Unix())}
+		CreationTime: g.ancestor, FileCreationTime: uint64(g.created.Unix())}
 	if cf == scan.CFWrite {
 		o.Collectors = []sst.Collector{mvcc.NewMVCCCollector(mvcc.MVCCOptions{}),
 			mvcc.NewRangeCollector(mvcc.RangeOptions{})}

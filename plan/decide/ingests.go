@@ -1,0 +1,146 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// lateRows names the rows that came after T, and that a rewind keeps. Imports and restores ingest
+// rows with older timestamps.
+func (pl *planner) lateRows() {
+	if !pl.rewind() {
+		return
+	}
+	logged, unsure := pl.lateIngests()
+	pl.reused = pl.reusedIDs()
+	// A table under a reused id has come after T, whatever else the files show.
+	logged = plan.Outside(logged, pl.reused)
+	pl.keptIngests(logged, true)
+	pl.keptIngests(slices.DeleteFunc(plan.Outside(unsure, pl.reused),
+		func(s plan.Span) bool { return plan.Touches(logged, s) }), false)
+}
+
+// lateIngests returns the keys into which the kept replicas have ingested SSTs after T: by their
+// raft logs, and by the times of their SSTs alone.
+func (pl *planner) lateIngests() (logged, unsure []plan.Span) {
+	regions := map[uint64][]uint64{}
+	for _, p := range pl.in.Peers {
+		if slices.ContainsFunc(p.Log,
+			func(g plan.LogGroup) bool { return g.Write != nil && g.Write.Ingests > 0 }) {
+			regions[p.StoreID] = append(regions[p.StoreID], p.RegionID)
+		}
+	}
+	answers := map[uint64]*plan.Ingests{}
+	for _, store := range pl.StoreIDs() {
+		q := plan.AskIngests.Pose(fmt.Sprintf("ingests-%s", pl.opt.ToTS), []uint64{store},
+			"which SSTs were ingested after T", plan.IngestsQuery{At: pl.opt.ToTS,
+				Regions: regions[store]})
+		if len(regions[store]) > 0 {
+			q.ID += fmt.Sprintf("-%d", store)
+		}
+		if answers[store] = plan.AskIngests.Value(pl.Answer(q.ID, store)); answers[store] == nil {
+			pl.pose(q, len(regions[store]) > 0)
+			answers[store] = &plan.Ingests{}
+		}
+	}
+	for store, a := range answers {
+		for _, x := range a.Logged {
+			if pl.ev.counts(store, x.RegionID, x.Index) {
+				logged = append(logged, x.Span)
+			}
+		}
+		for _, s := range a.SSTs {
+			for _, x := range pl.winnersOf(s.Start, s.End) {
+				// A snapshot reaches one replica, an ingest all that have applied as much.
+				part, ok := s.Cut(x.start, x.end)
+				if ok && x.claim != nil && x.p.StoreID == store &&
+					!slices.ContainsFunc(x.g.peers, func(p *plan.PeerReport) bool {
+						return pl.usable(p) && p.Applied >= x.p.Applied &&
+							!plan.Touches(answers[p.StoreID].SSTs, part)
+					}) {
+					unsure = append(unsure, part)
+				}
+			}
+		}
+	}
+	return plan.Union(logged), plan.Union(unsure)
+}
+
+// keptIngests adds a problem if ingested spans have rows at T.
+func (pl *planner) keptIngests(spans []plan.Span, logged bool) {
+	p, data := &problem.IngestedAfterT{T: pl.opt.ToTS, Logged: logged}, pl.Data()
+	var all plan.Edges
+	for _, e := range pl.edges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
+		logged) {
+		if all.Append(e); e.Found() {
+			p.Oldest = min(cmp.Or(p.Oldest, e.First.TS), e.First.TS, e.Last.TS)
+			data.AddRows(spanOfRows(e))
+		}
+	}
+	if all.Found() {
+		s := spanOfRows(all)
+		p.Data, p.Tables = cmp.Or(data.String(), pl.DataIn(s.Start, s.End)), data.Tables()
+		pl.problem(p)
+	}
+}
+
+func spanOfRows(e plan.Edges) plan.Span { return plan.SpanOfRows(e.First.Key, e.Last.Key) }
+
+// reusedIDs adds a problem if there are rows at T under ids that TiDB will give out after the
+// rewind. It returns their keys.
+func (pl *planner) reusedIDs() (found []plan.Span) {
+	at, needed := pl.opt.ToTS, pl.hasSystemTables()
+	schema := pl.schemaAt(at, needed)
+	if schema == nil || schema.NextGlobalID == 0 {
+		return nil
+	}
+	spans := []plan.Span{userSpan(tidb.TablesAbove(schema.NextGlobalID))}
+	owners := []*plan.SchemaTable{nil}
+	lags := pl.mayLag()
+	for i := range schema.Tables {
+		t := &schema.Tables[i]
+		// Only a later change of the table can have given out another id.
+		if now, exists := pl.in.Tables[t.ID]; t.NoRows || exists && now.CommitTS <= at && !lags {
+			continue
+		}
+		last := t.MaxIndexID
+		for _, x := range t.Indexes {
+			last = max(last, x.ID)
+		}
+		for _, id := range slices.Compact(append(t.RowIDs(), t.ID)) {
+			spans, owners = append(spans, userSpan(tidb.IndexesAbove(id, last))), append(owners, t)
+		}
+	}
+	var names []string
+	for i, e := range pl.edges(plan.Seek{At: at}, spans,
+		"whether rows are under ids that the schema at T has not given out", needed) {
+		if !e.Found() {
+			continue
+		}
+		if found = append(found, spans[i]); owners[i] == nil {
+			tables := pl.Data()
+			tables.AddRows(spanOfRows(e))
+			names = append(names, tables.String())
+		} else {
+			names = append(names, fmt.Sprintf("index %d of %s",
+				mvcc.DescribeUserKey(e.First.Key).IndexID, owners[i].FullName()))
+		}
+	}
+	const most = 5
+	if names = slices.Compact(names); len(names) > most {
+		names = append(names[:most], text.Plural(len(names)-most, "more index", "more indexes"))
+	}
+	if len(names) > 0 {
+		pl.problem(&problem.ReusedIDs{T: at, NextGlobalID: schema.NextGlobalID,
+			Data: strings.Join(names, ", ")})
+	}
+	return found
+}

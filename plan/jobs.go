@@ -1,0 +1,110 @@
+package plan
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// AskJobs asks a store for all jobs in its kept replicas, as far back as GC has left them.
+const AskJobs Kind[JobsQuery, Jobs] = "jobs"
+
+// JobsQuery names the keys in which jobs show.
+type JobsQuery struct {
+	KeptRows
+	Tables []json.RawMessage `json:"job_tables,omitempty"` // see SchemaTable.Info
+}
+
+// Jobs answers AskJobs.
+type Jobs struct {
+	Jobs []Job `json:"jobs,omitempty"`
+}
+
+// Job is a job that is open for some time.
+type Job struct {
+	tidb.Job
+	Period
+}
+
+// Period has the times from Begin on, and before End.
+type Period struct {
+	Begin mvcc.TS `json:"begin_ts"`
+	End   mvcc.TS `json:"end_ts,omitempty"` // 0: it lasts to the end of the data
+}
+
+// Has tells whether a time is in the period.
+func (p Period) Has(ts mvcc.TS) bool { return p.Begin <= ts && (p.End == 0 || ts < p.End) }
+
+// JobPeriod is a period in which some job is open all the time. None is just before it, or at its
+// end.
+type JobPeriod struct {
+	Period
+	Jobs []Job `json:"jobs"` // by Begin
+}
+
+// JobPeriods returns the periods of some jobs, in order. It reorders its argument.
+func JobPeriods(jobs []Job) (out []JobPeriod) {
+	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Begin, b.Begin) })
+	for _, j := range jobs {
+		if n := len(out); n == 0 || !out[n-1].Has(j.Begin-1) && !out[n-1].Has(j.Begin) {
+			out = append(out, JobPeriod{Period: j.Period})
+		}
+		p := &out[len(out)-1]
+		if p.Jobs = append(p.Jobs, j); p.End != 0 && j.Has(p.End) {
+			p.End = j.End
+		}
+	}
+	return out
+}
+
+// At returns the jobs that are open at a time. It leaves out those that are only parts of others.
+func (p *JobPeriod) At(ts mvcc.TS) []tidb.Job {
+	var jobs, parts []tidb.Job
+	for _, j := range p.Jobs {
+		switch {
+		case !j.Has(ts):
+		case j.Kind == tidb.JobTask || j.Kind == tidb.JobChange:
+			parts = append(parts, j.Job)
+		default:
+			jobs = append(jobs, j.Job)
+		}
+	}
+	if jobs == nil {
+		return parts
+	}
+	return jobs
+}
+
+// JobStep moves the T of --to-ts consistent back, to just before some jobs.
+type JobStep struct {
+	From mvcc.TS  `json:"from_ts"` // Consistency.TS of the plan that has found T
+	Job  tidb.Job `json:"job"`     // one that is open then
+	To   mvcc.TS  `json:"to_ts"`
+}
+
+// AskIngests asks a store for signs that it has got SSTs from outside after a time.
+const AskIngests Kind[IngestsQuery, Ingests] = "ingests"
+
+// IngestsQuery names a time, and the regions whose raft logs have ingests.
+type IngestsQuery struct {
+	At      mvcc.TS  `json:"at_ts"`
+	Regions []uint64 `json:"region_ids,omitempty"`
+}
+
+// Ingests answers AskIngests.
+type Ingests struct {
+	Logged []LoggedIngest `json:"logged,omitempty"`
+	// SSTs have the keys of other SSTs that have only older versions. Raft snapshots leave such
+	// SSTs, too. They are a result of Union.
+	SSTs []Span `json:"ssts,omitempty"`
+}
+
+// LoggedIngest is a log entry that ingests an SST.
+type LoggedIngest struct {
+	Span
+	RegionID uint64 `json:"region_id"`
+	Index    uint64 `json:"index,omitempty"` // 0: the store has applied the entry
+}

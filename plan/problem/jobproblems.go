@@ -1,0 +1,109 @@
+package problem
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+// JobAtT: a DDL job, an import or a restore is open at T.
+type JobAtT struct {
+	T    mvcc.TS    `json:"to_ts"`
+	Jobs []tidb.Job `json:"jobs"` // the first ones
+	More int        `json:"more_jobs,omitempty"`
+	// Before and After are the nearest times without an open job.
+	Before GoodTime `json:"before"`
+	After  GoodTime `json:"after"`
+}
+
+func (*JobAtT) Name() string       { return "job-at-t" }
+func (*JobAtT) Severity() Severity { return Error }
+func (*JobAtT) Where() string      { return "" }
+
+// JobNames lists the jobs.
+func (p *JobAtT) JobNames() string {
+	var names []string
+	for _, j := range p.Jobs {
+		names = append(names, j.String())
+	}
+	if p.More > 0 {
+		names = append(names, text.Plural(p.More, "more job", "more jobs"))
+	}
+	return strings.Join(names, ", ")
+}
+
+// GoodTime is a T to choose instead, or the reason why there is none.
+type GoodTime struct {
+	TS mvcc.TS `json:"ts,omitempty"`
+	// Commits is how many a rewind to TS deletes; nil if the stores have not counted them.
+	Commits   *int64     `json:"commits,omitempty"`
+	Estimated bool       `json:"estimated,omitempty"`
+	None      NoGoodTime `json:"none,omitempty"`
+}
+
+// NoGoodTime is the reason why no T on one side of a job is good.
+type NoGoodTime string
+
+// The reasons.
+const (
+	BelowSafePoint NoGoodTime = "below-safe-point"
+	KeepsRestored  NoGoodTime = "keeps-restored-rows"
+	NeverEnded     NoGoodTime = "never-ended"
+	NotConsistent  NoGoodTime = "not-consistent"
+)
+
+func (g GoodTime) String() string {
+	switch g.None {
+	case BelowSafePoint:
+		return "none, because it would be below the GC safe point"
+	case KeepsRestored:
+		return "none, because restored rows have the timestamps of their backup, and would stay"
+	case NeverEnded:
+		return "none, because a job is still open at the end of the data"
+	case NotConsistent:
+		return "none, because replicas lag by then"
+	}
+	s := fmt.Sprintf("%s (%s)", g.TS, g.TS.RFC3339())
+	if g.Commits == nil {
+		return s
+	}
+	if s += ", which deletes "; g.Estimated {
+		s += "about "
+	}
+	return s + text.Plural(*g.Commits, "commit", "commits")
+}
+
+// IngestedAfterT: a rewind keeps rows that came after T, because their timestamps are older.
+type IngestedAfterT struct {
+	T      mvcc.TS `json:"to_ts"`
+	Data   string  `json:"data"`
+	Tables []int64 `json:"table_ids,omitempty"`
+	// Oldest is the oldest commit_ts of the rows that were looked at.
+	Oldest mvcc.TS `json:"oldest_commit_ts"`
+	// Logged: a raft log has the ingest. Otherwise the SSTs may also be of raft snapshots.
+	Logged bool `json:"in_raft_log"`
+}
+
+func (*IngestedAfterT) Name() string  { return "ingested-after-t" }
+func (*IngestedAfterT) Where() string { return "" }
+func (p *IngestedAfterT) Severity() Severity {
+	if p.Logged {
+		return Error
+	}
+	return Warning
+}
+
+// ReusedIDs: a rewind keeps rows under ids of tables or indexes that the schema at T has yet to
+// give out.
+type ReusedIDs struct {
+	T            mvcc.TS `json:"to_ts"`
+	NextGlobalID int64   `json:"next_global_id"`
+	Data         string  `json:"data"`
+}
+
+func (*ReusedIDs) Name() string       { return "reused-ids" }
+func (*ReusedIDs) Severity() Severity { return Error }
+func (*ReusedIDs) Where() string      { return "" }

@@ -1,0 +1,132 @@
+package report
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/scan/replay"
+)
+
+var _ = Define(plan.AskIngests, (*collector).ingests)
+
+func (c *collector) ingests(ctx context.Context, q plan.IngestsQuery) (a plan.Ingests, err error) {
+	if a.SSTs, err = c.lateSSTs(ctx, q.At); err != nil {
+		return a, err
+	}
+	for _, id := range q.Regions {
+		if r, ok := c.s.Region(id); ok && r.Live() {
+			found, err := c.lateIngests(r, q.At, a.SSTs)
+			if a.Logged = append(a.Logged, found...); unlessUnreadable(err) != nil {
+				return a, err
+			}
+		}
+	}
+	return a, nil
+}
+
+// lateIngests returns the ingests of a raft log that came after a time. Such an entry follows a
+// later timestamp, or its SST is among the late ones, or its file in import/ is newer.
+func (c *collector) lateIngests(r scan.Region, at mvcc.TS, late []plan.Span) (
+	found []plan.LoggedIngest, err error) {
+	raft, _, err := c.raftState(r.ID)
+	if err != nil {
+		return nil, err
+	}
+	d, passed := raftstate.Derive(raft, r.Apply), false
+	err = raftlog.Readable(c.s.Raft, r.ID, 1, raftlog.After(d.Last), c.s.Met,
+		func(e raftstate.Entry) error {
+			cmd, _ := raftstate.Decode(e) // the report calls it opaque
+			for _, q := range cmd.Requests {
+				if q.Op != raftstate.OpIngest || q.SST == nil || q.SST.CF != scan.CFWrite {
+					passed = passed || stampOf(q) > at
+					continue
+				}
+				x := plan.LoggedIngest{Span: ingestSpan(q.SST, &r.State.Region), RegionID: r.ID}
+				after := plan.Touches(late, x.Span)
+				if e.Index > d.Applied {
+					x.Index, after = e.Index, replay.ImportTime(c.s, q.SST).After(at.Time())
+				}
+				if passed || after {
+					found = append(found, x)
+				}
+			}
+			return nil
+		})
+	return found, err
+}
+
+// stampOf returns the commit_ts or the start_ts that a request writes; 0 if it has none.
+func stampOf(q raftstate.Request) (ts mvcc.TS) {
+	switch {
+	case q.Op != raftstate.OpPut:
+	case q.CF == scan.CFWrite:
+		_, ts, _ = mvcc.SplitLogKey(q.Key)
+	case q.CF == scan.CFLock:
+		l, _ := mvcc.ParseLock(q.Value)
+		ts = l.StartTS
+	}
+	return ts
+}
+
+// ingestSpan returns the keys that an ingest states. Its end key is included. TiKV hardly looks at
+// these keys, so some clients encode them and others do not.
+func ingestSpan(m *raftstate.SST, r *raftstate.Region) plan.Span {
+	user := func(key []byte) []byte {
+		if decoded, _, err := mvcc.DecodeBytes(key); err == nil {
+			return decoded
+		}
+		return key
+	}
+	s := plan.SpanOfRows(user(m.Start), user(m.End))
+	if len(m.Start) == 0 {
+		s.Start = r.StartKey
+	}
+	if len(m.End) == 0 {
+		s.End = r.EndKey
+	}
+	return s
+}
+
+// lateSSTs returns the keys of the SSTs that came from outside after a time, with no later version.
+func (c *collector) lateSSTs(ctx context.Context, at mvcc.TS) ([]plan.Span, error) {
+	bounds, err := c.s.TimeBounds(scan.CFWrite)
+	if bounds == nil { // otherwise the error is of lost SSTs, which the report names
+		return nil, unlessUnreadable(err)
+	}
+	var spans []plan.Span
+	second := uint64(at.Time().Unix())
+	for _, f := range c.s.DB.CF(scan.CFWrite).Files() {
+		if b := bounds.Of(f.Number); f.OldestAncesterTime <= second || b.Trust && b.Max > at {
+			continue
+		}
+		late, err := c.cameAfter(f, second)
+		if err = cmp.Or(unlessUnreadable(err), context.Cause(ctx)); err != nil {
+			return nil, err
+		}
+		first, _, err1 := mvcc.DecodeBytes(f.Smallest.User[min(1, len(f.Smallest.User)):])
+		last, _, err2 := mvcc.DecodeBytes(f.Largest.User[min(1, len(f.Largest.User)):])
+		if late && err1 == nil && err2 == nil {
+			spans = append(spans, plan.SpanOfRows(first, last))
+		}
+	}
+	return plan.Union(spans), nil
+}
+
+// cameAfter tells whether an SST whose oldest ancestor is newer than a second was ingested. RocksDB
+// often compacts an ingested SST on the last level at once, and the result keeps only that time.
+func (c *collector) cameAfter(f rocks.LevelFile, second uint64) (bool, error) {
+	t, done, err := c.s.DB.CF(scan.CFWrite).Table(f.FileMeta)
+	if err != nil {
+		return false, err
+	}
+	p := t.Props()
+	compacted := p.OldestKeyTime == 0 && p.FileCreationTime != 0 && f.Level == manifest.NumLevels-1
+	return p.ExternalVersion != 0 || compacted && p.CreationTime > second, done()
+}

@@ -1,0 +1,60 @@
+package report
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+var _ = Define(plan.AskJobs, (*collector).jobs)
+
+func (c *collector) jobs(ctx context.Context, q plan.JobsQuery) (a plan.Jobs, err error) {
+	tables := make([]*tidb.TableInfo, len(q.Tables))
+	for i, info := range q.Tables {
+		if tables[i], err = tidb.ParseTableInfo(info); err != nil {
+			return a, err
+		}
+	}
+	reader := tidb.NewJobs(tables)
+	_, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+		jobs, err := r.jobs(reader)
+		a.Jobs = append(a.Jobs, jobs...)
+		return err
+	})
+	return a, err
+}
+
+// jobs returns a job for each run of versions that show one. A version that cannot be read
+// continues the run.
+func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []plan.Job, _ error) {
+	_, _, isTable := tidb.TableKey(r.user)
+	if _, _, _, counter := tidb.CounterKey(r.user); counter || isTable && len(r.versions) < 2 {
+		return nil, nil
+	}
+	open := false
+	for _, v := range slices.Backward(r.versions) {
+		var job *tidb.Job
+		value, err := r.value(v)
+		if err != nil && !hidesRow(err) {
+			return jobs, err
+		} else if err == nil && value != nil {
+			job, err = reader.Open(r.user, value)
+		}
+		switch {
+		case err != nil:
+			continue
+		case job != nil && !open:
+			jobs = append(jobs, plan.Job{Job: *job, Period: plan.Period{Begin: v.commit}})
+		case job == nil && open:
+			jobs[len(jobs)-1].End = v.commit
+		}
+		open = job != nil
+	}
+	// A change that never ends either has a job that is open, or is a leftover of a bug in TiDB.
+	if isTable && open {
+		jobs = jobs[:len(jobs)-1]
+	}
+	return jobs, nil
+}
