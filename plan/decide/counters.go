@@ -39,7 +39,7 @@ type tableCounter struct {
 // replica of the counter lags.
 func (pl *planner) checkCounters() *restart.Counters {
 	if len(pl.in.Tables) == 0 || pl.Alone() ||
-		pl.reused == nil && !pl.doubtsCountersIn(plan.SchemaSpan) {
+		len(pl.reused)+len(pl.ingested) == 0 && !pl.doubtsCountersIn(plan.SchemaSpan) {
 		return nil
 	}
 	c := counterCheck{pl: pl, schema: pl.schemaAt(pl.lastTS(), pl.opt.Consistent)}
@@ -94,6 +94,9 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 	if t.Sequence && c.pl.doubtsCountersIn(userSpan(tidb.TableRange())) {
 		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
 	}
+	// An import raises the counters after its ingests, and a rewind takes only that back.
+	imported := slices.ContainsFunc(t.RowIDs(),
+		func(id int64) bool { return plan.Touches(c.pl.ingested, plan.TableSpan(id)) })
 	for _, a := range t.AutoIDs {
 		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
 		for _, n := range t.Counters { // a table that was moved may have left an old one
@@ -101,7 +104,7 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 				x.value, db = uint64(n.Value), n.DBID
 			}
 		}
-		if x.home = c.pl.pieceOf(a.Key(db, t.ID)); !c.pl.doubtsCountersOf(x.home) {
+		if x.home = c.pl.pieceOf(a.Key(db, t.ID)); !imported && !c.pl.doubtsCountersOf(x.home) {
 			continue
 		}
 		ids := t.RowIDs()
@@ -148,9 +151,7 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	if x := c.pl.pieceOf(key); c.pl.doubtsCountersOf(x) { // otherwise a restore has made the rows
-		c.lag(x, cmp.Or(c.since(above), c.pl.newest()))
-	}
+	c.lag(c.pl.pieceOf(key), cmp.Or(c.since(above), c.pl.newest()))
 }
 
 func (c *counterCheck) checkTables(edges []plan.Edges) {
@@ -192,7 +193,7 @@ func (c *counterCheck) since(e plan.Edges) (ts mvcc.TS) {
 	return ts
 }
 
-// lag notes that the replica of a counter lacks a write, unless damage explains that.
+// lag notes that the replica of a counter lacks a write, unless damage or an ingest is the cause.
 func (c *counterCheck) lag(x *piece, ts mvcc.TS) {
 	if ts != 0 && c.pl.opt.Mend == nil && !c.schema.Partial && c.pl.doubtsCountersOf(x) {
 		c.pl.ends.lag(x, ts)

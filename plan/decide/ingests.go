@@ -20,7 +20,7 @@ func (pl *planner) lateRows() {
 		return
 	}
 	logged, unsure := pl.lateIngests()
-	pl.reused = pl.reusedIDs()
+	pl.reused, pl.ingested = pl.reusedIDs(), plan.Union(slices.Concat(logged, unsure))
 	// A table under a reused id has come after T, whatever else the files show.
 	logged = plan.Outside(logged, pl.reused)
 	pl.keptIngests(logged, true)

@@ -84,6 +84,7 @@ type output struct {
 	txns     []txn.TxnVerdict
 	counters *restart.Counters
 	reused   []plan.Span // see reusedIDs
+	ingested []plan.Span // after T, or maybe so
 	ask      map[string]*plan.Question
 	optional map[string]bool // ids in ask
 	problems []problem.Problem

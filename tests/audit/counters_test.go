@@ -187,3 +187,19 @@ func TestCompleteSchemaCostsNothing(t *testing.T) {
 		t.Error("a doubt about counters, although the schema is complete")
 	}
 }
+
+// An import raises the counter of its table at its end. The rewind takes that back, and keeps the
+// rows, which have the time of its start.
+func TestRewindKeepsImportedIDs(t *testing.T) {
+	dir := fixtures.Dir(t, "tidb-tables")
+	const at = mvcc.TS(471397455505915905)
+	_, err := many.AddSST(disk, dir+"/data", 6, after(at, time.Minute).Time(),
+		[]plan.Record{version(row(167, 4), at-2, at-1)})
+	must(t, err)
+	out := tool(t, dir, 0, "reset", "--to-ts", at.String(), "--safe-point", "1", "--dry-run",
+		"data")
+	contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 4294967301;")
+	if strings.Contains(out, "SEQUENCE") {
+		t.Error("a doubt about a sequence, although the schema is complete")
+	}
+}
