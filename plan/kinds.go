@@ -108,6 +108,21 @@ type Destroyed struct {
 	MaybeCompacted bool `json:"maybe_compacted,omitempty"`
 }
 
+// AskDeleteRanges asks a store for the rows of mysql.gc_delete_range and gc_delete_range_done.
+const AskDeleteRanges Kind[KeptRows, DeleteRanges] = "delete-ranges"
+
+// DeleteRanges answers AskDeleteRanges.
+type DeleteRanges struct {
+	Ranges []DeleteRange `json:"ranges,omitempty"`
+}
+
+// DeleteRange has the keys of a table, a partition or an index that was dropped at TS.
+type DeleteRange struct {
+	Span
+	TS   mvcc.TS `json:"ts"`
+	List int64   `json:"list_id"` // the table that has the row
+}
+
 // AskLog asks a store for entries of a region's raft log.
 const AskLog Kind[LogQuery, LogEntries] = "log"
 

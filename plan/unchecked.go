@@ -41,7 +41,8 @@ var checks = map[string]Check{
 	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
 	string(AskJobs): CheckJobs, string(AskIngests): CheckJobs,
 	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
-	AskPreview: CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
+	string(AskDeleteRanges): CheckRewind,
+	AskPreview:              CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
 }
 
 // OpenChecks returns the checks whose answers can still change an action or the loss statement.

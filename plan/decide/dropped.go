@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // garbage finds the rows of T that GC has deleted, above all those of tables and indexes that were
@@ -21,7 +22,9 @@ import (
 // lists it.
 type garbage struct {
 	*planner
+	schema *plan.Schema               // at T; nil: not known
 	traces map[uint64]problem.GCTrace // by store
+	seen   bool                       // a trace shows that GC may have changed the schema, too
 	// blind are the stores on which GC can have deleted rows at keys that no file names.
 	blind     map[uint64]bool
 	objects   []object // of the schema at T, by key
@@ -38,7 +41,7 @@ type object struct {
 	table *plan.SchemaTable
 	index *plan.SchemaIndex // nil: the rows
 
-	dropped bool // a later schema lacks it
+	dropped bool // a later schema lacks it, or TiDB has given its keys to GC
 	// Whether it has keys at T. Both are false if that is not known.
 	filled, empty bool
 }
@@ -54,14 +57,13 @@ type destroyedPart struct {
 // newGarbage sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
 func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garbage {
 	g := &garbage{planner: pl, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
-		objects: objectsOf(schema), remains: map[int64]bool{}}
-	seen := false
+		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	for _, a := range answers {
 		c := plan.AskCollected.Value(a)
 		if g.traces[a.StoreID] = c.Trace; c.Trace == problem.GCNone && !c.Searched {
 			g.traces[a.StoreID] = problem.GCUnsearched
 		}
-		g.blind[a.StoreID], seen = g.traces[a.StoreID] != problem.GCNone, seen || c.Trace.Seen()
+		g.blind[a.StoreID], g.seen = g.traces[a.StoreID] != problem.GCNone, g.seen || c.Trace.Seen()
 	}
 	for _, a := range answers {
 		n := len(g.destroyed)
@@ -72,7 +74,7 @@ func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garb
 			}
 			kept := g.keptOn(a.StoreID, d.Span)
 			for _, d.Span = range kept {
-				g.divide(d, schema != nil && !schema.Partial, seen)
+				g.divide(d)
 				d.Rows = 0
 			}
 		}
@@ -128,7 +130,7 @@ func (g *garbage) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 
 // divide adds the parts of some destroyed keys. Other tables than those of the schema at T were
 // dropped before T, or created after it, unless the schema is not known, or GC has changed it.
-func (g *garbage) divide(d plan.Destroyed, known, schemaCollected bool) {
+func (g *garbage) divide(d plan.Destroyed) {
 	add := func(s plan.Span, in *object, doubtful bool) {
 		part := destroyedPart{d, in, doubtful}
 		part.Span = s
@@ -146,9 +148,10 @@ func (g *garbage) divide(d plan.Destroyed, known, schemaCollected bool) {
 	}
 	for _, s := range others {
 		switch {
-		case !known || plan.TableOf(s.Start) == 0 || plan.TableOf(s.End) == 0:
+		case g.schema == nil || g.schema.Partial,
+			plan.TableOf(s.Start) == 0, plan.TableOf(s.End) == 0:
 			add(s, nil, false)
-		case schemaCollected && plan.TableOf(s.Start) == plan.TableOf(s.End):
+		case g.seen && plan.TableOf(s.Start) == plan.TableOf(s.End):
 			add(s, nil, true)
 		}
 	}
@@ -194,7 +197,14 @@ func (g *garbage) markDropped() {
 	} else if len(g.opt.FailedStores) == 0 {
 		until = mvcc.FromTime(until.Time().Add(-tidbGCLife), false)
 	}
-	if len(g.objects) == 0 || until <= g.opt.ToTS {
+	if g.schema == nil {
+		return
+	}
+	ranges := g.deleteRanges(until)
+	for i := range g.objects {
+		g.objects[i].dropped = plan.HasSpan(ranges, g.objects[i].Start, g.objects[i].End)
+	}
+	if until <= g.opt.ToTS {
 		return
 	}
 	later := g.schemaAt(until, false)
@@ -206,8 +216,46 @@ func (g *garbage) markDropped() {
 		stays[string(o.Start)] = true
 	}
 	for i := range g.objects {
-		g.objects[i].dropped = !stays[string(g.objects[i].Start)]
+		o := &g.objects[i]
+		o.dropped = o.dropped || !stays[string(o.Start)]
 	}
+}
+
+// deleteRanges returns the keys that TiDB has given to GC after T, and up to a time. Later ones
+// count if GC has listed them as done. It also adds the tables among them that the schema at T
+// lacks, although their ids are older: GC may have deleted that version of the schema.
+func (g *garbage) deleteRanges(until mvcc.TS) (ranges []plan.Span) {
+	var lists []plan.Span
+	var done int64
+	for id, t := range g.in.Tables {
+		if t.DB == "mysql" && t.Name == tidb.DoneDeleteRangeTable {
+			lists, done = append(lists, plan.RowSpan(id)), id
+		} else if t.DB == "mysql" && t.Name == tidb.DeleteRangeTable {
+			lists = append(lists, plan.RowSpan(id))
+		}
+	}
+	answers, _, _ := askKept(g.planner, plan.AskDeleteRanges, lists, false,
+		"which tables and indexes TiDB has dropped",
+		func(q plan.KeptRows) plan.KeptRows { return q })
+	known := map[int64]bool{}
+	for _, t := range g.schema.Tables {
+		for _, id := range append(t.RowIDs(), t.ID) {
+			known[id] = true
+		}
+	}
+	for _, a := range answers {
+		for _, r := range a.Ranges {
+			if r.TS <= g.opt.ToTS || r.TS > until && r.List != done {
+				continue
+			}
+			ranges = append(ranges, r.Span)
+			id, last := plan.TableOf(r.Start), g.schema.NextGlobalID
+			if g.seen && id != 0 && !known[id] && (last == 0 || id <= last) {
+				g.add(plan.TableSpan(id), nil, plan.Missing{Fate: plan.FatePossible})
+			}
+		}
+	}
+	return plan.Union(ranges)
 }
 
 // firstRows returns the first row of each span at T; nil if the stores have yet to answer.

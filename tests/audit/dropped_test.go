@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // addSST writes rows to an SST of their own, which is as old as their commit.
@@ -228,6 +229,45 @@ func TestDroppedAfterT(t *testing.T) {
 				"--to-ts", goneAt.String(), "--safe-point", later, ".")
 			if losses != c.losses || trace != c.trace {
 				t.Errorf("losses %q, trace %q; want %q, %q", losses, trace, c.losses, c.trace)
+			}
+		})
+	}
+}
+
+// TiDB has dropped shop.dropped after the time before, and has listed its keys for GC. It has also
+// truncated a table, whose rows are still there.
+func TestDroppedTableOfTiDB(t *testing.T) {
+	const before, id = mvcc.TS(471397455505915905), 169
+	for _, c := range []struct {
+		name   string
+		schema bool // GC has deleted the old versions of the table's schema
+		losses string
+	}{
+		{"rows", false, "possibly-lost shop.dropped 0"},
+		{"rows and schema", true, "possibly-lost table 169 0"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d := &dropped{T: t, dir: filepath.Join(fixtures.Dir(t, "tidb-tables"), "data")}
+			s, err := scan.Open(disk, d.dir, scan.Options{})
+			must(t, err)
+			var gone []plan.Record
+			must(t, s.EachLoggedVersion(func(v *scan.Version) {
+				user, _ := mvcc.UserKey(v.Key)
+				_, table, _ := tidb.TableKey(user)
+				if plan.TableOf(v.Key[1:]) == id || c.schema && table == id {
+					gone = append(gone,
+						plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(user, v.TS)})
+				}
+			}))
+			must(t, s.Close())
+			must(t, many.Delete(disk, d.dir, gone...))
+			// A rewind of one later row drops the deleted records, as a compaction does.
+			d.goOn()
+			tool(t, d.dir, 0, "reset", "--yes", "--to-ts", end.String(), "--safe-point", "1", ".")
+			losses, _ := collectedIn(t, d.dir, 1, "recover", "--failed-stores", "7", "--to-ts",
+				before.String(), "--safe-point", later, ".")
+			if losses != c.losses {
+				t.Errorf("losses %q, want %q", losses, c.losses)
 			}
 		})
 	}

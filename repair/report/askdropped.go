@@ -1,0 +1,36 @@
+package report
+
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+var _ = Define(plan.AskDeleteRanges, (*collector).deleteRanges)
+
+// deleteRanges also returns the rows that TiDB has deleted since. It skips unreadable ones.
+func (c *collector) deleteRanges(ctx context.Context, q plan.KeptRows) (a plan.DeleteRanges,
+	err error) {
+	_, err = c.eachKept(ctx, q, func(r *keptRow) error {
+		for _, v := range r.versions {
+			if v.Type != mvcc.WritePut {
+				continue
+			}
+			value, err := r.value(v)
+			if err != nil {
+				return err
+			}
+			lower, upper, ts, err := tidb.ParseDeleteRange(r.user, value)
+			if err != nil {
+				return errUnread
+			}
+			list, _ := tidb.SplitRow(r.user)
+			a.Ranges = append(a.Ranges, plan.DeleteRange{TS: ts, List: list, Span: plan.Span{
+				Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}})
+		}
+		return nil
+	})
+	return a, err
+}
