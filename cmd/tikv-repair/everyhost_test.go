@@ -353,3 +353,15 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 		t.Error("PD lacks its region-meta, or keeps a backup")
 	}
 }
+
+// The jobs of TiDB are found on another host, too.
+func TestJobsOnHosts(t *testing.T) {
+	s := twoSides{vfs.NewMem(), fixtures.Mem(t, "tidb-tables")}
+	for line, want := range map[string]int{"inspect --limits h1:/data": 0,
+		"reset --yes --to-ts 471397456751099905 --safe-point 1 h1:/data": 1} {
+		if status, out := s.run(t, line, ""); status != want ||
+			!strings.Contains(out, "DDL job 179 (TRUNCATE TABLE) on shop.truncated") {
+			t.Errorf("%s: status %d\n%s", line, status, out)
+		}
+	}
+}
