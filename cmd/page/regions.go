@@ -14,8 +14,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -433,7 +433,7 @@ func describe(in plan.Input, bound string) (id, last int64, space, key string) {
 
 func shorten(key string) string {
 	if strings.HasSuffix(key, `"`) {
-		return loss.Shorten(key)
+		return text.Shorten(key)
 	}
 	words := strings.Fields(key)
 	for i, w := range words {

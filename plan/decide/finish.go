@@ -8,15 +8,16 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/audit"
-	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // rangeOf describes a region's range.
 func (pl *planner) rangeOf(r raftstate.Region) plan.Range {
-	return plan.Range{Start: r.StartKey, End: r.EndKey, StartText: loss.Key(pl.Layout, r.StartKey),
-		EndText: loss.Key(pl.Layout, r.EndKey)}
+	return plan.Range{Start: r.StartKey, End: r.EndKey,
+		StartText: text.Key(r.StartKey, pl.Layout.Keyspaces),
+		EndText:   text.Key(r.EndKey, pl.Layout.Keyspaces)}
 }
 
 func (pl *planner) finish(c *plan.Consistency) *plan.Plan {

@@ -3,11 +3,10 @@ package loss
 import (
 	"bytes"
 	"fmt"
-	"regexp"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
 // border is a decoded start or end of a span.
@@ -18,72 +17,20 @@ type border struct {
 	after bool
 }
 
-func borderOf(k []byte, keyspaces bool) border {
+func borderOf(k []byte) border {
 	user, rest, err := mvcc.DecodeBytes(k)
 	if err != nil {
 		user, rest = k, nil // raw data of API V1 are not encoded
 	}
-	return border{mvcc.DescribeKey(user, keyspaces), user, len(rest) > 0}
-}
-
-// Key describes an encoded key for people. The result has no control characters. It is "" for the
-// ends of the key space.
-func Key(l plan.Layout, k []byte) string {
-	if len(k) == 0 {
-		return ""
-	}
-	return borderOf(k, l.Keyspaces).String()
-}
-
-// escapes finds four or more bytes in a row that are not printable. It matches other escapes, too,
-// so that the second half of one starts no match.
-var escapes = regexp.MustCompile(`(\\x..){4,}|\\.`)
-
-// Shorten makes a result of Key fit into a list: "vol\xFDA\x02…Df152". The JSON has the whole key.
-func Shorten(key string) string {
-	const width = 48
-	key = escapes.ReplaceAllStringFunc(key, func(run string) string {
-		if len(run) == len(`\\`) {
-			return run
-		}
-		return run[:len(`\x00`)] + "…"
-	})
-	text := []rune(key)
-	if len(text) <= width {
-		return key
-	}
-	cut := string(text[:width-2])
-	if i := strings.LastIndexByte(cut, '\\'); i > len(cut)-len(`\x00`) { // a part of an escape
-		cut = strings.TrimRight(cut[:i], `\`)
-	}
-	if cut = strings.TrimSuffix(cut, "…") + "…"; strings.HasSuffix(key, `"`) {
-		return cut + `"`
-	}
-	return cut
+	return border{mvcc.DescribeKey(user, false), user, len(rest) > 0}
 }
 
 // Keys describes a span without the names of tables.
-func Keys(l plan.Layout, s plan.Span) string {
-	start, end := Key(l, s.Start), Key(l, s.End)
-	switch from, to := Shorten(start), Shorten(end); {
-	case from == "" && to == "":
-		return "all keys"
-	case from == "":
-		return "keys up to " + to
-	case to == "":
-		return "keys from " + from
-	case start == end:
-		return "key " + from
-	case from == to:
-		return "some keys " + from
-	default:
-		return "keys from " + from + " to " + to
-	}
-}
+func Keys(l plan.Layout, s plan.Span) string { return text.Keys(s.Start, s.End, l.Keyspaces) }
 
 // within describes a part of a table; "" for the whole table.
 func within(table int64, s plan.Span) string {
-	all, a, b := plan.TableSpan(table), borderOf(s.Start, false), borderOf(s.End, false)
+	all, a, b := plan.TableSpan(table), borderOf(s.Start), borderOf(s.End)
 	first, last := bytes.Equal(s.Start, all.Start), bytes.Equal(s.End, all.End)
 	if bytes.Equal(s.Start, plan.RowSpan(table).Start) &&
 		bytes.Equal(s.End, plan.RowSpan(table).End) {
@@ -129,5 +76,5 @@ func (b border) place() string {
 	case b.Kind == mvcc.KeyIndex:
 		return fmt.Sprintf("index %d", b.IndexID)
 	}
-	return "key " + Shorten(mvcc.DescribeKey(b.user[min(len(b.user), 9):], false).String())
+	return "key " + text.Shorten(mvcc.DescribeKey(b.user[min(len(b.user), 9):], false).String())
 }

@@ -149,7 +149,7 @@ func (p *RegionGap) Severity() Severity {
 	return Error
 }
 func (p *RegionGap) Where() string {
-	return places(atStore(p.Store), fmt.Sprintf("keys %q to %q", p.Start, p.End))
+	return places(atStore(p.Store), hexKeys(p.Start, p.End))
 }
 
 // RegionOverlap: two live regions hold the same keys. TiKV does not notice when it starts, and

@@ -1,8 +1,6 @@
 package problem
 
 import (
-	"fmt"
-
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -81,7 +79,7 @@ func (p *ClusterGap) Severity() Severity {
 	}
 	return Error
 }
-func (p *ClusterGap) Where() string { return fmt.Sprintf("keys %q to %q", p.Start, p.End) }
+func (p *ClusterGap) Where() string { return hexKeys(p.Start, p.End) }
 
 // ClusterOverlap: the newest descriptors of two regions, each on some store, hold the same keys.
 type ClusterOverlap struct {

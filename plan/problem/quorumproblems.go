@@ -1,9 +1,8 @@
 package problem
 
 import (
-	"fmt"
-
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -92,7 +91,7 @@ type Hole struct {
 func (*Hole) Name() string       { return "empty-region" }
 func (*Hole) Severity() Severity { return Error }
 func (p *Hole) Where() string {
-	return fmt.Sprintf("keys %q to %q", p.Start.String(), p.End.String())
+	return text.Keys(p.Start, p.End, false)
 }
 
 // LostSchema: no survivor has the schema of TiDB, but there are tables.

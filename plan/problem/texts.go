@@ -2,6 +2,7 @@ package problem
 
 import (
 	_ "embed"
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ var texts string
 // templates has the entries of texts by name, and their next steps by name + next.
 var templates = sync.OnceValue(func() *template.Template {
 	all := template.New("").Funcs(template.FuncMap{"inTablet": inTablet, "join": strings.Join,
+		"keys": hexKeys,
 		"less": func(a, b uint64) uint64 { return a - min(a, b) },
 		"list": func(ids []uint64) string { return strings.ReplaceAll(text.IDs(ids), " ", "") },
 		"plural": func(n any, one, many string) string {
@@ -161,3 +163,11 @@ func Advice(p Problem) advice.Text {
 
 // Next is Advice as a sentence.
 func Next(p Problem) string { return Advice(p).String() }
+
+// hexKeys describes a range of encoded keys. A problem does not know the API version, so the prefix
+// of a keyspace stays a part of the key.
+func hexKeys(start, end string) string {
+	lower, _ := hex.DecodeString(start)
+	upper, _ := hex.DecodeString(end)
+	return text.Keys(lower, upper, false)
+}

@@ -67,7 +67,7 @@ var mayImport = map[string][]string{
 	"plan/restart": {"plan/problem", "plan/text", "mvcc", "pdstate", "raftstate"},
 	"plan/release": {"plan/problem", "mvcc", "raftstate"},
 	"plan/problem": {"plan/text", "tidb", "mvcc", "pdstate", "raftstate"},
-	"plan/text":    {},
+	"plan/text":    {"mvcc"},
 	"remote":       {"engine/base", "engine/progress"},
 	"ask":          {"engine/base"},
 	"tiup":         {"engine/base"},
