@@ -39,10 +39,9 @@ var checks = map[string]Check{
 	string(AskReport): CheckReplicas, string(AskHeld): CheckOrphans,
 	string(AskKey): CheckTransactions, string(AskCommits): CheckTransactions,
 	string(AskNewer): CheckTransactions, string(AskCollected): CheckRewind,
-	string(AskJobs): CheckJobs, string(AskIngests): CheckJobs,
+	string(AskJobs): CheckJobs, string(AskIngests): CheckJobs, string(AskDeleteRanges): CheckRewind,
 	AskDigests: CheckDeleted, AskVersions: CheckDeleted,
-	string(AskDeleteRanges): CheckRewind,
-	AskPreview:              CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
+	AskPreview: CheckRewind, string(AskSchema): CheckCounters, string(AskEdges): CheckCounters,
 }
 
 // OpenChecks returns the checks whose answers can still change an action or the loss statement.

@@ -169,7 +169,8 @@ func TestBankBalancesAtTheConsistentT(t *testing.T) {
 		// The site of DR Auto-Sync was restarted after T, so its MANIFEST proves nothing about GC.
 		if c := p.Consistency; !c.HoldsWithoutGC() || c.Collected != (s.facts.Failed[0] == 4) ||
 			c.TS != p.ToTS || c.Price.Commits == 0 ||
-			c.State != plan.TxnsWhole && !c.Collected && !slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
+			c.State != plan.TxnsWhole && !c.Collected &&
+				!slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
 			s.Errorf("%+v", c)
 		}
 		s.balance(s.books(s.facts.End), p.ToTS)
