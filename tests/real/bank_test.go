@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tikv/client-go/v2/kv"
@@ -38,12 +39,15 @@ type clients struct {
 	stop    context.CancelFunc
 	working sync.WaitGroup
 	closed  sync.Once
+	killed  uint32 // ends the retries of client-go, which outlast a context by up to a minute
 	// turn is held for reading by each transfer.
 	turn sync.RWMutex
 
 	mu    sync.Mutex
 	acked bank.Ledger
 	theft int64 // a bad release loses this much money in each transfer
+	// choose returns the table of an account of the next transfer.
+	choose func(*rand.Rand) int64
 }
 
 func (c *cluster) connect() *txnkv.Client {
@@ -55,8 +59,9 @@ func (c *cluster) connect() *txnkv.Client {
 
 // openBank gives each table its regions on stores by lot, writes all accounts, and starts the load.
 func (c *cluster) openBank() {
-	ctx, stop := context.WithCancel(c.Context())
-	b := &clients{Client: c.connect(), stop: stop}
+	ctx := c.Context()
+	b := &clients{Client: c.connect(), stop: func() {},
+		choose: func(r *rand.Rand) int64 { return busy[r.Intn(len(busy))] }}
 	c.bank = b
 	var borders [][]byte
 	for _, t := range tables {
@@ -78,16 +83,39 @@ func (c *cluster) openBank() {
 		}
 		txn, err := b.Begin()
 		check(c.T, err)
-		check(c.T, b.commit(ctx, txn, c.rand, nil, all))
+		check(c.T, b.commit(ctx, txn, anyPadding, nil, all))
 	}
 	_, err := b.GC(ctx, uint64(c.now())) // leaves no locks, and a safe point
 	check(c.T, err)
+	c.load(func(ctx context.Context, r *rand.Rand) error {
+		b.mu.Lock()
+		from, to := b.choose(r), b.choose(r)
+		b.mu.Unlock()
+		return b.transfer(ctx, r, from, to)
+	})
+}
+
+// load repeats a transaction in each worker until the bank closes, and waits for the first commits.
+func (c *cluster) load(transaction func(context.Context, *rand.Rand) error) {
+	c.Helper()
+	b := c.bank
+	open, stop := context.WithCancel(c.Context())
+	b.stop = stop
+	once := func(r *rand.Rand) {
+		b.turn.RLock()
+		defer b.turn.RUnlock()
+		ctx, cancel := context.WithTimeout(open, 10*time.Second)
+		defer cancel()
+		if ctx.Err() == nil {
+			_ = transaction(ctx, r) // conflicts and disasters are expected
+		}
+	}
 	for range workers {
 		r := rand.New(rand.NewSource(c.rand.Int63()))
 		b.working.Go(func() {
-			for ctx.Err() == nil {
+			for open.Err() == nil {
 				time.Sleep(time.Duration(r.Intn(200)) * time.Millisecond)
-				_ = b.transfer(ctx, r) // conflicts and disasters are expected
+				once(r)
 			}
 		})
 	}
@@ -169,8 +197,11 @@ func (c *cluster) releaseBug() mvcc.TS {
 func (b *clients) close() {
 	b.closed.Do(func() {
 		b.stop()
+		atomic.StoreUint32(&b.killed, 1)
 		b.working.Wait()
-		b.Close()
+		if b.Client != nil {
+			b.Close()
+		}
 	})
 }
 
@@ -180,17 +211,9 @@ func (b *clients) ledger() bank.Ledger {
 	return slices.Clip(b.acked)
 }
 
-// transfer moves money by one of the protocols: two phases, async commit or one phase; optimistic
-// or pessimistic.
-func (b *clients) transfer(ctx context.Context, r *rand.Rand) error {
-	b.turn.RLock()
-	defer b.turn.RUnlock()
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	from, to := busy[r.Intn(len(busy))], busy[r.Intn(len(busy))]
+// transfer moves money between two tables by one of the protocols: two phases, async commit or one
+// phase; optimistic or pessimistic.
+func (b *clients) transfer(ctx context.Context, r *rand.Rand, from, to int64) error {
 	handles := r.Perm(perTable)
 	old := []bank.Change{{Account: bank.Account{Table: from, Handle: int64(handles[0])}},
 		{Account: bank.Account{Table: to, Handle: int64(handles[1])}}}
@@ -203,6 +226,7 @@ func (b *clients) transfer(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	defer txn.Rollback()
+	txn.SetVars(kv.NewVariables(&b.killed))
 	fast := r.Intn(2) == 0
 	txn.SetEnableAsyncCommit(fast)
 	txn.SetEnable1PC(fast)
@@ -228,19 +252,21 @@ func (b *clients) transfer(ctx context.Context, r *rand.Rand) error {
 		}
 		now[i].State = bank.State{Balance: old[i].Balance + delta, Version: old[i].Version + 1}
 	}
-	return b.commit(ctx, txn, r, old, now)
+	return b.commit(ctx, txn, anyPadding, old, now)
 }
 
+// anyPadding has lengths for rows. Values above 255 bytes go to the default column family.
+var anyPadding = []int{4, 20, 60, 400}
+
 // commit replaces the accounts old by now.
-func (b *clients) commit(ctx context.Context, txn *transaction.KVTxn, r *rand.Rand,
+func (b *clients) commit(ctx context.Context, txn *transaction.KVTxn, paddings []int,
 	old, now []bank.Change) error {
 	var errs []error
 	for _, x := range old {
 		errs = append(errs, txn.Delete(x.Entry(x.Balance)))
 	}
 	for _, x := range now {
-		// Values above 255 bytes go to the default column family.
-		padding := strings.Repeat("x", []int{4, 20, 60, 400}[r.Intn(4)])
+		padding := strings.Repeat("x", paddings[int(x.Handle+x.Version)%len(paddings)])
 		errs = append(errs,
 			txn.Set(x.Row(), fmt.Appendf(nil, "%d,%d,%s", x.Balance, x.Version, padding)),
 			txn.Set(x.Entry(x.Balance), fmt.Append(nil, x.Version)))
@@ -260,10 +286,15 @@ func (b *clients) commit(ctx context.Context, txn *transaction.KVTxn, r *rand.Ra
 	if txn.IsPessimistic() {
 		protocol += "+pessimistic"
 	}
+	b.note(bank.Commit{CommitTS: mvcc.TS(probe.GetCommitTS()), StartTS: mvcc.TS(txn.StartTS()),
+		Protocol: protocol, Changes: now})
+	return nil
+}
+
+// note adds a commit to the ledger that has just been acknowledged.
+func (b *clients) note(c bank.Commit) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.acked = append(b.acked, bank.Commit{CommitTS: mvcc.TS(probe.GetCommitTS()),
-		StartTS: mvcc.TS(txn.StartTS()), Protocol: protocol, UnixMilli: time.Now().UnixMilli(),
-		Changes: now})
-	return nil
+	c.UnixMilli = time.Now().UnixMilli()
+	b.acked = append(b.acked, c)
 }

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/debugpb"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 )
 
@@ -51,6 +54,7 @@ location-labels = ["zone"]
 // layout describes a new cluster.
 type layout struct {
 	zones     string // the zone of each store, with spaces between
+	home      []int  // the stores of the first region; nil: PD chooses them
 	rules     []rule // nil: one voter in each of three zones
 	pd        string // more configuration of PD
 	raftstore string // more configuration of TiKV
@@ -61,6 +65,9 @@ var (
 	oneStore    = layout{zones: "a"}
 	threeStores = layout{zones: "a b c"}
 	fiveStores  = layout{zones: "a a b b c"}
+	// twoSurvivors is for the loss of the stores 2 and 3. Store 1 has only the keys that a scenario
+	// gives it with apart.
+	twoSurvivors = layout{zones: "a b c d", home: []int{0, 2, 3}}
 )
 
 // store is one TiKV. Scenarios name it by its number, from 0.
@@ -87,8 +94,10 @@ type cluster struct {
 	stores            []*store
 	limits            map[string]float64 // of PD's schedulers, before the disaster
 
+	users  []*process // TiDB and its clients
 	bank   *clients
 	disks  bank.Disks
+	intact bank.Ledger // the oldest commits, as far as the disks hold each of them whole
 	claims bank.Claims
 	dumped *dumped // before the last repair; nil if it was incomplete
 	// filesGone: a store may have lost all its rows.
@@ -123,14 +132,21 @@ func newCluster(t *testing.T, l layout) *cluster {
 	return c
 }
 
-// newBank starts a cluster with a bank under load.
-func newBank(t *testing.T, l layout) *cluster {
+// newServers starts a cluster without rows.
+func newServers(t *testing.T, l layout) *cluster {
 	c := newCluster(t, l)
 	c.startPD()
 	c.start(c.all()...)
 	c.awaitStores()
 	c.replicate(l.rules)
+	c.movePeers(func(region) []uint64 { return c.ids(l.home...) })
 	c.limits = c.scheduleLimits()
+	return c
+}
+
+// newBank starts a cluster with a bank under load.
+func newBank(t *testing.T, l layout) *cluster {
+	c := newServers(t, l)
 	c.openBank()
 	return c
 }
@@ -220,12 +236,42 @@ func (c *cluster) start(stores ...int) {
 // freeze lets a store fall behind while the others go on. Its leaders move away first, so that
 // the clients need not wait for elections.
 func (c *cluster) freeze(i int) {
+	c.evictLeaders(i)
+	c.stores[i].signal(syscall.SIGSTOP)
+	c.tell("store %d is frozen", i)
+}
+
+// evictLeaders prepares a store for falling behind.
+func (c *cluster) evictLeaders(i int) {
 	c.stores[i].lags = true
 	c.moveLeaders(func(r region) []uint64 {
 		return slices.DeleteFunc(r.voters(), func(id uint64) bool { return c.storeOf(id).lags })
 	})
+}
+
+// freezeAmongPrewrites runs a large transaction, and freezes a store as soon as it has applied the
+// lock of one of these keys.
+func (c *cluster) freezeAmongPrewrites(i int, keys [][]byte, transaction func() error) {
+	c.Helper()
+	c.evictLeaders(i)
+	debug := debugpb.NewDebugClient(c.dial(i))
+	locked := func(key []byte) bool {
+		_, err := debug.Get(c.Context(),
+			&debugpb.GetRequest{Db: debugpb.DB_KV, Cf: "lock", Key: mvcc.LockKey(key)})
+		return err == nil
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- transaction() }()
+	for !slices.ContainsFunc(keys, locked) {
+		select {
+		case err := <-ended:
+			c.Fatalf("the transaction has ended (error: %v), and store %d showed no lock", err, i)
+		case <-time.After(2 * time.Millisecond):
+		}
+	}
 	c.stores[i].signal(syscall.SIGSTOP)
-	c.tell("store %d is frozen", i)
+	c.tell("store %d is frozen among the prewrites", i)
+	check(c.T, <-ended)
 }
 
 // thaw gives a frozen store a moment to catch up.
@@ -236,9 +282,9 @@ func (c *cluster) thaw(i int, moment time.Duration) {
 	c.tell("store %d has caught up for %s", i, moment)
 }
 
-// crash kills all stores at once. Then it stops the clients and PD.
+// crash kills all stores and TiDB at once. Then it stops the clients and PD.
 func (c *cluster) crash() {
-	var all []*process
+	all := slices.Clone(c.users)
 	for _, s := range c.stores {
 		all = append(all, s.process)
 	}
@@ -250,6 +296,7 @@ func (c *cluster) crash() {
 
 // stop ends the clients, the stores and PD cleanly, in this order.
 func (c *cluster) stop() {
+	kill(c.users...)
 	c.bank.close()
 	var stores []*process
 	for _, i := range c.all() {

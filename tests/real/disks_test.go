@@ -2,15 +2,18 @@ package real
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 )
 
-// record is a record of the write or default column family, as scan and raft-log print it.
+// record is a record of a column family with rows, as scan and raft-log print it.
 type record struct {
 	Op    string // in a raft log
 	CF    string
@@ -21,6 +24,10 @@ type record struct {
 		StartTS    mvcc.TS `json:"start_ts"`
 		CommitTS   mvcc.TS `json:"commit_ts"`
 		ShortValue string  `json:"short_value"`
+	}
+	Locks []struct {
+		Type    string
+		StartTS mvcc.TS `json:"start_ts"`
 	}
 }
 
@@ -35,7 +42,7 @@ func (c *cluster) noteDisks() {
 	c.pack()
 	var records []record
 	for _, dir := range c.dirs() {
-		for _, cf := range []string{"write", "default"} {
+		for _, cf := range []string{"write", "default", "lock"} {
 			records = append(records, lines[record](c, "scan", "--cf", cf, "--json", dir)...)
 		}
 		var list struct {
@@ -70,7 +77,42 @@ func (c *cluster) noteDisks() {
 	if len(c.disks.Hold) == 0 && !c.filesGone { // then the verdict could miss nothing
 		c.Fatal("scan and raft-log show no row")
 	}
+	c.intact = intact(c.bank.ledger(), records)
 	c.tell("the disks hold %d versions of rows", len(c.disks.Hold))
+}
+
+// intact returns the commits in their order, and ends before the first one that the records do not
+// hold whole: a key that it has put has neither a record nor a lock, or two phases left only locks.
+func intact(ledger bank.Ledger, records []record) bank.Ledger {
+	type written struct {
+		key   string
+		start mvcc.TS
+	}
+	held, committed := map[written]bool{}, map[mvcc.TS]bool{}
+	for _, r := range records {
+		if w := r.Write; w != nil && w.Type == "put" {
+			held[written{string(r.Key), w.StartTS}], committed[w.StartTS] = true, true
+		}
+		for _, l := range r.Locks {
+			if l.Type == "put" {
+				held[written{string(r.Key), l.StartTS}] = true
+			}
+		}
+	}
+	ledger = slices.SortedFunc(slices.Values(ledger), func(a, b bank.Commit) int {
+		return cmp.Compare(a.CommitTS, b.CommitTS)
+	})
+	for i, c := range ledger {
+		lacks := func(x bank.Change) bool {
+			return !held[written{string(x.Row()), c.StartTS}] ||
+				!held[written{string(x.Entry(x.Balance)), c.StartTS}]
+		}
+		if slices.ContainsFunc(c.Changes, lacks) ||
+			strings.HasPrefix(c.Protocol, "2pc") && !committed[c.StartTS] {
+			return ledger[:i]
+		}
+	}
+	return ledger
 }
 
 // lines returns the JSON objects that a command prints, one in a line. The command may fail: it

@@ -65,7 +65,7 @@ func TestFsckMovedAnSST(t *testing.T) {
 }
 
 func TestAfterRemoveFailStores(t *testing.T) {
-	needCtl(t)
+	need(t, "tikv-ctl", installed.ctl)
 	c := newBank(t, threeStores)
 	c.crash()
 	c.ctl(2, "unsafe-recover", "remove-fail-stores", "-s", join(c.ids(0, 1)), "--all-regions")
@@ -76,7 +76,7 @@ func TestAfterRemoveFailStores(t *testing.T) {
 }
 
 func TestAfterRecreateRegion(t *testing.T) {
-	needCtl(t)
+	need(t, "tikv-ctl", installed.ctl)
 	c := newBank(t, oneZoneEach)
 	lone := c.isolate(small)
 	c.crash()
@@ -91,7 +91,7 @@ func TestAfterRecreateRegion(t *testing.T) {
 
 // The rows of the region are still there. A new region adopts them.
 func TestAfterTombstoneOfTheOnlyReplica(t *testing.T) {
-	needCtl(t)
+	need(t, "tikv-ctl", installed.ctl)
 	c := newBank(t, oneStore)
 	lone := c.regionOf(row(small, 0)).ID
 	c.closeBank()
@@ -143,12 +143,6 @@ func (c *cluster) recoverOnline(stores ...int) {
 		return c.get(path+"/show", &stages) == nil &&
 			bytes.Contains(bytes.ToLower(stages), []byte("recovery finished"))
 	})
-}
-
-func needCtl(t *testing.T) {
-	if installed.ctl == "" {
-		t.Skip("needs tikv-ctl")
-	}
 }
 
 // ctl runs tikv-ctl on a stopped store.

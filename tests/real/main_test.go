@@ -6,12 +6,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -29,22 +31,23 @@ var (
 	tool  = flag.String("tool", checkout+"/bin/tikv-repair", "the binary to judge")
 )
 
-// programs are the paths of the servers. ctl is "" if there is no tikv-ctl.
-type programs struct{ pd, tikv, ctl string }
+// programs are the paths of the servers and tools. All but pd and tikv are "" if they are missing.
+type programs struct{ pd, tikv, ctl, tidb, tpc string }
 
 var installed programs
 
 const howToInstall = `pd-server and tikv-server were not found. Either install them with tiup:
-  tiup install pd:v8.5.7 tikv:v8.5.7 ctl:v8.5.7
+  tiup install pd:v8.5.7 tikv:v8.5.7 tidb:v8.5.7 ctl:v8.5.7
 or name a folder that has them:
   make real TIKV_BIN=DIR`
 
 // findPrograms looks into TIKV_BIN. Without it, it takes TIKV_RELEASE or the newest release from
-// the components of tiup.
+// the components of tiup. go-tpc may also be in PATH.
 func findPrograms(getenv func(string) string) (programs, error) {
-	var folders [][3]string // of pd-server, tikv-server and tikv-ctl
-	if bin := getenv("TIKV_BIN"); bin != "" {
-		folders = append(folders, [3]string{bin, bin, bin})
+	var folders [][4]string // of pd-server, tikv-server, tikv-ctl and tidb-server
+	bin := getenv("TIKV_BIN")
+	if bin != "" {
+		folders = append(folders, [4]string{bin, bin, bin, bin})
 	} else {
 		tiup := cmp.Or(getenv("TIUP_HOME"), filepath.Join(getenv("HOME"), ".tiup"))
 		in := func(component, release string) string {
@@ -60,7 +63,8 @@ func findPrograms(getenv func(string) string) (programs, error) {
 			releases = []string{"v" + strings.TrimPrefix(r, "v")}
 		}
 		for _, r := range slices.Backward(releases) {
-			folders = append(folders, [3]string{in("pd", r), in("tikv", r), in("ctl", r)})
+			folders = append(folders,
+				[4]string{in("pd", r), in("tikv", r), in("ctl", r), in("tidb", r)})
 		}
 	}
 	find := func(folder, name string) string {
@@ -68,8 +72,13 @@ func findPrograms(getenv func(string) string) (programs, error) {
 		path, _ = exec.LookPath(path)
 		return path
 	}
+	tpc, _ := exec.LookPath("go-tpc")
+	if bin != "" {
+		tpc = cmp.Or(find(bin, "go-tpc"), tpc)
+	}
 	for _, f := range folders {
-		p := programs{find(f[0], "pd-server"), find(f[1], "tikv-server"), find(f[2], "tikv-ctl")}
+		p := programs{find(f[0], "pd-server"), find(f[1], "tikv-server"), find(f[2], "tikv-ctl"),
+			find(f[3], "tidb-server"), tpc}
 		if p.pd != "" && p.tikv != "" {
 			return p, nil
 		}
@@ -86,6 +95,27 @@ func TestMain(m *testing.M) {
 		}
 	}
 	m.Run()
+	for _, program := range slices.Sorted(maps.Keys(notRun.without)) {
+		fmt.Printf("NOT RUN, because %s was not found:\n    %s\n", program,
+			strings.Join(slices.Sorted(slices.Values(notRun.without[program])), "\n    "))
+	}
+}
+
+// notRun has the names of the skipped scenarios, by the program that they lack.
+var notRun = struct {
+	sync.Mutex
+	without map[string][]string
+}{without: map[string][]string{}}
+
+// need skips a scenario if the path of a program is "". The last lines of the suite then name it.
+func need(t *testing.T, program, path string) {
+	if t.Helper(); path != "" || testing.Short() {
+		return
+	}
+	notRun.Lock()
+	defer notRun.Unlock()
+	notRun.without[program] = append(notRun.without[program], t.Name())
+	t.Skip("needs", program)
 }
 
 // prepare finds the programs, and returns in a network namespace of its own if Linux allows one.
@@ -101,10 +131,10 @@ func prepare() (err error) {
 	if os.Getenv(inside) != "" {
 		return raiseLoopback()
 	}
-	for _, program := range []string{installed.pd, installed.tikv} {
-		out, err := exec.Command(program, "--version").Output()
+	for _, program := range without([]string{installed.pd, installed.tikv, installed.tidb}, "") {
+		out, err := exec.Command(program, "-V").Output()
 		if err != nil {
-			return fmt.Errorf("%s --version: %w", program, err)
+			return fmt.Errorf("%s -V: %w", program, err)
 		}
 		_, release, _ := strings.Cut(string(out), "Release Version:")
 		release, _, _ = strings.Cut(release, "\n")
@@ -147,23 +177,26 @@ func TestFindPrograms(t *testing.T) {
 	for _, file := range []string{"bin/pd-server", "bin/tikv-server",
 		".tiup/components/pd/v7.5.9/pd-server", ".tiup/components/tikv/v7.5.9/tikv-server",
 		".tiup/components/pd/v7.5.10/pd-server", ".tiup/components/tikv/v7.5.10/tikv-server",
-		".tiup/components/tikv/v8.5.7/tikv-server"} {
+		".tiup/components/tikv/v8.5.7/tikv-server", "bin/tidb-server",
+		".tiup/components/tidb/v7.5.9/tidb-server", ".tiup/components/tidb/v8.5.7/tidb-server"} {
 		file = filepath.Join(home, file)
 		check(t, os.MkdirAll(filepath.Dir(file), 0o700))
 		check(t, os.WriteFile(file, nil, 0o700))
 	}
-	for _, c := range []struct{ name, value, want string }{
-		{"", "", ".tiup/components/tikv/v7.5.10/tikv-server"},
-		{"TIKV_RELEASE", "7.5.9", ".tiup/components/tikv/v7.5.9/tikv-server"},
-		{"TIKV_RELEASE", "v8.5.7", ""},
-		{"TIKV_BIN", home + "/bin", "bin/tikv-server"},
-		{"TIKV_BIN", home, ""},
-		{"TIUP_HOME", home, ""},
+	for _, c := range []struct{ name, value, want, tidb string }{
+		{"", "", ".tiup/components/tikv/v7.5.10/tikv-server", ""},
+		{"TIKV_RELEASE", "7.5.9", ".tiup/components/tikv/v7.5.9/tikv-server",
+			".tiup/components/tidb/v7.5.9/tidb-server"},
+		{"TIKV_RELEASE", "v8.5.7", "", ""},
+		{"TIKV_BIN", home + "/bin", "bin/tikv-server", "bin/tidb-server"},
+		{"TIKV_BIN", home, "", ""},
+		{"TIUP_HOME", home, "", ""},
 	} {
 		env := map[string]string{"HOME": home, c.name: c.value}
 		p, err := findPrograms(func(name string) string { return env[name] })
-		if strings.TrimPrefix(p.tikv, home+"/") != c.want || (err == nil) != (c.want != "") {
-			t.Errorf("%s=%s: %+v, %v; want %q", c.name, c.value, p, err, c.want)
+		if strings.TrimPrefix(p.tikv, home+"/") != c.want || (err == nil) != (c.want != "") ||
+			strings.TrimPrefix(p.tidb, home+"/") != c.tidb {
+			t.Errorf("%s=%s: %+v, %v; want %q and %q", c.name, c.value, p, err, c.want, c.tidb)
 		}
 	}
 }

@@ -159,9 +159,9 @@ func (c *cluster) parse(output string) (r result) {
 	return r
 }
 
-// repair types a preview, and then the repair. If the preview refuses, the operator accepts those
-// of its problems that are acceptable. It reports whether a store has changed.
-func (c *cluster) repair(preview []string, acceptable ...string) bool {
+// accept types a preview. If it refuses, the operator accepts those of its problems that are
+// acceptable. It returns the arguments of the repair, and its plan if it has one.
+func (c *cluster) accept(preview []string, acceptable ...string) ([]string, *plan.Plan) {
 	c.Helper()
 	args := append(without(preview, "--dry-run"), "--json")
 	for _, status := c.attempt(preview...); status != 0; {
@@ -178,10 +178,18 @@ func (c *cluster) repair(preview []string, acceptable ...string) bool {
 			c.Fatalf("tikv-repair %s refuses with exit status %d", args[0], status)
 		}
 	}
-	if p := c.parse(c.run(0, append(slices.Clone(args), "--dry-run")...)).Plan; p != nil {
+	p := c.parse(c.run(0, append(slices.Clone(args), "--dry-run")...)).Plan
+	return append(without(args, "--json"), "--yes"), p
+}
+
+// repair is accept, and then types the repair. It reports whether a store has changed.
+func (c *cluster) repair(preview []string, acceptable ...string) bool {
+	c.Helper()
+	args, p := c.accept(preview, acceptable...)
+	if p != nil {
 		c.dumpBefore(cmp.Or(p.ToTS, c.claims.T))
 	}
-	r := c.parse(c.run(0, append(args, "--yes")...))
+	r := c.parse(c.run(0, append(args, "--json")...))
 	c.believe(r)
 	return r.State != "unchanged"
 }

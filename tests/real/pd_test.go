@@ -250,6 +250,19 @@ func (c *cluster) movePeers(on func(region) []uint64) {
 	})
 }
 
+// apart gives a range of keys regions of its own, on these stores.
+func (c *cluster) apart(start, end []byte, stores ...int) {
+	c.Helper()
+	c.split(start, end)
+	start, end = mvcc.EncodeBytes(nil, start), mvcc.EncodeBytes(nil, end)
+	c.movePeers(func(r region) []uint64 {
+		if bytes.Compare(r.Start, start) < 0 || bytes.Compare(r.Start, end) >= 0 {
+			return nil
+		}
+		return c.ids(stores...)
+	})
+}
+
 // merge merges the region of a key with the next one. TiKV may refuse: for example if a replica
 // lags by more than ten entries.
 func (c *cluster) merge(key []byte) {

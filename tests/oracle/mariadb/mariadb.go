@@ -103,6 +103,9 @@ func (s *Server) CPU() float64 {
 	return (user + system) / 100
 }
 
+// Socket returns the path at which the server listens.
+func (s *Server) Socket() string { return s.socket }
+
 // Connect are the arguments with which a client finds the server.
 func (s *Server) Connect() []string {
 	return []string{"--no-defaults", "--socket=" + s.socket, "--user=root"}

@@ -1,0 +1,212 @@
+package real
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/bank"
+)
+
+// This file has the steps and the verdict that all scenarios with TiDB share. It was written from
+// the documentation and the sources of TiDB, and has never run with one.
+
+// newTiDB starts a cluster with a TiDB, and with a bank in SQL under load.
+func newTiDB(t *testing.T, l layout, accounts int64) *sqlBank {
+	need(t, "tidb-server", installed.tidb)
+	c := &sqlBank{cluster: newServers(t, l), address: freeAddress()}
+	c.bank = &clients{Client: c.connect(), stop: func() {}}
+	c.disks.Hold = map[bank.Version]bool{} // noteDisks knows only the bank of client-go
+	c.startTiDB()
+	c.open(accounts)
+	return c
+}
+
+func port(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
+
+func (c *sqlBank) startTiDB() {
+	c.Helper()
+	temp := c.path("tidb-temp") // ADD INDEX and IMPORT INTO sort their keys there
+	check(c.T, os.MkdirAll(temp, 0o700))
+	c.users = append(c.users, c.spawn("tidb", installed.tidb, "--store=tikv", "--path="+c.pdAddress,
+		"--host=127.0.0.1", "--advertise-address=127.0.0.1", "-P", port(c.address),
+		"--status-host=127.0.0.1", "--status="+port(freeAddress()), "--socket=tidb.sock",
+		"--temp-dir="+temp))
+	c.login("tcp", c.address)
+}
+
+func (c *sqlBank) tableID(database, table string) int64 {
+	c.Helper()
+	return c.number("SELECT tidb_table_id FROM information_schema.tables "+
+		"WHERE table_schema = ? AND table_name = ?", database, table)
+}
+
+// rowsApart moves the rows of a table to store 1 of twoSurvivors. Its indexes stay on store 0. It
+// returns the id of the table.
+func (c *sqlBank) rowsApart(database, table string) int64 {
+	c.Helper()
+	id := c.tableID(database, table)
+	c.apart(row(id, 0)[:len("t12345678_r")], bank.TableStart(id+1), 1, 2, 3)
+	return id
+}
+
+// openJobs counts the DDL jobs and the imports that have not ended.
+func (c *sqlBank) openJobs() int64 {
+	c.Helper()
+	return c.number("SELECT (SELECT COUNT(*) FROM mysql.tidb_ddl_job) + (SELECT COUNT(*) " +
+		"FROM mysql.tidb_import_jobs WHERE status IN ('pending', 'running'))")
+}
+
+// job runs a statement, and returns three times: before its job, in its middle, and after it.
+func (c *sqlBank) job(statement string) (before, inside, after mvcc.TS) {
+	c.Helper()
+	before = c.now()
+	ended := make(chan error, 1)
+	go func() { ended <- c.try(statement) }()
+	var open []mvcc.TS
+	for ; len(ended) == 0; time.Sleep(20 * time.Millisecond) {
+		if was, t := c.openJobs(), c.now(); was > 0 && c.openJobs() > 0 {
+			open = append(open, t)
+		}
+	}
+	if check(c.T, <-ended); len(open) == 0 {
+		c.Fatalf("%s: its job was never seen", statement)
+	}
+	c.await("the job has ended: "+statement, func() bool { return c.openJobs() == 0 })
+	return before, open[len(open)/2], c.now()
+}
+
+// destroyDropped does at once what TiDB's GC does at least ten minutes after a DROP: it raises the
+// safe point, and destroys the ranges that wait for that.
+func (c *sqlBank) destroyDropped() {
+	c.Helper()
+	var ranges []string
+	c.await("a range waits for GC", func() bool {
+		ranges = column[string](c,
+			"SELECT CONCAT(start_key, ' ', end_key) FROM mysql.gc_delete_range")
+		return len(ranges) > 0
+	})
+	_, err := c.bank.GC(c.Context(), uint64(c.now()))
+	check(c.T, err)
+	for _, r := range ranges {
+		var start, end []byte
+		_, err := fmt.Sscanf(r, "%x %x", &start, &end)
+		check(c.T, err)
+		check(c.T, c.bank.UnsafeDestroyRange(c.Context(), start, end))
+	}
+}
+
+// refused wants a preview to refuse by a problem of this type, and fills in its details.
+func (c *sqlBank) refused(preview []string, want problem.Problem) {
+	c.Helper()
+	output, status := c.attempt(append(slices.Clip(preview), "--json")...)
+	for _, p := range c.parse(output).Problems {
+		if p.Name == want.Name() && p.Severity == problem.Error && status != 0 {
+			check(c.T, json.Unmarshal(p.Details, want))
+			return
+		}
+	}
+	c.Fatalf("the preview ends with %d, and does not refuse by %s", status, want.Name())
+}
+
+// printedSQL returns the lines of SQL in the last lines of a repair. If a pipe repeats a line for
+// mysql, the result repeats it, too.
+func printedSQL(lastLines string) (all []string) {
+	line := regexp.MustCompile(`(?m)^ *(?:([A-Z]+ .*;)|yes '(.*)' \| head -n (\d+) \| mysql .*)$`)
+	for _, m := range line.FindAllStringSubmatch(lastLines, -1) {
+		n, _ := strconv.Atoi(cmp.Or(m[3], "1"))
+		all = append(all, slices.Repeat([]string{m[1] + m[2]}, n)...)
+	}
+	return all
+}
+
+func TestPrintedSQL(t *testing.T) {
+	const raise = "ALTER TABLE `bank`.`notes` AUTO_INCREMENT = 301;"
+	p := &plan.Plan{Counters: &restart.Counters{GlobalID: restart.RaiseGlobalID(100, 102, "d"),
+		Behind: []restart.Counter{{SQL: raise}}, Unchecked: []restart.Counter{{Table: "s"}}}}
+	text := preview.Run{}.Transactions(p).String()
+	want := append(slices.Repeat([]string{"CREATE DATABASE d; DROP DATABASE d;"}, 35), raise)
+	if got := printedSQL(text); !slices.Equal(got, want) {
+		t.Errorf("got %q from:\n%s", got, text)
+	}
+}
+
+// backInService types a repair, starts all servers, and types the SQL that the repair has printed.
+// Then a new table must get an unused id, and the books must balance.
+func (c *sqlBank) backInService(preview []string, acceptable ...string) {
+	c.Helper()
+	c.pack()
+	args, p := c.accept(preview, acceptable...)
+	_, lastLines, _ := strings.Cut(c.run(0, args...), "Done")
+	c.Logf("T is %q; verified: %t", p.ToTime, strings.HasPrefix(lastLines, " and verified"))
+	c.resume()
+	highest := c.highestTable()
+	c.startTiDB()
+	for _, line := range printedSQL(lastLines) {
+		c.exec(line)
+	}
+	c.await("no job is open", func() bool { return c.openJobs() == 0 })
+	c.exec("CREATE TABLE newest (id BIGINT PRIMARY KEY AUTO_INCREMENT)")
+	if id := c.tableID("bank", "newest"); id <= highest {
+		c.Errorf("a new table gets the id %d, and table %d has keys", id, highest)
+	}
+	until := time.Now()
+	if p.ToTS != 0 {
+		until = p.ToTS.Time()
+	}
+	for _, rule := range c.unbalanced(until) {
+		c.Error("the books break the rule", rule)
+	}
+}
+
+// highestTable returns the highest id of a table that has a key. It leaves out the system tables
+// with fixed ids, which lie just below 2^48.
+func (c *sqlBank) highestTable() int64 {
+	c.Helper()
+	client := c.connect()
+	defer client.Close()
+	ts, err := client.GetTimestamp(c.Context())
+	check(c.T, err)
+	it, err := client.GetSnapshot(ts).IterReverse(bank.TableStart(1<<47), bank.TableStart(0))
+	if check(c.T, err); !it.Valid() {
+		c.Fatal("no table has a key")
+	}
+	return mvcc.DescribeUserKey(it.Key()).TableID
+}
+
+// tablesHold ends each scenario: ADMIN CHECK TABLE must pass on all tables, also on those of the
+// system, and new rows must get unused ids.
+func (c *sqlBank) tablesHold() {
+	c.Helper()
+	all := column[string](c, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') "+
+		"FROM information_schema.tables WHERE table_type = 'BASE TABLE' AND LOWER(table_schema) "+
+		"NOT IN ('information_schema', 'performance_schema', 'metrics_schema')")
+	for _, table := range all {
+		if err := c.try("ADMIN CHECK TABLE " + table); err != nil {
+			c.Error(err)
+		}
+	}
+	if c.Logf("ADMIN CHECK TABLE has run on %d tables", len(all)); len(all) < len(sqlTables) {
+		c.Error("tables are missing")
+	}
+	for _, table := range c.reusingIDs() {
+		c.Errorf("a new row of %s gets no id above those in use", table)
+	}
+	c.sameReplicas()
+}
