@@ -378,9 +378,6 @@ type TableName struct {
 	CommitTS  mvcc.TS `json:"commit_ts"` // of the last change to the table's schema
 }
 
-// System tells whether TiDB keeps a table for itself.
-func (t TableName) System() bool { return t.DB == "mysql" || t.DB == "sys" }
-
 // PDReport holds the facts from a PD directory or from PD's API.
 type PDReport struct {
 	Kind   string `json:"kind"` // LinePD

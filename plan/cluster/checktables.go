@@ -18,8 +18,8 @@ func (f *Facts) CheckTables(ids []int64) (out []string) {
 		}
 	}
 	slices.SortFunc(named, func(a, b plan.TableName) int {
-		return cmp.Or(plan.Btoi(a.System())-plan.Btoi(b.System()), cmp.Compare(a.DB, b.DB),
-			cmp.Compare(a.Name, b.Name))
+		return cmp.Or(plan.Btoi(plan.SystemDB(a.DB))-plan.Btoi(plan.SystemDB(b.DB)),
+			cmp.Compare(a.DB, b.DB), cmp.Compare(a.Name, b.Name))
 	})
 	for _, t := range named {
 		out = append(out, "ADMIN CHECK TABLE "+tidb.Quote(t.DB)+"."+tidb.Quote(t.Name)+";")

@@ -49,7 +49,7 @@ func (pl *planner) checkCounters() *restart.Counters {
 	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
 	for _, system := range []bool{false, true} {
 		for i := range c.schema.Tables {
-			if t := &c.schema.Tables[i]; t.Public && ofTiDB(t.DB) == system {
+			if t := &c.schema.Tables[i]; t.Public && plan.SystemDB(t.DB) == system {
 				c.addTable(t)
 			}
 		}
@@ -66,8 +66,6 @@ func (pl *planner) checkCounters() *restart.Counters {
 	}
 	return &c.Counters
 }
-
-func ofTiDB(database string) bool { return strings.EqualFold(database, "mysql") }
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
 func (pl *planner) doubtsCountersIn(s plan.Span) bool {
