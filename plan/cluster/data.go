@@ -25,7 +25,7 @@ func (f *Facts) findLayout() {
 	if len(f.in.Tables) > 0 {
 		return
 	}
-	noTables := len(f.tables)+len(f.writtenTables()) == 0
+	noTables := len(f.tables) == 0
 	for _, p := range f.in.Peers {
 		if !p.Live() {
 			continue
@@ -54,23 +54,11 @@ type Data struct {
 	keys   []plan.Span // all ranges, as long as none has a table
 }
 
-// Catalog returns the known tables, with those of which the reports show writes.
+// Catalog returns the known tables.
 func (f *Facts) Catalog() *loss.Catalog {
-	c := loss.NewCatalog(f.in.Tables, slices.Concat(f.tables, f.writtenTables())...)
+	c := loss.NewCatalog(f.in.Tables, slices.Clone(f.tables)...)
 	c.Layout = f.Layout
 	return c
-}
-
-// writtenTables returns the tables that only the writes in the reports show.
-func (f *Facts) writtenTables() (ids []int64) {
-	for _, a := range f.in.Activity {
-		for _, t := range a.Tables {
-			if _, known := slices.BinarySearch(f.tables, t.Table); !known && t.Table != 0 {
-				ids = append(ids, t.Table)
-			}
-		}
-	}
-	return ids
 }
 
 // Data returns an empty collection.
@@ -171,7 +159,7 @@ func (d *Data) names() (out []string) {
 }
 
 // findTables finds the known tables: those that the schema names, those in which a region begins
-// or ends, and those of which a store has counted rows.
+// or ends, those with recent writes, and those of which a store has counted rows.
 func (f *Facts) findTables() {
 	f.tables = slices.Collect(maps.Keys(f.in.Tables))
 	add := func(k raftstate.Key) {
@@ -188,6 +176,13 @@ func (f *Facts) findTables() {
 	}
 	for _, r := range f.pd {
 		add(r.StartKey)
+	}
+	for _, a := range f.in.Activity {
+		for _, t := range a.Tables {
+			if t.Table != 0 {
+				f.tables = append(f.tables, t.Table)
+			}
+		}
 	}
 	for _, rows := range plan.AskHeld.Values(f.in.Answers) {
 		for _, h := range rows.Held {
