@@ -1,9 +1,11 @@
 // Package remote runs this program beside a store on another host, and calls it there.
 //
-//	control host                                  host of the store
-//	Session ── HTTP/2 ── pipes of ssh HOST sh ──  Server, as the owner of the store
+//	control host                       host of the stores
+//	Session ─┬─ pipes of ssh HOST sh ─ relay ─┬─ Server, as the owner of its store
+//	Session ─┘                                └─ Server, as the owner of its store
 //
-// Package ask makes all calls. A session serves one directory. It opens no port and leaves no file.
+// Package ask makes all calls. A session serves one directory, and speaks HTTP/2. The sessions of a
+// host share one login and one copy of the program. They open no port and leave no file.
 // If the link is cut, both ends notice it within 15 seconds, and the far end exits.
 package remote
 

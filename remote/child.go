@@ -11,10 +11,6 @@ import (
 	"time"
 )
 
-// sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time.
-const sshOptions = "-T -x -o ClearAllForwardings=yes -o ConnectTimeout=12 " +
-	"-o ServerAliveInterval=3 -o ServerAliveCountMax=3"
-
 // child is the process whose pipes lead to a shell on the host.
 type child struct {
 	*bufio.Reader
@@ -24,8 +20,8 @@ type child struct {
 	stderr  tail
 }
 
-// startChild runs a shell on the host. The only word for the login shell is sh, so it does not
-// matter which shell that is, or whether rsh uses one.
+// startChild runs a shell through rsh; "": on this machine. The only word for the login shell
+// is sh, so it does not matter which shell that is, or whether rsh uses one.
 func startChild(rsh string) (*child, error) {
 	// Ctrl-C reaches all processes of the terminal. The link must outlive it: the far end still has
 	// to say in which state it leaves the store.

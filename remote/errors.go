@@ -81,6 +81,12 @@ func (a Address) Advice(t advice.Text) advice.Text { return t.MapDirs(a.Locate) 
 // call that fails with it may have been carried out.
 var ErrUnreachable = errors.New("the host is unreachable")
 
+// refusal is ErrUnreachable for a host that answers, but does not run the program.
+type refusal struct{}
+
+func (refusal) Error() string        { return "the login has failed" }
+func (refusal) Is(target error) bool { return target == ErrUnreachable }
+
 // Unreachable tells whether err is an error of the link.
 func Unreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
 

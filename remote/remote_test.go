@@ -53,6 +53,15 @@ func serve(s *remote.Server, pipes io.ReadWriteCloser) {
 		case "wait":
 			<-ctx.Done()
 			return &base.Error{Class: base.ErrPartial, Op: "stopped in order"}
+		case "read":
+			var b []byte
+			b, err = base.ReadFile(base.NewOS(), string(arg))
+			_, _ = out.Write(b)
+		case "write":
+			err = os.WriteFile(string(arg), nil, 0o600)
+		case "exit":
+			fmt.Fprintln(os.Stderr, "out of memory")
+			os.Exit(1)
 		case "uid":
 			fmt.Fprint(out, os.Geteuid())
 		case "end":
@@ -75,12 +84,11 @@ func call(ctx context.Context, s *remote.Session, name, arg string) (string, err
 func server() *remote.Server { return remote.NewServer(context.Background()) }
 
 func TestMain(m *testing.M) {
-	if os.Args[len(os.Args)-1] == remote.FarFlag {
-		pipes, err := remote.Stdio("v1")
+	if remote.Far(os.Args[1:]) {
+		err := remote.ServeStdio("v1", os.Args[1:], func(p io.ReadWriteCloser) { serve(server(), p) })
 		if err != nil {
 			panic(err)
 		}
-		serve(server(), pipes)
 		return
 	}
 	m.Run()
@@ -88,6 +96,10 @@ func TestMain(m *testing.M) {
 
 func open(t *testing.T, arg string, o remote.Options) *remote.Session {
 	t.Helper()
+	if o.Logins == nil {
+		o.Logins = new(remote.Logins)
+	}
+	t.Cleanup(o.Logins.Close)
 	s := remote.NewSession(remote.Parse(arg), o)
 	if err := s.Open(context.Background()); err != nil {
 		t.Fatal(err)
@@ -297,8 +309,12 @@ func TestHostCannotRunProgram(t *testing.T) {
 		"No space left":             with("head", "echo No space left >&2; exit 1"),
 		"/nowhere is not there":     {Rsh: hosts.Rsh, Program: "/nowhere"},
 		"is v1, and this one is v2": {Rsh: hosts.Rsh, Program: self, Version: "v2"},
-		"reach h1:/data: no route":  {Rsh: `sh -c 'echo no route >&2; exit 255'`},
+		"is an older release": {Rsh: tools(t, map[string]string{
+			"old": `echo "error: usage: unknown flag: $1" >&2; exit 16`}), Program: "old"},
+		"remove -t from --rsh":     {Rsh: `sh -c 'printf "tikv-repair: home /\r\n"; cat >&2'`},
+		"reach h1:/data: no route": {Rsh: `sh -c 'echo no route >&2; exit 255'`},
 	} {
+		o.Logins = new(remote.Logins)
 		err := remote.NewSession(remote.Parse("h1:/data"), o).Open(t.Context())
 		if !strings.Contains(fmt.Sprint(err, base.Next(err)), want) || base.Next(err) == "" ||
 			remote.Unreachable(err) != strings.HasPrefix(want, "reach") {

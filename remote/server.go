@@ -104,7 +104,8 @@ func (s *Server) Serve(pipes io.ReadWriteCloser, handle Handler) {
 	})
 	h := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	h.Protocols, h.HTTP2 = protocol()
-	_ = h.Serve(&listener{conn: newConn(pipes)}) // it always fails: the link has ended
+	h.HTTP2.MaxReceiveBufferPerConnection = 4<<20 - 1 // a far end that hangs must not stop others
+	_ = h.Serve(&listener{conn: newConn(pipes)})      // it always fails: the link has ended
 	s.interrupt(ErrUnreachable)
 	ended := make(chan error, 1)
 	go func() { ended <- s.end(0) }()

@@ -30,8 +30,12 @@ type Options struct {
 	SSHFlags func(Address) []string
 	// Program is an installed tikv-repair on the hosts. Without it, this program is copied there.
 	Program string
-	// Prompt is called before and after ssh may ask on the terminal; nil: there is no terminal.
-	Prompt func(on bool)
+	// Folders returns more places with lost files, for base.RetainLostFiles; it may be nil.
+	Folders func(*Session) []string
+	// Logins has the logins that the sessions share.
+	Logins *Logins
+	// Prompt is called before ssh may ask on the terminal, and done after it; nil: there is none.
+	Prompt func() (done func())
 	// Note gets the text that the far end writes to Server.Notes; it may be nil.
 	Note func(s *Session, text string)
 
@@ -47,8 +51,10 @@ type Session struct {
 	Address
 	// Home is the directory in which the login starts.
 	Home string
+	started
 
 	o     Options
+	login atomic.Pointer[Session] // of the host; its progress is that of the copy
 	conn  *conn
 	http  *http.ClientConn
 	calls atomic.Int64
@@ -77,6 +83,11 @@ func (s *Session) Open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return s.attach(ctx, pipes)
+}
+
+// attach starts HTTP/2 on the pipes.
+func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err error) {
 	s.conn = newConn(pipes)
 	t := &http.Transport{DisableCompression: true, MaxResponseHeaderBytes: maxNews,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return s.conn, nil }}
@@ -92,11 +103,11 @@ func (s *Session) Open(ctx context.Context) error {
 // dial starts the far end, and sets Dir and Home.
 func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	if s.o.Link == nil {
-		return s.start(ctx)
+		return s.tunnel(ctx)
 	}
 	pipes, err := s.o.Link(s.Address)
 	if err != nil {
-		return nil, s.unreachable(err.Error())
+		return nil, s.unreachable(err)
 	}
 	return pipes, nil
 }
@@ -131,6 +142,8 @@ func (s *Session) Progress() (sign progress.Sign, ok bool) {
 	}
 	if w := s.work.Load(); w != nil {
 		sign.Work = *w
+	} else if l := s.login.Load(); l != nil {
+		return l.Progress()
 	}
 	return sign, false
 }
@@ -200,7 +213,7 @@ func (s *Session) cut() error {
 		return Malformed(s.String(), *why, ErrUnreachable)
 	}
 	reason := ""
-	if c, ok := s.conn.pipes.(*child); ok {
+	if c, ok := s.conn.pipes.(interface{ lastWords() string }); ok {
 		reason = c.lastWords()
 	}
 	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: s.String(),
@@ -211,15 +224,23 @@ func (s *Session) cut() error {
 // Call sends a request. The reader returns the error of the handler in place of io.EOF, and the
 // caller must close it. The end of ctx cancels the context of the handler, and the response is
 // still awaited: only the handler knows how far it has come.
-func (s *Session) Call(ctx context.Context, name string, request []byte) (_ io.ReadCloser,
-	err error) {
+func (s *Session) Call(ctx context.Context, name string, request []byte) (io.ReadCloser, error) {
+	a, err := s.call(ctx, name, bytes.NewReader(request))
+	if err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// call is Call for a request that may go on while the response arrives.
+func (s *Session) call(ctx context.Context, name string, request io.Reader) (_ *answer, err error) {
 	a := &answer{s: s, name: name}
 	id := strconv.FormatInt(s.calls.Add(1), 10)
 	if s.o.Trace != nil {
 		s.o.Trace(s, name, false)
 	}
 	a.stop = context.AfterFunc(ctx, func() { s.signal(pathCancel, id) })
-	if a.resp, err = s.post(pathCall+name, id, bytes.NewReader(request)); err != nil {
+	if a.resp, err = s.post(pathCall+name, id, request); err != nil {
 		a.stop()
 		return nil, s.cut()
 	}
@@ -233,6 +254,8 @@ type answer struct {
 	resp *http.Response
 	stop func() bool
 	err  error
+
+	closed atomic.Bool
 }
 
 func (a *answer) Read(p []byte) (n int, err error) {
@@ -242,6 +265,8 @@ func (a *answer) Read(p []byte) (n int, err error) {
 	switch n, err = a.resp.Body.Read(p); {
 	case err == io.EOF:
 		a.err = a.outcome()
+	case err != nil && a.closed.Load():
+		a.err = io.ErrClosedPipe
 	case err != nil:
 		a.err = a.s.cut()
 	}
@@ -271,11 +296,9 @@ func (a *answer) outcome() error {
 	return io.EOF
 }
 
-// Close cancels the handler if it still runs.
+// Close cancels the handler if it still runs. It ends a Read that waits.
 func (a *answer) Close() error {
 	a.stop()
-	if a.err == nil {
-		a.err = io.ErrClosedPipe
-	}
+	a.closed.Store(true)
 	return a.resp.Body.Close()
 }

@@ -40,80 +40,59 @@ const maxGreeting = 1 << 20
 // machineKind is OS-ARCH. A host must not be able to name another file than a build.
 var machineKind = regexp.MustCompile(`^(linux|darwin|[a-z]+bsd)-[a-z0-9]+$`)
 
-const unknownKey = "Host key verification failed."
-
-// prompting lets one ssh at a time ask on the terminal.
-var prompting sync.Mutex
-
-// logins bounds the logins under way. By default, the sshd of a jump host drops the eleventh.
-var logins = make(chan struct{}, 8)
-
-// start brings up the far end. All hosts are tried at once, without questions. If a host needs a
-// password or has an unknown key, it then gets the terminal for itself.
-func (s *Session) start(ctx context.Context) (*child, error) {
-	ssh := cmp.Or(s.o.Rsh, "ssh "+sshOptions)
-	if program, _, _ := strings.Cut(ssh, " "); path.Base(program) == "ssh" && s.o.SSHFlags != nil {
-		flags := program
-		for _, word := range s.o.SSHFlags(s.Address) {
-			flags += " " + quote(word)
-		}
-		ssh = flags + ssh[len(program):]
+// launch starts the program with args at the end of rsh, and returns when it serves. An error that
+// is no base.Error has the last words of the shell.
+func (s *Session) launch(ctx context.Context, rsh string, args []string,
+	loggedIn func()) (*child, error) {
+	if ctx.Err() != nil {
+		return nil, base.Interrupted(ctx)
 	}
-	switch {
-	case strings.Contains(s.o.Rsh, "%h"):
-		return s.startWith(ctx, strings.ReplaceAll(ssh, "%h", s.Login()), func() {})
-	case s.o.Rsh != "":
-		return s.startWith(ctx, ssh+" "+s.Login(), func() {})
-	}
-	c, err := s.startWith(ctx, ssh+" -o BatchMode=yes "+s.Login(), func() {})
-	if err == nil || s.o.Prompt == nil || !strings.Contains(err.Error(), "Permission denied (") &&
-		!strings.Contains(err.Error(), unknownKey) {
-		return c, err
-	}
-	prompting.Lock()
-	s.o.Prompt(true)
-	done := sync.OnceFunc(func() { s.o.Prompt(false); prompting.Unlock() })
-	defer done()
-	return s.startWith(ctx, ssh+" "+s.Login(), done)
-}
-
-func (s *Session) startWith(ctx context.Context, rsh string, loggedIn func()) (*child, error) {
-	logins <- struct{}{}
-	leave := sync.OnceFunc(func() { <-logins })
-	defer leave()
 	c, err := startChild(rsh)
 	if err != nil {
-		return nil, s.unreachable(err.Error())
+		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if err = s.greet(c, func() { leave(); loggedIn() }); err == nil {
+	var printed tail
+	if err = s.greet(c, args, &printed, loggedIn); err == nil {
 		return c, nil
 	}
-	said := c.lastWords()
+	said, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
 	case errors.As(err, new(*base.Error)):
 		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, s.unreachable("the host does not answer")
-	case s.Home != "" && c.cmd.ProcessState.ExitCode() != 255: // 255 is an error of ssh itself
+		return nil, errors.New("the host does not answer")
+	case strings.Contains(said, "unknown flag: "+relayFlag):
+		return nil, s.cannotStart(base.ErrUnsupported, s.o.Program+" is an older release, and "+
+			"this one is "+s.o.Version, install)
+	case s.Home != "" && status != 255: // 255 is an error of ssh itself
 		return nil, s.cannotStart(base.ErrIO, cmp.Or(said, "the shell has ended"), install)
+	case status != 255 && printed.String() != "":
+		return nil, errors.New(noShell + ": " + strings.TrimSuffix(printed.String()+"; "+
+			c.stderr.String(), "; "))
 	}
-	return nil, s.unreachable(cmp.Or(said, "the login has ended without running sh"))
+	return nil, errors.New(cmp.Or(said, noShell))
 }
 
-// greet talks to start.sh until the far end runs.
-func (s *Session) greet(c *child, loggedIn func()) error {
+// greet talks to start.sh until the program runs. printed gets the lines of others.
+func (s *Session) greet(c *child, args []string, printed io.Writer, loggedIn func()) error {
 	own, err := ownBuild()
 	if err != nil && s.o.Program == "" {
 		return err
 	}
-	dir := strings.TrimPrefix(s.Dir+"/", "~/")
+	stage, words := "store", ""
+	if args[0] == relayFlag {
+		stage = "login"
+	}
+	for _, arg := range args {
+		words += " " + quote(arg)
+	}
 	// The braces make sh read the whole script before it runs any of it. If the child has ended
 	// already, the read below fails, too.
-	_, _ = fmt.Fprintf(c, "{ again= dir=%s program=%s kib=%d start=%s; eval \"$start\"; exit; }\n",
-		quote(path.Clean(dir)), quote(s.o.Program), own.size*5/4>>10,
+	_, _ = fmt.Fprintf(c, "{ set --%s; stage=%s program=%s kib=%d start=%s; eval \"$start\"; "+
+		"exit; }\n", words, stage, quote(s.o.Program), own.size*5/4>>10,
 		quote(scriptComment.ReplaceAllString(startScript, "")))
 	var sent build
 	if s.o.Prompt == nil { // otherwise someone may be typing a password
@@ -127,12 +106,21 @@ func (s *Session) greet(c *child, loggedIn func()) error {
 		left, err = left-len(raw), nil
 		line, ours := strings.CutPrefix(strings.TrimSuffix(string(raw), "\n"), marker)
 		if !ours {
+			_, _ = printed.Write(raw) // it is kept in memory
 			continue
+		}
+		if strings.HasSuffix(line, "\r") {
+			return s.cannotStart(base.ErrIO, "the login has a terminal, which changes bytes",
+				advice.Words("remove -t from --rsh"))
 		}
 		switch word, rest, _ := strings.Cut(line, " "); word {
 		case "home":
 			loggedIn()
 			s.Home = rest
+		case "nosudo":
+			s.NoSudo = cmp.Or(rest, "sudo fails")
+		case "id":
+			s.DirID = rest
 		case "send":
 			if sent, err = s.buildFor(rest); err == nil {
 				_, err = fmt.Fprintf(c, "%d %s\n", sent.size, sent.hash)
@@ -151,7 +139,6 @@ func (s *Session) greet(c *child, loggedIn func()) error {
 				return s.cannotStart(base.ErrUnsupported, fmt.Sprintf("the program there is %s, "+
 					"and this one is %s", rest, s.o.Version), install)
 			}
-			s.Dir = s.Abs(dir)
 			return errors.Join(c.out.SetReadDeadline(time.Time{}),
 				c.in.SetWriteDeadline(time.Time{}))
 		}
@@ -169,7 +156,7 @@ func (s *Session) Abs(name string) string {
 	if path.IsAbs(name) {
 		return path.Clean(name)
 	}
-	return path.Join(s.Home, strings.TrimPrefix(name, "~/"))
+	return path.Join(s.Home, strings.TrimPrefix(name+"/", "~/"))
 }
 
 // build is a file with this program.
@@ -184,6 +171,10 @@ var ownBuild = sync.OnceValues(func() (build, error) {
 		return build{}, base.IO("find", "this program", err)
 	}
 	st, err := base.NewOS().Stat(name)
+	if errors.Is(err, os.ErrNotExist) { // a relay has no file name
+		name = "/proc/self/exe"
+		st, err = base.NewOS().Stat(name)
+	}
 	if err != nil {
 		return build{}, base.IO("stat", name, err)
 	}
@@ -253,17 +244,4 @@ func (s *Session) upload(c *child, b build) error {
 func (s *Session) cannotStart(class error, reason string, next advice.Text) error {
 	return &base.Error{Class: class, Op: "start tikv-repair on", Path: s.Login(), Reason: reason,
 		Advice: next}
-}
-
-func (s *Session) unreachable(reason string) error {
-	next := advice.Say("make ssh %s work, and run the same command again", s.Login())
-	switch {
-	case s.o.Rsh != "":
-		next = advice.Say("make the command of --rsh work, and run the same command again")
-	case strings.HasSuffix(reason, unknownKey) && !strings.Contains(reason, "changed"):
-		next = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new hosts: "+
-			"`--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
-	}
-	return &base.Error{Class: base.ErrIO, Op: "reach", Path: s.String(), Reason: reason,
-		Err: ErrUnreachable, Advice: next}
 }

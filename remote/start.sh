@@ -1,13 +1,15 @@
-# Starts the far end. The control host puts these variables in front:
-#   dir      the store's directory
+# Starts this program with the arguments "$@". greet puts these variables in front:
+#   stage    login: start the relay; store: start a far end; owner: the same, after sudo
 #   program  the path of an installed tikv-repair, or nothing
 #   kib      the room that a copy of the program needs
 #   start    this script
-# Lines for the control host start with "tikv-repair:". It ignores all others.
+# Lines for greet start with "tikv-repair:". It ignores all others.
 say() { printf '\ntikv-repair: %s\n' "$*"; }
 
-if [ -z "$again" ]; then
-  say home "$PWD"
+case $program in "~/"*) program=$HOME/${program#??} ;; esac
+[ "$stage" != login ] || say home "$PWD"
+if [ "$stage" = store ]; then
+  dir=$2
   # The mount point may belong to root. The files of TiKV and PD name the owner.
   owner() { "$@" stat -L -c %u:%g -- "$dir/db" "$dir/member" "$dir" 2> /dev/null | head -n 1; }
   me=$(id -u)
@@ -15,15 +17,24 @@ if [ -z "$again" ]; then
   [ -n "$TIKV_REPAIR_OWNER" ] || TIKV_REPAIR_OWNER=$(owner sudo -n)
   export TIKV_REPAIR_OWNER
   uid=${TIKV_REPAIR_OWNER%:*}
-  if [ "$me" != 0 ] && [ "${uid:-$me}" != "$me" ] &&
-    sudo -n -u "#$uid" sh -c : < /dev/null 2> /dev/null; then
-    cd / && exec sudo -n -H -u "#$uid" sh -c "again=1 program=\$1 kib=\$2; $start" sh "$program" "$kib"
+  # If a directory above the store is closed, and sudo has failed, the owner is unknown.
+  [ -n "$uid" ] || case $(LC_ALL=C stat -- "$dir" 2>&1) in
+    *"Permission denied") why=$(sudo -n sh -c : < /dev/null 2>&1) || say nosudo "$why" ;;
+  esac
+  if [ "$me" != 0 ] && [ "${uid:-$me}" != "$me" ]; then
+    if why=$(sudo -n -u "#$uid" sh -c : < /dev/null 2>&1); then
+      cd / && exec sudo -n -H -u "#$uid" sh -c "stage=owner program=\$1 kib=\$2; shift 2; $start" \
+        sh "$program" "$kib" "$@"
+    fi
+    say nosudo "$why"
   fi
+  # The relay has left its copy open. Only sudo closes it.
+  [ -n "$program" ] || exec /proc/self/fd/9 "$@"
 fi
 
 if [ -n "$program" ]; then
   command -v "$program" > /dev/null || { say missing; exit; }
-  exec "$program" --far-end
+  exec "$program" "$@"
 fi
 
 why= x=XX
@@ -43,7 +54,7 @@ for d in ${TMPDIR:+"$TMPDIR"} /tmp /var/tmp "$HOME" /dev/shm; do
     exec 8>&-
     got=$(sha256sum <&9) || exit
     [ "${got%% *}" = "$hash" ] || { say damaged; exit; }
-    exec /proc/self/fd/9 --far-end
+    exec /proc/self/fd/9 "$@"
   else
     why="$why, $d is mounted noexec"
   fi

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,11 +14,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// FarFlag, as the only argument, makes the program the far end of a session.
-const FarFlag = "--far-end"
+// The first argument of the program on a host. farFlag has the directory and the folders of
+// Options.Folders after it.
+const relayFlag, farFlag = "--far-relay", "--far-end"
 
-// Stdio prepares this process to be a far end, and returns the pipes to the control host.
-func Stdio(version string) (io.ReadWriteCloser, error) {
+// Far tells whether the arguments of the program are for ServeStdio.
+func Far(args []string) bool {
+	return len(args) == 1 && args[0] == relayFlag || len(args) > 1 && args[0] == farFlag
+}
+
+// ServeStdio makes this process the relay of a host, or a far end that calls serve with the pipes
+// to the control host. It returns when the link has ended.
+func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) error {
 	// The end of the input says that the link is gone. The calls then end in order.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	// The copy has no file name, so ps would show a number.
@@ -25,11 +33,21 @@ func Stdio(version string) (io.ReadWriteCloser, error) {
 		_, _ = f.Write([]byte("tikv-repair"))
 		f.Close()
 	}
-	if err := becomeOwner(); err != nil {
-		return nil, fmt.Errorf("cannot become the owner of the store: %w", err)
+	id := ""
+	if args[0] == relayFlag {
+		serve = func(pipes io.ReadWriteCloser) {
+			NewServer(context.Background()).Serve(pipes, relay)
+		}
+	} else if err := becomeOwner(args[1], args[2:]); err != nil {
+		return fmt.Errorf("cannot become the owner of the store: %w", err)
+	} else {
+		id = base.DirID(base.NewOS(), args[1])
 	}
-	_, err := fmt.Printf("\n%sversion %s\n", marker, version)
-	return stdio{os.Stdin, os.Stdout}, err
+	_, err := fmt.Printf("\n%sid %s\n%[1]sversion %[3]s\n", marker, id, version)
+	if err == nil {
+		serve(stdio{os.Stdin, os.Stdout})
+	}
+	return err
 }
 
 type stdio struct {
@@ -40,13 +58,15 @@ type stdio struct {
 // Close leaves the files to the end of the process: closing one would wait for a blocked read.
 func (stdio) Close() error { return nil }
 
-// becomeOwner gives up root for the owner that start.sh has found.
-func becomeOwner() error {
+// becomeOwner gives up root for the owner that start.sh has found. Only the files in which
+// lost ones are looked for stay open.
+func becomeOwner(dir string, folders []string) error {
 	var uid, gid int
 	_, err := fmt.Sscanf(os.Getenv("TIKV_REPAIR_OWNER"), "%d:%d", &uid, &gid)
 	if err != nil || os.Geteuid() != 0 || uid == 0 {
 		return nil
 	}
+	base.RetainLostFiles(dir, folders)
 	groups := []int{gid}
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil { // a container may not know the user
 		ids, _ := u.GroupIds()

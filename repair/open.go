@@ -91,10 +91,14 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 	if err != nil {
 		return nil, err
 	}
+	told := map[string]bool{}
 	for _, s := range d.stores {
 		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)
 		for _, warning := range s.Warnings {
-			d.o.Say("%s", warning)
+			if !told[warning] {
+				d.o.Say("%s", warning)
+			}
+			told[warning] = true
 		}
 		for _, note := range s.Notes {
 			d.o.Step("%s", note)

@@ -86,10 +86,13 @@ func (s *Store) tellClosed() {
 		return
 	}
 	for _, path := range s.Found.Closed {
-		s.Layout.Warnings = append(s.Layout.Warnings, path+" cannot be read, and may have missing "+
-			"files of "+s.Layout.Dir+": if it belongs to root, run the command as root")
+		s.Layout.Warnings = append(s.Layout.Warnings, path+ClosedWarning)
 	}
 }
+
+// ClosedWarning follows the path of such a place. It names no store, so that it is printed once.
+const ClosedWarning = " cannot be read, and may have missing files: if it belongs to root, run " +
+	"the command as root, or log in as root@HOST"
 
 // misfits implements found.Options.Misfits.
 func (s *Store) misfits(fs base.FS) (n int, err error) {

@@ -1,10 +1,14 @@
 package console
 
 import (
+	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
@@ -46,13 +50,41 @@ func (f typedFlag) on(s *remote.Session) []string {
 	return []string{"--" + f.Name + "=" + f.value}
 }
 
-// checkFlagHosts refuses a path on a host that has none of the command's directories.
-func (a *App) checkFlagHosts(args []string) error {
-	if f := a.cmd.Flag("tiup"); f != nil && f.Changed {
-		return nil
+// folders returns the folders of --look-in on the host of s.
+func (h *Hosts) folders(s *remote.Session) (paths []string) {
+	for _, f := range h.typed {
+		if on := f.on(s); f.Name == "look-in" && f.value != "" && on != nil {
+			paths = append(paths, strings.TrimPrefix(on[0], "--look-in="))
+		}
 	}
+	return paths
+}
+
+// descriptor matches the names of a process for its own open files.
+var descriptor = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
+
+// checkFlagHosts refuses a path on a host that has none of the command's directories, and a pipe of
+// this machine as a file of a host.
+func (a *App) checkFlagHosts(args []string) error {
+	tiup := a.cmd.Flag("tiup") != nil && a.cmd.Flag("tiup").Changed
+	places := slices.Clone(args)
 	for _, f := range a.Hosts.typed {
-		if !f.besideStore() {
+		if _, ok := f.Value.(*Places); ok && f.Name != "pd" {
+			places = append(places, f.value)
+		}
+	}
+	far := tiup || slices.ContainsFunc(places, func(arg string) bool {
+		place, _ := Place(arg) // the command reports the error
+		return remote.Parse(place).Remote()
+	})
+	for _, f := range a.Hosts.typed {
+		if f.besideStore() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
+			return &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+
+					"so it cannot be a pipe of this machine", f.Name, f.value),
+				Advice: advice.Words("name a file on that host")}
+		}
+		if !f.besideStore() || tiup {
 			continue
 		}
 		place, err := Place(f.value)

@@ -70,6 +70,7 @@ type Hosts struct {
 	notes  io.Writer
 	far    *error
 
+	logins  remote.Logins
 	mu      sync.Mutex
 	links   []*link
 	repeats map[string]int // see Repeat
@@ -100,9 +101,14 @@ func (a *App) remoteOptions() remote.Options {
 	o.Rsh = flag("rsh", "TIKV_REPAIR_RSH")
 	o.Program = flag("remote-path", "TIKV_REPAIR_REMOTE_PATH")
 	if a.Answers {
-		o.Prompt = func(on bool) { a.screen.ask(on); a.screen.clear() }
+		o.Prompt = func() func() {
+			a.screen.ask(true)
+			a.screen.clear()
+			restore := keepTerminal(a.Stdin) // an ssh that is killed leaves the echo off
+			return func() { restore(); a.screen.ask(false) }
+		}
 	}
-	o.Note = a.printNotes
+	o.Note, o.Folders, o.Logins = a.printNotes, a.Hosts.folders, &a.Hosts.logins
 	return o
 }
 
@@ -155,6 +161,7 @@ func (a *App) TryReach(args []string) []Store {
 	}
 	h.mu.Unlock()
 	wg.Wait()
+	a.refuseAliases(args, links)
 	stores := make([]Store, len(args))
 	for i, l := range links {
 		if stores[i] = (Store{Name: args[i], Dir: args[i]}); l != nil {
@@ -165,10 +172,39 @@ func (a *App) TryReach(args []string) []Store {
 	return stores
 }
 
+// refuseAliases fails each link that leads to the directory of another argument.
+func (a *App) refuseAliases(args []string, links []*link) {
+	if !slices.ContainsFunc(links, func(l *link) bool { return l != nil && l.DirID != "" }) {
+		return
+	}
+	names := map[string]string{}
+	for i, l := range links {
+		if l == nil {
+			names[base.DirID(a.bare, args[i])] = args[i]
+		}
+	}
+	for _, l := range links {
+		if l == nil || l.err != nil || l.DirID == "" {
+			continue
+		}
+		if first := cmp.Or(names[l.DirID], l.String()); first == l.String() {
+			names[l.DirID] = first
+		} else {
+			l.err = &base.Error{Class: base.ErrUsage, Op: "usage",
+				Reason: fmt.Sprintf("%s and %s are two names of one directory", first, l),
+				Advice: advice.Words("give only one of them")}
+		}
+	}
+}
+
 // beginFar starts a far end.
 func (a *App) beginFar(s *remote.Session, stores int) error {
 	if err := s.Open(a.ctx); err != nil {
 		return err
+	}
+	if s.NoSudo != "" {
+		a.Warn("%s belongs to another user (%s): if its files cannot be opened, log in as their "+
+			"owner or as root, or allow sudo without a password", s, s.NoSudo)
 	}
 	return askBegin.Do(a.ctx, ask.Remote(s), a.beginning(s, stores))
 }
@@ -216,6 +252,7 @@ func (a *App) endSessions(err error) error {
 		})
 	}
 	wg.Wait()
+	a.Hosts.logins.Close()
 	for i, s := range a.Hosts.links {
 		t := s.Traffic()
 		a.Log.Info("session ended", "store", s.String(), "calls", fmt.Sprint(t.Calls),

@@ -44,14 +44,13 @@ func Main(version string, add func(*App)) (status int) {
 			status = reportBug(e.Stderr, version, r, debug.Stack())
 		}
 	}()
-	if len(os.Args) == 2 && os.Args[1] == remote.FarFlag {
-		pipes, err := remote.Stdio(version)
+	if remote.Far(os.Args[1:]) {
+		err := remote.ServeStdio(version, os.Args[1:],
+			func(pipes io.ReadWriteCloser) { ServeFar(ctx, e, add, pipes) })
 		if err != nil {
 			New(e).PrintError(err)
-			return ExitStatus(err)
 		}
-		ServeFar(ctx, e, add, pipes)
-		return exitOK
+		return ExitStatus(err)
 	}
 	a := New(e)
 	add(a)
@@ -63,6 +62,16 @@ func limitThreads(n int) {
 	if n < runtime.GOMAXPROCS(0) {
 		runtime.GOMAXPROCS(n)
 	}
+}
+
+// keepTerminal returns a function that gives the terminal behind in its present settings again.
+func keepTerminal(in io.Reader) (restore func()) {
+	if f, ok := in.(*os.File); ok {
+		if state, err := term.GetState(int(f.Fd())); err == nil {
+			return func() { _ = term.Restore(int(f.Fd()), state) } // the terminal may be gone
+		}
+	}
+	return func() {}
 }
 
 // columns returns the width of the terminal behind f, or 0.

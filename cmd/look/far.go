@@ -86,6 +86,7 @@ type farStores struct{ a *App }
 func (f farStores) Local(dir string) *ask.Local { return f.a.local(dir) }
 
 func (f farStores) AddFlags(set *pflag.FlagSet) {
+	f.a.Keys.Far = true
 	f.a.readFlags(set)
 	f.a.LookInFlag(set)
 }

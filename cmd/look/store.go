@@ -3,6 +3,7 @@ package look
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -164,6 +165,8 @@ func (a *App) TellOpened(s *scan.Store) {
 	for _, w := range s.Layout.Warnings {
 		if w == s.Layout.MovedWarning() {
 			a.Repeat("moved", 1, true, w)
+		} else if strings.HasSuffix(w, scan.ClosedWarning) {
+			a.Repeat(w, 1, true, w)
 		} else {
 			a.Warn("%s", w)
 		}

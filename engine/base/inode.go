@@ -1,6 +1,7 @@
 package base
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -22,6 +23,20 @@ func Links(st os.FileInfo) uint64 {
 		return 1
 	}
 	return uint64(s.Nlink)
+}
+
+// DirID names a directory among those of all running machines. It is "" if that is not possible.
+func DirID(fs FS, dir string) string {
+	st, err := fs.Stat(dir)
+	if err != nil {
+		return ""
+	}
+	number, ok := inode(st)
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil || !ok {
+		return ""
+	}
+	return fmt.Sprintf("%.36s %v %d", boot, st.DeviceID(), number)
 }
 
 // SameDir tells whether two paths name the same directory. It follows symbolic links.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -38,6 +39,9 @@ func bare(err error) error {
 func (o osFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	open := func() (vfs.File, error) {
 		f, err := o.FS.Open(name, opts...)
+		if e := retainedAfter(err, name); e.file != nil {
+			return e.open(), nil
+		}
 		return f, bare(err)
 	}
 	if immutable(name) {
@@ -53,11 +57,17 @@ func (o osFS) OpenDir(name string) (vfs.File, error) {
 
 func (o osFS) Stat(name string) (vfs.FileInfo, error) {
 	st, err := o.FS.Stat(name)
+	if e := retainedAfter(err, name); e.info != nil {
+		return e.info, nil
+	}
 	return st, bare(err)
 }
 
 func (o osFS) List(dir string) ([]string, error) {
 	names, err := o.FS.List(dir)
+	if e := retainedAfter(err, dir); e.info != nil && e.info.IsDir() {
+		return slices.Clone(e.names), nil
+	}
 	return names, bare(err)
 }
 

@@ -5,11 +5,13 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -25,6 +27,7 @@ type Keys struct {
 	Files   []string
 	Command string // prints a key
 	Config  string // configuration file of TiKV, instead of last_tikv.toml
+	Far     bool   // the operator has named the files on another host
 }
 
 // Decrypt returns a file system in which encrypted stores look like others.
@@ -39,6 +42,11 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	}
 	for _, name := range k.Files {
 		key, err := readKey(fs, name)
+		if k.Far && errors.Is(err, os.ErrNotExist) {
+			err = &base.Error{Class: base.ErrIO, Op: "read master key", Path: name,
+				Reason: "this path is looked for on the host of the store", Err: syscall.ENOENT,
+				Advice: advice.Words("name a file on that host, or use --master-key-command")}
+		}
 		if err != nil {
 			return nil, err
 		}

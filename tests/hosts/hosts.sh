@@ -9,11 +9,12 @@
 #
 # hI has the address 10.0.1.I, and the user tidb (uid 2379), who may use sudo without a password.
 # It sees DIR/hI/srv as /srv, and nothing else of DIR: put its stores there. Its /etc, /home, /run,
-# /tmp and /var/tmp are its own. DIR/key opens all hosts.
+# /tmp and /var/tmp are its own. DIR/key opens all hosts, for all users. Only the user pw, if you add
+# it, has to give a password instead.
 # Needs root, iproute2, util-linux, openssh-server, openssh-client, sudo and nftables.
 set -euo pipefail
 
-usage() { sed -n '2,13s/^# \?//p' "$0" >&2; exit 2; }
+usage() { sed -n '2,14s/^# \?//p' "$0" >&2; exit 2; }
 (($# >= 2)) || usage
 self=$(realpath "$0") dir=$(realpath -m "$2")
 
@@ -50,12 +51,15 @@ boot() {
     echo 'tidb:*:20000::::::' >> /etc/shadow
     echo 'tidb:x:2379:' >> /etc/group
     echo 'tidb ALL=(ALL) NOPASSWD:ALL' > /etc/sudoers.d/tidb
-    install -d -o 2379 -g 2379 srv home/tidb home/tidb/.ssh
+    install -d -o 2379 -g 2379 srv home/tidb
     install -d -m 1777 tmp var/tmp
-    install -o 2379 -m 600 ../key.pub home/tidb/.ssh/authorized_keys
+    sed -i 's|^root:.*|root:x:0:0::/run:/bin/sh|' /etc/passwd
+    sed -i 's|^root:[^:]*|root:*|' /etc/shadow
+    install -m 644 ../key.pub /run/keys
     install -m 600 ../hostkey /run/hostkey
-    printf '%s\n' 'HostKey /run/hostkey' 'PasswordAuthentication no' 'AllowUsers tidb' \
-      'Subsystem sftp internal-sftp' > /etc/ssh/sshd_config
+    printf '%s\n' 'HostKey /run/hostkey' 'PasswordAuthentication no' 'AuthorizedKeysFile /run/keys' \
+      'Subsystem sftp internal-sftp' 'Match User pw' 'PasswordAuthentication yes' \
+      'PubkeyAuthentication no' > /etc/ssh/sshd_config
     mount -t tmpfs hidden "$dir"
     for d in srv home var/tmp tmp; do mount --no-canonicalize --bind "$d" "/$d"; done
     "$(command -v sshd)" -E /run/sshd.log

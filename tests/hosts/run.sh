@@ -8,6 +8,7 @@ hosts=$PWD/tests/hosts/hosts.sh
 work=$(mktemp -d)
 trap '"$hosts" down "$work"; rm -rf "$work"' EXIT
 "$unpack" -pd multi5-lost3 "$work/fixture"
+"$unpack" bank-lost2-catching-up-1 "$work/fixture/bank"
 "$hosts" up "$work" 4
 cd "$work"
 export TIUP_HOME=$work/tiup
@@ -75,16 +76,78 @@ for d in /tmp /var/tmp /home; do on h1 mount -o remount,bind,exec $d; done
 run 8 region --rsh 'ssh -o GlobalKnownHostsFile=/dev/null' h1:/srv/kv
 says 'Host key verification failed'
 
+begin 'logins that fail; options of ssh'
+on h1 useradd -M -s /usr/sbin/nologin -p '*' closed
+run 8 region closed@h1:/srv/kv
+says 'This account is currently not available'
+run 8 region unknown@h1:/srv/kv
+says 'the host refuses the key'
+run 8 region --rsh 'ssh -o RemoteCommand=true' h1:/srv/kv
+says 'ssh_config has a RemoteCommand'
+ln -s "/srv/${program##*/}" h1/home/tidb/tr
+run 8 region --rsh 'ssh -tt' --remote-path '~/tr' h1:/srv/kv
+says 'the login has a terminal'
+run 0 region --remote-path '~/tr' h1:/srv/kv
+run 16 check --quick --remote-path '~/tr' h1:/srv/kv 10.0.1.1:/srv/kv
+says 'two names of one directory'
+on h2 useradd -M -p '*' guest
+run 8 region guest@h2:/srv/kv
+says 'sudo: a password is required'
+run 16 check --master-key-file /dev/stdin h1:/srv/kv
+says 'looked for on the host'
+
+begin 'one password and one copy for two directories; Ctrl-C at the prompt'
+for h in h2 h3; do
+  on $h useradd -M -o -u 2379 pw
+  echo pw:secret | on $h chpasswd -c SHA512
+done
+put store4 h3/srv/kv
+echo 'UserKnownHostsFile /dev/null' > config
+echo 'GlobalKnownHostsFile /etc/ssh/ssh_known_hosts' >> config
+mkfifo answer
+# typing ARGS runs the program on a terminal, whose keyboard is descriptor 3.
+typing() {
+  : > out
+  on ctl script -qefc "trap : INT; $program --progress=none --rsh 'ssh -F $work/config' $1; \
+    echo status \$?; stty -a" /dev/null < answer &> out &
+  exec 3> answer
+}
+shown() { for _ in {1..300}; do (($(grep -c "$1" out) >= ${2:-1})) && return || sleep 0.1; done; fail "no $1"; }
+typing 'status pw@h3:/srv/kv pw@h3:/srv/pd'
+shown password:
+echo secret >&3
+shown 'status 0'
+wait $!
+(($(grep -c password: out) == 1)) || fail 'more than one prompt'
+typing 'status pw@h2:/srv/kv pw@h3:/srv/kv'
+shown password:
+printf '\3' >&3
+wait $!
+exec 3>&-
+says 'status 130'
+says ' echo '
+
+begin 'files that only root can read'
+put bank/store0 h3/srv/kv
+mkdir -m 700 h3/srv/lost+found h3/srv/saved
+mv h3/srv/kv/db/000032.sst 'h3/srv/lost+found/#1234'
+run 2 recover --failed-stores 1,2 --dry-run h3:/srv/kv
+says 'log in as root@HOST'
+run 0 recover --failed-stores 1,2 --dry-run root@h3:/srv/kv
+says '#1234'
+mv 'h3/srv/lost+found/#1234' h3/srv/saved/
+run 0 recover --failed-stores 1,2 --to-ts consistent --yes --look-in /srv/saved root@h3:/srv/kv
+[[ -z $(find h3/srv/kv ! -uid 2379) ]] || fail 'files of another owner'
+nothing_left h1 h2 h3
+
 begin 'a cable is cut while the store is locked'
 put store0 h4/srv/kv
-mkfifo answer
 on ctl script -qefc "$program --progress=none clean h4:/srv/kv; $program --progress=none tombstone \
   --regions 6 --force=last-replica,multi-store h4:/srv/kv" /dev/null < answer &> out &
 exec 3> answer
-asked() { for _ in {1..300}; do (($(grep -c 'Type yes' out) >= $1)) && return || sleep 0.1; done; fail 'no question'; }
-asked 1
+shown 'Type yes'
 echo yes >&3
-asked 2
+shown 'Type yes' 2
 ! flock -n h4/srv/kv/LOCK true || fail 'the store is not locked'
 "$hosts" drop "$work" h4
 cut=$SECONDS status=0
@@ -94,7 +157,7 @@ exec 3>&-
 # The link is cut before the fence, so nothing was written.
 ((status == 8 && SECONDS - cut <= 15)) || fail "status $status after $((SECONDS - cut)) s"
 flock -w $((cut + 16 - SECONDS)) h4/srv/kv/LOCK true || fail 'the far end keeps the lock'
-sleep 0.3
+while runs h4 && ((SECONDS - cut <= 16)); do sleep 0.1; done
 nothing_left h4
 on h4 ip addr flush dev eth0 # from now on, ssh gives up at once
 on ctl ip route add unreachable 10.0.1.4
@@ -144,6 +207,11 @@ same_rows $first h1/srv/kv
 run 0 undo --tiup prod --yes
 diff -r --exclude=tikv-repair --exclude=LOCK fixture/store0 $first > out || fail 'undo'
 [[ -e $pd/region-meta ]] || fail 'undo has left out PD'
+
+begin 'tiup: six other keys in the agent'
+for i in {1..6}; do ssh-keygen -q -t ed25519 -N '' -f other$i; done
+on ctl ssh-agent sh -c "ssh-add -q $work/other? && $program status --tiup prod --without h4" &> out ||
+  fail 'no login'
 
 begin 'tiup: all of PD is lost'
 fresh

@@ -1,0 +1,111 @@
+package base
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// retained has the files and directories that root has opened for this process, by their paths.
+// The file system of NewOS reads them if the process lacks the permission itself.
+var retained = map[string]retainedEntry{}
+
+type retainedEntry struct {
+	info  vfs.FileInfo
+	file  vfs.File // nil for a directory
+	names []string
+}
+
+// RetainLostFiles opens the places that may have missing files of the store in dir, for reading.
+// They are the folders, and each lost+found of root in dir, one level below it, and above it on the
+// same file system. Root calls it before it becomes another user, and before any other file access.
+//
+// The owner of the store must not choose the files, so it follows no symbolic link in these places.
+// A place that it cannot open stays closed: the search reports it.
+func RetainLostFiles(dir string, folders []string) {
+	places := []string{dir}
+	names, _ := vfs.Default.List(dir)
+	for _, n := range names {
+		places = append(places, filepath.Join(dir, n))
+	}
+	own, err := vfs.Default.Stat(dir)
+	for up := dir; err == nil && up != filepath.Dir(up); {
+		up = filepath.Dir(up)
+		if st, err := vfs.Default.Stat(up); err != nil || st.DeviceID() != own.DeviceID() {
+			break
+		}
+		places = append(places, up)
+	}
+	const asDir = syscall.O_RDONLY | syscall.O_DIRECTORY
+	for _, place := range places {
+		path := filepath.Join(place, "lost+found")
+		if f, err := os.OpenFile(path, asDir|syscall.O_NOFOLLOW, 0); err == nil {
+			if st, err := f.Stat(); err == nil && st.Sys().(*syscall.Stat_t).Uid == 0 {
+				retain(path, descriptorPath(f))
+			}
+			f.Close()
+		}
+	}
+	for _, path := range folders {
+		if f, err := os.OpenFile(path, asDir, 0); err == nil {
+			retain(filepath.Clean(path), descriptorPath(f))
+			f.Close()
+		}
+	}
+}
+
+// onlyPath is O_PATH of Linux: the file is not opened, so a device or a pipe has no effect.
+const onlyPath = 0x200000
+
+// descriptorPath leads to an open file, even if someone replaces a part of its path.
+func descriptorPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.Fd()) }
+
+// retain keeps the regular file or the directory tree at opened, which is a descriptorPath.
+func retain(path, opened string) {
+	info, err := vfs.Default.Stat(opened)
+	e := retainedEntry{info: info}
+	switch {
+	case err != nil || retained[path].info != nil:
+		return
+	case info.IsDir():
+		e.names, err = vfs.Default.List(opened)
+	case info.Mode().IsRegular() && len(retained) < min(processDescriptors().limit/2, 1<<14):
+		e.file, err = vfs.Default.Open(opened)
+	}
+	if err != nil {
+		return
+	}
+	retained[path] = e
+	for _, n := range e.names {
+		if f, err := os.OpenFile(opened+"/"+n, onlyPath|syscall.O_NOFOLLOW, 0); err == nil {
+			retain(filepath.Join(path, n), descriptorPath(f))
+			f.Close()
+		}
+	}
+}
+
+// retainedAfter returns the entry of a path if err says that the permission is missing.
+func retainedAfter(err error, path string) (e retainedEntry) {
+	if errors.Is(err, os.ErrPermission) {
+		e = retained[filepath.Clean(path)]
+	}
+	return e
+}
+
+// retainedFile is one reader of a retained file. It has its own offset.
+type retainedFile struct {
+	vfs.File
+	rest io.Reader
+}
+
+func (e retainedEntry) open() vfs.File {
+	return retainedFile{e.file, io.NewSectionReader(e.file, 0, e.info.Size())}
+}
+
+func (f retainedFile) Read(p []byte) (int, error) { return f.rest.Read(p) }
+func (retainedFile) Close() error                 { return nil }

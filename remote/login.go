@@ -1,0 +1,168 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"path"
+	"strings"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// Logins has one login for each host and user. The zero value has none yet.
+type Logins struct {
+	all sync.Map // *login by the arguments of ssh
+}
+
+// login is the session with the relay of a host, or the error of its start.
+type login struct {
+	*Session
+	once sync.Once
+	err  error
+}
+
+// Close ends all logins. Call it after the end of their sessions.
+func (ls *Logins) Close() {
+	var wg sync.WaitGroup
+	for _, l := range ls.all.Range {
+		wg.Go(l.(*login).Close)
+	}
+	wg.Wait()
+}
+
+// logIn returns the login of the host. If it has failed once, it is not tried again.
+func (s *Session) logIn(ctx context.Context) (*Session, error) {
+	var flags []string
+	if s.o.SSHFlags != nil {
+		flags = s.o.SSHFlags(s.Address)
+	}
+	o := s.o
+	o.Note, o.Trace = nil, nil
+	known, _ := s.o.Logins.all.LoadOrStore(strings.Join(append(flags, s.Login()), "\n"),
+		&login{Session: NewSession(Address{User: s.User, Host: s.Host}, o)})
+	l := known.(*login)
+	l.once.Do(func() {
+		s.login.Store(l.Session)
+		defer s.login.Store(nil)
+		var c *child
+		if c, l.err = l.startRelay(ctx, flags); l.err == nil {
+			// An interruption is for the far ends. The relay must carry their answers.
+			l.err = l.attach(context.WithoutCancel(ctx), c)
+		}
+	})
+	if l.err != nil && !errors.As(l.err, new(*base.Error)) {
+		return nil, s.unreachable(l.err)
+	}
+	return l.Session, l.err
+}
+
+// sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time.
+var sshOptions = []string{"ClearAllForwardings=yes", "ConnectTimeout=12", "ServerAliveInterval=3",
+	"ServerAliveCountMax=3"}
+
+// What OpenSSH says, and the reason for a login that ends although ssh has no error.
+const (
+	unknownKey    = "Host key verification failed."
+	denied        = "Permission denied ("
+	tooManyKeys   = "Too many authentication failures"
+	remoteCommand = "Cannot execute command-line and remote command"
+	noShell       = "the login has ended without running sh"
+)
+
+// rsh returns the command that reaches the host. If its program is ssh, it gets the flags, and the
+// options that Options.Rsh does not set. They come first: Rsh may end with words for the host.
+func (s *Session) rsh(flags, options []string) (command string, ssh bool) {
+	command = strings.TrimSpace(s.o.Rsh)
+	if command == "" {
+		command = "ssh"
+	}
+	program, rest, _ := strings.Cut(command, " ")
+	if ssh = path.Base(program) == "ssh"; ssh {
+		program += " -T -x"
+		for _, word := range flags {
+			program += " " + quote(word)
+		}
+		for _, o := range append(options, sshOptions...) {
+			if name, _, _ := strings.Cut(strings.ToLower(o), "="); !strings.Contains(
+				strings.ToLower(rest), name) {
+				program += " -o " + o
+			}
+		}
+	}
+	if !strings.Contains(command, "%h") {
+		rest += " %h"
+	}
+	return strings.ReplaceAll(program+" "+rest, "%h", s.Login()), ssh
+}
+
+// prompting lets one ssh at a time ask on the terminal.
+var prompting sync.Mutex
+
+// underWay bounds the logins under way. By default, the sshd of a jump host drops the eleventh.
+var underWay = make(chan struct{}, 8)
+
+// startRelay logs in. All hosts are tried at once, without questions. If a host needs a password or
+// has an unknown key, it then gets the terminal for itself.
+func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err error) {
+	var identities, batch []string
+	if s.o.Rsh == "" || s.o.Prompt != nil { // otherwise --rsh may have its own way to ask
+		batch = []string{"BatchMode=yes"}
+	}
+	try := func(loggedIn func()) (said string) {
+		underWay <- struct{}{}
+		leave := sync.OnceFunc(func() { <-underWay })
+		defer leave()
+		rsh, ssh := s.rsh(flags, append(batch, identities...))
+		c, err = s.launch(ctx, rsh, []string{relayFlag}, func() { leave(); loggedIn() })
+		if err == nil || !ssh {
+			return ""
+		}
+		return err.Error()
+	}
+	said := try(func() {})
+	if strings.Contains(said, tooManyKeys) { // ssh offers the keys of the agent before that of -i
+		identities = []string{"IdentitiesOnly=yes"}
+		said = try(func() {})
+	}
+	if s.o.Prompt != nil && (strings.Contains(said, denied) || strings.Contains(said, unknownKey)) {
+		prompting.Lock()
+		asked := s.o.Prompt()
+		done := sync.OnceFunc(func() { asked(); prompting.Unlock() })
+		defer done()
+		if batch = nil; strings.Contains(try(done), tooManyKeys) && identities == nil {
+			identities = []string{"IdentitiesOnly=yes"} // an unknown host key has hidden this
+			try(done)
+		}
+	}
+	return c, err
+}
+
+// unreachable returns the error for a login that has failed with the last words of ssh.
+func (s *Session) unreachable(said error) error {
+	has := func(text string) bool { return strings.Contains(said.Error(), text) }
+	e := &base.Error{Class: base.ErrIO, Op: "reach", Path: s.String(), Reason: said.Error(),
+		Err: refusal{}}
+	switch {
+	case has(denied) || has(tooManyKeys):
+		e.Advice = advice.Say("the host refuses the key or the password: add your key to "+
+			"authorized_keys of %s, or name another user", s.Login())
+	case has(remoteCommand):
+		e.Advice = advice.Say("ssh_config has a RemoteCommand for this host: add `--rsh %s`",
+			"ssh -o RemoteCommand=none")
+	case has(noShell):
+		e.Advice = advice.Words("if the login shell of this user is nologin, name another user: " +
+			"USER@HOST:DIR")
+	case has(unknownKey) && !has("changed"):
+		e.Advice = advice.Say("log in once to confirm the key: ssh %s; or, to trust all new "+
+			"hosts: `--rsh %s`", s.Login(), "ssh -o StrictHostKeyChecking=accept-new")
+	case s.o.Rsh != "":
+		e.Err = ErrUnreachable
+		e.Advice = advice.Say("make the command of --rsh work, and run the same command again")
+	default:
+		e.Err = ErrUnreachable
+		e.Advice = advice.Say("make ssh %s work, and run the same command again", s.Login())
+	}
+	return e
+}
