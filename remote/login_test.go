@@ -1,6 +1,7 @@
 package remote_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -65,9 +66,23 @@ esac
 	}
 }
 
+func TestRelayOutlivesInterruption(t *testing.T) {
+	o, _ := standIn(t, "")
+	defer o.Logins.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	s := remote.NewSession(remote.Parse("h1:/data"), o)
+	must(t, s.Open(ctx))
+	defer s.Close()
+	cancel()
+	if _, err := call(t.Context(), s, "wait", ""); !errors.Is(err, base.ErrPartial) {
+		t.Error(err)
+	}
+}
+
 func TestFailedLoginNamesCause(t *testing.T) {
 	for script, want := range map[string]string{
-		"echo This account is currently not available.; exit 1":                   "nologin",
+		"echo This account is currently not available.; exit 1": "nologin",
+		"exit 1": "nologin",
 		"echo 'tidb@h1: Permission denied (publickey).' >&2; exit 255":            "authorized_keys",
 		"echo Cannot execute command-line and remote command. >&2; exit 255":      "RemoteCommand=none",
 		"echo 'ssh: connect to host h1 port 22: No route to host' >&2; exit 255;": "is unreachable",

@@ -85,7 +85,8 @@ func server() *remote.Server { return remote.NewServer(context.Background()) }
 
 func TestMain(m *testing.M) {
 	if remote.Far(os.Args[1:]) {
-		err := remote.ServeStdio("v1", os.Args[1:], func(p io.ReadWriteCloser) { serve(server(), p) })
+		err := remote.ServeStdio("v1", os.Args[1:],
+			func(p io.ReadWriteCloser) { serve(server(), p) })
 		if err != nil {
 			panic(err)
 		}

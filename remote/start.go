@@ -57,6 +57,7 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 		return c, nil
 	}
 	said, status := c.lastWords(), c.cmd.ProcessState.ExitCode()
+	_, ssh := s.rsh(nil, nil)
 	switch {
 	case ctx.Err() != nil:
 		return nil, base.Interrupted(ctx)
@@ -69,9 +70,8 @@ func (s *Session) launch(ctx context.Context, rsh string, args []string,
 			"this one is "+s.o.Version, install)
 	case s.Home != "" && status != 255: // 255 is an error of ssh itself
 		return nil, s.cannotStart(base.ErrIO, cmp.Or(said, "the shell has ended"), install)
-	case status != 255 && printed.String() != "":
-		return nil, errors.New(noShell + ": " + strings.TrimSuffix(printed.String()+"; "+
-			c.stderr.String(), "; "))
+	case ssh && status == 1: // of the login shell, such as nologin or false
+		return nil, errors.New(noShell + ": " + cmp.Or(printed.String(), said))
 	}
 	return nil, errors.New(cmp.Or(said, noShell))
 }

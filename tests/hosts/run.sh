@@ -9,6 +9,7 @@ work=$(mktemp -d)
 trap '"$hosts" down "$work"; rm -rf "$work"' EXIT
 "$unpack" -pd multi5-lost3 "$work/fixture"
 "$unpack" bank-lost2-catching-up-1 "$work/fixture/bank"
+"$unpack" single-encrypted "$work/fixture/encrypted"
 "$hosts" up "$work" 4
 cd "$work"
 export TIUP_HOME=$work/tiup
@@ -94,6 +95,9 @@ on h2 useradd -M -p '*' guest
 run 8 region guest@h2:/srv/kv
 says 'sudo: a password is required'
 run 16 check --master-key-file /dev/stdin h1:/srv/kv
+says 'looked for on the host'
+put encrypted/data h1/srv/encrypted
+run 8 region --master-key-file "$work/fixture/encrypted/master.key" h1:/srv/encrypted
 says 'looked for on the host'
 
 begin 'one password and one copy for two directories; Ctrl-C at the prompt'
