@@ -63,10 +63,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		in, p = r.withOnlyPD(in)
 	}
 	if p == nil {
-		return nil, &base.Error{Class: base.ErrUsage, Op: "resume",
-			Reason: "these stores were not repaired since TiKV last ran",
-			Advice: advice.Words("start the cluster as usual. If resume was interrupted, start " +
-				"PD, and run the same command again")}
+		return nil, r.noRepair()
 	}
 	if stopped != nil && !stopped.New && stopped.ClusterID != p.ClusterID {
 		return nil, r.otherCluster(stopped.ClusterID, "the plan", p.ClusterID)

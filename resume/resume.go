@@ -28,6 +28,8 @@ type Options struct {
 	Plan                   string // file; or else Dirs
 	Dirs                   []string
 	Results                []string // of Plan: files, or data directories
+	// Cluster is the state of the repair. The caller has refused a mixed one.
+	Cluster backup.State
 	// Reach connects to the hosts of Dirs.
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: backup.ReadResults.
@@ -189,6 +191,11 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	if p != nil && p.ClusterID != live.ClusterID {
 		return r.otherCluster(live.ClusterID, "the plan", p.ClusterID)
 	}
+	if c := r.Cluster; c.Phase == backup.Undone && r.onlyPD == nil &&
+		(r.Plan != "" && p != nil && p.PlanID == c.RepairID ||
+			unfinished && r.m.PlanID == c.RepairID) {
+		return r.noRepair()
+	}
 	if unfinished {
 		if err := r.claim(ctx, in, p, live.ClusterID); err != nil {
 			return err
@@ -203,10 +210,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		return nil // TiKV runs since the interrupted run
 	}
 	if p == nil {
-		return &base.Error{Class: base.ErrUsage, Op: "resume",
-			Reason: "these stores were not repaired since TiKV last ran",
-			Advice: advice.Say("start TiKV as usual. To resume after a repair, give the plan " +
-				"with `--plan`, or the data directories of the repaired stores")}
+		return r.noRepair()
 	}
 	if r.m != nil && r.m.Finished != "" && r.m.PlanID == p.PlanID {
 		return nil
@@ -250,6 +254,24 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 		}
 	}
 	return nil
+}
+
+// noRepair is the refusal if no repair waits for its start.
+func (r *run) noRepair() error {
+	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
+	next := advice.Say("start TiKV as usual. To resume after a repair, give the plan with " +
+		"`--plan`, or the data directories of the repaired stores")
+	if r.Launcher != nil {
+		next = advice.Words("start the cluster as usual. If resume was interrupted, start PD, " +
+			"and run the same command again")
+	}
+	switch c.Phase {
+	case backup.Undone:
+		reason, next = c.String(), c.Next
+	case backup.InService:
+		reason, next = c.String()+": "+reason, advice.Say("%s; after that: %s", next, c.Next)
+	}
+	return &base.Error{Class: base.ErrUsage, Op: "resume", Reason: reason, Advice: next}
 }
 
 // read returns the repair that was done.

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
@@ -72,6 +73,8 @@ type checked struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
+	// State is set if the stores do not fit together.
+	State *backup.State `json:"cluster_state,omitempty"`
 	failures
 
 	given, stores, pds []string // directories
@@ -115,6 +118,9 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	}
 	if c.first != nil && len(all) == 1 && !a.JSON {
 		return c.first
+	}
+	if s := a.State(ctx, a.TryReach(all)); s.Mixed() {
+		c.State = &s
 	}
 	next := c.next(a.lookIn)
 	next.text = a.Fit(next.text)

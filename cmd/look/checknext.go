@@ -29,6 +29,8 @@ func (c *checked) next(lookIn []string) nextStep {
 		return !isError(p)
 	})
 	switch {
+	case c.State != nil: // it also explains why the stores differ
+		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
 	case len(c.Failed) > 0: // a repair of the other stores would take these for lost
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):

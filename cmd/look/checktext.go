@@ -333,6 +333,7 @@ func (c *checked) verdict() (console.Mark, string) {
 	if len(c.Stores) > 0 {
 		release = c.Stores[0].Release
 	}
+	say(c.State != nil, "%s: start no TiKV", c.State)
 	say(sick > 0 && release == "", "errors in %s", stores(sick))
 	say(sick > 0 && release != "", "errors in %s: do not start TiKV %s", stores(sick), release)
 	stopped := slices.DeleteFunc(slices.Clone(c.PD), func(p checkedPD) bool { return p.Starts })
@@ -345,7 +346,7 @@ func (c *checked) verdict() (console.Mark, string) {
 	if len(bad) == 0 {
 		mark = console.Warning
 	}
-	say(fenced > 0, "TiKV cannot start on %s, because a repair is unfinished", stores(fenced))
+	say(fenced > 0 && c.State == nil, "TiKV cannot start on %s, because a repair is unfinished", stores(fenced))
 	if len(bad) > 0 {
 		return mark, strings.Join(bad, "; ")
 	}

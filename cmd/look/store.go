@@ -31,6 +31,8 @@ type App struct {
 	lookIn                                []string
 	noManifest                            bool
 	Keys                                  masterkey.Keys
+	// Nodes are empty without --tiup.
+	Nodes Nodes
 	// rescue makes damage of the sectors that the disk cannot read.
 	rescue base.Rescue
 	// holesAre is the class of the error about such sectors; nil: ErrIO.

@@ -27,10 +27,7 @@ func UndoEnd(all []Undone) *console.Doc {
 		id, state, earlier string
 		unchanged, failed  bool
 	}
-	d, given := new(console.Doc), map[string]int{}
-	for _, u := range all {
-		given[u.RepairID]++
-	}
+	d := new(console.Doc)
 	for _, g := range groupBy(all, func(u Undone) outcome {
 		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.failed()}
 	}) {
@@ -64,13 +61,7 @@ func UndoEnd(all []Undone) *console.Doc {
 			u.printNotes(d)
 		}
 		if b.Earlier != "" {
-			d.Line("An earlier repair, %s, is still in place. To undo it, too:", b.Earlier)
-			d.Command("`undo %D`", dirs)
-		}
-		if given[b.RepairID] <= len(b.OtherStores) {
-			step, next := backup.OthersToUndo(b.Backup), d.Section("Next")
-			next.Line("%s", step[:len(step)-1])
-			next.Command("%s", step[len(step)-1:])
+			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, some(dirs, 2))
 		}
 	}
 	return d

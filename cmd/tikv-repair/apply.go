@@ -52,6 +52,9 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
+	if err := a.beforeApply(ctx, stores, p); err != nil {
+		return err
+	}
 	a.warnUnchecked(p, o.plan)
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON

@@ -62,6 +62,9 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	if len(stores) == 0 {
 		return a.applyToPD(ctx, p, o)
 	}
+	if err := a.beforeApply(ctx, stores, p); err != nil {
+		return err
+	}
 	a.warnUnchecked(p, o.plan)
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON

@@ -81,6 +81,13 @@ func (a *app) backupCmd(name, question string,
 		if err != nil {
 			return err
 		}
+		if name == "discard" {
+			if _, err := a.unlessMixed(cmd.Context(), name, stores, func(s backup.State) bool {
+				return o.planID != "" && o.planID != s.RepairID // an older backup, to make room
+			}); err != nil {
+				return err
+			}
+		}
 		dirs := a.AtAll(stores)
 		var result finishedBackups
 		if result.Stores, err = run(cmd.Context(), dirs, bo); err != nil {
@@ -96,6 +103,12 @@ func (a *app) backupCmd(name, question string,
 		}) {
 			d = new(console.Doc)
 			d.Line("%s", undoneUntil[bo.Until])
+		} else if name == "undo" {
+			s := a.State(cmd.Context(), stores)
+			for _, b := range result.Stores {
+				b.SetNext(s.Next)
+			}
+			stateDoc(d, s)
 		}
 		if len(dirs) == 1 {
 			return a.OutputDoc(result.Stores[0], d)

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
@@ -64,6 +65,10 @@ func cleanSpace(j look.Job, _ context.Context, c cleanArgs) (*clean.SpaceResult,
 func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*clean.Result, error) {
 	stores, err := a.reachOnce(dirs)
 	if err != nil {
+		return nil, err
+	}
+	if _, err := a.unlessMixed(ctx, clean.Command, stores,
+		func(s backup.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
 		return nil, err
 	}
 	if !anyRemote(stores) {

@@ -66,6 +66,10 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	if err != nil {
 		return err
 	}
+	after, err := a.beforeRepair(cmd.Context(), string(command), stores)
+	if err != nil {
+		return err
+	}
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
 		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources)}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
@@ -77,7 +81,7 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores)
 	res, err := region.Edit(cmd.Context(), a.At(stores[0]), ho)
-	return outcome(a, res, a.refusal(screen, shown, err),
+	return outcome(a, res, a.refusal(screen, shown, after(err)),
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 

@@ -98,6 +98,10 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	if err != nil {
 		return err
 	}
+	after, err := a.beforeRepair(ctx, agent.CommandMend, stores[:1])
+	if err != nil {
+		return err
+	}
 	m := plan.Mend{Others: plan.OtherReplicas(o.others), Records: len(o.keys) > 0,
 		Raw: slices.Contains(o.keys, mend.RawKeys)}
 	to := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
@@ -114,6 +118,6 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	to.Confirm = func(*repair.Summary) (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores)
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, to)
-	return outcome(a, res, a.refusal(screen, shown, err),
+	return outcome(a, res, a.refusal(screen, shown, after(err)),
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }

@@ -51,6 +51,10 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err := a.nameStores(&po, o, pd); err != nil {
 		return err
 	}
+	after, err := a.beforeRepair(cmd.Context(), command, stores, o.pd...)
+	if err != nil {
+		return err
+	}
 	to := repair.ClusterOptions{Command: command, Plan: po, PD: pd, DryRun: o.dryRun,
 		Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
@@ -75,7 +79,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		}
 	}
 	res, err := a.runCluster(cmd.Context(), stores, o.pd, to)
-	if err = a.refusal(screen, shown, err); err == nil && res != nil {
+	if err = a.refusal(screen, shown, after(err)); err == nil && res != nil {
 		err = a.finishPD(command, res, pd, dirs, o)
 	}
 	if err == nil && o.out != "" {

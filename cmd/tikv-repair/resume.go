@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,6 +57,12 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	case (o.Cert == "") != (o.Key == ""):
 		return console.Usagef("--cert and --key need each other")
 	}
+	var err error
+	given := slices.DeleteFunc(a.TryReach(slices.Concat(o.Dirs, o.Results)),
+		func(s console.Store) bool { return o.Plan != "" && (s.Err != nil || !a.isDir(s)) })
+	if o.Cluster, err = a.unlessMixed(cmd.Context(), "resume", given, nil); err != nil {
+		return err
+	}
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
 	o.Reach = a.StepsDirs
 	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
@@ -68,7 +75,6 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	var res *resume.Result
-	var err error
 	if launches {
 		res, err = a.resumeWithTiup(cmd.Context(), o, yes)
 	} else {

@@ -2,63 +2,87 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// The store that is furthest from a start decides what status says about 30 stores.
+// The state of 30 stores fits on a screen, with one command for all.
 func TestStatusOf30Stores(t *testing.T) {
-	last := func(change func(*storeStatus, *backup.Backup)) func(*storeStatus, *backup.Backup) {
-		return func(s *storeStatus, b *backup.Backup) {
-			if b.StoreID == 30 {
-				change(s, b)
-			}
+	var all []*backup.DirStatus
+	for id := uint64(1); id <= 30; id++ {
+		b := &backup.Backup{RepairID: fmt.Sprint("mend-", id), State: "begun", Fenced: true,
+			Error: strings.Repeat("a long reason, ", 9), Operations: make([]backup.Operation, 50)}
+		all = append(all, &backup.DirStatus{Dir: fmt.Sprint("/my data/", id),
+			Repairs: []*backup.Backup{b}, Journals: []backup.Journal{
+				{RepairID: b.RepairID, Command: "mend", State: edit.Begun, Fenced: true}}})
+	}
+	all = append(all, &backup.DirStatus{Dir: "/pd", PD: true})
+	text := statusDoc(all, backup.StateOf(all)).Text(console.Format{Width: 100, Terminal: true})
+	contains(t, text, "\nNext\n    tikv-repair undo ", "'/my data/1' ", " '/my data/30' /pd\n",
+		"\nResult: the repair of 30 stores is unfinished. Start no TiKV.\n")
+	if strings.Count(text, "\n") > 40 {
+		t.Errorf("more than 40 lines:\n%s", text)
+	}
+}
+
+// No command builds on a cluster whose stores do not fit together, and each names the way out.
+func TestMixedClusterRefuses(t *testing.T) {
+	p := newProd(t, "http://127.0.0.1:1")
+	refused := func(state, next string, more ...string) {
+		t.Helper()
+		p.want(0, "status", "Next "+next, "Result: the repair of 2 stores is "+state)
+		p.want(0, "status --json", `"state": "`+state+`"`)
+		p.want(1, "check --quick --without h2,h3", "is "+state+": start no TiKV")
+		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:2",
+			"clean", "clean h1:2379") {
+			p.want(12, line, "is "+state, "next: tikv-repair "+strings.Fields(next)[1])
+		}
+		if p.ran() != "" {
+			t.Fatalf("tiup has run: %s", p.ran())
 		}
 	}
-	undo := func(_ *storeStatus, b *backup.Backup) {
-		b.State, b.CanUndo, b.Advice = "undone", false, backup.OthersToUndo(b)
+	const repair = "recover --quick --failed-stores h2,h3"
+	p.want(0, repair)
+	p.want(0, "status", "Next tikv-repair resume --tiup prod ",
+		"to go back: tikv-repair undo --tiup prod when", "Result: the repair of 2 stores is done.")
+
+	p.want(0, "undo h1:1", "Next tikv-repair undo --tiup prod ")
+	refused("partly undone", "tikv-repair undo --tiup prod Result", repair,
+		"tombstone --regions 6 h1:2", "mend h1:1")
+	p.want(0, "undo", "Result: the repair of 2 stores is undone.")
+	p.want(16, "resume", "is undone", "next: tikv-repair discard")
+}
+
+// status takes no lock, but sees that of another run.
+func TestStatusSeesAnotherRun(t *testing.T) {
+	dir := t.TempDir()
+	lock := filepath.Join(dir, "db", "LOCK")
+	if err := os.Mkdir(filepath.Dir(lock), 0o700); err != nil {
+		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		change  func(*storeStatus, *backup.Backup)
-		command string
-		verdict string
-	}{
-		{func(*storeStatus, *backup.Backup) {}, "undo DIR",
-			"the repair of all 30 stores is done, and can be undone"},
-		{last(func(s *storeStatus, b *backup.Backup) {
-			b.State, b.Fenced, b.Advice = "staged", true, advice.Say("to go back: `undo %D`", s.dir)
-		}), "undo '/my data/30'", "a repair is unfinished on 1 of 30 stores. Start no TiKV"},
-		{last(undo), "undo DIR",
-			"the repair is undone on 1 of 30 stores. Start no TiKV until all are undone"},
-		{undo, "discard --plan-id recover-1 DIR", "no repair is in place"},
-		{last(func(s *storeStatus, _ *backup.Backup) { s.mark = "a mark" }), "check '/my data/30'",
-			"panic_mark_file keeps TiKV from starting on 1 of 30 stores"},
-		{func(s *storeStatus, b *backup.Backup) { // each store has its own repair
-			b.RepairID, b.State, b.Error = fmt.Sprint("mend-", b.StoreID), "begun",
-				strings.Repeat("a long reason, ", 9)
-			b.Advice = advice.Say("finish %s; to go back: `undo %D`", b.RepairID, s.dir)
-		}, "undo '/my data/1'", "a repair is unfinished on all 30 stores. Start no TiKV"},
-	} {
-		var all []storeStatus
-		for id := uint64(1); id <= 30; id++ {
-			s := storeStatus{dir: fmt.Sprint("/my data/", id)}
-			b := &backup.Backup{RepairID: "recover-1", StoreID: id, State: "done", CanUndo: true,
-				OtherStores: []uint64{id%30 + 1}, Operations: make([]backup.Operation, 50),
-				Advice: advice.Say("start PD; to go back: `undo %D`", s.dir)}
-			s.repairs = []*backup.Backup{b}
-			c.change(&s, b)
-			all = append(all, s)
-		}
-		text := statusDoc(all).Text(console.Format{Width: 100, Terminal: true})
-		if strings.Count(text, "\n") > 40 ||
-			!strings.HasSuffix(text, "\nResult: "+c.verdict+".\n") ||
-			strings.Count(text, "\n    tikv-repair "+c.command+"\n") != 1 ||
-			strings.Contains(text, "start PD") != strings.Contains(c.verdict, "can be undone") {
-			t.Errorf("want %q and %q in at most 40 lines:\n%s", c.command, c.verdict, text)
-		}
+	if err := os.WriteFile(lock, nil, 0o600); err != nil {
+		t.Fatal(err)
 	}
+	status := func(want string) {
+		t.Helper()
+		var out strings.Builder
+		e := memEnv(nil, &out, &out)
+		e.FS = base.NewOS()
+		newApp(e).Run(t.Context(), []string{"status", dir})
+		contains(t, out.String(), want)
+	}
+	held, err := base.NewOS().LockFile(lock, base.Fcntl, base.LockExclusive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	status("Result: another run of tikv-repair is at work on " + dir)
+	held.Close()
+	status("Result: no repair was done here")
 }

@@ -127,6 +127,7 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	t.recorded = cmd.Name() == "recover" || cmd.Name() == "reset" ||
 		slices.Contains(afterRepair, cmd.Name()) && len(t.excluded) == 0
 	a.Hosts.Shorten = t.shorten
+	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs()}
 	if err := a.refuseUnits(cmd, slices.Concat(nodes, members)); err != nil {
 		return nil, err
 	}
@@ -339,6 +340,9 @@ func (t *tiupRun) shorten(command []advice.Arg) []advice.Arg {
 	}
 	if len(missing) > 0 {
 		return command
+	}
+	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
+		short = slices.Delete(short, i, i+2)
 	}
 	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.recorded &&
 		slices.Contains(afterRepair, short[0].Text) {

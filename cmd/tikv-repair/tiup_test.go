@@ -87,7 +87,7 @@ func (p prod) want(status int, line string, texts ...string) {
 func TestTiupRefuses(t *testing.T) {
 	p := newProd(t, "")
 	p.want(8, "recover", "reach tidb@h3:/store4", "add: --failed-stores h3:5")
-	p.want(8, "status", "h3:/store4: could not be read", "1 of 6 stores is unknown")
+	p.want(8, "status", "h3:/store4: could not be read", "Not reached: tidb@h3:/store4")
 	p.want(8, "undo", "add: --without h3:5")
 	p.want(16, "recover --without h9", "has no node h9")
 	p.want(16, "mend", "works on one store: name one of h1:1, h1:2")

@@ -21,6 +21,8 @@ const (
 	LockExclusive
 	// LockPreview is LockShared for a writer that writes nothing. It works on a read-only mount.
 	LockPreview
+	// LockProbe takes no lock. It fails with ErrInUse if tikv-repair holds a lock of kind Fcntl.
+	LockProbe
 )
 
 // LockToWrite returns the mode of a command that writes, unless it is a dry run.

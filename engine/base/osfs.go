@@ -180,7 +180,14 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	if err != nil {
 		return nil, IO("open lock file", name, err)
 	}
-	if kind == Flock {
+	if mode == LockProbe {
+		// Servers take classic locks. Only an open-file-description lock has no pid.
+		lk := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
+		if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lk) == nil && lk.Type != unix.F_UNLCK &&
+			lk.Pid == -1 {
+			err = unix.EAGAIN
+		}
+	} else if kind == Flock {
 		how := unix.LOCK_SH
 		if mode == LockExclusive {
 			how = unix.LOCK_EX

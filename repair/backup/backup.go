@@ -24,12 +24,18 @@ import (
 
 // DirStatus has the repairs of one directory, the oldest first.
 type DirStatus struct {
-	Repairs []*Backup
+	Dir      string `json:"-"`
+	Repairs  []*Backup
+	Journals []Journal // of Repairs
 	// Mark says whose panic_mark_file is there, if it belongs to none of the repairs.
 	Mark string
 	PD   bool
+	// Busy: a run of tikv-repair has locked the store. Empty: the directory has no store.
+	Busy, Empty bool
 	// Err says why StatusAll could not read the directory.
 	Err error `json:"-"`
+
+	recorded bool // the operator has not named it, but a repair has
 }
 
 // Locate implements ask.Located.
@@ -70,6 +76,10 @@ func StatusAll(ctx context.Context, dirs []ask.Store) []*DirStatus {
 		}
 		return nil
 	})
+	for i, d := range dirs {
+		all[i] = cmp.Or(all[i], &DirStatus{Err: ctx.Err()})
+		all[i].Dir = d.Dir()
+	}
 	return all
 }
 

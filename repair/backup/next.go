@@ -1,95 +1,249 @@
 package backup
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
-// next returns what the operator does next; each alternative has at most one command, at its end.
-// It never says that TiKV can start while a panic_mark_file exists.
-func (b *Backup) next(t *edit.Tx, f *engine.Fence, newer, dir string) advice.Text {
-	undo := advice.Say("`undo %D`", dir)
-	discard := advice.Say("when all is well, delete the backup: `discard %D`", dir)
-	drop := advice.Say("`discard --plan-id %s %D`", b.RepairID, dir)
-	start := advice.Words("start TiKV")
+// next returns State.Next. It never says that TiKV can start while a panic_mark_file exists.
+func (r *wholeRepair) next(s State) advice.Text {
+	stores, pds := r.names()
+	all := slices.Concat(stores, pds)
+	undo := advice.Say("`undo %D`", all)
+	if r.covered() {
+		undo = advice.Say("`undo --plan-id %s %D`", r.RepairID, all)
+	}
+	var back advice.Text
+	if !r.any(func(p part) bool { return p.ofStore() && p.Changed }) {
+		back = advice.Say("; to go back: %s", undo)
+	}
+	discard := advice.Say("`discard --plan-id %s %D`", r.RepairID, all)
+	later := advice.Say("%s; when all is well, delete the backup: %s", back, discard)
+	start := "start TiKV"
+	if len(stores) == 0 {
+		start = "start PD"
+	}
+	unnamed := s.NotGiven > len(r.elsewhere())
+	broken := slices.IndexFunc(r.parts, func(p part) bool {
+		return p.Fenced && (p.State == edit.Unreadable || p.State == "")
+	})
 	switch {
-	case t.J.Unfenced:
-		start = advice.Words("start PD")
-	case f != nil && !f.Ours:
-		start = advice.Say("read TiKV's log: TiKV has found damage, and does not start while %s "+
-			"exists. Then: `check %D`", engine.PanicMark, dir)
-	case f != nil && !b.Fenced:
-		start = advice.Say("finish or undo plan %s first", f.PlanID)
-	}
-	switch t.J.State {
-	case edit.Begun, edit.Staged, edit.Published:
-		return b.finish(dir)
-	case edit.Undoing:
+	case len(s.Busy) > 0:
+		return advice.Say("`status %D`; first wait until the other run of tikv-repair has ended", all)
+	case broken >= 0:
+		p := r.parts[broken]
+		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
+			"by hand", p.dir.Dir, edit.BackupRoot, r.RepairID)
+	case s.Phase == Unfinished:
+		if finish := r.finish(stores, pds, unnamed); finish != nil {
+			return slices.Concat(finish, back)
+		} else if r.Plan == nil || r.Plan.Mend {
+			return advice.Say("%s; the interrupted %s can also finish the repair, with its old "+
+				"arguments", undo, r.Command)
+		}
+		fallthrough
+	case s.Phase == PartlyUndone:
+		if unnamed {
+			return advice.Say("%s; %s", undo, undoOthers(s))
+		}
 		return undo
-	case edit.Unreadable:
-		if b.Fenced {
-			return advice.Say("restore %s/journal.json from a copy, or move the saved files back "+
-				"by hand", b.Path)
+	case len(s.Marked) > 0:
+		return advice.Say("`check %D`; read TiKV's log, too: TiKV does not start while %s exists",
+			s.Marked, engine.PanicMark)
+	case slices.ContainsFunc(r.dirs,
+		func(d *DirStatus) bool { return d.Err != nil && !d.recorded }):
+		return advice.Say("`status %D`; first make all directories readable", all)
+	case s.Phase == Undone && unnamed:
+		return advice.Say("%s; after that: %s", undoOthers(s), discard)
+	case s.Phase == Undone && s.NotGiven > 0:
+		return advice.Say("%s; %s", undo, undoOthers(s))
+	case s.Phase == Undone:
+		return advice.Say("%s; this deletes the backup. With or without it, %s as usual", discard,
+			start)
+	case s.Phase == InService:
+		return advice.Say("%s; this deletes the backup: wait until all is well. Undo is no longer "+
+			"possible", discard)
+	case s.Phase == Untouched && r.any(func(p part) bool { return inPlace(p.State) }):
+		return advice.Say("%s; this closes a repair that has stopped before its first change", undo)
+	case s.Phase == Untouched && r.RepairID != "":
+		return advice.Say("%s; this deletes the rest of a backup", discard)
+	case s.Phase == Untouched:
+		return advice.Say("`check %D`", all)
+	case r.any(func(p part) bool { return p.Kept }):
+		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
+			command(advice.Say("`recover`"), pds, stores), back)
+	case r.Command == agent.CommandApply || r.Command == "reset" || r.Command == "recover":
+		url := advice.Say("`--pd-url PD-URL`")
+		if r.Plan != nil && r.Plan.PDURL != "" {
+			url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
 		}
-	case edit.Undone:
-		switch {
-		case b.Fenced: // undo still has to verify the store and to remove the fence
-			return undo
-		case len(b.OtherStores) > 0:
-			return advice.Say("%s; after that: %s", OthersToUndo(b), drop)
-		}
-		return advice.Say("%s; to delete the backup: %s", start, drop)
-	case edit.Done:
-		switch {
-		case b.Fenced:
-			return b.finish(dir)
-		case newer != "":
-			return advice.Say("nothing; undo takes back the newer repair %s first", newer)
-		case !b.CanUndo:
-			return advice.Say("undo is no longer possible, because the store has changed since; %s",
-				discard)
-		case f != nil:
-		case b.Result != nil && b.Result.Kept:
-			start = advice.Say("before you start TiKV, with all stores that are left: `recover --pd PD-DIR DIR…`")
-		case b.Command == agent.CommandApply || b.Command == "reset" || b.Command == "recover":
-			start = advice.Say("start PD, then run: `resume --pd-url PD-URL DIR…`")
-		}
-		return advice.Say("%s; to go back: %s; %s", start, undo, discard)
+		return advice.Say("%s; start no TiKV before. Without --tiup, start PD first%s",
+			command(slices.Concat(advice.Say("`resume`"), url), nil, stores), later)
 	}
-	return drop
+	return advice.Say("`check %D`; then %s%s", all, start, later)
 }
 
-// finish returns how to finish a repair, and how to undo it.
-func (b *Backup) finish(dir string) advice.Text {
-	together, done := agent.OneCommand(b.RepairID), b.Done()
-	finish := advice.Say("run the same %s command again", b.Command)
-	switch alone := len(b.OtherStores) == 0; {
-	case b.Command == "reset" && alone && !done:
-		finish = advice.Say("to finish: `reset --to-ts %s %D`", b.ToTS, dir)
-	case together:
-		finish = advice.Words("run the same command for all directories again")
-	case b.Command != agent.CommandApply:
-	case !done:
-		finish = advice.Say("to finish: `apply --plan PLAN %D`", dir)
-	case !alone:
-		finish = advice.Say("when all stores are done, with the result.json of each other store: "+
-			"`release --plan PLAN %D RESULT…`", dir)
-	}
-	if len(b.OtherStores) > 0 {
-		return advice.Say("%s; to go back, with all stores of the repair: `undo DIR…`", finish)
-	}
-	return advice.Say("%s; to go back: `undo %D`", finish, dir)
+func undoOthers(s State) string {
+	return fmt.Sprintf("before you start any store, %s must be undone on %s, too", s.RepairID,
+		s.Missing())
 }
 
-// OthersToUndo returns the next step for the other stores of a plan; nil if the plan changes one
-// store.
-func OthersToUndo(b *Backup) advice.Text {
-	if len(b.OtherStores) == 0 {
+// Missing names the stores that were not given.
+func (s State) Missing() string {
+	if s.NotGiven < len(s.Absent) {
+		return fmt.Sprintf("%d of %s", s.NotGiven, text.Stores(s.Absent))
+	}
+	return text.Stores(s.Absent)
+}
+
+// names returns the directories for a command. A recorded one that has not answered may be lost.
+func (r *wholeRepair) names() (stores, pds []string) {
+	for _, d := range r.dirs {
+		switch {
+		case d.recorded && d.Err != nil:
+		case d.PD:
+			pds = append(pds, d.Dir)
+		default:
+			stores = append(stores, d.Dir)
+		}
+	}
+	return append(stores, r.elsewhere()...), pds
+}
+
+// covered tells whether undo without an id could choose another repair.
+func (r *wholeRepair) covered() bool {
+	return slices.ContainsFunc(repairsOf(r.dirs), func(other *wholeRepair) bool {
+		return other.RepairID != r.RepairID && other.compare(r) >= 0 &&
+			other.any(func(p part) bool { return inPlace(p.State) })
+	})
+}
+
+// finish returns the command that finishes the repair; nil if the journals do not tell one.
+// unnamed: the command cannot name all stores.
+func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
+	var open []string
+	for _, p := range r.parts {
+		if p.Fenced || p.halfWay() {
+			open = append(open, p.dir.Dir)
+		}
+	}
+	fenced, p := r.any(part.fenced), r.Plan
+	writes := r.any(func(p part) bool { return p.ofStore() && p.State != edit.Done })
+	switch {
+	case r.Command == clean.Command || !fenced && !writes: // the rest of a repair is in PD
+		return advice.Say("`clean %D`", open)
+	case !fenced: // a rerun finds the repair by its fence
+		return nil
+	case p == nil && r.Command == "reset":
+		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
+	case p == nil || p.Mend ||
+		p.Outdated && r.any(func(p part) bool { return p.State == edit.Begun }):
+		return nil
+	case !agent.OneCommand(r.RepairID) && (unnamed || r.local() != ""):
+		return r.finishByParts(stores, unnamed)
+	case unnamed || r.any(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
 		return nil
 	}
-	return advice.Say("before you start any store, undo %s on %s, too: `undo DIR`", b.RepairID,
-		text.Stores(b.OtherStores))
+	if len(pds) == 0 && r.recorded() {
+		pds = r.PDs
+	}
+	return command(r.rerun(), pds, stores)
+}
+
+// local returns a plan.json of the repair on this machine; "" if there is none.
+func (r *wholeRepair) local() string {
+	for _, p := range r.parts {
+		if p.Plan != nil && !remote.Parse(p.dir.Dir).Remote() {
+			return p.dir.Dir + "/" + edit.BackupRoot + "/" + r.RepairID + "/plan.json"
+		}
+	}
+	return ""
+}
+
+// finishByParts is finish for a plan that apply has begun.
+func (r *wholeRepair) finishByParts(stores []string, unnamed bool) advice.Text {
+	file, done := cmp.Or(r.local(), "PLAN"), 0
+	for _, p := range r.parts {
+		if p.ofStore() && p.State == edit.Done {
+			done++
+		}
+	}
+	switch {
+	case done < len(stores) && (unnamed || r.lacksPart()):
+		return advice.Say("`apply --plan %F %D`", file, stores)
+	case unnamed:
+		return advice.Say("`release --plan %F %D RESULT…`; RESULT is the result.json of each "+
+			"other store, when all are done", file, stores)
+	}
+	return advice.Say("`release --plan %F %D`", file, stores)
+}
+
+// lacksPart tells whether a store has not done its part.
+func (r *wholeRepair) lacksPart() bool {
+	return r.any(func(p part) bool { return p.ofStore() && p.State != edit.Done }) ||
+		slices.ContainsFunc(r.Plan.Changes, func(id uint64) bool {
+			return !r.any(func(p part) bool { return p.StoreID == id })
+		})
+}
+
+// rerun returns the command that continues the plan, without directories. See agent.Arguments.
+func (r *wholeRepair) rerun() advice.Text {
+	p, t := r.Plan, advice.Say("`recover`")
+	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
+	if strings.HasPrefix(r.RepairID, "reset-") {
+		t = advice.Say("`reset`")
+	} else if p.Heals {
+		add("`--raft-lost`") // a store may have lost its raft directory
+	}
+	if len(p.Failed) > 0 {
+		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(p.Failed), " ", ""))
+	}
+	if p.Consistent {
+		add("`--to-ts consistent`")
+	} else if r.ToTS != 0 {
+		add("`--to-ts %s`", r.ToTS)
+	}
+	for _, h := range p.ByHand {
+		t = append(t, byHand(h)...)
+	}
+	if len(p.Forced) > 0 {
+		add("`--force=%s`", strings.Join(p.Forced, ","))
+	}
+	return t
+}
+
+func byHand(h plan.ByHand) advice.Text {
+	switch h.What {
+	case "winner":
+		return advice.Say("`--winner %d=%d`", h.Region, h.Store)
+	case "tombstone":
+		return advice.Say("`--tombstone %d@%d`", h.Region, h.Store)
+	}
+	return advice.Say("`--recreate %d`", h.Region)
+}
+
+// command joins a command and the flags that follow it, and adds the directories.
+func command(t advice.Text, pds, stores []string) advice.Text {
+	for _, dir := range pds {
+		t = append(t, advice.Say("`--pd %D`", dir)...)
+	}
+	var args []advice.Arg
+	for _, p := range t {
+		args = slices.Concat(args, p.Command, p.Flags)
+	}
+	for _, dir := range stores {
+		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
+	}
+	return advice.Text{{Command: args}}
 }

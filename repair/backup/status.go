@@ -2,6 +2,7 @@ package backup
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -60,6 +61,10 @@ type Backup struct {
 	Operations []Operation `json:"operations"`
 	// Result exists once the repair is done; clean has none.
 	Result *agent.Result `json:"result,omitempty"`
+	// Cluster is the state of the whole cluster. Only the command status sets it.
+	Cluster *State `json:"cluster_state,omitempty"`
+
+	journal Journal
 }
 
 // Spell replaces the next steps.
@@ -89,6 +94,8 @@ type anyRecord struct {
 	Preview *struct {
 		Regions []agent.Line    `json:"regions"`
 		Rewind  json.RawMessage `json:"rewind"`
+		Dirs    []string        `json:"repair_dirs"`
+		PDDirs  []string        `json:"pd_dirs"`
 	} `json:"preview"`
 	// Lines of the region edits.
 	Lines []agent.Line `json:"lines"`
@@ -131,16 +138,36 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 		b.WrittenAgain = again
 	}
 	b.operations(&p)
-	whole := planOf(t)
-	b.OtherStores = otherStores(whole, b.StoreID)
-	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || t.CheckUndo() == nil)
-	b.Advice = b.next(t, f, newer, dir)
-	if t.J.State == edit.Begun && whole != nil && whole.Outdated != "" {
-		b.Advice = agent.Instead(whole)
+	var refused error
+	if t.InPlace() {
+		refused = t.CheckUndo()
 	}
-	b.Next = b.Advice.String()
+	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || refused == nil)
+	j := &b.journal
+	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
+		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced,
+		Changed: errors.Is(refused, base.ErrPlanMismatch),
+		Kept:    b.Result != nil && b.Result.Kept, LookedIn: p.Listing != ""}
+	if p.Preview != nil {
+		j.Places, j.PDs = p.Preview.Dirs, p.Preview.PDDirs
+	}
+	if whole := planOf(t); whole != nil {
+		j.Plan = decisionsOf(whole)
+		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(whole.Forced,
+			p.Force))))
+		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
+		b.OtherStores = otherStores(whole, b.StoreID)
+	}
+	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
+	if f != nil && !b.Fenced {
+		alone.Mark = engine.PanicMark
+	}
+	b.SetNext(StateOf([]*DirStatus{alone}).Next)
 	return b
 }
+
+// SetNext replaces the next step.
+func (b *Backup) SetNext(next advice.Text) { b.Advice, b.Next = next, next.String() }
 
 // planOf returns the plan for several stores that a repair belongs to; nil if there is none.
 func planOf(t *edit.Tx) *plan.Plan {
@@ -192,9 +219,9 @@ func (b *Backup) operations(p *anyRecord) {
 func (b *Backup) Done() bool { return b.State == string(edit.Done) }
 
 // inPlace is edit.Tx.InPlace.
-func (b *Backup) inPlace() bool {
-	return (&edit.Tx{J: edit.Journal{State: edit.State(b.State)}}).InPlace()
-}
+func inPlace(s edit.State) bool { return (&edit.Tx{J: edit.Journal{State: s}}).InPlace() }
+
+func (b *Backup) inPlace() bool { return inPlace(edit.State(b.State)) }
 
 // ofPlan tells whether the repair has the same id in all directories of a cluster.
 func (b *Backup) ofPlan() bool {
@@ -203,12 +230,6 @@ func (b *Backup) ofPlan() bool {
 
 // Undone tells whether the old files are back.
 func (b *Backup) Undone() bool { return b.State == string(edit.Undone) }
-
-// Unfinished tells whether a repair or its undo has stopped half-way, or still runs.
-func (b *Backup) Unfinished() bool {
-	return b.Fenced && !b.Done() || slices.Contains([]edit.State{edit.Begun, edit.Staged,
-		edit.Published, edit.Undoing}, edit.State(b.State))
-}
 
 // MarkText says whose panic_mark_file is in a data directory without repairs; "" if there is none.
 func MarkText(fs base.FS, dir string) (string, error) {

@@ -10,7 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
@@ -24,11 +23,15 @@ func TestStatusNext(t *testing.T) {
 		foreign = "\x00"
 	)
 	reset, byHand := edit.Journal{Command: "reset"}, edit.Journal{Command: "cut-tail"}
-	part := edit.Journal{Command: agent.CommandApply}
 	pd := edit.Journal{Command: clean.Command, Unfenced: true}
 	started := edit.Journal{Command: "reset", Switches: []edit.Switch{
 		{Path: "CURRENT", Old: "1", New: "2"}}}
-	const again = "to finish: tikv-repair reset --to-ts 7 /data; "
+	const (
+		again = "tikv-repair reset --to-ts 7 /data; "
+		check = "tikv-repair check /data; "
+		drop  = "tikv-repair discard --plan-id p /data; "
+		undo  = "tikv-repair undo /data"
+	)
 	for _, c := range []struct {
 		name  string
 		j     edit.Journal
@@ -37,33 +40,25 @@ func TestStatusNext(t *testing.T) {
 		next  string // how it begins
 		undo  bool   // it names undo
 	}{
-		{"no journal", reset, "", none, "tikv-repair discard --plan-id p /data", false},
-		{"killed before the fence", reset, edit.Begun, none, again, true},
+		{"no journal", reset, "", none, drop, false},
+		{"killed before the fence", reset, edit.Begun, none, undo, true},
 		{"killed while it staged", reset, edit.Begun, ours, again, true},
 		{"killed before it published", reset, edit.Staged, ours, again, true},
 		{"killed before it verified", reset, edit.Published, ours, again, true},
-		{"killed before the fence went", reset, edit.Done, ours, "run the same reset command again",
-			true},
-		{"done", reset, edit.Done, none, "start PD, then run: ", true},
-		{"by hand, done", byHand, edit.Done, none, "start TiKV; ", true},
-		{"done; TiKV has marked it", reset, edit.Done, foreign, "read TiKV's log", true},
-		{"done; another one in progress", reset, edit.Done, others, "finish or undo plan q first",
-			true},
-		{"done; TiKV has been started", started, edit.Done, none, "undo is no longer possible",
-			false},
-		{"undo killed", reset, edit.Undoing, ours, "tikv-repair undo /data", true},
-		{"undo killed before it verified", reset, edit.Undone, ours, "tikv-repair undo /data",
-			true},
-		{"undone", reset, edit.Undone, none, "start TiKV; ", false},
-		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, "read TiKV's log",
-			false},
-		{"discard killed", reset, edit.Discarding, none, "tikv-repair discard --plan-id p /data",
-			false},
-		{"by hand, killed", byHand, edit.Begun, ours, "run the same cut-tail command again", true},
-		{"part of a plan, killed", part, edit.Begun, ours,
-			"to finish: tikv-repair apply --plan PLAN /data; ", true},
-		{"PD, done", pd, edit.Done, none, "start PD; ", true},
-		{"PD, undone", pd, edit.Undone, none, "start PD; ", false},
+		{"killed before the fence went", reset, edit.Done, ours, again, true},
+		{"done", reset, edit.Done, none, "tikv-repair resume ", true},
+		{"by hand, done", byHand, edit.Done, none, check + "then start TiKV", true},
+		{"done; TiKV has marked it", reset, edit.Done, foreign, check + "read TiKV's log", false},
+		{"done; another one in progress", reset, edit.Done, others, check, false},
+		{"done; TiKV has been started", started, edit.Done, none, drop, false},
+		{"undo killed", reset, edit.Undoing, ours, undo, true},
+		{"undo killed before it verified", reset, edit.Undone, ours, undo, true},
+		{"undone", reset, edit.Undone, none, drop, false},
+		{"undone; TiKV's own mark is back", reset, edit.Undone, foreign, check, false},
+		{"discard killed", reset, edit.Discarding, none, drop, false},
+		{"by hand, killed", byHand, edit.Begun, ours, undo + "; the interrupted cut-tail", true},
+		{"PD, done", pd, edit.Done, none, check + "then start PD", true},
+		{"PD, undone", pd, edit.Undone, none, drop, false},
 	} {
 		fs := base.NewMem(vfs.NewMem())
 		write := func(path, text string) {
@@ -94,8 +89,7 @@ func TestStatusNext(t *testing.T) {
 			continue
 		}
 		next := all[0].Next
-		undo := strings.Contains(next, "tikv-repair undo /data")
-		if !strings.HasPrefix(next, c.next) || undo != c.undo {
+		if !strings.HasPrefix(next, c.next) || strings.Contains(next, undo) != c.undo {
 			t.Errorf("%s: next: %s", c.name, next)
 		}
 		if c.mark != none && strings.Contains(next, "start TiKV") {

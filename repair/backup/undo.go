@@ -99,8 +99,12 @@ type directory struct {
 var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNil)
 
 func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
-	s = &DirStatus{PD: pd.Is(l.fs, l.dir)}
+	_, noDB := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
+	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: busy(l.fs, l.dir), Empty: noDB != nil}
 	s.Repairs, err = Status(l.fs, l.dir)
+	for _, b := range s.Repairs {
+		s.Journals = append(s.Journals, b.journal)
+	}
 	if err == nil && !slices.ContainsFunc(s.Repairs, func(b *Backup) bool { return b.Fenced }) {
 		s.Mark, err = MarkText(l.fs, l.dir)
 	}

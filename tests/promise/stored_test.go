@@ -49,11 +49,11 @@ var failed = []uint64{1, 5, 9}
 // scenes has new ones first: dictionary says why.
 var scenes = []scene{
 	{"apply-tail", "ingest-tail", []string{"store1"}, applyTailAgain, false,
-		"run the same apply-tail command again"},
+		"the interrupted apply-tail can also finish"},
 	{"fleet", "multi5-lost3", []string{"store0", "store1"}, releaseAll, false,
-		"tikv-repair release --plan PLAN /store0 RESULT"},
+		"/plan.json /store0 RESULT"},
 	{"recover", "multi5-lost3", []string{"store0", "store1"}, recoverAgain, false,
-		"run the same command for all directories again"},
+		"tikv-repair undo /store0"},
 	{"reset", "single-default", []string{"data"}, resetAgain, false,
 		"tikv-repair reset --to-ts 470610466663301130 /data"},
 	{"reset-done", "single-default", []string{"data"}, resetAgain, true,

@@ -38,7 +38,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	f := &fleet{t, s, s.copyOf(t), s.options(a.moments(t)[0])}
 	f.o.PlanID = "plan-test"
 	p, _ := f.decide()
-	const dir = "/store0"
+	const dir, file = "/store0", "/store0/tikv-repair/plan-test/plan.json"
 	check := func(when, state, next, wrong string, fenced bool) {
 		t.Helper()
 		bs, err := backup.Status(fixtures.Disk(f.fs), dir)
@@ -75,15 +75,15 @@ func TestStatusOfAPlan(t *testing.T) {
 	if !errors.Is(err, base.ErrPartial) || !errors.Is(err, syscall.EIO) {
 		t.Fatal(err)
 	}
-	check("stopped", "staged", "tikv-repair apply --plan PLAN /store0", "rename", true)
+	check("stopped", "staged", "tikv-repair apply --plan "+file+" /store0", "rename", true)
 	_, err = f.apply(p, dir)
 	must(t, err)
-	check("done", "done", "tikv-repair release --plan PLAN /store0 RESULT", "", true)
+	check("done", "done", "tikv-repair release --plan "+file+" /store0 RESULT", "", true)
 	_, err = f.apply(p, "/store3")
 	must(t, err)
 	_, err = f.release(p, dir, s.survive...)
 	must(t, err)
-	check("released", "done", "start PD, then run: tikv-repair resume ", "", false)
+	check("released", "done", "tikv-repair resume ", "", false)
 	_, err = backup.Undo(fixtures.Disk(f.fs), dir, backup.Options{})
 	must(t, err)
 	check("undone", "undone", "tikv-repair discard --plan-id plan-test /store0", "", false)

@@ -1,0 +1,40 @@
+package look
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// Survey returns the journals of the given directories, then those of the other stores of their
+// repairs. A backup does not choose a host: Survey asks only on this machine, and a.Nodes.
+func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
+	here := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
+	onlyPD := !slices.ContainsFunc(given,
+		func(s console.Store) bool { return !slices.Contains(a.Nodes.PDs, s.Name) })
+	all := backup.Survey(ctx, a.AtAll(given), func(places []string) []ask.Store {
+		if onlyPD { // PD records no stores
+			places = slices.Clone(a.Nodes.Stores)
+		}
+		return a.AtAll(a.TryReach(slices.DeleteFunc(places, func(place string) bool {
+			return !slices.Contains(a.Nodes.Stores, place) &&
+				(!here || remote.Parse(place).Remote())
+		})))
+	})
+	for _, d := range all { // also if it has not answered
+		d.PD = d.PD || slices.Contains(a.Nodes.PDs, d.Dir)
+	}
+	return all
+}
+
+// Nodes are the directories that --tiup names, without those that are left out.
+type Nodes struct{ Stores, PDs []string }
+
+// State returns the state of the repair of the cluster to which the directories belong.
+func (a *App) State(ctx context.Context, given []console.Store) backup.State {
+	return backup.StateOf(a.Survey(ctx, given))
+}

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// unlessMixed returns the state of the cluster. It refuses a command while the stores do not fit
+// together, unless allowed accepts the state. If another run is at work, the lock refuses.
+func (a *app) unlessMixed(ctx context.Context, command string, given []console.Store,
+	allowed func(backup.State) bool) (backup.State, error) {
+	s := a.State(ctx, given)
+	if !s.Mixed() || len(s.Busy) > 0 || allowed != nil && allowed(s) {
+		return s, nil
+	}
+	return s, s.Refusal(command)
+}
+
+// beforeRepair is unlessMixed for a command that repairs stores. If one has the fence of an
+// unfinished repair, the command finds out itself whether it continues that repair. after gives
+// its refusal the next command of the state.
+func (a *app) beforeRepair(ctx context.Context, command string, stores []console.Store,
+	pds ...string) (after func(error) error, err error) {
+	given := append(stores[:len(stores):len(stores)], a.TryReach(pds)...)
+	s, err := a.unlessMixed(ctx, command, given, func(s backup.State) bool {
+		return s.Phase == backup.Unfinished && s.GivenFenced
+	})
+	return func(err error) error {
+		if s.Mixed() && errors.Is(console.ClassOf(err), base.ErrPlanMismatch) &&
+			(base.Advice(err).Suggests("status") || base.Advice(err).Suggests("undo")) {
+			return advise(err, s.Next)
+		}
+		return err
+	}, err
+}
+
+// beforeApply is unlessMixed for apply: the stores take their parts of a plan one by one.
+func (a *app) beforeApply(ctx context.Context, stores []console.Store, p *plan.Plan) error {
+	_, err := a.unlessMixed(ctx, "apply", stores, func(s backup.State) bool {
+		return s.Phase == backup.Unfinished && s.RepairID == p.PlanID
+	})
+	return err
+}

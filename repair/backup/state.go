@@ -1,0 +1,251 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/repair/clean"
+)
+
+// Phase is how far the repair of a cluster has come.
+type Phase string
+
+// The phases. In Unfinished and PartlyUndone the stores do not fit together.
+const (
+	Untouched    Phase = "untouched"
+	Unfinished   Phase = "unfinished"
+	Done         Phase = "done"
+	PartlyUndone Phase = "partly undone"
+	Undone       Phase = "undone"
+	InService    Phase = "in service" // TiKV has run since the repair, so undo is impossible
+)
+
+// State is the state of the repair of a cluster. StateOf makes it.
+type State struct {
+	Phase    Phase  `json:"state"`
+	RepairID string `json:"repair_id,omitempty"`
+	// Stores counts the stores that have answered. PD is no store.
+	Stores int `json:"stores"`
+	// GivenFenced: a store that the operator has named has the fence of the repair.
+	GivenFenced bool `json:"-"`
+	// NotGiven counts the stores of the repair that nobody has asked. They are among Absent: a
+	// store without a journal does not tell its id.
+	NotGiven int      `json:"not_given,omitempty"`
+	Absent   []uint64 `json:"not_given_among,omitempty"`
+	// NotReached are directories that have not answered.
+	NotReached []string `json:"not_reached,omitempty"`
+	// Busy are the directories that another run of tikv-repair has locked.
+	Busy []string `json:"busy,omitempty"`
+	// Marked are the stores with a panic_mark_file that belongs to no repair.
+	Marked []string `json:"marked,omitempty"`
+	// Next begins with the one next command. Remarks, and a way back, may follow.
+	Next advice.Text `json:"-"`
+}
+
+// Mixed tells whether the stores do not fit together, so that no TiKV may start.
+func (s State) Mixed() bool { return s.Phase == Unfinished || s.Phase == PartlyUndone }
+
+// String returns the state as a part of a sentence.
+func (s State) String() string {
+	if s.Phase == Untouched {
+		return "no repair was done here, or its backup has been discarded"
+	}
+	return fmt.Sprintf("the repair %s is %s", s.RepairID, s.Phase)
+}
+
+// Refusal returns the error of a command that does not fit the state.
+func (s State) Refusal(command string) error {
+	return &base.Error{Class: base.ErrPlanMismatch, Op: command,
+		Reason: s.String() + "; nothing was changed", Advice: s.Next}
+}
+
+// StateOf returns the state of the cluster that has these directories of stores and of PD. It is
+// about the repair that needs attention first, and else about the newest one.
+func StateOf(dirs []*DirStatus) State {
+	var r *wholeRepair
+	for _, other := range repairsOf(dirs) {
+		if r == nil || cmp.Or(other.urgency()-r.urgency(), other.compare(r)) > 0 {
+			r = other
+		}
+	}
+	if r == nil {
+		r = &wholeRepair{dirs: dirs, phase: Untouched}
+	}
+	s := State{Phase: r.phase, RepairID: r.RepairID}
+	for _, d := range dirs {
+		switch {
+		case d.Err != nil:
+			s.NotReached = append(s.NotReached, d.Dir)
+		case !d.PD:
+			s.Stores++
+		}
+		if d.Busy {
+			s.Busy = append(s.Busy, d.Dir)
+		}
+		if d.Mark != "" {
+			s.Marked = append(s.Marked, d.Dir)
+		}
+	}
+	s.GivenFenced = r.any(func(p part) bool { return p.Fenced && !p.dir.recorded })
+	s.NotGiven, s.Absent = r.notGiven()
+	s.Next = r.next(s)
+	return s
+}
+
+// wholeRepair is one repair in all its directories. Its Journal is that of a store, if any.
+type wholeRepair struct {
+	Journal
+	dirs  []*DirStatus // all of the cluster
+	parts []part
+	phase Phase
+}
+
+// part is the journal of a repair in one directory.
+type part struct {
+	Journal
+	dir   *DirStatus
+	index int // in dir.Journals
+}
+
+func repairsOf(dirs []*DirStatus) (all []*wholeRepair) {
+	byID := map[string]*wholeRepair{}
+	for _, d := range dirs {
+		for i, j := range d.Journals {
+			r := byID[j.RepairID]
+			if r == nil {
+				r = &wholeRepair{Journal: j, dirs: dirs}
+				all, byID[j.RepairID] = append(all, r), r
+			}
+			if r.parts = append(r.parts, part{j, d, i}); !d.PD && r.Plan == nil {
+				r.Journal = j
+			}
+		}
+	}
+	for _, r := range all {
+		r.phase = r.judge()
+	}
+	return all
+}
+
+func (r *wholeRepair) any(is func(part) bool) bool { return slices.ContainsFunc(r.parts, is) }
+
+func (p part) fenced() bool   { return p.Fenced }
+func (p part) ofStore() bool  { return !p.dir.PD }
+func (p part) goesBack() bool { return p.State == edit.Undoing || p.State == edit.Undone }
+
+// halfWay tells whether the files of a directory are neither all old nor all new. A run that has
+// stopped before the first fence has changed nothing, and its rerun makes a new journal.
+func (p part) halfWay() bool {
+	return p.State == edit.Published || p.State == edit.Undoing ||
+		p.State == edit.Staged && (p.dir.PD || p.Command != clean.Command)
+}
+
+// judge returns the phase of one repair. Releases wrote no journal on a store that they did not
+// change, and no fence on the other stores if one was undone. So neither is required.
+func (r *wholeRepair) judge() Phase {
+	// A repair moves only a cache of PD. It counts while it moves, and if no store takes part.
+	onlyPD := !r.any(part.ofStore)
+	var done, changed, undone, open, idle int
+	for _, p := range r.parts {
+		switch {
+		case p.Fenced || p.halfWay() && !p.Changed:
+			open++
+		case p.dir.PD && !onlyPD:
+			continue
+		case p.Changed:
+			changed++
+		case p.State == edit.Done && p.Idle:
+			idle++
+		case p.State == edit.Done:
+			done++
+		}
+		if p.goesBack() {
+			undone++
+		}
+	}
+	switch {
+	case undone > 0 && (open > 0 || done > 0 && changed == 0):
+		return PartlyUndone
+	case open > 0:
+		return Unfinished
+	case changed > 0 && (done == 0 || undone > 0):
+		return InService
+	case undone > 0:
+		return Undone
+	case done+idle > 0:
+		return Done
+	}
+	return Untouched
+}
+
+// urgency orders the repairs of a cluster. A finished clean hides no other repair.
+func (r *wholeRepair) urgency() int {
+	switch {
+	case r.phase == Untouched:
+		return 0
+	case r.phase == Unfinished || r.phase == PartlyUndone:
+		if r.any(part.fenced) { // it keeps every other repair of its stores from going on
+			return 5
+		}
+		return 4
+	case r.Command == clean.Command:
+		return 1
+	case r.phase == Done:
+		return 3
+	}
+	return 2
+}
+
+// compare is positive if r is newer. The order in a directory counts more than the clocks of hosts.
+func (r *wholeRepair) compare(other *wholeRepair) int {
+	for _, p := range r.parts {
+		for _, q := range other.parts {
+			if p.dir == q.dir {
+				return p.index - q.index
+			}
+		}
+	}
+	return cmp.Compare(r.Started, other.Started)
+}
+
+// notGiven returns how many stores of the plan are in none of the directories, and their possible
+// ids.
+func (r *wholeRepair) notGiven() (n int, among []uint64) {
+	if r.Plan == nil {
+		return 0, nil
+	}
+	among = slices.DeleteFunc(slices.Clone(r.Plan.Stores), func(id uint64) bool {
+		return r.any(func(p part) bool { return p.StoreID == id })
+	})
+	n = len(among)
+	for _, d := range r.dirs {
+		if !d.PD && !r.any(func(p part) bool { return p.dir == d }) {
+			n--
+		}
+	}
+	if n <= 0 {
+		return 0, nil
+	}
+	return n, among
+}
+
+// elsewhere returns the stores that the repair has recorded, and that nobody has asked.
+// It returns none if a store has another name now: that may be a copy.
+func (r *wholeRepair) elsewhere() []string {
+	if !r.recorded() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(r.Places), func(place string) bool {
+		return slices.Contains(r.PDs, place) ||
+			slices.ContainsFunc(r.dirs, func(d *DirStatus) bool { return d.Dir == place })
+	})
+}
+
+// recorded tells whether the stores are where the repair has reached them.
+func (r *wholeRepair) recorded() bool {
+	return !r.any(func(p part) bool { return p.ofStore() && !slices.Contains(r.Places, p.dir.Dir) })
+}

@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Journal is all that StateOf knows about one repair in one directory.
+type Journal struct {
+	RepairID, Command, Started string
+	State                      edit.State
+	StoreID                    uint64
+	ToTS                       mvcc.TS
+	Fenced                     bool
+	// Changed: a server or another repair has changed the directory since, so undo refuses.
+	Changed bool
+	// Idle: the plan changes nothing on this store.
+	Idle bool
+	// Kept: mend has kept replicas with gaps, which only recover can fill.
+	Kept bool
+	// LookedIn: the repair uses files from outside the store.
+	LookedIn bool
+	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
+	Places, PDs []string
+	// Plan is nil for a command that needs none.
+	Plan *Decisions
+}
+
+// Decisions are the parts of a plan from which its command can be built again.
+type Decisions struct {
+	// Stores are all stores of the plan. Changes are those that it changes.
+	Stores, Changes, Failed           []uint64
+	Consistent, Mend, Heals, Outdated bool
+	ByHand                            []plan.ByHand
+	Forced                            []string
+	PDURL                             string // a client URL, if the plan has seen PD
+}
+
+func decisionsOf(p *plan.Plan) *Decisions {
+	d := &Decisions{Failed: p.FailedStores, Consistent: p.Consistent, Mend: p.Mend != nil,
+		Heals: p.Heals(), Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced}
+	for _, s := range p.Stores {
+		if d.Stores = append(d.Stores, s.StoreID); !s.Idle() {
+			d.Changes = append(d.Changes, s.StoreID)
+		}
+	}
+	if p.PD != nil && len(p.PD.Newest.ClientURLs) > 0 {
+		d.PDURL = p.PD.Newest.ClientURLs[0]
+	}
+	return d
+}
+
+// Survey is StatusAll. It also asks the other stores that the repairs have recorded, if reach
+// returns them, and appends their answers.
+func Survey(ctx context.Context, dirs []ask.Store,
+	reach func(places []string) []ask.Store) []*DirStatus {
+	all := StatusAll(ctx, dirs)
+	var places []string
+	for _, r := range repairsOf(all) {
+		if r.phase != InService && r.phase != Untouched {
+			places = append(places, r.elsewhere()...)
+		}
+	}
+	slices.Sort(places)
+	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
+		if s.recorded = true; s.Err == nil && s.Empty {
+			s.Err = errors.New("there is no store")
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// busy tells whether a run of tikv-repair has locked a store. It takes no lock itself: that could
+// stop a TiKV that starts.
+func busy(fs base.FS, dir string) bool {
+	c, err := fs.LockFile(fs.PathJoin(dir, "db", "LOCK"), base.Fcntl, base.LockProbe)
+	if err == nil {
+		c.Close()
+	}
+	return errors.Is(err, base.ErrInUse)
+}
