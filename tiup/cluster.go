@@ -29,6 +29,8 @@ const (
 	PD          Role = "pd"
 	TSO         Role = "tso"
 	Scheduling  Role = "scheduling"
+	Router      Role = "router"
+	Resources   Role = "resource-manager"
 	TiKV        Role = "tikv"
 	TiDB        Role = "tidb"
 	TiFlash     Role = "tiflash"
@@ -49,6 +51,24 @@ type Cluster struct {
 	// UserUnits: the servers are units of systemctl --user.
 	UserUnits bool
 	Nodes     Nodes
+	// ScaleOut is the lock of an unfinished scale-out; "" if there is none. While it is Locked,
+	// tiup refuses start, stop and restart. Otherwise the operator has set it aside: see Unlock.
+	ScaleOut string
+	Locked   bool
+}
+
+// aside ends the name of the lock of a scale-out while tiup is not to see it.
+const aside = ".aside"
+
+// Unlock returns the line of shell that sets the lock of a scale-out aside.
+func (c *Cluster) Unlock() string {
+	return "mv " + advice.Quote(c.ScaleOut) + " " + advice.Quote(c.ScaleOut+aside)
+}
+
+// FinishScaleOut returns the lines that take Unlock back, and start the new nodes.
+func (c *Cluster) FinishScaleOut() []string {
+	return []string{"mv " + advice.Quote(c.ScaleOut+aside) + " " + advice.Quote(c.ScaleOut),
+		Command{"cluster", "scale-out", c.Name, "--stage2"}.String()}
 }
 
 // Node is one server.
@@ -65,6 +85,8 @@ type Node struct {
 	// Data is the data directory, with the user and the host for ssh.
 	Data    remote.Address
 	SSHPort int
+	// Offline: a scale-in has begun to remove the node. New: a scale-out has yet to start it.
+	Offline, New bool
 }
 
 // ID returns HOST:PORT, as tiup cluster display prints it.
@@ -112,6 +134,9 @@ func (ns Nodes) Without(others Nodes) Nodes {
 	return ns.Where(func(n Node) bool { return !slices.Contains(others, n) })
 }
 
+// Among returns the nodes that are among the others.
+func (ns Nodes) Among(others Nodes) Nodes { return ns.Without(ns.Without(others)) }
+
 // IDs returns the ids of the nodes.
 func (ns Nodes) IDs() (ids []string) {
 	for _, n := range ns {
@@ -158,26 +183,30 @@ func Home() string {
 type meta struct {
 	User     string
 	Version  string `yaml:"tidb_version"`
-	Topology struct {
-		Global struct {
-			instance    `yaml:",inline"`
-			User        string
-			TLS         bool   `yaml:"enable_tls"`
-			SystemdMode string `yaml:"systemd_mode"`
-		}
-		PD          []instance `yaml:"pd_servers"`
-		TSO         []instance `yaml:"tso_servers"`
-		Scheduling  []instance `yaml:"scheduling_servers"`
-		TiKV        []instance `yaml:"tikv_servers"`
-		TiDB        []instance `yaml:"tidb_servers"`
-		TiFlash     []instance `yaml:"tiflash_servers"`
-		CDC         []instance `yaml:"cdc_servers"`
-		KVCDC       []instance `yaml:"kvcdc_servers"`
-		Pump        []instance `yaml:"pump_servers"`
-		Drainer     []instance `yaml:"drainer_servers"`
-		SparkMaster []instance `yaml:"tispark_masters"`
-		SparkWorker []instance `yaml:"tispark_workers"`
+	Topology topology
+}
+
+type topology struct {
+	Global struct {
+		instance    `yaml:",inline"`
+		User        string
+		TLS         bool   `yaml:"enable_tls"`
+		SystemdMode string `yaml:"systemd_mode"`
 	}
+	PD          []instance `yaml:"pd_servers"`
+	TSO         []instance `yaml:"tso_servers"`
+	Scheduling  []instance `yaml:"scheduling_servers"`
+	Router      []instance `yaml:"router_servers"`
+	Resources   []instance `yaml:"resource_manager_servers"`
+	TiKV        []instance `yaml:"tikv_servers"`
+	TiDB        []instance `yaml:"tidb_servers"`
+	TiFlash     []instance `yaml:"tiflash_servers"`
+	CDC         []instance `yaml:"cdc_servers"`
+	KVCDC       []instance `yaml:"kvcdc_servers"`
+	Pump        []instance `yaml:"pump_servers"`
+	Drainer     []instance `yaml:"drainer_servers"`
+	SparkMaster []instance `yaml:"tispark_masters"`
+	SparkWorker []instance `yaml:"tispark_workers"`
 }
 
 type instance struct {
@@ -194,6 +223,7 @@ type instance struct {
 	ClientAddr string `yaml:"advertise_client_addr"`
 	DeployDir  string `yaml:"deploy_dir"`
 	DataDir    string `yaml:"data_dir"`
+	Offline    bool
 }
 
 // Load reads the cluster with this name from the files of tiup in home.
@@ -220,6 +250,9 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 		c.Version = m.Version
 		c.Nodes, err = m.nodes()
 	}
+	if err == nil && len(c.Nodes.Of(TiKV)) == 0 {
+		err = errors.New("the cluster has no TiKV")
+	}
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file, Err: err,
 			Advice: advice.Say("leave --tiup out, and name each directory as USER@HOST:DIR")}
@@ -230,7 +263,30 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	if c.UserUnits = m.Topology.Global.SystemdMode == "user"; m.Topology.Global.TLS {
 		c.CACert, c.Cert, c.Key = dir+"/tls/ca.crt", dir+"/tls/client.crt", dir+"/tls/client.pem"
 	}
+	c.readScaleOut(fs, path.Join(dir, ".scale-out.yaml"))
 	return c, nil
+}
+
+// readScaleOut marks the nodes that the lock of a scale-out lists. tiup has added them to meta.yaml
+// before. If the lock cannot be read, they count as all other nodes.
+func (c *Cluster) readScaleOut(fs base.FS, lock string) {
+	file := lock
+	if c.Locked, _ = base.Exists(fs, lock); !c.Locked {
+		file += aside
+	}
+	b, err := base.ReadText(fs, file, 16<<20)
+	if err != nil && !c.Locked {
+		return
+	}
+	c.ScaleOut = lock
+	var m meta
+	if yaml.Unmarshal(b, &m.Topology) != nil {
+		return
+	}
+	added, _ := m.nodes()
+	for i, n := range c.Nodes {
+		c.Nodes[i].New = slices.Contains(added.IDs(), n.ID())
+	}
 }
 
 func (m *meta) nodes() (all Nodes, err error) {
@@ -239,7 +295,8 @@ func (m *meta) nodes() (all Nodes, err error) {
 		role      Role
 		port      int
 		instances []instance
-	}{{PD, 2379, t.PD}, {TSO, 3379, t.TSO}, {Scheduling, 3379, t.Scheduling}, {TiKV, 20160, t.TiKV},
+	}{{PD, 2379, t.PD}, {TSO, 3379, t.TSO}, {Scheduling, 3379, t.Scheduling},
+		{Router, 3379, t.Router}, {Resources, 3379, t.Resources}, {TiKV, 20160, t.TiKV},
 		{TiDB, 4000, t.TiDB}, {TiFlash, 9000, t.TiFlash}, {CDC, 8300, t.CDC},
 		{KVCDC, 8600, t.KVCDC}, {Pump, 8250, t.Pump}, {Drainer, 8249, t.Drainer},
 		{SparkMaster, 7077, t.SparkMaster}, {SparkWorker, 7078, t.SparkWorker}} {
@@ -250,9 +307,6 @@ func (m *meta) nodes() (all Nodes, err error) {
 			}
 			all = append(all, n)
 		}
-	}
-	if len(all.Of(TiKV)) == 0 {
-		return nil, errors.New("the cluster has no TiKV")
 	}
 	return all, nil
 }
@@ -274,7 +328,7 @@ func (m *meta) node(role Role, port int, i instance) Node {
 	}
 	n := Node{Role: role, Host: i.Host, Port: port, SSHPort: cmp.Or(i.SSHPort, g.SSHPort, 22),
 		Deploy: deploy, Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
-			Dir: below(deploy, cmp.Or(i.DataDir, data))}}
+			Dir: below(deploy, cmp.Or(i.DataDir, data))}, Offline: i.Offline}
 	switch role {
 	case TiKV:
 		n.Advertised = cmp.Or(i.Addr, n.ID())

@@ -114,6 +114,7 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the
 // planner. pds know their addresses.
 func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport) (err error) {
+	addIDs((*console.List)(&o.failed), a.tiup.stillFailed())
 	if out.FailedStores, err = plan.FindStores(o.failed, pds); err != nil {
 		return console.Usagef("--failed-stores: %v", err)
 	}

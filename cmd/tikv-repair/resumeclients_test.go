@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -64,16 +65,12 @@ func TestResumeWaitsForClients(t *testing.T) {
 func withClients(t *testing.T) (prod, *replay) {
 	pd := playPD(t)
 	p := newProd(t, pd.URL)
-	const meta = "/tiup/storage/cluster/clusters/prod/meta.yaml"
-	fs := base.NewMem(p.control)
-	if err := base.ReplaceFile(fs, meta, ".tmp", append(must(base.ReadFile(fs, meta)), `
+	p.ofTiup("meta.yaml", `
   tiflash_servers: [{host: h1}]
   cdc_servers: [{host: h1}, {host: h3}]
   pump_servers: [{host: h1}]
   drainer_servers: [{host: h1}]
-  tispark_workers: [{host: h1}]`...), ""); err != nil {
-		t.Fatal(err)
-	}
+  tispark_workers: [{host: h1}]`)
 	p.want(0, "recover --quick --failed-stores h2,h3")
 	p.want(0, "clean h1")
 	pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
@@ -139,22 +136,41 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 func TestTiupContinuesReleasedResume(t *testing.T) {
 	for _, file := range promise.Files(t, "resume-*.json")[:2] {
 		p, _ := withClients(t)
-		var m map[string]any
-		if err := json.Unmarshal(must(os.ReadFile(file)), &m); err != nil {
-			t.Fatal(err)
-		}
-		backups := must(p.far.List("/store0/tikv-repair"))
-		m["plan_id"] = backups[slices.IndexFunc(backups,
-			func(s string) bool { return strings.HasPrefix(s, "recover-") })]
-		if err := base.WriteFileSync(base.NewMem(p.control), "/state", must(json.Marshal(m)),
-			""); err != nil {
-			t.Fatal(err)
-		}
+		p.stateFrom(file)
 		p.want(0, "resume --state /state", "continuing from")
 		if strings.Contains(file, "before-tikv") {
 			inOrder(t, p.ran(), "stop"+allClients, tikvStarts, tidbStarts, addReplicas)
 		} else {
 			inOrder(t, p.ran(), tidbStarts, "merge-schedule-limit")
 		}
+	}
+}
+
+// stateFrom makes /state of the state file of a release, with more steps at its end.
+func (p prod) stateFrom(file string, steps ...any) {
+	var m map[string]any
+	if err := json.Unmarshal(must(os.ReadFile(file)), &m); err != nil {
+		p.t.Fatal(err)
+	}
+	backups := must(p.far.List("/store0/tikv-repair"))
+	m["plan_id"] = backups[slices.IndexFunc(backups,
+		func(s string) bool { return strings.HasPrefix(s, "recover-") })]
+	m["steps"] = append(m["steps"].([]any), steps...)
+	err := base.WriteFileSync(base.NewMem(p.control), "/state", must(json.Marshal(m)), "")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func TestTiupLeavesTiDBStoppedWhileACounterIsBehind(t *testing.T) {
+	p, _ := withClients(t)
+	counters := restart.Counters{Behind: []restart.Counter{{SQL: "ALTER TABLE t"}}}
+	p.stateFrom(promise.Files(t, "resume-before-tikv.json")[0], counters.Steps()[0])
+	out, _ := p.want(0, "resume --state /state", "you start TiDB yourself")
+	inOrder(t, out, "Left for you", "tiup cluster start prod -y -N h1:4000,h1:8250",
+		"ALTER TABLE t")
+	inOrder(t, p.ran(), "stop"+allClients, tikvStarts)
+	if strings.Contains(p.ran(), "start prod -y -N h1:4000") {
+		t.Errorf("TiDB has started:\n%s", p.ran())
 	}
 }

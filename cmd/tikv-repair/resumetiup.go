@@ -18,17 +18,23 @@ import (
 // resumeWithTiup is resume. It also stops the clients, and starts PD, TiKV and TiDB.
 func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
 	error) {
+	if t := a.tiup; t.Locked {
+		return nil, &base.Error{Class: base.ErrProblems, Op: "resume",
+			Reason: "tiup starts no server while a scale-out is unfinished; nothing was started",
+			Advice: advice.Words("set its lock aside, and run the same command again\n    " +
+				t.Unlock())}
+	}
 	t, pd := a.tiup, a.newTiupPD(ctx)
 	t.resumeDefaults(&o)
 	o.Dirs = slices.DeleteFunc(o.Dirs,
 		func(dir string) bool { return len(t.Nodes.Of(tiup.PD).Named(dir)) > 0 })
-	stores, tidb := t.left(tiup.TiKV), t.left(earlyClients...)
+	stores, tidb := t.left(tiup.TiKV), t.toStart(earlyClients...)
 	stop := t.Stop(t.left(clients...))
 	// A TiDB runs already if a release has begun this resume.
 	startTiKV, startTiDB := t.Command("start", stores), t.Command("restart", tidb)
 	// The members of PD are known only after their directories are read.
 	startPD := func() tiup.Command {
-		return t.Command("start", t.left(tiup.PD, tiup.TSO, tiup.Scheduling))
+		return t.Command("start", t.left(ofPD...))
 	}
 	enable := func() tiup.Command {
 		return t.Command("enable", slices.Concat(t.left(servers...), tidb))
@@ -122,12 +128,17 @@ func (t *tiupRun) afterResume() (steps []restart.Step) {
 			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
 			Why:  "resume has left them out, so they may have their state from before the repair"})
 	}
-	if rest := t.left(lateClients...); len(rest) > 0 {
+	if rest := t.toStart(lateClients...); len(rest) > 0 {
 		steps = append(steps, restart.Step{What: "After the steps above, start the other clients",
 			Commands: []string{t.Command("start", rest).String(),
 				t.Command("enable", rest).String()}})
 	}
-	if gone := t.Nodes.Without(t.Nodes.Without(t.out)); len(gone) > 0 {
+	if t.ScaleOut != "" {
+		steps = append(steps, restart.Step{What: "Finish the scale-out",
+			Commands: t.FinishScaleOut()})
+	}
+	old := t.Nodes.Where(func(n tiup.Node) bool { return !n.New })
+	if gone := old.Among(t.out); len(gone) > 0 {
 		steps = append(steps, restart.Step{
 			What:     "If these nodes are lost for ever, let tiup forget them",
 			Why:      "tiup cluster start would start them with their old data",
@@ -135,7 +146,7 @@ func (t *tiupRun) afterResume() (steps []restart.Step) {
 			Commands: []string{tiup.Command{"cluster", "scale-in", t.Name, "--force", "-N",
 				strings.Join(gone.IDs(), ",")}.String()}})
 	}
-	if len(t.left(tiup.PD)) < len(t.Nodes.Of(tiup.PD)) {
+	if len(t.left(tiup.PD)) < len(old.Of(tiup.PD)) {
 		steps = append(steps, restart.Step{What: "Then replace the members that PD has lost",
 			Commands: []string{tiup.Command{"cluster", "scale-out", t.Name, "FILE"}.String()}})
 	}

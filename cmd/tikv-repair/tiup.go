@@ -15,18 +15,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // tiupRun is the cluster of --tiup, as far as this run uses it.
 type tiupRun struct {
 	*tiup.Cluster
-	// out are the nodes that are lost, or that --without names: these are excluded.
-	out, excluded tiup.Nodes
-	// recorded: the last repair tells the commands afterRepair which nodes are out.
-	recorded bool
+	// out are all nodes that the run leaves out. --without names those that are excluded. Later
+	// commands leave out the implied ones by themselves.
+	out, excluded, implied tiup.Nodes
+	// reasons say why, for the screen.
+	reasons []string
+	// last is the repair that has taken the nodes lost for lost.
+	last steps.LastRepair
+	lost tiup.Nodes
+	// doubted are the nodes that were lost when this user last looked: see lostNote.
+	doubted tiup.Nodes
+	// tried are the nodes that the run has tried to reach.
+	tried tiup.Nodes
+	// records: the run is a repair, and tells the commands afterRepair which nodes are out.
+	records bool
 	// whole: there are no arguments. Otherwise chosen are the nodes that they name.
 	whole  bool
 	chosen tiup.Nodes
@@ -48,7 +58,7 @@ var (
 	// pdIfStopped are the commands that can do without PD, and get the members that are stopped.
 	// Some read them only with this flag.
 	pdIfStopped = map[string]string{"compare": "", "mend": "", "check": "for", "inspect": "space"}
-	// afterRepair are the commands that learn from the last repair which nodes are lost.
+	// afterRepair are the commands that are about the last repair.
 	afterRepair = []string{"resume", "status", "undo", "clean", "discard"}
 )
 
@@ -83,9 +93,12 @@ func (a *app) withTiup(cmd *cobra.Command) {
 		if err == nil {
 			err = run(cmd, args)
 		}
-		if errors.Is(console.ClassOf(err), base.ErrInUse) && a.tiup != nil &&
-			(a.tiup.whole || a.tiup.chosen != nil) {
-			return advise(err, a.tiup.stopAdvice())
+		switch t, class := a.tiup, console.ClassOf(err); {
+		case t == nil || !t.whole && t.chosen == nil:
+		case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
+			return advise(err, t.stopAdvice())
+		case errors.Is(class, base.ErrNotStore):
+			return a.adviseLost(cmd, err, nil)
 		}
 		return err
 	}
@@ -98,15 +111,15 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tiupRun{Cluster: c, whole: len(args) == 0}
-	a.tiup, a.Hosts.SSHFlags = t, c.SSHFlags
+	t := &tiupRun{Cluster: c, whole: len(args) == 0,
+		records: cmd.Name() == "recover" || cmd.Name() == "reset"}
+	a.tiup, a.Hosts.SSHFlags = t, t.sshFlags
 	for _, name := range *list(cmd, "without") {
 		if len(c.Nodes.Named(name)) == 0 {
 			return nil, t.unknown(name)
 		}
-		t.out = append(t.out, c.Nodes.Named(name)...)
 	}
-	t.excluded = slices.Clone(t.out)
+	t.excluded = t.leave(c.Nodes.Named(*list(cmd, "without")...), "--without")
 	lostHosts := t.takeFailed(list(cmd, "failed-stores"))
 	others, err := t.choose(args)
 	if err != nil {
@@ -121,11 +134,9 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 		return nil, err
 	}
 	nodes, members = nodes.Without(t.out), members.Without(t.out)
-	if len(t.out) > 0 {
-		*list(cmd, "without"), cmd.Flag("without").Changed = t.outNames(), true
+	if named := t.out.Without(t.implied); len(named) > 0 {
+		*list(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
-	t.recorded = cmd.Name() == "recover" || cmd.Name() == "reset" ||
-		slices.Contains(afterRepair, cmd.Name()) && len(t.excluded) == 0
 	a.Hosts.Shorten = t.shorten
 	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs()}
 	if err := a.refuseUnits(cmd, slices.Concat(nodes, members)); err != nil {
@@ -136,6 +147,9 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	}
 	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
 		err = a.failedWithoutPD(cmd, nodes)
+	}
+	if t.records && !isSet(cmd, "dry-run") && len(t.out) > 0 {
+		a.writeNote(steps.LastRepair{LostNodes: t.out.IDs()})
 	}
 	return append(nodes.Dirs(), others...), err
 }
@@ -231,92 +245,6 @@ func (t *tiupRun) choose(args []string) (others []string, err error) {
 	return others, nil
 }
 
-// takeFailed leaves out the stores of --failed-stores, and gives them the addresses that PD knows.
-// It returns the hosts that are named as a whole.
-func (t *tiupRun) takeFailed(failed *console.List) (hosts []string) {
-	var names []string
-	for _, name := range *failed {
-		stores := t.Nodes.Of(tiup.TiKV).Named(name)
-		if len(stores) == 0 || name == string(tiup.TiKV) {
-			names = append(names, name)
-			continue
-		}
-		for _, n := range stores {
-			names = append(names, n.Advertised)
-		}
-		if t.out = append(t.out, stores...); stores[0].OnHost(name) {
-			hosts = append(hosts, stores[0].Host)
-		}
-	}
-	*failed = names
-	return hosts
-}
-
-// reachNodes starts the far ends of nodes. A node may fail to answer only if the operator, now or
-// at the last repair, has said that it is lost.
-func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []string) error {
-	t := a.tiup
-	stores := a.TryReach(nodes.Dirs())
-	if slices.Contains(afterRepair, cmd.Name()) && t.whole {
-		lost := t.givenUp(a.lastRepair(cmd.Context(), nodes))
-		for _, n := range lost {
-			lostHosts = append(lostHosts, n.Host)
-		}
-		t.out = append(t.out, lost...)
-	}
-	for _, host := range lostHosts {
-		// Perhaps only a disk is lost. Then the other servers of the host still count.
-		if !slices.ContainsFunc(nodes, func(n tiup.Node) bool {
-			return n.Host == host && !remote.Unreachable(stores[slices.Index(nodes, n)].Err)
-		}) {
-			others := t.Nodes.Named(host)
-			t.out = append(t.out, others.Without(others.Of(tiup.TiKV))...)
-		}
-	}
-	var silent tiup.Nodes
-	var errs []error
-	for i, n := range nodes {
-		if slices.Contains(t.out, n) {
-			continue
-		}
-		if errs = append(errs, stores[i].Err); remote.Unreachable(stores[i].Err) {
-			silent = append(silent, n)
-		}
-	}
-	if len(t.out) > 0 {
-		a.Say("left out: %s", strings.Join(t.outNames(), ", "))
-	}
-	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
-		return nil
-	}
-	err := a.FirstError(errs)
-	if len(silent) == 0 || len(silent) == len(errs) { // then ssh is more likely at fault
-		return err
-	}
-	next, flags := base.Advice(err), advice.Say("`--without %s`", strings.Join(silent.IDs(), ","))
-	if kv := silent.Of(tiup.TiKV); len(kv) > 0 && cmd.Flag("failed-stores") != nil {
-		flags = advice.Say("`--failed-stores %s`", strings.Join(kv.IDs(), ","))
-		if pd := silent.Of(tiup.PD); len(pd) > 0 {
-			flags = advice.Say("`--failed-stores %s --without %s`", strings.Join(kv.IDs(), ","),
-				strings.Join(pd.IDs(), ","))
-		}
-	}
-	return advise(err,
-		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
-}
-
-// outNames returns a value of --without for the nodes that are left out.
-func (t *tiupRun) outNames() (names []string) {
-	for _, n := range t.out {
-		if len(t.Nodes.Named(n.Host).Without(t.out)) == 0 {
-			names = append(names, n.Host)
-		} else {
-			names = append(names, n.ID())
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
-}
-
 // shorten takes the directories out of a suggested command, if --tiup alone means the same.
 func (t *tiupRun) shorten(command []advice.Arg) []advice.Arg {
 	var short []advice.Arg
@@ -344,7 +272,7 @@ func (t *tiupRun) shorten(command []advice.Arg) []advice.Arg {
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
 		short = slices.Delete(short, i, i+2)
 	}
-	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.recorded &&
+	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.records &&
 		slices.Contains(afterRepair, short[0].Text) {
 		return slices.Delete(short, i, i+2)
 	}
@@ -399,8 +327,19 @@ var (
 	clients = slices.Concat(earlyClients, lateClients)
 )
 
-// servers are the roles that make up PD, and TiKV.
-var servers = []tiup.Role{tiup.PD, tiup.TSO, tiup.Scheduling, tiup.TiKV}
+var (
+	// ofPD are PD and its microservices.
+	ofPD    = []tiup.Role{tiup.PD, tiup.TSO, tiup.Scheduling, tiup.Router, tiup.Resources}
+	servers = append(slices.Clone(ofPD), tiup.TiKV)
+)
+
+// toStart returns the clients of these roles that may start. A Pump or a Drainer that a scale-in
+// has taken offline would come back. TiFlash has to run until PD has moved its replicas away.
+func (t *tiupRun) toStart(roles ...tiup.Role) tiup.Nodes {
+	return t.left(roles...).Where(func(n tiup.Node) bool {
+		return !n.New && (!n.Offline || n.Role == tiup.TiFlash)
+	})
+}
 
 // stopAdvice returns the lines that stop the servers of this run, and keep them stopped.
 func (t *tiupRun) stopAdvice() advice.Text {
@@ -410,6 +349,9 @@ func (t *tiupRun) stopAdvice() advice.Text {
 		lines = []tiup.Command{t.Command("stop", t.chosen)}
 	}
 	text := "stop the servers with these lines, and run the same command again"
+	if t.Locked {
+		text += "\n    " + t.Unlock()
+	}
 	for _, l := range lines {
 		text += "\n    " + l.String()
 	}

@@ -11,12 +11,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tiup"
@@ -26,16 +28,17 @@ import (
 // and a TiDB.
 type prod struct {
 	twoSides
-	t   *testing.T
-	bin string // has tiup and systemctl
+	t    *testing.T
+	bin  string   // has tiup and systemctl
+	down []string // the hosts that are silent
 }
 
 func newProd(t *testing.T, pdURL string) prod {
-	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir()}
+	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}}
 	t.Setenv("TIUP_HOME", "/tiup")
+	t.Setenv("XDG_CACHE_HOME", "/cache")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
-	const dir = "/tiup/storage/cluster/clusters/prod"
 	meta := `
 topology:
   pd_servers:
@@ -47,14 +50,20 @@ topology:
   - {host: h2, port: 3, data_dir: /store2, advertise_addr: "127.0.0.1:24030"}
   - {host: h2, port: 4, data_dir: /store3, advertise_addr: "127.0.0.1:24040"}
   - {host: h3, port: 5, data_dir: /store4, advertise_addr: "127.0.0.1:24050"}`
-	if err := p.control.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	err := base.WriteFileSync(base.NewMem(p.control), dir+"/meta.yaml", []byte(meta), "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	p.ofTiup("meta.yaml", meta)
 	return p
+}
+
+const prodDir = "/tiup/storage/cluster/clusters/prod/"
+
+// ofTiup adds text to a file of the cluster.
+func (p prod) ofTiup(name, text string) {
+	fs := base.NewMem(p.control)
+	old, _ := base.ReadFile(fs, prodDir+name)
+	if err := errors.Join(fs.MkdirAll(prodDir, 0o700),
+		base.ReplaceFile(fs, prodDir+name, ".tmp", append(old, text...), "")); err != nil {
+		p.t.Fatal(err)
+	}
 }
 
 func (p prod) program(name, script string) {
@@ -70,11 +79,21 @@ func (p prod) ran() string {
 	return string(b)
 }
 
-// want runs a command with --tiup prod, while h3 is down. It answers yes to one question.
-func (p prod) want(status int, line string, texts ...string) {
+// want runs a command with --tiup prod. It answers yes to one question. It returns the output,
+// and the hosts that the command has tried to reach.
+func (p prod) want(status int, line string, texts ...string) (string, []string) {
 	p.t.Helper()
 	var out strings.Builder
-	e := p.env(&hosts.Net{Down: []string{"h3"}}, &out, "")
+	e := p.env(&hosts.Net{Down: p.down}, &out, "")
+	var mu sync.Mutex
+	var tried []string
+	link := e.Remote.Link
+	e.Remote.Link = func(at remote.Address) (io.ReadWriteCloser, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		tried = append(tried, at.Host)
+		return link(at)
+	}
 	e.Stdin = io.MultiReader(strings.NewReader("yes\n"), repeated("no\n"))
 	got := newApp(e).Run(p.t.Context(), strings.Fields(line+" --tiup prod"))
 	words := strings.Join(strings.Fields(out.String()), " ")
@@ -82,6 +101,7 @@ func (p prod) want(status int, line string, texts ...string) {
 	if got != status || i >= 0 {
 		p.t.Fatalf("%s: status %d, want %d and %q\n%s", line, got, status, texts[max(i, 0):], &out)
 	}
+	return words, slices.Compact(slices.Sorted(slices.Values(tried)))
 }
 
 func TestTiupRefuses(t *testing.T) {

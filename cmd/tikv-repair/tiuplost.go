@@ -1,38 +1,218 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
-	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/cluster"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
+
+// reachNodes starts the far ends of nodes, and decides which nodes are left out. A node may fail to
+// answer only if the operator, now or at the last repair, has said that it is lost. lostHosts are
+// those that --failed-stores names as a whole.
+func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []string) error {
+	t := a.tiup
+	a.recall(cmd, nodes)
+	if t.whole {
+		a.takeFailedIDs(cmd)
+		a.leaveScaled(cmd.Context())
+	}
+	failure := map[tiup.Node]error{}
+	for i, s := range a.TryReach(t.tried.Dirs()) {
+		failure[t.tried[i]] = s.Err
+	}
+	isSilent := func(n tiup.Node) bool { return remote.Unreachable(failure[n]) }
+	// If a host answers, only a disk is lost. Then its other servers still count.
+	t.leave(t.Nodes.Without(t.chosen).Where(func(n tiup.Node) bool {
+		onHost := func(other tiup.Node) bool { return other.Host == n.Host }
+		tried := t.tried.Where(onHost)
+		return n.Role != tiup.TiKV && len(tried.Where(isSilent)) == len(tried) &&
+			(slices.Contains(lostHosts, n.Host) ||
+				len(tried) > 0 && len(t.out.Without(t.excluded).Of(tiup.TiKV).Where(onHost)) > 0)
+	}), "the stores of the host are lost")
+	for _, why := range t.reasons {
+		a.Say("left out: %s", why)
+	}
+	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
+		return nil
+	}
+	nodes = nodes.Without(t.out)
+	silent := nodes.Where(isSilent)
+	var errs []error
+	if len(silent) > 0 {
+		errs = append(errs, silence(silent, failure[silent[0]]))
+	}
+	for _, n := range nodes.Without(silent) {
+		errs = append(errs, failure[n])
+	}
+	err := a.FirstError(errs)
+	if len(silent) == 0 || len(silent) == len(nodes) { // then ssh is more likely at fault
+		return err
+	}
+	return a.adviseLost(cmd, err, silent)
+}
+
+// silence returns one error for all hosts that do not answer. first is that of the first node.
+func silence(nodes tiup.Nodes, first error) error {
+	var others []string
+	for _, n := range nodes {
+		if n.Host != nodes[0].Host && !slices.Contains(others, n.Host) {
+			others = append(others, n.Host)
+		}
+	}
+	if len(others) == 0 {
+		return first
+	}
+	return fmt.Errorf("%w. No answer from %s, either", first, strings.Join(others, ", "))
+}
+
+// adviseLost adds to an error how to declare the nodes lost that are silent or empty.
+func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error {
+	t := a.tiup
+	nodes := t.tried.Without(t.out)
+	seen := a.probe(cmd.Context(), nodes, false)
+	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone })
+	if len(silent)+len(gone.Of(tiup.TiKV)) == 0 || len(gone) == len(nodes) {
+		return err
+	}
+	next := base.Advice(err)
+	if empty := gone.Without(silent); len(silent) == 0 {
+		next = advice.Say("mount the disks of %s", strings.Join(empty.IDs(), ", "))
+	} else if len(empty) > 0 {
+		next = advice.Say("%s; mount the disks of %s", next, strings.Join(empty.IDs(), ", "))
+	}
+	if t.last.Undone && len(gone.Among(t.givenUp(t.last))) > 0 {
+		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.last.ID)
+	}
+	ids := func(nodes tiup.Nodes) string { return strings.Join(nodes.IDs(), ",") }
+	flags := advice.Say("`--without %s`", ids(gone))
+	if kv := gone.Of(tiup.TiKV); len(kv) > 0 && cmd.Flag("failed-stores") != nil {
+		flags = advice.Say("`--failed-stores %s`", ids(kv))
+		if pd := gone.Of(tiup.PD); len(pd) > 0 {
+			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(pd))
+		}
+	}
+	return advise(err,
+		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
+}
+
+// leave leaves nodes out. It returns those that were not out before.
+func (t *tiupRun) leave(nodes tiup.Nodes, why string) tiup.Nodes {
+	nodes = t.Nodes.Among(nodes).Without(t.out)
+	if t.out = append(t.out, nodes...); len(nodes) > 0 {
+		t.reasons = append(t.reasons, strings.Join(t.names(nodes), ", ")+" ("+why+")")
+	}
+	return nodes
+}
+
+// names returns a value of --without for some nodes: the host, if all of its nodes are among them.
+func (t *tiupRun) names(nodes tiup.Nodes) (names []string) {
+	for _, n := range nodes {
+		if len(t.Nodes.Named(n.Host).Without(nodes)) == 0 {
+			names = append(names, n.Host)
+		} else {
+			names = append(names, n.ID())
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// leaveScaled leaves out the nodes that tiup lists, and that are no part of the cluster. A store
+// that is only being removed still has replicas, so it counts.
+func (a *app) leaveScaled(ctx context.Context) {
+	t := a.tiup
+	added := t.tried.Without(t.out).Where(func(n tiup.Node) bool { return n.New })
+	seen := a.probe(ctx, added, false)
+	out := t.leave(added.Where(func(n tiup.Node) bool { return seen[n].Empty }),
+		"a scale-out has yet to start them")
+	offline := t.left(tiup.TiKV).Where(func(n tiup.Node) bool { return n.Offline })
+	if len(offline) > 0 {
+		state := map[string]string{} // by address; the newest store has it
+		for _, s := range slices.SortedFunc(slices.Values(a.storesOfPD(ctx)),
+			func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) }) {
+			state[s.Address] = s.State
+		}
+		out = append(out, t.leave(offline.Where(func(n tiup.Node) bool {
+			return state[n.Advertised] == pdstate.StoreTombstone
+		}), "scaled in: PD has them as tombstones")...)
+	}
+	t.implied = append(t.implied, out...)
+}
+
+// recall reaches nodes, and leaves out those that the last repair has taken for lost.
+func (a *app) recall(cmd *cobra.Command, nodes tiup.Nodes) {
+	t, ctx, note := a.tiup, cmd.Context(), a.readNote()
+	t.doubted = t.givenUp(note).Without(t.chosen)
+	t.tried = nodes.Without(t.doubted)
+	t.last = a.lastRepair(ctx)
+	confirmed := t.last.InPlace && t.last.LostNodes != nil &&
+		len(t.doubted.Without(t.givenUp(t.last))) == 0
+	if !confirmed && len(t.tried) < len(nodes) {
+		t.tried = nodes
+		t.last = a.lastRepair(ctx)
+	}
+	discarded := t.last.ID == ""
+	if discarded && note.ID != "" {
+		t.last, t.last.InPlace = note, false
+	} else if !discarded && t.whole {
+		a.writeNote(t.last)
+	}
+	if t.last.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
+		return
+	}
+	lost := t.givenUp(t.last).Without(t.chosen)
+	if !t.last.InPlace { // since then, a new server may have taken the place of a lost one
+		seen := a.probe(ctx, t.tried.Among(lost), !discarded)
+		lost = lost.Where(func(n tiup.Node) bool {
+			s, tried := seen[n]
+			switch {
+			case n.Role != tiup.TiKV && !discarded && slices.Contains(afterRepair, cmd.Name()):
+				return true // resume finds out whether it needs a member of PD
+			case !tried:
+				return n.Role == tiup.TiKV || n.Role == tiup.PD
+			}
+			return s.Gone ||
+				n.Role == tiup.TiKV && !discarded && !s.Runs && s.Store <= t.last.Highest
+		})
+	}
+	why := "lost at " + t.last.ID
+	if t.last.Undone {
+		why = "no part of " + t.last.ID + ". It is undone, so they do not count as lost"
+	}
+	t.lost = t.leave(lost, why)
+	t.implied = slices.Clone(t.lost)
+}
 
 var askLastRepair = ask.New("tiup/last-repair",
 	func(j look.Job, _ context.Context, _ ask.None) (steps.LastRepair, error) {
 		return steps.Last(j.FS, j.Dir)
 	})
 
-// lastRepair returns the newest repair of the stores among nodes.
-func (a *app) lastRepair(ctx context.Context, nodes tiup.Nodes) (last steps.LastRepair) {
-	stores := a.TryReach(nodes.Of(tiup.TiKV).Dirs())
+// lastRepair reaches the nodes that are to be tried, and asks the stores for their newest repair.
+func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
+	a.TryReach(a.tiup.tried.Dirs()) // all at once
+	stores := a.TryReach(a.tiup.tried.Of(tiup.TiKV).Dirs())
 	// A store that cannot tell is no reason to leave out any. The command reports its error.
 	for _, o := range askLastRepair.Try(ctx, a.AtAll(stores), ask.None{}) {
-		if o.Err == nil && o.Answer.Started > last.Started {
+		if o.Err == nil && o.Answer.Supersedes(last) {
 			last = o.Answer
 		}
 	}
@@ -48,87 +228,97 @@ func (t *tiupRun) givenUp(last steps.LastRepair) tiup.Nodes {
 	})
 }
 
-// failedWithoutPD replaces the addresses in --failed-stores by ids, which only PD would know. If
-// all other stores of the topology are here, the lost ones are those that the regions list besides.
-// If the numbers do not fit, the planner names the stores that nobody has named.
-func (a *app) failedWithoutPD(cmd *cobra.Command, here tiup.Nodes) error {
-	t, failed, tiflash := a.tiup, list(cmd, "failed-stores"), list(cmd, "tiflash-stores")
-	lost := t.Nodes.Of(tiup.TiKV).Named(*failed...)
-	*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(lost.Named(s)) > 0 })
-	if len(*failed) > 0 || len(lost) == 0 || len(lost)+len(here) != len(t.Nodes.Of(tiup.TiKV)) {
-		return nil
-	}
-	add := func(to *console.List, ids []uint64) {
-		for _, id := range ids {
-			*to = append(*to, fmt.Sprint(id))
-		}
-	}
-	// After a repair, or a part of it, the regions no longer list the lost stores.
-	if last := a.lastRepair(cmd.Context(), here); last.InPlace &&
-		slices.Equal(t.givenUp(last).Of(tiup.TiKV), lost) {
-		add(failed, last.FailedStores)
-		return nil
-	}
-	voters, learners, err := a.missingStores(cmd, here)
-	if err != nil {
-		return err
-	}
-	// A store with only learners may be one of TiFlash.
-	switch n := len(t.Nodes.Of(tiup.TiFlash)); {
-	case n == 0:
-		voters = append(voters, learners...)
-	case len(voters) == len(lost) && len(learners) <= n && len(*tiflash) == 0:
-		add(tiflash, learners)
-	}
-	if slices.Sort(voters); len(voters) > 0 && len(voters) <= len(lost) {
-		a.Say("the regions list %s besides those that are left: these are the lost ones",
-			text.Stores(voters))
-		add(failed, voters)
-	}
-	return nil
+// sight is what a look at the data directory of a node shows.
+type sight struct {
+	Empty bool // it has no data of TiKV or PD
+	Gone  bool // it is empty, or its host is silent
+	// Store is the id of a stopped store; 0: unknown. Runs: TiKV has locked the store.
+	Store uint64
+	Runs  bool
 }
 
-// missingStores returns the stores that the regions of some nodes list, and that are not among the
-// nodes. Both lists are empty if a node does not know its own id.
-func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learners []uint64,
-	err error) {
-	stores, err := a.Reach(nodes.Dirs())
+var askSight = ask.New("tiup/sight",
+	func(j look.Job, _ context.Context, identify bool) (s sight, _ error) {
+		names, err := j.FS.List(j.Dir)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return s, base.IO("list", j.Dir, err)
+		}
+		s.Empty = !slices.ContainsFunc(names,
+			func(name string) bool { return name == "db" || name == "tablets" || name == "member" })
+		if s.Empty || !identify {
+			return s, nil
+		}
+		o := j.ReadOptions().PastDamage()
+		o.NoRaft, o.NoRegions = true, true
+		store, err := scan.Open(j.StoreFS(j.Dir), j.Dir, o)
+		if err != nil {
+			s.Runs = errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
+			return s, nil
+		}
+		s.Store = store.Ident.StoreID
+		return s, store.Close()
+	})
+
+// probe looks at nodes. To identify a store, it has to open it.
+func (a *app) probe(ctx context.Context, nodes tiup.Nodes, identify bool) map[tiup.Node]sight {
+	seen := map[tiup.Node]sight{}
+	for i, o := range askSight.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
+		o.Answer.Gone = o.Answer.Empty || remote.Unreachable(o.Err)
+		seen[nodes[i]] = o.Answer
+	}
+	return seen
+}
+
+// sshFlags gives up early on a host whose servers were all lost.
+func (t *tiupRun) sshFlags(at remote.Address) []string {
+	flags := t.SSHFlags(at)
+	on := t.Nodes.Of(tiup.TiKV, tiup.PD).Named(at.Host)
+	if len(on) > 0 && len(on.Without(t.doubted)) == 0 {
+		flags = append(flags, "-o", "ConnectTimeout=3")
+	}
+	return flags
+}
+
+// lostNote is a file in the user's cache. The stores know which nodes are lost, but without the
+// note a command would wait for those before it can ask the others. After discard, only the note
+// knows them: then it excuses a node that is silent or empty, and no other.
+type lostNote struct {
+	Topology string // the note is void for any other
+	steps.LastRepair
+}
+
+// note returns the path and the Topology of the lostNote. The path is "" if there is no cache.
+func (t *tiupRun) note() (file, topology string) {
+	if cache, err := os.UserCacheDir(); err == nil {
+		file = path.Join(cache, "tikv-repair", "tiup-"+path.Base(t.Name)+".json")
+	}
+	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Meta, t.Nodes.IDs())))
+}
+
+func (a *app) readNote() steps.LastRepair {
+	file, topology := a.tiup.note()
+	var n lostNote
+	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
+		n.Topology != topology {
+		return steps.LastRepair{}
+	}
+	return n.LastRepair
+}
+
+// writeNote keeps last for later commands. If it fails, they only wait longer.
+func (a *app) writeNote(last steps.LastRepair) {
+	file, topology := a.tiup.note()
+	if file == "" || len(a.tiup.givenUp(last))+len(a.tiup.doubted) == 0 {
+		return
+	}
+	b, err := json.Marshal(lostNote{topology, last})
+	if err == nil {
+		err = a.FS.MkdirAll(path.Dir(file), 0o700)
+	}
+	if err == nil {
+		err = base.ReplacePrivate(a.FS, file, ".tmp", b)
+	}
 	if err != nil {
-		return nil, nil, err
+		a.Log.Info("lost nodes not noted", "error", err.Error())
 	}
-	var reports bytes.Buffer
-	args := collectArgs{Now: a.Now(), Quick: true, RaftLost: isSet(cmd, "raft-lost")}
-	_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
-	if errors.Is(err, agent.ErrDamageMet) {
-		reports.Reset()
-		args.Quick = false
-		_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
-	}
-	var in plan.Input
-	if err == nil {
-		_, err = reports.WriteTo(&plan.LineWriter{Add: in.Add})
-	}
-	if err == nil {
-		err = in.Close()
-	}
-	if err != nil || len(in.Unidentified) > 0 {
-		return nil, nil, err
-	}
-	votes := map[uint64]bool{}
-	for _, p := range in.Peers {
-		if p.Live() {
-			for _, peer := range p.Region.Peers {
-				votes[peer.StoreID] = votes[peer.StoreID] || peer.Role != raftstate.Learner
-			}
-		}
-	}
-	_, problems := cluster.New(in, plan.Options{})
-	for _, p := range problems {
-		if m, ok := p.(*problem.MissingReport); ok && votes[m.Store] {
-			voters = append(voters, m.Store)
-		} else if ok {
-			learners = append(learners, m.Store)
-		}
-	}
-	return voters, learners, nil
 }

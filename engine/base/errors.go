@@ -34,6 +34,8 @@ var (
 	ErrNotStore = errors.New("not a TiKV data directory")
 	// ErrInUse: a live process holds a lock of the directory. Exit 11.
 	ErrInUse = errors.New("directory in use")
+	// ErrOtherRun is the ErrInUse of a lock that tikv-repair holds: to stop servers does not help.
+	ErrOtherRun = fmt.Errorf("%w by tikv-repair", ErrInUse)
 	// ErrPlanMismatch: the plan does not fit what is on disk. Exit 12.
 	ErrPlanMismatch = errors.New("plan does not fit the store")
 	// ErrUsage: the command line is wrong. Exit 16.

@@ -219,7 +219,8 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 		e.Reason += ": that is this command itself"
 		e.Advice = advice.Words("give each directory once; a copy made by cp -l or cp -s shares " +
 			"its lock with the original")
-	case processName(pid) == " (tikv-repair)":
+	case strings.HasPrefix(processName(pid), " (tikv-repair"): // or tikv-repair-linux-arm64
+		e.Class = ErrOtherRun
 		e.Advice = advice.Words("wait until the other run of tikv-repair has ended; if there is " +
 			"none, this command names the directory twice")
 	}

@@ -60,7 +60,12 @@ func TestLockAgainstEngine(t *testing.T) {
 
 // The owner of another tikv-repair's lock is found as well.
 func TestLockAgainstOurselves(t *testing.T) {
-	name := lockFile(t)
+	name, self := lockFile(t), os.Args[0]
+	defer func() { os.Args[0] = self }()
+	os.Args[0] = name + ".d/tikv-repair-linux-amd64"
+	if err := errors.Join(os.Mkdir(name+".d", 0o700), os.Symlink(self, os.Args[0])); err != nil {
+		t.Fatal(err)
+	}
 	pid, release := lockholder.Hold(t, "/", "ofd-read "+name)
 	defer release()
 	fs := base.NewOS()
@@ -72,6 +77,9 @@ func TestLockAgainstOurselves(t *testing.T) {
 	if _, err := fs.LockFile(name, base.Fcntl, base.LockExclusive); !errors.Is(err,
 		base.ErrInUse) || !strings.Contains(err.Error(), fmt.Sprintf("process %d ", pid)) {
 		t.Errorf("writer: %v", err)
+	} else if far := base.Pack(err).Unpack(); !errors.Is(far, base.ErrOtherRun) ||
+		!errors.Is(far, base.ErrInUse) || !strings.HasPrefix(base.Next(far), "wait until") {
+		t.Errorf("on the control host: %v; %s", far, base.Next(far))
 	}
 }
 

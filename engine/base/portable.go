@@ -50,6 +50,7 @@ var sentinels = []struct {
 }{
 	{"problems", ErrProblems}, {"corrupt", ErrCorrupt}, {"unsupported", ErrUnsupported},
 	{"partial", ErrPartial}, {"io", ErrIO}, {"not-store", ErrNotStore}, {"in-use", ErrInUse},
+	{"other-run", ErrOtherRun},
 	{"plan-mismatch", ErrPlanMismatch}, {"usage", ErrUsage}, {"declined", ErrDeclined},
 	{"interrupted", ErrInterrupted}, {"canceled", context.Canceled},
 	{"not-exist", os.ErrNotExist}, {"permission", os.ErrPermission}, {"eio", syscall.EIO},

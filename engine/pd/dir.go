@@ -116,7 +116,7 @@ func LockAs(fs base.FS, dir string, mode base.LockMode) (*base.Held, error) {
 	if there {
 		c, err := fs.LockFile(path, base.Flock, mode)
 		var in *base.Error
-		if errors.As(err, &in) && errors.Is(in, base.ErrInUse) {
+		if errors.As(err, &in) && in.Class == base.ErrInUse {
 			in.Advice = advice.Words("stop pd-server on this directory, then run the command again")
 		}
 		if err != nil {

@@ -37,7 +37,7 @@ func Stopped(fs base.FS, dir, command string, begun bool, err error) error {
 	}
 	switch class {
 	case base.ErrPartial, base.ErrPlanMismatch, base.ErrProblems, base.ErrDeclined, base.ErrUsage,
-		base.ErrInUse, base.ErrNotStore:
+		base.ErrInUse, base.ErrOtherRun, base.ErrNotStore:
 		return err
 	}
 	f, ferr := engine.ReadFence(fs, dir)

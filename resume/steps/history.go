@@ -51,9 +51,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		if res.PlanHash != "" && t.J.Command != "mend" {
 			d.PlanID, d.RepairDirs, d.Started = t.J.PlanID, res.Dirs, t.J.Started
 		} else {
-			var began commit.Record
-			if t.Plan(&began) != nil ||
-				!strings.HasPrefix(began.Fingerprint, hex.EncodeToString(after[:])) {
+			if !beganAt(t, after) {
 				d.PlanID, d.Destroyed = "", nil // TiKV has run before this edit
 			}
 			d.EditID, d.Destroyed = t.J.PlanID, append(d.Destroyed, destroyedBy(t, s)...)
@@ -68,6 +66,12 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		*d = facts{Store: d.Store}
 	}
 	return err
+}
+
+// beganAt tells whether an edit has found the store with this fingerprint.
+func beganAt(t *edit.Tx, f plan.Fingerprint) bool {
+	var began commit.Record
+	return t.Plan(&began) == nil && strings.HasPrefix(began.Fingerprint, hex.EncodeToString(f[:]))
 }
 
 // destroyedBy returns the peers that an edit has destroyed, and that their regions still list.

@@ -3,48 +3,112 @@ package steps
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// LastRepair says which servers the newest repair of a store has taken for lost.
+// LastRepair says which servers the newest repair of a cluster has taken for lost.
 type LastRepair struct {
-	Started string // RFC 3339 in UTC; empty: the store has no backup
+	ID   string // empty: the store has no backup of such a repair
+	Made string // RFC 3339 in UTC, by the clock of the control host
+	// Earlier are the ids of the store's older backups.
+	Earlier []string
 	// LostStores are addresses, and LostMembers names of PD. Both are empty if the repair has not
 	// seen PD.
 	LostStores, LostMembers []string
 	// LostNodes and FailedStores are those of the plan.
 	LostNodes    []string
 	FailedStores []uint64
-	// InPlace: the repair is unfinished, or TiKV has not run since.
+	// Highest is the highest store id in the plan. A store that joins later has a higher one.
+	Highest uint64
+	// InPlace: TiKV has not run since the repair began.
 	InPlace bool
+	Undone  bool
 }
 
-// Last reads the backups of a store. It takes no lock, so TiKV may run.
+// Supersedes tells whether r counts, if two stores give different answers.
+func (r LastRepair) Supersedes(other LastRepair) bool {
+	switch {
+	case r.ID == "" || other.ID == "":
+		return r.ID != ""
+	case r.Undone != other.Undone:
+		return other.Undone
+	case r.ID == other.ID:
+		return r.InPlace
+	case slices.Contains(r.Earlier, other.ID) || slices.Contains(other.Earlier, r.ID):
+		return slices.Contains(r.Earlier, other.ID)
+	}
+	return r.Made > other.Made
+}
+
+// Last reads the backups of a store. It returns a repair that is undone only if there is no other.
+// It takes no lock, so TiKV may run.
 func Last(fs base.FS, dir string) (last LastRepair, err error) {
-	backups, err := backup.Status(fs, dir)
-	// clean may follow any repair.
-	backups = slices.DeleteFunc(backups,
-		func(b *backup.Backup) bool { return b.Command == "clean" })
-	if err != nil || len(backups) == 0 {
+	txs, err := edit.List(fs, dir)
+	if err != nil {
 		return last, err
 	}
-	b := backups[len(backups)-1]
-	last.Started, last.InPlace = b.Started, b.Fenced || b.CanUndo
-	p, err := backup.ReadOutline(fs, fs.PathJoin(b.Path, "plan.json"))
-	if err != nil { // commands for one store have no plan
-		return last, nil
-	}
-	if last.LostNodes, last.FailedStores = p.LostNodes, p.FailedStores; p.PD == nil {
-		return last, nil
-	}
-	for _, s := range p.PD.Stores {
-		if slices.Contains(p.FailedStores, s.ID) && !slices.ContainsFunc(p.PD.Stores,
-			func(t pdstate.Store) bool { return t.Address == s.Address && p.Store(t.ID) != nil }) {
-			last.LostStores = append(last.LostStores, s.Address)
+	fence, err := engine.ReadFence(fs, dir)
+	inPlace := true
+	var later *edit.Tx // the next edit that is in place
+	for i, t := range slices.Backward(txs) {
+		if t.J.Command == "clean" { // it may follow any repair
+			continue
+		}
+		if t.InPlace() {
+			inPlace, later = inPlace && unchangedUntil(fs, t, later), t
+		}
+		p, err := backup.ReadOutline(fs, fs.PathJoin(t.Backup(), "plan.json"))
+		if err != nil || p.Mend != nil { // a command for one store
+			continue
+		}
+		r := lostBy(p)
+		for _, older := range txs[:i] {
+			r.Earlier = append(r.Earlier, older.J.PlanID)
+		}
+		if r.ID = t.J.PlanID; t.InPlace() || fence != nil && fence.Ours && fence.PlanID == r.ID {
+			r.InPlace = inPlace
+			return r, nil
+		}
+		if r.Undone = true; last.ID == "" {
+			last = r
 		}
 	}
-	last.LostMembers = p.PD.Lost
-	return last, nil
+	return last, err
+}
+
+// unchangedUntil tells whether TiKV has not run between an edit and a later one; nil: until now.
+func unchangedUntil(fs base.FS, t, later *edit.Tx) bool {
+	if later == nil {
+		return t.J.State != edit.Done || t.CheckUndo() == nil
+	}
+	var res struct {
+		After plan.Fingerprint `json:"fingerprint_after"`
+	}
+	return backup.SkimResult(fs, fs.PathJoin(t.Backup(), "result.json"), &res) == nil &&
+		beganAt(later, res.After)
+}
+
+func lostBy(p *backup.Outline) LastRepair {
+	r := LastRepair{Made: p.Made, LostNodes: p.LostNodes, FailedStores: p.FailedStores,
+		Highest: slices.Max(append([]uint64{0}, p.FailedStores...))}
+	for _, s := range p.Stores {
+		r.Highest = max(r.Highest, s.StoreID)
+	}
+	if p.PD == nil {
+		return r
+	}
+	for _, s := range p.PD.Stores {
+		r.Highest = max(r.Highest, s.ID)
+		if slices.Contains(p.FailedStores, s.ID) && !slices.ContainsFunc(p.PD.Stores,
+			func(t pdstate.Store) bool { return t.Address == s.Address && p.Store(t.ID) != nil }) {
+			r.LostStores = append(r.LostStores, s.Address)
+		}
+	}
+	r.LostMembers = p.PD.Lost
+	return r
 }

@@ -21,7 +21,7 @@ func Lock(fs base.FS, memberDir string, mode base.LockMode) (*base.Held, error) 
 		c, err := fs.LockFile(path, kind, mode)
 		if err != nil {
 			var e *base.Error
-			if errors.As(err, &e) && errors.Is(e, base.ErrInUse) {
+			if errors.As(err, &e) && e.Class == base.ErrInUse {
 				e.Advice = advice.Words("stop pd-server (and any etcd tool) on this directory, " +
 					"then run the command again")
 			}

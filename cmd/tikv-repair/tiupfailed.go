@@ -1,0 +1,205 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/scan/show"
+	"github.com/tikv-repair/tikv-repair/tiup"
+)
+
+// takeFailed leaves out the stores that --failed-stores names as nodes, and gives them the
+// addresses that PD knows. It returns the hosts that are named as a whole.
+func (t *tiupRun) takeFailed(failed *console.List) (hosts []string) {
+	var names []string
+	var lost tiup.Nodes
+	for _, name := range *failed {
+		stores := t.Nodes.Of(tiup.TiKV).Named(name)
+		if len(stores) == 0 || name == string(tiup.TiKV) {
+			names = append(names, name)
+			continue
+		}
+		for _, n := range stores {
+			names = append(names, n.Advertised)
+		}
+		if lost = append(lost, stores...); stores[0].OnHost(name) {
+			hosts = append(hosts, stores[0].Host)
+		}
+	}
+	*failed = names
+	t.leave(lost, "--failed-stores")
+	return hosts
+}
+
+// takeFailedIDs leaves out the stores that --failed-stores names by their ids. PD knows their
+// addresses. Otherwise a store tells its own id, and those that cannot are lost if as many ids
+// remain. A wrong guess does no harm: the planner refuses if the regions list a store that is
+// neither given nor named.
+func (a *app) takeFailedIDs(cmd *cobra.Command) {
+	t, ctx := a.tiup, cmd.Context()
+	var ids []uint64
+	for _, name := range *list(cmd, "failed-stores") {
+		id, err := strconv.ParseUint(name, 10, 64)
+		if err == nil && !slices.Contains(ids, id) &&
+			!(len(t.lost) > 0 && slices.Contains(t.last.FailedStores, id)) {
+			ids = append(ids, id)
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	var lost tiup.Nodes
+	var found []uint64
+	take := func(id uint64, nodes ...tiup.Node) {
+		if i := slices.Index(ids, id); i >= 0 && len(nodes) > 0 {
+			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
+		}
+	}
+	for _, s := range a.storesOfPD(ctx) {
+		if s.State != pdstate.StoreTombstone { // another store may have its address now
+			take(s.ID, t.Nodes.Of(tiup.TiKV).Where(
+				func(n tiup.Node) bool { return n.Advertised == s.Address })...)
+		}
+	}
+	if rest := t.left(tiup.TiKV).Without(lost); len(ids) > 0 {
+		seen := a.probe(ctx, rest, true)
+		for _, n := range rest {
+			take(seen[n].Store, n)
+		}
+		mute := rest.Where(func(n tiup.Node) bool { return seen[n].Gone })
+		if len(mute) == len(ids) {
+			lost, found = append(lost, mute...), append(found, ids...)
+		}
+	}
+	slices.Sort(found)
+	t.leave(lost, "--failed-stores: "+text.Stores(found))
+}
+
+// storesOfPD returns the stores that the stopped members of PD know; nil if none can tell. The
+// command reports the errors of the members that it needs.
+func (a *app) storesOfPD(ctx context.Context) []pdstate.Store {
+	var members []*show.PDMember
+	for _, s := range a.TryReach(a.tiup.left(tiup.PD).Dirs()) {
+		if s.Err != nil {
+			continue
+		}
+		if m, err := show.AskPDMember(ctx, a.At(s)); err == nil {
+			members = append(members, m)
+		}
+	}
+	if len(members) == 0 {
+		return nil
+	}
+	pd, err := show.JoinPD(members)
+	if err != nil {
+		return nil
+	}
+	return pd.Evidence.Summary.Stores
+}
+
+// stillFailed returns the stores that a repair has given up, if TiKV has not run since. The next
+// repair must name them again, because resume tells PD only of those in the newest plan.
+func (t *tiupRun) stillFailed() []uint64 {
+	if t == nil || !t.last.InPlace || len(t.givenUp(t.last).Of(tiup.TiKV).Without(t.out)) > 0 {
+		return nil
+	}
+	return t.last.FailedStores
+}
+
+func addIDs(to *console.List, ids []uint64) {
+	for _, id := range ids {
+		*to = append(*to, fmt.Sprint(id))
+	}
+}
+
+// failedWithoutPD replaces the addresses in --failed-stores by ids, which only PD would know. If
+// all other stores of the topology are here, the lost ones are those that the regions list besides.
+// If the numbers do not fit, the planner names the stores that nobody has named.
+func (a *app) failedWithoutPD(cmd *cobra.Command, here tiup.Nodes) error {
+	t, failed, tiflash := a.tiup, list(cmd, "failed-stores"), list(cmd, "tiflash-stores")
+	lost := t.Nodes.Of(tiup.TiKV).Named(*failed...)
+	*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(lost.Named(s)) > 0 })
+	if t.last.InPlace { // the regions no longer list the stores that it has given up
+		lost = lost.Without(t.givenUp(t.last))
+	}
+	if len(*failed) > 0 || len(lost) == 0 ||
+		len(t.Nodes.Of(tiup.TiKV).Without(slices.Concat(lost, here, t.implied))) > 0 {
+		return nil
+	}
+	voters, learners, err := a.missingStores(cmd, here)
+	if err != nil {
+		return err
+	}
+	// A store with only learners may be one of TiFlash.
+	switch n := len(t.Nodes.Of(tiup.TiFlash)); {
+	case n == 0:
+		voters = append(voters, learners...)
+	case len(voters) == len(lost) && len(learners) <= n && len(*tiflash) == 0:
+		addIDs(tiflash, learners)
+	}
+	if slices.Sort(voters); len(voters) > 0 && len(voters) <= len(lost) {
+		a.Say("the regions list %s besides those that are left: these are the lost ones",
+			text.Stores(voters))
+		addIDs(failed, voters)
+	}
+	return nil
+}
+
+// missingStores returns the stores that the regions of some nodes list, and that are not among the
+// nodes. Both lists are empty if a node does not know its own id.
+func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learners []uint64,
+	err error) {
+	stores, err := a.Reach(nodes.Dirs())
+	if err != nil {
+		return nil, nil, err
+	}
+	var reports bytes.Buffer
+	args := collectArgs{Now: a.Now(), Quick: true, RaftLost: isSet(cmd, "raft-lost")}
+	_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
+	if errors.Is(err, agent.ErrDamageMet) {
+		reports.Reset()
+		args.Quick = false
+		_, err = askCollect.All(cmd.Context(), a.AtAll(stores), args, &reports)
+	}
+	var in plan.Input
+	if err == nil {
+		_, err = reports.WriteTo(&plan.LineWriter{Add: in.Add})
+	}
+	if err == nil {
+		err = in.Close()
+	}
+	if err != nil || len(in.Unidentified) > 0 {
+		return nil, nil, err
+	}
+	votes := map[uint64]bool{}
+	for _, p := range in.Peers {
+		if p.Live() {
+			for _, peer := range p.Region.Peers {
+				votes[peer.StoreID] = votes[peer.StoreID] || peer.Role != raftstate.Learner
+			}
+		}
+	}
+	_, problems := cluster.New(in, plan.Options{})
+	for _, p := range problems {
+		if m, ok := p.(*problem.MissingReport); ok && votes[m.Store] {
+			voters = append(voters, m.Store)
+		} else if ok {
+			learners = append(learners, m.Store)
+		}
+	}
+	return voters, learners, nil
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+func (p prod) empty(dirs ...string) {
+	for _, dir := range dirs {
+		err := errors.Join(p.far.RemoveAll(dir), p.far.MkdirAll(dir+"/lost+found", 0o700))
+		if err != nil {
+			p.t.Fatal(err)
+		}
+	}
+}
+
+// h2:3 has its old data, h2:4 is empty, and h3 is silent.
+func TestTiupTakesStoreIDs(t *testing.T) {
+	p := newProd(t, "")
+	p.empty("/store3")
+	p.want(8, "recover -n", "mount the disks of h2:4", "add: --failed-stores h2:4,h3:5")
+	p.want(10, "recover -n --failed-stores h3", "add: --failed-stores h2:4")
+	p.want(10, "check --quick --without h3", "add: --without h2:4")
+	for _, pd := range []string{"", " --without pd"} {
+		p.want(0, "recover -n --quick --failed-stores 1,5,9"+pd,
+			"left out: h2, h3:5 (--failed-stores: stores 1, 5, 9)", "left out: h3:4000")
+	}
+	p.down = []string{"h2", "h3"}
+	p.want(8, "recover -n", "No answer from h3, either", "--failed-stores h2:3,h2:4,h3:5")
+	p.want(8, "recover -n --without pd --failed-stores 5,9", "--failed-stores h2:3,h2:4,h3:5")
+}
+
+func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
+	p := newProd(t, "")
+	p.want(0, "recover --quick --failed-stores 1,5,9")
+	spares := func(status int, line string, texts ...string) string {
+		t.Helper()
+		out, tried := p.want(status, line, append(texts, "left out: h2, h3 (lost at recover-")...)
+		if !slices.Equal(tried, []string{"h1"}) || strings.Contains(out, "--without") {
+			t.Errorf("%s has tried %s:\n%s", line, tried, out)
+		}
+		return out
+	}
+	spares(0, "clean")
+	spares(0, "recover --quick", "Nothing to do")
+	spares(0, "check --quick")
+	out := spares(0, "history --since 2020-01-01T00:00:00Z --until 2030-01-01T00:00:00Z")
+	if strings.Count(out, "--tiup") != 1 {
+		t.Errorf("the next step is not one diff with one --tiup:\n%s", out)
+	}
+	p.want(0, "tombstone --regions 6 h1:2")
+	spares(0, "status")
+	spares(0, "resume -n", "start prod -y -N h1:1,h1:2 ")
+
+	// Another control host learns them from the stores.
+	if err := p.control.RemoveAll("/cache"); err != nil {
+		t.Fatal(err)
+	}
+	p.want(0, "status", "left out: h2, h3 (lost at recover-")
+	spares(0, "status")
+}
+
+// resume reads the newest plan, so that must have the stores that PD has yet to learn of.
+func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
+	p := newProd(t, "")
+	first, _ := p.want(0, "recover --quick --failed-stores h2,h3 --to-ts consistent")
+	to, _, _ := strings.Cut(strings.SplitN(first, "all stores are at ", 2)[1], " ")
+	p.want(0, "clean")
+	p.want(0, fmt.Sprint("reset --quick --to-ts ", must(strconv.Atoi(to))-1000<<18), "Done")
+	p.want(0, "resume -n", "lost at reset-", "Tell PD which stores are lost: 1 (")
+}
+
+func TestTiupAfterUndoAndDiscard(t *testing.T) {
+	p := newProd(t, "")
+	const recover = "recover --quick --failed-stores h2,h3"
+	p.want(0, recover)
+	p.want(0, "undo")
+	p.want(0, "status", "It is undone, so they do not count as lost")
+	p.want(8, "recover -n", "is undone, so no node counts as lost", "add: --failed-stores h3:5")
+	p.want(0, "discard")
+	p.want(8, "check --quick", "add: --without h3:5")
+
+	p.want(0, recover)
+	p.want(0, "discard")
+	p.empty("/store2", "/store3")
+	p.want(0, "status", "left out: h2, h3:5 (lost at recover-")
+}
+
+// TiKV has run since the repair, and a new store has the place of a lost one.
+func TestTiupCountsAStoreThatHasReplacedALostOne(t *testing.T) {
+	p := newProd(t, "")
+	p.want(0, "recover --quick --failed-stores h2,h3")
+	p.write("/store0/db/CURRENT", "MANIFEST-999999\n")
+	p.write("/store1/db/CURRENT", "MANIFEST-999999\n")
+	p.want(0, "status", "left out: h2, h3 (lost at") // h2 has its old stores
+	if err := p.far.RemoveAll("/store2"); err != nil {
+		t.Fatal(err)
+	}
+	other := fixtures.Mem(t, "multi3-lagging") // its store3 has the id 60
+	if _, err := vfs.Clone(other, p.far, "/store3", "/store2"); err != nil {
+		t.Fatal(err)
+	}
+	p.want(0, "status", "left out: h2:4, h3 (lost at")
+}
+
+func TestTiupDuringAScaleOutAndAScaleIn(t *testing.T) {
+	p := newProd(t, "")
+	const added = `
+  - {host: h1, port: 6, data_dir: /new}`
+	p.ofTiup("meta.yaml", added+`
+  pump_servers: [{host: h1}, {host: h1, port: 8251, offline: true}]
+  router_servers: [{host: h1}]
+  resource_manager_servers: [{host: h1, port: 3380}]`)
+	p.ofTiup(".scale-out.yaml", "tikv_servers:"+added)
+	const lock, recover = prodDir + ".scale-out.yaml", "recover --quick --failed-stores h2,h3"
+	const unlock = "mv " + lock + " " + lock + ".aside"
+	p.program("systemctl", `echo ActiveState=active`)
+	p.want(11, recover, unlock+" tiup cluster stop", "-N h1:2379,h1:3379,h1:3380,h1:1,h1:2 ")
+	p.program("systemctl", "")
+	out, _ := p.want(0, recover, "left out: h1:6 (a scale-out has yet to start them)")
+	if strings.Contains(out, "Start PD as usual") {
+		t.Errorf("resume starts PD:\n%s", out)
+	}
+	p.want(0, "clean")
+	p.want(1, "resume", "while a scale-out is unfinished", unlock)
+	if err := base.RenameSync(base.NewMem(p.control), lock, lock+".aside"); err != nil {
+		t.Fatal(err)
+	}
+	p.want(0, "resume -n", "stop prod -y -N h1:4000,h1:8250,h1:8251 ",
+		"start prod -y -N h1:2379,h1:3379,h1:3380 tiup cluster start prod -y -N h1:1,h1:2 "+
+			"tiup cluster restart prod -y -N h1:4000,h1:8250 ")
+}
