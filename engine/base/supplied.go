@@ -20,12 +20,14 @@ import (
 // OpenText opens a text that a person has supplied: a file or a pipe, also compressed by gzip. The
 // reader gives UTF-8 without a byte order mark if the file has UTF-16 or such a mark. It passes all
 // other bytes on as they are, so that a parser can name the line of a wrong one.
-func OpenText(fs FS, name string) (io.ReadCloser, error) {
+func OpenText(fs FS, name string) (io.ReadCloser, error) { return open(fs, name, DecodeText) }
+
+func open(fs FS, name string, decode func(io.Reader) (io.Reader, error)) (io.ReadCloser, error) {
 	f, err := fs.Open(name)
 	if err != nil {
 		return nil, IO("open", name, err)
 	}
-	r, err := DecodeText(f)
+	r, err := decode(f)
 	if err != nil {
 		f.Close()
 		return nil, IO("read", name, err)
@@ -38,13 +40,13 @@ type readCloser struct {
 	io.Closer
 }
 
-// OpenLimited is OpenText for a kind of file that has at most limit bytes. It refuses a larger file
-// at once. The reader fails if a pipe or a compressed file gives more.
+// OpenLimited opens a file of at most limit bytes for DecodeJSON. It refuses a larger file at
+// once. The reader fails if a pipe or a compressed file gives more.
 func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
 	if _, err := statSupplied(fs, name, limit); err != nil {
 		return nil, err
 	}
-	f, err := OpenText(fs, name)
+	f, err := open(fs, name, DecodeJSON)
 	if err != nil {
 		return nil, err
 	}
@@ -53,22 +55,28 @@ func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
 
 const gzipMagic = "\x1f\x8b\x08"
 
-// DecodeText returns the text in from as OpenText does.
-func DecodeText(from io.Reader) (io.Reader, error) {
-	r := bufio.NewReader(from)
-	head, err := r.Peek(4)
-	if err != nil && err != io.EOF {
-		return nil, err
-	}
-	if bytes.HasPrefix(head, []byte(gzipMagic)) {
-		z, err := gzip.NewReader(r)
-		if err != nil {
-			return nil, err
+// unzip returns the bytes of from, which gzip may have compressed, and the first four of them.
+func unzip(from io.Reader) (r *bufio.Reader, head []byte, err error) {
+	r = bufio.NewReader(from)
+	if head, err = r.Peek(4); bytes.HasPrefix(head, []byte(gzipMagic)) {
+		var z *gzip.Reader
+		if z, err = gzip.NewReader(r); err != nil {
+			return nil, nil, err
 		}
 		r = bufio.NewReader(z)
-		if head, err = r.Peek(4); err != nil && err != io.EOF {
-			return nil, err
-		}
+		head, err = r.Peek(4)
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return r, head, err
+}
+
+// DecodeText returns the text in from as OpenText does.
+func DecodeText(from io.Reader) (io.Reader, error) {
+	r, head, err := unzip(from)
+	if err != nil {
+		return nil, err
 	}
 	utf16 := func(order unicode.Endianness) (io.Reader, error) {
 		return transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), nil

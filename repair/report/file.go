@@ -133,7 +133,7 @@ func plainReader(r io.Reader) (io.Reader, error) {
 		return nil, err
 	}
 	if string(head) != zstdMagic {
-		return base.DecodeText(b)
+		return base.DecodeJSON(b)
 	}
 	return zstd.NewReader(b, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
 }
