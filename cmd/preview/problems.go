@@ -134,8 +134,14 @@ func first(g []problem.JSON) problem.JSON {
 		return problem.JSON{Name: p.Name, Severity: p.Severity, Where: someStores(missing),
 			What: "their data directories were not given", Next: next.String(), Advice: next}
 	}
-	if len(g) > 1 {
-		p.Where = cmp.Or(p.Where, "this") + " and " + number(len(g)-1) + " more"
+	others := map[string]bool{}
+	for _, q := range g {
+		others[q.Where] = true
+	}
+	if delete(others, p.Where); len(others) > 0 {
+		p.Where = cmp.Or(p.Where, "this") + " and " + number(len(others)) + " more"
+	} else if len(g) > 1 {
+		p.What += " (and " + number(len(g)-1) + " more of this kind)"
 	}
 	return p
 }

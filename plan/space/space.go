@@ -219,8 +219,8 @@ func (c *cluster) shortages(d *disk) (out []problem.Problem) {
 		if uint64(floor) > all.Floor {
 			all.Floor, all.Limit = uint64(floor), limit
 		}
-		if room := s.belowCapacity(); s.copied > 0 && room-s.copied < floor &&
-			room < d.free-s.written {
+		if room := s.belowCapacity(); s.Capacity != 0 && s.copied > 0 &&
+			room-s.copied < floor && room < d.free-s.written {
 			out = append(out, &problem.LowSpace{Stores: []uint64{s.id}, Copied: uint64(s.copied),
 				Free: uint64(max(room, 0)), Floor: uint64(floor), Limit: limit,
 				Capacity: uint64(s.capacity())})
