@@ -55,25 +55,38 @@ func ReadFence(fs base.FS, dir string) (*Fence, error) {
 	return &f, nil
 }
 
+// editOrder has the fields of a journal by which edit.List sorts.
+type editOrder struct {
+	Sequence int
+	Started  string
+}
+
+func (o editOrder) after(p editOrder) bool {
+	return cmp.Or(cmp.Compare(o.Sequence, p.Sequence), cmp.Compare(o.Started, p.Started)) > 0
+}
+
 // lostFence returns the plan of a fence that the disk cannot read, and that is zeros in a copy of
 // the disk; "" if no repair has a backup. TiKV's own file is empty. The size of the fence tells
-// repairs apart, and after that the time: none begins while the store has the fence of another.
+// repairs apart, and after that their order: none begins while the store has the fence of another.
 func lostFence(fs base.FS, dir string, size int) (id string) {
 	root := fs.PathJoin(dir, backupRoot)
 	names, err := fs.List(root)
 	if err != nil {
 		return ""
 	}
-	fits, began := false, ""
+	fits, last := false, editOrder{}
 	for _, name := range names {
-		var j struct{ Dir, Started string }
+		var j struct {
+			Dir string
+			editOrder
+		}
 		b, err := base.ReadFile(fs, fs.PathJoin(root, name, "journal.json"))
 		if err != nil || json.Unmarshal(b, &j) != nil || checkPlanID(name) != nil {
 			continue
 		}
 		fit := len(fenceText(j.Dir, name)) == size
-		if id == "" || fit && !fits || fit == fits && j.Started > began {
-			id, fits, began = name, fit, j.Started
+		if id == "" || fit && !fits || fit == fits && j.after(last) {
+			id, fits, last = name, fit, j.editOrder
 		}
 	}
 	return id

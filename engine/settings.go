@@ -55,7 +55,7 @@ func setAside(fs base.FS, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	best, bestAt := "", ""
+	best, bestAt := "", editOrder{}
 	for _, p := range plans {
 		b, err := base.ReadFile(fs, fs.PathJoin(root, p, "journal.json"))
 		if errors.Is(err, os.ErrNotExist) {
@@ -65,8 +65,8 @@ func setAside(fs base.FS, dir string) (string, error) {
 			return "", err
 		}
 		var j struct {
-			Started string `json:"started"`
-			Saved   []struct {
+			editOrder
+			Saved []struct {
 				Path   string `json:"path"`
 				Backup string `json:"backup"`
 			} `json:"saved"`
@@ -74,12 +74,12 @@ func setAside(fs base.FS, dir string) (string, error) {
 		}
 		// Ignore a journal that does not parse. The commands that need it report the damage.
 		if json.Unmarshal(b, &j) != nil || !slices.Contains(j.Moved, LastConfig) ||
-			j.Started < bestAt {
+			bestAt.after(j.editOrder) {
 			continue
 		}
 		for _, s := range j.Saved {
 			if s.Path == LastConfig {
-				if best, bestAt = s.Backup, j.Started; !strings.HasPrefix(best, "/") {
+				if best, bestAt = s.Backup, j.editOrder; !strings.HasPrefix(best, "/") {
 					best = fs.PathJoin(dir, best)
 				}
 			}

@@ -210,7 +210,8 @@ func TestStrayRawKey(t *testing.T) {
 	if there(mem) {
 		t.Error("the raw key is still there")
 	}
-	runOn(t, mem, 0, "discard", "--yes", "/data") // the clock stands still, so the id would repeat
+	// The clock stands still, so the id would repeat.
+	runOn(t, mem, 0, "discard", "--yes", "--plan-id", "reset-20260102T150405Z-000000", "/data")
 	runOn(t, mem, 0, resetOdd...)
 
 	mem = withRecords(t, "v857-levels", "/data", raw)

@@ -55,8 +55,7 @@ const StagedSuffix = ".tikv-repair"
 
 const journalFormat = 1
 
-// startedLayout is a time format that sorts as text. It has microseconds because a script can run
-// several repairs in a second, and undo without an id takes the last one.
+// startedLayout is a time format that sorts as text.
 const startedLayout = "2006-01-02T15:04:05.000000Z07:00"
 
 // Journal is the durable record of one edit, backup/journal.json. Each change of state replaces the
@@ -72,7 +71,12 @@ type Journal struct {
 	PlanID  string `json:"plan_id"`
 	Command string `json:"verb"`
 	State   State  `json:"state"`
-	Started string `json:"started"` // RFC 3339, in startedLayout: the order of repairs
+	Started string `json:"started"` // RFC 3339, in startedLayout
+	// Sequence is higher than that of all earlier edits of the directory. The clocks of hosts differ,
+	// so Started orders only the journals of older releases, which have 0.
+	Sequence int `json:"sequence,omitempty"`
+	// Host is the name of the machine when the edit began.
+	Host string `json:"host,omitempty"`
 	// Dir is the data directory when the edit began. checkOwner needs it.
 	Dir string `json:"dir,omitempty"`
 	// Dirs are the directories that may hold staged files.
@@ -102,6 +106,8 @@ type Journal struct {
 	Renames []Rename `json:"renames,omitempty"`
 	// Witness are files that show whether an engine has been started since the edit.
 	Witness []Witness `json:"witness,omitempty"`
+	// Idle is true if the edit only fences the store, while a repair changes other stores.
+	Idle bool `json:"idle,omitempty"`
 	// Unfenced is true if the edit has no fence, because the directory is PD's.
 	Unfenced bool `json:"unfenced,omitempty"`
 	// ForeignPanicMark is true if the store had a panic_mark_file that is not ours. The backup
@@ -260,6 +266,12 @@ func (t *Tx) IsCopy() (bool, error) {
 		return false, nil
 	}
 	return base.Exists(t.fs, t.fs.PathJoin(BackupDir(t.fs, t.J.Dir, t.J.PlanID), "journal.json"))
+}
+
+// OnSameHost tells whether this machine has the name of the one on which the edit began.
+func (t *Tx) OnSameHost() bool {
+	host, err := os.Hostname()
+	return err == nil && host == t.J.Host
 }
 
 // checkOwner refuses to change files outside the data directory if this directory is a copy. Those

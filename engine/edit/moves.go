@@ -60,15 +60,9 @@ func BeginMoves(fs base.FS, dataDir, planID, command string, plan any, m Moves,
 	}
 	t.J.Unfenced = !m.Fence
 	for _, p := range m.Witness {
-		b, err := base.ReadFile(fs, p)
-		if err != nil {
+		if err := t.addWitness(p); err != nil {
 			return nil, err
 		}
-		r, err := t.rel(p)
-		if err != nil {
-			return nil, err
-		}
-		t.J.Witness = append(t.J.Witness, Witness{r, string(b)})
 	}
 	for _, p := range m.Files {
 		if err := t.MoveAway(p); err != nil {
@@ -92,6 +86,16 @@ func BeginMoves(fs base.FS, dataDir, planID, command string, plan any, m Moves,
 		return t, nil
 	}
 	return t, engine.TakeOverMark(t.fs, dataDir, planID)
+}
+
+func (t *Tx) addWitness(path string) error {
+	b, err := base.ReadFile(t.fs, path)
+	if err != nil {
+		return err
+	}
+	r, err := t.rel(path)
+	t.J.Witness = append(t.J.Witness, Witness{r, string(b)})
+	return err
 }
 
 // keepForeignMark saves a panic_mark_file that is not ours.

@@ -81,6 +81,14 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	fs = t.fs
 	t.J = Journal{Format: journalFormat, PlanID: planID, Command: command, State: Begun, Dir: t.dir,
 		Started: now.UTC().Format(startedLayout)}
+	t.J.Host, _ = os.Hostname() // see OnSameHost
+	earlier, err := List(fs, t.dir)
+	if err != nil {
+		return nil, err
+	}
+	if t.J.Sequence = 1; len(earlier) > 0 {
+		t.J.Sequence += earlier[len(earlier)-1].J.Sequence
+	}
 	for _, d := range dirs {
 		r, err := t.rel(d)
 		if err != nil {
@@ -448,36 +456,3 @@ func (t *Tx) Check() error {
 	}
 	return nil
 }
-
-// Finish records the result and removes the fence.
-//
-//	crash before the journal says done: the fence is there; a rerun verifies again and finishes.
-//	crash after: a rerun only removes the fence.
-func (t *Tx) Finish(result any) error {
-	if err := t.FinishFenced(result); err != nil {
-		return err
-	}
-	return t.RemoveFence()
-}
-
-// FinishKeepingMark is Finish for an edit that does not repair the reason of TiKV's own
-// panic_mark_file. It puts that file back in place of the fence.
-func (t *Tx) FinishKeepingMark(result any) error {
-	if err := t.FinishFenced(result); err != nil {
-		return err
-	}
-	return t.removeOwnFence()
-}
-
-// FinishFenced records the result and keeps the fence, because the repair of other stores is
-// unfinished.
-func (t *Tx) FinishFenced(result any) error {
-	if err := writeJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), result); err != nil {
-		return err
-	}
-	t.J.State = Done
-	return t.save()
-}
-
-// RemoveFence removes our fence, if there is one.
-func (t *Tx) RemoveFence() error { return engine.RemoveFence(t.fs, t.dir, t.J.PlanID) }

@@ -221,7 +221,7 @@ func (t *Tx) removeOwnFence() error {
 		return err
 	}
 	if !t.J.ForeignPanicMark {
-		return t.RemoveFence()
+		return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
 	}
 	old := t.fs.PathJoin(t.backup, engine.PanicMark)
 	raw, err := base.ReadFile(t.fs, old)
@@ -382,7 +382,9 @@ func List(fs base.FS, dataDir string) ([]*Tx, error) {
 		}
 		out = append(out, t)
 	}
-	slices.SortStableFunc(out, func(a, b *Tx) int { return cmp.Compare(a.J.Started, b.J.Started) })
+	slices.SortStableFunc(out, func(a, b *Tx) int {
+		return cmp.Or(cmp.Compare(a.J.Sequence, b.J.Sequence), cmp.Compare(a.J.Started, b.J.Started))
+	})
 	return out, nil
 }
 

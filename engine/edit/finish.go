@@ -1,0 +1,52 @@
+package edit
+
+import "github.com/tikv-repair/tikv-repair/engine"
+
+// Finish records the result and removes the fence.
+//
+//	crash before the journal says done: the fence is there; a rerun verifies again and finishes.
+//	crash after: a rerun only removes the fence.
+func (t *Tx) Finish(result any) error {
+	if err := t.FinishFenced(result); err != nil {
+		return err
+	}
+	return t.RemoveFence()
+}
+
+// FinishKeepingMark is Finish for an edit that does not repair the reason of TiKV's own
+// panic_mark_file. It puts that file back in place of the fence.
+func (t *Tx) FinishKeepingMark(result any) error {
+	if err := t.FinishFenced(result); err != nil {
+		return err
+	}
+	return t.removeOwnFence()
+}
+
+// FinishFenced records the result and keeps the fence, because the repair of other stores is
+// unfinished.
+func (t *Tx) FinishFenced(result any) error {
+	if err := writeJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), result); err != nil {
+		return err
+	}
+	t.J.State = Done
+	return t.save()
+}
+
+// FinishIdle is FinishFenced for an edit that has staged nothing. The file witness shows later
+// whether TiKV has been started since.
+func (t *Tx) FinishIdle(result any, witness string) error {
+	if err := t.addWitness(witness); err != nil {
+		return err
+	}
+	t.J.Idle = true
+	return t.FinishFenced(result)
+}
+
+// RemoveFence removes our fence, if there is one. An idle edit has repaired nothing, so it puts
+// TiKV's own panic_mark_file back.
+func (t *Tx) RemoveFence() error {
+	if t.J.Idle && t.J.ForeignPanicMark {
+		return t.removeOwnFence()
+	}
+	return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
+}
