@@ -29,6 +29,8 @@ type ClusterOptions struct {
 	DryRun   bool
 	Quick    bool // do not read the values at T; without T: do not read all SSTs
 	RaftLost bool // see agent.Job
+	// OnlyFence: see Options.
+	OnlyFence bool
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
 	// Threads and Memory are for the stores of one host together. See rewrite.Options. With one
@@ -58,7 +60,7 @@ type ClusterResult struct {
 	PlanID           string          `json:"plan_id"`
 	State            string          `json:"state"` // done, unchanged, dry-run, refused, unfinished
 	Plan             *plan.Plan      `json:"plan"`
-	Stores           []*agent.Result `json:"stores"`
+	Stores           []*agent.Result `json:"stores"` // without those that stay as they are
 	examine.Coverage                 // of the last examination
 	Loss             *Loss           `json:"loss,omitempty"` // by the rewind; nil after a resume
 	// Losses is the statement of the plan, with the rows that the guard has found since.
@@ -75,6 +77,8 @@ type ClusterResult struct {
 	PDCleaned  []string       `json:"pd_cleaned,omitempty"`
 	PDProblems []problem.JSON `json:"pd_problems,omitempty"`
 	Restart    restart.Input  `json:"-"`
+
+	fenced []string // Dirs, in the order of the plan
 }
 
 // Spell replaces the next steps of the problems, except in the plan: its hash covers them.
@@ -101,7 +105,8 @@ func (d *driver) finish(state string) {
 		shown.PD, r.Plan = plan.JoinPDSummaries(d.o.PD), &shown
 	}
 	for _, m := range d.members {
-		if m.Changes || m.Begun || d.mode.onePart || d.mode.mends ||
+		r.fenced = append(r.fenced, m.Result.Dir)
+		if !d.plan.Store(m.Result.StoreID).Idle() || d.mode.onePart || d.mode.mends ||
 			state == commit.StateRefused && len(m.Result.Problems) > 0 {
 			m.Result.State = cmp.Or(m.Result.State, commit.Halted(m.Begun))
 			r.Stores = append(r.Stores, m.Result)
@@ -160,11 +165,11 @@ func (d *driver) undoAll() advice.Text {
 
 // UndoDirs returns the arguments of undo for a finished repair.
 func (r *ClusterResult) UndoDirs() []string {
-	var stores, pds []string
+	var pds []string
 	for _, s := range r.Stores {
-		stores, pds = append(stores, s.Dir), s.PDDirs
+		pds = s.PDDirs
 	}
-	return undoDirs(stores, pds)
+	return undoDirs(r.fenced, pds)
 }
 
 // undoDirs leaves the directories of PD out if all is on this machine: the stores know them.

@@ -79,9 +79,8 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
 	d := newDriver(stores, o)
 	defer d.close()
-	ro := Options{Preview: d.show, Verified: d.verified, atOnce: d.atOnce(),
-		Options: agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step,
-			StayFenced: o.Given != nil && o.Given.Busy() > 1}}
+	ro := Options{Preview: d.show, Verified: d.verified, OnlyFence: o.OnlyFence, atOnce: d.atOnce(),
+		Options: agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
 	}

@@ -53,7 +53,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	}
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
 	d.res.Loss.Limits, o.Problems = found, d.res.Loss.Problems
-	if !d.mode.fromFiles { // apply takes hours by hand, so each store of a rewind needs its fence
+	if !d.mode.fromFiles {
 		d.leaveUnchanged()
 	}
 	if d.refusesDamage() {
@@ -111,8 +111,8 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 			return err
 		}
 		p, err := agent.Prepare.Of(ctx, m, agent.Preparation{Force: o.Force, PDDirs: metas,
-			Dirs: dirs, Elapsed: time.Since(d.began), Unasked: d.o.Confirm == nil,
-			Recall: d.mode.onePart})
+			Dirs: dirs, Elapsed: time.Since(d.began), OnePart: d.mode.onePart,
+			Unasked: d.o.Confirm == nil && !d.o.OnlyFence})
 		if err == nil && d.plan.Store(p.Result.StoreID) == nil {
 			return remote.Malformed(m.Dir(), "it answers for a store that the plan lacks", nil)
 		}

@@ -29,6 +29,8 @@ type Options struct {
 	Confirm func() (bool, error)
 	// Verified is called when each store is verified, and all are still fenced; may be nil.
 	Verified func(ctx context.Context) error
+	// OnlyFence ends the run after "fence". A run without it continues.
+	OnlyFence bool
 
 	atOnce int // stores of a host that write side by side; 0: one
 }
@@ -65,14 +67,14 @@ type Planner func(context.Context, *Options) ([]*Member, error)
 //
 //	plan     the command looks for an interrupted repair of its own, reads its stores and plans
 //	show     the preview
-//	refuse   a disk that fails, and problems that the operator has not accepted
+//	refuse   a disk that fails or is full, and problems that the operator has not accepted
 //	ask      the operator
-//	fence    all stores: TiKV cannot start on any, and each has the whole plan
+//	fence    all stores, changed or not: TiKV cannot start on any, and each has the whole plan
 //	commit   and verify each store
 //	release  all stores
 //
-// Nothing is written before "fence". A run that is interrupted later leaves fences; the same
-// command continues, and undo takes everything back.
+// Nothing is written before "fence", or if no store changes. A run that is interrupted later leaves
+// fences; the same command continues, and undo takes everything back.
 func Run(ctx context.Context, o Options, planner Planner) (state string, err error) {
 	ctx, began := ask.WithSay(ctx, o.Say), time.Now()
 	o.Say = ask.SayOf(ctx)
@@ -92,37 +94,47 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if err := refusal(ctx, &o, members); err != nil {
 		return set(commit.StateRefused, err)
 	}
-	busy := slices.DeleteFunc(slices.Clone(members), func(m *Member) bool {
-		return !m.Changes && !m.Begun
-	})
-	switch {
-	case len(busy) == 0:
+	some := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
+	if !some(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
 		return set(commit.StateUnchanged, nil)
-	case o.DryRun:
-		return set(commit.StateDryRun, ask.Each(ctx, busy, o.atOnce, measure))
-	case !slices.ContainsFunc(busy, func(m *Member) bool { return m.Begun }):
+	}
+	if some((*Member).released) { // too late for a fence that an older release has left out
+		members = slices.DeleteFunc(slices.Clone(members),
+			func(m *Member) bool { return !m.Changes && !m.Begun })
+	}
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+		return agent.CheckSpace.Do(ctx, m, ask.None{})
+	}); err != nil {
+		return "", err
+	}
+	if o.DryRun {
+		return set(commit.StateDryRun, ask.Each(ctx, members, o.atOnce, measure))
+	}
+	if !some(func(m *Member) bool { return m.Begun }) {
 		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
 			return "", err
 		}
 	}
-	if err := change(ctx, &o, busy); err != nil {
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+		return m.fence(ctx, o.Force)
+	}); err != nil || o.OnlyFence {
 		return "", err
 	}
-	if o.StayFenced {
-		return commit.StateDone, nil
+	if err := change(ctx, &o, members); err != nil {
+		return "", err
 	}
-	return commit.StateDone, ask.Each(ctx, busy, ask.InTurn, releaseMember)
+	return commit.StateDone, ask.Each(ctx, members, ask.InTurn, releaseMember)
 }
 
 // refusal returns why nothing must be written; nil if the repair may begin.
 func refusal(ctx context.Context, o *Options, members []*Member) error {
-	if !o.DryRun {
-		if err := ask.Each(ctx, members, ask.InTurn,
-			func(ctx context.Context, _ int, m *Member) error {
-				return agent.CheckDisk.Do(ctx, m, ask.None{})
-			}); err != nil {
-			return err
-		}
+	if o.DryRun && o.Refused != nil {
+		return o.Refused // it may say what the preview lacks
+	}
+	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+		return agent.CheckDisk.Do(ctx, m, ask.None{})
+	}); err != nil {
+		return err
 	}
 	err := cmp.Or(o.Refused, commit.Refusal(o.Command, "", o.Problems, o.Force))
 	for _, m := range members {
@@ -142,18 +154,8 @@ func undescribe(described []problem.JSON) (out []problem.Problem) {
 	return out
 }
 
-// change takes the stores from the operator's yes to the last verification.
+// change takes the fenced stores to the last verification.
 func change(ctx context.Context, o *Options, members []*Member) error {
-	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
-		return agent.CheckSpace.Do(ctx, m, ask.None{})
-	}); err != nil {
-		return err
-	}
-	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
-		return m.fence(ctx, o.Force)
-	}); err != nil {
-		return err
-	}
 	if err := ask.Each(ctx, members, o.atOnce, func(ctx context.Context, _ int, m *Member) error {
 		if len(members) > 1 && m.Changes {
 			ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
@@ -192,8 +194,8 @@ func measure(ctx context.Context, _ int, m *Member) error {
 }
 
 func releaseMember(ctx context.Context, _ int, m *Member) error {
-	if m.released() {
-		return nil // TiKV may have written a panic_mark_file of its own since
+	if m.StayFenced || m.released() { // TiKV may have written a panic_mark_file of its own since
+		return nil
 	}
 	m.Result.Fenced = false
 	return agent.Release.Do(ctx, m, ask.None{})

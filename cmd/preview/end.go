@@ -111,9 +111,14 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	dir, planFile, resultFile string) *console.Doc {
 	d := new(console.Doc)
 	switch {
-	case res.State == commit.StateUnchanged:
-		return nothing(d, "the plan changes no region of store %d, so it needs no release",
+	case res.State == commit.StateUnfinished:
+		d.Line("Fenced: TiKV cannot start. When all stores are, leave --until out.")
+		return d
+	case res.State == commit.StateUnchanged && !res.Fenced:
+		return nothing(d, "the plan changes no region of store %d, and it has no fence",
 			res.StoreID)
+	case res.State == commit.StateUnchanged:
+		d.Line("The plan changes no region of store %d.", res.StoreID)
 	case res.State == commit.StateDryRun:
 		return dryRun(d)
 	case res.DoneBefore:

@@ -19,14 +19,20 @@ import (
 
 type applyOptions struct {
 	writeFlags
-	plan, out string
-	pd        []string
+	plan, out, until string
+	pd               []string
 }
 
 func (a *app) applyCmd() *cobra.Command {
 	var o applyOptions
 	cmd := console.Command("apply", func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 || len(o.pd) > 0 {
+		several := len(args) != 1 || len(o.pd) > 0
+		switch {
+		case o.until != "" && o.until != "fence":
+			return console.Usagef("--until is fence, not %q", o.until)
+		case o.until != "" && (several || o.out != ""):
+			return console.Usagef("--until is for one store, without --pd and -o")
+		case several:
 			return a.applyAll(cmd.Context(), args, &o)
 		}
 		return a.apply(cmd.Context(), args[0], &o)
@@ -37,6 +43,7 @@ func (a *app) applyCmd() *cobra.Command {
 	f.StringVarP(&o.out, "output", "o", "", "write the result, for release, to this `file`")
 	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
+	f.StringVar(&o.until, "until", "", "stop after this `step`: fence")
 	o.addCommon(a, f)
 	a.LookInFlag(f)
 	return cmd
@@ -59,7 +66,8 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	screen := a.afterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
-		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say}
+		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
+		OnlyFence: o.until != ""}
 	to.Show = func(s *repair.Summary) {
 		for _, tail := range s.DroppedTails {
 			a.Say("note: %s", tail)

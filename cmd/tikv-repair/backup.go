@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 type backupOptions struct {
@@ -65,6 +66,7 @@ func (a *app) backupCmd(name, question string,
 			bo.Reach = func(places []string) []ask.Store {
 				return a.AtAll(a.TryReach(places))
 			}
+			bo.Others = func(recorded []string) []ask.Store { return a.otherStores(args, recorded) }
 		}
 		bo.Confirm = func(chosen []*backup.Backup) (bool, error) {
 			a.sayChosen(chosen)
@@ -117,6 +119,25 @@ func (a *app) backupCmd(name, question string,
 	})
 	o.add(a, cmd)
 	return cmd
+}
+
+// otherStores returns the recorded stores whose hosts answer. If tiup knows the given stores, it
+// also says where the others are now.
+func (a *app) otherStores(given, places []string) []ask.Store {
+	if t := a.tiup; t != nil && len(t.chosen) == len(given) {
+		known := t.Nodes.Of(tiup.TiKV).Dirs()
+		// The repair has not recorded the stores that it took for lost.
+		same := len(places) > 0 &&
+			!slices.ContainsFunc(places, func(p string) bool { return !slices.Contains(known, p) })
+		places = slices.DeleteFunc(t.left(tiup.TiKV).Dirs(),
+			func(dir string) bool { return same && !slices.Contains(places, dir) })
+	}
+	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {
+		if s.Err != nil {
+			a.Warn("%v", s.Err)
+		}
+		return s.Err != nil
+	}))
 }
 
 // sayChosen describes each repair once, with the backups of all its directories.

@@ -91,8 +91,14 @@ func TestPreviewNamesLowSpace(t *testing.T) {
 func TestRewindNamesLowSpace(t *testing.T) {
 	t.Parallel()
 	line := "reset -n --safe-point 0 /data --to-ts 470610466663301130"
-	contains(t, onSmallDisk(t, fixtures.Mem(t, "single-default"), 1<<20, line),
-		"low-space, store 1: 1MiB are free, but new files take ")
+	var out strings.Builder
+	e := memEnv(fixtures.Mem(t, "single-default"), &out, &out)
+	e.FS = smallDisk{e.FS, 1 << 20}
+	if status := newApp(e).Run(t.Context(), strings.Fields(line)); status != 8 {
+		t.Errorf("status %d", status)
+	}
+	contains(t, out.String(), "low-space, store 1: 1MiB are free, but new files take ",
+		"about 4 MiB are needed, 1 MiB are free")
 }
 
 var discardLine = regexp.MustCompile(`\$ tikv-repair (discard .*)`)

@@ -72,8 +72,8 @@ type Journal struct {
 	Command string `json:"verb"`
 	State   State  `json:"state"`
 	Started string `json:"started"` // RFC 3339, in startedLayout
-	// Sequence is higher than that of all earlier edits of the directory. The clocks of hosts differ,
-	// so Started orders only the journals of older releases, which have 0.
+	// Sequence is higher than that of all earlier edits of the directory. The clocks of hosts
+	// differ, so Started orders only the journals of older releases, which have 0.
 	Sequence int `json:"sequence,omitempty"`
 	// Host is the name of the machine when the edit began.
 	Host string `json:"host,omitempty"`

@@ -383,7 +383,8 @@ func List(fs base.FS, dataDir string) ([]*Tx, error) {
 		out = append(out, t)
 	}
 	slices.SortStableFunc(out, func(a, b *Tx) int {
-		return cmp.Or(cmp.Compare(a.J.Sequence, b.J.Sequence), cmp.Compare(a.J.Started, b.J.Started))
+		return cmp.Or(cmp.Compare(a.J.Sequence, b.J.Sequence),
+			cmp.Compare(a.J.Started, b.J.Started))
 	})
 	return out, nil
 }

@@ -119,7 +119,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, err
 	}
 	a.Result.Before, a.Result.After = a.part.Fingerprint, a.part.Fingerprint
-	a.Result.PlanHash = a.p.Hash
+	a.Result.PlanHash, a.Idle = a.p.Hash, a.part.Idle()
 	f, err := engine.ReadFence(s.FS, dir)
 	if err != nil {
 		return false, err
@@ -136,7 +136,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return t.J.PlanID == a.p.PlanID && t.J.State != ""
 	})
 	if i < 0 {
-		return a.part.Idle(), a.unchanged()
+		return a.Idle, a.unchanged()
 	}
 	tx := all[i]
 	if tx.J.State == edit.Unreadable {
@@ -169,7 +169,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		a.Result = p.Preview
 	default:
 		a.broken = p.Broken
-		return false, a.unchanged()
+		return a.Idle, a.unchanged()
 	}
 	return true, nil
 }

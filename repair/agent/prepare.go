@@ -54,6 +54,9 @@ func (a *agent) takePlan(_ context.Context, sent *SentPlan) (ask.None, error) {
 	a.plan = sent.Value.Plan
 	if p := a.planned; p != nil {
 		p.p, p.part = a.plan, a.plan.Store(p.part.StoreID)
+		if p.Idle = p.part.Idle(); p.Idle {
+			p.Change = nil
+		}
 	}
 	return ask.None{}, nil
 }
@@ -66,8 +69,9 @@ type Preparation struct {
 	Elapsed time.Duration   // since the command began
 	// Unasked: nobody waits for the preview, so a rewind may write SSTs while it reads.
 	Unasked bool
-	// Recall: the store takes its lost identity and region records from the plan.
-	Recall bool
+	// OnePart: the run has no other store. This one takes its lost identity and region records
+	// from the plan.
+	OnePart bool
 }
 
 // Prepared describes the planned change of one store.
@@ -82,6 +86,8 @@ type Prepared struct {
 	// Begun: the store has the backup of this repair. Accepted are the problems in its record.
 	Begun    bool
 	Accepted []string
+	// StayFenced: see Options.
+	StayFenced bool
 	// Work is the work on the store so far, and that which the change takes.
 	Work progress.Work
 }
@@ -103,7 +109,7 @@ func (p *Prepared) Locate(h ask.Host) {
 var Prepare = ask.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
 func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
-	if s := a.opened; r.Recall {
+	if s := a.opened; r.OnePart {
 		if err := identifyBy(a.plan, s.Store); err != nil {
 			return nil, a.stopped(err)
 		}
@@ -120,9 +126,12 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 		if err := commit.Blocked(p.Store, a.plan); err != nil {
 			return nil, a.stopped(err)
 		}
-		p.hashes, a.o.StayFenced = verify.Compares(a.plan), a.plan.Busy() > 1
+		p.hashes = verify.Compares(a.plan)
 	}
 	done, err := p.resume(a.o)
+	// If a plan changes one store, the run that has that store needs no release.
+	busy := a.plan.Busy()
+	a.o.StayFenced = a.o.Command == CommandApply && (busy > 1 || busy == 1 && r.OnePart && p.Idle)
 	if err == nil && !done {
 		err = p.edit(ctx, a.o)
 	}

@@ -29,6 +29,8 @@ type Part struct {
 	Result *Result
 	// Change is nil if there is nothing to write: the store needs no change, or has it already.
 	Change *commit.Change
+	// Idle: the plan changes only other stores. This one gets a journal and a fence.
+	Idle bool
 	// Tx is the repair that an interrupted run has begun; nil for a new one. Resume sets it.
 	Tx *edit.Tx
 	// Record adds the facts of the command to the record of a new repair, and returns the content
@@ -107,7 +109,8 @@ func (w *writer) prepared() *Prepared {
 	part := w.part
 	return &Prepared{Result: part.Result, Preview: part.Result.Preview,
 		Problems: problem.Describe(part.Problems), Changes: part.Change != nil,
-		Work: part.work, Begun: part.Tx != nil, Accepted: slices.Sorted(maps.Keys(w.o.Force))}
+		Work: part.work, Begun: part.Tx != nil, StayFenced: w.o.StayFenced,
+		Accepted: slices.Sorted(maps.Keys(w.o.Force))}
 }
 
 // CheckDisk fails if the disk could not read a file.
@@ -138,6 +141,8 @@ var CheckSpace = ask.New("store/check-space", (*writer).checkSpace)
 func (w *writer) checkSpace(ctx context.Context, _ ask.None) (_ ask.None, err error) {
 	if w.part.Change != nil {
 		err = w.part.Change.CheckSpace(ctx)
+	} else if w.part.Tx == nil {
+		err = commit.CheckIdleSpace(w.part.Store)
 	}
 	return ask.None{}, w.stopped(err)
 }
@@ -168,7 +173,11 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 	if part.Change != nil {
 		d, err = part.Change.Commit(ctx, part.Tx, ask.SayOf(ctx))
 	}
-	if err == nil && part.Tx.J.State != edit.Done {
+	switch {
+	case err != nil || part.Tx.J.State == edit.Done:
+	case part.Idle:
+		err = part.finishIdle(w.o)
+	default:
 		err = part.verify(ctx, w.o, d)
 	}
 	return part.Result, w.stopped(err)
@@ -196,8 +205,22 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 	if err != nil {
 		return err
 	}
-	p.Tx, err = p.Change.Begin(&r, file, say)
+	fs := p.Store.FS
+	say("fencing the store, backup in %s", edit.BackupDir(fs, p.dir(), r.RepairID))
+	if p.Idle {
+		p.Tx, err = edit.Begin(fs, p.dir(), r.RepairID, r.Command, file, nil, r.Written)
+	} else {
+		p.Tx, err = p.Change.Begin(&r, file)
+	}
 	return err
+}
+
+// finishIdle records the result of a store that has not changed. Each start of TiKV writes CURRENT.
+func (p *Part) finishIdle(o *Options) error {
+	r := p.Result
+	r.State, r.Fenced, r.Backup = commit.StateUnchanged, o.StayFenced, p.Tx.Backup()
+	r.Command, r.Rewind = p.Tx.J.Command, nil
+	return p.Tx.FinishIdle(r, p.Store.FS.PathJoin(p.Store.Layout.KVDir, "CURRENT"))
 }
 
 // verify checks the published files, and records the result. d is nil if an earlier run wrote them.

@@ -8,15 +8,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
@@ -61,7 +58,12 @@ type Chosen struct {
 	// Backup is Unchanged if there is nothing to do.
 	Backup *Backup
 	// Before has the fingerprints of all stores that the plan of the repair changes, by store id.
-	Before map[uint64]plan.Fingerprint
+	Before    map[uint64]plan.Fingerprint
+	ClusterID uint64
+	// Places are the names by which the repair has reached its stores. SameHost: the directory is
+	// still on the machine on which it was then.
+	Places   []string
+	SameHost bool
 }
 
 // Locate implements ask.Located.
@@ -97,13 +99,16 @@ const (
 // UndoAll takes back one repair in all its directories: it checks all, fences all, undoes all, and
 // then releases all. So TiKV never finds an old store and a repaired one that both can start. After
 // a crash or a cut link, the same call continues. It returns a result for each directory.
+//
+// It also fences the other stores of the repair that it can reach. Then all fences stay, until a
+// later call has undone the last of these stores.
 func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error) {
 	g := newGroup(dirs, o, false)
 	defer g.close()
 	if err := g.choose(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.complete(ctx); err != nil {
+	if err := g.findOthers(ctx); err != nil {
 		return nil, err
 	}
 	if o.Until == UndoCheck {
@@ -112,11 +117,15 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
+	stayFenced := g.waits()
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		return askFence.Do(ctx, d, ask.None{})
 	})
 	if err == nil && o.Until != UndoFence {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
+			if d.other && stayFenced {
+				return nil
+			}
 			return askUndo.Do(ctx, d, ask.None{})
 		})
 	}
@@ -125,7 +134,7 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	}
 	if err == nil && o.Until == "" {
 		err = g.each(ctx, func(ctx context.Context, d *groupDir) error {
-			return d.keep(askRelease.Of(ctx, d, ask.None{}))
+			return d.keep(askRelease.Of(ctx, d, stayFenced))
 		})
 	}
 	if err != nil {
@@ -163,6 +172,10 @@ type group struct {
 	discard bool
 	dirs    []*groupDir
 	id      string // of the repair; "" until it is known
+	// others are the stores of the repair that were not given. missing are those that were not
+	// reached, either.
+	others  []*groupDir
+	missing []uint64
 }
 
 type groupDir struct {
@@ -172,6 +185,7 @@ type groupDir struct {
 	// cache: this is PD, of which the repair has only moved region-meta. PD works without it, so
 	// that a failure here stops nothing.
 	cache bool
+	other bool     // it is one of group.others
 	notes []string // of otherPDs
 }
 
@@ -204,14 +218,15 @@ func (g *group) command() string {
 
 // close has no error to report: a far end that loses its link frees the lock itself.
 func (g *group) close() {
-	for _, d := range g.dirs {
+	for _, d := range slices.Concat(g.dirs, g.others) {
 		_ = askUnlock.Do(context.Background(), d, ask.None{})
 	}
 }
 
-// each runs a step in the directories that have something to do.
+// each runs a step in the directories that have something to do. The given ones are last: while
+// one of them has its fence, the same command continues.
 func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) error) error {
-	return ask.Each(ctx, g.dirs, ask.InTurn, func(ctx context.Context, _ int, d *groupDir) error {
+	one := func(ctx context.Context, _ int, d *groupDir) error {
 		if d.Backup != nil && d.Backup.Unchanged {
 			return nil
 		}
@@ -222,7 +237,11 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 		d.Backup = &Backup{RepairID: g.id, PlanID: g.id, Unchanged: true,
 			Notes: []string{metaStays(g.discard, d.Dir(), err)}}
 		return nil
-	})
+	}
+	if err := ask.Each(ctx, g.others, ask.InTurn, one); err != nil {
+		return err
+	}
+	return ask.Each(ctx, g.dirs, ask.InTurn, one)
 }
 
 // choose locks all directories, and finds the repair in each.
@@ -273,6 +292,7 @@ func (g *group) agree(all []*DirStatus) {
 }
 
 // target returns the repair that the operator has named, else one with a fence, else the newest.
+// The time decides only between repairs that share no directory: these can be undone in any order.
 func (g *group) target(all []*DirStatus) (newest *Backup) {
 	var undone *Backup
 	later := func(a, b *Backup) *Backup {
@@ -289,7 +309,7 @@ func (g *group) target(all []*DirStatus) (newest *Backup) {
 			case g.id != "":
 			case b == g.next(s) && !g.covered(b, all):
 				newest = later(newest, b)
-			case b.Undone():
+			case b.Undone() && !g.covered(b, all):
 				undone = later(undone, b)
 			}
 		}
@@ -307,52 +327,19 @@ func (g *group) next(s *DirStatus) *Backup {
 	return nil
 }
 
-// covered tells whether some directory has a newer repair on top of b. The clocks of hosts may
-// differ, so that this counts more than the time.
+// covered tells whether some directory has a newer repair on top of b: one in place, or one that is
+// undone like b.
 func (g *group) covered(b *Backup, all []*DirStatus) bool {
 	return slices.ContainsFunc(all, func(s *DirStatus) bool {
-		return slices.ContainsFunc(s.Repairs, func(own *Backup) bool {
-			return own.RepairID == b.RepairID && (g.discard || own.inPlace()) && own != g.next(s)
-		})
-	})
-}
-
-// complete refuses to undo a plan on several of its stores, but not on all. A store without a
-// backup counts if it is as before the plan.
-func (g *group) complete(ctx context.Context) error {
-	missing := map[uint64]plan.Fingerprint{}
-	for _, d := range g.dirs {
-		if !d.Backup.Unchanged {
-			maps.Copy(missing, d.Before)
+		i := slices.IndexFunc(s.Repairs, func(r *Backup) bool { return r.RepairID == b.RepairID })
+		switch {
+		case i < 0:
+			return false
+		case b.Undone() && !g.discard:
+			return slices.ContainsFunc(s.Repairs[i+1:], (*Backup).Undone)
 		}
-	}
-	for _, d := range g.dirs {
-		delete(missing, d.Backup.StoreID)
-	}
-	if len(g.dirs) == 1 || len(missing) == 0 {
-		return nil
-	}
-	now := make([]plan.Fingerprint, len(g.dirs))
-	if err := ask.Each(ctx, g.dirs, ask.InTurn,
-		func(ctx context.Context, i int, d *groupDir) (err error) {
-			if d.Backup.StoreID == 0 && !d.cache {
-				now[i], err = askFingerprint.Of(ctx, d, ask.None{})
-			}
-			return err
-		}); err != nil {
-		return err
-	}
-	maps.DeleteFunc(missing, func(_ uint64, f plan.Fingerprint) bool {
-		return slices.Contains(now, f)
+		return (g.discard || s.Repairs[i].inPlace()) && s.Repairs[i] != g.next(s)
 	})
-	if len(missing) == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id,
-		Reason: fmt.Sprintf("the repair has also changed %s, and no given directory has that "+
-			"backup; nothing was written", text.Stores(slices.Sorted(maps.Keys(missing)))),
-		Advice: advice.Say("give the directories of all its stores; if a store is lost for good, " +
-			"take the others one by one: `undo DIR`")}
 }
 
 func (g *group) confirm() error {
@@ -374,12 +361,15 @@ func (g *group) results() (all []*Backup) {
 		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
 		all = append(all, d.Backup)
 	}
+	if i := slices.IndexFunc(all, func(b *Backup) bool { return !b.Unchanged }); i >= 0 {
+		all[i].Notes = append(all[i].Notes, g.otherNotes()...)
+	}
 	return all
 }
 
 // stopped adds the next step to an error after the first write.
 func (g *group) stopped(err error) error {
-	if len(g.dirs) == 1 && !remote.Unreachable(err) {
+	if len(g.dirs)+len(g.others) == 1 && !remote.Unreachable(err) {
 		return err
 	}
 	var dirs []string

@@ -54,7 +54,7 @@ type Backup struct {
 	Earlier string `json:"earlier_repair,omitempty"`
 	// Unchanged: undo found that this repair was already undone.
 	Unchanged bool `json:"unchanged,omitempty"`
-	// Notes tell what undo and discard did to PD.
+	// Notes tell what undo and discard did to PD, and to the stores that were not given.
 	Notes []string `json:"notes,omitempty"`
 	// Operations are the parts of the repair. All have the same state and times, because a repair
 	// is published as a whole.
@@ -156,7 +156,7 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(whole.Forced,
 			p.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
-		b.OtherStores = otherStores(whole, b.StoreID)
+		b.OtherStores = otherStores(whole, b.StoreID, t.J.Sequence > 0 && len(j.Places) > 0)
 	}
 	alone := &DirStatus{Dir: dir, PD: t.J.Unfenced, Journals: []Journal{*j}}
 	if f != nil && !b.Fenced {
@@ -177,14 +177,15 @@ func planOf(t *edit.Tx) *plan.Plan {
 	return nil
 }
 
-// otherStores returns the stores that a plan changes, without this one.
-func otherStores(p *plan.Plan, own uint64) []uint64 {
+// otherStores returns the stores that have a backup of a plan, without this one. An older release,
+// and apply for one store at a time, may have left out the idle ones.
+func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 	if p == nil {
 		return nil
 	}
 	var out []uint64
 	for _, s := range p.Stores {
-		if !s.Idle() && s.StoreID != own {
+		if (withIdle || !s.Idle()) && s.StoreID != own {
 			out = append(out, s.StoreID)
 		}
 	}

@@ -45,6 +45,9 @@ type Options struct {
 	// suggested command to the way in which they are reached. Both may be nil.
 	Reach func(places []string) []ask.Store
 	Spell func(advice.Text) advice.Text
+	// Others connects to the other stores of a repair, and returns those whose hosts answer. It
+	// gets the places that the repair has recorded, if any. Nil reaches none.
+	Others func(recorded []string) []ask.Store
 }
 
 // Undo takes back the newest repair that is in place, whatever its state. Before it removes the
@@ -180,6 +183,7 @@ func (l *directory) lock() (*Chosen, error) {
 				c.Before[s.StoreID] = s.Fingerprint
 			}
 		}
+		c.ClusterID, c.Places, c.SameHost = p.ClusterID, recordedStores(t), t.OnSameHost()
 	}
 	return c, t.MayUndo()
 }
@@ -234,12 +238,14 @@ func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
 	}))
 }
 
-// askRelease ends the undo.
+// askRelease ends the undo, unless the store has to stay fenced.
 var askRelease = ask.New("backups/release", (*directory).release).Checked(ask.NotNil)
 
-func (l *directory) release(context.Context, ask.None) (*Backup, error) {
+func (l *directory) release(_ context.Context, stayFenced bool) (_ *Backup, err error) {
 	var all []*Backup
-	err := l.tx.EndUndo()
+	if !stayFenced {
+		err = l.tx.EndUndo()
+	}
 	if err == nil {
 		all, err = Status(l.fs, l.dir)
 	}
@@ -276,14 +282,24 @@ func (l *directory) open() (*scan.Store, error) {
 	})
 }
 
+// identified is a store as it is now.
+type identified struct {
+	ClusterID, StoreID uint64
+	Fingerprint        plan.Fingerprint
+}
+
 // askFingerprint is agent.Fingerprint for a locked directory.
 var askFingerprint = ask.New("backups/fingerprint", (*directory).fingerprint)
 
-func (l *directory) fingerprint(context.Context, ask.None) (f plan.Fingerprint, err error) {
+func (l *directory) fingerprint(context.Context, ask.None) (f identified, err error) {
+	if l.layout == nil { // PD
+		return f, nil
+	}
 	s, err := l.open()
 	if err == nil {
 		defer s.Close()
-		f, err = report.Fingerprint(s)
+		f.ClusterID, f.StoreID = s.Ident.ClusterID, s.Ident.StoreID
+		f.Fingerprint, err = report.Fingerprint(s)
 	}
 	return f, commit.Stopped(l.fs, l.dir, "undo", false, err)
 }

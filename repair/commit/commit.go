@@ -69,27 +69,39 @@ func (c *Change) CheckSpace(ctx context.Context) error {
 		need[l.RaftDir] += c.Raft.Bytes()
 		need[l.Dir] += c.Raft.Bytes()
 	}
+	c.space, err = checkSpace(c.Store, need)
+	return err
+}
+
+// CheckIdleSpace is CheckSpace for a store that gets only a journal and a fence.
+func CheckIdleSpace(s *scan.Store) error {
+	_, err := checkSpace(s, map[string]int64{s.Layout.Dir: edit.MinSpace})
+	return err
+}
+
+// checkSpace takes the bytes by directory, and returns the most that one file system needs.
+func checkSpace(s *scan.Store, need map[string]int64) (most int64, _ error) {
 	for _, dir := range slices.Sorted(maps.Keys(need)) {
 		sum := int64(0)
 		for other, n := range need {
-			if engine.SameDisk(c.Store.FS, dir, other) {
+			if engine.SameDisk(s.FS, dir, other) {
 				sum += n
 			}
 		}
-		c.space = max(c.space, sum)
-		free, err := engine.FreeSpace(c.Store.FS, dir)
+		most = max(most, sum)
+		free, err := engine.FreeSpace(s.FS, dir)
 		if err != nil {
 			// Some file systems do not report their free space. A full disk is then an I/O error,
 			// and the repair continues with the next run.
 			continue
 		}
 		if free < uint64(sum) {
-			return &base.Error{Class: base.ErrIO, Op: "reserve space", Path: dir,
+			return most, &base.Error{Class: base.ErrIO, Op: "reserve space", Path: dir,
 				Reason: "the disk is too full; nothing was written",
-				Advice: FreeSome(c.Store.FS, l.Dir, dir, sum)}
+				Advice: FreeSome(s.FS, s.Layout.Dir, dir, sum)}
 		}
 	}
-	return nil
+	return most, nil
 }
 
 // full adds the space that the change needs to the error of a full disk.
@@ -102,9 +114,8 @@ func (c *Change) full(err error) error {
 
 // Begin makes the backup with the record of the repair, and then the fence. From then on, TiKV does
 // not start, and a rerun finds the repair. file is r together with the fields of the command.
-func (c *Change) Begin(r *Record, file any, say func(string, ...any)) (*edit.Tx, error) {
+func (c *Change) Begin(r *Record, file any) (*edit.Tx, error) {
 	fs, dir := c.Store.FS, c.Store.Layout.Dir
-	say("fencing the store, backup in %s", edit.BackupDir(fs, dir, r.RepairID))
 	dirs := append([]string{c.Store.Layout.KVDir}, c.Raft.Dirs()...)
 	if c.Titan != nil || slices.ContainsFunc(c.Store.Found.Files, func(f found.File) bool {
 		return f.Kind == found.Blob

@@ -70,7 +70,7 @@ func begin(t *testing.T, c *Change, id string) (*edit.Tx, error) {
 	r, err := NewRecord(c.Store, "test", "test", nil, now)
 	must(t, err)
 	r.RepairID = id
-	return c.Begin(&r, &r, quiet)
+	return c.Begin(&r, &r)
 }
 
 // run does the deletion, or continues it, as a command does.

@@ -57,11 +57,13 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 	}
 
 	// If the plan is damaged, the stores are still repaired. They must not start as usual.
-	file := fs.PathJoin(edit.BackupDir(fs, "/store2", "second"), "plan.json")
-	b, err := base.ReadFile(fs, file)
-	must(t, err)
-	b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))
-	must(t, base.WriteFileSync(fs, file, b, ""))
+	for _, dir := range s.survive {
+		file := fs.PathJoin(edit.BackupDir(fs, dir, "second"), "plan.json")
+		b, err := base.ReadFile(fs, file)
+		must(t, err)
+		b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))
+		must(t, base.WriteFileSync(fs, file, b, ""))
+	}
 	if _, _, err := stepsDirs(fs, s.survive...).Read(t.Context()); !errors.Is(err,
 		base.ErrPlanMismatch) {
 		t.Errorf("with a damaged plan: %v", err)

@@ -356,7 +356,7 @@ func save(t testing.TB, s *scan.Store) {
 	must(t, err)
 	r.RepairID = "shop"
 	quiet := func(string, ...any) {}
-	tx, err := c.Begin(&r, &r, quiet)
+	tx, err := c.Begin(&r, &r)
 	must(t, err)
 	_, err = c.Commit(t.Context(), tx, quiet)
 	must(t, err)

@@ -1,0 +1,173 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/edit"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// An undo of some stores of a repair looks for the others. A store that is not trusted names their
+// places, so the undo writes only to a directory that has a backup of the same repair.
+
+// recordedStores returns the names by which a repair has reached its stores.
+func recordedStores(t *edit.Tx) []string {
+	var r anyRecord
+	if t.Plan(&r) != nil || r.Preview == nil {
+		return nil
+	}
+	return slices.DeleteFunc(r.Preview.Dirs,
+		func(dir string) bool { return slices.Contains(r.Preview.PDDirs, dir) })
+}
+
+// neighbours returns the recorded places, if the store is still at its own. Anywhere else it may be
+// a copy, and the other stores belong to the original.
+func (d *groupDir) neighbours() (places []string) {
+	at := remote.Parse(d.Dir())
+	if at.Remote() && slices.Contains(d.Places, d.Dir()) {
+		// Without a host, a name is one of the machine on which the repair was typed.
+		return d.Places
+	}
+	if !slices.Contains(d.Places, at.Dir) {
+		return nil
+	}
+	for _, p := range d.Places { // the repair was typed on the machine of this store
+		switch far := remote.Parse(p).Remote(); {
+		case !far && at.Remote():
+			places = append(places, at.Path(p))
+		case !far || d.SameHost:
+			places = append(places, p)
+		}
+	}
+	return places
+}
+
+// findOthers locks the stores of the repair that were not given, as far as they can be reached. It
+// refuses if one of them cannot be undone.
+func (g *group) findOthers(ctx context.Context) error {
+	i := slices.IndexFunc(g.dirs, func(d *groupDir) bool {
+		return !d.Backup.Unchanged && len(d.Backup.OtherStores) > 0
+	})
+	if i < 0 {
+		return nil
+	}
+	first, missing := g.dirs[i], map[uint64]bool{}
+	g.id = first.Backup.RepairID
+	for _, id := range first.Backup.OtherStores {
+		missing[id] = true
+	}
+	var places []string
+	for _, d := range g.dirs {
+		delete(missing, d.Backup.StoreID)
+		places = append(places, d.neighbours()...)
+	}
+	for _, d := range g.dirs {
+		if err := g.identify(ctx, d, first, missing); err != nil {
+			return err
+		}
+	}
+	if len(missing) > 0 && g.o.Others != nil {
+		for _, s := range g.o.Others(slices.Compact(slices.Sorted(slices.Values(places)))) {
+			err := g.addOther(ctx, s, first, missing)
+			if err != nil && !errors.Is(err, base.ErrNotStore) && !errors.Is(err, os.ErrNotExist) {
+				return fmt.Errorf("%s is a store of the same repair: %w", s.Dir(), err)
+			}
+		}
+	}
+	g.missing = slices.Sorted(maps.Keys(missing))
+	return nil
+}
+
+// addOther locks a directory, unless it is known not to be one of the missing stores.
+func (g *group) addOther(ctx context.Context, s ask.Store, first *groupDir,
+	missing map[uint64]bool) error {
+	if len(missing) == 0 ||
+		slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == s.Dir() }) {
+		return nil
+	}
+	// It may be a given store by another name, whose lock this run holds.
+	status, err := askStatus.Of(ctx, s, ask.None{})
+	if err != nil || status.PD || slices.ContainsFunc(status.Repairs, func(b *Backup) bool {
+		return b.RepairID == g.id && b.State != "" && !missing[b.StoreID]
+	}) {
+		return err
+	}
+	d := &groupDir{Store: s, other: true,
+		request: choice{RepairID: g.id, Optional: true, LeavePD: true}}
+	d.Backup, g.others = &Backup{Unchanged: true}, append(g.others, d)
+	c, err := askChoose.Of(ctx, d, d.request)
+	if err != nil {
+		return err
+	}
+	d.Chosen = *c
+	delete(missing, d.Backup.StoreID)
+	return g.identify(ctx, d, first, missing)
+}
+
+// identify takes a store without a backup out of the missing ones. It refuses if the repair has
+// changed that store.
+func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[uint64]bool) error {
+	if len(missing) == 0 || d.Backup.StoreID != 0 || d.cache {
+		return nil
+	}
+	now, err := askFingerprint.Of(ctx, d, ask.None{})
+	if err != nil {
+		return err
+	}
+	for id, before := range first.Before { // a damaged store may have lost its identity
+		if before == now.Fingerprint {
+			delete(missing, id)
+		}
+	}
+	if now.ClusterID != first.ClusterID || !missing[now.StoreID] {
+		return nil
+	}
+	if _, changes := first.Before[now.StoreID]; !changes {
+		delete(missing, now.StoreID)
+		return nil
+	}
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: d.Dir(),
+		Reason: fmt.Sprintf("the repair has also changed store %d, and its backup is gone; "+
+			"nothing was written", now.StoreID),
+		Advice: advice.Say("keep the repair, or restore that directory from a copy")}
+}
+
+// waits tells whether a store that was not given has files to take back.
+func (g *group) waits() bool {
+	return slices.ContainsFunc(g.others, func(d *groupDir) bool {
+		_, changed := d.Before[d.Backup.StoreID]
+		return changed && d.Backup.inPlace()
+	})
+}
+
+// otherNotes says what became of the stores that were not given.
+func (g *group) otherNotes() (notes []string) {
+	var fenced, freed []string
+	for _, d := range g.others {
+		if d.Backup.Fenced {
+			fenced = append(fenced, d.Dir())
+		} else if !d.Backup.Unchanged && d.Backup.Undone() {
+			freed = append(freed, d.Dir())
+		}
+	}
+	if len(fenced) > 0 {
+		notes = append(notes, "Also fenced, until all are undone: "+strings.Join(fenced, ", "))
+	}
+	if len(freed) > 0 {
+		notes = append(notes, "Also released: "+strings.Join(freed, ", "))
+	}
+	if len(g.missing) > 0 {
+		notes = append(notes, "Not reached, and so not fenced: "+text.Stores(g.missing))
+	}
+	return notes
+}
