@@ -52,6 +52,18 @@ says 'tikv-2.*UNREACHABLE'
 unchanged store0 store1 pd
 gone
 
+title 'apply fences all stores before it changes one'
+program refusing << END
+#!/bin/sh
+case "\$*" in *--until=fence*) exec $t/remote/tikv-repair "\$@" ;; esac
+exit 1
+END
+ends 2 play apply.yml -e "run=$t/bin/refusing"
+fenced store0 store1
+ends 0 play undo.yml
+unchanged store0 store1 pd
+for store in store0 store1; do ends 0 "$TOOL" discard --yes "$d/$store"; done
+
 title '--limit changes one store, which stays fenced'
 ends 2 play apply.yml --limit tikv-1
 says 'leaves out pd-1, tikv-2'

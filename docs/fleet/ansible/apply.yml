@@ -7,9 +7,12 @@
   tasks:
     - block:
         - import_tasks: tasks/begin.yml
+        - import_tasks: tasks/run.yml # all stores are fenced before the first one changes
+          when: not is_pd
+          vars: { put: plan.json, step: "apply --quiet {{ planned }} --until=fence" }
         - import_tasks: tasks/run.yml
           vars:
-            put: plan.json
+            put: "{{ 'plan.json' if is_pd else '' }}"
             get: "{{ '' if is_pd else 'result' }}"
             step: apply --quiet {{ planned }} {{ '--pd' if is_pd else '' }}
         - name: Put all results into one file

@@ -108,7 +108,7 @@ start_pd() {
   [[ ! $old ]] || refuse 1 "a node that returns would start a lost store with its old data" \
     "$kubectl delete pvc --wait=false $old
         Then repeat this step. To keep the data, first set the reclaim policy of the volumes to Retain"
-  # The plan fences only the stores that it changes.
+  # If the plan changes only one store, apply leaves no fence.
   in_stores "[ -e \"\$1\" ] || echo '$mark' > \"\$1\""
   ((${#pds[@]} == 0)) || k delete --ignore-not-found $(of '"job/repair-" + .pds[].name')
   suspend false
