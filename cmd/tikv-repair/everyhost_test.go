@@ -336,7 +336,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 	hasMeta := func() bool { return must(base.Exists(base.NewMem(s.far), "/pd/region-meta")) }
 	want("", 0, "recover --failed-stores 1,5,9 --pd h3:/pd"+stores)
 	if out := want("h2", 8, "status"+stores, "h2:/store1: could not be read", "done", "h1:/store0",
-		"the state of 1 of 2 stores is unknown", "error: reach h2:/store1"); strings.Contains(out,
+		"Not reached: h2:/store1. Start no TiKV", "error: reach h2:/store1"); strings.Contains(out,
 		"resume") {
 		t.Errorf("status advises a start:\n%s", out)
 	}

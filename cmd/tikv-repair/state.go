@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -23,19 +25,29 @@ func (a *app) unlessMixed(ctx context.Context, command string, given []console.S
 
 // beforeRepair is unlessMixed for a command that repairs stores. If one has the fence of an
 // unfinished repair, the command finds out itself whether it continues that repair. after gives
-// its refusal the next command of the state.
+// its refusal a next command for the whole cluster.
 func (a *app) beforeRepair(ctx context.Context, command string, stores []console.Store,
 	pds ...string) (after func(error) error, err error) {
-	given := append(stores[:len(stores):len(stores)], a.TryReach(pds)...)
+	given := slices.Concat(stores, a.TryReach(pds))
 	s, err := a.unlessMixed(ctx, command, given, func(s backup.State) bool {
 		return s.Phase == backup.Unfinished && s.GivenFenced
 	})
 	return func(err error) error {
-		if s.Mixed() && errors.Is(console.ClassOf(err), base.ErrPlanMismatch) &&
-			(base.Advice(err).Suggests("status") || base.Advice(err).Suggests("undo")) {
+		next := slices.Clone(base.Advice(err))
+		switch {
+		case !s.Mixed() || !errors.Is(console.ClassOf(err), base.ErrPlanMismatch):
+			return err
+		case next.Suggests("status"): // it is another command
 			return advise(err, s.Next)
+		case !next.Suggests("undo"): // the repair cannot be finished
+			return advise(err, advice.Say("%s; then: %s", s.Undo, next))
 		}
-		return err
+		for i := range next { // a store knows only its own directory
+			if next[i : i+1].Suggests("undo") {
+				next[i] = s.Undo[0]
+			}
+		}
+		return advise(err, next)
 	}, err
 }
 

@@ -40,7 +40,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 		p.want(0, "status", "Next "+next, "Result: the repair of 2 stores is "+state)
 		p.want(0, "status --json", `"state": "`+state+`"`)
 		p.want(1, "check --quick --without h2,h3", "is "+state+": start no TiKV")
-		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:2",
+		for _, line := range append(more, "resume", "resume --dry-run", "discard", "discard h1:1",
 			"clean", "clean h1:2379") {
 			p.want(12, line, "is "+state, "next: tikv-repair "+strings.Fields(next)[1])
 		}
@@ -55,9 +55,19 @@ func TestMixedClusterRefuses(t *testing.T) {
 
 	p.want(0, "undo h1:1", "Next tikv-repair undo --tiup prod ")
 	refused("partly undone", "tikv-repair undo --tiup prod Result", repair,
-		"tombstone --regions 6 h1:2", "mend h1:1")
+		"discard h1:2", "tombstone --regions 6 h1:2", "mend h1:1")
 	p.want(0, "undo", "Result: the repair of 2 stores is undone.")
-	p.want(16, "resume", "is undone", "next: tikv-repair discard")
+	p.want(16, "resume --without h2,h3", "is undone", "next: tikv-repair discard")
+
+	p.want(0, "discard")
+	p.want(0, repair+" --dry-run -o /plan.json")
+	p.want(0, "apply --plan /plan.json --without h2,h3 h1:1")
+	const finish = "recover --tiup prod --failed-stores 1,5,9"
+	refused("unfinished", "tikv-repair "+finish+" to go back: tikv-repair undo --tiup prod Result")
+	p.want(12, "recover --failed-stores 1,5 --without h2,h3", "next: tikv-repair "+finish)
+	p.want(12, "tombstone --regions 6 h1:1", "tikv-repair undo --tiup prod")
+	p.want(0, finish)
+	p.want(0, "status", "Result: the repair of 2 stores is done.")
 }
 
 // status takes no lock, but sees that of another run.

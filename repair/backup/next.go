@@ -19,11 +19,7 @@ import (
 // next returns State.Next. It never says that TiKV can start while a panic_mark_file exists.
 func (r *wholeRepair) next(s State) advice.Text {
 	stores, pds := r.names()
-	all := slices.Concat(stores, pds)
-	undo := advice.Say("`undo %D`", all)
-	if r.covered() {
-		undo = advice.Say("`undo --plan-id %s %D`", r.RepairID, all)
-	}
+	all, undo := slices.Concat(stores, pds), s.Undo
 	var back advice.Text
 	if !r.any(func(p part) bool { return p.ofStore() && p.Changed }) {
 		back = advice.Say("; to go back: %s", undo)
@@ -121,12 +117,16 @@ func (r *wholeRepair) names() (stores, pds []string) {
 	return append(stores, r.elsewhere()...), pds
 }
 
-// covered tells whether undo without an id could choose another repair.
-func (r *wholeRepair) covered() bool {
-	return slices.ContainsFunc(repairsOf(r.dirs), func(other *wholeRepair) bool {
+// undo returns State.Undo. It has the id if undo could choose another repair.
+func (r *wholeRepair) undo() advice.Text {
+	all := slices.Concat(r.names())
+	if slices.ContainsFunc(repairsOf(r.dirs), func(other *wholeRepair) bool {
 		return other.RepairID != r.RepairID && other.compare(r) >= 0 &&
 			other.any(func(p part) bool { return inPlace(p.State) })
-	})
+	}) {
+		return advice.Say("`undo --plan-id %s %D`", r.RepairID, all)
+	}
+	return advice.Say("`undo %D`", all)
 }
 
 // finish returns the command that finishes the repair; nil if the journals do not tell one.
@@ -149,6 +149,8 @@ func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
 	case p == nil || p.Mend ||
 		p.Outdated && r.any(func(p part) bool { return p.State == edit.Begun }):
+		return nil
+	case r.any(func(p part) bool { return p.Fenced && p.Plan == nil }): // its plan.json is damaged
 		return nil
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.local() != ""):
 		return r.finishByParts(stores, unnamed)

@@ -44,6 +44,8 @@ type State struct {
 	Marked []string `json:"marked,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
+	// Undo is the command that takes the repair back on all stores.
+	Undo advice.Text `json:"-"`
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -92,6 +94,7 @@ func StateOf(dirs []*DirStatus) State {
 	}
 	s.GivenFenced = r.any(func(p part) bool { return p.Fenced && !p.dir.recorded })
 	s.NotGiven, s.Absent = r.notGiven()
+	s.Undo = r.undo()
 	s.Next = r.next(s)
 	return s
 }
