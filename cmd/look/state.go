@@ -14,12 +14,13 @@ import (
 // repairs. A backup does not choose a host: Survey asks only on this machine, and a.Nodes.
 func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
 	here := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
-	onlyPD := !slices.ContainsFunc(given,
-		func(s console.Store) bool { return !slices.Contains(a.Nodes.PDs, s.Name) })
-	all := backup.Survey(ctx, a.AtAll(given), func(places []string) []ask.Store {
-		if onlyPD { // PD records no stores
-			places = slices.Clone(a.Nodes.Stores)
-		}
+	known := a.Nodes.Stores
+	if slices.ContainsFunc(given, func(s console.Store) bool {
+		return !slices.Contains(known, s.Name) && !slices.Contains(a.Nodes.PDs, s.Name)
+	}) {
+		known = nil // it may be a copy
+	}
+	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Store {
 		return a.AtAll(a.TryReach(slices.DeleteFunc(places, func(place string) bool {
 			return !slices.Contains(a.Nodes.Stores, place) &&
 				(!here || remote.Parse(place).Remote())

@@ -64,7 +64,8 @@ func TestMixedClusterRefuses(t *testing.T) {
 	p.want(0, "apply --plan /plan.json --without h2,h3 h1:1")
 	const finish = "recover --tiup prod --failed-stores 1,5,9"
 	refused("unfinished", "tikv-repair "+finish+" to go back: tikv-repair undo --tiup prod Result")
-	p.want(12, "recover --failed-stores 1,5 --without h2,h3", "next: tikv-repair "+finish)
+	p.want(12, repair+" --to-ts consistent", "next: tikv-repair recover --tiup prod",
+		"--failed-stores 1,5,9; to go back: tikv-repair undo --tiup prod")
 	p.want(12, "tombstone --regions 6 h1:1", "tikv-repair undo --tiup prod")
 	p.want(0, finish)
 	p.want(0, "status", "Result: the repair of 2 stores is done.")

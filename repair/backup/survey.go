@@ -57,17 +57,24 @@ func decisionsOf(p *plan.Plan) *Decisions {
 	return d
 }
 
-// Survey is StatusAll. It also asks the other stores that the repairs have recorded, if reach
-// returns them, and appends their answers.
-func Survey(ctx context.Context, dirs []ask.Store,
+// Survey is StatusAll. It also asks the other stores of the repairs, if reach returns them, and
+// appends their answers. They are where a repair has recorded them, or else among known.
+func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	reach func(places []string) []ask.Store) []*DirStatus {
 	all := StatusAll(ctx, dirs)
 	var places []string
+	unrecorded := !slices.ContainsFunc(all, func(s *DirStatus) bool { return !s.PD })
 	for _, r := range repairsOf(all) {
-		if r.phase != InService && r.phase != Untouched {
-			places = append(places, r.elsewhere()...)
+		if n, _ := r.notGiven(); n > 0 && r.phase != InService && r.phase != Untouched {
+			places, unrecorded = append(places, r.elsewhere()...), unrecorded || !r.recorded()
 		}
 	}
+	if unrecorded { // PD and apply record no stores
+		places = append(places, known...)
+	}
+	places = slices.DeleteFunc(places, func(place string) bool {
+		return slices.ContainsFunc(all, func(s *DirStatus) bool { return s.Dir == place })
+	})
 	slices.Sort(places)
 	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
 		if s.recorded = true; s.Err == nil && s.Empty {
