@@ -28,7 +28,7 @@ type tiupRun struct {
 	out, excluded, implied tiup.Nodes
 	// reasons say why, for the screen.
 	reasons []string
-	// last is the repair that has taken the nodes lost for lost.
+	// last is the newest repair of the cluster. Because of it, the nodes lost are out.
 	last steps.LastRepair
 	lost tiup.Nodes
 	// doubted are the nodes that were lost when this user last looked: see lostNote.
