@@ -169,7 +169,7 @@ func (a *app) recall(cmd *cobra.Command, nodes tiup.Nodes) {
 		t.tried = nodes
 		t.last = a.lastRepair(ctx)
 	}
-	discarded := t.last.ID == ""
+	discarded := t.last.ID == "" || t.last.Undone && slices.Contains(note.Earlier, t.last.ID)
 	if discarded && note.ID != "" {
 		t.last, t.last.InPlace = note, false
 	} else if !discarded && t.whole {
