@@ -192,7 +192,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 		return nil
 	}
 	d := a.afterPlan("release").Transactions(p)
-	if len(dirs) < p.Busy() {
+	if len(dirs) < len(p.Stores) {
 		d.Title("Release all other stores of the plan before you start TiKV on any. Then:")
 	} else {
 		d.Title("All stores of the plan are released. Now:")

@@ -97,6 +97,20 @@ func TestIdleStoresAreFenced(t *testing.T) {
 	c.fences(threeStores, "---")
 }
 
+func TestIdleStoreKeepsItsPanicMark(t *testing.T) {
+	t.Parallel()
+	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "multi3-lagging")}
+	if err := c.mem.Remove("/store1/db/CURRENT"); err != nil {
+		t.Fatal(err)
+	}
+	c.write("/store0/panic_mark_file", "")
+	for _, command := range []string{"recover -y --force=panic-mark", "undo -y"} {
+		c.run(0, command+threeStores)
+		c.fences(threeStores, "F--")
+		contains(t, c.run(0, "status /store0"), "is TiKV's")
+	}
+}
+
 func TestUndoOfSomeStores(t *testing.T) {
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3")}

@@ -55,7 +55,7 @@ func TestRegionMetaAside(t *testing.T) {
 			t.Fatal(err)
 		}
 		there, err := base.Exists(fs, "/pd/region-meta/CURRENT")
-		if err != nil || !there || len(b.Notes) != 1-i {
+		if err != nil || !there || len(b.Notes) != 2-i { // one names the other store
 			t.Errorf("%s: region-meta %v, %q, %v", dir, there, b.Notes, err)
 		}
 		if b, err = Discard(fs, dir, Options{}); err != nil || len(b.Notes) > 0 {

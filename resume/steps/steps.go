@@ -72,7 +72,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		return nil
 	}
 	var pds []ask.Store
-	var last facts // has the newest plan: a repair leaves no backup on an idle store
+	var last facts // has the newest plan: older releases left no backup on an idle store
 	var editID string
 	for i, f := range all {
 		if f.Store == nil {
