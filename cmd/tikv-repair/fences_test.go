@@ -136,6 +136,17 @@ func TestUndoOfSomeStores(t *testing.T) {
 	c.fences(" /store0 /store1 /lost", "---")
 }
 
+func TestTiupUndoOfOneStore(t *testing.T) {
+	p := newProd(t, "")
+	p.want(0, "recover --quick --failed-stores h2,h3")
+	for _, step := range [][2]string{{"undo h1:1", "FF"}, {"undo h1:2", "--"}} {
+		_, tried := p.want(0, step[0])
+		if got := fencesIn(p.far, "/store0 /store1"); got != step[1] || len(tried) != 1 {
+			t.Errorf("%s: fences %s, hosts %s", step[0], got, tried)
+		}
+	}
+}
+
 func TestUndoRefusesIfANeighbourLacksItsBackup(t *testing.T) {
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3")}
