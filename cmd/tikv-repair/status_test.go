@@ -97,3 +97,22 @@ func TestStatusSeesAnotherRun(t *testing.T) {
 	held.Close()
 	status("Result: no repair was done here")
 }
+
+// The steps of an interrupted resume are for a repair that is no longer there.
+func TestResumeDoesNotContinueAfterUndo(t *testing.T) {
+	pd, dirs := playPD(t), lost3(t)
+	pd.refuse = 2
+	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",
+		filepath.Join(t.TempDir(), "state")}, dirs...)
+	if status, out := runApp(t, args...); status != 3 {
+		t.Fatalf("status %d, %s", status, out)
+	}
+	if status, out := runApp(t, append([]string{"undo", "--yes"}, dirs...)...); status != 0 {
+		t.Fatalf("undo: status %d, %s", status, out)
+	}
+	pd.writes, pd.refuse = nil, 0
+	if status, out := runApp(t, args...); status != 16 || len(pd.writes) > 0 ||
+		!strings.Contains(out, " is undone") {
+		t.Errorf("status %d, %q, %s", status, pd.writes, out)
+	}
+}
