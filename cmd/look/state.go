@@ -13,6 +13,15 @@ import (
 // Survey returns the journals of the given directories, then those of the other stores of their
 // repairs. A backup does not choose a host: Survey asks only on this machine, and a.Nodes.
 func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
+	return a.survey(ctx, given, false)
+}
+
+// StateOnAllHosts is State for undo and discard. These log in to the hosts that a backup names.
+func (a *App) StateOnAllHosts(ctx context.Context, given []console.Store) backup.State {
+	return backup.StateOf(a.survey(ctx, given, true))
+}
+
+func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) []*backup.DirStatus {
 	here := slices.ContainsFunc(given, func(s console.Store) bool { return s.Session == nil })
 	known := a.Nodes.Stores
 	if slices.ContainsFunc(given, func(s console.Store) bool {
@@ -22,8 +31,10 @@ func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirSt
 	}
 	all := backup.Survey(ctx, a.AtAll(given), known, func(places []string) []ask.Store {
 		return a.AtAll(a.TryReach(slices.DeleteFunc(places, func(place string) bool {
-			return !slices.Contains(a.Nodes.Stores, place) &&
-				(!here || remote.Parse(place).Remote())
+			if remote.Parse(place).Remote() {
+				return !anyHost && !slices.Contains(a.Nodes.Stores, place)
+			}
+			return !here && !slices.Contains(a.Nodes.Stores, place)
 		})))
 	})
 	for _, d := range all { // also if it has not answered

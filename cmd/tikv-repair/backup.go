@@ -84,10 +84,10 @@ func (a *app) backupCmd(name, question string,
 			return err
 		}
 		if name == "discard" {
-			if _, err := a.unlessMixed(cmd.Context(), name, stores, func(s backup.State) bool {
-				return o.planID != "" && o.planID != s.RepairID // an older backup, to make room
-			}); err != nil {
-				return err
+			s := a.StateOnAllHosts(cmd.Context(), stores)
+			older := o.planID != "" && o.planID != s.RepairID // to make room
+			if s.Mixed() && len(s.Busy) == 0 && !older {
+				return s.Refusal(name)
 			}
 		}
 		dirs := a.AtAll(stores)
@@ -106,7 +106,7 @@ func (a *app) backupCmd(name, question string,
 			d = new(console.Doc)
 			d.Line("%s", undoneUntil[bo.Until])
 		} else if name == "undo" {
-			s := a.State(cmd.Context(), stores)
+			s := a.StateOnAllHosts(cmd.Context(), stores)
 			for _, b := range result.Stores {
 				b.SetNext(s.Next)
 			}
