@@ -1,0 +1,74 @@
+package real
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The repair is killed behind its first fence. Later the operator undoes it on one store. TiKV
+// never starts on such a cluster, and the next command of status leads out of both states.
+func TestInterruptionAndPartialUndo(t *testing.T) {
+	c := newBank(t, fiveStores)
+	c.freeze(0)
+	c.work(60)
+	c.lose(2, 3, 4)
+	args, _ := c.accept(c.readme("Stores are lost"))
+	p := c.spawn("recover", *tool, args...)
+	for p.mayEnd = true; !c.fenced(0) || !c.fenced(1); time.Sleep(time.Millisecond) {
+		if !p.runs() {
+			t.Fatalf("the repair has ended before it was killed:\n%s", p.output())
+		}
+	}
+	kill(p)
+	c.staysDown("unfinished")
+	c.follow(c.status("unfinished"), "recover")
+	c.status("done")
+
+	c.run(0, "undo", "--yes", c.dirs()[0])
+	c.staysDown("partly undone")
+	c.follow(c.status("partly undone"), "undo")
+	c.status("undone")
+
+	c.repair(c.readme("Stores are lost"))
+	c.resume()
+	c.whole()
+}
+
+func (c *cluster) fenced(i int) bool {
+	_, err := os.Stat(c.path(c.stores[i].dir, "panic_mark_file"))
+	return err == nil
+}
+
+// status demands a state of the repair, and returns the text from its next command on.
+func (c *cluster) status(state string) string {
+	c.Helper()
+	out := c.run(0, append(append([]string{"status"}, c.dirs()...), "pd")...)
+	if !strings.Contains(out, "stores is "+state) {
+		c.Fatalf("status does not say %s", state)
+	}
+	_, next, _ := strings.Cut(out, "\nNext")
+	return next
+}
+
+// staysDown demands that resume refuses, and that TiKV refuses each store.
+func (c *cluster) staysDown(state string) {
+	c.Helper()
+	c.startPD()
+	resume := []string{"resume", "--yes", "--pd-url", "http://" + c.pdAddress}
+	out, status := c.attempt(append(resume, c.dirs()...)...)
+	if status == 0 || !strings.Contains(out, state) {
+		c.Fatalf("resume does not refuse a repair that is %s", state)
+	}
+	for _, i := range c.all() {
+		c.start(i)
+		p := c.stores[i].process
+		p.mayEnd = true
+		c.await("TiKV ends", func() bool { return !p.runs() })
+		if !strings.Contains(p.output(), "panic_mark_file") {
+			c.Fatalf("TiKV has not ended at the fence: %s", p.lastWords())
+		}
+	}
+	kill(c.pd)
+}
