@@ -228,7 +228,7 @@ func TestBankOnAFleet(t *testing.T) {
 		for _, dir := range s.dirs {
 			out, _ := s.run(0, "apply --plan /plan.json --yes", dir)
 			if strings.Contains(out, "Done and verified") != p.Consistency.Verified() ||
-				!p.Consistency.Holds() || !strings.Contains(out, "Transactions:") {
+				!p.Consistency.HoldsWithoutGC() || !strings.Contains(out, "Transactions:") {
 				s.Errorf("apply:\n%s", out)
 			}
 		}
