@@ -111,6 +111,9 @@ func UndoAll(ctx context.Context, dirs []ask.Store, o Options) ([]*Backup, error
 	if err := g.findOthers(ctx); err != nil {
 		return nil, err
 	}
+	if err := g.mayWait(); err != nil {
+		return nil, err
+	}
 	if o.Until == UndoCheck {
 		return g.results(), nil
 	}
@@ -176,6 +179,8 @@ type group struct {
 	// reached, either.
 	others  []*groupDir
 	missing []uint64
+	// discarded is a store that the repair has not changed, and that has lost its backup.
+	discarded string
 }
 
 type groupDir struct {

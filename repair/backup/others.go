@@ -134,6 +134,7 @@ func (g *group) identify(ctx context.Context, d, first *groupDir, missing map[ui
 	}
 	if _, changes := first.Before[now.StoreID]; !changes {
 		delete(missing, now.StoreID)
+		g.discarded = d.Dir()
 		return nil
 	}
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: d.Dir(),
@@ -148,6 +149,21 @@ func (g *group) waits() bool {
 		_, changed := d.Before[d.Backup.StoreID]
 		return changed && d.Backup.inPlace()
 	})
+}
+
+// mayWait refuses to leave the cluster mixed while one of its stores cannot be fenced.
+func (g *group) mayWait() error {
+	if g.discarded == "" || !g.waits() {
+		return nil
+	}
+	var all []string
+	for _, d := range slices.Concat(g.dirs, g.others) {
+		all = append(all, d.Dir())
+	}
+	return &base.Error{Class: base.ErrPlanMismatch, Op: "undo " + g.id, Path: g.discarded,
+		Reason: "this store has no backup of the repair any more, so it cannot be fenced until the " +
+			"others are undone; nothing was written",
+		Advice: advice.Say("undo all stores at once: `undo %D`", all)}
 }
 
 // otherNotes says what became of the stores that were not given.
