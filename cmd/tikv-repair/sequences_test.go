@@ -43,7 +43,10 @@ const sequencePD = "h9:/pd"
 
 // run types a command line into a copy of a world.
 func (e *explorer) run(w world, n *hosts.Net, line string) (world, int, string) {
-	s, out := twoSides{vfs.NewMem(), cloneMem(e.T, w.far)}, new(strings.Builder)
+	s, out := twoSides{vfs.NewMem(), w.far}, new(strings.Builder)
+	if !strings.HasPrefix(line, "status") && !strings.HasPrefix(line, "check") {
+		s.far = cloneMem(e.T, w.far)
+	}
 	env := s.env(n, out, "yes")
 	e.clock += time.Second // each repair has its own id
 	now := env.Now().Add(e.clock)
