@@ -223,8 +223,8 @@ func (e *explorer) explore(far *vfs.MemFS) {
 	cut := len(worlds)
 	resume := "resume --state /state --dry-run --pd-url " + playPD(e.T).URL
 	for _, w := range worlds {
-		for _, w := range e.commands(w, "status", "check --quick", "undo", "discard", "clean", resume,
-			e.repair) {
+		for _, w := range e.commands(w, "status", "check --quick", "undo", "discard", "clean",
+			resume, e.repair) {
 			e.commands(w, "undo", "discard")
 		}
 	}
@@ -232,8 +232,8 @@ func (e *explorer) explore(far *vfs.MemFS) {
 		cut, len(e.seen), e.steps)
 }
 
-// From each state that a cut at any call can leave, the operator types each command, and then
-// undo or discard. No store is free to start while the cluster is mixed, and the next command that
+// From each state that a cut at any call can leave, the operator types each command, and then undo
+// or discard. No store is free to start while the cluster is mixed, and the next command that
 // status prints leads to done or undone within three steps.
 func TestSequencesOfCommands(t *testing.T) {
 	fixtures.Long(t)
