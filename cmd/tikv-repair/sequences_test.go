@@ -247,8 +247,8 @@ func TestSequencesOfCommands(t *testing.T) {
 	})
 	t.Run("a store that does not change", func(t *testing.T) {
 		t.Parallel()
-		e := &explorer{T: t, stores: []string{"h1:/store0", "h2:/store1", "h3:/store2", "h4:/store3"},
-			repair: "recover --pd " + sequencePD}
+		e := &explorer{T: t, repair: "recover --pd " + sequencePD,
+			stores: []string{"h1:/store0", "h2:/store1", "h3:/store2", "h4:/store3"}}
 		far := fixtures.Mem(t, "multi3-lagging", fixtures.WithPD())
 		for _, path := range []string{"/store0/db/000020.log", "/store1/db/000020.log"} {
 			f, err := far.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
