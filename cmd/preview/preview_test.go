@@ -74,7 +74,7 @@ func TestDisasterFitsAScreen(t *testing.T) {
 		"Data loss: 880,410 versions of 412,380 rows, the last 18m9s",
 		"shop.t0: about 1,000 rows; no replica is left", " more: about 19",
 		"4,800 regions rebuilt from the best replica: 2 of 3 replicas are lost",
-		"Damage in 27 files", "26 more files", "(and 13 more", "error empty-region, keys ",
+		"Damage in 27 files", "26 more files", "(and 13 more", "error empty-region, all keys",
 		"!shop.t199", "!without log entry")
 	has(t, d.Text(console.Format{Verbose: true}), "shop.t199: about 1,000 rows",
 		"without log entry 300\n", "Lost: shop.t199.", "store 36, /data/db/000004.log",

@@ -194,7 +194,7 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 			found.ToTS, found.Consistency, found.Blocking())
 	}
 	if s.steady() && found.ToTS != 0 {
-		s.judgeT(t, found, all)
+		s.judgeT(t, s.plan(t, plan.Options{Consistent: true}, true), all)
 	}
 	if s.halfLocked() && slices.Contains(s.torn(t, found), s.clients[0]) {
 		t.Fatalf("%s: T %s keeps a part of the large transaction", s, found.ToTS)

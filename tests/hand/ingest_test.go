@@ -329,8 +329,8 @@ func TestResetWithIngest(t *testing.T) {
 	before := tree(t, mem, dataDir)
 	safe := mvcc.TS(1)
 	res, err := resets.Run(t.Context(), memFS(mem), dataDir, scan.Options{},
-		resets.Options{SafePoint: &safe, Options: rewrite.Options{T: T, Now: now,
-			Threads: 2}})
+		resets.Options{SafePoint: &safe, Force: map[string]bool{"ingested-after-t": true},
+			Options: rewrite.Options{T: T, Now: now, Threads: 2}})
 	if err != nil || res.State != commit.StateDone {
 		t.Fatalf("%+v, %v", res, err)
 	}

@@ -66,7 +66,7 @@ func (c *cluster) staysDown(state string) {
 		p := c.stores[i].process
 		p.mayEnd = true
 		c.await("TiKV ends", func() bool { return !p.runs() })
-		if !strings.Contains(p.output(), "panic_mark_file") {
+		if p.cmd.ProcessState.ExitCode() != 1 || !c.fenced(i) { // it does not flush its log
 			c.Fatalf("TiKV has not ended at the fence: %s", p.lastWords())
 		}
 	}

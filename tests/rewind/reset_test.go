@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -85,8 +86,14 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 	mem := cloneMem(t, b.mem)
 	fs := fixtures.Disk(mem)
 	res := reset(t, fs, dataDir, to(ts))
-	if res.State != commit.StateDone || len(problemNames(res.Problems)) > 0 {
-		t.Errorf("state %s, problems %v", res.State, problemNames(res.Problems))
+	problems := problemNames(res.Problems)
+	// A stock RocksDB has written these SSTs long after the timestamps of their rows.
+	if fixtures.Stock(strings.Split(t.Name(), "/")[1]) {
+		problems = slices.DeleteFunc(problems,
+			func(name string) bool { return name == "ingested-after-t" })
+	}
+	if res.State != commit.StateDone || len(problems) > 0 {
+		t.Errorf("state %s, problems %v", res.State, problems)
 	}
 
 	s := open(t, fs, dataDir)
