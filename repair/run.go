@@ -102,6 +102,12 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		members = slices.DeleteFunc(slices.Clone(members),
 			func(m *Member) bool { return !m.Changes && !m.Begun })
 	}
+	if !o.DryRun && !some(func(m *Member) bool { return m.Begun }) {
+		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
+			return "", err
+		}
+	}
+	// The operator may have taken hours, and a disk or a link may be gone.
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return agent.CheckSpace.Do(ctx, m, ask.None{})
 	}); err != nil {
@@ -109,11 +115,6 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	}
 	if o.DryRun {
 		return set(commit.StateDryRun, ask.Each(ctx, members, o.atOnce, measure))
-	}
-	if !some(func(m *Member) bool { return m.Begun }) {
-		if err := commit.Ask(o.Command, members[0].Dir(), o.Confirm); err != nil {
-			return "", err
-		}
 	}
 	if err := ask.Each(ctx, members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
 		return m.fence(ctx, o.Force)

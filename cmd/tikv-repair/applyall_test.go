@@ -104,7 +104,7 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 	if !strings.Contains(out, "replicas-agree") {
 		t.Error(out)
 	}
-	s.wantFences("release", " /store1 /store3 /store4") // the plan changes no other
+	s.wantFences("release", s.all())
 }
 
 // An async commit has reached one key, still locks its primary, and is rolled back at the third.

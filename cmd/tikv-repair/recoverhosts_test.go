@@ -152,7 +152,8 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 				repaired++
 			}
 		}
-		late := strings.HasSuffix(cut.Name, "close") || cut.Name == "end"
+		late := strings.HasSuffix(cut.Name, "close") || cut.Name == "end" ||
+			writes && cut.Name == "backups/status" // for the last lines of undo
 		if old > 0 && repaired > 0 || old+repaired+fenced != len(c.dirs) ||
 			fenced > 0 && status != 3 || status != 3 && status != 8 && !(late && status == 0) {
 			t.Fatalf("cut at %s (%d): status %d; %d stores are old, %d repaired, %d fenced\n%s",

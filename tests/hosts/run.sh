@@ -168,7 +168,7 @@ on ctl ip route add unreachable 10.0.1.4
 
 begin 'a silent host in status; PD that is not named; log entries of another host'
 run 8 status h1:/srv/kv h4:/srv/kv
-says 'the state of 1 of 2 stores is unknown'
+says 'Not reached: h4:/srv/kv'
 run 0 undo --yes h1:/srv/kv h2:/srv/kv
 says 'region-meta of PD is back: h3:/srv/pd'
 put store4 h3/srv/kv

@@ -320,6 +320,7 @@ func TestRewindOfWhatRocksDBWrote(t *testing.T) {
 				mem := stranger(t, name, flush)
 				b := lookBefore(t, name, mem)
 				defer b.close()
+				b.stock = true
 				for _, ts := range append(named(t, name), b.h.around(fixtures.Rand(t), 5)...) {
 					t.Run(ts.String(), func(t *testing.T) { b.oneMoment(t, ts) })
 				}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -29,6 +28,8 @@ type before struct {
 	files   []place
 	rows    func(ts mvcc.TS) []byte // as our own reader dumps them
 	close   func()
+	// stock: a stock RocksDB has written the SSTs, long after the timestamps of their rows.
+	stock bool
 }
 
 func lookBefore(t *testing.T, name string, mem *vfs.MemFS) *before {
@@ -50,6 +51,7 @@ func TestResetGivesEveryMomentBack(t *testing.T) {
 			rng := fixtures.Rand(t)
 			b := lookBefore(t, name, fixtures.Mem(t, name))
 			defer b.close()
+			b.stock = fixtures.Stock(name)
 			moments := append(named(t, name), b.h.around(rng, fixtures.Sample(1, 15))...)
 			slices.Sort(moments)
 			for _, ts := range slices.Compact(moments) {
@@ -87,8 +89,7 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 	fs := fixtures.Disk(mem)
 	res := reset(t, fs, dataDir, to(ts))
 	problems := problemNames(res.Problems)
-	// A stock RocksDB has written these SSTs long after the timestamps of their rows.
-	if fixtures.Stock(strings.Split(t.Name(), "/")[1]) {
+	if b.stock {
 		problems = slices.DeleteFunc(problems,
 			func(name string) bool { return name == "ingested-after-t" })
 	}
