@@ -48,13 +48,15 @@ import (
 func main() {
 	var f struct {
 		floor, ts, ours, profile string
-		verify                   string
+		verify, trace            string
 		open, checks             bool
 		grow                     int
 		read, write              int64
 	}
 	flag.StringVar(&f.ours, "ours", "", "rewind this `directory` within this process; without "+
-		"-ts inspect it")
+		"-ts recover it from the loss of stores 2 and 3")
+	flag.StringVar(&f.trace, "trace", "", "with -ours: write an execution trace to this `file`, "+
+		"and print the serial parts")
 	flag.StringVar(&f.profile, "cpuprofile", "cpu.prof", "where the profile of -ours goes")
 	flag.StringVar(&f.floor, "floor", "", "run the floor on this `directory`")
 	flag.StringVar(&f.verify, "verify", "", "read, checksum and decompress the tables of this "+
@@ -78,6 +80,8 @@ func main() {
 		err = fmt.Errorf("-ts: %w", parsed)
 	case f.grow > 0:
 		err = many.Grow(base.NewOS(), f.ours, mvcc.TS(t), f.grow, lostRegions)
+	case f.trace != "":
+		_, err = traced(f.ours, mvcc.TS(t), f.trace, 25)
 	case f.ours != "":
 		err = profile(f.ours, mvcc.TS(t), f.profile)
 	default:

@@ -2,54 +2,77 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"runtime/pprof"
+	"runtime/trace"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/show"
-	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
-// profile rewinds a directory within this process, or inspects it when there is no T, and writes a
-// profile of the processor's time to a file. It says when each step begins.
+// defaultMemory is the default of --memory.
+const defaultMemory = 512 << 20
+
+// profile repairs a store within this process, and writes a profile of the processor's time.
 func profile(dir string, t mvcc.TS, to string) error {
+	return recorded(to, pprof.StartCPUProfile, pprof.StopCPUProfile, func() error {
+		return repairHere(dir, t, runtime.GOMAXPROCS(0))
+	})
+}
+
+// traced repairs a store within this process, with the threads of a large host. It prints what keeps
+// the cores of that host idle.
+func traced(dir string, t mvcc.TS, to string, places int) (*shares, error) {
+	err := recorded(to, trace.Start, trace.Stop,
+		func() error { return repairHere(dir, t, manyCores) })
+	if err != nil {
+		return nil, err
+	}
+	s, err := readTrace(to, runtime.GOMAXPROCS(0))
+	if err == nil {
+		s.print(places)
+	}
+	return s, err
+}
+
+func recorded(to string, start func(io.Writer) error, stop func(), do func() error) error {
 	f, err := os.Create(to)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	if err := pprof.StartCPUProfile(f); err != nil {
-		return err
+	if err = start(f); err == nil {
+		err = do()
+		stop()
 	}
-	defer pprof.StopCPUProfile()
+	return errors.Join(err, f.Close())
+}
+
+// repairHere does what reset does. Without a T, it does what recover does if stores 2 and 3 are
+// lost. It says when each step begins.
+func repairHere(dir string, t mvcc.TS, threads int) error {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(defaultMemory))
 	began := time.Now()
-	say := func(format string, args ...any) {
-		fmt.Printf("%6.3f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
-	}
+	o := repair.ClusterOptions{Command: "reset", Threads: threads, Memory: defaultMemory, Now: began,
+		Plan: plan.Options{PlanID: "bench", ToTS: t, SafePoint: 1},
+		Say: func(format string, args ...any) {
+			fmt.Printf("  %7.3f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
+		}}
 	if t == 0 {
-		s, err := scan.Open(base.NewOS(), dir, scan.Options{})
-		if err != nil {
-			return err
-		}
-		say("opened")
-		in := show.Inspect(s)
-		say("newest commit %s, %d regions, %d locked keys", in.Newest, in.Regions.Total,
-			in.Locks.Keys)
-		return s.Close()
+		o.Command, o.Plan = "recover", plan.Options{PlanID: "bench", FailedStores: []uint64{2, 3}}
 	}
-	safe := mvcc.TS(1)
-	o := resets.Options{SafePoint: &safe, Options: rewrite.Options{T: t, Now: began,
-		Memory: 512 << 20}, Say: say}
-	res, err := resets.Run(context.Background(), base.NewOS(), dir, scan.Options{}, o)
-	if err != nil {
-		return err
+	stores := repair.Local(base.NewOS(), []string{dir}, scan.Options{Memory: defaultMemory})
+	res, err := repair.Cluster(context.Background(), stores, o)
+	if err == nil {
+		o.Say("%s", res.State)
 	}
-	say("%s: %d versions removed, %d tables rewritten, %d kept; %.3f s without opening", res.State,
-		res.VersionsRemoved, res.FilesRewritten, res.FilesKept, res.Seconds)
-	return nil
+	return err
 }

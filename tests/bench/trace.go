@@ -1,0 +1,167 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// manyCores is the size of the host whose speed the trace predicts.
+const manyCores = 32
+
+// shares is what an execution trace tells of a run with manyCores threads. A goroutine is ready if
+// it runs, waits for a core, or is in a system call that does not wait for the disk.
+type shares struct {
+	work   float64 // seconds of processor time
+	serial float64 // seconds in which only one goroutine was ready
+	idle   float64 // seconds in which none was: waits for the disk
+	many   float64 // seconds that manyCores would take for the work
+	// where has the part of many that is not spread over all cores, by the function that ran.
+	where map[string]float64
+}
+
+// goroutine is the state of one goroutine of the program.
+type goroutine struct {
+	ready bool
+	at    string  // the place of its last event
+	spent float64 // of shares.where, since its last event with a stack
+}
+
+var (
+	transition = regexp.MustCompile(`StateTransition Time=(\d+) GoID=(\d+) (\w+)->(\w+)`)
+	// diskWait matches the stack of a system call that waits for the disk. All other files are in
+	// the page cache.
+	diskWait = regexp.MustCompile(`(?i)f(data)?sync|base\.\(\*direct|signal_recv`)
+)
+
+// readTrace measures a trace that was made on a number of cores.
+func readTrace(path string, cores int) (*shares, error) {
+	cmd := exec.Command("go", "tool", "trace", "-d=parsed", path)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	s, err := measure(out, cores)
+	return s, cmp.Or(err, cmd.Wait())
+}
+
+// measure reads the events as "go tool trace" prints them: a line, and then lines with stacks.
+func measure(r io.Reader, cores int) (*shares, error) {
+	s := &shares{where: map[string]float64{}}
+	all, ready := map[string]*goroutine{}, map[*goroutine]bool{}
+	var now int64
+	take := func(event, stack []string) {
+		at, _ := strconv.ParseInt(event[1], 10, 64)
+		if now != 0 {
+			s.pass(float64(at-now)/1e9, ready, cores)
+		}
+		now = at
+		g := all[event[2]]
+		if g == nil {
+			g = &goroutine{}
+			all[event[2]] = g
+		}
+		if place := placeOf(stack); place != "" && event[3] == "Running" {
+			g.at = place
+		}
+		to := event[4]
+		if g.at != "" || to == "NotExist" {
+			s.where[cmp.Or(g.at, "other")] += g.spent
+			g.spent = 0
+		}
+		switch {
+		case len(stack) > 0 && event[3] == "NotExist" && strings.HasPrefix(stack[0], "runtime"):
+			g.at = "runtime"
+		case g.at == "runtime": // the garbage collector runs wherever a core is free
+		case to == "Running", to == "Runnable",
+			to == "Syscall" && event[3] == "Running" && !slices.ContainsFunc(stack,
+				diskWait.MatchString):
+			ready[g] = true
+			return
+		}
+		delete(ready, g)
+	}
+	var event, stack []string
+	lines := bufio.NewScanner(r)
+	for own := false; lines.Scan(); {
+		switch l := lines.Text(); {
+		case strings.HasPrefix(l, "M="):
+			if event != nil {
+				take(event, stack)
+			}
+			event, stack = transition.FindStringSubmatch(l), nil
+		case strings.HasSuffix(l, "Stack="):
+			own = l == "TransitionStack="
+		case own && len(l) > 1 && l[0] == '\t' && l[1] != '\t':
+			name, _, _ := strings.Cut(l[1:], " @")
+			stack = append(stack, name)
+		}
+	}
+	if s.work == 0 {
+		return nil, fmt.Errorf("the trace has no events that this program knows")
+	}
+	return s, lines.Err()
+}
+
+// pass accounts for some seconds in which the same goroutines were ready.
+func (s *shares) pass(seconds float64, ready map[*goroutine]bool, cores int) {
+	n := len(ready)
+	if n == 0 {
+		s.idle += seconds
+		return
+	}
+	work := seconds * float64(min(n, cores))
+	s.work += work
+	s.many += work / float64(min(n, manyCores))
+	if n == 1 {
+		s.serial += seconds
+	}
+	if n < manyCores {
+		for g := range ready {
+			g.spent += (work/float64(n) - work/manyCores) / float64(n)
+		}
+	}
+}
+
+// placeOf names the innermost functions of a stack that belong to a step of a repair.
+func placeOf(stack []string) string {
+	const module = "github.com/tikv-repair/tikv-repair/"
+	var names []string
+	for _, f := range stack {
+		if name, ours := strings.CutPrefix(f, module); ours && !strings.HasPrefix(name, "engine/") &&
+			!strings.HasPrefix(name, "mvcc") && !strings.HasPrefix(name, "raftstate") {
+			names = append(names, name[strings.LastIndexByte(name, '/')+1:])
+		}
+	}
+	for i := len(stack) - 1; i >= 0 && names == nil; i-- {
+		if name, ours := strings.CutPrefix(stack[i], module); ours &&
+			!strings.HasPrefix(name, "engine/base") {
+			names = []string{name}
+		}
+	}
+	return strings.Join(names[:min(len(names), 3)], " < ")
+}
+
+// print prints the n places that keep most cores idle.
+func (s *shares) print(n int) {
+	fmt.Printf("  %.2f s of work, %.3f s serial, %.3f s of waits for the disk; on %d cores %.3f s\n",
+		s.work, s.serial, s.idle, manyCores, s.many)
+	places := slices.SortedFunc(maps.Keys(s.where), func(a, b string) int {
+		return cmp.Compare(s.where[b], s.where[a])
+	})
+	for _, p := range places[:min(n, len(places))] {
+		fmt.Printf("  %7.3f s  %s\n", s.where[p], p)
+	}
+}
