@@ -3,6 +3,7 @@ package rocks
 import (
 	"cmp"
 	"math"
+	"runtime"
 	"slices"
 	"sort"
 	"time"
@@ -169,7 +170,6 @@ func epochs(m *manifest.CF) (largest uint64, all bool) {
 	return largest, all
 }
 
-// replayInput returns what the version says about the logs.
 // BehindDamage calls fn with the records that LogsWhole would give a column family, from the first
 // damaged write-ahead log on. Their keys and values are valid during the call only.
 func (cf *CF) BehindDamage(fn func(k ikey.Key, value []byte)) error {
@@ -187,8 +187,12 @@ func (cf *CF) BehindDamage(fn func(k ikey.Key, value []byte)) error {
 	return err
 }
 
+// replayInput returns what the version says about the logs.
 func (db *DB) replayInput() wal.ReplayInput {
 	in := db.State.ReplayInput(db.WALDir)
-	in.Witness = db.witness
+	in.Witness, in.ReadAhead = db.witness, runtime.GOMAXPROCS(0)-1
+	if db.spill.Limit > 0 {
+		in.ReadAhead = min(in.ReadAhead, int(db.spill.Limit/wal.DecoderMemory))
+	}
 	return in
 }

@@ -97,7 +97,10 @@ type batch struct {
 }
 
 // parseBatch decodes a batch and checks all its records.
-func parseBatch(payload []byte) (batch, *base.Error) {
+func parseBatch(payload []byte) (batch, *base.Error) { return walkBatch(payload, func(Record) {}) }
+
+// walkBatch is parseBatch, and calls each for the records before the first fault.
+func walkBatch(payload []byte, each func(Record)) (batch, *base.Error) {
 	if len(payload) < batchHeader {
 		return batch{}, base.Corruptf("", 0, "write batch of %d bytes, below its header of %d",
 			len(payload), batchHeader)
@@ -110,6 +113,7 @@ func parseBatch(payload []byte) (batch, *base.Error) {
 	}
 	it := b.records()
 	for it.next() {
+		each(it.rec)
 	}
 	switch {
 	case it.err != nil:
@@ -179,6 +183,9 @@ func (it *batchIter) next() bool {
 
 // uvarint reads a varint of at most 5 bytes.
 func uvarint(b []byte) (uint64, []byte, bool) {
+	if len(b) > 0 && b[0] < 0x80 {
+		return uint64(b[0]), b[1:], true
+	}
 	v, n := binary.Uvarint(b)
 	if n <= 0 || n > binary.MaxVarintLen32 {
 		return 0, b, false

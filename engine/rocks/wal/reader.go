@@ -105,21 +105,34 @@ type Reader struct {
 // NewReader reads the log file path from r, from its first byte on. logNumber is the number in the
 // name of a WAL, 0 for a MANIFEST. Only recyclable records contain it.
 func NewReader(r io.Reader, path string, logNumber uint64) *Reader {
-	block := make([]byte, BlockSize)
-	return newReader(func() ([]byte, error) { return readPiece(r, block) }, path, logNumber)
+	return newReader(r, BlockSize, path, logNumber)
 }
 
-func newReader(next func() ([]byte, error), path string, logNumber uint64) *Reader {
-	return &Reader{next: next, path: path, logNumber: logNumber, zeroFrom: -1}
+// newReader reads in parts of a size that BlockSize divides.
+func newReader(r io.Reader, part int64, path string, logNumber uint64) *Reader {
+	return &Reader{next: blocks(r, part), path: path, logNumber: logNumber, zeroFrom: -1}
 }
 
-// readPiece fills buf. The last piece of a file may be shorter, and comes with io.EOF.
-func readPiece(r io.Reader, buf []byte) ([]byte, error) {
-	n, err := io.ReadFull(r, buf)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = io.EOF
+// blocks returns a function that gives the blocks of a file, which it reads in larger parts. The
+// last block may be shorter, and comes with io.EOF.
+func blocks(r io.Reader, part int64) func() ([]byte, error) {
+	buf := make([]byte, part)
+	var rest []byte
+	var err error
+	return func() ([]byte, error) {
+		if len(rest) == 0 && err == nil {
+			var n int
+			if n, err = io.ReadFull(r, buf); errors.Is(err, io.ErrUnexpectedEOF) {
+				err = io.EOF
+			}
+			rest = buf[:n]
+		}
+		block := rest[:min(BlockSize, len(rest))]
+		if rest = rest[len(block):]; len(block) == BlockSize {
+			return block, nil
+		}
+		return block, err
 	}
-	return buf[:n], err
 }
 
 // Offset is the file offset up to which the file has been decoded.

@@ -2,15 +2,12 @@ package wal
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"io"
 	"math"
 	"sort"
 	"strconv"
 	"strings"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -47,6 +44,8 @@ type ReplayInput struct {
 	Salvage bool
 	// End ends the replay at the place of a problem; nil: it goes on to the last record.
 	End *Problem
+	// ReadAhead is how many WALs are decoded while an earlier one is replayed. See DecoderMemory.
+	ReadAhead int
 }
 
 // LogReport is the result of the replay for one WAL.
@@ -172,27 +171,32 @@ func Replay(fs base.FS, in ReplayInput, emit func(rec Record) error) (*Report, e
 	}
 	minLog = max(minLog, in.MinLogToKeep)
 	var size int64
+	var decoders []*decoder
 	for _, l := range p.rep.Logs {
-		if l.Number >= minLog {
+		switch {
+		case l.Number < minLog:
+			l.Skipped = true
+		case in.End != nil && l.Number > in.End.Log:
+			l.DroppedBytes = l.Size
+		default:
 			size += l.Size
+			decoders = append(decoders, &decoder{fs: fs, log: l, minLog: in.MinLog})
 		}
 	}
 	defer progress.Begin(fs, "replaying the write-ahead logs").Reads(size).End()
-	for _, l := range p.rep.Logs {
-		if l.Number < minLog {
-			l.Skipped = true
-			continue
+	defer func() {
+		for _, d := range decoders {
+			d.close()
 		}
-		if in.End != nil && l.Number > in.End.Log {
-			l.DroppedBytes = l.Size
-			continue
+	}()
+	for ; len(decoders) > 0 && !p.halted; decoders = decoders[1:] {
+		for _, d := range decoders[:min(in.ReadAhead+1, len(decoders))] {
+			d.start()
 		}
-		if err := p.log(l); err != nil {
+		if err := p.log(decoders[0]); err != nil {
 			return nil, err
 		}
-		if p.halted {
-			break
-		}
+		decoders[0].close()
 	}
 	p.conclude(minLog)
 	return p.rep, nil
@@ -216,7 +220,6 @@ type replayer struct {
 	missing   uint64     // the first tracked WAL that is missing; 0: none
 	// openDamage is the damage since the last batch; only with Salvage.
 	openDamage []*Damage
-	scratch    []byte // memory of the readers, because a batch can be as large as a log
 }
 
 // list adds the WALs of the directory to the report, by number.
@@ -283,27 +286,16 @@ func (p *replayer) checkTracked() {
 }
 
 // log replays one WAL.
-func (p *replayer) log(l *LogReport) error {
-	f, err := p.fs.Open(l.Path, vfs.SequentialReadsOption)
-	if err != nil {
-		return base.IO("open", l.Path, err)
-	}
-	defer f.Close()
-	rd := NewReader(f, l.Path, l.Number)
-	if l.Size > aheadPiece {
-		ahead := newReadAhead(f)
-		defer ahead.stop()
-		rd = newReader(ahead.next, l.Path, l.Number)
-	}
-	rd.scratch = p.scratch
-	defer func() { p.scratch = rd.scratch[:0] }()
+func (p *replayer) log(in *decoder) error {
+	l := in.log
 	if p.missing != 0 && p.missing < l.Number {
 		p.lose()
 	}
 	for {
-		payload, off, err := rd.Next()
+		e := in.next()
+		off, err := e.off, e.err
 		if err == io.EOF {
-			l.Zeros, l.next = rd.Zeros(), p.next
+			l.Zeros, l.next = in.rd.Zeros(), p.next
 			if n := p.in.Tracked[l.Number]; l.Zeros > 0 || n != NoSyncedSize && n > uint64(l.Size) {
 				p.lose()
 			}
@@ -325,7 +317,7 @@ func (p *replayer) log(l *LogReport) error {
 		case d == nil && err != nil:
 			return err
 		case d == nil:
-			stop, err := p.batch(l, payload, off)
+			stop, err := p.batch(in, e)
 			if err != nil || p.halted {
 				return err
 			}
@@ -337,8 +329,8 @@ func (p *replayer) log(l *LogReport) error {
 				break
 			}
 			// The stop flag of an earlier WAL drops this one.
-			l.DroppedBatches, l.DroppedRecords = 1, uint64(binary.LittleEndian.Uint32(payload[8:]))
-			_, err = p.drain(rd, l)
+			l.DroppedBatches, l.DroppedRecords = 1, uint64(e.count)
+			_, err = p.drain(in)
 			l.DroppedBytes = l.Size - off
 			return err
 		default:
@@ -350,7 +342,7 @@ func (p *replayer) log(l *LogReport) error {
 			p.openDamage = append(p.openDamage, d)
 			continue
 		}
-		clean, err := p.drain(rd, l)
+		clean, err := p.drain(in)
 		if err != nil {
 			return err
 		}
@@ -373,22 +365,22 @@ func (p *replayer) lose() {
 
 // batch replays one batch. If stop is true, this WAL ends here. If the batch itself is the reason,
 // its damage is appended to l.Damage.
-func (p *replayer) batch(l *LogReport, payload []byte, off int64) (stop bool, err error) {
+func (p *replayer) batch(in *decoder, b *entry) (stop bool, err error) {
+	l, off := in.log, b.off
 	damage := func(kind DamageKind, reason string, silent bool) {
 		l.Damage = append(l.Damage, &Damage{Kind: kind, Path: l.Path, Offset: off,
-			Bytes: int64(len(payload)), Reason: reason, Silent: silent})
+			Bytes: int64(b.size), Reason: reason, Silent: silent})
 	}
-	if len(payload) < batchHeader {
+	if b.size < batchHeader {
 		damage(ShortRecord, "log record too small for a write batch", false)
 		return true, nil
 	}
-	if seq := binary.LittleEndian.Uint64(payload); seq > ikey.MaxSeq {
-		damage(SequenceTooLarge, "sequence "+strconv.FormatUint(seq, 10)+
+	if b.seq > ikey.MaxSeq {
+		damage(SequenceTooLarge, "sequence "+strconv.FormatUint(b.seq, 10)+
 			" is above the largest sequence", false)
 		return true, nil
 	}
-	b, e := parseBatch(payload)
-	if e != nil {
+	if e := b.bad; e != nil {
 		if errors.Is(e, base.ErrUnsupported) {
 			p.refuse(l, off, e)
 			return true, nil
@@ -406,19 +398,14 @@ func (p *replayer) batch(l *LogReport, payload []byte, off int64) (stop bool, er
 	if b.count > 0 && b.seq < p.maxNext && l.Repeat == nil {
 		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNext - 1}
 	}
-	it := b.records()
 	count := uint64(b.count)
-	for n := uint64(0); it.next(); n++ {
-		first, known := p.in.MinLog[it.rec.CF]
-		if !known || l.Number < first {
-			continue
-		}
-		if it.rec.Inverted() {
+	for rec := range in.needed {
+		if rec.Inverted() {
 			damage(InvertedRange, "range deletion that ends before it begins", false)
-			count, stop = n, true
+			count, stop = rec.Key.Seq-b.seq, true
 			break
 		}
-		if err := p.emit(it.rec); err != nil {
+		if err := p.emit(rec); err != nil {
 			return false, err
 		}
 		l.Emitted++
@@ -458,11 +445,11 @@ func (p *replayer) refuse(l *LogReport, off int64, err error) {
 
 // drain counts the readable records in the rest of a WAL that is not replayed. clean tells that
 // only zeros were left.
-func (p *replayer) drain(rd *Reader, l *LogReport) (clean bool, err error) {
+func (p *replayer) drain(in *decoder) (clean bool, err error) {
 	for clean = true; ; clean = false {
-		payload, _, err := rd.Next()
+		e := in.next()
 		var d *Damage
-		switch {
+		switch err := e.err; {
 		case err == io.EOF:
 			return clean, nil
 		case errors.As(err, &d):
@@ -472,9 +459,9 @@ func (p *replayer) drain(rd *Reader, l *LogReport) (clean bool, err error) {
 		case err != nil:
 			return false, err
 		}
-		if len(payload) >= batchHeader {
-			l.DroppedBatches++
-			l.DroppedRecords += uint64(binary.LittleEndian.Uint32(payload[8:]))
+		if e.size >= batchHeader {
+			in.log.DroppedBatches++
+			in.log.DroppedRecords += uint64(e.count)
 		}
 	}
 }

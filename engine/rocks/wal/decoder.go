@@ -1,0 +1,208 @@
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"unsafe"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+)
+
+const (
+	// pieceBytes is the memory after which a piece ends, and aheadPieces is how many of them a
+	// decoder may have ready.
+	pieceBytes  = 1 << 20
+	aheadPieces = 6
+	// DecoderMemory is about the memory of each WAL that is decoded ahead.
+	DecoderMemory = 2 * (aheadPieces + 2) * pieceBytes
+	readBytes     = 8 * BlockSize
+)
+
+// decoder does the part of a replay that needs no other WAL: it reads one, checks its batches, and
+// keeps the records that a column family needs. These are few in most WALs, because one family that
+// has not been flushed keeps them all alive. So several decoders can work ahead of the replay.
+type decoder struct {
+	fs     base.FS
+	log    *LogReport
+	minLog map[uint32]uint64
+
+	f  vfs.File // nil before the first piece
+	rd *Reader
+
+	// ready is nil unless a goroutine fills the pieces.
+	ready, free chan *piece
+	quit        chan struct{}
+
+	now     *piece
+	at      int // of the next entry in now
+	records []keptRecord
+	data    []byte
+}
+
+// piece is a run of entries. records and data have the needed records of all of them, in order.
+type piece struct {
+	entries []entry
+	records []keptRecord
+	data    []byte
+}
+
+// entry is one result of Reader.Next.
+type entry struct {
+	off  int64
+	err  error       // of Reader.Next
+	bad  *base.Error // why the payload is no write batch
+	size int         // of the payload
+	// seq and count are the header of the batch. kept and bytes count its needed records.
+	seq         uint64
+	count, kept uint32
+	bytes       int
+}
+
+type keptRecord struct {
+	cf, index, key, value uint32 // key and value are lengths
+	kind                  ikey.Kind
+}
+
+// last tells whether no entry can follow.
+func (e *entry) last() bool {
+	if e.err == nil {
+		return false
+	}
+	_, damage := errors.AsType[*Damage](e.err)
+	return !damage
+}
+
+// start lets a goroutine decode the WAL, unless it is small.
+func (d *decoder) start() {
+	if d.log.Size <= readBytes || d.ready != nil {
+		return
+	}
+	d.ready, d.free = make(chan *piece, aheadPieces), make(chan *piece, aheadPieces+2)
+	d.quit = make(chan struct{})
+	go func() {
+		defer close(d.ready)
+		for more := true; more; {
+			p := new(piece)
+			select {
+			case p = <-d.free:
+			default:
+			}
+			if err := base.Catch(func() error { more = d.fill(p); return nil }); err != nil {
+				p.entries, more = []entry{{err: err}}, false
+			}
+			select {
+			case d.ready <- p:
+			case <-d.quit:
+				return
+			}
+		}
+	}()
+}
+
+// close ends the goroutine and closes the file.
+func (d *decoder) close() {
+	if d.ready != nil {
+		close(d.quit)
+		for range d.ready {
+		}
+	}
+	if d.f != nil {
+		d.f.Close()
+	}
+	*d = decoder{}
+}
+
+// next returns the next entry. It must not be called after the last one.
+func (d *decoder) next() *entry {
+	if d.now == nil || d.at == len(d.now.entries) {
+		switch {
+		case d.ready != nil && d.now != nil:
+			d.free <- d.now
+			fallthrough
+		case d.ready != nil:
+			d.now = <-d.ready
+		case d.now == nil:
+			d.now = new(piece)
+			fallthrough
+		default:
+			d.fill(d.now)
+		}
+		d.at, d.records, d.data = 0, d.now.records, d.now.data
+	} else {
+		before := &d.now.entries[d.at-1]
+		d.records, d.data = d.records[before.kept:], d.data[before.bytes:]
+	}
+	d.at++
+	e := &d.now.entries[d.at-1]
+	if p, ok := e.err.(*base.Panic); ok {
+		panic(p)
+	}
+	return e
+}
+
+// needed yields the needed records of the current entry.
+func (d *decoder) needed(yield func(Record) bool) {
+	e, data := &d.now.entries[d.at-1], d.data
+	for _, r := range d.records[:e.kept] {
+		end := r.key + r.value
+		if !yield(Record{CF: r.cf, Value: data[r.key:end:end], Key: ikey.Key{
+			User: data[:r.key:r.key], Seq: e.seq + uint64(r.index), Kind: r.kind}}) {
+			return
+		}
+		data = data[end:]
+	}
+}
+
+// fill makes the next piece, and tells whether another one follows.
+func (d *decoder) fill(p *piece) (more bool) {
+	p.entries, p.records, p.data = p.entries[:0], p.records[:0], p.data[:0]
+	if d.f == nil {
+		f, err := d.fs.Open(d.log.Path, vfs.SequentialReadsOption)
+		if err != nil {
+			p.entries = append(p.entries, entry{err: base.IO("open", d.log.Path, err)})
+			return false
+		}
+		d.f = f
+		d.rd = newReader(f, min(readBytes, (d.log.Size/BlockSize+1)*BlockSize), d.log.Path,
+			d.log.Number)
+	}
+	for len(p.data)+len(p.records)*int(unsafe.Sizeof(keptRecord{}))+
+		len(p.entries)*int(unsafe.Sizeof(entry{})) < pieceBytes {
+		payload, off, err := d.rd.Next()
+		e := entry{off: off, err: err, size: len(payload)}
+		if len(payload) >= batchHeader {
+			e.seq = binary.LittleEndian.Uint64(payload)
+			e.count = binary.LittleEndian.Uint32(payload[8:])
+			d.keep(p, &e, payload)
+		}
+		if p.entries = append(p.entries, e); e.last() {
+			return false
+		}
+	}
+	return true
+}
+
+// keep checks a batch, and copies its needed records.
+func (d *decoder) keep(p *piece, e *entry, payload []byte) {
+	records, data := len(p.records), len(p.data)
+	cf, needed := uint32(0), d.needs(0)
+	_, e.bad = walkBatch(payload, func(r Record) {
+		if r.CF != cf {
+			cf, needed = r.CF, d.needs(r.CF)
+		}
+		if needed {
+			p.data = append(append(p.data, r.Key.User...), r.Value...)
+			p.records = append(p.records, keptRecord{cf, uint32(r.Key.Seq - e.seq),
+				uint32(len(r.Key.User)), uint32(len(r.Value)), r.Key.Kind})
+		}
+	})
+	e.kept, e.bytes = uint32(len(p.records)-records), len(p.data)-data
+}
+
+func (d *decoder) needs(cf uint32) bool {
+	first, known := d.minLog[cf]
+	return known && d.log.Number >= first
+}
