@@ -9,8 +9,8 @@ import (
 
 // Cuts returns the keys that split column families into n parts of about the same size.
 // All versions of a row are in the same part. It can return fewer keys, if there are few rows.
-// Only the SSTs count that are wanted; nil: all.
-func (s *Store) Cuts(n int, mode RawMode, wanted func(smallest, largest []byte) bool,
+// Only the SSTs count that are wanted.
+func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	families ...string) (out [][]byte) {
 	type weight struct {
 		key  []byte
@@ -24,13 +24,19 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(smallest, largest []byte) 
 			sum += size
 		}
 	}
+	var total uint64
+	for _, name := range families {
+		for _, f := range s.DB.CF(name).Files() {
+			if wanted(f) {
+				total += f.Size
+			}
+		}
+	}
 	for _, name := range families {
 		cf := s.DB.CF(name)
-		files := slices.DeleteFunc(slices.Clone(cf.Files()), func(f rocks.LevelFile) bool {
-			return wanted != nil && !wanted(f.Smallest.User, f.Largest.User)
-		})
-		for _, f := range files {
-			if len(files) >= manyFiles*n || !cutsInside(cf, f, n, add) {
+		for _, f := range cf.Files() {
+			// The end of an SST is enough if it is smaller than a part.
+			if wanted(f) && (f.Size <= total/uint64(n) || !cutsInside(cf, f, n, add)) {
 				add(f.Largest.User, f.Size)
 			}
 		}
@@ -44,9 +50,6 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(smallest, largest []byte) 
 	}
 	return out
 }
-
-// manyFiles is how many tables there must be for each part, so that the ends of tables are enough.
-const manyFiles = 16
 
 // cutsInside calls add with borders between blocks of a table. It returns false if there are none.
 func cutsInside(cf *rocks.CF, f rocks.LevelFile, n int, add func(key []byte, size uint64)) bool {

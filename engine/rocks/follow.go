@@ -21,6 +21,20 @@ func (s *passSource) nextBatch() bool {
 	ok := s.b.Next()
 	if !ok && s.b.Err() == nil {
 		s.follow(nil)
+		s.follow = nil
 	}
 	return ok
+}
+
+// FollowRest gives Follow the rest of the tables that reach beyond the upper bound. The pass must be
+// at its end. If a table cannot be read, it has no end for Follow.
+func (p *Pass) FollowRest() {
+	for _, s := range p.sources {
+		if s.follow == nil || s.b == nil {
+			continue
+		}
+		for s.b.Until = nil; s.follow != nil && s.b.Err() == nil; {
+			s.nextBatch()
+		}
+	}
 }

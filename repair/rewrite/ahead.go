@@ -30,8 +30,8 @@ const (
 // physical pass takes them. Until then they are in the spill directory: before the fence, no other
 // directory of the store may change.
 //
-// ahead takes the tables of the lowest levels that surely change, and that one shard reads
-// completely. Those of the upper levels are in several shards: ahead reads them by itself, while
+// ahead takes the tables that surely change. One of the lowest levels is written by the shard in
+// which it begins. Those of the upper levels are in many shards: ahead reads them by itself, while
 // the logical pass keeps the processors busy. The physical pass writes all other tables, and those
 // that ahead could not write. So ahead has no errors.
 type ahead struct {
@@ -128,8 +128,7 @@ func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
 	}
 	return func(f *manifest.FileMeta, r *sst.Reader) func(*sst.Batches) {
 		old, certain := a.certain[f.Number]
-		if !certain || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 ||
-			bytes.Compare(f.Largest.User, upper) >= 0 {
+		if !certain || a.failed.Load() || bytes.Compare(f.Smallest.User, lower) < 0 {
 			return nil
 		}
 		t, err := a.p.replace(scan.CFWrite, old, a.p.numbers[f.Number], r)
@@ -146,7 +145,8 @@ func (a *ahead) follow(p *pass, lower, upper []byte) rocks.Follow {
 			if b != nil {
 				left -= uint64(b.Len())
 				now := a.p.w.dropAbove
-				if p.e.gcFenced[f.Number] { // the pass has seen all records of the batch
+				// Below upper, the pass has seen all records of the batch.
+				if p.e.gcFenced[f.Number] || bytes.Compare(b.User(b.Len()-1), upper) >= 0 {
 					now = rule
 				}
 				if err = t.batch(b, now); err == nil {

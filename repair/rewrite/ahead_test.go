@@ -72,7 +72,7 @@ func rewind(t *testing.T, s *scan.Store, o Options, settled bool) (*rewound, err
 	if err != nil {
 		return nil, err
 	}
-	w.spill = rocks.Spill{Dir: "/spill", Limit: 1 << 20}
+	w.spill = rocks.Spill{Dir: "/spill", Limit: o.Memory >> 10}
 	if settled {
 		w.settled = unchanged(t, w)
 	}
@@ -80,7 +80,7 @@ func rewind(t *testing.T, s *scan.Store, o Options, settled bool) (*rewound, err
 	if err != nil {
 		return nil, err
 	}
-	out := &rewound{Effect: told(t, fs, e)}
+	out := &rewound{Effect: told(t, e)}
 	if w.ahead != nil {
 		out.ahead = len(w.ahead.done)
 		for _, now := range w.ahead.done {
@@ -103,7 +103,7 @@ func same(t *testing.T, what string, got, want *rewound) {
 	t.Helper()
 	if d := gocmp.Diff(want, got, cmpopts.IgnoreUnexported(rewound{}),
 		gocmp.AllowUnexported(Draft{})); d != "" {
-		t.Fatalf("%s (-after the logical pass +ahead):\n%.3000s", what, d)
+		t.Fatalf("%s (-want +got):\n%.3000s", what, d)
 	}
 }
 
@@ -328,5 +328,44 @@ func TestDeletedTableIsReadOnce(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// The new tables do not depend on the threads, although these decide which new records go through
+// the spill directory.
+func TestThreadsWriteTheSame(t *testing.T) {
+	fs := fixtures.Disk(fixtures.Mem(t, "single-clean-stop"))
+	o := everyRow(rand.New(rand.NewPCG(1, 0)), false)
+	o.lowest = 12
+	o.write(t, fs, "/data")
+	s := openStore(t, fs, "/data")
+	defer s.Close()
+	for memory := int64(1 << 30); memory >= 1<<20; memory /= 4 {
+		var want *rewound
+		for _, threads := range []int{1, 2, 32} {
+			got, err := rewind(t, s, Options{T: oddT, Threads: threads, Memory: memory,
+				Ahead: threads > 1}, true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want == nil {
+				want = got
+			}
+			same(t, fmt.Sprintf("%d threads, %d MiB", threads, memory>>20), got, want)
+		}
+	}
+}
+
+// Each table of the lowest level is read once, even if it is in several shards.
+func TestAheadTakesTablesOfSeveralShards(t *testing.T) {
+	fs := fixtures.Disk(fixtures.Mem(t, "single-clean-stop"))
+	o := everyRow(rand.New(rand.NewPCG(1, 0)), false)
+	o.lowest = 12
+	o.write(t, fs, "/data")
+	s := openStore(t, fs, "/data")
+	defer s.Close()
+	got, err := rewind(t, s, Options{T: oddT, Threads: 32, Memory: 1 << 30, Ahead: true}, false)
+	if err != nil || got.ahead != got.Draft.Rewritten {
+		t.Fatalf("%d of %d tables were written ahead: %v", got.ahead, got.Draft.Rewritten, err)
 	}
 }

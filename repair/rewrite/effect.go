@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Effect describes how a rewind to T changes the data that readers see. Read computes the effect,
@@ -22,7 +23,7 @@ type Effect struct {
 	// writeRecords are new write records without the gc_fence that the old ones have in tables that
 	// are not rewritten. defaultRecords delete default-CF rows. Both get new sequence numbers, so
 	// that they replace the old records.
-	writeRecords, defaultRecords *rocks.Spool
+	writeRecords, defaultRecords rocks.Spools
 	// changed counts the records that the rewind deletes or changes, by the number of their table.
 	changed map[uint64]uint64
 	// gcFenced are the numbers of the changed tables with a gc_fence above T on a record that is
@@ -35,9 +36,7 @@ type Effect struct {
 }
 
 func NewEffect() *Effect {
-	return &Effect{changed: map[uint64]uint64{},
-		gcFenced: map[uint64]bool{}, Locks: &LockEdit{}, writeRecords: &rocks.Spool{},
-		defaultRecords: &rocks.Spool{}}
+	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{}}
 }
 
 func (e *Effect) merge(o *Effect) {
@@ -47,11 +46,25 @@ func (e *Effect) merge(o *Effect) {
 	e.DefaultRows += o.DefaultRows
 	e.GCFencesCleared += o.GCFencesCleared
 	e.Unreadable.merge(o.Unreadable)
-	e.writeRecords.Join(o.writeRecords)
-	e.defaultRecords.Join(o.defaultRecords)
+	e.writeRecords = append(e.writeRecords, o.writeRecords...)
+	e.defaultRecords = append(e.defaultRecords, o.defaultRecords...)
 	for number, n := range o.changed {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
 	e.logChanged = e.logChanged || o.logChanged
+}
+
+// added returns the new records of a column family: those of the rows, and those of the locks.
+func (e *Effect) added(cf string) (rows, locks rocks.Spools) {
+	if s := e.Locks.spools[cf]; s != nil {
+		locks = rocks.Spools{s}
+	}
+	switch cf {
+	case scan.CFWrite:
+		rows = e.writeRecords
+	case scan.CFDefault:
+		rows = e.defaultRecords
+	}
+	return rows, locks
 }

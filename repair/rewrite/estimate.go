@@ -2,9 +2,8 @@ package rewrite
 
 import (
 	"context"
-	"errors"
+	"slices"
 
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -29,6 +28,9 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	for _, name := range w.store.DB.Names() {
 		cf := w.store.DB.CF(name)
 		out.LogBytes += cf.Log().Bytes()
+		rows, locks := e.added(name)
+		_, added := slices.Concat(rows, locks).Size()
+		out.Space += 2 * added // in the spill directory, and as tables
 		rule := w.rule(name)
 		for _, f := range cf.Files() {
 			out.FilesLive++
@@ -36,12 +38,8 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 				name == scan.CFDefault && w.rawCandidates[f.Number]) {
 				continue
 			}
-			t, done, err := cf.Table(f.FileMeta)
+			changes, err := ph.mustChange(ctx, cf, f, rule)
 			if err != nil {
-				return nil, err
-			}
-			changes, err := ph.mustChange(ctx, cf, f, t, rule)
-			if err = errors.Join(err, done()); err != nil {
 				return nil, err
 			}
 			if changes {
@@ -55,20 +53,10 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 	}
 	// New tables, the records of the WAL with an index and a filter, and a MANIFEST like the old
 	// one. The backup needs no space: it consists of hard links.
-	out.Space = out.Rewritten + out.LogBytes + out.LogBytes/8 + spoolBytes(e.writeRecords) +
-		spoolBytes(e.defaultRecords) + e.Locks.bytes() + 1<<20
+	out.Space += out.Rewritten + out.LogBytes + out.LogBytes/8 + 1<<20
 	var err error
 	out.LogChanges, err = w.logChanges(e)
 	return out, err
-}
-
-// spoolBytes estimates the disk space of new records, in the spill directory and as tables.
-func spoolBytes(s *rocks.Spool) int64 {
-	n := s.Bytes()
-	for _, f := range s.Files {
-		n += 2 * 64 * int64(f.Records)
-	}
-	return n
 }
 
 // logChanges tells whether the rewind deletes or changes a record of the WAL.

@@ -2,6 +2,8 @@ package rewrite
 
 import (
 	"bytes"
+	"context"
+	"math"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -13,16 +15,79 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// fold writes the records of the WAL and the new records of run into L0 tables. It writes one table
-// for each part of the WAL that fits into memory, as flushes would have done.
-func (p *physical) fold(name string, run *rocks.Run) error {
-	cf := p.w.store.DB.CF(name)
-	if cf.Log().Empty() && run.Empty() {
-		return nil
+const (
+	// fewBytes is the size up to which new records go into the table of the WAL.
+	fewBytes = 2 << 20
+	// More records go into about newTables tables. With many, TiKV would throttle writes.
+	newTables = 4
+	// minTableRecords is the size below which a table is not worth its place on level 0.
+	minTableRecords = 1 << 18
+)
+
+// filterKeys returns how many keys the tables with new records may have at the same time. A writer
+// holds some bytes of each until it writes the filter.
+func (w *Rewriter) filterKeys() int {
+	if w.spill.Limit == 0 {
+		return math.MaxInt
 	}
-	p.w.expect(cf.Log().Bytes() + run.Bytes())
-	defer p.w.progress(cf.Log().Bytes() + run.Bytes())
-	rule := p.w.rule(name)
+	return int(max(w.spill.Limit/(2*sst.FilterBytesPerKey), minTableRecords))
+}
+
+// fold adds the jobs that write the records of the WAL and the new records into L0 tables.
+func (p *physical) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
+	run := &rocks.Run{}
+	if cf.Meta.Name == scan.CFRaft && raft != nil {
+		run.Append(raft)
+	}
+	var large []rocks.Spools
+	rows, locks := e.added(cf.Meta.Name)
+	for _, s := range []rocks.Spools{rows, locks} {
+		n, size := s.Size()
+		if size > fewBytes || p.w.spill.Limit > 0 && size > p.w.spill.Limit/4 {
+			large = append(large,
+				s.Split(min(max(n/newTables, minTableRecords), p.w.filterKeys()))...)
+		} else if err := s.Each(0, func(k ikey.Key, v []byte) error {
+			run.Add(k, v)
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	p.seq = run.Number(p.seq)
+	run.Sort()
+	p.foldLog(cf, run)
+	for _, s := range large {
+		p.foldSpools(cf, s)
+	}
+	return nil
+}
+
+// foldLog adds a job for each part of the WAL that fits into memory: each becomes a table, as after
+// a flush. The last one also gets the records of run.
+func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
+	if cf.Log().Empty() && run.Empty() {
+		return
+	}
+	chunks := cf.Log().Chunks()
+	for i, c := range chunks {
+		number, added := p.number, &rocks.Run{}
+		if p.number++; i == len(chunks)-1 {
+			added = run
+		}
+		p.w.expect(c.Bytes() + added.Bytes())
+		p.jobs = append(p.jobs, func(ctx context.Context) error {
+			defer p.w.progress(c.Bytes() + added.Bytes())
+			if in := c.Ingested(); in != nil && !in.Used && p.w.o.T == mvcc.MaxTS {
+				return p.ingest(cf.Meta.Name, c, number)
+			}
+			return p.foldChunk(ctx, cf, c, added, number)
+		})
+	}
+}
+
+func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChunk, added *rocks.Run,
+	number uint64) error {
+	rule := p.w.rule(cf.Meta.Name)
 	if p.w.store.DB.Rebuilt != nil {
 		v, err := cf.NewStreamOfLogs()
 		if err != nil {
@@ -31,25 +96,37 @@ func (p *physical) fold(name string, run *rocks.Run) error {
 		defer v.Close()
 		rule = newestOnly(v, rule)
 	}
-	chunks := cf.Log().Chunks()
-	for i, c := range chunks {
-		if in := c.Ingested(); in != nil && !in.Used && p.w.o.T == mvcc.MaxTS {
-			if err := p.ingest(name, c); err != nil {
+	// Apply the rule before choosing the newest copy of each record: a dropped copy must not hide an
+	// older one.
+	it := rocks.Newest(rocks.Merge(added.Iter(), &ruled{Iter: c.Iter(), rule: rule}))
+	defer it.Close()
+	return p.level0(ctx, p.w.foldOptions(cf, number), c.RangeDels(), func(add addFunc) error {
+		for ok := it.First(); ok; ok = it.Next() {
+			if err := add(it.Key(), it.Value()); err != nil {
 				return err
 			}
-			continue
 		}
-		// Apply the rule before choosing the newest copy of each record: a dropped copy must not
-		// hide an older one.
-		var it ikey.Iter = &ruled{Iter: c.Iter(), rule: rule}
-		if i == len(chunks)-1 {
-			it = rocks.Merge(run.Iter(), it)
+		return it.Err()
+	})
+}
+
+// foldSpools adds a job that writes a table of new records. They share one sequence number, because
+// each key has only one.
+func (p *physical) foldSpools(cf *rocks.CF, s rocks.Spools) {
+	number, seq := p.number, p.seq
+	p.number, p.seq = number+1, seq+1
+	p.jobs = append(p.jobs, func(ctx context.Context) error {
+		o := p.w.foldOptions(cf, number)
+		// Without a filter, TiKV only reads more, until it compacts the table.
+		if n, _ := s.Size(); n > p.w.filterKeys() {
+			o.Filter = false
+		} else if err := p.filters.Acquire(ctx, int64(n)); err != nil {
+			return context.Cause(ctx)
+		} else {
+			defer p.filters.Release(int64(n))
 		}
-		if err := p.level0(cf, rocks.Newest(it), c.RangeDels()); err != nil {
-			return err
-		}
-	}
-	return nil
+		return p.level0(ctx, o, nil, func(add addFunc) error { return s.Each(seq, add) })
+	})
 }
 
 // newestOnly drops the records of the WAL that are not the newest ones of their keys. Without the
@@ -70,13 +147,12 @@ func newestOnly(v *rocks.Stream, next ruleFunc) ruleFunc {
 }
 
 // ingest adds a table that an ingest command of a raft log names. The table does not change.
-func (p *physical) ingest(cf string, c *rocks.LogChunk) error {
+func (p *physical) ingest(cf string, c *rocks.LogChunk, number uint64) error {
 	level, err := c.Level()
 	if err != nil {
 		return err
 	}
 	db, in := p.w.store.DB, c.Ingested()
-	number := p.number.Add(1) - 1
 	final := p.w.store.FS.PathJoin(db.Dir, manifest.TableName(number))
 	meta, now := in.Meta, uint64(p.w.o.Now.Unix())
 	meta.Number, meta.OldestAncesterTime, meta.FileCreationTime = number, now, now
@@ -85,99 +161,49 @@ func (p *physical) ingest(cf string, c *rocks.LogChunk) error {
 	if err != nil {
 		return err
 	}
+	p.mu.Lock()
 	copied, err := p.sink.Link(in.Path, final, like)
-	if err != nil {
-		return err
-	}
 	p.d.Outputs[number] = final
 	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: cf, Level: level, Meta: &meta})
-	if !copied {
-		p.d.checked[number] = true // rocks.External has read it, and nothing was written
-		return nil
+	p.d.checked[number] = !copied // rocks.External has read it, and nothing was written
+	if copied {
+		p.d.BytesWritten += int64(meta.Size)
 	}
-	p.d.BytesWritten += int64(meta.Size)
+	p.mu.Unlock()
+	if err != nil || !copied {
+		return err
+	}
 	return p.readBack(cf, rocks.LevelFile{Level: level, FileMeta: &meta})
 }
 
-// level0 writes one L0 table and closes the iterator.
-func (p *physical) level0(cf *rocks.CF, it ikey.Iter, dels []ikey.RangeDel) error {
-	defer it.Close()
-	name, number := cf.Meta.Name, p.number.Add(1)-1
-	meta, err := p.table(p.w.foldOptions(cf, number), func(out *tableOut) error {
-		return out.merge(p.ctx, it)
-	}, dels)
+type addFunc = func(ikey.Key, []byte) error
+
+// level0 writes one L0 table with the records that fill adds, unless it would be empty.
+func (p *physical) level0(ctx context.Context, o sst.WriterOptions, dels []ikey.RangeDel,
+	fill func(addFunc) error) error {
+	t, n := p.newTable(o), 0
+	defer t.abandon()
+	err := fill(func(k ikey.Key, value []byte) error {
+		if n++; n&4095 == 0 && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := t.open(); err != nil {
+			return err
+		}
+		return t.Add(k, value)
+	})
+	if err != nil {
+		return err
+	}
+	meta, err := t.finish(dels, "")
 	if err != nil || meta == nil {
 		return err
 	}
-	now := rocks.MetaOf(number, *meta, nil, p.w.o.Now)
-	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: name, Level: 0, Meta: now})
-	return p.readBack(name, rocks.LevelFile{FileMeta: now})
-}
-
-// foldFiles writes the new records that did not fit into memory into L0 tables, and returns the
-// next free sequence number. The records of a table share one sequence number, because each key has
-// only one new record.
-func (p *physical) foldFiles(name string, files []rocks.SpoolFile, seq uint64) (uint64, error) {
-	cf := p.w.store.DB.CF(name)
-	// The writer holds some bytes of every key until it writes the filter. Use at most half of the
-	// memory for them.
-	limit := int(max(p.w.spill.Limit/(2*sst.FilterBytesPerKey), 1<<18))
-	for len(files) > 0 {
-		n, records := 0, 0
-		for n < len(files) && (n == 0 || records+files[n].Records <= limit) {
-			records += files[n].Records
-			n++
-		}
-		if err := p.level0(cf, &concat{fs: p.w.store.FS, files: files[:n], seq: seq},
-			nil); err != nil {
-			return 0, err
-		}
-		files = files[n:]
-		seq++
-	}
-	return seq, nil
-}
-
-// concat iterates over the files of a spool one after the other.
-type concat struct {
-	ikey.Iter
-	fs    base.FS
-	files []rocks.SpoolFile
-	seq   uint64
-	err   error
-}
-
-func (c *concat) First() bool { return c.settle(false) }
-func (c *concat) Next() bool  { return c.settle(c.Iter.Next()) }
-
-// settle opens the next file that has a record.
-func (c *concat) settle(ok bool) bool {
-	for !ok {
-		if c.err = c.Close(); c.err != nil || len(c.files) == 0 {
-			return false
-		}
-		if c.Iter, c.err = rocks.SpoolIter(c.fs, c.files[0].Path, c.seq); c.err != nil {
-			c.Iter = nil
-			return false
-		}
-		c.files = c.files[1:]
-		ok = c.Iter.First()
-	}
-	return true
-}
-
-func (c *concat) Err() error { return c.err }
-
-func (c *concat) Close() error {
-	if c.Iter == nil {
-		return nil
-	}
-	err := c.Iter.Err()
-	if e := c.Iter.Close(); err == nil {
-		err = e
-	}
-	c.Iter = nil
-	return err
+	now := rocks.MetaOf(o.FileNumber, *meta, nil, p.w.o.Now)
+	p.mu.Lock()
+	p.d.Change.Add = append(p.d.Change.Add, rocks.Added{CF: o.CFName, Level: 0, Meta: now})
+	p.mu.Unlock()
+	return p.readBack(o.CFName, rocks.LevelFile{FileMeta: now})
 }
 
 // ruled is an iterator that applies a rule: it skips dropped records and returns changed values.

@@ -123,34 +123,6 @@ func (e *LockEdit) count(d txn.LockDecision) {
 	e.Lines[i].Locks++
 }
 
-// runs returns the records in memory, by column family. files returns the others.
-func (e *LockEdit) runs() map[string]*rocks.Run {
-	out := map[string]*rocks.Run{}
-	for cf, s := range e.spools {
-		out[cf] = &s.Run
-	}
-	return out
-}
-
-// files returns the files with the records of a column family that did not fit into memory.
-func (e *LockEdit) files(cf string) []rocks.SpoolFile {
-	if s := e.spools[cf]; s != nil {
-		return s.Files
-	}
-	return nil
-}
-
-// bytes estimates the disk space of the records.
-func (e *LockEdit) bytes() (n int64) {
-	for _, s := range e.spools {
-		n += s.Used()
-		for _, f := range s.Files {
-			n += 2 * 64 * int64(f.Records)
-		}
-	}
-	return n
-}
-
 // ownsDefaultRow tells whether the default-CF row of a lock is deleted with the lock. The row is
 // kept if it belongs to a committed version of the same transaction, which the decision knows. The
 // row of an undecided lock that the operator accepted belongs to nobody else.

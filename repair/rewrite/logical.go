@@ -49,9 +49,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	g.SetLimit(w.passes())
 	for i, sh := range shards {
 		g.Go(func() error {
-			p := &pass{w: w, e: NewEffect(), ctx: ctx, counts: tallies{spans: w.o.Served}}
-			p.e.writeRecords = rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", i))
-			p.e.defaultRecords = rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", i))
+			p := w.newPass(ctx, i)
 			parts[i] = p.e
 			if err := p.run(sh.lower, sh.upper); err != nil {
 				return err
@@ -85,7 +83,8 @@ type pass struct {
 	ctx context.Context
 	in  *rocks.Pass
 
-	counts tallies
+	counts           tallies
+	writes, defaults *rocks.Spool // see Effect.writeRecords
 
 	row         []byte         // prefix of the current row
 	rewind      mvcc.RowRewind // of the current row
@@ -103,6 +102,14 @@ type pass struct {
 	atDefault []byte
 }
 
+func (w *Rewriter) newPass(ctx context.Context, shard int) *pass {
+	p := &pass{w: w, e: NewEffect(), ctx: ctx, counts: tallies{spans: w.o.Served},
+		writes:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", shard)),
+		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard))}
+	p.e.writeRecords, p.e.defaultRecords = rocks.Spools{p.writes}, rocks.Spools{p.defaults}
+	return p
+}
+
 // rowsBetweenChecks is the number of rows after which a pass checks its memory.
 const rowsBetweenChecks = 256
 
@@ -116,8 +123,11 @@ func (p *pass) run(lower, upper []byte) (err error) {
 		p.values = newValues(p.w.store, upper, &p.e.Unreadable)
 	}
 	defer func() {
-		err = cmp.Or(err, p.in.Close(), p.values.close())
 		p.meter()
+		if err == nil {
+			p.in.FollowRest()
+		}
+		err = cmp.Or(err, p.in.Close(), p.values.close())
 		p.counts.addTo(p.e)
 		p.e.bytesRead = p.read
 		p.e.changed, p.e.logChanged = p.in.Touched(), p.in.LogTouched()
@@ -149,8 +159,8 @@ func (p *pass) limitMemory(ended bool) error {
 	if w.spill.Dir == "" {
 		return nil
 	}
-	used := p.e.writeRecords.Used() + p.e.defaultRecords.Used()
-	full := used > w.spill.Limit/int64(2*w.Threads())
+	used := p.writes.Used() + p.defaults.Used()
+	full := used > w.spill.Limit/int64(2*w.passes())
 	if ended {
 		full = w.finishedBytes.Add(used) > w.spill.Limit/2
 	}
@@ -160,10 +170,10 @@ func (p *pass) limitMemory(ended bool) error {
 	if ended {
 		w.finishedBytes.Add(-used)
 	}
-	if err := p.e.writeRecords.Flush(); err != nil {
+	if err := p.writes.Flush(); err != nil {
 		return err
 	}
-	return p.e.defaultRecords.Flush()
+	return p.defaults.Flush()
 }
 
 func (p *pass) begin(prefix []byte) {
@@ -425,7 +435,7 @@ func (p *pass) countRemoved(u, value []byte) error {
 	if d.NeedsDefault() {
 		p.e.DefaultRows++
 		p.atDefault = mvcc.AppendTS(append(p.atDefault[:0], p.row...), d.StartTS)
-		p.e.defaultRecords.Add(ikey.Key{User: p.atDefault, Kind: ikey.KindDelete}, nil)
+		p.defaults.Add(ikey.Key{User: p.atDefault, Kind: ikey.KindDelete}, nil)
 	}
 	return nil
 }
@@ -448,6 +458,6 @@ func (p *pass) gcFence(w mvcc.Peeked, seen bool) {
 	if !seen {
 		return
 	}
-	p.e.writeRecords.Add(ikey.Key{User: p.in.User(), Kind: ikey.KindPut},
+	p.writes.Add(ikey.Key{User: p.in.User(), Kind: ikey.KindPut},
 		w.WithoutGCFence(p.in.Value()))
 }

@@ -278,7 +278,7 @@ func (o *oddStore) table(t *testing.T, s *scan.Store, cf string, number uint64, 
 // plainly is the logical pass without any of its shortcuts: every row is taken record by record, in
 // one go.
 func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
-	p := &pass{w: w, e: NewEffect(), ctx: ctx}
+	p := w.newPass(ctx, 0)
 	var err error
 	if p.in, err = w.store.DB.CF(scan.CFWrite).NewPass([]byte{'z'}, []byte{'z' + 1}); err != nil {
 		return nil, err
@@ -296,31 +296,19 @@ func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
 }
 
 // told is everything that an effect says and writes.
-func told(t *testing.T, fs base.FS, e *Effect) map[string]any {
+func told(t *testing.T, e *Effect) map[string]any {
 	t.Helper()
-	records := func(s *rocks.Spool) (out []string) {
-		walk := func(it ikey.Iter) {
-			for ok := it.First(); ok; ok = it.Next() {
-				out = append(out, fmt.Sprintf("%X %v %X", it.Key().User, it.Key().Kind, it.Value()))
-			}
-			if err := errors.Join(it.Err(), it.Close()); err != nil {
-				t.Error(err)
-			}
+	records := func(s rocks.Spools) (out []string) {
+		if err := s.Each(1, func(k ikey.Key, value []byte) error {
+			out = append(out, fmt.Sprintf("%X %v %X", k.User, k.Kind, value))
+			return nil
+		}); err != nil {
+			t.Error(err)
 		}
-		for _, f := range s.Files {
-			it, err := rocks.SpoolIter(fs, f.Path, 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-			walk(it)
-			if !slices.IsSorted(out) {
-				t.Errorf("%s does not go on where the file before it ends", f.Path)
-			}
+		if !slices.IsSorted(out) {
+			t.Errorf("the new records are not in order: %s", out)
 		}
-		s.Sort()
-		walk(s.Iter())
-		slices.Sort(out)
-		return slices.Compact(out) // a row that two records name is deleted once or twice
+		return out
 	}
 	tables := map[string]TableLoss{}
 	for n, l := range e.Tables {
@@ -459,13 +447,13 @@ func TestLogicalPassShortcuts(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", what, err)
 			}
-			if d := gocmp.Diff(withoutCounts(told(t, fs, want)),
-				withoutCounts(told(t, fs, less))); d != "" {
+			if d := gocmp.Diff(withoutCounts(told(t, want)),
+				withoutCounts(told(t, less))); d != "" {
 				t.Fatalf("%s (-all tables +without %v):\n%s", what, aside.settled, d)
 			}
 			count["settled"] += len(aside.settled)
-			is := told(t, fs, got)
-			if d := gocmp.Diff(told(t, fs, want), is); d != "" {
+			is := told(t, got)
+			if d := gocmp.Diff(told(t, want), is); d != "" {
 				t.Fatalf("%s (-record by record +with shortcuts):\n%s", what, d)
 			}
 			for name, n := range o.expected() {
@@ -475,7 +463,10 @@ func TestLogicalPassShortcuts(t *testing.T) {
 			}
 			count["versions"] += int(got.VersionsRemoved)
 			count["fences"] += int(got.GCFencesCleared)
-			count["spilled"] += len(got.defaultRecords.Files)
+			for _, s := range got.defaultRecords {
+				_, all := rocks.Spools{s}.Size()
+				count["spilled"] += int(all - s.Used())
+			}
 			sameFates(t, what, fast, count)
 		}
 		s.Close()

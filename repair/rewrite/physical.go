@@ -4,8 +4,9 @@ import (
 	"context"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -85,41 +86,27 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 	if err != nil {
 		return nil, err
 	}
-	p := &physical{w: w, sink: sink, ctx: ctx, d: newDraft(), numbers: numbers}
-	p.number.Store(next)
+	p := &physical{w: w, sink: sink, ctx: ctx, d: newDraft(), numbers: numbers,
+		filters: semaphore.NewWeighted(int64(w.filterKeys()))}
+	p.number, p.seq = next, db.LastSeq+1
+	// The jobs have their numbers before any of them runs. New tables are first, as they are large.
 	for _, name := range db.Names() {
-		if err := p.tables(name); err != nil {
+		if err := p.fold(db.CF(name), e, raft); err != nil {
 			return nil, err
 		}
 	}
-	extra := e.Locks.runs()
-	extra[scan.CFRaft] = raft
-	seq := db.LastSeq + 1
 	for _, name := range db.Names() {
-		spool := &rocks.Spool{}
-		switch name {
-		case scan.CFWrite:
-			spool = e.writeRecords
-		case scan.CFDefault:
-			spool = e.defaultRecords
-		}
-		run := &spool.Run
-		if x := extra[name]; x != nil {
-			run.Append(x)
-		}
-		seq = run.Number(seq)
-		run.Sort()
-		if err := p.fold(name, run); err != nil {
-			return nil, err
-		}
-		if seq, err = p.foldFiles(name, spool.Files, seq); err != nil {
-			return nil, err
-		}
-		if seq, err = p.foldFiles(name, e.Locks.files(name), seq); err != nil {
-			return nil, err
-		}
+		p.tables(db.CF(name))
 	}
-	if seq > ikey.MaxSeq {
+	g, ctx := base.NewGroup(ctx)
+	g.SetLimit(w.writers())
+	for _, job := range p.jobs {
+		g.Go(func() error { return job(ctx) })
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	if p.seq > ikey.MaxSeq {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "number new records", Path: db.Dir,
 			Reason: "the sequence numbers are used up"}
 	}
@@ -127,9 +114,9 @@ func (w *Rewriter) physicalPass(ctx context.Context, sink Sink, e *Effect,
 		p.d.Verifying += w.ahead.p.d.Verifying
 	}
 	p.d.BytesRead = max(p.d.BytesRead, e.bytesRead) // count a table once that both passes read
-	p.d.Change.LastSeq = seq - 1
+	p.d.Change.LastSeq = p.seq - 1
 	p.d.Change.FoldLogs = true
-	p.d.Change.NextNumber = p.number.Load()
+	p.d.Change.NextNumber = p.number
 	p.d.Change.Sort()
 	return p.d, nil
 }
@@ -139,7 +126,10 @@ type physical struct {
 	sink    Sink
 	ctx     context.Context
 	numbers map[uint64]uint64 // see Rewriter.numbers
-	number  atomic.Uint64     // next free file number
+	number  uint64            // next free file number
+	seq     uint64            // next free sequence number
+	jobs    []func(context.Context) error
+	filters *semaphore.Weighted // keys whose filter is being built
 
 	mu sync.Mutex
 	d  *Draft
@@ -167,27 +157,21 @@ func (w *Rewriter) numbers() (numbers map[uint64]uint64, next uint64, err error)
 	return numbers, next, nil
 }
 
-// tables rewrites the tables of one column family that the rule changes.
-func (p *physical) tables(name string) error {
-	cf := p.w.store.DB.CF(name)
-	g, ctx := base.NewGroup(p.ctx)
-	g.SetLimit(p.w.writers())
+// tables adds a job for each table of a column family that the rule may change.
+func (p *physical) tables(cf *rocks.CF) {
 	for _, f := range cf.Files() {
 		number, ok := p.numbers[f.Number]
 		if !ok {
-			p.mu.Lock()
 			p.d.Kept++
-			p.mu.Unlock()
 			continue
 		}
-		g.Go(func() error {
+		p.jobs = append(p.jobs, func(ctx context.Context) error {
 			if done, err := p.take(f); done || err != nil {
 				return err
 			}
-			return p.rewrite(ctx, cf, f, number, p.w.rule(name))
+			return p.rewrite(ctx, cf, f, number, p.w.rule(cf.Meta.Name))
 		})
 	}
-	return g.Wait()
 }
 
 type ruleFunc func(ikey.Key, []byte) (fate, []byte, error)
@@ -199,7 +183,7 @@ func (p *physical) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 		return err
 	}
 	defer done()
-	changed, err := p.mustChange(ctx, cf, f, r, rule)
+	changed, err := p.mustChange(ctx, cf, f, rule)
 	if err != nil {
 		return err
 	}
@@ -336,7 +320,7 @@ func (p *physical) readBack(cf string, f rocks.LevelFile) error {
 
 // mustChange tells whether a candidate has to be rewritten. The logical pass has found this out for
 // the write column family.
-func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFile, r *sst.Reader,
+func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFile,
 	rule ruleFunc) (bool, error) {
 	if p.w.o.Damaged[f.Number] {
 		return true, nil
@@ -344,6 +328,11 @@ func (p *physical) mustChange(ctx context.Context, cf *rocks.CF, f rocks.LevelFi
 	if cf.Meta.Name == scan.CFWrite && p.w.changed != nil {
 		return p.w.changed[f.Number] > 0, nil
 	}
+	r, done, err := cf.Table(f.FileMeta)
+	if err != nil {
+		return false, err
+	}
+	defer done()
 	return p.changes(ctx, r, rule)
 }
 

@@ -2,6 +2,7 @@ package rewrite
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -48,9 +49,9 @@ func TestProgressEndsAtWhatIsNeeded(t *testing.T) {
 		for _, cf := range s.DB.Names() {
 			logs += s.DB.CF(cf).Log().Bytes()
 		}
+		_, added := slices.Concat(e.writeRecords, e.defaultRecords).Size()
 		need, done := w.o.Meter.Total.Load(), w.o.Meter.Done.Load()
-		if need != done || need < tables || need > tables+logs+e.writeRecords.Used()+
-			e.defaultRecords.Used() {
+		if need != done || need < tables || need > tables+logs+added {
 			t.Errorf("%s: %d of %d bytes; %d of tables, %d of logs", name, done, need, tables, logs)
 		}
 		if d.Rewritten+d.Dropped == 0 && tables > 0 {

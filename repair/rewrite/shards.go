@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sort"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -11,18 +12,33 @@ import (
 
 type shard struct{ lower, upper []byte }
 
-// shards splits the data range into parts with about the same number of bytes. If there are enough
-// tables, each table of the lowest level is in one part, because ahead needs whole tables.
+const (
+	shardBytes           = 16 << 20
+	minShards, maxShards = 8, 1024
+)
+
+// shards splits the data range into parts with about the same number of bytes to read. They do not
+// depend on the threads, because the tables with new records end where shards do. If there are
+// enough tables, shards end with those of the lowest level: ahead then reads these only once.
 func (w *Rewriter) shards() []shard {
 	var lowest []*manifest.FileMeta
-	for _, files := range w.store.DB.CF(scan.CFWrite).Meta.Levels[1:] {
+	cf := w.store.DB.CF(scan.CFWrite)
+	for _, files := range cf.Meta.Levels[1:] {
 		if len(files) > 0 {
 			lowest = files
 		}
 	}
+	var size uint64
+	read := func(f rocks.LevelFile) bool { return !w.isSettled(f) }
+	for _, f := range cf.Files() {
+		if read(f) {
+			size += f.Size
+		}
+	}
+	n := min(max(int(size/shardBytes), minShards), maxShards)
 	out := []shard{{lower: []byte{'z'}}}
-	for _, at := range w.store.Cuts(4*w.Threads(), scan.RawNone, nil, scan.CFWrite) {
-		if len(lowest) >= 2*w.Threads() {
+	for _, at := range w.store.Cuts(n, scan.RawNone, read, scan.CFWrite) {
+		if len(w.settled) == 0 && 2*len(lowest) >= n {
 			at = tableBorder(lowest, at)
 		}
 		last := &out[len(out)-1]

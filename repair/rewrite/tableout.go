@@ -31,7 +31,11 @@ func (p *physical) newTable(o sst.WriterOptions) *tableOut {
 		final: fs.PathJoin(p.w.store.DB.Dir, manifest.TableName(o.FileNumber))}
 }
 
+// open creates the file, unless that is done.
 func (t *tableOut) open() (err error) {
+	if t.Writer != nil {
+		return nil
+	}
 	if t.file, err = t.p.sink.Create(t.final); err == nil {
 		t.file = base.WriteDirect(t.file)
 		t.Writer = sst.NewWriter(t.file, t.o)
@@ -77,10 +81,8 @@ func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
 	if f.dropped == in.Len() {
 		return nil
 	}
-	if t.Writer == nil {
-		if err := t.open(); err != nil {
-			return err
-		}
+	if err := t.open(); err != nil {
+		return err
 	}
 	t.Allow(room)
 	if f.dropped+len(f.changed) == 0 && !t.p.w.o.NoBlockCopy {
@@ -107,47 +109,14 @@ func (t *tableOut) batch(in *sst.Batches, rule batchRule) error {
 	return nil
 }
 
-// merge adds all records of an iterator.
-func (t *tableOut) merge(ctx context.Context, it ikey.Iter) error {
-	n := 0
-	for ok := it.First(); ok; ok = it.Next() {
-		if t.Writer == nil {
-			if err := t.open(); err != nil {
-				return err
-			}
-		}
-		if err := t.Add(it.Key(), it.Value()); err != nil {
-			return err
-		}
-		if n++; n&4095 == 0 && ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-	}
-	return it.Err()
-}
-
-// table writes a new table with the records that fill adds. It returns nil if the table would be
-// empty.
-func (p *physical) table(o sst.WriterOptions, fill func(*tableOut) error,
-	dels []ikey.RangeDel) (*sst.Meta, error) {
-	t := p.newTable(o)
-	defer t.abandon()
-	if err := fill(t); err != nil {
-		return nil, err
-	}
-	return t.finish(dels, "")
-}
-
 // finish completes a table and hands it to the sink. It returns nil if the table would be empty.
 func (t *tableOut) finish(dels []ikey.RangeDel, like string) (*sst.Meta, error) {
 	p := t.p
 	if t.Writer == nil && len(dels) == 0 {
 		return nil, nil
 	}
-	if t.Writer == nil {
-		if err := t.open(); err != nil {
-			return nil, err
-		}
+	if err := t.open(); err != nil {
+		return nil, err
 	}
 	for _, d := range dels {
 		if err := t.AddRangeDel(d); err != nil {

@@ -35,7 +35,8 @@ func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 		}
 		last.parts = append(last.parts, s)
 	}
-	wanted := func(smallest, largest []byte) bool {
+	wanted := func(f rocks.LevelFile) bool {
+		smallest, largest := f.Smallest.User, f.Largest.User
 		after := sort.Search(len(spans),
 			func(i int) bool { return bytes.Compare(spans[i].lower, largest) > 0 })
 		return after > 0 && bytes.Compare(spans[after-1].upper, smallest) > 0

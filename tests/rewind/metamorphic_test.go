@@ -175,3 +175,24 @@ func tableProps(t *testing.T, s *scan.Store) (deep, top map[string]string) {
 	}
 	return deep, top
 }
+
+// All files of a store are the same after a rewind with 1, 2 and 32 threads.
+func TestThreadsWriteTheSameStore(t *testing.T) {
+	for _, name := range []string{"single-default", "single-levels"} {
+		for _, memory := range []int64{1 << 30, 256 << 10} {
+			var want map[string]string
+			for _, threads := range []int{1, 2, 32} {
+				stamps, fs := named(t, name), fixtures.Disk(fixtures.Mem(t, name))
+				o := to(stamps[len(stamps)/3])
+				o.Threads, o.Memory = threads, memory
+				reset(t, fs, dataDir, o)
+				got := fixtures.Tree(t, fs, dataDir, "tikv-repair")
+				if want == nil {
+					want = got
+				}
+				fixtures.SameTree(t, fmt.Sprintf("%s, %d threads, %d KiB", name, threads,
+					memory>>10), got, want)
+			}
+		}
+	}
+}
