@@ -26,8 +26,8 @@ func (s *passSource) nextBatch() bool {
 	return ok
 }
 
-// FollowRest gives Follow the rest of the tables that reach beyond the upper bound. The pass must be
-// at its end. If a table cannot be read, it has no end for Follow.
+// FollowRest gives Follow the rest of the tables that reach beyond the upper bound. The pass must
+// be at its end. If a table cannot be read, it has no end for Follow.
 func (p *Pass) FollowRest() {
 	for _, s := range p.sources {
 		if s.follow == nil || s.b == nil {

@@ -96,8 +96,8 @@ func (p *physical) foldChunk(ctx context.Context, cf *rocks.CF, c *rocks.LogChun
 		defer v.Close()
 		rule = newestOnly(v, rule)
 	}
-	// Apply the rule before choosing the newest copy of each record: a dropped copy must not hide an
-	// older one.
+	// Apply the rule before choosing the newest copy of each record: a dropped copy must not hide
+	// an older one.
 	it := rocks.Newest(rocks.Merge(added.Iter(), &ruled{Iter: c.Iter(), rule: rule}))
 	defer it.Close()
 	return p.level0(ctx, p.w.foldOptions(cf, number), c.RangeDels(), func(add addFunc) error {

@@ -132,8 +132,9 @@ func (w *Rewriter) choose(cfName string, set map[uint64]bool) (*sst.Properties, 
 	return r.Props(), done()
 }
 
-// memoryPerThread is the memory that one goroutine of a pass may need for its buffers.
-const memoryPerThread = 32 << 20
+// memoryPerThread is the memory that one goroutine of a pass may need for its buffers, and for
+// those of two writers.
+const memoryPerThread = 16 << 20
 
 // Threads returns the number of goroutines of a pass.
 func (w *Rewriter) Threads() int {
@@ -154,10 +155,11 @@ func (w *Rewriter) writers() int { return 2 * w.Threads() }
 // passes returns how many shards are read at the same time. If they also write tables, there are as
 // many as writers, unless that takes too much memory.
 func (w *Rewriter) passes() int {
-	if w.ahead == nil {
-		return w.Threads()
+	n := w.Threads()
+	if w.ahead != nil {
+		n = max(n, min(w.writers(), int(w.o.Memory/memoryPerThread)))
 	}
-	return max(w.Threads(), min(w.writers(), int(w.o.Memory/memoryPerThread)))
+	return w.store.Threads(n, scan.CFWrite, scan.CFDefault)
 }
 
 // Phase begins a phase of the progress display. The passes of w report their bytes to it until end

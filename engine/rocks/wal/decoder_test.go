@@ -84,7 +84,8 @@ func TestReadAheadCosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	if n, size := after.TotalAlloc-before.TotalAlloc, 4*len(files[FileName(1)]); n > uint64(size/3) {
+	n, size := after.TotalAlloc-before.TotalAlloc, 4*len(files[FileName(1)])
+	if n > uint64(size/3) {
 		t.Errorf("%d bytes allocated for WALs of %d", n, size)
 	}
 }
