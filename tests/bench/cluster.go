@@ -43,12 +43,17 @@ var incidents = []incident{
 const clusterHead = "| case | read | written, MB | processor, s | memory, MiB | replicas deleted " +
 	"| seconds | cold cache |\n|---|---|---|---|---|---|---|---|\n"
 
-// cluster repairs a cluster of three stores after each incident, with a cold and a warm cache.
-func (b *runner) cluster(s shape, scale float64) error {
+func sizeOf(s shape, scale float64) clusterSize {
 	size := clusterSize{regions: clusterRegions, rows: max(10, int(regionRows*scale))}
 	if s.name == largeCluster.name {
 		size.regions *= grownBy
 	}
+	return size
+}
+
+// cluster repairs a cluster of three stores after each incident, with a cold and a warm cache.
+func (b *runner) cluster(s shape, scale float64) error {
+	size := sizeOf(s, scale)
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%g", s.name, scale))
 	t, err := b.generateCluster(dir, size)
 	if err != nil || b.only == "generate" {

@@ -81,3 +81,17 @@ func newer(path string, sources ...string) bool {
 		return err != nil || st.ModTime().After(made.ModTime())
 	})
 }
+
+// warm reads all files below dir into the page cache.
+func warm(dir string) error {
+	return eachFile(dir, func(path string, _ int64) error {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{f}, warming)
+		return errors.Join(err, f.Close())
+	})
+}
+
+var warming = make([]byte, 256<<10)

@@ -15,7 +15,7 @@
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
-//	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 1); the fastest counts
+//	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
 //	BENCH_DIR    where the stores are (default .cache/bench); generated once
 //	BENCH_BINARY the program to measure (default bin/tikv-repair)
 //	BENCH_ONLY   "check": no rewinds; "rewind": no checks; "generate": neither, and no cluster
@@ -23,10 +23,13 @@
 //	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large)
 //
 // Of many-files only inspect is measured, of three-stores only our side, of tables only
-// dump --format sql: against mariadb-dump of the same rows.
+// dump --format sql: against mariadb-dump of the same rows. rounds-x10 shows how reset and recover
+// use the cores.
 package main
 
 import (
+	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -81,7 +84,7 @@ func main() {
 	case f.grow > 0:
 		err = many.Grow(base.NewOS(), f.ours, mvcc.TS(t), f.grow, lostRegions)
 	case f.trace != "":
-		_, err = traced(f.ours, mvcc.TS(t), f.trace, 25)
+		err = traced(f.ours, mvcc.TS(t), f.trace)
 	case f.ours != "":
 		err = profile(f.ours, mvcc.TS(t), f.profile)
 	default:
@@ -105,7 +108,7 @@ func bench() error {
 	if err != nil || scale <= 0 {
 		return fmt.Errorf("BENCH_SCALE is %q", os.Getenv("BENCH_SCALE"))
 	}
-	runs, err := strconv.Atoi(env("BENCH_RUNS", "1"))
+	runs, err := strconv.Atoi(env("BENCH_RUNS", "3"))
 	if err != nil || runs < 1 {
 		return fmt.Errorf("BENCH_RUNS is %q", os.Getenv("BENCH_RUNS"))
 	}
@@ -117,11 +120,11 @@ func bench() error {
 	if err := b.build(); err != nil {
 		return err
 	}
-	fmt.Printf("%d cores, scale %g; fastest of %d; seconds of wall clock (of processor), the "+
+	fmt.Printf("%d cores, scale %g; median of %d; seconds of wall clock (of processor), the "+
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
 	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name}
-	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, grown,
+	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, tenfold, grown,
 		largeCluster, linked, large) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
@@ -133,6 +136,8 @@ func bench() error {
 			run = b.manyFiles
 		case large.name:
 			run = b.large
+		case tenfold.name:
+			run = b.parallel
 		case tables.name:
 			run = b.dump
 		case threeStores.name:
@@ -210,22 +215,26 @@ type usage struct {
 	out           string
 }
 
-// best runs a side on fresh copies of a store, and leaves what the last one made of it.
-func (b *runner) best(dir, work, name string, args ...string) (usage, error) {
-	var best usage
-	for i := range b.runs {
-		if err := clone(dir, work); err != nil {
-			return best, err
-		}
-		u, err := run(name, args...)
+// median runs a side on fresh copies of a store, and leaves what the last one made of it.
+func (b *runner) median(dir, work, name string, args ...string) (usage, error) {
+	var all []usage
+	for range b.runs {
+		u, err := once(dir, work, name, args...)
 		if err != nil {
-			return best, err
+			return u, err
 		}
-		if i == 0 || u.wall < best.wall {
-			best = u
-		}
+		all = append(all, u)
 	}
-	return best, nil
+	slices.SortFunc(all, func(a, b usage) int { return cmp.Compare(a.wall, b.wall) })
+	return all[len(all)/2], nil
+}
+
+// once runs a program on a fresh copy of a store, whose files are all in the page cache.
+func once(dir, work, name string, args ...string) (usage, error) {
+	if err := errors.Join(clone(dir, work), warm(work)); err != nil {
+		return usage{}, err
+	}
+	return run(name, args...)
 }
 
 func run(name string, args ...string) (usage, error) {

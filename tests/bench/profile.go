@@ -29,19 +29,19 @@ func profile(dir string, t mvcc.TS, to string) error {
 	})
 }
 
-// traced repairs a store within this process, with the threads of a large host. It prints what keeps
-// the cores of that host idle.
-func traced(dir string, t mvcc.TS, to string, places int) (*shares, error) {
+// traced repairs a store within this process, with the threads of a large host. It prints what
+// keeps the cores of that host idle.
+func traced(dir string, t mvcc.TS, to string) error {
 	err := recorded(to, trace.Start, trace.Stop,
 		func() error { return repairHere(dir, t, manyCores) })
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s, err := readTrace(to, runtime.GOMAXPROCS(0))
 	if err == nil {
-		s.print(places)
+		s.print()
 	}
-	return s, err
+	return err
 }
 
 func recorded(to string, start func(io.Writer) error, stop func(), do func() error) error {
@@ -61,8 +61,8 @@ func recorded(to string, start func(io.Writer) error, stop func(), do func() err
 func repairHere(dir string, t mvcc.TS, threads int) error {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(defaultMemory))
 	began := time.Now()
-	o := repair.ClusterOptions{Command: "reset", Threads: threads, Memory: defaultMemory, Now: began,
-		Plan: plan.Options{PlanID: "bench", ToTS: t, SafePoint: 1},
+	o := repair.ClusterOptions{Command: "reset", Threads: threads, Memory: defaultMemory,
+		Now: began, Plan: plan.Options{PlanID: "bench", ToTS: t, SafePoint: 1},
 		Say: func(format string, args ...any) {
 			fmt.Printf("  %7.3f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
 		}}

@@ -80,22 +80,30 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	}
 	var alone, compacted []float64 // seconds of the peers
 	for _, mode := range []string{"ctl", "br"} {
-		u, err := b.best(dir, work, b.peer, append([]string{mode, work, t}, s.options()...)...)
-		if err != nil {
-			return err
+		// Only the last run compacts, which takes longer than all the rest.
+		var u usage
+		var took []float64
+		for left := b.runs - 1; left >= 0; left-- {
+			var err error
+			if u, err = once(dir, work, b.peer, append([]string{mode, work, t,
+				fmt.Sprint("compact=", 1-min(left, 1))}, s.options()...)...); err != nil {
+				return err
+			}
+			var opening, deleting float64
+			_, times, _ := strings.Cut(u.out, " opening ")
+			if _, err := fmt.Sscanf(times, "%g deleting %g", &opening, &deleting); err != nil {
+				return fmt.Errorf("no times in %q: %w", u.out, err)
+			}
+			took = append(took, opening+deleting)
 		}
-		var opening, deleting float64
-		_, times, _ := strings.Cut(u.out, " opening ")
-		if _, err := fmt.Sscanf(times, "%g deleting %g", &opening, &deleting); err != nil {
-			return fmt.Errorf("no times in %q: %w", u.out, err)
-		}
-		alone, compacted = append(alone, opening+deleting), append(compacted, u.wall)
+		slices.Sort(took)
+		alone, compacted = append(alone, took[len(took)/2]), append(compacted, u.wall)
 		line(mode, u, strings.TrimSpace(u.out))
 		if err := sum(); err != nil {
 			return err
 		}
 	}
-	ours, err := b.best(dir, work, b.ours, "reset", "--to-ts", t, "--safe-point", "1", "--yes",
+	ours, err := b.median(dir, work, b.ours, "reset", "--to-ts", t, "--safe-point", "1", "--yes",
 		"--json", "--progress=none", work)
 	if err != nil {
 		return err
@@ -110,7 +118,7 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 		return err
 	}
 	floorArgs := []string{"-floor", work, "-ts", t, "-write", fmt.Sprint(r.Written), "-read"}
-	bare, err := b.best(dir, work, b.self, append(floorArgs, fmt.Sprint(r.Read))...)
+	bare, err := b.median(dir, work, b.self, append(floorArgs, fmt.Sprint(r.Read))...)
 	if err != nil {
 		return err
 	}
@@ -119,7 +127,7 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	if r.State == commit.StateUnchanged { // its result counts no bytes
 		searched = size
 	}
-	checked, err := b.best(dir, work, b.self, append(floorArgs, fmt.Sprint(searched), "-checks")...)
+	checked, err := b.median(dir, work, b.self, append(floorArgs, fmt.Sprint(searched), "-checks")...)
 	if err != nil {
 		return err
 	}
@@ -131,11 +139,12 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	fmt.Printf("  data equal (%s)\n", sums[2])
 	c := ours.wall
 	b.table("rewind", rewindHead).add(
-		"| %s | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %d |", s.runs[above],
-		c, alone[0]/c, alone[1]/c, compacted[0]/c, compacted[1]/c, c/bare.wall,
+		"| %s | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %d |", s.runs[above],
+		c, ours.cpu/c, alone[0]/c, alone[1]/c, compacted[0]/c, compacted[1]/c, c/bare.wall,
 		c/checked.wall, ours.rss>>20)
 	return nil
 }
 
-const rewindHead = "| versions newer than T | c, s | a/c | b/c | a/c, compacted " +
-	"| b/c, compacted | c/d | c/e | memory, MiB |\n|---|---|---|---|---|---|---|---|---|\n"
+const rewindHead = "| versions newer than T | c, s | cores | a/c | b/c " +
+	"| a/c, compacted | b/c, compacted | c/d | c/e | memory, MiB |\n" +
+	"|---|---|---|---|---|---|---|---|---|---|\n"

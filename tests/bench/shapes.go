@@ -71,6 +71,10 @@ var grown = like("recent-x10", "the same change in ten times the rows", func(s *
 	s.keys, s.runs = grownBy*million, map[int]string{recentRounds: "the last 250,000 of 50 million"}
 })
 
+// tenfold is the store rounds with ten times the rows.
+var tenfold = like("rounds-x10", "3 of 6 versions in ten times the rows; a store of cluster-x10",
+	func(s *shape) { s.keys = grownBy * million })
+
 // linked is a small store to which very many tables are linked.
 var linked = like("many-files",
 	"100,000 tables of the write column family, all but a few by linking", withRecent)

@@ -37,7 +37,7 @@ func (b *runner) stores(s shape, scale float64) error {
 		"--progress=none"}
 	var took []float64
 	for _, of := range [][]string{dirs[:1], dirs[1:]} {
-		u, err := b.best(dir, work, b.ours, slices.Concat(args, of)...)
+		u, err := b.median(dir, work, b.ours, slices.Concat(args, of)...)
 		if err != nil {
 			return err
 		}

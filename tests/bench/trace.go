@@ -154,14 +154,18 @@ func placeOf(stack []string) string {
 	return strings.Join(names[:min(len(names), 3)], " < ")
 }
 
-// print prints the n places that keep most cores idle.
-func (s *shares) print(n int) {
-	fmt.Printf("  %.2f s of work, %.3f s serial, %.3f s of waits for the disk; on %d cores %.3f s\n",
-		s.work, s.serial, s.idle, manyCores, s.many)
+const (
+	sharesTitle  = "The trace has "
+	sharesFormat = "%f s of work, %f s serial, %f s of waits for the disk; %f s on many cores\n"
+)
+
+// print prints the shares, and the places that keep most cores idle.
+func (s *shares) print() {
+	fmt.Printf(sharesTitle+sharesFormat, s.work, s.serial, s.idle, s.many)
 	places := slices.SortedFunc(maps.Keys(s.where), func(a, b string) int {
 		return cmp.Compare(s.where[b], s.where[a])
 	})
-	for _, p := range places[:min(n, len(places))] {
+	for _, p := range places[:min(20, len(places))] {
 		fmt.Printf("  %7.3f s  %s\n", s.where[p], p)
 	}
 }

@@ -6,6 +6,7 @@
 //        write tables that say that they hold something above T
 //
 // ctl and br end with a full compaction of the write column family, so that nothing above T is left in any file, all synced.
+// compact=0 leaves it out.
 #include "tikvlike.h"
 
 #include <chrono>
@@ -131,7 +132,7 @@ int main(int c, char** v) {
   double deleting = since(t0);
   it.reset();
   il.reset();
-  if (del) {
+  if (del && a.num("compact", 1)) {
     CompactRangeOptions co;
     co.bottommost_level_compaction = BottommostLevelCompaction::kForce;
     co.max_subcompactions = 2;
