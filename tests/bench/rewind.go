@@ -127,7 +127,8 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	if r.State == commit.StateUnchanged { // its result counts no bytes
 		searched = size
 	}
-	checked, err := b.median(dir, work, b.self, append(floorArgs, fmt.Sprint(searched), "-checks")...)
+	checked, err := b.median(dir, work, b.self,
+		append(floorArgs, fmt.Sprint(searched), "-checks")...)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -43,8 +44,8 @@ var (
 )
 
 // readTrace measures a trace that was made on a number of cores.
-func readTrace(path string, cores int) (*shares, error) {
-	cmd := exec.Command("go", "tool", "trace", "-d=parsed", path)
+func readTrace(file string, cores int) (*shares, error) {
+	cmd := exec.Command("go", "tool", "trace", "-d=parsed", file)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -135,23 +136,27 @@ func (s *shares) pass(seconds float64, ready map[*goroutine]bool, cores int) {
 	}
 }
 
-// placeOf names the innermost functions of a stack that belong to a step of a repair.
+var (
+	ownFunc = regexp.MustCompile(`^github.com/tikv-repair/tikv-repair/(.*)`)
+	// lowFunc matches what many steps of a repair call.
+	lowFunc = regexp.MustCompile(`^(engine/|mvcc|raftstate)`)
+)
+
+// placeOf names the innermost functions of a stack that belong to a step of a repair. If there is
+// none, it names the innermost function of the program.
 func placeOf(stack []string) string {
-	const module = "github.com/tikv-repair/tikv-repair/"
-	var names []string
+	var steps, low []string
 	for _, f := range stack {
-		if name, ours := strings.CutPrefix(f, module); ours && !strings.HasPrefix(name, "engine/") &&
-			!strings.HasPrefix(name, "mvcc") && !strings.HasPrefix(name, "raftstate") {
-			names = append(names, name[strings.LastIndexByte(name, '/')+1:])
+		if m := ownFunc.FindStringSubmatch(f); m != nil && lowFunc.MatchString(m[1]) {
+			low = append(low, m[1])
+		} else if m != nil {
+			steps = append(steps, path.Base(m[1]))
 		}
 	}
-	for i := len(stack) - 1; i >= 0 && names == nil; i-- {
-		if name, ours := strings.CutPrefix(stack[i], module); ours &&
-			!strings.HasPrefix(name, "engine/base") {
-			names = []string{name}
-		}
+	if steps == nil && low != nil {
+		return low[0]
 	}
-	return strings.Join(names[:min(len(names), 3)], " < ")
+	return strings.Join(steps[:min(len(steps), 3)], " < ")
 }
 
 const (
