@@ -1,6 +1,7 @@
 package report
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -241,15 +242,22 @@ func (c *collector) txnLines() error {
 		return unlessUnreadable(err)
 	}
 	defer ev.Close()
-	for _, t := range c.logged.Txns() {
+	txns, lacks := c.logged.Txns(), map[*consistent.LoggedTxn]bool{}
+	// In the order of the keys, the lookups read each block once.
+	for _, t := range slices.SortedFunc(slices.Values(txns), func(a, b *consistent.LoggedTxn) int {
+		return bytes.Compare(a.Applied, b.Applied)
+	}) {
 		if t.Applied != nil {
 			_, _, found, err := ev.WriteByStart(t.Applied, t.StartTS)
-			if err != nil {
-				return unlessUnreadable(err)
+			if unlessUnreadable(err) != nil {
+				return err
 			}
-			if !found {
-				continue
-			}
+			lacks[t] = !found
+		}
+	}
+	for _, t := range txns {
+		if lacks[t] {
+			continue
 		}
 		t.StoreID = c.head.StoreID
 		c.end.Evidence++
