@@ -250,6 +250,9 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
+	if args.Checksums {
+		o.Open = a.running(o.Open)
+	}
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
 		a.sums[a.Dir] = o.Open.Sums

@@ -62,7 +62,9 @@ func (c *checked) next(lookIn []string) nextStep {
 // repair returns the repair that cures errors of the stores, if there is one.
 func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	var files, values []string // directories
+	running := false
 	for _, s := range c.Stores {
+		running = running || s.Running
 		switch needOf(s.CheckResult) {
 		case needsFiles:
 			files = append(files, s.Dir)
@@ -106,6 +108,10 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	}
 	several := len(c.Stores) > 1
 	switch {
+	case running && len(files) > 0:
+		return nextStep{advice.Say("take one store at a time: stop its TiKV, repair it, and "+
+			"start it again: %s%s",
+			withFlags(advice.Say("`mend %D`", files[0]), folders), restore), ofFiles}
 	case several && (len(files) > 0 || slices.ContainsFunc(errors, ofCluster)):
 		// The replicas of a region may complete each other.
 		pd := repeated("--pd", advice.Dir, c.pds)

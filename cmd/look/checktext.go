@@ -289,7 +289,9 @@ func (c *checked) read(d *console.Doc) {
 	add(n.Values, "value", "values")
 	add(n.Locks, "lock", "locks")
 	add(n.LogEntries, "log entry", "log entries")
-	if c.options.Checksums && len(c.Stores) > 0 {
+	if slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running }) {
+		parts = append(parts, "the write-ahead logs")
+	} else if c.options.Checksums && len(c.Stores) > 0 {
 		parts = append(parts, "the write-ahead logs and the raft logs")
 	}
 	if len(c.PD) > 0 {

@@ -159,7 +159,9 @@ func (t *tiupRun) nodesOf(cmd *cobra.Command) (nodes, members tiup.Nodes) {
 	name := cmd.Name()
 	if nodes = t.chosen; t.whole {
 		nodes = t.left(tiup.TiKV)
-		if name == "resume" || slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") {
+		// --space and --checksums are about the stores, and PD may run.
+		if name == "resume" || slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") &&
+			!isSet(cmd, "checksums") {
 			nodes = t.left(tiup.TiKV, tiup.PD)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package check finds damage in a stopped store, and in several stores together.
+// Package check finds damage in a store, and in several stores together.
 package check
 
 import (
@@ -68,6 +68,8 @@ type CheckResult struct {
 	Quick     bool      `json:"quick"`
 	Verified  *Verified `json:"checksums,omitempty"`   // only with CheckOptions.Checksums
 	Release   string    `json:"for_release,omitempty"` // only with CheckOptions.For
+	// Running: TiKV runs on the store. Only CheckOptions.Checksums is made for that.
+	Running bool `json:"running,omitempty"`
 	// Problems are sorted, the worst first. At most maxAlike have the same name. More counts the
 	// others by name.
 	Problems []problem.Problem `json:"-"`

@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -18,10 +19,15 @@ import (
 // reported as a problem. An error is not about the store.
 func (c *checker) open(fs base.FS, l *engine.Layout) error {
 	s, failed, err := scan.OpenParts(fs, l, c.o.Open)
+	if o := &c.o.Open; errors.Is(err, base.ErrInUse) && o.Running != nil {
+		// raft-engine writes into its old files again, which would look like damage.
+		o.NoRaft, o.NoRegions, o.Search = true, true, false
+		s, err = scan.Open(fs, l.Dir, o.PastDamage())
+	}
 	if err != nil {
 		return err
 	}
-	c.s = s
+	c.s, c.res.Running = s, !s.AsOf.IsZero()
 	for _, f := range failed {
 		if f.Part == scan.PartTitan {
 			c.noTitan(f.Err)
