@@ -44,7 +44,8 @@ const clusterHead = "| case | read | written, MB | processor, s | memory, MiB | 
 	"| seconds | cold cache |\n|---|---|---|---|---|---|---|---|\n"
 
 func sizeOf(s shape, scale float64) clusterSize {
-	size := clusterSize{regions: clusterRegions, rows: max(10, int(regionRows*scale))}
+	size := clusterSize{regions: clusterRegions, rows: max(10, int(regionRows*scale)),
+		peers: replicas, stores: replicas}
 	if s.name == largeCluster.name {
 		size.regions *= grownBy
 	}

@@ -35,7 +35,11 @@ const (
 )
 
 // clusterSize says how large a generated cluster is.
-type clusterSize struct{ regions, rows int } // rows of each region
+type clusterSize struct {
+	regions, rows int           // rows of each region
+	peers, stores int           // of each region, and those of them that are generated
+	idle          time.Duration // between the load and the updates
+}
 
 // history writes what happens in a cluster.
 type history struct {
@@ -48,10 +52,10 @@ type history struct {
 	err     error
 }
 
-// generateStores writes the stores 1, 2 and 3 below dir, and returns the time before the updates.
+// generateStores writes the first stores below dir, and returns the time before the updates.
 // To save time, it loads one store and copies it.
 func (b *runner) generateStores(dir string, size clusterSize) (t mvcc.TS, err error) {
-	stores := storeDirs(dir, replicas)
+	stores := storeDirs(dir, size.stores)
 	h := &history{clusterSize: size, rng: rand.NewChaCha8([32]byte{}),
 		now:  mvcc.FromTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), false),
 		raft: &raftFiles{dir: filepath.Join(stores[0], "raft-engine")}}
@@ -62,6 +66,7 @@ func (b *runner) generateStores(dir string, size clusterSize) (t mvcc.TS, err er
 	if err := h.into(b.load, stores[:1], h.load); err != nil {
 		return 0, err
 	}
+	h.now += mvcc.TS(size.idle.Milliseconds()) << 18
 	t = h.tick()
 	h.raft.end() // the copies get this file, and later the one with the updates
 	for _, to := range stores[1:] {
@@ -84,7 +89,8 @@ func (h *history) into(program string, stores []string, write func()) (err error
 	for _, dir := range stores {
 		// The memtables grow with the store, so that it has the same levels at each size.
 		load := exec.Command(program, filepath.Join(dir, "db"),
-			fmt.Sprint("mem=", max(4<<20, h.regions*h.rows*rowBytes/24)))
+			fmt.Sprint("mem=", max(4<<20, h.regions*h.rows*rowBytes/24)),
+			fmt.Sprint("now=", uint64(h.now)))
 		load.Stderr = os.Stderr
 		var in io.WriteCloser
 		if in, err = load.StdinPipe(); err != nil {
@@ -125,6 +131,9 @@ func (h *history) load() {
 		h.compactLog(region)
 	}
 	h.step('f', nil)
+	if h.idle > 0 { // TiKV compacts this column family after each flush
+		h.step('l', nil)
+	}
 }
 
 // updateSome gives each store its identity. Then it updates rows of a few regions.
@@ -151,7 +160,7 @@ func (h *history) begin(index uint64) {
 		if region+1 < h.regions {
 			r.EndKey = mvcc.EncodeBytes(nil, rowKey(region+1, 0))
 		}
-		for store := range uint64(replicas) {
+		for store := range uint64(h.peers) {
 			r.Peers = append(r.Peers, peer(region, store+1))
 		}
 		h.applied = append(h.applied, raft_serverpb.RaftApplyState{AppliedIndex: index,
@@ -164,7 +173,7 @@ func (h *history) begin(index uint64) {
 
 var epoch = &metapb.RegionEpoch{ConfVer: 5, Version: 2}
 
-func regionID(region int) uint64 { return uint64(100 + 4*region) }
+func regionID(region int) uint64 { return uint64(100 + 6*region) }
 
 func peer(region int, store uint64) *metapb.Peer {
 	return &metapb.Peer{Id: regionID(region) + store, StoreId: store}

@@ -13,6 +13,7 @@
 // must see the same data. Seconds are those of the whole process, opening included.
 //
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
+// For recover --quick, see runner.quick.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -124,8 +125,9 @@ func bench() error {
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
 	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name}
+	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), threeStores, tables, cluster, tenfold, grown,
-		largeCluster, linked, large) {
+		largeCluster, linked, large, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -144,6 +146,8 @@ func bench() error {
 			run = b.stores
 		case cluster.name, largeCluster.name:
 			run = b.cluster
+		case quick.name:
+			run = b.quick
 		}
 		if err := run(s.scaled(scale), scale); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)

@@ -94,6 +94,9 @@ var threeStores = like("three-stores", "one reset of three replicas", withRecent
 // cluster and largeCluster have three stores with many regions, see history.
 var cluster, largeCluster = shape{name: "cluster"}, shape{name: "cluster-x10"}
 
+// quick has such clusters whose rows are days old, except for the updates.
+var quick = shape{name: "quick"}
+
 // scaled is the shape for a part of the rows. The change of the grown store is that of its model.
 func (s shape) scaled(by float64) shape {
 	s.keys = max(1000, int(float64(s.keys)*by))

@@ -1,8 +1,10 @@
-// load DIR [mem=BYTES] : writes a database with TiKV's default compression, as standard input says.
+// load DIR [mem=BYTES] [now=TSO] : writes a database with TiKV's default compression, as standard
+// input says. Its SSTs get the time of now.
 //
 //   step : kind u8 | length u32 LE | bytes
 //   w  write this WriteBatch        n  the same without the write-ahead log
 //   f  flush all column families    c  compact them into the lowest level
+//   l  the same for the lock column family only
 //
 // At the end the process exits without closing, as a killed TiKV does.
 #include "tikvlike.h"
@@ -16,6 +18,7 @@ int main(int c, char** v) {
   }
   Shape shape = Args(c, v, 2).shape();
   shape.tikv = true;
+  Tso = Args(c, v, 2).num("now", 0);
   std::vector<ColumnFamilyHandle*> h;
   DB* db = Open(v[1], &h, true, shape);
   std::string bytes;
@@ -36,6 +39,7 @@ int main(int c, char** v) {
     co.bottommost_level_compaction = BottommostLevelCompaction::kForceOptimized;
     if (kind == 'c')
       for (auto cf : h) Must(db->CompactRange(co, cf, nullptr, nullptr));
+    if (kind == 'l') Must(db->CompactRange(co, h[1], nullptr, nullptr));
     Settle(db, h);
   }
   Must(db->SyncWAL());

@@ -1,0 +1,43 @@
+package many
+
+import (
+	"strings"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// SSTReads is a file system that counts the bytes read from SSTs, also from new ones that are not
+// published yet.
+type SSTReads struct {
+	base.FS
+	Bytes atomic.Int64
+}
+
+// Open implements base.FS.
+func (fs *SSTReads) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, o...)
+	if err != nil || !strings.Contains(fs.PathBase(name), ".sst") {
+		return f, err
+	}
+	return countedFile{f, &fs.Bytes}, nil
+}
+
+type countedFile struct {
+	vfs.File
+	bytes *atomic.Int64
+}
+
+func (f countedFile) Read(b []byte) (int, error) {
+	n, err := f.File.Read(b)
+	f.bytes.Add(int64(n))
+	return n, err
+}
+
+func (f countedFile) ReadAt(b []byte, off int64) (int, error) {
+	n, err := f.File.ReadAt(b, off)
+	f.bytes.Add(int64(n))
+	return n, err
+}
