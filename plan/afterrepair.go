@@ -80,6 +80,7 @@ func AfterRepair(p *Plan, in Input) *restart.AfterRepair {
 			a.TableNames[id] = sqlName(t.DB) + "." + sqlName(t.Name)
 		}
 	}
+	a.Quick = slices.ContainsFunc(in.Stores, func(s *StoreReport) bool { return s.Quick })
 	stays := map[uint64]bool{}
 	for _, s := range p.Stores {
 		stays[s.StoreID] = true

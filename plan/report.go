@@ -104,6 +104,8 @@ type StoreReport struct {
 	// Damaged is true if files of the store are damaged, and the repair takes the unreadable parts
 	// out. The replicas that this harms say so.
 	Damaged bool `json:"damaged,omitempty"`
+	// Quick is true if the operator has chosen to skip old data.
+	Quick bool `json:"quick,omitempty"`
 	// RegionsLost is true if region records may be lost. The store can have rows without them.
 	RegionsLost bool `json:"regions_lost,omitempty"`
 	// Unrecorded are the regions whose records were in a damaged SST.

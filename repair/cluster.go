@@ -27,7 +27,7 @@ type ClusterOptions struct {
 	PD       []*plan.PDReport
 	PDDirs   []ask.Store // the repair sets their region-meta aside
 	DryRun   bool
-	Quick    bool // do not read the values at T; without T: do not read all SSTs
+	Quick    bool // skip old data: look for no damage there, and do not read the values at T
 	RaftLost bool // see agent.Job
 	// OnlyFence: see Options.
 	OnlyFence bool
@@ -40,6 +40,8 @@ type ClusterOptions struct {
 	Memory  int64
 	Now     time.Time
 	Version string
+	// Foresee is called once, before a command without Quick reads all data; may be nil.
+	Foresee func(Forecast)
 	// Show is called once, before anything is written.
 	Show func(*Summary)
 	// Confirm asks the operator, after Show. If it is nil, nobody is asked.

@@ -25,7 +25,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 		AtOnce: min(d.atOnce(), sharing), Memory: o.Memory / int64(sharing),
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
-		StoreID: o.StoreID, ClusterID: o.ClusterID}
+		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores}
 	if j.OnlyAnswers = d.onlyAnswers(s); !j.OnlyAnswers {
 		j.Mend = o.Plan.Mend
 	}
@@ -91,6 +91,7 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 	if err != nil {
 		return nil, err
 	}
+	d.foresee()
 	told := map[string]bool{}
 	for _, s := range d.stores {
 		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)

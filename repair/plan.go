@@ -152,7 +152,7 @@ func MakePlan(in plan.Input, o plan.Options) (*plan.Plan, error) {
 // other, so those that are made side by side wait in compressed form.
 func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) error {
 	o.ToTS, o.SafePoint, o.Now, o.Tool = d.o.Plan.ToTS, d.o.Plan.SafePoint, d.o.Now, d.o.Version
-	o.Consistent = d.o.Plan.Consistent
+	o.Consistent, o.Quick = d.o.Plan.Consistent, d.o.Quick
 	o.NoLocks = len(d.stores) == 1 && o.ToTS != 0 && len(d.o.Plan.FailedStores) == 0
 	waiting := make([]bytes.Buffer, len(d.stores))
 	err := ask.Each(ctx, d.stores, d.o.Threads,

@@ -32,8 +32,10 @@ type memory struct {
 	// back later, the last run first.
 	Earlier []restart.Step `json:"earlier_steps,omitempty"`
 
-	// Discard is Step.Run of the step that deletes the backups. It gets the flags of each run.
-	Discard advice.Text `json:"discard,omitempty"`
+	// Runs has Step.Run by Step.What. These commands get the flags of each run. Older files have
+	// only Discard, that of the step that deletes the backups.
+	Runs    map[string]advice.Text `json:"runs,omitempty"`
+	Discard advice.Text            `json:"discard,omitempty"`
 
 	Steps    []restart.Step `json:"steps"`
 	Done     int            `json:"steps_done"`

@@ -142,7 +142,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	r.res.Steps = r.m.Steps
 	var later []restart.Step
 	for _, s := range r.m.Steps {
-		if s.Discards {
+		if s.Run = r.m.Runs[s.What]; s.Run == nil && s.Discards {
 			s.Run = r.m.Discard
 		}
 		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters {
@@ -242,10 +242,11 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	}
 	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
-		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier}
+		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier,
+		Runs: map[string]advice.Text{}}
 	for _, s := range list {
-		if s.Discards {
-			r.m.Discard = s.Run
+		if s.Run != nil {
+			r.m.Runs[s.What] = s.Run
 		}
 	}
 	for _, s := range live.Stores {

@@ -186,15 +186,20 @@ func rewriting(rs ...*agent.Result) string {
 
 // about names an estimated time; "" if it is unknown.
 func about(d time.Duration) string {
-	switch {
-	case d == 0:
+	if d == 0 {
 		return ""
-	case d > 3*time.Hour:
-		return fmt.Sprintf(", about %.0f h", d.Hours())
-	case d > 2*time.Minute:
-		return fmt.Sprintf(", about %.0f min", d.Minutes())
 	}
-	return fmt.Sprintf(", about %.0f s", max(d.Seconds(), 1))
+	return ", " + roughly(d)
+}
+
+func roughly(d time.Duration) string {
+	switch {
+	case d > 3*time.Hour:
+		return fmt.Sprintf("about %.0f h", d.Hours())
+	case d > 2*time.Minute:
+		return fmt.Sprintf("about %.0f min", d.Minutes())
+	}
+	return fmt.Sprintf("about %.0f s", max(d.Seconds(), 1))
 }
 
 // Question asks whether to repair a cluster. It repeats the loss of a rewind.

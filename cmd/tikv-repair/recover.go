@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
+// quickHelp is the help of --quick in recover, reset and collect.
+const quickHelp = "skip old data: faster, misses damage there"
+
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
 	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
@@ -24,7 +27,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	cmd.Aliases = []string{dropPeers}
 	f := cmd.Flags()
 	o.add(f)
-	f.BoolVar(&o.quick, "quick", false, "do not look for damage in all SSTs")
+	f.BoolVar(&o.quick, "quick", false, quickHelp)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")
@@ -61,6 +64,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		ClusterID: o.clusterID}
 	if len(dirs) > 1 {
 		to.Step = a.step
+	}
+	if command == "recover" {
+		to.Foresee = func(f repair.Forecast) {
+			if line := preview.Forecast(f); line != "" {
+				a.Say("%s", line)
+			}
+		}
 	}
 	screen := a.screen(command, po.Forced)
 	screen.Consistent = console.ToConsistent(a.Args)

@@ -151,7 +151,9 @@ func TestTiupFromStopToService(t *testing.T) {
 	}
 	// h2 answers, and still has its old data.
 	p.want(0, "resume", "all regions have a leader",
-		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000")
+		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000",
+		"tikv-repair check --tiup prod --checksums")
+	p.want(0, "check --checksums", "Check 2 directories", "every checksum is right")
 	if want := `cluster stop prod -y -N h1:4000
 cluster disable prod -y -N h1:4000
 cluster start prod -y -N h1:2379

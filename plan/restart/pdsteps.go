@@ -73,6 +73,8 @@ type AfterRepair struct {
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
 	// NoTiDB: the stores show that the cluster has no TiDB.
 	NoTiDB bool `json:"no_tidb,omitempty"`
+	// Quick: the repair has skipped old data of a store.
+	Quick bool `json:"quick,omitempty"`
 	// Counters are those of the plan, which has them also for mend.
 	Counters *Counters `json:"-"`
 }
@@ -120,6 +122,7 @@ func Steps(in Input) []Step {
 	s.removePeers()
 	s.resumeSchedulers()
 	s.checkData()
+	s.checkSkipped()
 	s.discard()
 	return s.steps
 }

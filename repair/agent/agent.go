@@ -71,6 +71,7 @@ type Job struct {
 	Reading         Reading
 	// Rewinds: the command has a T, or looks for one. With Quick, it does not read the values at T.
 	Rewinds, Quick bool
+	Failed         []uint64 // the lost stores
 	// Sums is the rule by which the pass over all rows sums up the replicas; nil: it does not.
 	Sums *scan.SumRule
 	// RaftLost: a raft directory that is missing is lost for good.

@@ -1,14 +1,66 @@
 package agent
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The functions of this file forecast the work on a store; see progress.Work. Each knows more than
-// the one before, and replaces its forecast.
+// Load is how much a repair has to read of a store. It needs no SST to be opened.
+type Load struct {
+	All, Quick int64 // bytes, without and with Job.Quick
+	Threads    int   // of the host
+}
+
+func loadOf(s *scan.Store, j Job, threads int) Load {
+	if s.Layout.Tablets {
+		return Load{}
+	}
+	l := Load{All: s.DataBytes(), Threads: threads}
+	if len(s.Damage()) > 0 { // see ReadQuick
+		l.Quick = l.All
+	} else if j.Rewinds {
+		l.Quick = min(l.All, unsettledBytes(s)+int64(float64(l.All)*comparedShare(s, j.Failed)))
+	}
+	return l
+}
+
+// unsettledBytes estimates the size of the SSTs in which a rewind to a recent T looks for a
+// gc_fence: those of the last day, and those of unknown age.
+func unsettledBytes(s *scan.Store) (n int64) {
+	files := s.DB.CF(scan.CFWrite).Files()
+	var newest uint64
+	for _, f := range files {
+		newest = max(newest, f.FileCreationTime)
+	}
+	for _, f := range files {
+		if f.FileCreationTime == 0 || f.FileCreationTime+rewrite.SettledBefore > newest {
+			n += int64(f.Size)
+		}
+	}
+	return n
+}
+
+// comparedShare returns the share of the regions that have another replica left. A rewind compares
+// their rows; see verify.Kept.
+func comparedShare(s *scan.Store, failed []uint64) float64 {
+	left := func(p raftstate.Peer) bool {
+		return p.StoreID != s.Ident.StoreID && !slices.Contains(failed, p.StoreID)
+	}
+	regions, compared := s.LiveRegions(), 0
+	for _, r := range regions {
+		compared += plan.Btoi(slices.ContainsFunc(r.State.Region.Peers, left))
+	}
+	return float64(compared) / float64(max(len(regions), 1))
+}
+
+// The other functions of this file forecast the work on a store; see progress.Work. Each knows more
+// than the one before, and replaces its forecast.
 
 // expectJob forecasts a job on a store that was just opened. If checked is true, the search for
 // damage is over.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,7 @@ type Opened struct {
 	Possible []uint64
 	// Unread: Salvage has not read the SSTs.
 	Unread bool
+	Load   Load // only Open sets it
 	// Warnings are no reason to refuse. Notes are those that are usual after a restore.
 	Warnings, Notes []string
 	DroppedTails    []string // see scan.Store
@@ -112,6 +114,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	s.problems = report.StoreProblems(s.Store)
 	expectJob(s.Store, j, false)
 	o := a.state()
+	o.Load = loadOf(s.Store, j, cmp.Or(j.Threads, a.host.Threads))
 	note := func(to *[]string) func(string, ...any) {
 		return func(format string, args ...any) { *to = append(*to, fmt.Sprintf(format, args...)) }
 	}

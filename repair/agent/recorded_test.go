@@ -59,7 +59,8 @@ func TestPlanFileCannotWrite(t *testing.T) {
 	before := fixtures.Tree(t, mem, dir, "LOCK")
 	for _, name := range []string{Open.Name(), Prepare.Name(), Fence.Name(), Commit.Name(),
 		Release.Name(), SetMetaAside.Name()} {
-		o := CollectOptions{Threads: 1, Quick: true, Say: t.Logf, Plan: new(plan.Plan)}
+		o := CollectOptions{Threads: 1, Say: t.Logf, Plan: new(plan.Plan)}
+		o.Quick = true
 		o.PlanID = "p"
 		o.Questions = []plan.Question{{ID: "q", Kind: name, Stores: []uint64{1, 4, 5},
 			Argument: []byte(`{"argument":{}}`)}}

@@ -40,7 +40,6 @@ func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) (e
 type CollectOptions struct {
 	report.Options
 	Threads int
-	Quick   bool // do not look for damage in all SSTs
 	// RaftLost: a raft directory that is missing is lost for good.
 	RaftLost bool
 	Say      func(format string, args ...any)

@@ -30,6 +30,8 @@ type Options struct {
 	// ToTS is T; 0: there is none. Consistent: the planner has to find it.
 	ToTS       mvcc.TS
 	Consistent bool
+	// Quick: the operator has chosen to skip old data.
+	Quick bool
 	// NoLocks leaves the locks out: a store that is rewound alone decides them itself.
 	NoLocks bool
 	// SafePoint is the GC safe point that the operator gave; 0: none.
@@ -219,7 +221,7 @@ func (c *collector) store() error {
 		RawBeside: raw != nil && raw.Beside,
 		Salvaged:  s.DB.Salvaged && c.o.Harm == nil, Damaged: c.o.Harm != nil,
 		RegionsLost: !s.Layout.Tablets && s.RegionsLost(), Unrecorded: Unrecorded(s),
-		LostRecords: c.o.LostRecords, LogCut: s.LogCut(),
+		LostRecords: c.o.LostRecords, LogCut: s.LogCut(), Quick: c.o.Quick,
 		Fingerprint: print, SafePoint: c.o.SafePoint, ToTS: c.o.ToTS, Consistent: c.o.Consistent,
 		Collected: c.o.Now.Format(time.RFC3339), DataDir: cmp.Or(c.o.Name, s.Layout.Dir),
 		Host: c.o.Host, Recall: c.o.Recall, Disk: disk(s),

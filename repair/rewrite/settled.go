@@ -12,11 +12,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// settledBefore is how many seconds before T a table must have been written to be settled. It is
+// SettledBefore is how many seconds before T a table must have been written to be settled. It is
 // the longest time for which two other bounds hold by default:
 //   - An operator can set the clock of PD ahead by a day (max-gap-reset-ts).
 //   - TiDB lets a transaction live for a day (tidb_gc_max_wait_time).
-const settledBefore = 24 * 60 * 60
+const SettledBefore = 24 * 60 * 60
 
 // table has the facts about one table that settled needs.
 type table struct {
@@ -34,11 +34,11 @@ type table struct {
 //     largest such difference of all tables is added to each creation time.
 //   - If TiKV's clock was set back, a table looks older than one that was written before it. File
 //     numbers ascend, so each table counts as no older than those with smaller numbers.
-//   - settledBefore covers what the tables do not show.
+//   - SettledBefore covers what the tables do not show.
 //
 // There is a second reason, which needs no clock. A gc_fence belongs to a transaction that was
 // rolled back at the commit timestamp of the record, after another commit. The versions of a
-// settled table are older than t by settledBefore, and no transaction lives that long.
+// settled table are older than t by SettledBefore, and no transaction lives that long.
 //
 // RocksDB gives no creation time to received, restored and other ingested tables. They are never
 // settled, because their records come from another machine.
@@ -56,7 +56,7 @@ func settled(tables []table, t mvcc.TS) map[uint64]bool {
 	out := map[uint64]bool{}
 	for _, f := range tables {
 		latest = max(latest, f.Created)
-		if f.Trust && f.Created != 0 && f.Max <= t && latest+behind+settledBefore <= seconds(t) {
+		if f.Trust && f.Created != 0 && f.Max <= t && latest+behind+SettledBefore <= seconds(t) {
 			out[f.number] = true
 		}
 	}

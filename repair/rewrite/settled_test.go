@@ -147,8 +147,8 @@ func TestSettledTablesHoldNothingNewer(t *testing.T) {
 func TestSettledNeedsEveryFact(t *testing.T) {
 	const t0 = 1_700_000_000
 	at := mvcc.TS(t0*1000) << 18
-	old := scan.TimeBound{Trust: true, Created: t0 - settledBefore,
-		Max: mvcc.TS((t0-settledBefore)*1000) << 18}
+	old := scan.TimeBound{Trust: true, Created: t0 - SettledBefore,
+		Max: mvcc.TS((t0-SettledBefore)*1000) << 18}
 	change := func(f func(*scan.TimeBound)) scan.TimeBound {
 		b := old
 		f(&b)

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -27,9 +30,30 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 	c.freeze(1) // so that store 0 keeps its peers
 	c.scaleIn(0)
 	c.lose(2, 3, 4)
-	c.repair(c.readme("Stores are lost"))
-	c.resume()
+	c.repair(append(c.readme("Stores are lost"), "--quick"))
+	c.makeUpForQuick(c.resume())
 	c.whole()
+}
+
+// makeUpForQuick types the commands with which resume has ended, while TiKV runs.
+func (c *cluster) makeUpForQuick(resumed string) {
+	printed := func(command string) []string {
+		line := regexp.MustCompile(`tikv-repair (` + command + ` .*)`).FindStringSubmatch(resumed)
+		if line == nil {
+			c.Fatalf("resume does not advise %s", command)
+		}
+		return strings.Fields(line[1])
+	}
+	c.run(0, printed("compare")...)
+	c.compact(0)
+	c.run(0, printed("check")...)
+	path, content := c.largest(0, anSST)
+	c.overwrite(path, 10, []byte{^content[10]})
+	found, status := c.attempt(printed("check")...)
+	c.overwrite(path, 10, content[10:11])
+	if status != 1 || !strings.Contains(found, filepath.Base(path)) {
+		c.Errorf("check ends with %d, and must name the damaged %s", status, path)
+	}
 }
 
 func TestLogCleanerDeletedTheWAL(t *testing.T) {

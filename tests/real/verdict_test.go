@@ -23,7 +23,7 @@ var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
 
 // resume does the steps of "Back to service" in the README. resume must end with 0, and PD must
 // have its old limits then.
-func (c *cluster) resume() {
+func (c *cluster) resume() (output string) {
 	c.Helper()
 	if c.startPD(); c.limits == nil {
 		c.limits = c.scheduleLimits()
@@ -51,6 +51,7 @@ func (c *cluster) resume() {
 	if now := c.scheduleLimits(); !maps.Equal(now, c.limits) {
 		c.Errorf("PD has the limits %v, and had %v", now, c.limits)
 	}
+	return p.output()
 }
 
 // restart starts a cluster in which no repair has changed a store.

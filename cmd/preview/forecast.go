@@ -1,0 +1,22 @@
+package preview
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// Forecast is the first line of recover; "" if reading all data takes at most a minute.
+func Forecast(f repair.Forecast) string {
+	if f.All <= time.Minute {
+		return ""
+	}
+	saves := "little here"
+	if saved := f.All - f.Quick; saved > f.All/10 {
+		saves = roughly(saved)
+	}
+	return fmt.Sprintf("Reading all %s takes %s at %s/s. --quick saves %s: it skips old data, "+
+		"and finds no damage or unequal replicas there.", size(f.Bytes), roughly(f.All),
+		size(int64(float64(f.Bytes)/f.All.Seconds())), saves)
+}

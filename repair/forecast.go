@@ -1,0 +1,57 @@
+package repair
+
+import (
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// Forecast estimates the reading of all data, from its size.
+type Forecast struct {
+	Bytes int64 // of all stores
+	// All and Quick are the times of the slowest host, without and with ClusterOptions.Quick.
+	All, Quick time.Duration
+}
+
+// The assumed rates, in bytes a second. Nothing can be measured before the reading has begun.
+const (
+	threadRate = 150 << 20 // to decompress and check SSTs
+	diskRate   = 500 << 20 // each store has a disk of its own
+)
+
+// foresee hands the forecast to the caller, if this attempt is the first that reads all data.
+func (d *driver) foresee() {
+	if d.o.Foresee == nil || d.o.Quick || d.mode.reading != agent.ReadAll {
+		return
+	}
+	hosts := map[string][]agent.Load{}
+	for _, s := range d.stores {
+		hosts[s.Host()] = append(hosts[s.Host()], s.Load)
+	}
+	d.o.Foresee(forecast(hosts))
+	d.o.Foresee = nil
+}
+
+// forecast takes the stores by their host. Hosts read side by side.
+func forecast(hosts map[string][]agent.Load) (f Forecast) {
+	for _, stores := range hosts {
+		for _, l := range stores {
+			f.Bytes += l.All
+		}
+		f.All = max(f.All, readTime(stores, func(l agent.Load) int64 { return l.All }))
+		f.Quick = max(f.Quick, readTime(stores, func(l agent.Load) int64 { return l.Quick }))
+	}
+	return f
+}
+
+// readTime returns how long the stores of one host take. They share its threads.
+func readTime(stores []agent.Load, bytes func(agent.Load) int64) time.Duration {
+	var sum, largest float64
+	threads := 1
+	for _, l := range stores {
+		n := float64(bytes(l))
+		sum, largest, threads = sum+n, max(largest, n), max(threads, l.Threads)
+	}
+	seconds := max(sum/float64(threads)/threadRate, largest/diskRate)
+	return time.Duration(min(seconds*float64(time.Second), 1e18))
+}
