@@ -36,12 +36,18 @@ type goroutine struct {
 	spent float64 // of shares.where, since its last event with a stack
 }
 
-var (
-	transition = regexp.MustCompile(`StateTransition Time=(\d+) GoID=(\d+) (\w+)->(\w+)`)
-	// diskWait matches the stack of a system call that waits for the disk. All other files are in
-	// the page cache.
-	diskWait = regexp.MustCompile(`(?i)f(data)?sync|base\.\(\*direct|signal_recv`)
-)
+var transition = regexp.MustCompile(`StateTransition Time=(\d+) GoID=(\d+) (\w+)->(\w+)`)
+
+// has tells whether a stack has a function with one of some words in its name.
+func has(stack []string, words ...string) bool {
+	return slices.ContainsFunc(stack, func(f string) bool {
+		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(f, w) })
+	})
+}
+
+// diskWaits are in the stack of a system call that waits for the disk. All other files are in the
+// page cache.
+var diskWaits = []string{"Fsync", "fsync", "Fdatasync", "fdatasync", "base.(*direct", "signal_recv"}
 
 // readTrace measures a trace that was made on a number of cores.
 func readTrace(file string, cores int) (*shares, error) {
@@ -87,8 +93,9 @@ func measure(r io.Reader, cores int) (*shares, error) {
 			g.at = "runtime"
 		case g.at == "runtime": // the garbage collector runs wherever a core is free
 		case to == "Running", to == "Runnable",
-			to == "Syscall" && event[3] == "Running" && !slices.ContainsFunc(stack,
-				diskWait.MatchString):
+			to == "Syscall" && event[3] == "Running" && !has(stack, diskWaits...),
+			// ZSTD has one decoder for each core, so this is a wait for a core.
+			to == "Waiting" && len(stack) > 1 && has(stack[1:2], "zstd.(*Decoder).DecodeAll"):
 			ready[g] = true
 			return
 		}
