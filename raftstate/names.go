@@ -5,17 +5,25 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"strings"
 )
 
 // Key is a byte string that is printed as upper-case hex, as in TiKV's logs and tools.
 type Key []byte
 
 // String gives upper-case hex.
-func (k Key) String() string { return strings.ToUpper(hex.EncodeToString(k)) }
+func (k Key) String() string { return string(k.hex()) }
+
+func (k Key) hex() []byte {
+	const digits = "0123456789ABCDEF"
+	b := make([]byte, 2*len(k))
+	for i, c := range k {
+		b[2*i], b[2*i+1] = digits[c>>4], digits[c&15]
+	}
+	return b
+}
 
 // MarshalText gives upper-case hex.
-func (k Key) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
+func (k Key) MarshalText() ([]byte, error) { return k.hex(), nil }
 
 // UnmarshalText reads hex of either case.
 func (k *Key) UnmarshalText(b []byte) error {

@@ -2,6 +2,7 @@ package raftstate
 
 import (
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/confchange"
 	"go.etcd.io/raft/v3/raftpb"
@@ -170,7 +171,7 @@ func (c *starter) checkPeers() {
 			c.in.StoreID, r.ID)
 	}
 	cs, joint := confState(r)
-	if len(r.Peers) > 0 {
+	if len(r.Peers) > 0 && (joint || !plainPeers(r.Peers, cs)) {
 		tr := tracker.MakeProgressTracker(1, 0)
 		if _, _, err := confchange.Restore(confchange.Changer{Tracker: tr,
 			LastIndex: c.raft.LastIndex}, cs); err != nil {
@@ -181,6 +182,17 @@ func (c *starter) checkPeers() {
 		c.add(RuleJointRoles, PanicsLater, "", "region %d has IncomingVoter but no outgoing "+
 			"voter: leaving the joint state panics (can't leave a non-joint config)", r.ID)
 	}
+}
+
+// plainPeers tells whether peers outside of a joint state have a voter, and ids of their own. The
+// raft library accepts all such peers, but takes a hundred allocations to say so.
+func plainPeers(peers []Peer, cs *raftpb.ConfState) bool {
+	for i, p := range peers {
+		if p.ID == 0 || slices.ContainsFunc(peers[:i], func(q Peer) bool { return q.ID == p.ID }) {
+			return false
+		}
+	}
+	return len(cs.Voters) > 0
 }
 
 // confState translates peers as a server does (tikv/tikv components/raftstore/src/store/util.rs
