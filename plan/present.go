@@ -23,16 +23,19 @@ func (p *Plan) Fault(f *problem.PlanFault) {
 // Seal computes Hash. Call it after each change of the plan.
 func (p *Plan) Seal() {
 	p.Hash, p.source = "", nil
-	b, err := json.Marshal(p)
+	pieces, err := p.marshal()
 	if err != nil {
 		panic(err) // every field is plain data
 	}
-	p.Hash = hashOf(b)
+	p.Hash = hashOf(pieces...)
 }
 
-func hashOf(b []byte) string {
-	h := sha256.Sum256(b)
-	return hex.EncodeToString(h[:])
+func hashOf(pieces ...[]byte) string {
+	h := sha256.New()
+	for _, b := range pieces {
+		h.Write(b)
+	}
+	return hex.EncodeToString(h.Sum(nil))
 }
 
 // Encode returns the content of the plan file: one line of JSON. A plan of an older format keeps
@@ -41,11 +44,11 @@ func (p *Plan) Encode() ([]byte, error) {
 	if p.source != nil {
 		return append(slices.Clone(p.source), '\n'), nil
 	}
-	b, err := json.Marshal(p)
+	pieces, err := p.marshal()
 	if err != nil {
 		return nil, err
 	}
-	return append(b, '\n'), nil
+	return bytes.Join(append(pieces, []byte("\n")), nil), nil
 }
 
 // NewerError is the error for a plan that this version does not understand completely.
@@ -117,7 +120,7 @@ func DecodePlan(b []byte) (*Plan, error) {
 // sealed tells whether the bytes of a plan have its hash.
 func sealed(b []byte, hash string) bool {
 	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+hash+`"}`))
-	return ok && hashOf(append(slices.Clone(body), `"hash":""}`...)) == hash
+	return ok && hashOf(body, []byte(`"hash":""}`)) == hash
 }
 
 // compacted takes back what an editor or jq does to show a plan: spaces, and <, > and & without

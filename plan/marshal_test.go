@@ -1,0 +1,30 @@
+package plan
+
+import (
+	"bytes"
+	"encoding/json"
+	"testing"
+)
+
+// The pieces of a plan are the bytes of json.Marshal, on which the hashes of stored plans rest.
+func TestPiecesOfPlan(t *testing.T) {
+	for _, n := range []int{0, 1, 2*leastItems - 1, 2 * leastItems, 3*mostPieces*leastItems + 5} {
+		p := &Plan{Format: PlanFormat, PlanID: "p", Tool: `"regions":[{}]`,
+			Stores: make([]StorePlan, 4)}
+		for i := range n {
+			p.Regions = append(p.Regions, RegionPlan{ID: uint64(i + 1), Reason: "a <b>"})
+			for s, has := range []bool{i == 0, true, i%2 == 0} {
+				if has {
+					p.Stores[s].Actions = append(p.Stores[s].Actions,
+						Action{Kind: ActionRewrite, RegionID: uint64(i + 1)})
+				}
+			}
+		}
+		p.Seal()
+		want, _ := json.Marshal(p)
+		got, err := p.Encode()
+		if err != nil || !bytes.Equal(got, append(want, '\n')) || !sealed(want, p.Hash) {
+			t.Errorf("%d regions: %d bytes, want %d: %v", n, len(got), len(want)+1, err)
+		}
+	}
+}
