@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -25,7 +26,26 @@ type blockCursor struct {
 	have bool
 }
 
+// cursor returns the cursor that was closed last, or a new one.
+func (e *Engine) cursor() (c *blockCursor) {
+	e.idleMu.Lock()
+	defer e.idleMu.Unlock()
+	n := len(e.idle)
+	if n == 0 {
+		return &blockCursor{e: e}
+	}
+	c, e.idle = e.idle[n-1], e.idle[:n-1]
+	return c
+}
+
 func (c *blockCursor) close() {
+	c.closeFile()
+	c.e.idleMu.Lock()
+	defer c.e.idleMu.Unlock()
+	c.e.idle = append(c.e.idle, c)
+}
+
+func (c *blockCursor) closeFile() {
 	if c.file != nil {
 		c.file.Close()
 		c.file = nil
@@ -35,10 +55,6 @@ func (c *blockCursor) close() {
 // load returns the decoded entries block i, valid until the next call.
 func (c *blockCursor) load(i uint32) ([]byte, error) {
 	if c.have && c.at == i {
-		return c.data, nil
-	}
-	if c.e.cached != nil && c.e.cachedAt == i {
-		c.data, c.at, c.have = c.e.cached, i, true
 		return c.data, nil
 	}
 	c.at, c.have = i, false
@@ -54,20 +70,18 @@ func (c *blockCursor) load(i uint32) ([]byte, error) {
 		return nil, c.corrupt(err)
 	}
 	c.data, c.have = data, true
-	c.e.cached, c.e.cachedAt = data, i
 	return data, nil
 }
 
 // stored returns block i as it is in its file.
 func (c *blockCursor) stored(i uint32) ([]byte, error) {
-	kept := c.e.kept
-	if kept != nil && kept.stored[i] != nil {
-		return kept.stored[i], nil
+	if raw := c.e.kept.get(i); raw != nil {
+		return raw, nil
 	}
 	ref := c.e.blocks[i]
 	lf := &c.e.files[ref.file]
 	if c.file == nil || c.open != ref.file {
-		c.close()
+		c.closeFile()
 		f, err := c.e.fs.Open(lf.path)
 		if err != nil {
 			return nil, base.IO("open", lf.path, err)
@@ -75,18 +89,38 @@ func (c *blockCursor) stored(i uint32) ([]byte, error) {
 		c.file, c.open = f, ref.file
 	}
 	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref, nil)
-	const overhead = 64 // bytes, in the map
-	if err == nil && kept != nil && int(i) < kept.below && ref.len+overhead <= kept.room {
-		kept.stored[i], kept.room = raw, kept.room-ref.len-overhead
+	if err == nil {
+		c.e.kept.offer(i, raw)
 	}
 	return raw, err
 }
 
 // keptBlocks has the first entries blocks that were read. Later views of the same files share it.
 type keptBlocks struct {
-	stored map[uint32][]byte // by index in Engine.blocks
-	below  int               // later blocks are in new files: each view reads them back
-	room   int64             // bytes
+	stored []atomic.Pointer[[]byte] // by index in Engine.blocks; each view reads later ones back
+	room   atomic.Int64             // bytes
+}
+
+// get returns a block, or nil. k may be nil.
+func (k *keptBlocks) get(i uint32) []byte {
+	if k != nil && int(i) < len(k.stored) {
+		if raw := k.stored[i].Load(); raw != nil {
+			return *raw
+		}
+	}
+	return nil
+}
+
+// offer keeps a block if there is room. k may be nil.
+func (k *keptBlocks) offer(i uint32, raw []byte) {
+	const overhead = 32 // bytes
+	if k == nil || int(i) >= len(k.stored) {
+		return
+	}
+	size := int64(len(raw) + overhead)
+	if k.room.Add(-size) < 0 || !k.stored[i].CompareAndSwap(nil, &raw) {
+		k.room.Add(size)
+	}
 }
 
 // corrupt places an error at the block that was loaded last.
@@ -101,10 +135,10 @@ func (c *blockCursor) corrupt(err error) error {
 // and those of fn.
 func (e *Engine) VerifyBlocks(dead func(region, index uint64) bool,
 	fn func(region uint64, err error) error) error {
-	c := blockCursor{e: e}
+	c := e.cursor()
 	defer c.close()
 	for file := range e.files {
-		if err := e.verifyFile(&c, uint32(file), dead, fn); err != nil {
+		if err := e.verifyFile(c, uint32(file), dead, fn); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -16,18 +17,18 @@ import (
 const stateKey = "\x52"
 
 // Engine is a stopped raft-engine directory. It keeps 12 bytes per entry and opens files when
-// entries are read.
+// entries are read. Several goroutines may read at the same time.
 type Engine struct {
 	fs     base.FS
 	files  []logFile
 	blocks []block
 	groups table
 
-	// cached is the entries block that was decoded last: a region's entries are asked for several
-	// times in a row.
-	cached   []byte
-	cachedAt uint32
-	kept     *keptBlocks // nil without Options.Keep
+	// idle are the cursors that no reader uses. Each keeps the block that it decoded last: a
+	// region's entries are asked for several times in a row.
+	idle   []*blockCursor
+	idleMu sync.Mutex
+	kept   *keptBlocks // nil without Options.Keep
 
 	dir, spill string
 	mode       Mode
@@ -164,7 +165,7 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 		return nil
 	}
 	from, to = max(from, g.first), min(to-1, g.last())+1
-	c := blockCursor{e: e}
+	c := e.cursor()
 	defer c.close()
 	for i, p := range g.entries[from-g.first : to-g.first] {
 		index := from + uint64(i)

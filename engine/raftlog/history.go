@@ -34,16 +34,39 @@ func newPast() *Past {
 		Targets: map[uint64][]uint64{}}
 }
 
-// note notes an entry of a region, if it is a split or a merge command.
-func (p *Past) note(region uint64, raw []byte) {
+// adminOf returns the split or merge command of an encoded entry; nil if it has none.
+func adminOf(raw []byte) *raftstate.Admin {
 	e, err := raftstate.ParseEntry(raw)
 	if err != nil {
+		return nil
+	}
+	if a := raftstate.AdminOf(e); a != nil && (len(a.Splits) > 0 || a.Source != nil) {
+		return a
+	}
+	return nil
+}
+
+// eachAdmin calls fn for the split and merge commands of a batch. plain is memory for its entries.
+func eachAdmin(b *batch, plain *[]byte, fn func(region uint64, a *raftstate.Admin)) {
+	if len(b.stored) == 0 {
 		return
 	}
-	a := raftstate.AdminOf(e)
-	if a == nil {
-		return
+	// Whoever reads the entries of a broken block gets the error.
+	data, _ := decodeBlock(b.stored, b.hdr.compression, plain)
+	for i := range b.items {
+		for _, s := range b.items[i].spans {
+			if !s.within(data) {
+				continue
+			}
+			if a := adminOf(data[s.off : s.off+s.len]); a != nil {
+				fn(b.items[i].group, a)
+			}
+		}
 	}
+}
+
+// note notes a split or a merge command of a region.
+func (p *Past) note(region uint64, a *raftstate.Admin) {
 	add := func(to map[uint64][]uint64, id uint64) {
 		if i, known := slices.BinarySearch(to[id], region); !known {
 			to[id] = slices.Insert(to[id], i, region)
@@ -118,13 +141,20 @@ func (e *Engine) history() (*Past, error) {
 	return p.result(), nil
 }
 
-// add adds a batch with its entries block. It returns false if the runs take too much memory.
-func (p *pastRuns) add(b *batch, block uint32) bool {
-	const perEntry, perRun = 12, 100 // bytes
-	var data []byte
-	if len(b.stored) > 0 { // whoever reads the entries of a broken block gets the error
-		data, _ = decodeBlock(b.stored, b.hdr.compression, &p.plain)
+// full tells whether the runs take no more batches: they need too much memory, or p is nil.
+func (p *pastRuns) full() bool { return p == nil || p.room < 0 }
+
+// add adds a batch with its entries block.
+func (p *pastRuns) add(b *batch, block uint32) {
+	if !p.full() {
+		eachAdmin(b, &p.plain, p.steps.note)
+		p.place(b, block)
 	}
+}
+
+// place notes where the entries of a batch are.
+func (p *pastRuns) place(b *batch, block uint32) {
+	const perEntry, perRun = 12, 100 // bytes
 	for i := range b.items {
 		switch it := &b.items[i]; {
 		case it.op == opClean:
@@ -137,14 +167,8 @@ func (p *pastRuns) add(b *batch, block uint32) bool {
 				p.room -= perRun
 			}
 			_ = p.open.apply(it, block, true) // with holes allowed it cannot fail
-			for _, s := range it.spans {
-				if s.within(data) {
-					p.steps.note(it.group, data[s.off:s.off+s.len])
-				}
-			}
 		}
 	}
-	return p.room >= 0
 }
 
 // end closes the open run of a region.
@@ -180,7 +204,9 @@ func (s *dbStore) history() (*Past, error) {
 	out := past.Runs
 	start, end := raftstate.RaftRange()
 	err := s.eachWritten(start, end, func(region, index uint64, raw []byte) error {
-		past.note(region, raw)
+		if a := adminOf(raw); a != nil {
+			past.note(region, a)
+		}
 		runs := out[region]
 		if n := len(runs); n > 0 && runs[n-1].Last+1 == index {
 			runs[n-1].Last = index

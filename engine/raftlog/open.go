@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -25,6 +26,8 @@ type Options struct {
 	// Keep is how many bytes of entries stay in memory once they were read. A repair looks at the
 	// live entries of all regions several times.
 	Keep int64
+	// Threads may work on the files; 0 means 1. Only one of them reads.
+	Threads int
 	// Before is an earlier view of the same directories, or nil. If files were only added since,
 	// Open reads only those.
 	Before *Engine
@@ -40,7 +43,7 @@ func OpenEngineMode(fs base.FS, dir, spillDir string, mode Mode) (*Engine, *Repo
 // encrypted, ErrNotStore when there is no log file, ErrIO.
 func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	mode := cmp.Or(o.Mode, TolerateTail)
-	r := &recovery{salvage: o.Salvage, rewritten: table{}, appended: table{},
+	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: table{}, appended: table{},
 		Engine: &Engine{fs: fs, dir: dir, spill: o.SpillDir, mode: mode, asked: mode}}
 	l, err := r.list()
 	if err != nil {
@@ -59,7 +62,8 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 	}
 	r.join()
 	if r.kept == nil && o.Keep > 0 {
-		r.kept = &keptBlocks{below: len(r.blocks), room: o.Keep, stored: map[uint32][]byte{}}
+		r.kept = &keptBlocks{stored: make([]atomic.Pointer[[]byte], len(r.blocks))}
+		r.kept.room.Store(o.Keep)
 	}
 	return r.Engine, r.report, nil
 }
@@ -68,6 +72,7 @@ func Open(fs base.FS, dir string, o Options) (*Engine, *Report, error) {
 type recovery struct {
 	*Engine
 	salvage             bool // see Options
+	threads             int  // likewise
 	rewritten, appended table
 }
 
@@ -157,11 +162,8 @@ func (r *recovery) replay(files []logFile) error {
 // of its queue follows.
 func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error {
 	r.files = append(r.files, lf)
-	s, err := scanFile(r.fs, &lf, r.past != nil, func(b *batch) (err error) {
-		block := r.addBlock(b)
-		if r.past != nil && !r.past.add(b, block) {
-			r.past = nil
-		}
+	work := &rounds{threads: r.threads, past: r.past}
+	work.replay = func(b *batch, block uint32) (err error) {
 		if lf.queue == Rewrite {
 			err = r.applyRewrite(b, block, pending)
 		} else {
@@ -171,9 +173,14 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 			return replayFailed(lf.path, b.off, err)
 		}
 		return nil
-	})
-	if err != nil {
+	}
+	s, err := scanFile(r.fs, &lf, r.past != nil,
+		func(b *batch) error { return work.add(b, r.addBlock(b)) })
+	if err = cmp.Or(work.finish(), err); err != nil {
 		return err
+	}
+	if r.past.full() {
+		r.past = nil
 	}
 	fr := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq, Version: s.header.Version,
 		Size: lf.size, Valid: s.valid, Batches: s.batches, Torn: s.torn, Tail: TailNone}

@@ -11,7 +11,7 @@ import (
 )
 
 // Store is the read view of one raft store. Implementations keep positions in memory, not entries.
-// Only one goroutine at a time may use a Store: Engine keeps the block that it decoded last.
+// Only one goroutine at a time may use a Store, unless it is an Engine.
 type Store interface {
 	// Regions lists the ids of all regions that have a raft state or entries, ascending.
 	Regions() ([]uint64, error)

@@ -1,0 +1,95 @@
+package base
+
+import "sync"
+
+// Then takes a step that must wait for the steps of all earlier items. See InOrder.
+type Then func(step func() error)
+
+const (
+	mostItems = 64  // of one worker
+	mostSteps = 512 // that a worker hands over at once
+)
+
+// InOrder calls work for the items 0 to n-1, on several threads. work must change nothing that other
+// items use, but pass such changes to then. These steps run in the goroutine of the caller, and in
+// the same order as with one thread. So the result and the error do not depend on the threads.
+//
+// The first error of an item or a step ends all steps. A worker that is far ahead waits.
+func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
+	if threads <= 1 || n <= 1 {
+		now := func(step func() error) {
+			if err == nil {
+				err = step()
+			}
+		}
+		for i := 0; i < n && err == nil; i++ {
+			if failed := work(i, now); err == nil {
+				err = failed
+			}
+		}
+		return err
+	}
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	ended := make(chan struct{})
+	defer close(ended)
+	size := min(max(1, n/threads/4), mostItems)
+	var running []chan []func() error
+	for next := 0; next < n || len(running) > 0; running = running[1:] {
+		for ; next < n && len(running) < threads; next += size {
+			out, from := make(chan []func() error, 1), next
+			workers.Go(func() { workAhead(from, min(from+size, n), work, out, ended) })
+			running = append(running, out)
+		}
+		for steps := range running[0] {
+			for _, step := range steps {
+				if err := step(); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// workAhead works on some items, and sends their steps to out. The last step has its error.
+func workAhead(from, to int, work func(int, Then) error, out chan<- []func() error,
+	ended <-chan struct{}) {
+	defer close(out)
+	var steps []func() error
+	wanted := true
+	send := func() {
+		select {
+		case out <- steps:
+		case <-ended:
+			wanted = false
+		}
+		steps = nil
+	}
+	then := func(step func() error) {
+		if steps = append(steps, step); len(steps) == mostSteps {
+			send()
+		}
+	}
+	err := Catch(func() (err error) {
+		for i := from; i < to && err == nil && wanted; i++ {
+			err = work(i, then)
+		}
+		return err
+	})
+	steps = append(steps, func() error {
+		if p, ok := err.(*Panic); ok {
+			panic(p)
+		}
+		return err
+	})
+	send()
+}
+
+// Do is then for a step that cannot fail.
+func (then Then) Do(step func()) {
+	then(func() error {
+		step()
+		return nil
+	})
+}
