@@ -93,35 +93,50 @@ func (s *Store) Maxima() (*Maxima, error) {
 func (s *Store) logMaxima(m *Maxima, regions []uint64) (damage error) {
 	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(regions), "regions")
 	defer ph.End()
-	for _, id := range regions {
+	meet := func(then base.Then, err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
+	err := s.InOrder(len(regions), func(i int, then base.Then) error {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
-		m.add(raftstate.Facts{MaxID: id}, "raft state of region %d in %s", id, s.Layout.RaftDir)
+		id := regions[i]
+		var idAt, tsAt uint64 // the entries with the maxima of this log
+		var top raftstate.Facts
 		first, last, _, err := s.Raft.Bounds(id)
 		if err == nil {
 			err = raftlog.Readable(s.Raft, id, first, raftlog.After(last), func(err error) {
-				s.Met(err)
-				damage = cmp.Or(damage, err)
+				s.MetThen(then)(err)
+				meet(then, err)
 			}, func(e raftstate.Entry) error {
 				c, err := raftstate.Decode(e)
 				if err != nil {
-					damage = cmp.Or[error](damage, &base.Error{Class: base.ErrCorrupt,
+					meet(then, &base.Error{Class: base.ErrCorrupt,
 						Op: "read log entry", Path: s.Layout.RaftDir, Region: id,
 						Reason: fmt.Sprintf("entry %d", e.Index), Err: err,
 						Advice: advice.Say("`raft-log --region %d %D`", id, s.Layout.Dir)})
 					return nil
 				}
 				var f raftstate.Facts
-				f.Add(&c)
-				m.add(f, "log entry %d of region %d in %s", e.Index, id, s.Layout.RaftDir)
+				if f.Add(&c); f.MaxID > top.MaxID {
+					top.MaxID, idAt = f.MaxID, e.Index
+				}
+				if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {
+					top.MaxTS, tsAt = f.MaxTS, e.Index
+				}
 				return nil
 			})
 		}
 		if err != nil && !base.Unreadable(err) {
 			return err
 		}
-		damage = cmp.Or(damage, err)
-	}
-	return damage
+		then.Do(func() {
+			const entry = "log entry %d of region %d in %s"
+			dir := s.Layout.RaftDir
+			m.add(raftstate.Facts{MaxID: id}, "raft state of region %d in %s", id, dir)
+			m.add(raftstate.Facts{MaxID: top.MaxID}, entry, idAt, id, dir)
+			m.add(raftstate.Facts{MaxTS: top.MaxTS}, entry, tsAt, id, dir)
+			damage = cmp.Or(damage, err)
+		})
+		return nil
+	})
+	return cmp.Or(err, damage)
 }

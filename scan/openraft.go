@@ -33,7 +33,7 @@ func (s *Store) openRaft() error {
 			return err
 		}
 		o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.o.SkipDamage,
-			Before: s.raftBefore}
+			Before: s.raftBefore, Threads: s.logThreads()}
 		if s.o.Memo != nil {
 			o.Before = s.o.Memo.raft
 			o.Keep = min(cmp.Or(s.o.Memory/8, mostKept), mostKept)

@@ -47,6 +47,8 @@ type Options struct {
 	// Memory is how many bytes the records of the write-ahead logs may take. The other records go
 	// to SpillDir or TempDir. If there is no such directory, or Memory is 0, there is no limit.
 	Memory int64
+	// Threads is how many threads may read the raft logs; 0 means 1.
+	Threads int
 	// SpillDir is the directory for records that do not fit into Memory. Empty: a writer uses a
 	// directory inside the data directory. A reader must not write there and uses TempDir.
 	SpillDir string

@@ -1,5 +1,10 @@
 package scan
 
+import (
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+)
+
 // sourceMemory is the approximate memory that a stream takes for each sorted part that it merges:
 // read-ahead, a decompressed block, and the keys of the block.
 const sourceMemory = 512 << 10
@@ -25,3 +30,40 @@ func (s *Store) Threads(want int, cfs ...string) int {
 
 // Memory returns the memory limit of the store in bytes; 0 means no limit.
 func (s *Store) Memory() int64 { return s.o.Memory }
+
+// logMemory is the approximate memory of a thread that reads raft logs: a large entry in its block,
+// decompressed, and decoded.
+const logMemory = 16 << 20
+
+func (s *Store) logThreads() int {
+	if s.o.Memory <= 0 {
+		return s.o.Threads
+	}
+	return min(s.o.Threads, int(s.o.Memory/logMemory))
+}
+
+// InOrder is base.InOrder for items that read the raft store. A raft RocksDB has only one reader,
+// and so has a store that is healed: the healing keeps what it finds out about each region.
+func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
+	threads := s.logThreads()
+	if _, shared := s.Raft.(*raftlog.Engine); !shared || s.Healed {
+		threads = 1
+	}
+	return base.InOrder(threads, n, work)
+}
+
+// ForRegions is InOrder for the regions of EachRegion.
+func (s *Store) ForRegions(work func(Region, base.Then) error) error {
+	if s.o.NoRegions {
+		return s.readRegions(func(r Region) error {
+			return base.InOrder(1, 1, func(_ int, then base.Then) error { return work(r, then) })
+		})
+	}
+	return s.InOrder(len(s.Regions),
+		func(i int, then base.Then) error { return work(s.Regions[i], then) })
+}
+
+// MetThen returns Met for an item of InOrder.
+func (s *Store) MetThen(then base.Then) func(error) {
+	return func(err error) { then.Do(func() { s.Met(err) }) }
+}

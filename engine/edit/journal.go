@@ -15,6 +15,7 @@
 package edit
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -133,17 +134,24 @@ func writeJSON(fs base.FS, path string, v any) error {
 	return base.ReplaceFile(fs, path, ".tmp", append(b, '\n'), like)
 }
 
+// Line is one line of JSON without its end, in pieces. Begin writes such a plan as it is.
+type Line [][]byte
+
 // writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
 func writeLine(fs base.FS, path string, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", path, err)
+	line, ok := v.(Line)
+	if !ok {
+		b, err := json.Marshal(v)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", path, err)
+		}
+		line = Line{b}
 	}
 	f, err := base.CreatePrivate(fs, path+".tmp")
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(append(b, '\n'))
+	_, err = f.Write(bytes.Join(append(line, []byte("\n")), nil))
 	if err := base.Finish(f, err); err != nil {
 		return base.IO("write", path+".tmp", err)
 	}

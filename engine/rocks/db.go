@@ -93,17 +93,18 @@ type DB struct {
 	headProps []string
 	bound     func([][]byte) Bound
 	// staged gives the path of a staged table, "" for others; it may be nil
-	staged   func(number uint64) string
-	written  []string          // see rebuild.Options
-	joined   []string          // see Join
-	legacy   map[uint64]bool   // tables with LevelDB's name
-	before   map[string]*Heads // of Options.Before
-	cfs      map[string]*CF
-	tables   *tableCache
-	overlaid uint64
-	ingested []string // paths of the ingested tables, see firstIngested
-	external map[string]*External
-	gaps     gaps
+	staged     func(number uint64) string
+	written    []string          // see rebuild.Options
+	joined     []string          // see Join
+	legacy     map[uint64]bool   // tables with LevelDB's name
+	before     map[string]*Heads // of Options.Before
+	cfs        map[string]*CF
+	tables     *tableCache
+	overlaid   uint64
+	ingested   []string // paths of the ingested tables, see firstIngested
+	external   map[string]*External
+	externalMu sync.Mutex
+	gaps       gaps
 }
 
 // CF is one column family of a DB.

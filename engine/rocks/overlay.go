@@ -106,6 +106,8 @@ type Ingested struct {
 // RocksDB ingests a table without reading it, so the table must be sound. The error is of class
 // ErrUnsupported if RocksDB would refuse the table.
 func (db *DB) External(cf, path string) (*External, error) {
+	db.externalMu.Lock()
+	defer db.externalMu.Unlock()
 	if x := db.external[path]; x != nil && x.cf == cf {
 		return x, nil
 	}

@@ -119,7 +119,7 @@ func (a *agent) begin(ctx context.Context, j Job) scan.Options {
 	a.job, a.o = j, &Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
 		Say: ask.SayOf(ctx)}
 	so := a.host.Scan
-	so.Mode, so.Memory = base.LockToWrite(j.DryRun), j.Memory
+	so.Mode, so.Memory, so.Threads = base.LockToWrite(j.DryRun), j.Memory, j.Threads
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
 	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
 	if j.OnlyAnswers {

@@ -61,7 +61,7 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	}
 	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
 	a.Verify = func(ctx context.Context) (string, error) {
-		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, threads)
+		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, a.broken, threads)
 		if err == nil && len(found) == 0 && a.hashes {
 			a.Result.Hashes, err = a.hashReplicas(ctx)
 		}
@@ -104,7 +104,14 @@ func (a *planned) record(r *commit.Record) (any, error) {
 	r.Damaged = a.heal != nil
 	a.Result.Command, a.Result.PlanHash = r.Command, a.p.Hash
 	cluster, err := a.p.Encode()
-	return &plannedRecord{Record: *r, PlanHash: a.p.Hash, Preview: a.Result, Cluster: cluster}, err
+	if err != nil {
+		return nil, err
+	}
+	// As a field, the plan would be parsed once more.
+	rest, err := json.Marshal(&plannedRecord{Record: *r, PlanHash: a.p.Hash, Preview: a.Result})
+	const key = `"cluster_plan":`
+	before, after, _ := bytes.Cut(rest, []byte(key+"null"))
+	return edit.Line{before, []byte(key), bytes.TrimSpace(cluster), after}, err
 }
 
 func (a *planned) mismatch(reason string, next advice.Text) error {
@@ -159,6 +166,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, a.mismatch("cannot preview: apply has started or finished this plan on "+
 			"this store", advice.Say("`status %D`", dir))
 	}
+	a.broken = p.Broken
 	published, err := a.Resume(tx, &p.Record, o)
 	switch {
 	case err != nil:
@@ -168,7 +176,6 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 	case published:
 		a.Result = p.Preview
 	default:
-		a.broken = p.Broken
 		return a.Idle, a.unchanged()
 	}
 	return true, nil

@@ -112,7 +112,7 @@ func verifyUnplanned(ctx context.Context, s *scan.Store, tx *edit.Tx, r *commit.
 		return err
 	}
 	found, err := verify.Part(ctx, s, &plan.Plan{ToTS: r.T, Alone: true},
-		&plan.StorePlan{Rewind: r.T != 0}, tx, threads)
+		&plan.StorePlan{Rewind: r.T != 0}, tx, r.Broken, threads)
 	for _, f := range found {
 		if !slices.Contains(r.Broken, f.Region) {
 			return commit.NotVerified(s, f.String())

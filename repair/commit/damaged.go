@@ -46,7 +46,7 @@ func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	all, recorded := true, false
 	err := each(func(r scan.Region) error {
 		if recorded = true; all && r.Live() {
-			why, err := CannotGoOn(s, r)
+			why, err := CannotGoOn(s, r, s.Met)
 			all = err == nil && why == ""
 		}
 		return nil
@@ -98,7 +98,9 @@ const Forgotten = "the newest writes are lost"
 
 // CannotGoOn returns why TiKV would not start a region, or would stop when it applies the log; ""
 // if the region is in order.
-func CannotGoOn(s *scan.Store, r scan.Region) (string, error) {
+//
+// met gets the error of an entry that cannot be read, see scan.Store.Met.
+func CannotGoOn(s *scan.Store, r scan.Region, met func(error)) (string, error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err == nil {
 		var vs []raftstate.Violation
@@ -127,7 +129,7 @@ func CannotGoOn(s *scan.Store, r scan.Region) (string, error) {
 				return nil
 			})
 		if base.Unreadable(err) {
-			s.Met(err)
+			met(err)
 		}
 		if err == nil && next <= d.Last {
 			return fmt.Sprintf("the raft log lacks entry %d", next), nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -183,21 +184,21 @@ func (h *Healing) ReadRegions(threads int) error {
 	ph := progress.Begin(s.FS, "reading the raft logs of the regions").
 		Items(len(s.Regions), "regions")
 	defer ph.End()
-	err = s.EachRegion(func(r scan.Region) error {
+	err = s.ForRegions(func(r scan.Region, then base.Then) error {
 		if err := ph.Did(1); err != nil || !r.Live() {
 			return err
 		}
-		why, err := commit.CannotGoOn(s, r)
+		why, err := commit.CannotGoOn(s, r, s.MetThen(then))
 		if err != nil {
 			return err
 		}
 		if why != "" {
-			h.Stops[r.ID] = why
+			then.Do(func() { h.Stops[r.ID] = why })
 			return nil
 		}
 		p, err := lostIngest(s, r, files)
 		if p != nil {
-			h.Ingests[r.ID] = p
+			then.Do(func() { h.Ingests[r.ID] = p })
 		}
 		return err
 	})

@@ -43,7 +43,7 @@ func (h *Healing) guessApplied() error {
 			continue
 		}
 		// The replica has gaps, so it stays only if another one confirms the guess.
-		if why, err := commit.CannotGoOn(h.Store, *r); err != nil {
+		if why, err := commit.CannotGoOn(h.Store, *r, h.Store.Met); err != nil {
 			return err
 		} else if why == "" {
 			delete(h.Stops, r.ID)

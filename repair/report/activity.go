@@ -103,7 +103,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 			for _, l := range locks {
 				a.wrote(committed && !a.split, q.Key, l.StartTS, l.ForUpdateTS)
 				if committed && !shared {
-					g.c.logged.Prewrite(region, l)
+					g.then.Do(func() { g.c.logged.Prewrite(region, l) })
 				}
 			}
 		case q.CF == scan.CFWrite:
@@ -116,7 +116,8 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 			// TiKV skips an entry with another version. For applied ones, the data tell.
 			if committed && w.Type != mvcc.WriteRollback &&
 				(applied || !a.split && epoch.Version == region.Epoch.Version) {
-				g.c.logged.Commit(region.ID, key, w.StartTS, ts, applied)
+				start := w.StartTS
+				g.then.Do(func() { g.c.logged.Commit(region.ID, key, start, ts, applied) })
 			}
 		}
 	}
@@ -222,11 +223,14 @@ func (c *collector) activityInSSTs() error {
 			}
 			spans, of = append(spans, plan.Span{Start: start, End: end}), append(of, a)
 		})
-		if len(spans) == 0 {
-			continue
-		}
-		if err := c.s.EachVersionIn(f, spans, func(i int, v *scan.Version) {
-			of[i].wrote(true, v.Key[1:], v.TS, v.StartTS)
+		// Each span has an activity of its own. A block between two parts is read twice.
+		const leastPart = 256 << 10 // bytes
+		parts := min(len(spans), 1+int(f.Size/leastPart))
+		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
+			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
+			return c.s.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
+				of[from+i].wrote(true, v.Key[1:], v.TS, v.StartTS)
+			})
 		}); err != nil {
 			return err
 		}

@@ -114,7 +114,11 @@ func (c *collector) line(v any) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.out.Write(b)
+	return c.write(b)
+}
+
+func (c *collector) write(line []byte) error {
+	_, err := c.out.Write(line)
 	return base.IO("write", "the report", err)
 }
 
@@ -147,16 +151,22 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	ph := progress.Begin(c.s.FS, "collecting the regions").Items(c.regions, "regions")
 	defer ph.End()
-	err = c.s.EachRegion(func(r scan.Region) error {
+	err = c.s.ForRegions(func(r scan.Region, then base.Then) error {
 		if err := step(ctx, ph); err != nil {
 			return err
 		}
-		p, err := c.peer(ctx, r)
+		p, err := c.peer(ctx, r, then)
 		if err != nil {
 			return err
 		}
-		c.end.Regions++
-		return c.line(p)
+		b, err := plan.MarshalLine(p)
+		if err == nil {
+			then(func() error {
+				c.end.Regions++
+				return c.write(b)
+			})
+		}
+		return err
 	})
 	if err != nil {
 		return err
@@ -290,8 +300,9 @@ func raftStoreName(l *engine.Layout) string {
 	return "raftdb"
 }
 
-// peer returns the line of one region.
-func (c *collector) peer(ctx context.Context, r scan.Region) (*plan.PeerReport, error) {
+// peer returns the line of one region. It is an item of scan.Store.InOrder.
+func (c *collector) peer(ctx context.Context, r scan.Region, then base.Then) (*plan.PeerReport,
+	error) {
 	s := c.s
 	p := &plan.PeerReport{StoreID: s.Ident.StoreID, Bytes: c.bytes[r.ID],
 		PeerRecords: &plan.PeerRecords{RegionID: r.ID, State: r.State.State,
@@ -327,7 +338,7 @@ func (c *collector) peer(ctx context.Context, r scan.Region) (*plan.PeerReport, 
 	if err := c.usable(ctx, p, r, raft); err != nil {
 		return nil, err
 	}
-	err = c.log(p, r, first)
+	err = c.log(p, r, first, then)
 	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
 	return p, err
 }

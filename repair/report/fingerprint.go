@@ -31,7 +31,7 @@ func LongFingerprint(s *scan.Store) (string, error) {
 	for _, l := range s.DB.Log.Logs {
 		fmt.Fprintf(h, "log %d %d\n", l.Number, l.Size)
 	}
-	err := s.EachRegion(func(r scan.Region) error {
+	err := s.ForRegions(func(r scan.Region, then base.Then) error {
 		if stored, ok := s.Superseded[r.ID]; ok {
 			r.Raw = stored
 		}
@@ -39,7 +39,8 @@ func LongFingerprint(s *scan.Store) (string, error) {
 			return nil
 		}
 		raw, _, err := s.Raft.RaftState(r.ID)
-		fmt.Fprintf(h, "region %d %X %X\n", r.ID, r.Raw, raw)
+		line := fmt.Appendf(nil, "region %d %X %X\n", r.ID, r.Raw, raw)
+		then.Do(func() { h.Write(line) })
 		if base.Unreadable(err) {
 			return nil // the raft state stays unreadable, so the hash of this store stays the same
 		}

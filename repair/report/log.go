@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -14,10 +15,10 @@ import (
 
 // log sets the groups of the log entries in (truncated, last]. An unreadable entry counts as
 // missing.
-func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64) error {
-	g := grouper{c: c, r: r, p: p, next: p.Truncated.Index + 1}
-	from := max(g.next, first)
-	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, c.s.Met, func(e raftstate.Entry) error {
+func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64, then base.Then) error {
+	g := grouper{c: c, r: r, p: p, then: then, next: p.Truncated.Index + 1}
+	from, met := max(g.next, first), c.s.MetThen(then)
+	err := raftlog.Readable(c.s.Raft, r.ID, from, p.Last+1, met, func(e raftstate.Entry) error {
 		g.missing(e.Index)
 		if err := g.entry(e); err != nil {
 			return err
@@ -30,7 +31,7 @@ func (c *collector) log(p *plan.PeerReport, r scan.Region, first uint64) error {
 	})
 	g.missing(p.Last + 1)
 	p.Log = g.out
-	c.watch(p, g.activity)
+	then.Do(func() { c.watch(p, g.activity) })
 	return err
 }
 
@@ -39,7 +40,8 @@ type grouper struct {
 	c    *collector
 	r    scan.Region
 	p    *plan.PeerReport
-	next uint64 // index of the next entry
+	then base.Then // for changes of c
+	next uint64    // index of the next entry
 	out  []plan.LogGroup
 
 	activity activity
@@ -109,9 +111,11 @@ func (g *grouper) entry(e raftstate.Entry) error {
 	if one.Blocked != "" && e.Index > g.p.Applied {
 		g.activity.bound = mvcc.MaxTS // it may write anything
 	}
-	if c := g.c; e.Index > g.p.Applied {
+	if c, index := g.c, e.Index; index > g.p.Applied {
 		for _, q := range cmd.Requests {
-			c.unappliedLock(g.r.ID, e.Index, q)
+			if q.Op == raftstate.OpPut && q.CF == scan.CFLock {
+				g.then.Do(func() { c.unappliedLock(g.r.ID, index, q) })
+			}
 		}
 	}
 	g.add(one)
@@ -173,11 +177,8 @@ func (c *collector) reports(region uint64, user []byte, l mvcc.Lock) bool {
 	return first || l.AsyncCommit || bytes.Equal(l.Primary, user)
 }
 
-// unappliedLock collects the locks that a request of an unapplied entry would write.
+// unappliedLock collects the locks that a put of an unapplied entry would write.
 func (c *collector) unappliedLock(region, index uint64, q raftstate.Request) {
-	if q.Op != raftstate.OpPut || q.CF != scan.CFLock {
-		return
-	}
 	user, _, err := mvcc.DecodeBytes(q.Key)
 	if err != nil {
 		return // WriteSum.Unstamped counts the request

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -14,16 +15,11 @@ import (
 
 // Part checks one store's part of a plan on the opened store: the SSTs are intact, TiKV starts
 // every region, and the records of every action are there. With a rewind, it checks all that Rewind
-// checks. tx is the repair that did that part; nil if its backup is gone.
+// checks. tx is the repair that did that part; nil if its backup is gone. broken are the
+// regions that need not start: see commit.Record.
 func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan,
-	tx *edit.Tx, threads int) ([]Violation, error) {
+	tx *edit.Tx, broken []uint64, threads int) ([]Violation, error) {
 	var out []Violation
-	var before commit.Record // stays empty without a backup: then every region must start
-	if tx != nil {
-		if err := tx.Plan(&before); err != nil {
-			return nil, err
-		}
-	}
 	if part.Rewind {
 		fs, err := Rewind(ctx, s, Options{T: p.ToTS, Threads: threads, Quick: true,
 			Cluster: !p.Alone})
@@ -46,19 +42,20 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 		}
 	}
 	out = slices.DeleteFunc(out, func(f Violation) bool {
-		return f.Truth == truthStarts && slices.Contains(before.Broken, f.Region)
+		return f.Truth == truthStarts && slices.Contains(broken, f.Region)
 	})
-	for _, act := range part.Actions {
-		difference, err := differsFromPlan(s, &act)
-		if err != nil {
-			return nil, err
-		}
+	err := s.InOrder(len(part.Actions), func(i int, then base.Then) error {
+		act := &part.Actions[i]
+		difference, err := differsFromPlan(s, act)
 		if difference != "" {
-			out = append(out, Violation{Truth: "plan-is-done", Region: act.RegionID,
-				What: difference})
+			then.Do(func() {
+				out = append(out, Violation{Truth: "plan-is-done", Region: act.RegionID,
+					What: difference})
+			})
 		}
-	}
-	return out, nil
+		return err
+	})
+	return out, err
 }
 
 // differsFromPlan returns how a region differs from the planned action, in words; "" if it does not

@@ -52,13 +52,17 @@ func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (*Proof, error) {
 	p := &Proof{Format: proofFormat, PlanID: o.Plan.PlanID, PlanHash: o.Plan.Hash,
 		ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID, Dir: s.Layout.Dir}
 	tx, err := edit.Open(s.FS, s.Layout.Dir, o.Plan.PlanID)
+	var before commit.Record // stays empty without a backup: then every region must start
 	if err != nil {
 		tx = nil // discarded
+	} else if err := tx.Plan(&before); err != nil {
+		return nil, err
 	}
 	if p.Fingerprint, err = report.Fingerprint(s); err != nil {
 		return nil, err
 	}
-	if p.Violations, err = Part(ctx, s, o.Plan, part, tx, o.Threads); err != nil {
+	p.Violations, err = Part(ctx, s, o.Plan, part, tx, before.Broken, o.Threads)
+	if err != nil {
 		return nil, err
 	}
 	if p.Violations == nil {

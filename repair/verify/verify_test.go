@@ -84,7 +84,7 @@ func TestPart(t *testing.T) {
 	} {
 		part := &plan.StorePlan{Actions: []plan.Action{done}}
 		change(&part.Actions[0])
-		found, err := verify.Part(t.Context(), s, &plan.Plan{}, part, nil, 1)
+		found, err := verify.Part(t.Context(), s, &plan.Plan{}, part, nil, nil, 1)
 		must(t, err)
 		if len(found) != plan.Btoi(says != "") ||
 			says != "" && !strings.Contains(found[0].What, says) {
