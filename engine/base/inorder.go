@@ -10,9 +10,9 @@ const (
 	mostSteps = 512 // that a worker hands over at once
 )
 
-// InOrder calls work for the items 0 to n-1, on several threads. work must change nothing that other
-// items use, but pass such changes to then. These steps run in the goroutine of the caller, and in
-// the same order as with one thread. So the result and the error do not depend on the threads.
+// InOrder calls work for the items 0 to n-1, on several threads. work must change nothing that
+// other items use, but pass such changes to then. These steps run in the goroutine of the caller,
+// in the same order as with one thread. So the result and the error do not depend on the threads.
 //
 // The first error of an item or a step ends all steps. A worker that is far ahead waits.
 func InOrder(threads, n int, work func(i int, then Then) error) (err error) {

@@ -40,7 +40,8 @@ func TestInOrder(t *testing.T) {
 		for _, threads := range []int{0, 1, 2, 32} {
 			got, err := run(threads, c.item, c.step)
 			if !slices.Equal(got, want) || fmt.Sprint(err) != c.want {
-				t.Errorf("%+v, %d threads: %d steps of %d, %v", c, threads, len(got), len(want), err)
+				t.Errorf("%+v, %d threads: %d steps of %d, %v", c, threads, len(got), len(want),
+					err)
 			}
 		}
 	}

@@ -166,7 +166,7 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, a.mismatch("cannot preview: apply has started or finished this plan on "+
 			"this store", advice.Say("`status %D`", dir))
 	}
-	a.broken = p.Broken
+	a.broken = append([]uint64{}, p.Broken...) // not nil: edit must keep it
 	published, err := a.Resume(tx, &p.Record, o)
 	switch {
 	case err != nil:
