@@ -174,14 +174,10 @@ bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb
 	$(if $(BENCH_SHAPES),,$(MAKE) bench-plan)
 
 .PHONY: bench-plan
-bench-plan: build ## a plan for a million regions, and one for 1,000 stores
-	go test -count=1 -v -run TestMillionRegions ./plan/decide -million
-	rm -rf .cache/bench/fleet && mkdir -p .cache/bench/fleet
-	go test -count=1 -run TestFleetReports ./plan/decide -fleet $(CURDIR)/.cache/bench/fleet
-	du -sh .cache/bench/fleet
-	time bin/tikv-repair plan .cache/bench/fleet/*.report --failed-stores 998,999,1000 --force=empty-region \
-		-o .cache/bench/plan.json > /dev/null
-	ls -lh .cache/bench/plan.json
+bench-plan: build ## plan for 1,000 stores and a million regions: plain, with activity, and with --to-ts consistent
+	rm -rf .cache/bench/fleet
+	go test -count=1 -v -timeout 30m -run 'TestFleet$$' ./plan/decide -fleet $(CURDIR)/.cache/bench/fleet \
+		-program $(CURDIR)/bin/tikv-repair
 
 .PHONY: microbench
 microbench: ## benchmarks of single packages (BENCH=regexp)

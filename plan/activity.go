@@ -1,6 +1,9 @@
 package plan
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -23,6 +26,23 @@ type Activity struct {
 	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Tables are the tables with known writes, by id; nil in reports of older versions.
 	Tables []TableActivity `json:"tables,omitempty"`
+}
+
+func compareActivity(a, b *Activity) int {
+	if a.RegionID != b.RegionID {
+		return cmp.Compare(a.RegionID, b.RegionID)
+	}
+	return cmp.Compare(a.StoreID, b.StoreID)
+}
+
+// ActivityOf returns the activity of a replica; zero if it has none. The input must be sorted.
+func (in *Input) ActivityOf(region, store uint64) Activity {
+	i, ok := slices.BinarySearchFunc(in.Activity, Activity{RegionID: region, StoreID: store},
+		func(a *Activity, b Activity) int { return compareActivity(a, &b) })
+	if !ok {
+		return Activity{}
+	}
+	return *in.Activity[i]
 }
 
 // TableActivity tells when the keys of one table in a replica were written. Uncommitted log entries

@@ -15,11 +15,13 @@ import (
 // and the answers to an earlier plan. Fill it line by line with Add, and call Close after the last
 // line. The order of the reports does not matter.
 type Input struct {
-	Stores   []*StoreReport
-	Peers    []*PeerReport // live ones, and those without a range
+	Stores []*StoreReport
+	// Peers are the live ones, and those without a range, of all regions that are not in Packed.
+	Peers    []*PeerReport
+	Packed   Packed
 	Tombs    []Tombstone
 	Locks    []*LockReport
-	Activity map[RegionStore]Activity
+	Activity []*Activity // see ActivityOf
 	Logged   []*LoggedTxn
 	Answers  []*Answer
 	PD       []*PDReport
@@ -33,7 +35,7 @@ type Input struct {
 	open     *StoreReport // the store whose report is being read
 	skipping bool         // another report replaces that one
 	counts   EndReport
-	shared   map[uint64]*PeerRecords // by region id: the records that equal replicas share
+	packing  *packing
 	store    reportStore
 }
 
@@ -65,39 +67,54 @@ func (in *Input) addTableNames(store uint64, tables []TableName) {
 	}
 }
 
-// AddPeer adds a copy of the report of one peer.
+// AddPeer adds a copy of the report of one peer. It changes p.
 func (in *Input) AddPeer(p *PeerReport) {
+	head := new(StoreReport)
+	if n := len(in.Stores); n > 0 {
+		head = in.Stores[n-1]
+	}
+	// The planner has to see a peer outside of the report of its store, to refuse it.
+	k, packs := in.reopen(), len(in.Stores) > 0 && head.StoreID == p.StoreID
 	if p.State == raftstate.Tombstone {
-		in.Tombs = append(in.Tombs, tombstoneOf(p))
+		if t := k.tombstoneOf(p); !packs || !k.addTombstone(t) {
+			in.keepTombstone(t)
+		}
 		return
 	}
-	if n := len(in.Stores); n > 0 {
-		if in.Stores[n-1].ToTS == 0 && !in.Stores[n-1].Consistent {
-			p.joinApplied()
-		}
-		if in.Stores[n-1].Salvaged && p.Gaps == "" {
-			p.Gaps = "its store has lost records in the middle of its write-ahead logs"
-		}
+	if len(in.Stores) > 0 && head.ToTS == 0 && !head.Consistent {
+		p.joinApplied()
+	}
+	if head.Salvaged && p.Gaps == "" {
+		p.Gaps = "its store has lost records in the middle of its write-ahead logs"
 	}
 	for i, g := range p.Log {
 		if g.Admin != nil && g.Admin.Type == raftstate.AdminCompactLog {
 			p.Log[i].Admin = compactLog
 		}
 	}
-	in.share(p)
-	in.Peers = append(in.Peers, in.store.peer(p))
+	if !packs || !p.packable() || !k.addPeer(p) {
+		p = in.store.peer(p, k.shared[p.RegionID])
+		in.Peers, k.shared[p.RegionID] = append(in.Peers, p), p.PeerRecords
+	}
 }
 
-func tombstoneOf(p *PeerReport) Tombstone {
+// tombstoneOf returns a Tombstone whose Peers are valid until the next call.
+func (k *packing) tombstoneOf(p *PeerReport) Tombstone {
 	t := Tombstone{StoreID: p.StoreID, RegionID: p.RegionID, Epoch: p.Region.Epoch,
-		Merged: p.MergeState != nil, Peers: make([]uint64, 0, len(p.Region.Peers))}
+		Merged: p.MergeState != nil, Peers: k.ids[:0]}
 	for _, q := range p.Region.Peers {
 		t.Peers = append(t.Peers, q.ID)
 		if q.StoreID == p.StoreID {
 			t.Own = q.ID
 		}
 	}
+	k.ids = t.Peers
 	return t
+}
+
+func (in *Input) keepTombstone(t Tombstone) {
+	t.Peers = in.store.ids.add(t.Peers...)
+	in.Tombs = append(in.Tombs, t)
 }
 
 // joinApplied joins the runs of writes that the peer has applied, except the last one. Only a
@@ -110,9 +127,7 @@ func (p *PeerReport) joinApplied() {
 			groups = append(groups, g)
 		}
 	}
-	if len(groups) < len(p.Log) {
-		p.Log = slices.Clone(groups)
-	}
+	p.Log = groups
 }
 
 // join appends next to g if both are plain writes of one term and epoch. It returns false if they
@@ -128,23 +143,6 @@ func (g *LogGroup) join(next LogGroup) bool {
 	g.Last = next.Last
 	g.Write.Add(*next.Write)
 	return true
-}
-
-// share lets equal replicas of a region use one copy of their records, so that the reports of a
-// million regions fit into memory.
-func (in *Input) share(p *PeerReport) {
-	if in.shared == nil {
-		in.shared = make(map[uint64]*PeerRecords)
-	}
-	old := in.shared[p.RegionID]
-	if old != nil && p.equal(old) {
-		p.PeerRecords = old
-		return
-	}
-	p.PeerRecords = in.store.records(p.PeerRecords, old)
-	if old == nil || p.Applied > old.Applied {
-		in.shared[p.RegionID] = p.PeerRecords // most replicas do not lag behind
-	}
 }
 
 func equalRegions(a, b *raftstate.Region) bool {
@@ -175,19 +173,24 @@ func (r *PeerRecords) usual() bool {
 		r.Gaps == "" && r.MergeState == nil && r.Snapshot == nil && len(r.StartRules) == 0
 }
 
-// Plain tells whether a peer is usual, and its log holds only writes.
+// ordinary tells whether a peer is usual, and has only a descriptor, raft numbers and a log.
+func (r *PeerRecords) ordinary() bool {
+	return r.usual() && !r.OnlyLog && r.Overlaps == 0 && !r.Mended && !r.Differs && !r.Restored &&
+		r.GapKeys == nil && r.Damage == nil && r.Doubt == nil && r.LockedAt == 0
+}
+
+// Plain tells whether a peer is usual, and its log holds only writes and CompactLog.
 func (r *PeerRecords) Plain() bool {
 	return r.usual() && r.Applied <= r.Last && !slices.ContainsFunc(r.Log, func(g LogGroup) bool {
-		return g.Kind > GroupWrite || g.Blocked != ""
+		return g.Kind > GroupWrite && g.Admin != compactLog || g.Blocked != ""
 	})
 }
 
-// equal tells whether two usual replicas have the same records.
+// equal tells whether two ordinary replicas have the same records.
 func (r *PeerRecords) equal(o *PeerRecords) bool {
 	return r.RegionID == o.RegionID && r.RaftNumbers == o.RaftNumbers && r.Sums == o.Sums &&
-		r.LockedAt == o.LockedAt &&
 		slices.EqualFunc(r.Log, o.Log, LogGroup.equal) && equalRegions(r.Region, o.Region) &&
-		r.usual() && o.usual()
+		r.ordinary() && o.ordinary()
 }
 
 // Whole returns an error if the last report has no end.
@@ -199,22 +202,51 @@ func (in *Input) Whole() error {
 	return nil
 }
 
-// Close sorts the reports, and drops the tombstones that no decision needs. Call it after the last
-// report.
+// Close packs and sorts the reports, and drops the tombstones that no decision needs. Call it after
+// the last report.
 func (in *Input) Close() error {
 	if err := in.Whole(); err != nil {
 		return err
 	}
-	in.shared = nil
+	if in.packing != nil {
+		in.pack()
+	}
 	slices.SortFunc(in.Peers, comparePeers)
+	in.shareRegions()
+	slices.SortFunc(in.Activity, compareActivity)
 	slices.SortFunc(in.Tombs, compareTombs)
 	in.dropTombstones()
 	return nil
 }
 
-// dropTombstones drops the tombstones that no decision needs. Every replica of such a region is
-// newer, does not list the tombstone's store, and has no unapplied admin command that could add it.
-// In a cluster that moves regions, this is true for nearly all tombstones.
+// shareRegions lets the replicas of a region use one copy of equal descriptors. The planner takes
+// its short ways only for such replicas.
+func (in *Input) shareRegions() {
+	for r := range in.Regions() {
+		for i, p := range r.Live {
+			for _, o := range r.Live[:i] {
+				if p.Region != o.Region && equalRegions(p.Region, o.Region) {
+					p.Region = o.Region
+				}
+			}
+		}
+	}
+}
+
+// idle tells whether no decision needs a tombstone. Every peer of its region is newer, does not
+// list the tombstone's store, and has no unapplied admin command that could add it. In a cluster
+// that moves regions, this is true for nearly all tombstones.
+func (t Tombstone) idle(peers []*PeerReport) bool {
+	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p *PeerReport) bool {
+		_, listed := p.Region.PeerOn(t.StoreID)
+		return listed || !p.Live() || p.Region.Epoch.ConfVer < t.Epoch.ConfVer ||
+			p.Region.Epoch.Version < t.Epoch.Version ||
+			slices.ContainsFunc(p.EntriesAbove(p.Applied),
+				func(g LogGroup) bool { return g.Admin != nil })
+	})
+}
+
+// dropTombstones drops the idle tombstones, unless a split will create their region.
 func (in *Input) dropTombstones() {
 	created := map[uint64]bool{} // regions that unapplied splits will create
 	for _, p := range in.Peers {
@@ -226,33 +258,17 @@ func (in *Input) dropTombstones() {
 			}
 		}
 	}
-	i := 0
-	in.Tombs = slices.Clone(slices.DeleteFunc(in.Tombs, func(t Tombstone) bool {
-		for i < len(in.Peers) && in.Peers[i].RegionID < t.RegionID {
-			i++
-		}
-		if created[t.RegionID] || i == len(in.Peers) || in.Peers[i].RegionID != t.RegionID {
-			return false
-		}
-		for _, p := range in.Peers[i:] {
-			if p.RegionID != t.RegionID {
-				break
-			}
-			_, listed := p.Region.PeerOn(t.StoreID)
-			if listed || !p.Live() || p.Region.Epoch.ConfVer < t.Epoch.ConfVer ||
-				p.Region.Epoch.Version < t.Epoch.Version ||
-				slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g LogGroup) bool {
-					return g.Admin != nil
-				}) {
-				return false
-			}
-		}
-		return true
-	}))
+	peersOf := in.PeersOf()
+	in.Tombs = slices.DeleteFunc(in.Tombs,
+		func(t Tombstone) bool { return !created[t.RegionID] && t.idle(peersOf(t.RegionID)) })
 }
 
 // Sorted returns the input with sorted reports. It does not change in.
 func (in Input) Sorted() Input {
+	if in.packing != nil {
+		panic("plan: the input is not closed") // it would seem to lack regions
+	}
+	in.Activity = sortedCopy(in.Activity, compareActivity)
 	in.Stores = sortedCopy(in.Stores, func(a, b *StoreReport) int {
 		return cmp.Compare(a.StoreID, b.StoreID)
 	})
@@ -284,7 +300,7 @@ func (in Input) Keyspaces() bool {
 	return len(in.Stores) > 0 && in.Stores[0].APIVersion == raftstate.APIV2.String()
 }
 
-// Regions returns the peers of one region after the other. The input must be sorted.
+// Regions returns Peers, one region after the other. The input must be sorted.
 func (in Input) Regions() iter.Seq[RegionPeers] {
 	return func(yield func(RegionPeers) bool) {
 		for i := 0; i < len(in.Peers); {

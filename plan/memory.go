@@ -2,8 +2,8 @@ package plan
 
 import "github.com/tikv-repair/tikv-repair/raftstate"
 
-// reportStore keeps the reports of millions of peers in a few large allocations. This saves memory
-// and work for the garbage collector.
+// reportStore keeps the reports of many peers in a few large allocations. This saves memory and
+// work for the garbage collector.
 type reportStore struct {
 	peers   slab[PeerReport]
 	all     slab[PeerRecords]
@@ -12,12 +12,31 @@ type reportStore struct {
 	keys    slab[byte]
 	groups  slab[LogGroup]
 	sums    slab[raftstate.WriteSum]
+	ids     slab[uint64]
 }
 
-func (s *reportStore) peer(p *PeerReport) *PeerReport { return &s.peers.add(*p)[0] }
+// peer copies a peer. It shares what it can with old, the records of another replica, or nil.
+func (s *reportStore) peer(p *PeerReport, old *PeerRecords) *PeerReport {
+	if p = &s.peers.add(*p)[0]; old != nil && p.equal(old) {
+		p.PeerRecords = old
+	} else {
+		p.PeerRecords = s.records(p.PeerRecords, old)
+	}
+	return p
+}
 
-// records copies the records of a peer. It shares the region descriptor and the admin commands with
-// old, the records of another replica, if they are equal.
+// add appends copies of the peers of one region to a list.
+func (s *reportStore) add(list, peers []*PeerReport) []*PeerReport {
+	var old *PeerRecords
+	for _, p := range peers {
+		p = s.peer(p, old)
+		list, old = append(list, p), p.PeerRecords
+	}
+	return list
+}
+
+// records copies the records of a peer. It shares the region descriptor with old, the records of
+// another replica, if they are equal.
 func (s *reportStore) records(r, old *PeerRecords) *PeerRecords {
 	r = &s.all.add(*r)[0]
 	if old != nil && equalRegions(r.Region, old.Region) {
@@ -30,15 +49,8 @@ func (s *reportStore) records(r, old *PeerRecords) *PeerRecords {
 	}
 	r.Log = s.groups.add(r.Log...)
 	for i := range r.Log {
-		g := &r.Log[i]
-		if g.Write != nil {
+		if g := &r.Log[i]; g.Write != nil {
 			g.Write = &s.sums.add(*g.Write)[0]
-		}
-		if old == nil || g.Admin == nil {
-			continue
-		}
-		if o, ok := old.GroupAt(g.First); ok && equalAdmin(g.Admin, o.Admin) {
-			g.Admin = o.Admin
 		}
 	}
 	return r

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -113,6 +114,21 @@ func (p *PeerReport) SplitsOrMerges() bool {
 	return slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e LogGroup) bool {
 		return e.Admin != nil && e.Admin.Type.Checks().Version
 	})
+}
+
+// mergeRegions returns the sources and targets of the merges in the state and the log of a peer.
+func (p *PeerReport) mergeRegions() iter.Seq[*raftstate.Region] {
+	return func(yield func(*raftstate.Region) bool) {
+		more := func(r *raftstate.Region) bool { return r == nil || yield(r) }
+		for _, g := range p.Log {
+			if g.Admin != nil && !(more(g.Admin.Source) && more(g.Admin.Target)) {
+				return
+			}
+		}
+		if p.MergeState != nil {
+			more(p.MergeState.Target)
+		}
+	}
 }
 
 // LacksMerge tells whether the source of a merge lacks log entries that the merge command does not

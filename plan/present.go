@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,11 +24,11 @@ func (p *Plan) Fault(f *problem.PlanFault) {
 // Seal computes Hash. Call it after each change of the plan.
 func (p *Plan) Seal() {
 	p.Hash, p.source = "", nil
-	pieces, err := p.marshal()
-	if err != nil {
+	h := sha256.New()
+	if err := p.marshal(h); err != nil {
 		panic(err) // every field is plain data
 	}
-	p.Hash = hashOf(pieces...)
+	p.Hash = hex.EncodeToString(h.Sum(nil))
 }
 
 func hashOf(pieces ...[]byte) string {
@@ -41,14 +42,20 @@ func hashOf(pieces ...[]byte) string {
 // Encode returns the content of the plan file: one line of JSON. A plan of an older format keeps
 // its bytes, because results and backups refer to it by its hash.
 func (p *Plan) Encode() ([]byte, error) {
+	var b bytes.Buffer
+	err := p.Write(&b)
+	return b.Bytes(), err
+}
+
+// Write writes the result of Encode, in many small pieces.
+func (p *Plan) Write(w io.Writer) error {
 	if p.source != nil {
-		return append(slices.Clone(p.source), '\n'), nil
+		return writeAll(w, p.source, []byte("\n"))
 	}
-	pieces, err := p.marshal()
-	if err != nil {
-		return nil, err
+	if err := p.marshal(w); err != nil {
+		return err
 	}
-	return bytes.Join(append(pieces, []byte("\n")), nil), nil
+	return writeAll(w, []byte("\n"))
 }
 
 // NewerError is the error for a plan that this version does not understand completely.

@@ -71,15 +71,12 @@ func (in *Input) replaced(s *StoreReport) bool {
 	}
 	id := s.StoreID
 	in.Stores = slices.Delete(in.Stores, i, i+1)
+	in.unpackStore(id)
 	in.Peers = slices.DeleteFunc(in.Peers, func(p *PeerReport) bool { return p.StoreID == id })
 	in.Tombs = slices.DeleteFunc(in.Tombs, func(t Tombstone) bool { return t.StoreID == id })
 	in.Locks = slices.DeleteFunc(in.Locks, func(l *LockReport) bool { return l.StoreID == id })
 	in.Logged = slices.DeleteFunc(in.Logged, func(t *LoggedTxn) bool { return t.StoreID == id })
-	for at := range in.Activity {
-		if at.Store == id {
-			delete(in.Activity, at)
-		}
-	}
+	in.Activity = slices.DeleteFunc(in.Activity, func(a *Activity) bool { return a.StoreID == id })
 	delete(in.TablesOf, id)
 	return false
 }

@@ -3,20 +3,22 @@ package plan
 import (
 	"bytes"
 	"encoding"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"math"
+	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// decodeRegion decodes the line of a region. Nearly all lines of a report are such lines.
-func decodeRegion(line []byte) (*PeerReport, error) {
-	p := &PeerReport{PeerRecords: &PeerRecords{Region: new(raftstate.Region)}}
-	if l := (regionLine{rest: line}); l.peer(p) {
+// decode decodes the line of a region. Nearly all lines of a report are such lines. The result is
+// valid until the next call.
+func (l *regionLine) decode(line []byte) (*PeerReport, error) {
+	if p := l.peer(line); p != nil {
 		return p, nil
 	}
-	p = new(PeerReport)
+	p := new(PeerReport)
 	if err := json.Unmarshal(line, p); err != nil {
 		return nil, err
 	}
@@ -30,14 +32,27 @@ func decodeRegion(line []byte) (*PeerReport, error) {
 // usual replicas and tombstones, in the order in which MarshalLine writes them. It fails on all
 // other lines: encoding/json decodes these.
 type regionLine struct {
-	rest   []byte
+	line   []byte
+	at     int // the bytes before it are read
 	failed bool
+
+	peerBuffer
+	compact []raftstate.Admin
 }
 
-// peer sets all fields of p. It returns false if encoding/json has to decode the line.
-func (l *regionLine) peer(p *PeerReport) bool {
+// peer returns nil if encoding/json has to decode the line.
+func (l *regionLine) peer(line []byte) *PeerReport {
+	l.reset()
+	l.line, l.at, l.failed, l.compact = line, 0, false, l.compact[:0]
+	p := next(&l.peers)
+	p.PeerRecords = next(&l.records)
+	p.Region = next(&l.regions)
 	l.number(`{"kind":"region","store_id":`, &p.StoreID)
-	l.text(`,"fingerprint":`, &p.Fingerprint)
+	if f := l.hex(`,"fingerprint":"`); len(f) == len(p.Fingerprint) {
+		p.Fingerprint = Fingerprint(f)
+	} else if f != nil {
+		return nil
+	}
 	l.number(`,"data_bytes":`, &p.Bytes)
 	l.number(`,"region_id":`, &p.RegionID)
 	l.region(`,"region":{"id":`, p.Region)
@@ -47,9 +62,15 @@ func (l *regionLine) peer(p *PeerReport) bool {
 		l.region(`,"target":{"id":`, m.Target)
 		l.number(`,"commit":`, &m.Commit)
 		l.want(`}`)
+		m.Target.StartKey = bytes.Clone(m.Target.StartKey) // Input.AddPeer keeps m as it is
+		m.Target.EndKey, m.Target.Peers = bytes.Clone(m.Target.EndKey), slices.Clone(m.Target.Peers)
 		p.MergeState = m
 	}
-	l.text(`,"state":`, &p.State)
+	if l.has(`,"state":"Tombstone"`) {
+		p.State = raftstate.Tombstone
+	} else if !l.has(`,"state":"Normal"`) {
+		l.text(`,"state":`, &p.State)
+	}
 	p.Usable = l.has(`,"usable":true`)
 	if !p.Usable {
 		l.want(`,"usable":false`)
@@ -72,33 +93,39 @@ func (l *regionLine) peer(p *PeerReport) bool {
 	l.number(`,"hard_state_commit":`, &p.HardCommit)
 	if l.has(`,"log":[`) {
 		for more := true; more; more = l.has(`,`) {
-			p.Log = append(p.Log, l.group())
+			l.group(next(&l.groups))
 		}
+		p.Log = l.groups
 		l.want(`]`)
 	}
 	if l.has(`,"entry_sums":`) {
 		p.Sums = EntrySums(l.quoted())
 	}
 	l.want(`}`)
-	return !l.failed && len(l.rest) == 0
+	if l.failed || l.at < len(line) {
+		return nil
+	}
+	return p
 }
 
 func (l *regionLine) region(label string, r *raftstate.Region) {
 	l.number(label, &r.ID)
-	l.text(`,"start_key":`, &r.StartKey)
-	l.text(`,"end_key":`, &r.EndKey)
+	r.StartKey, r.EndKey = l.hex(`,"start_key":"`), l.hex(`,"end_key":"`)
 	l.want(`,"region_epoch":`)
 	l.epoch(&r.Epoch)
 	l.want(`,"peers":[`)
+	first := len(l.members)
 	for more := true; more; more = l.has(`,`) {
-		var p raftstate.Peer
+		p := next(&l.members)
 		l.number(`{"id":`, &p.ID)
 		l.number(`,"store_id":`, &p.StoreID)
-		l.text(`,"role":`, &p.Role)
+		if !l.has(`,"role":"Voter"`) {
+			l.text(`,"role":`, &p.Role)
+		}
 		p.IsWitness = l.has(`,"is_witness":true`)
 		l.want(`}`)
-		r.Peers = append(r.Peers, p)
 	}
+	r.Peers = from(l.members, first)
 	l.want(`]}`)
 }
 
@@ -108,7 +135,7 @@ func (l *regionLine) epoch(e *raftstate.Epoch) {
 	l.want(`}`)
 }
 
-func (l *regionLine) group() (g LogGroup) {
+func (l *regionLine) group(g *LogGroup) {
 	l.number(`{"first":`, &g.First)
 	l.number(`,"last":`, &g.Last)
 	l.number(`,"term":`, &g.Term)
@@ -123,24 +150,24 @@ func (l *regionLine) group() (g LogGroup) {
 		g.Write = l.writes()
 	}
 	l.want(`}`)
-	return g
 }
 
 // admin reads CompactLog, which every log has. All other commands are left to encoding/json.
 func (l *regionLine) admin() *raftstate.Admin {
-	a := new(raftstate.Admin)
-	if l.has(`{"cmd_type":"CompactLog","compact_index":`) {
+	if l.has(`{"cmd_type":"CompactLog"`) {
+		a := next(&l.compact)
 		a.Type = raftstate.AdminCompactLog
-		l.number(``, &a.CompactIndex)
-		l.number(`,"compact_term":`, &a.CompactTerm)
+		l.optional(`,"compact_index":`, &a.CompactIndex)
+		l.optional(`,"compact_term":`, &a.CompactTerm)
 		l.want(`}`)
 		return a
 	}
-	for i, depth := 0, 0; i < len(l.rest); i++ { // no string in a command has a brace
-		depth += Btoi(l.rest[i] == '{') - Btoi(l.rest[i] == '}')
+	a := new(raftstate.Admin)
+	for i, depth := 0, 0; i < len(l.rest()); i++ { // no string in a command has a brace
+		depth += Btoi(l.rest()[i] == '{') - Btoi(l.rest()[i] == '}')
 		if depth == 0 {
-			l.failed = l.failed || json.Unmarshal(l.rest[:i+1], a) != nil
-			l.rest = l.rest[i+1:]
+			l.failed = l.failed || json.Unmarshal(l.rest()[:i+1], a) != nil
+			l.at += i + 1
 			return a
 		}
 	}
@@ -149,20 +176,13 @@ func (l *regionLine) admin() *raftstate.Admin {
 }
 
 func (l *regionLine) writes() *raftstate.WriteSum {
-	w := new(raftstate.WriteSum)
+	w := next(&l.sums)
 	l.number(`{"records":`, &w.Records)
 	l.optional(`,"versions":`, &w.Versions)
-	for _, f := range []struct {
-		label string
-		to    encoding.TextUnmarshaler
-	}{
-		{`,"min_commit_ts":`, &w.MinCommitTS}, {`,"max_commit_ts":`, &w.MaxCommitTS},
-		{`,"min_start_ts":`, &w.MinStartTS}, {`,"max_start_ts":`, &w.MaxStartTS},
-	} {
-		if l.has(f.label) {
-			l.text(``, f.to)
-		}
-	}
+	l.timestamp(`,"min_commit_ts":"`, &w.MinCommitTS)
+	l.timestamp(`,"max_commit_ts":"`, &w.MaxCommitTS)
+	l.timestamp(`,"min_start_ts":"`, &w.MinStartTS)
+	l.timestamp(`,"max_start_ts":"`, &w.MaxStartTS)
 	l.optional(`,"unstamped":`, &w.Unstamped)
 	l.optional(`,"delete_ranges":`, &w.DeleteRanges)
 	l.optional(`,"ingests":`, &w.Ingests)
@@ -170,31 +190,38 @@ func (l *regionLine) writes() *raftstate.WriteSum {
 	return w
 }
 
+func (l *regionLine) rest() []byte { return l.line[l.at:] }
+
 // has skips s. It returns false if the line does not go on with s.
 func (l *regionLine) has(s string) bool {
-	if len(l.rest) < len(s) || string(l.rest[:len(s)]) != s {
+	if rest := l.rest(); len(rest) < len(s) || string(rest[:len(s)]) != s {
 		return false
 	}
-	l.rest = l.rest[len(s):]
+	l.at += len(s)
 	return true
 }
 
 func (l *regionLine) want(s string) { l.failed = !l.has(s) || l.failed }
 
-// number reads a field with an unsigned integer.
+// number reads a field with an unsigned integer of up to 19 digits. These cannot overflow.
 func (l *regionLine) number(label string, to *uint64) {
 	l.want(label)
-	n, v := 0, uint64(0)
-	for ; n < len(l.rest) && l.rest[n]-'0' <= 9; n++ {
-		if v > (math.MaxUint64-9)/10 {
-			l.failed = true
-		}
-		v = v*10 + uint64(l.rest[n]-'0')
+	rest, n, v := l.rest(), 0, uint64(0)
+	for ; n < len(rest) && rest[n]-'0' <= 9; n++ {
+		v = v*10 + uint64(rest[n]-'0')
 	}
-	if n == 0 || n > 1 && l.rest[0] == '0' {
+	if n == 0 || n > 19 || n > 1 && rest[0] == '0' {
 		l.failed = true
 	}
-	l.rest, *to = l.rest[n:], v
+	l.at, *to = l.at+n, v
+}
+
+// timestamp reads a timestamp that MarshalLine leaves out if it is 0.
+func (l *regionLine) timestamp(label string, to *mvcc.TS) {
+	if l.has(label) {
+		l.number(``, (*uint64)(to))
+		l.want(`"`)
+	}
 }
 
 // optional reads a number that MarshalLine leaves out if it is 0.
@@ -212,18 +239,30 @@ func (l *regionLine) text(label string, v encoding.TextUnmarshaler) {
 	}
 }
 
+// hex reads hex digits up to a quotation mark. It returns nil if there are none.
+func (l *regionLine) hex(label string) []byte {
+	l.want(label)
+	n, first := bytes.IndexByte(l.rest(), '"'), len(l.keys)
+	var err error
+	if l.keys, err = hex.AppendDecode(l.keys, l.rest()[:max(n, 0)]); n < 0 || err != nil {
+		l.failed = true
+	}
+	l.at += n + 1
+	return from(l.keys, first)
+}
+
 // quoted reads a string of ASCII without escapes.
 func (l *regionLine) quoted() []byte {
 	l.want(`"`)
-	n := bytes.IndexByte(l.rest, '"')
-	for _, c := range l.rest[:max(n, 0)] {
+	n := bytes.IndexByte(l.rest(), '"')
+	for _, c := range l.rest()[:max(n, 0)] {
 		l.failed = l.failed || c < ' ' || c >= 0x7f || c == '\\'
 	}
 	if n < 0 || l.failed {
 		l.failed = true
 		return nil
 	}
-	s := l.rest[:n]
-	l.rest = l.rest[n+1:]
+	s := l.rest()[:n]
+	l.at += n + 1
 	return s
 }

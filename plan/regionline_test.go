@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -29,10 +28,13 @@ func realRegions(tb testing.TB) (lines [][]byte) {
 	return lines
 }
 
+// usedLine reads all lines, so that one line would show what an earlier one has left behind.
+var usedLine regionLine
+
 // checkRegionLine tells whether regionLine reads a line. If so, encoding/json must read the same.
 func checkRegionLine(t *testing.T, line []byte) bool {
-	p := &PeerReport{PeerRecords: &PeerRecords{Region: new(raftstate.Region)}}
-	if l := (regionLine{rest: line}); !l.peer(p) {
+	p := usedLine.peer(line)
+	if p == nil {
 		return false
 	}
 	want := new(PeerReport)

@@ -49,9 +49,10 @@ func MarshalLine(v any) ([]byte, error) {
 // lineKind returns the kind of a line. MarshalLine writes the kind first, so that most lines need
 // no full parse here.
 func lineKind(b []byte) (string, error) {
+	kind, ok := bytes.CutPrefix(b, []byte(`{"kind":"`))
 	for _, k := range []string{LineRegion, LineLock, LineActivity, LineTxn, LineSchema, LineStore,
 		LineAnswer, LinePD, LineEnd} {
-		if bytes.HasPrefix(b, []byte(`{"kind":"`+k+`"`)) {
+		if ok && len(kind) > len(k) && string(kind[:len(k)]) == k && kind[len(k)] == '"' {
 			return k, nil
 		}
 	}
@@ -87,7 +88,7 @@ func (in *Input) Add(line []byte) error {
 	case LineStore:
 		return in.begin(line)
 	case LineRegion:
-		p, err := decodeRegion(line)
+		p, err := in.reopen().line.decode(line)
 		if err != nil {
 			return err
 		}
@@ -114,11 +115,9 @@ func (in *Input) Add(line []byte) error {
 		if err != nil {
 			return err
 		}
-		if in.counts.Evidence++; in.Activity == nil {
-			in.Activity = map[RegionStore]Activity{}
-		}
+		in.counts.Evidence++
 		a.Kind = LineActivity // frees the decoded string
-		in.Activity[RegionStore{Region: a.RegionID, Store: a.StoreID}] = *a
+		in.Activity = append(in.Activity, a)
 		return in.own("replica", a.StoreID)
 	case LineTxn:
 		t, err := decode[LoggedTxn](line)
@@ -126,6 +125,7 @@ func (in *Input) Add(line []byte) error {
 			return err
 		}
 		in.counts.Evidence++
+		t.Kind = LineTxn
 		in.Logged = append(in.Logged, t)
 		return in.own("transaction", t.StoreID)
 	case LineAnswer:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
@@ -81,6 +82,9 @@ type files struct {
 	answers map[answerID]*plan.Answer
 	poser   agent.Poser // has the plan that the stores were given
 	open    map[string]*plan.Question
+	// described is the last result of affected, for these keys.
+	described livePeers
+	keys      []raftstate.Key
 }
 
 type answerID struct {
@@ -109,8 +113,18 @@ func (f *files) stores() (out []ask.Store) {
 // take forgets the questions about an earlier plan.
 func (f *files) take(p *plan.Plan) {
 	if f.poser.Plan != p {
-		f.poser, f.open = agent.Poser{Plan: p}, map[string]*plan.Question{}
+		f.poser, f.open, f.described = agent.Poser{Plan: p}, map[string]*plan.Question{}, nil
 	}
+}
+
+// affected returns the peers for guard.Describe. All stores are asked with the same keys.
+func (f *files) affected(keys []raftstate.Key) livePeers {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.described == nil || !slices.EqualFunc(keys, f.keys, slices.Equal) {
+		f.described, f.keys = liveOf(guard.Affected(f.in, f.poser.Plan, keys)), keys
+	}
+	return f.described
 }
 
 // find implements ask.Recorded.Find.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -19,11 +20,24 @@ import (
 type reported struct {
 	plan.Unidentified                   // Regions has those that the driver has given it, too
 	head              *plan.StoreReport // nil if the store has no identity
-	peers             []*plan.PeerReport
+	all               func() livePeers  // of all stores
 	dir               string
 	state             agent.Opened
 	recall            plan.Recall
 	outdated          bool // recall has more than the store had for its report
+}
+
+// livePeers are the peers with a range, by store.
+type livePeers map[uint64][]*plan.PeerReport
+
+func liveOf(in plan.Input) livePeers {
+	live := livePeers{}
+	for _, p := range in.Peers {
+		if p.Live() {
+			live[p.StoreID] = append(live[p.StoreID], p)
+		}
+	}
+	return live
 }
 
 // reportedStores returns the stores of all reports.
@@ -37,14 +51,11 @@ func reportedStores(in *plan.Input) (all []*reported) {
 					Unrecorded: u.Unrecorded}})
 		}
 	}
-	sorted, live := in.Sorted(), map[uint64][]*plan.PeerReport{}
-	for _, p := range sorted.Peers {
-		if p.Live() {
-			live[p.StoreID] = append(live[p.StoreID], p)
-		}
-	}
+	sorted := in.Sorted()
+	// Only a store that has lost records makes the driver ask for all regions.
+	live := sync.OnceValue(func() livePeers { return liveOf(sorted.UnpackAll()) })
 	for _, s := range sorted.Stores {
-		r := &reported{head: s, peers: live[s.StoreID], dir: s.DataDir,
+		r := &reported{head: s, all: live, dir: s.DataDir,
 			Unidentified: plan.Unidentified{Fingerprint: s.Fingerprint, ToTS: s.ToTS,
 				SafePoint: s.SafePoint, Consistent: s.Consistent},
 			state: agent.Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
@@ -102,8 +113,8 @@ func (r *reported) replies(f *files) []ask.Reply {
 			}
 			return prepared(), nil
 		}),
-		guard.Describe.Reply(func(ask.None) (guard.Description, error) {
-			return guard.DescribeReport(r.head, r.peers, f.in.Tombs), nil
+		guard.Describe.Reply(func(keys []raftstate.Key) (guard.Description, error) {
+			return guard.DescribeReport(r.head, f.affected(keys)[r.state.StoreID], f.in), nil
 		}),
 		guard.Tables.Reply(func(ask.None) (names []plan.TableName, _ error) {
 			for _, id := range f.in.TablesOf[r.state.StoreID] {
@@ -115,8 +126,12 @@ func (r *reported) replies(f *files) []ask.Reply {
 }
 
 func (r *reported) regions() []raftstate.Region {
-	all := make([]raftstate.Region, 0, len(r.peers)+len(r.Regions))
-	for _, p := range r.peers {
+	var peers []*plan.PeerReport
+	if r.head != nil {
+		peers = r.all()[r.head.StoreID]
+	}
+	all := make([]raftstate.Region, 0, len(peers)+len(r.Regions))
+	for _, p := range peers {
 		all = append(all, *p.Region)
 	}
 	return append(all, r.Regions...)

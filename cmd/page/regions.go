@@ -220,7 +220,7 @@ func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
 			troubled[about(j)] = j.What
 		}
 	}
-	for _, c := range m.p.reports.Peers {
+	for _, c := range m.p.reports.UnpackAll().Peers {
 		if !c.Live() || c.State == raftstate.Tombstone {
 			continue
 		}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -165,8 +167,9 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	if err != nil {
 		return err
 	}
+	defer a.makeRoom()()
 	var in plan.Input
-	if err := report.ReadFiles(a.FS, files, &in, a.makeRoom); err != nil {
+	if err := report.ReadFiles(a.FS, files, &in); err != nil {
 		return err
 	}
 	in.PD = append(in.PD, pd...)
@@ -290,12 +293,35 @@ func (a *app) planCure(p *plan.Plan) advice.Text {
 	return again
 }
 
-// makeRoom raises the limit of the memory if reports of this size need more. The planner holds all
-// of them. Below that, the garbage collector would take most of the time, and free nothing.
-func (a *app) makeRoom(size int64) {
-	const unpacked = 17 // what a byte of a report takes, with the decisions about it
-	if need := size * unpacked; need > int64(a.Memory) {
-		a.Say("the reports need about %s of memory", console.Bytes(uint64(need)))
-		debug.SetMemoryLimit(need)
+// makeRoom raises the limit of the memory whenever the reports and the plan come near it: they
+// cannot go to disk. At the limit, the garbage collector would take half of the time, and free
+// nothing. The result stops this, and says how much the plan has needed if that is above --memory.
+func (a *app) makeRoom() (stop func()) {
+	live := func() int64 {
+		s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(s)
+		return int64(s[0].Value.Uint64())
+	}
+	start, done, raised := live(), make(chan struct{}), make(chan int64)
+	go func() {
+		for limit := int64(0); ; {
+			select {
+			case <-done:
+				raised <- limit
+				return
+			case <-time.After(time.Second):
+			}
+			if n := live() - start; n > debug.SetMemoryLimit(-1)/20*19 {
+				limit = n + n/3
+				debug.SetMemoryLimit(limit)
+			}
+		}
+	}()
+	return func() {
+		close(done)
+		if limit := <-raised; limit > int64(a.Memory) {
+			a.Warn("the plan has needed about %s of memory, more than --memory",
+				console.Bytes(uint64(limit)))
+		}
 	}
 }

@@ -186,8 +186,8 @@ func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learn
 		return nil, nil, err
 	}
 	votes := map[uint64]bool{}
-	for _, p := range in.Peers {
-		if p.Live() {
+	for r := range in.AllRegions() {
+		for _, p := range r.Live {
 			for _, peer := range p.Region.Peers {
 				votes[peer.StoreID] = votes[peer.StoreID] || peer.Role != raftstate.Learner
 			}

@@ -47,7 +47,10 @@ var Invariants = []Invariant{
 // Check returns the violations of all invariants. It executes the plan on the reports and tests the
 // result.
 func Check(in plan.Input, p *plan.Plan) []Violation {
-	c := carryOut(in.Sorted(), p)
+	c := carryOut(in.Sorted().UnpackFor(p), p)
+	if c.checkPacked(); len(c.violations) > 0 {
+		return c.violations
+	}
 	invariants := Invariants
 	if p.Mend != nil {
 		invariants = mendInvariants
@@ -95,8 +98,9 @@ type peerAfter struct {
 type result struct {
 	in         plan.Input
 	p          *plan.Plan
-	actions    []*plan.Action // what the plan does with each of in.Peers; nil: nothing
-	changed    []peerAfter    // by region id
+	actions    []*plan.Action      // what the plan does with each of in.Peers; nil: nothing
+	changed    []peerAfter         // by region id
+	packed     []*raftstate.Region // see checkPacked
 	violations []Violation
 }
 
@@ -423,8 +427,7 @@ func (c *result) servesAllKeys() {
 	if c.p.Alone {
 		return
 	}
-	// Unchanged regions keep the order of their ids, which is often that of the keys.
-	stay, changed := make([]*raftstate.Region, 0, len(c.in.Peers)/2), []*raftstate.Region(nil)
+	stay, changed := slices.Clone(c.packed), []*raftstate.Region(nil)
 	c.eachRegion(func(all []peerAfter) {
 		newest := newestOf(all)
 		for _, l := range all {

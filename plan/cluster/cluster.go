@@ -46,7 +46,7 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	unknown := f.nameCluster()
 	f.addStores()
 	f.addPD()
-	f.addPeers()
+	seen := f.addPeers()
 	for _, a := range in.Answers {
 		f.answers[a.Question] = append(f.answers[a.Question], a)
 	}
@@ -55,9 +55,9 @@ func New(in plan.Input, opt plan.Options) (*Facts, []problem.Problem) {
 	if len(wrong) > 0 {
 		return nil, problems
 	}
-	f.findMissing()
+	f.findMissing(seen)
 	f.findTables()
-	f.findLayout()
+	f.findLayout(seen)
 	return f, append(problems, f.missingProblems()...)
 }
 
@@ -97,31 +97,65 @@ func (f *Facts) addPD() {
 	})
 }
 
-// addPeers adds the epochs and ids in the records and logs of all peers.
-func (f *Facts) addPeers() {
-	for _, p := range f.in.Peers {
-		f.addRegion(p.Region)
-		for _, g := range p.Log {
-			f.addEpoch(g.Epoch)
-			if g.Admin == nil {
-				continue
-			}
-			if g.Admin.Source != nil {
-				f.addEpoch(g.Admin.Source.Epoch)
-			}
-			for _, s := range g.Admin.Splits {
-				f.maxID = max(f.maxID, s.NewRegionID)
-				f.addIDs(s.NewPeerIDs)
-			}
-			for _, c := range g.Admin.Changes {
-				f.maxID = max(f.maxID, c.Peer.ID)
+// seen is what one pass over all regions has found.
+type seen struct {
+	listed map[uint64]int  // store without a report → regions that list it
+	inPD   map[uint64]bool // the regions of PD that have peers
+	// A replica begins in a table of a keyspace; an intact one has the schema; or the first table.
+	keyspaceTable, schema, firstTable bool
+}
+
+// addPeers adds the epochs, ids and tables in the records and logs of all peers.
+func (f *Facts) addPeers() *seen {
+	s := &seen{listed: map[uint64]int{}, inPD: map[uint64]bool{}}
+	for r := range f.in.AllRegions() {
+		for _, peers := range [...][]*plan.PeerReport{r.Live, r.Bare} {
+			for i, p := range peers {
+				if i == 0 || p.PeerRecords != peers[i-1].PeerRecords {
+					f.addRegion(p.Region)
+					f.addLog(p.Log)
+				}
 			}
 		}
+		if _, ok := f.pdByID[r.ID]; ok {
+			s.inPD[r.ID] = true
+		}
+		if len(r.Live) == 0 {
+			continue
+		}
+		for _, p := range f.Latest(r.Live).Peers {
+			if f.stores[p.StoreID] == nil {
+				s.listed[p.StoreID]++
+			}
+		}
+		f.addTable(r.Live[0].Region.StartKey)
+		f.addTable(r.Live[0].Region.EndKey)
+		f.seeLayout(s, r.Live)
 	}
 	for _, t := range f.in.Tombs {
 		f.maxID = max(f.maxID, t.RegionID, t.Own)
 		f.addIDs(t.Peers)
 		f.addEpoch(t.Epoch)
+	}
+	return s
+}
+
+func (f *Facts) addLog(log []plan.LogGroup) {
+	for _, g := range log {
+		f.addEpoch(g.Epoch)
+		if g.Admin == nil {
+			continue
+		}
+		if g.Admin.Source != nil {
+			f.addEpoch(g.Admin.Source.Epoch)
+		}
+		for _, s := range g.Admin.Splits {
+			f.maxID = max(f.maxID, s.NewRegionID)
+			f.addIDs(s.NewPeerIDs)
+		}
+		for _, c := range g.Admin.Changes {
+			f.maxID = max(f.maxID, c.Peer.ID)
+		}
 	}
 }
 

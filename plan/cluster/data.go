@@ -20,29 +20,31 @@ func (f *Facts) SchemaIn(start, end raftstate.Key) bool {
 
 // findLayout finds out whether the cluster has TiDB. It has none if a replica of the schema names
 // no table. If that replica is lost, it has none if a replica of the tables' keys shows no table.
-func (f *Facts) findLayout() {
+func (f *Facts) findLayout(s *seen) {
 	f.Layout.Keyspaces = f.in.Keyspaces()
+	f.Layout.NoTiDB = !s.keyspaceTable && (s.schema || len(f.tables) == 0 && s.firstTable)
+}
+
+var firstTable = plan.TableSpan(1)
+
+// seeLayout notes what the replicas of a region show to findLayout.
+func (f *Facts) seeLayout(s *seen, live []*plan.PeerReport) {
 	if len(f.in.Tables) > 0 {
 		return
 	}
-	noTables := len(f.tables) == 0
-	for _, p := range f.in.Peers {
-		if !p.Live() {
-			continue
-		}
+	for _, p := range live {
 		r := p.Region
-		if f.Layout.Keyspaces { // reports have no schema of a TiDB in a keyspace
+		if !s.keyspaceTable && f.in.Keyspaces() { // reports have no schema of a TiDB in a keyspace
 			user, _, _ := mvcc.DecodeBytes(r.StartKey)
-			if k := mvcc.DescribeKey(user, true); k.KeyspaceID != nil && k.TableID != 0 {
-				f.Layout.NoTiDB = false
-				return
-			}
+			k := mvcc.DescribeKey(user, true)
+			s.keyspaceTable = k.KeyspaceID != nil && k.TableID != 0
 		}
-		has := func(s plan.Span) bool { return plan.Covers(r.StartKey, r.EndKey, s.Start, s.End) }
-		if p.State == raftstate.Normal && p.Gaps == "" && !f.stores[p.StoreID].Damaged &&
-			(has(plan.SchemaSpan) || noTables && has(plan.TableSpan(1))) {
-			f.Layout.NoTiDB = true
+		has := func(s plan.Span) bool {
+			return plan.Covers(r.StartKey, r.EndKey, s.Start, s.End) && p.Gaps == "" &&
+				p.State == raftstate.Normal && f.stores[p.StoreID] != nil &&
+				!f.stores[p.StoreID].Damaged
 		}
+		s.schema, s.firstTable = s.schema || has(plan.SchemaSpan), s.firstTable || has(firstTable)
 	}
 }
 
@@ -56,7 +58,7 @@ type Data struct {
 
 // Catalog returns the known tables.
 func (f *Facts) Catalog() *loss.Catalog {
-	c := loss.NewCatalog(f.in.Tables, slices.Clone(f.tables)...)
+	c := loss.NewCatalog(f.in.Tables, f.tables...)
 	c.Layout = f.Layout
 	return c
 }
@@ -158,24 +160,19 @@ func (d *Data) names() (out []string) {
 	return out
 }
 
+// addTable adds the table of an encoded key.
+func (f *Facts) addTable(k raftstate.Key) {
+	if id := plan.TableOf(k); id != 0 && (len(f.tables) == 0 || f.tables[len(f.tables)-1] != id) {
+		f.tables = append(f.tables, id)
+	}
+}
+
 // findTables finds the known tables: those that the schema names, those in which a region begins
-// or ends, those with recent writes, and those of which a store has counted rows.
+// or ends (see addPeers), those with recent writes, and those of which a store has counted rows.
 func (f *Facts) findTables() {
-	f.tables = slices.Collect(maps.Keys(f.in.Tables))
-	add := func(k raftstate.Key) {
-		id := plan.TableOf(k)
-		if id != 0 && (len(f.tables) == 0 || f.tables[len(f.tables)-1] != id) {
-			f.tables = append(f.tables, id)
-		}
-	}
-	for r := range f.in.Regions() {
-		if len(r.Live) > 0 {
-			add(r.Live[0].Region.StartKey)
-			add(r.Live[0].Region.EndKey)
-		}
-	}
+	f.tables = slices.AppendSeq(f.tables, maps.Keys(f.in.Tables))
 	for _, r := range f.pd {
-		add(r.StartKey)
+		f.addTable(r.StartKey)
 	}
 	for _, a := range f.in.Activity {
 		for _, t := range a.Tables {

@@ -56,8 +56,9 @@ func TestNoTiDB(t *testing.T) {
 		for i, p := range c.peers {
 			p.RegionID = uint64(i + 1)
 		}
+		seen := f.addPeers()
 		f.findTables()
-		if f.findLayout(); f.Layout.NoTiDB != c.want {
+		if f.findLayout(seen); f.Layout.NoTiDB != c.want {
 			t.Errorf("%s: NoTiDB is %v", what, f.Layout.NoTiDB)
 		}
 	}

@@ -119,7 +119,7 @@ func (f *Facts) HasActivity() bool {
 // findMissing finds the stores without a report that a region or PD lists. Such a store may have
 // newer data. A report is not needed if the store is named as failed, is TiFlash, or was given up
 // earlier.
-func (f *Facts) findMissing() {
+func (f *Facts) findMissing(s *seen) {
 	excused := maps.Clone(f.abandoned)
 	for _, id := range slices.Concat(f.opt.FailedStores, f.opt.TiFlashStores) {
 		excused[id] = true
@@ -139,17 +139,11 @@ func (f *Facts) findMissing() {
 			need(s.ID, 0)
 		}
 	}
-	here := map[uint64]bool{}
-	for r := range f.in.Regions() {
-		here[r.ID] = true
-		if len(r.Live) > 0 {
-			for _, p := range f.Latest(r.Live).Peers {
-				need(p.StoreID, 1)
-			}
-		}
+	for store, regions := range s.listed {
+		need(store, regions)
 	}
 	for _, r := range f.pd {
-		if !here[r.ID] {
+		if !s.inPD[r.ID] {
 			for _, p := range r.Peers {
 				need(p.StoreID, 1)
 			}

@@ -255,8 +255,7 @@ func (s *survivor) lockReport(key string) *plan.LockReport {
 func (s *survivor) report(t mvcc.TS) plan.Input {
 	head := &plan.StoreReport{Format: plan.ReportFormat, ClusterID: 1, StoreID: 1,
 		Engine: plan.EngineV1, ToTS: t, NewestCommit: stamp(0), MaxTS: stamp(0)}
-	in := plan.Input{Stores: []*plan.StoreReport{head},
-		Activity: map[plan.RegionStore]plan.Activity{}}
+	in := plan.Input{Stores: []*plan.StoreReport{head}}
 	var logged consistent.Logged
 	for r := range regions {
 		id, last := uint64(10+r), uint64(6+s.cut[r])
@@ -290,12 +289,12 @@ func (s *survivor) report(t mvcc.TS) plan.Input {
 			}
 		}
 		head.MaxTS = max(head.MaxTS, recent.Mark())
-		in.Activity[plan.RegionStore{Region: id, Store: 1}] = plan.Activity{Mark: recent.Mark(),
-			Bound: recent.Mark(), Busy: recent.Busy(),
+		in.Activity = append(in.Activity, &plan.Activity{RegionID: id, StoreID: 1,
+			Mark: recent.Mark(), Bound: recent.Mark(), Busy: recent.Busy(),
 			PauseMS: recent.Pause().Milliseconds() * int64(plan.Btoi(recent.Regular())),
 			Tables: []plan.TableActivity{{Last: recent.Mark(),
 				PauseMS:   recent.Pause().Milliseconds(),
-				Importing: r == 1 && s.ingestAt != 0}}}
+				Importing: r == 1 && s.ingestAt != 0}}})
 	}
 	for _, x := range logged.Txns() {
 		in.Logged = append(in.Logged, &x.LoggedTxn)
@@ -304,6 +303,9 @@ func (s *survivor) report(t mvcc.TS) plan.Input {
 		if s.prewritten(key) && (t == 0 || s.locks[key].StartTS <= t) {
 			in.Locks = append(in.Locks, s.lockReport(key))
 		}
+	}
+	if err := in.Close(); err != nil {
+		panic(err)
 	}
 	return in
 }

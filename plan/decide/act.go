@@ -31,6 +31,7 @@ func (pl *planner) act() {
 	}
 	for i, x := range pl.pieces {
 		switch {
+		case x.packed:
 		case x.claim == nil && pl.Alone(): // other stores have these keys
 		case x.claim == nil:
 			pl.fillHole(i)

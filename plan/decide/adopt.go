@@ -28,8 +28,11 @@ func (pl *planner) findOrphans(x piece) (out []orphans, asked bool) {
 	}
 	var all, taken []run
 	for _, store := range pl.StoreIDs() {
-		refused := false
-		for _, p := range pl.peersAt(store, x.start, x.end) {
+		refused, peers := false, []*plan.PeerReport(nil)
+		if len(pl.refused) > 0 { // as are those of opt.Recreate
+			peers = pl.peersAt(store, x.start, x.end)
+		}
+		for _, p := range peers {
 			if slices.Contains(pl.opt.Recreate, p.RegionID) {
 				return nil, true
 			}

@@ -1,228 +1,136 @@
 package decide
 
 import (
-	"bytes"
-	"encoding/binary"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
+	"os"
+	"os/exec"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
-	"runtime/metrics"
-	"slices"
+	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/audit"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
 var (
-	million = flag.Bool("million", false, "plan a million regions with three replicas each")
-	fleet   = flag.String("fleet", "", "`directory` for the reports of 1,000 stores")
+	fleetDir     = flag.String("fleet", "", "`directory` for the reports of 1,000 stores")
+	fleetRegions = flag.Int("regions", 1_000_000, "regions of the fleet")
+	fleetProgram = flag.String("program", "", "`path` of the tikv-repair that plans for the fleet")
 )
 
-// largeInput is a cluster of several hundred stores. The last three are gone, and with them the
-// majority of some regions and all replicas of every hundredth. The log of each replica was
-// truncated, as all logs are, and then has one run of writes. One region in two has a replica that
-// lags behind. Each has left a tombstone where it was before.
-func largeInput(regions, stores int) (plan.Input, plan.Options) {
-	up := uint64(stores - 3)
-	var in plan.Input
-	opt := plan.Options{PlanID: "p", Tool: "t", Made: "m"}
-	for s := uint64(1); s <= uint64(stores); s++ {
-		if s > up {
-			opt.FailedStores = append(opt.FailedStores, s)
-			continue
-		}
-		in.Stores = append(in.Stores, &plan.StoreReport{ClusterID: 1, StoreID: s,
-			Engine:     plan.EngineV1,
-			APIVersion: "V1", MaxID: uint64(regions) * 10})
-	}
-	key := func(i int) raftstate.Key {
-		if i == 0 || i == regions {
-			return nil
-		}
-		user := append([]byte("t"), binary.BigEndian.AppendUint64(nil, uint64(i)^1<<63)...)
-		return mvcc.EncodeBytes(nil, append(user, "_r"...))
-	}
-	end := key(0)
-	for i := range regions {
-		start := end
-		end = key(i + 1)
-		id := uint64(i)*4 + 1000
-		r := raftstate.Region{ID: id, StartKey: start, EndKey: end,
-			Epoch: raftstate.Epoch{ConfVer: 5, Version: uint64(i%7) + 1}}
-		for j := range 3 {
-			r.Peers = append(r.Peers, raftstate.Peer{ID: id + uint64(j) + 1,
-				StoreID: uint64((i%(stores/3)*3+j)%stores) + 1})
-		}
-		if i%200 == 7 { // two of three are gone
-			r.Peers[0].StoreID, r.Peers[1].StoreID = up+1, up+2
-		}
-		for j, q := range r.Peers {
-			if q.StoreID > up {
-				continue
-			}
-			lag := uint64(0)
-			if j == i%3 {
-				lag = uint64(i % 2)
-			}
-			own := r // each store reports its own
-			own.StartKey, own.EndKey = bytes.Clone(r.StartKey), bytes.Clone(r.EndKey)
-			own.Peers = slices.Clone(r.Peers)
-			p := &plan.PeerReport{StoreID: q.StoreID, Bytes: 96 << 20,
-				PeerRecords: &plan.PeerRecords{
-					RegionID: id, Region: &own, Usable: true,
-					RaftNumbers: plan.RaftNumbers{
-						Truncated: raftstate.TruncatedState{Index: 100, Term: 6},
-						Applied:   120 - lag, AppliedTerm: 7, Last: 120, LastTerm: 7, Commit: 120,
-						CommitTerm: 7, HardTerm: 8, HardCommit: 120}}}
-			binary.BigEndian.PutUint64(p.Fingerprint[:], q.ID)
-			p.Log = []plan.LogGroup{
-				{First: 101, Last: 101, Term: 7, Kind: plan.GroupAdmin, Admin: &raftstate.Admin{
-					Type: raftstate.AdminCompactLog, CompactIndex: 100, CompactTerm: 6}},
-				{First: 102, Last: 120 - lag, Term: 7, Kind: plan.GroupWrite, Epoch: r.Epoch,
-					Write: &raftstate.WriteSum{Records: 60, Versions: 20, MinCommitTS: 1000,
-						MaxCommitTS: 2000}}}
-			if lag > 0 {
-				p.Log = append(p.Log, plan.LogGroup{First: 120, Last: 120, Term: 7,
-					Kind:  plan.GroupWrite,
-					Epoch: r.Epoch, Write: &raftstate.WriteSum{Records: 3, Versions: 1,
-						MinCommitTS: 2000,
-						MaxCommitTS: 2000}})
-			}
-			in.AddPeer(p)
-			old := raftstate.Region{ID: id, StartKey: start, EndKey: end,
-				Epoch: raftstate.Epoch{ConfVer: 4, Version: 1},
-				Peers: r.Peers}
-			in.AddPeer(&plan.PeerReport{StoreID: (q.StoreID+100)%up + 1,
-				PeerRecords: &plan.PeerRecords{
-					RegionID: id, Region: &old, State: raftstate.Tombstone}})
-		}
-	}
-	if err := in.Close(); err != nil {
-		panic(err)
-	}
-	return in, opt
-}
+// The goals for a million regions. The memory is the default of --memory. The time is that for the
+// plain fleet: the others take longer.
+const (
+	goalTime   = 25 * time.Second
+	goalMemory = 512 << 20
+)
 
 func BenchmarkMake(b *testing.B) {
-	in, opt := largeInput(20_000, 300)
+	f := fleet{regions: 20_000, stores: 300, busy: true}
+	in := f.input()
 	b.ReportAllocs()
 	for b.Loop() {
-		if p, _ := Make(in, opt); p.Summary.Rewritten == 0 {
+		if p, _ := Make(in, f.options()); p.Summary.Rewritten == 0 {
 			b.Fatal("no region has lost its quorum")
 		}
 	}
 }
 
-// TestFleetReports writes the reports of 1,000 stores with a million regions, as collect does. make
-// bench gives them to tikv-repair plan.
-func TestFleetReports(t *testing.T) {
-	if *fleet == "" {
-		t.Skip("make bench runs it")
+// TestFleet measures the process of tikv-repair plan, for 1,000 stores.
+func TestFleet(t *testing.T) {
+	if *fleetDir == "" {
+		t.Skip("make bench-plan runs it")
 	}
-	in, _ := largeInput(1_000_000, 1000)
-	peers := map[uint64][]*plan.PeerReport{}
-	for _, p := range in.Peers {
-		peers[p.StoreID] = append(peers[p.StoreID], p)
-	}
-	for _, s := range in.Stores {
-		lines := []any{s}
-		for _, p := range peers[s.StoreID] {
-			lines = append(lines, p)
-		}
-		lines = append(lines, &plan.EndReport{StoreID: s.StoreID, Regions: uint64(len(lines) - 1)})
-		name := filepath.Join(*fleet, fmt.Sprintf("%d.report", s.StoreID))
-		err := report.WriteFile(base.NewOS(), name, func(w io.Writer) error {
-			for _, l := range lines {
-				b, err := plan.MarshalLine(l)
-				if err == nil {
-					_, err = w.Write(b)
-				}
-				if err != nil {
-					return err
-				}
+	for _, c := range []struct {
+		name string
+		fleet
+	}{{"plain", fleet{}}, {"busy", fleet{busy: true}},
+		{"consistent", fleet{busy: true, consistent: true}}} {
+		t.Run(c.name, func(t *testing.T) {
+			c.regions, c.stores = *fleetRegions, 1000
+			dir := filepath.Join(*fleetDir, c.name)
+			if err := os.MkdirAll(dir, 0o755); err != nil {
+				t.Fatal(err)
 			}
-			return nil
+			var files []string
+			c.reports(func(store uint64, lines []any) {
+				files = append(files, writeLines(t, dir, fmt.Sprint(store, ".report"), lines))
+			})
+			for round := 1; ; round++ {
+				questions := c.measure(t, fmt.Sprint(c.name, ", round ", round), dir, files)
+				if len(questions) == 0 {
+					break
+				}
+				files = append(files, writeLines(t, dir, fmt.Sprint(round, ".answers"),
+					c.answerLines(questions)))
+			}
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 
-// TestMillionRegions prints what a plan for a million regions takes, and what the check of its
-// invariants takes.
-func TestMillionRegions(t *testing.T) {
-	n, memory := 1_000_000, int64(1900<<20)
-	if !*million {
-		n, memory = 50_000, 256<<20
+// measure runs plan, and returns the questions without which the plan is not final.
+func (f fleet) measure(t *testing.T, name, dir string, files []string) []plan.Question {
+	out := filepath.Join(dir, "plan.json")
+	cmd := exec.Command(*fleetProgram, append([]string{"plan", "--failed-stores", "998,999,1000",
+		"--force=empty-region", "-o", out}, files...)...)
+	if f.consistent {
+		cmd.Args = append(cmd.Args, "--to-ts", "consistent")
 	}
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(memory))
-	in, opt := largeInput(n, 300)
-	stop := make(chan struct{})
-	peak := make(chan uint64)
-	go func() { // the most that is in use at any time, the reports included
-		var top uint64
-		inUse := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"},
-			{Name: "/memory/classes/heap/unused:bytes"},
-			{Name: "/memory/classes/heap/stacks:bytes"}}
-		for {
-			metrics.Read(inUse)
-			sum := uint64(0)
-			for _, s := range inUse {
-				sum += s.Value.Uint64()
-			}
-			top = max(top, sum)
-			select {
-			case <-stop:
-				peak <- top
-				return
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-	}()
-	runtime.GC()
-	start, cpu := time.Now(), cpuTime(t)
-	p, problems := Make(in, opt)
-	took := time.Since(start)
-	cpu = cpuTime(t) - cpu
-	close(stop)
-	top := <-peak
-	start = time.Now()
-	violations := audit.Check(in, p)
-	checked := time.Since(start)
-	fmt.Printf("plan of %d regions, %d peers: %s (%s of CPU), peak memory %d MiB; check of its "+
-		"invariants %s; %d healthy, %d rewritten, %d created, %d problems\n", n, len(in.Peers),
-		took.Round(time.Millisecond), cpu.Round(time.Millisecond), top>>20,
-		checked.Round(time.Millisecond), p.Summary.Healthy, p.Summary.Rewritten, p.Summary.Created,
-		len(problems))
-	if len(violations) > 0 {
-		t.Error(violations[0])
+	if said, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, said[max(0, len(said)-2000):])
 	}
-	if p.Summary.Healthy == 0 || p.Summary.Rewritten == 0 {
-		t.Errorf("%+v", p.Summary)
+	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	memory := cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
+	b, err := os.ReadFile(out)
+	var p struct {
+		Questions []plan.Question
+		Summary   plan.Summary
 	}
-	// The goal is 10 s and 2 GiB on two cores. Processor time doubles when others use the machine.
-	if *million && (cpu > 30*time.Second || top > 2<<30) {
-		t.Errorf("it took %s (%s of CPU) and %d MiB", took, cpu, top>>20)
+	if err != nil || json.Unmarshal(b, &p) != nil || p.Summary.Rewritten == 0 {
+		t.Fatalf("%s repairs no region (%v)", out, err)
 	}
+	fmt.Printf("%-20s %4.1f s of processor time, %4d MiB of memory; plan of %d MB\n", name,
+		cpu.Seconds(), memory>>20, len(b)/1e6)
+	if cpu > goalTime && !f.busy || memory > goalMemory {
+		t.Errorf("%s: the goal is %s and %d MiB", name, goalTime, goalMemory>>20)
+	}
+	return p.Questions
 }
 
-// cpuTime is what this process has used, on all cores.
-func cpuTime(t *testing.T) time.Duration {
-	var r unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &r); err != nil {
+// answerLines returns the answers of all stores.
+func (f fleet) answerLines(questions []plan.Question) (lines []any) {
+	for store := uint64(1); store <= f.up(); store++ {
+		head, answers := f.head(store), f.answers(store, questions)
+		head.Answers, lines = "p", append(lines, head)
+		for _, a := range answers {
+			lines = append(lines, a)
+		}
+		lines = append(lines, &plan.EndReport{StoreID: store, Answers: uint64(len(answers))})
+	}
+	return lines
+}
+
+func writeLines(t *testing.T, dir, name string, lines []any) (path string) {
+	path = filepath.Join(dir, name)
+	err := report.WriteFile(base.NewOS(), path, func(w io.Writer) error {
+		for _, l := range lines {
+			b, err := plan.MarshalLine(l)
+			if err == nil {
+				_, err = w.Write(b)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
+	return path
 }

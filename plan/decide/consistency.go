@@ -61,6 +61,9 @@ func (pl *planner) evidenceOfTime() (e *consistent.Evidence, incomplete []plan.S
 	}
 	for i := range pl.pieces {
 		x := &pl.pieces[i]
+		if x.packed {
+			continue
+		}
 		if x.claim == nil || pl.lacking[x.p.StoreID] && pl.gaps(x.p, pl.follow(x.p)) != "" ||
 			pl.rests[x.p] != nil && len(pl.rests[x.p].holes) > 0 {
 			incomplete = append(incomplete, plan.Span{Start: x.start, End: x.end})

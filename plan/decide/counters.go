@@ -69,9 +69,9 @@ func (pl *planner) checkCounters() *restart.Counters {
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
 func (pl *planner) doubtsCountersIn(s plan.Span) bool {
-	pieces := pl.winnersOf(s.Start, s.End)
+	pieces := piecesIn(pl.pieces, s.Start, s.End)
 	for i := range pieces {
-		if pl.doubtsCountersOf(&pieces[i]) {
+		if !pieces[i].packed && pl.doubtsCountersOf(&pieces[i]) {
 			return true
 		}
 	}

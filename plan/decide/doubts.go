@@ -68,10 +68,10 @@ func (d *doubts) writtenTables() map[int64]bool {
 		out[t.Table] = out[t.Table] ||
 			consistent.BeingWritten(t, min(d.ends.stores[store].Last, d.lastTS()))
 	}
-	for at, a := range d.in.Activity {
+	for _, a := range d.in.Activity {
 		for _, t := range a.Tables {
-			k := onStore{t.Table, at.Store}
-			if note(t, at.Store); pooled[k] == nil {
+			k := onStore{t.Table, a.StoreID}
+			if note(t, a.StoreID); pooled[k] == nil {
 				pooled[k] = new(consistent.Recent)
 			}
 			pooled[k].Add(t.Last)

@@ -43,6 +43,16 @@ type pieceTable struct {
 
 // findEnds sums up what the reports say about whole stores.
 func (pl *planner) findEnds() {
+	pl.findStoreEnds()
+	e := &pl.ends
+	e.stores, e.behind = pl.storeEnds(), pl.replicasBehind()
+	for i := 0; i < len(pl.groups) && !e.skewed; i++ {
+		e.skewed = pl.minorityCommit(&pl.groups[i])
+	}
+}
+
+// findStoreEnds is the part of findEnds that needs no groups.
+func (pl *planner) findStoreEnds() {
 	e := &pl.ends
 	*e = ends{logDamaged: map[uint64]bool{}, site: pl.WholeSite(), lags: map[*piece]mvcc.TS{},
 		locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{},
@@ -59,10 +69,6 @@ func (pl *planner) findEnds() {
 			e.logDamaged[p.StoreID] = true
 		}
 	}
-	e.stores, e.behind = pl.storeEnds(), pl.replicasBehind()
-	for i := 0; i < len(pl.groups) && !e.skewed; i++ {
-		e.skewed = pl.minorityCommit(&pl.groups[i])
-	}
 }
 
 // storeEnds returns how each store ends.
@@ -73,16 +79,20 @@ func (pl *planner) storeEnds() map[uint64]consistent.Store {
 			new(consistent.Recent)
 	}
 	busy := map[uint64]mvcc.TS{}
-	for at, a := range pl.in.Activity {
-		p := pl.group(at.Region).peerOn(at.Store)
-		if p == nil {
+	peersOf, g := pl.in.PeersOf(), group{}
+	for i, a := range pl.in.Activity {
+		if i == 0 || a.RegionID != g.id {
+			g.id, g.peers = a.RegionID, peersOf(a.RegionID)
+		}
+		p := g.peerOn(a.StoreID)
+		if p == nil || !p.Live() {
 			continue
 		}
-		if out[at.Store] = (consistent.Store{Last: max(out[at.Store].Last, a.Mark)}); p.Quiet() {
+		if out[a.StoreID] = (consistent.Store{Last: max(out[a.StoreID].Last, a.Mark)}); p.Quiet() {
 			continue
 		}
-		if open[at.Store].Add(a.Mark); a.Busy {
-			busy[at.Store] = max(busy[at.Store], a.Mark)
+		if open[a.StoreID].Add(a.Mark); a.Busy {
+			busy[a.StoreID] = max(busy[a.StoreID], a.Mark)
 		}
 	}
 	for id, s := range out {
@@ -97,14 +107,15 @@ func (pl *planner) storeEnds() map[uint64]consistent.Store {
 
 // replicasBehind returns the replicas that lack writes which the best one of their region has.
 func (pl *planner) replicasBehind() (out []consistent.Replica) {
-	for at, best := range pl.in.Activity {
-		g := pl.group(at.Region)
-		if g == nil || g.best == nil || g.best.StoreID != at.Store {
+	for i := range pl.groups {
+		g := &pl.groups[i]
+		if g.best == nil {
 			continue
 		}
+		best := pl.in.ActivityOf(g.id, g.best.StoreID)
 		for _, p := range pl.Current(g.peers) {
 			last := max(p.Last, p.Applied)
-			r := replicaEnd(p, pl.in.Activity[plan.RegionStore{Region: g.id, Store: p.StoreID}])
+			r := replicaEnd(p, pl.in.ActivityOf(g.id, p.StoreID))
 			if g.best.Applied <= last || best.Mark <= r.Mark {
 				continue
 			}
@@ -233,7 +244,7 @@ func (pl *planner) siteRemembers(g *group, r *raftstate.Region) bool {
 // mayLag tells whether any kept replica may lack committed entries or rows.
 func (pl *planner) mayLag() bool {
 	for i := range pl.pieces {
-		if x := &pl.pieces[i]; pl.closed(x) != mvcc.MaxTS || !pl.asReported(x) {
+		if x := &pl.pieces[i]; !x.packed && (pl.closed(x) != mvcc.MaxTS || !pl.asReported(x)) {
 			return true
 		}
 	}
@@ -242,7 +253,7 @@ func (pl *planner) mayLag() bool {
 
 // activity returns the activity of the replica that serves a piece; zero if it has no recent one.
 func (pl *planner) activity(x *piece) plan.Activity {
-	a := pl.in.Activity[plan.RegionStore{Region: x.p.RegionID, Store: x.p.StoreID}]
+	a := pl.in.ActivityOf(x.p.RegionID, x.p.StoreID)
 	for _, g := range x.p.EntriesAbove(pl.follow(x.p).index) {
 		if g.Write != nil && g.Last <= x.p.Commit { // the result lacks these entries
 			a.Mark = min(a.Mark, g.Write.MinTS())
@@ -283,15 +294,20 @@ func (pl *planner) newest() (ts mvcc.TS) {
 	for _, s := range pl.in.Stores {
 		ts = max(ts, s.NewestCommit)
 	}
-	for _, p := range pl.in.Peers {
+	for _, commit := range pl.ends.lockCommits {
+		ts = max(ts, commit)
+	}
+	return max(ts, pl.packedCommit, newestUnapplied(pl.in.Peers))
+}
+
+// newestUnapplied returns the newest commit_ts in the unapplied entries of some peers.
+func newestUnapplied(peers []*plan.PeerReport) (ts mvcc.TS) {
+	for _, p := range peers {
 		for _, g := range p.EntriesAbove(p.Applied) {
 			if g.Write != nil {
 				ts = max(ts, g.Write.MaxCommitTS)
 			}
 		}
-	}
-	for _, commit := range pl.ends.lockCommits {
-		ts = max(ts, commit)
 	}
 	return ts
 }

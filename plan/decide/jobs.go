@@ -20,7 +20,7 @@ const cheapStep = 10 * time.Second
 // Jobs returns the periods in which a rewind of these stores refuses T. The result is whole only
 // if no question is left.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
-	in = in.Sorted()
+	in = in.Sorted().UnpackAll()
 	facts, _ := cluster.New(in, plan.Options{})
 	if facts == nil {
 		return nil, nil

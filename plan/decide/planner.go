@@ -27,7 +27,8 @@ import (
 //	judge         find the regions that need nothing: a majority of their replicas agrees
 //	act           write down what happens to all the others
 //
-// Each step only reads the results of the steps before it. docs/planner.md explains the rules.
+// Each step only reads the results of the steps before it. docs/planner.md explains the rules. The
+// steps leave out the regions that stay packed: see packed.go.
 type planner struct {
 	*cluster.Facts
 	in      plan.Input
@@ -36,6 +37,9 @@ type planner struct {
 	winners map[uint64]uint64           // region → the store whose replica the operator wants
 
 	alike map[uint64][]plan.Damage // see proofs
+
+	packedCommit mvcc.TS // see withUnsettled
+	needs        needs
 
 	// index and examine
 	groups []group
@@ -113,7 +117,7 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 }
 
 func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
-	in, examined := withDifferences(in, opt)
+	in, examined := withDifferences(withNamed(in, opt), opt)
 	facts, general := cluster.New(in, opt)
 	if facts == nil {
 		problem.Sort(general)
@@ -123,15 +127,20 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 	general = slices.Concat(general, examined, disputes)
 	in, proofs := withoutFalseGaps(facts, in, opt)
 	in = withoutRelocking(in)
+	in, packedCommit := withUnsettled(facts, in, opt)
 	refused := map[plan.RegionStore]string{}
 	for {
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))
-		pl.alike = proofs.alike
+		pl.alike, pl.packedCommit = proofs.alike, packedCommit
 		for _, q := range proofs.ask {
 			pl.ask[q.ID], pl.optional[q.ID] = q, true
 		}
 		pl.problems = slices.Clone(general)
 		p := pl.make()
+		if len(pl.needs.regions) > 0 {
+			in = in.Unpack(pl.needs.regions)
+			continue
+		}
 		n, found := len(refused), len(pl.found)
 		for _, v := range audit.Check(in, p) {
 			switch at := (plan.RegionStore{Region: v.Region, Store: v.Store}); {
@@ -152,6 +161,9 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 			}
 		}
 		if len(refused) > n {
+			for at := range refused {
+				in = in.Unpack([]uint64{at.Region})
+			}
 			continue
 		}
 		if len(pl.found) > found && p.Losses != nil {
@@ -172,7 +184,8 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 		forgetful:       map[uint64]bool{},
 		schemas:         map[mvcc.TS]*plan.Schema{},
 		commits:         map[string][]plan.LockCommit{},
-		output: output{actions: map[uint64][]plan.Action{}, oldReplicas: map[uint64][]uint64{},
+		output: output{healthy: in.Packed.Len(), actions: map[uint64][]plan.Action{},
+			oldReplicas:  map[uint64][]uint64{},
 			stale:        map[string]bool{},
 			adopted:      map[string][]orphans{},
 			lacking:      map[uint64]bool{},
@@ -182,9 +195,14 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 			optional: map[string]bool{}}}
 }
 
+// completesLogs tells whether replicas take committed entries from the logs of others.
+func (pl *planner) completesLogs() bool {
+	return !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0
+}
+
 // choose finds the replica that serves each key after the repair.
 func (pl *planner) choose() {
-	if !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0 {
+	if pl.completesLogs() {
 		pl.findForgetful()
 		pl.completeLogs()
 	}
@@ -192,13 +210,22 @@ func (pl *planner) choose() {
 	pl.overrides()
 	pl.examine()
 	pl.sweep()
+	pl.markPacked()
 }
 
+// make returns nil, or a wrong plan, if it needs packed regions.
 func (pl *planner) make() *plan.Plan {
-	pl.choose()
+	if pl.choose(); len(pl.needs.regions) > 0 {
+		return nil
+	}
 	var c *plan.Consistency
 	if pl.opt.Mend == nil {
-		pl.transactions()
+		if pl.transactions(); pl.ends.skewed { // no majority proves anything
+			pl.needs.add(pl.in.Packed.In(plan.Span{})...)
+		}
+		if len(pl.needs.regions) > 0 {
+			return nil
+		}
 		pl.judge()
 		pl.act()
 		pl.lateRows()
@@ -208,6 +235,9 @@ func (pl *planner) make() *plan.Plan {
 	} else { // transactions span stores that may be running
 		pl.mend()
 		pl.counters = pl.checkCounters()
+	}
+	if len(pl.needs.regions) > 0 {
+		return nil
 	}
 	p := pl.finish(c)
 	pl.groups, pl.pieces, pl.teams, pl.ends = nil, nil, nil, ends{} // audit.Check needs the memory

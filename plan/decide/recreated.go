@@ -88,7 +88,7 @@ func (pl *planner) settle(contested map[*claim]bool, below []piece) {
 					}
 				}
 			}
-			out = appendPiece(out, piece{s.Start, s.End, winner})
+			out = appendPiece(out, piece{start: s.Start, end: s.End, claim: winner})
 		}
 	}
 	pl.pieces = out
@@ -107,7 +107,9 @@ type contest struct {
 // weigh chooses between two replicas of a span. It returns nil if the stores have yet to count
 // their rows, or if only the newer replica has any.
 func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
-	held, ok := pl.held(s, []uint64{top.p.StoreID, old.p.StoreID}, true,
+	stores := []uint64{top.p.StoreID, old.p.StoreID}
+	slices.Sort(stores)
+	held, ok := pl.held(s, slices.Compact(stores), true,
 		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
 	if !ok {
 		return nil
@@ -155,14 +157,13 @@ func (c *contest) addTo(all []*contest) []*contest {
 	return append(all, c)
 }
 
-// held returns the rows that some stores hold in a span. If an answer is missing, it adds the
-// question to the plan and returns false. needed: the plan is not final without the answers.
+// held returns the rows that some stores, sorted, hold in a span. If an answer is missing, it adds
+// the question to the plan and returns false. needed: the plan is not final without the answers.
 func (pl *planner) held(s plan.Span, stores []uint64, needed bool,
 	reason string) (map[uint64][]plan.Held, bool) {
 	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
 		[]byte(s.End))))
-	q := plan.AskHeld.Pose(id, slices.Compact(slices.Sorted(slices.Values(stores))), reason,
-		plan.HeldQuery{Spans: []plan.Span{s}})
+	q := plan.AskHeld.Pose(id, stores, reason, plan.HeldQuery{Spans: []plan.Span{s}})
 	if !pl.answeredBy(q) {
 		pl.ask[q.ID], pl.optional[q.ID] = q, !needed
 		return nil, false

@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -70,13 +71,14 @@ func (pl *planner) tombs(id uint64) []plan.Tombstone {
 
 // place returns the index of a region in pl.groups; -1 if no survivor has the region.
 func (pl *planner) place(id uint64) int {
-	i, ok := slices.BinarySearchFunc(pl.groups, id, func(g group, id uint64) int {
-		return cmp.Compare(g.id, id)
-	})
-	if !ok {
-		return -1
+	i := sort.Search(len(pl.groups), func(i int) bool { return pl.groups[i].id >= id })
+	if i < len(pl.groups) && pl.groups[i].id == id {
+		return i
 	}
-	return i
+	if pl.in.Packed.Has(id) {
+		pl.needs.add(id)
+	}
+	return -1
 }
 
 // group returns the survivors of a region; nil if there are none.
@@ -141,24 +143,26 @@ func (pl *planner) eachGroup(f func(*group)) {
 
 // examine chooses the best replica of each region, and follows its log.
 func (pl *planner) examine() {
-	pl.eachGroup(func(g *group) {
-		for _, p := range pl.Current(g.peers) {
-			if i, t := pl.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
-				g.known, g.knownTerm = i, t
-			}
-		}
-		s, named := pl.winners[g.id]
-		for _, p := range g.peers {
-			if !pl.usable(p) || named && p.StoreID != s {
-				continue
-			}
-			if e := pl.follow(p); g.best == nil || pl.better(g, p, e, g.best, g.outcome) {
-				g.best, g.outcome = p, e
-			}
-		}
-	})
+	pl.eachGroup(pl.examineGroup)
 	for i := range pl.groups {
 		pl.link(i)
+	}
+}
+
+func (pl *planner) examineGroup(g *group) {
+	for _, p := range pl.Current(g.peers) {
+		if i, t := pl.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
+			g.known, g.knownTerm = i, t
+		}
+	}
+	s, named := pl.winners[g.id]
+	for _, p := range g.peers {
+		if !pl.usable(p) || named && p.StoreID != s {
+			continue
+		}
+		if e := pl.follow(p); g.best == nil || pl.better(g, p, e, g.best, g.outcome) {
+			g.best, g.outcome = p, e
+		}
 	}
 }
 

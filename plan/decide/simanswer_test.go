@@ -14,7 +14,7 @@ import (
 // planFor makes a plan. If the plan has questions, the stores answer them.
 func (c *simCluster) planFor(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	for round := 0; ; round++ {
-		p, problems := Make(in, opt)
+		p, problems := makeBothWays(in, opt)
 		if p == nil || len(p.Questions) == 0 || round == 4 {
 			return p, problems
 		}

@@ -33,7 +33,7 @@ func storyOf(in plan.Input, opt plan.Options) string {
 	}
 	for _, s := range in.Stores {
 		fmt.Fprintf(&b, "store %d\n", s.StoreID)
-		for _, p := range in.Peers {
+		for _, p := range in.UnpackAll().Peers {
 			if p.StoreID == s.StoreID {
 				fmt.Fprintf(&b, "  region %s\n", storyPeer(p))
 			}

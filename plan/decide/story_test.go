@@ -41,7 +41,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				d.Fatalf(t, "%v", err)
 			}
-			p, problems := Make(in, opt)
+			p, problems := makeBothWays(in, opt)
 			if p == nil {
 				return tell(nil, problems)
 			}

@@ -39,10 +39,11 @@ func (c *claim) newer(o *claim) bool {
 }
 
 // piece is a part of the key space, with the claim of the newest replica; nil: no survivor has
-// these keys.
+// these keys, or settled regions have them.
 type piece struct {
 	start, end raftstate.Key
 	*claim
+	packed bool // see markPacked
 }
 
 // whole tells whether the replica won its whole claim.
@@ -109,7 +110,11 @@ func appendPiece(all []piece, x piece) []piece {
 
 // winnersOf returns the pieces that overlap a range.
 func (pl *planner) winnersOf(start, end raftstate.Key) []piece {
-	return piecesIn(pl.pieces, start, end)
+	all := piecesIn(pl.pieces, start, end)
+	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
+		pl.needs.add(pl.in.Packed.In(plan.Span{Start: start, End: end})...)
+	}
+	return all
 }
 
 func piecesIn(all []piece, start, end raftstate.Key) []piece {

@@ -53,10 +53,15 @@ func (pl *planner) findTears() {
 		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS),
 			cmp.Compare(a.StoreID, b.StoreID))
 	})
+	// A settled region has all committed entries, unless withUnsettled has unpacked it.
+	pieceOf := func(user []byte) *piece {
+		key := mvcc.EncodeBytes(nil, user)
+		return &piecesIn(pl.pieces, key, append(key, 0))[0]
+	}
 	// The reports alone show the keys whose replicas end before the transaction began.
 	for _, t := range logged {
 		for _, key := range t.Keys {
-			if x := pl.pieceOf(key); pl.endsBefore(x, key, t) {
+			if x := pieceOf(key); !x.packed && pl.endsBefore(x, key, t) {
 				pl.ends.tear(t.StartTS, t.CommitTS, key, x)
 				pl.ends.skewed = pl.ends.skewed || pl.closed(x) == mvcc.MaxTS
 			}
@@ -65,7 +70,7 @@ func (pl *planner) findTears() {
 	asked := 0
 	for _, t := range logged {
 		for _, key := range t.Keys {
-			x := pl.pieceOf(key)
+			x := pieceOf(key)
 			if x.claim == nil || pl.endsBefore(x, key, t) || pl.collected(t.CommitTS) ||
 				pl.rewind() && t.CommitTS > pl.opt.ToTS ||
 				consistent.Decided(max(pl.closed(x), pl.activity(x).Mark)) >= t.CommitTS {

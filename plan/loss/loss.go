@@ -30,22 +30,28 @@ type Finding struct {
 // Catalog has the known tables of a cluster. A cluster without any is not one of TiDB.
 type Catalog struct {
 	plan.Layout
-	names map[int64]string
-	ids   []int64
+	ids    []int64
+	tables map[int64]plan.TableName
+	names  map[int64]string // replace those in tables
 	// schema: the names come from TiDB's schema, so that no other table exists.
 	schema bool
 }
 
 // NewCatalog returns the tables of TiDB's schema, and more of which only the ids are known.
 func NewCatalog(schema map[int64]plan.TableName, more ...int64) *Catalog {
-	c := &Catalog{names: map[int64]string{}, schema: len(schema) > 0}
-	for _, id := range slices.AppendSeq(slices.Clone(more), maps.Keys(schema)) {
-		if id != 0 && c.names[id] == "" {
-			c.names[id] = plan.Input{Tables: schema}.TableName(id)
-		}
+	ids := slices.AppendSeq(slices.Clone(more), maps.Keys(schema))
+	slices.Sort(ids)
+	ids = slices.DeleteFunc(slices.Compact(ids), func(id int64) bool { return id == 0 })
+	return &Catalog{ids: ids, tables: schema, names: map[int64]string{}, schema: len(schema) > 0}
+}
+
+// name returns the name of a table; "" if the table is not known.
+func (c *Catalog) name(id int64) string {
+	name, ok := c.names[id]
+	if _, known := slices.BinarySearch(c.ids, id); known && !ok {
+		return plan.Input{Tables: c.tables}.TableName(id)
 	}
-	c.ids = slices.Sorted(maps.Keys(c.names))
-	return c
+	return name
 }
 
 // in returns the tables with keys in a span.
@@ -142,7 +148,7 @@ func (c *Catalog) Of(found []Finding) *plan.Losses {
 			if i, known := slices.BinarySearch(c.ids, id); !known {
 				c.ids = slices.Insert(c.ids, i, id)
 			}
-			c.names[id] = cmp.Or(f.Name, c.names[id], plan.Input{}.TableName(id))
+			c.names[id] = cmp.Or(f.Name, c.name(id), plan.Input{}.TableName(id))
 		}
 	}
 	byFate := map[plan.Fate][]Finding{}
@@ -255,12 +261,12 @@ func below(worse, milder []Finding) []Finding {
 func (c *Catalog) describe(f Finding) plan.LossRange {
 	r := plan.LossRange{Span: f.Span, Table: f.table, Missing: f.Missing}
 	r.SinceTime, r.UntilTime = r.Since.RFC3339(), r.Until.RFC3339()
-	if id := plan.TableOf(f.Start); f.Shared && c.names[id] != "" && !f.ManyTables() {
+	if id := plan.TableOf(f.Start); f.Shared && c.name(id) != "" && !f.ManyTables() {
 		r.Table = id
 	}
 	switch {
 	case r.Table != 0:
-		r.Name, r.Keys = c.names[r.Table], within(r.Table, r.Span)
+		r.Name, r.Keys = c.name(r.Table), within(r.Table, r.Span)
 	case c.isSchema(r.Span):
 		r.Name = plan.SchemaName
 	case f.Shared && len(c.in(r.Span)) > 0:
@@ -280,7 +286,7 @@ func (c *Catalog) list(s plan.Span, ids []int64) string {
 		names = append(names, plan.SchemaName)
 	}
 	for _, id := range ids[:min(most, len(ids))] {
-		names = append(names, c.names[id])
+		names = append(names, c.name(id))
 	}
 	if len(ids) > most {
 		names = append(names, text.Plural(len(ids)-most, "more table", "more tables"))

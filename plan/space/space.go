@@ -7,7 +7,6 @@ package space
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 
@@ -133,10 +132,18 @@ func (c *cluster) room(s *store) int64 {
 	return min(s.disk.free-s.disk.growth, s.belowCapacity()-s.copied) - floor
 }
 
-// region has the descriptors of a region before and after the plan.
+// region is a region that lacks replicas after the plan.
 type region struct {
-	old, new *raftstate.Region
-	bytes    int64
+	id      uint64
+	bytes   int64
+	missing int
+	holders []uint64 // the stores that keep a replica
+}
+
+// candidate is a store that can take a replica, with its room before any copy of the region.
+type candidate struct {
+	*store
+	room int64
 }
 
 // copyReplicas gives each region as many replicas as it had, if there are enough stores. As PD
@@ -150,50 +157,68 @@ func (c *cluster) copyReplicas(p *plan.Plan, in *plan.Input) {
 			}
 		}
 	}
-	regions := map[uint64]region{}
-	for _, q := range in.Peers {
-		s, r := c.stores[q.StoreID], regions[q.RegionID]
-		if s == nil || q.Region == nil {
+	planned := map[uint64]*raftstate.Region{}
+	for i := range p.Regions {
+		planned[p.Regions[i].ID] = &p.Regions[i].New
+	}
+	var short []region
+	for all := range in.Sorted().AllRegions() {
+		var old *raftstate.Region
+		r := region{id: all.ID}
+		for _, peers := range [...][]*plan.PeerReport{all.Live, all.Bare} {
+			for _, q := range peers {
+				s := c.stores[q.StoreID]
+				if s == nil || q.Region == nil {
+					continue
+				}
+				if destroyed[plan.RegionStore{Region: r.id, Store: s.id}] {
+					s.deleted += int64(q.Bytes)
+				} else {
+					s.regions++
+					r.bytes = max(r.bytes, int64(q.Bytes))
+				}
+				if old == nil || q.Region.Epoch.ConfVer > old.Epoch.ConfVer {
+					old = q.Region
+				}
+			}
+		}
+		if old == nil {
 			continue
 		}
-		if destroyed[plan.RegionStore{Region: q.RegionID, Store: s.id}] {
-			s.deleted += int64(q.Bytes)
-		} else {
-			s.regions++
-			r.bytes = max(r.bytes, int64(q.Bytes))
-		}
-		if r.old == nil || q.Region.Epoch.ConfVer > r.old.Epoch.ConfVer {
-			r.old, r.new = q.Region, q.Region
-		}
-		regions[q.RegionID] = r
-	}
-	for i := range p.Regions {
-		if r, ok := regions[p.Regions[i].ID]; ok {
-			r.new = &p.Regions[i].New
-			regions[p.Regions[i].ID] = r
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(regions)) {
-		r, missing := regions[id], 0
-		holds := func(store uint64) bool {
-			_, listed := r.new.PeerOn(store)
-			return listed && !destroyed[plan.RegionStore{Region: id, Store: store}]
-		}
-		for _, q := range r.old.Peers { // peers on other stores, such as TiFlash's, stay there
-			missing += plan.Btoi(c.stores[q.StoreID] != nil ||
+		for _, q := range old.Peers { // peers on other stores, such as TiFlash's, stay there
+			r.missing += plan.Btoi(c.stores[q.StoreID] != nil ||
 				slices.Contains(p.FailedStores, q.StoreID))
 		}
-		for _, q := range r.new.Peers {
-			missing -= plan.Btoi(c.stores[q.StoreID] != nil && holds(q.StoreID))
+		now, holders := cmp.Or(planned[r.id], old), make([]uint64, 0, 8)
+		for _, q := range now.Peers {
+			if c.stores[q.StoreID] != nil &&
+				!destroyed[plan.RegionStore{Region: r.id, Store: q.StoreID}] {
+				holders = append(holders, q.StoreID)
+			}
 		}
-		if missing <= 0 || len(r.new.Peers) == 0 {
-			continue
+		if r.missing -= len(holders); r.missing > 0 && len(now.Peers) > 0 {
+			r.holders = slices.Clone(holders)
+			short = append(short, r)
 		}
-		free := slices.DeleteFunc(slices.Clone(c.order), func(s *store) bool { return holds(s.id) })
-		slices.SortStableFunc(free,
-			func(a, b *store) int { return cmp.Compare(c.room(b), c.room(a)) })
-		for _, s := range free[:min(missing, len(free))] {
-			s.receive(r.bytes)
+	}
+	slices.SortFunc(short, func(a, b region) int { return cmp.Compare(a.id, b.id) })
+	var free []candidate
+	for _, r := range short {
+		free = free[:0]
+		for _, s := range c.order {
+			if !slices.Contains(r.holders, s.id) {
+				free = append(free, candidate{s, c.room(s)})
+			}
+		}
+		for range min(r.missing, len(free)) {
+			best := 0
+			for i := range free {
+				if free[i].room > free[best].room {
+					best = i
+				}
+			}
+			free[best].receive(r.bytes)
+			free = slices.Delete(free, best, best+1)
 		}
 	}
 }

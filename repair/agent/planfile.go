@@ -1,8 +1,11 @@
 package agent
 
 import (
+	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 
@@ -56,11 +59,10 @@ func WritePlan(fs base.FS, path string, p *plan.Plan) error {
 		return err
 	}
 	defer progress.Begin(fs, "writing "+path).End()
-	b, err := p.Encode()
-	if err != nil {
-		return err
-	}
-	return base.WriteOutputBytes(fs, path, b)
+	return base.WriteOutput(fs, fs, path, func(w io.Writer) error {
+		b := bufio.NewWriterSize(w, 1<<20)
+		return base.IO("write", path, cmp.Or(p.Write(b), b.Flush()))
+	})
 }
 
 // Instead returns the next step for a plan that this version cannot carry out.

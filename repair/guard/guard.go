@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Member is a store with its part of a repair.
@@ -142,10 +143,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 		g.members = append(g.members,
 			&member{Member: s, deleted: map[bool]*finding{false: {}, true: {}}})
 	}
-	if err := atOnce(g.members, func(s *member) (err error) {
-		s.Description, err = Describe.Of(ctx, s.Store, ask.None{})
-		return err
-	}); err != nil {
+	if err := g.describe(ctx, nil); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Compare(a.StoreID, b.StoreID) })
@@ -161,6 +159,14 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	return g, nil
 }
 
+// describe asks the stores for their replicas, including those with some encoded keys.
+func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
+	return atOnce(g.members, func(s *member) (err error) {
+		s.Description, err = Describe.Of(ctx, s.Store, keys)
+		return err
+	})
+}
+
 // comparisons yields one comparison for each span and each store that loses its rows there. Its
 // list of replicas is valid until the next one.
 func (g *guard) comparisons() iter.Seq[comparison] {
@@ -172,8 +178,16 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 			if !changed && !forgets {
 				continue
 			}
-			all := keepers(here)
+			all, asked := keepers(here), false
 			for _, s := range g.members {
+				// Stores that have nothing to do with the span get one query: see findRows.
+				if !s.Forgets && len(s.strays) == 0 && !slices.ContainsFunc(here,
+					func(r *replica) bool { return r.store == s.StoreID }) {
+					if asked {
+						continue
+					}
+					asked = true
+				}
 				old, own := on(here, s.StoreID, false), on(all, s.StoreID, true)
 				switch {
 				case own != nil && beginsEmpty(all) && !erased[own]:

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // round has the ranges that one query asks of each store.
@@ -297,6 +298,16 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		}
 	}
 	r, keys := round{}, slices.Sorted(maps.Keys(primaries))
+	if len(keys) > 0 && slices.ContainsFunc(g.members, func(s *member) bool { return s.Partial }) {
+		var wanted []raftstate.Key
+		for _, k := range keys {
+			wanted = append(wanted, raftstate.Key(k))
+		}
+		if err := g.describe(ctx, wanted); err != nil {
+			return err
+		}
+		g.findReplicas()
+	}
 	for span, here := range spans(g.replicas) {
 		var parts []plan.Span
 		for ; len(keys) > 0 && plan.StartBeforeEnd([]byte(keys[0]), span.End); keys = keys[1:] {

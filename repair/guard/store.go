@@ -15,10 +15,11 @@ import (
 // These are all that the guard asks of a store. Its replicas are those before the repair, and its
 // rows are those after it.
 //
-// Check asks Describe once, Digests at most three times, Rows at most twice, and Tables at most
-// once, whatever the number of regions and rows. Questions to different stores overlap; those to
-// one store do not.
+// Check asks Describe and Rows at most twice, Digests at most three times, and Tables at most once,
+// whatever the number of regions and rows. Questions to different stores overlap; those to one
+// store do not.
 var (
+	// Describe returns at least the replicas that the repair affects, and those with some keys.
 	Describe = ask.New("guard/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
 	Digests = ask.New("guard/digests", Local.digests)
@@ -28,7 +29,7 @@ var (
 	Tables = ask.New("guard/tables", Local.tables)
 )
 
-func hasRegions(_ ask.None, d Description) bool {
+func hasRegions(_ []raftstate.Key, d Description) bool {
 	return !slices.ContainsFunc(d.Replicas, func(r Replica) bool { return r.Region == nil })
 }
 
@@ -41,7 +42,7 @@ func (l Local) failed(err error) error {
 	return l.Failed(err)
 }
 
-func (l Local) describe(ctx context.Context, _ ask.None) (Description, error) {
+func (l Local) describe(ctx context.Context, _ []raftstate.Key) (Description, error) {
 	d, err := l.Describe(ctx)
 	return d, l.failed(err)
 }
@@ -90,6 +91,8 @@ type Description struct {
 	Raw      plan.RawForm `json:"raw_form,omitempty"`
 	Replicas []Replica    `json:"replicas"`         // the live ones
 	Merged   []uint64     `json:"merged,omitempty"` // regions whose tombstones show a merge
+	// Partial: Replicas may lack those that Describe need not return.
+	Partial bool `json:",omitempty"`
 }
 
 // Replica is a live replica.
@@ -106,8 +109,9 @@ func (d *Description) Locate(h ask.Host) { d.Dir = h.String() }
 
 // DescribeReport returns the Description that follows from a report, with its live replicas.
 func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
-	tombs []plan.Tombstone) Description {
-	d := Description{StoreID: s.StoreID, Dir: s.DataDir, Replicas: make([]Replica, len(live))}
+	in *plan.Input) Description {
+	d := Description{StoreID: s.StoreID, Dir: s.DataDir, Replicas: make([]Replica, len(live)),
+		Partial: in.Packed.Len() > 0}
 	if s.APIVersion == raftstate.APIV2.String() {
 		d.Raw = plan.RawVersioned
 	} else if s.RawData && !s.RawBeside {
@@ -117,10 +121,24 @@ func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
 		d.Replicas[i] = Replica{Region: p.Region, Applied: p.Applied, Commit: p.Commit,
 			Last: p.Last, Applying: p.State == raftstate.Applying}
 	}
-	for _, t := range tombs {
+	for _, t := range in.Tombs {
 		if t.StoreID == d.StoreID && t.Merged {
 			d.Merged = append(d.Merged, t.RegionID)
 		}
 	}
 	return d
+}
+
+// Affected returns the reports in which the regions that Describe must return are unpacked.
+func Affected(in *plan.Input, p *plan.Plan, keys []raftstate.Key) plan.Input {
+	var ids []uint64
+	for _, actions := range leftToTiKV(p) {
+		for _, a := range actions {
+			ids = append(ids, a.RegionID)
+		}
+	}
+	for _, k := range keys {
+		ids = append(ids, in.Packed.In(plan.Span{Start: k, End: append(slices.Clip(k), 0)})...)
+	}
+	return in.Sorted().UnpackFor(p).Unpack(ids)
 }

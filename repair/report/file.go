@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/klauspost/compress/zstd"
@@ -36,9 +37,8 @@ func WriteFile(fs base.FS, path string, write func(io.Writer) error) error {
 	})
 }
 
-// ReadFiles adds the lines of report files to in, and closes it. Before that, it calls room with
-// the size of all files.
-func ReadFiles(fs base.FS, paths []string, in *plan.Input, room func(size int64)) error {
+// ReadFiles adds the lines of report files to in, and closes it.
+func ReadFiles(fs base.FS, paths []string, in *plan.Input) error {
 	size := int64(0)
 	for _, path := range paths {
 		st, err := fs.Stat(path)
@@ -47,7 +47,6 @@ func ReadFiles(fs base.FS, paths []string, in *plan.Input, room func(size int64)
 		}
 		size += st.Size()
 	}
-	room(size)
 	defer progress.Begin(fs, "reading the reports").Reads(size).End()
 	for _, path := range paths {
 		if err := ReadFile(fs, path, in); err != nil {
@@ -80,7 +79,9 @@ func ReadFile(fs base.FS, path string, in Lines) error {
 			Reason: fmt.Sprintf("line %d", n), Err: err,
 			Advice: advice.Say("`collect DIR -o %s`", path)}
 	}
-	r, err := plainReader(f)
+	z := decoders.Get().(*zstd.Decoder)
+	defer decoders.Put(z)
+	r, err := plainReader(f, z)
 	if err != nil {
 		return bad(err)
 	}
@@ -125,8 +126,14 @@ func reportLines() bufio.SplitFunc {
 // zstdMagic begins a zstd frame (RFC 8878, 3.1.1).
 const zstdMagic = "\x28\xb5\x2f\xfd"
 
-// plainReader returns the contents of r, decompressed if r is a zstd frame.
-func plainReader(r io.Reader) (io.Reader, error) {
+// decoders saves a new window for each of a thousand reports.
+var decoders = sync.Pool{New: func() any {
+	z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
+	return z // only the options can be wrong
+}}
+
+// plainReader returns the contents of r, decompressed by z if r is a zstd frame.
+func plainReader(r io.Reader, z *zstd.Decoder) (io.Reader, error) {
 	b := bufio.NewReaderSize(r, 64<<10)
 	head, err := b.Peek(len(zstdMagic))
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -135,5 +142,5 @@ func plainReader(r io.Reader) (io.Reader, error) {
 	if string(head) != zstdMagic {
 		return base.DecodeJSON(b)
 	}
-	return zstd.NewReader(b, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(64<<20))
+	return z, z.Reset(b)
 }

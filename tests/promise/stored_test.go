@@ -200,8 +200,7 @@ func releaseAll(t *testing.T, fs base.FS, s scene) {
 func samePlan(t *testing.T, fs base.FS, old *plan.Plan) {
 	t.Helper()
 	var in plan.Input
-	must(t, report.ReadFiles(fs, []string{"/store0.report", "/store1.report", "/pd.report"}, &in,
-		func(int64) {}))
+	must(t, report.ReadFiles(fs, []string{"/store0.report", "/store1.report", "/pd.report"}, &in))
 	p, err := repair.MakePlan(in, plan.Options{PlanID: "plan-1", FailedStores: failed})
 	must(t, err)
 	if !p.Final || len(p.Blocking()) > 0 || len(p.Regions) != len(old.Regions) {

@@ -81,7 +81,7 @@ func read(t testing.TB, reports ...[]byte) *plan.Input {
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return in
+	return new(in.UnpackAll())
 }
 
 // count is what a log holds, entry by entry.
@@ -298,8 +298,8 @@ func TestReportFile(t *testing.T) {
 			}
 		}
 		got := new(plan.Input)
-		if err := report.ReadFile(fs, path, got); err != nil ||
-			len(got.Peers) != len(want.Peers) {
+		if err := report.ReadFiles(fs, []string{path}, got); err != nil ||
+			len(got.UnpackAll().Peers) != len(want.Peers) {
 			t.Errorf("%s: %v, %d peers", path, err, len(got.Peers))
 		}
 	}

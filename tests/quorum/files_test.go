@@ -55,6 +55,7 @@ func (f *fleet) plan(files []string) *plan.Plan {
 	for _, file := range files {
 		must(f.t, report.ReadFile(fs, file, &in))
 	}
+	must(f.t, in.Close())
 	p, err := repair.MakePlan(in, f.o)
 	must(f.t, err)
 	for _, v := range audit.Check(in, p) {

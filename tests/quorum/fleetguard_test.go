@@ -40,6 +40,7 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 			}))
 			must(f.t, report.ReadFile(fs, "/lines", &in))
 		}
+		must(f.t, in.Close())
 		sum, err := repair.PlanReports(ctx, &in, f.o)
 		must(f.t, err)
 		must(f.t, agent.WritePlan(fs, "/plan.json", sum.Plan))

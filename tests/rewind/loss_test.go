@@ -209,7 +209,7 @@ func TestApplyRefusesRowLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	var in plan.Input
-	if err := report.ReadFile(fs, "/report", &in); err != nil {
+	if err := report.ReadFiles(fs, []string{"/report"}, &in); err != nil {
 		t.Fatal(err)
 	}
 	p, err := repair.MakePlan(in, plan.Options{PlanID: "loss", Made: "2026-09-21T00:00:00Z",

@@ -1,0 +1,125 @@
+package decide
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Most regions of a large cluster are settled: the plan only counts them as healthy. They stay in
+// plan.Packed, and have no group. A run of them is one piece without a claim.
+//
+// The plan is the same as if all regions were unpacked. Loops over groups and pieces can leave the
+// settled regions out. If a step looks one up by its id or by a key, the planner notes that it
+// needs the region, and starts again with the region unpacked.
+
+// needs are the packed regions that the planner has looked for.
+type needs struct {
+	mu      sync.Mutex
+	regions []uint64
+}
+
+func (n *needs) add(ids ...uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.regions = append(n.regions, ids...)
+}
+
+// withNamed unpacks the regions that the examination names. A mend, and the rewind of one store,
+// have rules for all regions.
+func withNamed(in plan.Input, opt plan.Options) plan.Input {
+	if opt.Mend != nil || opt.ToTS != 0 && len(in.Stores) == 1 {
+		return in.UnpackAll()
+	}
+	var ids []uint64
+	for _, d := range opt.Examination.Differences {
+		ids = append(ids, d.Region)
+		for _, parent := range d.Unsplit {
+			ids = append(ids, parent)
+		}
+	}
+	for _, p := range opt.Examination.Ingests {
+		ids = append(ids, p.Region)
+	}
+	for _, at := range opt.Unreadable {
+		ids = append(ids, at.Region)
+	}
+	return in.Unpack(ids)
+}
+
+// withUnsettled unpacks the regions that are not settled. It also returns the newest commit_ts in
+// the unapplied entries of all packed regions.
+func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
+	newest mvcc.TS) {
+	if in.Packed.Len() == 0 {
+		return in, 0
+	}
+	pl := newPlanner(f, in, opt, nil)
+	if pl.completesLogs() {
+		pl.findForgetful()
+	}
+	pl.findStoreEnds()
+	bounds := map[uint64]mvcc.TS{} // the lowest of each region
+	for _, a := range in.Activity {
+		if a.Bound != 0 {
+			bounds[a.RegionID] = min(cmp.Or(bounds[a.RegionID], a.Bound), a.Bound)
+		}
+	}
+	var ids, active []uint64
+	var spans []plan.Span // of active
+	g, x := new(group), &piece{claim: new(claim)}
+	for r := range in.Packed.Regions() {
+		if *g = (group{id: r.ID, peers: r.Live}); !pl.isSettled(g, x) {
+			ids = append(ids, r.ID)
+		} else if bounds[r.ID] != 0 {
+			active = append(active, r.ID)
+			spans = append(spans, plan.Span{Start: bytes.Clone(x.start), End: bytes.Clone(x.end)})
+		}
+		newest = max(newest, newestUnapplied(r.Live))
+	}
+	var key []byte
+	for _, t := range in.Logged { // see endsBefore
+		for _, user := range t.Keys {
+			key = mvcc.EncodeBytes(key[:0], user)
+			i := sort.Search(len(spans),
+				func(i int) bool { return plan.StartBeforeEnd(key, spans[i].End) })
+			if i < len(spans) && bounds[active[i]] < t.StartTS &&
+				bytes.Compare(spans[i].Start, key) <= 0 {
+				ids = append(ids, active[i])
+			}
+		}
+	}
+	return in.Unpack(ids), newest
+}
+
+// isSettled tells whether a packed region needs no change, and is proven to lack nothing. It uses x
+// for the piece of the region.
+func (pl *planner) isSettled(g *group, x *piece) bool {
+	if pl.examineGroup(g); g.best == nil || !pl.agree(g) || pl.DeletedInPD(g.id) ||
+		pl.minorityCommit(g) || pl.rewind() && !pl.equal(g) {
+		return false
+	}
+	r := g.best.Region
+	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, g: g, p: g.best}
+	return pl.closed(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
+		func(q raftstate.Peer) bool { return pl.ends.logDamaged[q.StoreID] })
+}
+
+// markPacked marks the pieces of the packed regions. Where such regions border on a hole, the
+// planner needs the one at the border.
+func (pl *planner) markPacked() {
+	for _, run := range pl.in.Packed.Runs() {
+		x := &piecesIn(pl.pieces, run.Start, run.End)[0]
+		if x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) &&
+			bytes.Equal(x.end, run.End); !x.packed {
+			pl.needs.add(run.First, run.Last)
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+	"sort"
+)
+
+// Packed holds the regions that are likely to need no decision, in about 200 bytes each. It loses
+// nothing of their reports: Input.Unpack gives them back.
+//
+// All peers of such a region are packable, have the same descriptor, and end with the same entry.
+// No other peer has keys of the region, no log names it, and it has no tombstone that counts.
+type Packed struct {
+	peers   arena
+	regions []packedRegion // by start key
+	byID    []int32        // indexes of regions
+	// state is by index of regions. Input.Unpack copies it.
+	state []packedState
+	n     int // regions that are not unpacked
+}
+
+type packedRegion struct {
+	id uint64
+	// first and last are the ends of the list of its peers. The first one has the descriptor.
+	first, last ref
+}
+
+type packedState struct {
+	joins    bool // it begins at the end of the region before it
+	unpacked bool
+}
+
+// Len returns the number of regions.
+func (p *Packed) Len() int { return p.n }
+
+// descriptor returns the packed descriptor of a region. It begins with the start key.
+func (p *Packed) descriptor(r packedRegion) packedBytes {
+	b, _ := p.peers.record(r.first)
+	return b.bytes()
+}
+
+func (p *Packed) start(r packedRegion) []byte {
+	b := p.descriptor(r)
+	return b.bytes()
+}
+
+func (p *Packed) span(r packedRegion, keys *[]byte) Span {
+	b := p.descriptor(r)
+	return b.span(keys)
+}
+
+// find returns the index of a region; -1 if it is not packed.
+func (p *Packed) find(id uint64) int {
+	i, ok := slices.BinarySearchFunc(p.byID, id,
+		func(i int32, id uint64) int { return cmp.Compare(p.regions[i].id, id) })
+	if !ok || p.state[p.byID[i]].unpacked {
+		return -1
+	}
+	return int(p.byID[i])
+}
+
+// Has tells whether a region is packed.
+func (p *Packed) Has(id uint64) bool { return p.find(id) >= 0 }
+
+// In returns the ids of the regions with keys in a span.
+func (p *Packed) In(s Span) (ids []uint64) {
+	i := sort.Search(len(p.regions),
+		func(i int) bool { return bytes.Compare(p.start(p.regions[i]), s.Start) > 0 })
+	keys := make([]byte, 0, 64)
+	if i > 0 && StartBeforeEnd(s.Start, p.span(p.regions[i-1], &keys).End) {
+		i--
+	}
+	for ; i < len(p.regions) && StartBeforeEnd(p.start(p.regions[i]), s.End); i++ {
+		if !p.state[i].unpacked {
+			ids = append(ids, p.regions[i].id)
+		}
+	}
+	return ids
+}
+
+// Regions returns the regions in the order of their keys. The peers of one are valid only until
+// the next one.
+func (p *Packed) Regions() iter.Seq[RegionPeers] {
+	return func(yield func(RegionPeers) bool) {
+		var u peerBuffer
+		for i, r := range p.regions {
+			if !p.state[i].unpacked &&
+				!yield(RegionPeers{ID: r.id, Live: u.unpack(p.peers, r.id, r.last)}) {
+				return
+			}
+		}
+	}
+}
+
+// Run is a span of which packed regions have all keys. First and Last are those at its ends.
+type Run struct {
+	Span
+	First, Last uint64
+}
+
+// Runs returns the keys of all regions, sorted.
+func (p *Packed) Runs() (runs []Run) {
+	var keys []byte
+	for i := 0; i < len(p.regions); i++ {
+		if p.state[i].unpacked {
+			continue
+		}
+		first := p.regions[i]
+		for i+1 < len(p.regions) && p.state[i+1] == (packedState{joins: true}) {
+			i++
+		}
+		runs = append(runs, Run{Span{Start: p.start(first), End: p.span(p.regions[i], &keys).End},
+			first.id, p.regions[i].id})
+	}
+	return runs
+}
+
+// Unpack returns the input with the peers of some regions in Peers, and no longer in Packed. It
+// ignores the ids of regions that are not packed. The input must be sorted, and does not change.
+func (in Input) Unpack(ids []uint64) Input {
+	p, old := &in.Packed, in.Packed.n
+	var u peerBuffer
+	var store reportStore
+	for _, id := range ids {
+		i := p.find(id)
+		if i < 0 {
+			continue
+		}
+		if p.n == old {
+			p.state, in.Peers = slices.Clone(p.state), slices.Clone(in.Peers)
+		}
+		p.state[i].unpacked, p.n = true, p.n-1
+		in.Peers = store.add(in.Peers, u.unpack(p.peers, id, p.regions[i].last))
+	}
+	if p.n < old {
+		slices.SortFunc(in.Peers, comparePeers)
+	}
+	return in
+}
+
+// UnpackAll is Unpack for all regions. They then take ten times as much memory.
+func (in Input) UnpackAll() Input { return in.Unpack(in.Packed.In(Span{})) }
+
+// UnpackFor is Unpack for the regions that a plan changes, and for those whose keys it gives to
+// other regions.
+func (in Input) UnpackFor(p *Plan) Input {
+	var ids []uint64
+	for i := range p.Regions {
+		ids = append(ids, p.Regions[i].ID)
+	}
+	for _, s := range p.Stores {
+		for i := range s.Actions {
+			a := &s.Actions[i]
+			if ids = append(ids, a.RegionID); a.Kind != ActionTombstone {
+				ids = append(ids,
+					in.Packed.In(Span{Start: a.New.Region.StartKey, End: a.New.Region.EndKey})...)
+			}
+		}
+	}
+	return in.Unpack(ids)
+}
+
+// AllRegions returns the regions of Regions, and then those of Packed.Regions.
+func (in Input) AllRegions() iter.Seq[RegionPeers] {
+	return func(yield func(RegionPeers) bool) {
+		for r := range in.Regions() {
+			if !yield(r) {
+				return
+			}
+		}
+		in.Packed.Regions()(yield)
+	}
+}
+
+// PeersOf returns a function that returns the peers of a region, packed or not. They are valid only
+// until its next call. The input must be sorted.
+func (in *Input) PeersOf() func(region uint64) []*PeerReport {
+	var u peerBuffer
+	return func(id uint64) []*PeerReport {
+		if i := in.Packed.find(id); i >= 0 {
+			return u.unpack(in.Packed.peers, id, in.Packed.regions[i].last)
+		}
+		i := sort.Search(len(in.Peers), func(i int) bool { return in.Peers[i].RegionID >= id })
+		j := i
+		for j < len(in.Peers) && in.Peers[j].RegionID == id {
+			j++
+		}
+		return in.Peers[i:j]
+	}
+}

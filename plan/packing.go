@@ -1,0 +1,220 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// packing holds the packable peers and the tombstones until Close knows which regions stay packed.
+type packing struct {
+	lists        map[uint64]lists // by region id
+	peers, tombs arena
+	shared       map[uint64]*PeerRecords // by region id: those of the last peer in Input.Peers
+
+	// These are reused for each line.
+	line   regionLine
+	packer packer
+	ids    []uint64
+}
+
+// lists are the last records of a region in the two arenas.
+type lists struct{ peers, tombs ref }
+
+// addPeer returns false if it does not take the peer.
+func (k *packing) addPeer(p *PeerReport) bool {
+	l := k.lists[p.RegionID]
+	if l.peers = k.peers.add(l.peers, k.packer.peer(p, k.peers.parts(l.peers))); l.peers != 0 {
+		k.lists[p.RegionID] = l
+	}
+	return l.peers != 0
+}
+
+// addTombstone returns false if it does not take the tombstone.
+func (k *packing) addTombstone(t Tombstone) bool {
+	l := k.lists[t.RegionID]
+	if l.tombs = k.tombs.add(l.tombs, k.packer.tombstone(t)); l.tombs != 0 {
+		k.lists[t.RegionID] = l
+	}
+	return l.tombs != 0
+}
+
+// reopen returns in.packing, with the regions that an earlier Close has packed.
+func (in *Input) reopen() *packing {
+	if in.packing == nil {
+		p := &in.Packed
+		// Copies of the input may share the chunks, so new records must not go into the last one.
+		in.packing = &packing{lists: map[uint64]lists{}, peers: slices.Clone(p.peers),
+			shared: map[uint64]*PeerRecords{}}
+		if n := len(p.peers); n > 0 {
+			in.packing.peers[n-1] = slices.Clip(p.peers[n-1])
+		}
+		for i, r := range p.regions {
+			if !p.state[i].unpacked {
+				in.packing.lists[r.id] = lists{peers: r.last}
+			}
+		}
+		*p = Packed{}
+	}
+	return in.packing
+}
+
+// unpackStore moves the regions of which a store has a record to Peers and Tombs.
+func (in *Input) unpackStore(store uint64) {
+	k := in.reopen()
+	var u peerBuffer
+	for id, l := range k.lists {
+		peers := u.unpack(k.peers, id, l.peers)
+		here := slices.ContainsFunc(peers, func(p *PeerReport) bool { return p.StoreID == store })
+		k.tombstones(id, l.tombs, func(t Tombstone) { here = here || t.StoreID == store })
+		if here {
+			in.keep(id, peers)
+		}
+	}
+}
+
+// keep moves a region with these peers from in.packing to Peers and Tombs.
+func (in *Input) keep(id uint64, peers []*PeerReport) {
+	k := in.packing
+	in.Peers = in.store.add(in.Peers, peers)
+	k.tombstones(id, k.lists[id].tombs, in.keepTombstone)
+	delete(k.lists, id)
+}
+
+// pack moves the regions of in.packing to Packed, or else to Peers and Tombs.
+func (in *Input) pack() {
+	k := in.packing
+	var u peerBuffer
+	keep := func(id uint64) { in.keep(id, u.unpack(k.peers, id, k.lists[id].peers)) }
+	for _, id := range in.namedRegions() {
+		keep(id)
+	}
+	// Most comparisons need only the first bytes of the keys, and not the arena.
+	type sortable struct {
+		high, low uint64
+		packedRegion
+	}
+	all := make([]sortable, 0, len(k.lists))
+	for id, l := range k.lists {
+		peers := u.unpack(k.peers, id, l.peers)
+		packs := alike(peers)
+		k.tombstones(id, l.tombs, func(t Tombstone) { packs = packs && t.idle(peers) })
+		if !packs {
+			in.keep(id, peers)
+			continue
+		}
+		r := packedRegion{id: id, last: l.peers}
+		for at := l.peers; at != 0; _, at = k.peers.record(at) {
+			r.first = at
+		}
+		var key [16]byte
+		copy(key[:], peers[0].Region.StartKey)
+		all = append(all,
+			sortable{binary.BigEndian.Uint64(key[:]), binary.BigEndian.Uint64(key[8:]), r})
+	}
+	p := Packed{peers: k.peers, regions: make([]packedRegion, len(all))}
+	slices.SortFunc(all, func(a, b sortable) int {
+		switch {
+		case a.high != b.high:
+			return cmp.Compare(a.high, b.high)
+		case a.low != b.low:
+			return cmp.Compare(a.low, b.low)
+		}
+		return bytes.Compare(p.start(a.packedRegion), p.start(b.packedRegion))
+	})
+	for i := range all {
+		p.regions[i] = all[i].packedRegion
+	}
+	p.index(in.claimedKeys(), keep)
+	in.Packed, in.packing = p, nil
+}
+
+// index gives up the regions that have keys of each other, or of a result of Union. It calls keep
+// for these, and completes p for the others.
+func (p *Packed) index(claimed []Span, keep func(id uint64)) {
+	p.state = make([]packedState, len(p.regions))
+	var keys, end []byte // end is the last end key so far, that of the region at top
+	top := -1
+	for i, r := range p.regions {
+		keys = keys[:0]
+		s := p.span(r, &keys)
+		for len(claimed) > 0 && !StartBeforeEnd(s.Start, claimed[0].End) {
+			claimed = claimed[1:]
+		}
+		p.state[i] = packedState{joins: i > 0 && top == i-1 && bytes.Equal(end, s.Start),
+			unpacked: len(claimed) > 0 && StartBeforeEnd(claimed[0].Start, s.End)}
+		if top >= 0 && StartBeforeEnd(s.Start, end) {
+			p.state[i].unpacked, p.state[top].unpacked = true, true
+		}
+		if top < 0 || CompareEnds(s.End, end) > 0 {
+			top, end = i, append(end[:0], s.End...)
+		}
+	}
+	follows := false // the region before this one stays
+	for i, r := range p.regions {
+		s := p.state[i]
+		if s.unpacked {
+			keep(r.id)
+		} else {
+			p.regions[p.n], p.state[p.n], p.n = r, packedState{joins: s.joins && follows}, p.n+1
+		}
+		follows = !s.unpacked
+	}
+	p.regions, p.state, p.byID = p.regions[:p.n], p.state[:p.n], make([]int32, p.n)
+	for i := range p.byID {
+		p.byID[i] = int32(i)
+	}
+	slices.SortFunc(p.byID,
+		func(a, b int32) int { return cmp.Compare(p.regions[a].id, p.regions[b].id) })
+}
+
+// alike tells whether the packable peers of a region have the same descriptor and the same last
+// entries.
+func alike(peers []*PeerReport) bool {
+	for i, p := range peers {
+		for _, o := range peers[:i] {
+			a, b := string(p.Sums), string(o.Sums)
+			if p.StoreID == o.StoreID || p.Region != o.Region || p.Last != o.Last ||
+				p.LastTerm != o.LastTerm || len(a)%sumDigits+len(b)%sumDigits != 0 ||
+				!strings.HasSuffix(a, b) && !strings.HasSuffix(b, a) {
+				return false
+			}
+		}
+	}
+	return len(peers) > 0
+}
+
+// namedRegions returns the regions of Peers and Tombs, and those of their splits and merges.
+func (in *Input) namedRegions() (ids []uint64) {
+	for _, t := range in.Tombs {
+		ids = append(ids, t.RegionID)
+	}
+	for _, p := range in.Peers {
+		ids = append(ids, p.RegionID)
+		for r := range p.mergeRegions() {
+			ids = append(ids, r.ID)
+		}
+		for _, g := range p.Log {
+			for i := 0; g.Admin != nil && i < len(g.Admin.Splits); i++ {
+				ids = append(ids, g.Admin.Splits[i].NewRegionID)
+			}
+		}
+	}
+	return ids
+}
+
+// claimedKeys returns the Union of the ranges of Peers, and of the regions of their merges.
+func (in *Input) claimedKeys() []Span {
+	var all []Span
+	for _, p := range in.Peers {
+		if p.Live() {
+			all = append(all, Span{Start: p.Region.StartKey, End: p.Region.EndKey})
+		}
+		for r := range p.mergeRegions() {
+			all = append(all, Span{Start: r.StartKey, End: r.EndKey})
+		}
+	}
+	return Union(all)
+}
