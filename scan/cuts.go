@@ -12,19 +12,7 @@ import (
 // Only the SSTs count that are wanted.
 func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	families ...string) (out [][]byte) {
-	type weight struct {
-		key  []byte
-		size uint64
-	}
-	var all []weight
-	var sum, at uint64
-	add := func(key []byte, size uint64) {
-		if key, ok := mode.RowBorder(key); ok {
-			all = append(all, weight{key, size})
-			sum += size
-		}
-	}
-	var total uint64
+	var total, at uint64
 	for _, name := range families {
 		for _, f := range s.DB.CF(name).Files() {
 			if wanted(f) {
@@ -32,36 +20,54 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 			}
 		}
 	}
+	part := total / uint64(n)
+	var all []border
 	for _, name := range families {
 		cf := s.DB.CF(name)
 		for _, f := range cf.Files() {
-			// The end of an SST is enough if it is smaller than a part.
-			if wanted(f) && (f.Size <= total/uint64(n) || !cutsInside(cf, f, n, add)) {
-				add(f.Largest.User, f.Size)
+			if wanted(f) {
+				all = append(all, borders(cf, f, part)...)
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b weight) int { return bytes.Compare(a.key, b.key) })
-	for _, w := range all {
-		if at += w.size; at*uint64(n) >= sum*uint64(len(out)+1) && len(out) < n-1 &&
-			(len(out) == 0 || bytes.Compare(w.key, out[len(out)-1]) > 0) {
-			out = append(out, w.key)
+	slices.SortFunc(all, func(a, b border) int { return bytes.Compare(a.key, b.key) })
+	for _, b := range all {
+		at += b.size
+		// A cut inside an SST makes both parts read a block, so an end that is near comes first.
+		due := part*uint64(len(out)+1) + part/4
+		if b.end {
+			due -= part / 2
+		}
+		if key, ok := mode.RowBorder(b.key); ok && at >= due && len(out) < n-1 &&
+			(len(out) == 0 || bytes.Compare(key, out[len(out)-1]) > 0) {
+			out = append(out, key)
 		}
 	}
 	return out
 }
 
-// cutsInside calls add with borders between blocks of a table. It returns false if there are none.
-func cutsInside(cf *rocks.CF, f rocks.LevelFile, n int, add func(key []byte, size uint64)) bool {
-	r, done, err := cf.Table(f.FileMeta)
-	if err != nil {
-		return false
+// border is a place in an SST, with the bytes since the one before it.
+type border struct {
+	key  []byte
+	size uint64
+	end  bool // of the SST
+}
+
+// borders returns the end of an SST. If the SST is larger than a part, they also have borders
+// between its blocks.
+func borders(cf *rocks.CF, f rocks.LevelFile, part uint64) (out []border) {
+	left := f.Size
+	if f.Size > part {
+		if r, done, err := cf.Table(f.FileMeta); err == nil {
+			var size uint64
+			for _, b := range r.BlockBounds() {
+				if size += b.Size; size >= part/8 && size < left {
+					out = append(out, border{key: b.Separator, size: size})
+					left, size = left-size, 0
+				}
+			}
+			_ = done() // closes an idle file at most
+		}
 	}
-	bs := r.BlockBounds()
-	step := max(1, len(bs)/(2*n))
-	for i := step - 1; i < len(bs); i += step {
-		add(bs[i].Separator, uint64(step)*bs[i].Size)
-	}
-	_ = done() // closes an idle file at most
-	return len(bs) > 0
+	return append(out, border{f.Largest.User, left, true})
 }
