@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -145,7 +144,7 @@ func (a *App) Disk() base.FS { return a.bare }
 
 func (a *App) addFlags(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.IntVar(&a.Threads, "threads", runtime.GOMAXPROCS(0), "how many threads read and write")
+	f.IntVar(&a.Threads, "threads", cores, "how many threads read and write")
 	f.Lookup("threads").DefValue = "one a core"
 	a.Memory = 512 << 20
 	f.Var(&a.Memory, "memory", "use at most this much memory")

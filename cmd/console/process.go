@@ -57,11 +57,16 @@ func Main(version string, add func(*App)) (status int) {
 	return a.Run(ctx, os.Args[1:])
 }
 
+// cores is how many cores the process may use.
+var cores = runtime.GOMAXPROCS(0)
+
 // limitThreads makes all goroutines of the process share n threads, or all cores if they are fewer.
 func limitThreads(n int) {
-	if n < runtime.GOMAXPROCS(0) {
-		runtime.GOMAXPROCS(n)
+	if n >= cores && n > 1 {
+		// Go takes milliseconds to replace a thread that waits for the disk, so have spare ones.
+		n = 2 * cores
 	}
+	runtime.GOMAXPROCS(n)
 }
 
 // keepTerminal returns a function that gives the terminal behind in its present settings again.
