@@ -167,8 +167,8 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 		return Usagef("--progress is bar, plain, json or none, not %q", a.progress)
 	}
 	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
-	// garbage is collected, the heap grows by a few MiB above its limit.
-	debug.SetMemoryLimit(max(int64(a.Memory)-40<<20, int64(a.Memory)/3))
+	// garbage is collected, the heap grows by a few percent above its limit.
+	debug.SetMemoryLimit(max(int64(a.Memory)-int64(a.Memory)/32-40<<20, int64(a.Memory)/3))
 	if a.Memory <= 128<<20 {
 		base.ReleaseCode()
 	}
