@@ -15,6 +15,11 @@ import (
 // act turns the decisions into actions. It handles the regions that the plan keeps first, because
 // they may merge with others.
 func (pl *planner) act() {
+	touched := 0
+	for i := range pl.groups {
+		touched += plan.Btoi(pl.groups[i].touched)
+	}
+	pl.regions = slices.Grow(pl.regions, touched)
 	for i := range pl.groups {
 		if g := &pl.groups[i]; g.touched && g.keeps != nil {
 			pl.rewrite(g)
