@@ -214,6 +214,7 @@ func (b *runner) build() error {
 // usage is what one process cost.
 type usage struct {
 	wall, cpu     float64 // seconds
+	stolen        float64 // seconds in which the host of a virtual machine kept a core from it
 	rss           int64   // bytes, peak
 	read, written int64   // bytes, through system calls
 	out           string
@@ -250,9 +251,9 @@ func run(name string, args ...string) (usage, error) {
 	if err != nil {
 		return usage{}, err
 	}
-	began := time.Now()
+	began, before := time.Now(), stolen()
 	err = cmd.Run()
-	u := usage{wall: time.Since(began).Seconds(), out: out.String()}
+	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String()}
 	if err != nil {
 		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
 			errs.String())
@@ -264,6 +265,17 @@ func run(name string, args ...string) (usage, error) {
 	u.read, u.written, err = transferred()
 	u.read, u.written = u.read-read, u.written-written
 	return u, err
+}
+
+// stolen returns the steal time of all cores, in seconds; 0 if the kernel does not tell it.
+func stolen() float64 {
+	text, _ := os.ReadFile("/proc/stat")
+	const column, ticks = 8, 100
+	if f := strings.Fields(string(text)); len(f) > column {
+		n, _ := strconv.ParseFloat(f[column], 64)
+		return n / ticks
+	}
+	return 0
 }
 
 // transferred returns the bytes that this process and its ended children have read and written.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-const parallelHead = "| command | seconds | cores in use | waits for the disk | serial share " +
+const parallelHead = "| command | seconds | cores in use | taken by the host | serial share " +
 	"| speed on 32 cores, computed |\n|---|---|---|---|---|---|\n"
 
 // parallel measures how reset and recover use the cores, on one store of ten times the usual size.
@@ -17,23 +17,36 @@ func (b *runner) parallel(s shape, scale float64) error {
 	if err != nil {
 		return err
 	}
-	stores := filepath.Join(b.dir, fmt.Sprintf("%s-%g", largeCluster.name, scale))
-	_, err = b.generateCluster(stores, sizeOf(largeCluster, scale))
-	if err != nil || b.only == "generate" {
-		return err
-	}
-	t := rounds[len(rounds)-1-above]
 	fmt.Printf("%s: %s\n", s.name, s.what)
-	if err := b.cores(store, []string{"-ts", t}, "reset", "--to-ts", t, "--safe-point",
+	defer fmt.Println()
+	t := rounds[len(rounds)-1-above]
+	if err := b.cores("`reset`", store, []string{"-ts", t}, "reset", "--to-ts", t, "--safe-point",
 		"1"); err != nil {
 		return err
 	}
-	defer fmt.Println()
-	return b.cores(storeDirs(stores, 1)[0], nil, "recover", "--failed-stores", "2,3")
+	rows := sizeOf(cluster, scale)
+	rows.rows, rows.stores = grownBy*rows.rows, 1
+	for _, c := range []struct {
+		name, what string
+		size       clusterSize
+	}{{"cluster-rows", "rows", rows}, {largeCluster.name, "regions", sizeOf(largeCluster, scale)}} {
+		dir := filepath.Join(b.dir, fmt.Sprintf("%s-%g", c.name, scale))
+		if _, err := b.generateCluster(dir, c.size); err != nil {
+			return err
+		}
+		if err := b.cores("`recover`, ten times the "+c.what, storeDirs(dir, 1)[0], nil, "recover",
+			"--failed-stores", "2,3"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // cores adds the row of one command. here are the flags with which this program does the same.
-func (b *runner) cores(dir string, here []string, args ...string) error {
+func (b *runner) cores(name, dir string, here []string, args ...string) error {
+	if b.only == "generate" {
+		return nil
+	}
 	work, trace := filepath.Join(b.dir, "work"), filepath.Join(b.dir, "trace")
 	defer os.RemoveAll(work)
 	defer os.Remove(trace)
@@ -54,7 +67,7 @@ func (b *runner) cores(dir string, here []string, args ...string) error {
 		return fmt.Errorf("no shares in %q: %w", traced.out, err)
 	}
 	b.table("cores", parallelHead).add(
-		"| `%s` | %.1f | %.2f | %.1f s | %.1f %% | %.0f times one core |", args[0], u.wall,
-		u.cpu/u.wall, s.idle, 100*s.serial/s.work, s.work/s.many)
+		"| %s | %.1f | %.2f | %.2f | %.1f %% | %.0f times one core |", name, u.wall,
+		u.cpu/u.wall, u.stolen/u.wall, 100*s.serial/s.work, s.work/s.many)
 	return nil
 }

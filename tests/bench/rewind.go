@@ -140,12 +140,12 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	fmt.Printf("  data equal (%s)\n", sums[2])
 	c := ours.wall
 	b.table("rewind", rewindHead).add(
-		"| %s | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %d |", s.runs[above],
-		c, ours.cpu/c, alone[0]/c, alone[1]/c, compacted[0]/c, compacted[1]/c, c/bare.wall,
-		c/checked.wall, ours.rss>>20)
+		"| %s | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %.1f | %d |", s.runs[above],
+		c, ours.cpu/c, alone[0]/c, alone[0]/checked.wall, alone[1]/c, compacted[0]/c,
+		compacted[1]/c, c/bare.wall, c/checked.wall, ours.rss>>20)
 	return nil
 }
 
-const rewindHead = "| versions newer than T | c, s | cores | a/c | b/c " +
+const rewindHead = "| versions newer than T | c, s | cores | a/c | a/e | b/c " +
 	"| a/c, compacted | b/c, compacted | c/d | c/e | memory, MiB |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|\n"
+	"|---|---|---|---|---|---|---|---|---|---|---|\n"

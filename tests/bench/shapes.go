@@ -72,7 +72,7 @@ var grown = like("recent-x10", "the same change in ten times the rows", func(s *
 })
 
 // tenfold is the store rounds with ten times the rows.
-var tenfold = like("rounds-x10", "3 of 6 versions in ten times the rows; a store of cluster-x10",
+var tenfold = like("rounds-x10", "3 of 6 versions in ten times the rows, and two lost stores",
 	func(s *shape) { s.keys = grownBy * million })
 
 // linked is a small store to which very many tables are linked.
