@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"testing"
@@ -106,6 +107,29 @@ func TestFleetComparesRows(t *testing.T) {
 	}
 }
 
+// The reports give the guard a packed region if it asks for one of its keys.
+func TestGuardGetsPackedRegions(t *testing.T) {
+	t.Parallel()
+	fs, in := fixtures.Disk(fixtures.Mem(t, "multi3-lost2")), new(plan.Input)
+	s, err := agent.Collect(t.Context(), &plan.LineWriter{Add: in.Add}, scan.Options{},
+		agent.CollectOptions{Threads: 1, Say: t.Logf},
+		func(so scan.Options) (*scan.Store, error) { return scan.Open(fs, "/store0", so) })
+	must(t, err)
+	must(t, errors.Join(s.Close(), in.Close()))
+	if in.Packed.Len() == 0 {
+		t.Fatal("no region is packed")
+	}
+	for r := range in.Packed.Regions() {
+		has := func(keys ...raftstate.Key) bool {
+			return slices.ContainsFunc(guard.Affected(in, new(plan.Plan), keys).Peers,
+				func(p *plan.PeerReport) bool { return p.RegionID == r.ID })
+		}
+		if has() || !has(r.Live[0].Region.StartKey) {
+			t.Errorf("region %d: %v without a key, or missing with its first one", r.ID, has())
+		}
+	}
+}
+
 // A store returns after the cluster was repaired without it. The operator has to accept that only
 // if it has rows that the others lack.
 func TestReturnedStore(t *testing.T) {
@@ -148,6 +172,7 @@ type twin struct {
 	id          uint64
 	behind      bool
 	calls, rows int
+	wanted      []raftstate.Key // of the last Describe
 }
 
 func (s *twin) Ask(ctx context.Context, c ask.Call) error {
@@ -158,7 +183,7 @@ func (s *twin) Ask(ctx context.Context, c ask.Call) error {
 		c.Out)
 	err := s.Store.Ask(ctx, c)
 	if d, ok := c.Answer.(*guard.Description); ok {
-		d.StoreID = s.id
+		d.StoreID, d.Partial, s.wanted = s.id, true, c.Arg.([]raftstate.Key)
 		for i := range d.Replicas {
 			if r := &d.Replicas[i]; s.behind {
 				r.Applied--
@@ -281,6 +306,11 @@ func TestGuardKeepsCommittedLocks(t *testing.T) {
 	w.want("the transaction has not committed", 0)
 	w.commit("/new", rowOf(1), 10, 11)
 	w.want("its primary key has", 1)
+	// Reports describe a healthy region only if the guard asks for one of its keys.
+	primary := []raftstate.Key{mvcc.EncodeBytes(nil, rowOf(1))}
+	if _, s := w.lost(); !cmp.Equal(s.wanted, primary) {
+		t.Errorf("the guard has asked for the replicas of %s, want %s", s.wanted, primary)
+	}
 	w.toTS = 10
 	w.want("after T", 0)
 	w.toTS = 0
