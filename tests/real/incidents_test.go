@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file has accidents that the README's table does not tell apart, and first attempts with
@@ -103,6 +106,13 @@ func TestAfterRecreateRegion(t *testing.T) {
 	need(t, "tikv-ctl", installed.ctl)
 	c := newBank(t, oneZoneEach)
 	lone := c.isolate(small)
+	// Otherwise the new region would have old rows, and the operator would have to choose.
+	c.await("store0 has deleted the rows that it gave away", func() bool {
+		key := func(n int64) string { return fmt.Sprintf("%X", mvcc.LockKey(row(small, n))) }
+		out, _, _ := c.execute(*tool, "scan", "--cf", "write", "--from", key(0), "--to",
+			key(math.MaxInt64), "--json", "store0")
+		return string(bytes.Join(bytes.Fields(out), nil)) == "[]"
+	})
 	c.crash()
 	c.startPD()
 	c.await("PD knows the regions", func() bool { return len(c.regions()) > 0 })
