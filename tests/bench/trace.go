@@ -31,7 +31,6 @@ type shares struct {
 
 // goroutine is the state of one goroutine of the program.
 type goroutine struct {
-	ready bool
 	at    string  // the place of its last event
 	spent float64 // of shares.where, since its last event with a stack
 }
