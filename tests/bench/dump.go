@@ -23,23 +23,18 @@ func (b *runner) dump(s shape, scale float64) error {
 	out := filepath.Join(b.dir, "dump")
 	defer os.RemoveAll(out)
 	var rows float64
-	best := func(name string, side func() (usage, error)) (usage, error) {
-		var best usage
-		for i := range b.runs {
+	median := func(name string, side func() (usage, error)) (usage, error) {
+		u, err := b.medianOf(func() (usage, error) {
 			if err := os.RemoveAll(out); err != nil {
-				return best, err
+				return usage{}, err
 			}
-			u, err := side()
-			if err != nil {
-				return best, err
-			}
-			if i == 0 || u.wall < best.wall {
-				best = u
-			}
+			return side()
+		})
+		if err == nil {
+			fmt.Printf("  %-12s %7.2f s (%6.2f)  %9.0f rows/s  rss %4d MB\n", name, u.wall, u.cpu,
+				rows/u.wall, u.rss>>20)
 		}
-		fmt.Printf("  %-12s %7.2f s (%6.2f)  %9.0f rows/s  rss %4d MB\n", name, best.wall, best.cpu,
-			rows/best.wall, best.rss>>20)
-		return best, nil
+		return u, err
 	}
 	at := rounds[len(rounds)-1]
 	u, err := run(b.ours, "tables", "--json", "--progress=none", "--at", at, dir)
@@ -51,7 +46,7 @@ func (b *runner) dump(s shape, scale float64) error {
 		rows += n
 	}
 	peer := mariadb.Installed()
-	ours, err := best("dump", func() (usage, error) {
+	ours, err := median("dump", func() (usage, error) {
 		return run(b.ours, "dump", "--format", "sql", "--progress=none", "--at", at, "-o", out, dir)
 	})
 	if err != nil || peer != nil {
@@ -75,7 +70,7 @@ func (b *runner) dump(s shape, scale float64) error {
 	if text, err := load.CombinedOutput(); err != nil {
 		return fmt.Errorf("load the tables: %w\n%s", err, text)
 	}
-	theirs, err := best("mariadb-dump", func() (usage, error) {
+	theirs, err := median("mariadb-dump", func() (usage, error) {
 		before := server.CPU()
 		u, err := run("mariadb-dump", append(server.Connect(), "--result-file="+out, "bench")...)
 		u.cpu += server.CPU() - before

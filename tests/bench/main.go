@@ -222,9 +222,13 @@ type usage struct {
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
 func (b *runner) median(dir, work, name string, args ...string) (usage, error) {
+	return b.medianOf(func() (usage, error) { return once(dir, work, name, args...) })
+}
+
+func (b *runner) medianOf(side func() (usage, error)) (usage, error) {
 	var all []usage
 	for range b.runs {
-		u, err := once(dir, work, name, args...)
+		u, err := side()
 		if err != nil {
 			return u, err
 		}
