@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -40,6 +41,8 @@ type Env struct {
 	Answers bool
 	// LimitThreads limits how many threads of the process compute at a time. It may be nil.
 	LimitThreads func(int)
+	// SpareThreads adds threads for a command that writes many SSTs. It may be nil.
+	SpareThreads func()
 	// Remote has the hooks with which tests replace the network.
 	Remote remote.Options
 }
@@ -144,7 +147,7 @@ func (a *App) Disk() base.FS { return a.bare }
 
 func (a *App) addFlags(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.IntVar(&a.Threads, "threads", cores, "how many threads read and write")
+	f.IntVar(&a.Threads, "threads", runtime.GOMAXPROCS(0), "how many threads read and write")
 	f.Lookup("threads").DefValue = "one a core"
 	a.Memory = 512 << 20
 	f.Var(&a.Memory, "memory", "use at most this much memory")

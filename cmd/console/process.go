@@ -26,7 +26,7 @@ func Main(version string, add func(*App)) (status int) {
 		Version: version,
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		TempDir: os.TempDir(), Now: time.Now, Every: every, LimitThreads: limitThreads,
-		Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
+		SpareThreads: spareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		Terminal: term.IsTerminal(int(os.Stderr.Fd())),
@@ -57,16 +57,19 @@ func Main(version string, add func(*App)) (status int) {
 	return a.Run(ctx, os.Args[1:])
 }
 
-// cores is how many cores the process may use.
-var cores = runtime.GOMAXPROCS(0)
-
 // limitThreads makes all goroutines of the process share n threads, or all cores if they are fewer.
 func limitThreads(n int) {
-	if n >= cores && n > 1 {
-		// Go takes milliseconds to replace a thread that waits for the disk, so have spare ones.
-		n = 2 * cores
+	if n < runtime.GOMAXPROCS(0) {
+		runtime.GOMAXPROCS(n)
 	}
-	runtime.GOMAXPROCS(n)
+}
+
+// spareThreads doubles the threads of a process that may use all cores. Go takes milliseconds to
+// replace a thread that waits for a direct write. Commands that only compute are slower with them.
+func spareThreads() {
+	if n := runtime.GOMAXPROCS(0); n > 1 && n == runtime.NumCPU() {
+		runtime.GOMAXPROCS(2 * n)
+	}
 }
 
 // keepTerminal returns a function that gives the terminal behind in its present settings again.

@@ -65,6 +65,9 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if len(dirs) > 1 {
 		to.Step = a.step
 	}
+	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) {
+		a.SpareThreads()
+	}
 	if command == "recover" {
 		to.Foresee = func(f repair.Forecast) {
 			if line := preview.Forecast(f); line != "" {
