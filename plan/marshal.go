@@ -15,11 +15,15 @@ func (p *Plan) marshal(w io.Writer) error {
 	frame := *p
 	frame.Stores = slices.Clone(p.Stores)
 	var lists []*longList // in the order of the file
-	for i := range frame.Stores {
-		lists = takeList(lists, "actions", &frame.Stores[i].Actions)
+	if len(frame.Stores) >= longFrom {
+		lists = takeList(lists, "stores", &frame.Stores, 1)
+	} else {
+		for i := range frame.Stores {
+			lists = takeList(lists, "actions", &frame.Stores[i].Actions, smallItems)
+		}
 	}
-	lists = takeList(lists, "regions", &frame.Regions)
-	lists = takeList(lists, "optional_questions", &frame.Optional)
+	lists = takeList(lists, "regions", &frame.Regions, smallItems)
+	lists = takeList(lists, "optional_questions", &frame.Optional, 1) // one may have megabytes
 	rest, err := json.Marshal(&frame)
 	if err != nil {
 		return err
@@ -53,13 +57,17 @@ type longList struct {
 	write func(io.Writer) error
 }
 
-// A long list is cut into pieces of leastItems items. At most mostPieces are encoded at a time.
-const mostPieces, leastItems = 32, 32
+const (
+	longFrom   = 64 // items of a long list
+	smallItems = 32 // actions or regions in a piece
+	mostPieces = 32 // encoded at a time
+)
 
-// takeList replaces a long list by one empty item, which no plan has, and adds it to lists.
-func takeList[T any](lists []*longList, name string, list *[]T) []*longList {
+// takeList replaces a long list by one empty item, which no plan has, and adds it to lists. A
+// piece has n items.
+func takeList[T any](lists []*longList, name string, list *[]T, n int) []*longList {
 	all := *list
-	if len(all) < 2*leastItems {
+	if len(all) < longFrom {
 		return lists
 	}
 	*list = make([]T, 1)
@@ -67,8 +75,8 @@ func takeList[T any](lists []*longList, name string, list *[]T) []*longList {
 	return append(lists, &longList{key: `"` + name + `":`, stub: stub,
 		write: func(w io.Writer) error {
 			before := byte('[')
-			for batch := range slices.Chunk(all, mostPieces*leastItems) {
-				parts := slices.Collect(slices.Chunk(batch, leastItems))
+			for batch := range slices.Chunk(all, mostPieces*n) {
+				parts := slices.Collect(slices.Chunk(batch, n))
 				pieces, errs := make([][]byte, len(parts)), make([]error, len(parts))
 				var wg sync.WaitGroup
 				for i := range parts {

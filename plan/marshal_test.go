@@ -8,9 +8,9 @@ import (
 
 // The pieces of a plan are the bytes of json.Marshal, on which the hashes of stored plans rest.
 func TestPiecesOfPlan(t *testing.T) {
-	for _, n := range []int{0, 1, 2*leastItems - 1, 2 * leastItems, 3*mostPieces*leastItems + 5} {
+	for _, n := range []int{0, 1, longFrom - 1, longFrom, longFrom + 1, 3*mostPieces*smallItems + 5} {
 		p := &Plan{Format: PlanFormat, PlanID: "p", Tool: `"regions":[{}]`,
-			Stores: make([]StorePlan, 4)}
+			Stores: make([]StorePlan, 4+longFrom*Btoi(n == longFrom+1))}
 		for i := range n {
 			p.Regions = append(p.Regions, RegionPlan{ID: uint64(i + 1), Reason: "a <b>"})
 			p.Optional = append(p.Optional, Question{Stores: []uint64{uint64(i)}})
