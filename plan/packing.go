@@ -91,13 +91,24 @@ func (in *Input) pack() {
 	for _, id := range in.namedRegions() {
 		keep(id)
 	}
+	// In the order of the map, each record would miss the processor's caches.
+	type listed struct {
+		id uint64
+		lists
+	}
+	regions := make([]listed, 0, len(k.lists))
+	for id, l := range k.lists {
+		regions = append(regions, listed{id, l})
+	}
+	slices.SortFunc(regions, func(a, b listed) int { return cmp.Compare(a.peers, b.peers) })
 	// Most comparisons need only the first bytes of the keys, and not the arena.
 	type sortable struct {
 		high, low uint64
 		packedRegion
 	}
-	all := make([]sortable, 0, len(k.lists))
-	for id, l := range k.lists {
+	all := make([]sortable, 0, len(regions))
+	for _, l := range regions {
+		id := l.id
 		peers := u.unpack(k.peers, id, l.peers)
 		packs := alike(peers)
 		k.tombstones(id, l.tombs, func(t Tombstone) { packs = packs && t.idle(peers) })

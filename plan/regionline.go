@@ -40,6 +40,16 @@ type regionLine struct {
 	compact []raftstate.Admin
 }
 
+// IsTombstone is the Reason of a tombstone.
+const IsTombstone = "it is a tombstone"
+
+// tombstoneEnd is the rest of the line of a tombstone, after its region. In a cluster that moves
+// regions, half of the lines end so.
+const tombstoneEnd = `,"state":"Tombstone","usable":false,"no_raft_state":true,` +
+	`"no_apply_state":true,"unusable_reason":"` + IsTombstone + `","truncated":{"index":0,` +
+	`"term":0},"applied":0,"applied_term":0,"last":0,"last_term":0,"commit":0,"commit_term":0,` +
+	`"hard_state_term":0,"hard_state_vote":0,"hard_state_commit":0}`
+
 // peer returns nil if encoding/json has to decode the line.
 func (l *regionLine) peer(line []byte) *PeerReport {
 	l.reset()
@@ -66,9 +76,11 @@ func (l *regionLine) peer(line []byte) *PeerReport {
 		m.Target.EndKey, m.Target.Peers = bytes.Clone(m.Target.EndKey), slices.Clone(m.Target.Peers)
 		p.MergeState = m
 	}
-	if l.has(`,"state":"Tombstone"`) {
-		p.State = raftstate.Tombstone
-	} else if !l.has(`,"state":"Normal"`) {
+	if string(l.rest()) == tombstoneEnd && !l.failed {
+		p.State, p.NoRaft, p.NoApply, p.Reason = raftstate.Tombstone, true, true, IsTombstone
+		return p
+	}
+	if !l.has(`,"state":"Normal"`) {
 		l.text(`,"state":`, &p.State)
 	}
 	p.Usable = l.has(`,"usable":true`)
@@ -205,15 +217,18 @@ func (l *regionLine) want(s string) { l.failed = !l.has(s) || l.failed }
 
 // number reads a field with an unsigned integer of up to 19 digits. These cannot overflow.
 func (l *regionLine) number(label string, to *uint64) {
-	l.want(label)
 	rest, n, v := l.rest(), 0, uint64(0)
-	for ; n < len(rest) && rest[n]-'0' <= 9; n++ {
+	if len(rest) < len(label) || string(rest[:len(label)]) != label {
+		l.failed = true
+		return
+	}
+	for rest = rest[len(label):]; n < len(rest) && rest[n]-'0' <= 9; n++ {
 		v = v*10 + uint64(rest[n]-'0')
 	}
 	if n == 0 || n > 19 || n > 1 && rest[0] == '0' {
 		l.failed = true
 	}
-	l.at, *to = l.at+n, v
+	l.at, *to = l.at+len(label)+n, v
 }
 
 // timestamp reads a timestamp that MarshalLine leaves out if it is 0.

@@ -141,6 +141,7 @@ func (f fleet) lines(store uint64, i, j int, tomb bool) []any {
 	}
 	if tomb {
 		r.Epoch, p.State = raftstate.Epoch{ConfVer: 4, Version: 1}, raftstate.Tombstone
+		p.NoRaft, p.NoApply, p.Reason = true, true, plan.IsTombstone
 		return []any{p}
 	}
 	begin, oldest, newest := uint64(100), mvcc.TS(1000), mvcc.TS(2000)

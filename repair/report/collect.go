@@ -318,7 +318,7 @@ func (c *collector) peer(ctx context.Context, r scan.Region, then base.Then) (*p
 	p.Fingerprint = PeerFingerprint(r, raw, first, last)
 	p.NoRaft, p.NoApply = raft == nil, r.Apply == nil
 	if r.State.State == raftstate.Tombstone {
-		p.Reason = "it is a tombstone"
+		p.Reason = plan.IsTombstone
 		return p, nil
 	}
 	if !r.State.Region.Initialized() {

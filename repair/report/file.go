@@ -112,7 +112,11 @@ func reportLines() bufio.SplitFunc {
 		if len(data) > 0 && !strings.ContainsRune("{ \t\r\n", rune(data[0])) {
 			return 0, nil, errors.New("not a line of a report: it does not begin with {")
 		}
-		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+		if i := bytes.IndexByte(data[searched:], '\n'); i >= 0 {
+			i, searched = searched+i, 0
+			return i + 1, bytes.TrimSuffix(data[:i], []byte("\r")), nil
+		}
+		if !atEOF {
 			if searched = len(data); searched >= maxReportLine {
 				return 0, nil, fmt.Errorf("the line has more than %d MiB", maxReportLine>>20)
 			}
