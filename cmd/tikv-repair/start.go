@@ -12,40 +12,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
 
-// days are the rows of the table in README.md: what happened, and what to type. The table has the
-// commands as forTiup returns them.
+// days say what happened, and what to type. README.md begins with the first one, and has the others
+// in its table, as forTiup returns them.
 var days = [][2]string{
-	{"Power failed. Some TiKV do not start",
-		"recover --pd PD-DIR --dry-run DIR…"},
-	{"Stores are lost. Regions have no leader",
-		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
-	{"A site is lost. Only learners are left",
-		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
-	{"A site is lost. DR Auto-Sync was async",
-		"recover --failed-stores LOST --to-ts consistent --pd PD-DIR --dry-run DIR…"},
-	{"All stores were restored from snapshots",
-		"reset --to-ts consistent --pd PD-DIR --dry-run DIR…"},
-	{"A release or a person corrupted rows",
-		"reset --to-ts T --pd PD-DIR --dry-run DIR…"},
-	{"One statement was wrong",
-		"history --since T1 --until T2 DIR…"},
-	{"The cluster is dead. Only the data is needed",
-		"dump --at T --format sql -o OUT DIR…"},
-	{"Files are damaged or lost. The cluster is stopped",
-		"recover --pd PD-DIR --dry-run DIR…"},
-	{"A file is damaged on one store. The others run", "mend --dry-run DIR"},
-	{"One store panics", "check DIR"},
-	{"Replicas differ: hash at … not correct", "compare DIR DIR…"},
+	{"The cluster is down. Stop TiKV and PD, and keep them stopped", "check PD-DIR DIR…"},
+	{"A release or a person corrupted rows", "reset --to-ts T --pd PD-DIR DIR…"},
+	{"One statement was wrong", "history --since T1 --until T2 DIR…"},
+	{"Only the data is needed", "dump --at T --format sql -o OUT DIR…"},
+	{"One store does not start. The others run", "check DIR"},
+	{"Replicas of a running cluster differ", "compare DIR DIR…"},
+	{"A disk is full", "inspect --space DIR"},
 	{"Another release of TiKV is to start", "check --for RELEASE DIR"},
-	{"PD does not start", "check PD-DIR"},
-	{"A disk is full. TiKV does not start", "inspect --space DIR"},
-	{"One region or one table is in the way", "region DIR"},
+	{"One region is in the way", "region DIR"},
 }
 
 // forTiup returns a command of days for a cluster of tiup.
 func forTiup(command string) string {
 	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
-		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", " HOST:PD-DIR").Replace(command)
+		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", "").Replace(command)
 }
 
 // start prints what to type, with the data directories of this machine.
@@ -60,13 +44,16 @@ func startDoc(found machine.Found) *console.Doc {
 		f = machine.Found{}
 	}
 	d := new(console.Doc)
-	d.Line("What happened? Stop TiKV and PD first, and keep them stopped. Then type:")
-	for _, day := range days {
+	for i, day := range days {
 		command := day[1]
 		if len(found.Stores) == 0 {
 			command = forTiup(command)
 		}
-		d.Section("%s", day[0]).Line("%s", filled(command, f))
+		d.Line("%s:", day[0])
+		if d.Command("%s", filled(command, f)); i == 0 {
+			d.Line("It ends with the command that repairs the cluster. In other cases:")
+			d.Gap()
+		}
 	}
 	d.Gap()
 	addFound(d, "Found on this machine", f.PDs, f.Stores, f.Running)
@@ -77,19 +64,17 @@ func startDoc(found machine.Found) *console.Doc {
 		}
 	}
 	if len(found.Stores) == 0 {
-		d.Field("CLUSTER", "its name in tiup. Without tiup: HOST:DIR of each store that is left, "+
-			"and --pd HOST:DIR")
+		d.Field("CLUSTER", "its name in tiup. Without tiup: HOST:DIR of PD, and of each store")
 	} else {
 		d.Field("DIR…", "all stores that are left. Add those of other machines as HOST:DIR, or "+
 			"replace all directories by --tiup CLUSTER")
 	}
 	d.Field("DIR", "the data directory of one store; on another machine: HOST:DIR")
 	d.Field("PD-DIR", "the data directory of PD")
-	d.Field("LOST", "ids or addresses of the lost stores, as 1,5,9. List them: inspect PD-DIR")
 	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
 	d.Field("RELEASE", "a release of TiKV, as 8.5")
 	d.Gap()
-	d.Line("--dry-run shows what the command would do. All commands: `help`")
+	d.Line("Every repair shows a preview, and asks. All commands: `help`")
 	d.Line("If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.")
 	return d
 }

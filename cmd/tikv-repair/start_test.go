@@ -17,13 +17,14 @@ func TestStartIsREADME(t *testing.T) {
 	}
 	rows := regexp.MustCompile(`(?m)^\| ([A-Z].*?) \| (.*?) \| \[page\]`).FindAllStringSubmatch(
 		string(b), -1)
-	if len(rows) != len(days)+1 { // the last row is about errors.md
+	if !strings.Contains(string(b), "```sh\ntikv-repair "+forTiup(days[0][1])) {
+		t.Errorf("the README does not begin with %q", days[0])
+	}
+	if len(rows) != len(days) { // the last row is about errors.md
 		t.Fatalf("%d rows in the README, %d here", len(rows), len(days))
 	}
-	for i, d := range days {
-		same := strings.HasPrefix(rows[i][2], "the same")
-		what := strings.ReplaceAll(rows[i][1], "`", "")
-		if what != d[0] || !same && rows[i][2] != "`tikv-repair "+forTiup(d[1])+"`" {
+	for i, d := range days[1:] {
+		if rows[i][1] != d[0] || rows[i][2] != "`tikv-repair "+forTiup(d[1])+"`" {
 			t.Errorf("%q is %q in the README", d, rows[i][1:])
 		}
 	}
@@ -34,14 +35,14 @@ func TestStartFillsInDirectories(t *testing.T) {
 		found machine.Found
 		want  []string
 	}{
-		{machine.Found{}, []string{"recover --dry-run --tiup CLUSTER", "check HOST:DIR"}},
+		{machine.Found{}, []string{"check --tiup CLUSTER", "check HOST:DIR"}},
 		{machine.Found{Stores: []string{"/my data"}},
-			[]string{"recover --pd PD-DIR --dry-run '/my data'", "check '/my data'",
+			[]string{"check PD-DIR '/my data'", "check '/my data'",
 				"compare DIR DIR…"}},
 		{machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p", "/q"},
 			Running: []string{"/b"}},
-			[]string{"recover --pd /p --pd /q --dry-run /a /b", "check DIR",
-				"compare /a /b", "check /p /q"}},
+			[]string{"reset --to-ts T --pd /p --pd /q /a /b", "check DIR",
+				"compare /a /b", "check /p /q /a /b"}},
 	} {
 		text := startDoc(c.found).String()
 		for _, want := range c.want {
@@ -61,7 +62,7 @@ func TestStartDividesClusters(t *testing.T) {
 	text := startDoc(machine.Found{Stores: []string{"/a", "/b"}, PDs: []string{"/p"},
 		Clusters: []machine.Cluster{{PDs: []string{"/p"}, Stores: []string{"/a"}},
 			{Stores: []string{"/b"}}}}).String()
-	for _, want := range []string{"  tikv-repair recover --pd PD-DIR --dry-run DIR…\n",
+	for _, want := range []string{"  tikv-repair check PD-DIR DIR…\n",
 		"Found on this machine, cluster 1:\n/p  PD\n/a  a store of TiKV\n",
 		"Found on this machine, cluster 2:\n/b  a store of TiKV\n"} {
 		if !strings.Contains(text, want) {
