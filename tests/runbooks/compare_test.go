@@ -87,7 +87,13 @@ func renewed(want, got []string) []string {
 			}
 		}
 		if best >= 0 {
-			out = append(append(out, cut), got[best:best+len(p)]...)
+			out = append(out, cut)
+			for i, line := range got[best : best+len(p)] {
+				if same(p[i], line) { // keeps an omission at the end of the line
+					line = p[i]
+				}
+				out = append(out, line)
+			}
 			at = best + len(p)
 		}
 	}

@@ -25,6 +25,7 @@ func TestComparison(t *testing.T) {
 		{"plan plan-20200101T000000Z\n…\nfinished in 1.00 s", false, out[0] + "\n…\n" + out[4]},
 		{"plan recover-20200101T000000Z\n…\nregion 2 x\n…\ndone in 0.20 s", false,
 			out[0] + "\n…\n" + out[2] + "\n…\n" + out[4]},
+		{"…\nregion 2…\n…\nfinished", false, "…\nregion 2…\n…\n" + out[4]},
 		{"", false, strings.Join(out, "\n")},
 	} {
 		want := []string{}

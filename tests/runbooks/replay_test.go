@@ -2,8 +2,8 @@ package runbooks
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,29 +12,54 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
-// What the README and the runbooks of earlier releases say still works.
+// What the README and the runbooks of earlier releases say still works. Releases share most of
+// their examples, so an example is left out if a page of today, or another example, contains it.
 func TestReleasedPages(t *testing.T) {
 	fixtures.Long(t)
 	root, err := fixtures.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)
 	}
+	var played [][]string
+	for _, file := range pages(t) {
+		for _, p := range readPage(t, file).examples() {
+			played = append(played, p.commands(""))
+		}
+	}
 	releases := filepath.Join(root, "tests", "promise") + "/"
 	for _, file := range append(promise.Files(t, "docs/runbooks/*.md"),
 		promise.Files(t, "README.md")...) {
-		name := strings.TrimPrefix(file, releases)
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := readPage(t, file)
-			_, page, _ := strings.Cut(name, "/")
-			page = filepath.Join(root, page)
-			if _, err := os.Stat(page); err == nil && promise.Played(p.commands(file),
-				readPage(t, page).commands("")) {
-				return
+		for _, p := range readPage(t, file).examples() {
+			commands := p.commands(file)
+			if slices.ContainsFunc(played, func(other []string) bool {
+				return promise.Played(commands, other)
+			}) {
+				continue
 			}
-			p.replay(t, file)
-		})
+			played = append(played, commands)
+			t.Run(strings.TrimPrefix(file, releases), func(t *testing.T) {
+				t.Parallel()
+				p.replay(t, file)
+			})
+		}
 	}
+}
+
+// examples splits a page before each fixture. The parts can be played independently.
+func (p *page) examples() (out []*page) {
+	var moved []step // holds for all later fixtures
+	for _, s := range p.steps {
+		if slices.Equal(s.directive, []string{"moved"}) {
+			moved = []step{s}
+			continue
+		}
+		if len(out) == 0 || len(s.directive) > 0 && s.directive[0] == "fixture" {
+			out = append(out, &page{name: p.name, lines: p.lines, steps: slices.Clone(moved)})
+		}
+		last := out[len(out)-1]
+		last.steps = append(last.steps, s)
+	}
+	return out
 }
 
 // commands returns the directives and the commands of a page, each command with its exit status.
