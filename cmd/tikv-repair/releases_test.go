@@ -126,13 +126,21 @@ func TestTableOfReleases(t *testing.T) {
 		table.WriteString(" " + r.title + " |")
 	}
 	table.WriteString("\n|" + strings.Repeat("---|", len(releases)+1) + "\n")
+	var rows []string
+	alike := map[string][]string{} // the commands with the cells of a row
 	for _, c := range commands[len(elsewhere):] {
-		table.WriteString("| `" + c + "` |")
+		cells := ""
 		for _, r := range releases {
 			ok := ran[c+r.fixture] > 0 && failed[c+r.fixture] == 0
-			table.WriteString(map[bool]string{true: " yes |", false: " no |"}[ok])
+			cells += map[bool]string{true: " yes |", false: " no |"}[ok]
 		}
-		table.WriteString("\n")
+		if alike[cells] == nil {
+			rows = append(rows, cells)
+		}
+		alike[cells] = append(alike[cells], "`"+c+"`")
+	}
+	for _, cells := range rows {
+		table.WriteString("| " + strings.Join(alike[cells], ", ") + " |" + cells + "\n")
 	}
 	for _, c := range newApp(memEnv(vfs.NewMem(), io.Discard, io.Discard)).Root.Commands() {
 		if c.GroupID != "" && !slices.Contains(commands, c.Name()) {
