@@ -2,6 +2,9 @@
 // what a repair does to the stores of a cluster. Package decide makes it. Neither reads a file or
 // a clock: the same reports always give the same plan.
 //
+// kinds.go has the questions, and package repair/report answers them. rank.go decides which replica
+// is the best, peer.go judges unapplied entries, and pack*.go keep healthy regions small.
+//
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package plan
 

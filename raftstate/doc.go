@@ -6,6 +6,9 @@
 // again are edited on the protobuf wire, never re-encoded: a newer TiKV may have put fields there
 // that we do not know.
 //
+// start.go has the conditions of a start. refusal.go and follower.go tell whether TiKV applies
+// an entry.
+//
 // Other programs may import this package: what compiles with a release compiles with each later
 // one.
 package raftstate

@@ -12,6 +12,9 @@
 // files.go has stores that answer from files. Package agent answers beside the data, and package
 // backup takes a repair back.
 //
+// The driver begins again, and reads the stores a second time, in two rare cases: --quick meets
+// damage, or a rewind finds rows that cannot be read and that another replica has.
+//
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package repair
 

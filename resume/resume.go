@@ -1,5 +1,7 @@
 // Package resume brings a repaired cluster back to service. It carries out the steps of package
 // plan/restart on a running PD, and waits where they need time.
+//
+// member.go brings back a PD that has lost its majority.
 package resume
 
 import (

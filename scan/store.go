@@ -1,6 +1,11 @@
 // Package scan reads a stopped TiKV store: it joins the key-value database, the raft store and
 // Titan into one read view, and runs the passes over it. It writes nothing.
 //
+// cursor.go reads the records of each key for compare, the guard and the sums; logoverlay.go adds
+// unapplied entries, and tests/sums pins the bytes of the sums. lostlog.go notices a missing
+// write-ahead log, collected.go and destroyed.go find what GC has deleted, and openrunning.go opens
+// a running store.
+//
 // The package is a part of the program tikv-repair, and its names may change with each release. The
 // names that the example uses stay, so that other programs can read rows.
 package scan

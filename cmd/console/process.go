@@ -1,5 +1,8 @@
 // Package console is what all commands of tikv-repair share on the terminal: flags, progress,
 // questions, output, errors and exit statuses.
+//
+// help.txt has the help texts. doc.go and render.go print tables, problems and colours. flags.go
+// and args.go read lists and arguments. far.go is the end of a command on another host.
 package console
 
 import (

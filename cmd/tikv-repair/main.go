@@ -1,4 +1,8 @@
 // Command tikv-repair repairs stopped TiKV stores.
+//
+// This package has the commands that write, most in a file of their name; release is in apply.go,
+// and discard in backup.go. tiup*.go choose the nodes for --tiup, state.go refuses commands during
+// an unfinished repair, and released.go keeps old names. Package look has the commands that read.
 package main
 
 import (

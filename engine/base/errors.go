@@ -1,6 +1,9 @@
 // Package base is the leaf of the engine: the file-system seam through which every byte is read and
 // written, and the classes of error that decide the exit status.
 //
+// supplied.go reads files that people supply, descriptors.go bounds the open files, and frozen.go
+// holds the files of a running store still. InOrder spreads a step over several threads.
+//
 // The package is a part of the program tikv-repair. Its names may change with each release, except
 // NewOS.
 package base

@@ -1,5 +1,7 @@
 // Package progress shows what a run is doing and how far it has come. It also stops a run after
 // Ctrl-C.
+//
+// work.go estimates the time that is left.
 package progress
 
 import (

@@ -1,5 +1,12 @@
 // Package decide is the planner. It chooses the replica that each region keeps, and the changes
 // that each store needs for that. docs/planner.md explains the steps.
+//
+//	act.go                     what changes on each store, and what happens to unapplied entries
+//	intact.go, keep.go         which replicas of a damaged store stay; mend.go plans for one store
+//	wrong.go, differ.go        wrong raft states and log entries; replicas that differ
+//	ends.go, tears.go          evidence for the consistent T; doubts.go weakens it
+//	statement.go, damage.go    findings for the loss statement; dropped.go has those of GC
+//	jobs.go, ingests.go        DDL jobs, imports and restores around T; counters.go has TiDB's ids
 package decide
 
 import (

@@ -1,6 +1,8 @@
 // Package backup is about the backups that repairs leave in the directories of stores and of PD. It
 // says in which state each repair is, takes it back, releases its fence, and deletes its backup.
 //
+// state.go has the states, and next.go the command that follows each.
+//
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package backup
 

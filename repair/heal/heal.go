@@ -1,6 +1,9 @@
 // Package heal salvages the readable records of the damaged files of one store. It plans new files
 // without the unreadable parts, and tells which replicas then have gaps. The planner decides what
 // happens to these replicas.
+//
+// docs/faults.md has the model. logs.go proves replicas intact by their raft logs, and doubt.go
+// chooses the records that a sum must cover.
 package heal
 
 import (

@@ -1,4 +1,6 @@
 // Package show gathers and formats what the reading commands print about a store or PD.
+//
+// keytext.go reads the keys that people type.
 package show
 
 import (

@@ -1,0 +1,60 @@
+package arch
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// page returns the text of one Markdown file, by its path from the module's root.
+func page(t *testing.T, name string) string {
+	t.Helper()
+	for _, s := range sources(t, name) {
+		if s.name == name {
+			return string(s.text)
+		}
+	}
+	t.Fatalf("there is no %s", name)
+	return ""
+}
+
+// sections returns the parts of a page that begin with a heading of the second level.
+func sections(text string) []string { return strings.Split(text, "\n## ")[1:] }
+
+// A user reads the entry of a release before an upgrade, and scripts depend on exit statuses.
+func TestReleasesAreShort(t *testing.T) {
+	releases := sections(page(t, "CHANGELOG.md"))
+	if len(releases) == 0 {
+		t.Fatal("CHANGELOG.md has no release")
+	}
+	for _, text := range releases {
+		name, _, _ := strings.Cut(text, "\n")
+		if n := len(strings.Fields("## " + text)); n >= 300 {
+			t.Errorf("CHANGELOG.md: %s has %d words, must be under 300", name, n)
+		}
+		if i := strings.Index(text, "\n### Exit statuses"); i > strings.Index(text, "\n### ") {
+			t.Errorf("CHANGELOG.md: %s must begin with its exit statuses", name)
+		}
+	}
+}
+
+// If the map needs more rows, the packages are misnamed.
+func TestMapIsShort(t *testing.T) {
+	for _, text := range sections(page(t, "docs/development.md")) {
+		if !strings.HasPrefix(text, "Where to change what\n") {
+			continue
+		}
+		rows := len(regexp.MustCompile(`(?m)^\|`).FindAllString(text, -1)) - 2 // without the header
+		if rows < 1 || rows > 15 {
+			t.Errorf("the map of docs/development.md has %d rows, must have 1 to 15", rows)
+		}
+		return
+	}
+	t.Error("docs/development.md has no map")
+}
+
+func TestLimitsAreShort(t *testing.T) {
+	if n := len(strings.Fields(page(t, "docs/limits.md"))); n >= 1000 {
+		t.Errorf("docs/limits.md has %d words, must be under 1,000", n)
+	}
+}
