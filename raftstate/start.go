@@ -18,7 +18,7 @@ import (
 // src/confchange/restore.rs.
 type Rule int
 
-// The rules, in the numbering of the project's format notes.
+// The rules. Messages and --json show their numbers.
 const (
 	RuleOwnPeer   Rule = 1 // own store in peers
 	RuleOwnPeerID Rule = 2 // own peer id ≠ 0

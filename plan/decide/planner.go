@@ -4,7 +4,7 @@
 //	act.go                     what changes on each store, and what happens to unapplied entries
 //	intact.go, keep.go         which replicas of a damaged store stay; mend.go plans for one store
 //	wrong.go, differ.go        wrong raft states and log entries; replicas that differ
-//	ends.go, tears.go          evidence for the consistent T; doubts.go weakens it
+//	ends.go, tears.go          evidence for the consistent T; doubts.go has what may be missing
 //	statement.go, damage.go    findings for the loss statement; dropped.go has those of GC
 //	jobs.go, ingests.go        DDL jobs, imports and restores around T; counters.go has TiDB's ids
 package decide

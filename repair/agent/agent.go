@@ -10,7 +10,8 @@
 //	prepare.go  plan the store's part; then the guard reads the result, and the preview counts it
 //	write.go    fence, write, verify, release
 //
-// An error says in which state it leaves the store.
+// An error says in which state it leaves the store. result.go has the result of every repair,
+// forecast.go its expected time, and recorded.go the form of answers in files.
 //
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package agent
