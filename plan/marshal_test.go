@@ -8,7 +8,8 @@ import (
 
 // The pieces of a plan are the bytes of json.Marshal, on which the hashes of stored plans rest.
 func TestPiecesOfPlan(t *testing.T) {
-	for _, n := range []int{0, 1, longFrom - 1, longFrom, longFrom + 1, 3*mostPieces*smallItems + 5} {
+	for _, n := range []int{0, 1, longFrom - 1, longFrom, longFrom + 1,
+		3*mostPieces*smallItems + 5} {
 		p := &Plan{Format: PlanFormat, PlanID: "p", Tool: `"regions":[{}]`,
 			Stores: make([]StorePlan, 4+longFrom*Btoi(n == longFrom+1))}
 		for i := range n {
