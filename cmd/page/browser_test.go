@@ -139,14 +139,49 @@ func full(t *testing.T) *Page {
 			Advice: advice.Say("if there is a copy of the file, restore it; otherwise: `mend "+
 				"%D`", "/data/tikv-4")},
 	})
-	at := time.Date(2026, 2, 3, 4, 1, 30, 0, time.UTC).UnixMilli()
-	p.Loss(&repair.Loss{Logical: repair.Counts{Tables: []*rewrite.TableLoss{
-		{Name: "shop.orders", Versions: 3120, Rows: 2000, Bytes: 1 << 20},
-		{Name: "shop.customers", Versions: 12, Rows: 12, Bytes: 900}},
-		Times: rewrite.Histogram{
-			Counts: map[int64]int64{at: 900, at + 60_000: 2100, at + 120_000: 132}}}})
+	newest := p.plan.Consistency.Newest
+	p.plan.ToTS = newest - 20_000<<18
+	at := p.plan.ToTS.Physical() >> 9
+	p.Loss(&repair.Loss{Newest: newest, Logical: repair.Counts{Versions: 3132, Rows: 2012,
+		Tables: []*rewrite.TableLoss{
+			{Name: "shop.orders", Versions: 3120, Rows: 2000, Bytes: 1 << 20},
+			{Name: "shop.customers", Versions: 12, Rows: 12, Bytes: 900}},
+		Times: rewrite.Histogram{Shift: 9,
+			Counts: map[int64]int64{at + 1: 900, at + 2: 2100, at + 30: 132}}}})
 	p.Output.WriteString("plan recover-1 for 2 stores\nDry run, nothing was written.\n")
 	return p
+}
+
+// misplaced returns the times and figures that take several lines, and the labels of the time line
+// that leave its frame or overlap.
+const misplaced = `(() => {
+	const all = (css) => [...document.querySelectorAll(css)].filter((e) => e.offsetWidth);
+	const box = (e) => e.getBoundingClientRect(), frame = box(document.getElementById('time'));
+	const broken = all('time, .tiles b, .tiles small').filter((e) =>
+		box(e).height > 2 * parseFloat(getComputedStyle(e).fontSize) + 6);
+	const labels = all('#time .name, #time .note > *, #time .flag, #time .axis time');
+	const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom - 1 &&
+		b.top < a.bottom - 1;
+	return [...broken, ...labels.filter((e) => box(e).left < frame.left ||
+		box(e).right > frame.right || labels.some((o) => o !== e && overlap(box(e), box(o))))]
+		.map((e) => e.textContent).join('; ');
+})()`
+
+// The time line needs no script, and its labels have room at every width.
+func TestBrowserTimeLines(t *testing.T) {
+	b := open(t, recovered(t, 1, 5, 9))
+	_, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled,
+		emulation.SetScriptExecutionDisabledParams{Value: true})
+	b.must(err)
+	for name, c := range timeLines() {
+		html, _ := written(t, c.page)
+		b.do(chromedp.Navigate("file://" + keep(t, "time-"+name+".html", []byte(html))))
+		for _, width := range []int64{1010, 360} {
+			b.do(chromedp.EmulateViewport(width, 900))
+			b.is(misplaced, "")
+			b.is(`String(document.documentElement.scrollWidth)`, fmt.Sprint(width))
+		}
+	}
 }
 
 func TestBrowser(t *testing.T) {
@@ -166,6 +201,7 @@ func TestBrowser(t *testing.T) {
 		b.must(err)
 		compare(t, s.name+"-map", frame, 0.02)
 		b.is(`String(document.documentElement.scrollWidth)`, fmt.Sprint(s.width))
+		b.is(misplaced, "")
 	}
 	b.do(chromedp.EmulateViewport(1280, 900))
 
@@ -227,16 +263,20 @@ func TestBrowserManyRegions(t *testing.T) {
 	t.Logf("eight letters, a zoom and a click took %s", time.Since(start))
 }
 
-// keep leaves a file for people in .cache/browser.
-func keep(t *testing.T, name string, content []byte) {
+// keep leaves a file for people in .cache/browser, and returns its path.
+func keep(t *testing.T, name string, content []byte) string {
 	t.Helper()
-	dir := "../../.cache/browser"
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	file, err := filepath.Abs(filepath.Join("../../.cache/browser", name))
+	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, name), content, 0o644); err != nil {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.WriteFile(file, content, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return file
 }
 
 // square is the width and height of the parts of a screenshot that become one pixel of the expected

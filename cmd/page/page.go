@@ -41,10 +41,9 @@ type Page struct {
 	plan     *plan.Plan
 	problems []problem.JSON
 	known    bool // the command has reported its problems, maybe none
-	// Lost are the versions that a rewind deletes, by table and by time.
-	Lost  []*rewrite.TableLoss
-	times []rewrite.Bucket
-	loss  *repair.Loss
+	// Lost are the versions that a rewind deletes, by table.
+	Lost []*rewrite.TableLoss
+	loss *repair.Loss
 }
 
 // Reports adds the reports of the stores. The map shows their regions.
@@ -93,7 +92,7 @@ func (p *Page) Violations(vs []verify.Violation) {
 // Loss adds the loss by a rewind.
 func (p *Page) Loss(l *repair.Loss) {
 	if p != nil && l != nil {
-		p.loss, p.Lost, p.times = l, l.Logical.Tables, l.Logical.Times.Buckets(maxBars)
+		p.loss, p.Lost = l, l.Logical.Tables
 	}
 }
 
@@ -106,7 +105,8 @@ var (
 	pageJS string
 
 	layout = template.Must(template.New("page").Funcs(template.FuncMap{
-		"bytes": func(n int64) string { return console.Bytes(uint64(n)) },
+		"bytes":   func(n int64) string { return console.Bytes(uint64(n)) },
+		"phrases": phrases,
 	}).Parse(pageHTML))
 )
 

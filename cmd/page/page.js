@@ -204,6 +204,8 @@
       return lane.which[px] < 0 ? lanes[0].which[px] : lane.which[px];
     };
 
+    const timed = (text) => text.split(/(\d{4}-\d\d-\d\dT[\d:.]{8,18}Z)/)
+      .map((part, i) => (i % 2 ? make('time', {}, part) : part));
     const dot = (s) => make('i', { className: `s${s}` });
     const command = (text) => make('span', { className: 'command' }, make('code', {}, text),
       make('button', { type: 'button', className: 'copy', ariaLabel: `Copy the command ${text}` },
@@ -236,8 +238,8 @@
         make('h3', {}, `Region ${id[r]}`),
         make('p', { className: 'why' }, make('span', { className: 'part' }, dot(state(r)),
           map.states[state(r)])),
-        ...(why ? [make('p', {}, `Reason: ${why}`)] : []),
-        ...(loss ? [make('p', { className: 'loss' }, loss)] : []),
+        ...(why ? [make('p', {}, ...timed(`Reason: ${why}`))] : []),
+        ...(loss ? [make('p', { className: 'loss' }, ...timed(loss))] : []),
         make('dl', {}, make('dt', {}, 'from'), make('dd', {}, key(first[r])),
           make('dt', {}, 'to'), make('dd', {}, key(end[r]))),
         make('div', { className: 'scroll' }, make('table', {},

@@ -90,9 +90,9 @@ type mapStore struct {
 	Name string `json:"name"` // its directory
 	Lost bool   `json:"lost,omitempty"`
 
-	Host   string `json:"-"`
-	TiKV   string `json:"-"`
-	Newest string `json:"-"` // commit
+	Host   string  `json:"-"`
+	TiKV   string  `json:"-"`
+	Newest mvcc.TS `json:"-"` // commit
 }
 
 // band is a stretch of parts that begin in the same table.
@@ -179,7 +179,7 @@ func (m *mapper) addStores() {
 	if in := m.p.reports; in != nil {
 		for _, s := range in.Stores {
 			m.Stores = append(m.Stores, mapStore{ID: s.StoreID, Name: s.DataDir,
-				Host: s.Host, TiKV: s.TiKV, Newest: s.NewestTime})
+				Host: s.Host, TiKV: s.TiKV, Newest: s.NewestCommit})
 		}
 	}
 	if made := m.p.plan; made != nil {

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
-	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -21,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
-	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
 
 // view is what the template shows.
@@ -33,11 +30,11 @@ type view struct {
 	Mood                string // ok, warning, error
 	Verdict, Error      string
 	Next                advice.Text
+	Tiles               []tile
 	Facts               []fact
 	Problems            []*group
 	Count               int // of the problems
-	Loss                []timeBar
-	Step, Most, Until   string // what the bars mean
+	Time                *timeLine
 	Map                 *regions
 	Tables              []tableLine
 	Data                string // the map for the script
@@ -59,8 +56,6 @@ type statePart struct {
 	Text  string
 }
 
-type fact struct{ Name, Value string }
-
 // group has the problems of one name. The page opens with the first ones.
 type group struct {
 	First, Rest []shown
@@ -73,13 +68,6 @@ type shown struct {
 	Region   uint64
 	Accepted bool
 	Steps    advice.Text
-}
-
-// timeBar is one bar of the loss over time.
-type timeBar struct {
-	From     string
-	Versions int64
-	Percent  int64
 }
 
 // Of each name, a page shows openAlike problems, and lists maxAlike.
@@ -104,90 +92,16 @@ func (p *Page) view(failed error) (*view, error) {
 	v.list(p)
 	v.Open = p.plan == nil && len(p.problems) == 0
 	v.judge(p, failed)
-	v.facts(p)
-	if v.times(minutes(p.times)); p.plan != nil && len(p.times) == 0 {
-		v.times(lostTimes(p.plan))
+	if p.plan != nil {
+		losses := preview.Losses(p.plan, maxAlike)
+		v.Tiles, v.Facts = p.tiles(v.Map, losses), p.facts(losses)
 	}
+	v.Time = p.timeLine(v.Map.Stores)
 	v.Tables = v.Map.tables()
 	v.Lines = text.Plural(strings.Count(v.Output, "\n"), "line", "lines")
 	sum := sha256.Sum256([]byte(pageJS))
 	v.Hash = "sha256-" + base64.StdEncoding.EncodeToString(sum[:])
 	return v, nil
-}
-
-// maxBars is the number of bars that have room.
-const maxBars = 240
-
-// times makes the bars of the loss over time.
-func (v *view) times(all []rewrite.Bucket) {
-	if len(all) == 0 {
-		return
-	}
-	most := int64(1)
-	for _, t := range all {
-		most = max(most, t.Versions)
-	}
-	for _, t := range all {
-		v.Loss = append(v.Loss, timeBar{t.From, t.Versions, (t.Versions*100 + most - 1) / most})
-	}
-	v.Most, v.Until = text.Plural(most, "version", "versions"), all[len(all)-1].To
-	v.Step = width(all[0]).Round(time.Second / 10).String()
-	if v.Step == "1m0s" {
-		v.Step = "a minute"
-	}
-}
-
-// lostTimes counts the committed versions that a plan loses. Of a part of a log, a plan knows only
-// the number of the versions, and the time of the newest one.
-func lostTimes(made *plan.Plan) (out []rewrite.Bucket) {
-	lost, minute := map[int64]int64{}, time.Minute.Milliseconds()
-	for _, r := range made.Regions {
-		for _, e := range r.Loss.Entries {
-			if e.Versions > 0 {
-				lost[e.MaxCommitTS.Physical()/minute] += int64(e.Versions)
-			}
-		}
-	}
-	if len(lost) == 0 {
-		return nil
-	}
-	all := slices.Sorted(maps.Keys(lost))
-	first, last := all[0], all[len(all)-1]
-	step := (last-first)/maxBars + 1
-	at := func(m int64) string { return time.UnixMilli(m * minute).UTC().Format(time.RFC3339) }
-	for from := first; from <= last; from += step {
-		b := rewrite.Bucket{From: at(from), To: at(from + step)}
-		for m := from; m < from+step; m++ {
-			b.Versions += lost[m]
-		}
-		out = append(out, b)
-	}
-	return out
-}
-
-func width(b rewrite.Bucket) time.Duration {
-	from, _ := time.Parse(time.RFC3339, b.From)
-	to, _ := time.Parse(time.RFC3339, b.To)
-	return to.Sub(from)
-}
-
-// minutes joins narrow bars into those of one minute, if there are several.
-func minutes(all []rewrite.Bucket) []rewrite.Bucket {
-	if len(all) == 0 || width(all[0]) > 10*time.Second ||
-		all[0].From[:len("2006-01-02T15:04")] == all[len(all)-1].From[:len("2006-01-02T15:04")] {
-		return all
-	}
-	var out []rewrite.Bucket
-	for _, b := range all {
-		t, _ := time.Parse(time.RFC3339, b.From)
-		from := t.Truncate(time.Minute)
-		if n := len(out); n == 0 || out[n-1].From != from.Format(time.RFC3339) {
-			out = append(out, rewrite.Bucket{From: from.Format(time.RFC3339),
-				To: from.Add(time.Minute).Format(time.RFC3339)})
-		}
-		out[len(out)-1].Versions += b.Versions
-	}
-	return out
 }
 
 // tables counts the regions of each table, the worst tables first.
@@ -381,48 +295,6 @@ func (v *view) failure(p *Page, failed error) {
 
 func sentence(s string) string {
 	return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):]
-}
-
-var lossNames = map[string]string{preview.Unchecked: "Not checked yet", preview.Certain: "Lost",
-	preview.Possible: "May be lost",
-	preview.Unlikely: "Probably complete"}
-
-// facts fills the first lines: what the plan does, and what is lost.
-func (v *view) facts(p *Page) {
-	add := func(name, value string) {
-		if value != "" {
-			v.Facts = append(v.Facts, fact{name, value})
-		}
-	}
-	stores := text.Plural(len(v.Map.Stores), "store", "stores")
-	if n := v.Map.lost; n > 0 {
-		stores += fmt.Sprintf(", %d of them lost for ever", n)
-	}
-	made := p.plan
-	if made == nil {
-		return
-	}
-	add("Stores", stores)
-	add("Back to", strings.TrimSpace(made.ToTime))
-	if c := made.Consistency; c != nil {
-		add("Transactions", sentence(strings.Join(consistent.Verdict(c), "; ")))
-		if c.TS != 0 {
-			add("Consistent at", c.Time+", without "+consistent.Price(c))
-		}
-	}
-	rewound, losses := preview.Rewound(made, p.loss), preview.Losses(made, maxAlike)
-	add("Deleted", sentence(rewound))
-	for _, f := range losses {
-		add(lossNames[f.Name], f.Text)
-	}
-	if rewound == "" && len(losses) == 0 {
-		add("Lost", "Nothing")
-	}
-	if len(made.Questions) > 0 {
-		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
-			" to the stores")
-	}
-	add("Plan", made.PlanID)
 }
 
 // outcome returns how the keys of a region fare by a plan.

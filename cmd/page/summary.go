@@ -1,0 +1,233 @@
+package page
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// tile has one figure of a plan. Unit is the small print that completes the figure. Mood is "", ok,
+// warning or error.
+type tile struct{ Name, Figure, Unit, Mood string }
+
+// fact has the sentences behind a figure. The page opens with the first ones.
+type fact struct {
+	Name        string
+	First, Rest []string
+}
+
+const openSentences = 5
+
+// tiles returns the figures of the plan. losses is its loss statement.
+func (p *Page) tiles(m *regions, losses []preview.Fact) []tile {
+	made := p.plan
+	all := int64(len(m.Stores) + len(p.missingStores()))
+	out := []tile{{Name: "Stores", Figure: number(all)}}
+	if m.lost > 0 {
+		out[0] = tile{Name: "Lost stores", Figure: number(int64(m.lost)), Unit: "of " + number(all)}
+	}
+	if made.ToTS != 0 {
+		out = append(out, timeTile("Back to T", made.ToTS), p.deletedTile())
+	} else if ts := offeredTime(made); ts != 0 {
+		out = append(out, timeTile("Consistent time", ts))
+	}
+	out = append(out, lossTiles(made, losses)...)
+	if c := made.Consistency; c != nil {
+		t := tile{Name: "Transactions", Figure: "Not provable", Mood: "warning"}
+		switch {
+		case c.State == plan.TxnsTorn:
+			t.Figure, t.Mood = "Torn", "error"
+		case c.State == plan.TxnsWhole:
+			t.Figure, t.Mood = "Whole", "ok"
+		case c.Verified():
+			t.Figure, t.Mood = "Likely whole", ""
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+func timeTile(name string, ts mvcc.TS) tile {
+	return tile{Name: name, Figure: ts.Time().Format(clockLayout),
+		Unit: ts.Time().Format(time.DateOnly) + " UTC"}
+}
+
+func counted(name, mood string, n int64, one, many string) tile {
+	return tile{name, number(n), noun(n, one, many), mood}
+}
+
+// deletedTile counts the versions that the rewind deletes.
+func (p *Page) deletedTile() tile {
+	const name = "Deleted after T"
+	switch c := p.plan.Consistency; {
+	case p.loss == nil && p.plan.Consistent && c != nil && c.Price != nil:
+		t := counted(name, "error", c.Price.Commits, "commit", "commits")
+		if c.Price.Estimated {
+			t.Unit += ", estimated"
+		}
+		return t
+	case p.loss == nil:
+		return tile{name, "Not counted", "", "warning"}
+	}
+	// A raw entry of API V2 is a version, too.
+	if n := p.loss.Logical.Versions + p.loss.Logical.RawEntries; n > 0 {
+		return counted(name, "error", n, "version", "versions")
+	}
+	return tile{name, "Nothing", "", "ok"}
+}
+
+// lossTiles sum up the loss statement. It leaves out what a rewind deletes.
+func lossTiles(made *plan.Plan, losses []preview.Fact) (out []tile) {
+	has := func(name string) bool {
+		return slices.ContainsFunc(losses, func(f preview.Fact) bool { return f.Name == name })
+	}
+	name := "Data loss"
+	if made.ToTS != 0 {
+		name = "Other data loss"
+	}
+	if has(preview.Unchecked) {
+		return []tile{{name, "Not checked", "", "warning"}}
+	}
+	if has(preview.Certain) {
+		out = append(out, extent("Data is lost in", "error", rangesOf(made, plan.FateLost)))
+	}
+	if has(preview.Possible) {
+		ranges := rangesOf(made, plan.FatePossible)
+		if c := made.Consistency; c != nil && c.Collected {
+			ranges = nil // GC may have deleted rows of any table
+		}
+		out = append(out, extent("Data may be lost in", "warning", ranges))
+	}
+	switch {
+	case out != nil:
+		return out
+	case has(preview.Unlikely):
+		return []tile{{name, "Unlikely", "", ""}}
+	}
+	return []tile{{name, "None", "", "ok"}}
+}
+
+// rangesOf returns the key ranges with one fate.
+func rangesOf(made *plan.Plan, fate plan.Fate) (out []plan.LossRange) {
+	if made.Loss() == nil {
+		return nil
+	}
+	for _, r := range made.Loss().Ranges {
+		if r.Fate == fate {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// extent counts the tables of some key ranges. If a range has no table, it counts the ranges.
+func extent(name, mood string, ranges []plan.LossRange) tile {
+	if len(ranges) == 0 {
+		return tile{name, "Some keys", "", mood}
+	}
+	tables := map[int64]bool{}
+	for _, r := range ranges {
+		for _, id := range r.Tables {
+			tables[id] = true
+		}
+		if len(r.Tables) == 0 {
+			tables[r.Table] = true
+		}
+	}
+	if tables[0] {
+		return counted(name, mood, int64(len(ranges)), "key range", "key ranges")
+	}
+	return counted(name, mood, int64(len(tables)), "table", "tables")
+}
+
+var lossNames = map[string]string{preview.Unchecked: "Not checked yet", preview.Certain: "Lost",
+	preview.Possible: "May be lost", preview.Unlikely: "Probably complete"}
+
+// facts returns the sentences that explain the tiles.
+func (p *Page) facts(losses []preview.Fact) (out []fact) {
+	add := func(name, s string) {
+		if len(out) == 0 || out[len(out)-1].Name != name {
+			out = append(out, fact{Name: name})
+		}
+		if f := &out[len(out)-1]; len(f.First) < openSentences {
+			f.First = append(f.First, s)
+		} else {
+			f.Rest = append(f.Rest, s)
+		}
+	}
+	made := p.plan
+	if rewound := preview.Rewound(made, p.loss); rewound != "" {
+		add("Deleted", sentence(rewound))
+	}
+	for _, f := range losses {
+		add(lossNames[f.Name], f.Text)
+	}
+	for _, s := range consistent.Verdict(made.Consistency) {
+		add("Transactions", sentence(s))
+	}
+	if c := made.Consistency; c != nil && c.TS != 0 {
+		at := c.Time // unless a tile has it
+		if c.TS == made.ToTS {
+			at = "T"
+		} else if made.ToTS == 0 {
+			at = "the dashed line"
+		}
+		add("Consistent time", "It is "+at+". Going back to it deletes "+consistent.Price(c))
+	}
+	if len(made.Questions) > 0 {
+		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
+			" to the stores")
+	}
+	add("Plan", made.PlanID)
+	return out
+}
+
+// missingStores returns the stores that are neither given nor declared lost.
+func (p *Page) missingStores() (ids []uint64) {
+	for _, j := range p.problems {
+		if j.Name == (*problem.MissingReport)(nil).Name() {
+			ids = append(ids, about(j).Store)
+		}
+	}
+	return ids
+}
+
+// number writes n with separators: "12,345".
+func number(n int64) string {
+	s := strconv.FormatInt(n, 10)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+func noun(n int64, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+func count(n int64, one, many string) string { return number(n) + " " + noun(n, one, many) }
+
+// phrase is a part of a text, and the time that follows it, if any.
+type phrase struct{ Text, Time string }
+
+var rfc3339 = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]{8,18}Z`)
+
+// phrases finds the times in a text, so that the page can keep each on one line.
+func phrases(s string) (out []phrase) {
+	done := 0
+	for _, at := range rfc3339.FindAllStringIndex(s, -1) {
+		out, done = append(out, phrase{s[done:at[0]], s[at[0]:at[1]]}), at[1]
+	}
+	return append(out, phrase{Text: s[done:]})
+}
