@@ -174,7 +174,7 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 		add("Transactions", sentence(s))
 	}
 	if c := made.Consistency; c != nil && c.TS != 0 {
-		at := c.Time // unless a tile has it
+		at := c.TS.RFC3339() // unless a tile has it
 		if c.TS == made.ToTS {
 			at = "T"
 		} else if made.ToTS == 0 {
