@@ -174,13 +174,13 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 		add("Transactions", sentence(s))
 	}
 	if c := made.Consistency; c != nil && c.TS != 0 {
-		at := c.TS.RFC3339() // unless a tile has it
+		at := "" // without a rewind, a tile has the time
 		if c.TS == made.ToTS {
-			at = "T"
-		} else if made.ToTS == 0 {
-			at = "the dashed line"
+			at = "It is T. "
+		} else if made.ToTS != 0 {
+			at = "It is " + c.Time + ". "
 		}
-		add("Consistent time", "It is "+at+". Going back to it deletes "+consistent.Price(c))
+		add("Consistent time", at+"Going back to it deletes "+consistent.Price(c))
 	}
 	if len(made.Questions) > 0 {
 		add("Not final", text.Plural(len(made.Questions), "question", "questions")+
