@@ -73,7 +73,9 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	if l.t = made.ToTS; l.t == 0 && len(ending) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(ending, func(a, b mapStore) int { return cmp.Compare(a.Newest, b.Newest) })
+	slices.SortStableFunc(ending, func(a, b mapStore) int {
+		return cmp.Compare(a.Newest, b.Newest)
+	})
 	offered, deleted, dropped := offeredTime(made), rewrite.Histogram{}, lostVersions(made)
 	certain, possible := window(made, plan.FateLost), window(made, plan.FatePossible)
 
