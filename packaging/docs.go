@@ -34,12 +34,13 @@ func writeHelp() {
 	} {
 		writeText(name, run(tool, "completion", shell))
 	}
-	writeText("man/man1/tikv-repair.1", manPage("tikv-repair", run(tool, "--help")))
+	writeText("man/man1/tikv-repair.1", manPage("tikv-repair", run(tool, "--help", "--verbose")))
 	// What a shell asks for its completion: a line for each command, with a tab behind its name.
 	for line := range strings.Lines(run(tool, "__complete", "")) {
 		if command, _, ok := strings.Cut(line, "\t"); ok {
 			name := "tikv-repair-" + command
-			writeText("man/man1/"+name+".1", manPage(name, run(tool, command, "--help")))
+			writeText("man/man1/"+name+".1",
+				manPage(name, run(tool, command, "--help", "--verbose")))
 		}
 	}
 }

@@ -115,8 +115,9 @@ func New(e Env) *App {
 	a.Root = &cobra.Command{
 		Use:   "tikv-repair",
 		Short: "Repair stopped TiKV stores",
-		Long: "Every repair shows a preview, asks, and keeps the old files. To go back:\n" +
-			"tikv-repair undo DIR, until you start TiKV.",
+		Long: "Stop TiKV and PD, and type: tikv-repair check --tiup CLUSTER\n" +
+			"It ends with the command that repairs the cluster. Every repair shows a\n" +
+			"preview, asks, and keeps the old files.",
 		SilenceErrors: true, SilenceUsage: true, DisableSuggestions: true,
 		Version:           e.Version,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
@@ -125,12 +126,10 @@ func New(e Env) *App {
 	a.Root.SetIn(e.Stdin)
 	a.Root.SetOut(a.Stdout)
 	a.Root.SetErr(a.Stderr)
-	a.Root.SetHelpTemplate(helpTemplate)
-	a.Root.SetVersionTemplate("tikv-repair {{.Version}}\n")
-	a.Root.SetUsageFunc(func(cmd *cobra.Command) error {
-		_, err := io.WriteString(cmd.OutOrStderr(), usageText(cmd))
-		return err
+	a.Root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		fmt.Fprint(cmd.OutOrStdout(), helpText(cmd, a.Verbose))
 	})
+	a.Root.SetVersionTemplate("tikv-repair {{.Version}}\n")
 	a.Root.SetFlagErrorFunc(flagError)
 	a.addFlags(a.Root.PersistentFlags())
 	return a

@@ -57,8 +57,8 @@ func isOSError(err error) bool {
 	return errors.As(err, &path) || errors.As(err, &no)
 }
 
-// exitHelp ends the help of every command.
-const exitHelp = `Exit status:
+// ExitHelp ends every help with --verbose.
+const ExitHelp = `Exit status:
   0    done, or nothing to do: go on
   1    problems were found, and nothing was written
   2    the store is damaged or not supported

@@ -3,14 +3,18 @@ package console
 import (
 	_ "embed"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
-// helpWidth is the number of columns that every help text fits into.
-const helpWidth = 80
+// Every help fits into helpWidth columns. Without --verbose, it has at most helpLines lines.
+const helpWidth, helpLines = 80, 40
+
+// QuickHelp is the help of --quick, on every command.
+const QuickHelp = "skip old data: faster, misses damage there"
 
 // help has the help of each command without its flags. An entry begins with "== " and the usage
 // line. It says what the command changes on disk, when it refuses, and how to go back.
@@ -52,55 +56,100 @@ func (a *App) AddGroups(groups ...Group) {
 	}
 }
 
-const helpTemplate = "{{.Short}}.\n{{with .Long}}\n{{.}}\n{{end}}\n{{.UsageString}}"
+var (
+	// outageFlags are the flags of recover that the help of tikv-repair itself lists first.
+	outageFlags = []string{"tiup", "pd", "failed-stores", "to-ts", "dry-run", "force"}
+	// rareFlags are listed only with --verbose, like the flags of all commands.
+	rareFlags = []string{"help", "wal-dir", "raft-dir", "raft-wal-dir", "titan-dir",
+		"without-manifest", "safe-point", "tiflash-stores", "alloc-id", "winner", "tombstone",
+		"store-id", "cluster-id", "schema", "table-id", "keyspace", "key-from", "key-to",
+		"include-dropped", "raft-lost"}
+)
 
-// usageText is the part of the help that lists commands or flags. It ends with the exit statuses.
-func usageText(cmd *cobra.Command) string {
+// helpText returns the help of a command. Unless all is set, it leaves out the rare flags, and the
+// last paragraphs that do not fit.
+func helpText(cmd *cobra.Command, all bool) string {
 	var b strings.Builder
 	if cmd.HasParent() {
-		fmt.Fprintf(&b, "Usage:\n  %s\n", cmd.UseLine())
-	} else {
-		b.WriteString("Usage:\n  tikv-repair COMMAND [flags] DIR…\n")
+		fmt.Fprintf(&b, "\nUsage:\n  %s\n", cmd.UseLine())
 	}
-	for _, g := range cmd.Groups() {
-		fmt.Fprintf(&b, "\n%s:\n", g.Title)
-		for _, c := range cmd.Commands() {
-			if c.GroupID == g.ID {
-				fmt.Fprintf(&b, "  %-11s %s\n", c.Name(), c.Short)
-			}
-		}
-	}
+	commandsText(&b, cmd, all)
 	if cmd.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
 	}
-	flagsText(&b, "Flags", cmd.LocalFlags())
-	all := pflag.NewFlagSet("", pflag.ContinueOnError)
-	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if _, rare := f.Annotations[Rare]; !rare {
-			all.AddFlag(f)
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.SortFlags = false
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if all || cmd.HasParent() && !slices.Contains(rareFlags, f.Name) {
+			flags.AddFlag(f)
 		}
 	})
-	flagsText(&b, "Flags of all commands", all)
-	if !cmd.HasParent() {
-		b.WriteString("\nTo learn about one command:          tikv-repair COMMAND --help\n" +
-			"To complete commands in your shell:  tikv-repair completion bash --help\n")
+	if recover, _, err := cmd.Find([]string{"recover"}); !all && !cmd.HasParent() && err == nil {
+		for _, name := range outageFlags {
+			flags.AddFlag(recover.Flag(name))
+		}
 	}
-	return b.String() + "\n" + exitHelp
+	flagsText(&b, "Flags", flags)
+	switch {
+	case all:
+		flagsText(&b, "Flags of all commands", cmd.InheritedFlags())
+		b.WriteString("\n" + ExitHelp)
+	case cmd.HasParent():
+		fmt.Fprintf(&b, "\nAll flags and details: %s --help --verbose\n", cmd.CommandPath())
+	default:
+		b.WriteString("\nAbout one command:         tikv-repair COMMAND --help\n" +
+			"All flags, exit statuses:  tikv-repair --help --verbose\n" +
+			"Completion for the shell:  tikv-repair completion bash --help\n")
+	}
+	text := cmd.Short + ".\n"
+	for part := range strings.SplitSeq(strings.TrimSpace(cmd.Long), "\n\n") {
+		longer := text + "\n" + part + "\n"
+		if part == "" || !all && cmd.GroupID != "" &&
+			strings.Count(longer+b.String(), "\n") > helpLines {
+			break
+		}
+		text = longer
+	}
+	return text + b.String()
 }
 
-// Rare marks flags that only the help of tikv-repair itself lists: few people need them.
-const Rare = "rare"
-
-func flagsText(b *strings.Builder, title string, flags *pflag.FlagSet) {
-	if !flags.HasAvailableFlags() {
-		return
+// commandsText lists the commands below cmd. Unless all is set, it only names those after the first
+// group.
+func commandsText(b *strings.Builder, cmd *cobra.Command, all bool) {
+	for i, g := range cmd.Groups() {
+		var names []string
+		var lines strings.Builder
+		for _, c := range cmd.Commands() {
+			if c.GroupID == g.ID {
+				names = append(names, c.Name())
+				fmt.Fprintf(&lines, "  %-11s %s\n", c.Name(), c.Short)
+			}
+		}
+		if all || i == 0 {
+			fmt.Fprintf(b, "\n%s:\n%s", g.Title, &lines)
+			continue
+		}
+		if i == 1 {
+			b.WriteString("\n")
+		}
+		fmt.Fprintf(b, "%s:\n  %s\n", g.Title, strings.Join(names, ", "))
 	}
+}
+
+// FlagsText returns the lines of a help that list flags.
+func FlagsText(flags *pflag.FlagSet, columns int) string {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Value.Type() == "uintSlice" {
 			f.DefValue = "" // pflag would print an empty list as a default
 		}
 	})
-	fmt.Fprintf(b, "\n%s:\n%s", title, flags.FlagUsagesWrapped(helpWidth))
+	return flags.FlagUsagesWrapped(columns)
+}
+
+func flagsText(b *strings.Builder, title string, flags *pflag.FlagSet) {
+	if flags.HasAvailableFlags() {
+		fmt.Fprintf(b, "\n%s:\n%s", title, FlagsText(flags, helpWidth))
+	}
 }
 
 // The list of commands has the order in which an operator needs them.

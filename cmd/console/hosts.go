@@ -87,9 +87,6 @@ func (h *Hosts) addFlags(f *pflag.FlagSet) {
 	h.flags = f
 	f.String("rsh", "", "`command` that replaces ssh for HOST:DIR")
 	f.String("remote-path", "", "`path` of this tool on the hosts; nothing is copied")
-	for _, name := range []string{"rsh", "remote-path"} {
-		f.Lookup(name).Annotations = map[string][]string{Rare: nil}
-	}
 }
 
 func (a *App) remoteOptions() remote.Options {

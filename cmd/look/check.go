@@ -1,6 +1,7 @@
 package look
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -34,8 +35,8 @@ func (a *App) checkCmd() *cobra.Command {
 		switch {
 		case release != "" && checksums:
 			return console.Usagef("--checksums does not look at formats: leave out --for")
-		case release == "" && pd != "":
-			return console.Usagef("--pd needs --for RELEASE")
+		case release == "" && pd != "" && !slices.Contains(args, pd):
+			args = append([]string{pd}, args...)
 		case release != "":
 			if err := a.readTarget(&o, args, pd); err != nil {
 				return err
@@ -43,7 +44,7 @@ func (a *App) checkCmd() *cobra.Command {
 		}
 		return a.check(cmd.Context(), args, o, safePoint)
 	})
-	cmd.Flags().BoolVar(&quick, "quick", false, "read only what TiKV needs for its start")
+	cmd.Flags().BoolVar(&quick, "quick", false, console.QuickHelp)
 	cmd.Flags().BoolVar(&checksums, "checksums", false, "only verify the checksums of all files")
 	cmd.Flags().StringVar(&safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
 	cmd.Flags().StringVar(&release, "for", "", "tell whether this `release` of TiKV would start")
@@ -77,6 +78,9 @@ type checked struct {
 	State *backup.State `json:"cluster_state,omitempty"`
 	failures
 
+	diagnosis
+	nodes              Nodes
+	state              backup.State
 	given, stores, pds []string // directories
 	options            checkArgs
 	together           check.Together
@@ -105,7 +109,9 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 		return err
 	}
 	a.holesAre = base.ErrProblems
-	c.given, o.Joined = a.names(all), len(c.stores) > 1
+	c.given, c.nodes = a.names(all), a.Nodes
+	o.Joined = len(c.stores) > 1 ||
+		o.Release == "" && (len(c.pds) > 0 || c.nodes.Gone.Class != nil)
 	if safePoint != "" {
 		var err error
 		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
@@ -113,14 +119,18 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 		}
 	}
 	c.options = o
-	if err := a.checkAll(ctx, c); err != nil {
+	members, err := a.checkEach(ctx, c)
+	if err != nil {
 		return err
 	}
 	if c.first != nil && len(all) == 1 && !a.JSON {
 		return c.first
 	}
-	if s := a.State(ctx, a.TryReach(all)); s.Mixed() {
-		c.State = &s
+	if c.state = a.State(ctx, a.TryReach(all)); c.state.Mixed() {
+		c.State = &c.state
+	}
+	if err := a.checkTogether(ctx, c, members); err != nil {
+		return err
 	}
 	next := c.next(a.lookIn)
 	next.text = a.Fit(next.text)
@@ -135,21 +145,21 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 		return c.first
 	case c.first != nil:
 		return a.Told(&base.Error{Class: console.ClassOf(c.first), Op: "check", Reason: verdict})
-	case mark == console.Failed:
-		return a.Told(&base.Error{Class: base.ErrProblems, Op: "check", Reason: verdict,
-			Advice: next.text})
+	case mark == console.Failed || c.nodes.Gone.Class != nil:
+		return a.Told(&base.Error{Class: cmp.Or(c.nodes.Gone.Class, base.ErrProblems), Op: "check",
+			Reason: verdict, Advice: next.text})
 	}
 	return nil
 }
 
-// checkAll checks each directory, then all of them together. It fails only if it is interrupted.
-func (a *App) checkAll(ctx context.Context, c *checked) error {
+// checkEach checks each directory alone. It fails only if it is interrupted.
+func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, error) {
 	members, err := a.checkPDs(c)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	c.comparing = a.comparing(check.SafePoint(members, c.options.SafePoint))
-	if c.options.Joined && !c.options.Quick {
+	if len(c.stores) > 1 && !c.options.Quick {
 		c.options.Sums = new(c.comparing.Rule())
 	}
 	stores := a.TryReach(c.stores)
@@ -157,7 +167,7 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 	for _, o := range askCheck.Try(ctx, a.AtAll(stores), c.options) {
 		switch {
 		case errors.Is(o.Err, base.ErrInterrupted):
-			return o.Err
+			return nil, o.Err
 		case o.Err != nil:
 			a.fail(&c.failures, o.Dir(), o.Err, len(c.given) > 1)
 		default:
@@ -166,19 +176,34 @@ func (a *App) checkAll(ctx context.Context, c *checked) error {
 			c.Stores = append(c.Stores, r)
 		}
 	}
-	results := a.withoutTiFlash(c, members)
-	if len(c.given) == 1 || len(results) == 0 || c.options.Checksums {
+	a.withoutTiFlash(c, members)
+	return members, nil
+}
+
+// checkTogether compares the directories. It fails only if it is interrupted.
+func (a *App) checkTogether(ctx context.Context, c *checked, members []*check.PDResult) error {
+	var results []*check.CheckResult
+	for _, s := range c.Stores {
+		results = append(results, s.CheckResult)
+	}
+	if len(c.given) == 1 && !c.options.Joined || len(results) == 0 || c.options.Checksums {
 		return nil
 	}
-	t := &check.Together{More: map[string]uint64{}, NotChecked: []string{}}
-	if len(c.stores) > 1 {
-		t = check.CheckTogether(results, len(c.stores)-len(results))
+	t := &c.together
+	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	if c.options.Joined {
+		*t = *check.CheckTogether(results, len(c.stores)-len(results))
+		if err := a.diagnose(ctx, c); err != nil {
+			return err
+		}
 		if err := a.checkReplicas(ctx, c, t); err != nil {
 			return err
 		}
 	}
 	t.WithPD(members, results)
-	c.together = *t
+	if c.unfit != nil && len(c.errors()) == 0 { // the planner has not counted damage
+		t.Add(c.unfit)
+	}
 	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked, c.coverage}
 	a.Page.Problems(c.Together.Findings)
 	return nil

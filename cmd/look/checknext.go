@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/scan/check"
@@ -18,16 +19,21 @@ type nextStep struct {
 	cures func(problem.Problem) bool
 }
 
-// next returns what to do about the errors of all directories. lookIn are the folders of --look-in.
-func (c *checked) next(lookIn []string) nextStep {
-	var all []problem.Problem
+// all returns the problems of all directories.
+func (c *checked) all() (all []problem.Problem) {
 	for _, dir := range c.dirs() {
 		all = append(all, dir.problems...)
 	}
-	all = append(all, c.together.Problems...)
-	errors := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool {
-		return !isError(p)
-	})
+	return append(all, c.together.Problems...)
+}
+
+func (c *checked) errors() []problem.Problem {
+	return slices.DeleteFunc(c.all(), func(p problem.Problem) bool { return !isError(p) })
+}
+
+// next returns what to do about all directories. lookIn are the folders of --look-in.
+func (c *checked) next(lookIn []string) nextStep {
+	all, errors := c.all(), c.errors()
 	switch {
 	case c.State != nil: // it also explains why the stores differ
 		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
@@ -35,8 +41,13 @@ func (c *checked) next(lookIn []string) nextStep {
 		return nextStep{}
 	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):
 		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
-	case len(errors) == 0:
+	case len(errors) == 0 && !c.needsRecover():
+		if start := c.start(); start != nil {
+			return nextStep{start, ofMissing}
+		}
 		return nextStep{}
+	case len(errors) == 0:
+		return nextStep{c.recover(lookIn), ofPlanner}
 	}
 	// PD comes first: the repair of the stores reads it.
 	if next := PDNext(all, c.given); next != nil {
@@ -91,7 +102,8 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	}
 	ofCluster := func(p problem.Problem) bool {
 		return is[*problem.ClusterStart](p) || is[*problem.OddReplica](p) ||
-			is[*problem.NoMajority](p) || is[*problem.StaleLock](p) || badLog(p)
+			is[*problem.NoMajority](p) || is[*problem.StaleLock](p) || badLog(p) ||
+			is[*problem.StoresUnfit](p)
 	}
 	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
 	for _, p := range errors {
@@ -104,26 +116,23 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	folders := repeated("--look-in", advice.File, lookIn)
 	var restore advice.Text
 	if len(lookIn) == 0 && slices.ContainsFunc(errors, is[*problem.DamagedFile]) {
-		restore = advice.Say("; if a backup has a copy of a damaged file, add --look-in FOLDER")
+		restore = advice.Say("if a backup has a copy of a damaged file, add --look-in FOLDER; ")
 	}
-	several := len(c.Stores) > 1
+	several := len(c.Stores) > 1 || c.options.Joined && !c.options.Checksums
 	switch {
 	case running && len(files) > 0:
-		return nextStep{advice.Say("take one store at a time: stop its TiKV, repair it, and "+
-			"start it again: %s%s",
-			withFlags(advice.Say("`mend %D`", files[0]), folders), restore), ofFiles}
-	case several && (len(files) > 0 || slices.ContainsFunc(errors, ofCluster)):
+		return nextStep{advice.Say("%stake one store at a time: stop its TiKV, repair it, and "+
+			"start it again: %s",
+			restore, withFlags(advice.Say("`mend %D`", files[0]), folders)), ofFiles}
+	case c.needsRecover(), several && (len(files) > 0 || slices.ContainsFunc(errors, ofCluster)):
 		// The replicas of a region may complete each other.
-		pd := repeated("--pd", advice.Dir, c.pds)
-		if pd == nil {
-			pd = []advice.Arg{{Text: "--pd"}, {Text: "PD-DIR"}}
-		}
-		return nextStep{advice.Say("preview the repair, with all stores that are left: %s%s",
-			withFlags(advice.Say("`recover --dry-run %D`", c.stores), pd, folders), restore),
-			func(p problem.Problem) bool { return ofFiles(p) || ofStart(p) || ofCluster(p) }}
+		return nextStep{advice.Say("%s%s", restore, c.recover(lookIn)),
+			func(p problem.Problem) bool {
+				return ofFiles(p) || ofStart(p) || ofCluster(p) || ofPlanner(p)
+			}}
 	case len(files) > 0:
-		return nextStep{advice.Say("repair the store, then check again: %s%s",
-			withFlags(advice.Say("`mend %D`", files), folders), restore), ofFiles}
+		return nextStep{advice.Say("%srepair the store, then check again: %s",
+			restore, withFlags(advice.Say("`mend %D`", files), folders)), ofFiles}
 	case len(values) == 1:
 		return nextStep{advice.Say("repair the store, then check again: %s",
 			withFlags(advice.Say("`mend --key all %D`", values), folders)), ofValues}
@@ -131,12 +140,73 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 		return nextStep{advice.Say("repair each store with errors, then check again: " +
 			"`mend --key all DIR`"), ofValues}
 	case !several && len(stuck) > 0:
-		return nextStep{advice.Say("if the whole cluster is down, with all its stores: "+
-			"`recover --pd PD-DIR --dry-run DIR…`; if the other stores run: "+
+		return nextStep{advice.Say("if the whole cluster is down, check all its stores: "+
+			"`check PD-DIR DIR…`; if the other stores run: "+
 			"`tombstone --regions %s %D`", commas(stuck), c.stores), ofStart}
 	}
 	return nextStep{}
 }
+
+// needsRecover tells whether the cluster needs recover, even if no store has an error.
+func (c *checked) needsRecover() bool {
+	return c.noQuorum || c.unfit != nil || c.sound && c.state.Next.Suggests("recover")
+}
+
+// recover returns the repair of all stores. It first names all that this repair gives up.
+func (c *checked) recover(lookIn []string) advice.Text {
+	flags, what := c.lostFlags(), "repair the cluster"
+	if len(c.missing) > 0 || c.unfit != nil && c.unfit.Since != "" {
+		flags = append(flags, advice.Arg{Text: "--to-ts"}, advice.Arg{Text: console.Consistent})
+		what += ", and return to the newest time with whole transactions"
+	}
+	pd := repeated("--pd", advice.Dir, c.pds)
+	if pd == nil {
+		pd = []advice.Arg{{Text: "--pd"}, {Text: "PD-DIR"}}
+	}
+	command := withFlags(advice.Say("`recover %D`", c.stores), flags, pd,
+		repeated("--look-in", advice.File, lookIn))
+	if len(c.missing) == 0 && len(c.nodes.Gone.Others) == 0 {
+		return advice.Say("%s. It shows a preview, and asks: %s", what, command)
+	}
+	return advice.Say("%s; ONLY if they are gone for good, %s: %s", c.bringBack(), what, command)
+}
+
+// bringBack names the servers that check has not seen, and says how it can see them.
+func (c *checked) bringBack() advice.Text {
+	how := "name their directories, too"
+	if c.nodes.Stores != nil {
+		how = "bring them back"
+	}
+	return advice.Say("%s; if they still exist, %s, and check again", c.missingText(), how)
+}
+
+// start returns the next step of a cluster that needs no repair; nil if that is not known.
+func (c *checked) start() advice.Text {
+	switch gone := c.nodes.Gone; {
+	case !c.options.Joined || c.options.Checksums || c.options.Release != "":
+		return nil
+	case c.state.Next.Suggests("resume"):
+		return c.state.Next
+	case !c.sound:
+		return nil
+	case gone.Members > 0 && gone.Members >= len(c.pds):
+		return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
+			c.bringBack(), withFlags(advice.Say("`resume %D`", c.stores), listed("--without",
+				append(c.missingNodes(), gone.Others...))))
+	case len(c.missing) > 0 || len(gone.Others) > 0:
+		return advice.Say("%s; nothing to repair: all regions have a quorum without them. Start "+
+			"the cluster", c.missingText())
+	}
+	return advice.Words("nothing to repair: start the cluster")
+}
+
+// ofMissing tells whether a problem only says that stores are missing.
+func ofMissing(p problem.Problem) bool {
+	gap, ok := p.(*problem.ClusterGap)
+	return ok && gap.Unseen || is[*problem.StoreAbsent](p)
+}
+
+func ofPlanner(p problem.Problem) bool { return ofMissing(p) || is[*problem.StoresUnfit](p) }
 
 // badLog tells whether a problem is a damaged log entry of a region that has other replicas.
 func badLog(p problem.Problem) bool {

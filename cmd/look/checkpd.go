@@ -51,18 +51,15 @@ func (a *App) checkPD(dir console.Store) (checkedPD, error) {
 	return c, nil
 }
 
-// withoutTiFlash refuses the stores that PD knows as TiFlash, and returns the other results.
-func (a *App) withoutTiFlash(c *checked, members []*check.PDResult) (rest []*check.CheckResult) {
+// withoutTiFlash refuses the stores that PD knows as TiFlash.
+func (a *App) withoutTiFlash(c *checked, members []*check.PDResult) {
 	c.Stores = slices.DeleteFunc(c.Stores, func(s checkedStore) bool {
 		err := s.KnowTiFlash(members)
 		if err != nil {
 			a.fail(&c.failures, s.Dir, err, true)
-		} else {
-			rest = append(rest, s.CheckResult)
 		}
 		return err != nil
 	})
-	return rest
 }
 
 // PDNext returns what to do about the errors of PD; nil if there is none. dirs are all directories

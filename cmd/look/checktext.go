@@ -354,6 +354,10 @@ func (c *checked) verdict() (console.Mark, string) {
 	}
 	good := "no errors"
 	switch {
+	case c.noQuorum:
+		return console.Warning, "some regions have no quorum without the missing stores"
+	case len(c.missing) > 0 || c.nodes.Gone.Members > 0:
+		return console.Warning, "no errors, but not all servers were checked"
 	case release != "":
 		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))
 	case problems == 0 && c.options.Checksums:

@@ -44,7 +44,8 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 // planner must not see the entries that a cluster applies, so the store is opened for it alone.
 type reporter struct {
 	Job
-	s *scan.Store // nil: not open
+	s       *scan.Store // nil: not open
+	checked bool        // see reading.Checked
 }
 
 func init() {
@@ -68,7 +69,9 @@ func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (e
 }
 
 func (r *reporter) close() error {
-	if r.s != nil {
+	if r.s != nil && r.checked {
+		r.s.Close()
+	} else if r.s != nil {
 		r.closeStore(r.s)
 	}
 	r.s = nil

@@ -44,7 +44,10 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 }
 
 // Nodes are the directories that --tiup names, without those that are left out.
-type Nodes struct{ Stores, PDs []string }
+type Nodes struct {
+	Stores, PDs []string
+	Gone        Gone
+}
 
 // State returns the state of the repair of the cluster to which the directories belong.
 func (a *App) State(ctx context.Context, given []console.Store) backup.State {

@@ -64,9 +64,6 @@ func New(a *console.App) *App {
 	f.StringArrayVar(&l.Keys.Files, "master-key-file", nil,
 		"`file` with the master key of encrypted stores")
 	f.StringVar(&l.Keys.Command, "master-key-command", "", "`command` that prints this key")
-	for _, name := range []string{"master-key-file", "master-key-command"} {
-		f.Lookup(name).Annotations = map[string][]string{console.Rare: nil}
-	}
 	begin := a.Root.PersistentPreRunE
 	a.Root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		err := begin(cmd, args)

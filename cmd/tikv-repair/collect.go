@@ -47,7 +47,7 @@ func (a *app) collectCmd() *cobra.Command {
 	f.Var((*console.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.answer, "answer", "", "answer the questions of this `plan`")
-	f.BoolVar(&o.quick, "quick", false, quickHelp)
+	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
 	f.BoolVar(&o.raftLost, "raft-lost", false, "the raft directory is missing, and lost for good")
 	a.StoreFlags(f)
 	a.LookInFlag(f)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,19 +32,11 @@ func TestHelp(t *testing.T) {
 		case "help", "version", "completion":
 			continue
 		}
-		var text strings.Builder
-		cmd.SetOut(&text)
-		if err := cmd.Help(); err != nil {
-			t.Fatal(err)
+		for _, a.Verbose = range []bool{false, true} {
+			checkHelp(t, cmd, a.Verbose)
 		}
-		for line := range strings.Lines(text.String()) {
-			line = strings.TrimSuffix(line, "\n")
-			if n := utf8.RuneCountInString(line); n > 80 {
-				t.Errorf("%s: a line of %d columns: %s", cmd.Name(), n, line)
-			}
-		}
-		if !strings.HasSuffix(text.String(), "  130  ended by a signal\n") {
-			t.Errorf("%s: the help does not end with the exit statuses", cmd.Name())
+		if f := cmd.Flag("quick"); f != nil && f.Usage != console.QuickHelp {
+			t.Errorf("%s --quick has a meaning of its own: %s", cmd.Name(), f.Usage)
 		}
 		if cmd != a.Root {
 			checkAnswers(t, cmd)
@@ -53,6 +46,42 @@ func TestHelp(t *testing.T) {
 				t.Errorf("%s --%s: more than ten words: %s", cmd.Name(), f.Name, usage)
 			}
 		})
+	}
+}
+
+func checkHelp(t *testing.T, cmd *cobra.Command, verbose bool) {
+	t.Helper()
+	var b strings.Builder
+	cmd.SetOut(&b)
+	if err := cmd.Help(); err != nil {
+		t.Fatal(err)
+	}
+	text := b.String()
+	for line := range strings.SplitSeq(text, "\n") {
+		if n := utf8.RuneCountInString(line); n > 80 {
+			t.Errorf("%s: a line of %d columns: %s", cmd.Name(), n, line)
+		}
+	}
+	switch first, _, _ := strings.Cut(cmd.Long, "\n\n"); {
+	case verbose &&
+		(!strings.Contains(text, cmd.Long) || !strings.HasSuffix(text, console.ExitHelp)):
+		t.Errorf("%s: the help with --verbose is not whole:\n%s", cmd.Name(), text)
+	case !verbose && (strings.Count(text, "\n") > 40 || !strings.Contains(text, first)):
+		t.Errorf("%s: the help does not fit:\n%s", cmd.Name(), text)
+	}
+}
+
+func TestHelpBeginsWithAnOutage(t *testing.T) {
+	var stdout strings.Builder
+	quietApp(t, &stdout, new(strings.Builder)).Run(t.Context(), []string{"--help"})
+	var got []string
+	for _, m := range regexp.MustCompile(`(?m)^  ([a-z]+)  | (--[a-z-]+) [\w ]*  `).
+		FindAllStringSubmatch(stdout.String(), -1) {
+		got = append(got, m[1]+m[2])
+	}
+	if want := "check recover resume undo discard dump --tiup --pd --failed-stores --to-ts " +
+		"--dry-run --force"; strings.Join(got, " ") != want {
+		t.Errorf("%q in\n%s", got, &stdout)
 	}
 }
 

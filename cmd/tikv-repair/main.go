@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"os"
 	"runtime/debug"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -45,19 +46,26 @@ type app struct {
 func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
 	addTiupFlags(a.Root.PersistentFlags())
+	looks := a.Commands()
+	take := func(name string) *cobra.Command {
+		i := slices.IndexFunc(looks, func(cmd *cobra.Command) bool { return cmd.Name() == name })
+		cmd := looks[i]
+		looks = slices.Delete(looks, i, i+1)
+		return cmd
+	}
+	outage := []*cobra.Command{take("check"), a.WithHTML(a.recoverCmd()), a.resumeCmd(),
+		a.undoCmd(), a.discardCmd(), take("dump")}
 	a.AddGroups(
-		console.Group{Title: "Look (nothing is written)", Commands: a.Commands()},
-		console.Group{Title: "Repair", Commands: []*cobra.Command{a.WithHTML(a.recoverCmd()),
-			a.WithHTML(a.resetCmd()), a.mendCmd()}},
+		console.Group{Title: "In an outage", Commands: outage},
+		console.Group{Title: "Look (nothing is written)", Commands: append(looks, a.statusCmd())},
+		console.Group{Title: "Other repairs", Commands: []*cobra.Command{
+			a.WithHTML(a.resetCmd()), a.mendCmd(), a.cleanCmd()}},
 		console.Group{Title: "Repair a fleet step by step", Commands: []*cobra.Command{
 			a.WithHTML(a.collectCmd()), a.WithHTML(a.planCmd()), a.applyCmd(),
 			a.WithHTML(a.verifyCmd()), a.releaseCmd(),
 		}},
 		console.Group{Title: "One region by hand", Commands: []*cobra.Command{
 			a.applyTailCmd(), a.cutTailCmd(), a.tombstoneCmd(), a.setPeersCmd(),
-		}},
-		console.Group{Title: "Afterwards", Commands: []*cobra.Command{
-			a.resumeCmd(), a.statusCmd(), a.undoCmd(), a.cleanCmd(), a.discardCmd(),
 		}},
 	)
 	for _, cmd := range a.Root.Commands() {

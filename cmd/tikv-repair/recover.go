@@ -10,9 +10,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// quickHelp is the help of --quick in recover, reset and collect.
-const quickHelp = "skip old data: faster, misses damage there"
-
 func (a *app) recoverCmd() *cobra.Command {
 	var o planOptions
 	cmd := console.Command("recover", func(cmd *cobra.Command, args []string) error {
@@ -27,7 +24,7 @@ func (a *app) recoverCmd() *cobra.Command {
 	cmd.Aliases = []string{dropPeers}
 	f := cmd.Flags()
 	o.add(f)
-	f.BoolVar(&o.quick, "quick", false, quickHelp)
+	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
 	f.BoolVar(&o.raftLost, "raft-lost", false,
 		"raft directories that are missing are lost for good")
 	f.Uint64Var(&o.storeID, "store-id", 0, "`id` of a store whose identity is lost")

@@ -3,17 +3,21 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 )
 
 // docs/reference.md has the help of every command.
 func TestReference(t *testing.T) {
 	const file = "../../docs/reference.md"
-	want := reference(t, quietApp(t, new(strings.Builder), new(strings.Builder)).Root)
+	want := reference(quietApp(t, new(strings.Builder), new(strings.Builder)).Root)
 	if os.Getenv("UPDATE_SCRIPTS") != "" {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -28,32 +32,62 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// reference prints the flags of all commands and the exit statuses once, at the end.
-func reference(t *testing.T, root *cobra.Command) string {
+// readsOnly begins the help of most commands that only look.
+const readsOnly = `Changes   Nothing.
+Refuses   Nothing. If TiKV runs on a directory, it reads the store as it is now.
+Go back   Not needed.
+
+`
+
+// reference has all that the help says, and prints once what several commands share.
+func reference(root *cobra.Command) string {
 	var b, sections strings.Builder
 	b.WriteString("# Commands\n\nThis page is generated from the help texts:\n" +
-		"`UPDATE_SCRIPTS=1 go test -run Reference ./cmd/tikv-repair`.\n")
+		"`UPDATE_SCRIPTS=1 go test -run Reference ./cmd/tikv-repair`.\n\n" +
+		"If a section does not say what its command changes, the command changes nothing. It " +
+		"then reads the\nstore of a running TiKV as it is now.\n\n")
+	users := map[string]int{}
+	for _, cmd := range root.Commands() {
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { users[f.Name+f.Usage]++ })
+	}
+	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, g := range root.Groups() {
-		fmt.Fprintf(&b, "\n| %s | |\n|---|---|\n", g.Title)
+		var links []string
 		for _, cmd := range root.Commands() {
 			if cmd.GroupID != g.ID {
 				continue
 			}
-			fmt.Fprintf(&b, "| [%s](#%[1]s) | %s |\n", cmd.Name(), cmd.Short)
-			usage, _, found := strings.Cut(cmd.UsageString(), "\nFlags of all commands:\n")
-			if !found {
-				t.Fatalf("the help of %s lacks the flags of all commands", cmd.Name())
+			links = append(links, fmt.Sprintf("[%s](#%[1]s)", cmd.Name()))
+			own, also := pflag.NewFlagSet("", pflag.ContinueOnError), ""
+			own.SortFlags = false
+			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+				switch first := shared.Lookup(f.Name); {
+				case f.Hidden:
+				case users[f.Name+f.Usage] < 4 || first != nil && first.Usage != f.Usage:
+					own.AddFlag(f)
+				case first == nil:
+					shared.AddFlag(f)
+					fallthrough
+				default:
+					also += " `--" + f.Name + "`"
+				}
+			})
+			parts := []string{"tikv-repair " + cmd.Use, strings.TrimPrefix(cmd.Long, readsOnly),
+				cmd.Example, strings.TrimSuffix(console.FlagsText(own, 100), "\n")}
+			fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", cmd.Name(), cmd.Short,
+				strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }),
+					"\n\n"))
+			if also != "" {
+				fmt.Fprintf(&sections, "\n[Also](#shared-flags):%s\n", also)
 			}
-			fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n\n%s```\n", cmd.Name(),
-				cmd.Short, cmd.Long, usage)
 		}
+		fmt.Fprintf(&b, "- %s: %s\n", g.Title, strings.Join(links, ", "))
 	}
-	_, statuses, found := strings.Cut(root.UsageString(), "\nExit status:\n")
-	if !found {
-		t.Fatal("the help lacks the exit statuses")
-	}
-	fmt.Fprintf(&b, "%s\n## Flags of all commands\n\n```text\n%s```\n", &sections,
-		root.PersistentFlags().FlagUsagesWrapped(100))
-	fmt.Fprintf(&b, "\n## Exit status\n\n```text\n%s```\n", statuses)
+	fmt.Fprintf(&b, "%s\n## Shared flags\n\n```text\n%s```\n", &sections,
+		console.FlagsText(shared, 100))
+	fmt.Fprintf(&b, "\n## Flags of all commands\n\n```text\n%s```\n",
+		console.FlagsText(root.PersistentFlags(), 100))
+	fmt.Fprintf(&b, "\n## Exit status\n\n```text\n%s```\n",
+		strings.TrimPrefix(console.ExitHelp, "Exit status:\n"))
 	return b.String()
 }

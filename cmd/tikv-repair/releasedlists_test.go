@@ -15,9 +15,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -104,16 +104,11 @@ func today(t *testing.T) map[string]bool {
 			have["problem "+name] = true
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^  (\d+) +\w`).FindAllStringSubmatch(helpOf(a.Root),
+	for _, m := range regexp.MustCompile(`(?m)^  (\d+) +\w`).FindAllStringSubmatch(console.ExitHelp,
 		-1) {
 		have["exit "+m[1]] = true
 	}
 	return have
-}
-
-func helpOf(cmd *cobra.Command) string {
-	_, statuses, _ := strings.Cut(cmd.UsageString(), "\nExit status:\n")
-	return statuses
 }
 
 // sessions reads the commands: each session begins with the name of its fixture.

@@ -33,6 +33,8 @@ type tiupRun struct {
 	lost tiup.Nodes
 	// doubted are the nodes that were lost when this user last looked: see lostNote.
 	doubted tiup.Nodes
+	// gone are the nodes that check goes on without.
+	gone look.Gone
 	// tried are the nodes that the run has tried to reach.
 	tried tiup.Nodes
 	// records: the run is a repair, and tells the commands afterRepair which nodes are out.
@@ -65,7 +67,6 @@ var (
 func addTiupFlags(f *pflag.FlagSet) {
 	f.String("tiup", "", "take all HOST:DIR from this `cluster` of tiup")
 	f.Var(new(console.List), "without", "leave these hosts or `nodes` of --tiup out")
-	f.Lookup("without").Annotations = map[string][]string{console.Rare: nil}
 }
 
 // withTiup lets a command take its directories from tiup.
@@ -138,7 +139,8 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 		*list(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
 	a.Hosts.Shorten = t.shorten
-	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs()}
+	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs(),
+		Gone: t.gone}
 	if err := a.refuseUnits(cmd, slices.Concat(nodes, members)); err != nil {
 		return nil, err
 	}

@@ -26,8 +26,8 @@ import (
 )
 
 // reachNodes starts the far ends of nodes, and decides which nodes are left out. A node may fail to
-// answer only if the operator, now or at the last repair, has said that it is lost. lostHosts are
-// those that --failed-stores names as a whole.
+// answer only if the operator, now or at the last repair, has said that it is lost; but see
+// leaveGone. lostHosts are those that --failed-stores names as a whole.
 func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []string) error {
 	t := a.tiup
 	a.recall(cmd, nodes)
@@ -48,6 +48,9 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 			(slices.Contains(lostHosts, n.Host) ||
 				len(tried) > 0 && len(t.out.Without(t.excluded).Of(tiup.TiKV).Where(onHost)) > 0)
 	}), "the stores of the host are lost")
+	if cmd.Name() == "check" && t.whole && !isSet(cmd, "checksums") && !cmd.Flag("for").Changed {
+		a.leaveGone(cmd.Context(), failure)
+	}
 	for _, why := range t.reasons {
 		a.Say("left out: %s", why)
 	}
@@ -68,6 +71,45 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 		return err
 	}
 	return a.adviseLost(cmd, err, silent)
+}
+
+// leaveGone lets check go on without the nodes that are silent or empty, if a store is left. No
+// other command learns of that: the operator has to name them again.
+func (a *app) leaveGone(ctx context.Context, failure map[tiup.Node]error) {
+	t := a.tiup
+	nodes := t.tried.Without(t.out)
+	seen := a.probe(ctx, nodes, false)
+	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone })
+	if len(gone) == 0 || len(nodes.Without(gone).Of(tiup.TiKV)) == 0 {
+		return
+	}
+	stores := a.stillStores(ctx, gone)
+	t.gone = look.Gone{Others: gone.Without(stores).IDs(), Members: len(gone.Of(tiup.PD)),
+		Class: base.ErrNotStore}
+	why := map[bool]string{true: "no data", false: "no answer"}
+	for _, n := range stores {
+		t.gone.Stores = append(t.gone.Stores,
+			look.MissingStore{Address: n.Advertised, Node: n.ID(), Why: why[seen[n].Empty]})
+	}
+	silent := gone.Where(func(n tiup.Node) bool { return !seen[n].Empty })
+	if len(silent) > 0 {
+		t.gone.Class = base.ErrIO
+		if err := failure[silent[0]]; err != nil {
+			a.PrintError(silence(silent, err))
+		}
+	}
+	t.implied = slices.Concat(t.implied, t.leave(silent, why[false]), t.leave(gone, why[true]))
+}
+
+// stillStores returns the nodes of TiKV among some, without those that PD does not count as stores.
+// tiup may still list a node after a scale-in.
+func (a *app) stillStores(ctx context.Context, nodes tiup.Nodes) tiup.Nodes {
+	known := a.storesOfPD(ctx)
+	return nodes.Of(tiup.TiKV).Where(func(n tiup.Node) bool {
+		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
+			return s.Address == n.Advertised && s.State != pdstate.StoreTombstone
+		})
+	})
 }
 
 // silence returns one error for all hosts that do not answer. first is that of the first node.
@@ -104,10 +146,10 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error
 	}
 	ids := func(nodes tiup.Nodes) string { return strings.Join(nodes.IDs(), ",") }
 	flags := advice.Say("`--without %s`", ids(gone))
-	if kv := gone.Of(tiup.TiKV); len(kv) > 0 && cmd.Flag("failed-stores") != nil {
+	if kv := a.stillStores(cmd.Context(), gone); len(kv) > 0 && cmd.Flag("failed-stores") != nil {
 		flags = advice.Say("`--failed-stores %s`", ids(kv))
-		if pd := gone.Of(tiup.PD); len(pd) > 0 {
-			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(pd))
+		if rest := gone.Without(kv); len(rest) > 0 {
+			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(rest))
 		}
 	}
 	return advise(err,

@@ -29,7 +29,7 @@ func TestTiupTakesStoreIDs(t *testing.T) {
 	p.empty("/store3")
 	p.want(8, "recover -n", "mount the disks of h2:4", "add: --failed-stores h2:4,h3:5")
 	p.want(10, "recover -n --failed-stores h3", "add: --failed-stores h2:4")
-	p.want(10, "check --quick --without h3", "add: --without h2:4")
+	p.want(10, "compare --without h3", "add: --without h2:4")
 	for _, pd := range []string{"", " --without pd"} {
 		p.want(0, "recover -n --quick --failed-stores 1,5,9"+pd,
 			"left out: h2, h3:5 (--failed-stores: stores 1, 5, 9)", "left out: h3:4000")
@@ -87,7 +87,7 @@ func TestTiupAfterUndoAndDiscard(t *testing.T) {
 	p.want(0, "status", "It is undone, so they do not count as lost")
 	p.want(8, "recover -n", "is undone, so no node counts as lost", "add: --failed-stores h3:5")
 	p.want(0, "discard")
-	p.want(8, "check --quick", "add: --without h3:5")
+	p.want(8, "check --quick", "missing: store", "(h3:5, no answer)")
 
 	p.want(0, recover)
 	p.want(0, "discard")

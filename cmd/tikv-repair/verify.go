@@ -45,7 +45,7 @@ func (a *app) verifyCmd() *cobra.Command {
 	})
 	f := cmd.Flags()
 	f.StringVar(&o.toTS, "to-ts", "", "time `T` (default that of the newest rewind)")
-	f.BoolVar(&o.quick, "quick", false, "do not read all records")
+	f.BoolVar(&o.quick, "quick", false, console.QuickHelp)
 	f.StringVar(&o.plan, "plan", "", "`file` that plan has written")
 	f.BoolVar(&o.hash, "hash", false, "compare the data of the replicas")
 	f.StringVarP(&o.out, "output", "o", "", "write the result for one store to this `file`")
@@ -159,6 +159,8 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	case v.Unread:
 		d.Verdict(console.Unmarked, "%s: all that can be read is at %s. The rest is not verified.",
 			v.Dir, v.ToTime)
+	case o.quick:
+		d.Verdict(console.Unmarked, "%s is at %s. Older data was not read.", v.Dir, v.ToTime)
 	default:
 		d.Verdict(console.Unmarked, "%s is at %s: everything holds.", v.Dir, v.ToTime)
 	}

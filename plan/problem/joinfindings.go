@@ -41,6 +41,23 @@ func (*ClusterStart) Name() string       { return "cluster-start" }
 func (*ClusterStart) Severity() Severity { return Error }
 func (p *ClusterStart) Where() string    { return text.Stores(p.Stores) }
 
+// StoresUnfit: no store has an error of its own, but together they need a repair.
+type StoresUnfit struct {
+	Regions int `json:"regions"` // that recover would change
+	// Since is the time after which transactions may be torn; "": they are whole.
+	Since string   `json:"consistent_time,omitempty"`
+	Dirs  []string `json:"dirs"`
+}
+
+func (*StoresUnfit) Name() string { return "stores-unfit" }
+func (p *StoresUnfit) Severity() Severity {
+	if p.Regions > 0 {
+		return Error
+	}
+	return Warning
+}
+func (*StoresUnfit) Where() string { return "all stores" }
+
 // StoreAbsent: peers live on stores of which no directory was given.
 type StoreAbsent struct {
 	Stores  []uint64 `json:"store_ids"`

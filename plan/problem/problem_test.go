@@ -90,6 +90,7 @@ func examples() []Problem {
 		&PartialRewind{T: 7, Stores: []uint64{1}, Others: []uint64{4, 7}, Rewound: []string{"a"},
 			Dirs: []string{"a", "b", "c"}},
 		&StoreAbsent{Stores: []uint64{4, 5}, Regions: 7},
+		&StoresUnfit{Regions: 2, Since: "2026-01-02T15:04:05Z", Dirs: []string{"a", "b"}},
 		&StoreAbsent{Stores: []uint64{4}, Regions: 1},
 		&ClusterGap{Start: "74", End: "75", After: 2, Before: 3},
 		&ClusterGap{Start: "75", After: 3}, &ClusterGap{End: "74", Before: 2, Unseen: true},
