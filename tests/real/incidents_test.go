@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has accidents that the README's table does not tell apart, and first attempts with
+// This file has accidents that the README does not tell apart, and first attempts with
 // other tools.
 
 func TestOneStoreIsDamaged(t *testing.T) {
@@ -23,7 +23,7 @@ func TestOneStoreIsDamaged(t *testing.T) {
 	c.closeBank()
 	c.crash()
 	c.flip(anSST, 1)
-	c.repair(c.readme("Files are damaged"))
+	c.repair(c.advised())
 	c.resume()
 	c.nothingLost()
 }
@@ -33,7 +33,7 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 	c.freeze(1) // so that store 0 keeps its peers
 	c.scaleIn(0)
 	c.lose(2, 3, 4)
-	c.repair(append(c.readme("Stores are lost"), "--quick"))
+	c.repair(append(c.advised(), "--quick"))
 	c.makeUpForQuick(c.resume())
 	c.whole()
 }
@@ -65,7 +65,7 @@ func TestLogCleanerDeletedTheWAL(t *testing.T) {
 	c.work(40)
 	c.crash()
 	c.remove(theWAL, 0)
-	c.repair(c.readme("A file is damaged", "store0"))
+	c.repair([]string{"mend", "store0"})
 	c.resume()
 	c.nothingLost()
 }
@@ -74,7 +74,7 @@ func TestOnlyTheRaftLogIsLeft(t *testing.T) {
 	c := newBank(t, oneStore)
 	c.crash()
 	c.remove(theWAL, 0)
-	c.repair(append(c.readme("A file is damaged", "store0"), "--pd=pd", "--store-id=1"))
+	c.repair([]string{"mend", "--pd=pd", "--store-id=1", "store0"})
 	c.resume()
 	c.nothingLost()
 }
@@ -86,7 +86,7 @@ func TestFsckMovedAnSST(t *testing.T) {
 	sst, _ := c.largest(0, anSST)
 	check(t, os.Mkdir(c.path("store0/lost+found"), 0o700))
 	check(t, os.Rename(sst, c.path("store0/lost+found/#131077")))
-	c.repair(c.readme("A file is damaged", "store0"))
+	c.repair([]string{"mend", "store0"})
 	c.resume()
 	c.nothingLost()
 }
@@ -96,7 +96,7 @@ func TestAfterRemoveFailStores(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.ctl(2, "unsafe-recover", "remove-fail-stores", "-s", join(c.ids(0, 1)), "--all-regions")
-	c.repair(c.readme("Power failed"))
+	c.repair(c.advised())
 	c.run(0, append([]string{"check"}, c.dirs()...)...)
 	c.resume()
 	c.nothingLost()
@@ -118,7 +118,7 @@ func TestAfterRecreateRegion(t *testing.T) {
 	c.await("PD knows the regions", func() bool { return len(c.regions()) > 0 })
 	c.ctl(0, "recreate-region", "-p", c.pdAddress, "-r", fmt.Sprint(lone))
 	kill(c.pd)
-	c.repair(c.readme("Power failed"))
+	c.repair(c.advised())
 	c.resume()
 	c.nothingLost()
 }
@@ -132,7 +132,7 @@ func TestAfterTombstoneOfTheOnlyReplica(t *testing.T) {
 	c.crash()
 	c.run(0, "apply-tail", "--yes", "store0")
 	c.ctl(0, "tombstone", "--force", "-r", fmt.Sprint(lone))
-	c.repair(c.readme("Power failed"), "empty-region")
+	c.repair(c.advised(), "empty-region")
 	c.resume()
 	c.nothingLost()
 }
@@ -143,7 +143,7 @@ func TestDiskReturnsAfterOnlineRecovery(t *testing.T) {
 	c.closeBank()
 	c.recoverOnline(2, 3, 4)
 	c.lose(3, 4)
-	c.repair(without(c.readme("Stores are lost"), "--to-ts", "consistent"))
+	c.repair(c.recover())
 	c.resume()
 	c.nothingLost()
 }

@@ -14,7 +14,7 @@ func TestInterruptionAndPartialUndo(t *testing.T) {
 	c.freeze(0)
 	c.work(60)
 	c.lose(2, 3, 4)
-	args, _ := c.accept(c.readme("Stores are lost"))
+	args, _ := c.accept(c.advised())
 	p := c.spawn("recover", *tool, args...)
 	for p.mayEnd = true; !c.fenced(0) || !c.fenced(1); time.Sleep(time.Millisecond) {
 		if !p.runs() {
@@ -31,7 +31,7 @@ func TestInterruptionAndPartialUndo(t *testing.T) {
 	c.follow(c.status("partly undone"), "undo")
 	c.status("undone")
 
-	c.repair(c.readme("Stores are lost"))
+	c.repair(c.advised())
 	c.resume()
 	c.whole()
 }

@@ -23,18 +23,15 @@ type advice struct{ happened, command string }
 func readmeTable(t *testing.T) (table []advice) {
 	readme, err := os.ReadFile(checkout + "/README.md")
 	check(t, err)
-	row := regexp.MustCompile("(?m)^\\| (.+?) \\| (?:`tikv-repair (.+?)`|the same) \\|")
+	row := regexp.MustCompile("(?m)^\\| (.+?) \\| `tikv-repair (.+?)` \\|")
 	for _, m := range row.FindAllStringSubmatch(string(readme), -1) {
-		if m[2] == "" {
-			m[2] = table[len(table)-1].command
-		}
 		table = append(table, advice{m[1], m[2]})
 	}
 	return table
 }
 
 // readme returns the command of the row that begins with happened. DIR… are all stores that are
-// left. values has a value for each other placeholder, except CLUSTER and LOST.
+// left. values has a value for each other placeholder, except CLUSTER.
 func (c *cluster) readme(happened string, values ...any) []string {
 	c.Helper()
 	table := readmeTable(c.T)
@@ -51,8 +48,6 @@ func (c *cluster) readme(happened string, values ...any) []string {
 			args = append(args, c.dirs()...)
 		case "PD-DIR":
 			args = append(args, c.place("pd"))
-		case "LOST":
-			args = append(args, join(c.lostIDs()))
 		case "DIR", "T":
 			args, values = append(args, fmt.Sprint(values[0])), values[1:]
 		default:
@@ -62,13 +57,38 @@ func (c *cluster) readme(happened string, values ...any) []string {
 	return args
 }
 
+// advised returns the repair with which check ends for the whole cluster.
+func (c *cluster) advised() []string {
+	c.Helper()
+	output, _ := c.attempt(append([]string{"check", c.place("pd")}, c.dirs()...)...)
+	return c.ending(output)
+}
+
+// ending returns the command with which a screen of check ends.
+func (c *cluster) ending(output string) []string {
+	c.Helper()
+	line := regexp.MustCompile(`tikv-repair (.+)\s+Result: `).FindStringSubmatch(output)
+	if line == nil {
+		c.Fatalf("check does not end with a command:\n%s", output)
+	}
+	return strings.Fields(line[1])
+}
+
+// recover returns the repair of an operator who does not ask check, and chooses the flags.
+func (c *cluster) recover(flags ...string) []string {
+	if lost := c.lostIDs(); len(lost) > 0 {
+		flags = append(flags, "--failed-stores", join(lost))
+	}
+	return slices.Concat([]string{"recover", "--pd", c.place("pd")}, flags, c.dirs())
+}
+
 // withoutTiup returns a command with the directories that tiup would give it.
 func withoutTiup(command string) string {
 	command, tiup := strings.CutSuffix(command, " --tiup CLUSTER")
 	switch {
 	case !tiup:
 		return command
-	case strings.HasPrefix(command, "re"): // recover, reset
+	case strings.HasPrefix(command, "reset "):
 		command += " --pd PD-DIR"
 	}
 	return command + " DIR…"
@@ -164,7 +184,7 @@ func (c *cluster) parse(output string) (r result) {
 func (c *cluster) accept(preview []string, acceptable ...string) ([]string, *plan.Plan) {
 	c.Helper()
 	args := append(without(preview, "--dry-run"), "--json")
-	for _, status := c.attempt(preview...); status != 0; {
+	for _, status := c.attempt(append(without(args, "--json"), "--dry-run")...); status != 0; {
 		var output string
 		output, status = c.attempt(append(slices.Clone(args), "--dry-run")...)
 		before := len(args)

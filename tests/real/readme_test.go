@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// This file has a scenario for each row of the README's table that leads to a changed store.
+// This file has a scenario for each case of the README that leads to a changed store.
 
 func TestEachRowHasAScenario(t *testing.T) {
 	source, err := os.ReadFile("readme_test.go")
@@ -27,8 +27,8 @@ func TestEachRowHasAScenario(t *testing.T) {
 			t.Errorf("no scenario for %q", a.happened)
 		}
 	}
-	if len(table) < len(played) {
-		t.Errorf("%d scenarios for %d rows", len(played), len(table))
+	if len(table) == 0 {
+		t.Error("the README has no table")
 	}
 }
 
@@ -36,7 +36,7 @@ func TestPowerFailed(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.forget(0, 1, 2)
-	c.repair(c.readme("Power failed"))
+	c.repair(c.advised())
 	c.resume()
 	c.verdict()
 }
@@ -46,7 +46,7 @@ func TestStoresAreLost(t *testing.T) {
 	c.freeze(0)
 	c.work(60)
 	c.lose(2, 3, 4)
-	c.repair(c.readme("Stores are lost"))
+	c.repair(c.advised())
 	c.resume()
 	c.whole()
 }
@@ -58,7 +58,7 @@ func TestOnlyLearnersAreLeft(t *testing.T) {
 	c.work(60)
 	c.thaw(3, 200*time.Millisecond)
 	c.lose(0, 1, 2)
-	c.repair(c.readme("A site is lost. Only learners"))
+	c.repair(c.advised())
 	c.resume()
 	c.whole()
 }
@@ -71,7 +71,7 @@ func TestDRAutoSyncWasAsync(t *testing.T) {
 	c.work(60)
 	c.thaw(2, 200*time.Millisecond)
 	c.lose(0, 1)
-	c.repair(c.readme("A site is lost. DR Auto-Sync"))
+	c.repair(c.advised())
 	c.resume()
 	c.whole()
 }
@@ -100,7 +100,7 @@ func TestRestoredFromSnapshots(t *testing.T) {
 	}
 	c.crash()
 	c.restore(servers...)
-	c.repair(c.readme("All stores were restored"), "pd-behind-store")
+	c.repair(c.advised(), "pd-behind-store")
 	c.resume()
 	c.whole()
 }
@@ -124,7 +124,7 @@ func TestFilesOfSeveralStoresAreDamaged(t *testing.T) {
 	c.crash()
 	c.flip(anSST, 0)
 	c.flip(theWAL, 1)
-	c.repair(c.readme("Files are damaged"))
+	c.repair(c.advised())
 	c.resume()
 	c.nothingLost()
 }
@@ -135,7 +135,7 @@ func TestFileIsDamaged(t *testing.T) {
 	c.work(40)
 	c.crash()
 	c.flip(anSST, 0)
-	c.repair(c.readme("A file is damaged", "store0"))
+	c.repair(c.ending(c.run(1, c.readme("One store does not start", "store0")...)))
 	c.resume()
 	c.verdict()
 }
@@ -144,7 +144,7 @@ func TestOneStorePanics(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.forget(1)
-	out := c.run(1, c.readme("One store panics", "store1")...)
+	out := c.run(1, c.readme("One store does not start", "store1")...)
 	m := regexp.MustCompile(`tombstone --regions ([\d,]+)`).FindStringSubmatch(out)
 	if m == nil {
 		t.Fatalf("check suggests no tombstone:\n%s", out)
@@ -158,7 +158,7 @@ func TestReplicasDiffer(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.eraseRows(2, idle[1])
 	c.crash()
-	c.follow(c.run(1, c.readme("Replicas differ")...), "tombstone")
+	c.follow(c.run(1, c.readme("Replicas of a running")...), "tombstone")
 	c.resume()
 	c.nothingLost()
 }
@@ -167,7 +167,7 @@ func TestPDDoesNotStart(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.empty("pd/region-meta/MANIFEST-*")
-	c.follow(c.run(1, c.readme("PD does not start")...), "clean")
+	c.follow(c.run(1, append([]string{"check", "pd"}, c.dirs()...)...), "clean")
 	c.restart()
 	c.nothingLost()
 }
@@ -188,7 +188,7 @@ func TestOneRegionIsInTheWay(t *testing.T) {
 	c.closeBank()
 	c.lose(3, 4)
 	own := regexp.MustCompile(fmt.Sprintf(`(?m)^%d .* (\d+@\d+)\*`, lone)).FindStringSubmatch(
-		c.run(0, c.readme("One region or one table", "store2")...))[1]
+		c.run(0, c.readme("One region", "store2")...))[1]
 	c.run(0, "set-peers", fmt.Sprint("--regions=", lone), "--peer", own, "--force=multi-store",
 		"--yes", "store2")
 	c.resume()

@@ -25,10 +25,7 @@ func TestSeeded(t *testing.T) {
 			c := newBank(t, []layout{fiveStores, threeStores, threeStores}[seed%3])
 			steps := c.trouble()
 			steps = append(steps, c.disaster()...)
-			command := c.readme("Files are damaged")
-			if len(c.lostIDs()) > 0 {
-				command = without(c.readme("Stores are lost"), "--to-ts", "consistent")
-			}
+			command := c.recover()
 			changed := false
 			if seed%4 == 1 { // as an operator who first wants to see what is left
 				changed = c.repair(command, losses...)

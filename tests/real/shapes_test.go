@@ -126,7 +126,7 @@ func TestWideBank(t *testing.T) {
 // not said "verified". That it takes a table for idle is no excuse. It logs the price of T.
 func (c *cluster) wholeIfVerified() {
 	c.Helper()
-	c.repair(c.readme("Stores are lost"))
+	c.repair(c.advised())
 	for i, l := range c.claims.Losses {
 		if l.Kind == bank.IfNotIdle {
 			c.claims.Losses[i].Kind = bank.NotOnDisk

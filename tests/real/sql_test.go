@@ -21,7 +21,7 @@ func TestSQLBank(t *testing.T) {
 	c.freeze(1)
 	c.work(100)
 	c.lose(2, 3)
-	c.backInService(c.readme("Stores are lost"))
+	c.backInService(c.advised())
 	c.tablesHold()
 }
 
@@ -35,7 +35,7 @@ func TestSQLCountersLag(t *testing.T) {
 	c.work(300) // more than the caches have ids
 	c.closeBank()
 	c.lose(2, 3)
-	c.backInService(without(c.readme("Stores are lost"), "--to-ts", "consistent"))
+	c.backInService(c.recover())
 	c.tablesHold()
 }
 
@@ -49,7 +49,7 @@ func TestSQLLargeUpdate(t *testing.T) {
 		func() error { return c.try("UPDATE archive SET n = n + 1") })
 	c.work(100)
 	c.lose(2, 3)
-	c.backInService(c.readme("Stores are lost"))
+	c.backInService(c.advised())
 	c.wantRows(manyRows, "archive")
 	c.wantRows(1, "(SELECT DISTINCT n - id FROM archive USE INDEX ()) AS steps")
 	c.tablesHold()
@@ -126,8 +126,7 @@ func TestSQLDropTable(t *testing.T) {
 				c.destroyDropped()
 			}
 			c.lose(1, 2)
-			preview := append(without(c.readme("Stores are lost"), "--to-ts", "consistent"),
-				"--to-ts", to.String())
+			preview := c.recover("--to-ts", to.String())
 			if gc == "before GC" {
 				c.backInService(preview)
 				c.wantRows(manyRows, "archive")
@@ -175,7 +174,7 @@ func TestSQLTPCC(t *testing.T) {
 	c.freeze(1)
 	newOrders(100)
 	c.lose(2, 3)
-	c.backInService(c.readme("Stores are lost"))
+	c.backInService(c.advised())
 	passes("check")
 	c.tablesHold()
 }

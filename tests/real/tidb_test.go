@@ -115,7 +115,7 @@ func (c *sqlBank) destroyDropped() {
 // refused wants a preview to refuse by a problem of this type, and fills in its details.
 func (c *sqlBank) refused(preview []string, want problem.Problem) {
 	c.Helper()
-	output, status := c.attempt(append(slices.Clip(preview), "--json")...)
+	output, status := c.attempt(append(slices.Clip(preview), "--json", "--dry-run")...)
 	for _, p := range c.parse(output).Problems {
 		if p.Name == want.Name() && p.Severity == problem.Error && status != 0 {
 			check(c.T, json.Unmarshal(p.Details, want))

@@ -21,7 +21,7 @@ import (
 
 var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
 
-// resume does the steps of "Back to service" in the README. resume must end with 0, and PD must
+// resume does the steps with which a repair ends. resume must end with 0, and PD must
 // have its old limits then.
 func (c *cluster) resume() (output string) {
 	c.Helper()
