@@ -32,8 +32,8 @@ export CGO_ENABLED ?= 0
 export GOFLAGS += -trimpath -gcflags=all=-dwarf=false -tags=$(TAGS)
 
 # "make lint" vets, so that tests need not. Tests start a thousand short processes: with a larger heap these have no garbage
-# collection before their first line.
-TEST = GOGC=200 go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
+# collection before their first line. The limit keeps the tests of the command line, whose stores are in memory, at that size.
+TEST = GOGC=200 GOMEMLIMIT=3GiB go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 TEST_FLAGS ?=
 JUDGED_TEST = CGO_ENABLED=1 TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -tags $(TAGS),rocksdb
 

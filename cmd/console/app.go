@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -39,8 +38,8 @@ type Env struct {
 	Terminal bool
 	// Answers: stdin is a terminal, and questions can be answered.
 	Answers bool
-	// LimitThreads limits how many threads of the process compute at a time. It may be nil.
-	LimitThreads func(int)
+	// Limit holds the whole process to --threads and --memory. It may be nil.
+	Limit func(threads int, memory int64)
 	// SpareThreads adds threads for a command that writes many SSTs. It may be nil.
 	SpareThreads func()
 	// Remote has the hooks with which tests replace the network.
@@ -168,14 +167,8 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	default:
 		return Usagef("--progress is bar, plain, json or none, not %q", a.progress)
 	}
-	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
-	// garbage is collected, the heap grows by a few percent above its limit.
-	debug.SetMemoryLimit(max(int64(a.Memory)-int64(a.Memory)/32-40<<20, int64(a.Memory)/3))
-	if a.Memory <= 128<<20 {
-		base.ReleaseCode()
-	}
-	if a.LimitThreads != nil {
-		a.LimitThreads(a.Threads)
+	if a.Limit != nil {
+		a.Limit(a.Threads, int64(a.Memory))
 	}
 	a.understood, a.cmd, a.operands = true, cmd, args
 	a.Hosts.typed = a.typedFlags()

@@ -28,7 +28,7 @@ func Main(version string, add func(*App)) (status int) {
 	e := Env{
 		Version: version,
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		TempDir: os.TempDir(), Now: time.Now, Every: every, LimitThreads: limitThreads,
+		TempDir: os.TempDir(), Now: time.Now, Every: every, Limit: limit,
 		SpareThreads: spareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
@@ -60,10 +60,17 @@ func Main(version string, add func(*App)) (status int) {
 	return a.Run(ctx, os.Args[1:])
 }
 
-// limitThreads makes all goroutines of the process share n threads, or all cores if they are fewer.
-func limitThreads(n int) {
-	if n < runtime.GOMAXPROCS(0) {
-		runtime.GOMAXPROCS(n)
+// limit makes all goroutines of the process share some threads, or all cores if they are fewer. It
+// tells the garbage collector how much memory the process may use.
+func limit(threads int, memory int64) {
+	if threads < runtime.GOMAXPROCS(0) {
+		runtime.GOMAXPROCS(threads)
+	}
+	// The code and the constants of the program take up to 34 MiB, depending on the kernel. While
+	// garbage is collected, the heap grows by a few percent above its limit.
+	debug.SetMemoryLimit(max(memory-memory/32-40<<20, memory/3))
+	if memory <= 128<<20 {
+		base.ReleaseCode()
 	}
 }
 
