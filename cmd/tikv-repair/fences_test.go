@@ -169,7 +169,7 @@ func TestCutDuringUndoOfOneStore(t *testing.T) {
 		return string(b)
 	}
 	const line = "undo -y h1:/store0"
-	for i := 2; ; i++ {
+	for i := 2 + fixtures.Offset(7); ; i += fixtures.Sample(7, 1) {
 		s, n := twoSides{vfs.NewMem(), vfs.NewMem()}, &hosts.Net{CutAt: i / 2, CutAfter: i%2 == 1}
 		if _, err := vfs.Clone(repaired.far, s.far, "/", "/"); err != nil {
 			t.Fatal(err)

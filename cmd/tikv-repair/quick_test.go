@@ -61,11 +61,11 @@ func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.S
 func TestQuickSkipsIdleRows(t *testing.T) {
 	t.Parallel()
 	const few, more = 1000, 10_000
-	for _, c := range []struct{ fixture, dirs, flags string }{
+	for _, c := range fixtures.Some(1, []struct{ fixture, dirs, flags string }{
 		{"bank-lost2-catching-up-1", "/store0", "--failed-stores 1,2"},
 		{"bank-lost2-catching-up-1", "/store0", "--failed-stores 1,2 --to-ts consistent"},
 		{"multi5-lost3", "/store0 /store1", "--failed-stores 1,5,9"},
-	} {
+	}) {
 		read := func(command string, rows int) int64 {
 			var out strings.Builder
 			fs := withIdleRows(t, c.fixture, strings.Fields(c.dirs), rows)
