@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,7 +35,9 @@ type Env struct {
 	Every      func(d time.Duration, do func()) (stop func())
 	Columns    func() int // of the terminal that stderr is; 0 is unknown
 	OutColumns func() int // columns of the terminal that stdout is; 0 or nil: it is none
-	Colors     bool       // terminals have them, and the operator wants them
+	// PipeColumns is the width of messages, and of a screen in a pipe or a file; 0: any.
+	PipeColumns int
+	Colors      bool // terminals have them, and the operator wants them
 	// Terminal: stderr is one, and progress may move.
 	Terminal bool
 	// Answers: stdin is a terminal, and questions can be answered.
@@ -91,6 +95,9 @@ type App struct {
 	beats  func()          // ends the progress
 	failed error           // see FailWith
 	told   error           // see Told
+	result *Doc            // see OutputDoc
+	// printed counts the lines of the current screen.
+	printed atomic.Int64
 	// operands are the arguments of cmd that are no flags.
 	operands []string
 	// understood: the command line was parsed. Later errors are not about usage.
@@ -203,7 +210,9 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	args, err := a.joinLists(args)
 	if a.Args, a.ctx = args, ctx; err == nil {
 		a.Root.SetArgs(args)
-		err = a.endSessions(a.Root.ExecuteContext(ctx))
+		err = a.Root.ExecuteContext(ctx)
+		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))
+		a.countUntold()
 	}
 	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
 	if ok, e := base.Exists(a.bare, a.Temp); e == nil && ok {
@@ -256,7 +265,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 func (a *App) Say(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
 	if !a.Quiet {
-		fmt.Fprintln(a.Stderr, msg)
+		a.tell(remark(msg))
 	}
 	a.Log.Info(msg)
 }
@@ -264,14 +273,16 @@ func (a *App) Say(format string, args ...any) {
 // SayNext is Say for a next step, with a format of advice.Say.
 func (a *App) SayNext(format string, args ...any) {
 	a.Next = advice.Say(format, args...)
-	a.Say("%s", a.Spell(a.Next))
+	if !a.Quiet {
+		a.tell(line{text: a.Next})
+	}
+	a.Log.Info(a.Spell(a.Next).String())
 }
 
 // Warn prints a warning on standard error, even with --quiet, and writes it into the log.
 func (a *App) Warn(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
-	d := &Doc{[]block{message{problem.Warning, msg}}}
-	_ = putDoc(a.Stderr, d, Format{Colors: a.Terminal && a.Colors})
+	a.tell(message{problem.Warning, msg})
 	a.Log.Warn(msg)
 }
 

@@ -21,6 +21,9 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 			Reason: "standard input is not a terminal; nothing was written",
 			Advice: advice.Say("run the same command with `--yes`")}
 	}
+	if err := a.flush(1); err != nil {
+		return false, err
+	}
 	a.screen.ask(true)
 	fmt.Fprintf(a.Stderr, "%s Type yes to go on: ", question)
 	defer a.screen.ask(false)

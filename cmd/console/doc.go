@@ -10,6 +10,8 @@ import (
 // Doc is the result of a command for people, as values. The zero Doc is empty and ready. All
 // formats are those of advice.Say, so they may suggest commands: "To go back: `undo %D`".
 type Doc struct {
+	// Data: the document is no screen; see Lines. Append does not carry this over.
+	Data   bool
 	blocks []block
 }
 
@@ -24,6 +26,8 @@ type (
 		style style
 		next  bool
 	}
+	// result is a line that ends the document, wherever it was added.
+	result line
 	// item is a field, or an element of a list. Neighbours align their texts.
 	item struct {
 		label string
@@ -45,6 +49,8 @@ type (
 		severity problem.Severity
 		text     string
 	}
+	// remark is another message of the run.
+	remark   string
 	nextStep advice.Text
 	problems struct {
 		list     []problem.JSON
@@ -134,7 +140,12 @@ func (d *Doc) Item(m Mark, format string, args ...any) {
 // Command adds a command on an indented line of its own: d.Command("`undo %D`", dir).
 func (d *Doc) Command(format string, args ...any) { d.Indent().Line(format, args...) }
 
-// Verdict adds the conclusion. The mark gives the colour and is not printed.
+// Result adds the verdict of a run. It is printed last, whatever is added afterwards.
+func (d *Doc) Result(m Mark, format string, args ...any) {
+	d.add(result{text: advice.Say(format, args...), style: bold + markStyles[m]})
+}
+
+// Verdict adds a conclusion. The mark gives the colour and is not printed.
 func (d *Doc) Verdict(m Mark, format string, args ...any) {
 	d.add(line{text: advice.Say(format, args...), style: bold + markStyles[m]})
 }
@@ -163,7 +174,7 @@ func (d *Doc) Problems(list []problem.JSON, accepted map[string]bool) {
 
 // Table aligns rows of cells in columns.
 type Table struct {
-	// Limit is the number of rows that are shown without --verbose; 0 shows all.
+	// Limit is the number of rows that are shown without --verbose, if there is room; 0 shows all.
 	Limit  int
 	header []string
 	rows   [][]string
@@ -195,5 +206,5 @@ func (t *Table) Add(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// String returns the document as a file would get it without --verbose.
-func (d *Doc) String() string { return d.Text(Format{Width: plainWidth}) }
+// String returns the document as a wide terminal would show it without --verbose.
+func (d *Doc) String() string { return d.Text(Format{Width: plainWidth, Terminal: true}) }

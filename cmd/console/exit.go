@@ -73,13 +73,19 @@ const ExitHelp = `Exit status:
   130  ended by a signal
 `
 
-// PrintError prints an error and its next step on standard error. Neither is wrapped: people search
-// logs for them.
-func (a *App) PrintError(err error) {
-	f := a.Format()
-	f.Width, f.Colors = 0, a.Terminal && a.Colors
-	d := &Doc{[]block{message{problem.Error, err.Error()}, nextStep(a.NextStep(err))}}
-	_ = putDoc(a.Stderr, d, f) // there is no other place to tell
+// PrintError prints an error and its next step on standard error.
+func (a *App) PrintError(err error) { a.tell(a.errorBlocks(err)...) }
+
+func (a *App) errorBlocks(err error) []block {
+	return []block{message{problem.Error, err.Error()}, nextStep(a.NextStep(err))}
+}
+
+// errorLines returns how many lines the error of the run will take.
+func (a *App) errorLines(err error) int {
+	if err == nil || err == a.told || a.result == nil {
+		return 0
+	}
+	return linesOf((&Doc{blocks: a.errorBlocks(err)}).Text(a.messageFormat()))
 }
 
 // NextStep returns the next step of an error of a command on dirs, which may be unknown. Every

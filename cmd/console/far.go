@@ -49,6 +49,7 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 	notes := WriterFunc(func(p []byte) error { return sendNote(s.Notes(), note{Text: string(p)}) })
 	e.Stdin, e.Stdout, e.Stderr = strings.NewReader(""), notes, notes
 	e.OutColumns, e.Terminal, e.Answers, e.Colors = nil, false, false, false
+	e.PipeColumns = 0 // the control host wraps
 	f := &farEnd{server: s, app: New(e)}
 	add(f.app)
 	f.at.Store(ask.NewLocal("", f))

@@ -68,6 +68,7 @@ type Hosts struct {
 	// These are set at a far end. far gets the error of the run, which the control host prints.
 	origin *beginning
 	notes  io.Writer
+	damage damageTold
 	far    *error
 
 	logins  remote.Logins

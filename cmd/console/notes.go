@@ -2,25 +2,28 @@ package console
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // note is a message of a far end. One with a kind is counted on the control host.
 type note struct {
 	Text    string
-	Kind    string `json:",omitempty"`
-	Limit   int    `json:",omitempty"`
-	Warning bool   `json:",omitempty"`
+	Kind    string        `json:",omitempty"`
+	Limit   int           `json:",omitempty"`
+	Warning bool          `json:",omitempty"`
+	Damage  *problem.JSON `json:",omitempty"`
 }
 
 // Repeat prints a message that every store may cause. Without --verbose, it prints only the first
 // limit messages of a kind, on whichever hosts they arise.
 func (a *App) Repeat(kind string, limit int, warning bool, text string) {
-	n := note{text, kind, limit, warning}
+	n := note{Text: text, Kind: kind, Limit: limit, Warning: warning}
 	if a.Hosts.notes != nil {
 		_ = sendNote(a.Hosts.notes, n) // it is kept in memory
 	} else {
@@ -47,6 +50,58 @@ func (a *App) repeat(n note) {
 	}
 }
 
+// damageTold is what a run has printed about damage, and what it has only counted.
+type damageTold struct {
+	shown        int
+	names, steps map[string]bool
+	untold       map[string]int // by name
+}
+
+// SayDamage prints damage that a command has met while it read a store. Without --verbose, it
+// prints the first problems, the first of each name, and each next step once. It counts the others.
+func (a *App) SayDamage(p problem.JSON) {
+	if a.Hosts.notes != nil {
+		_ = sendNote(a.Hosts.notes, note{Damage: &p}) // it is kept in memory
+	} else {
+		a.sayDamage("", p)
+	}
+}
+
+func (a *App) sayDamage(host string, p problem.JSON) {
+	a.Hosts.mu.Lock()
+	t := &a.Hosts.damage
+	if t.names == nil {
+		t.names, t.steps, t.untold = map[string]bool{}, map[string]bool{}, map[string]int{}
+	}
+	hide := !a.Verbose && t.shown >= problemsShown && t.names[p.Name]
+	if hide {
+		t.untold[p.Name]++
+	} else if t.shown, t.names[p.Name] = t.shown+1, true; t.steps[p.Next] && !a.Verbose {
+		p.Next, p.Advice = "", nil
+	} else {
+		t.steps[p.Next] = true
+	}
+	a.Hosts.mu.Unlock()
+	if hide {
+		return
+	}
+	if host != "" {
+		p.Where = host + p.Where
+	}
+	a.tell(problems{list: []problem.JSON{p}})
+}
+
+// countUntold ends the list of SayDamage.
+func (a *App) countUntold() {
+	a.Hosts.mu.Lock()
+	untold := maps.Clone(a.Hosts.damage.untold)
+	clear(a.Hosts.damage.untold)
+	a.Hosts.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(untold)) {
+		a.tell(remark(moreProblems(untold[name], name)))
+	}
+}
+
 func sendNote(w io.Writer, n note) error { return json.NewEncoder(w).Encode(n) }
 
 // printNotes prints messages of a far end.
@@ -57,13 +112,17 @@ func (a *App) printNotes(s *remote.Session, notes string) {
 		if d.Decode(&n) != nil {
 			return
 		}
+		if n.Damage != nil {
+			a.sayDamage(host, *n.Damage)
+			continue
+		}
 		if n.Kind != "" {
 			n.Text = host + n.Text
 			a.repeat(n)
 			continue
 		}
 		for line := range strings.Lines(n.Text) {
-			fmt.Fprint(a.Stderr, host+line)
+			a.tell(remark(host + strings.TrimSuffix(line, "\n")))
 		}
 		a.Log.Info(strings.TrimSpace(n.Text), "host", s.Host)
 	}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"io"
 
@@ -79,7 +80,7 @@ const LinesShown = 10
 const (
 	// plainWidth is the width of the text on the page.
 	plainWidth         = 100
-	minWidth, maxWidth = 60, 200
+	minWidth, maxWidth = 60, Columns
 )
 
 // Width is the number of columns for a text on standard output.
@@ -90,10 +91,9 @@ func (a *App) Width() int {
 	return min(max(a.OutColumns(), minWidth), maxWidth)
 }
 
-// Format returns the format of standard output. Only a terminal gets wrapped lines, so that grep
-// finds a whole sentence in a pipe or a file.
+// Format returns the format of standard output.
 func (a *App) Format() Format {
-	terminal, width := a.OutColumns != nil && a.OutColumns() > 0, 0
+	terminal, width := a.OutColumns != nil && a.OutColumns() > 0, a.PipeColumns
 	if terminal {
 		width = a.Width()
 	}
@@ -101,49 +101,104 @@ func (a *App) Format() Format {
 		Verbose: a.Verbose, Fit: a.Fit, Spell: a.Spell}
 }
 
-// OutputDoc prints v with --json, else the document.
+// messageFormat is the format of standard error. It wraps as little as it may, because people
+// search for the text of an error.
+func (a *App) messageFormat() Format {
+	f := a.Format()
+	f.Width, f.Terminal, f.Colors = a.PipeColumns, false, a.Terminal && a.Colors
+	return f
+}
+
+// tell prints a message. There is no other place to tell that this fails.
+func (a *App) tell(blocks ...block) {
+	_ = a.putDoc(a.Stderr, &Doc{blocks: blocks}, a.messageFormat())
+}
+
+// OutputDoc prints v with --json, else the document. The document waits for the end of the command,
+// so that warnings come before its verdict.
 func (a *App) OutputDoc(v any, d *Doc) error {
 	if a.JSON {
 		return a.PrintJSON(v)
 	}
-	return a.PrintDoc(d)
+	return a.hold(d)
 }
 
-// PrintDoc prints a result on standard output.
-func (a *App) PrintDoc(d *Doc) error {
-	if err := a.whole(); err != nil {
+func (a *App) hold(d *Doc) error {
+	if err := cmp.Or(a.whole(), a.flush(0)); err != nil {
 		return err
 	}
 	if next := d.next(); next != nil {
 		a.Next = next
 	}
-	return base.IO("write", "the output", putDoc(a.Stdout, d, a.Format()))
+	a.result = d
+	return a.copyDoc(a.Stdout, d, a.Format())
 }
 
-// ShowDoc prints a preview: on standard output, unless that is for JSON.
+// flush prints what waits for the end of a screen, and leaves some lines free.
+func (a *App) flush(free int) error {
+	a.countUntold()
+	d := a.result
+	if a.result = nil; d == nil {
+		return nil
+	}
+	return base.IO("write", "the output", a.write(a.Stdout, d, a.fitting(a.Format(), free)))
+}
+
+// fitting gives a format the rest of the screen. Many messages do not take more than half of it.
+func (a *App) fitting(f Format, free int) Format {
+	f.Lines = max(Lines-int(a.printed.Load())-free, Lines/2)
+	return f
+}
+
+// verdictLines are left free after a preview: for a question, a verdict or a refusal.
+const verdictLines = 5
+
+// PrintDoc prints a result on standard output at once.
+func (a *App) PrintDoc(d *Doc) error {
+	if err := a.hold(d); err != nil {
+		return err
+	}
+	return a.flush(verdictLines)
+}
+
+// ShowDoc prints a preview: on standard output, unless that is for JSON. A new screen follows.
 func (a *App) ShowDoc(d *Doc) {
 	// If nobody reads, to print the result fails, too.
-	switch f := a.Format(); {
+	_ = a.flush(0)
+	switch f := a.fitting(a.Format(), verdictLines); {
 	case a.Quiet:
 	case a.JSON:
 		f.Colors = a.Terminal && a.Colors
-		_ = putDoc(a.Stderr, d, f)
+		_ = a.putDoc(a.Stderr, d, f)
 	default:
-		_ = putDoc(a.Stdout, d, f)
+		_ = a.putDoc(a.Stdout, d, f)
 	}
+	a.printed.Store(0)
 }
 
-// putDoc writes a document. The page gets all details.
-func putDoc(w io.Writer, d *Doc, f Format) error {
+func (a *App) putDoc(w io.Writer, d *Doc, f Format) error {
+	return cmp.Or(a.write(w, d, f), a.copyDoc(w, d, f))
+}
+
+func (a *App) write(w io.Writer, d *Doc, f Format) error {
+	text := d.Text(f)
+	a.printed.Add(int64(linesOf(text)))
+	if t, ok := w.(talker); ok {
+		return t.put(nil, []byte(text))
+	}
+	_, err := io.WriteString(w, text)
+	return err
+}
+
+// copyDoc gives the page a document with all details.
+func (a *App) copyDoc(w io.Writer, d *Doc, f Format) error {
 	t, ok := w.(talker)
-	if !ok {
-		_, err := io.WriteString(w, d.Text(f))
-		return err
+	if !ok || t.copied == nil {
+		return nil
 	}
-	var whole string
-	if t.copied != nil {
-		whole = d.Text(Format{Width: min(f.Width, plainWidth), Verbose: true, Fit: f.Fit,
-			Spell: f.Spell})
+	whole := Format{Verbose: true, Fit: f.Fit, Spell: f.Spell}
+	if f.Terminal {
+		whole.Width, whole.Terminal = min(f.Width, plainWidth), true
 	}
-	return t.put([]byte(whole), []byte(d.Text(f)))
+	return t.put([]byte(d.Text(whole)), nil)
 }

@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -22,6 +23,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// pipeColumns is Columns, or $COLUMNS if that is more: grep may need a whole sentence in one line.
+func pipeColumns() int {
+	wanted, _ := strconv.Atoi(os.Getenv("COLUMNS")) // 0 if it is not set
+	return max(wanted, Columns)
+}
+
 // Main runs the tool on the machine that it is on, and returns the exit status. add gives the
 // App its commands.
 func Main(version string, add func(*App)) (status int) {
@@ -30,6 +37,7 @@ func Main(version string, add func(*App)) (status int) {
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		TempDir: os.TempDir(), Now: time.Now, Every: every, Limit: limit,
 		SpareThreads: spareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
+		PipeColumns: pipeColumns(),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		Terminal: term.IsTerminal(int(os.Stderr.Fd())),

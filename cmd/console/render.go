@@ -13,7 +13,8 @@ import (
 // Format says how a Doc becomes text.
 type Format struct {
 	Width    int  // at which sentences are wrapped; 0: never
-	Terminal bool // rows of tables are broken at Width, too
+	Lines    int  // into which the document should fit; 0: any number
+	Terminal bool // else lines break between clauses, if they can
 	Colors   bool
 	Verbose  bool
 	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
@@ -49,22 +50,25 @@ type renderer struct {
 	indent string
 	gap    bool // an empty line is due
 	labels int  // width of the labels in the current list
-}
-
-// Text returns the document as lines. Control characters in its values are escaped.
-func (d *Doc) Text(f Format) string {
-	r := renderer{Format: f}
-	r.doc(d)
-	return r.out.String()
+	room   int  // see Roomy
+	data   bool // see Doc.Data
+	last   []line
 }
 
 // shown returns the blocks of d that this format shows.
 func (r *renderer) shown(d *Doc) (out []block) {
 	for _, b := range d.blocks {
-		if p, ok := b.(detail); !ok {
+		switch p := b.(type) {
+		case detail:
+			if p.verbose == r.Verbose {
+				out = append(out, r.shown(p.body)...)
+			}
+		case fitted:
+			var part Doc
+			p(&part, r.room)
+			out = append(out, r.shown(&part)...)
+		default:
 			out = append(out, b)
-		} else if p.verbose == r.Verbose {
-			out = append(out, r.shown(p.body)...)
 		}
 	}
 	return out
@@ -106,30 +110,36 @@ func columnsOf(s string) int { return utf8.RuneCountInString(s) }
 
 // flow writes a text after a head of the given width. Further lines are indented by hang.
 func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
-	// A word is what no line break divides. The spaces before it are dropped at a break.
-	type word struct {
-		spaces, width int
-		text          string
-	}
 	words := []word{{}}
 	glue := func(s string, st style) {
 		w := &words[len(words)-1]
 		w.text, w.width = w.text+r.paint(st, s), w.width+columnsOf(s)
 	}
-	for _, p := range r.spell(t) {
-		if p.Words == "" {
-			glue(Escape(p.String()), cyan)
-			continue
-		}
-		for i, s := range strings.Split(Escape(p.Words), " ") {
+	split := func(text string) {
+		for i, s := range strings.Split(text, " ") {
 			if i > 0 {
 				if words[len(words)-1].text != "" {
 					words = append(words, word{})
 				}
 				words[len(words)-1].spaces++
 			}
-			glue(s, "")
+			glue(r.short(s, 40), "")
 		}
+	}
+	for _, p := range r.spell(t) {
+		text := Escape(p.String())
+		if p.Words == "" {
+			glue(text, cyan)
+		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil && !r.Terminal {
+			split(text[:at[2]])
+			glue(text[at[2]:at[3]], "")
+			split(text[at[3]:])
+		} else {
+			split(text)
+		}
+	}
+	if !r.Terminal && r.Width > 0 {
+		words = clauses(words, r.Width-len(r.indent)-max(width, hang))
 	}
 	body := ""
 	for _, w := range words {
@@ -144,8 +154,31 @@ func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
 	r.line(head + r.paint(st, body))
 }
 
+// short shortens a word that fits no line after a margin. A path stays whole, as a command does.
+func (r *renderer) short(s string, margin int) string {
+	if r.Width == 0 || r.Verbose || r.data || strings.HasPrefix(s, "/") {
+		return s
+	}
+	return Shorten(s, max(r.Width, Columns)-margin)
+}
+
+// lines writes a text that may have lines of its own. An indented one is a command.
+func (r *renderer) lines(head string, width, hang int, text string) {
+	for l := range strings.SplitSeq(text, "\n") {
+		if r.Width == 0 || width+columnsOf(l) <= r.Width || strings.HasPrefix(l, " ") {
+			r.line(head + Escape(l))
+		} else {
+			r.flow(head, width, hang, advice.Words(l), "")
+		}
+		head, width = "", 0
+	}
+}
+
 func (gap) render(r *renderer)      { r.gap = true }
-func (p detail) render(r *renderer) { r.doc(&Doc{[]block{p}}) }
+func (p detail) render(r *renderer) { r.doc(&Doc{blocks: []block{p}}) }
+func (p fitted) render(r *renderer) { r.doc(&Doc{blocks: []block{p}}) }
+func (l result) render(r *renderer) { r.last = append(r.last, line(l)) }
+func (m remark) render(r *renderer) { r.lines("", 0, 2, string(m)) }
 func (l line) render(r *renderer)   { r.flow("", 0, 0, l.text, l.style) }
 
 func (v verbatim) render(r *renderer) {
@@ -175,9 +208,10 @@ func (s section) render(r *renderer) {
 
 func (ps problems) render(r *renderer) {
 	count, hidden := map[string]int{}, []string(nil)
+	limit := max(problemsShown*r.room/Roomy, 1)
 	for _, p := range ps.list {
-		if count[p.Name]++; count[p.Name] > problemsShown && !r.Verbose {
-			if count[p.Name] == problemsShown+1 {
+		if count[p.Name]++; count[p.Name] > limit && !r.Verbose {
+			if count[p.Name] == limit+1 {
 				hidden = append(hidden, p.Name)
 			}
 			continue
@@ -192,18 +226,25 @@ func (ps problems) render(r *renderer) {
 		severity := p.Severity.String()
 		painted := r.paint(severityStyles[p.Severity], severity)
 		r.flow(painted, len(severity), 2, advice.Words(head), "")
-		r.flow("  ", 2, 2, advice.Words(p.What), "")
+		what := p.What
+		if !r.Verbose {
+			what = p.Brief()
+		}
+		r.flow("  ", 2, 2, advice.Words(what), "")
 		nextStep(next).render(r)
 	}
 	for _, name := range hidden {
-		r.line(fmt.Sprintf("and %d more %s; --verbose lists all", count[name]-problemsShown,
-			Escape(name)))
+		r.line(Escape(moreProblems(count[name]-limit, name)))
 	}
+}
+
+func moreProblems(n int, name string) string {
+	return fmt.Sprintf("and %d more %s; --verbose lists all", n, name)
 }
 
 func (m message) render(r *renderer) {
 	head := r.paint(severityStyles[m.severity], m.severity.String()) + ": "
-	r.line(head + escapeExcept(m.text, "\n"))
+	r.lines(head, len(m.severity.String())+2, 2, m.text)
 }
 
 func (n nextStep) render(r *renderer) {
@@ -213,8 +254,8 @@ func (n nextStep) render(r *renderer) {
 	}
 	if len(t) > 0 {
 		const head = "  next: "
-		if r.Width == 0 { // it may have lines of its own
-			r.line(head + escapeExcept(r.spell(t).String(), "\n"))
+		if text := r.spell(t).String(); strings.Contains(text, "\n") {
+			r.lines(head, len(head), len(head), text)
 			return
 		}
 		r.flow(head, len(head), len(head), t, "")
@@ -223,8 +264,8 @@ func (n nextStep) render(r *renderer) {
 
 func (t *Table) render(r *renderer) {
 	rows := t.rows
-	if t.Limit > 0 && len(rows) > t.Limit+1 && !r.Verbose {
-		rows = rows[:t.Limit]
+	if t.Limit > 0 && !r.Verbose {
+		rows = rows[:share(len(rows), t.Limit, r.room)]
 	}
 	more := len(t.rows) - len(rows)
 	if len(rows) > 0 && t.header != nil {
@@ -238,15 +279,15 @@ func (t *Table) render(r *renderer) {
 			}
 			// The last cell of a short row may reach over the other columns.
 			if i < len(row)-1 || t.right[i] || len(row) == len(rows[0]) {
-				widths[i] = max(widths[i], columnsOf(Escape(cell)))
+				widths[i] = max(widths[i], columnsOf(r.cell(cell)))
 			}
 		}
 	}
-	// On a terminal, all rows of a table that is too wide break before the same columns.
+	// All rows of a table that is too wide break before the same columns.
 	const hang = "    "
 	breaks, at := map[int]bool{}, len(r.indent)
 	for i, w := range widths {
-		if r.Terminal && i > 0 && at+w > r.Width {
+		if r.Width > 0 && i > 0 && at+w > r.Width {
 			breaks[i], at = true, len(r.indent+hang)
 		}
 		at += w + 2
@@ -267,7 +308,7 @@ func (t *Table) render(r *renderer) {
 				flush()
 				b.WriteString(hang)
 			}
-			cell = Escape(cell)
+			cell = r.cell(cell)
 			pad := strings.Repeat(" ", max(widths[i]-columnsOf(cell), 0))
 			if t.right[i] {
 				cell, pad = pad+cell, ""
@@ -277,6 +318,8 @@ func (t *Table) render(r *renderer) {
 		flush()
 	}
 	if more > 0 {
-		r.line(fmt.Sprintf("and %d more; --verbose lists all", more))
+		r.line(andMore(more))
 	}
 }
+
+func (r *renderer) cell(s string) string { return r.short(Escape(s), 10) }

@@ -44,8 +44,11 @@ func (t talker) Write(p []byte) (int, error) {
 func (t talker) put(text, shown []byte) error {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	t.s.wipe()
-	_, err := t.w.Write(shown)
+	var err error
+	if len(shown) > 0 {
+		t.s.wipe()
+		_, err = t.w.Write(shown)
+	}
 	if err == nil && t.copied != nil {
 		_, err = t.copied.Write(text)
 	}

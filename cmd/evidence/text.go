@@ -15,8 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// txnsShown bounds the list of transactions in the text; --json has them all.
-const txnsShown = 5
+const (
+	txnsShown   = 5 // --json has all transactions
+	storesShown = 15
+)
 
 // stampText is a timestamp in both forms.
 func stampText(ts mvcc.TS, at string) string {
@@ -36,12 +38,13 @@ func atMostText(atMost bool) string {
 // All has all evidence.
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
-	for _, s := range l.Stores {
+	d.List(len(l.Stores), storesShown, func(d *console.Doc, i int) {
+		s := l.Stores[i]
 		store := d.Section("store %d, %s", s.StoreID, s.Dir)
 		store.Field("newest commit", "%s; %d regions, %d locked keys",
 			stampText(s.Newest, s.NewestTime), len(s.Regions), s.LockedKeys)
-		regionLimits(store.Table(), s.Regions)
-	}
+		regionLimits(store.IfRoom(min(len(l.Stores), console.Roomy)-1).Table(), s.Regions)
+	})
 	if len(l.Differ) > 0 {
 		replicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)
 	}
@@ -117,13 +120,16 @@ func Locks(d *console.Doc, l *limits.Limits) {
 		line("", "primary %s (%s)", mvcc.DescribeUserKey([]byte(t.Txn.Primary)),
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
-	unfinished(l, "transactions", line)
+	d.Fit(func(d *console.Doc, room int) {
+		unfinished(l, "transactions", txnsShown*room/console.Roomy, d.Field)
+	})
 	for i, w := range l.Words {
 		line(map[bool]string{true: "conclusion"}[i == 0], "%s", w)
 	}
 }
 
-func unfinished(l *limits.Limits, name string, line func(name, format string, args ...any)) {
+func unfinished(l *limits.Limits, name string, shown int,
+	line func(name, format string, args ...any)) {
 	var counts []string
 	for _, s := range limits.TxnStates() {
 		if n := l.ByState[s]; n > 0 {
@@ -136,7 +142,7 @@ func unfinished(l *limits.Limits, name string, line func(name, format string, ar
 	}
 	line(name, "%s", strings.Join(counts, ", "))
 	for i := range l.Txns {
-		if i == txnsShown {
+		if i == shown {
 			line("", "  %d more; --json lists all", len(l.Txns)-i)
 			break
 		}

@@ -14,7 +14,6 @@ import (
 
 // Without --verbose, check prints this much. The rest is counted.
 const (
-	screenLines  = 40
 	problemLines = 20 // at most; the worst problem is always printed
 	errorsShown  = 5  // errors of one name
 	othersShown  = 2  // warnings and notes of one name
@@ -91,7 +90,10 @@ func (c *checked) doc(next nextStep) *console.Doc {
 	whole := new(console.Doc)
 	c.title(whole, dirs)
 	whole.Gap()
-	c.problems(whole, dirs, next, min(problemLines, screenLines-lineCount(d)-5))
+	lines := min(problemLines, console.Lines-lineCount(d)-5)
+	whole.Fit(func(d *console.Doc, room int) {
+		c.problems(d, dirs, next, lines*room/console.Roomy)
+	})
 	whole.Append(d)
 	return whole
 }

@@ -42,7 +42,7 @@ func (a *App) compareCmd() *cobra.Command {
 			if o.SafePoint, err = a.gcSafePoint(c, safePoint, pd); err != nil {
 				return err
 			}
-			return a.compare(cmd.Context(), c, o)
+			return a.compare(cmd.Context(), c, o, cmd.Flags().Changed("rows"))
 		})
 	})
 	f := cmd.Flags()
@@ -86,7 +86,8 @@ func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.
 	return mvcc.MaxTS, nil
 }
 
-func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options) error {
+func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options,
+	rows bool) error {
 	dirs := map[uint64]string{}
 	var names []string
 	for _, m := range c.Members {
@@ -110,7 +111,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 			Reason: "no region has a replica on two of these stores",
 			Advice: advice.Say("`region DIR` lists the stores that have a region")}
 	}
-	if err := a.OutputDoc(r, compareDoc(r)); err != nil {
+	if err := a.OutputDoc(r, compareDoc(r, rows)); err != nil {
 		return err
 	}
 	if len(found.Differences) == 0 {
@@ -138,10 +139,9 @@ func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) ad
 			wrong[odd[0]] = append(wrong[odd[0]], d.Region)
 		}
 	}
-	next := advice.Say("if all stores are stopped: `recover --dry-run --pd PD-DIR %D`", names)
+	next := advice.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)
 	for i, store := range slices.Sorted(maps.Keys(wrong)) {
-		step := advice.Say("`tombstone --regions %s --dry-run %D`", commas(wrong[store]),
-			dirs[store])
+		step := advice.Say("`tombstone --regions %s %D`", commas(wrong[store]), dirs[store])
 		if i == 0 {
 			step = advice.Say("otherwise: %s", step)
 		}
@@ -154,23 +154,23 @@ func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) ad
 	return next
 }
 
-func compareDoc(r *compare.Result) *console.Doc {
-	d := new(console.Doc)
-	count := map[compare.Verdict]int{}
+// compareDoc lists the regions that differ, then the unclear ones. rows: the operator has said how
+// many keys to list, and gets all of them.
+func compareDoc(r *compare.Result, rows bool) *console.Doc {
+	d := &console.Doc{Data: rows}
+	by := map[compare.Verdict][]*compare.Region{}
 	for i := range r.Regions {
 		g := &r.Regions[i]
-		if count[g.Verdict]++; g.Verdict == compare.Differs ||
-			g.Verdict == compare.Unclear && count[compare.Unclear] <= console.LinesShown {
-			regionDiffers(d, g)
-		}
+		by[g.Verdict] = append(by[g.Verdict], g)
 	}
-	if more := count[compare.Unclear] - console.LinesShown; more > 0 {
-		d.Line("… %s; --json lists all", text.Plural(more, "more unclear region",
-			"more unclear regions"))
+	listed := slices.Concat(by[compare.Differs], by[compare.Unclear])
+	limit := console.LinesShown
+	if rows {
+		limit = len(listed)
 	}
-	d.Line("compared %s: %d equal, %d different, %d unclear",
-		text.Plural(len(r.Regions), "region", "regions"), count[compare.Equal],
-		count[compare.Differs], count[compare.Unclear])
+	d.List(len(listed), limit, func(d *console.Doc, i int) {
+		regionDiffers(d, listed[i], rows)
+	})
 	if r.Single > 0 {
 		d.Line("not compared: %s of which only one of these stores has a replica",
 			text.Plural(r.Single, "region", "regions"))
@@ -182,10 +182,13 @@ func compareDoc(r *compare.Result) *console.Doc {
 		d.Line("note: no store here has the schema of TiDB, so rows of dropped tables count, " +
 			"too")
 	}
+	d.Verdict(console.Unmarked, "Result: compared %s: %d equal, %d different, %d unclear.",
+		text.Plural(len(r.Regions), "region", "regions"), len(by[compare.Equal]),
+		len(by[compare.Differs]), len(by[compare.Unclear]))
 	return d
 }
 
-func regionDiffers(d *console.Doc, g *compare.Region) {
+func regionDiffers(d *console.Doc, g *compare.Region, rows bool) {
 	var found string
 	switch {
 	case len(g.StoreIDs) == 0:
@@ -222,12 +225,22 @@ func regionDiffers(d *console.Doc, g *compare.Region) {
 		}
 		d.Line("store %d is at index %d: %s; %s", p.StoreID, p.Index, p.Reason, how)
 	}
-	for _, r := range g.Rows {
-		addRow(d, &r)
+	keys := func(d *console.Doc, n int) {
+		for i := range n {
+			addRow(d, &g.Rows[i])
+		}
+		if more := g.Keys - int64(n); more > 0 {
+			d.Line("… %s; --rows lists more", text.Plural(more, "more key", "more keys"))
+		}
 	}
-	if more := g.Keys - int64(len(g.Rows)); more > 0 {
-		d.Line("… %s; --rows lists more", text.Plural(more, "more key", "more keys"))
-	}
+	d.Verbose().Fit(func(d *console.Doc, _ int) { keys(d, len(g.Rows)) })
+	d.Brief().Fit(func(d *console.Doc, room int) {
+		if rows {
+			keys(d, len(g.Rows))
+		} else {
+			keys(d, min(len(g.Rows), max(room, 1)))
+		}
+	})
 }
 
 func addRow(d *console.Doc, r *compare.Row) {

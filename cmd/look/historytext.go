@@ -20,6 +20,7 @@ import (
 const (
 	largestShown = 4 // without --verbose
 	barSize      = 40
+	whereColumns = 80
 )
 
 // historyDoc prints when rows were written, and the largest transactions. tables is nil if the
@@ -40,7 +41,9 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 		d.Verdict(console.Note, "Result: the stores have no commit of this time.")
 		return d
 	}
-	histogram(d.Section("Rows by time"), h.Buckets)
+	d.Section("Rows by time").Fit(func(d *console.Doc, room int) {
+		histogram(d, joined(h.Buckets, 1+(console.Roomy-room+1)/2))
+	})
 	if len(h.Largest) > 0 {
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
 		transactionTable(d.Section("Transactions with the most rows"), sorted, tables)
@@ -60,6 +63,19 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 
 func largerFirst(a, b cluster.Transaction) int {
 	return cmp.Or(cmp.Compare(b.Puts+b.Deletes, a.Puts+a.Deletes), cmp.Compare(b.Bytes, a.Bytes))
+}
+
+// joined sums up each n buckets in one.
+func joined(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
+	for part := range slices.Chunk(buckets, n) {
+		sum := cluster.Bucket{From: part[0].From}
+		for _, b := range part {
+			sum.Puts, sum.Deletes = sum.Puts+b.Puts, sum.Deletes+b.Deletes
+			sum.Bytes += b.Bytes
+		}
+		out = append(out, sum)
+	}
+	return out
 }
 
 // histogram prints a bar for each bucket with rows. Empty buckets between two bars share one row.
@@ -112,7 +128,7 @@ func transactionTable(d *console.Doc, txns []cluster.Transaction, tables []*expo
 			where = describe(t.FirstKey) + " to " + describe(t.LastKey)
 		}
 		at, size := t.Commit.RFC3339(), bytesText(t.Bytes)
-		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, where)
+		brief.Add(at, t.Commit, t.Puts, t.Deletes, size, console.Shorten(where, whereColumns))
 		full.Add(at, t.Start, t.Commit, t.Puts, t.Deletes, size, where)
 	}
 }

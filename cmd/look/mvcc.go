@@ -87,7 +87,7 @@ func unreadable(r *show.KeyReport) bool {
 }
 
 func keyDoc(r *show.KeyReport) *console.Doc {
-	d := new(console.Doc)
+	d := &console.Doc{Data: true}
 	d.Field("key", "%s", r.Key)
 	d.Field("is", "%s", r.KeyDecoded)
 	d.Field("db key", "%s", r.DBKey)

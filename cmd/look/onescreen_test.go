@@ -21,7 +21,7 @@ import (
 // screen returns a document as a terminal of 100 columns shows it. It must fit 40 lines.
 func screen(t *testing.T, d *console.Doc) string {
 	t.Helper()
-	text := d.Text(console.Format{Width: 100, Terminal: true})
+	text := d.Text(console.Format{Width: 100, Terminal: true, Lines: console.Lines})
 	if n := strings.Count(text, "\n"); n > 40 {
 		t.Errorf("%d lines:\n%s", n, text)
 	}

@@ -33,7 +33,7 @@ func (a *App) pdSteps(dirs []string) error {
 	}
 	a.SpellSteps(s.Steps)
 	var d console.Doc
-	t := d.Table()
+	t := d.IfRoom(console.Roomy - 1).Table()
 	for _, n := range s.Numbers {
 		value := n.Value
 		if n.Time != "" {
@@ -41,6 +41,11 @@ func (a *App) pdSteps(dirs []string) error {
 		}
 		t.Add(n.Name, value, n.Source)
 	}
+	d.Fit(func(d *console.Doc, room int) {
+		if room < console.Roomy-1 {
+			d.Line("--verbose adds the numbers from which the steps are computed.")
+		}
+	})
 	d.Gap()
 	d.Append(RestartDoc(s.Steps))
 	return a.OutputDoc(s, &d)
@@ -69,11 +74,11 @@ func RestartDoc(steps []restart.Step) *console.Doc {
 	d := new(console.Doc)
 	for i, p := range steps {
 		if i > 0 {
-			d.Gap()
+			d.IfRoom(console.Roomy).Gap()
 		}
 		step := d.Step(i+1, "%s", p.What)
 		if p.Why != "" {
-			step.Line("why: %s", p.Why)
+			step.IfRoom(console.Roomy-2).Line("why: %s", p.Why)
 		}
 		if p.Run != nil {
 			step.Line("$ %s", p.Run)

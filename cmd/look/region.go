@@ -111,7 +111,7 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	switch {
 	case !a.JSON && missing:
 	case !a.JSON:
-		err = a.PrintDoc(regionsDoc(out, o.all || chosen, a.Verbose))
+		err = a.OutputDoc(nil, regionsDoc(out, o.all || chosen, a.Verbose))
 	case len(out) == 1:
 		err = a.PrintJSON(out[0])
 	default:

@@ -60,7 +60,7 @@ func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
 		return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(a.RegionID, b.RegionID),
 			cmp.Compare(a.store, b.store))
 	})
-	d := new(console.Doc)
+	d := &console.Doc{Data: all}
 	var reasons []string
 	for _, r := range rows {
 		if len(r.Verdict.Violations) > 0 {
@@ -70,14 +70,16 @@ func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
 	}
 	SomeLines(d, reasonsShown, reasons)
 	d.Gap()
-	shown := rows
-	if !all && !verbose {
-		shown = rows[:min(len(rows), regionsShown)]
-	}
-	regionTable(d, shown, verbose)
-	if n := len(rows) - len(shown); n > 0 {
-		d.Line("and %d more; --all lists all", n)
-	}
+	d.Fit(func(d *console.Doc, room int) {
+		shown := rows
+		if !all && !verbose {
+			shown = rows[:min(len(rows), max(regionsShown*room/console.Roomy, 1))]
+		}
+		regionTable(d, shown, verbose)
+		if n := len(rows) - len(shown); n > 0 {
+			d.Line("and %d more; --all lists all", n)
+		}
+	})
 	if len(rows) > 0 {
 		d.Gap()
 		d.Field("peers", "7@3 is peer 7 on store 3; * marks the peer of this row")

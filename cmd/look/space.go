@@ -44,8 +44,10 @@ func (a *App) space(dirs []string) error {
 		}
 	}
 	var d console.Doc
+	var total int64
 	versioned := false
 	for _, r := range all {
+		total += r.Bytes
 		d.Append(SpaceDoc(r))
 		if r.Bytes > 0 {
 			d.Next("To delete these files: `clean --space %D`", r.Dir)
@@ -74,6 +76,8 @@ func (a *App) space(dirs []string) error {
 	if versioned {
 		d.Problems(stalled, nil)
 	}
+	d.Result(console.Unmarked, "Result: %s can be deleted without harm.",
+		console.Bytes(uint64(total)))
 	return a.OutputDoc(space.Reports(all), &d)
 }
 

@@ -214,9 +214,7 @@ func (a *App) TellDamage(s *scan.Store) {
 		if a.Known(p) { // the command deals with it
 			j.Next, j.Advice = "", nil
 		}
-		var d console.Doc
-		d.Problems([]problem.JSON{j}, nil)
-		fmt.Fprint(a.Stderr, d.Text(console.Format{Fit: a.Fit, Spell: a.Spell}))
+		a.SayDamage(j)
 		a.Log.Error(p.Name()+": "+problem.What(p), "where", p.Where(), "next", problem.Next(p))
 		if a.Known(p) {
 			continue

@@ -350,7 +350,7 @@ func tableLines(done []*export.Done) []tableLine {
 }
 
 func tablesDoc(done []*export.Done) *console.Doc {
-	d := new(console.Doc)
+	d := &console.Doc{Data: true}
 	t := d.Table("table", "rows", "size", "newest change", "").Right(1, 2)
 	for _, l := range tableLines(done) {
 		missing := ""

@@ -63,16 +63,7 @@ func counted[N int | uint64](m map[string]N) string {
 
 // SomeLines prints the first lines of a list, and all of them with --verbose.
 func SomeLines(d *console.Doc, limit int, lines []string) {
-	for i, l := range lines {
-		if i < limit {
-			d.Line("%s", l)
-		} else {
-			d.Verbose().Line("%s", l)
-		}
-	}
-	if n := len(lines) - limit; n > 0 {
-		d.Brief().Line("and %d more; --verbose lists all", n)
-	}
+	d.List(len(lines), limit, func(d *console.Doc, i int) { d.Line("%s", lines[i]) })
 }
 
 // failedDir is a directory that a command could not read.

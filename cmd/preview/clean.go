@@ -235,7 +235,7 @@ func CleanEnd(res *clean.Result) *console.Doc {
 		d.Verdict(console.OK, "Nothing was written.")
 		return d
 	}
-	d.Verdict(console.OK, "Done: cleaned %s.", theDirs(written))
+	d.Result(console.OK, "Done: cleaned %s.", theDirs(written))
 	if written = slices.DeleteFunc(written, onlyKeys); len(written) > 0 {
 		d.Section("To go back, until you start the servers:").Line("`undo %D`", each(written,
 			dirOf))

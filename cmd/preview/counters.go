@@ -11,7 +11,7 @@ func counters(d *console.Doc, c *restart.Counters) {
 		d.Gap()
 		d.Verdict(console.Warning, "%s.", s.What)
 		lines := d.Indent()
-		lines.Line("why: %s", s.Why)
+		lines.IfRoom(2).Line("why: %s", s.Why)
 		for _, command := range s.Commands {
 			lines.Verbatim(command)
 		}

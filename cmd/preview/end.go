@@ -15,7 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// done begins the end of a repair. It says "verified" only if no doubt is left about the
+// done adds the verdict of a repair. It says "verified" only if no doubt is left about the
 // transactions and the counters.
 func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds float64,
 	what string) {
@@ -23,7 +23,7 @@ func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds
 	if !txns.Verified() || !ids.Holds() {
 		mark, word = console.Warning, "Done"
 	}
-	d.Verdict(mark, "%s in %.2f s: %s.", word, seconds, what)
+	d.Result(mark, "%s in %.2f s: %s.", word, seconds, what)
 }
 
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,

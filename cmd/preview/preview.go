@@ -28,12 +28,6 @@ type Run struct {
 	Quiet bool
 }
 
-// Lines is the height of a screen. Only errors of many kinds make one longer.
-const Lines = 40
-
-// verdictLines are left free for what follows a preview: a question, a verdict or a refusal.
-const verdictLines = 4
-
 // screen is a document whose lists have a limit.
 type screen struct {
 	console.Doc
@@ -41,17 +35,15 @@ type screen struct {
 	most int // entries of a list without --verbose
 }
 
-// fit builds a screen with ever shorter lists until it fits.
+// fit returns a screen whose lists are as long as its room.
 func (r Run) fit(build func(*screen)) *console.Doc {
-	brief := r.Format
-	brief.Verbose = false
-	for most := 5; ; most-- {
-		s := &screen{Run: r, most: most}
+	whole := new(console.Doc)
+	whole.Fit(func(d *console.Doc, room int) {
+		s := &screen{Run: r, most: room}
 		build(s)
-		if most == 0 || strings.Count(s.Text(brief), "\n") <= Lines-verdictLines {
-			return &s.Doc
-		}
-	}
+		d.Append(&s.Doc)
+	})
+	return whole
 }
 
 // roomy tells whether explanations have room.
@@ -184,6 +176,6 @@ func dryRun(d *console.Doc) *console.Doc {
 
 // nothing is the verdict of a command that finds no work.
 func nothing(d *console.Doc, format string, args ...any) *console.Doc {
-	d.Verdict(console.OK, "Nothing to do: %s. Nothing was written.", advice.Say(format, args...))
+	d.Result(console.OK, "Nothing to do: %s. Nothing was written.", advice.Say(format, args...))
 	return d
 }

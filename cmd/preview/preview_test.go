@@ -66,8 +66,8 @@ func disaster() *repair.Summary {
 // Equal things share an entry, and each list ends with the sum of what it leaves out.
 func TestDisasterFitsAScreen(t *testing.T) {
 	d := Run{Command: "recover", Format: console.Format{Width: 100}}.Cluster(disaster())
-	text := d.String()
-	if n := strings.Count(text, "\n"); n > Lines-verdictLines {
+	text := d.Text(console.Format{Width: 100, Terminal: true, Lines: console.Lines - 5})
+	if n := strings.Count(text, "\n"); n > console.Lines-5 {
 		t.Errorf("%d lines:\n%s", n, text)
 	}
 	has(t, text, "Recover 27 of 30 stores (lost: 1, 5, 9), back to",

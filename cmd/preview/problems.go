@@ -105,9 +105,9 @@ func (s *screen) damage(ps []problem.JSON) {
 	}
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		count(len(files), "file", "files"))
-	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
+	alike := groupBy(files, func(file []problem.JSON) string { return file[0].Brief() })
 	list(d.Brief(), alike, max(s.most-1, 1), func(d *console.Doc, g [][]problem.JSON) {
-		where, what := g[0][0].Where, g[0][0].What
+		where, what := g[0][0].Where, g[0][0].Brief()
 		if len(g) > 1 {
 			where += " and " + count(len(g)-1, "more file", "more files")
 		}
@@ -200,7 +200,7 @@ func (s *screen) errors(ps []problem.JSON) {
 	s.Gap()
 	var shown []problem.JSON
 	for _, g := range groupBy(ps, name) {
-		if s.roomy() && len(g) > 1 && g[0].Name != missingReport && g[0].What != g[1].What {
+		if s.roomy() && len(g) > 1 && g[0].Name != missingReport && g[0].Brief() != g[1].Brief() {
 			shown, g = append(shown, g[0]), g[1:]
 		}
 		shown = append(shown, first(g))
@@ -241,7 +241,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.
 	reason = "refused because of " + strings.Join(names, ", ")
 	if p := blocking[0]; r.Quiet || !r.Format.Terminal {
-		if reason = p.Name + ": " + p.What; len(names) > 1 {
+		if reason = p.Name + ": " + p.Brief(); len(names) > 1 {
 			reason += "; also: " + strings.Join(names[1:], ", ")
 		} else if len(blocking) == 1 {
 			next = p.NextStep()

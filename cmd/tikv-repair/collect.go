@@ -272,13 +272,14 @@ func (c *collected) doc(answers bool) *console.Doc {
 		d.Line("%s: PD of cluster %d, %s, %s", strings.Join(p.Dirs, ", "), p.ClusterID,
 			text.Plural(p.Stores, "store", "stores"), text.Plural(p.Regions, "region", "regions"))
 	}
-	for _, s := range c.Stores {
-		if s.StoreID == 0 {
+	d.List(len(c.Stores), 3*console.LinesShown, func(d *console.Doc, i int) {
+		if s := c.Stores[i]; s.StoreID == 0 {
 			d.Line("%s: a store without identity", s.Dir)
-			continue
+		} else {
+			d.Line("%s: store %d, %s", s.Dir, s.StoreID,
+				text.Plural(s.Regions, "region", "regions"))
 		}
-		d.Line("%s: store %d, %s", s.Dir, s.StoreID, text.Plural(s.Regions, "region", "regions"))
-	}
+	})
 	next := advice.Say("`plan %F …`", c.File)
 	if answers {
 		next = advice.Say("`plan REPORT… %F -o PLAN`", c.File)

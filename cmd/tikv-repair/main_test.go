@@ -39,6 +39,7 @@ func mainHere() {
 	if err != nil {
 		panic(err)
 	}
+	os.Setenv("COLUMNS", "10000") // else lines would break by the length of that directory
 	var printed sync.WaitGroup
 	relative := func(to *os.File) *os.File {
 		r, w, err := os.Pipe()

@@ -197,17 +197,20 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	// The screen is the result of plan, so --quiet does not hide it. --json does.
 	screen.Consistent, screen.Quiet = a.planCure(p), a.JSON
 	a.onPage(sum)
-	show := func(*plan.Plan) *console.Doc {
-		if len(p.Stores) > 0 {
-			return screen.Cluster(sum)
-		}
-		d := new(console.Doc)
-		for _, q := range p.Questions {
+	d := new(console.Doc)
+	if len(p.Stores) > 0 {
+		d = screen.Cluster(sum)
+	} else {
+		d.List(len(p.Questions), console.LinesShown, func(d *console.Doc, i int) {
+			q := p.Questions[i]
 			d.Line("No plan yet for %s: %s.", text.Stores(q.Stores), q.Reason)
-		}
-		return d
+		})
 	}
-	if err := outcome(a, p, nil, show); err != nil {
+	show := func() error { return a.PrintDoc(d) } // the next step follows
+	if a.JSON {
+		show = func() error { return a.PrintJSON(p) }
+	}
+	if err := show(); err != nil {
 		return err
 	}
 	bad := p.Blocking()

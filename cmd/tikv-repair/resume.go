@@ -94,9 +94,9 @@ func resumeDoc(r *resume.Result) *console.Doc {
 			"Dry run, nothing was sent. To do it: the same command without --dry-run.")
 		return d
 	case resume.StateBefore:
-		d.Verdict(console.OK, "Nothing to do: resume was done before (%s).", r.File)
+		d.Result(console.OK, "Nothing to do: resume was done before (%s).", r.File)
 	default:
-		d.Verdict(console.OK, "Done: all regions have a leader.")
+		d.Result(console.OK, "Done: all regions have a leader.")
 	}
 	if len(r.Left) > 0 {
 		d.Title("Left for you:")

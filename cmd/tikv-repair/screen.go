@@ -67,7 +67,7 @@ func outcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) error 
 	case a.JSON:
 		err = cmp.Or(err, a.PrintJSON(res))
 	case err == nil:
-		err = a.PrintDoc(end(res))
+		err = a.OutputDoc(nil, end(res))
 	}
 	return err
 }

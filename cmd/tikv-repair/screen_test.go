@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
@@ -36,7 +36,7 @@ var secondsTaken = regexp.MustCompile(`\b[\d.]+ s\b`)
 // oneScreen compares a screen with testdata/screens, which UPDATE_SCRIPTS=1 renews.
 func oneScreen(t *testing.T, name, got string) {
 	t.Helper()
-	if n := strings.Count(got, "\n"); n > preview.Lines {
+	if n := strings.Count(got, "\n"); n > console.Lines {
 		t.Errorf("%s has %d lines:\n%s", name, n, got)
 	}
 	got = secondsTaken.ReplaceAllString(got, "1 s")
@@ -124,9 +124,11 @@ func TestScreensOfThirtyStores(t *testing.T) {
 	oneScreen(t, "recover-30-refused", refused)
 	// The flags of the last line are all that is needed.
 	flags := refused[strings.LastIndex(refused, " with ")+len(" with "):]
-	shown, end, _ := strings.Cut(terminal(t, mem, 0, "recover -y "+flags, left...), "Done in ")
+	both := terminal(t, mem, 0, "recover -y "+flags, left...)
+	asked := planLine.FindStringIndex(both)[1]
+	shown, end := both[:asked], both[asked:]
 	oneScreen(t, "recover-30", shown)
-	oneScreen(t, "recover-30-done", "Done in "+end)
+	oneScreen(t, "recover-30-done", end)
 	_, undo, _ := strings.Cut(end, "tikv-repair undo")
 	undo, _, _ = strings.Cut(undo, "\n")
 	terminal(t, mem, 0, "undo -y"+undo)

@@ -151,9 +151,9 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	}
 	a.Page.Violations(v.Findings)
 	var d console.Doc
-	for _, f := range v.Findings {
-		d.Line("%s", f)
-	}
+	d.List(len(v.Findings), 3*console.LinesShown, func(d *console.Doc, i int) {
+		d.Line("%s", v.Findings[i])
+	})
 	switch {
 	case len(v.Findings) > 0:
 	case v.Unread:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -76,10 +75,9 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 		v.Differ, v.Compared, v.NotCompared = append(v.Differ, differ...), compared, missing
 	}
 	v.Holds = problems+len(v.Differ) == 0
-	var d console.Doc
-	d.Verbatim(verifiedText(&v, o))
+	d := verifiedDoc(&v, o)
 	d.Append(a.screen("verify").Transactions(p))
-	if err := a.OutputDoc(v, &d); err != nil || v.Holds {
+	if err := a.OutputDoc(v, d); err != nil || v.Holds {
 		return err
 	}
 	return &base.Error{Class: base.ErrProblems, Op: "verify",
@@ -125,36 +123,41 @@ func proof(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) 
 		Threads: a.Threads, Meter: m})
 }
 
-func verifiedText(v *verifiedPlan, o *verifyOptions) string {
-	var b strings.Builder
+func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	holds := ""
 	if v.Consistency.Holds() {
 		holds = ", everything holds"
 	}
+	var done, wrong []string
 	for _, s := range v.Stores {
 		if len(s.Violations) == 0 {
-			fmt.Fprintf(&b, "store %d: its part of plan %s is done%s\n", s.StoreID, v.PlanID, holds)
+			done = append(done, fmt.Sprintf("store %d: its part of plan %s is done%s", s.StoreID,
+				v.PlanID, holds))
 		}
 		for _, f := range s.Violations {
-			fmt.Fprintf(&b, "store %d: %s\n", s.StoreID, f)
+			wrong = append(wrong, fmt.Sprintf("store %d: %s", s.StoreID, f))
 		}
 	}
 	for _, f := range v.Differ {
-		fmt.Fprintln(&b, f)
+		wrong = append(wrong, fmt.Sprint(f))
 	}
+	d := new(console.Doc)
+	look.SomeLines(d, 2*console.LinesShown, wrong)
+	look.SomeLines(d, console.LinesShown, done)
 	if o.hash {
-		if v.Compared == 0 {
-			b.WriteString("replicas: nothing to compare, because no region has two of " +
-				"them on the given stores")
-		} else {
-			fmt.Fprintf(&b, "replicas: those of %s hold the same data",
-				text.Plural(v.Compared, "region", "regions"))
+		same := "nothing to compare, because no region has two of them on the given stores"
+		if v.Compared > 0 {
+			same = "those of " + text.Plural(v.Compared, "region", "regions") + " hold the same data"
 		}
 		if v.NotCompared > 0 {
-			fmt.Fprintf(&b, "; %s replicas on stores that were not given",
-				text.Plural(v.NotCompared, "region has", "regions have"))
+			same += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
+				" replicas on stores that were not given"
 		}
-		b.WriteByte('\n')
+		d.Line("replicas: %s", same)
 	}
-	return b.String()
+	if v.Holds {
+		d.Result(console.OK, "Result: the plan is done on %s.",
+			text.Plural(len(v.Stores), "store", "stores"))
+	}
+	return d
 }

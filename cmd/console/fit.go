@@ -1,0 +1,134 @@
+package console
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// A screen is all that a run prints, except its progress. A repair has two: one ends with the
+// preview and its question, the other with the result.
+//
+// Without --verbose, a screen has at most Lines lines, and no line has more than Columns columns.
+// The verdict is last; if the run fails, its error is the verdict. Lists and explanations give way
+// until the screen fits, and a list counts what it leaves out. A command, a step to take and the
+// name of a problem that refuses a repair never give way, even if the screen then does not fit.
+//
+// Data is no screen, and is never cut or wrapped: --json, dump, scan, raft-log, diff, mvcc, tables,
+// and the rows of region and compare that the operator has asked for with a flag.
+const (
+	Lines   = 40
+	Columns = 160
+)
+
+// Roomy is the room of a document that fits its screen. A fuller screen has less, down to 0.
+const Roomy = 5
+
+// fitted is a part that depends on the room.
+type fitted func(d *Doc, room int)
+
+// Fit adds a part that build makes for a given room. It may be built several times.
+func (d *Doc) Fit(build func(d *Doc, room int)) { d.add(fitted(build)) }
+
+// IfRoom returns a part that is left out if the screen has less room than this.
+func (d *Doc) IfRoom(least int) *Doc {
+	part := new(Doc)
+	d.Fit(func(d *Doc, room int) {
+		if room >= least {
+			d.Append(part)
+		}
+	})
+	return part
+}
+
+// List adds n entries, which add writes. Without --verbose it shows limit of them, or fewer on a
+// full screen, and counts the others.
+func (d *Doc) List(n, limit int, add func(d *Doc, i int)) {
+	d.Fit(func(d *Doc, room int) {
+		shown := share(n, limit, room)
+		for i := range shown {
+			add(d, i)
+		}
+		if shown < n {
+			d.Brief().Line("%s", andMore(n-shown))
+			d.add(detail{true, &Doc{blocks: []block{fitted(func(d *Doc, _ int) {
+				for i := shown; i < n; i++ {
+					add(d, i)
+				}
+			})}}})
+		}
+	})
+}
+
+// share returns how many of n entries a list with this limit shows.
+func share(n, limit, room int) int {
+	if shown := max(limit*room/Roomy, 1); shown+1 < n {
+		return shown
+	}
+	return n
+}
+
+func andMore(n int) string { return fmt.Sprintf("and %d more; --verbose lists all", n) }
+
+// Text returns the document as lines. Control characters in its values are escaped.
+func (d *Doc) Text(f Format) string {
+	if d.Data && !f.Terminal {
+		f.Width = 0
+	}
+	for room := Roomy; ; room-- {
+		r := renderer{Format: f, room: room, data: d.Data}
+		r.doc(d)
+		for _, l := range r.last {
+			r.gap = r.gap || strings.Contains(r.out.String(), "\n\n")
+			l.render(&r)
+		}
+		text := r.out.String()
+		if room == 0 || f.Lines == 0 || f.Verbose || d.Data || linesOf(text) <= f.Lines {
+			return text
+		}
+	}
+}
+
+func linesOf(text string) int { return strings.Count(text, "\n") }
+
+// A word is what no line break divides. The spaces before it are dropped at a break.
+type word struct {
+	spaces, width int
+	text          string
+}
+
+// quotedCommand finds a command in a text that does not mark its commands.
+var quotedCommand = regexp.MustCompile(`(?:^|: )((?:tikv-repair|tikv-ctl|pd-ctl|pd-recover|` +
+	`pd-server|etcdctl|curl|tiup|ssh|scp|rsync|chown|mv|cp) .*?)(?: shows |$)`)
+
+// clauses joins the words of each clause that fits into a line. Lines then break between clauses,
+// and grep still finds a phrase.
+func clauses(words []word, width int) (out []word) {
+	for from, i := 0, 0; i < len(words); i++ {
+		if t := words[i].text; i+1 < len(words) && !strings.HasSuffix(t, ";") &&
+			!strings.HasSuffix(t, ":") && !strings.HasSuffix(t, ".") {
+			continue
+		}
+		clause := words[from]
+		for _, w := range words[from+1 : i+1] {
+			clause.text += strings.Repeat(" ", w.spaces) + w.text
+			clause.width += w.spaces + w.width
+		}
+		if clause.width <= width {
+			out = append(out, clause)
+		} else {
+			out = append(out, words[from:i+1]...)
+		}
+		from = i + 1
+	}
+	return out
+}
+
+// Shorten takes the middle out of a text that is too wide, such as a key.
+func Shorten(s string, width int) string {
+	if columnsOf(s) <= width {
+		return s
+	}
+	all := []rune(s)
+	return string(all[:width/2]) + "…" + string(all[len(all)-(width-width/2-1):])
+}
