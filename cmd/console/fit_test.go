@@ -32,15 +32,16 @@ func TestRunFitsAScreen(t *testing.T) {
 			a.Warn("late")
 			return err
 		}
-		if status := a.Run(t.Context(), append([]string{"--progress=none"}, flags...)); status != 0 {
+		if status := a.Run(t.Context(), append(flags, "--progress=none")); status != 0 {
 			t.Fatal(status, &out)
 		}
 		return out.String()
 	}
 	got := run(false)
+	wide := func(l string) bool { return columnsOf(l) > Columns }
 	if linesOf(got) > Lines || !strings.HasSuffix(got, andMore(80)+"\nResult: 100 keys.\n") ||
-		!strings.Contains(got, moreProblems(47, "wal-damage")) || strings.Contains(got, "checksum") ||
-		slices.ContainsFunc(strings.Split(got, "\n"), func(l string) bool { return len(l) > Columns }) {
+		!strings.Contains(got, moreProblems(47, "wal-damage")) ||
+		strings.Contains(got, "checksum") || slices.ContainsFunc(strings.Split(got, "\n"), wide) {
 		t.Error(got)
 	}
 	if got := run(false, "--verbose"); strings.Count(got, "checksum mismatch") != 50 ||
@@ -54,7 +55,8 @@ func TestRunFitsAScreen(t *testing.T) {
 
 // In a pipe, a line breaks between clauses, and never in a command of any program.
 func TestPipeBreaks(t *testing.T) {
-	cause, command := strings.Repeat("why ", 30)+"not;", "curl -d '"+strings.Repeat("a: 1; ", 40)+"'"
+	cause := strings.Repeat("why ", 30) + "not;"
+	command := "curl -d '" + strings.Repeat("a: 1; ", 40) + "'"
 	var d Doc
 	d.Line("%s %s then: %s", cause, cause, command)
 	if got := d.Text(Format{Width: Columns}); got != cause+"\n"+cause+" then:\n"+command+"\n" {

@@ -38,12 +38,18 @@ func atMostText(atMost bool) string {
 // All has all evidence.
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
+	forRegions := min(len(l.Stores), console.Roomy) - 1 // the room that their lists need
 	d.List(len(l.Stores), storesShown, func(d *console.Doc, i int) {
 		s := l.Stores[i]
 		store := d.Section("store %d, %s", s.StoreID, s.Dir)
 		store.Field("newest commit", "%s; %d regions, %d locked keys",
 			stampText(s.Newest, s.NewestTime), len(s.Regions), s.LockedKeys)
-		regionLimits(store.IfRoom(min(len(l.Stores), console.Roomy)-1).Table(), s.Regions)
+		regionLimits(store.IfRoom(forRegions).Table(), s.Regions)
+	})
+	d.Fit(func(d *console.Doc, room int) {
+		if room < forRegions {
+			d.Line("--verbose lists the regions of each store.")
+		}
 	})
 	if len(l.Differ) > 0 {
 		replicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)

@@ -33,12 +33,40 @@ func (in *inspected) doc() *console.Doc {
 	for _, p := range in.PD {
 		for _, facts := range p.Facts() {
 			full.Gap()
-			for _, f := range facts {
-				full.Field(f.Name, "%s", f.Value)
-			}
+			full.Fit(func(d *console.Doc, room int) { pdFields(d, facts, room) })
 		}
 	}
 	return d
+}
+
+// minorFacts of PD give way on a full screen. No repair depends on them.
+var minorFacts = []string{"etcd", "bootstrapped", "keyspace", "schedulers", "configuration",
+	"other keys"}
+
+func pdFields(d *console.Doc, facts []show.Fact, room int) {
+	isStore := func(f show.Fact) bool { return strings.HasPrefix(f.Name, "  store ") }
+	var left []string
+	for len(facts) > 0 {
+		n := 1 // a fact with its further lines, or all stores
+		for n < len(facts) && (facts[n].Name == "" || isStore(facts[0]) && isStore(facts[n])) {
+			n++
+		}
+		part := facts[:n]
+		field := func(d *console.Doc, i int) { d.Field(part[i].Name, "%s", part[i].Value) }
+		switch facts = facts[n:]; {
+		case room < console.Roomy && slices.Contains(minorFacts, part[0].Name):
+			left = append(left, part[0].Name)
+		case isStore(part[0]):
+			d.List(n, console.Lines, field)
+		default:
+			for i := range part {
+				field(d, i)
+			}
+		}
+	}
+	if len(left) > 0 {
+		d.Line("--verbose adds: %s", strings.Join(slices.Compact(left), ", "))
+	}
 }
 
 func (in *inspected) overview(d *console.Doc) {

@@ -79,7 +79,7 @@ func TestEveryScreenFits(t *testing.T) {
 	for i, name := range names {
 		name = strings.TrimSuffix(filepath.Base(name), ".tar.zst")
 		for j, session := range screenSessions {
-			if fixtures.Takes(i*len(screenSessions)+j, 101) {
+			if fixtures.Takes(i*len(screenSessions)+j, 67) {
 				t.Run(fmt.Sprint(name, "/", j), func(t *testing.T) {
 					t.Parallel()
 					playScreens(t, name, session)
@@ -111,7 +111,8 @@ func playScreens(t *testing.T, name string, session []string) {
 		var out bytes.Buffer
 		env := memEnv(mem, &out, &out)
 		env.PipeColumns = console.Columns
-		line += " --progress=none --threads=2" + has("/master.key", " --master-key-file=/master.key")
+		line += " --progress=none --threads=2"
+		line += has("/master.key", " --master-key-file=/master.key")
 		status := newApp(env).Run(t.Context(), strings.Fields(line))
 		return out.String(), status
 	}

@@ -147,7 +147,8 @@ func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	if o.hash {
 		same := "nothing to compare, because no region has two of them on the given stores"
 		if v.Compared > 0 {
-			same = "those of " + text.Plural(v.Compared, "region", "regions") + " hold the same data"
+			same = "those of " + text.Plural(v.Compared, "region", "regions") +
+				" hold the same data"
 		}
 		if v.NotCompared > 0 {
 			same += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
