@@ -78,7 +78,12 @@ func readPage(t *testing.T, file string) *page {
 
 func TestDocumentedCommandsAreTestedCommands(t *testing.T) {
 	for _, file := range pages(t) {
-		t.Run(filepath.Base(file), func(t *testing.T) {
+		// A repeated name would put a # into the temporary paths, which the tool then quotes.
+		name := filepath.Base(file)
+		if strings.HasSuffix(file, "docs/runbooks/README.md") {
+			name = "common"
+		}
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := readPage(t, file)
 			got := p.run(t)

@@ -40,7 +40,7 @@ func readable(t *testing.T) []string {
 // What a page shows without running it exists all the same: each command, and each of its flags.
 func TestShownCommandsExist(t *testing.T) {
 	w := newWorld(t, "shown", []string{"single-default", "data=/data/tikv"}, false)
-	root, _ := w.shell(t, "tikv-repair --help") // it has the rare flags of all commands
+	root, _ := w.shell(t, "tikv-repair --help --verbose") // with the flags of all commands
 	help := map[string]string{"": strings.Join(root, "\n")}
 	commands := 0
 	for _, file := range readable(t) {
@@ -73,7 +73,7 @@ func checkShown(t *testing.T, w *world, help map[string]string, file string, s s
 		verb := m[1]
 		text, ok := help[verb]
 		if !ok {
-			out, status := w.shell(t, "tikv-repair "+verb+" --help")
+			out, status := w.shell(t, "tikv-repair "+verb+" --help --verbose")
 			if status != 0 {
 				t.Errorf("%s:%d: there is no command %s", filepath.Base(file), s.line+1, verb)
 			}
