@@ -197,6 +197,9 @@ type PeerRecords struct {
 	// OnlyLog: TiKV would not start the peer, but its data and both states in them are intact.
 	OnlyLog bool   `json:"only_log_damaged,omitempty"`
 	Reason  string `json:"unusable_reason,omitempty"`
+	// PastCut: the store has LogCut, but the damage is older than the last entry of this log, and
+	// than its unapplied entries.
+	PastCut bool `json:"log_after_damage,omitempty"`
 	// Overlaps is a region with a higher version that has keys of this one on the same store.
 	Overlaps uint64 `json:"overlaps_region_id,omitempty"`
 	// Gaps says why records may be missing among the applied ones; "": the data are intact. No

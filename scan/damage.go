@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/found"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
@@ -254,6 +255,13 @@ func (s *Store) LogCut() bool {
 		return len(db.Log.Problems)+len(db.Gaps()) > 0 || db.Mended != nil
 	}
 	return len(s.raftLogDamage()) > 0
+}
+
+// LogAfterDamage tells whether a region has written an entry after all damage that LogCut reports.
+func (s *Store) LogAfterDamage(region, index uint64) bool {
+	e, ok := s.Raft.(*raftlog.Engine)
+	return ok && e.AfterDamage(region, index) &&
+		!slices.ContainsFunc(s.Found.Files, func(f found.File) bool { return f.Unproven })
 }
 
 // raftLogDamage lists the parts of raft-engine's files that TiKV drops without a message.

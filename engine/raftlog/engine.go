@@ -153,6 +153,21 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 	return g.first, g.last(), true, nil
 }
 
+// AfterDamage tells whether an entry is in a newer file than all damaged batches of the append
+// queue. Then these batches had no later entry of the region.
+func (e *Engine) AfterDamage(region, index uint64) bool {
+	g := e.groups[region]
+	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) ||
+		len(e.report.Ignored) > 0 {
+		return false
+	}
+	in := e.files[e.blocks[g.entries[index-g.first].block].file]
+	return in.queue == Append && !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
+		return f.Queue == Append && f.Seq >= in.seq &&
+			(f.Skipped || f.BadHeader != "" || f.Behind > 0 || f.Torn)
+	})
+}
+
 // Entries implements Store. The checksum of every block that is touched is verified, and that each
 // entry has the index under which it is stored: TiKV panics where it has not.
 func (e *Engine) Entries(region, from, to uint64, fn func(e raftstate.Entry) error) error {

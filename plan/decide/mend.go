@@ -3,7 +3,9 @@ package decide
 import (
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -20,6 +22,10 @@ func (pl *planner) mend() {
 	}
 	pl.judge()
 	pl.touchUndecided()
+	// Only a replica that cannot start shows that the newest files of the raft store are missing.
+	endLost := slices.ContainsFunc(pl.in.Peers, func(p *plan.PeerReport) bool {
+		return p.StoreID == m.Store && p.Live() && p.Stops() != ""
+	})
 	var undecided []*plan.PeerReport
 	for i := range pl.groups {
 		g := &pl.groups[i]
@@ -34,7 +40,7 @@ func (pl *planner) mend() {
 		case pl.mustDelete(p) && shared(p) && !pl.mayKeep(p):
 			undecided = append(undecided, p)
 		case pl.newlyDamaged(p):
-			pl.keepDamaged(g, p)
+			pl.keepDamaged(g, p, p.PastCut && !endLost)
 		case !m.Alone && pl.forgetful[m.Store] && shared(p) && m.Sees(p.Region):
 			undecided = append(undecided, p) // only the damage shows that entries are missing
 		}
@@ -122,31 +128,56 @@ func (pl *planner) mayKeep(p *plan.PeerReport) bool {
 	return p.Stops() == "" && !pl.forgetful[m.Store] && !pl.Store(m.Store).LogCut
 }
 
-// keepDamaged keeps a replica with all that it has, and names its losses.
-func (pl *planner) keepDamaged(g *group, p *plan.PeerReport) {
+// keepDamaged keeps a replica with all that it has, and names its losses. applied: the replica has
+// applied all entries that its raft log has lost.
+func (pl *planner) keepDamaged(g *group, p *plan.PeerReport, applied bool) {
 	own, _ := p.Region.PeerOn(p.StoreID)
 	kept := plan.KeptReplica{RegionID: g.id, PeerID: own.ID, Start: p.Region.StartKey,
 		End: p.Region.EndKey}
 	for _, d := range p.Damages() {
 		pl.found = append(pl.found, loss.OfDamage(d))
 	}
-	if p.Stops() != "" || pl.Store(p.StoreID).LogCut {
-		pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossRaftLog)
-	} else {
+	end := p.Last
+	if p.Stops() != "" && p.State != raftstate.Applying {
+		end = pl.restart(g, p)
+	}
+	if p.Stops() == "" && !pl.Store(p.StoreID).LogCut {
 		kept.GapKeys, kept.Damage, kept.Restored, kept.Doubt = p.GapKeys, p.Damage, p.Restored,
 			p.Doubt
+	} else if !applied || p.Gaps != "" {
+		pl.found = append(pl.found, loss.Finding{Span: spanOf(p.Region), Missing: plan.Missing{
+			Fate: plan.FatePossible, Cause: plan.LossRaftLog, Since: pl.completeUntil(p, end)}})
 	}
 	if shared(p) {
 		pl.kept = append(pl.kept, kept)
 	}
-	if p.Stops() != "" && p.State != raftstate.Applying {
-		pl.restart(g, p)
+}
+
+// completeUntil returns the time up to which a replica has all commits, if it keeps its log entries
+// up to end; 0 if no time is proven.
+func (pl *planner) completeUntil(p *plan.PeerReport, end uint64) mvcc.TS {
+	a := pl.in.ActivityOf(p.RegionID, p.StoreID)
+	if !p.Usable || p.Gaps != "" || pl.Store(p.StoreID).RawData ||
+		slices.ContainsFunc(a.Tables, func(t plan.TableActivity) bool { return t.Importing }) {
+		return 0
 	}
+	hole := false
+	for _, g := range p.EntriesAbove(end) {
+		switch {
+		case g.Write == nil:
+			hole = hole || g.Kind == plan.GroupMissing || g.Kind == plan.GroupOpaque
+		case hole || g.Write.Ingests > 0: // the mark can be of an entry after the hole
+			return 0
+		default:
+			a.Mark = min(a.Mark, g.Write.MinTS())
+		}
+	}
+	return consistent.Decided(a.Mark)
 }
 
 // restart lets a replica start with an empty raft log. It first applies the committed entries that
-// it can read, up to the first one that changes the descriptor.
-func (pl *planner) restart(g *group, p *plan.PeerReport) {
+// it can read, up to the first one that changes the descriptor. It returns the last one.
+func (pl *planner) restart(g *group, p *plan.PeerReport) uint64 {
 	o := pl.follow(p)
 	to := min(o.index, reachOf(p, p.Applied))
 	if committed, _ := p.CommittedEnd(); shared(p) {
@@ -155,7 +186,9 @@ func (pl *planner) restart(g *group, p *plan.PeerReport) {
 	if len(o.steps) > 0 {
 		to = min(to, o.steps[0].index-1)
 	}
-	pl.emptyLog(g, p, max(to, p.Applied))
+	to = max(to, p.Applied)
+	pl.emptyLog(g, p, to)
+	return to
 }
 
 // lostRecords refuses to forget replicas without a region record, unless other stores serve them.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -68,6 +69,57 @@ func TestMend(t *testing.T) {
 		c.damage(in)
 		if got := mended(Make(in, plan.Options{Mend: m})); got != c.want {
 			t.Errorf("%s, others %q: %q, want %q", c.roles, c.others, got, c.want)
+		}
+	}
+}
+
+// The loss of a damaged raft log gets a time, or none at all, only if the replica proves that.
+func TestMendBoundsTheLossOfARaftLog(t *testing.T) {
+	const mark, second, none = mvcc.TS(100_000 << 18), mvcc.TS(1000 << 18), mvcc.MaxTS
+	type change func(in plan.Input, p *plan.PeerReport)
+	unapplied := func(groups ...plan.LogGroup) change {
+		return func(_ plan.Input, p *plan.PeerReport) {
+			p.Log, p.Last = nil, p.Applied
+			for _, g := range groups {
+				p.Last++
+				g.First, g.Last, g.Term, g.Epoch = p.Last, p.Last, p.LastTerm, p.Region.Epoch
+				p.Log = append(p.Log, g)
+			}
+			p.Commit = p.Last
+		}
+	}
+	write := plan.LogGroup{Kind: plan.GroupWrite, Write: &raftstate.WriteSum{MinCommitTS: mark}}
+	blocked := plan.LogGroup{Kind: plan.GroupWrite, StopsTiKV: true, Blocked: "b",
+		Write: &raftstate.WriteSum{MinCommitTS: mark - 10*second}}
+	for name, c := range map[string]struct {
+		change change
+		since  mvcc.TS
+	}{
+		"cut":      {func(plan.Input, *plan.PeerReport) {}, mark - 3*second},
+		"past cut": {func(_ plan.Input, p *plan.PeerReport) { p.PastCut = true }, none},
+		"dropped entry": {func(in plan.Input, p *plan.PeerReport) {
+			unapplied(blocked, write)(in, p)
+			p.PastCut = true
+		}, mark - 13*second},
+		"hole": {unapplied(plan.LogGroup{Kind: plan.GroupMissing}, write), 0},
+		"idle": {func(in plan.Input, _ *plan.PeerReport) { in.Activity[0].Mark = 0 }, 0},
+		"raw":  {func(in plan.Input, _ *plan.PeerReport) { in.Stores[0].RawData = true }, 0},
+		"gaps": {func(_ plan.Input, p *plan.PeerReport) { p.Gaps, p.PastCut = "gaps", true }, 0},
+		"import": {func(in plan.Input, _ *plan.PeerReport) {
+			in.Activity[0].Tables = []plan.TableActivity{{Importing: true}}
+		}, 0},
+	} {
+		in := oneRegion("v", 1)
+		in.Stores[0].LogCut = true
+		in.Activity = []*plan.Activity{{StoreID: 1, RegionID: 7, Mark: mark}}
+		c.change(in, in.Peers[0])
+		p, _ := Make(in, plan.Options{Mend: &plan.Mend{Store: 1, Alone: true}})
+		since := none
+		for _, r := range p.Losses.Ranges {
+			since = min(since, r.Since)
+		}
+		if since != c.since {
+			t.Errorf("%s: writes after %d may be lost, want %d", name, since, c.since)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 func (c *collector) watch(p *plan.PeerReport, a activity) {
 	recent := a.Mark() != 0 && a.Mark() >= consistent.Before(c.head.MaxTS, consistent.Reach)
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
-		!c.head.Damaged
+		!c.head.Damaged && p.Stops() == ""
 	if p.Usable && !alone && (recent || !p.Quiet()) {
 		if c.active[p.RegionID] = nil; a.bound != 0 || a.ingested != nil {
 			c.active[p.RegionID] = new(a)

@@ -340,6 +340,7 @@ func (c *collector) peer(ctx context.Context, r scan.Region, then base.Then) (*p
 	}
 	err = c.log(p, r, first, then)
 	p.OnlyLog = p.OnlyLog && p.Usable && p.Gaps == "" && p.Stops() != ""
+	p.PastCut = c.head.LogCut && c.s.LogAfterDamage(r.ID, min(p.Applied+1, p.Last))
 	return p, err
 }
 
