@@ -196,8 +196,12 @@ func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 	}
 	err = toml.Unmarshal(b, &tree)
 	if at := new(toml.DecodeError); errors.As(err, &at) {
-		line, _ := at.Position()
-		return nil, bad(line, at)
+		line, column := at.Position()
+		rest := b
+		for range line - 1 {
+			_, rest, _ = bytes.Cut(rest, []byte("\n"))
+		}
+		return nil, bad(line, base.AtCharacter(rest[min(column-1, len(rest)):], at))
 	} else if err != nil {
 		return nil, &base.Error{Class: base.ErrCorrupt, Op: "parse", Path: path, Err: err}
 	}

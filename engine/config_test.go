@@ -93,3 +93,24 @@ func FuzzConfig(f *testing.F) {
 		}
 	})
 }
+
+func TestConfigNamesTheCharacter(t *testing.T) {
+	const space = "line 2: an invisible character, U+00A0"
+	for text, want := range map[string]string{
+		"[a]\n\u00a0b = 1\n":       space,
+		"[a]\nb\u00a0= 1\n":        space,
+		"[a]\nb =\u00a01\n":        space,
+		"[a]\nb = 'c'\u00a0\n":     space,
+		"[a]\n[b\u00a0]\n":         space,
+		"[a]\n\ufeff[b]\n":         "line 2: an invisible character, U+FEFF",
+		"[a]\nb = \u201cc\u201d\n": "line 2: the character \u201c (U+201C)",
+		"[a]\rb = 1\r":             "line 1: a line ends with CR alone",
+		"# a\rb = 1\r":             "line 1: a line ends with CR alone",
+		"a = '\u00a0'\r\nb =\r\n":  "line 2: toml: ",
+	} {
+		if _, err := engine.ParseConfig("f", []byte(text)); err == nil ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %s", text, err, want)
+		}
+	}
+}

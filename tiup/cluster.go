@@ -254,7 +254,8 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 		err = errors.New("the cluster has no TiKV")
 	}
 	if err != nil {
-		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file, Err: err,
+		return nil, &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
+			Err:    base.WithHidden(b, err),
 			Advice: advice.Say("leave --tiup out, and name each directory as USER@HOST:DIR")}
 	}
 	if ok, _ := base.Exists(fs, path.Join(dir, "ssh/id_rsa")); ok {

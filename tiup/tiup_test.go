@@ -101,6 +101,7 @@ func TestRefused(t *testing.T) {
 	for _, c := range [][3]string{
 		{"test", "", "name one of its clusters: prod"},
 		{"prod", "topology: [", "yaml"},
+		{"prod", "user: a\ntopology:\u00a0{}\nb: c", "line 2: an invisible character, U+00A0"},
 		{"prod", "topology: {}", "has no TiKV"},
 		{"prod", "topology: {tikv_servers: [{host: -v}]}", "not a user and a host"},
 		{"prod", "topology: {tikv_servers: [{port: 1}]}", "not a user and a host"},

@@ -161,7 +161,8 @@ func LineAt(text []byte, offset int64) int {
 func WithLine(text []byte, err error) error {
 	if bad := new(json.SyntaxError); errors.As(err, &bad) &&
 		errors.As(json.Unmarshal(text, new(json.RawMessage)), &bad) { // err may be of a part
-		return fmt.Errorf("line %d: %w", LineAt(text, bad.Offset-1), err)
+		at := max(bad.Offset-1, 0)
+		return fmt.Errorf("line %d: %w", LineAt(text, at), AtCharacter(text[at:], err))
 	}
 	return err
 }

@@ -63,7 +63,7 @@ func skimFile(fs base.FS, path string, kind jsonFile, read func(*skimmer) error)
 	case in.err != nil:
 		return base.IO("read", path, in.err)
 	case err != nil:
-		return commit.NotOurs(path, kind.name, fmt.Errorf("line %d: %w", in.line(), err))
+		return commit.NotOurs(path, kind.name, in.locate(err))
 	}
 	return nil
 }
@@ -89,8 +89,8 @@ func (s *jsonSource) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// line returns the line at which the decoder has stopped.
-func (s *jsonSource) line() int {
+// locate adds the line at which the decoder has stopped to its error.
+func (s *jsonSource) locate(err error) error {
 	rest, _ := io.ReadAll(s.d.Buffered()) // from memory
 	value := bytes.TrimLeft(rest, ",: \t\r\n")
 	at := int64(len(rest) - len(value))
@@ -98,7 +98,11 @@ func (s *jsonSource) line() int {
 		!strings.Contains(bad.Error(), "after top-level value") {
 		at += bad.Offset - 1
 	}
-	return s.lines - bytes.Count(rest, []byte("\n")) + base.LineAt(rest, at)
+	if errors.As(err, new(*json.SyntaxError)) {
+		err = base.AtCharacter(rest[max(at, 0):], err)
+	}
+	return fmt.Errorf("line %d: %w", s.lines-bytes.Count(rest, []byte("\n"))+base.LineAt(rest, at),
+		err)
 }
 
 func (s *skimmer) skip() error {

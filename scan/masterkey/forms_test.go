@@ -3,6 +3,7 @@ package masterkey
 import (
 	"bytes"
 	"encoding/hex"
+	"strings"
 	"testing"
 )
 
@@ -17,5 +18,16 @@ func TestKeyForms(t *testing.T) {
 		if got, ok := parseKey(form); !ok || !bytes.Equal(got, key) {
 			t.Errorf("%q: %X, %t", form, got, ok)
 		}
+	}
+}
+
+func TestInvisibleCharacterInKey(t *testing.T) {
+	text := strings.Repeat("ab", 32)
+	if got := notAKey([]byte(text + "\u200b\n")); !strings.Contains(got, "U+200B") ||
+		strings.Contains(got, "abab") {
+		t.Error(got)
+	}
+	if got := notAKey([]byte("\ufeff" + text[1:] + "\r\n")); strings.Contains(got, "line") {
+		t.Error(got)
 	}
 }

@@ -155,7 +155,8 @@ func readKey(fs base.FS, name string) ([]byte, error) {
 
 // notAKey describes output without showing it.
 func notAKey(b []byte) string {
-	return fmt.Sprintf("these %d bytes are no key of 256 bits", len(b))
+	err := fmt.Errorf("these %d bytes are no key of 256 bits", len(b))
+	return base.WithHidden(bytes.TrimPrefix(b, []byte("\ufeff")), err).Error()
 }
 
 // parseKey reads a key of 32 bytes: as hex, as TiKV does, as base64, as the tools of key management

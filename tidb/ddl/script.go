@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // maxNesting bounds the parentheses of a statement.
@@ -180,7 +182,7 @@ func (s *script) comment(end string) error {
 		s.database = string(m[1])
 	}
 	line := s.line
-	for {
+	for afterCR := false; ; {
 		b, err := s.r.Peek(len(end))
 		switch {
 		case string(b) == "\n" && end == "\n":
@@ -197,7 +199,10 @@ func (s *script) comment(end string) error {
 		case b[0] == '\n':
 			s.line++
 			s.take(1)
+		case afterCR && b[0] > ' ' && end == "\n": // the comment would hide the statements after it
+			return errors.New("a line ends with CR alone: convert the file with tr '\\r' '\\n'")
 		default:
+			afterCR = afterCR || b[0] == '\r'
 			s.drop(1)
 		}
 	}
@@ -236,6 +241,17 @@ func isWord(c byte) bool {
 	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' || c >= 0x80
 }
 
+// checkVisible refuses a word with a character such as a no-break space. The parser would take that
+// for a part of a name.
+func checkVisible(word []byte) error {
+	for _, r := range string(word) {
+		if r >= utf8.RuneSelf && !unicode.IsPrint(r) && utf8.Valid(word) {
+			return fmt.Errorf("an invisible character, %U: delete it, or type a space instead", r)
+		}
+	}
+	return nil
+}
+
 // token reads a word, or the sign c.
 func (s *script) token(c byte) error {
 	b, _ := s.r.Peek(s.r.Buffered())
@@ -243,9 +259,14 @@ func (s *script) token(c byte) error {
 	for isWord(c) && n < len(b) && isWord(b[n]) {
 		n++
 	}
-	if s.take(n); s.kind == skipped {
+	if s.kind == skipped {
+		s.take(n)
 		return nil
 	}
+	if err := checkVisible(b[:n]); err != nil {
+		return err
+	}
+	s.take(n)
 	*s.memory -= tokenCost
 	switch c {
 	case '(':
@@ -276,6 +297,9 @@ func (s *script) keyword() error {
 	n := 0
 	for n < len(line) && isWord(line[n]) {
 		n++
+	}
+	if err := checkVisible(line[:n]); err != nil {
+		return err
 	}
 	word := strings.ToUpper(string(line[:n]))
 	switch first := len(s.words) == 0; {

@@ -8,6 +8,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -78,7 +80,8 @@ func certificates(fs base.FS, o Options) (*tls.Config, error) {
 		c.RootCAs = x509.NewCertPool()
 		if !c.RootCAs.AppendCertsFromPEM(b) {
 			return nil, &base.Error{Class: base.ErrUsage, Op: "read the certificate",
-				Path: o.CACert, Reason: "the file has no certificate in PEM form"}
+				Path: o.CACert,
+				Err:  base.WithHidden(b, errors.New("the file has no certificate in PEM form"))}
 		}
 	}
 	if o.Cert+o.Key != "" {
@@ -92,8 +95,12 @@ func certificates(fs base.FS, o Options) (*tls.Config, error) {
 		}
 		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
-			return nil, &base.Error{Class: base.ErrUsage, Op: "read the certificate", Path: o.Cert,
-				Err: err}
+			path, text := o.Cert, cert
+			if block, _ := pem.Decode(key); block == nil {
+				path, text = o.Key, key
+			}
+			return nil, &base.Error{Class: base.ErrUsage, Op: "read the certificate", Path: path,
+				Err: base.WithHidden(text, err)}
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}
