@@ -67,7 +67,7 @@ func severities() map[string]map[Severity]bool {
 	for _, p := range all {
 		for range 100 {
 			q := reflect.New(reflect.TypeOf(p).Elem())
-			fill(r, q.Elem(), []string{"", "x"})
+			fill(r, q.Elem(), []string{"", "x", string(GCRestarted)})
 			ps = append(ps, q.Interface().(Problem))
 		}
 	}
