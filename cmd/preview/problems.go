@@ -105,7 +105,7 @@ func (s *screen) damage(ps []problem.JSON) {
 	}
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		count(len(files), "file", "files"))
-	alike := groupBy(files, func(file []problem.JSON) string { return file[0].Brief() })
+	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
 	list(d.Brief(), alike, max(s.most-1, 1), func(d *console.Doc, g [][]problem.JSON) {
 		where, what := g[0][0].Where, g[0][0].Brief()
 		if len(g) > 1 {
