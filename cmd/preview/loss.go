@@ -65,6 +65,7 @@ func facts(l *plan.Losses, most int) (out []Fact) {
 	type line struct {
 		cause plan.LossCause
 		own   int
+		old   bool // the writes may have any age
 	}
 	lines := func(f plan.Fate) [][]plan.TableLoss {
 		n := 0
@@ -74,7 +75,7 @@ func facts(l *plan.Losses, most int) (out []Fact) {
 			} else if f == plan.FateIdle {
 				return line{}
 			}
-			return line{cause: t.Cause}
+			return line{cause: t.Cause, old: t.Cause == plan.LossRaftLog && t.Since == 0}
 		})
 	}
 	add := func(name string, f plan.Fate, limit int, say func([]plan.TableLoss, bool) string) {
