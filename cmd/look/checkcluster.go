@@ -160,7 +160,8 @@ func (a *App) foresee(ctx context.Context, c *checked, pds []*plan.PDReport) (*p
 
 // unfitBy returns why the stores need a plan; nil if they do not.
 func (c *checked) unfitBy(p *plan.Plan) *problem.StoresUnfit {
-	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.stores}
+	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.stores,
+		Repaired: c.state.Phase == backup.Done && !strings.HasPrefix(c.state.RepairID, "clean")}
 	// If TiKV has run on torn transactions since a repair, a rewind would delete all new commits.
 	if consistent.Cures(p) && (p.Busy() > 0 || c.state.Phase != backup.InService) {
 		u.Since = p.Consistency.Time

@@ -71,7 +71,7 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 	d := c.doc(c.next([]string{"/old files"}))
 	text := screen(t, d)
 	has(t, text, 1, `tikv-repair `)
-	has(t, text, 1, `^    tikv-repair recover --pd PD-DIR --look-in '/old files' --dry-run `+
+	has(t, text, 1, `^    tikv-repair recover --pd PD-DIR --look-in '/old files' `+
 		`'/data/my tikv-1' .* '/data/my tikv-30'$`)
 	has(t, text, 1, `^error damaged-file(.*\n)+error region-start`)
 	has(t, text, 1, `^/data/my tikv-1 +store 1 +16 +1$`)

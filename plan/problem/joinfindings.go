@@ -47,11 +47,13 @@ type StoresUnfit struct {
 	// Since is the time after which transactions may be torn; "": they are whole.
 	Since string   `json:"consistent_time,omitempty"`
 	Dirs  []string `json:"dirs"`
+	// Repaired: a repair of single stores is in place. It has left the rest to TiKV and PD.
+	Repaired bool `json:"repaired,omitempty"`
 }
 
 func (*StoresUnfit) Name() string { return "stores-unfit" }
 func (p *StoresUnfit) Severity() Severity {
-	if p.Regions > 0 {
+	if p.Regions > 0 && !p.Repaired {
 		return Error
 	}
 	return Warning
