@@ -117,7 +117,7 @@ func TestCleanPDKnowsMoreThanOneStore(t *testing.T) {
 // ids above the largest one.
 func TestPDSteps(t *testing.T) {
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
-	out, _ := runOn(t, mem, 0, "inspect", "--pd-steps", "/pd", "/store0", "/store1")
+	out, _ := runOn(t, mem, 0, "inspect", "--pd-steps", "--verbose", "/pd", "/store0", "/store1")
 	contains(t, out, "largest id on store ", "/alloc_id, revision ", "PD's only member is here",
 		`"merge-schedule-limit":0`, `"merge-schedule-limit":8`, "Tell PD which stores are lost: ",
 		"?force'", "tikv-repair clean /pd")

@@ -263,7 +263,7 @@ func TestDamageHasOneName(t *testing.T) {
 			// check has read everything and adds behind a semicolon what the damage costs.
 			what, _, _ := strings.Cut(found, "\n  next: ")
 			where, why, _ := strings.Cut(costs.ReplaceAllString(what, ""), "\n  ")
-			if got := w.run([]string{"verify", "--to-ts", at, dir}); got.status == 0 ||
+			if got := w.run([]string{"verify", "--verbose", "--to-ts", at, dir}); got.status == 0 ||
 				!strings.Contains(got.talk, ", "+name+where+"\n") ||
 				!strings.Contains(got.talk, why) {
 				t.Errorf("verify: exit %d, want%s\n%s", got.status, what, got.talk)
