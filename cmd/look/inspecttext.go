@@ -74,7 +74,7 @@ func (in *inspected) overview(d *console.Doc) {
 	var urgent, warnings []string
 	for _, s := range in.Stores {
 		clusters = append(clusters, s.ClusterID)
-		for _, f := range exceptions(s) {
+		for _, f := range exceptions(s, false) {
 			urgent = append(urgent, fmt.Sprintf("store %d, %s: %s", s.StoreID, f.Name, f.Value))
 		}
 		for _, w := range s.Warnings {
@@ -121,7 +121,7 @@ func (in *inspected) overview(d *console.Doc) {
 func bytesText[N int64 | uint64](n N) string { return console.Bytes(uint64(n)) }
 
 // exceptions returns the facts that keep a store from starting, or make the output incomplete.
-func exceptions(s *show.Inspection) (out []show.Fact) {
+func exceptions(s *show.Inspection, verbose bool) (out []show.Fact) {
 	add := func(name, format string, args ...any) {
 		out = append(out, show.Fact{Name: name, Value: fmt.Sprintf(format, args...)})
 	}
@@ -129,10 +129,15 @@ func exceptions(s *show.Inspection) (out []show.Fact) {
 		add("unreadable", "%s", u)
 	}
 	for _, db := range []*show.Database{&s.KV, s.Raft.DB} {
-		if db != nil {
+		switch {
+		case db == nil || len(db.WAL.Problems) == 0:
+		case verbose:
 			for _, p := range db.WAL.Problems {
 				add("WAL problem", "%s", p)
 			}
+		default:
+			add("WAL problem", "%s: the store may lack recent writes; --verbose lists all",
+				text.Plural(len(db.WAL.Problems), "damaged place", "damaged places"))
 		}
 	}
 	if m := s.PanicMark; m != nil && m.PlanID != "" {
@@ -149,8 +154,11 @@ func exceptions(s *show.Inspection) (out []show.Fact) {
 func storeFields(d *console.Doc, s *show.Inspection) {
 	d.Field("directory", "%s", s.Dir)
 	d.Field("cluster, store", "%d, %d", s.ClusterID, s.StoreID)
-	for _, f := range exceptions(s) {
-		d.Field(f.Name, "%s", f.Value)
+	for _, f := range exceptions(s, false) {
+		d.Brief().Field(f.Name, "%s", f.Value)
+	}
+	for _, f := range exceptions(s, true) {
+		d.Verbose().Field(f.Name, "%s", f.Value)
 	}
 	for _, w := range s.Warnings {
 		d.Field("warning", "%s", w)

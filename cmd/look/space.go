@@ -2,6 +2,7 @@ package look
 
 import (
 	"context"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
@@ -97,7 +98,9 @@ func SpaceDoc(r *space.Report) *console.Doc {
 		d.Problems(r.Kept, nil)
 	}
 	if r.Skipped != "" {
-		d.Line("Only files without data are listed: %s", r.Skipped)
+		file, _, _ := strings.Cut(r.Skipped, " at offset ") // the parser's words follow
+		d.Brief().Line("Only files without data are listed: %s", file)
+		d.Verbose().Line("Only files without data are listed: %s", r.Skipped)
 	}
 	return d
 }

@@ -155,14 +155,14 @@ func playScreens(t *testing.T, name string, session []string) {
 
 var (
 	planLine    = regexp.MustCompile(`(?m)^Plan: .*\n`)
-	commandLine = regexp.MustCompile(`^ *(next: |\$ )?(tikv-repair|curl|pd-ctl|for r in|ALTER|` +
+	commandLine = regexp.MustCompile(`^ *(next:? +|\$ )?(tikv-repair|curl|pd-ctl|for r in|ALTER|` +
 		`ADMIN|SELECT) |^ *(\$|later:) `)
 	verdictLine = regexp.MustCompile(`^(error: |Result: |Done|Dry run|Nothing|Deleted the backup|` +
-		`Written to|conclusion |\S+ is at |\S+: all that can be read)`)
+		`Written to|Next: |conclusion |\S+ is at |\S+: all that can be read)`)
 	// These end with facts or with steps, and judge nothing.
 	noVerdict = regexp.MustCompile(`^(inspect( --pd-steps)? +(/|$)|plan |release )`)
 	// Our parsers say this about a damaged file.
-	parsersWords = regexp.MustCompile(`(?m)^ +.*(checksum mismatch|wal-mid-corruption)`)
+	parsersWords = regexp.MustCompile(`(?m)^.*(checksum mismatch|wal-mid-corruption)`)
 )
 
 // screensFit checks the output of a command line against the rule of console.Lines.
