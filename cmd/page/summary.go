@@ -3,7 +3,6 @@ package page
 import (
 	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
@@ -30,9 +29,10 @@ const openSentences = 5
 func (p *Page) tiles(m *regions, losses []preview.Fact) []tile {
 	made := p.plan
 	all := int64(len(m.Stores) + len(p.missingStores()))
-	out := []tile{{Name: "Stores", Figure: number(all)}}
+	out := []tile{{Name: "Stores", Figure: text.Number(all)}}
 	if m.lost > 0 {
-		out[0] = tile{Name: "Lost stores", Figure: number(int64(m.lost)), Unit: "of " + number(all)}
+		out[0] = tile{Name: "Lost stores", Figure: text.Number(int64(m.lost)),
+			Unit: "of " + text.Number(all)}
 	}
 	if made.ToTS != 0 {
 		out = append(out, timeTile("Back to T", made.ToTS), p.deletedTile())
@@ -61,7 +61,7 @@ func timeTile(name string, ts mvcc.TS) tile {
 }
 
 func counted(name, mood string, n int64, one, many string) tile {
-	return tile{name, number(n), noun(n, one, many), mood}
+	return tile{name, text.Number(n), noun(n, one, many), mood}
 }
 
 // deletedTile counts the versions that the rewind deletes.
@@ -200,23 +200,12 @@ func (p *Page) missingStores() (ids []uint64) {
 	return ids
 }
 
-// number writes n with separators: "12,345".
-func number(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
 func noun(n int64, one, many string) string {
 	if n == 1 {
 		return one
 	}
 	return many
 }
-
-func count(n int64, one, many string) string { return number(n) + " " + noun(n, one, many) }
 
 // phrase is a part of a text, and the time that follows it, if any.
 type phrase struct{ Text, Time string }

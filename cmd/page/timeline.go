@@ -269,7 +269,7 @@ func (l *timeLine) addStores(group []mapStore, only bool) {
 // storesName names a few stores, and counts many. The table of the stores lists them all.
 func storesName(ids []uint64) string {
 	if len(ids) > 3 {
-		return count(int64(len(ids)), "store", "stores")
+		return text.Count(int64(len(ids)), "store", "stores")
 	}
 	return text.Stores(slices.Sorted(slices.Values(ids)))
 }
@@ -299,7 +299,7 @@ func apart(a, b mvcc.TS) string {
 	case d < 2*day:
 		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
 	default:
-		return count(int64(d.Round(day)/day), "day", "days")
+		return text.Count(int64(d.Round(day)/day), "day", "days")
 	}
 }
 
@@ -322,12 +322,12 @@ func (l *timeLine) addBars(name string, h rewrite.Histogram, from, to int64) {
 		t, _ := time.Parse(time.RFC3339, rfc3339)
 		return mvcc.FromTime(time.UnixMilli(min(max(t.UnixMilli(), from), to)), false)
 	}
-	row := lane{Name: name, Note: count(sum, "version", "versions")}
+	row := lane{Name: name, Note: text.Count(sum, "version", "versions")}
 	for _, b := range buckets {
 		if b.Versions > 0 {
 			bar := box("versions", l.x(at(b.From).Physical()), l.x(at(b.To).Physical()))
 			bar.Height = (b.Versions*100 + most - 1) / most
-			bar.Title = fmt.Sprintf("%s from %s", count(b.Versions, "version", "versions"),
+			bar.Title = fmt.Sprintf("%s from %s", text.Count(b.Versions, "version", "versions"),
 				at(b.From).RFC3339())
 			row.Shapes = append(row.Shapes, bar)
 		}

@@ -69,7 +69,7 @@ func (s *screen) changes(d *console.Doc, p *plan.Plan) {
 		d.Item(console.Changed, "%s rewound", regions(n))
 	}
 	if n := p.Summary.Tombstoned; n > 0 {
-		d.Item(console.Removed, "%s deleted", count(n, "replica", "replicas"))
+		d.Item(console.Removed, "%s deleted", text.Count(n, "replica", "replicas"))
 	}
 }
 
@@ -102,8 +102,9 @@ func replicas(d *console.Doc, rs []*plan.RegionPlan) {
 func locks(d *console.Doc, c *repair.Counts) {
 	if c != nil && c.LocksCommitted+c.LocksRemoved > 0 {
 		d.Item(console.Changed, "%s resolved: %s committed, %s removed",
-			count(c.LocksCommitted+c.LocksRemoved, "lock", "locks"), number(c.LocksCommitted),
-			number(c.LocksRemoved))
+			text.Count(c.LocksCommitted+c.LocksRemoved, "lock", "locks"),
+			text.Number(c.LocksCommitted),
+			text.Number(c.LocksRemoved))
 	}
 }
 
@@ -115,10 +116,10 @@ func restored(d *console.Doc, rs ...*agent.Result) {
 	}
 	if stale > 0 {
 		d.Item(console.Removed, "%s deleted, counted on each replica; no row changes",
-			count(stale, "stale lock", "stale locks"))
+			text.Count(stale, "stale lock", "stale locks"))
 	}
 	if n > 0 {
-		d.Item(console.Added, "%s restored from the raft logs", count(n, "record", "records"))
+		d.Item(console.Added, "%s restored from the raft logs", text.Count(n, "record", "records"))
 	}
 }
 
@@ -154,10 +155,10 @@ func edit(d *console.Doc, l agent.Line, named bool) {
 	}
 	if t := l.Applied; t != nil && l.Kind != "" { // the Action of other lines says it
 		d.Field("log", "%d to %d applied first: %s", t.From+1, t.To,
-			count(t.Records, "record", "records"))
+			text.Count(t.Records, "record", "records"))
 	}
 	if l.Deleted > 0 {
-		d.Field("deleted", "%s of the range", count(l.Deleted, "record", "records"))
+		d.Field("deleted", "%s of the range", text.Count(l.Deleted, "record", "records"))
 	}
 }
 
@@ -171,25 +172,26 @@ func storeDetails(d *console.Doc, r *agent.Result) {
 	if p.NewestCommitTS != 0 {
 		d.Field("newest commit", "%s (%s)", p.NewestCommitTime, p.NewestCommitTS)
 	}
-	d.Field("deleted", "%s of %s, %s; %s", count(p.VersionsRemoved, "version", "versions"),
-		count(p.RowsChanged, "row", "rows"), size(p.All.BytesRemoved),
-		count(p.DefaultRows, "long value", "long values"))
+	d.Field("deleted", "%s of %s, %s; %s", text.Count(p.VersionsRemoved, "version", "versions"),
+		text.Count(p.RowsChanged, "row", "rows"), size(p.All.BytesRemoved),
+		text.Count(p.DefaultRows, "long value", "long values"))
 	if p.FencesCleared > 0 {
 		d.Field("gc_fence", "%s newer than T are cleared: they would hide rows that exist at T",
-			number(p.FencesCleared))
+			text.Number(p.FencesCleared))
 	}
-	d.Field("SSTs", "%s of %s rewritten, about %s", number(p.FilesToRewrite), number(p.FilesLive),
+	d.Field("SSTs", "%s of %s rewritten, about %s", text.Number(p.FilesToRewrite),
+		text.Number(p.FilesLive),
 		size(p.SpaceNeeded))
 	t := d.Table("LOCKS", "DECISION", "REASON").Right(0)
 	for _, l := range p.Locks {
-		t.Add(number(l.Locks), l.Decision, l.Reason)
+		t.Add(text.Number(l.Locks), l.Decision, l.Reason)
 	}
 	t = d.Table("REGION", "APPLIED", "LAST", "UNAPPLIED ENTRIES")
 	for _, l := range p.Unapplied[:min(len(p.Unapplied), longest)] {
 		what := "deleted"
 		if l.AppliedFirst > 0 {
 			what = fmt.Sprintf("applied up to %d (%s)", l.AppliedFirst,
-				count(l.RecordsApplied, "record", "records"))
+				text.Count(l.RecordsApplied, "record", "records"))
 		}
 		t.Add(l.Region, l.Applied, l.Last, what)
 	}

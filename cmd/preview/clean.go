@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
@@ -50,7 +51,7 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 		}, andMore)
 		s.section("Checks", &checks)
 		s.Gap()
-		s.Verdict(console.Unmarked, "Plan: change %s.", count(len(dirs), "directory",
+		s.Verdict(console.Unmarked, "Plan: change %s.", text.Count(len(dirs), "directory",
 			"directories"))
 	})
 }
@@ -129,7 +130,7 @@ func (s *screen) settings(dirs []*clean.Dir) {
 			}
 			if n := len(g) - len(values[0]); n > 0 {
 				d.Brief().Indent().Line("it differs on %s; see --verbose",
-					count(n, "more store", "more stores"))
+					text.Count(n, "more store", "more stores"))
 			}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
@@ -106,7 +107,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	list(&d, sum.DroppedTails, 1, func(d *console.Doc, tail string) {
 		d.Item(console.Note, "%s", tail)
 	}, func(d *console.Doc, rest []string) {
-		d.Item(console.Unmarked, "and %s more files with such an end", number(len(rest)))
+		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
 	})
 	var ok []string
 	if p.Alone {
@@ -177,7 +178,7 @@ func rewriting(rs ...*agent.Result) string {
 	}
 	switch {
 	case ssts > 0:
-		return ", rewrite " + count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
+		return ", rewrite " + text.Count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
 	case bytes > 0:
 		return ", write " + size(bytes)
 	}
@@ -213,5 +214,6 @@ func Question(sum *repair.Summary) string {
 	if c.Estimated {
 		about = "about "
 	}
-	return fmt.Sprintf("Delete %s, and keep %s%s?", what, about, count(c.RowsAtT, "row", "rows"))
+	return fmt.Sprintf("Delete %s, and keep %s%s?", what, about,
+		text.Count(c.RowsAtT, "row", "rows"))
 }

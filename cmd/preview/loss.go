@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
@@ -110,7 +111,7 @@ func labels(ts []plan.TableLoss, most int) string {
 			continue
 		}
 		if columns += len(t.Keys); columns > keyColumns && i > 0 {
-			return strings.Join(all[:i], ", ") + " and " + number(len(all)-i) + " more"
+			return strings.Join(all[:i], ", ") + " and " + text.Number(len(all)-i) + " more"
 		}
 	}
 	return some(all, most)
@@ -127,7 +128,7 @@ func alike(ts []plan.TableLoss, most int, why bool) string {
 	}
 	what, written := "rows", " written"
 	if sum.Rows > 0 {
-		what = "about " + count(sum.Rows, "row", "rows")
+		what = "about " + text.Count(sum.Rows, "row", "rows")
 	} else if sum.Since != 0 {
 		what, written = "writes", ""
 	}
@@ -181,11 +182,11 @@ func Rewound(p *plan.Plan, l *repair.Loss) string {
 	}
 	var what []string
 	if c.Versions > 0 {
-		what = append(what, count(c.Versions, "version", "versions")+" of "+
-			count(c.Rows, "row", "rows"))
+		what = append(what, text.Count(c.Versions, "version", "versions")+" of "+
+			text.Count(c.Rows, "row", "rows"))
 	}
 	if c.RawEntries > 0 {
-		what = append(what, count(c.RawEntries, "raw entry", "raw entries"))
+		what = append(what, text.Count(c.RawEntries, "raw entry", "raw entries"))
 	}
 	return strings.Join(what, " and ") + ", the last " + between(p.ToTS, l.Newest)
 }
@@ -228,7 +229,7 @@ func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
 	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 &&
 		!mayBeCollected(p) {
 		s.ifRoomy(d).Field("none", "%s proven complete",
-			count(l.CompleteTables, "table is", "tables are"))
+			text.Count(l.CompleteTables, "table is", "tables are"))
 	}
 	s.Gap()
 	s.transactions(&s.Doc, p, "")
@@ -247,13 +248,14 @@ func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
 		var rest rewrite.TableLoss
 		for i, l := range c.Tables {
 			if i < most || len(c.Tables) == most+1 {
-				t.Add(l.Name, number(l.Rows), number(l.Versions))
+				t.Add(l.Name, text.Number(l.Rows), text.Number(l.Versions))
 			} else {
 				rest.Rows, rest.Versions = rest.Rows+l.Rows, rest.Versions+l.Versions
 			}
 		}
 		if rest.Versions > 0 {
-			t.Add(number(len(c.Tables)-most)+" more", number(rest.Rows), number(rest.Versions))
+			t.Add(text.Number(len(c.Tables)-most)+" more", text.Number(rest.Rows),
+				text.Number(rest.Versions))
 		}
 	}
 	table(d.Brief(), min(s.most+2, 5))
@@ -265,8 +267,8 @@ func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
 	if c.Estimated {
 		about = "about "
 	}
-	d.Line("Clients find %s%s afterwards, and %s%s today.", about, count(c.RowsAtT, "row", "rows"),
-		about, number(c.RowsNow))
+	d.Line("Clients find %s%s afterwards, and %s%s today.", about,
+		text.Count(c.RowsAtT, "row", "rows"), about, text.Number(c.RowsNow))
 }
 
 // chart draws the versions over time in one line.
@@ -327,7 +329,7 @@ func checkTables(d *console.Doc, p *plan.Plan) {
 	d.Verbatim(strings.Join(all[:min(most, len(all))], "\n"))
 	if len(all) > most {
 		d.Brief().Line("and %s: --verbose and --json list all",
-			count(len(all)-most, "more table", "more tables"))
+			text.Count(len(all)-most, "more table", "more tables"))
 		d.Verbose().Verbatim(strings.Join(all[most:], "\n"))
 	}
 }

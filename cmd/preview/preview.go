@@ -6,7 +6,6 @@ package preview
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -78,13 +77,14 @@ func list[T any](d *console.Doc, all []T, most int, add func(*console.Doc, T),
 		add(verbose, x)
 	}
 	if len(all) > longest {
-		verbose.Item(console.Unmarked, "and %s more; --json lists all", number(len(all)-longest))
+		verbose.Item(console.Unmarked, "and %s more; --json lists all",
+			text.Number(len(all)-longest))
 	}
 }
 
 // andMore ends a list.
 func andMore[T any](d *console.Doc, rest []T) {
-	d.Item(console.Unmarked, "and %s more", number(len(rest)))
+	d.Item(console.Unmarked, "and %s more", text.Number(len(rest)))
 }
 
 // some joins the first names: "a, b and 12 more".
@@ -99,7 +99,7 @@ func some[T any](names []T, most int) string {
 	if most == len(names) {
 		return strings.Join(first, ", ")
 	}
-	return strings.Join(first, ", ") + " and " + number(len(names)-most) + " more"
+	return strings.Join(first, ", ") + " and " + text.Number(len(names)-most) + " more"
 }
 
 // someStores is text.Stores for a list of any length.
@@ -110,32 +110,15 @@ func someStores(ids []uint64) string {
 	return "stores " + some(ids, 8)
 }
 
-// number writes a count with separators: "412,380".
-func number[N int | int64 | uint64](n N) string {
-	s := strconv.FormatUint(uint64(n), 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-// count is text.Plural with separators.
-func count[N int | int64 | uint64](n N, one, many string) string {
-	if n == 1 {
-		many = one
-	}
-	return number(n) + " " + many
-}
-
-func regions[N int | int64](n N) string { return count(n, "region", "regions") }
-func stores(n int) string               { return count(n, "store", "stores") }
+func regions[N int | int64](n N) string { return text.Count(n, "region", "regions") }
+func stores(n int) string               { return text.Count(n, "store", "stores") }
 func size[N int64 | uint64](n N) string { return console.Bytes(uint64(n)) }
 
 // between returns the time from one timestamp to a later one: "9.7s", "18m9s", "3 days".
 func between(from, to mvcc.TS) string {
 	ms := max(0, to.Physical()-from.Physical())
 	if days := ms / (24 * time.Hour).Milliseconds(); days > 1 {
-		return count(days, "day", "days")
+		return text.Count(days, "day", "days")
 	}
 	d := time.Duration(ms) * time.Millisecond
 	switch {

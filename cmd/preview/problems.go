@@ -104,15 +104,15 @@ func (s *screen) damage(ps []problem.JSON) {
 		return
 	}
 	d := s.Section("Damage in %s; the repair keeps what can be read",
-		count(len(files), "file", "files"))
+		text.Count(len(files), "file", "files"))
 	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
 	list(d.Brief(), alike, max(s.most-1, 1), func(d *console.Doc, g [][]problem.JSON) {
 		where, what := g[0][0].Where, g[0][0].Brief()
 		if len(g) > 1 {
-			where += " and " + count(len(g)-1, "more file", "more files")
+			where += " and " + text.Count(len(g)-1, "more file", "more files")
 		}
 		if n := len(g[0]) - 1; n > 0 {
-			what += " (and " + count(n, "more place", "more places") + ")"
+			what += " (and " + text.Count(n, "more place", "more places") + ")"
 		}
 		d.Item(console.Changed, "%s: %s", where, what)
 	}, func(d *console.Doc, rest [][][]problem.JSON) { andMore(d, slices.Concat(rest...)) })
@@ -139,9 +139,9 @@ func first(g []problem.JSON) problem.JSON {
 		others[q.Where] = true
 	}
 	if delete(others, p.Where); len(others) > 0 {
-		p.Where = cmp.Or(p.Where, "this") + " and " + number(len(others)) + " more"
+		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
 	} else if len(g) > 1 {
-		p.What += " (and " + number(len(g)-1) + " more of this kind)"
+		p.What += " (and " + text.Number(len(g)-1) + " more of this kind)"
 	}
 	return p
 }

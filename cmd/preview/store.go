@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
@@ -84,7 +85,7 @@ func (r Run) Store(res *agent.Result, dir string) *console.Doc {
 		s.edits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
 		restored(&changes, res)
 		if res.Locks > 0 {
-			changes.Item(console.Removed, "%s removed", count(res.Locks, "lock", "locks"))
+			changes.Item(console.Removed, "%s removed", text.Count(res.Locks, "lock", "locks"))
 		}
 		if res.Raft != nil {
 			changes.Verbose().Item(console.Added, "%s in the raft store, for %s", res.Raft.File,
@@ -120,7 +121,7 @@ func storeLosses(res *agent.Result, most int) (out []Fact) {
 		}
 	}
 	if versions > 0 {
-		out = append(out, Fact{Certain, count(versions, "version", "versions") +
+		out = append(out, Fact{Certain, text.Count(versions, "version", "versions") +
 			" in the unapplied entries of " + theRegions(ids)})
 	}
 	for _, g := range groupBy(lostRecords(res), name) {
@@ -128,7 +129,7 @@ func storeLosses(res *agent.Result, most int) (out []Fact) {
 			out = append(out, Fact{Certain, strings.TrimPrefix(p.Where+": "+p.What, ": ")})
 		}
 		if n := len(g) - max(most, 1); n > 0 {
-			out = append(out, Fact{Certain, number(n) + " more of " + g[0].Name})
+			out = append(out, Fact{Certain, text.Number(n) + " more of " + g[0].Name})
 		}
 	}
 	if res.Losses != nil {

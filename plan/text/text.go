@@ -4,6 +4,7 @@ package text
 import (
 	"fmt"
 	"math"
+	"strconv"
 	"strings"
 )
 
@@ -14,6 +15,23 @@ func Plural[N int | int64 | uint64](n N, one, many string) string {
 		many = one
 	}
 	return fmt.Sprintf("%d %s", n, many)
+}
+
+// Number writes a count with separators: "412,380".
+func Number[N int | int64 | uint64](n N) string {
+	s := strconv.FormatUint(uint64(n), 10)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// Count is Plural with separators.
+func Count[N int | int64 | uint64](n N, one, many string) string {
+	if n == 1 {
+		many = one
+	}
+	return Number(n) + " " + many
 }
 
 // Hex is the upper-case form that TiKV's logs and tikv-ctl print keys in.
