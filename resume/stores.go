@@ -62,8 +62,8 @@ func (r *run) silent(stores []api.Store) string {
 	if restart.Has(r.m.Steps[r.m.Done:], restart.KindAnyLabels) {
 		how = ", with the labels that it had before"
 	}
-	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, run: "+
-		"`check DIR`", text.Stores(ids), how).String()
+	return advice.Say("PD hears nothing from %s: start TiKV there%s. If it does not start, read "+
+		"its log, and run: `check DIR`", text.Stores(ids), how).String()
 }
 
 // tombstoned waits until PD has made tombstones of lost stores, so that their old disks cannot

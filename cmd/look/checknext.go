@@ -157,7 +157,7 @@ func (c *checked) recover(lookIn []string) advice.Text {
 	flags, what := c.lostFlags(), "repair the cluster"
 	if len(c.missing) > 0 || c.unfit != nil && c.unfit.Since != "" {
 		flags = append(flags, advice.Arg{Text: "--to-ts"}, advice.Arg{Text: console.Consistent})
-		what += ", and return to the newest time with whole transactions"
+		what += ", and return to the newest consistent time"
 	}
 	pd := repeated("--pd", advice.Dir, c.pds)
 	if pd == nil {

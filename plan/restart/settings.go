@@ -262,8 +262,8 @@ func (c *settingsCase) format() {
 	case c.last("storage.api-version") != "2" &&
 		(c.in.Config == nil && ttl == "false" || c.in.Config["storage.enable-ttl"] == "true"):
 		c.need("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
-			"only last_tikv.toml tells the two forms of a value apart: the last 8 bytes of each "+
-				"value would be taken for its expiry time", evidence)
+			"but if the configuration file says true, TiKV no longer refuses that, and takes the "+
+				"last 8 bytes of each value for its expiry time", evidence)
 	}
 }
 

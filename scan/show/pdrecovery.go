@@ -39,7 +39,7 @@ func recovery(e *pd.Evidence) PDRecovery {
 				r.Words = append(r.Words, fmt.Sprintf("even if the state changed later, the data "+
 					"is known to be consistent at min-resolved-ts = %s (%s)%s", t.TS, t.Time,
 					age(e, t.TS)))
-				r.Next = preview(e)
+				r.Next = recoverLine(e)
 			}
 		}
 		return r
@@ -61,24 +61,24 @@ func recovery(e *pd.Evidence) PDRecovery {
 		r.Verdict = PDUnknown
 		r.Words = append(r.Words,
 			"a surviving site alone is not proven complete at any timestamp: "+e.ConsistentWhy)
-		r.Next = preview(e)
+		r.Next = recoverLine(e)
 		return r
 	}
 	r.Words = append(r.Words,
 		fmt.Sprintf("on a surviving site alone the data is known to be consistent at "+
 			"min-resolved-ts = %s (%s)%s", t.TS, t.Time, age(e, t.TS)),
 		"this is "+e.ConsistentWhy)
-	r.Next = preview(e)
+	r.Next = recoverLine(e)
 	return r
 }
 
-// preview returns the command to type next.
-func preview(e *pd.Evidence) string {
+// recoverLine returns the command to type next.
+func recoverLine(e *pd.Evidence) string {
 	var flags []string
 	for _, dir := range e.Dirs {
 		flags = append(flags, "--pd", dir)
 	}
-	return advice.Say("`recover --failed-stores IDS --to-ts consistent %s --dry-run DIR…`   (IDS: "+
+	return advice.Say("`recover --failed-stores IDS --to-ts consistent %s DIR…`   (IDS: "+
 		"the lost stores; DIR…: the data directories of all other stores)", flags).String()
 }
 
