@@ -80,6 +80,9 @@ var exceptions = []exception{
 	// inspect shows PD beside the store.
 	{"54c56aa", "tests/cli/limits.txtar", "status 16 inspect --pd m/pd m/store2",
 		"status 0 inspect --pd m/pd m/store2\nstdout 'PD knows 3 stores'"},
+	// So does check. This PD is of another cluster.
+	{"61652ed 03d74b8 da38d77", "tests/cli/check.txtar", "status 16 check --pd power/pd whole/data",
+		"status 1 check --pd power/pd whole/data\nstdout 'cluster-mix'"},
 	// Stores of partitioned-raft-kv can be read.
 	{"54c56aa", notAStore, "status 2 inspect v2/data",
 		"status 0 inspect v2/data\nstdout 'partitioned-raft-kv'"},

@@ -273,7 +273,7 @@ func (w *world) shell(t *testing.T, line string) (out []string, status int) {
 		ours.ReplaceAllString(line, "${1}"+w.root+"${2}"))
 	cmd.Dir = w.path("/repair")
 	cmd.Env = append(os.Environ(), "PATH="+command+string(os.PathListSeparator)+os.Getenv("PATH"),
-		"LC_ALL=C", "TZ=UTC")
+		"LC_ALL=C", "TZ=UTC", "COLUMNS=10000")
 	text, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
