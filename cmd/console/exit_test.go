@@ -44,7 +44,7 @@ func TestExitStatus(t *testing.T) {
 		if got := ExitStatus(c.err); got != c.want {
 			t.Errorf("%v: %d, want %d", c.err, got, c.want)
 		}
-		if !strings.Contains(exitHelp, fmt.Sprintf("\n  %-4d ", c.want)) {
+		if !strings.Contains(ExitHelp, fmt.Sprintf("\n  %-4d ", c.want)) {
 			t.Errorf("the help does not explain %d", c.want)
 		}
 	}
