@@ -84,7 +84,7 @@ func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 	receive(t, dir+"/s1", true, s1)
 	receive(t, dir+"/s4", true, s4)
 	out := tool(t, dir, 0, lost...)
-	_, last, _ := strings.Cut(out, "\nDone")
+	_, last, _ := strings.Cut(out, "\nPlan: ")
 	safe := after(end, 5*time.Minute+37500*time.Millisecond) + 1
 	if verified(out) || strings.Count(last, "ADMIN CHECK") != 1 ||
 		!strings.Contains(last, "ADMIN CHECK TABLE `shop`.`key_mixed`;") ||
