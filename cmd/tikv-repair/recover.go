@@ -62,7 +62,8 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if len(dirs) > 1 {
 		to.Step = a.step
 	}
-	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) {
+	// Each thread of Go has its own caches of the heap, which a small --memory cannot afford.
+	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) && a.Memory > 128<<20 {
 		a.SpareThreads()
 	}
 	if command == "recover" {
