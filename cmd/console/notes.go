@@ -61,7 +61,10 @@ type damageTold struct {
 // prints the first problems, the first of each name, and each next step once. It counts the others.
 func (a *App) SayDamage(p problem.JSON) {
 	if a.Hosts.notes != nil {
-		_ = sendNote(a.Hosts.notes, note{Damage: &p}) // it is kept in memory
+		if p.Advice != nil {
+			p.Advice = a.Spell(p.Advice) // only this end knows the host of its directories
+		}
+		_ = sendNote(a.Hosts.notes, note{Damage: &p})  // it is kept in memory
 	} else {
 		a.sayDamage("", p)
 	}
