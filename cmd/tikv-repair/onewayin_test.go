@@ -71,7 +71,12 @@ func TestCheckEndsWithTheRepair(t *testing.T) {
 				strings.Contains(c.flags, "failed") {
 				t.Errorf("the warning does not fit the command:\n%s", screen)
 			}
-			run(0, lastCommand(t, screen)+" --yes", "Done")
+			command := lastCommand(t, screen) + " --yes"
+			if c.fixture == "multi4-dr-learner" { // most of its rows are younger than T
+				run(1, command, "if it is right: --force=most-rows-lost")
+				command += " --force=most-rows-lost"
+			}
+			run(0, command, "Done")
 			run(0, "check /pd"+dirs, "tikv-repair resume ")
 		})
 	}

@@ -203,7 +203,7 @@ func TestResume(t *testing.T) {
 				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.HasSuffix(out, "than before for max-replicas. To restore them later:\n"+
 					"  curl -X POST "+pd.URL+"/pd/api/v1/config/replicate "+
-					`-d '{"max-replicas":3}'`+"\n") {
+					`-d '{"max-replicas":3}'`+"\n\nDone: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
 			if got := pd.writes; !slices.Equal(got, want[len(want)-min(len(got), len(want)):]) ||

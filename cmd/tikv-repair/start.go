@@ -72,7 +72,7 @@ func startDoc(found machine.Found) *console.Doc {
 	d.Field("DIR", "the data directory of one store; on another machine: HOST:DIR")
 	d.Field("PD-DIR", "the data directory of PD")
 	d.Field("T", "the time to return to, with a zone: 2026-02-03T04:05:06+01:00")
-	d.Field("RELEASE", "a release of TiKV, as 8.5")
+	d.Field("RELEASE", "a release of TiKV, as 8.5.7")
 	d.Gap()
 	d.Line("Every repair shows a preview, and asks. All commands: `help`")
 	d.Line("If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.")
