@@ -262,7 +262,7 @@ func (c *settingsCase) format() {
 	case c.last("storage.api-version") != "2" &&
 		(c.in.Config == nil && ttl == "false" || c.in.Config["storage.enable-ttl"] == "true"):
 		c.need("storage.enable-ttl", "false", SettingCompared, DangerData, "false",
-			"but if the configuration file says true, TiKV no longer refuses that, and takes the "+
+			"if the configuration file says true, TiKV no longer refuses that, and takes the "+
 				"last 8 bytes of each value for its expiry time", evidence)
 	}
 }
