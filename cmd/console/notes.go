@@ -64,7 +64,7 @@ func (a *App) SayDamage(p problem.JSON) {
 		if p.Advice != nil {
 			p.Advice = a.Spell(p.Advice) // only this end knows the host of its directories
 		}
-		_ = sendNote(a.Hosts.notes, note{Damage: &p})  // it is kept in memory
+		_ = sendNote(a.Hosts.notes, note{Damage: &p}) // it is kept in memory
 	} else {
 		a.sayDamage("", p)
 	}
