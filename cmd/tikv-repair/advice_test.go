@@ -19,7 +19,8 @@ import (
 )
 
 // adviceLine finds the command that check names first.
-var adviceLine = regexp.MustCompile(`(?m)^Next\n(?:  repair .*\n  )?  (tikv-repair .*)$`)
+var adviceLine = regexp.MustCompile(
+	`(?m)^Next\n(?:  if a backup has .*\n)?(?:  repair .*\n  )?  (tikv-repair .*)$`)
 
 var advised = []string{"single-default", "single-raftdb", "single-levels", "single-titan",
 	"v857-levels"}

@@ -135,7 +135,7 @@ func TestBankIsTornWithoutT(t *testing.T) {
 			s.Error("the page does not show the tear and the way out")
 		}
 		out, _ := s.run(0, "recover --yes --pd /pd"+s.failed(), s.dirs...)
-		last := out[strings.Index(out, "\nDone")+1:]
+		_, last, _ := strings.Cut(out, "\nPlan: ") // the result follows the preview
 		if strings.Contains(out, "verified") || !strings.Contains(last, "TORN: since") ||
 			!strings.Contains(last, fmt.Sprint(c.Price.Commits)) {
 			s.Errorf("the last lines:\n%s", last)
