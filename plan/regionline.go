@@ -32,10 +32,6 @@ func (l *regionLine) decode(line []byte) (*PeerReport, error) {
 // usual replicas and tombstones, in the order in which MarshalLine writes them. It fails on all
 // other lines: encoding/json decodes these.
 type regionLine struct {
-	line   []byte
-	at     int // the bytes before it are read
-	failed bool
-
 	peerBuffer
 	compact []raftstate.Admin
 }
@@ -51,233 +47,224 @@ const tombstoneEnd = `,"state":"Tombstone","usable":false,"no_raft_state":true,`
 	`"hard_state_term":0,"hard_state_vote":0,"hard_state_commit":0}`
 
 // peer returns nil if encoding/json has to decode the line.
-func (l *regionLine) peer(line []byte) *PeerReport {
+func (l *regionLine) peer(b fields) *PeerReport {
 	l.reset()
-	l.line, l.at, l.failed, l.compact = line, 0, false, l.compact[:0]
+	l.compact = l.compact[:0]
 	p := next(&l.peers)
 	p.PeerRecords = next(&l.records)
 	p.Region = next(&l.regions)
-	l.number(`{"kind":"region","store_id":`, &p.StoreID)
-	if f := l.hex(`,"fingerprint":"`); len(f) == len(p.Fingerprint) {
+	b = b.number(`{"kind":"region","store_id":`, &p.StoreID)
+	b, f := b.want(`,"fingerprint":"`).hex(&l.keys)
+	if len(f) == len(p.Fingerprint) {
 		p.Fingerprint = Fingerprint(f)
 	} else if f != nil {
 		return nil
 	}
-	l.number(`,"data_bytes":`, &p.Bytes)
-	l.number(`,"region_id":`, &p.RegionID)
-	l.region(`,"region":{"id":`, p.Region)
-	if l.has(`,"merge_state":`) {
+	b = b.number(`,"data_bytes":`, &p.Bytes).number(`,"region_id":`, &p.RegionID)
+	b = l.region(b.want(`,"region":`), p.Region)
+	var ok bool
+	if b, ok = b.skip(`,"merge_state":`); ok {
 		m := &raftstate.MergeState{Target: new(raftstate.Region)}
-		l.number(`{"min_index":`, &m.MinIndex)
-		l.region(`,"target":{"id":`, m.Target)
-		l.number(`,"commit":`, &m.Commit)
-		l.want(`}`)
+		b = l.region(b.number(`{"min_index":`, &m.MinIndex).want(`,"target":`), m.Target)
+		b = b.number(`,"commit":`, &m.Commit).want(`}`)
 		m.Target.StartKey = bytes.Clone(m.Target.StartKey) // Input.AddPeer keeps m as it is
 		m.Target.EndKey, m.Target.Peers = bytes.Clone(m.Target.EndKey), slices.Clone(m.Target.Peers)
 		p.MergeState = m
 	}
-	if string(l.rest()) == tombstoneEnd && !l.failed {
+	if string(b) == tombstoneEnd {
 		p.State, p.NoRaft, p.NoApply, p.Reason = raftstate.Tombstone, true, true, IsTombstone
 		return p
 	}
-	if !l.has(`,"state":"Normal"`) {
-		l.text(`,"state":`, &p.State)
+	if b, ok = b.skip(`,"state":"Normal"`); !ok {
+		b = b.want(`,"state":`).text(&p.State)
 	}
-	p.Usable = l.has(`,"usable":true`)
-	if !p.Usable {
-		l.want(`,"usable":false`)
+	if b, p.Usable = b.skip(`,"usable":true`); !p.Usable {
+		b = b.want(`,"usable":false`)
 	}
-	p.NoRaft = l.has(`,"no_raft_state":true`)
-	p.NoApply = l.has(`,"no_apply_state":true`)
-	if l.has(`,"unusable_reason":`) {
-		p.Reason = string(l.quoted())
+	b, p.NoRaft = b.skip(`,"no_raft_state":true`)
+	b, p.NoApply = b.skip(`,"no_apply_state":true`)
+	if b, ok = b.skip(`,"unusable_reason":`); ok {
+		b, f = b.quoted()
+		p.Reason = string(f)
 	}
-	l.number(`,"truncated":{"index":`, &p.Truncated.Index)
-	l.number(`,"term":`, &p.Truncated.Term)
-	l.number(`},"applied":`, &p.Applied)
-	l.number(`,"applied_term":`, &p.AppliedTerm)
-	l.number(`,"last":`, &p.Last)
-	l.number(`,"last_term":`, &p.LastTerm)
-	l.number(`,"commit":`, &p.Commit)
-	l.number(`,"commit_term":`, &p.CommitTerm)
-	l.number(`,"hard_state_term":`, &p.HardTerm)
-	l.number(`,"hard_state_vote":`, &p.Vote)
-	l.number(`,"hard_state_commit":`, &p.HardCommit)
-	if l.has(`,"log":[`) {
-		for more := true; more; more = l.has(`,`) {
-			l.group(next(&l.groups))
+	b = b.number(`,"truncated":{"index":`, &p.Truncated.Index).
+		number(`,"term":`, &p.Truncated.Term).
+		number(`},"applied":`, &p.Applied).
+		number(`,"applied_term":`, &p.AppliedTerm).
+		number(`,"last":`, &p.Last).
+		number(`,"last_term":`, &p.LastTerm).
+		number(`,"commit":`, &p.Commit).
+		number(`,"commit_term":`, &p.CommitTerm).
+		number(`,"hard_state_term":`, &p.HardTerm).
+		number(`,"hard_state_vote":`, &p.Vote).
+		number(`,"hard_state_commit":`, &p.HardCommit)
+	if b, ok = b.skip(`,"log":[`); ok {
+		for ; ok; b, ok = b.skip(`,`) {
+			b = l.group(b, next(&l.groups))
 		}
-		p.Log = l.groups
-		l.want(`]`)
+		p.Log, b = l.groups, b.want(`]`)
 	}
-	if l.has(`,"entry_sums":`) {
-		p.Sums = EntrySums(l.quoted())
+	if b, ok = b.skip(`,"entry_sums":`); ok {
+		b, f = b.quoted()
+		p.Sums = EntrySums(f)
 	}
-	l.want(`}`)
-	if l.failed || l.at < len(line) {
+	if string(b) != `}` {
 		return nil
 	}
 	return p
 }
 
-func (l *regionLine) region(label string, r *raftstate.Region) {
-	l.number(label, &r.ID)
-	r.StartKey, r.EndKey = l.hex(`,"start_key":"`), l.hex(`,"end_key":"`)
-	l.want(`,"region_epoch":`)
-	l.epoch(&r.Epoch)
-	l.want(`,"peers":[`)
+func (l *regionLine) region(b fields, r *raftstate.Region) fields {
+	b, r.StartKey = b.number(`{"id":`, &r.ID).want(`,"start_key":"`).hex(&l.keys)
+	b, r.EndKey = b.want(`,"end_key":"`).hex(&l.keys)
+	b = b.number(`,"region_epoch":{"conf_ver":`, &r.Epoch.ConfVer).
+		number(`,"version":`, &r.Epoch.Version).want(`},"peers":[`)
 	first := len(l.members)
-	for more := true; more; more = l.has(`,`) {
+	for ok := true; ok; b, ok = b.skip(`,`) {
 		p := next(&l.members)
-		l.number(`{"id":`, &p.ID)
-		l.number(`,"store_id":`, &p.StoreID)
-		if !l.has(`,"role":"Voter"`) {
-			l.text(`,"role":`, &p.Role)
+		b = b.number(`{"id":`, &p.ID).number(`,"store_id":`, &p.StoreID)
+		if b, ok = b.skip(`,"role":"Voter"}`); !ok {
+			b, p.IsWitness = b.want(`,"role":`).text(&p.Role).skip(`,"is_witness":true`)
+			b = b.want(`}`)
 		}
-		p.IsWitness = l.has(`,"is_witness":true`)
-		l.want(`}`)
 	}
 	r.Peers = from(l.members, first)
-	l.want(`]}`)
+	return b.want(`]}`)
 }
 
-func (l *regionLine) epoch(e *raftstate.Epoch) {
-	l.number(`{"conf_ver":`, &e.ConfVer)
-	l.number(`,"version":`, &e.Version)
-	l.want(`}`)
-}
-
-func (l *regionLine) group(g *LogGroup) {
-	l.number(`{"first":`, &g.First)
-	l.number(`,"last":`, &g.Last)
-	l.number(`,"term":`, &g.Term)
-	l.text(`,"group":`, &g.Kind)
-	if l.has(`,"epoch":`) {
-		l.epoch(&g.Epoch)
+func (l *regionLine) group(b fields, g *LogGroup) fields {
+	b, ok := b.number(`{"first":`, &g.First).number(`,"last":`, &g.Last).
+		number(`,"term":`, &g.Term).skip(`,"group":"write"`)
+	if g.Kind = GroupWrite; !ok {
+		b = b.want(`,"group":`).text(&g.Kind)
 	}
-	if l.has(`,"admin":`) {
-		g.Admin = l.admin()
+	if b, ok = b.skip(`,"epoch":`); ok {
+		b = b.number(`{"conf_ver":`, &g.Epoch.ConfVer).number(`,"version":`, &g.Epoch.Version).
+			want(`}`)
 	}
-	if l.has(`,"write":`) {
-		g.Write = l.writes()
+	if b, ok = b.skip(`,"admin":`); ok {
+		b, g.Admin = l.admin(b)
 	}
-	l.want(`}`)
+	if b, ok = b.skip(`,"write":`); ok {
+		g.Write = next(&l.sums)
+		b = b.writes(g.Write)
+	}
+	return b.want(`}`)
 }
 
 // admin reads CompactLog, which every log has. All other commands are left to encoding/json.
-func (l *regionLine) admin() *raftstate.Admin {
-	if l.has(`{"cmd_type":"CompactLog"`) {
+func (l *regionLine) admin(b fields) (fields, *raftstate.Admin) {
+	if b, ok := b.skip(`{"cmd_type":"CompactLog"`); ok {
 		a := next(&l.compact)
 		a.Type = raftstate.AdminCompactLog
-		l.optional(`,"compact_index":`, &a.CompactIndex)
-		l.optional(`,"compact_term":`, &a.CompactTerm)
-		l.want(`}`)
-		return a
+		return b.optional(`,"compact_index":`, &a.CompactIndex).
+			optional(`,"compact_term":`, &a.CompactTerm).want(`}`), a
 	}
-	a := new(raftstate.Admin)
-	for i, depth := 0, 0; i < len(l.rest()); i++ { // no string in a command has a brace
-		depth += Btoi(l.rest()[i] == '{') - Btoi(l.rest()[i] == '}')
-		if depth == 0 {
-			l.failed = l.failed || json.Unmarshal(l.rest()[:i+1], a) != nil
-			l.at += i + 1
-			return a
+	a, depth := new(raftstate.Admin), 0
+	for i, c := range b { // no string in a command has a brace
+		if depth += Btoi(c == '{') - Btoi(c == '}'); depth == 0 {
+			if json.Unmarshal(b[:i+1], a) != nil {
+				break
+			}
+			return b[i+1:], a
 		}
 	}
-	l.failed = true
+	return nil, nil
+}
+
+// fields is the unread rest of a line. Its methods return the rest after what they read, or nil if
+// the line goes on otherwise. All later reads then fail, too.
+type fields []byte
+
+func (b fields) writes(w *raftstate.WriteSum) fields {
+	b = b.number(`{"records":`, &w.Records).optional(`,"versions":`, &w.Versions).
+		timestamp(`,"min_commit_ts":"`, &w.MinCommitTS).
+		timestamp(`,"max_commit_ts":"`, &w.MaxCommitTS)
+	if b, ok := b.skip(`}`); ok {
+		return b
+	}
+	return b.timestamp(`,"min_start_ts":"`, &w.MinStartTS).
+		timestamp(`,"max_start_ts":"`, &w.MaxStartTS).
+		optional(`,"unstamped":`, &w.Unstamped).
+		optional(`,"delete_ranges":`, &w.DeleteRanges).
+		optional(`,"ingests":`, &w.Ingests).want(`}`)
+}
+
+// skip returns b and false if the line does not go on with s.
+func (b fields) skip(s string) (fields, bool) {
+	if len(b) < len(s) || string(b[:len(s)]) != s {
+		return b, false
+	}
+	return b[len(s):], true
+}
+
+func (b fields) want(s string) fields {
+	if b, ok := b.skip(s); ok {
+		return b
+	}
 	return nil
 }
 
-func (l *regionLine) writes() *raftstate.WriteSum {
-	w := next(&l.sums)
-	l.number(`{"records":`, &w.Records)
-	l.optional(`,"versions":`, &w.Versions)
-	l.timestamp(`,"min_commit_ts":"`, &w.MinCommitTS)
-	l.timestamp(`,"max_commit_ts":"`, &w.MaxCommitTS)
-	l.timestamp(`,"min_start_ts":"`, &w.MinStartTS)
-	l.timestamp(`,"max_start_ts":"`, &w.MaxStartTS)
-	l.optional(`,"unstamped":`, &w.Unstamped)
-	l.optional(`,"delete_ranges":`, &w.DeleteRanges)
-	l.optional(`,"ingests":`, &w.Ingests)
-	l.want(`}`)
-	return w
-}
+// number reads a field with an unsigned integer.
+func (b fields) number(label string, to *uint64) fields { return b.want(label).digits(to) }
 
-func (l *regionLine) rest() []byte { return l.line[l.at:] }
-
-// has skips s. It returns false if the line does not go on with s.
-func (l *regionLine) has(s string) bool {
-	if rest := l.rest(); len(rest) < len(s) || string(rest[:len(s)]) != s {
-		return false
+// digits reads up to 19 digits. These cannot overflow.
+func (b fields) digits(to *uint64) fields {
+	n, v := 0, uint64(0)
+	for ; n < len(b) && b[n]-'0' <= 9; n++ {
+		v = v*10 + uint64(b[n]-'0')
 	}
-	l.at += len(s)
-	return true
-}
-
-func (l *regionLine) want(s string) { l.failed = !l.has(s) || l.failed }
-
-// number reads a field with an unsigned integer of up to 19 digits. These cannot overflow.
-func (l *regionLine) number(label string, to *uint64) {
-	rest, n, v := l.rest(), 0, uint64(0)
-	if len(rest) < len(label) || string(rest[:len(label)]) != label {
-		l.failed = true
-		return
+	if *to = v; n == 0 || n > 19 || n > 1 && b[0] == '0' {
+		return nil
 	}
-	for rest = rest[len(label):]; n < len(rest) && rest[n]-'0' <= 9; n++ {
-		v = v*10 + uint64(rest[n]-'0')
-	}
-	if n == 0 || n > 19 || n > 1 && rest[0] == '0' {
-		l.failed = true
-	}
-	l.at, *to = l.at+len(label)+n, v
+	return b[n:]
 }
 
 // timestamp reads a timestamp that MarshalLine leaves out if it is 0.
-func (l *regionLine) timestamp(label string, to *mvcc.TS) {
-	if l.has(label) {
-		l.number(``, (*uint64)(to))
-		l.want(`"`)
+func (b fields) timestamp(label string, to *mvcc.TS) fields {
+	if b, ok := b.skip(label); ok {
+		return b.digits((*uint64)(to)).want(`"`)
 	}
+	return b
 }
 
 // optional reads a number that MarshalLine leaves out if it is 0.
-func (l *regionLine) optional(label string, to *uint64) {
-	if l.has(label) {
-		l.number(``, to)
+func (b fields) optional(label string, to *uint64) fields {
+	if b, ok := b.skip(label); ok {
+		return b.digits(to)
 	}
+	return b
 }
 
-// text reads a field with a string that v understands.
-func (l *regionLine) text(label string, v encoding.TextUnmarshaler) {
-	l.want(label)
-	if s := l.quoted(); !l.failed {
-		l.failed = v.UnmarshalText(s) != nil
+// text reads a string that v understands.
+func (b fields) text(v encoding.TextUnmarshaler) fields {
+	b, s := b.quoted()
+	if b == nil || v.UnmarshalText(s) != nil {
+		return nil
 	}
+	return b
 }
 
-// hex reads hex digits up to a quotation mark. It returns nil if there are none.
-func (l *regionLine) hex(label string) []byte {
-	l.want(label)
-	n, first := bytes.IndexByte(l.rest(), '"'), len(l.keys)
+// hex reads hex digits and a quotation mark, and appends the bytes to keys. It returns these bytes;
+// nil if there are none.
+func (b fields) hex(keys *[]byte) (fields, []byte) {
+	n, first := bytes.IndexByte(b, '"'), len(*keys)
 	var err error
-	if l.keys, err = hex.AppendDecode(l.keys, l.rest()[:max(n, 0)]); n < 0 || err != nil {
-		l.failed = true
+	if *keys, err = hex.AppendDecode(*keys, b[:max(n, 0)]); n < 0 || err != nil {
+		return nil, nil
 	}
-	l.at += n + 1
-	return from(l.keys, first)
+	return b[n+1:], from(*keys, first)
 }
 
 // quoted reads a string of ASCII without escapes.
-func (l *regionLine) quoted() []byte {
-	l.want(`"`)
-	n := bytes.IndexByte(l.rest(), '"')
-	for _, c := range l.rest()[:max(n, 0)] {
-		l.failed = l.failed || c < ' ' || c >= 0x7f || c == '\\'
+func (b fields) quoted() (fields, []byte) {
+	b = b.want(`"`)
+	for i, c := range b {
+		if c == '"' {
+			return b[i+1:], b[:i]
+		} else if c < ' ' || c >= 0x7f || c == '\\' {
+			break
+		}
 	}
-	if n < 0 || l.failed {
-		l.failed = true
-		return nil
-	}
-	s := l.rest()[:n]
-	l.at += n + 1
-	return s
+	return nil, nil
 }
