@@ -42,20 +42,21 @@ type ref uint32
 
 const chunkBits = 16
 
-// add appends a record to the list that ends at prev. It returns 0 if the record does not fit.
-func (a *arena) add(prev ref, record []byte) ref {
+// add appends a record to the list that ends at last. It returns false if the record does not fit.
+func (a *arena) add(last *ref, record []byte) bool {
 	size, n := 4+len(record), len(*a)
 	if n == 0 || len((*a)[n-1])+size > cap((*a)[n-1]) {
 		if size >= 1<<chunkBits || n == math.MaxUint32>>chunkBits {
-			return 0
+			return false
 		}
 		// Small clusters need little memory.
 		*a, n = append(*a, make([]byte, 0, max(size, 1<<min(10+n, chunkBits)))), n+1
 	}
 	chunk := &(*a)[n-1]
 	at := ref(n<<chunkBits | len(*chunk))
-	*chunk = append(binary.LittleEndian.AppendUint32(*chunk, uint32(prev)), record...)
-	return at
+	*chunk = append(binary.LittleEndian.AppendUint32(*chunk, uint32(*last)), record...)
+	*last = at
+	return true
 }
 
 // record returns the bytes from a record on, and the record before it in its list.

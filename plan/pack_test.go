@@ -59,7 +59,7 @@ func TestPackLosesNothing(t *testing.T) {
 				return
 			}
 			packed++
-			got := new(peerBuffer).unpack(k.peers, p.RegionID, k.lists[p.RegionID].peers)
+			got := new(peerBuffer).unpack(k.peers, p.RegionID, k.lists.of(p.RegionID).peers)
 			if !reflect.DeepEqual(got, []*PeerReport{p, p}) {
 				t.Fatalf("%s is lost in %s", name, line)
 			}

@@ -10,7 +10,7 @@ import (
 
 // packing holds the packable peers and the tombstones until Close knows which regions stay packed.
 type packing struct {
-	lists        map[uint64]lists // by region id
+	lists        listTable
 	peers, tombs arena
 	shared       map[uint64]*PeerRecords // by region id: those of the last peer in Input.Peers
 
@@ -20,25 +20,16 @@ type packing struct {
 	ids    []uint64
 }
 
-// lists are the last records of a region in the two arenas.
-type lists struct{ peers, tombs ref }
-
 // addPeer returns false if it does not take the peer.
 func (k *packing) addPeer(p *PeerReport) bool {
-	l := k.lists[p.RegionID]
-	if l.peers = k.peers.add(l.peers, k.packer.peer(p, k.peers.parts(l.peers))); l.peers != 0 {
-		k.lists[p.RegionID] = l
-	}
-	return l.peers != 0
+	l := k.lists.of(p.RegionID)
+	return l != nil && k.peers.add(&l.peers, k.packer.peer(p, k.peers.parts(l.peers)))
 }
 
 // addTombstone returns false if it does not take the tombstone.
 func (k *packing) addTombstone(t Tombstone) bool {
-	l := k.lists[t.RegionID]
-	if l.tombs = k.tombs.add(l.tombs, k.packer.tombstone(t)); l.tombs != 0 {
-		k.lists[t.RegionID] = l
-	}
-	return l.tombs != 0
+	l := k.lists.of(t.RegionID)
+	return l != nil && k.tombs.add(&l.tombs, k.packer.tombstone(t))
 }
 
 // reopen returns in.packing, with the regions that an earlier Close has packed.
@@ -46,14 +37,13 @@ func (in *Input) reopen() *packing {
 	if in.packing == nil {
 		p := &in.Packed
 		// Copies of the input may share the chunks, so new records must not go into the last one.
-		in.packing = &packing{lists: map[uint64]lists{}, peers: slices.Clone(p.peers),
-			shared: map[uint64]*PeerRecords{}}
+		in.packing = &packing{peers: slices.Clone(p.peers), shared: map[uint64]*PeerRecords{}}
 		if n := len(p.peers); n > 0 {
 			in.packing.peers[n-1] = slices.Clip(p.peers[n-1])
 		}
 		for i, r := range p.regions {
 			if !p.state[i].unpacked {
-				in.packing.lists[r.id] = lists{peers: r.last}
+				in.packing.lists.of(r.id).peers = r.last
 			}
 		}
 		*p = Packed{}
@@ -65,42 +55,37 @@ func (in *Input) reopen() *packing {
 func (in *Input) unpackStore(store uint64) {
 	k := in.reopen()
 	var u peerBuffer
-	for id, l := range k.lists {
-		peers := u.unpack(k.peers, id, l.peers)
+	for l := range k.lists.all() {
+		peers := u.unpack(k.peers, l.id, l.peers)
 		here := slices.ContainsFunc(peers, func(p *PeerReport) bool { return p.StoreID == store })
-		k.tombstones(id, l.tombs, func(t Tombstone) { here = here || t.StoreID == store })
+		k.tombstones(l.id, l.tombs, func(t Tombstone) { here = here || t.StoreID == store })
 		if here {
-			in.keep(id, peers)
+			in.keep(l.id, &u)
 		}
 	}
 }
 
-// keep moves a region with these peers from in.packing to Peers and Tombs.
-func (in *Input) keep(id uint64, peers []*PeerReport) {
+// keep moves a region from in.packing to Peers and Tombs.
+func (in *Input) keep(id uint64, u *peerBuffer) {
 	k := in.packing
-	in.Peers = in.store.add(in.Peers, peers)
-	k.tombstones(id, k.lists[id].tombs, in.keepTombstone)
-	delete(k.lists, id)
+	if l := k.lists.of(id); l != nil {
+		in.Peers = in.store.add(in.Peers, u.unpack(k.peers, id, l.peers))
+		k.tombstones(id, l.tombs, in.keepTombstone)
+		l.peers, l.tombs = 0, 0
+	}
 }
 
 // pack moves the regions of in.packing to Packed, or else to Peers and Tombs.
 func (in *Input) pack() {
 	k := in.packing
 	var u peerBuffer
-	keep := func(id uint64) { in.keep(id, u.unpack(k.peers, id, k.lists[id].peers)) }
+	keep := func(id uint64) { in.keep(id, &u) }
 	for _, id := range in.namedRegions() {
 		keep(id)
 	}
-	// In the order of the map, each record would miss the processor's caches.
-	type listed struct {
-		id uint64
-		lists
-	}
-	regions := make([]listed, 0, len(k.lists))
-	for id, l := range k.lists {
-		regions = append(regions, listed{id, l})
-	}
-	slices.SortFunc(regions, func(a, b listed) int { return cmp.Compare(a.peers, b.peers) })
+	// In the order of the table, each record would miss the processor's caches.
+	regions := slices.AppendSeq(make([]lists, 0, k.lists.used), k.lists.all())
+	slices.SortFunc(regions, func(a, b lists) int { return cmp.Compare(a.peers, b.peers) })
 	// Most comparisons need only the first bytes of the keys, and not the arena.
 	type sortable struct {
 		high, low uint64
@@ -113,7 +98,7 @@ func (in *Input) pack() {
 		packs := alike(peers)
 		k.tombstones(id, l.tombs, func(t Tombstone) { packs = packs && t.idle(peers) })
 		if !packs {
-			in.keep(id, peers)
+			keep(id)
 			continue
 		}
 		r := packedRegion{id: id, last: l.peers}
