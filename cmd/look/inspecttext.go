@@ -39,24 +39,20 @@ func (in *inspected) doc() *console.Doc {
 	return d
 }
 
-// minorFacts of PD give way on a full screen. No repair depends on them.
-var minorFacts = []string{"etcd", "bootstrapped", "keyspace", "schedulers", "configuration",
-	"other keys"}
-
+// pdFields adds the facts of PD. On a full screen, the minor ones and the stores give way.
 func pdFields(d *console.Doc, facts []show.Fact, room int) {
-	isStore := func(f show.Fact) bool { return strings.HasPrefix(f.Name, "  store ") }
 	var left []string
 	for len(facts) > 0 {
 		n := 1 // a fact with its further lines, or all stores
-		for n < len(facts) && (facts[n].Name == "" || isStore(facts[0]) && isStore(facts[n])) {
+		for n < len(facts) && (facts[n].Name == "" || facts[0].Store && facts[n].Store) {
 			n++
 		}
 		part := facts[:n]
 		field := func(d *console.Doc, i int) { d.Field(part[i].Name, "%s", part[i].Value) }
 		switch facts = facts[n:]; {
-		case room < console.Roomy && slices.Contains(minorFacts, part[0].Name):
+		case room < console.Roomy && part[0].Minor:
 			left = append(left, part[0].Name)
-		case isStore(part[0]):
+		case part[0].Store:
 			d.List(n, console.Lines, field)
 		default:
 			for i := range part {

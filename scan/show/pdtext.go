@@ -14,7 +14,11 @@ import (
 )
 
 // Fact is one named value for people. A fact without a name continues the one before it.
-type Fact struct{ Name, Value string }
+type Fact struct {
+	Name, Value string
+	// Minor: no repair depends on it. Store: it is one of the list of PD's stores.
+	Minor, Store bool
+}
 
 // Facts returns the facts of each member, and then those of their comparison.
 func (p *PD) Facts() (out [][]Fact) {
@@ -47,7 +51,11 @@ type pdText struct {
 }
 
 func (t *pdText) line(name, format string, args ...any) {
-	t.facts = append(t.facts, Fact{name, fmt.Sprintf(format, args...)})
+	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...)})
+}
+
+func (t *pdText) minor(name, format string, args ...any) {
+	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...), Minor: true})
 }
 
 func orUnknown(texts ...string) string { return cmp.Or(append(texts, "unknown")...) }
@@ -75,7 +83,7 @@ func (t *pdText) all(p *PD) {
 	t.exceptions()
 	t.etcd()
 	if k.BootstrapTime != "" {
-		t.line("bootstrapped", "%s", k.BootstrapTime)
+		t.minor("bootstrapped", "%s", k.BootstrapTime)
 	}
 	t.stores()
 	t.regions()
@@ -115,7 +123,7 @@ func windowText(w *pd.Window) string {
 
 func (t *pdText) etcd() {
 	e := t.k.Etcd
-	t.line("etcd", "%s, cluster %x, revision %d; backend %s", orUnknown(e.Line), e.ClusterID,
+	t.minor("etcd", "%s, cluster %x, revision %d; backend %s", orUnknown(e.Line), e.ClusterID,
 		e.Revision, e.Backend)
 	t.line("last entry", "%d; what PD wrote in its last 100 ms before a kill may be missing",
 		e.Index)
@@ -167,6 +175,7 @@ func (t *pdText) stores() {
 		t.line(fmt.Sprintf("  store %d", s.ID), "%s, %s, %s, %s, heartbeat %s", s.Address, state,
 			s.Version, orUnknown(strings.Join(labels, ","), "no labels"),
 			orUnknown(s.HeartbeatTime))
+		t.facts[len(t.facts)-1].Store = true
 	}
 }
 
@@ -251,18 +260,18 @@ func (t *pdText) rest() {
 			orUnknown(r.EndKey, "end"))
 	}
 	for _, s := range k.Keyspaces {
-		t.line("keyspace", "%d %s, %s", s.ID, s.Name, s.State)
+		t.minor("keyspace", "%d %s, %s", s.ID, s.Name, s.State)
 	}
-	t.line("schedulers", "%s", orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Schedulers)), ", "),
+	t.minor("schedulers", "%s", orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Schedulers)), ", "),
 		"none persisted"))
-	t.line("configuration", "persisted: %s%s; it overrides the file at the next start",
+	t.minor("configuration", "persisted: %s%s; it overrides the file at the next start",
 		orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Config)), ", "), "nothing"),
 		replicas(k.Config))
 	for _, m := range k.Markers {
 		t.line("marker", "%s", m)
 	}
 	if n := len(k.Named); n > 0 {
-		t.line("other keys", "%d of known purpose; --json lists them", n)
+		t.minor("other keys", "%d of known purpose; --json lists them", n)
 	}
 	for _, u := range k.Unknown {
 		t.line("unknown key", "%q, %d bytes, revision %d", u.Key, u.Bytes, u.Revision)
