@@ -153,7 +153,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 			return err
 		}
 		if r.Launcher == nil {
-			r.Say("PD is ready. Start TiKV now on %s", text.Stores(s.Stores))
+			r.Say("PD is ready. Start TiKV now on %s", r.withAddresses(s.Stores))
 		} else if err := r.Launcher.TiKV(ctx); err != nil {
 			return err
 		}
@@ -216,4 +216,21 @@ func (r *run) leader(ctx context.Context) error {
 				"their disks? Then start them, too. If they are lost for ever, stop PD, and " +
 				"follow the first steps of: `inspect --pd-steps PD-DIR… DIR…`").String()
 		}})
+}
+
+// withAddresses names stores. If they are few, and PD knows them all, it adds their addresses.
+func (r *run) withAddresses(ids []uint64) string {
+	const few = 6
+	var addresses []string
+	for _, id := range ids {
+		for _, s := range r.known {
+			if s.ID == id {
+				addresses = append(addresses, s.Address)
+			}
+		}
+	}
+	if len(ids) > few || len(addresses) < len(ids) {
+		return text.Stores(ids)
+	}
+	return text.Stores(ids) + " (" + strings.Join(addresses, ", ") + ")"
 }

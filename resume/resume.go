@@ -76,6 +76,8 @@ type run struct {
 	pd  *api.Client
 	m   *memory
 	res *Result
+	// known are the stores of PD at the beginning of the run.
+	known []pdstate.Store
 	// dirs are those of Options.Dirs, once read has reached them.
 	dirs steps.Dirs
 	// begun: this run, or an earlier one, may have changed PD. sent is the number of steps sent.
@@ -118,7 +120,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.State == "" {
+	if r.known = live.Stores; o.State == "" {
 		r.State = stateFile(live.ClusterID)
 	}
 	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,

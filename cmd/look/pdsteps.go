@@ -69,8 +69,22 @@ func (a *App) SpellSteps(steps []restart.Step) {
 	}
 }
 
-// RestartDoc has the steps after a repair, or before a restart.
-func RestartDoc(steps []restart.Step) *console.Doc {
+// RestartDoc has the steps after a repair, or before a restart, for people who type them.
+func RestartDoc(steps []restart.Step) *console.Doc { return stepsDoc(steps, false) }
+
+// ResumeDoc has the steps that resume is about to do. Their commands give way on a full screen:
+// resume sends the requests itself, and prints the other commands again when they are due.
+func ResumeDoc(steps []restart.Step) *console.Doc {
+	d := stepsDoc(steps, true)
+	d.Fit(func(d *console.Doc, room int) {
+		if room < console.Roomy {
+			d.Line("--verbose adds the commands, and the requests to PD.")
+		}
+	})
+	return d
+}
+
+func stepsDoc(steps []restart.Step, byResume bool) *console.Doc {
 	d := new(console.Doc)
 	for i, p := range steps {
 		if i > 0 {
@@ -80,21 +94,25 @@ func RestartDoc(steps []restart.Step) *console.Doc {
 		if p.Why != "" {
 			step.IfRoom(console.Roomy-2).Line("why: %s", p.Why)
 		}
+		how := step
+		if byResume && (p.Automatic() || p.Kind != "") { // people do the others before TiKV starts
+			how = step.IfRoom(console.Roomy)
+		}
 		if p.Run != nil {
-			step.Line("$ %s", p.Run)
+			how.Line("$ %s", p.Run)
 		} else {
 			for _, c := range p.Commands {
-				step.Verbatim("$ " + c)
+				how.Verbatim("$ " + c)
 			}
 		}
 		if p.Done != "" {
-			step.Line("done when: %s", p.Done)
+			how.Line("done when: %s", p.Done)
 		}
 		for _, w := range p.Warnings {
 			step.Line("careful: %s", w)
 		}
 		if p.Later != "" {
-			step.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
+			how.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
 		}
 	}
 	return d

@@ -3,10 +3,14 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -15,11 +19,12 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
 // screenSessions has the commands that print a screen. Those of one session run on the same stores.
 // ONE is the first store, FEW a minority, and ALL all stores. A refused repair is repeated with the
-// flags that it names. resume needs a PD, and has the steps of inspect --pd-steps.
+// flags that it names. The PD at URL gives the recorded answers of another cluster.
 var screenSessions = [][]string{
 	{"inspect ONE", "inspect ALL", "inspect PD-DIR", "inspect --space ALL", "status ALL"},
 	{"inspect --limits PD-DIR ALL"},
@@ -37,9 +42,11 @@ var screenSessions = [][]string{
 	{"tombstone -y --regions REGION ONE"},
 	{"set-peers -n --regions REGION --peer 9999@STORE ONE"},
 	{"reset -n --to-ts TS --safe-point 0 WITH-PD ALL"},
-	{"reset -y --to-ts TS --safe-point 0 WITH-PD ALL", "verify ONE", "discard -y ALL"},
+	{"reset -y --to-ts TS --safe-point 0 WITH-PD ALL", "verify ONE",
+		"resume -n --state /s --pd-url URL ALL", "discard -y ALL"},
 	{"recover -n WITH-PD FEW"},
-	{"recover -y WITH-PD FEW", "status FEW", "undo -y FEW"},
+	{"recover -y WITH-PD FEW", "status FEW", "resume -n --state /s --pd-url URL FEW",
+		"undo -y FEW"},
 	{"recover -y --to-ts consistent --safe-point 0 WITH-PD FEW"},
 	{"recover -y WITH-PD ALL", "status ALL", "check ALL"},
 	{"verify --to-ts TS ONE"},
@@ -136,7 +143,10 @@ func playScreens(t *testing.T, name string, session []string) {
 		"TS", fmt.Sprint(at), "LATER", fmt.Sprint(at+8000<<18),
 		"REGION", find("region", `(?m)^(\d+) `), "STORE", find("inspect", `store +\d+, (\d+)`))
 	for _, line := range session {
-		line = fill.Replace(line)
+		if line = fill.Replace(line); strings.Contains(line, "URL") {
+			out, _ := run("inspect --json " + stores[0])
+			line = strings.Replace(line, "URL", playCluster(t, out).URL, 1)
+		}
 		for more := true; more; {
 			out, status := run(line)
 			if err := screensFit(line, out); err != nil || status == 70 {
@@ -153,10 +163,59 @@ func playScreens(t *testing.T, name string, session []string) {
 	}
 }
 
+var clusterID = regexp.MustCompile(`"cluster_id": *"?(\d+)`)
+
+// playCluster is playPD with the id of the cluster in the JSON of inspect. It knows no regions.
+func playCluster(t *testing.T, inspected string) *replay {
+	pd := playPD(t)
+	pd.answer("regions/key?key=&limit=1024", `{"count":0,"regions":[]}`)
+	if id := clusterID.FindStringSubmatch(inspected); id != nil {
+		inEtcd := func(id string) string {
+			return base64.StdEncoding.EncodeToString(
+				binary.BigEndian.AppendUint64(nil, must(strconv.ParseUint(id, 10, 64))))
+		}
+		from, to := inEtcd(lost3Cluster), inEtcd(id[1])
+		for _, all := range pd.answers {
+			for i := range all {
+				all[i].Answer = strings.ReplaceAll(all[i].Answer, from, to)
+			}
+		}
+		pd.noOtherKeys = true
+	}
+	return pd
+}
+
+// A whole run of resume has two screens, like a repair: its steps, and what is left for people.
+// The lines in between are its progress.
+func TestResumeScreensFit(t *testing.T) {
+	check := func(name string, run func(stdout io.Writer) int) {
+		var out strings.Builder
+		status := run(&out)
+		steps, left, both := strings.Cut(out.String(), "Left for you:")
+		err := cmp.Or(screensFit("resume", steps+"Result: the question\n"),
+			screensFit("resume", "Left for you:"+left))
+		if status != 0 || !both || err != nil {
+			t.Errorf("%s: exit status %d, %v\n%s", name, status, err, &out)
+		}
+	}
+	check("without tiup", func(stdout io.Writer) int {
+		a := quietApp(t, nil, new(strings.Builder))
+		a.Stdout, a.PipeColumns = stdout, console.Columns
+		return a.Run(t.Context(), append([]string{"resume", "--yes", "--pd-url", playPD(t).URL,
+			"--state", filepath.Join(t.TempDir(), "state")}, lost3(t)...))
+	})
+	check("with tiup", func(stdout io.Writer) int {
+		p, _ := withClients(t)
+		e := p.env(&hosts.Net{Down: p.down}, new(strings.Builder), "")
+		e.Stdout, e.PipeColumns = stdout, console.Columns
+		return newApp(e).Run(t.Context(), strings.Fields("resume --yes --tiup prod"))
+	})
+}
+
 var (
 	planLine    = regexp.MustCompile(`(?m)^Plan: .*\n`)
 	commandLine = regexp.MustCompile(`^ *(next:? +|\$ )?(tikv-repair|curl|pd-ctl|for r in|ALTER|` +
-		`ADMIN|SELECT) |^ *(\$|later:) `)
+		`tiup|ADMIN|SELECT) |^ *(\$|later:) `)
 	verdictLine = regexp.MustCompile(`^(error: |Result: |Done|Dry run|Nothing|Deleted the backup|` +
 		`Written to|Next: |conclusion |\S+ is at |\S+: all that can be read)`)
 	// These end with facts or with steps, and judge nothing.

@@ -39,7 +39,7 @@ func (a *app) resumeCmd() *cobra.Command {
 	f.StringVar(&o.Plan, "plan", "", "`file` of the plan that all stores have applied")
 	f.Var((*look.Release)(&o.Release), "tikv-release", "`release` of TiKV, if it changes: 8.5.7")
 	f.StringVar(&o.State, "state", "", "`file` that remembers the steps done")
-	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "print the requests, and send none")
+	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "show the steps, and send nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask")
 	a.StoreFlags(f)
 	return cmd
@@ -72,7 +72,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 		return askResults.Of(cmd.Context(), a.At(at[0]), send(p, o.Plan))
 	}
-	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.RestartDoc(steps)) }
+	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	var res *resume.Result
 	if launches {

@@ -39,6 +39,8 @@ type replay struct {
 	answers map[string][]exchange
 	writes  []string
 	refuse  int // this write, from 1, is refused once; 0: none
+	// noOtherKeys: a key of etcd that nobody has recorded does not exist.
+	noOtherKeys bool
 	// asked is called before each request, and wrote after each write.
 	asked func()
 	wrote func(n int)
@@ -98,7 +100,8 @@ func (p *replay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	all := p.answers[x.request()]
-	if len(all) == 0 && byHand.MatchString(x.request()) {
+	if len(all) == 0 &&
+		(byHand.MatchString(x.request()) || p.noOtherKeys && x.Path == "/v3/kv/range") {
 		all = []exchange{{Status: 200, Answer: "{}"}}
 	}
 	if len(all) == 0 {

@@ -43,8 +43,8 @@ func TestResumeKeepsThePlanBeforeAnEdit(t *testing.T) {
 			t.Fatal(status, out)
 		}
 	}
-	status, out := runApp(t, append([]string{"resume", "--dry-run", "--pd-url", playPD(t).URL,
-		"--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
+	status, out := runApp(t, append([]string{"resume", "--dry-run", "--verbose", "--pd-url",
+		playPD(t).URL, "--state", filepath.Join(t.TempDir(), "state")}, dirs...)...)
 	if status != 0 || !strings.Contains(out, "store/9?force") {
 		t.Error(status, out)
 	}

@@ -73,13 +73,13 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 			return tidbErr
 		}
 	}
-	preview := o.Preview
 	o.Preview = func(steps []restart.Step) {
-		preview(steps)
+		d := look.ResumeDoc(steps)
+		defer a.ShowDoc(d)
 		all := []tiup.Command{startPD(), startTiDB, enable()}
 		if restart.Has(steps, restart.KindCounters) {
 			if all[1] = nil; len(tidb) > 0 {
-				a.Say("you start TiDB yourself: %s", t.Command("start", tidb))
+				d.Line("you start TiDB yourself: %s", t.Command("start", tidb))
 			}
 		}
 		if restart.Has(steps, restart.KindStart) {
@@ -87,14 +87,12 @@ func (a *app) resumeWithTiup(ctx context.Context, o resume.Options, yes bool) (*
 		} else if !restart.Has(steps, restart.KindStartClients) {
 			return
 		}
-		var d console.Doc
 		lines := d.Section("resume runs these lines, each at its moment:")
 		for _, c := range all {
 			if c != nil {
 				lines.Verbatim(c.String())
 			}
 		}
-		a.ShowDoc(&d)
 	}
 	o.Confirm = func() (bool, error) { return a.Ask("Bring "+t.Name+" back to service?", yes) }
 	res, err := resume.Run(ctx, a.FS, o)
