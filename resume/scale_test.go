@@ -30,6 +30,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 var manyRegions = flag.Int("regions", 6000, "size of the cluster in TestManyRegions")
@@ -260,6 +261,7 @@ func peakHeap(f func()) (peak, allocated uint64) {
 // The memory of resume does not grow with the regions, and its requests and allocations grow in
 // proportion. To try a million: go test ./resume -run ManyRegions -v -regions 1000000
 func TestManyRegions(t *testing.T) {
+	fixtures.Long(t)
 	c := &large{n: *manyRegions}
 	file, size := c.files(t)
 	pd := httptest.NewServer(c)

@@ -18,6 +18,7 @@ import (
 // The maxima of every store are at least what tikv-ctl and the client's history say, and below what
 // PD has reserved: its bound of ids and the end of its TSO window.
 func TestMaxima(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range fixtures.Names() {
 		if !strings.HasPrefix(name, "multi") {
 			continue

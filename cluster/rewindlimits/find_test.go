@@ -139,6 +139,7 @@ func hasLock(t *testing.T, s *scan.Store, start mvcc.TS) bool {
 // is finished on the replica that has come furthest. No whole cluster is called torn, and no single
 // store of it either: a store applies in the order in which its leader did.
 func TestLimitsOfWholeClusters(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range []string{"multi3-lost2", "multi3-merging-early", "multi3-merging-late",
 		"multi4-dr-learner", "multi5-lost3", "multi3-dr-autosync"} {
 		t.Run(name, func(t *testing.T) {
@@ -287,6 +288,7 @@ func (b behind) LockOf(user []byte) ([]mvcc.Lock, error) {
 // exactly those transactions are torn of which the logs or a lock of another region name a key in
 // it, and which had committed.
 func TestLimitsTornByACopy(t *testing.T) {
+	fixtures.Long(t)
 	torn, incomplete := 0, 0
 	for _, c := range []struct {
 		name  string

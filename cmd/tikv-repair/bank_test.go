@@ -257,6 +257,7 @@ func TestSafeTimeIsVerified(t *testing.T) {
 // The banks have 250 and 330 regions with few writes each. In the second one, a survivor stopped
 // 50 s before the other. Their oldest marks are 6 s and 157 s before the first missing commit.
 func TestWideBanks(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for name, whole := range map[string]uint64{"wide-lost2-sudden-1": 471409395884097539,
 		"wide-lost3-both-lag-3": 471409500933324801} {

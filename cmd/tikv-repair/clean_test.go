@@ -89,6 +89,7 @@ func TestCleanPD(t *testing.T) {
 
 // What region-meta knew that the one store which is left does not: regions that live elsewhere.
 func TestCleanPDKnowsMoreThanOneStore(t *testing.T) {
+	fixtures.Long(t)
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
 	out, _ := runOn(t, mem, 0, "clean", "--json", "-n", "/pd", "/store0")
 	var res clean.Result

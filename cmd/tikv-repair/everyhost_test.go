@@ -356,6 +356,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 
 // The jobs of TiDB are found on another host, too.
 func TestJobsOnHosts(t *testing.T) {
+	fixtures.Long(t)
 	s := twoSides{vfs.NewMem(), fixtures.Mem(t, "tidb-tables")}
 	for line, want := range map[string]int{"inspect --limits h1:/data": 0,
 		"reset --yes --to-ts 471397456751099905 --safe-point 1 h1:/data": 1} {

@@ -106,6 +106,7 @@ func says(t *testing.T, mem *vfs.MemFS, status int, line string, words ...string
 // One record of one store is wrong under a good checksum. All commands agree on that, dump prints
 // the right rows, and recover replaces the replica.
 func TestMajorityDecides(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	want := read(t, fixtures.Mem(t, oddFixture), dumpAll+threeStores).out
 	i := 0
@@ -154,6 +155,7 @@ func TestMajorityDecides(t *testing.T) {
 
 // Without a majority, recover refuses until the operator chooses, and dump is incomplete.
 func TestNoMajority(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	want := read(t, fixtures.Mem(t, oddFixture), dumpAll+threeStores).out
 	two := fixtures.Mem(t, oddFixture, fixtures.WithPD())
@@ -181,6 +183,7 @@ func TestNoMajority(t *testing.T) {
 
 // The majority must not finish a rewind, or take it back.
 func TestRewindOfSomeStores(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const at = "471206266055426049"
 	for _, rewound := range [][]string{{"/store0"}, {"/store1", "/store2"}} {
@@ -213,6 +216,7 @@ func TestUnreadRowsAreNamed(t *testing.T) {
 
 // The examination works beside the data, and finds the same.
 func TestOddReplicaOnHosts(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	s := newTwoSides(t, oddFixture)
 	harm(t, s.far, "/store1", 0, dropRow)

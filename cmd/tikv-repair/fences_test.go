@@ -112,6 +112,7 @@ func TestIdleStoreKeepsItsPanicMark(t *testing.T) {
 }
 
 func TestUndoOfSomeStores(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3")}
 	c.run(0, rewindThree+threeStores)
@@ -159,6 +160,7 @@ func TestUndoRefusesIfANeighbourLacksItsBackup(t *testing.T) {
 }
 
 func TestCutDuringUndoOfOneStore(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	repaired := newTwoSides(t, "v857-restored3")
 	if status, out := repaired.run(t, rewindThree+storesOnHosts, "yes"); status != 0 {

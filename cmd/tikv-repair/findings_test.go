@@ -21,6 +21,7 @@ import (
 
 // A key has a lock beside the commit record of its transaction.
 func TestStaleLock(t *testing.T) {
+	fixtures.Long(t)
 	user := []byte("t\x80odd")
 	commit := plan.Record{CF: "write", Key: mvcc.DataKey(user, 9),
 		Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 8}.Append(nil)}

@@ -275,6 +275,7 @@ func TestForeignFilesAreNotTaken(t *testing.T) {
 
 // clean --space keeps an SST that has the only copy of rows, and mend takes them back.
 func TestUnlistedSST(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	want := newOperator(t, "v857-levels").served()
 	forgotten := func(o *operator, number uint64) { // no MANIFEST has ever named it

@@ -105,6 +105,7 @@ func sameAsLocal(t *testing.T, fixture string, lines ...string) twoSides {
 }
 
 func TestOneStoreCommandsOnAHost(t *testing.T) {
+	fixtures.Long(t)
 	sameAsLocal(t, "single-levels",
 		"0 scan --cf write --limit 3 h1:/data",
 		"0 raft-log --region 4 --json h1:/data",
@@ -189,6 +190,7 @@ func TestClosedOutputDoesNotStopRemoteRepair(t *testing.T) {
 }
 
 func TestSameCommandFinishesAfterCutLink(t *testing.T) {
+	fixtures.Long(t)
 	const line = "tombstone --regions 4 --force=last-replica h1:/data"
 	for i := 2; ; i++ {
 		s, n := newTwoSides(t, "single-levels"), &hosts.Net{CutAt: i / 2, CutAfter: i%2 == 1}

@@ -10,6 +10,7 @@ import (
 
 // The lost part of a write-ahead log has a region record. No replica keeps the old one.
 func TestLostRegionRecord(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	want := read(t, fixtures.Mem(t, "v857-power3"), dumpAll+threeStores).out
 	for _, lost := range many.LostRecords {

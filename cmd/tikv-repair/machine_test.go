@@ -89,6 +89,7 @@ func undo(command, stores string) string {
 
 // Whatever root and its umask do, all files have the owner and the modes of the store.
 func TestRepairsKeepOwnerAndModes(t *testing.T) {
+	fixtures.Long(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
@@ -127,6 +128,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 
 // Neither a repair nor its undo changes the store of which its files are links.
 func TestRepairsOfLinkedCopies(t *testing.T) {
+	fixtures.Long(t)
 	forEachRepair(t, func(t *testing.T, dir, command, stores string) {
 		copies := []string{"cp -al"}
 		if strings.Contains(command, "cut-tail") || strings.Contains(command, " --pd ") {

@@ -196,6 +196,7 @@ func within(t *testing.T, mib int, res any, args ...string) {
 
 // A file of import/ that is larger than the bound is ingested as a link.
 func TestMemoryBoundOfIngest(t *testing.T) {
+	fixtures.Long(t)
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Skip("the kernel does not tell the peak")
 	}

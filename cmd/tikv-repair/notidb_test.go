@@ -17,6 +17,7 @@ import (
 
 // No command speaks of TiDB or of keyspaces that a cluster lacks, or prints a text key in hex.
 func TestScreensWithoutTiDB(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const (
 		// A pipe gets each sentence in one line. Keys must not add much to the longest one.

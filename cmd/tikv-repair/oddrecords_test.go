@@ -56,6 +56,7 @@ func rowsOf(t *testing.T, mem *vfs.MemFS) string {
 // A record with a good checksum does not decode. check and reset name the mend that deletes it.
 // Then both work, and no row has changed.
 func TestUndecodableRecords(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	want := rowsOf(t, fixtures.Mem(t, "v857-levels"))
 	user, junk := []byte("t\x80odd"), []byte{'P', 1}
@@ -166,6 +167,7 @@ func TestUndecodableRawValues(t *testing.T) {
 
 // A record of a region that does not decode is a lost record: other stores give the region back.
 func TestUndecodableRegionRecords(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	keys := [][]byte{raftstate.RegionStateKey(8), raftstate.ApplyStateKey(8),
 		raftstate.SnapshotRaftStateKey(8)}

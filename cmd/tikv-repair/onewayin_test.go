@@ -84,6 +84,7 @@ func TestCheckEndsWithTheRepair(t *testing.T) {
 
 // h2:3 has its old data, h2:4 is empty, and h3 is silent.
 func TestTiupCheckNamesWhatItTakesForLost(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "")
 	p.empty("/store3")
 	p.ofTiup("meta.yaml", "\n  - {host: h1, port: 6, data_dir: /scaled-in}")

@@ -59,6 +59,7 @@ func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.S
 }
 
 func TestQuickSkipsIdleRows(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const few, more = 1000, 10_000
 	for _, c := range fixtures.Some(1, []struct{ fixture, dirs, flags string }{
@@ -122,6 +123,7 @@ func TestForecastComesFirst(t *testing.T) {
 }
 
 func TestResumeMakesUpForQuick(t *testing.T) {
+	fixtures.Long(t)
 	for _, flag := range []string{"--quick", "--quick=false"} {
 		dir := fixtures.Dir(t, "multi5-lost3", fixtures.WithPD())
 		dirs := filepath.Join(dir, "store0") + " " + filepath.Join(dir, "store1")

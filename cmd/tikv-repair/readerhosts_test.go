@@ -52,6 +52,7 @@ func sameOnHosts(t *testing.T, mem *vfs.MemFS, dirs []string, lines ...string) {
 }
 
 func TestReadersOnHosts(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, name := range clusterFixtures(t) {
 		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)

@@ -175,6 +175,7 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 // After a cut link, the same command on another control host finishes the repair, or undo takes it
 // back.
 func TestLinkIsCutDuringRecover(t *testing.T) {
+	fixtures.Long(t)
 	c, before, _ := newCutCluster(t)
 	c.cutEverywhere(before, c.repair, func(far *vfs.MemFS, begun bool) map[string]string {
 		if begun {

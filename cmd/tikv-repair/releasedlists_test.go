@@ -27,6 +27,7 @@ import (
 //
 // UPDATE_PROMISES=1 adds to the list what is new. Nothing takes a line out.
 func TestReleasedLists(t *testing.T) {
+	fixtures.Long(t)
 	root, err := fixtures.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)

@@ -174,6 +174,7 @@ var resumeWrites = []string{
 
 // resume brings a cluster back, from each place at which it was interrupted.
 func TestResume(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	for refuse := range len(resumeWrites) + 1 {
 		if refuse > 5 && refuse < 10 { // resume does without the labels
@@ -225,6 +226,7 @@ func TestResume(t *testing.T) {
 // Before it changes anything, resume refuses a PD that would reject the repaired regions, and a
 // TiKV that runs already. The answers are written by hand.
 func TestResumeRefuses(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	for _, c := range []struct {
 		name, path, answer string
@@ -261,6 +263,7 @@ func TestResumeRefuses(t *testing.T) {
 // counts. The answers are written by hand, the second one after the source of PD 5.4.3
 // (server/api/region.go CheckRegionsReplicated).
 func TestResumeReplicated(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	for _, answer := range []string{`"REPLICATED"`, "true"} {
 		pd := playPD(t)
@@ -274,6 +277,7 @@ func TestResumeReplicated(t *testing.T) {
 
 // Ctrl-C ends resume after all requests of a step. The same command continues.
 func TestResumeInterrupted(t *testing.T) {
+	fixtures.Long(t)
 	pd := playPD(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	pd.wrote = func(n int) {
@@ -296,6 +300,7 @@ func TestResumeInterrupted(t *testing.T) {
 
 // If TiKV was started before PD was ready, an interrupted resume does not continue.
 func TestResumeContinuesBeforeTiKV(t *testing.T) {
+	fixtures.Long(t)
 	pd := playPD(t)
 	pd.refuse = 2
 	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",

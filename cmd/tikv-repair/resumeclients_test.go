@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -39,6 +40,7 @@ func inOrder(t *testing.T, text string, parts ...string) {
 // Without tiup, resume lets TiKV start only when PD shows no client. That holds for a run that a
 // release has begun, too.
 func TestResumeWaitsForClients(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	for _, file := range []string{"", beforeTiKV} {
 		pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
@@ -135,6 +137,7 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 
 // A release has started TiKV, or is about to, and has left TiDB running.
 func TestTiupContinuesReleasedResume(t *testing.T) {
+	fixtures.Long(t)
 	for _, file := range promise.Files(t, "resume-*.json")[:2] {
 		p, _ := withClients(t)
 		p.stateFrom(file)

@@ -12,10 +12,12 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The state file of one cluster never changes the PD of another one.
 func TestResumeOtherCluster(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	plan := must(filepath.Glob(filepath.Join(dirs[0], "tikv-repair", "recover-*", "plan.json")))[0]
 	pd, today := playPD(t), filepath.Join(t.TempDir(), "state")

@@ -81,6 +81,7 @@ func TestResumeLosesPD(t *testing.T) {
 
 // resume asks for clean only until it has run. The directories of a fixture have all moved.
 func TestResumeAfterClean(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	for i := range len(dirs) + 1 {
 		status, out := runApp(t, append([]string{"resume", "--dry-run", "--pd-url", playPD(t).URL,
@@ -113,6 +114,7 @@ func TestRecoverAfterClean(t *testing.T) {
 // If a second repair comes before the end of resume, the last lines still name the settings that
 // the first run has changed.
 func TestResumeAfterOtherPlan(t *testing.T) {
+	fixtures.Long(t)
 	pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
 	pd.refuse = 5
 	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state", state}, lost3(t)...)

@@ -55,6 +55,7 @@ func onSmallDisk(t *testing.T, mem *vfs.MemFS, free uint64, line string) string 
 
 // The damaged store gets replicas from the other two, and PD wants a fifth of its disk free.
 func TestPreviewNamesLowSpace(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	mem := fixtures.Mem(t, "v857-power3-nosst")
 	const local, far = " /store0 /store1 /store2", " h1:/store0 h2:/store1 h3:/store2"

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The state of 30 stores fits on a screen, with one command for all.
@@ -34,6 +35,7 @@ func TestStatusOf30Stores(t *testing.T) {
 
 // No command builds on a cluster whose stores do not fit together, and each names the way out.
 func TestMixedClusterRefuses(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "http://127.0.0.1:1")
 	refused := func(state, next string, more ...string) {
 		t.Helper()
@@ -100,6 +102,7 @@ func TestStatusSeesAnotherRun(t *testing.T) {
 
 // The steps of an interrupted resume are for a repair that is no longer there.
 func TestResumeDoesNotContinueAfterUndo(t *testing.T) {
+	fixtures.Long(t)
 	pd, dirs := playPD(t), lost3(t)
 	pd.refuse = 2
 	args := append([]string{"resume", "--yes", "--pd-url", pd.URL, "--state",

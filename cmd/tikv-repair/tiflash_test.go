@@ -81,6 +81,7 @@ func TestTiFlashByItsReplicas(t *testing.T) {
 }
 
 func TestTiFlashByPD(t *testing.T) {
+	fixtures.Long(t)
 	w := withLearners(t)
 	w.run(0, "collect --quick -o /old /store0 /store3")
 	w.swap("/pd/member/snap/db", "\"\n\n\x04host\x12\x02h3\"\x0c\n\x04zone\x12\x04west",

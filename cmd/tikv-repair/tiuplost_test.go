@@ -40,6 +40,7 @@ func TestTiupTakesStoreIDs(t *testing.T) {
 }
 
 func TestTiupIsToldOfLostHostsOnce(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "")
 	p.want(0, "recover --quick --failed-stores 1,5,9")
 	spares := func(status int, line string, texts ...string) string {
@@ -80,6 +81,7 @@ func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
 }
 
 func TestTiupAfterUndoAndDiscard(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "")
 	const recover = "recover --quick --failed-stores h2,h3"
 	p.want(0, recover)

@@ -213,6 +213,7 @@ const secret = "only for the control host"
 // The host names a file of the control host, or another host, wherever it can name a path. It also
 // sends the requests by which earlier releases let it read and write files, and reach hosts.
 func TestPatchedHostGetsNothing(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	fresh := plannedSides(t)
 	naming := func(name string) func(*response) {
@@ -331,6 +332,7 @@ func TestMalformedAnswersAreNoCrash(t *testing.T) {
 }
 
 func TestTextOfAHostIsEscaped(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const text = "\x1b[31m\x1b]0;title\a\r\u009b\u202e"
 	fresh := plannedSides(t)

@@ -48,6 +48,7 @@ var noAnswers = []string{"multi3-lost2"}
 // What PD answered shortly before it was killed, field by field against its directory. Every field
 // that may differ says why.
 func TestAgainstPDsAnswers(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range archives {
 		t.Run(name, func(t *testing.T) {
 			k, err := pd.Read(base.NewMem(fixtures.Mem(t, name, fixtures.WithPD())), "/pd")

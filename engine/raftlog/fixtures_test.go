@@ -177,6 +177,7 @@ func checkLog(t *testing.T, s Store, r regionInfo) int {
 }
 
 func TestRaftEngineEqualsTikvCtl(t *testing.T) {
+	fixtures.Long(t)
 	total := 0
 	for _, archive := range fixtures.Names() {
 		if fixtures.IsEncrypted(archive) || fixtures.Stock(archive) || archive == "tablets-v2" {

@@ -19,6 +19,7 @@ import (
 // minute later. Some histories end with an ingest. Each region is cut at each entry. The regions
 // were busy, slow or idle before, and their logs are truncated or not.
 func TestEveryCutOfSmallHistories(t *testing.T) {
+	fixtures.Long(t)
 	var all tally
 	n := 0
 	each := func(h *history, before rhythm, logged ...bool) {

@@ -130,6 +130,7 @@ func (l *lines) Write(p []byte) (int, error) {
 // A report is written while the store is read: of a region only its range and id are held, and, in
 // raft-engine, the index of its log, here with ten entries each. 100,000 peers fit into 50 MiB.
 func TestCollectMemory(t *testing.T) {
+	fixtures.Long(t)
 	const n = 20_000
 	const limit = 50 << 20
 	for _, name := range fixtures.Some(1, []string{"single-default", "single-raftdb"}) {

@@ -394,6 +394,7 @@ func (o *oddStore) expected() map[string]any {
 // tells the physical pass about tables and their fences is what the rule for single records comes
 // to.
 func TestLogicalPassShortcuts(t *testing.T) {
+	fixtures.Long(t)
 	const seed, stores = 20, 200
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

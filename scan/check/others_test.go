@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // survive takes the peers on other stores out of all regions, as recover does.
@@ -58,6 +59,7 @@ func destroyed(s *raft_serverpb.RegionLocalState) { s.State = raft_serverpb.Peer
 
 // A gap is an error only if the store has evidence that no other store holds the keys.
 func TestGapOfSurvivor(t *testing.T) {
+	fixtures.Long(t)
 	for _, c := range []struct {
 		name string
 		then func(p *patient, self uint64)

@@ -274,6 +274,7 @@ func (p *patient) tail(region uint64, committed bool,
 // A file that a log entry is going to ingest has to be there and to read; what else lies in import/
 // is summed up.
 func TestCheckImports(t *testing.T) {
+	fixtures.Long(t)
 	const uuid = "30313233-3435-3637-3839-616263646566"
 	const region = 8
 	for _, c := range []struct {

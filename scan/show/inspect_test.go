@@ -44,6 +44,7 @@ func readable() (names []string) {
 // Every store of every archive is described, and the numbers are those that the writer of the
 // fixture knows.
 func TestInspectEveryStore(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range readable() {
 		t.Run(name, func(t *testing.T) {
 			facts := fixtures.Facts(t, name)
@@ -239,6 +240,7 @@ func records(t *testing.T, s *scan.Store, o show.RawScanOptions) (out []*show.Ra
 // A physical scan shows more than a reader sees; what it does not call hidden is exactly that.
 // Everything decodes.
 func TestRawScan(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range readable() {
 		if strings.HasPrefix(name, "multi") && name != "multi4-dr-learner" {
 			continue // the same formats again

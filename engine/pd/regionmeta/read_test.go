@@ -91,6 +91,7 @@ func live(m *regionmeta.Meta) []raftstate.Region {
 // What PD answered to /regions shortly before it was killed is what its cache holds: same ids,
 // ranges, epochs, peers, roles.
 func TestAgainstPDsAnswers(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range withPD {
 		t.Run(name, func(t *testing.T) {
 			fs := base.NewMem(fixtures.Mem(t, name, fixtures.WithPD()))

@@ -34,6 +34,7 @@ func rocksDirs(t *testing.T, fs base.FS, dir string) (dirs []string) {
 // again make the same state, and each edit that does not hide tag 10 in a file encodes to the bytes
 // that TiKV wrote. Older lines of RocksDB have no epoch numbers and another form of some edits.
 func TestFixtures(t *testing.T) {
+	fixtures.Long(t)
 	var dirs, files, edits, exact int
 	for _, name := range fixtures.Names() {
 		fs := fixtures.Disk(fixtures.Mem(t, name))

@@ -299,6 +299,7 @@ func (s *left) wrong(t testing.TB, how string, got map[string]string,
 // rows are right, or the report names a table with their keys. It must not do so where nothing was
 // compacted.
 func TestAllOrders(t *testing.T) {
+	fixtures.Long(t)
 	l := remains{}
 	l.explore(lsm{next: 1}.flush("a=,b=,c="), 4, false)
 	wrong, ids := 0, slices.Sorted(maps.Keys(l))

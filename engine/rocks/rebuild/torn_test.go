@@ -41,6 +41,7 @@ func ends(b []byte) (out []int) {
 // The last records of the MANIFEST are lost, exactly between two records. Readers find the same
 // data. Only ingested tables are not missed, because no log has a gap then.
 func TestWithoutTheEndOfTheManifest(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range stores {
 		if strings.Contains(name, "ingest") {
 			continue

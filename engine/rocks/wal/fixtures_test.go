@@ -33,6 +33,7 @@ func rocksDirs(t *testing.T, fs base.FS, dir string) (dirs []string) {
 // The WALs of every store that TiKV left behind replay without a problem: sequences are contiguous,
 // counts add up, tracked WALs have their size.
 func TestFixtures(t *testing.T) {
+	fixtures.Long(t)
 	replayed := 0
 	for _, name := range fixtures.Names() {
 		fs := fixtures.Disk(fixtures.Mem(t, name))
