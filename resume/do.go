@@ -219,6 +219,7 @@ func (r *run) leader(ctx context.Context) error {
 }
 
 // withAddresses names stores. If they are few, and PD knows them all, it adds their addresses.
+// A clone starts at other ones.
 func (r *run) withAddresses(ids []uint64) string {
 	const few = 6
 	var addresses []string
@@ -232,5 +233,5 @@ func (r *run) withAddresses(ids []uint64) string {
 	if len(ids) > few || len(addresses) < len(ids) {
 		return text.Stores(ids)
 	}
-	return text.Stores(ids) + " (" + strings.Join(addresses, ", ") + ")"
+	return text.Stores(ids) + ", last seen at " + strings.Join(addresses, ", ")
 }

@@ -55,7 +55,7 @@ func TestResumeWaitsForClients(t *testing.T) {
 		status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 			"--state", state}, dirs...)...)
 		inOrder(t, out, `TiKV must not start yet: PD shows TiDB "db1:4000", TiCDC "db2:8300"`,
-			"Start TiKV now on stores 4, 8 (127.0.0.1:24010, 127.0.0.1:24020)",
+			"Start TiKV now on stores 4, 8, last seen at 127.0.0.1:24010, 127.0.0.1:24020",
 			"All keys have a leader. Start", "complete the replicas", "Done")
 		if status != 0 || strings.Contains(out, "Restart all TiDB") {
 			t.Errorf("status %d, %s", status, out)
