@@ -33,7 +33,7 @@ export GOFLAGS += -trimpath -gcflags=all=-dwarf=false -tags=$(TAGS)
 
 # "make lint" vets, so that tests need not. Tests start a thousand short processes: with a larger heap these have no garbage
 # collection before their first line. The limit keeps the tests of the command line, whose stores are in memory, at that size.
-TEST = GOGC=200 GOMEMLIMIT=3GiB go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
+TEST = GOGC=400 GOMEMLIMIT=3GiB go test -vet=off -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 TEST_FLAGS ?=
 JUDGED_TEST = CGO_ENABLED=1 TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -tags $(TAGS),rocksdb
 
@@ -92,11 +92,11 @@ hosts: build ## repair a fixture through a real sshd in network namespaces (root
 	CGO_ENABLED=0 go build -trimpath -buildvcs=false -o .cache/unpack ./tests/demo/unpack
 	$$([[ $$(id -u) == 0 ]] || echo sudo -n) tests/hosts/run.sh bin/tikv-repair .cache/unpack
 
-# All tests of tests/oracle need a judge: "make oracle" runs them.
+# The suites on whole directories. To compile and link one takes three seconds, before its first test.
+SUITES = go list ./tests/... | grep -vE '/tests/(arch|fixtures|promise|runbooks)$$'
 .PHONY: test
-test: ## run the quick tests, and samples of the exhaustive loops (needs only Go)
-	$(TEST) -short $$(go list ./... | grep -v /tests/oracle/)
-	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(TEST) -short .; }
+test: ## run the quick tests of the program, its docs and its promises, and samples of their loops (needs only Go)
+	$(TEST) -short $$(go list ./... | grep -vxFf <($(SUITES)))
 
 # tests/real/README.md explains the variables.
 SEEDS ?= 1-4
@@ -112,20 +112,21 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sampled?|Takes|Every|Some|Long)\(|testing\.Short\(' * \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
 .PHONY: exhaustive
-exhaustive: ## run the long tests, and the loops whole of which "make test" takes samples
-	$(TEST) -skip '^TestDocumented' $$($(SAMPLED) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
+exhaustive: ## run the long tests and the suites, and the loops whole of which "make test" takes samples
+	$(TEST) -skip '^TestDocumented' $$(sort -u <($(SAMPLED)) <($(SUITES)) | grep -vxFf <($(JUDGED)) | grep -v /tests/crash)
 
 # No file is left out by a tag, so one pass with all tags sees them all.
 ROCKSDB = $(wildcard /usr/include/rocksdb/c.h)$(filter 1,$(TIKV_REPAIR_ORACLE))
 ALL_FILES = CGO_ENABLED=$(if $(ROCKSDB),1,0) GOFLAGS="$$GOFLAGS -tags=$(TAGS),browser,$(if $(ROCKSDB),rocksdb)"
 .PHONY: lint
-lint: ## gofmt, go vet, staticcheck, and the rules of tests/arch
+lint: ## gofmt, go vet, staticcheck, the rules of tests/arch, and the tests of tests/real that need no server
 	@unformatted=$$(gofmt -l $$(find * -name '*.go')); \
 	if [[ -n "$$unformatted" ]]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 	$(if $(ROCKSDB),,@echo 'SKIPPED: the files with the tag rocksdb (no rocksdb/c.h; install librocksdb-dev)')
 	$(ALL_FILES) go vet ./...
 	$(ALL_FILES) go run $(STATICCHECK) ./...
 	cd $(REAL) && go vet . && go run $(STATICCHECK) .
+	[[ $$(uname) != Linux ]] || { cd $(REAL) && $(TEST) -short .; }
 	$(TEST) -count=1 ./tests/arch
 
 # Where nothing runs at the same time there is no race: only packages whose text starts goroutines (of scan: check; of the commands:

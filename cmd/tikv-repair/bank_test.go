@@ -273,6 +273,7 @@ func TestWideBanks(t *testing.T) {
 }
 
 func TestRewindAboveATearIsRefused(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	s := newSite(t, "bank-lost2-catching-up-1")
 	const late = "recover --to-ts min-resolved-ts --pd /pd --yes"

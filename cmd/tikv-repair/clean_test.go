@@ -56,6 +56,7 @@ func files(t *testing.T, mem *vfs.MemFS, dir string) map[string]string {
 
 // clean on the directory of a real PD, with and without the stores; then the way back.
 func TestCleanPD(t *testing.T) {
+	fixtures.Long(t)
 	mem := fixtures.Mem(t, "multi3-merging-early", fixtures.WithPD())
 	before := files(t, mem, "/pd/region-meta")
 	out, _ := runOn(t, mem, 0, "clean", "-n", "/pd")
@@ -117,6 +118,7 @@ func TestCleanPDKnowsMoreThanOneStore(t *testing.T) {
 // A PD of one member comes back by itself; without any PD directory the steps make a new one, with
 // ids above the largest one.
 func TestPDSteps(t *testing.T) {
+	fixtures.Long(t)
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
 	out, _ := runOn(t, mem, 0, "inspect", "--pd-steps", "--verbose", "/pd", "/store0", "/store1")
 	contains(t, out, "largest id on store ", "/alloc_id, revision ", "PD's only member is here",

@@ -225,6 +225,7 @@ var costs = regexp.MustCompile(`; (it has data of|\d+ visible value).*`)
 // rows are missing. A verb that writes refuses the file. collect names what is lost: apply repairs
 // the store.
 func TestDamageHasOneName(t *testing.T) {
+	fixtures.Long(t)
 	const dir = "/data"
 	at := fmt.Sprint(fixtures.Facts(t, "single-titan").T2)
 	flipped := func(at int) func([]byte) []byte {

@@ -63,6 +63,7 @@ const (
 )
 
 func TestIdleStoresAreFenced(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "multi3-lagging")}
 	if err := c.mem.Remove("/store1/db/CURRENT"); err != nil {
@@ -197,6 +198,7 @@ func TestCutDuringUndoOfOneStore(t *testing.T) {
 }
 
 func TestOrderOfRepairsIgnoresClocks(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3"), skew: time.Hour}
 	c.write("/store1/last_tikv.toml", "")

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // Without the MANIFEST, only the info log shows that an SST is missing. The tool reads it in
 // info-log-dir, unless it is the log of another store.
 func TestInfoLogDir(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	for _, c := range []struct {
 		config, stranger, named bool

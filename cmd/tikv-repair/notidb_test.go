@@ -94,6 +94,7 @@ func TestScreensWithoutTiDB(t *testing.T) {
 
 // The keys of a region that is lost have the same text in dump and in a problem.
 func TestLostRegionWithoutTiDB(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const lost = `keys from "r\x00\x00\x00" to "r\x00\x00\x01"`
 	mem := fixtures.Mem(t, "juicefs-catching-up")

@@ -143,6 +143,7 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 
 // mend deletes a record from one of several replicas only if the others show that they lack it.
 func TestUndecodableRecordOnOneReplica(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	mem := withRecords(t, "multi3-lost2", "/store0",
 		plan.Record{CF: "lock", Key: []byte("ztodd"), Value: []byte{'?'}})

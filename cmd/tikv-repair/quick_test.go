@@ -95,6 +95,7 @@ func TestQuickSkipsIdleRows(t *testing.T) {
 
 // The forecast comes once, before the old data is read, and knows what --quick reads all the same.
 func TestForecastComesFirst(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	const rows = 5000
 	dirs := []string{"/store0", "/store1"}
@@ -149,6 +150,7 @@ func TestResumeMakesUpForQuick(t *testing.T) {
 }
 
 func TestChecksumsOfRunningStore(t *testing.T) {
+	fixtures.Long(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	fixtures.CopyToDisk(t, shop.Mem(t), "/data", dir)
 	sst, err := many.AddSST(base.NewOS(), dir, 6, time.Now(), []plan.Record{{CF: scan.CFDefault,

@@ -184,6 +184,7 @@ func addRows(t *testing.T, fs base.FS, dir string, n int) (size int64) {
 }
 
 func TestRoundTripsDoNotGrowWithRegions(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	calls := map[string]int{}
 	for _, regions := range []int{2, 40} {

@@ -200,6 +200,7 @@ func TestPreviewOnFailingDisk(t *testing.T) {
 // A repair writes nothing onto a disk that fails. If it has begun already, a copy of the disk can
 // be undone.
 func TestReadErrorsInRepair(t *testing.T) {
+	fixtures.Long(t)
 	const at = "470609716838400000"
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)

@@ -59,6 +59,7 @@ func (w withPDs) remove(path string) {
 }
 
 func TestPDWithLostLog(t *testing.T) {
+	fixtures.Long(t)
 	w := newWithPDs(t)
 	hurt(t, w.mem, youngLog, func(b []byte) []byte { clear(b[9000:9064]); return b })
 	var out struct {
@@ -86,6 +87,7 @@ func TestPDWithLostLog(t *testing.T) {
 }
 
 func TestPDWithDamagedLevelDBs(t *testing.T) {
+	fixtures.Long(t)
 	w := newWithPDs(t)
 	w.remove("/young/hot-region/CURRENT")
 	w.run(1, "check /young", "Next\n  tikv-repair clean /young")

@@ -318,6 +318,7 @@ func TestResumeContinuesBeforeTiKV(t *testing.T) {
 
 // Without a repair, or without an answer, resume sends nothing.
 func TestResumeAsks(t *testing.T) {
+	fixtures.Long(t)
 	pd := playPD(t)
 	args := []string{"resume", "--pd-url", pd.URL, "--state", filepath.Join(t.TempDir(), "state")}
 	status, out := runApp(t, args...)
@@ -335,6 +336,7 @@ func TestResumeAsks(t *testing.T) {
 
 // With the results of a plan, resume refuses until all stores have applied it.
 func TestResumeChecksResults(t *testing.T) {
+	fixtures.Long(t)
 	dirs := lost3(t)
 	plans, err := filepath.Glob(filepath.Join(dirs[0], "tikv-repair", "recover-*", "plan.json"))
 	if err != nil || len(plans) != 1 {

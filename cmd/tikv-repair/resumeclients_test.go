@@ -97,6 +97,7 @@ const (
 )
 
 func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
+	fixtures.Long(t)
 	p, pd := withClients(t)
 	const logs = `echo "$*" >> "$0.log"; `
 	p.program("tiup", logs+`[ $2 != stop ]`)

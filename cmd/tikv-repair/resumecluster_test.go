@@ -58,6 +58,7 @@ func TestResumeOtherCluster(t *testing.T) {
 
 // If the URL leads to another cluster in the middle of a run, resume sends no further step.
 func TestResumeClusterChanges(t *testing.T) {
+	fixtures.Long(t)
 	pd := playPD(t)
 	pd.wrote = func(n int) {
 		if n != 3 { // the last request of the first step

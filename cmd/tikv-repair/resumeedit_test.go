@@ -35,6 +35,7 @@ func TestResumeAfterTombstone(t *testing.T) {
 }
 
 func TestResumeKeepsThePlanBeforeAnEdit(t *testing.T) {
+	fixtures.Long(t)
 	t.Parallel()
 	dirs := lost3(t)
 	for _, edit := range [][]string{{"--regions=16", dirs[0]}, {"--regions=61", dirs[1]}} {

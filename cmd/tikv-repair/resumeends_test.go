@@ -63,6 +63,7 @@ func TestResumeInterruptedAtEachRequest(t *testing.T) {
 
 // If PD goes away, the error ends with the commands that restore all settings.
 func TestResumeLosesPD(t *testing.T) {
+	fixtures.Long(t)
 	pd := playPD(t)
 	pd.refuse = 11
 	pd.wrote = func(n int) {

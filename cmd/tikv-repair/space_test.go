@@ -106,6 +106,7 @@ var discardLine = regexp.MustCompile(`\$ tikv-repair (discard .*)`)
 
 // resume is given one store, and names the command for all. That command works while TiKV runs.
 func TestResumeNamesDiscard(t *testing.T) {
+	fixtures.Long(t)
 	dirs, fs := lost3(t), base.NewOS()
 	args := []string{"resume", "--yes", "--pd-url", playPD(t).URL,
 		"--state", filepath.Join(t.TempDir(), "state"), dirs[0]}

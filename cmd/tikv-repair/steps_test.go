@@ -164,6 +164,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 }
 
 func TestStepsTakeMinResolvedTSFromReport(t *testing.T) {
+	fixtures.Long(t)
 	s := newCarried(t, "multi3-dr-autosync", "/store2")
 	s.run(0, "collect --pd /pd -o /pd.report")
 	s.run(0, "collect --to-ts min-resolved-ts /store2 -o /r")

@@ -36,6 +36,7 @@ func (w withPDs) must(err error) {
 }
 
 func TestTiFlashByItsLabel(t *testing.T) {
+	fixtures.Long(t)
 	w := withLearners(t)
 	w.run(0, "recover --quick --yes --failed-stores 1,8 /store0 /store3")
 	w.swap("/store3/last_tikv.toml", `host = "h3"`, `engine = "tiflash_compute"`)

@@ -25,6 +25,7 @@ func (p prod) empty(dirs ...string) {
 
 // h2:3 has its old data, h2:4 is empty, and h3 is silent.
 func TestTiupTakesStoreIDs(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "")
 	p.empty("/store3")
 	p.want(8, "recover -n", "mount the disks of h2:4", "add: --failed-stores h2:4,h3:5")
@@ -99,6 +100,7 @@ func TestTiupAfterUndoAndDiscard(t *testing.T) {
 
 // TiKV has run since the repair, and a new store has the place of a lost one.
 func TestTiupCountsAStoreThatHasReplacedALostOne(t *testing.T) {
+	fixtures.Long(t)
 	p := newProd(t, "")
 	p.want(0, "recover --quick --failed-stores h2,h3")
 	p.write("/store0/db/CURRENT", "MANIFEST-999999\n")

@@ -228,6 +228,7 @@ func sameMinResolved(t *testing.T, name string, k *pd.Knowledge) {
 
 // Damage beside etcd's files is told and hides nothing else.
 func TestDamageBeside(t *testing.T) {
+	fixtures.Long(t)
 	for _, c := range []struct {
 		file, content string
 		told          func(k *pd.Knowledge) string

@@ -342,6 +342,7 @@ func batchEnds(t *testing.T, content []byte) []int64 {
 
 // The first kilobytes of a real log, damaged in the same way.
 func TestDamageOfARealFile(t *testing.T) {
+	fixtures.Long(t)
 	real := fixtures.File(t, "single-default", "data/raft-engine/0000000000000001.raftlog")
 	ends := batchEnds(t, real)
 	n := 0

@@ -41,6 +41,7 @@ func TestTogetherFixtures(t *testing.T) {
 // Without some of the stores nothing that is shown contradicts either; the stores that are named
 // and not shown are told.
 func TestTogetherSomeStores(t *testing.T) {
+	fixtures.Long(t)
 	for _, name := range fixtures.Names() {
 		if fixtures.Refused(name) || !strings.HasPrefix(name, "multi") {
 			continue

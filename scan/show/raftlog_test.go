@@ -39,6 +39,7 @@ func raftLog(t *testing.T, s *scan.Store, o show.RaftLogOptions) (*show.RaftLogR
 // Every entry of every log decodes, down to the records that it writes; what is applied is in the
 // data, and the indexes are those of the region's state.
 func TestRaftLogDecodesAndIsApplied(t *testing.T) {
+	fixtures.Long(t)
 	entries, applied, tails := 0, 0, 0
 	for _, name := range fixtures.Names() {
 		if fixtures.Refused(name) {

@@ -82,6 +82,7 @@ func TestRegionsEqualTikvCtl(t *testing.T) {
 // was applied ahead of its log, as releases from 8.2 on do: applied > last is legal for them, and
 // only releases up to 8.0 refuse it (rules 6 and 11).
 func TestRegionVerdicts(t *testing.T) {
+	fixtures.Long(t)
 	var ahead []string
 	for _, name := range fixtures.Names() {
 		if fixtures.Refused(name) {

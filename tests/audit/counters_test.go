@@ -66,7 +66,6 @@ func schemaLags(t *testing.T) string {
 }
 
 func TestSchemaLags(t *testing.T) {
-	fixtures.Long(t)
 	dir := schemaLags(t)
 	const raise = "yes 'CREATE DATABASE tikv_repair_ids; DROP DATABASE tikv_repair_ids;' | head -n 34"
 	out := tool(t, dir, 0, withoutT...)
@@ -163,7 +162,6 @@ func TestCountersThroughFiles(t *testing.T) {
 
 // The only replica loses the SST with the last value of a counter.
 func TestDamageTakesACounterBack(t *testing.T) {
-	fixtures.Long(t)
 	for _, command := range []string{"mend", "recover"} {
 		dir := fixtures.Dir(t, "tidb-tables")
 		path, err := many.AddSST(disk, dir+"/data", 6, time.Unix(0, 0),

@@ -55,7 +55,6 @@ func collectedIn(t *testing.T, dir string, status int, args ...string) (losses, 
 
 // GC has destroyed a table on a site that was cut off. The cluster has no schema.
 func TestGCDeletesFiles(t *testing.T) {
-	fixtures.Long(t)
 	const at = mvcc.TS(471378644235714561)
 	dir := fixtures.Dir(t, "bank-dr-sync-recover-5", fixtures.WithPD())
 	path := addSST(t, dir+"/store0", 6, after(at, -time.Hour), rows(130, 0, 500))
@@ -181,7 +180,6 @@ func (d *dropped) restart() {
 }
 
 func TestDroppedAfterT(t *testing.T) {
-	fixtures.Long(t)
 	const all = "lost test.gone 0"
 	for _, c := range []struct {
 		name          string
@@ -239,7 +237,6 @@ func TestDroppedAfterT(t *testing.T) {
 // TiDB has dropped shop.dropped after the time before, and has listed its keys for GC. It has also
 // truncated a table, whose rows are still there.
 func TestDroppedTableOfTiDB(t *testing.T) {
-	fixtures.Long(t)
 	const before, id = mvcc.TS(471397455505915905), 169
 	for _, c := range []struct {
 		name   string
@@ -293,7 +290,6 @@ func TestMovedReplicaIsNotDropped(t *testing.T) {
 
 // Nobody knows the safe point, and the operator accepts that.
 func TestDroppedWithoutSafePoint(t *testing.T) {
-	fixtures.Long(t)
 	d := newDropped(t, true, 6)
 	d.define(after(goneAt, time.Minute), false)
 	d.destroy(d.index)

@@ -31,7 +31,6 @@ func TestLargeTransaction(t *testing.T) {
 // Once a minute, for 45 minutes, a transaction writes one row to each of two tables. Another one
 // writes a third table. Store 4 stops after 20 minutes: the region of the third table shows it.
 func TestOnceAMinute(t *testing.T) {
-	fixtures.Long(t)
 	for _, lastInLog := range []bool{false, true} {
 		t.Run(map[bool]string{false: "logs-compacted", true: "last-in-log"}[lastInLog],
 			func(t *testing.T) {
@@ -69,7 +68,6 @@ func TestOnceAMinute(t *testing.T) {
 
 // One table is written until the end, and another one on the same store until 20 s before it.
 func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
-	fixtures.Long(t)
 	dir, a, b, shared := survivors(t)
 	s1, s4 := map[int64][]command{}, map[int64][]command{}
 	for i := range 30 {
@@ -97,7 +95,6 @@ func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 
 // An ingest ends the log of store0. The file of one that store2 lacks waits in its import/.
 func TestImportsAreWrites(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range [][3]string{{"store0", "1,4", "table 91"}, {"store2", "1,5", "table 90"}} {
 		out := tool(t, fixtures.Dir(t, "multi3-ingest", fixtures.WithPD()), 0, "recover", "--yes",
 			"--verbose", "--failed-stores", c[1], "--pd", "pd", c[0])

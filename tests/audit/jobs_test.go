@@ -52,7 +52,6 @@ func textRow(columns map[int64]string) string {
 
 // A real TiDB was creating a table at T.
 func TestRewindIntoDDL(t *testing.T) {
-	fixtures.Long(t)
 	dir := fixtures.Dir(t, "tidb-tables")
 	const before, at, behind = mvcc.TS(471397435936866306), 471397435989295105, 471397436041461762
 	contains(t, tool(t, dir, refused, "reset", "--yes", "--to-ts", mvcc.TS(at).String(),
@@ -89,7 +88,6 @@ func TestRewindIntoDDL(t *testing.T) {
 
 // Each kind of job is open for one second. The last ones never end.
 func TestKindsOfJobs(t *testing.T) {
-	fixtures.Long(t)
 	dir := fixtures.Dir(t, "tidb-tables")
 	const imports, tasks = 86, 82 // mysql.tidb_import_jobs, mysql.tidb_global_task
 	importRow := func(status string) string {
@@ -138,7 +136,6 @@ func TestKindsOfJobs(t *testing.T) {
 
 // One survivor stops 10 s before the other, in a stream of writes. A DDL job is open by then.
 func TestConsistentTimeInJob(t *testing.T) {
-	fixtures.Long(t)
 	for name, begin := range map[string]mvcc.TS{"cheap": after(end, 44*time.Second),
 		"costly": after(end, 20*time.Second)} {
 		t.Run(name, func(t *testing.T) {
@@ -181,7 +178,6 @@ func TestConsistentTimeInJob(t *testing.T) {
 // BR restores a table after T, with the timestamps of its backup. And a table has entries of an
 // index that it does not have at T.
 func TestRewindOverRestore(t *testing.T) {
-	fixtures.Long(t)
 	dir := fixtures.Dir(t, "tidb-tables")
 	const at, truncated = mvcc.TS(471397455505915905), 171
 	old := after(at, -24*time.Hour)

@@ -384,7 +384,6 @@ type job struct {
 
 // Every file of the store, byte by byte.
 func TestDamage(t *testing.T) {
-	fixtures.Long(t)
 	began := time.Now()
 	l := newLab(t)
 	files := []file{

@@ -241,7 +241,6 @@ func TestCrashCluster(t *testing.T) {
 // The power goes off between two releases, and the store that is free is started before the command
 // is run again: the other one is released, whatever the first has become.
 func TestCrashBetweenReleases(t *testing.T) {
-	fixtures.Long(t)
 	m := newMachine(t, "multi4-dr-learner", []string{"/store0", "/store3"}, []uint64{1, 8}, 0)
 	const first, second = "/store3", "/store0" // by store id
 	count := &faults{}

@@ -243,7 +243,6 @@ func TestCrashResetDropsTails(t *testing.T) {
 // The other edits by hand, on both raft stores: one region each. Those that change the key-value
 // database alone have one switch.
 func TestCrashByHand(t *testing.T) {
-	fixtures.Long(t)
 	for i, store := range []struct {
 		name   string
 		mem    func(t *testing.T) *vfs.MemFS

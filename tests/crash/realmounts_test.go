@@ -28,7 +28,6 @@ const inMounts = "TIKV_REPAIR_TEST_MOUNTS"
 // The same on real file systems: db/, raft-engine/ and a write-ahead log outside of the data
 // directory are mounts. The kernel, not a test, says which links and renames cannot be.
 func TestRealMounts(t *testing.T) {
-	fixtures.Long(t)
 	if os.Getenv(inMounts) == "" {
 		again := exec.Command(os.Args[0], "-test.run=^TestRealMounts$", "-test.v")
 		again.Env = append(os.Environ(), inMounts+"=1")

@@ -17,7 +17,6 @@ import (
 // region for a transaction. It must not take the damage for a contradiction, and keep store 7,
 // which lags by 95 entries.
 func TestBadEntryInRebuiltRegion(t *testing.T) {
-	fixtures.Long(t)
 	t.Parallel()
 	c := newCluster(t, "multi4-dr-learner", "as-written")
 	s := store{t, c.mem, "/store2"}

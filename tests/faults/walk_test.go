@@ -142,7 +142,6 @@ func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
 // A case is named fixture/flush state/victim/kind/fault. The name decides where the fault is, so
 // that a sample has the cases of the whole walk.
 func TestWalk(t *testing.T) {
-	fixtures.Long(t)
 	faults := slices.Concat(fileFaults(), recordFaults())
 	slices.SortFunc(faults, func(a, b fault) int { return strings.Compare(a.name, b.name) })
 	n := 0

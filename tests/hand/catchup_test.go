@@ -273,7 +273,6 @@ func TestCatchingUpToAnIndex(t *testing.T) {
 // An equalisation is broken off at each of its writes; the same command goes on to the same files,
 // and undo gives the old ones back.
 func TestInterruptedCatchingUpGoesOn(t *testing.T) {
-	fixtures.Long(t)
 	c := diverge(t, lags, leads, func(mine, theirs *author) {
 		mine.write(mine.region.Epoch, version(user(1), "never committed", 10, 11)...)
 		theirs.write(theirs.region.Epoch, version(user(1), "committed", 12, 13)...)

@@ -241,7 +241,6 @@ func (b *before) judge(t *testing.T, fs vfs.FS) {
 
 // One region of a store: the others keep their tails.
 func TestCutTailOfOneRegion(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct{ name, dir string }{{"multi5-lost3", "/store1"},
 		{"multi4-dr-learner", "/store3"}} {
 		mem := only(t, c.name, c.dir)
@@ -261,7 +260,6 @@ func TestCutTailOfOneRegion(t *testing.T) {
 // A replica whose log held an entry may have been one of the majority that committed it, whatever
 // it knows of that: to cut it needs the operator's word, and so does committed data among it.
 func TestCutTailIsRefused(t *testing.T) {
-	fixtures.Long(t)
 	asked := map[string]int{}
 	for _, name := range multis() {
 		for _, dir := range fixtures.Stores(t, name) {

@@ -45,7 +45,6 @@ type changed struct {
 // An edit is broken off between publishing and the end. The rerun proves what is published once
 // more: what changed in between is found, the fence stays, and nothing is written.
 func TestRerunProvesWhatIsPublished(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct{ name, dir, raft string }{{"multi3-lost2", "/store1", "raft-engine"},
 		{"multi4-dr-learner", "/store3", "raft"}} {
 		t.Run(c.name+c.dir, func(t *testing.T) {

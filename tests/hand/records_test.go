@@ -170,7 +170,6 @@ func TestTombstoneOfNamedRegions(t *testing.T) {
 
 // A peer list is replaced as a whole; everything else in the record stays.
 func TestSetPeers(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct {
 		name, dir string
 		// list makes the new list of the old one.

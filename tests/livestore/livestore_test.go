@@ -125,7 +125,6 @@ func commands(dir string, ts mvcc.TS) map[string]func() error {
 // process. Only readers that accept a running store can open it. Nobody touches anything. As soon
 // as the process has gone, the store opens.
 func TestLiveStoreIsLeftAlone(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct {
 		fixture string
 		locks   []string

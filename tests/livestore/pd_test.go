@@ -18,7 +18,6 @@ import (
 // The locks of a running PD, each alone: bbolt's and goleveldb's by flock(2), etcd's on its log by
 // fcntl(2). Every command that writes refuses, names the process, and touches nothing.
 func TestLivePDIsLeftAlone(t *testing.T) {
-	fixtures.Long(t)
 	root := fixtures.Dir(t, "multi3-lost2", fixtures.WithPD())
 	dir := filepath.Join(root, "pd")
 	fs := base.NewOS()

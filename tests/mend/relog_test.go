@@ -111,7 +111,6 @@ func newWorld(t testing.TB, s store) *world { return &world{s, fixtures.Mem(t, s
 // A log cleaner has deleted the write-ahead logs, and TiKV has compacted the entries that were in
 // them. mend loses no row.
 func TestCompactedEntriesAreAppliedAgain(t *testing.T) {
-	fixtures.Long(t)
 	for _, name := range []string{"v857-levels", "single-levels"} {
 		whole := newWorld(t, store{name, "/data"})
 		want, logs := whole.read(t), whole.files(t, "db", ".log")
@@ -211,7 +210,6 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 
 // No version and no lock that a rewind has deleted comes back from the logs.
 func TestLogsDoNotUndoARewind(t *testing.T) {
-	fixtures.Long(t)
 	for _, trace := range []string{"mark", "backup", "data"} {
 		whole := rewound(t, fixtures.Facts(t, "v857-levels").T2, trace == "mark")
 		if trace == "data" { // TiKV has deleted the replaced files, and somebody the backup

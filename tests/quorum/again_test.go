@@ -16,7 +16,6 @@ import (
 
 // A clean after recover changes no data: recover still knows that it has done everything.
 func TestRecoverAgainAfterClean(t *testing.T) {
-	fixtures.Long(t)
 	s := load(t, "multi3-lost2").survivors("/store2")
 	fs := fixtures.Disk(s.copyOf(t))
 	_, err := together(t, fs, s, s.options(0))

@@ -136,7 +136,6 @@ func TestFlippedBitsInTheRaftLogCostNoData(t *testing.T) {
 // The entry at the applied index of a region does not read on the last store that has the region.
 // The repair keeps all its rows.
 func TestLastCopyWithADamagedLog(t *testing.T) {
-	fixtures.Long(t)
 	const log = "/store2/raft-engine/0000000000000001.raftlog"
 	a := load(t, "multi3-lost2")
 	s := a.survivors("/store2")
@@ -317,7 +316,6 @@ func TestDamagedLogOfARaftRocksDB(t *testing.T) {
 // A rewind keeps the replicas whose rows can all be read, or are back from the raft log. Nothing
 // has to be accepted, because nothing is lost.
 func TestRewindSparesDamagedReplicas(t *testing.T) {
-	fixtures.Long(t)
 	a := load(t, "multi3-dr-autosync")
 	s, at := a.survivors(a.dirs...), mvcc.TS(a.facts.T4)
 	for _, logDamaged := range []bool{false, true} {
@@ -354,7 +352,6 @@ func TestRewindSparesDamagedReplicas(t *testing.T) {
 // Two stores are lost, and blocks of both logs of the third. The raft log still has writes that
 // were in the lost block of the write-ahead log.
 func TestWritesComeBackFromTheRaftLog(t *testing.T) {
-	fixtures.Long(t)
 	a := load(t, "multi3-lost2")
 	s := a.survivors("/store2")
 	rows := func(mem *vfs.MemFS) map[string]bool {

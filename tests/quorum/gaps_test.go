@@ -95,7 +95,6 @@ func servedAfter(t *testing.T, name, damaged string,
 // mend was told on each store that the others are whole, and has deleted all replicas. recover
 // names the way back, and not a way to go on without the data.
 func TestAllReplicasDeletedByMend(t *testing.T) {
-	fixtures.Long(t)
 	a := &archive{name: "v857-power3", mem: fixtures.Mem(t, "v857-power3")}
 	dirs := fixtures.Stores(t, a.name)
 	for _, dir := range dirs {

@@ -180,7 +180,6 @@ func (s subset) plain() plan.Options {
 
 // The old rows come back from under every kind of empty region.
 func TestEmptyRegionOverOldReplicas(t *testing.T) {
-	fixtures.Long(t)
 	t.Parallel()
 	for i, c := range []struct {
 		name  string

@@ -148,7 +148,6 @@ func older(dir string) func(testing.TB, *vfs.MemFS) {
 // A store has lost the records of its regions with the end of its write-ahead log, and still has
 // their raft logs. TiKV would stop when it creates new replicas.
 func TestLogsWithoutReplicas(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct {
 		name, store string
 		damage      []func(testing.TB, *vfs.MemFS)
@@ -178,7 +177,6 @@ func TestLogsWithoutReplicas(t *testing.T) {
 // Two stores have lost a split with the ends of their write-ahead logs. TiKV splits again, and goes
 // on with the log that the new region has already: only there are its rows.
 func TestLogBehindALostSplit(t *testing.T) {
-	fixtures.Long(t)
 	s := damaged(t, "multi3-lagging", cuts(shortBy("/store0/db/000020.log", 148414),
 		shortBy("/store1/db/000020.log", 148240)))
 	mem := s.copyOf(t)
@@ -199,7 +197,6 @@ func TestLogBehindALostSplit(t *testing.T) {
 
 // With --quick, a damaged block may not be seen, and the result says so. A missing table always is.
 func TestQuickRecover(t *testing.T) {
-	fixtures.Long(t)
 	for _, c := range []struct {
 		damage []func(testing.TB, *vfs.MemFS)
 		state  string
@@ -334,7 +331,6 @@ func TestLostRaftDirectory(t *testing.T) {
 // stayed, every client that meets the transaction would fail: "commit TS mismatch in async commit
 // recovery".
 func TestHalfCommittedTransactions(t *testing.T) {
-	fixtures.Long(t)
 	const log = "/raft-engine/0000000000000001.raftlog"
 	s := damaged(t, "multi3-lost2", cuts(zeroed("/store0"+log, 9000), zeroed("/store2"+log, 9000),
 		shortBy("/store0/db/000004.log", 380291), shortBy("/store1/db/000004.log", 1063951),

@@ -51,7 +51,6 @@ func (h *holey) Ask(ctx context.Context, c ask.Call) error {
 // One store has lost old rows, which no raft log has. Each hole lets the planner prove its replica
 // intact. The examination finds it before the plan. If it does not, it keeps the fence.
 func TestExaminationFindsHolesInProofs(t *testing.T) {
-	fixtures.Long(t)
 	t.Parallel()
 	s, _ := withOldRows(t)
 	ssts := slices.DeleteFunc(listed(t, s.mem, "/store0/db", ""),

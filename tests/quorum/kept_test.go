@@ -138,7 +138,6 @@ func flipData(t testing.TB, mem *vfs.MemFS, path string, at float64) {
 // A damaged block of any file costs few replicas and no --force, and each replica that stays has
 // the records that it had. The cluster has 20 regions. 8 are in the middle of splits and merges.
 func TestIntactReplicasStay(t *testing.T) {
-	fixtures.Long(t)
 	t.Parallel()
 	const name = "v857-power3"
 	sound, random := fixtures.Mem(t, name), fixtures.Rand(t)
@@ -234,7 +233,6 @@ func addSSTs(t *testing.T, sound, mem *vfs.MemFS, ssts []addedSST) {
 
 // Sums keep a replica only if the damage has taken nothing from it, also nothing that is hidden.
 func TestSumsDecide(t *testing.T) {
-	fixtures.Long(t)
 	t.Parallel()
 	w, l := writeRecord, lockRecord
 	type ssts = []addedSST

@@ -49,7 +49,6 @@ func TestMergeWithoutLog(t *testing.T) {
 // All stores have lost the splits that created some regions. Soon after, these regions were merged,
 // and raft-engine has deleted their logs. TiKV would split again, and wait for ever at the merge.
 func TestMergeOfAForgottenRegion(t *testing.T) {
-	fixtures.Long(t)
 	s := damaged(t, "v857-power3", cuts(older("/store0"), older("/store1"), older("/store2")))
 	mem := s.copyOf(t)
 	o := s.options(0)

@@ -33,7 +33,6 @@ func (s stuck) Rename(from, to string) error {
 // status tells how far each operation of a plan has come on a store, why it stopped, and what to
 // type.
 func TestStatusOfAPlan(t *testing.T) {
-	fixtures.Long(t)
 	a := load(t, "multi4-dr-learner")
 	s := a.survivors("/store0", "/store3")
 	f := &fleet{t, s, s.copyOf(t), s.options(a.moments(t)[0])}

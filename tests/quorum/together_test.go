@@ -67,7 +67,6 @@ func TestRecoverEverySubset(t *testing.T) {
 
 // An encrypted cluster is recovered, and rewound, like any other.
 func TestEncryptedCluster(t *testing.T) {
-	fixtures.Long(t)
 	a := load(t, "multi3-lost2"+fixtures.Encrypted)
 	all, n := a.subsets(), &counts{}
 	t.Run("recover", func(t *testing.T) { all[0].whole(t, 0, n) })

@@ -19,7 +19,6 @@ import (
 // Who went too far back and gives the right T next is told to undo first, and is at that T
 // afterwards.
 func TestLaterTWantsUndo(t *testing.T) {
-	fixtures.Long(t)
 	const name = "single-levels"
 	ts := named(t, name)
 	fs := fixtures.Disk(fixtures.Mem(t, name))
@@ -51,7 +50,6 @@ func TestLaterTWantsUndo(t *testing.T) {
 
 // The same for several stores, whose records are those of apply.
 func TestLaterTWantsUndoOnEachStore(t *testing.T) {
-	fixtures.Long(t)
 	const name = "multi3-lost2"
 	ts := named(t, name)
 	fs := fixtures.Disk(fixtures.Mem(t, name))

@@ -81,7 +81,6 @@ func TestRowLossIsRefused(t *testing.T) {
 // A value that a reader at T needs and that is damaged or gone is found before anything is written.
 // The number is exact: rows behind the damage are read.
 func TestUnreadableRowsAreNamed(t *testing.T) {
-	fixtures.Long(t)
 	const name = "single-levels"
 	at := named(t, name)[2]
 	gone := fixtures.Mem(t, name)

@@ -178,7 +178,6 @@ func tableProps(t *testing.T, s *scan.Store) (deep, top map[string]string) {
 
 // All files of a store are the same after a rewind with 1, 2 and 32 threads.
 func TestThreadsWriteTheSameStore(t *testing.T) {
-	fixtures.Long(t)
 	for _, name := range []string{"single-default", "single-levels"} {
 		for _, memory := range []int64{1 << 30, 256 << 10} {
 			var want map[string]string

@@ -198,7 +198,6 @@ func TestForeignPanicMark(t *testing.T) {
 // After two rewinds undo goes back one step at a time, and the first cannot be taken back over the
 // second.
 func TestUndoOneByOne(t *testing.T) {
-	fixtures.Long(t)
 	for _, name := range singles {
 		ts := named(t, name)
 		mem := fixtures.Mem(t, name)

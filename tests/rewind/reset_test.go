@@ -45,7 +45,6 @@ func lookBefore(t *testing.T, name string, mem *vfs.MemFS) *before {
 // store of that moment: what clients read then, nothing above it, every version below it as it was.
 // A second one changes nothing, undo brings back every byte.
 func TestResetGivesEveryMomentBack(t *testing.T) {
-	fixtures.Long(t)
 	for _, name := range append(singles, "v857-encrypted-sm4", "single-titan"+fixtures.Encrypted) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

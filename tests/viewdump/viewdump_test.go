@@ -128,7 +128,6 @@ func (h history) rowsWithout(rows []byte, ts uint64) []byte {
 // At any T, between the named moments too, the rows are those of the acknowledged history. The
 // bounds of commits and the timestamps next to them are where an off-by-one would show.
 func TestDumpAtRandomTimesEqualsHistory(t *testing.T) {
-	fixtures.Long(t)
 	rng := fixtures.Rand(t)
 	for _, name := range singles {
 		t.Run(name, func(t *testing.T) {
@@ -274,7 +273,6 @@ func TestDumpInterrupted(t *testing.T) {
 // On every store that has a replica of all regions, at moments when all replicas had caught up,
 // clients read the same.
 func TestDumpOfReplicas(t *testing.T) {
-	fixtures.Long(t)
 	for name, stores := range map[string][]string{
 		"multi3-lost2":        {"/store0", "/store1", "/store2"},
 		"multi3-merging-late": {"/store0", "/store1", "/store2"},

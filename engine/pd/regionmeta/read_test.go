@@ -414,6 +414,7 @@ func samples(t *testing.T) map[string]map[string][]byte {
 
 // Any flipped bit is a typed error, a named loss, or has no effect.
 func TestFlippedBits(t *testing.T) {
+	fixtures.Long(t)
 	rng := fixtures.Rand(t)
 	for name, fs := range samples(t) {
 		whole, err := regionmeta.Read(copied(t, fs), "/pd")

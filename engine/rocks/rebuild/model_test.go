@@ -319,6 +319,7 @@ func TestAllOrders(t *testing.T) {
 // With RocksDB's info log, all rows are right, and there is nothing to report. If the last lines of
 // the log are missing, the tables must show the rest.
 func TestAllOrdersWithInfoLog(t *testing.T) {
+	fixtures.Long(t)
 	for missing := range 4 {
 		l := remains{}
 		l.explore(lsm{next: 1}.flush("a=,b=,c="), 3, missing == 0)
