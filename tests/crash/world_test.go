@@ -257,7 +257,7 @@ func sparse() int {
 	if testing.Short() {
 		return 40
 	}
-	return 8
+	return 14
 }
 
 // each runs fn for 1..n, every stride-th, on all cores. It begins in the middle of a stride: a long
