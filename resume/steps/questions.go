@@ -32,7 +32,8 @@ func Attach(l *ask.Local, fs base.FS, o scan.Options) {
 
 var (
 	readFacts = ask.New("steps/read", local.facts)
-	readPlan  = ask.NewStream("steps/plan", local.plan)
+	// readPlan is no stream: its output goes to a file, so it needs the limit of an answer.
+	readPlan = ask.NewOutput("steps/plan", local.plan)
 )
 
 // facts is what the steps need of one data directory.

@@ -1,14 +1,22 @@
 package steps
 
 import (
+	"errors"
+	"io"
+	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
 // The steps learn from the directories alone whether a repair has happened.
@@ -32,6 +40,49 @@ func TestReadFindsTheRepair(t *testing.T) {
 	if in.MaxTS.Value != res.Plan.Floors.TSO {
 		t.Errorf("the steps have the timestamp %s, the plan %s", in.MaxTS.Value,
 			res.Plan.Floors.TSO)
+	}
+}
+
+// A host must not fill the disk of the control host with a plan that never ends.
+func TestPlanOfAHostIsBounded(t *testing.T) {
+	if ask.MaxAnswer != agent.MaxPlanFile {
+		t.Errorf("a host may send %d bytes, and a plan may have %d", ask.MaxAnswer,
+			agent.MaxPlanFile)
+	}
+	defer func(old int64) { ask.MaxAnswer = old }(ask.MaxAnswer)
+	ask.MaxAnswer = 1 << 20
+
+	far := base.NewMem(vfs.NewMem())
+	file := planFile(far, "/data", "recover-1")
+	err := errors.Join(far.MkdirAll(far.PathDir(file), 0o755),
+		base.WriteFileSync(far, file, make([]byte, 4*ask.MaxAnswer), ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	net := &hosts.Net{Far: func(at remote.Address, pipes io.ReadWriteCloser) {
+		ask.Serve(remote.NewServer(t.Context()), pipes, func() *ask.Local {
+			return ask.NewLocal(at.Dir, local{fs: far, dir: at.Dir})
+		})
+	}}
+	session := remote.NewSession(remote.Parse("h1:/data"), net.Options())
+	if err := session.Open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+
+	near := vfs.NewMem()
+	d := Dirs{FS: base.NewMem(near), Temp: "/tmp", Stores: []ask.Store{ask.Remote(session)}}
+	_, err = d.Outline(t.Context(), 0, "recover-1")
+	if err == nil || !strings.Contains(err.Error(), "more than 1 MiB") {
+		t.Errorf("the error does not name the limit: %v", err)
+	}
+	err = base.Walk(d.FS, d.Temp, func(name string, info vfs.FileInfo) {
+		if info.Size() > ask.MaxAnswer {
+			t.Errorf("%s has %d bytes", name, info.Size())
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
