@@ -59,8 +59,9 @@ func (s *Session) logIn(ctx context.Context) (*Session, error) {
 }
 
 // sshOptions make OpenSSH carry bytes and nothing else, and give up on a silent host in time.
-var sshOptions = []string{"ClearAllForwardings=yes", "ConnectTimeout=12", "ServerAliveInterval=3",
-	"ServerAliveCountMax=3"}
+// ClearAllForwardings does not cover the agent, with whose keys a host could reach the others.
+var sshOptions = []string{"ClearAllForwardings=yes", "ForwardAgent=no", "ConnectTimeout=12",
+	"ServerAliveInterval=3", "ServerAliveCountMax=3"}
 
 // What OpenSSH says, and the reason for a login that ends although ssh has no error.
 const (
