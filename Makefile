@@ -143,6 +143,12 @@ fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the plann
 	FUZZTIME='$(FUZZTIME)' FUZZ_JOBS='$(FUZZ_JOBS)' FUZZ_TOTAL='$(FUZZ_TOTAL)' FUZZ_MINIMIZE='$(FUZZ_MINIMIZE)' FUZZ_GUIDE='$(FUZZ_GUIDE)' .ci/fuzz
 	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./plan/decide
 
+# FIRST-LAST, or one seed with its whole story. SEED/1,3 leaves out its faults 1 and 3.
+OUTAGES ?= 1-1000
+.PHONY: outages
+outages: ## let the simulator of tests/faults play outages with several faults (OUTAGES=1-1000)
+	TIKV_REPAIR_OUTAGES='$(OUTAGES)' $(TEST) -count=1 -timeout 0 -v -run '^TestOutages$$' ./cmd/tikv-repair
+
 .PHONY: crash
 crash: ## cut the power at every write: the crash tests on whole directories
 	$(TEST) -count=1 -run Crash ./tests/crash/...

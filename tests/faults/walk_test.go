@@ -1,5 +1,3 @@
-// Package faults walks the fault model of docs/faults.md: it gives one store of a cluster one
-// fault, runs recover, and compares the result with the undamaged cluster.
 package faults
 
 import (
@@ -81,19 +79,7 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 	return c
 }
 
-func storesOf(t testing.TB, fixture string) []string {
-	if dirs := fixtures.Stores(t, fixture); len(dirs) > 1 {
-		return dirs
-	}
-	return []string{"/store0", "/store1", "/store2"}
-}
-
-func (c *cluster) copy(t testing.TB) *vfs.MemFS {
-	mem := vfs.NewMem()
-	_, err := vfs.Clone(c.mem, mem, "/", "/")
-	must(t, errors.Join(err, mem.MkdirAll("/tmp", 0o755)))
-	return mem
-}
+func (c *cluster) copy(t testing.TB) *vfs.MemFS { return clone(t, c.mem) }
 
 // operator has the arguments of "recover --yes --pd". There is no --force.
 type operator struct {
@@ -142,8 +128,7 @@ func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
 // A case is named fixture/flush state/victim/kind/fault. The name decides where the fault is, so
 // that a sample has the cases of the whole walk.
 func TestWalk(t *testing.T) {
-	faults := slices.Concat(fileFaults(), recordFaults())
-	slices.SortFunc(faults, func(a, b fault) int { return strings.Compare(a.name, b.name) })
+	faults := sortedByName(slices.Concat(fileFaults(), recordFaults()))
 	n := 0
 	for _, of := range clusters {
 		only := regexp.MustCompile(of.only)
@@ -170,7 +155,8 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 	t.Parallel()
 	name := fnv.New64()
 	name.Write([]byte(t.Name()))
-	v := victim{store{t, c.copy(t), dir}, rand.New(rand.NewPCG(name.Sum64(), *places))}
+	v := victim{store: store{t, c.copy(t), dir},
+		Rand: rand.New(rand.NewPCG(name.Sum64(), *places))}
 	if !f.do(v) {
 		t.Skip("the store has nothing of this kind")
 	}

@@ -79,7 +79,7 @@ func load(fs base.FS, dir string) (_ *node, err error) {
 }
 
 func (n *node) loadRecords() error {
-	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+	for _, cf := range dataFamilies {
 		v, err := n.DB.CF(cf).NewStream([]byte("z"), nil, nil)
 		if err != nil {
 			return err

@@ -145,7 +145,11 @@ func (v victim) editRecord(s *scan.Store, cf string, key []byte, to func([]byte)
 	old, err = s.Value(cf, kind, key, old)
 	must(v.t, err)
 	v.t.Logf("%s %X", cf, key)
-	v.commit(s.DB, change{cf, key, to(bytes.Clone(old))})
+	c := change{cf, key, to(bytes.Clone(old))}
+	v.commit(s.DB, c)
+	if v.edited != nil {
+		v.edited(c)
+	}
 	return true
 }
 
@@ -159,12 +163,22 @@ func row(cf string) func(victim, *scan.Store, func([]byte) []byte) bool {
 			keys = append(keys, bytes.Clone(in.User()))
 		}
 		must(v.t, in.Close())
+		aimed := slices.IndexFunc(keys, func(key []byte) bool {
+			return v.aim.row != "" && bytes.HasPrefix(key[1:], []byte(v.aim.row))
+		})
+		if aimed >= 0 { // the newest version comes first
+			return v.editRecord(s, cf, keys[aimed], to)
+		}
 		return len(keys) > 0 && v.editRecord(s, cf, pick(v, keys), to)
 	}
 }
 
-// written returns the regions that have rows of tables, and are in no merge.
+// written returns the regions that have rows of tables, and are in no merge. If the store has the
+// region of the aim, it returns only that one.
 func (v victim) written(s *scan.Store) []scan.Region {
+	if r, ok := s.Region(v.aim.region); ok && r.State.State == raftstate.Normal {
+		return []scan.Region{r}
+	}
 	return slices.DeleteFunc(s.LiveRegions(), func(r scan.Region) bool {
 		return r.State.State != raftstate.Normal ||
 			!bytes.HasPrefix(r.State.Region.StartKey, []byte("t"))
@@ -276,6 +290,11 @@ func (s store) replaceLog(o *scan.Store, region uint64, state []byte, log []raft
 	if state != nil {
 		must(s.t, b.PutState(region, raftstate.RaftLocalState{Raw: state}))
 	}
+	s.appendToRaftEngine(o, &b)
+}
+
+// appendToRaftEngine writes a batch to a new file of raft-engine.
+func (s store) appendToRaftEngine(o *scan.Store, b *raftlog.Batch) {
 	var last raftlog.FileReport
 	for _, f := range o.RaftReport.Files {
 		if f.Queue == raftlog.Append {
@@ -283,7 +302,7 @@ func (s store) replaceLog(o *scan.Store, region uint64, state []byte, log []raft
 		}
 	}
 	var file bytes.Buffer
-	_, _, err := raftlog.WriteLog(&file, last.Version, last.Seq+1, &b)
+	_, _, err := raftlog.WriteLog(&file, last.Version, last.Seq+1, b)
 	must(s.t, err)
 	s.write(last.Path, s.read(last.Path)[:last.Valid])
 	s.write(o.Layout.RaftDir+"/"+raftlog.FileName(raftlog.Append, last.Seq+1), file.Bytes())

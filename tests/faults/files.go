@@ -22,9 +22,25 @@ import (
 type victim struct {
 	store
 	*rand.Rand
+	// aim is where a fault of a record goes, if the store has such a record there.
+	aim aim
+	// edited gets the change that a fault has made to a record of the key-value database; may be
+	// nil.
+	edited func(change)
 }
 
-func pick[T any](v victim, from []T) T { return from[v.IntN(len(from))] }
+// aim is a region, and the encoded key of one of its rows. Zero values leave the choice to chance.
+type aim struct {
+	region uint64
+	row    string
+}
+
+func pick[T any](v victim, from []T) T {
+	if len(from) == 0 {
+		v.t.Fatal("the store has nothing of this kind")
+	}
+	return choose(v.Rand, from)
+}
 
 // fault damages a store. It returns false if the store has nothing of the kind.
 type fault struct {
@@ -32,6 +48,11 @@ type fault struct {
 	// byFlush: the flush state changes what the fault costs.
 	byFlush bool
 	do      func(victim) bool
+}
+
+func sortedByName(all []fault) []fault {
+	slices.SortFunc(all, func(a, b fault) int { return strings.Compare(a.name, b.name) })
+	return all
 }
 
 // hurts are the faults of one file, by name.

@@ -42,6 +42,42 @@ func must(t testing.TB, err error) {
 	}
 }
 
+// clone copies a file system, and gives it a directory for temporary files. vfs.Clone does the same,
+// but takes three times as long.
+func clone(t testing.TB, from *vfs.MemFS) *vfs.MemFS {
+	to := vfs.NewMem()
+	must(t, to.MkdirAll("/tmp", 0o755))
+	buf := make([]byte, 1<<20)
+	var copyDir func(dir string)
+	copyDir = func(dir string) {
+		names, err := from.List(dir)
+		must(t, errors.Join(err, to.MkdirAll(dir, 0o755)))
+		for _, name := range names {
+			path := from.PathJoin(dir, name)
+			if info, err := from.Stat(path); err == nil && info.IsDir() {
+				copyDir(path)
+				continue
+			}
+			in, err := from.Open(path)
+			must(t, err)
+			out, err := to.Create(path, base.DiskWriteCategory)
+			must(t, err)
+			_, err = io.CopyBuffer(out, in, buf)
+			must(t, errors.Join(err, in.Close(), out.Close()))
+		}
+	}
+	copyDir("/")
+	return to
+}
+
+// storesOf returns the stores of a fixture, or those that replicate makes of its only one.
+func storesOf(t testing.TB, fixture string) []string {
+	if dirs := fixtures.Stores(t, fixture); len(dirs) > 1 {
+		return dirs
+	}
+	return []string{"/store0", "/store1", "/store2"}
+}
+
 func (s store) fs() base.FS { return fixtures.Disk(s.mem) }
 
 // look calls fn with the opened store.
@@ -99,25 +135,37 @@ type change struct {
 }
 
 // commit writes one batch to a new write-ahead log of a database.
+func (s store) commit(db *rocks.DB, changes ...change) { s.commitAll(db, [][]change{changes}) }
+
+// commitAll writes batches to a new write-ahead log of a database.
 //
 //	batch  : sequence u64 LE | count u32 LE | records
 //	record : 05 cf varint | length, key | length, value       04 cf varint | length, key
-func (s store) commit(db *rocks.DB, changes ...change) {
-	b := binary.LittleEndian.AppendUint64(nil, db.LastSeq+1)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(changes)))
-	for _, c := range changes {
-		tag, fields := byte(0x05), [][]byte{c.key, c.value}
-		if c.value == nil {
-			tag, fields = 0x04, fields[:1]
+func (s store) commitAll(db *rocks.DB, batches [][]change) {
+	var records [][]byte
+	sequence := db.LastSeq + 1
+	for _, changes := range batches {
+		b := binary.LittleEndian.AppendUint64(nil, sequence)
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(changes)))
+		for _, c := range changes {
+			tag, fields := byte(0x05), [][]byte{c.key, c.value}
+			if c.value == nil {
+				tag, fields = 0x04, fields[:1]
+			}
+			b = binary.AppendUvarint(append(b, tag), uint64(db.CF(c.cf).Meta.ID))
+			for _, f := range fields {
+				b = append(binary.AppendUvarint(b, uint64(len(f))), f...)
+			}
 		}
-		b = binary.AppendUvarint(append(b, tag), uint64(db.CF(c.cf).Meta.ID))
-		for _, f := range fields {
-			b = append(binary.AppendUvarint(b, uint64(len(f))), f...)
-		}
+		records = append(records, b)
+		sequence += uint64(len(changes))
 	}
 	n, err := db.FreeNumber()
 	must(s.t, err)
-	s.writeRecords(fmt.Sprintf("%s/%06d.log", db.WALDir, n), [][]byte{b})
+	if last := db.Log.Logs[len(db.Log.Logs)-1]; last.Size == 0 { // a flush has just begun it
+		n = last.Number
+	}
+	s.writeRecords(fmt.Sprintf("%s/%06d.log", db.WALDir, n), records)
 }
 
 // flushStates change where a store has its records, and change no record.
@@ -140,6 +188,11 @@ var flushStates = map[string]func(store){
 // flush writes the memtables of column families to SSTs with small blocks, and begins a new
 // write-ahead log, as RocksDB does. On the last level, an SST replaces all others of its family.
 func (s store) flush(db *rocks.DB, level int, families ...string) {
+	s.flushAt(time.Unix(0, 0), db, level, families...)
+}
+
+// flushAt is flush with the time that the new SSTs carry.
+func (s store) flushAt(now time.Time, db *rocks.DB, level int, families ...string) {
 	free, err := db.FreeNumber()
 	must(s.t, err)
 	log := free
@@ -165,7 +218,7 @@ func (s store) flush(db *rocks.DB, level int, families ...string) {
 			}
 		}
 		if in.First() {
-			meta := rocks.MetaOf(number, s.writeSST(db, cf, number, in, dels), nil, time.Unix(0, 0))
+			meta := rocks.MetaOf(number, s.writeSST(db, cf, number, in, dels, now), nil, now)
 			meta.Epoch = 1000 + number
 			e.NewFiles = []manifest.NewFile{{Level: level, File: meta}}
 		}
@@ -196,11 +249,12 @@ func (v visible) Key() ikey.Key { return ikey.Key{User: v.User(), Seq: v.Seq(), 
 
 // writeSST writes the records of an iterator, from its current one on.
 func (s store) writeSST(db *rocks.DB, cf *rocks.CF, number uint64, in ikey.Iter,
-	dels []ikey.RangeDel) sst.Meta {
+	dels []ikey.RangeDel, now time.Time) sst.Meta {
 	f, err := s.fs().Create(db.TablePath(number), base.DiskWriteCategory)
 	must(s.t, err)
 	o := sst.WriterOptions{CFID: cf.Meta.ID, CFName: cf.Meta.Name, FileNumber: number,
-		BlockSize: 4 << 10, Collectors: []sst.Collector{sst.NewBlobCollector()}}
+		FileCreationTime: uint64(now.Unix()), BlockSize: 4 << 10,
+		Collectors: []sst.Collector{sst.NewBlobCollector()}}
 	if cf.Meta.Name == scan.CFWrite {
 		o.Collectors = []sst.Collector{mvcc.NewMVCCCollector(mvcc.MVCCOptions{}),
 			mvcc.NewRangeCollector(mvcc.RangeOptions{})}

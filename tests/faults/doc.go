@@ -1,0 +1,16 @@
+// Package faults tests the fault model of docs/faults.md on real fixtures, in two ways.
+//
+// The walk (walk_test.go) gives each fault to each store, one at a time, and runs recover.
+//
+// The simulator of outages lets faults meet. A seed makes one outage:
+//
+//	origin.go    a real fixture, and the regions in which its life can go on
+//	life.go      transactions, splits, a dropped table, GC and lag; live.go writes them to the stores
+//	outage.go    up to four faults on any stores; strike.go applies them
+//	operator.go  a person who types a repair, and then does what the program prints
+//	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
+//	simulate.go  runs seeds, and shrinks one that fails
+//
+// Both share the faults (files.go, records.go), and a model of TiKV (tikv.go, served.go). The
+// simulator needs the command line, so its test is TestOutages in cmd/tikv-repair.
+package faults

@@ -1,0 +1,347 @@
+package faults
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// finding is something that must not happen.
+type finding struct {
+	kind findingKind
+	what string
+}
+
+type findingKind string
+
+// The demands of the judge, by what breaks them.
+const (
+	falseAlarm         findingKind = "false alarm"
+	commitGone         findingKind = "a commit is gone without a flag"
+	lossNotNamed       findingKind = "a loss is not named"
+	falseClaim         findingKind = "a claim is false"
+	notSound           findingKind = "the cluster is not sound"
+	failsLate          findingKind = "the repair fails after it has written"
+	releasedUnverified findingKind = "a failed repair is released"
+	noEnd              findingKind = "the next commands reach no end"
+	notUndone          findingKind = "undo leaves a change"
+	refusalWrote       findingKind = "a refusal has written"
+	badStatus          findingKind = "a wrong exit status"
+	crash              findingKind = "a panic"
+)
+
+// aboutT are the problems that only the choice of T, or the age of PD, causes. They are no alarm
+// about the stores.
+var aboutT = []string{"safe-point-above-t", "unknown-safe-point", "pd-behind-store",
+	"most-rows-lost", "nothing-left", "above-min-resolved", "torn-transactions",
+	"ingested-after-t"}
+
+// givesUpCommits are the problems by which an operator gives up commits that a given store has.
+var givesUpCommits = []string{"rows-deleted", "no-majority", "certain-loss"}
+
+// replicaAlarms are the problems that call a replica wrong.
+var replicaAlarms = []string{"odd-replica", "no-majority", "rows-deleted"}
+
+// judgeCheck demands that check finds nothing in a cluster without a fault.
+func (p *person) judgeCheck() {
+	args := append([]string{"check"}, p.dirs()...)
+	if p.withPD {
+		args = append(args, pdDir)
+	}
+	if s := p.run(args...); s.status != 0 {
+		p.find(falseAlarm, "check ends with %d", s.status)
+	}
+}
+
+// judgeAlarms demands that healthy replicas are not called wrong, and that a cluster without a
+// fault needs no flag.
+func (p *person) judgeAlarms() {
+	if !p.undamaged() {
+		return
+	}
+	for _, name := range replicaAlarms {
+		if strings.Contains(p.story.String(), " "+name) {
+			p.find(falseAlarm, "%s among healthy replicas", name)
+		}
+	}
+	if len(p.landed) > 0 {
+		return
+	}
+	if p.flagged() {
+		p.find(falseAlarm, "a cluster without a fault needs %v", p.planFlags())
+	}
+	if path := p.firstChange(p.struck); path != "" && !p.repair.rewinds() {
+		p.find(falseAlarm, "a cluster without a fault is changed: %s", path)
+	}
+}
+
+// flagged tells whether the operator had to decide anything but T and the lost stores.
+func (p *person) flagged() bool {
+	lost := 0
+	for i := range p.life.dirs {
+		if p.has(i, lostStore) {
+			lost++
+		}
+	}
+	return len(p.winners)+len(p.moreArgs) > 0 || len(p.failed) > lost ||
+		slices.ContainsFunc(p.forced,
+			func(name string) bool { return !slices.Contains(aboutT, name) })
+}
+
+// firstChange returns a file of the given stores that is not as it was; "" if there is none.
+func (p *person) firstChange(before *vfs.MemFS) string {
+	for _, dir := range p.dirs() {
+		old := fixtures.Tree(p.t, before, dir, "tikv-repair")
+		now := fixtures.Tree(p.t, p.mem, dir, "tikv-repair")
+		paths := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(now))
+		slices.Sort(paths)
+		for _, path := range paths {
+			if old[path] != now[path] && !strings.HasSuffix(path, "/LOCK") {
+				return path
+			}
+		}
+	}
+	return ""
+}
+
+// verdict compares a repaired cluster with the true history.
+type verdict struct {
+	*person
+	at     mvcc.TS // T, or the end of time
+	served rows
+	locks  map[prewrite]bool
+	// These two are read when a row needs them.
+	disks      []*disk // of the given stores
+	statements []statement
+}
+
+// statement is the part of a repair's --json that names losses.
+type statement struct {
+	Plan struct {
+		ToTS        mvcc.TS `json:"to_ts"`
+		Losses      *plan.Losses
+		Consistency struct {
+			Collected bool `json:"maybe_collected"`
+		}
+	}
+	Losses *plan.Losses
+}
+
+// judgeResult starts the repaired cluster in the model of TiKV, and looks at each row.
+func (p *person) judgeResult() {
+	v := &verdict{person: p, at: cmp.Or(p.repair.toTS, mvcc.MaxTS)}
+	if p.repair.consistent || p.repair.toTS != p.toTS {
+		v.at = cmp.Or(v.readStatements()[0].Plan.ToTS, mvcc.MaxTS)
+	}
+	w, err := start(fixtures.Disk(p.mem), p.dirs())
+	var records map[slot]string
+	if err == nil {
+		records, err = w.servedIf(v.differing)
+	}
+	if err != nil {
+		p.find(notSound, "%v", err)
+		return
+	}
+	v.served, v.locks = rowsOf(records), prewritesOf(records)
+	for _, row := range keysOf(p.life.history, v.served) {
+		want, got := p.life.history.at(row, v.at), v.served.at(row, mvcc.MaxTS)
+		if !v.isRight(row, want, got) {
+			v.judgeRow(row, want, got)
+		}
+	}
+}
+
+// differing returns the places at which readers of two replicas get different results. Each store
+// collects garbage by itself, so only reads from the safe point on count.
+func (v *verdict) differing(a, b map[slot]string) (out []slot) {
+	places := differing(a, b)
+	if len(places) == 0 {
+		return nil
+	}
+	ours, theirs := rowsOf(a), rowsOf(b)
+	for _, at := range places {
+		row := at.key
+		if at.cf != scan.CFLock {
+			key, _, _ := mvcc.SplitLogKey([]byte(at.key))
+			row = string(key)
+		}
+		differs := at.cf == scan.CFLock ||
+			!ours.at(row, mvcc.MaxTS).readsAs(theirs.at(row, mvcc.MaxTS))
+		for _, old := range slices.Concat(ours[row], theirs[row]) {
+			t := max(old.commit, v.believedSafePoint())
+			differs = differs || !ours.at(row, t).readsAs(theirs.at(row, t))
+		}
+		if differs && !v.life.isDropped(row, v.at) {
+			out = append(out, at)
+		}
+	}
+	return out
+}
+
+// believedSafePoint returns the time up to which GC may have gone, for all that the program was
+// told. With lost stores, PD may have lost its majority, and with it the last safe point.
+func (v *verdict) believedSafePoint() mvcc.TS {
+	if len(v.failed) == 0 && (v.statesSafePoint || v.withPD && !v.life.oldPD) {
+		return v.life.safePoint
+	}
+	return mvcc.MaxTS
+}
+
+// isRight tells whether a client gets the true row.
+func (v *verdict) isRight(row string, want, got version) bool {
+	switch {
+	case got.commit > v.at:
+		return false
+	case got.readsAs(want), v.life.isDropped(row, v.at):
+		return true
+	case got.commit > want.commit: // the repair has committed a lock, as a client would
+		return v.life.undecided[prewrite{row, got.start}]
+	}
+	return v.locks[prewrite{row, want.start}] // a client commits the lock
+}
+
+// judgeRow judges a row that is not the true one.
+func (v *verdict) judgeRow(row string, want, got version) {
+	tell := func(kind findingKind, more string) {
+		v.find(kind, "%s (%X) is %s, and should be %s%s", describe(row), row, got, want, more)
+	}
+	if got.commit > v.at {
+		tell(notSound, ": it is newer than T")
+		return
+	}
+	if v.isUnknowable(row, want, got) {
+		return
+	}
+	held := len(v.holders(row, want)) > 0
+	if held && len(v.winners) == 0 && !slices.ContainsFunc(v.forced,
+		func(name string) bool { return slices.Contains(givesUpCommits, name) }) {
+		tell(commitGone, "")
+	}
+	fate := v.namedFate(row, want, held)
+	if fate == plan.FateComplete {
+		tell(lossNotNamed, "")
+	}
+	if v.allSay("Data loss: none") {
+		tell(falseClaim, `: "Data loss: none"`)
+	}
+	// These two words allow for writes that only lost stores had, if their transactions are gone
+	// whole. "Verified" also allows for tables that showed no recent write.
+	wrong := held || got.commit >= want.commit || v.isTorn(row, want)
+	if wrong && v.allSay("Transactions: proven whole") {
+		tell(falseClaim, `: "proven whole"`)
+	}
+	if wrong && (held || fate != plan.FateIdle) && v.allSay("Done and verified") {
+		tell(falseClaim, `: "verified"`)
+	}
+}
+
+// allSay tells whether each repair of the outage has printed a text. A later repair need not repeat
+// what an earlier one has lost.
+func (v *verdict) allSay(text string) bool {
+	return !slices.ContainsFunc(v.repairs, func(r doneRepair) bool { return !r.end.says(text) })
+}
+
+// isTorn tells whether the cluster serves another row of the transaction that a row lacks.
+func (v *verdict) isTorn(row string, missing version) bool {
+	for other, versions := range v.served {
+		if other != row && slices.ContainsFunc(versions, func(o version) bool {
+			return o.start == missing.start && o.commit == missing.commit
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+func (v *verdict) readDisks() []*disk {
+	if v.disks == nil {
+		for _, i := range v.given {
+			v.disks = append(v.disks, v.readDisk(i))
+		}
+	}
+	return v.disks
+}
+
+// holders returns the given disks that have a version.
+func (v *verdict) holders(row string, x version) []*disk {
+	return slices.DeleteFunc(slices.Clone(v.readDisks()),
+		func(d *disk) bool { return !slices.Contains(d.rows[row], x) })
+}
+
+// isUnknowable tells whether no program could see that a row is wrong. That needs a fault under a
+// good checksum, and disks that look as they would if the served row were right.
+func (v *verdict) isUnknowable(row string, want, got version) bool {
+	if !v.falsified[row] {
+		return false
+	}
+	right := v.holders(row, want)
+	switch {
+	case len(right) == 0: // no disk contradicts the served row
+		return !slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
+			own := d.rows.at(row, v.at)
+			return own.commit >= got.commit && !own.readsAs(got) && !own.broken
+		})
+	case got.commit == want.commit: // a majority has another record at the same timestamp
+		return len(v.holders(row, got)) > len(right)
+	}
+	// Only replicas that are behind in the log have the row. GC may have taken a later deletion.
+	return got.commit == 0 && want.commit <= v.believedSafePoint() &&
+		!slices.ContainsFunc(right, func(d *disk) bool { return !v.isBehind(d, row) })
+}
+
+// isBehind tells whether another disk has applied more of the log of a row's region.
+func (v *verdict) isBehind(d *disk, row string) bool {
+	version, index := d.appliedAt(row)
+	return slices.ContainsFunc(v.readDisks(), func(o *disk) bool {
+		otherVersion, otherIndex := o.appliedAt(row)
+		return cmp.Or(cmp.Compare(otherVersion, version), cmp.Compare(otherIndex, index)) > 0
+	})
+}
+
+func (v *verdict) readStatements() []statement {
+	for _, r := range v.repairs[len(v.statements):] {
+		var s statement
+		if err := json.Unmarshal([]byte(r.statement()), &s); err != nil {
+			v.find(badStatus, "the dry run of a repair that works has no result: %v", err)
+		}
+		v.statements = append(v.statements, s)
+	}
+	return v.statements
+}
+
+// namedFate returns the worst fate that a repair has stated for a version. held: a disk has it.
+func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
+	fate := plan.FateComplete
+	for _, s := range v.readStatements() {
+		// Nothing shows which rows GC has thinned on all stores. So one sentence names them all. An
+		// operator who accepts an old PD, or an unknown safe point, is told the same.
+		if !held && v.at < v.life.safePoint && (s.Plan.Consistency.Collected ||
+			slices.Contains(v.forced, "pd-behind-store") ||
+			slices.Contains(v.forced, "unknown-safe-point")) {
+			return plan.FatePossible
+		}
+		losses := cmp.Or(s.Losses, s.Plan.Losses)
+		if losses == nil {
+			continue
+		}
+		r := losses.At([]byte(row))
+		if r == nil || r.Fate == plan.FateComplete || missing.commit <= r.Since && r.Since != 0 ||
+			r.Until != 0 && missing.commit > r.Until {
+			continue
+		}
+		if r.Fate != plan.FateIdle {
+			return r.Fate
+		}
+		fate = r.Fate
+	}
+	return fate
+}

@@ -1,0 +1,319 @@
+package faults
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// life is what happens to an origin before the outage. Nothing in it is a fault: TiKV starts on all
+// stores afterwards, and serves the same rows from each leader.
+type life struct {
+	*origin
+	t testing.TB
+	*rand.Rand
+
+	logs    []*regionLog // of the regions that get new entries
+	hot     []string     // the rows that the transactions write
+	history rows         // all commits, also those that GC has deleted
+	commits []mvcc.TS    // of the new transactions, ascending
+	now     mvcc.TS      // the last timestamp
+	pace    time.Duration
+
+	// safePoint is that of GC; 0: GC never ran. At midlife, each store collects garbage and flushes.
+	safePoint, midlife mvcc.TS
+	// dropped is a table that is dropped at droppedAt; 0: none.
+	dropped   int64
+	droppedAt mvcc.TS
+	// oldPD: the directory of PD is that of the fixture, which knows nothing of this life.
+	oldPD  bool
+	stores []storeLife // in the order of origin.dirs
+}
+
+// storeLife is all in which the lives of the stores differ.
+type storeLife struct {
+	downAt    mvcc.TS // it has got no later log entry
+	unapplied uint64  // entries at the end of each log
+	// collectsUpTo is the safe point of its last GC. With partly, its compactions have reached only
+	// some of the garbage.
+	collectsUpTo mvcc.TS
+	partly       bool
+	destroys     bool // the dropped table
+	layout       layout
+	seed         uint64 // of its choice of garbage
+}
+
+// layout is where a store has its records at midlife.
+type layout int
+
+const (
+	unflushed layout = iota
+	flushed
+	compacted
+)
+
+func (l layout) String() string { return []string{"unflushed", "flushed", "compacted"}[l] }
+
+// oneIn returns true in one of n cases.
+func oneIn(r *rand.Rand, n int) bool { return r.IntN(n) == 0 }
+
+func choose[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
+
+// drawLife decides a life. It writes nothing.
+func drawLife(t testing.TB, o *origin, r *rand.Rand) *life {
+	l := &life{origin: o, t: t, Rand: r, history: maps.Clone(o.rows), now: o.end,
+		safePoint: o.safePoint, oldPD: o.hasPD && oneIn(r, 5),
+		pace: choose(r, []time.Duration{20 * time.Millisecond, 20 * time.Second})}
+	l.chooseRows()
+	drops := oneIn(r, 3) && l.createSchema()
+	compactsLogs := oneIn(r, 2)
+	steps := 8 + r.IntN(16)
+	for step := range steps {
+		l.transact(l.drawWrites())
+		if drops && step == steps/4 {
+			l.dropTable()
+		}
+		if compactsLogs && oneIn(r, 4) {
+			choose(r, l.logs).compact(l.tick())
+		}
+	}
+	l.midlife = l.commits[len(l.commits)/2+r.IntN(len(l.commits)/2)]
+	if !oneIn(r, 4) {
+		l.safePoint = choose(r, l.commits[:slices.Index(l.commits, l.midlife)+1]) + 1
+		l.midlife = max(l.midlife, l.safePoint)
+	}
+	if oneIn(r, 4) {
+		choose(r, l.logs).split(l.tick(), l.maxID+1)
+	}
+	l.drawStores()
+	return l
+}
+
+// chooseRows chooses a few rows in up to three regions. Some exist, and some are new.
+func (l *life) chooseRows() {
+	regions := slices.DeleteFunc(slices.Clone(l.open),
+		func(r *openRegion) bool { return len(r.rows) == 0 })
+	ofTables := slices.DeleteFunc(slices.Clone(regions),
+		func(r *openRegion) bool { return describe(r.rows[0]).TableID == 0 })
+	if len(ofTables) > 0 {
+		regions = ofTables
+	}
+	for range 1 + l.IntN(3) {
+		r := choose(l.Rand, regions)
+		l.logOf(r.rows[0])
+		for range 3 {
+			row := choose(l.Rand, r.rows)
+			user, _, err := mvcc.DecodeBytes([]byte(row))
+			must(l.t, err)
+			next := string(mvcc.EncodeBytes(nil, append(user, 1)))
+			if oneIn(l.Rand, 3) && (slot{key: next}).in(r.Region) {
+				row = next
+			}
+			l.hot = append(l.hot, row)
+		}
+	}
+	slices.Sort(l.hot)
+	l.hot = slices.Compact(l.hot)
+}
+
+// logOf returns the log of the region that has a row; nil if that log cannot go on.
+func (l *life) logOf(row string) *regionLog {
+	for _, log := range l.logs {
+		if (slot{key: row}).in(log.Region) {
+			return log
+		}
+	}
+	for _, r := range l.open {
+		if (slot{key: row}).in(r.Region) {
+			l.logs = append(l.logs, &regionLog{openRegion: r, t: l.t})
+			return l.logs[len(l.logs)-1]
+		}
+	}
+	return nil
+}
+
+// tick returns the next timestamp.
+func (l *life) tick() mvcc.TS {
+	const logicalBits = 18
+	l.now += mvcc.TS(l.pace.Milliseconds()) << logicalBits
+	return l.now
+}
+
+// rowWrite is the new value of a row; "" deletes the row.
+type rowWrite struct{ row, value string }
+
+// drawWrites returns the writes of one transaction. A life has few rows, so that each gets several
+// versions, but some are written only early.
+func (l *life) drawWrites() (writes []rowWrite) {
+	for i, row := range l.hot {
+		idle := i%2 == 1 && len(l.commits) > 4
+		if idle || !oneIn(l.Rand, 3) || l.isDropped(row, l.now) {
+			continue
+		}
+		value := fmt.Sprint("value ", l.Uint32())
+		switch l.IntN(5) {
+		case 0:
+			value = ""
+		case 1: // too long for a write record
+			value = strings.Repeat(value, 40)
+		}
+		writes = append(writes, rowWrite{row, value})
+	}
+	return writes
+}
+
+// transact logs the prewrites of a transaction, and then its commits. The first row is its primary.
+func (l *life) transact(writes []rowWrite) {
+	start, commit := l.tick(), l.tick()
+	l.commits = append(l.commits, commit)
+	if len(writes) == 0 {
+		return
+	}
+	primary, _, err := mvcc.DecodeBytes([]byte(writes[0].row))
+	must(l.t, err)
+	records := make([]mvcc.Write, len(writes))
+	for i, w := range writes {
+		const longestShortValue = 255
+		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 3000}
+		record := mvcc.Write{Type: mvcc.WritePut, StartTS: start}
+		var prewrite []change
+		switch {
+		case w.value == "":
+			lock.Type, record.Type = mvcc.LockDelete, mvcc.WriteDelete
+		case len(w.value) > longestShortValue:
+			key := []byte(valueSlot(w.row, start).key)
+			prewrite = append(prewrite, change{scan.CFDefault, key, []byte(w.value)})
+		default:
+			lock.HasShortValue, lock.ShortValue = true, []byte(w.value)
+			record.HasShortValue, record.ShortValue = true, []byte(w.value)
+		}
+		prewrite = append(prewrite, change{scan.CFLock, []byte(w.row), lock.Append(nil)})
+		l.logOf(w.row).write(start, prewrite...)
+		records[i] = record
+	}
+	for i, w := range writes {
+		l.logOf(w.row).write(commit,
+			change{scan.CFWrite, []byte(writeSlot(w.row, commit).key), records[i].Append(nil)},
+			change{scan.CFLock, []byte(w.row), nil})
+		l.history.add(w.row, version{commit: commit, start: start, deleted: w.value == "",
+			value: w.value})
+	}
+}
+
+// metaKey returns the encoded key of a field in a hash of TiDB's schema.
+func metaKey(hash, field string) string {
+	key := binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte(hash)), 'h')
+	return string(mvcc.EncodeBytes(nil, mvcc.EncodeBytes(key, []byte(field))))
+}
+
+func tableKey(id int64) string { return metaKey("DB:1", fmt.Sprint("Table:", id)) }
+
+// createSchema writes a schema of TiDB that has all tables and indexes with keys. It returns false
+// if there is no table to drop, or if the region of the schema takes no writes.
+func (l *life) createSchema() bool {
+	database := metaKey("DBs", "DB:1")
+	if describe(l.hot[0]).TableID == 0 || l.logOf(database) == nil {
+		return false
+	}
+	indexes := map[int64][]string{}
+	keys := keysOf(l.history)
+	for p := range l.undecided {
+		keys = append(keys, p.row)
+	}
+	for _, row := range keys {
+		k := describe(row)
+		index := fmt.Sprintf(`{"id":%d,"idx_name":{"O":"i%[1]d"},"state":5}`, k.IndexID)
+		if k.Kind == mvcc.KeyIndex && !slices.Contains(indexes[k.TableID], index) {
+			indexes[k.TableID] = append(indexes[k.TableID], index)
+		} else if k.TableID != 0 && indexes[k.TableID] == nil {
+			indexes[k.TableID] = []string{}
+		}
+	}
+	writes := []rowWrite{{database, `{"id":1,"db_name":{"O":"shop"},"state":5}`}}
+	for _, id := range slices.Sorted(maps.Keys(indexes)) {
+		slices.Sort(indexes[id])
+		writes = append(writes, rowWrite{tableKey(id), fmt.Sprintf(
+			`{"id":%d,"name":{"O":"t%[1]d"},"state":5,"index_info":[%s],`+
+				`"cols":[{"id":1,"name":{"O":"n"},"type":{"Tp":3},"state":5}]}`,
+			id, strings.Join(indexes[id], ","))})
+	}
+	l.transact(writes)
+	return true
+}
+
+// dropTable deletes the table of the first hot row from the schema.
+func (l *life) dropTable() {
+	l.dropped = describe(l.hot[0]).TableID
+	l.transact([]rowWrite{{row: tableKey(l.dropped)}})
+	l.droppedAt = l.now
+}
+
+// isDropped tells whether a row belongs to a table that no longer exists at a time.
+func (l *life) isDropped(row string, t mvcc.TS) bool {
+	return l.dropped != 0 && l.droppedAt <= t && describe(row).TableID == l.dropped
+}
+
+// drawStores lets the stores differ. At most one is down, so that each entry has a majority.
+func (l *life) drawStores() {
+	down := -1
+	if oneIn(l.Rand, 2) {
+		down = l.IntN(len(l.dirs))
+	}
+	for i := range l.dirs {
+		s := storeLife{downAt: mvcc.MaxTS, layout: layout(l.IntN(3)), seed: l.Uint64()}
+		if i == down {
+			s.downAt = choose(l.Rand, l.commits) - mvcc.TS(l.IntN(2))
+		}
+		if oneIn(l.Rand, 3) {
+			s.unapplied = 1 + l.Uint64N(4)
+		}
+		if !oneIn(l.Rand, 3) && l.safePoint > l.origin.end && s.downAt >= l.midlife {
+			s.collectsUpTo, s.partly = l.safePoint, oneIn(l.Rand, 3)
+			s.destroys = l.dropped != 0 && l.droppedAt <= l.safePoint && !oneIn(l.Rand, 3)
+		}
+		l.stores = append(l.stores, s)
+	}
+}
+
+func (l *life) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, %d transactions up to %d, safe point %d", l.name, len(l.commits), l.now,
+		l.safePoint)
+	if l.dropped != 0 {
+		fmt.Fprintf(&b, ", table %d dropped at %d", l.dropped, l.droppedAt)
+	}
+	if l.oldPD {
+		b.WriteString(", an old PD")
+	}
+	for i, s := range l.stores {
+		fmt.Fprintf(&b, "\n  %s (store %d): %s", l.dirs[i], l.ids[i], s)
+	}
+	return b.String()
+}
+
+func (s storeLife) String() string {
+	traits := []string{s.layout.String()}
+	if s.downAt != mvcc.MaxTS {
+		traits = append(traits, fmt.Sprint("down since ", uint64(s.downAt)))
+	}
+	if s.unapplied > 0 {
+		traits = append(traits, fmt.Sprint(s.unapplied, " entries unapplied"))
+	}
+	if s.collectsUpTo != 0 && s.partly {
+		traits = append(traits, "has collected some garbage")
+	} else if s.collectsUpTo != 0 {
+		traits = append(traits, "has collected its garbage")
+	}
+	if s.destroys {
+		traits = append(traits, "has destroyed the table")
+	}
+	return strings.Join(traits, ", ")
+}

@@ -1,0 +1,194 @@
+package faults
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+)
+
+// ending is how an outage ends.
+type ending string
+
+const (
+	repaired ending = "repaired" // without a flag about the stores
+	flagged  ending = "flagged"  // after the operator has added such a flag
+	refused  ending = "refused"  // no store is left that the program can use
+)
+
+// played is one run of an outage.
+type played struct {
+	*person
+	ending ending
+}
+
+// play lets an outage happen, lets the operator repair it, and judges both.
+func play(t testing.TB, o *outage, program Program) (out played) {
+	p := newPerson(newSite(t, o), program)
+	out = played{p, refused}
+	defer func() {
+		if failure := recover(); failure != nil {
+			p.find(crash, "%v\n%s", failure, debug.Stack())
+		}
+	}()
+	if len(p.landed) == 0 {
+		p.judgeCheck()
+	}
+	worked := p.work()
+	p.judgeAlarms()
+	switch {
+	case worked && p.flagged():
+		out.ending = flagged
+	case worked:
+		out.ending = repaired
+	case len(p.findings)+len(p.repairs) == 0:
+		if path := p.firstChange(p.struck); path != "" {
+			p.find(refusalWrote, "%s", path)
+		}
+	}
+	if worked {
+		p.judgeResult()
+	}
+	return out
+}
+
+// shrink leaves out one fault after the other, as long as the first finding stays of its kind. It
+// returns the numbers of these faults, and the run without them.
+func shrink(t testing.TB, o *outage, failed played, program Program) (without []int, _ played) {
+	kind := failed.findings[0].kind
+	for smaller := true; smaller; {
+		smaller = false
+		for _, b := range failed.blows {
+			fewer := append(slices.Clone(without), b.number)
+			again := play(t, o.without(fewer), program)
+			if slices.ContainsFunc(again.findings, func(f finding) bool { return f.kind == kind }) {
+				without, failed, smaller = fewer, again, true
+				break
+			}
+		}
+	}
+	return without, failed
+}
+
+// Proven is the number of seeds, from 1 on, that are known to pass. A sample is taken from these.
+const Proven = 10_000
+
+// Seeds are the outages of one run.
+type Seeds struct {
+	First, Last uint64
+	// Without are the numbers of faults to leave out.
+	Without []int
+}
+
+// String is the inverse of ParseSeeds.
+func (s Seeds) String() string {
+	text := fmt.Sprint(s.First)
+	if s.Last != s.First {
+		text += fmt.Sprint("-", s.Last)
+	}
+	separator := "/"
+	for _, number := range s.Without {
+		text += separator + strconv.Itoa(number)
+		separator = ","
+	}
+	return text
+}
+
+// ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
+func ParseSeeds(text string) (s Seeds, err error) {
+	seeds, without, _ := strings.Cut(text, "/")
+	first, last, many := strings.Cut(seeds, "-")
+	if !many {
+		last = first
+	}
+	if s.First, err = strconv.ParseUint(first, 10, 64); err != nil {
+		return s, err
+	}
+	if s.Last, err = strconv.ParseUint(last, 10, 64); err != nil {
+		return s, err
+	}
+	for _, field := range strings.FieldsFunc(without, func(r rune) bool { return r == ',' }) {
+		number, err := strconv.Atoi(field)
+		if err != nil {
+			return s, err
+		}
+		s.Without = append(s.Without, number)
+	}
+	return s, nil
+}
+
+// Simulate plays outages, and fails the test for each one with a finding. A single seed tells its
+// whole story. If TIKV_REPAIR_KEEP names a directory, it also leaves its cluster there, as the
+// operator has found it.
+func Simulate(t *testing.T, seeds Seeds, program Program) {
+	if seeds.First == seeds.Last {
+		replay(t, drawOutage(t, seeds.First).without(seeds.Without), program)
+		return
+	}
+	var (
+		mu      sync.Mutex
+		endings = map[ending]int{}
+		failed  int
+		workers sync.WaitGroup
+	)
+	queue := make(chan uint64)
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for seed := range queue {
+				o := drawOutage(t, seed)
+				run := play(t, o, program)
+				if len(run.findings) > 0 {
+					reportFailure(t, o, run, program)
+				}
+				mu.Lock()
+				endings[run.ending]++
+				failed += min(len(run.findings), 1)
+				mu.Unlock()
+			}
+		})
+	}
+	for seed := seeds.First; seed <= seeds.Last; seed++ {
+		queue <- seed
+	}
+	close(queue)
+	workers.Wait()
+	t.Logf("seeds %d to %d: %d repaired, %d flagged, %d refused; %d with a finding", seeds.First,
+		seeds.Last, endings[repaired], endings[flagged], endings[refused], failed)
+}
+
+// reportFailure fails the test with the fewest faults of an outage that have its finding.
+func reportFailure(t *testing.T, o *outage, run played, program Program) {
+	without, run := shrink(t, o, run, program)
+	var b strings.Builder
+	fmt.Fprintf(&b, "seed %d, %s, %s", o.seed, o.life.name, o.repair.way)
+	for _, blow := range run.landed {
+		fmt.Fprintf(&b, "\n%s", blow.describe(o.life.dirs))
+	}
+	told := map[findingKind]bool{}
+	for _, f := range run.findings {
+		if !told[f.kind] {
+			fmt.Fprintf(&b, "\n%s: %s", f.kind, f.what)
+		}
+		told[f.kind] = true
+	}
+	replayed := Seeds{First: o.seed, Last: o.seed, Without: without}
+	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
+}
+
+func replay(t *testing.T, o *outage, program Program) {
+	run := play(t, o, program)
+	t.Logf("%s\nthe outage ends: %s", run.story, run.ending)
+	for _, f := range run.findings {
+		t.Errorf("%s: %s", f.kind, f.what)
+	}
+	if dir := os.Getenv("TIKV_REPAIR_KEEP"); dir != "" {
+		fixtures.CopyToDisk(t, run.struck, "/", dir)
+	}
+}
