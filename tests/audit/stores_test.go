@@ -1,0 +1,67 @@
+package audit
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// run is tool for a command whose status is in question. It returns all output.
+func run(t *testing.T, dir, line string) (out string, status int) {
+	t.Helper()
+	cmd := exec.Command(program, append(strings.Fields(line), "--progress=none")...)
+	cmd.Dir = dir
+	b, _ := cmd.CombinedOutput()
+	if status = cmd.ProcessState.ExitCode(); !strings.HasPrefix(line, "dump") {
+		t.Logf("$ tikv-repair %s\n%sstatus %d", line, b, status)
+	}
+	return string(b), status
+}
+
+// copies turns a fixture of one store into the stores s1, s2 and s3, which all have all regions.
+func copies(t *testing.T, fixture string) (dir string, stores []string) {
+	dir = t.TempDir()
+	for i := range 3 {
+		one, name := filepath.Join(dir, "unpacked"), filepath.Join(dir, fmt.Sprint("s", i+1))
+		fixtures.DirAt(t, fixture, one)
+		must(t, os.Rename(filepath.Join(one, "data"), name))
+		must(t, os.RemoveAll(one))
+		stores = append(stores, name)
+	}
+	must(t, many.Spread(disk, stores))
+	return dir, stores
+}
+
+func versions(keys [][]byte, ts mvcc.TS) (all []plan.Record) {
+	for _, k := range keys {
+		all = append(all, version(k, ts-1, ts))
+	}
+	return all
+}
+
+func deletion(key []byte, ts mvcc.TS) plan.Record {
+	return plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, ts),
+		Value: (&mvcc.Write{Type: mvcc.WriteDelete, StartTS: ts - 1}).Append(nil)}
+}
+
+func put(t *testing.T, stores []string, records ...plan.Record) {
+	for _, s := range stores {
+		must(t, many.Put(disk, s, records...))
+	}
+}
+
+func remove(t *testing.T, store string, records []plan.Record) {
+	for i := range records {
+		records[i].Value = nil
+	}
+	must(t, many.Delete(disk, store, records...))
+}
