@@ -16,14 +16,26 @@ type EdgesQuery struct {
 	Logs []KeptLog `json:"logs,omitempty"`
 	// Committed has the start_ts of the locks that count at At, sorted.
 	Committed []mvcc.TS `json:"committed,omitempty"`
+	// SpansDeletedAfter has a Seek.DeletedAfter for each span; nil: all spans have that of Seek.
+	SpansDeletedAfter []mvcc.TS `json:"spans_deleted_after_ts,omitempty"`
+}
+
+// SeekOf returns which rows count in the span with an index.
+func (q *EdgesQuery) SeekOf(span int) Seek {
+	seek := q.Seek
+	if span < len(q.SpansDeletedAfter) {
+		seek.DeletedAfter = q.SpansDeletedAfter[span]
+	}
+	return seek
 }
 
 // Seek says which rows count.
 type Seek struct {
 	// At is the time of the reader. At mvcc.MaxTS, each lock of a write counts as committed.
 	At mvcc.TS `json:"at_ts"`
-	// Deleted: a row counts even if it was deleted before At.
-	Deleted bool `json:"deleted,omitempty"`
+	// Deleted: a row counts even if it was deleted before At, but only after DeletedAfter.
+	Deleted      bool    `json:"deleted,omitempty"`
+	DeletedAfter mvcc.TS `json:"deleted_after_ts,omitempty"`
 	// OnlyFirst saves the search for the last row, which takes some dozen seeks.
 	OnlyFirst bool `json:"only_first,omitempty"`
 }

@@ -83,6 +83,8 @@ type Counter struct {
 	DBID    int64  `json:"db_id"` // a table that was moved has its counters in its first database
 	TableID int64  `json:"table_id"`
 	Value   int64  `json:"value"`
+	// Written is the commit_ts of Value.
+	Written mvcc.TS `json:"written_ts,omitempty"`
 }
 
 // FullName returns the name with that of the database.

@@ -98,5 +98,6 @@ func (f *edgeFinder) counts(x *Row) (mvcc.TS, bool) {
 		return v.TS, v.Value, true
 	})
 	f.undecodable = f.undecodable || err != nil
-	return commit, err == nil && (visible || f.Deleted && w.Type != 0)
+	deletionCounts := f.Deleted && w.Type != 0 && commit > f.DeletedAfter
+	return commit, err == nil && (visible || deletionCounts)
 }

@@ -84,6 +84,9 @@ func TestEdgesOfLocksAndDeletedRows(t *testing.T) {
 		{plan.Seek{At: 15}, nil, 2},
 		{plan.Seek{At: 40}, nil, 1},
 		{plan.Seek{At: 40, Deleted: true}, nil, 2},
+		{plan.Seek{At: 40, Deleted: true, DeletedAfter: 19}, nil, 2},
+		{plan.Seek{At: 40, Deleted: true, DeletedAfter: 20}, nil, 1},
+		{plan.Seek{At: 15, Deleted: true, DeletedAfter: 20}, nil, 2},
 		{plan.Seek{At: 40}, []mvcc.TS{30}, 3},
 		{plan.Seek{At: mvcc.MaxTS}, nil, 3},
 	} {

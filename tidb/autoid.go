@@ -43,6 +43,9 @@ type AutoID struct {
 // maxShardBits is the most that TiDB accepts.
 const maxShardBits = 15
 
+// minRandomRange is the fewest bits that TiDB accepts for an AUTO_RANDOM number.
+const minRandomRange = 32
+
 // AutoIDs returns the numbers that TiDB gives to the rows of the table.
 func (t *TableInfo) AutoIDs() (ids []AutoID) {
 	if !t.HasRows() {
@@ -51,7 +54,7 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 	add := func(a AutoID, c *Column, width, shard uint64) {
 		a.Unsigned = c != nil && c.Type.has(flagUnsigned)
 		a.ShardBits = uint8(min(shard, maxShardBits))
-		a.Bits = uint8(min(max(width, 32), 64)) - a.ShardBits
+		a.Bits = uint8(min(width, 64)) - a.ShardBits
 		if !a.Unsigned {
 			a.Bits--
 		}
@@ -64,7 +67,7 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 	}
 	if t.AutoRandomBits > 0 && first != nil {
 		add(AutoID{Use: AutoRandom, Counter: "TARID", Flagged: t.IsCommonHandle}, first,
-			cmp.Or(t.AutoRandomRange, 64), t.AutoRandomBits)
+			max(cmp.Or(t.AutoRandomRange, 64), minRandomRange), t.AutoRandomBits)
 	}
 	for _, c := range t.Columns {
 		if !c.Type.has(flagAutoIncrement) || c.State != Public {
@@ -81,7 +84,7 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 			}
 		}
 		a.Unordered = a.Unordered || integerBits[c.Type.Tp] == 0
-		add(a, c, 64, 0)
+		add(a, c, uint64(cmp.Or(integerBits[c.Type.Tp], 64)), 0)
 	}
 	return ids
 }
@@ -97,7 +100,7 @@ func (t *TableInfo) indexOf(c *Column) *Index {
 	return nil
 }
 
-// Max returns the highest number that the counter can give.
+// Max returns the highest number that the counter can give, and that the column can hold.
 func (a AutoID) Max() uint64 { return math.MaxUint64 >> (64 - a.Bits) }
 
 // prefix returns the bytes in front of the number, and the bits that a key has inverted in it.
@@ -144,6 +147,12 @@ func (a AutoID) Of(key []byte) uint64 {
 		return 0
 	}
 	return (binary.BigEndian.Uint64(key[len(prefix):]) ^ inverted) & a.Max()
+}
+
+// FirstKey returns the lowest user key that has the same number and shard as a key of Above.
+func (a AutoID) FirstKey(key []byte) []byte {
+	prefix, _ := a.prefix(0)
+	return key[:min(len(key), len(prefix)+8)]
 }
 
 // Key returns the user key of the counter.

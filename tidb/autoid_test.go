@@ -111,3 +111,26 @@ func TestRaiseKeepsNamesText(t *testing.T) {
 		parses(t, c.want)
 	}
 }
+
+func TestMaxIsThatOfTheColumn(t *testing.T) {
+	for kind, signedMax := range map[byte]uint64{typeTiny: math.MaxInt8, typeShort: math.MaxInt16,
+		typeInt24: 1<<23 - 1, typeLong: math.MaxInt32, typeLonglong: math.MaxInt64} {
+		for sign, want := range map[int]uint64{0: signedMax, 32: 2*signedMax + 1} {
+			info, err := ParseTableInfo(fmt.Appendf(nil,
+				`{"pk_is_handle":true,"cols":[{"state":5,"type":{"Tp":%d,"Flag":%d}}]}`, kind,
+				512|2|sign))
+			if err != nil {
+				t.Fatal(err)
+			}
+			a := info.AutoIDs()[0]
+			ranges := a.Above(7, want-1)
+			if a.Max() != want || len(ranges) != 1 || a.Above(7, want) != nil {
+				t.Fatalf("type %d, flag %d: Max is %d, want %d", kind, sign, a.Max(), want)
+			}
+			first, end := ranges[0][0], ranges[0][1]
+			if a.Of(first) != want || !bytes.Equal(a.FirstKey(end), first) {
+				t.Errorf("type %d, flag %d: %X to %X", kind, sign, first, end)
+			}
+		}
+	}
+}

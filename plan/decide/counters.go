@@ -21,7 +21,10 @@ type counterCheck struct {
 	pl     *planner
 	schema *plan.Schema
 	spans  []plan.Span // of the ids above the counters
-	tables []tableCounter
+	// written has, for each span, the time of the last write of its counter. ALTER TABLE … FORCE
+	// can lower a counter below the ids of deleted rows. So only later deletions show a lag.
+	written []mvcc.TS
+	tables  []tableCounter
 }
 
 // tableCounter is a number of a table whose counter is in doubt.
@@ -29,9 +32,12 @@ type tableCounter struct {
 	tidb.AutoID
 	table    *plan.SchemaTable
 	value    uint64
-	home     *piece // of the counter
-	from, to int    // in spans
-	skipped  bool   // no seek finds its highest number, or it takes too many
+	written  mvcc.TS // when the counter got its value
+	home     *piece  // of the counter
+	from, to int     // in spans
+	skipped  bool    // no seek finds its highest number, or it takes too many
+	// hasMax: a row has the highest possible number. No statement raises a counter above it.
+	hasMax bool
 }
 
 // checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
@@ -47,6 +53,7 @@ func (pl *planner) checkCounters() *restart.Counters {
 		return &restart.Counters{Unanswered: true}
 	}
 	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
+	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
 	for _, system := range []bool{false, true} {
 		for i := range c.schema.Tables {
 			if t := &c.schema.Tables[i]; t.Public && plan.SystemDB(t.DB) == system {
@@ -54,9 +61,8 @@ func (pl *planner) checkCounters() *restart.Counters {
 			}
 		}
 	}
-	edges := pl.edges(plan.Seek{At: pl.lastTS(), Deleted: true}, c.spans,
-		"whether rows have ids above TiDB's counters", pl.opt.Consistent)
-	if edges == nil {
+	edges := c.seek(c.spans, c.written)
+	if edges == nil || !c.seekBelowMax(edges) {
 		return &restart.Counters{Unanswered: true}
 	}
 	c.checkGlobalID(edges[0])
@@ -65,6 +71,45 @@ func (pl *planner) checkCounters() *restart.Counters {
 		return nil
 	}
 	return &c.Counters
+}
+
+// seek returns the edges of some spans above counters; nil if an answer is missing.
+func (c *counterCheck) seek(spans []plan.Span, written []mvcc.TS) []plan.Edges {
+	return c.pl.edgesWithDeletions(plan.Seek{At: c.pl.lastTS(), Deleted: true}, spans, written,
+		"whether rows have ids above TiDB's counters", c.pl.opt.Consistent)
+}
+
+// seekBelowMax replaces the edges that end at the highest possible number by those of the rows
+// below it. A counter at that number would leave no id for a new row, but the counter must still
+// pass the other rows. It returns false if an answer is missing.
+func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
+	var places []int // in edges
+	var spans []plan.Span
+	var written []mvcc.TS
+	for i := range c.tables {
+		x := &c.tables[i]
+		for at := x.from; at < x.to; at++ {
+			last := edges[at].Last.Key
+			if x.Of(last) != x.Max() {
+				continue
+			}
+			x.hasMax = true
+			c.lag(x.home, c.since(edges[at]))
+			below := c.spans[at]
+			below.End = mvcc.EncodeBytes(nil, x.FirstKey(last))
+			places = append(places, at)
+			spans = append(spans, below)
+			written = append(written, x.written)
+		}
+	}
+	lower := c.seek(spans, written)
+	if lower == nil {
+		return false
+	}
+	for i, at := range places {
+		edges[at] = lower[i]
+	}
+	return true
 }
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
@@ -98,8 +143,8 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 	for _, a := range t.AutoIDs {
 		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
 		for _, n := range t.Counters { // a table that was moved may have left an old one
-			if n.Kind == a.Counter && (n.Value > 0 || a.Unsigned) && uint64(n.Value) > x.value {
-				x.value, db = uint64(n.Value), n.DBID
+			if n.Kind == a.Counter && (n.Value >= 0 || a.Unsigned) && uint64(n.Value) >= x.value {
+				x.value, x.written, db = uint64(n.Value), n.Written, n.DBID
 			}
 		}
 		if x.home = c.pl.pieceOf(a.Key(db, t.ID)); !imported && !c.pl.doubtsCountersOf(x.home) {
@@ -116,6 +161,7 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 		for _, id := range ids {
 			for _, r := range a.Above(id, x.value) {
 				c.spans = append(c.spans, userSpan(r[0], r[1]))
+				c.written = append(c.written, x.written)
 			}
 		}
 		x.to = len(c.spans)
@@ -165,13 +211,13 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
 			c.lag(x.home, c.since(e))
 		}
-		if unsure || found.Highest == x.Max() { // no counter is above the highest number
+		if unsure || x.hasMax {
 			c.Unchecked = append(c.Unchecked, found)
 		}
 		if found.Highest == 0 {
 			continue
 		}
-		found.SQL = x.Raise(x.table.DB, x.table.Name, min(found.Highest, x.Max()-1)+1)
+		found.SQL = x.Raise(x.table.DB, x.table.Name, found.Highest+1)
 		if i, ok := at[shared{x.table.ID, x.Counter}]; !ok {
 			at[shared{x.table.ID, x.Counter}], c.Behind = len(c.Behind), append(c.Behind, found)
 		} else if found.Highest > c.Behind[i].Highest {

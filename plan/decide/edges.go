@@ -14,6 +14,12 @@ import (
 // is not final without the answers. Before act, it misses the rows that a hole adopts.
 func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
 	needed bool) []plan.Edges {
+	return pl.edgesWithDeletions(seek, spans, nil, reason, needed)
+}
+
+// edgesWithDeletions is edges with a Seek.DeletedAfter for each span. deletedAfter may be nil.
+func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
+	reason string, needed bool) []plan.Edges {
 	type part struct {
 		span  int
 		store uint64
@@ -36,6 +42,9 @@ func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
 			q.Spans[parts[n].at].End = s.End
 		} else {
 			parts, q.Spans = append(parts, part{i, store, len(q.Spans)}), append(q.Spans, s)
+			if deletedAfter != nil {
+				q.SpansDeletedAfter = append(q.SpansDeletedAfter, deletedAfter[i])
+			}
 		}
 	}
 	for i, span := range spans {

@@ -13,8 +13,8 @@ var _ = Define(plan.AskEdges, (*collector).edges)
 
 func (c *collector) edges(ctx context.Context, q plan.EdgesQuery) (a plan.SpanEdges, _ error) {
 	err := c.afterLogs(q.Logs, func(unapplied []plan.Span) error {
-		for _, s := range q.Spans {
-			e, err := c.s.Edges(ctx, s, q.Seek, q.Committed)
+		for i, s := range q.Spans {
+			e, err := c.s.Edges(ctx, s, q.SeekOf(i), q.Committed)
 			if err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -14,13 +15,15 @@ var _ = Define(plan.AskSchema, (*collector).schemaAt)
 func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Schema, err error) {
 	s.Databases = map[int64]string{}
 	s.Partial, err = c.eachKept(ctx, q.KeptRows, func(r *keptRow) error {
+		var written mvcc.TS
 		for _, v := range r.versions {
 			if v.commit <= q.At {
-				s.Written = max(s.Written, v.commit)
+				written = max(written, v.commit)
 			}
 		}
+		s.Written = max(s.Written, written)
 		value, err := r.at(q.At)
-		if err == nil && value != nil && addToSchema(&s, r.user, value) != nil {
+		if err == nil && value != nil && addToSchema(&s, r.user, value, written) != nil {
 			return errUnread
 		}
 		return err
@@ -29,7 +32,7 @@ func (c *collector) schemaAt(ctx context.Context, q plan.SchemaQuery) (s plan.Sc
 }
 
 // addToSchema adds one key of the schema. It fails if the value does not decode.
-func addToSchema(s *plan.Schema, key, value []byte) (err error) {
+func addToSchema(s *plan.Schema, key, value []byte, written mvcc.TS) (err error) {
 	if id, ok := tidb.DatabaseKey(key); ok {
 		db, err := tidb.ParseDatabase(value)
 		if err == nil {
@@ -48,7 +51,7 @@ func addToSchema(s *plan.Schema, key, value []byte) (err error) {
 		n, err := strconv.ParseInt(string(value), 10, 64)
 		if err == nil {
 			s.Counters = append(s.Counters,
-				plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n})
+				plan.Counter{Kind: kind, DBID: db, TableID: id, Value: n, Written: written})
 		}
 		return err
 	}

@@ -165,15 +165,15 @@ func TestDamageTakesACounterBack(t *testing.T) {
 	for _, command := range []string{"mend", "recover"} {
 		dir := fixtures.Dir(t, "tidb-tables")
 		path, err := many.AddSST(disk, dir+"/data", 6, time.Unix(0, 0),
-			[]plan.Record{counter("TID", 167, "4294999999", end)})
+			[]plan.Record{counter("TID", 167, "1999999", end)})
 		must(t, err)
-		must(t, many.Put(disk, dir+"/data", version(row(167, 4), end+1, end+2)))
+		must(t, many.Put(disk, dir+"/data", version(order(1_000_000), end+1, end+2)))
 		b, err := os.ReadFile(path)
 		must(t, err)
 		b[10] ^= 1
 		must(t, os.WriteFile(path, b, 0o644))
 		out := tool(t, dir, 0, command, "--yes", "data")
-		contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 4294967301;")
+		contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 1000001;")
 		if verified(out) {
 			t.Errorf("%s: verified, with a counter below the rows", command)
 		}
@@ -194,11 +194,11 @@ func TestRewindKeepsImportedIDs(t *testing.T) {
 	dir := fixtures.Dir(t, "tidb-tables")
 	const at = mvcc.TS(471397455505915905)
 	_, err := many.AddSST(disk, dir+"/data", 6, after(at, time.Minute).Time(),
-		[]plan.Record{version(row(167, 4), at-2, at-1)})
+		[]plan.Record{version(order(1_000_000), at-2, at-1)})
 	must(t, err)
 	out := tool(t, dir, 0, "reset", "--to-ts", at.String(), "--safe-point", "1", "--dry-run",
 		"data")
-	contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 4294967301;")
+	contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 1000001;")
 	if strings.Contains(out, "SEQUENCE") {
 		t.Error("a doubt about a sequence, although the schema is complete")
 	}
