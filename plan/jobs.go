@@ -29,6 +29,10 @@ type Job struct {
 	Period
 }
 
+// MayBeLeftover tells whether the job is a restore that has never ended. After an error, BR keeps
+// its databases and its row in the registry for the next try, which may never come.
+func (j Job) MayBeLeftover() bool { return j.Kind == tidb.JobRestore && j.End == 0 }
+
 // Period has the times from Begin on, and before End.
 type Period struct {
 	Begin mvcc.TS `json:"begin_ts"`

@@ -17,8 +17,11 @@ import (
 // cheapStep is how far --to-ts consistent goes back by itself, to get before a job.
 const cheapStep = 10 * time.Second
 
+// jobsNamed is how many jobs a problem names.
+const jobsNamed = 3
+
 // Jobs returns the periods in which a rewind of these stores refuses T. The result is whole only
-// if no question is left.
+// if no question is left. It leaves out restores that have never ended: see dropLeftovers.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	in = in.Sorted().UnpackAll()
 	facts, _ := cluster.New(in, plan.Options{})
@@ -28,7 +31,7 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	pl := newPlanner(facts, in, plan.Options{}, nil)
 	pl.choose()
 	pl.transactions()
-	periods = pl.jobPeriods(mvcc.MaxTS)
+	periods = plan.JobPeriods(slices.DeleteFunc(pl.allJobs(mvcc.MaxTS), plan.Job.MayBeLeftover))
 	for _, id := range slices.Sorted(maps.Keys(pl.ask)) {
 		questions = append(questions, *pl.ask[id])
 	}
@@ -48,7 +51,7 @@ func (pl *planner) jobs(c *plan.Consistency) {
 	if at == 0 || at >= pl.newest() {
 		return
 	}
-	periods := pl.jobPeriods(at)
+	periods := plan.JobPeriods(pl.dropLeftovers(pl.allJobs(at), at))
 	p := periodAt(periods, at)
 	if p == nil {
 		return
@@ -66,9 +69,41 @@ func (pl *planner) jobs(c *plan.Consistency) {
 	} else if c.TS != 0 && p.End > c.TS {
 		after = problem.GoodTime{None: problem.NotConsistent}
 	}
-	n := min(len(jobs), 3)
+	n := min(len(jobs), jobsNamed)
 	pl.problem(&problem.JobAtT{T: at, Jobs: jobs[:n], More: len(jobs) - n,
 		Before: pl.priced(before), After: pl.priced(after)})
+}
+
+// dropLeftovers returns the jobs without the restores that have never ended, and warns of those
+// that are open at T. Otherwise one failed restore would refuse each later T, and hide the good
+// times around other jobs. If rows were ingested after T, a restore may have been at work, and
+// dropLeftovers keeps all jobs.
+func (pl *planner) dropLeftovers(jobs []plan.Job, at mvcc.TS) []plan.Job {
+	var open []tidb.Job
+	for _, j := range jobs {
+		if j.MayBeLeftover() && j.Has(at) {
+			open = append(open, j.Job)
+		}
+	}
+	// A plan that only finds T knows no ingests. The plan of the rewind then looks at them.
+	if len(open) > 0 && pl.rewind() {
+		if len(pl.ingested)+len(pl.reused) > 0 {
+			return jobs
+		}
+		pl.needIngests()
+		n := min(len(open), jobsNamed)
+		pl.problem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n, Leftover: true})
+	}
+	return slices.DeleteFunc(jobs, plan.Job.MayBeLeftover)
+}
+
+// needIngests keeps the plan from being final until all stores have named their ingests after T.
+func (pl *planner) needIngests() {
+	for id, q := range pl.ask {
+		if plan.AskIngests.Is(*q) {
+			pl.optional[id] = false
+		}
+	}
 }
 
 // goodBefore returns the newest time without an open job, up to a time.
@@ -104,9 +139,9 @@ func periodAt(periods []plan.JobPeriod, ts mvcc.TS) *plan.JobPeriod {
 	return nil
 }
 
-// jobPeriods returns the periods of all jobs; nil if an answer is missing. The schema at a time
-// tells how to read the job tables.
-func (pl *planner) jobPeriods(at mvcc.TS) []plan.JobPeriod {
+// allJobs returns the jobs of all times; nil if an answer is missing. The schema at a time tells
+// how to read the job tables.
+func (pl *planner) allJobs(at mvcc.TS) []plan.Job {
 	needed := (pl.rewind() || pl.opt.Consistent) && pl.hasSystemTables()
 	schema := pl.schemaAt(at, needed)
 	if schema == nil {
@@ -134,7 +169,7 @@ func (pl *planner) jobPeriods(at mvcc.TS) []plan.JobPeriod {
 	for _, a := range answers {
 		jobs = append(jobs, a.Jobs...)
 	}
-	return plan.JobPeriods(jobs)
+	return jobs
 }
 
 // hasSystemTables tells whether a TiDB has bootstrapped the cluster.

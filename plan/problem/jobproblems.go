@@ -15,13 +15,20 @@ type JobAtT struct {
 	Jobs []tidb.Job `json:"jobs"` // the first ones
 	More int        `json:"more_jobs,omitempty"`
 	// Before and After are the nearest times without an open job.
-	Before GoodTime `json:"before"`
-	After  GoodTime `json:"after"`
+	Before GoodTime `json:"before,omitzero"`
+	After  GoodTime `json:"after,omitzero"`
+	// Leftover: the jobs are restores that have never ended, and nothing was ingested after T.
+	Leftover bool `json:"leftover,omitempty"`
 }
 
-func (*JobAtT) Name() string       { return "job-at-t" }
-func (*JobAtT) Severity() Severity { return Error }
-func (*JobAtT) Where() string      { return "" }
+func (*JobAtT) Name() string  { return "job-at-t" }
+func (*JobAtT) Where() string { return "" }
+func (p *JobAtT) Severity() Severity {
+	if p.Leftover {
+		return Warning
+	}
+	return Error
+}
 
 // JobNames lists the jobs.
 func (p *JobAtT) JobNames() string {

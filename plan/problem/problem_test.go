@@ -31,6 +31,7 @@ func examples() []Problem {
 		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 9}}, More: 1,
 			Before: GoodTime{TS: 4, Commits: new(int64(1))}, After: GoodTime{None: NeverEnded}},
+		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobRestore}}, Leftover: true},
 		&IngestedAfterT{T: 6, Data: "table 9", Tables: []int64{9}, Oldest: 5, Logged: true},
 		&ReusedIDs{T: 6, NextGlobalID: 8, Data: "table 9"},
 		&UnresolvedLocks{Keys: 3, Txns: []mvcc.TxnKey{

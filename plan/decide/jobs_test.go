@@ -1,0 +1,38 @@
+package decide
+
+import (
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/tidb"
+)
+
+func TestDropLeftovers(t *testing.T) {
+	const at = 20
+	restore := func(period plan.Period) plan.Job {
+		return plan.Job{Job: tidb.Job{Kind: tidb.JobRestore}, Period: period}
+	}
+	for name, c := range map[string]struct {
+		job                   plan.Job
+		ingested, kept, warns bool
+	}{
+		"never ended":     {job: restore(plan.Period{Begin: 10}), warns: true},
+		"ingests after T": {job: restore(plan.Period{Begin: 10}), ingested: true, kept: true},
+		"ended after T":   {job: restore(plan.Period{Begin: 10, End: 30}), kept: true},
+		"began after T":   {job: restore(plan.Period{Begin: 30})},
+		"no restore":      {job: plan.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
+	} {
+		pl := &planner{opt: plan.Options{ToTS: at}}
+		pl.ask, pl.optional = map[string]*plan.Question{}, map[string]bool{}
+		unanswered := plan.AskIngests.Pose("ingests", []uint64{1}, "", plan.IngestsQuery{At: at})
+		pl.pose(unanswered, false)
+		if c.ingested {
+			pl.ingested = []plan.Span{plan.TableSpan(7)}
+		}
+		kept := len(pl.dropLeftovers([]plan.Job{c.job}, at)) > 0
+		warns, needsAnswer := len(pl.problems) > 0, !pl.optional[unanswered.ID]
+		if kept != c.kept || warns != c.warns || needsAnswer != c.warns {
+			t.Errorf("%s: kept %t, warns %t, needs the answer %t", name, kept, warns, needsAnswer)
+		}
+	}
+}
