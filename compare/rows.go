@@ -141,7 +141,7 @@ func copyOf(k *show.KeyReport, d *dispute, at mvcc.TS) (out Copy, value []byte, 
 		return out, nil, nil
 	}
 	for i := range k.Raw {
-		if ts := k.Raw[i].StartTS; ts == nil || *ts == at {
+		if ts := k.Raw[i].StartTS; ts == nil && at == 0 || ts != nil && *ts == at {
 			out.Value = &k.Raw[i]
 		}
 	}

@@ -235,7 +235,7 @@ func (t *tally) add(mode scan.RawMode, key []byte, keys []*item, d *dispute) {
 			user = u
 		}
 	}
-	if s := t.c.schema; s != nil && s.Dropped(user) &&
+	if s := t.c.schema; s != nil && mode == scan.RawNone && s.Dropped(user) &&
 		!slices.ContainsFunc(keys, func(k *item) bool {
 			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected() && !t.c.o.Reader
 		}) {
