@@ -427,3 +427,29 @@ func TestGarbageDoesNotTravel(t *testing.T) {
 		}
 	}
 }
+
+// Raw pairs count beside transactions, wherever they are between the long values.
+func TestRawPairsBesideTransactions(t *testing.T) {
+	fs := base.NewMem(fixtures.Mem(t, "single-titan"))
+	long, _ := firstRecord(t, openAll(t, fs, "/data")[0], scan.CFDefault)
+	for _, key := range []string{"za", string(long) + "!", "zz"} {
+		for values, want := range map[[3]string]string{
+			{"v", "v", "v"}: "",
+			{"v", "w", "v"}: "differs 1×2: [1 3]value [2]value",
+			{"v", "v", ""}:  "differs 1×3: [1 2]value [3]",
+			{"v", "", ""}:   "differs 1×1: [1]value [2 3]",
+		} {
+			stores := copies(t, fs, 3)
+			for i, value := range values {
+				if value != "" {
+					ov := stores[i].DB.NewOverlay()
+					edit{t, stores[i], ov}.put(scan.CFDefault, []byte(key), []byte(value))
+					ov.Close()
+				}
+			}
+			if got := summary(run(t, stores, Options{SafePoint: 1, Rows: 1})); got != want {
+				t.Errorf("%q, %q: %q; want %q", key, values, got, want)
+			}
+		}
+	}
+}

@@ -61,17 +61,54 @@ func (t *tally) jobs(garbage bool) (out []*job) {
 		if agree && !late && !garbage {
 			continue
 		}
-		a := Area{Span: s, Raw: t.c.cluster.Raw, Buckets: 1 + int(keys/keysPerBucket),
-			Exact: late, Garbage: garbage && !late}
-		if a.Raw == scan.RawV2 { // its pairs have a range of their own in the default column family
-			raw := a
-			raw.Span = s.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
-				Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
-			out, a.Raw = append(out, &job{tally: t, Area: raw}), scan.RawNone
+		a := Area{Span: s, Buckets: 1 + int(keys/keysPerBucket), Exact: late,
+			Garbage: garbage && !late}
+		for _, part := range t.splitByForm(a, agree) {
+			out = append(out, &job{tally: t, Area: part})
 		}
-		out = append(out, &job{tally: t, Area: a})
 	}
 	return slices.DeleteFunc(out, func(j *job) bool { return j.Empty() })
+}
+
+// splitByForm returns one area for each form of keys that the replicas may have in an area. agree
+// tells whether the replicas at the region's index have equal sums.
+func (t *tally) splitByForm(transactions Area, agree bool) []Area {
+	pairs := transactions
+	pairs.Raw = t.c.cluster.Raw
+	switch pairs.Raw {
+	case scan.RawV1TTL: // TiKV refuses transactions then
+		return []Area{pairs}
+	case scan.RawV2: // its pairs have a range of their own in the default column family
+		pairs.Span = pairs.Within(cluster.Span{Lower: []byte{mvcc.DataPrefix, 'r'},
+			Upper: []byte{mvcc.DataPrefix, 'r' + 1}})
+		return []Area{pairs, transactions}
+	}
+	// With API V1, RawKV clients and transactions can write into the same region.
+	pairs.Raw, pairs.Garbage = scan.RawV1, false
+	onlyRaw := 0 // stores without transactions
+	for _, p := range t.all() {
+		if p.on.Raw == scan.RawV1 {
+			onlyRaw++
+		}
+	}
+	if onlyRaw == len(t.all()) {
+		return []Area{pairs}
+	}
+	if onlyRaw > 0 { // on such a store, a key is a raw one even if it looks like a version
+		return []Area{pairs, transactions}
+	}
+	if t.c.o.Reader && t.c.cluster.Raw == scan.RawNone { // the reader prints no raw pair
+		return []Area{transactions}
+	}
+	pairs.OnlyStray = true
+	if slices.ContainsFunc(t.all(), func(p *replica) bool { return p.on.BareKeys > 0 }) {
+		return []Area{pairs, transactions}
+	}
+	if agree { // the sums cover the pairs
+		return []Area{transactions}
+	}
+	pairs.Buckets = 1 // most likely there are none, but BareKeys does not see them all
+	return []Area{pairs, transactions}
 }
 
 // has tells whether the range of a replica meets a span.

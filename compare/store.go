@@ -55,6 +55,8 @@ type Query struct {
 type Area struct {
 	cluster.Span
 	Raw scan.RawMode
+	// OnlyStray: the area has the raw pairs beside transactional data. See scan.Selection.
+	OnlyStray bool `json:",omitempty"`
 	// Buckets is into how many buckets the keys are divided, by their hash.
 	Buckets int
 	// Exact makes digests cover all records, also those that GC may delete.
@@ -162,7 +164,8 @@ func (l *local) records(ctx context.Context, q Query, w io.Writer) error {
 // each calls fn for the keys of an area. key is the database key without a timestamp.
 func (l *local) each(ctx context.Context, a Area, now uint64,
 	fn func(key []byte, k *item) error) (err error) {
-	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw})
+	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw,
+		OnlyStray: a.OnlyStray})
 	var k item
 	for err == nil && c.Next() {
 		if err = k.load(c, a.Raw, now); err == nil {

@@ -22,7 +22,10 @@ type Selection struct {
 	// no locks.
 	Raw                 RawMode
 	NoVersions, NoLocks bool
-	Log                 *LogOverlay // may be nil
+	// OnlyStray, with RawV1, selects the raw pairs beside transactional data: it skips the long
+	// values of transactions. See RawMode.IsStrayRaw.
+	OnlyStray bool
+	Log       *LogOverlay // may be nil
 	// SkipDamage: an unreadable record is no error. It ends the stored records of its column
 	// family.
 	SkipDamage bool
@@ -148,6 +151,26 @@ func (c *Cursor) Next() bool {
 	return c.nextBelow(c.in.Upper)
 }
 
+// skipValues moves past the long values of transactions.
+func (c *Cursor) skipValues() {
+	for f := &c.versions; f.row != nil && !RawNone.IsStrayRaw(f.row) && c.mayMove(); c.settle(f) {
+		if f.logged {
+			f.log = f.log[1:]
+		} else {
+			f.stream.Next()
+		}
+	}
+}
+
+// mayMove counts a move, and returns false after an error or an interruption.
+func (c *Cursor) mayMove() bool {
+	c.moves++
+	if c.moves%1024 == 1 {
+		c.note(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
+	}
+	return c.err == nil
+}
+
 // Rows seeks lower, and yields the rows whose keys are below upper.
 func (c *Cursor) Rows(lower, upper []byte) iter.Seq[*Row] {
 	return func(yield func(*Row) bool) {
@@ -157,14 +180,17 @@ func (c *Cursor) Rows(lower, upper []byte) iter.Seq[*Row] {
 }
 
 func (c *Cursor) nextBelow(upper []byte) bool {
-	if c.moves++; c.moves%1024 == 1 {
-		c.note(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
+	if c.in.OnlyStray {
+		c.skipValues()
+	}
+	if !c.mayMove() {
+		return false
 	}
 	key := c.versions.row
 	if key == nil || c.locks.row != nil && bytes.Compare(c.locks.row, key) < 0 {
 		key = c.locks.row
 	}
-	if c.err != nil || key == nil || bytes.Compare(key, upper) >= 0 {
+	if key == nil || bytes.Compare(key, upper) >= 0 {
 		return false
 	}
 	c.Key, c.data = append(c.Key[:0], key...), c.data[:0]

@@ -189,16 +189,15 @@ func (a *App) incomplete(in export.Incomplete, exact bool) error {
 
 const moreStores = "give the directories of more stores, if there are any"
 
-// warnBare says that raw data of API V1 beside transactional data is left out. done is what the
-// command does with the other data.
-func (a *App) warnBare(c *cluster.Cluster, done string) {
+// warnBare says that raw data of API V1 beside transactional data is not printed.
+func (a *App) warnBare(c *cluster.Cluster) {
 	var most uint64
 	for _, m := range c.Members {
 		most = max(most, m.BareKeys)
 	}
 	if most > 0 {
 		a.Warn("the default column family also holds keys that are not transactional (%d seen in "+
-			"the logs and at table borders): raw data of API V1 beside transactional data is not %s",
-			most, done)
+			"the logs and at table borders): raw data of API V1 beside transactional data is not "+
+			"printed", most)
 	}
 }

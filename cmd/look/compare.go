@@ -96,7 +96,6 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		}
 		dirs[m.StoreID], names = m.Dir(), append(names, m.Dir())
 	}
-	a.warnBare(c, "compared")
 	found, err := examine.Cluster(ctx, c, o)
 	if err != nil {
 		return err

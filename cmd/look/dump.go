@@ -129,7 +129,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	default:
 		a.readsAt(c, t)
 	}
-	a.warnBare(c, "printed")
+	a.warnBare(c)
 	return nil
 }
 

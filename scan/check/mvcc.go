@@ -97,9 +97,7 @@ func (w *shard) next() (prefix []byte, ok bool) {
 			break
 		}
 		count(&w.stray, w.defaults.User())
-		if w.c.survey && w.defaults.Kind() == ikey.KindBlobIndex {
-			w.passesBlob(w.defaults)
-		}
+		w.strayPair()
 		w.defaults.Next()
 	}
 	for w.in(w.locks) {

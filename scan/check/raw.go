@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -62,6 +63,27 @@ func (w *shard) rawVersions(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// strayPair reads a raw pair of API V1 beside transactional data. It adds the same to the sum as
+// bare does, because another store with this region may have no transactional data.
+func (w *shard) strayPair() {
+	// The cursor of the pairs runs ahead of the transactional keys, so the summer must look up the
+	// region both for the pair and for the next key.
+	w.sum.to = nil
+	defer func() { w.sum.to = nil }()
+	if w.mode == scan.RawNone {
+		w.sum.begin(w.defaults.User())
+	}
+	if w.sum.to == nil {
+		if w.c.survey && w.defaults.Kind() == ikey.KindBlobIndex {
+			w.passesBlob(w.defaults)
+		}
+		return
+	}
+	if value, ok := w.value(scan.CFDefault, w.defaults); ok {
+		w.sum.pair(scan.RawV1, 0, value)
+	}
 }
 
 // bare checks raw pairs of API V1. Only their expiry time can be wrong.

@@ -49,6 +49,12 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 	if bare {
 		return r, barePair(s, r, prefix, mode)
 	}
+	if pair := append([]byte{mvcc.DataPrefix}, user...); mode == scan.RawNone &&
+		mode.IsStrayRaw(pair) { // a RawKV client may have written the same key
+		if err := barePair(s, r, pair, scan.RawV1); err != nil {
+			return nil, err
+		}
+	}
 	if v, kind, ok, err := s.DB.CF(scan.CFLock).Get(prefix); err != nil {
 		return nil, err
 	} else if ok {
