@@ -81,13 +81,14 @@ func (k *item) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now u
 		k.data = w.Append(k.data)
 		return nil
 	}
-	// Each store deletes expired pairs by itself. Of a bad value, the bytes are compared.
-	if _, expire, deleted, bad := raw.Parse(v); bad == nil &&
-		(deleted || expire != 0 && expire <= now) {
-		w = mvcc.Write{Type: mvcc.WriteDelete, StartTS: pair.TS}
-	} else {
+	switch value, expire, deleted, bad := raw.Parse(v); {
+	case bad != nil: // the bytes are compared
 		sum := xxh3.Hash128(v).Bytes()
 		w.ShortValue = sum[:]
+	case deleted || expire != 0 && expire <= now: // each store deletes expired pairs by itself
+		w = mvcc.Write{Type: mvcc.WriteDelete, StartTS: pair.TS}
+	default:
+		w = pairRecord(pair.TS, xxh3.Hash128(value).Bytes(), expire)
 	}
 	k.data = w.Append(k.data)
 	return err

@@ -313,6 +313,9 @@ func (j *job) merge(in []*itemReader) error {
 				keys[i] = &item{}
 			}
 		}
+		if j.Raw != scan.RawNone {
+			alignExpiries(keys, j.c.o.Rule().Now)
+		}
 		var d *dispute
 		switch {
 		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
