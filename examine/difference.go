@@ -48,7 +48,7 @@ func rowCopy(c compare.Copy) problem.RowCopy {
 	case c.Version != nil:
 		out.Type, out.TS = c.Version.Type, c.Version.CommitTS
 	case c.Value != nil:
-		out.Type = "value"
+		out.Type, out.ExpireUnix = "value", c.Value.ExpireUnix
 	}
 	value := []rune(cmp.Or(c.Columns, c.Hex()))
 	if out.Value = string(value); len(value) > valueShown {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -57,6 +58,8 @@ type RowCopy struct {
 	Type   string   `json:"type,omitempty"` // of the version, "lock" or "value"; "": nothing
 	TS     mvcc.TS  `json:"ts,omitempty"`
 	Value  string   `json:"value,omitempty"` // its beginning
+	// ExpireUnix is when a raw pair expires, in seconds since 1970; 0: never.
+	ExpireUnix uint64 `json:"expire_unix_seconds,omitempty"`
 }
 
 func (c RowCopy) String() string {
@@ -66,6 +69,9 @@ func (c RowCopy) String() string {
 	}
 	if c.Value != "" {
 		s += " " + c.Value
+	}
+	if c.ExpireUnix != 0 {
+		s += " until " + time.Unix(int64(c.ExpireUnix), 0).UTC().Format(time.RFC3339)
 	}
 	if c.TS != 0 {
 		s += " at " + c.TS.RFC3339()
