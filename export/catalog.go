@@ -5,12 +5,13 @@ import (
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // Catalog finds the tables of keys, outside of keyspaces.
 type Catalog struct {
-	tables  map[int64]*Table  // by their ids and those of their partitions
-	indexes map[[2]int64]bool // by the ids of table and index; nil: not all are known
+	tables map[int64]*Table // by their ids and those of their partitions
+	live   plan.LiveTables
 }
 
 // Catalog reads the schema. It returns nil if the schema is on none of the stores, or is not that
@@ -23,30 +24,24 @@ func (c *Cluster) Catalog(ctx context.Context) (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	x := &Catalog{map[int64]*Table{}, map[[2]int64]bool{}}
+	x := &Catalog{map[int64]*Table{}, plan.LiveTables{}}
 	for _, t := range tables {
+		var indexes []int64
+		for _, i := range t.Info.Indexes {
+			indexes = append(indexes, i.ID)
+		}
 		for _, id := range append(t.Info.RowIDs(), t.Info.ID) {
-			x.tables[id] = t
-			for _, i := range t.Info.Indexes {
-				x.indexes[[2]int64{id, i.ID}] = true
-			}
+			x.tables[id], x.live[id] = t, indexes
 		}
 	}
 	if len(unread) > 0 {
-		x.indexes = nil // one of these tables may have any key
+		x.live = nil // one of these tables may have any key
 	}
 	return x, nil
 }
 
 // Dropped tells whether a user key belongs to a table or an index that does not exist any more.
-func (x *Catalog) Dropped(user []byte) bool {
-	k := mvcc.DescribeUserKey(user)
-	if x.indexes == nil || k.TableID == 0 || k.KeyspaceID != nil {
-		return false
-	}
-	return x.tables[k.TableID] == nil || k.Kind == mvcc.KeyIndex &&
-		!x.indexes[[2]int64{k.TableID, k.IndexID}]
-}
+func (x *Catalog) Dropped(user []byte) bool { return x.live.Dropped(user) }
 
 // Describe names the table of a user key; "" if it is not known. For the key of a row, it also
 // returns the results of Table.Versions.

@@ -65,6 +65,9 @@ type Plan struct {
 	Summary   Summary `json:"summary"`
 	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
 	Losses *Losses `json:"losses,omitempty"`
+	// SameRows is set if a rewind keeps a region on several stores. Plans of older versions lack
+	// it, and all stores hash their replicas for such a plan as those versions did.
+	SameRows *SameRows `json:"same_rows,omitempty"`
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency `json:"consistency,omitempty"`
 	// Counters is nil if no counter of TiDB needs anything.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 )
 
 // RegionHash is the hash of everything that a client can read of one region.
@@ -20,14 +21,59 @@ type RegionHash struct {
 	Rows  int64  `json:"rows"`
 	Locks int64  `json:"locks"`
 	Hash  string `json:"hash"` // XXH3, 128 bits, hex
+	// SameRows: a HashRule has chosen the rows. Hashes with and without it cannot be compared.
+	SameRows bool `json:"same_rows,omitempty"`
+	// Expiring has the raw pairs with a TTL. With SameRows, Rows and Hash leave them out.
+	Expiring ExpiringHash `json:"expiring,omitzero"`
+}
+
+// ExpiringHash is the hash of raw pairs with a TTL. It keeps their expiries apart, because healthy
+// replicas may differ in them: see plan.ExpiryTolerance.
+type ExpiringHash struct {
+	Pairs    int64  `json:"pairs"`
+	Hash     string `json:"hash"`          // of the keys, timestamps and values
+	Expiries string `json:"expiries_hash"` // of the expiries, in key order
+	// Earliest and Latest are expiries, in seconds since 1970.
+	Earliest uint64 `json:"earliest_unix_seconds"`
+	Latest   uint64 `json:"latest_unix_seconds"`
+}
+
+// HashRule makes hashes count the same rows as the examination does. They then cover raw pairs
+// beside transactions and the expiries of pairs, and leave out what each store deletes by itself.
+type HashRule struct {
+	// The keys of other tables and indexes do not count, unless they are newer than Collected.
+	Tables plan.LiveTables
+	// Collected is the time up to which GC may have deleted versions.
+	Collected mvcc.TS
+	// Now is in seconds since 1970. Raw pairs that may have expired by then do not count.
+	Now uint64
+}
+
+// leavesOut tells whether the current row does not count. r may be nil.
+func (r *HashRule) leavesOut(rows *Rows) bool {
+	if r == nil {
+		return false
+	}
+	if rows.segs[rows.seg].raw != RawNone {
+		return plan.MayHaveExpired(rows.Expire(), r.Now)
+	}
+	return rows.CommitTS() <= r.Collected && r.Tables.Dropped(rows.UserKey())
 }
 
 // RegionHashes returns the hash at t of each live region that wanted accepts. It covers the visible
 // rows (key, commit_ts, value) in key order, and the lock records as they are stored. Replicas may
 // differ in files, garbage collection and log positions, but not in this hash. A value that cannot
 // be read is an error.
+//
+// Stored results have these hashes, so they must never change.
 func (s *Store) RegionHashes(ctx context.Context, t mvcc.TS, wanted func(uint64) bool,
 	m *Meter) (map[uint64]RegionHash, error) {
+	return s.RegionHashesBy(ctx, t, nil, wanted, m)
+}
+
+// RegionHashesBy is RegionHashes with a rule for the rows that count. rule may be nil.
+func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
+	wanted func(uint64) bool, m *Meter) (map[uint64]RegionHash, error) {
 	v, err := s.NewPlainView(t)
 	if err != nil {
 		return nil, err
@@ -39,12 +85,12 @@ func (s *Store) RegionHashes(ctx context.Context, t mvcc.TS, wanted func(uint64)
 	g.SetLimit(threads)
 	for _, part := range neighbours(s.LiveRegions(), wanted, 4*threads) {
 		g.Go(func() error {
-			sums, err := v.hash(ctx, part, m)
+			sums, err := v.hash(ctx, part, rule, m)
 			mu.Lock()
 			defer mu.Unlock()
 			for id, sum := range sums {
-				b := sum.h.Sum128().Bytes()
-				out[id] = RegionHash{Rows: sum.rows, Locks: sum.locks, Hash: fmt.Sprintf("%x", b)}
+				out[id] = RegionHash{Rows: sum.rows, Locks: sum.locks, Hash: hexOf(sum.h),
+					SameRows: rule != nil, Expiring: sum.expiring.result()}
 			}
 			return err
 		})
@@ -70,8 +116,8 @@ func neighbours(regions []Region, wanted func(uint64) bool, n int) (out [][]Regi
 }
 
 // hash reads neighbouring regions.
-func (v *View) hash(ctx context.Context, regions []Region, m *Meter) (map[uint64]*regionSum,
-	error) {
+func (v *View) hash(ctx context.Context, regions []Region, rule *HashRule,
+	m *Meter) (map[uint64]*regionSum, error) {
 	h := hasher{finder: FinderOf(regions), sums: map[uint64]*regionSum{}}
 	for _, r := range regions {
 		h.sums[r.ID] = &regionSum{h: xxh3.New()}
@@ -86,12 +132,16 @@ func (v *View) hash(ctx context.Context, regions []Region, m *Meter) (map[uint64
 	rows.Watch(ctx, m)
 	for rows.Next() {
 		sum := h.at(v.dbBound(rows.UserKey()))
-		if sum == nil {
+		if sum == nil || rule.leavesOut(rows) {
 			continue
 		}
 		value, err := rows.Value()
 		if err != nil {
 			return nil, err
+		}
+		if rule != nil && rows.Expire() != 0 {
+			sum.addExpiring(rows.UserKey(), value, rows.CommitTS(), rows.Expire())
+			continue
 		}
 		sum.rows++
 		sum.add(rows.UserKey(), value, uint64(rows.CommitTS()))
@@ -99,12 +149,20 @@ func (v *View) hash(ctx context.Context, regions []Region, m *Meter) (map[uint64
 	if err := rows.Err(); err != nil {
 		return nil, err
 	}
+	if rule != nil && v.Raw == RawNone {
+		if err := h.addStrayPairs(ctx, v.Store, lower, upper); err != nil {
+			return nil, err
+		}
+	}
 	h.end = nil // the locks start again at the first region
 	locks := v.Store.NewCursor(ctx, Selection{Lower: lower, Upper: upper, NoVersions: true})
 	for locks.Next() {
 		l, err := v.Store.parseLock(locks.Key, locks.Lock())
 		if err != nil {
 			return nil, errors.Join(err, locks.Close())
+		}
+		if rule != nil && rule.Tables.Dropped(l.User) {
+			continue
 		}
 		if sum := h.at(locks.Key); sum != nil {
 			sum.locks++
@@ -114,10 +172,58 @@ func (v *View) hash(ctx context.Context, regions []Region, m *Meter) (map[uint64
 	return h.sums, locks.Close()
 }
 
+// addStrayPairs adds the raw pairs of API V1 beside transactional data.
+func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byte) error {
+	h.end = nil // the pairs start again at the first region
+	pairs := s.NewCursor(ctx, Selection{Lower: lower, Upper: upper, Raw: RawV1, OnlyStray: true})
+	for pairs.Next() {
+		sum := h.at(pairs.Key)
+		if sum == nil {
+			continue
+		}
+		value, err := pairs.RawValue(pairs.Versions[0])
+		if err != nil {
+			return errors.Join(err, pairs.Close())
+		}
+		sum.rows++
+		sum.add(pairs.Key[1:], value, 0)
+	}
+	return pairs.Close()
+}
+
+func hexOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes()) }
+
 type regionSum struct {
 	h           *xxh3.Hasher
 	rows, locks int64
 	head        []byte
+	expiring    *expiringSum // nil: no pair has a TTL
+}
+
+type expiringSum struct {
+	pairs, expiries  regionSum
+	earliest, latest uint64
+}
+
+// addExpiring hashes a raw pair with a TTL.
+func (r *regionSum) addExpiring(key, value []byte, ts mvcc.TS, expiry uint64) {
+	if r.expiring == nil {
+		r.expiring = &expiringSum{pairs: regionSum{h: xxh3.New()},
+			expiries: regionSum{h: xxh3.New()}, earliest: expiry}
+	}
+	e := r.expiring
+	e.pairs.rows++
+	e.pairs.add(key, value, uint64(ts))
+	e.expiries.add(nil, nil, expiry)
+	e.earliest, e.latest = min(e.earliest, expiry), max(e.latest, expiry)
+}
+
+func (e *expiringSum) result() ExpiringHash {
+	if e == nil {
+		return ExpiringHash{}
+	}
+	return ExpiringHash{Pairs: e.pairs.rows, Hash: hexOf(e.pairs.h), Expiries: hexOf(e.expiries.h),
+		Earliest: e.earliest, Latest: e.latest}
 }
 
 // add hashes one record. The lengths come first, so that different records never give the same

@@ -171,8 +171,9 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 			released, text = true, "Released: %s"
 		}
 		if res.NotCompared > 0 {
-			a.Warn("the replicas of %d regions were not compared, because a result has no hashes; "+
-				"to compare them: verify --hash", res.NotCompared)
+			a.Warn("the replicas of %d regions were not compared, because a result has no hashes, "+
+				"or the expiries of raw pairs leave a doubt; to compare them: compare DIR…",
+				res.NotCompared)
 		}
 		// If the plan changes one store, apply leaves no fence.
 		if part := p.Store(res.StoreID); part != nil && !part.Idle() && p.Busy() == 1 {

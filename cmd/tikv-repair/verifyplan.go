@@ -28,7 +28,7 @@ type verifiedPlan struct {
 	Stores   []*verify.Proof    `json:"stores"`
 	Differ   []verify.Violation `json:"replicas_that_differ"`
 	Compared int                `json:"regions_compared"`
-	// NotCompared are kept regions of which a replica has not been hashed.
+	// NotCompared are kept regions that the hashes do not decide. See verify.Compare.
 	NotCompared int `json:"regions_not_compared"`
 	// Consistency is that of the plan. Holds does not cover it.
 	Consistency *plan.Consistency `json:"consistency,omitempty"`
@@ -146,13 +146,15 @@ func verifiedDoc(v *verifiedPlan, o *verifyOptions) *console.Doc {
 	look.SomeLines(d, console.LinesShown, done)
 	if o.hash {
 		same := "nothing to compare, because no region has two of them on the given stores"
-		if v.Compared > 0 {
+		if v.Compared == 0 && v.NotCompared > 0 {
+			same = "none were compared"
+		} else if v.Compared > 0 {
 			same = "those of " + text.Plural(v.Compared, "region", "regions") +
 				" hold the same data"
 		}
 		if v.NotCompared > 0 {
 			same += "; " + text.Plural(v.NotCompared, "region has", "regions have") +
-				" replicas on stores that were not given"
+				" replicas on stores that were not given, or raw pairs whose expiries leave a doubt"
 		}
 		d.Line("replicas: %s", same)
 	}

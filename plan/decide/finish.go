@@ -51,6 +51,10 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 		if sure {
 			p.SafePoint, p.GCNeverRan, p.SafePointSource = sp, sp == 0, source
 		}
+		if slices.ContainsFunc(p.Regions,
+			func(r plan.RegionPlan) bool { return len(r.KeptStores) > 1 }) {
+			p.SameRows = &plan.SameRows{Tables: pl.schemas[p.ToTS].LiveTables()}
+		}
 	}
 	p.Floors = plan.Floors{AllocID: max(pl.lastID, pl.MaxID()), TSO: pl.MaxTS(),
 		TSOTime: pl.MaxTS().RFC3339()}

@@ -81,7 +81,7 @@ func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 	if p.ToTS != 0 {
 		t = p.ToTS
 	}
-	return s.RegionHashes(ctx, t, func(id uint64) bool { return several[id] }, m)
+	return s.RegionHashesBy(ctx, t, hashRule(p), func(id uint64) bool { return several[id] }, m)
 }
 
 // Kept returns the ids of the regions that a rewind keeps on several stores.
@@ -100,38 +100,33 @@ func Compared(p *plan.Plan) int { return len(keptRegions(p)) }
 func Compares(p *plan.Plan) bool { return len(keptRegions(p)) > 0 }
 
 // Compare checks that the kept replicas of a region hold the same data on all stores. It returns
-// the differences, the number of regions that it compared, and the number of those with a replica
-// that was not hashed.
+// the differences, the number of regions that it compared, and the number of the others. These have
+// a replica that was not hashed, or raw pairs with a TTL about which the hashes leave a doubt.
 func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missing int) {
 	by := map[uint64]*Proof{}
 	for _, x := range proofs {
 		by[x.StoreID] = x
 	}
+	now := hashedAt(p)
 	for _, r := range keptRegions(p) {
-		var first *Proof
+		var replicas []replicaHash
 		hashed := true
 		for _, id := range r.stores {
 			x := by[id]
 			if x == nil || x.Hashes == nil {
 				hashed = false
-				continue
-			}
-			h, ok := x.Hashes[r.id]
-			switch {
-			case !ok:
+			} else if h, ok := x.Hashes[r.id]; ok {
+				replicas = append(replicas, replicaHash{id, h})
+			} else {
 				differ = append(differ, Violation{Truth: "replicas-agree", Region: r.id,
 					What: fmt.Sprintf("store %d has no live replica of the region", id)})
-			case first == nil:
-				first = x
-			case h != first.Hashes[r.id]:
-				differ = append(differ, Violation{Truth: "replicas-agree", Region: r.id,
-					What: fmt.Sprintf("store %d has %d rows, %d locks, hash %s; store %d has %d "+
-						"rows, %d locks, hash %s",
-						first.StoreID, first.Hashes[r.id].Rows, first.Hashes[r.id].Locks,
-						first.Hashes[r.id].Hash, id, h.Rows, h.Locks, h.Hash)})
 			}
 		}
-		if hashed {
+		differences, unsure := compareHashes(replicas, now)
+		for _, what := range differences {
+			differ = append(differ, Violation{Truth: "replicas-agree", Region: r.id, What: what})
+		}
+		if hashed && !unsure {
 			compared++
 		} else {
 			missing++

@@ -1,0 +1,53 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// SameRows is what all stores must know to hash their replicas by the rule of the examination. A
+// store may lack the schema, so the plan carries it.
+type SameRows struct {
+	Tables LiveTables `json:"live_tables,omitempty"` // at the T of the rewind
+}
+
+// LiveTables maps the id of each public table and partition to the ids of its indexes. If it is
+// empty, the schema is not known in full, and any key may be in use.
+type LiveTables map[int64][]int64
+
+// Dropped tells whether a user key belongs to a table or an index that does not exist any more.
+// TiKV deletes such keys on each store by itself, and not through the raft log.
+func (l LiveTables) Dropped(user []byte) bool {
+	if len(l) == 0 {
+		return false
+	}
+	k := mvcc.DescribeUserKey(user)
+	if k.TableID == 0 || k.KeyspaceID != nil {
+		return false
+	}
+	indexes, exists := l[k.TableID]
+	return !exists || k.Kind == mvcc.KeyIndex && !slices.Contains(indexes, k.IndexID)
+}
+
+// LiveTables returns the tables of a result of JoinSchemas. s may be nil.
+func (s *Schema) LiveTables() LiveTables {
+	if s == nil || s.Partial {
+		return nil
+	}
+	live := LiveTables{}
+	for i := range s.Tables {
+		t := &s.Tables[i]
+		if !t.Public {
+			continue
+		}
+		indexes := []int64{}
+		for _, x := range t.Indexes {
+			indexes = append(indexes, x.ID)
+		}
+		for _, id := range append(t.RowIDs(), t.ID) {
+			live[id] = indexes
+		}
+	}
+	return live
+}

@@ -1,0 +1,102 @@
+package verify
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// hashRule returns the rule by which all stores hash their replicas; nil for a plan of an older
+// version. It depends on the plan alone, so it is the same on each store and at each time.
+func hashRule(p *plan.Plan) *scan.HashRule {
+	if p.SameRows == nil {
+		return nil
+	}
+	rule := &scan.HashRule{Tables: p.SameRows.Tables, Collected: mvcc.MaxTS, Now: hashedAt(p)}
+	// A PD that has lost its majority may not know the last safe point.
+	if len(p.FailedStores) == 0 && (p.SafePoint != 0 || p.GCNeverRan) {
+		rule.Collected = p.SafePoint
+	}
+	return rule
+}
+
+// hashedAt returns the time, in seconds since 1970, at which the hashes look at the expiries of raw
+// pairs. All stores had stopped when the plan was made, so none has dropped a pair since.
+func hashedAt(p *plan.Plan) uint64 {
+	at := p.ToTS.Time()
+	if made, err := time.Parse(time.RFC3339, p.Made); err == nil && made.After(at) {
+		at = made
+	}
+	return uint64(at.Unix())
+}
+
+// replicaHash is the hash of a region on one store.
+type replicaHash struct {
+	store uint64
+	scan.RegionHash
+}
+
+// compareHashes returns how the replicas of one region differ, in words. unsure is true if the
+// hashes cannot tell whether the raw pairs with a TTL are the same. now is that of hashedAt.
+func compareHashes(replicas []replicaHash, now uint64) (differences []string, unsure bool) {
+	if len(replicas) < 2 {
+		return nil, false
+	}
+	first := replicas[0]
+	for _, r := range replicas[1:] {
+		switch {
+		case r.SameRows != first.SameRows:
+			differences = append(differences, fmt.Sprintf("cannot compare the hashes of stores %d "+
+				"and %d: they were made by different rules", first.store, r.store))
+		case r.Rows != first.Rows || r.Locks != first.Locks || r.Hash != first.Hash:
+			differences = append(differences, fmt.Sprintf("store %d has %d rows, %d locks, hash "+
+				"%s; store %d has %d rows, %d locks, hash %s", first.store, first.Rows, first.Locks,
+				first.Hash, r.store, r.Rows, r.Locks, r.Hash))
+		}
+	}
+	if len(differences) > 0 {
+		return differences, false
+	}
+	return compareExpiring(replicas, now)
+}
+
+// compareExpiring is compareHashes for the raw pairs with a TTL. Their expiries may differ a
+// little, and a hash shows only that they differ. So it decides by the earliest and the latest one.
+func compareExpiring(replicas []replicaHash, now uint64) (differences []string, unsure bool) {
+	first := replicas[0]
+	var earliest, latest []uint64
+	sameExpiries, nearlyExpired := true, false
+	for _, r := range replicas {
+		e := r.Expiring
+		earliest, latest = append(earliest, e.Earliest), append(latest, e.Latest)
+		sameExpiries = sameExpiries && e.Expiries == first.Expiring.Expiries
+		nearlyExpired = nearlyExpired || plan.MayHaveExpired(e.Earliest, now+plan.ExpiryTolerance)
+		if e.Hash != first.Expiring.Hash {
+			differences = append(differences, fmt.Sprintf("the raw pairs with a TTL differ: store "+
+				"%d has %d, store %d has %d", first.store, first.Expiring.Pairs, r.store, e.Pairs))
+		}
+	}
+	switch {
+	case len(differences) > 0 && nearlyExpired: // one store may have left out what another counts
+		return nil, true
+	case len(differences) > 0 || sameExpiries:
+		return differences, false
+	case !areClose(earliest) || !areClose(latest):
+		return []string{fmt.Sprintf("the expiries of raw pairs differ by more than %d s",
+			plan.ExpiryTolerance)}, false
+	}
+	// If all expiries are close together, those of each pair are. A single pair has only one.
+	allClose := slices.Max(latest)-slices.Min(earliest) <= plan.ExpiryTolerance
+	return nil, !allClose && first.Expiring.Pairs > 1
+}
+
+// areClose tells whether some expiries count as the same.
+func areClose(expiries []uint64) bool {
+	shared := slices.Collect(maps.Values(plan.SharedExpiries(expiries)))
+	return slices.Min(shared) == slices.Max(shared)
+}
