@@ -24,7 +24,20 @@ const (
 	NoRawData    RawForm = iota
 	RawPairs             // API V1, with or without TTL
 	RawVersioned         // API V2
+	RawStray             // API V1, beside transactional data
 )
+
+// Join returns the form of a cluster that has stores of two forms. A store without rows does not
+// show that there are raw data. RawPairs selects all keys that RawStray selects.
+func (f RawForm) Join(other RawForm) RawForm {
+	if min(f, other) != NoRawData && max(f, other) == RawStray {
+		return min(f, other)
+	}
+	return max(f, other)
+}
+
+// Unversioned tells whether the raw data are those of API V1.
+func (f RawForm) Unversioned() bool { return f == RawPairs || f == RawStray }
 
 // RowQuery selects rows of one store.
 type RowQuery struct {

@@ -149,7 +149,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	slices.SortFunc(g.members, func(a, b *member) int { return cmp.Compare(a.StoreID, b.StoreID) })
 	for _, s := range g.members {
 		g.stores[s.StoreID], g.actions[s.StoreID] = s, s.Actions
-		g.raw = max(g.raw, s.Raw) // a store without rows does not show that there are raw data
+		g.raw = g.raw.Join(s.Raw)
 	}
 	for store, more := range leftToTiKV(r.Plan) {
 		g.actions[store] = slices.Concat(g.actions[store], more)

@@ -56,12 +56,25 @@ func rawForm(s *scan.Store) (plan.RawForm, error) {
 	switch mode, err := s.RawMode(); {
 	case base.Unreadable(err):
 		return plan.NoRawData, nil
-	case err != nil || mode == scan.RawNone:
+	case err != nil:
 		return plan.NoRawData, err
+	case mode == scan.RawNone:
+		return strayForm(s)
 	case mode == scan.RawV2:
 		return plan.RawVersioned, nil
 	}
 	return plan.RawPairs, nil
+}
+
+// strayForm is rawForm for a store with transactional data.
+func strayForm(s *scan.Store) (plan.RawForm, error) {
+	switch pairs, err := s.BareKeys(); {
+	case err != nil && !base.Unreadable(err):
+		return plan.NoRawData, err
+	case pairs == 0:
+		return plan.NoRawData, nil
+	}
+	return plan.RawStray, nil
 }
 
 // Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.

@@ -30,8 +30,8 @@ func newReader(ctx context.Context, s *scan.Store, q plan.RowQuery, in plan.RowR
 	keys := scan.Selection{Log: &r.log, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(in.Span)
 	switch {
-	case in.Raw && q.Raw == plan.RawPairs:
-		keys.Raw = scan.RawV1
+	case in.Raw && q.Raw.Unversioned():
+		keys.Raw, keys.OnlyStray = scan.RawV1, q.Raw == plan.RawStray
 	case in.Raw:
 		keys.Raw, keys.Lower = scan.RawV2, scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
 		keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
@@ -80,7 +80,7 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 func (r *reader) version(row *scan.Row, rec scan.Record) (v plan.RowVersion, long, ok bool) {
 	v = plan.RowVersion{Commit: rec.TS, Logged: rec.Logged}
 	switch {
-	case r.in.Raw && r.q.Raw == plan.RawPairs:
+	case r.in.Raw && r.q.Raw.Unversioned():
 		return v, false, true
 	case !rec.Stamped || rec.TS > r.q.Until:
 		return v, false, false

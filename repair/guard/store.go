@@ -114,7 +114,9 @@ func DescribeReport(s *plan.StoreReport, live []*plan.PeerReport,
 		Partial: in.Packed.Len() > 0}
 	if s.APIVersion == raftstate.APIV2.String() {
 		d.Raw = plan.RawVersioned
-	} else if s.RawData && !s.RawBeside {
+	} else if s.RawBeside {
+		d.Raw = plan.RawStray
+	} else if s.RawData {
 		d.Raw = plan.RawPairs
 	}
 	for i, p := range live {

@@ -55,3 +55,15 @@ func TestTransactionOnOneStoreOfRawKV(t *testing.T) {
 	out, _ := run(t, dir, "compare s1 s2 s3")
 	contains(t, out, "store 1 differs from the majority in 1 key", "1 different")
 }
+
+// The majority lacks a raw pair beside a transaction, so the repair would delete its only replica.
+func TestOnlyReplicaOfARawPair(t *testing.T) {
+	dir, stores := copies(t, "raw-v1")
+	put(t, stores, version([]byte("mBootstrap"), end-1, end))
+	put(t, stores[:1], pair("pair", "v"))
+	out, _ := run(t, dir, "recover -n s1 s2 s3")
+	if strings.Contains(out, "Data loss: none") {
+		t.Error("the preview names no loss")
+	}
+	contains(t, out, "1 row")
+}
