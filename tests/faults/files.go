@@ -24,8 +24,8 @@ type victim struct {
 	*rand.Rand
 	// aim is where a fault of a record goes, if the store has such a record there.
 	aim aim
-	// edited gets the change that a fault has made to a record of the key-value database; may be
-	// nil.
+	// edited gets the change that a fault has made to a record of the key-value database, or will
+	// make when TiKV applies the log; may be nil.
 	edited func(change)
 }
 
@@ -96,7 +96,7 @@ var fileKinds = []fileKind{
 		idle := slices.DeleteFunc(v.written(s), func(r scan.Region) bool {
 			raft, err := s.RaftStateOf(r.ID)
 			must(v.t, err)
-			return raft.LastIndex != r.Apply.AppliedIndex
+			return raft == nil || r.Apply == nil || raft.LastIndex != r.Apply.AppliedIndex
 		})
 		if len(idle) == 0 {
 			return nil
@@ -208,6 +208,9 @@ func (v victim) onDisk(file string, edit func(b []byte, at int) []byte) bool {
 	used := b
 	if strings.HasSuffix(file, ".raftlog") {
 		used = bytes.TrimRight(v.read(file), "\x00")
+	}
+	if len(used) == 0 {
+		return false // an earlier fault has emptied it
 	}
 	at := v.IntN(len(used))
 	v.t.Logf("offset %d of %d", at, len(used))

@@ -92,7 +92,7 @@ func (p *person) flagged() bool {
 			lost++
 		}
 	}
-	return len(p.winners)+len(p.moreArgs) > 0 || len(p.failed) > lost ||
+	return p.choseWinner || len(p.moreArgs) > 0 || len(p.failed) > lost ||
 		slices.ContainsFunc(p.forced,
 			func(name string) bool { return !slices.Contains(aboutT, name) })
 }
@@ -105,12 +105,18 @@ func (p *person) firstChange(before *vfs.MemFS) string {
 		paths := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(now))
 		slices.Sort(paths)
 		for _, path := range paths {
-			if old[path] != now[path] && !strings.HasSuffix(path, "/LOCK") {
+			if old[path] != now[path] && !strings.HasSuffix(path, "/LOCK") && !p.isEmptyDir(path) {
 				return path
 			}
 		}
 	}
 	return ""
+}
+
+// isEmptyDir tells whether a path is a directory without data, as TiKV would create it, too.
+func (p *person) isEmptyDir(path string) bool {
+	names, err := p.mem.List(path)
+	return err == nil && !slices.ContainsFunc(names, func(n string) bool { return n != "LOCK" })
 }
 
 // verdict compares a repaired cluster with the true history.
@@ -221,8 +227,8 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	if v.isUnknowable(row, want, got) {
 		return
 	}
-	held := len(v.holders(row, want)) > 0
-	if held && len(v.winners) == 0 && !slices.ContainsFunc(v.forced,
+	held := len(v.holders(row, want)) > 0 && !v.mayBeDeleted(row, want, got)
+	if held && !v.choseWinner && !slices.ContainsFunc(v.forced,
 		func(name string) bool { return slices.Contains(givesUpCommits, name) }) {
 		tell(commitGone, "")
 	}
@@ -285,17 +291,31 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 	}
 	right := v.holders(row, want)
 	switch {
-	case len(right) == 0: // no disk contradicts the served row
+	case len(right) == 0: // no disk contradicts the served row, except against a majority
 		return !slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
 			own := d.rows.at(row, v.at)
-			return own.commit >= got.commit && !own.readsAs(got) && !own.broken
+			outvoted := own.commit == got.commit &&
+				len(v.holders(row, got)) > len(v.holders(row, own))
+			mayBeDeleted := got.commit == 0 && own.commit <= v.believedSafePoint() &&
+				v.isBehind(d, row)
+			return own.commit >= got.commit && !own.readsAs(got) && !own.broken && !outvoted &&
+				!mayBeDeleted
 		})
 	case got.commit == want.commit: // a majority has another record at the same timestamp
-		return len(v.holders(row, got)) > len(right)
+		// A raft log can give a broken record back, and with it the wrong value.
+		broken := slices.DeleteFunc(slices.Clone(v.readDisks()),
+			func(d *disk) bool { return !d.rows.at(row, v.at).broken })
+		return len(v.holders(row, got))+len(broken) > len(right)
 	}
-	// Only replicas that are behind in the log have the row. GC may have taken a later deletion.
+	return v.mayBeDeleted(row, want, got)
+}
+
+// mayBeDeleted tells whether only replicas that are behind in the log have a row, and GC may have
+// taken a later deletion from the others.
+func (v *verdict) mayBeDeleted(row string, want, got version) bool {
+	upToDate := func(d *disk) bool { return !v.isBehind(d, row) }
 	return got.commit == 0 && want.commit <= v.believedSafePoint() &&
-		!slices.ContainsFunc(right, func(d *disk) bool { return !v.isBehind(d, row) })
+		!slices.ContainsFunc(v.holders(row, want), upToDate)
 }
 
 // isBehind tells whether another disk has applied more of the log of a row's region.

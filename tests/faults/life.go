@@ -28,7 +28,7 @@ type life struct {
 	now     mvcc.TS      // the last timestamp
 	pace    time.Duration
 
-	// safePoint is that of GC; 0: GC never ran. At midlife, each store collects garbage and flushes.
+	// safePoint is that of GC; 0: GC never ran. At midlife, each store collects and flushes.
 	safePoint, midlife mvcc.TS
 	// dropped is a table that is dropped at droppedAt; 0: none.
 	dropped   int64

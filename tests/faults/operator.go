@@ -50,6 +50,8 @@ type person struct {
 	winners  map[uint64]uint64
 	moreArgs []string // such as --raft-lost
 
+	choseWinner bool // in any repair
+
 	repairs  []doneRepair
 	findings []finding
 }
@@ -166,7 +168,7 @@ func (p *person) work() bool {
 	}
 	// Such a repair says that it has not looked at everything. The person lets recover do that.
 	p.way, p.quick, p.toTS, p.consistent = byRecover, false, 0, false
-	p.winners = map[uint64]uint64{}
+	p.winners = map[uint64]uint64{} // their regions may be gone
 	return p.repairOnce()
 }
 
@@ -184,7 +186,7 @@ func (p *person) repairOnce() bool {
 		}
 		switch {
 		case s.killed: // and undone
-		case s.status == 0:
+		case s.status == 0, s.says("the stores need no repair, but PD does"): // resume does that
 			return true
 		case s.status == 3:
 			if !p.leaveHalfWay(s) {
@@ -271,8 +273,11 @@ func (p *person) undo(before *vfs.MemFS) {
 // leaveHalfWay deals with a repair that has written the stores, and has then failed. It returns
 // true if the person can begin again.
 func (p *person) leaveHalfWay(failed screen) bool {
-	// Only a repair by files cannot know of a wrong row before it writes.
-	if p.way != byFiles || p.undamaged() {
+	// A repair by files cannot know of a wrong row before it writes. One that does not read all
+	// files sees a wrong sequence number in an SST only when it verifies the store.
+	unread := !p.readsAll() && slices.ContainsFunc(p.landed,
+		func(b blow) bool { return strings.HasSuffix(b.name, "/wrong-seq") })
+	if p.way != byFiles && !unread || p.undamaged() {
 		p.find(failsLate, "the repair ends with 3: %.300s", failed.lastError())
 	}
 	if p.way != byFiles {
@@ -280,9 +285,14 @@ func (p *person) leaveHalfWay(failed screen) bool {
 			p.find(releasedUnverified, "release removes the fences after the repair has failed")
 			return false
 		}
-		if next := p.askStatus(); next[0] != "undo" && p.run(append(next, "--yes")...).status != 0 {
-			p.find(noEnd, "the command of status fails again")
+		if next := p.askStatus(); next[0] != "undo" {
+			if p.run(append(next, "--yes")...).status != 0 {
+				p.find(noEnd, "the command of status fails again")
+			}
+			return false
 		}
+	}
+	if len(p.findings) > 0 {
 		return false
 	}
 	p.undo(p.struck)
@@ -314,11 +324,17 @@ var (
 // follow changes the arguments as a refusal says. It returns false if the refusal names nothing
 // that the person has not tried.
 func (p *person) follow(refusal screen) bool {
-	if !slices.Contains([]int{1, 2, 10}, refusal.status) {
+	// To reset, a store with a wrong cluster id is a mistake in its command line.
+	if !slices.Contains([]int{1, 2, 10}, refusal.status) &&
+		(p.way != byReset || !refusal.says("the store belongs to cluster")) {
 		p.find(badStatus, "status %d: %.300s", refusal.status, refusal.lastError())
 		return false
 	}
 	message := refusal.lastError()
+	if strings.Contains(message, "bad-override") && len(p.winners) > 0 {
+		p.winners, p.prefersWinner = map[uint64]uint64{}, false // it says to correct the option
+		return true
+	}
 	if refusal.status == 1 && (p.addWinner(message) || p.addForce(message)) ||
 		p.addSafePoint(message) || p.addFailed(message) {
 		return true
@@ -360,15 +376,12 @@ func (p *person) addWinner(message string) bool {
 	if _, chosen := p.winners[region]; chosen || err != nil {
 		return false
 	}
-	p.winners[region] = store
+	p.winners[region], p.choseWinner = store, true
 	return true
 }
 
 // addSafePoint states the safe point if a rewind needs it.
 func (p *person) addSafePoint(message string) bool {
-	if strings.Contains(message, "pd-behind-store") && p.addForce("--force=pd-behind-store") {
-		return true
-	}
 	if p.statesSafePoint || !strings.Contains(message, "unknown-safe-point") &&
 		!strings.Contains(message, "--pd PD-DIR") {
 		return false

@@ -40,6 +40,9 @@ func field[T any, P interface {
 	message
 }](edit func(P)) func(victim, []byte) []byte {
 	return func(v victim, old []byte) []byte {
+		if len(old) == 0 {
+			v.t.Fatal("an earlier fault has taken the record")
+		}
 		m := P(new(T))
 		must(v.t, m.Unmarshal(old))
 		edit(m)
@@ -207,6 +210,9 @@ func entry(applied bool) func(victim, *scan.Store, func([]byte) []byte) bool {
 		type place struct{ region, index uint64 }
 		var all []place
 		for _, r := range v.written(s) {
+			if r.Apply == nil {
+				continue // an earlier fault has taken it
+			}
 			for _, e := range v.entries(s, r.ID) {
 				if _, puts := firstPut(e); puts && e.Index > r.Apply.TruncatedState.Index &&
 					applied == (e.Index <= r.Apply.AppliedIndex) {
@@ -221,6 +227,10 @@ func entry(applied bool) func(victim, *scan.Store, func([]byte) []byte) bool {
 		v.t.Logf("entry %d of region %d", at.index, at.region)
 		log := v.entries(s, at.region)
 		i := at.index - log[0].Index
+		put, _ := firstPut(log[i])
+		if !applied && v.edited != nil {
+			v.edited(change{cf: put.CF, key: append([]byte("z"), put.Key...)})
+		}
 		raw := to(log[i].Raw)
 		if s.RaftDB != nil {
 			key := raftstate.RaftLogKey(at.region, at.index)

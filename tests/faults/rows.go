@@ -48,6 +48,15 @@ func rowsOf(records map[slot]string) rows {
 			out.add(row, v)
 		}
 	}
+	// A gc_fence names the next version. If that is missing, TiKV reads no row from then on.
+	for at, record := range records {
+		key, _, stamped := mvcc.SplitLogKey([]byte(at.key))
+		w, err := mvcc.PeekWrite([]byte(record))
+		if at.cf == scan.CFWrite && stamped && err == nil && w.GCFence != 0 &&
+			out.at(string(key), w.GCFence).commit != w.GCFence {
+			out.add(string(key), version{commit: w.GCFence, deleted: true})
+		}
+	}
 	return out
 }
 

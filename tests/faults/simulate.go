@@ -77,9 +77,6 @@ func shrink(t testing.TB, o *outage, failed played, program Program) (without []
 	return without, failed
 }
 
-// Proven is the number of seeds, from 1 on, that are known to pass. A sample is taken from these.
-const Proven = 10_000
-
 // Seeds are the outages of one run.
 type Seeds struct {
 	First, Last uint64

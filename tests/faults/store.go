@@ -42,7 +42,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// clone copies a file system, and gives it a directory for temporary files. vfs.Clone does the same,
+// clone copies a file system, and gives it a temporary directory. vfs.Clone does the same,
 // but takes three times as long.
 func clone(t testing.TB, from *vfs.MemFS) *vfs.MemFS {
 	to := vfs.NewMem()

@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -20,8 +21,8 @@ type site struct {
 	story *strings.Builder // all that has happened, for a person who reads a failure
 
 	mem *vfs.MemFS
-	// readable is the cluster before its files were damaged, and struck is the one that the operator
-	// finds.
+	// readable is the cluster before its files were damaged, and struck is the one that the
+	// operator finds.
 	readable, struck *vfs.MemFS
 	// landed are the faults that have found something to damage.
 	landed []blow
@@ -83,7 +84,7 @@ func (s *site) land(b blow) (landed bool) {
 		if p := recover(); p != nil {
 			missed, ok := p.(miss)
 			if !ok {
-				panic(p)
+				s.t.Errorf("seed %d: the fault %s panics: %v\n%s", s.seed, b.name, p, debug.Stack())
 			}
 			s.tell("  %s", missed)
 		}
@@ -93,7 +94,7 @@ func (s *site) land(b blow) (landed bool) {
 	var edits []change
 	v.edited = func(c change) { edits = append(edits, c) }
 	landed = b.do(v)
-	if !b.changesRow() {
+	if !b.changesRow() && b.name != "unapplied-entry/wrong-value" {
 		return landed
 	}
 	for _, c := range edits {

@@ -154,9 +154,14 @@ func (n *node) loadRegions() error {
 		maps.DeleteFunc(l.entries, func(i uint64, _ raftstate.Entry) bool {
 			return i <= d.Truncated.Index
 		})
+		// TiKV takes applied entries that are missing at the start of a log for compacted.
+		compacted := d.Truncated.Index
+		for len(l.entries) > 0 && compacted < d.Applied && l.entries[compacted+1].Index == 0 {
+			compacted++
+		}
 		if l.commit = min(d.Commit, l.last); l.last <= d.Truncated.Index {
 			l.lastTerm = d.Truncated.Term
-		} else if uint64(len(l.entries)) != l.last-d.Truncated.Index {
+		} else if uint64(len(l.entries)) != l.last-compacted {
 			return fmt.Errorf("the log of region %d has a hole", r.ID)
 		}
 	}
