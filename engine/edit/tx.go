@@ -185,7 +185,7 @@ func (t *Tx) removeStaged() error {
 	for _, rd := range t.J.Dirs {
 		d := t.abs(rd)
 		names, err := t.fs.List(d)
-		if err != nil {
+		if err != nil && !isNotExist(err) { // the edit may not have created it yet
 			return base.IO("list", d, err)
 		}
 		for _, n := range names {
@@ -426,7 +426,7 @@ func inOrder(steps ...func() error) error {
 
 func (t *Tx) syncDirs() error {
 	for _, d := range t.J.Dirs {
-		if err := base.SyncDir(t.fs, t.abs(d)); err != nil {
+		if err := base.SyncDir(t.fs, t.abs(d)); err != nil && !isNotExist(err) {
 			return err
 		}
 	}

@@ -230,6 +230,10 @@ func (l *directory) fence(context.Context, ask.None) (ask.None, error) {
 var askUndo = ask.New("backups/undo", (*directory).undo)
 
 func (l *directory) undo(context.Context, ask.None) (ask.None, error) {
+	spill := l.fs.PathJoin(l.dir, scan.SpillDirName) // a repair that was killed leaves it
+	if err := l.fs.RemoveAll(spill); err != nil {
+		return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, base.IO("remove", spill, err))
+	}
 	return ask.None{}, commit.Stopped(l.fs, l.dir, "undo", true, l.tx.Restore(func() error {
 		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil || l.request.LeavePD {
 			return err
