@@ -411,7 +411,7 @@ func (s *Store) FailAtDamage() (err error) {
 
 // Reopen reads the store again after an edit. It keeps the file locks the whole time.
 func (s *Store) Reopen() error {
-	s.Sums() // the new view does not show which rows the old one has changed
+	s.forgetLogged()
 	if err := s.closeParts(); err != nil {
 		return err
 	}
@@ -422,7 +422,11 @@ func (s *Store) Reopen() error {
 	s.bounds, s.logged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.lacks, s.Restored, s.IdentLost = nil, nil, nil, false
 	s.Unlisted, s.unlistedRead, s.checked = nil, false, nil
-	return s.open()
+	if err := s.open(); err != nil {
+		return err
+	}
+	s.forgetRewritten(s.before)
+	return nil
 }
 
 // Close closes all parts and then releases the file locks.

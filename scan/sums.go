@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 )
@@ -25,18 +27,16 @@ type Sum struct {
 	Kept    uint64
 	Garbage uint64 `json:",omitempty"`
 	Keys    int64  `json:",omitempty"`
-	// Newest is the newest commit; mvcc.MaxTS if there is a lock.
-	Newest mvcc.TS `json:"-"`
 }
 
 // Add adds the sum of other keys.
 func (s *Sum) Add(o Sum) {
-	s.Kept, s.Garbage, s.Newest = s.Kept+o.Kept, s.Garbage+o.Garbage, max(s.Newest, o.Newest)
-	s.Keys += o.Keys
+	s.Kept, s.Garbage, s.Keys = s.Kept+o.Kept, s.Garbage+o.Garbage, s.Keys+o.Keys
 }
 
 // Sums remembers the sums of the replicas of one store, so that nobody reads their rows twice. It
-// outlasts Store.Reopen, and forgets a replica when one of its rows changes. A nil Sums knows none.
+// forgets a replica when one of its rows changes in the view. After Store.Reopen, it only knows the
+// replicas without a record in any file that has come or gone. A nil Sums knows none.
 type Sums struct {
 	Rule SumRule
 
@@ -49,6 +49,11 @@ type Sums struct {
 type replicaAt struct {
 	region, index uint64
 	start, end    string
+}
+
+// bounds returns the keys of the replica in the database.
+func (at replicaAt) bounds() (lower, upper []byte) {
+	return Bounds(plan.Span{Start: []byte(at.start), End: []byte(at.end)})
 }
 
 func atIndex(r Region) replicaAt {
@@ -83,17 +88,25 @@ func (m *Sums) Keep(r Region, rule SumRule, sum Sum) {
 	m.known[atIndex(r)] = sum
 }
 
-// Rewound forgets the replicas that a rewind to t changes.
-func (m *Sums) Rewound(t mvcc.TS) {
-	m.forget(func(_ replicaAt, sum Sum) bool { return sum.Newest > t })
-}
-
-func (m *Sums) forget(changed func(replicaAt, Sum) bool) {
+func (m *Sums) forget(changed func(replicaAt) bool) {
 	if m != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		maps.DeleteFunc(m.known, changed)
+		maps.DeleteFunc(m.known, func(at replicaAt, _ Sum) bool { return changed(at) })
 	}
+}
+
+// forgetIn forgets the replicas that overlap sorted spans.
+func (m *Sums) forgetIn(spans []plan.Span) {
+	if len(spans) == 0 {
+		return
+	}
+	m.forget(func(at replicaAt) bool {
+		i, _ := slices.BinarySearchFunc(spans, at.start, func(s plan.Span, start string) int {
+			return 2*plan.Btoi(plan.StartBeforeEnd([]byte(start), s.End)) - 1
+		})
+		return i < len(spans) && plan.StartBeforeEnd(spans[i].Start, []byte(at.end))
+	})
 }
 
 // Sums returns Options.Sums, without the replicas whose rows have changed in the view since the
@@ -104,16 +117,65 @@ func (s *Store) Sums() *Sums {
 		return m
 	}
 	var rows RowSet
-	if m.seen.addTo(&rows, s); len(rows.spans) > 0 {
-		spans := rows.Spans()
-		m.forget(func(at replicaAt, _ Sum) bool {
-			i, _ := slices.BinarySearchFunc(spans, at.start, func(s plan.Span, start string) int {
-				return 2*plan.Btoi(plan.StartBeforeEnd([]byte(start), s.End)) - 1
+	m.seen.addTo(&rows, s)
+	m.forgetIn(rows.Spans())
+	return m
+}
+
+// dataFamilies are the column families with the rows of clients.
+var dataFamilies = []string{CFWrite, CFDefault, CFLock}
+
+// forgetLogged forgets the replicas with records in the write-ahead logs. An edit may write those
+// into SSTs, and only a new sum shows that it has written them all.
+func (s *Store) forgetLogged() {
+	if s.DB == nil {
+		return
+	}
+	s.Sums().forget(func(at replicaAt) bool {
+		lower, upper := at.bounds()
+		return slices.ContainsFunc(dataFamilies, func(cf string) bool {
+			found, err := s.DB.CF(cf).LogHolds(lower, upper)
+			return found || err != nil
+		})
+	})
+}
+
+// forgetRewritten forgets the replicas with records in an SST that only one of two views has.
+func (s *Store) forgetRewritten(before *rocks.DB) {
+	if s.o.Sums == nil || before == nil || s.DB == nil {
+		return
+	}
+	for _, name := range dataFamilies {
+		cf := s.DB.CF(name)
+		var removed RowSet
+		for _, f := range filesOnlyIn(before.CF(name), cf) {
+			removed.Add(f.Smallest.User, f.Largest.User)
+		}
+		s.o.Sums.forgetIn(removed.Spans())
+		// The keys of a new SST often span the whole store: it has the records of the logs.
+		added := filesOnlyIn(cf, before.CF(name))
+		s.o.Sums.forget(func(at replicaAt) bool {
+			lower, upper := at.bounds()
+			return slices.ContainsFunc(added, func(f *manifest.FileMeta) bool {
+				found, err := cf.Holds(f, lower, upper)
+				return found || err != nil
 			})
-			return i < len(spans) && plan.StartBeforeEnd(spans[i].Start, []byte(at.end))
 		})
 	}
-	return m
+}
+
+// filesOnlyIn returns the SSTs of a column family that another view of it lacks.
+func filesOnlyIn(cf, other *rocks.CF) (out []*manifest.FileMeta) {
+	shared := map[uint64]bool{}
+	for _, f := range other.Files() {
+		shared[f.Number] = true
+	}
+	for _, f := range cf.Files() {
+		if !shared[f.Number] {
+			out = append(out, f.FileMeta)
+		}
+	}
+	return out
 }
 
 // Savepoint is that of rocks.DB, for the key-value database.

@@ -208,7 +208,7 @@ func (c *LogChunk) Level() (int, error) {
 			if l == last {
 				return 0, nil
 			}
-			if found, err := c.cf.holds(f, lower, upper); found || err != nil {
+			if found, err := c.cf.Holds(f, lower, upper); found || err != nil {
 				return 0, err
 			}
 		}
@@ -232,8 +232,21 @@ func (c *LogChunk) holds(lower, upper []byte) (bool, error) {
 	return tableHolds(c.r, c.ranges, lower, upper)
 }
 
-// holds tells whether a live file has records or range tombstones in [lower, upper).
-func (cf *CF) holds(f *manifest.FileMeta, lower, upper []byte) (bool, error) {
+// LogHolds tells whether the logs may have records or range tombstones in [lower, upper).
+func (cf *CF) LogHolds(lower, upper []byte) (bool, error) {
+	for _, c := range cf.Log().Chunks() {
+		if found, err := c.holds(lower, upper); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// Holds tells whether a live file has records or range tombstones in [lower, upper).
+func (cf *CF) Holds(f *manifest.FileMeta, lower, upper []byte) (bool, error) {
+	if !overlaps(f, lower, upper) {
+		return false, nil
+	}
 	r, done, err := cf.Table(f)
 	if err != nil {
 		return false, err

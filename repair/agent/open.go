@@ -178,8 +178,7 @@ var Examine = ask.New("store/examine", (*agent).examine)
 func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 	s := a.opened
 	c := compare.Attach(a.at, s.Store, a.job.Threads)
-	switch p := a.planned; {
-	case p == nil && s.heal != nil: // the healing says nothing about the result
+	if a.planned == nil && s.heal != nil { // the healing says nothing about the result
 		c.Gaps = func(r scan.Region) (why string, keys []plan.Span) {
 			why, gaps := s.heal.Gaps(r)
 			for _, g := range gaps {
@@ -187,8 +186,6 @@ func (a *agent) examine(context.Context, ask.None) (ask.None, error) {
 			}
 			return why, keys
 		}
-	case p != nil && p.part.Rewind:
-		s.Sums().Rewound(p.p.ToTS)
 	}
 	return ask.None{}, nil
 }

@@ -143,7 +143,6 @@ func (m *summer) always(ts mvcc.TS, record []byte) *uint64 {
 	if m.to == nil {
 		return nil
 	}
-	m.to.Newest = mvcc.MaxTS
 	m.add(&m.to.Kept, ts, record)
 	return &m.to.Kept
 }
@@ -153,7 +152,7 @@ func (m *summer) version(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
 	if m.to == nil {
 		return nil
 	}
-	switch m.to.Newest = max(m.to.Newest, ts); {
+	switch {
 	case ts > m.SafePoint:
 		part = &m.to.Kept
 	case kind == mvcc.WritePut && !m.hidden:
