@@ -82,6 +82,9 @@ const (
 func statusDoc(all []*backup.DirStatus, state backup.State) *console.Doc {
 	d := new(console.Doc)
 	var lines []string
+	if state.Rejected != "" {
+		lines = append(lines, "The result must not be used: "+state.Rejected)
+	}
 	for _, s := range all {
 		if s.Err != nil {
 			d.Line("%s: could not be read", s.Dir)

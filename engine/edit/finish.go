@@ -28,7 +28,7 @@ func (t *Tx) FinishFenced(result any) error {
 	if err := writeJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), result); err != nil {
 		return err
 	}
-	t.J.State = Done
+	t.J.State, t.J.Rejected = Done, ""
 	return t.save()
 }
 
@@ -40,6 +40,15 @@ func (t *Tx) FinishIdle(result any, witness string) error {
 	}
 	t.J.Idle = true
 	return t.FinishFenced(result)
+}
+
+// Reject records why the result of a published edit must not be used. "" takes that back.
+func (t *Tx) Reject(why string) error {
+	if t.J.Rejected == why {
+		return nil
+	}
+	t.J.Rejected = why
+	return t.save()
 }
 
 // RemoveFence removes our fence, if there is one. An idle edit has repaired nothing, so it puts

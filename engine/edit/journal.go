@@ -109,6 +109,9 @@ type Journal struct {
 	Witness []Witness `json:"witness,omitempty"`
 	// Idle is true if the edit only fences the store, while a repair changes other stores.
 	Idle bool `json:"idle,omitempty"`
+	// Rejected says why the result must not be used: it has failed its verification, or the stores
+	// of the repair contradict each other.
+	Rejected string `json:"rejected,omitempty"`
 	// Unfenced is true if the edit has no fence, because the directory is PD's.
 	Unfenced bool `json:"unfenced,omitempty"`
 	// ForeignPanicMark is true if the store had a panic_mark_file that is not ours. The backup

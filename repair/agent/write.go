@@ -183,6 +183,14 @@ func (w *writer) commit(ctx context.Context, _ ask.None) (_ *Result, err error) 
 	return part.Result, w.stopped(err)
 }
 
+// RecordExamination writes into the journal why the examination of all repaired stores has failed;
+// "": it has passed.
+var RecordExamination = ask.New("store/record-examination", (*writer).recordExamination)
+
+func (w *writer) recordExamination(_ context.Context, failure string) (ask.None, error) {
+	return ask.None{}, w.stopped(w.part.Tx.Reject(failure))
+}
+
 // Release lets TiKV start again.
 var Release = ask.New("store/release", (*writer).release)
 
@@ -237,6 +245,7 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 		return err
 	}
 	if why != "" {
+		_ = p.Tx.Reject(why) // without it, the state of the journal still keeps the fence
 		return commit.NotVerified(p.Store, why)
 	}
 	r := p.Result

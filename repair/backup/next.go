@@ -41,6 +41,8 @@ func (r *wholeRepair) next(s State) advice.Text {
 		p := r.parts[broken]
 		return advice.Say("restore %s/%s/%s/journal.json from a copy, or move the saved files back "+
 			"by hand", p.dir.Dir, edit.BackupRoot, r.RepairID)
+	case s.Phase == Unfinished && s.Rejected != "": // the same command would fail again
+		return advice.Say("%s; after that, `check %D` shows what is wrong", undo, all)
 	case s.Phase == Unfinished:
 		if finish := r.finish(stores, pds, unnamed); finish != nil {
 			return slices.Concat(finish, back)

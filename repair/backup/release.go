@@ -177,6 +177,10 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
 			advice.Say("`apply --plan PLAN %D`", dir))
 	}
+	if tx.J.Rejected != "" {
+		return nil, refuse("the repair has failed its examination: "+tx.J.Rejected,
+			advice.Say("take it back on all stores: `status %D` has the command", dir))
+	}
 	own := new(agent.Result)
 	if err := tx.Result(own); err != nil {
 		return nil, err

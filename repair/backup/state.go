@@ -42,6 +42,8 @@ type State struct {
 	Busy []string `json:"busy,omitempty"`
 	// Marked are the stores with a panic_mark_file that belongs to no repair.
 	Marked []string `json:"marked,omitempty"`
+	// Rejected says why the examination of an unfinished repair has failed.
+	Rejected string `json:"failed_examination,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.
@@ -55,6 +57,9 @@ func (s State) Mixed() bool { return s.Phase == Unfinished || s.Phase == PartlyU
 func (s State) String() string {
 	if s.Phase == Untouched {
 		return "no repair was done here, or its backup has been discarded"
+	}
+	if s.Rejected != "" {
+		return fmt.Sprintf("the repair %s has failed its examination: %s", s.RepairID, s.Rejected)
 	}
 	return fmt.Sprintf("the repair %s is %s", s.RepairID, s.Phase)
 }
@@ -90,6 +95,11 @@ func StateOf(dirs []*DirStatus) State {
 		}
 		if d.Mark != "" {
 			s.Marked = append(s.Marked, d.Dir)
+		}
+	}
+	for _, p := range r.parts {
+		if r.phase == Unfinished {
+			s.Rejected = cmp.Or(s.Rejected, p.Rejected)
 		}
 	}
 	s.GivenFenced = r.any(func(p part) bool { return p.Fenced && !p.dir.recorded })

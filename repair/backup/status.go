@@ -145,7 +145,7 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	b.CanUndo = t.InPlace() && newer == "" && (t.J.State != edit.Done || refused == nil)
 	j := &b.journal
 	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
-		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced,
+		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced, Rejected: t.J.Rejected,
 		Changed: errors.Is(refused, base.ErrPlanMismatch),
 		Kept:    b.Result != nil && b.Result.Kept, LookedIn: p.Listing != ""}
 	if p.Preview != nil {

@@ -21,6 +21,8 @@ type Journal struct {
 	Fenced                     bool
 	// Changed: a server or another repair has changed the directory since, so undo refuses.
 	Changed bool
+	// Rejected says why the examination after the repair has failed; "": it has not.
+	Rejected string
 	// Idle: the plan changes nothing on this store.
 	Idle bool
 	// Kept: mend has kept replicas with gaps, which only recover can fill.
