@@ -64,9 +64,16 @@ type Options struct {
 	Applied bool
 	// InTurn asks the stores of a host one after the other.
 	InTurn bool
-	// Suspects are replicas whose rows differ from those of other replicas, each with the reason.
-	// They count as replicas with gaps.
-	Suspects map[plan.RegionStore]string `json:"-"`
+	// Suspects are replicas whose rows differ from those of other replicas. They count as replicas
+	// with gaps.
+	Suspects map[plan.RegionStore]Suspect `json:"-"`
+}
+
+// Suspect says why the rows of a replica may be wrong.
+type Suspect struct {
+	Why string
+	// Outvoted: the majority contradicts it, so any other replica is better.
+	Outvoted bool
 }
 
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
@@ -85,8 +92,8 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		}
 		for i := range m.Replicas {
 			p := &m.Replicas[i]
-			if why, ok := o.Suspects[plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}]; ok {
-				p.Gaps, p.GapSpans = why, nil
+			if s, ok := o.Suspects[plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}]; ok {
+				p.Gaps, p.GapSpans, p.outvoted = s.Why, nil, s.Outvoted
 			}
 		}
 		return nil
@@ -158,7 +165,7 @@ func (r *Replica) partial() bool { return r.State == raftstate.Applying || r.NoA
 // rank returns the rank of a replica among all replicas of its region.
 func (p claim) rank(all []claim) plan.Rank {
 	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.partial() || p.Blank,
-		Gaps: p.Gaps != "", Term: p.Term, Index: p.Index,
+		Gaps: p.Gaps != "", Outvoted: p.outvoted, Term: p.Term, Index: p.Index,
 		Abandoned: slices.ContainsFunc(all, func(o claim) bool {
 			return plan.Outlived(&p.Region, &o.Region)
 		})}
@@ -321,7 +328,7 @@ func (c *Cluster) Records(ctx context.Context, user []byte) (*show.KeyReport, *M
 		members = []*Member{k.on}
 	}
 	for i := 0; ; i++ {
-		found, err := AskKeys.Of(ctx, members[i], [][]byte{user})
+		found, err := askKeys.Of(ctx, members[i], [][]byte{user})
 		if err != nil {
 			return nil, nil, err
 		}

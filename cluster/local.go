@@ -249,6 +249,19 @@ func (l *Local) keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, e
 	return out, nil
 }
 
+// readableKeys is keys, but leaves out the records that damage hides.
+func (l *Local) readableKeys(_ context.Context, keys [][]byte) ([]*show.KeyReport, error) {
+	out := make([]*show.KeyReport, len(keys))
+	for i, user := range keys {
+		report, err := show.ReadableKey(l.s, user)
+		if err != nil {
+			return nil, err
+		}
+		out[i] = report
+	}
+	return out, nil
+}
+
 // resolve makes all later reads at a time see the locks of committed transactions as versions.
 func (l *Local) resolve(_ context.Context, r Resolution) (ask.None, error) {
 	v, err := l.s.NewViewBy(r.T, r.Committed)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
@@ -33,6 +34,19 @@ func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
 			return nil
 		})
 	return log, err
+}
+
+// Entries returns the entries of a range that the store has in its raft log.
+func (m *Member) Entries(ctx context.Context, r LogRange) ([]raftstate.Entry, error) {
+	logs, err := askLogs.Of(ctx, m, []LogRange{r})
+	if err != nil {
+		return nil, err
+	}
+	sent, err := logs[0].Source(r.Region)
+	if err != nil {
+		return nil, err
+	}
+	return sent.List, nil
 }
 
 // Size returns the bytes of the entries.

@@ -48,8 +48,9 @@ var (
 			return len(a.Buckets) == len(emptyBuckets(q.Window, q.Buckets))
 		})
 	askTransactions = ask.New("read/transactions", (*Local).transactions)
-	// AskKeys returns all records of user keys.
-	AskKeys = ask.New("read/keys", (*Local).keys).Checked(ask.OneEach)
+	askKeys         = ask.New("read/keys", (*Local).keys).Checked(ask.OneEach)
+	// AskReadableKeys returns all records of user keys that damage does not hide.
+	AskReadableKeys = ask.New("read/readable-keys", (*Local).readableKeys).Checked(ask.OneEach)
 
 	// These write a stream of the format in stream.go.
 	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).rows))
@@ -117,6 +118,8 @@ type Replica struct {
 	GapSpans []Span `json:",omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:",omitempty"`
+
+	outvoted bool // see Suspect
 }
 
 // Span returns the keys of the replica.

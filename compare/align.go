@@ -41,6 +41,10 @@ type group struct {
 	index    uint64 // the highest applied index; align sets it
 	replicas []*replica
 	rivals   bool // see Region.Rivals
+	// parents are replicas of other regions that still have keys of this one. See addParents.
+	parents []*replica
+	// doubted are the versions that the votes would give up, by encoded key. See logged.go.
+	doubted map[string]*doubted
 }
 
 // groups returns the regions of which at least two stores have a replica, by id, and the number of
@@ -200,4 +204,32 @@ func (g *group) level() {
 			p.apart = "it lags, and the rows are not read"
 		}
 	}
+}
+
+// addParents finds the replicas that lag behind a split, and cannot catch up. Each of them also has
+// rows of the regions that the split has created on other stores, and is compared with those.
+func addParents(all []*group) {
+	for _, g := range all {
+		ahead, _ := applied(g)
+		for _, p := range g.replicas {
+			if p.empty || p.apart == "" || p.Region.Epoch.Version >= ahead.Region.Epoch.Version {
+				continue
+			}
+			for _, child := range all {
+				if child.isSplitFrom(p) {
+					child.parents = append(child.parents, p)
+				}
+			}
+		}
+	}
+}
+
+// isSplitFrom tells whether a region is newer than a replica and has keys of it, and whether the
+// store of that replica has nothing else of the region.
+func (g *group) isSplitFrom(p *replica) bool {
+	ahead, _ := applied(g)
+	onStore := func(o *replica) bool { return o.on == p.on }
+	return ahead != nil && ahead.Region.Epoch.Version > p.Region.Epoch.Version &&
+		p.has(ahead.Span()) && !slices.ContainsFunc(g.replicas, onStore) &&
+		!slices.ContainsFunc(g.parents, onStore)
 }

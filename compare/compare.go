@@ -3,14 +3,16 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
-
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -24,23 +26,32 @@ type Options struct {
 	// only the newest version of each row must be on all replicas.
 	SafePoint mvcc.TS
 	Stale     bool
-	// Reader: SafePoint is only the time of a reader. If GC has gone further, the majority can lack
-	// a version that is right.
-	Reader bool
+	// Clock is the last timestamp of the PD that has stated SafePoint; 0: none has. If a store has
+	// a later commit, that directory of PD is old, and SafePoint is stale.
+	Clock mvcc.TS
+	// At is the time of a reader or of a rewind; 0: now. Later versions do not count. If GC may
+	// have gone beyond At, a replica without a version of that time is no fault, but lacks it.
+	At mvcc.TS
+	// NoStrayPairs leaves out raw pairs beside transactional data.
+	NoStrayPairs bool
 	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
 	// can decide between other replicas.
 	SkipDamaged bool
 	Rows        int // how many keys are listed for each region
 	Threads     int
 	Now         time.Time // raw pairs that have expired by then count as deleted
-	// Schema reads the schema, if keys may differ. Its result is nil if no store has that of TiDB.
-	Schema func(context.Context) (Schema, error)
+	// Schema reads the schema at a time, if keys may differ. Its result is nil if no store has that
+	// of TiDB.
+	Schema func(context.Context, mvcc.TS) (Schema, error)
 }
 
 // Rule returns the rule of the sums that Run asks for.
 func (o Options) Rule() scan.SumRule {
-	return scan.SumRule{SafePoint: o.SafePoint, Now: uint64(o.Now.Unix())}
+	return scan.SumRule{SafePoint: min(o.SafePoint, o.until()), Now: uint64(o.Now.Unix())}
 }
+
+// until returns the newest timestamp that counts.
+func (o Options) until() mvcc.TS { return cmp.Or(o.At, mvcc.MaxTS) }
 
 // Schema knows the tables that exist.
 type Schema interface {
@@ -70,6 +81,8 @@ type Result struct {
 	Single int `json:"regions_on_one_store"`
 	// NoSchema: keys differ, and no store has the schema. So rows of dropped tables count, too.
 	NoSchema bool `json:"no_schema,omitempty"`
+	// OldPD is set if a store has a commit after Options.Clock.
+	OldPD *problem.PDBehindStore `json:"-"`
 }
 
 // Compared is one of the compared stores.
@@ -107,6 +120,8 @@ type Region struct {
 	// Dropped counts keys of dropped tables. Each store deletes them by itself.
 	Dropped int64 `json:"keys_of_dropped_tables,omitempty"`
 	Rows    []Row `json:"rows,omitempty"` // the first keys that differ
+	// Disputed covers all keys that differ.
+	Disputed []plan.Span `json:"-"`
 }
 
 // Apart is a replica at an earlier log index. Only the rows that it has were compared: the others
@@ -128,8 +143,14 @@ type Odd struct {
 	StoreID uint64 `json:"store_id"`
 	Keys    int64  `json:"keys"`
 	Record  bool   `json:"region_record,omitempty"`
-	// Damaged: known damage explains all of it. See also Options.SkipDamaged.
+	// Damaged: known damage explains all of it, or GC does. See Options.SkipDamaged and Options.At.
 	Damaged bool `json:"damaged,omitempty"`
+	// Wrong: the replica has a record that the majority contradicts. Otherwise it only lacks
+	// records, which others can give it. Lacks covers those that are outside of known damage.
+	Wrong bool        `json:"-"`
+	Lacks []plan.Span `json:"-"`
+	// Alone counts the keys whose newest disputed version no right replica has.
+	Alone int64 `json:"-"`
 }
 
 // comparison is one call of Run.
@@ -138,7 +159,13 @@ type comparison struct {
 	cluster *cluster.Cluster
 	out     *Result
 	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
-	schema  Schema
+
+	// schema is that at Options.At. schemaNow is the newest one, if GC may have gone beyond At.
+	schema, schemaNow Schema
+	// schemaThinned: GC has deleted versions of the schema at Options.At on some replica.
+	schemaThinned atomic.Bool
+	// countsDropped: tables that the schema at Options.At lacks may have existed then.
+	countsDropped bool
 }
 
 // collected returns the time up to which GC may have deleted versions.
@@ -149,6 +176,9 @@ func (c *comparison) collected() mvcc.TS {
 	return c.o.SafePoint
 }
 
+// thinsAt tells whether GC may have deleted versions that a reader at Options.At finds.
+func (c *comparison) thinsAt() bool { return c.o.At != 0 && c.collected() > c.o.At }
+
 // Run compares all regions of which several stores have a replica. The cluster must have been
 // opened with Options.Applied, and each of its stores must be a Store. Replicas that lag get the
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
@@ -157,6 +187,11 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
+		if o.Clock != 0 && m.Newest >= o.Clock && m.Newest != mvcc.MaxTS {
+			c.o.Stale = true
+			out.OldPD = &problem.PDBehindStore{Store: m.StoreID, Newest: m.Newest,
+				TSOFloor: o.Clock, Ignored: true}
+		}
 	}
 	all, err := c.align(ctx)
 	if err == nil {
@@ -165,26 +200,100 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	if err != nil {
 		return nil, err
 	}
-	// After a crash, the rows of a replica can be ahead of its apply state. TiKV then applies the
-	// same entries again. So a difference counts only if it outlasts the log.
-	var again []*group
-	var places []int
-	for i, g := range all {
-		r := &out.Regions[i]
-		if _, end := logEnd(g); r.Verdict == Differs && !r.Rivals && !r.Unread && end > g.index {
-			again, places = append(again, g), append(places, i)
-		}
-	}
-	if _, err := align(ctx, stores, again, logEnd); err != nil {
+	if err := c.compareAtLogEnd(ctx, all); err != nil {
 		return nil, err
 	}
-	later, err := c.compare(ctx, again)
-	for i, r := range later {
-		if !r.Rivals {
-			out.Regions[places[i]] = r
+	again, err := c.findEvidence(ctx, all)
+	if err != nil {
+		return nil, err
+	}
+	return out, c.compareAgain(ctx, all, again)
+}
+
+// compareAtLogEnd compares the regions that differ once more, after all entries of their logs.
+// After a crash, the rows of a replica can be ahead of its apply state. TiKV then applies the same
+// entries again. So a difference counts only if it outlasts the log.
+func (c *comparison) compareAtLogEnd(ctx context.Context, all []*group) error {
+	again := map[*group]bool{}
+	var unfinished []*group
+	for i, g := range all {
+		r := &c.out.Regions[i]
+		if _, end := logEnd(g); r.Verdict == Differs && !r.Rivals && !r.Unread && end > g.index {
+			again[g], unfinished = true, append(unfinished, g)
 		}
 	}
-	return out, err
+	mayHaveSplit, err := align(ctx, c.cluster, unfinished, logEnd)
+	if err != nil {
+		return err
+	}
+	if mayHaveSplit {
+		parents, err := c.compareChildren(ctx, all)
+		if err != nil {
+			return err
+		}
+		// The first result of such a region has all its keys, and names replicas that exist.
+		for _, g := range unfinished {
+			if parents[g.id] {
+				again[g], g.doubted = false, nil
+			}
+		}
+	}
+	return c.compareAgain(ctx, all, again)
+}
+
+// compareChildren compares the regions that splits have created since all were grouped. It returns
+// the regions that have split off one whose replicas differ.
+func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uint64]bool, error) {
+	known := map[uint64]bool{}
+	for _, g := range all {
+		known[g.id] = true
+	}
+	children, _ := groups(c.cluster,
+		func(r *cluster.Replica) bool { return r.Parent != 0 && !known[r.Region.ID] })
+	if _, err := align(ctx, c.cluster, children, applied); err != nil {
+		return nil, err
+	}
+	results, err := c.compare(ctx, children)
+	parents := map[uint64]bool{}
+	for _, r := range results {
+		for _, parent := range r.Unsplit {
+			parents[parent] = parents[parent] || r.Verdict == Differs
+		}
+	}
+	return parents, err
+}
+
+// findEvidence returns the regions whose votes can end differently with what is known now: the raft
+// logs confirm a version, or the schema was not that of Options.At.
+func (c *comparison) findEvidence(ctx context.Context, all []*group) (map[*group]bool, error) {
+	c.countsDropped = c.schemaThinned.Load()
+	again := map[*group]bool{}
+	for i, g := range all {
+		confirmed, err := c.confirm(ctx, g)
+		if err != nil {
+			return nil, err
+		}
+		again[g] = confirmed || c.countsDropped && c.out.Regions[i].Dropped > 0
+	}
+	return again, nil
+}
+
+// compareAgain replaces the results of some of all regions, unless their logs turn out to differ.
+func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*group]bool) error {
+	var groups []*group
+	var places []int
+	for i, g := range all {
+		if some[g] {
+			groups, places = append(groups, g), append(places, i)
+		}
+	}
+	later, err := c.compare(ctx, groups)
+	for i, r := range later {
+		if !r.Rivals {
+			c.out.Regions[places[i]] = r
+		}
+	}
+	return err
 }
 
 func (c *comparison) unread(g *group) bool { return c.o.Unread != nil && c.o.Unread(g.id) }
@@ -199,6 +308,7 @@ func (c *comparison) align(ctx context.Context) (all []*group, err error) {
 		all, c.out.Single = groups(c.cluster, wanted)
 		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.unread), applied)
 	}
+	addParents(all)
 	return all, err
 }
 

@@ -72,7 +72,7 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 		t.Fatal(err)
 	}
 	if catalog != nil {
-		o.Schema = func(context.Context) (Schema, error) { return catalog, nil }
+		o.Schema = func(context.Context, mvcc.TS) (Schema, error) { return catalog, nil }
 	}
 	r, err := Run(t.Context(), c, o)
 	if err != nil {
@@ -309,8 +309,8 @@ func TestReplicaBehind(t *testing.T) {
 		change func(e edit, key, value []byte)
 		want   string
 	}{
-		// The other two agree, and TiKV replaces the replica with a snapshot of theirs.
-		{"a changed value", 4, change, "unclear"},
+		// TiKV would replace the replica with a snapshot. It counts although the other two agree.
+		{"a changed value", 4, change, "differs 1×4"},
 		// Only the version on store 4 shows which of the other two is right.
 		{"a changed value on another store", 1, change, "differs 1×1"},
 		{"an additional row", 4, func(e edit, key, value []byte) {
@@ -321,7 +321,7 @@ func TestReplicaBehind(t *testing.T) {
 		{"an additional version", 4, func(e edit, key, value []byte) {
 			prefix, _, _ := mvcc.SplitKey(key)
 			e.put(scan.CFWrite, mvcc.AppendTS(prefix, mvcc.MaxTS-1), value)
-		}, "unclear"},
+		}, "differs 1×4"},
 		{"a lost row", 4, func(e edit, key, _ []byte) { e.drop(scan.CFWrite, key) }, "unclear"},
 	} {
 		stores := openAll(t, fs, fixtures.Stores(t, "multi3-lagging")...)

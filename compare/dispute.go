@@ -24,24 +24,24 @@ const none = "none"
 // judge finds the newest record of one key that the replicas should have in common, and do not.
 // level are those at the same log index, late those at earlier ones.
 func judge(level, late []*item, safePoint mvcc.TS) *dispute {
-	if d := between(level, safePoint); d != nil {
-		for _, k := range late {
-			d.ask(k)
-		}
-		return d
+	newest := between(level, safePoint)
+	for i := 0; newest != nil && i < len(late); i++ {
+		newest.ask(late[i])
 	}
 	for i, k := range late {
-		if d := behind(level, k, safePoint); d != nil {
-			last := len(level)
-			d.at = slices.Insert(d.at, last, make([]mvcc.TS, i)...)
-			d.says = slices.Insert(d.says, last, make([]string, i)...)
-			for _, o := range late[i+1:] {
-				d.ask(o)
-			}
-			return d
+		d := behind(level, k, safePoint)
+		if d == nil || newest != nil && slices.Max(d.at) <= slices.Max(newest.at) {
+			continue
 		}
+		last := len(level)
+		d.at = slices.Insert(d.at, last, make([]mvcc.TS, i)...)
+		d.says = slices.Insert(d.says, last, make([]string, i)...)
+		for _, o := range late[i+1:] {
+			d.ask(o)
+		}
+		newest = d
 	}
-	return nil
+	return newest
 }
 
 // ask adds the word of a replica at an earlier log index. It can only confirm the newest version:
@@ -109,6 +109,12 @@ func behind(others []*item, k *item, safePoint mvcc.TS) *dispute {
 	if len(k.versions) > 0 && k.versions[0].ts == 0 {
 		return nil // a raw pair without versions: a later entry may have replaced the value
 	}
+	if k.later != 0 { // the missing entries cannot change what a reader at Options.At finds
+		visible := func(k *item) int { return k.visible(mvcc.MaxTS) }
+		if d := compareOne(append(slices.Clone(others), k), mvcc.MaxTS, visible); d != nil {
+			return d
+		}
+	}
 	for i, v := range k.versions {
 		if k.committed(i) == abstains {
 			continue
@@ -134,7 +140,11 @@ func behind(others []*item, k *item, safePoint mvcc.TS) *dispute {
 
 // within tells whether another replica has come at least as far with a key: it has the newest
 // version or a later one, and it has the lock or the end of its transaction.
+// A row that neither has for a reader does not count: GC may have removed it from one.
 func (k *item) within(o *item) bool {
+	if len(k.lock) == 0 && k.visible(mvcc.MaxTS) < 0 && o.visible(mvcc.MaxTS) < 0 {
+		return true
+	}
 	if len(k.versions) > 0 && (len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts) ||
 		k.tsOf(k.newest(mvcc.MaxTS)) > o.tsOf(o.newest(mvcc.MaxTS)) {
 		return false
@@ -236,14 +246,17 @@ func common(keys []*item) *dispute {
 			if equal {
 				continue
 			}
-			d := &dispute{at: make([]mvcc.TS, len(keys)), says: make([]string, len(keys))}
-			for m, o := range keys {
-				if j := o.find(v.ts); j >= 0 {
-					d.at[m], d.says[m] = v.ts, o.committed(j)
+			// A wrong start_ts also makes the value seem lost, so the records come first.
+			for _, word := range []func(*item, int) string{(*item).head, (*item).committed} {
+				d := &dispute{at: make([]mvcc.TS, len(keys)), says: make([]string, len(keys))}
+				for m, o := range keys {
+					if j := o.find(v.ts); j >= 0 {
+						d.at[m], d.says[m] = v.ts, word(o, j)
+					}
 				}
-			}
-			if d.real() {
-				return d
+				if d.real() {
+					return d
+				}
 			}
 		}
 	}
@@ -261,39 +274,6 @@ func (d *dispute) real() bool {
 		}
 	}
 	return false
-}
-
-// odd returns the replicas that contradict the majority of those with a vote, and the number of
-// votes. It returns false if there is no majority.
-func (d *dispute) odd(noVote func(replica int) bool) (out []int, votes int, ok bool) {
-	count := map[string]int{}
-	for i, s := range d.says {
-		if s != abstains && !noVote(i) {
-			count[s]++
-			votes++
-		}
-	}
-	for i, s := range d.says {
-		if 2*count[s] > votes {
-			ok = true
-		} else if s != abstains {
-			out = append(out, i)
-		}
-	}
-	return out, votes, ok
-}
-
-// mayBeCollected tells whether most replicas lack a version that a newer one hides on the others.
-func (d *dispute) mayBeCollected(keys []*item) bool {
-	lacking, hidden := 0, false
-	for i, s := range d.says {
-		if k := keys[i]; s == none {
-			lacking++
-		} else if s != abstains && !d.lock {
-			hidden = hidden || k.tsOf(k.newest(mvcc.MaxTS)) > d.at[i]
-		}
-	}
-	return hidden && 2*lacking > len(d.says)
 }
 
 // text returns everything that a replica has of a version: the record, and the hash of its value.
@@ -316,15 +296,21 @@ func (k *item) valueText(start mvcc.TS) string {
 	return "no value"
 }
 
-// committed returns the parts of a Put or a Delete that never change. A rollback can set flags in
-// the record later, and garbage collection deletes the value before the record.
-func (k *item) committed(i int) string {
+// head returns the parts of the record of a Put or a Delete that never change. A rollback can set
+// flags in the record later.
+func (k *item) head(i int) string {
 	w, err := mvcc.ParseWrite(k.record(i))
 	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return abstains
 	}
-	s := fmt.Sprintf("%c %d %v %s", w.Type, w.StartTS, w.HasShortValue, w.ShortValue)
-	if w.NeedsDefault() {
+	return fmt.Sprintf("%c %d %v %s", w.Type, w.StartTS, w.HasShortValue, w.ShortValue)
+}
+
+// committed is head with the hash of a long value. Garbage collection deletes the value before the
+// record, so a replica without it abstains.
+func (k *item) committed(i int) string {
+	s := k.head(i)
+	if w, err := mvcc.PeekWrite(k.record(i)); s != abstains && err == nil && w.NeedsDefault() {
 		sum, found := k.value(w.StartTS)
 		if !found || sum == (hash{}) {
 			return abstains

@@ -44,7 +44,7 @@ func TestReplicaBehindVotes(t *testing.T) {
 		got := "none"
 		if d := judge([]*item{itemOf(c.a), itemOf(c.b)}, []*item{itemOf(c.c)}, 0); d != nil {
 			got = "nobody knows"
-			if odd, _, ok := d.odd(func(int) bool { return false }); ok {
+			if odd, _, ok := d.odd(func(int) bool { return true }); ok {
 				got = ""
 				for _, i := range odd {
 					got += string(rune('A' + i))

@@ -18,6 +18,8 @@ type item struct {
 	data     []byte    // the records of the versions, one behind the other
 	lock     []byte
 	values   []value
+	// later is the oldest Put or Delete that until has left out; 0: none.
+	later mvcc.TS
 }
 
 type version struct {
@@ -77,8 +79,9 @@ func (k *item) addValue(c *scan.Cursor, start mvcc.TS) error {
 func (k *item) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now uint64) error {
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: pair.TS, HasShortValue: true}
 	v, err := c.RawValue(pair)
-	if base.Unreadable(err) {
-		k.data = w.Append(k.data)
+	if base.Unreadable(err) { // like a long value that cannot be read
+		w.HasShortValue = false
+		k.data, k.values = w.Append(k.data), append(k.values, value{start: pair.TS})
 		return nil
 	}
 	switch value, expire, deleted, bad := raw.Parse(v); {
@@ -92,6 +95,43 @@ func (k *item) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now u
 	}
 	k.data = w.Append(k.data)
 	return err
+}
+
+// until returns the records that are left after a rewind to t, before it decides the locks.
+func (k *item) until(t mvcc.TS) *item {
+	if t == mvcc.MaxTS {
+		return k
+	}
+	out := k.filter(func(ts mvcc.TS) bool { return ts <= t })
+	for i, v := range k.versions {
+		if v.ts > t && k.changesRow(i) {
+			out.later = v.ts
+		}
+	}
+	locks, _, err := mvcc.ParseLocks(k.lock)
+	begunByThen := slices.ContainsFunc(locks, func(l mvcc.Lock) bool { return l.StartTS <= t })
+	if err != nil || begunByThen && out.later == 0 {
+		out.lock = k.lock
+	}
+	return out
+}
+
+// filter returns some of the versions, and no lock.
+func (k *item) filter(keep func(mvcc.TS) bool) *item {
+	out := &item{values: k.values}
+	for i, v := range k.versions {
+		if keep(v.ts) {
+			out.data = append(out.data, k.record(i)...)
+			out.versions = append(out.versions, version{v.ts, len(out.data)})
+		}
+	}
+	return out
+}
+
+// changesRow tells whether a version is a Put or a Delete.
+func (k *item) changesRow(i int) bool {
+	w, err := mvcc.PeekWrite(k.record(i))
+	return err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
 }
 
 // same tells whether two replicas have the same records of a key.

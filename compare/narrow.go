@@ -97,7 +97,7 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	if onlyRaw > 0 { // on such a store, a key is a raw one even if it looks like a version
 		return []Area{pairs, transactions}
 	}
-	if t.c.o.Reader && t.c.cluster.Raw == scan.RawNone { // the reader prints no raw pair
+	if t.c.o.NoStrayPairs && t.c.cluster.Raw == scan.RawNone {
 		return []Area{transactions}
 	}
 	pairs.OnlyStray = true
@@ -120,7 +120,7 @@ func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 	for _, j := range jobs {
 		for _, p := range j.all() {
 			if out[p.on] == nil {
-				out[p.on] = &Query{SumRule: c.o.Rule()}
+				out[p.on] = &Query{SumRule: c.o.Rule(), Until: c.o.until()}
 			}
 			a := j.Area
 			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
@@ -257,7 +257,10 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 // readSchema reads the schema, unless it has done so.
 func (c *comparison) readSchema(ctx context.Context) (err error) {
 	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
-		c.schema, err = c.o.Schema(ctx)
+		c.schema, err = c.o.Schema(ctx, c.o.until())
+		if err == nil && c.thinsAt() {
+			c.schemaNow, err = c.o.Schema(ctx, mvcc.MaxTS)
+		}
 	}
 	c.out.NoSchema = c.schema == nil
 	return err
@@ -316,19 +319,8 @@ func (j *job) merge(in []*itemReader) error {
 		if j.Raw != scan.RawNone {
 			alignExpiries(keys, j.c.o.Rule().Now)
 		}
-		var d *dispute
-		switch {
-		case !slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }):
-		case j.wants(key):
-			level, late := keys[:len(j.level)], keys[len(j.level):]
-			d = judge(level, late, j.c.collected())
-			j.ahead = j.ahead || j.Raw != scan.RawNone ||
-				!slices.ContainsFunc(late, level[0].within)
-		default: // only the replicas with garbage have sent the key
-			d = common(keys)
-		}
-		if d != nil {
-			j.add(j.Raw, key, keys, d)
+		if slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }) {
+			j.compareKey(key, keys)
 		}
 		for _, r := range in {
 			if bytes.Equal(r.key, key) {
@@ -337,5 +329,24 @@ func (j *job) merge(in []*itemReader) error {
 				}
 			}
 		}
+	}
+}
+
+// compareKey judges a key of which the replicas have different records.
+func (j *job) compareKey(key []byte, all []*item) {
+	b := &ballot{key: key, replicas: j.all()}
+	for _, k := range all {
+		b.items = append(b.items, k.until(j.c.o.until()))
+	}
+	b.find = common // only the replicas with garbage have sent the key
+	if n := len(j.level); j.wants(key) {
+		b.find = func(items []*item) *dispute {
+			return judge(items[:n], items[n:], j.c.collected())
+		}
+		j.ahead = j.ahead || j.Raw != scan.RawNone ||
+			!slices.ContainsFunc(all[n:], all[0].within) && !j.isDropped(j.Raw, b)
+	}
+	if b.dispute = b.find(b.items); b.dispute != nil {
+		j.add(j.Raw, b)
 	}
 }

@@ -85,7 +85,7 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 		if len(keys[m]) == 0 {
 			return nil
 		}
-		found, err := cluster.AskKeys.Of(ctx, m, keys[m])
+		found, err := cluster.AskReadableKeys.Of(ctx, m, keys[m])
 		mu.Lock()
 		defer mu.Unlock()
 		reports[m] = found

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
@@ -48,6 +49,8 @@ type Sums struct {
 // Query names areas.
 type Query struct {
 	scan.SumRule
+	// Until: digests leave out later versions, unless they are exact.
+	Until mvcc.TS
 	Areas []Area
 }
 
@@ -125,7 +128,7 @@ func (l *local) digests(ctx context.Context, q Query) (*Digests, error) {
 				if a.Exact {
 					buf = k.append(buf[:0], key)
 				} else {
-					buf = k.keptAt(q.SafePoint).appendRequired(buf[:0], key)
+					buf = k.until(q.Until).keptAt(q.SafePoint).appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
 					sums[a.bucketOf(key)] += xxh3.Hash(buf)

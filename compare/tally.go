@@ -16,6 +16,7 @@ import (
 // tally collects the disputes of one region.
 type tally struct {
 	c     *comparison
+	group *group
 	level []*replica // those at the index of the region
 	late  []*replica // those at earlier ones
 	out   *Region
@@ -30,13 +31,10 @@ func (t *tally) all() []*replica { return slices.Concat(t.level, t.late) }
 func (c *comparison) begin(g *group, out *Region) *tally {
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
 		Rivals: g.rivals}
-	t := &tally{c: c, out: out, odd: map[*replica]*Odd{}}
+	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		if p.Parent != 0 {
-			if out.Unsplit == nil {
-				out.Unsplit = map[uint64]uint64{}
-			}
-			out.Unsplit[p.on.StoreID] = p.Parent
+			out.noteUnsplit(p.on.StoreID, p.Parent)
 		}
 		if p.apart == "" {
 			t.level, out.StoreIDs = append(t.level, p), append(out.StoreIDs, p.on.StoreID)
@@ -50,7 +48,21 @@ func (c *comparison) begin(g *group, out *Region) *tally {
 			t.late = append(t.late, p)
 		}
 	}
+	for _, p := range g.parents {
+		t.late = append(t.late, p)
+		out.noteUnsplit(p.on.StoreID, cmp.Or(p.Parent, p.Region.ID))
+		out.Apart = append(out.Apart, Apart{StoreID: p.on.StoreID, Index: p.at(),
+			Replaced: p.replaced,
+			Reason:   fmt.Sprintf("it has these rows in region %d, before a split", p.Region.ID)})
+	}
 	return t
+}
+
+func (r *Region) noteUnsplit(store, parent uint64) {
+	if r.Unsplit == nil {
+		r.Unsplit = map[uint64]uint64{}
+	}
+	r.Unsplit[store] = parent
 }
 
 // end completes the result of the region.
@@ -68,10 +80,11 @@ func (t *tally) end() {
 		return
 	}
 	t.out.Verdict = Differs
-	// A majority for each key is not enough: one replica must have them all.
+	// A majority for each key is not enough. Replicas can give each other the records that they
+	// lack, but one of them must have no wrong record.
 	if slices.ContainsFunc(t.out.Odd, func(o Odd) bool { return !o.Damaged }) &&
 		!slices.ContainsFunc(t.level, func(p *replica) bool {
-			return t.odd[p] == nil && !t.damaged(p, p.Span())
+			return t.odd[p] == nil || !t.odd[p].Wrong
 		}) {
 		t.out.NoMajority = true
 	}
@@ -80,7 +93,7 @@ func (t *tally) end() {
 // unfounded tells whether one replica alone has applied entries that no raft log has, and these
 // entries have left no trace in its rows or in its region record.
 func (t *tally) unfounded() bool {
-	if t.out.Unread || t.out.Rivals || t.ahead || len(t.level) != 1 {
+	if t.out.Unread || len(t.group.parents) > 0 || t.ahead || len(t.level) != 1 {
 		return false
 	}
 	p := t.level[0]
@@ -89,35 +102,6 @@ func (t *tally) unfounded() bool {
 			return o.Region.Epoch.Version >= p.Region.Epoch.Version &&
 				o.Region.Epoch.ConfVer >= p.Region.Epoch.ConfVer
 		})
-}
-
-// damaged tells whether known damage may have changed the records of a replica in a span.
-func (t *tally) damaged(p *replica, s cluster.Span) bool {
-	return cluster.Overlap(t.c.damaged[p.on], s) ||
-		p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
-}
-
-// blame notes that a replica contradicts the majority.
-func (t *tally) blame(p *replica, damaged bool) *Odd {
-	if t.odd[p] == nil {
-		t.odd[p] = &Odd{StoreID: p.on.StoreID, Damaged: true}
-	}
-	t.odd[p].Damaged = t.odd[p].Damaged && damaged
-	return t.odd[p]
-}
-
-// vote decides a dispute between some replicas, about the records in a span. Damaged replicas have
-// no vote there. It returns those that contradict the majority, and false if there is none.
-func (t *tally) vote(all []*replica, d *dispute, about cluster.Span) (out []*Odd, ok bool) {
-	damaged := func(i int) bool { return t.damaged(all[i], about) }
-	odd, voters, ok := d.odd(damaged)
-	if t.out.NoMajority = t.out.NoMajority || !ok && voters > 0; !ok {
-		return nil, false
-	}
-	for _, i := range odd {
-		out = append(out, t.blame(all[i], damaged(i)))
-	}
-	return out, true
 }
 
 // records compares the region records of replicas at the same index. If they agree, it compares the
@@ -147,9 +131,11 @@ func (t *tally) records() {
 		return
 	}
 	// No SST of the rows has the record, so only damage that may be anywhere takes the vote.
-	odd, _ := t.vote(level, d, cluster.Span{})
-	for _, o := range odd {
-		o.Record = true
+	intact := func(i int) bool { return !t.damaged(level[i], cluster.Span{}) }
+	odd, _ := t.vote(d, intact)
+	for _, i := range odd {
+		o := t.blame(level[i], !intact(i))
+		o.Record, o.Wrong = true, intact(i)
 	}
 	right := max(0, slices.IndexFunc(level, func(p *replica) bool { return t.odd[p] == nil }))
 	for i, p := range level {
@@ -185,34 +171,18 @@ func partOf(a, b *replica) string {
 // weighSums takes the replicas out of the tally whose rows need no closer look. It returns whether
 // the records that GC must keep may differ, and whether the others may.
 func (t *tally) weighSums() (kept, garbage bool) {
-	damaged := func(p *replica) bool { return t.c.o.SkipDamaged && t.damaged(p, p.Span()) }
-	intact := slices.DeleteFunc(slices.Clone(t.level), damaged)
-	agree := func(p *replica) (n int) {
-		for _, o := range t.level {
-			if o.sum.Kept == p.sum.Kept {
-				n++
-			}
-		}
-		return n
-	}
-	switch {
-	case len(intact) == 0:
-		t.level, t.late = nil, nil
-	case slices.ContainsFunc(t.level, func(p *replica) bool {
-		return p.sum.Kept != intact[0].sum.Kept && (!damaged(p) || agree(p) > agree(intact[0]))
-	}):
+	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.damaged(p, p.Span()) }
+	intact := slices.DeleteFunc(slices.Clone(t.level), skipped)
+	if len(intact) == 0 || !t.outvotesBySum(intact[0], skipped) {
 		return true, t.c.o.SafePoint == mvcc.MaxTS // then old versions count, too
-	default:
-		for _, p := range t.level {
-			if p.sum.Kept != intact[0].sum.Kept {
-				t.blame(p, true)
-			}
-		}
-		t.late = slices.DeleteFunc(t.late, func(p *replica) bool {
-			return damaged(p) || p.replaced && agree(intact[0]) > 1
-		})
-		t.level = intact
 	}
+	outvoted := func(p *replica) bool { return p.sum.Kept != intact[0].sum.Kept }
+	for _, p := range t.level {
+		if outvoted(p) {
+			t.blame(p, true)
+		}
+	}
+	t.level, t.late = slices.DeleteFunc(t.level, outvoted), slices.DeleteFunc(t.late, skipped)
 	for i := range t.out.Apart {
 		a := &t.out.Apart[i]
 		a.NoData = !slices.ContainsFunc(t.late,
@@ -227,33 +197,69 @@ func (t *tally) weighSums() (kept, garbage bool) {
 	return len(t.late) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
 }
 
-// add counts a key that differs.
-func (t *tally) add(mode scan.RawMode, key []byte, keys []*item, d *dispute) {
-	user := key[1:]
-	if mode.Versioned() {
-		if u, err := mvcc.UserKey(key); err == nil {
-			user = u
+// outvotesBySum tells whether the sums alone show that a replica wins each vote: all others at the
+// index with another sum may be skipped, and those that may be skipped are a minority.
+func (t *tally) outvotesBySum(winner *replica, skipped func(*replica) bool) bool {
+	lead := 0
+	for _, p := range t.level {
+		switch {
+		case p.sum.Kept == winner.sum.Kept:
+			lead++
+		case skipped(p):
+			lead--
+		default:
+			return false
 		}
 	}
-	if s := t.c.schema; s != nil && mode == scan.RawNone && s.Dropped(user) &&
-		!slices.ContainsFunc(keys, func(k *item) bool {
-			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected() && !t.c.o.Reader
-		}) {
+	for _, p := range t.late {
+		if skipped(p) {
+			lead--
+		}
+	}
+	return lead > 0
+}
+
+// userKey returns the key that a client knows.
+func userKey(mode scan.RawMode, dbKey []byte) []byte {
+	if mode.Versioned() {
+		if user, err := mvcc.UserKey(dbKey); err == nil {
+			return user
+		}
+	}
+	return dbKey[1:]
+}
+
+// isDroppedIn tells whether a schema, which may be nil, lacks the table or the index of a key.
+func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
+	return s != nil && mode == scan.RawNone && s.Dropped(userKey(mode, dbKey))
+}
+
+// isDropped tells whether a key belongs to a dropped table, which each store destroys by itself. GC
+// does so when the safe point has passed all versions.
+func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
+	return !t.c.countsDropped && isDroppedIn(t.c.schema, mode, b.key) &&
+		!slices.ContainsFunc(b.items, func(k *item) bool {
+			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected()
+		})
+}
+
+// add counts a key that differs, and puts it to the vote.
+func (t *tally) add(mode scan.RawMode, b *ballot) {
+	if t.isDropped(mode, b) {
 		t.out.Dropped++
 		return
 	}
-	t.out.Keys++
-	records := cluster.Span{Lower: key, Upper: append(mvcc.AppendTS(bytes.Clone(key), 0), 0)}
-	if t.c.o.Reader && d.mayBeCollected(keys) {
-		t.out.Undecided, t.out.NoMajority = t.out.Undecided+1, true
-	} else if odd, ok := t.vote(t.all(), d, records); !ok {
-		t.out.Undecided++
-	} else {
-		for _, o := range odd {
-			o.Keys++
-		}
+	user := userKey(mode, b.key)
+	hidden := slices.ContainsFunc(b.items,
+		func(k *item) bool { return k.later != 0 && k.later <= t.c.collected() })
+	b.mayBeDestroyed = isDroppedIn(t.c.schemaNow, mode, b.key)
+	b.mayBeCollected = hidden || b.mayBeDestroyed
+	if b.mayBeCollected && mvcc.DescribeUserKey(user).Kind == mvcc.KeyMeta {
+		t.c.schemaThinned.Store(true)
 	}
+	t.out.Keys++
+	t.voteOnKey(*b)
 	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listed{bytes.Clone(user), d})
+		t.first = append(t.first, listed{bytes.Clone(user), b.dispute})
 	}
 }

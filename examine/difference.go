@@ -12,6 +12,7 @@ import (
 // difference sums up the comparison of a region. dirs are those of all stores.
 func difference(g *compare.Region, dirs []string) plan.Difference {
 	d := plan.Difference{NoMajority: g.NoMajority, Rivals: g.Rivals, Unsplit: g.Unsplit,
+		Disputed: plan.Union(g.Disputed), Faults: map[uint64]plan.ReplicaFault{},
 		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
 			Record: g.Record, Keys: g.Keys, Dirs: dirs}}
 	for _, p := range g.Apart {
@@ -21,6 +22,8 @@ func difference(g *compare.Region, dirs []string) plan.Difference {
 	}
 	slices.Sort(d.Stores)
 	for _, o := range g.Odd {
+		d.Faults[o.StoreID] = plan.ReplicaFault{Wrong: o.Wrong, Lacks: plan.Union(o.Lacks),
+			Alone: o.Alone}
 		if o.Damaged {
 			d.Damaged = append(d.Damaged, o.StoreID)
 		} else {

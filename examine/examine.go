@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/export"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -46,12 +47,14 @@ func Stores(ctx context.Context, stores []ask.Store, o compare.Options) (r *Resu
 
 // Cluster examines a cluster that is opened as compare.Run needs it. It sets o.Schema.
 func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Result, err error) {
-	r := &Result{members: c.Members}
+	r := &Result{members: c.Members, Examination: plan.Examination{At: o.At}}
 	if mixed(c.Members) {
 		return r, nil // Regions names the directories
 	}
-	o.Schema = func(ctx context.Context) (compare.Schema, error) {
-		catalog, err := (&export.Cluster{Snapshot: c.Unresolved()}).Catalog(ctx)
+	o.Schema = func(ctx context.Context, at mvcc.TS) (compare.Schema, error) {
+		snapshot := c.Unresolved()
+		snapshot.T = at
+		catalog, err := (&export.Cluster{Snapshot: snapshot}).Catalog(ctx)
 		if catalog != nil {
 			return catalog, nil
 		} else if errors.Is(err, base.ErrCorrupt) {
@@ -79,6 +82,10 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 			if p.Ingest != nil && !p.Replaced {
 				r.Ingests = append(r.Ingests, p.Ingest)
 			}
+			if !g.Unread {
+				r.InPart = append(r.InPart, plan.RegionStore{Store: p.StoreID,
+					Region: cmp.Or(g.Unsplit[p.StoreID], g.RegionID)})
+			}
 		}
 	}
 	r.Rewind = partialRewind(c.Members, r.Replicas)
@@ -98,6 +105,9 @@ func mixed(members []*cluster.Member) bool {
 // Problems returns the problems of the replicas. It leaves out differences that known damage
 // explains, and all differences if a rewind explains them.
 func (r *Result) Problems() (out []problem.Problem) {
+	if r.Replicas != nil && r.Replicas.OldPD != nil {
+		out = append(out, r.Replicas.OldPD)
+	}
 	for _, p := range r.Ingests {
 		out = append(out, p)
 	}

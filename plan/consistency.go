@@ -68,6 +68,9 @@ type Consistency struct {
 	SilentSinceTime string  `json:"silent_since_time,omitempty"`
 	// Incomplete lack rows at every time: they have no replica, or only damaged ones.
 	Incomplete Tables `json:"incomplete,omitzero"`
+	// GivenUp have rows in which the result contradicts a replica, and no majority shows that it is
+	// right. The operator has accepted that, or has to.
+	GivenUp Tables `json:"given_up,omitzero"`
 	// Collected: GC may have deleted versions that were visible at the T of the rewind.
 	Collected bool `json:"maybe_collected,omitempty"`
 	// Unanswered: the stores have yet to answer the optional questions of the plan.
@@ -114,7 +117,7 @@ func (c *Consistency) Holds() bool { return c.HoldsWithoutGC() && (c == nil || !
 // HoldsWithoutGC is Holds without the doubt about GC, which no earlier T would cure.
 func (c *Consistency) HoldsWithoutGC() bool {
 	return c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions+c.Incomplete.Regions == 0 &&
-		c.Stuck == 0 && !c.Unanswered && !c.OldVersion
+		c.GivenUp.Regions == 0 && c.Stuck == 0 && !c.Unanswered && !c.OldVersion
 }
 
 // LockCommit commits one key of a transaction that has committed at another key. A prewritten lock

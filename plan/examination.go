@@ -2,27 +2,38 @@ package plan
 
 import (
 	"cmp"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
 // Examination is what a comparison of the stores has found. No report of a single store shows it.
 type Examination struct {
+	// At is the time at which the rows were compared; 0: now, or not at all.
+	At          mvcc.TS
 	Differences []Difference // by region id
 	// Unfounded are the replicas whose applied index is beyond all raft logs, although they have no
 	// record that the others lack.
 	Unfounded []RegionStore
+	// InPart are the replicas that could not be brought to the index of the others. Nothing shows
+	// whether they lack rows.
+	InPart []RegionStore
 	// Ingests are the entries that replicas have yet to receive, and whose files they have lost.
 	Ingests []*problem.IngestFile
 	// Rewind is a rewind that only some stores have; nil: there is none.
 	Rewind *problem.PartialRewind
 }
 
+// HasFindings tells whether the comparison has found anything that a repair changes.
+func (e Examination) HasFindings() bool {
+	return len(e.Differences)+len(e.Unfounded)+len(e.Ingests) > 0
+}
+
 // Before returns the part that still matters to a reader or a rewind at t; 0: now. A rewind that
 // only some stores have has changed nothing up to its own T.
 func (e Examination) Before(t mvcc.TS) Examination {
 	if e.Rewind != nil && t != 0 && t <= e.Rewind.T {
-		return Examination{Ingests: e.Ingests}
+		return Examination{At: e.At, Ingests: e.Ingests}
 	}
 	return e
 }
@@ -31,14 +42,36 @@ func (e Examination) Before(t mvcc.TS) Examination {
 type Difference struct {
 	problem.Replicas
 	// Odd are the stores that contradict the majority. Damaged are those of which known damage
-	// explains that.
+	// explains that, or GC after the time of the comparison.
 	Odd, Damaged []uint64
+	// Faults says what is the matter with each of them, by store.
+	Faults map[uint64]ReplicaFault
+	// Disputed covers the keys that differ, if they were read.
+	Disputed []Span
 	// NoMajority: intact replicas differ, and none is right by the majority.
 	NoMajority bool
 	// Rivals: the replicas do not have the same raft log, so that the majority means nothing.
 	Rivals bool
 	// Unsplit maps a store to the region whose replica has these rows there, until it splits.
 	Unsplit map[uint64]uint64
+}
+
+// ReplicaFault says how a replica contradicts the majority.
+type ReplicaFault struct {
+	// Wrong: it has a record that the majority contradicts. Otherwise it only lacks records.
+	Wrong bool
+	// Lacks covers the rows of which it lacks records, outside of its known damage.
+	Lacks []Span
+	// Alone counts the keys with a committed version that no right replica has.
+	Alone int64
+}
+
+// Alone counts the keys with a committed version that only replicas against the majority have.
+func (d Difference) Alone() (keys int64) {
+	for _, f := range d.Faults {
+		keys = max(keys, f.Alone)
+	}
+	return keys
 }
 
 // On returns the replica that has the rows of the region on a store.
@@ -52,7 +85,7 @@ func (d Difference) Problem() problem.Problem {
 	case d.NoMajority || d.Rivals && len(d.Odd) > 0:
 		return &problem.NoMajority{Replicas: d.Replicas, Rivals: d.Rivals}
 	case len(d.Odd) > 0:
-		return &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd}
+		return &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd, Alone: d.Alone()}
 	}
 	return nil
 }

@@ -176,7 +176,8 @@ func (r *PeerRecords) usual() bool {
 // ordinary tells whether a peer is usual, and has only a descriptor, raft numbers and a log.
 func (r *PeerRecords) ordinary() bool {
 	return r.usual() && !r.OnlyLog && !r.PastCut && r.Overlaps == 0 && !r.Mended && !r.Differs &&
-		!r.Restored && r.GapKeys == nil && r.Damage == nil && r.Doubt == nil && r.LockedAt == 0
+		!r.Outvoted && !r.Restored && r.GapKeys == nil && r.Damage == nil && r.Doubt == nil &&
+		r.LockedAt == 0
 }
 
 // Plain tells whether a peer is usual, and its log holds only writes and CompactLog.

@@ -192,6 +192,8 @@ type ReplicaQuery struct {
 	OnlyLocks bool    `json:"only_locks,omitempty"`
 	NoValues  bool    `json:"no_values,omitempty"`
 	Since     mvcc.TS `json:"since_ts,omitempty"` // see Doubt
+	// Until leaves out the later versions, and all locks; 0: none.
+	Until mvcc.TS `json:"until_ts,omitempty"`
 	// Sources: their entries count before those of RegionID.
 	Sources []MergeSource `json:"merge_sources,omitempty"`
 }

@@ -39,6 +39,8 @@ const (
 	LossOldReplica  LossCause = "old-replica"
 	LossRecreated   LossCause = "recreated-region"
 	LossDeleted     LossCause = "deleted-replica"
+	LossDisputed    LossCause = "replicas-differ"
+	LossChosen      LossCause = "chosen-replica"
 	LossEarlier     LossCause = "earlier-repair"
 	LossSkewed      LossCause = "stores-of-different-times"
 	LossTorn        LossCause = "torn-transaction"
@@ -58,6 +60,8 @@ var lossCauses = map[LossCause]string{
 	LossOldReplica:  "only an old replica is left",
 	LossRecreated:   "the region was recreated empty",
 	LossDeleted:     "a deleted replica has writes of its own",
+	LossDisputed:    "replicas differ, and no majority shows which one is right",
+	LossChosen:      "replicas differ, and only your --winner says which one is right",
 	LossEarlier:     "an earlier repair has continued with one replica",
 	LossSkewed:      "the stores end at different times",
 	LossTorn:        "committed transactions lack these keys",
@@ -164,3 +168,10 @@ func (l *Losses) At(key []byte) *LossRange {
 // Loss returns the loss statement of a plan. It is nil for a plan of an older version, and for one
 // that rewinds a store without its cluster.
 func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
+
+// Verdict returns what a plan says about transactions, with the rows that the guard has found
+// since. It is nil for a plan of an older version.
+func (p *Plan) Verdict() *Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
+
+// KeepGuarded makes the findings of the guard a part of the plan. The caller must seal it.
+func (p *Plan) KeepGuarded() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }

@@ -42,7 +42,9 @@ type Options struct {
 	Mend *Mend
 	// Examination is empty if nobody has compared the stores.
 	Examination Examination
-	Forced      []string // names of problems that the operator accepts
+	// Unexamined: nobody can compare them, because only their reports are here.
+	Unexamined bool
+	Forced     []string // names of problems that the operator accepts
 }
 
 // At returns the options for the rewind to the time that a plan without T has found.

@@ -65,8 +65,8 @@ type Plan struct {
 	Summary   Summary `json:"summary"`
 	// Losses is the loss statement as far as the reports tell it. Loss returns the whole one.
 	Losses *Losses `json:"losses,omitempty"`
-	// SameRows is set if a rewind keeps a region on several stores. Plans of older versions lack
-	// it, and all stores hash their replicas for such a plan as those versions did.
+	// SameRows is set if a rewind changes a region with several replicas. Plans of older versions
+	// lack it, and all stores hash their replicas for such a plan as those versions did.
 	SameRows *SameRows `json:"same_rows,omitempty"`
 	// Consistency is nil in plans of older versions.
 	Consistency *Consistency `json:"consistency,omitempty"`
@@ -92,6 +92,8 @@ type Plan struct {
 	Deleted []*problem.RowsDeleted `json:"-"`
 	// Guarded is Losses with these rows; nil if there are none.
 	Guarded *Losses `json:"-"`
+	// GuardedConsistency is the same for Consistency.
+	GuardedConsistency *Consistency `json:"-"`
 	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
 	// the plan can be applied.
 	Outdated string `json:"-"`

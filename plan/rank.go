@@ -22,6 +22,8 @@ type Rank struct {
 	Abandoned bool
 	// Gaps: records that the replica has applied are missing.
 	Gaps bool
+	// Outvoted: the replica has a record that the majority contradicts.
+	Outvoted bool
 	// Forked: the replica's log has forked from that of the other, and clients used the other last.
 	Forked bool
 	// Contradicted: the replica's log contradicts committed entries of another replica.
@@ -47,6 +49,7 @@ func (a Rank) Compare(b Rank) int {
 		without(a.LastResort, b.LastResort),
 		without(a.Abandoned, b.Abandoned),
 		without(a.Gaps && !Outlived(b.Region, a.Region), b.Gaps && !Outlived(a.Region, b.Region)),
+		without(a.Outvoted, b.Outvoted),
 		without(a.Forked, b.Forked),
 		without(a.Contradicted, b.Contradicted),
 		cmp.Compare(a.Term, b.Term),

@@ -209,6 +209,8 @@ type PeerRecords struct {
 	Mended bool `json:"gaps_of_mend,omitempty"`
 	// Differs: a comparison has found these gaps, so no proof can take them back.
 	Differs bool `json:"-"`
+	// Outvoted: the replica also has a record that the majority contradicts.
+	Outvoted bool `json:"-"`
 	// GapKeys are the keys with such gaps; nil with Gaps: any key of the range.
 	GapKeys []Gap `json:"gap_keys,omitempty"`
 	// Damage says what the gaps have cost. Restored is true if they have cost nothing: the raft log
@@ -381,6 +383,8 @@ type TableName struct {
 	Name      string  `json:"name"`
 	Partition string  `json:"partition,omitempty"`
 	CommitTS  mvcc.TS `json:"commit_ts"` // of the last change to the table's schema
+	// Indexes are the ids of its indexes. Reports of older versions lack them.
+	Indexes []int64 `json:"index_ids,omitempty"`
 }
 
 // PDReport holds the facts from a PD directory or from PD's API.

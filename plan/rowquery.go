@@ -61,6 +61,9 @@ type RowRange struct {
 	RegionID uint64 `json:"region_id,omitempty"`
 	Applied  uint64 `json:"applied,omitempty"`
 	Last     uint64 `json:"last,omitempty"`
+	// Deletions are applied log entries of the region. The rows that they delete count as deleted,
+	// although GC may have removed these deletions from the data.
+	Deletions Indexes `json:"deletions_in,omitzero"`
 	// Parts narrow the span, in key order. Each gets one digest. Without them, the store divides
 	// the span into digests by itself.
 	Parts []Span `json:"parts,omitempty"`
@@ -80,9 +83,13 @@ type RowDigest struct {
 	// RowCounts and Locks are what a replica without any of these rows lacks.
 	RowCounts
 	Locks int `json:"locks,omitempty"`
+	// FirstMissed is the key of the first row in RowCounts.
+	FirstMissed raftstate.Key `json:"first_missed,omitempty"`
 	// Ingests: the log entries ingest a file, which may bring any row.
 	Ingests bool `json:"ingests,omitempty"`
-	Damaged bool `json:"damaged,omitempty"` // the store is
+	// Traced: the log has all entries of RowRange.Deletions, and they name each row that they
+	// delete.
+	Traced bool `json:"traced,omitempty"`
 }
 
 // RowCounts counts the rows that one replica has and others lack. A row is in at most one count.
@@ -91,7 +98,7 @@ type RowCounts struct {
 	Lost RowCount `json:"lost,omitzero"`
 	// Gone: all versions are missing, and they are so old that GC can have removed them.
 	Gone RowCount `json:"gone,omitzero"`
-	// Partly: an older version above the safe point is missing, or one in an unapplied entry.
+	// Partly: an older version above the safe point is missing.
 	Partly RowCount `json:"partly,omitzero"`
 }
 
@@ -118,7 +125,14 @@ type RowVersion struct {
 	Start   mvcc.TS `json:"start_ts,omitempty"`
 	Deleted bool    `json:"deleted,omitempty"`
 	NoValue bool    `json:"no_value,omitempty"` // the default column family lacks it
-	Logged  bool    `json:"logged,omitempty"`   // only an unapplied entry has the version
+	Logged  bool    `json:"logged,omitempty"`   // only a log entry has the version
+	// Sum is a hash of the record with its value; 0: not known.
+	Sum uint64 `json:"sum,omitempty,string"`
+}
+
+// Contradicts tells whether two versions with the same commit_ts are known to differ.
+func (v RowVersion) Contradicts(o RowVersion) bool {
+	return v.Sum != 0 && o.Sum != 0 && v.Sum != o.Sum
 }
 
 // RowLock is a prewrite.

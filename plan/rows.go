@@ -27,6 +27,17 @@ func (s Span) Cut(start, end raftstate.Key) (Span, bool) {
 	return s, true
 }
 
+// Hull returns the smallest span that covers two spans.
+func (s Span) Hull(o Span) Span {
+	if string(o.Start) < string(s.Start) {
+		s.Start = o.Start
+	}
+	if CompareEnds(o.End, s.End) > 0 {
+		s.End = o.End
+	}
+	return s
+}
+
 // Gap is a span in which a replica may lack records.
 type Gap struct {
 	Span

@@ -126,11 +126,11 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 		return err
 	}
 	if !d.mode.continues {
-		// A new plan for the same decisions of the operator would not be empty.
-		if err := d.doneBefore(ctx); err != nil || d.res.DoneBefore {
+		if err := d.examineFirst(ctx); err != nil {
 			return err
 		}
-		if err := d.examineFirst(ctx); err != nil {
+		// A new plan for the same decisions of the operator would not be empty.
+		if err := d.doneBefore(ctx); err != nil || d.res.DoneBefore {
 			return err
 		}
 		if err := d.makePlan(ctx); err != nil {

@@ -45,10 +45,12 @@ func (d *driver) unfinished(ctx context.Context) (p *plan.Plan, err error) {
 }
 
 // doneBefore looks for a plan with the same arguments that is done and released on every store, and
-// puts it into the result. It does not count if a store has changed since.
+// puts it into the result. It does not count if a store has changed since, or if this run has found
+// a fault: the earlier one may have been quick.
 func (d *driver) doneBefore(ctx context.Context) error {
 	i := slices.IndexFunc(d.stores, func(s *clusterStore) bool { return s.earlier.PlanID != "" })
-	if i < 0 {
+	if i < 0 || d.o.Plan.Examination.HasFindings() ||
+		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Damaged }) {
 		return nil
 	}
 	stored, err := agent.StoredPlan.Of(ctx, d.stores[i], d.stores[i].earlier.PlanID)

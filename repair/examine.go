@@ -13,19 +13,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
 // rowsShown is how many rows a problem lists of a region whose replicas differ.
 const rowsShown = 3
 
-// comparing returns how the replicas are compared.
-func (d *driver) comparing() compare.Options {
-	o := compare.Options{SafePoint: mvcc.MaxTS, Now: d.o.Now, Threads: d.o.Threads, Rows: rowsShown,
+// comparing returns how the replicas are compared at a time; 0: as they are.
+func (d *driver) comparing(at mvcc.TS) compare.Options {
+	o := compare.Options{SafePoint: mvcc.MaxTS, At: at, Now: d.o.Now, Threads: d.o.Threads,
+		Rows: rowsShown,
 		// A PD that has lost its majority may not know the last safe point.
 		Stale: len(d.o.Plan.FailedStores) > 0}
 	if t, known := knownSafePoint(d.o.Plan, d.o.PD); known {
 		o.SafePoint = t
+	} else if d.mode.continues {
+		// The first run may have known one, and then has not compared the old versions.
+		o.SafePoint = mvcc.MaxTS - 1
+	}
+	if !statesSafePoint(d.o.Plan) {
+		// A rewind may have deleted the commits that have shown PD to be old.
+		o.Stale = o.Stale || d.plan != nil && d.plan.HasOldPD()
+		for _, p := range d.o.PD {
+			o.Clock = max(o.Clock, p.TSO)
+		}
 	}
 	return o
 }
@@ -49,37 +61,99 @@ func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Resul
 	return r, err
 }
 
+// canExamine tells whether there are replicas to compare before the plan. The planner refuses
+// stores of different clusters, and those without an id.
+func (d *driver) canExamine() bool {
+	return len(d.stores) > 1 && !d.mode.fromFiles &&
+		!slices.ContainsFunc(d.stores, func(s *clusterStore) bool {
+			return s.ClusterID != d.stores[0].ClusterID || s.StoreID == 0
+		})
+}
+
 // examineFirst gives the planner the result of the examination.
 func (d *driver) examineFirst(ctx context.Context) error {
-	if len(d.stores) < 2 || d.mode.fromFiles {
+	if !d.canExamine() {
 		return nil
 	}
-	if slices.ContainsFunc(d.stores, func(s *clusterStore) bool {
-		return s.ClusterID != d.stores[0].ClusterID || s.StoreID == 0
-	}) {
-		return nil // the planner refuses stores of different clusters, and those without an id
+	o := d.comparing(d.o.Plan.ToTS)
+	if !d.mode.compares {
+		o.At, o.Unread = 0, func(uint64) bool { return true }
 	}
-	o := d.comparing()
-	if o.SkipDamaged = true; !d.mode.compares {
-		o.Unread = func(uint64) bool { return true }
-	}
-	r, err := d.examine(ctx, o)
-	if err == nil {
-		d.o.Plan.Examination = r.Examination
-	} else if d.mode.reading == agent.ReadStrict && base.Unreadable(err) {
+	err := d.examineForPlan(ctx, o)
+	if d.mode.reading == agent.ReadStrict && base.Unreadable(err) {
 		return nil // the rewind meets this damage, too, and knows what to do
 	}
 	return err
 }
 
-// examineResult fails if the repaired stores contradict each other. A command that does not read
-// all rows compares those of the regions that its rewind keeps on several stores.
+func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
+	o.SkipDamaged = true
+	r, err := d.examine(ctx, o)
+	if err == nil {
+		d.o.Plan.Examination = r.Examination
+	}
+	return err
+}
+
+// examineAtT compares the rows at T for a command that reads only the regions that its plan
+// rebuilds on several stores, and plans again if they differ. If GC may have gone beyond T, healthy
+// replicas can differ there, so it reads all regions.
+func (d *driver) examineAtT(ctx context.Context) error {
+	p := d.plan
+	refused := !guard.Decides(p) && !d.o.DryRun
+	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
+		return nil
+	}
+	o := d.comparing(p.ToTS)
+	if kept := verify.Kept(p); !p.MayBeCollected() {
+		if len(kept) == 0 {
+			return nil
+		}
+		o.Unread = func(region uint64) bool { return !kept[region] }
+	}
+	d.o.Step("comparing the replicas at T")
+	before := d.o.Plan.Examination
+	if err := d.examineForPlan(ctx, o); err != nil {
+		return err
+	}
+	now := d.o.Plan.Examination
+	if len(before.Differences)+len(now.Differences)+len(now.InPart) == 0 {
+		return nil
+	}
+	return d.decide(ctx, d.o.Plan)
+}
+
+// examineResult fails if the repaired stores contradict each other. It records that in the
+// journals, so that neither release nor status takes the repair for done.
 func (d *driver) examineResult(ctx context.Context) error {
 	if len(d.stores) < 2 {
 		return nil
 	}
 	d.o.Say("comparing the replicas")
-	o := d.comparing()
+	found, err := d.findContradictions(ctx)
+	if base.Unreadable(err) {
+		found = []string{base.Reason(err)}
+	} else if err != nil {
+		return err
+	}
+	failure := ""
+	if len(found) > 0 {
+		failure = fmt.Sprintf("%s (%s)", found[0], text.Plural(len(found), "problem", "problems"))
+	}
+	err = ask.Each(ctx, d.members, ask.InTurn, func(ctx context.Context, _ int, m *Member) error {
+		return agent.RecordExamination.Do(ctx, m, failure)
+	})
+	if failure == "" {
+		return err
+	}
+	return &base.Error{Class: base.ErrPartial, Op: "verify", Advice: d.undoAll(), Err: err,
+		Reason: failure + "; the stores are still fenced"}
+}
+
+// findContradictions examines the repaired stores. A command that does not read all rows compares
+// those of the regions that its rewind keeps on several stores.
+func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
+	o := d.comparing(0)
 	if !d.mode.compares {
 		kept := verify.Kept(d.plan)
 		// Release compares the hashes in the results of apply.
@@ -87,9 +161,8 @@ func (d *driver) examineResult(ctx context.Context) error {
 	}
 	r, err := d.examine(ctx, o)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var found []string
 	for _, x := range r.Differences {
 		found = append(found,
 			fmt.Sprintf("the replicas of region %d differ: %s", x.Region, x.How()))
@@ -106,10 +179,5 @@ func (d *driver) examineResult(ctx context.Context) error {
 			found = append(found, fmt.Sprintf("%s, %s: %s", p.Name(), p.Where(), problem.What(p)))
 		}
 	}
-	if len(found) == 0 {
-		return nil
-	}
-	return &base.Error{Class: base.ErrPartial, Op: "verify", Advice: d.undoAll(),
-		Reason: fmt.Sprintf("%s (%s); the stores are still fenced", found[0],
-			text.Plural(len(found), "problem", "problems"))}
+	return found, nil
 }

@@ -43,6 +43,7 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 // plan returns ask.ErrUnanswered if a store has to make its report again.
 func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	in := f.in
+	o.Unexamined = true
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: in.PD, DryRun: true,
 		Threads: 1, Say: ask.SayOf(ctx), reports: in})
 	ctx = ask.WithSay(ctx, nil) // no store is at work
@@ -61,7 +62,7 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 		}
 	}
 	if d.guarded { // apply need not look at the rows again
-		p.RowsCompared, p.Losses = true, p.Loss()
+		p.RowsCompared = true
 	}
 	if p.Previewed = sum.Loss != nil; p.Previewed {
 		addProblems(p, sum.Loss.Listed)

@@ -23,7 +23,7 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 	for _, m := range d.members {
 		stores = append(stores, guard.Member{Store: m,
 			Actions: d.plan.Store(m.Result.StoreID).Actions,
-			Forgets: d.mode.mends && d.plan.Mend.Forgets})
+			Forgets: d.hasLostRecords(m.Result.StoreID)})
 	}
 	for _, s := range d.stores {
 		if d.onlyAnswers(s) {
@@ -37,10 +37,22 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 	} else if err != nil {
 		return err
 	}
-	if d.guarded = !r.Idle(); !d.mode.continues && guard.Settle(d.plan, found) {
+	d.guarded = !r.Idle()
+	if !d.mode.continues && (guard.Settle(d.plan, found) || len(d.plan.Deleted) > 0) {
+		d.plan.KeepGuarded() // a run that continues the plan must tell the same losses
 		d.plan.Seal()
 	}
 	return nil
+}
+
+// hasLostRecords tells whether a store may have rows of replicas whose region records are lost.
+// TiKV deletes such rows.
+func (d *driver) hasLostRecords(store uint64) bool {
+	if d.mode.mends {
+		return d.plan.Mend.Forgets
+	}
+	return d.reports != nil && slices.ContainsFunc(d.reports.Stores,
+		func(s *plan.StoreReport) bool { return s.StoreID == store && len(s.LostRecords) > 0 })
 }
 
 // guardRows gives the members the problems of the rows that they lose, and that the result lacks.
@@ -68,6 +80,9 @@ func guardRows(ctx context.Context, r guard.Repair,
 
 // guardsFrom returns the time up to which GC may have deleted versions; mvcc.MaxTS if nobody knows.
 func guardsFrom(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
+	if p.HasOldPD() && !statesSafePoint(stated) {
+		return mvcc.MaxTS
+	}
 	if highest, known := knownSafePoint(stated, pd); known || p.KnowsSafePoint() {
 		return max(highest, p.SafePoint)
 	}
@@ -77,10 +92,12 @@ func guardsFrom(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS 
 // knownSafePoint returns the highest GC safe point of the operator and of PD, and whether one of
 // them is sure of it.
 func knownSafePoint(stated plan.Options, pd []*plan.PDReport) (highest mvcc.TS, known bool) {
-	highest, known = stated.SafePoint, stated.SafePoint != 0 || stated.GCNeverRan
+	highest, known = stated.SafePoint, statesSafePoint(stated)
 	for _, r := range pd {
 		highest = max(highest, r.SafePoint)
 		known = known || r.GCNeverRan || r.SafePoint != 0 && !r.SafePointUnsure
 	}
 	return highest, known
 }
+
+func statesSafePoint(o plan.Options) bool { return o.SafePoint != 0 || o.GCNeverRan }

@@ -33,7 +33,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 		j.Threads = o.Threads
 	}
 	if len(d.stores) > 1 && d.mode.compares {
-		j.Sums = new(d.comparing().Rule())
+		j.Sums = new(d.comparing(o.Plan.ToTS).Rule())
 	}
 	return j
 }

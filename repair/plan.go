@@ -33,8 +33,16 @@ func (d *driver) makePlan(ctx context.Context) error {
 		if d.o.Plan = d.o.Plan.At(d.plan.Consistency); modeOf(&d.o, nil) != d.mode {
 			return errAgain // a rewind reads strictly
 		}
+		if d.o.Plan.ToTS != 0 && d.mode.compares {
+			if err := d.examineFirst(ctx); err != nil {
+				return err
+			}
+		}
 	}
-	return d.decide(ctx, d.o.Plan)
+	if err := d.decide(ctx, d.o.Plan); err != nil {
+		return err
+	}
+	return d.examineAtT(ctx)
 }
 
 // decide collects the reports of all stores, and plans from them.

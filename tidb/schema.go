@@ -40,6 +40,7 @@ type Table struct {
 	ID         int64
 	Name       string
 	Partitions []Partition
+	Indexes    []int64 // their ids
 }
 
 // Partition is one part of a table, with an id of its own.
@@ -129,11 +130,17 @@ func ParseTable(value []byte) (Table, error) {
 				Name name  `json:"name"`
 			} `json:"definitions"`
 		} `json:"partition"`
+		Indexes []struct {
+			ID int64 `json:"id"`
+		} `json:"index_info"`
 	}
 	if err := json.Unmarshal(value, &x); err != nil {
 		return Table{}, fmt.Errorf("TableInfo: %w", err)
 	}
 	t := Table{ID: x.ID, Name: string(x.Name)}
+	for _, index := range x.Indexes {
+		t.Indexes = append(t.Indexes, index.ID)
+	}
 	if x.Partition.Enable {
 		for _, p := range x.Partition.Definitions {
 			t.Partitions = append(t.Partitions, Partition{p.ID, string(p.Name)})

@@ -87,10 +87,10 @@ func TestSchema(t *testing.T) {
 		t.Errorf("%+v, %v", db, err)
 	}
 	for i, want := range []Table{
-		{139, "warehouse", nil},
-		{116, "minimal", nil},
-		{31, "range_part_t", []Partition{{32, "p0"}, {33, "p1"}}},
-		{77, "", []Partition{{78, "p0"}, {79, "p1"}}},
+		{139, "warehouse", nil, nil},
+		{116, "minimal", nil, nil},
+		{31, "range_part_t", []Partition{{32, "p0"}, {33, "p1"}}, nil},
+		{77, "", []Partition{{78, "p0"}, {79, "p1"}}, nil},
 	} {
 		if got, err := ParseTable(all[i+1]); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v; expected %+v", got, err, want)

@@ -158,7 +158,7 @@ func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, err
 	if err != nil {
 		return nil, err
 	}
-	c.comparing = a.comparing(check.SafePoint(members, c.options.SafePoint))
+	c.comparing = a.comparing(members, c.options.SafePoint)
 	if len(c.stores) > 1 && !c.options.Quick {
 		c.options.Sums = new(c.comparing.Rule())
 	}

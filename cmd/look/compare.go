@@ -38,8 +38,8 @@ func (a *App) compareCmd() *cobra.Command {
 		}
 		o.Threads, o.Now = a.threads(), a.Now()
 		how := reading{Options: cluster.Options{Applied: true}}
-		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) (err error) {
-			if o.SafePoint, err = a.gcSafePoint(c, safePoint, pd); err != nil {
+		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
+			if err := a.setSafePoint(&o, c, safePoint, pd); err != nil {
 				return err
 			}
 			return a.compare(cmd.Context(), c, o, cmd.Flags().Changed("rows"))
@@ -53,37 +53,34 @@ func (a *App) compareCmd() *cobra.Command {
 	return cmd
 }
 
-// gcSafePoint returns the highest safe point that garbage collection may have used; mvcc.MaxTS if
-// it is not known.
-func (a *App) gcSafePoint(c *cluster.Cluster, stated string, pd []string) (mvcc.TS, error) {
+// setSafePoint sets the highest safe point that garbage collection may have used, if it is known.
+func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string,
+	pd []string) error {
 	e, err := a.ReadPD(pd)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if id := c.ID; e != nil && e.ClusterID != id {
-		return 0, console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
+		return console.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
 			id, e.ClusterID)
 	}
 	for i := 0; e != nil && i < len(c.Members); i++ {
 		m := c.Members[i]
 		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(e.Stores))
 		if err != nil {
-			return 0, err
-		}
-	}
-	var t mvcc.TS
-	if stated != "" {
-		if t, err = ParseSafePoint(stated); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	switch {
-	case e != nil && (e.SafePointKnown || stated != ""):
-		return max(t, e.SafePoint.TS), nil
 	case stated != "":
-		return t, nil
+		o.SafePoint, err = ParseSafePoint(stated)
+		if e != nil {
+			o.SafePoint = max(o.SafePoint, e.SafePoint.TS)
+		}
+	case e != nil && e.SafePointKnown:
+		o.SafePoint, o.Clock = e.SafePoint.TS, e.TSOFloor
 	}
-	return mvcc.MaxTS, nil
+	return err
 }
 
 func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options,
@@ -101,6 +98,9 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		return err
 	}
 	r := found.Replicas
+	if r.OldPD != nil {
+		a.Warn("%s: %s", r.OldPD.Name(), problem.What(r.OldPD))
+	}
 	damage, err := c.Damage(ctx)
 	if err != nil {
 		return err
@@ -134,8 +134,8 @@ func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) ad
 		odd := slices.Concat(d.Odd, d.Damaged)
 		if d.NoMajority || d.Rivals || len(odd) != 1 {
 			decided = false
-		} else {
-			wrong[odd[0]] = append(wrong[odd[0]], d.Region)
+		} else if d.Alone() == 0 { // otherwise that replica has the only copy of some rows
+			wrong[odd[0]] = append(wrong[odd[0]], d.On(odd[0]).Region)
 		}
 	}
 	next := advice.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)

@@ -1,6 +1,7 @@
 package look
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,11 @@ import (
 )
 
 // comparing returns the options of an examination whose problems show the first rows.
-func (a *App) comparing(safePoint mvcc.TS) compare.Options {
-	return compare.Options{SafePoint: safePoint, Now: a.Now(), Threads: a.threads(), Rows: 3,
-		SkipDamaged: true}
+// stated is the operator's GC safe point; 0: none.
+func (a *App) comparing(members []*check.PDResult, stated mvcc.TS) compare.Options {
+	o := compare.Options{Now: a.Now(), Threads: a.threads(), Rows: 3, SkipDamaged: true}
+	o.SafePoint, o.Clock = check.SafePoint(members, stated)
+	return o
 }
 
 // checkReplicas adds the problems of the examination to those of check. Its stores know the sums of
@@ -80,11 +83,12 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 
 // suspects returns the replicas that may have wrong rows at t, and warns of them.
 func (a *App) suspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
-	wanted func(*cluster.Cluster) []cluster.Span) (map[plan.RegionStore]string, error) {
-	o := a.comparing(t)
-	o.Reader, o.Rows = true, 0
-	if t == mvcc.MaxTS {
-		o.SafePoint-- // the reader needs no old version
+	wanted func(*cluster.Cluster) []cluster.Span) (map[plan.RegionStore]cluster.Suspect, error) {
+	// The reader needs only the versions at t. It does not know how far GC has gone.
+	o := compare.Options{SafePoint: min(t, mvcc.MaxTS-1), Stale: true, NoStrayPairs: true,
+		Now: a.Now(), Threads: a.threads()}
+	if t != mvcc.MaxTS {
+		o.At = t
 	}
 	if wanted != nil {
 		c, err := cluster.Open(ctx, stores, allRows.Options)
@@ -109,28 +113,41 @@ func (a *App) suspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 				text.Stores(p.Others), p.T)})
 		return nil, nil
 	}
-	out, odd := map[plan.RegionStore]string{}, map[uint64]int{}
+	out, odd := map[plan.RegionStore]cluster.Suspect{}, map[uint64]int{}
 	for _, d := range found.Differences {
-		mark := func(stores []uint64, why string) {
-			for _, id := range stores {
-				out[d.On(id)] = why
-			}
+		if d.Rivals { // the ranking follows the logs
+			continue
 		}
-		switch {
-		case d.Rivals: // the ranking follows the logs
-		case d.NoMajority:
-			mark(d.Stores, fmt.Sprintf("the replicas of region %d differ, and no majority shows "+
-				"which one is right", d.Region))
-		default:
-			mark(d.Odd, "it differs from the other replicas")
-			for _, id := range d.Odd {
+		doubt := doubtAbout(d)
+		for _, id := range d.Stores {
+			fault, differs := d.Faults[id]
+			if differs || doubt != "" {
+				out[d.On(id)] = cluster.Suspect{Outvoted: fault.Wrong && !d.NoMajority,
+					Why: cmp.Or(doubt, "it differs from the other replicas")}
+			}
+			if doubt == "" && slices.Contains(d.Odd, id) {
 				odd[id]++
 			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(odd)) {
-		a.Warn("store %d differs from the majority in %s: the rows are read from other stores", id,
+		a.Warn("store %d has wrong or missing rows in %s: they are read from other stores", id,
 			text.Plural(odd[id], "region", "regions"))
 	}
 	return out, nil
+}
+
+// doubtAbout returns why no replica of a region is known to have all rows; "" if one is.
+func doubtAbout(d plan.Difference) string {
+	if d.NoMajority {
+		return fmt.Sprintf("the replicas of region %d differ, and no majority shows which one is "+
+			"right", d.Region)
+	}
+	for _, id := range d.Stores {
+		if n := d.Faults[id].Alone; n > 0 {
+			return fmt.Sprintf("store %d has %s of region %d that the majority lacks", id,
+				text.Plural(n, "committed row", "committed rows"), d.Region)
+		}
+	}
+	return ""
 }

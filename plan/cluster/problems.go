@@ -43,7 +43,7 @@ func (f *Facts) problems() (out []problem.Problem) {
 			}
 		}
 		for _, s := range f.in.Stores {
-			if p.TSO != 0 && s.NewestCommit >= p.TSO && s.NewestCommit != mvcc.MaxTS {
+			if p.IsBehind(s) {
 				out = append(out, &problem.PDBehindStore{Store: s.StoreID, Newest: s.NewestCommit,
 					TSOFloor: p.TSO, Source: p.TSOSource})
 			}
@@ -107,6 +107,21 @@ func (f *Facts) CutOff(t mvcc.TS) bool {
 		return f.opt.Consistent || len(f.opt.FailedStores) > 0
 	}
 	return !known && f.opt.Consistent
+}
+
+// MayBeCollected tells whether the GC safe point may be above a time: it is above, it is not known,
+// or only an old directory of PD states it.
+func (f *Facts) MayBeCollected(t mvcc.TS) bool {
+	sp, _, known := f.SafePoint()
+	return sp > t || !known || f.HasOldPD()
+}
+
+// HasOldPD tells whether a directory of PD is behind a store, and nobody else states a safe point.
+func (f *Facts) HasOldPD() bool {
+	return f.opt.SafePoint == 0 && !f.opt.GCNeverRan &&
+		slices.ContainsFunc(f.in.PD, func(p *plan.PDReport) bool {
+			return slices.ContainsFunc(f.in.Stores, p.IsBehind)
+		})
 }
 
 // HasActivity tells whether all reports have the evidence for plan.Consistency.

@@ -36,6 +36,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	say(c.Torn > 0, "TORN: since %s, at least %s keys in: %s", c.TornSinceTime,
 		text.Plural(c.Torn, "transaction lacks", "transactions lack"), names(c.TornIn))
 	say(c.Incomplete.Regions > 0, "%s", Lost(c))
+	say(c.GivenUp.Regions > 0, "rows are given up, or chosen without a majority, in: %s",
+		names(c.GivenUp))
 	say(c.Torn == 0 && c.Behind.Regions > 0, "replicas end at different times. Commits after %s "+
 		"may lack keys in: %s", c.Time, names(c.Behind))
 	say(c.Silent.Regions > 0, "writes end abruptly in: %s. If they have gone on in truth, use "+

@@ -195,6 +195,8 @@ func (pl *planner) newState(g *group, p *plan.PeerReport, n raftstate.Region, to
 	for _, o := range g.peers {
 		s.Term = max(s.Term, o.HardTerm, s.AppliedTerm)
 	}
+	// TiKV does not start with a term below that of the apply state, even if that one is wrong.
+	s.Term = max(s.Term, p.CommitTerm)
 	if s.Term != p.HardTerm {
 		s.Vote = 0
 	}
@@ -288,6 +290,8 @@ func (pl *planner) cannotFollow(g *group, p *plan.PeerReport, n *raftstate.Regio
 		return "" // it gets a snapshot
 	case pl.gaps(w, g.outcome) != "":
 		return differs
+	case pl.otherHistory(g) != "":
+		return differsFromOthers
 	case anew:
 		return "the repair empties the log of the region"
 	case p.Region.Epoch.Version != n.Epoch.Version:

@@ -20,6 +20,7 @@ func (pl *planner) collectedQuestion(at mvcc.TS) *plan.Question {
 func (pl *planner) safePoint() (collected bool) {
 	at, cutOff := pl.opt.ToTS, pl.CutOff(pl.opt.ToTS)
 	sp, _, known := pl.SafePoint()
+	known = known && !pl.HasOldPD()
 	// Without cutOff, a higher safe point is fatal, and an unknown one is a problem already.
 	if !cutOff && (known || sp > at || !pl.rewind() || !pl.HasActivity()) {
 		// An earlier rewind may have left that doubt.

@@ -18,7 +18,8 @@ func (pl *planner) consistency() *plan.Consistency {
 	pl.ends.doubts = pl.findDoubts(t)
 	at := cmp.Or(pl.opt.ToTS, mvcc.MaxTS-1)
 	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven,
-		Incomplete: pl.Tables(incomplete), Unanswered: pl.ev.open,
+		Incomplete: pl.Tables(incomplete), GivenUp: pl.Tables(pl.chosenKeys()),
+		Unanswered: pl.ev.open,
 		OldVersion: !pl.HasActivity() && pl.mayLag(), Collected: pl.safePoint(),
 		Stuck: pl.ends.stuck, Completed: pl.ends.completed}
 	curable := pl.countTears(c, at)
@@ -50,6 +51,16 @@ func (pl *planner) consistency() *plan.Consistency {
 	c.Time, c.ProvenTime = c.TS.RFC3339(), c.Proven.RFC3339()
 	c.TornSinceTime = c.TornSince.RFC3339()
 	return c
+}
+
+// chosenKeys returns the keys at which replicas differ, and no majority has decided.
+func (pl *planner) chosenKeys() (keys []plan.Span) {
+	for _, f := range pl.found {
+		if f.Cause == plan.LossDisputed || f.Cause == plan.LossChosen {
+			keys = append(keys, f.Span)
+		}
+	}
+	return keys
 }
 
 // evidenceOfTime returns the input of consistent.Find, and the spans that lack rows at every time.
@@ -126,6 +137,9 @@ func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 		}
 		if c.Incomplete.Regions == 0 {
 			c.Incomplete = old.Incomplete
+		}
+		if c.GivenUp.Regions == 0 {
+			c.GivenUp = old.GivenUp
 		}
 		if old.TS == 0 {
 			continue

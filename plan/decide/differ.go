@@ -6,94 +6,181 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
+
+// examined is what the planner takes from the examination, besides the gaps of replicas.
+type examined struct {
+	problems []problem.Problem
+	// choices are the keys at which the operator, or chance, decides between replicas that differ.
+	choices []loss.Finding
+}
 
 // withDifferences returns the input in which the replicas that the examination has found wrong have
 // gaps. The planner replaces them like damaged ones, and still takes the entries of their logs. It
 // does not change in.
-func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, problems []problem.Problem) {
+func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examined) {
 	e := opt.Examination.Before(opt.ToTS)
 	if e.Rewind != nil {
-		if problems = append(problems, e.Rewind); !slices.Contains(opt.Forced, e.Rewind.Name()) {
-			return in, problems
+		out.problems = append(out.problems, e.Rewind)
+		if !slices.Contains(opt.Forced, e.Rewind.Name()) {
+			return in, out
 		}
 	}
 	if len(e.Differences)+len(e.Ingests) > 0 {
 		in.Peers = slices.Clone(in.Peers)
 	}
 	for _, p := range e.Ingests {
-		if i := livePeer(in.Peers, plan.RegionStore{Region: p.Region, Store: p.Store}); i >= 0 {
-			q := *in.Peers[i]
-			q.PeerRecords, in.Peers[i] = new(*q.PeerRecords), &q
-			q.Differs, q.GapKeys, q.Damage, q.Restored = true, nil, nil, false
-			q.Gaps = fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index)
+		if q := editPeer(in.Peers, plan.RegionStore{Region: p.Region, Store: p.Store}); q != nil {
+			giveGaps(q, fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index))
 		}
 	}
 	refuted := refutedClaim(in, opt)
 	for _, d := range e.Differences {
-		if refuted != nil && refuted.RegionID == d.Region {
+		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
 		if !d.Rivals { // the logs decide, see otherHistory
-			problems = append(problems, settle(d, in.Peers, opt.Winners[d.Region])...)
+			out.settle(d, in.Peers, opt.Winners[d.Region])
 		}
 	}
-	return in, problems
+	return in, out
 }
 
-// settle replaces the wrong replicas of a region in all peers. winner is the store that the
-// operator has chosen; 0: none.
-func settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) []problem.Problem {
-	wrong := slices.Concat(d.Odd, d.Damaged)
-	chosen := winner != 0 && (d.NoMajority || slices.Contains(d.Odd, winner))
-	var right *plan.PeerReport
-	for _, store := range d.Stores {
-		i := livePeer(peers, plan.RegionStore{Region: d.Region, Store: store})
-		if i < 0 || chosen && store != winner ||
-			!chosen && !d.NoMajority && slices.Contains(wrong, store) {
-			continue
-		}
-		if p := peers[i]; right == nil || cmp.Or(plan.Btoi(p.Usable)-plan.Btoi(right.Usable),
-			plan.Btoi(p.Gaps == "")-plan.Btoi(right.Gaps == ""), compareEnd(p, right)) > 0 {
-			right = p
-		}
+// settle gives gaps to the replicas of a region that contradict the majority. If there is none, or
+// the operator overrules it, all but one are wrong. winner is the operator's store; 0: none.
+func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
+	_, overrules := d.Faults[winner]
+	if !d.NoMajority && !overrules {
+		winner = 0
 	}
-	if chosen || d.NoMajority {
+	right := rightReplica(d, peers, winner)
+	faults := d.Faults
+	var others []uint64
+	if winner != 0 || d.NoMajority {
 		if right == nil {
-			return nil // overrides reports a winner without a replica
+			return // overrides reports a winner without a replica
 		}
-		wrong = slices.DeleteFunc(slices.Clone(d.Stores),
-			func(id uint64) bool { return id == right.StoreID })
+		e.noteChoice(d, right, winner != 0)
+		faults = map[uint64]plan.ReplicaFault{}
+		if lacks := d.Faults[right.StoreID].Lacks; len(lacks) > 0 {
+			faults[right.StoreID] = plan.ReplicaFault{Lacks: lacks}
+		}
+		for _, store := range d.Stores {
+			if store != right.StoreID {
+				faults[store], others = plan.ReplicaFault{Wrong: true}, append(others, store)
+			}
+		}
 	}
-	for _, store := range wrong {
-		i := livePeer(peers, d.On(store))
-		if i < 0 {
+	for store, fault := range faults {
+		q := editPeer(peers, d.On(store))
+		if q == nil {
 			continue
 		}
-		q := *peers[i]
-		q.PeerRecords, peers[i] = new(*q.PeerRecords), &q
-		q.Differs, q.OnlyLog = true, false
-		if !slices.Contains(d.Damaged, store) || q.Gaps == "" {
-			q.Gaps = "it differs from other replicas"
-			q.GapKeys, q.Damage, q.Restored = nil, nil, false
-		}
+		markFault(q, fault, slices.Contains(d.Damaged, store))
 		// A wrong range or epoch must not outrank the right one.
 		if d.Record != "" && right != nil && q.RegionID == d.Region {
 			q.Region, q.State, q.MergeState = right.Region, right.State, right.MergeState
 		}
 	}
 	switch {
-	case chosen:
-		return []problem.Problem{&problem.OddReplica{Replicas: d.Replicas, Odd: wrong,
-			Replaced: true, Winner: winner}}
+	case winner != 0:
+		e.problems = append(e.problems,
+			&problem.OddReplica{Replicas: d.Replicas, Odd: others, Replaced: true, Winner: winner})
 	case d.NoMajority:
-		return []problem.Problem{&problem.NoMajority{Replicas: d.Replicas, Kept: right.StoreID}}
+		e.problems = append(e.problems,
+			&problem.NoMajority{Replicas: d.Replicas, Kept: right.StoreID})
 	case len(d.Odd) > 0:
-		return []problem.Problem{&problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
-			Replaced: true}}
+		e.problems = append(e.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
+			Replaced: true, Alone: d.Alone()})
 	}
-	return nil
+}
+
+// rightReplica returns the replica of the winner, or else the best one that the majority does not
+// contradict. Without a majority, any may be right. It returns nil if there is no such replica.
+func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *plan.PeerReport {
+	var candidates []*plan.PeerReport
+	for _, store := range d.Stores {
+		i := livePeer(peers, plan.RegionStore{Region: d.Region, Store: store})
+		_, odd := d.Faults[store]
+		if i >= 0 && (store == winner || winner == 0 && (d.NoMajority || !odd)) {
+			candidates = append(candidates, peers[i])
+		}
+	}
+	if len(candidates) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(candidates, func(a, b *plan.PeerReport) int {
+		return cmp.Or(plan.Btoi(a.Usable)-plan.Btoi(b.Usable),
+			plan.Btoi(d.Faults[b.StoreID].Wrong)-plan.Btoi(d.Faults[a.StoreID].Wrong),
+			plan.Btoi(a.Gaps == "")-plan.Btoi(b.Gaps == ""), compareEnd(a, b))
+	})
+}
+
+// noteChoice notes that no majority stands behind the rows of the kept replica.
+func (e *examined) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
+	keys := d.Disputed
+	if len(keys) == 0 || d.Record != "" {
+		keys = []plan.Span{spanOf(kept.Region)}
+	}
+	for _, s := range keys {
+		e.choices = append(e.choices, choice(s, byWinner))
+	}
+}
+
+// choice returns the finding about keys at which replicas differ, and no majority has decided.
+func choice(keys plan.Span, byWinner bool) loss.Finding {
+	m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDisputed}
+	if byWinner {
+		m.Cause = plan.LossChosen
+	}
+	return loss.Finding{Span: keys, Missing: m}
+}
+
+// differsFromOthers is the reason of the gaps that a comparison has found.
+const differsFromOthers = "it differs from other replicas"
+
+// markFault gives a replica the gaps that a comparison has found. explained: known damage or GC
+// accounts for them.
+func markFault(q *plan.PeerReport, fault plan.ReplicaFault, explained bool) {
+	q.Differs, q.OnlyLog, q.Outvoted = true, false, q.Outvoted || fault.Wrong
+	switch {
+	case fault.Wrong && !explained, q.Gaps == "" && (fault.Wrong || len(fault.Lacks) == 0):
+		giveGaps(q, differsFromOthers)
+	case len(fault.Lacks) > 0:
+		addGaps(q, fault.Lacks)
+	}
+}
+
+// giveGaps says that a replica may lack any record.
+func giveGaps(q *plan.PeerReport, why string) {
+	q.Differs, q.Gaps, q.GapKeys, q.Damage, q.Restored = true, why, nil, nil, false
+}
+
+// addGaps says that a replica lacks versions of some rows, besides what it is known to lack.
+func addGaps(q *plan.PeerReport, rows []plan.Span) {
+	anywhere := q.Gaps != "" && len(q.GapKeys) == 0
+	q.Damage, q.GapKeys = slices.Clone(q.Damages()), slices.Clone(q.GapKeys)
+	q.Gaps, q.Restored = cmp.Or(q.Gaps, differsFromOthers), false
+	for _, s := range rows {
+		gap := plan.Gap{Span: s}
+		q.Damage = append(q.Damage, plan.Damage{Gap: gap, Cause: plan.LossGaps})
+		if !anywhere {
+			q.GapKeys = append(q.GapKeys, gap)
+		}
+	}
+}
+
+// editPeer replaces a live replica in peers by a copy, and returns that; nil if there is none.
+func editPeer(peers []*plan.PeerReport, at plan.RegionStore) *plan.PeerReport {
+	i := livePeer(peers, at)
+	if i < 0 {
+		return nil
+	}
+	q := *peers[i]
+	q.PeerRecords, peers[i] = new(*q.PeerRecords), &q
+	return &q
 }
 
 // livePeer returns the index of a replica in peers, which are sorted by region; -1: none.

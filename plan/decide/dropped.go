@@ -169,7 +169,7 @@ func (g *garbage) addLosses() string {
 		gone := left != nil && !left[i].Found() && !left[i].Unsure
 		m := plan.Missing{Fate: plan.FatePossible}
 		switch {
-		case d.doubtful:
+		case d.doubtful, g.joinsIn(d.Span): // other replicas may bring the rows
 		case d.Rows > 0 && !d.Early:
 			m.Fate, m.Rows = plan.FateLost, d.Rows
 		case gone && d.OldSSTs && (!d.MaybeCompacted || d.in != nil && d.in.dropped):
@@ -184,6 +184,12 @@ func (g *garbage) addLosses() string {
 		g.names = append(g.names[:most], text.Plural(len(g.names)-most, "other", "others"))
 	}
 	return strings.Join(g.names, ", ")
+}
+
+// joinsIn tells whether a kept replica in a span takes rows from others.
+func (g *garbage) joinsIn(s plan.Span) bool {
+	return slices.ContainsFunc(g.winnersOf(s.Start, s.End),
+		func(x piece) bool { return x.claim != nil && x.g.joins })
 }
 
 // tidbGCLife is the shortest tidb_gc_life_time.

@@ -36,12 +36,16 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 			why = differs
 		case wentOwnWay(w, p):
 			why = ownHistory
+		case pl.otherHistory(g) != "":
+			why = differsFromOthers
 		case pl.usedElsewhere[p]:
 			why = "its data are used for another region"
 		case end < w.Truncated.Index:
 			why = "it lags behind the start of the kept log"
 		case p.Applied > last || !sameLog(w, p, p.Applied):
 			why = "it has applied entries that the kept log lacks"
+		case pl.isComparedInPart(p) || pl.isComparedInPart(w):
+			why = "not all its rows could be compared with those of the kept replica"
 		}
 		if notKept[p.StoreID] = why; why == "" {
 			rest = append(rest, p)
@@ -62,6 +66,18 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 		kept = append(kept, p)
 	}
 	return at, kept, notKept
+}
+
+// isComparedInPart tells whether the examination could not see if a replica lacks rows, or one that
+// it merges in.
+func (pl *planner) isComparedInPart(p *plan.PeerReport) bool {
+	inPart := func(region uint64) bool {
+		return pl.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
+	}
+	return len(pl.inPart) > 0 && (inPart(p.RegionID) ||
+		slices.ContainsFunc(pl.follow(p).steps, func(s step) bool {
+			return s.admin != nil && s.admin.Source != nil && inPart(s.admin.Source.ID)
+		}))
 }
 
 // sameLog returns false only if the reports show that two logs differ at an index.

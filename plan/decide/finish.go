@@ -52,7 +52,7 @@ func (pl *planner) finish(c *plan.Consistency) *plan.Plan {
 			p.SafePoint, p.GCNeverRan, p.SafePointSource = sp, sp == 0, source
 		}
 		if slices.ContainsFunc(p.Regions,
-			func(r plan.RegionPlan) bool { return len(r.KeptStores) > 1 }) {
+			func(r plan.RegionPlan) bool { return max(len(r.KeptStores), len(r.Survivors)) > 1 }) {
 			p.SameRows = &plan.SameRows{Tables: pl.schemas[p.ToTS].LiveTables()}
 		}
 	}

@@ -4,6 +4,7 @@
 //	act.go                     what changes on each store, and what happens to unapplied entries
 //	intact.go, keep.go         which replicas of a damaged store stay; mend.go plans for one store
 //	wrong.go, differ.go        wrong raft states and log entries; replicas that differ
+//	thinned.go                 replicas that differ at T, if there is no examination
 //	ends.go, tears.go          evidence for the consistent T; doubts.go has what may be missing
 //	statement.go, damage.go    findings for the loss statement; dropped.go has those of GC
 //	jobs.go, ingests.go        DDL jobs, imports and restores around T; counters.go has TiDB's ids
@@ -42,6 +43,7 @@ type planner struct {
 	opt     plan.Options
 	refused map[plan.RegionStore]string // replicas that must not be kept, and why
 	winners map[uint64]uint64           // region → the store whose replica the operator wants
+	inPart  map[plan.RegionStore]bool   // see plan.Examination.InPart
 
 	alike map[uint64][]plan.Damage // see proofs
 
@@ -124,25 +126,27 @@ func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 }
 
 func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
-	in, examined := withDifferences(withNamed(in, opt), opt)
+	in, differences := withDifferences(withNamed(in, opt), opt)
 	facts, general := cluster.New(in, opt)
 	if facts == nil {
 		problem.Sort(general)
 		return nil, general
 	}
 	in, disputes := withoutWrongRecords(facts, in, opt)
-	general = slices.Concat(general, examined, disputes)
+	general = slices.Concat(general, differences.problems, disputes.problems)
 	in, proofs := withoutFalseGaps(facts, in, opt)
+	in, sumsAtT := withThinned(facts, in, opt)
 	in = withoutRelocking(in)
 	in, packedCommit := withUnsettled(facts, in, opt)
 	refused := map[plan.RegionStore]string{}
 	for {
 		pl := newPlanner(facts, in, opt, maps.Clone(refused))
 		pl.alike, pl.packedCommit = proofs.alike, packedCommit
-		for _, q := range proofs.ask {
+		for _, q := range slices.AppendSeq(sumsAtT, maps.Values(proofs.ask)) {
 			pl.ask[q.ID], pl.optional[q.ID] = q, true
 		}
 		pl.problems = slices.Clone(general)
+		pl.found = slices.Concat(differences.choices, disputes.choices)
 		p := pl.make()
 		if len(pl.needs.regions) > 0 {
 			in = in.Unpack(pl.needs.regions)
@@ -183,7 +187,12 @@ func makeAudited(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem
 
 func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 	refused map[plan.RegionStore]string) *planner {
+	inPart := map[plan.RegionStore]bool{}
+	for _, at := range opt.Examination.InPart {
+		inPart[at] = true
+	}
 	return &planner{Facts: f, in: in, opt: opt, refused: refused, winners: map[uint64]uint64{},
+		inPart:          inPart,
 		bare:            map[uint64][]*plan.PeerReport{},
 		pendingReplicas: map[uint64]map[uint64]bool{},
 		usedElsewhere:   map[*plan.PeerReport]bool{},
@@ -204,7 +213,8 @@ func newPlanner(f *cluster.Facts, in plan.Input, opt plan.Options,
 
 // completesLogs tells whether replicas take committed entries from the logs of others.
 func (pl *planner) completesLogs() bool {
-	return !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0
+	return !pl.rewind() || pl.heals() || len(pl.opt.Examination.Differences) > 0 ||
+		comparesAtT(pl.Facts, pl.opt)
 }
 
 // choose finds the replica that serves each key after the repair.

@@ -172,8 +172,9 @@ func (pl *planner) better(g *group, a *plan.PeerReport, ea outcome, b *plan.Peer
 	eb outcome) bool {
 	rank := func(p *plan.PeerReport, o outcome, forked bool) plan.Rank {
 		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: pl.Abandoned(p.StoreID),
-			Gaps: pl.gaps(p, o) != "", Forked: forked, Contradicted: contradicted(g, p),
-			Term: o.term, Index: o.index, Snapshot: p.HasSnapshot(), Applied: p.Applied}
+			Gaps: pl.gaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
+			Contradicted: contradicted(g, p), Term: o.term, Index: o.index,
+			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
 	later := usedLater(a, b)
 	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0

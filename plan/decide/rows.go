@@ -32,11 +32,12 @@ type taking struct {
 // take returns what a kept replica can take in a span; nil if there is nothing.
 func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	// A rewind keeps several replicas, unless the best one has gaps.
-	if pl.rewind() && (pl.gaps(w, o) == "" || !pl.heals()) {
+	intact := pl.gaps(w, o) == ""
+	if pl.rewind() && (intact || !pl.heals() && !w.Differs) {
 		return nil
 	}
 	// A log with entries that only TiKV can apply must stay.
-	if pl.winners[w.RegionID] != 0 || pl.Store(w.StoreID).RawData ||
+	if pl.winners[w.RegionID] != 0 && intact || pl.Store(w.StoreID).RawData ||
 		!appliesOffline(w, o) {
 		return nil
 	}
@@ -162,7 +163,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	if sp, _, known := pl.SafePoint(); known {
 		j.SafePoint = sp
 	}
-	j.Resolved = min(pl.locksResolved(), j.SafePoint)
+	j.Resolved = min(pl.locksResolved(), j.SafePoint, pl.lastTS())
 	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
 	var own intactSpans
 	others := make([]intactSpans, len(t.from))

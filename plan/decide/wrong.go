@@ -14,7 +14,7 @@ import (
 // although their checksums are good. The planner then believes none of their claims that the fault
 // explains, and the replicas cannot stay as they are.
 func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
-	problems []problem.Problem) {
+	out examined) {
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
 	mark := func(p *plan.PeerReport, format string, args ...any) *plan.PeerReport {
 		q := *p
@@ -39,7 +39,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			case p.Truncated.Index > p.Applied: // likewise
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
-			case p == refuted:
+			case p == refuted, isUnfounded(p, opt):
 				q := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
 				q.Applied, q.Commit = min(p.Applied, p.HardCommit), p.HardCommit
@@ -61,7 +61,10 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				giveUp(q)
 			}
 			if !d.settled {
-				problems = append(problems, d.problem(in))
+				out.problems = append(out.problems, d.problem(in))
+			}
+			if !d.settled || d.overruled {
+				out.choices = append(out.choices, choice(spanOf(d.right.Region), d.overruled))
 			}
 		}
 	}
@@ -73,7 +76,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			}
 		}
 	}
-	return in, problems
+	return in, out
 }
 
 // farAhead is how many entries TiKV applies by default before it has logged them:
@@ -103,6 +106,14 @@ func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
 		}
 	}
 	return nil
+}
+
+// isUnfounded tells whether a replica has applied entries that are in no log, and that have left no
+// trace in its rows. Whether they were real or not, the other replicas have all that it has.
+func isUnfounded(p *plan.PeerReport, opt plan.Options) bool {
+	return p.Applied > p.Last && opt.Winners[p.RegionID] != p.StoreID &&
+		slices.Contains(opt.Examination.Unfounded,
+			plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
 }
 
 // termUnknown tells whether the apply state of p has a term that no voter has reached.
@@ -154,6 +165,8 @@ type dispute struct {
 	wrong []*plan.PeerReport
 	// settled: a majority or the operator has chosen right. Otherwise it has the longest log.
 	settled bool
+	// overruled: the operator has chosen it, and no majority has its entry.
+	overruled bool
 }
 
 // findDispute returns the first dispute of a region; nil if there is none. If a replica has applied
@@ -200,6 +213,7 @@ func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winne
 		}
 	}
 	if w := holders.peerOn(winner); w != nil {
+		d.overruled = !d.settled || sum(w) != sum(d.right)
 		d.right, d.settled = w, true
 	}
 	d.wrong = slices.DeleteFunc(holders.peers,

@@ -389,12 +389,40 @@ func OfDamage(d plan.Damage) Finding {
 	return f
 }
 
-// AddDeleted adds rows that only a deleted replica has to a plan, and to the statement that
-// Plan.Loss returns. Several stores may hold the same rows. The plan keeps its hash.
+// AddDeleted adds rows that only a deleted replica has to a plan, and to what Plan.Loss and
+// Plan.Verdict return. Several stores may hold the same rows. The plan keeps its hash.
 func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 	if p.Deleted = append(p.Deleted, d); p.Losses != nil {
 		p.Guarded = withDeleted(p.Losses, p.Deleted)
 	}
+	if c := p.Verdict(); c != nil {
+		p.GuardedConsistency = withGivenUp(*c, d)
+	}
+}
+
+// withGivenUp returns a verdict on transactions after the rows of a replica were given up.
+func withGivenUp(c plan.Consistency, d *problem.RowsDeleted) *plan.Consistency {
+	const mostNames = 5
+	if c.State == plan.TxnsWhole {
+		c.State = plan.TxnsNotProvable
+	}
+	tables := &c.GivenUp
+	tables.Regions = max(tables.Regions, len(d.Regions), 1)
+	for _, t := range d.Rows.Tables {
+		if t.ID == 0 || slices.Contains(tables.IDs, t.ID) {
+			continue
+		}
+		tables.IDs = append(slices.Clip(tables.IDs), t.ID)
+		switch n := len(tables.IDs); {
+		case tables.Names == "":
+			tables.Names = t.Name
+		case n <= mostNames:
+			tables.Names += ", " + t.Name
+		case n == mostNames+1:
+			tables.Names += " and more"
+		}
+	}
+	return &c
 }
 
 func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
@@ -417,8 +445,14 @@ func withDeleted(l *plan.Losses, deleted []*problem.RowsDeleted) *plan.Losses {
 			if in, ok := plan.TableSpan(r.Table).Cut(r.Start, r.End); ok && r.Table != 0 {
 				s = in
 			}
-			found = append(found, Finding{Span: s,
-				Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}})
+			m := plan.Missing{Fate: plan.FateLost, Cause: plan.LossDeleted, Rows: r.Rows}
+			if r.Disputed {
+				m.Fate, m.Cause = plan.FatePossible, plan.LossDisputed
+				if known := l.At(r.Start); known != nil && known.Cause == plan.LossChosen {
+					m.Cause = plan.LossChosen
+				}
+			}
+			found = append(found, Finding{Span: s, Missing: m})
 		}
 	}
 	delete(c.names, 0)

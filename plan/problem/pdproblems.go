@@ -22,11 +22,18 @@ type PDBehindStore struct {
 	Newest   mvcc.TS `json:"newest_commit_ts"`
 	TSOFloor mvcc.TS `json:"tso_floor"`
 	Source   string  `json:"source"`
+	// Ignored: the command only compares replicas, and does that without PD's safe point.
+	Ignored bool `json:"safe_point_ignored,omitempty"`
 }
 
-func (*PDBehindStore) Name() string       { return "pd-behind-store" }
-func (*PDBehindStore) Severity() Severity { return Error }
-func (p *PDBehindStore) Where() string    { return atStore(p.Store) }
+func (*PDBehindStore) Name() string    { return "pd-behind-store" }
+func (p *PDBehindStore) Where() string { return atStore(p.Store) }
+func (p *PDBehindStore) Severity() Severity {
+	if p.Ignored {
+		return Warning
+	}
+	return Error
+}
 
 // PDStart: a member of PD cannot start on its directory.
 type PDStart struct {

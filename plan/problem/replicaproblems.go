@@ -87,6 +87,8 @@ type OddReplica struct {
 	Replaced bool `json:"replaced,omitempty"`
 	// Winner is the store that the operator has chosen in place of the majority; 0: none.
 	Winner uint64 `json:"winner_store_id,omitempty"`
+	// Alone counts the keys with a committed version that only the odd replicas have.
+	Alone int64 `json:"keys_only_there,omitempty"`
 }
 
 func (*OddReplica) Name() string { return "odd-replica" }

@@ -63,15 +63,24 @@ type KeyRows struct {
 	End   raftstate.Key `json:"end_key"` // "": the end of the key space
 	Table int64         `json:"table_id,omitempty"`
 	Rows  int64         `json:"rows"`
+	// Disputed: the result has other records at the same timestamps, and either may be right.
+	Disputed bool `json:"disputed,omitempty"`
+}
+
+// NamedRow is one row.
+type NamedRow struct {
+	Key  string `json:"key"` // user key, upper-case hex
+	Name string `json:"name"`
 }
 
 // RowsDeleted: a store holds rows that the result of a repair lacks.
 type RowsDeleted struct {
-	Store   uint64    `json:"store_id"`
-	Dir     string    `json:"dir"`
-	Regions []uint64  `json:"region_ids,omitempty"` // whose replicas on the store hold them
-	Rows    Rows      `json:"rows"`
-	Ranges  []KeyRows `json:"ranges,omitempty"` // where the rows are
+	Store   uint64     `json:"store_id"`
+	Dir     string     `json:"dir"`
+	Regions []uint64   `json:"region_ids,omitempty"` // whose replicas on the store hold them
+	Rows    Rows       `json:"rows"`
+	Ranges  []KeyRows  `json:"ranges,omitempty"` // where the rows are
+	First   []NamedRow `json:"first_rows,omitempty"`
 	// Empty: a new empty region takes the keys of some of them.
 	Empty bool `json:"under_empty_region,omitempty"`
 	// Named: the operator has to accept another problem for the same loss.

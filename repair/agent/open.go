@@ -105,7 +105,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 		return nil, a.stopped(a.unreadable(err))
 	}
 	if a.opened = s; j.OnlyAnswers {
-		a.at.Attach(Guarded(s.Store))
+		a.at.Attach(Guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {
 			return nil, a.stopped(err)

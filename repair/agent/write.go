@@ -79,20 +79,21 @@ func (p Planning) Prepared() *Prepared { return p.w.prepared() }
 // take sets the part, and shows its result to the guard.
 func (w *writer) take(at *ask.Local, part *Part) {
 	w.part = part
-	g := Guarded(part.Store)
+	g := Guarded(part.Store, w.o.Now)
 	g.Erased, g.Failed = part.erased, w.stopped
 	at.Attach(g)
 }
 
 // Guarded returns the state with which an opened store answers the guard.
-func Guarded(s *scan.Store) guard.Local {
-	return guard.Local{Store: s, Schema: func(ctx context.Context) (all []plan.TableName, _ error) {
+func Guarded(s *scan.Store, now time.Time) guard.Local {
+	schema := func(ctx context.Context) (all []plan.TableName, _ error) {
 		err := report.EachTable(ctx, s, s.RegionFinder(), func(t plan.TableName) error {
 			all = append(all, t)
 			return nil
 		})
 		return all, err
-	}}
+	}
+	return guard.Local{Store: s, Now: now, Schema: schema}
 }
 
 // stopped adds the state of the store and the next step to an error, and notes it in the journal.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // comparison compares the rows that one store loses in a span with those of the keepers.
@@ -19,8 +20,10 @@ type comparison struct {
 	erased bool
 
 	keepers []*keeper // those of all that can be read
-	spaces  map[space]*tally
-	shared  bool // in any space
+	// witnesses are the other replicas of the span that can be read.
+	witnesses []*replica
+	spaces    map[space]*tally
+	shared    bool // the keepers have one of the versions
 }
 
 // keeper is a replica that serves a span after the repair. Its rows are its data, and the unapplied
@@ -31,6 +34,8 @@ type keeper struct {
 	now Replica  // after the repair
 	// waits: TiKV has yet to apply a snapshot or an ingest, which may bring any row.
 	waits bool
+	// traced: its rows show all deletions of comparison.entriesAfter. The second round sets it.
+	traced bool
 }
 
 func newKeeper(r *replica, here []*replica) *keeper {
@@ -46,9 +51,37 @@ func newKeeper(r *replica, here []*replica) *keeper {
 
 // tally is the result of a comparison in one space.
 type tally struct {
-	plan.RowCounts
-	shared bool          // the result has one of the versions
-	locks  map[txn]int64 // prewrites that the result lacks
+	rows  [fates]missed
+	locks map[txn]missed // prewrites that the result lacks
+}
+
+// missed sums up rows that the result lacks.
+type missed struct {
+	plan.RowCount
+	keys  plan.Span // from the first row to the last one
+	first []rowKey
+}
+
+// rowKey is the key of a row, as in a region's range.
+type rowKey struct {
+	key raftstate.Key
+	// plain: it is a raw key of API V1, which is not encoded.
+	plain bool
+}
+
+// rowsNamed is how many rows a problem lists.
+const rowsNamed = 3
+
+func (m *missed) add(o missed) {
+	if o.Rows == 0 {
+		return
+	}
+	if m.Rows == 0 {
+		m.keys = o.keys
+	}
+	m.Add(o.RowCount)
+	m.keys = m.keys.Hull(o.keys)
+	m.first = append(m.first, o.first[:min(len(o.first), rowsNamed-len(m.first))]...)
 }
 
 // txn is a transaction.
@@ -64,82 +97,32 @@ func (c *comparison) tally(at space) *tally {
 	return c.spaces[at]
 }
 
-// outcome is what replicas have of a row, compared with one version. The better is the higher.
-type outcome int
-
-const (
-	absent     outcome = iota // no version
-	older                     // an older version, or the version without its value
-	superseded                // a newer version; a read at an earlier time misses this one
-	covered                   // its lock, or a newer version below the safe point
-	same                      // the version
-)
-
-// look compares a keeper's row with a version.
-func look(k *plan.Row, v plan.RowVersion, raw bool, safePoint mvcc.TS) outcome {
-	i := 0 // the versions before i are newer
-	for i < len(k.Versions) && k.Versions[i].Commit > v.Commit {
-		i++
+// addRow compares one row. Its locks count later, if their transactions have committed.
+func (c *comparison) addRow(t *tally, x *plan.Row, others copies, rule rowRule, plain bool) {
+	one := func(newest mvcc.TS) missed {
+		return missed{RowCount: plan.RowCount{Rows: 1, Newest: newest},
+			keys:  plan.Span{Start: x.Key, End: append(slices.Clip(x.Key), 0)},
+			first: []rowKey{{x.Key, plain}}}
 	}
-	switch {
-	case i < len(k.Versions) && k.Versions[i].Commit == v.Commit && !k.Versions[i].NoValue:
-		return same
-	case locks(k, v.Start), i > 0 && (raw || k.Versions[i-1].Commit <= safePoint):
-		return covered
-	case i > 0:
-		return superseded
-	case len(k.Versions) > 0:
-		return older
+	worst, newest, shared := rule.judge(x, others)
+	c.shared = c.shared || shared
+	if worst != kept {
+		t.rows[worst].add(one(newest))
+		return
 	}
-	return absent
-}
-
-// compareRow counts a row if the keepers lack a version that a reader can get. shared tells whether
-// they have one.
-func compareRow(n *plan.RowCounts, x *plan.Row, kept []*plan.Row, raw bool,
-	safePoint mvcc.TS) (missed, shared bool) {
-	var into *plan.RowCount
-	var newest mvcc.TS
-	head := slices.IndexFunc(x.Versions, func(v plan.RowVersion) bool { return !v.Logged })
-	for i, v := range x.Versions {
-		best := absent
-		for _, k := range kept {
-			best = max(best, look(k, v, raw, safePoint))
-		}
-		switch shared = shared || best == same; {
-		case best >= covered, v.NoValue, v.Deleted && best != older:
-			continue
-		case i != head || best == superseded:
-			if into == nil {
-				into = &n.Partly
-			}
-		case best == absent && (v.Commit <= safePoint || raw): // RawKV has a GC of its own
-			into = &n.Gone
-		default:
-			into = &n.Lost
-		}
-		newest = max(newest, v.Commit)
-	}
-	if into != nil {
-		into.Add(plan.RowCount{Rows: 1, Newest: newest})
-	}
-	return into != nil, shared
-}
-
-// row compares one row. Its locks count later, if their transactions have committed.
-func (c *comparison) row(t *tally, x *plan.Row, kept []*plan.Row, raw bool, safePoint mvcc.TS) {
-	missed, shared := compareRow(&t.RowCounts, x, kept, raw, safePoint)
-	t.shared, c.shared = t.shared || shared, c.shared || shared
 	for _, l := range x.Locks {
-		if missed || slices.ContainsFunc(kept, func(k *plan.Row) bool {
+		if slices.ContainsFunc(others.kept, func(k *plan.Row) bool {
 			return locks(k, l.Start) || len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
 		}) {
 			continue
 		}
 		if t.locks == nil {
-			t.locks = map[txn]int64{}
+			t.locks = map[txn]missed{}
 		}
-		t.locks[txn{string(mvcc.EncodeBytes(nil, l.Primary)), l.Start}]++
+		at := txn{string(mvcc.EncodeBytes(nil, l.Primary)), l.Start}
+		rows := t.locks[at]
+		rows.add(one(0))
+		t.locks[at] = rows
 	}
 }
 
@@ -167,41 +150,74 @@ func (c *comparison) inherited() bool {
 	})
 }
 
-// collected tells whether GC has removed the rows of which the result has no trace. Age alone does
-// not show that: an empty region has no trace of any row.
-func (c *comparison) collected(t *tally) bool {
+// hasApplied tells whether the data of a keeper have all entries that the deleted replica has
+// applied. Then no later entry can bring a row of that replica.
+func (c *comparison) hasApplied(k *keeper) bool {
+	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.now.Applying &&
+		c.follows(k, (*replica).applied) && k.now.Applied >= c.old.applied()
+}
+
+// entriesAfter returns the log entries that a keeper has applied, and that the deleted replica does
+// not know to be committed. It returns none if a split or a merge is between the two.
+func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
+	if !c.follows(k, (*replica).applied) || c.old == nil || c.old.record == nil ||
+		k.old.ID != c.old.ID || k.old.Epoch.Version != c.old.Epoch.Version ||
+		k.old.applied() <= c.old.committed() {
+		return plan.Indexes{}
+	}
+	return plan.Indexes{First: c.old.committed() + 1, Last: k.old.applied()}
+}
+
+// isBehind tells whether a keeper may have applied a deletion that the deleted replica lacks, and
+// that GC has removed since. It has not if its log still shows all that it has deleted. The entries
+// of RawKV delete and replace pairs without a trace.
+func (c *comparison) isBehind(raw bool) bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
-		if !c.follows(k, (*replica).applied) {
+		switch {
+		case !c.follows(k, (*replica).applied):
 			return false
+		case c.old == nil || k.old.ID != c.old.ID:
+			return true
+		case raw:
+			return k.end() > c.old.applied()
 		}
-		// If both have the same log entries, only two things can have made them differ: damage,
-		// which uncovers deleted rows, and the drop of a whole space, which each store carries out
-		// by itself.
-		equal := c.old != nil && k.old.ID == c.old.ID && k.end() == c.old.applied()
-		return !equal || !t.shared || c.from.damaged
+		return k.old.applied() > c.old.committed() && !k.traced
 	})
 }
 
-// lost returns the rows that the keepers lack. If unread is true, other keepers may have them.
-func (g *guard) lost(ctx context.Context, c *comparison, unread bool) (out []plan.Held, err error) {
+// loss is what a store loses in one space of a comparison.
+type loss struct {
+	missed
+	table    int64
+	disputed bool
+}
+
+// losses returns the rows that the keepers lack, and that no evidence excuses. If unread is true,
+// other keepers may have them.
+func (g *guard) losses(ctx context.Context, c *comparison, unread bool) (out []loss, err error) {
 	for at, t := range c.spaces {
-		var unexplained plan.RowCount
-		if !c.collected(t) {
-			unexplained.Add(t.Gone)
+		var old missed // these may be of a dropped table
+		if !c.isBehind(at.raw) {
+			old.add(t.rows[gone])
 		}
 		if !c.inherited() && !unread {
-			unexplained.Add(t.Partly)
+			old.add(t.rows[partly])
 		}
-		if unexplained.Rows > 0 && at.table != 0 {
-			if dropped, err := g.dropped(ctx, c.from, at.table); err != nil {
+		all := t.rows[lost]
+		if old.Rows > 0 {
+			dropped, err := g.isDropped(ctx, c.from, at, old.Newest)
+			if err != nil {
 				return nil, err
-			} else if dropped {
-				unexplained = plan.RowCount{}
+			}
+			if !dropped {
+				all.add(old)
 			}
 		}
-		if t.Lost.Add(unexplained); t.Lost.Rows > 0 {
-			out = append(out, plan.Held{Span: c.span, Table: at.table, Rows: t.Lost.Rows,
-				Last: t.Lost.Newest})
+		if all.Rows > 0 {
+			out = append(out, loss{missed: all, table: at.table})
+		}
+		if t.rows[disputed].Rows > 0 {
+			out = append(out, loss{missed: t.rows[disputed], table: at.table, disputed: true})
 		}
 	}
 	return out, nil

@@ -2,7 +2,8 @@
 //
 // It shares no decision with the planner. It takes the replicas that a repair writes and deletes,
 // and finds the spans in which a store loses its rows. There it looks for all that a reader can get
-// on the replicas that stay. docs/planner.md has the rules.
+// on the replicas that stay. Only evidence about a row excuses it: no vote, gap or proof does.
+// docs/planner.md has the rules.
 package guard
 
 import (
@@ -10,13 +11,11 @@ import (
 	"context"
 	"encoding/json"
 	"iter"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/cluster"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -65,7 +64,6 @@ type guard struct {
 type member struct {
 	Member
 	Description
-	damaged bool
 	// returned: the cluster has gone on without the store, so equal log indexes prove nothing.
 	returned bool
 	digests  map[int][]plan.RowDigest // of the last round, by range
@@ -74,22 +72,6 @@ type member struct {
 	// deleted is by problem.RowsDeleted.Named.
 	deleted map[bool]*finding
 	unseen  finding
-}
-
-// finding is a problem, as far as it is known.
-type finding struct {
-	rows  []plan.Held
-	ids   map[uint64]bool // regions of a loss; stores that could not be read
-	empty bool
-}
-
-func (f *finding) add(rows []plan.Held, ids ...uint64) {
-	if f.rows = append(f.rows, rows...); f.ids == nil {
-		f.ids = map[uint64]bool{}
-	}
-	for _, id := range ids {
-		f.ids[id] = true
-	}
 }
 
 // Check returns the problems of each store, by store id. It reads only spans in which the repair
@@ -117,12 +99,12 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 	}
 	for _, c := range all {
 		unsure := g.unsure(c)
-		switch lost, err := g.lost(ctx, c, unsure); {
+		switch lost, err := g.losses(ctx, c, unsure); {
 		case err != nil:
 			return nil, err
 		case len(lost) == 0:
 		case unsure:
-			c.from.unseen.add(lost, g.unread(c.old, c.all, c.keepers)...)
+			c.from.unseen.add(lost, g.unread(c)...)
 		default:
 			g.note(c.from, lost, c.here, c.all)
 		}
@@ -208,18 +190,20 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 // unsure tells whether replicas that the guard cannot read may keep the rows of a comparison.
 func (g *guard) unsure(c *comparison) bool {
 	return c.from.Forgets && c.old == nil && len(c.all) == 0 ||
-		!beginsEmpty(c.all) && len(g.unread(c.old, c.all, c.keepers)) > 0
+		!beginsEmpty(c.all) && len(g.unread(c)) > 0
 }
 
 // unread returns the stores that may keep the rows of a span, and that the guard cannot read.
-func (g *guard) unread(old *replica, all []*replica, seen []*keeper) (stores []uint64) {
+func (g *guard) unread(c *comparison) (stores []uint64) {
+	old, all := c.old, c.all
 	add := func(store uint64) {
 		if g.stores[store] == nil && (g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
 			stores = append(stores, store)
 		}
 	}
-	for _, k := range seen {
-		if k.waits {
+	for _, k := range c.keepers {
+		// A snapshot or an ingest only brings what a keeper that is up to date has already.
+		if k.waits && !slices.ContainsFunc(c.keepers, c.hasApplied) {
 			stores = append(stores, k.store)
 		}
 	}
@@ -249,7 +233,7 @@ func (g *guard) unread(old *replica, all []*replica, seen []*keeper) (stores []u
 }
 
 // note adds rows that a store loses for certain.
-func (g *guard) note(s *member, rows []plan.Held, here, keepers []*replica) {
+func (g *guard) note(s *member, rows []loss, here, keepers []*replica) {
 	store := s.StoreID
 	var ids []uint64
 	named := g.named[subject{store: store}]
@@ -270,23 +254,22 @@ func (g *guard) note(s *member, rows []plan.Held, here, keepers []*replica) {
 // subject is a region, a store, or a replica.
 type subject struct{ store, region uint64 }
 
-// findNamed finds the losses that the operator has asked for, or has to accept by another name, and
-// those of replicas that the majority contradicts.
+// findNamed finds the losses that the operator has asked for, or has to accept by another name. The
+// vote of a majority is no such thing.
 func (g *guard) findNamed() {
 	for _, p := range g.Problems {
 		var at struct {
-			Store  uint64   `json:"store_id"`
-			Region uint64   `json:"region_id"`
-			Odd    []uint64 `json:"odd_store_ids"`
+			Store  uint64 `json:"store_id"`
+			Region uint64 `json:"region_id"`
+			Winner uint64 `json:"winner_store_id"`
 		}
-		if odd := p.Name == new(problem.OddReplica).Name(); p.Severity != problem.Error && !odd ||
-			json.Unmarshal(p.Details, &at) != nil {
+		if json.Unmarshal(p.Details, &at) != nil || p.Severity != problem.Error && at.Winner == 0 {
 			continue
 		}
 		switch p.Name {
 		case new(problem.OddReplica).Name():
-			for _, store := range at.Odd {
-				g.named[subject{store, at.Region}] = true
+			if at.Winner != 0 {
+				g.named[subject{region: at.Region}] = true
 			}
 		case new(problem.CertainLoss).Name(), new(problem.RecreatedRegion).Name(),
 			new(problem.NoMajority).Name():
@@ -308,68 +291,4 @@ func (g *guard) findNamed() {
 			g.named[subject{region: h.Region}] = true
 		}
 	}
-}
-
-// schema returns the tables that a store knows.
-func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
-	if s.tables != nil {
-		return s.tables, nil
-	}
-	s.tables = map[int64]plan.TableName{}
-	all, err := Tables.Of(ctx, s.Store, ask.None{})
-	for _, t := range all {
-		s.tables[t.ID] = t
-	}
-	return s.tables, err
-}
-
-// dropped tells whether the schema on the other stores is newer than a table, and lacks it.
-func (g *guard) dropped(ctx context.Context, from *member, table int64) (later bool, err error) {
-	for _, s := range g.members {
-		if s == from {
-			continue
-		}
-		tables, err := g.schema(ctx, s)
-		if _, there := tables[table]; there || err != nil {
-			return false, err
-		}
-		for id := range tables {
-			// The tables of TiDB itself have ids from the top.
-			if later = later || id > table && id < 1<<40; later {
-				break
-			}
-		}
-	}
-	return later, nil
-}
-
-func (g *guard) problems(ctx context.Context) (map[uint64][]problem.Problem, error) {
-	var names plan.Input
-	var err error
-	rows := func(f *finding) problem.Rows {
-		if names.Tables == nil {
-			names.Tables = map[int64]plan.TableName{}
-			for _, s := range g.members {
-				tables, bad := g.schema(ctx, s)
-				err = cmp.Or(err, bad)
-				maps.Copy(names.Tables, tables)
-			}
-		}
-		return cluster.RowsOf(names, f.rows)
-	}
-	out := map[uint64][]problem.Problem{}
-	for id, s := range g.stores {
-		for _, named := range []bool{false, true} {
-			if f := s.deleted[named]; f.rows != nil {
-				out[id] = append(out[id], &problem.RowsDeleted{Store: id, Dir: s.Dir,
-					Regions: slices.Sorted(maps.Keys(f.ids)), Rows: rows(f), Empty: f.empty,
-					Named: named, Ranges: cluster.RangesOf(f.rows)})
-			}
-		}
-		if f := &s.unseen; f.rows != nil {
-			out[id] = append(out[id], &problem.RowsNotCompared{Store: id, Rows: rows(f),
-				Others: slices.Sorted(maps.Keys(f.ids))})
-		}
-	}
-	return out, err
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -172,8 +173,8 @@ func TestFaultyPlans(t *testing.T) {
 	}
 }
 
-// A row of a lagging replica is missing on the others. That is GC's work only below the safe point.
-// A missing value never is.
+// A row of a lagging replica is missing on the others. That is GC's work only below the safe point,
+// and only if their logs do not show all that was deleted since. A missing value never is.
 func TestGC(t *testing.T) {
 	t.Parallel()
 	ahead, behind := stores(t)
@@ -201,7 +202,11 @@ func TestGC(t *testing.T) {
 	want("no value", mvcc.MaxTS, 1)
 	erase(t, ahead, scan.CFWrite, key)
 	want("above the safe point", 1, 1)
-	want("below the safe point", mvcc.MaxTS, 0)
+	want("below the safe point, and the log has no deletion", mvcc.MaxTS, 1)
+	log := ahead.Raft
+	ahead.Raft = compacted{log}
+	defer func() { ahead.Raft = log }()
+	want("below the safe point, and the log is compacted", mvcc.MaxTS, 0)
 }
 
 // erase deletes the records of a row from a column family, in the view of a store.
@@ -218,4 +223,16 @@ func erase(t testing.TB, s *scan.Store, cf string, row []byte) {
 	for _, k := range keys {
 		must(t, ov.Add(cf, ikey.KindDelete, k, nil))
 	}
+}
+
+// compacted is a raft store that has lost the first entry of each range.
+type compacted struct{ raftlog.Store }
+
+func (c compacted) Entries(region, lo, hi uint64, fn func(raftstate.Entry) error) error {
+	return c.Store.Entries(region, lo, hi, func(e raftstate.Entry) error {
+		if e.Index == lo {
+			return nil
+		}
+		return fn(e)
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -18,6 +19,8 @@ import (
 // Local answers the guard from an opened store. The repair's changes are in its overlay.
 type Local struct {
 	Store *scan.Store
+	// Now decides which raw pairs have expired.
+	Now time.Time
 	// Erased are the rows that empty regions have taken out of the data already, by region id.
 	Erased map[uint64][]plan.Held
 	// Schema returns the tables in the schema that the store has.
@@ -80,7 +83,7 @@ func strayForm(s *scan.Store) (plan.RawForm, error) {
 // Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.
 func (l Local) Rows(ctx context.Context, q plan.RowQuery, fn func(plan.Row) error) error {
 	for i, in := range q.Ranges {
-		r, parts := newReader(ctx, l.Store, q, in), in.Parts
+		r, parts := l.newReader(ctx, q, in), in.Parts
 		if parts == nil {
 			parts = []plan.Span{in.Span}
 		}
@@ -128,8 +131,8 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 			}
 			continue
 		}
-		r := newReader(ctx, l.Store, q, in)
-		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests}, in.Raw
+		r := l.newReader(ctx, q, in)
+		d.next, d.raw = plan.RowDigest{Range: i, Ingests: r.log.Ingests, Traced: r.traced}, in.Raw
 		for _, part := range in.Parts {
 			for x := range r.rows(part) {
 				d.add(x)
@@ -142,10 +145,6 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 		if err := r.close(); err != nil {
 			return nil, err
 		}
-	}
-	damaged := len(l.Store.Damage()) > 0 // reading can have met the damage
-	for i := range d.out {
-		d.out[i].Damaged = damaged
 	}
 	return d.out, nil
 }
@@ -168,7 +167,7 @@ func (d *digester) divide(r *reader, in plan.Span) {
 	var names spaces
 	for x := range r.rows(in) {
 		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
-		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index}) {
+		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index, d.raw}) {
 			d.full += plan.Btoi(full)
 			d.end()
 		}
@@ -188,6 +187,7 @@ func (d *digester) add(x *plan.Row) {
 	for _, v := range x.Versions {
 		b = append(b, byte(1+plan.Btoi(v.Deleted)+2*plan.Btoi(v.NoValue)))
 		b = binary.BigEndian.AppendUint64(b, uint64(v.Commit))
+		b = binary.BigEndian.AppendUint64(b, v.Sum)
 	}
 	for _, l := range x.Locks {
 		b = binary.BigEndian.AppendUint64(append(b, 'L'), uint64(l.Start))
@@ -196,7 +196,18 @@ func (d *digester) add(x *plan.Row) {
 	d.hash.Write(d.buf)
 	d.rows++
 	d.next.Locks += len(x.Locks)
-	compareRow(&d.next.RowCounts, x, nil, d.raw, d.safePoint)
+	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(x, copies{})
+	if worst != kept && d.next.FirstMissed == nil {
+		d.next.FirstMissed = bytes.Clone(x.Key)
+	}
+	switch one := (plan.RowCount{Rows: 1, Newest: newest}); worst {
+	case lost:
+		d.next.Lost.Add(one)
+	case gone:
+		d.next.Gone.Add(one)
+	case partly:
+		d.next.Partly.Add(one)
+	}
 }
 
 func (d *digester) end() {
@@ -204,7 +215,8 @@ func (d *digester) end() {
 		d.next.Hash = plan.FingerprintOf(d.hash.Sum(nil))
 	}
 	d.out = append(d.out, d.next)
-	d.next, d.rows = plan.RowDigest{Range: d.next.Range, Ingests: d.next.Ingests}, 0
+	d.next = plan.RowDigest{Range: d.next.Range, Ingests: d.next.Ingests, Traced: d.next.Traced}
+	d.rows = 0
 	d.hash.Reset()
 }
 
@@ -216,8 +228,8 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 	}
 	for _, span := range spans {
 		for _, raw := range kinds(q.Raw) {
-			r := newReader(ctx, s, q, plan.RowRange{Span: span, Raw: raw})
-			r.unchecked = nil
+			r := Local{Store: s}.newReader(ctx, q, plan.RowRange{Span: span, Raw: raw})
+			r.readsValues = false
 			names, begun := spaces{}, len(out)
 			for x := range r.rows(span) {
 				table := names.of(x.Key, raw).table
@@ -250,7 +262,10 @@ func kinds(form plan.RawForm) []bool {
 }
 
 // space is a table's rows or one of its indexes. TiDB drops each as a whole.
-type space struct{ table, index int64 }
+type space struct {
+	table, index int64
+	raw          bool // all pairs of RawKV are one space
+}
 
 // spaces tells the space of keys. It decodes a key only if it differs from the one before in the
 // bytes that can hold the ids.
@@ -262,12 +277,13 @@ type spaces struct {
 func (s *spaces) of(key []byte, raw bool) space {
 	const ids = 26 // a keyspace, table id and index id, encoded
 	if raw {
-		return space{}
+		return space{raw: true}
 	}
 	if head := key[:min(len(key), ids)]; !bytes.Equal(head, s.head) {
 		user, _ := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, key...))
 		info := mvcc.DescribeUserKey(user)
-		s.head, s.last = append(s.head[:0], head...), space{info.TableID, info.IndexID}
+		s.head = append(s.head[:0], head...)
+		s.last = space{table: info.TableID, index: info.IndexID}
 	}
 	return s.last
 }

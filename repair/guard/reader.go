@@ -7,6 +7,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -17,16 +19,27 @@ import (
 
 // reader reads the rows of one range, forward only. A record that cannot be read is no row.
 type reader struct {
-	q         plan.RowQuery
-	in        plan.RowRange
-	unchecked []plan.Span // the rows for which it looks whether long values are there
-	log       scan.LogOverlay
-	cursor    *scan.Cursor
-	err       error
+	q  plan.RowQuery
+	in plan.RowRange
+	// readsValues: versions get their sums, and it shows whether their long values are there.
+	readsValues bool
+	rawMode     scan.RawMode
+	now         uint64 // in seconds since 1970; 0: no raw pair has expired
+	log         scan.LogOverlay
+	traced      bool // see plan.RowDigest
+	cursor      *scan.Cursor
+	err         error
 }
 
-func newReader(ctx context.Context, s *scan.Store, q plan.RowQuery, in plan.RowRange) *reader {
-	r := &reader{q: q, in: in, unchecked: s.Unchecked()}
+func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange) *reader {
+	s := l.Store
+	r := &reader{q: q, in: in, readsValues: !q.Primaries, now: uint64(max(0, l.Now.Unix())),
+		log: scan.LogOverlay{Spans: []plan.Span{in.Span}, History: true}}
+	if in.Raw {
+		var err error
+		r.rawMode, err = s.RawMode()
+		r.note(err)
+	}
 	keys := scan.Selection{Log: &r.log, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(in.Span)
 	switch {
@@ -36,9 +49,11 @@ func newReader(ctx context.Context, s *scan.Store, q plan.RowQuery, in plan.RowR
 		keys.Raw, keys.Lower = scan.RawV2, scan.MaxKey(keys.Lower, []byte{mvcc.DataPrefix, 'r'})
 		keys.Upper = scan.MinKey(keys.Upper, []byte{mvcc.DataPrefix, 'r' + 1})
 	}
+	if in.Deletions.Last != 0 && s.Raft != nil {
+		r.traceDeletions(s)
+	}
 	if in.Last > in.Applied {
-		r.log = scan.LogOverlay{Spans: []plan.Span{in.Span}, History: true,
-			Keep: func(q raftstate.Request) bool { return in.Raw == (q.CF == scan.CFDefault) }}
+		r.log.Keep = func(q raftstate.Request) bool { return in.Raw == (q.CF == scan.CFDefault) }
 		region, _ := s.Region(in.RegionID)
 		r.note(raftlog.Readable(s.Raft, in.RegionID, r.log.Begin(region, in.Applied),
 			raftlog.After(in.Last), func(error) {}, func(e raftstate.Entry) error {
@@ -48,6 +63,33 @@ func newReader(ctx context.Context, s *scan.Store, q plan.RowQuery, in plan.RowR
 	}
 	r.cursor = s.NewCursor(ctx, keys)
 	return r
+}
+
+// traceDeletions takes the deletions of rows from the entries RowRange.Deletions, and sets traced.
+// The data must have all else that these entries have written.
+func (r *reader) traceDeletions(s *scan.Store) {
+	r.log.Keep = func(q raftstate.Request) bool {
+		w, err := mvcc.PeekWrite(q.Value)
+		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete
+	}
+	entries, named := r.in.Deletions, uint64(0)
+	first := r.log.Begin(scan.Region{}, entries.First-1)
+	r.note(raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
+		func(error) {}, func(e raftstate.Entry) error {
+			if r.log.Add(e) && namesItsRows(e) {
+				named++
+			}
+			return nil
+		}))
+	r.traced, r.log.Ingests = named == entries.Last-entries.First+1, false
+}
+
+// namesItsRows tells whether a log entry changes only the keys that it lists.
+func namesItsRows(e raftstate.Entry) bool {
+	cmd, err := raftstate.Decode(e)
+	return err == nil && !slices.ContainsFunc(cmd.Requests, func(q raftstate.Request) bool {
+		return q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange
+	})
 }
 
 func (r *reader) note(err error) {
@@ -75,37 +117,73 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 	}
 }
 
-// version decodes a record; ok is false if the query does not select it. long tells whether its
-// value is in the default column family.
-func (r *reader) version(row *scan.Row, rec scan.Record) (v plan.RowVersion, long, ok bool) {
+// version decodes a record; ok is false if the query does not select it. With withSum, it reads the
+// value, too.
+func (r *reader) version(row *scan.Row, rec scan.Record,
+	withSum bool) (v plan.RowVersion, ok bool) {
 	v = plan.RowVersion{Commit: rec.TS, Logged: rec.Logged}
 	switch {
 	case r.in.Raw && r.q.Raw.Unversioned():
-		return v, false, true
+		return r.pair(v, rec, withSum), true
 	case !rec.Stamped || rec.TS > r.q.Until:
-		return v, false, false
+		return v, false
 	case r.in.Raw:
-		_, _, v.Deleted, _ = mvcc.ParseRawV2(rec.Value)
-		return v, false, mvcc.IsRawV2Prefix(row.Key)
+		return r.pair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
 	}
-	w, err := mvcc.PeekWrite(rec.Value)
+	w, err := mvcc.ParseWrite(rec.Value)
 	v.Start, v.Deleted = w.StartTS, w.Type == mvcc.WriteDelete
-	return v, w.NeedsDefault(), err == nil && (w.Type == mvcc.WritePut || v.Deleted ||
-		r.q.Primaries && w.Type == mvcc.WriteLock)
+	selected := w.Type == mvcc.WritePut || v.Deleted || r.q.Primaries && w.Type == mvcc.WriteLock
+	if err != nil || !selected {
+		return v, false
+	}
+	switch {
+	case !withSum:
+	case !w.NeedsDefault():
+		v.Sum = sumOf(v, w.ShortValue)
+	case !rec.Logged: // the value of a logged version may be in another entry
+		value, found, err := r.cursor.Value(w.StartTS)
+		r.note(err)
+		if v.NoValue = !found || err != nil; !v.NoValue {
+			v.Sum = sumOf(v, value)
+		}
+	}
+	return v, true
+}
+
+// pair completes the version of a raw pair. One that has expired counts as deleted: each store
+// removes those by itself. The sum leaves out the expiry, which depends on the store's clock.
+func (r *reader) pair(v plan.RowVersion, rec scan.Record, withSum bool) plan.RowVersion {
+	stored, err := r.cursor.RawValue(rec)
+	r.note(err)
+	if v.NoValue = err != nil; v.NoValue {
+		return v
+	}
+	value, expiry, deleted, err := r.rawMode.Parse(stored)
+	if err != nil {
+		value = stored
+	}
+	if v.Deleted = deleted; withSum {
+		v.Sum = sumOf(v, value)
+	}
+	v.Deleted = deleted || expiry != 0 && r.now != 0 && plan.MayHaveExpired(expiry, r.now)
+	return v
+}
+
+// sumOf returns plan.RowVersion.Sum, which is never 0.
+func sumOf(v plan.RowVersion, value []byte) uint64 {
+	return xxh3.HashSeed(value, uint64(v.Start)<<1|uint64(plan.Btoi(v.Deleted))) | 1
 }
 
 // addStored adds the versions that the data has.
 func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 	obsolete := false // no reader gets the versions that follow
 	for _, rec := range row.Versions {
-		v, long, ok := r.version(row, rec)
-		if !ok || rec.Logged {
+		if rec.Logged {
 			continue
 		}
-		if long && !obsolete && plan.HasKey(r.unchecked, x.Key) {
-			found, err := r.cursor.HasValue(v.Start)
-			v.NoValue = !found
-			r.note(err)
+		v, ok := r.version(row, rec, r.readsValues && !obsolete)
+		if !ok {
+			continue
 		}
 		x.Versions = append(x.Versions, v)
 		if obsolete = r.in.Raw || v.Commit <= r.q.SafePoint; obsolete && !r.in.History {
@@ -120,13 +198,15 @@ func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 		if !rec.Logged {
 			continue
 		}
-		v, _, ok := r.version(row, rec)
+		v, ok := r.version(row, rec, r.readsValues)
 		i, there := slices.BinarySearchFunc(x.Versions, v.Commit,
 			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
-		if ok && there {
-			x.Versions[i].NoValue = false
-		} else if ok {
+		switch {
+		case !ok:
+		case !there:
 			x.Versions = slices.Insert(x.Versions, i, v)
+		case v.Sum != 0 || x.Versions[i].NoValue: // the entry replaces the record
+			x.Versions[i] = v
 		}
 	}
 }

@@ -178,10 +178,8 @@ func loses(store uint64, here, keepers []*replica) bool {
 		return false
 	}
 	old, now := on(here, store, false), on(here, store, true)
-	if now != nil && now.written() && len(keepers) > 0 { // a learner
-		leader := keepers[0].action.New
-		return old == nil || now.action.New.Applied > leader.Last ||
-			now.action.New.AppliedTerm > max(leader.LastTerm, leader.AppliedTerm)
+	if now != nil && now.written() && len(keepers) > 0 {
+		return true // a learner becomes whatever its leader is
 	}
 	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].written()
 }

@@ -56,7 +56,7 @@ func (s *member) byRange(ctx context.Context, q plan.RowQuery) (map[int][]plan.R
 	all, err := Digests.Of(ctx, s.Store, q)
 	out := map[int][]plan.RowDigest{}
 	for _, d := range all {
-		out[d.Range], s.damaged = append(out[d.Range], d), s.damaged || d.Damaged
+		out[d.Range] = append(out[d.Range], d)
 	}
 	return out, err
 }
@@ -67,9 +67,10 @@ type stretch struct {
 	in plan.RowRange // on the store that loses them
 	// open are the digests of the rows that are not yet counted.
 	open []plan.RowDigest
-	// own and kept are the indexes of the ranges in the current round; kept is by keeper.
-	own  int
-	kept []int
+	// These are the indexes of the ranges in the current round: of the store that loses the rows,
+	// of each keeper, and of each witness.
+	own             int
+	kept, witnessed []int
 }
 
 // askKeepers adds the open parts of a stretch to the queries of its keepers.
@@ -79,9 +80,12 @@ func (g *guard) askKeepers(r round, s *stretch, history bool) (parts []plan.Span
 	}
 	s.kept = s.kept[:0]
 	for _, k := range s.keepers {
-		s.kept = append(s.kept, r.add(g.stores[k.store], plan.RowRange{Span: s.span, Raw: s.in.Raw,
-			RegionID: k.ID, Applied: k.now.Applied, Last: k.now.Last, Parts: parts,
-			History: history}))
+		in := plan.RowRange{Span: s.span, Raw: s.in.Raw, RegionID: k.ID, Applied: k.now.Applied,
+			Last: k.now.Last, Parts: parts, History: history}
+		if !in.Raw {
+			in.Deletions = s.entriesAfter(k)
+		}
+		s.kept = append(s.kept, r.add(g.stores[k.store], in))
 	}
 	return parts
 }
@@ -142,6 +146,12 @@ func (g *guard) begin(c comparison) *comparison {
 			c.keepers = append(c.keepers, newKeeper(k, c.here))
 		}
 	}
+	for _, r := range c.here {
+		if len(c.keepers) > 0 && r.record != nil && r.store != c.from.StoreID &&
+			r == on(c.here, r.store, false) && on(c.all, r.store, true) == nil {
+			c.witnesses = append(c.witnesses, r)
+		}
+	}
 	return &c
 }
 
@@ -154,13 +164,18 @@ func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 		return []plan.RowRange{{Erased: true, RegionID: on(c.all, c.from.StoreID, true).ID}}
 	}
 	for _, raw := range kinds(form) {
-		in := plan.RowRange{Span: c.span, Raw: raw}
-		if c.old != nil && c.old.committed() > c.old.applied() {
-			in.RegionID, in.Applied, in.Last = c.old.ID, c.old.applied(), c.old.committed()
-		}
-		out = append(out, in)
+		out = append(out, committedRows(c.old, c.span, raw))
 	}
 	return out
+}
+
+// committedRows selects the rows of a span, with the committed entries of a replica; r may be nil.
+func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
+	in := plan.RowRange{Span: span, Raw: raw}
+	if r != nil && r.committed() > r.applied() {
+		in.RegionID, in.Applied, in.Last = r.ID, r.applied(), r.committed()
+	}
+	return in
 }
 
 // compareDigests is the second round. A part is done if a keeper has the same rows, or if no keeper
@@ -184,22 +199,33 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 				}
 				equal = equal || kept[i].Hash == d.Hash
 				some = some || kept[i].Hash != plan.Fingerprint{}
-				k.waits = k.waits || kept[i].Ingests
+				k.waits = k.waits || kept[i].Ingests && !s.hasApplied(k)
+				k.traced = k.traced || kept[i].Traced
 			}
-			switch t := s.tally(space{d.Table, d.Index}); {
+			switch {
 			case equal:
-				t.shared, s.shared = true, true
+				s.shared = true
 			case some || d.Locks > 0 && !g.unsure(s.comparison):
 				open = append(open, d)
 			default:
-				t.Lost.Add(d.Lost)
-				t.Gone.Add(d.Gone)
-				t.Partly.Add(d.Partly)
+				g.missAll(s, d)
 			}
 		}
 		s.open = open
 	}
 	return nil
+}
+
+// missAll counts the rows of a digest, of which no keeper has any.
+func (g *guard) missAll(s *stretch, d plan.RowDigest) {
+	t := s.tally(space{d.Table, d.Index, s.in.Raw})
+	for f, n := range map[fate]plan.RowCount{lost: d.Lost, gone: d.Gone, partly: d.Partly} {
+		rows := missed{RowCount: n, keys: d.Span}
+		if len(d.FirstMissed) > 0 {
+			rows.first = []rowKey{{d.FirstMissed, s.in.Raw && g.raw.Unversioned()}}
+		}
+		t.rows[f].add(rows)
+	}
 }
 
 // compareRows is the third round: it compares the parts that differ, row by row.
@@ -209,6 +235,11 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	for _, s := range all {
 		s.in.Parts = g.askKeepers(r, s, true)
 		s.own = r.add(s.from, s.in)
+		for _, w := range s.witnesses {
+			in := committedRows(w, s.span, s.in.Raw)
+			in.Parts, in.History = s.in.Parts, true
+			s.witnessed = append(s.witnessed, r.add(g.stores[w.store], in))
+		}
 	}
 	streams := map[*member]*stream{}
 	for _, s := range g.members {
@@ -225,25 +256,39 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		}
 		return err
 	}
-	var kept []*plan.Row
 	for _, s := range all {
 		if err := failed(); err != nil {
 			return err
 		}
 		var names spaces
+		plain := s.in.Raw && g.raw.Unversioned()
+		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint, replaced: plain && s.isBehind(true)}
 		own := streams[s.from]
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
-			kept = kept[:0]
-			for j, k := range s.keepers {
-				if v := streams[g.stores[k.store]]; v.seek(s.kept[j], x.Key) {
-					kept = append(kept, &v.row)
-				}
-			}
-			s.row(s.tally(names.of(x.Key, s.in.Raw)), x, kept, s.in.Raw, g.SafePoint)
+			s.addRow(s.tally(names.of(x.Key, s.in.Raw)), x, g.seekCopies(streams, s, x.Key), rule,
+				plain)
 		}
 	}
 	return failed()
+}
+
+// seekCopies moves the streams of the keepers and witnesses of a stretch to a key.
+func (g *guard) seekCopies(streams map[*member]*stream, s *stretch, key []byte) (c copies) {
+	for i, k := range s.keepers {
+		if v := streams[g.stores[k.store]]; v.seek(s.kept[i], key) {
+			c.kept = append(c.kept, &v.row)
+			if k.action != nil && k.action.Join != nil {
+				c.joined = append(c.joined, &v.row)
+			}
+		}
+	}
+	for i, w := range s.witnesses {
+		if v := streams[g.stores[w.store]]; v.seek(s.witnessed[i], key) {
+			c.witnessed = append(c.witnessed, &v.row)
+		}
+	}
+	return c
 }
 
 // stream is on one row of a store's answer.
@@ -345,7 +390,8 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 	for _, t := range open {
 		for x, rows := range t.locks {
 			if ts := committed[x]; ts != 0 {
-				t.Partly.Add(plan.RowCount{Rows: rows, Newest: ts})
+				rows.Newest = ts
+				t.rows[partly].add(rows)
 			}
 		}
 	}

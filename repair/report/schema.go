@@ -66,7 +66,8 @@ func EachTable(ctx context.Context, s *scan.Store, finder scan.RegionFinder,
 		if err != nil || !hasRows(value) {
 			return nil
 		}
-		name := plan.TableName{ID: id, DB: databases[db], Name: t.Name, CommitTS: row.CommitTS()}
+		name := plan.TableName{ID: id, DB: databases[db], Name: t.Name, CommitTS: row.CommitTS(),
+			Indexes: t.Indexes}
 		err = fn(name)
 		for _, p := range t.Partitions {
 			name.ID, name.Partition = p.ID, p.Name

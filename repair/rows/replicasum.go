@@ -90,6 +90,9 @@ func (h *replicaSum) addRecords(span plan.Span) (err error) {
 }
 
 func (h *replicaSum) addRows(span plan.Span) error {
+	if h.q.Until != 0 {
+		return h.addWrites(span)
+	}
 	if err := h.each(scan.CFLock, span, h.addLock); err != nil || h.q.OnlyLocks {
 		return err
 	}
@@ -143,6 +146,9 @@ func (h *replicaSum) addWrites(span plan.Span) error {
 		w, err := mvcc.ParseWrite(r.Value)
 		if !r.Stamped || err != nil {
 			return h.addRecord(c, r)
+		}
+		if h.q.Until != 0 && r.TS > h.q.Until {
+			return nil
 		}
 		if !bytes.Equal(c.Key, row) {
 			row, hidden, passed = append(row[:0], c.Key...), false, false

@@ -19,7 +19,7 @@ func hashRule(p *plan.Plan) *scan.HashRule {
 	}
 	rule := &scan.HashRule{Tables: p.SameRows.Tables, Collected: mvcc.MaxTS, Now: hashedAt(p)}
 	// A PD that has lost its majority may not know the last safe point.
-	if len(p.FailedStores) == 0 && (p.SafePoint != 0 || p.GCNeverRan) {
+	if len(p.FailedStores) == 0 && p.KnowsSafePoint() && !p.HasOldPD() {
 		rule.Collected = p.SafePoint
 	}
 	return rule

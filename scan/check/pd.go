@@ -83,8 +83,9 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 }
 
 // SafePoint returns the highest safe point that GC may have used, by the members of PD and by the
-// operator; mvcc.MaxTS if it is not known. stated may be 0.
-func SafePoint(members []*PDResult, stated mvcc.TS) mvcc.TS {
+// operator; mvcc.MaxTS if it is not known. stated may be 0. If only PD states it, clock is PD's
+// last timestamp: the safe point does not hold for a store with a later commit.
+func SafePoint(members []*PDResult, stated mvcc.TS) (safePoint, clock mvcc.TS) {
 	var known []*pd.Knowledge
 	for _, m := range members {
 		if m.known != nil && m.known.Bootstrapped {
@@ -93,10 +94,13 @@ func SafePoint(members []*PDResult, stated mvcc.TS) mvcc.TS {
 	}
 	if len(known) > 0 {
 		if _, e, err := pd.Join(known); err == nil && (e.SafePointKnown || stated != 0) {
-			return max(stated, e.SafePoint.TS)
+			if stated == 0 {
+				clock = e.TSOFloor
+			}
+			return max(stated, e.SafePoint.TS), clock
 		}
 	}
-	return cmp.Or(stated, mvcc.MaxTS)
+	return cmp.Or(stated, mvcc.MaxTS), 0
 }
 
 // maxID returns the largest id of a store, a region or a peer in one cluster.

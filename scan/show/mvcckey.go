@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/text"
@@ -32,6 +33,21 @@ func (r *KeyReport) Empty() bool {
 // Key reads the records of one user key in all column families. The report includes records that do
 // not decode.
 func Key(s *scan.Store, user []byte) (*KeyReport, error) {
+	return readKey(s, user, func(err error) error { return err })
+}
+
+// ReadableKey is Key, but goes on with the next column family if it meets damage.
+func ReadableKey(s *scan.Store, user []byte) (*KeyReport, error) {
+	return readKey(s, user, func(err error) error {
+		if base.Unreadable(err) {
+			return nil
+		}
+		return err
+	})
+}
+
+// readKey passes the error of each column family through fatal, which may return nil.
+func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, error) {
 	mode, err := s.RawMode()
 	if err != nil {
 		return nil, err
@@ -47,15 +63,15 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 		Locks: []LockView{}, Writes: []WriteView{}, Values: []ValueView{}, Raw: []ValueView{},
 	}
 	if bare {
-		return r, barePair(s, r, prefix, mode)
+		return r, fatal(barePair(s, r, prefix, mode))
 	}
 	if pair := append([]byte{mvcc.DataPrefix}, user...); mode == scan.RawNone &&
 		mode.IsStrayRaw(pair) { // a RawKV client may have written the same key
-		if err := barePair(s, r, pair, scan.RawV1); err != nil {
+		if err := barePair(s, r, pair, scan.RawV1); fatal(err) != nil {
 			return nil, err
 		}
 	}
-	if v, kind, ok, err := s.DB.CF(scan.CFLock).Get(prefix); err != nil {
+	if v, kind, ok, err := s.DB.CF(scan.CFLock).Get(prefix); fatal(err) != nil {
 		return nil, err
 	} else if ok {
 		if v, err = s.Value(scan.CFLock, kind, prefix, v); err != nil {
@@ -71,7 +87,7 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 		} else {
 			r.Writes = append(r.Writes, viewWrite(ts, v))
 		}
-	}); err != nil {
+	}); fatal(err) != nil {
 		return nil, err
 	}
 	raw := formOf(user, mode)
@@ -86,7 +102,7 @@ func Key(s *scan.Store, user []byte) (*KeyReport, error) {
 		}
 	})
 	r.join()
-	return r, err
+	return r, fatal(err)
 }
 
 // eachVersion calls fn for each version of a key, newest first.

@@ -1,0 +1,153 @@
+package compare
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// A snapshot copies the faults of its sender, so a majority can lack a version that is right. The
+// raft log can show that: it has the entry that has committed the version, and no later one deletes
+// the row. Then each replica that lacks the version has lost it.
+
+// doubted is a version that a replica has, and that the vote would give up.
+type doubted struct {
+	ts    mvcc.TS
+	write mvcc.Write
+	// confirmed: the raft logs show that the version is real.
+	confirmed bool
+}
+
+const (
+	// mostDoubted bounds the versions of one region that are looked up in its logs.
+	mostDoubted = 1 << 14
+	// entriesAtOnce is how many log entries one answer has.
+	entriesAtOnce = 1024
+)
+
+// doubt notes the newest record of a ballot, as one replica holds it.
+func (g *group) doubt(b *ballot, holder int) {
+	k := b.items[holder]
+	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.newest()))))
+	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
+		return
+	}
+	if g.doubted == nil {
+		g.doubted = map[string]*doubted{}
+	}
+	g.doubted[string(b.key[1:])] = &doubted{ts: b.newest(), write: w}
+}
+
+// isConfirmed tells whether the logs have the newest record of a ballot.
+func (g *group) isConfirmed(b *ballot) bool {
+	v := g.doubted[string(b.key[1:])]
+	return v != nil && v.confirmed && v.ts == b.newest()
+}
+
+// confirm looks for the doubted versions of a region in the logs of its replicas. It returns true
+// if it has confirmed any.
+func (c *comparison) confirm(ctx context.Context, g *group) (some bool, err error) {
+	var logs []*logScan
+	for _, p := range g.replicas {
+		if p.apart != "" || p.Last < g.index || len(g.doubted) == 0 {
+			continue
+		}
+		log := &logScan{doubted: g.doubted, until: c.o.until(), last: p.Truncated,
+			first: p.Truncated + 1, written: map[string]uint64{}}
+		err := log.read(ctx, p, g)
+		if err != nil && !base.Unreadable(err) {
+			return false, err
+		}
+		if err == nil && log.last == g.index {
+			logs = append(logs, log)
+		}
+	}
+	for _, log := range logs {
+		for row, index := range log.written {
+			// An entry can be wrong in one log, too.
+			denied := slices.ContainsFunc(logs, func(other *logScan) bool {
+				return other.first <= index && other.written[row] == 0
+			})
+			if v := g.doubted[row]; !denied && !c.isRewound(v.ts) {
+				v.confirmed, some = true, true
+			}
+		}
+	}
+	return some, nil
+}
+
+// isRewound tells whether an earlier repair has deleted the versions with a timestamp on any store.
+func (c *comparison) isRewound(ts mvcc.TS) bool {
+	return slices.ContainsFunc(c.cluster.Members, func(m *cluster.Member) bool {
+		return slices.ContainsFunc(m.Rewinds,
+			func(r scan.Rewind) bool { return r.T < ts && ts <= r.Until })
+	})
+}
+
+// logScan looks for doubted versions in one raft log.
+type logScan struct {
+	doubted map[string]*doubted // by encoded key
+	until   mvcc.TS             // later versions do not count
+	// first and last are the entries that were read, without a hole.
+	first, last uint64
+	// written has the index of the entry that writes a doubted version, by encoded key. A later
+	// entry that may delete the row takes it out again.
+	written map[string]uint64
+}
+
+// read reads the log of a replica up to the index of its region, or up to its first hole.
+func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
+	for from := s.first; from <= g.index && s.last == from-1; from += entriesAtOnce {
+		entries, err := p.on.Entries(ctx,
+			cluster.LogRange{Region: g.id, First: from, Last: min(g.index, from+entriesAtOnce-1)})
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.Index == s.last+1 {
+				s.add(e)
+			}
+		}
+	}
+	return nil
+}
+
+// add takes the next entry.
+func (s *logScan) add(e raftstate.Entry) {
+	s.last = e.Index
+	cmd, err := raftstate.Decode(e)
+	if err != nil {
+		clear(s.written)
+		return
+	}
+	for _, q := range cmd.Requests {
+		if q.Op == raftstate.OpIngest || q.Op == raftstate.OpDeleteRange {
+			clear(s.written)
+		} else if q.CF == scan.CFWrite {
+			s.addWrite(e.Index, q)
+		}
+	}
+}
+
+// addWrite takes a put or a delete in the write column family.
+func (s *logScan) addWrite(index uint64, q raftstate.Request) {
+	key, ts, ok := mvcc.SplitLogKey(q.Key)
+	v := s.doubted[string(key)]
+	if !ok || v == nil || ts < v.ts || ts > s.until {
+		return
+	}
+	w, err := mvcc.ParseWrite(q.Value)
+	switch {
+	case q.Op != raftstate.OpPut || err != nil || ts > v.ts && w.Type == mvcc.WriteDelete:
+		delete(s.written, string(key))
+	case ts == v.ts && w.Type == v.write.Type && w.StartTS == v.write.StartTS &&
+		bytes.Equal(w.ShortValue, v.write.ShortValue):
+		s.written[string(key)] = index
+	}
+}

@@ -1,0 +1,280 @@
+package compare
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/cluster"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// A vote decides each dispute. Stores lose records far more often than they invent them, so the
+// word of a replica that lacks a record does not always count:
+//
+//   - Known damage may have taken the record. But what a damaged replica has is a vote.
+//   - The comparison is at a time below the GC safe point, and GC may have taken the record.
+//   - A raft log shows that the record was written, and not deleted since. See logged.go.
+
+// stance is what a replica has of the newest record in a dispute.
+type stance uint8
+
+const (
+	// hasOther: the dispute is about a lock, or the replica has a record that is no readable row.
+	hasOther stance = iota
+	// holds: the replica has a Put with its value, or a Delete.
+	holds
+	// lacks: the replica has no record with that timestamp, or cannot read its value.
+	lacks
+)
+
+// ballot is a dispute about one key, with all that the vote must know.
+type ballot struct {
+	*dispute
+	key      []byte // of the database, without a timestamp
+	replicas []*replica
+	items    []*item // by replica, as the fields of the dispute
+	// find returns the newest dispute between such items; nil if there is none.
+	find func([]*item) *dispute
+	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
+	mayBeCollected bool
+	// mayBeDestroyed: the table is dropped since, so GC can have deleted the lock, too.
+	mayBeDestroyed bool
+}
+
+// newest returns the timestamp of the record that the dispute is about.
+func (b *ballot) newest() mvcc.TS { return slices.Max(b.at) }
+
+// committed returns item.committed of the newest record in a replica.
+func (b *ballot) committed(replica int) string {
+	k := b.items[replica]
+	if i := k.find(b.newest()); i >= 0 && !b.lock {
+		return k.committed(i)
+	}
+	return abstains
+}
+
+func (b *ballot) stance(replica int) stance {
+	k := b.items[replica]
+	i := k.find(b.newest())
+	switch {
+	case b.lock && b.mayBeDestroyed && len(k.lock) == 0:
+		return lacks
+	case b.lock:
+		return hasOther
+	case i < 0:
+		return lacks
+	case k.committed(i) != abstains:
+		return holds
+	}
+	contradicted := slices.ContainsFunc(b.items, func(o *item) bool {
+		j := o.find(b.newest())
+		return j >= 0 && o.committed(j) != abstains && o.head(j) != k.head(i)
+	})
+	if k.head(i) != abstains && !contradicted {
+		return lacks // only its value
+	}
+	return hasOther
+}
+
+// isImpossible tells whether a replica has the newest record in a form that TiKV never writes.
+func (b *ballot) isImpossible(replica int) bool {
+	k := b.items[replica]
+	i := k.find(b.newest())
+	if b.lock || i < 0 {
+		return false
+	}
+	w, err := mvcc.PeekWrite(k.record(i))
+	return err != nil || w.StartTS > b.newest()
+}
+
+// holder returns the first replica that holds the newest record; -1 if there is none.
+func (b *ballot) holder() int {
+	for i := range b.items {
+		if b.stance(i) == holds {
+			return i
+		}
+	}
+	return -1
+}
+
+// damaged tells whether known damage may have changed the records of a replica in a span.
+func (t *tally) damaged(p *replica, s cluster.Span) bool {
+	return cluster.Overlap(t.c.damaged[p.on], s) ||
+		p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
+}
+
+// damagedAt is damaged for the key of a ballot.
+func (t *tally) damagedAt(b *ballot, replica int) bool {
+	end := append(mvcc.AppendTS(bytes.Clone(b.key), 0), 0)
+	return t.damaged(b.replicas[replica], cluster.Span{Lower: b.key, Upper: end})
+}
+
+// hasVote tells whether the word of a replica counts.
+func (t *tally) hasVote(b *ballot, replica int) bool {
+	damaged := t.damagedAt(b, replica)
+	if b.isImpossible(replica) {
+		return false
+	}
+	switch b.stance(replica) {
+	case holds:
+		return !damaged || !t.mayBeUncovered(b, replica)
+	case lacks:
+		// A record without its value shows by itself what the replica has lost.
+		onlyValue := !b.lock && b.items[replica].find(b.newest()) >= 0 && b.holder() >= 0
+		return !damaged && !onlyValue && !b.mayBeCollected && !t.group.isConfirmed(b)
+	}
+	return !damaged
+}
+
+// mayBeUncovered tells whether the record of a damaged replica can be an earlier form of that of an
+// intact one. A rollback rewrites a commit record with a flag, and a raw pair is replaced in place.
+func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
+	for i := range b.items {
+		rewritten := b.newest() == 0 || b.committed(i) == b.committed(replica)
+		if rewritten && b.stance(i) == holds && b.says[i] != b.says[replica] &&
+			!t.damagedAt(b, i) {
+			return true
+		}
+	}
+	return false
+}
+
+// mostDisputes bounds the records of one key that are put to the vote.
+const mostDisputes = 8
+
+// voteOnKey decides the disputes about a key, the newest first: another replica can be wrong in
+// each. It blames the replicas that contradict the results.
+func (t *tally) voteOnKey(b ballot) {
+	t.out.Disputed = addRow(t.out.Disputed, b.key)
+	faults := make([]keyFault, len(b.replicas))
+	hidesOlder := false
+	for n := 0; b.dispute != nil && n < mostDisputes; n++ {
+		odd, ok := t.vote(b.dispute, func(i int) bool { return t.hasVote(&b, i) })
+		holder := b.holder()
+		givenUp := holder >= 0 && (!ok || !b.isKept(odd))
+		if givenUp {
+			t.group.doubt(&b, holder)
+		}
+		if !ok {
+			t.out.Undecided++
+			break
+		}
+		for _, i := range odd {
+			t.addFault(&faults[i], &b, i, givenUp)
+		}
+		hidesOlder = hidesOlder || !givenUp && !b.lock && b.newest() <= t.c.collected()
+		b.goOn(hidesOlder)
+	}
+	for i, f := range faults {
+		if !f.differs {
+			continue
+		}
+		o := t.blame(b.replicas[i], !f.unexplained)
+		o.Keys, o.Alone = o.Keys+1, o.Alone+int64(plan.Btoi(f.alone))
+		if o.Wrong = o.Wrong || f.wrong; f.lacks {
+			o.Lacks = addRow(o.Lacks, b.key)
+		}
+	}
+}
+
+// keyFault says how a replica contradicts the majority at one key. See Odd for the fields.
+type keyFault struct{ differs, unexplained, wrong, lacks, alone bool }
+
+// addFault adds one vote that a replica has lost. givenUp: no right replica holds the record.
+func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
+	damaged, stance := t.damagedAt(b, replica), b.stance(replica)
+	f.differs = true
+	f.unexplained = f.unexplained || !damaged && (stance != lacks || !b.mayBeCollected)
+	switch {
+	case stance == lacks:
+		f.lacks = f.lacks || !damaged
+	case stance == holds && givenUp:
+		f.wrong, f.alone = true, true
+	case !damaged || t.hasVote(b, replica):
+		f.wrong = true
+	}
+}
+
+// goOn takes the record of the dispute out of the items, and finds the next dispute. With
+// hidesOlder, GC may have deleted any older version, so that only shared ones are compared.
+func (b *ballot) goOn(hidesOlder bool) {
+	var rest, locks []*item
+	for _, k := range b.items {
+		left := k.filter(func(ts mvcc.TS) bool { return b.lock || ts != b.newest() })
+		if !b.lock {
+			left.lock = k.lock
+		}
+		rest, locks = append(rest, left), append(locks, &item{lock: left.lock, values: k.values})
+	}
+	b.items = rest
+	if hidesOlder {
+		b.dispute = cmp.Or(b.find(locks), common(rest))
+	} else {
+		b.dispute = b.find(rest)
+	}
+}
+
+// isKept tells whether a replica that is not among the odd ones holds the newest record.
+func (b *ballot) isKept(odd []int) bool {
+	for i := range b.items {
+		if b.stance(i) == holds && !slices.Contains(odd, i) {
+			return true
+		}
+	}
+	return false
+}
+
+// odd returns the places of the replicas that contradict the majority of those with a vote, and the
+// number of votes. It returns false if there is no majority.
+func (d *dispute) odd(hasVote func(replica int) bool) (odd []int, votes int, ok bool) {
+	count := map[string]int{}
+	for i, s := range d.says {
+		if s != abstains && hasVote(i) {
+			count[s]++
+			votes++
+		}
+	}
+	for i, s := range d.says {
+		if 2*count[s] > votes {
+			ok = true
+		} else if s != abstains {
+			odd = append(odd, i)
+		}
+	}
+	return odd, votes, ok
+}
+
+// vote is dispute.odd, and notes in the result if the votes have no majority.
+func (t *tally) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok bool) {
+	odd, votes, ok := d.odd(hasVote)
+	if !ok {
+		t.out.NoMajority = t.out.NoMajority || votes > 0
+		return nil, false
+	}
+	return odd, true
+}
+
+// blame notes that a replica contradicts the majority. explained: damage or GC accounts for that.
+func (t *tally) blame(p *replica, explained bool) *Odd {
+	if t.odd[p] == nil {
+		t.odd[p] = &Odd{StoreID: p.on.StoreID, Damaged: true}
+	}
+	t.odd[p].Damaged = t.odd[p].Damaged && explained
+	return t.odd[p]
+}
+
+// mostSpans bounds a list of rows. Its last span grows over all further ones.
+const mostSpans = 256
+
+// addRow adds the row of a database key to a list.
+func addRow(rows []plan.Span, key []byte) []plan.Span {
+	afterVersions := bytes.Repeat([]byte{0xFF}, 9)
+	row := plan.Span{Start: bytes.Clone(key[1:]), End: slices.Concat(key[1:], afterVersions)}
+	if len(rows) < mostSpans {
+		return append(rows, row)
+	}
+	rows[len(rows)-1] = rows[len(rows)-1].Hull(row)
+	return rows
+}

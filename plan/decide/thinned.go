@@ -1,0 +1,77 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+)
+
+// Each store collects garbage by itself. So healthy replicas differ at a T below the GC safe point,
+// and a rewind would uncover that. A plan from files has no examination that could tell which
+// replica lacks which row. It asks each replica for one sum of its rows at T instead.
+
+// comparesAtT tells whether the planner asks for these sums.
+func comparesAtT(f *cluster.Facts, opt plan.Options) bool {
+	return opt.Unexamined && opt.ToTS != 0 && !f.Alone() && f.MayBeCollected(opt.ToTS)
+}
+
+// withThinned returns the input in which all replicas of a region have gaps, if their sums at T
+// differ. The region then keeps one of them, which takes the rows of the others. withThinned also
+// returns the questions that have no answer yet. It does not change in.
+func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
+	open []*plan.Question) {
+	if !comparesAtT(f, opt) {
+		return in, nil
+	}
+	in = in.UnpackAll()
+	peers := slices.Clone(in.Peers)
+	for r := range in.Regions() {
+		replicas := slices.DeleteFunc(slices.Clone(r.Live),
+			func(p *plan.PeerReport) bool { return !p.Usable || f.Abandoned(p.StoreID) })
+		if len(replicas) < 2 {
+			continue
+		}
+		differ, q := compareAtT(f, replicas, opt)
+		if q != nil {
+			open = append(open, q)
+		}
+		for i := 0; differ && i < len(replicas); i++ {
+			p := editPeer(peers, plan.RegionStore{Region: r.ID, Store: replicas[i].StoreID})
+			if p.Gaps == "" {
+				// It is no loss of its own: the verdict says that GC may have deleted rows.
+				p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
+			}
+			p.Damage, p.Differs, p.GapKeys = p.Damages(), true, nil
+		}
+	}
+	in.Peers = peers
+	return in, open
+}
+
+// compareAtT tells whether the replicas of a region have different rows at T. If answers are
+// missing, it returns the question.
+func compareAtT(f *cluster.Facts, replicas []*plan.PeerReport,
+	opt plan.Options) (differ bool, open *plan.Question) {
+	region := replicas[0].RegionID
+	keys := spanOf(f.Latest(replicas))
+	id := fmt.Sprintf("rows-at-%s-%d-%s", opt.ToTS, region,
+		plan.FingerprintOf(keys.Start, keys.End))
+	var missing []uint64
+	sums := map[plan.Fingerprint]bool{}
+	for _, p := range replicas {
+		a := plan.AskReplicaSum.Value(f.Answer(id, p.StoreID))
+		if a == nil {
+			missing = append(missing, p.StoreID)
+		} else if len(a.Sums) > 0 {
+			sums[a.Sums[0].Sum] = true
+		}
+	}
+	if len(missing) == 0 {
+		return len(sums) > 1, nil
+	}
+	return false, plan.AskReplicaSum.Pose(id, missing, "whether GC has left the same rows of T",
+		plan.ReplicaQuery{RegionID: region, Spans: []plan.Span{keys}, SafePoint: opt.ToTS,
+			Until: opt.ToTS, NoValues: true})
+}

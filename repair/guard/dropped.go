@@ -1,0 +1,74 @@
+package guard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Each store destroys a dropped table or index by itself, outside of the raft log. So one replica
+// can still have rows that all others lack. Only the schema shows that they are garbage.
+
+// firstReservedID is below the ids of TiDB's own tables, which count from the top.
+const firstReservedID = 1 << 40
+
+// schema returns the tables that a store knows.
+func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
+	if s.tables != nil {
+		return s.tables, nil
+	}
+	s.tables = map[int64]plan.TableName{}
+	all, err := Tables.Of(ctx, s.Store, ask.None{})
+	for _, t := range all {
+		s.tables[t.ID] = t
+	}
+	return s.tables, err
+}
+
+// isDropped tells whether the result has no use for some rows of a store. written is their newest
+// commit. In a rewind, the schema at T decides.
+func (g *guard) isDropped(ctx context.Context, from *member, at space,
+	written mvcc.TS) (bool, error) {
+	if at.table == 0 {
+		return false, nil
+	}
+	if p := g.Plan; p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
+		indexes, exists := p.SameRows.Tables[at.table]
+		return !exists || at.index != 0 && !slices.Contains(indexes, at.index), nil
+	}
+	var newest plan.TableName // of the table, on the other stores
+	outlived := false         // a schema that must have had the table lacks it
+	for _, s := range g.members {
+		tables, err := g.schema(ctx, s)
+		if err != nil {
+			return false, err
+		}
+		t, exists := tables[at.table]
+		switch {
+		case s == from:
+			outlived = outlived || !exists && len(tables) > 0
+		case !exists:
+			outlived = outlived || hasLaterTable(tables, at.table)
+		case t.CommitTS >= newest.CommitTS:
+			newest = t
+		}
+	}
+	if newest.ID == 0 {
+		return outlived, nil
+	}
+	return at.index != 0 && newest.CommitTS > written && !slices.Contains(newest.Indexes, at.index),
+		nil
+}
+
+// hasLaterTable tells whether a schema has a table that was created after the one with an id.
+func hasLaterTable(tables map[int64]plan.TableName, id int64) bool {
+	for other := range tables {
+		if id < other && other < firstReservedID {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,144 @@
+package guard
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// outcome is what replicas have of a row, compared with one version. The better is the higher.
+type outcome int
+
+const (
+	absent     outcome = iota // no version
+	older                     // an older version, or the version without its value
+	superseded                // a newer version; a read at an earlier time misses this one
+	other                     // another record at the same timestamp
+	covered                   // its lock, or a newer version below the safe point
+	same                      // the version
+)
+
+// fate is what a repair does to a row of a replica that it deletes. The worse is the higher.
+type fate int
+
+const (
+	kept fate = iota
+	// partly: an older version is missing, or a newer one hides the missing one.
+	partly
+	// gone: all versions are missing, and they are so old that GC can have removed them.
+	gone
+	// disputed: the result has another record at the same timestamp, and no majority has that.
+	disputed
+	// lost: the newest version is missing, and no deletion explains that.
+	lost
+	fates // their number
+)
+
+// rowRule says how the versions of some rows are compared.
+type rowRule struct {
+	raw       bool
+	safePoint mvcc.TS
+	// replaced: log entries that only the keepers have may have replaced the value of a raw pair.
+	replaced bool
+}
+
+// copies are what the other stores have of a row.
+type copies struct {
+	kept []*plan.Row // after the repair
+	// joined are those of kept whose replicas take rows from other stores.
+	joined []*plan.Row
+	// witnessed are the rows of replicas that do not serve afterwards. They only give evidence.
+	witnessed []*plan.Row
+}
+
+// look compares a keeper's row with a version.
+func (r rowRule) look(k *plan.Row, v plan.RowVersion) outcome {
+	i := 0 // the versions before i are newer
+	for i < len(k.Versions) && k.Versions[i].Commit > v.Commit {
+		i++
+	}
+	there := i < len(k.Versions) && k.Versions[i].Commit == v.Commit && !k.Versions[i].NoValue
+	switch {
+	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
+		return same
+	case locks(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
+		return covered
+	case there:
+		return other
+	case i > 0:
+		return superseded
+	case len(k.Versions) > 0:
+		return older
+	}
+	return absent
+}
+
+// judge returns the fate of a row, and the newest commit of the versions that the keepers lack.
+// shared tells whether they have any of its versions.
+func (r rowRule) judge(x *plan.Row, c copies) (worst fate, newest mvcc.TS, shared bool) {
+	for i, v := range x.Versions {
+		best := absent
+		for _, k := range c.kept {
+			best = max(best, r.look(k, v))
+		}
+		shared = shared || best == same
+		if f := r.fateOf(v, i == 0, best, c); f != kept {
+			worst, newest = max(worst, f), max(newest, v.Commit)
+		}
+	}
+	return worst, newest, shared
+}
+
+// fateOf returns the fate of one version, if best is all that the keepers have of it.
+func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c copies) fate {
+	switch {
+	case best >= covered, v.NoValue, best == other && c.outvote(v):
+		return kept
+	case best == other:
+		return disputed
+	case v.Deleted && best != older, best == absent && c.showDeleted(v):
+		return kept
+	case !isNewest || best == superseded:
+		return partly
+	case best == absent && (v.Commit <= r.safePoint || r.raw): // RawKV has a GC of its own
+		return gone
+	}
+	return lost
+}
+
+// outvote tells whether most replicas with a record at the timestamp of v have that of a keeper.
+func (c copies) outvote(v plan.RowVersion) bool {
+	sumOf := func(x *plan.Row) uint64 {
+		i := slices.IndexFunc(x.Versions,
+			func(o plan.RowVersion) bool { return o.Commit == v.Commit })
+		if i < 0 {
+			return 0
+		}
+		return x.Versions[i].Sum
+	}
+	votes := map[uint64]int{}
+	for _, x := range c.witnessed {
+		votes[sumOf(x)]++
+	}
+	for _, x := range c.kept {
+		// A record that a keeper may have taken from a witness is no second vote.
+		if sum := sumOf(x); votes[sum] == 0 || !slices.Contains(c.joined, x) {
+			votes[sum]++
+		}
+	}
+	delete(votes, 0)
+	all := 1 // v itself
+	for _, n := range votes {
+		all += n
+	}
+	return slices.ContainsFunc(c.kept, func(x *plan.Row) bool { return 2*votes[sumOf(x)] > all })
+}
+
+// showDeleted tells whether a witness has a deletion of the row that is newer than v.
+func (c copies) showDeleted(v plan.RowVersion) bool {
+	return slices.ContainsFunc(c.witnessed, func(x *plan.Row) bool {
+		return slices.ContainsFunc(x.Versions,
+			func(o plan.RowVersion) bool { return o.Deleted && o.Commit > v.Commit })
+	})
+}

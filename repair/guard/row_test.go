@@ -1,0 +1,109 @@
+package guard
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// rowsOfText reads rows such as "9=a 5=-", with ";" between replicas. A version is its commit_ts
+// and its value; "-" is a deletion, and "?" a value that is missing.
+func rowsOfText(text string) (out []*plan.Row) {
+	for replica := range strings.SplitSeq(text, ";") {
+		x := new(plan.Row)
+		for word := range strings.FieldsSeq(replica) {
+			var v plan.RowVersion
+			var value rune
+			if _, err := fmt.Sscanf(word, "%d=%c", &v.Commit, &value); err != nil {
+				panic(err)
+			}
+			v.Start, v.Deleted, v.NoValue = v.Commit-1, value == '-', value == '?'
+			if !v.NoValue {
+				v.Sum = uint64(value)
+			}
+			x.Versions = append(x.Versions, v)
+		}
+		if len(x.Versions) > 0 {
+			out = append(out, x)
+		}
+	}
+	return out
+}
+
+func TestFates(t *testing.T) {
+	rule := rowRule{safePoint: 10}
+	for _, c := range []struct {
+		deleted, kept, witnessed string
+		want                     fate
+	}{
+		{"5=a", "5=a", "", kept},
+		{"5=a", "8=b", "", kept},
+		{"5=a", "", "", gone},
+		{"5=a", "", "8=- 5=a", kept},
+		{"8=b", "", "5=-", gone},
+		{"8=b", "5=a", "", lost},
+		{"8=-", "5=a", "", lost},
+		{"8=-", "", "", kept},
+		{"15=a", "", "", lost},
+		{"15=a", "15=?", "", lost},
+		{"15=?", "", "", kept},
+		{"15=a", "18=b", "", partly},
+		{"18=b 15=a", "18=b", "", partly},
+		{"15=a", "15=b", "", disputed},
+		{"15=a", "15=b; 15=b", "", kept},
+		{"15=a", "15=b", "15=b", kept},
+		{"15=a", "15=b", "15=a", disputed},
+		{"15=a", "15=b", "15=c", disputed},
+		{"15=a", "15=b; 15=b", "15=a", disputed},
+	} {
+		others := copies{kept: rowsOfText(c.kept), witnessed: rowsOfText(c.witnessed)}
+		if got, _, _ := rule.judge(rowsOfText(c.deleted)[0], others); got != c.want {
+			t.Errorf("%+v: fate %d", c, got)
+		}
+	}
+	// The keeper may have taken its record from the witness.
+	others := copies{kept: rowsOfText("15=b"), witnessed: rowsOfText("15=b")}
+	others.joined = others.kept
+	if got, _, _ := rule.judge(rowsOfText("15=a")[0], others); got != disputed {
+		t.Errorf("after a join: fate %d", got)
+	}
+}
+
+// In all small cases, a row counts as kept only if a reader of the result gets its newest version
+// or a later one, if it is deleted anyway, or if two replicas contradict its value.
+func TestKeptMeansKept(t *testing.T) {
+	var all []string
+	for _, newer := range []string{"", "15=a", "15=b", "15=-", "15=?"} {
+		for _, older := range []string{"", "5=a", "5=b", "5=-", "5=?"} {
+			all = append(all, newer+" "+older)
+		}
+	}
+	newest := func(rows []*plan.Row) (v plan.RowVersion) {
+		if len(rows) > 0 {
+			v = rows[0].Versions[0]
+		}
+		return v
+	}
+	for _, deleted := range all[1:] {
+		for _, keeper := range all {
+			for _, witness := range all {
+				x, others := rowsOfText(deleted), copies{kept: rowsOfText(keeper),
+					witnessed: rowsOfText(witness)}
+				if got, _, _ := (rowRule{safePoint: 10}).judge(x[0], others); got != kept {
+					continue
+				}
+				own, served := newest(x), newest(others.kept)
+				same := fmt.Sprintf("%d=%c", served.Commit, rune(served.Sum))
+				switch {
+				case own.NoValue, own == served, served.Commit > own.Commit:
+				case served.Commit == own.Commit && strings.Contains(" "+witness, " "+same):
+				case served.Commit == 0 && (own.Deleted || others.showDeleted(own)):
+				default:
+					t.Errorf("%q is kept by %q, beside %q", deleted, keeper, witness)
+				}
+			}
+		}
+	}
+}
