@@ -40,7 +40,7 @@ func (p *Page) tiles(m *regions, losses []preview.Fact) []tile {
 		out = append(out, timeTile("Consistent time", ts))
 	}
 	out = append(out, lossTiles(made, losses)...)
-	if c := made.Consistency; c != nil {
+	if c := made.Verdict(); c != nil {
 		t := tile{Name: "Transactions", Figure: "Not provable", Mood: "warning"}
 		switch {
 		case c.State == plan.TxnsTorn:
@@ -67,7 +67,7 @@ func counted(name, mood string, n int64, one, many string) tile {
 // deletedTile counts the versions that the rewind deletes.
 func (p *Page) deletedTile() tile {
 	const name = "Deleted after T"
-	switch c := p.plan.Consistency; {
+	switch c := p.plan.Verdict(); {
 	case p.loss == nil && p.plan.Consistent && c != nil && c.Price != nil:
 		t := counted(name, "error", c.Price.Commits, "commit", "commits")
 		if c.Price.Estimated {
@@ -170,7 +170,7 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 	for _, f := range losses {
 		add(lossNames[f.Name], f.Text)
 	}
-	for _, s := range consistent.Verdict(made.Consistency) {
+	for _, s := range consistent.Verdict(made.Verdict()) {
 		add("Transactions", sentence(s))
 	}
 	if c := made.Consistency; c != nil && c.TS != 0 {

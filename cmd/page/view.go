@@ -228,7 +228,7 @@ func (v *view) judge(p *Page, failed error) {
 	}
 	var c *plan.Consistency
 	if p.plan != nil {
-		c = p.plan.Consistency
+		c = p.plan.Verdict()
 	}
 	if !c.Verified() && did == done["recover"] {
 		did = "repaired"

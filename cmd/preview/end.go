@@ -8,22 +8,34 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// done adds the verdict of a repair. It says "verified" only if no doubt is left about the
-// transactions and the counters.
-func done(d *console.Doc, txns *plan.Consistency, ids *restart.Counters, seconds float64,
-	what string) {
+// done adds the verdict of a repair.
+func done(d *console.Doc, verified bool, seconds float64, what string) {
 	mark, word := console.OK, "Done and verified"
-	if !txns.Verified() || !ids.Holds() {
+	if !verified {
 		mark, word = console.Warning, "Done"
 	}
 	d.Result(mark, "%s in %.2f s: %s.", word, seconds, what)
+}
+
+// isVerified tells whether a plan leaves no doubt about the transactions and the counters.
+func isVerified(p *plan.Plan) bool {
+	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted) == 0
+}
+
+// givesUpRows tells whether the operator has accepted a loss on a store, or has forced a choice.
+func givesUpRows(res *agent.Result) bool {
+	return res.Losses != nil && len(res.Losses.Tables) > 0 ||
+		slices.ContainsFunc(res.Problems, func(p problem.JSON) bool {
+			return p.Name == new(problem.RowsDeleted).Name() ||
+				p.Name == new(problem.NoMajority).Name()
+		})
 }
 
 // Transactions repeats the verdict of a plan on transactions when the stores have been written,
@@ -75,7 +87,7 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	if n := res.Coverage.Unread; n > 0 {
 		what += "; the rows of " + regions(n) + " were not compared"
 	}
-	done(d, p.Consistency, p.Counters, res.Seconds, what)
+	done(d, isVerified(p), res.Seconds, what)
 	compared(d, res)
 	var loss console.Doc
 	fields(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool { return f.Name == Unlikely }))
@@ -124,7 +136,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	case res.DoneBefore:
 		nothing(d, "this plan was done on store %d before", res.StoreID)
 	default:
-		done(d, p.Consistency, p.Counters, res.Seconds,
+		done(d, isVerified(p), res.Seconds,
 			fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
 	}
 	d.Append(r.Transactions(p))
@@ -153,7 +165,7 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 		counters(d, res.Counters)
 		return dryRun(d)
 	}
-	done(d, nil, res.Counters, res.Seconds,
+	done(d, res.Counters.Holds() && !givesUpRows(res), res.Seconds,
 		fmt.Sprintf("%s has changed %s, %s written", r.Command, changed(res), size(res.Written)))
 	counters(d, res.Counters)
 	undo(d, res, dir)

@@ -287,14 +287,15 @@ func chart(bars []rewrite.Bucket) string {
 // transactions says whether transactions are whole, and how to make them so. when is the moment at
 // which to do that.
 func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
-	verdict := consistent.Verdict(p.Consistency)
+	c := p.Verdict()
+	verdict := consistent.Verdict(c)
 	if verdict == nil {
 		return
 	}
 	mark := console.Warning
-	if p.Consistency.Torn > 0 {
+	if c.Torn > 0 {
 		mark = console.Failed
-	} else if p.Consistency.Verified() {
+	} else if c.Verified() {
 		mark = console.OK
 	}
 	d.Verdict(mark, "Transactions: %s", verdict[0])
@@ -302,7 +303,6 @@ func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
 	for _, sentence := range verdict[1:] {
 		d.Line("%s", sentence)
 	}
-	c := p.Consistency
 	if consistent.Cures(p) && r.Consistent != nil {
 		what := "whole transactions"
 		if c.Incomplete.Regions > 0 {
