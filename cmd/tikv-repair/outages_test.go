@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -10,14 +12,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/faults"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // TestOutages plays the simulator of tests/faults. TIKV_REPAIR_OUTAGES names its seeds.
 func TestOutages(t *testing.T) {
-	text := os.Getenv("TIKV_REPAIR_OUTAGES")
-	if text == "" {
-		t.Skip("TIKV_REPAIR_OUTAGES names no seeds")
-	}
+	text := cmp.Or(os.Getenv("TIKV_REPAIR_OUTAGES"), fmt.Sprint("1-", fixtures.Sample(8, 300)))
 	seeds, err := faults.ParseSeeds(text)
 	if err != nil {
 		t.Fatal("TIKV_REPAIR_OUTAGES: ", err)

@@ -48,13 +48,21 @@ func TestMain(m *testing.M) {
 	}
 	defer os.RemoveAll(dir)
 	program = filepath.Join(dir, "tikv-repair")
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", program,
-		"../../cmd/tikv-repair")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		log.Fatalf("%v\n%s", err, out)
+	if err := build(program); err != nil {
+		log.Fatal(err)
 	}
 	m.Run()
+}
+
+// build compiles the program into a file.
+func build(file string, flags ...string) error {
+	args := append([]string{"build", "-trimpath", "-buildvcs=false", "-o", file}, flags...)
+	cmd := exec.Command("go", append(args, "../../cmd/tikv-repair")...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	return nil
 }
 
 // tool runs the program in dir, and returns its standard output. It must end with status.

@@ -18,6 +18,12 @@ import (
 // run is tool for a command whose status is in question. It returns all output.
 func run(t *testing.T, dir, line string) (out string, status int) {
 	t.Helper()
+	return runWith(t, program, dir, line)
+}
+
+// runWith is run for another build of the program.
+func runWith(t *testing.T, program, dir, line string) (out string, status int) {
+	t.Helper()
 	cmd := exec.Command(program, append(strings.Fields(line), "--progress=none")...)
 	cmd.Dir = dir
 	b, _ := cmd.CombinedOutput()
@@ -25,6 +31,37 @@ func run(t *testing.T, dir, line string) (out string, status int) {
 		t.Logf("$ tikv-repair %s\n%sstatus %d", line, b, status)
 	}
 	return string(b), status
+}
+
+// want is run for a command that must end with a status, and print some texts.
+func want(t *testing.T, dir string, status int, line string, texts ...string) string {
+	t.Helper()
+	out, got := run(t, dir, line)
+	if got != status {
+		t.Fatalf("%s: status %d, want %d", line, got, status)
+	}
+	contains(t, strings.Join(strings.Fields(out), " "), texts...)
+	return out
+}
+
+// wantNoClaim checks that a repair does not call its result complete or proven.
+func wantNoClaim(t *testing.T, out string) {
+	t.Helper()
+	for _, claim := range []string{"Data loss: none", "proven whole", "verified"} {
+		if strings.Contains(out, claim) {
+			t.Errorf("the repair says %q", claim)
+		}
+	}
+}
+
+// wantRows checks how many rows of a table each of some lists of stores has.
+func wantRows(t *testing.T, dir string, table int64, n int, stores ...string) {
+	t.Helper()
+	for _, store := range stores {
+		if dump, _ := run(t, dir, "dump --at "+later+" "+store); count(dump, table) != n {
+			t.Errorf("%s has %d rows of table %d, want %d", store, count(dump, table), table, n)
+		}
+	}
 }
 
 // copies turns a fixture of one store into the stores s1, s2 and s3, which all have all regions.
