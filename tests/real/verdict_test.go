@@ -196,6 +196,14 @@ func (c *cluster) sameReplicas() {
 // collectGarbage resolves all locks, and lets each store delete all old versions.
 func (c *cluster) collectGarbage(client *txnkv.Client) {
 	c.Helper()
+	c.raiseSafePoint(client)
+	c.compact(c.all()...)
+}
+
+// raiseSafePoint resolves all locks, sets the GC safe point to now, and waits until each store
+// knows it. A store deletes its old versions only when it compacts.
+func (c *cluster) raiseSafePoint(client *txnkv.Client) {
+	c.Helper()
 	safePoint, err := client.GetTimestamp(c.Context())
 	check(c.T, err)
 	_, err = client.GC(c.Context(), safePoint)
@@ -215,7 +223,6 @@ func (c *cluster) collectGarbage(client *txnkv.Client) {
 			return false
 		})
 	}
-	c.compact(c.all()...)
 }
 
 // nothingLost is verdict for a repair that must keep every acknowledged commit.
