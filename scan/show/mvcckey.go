@@ -67,7 +67,8 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 	}
 	if pair := append([]byte{mvcc.DataPrefix}, user...); mode == scan.RawNone &&
 		mode.IsStrayRaw(pair) { // a RawKV client may have written the same key
-		if err := barePair(s, r, pair, scan.RawV1); fatal(err) != nil {
+		// Damage at that other place must not hide the versions.
+		if err := barePair(s, r, pair, scan.RawV1); err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
 	}
