@@ -119,7 +119,7 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 	}
 	switch b.stance(replica) {
 	case holds:
-		return !damaged || !t.mayBeUncovered(b, replica)
+		return !damaged || !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
 	case lacks:
 		// A record without its value shows by itself what the replica has lost.
 		onlyValue := !b.lock && b.items[replica].find(b.newest()) >= 0 && b.holder() >= 0
@@ -135,6 +135,21 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 		rewritten := b.newest() == 0 || b.committed(i) == b.committed(replica)
 		if rewritten && b.stance(i) == holds && b.says[i] != b.says[replica] &&
 			!t.damagedAt(b, i) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveLostDeletion tells whether a damaged SST of a replica can have had the deletion of a row,
+// which GC has taken from an intact replica together with the row.
+func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
+	p := b.replicas[replica]
+	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.newest() > t.c.collected() {
+		return false
+	}
+	for i, k := range b.items[:len(t.level)] {
+		if len(k.versions) == 0 && t.hasVote(b, i) {
 			return true
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -148,6 +149,8 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 		pd         *plan.PDReport
 		ssts       ssts
 		entries    []addedEntry
+		// uncovers: only damaged replicas have a row. Whether it was deleted, no file shows.
+		uncovers bool
 	}{
 		{name: "lock-is-lost", want: "a1=new y1=new", pd: never, ssts: ssts{
 			sstOn("rrr", 6, w("a1", 'P', 30, 31, "new"), w("y1", 'P', 1, 2, "old")),
@@ -190,17 +193,18 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			sstOn("rrr", 6, l("y1", 'P', 1, "y1", "deleted", "a1")),
 			sstOn("drr", 5, l("y1", 'S', 130, "y1", ""))}},
 		// store0 has collected y1, and its write records are whole. The others lose the Delete.
-		{name: "collected-row", pd: published, ssts: ssts{
+		{name: "collected-row", uncovers: true, pd: published, ssts: ssts{
 			sstOn("drr", 6, l("y0", 'S', 130, "y0", ""), l("y2", 'S', 130, "y0", "")),
 			sstOn("-rr", 6, w("y1", 'P', 1, 2, "deleted")),
 			sstOn("-dd", 5, w("y1", 'D', 10, 11, ""))}},
 		// store2 has collected y1. Its gap is near, but elsewhere. The others lose the Delete.
-		{name: "collected-row-beside-a-gap", want: "y0=old y2=old", pd: published, ssts: ssts{
-			sstOn("rr-", 6, w("y1", 'P', 1, 2, "deleted")),
-			sstOn("dd-", 5, w("y0", 'P', 1, 2, "old"), w("y1", 'D', 10, 11, "")),
-			sstOn("--r", 5, w("y0", 'P', 1, 2, "old")),
-			sstOn("drd", 4, w("y1~", 'D', 10, 11, ""), w("y2", 'P', 1, 2, "old")),
-			sstOn("d--", 3, w("y0", 'P', 1, 2, "old"), w("y2", 'P', 1, 2, "old"))}},
+		{name: "collected-row-beside-a-gap", want: "y0=old y2=old", uncovers: true, pd: published,
+			ssts: ssts{
+				sstOn("rr-", 6, w("y1", 'P', 1, 2, "deleted")),
+				sstOn("dd-", 5, w("y0", 'P', 1, 2, "old"), w("y1", 'D', 10, 11, "")),
+				sstOn("--r", 5, w("y0", 'P', 1, 2, "old")),
+				sstOn("drd", 4, w("y1~", 'D', 10, 11, ""), w("y2", 'P', 1, 2, "old")),
+				sstOn("d--", 3, w("y0", 'P', 1, 2, "old"), w("y2", 'P', 1, 2, "old"))}},
 		// All replicas have a gap at y1. Only store1 still has the Delete.
 		{name: "only-the-delete-is-left", pd: published, ssts: ssts{
 			sstOn("ddr", 6, w("y1", 'P', 1, 2, "deleted")),
@@ -251,15 +255,25 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 			for _, path := range damage {
 				change(t, mem, path, func(b []byte) []byte { b[5] ^= 0xff; return b })
 			}
-			res, err := repair.Cluster(t.Context(),
-				repair.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
+			run := func() (*repair.ClusterResult, error) {
+				return repair.Cluster(t.Context(),
+					repair.Local(fixtures.Disk(mem), dirs, scan.Options{}), o)
+			}
+			res, err := run()
+			if c.uncovers {
+				wantRefusal(t, err, "rows-deleted")
+				o.Plan.Forced = append(o.Plan.Forced, "rows-deleted")
+				res, err = run()
+			}
 			must(t, err)
-			if !slices.ContainsFunc(res.Plan.Regions, func(r plan.RegionPlan) bool {
-				return r.ID == region && r.WinnerStore == kept
-			}) {
+			winner := res.Plan.Regions[slices.IndexFunc(res.Plan.Regions,
+				func(r plan.RegionPlan) bool { return r.ID == region })].WinnerStore
+			if winner != kept && !c.uncovers {
 				t.Fatalf("region %d does not continue on %s", region, dirs[0])
 			}
-			if got := addedRows(t, mem, dirs[0]); got != c.want {
+			on := slices.IndexFunc(res.Stores,
+				func(s *agent.Result) bool { return s.StoreID == winner })
+			if got := addedRows(t, mem, res.Stores[on].Dir); got != c.want {
 				t.Errorf("clients read %q, want %q", got, c.want)
 			}
 		})
@@ -270,11 +284,16 @@ func TestJoinKeepsTransactionsWhole(t *testing.T) {
 // such a version is no gap.
 func TestOldVersionWithoutValueIsNoGap(t *testing.T) {
 	mem := fixtures.Mem(t, "v857-power3")
-	_, err := many.AddSST(fixtures.Disk(mem), "/store0", 6, now, []plan.Record{
-		writeRecord("y1", 'P', 10, 11, "new"), writeRecord("y1", 'P', 1, 2, "")})
-	must(t, err)
+	for _, dir := range storeDirs(t, mem) {
+		records := []plan.Record{writeRecord("y1", 'P', 10, 11, "new")}
+		if dir == "/store0" {
+			records = append(records, writeRecord("y1", 'P', 1, 2, ""))
+		}
+		_, err := many.AddSST(fixtures.Disk(mem), dir, 6, now, records)
+		must(t, err)
+	}
 	gone("/store0/db/CURRENT")(t, mem)
-	_, err = repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), storeDirs(t, mem),
+	_, err := repair.Cluster(t.Context(), repair.Local(fixtures.Disk(mem), storeDirs(t, mem),
 		scan.Options{}),
 		repair.ClusterOptions{Command: "recover", Now: now, Threads: 2,
 			Version: "test", Plan: plan.Options{PlanID: planID}, DryRun: true,
