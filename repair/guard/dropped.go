@@ -49,7 +49,7 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 		t, exists := tables[at.table]
 		switch {
 		case s == from:
-			outlived = outlived || !exists && len(tables) > 0
+			outlived = outlived || !exists && len(tables) > 0 && g.hasSchemaUpTo(written)
 		case !exists:
 			outlived = outlived || hasLaterTable(tables, at.table)
 		case t.CommitTS >= newest.CommitTS:
@@ -61,6 +61,15 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	}
 	return at.index != 0 && newest.CommitTS > written && !slices.Contains(newest.Indexes, at.index),
 		nil
+}
+
+// hasSchemaUpTo tells whether the stores have all changes of the schema up to a time.
+func (g *guard) hasSchemaUpTo(t mvcc.TS) bool {
+	if g.Plan == nil || g.Plan.Losses == nil {
+		return false
+	}
+	r := g.Plan.Losses.At([]byte("mDB:")) // the definitions of all tables begin like this
+	return r != nil && (r.Fate == plan.FateComplete || r.Since >= t)
 }
 
 // hasLaterTable tells whether a schema has a table that was created after the one with an id.
