@@ -94,7 +94,8 @@ func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, er
 	return repair.Cluster(context.Background(),
 		repair.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
 			Command: "recover", RaftLost: o.raftLost, Plan: plan.Options{PlanID: "recover-1",
-				Tool: "test", FailedStores: o.failed, Winners: o.winners},
+				Tool: "test", FailedStores: o.failed, Winners: o.winners,
+				GCNeverRan: c.pd == nil}, // without a safe point, old versions need not agree
 			PD: c.pd, PDDirs: repair.Local(fs, c.pdDirs, scan.Options{}),
 			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
 }

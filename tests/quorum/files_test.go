@@ -136,14 +136,13 @@ func (f *fleet) undoneDoesNotCount(p *plan.Plan, busy []string) {
 func (f *fleet) repairAll(p *plan.Plan) {
 	t := f.t
 	t.Helper()
-	var busy []string
+	var busy, idle []string
 	for _, d := range f.s.survive {
 		if !p.Store(f.s.ids[d]).Idle() {
 			busy = append(busy, d)
 		}
 	}
 	for i, d := range f.s.survive {
-		before := tree(t, f.fs, d, true)
 		res, err := f.apply(p, d)
 		if err != nil {
 			t.Fatalf("apply %s: %v\nnext: %s", d, err, base.Next(err))
@@ -152,7 +151,7 @@ func (f *fleet) repairAll(p *plan.Plan) {
 			if res.State != commit.StateUnchanged {
 				t.Errorf("%s has nothing to do: %q", d, res.State)
 			}
-			same(t, "apply on a store without a part", tree(t, f.fs, d, true), before)
+			idle = append(idle, d)
 			continue
 		}
 		several := len(busy) > 1
@@ -161,7 +160,7 @@ func (f *fleet) repairAll(p *plan.Plan) {
 			t.Errorf("apply %s: %q, fenced %v", d, res.State, res.Fenced)
 		}
 		// A second time: nothing.
-		before = tree(t, f.fs, d, true)
+		before := tree(t, f.fs, d, true)
 		if res, err := f.apply(p, d); err != nil || res.State != commit.StateDone ||
 			!res.DoneBefore || res.Fenced != several {
 			t.Errorf("apply %s again: %+v, %v", d, res, err)
@@ -173,11 +172,21 @@ func (f *fleet) repairAll(p *plan.Plan) {
 			}
 		}
 	}
-	if len(busy) < 2 {
-		return
+	if len(busy) > 1 {
+		f.prove(p)
+		f.undoneDoesNotCount(p, busy)
+		f.releaseAll(p, busy)
 	}
-	f.prove(p)
-	f.undoneDoesNotCount(p, busy)
+	for _, d := range idle { // they have a fence, too
+		_, err := f.release(p, d, f.s.survive...)
+		must(t, err)
+	}
+}
+
+// releaseAll releases the stores that the plan has changed.
+func (f *fleet) releaseAll(p *plan.Plan, busy []string) {
+	t := f.t
+	t.Helper()
 	for _, d := range busy {
 		if _, err := f.release(p, d); !errors.Is(err, base.ErrPlanMismatch) ||
 			!strings.Contains(err.Error(), "no result") {

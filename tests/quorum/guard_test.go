@@ -422,8 +422,8 @@ func TestTombstoneCountsRows(t *testing.T) {
 }
 
 // mend relies on a majority of whole replicas. Their records are whole, but another tool has taken
-// all versions but the oldest from their rows. The majority decides, as in recover, and the guard
-// names the rows that only this store has.
+// all versions but the oldest from their rows. The guard refuses to delete the rows that only this
+// store has.
 func TestMendComparesRows(t *testing.T) {
 	t.Parallel()
 	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))
@@ -447,7 +447,7 @@ func TestMendComparesRows(t *testing.T) {
 		})
 	}
 	res, err := run()
-	must(t, err)
+	wantRefusal(t, err, "rows-deleted")
 	if p := details[problem.RowsDeleted](t, res.Problems); len(p) != 1 || p[0].Rows.Total() == 0 {
 		t.Errorf("%+v", p)
 	}

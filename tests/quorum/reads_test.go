@@ -60,7 +60,8 @@ func withOldRows(t *testing.T) (s subset, values []string) {
 	return s, values
 }
 
-// Whatever is damaged, a repair reads the values of a store once, and its raft log files once.
+// A repair reads the values of a store once, and its raft log files once. Each further read belongs
+// to a check that a case names. One store that reads all values again adds 0.35.
 func TestRepairReadsOnce(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
@@ -79,10 +80,11 @@ func TestRepairReadsOnce(t *testing.T) {
 		more map[string]float64 // bounds that differ from the usual ones
 	}{
 		{"nothing", nil, nil},
-		// The damaged SST is searched and written again. With T, the replicas of its region, which
-		// has all old rows, are compared.
-		{"old values", cuts(flip(values[1], .5)), map[string]float64{"values": 2.3}},
-		{"new rows", cuts(flip("/store1/db/000024.sst", .4)), nil},
+		// The damaged SST is searched and written again. Its region has all old rows. The guard
+		// compares their values on all stores, and the examination reads what was written.
+		{"old values", cuts(flip(values[1], .5)), map[string]float64{"values": 3.3}},
+		// The examination reads the replica again, because one of its files was rewritten.
+		{"new rows", cuts(flip("/store1/db/000024.sst", .4)), map[string]float64{"values": 1.5}},
 		{"locks", cuts(flip("/store1/db/000027.sst", .1)), nil},
 		{"region records", cuts(flip("/store1/db/000033.sst", .3)),
 			map[string]float64{"values": 1.85}},
@@ -90,14 +92,15 @@ func TestRepairReadsOnce(t *testing.T) {
 		// the old rows is in doubt, so its replicas are summed up.
 		{"one write-ahead log", cuts(wal(1)),
 			map[string]float64{"WALs": 1.35, "values": 2.5}},
+		// All replicas are damaged and differ, so they vote on each row.
 		{"all write-ahead logs", cuts(wal(0), wal(1), wal(2)),
-			map[string]float64{"WALs": 2, "values": 3.15}},
+			map[string]float64{"WALs": 2, "values": 4.15}},
 		{"a raft log", cuts(zeroed("/store1/raft-engine/0000000000000001.raftlog", 3000)), nil},
 		{"a MANIFEST", cuts(func(t testing.TB, mem *vfs.MemFS) {
 			for _, name := range listed(t, mem, "/store0/db", "MANIFEST-") {
 				gone(name)(t, mem)
 			}
-		}), map[string]float64{"values": 1.85}}, // one store reads them three times
+		}), map[string]float64{"values": 2.2}}, // one store reads them four times
 	} {
 		for _, mode := range []string{"recover", "recover to T", "recover to consistent", "reset"} {
 			if mode == "reset" && c.do != nil {
