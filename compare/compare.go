@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -159,13 +158,7 @@ type comparison struct {
 	cluster *cluster.Cluster
 	out     *Result
 	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
-
-	// schema is that at Options.At. schemaNow is the newest one, if GC may have gone beyond At.
-	schema, schemaNow Schema
-	// schemaThinned: GC has deleted versions of the schema at Options.At on some replica.
-	schemaThinned atomic.Bool
-	// countsDropped: tables that the schema at Options.At lacks may have existed then.
-	countsDropped bool
+	schema  Schema                             // see readSchema
 }
 
 // collected returns the time up to which GC may have deleted versions.
@@ -203,11 +196,13 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	if err := c.compareAtLogEnd(ctx, all); err != nil {
 		return nil, err
 	}
-	again, err := c.findEvidence(ctx, all)
-	if err != nil {
-		return nil, err
+	confirmed := map[*group]bool{} // their votes can end differently now
+	for _, g := range all {
+		if confirmed[g], err = c.confirm(ctx, g); err != nil {
+			return nil, err
+		}
 	}
-	return out, c.compareAgain(ctx, all, again)
+	return out, c.compareAgain(ctx, all, confirmed)
 }
 
 // compareAtLogEnd compares the regions that differ once more, after all entries of their logs.
@@ -261,21 +256,6 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 		}
 	}
 	return parents, err
-}
-
-// findEvidence returns the regions whose votes can end differently with what is known now: the raft
-// logs confirm a version, or the schema was not that of Options.At.
-func (c *comparison) findEvidence(ctx context.Context, all []*group) (map[*group]bool, error) {
-	c.countsDropped = c.schemaThinned.Load()
-	again := map[*group]bool{}
-	for i, g := range all {
-		confirmed, err := c.confirm(ctx, g)
-		if err != nil {
-			return nil, err
-		}
-		again[g] = confirmed || c.countsDropped && c.out.Regions[i].Dropped > 0
-	}
-	return again, nil
 }
 
 // compareAgain replaces the results of some of all regions, unless their logs turn out to differ.

@@ -254,13 +254,15 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	return g.Wait()
 }
 
-// readSchema reads the schema, unless it has done so.
+// readSchema reads the schema at Options.At, unless it has done so. If GC may have thinned that
+// one, it reads the newest one.
 func (c *comparison) readSchema(ctx context.Context) (err error) {
 	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
-		c.schema, err = c.o.Schema(ctx, c.o.until())
-		if err == nil && c.thinsAt() {
-			c.schemaNow, err = c.o.Schema(ctx, mvcc.MaxTS)
+		at := c.o.until()
+		if c.thinsAt() {
+			at = mvcc.MaxTS
 		}
+		c.schema, err = c.o.Schema(ctx, at)
 	}
 	c.out.NoSchema = c.schema == nil
 	return err

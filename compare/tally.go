@@ -235,9 +235,10 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 }
 
 // isDropped tells whether a key belongs to a dropped table, which each store destroys by itself. GC
-// does so when the safe point has passed all versions.
+// does so when the safe point has passed all versions. Below the safe point, no schema shows which
+// tables existed, so all count.
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
-	return !t.c.countsDropped && isDroppedIn(t.c.schema, mode, b.key) &&
+	return !t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key) &&
 		!slices.ContainsFunc(b.items, func(k *item) bool {
 			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected()
 		})
@@ -249,17 +250,13 @@ func (t *tally) add(mode scan.RawMode, b *ballot) {
 		t.out.Dropped++
 		return
 	}
-	user := userKey(mode, b.key)
 	hidden := slices.ContainsFunc(b.items,
 		func(k *item) bool { return k.later != 0 && k.later <= t.c.collected() })
-	b.mayBeDestroyed = isDroppedIn(t.c.schemaNow, mode, b.key)
+	b.mayBeDestroyed = t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key)
 	b.mayBeCollected = hidden || b.mayBeDestroyed
-	if b.mayBeCollected && mvcc.DescribeUserKey(user).Kind == mvcc.KeyMeta {
-		t.c.schemaThinned.Store(true)
-	}
 	t.out.Keys++
 	t.voteOnKey(*b)
 	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listed{bytes.Clone(user), b.dispute})
+		t.first = append(t.first, listed{bytes.Clone(userKey(mode, b.key)), b.dispute})
 	}
 }
