@@ -43,6 +43,9 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 		}
 		if !d.Rivals { // the logs decide, see otherHistory
 			out.settle(d, in.Peers, opt.Winners[d.Region])
+			if e.At != 0 && opt.Winners[d.Region] == 0 {
+				markLagging(d, e.InPart, in.Peers)
+			}
 		}
 	}
 	return in, out

@@ -38,16 +38,39 @@ func withThinned(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Inpu
 			open = append(open, q)
 		}
 		for i := 0; differ && i < len(replicas); i++ {
-			p := editPeer(peers, plan.RegionStore{Region: r.ID, Store: replicas[i].StoreID})
-			if p.Gaps == "" {
-				// It is no loss of its own: the verdict says that GC may have deleted rows.
-				p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
-			}
-			p.Damage, p.Differs, p.GapKeys = p.Damages(), true, nil
+			at := plan.RegionStore{Region: r.ID, Store: replicas[i].StoreID}
+			markThinned(editPeer(peers, at))
 		}
 	}
 	in.Peers = peers
 	return in, open
+}
+
+// markThinned gives gaps to a replica that may lack rows of T which another one has. They are no
+// loss of their own: the verdict says that GC may have deleted rows.
+func markThinned(p *plan.PeerReport) {
+	if p.Gaps == "" {
+		p.Gaps, p.Restored = "its rows at T differ from those of another replica", true
+	}
+	p.Damage, p.Differs, p.GapKeys = p.Damages(), true, nil
+}
+
+// markLagging gives gaps to the replicas that cannot catch up, if GC has thinned all others. Such a
+// replica must not win: it only gives its rows to one that has the later log entries.
+func markLagging(d plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
+	var lagging []plan.RegionStore
+	for _, store := range d.Stores {
+		if at := d.On(store); slices.Contains(inPart, at) {
+			lagging = append(lagging, at)
+		} else if !slices.Contains(d.Damaged, store) || d.Faults[store].Wrong {
+			return
+		}
+	}
+	for _, at := range lagging {
+		if p := editPeer(peers, at); p != nil {
+			markThinned(p)
+		}
+	}
 }
 
 // compareAtT tells whether the replicas of a region have different rows at T. If answers are
