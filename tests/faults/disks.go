@@ -19,7 +19,8 @@ import (
 // as it was before its files were damaged, and leaves out each record that a damaged file had. So
 // a repair may find more, and must not find less.
 type disk struct {
-	rows rows
+	rows    rows
+	records map[slot]string
 	// replicas are those before the damage.
 	replicas []replica
 }
@@ -62,7 +63,7 @@ func (s *site) readDisk(i int) *disk {
 			addCommitted(before, records, o, r)
 		}
 	}
-	out.rows = rowsOf(records)
+	out.rows, out.records = rowsOf(records), records
 	return out
 }
 

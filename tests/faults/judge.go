@@ -302,10 +302,16 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 				!mayBeDeleted
 		})
 	case got.commit == want.commit: // a majority has another record at the same timestamp
-		// A raft log can give a broken record back, and with it the wrong value.
-		broken := slices.DeleteFunc(slices.Clone(v.readDisks()),
-			func(d *disk) bool { return !d.rows.at(row, v.at).broken })
-		return len(v.holders(row, got))+len(broken) > len(right)
+		wrong := 0
+		for _, d := range v.readDisks() {
+			// A raft log can give a broken or lost record back, and with it the wrong value.
+			value, hasValue := d.records[valueSlot(row, got.start)]
+			if slices.Contains(d.rows[row], got) || d.rows.at(row, v.at).broken ||
+				hasValue && value == got.value && value != want.value {
+				wrong++
+			}
+		}
+		return wrong > len(right)
 	}
 	return v.mayBeDeleted(row, want, got)
 }

@@ -274,9 +274,10 @@ func (p *person) undo(before *vfs.MemFS) {
 // true if the person can begin again.
 func (p *person) leaveHalfWay(failed screen) bool {
 	// A repair by files cannot know of a wrong row before it writes. One that does not read all
-	// files sees a wrong sequence number in an SST only when it verifies the store.
-	unread := !p.readsAll() && slices.ContainsFunc(p.landed,
-		func(b blow) bool { return strings.HasSuffix(b.name, "/wrong-seq") })
+	// files sees a record beyond the bounds of its SST only when it verifies the store.
+	unread := !p.readsAll() && slices.ContainsFunc(p.landed, func(b blow) bool {
+		return strings.HasSuffix(b.name, "/wrong-seq") || strings.HasSuffix(b.name, "/wrong-order")
+	})
 	if p.way != byFiles && !unread || p.undamaged() {
 		p.find(failsLate, "the repair ends with 3: %.300s", failed.lastError())
 	}
