@@ -193,6 +193,9 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := c.compareWithoutUnfounded(ctx, all); err != nil {
+		return nil, err
+	}
 	if err := c.compareAtLogEnd(ctx, all); err != nil {
 		return nil, err
 	}
@@ -203,6 +206,36 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 		}
 	}
 	return out, c.compareAgain(ctx, all, confirmed)
+}
+
+// compareWithoutUnfounded compares the other replicas of a region with each other, if one has an
+// applied index that they cannot reach. That one will not stay. See Region.Unfounded.
+func (c *comparison) compareWithoutUnfounded(ctx context.Context, all []*group) error {
+	for i, g := range all {
+		store := c.out.Regions[i].Unfounded
+		if store == 0 {
+			continue
+		}
+		others := []*group{{id: g.id, replicas: slices.DeleteFunc(slices.Clone(g.replicas),
+			func(p *replica) bool { return p.on.StoreID == store })}}
+		if _, err := align(ctx, c.cluster, others, applied); err != nil {
+			return err
+		}
+		for _, p := range others[0].replicas {
+			if !p.empty && p.Index == others[0].index {
+				p.apart = ""
+			}
+		}
+		results, err := c.compare(ctx, others)
+		if err != nil {
+			return err
+		}
+		if r := results[0]; r.Verdict == Differs {
+			r.Unfounded = store
+			all[i], c.out.Regions[i] = others[0], r
+		}
+	}
+	return nil
 }
 
 // compareAtLogEnd compares the regions that differ once more, after all entries of their logs.

@@ -38,7 +38,8 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 	}
 	refuted := refutedClaim(in, opt)
 	for _, d := range e.Differences {
-		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last {
+		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last &&
+			slices.Contains(d.Stores, refuted.StoreID) {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
 		if !d.Rivals { // the logs decide, see otherHistory
