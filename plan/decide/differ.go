@@ -205,7 +205,8 @@ func (pl *planner) otherHistory(g *group) string {
 	all := pl.opt.Examination.Differences
 	i, found := slices.BinarySearchFunc(all, g.id,
 		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
-	if !found || !all[i].Rivals || slices.ContainsFunc(g.peers, pl.mustDelete) {
+	// A rewind gives a replica with a bad log a new one, and does not delete it.
+	if !found || !all[i].Rivals || !pl.rewind() && slices.ContainsFunc(g.peers, pl.mustDelete) {
 		return ""
 	}
 	return "its replicas have applied different log entries"

@@ -47,6 +47,11 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			case p.Commit <= p.Last && termUnknown(p, r.Live):
 				giveUp(mark(p, "its apply state names term %d, which no replica has seen",
 					p.CommitTerm))
+			case termFallsAfter(p) != 0:
+				q := mark(p, "its log entry %d has a higher term than the next one",
+					termFallsAfter(p))
+				q.Commit = min(p.Commit, p.Applied)
+				giveUp(q)
 			case badAppliedEntry(p) != 0 && p.Stops() == "":
 				q := mark(p, "its log entry %d is damaged, and followers may need it",
 					badAppliedEntry(p))
@@ -120,6 +125,18 @@ func isUnfounded(p *plan.PeerReport, opt plan.Options) bool {
 func termUnknown(p *plan.PeerReport, peers []*plan.PeerReport) bool {
 	return p.CommitTerm > p.HardTerm &&
 		allOthers(p, peers, func(o *plan.PeerReport) bool { return p.CommitTerm > o.HardTerm })
+}
+
+// termFallsAfter returns an unapplied log entry whose successor has a lower term, which raft never
+// writes; 0 if there is none.
+func termFallsAfter(p *plan.PeerReport) uint64 {
+	groups := p.EntriesAbove(p.Applied)
+	for i := 1; i < len(groups); i++ {
+		if next := groups[i]; next.Term != 0 && next.Term < groups[i-1].Term {
+			return groups[i-1].Last
+		}
+	}
+	return 0
 }
 
 // loneClaim returns the replica whose apply state is too far ahead of its log, if nothing else in
