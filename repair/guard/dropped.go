@@ -29,13 +29,14 @@ func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName
 }
 
 // isDropped tells whether the result has no use for some rows of a store. written is their newest
-// commit. In a rewind, the schema at T decides.
+// commit. In a rewind, the schema at T decides, unless GC may have taken a table out of it.
 func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	written mvcc.TS) (bool, error) {
-	if at.table == 0 {
+	p := g.Plan
+	if at.table == 0 || p != nil && p.ToTS != 0 && p.MayBeCollected() {
 		return false, nil
 	}
-	if p := g.Plan; p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
+	if p != nil && p.SameRows != nil && len(p.SameRows.Tables) > 0 {
 		indexes, exists := p.SameRows.Tables[at.table]
 		return !exists || at.index != 0 && !slices.Contains(indexes, at.index), nil
 	}
