@@ -19,8 +19,9 @@ import (
 // as it was before its files were damaged, and leaves out each record that a damaged file had. So
 // a repair may find more, and must not find less.
 type disk struct {
-	rows    rows
-	records map[slot]string
+	rows rows
+	// salvageable also has the versions in damaged files, which a repair may or may not find.
+	salvageable rows
 	// replicas are those before the damage.
 	replicas []replica
 }
@@ -49,9 +50,10 @@ func (s *site) readDisk(i int) *disk {
 	}
 	defer o.Close()
 	d := damage{before: before, after: after, changed: s.changedFiles(dir)}
-	records := map[slot]string{}
+	records, all := map[slot]string{}, map[slot]string{}
 	for _, cf := range dataFamilies {
 		d.addIntact(records, o, cf)
+		damage{before: before, after: before}.addIntact(all, o, cf)
 	}
 	out := new(disk)
 	for _, r := range o.LiveRegions() {
@@ -63,7 +65,7 @@ func (s *site) readDisk(i int) *disk {
 			addCommitted(before, records, o, r)
 		}
 	}
-	out.rows, out.records = rowsOf(records), records
+	out.rows, out.salvageable = rowsOf(records), rowsOf(all)
 	return out
 }
 

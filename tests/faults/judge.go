@@ -304,10 +304,9 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 	case got.commit == want.commit: // a majority has another record at the same timestamp
 		wrong := 0
 		for _, d := range v.readDisks() {
-			// A raft log can give a broken or lost record back, and with it the wrong value.
-			value, hasValue := d.records[valueSlot(row, got.start)]
-			if slices.Contains(d.rows[row], got) || d.rows.at(row, v.at).broken ||
-				hasValue && value == got.value && value != want.value {
+			// A raft log can give a broken record back, and with it the wrong value.
+			if slices.Contains(d.rows[row], got) || slices.Contains(d.salvageable[row], got) ||
+				d.rows.at(row, v.at).broken {
 				wrong++
 			}
 		}
