@@ -97,8 +97,10 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 	t.Parallel()
 	s := newCarried(t, "multi5-lost3", "/store0", "/store1", "/store2", "/store3", "/store4")
 	shop.ChangeRow(t, base.NewMem(s.mem), "/store3")
-	// Without --quick, the plan would replace that replica.
-	s.run(0, "recover -n --quick -o /plan --to-ts 470610641898176515 --pd /pd"+s.all())
+	// A plan from reports keeps that replica. One of recover would replace it.
+	if status, out := s.plan("--to-ts 470610641898176515", "--force=most-rows-lost"); status != 0 {
+		t.Fatalf("plan: status %d\n%s", status, out)
+	}
 	s.run(0, "apply -y --plan /plan"+s.all())
 	out := s.run(3, "release -y --plan /plan"+s.all())
 	if !strings.Contains(out, "replicas-agree") {

@@ -113,21 +113,15 @@ func TestMajorityDecides(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		do   fault
-		loss string
 	}{
-		{"a row is dropped", dropRow, "Data loss: none"},
-		{"a value is changed", changeValue, "Data loss: none"},
-		{"a row is added", addRow, "rows-deleted"},
-		{"a border is higher", changeRecord(func(r *raftstate.Region) { r.EndKey[8] ^= 0x40 }),
-			"Data loss: none"},
-		{"a border is lower", changeRecord(func(r *raftstate.Region) { r.EndKey[17]-- }),
-			"Data loss: none"},
-		{"the version is higher", changeRecord(func(r *raftstate.Region) { r.Epoch.Version += 64 }),
-			"Data loss: none"},
-		{"conf_ver is lower", changeRecord(func(r *raftstate.Region) { r.Epoch.ConfVer-- }),
-			"Data loss: none"},
-		{"the id of a peer", changeRecord(func(r *raftstate.Region) { r.Peers[0].ID += 4096 }),
-			"Data loss: none"},
+		{"a row is dropped", dropRow},
+		{"a value is changed", changeValue},
+		{"a border is higher", changeRecord(func(r *raftstate.Region) { r.EndKey[8] ^= 0x40 })},
+		{"a border is lower", changeRecord(func(r *raftstate.Region) { r.EndKey[17]-- })},
+		{"the version is higher",
+			changeRecord(func(r *raftstate.Region) { r.Epoch.Version += 64 })},
+		{"conf_ver is lower", changeRecord(func(r *raftstate.Region) { r.Epoch.ConfVer-- })},
+		{"the id of a peer", changeRecord(func(r *raftstate.Region) { r.Peers[0].ID += 4096 })},
 	} {
 		for dir := range strings.FieldsSeq(threeStores) {
 			if i++; !fixtures.Takes(i, 4) {
@@ -138,11 +132,11 @@ func TestMajorityDecides(t *testing.T) {
 				harm(t, mem, dir, 0, c.do)
 				says(t, mem, 1, "check /pd"+threeStores, "odd-replica")
 				says(t, mem, 1, "compare --pd /pd"+threeStores, "1 different")
-				if says(t, mem, 0, dumpAll+threeStores, "differs from the majority") != want {
+				if says(t, mem, 0, dumpAll+threeStores, "has wrong or missing rows") != want {
 					t.Error("dump prints other rows")
 				}
-				says(t, mem, 0, "recover --yes --pd /pd"+threeStores, "odd-replica", c.loss,
-					"Done and verified")
+				says(t, mem, 0, "recover --yes --pd /pd"+threeStores, "odd-replica",
+					"Data loss: none", "Done and verified")
 				says(t, mem, 0, "check /pd"+threeStores)
 				says(t, mem, 0, "compare --pd /pd"+threeStores)
 				if says(t, mem, 0, dumpAll+threeStores) != want {
@@ -150,6 +144,29 @@ func TestMajorityDecides(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// Only one store has a row. The others may have lost it, so they must not delete it unasked.
+func TestRowOfOneStore(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	const recover = "recover --yes --pd /pd"
+	without := read(t, fixtures.Mem(t, oddFixture), dumpAll+threeStores).out
+	mem := fixtures.Mem(t, oddFixture, fixtures.WithPD())
+	region := harm(t, mem, "/store1", 0, addRow)
+	says(t, mem, 2, dumpAll+threeStores, "store 4 has 1 committed row", "the majority lacks")
+	says(t, mem, 1, recover+threeStores, "rows-deleted", "--winner", "--force")
+
+	forced := cloneMem(t, mem)
+	says(t, forced, 0, recover+" --force=rows-deleted"+threeStores)
+	if says(t, forced, 0, dumpAll+threeStores) != without {
+		t.Error("--force has not given the rows of the majority")
+	}
+	says(t, mem, 0, fmt.Sprintf("%s --winner %d=4%s", recover, region, threeStores))
+	with := says(t, mem, 0, dumpAll+threeStores)
+	if strings.Count(with, "\n") != strings.Count(without, "\n")+1 {
+		t.Error("--winner has not kept the row")
 	}
 }
 
@@ -226,7 +243,7 @@ func TestOddReplicaOnHosts(t *testing.T) {
 		status int
 		says   string
 	}{
-		{"check", 1, "odd-replica"}, {dumpAll, 0, "store 4 differs from the majority"},
+		{"check", 1, "odd-replica"}, {dumpAll, 0, "store 4 has wrong or missing rows"},
 		{"recover --yes", 0, "odd-replica"}, {"check", 0, "hold the same data"},
 	} {
 		if status, out := s.run(t, c.line+stores, ""); status != c.status ||
