@@ -46,6 +46,12 @@ func (a *activity) wrote(sure bool, key []byte, stamps ...mvcc.TS) {
 	}
 }
 
+// wroteVersion adds a write record. A start_ts after its commit_ts is damage, and no sign of a late
+// write: it would hide the loss of all writes before it.
+func (a *activity) wroteVersion(sure bool, key []byte, commit, start mvcc.TS) {
+	a.wrote(sure, key, commit, min(start, commit))
+}
+
 // ingest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
 // nothing.
 func (a *activity) ingest(key []byte) {
@@ -112,7 +118,7 @@ func (g *grouper) stamps(index uint64, cmd *raftstate.Command) {
 			if !ok || err != nil {
 				continue
 			}
-			a.wrote(committed && !a.split, q.Key, ts, w.StartTS)
+			a.wroteVersion(committed && !a.split, q.Key, ts, w.StartTS)
 			// TiKV skips an entry with another version. For applied ones, the data tell.
 			if committed && w.Type != mvcc.WriteRollback &&
 				(applied || !a.split && epoch.Version == region.Epoch.Version) {
@@ -153,7 +159,7 @@ func (c *collector) activityLines() error {
 	}
 	err := c.s.EachLoggedVersion(func(v *scan.Version) {
 		if a := c.watched(c.finder.ID(v.Key)); a != nil {
-			a.wrote(true, v.Key[1:], v.TS, v.StartTS)
+			a.wroteVersion(true, v.Key[1:], v.TS, v.StartTS)
 		}
 	})
 	if err = cmp.Or(err, c.activityInSSTs()); err != nil {
@@ -229,7 +235,7 @@ func (c *collector) activityInSSTs() error {
 		if err := c.s.InOrder(parts, func(part int, _ base.Then) error {
 			from, to := part*len(spans)/parts, (part+1)*len(spans)/parts
 			return c.s.EachVersionIn(f, spans[from:to], func(i int, v *scan.Version) {
-				of[from+i].wrote(true, v.Key[1:], v.TS, v.StartTS)
+				of[from+i].wroteVersion(true, v.Key[1:], v.TS, v.StartTS)
 			})
 		}); err != nil {
 			return err
