@@ -306,6 +306,7 @@ func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) 
 			return nil, false, err
 		}
 		if absent != "" {
+			c.committedIDs = append(c.committedIDs, sl.Committed...)
 			continue
 		}
 		alone = false

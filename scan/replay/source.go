@@ -33,7 +33,8 @@ type SourceLog struct {
 type Source interface {
 	// Name is what messages call the source.
 	Name() string
-	// Log describes the log of a region. If there is none, absent is the reason.
+	// Log describes the log of a region. If there is none, absent is the reason, and only
+	// SourceLog.Committed may be set: an apply state outlasts its raft log.
 	Log(region uint64) (log SourceLog, absent string, err error)
 	// Entries calls fn for the entries of region that exist in [from, to), in index order. The
 	// entry is valid during the call only.
@@ -69,11 +70,14 @@ func (o storeSource) Log(region uint64) (SourceLog, string, error) {
 		return SourceLog{}, "the replica is " + st.String(), nil
 	}
 	raft, err := o.s.RaftStateOf(region)
-	if err != nil || raft == nil {
-		return SourceLog{}, "the replica has no raft state", err
+	if err != nil {
+		return SourceLog{}, "", err
+	}
+	points, err := committedPoints(o.s.Raft, region, raft, r.Apply)
+	if raft == nil {
+		return SourceLog{Committed: points}, "the replica has no raft state", err
 	}
 	d := raftstate.Derive(raft, r.Apply)
-	points, err := committedPoints(o.s.Raft, region, raft, r.Apply)
 	return SourceLog{Before: EntryID(d.Truncated), Last: max(d.Last, d.Truncated.Index),
 		Committed: points}, "", err
 }
