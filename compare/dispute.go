@@ -26,7 +26,7 @@ const none = "none"
 func judge(level, late []*item, safePoint mvcc.TS) *dispute {
 	newest := between(level, safePoint)
 	for i := 0; newest != nil && i < len(late); i++ {
-		newest.ask(late[i])
+		newest.ask(late[i], level)
 	}
 	for i, k := range late {
 		d := behind(level, k, safePoint)
@@ -37,25 +37,43 @@ func judge(level, late []*item, safePoint mvcc.TS) *dispute {
 		d.at = slices.Insert(d.at, last, make([]mvcc.TS, i)...)
 		d.says = slices.Insert(d.says, last, make([]string, i)...)
 		for _, o := range late[i+1:] {
-			d.ask(o)
+			d.ask(o, level)
 		}
 		newest = d
 	}
 	return newest
 }
 
-// ask adds the word of a replica at an earlier log index. It can only confirm the newest version:
+// ask adds the word of a replica at an earlier log index. It has one only about the newest version:
 // an older one may have been replaced after its index.
-func (d *dispute) ask(k *item) {
+func (d *dispute) ask(k *item, level []*item) {
 	says, ts := abstains, mvcc.TS(0)
 	newest := slices.Max(d.at)
-	for i, at := range d.at {
-		if j := k.find(at); at != 0 && at == newest && j >= 0 && (k.text(j) == d.says[i] ||
-			k.committed(j) == d.says[i]) {
-			says, ts = d.says[i], at
+	if j := k.find(newest); newest != 0 && j >= 0 {
+		if k.contradictsAll(j, level) {
+			says, ts = k.text(j), newest
+		}
+		for i, at := range d.at {
+			if at == newest && (k.text(j) == d.says[i] || k.committed(j) == d.says[i]) {
+				says, ts = d.says[i], at
+			}
 		}
 	}
 	d.says, d.at = append(d.says, says), append(d.at, ts)
+}
+
+// contradictsAll tells whether others hold a committed version, and all have it in another form.
+func (k *item) contradictsAll(version int, others []*item) bool {
+	own, held := k.committed(version), false
+	for _, o := range others {
+		if j := o.find(k.versions[version].ts); j >= 0 && o.committed(j) != abstains {
+			if o.committed(j) == own {
+				return false
+			}
+			held = true
+		}
+	}
+	return held && own != abstains
 }
 
 // between finds the newest record that replicas at the same log index must have in common, and do
