@@ -29,9 +29,10 @@ type Goal struct {
 type CaughtUp struct {
 	Replica Replica
 	// Short says why the replica has not reached the index; "" if it has.
-	Short    string
-	Conflict bool                // see Lag
-	Ingest   *problem.IngestFile `json:",omitempty"` // see Lag
+	Short        string
+	Conflict     bool                // see Lag
+	Ingest       *problem.IngestFile `json:",omitempty"` // see Lag
+	OutsideRange bool                `json:",omitempty"` // see Lag
 	// Born are the replicas that its splits have created. Merged are the regions whose replicas its
 	// merges have taken in.
 	Born   []Replica `json:",omitempty"`
@@ -53,6 +54,8 @@ type Lag struct {
 	// Ingest is set if the reason is an entry that the replica has yet to receive, and whose file
 	// it has lost.
 	Ingest *problem.IngestFile
+	// OutsideRange: the reason is an entry that writes outside the range of the replica.
+	OutsideRange bool
 	// Born are the replicas that splits have created. Later calls can ask the store about them.
 	// Merged tells that merges have made other replicas of the store tombstones.
 	Born   []Replica
@@ -107,7 +110,7 @@ func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
 		p.Term, p.Index, p.Stopped, p.Blank = now.Term, now.Index, "", false
 	}
 	p.Children = append(p.Children, now.Children...)
-	l.Short, l.Conflict, l.Ingest = r.Short, r.Conflict, r.Ingest
+	l.Short, l.Conflict, l.Ingest, l.OutsideRange = r.Short, r.Conflict, r.Ingest, r.OutsideRange
 	l.Born, l.Merged = r.Born, len(r.Merged) > 0
 	for _, id := range r.Merged {
 		for _, source := range regions[id] {
@@ -336,6 +339,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return children, err
 	}
 	out.Short = whyShort(done.To, problems)
+	out.OutsideRange = done.Stopped != nil && done.Stopped.OutsideRegion()
 	if stop := done.Stopped; stop != nil && stop.Lost != nil && stop.Index > raft.LastIndex {
 		out.Ingest = &problem.IngestFile{Store: s.Ident.StoreID, Region: r.ID, Index: stop.Index,
 			Committed: !g.Uncommitted, File: raftstate.UUIDText(stop.Lost.UUID) + "_….sst",

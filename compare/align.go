@@ -24,7 +24,9 @@ type replica struct {
 	// replaced: TiKV deletes the replica when it starts, or sends it a snapshot.
 	replaced bool
 	ingest   *problem.IngestFile // see cluster.Lag
-	sum      scan.Sum
+	// outsideRange: its next log entry writes outside its range.
+	outsideRange bool
+	sum          scan.Sum
 }
 
 // at returns the applied index; 0 for a replica without data.
@@ -188,7 +190,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 		if p.apart, g.rivals = "", g.rivals || lags[i].Conflict; p.Index < g.index {
 			p.apart = lags[i].Short
 		}
-		p.ingest = lags[i].Ingest
+		p.ingest, p.outsideRange = lags[i].Ingest, lags[i].OutsideRange
 	}
 	for _, l := range lags {
 		l.On.Replicas = append(l.On.Replicas, l.Born...)

@@ -107,6 +107,7 @@ func (t *tally) unfounded() bool {
 // records compares the region records of replicas at the same index. If they agree, it compares the
 // ranges of all replicas with their version: only a new version changes a range.
 func (t *tally) records() {
+	t.blameRefutedRanges()
 	level, d := t.level, &dispute{}
 	// The index of a tablet differs between healthy replicas.
 	stored := !slices.ContainsFunc(level,
@@ -140,10 +141,28 @@ func (t *tally) records() {
 	right := max(0, slices.IndexFunc(level, func(p *replica) bool { return t.odd[p] == nil }))
 	for i, p := range level {
 		if d.says[i] != d.says[right] {
-			t.out.Record = fmt.Sprintf("the %s of the region on store %d is not that on store %d",
-				partOf(level[right], p), p.on.StoreID, level[right].on.StoreID)
+			t.out.Record = recordDifference(level[right], p)
 		}
 	}
+}
+
+// blameRefutedRanges blames the replicas whose range lacks a key of a log entry, if a replica with
+// another range and the same version has applied that entry. No leader proposes such an entry, so
+// this needs no majority.
+func (t *tally) blameRefutedRanges() {
+	for _, p := range t.late {
+		if p.outsideRange && p.Region.ID == t.group.id && partOf(t.level[0], p) == "range" {
+			o := t.blame(p, false)
+			o.Record, o.Wrong = true, true
+			t.out.Record = recordDifference(t.level[0], p)
+		}
+	}
+}
+
+// recordDifference says how the region record of a replica differs from the right one.
+func recordDifference(right, p *replica) string {
+	return fmt.Sprintf("the %s of the region on store %d is not that on store %d", partOf(right, p),
+		p.on.StoreID, right.on.StoreID)
 }
 
 func peers(p *replica) []raftstate.Peer {

@@ -25,6 +25,21 @@ func TestOutages(t *testing.T) {
 	faults.Simulate(t, seeds, runInMemory)
 }
 
+// Each of these seeds has once shown a defect that no other test has.
+func TestSeedsThatFailed(t *testing.T) {
+	fixtures.Long(t)
+	for name, seed := range map[string]uint64{
+		"a start_ts after its commit hides a loss":        43,
+		"the longer log is on a replica with a bad range": 216,
+		"only a store without a raft log knows a commit":  3480,
+		"only a replica that lags has the right value":    6846,
+	} {
+		t.Run(name, func(t *testing.T) {
+			faults.Simulate(t, faults.Seeds{First: seed, Last: seed}, runInMemory)
+		})
+	}
+}
+
 // runInMemory is the faults.Program of this command line.
 func runInMemory(fs base.FS, now time.Time, args []string) (status int, stdout, stderr string) {
 	var out, errs strings.Builder

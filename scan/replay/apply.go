@@ -51,6 +51,9 @@ type Stop struct {
 	Lost *raftstate.SST `json:"-"`
 }
 
+// OutsideRegion tells whether the entry writes a key outside the range of the replica.
+func (s *Stop) OutsideRegion() bool { return s.Reason == raftstate.KeyOutsideRegion.String() }
+
 // record is one change that a write command makes to the database.
 type record struct {
 	cf         string
