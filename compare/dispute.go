@@ -62,18 +62,21 @@ func (d *dispute) ask(k *item, level []*item) {
 	d.says, d.at = append(d.says, says), append(d.at, ts)
 }
 
-// contradictsAll tells whether others hold a committed version, and all have it in another form.
+// contradictsAll tells whether others hold a Put or Delete of a replica, and all in another form.
+// If the replica lacks the value, only its record counts.
 func (k *item) contradictsAll(version int, others []*item) bool {
-	own, held := k.committed(version), false
+	head, whole, held := k.head(version), k.committed(version), false
 	for _, o := range others {
-		if j := o.find(k.versions[version].ts); j >= 0 && o.committed(j) != abstains {
-			if o.committed(j) == own {
-				return false
-			}
-			held = true
+		j := o.find(k.versions[version].ts)
+		if j < 0 || o.committed(j) == abstains {
+			continue
 		}
+		if o.head(j) == head && (whole == abstains || o.committed(j) == whole) {
+			return false
+		}
+		held = true
 	}
-	return held && own != abstains
+	return held && head != abstains
 }
 
 // between finds the newest record that replicas at the same log index must have in common, and do

@@ -298,8 +298,12 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 				len(v.holders(row, got)) > len(v.holders(row, own))
 			mayBeDeleted := got.commit == 0 && own.commit <= v.believedSafePoint() &&
 				v.isBehind(d, row)
+			superseded := slices.ContainsFunc(v.readDisks(), func(o *disk) bool {
+				newer := o.rows.at(row, v.at)
+				return newer.commit > own.commit && newer.readsAs(got)
+			})
 			return own.commit >= got.commit && !own.readsAs(got) && !own.broken && !outvoted &&
-				!mayBeDeleted
+				!mayBeDeleted && !superseded
 		})
 	case got.commit == want.commit: // a majority has another record at the same timestamp
 		wrong := 0

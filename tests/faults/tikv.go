@@ -112,7 +112,11 @@ func (n *node) loadLogs() error {
 		l := newLog()
 		l.entries = map[uint64]raftstate.Entry{}
 		l.last, l.commit = st.LastIndex, st.HardState.Commit
-		if err := n.Raft.Entries(id, 0, l.last+1, func(e raftstate.Entry) (err error) {
+		first := uint64(0) // TiKV reads no entry that it has truncated
+		if r, ok := n.Region(id); ok && r.Live() && r.Apply != nil {
+			first = raftstate.Derive(st, r.Apply).Truncated.Index + 1
+		}
+		if err := n.Raft.Entries(id, first, l.last+1, func(e raftstate.Entry) (err error) {
 			l.lastTerm = e.Term
 			l.entries[e.Index], err = raftstate.ParseEntry(bytes.Clone(e.Raw))
 			return err
@@ -151,9 +155,6 @@ func (n *node) loadRegions() error {
 			}
 			*l = raftLog{last: d.Applied}
 		}
-		maps.DeleteFunc(l.entries, func(i uint64, _ raftstate.Entry) bool {
-			return i <= d.Truncated.Index
-		})
 		// TiKV takes applied entries that are missing at the start of a log for compacted.
 		compacted := d.Truncated.Index
 		for len(l.entries) > 0 && compacted < d.Applied && l.entries[compacted+1].Index == 0 {
