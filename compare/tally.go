@@ -97,7 +97,9 @@ func (t *tally) unfounded() bool {
 		return false
 	}
 	p := t.level[0]
-	return !slices.ContainsFunc(t.all(), func(o *replica) bool { return o.Last >= p.Index }) &&
+	// A log without its last entry has a false raft state.
+	logged := func(o *replica) bool { return o.Last >= p.Index && (o == p || o.LastTerm != 0) }
+	return !slices.ContainsFunc(t.all(), logged) &&
 		slices.ContainsFunc(t.late, func(o *replica) bool {
 			return o.Region.Epoch.Version >= p.Region.Epoch.Version &&
 				o.Region.Epoch.ConfVer >= p.Region.Epoch.ConfVer

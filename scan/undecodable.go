@@ -61,8 +61,8 @@ func UndecodableState(key, value []byte) (err error) {
 	case !ok:
 	case kind == raftstate.KeyRegionState:
 		var r raftstate.RegionLocalState
-		if r, err = raftstate.ParseRegionLocalState(value); err == nil && r.Region.ID != id {
-			err = fmt.Errorf("the region state under id %d is that of region %d", id, r.Region.ID)
+		if r, err = raftstate.ParseRegionLocalState(value); err == nil {
+			err = impossibleState(id, r)
 		}
 	case kind == raftstate.KeyApplyState:
 		_, err = raftstate.ParseRaftApplyState(value)
@@ -70,6 +70,18 @@ func UndecodableState(key, value []byte) (err error) {
 		_, err = raftstate.ParseRaftLocalState(value)
 	}
 	return err
+}
+
+// impossibleState returns why TiKV cannot have written a region state under an id; nil if it can.
+func impossibleState(id uint64, r raftstate.RegionLocalState) error {
+	switch d := r.Region; {
+	case d.ID != id:
+		return fmt.Errorf("the region state under id %d is that of region %d", id, d.ID)
+	case r.State != raftstate.Tombstone && len(d.EndKey) > 0 &&
+		bytes.Compare(d.StartKey, d.EndKey) > 0:
+		return fmt.Errorf("the range of region %d ends before it starts", id)
+	}
+	return nil
 }
 
 // BadRecord returns the error for a record with a data key that does not decode.
