@@ -20,6 +20,8 @@ type item struct {
 	values   []value
 	// later is the oldest Put or Delete that until has left out; 0: none.
 	later mvcc.TS
+	// cutAt is the time of until; 0: none. The GC fence of a later version hides nothing then.
+	cutAt mvcc.TS
 }
 
 type version struct {
@@ -103,6 +105,7 @@ func (k *item) until(t mvcc.TS) *item {
 		return k
 	}
 	out := k.filter(func(ts mvcc.TS) bool { return ts <= t })
+	out.cutAt = t
 	for i, v := range k.versions {
 		if v.ts > t && k.changesRow(i) {
 			out.later = v.ts
@@ -118,7 +121,7 @@ func (k *item) until(t mvcc.TS) *item {
 
 // filter returns some of the versions, and no lock.
 func (k *item) filter(keep func(mvcc.TS) bool) *item {
-	out := &item{values: k.values}
+	out := &item{values: k.values, cutAt: k.cutAt}
 	for i, v := range k.versions {
 		if keep(v.ts) {
 			out.data = append(out.data, k.record(i)...)
@@ -161,6 +164,9 @@ func (k *item) find(ts mvcc.TS) int {
 
 // visible returns the index of the version that a reader at t finds; -1 if there is none.
 func (k *item) visible(t mvcc.TS) int {
+	if k.cutAt != 0 {
+		t = min(t, k.cutAt)
+	}
 	next := 0
 	_, ts, visible, err := mvcc.Visible(t, func() (mvcc.TS, []byte, bool) {
 		if next == len(k.versions) {

@@ -60,16 +60,23 @@ func UndecodableState(key, value []byte) (err error) {
 	switch kind, id, _, ok := raftstate.ParseLocalKey(key); {
 	case !ok:
 	case kind == raftstate.KeyRegionState:
-		var r raftstate.RegionLocalState
-		if r, err = raftstate.ParseRegionLocalState(value); err == nil {
-			err = impossibleState(id, r)
-		}
+		_, err = ParseRegionState(id, value)
 	case kind == raftstate.KeyApplyState:
 		_, err = raftstate.ParseRaftApplyState(value)
 	case kind == raftstate.KeySnapshotRaftState:
 		_, err = raftstate.ParseRaftLocalState(value)
 	}
 	return err
+}
+
+// ParseRegionState decodes the region state under an id. One that TiKV cannot have written there is
+// an error, too.
+func ParseRegionState(id uint64, value []byte) (raftstate.RegionLocalState, error) {
+	r, err := raftstate.ParseRegionLocalState(value)
+	if err == nil {
+		err = impossibleState(id, r)
+	}
+	return r, err
 }
 
 // impossibleState returns why TiKV cannot have written a region state under an id; nil if it can.

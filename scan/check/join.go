@@ -103,8 +103,7 @@ func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 			return nil, false
 		}
 		r := scan.Region{ID: id}
-		if r.State, err = raftstate.ParseRegionLocalState(bytes.Clone(value)); err != nil ||
-			r.State.Region.ID != id {
+		if r.State, err = scan.ParseRegionState(id, bytes.Clone(value)); err != nil {
 			return nil, false
 		}
 		out = append(out, r)
