@@ -42,7 +42,9 @@ type group struct {
 	id       uint64
 	index    uint64 // the highest applied index; align sets it
 	replicas []*replica
-	rivals   bool // see Region.Rivals
+	// rivals: the replicas have records of two raft groups. conflict: one that lags has committed
+	// another log entry than the others. See Region.Rivals.
+	rivals, conflict bool
 	// parents are replicas of other regions that still have keys of this one. See addParents.
 	parents []*replica
 	// doubted are the versions that the votes would give up, by encoded key. See logged.go.
@@ -187,7 +189,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for i, p := range lagging {
 		g := owners[i]
 		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
-		if p.apart, g.rivals = "", g.rivals || lags[i].Conflict; p.Index < g.index {
+		if p.apart, g.conflict = "", g.conflict || lags[i].Conflict; p.Index < g.index {
 			p.apart = lags[i].Short
 		}
 		p.ingest, p.outsideRange = lags[i].Ingest, lags[i].OutsideRange

@@ -88,6 +88,19 @@ func (t *tally) end() {
 		}) {
 		t.out.NoMajority = true
 	}
+	t.out.Rivals = t.out.Rivals || t.group.conflict && !t.isSettledAtIndex()
+}
+
+// isSettledAtIndex tells whether all odd replicas are at the index of the region, beside a right
+// one. These have the same log, so that of a replica which lags explains nothing.
+func (t *tally) isSettledAtIndex() bool {
+	odd := 0
+	for _, p := range t.level {
+		if t.odd[p] != nil {
+			odd++
+		}
+	}
+	return !t.out.NoMajority && 0 < odd && odd == len(t.odd) && odd < len(t.level)
 }
 
 // unfounded tells whether one replica alone has applied entries that no raft log has, and these
@@ -145,6 +158,20 @@ func (t *tally) records() {
 		if d.says[i] != d.says[right] {
 			t.out.Record = recordDifference(level[right], p)
 		}
+	}
+	for _, i := range odd {
+		if partOf(level[right], level[i]) == "range" {
+			t.demote(level[i])
+		}
+	}
+}
+
+// demote compares only the rows that a replica has, as if it lagged. The replicas at the index are
+// compared in the keys that they share, so a wrong range would hide differences of the others.
+func (t *tally) demote(p *replica) {
+	if slices.Contains(t.level, p) {
+		t.level = slices.DeleteFunc(slices.Clone(t.level), func(o *replica) bool { return o == p })
+		t.late = append(t.late, p)
 	}
 }
 

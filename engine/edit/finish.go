@@ -42,7 +42,7 @@ func (t *Tx) FinishIdle(result any, witness string) error {
 	return t.FinishFenced(result)
 }
 
-// Reject records why the result of a published edit must not be used. "" takes that back.
+// Reject records why the result of an edit must not be used. "" takes that back.
 func (t *Tx) Reject(why string) error {
 	if t.J.Rejected == why {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -59,6 +60,9 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 		a.expectChange(o, 0)
 		return nil
 	}
+	if err := a.refuseLostSSTs(o); err != nil {
+		return err
+	}
 	ro.Values = !a.quick && len(a.Store.Unchecked()) > 0
 	ro.T, ro.Served = a.p.ToTS, served(a.p, a.Store)
 	general, err := a.general()
@@ -97,6 +101,22 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 			APIVersion: a.Store.Ident.APIVersion.String(), Keys: uint64(c.Effect.RawRemoved)})
 	}
 	return a.preview(ctx, o, ro)
+}
+
+// refuseLostSSTs fails if a rewind that heals nothing would keep an SST that cannot be opened. It
+// may need no record of that file, but RocksDB would not open the result.
+func (a *planned) refuseLostSSTs(o *Options) error {
+	if a.heal != nil {
+		return nil
+	}
+	for _, p := range a.Store.Damage() {
+		if f, ok := p.(*problem.DamagedFile); ok && f.CF != "" {
+			return &base.Error{Class: base.ErrCorrupt, Op: o.Command, Path: f.Path, CF: f.CF,
+				Reason: "a rewind needs a store without damage: " + f.Reason,
+				Advice: WithoutStore(a.dir(), a.part.StoreID, nil)}
+		}
+	}
+	return nil
 }
 
 // readsValues tells whether the preview of a rewind reads the values of all rows at T.

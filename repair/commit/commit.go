@@ -162,6 +162,9 @@ func (c *Change) Commit(ctx context.Context, tx *edit.Tx,
 			if tx.J.Proof, err = stagedDigest(c.Store, c.Raft); err == nil {
 				err = c.SSTs.Stage(ctx, tx, d)
 			}
+			if errors.Is(err, base.ErrCorrupt) { // another run would write the same files
+				_ = tx.Reject(base.Reason(err)) // only status needs it
+			}
 			if err == nil && c.Titan != nil {
 				err = c.stageTitan(tx)
 			}

@@ -25,7 +25,8 @@ func (w *Rewriter) Stage(ctx context.Context, tx *edit.Tx, d *Draft) error {
 	d.Change.NextNumber++
 	after, records, err := db.Draft(d.Change, number)
 	if err != nil {
-		return err
+		return &base.Error{Class: base.ErrCorrupt, Op: "draft the new MANIFEST", Path: db.Dir,
+			Err: err, Advice: advice.Say("`undo %D`", s.Layout.Dir)}
 	}
 	began := time.Now()
 	defer progress.Begin(s.FS, "reading the new SSTs back").End()
