@@ -62,7 +62,7 @@ func (r rowRule) look(k *plan.Row, v plan.RowVersion) outcome {
 	switch {
 	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
 		return same
-	case locks(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
+	case !there && locks(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
 		return covered
 	case there:
 		return other
