@@ -192,7 +192,7 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 		if p.apart, g.conflict = "", g.conflict || lags[i].Conflict; p.Index < g.index {
 			p.apart = lags[i].Short
 		}
-		p.ingest, p.outsideRange = lags[i].Ingest, lags[i].OutsideRange
+		p.ingest, p.outsideRange = cmp.Or(p.ingest, lags[i].Ingest), lags[i].OutsideRange
 	}
 	for _, l := range lags {
 		l.On.Replicas = append(l.On.Replicas, l.Born...)

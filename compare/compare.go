@@ -80,6 +80,8 @@ type Result struct {
 	Single int `json:"regions_on_one_store"`
 	// NoSchema: keys differ, and no store has the schema. So rows of dropped tables count, too.
 	NoSchema bool `json:"no_schema,omitempty"`
+	// LostIngests are the entries at which TiKV will panic. See cluster.Lag.
+	LostIngests []*problem.IngestFile `json:"-"`
 	// OldPD is set if a store has a commit after Options.Clock.
 	OldPD *problem.PDBehindStore `json:"-"`
 }
@@ -133,8 +135,6 @@ type Apart struct {
 	NoData bool `json:"not_compared,omitempty"`
 	// Replaced: TiKV deletes it when it starts, or sends it a snapshot.
 	Replaced bool `json:"replaced_by_tikv,omitempty"`
-	// Ingest is the entry at which TiKV will panic; nil: there is none. See cluster.Lag.
-	Ingest *problem.IngestFile `json:"-"`
 }
 
 // Odd is a store that contradicts the majority.
@@ -205,7 +205,35 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 			return nil, err
 		}
 	}
-	return out, c.compareAgain(ctx, all, confirmed)
+	if err := c.compareAgain(ctx, all, confirmed); err != nil {
+		return nil, err
+	}
+	return out, c.findLostIngests(ctx, all)
+}
+
+// findLostIngests lets the replicas take the entries that they have yet to receive, up to the end
+// of the log that would win an election. It notes those that have lost a file of such an entry.
+func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
+	var unfinished []*group
+	for i, g := range all {
+		_, end := logEnd(g)
+		receives := func(p *replica) bool { return p.apart == "" && max(p.Index, p.Last) < end }
+		if r := &c.out.Regions[i]; !r.Rivals && !r.Unread &&
+			slices.ContainsFunc(g.replicas, receives) {
+			unfinished = append(unfinished, g)
+		}
+	}
+	if _, err := align(ctx, c.cluster, unfinished, logEnd); err != nil {
+		return err
+	}
+	for _, g := range all {
+		for _, p := range g.replicas {
+			if p.ingest != nil && !p.replaced {
+				c.out.LostIngests = append(c.out.LostIngests, p.ingest)
+			}
+		}
+	}
+	return nil
 }
 
 // compareWithoutUnfounded compares the other replicas of a region with each other, if one has an

@@ -42,8 +42,7 @@ func (c *comparison) begin(g *group, out *Region) *tally {
 			continue
 		}
 		out.Verdict = Unclear
-		out.Apart = append(out.Apart,
-			Apart{p.on.StoreID, p.at(), p.apart, p.empty, p.replaced, p.ingest})
+		out.Apart = append(out.Apart, Apart{p.on.StoreID, p.at(), p.apart, p.empty, p.replaced})
 		if !p.empty {
 			t.late = append(t.late, p)
 		}

@@ -65,6 +65,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	if r.Replicas, err = compare.Run(ctx, c, o); err != nil {
 		return nil, err
 	}
+	r.Ingests = r.Replicas.LostIngests
 	var dirs []string
 	for _, m := range c.Members {
 		dirs = append(dirs, m.Dir())
@@ -79,9 +80,6 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 				plan.RegionStore{Region: g.RegionID, Store: g.Unfounded})
 		}
 		for _, p := range g.Apart {
-			if p.Ingest != nil && !p.Replaced {
-				r.Ingests = append(r.Ingests, p.Ingest)
-			}
 			if !g.Unread {
 				r.InPart = append(r.InPart, plan.RegionStore{Store: p.StoreID,
 					Region: cmp.Or(g.Unsplit[p.StoreID], g.RegionID)})

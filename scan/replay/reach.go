@@ -236,7 +236,8 @@ func (c *reach) choose() (logView, Applied, error) {
 					"index"}, c.g.To
 		}
 		if i > 0 && got.To <= t.To {
-			if got.To == t.To && got.Stopped != nil && t.Stopped == nil {
+			if got.To == t.To && got.Stopped != nil &&
+				(t.Stopped == nil || got.Stopped.Lost != nil) {
 				// Both logs end at the same entry, but only this one has the reason.
 				t.Stopped, t.Limit = got.Stopped, got.Limit
 			}
