@@ -138,7 +138,8 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 		id, shared := l.Replica.Region.ID, min(l.Replica.Index, l.Replica.Last)
 		for _, p := range regions[id] {
 			if p.on != l.On {
-				ranges[p.on] = append(ranges[p.on], LogRange{id, shared, l.Index})
+				ranges[p.on] = append(ranges[p.on],
+					LogRange{Region: id, First: shared, Last: l.Index})
 				places[p.on] = append(places[p.on], i)
 			}
 		}

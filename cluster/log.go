@@ -9,7 +9,11 @@ import (
 )
 
 // LogRange names the entries from First to Last in the raft log of a region.
-type LogRange struct{ Region, First, Last uint64 }
+type LogRange struct {
+	Region, First, Last uint64
+	// Truncated also asks for entries that the replica has truncated, if they are still stored.
+	Truncated bool
+}
 
 // Log has the entries of a LogRange that one replica has.
 type Log struct {
@@ -28,7 +32,10 @@ func ReadLog(from replay.Source, r LogRange) (log Log, err error) {
 	if log.SourceLog, log.Absent, err = from.Log(r.Region); err != nil || log.Absent != "" {
 		return log, err
 	}
-	err = from.Entries(r.Region, max(r.First, log.Before.Index+1), min(r.Last, log.Last)+1,
+	if !r.Truncated {
+		r.First = max(r.First, log.Before.Index+1)
+	}
+	err = from.Entries(r.Region, r.First, min(r.Last, log.Last)+1,
 		func(e raftstate.Entry) error {
 			log.Entries = append(log.Entries, bytes.Clone(e.Raw))
 			return nil

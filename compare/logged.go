@@ -2,7 +2,9 @@ package compare
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -15,11 +17,16 @@ import (
 // A snapshot copies the faults of its sender, so a majority can lack a version that is right. The
 // raft log can show that: it has the entry that has committed the version, and no later one deletes
 // the row. Then each replica that lacks the version has lost it.
+//
+// At a time below the GC safe point, only a replica that lags may still have a row. It was there at
+// that time if none of the entries which that replica lacks has deleted it by then.
 
 // doubted is a version that a replica has, and that the vote would give up.
 type doubted struct {
 	ts    mvcc.TS
 	write mvcc.Write
+	// heldAt is the log index of a replica that lags and alone has the row; 0: there is none.
+	heldAt uint64
 	// confirmed: the raft logs show that the version is real.
 	confirmed bool
 }
@@ -31,8 +38,8 @@ const (
 	entriesAtOnce = 1024
 )
 
-// doubt notes the newest record of a ballot, as one replica holds it.
-func (g *group) doubt(b *ballot, holder int) {
+// doubt notes the newest record of a ballot, as one replica holds it. See doubted for heldAt.
+func (g *group) doubt(b *ballot, holder int, heldAt uint64) {
 	k := b.items[holder]
 	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.newest()))))
 	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
@@ -41,7 +48,33 @@ func (g *group) doubt(b *ballot, holder int) {
 	if g.doubted == nil {
 		g.doubted = map[string]*doubted{}
 	}
-	g.doubted[string(b.key[1:])] = &doubted{ts: b.newest(), write: w}
+	g.doubted[string(b.key[1:])] = &doubted{ts: b.newest(), write: w, heldAt: heldAt}
+}
+
+// findCollected returns the dispute about a row that only a replica which lags has, once the logs
+// have confirmed that row. Until then it notes the doubt, and returns nil.
+func (t *tally) findCollected(b ballot) *dispute {
+	n := len(t.level)
+	if slices.ContainsFunc(b.items[:n], func(k *item) bool { return k.newest(mvcc.MaxTS) >= 0 }) {
+		return nil
+	}
+	for i := n; i < len(b.items); i++ {
+		k, p := b.items[i], b.replicas[i]
+		version := k.visible(mvcc.MaxTS)
+		sameRange := p.Region.ID == t.group.id &&
+			p.Region.Epoch.Version == t.level[0].Region.Epoch.Version
+		if version < 0 || k.committed(version) == abstains || !sameRange {
+			continue
+		}
+		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)), says: make([]string, len(b.items))}
+		copy(b.says, slices.Repeat([]string{none}, n))
+		b.at[i], b.says[i] = k.tsOf(version), k.text(version)
+		if t.group.isConfirmed(&b) {
+			return b.dispute
+		}
+		t.group.doubt(&b, i, p.Index)
+	}
+	return nil
 }
 
 // isConfirmed tells whether the logs have the newest record of a ballot.
@@ -55,24 +88,24 @@ func (g *group) isConfirmed(b *ballot) bool {
 func (c *comparison) confirm(ctx context.Context, g *group) (some bool, err error) {
 	var logs []*logScan
 	for _, p := range g.replicas {
-		if p.apart != "" || p.Last < g.index || len(g.doubted) == 0 {
+		if p.apart != "" || p.Last < g.index {
 			continue
 		}
-		log := &logScan{doubted: g.doubted, until: c.o.until(), last: p.Truncated,
-			first: p.Truncated + 1, written: map[string]uint64{}}
-		err := log.read(ctx, p, g)
-		if err != nil && !base.Unreadable(err) {
-			return false, err
-		}
-		if err == nil && log.last == g.index {
-			logs = append(logs, log)
+		for _, log := range g.newScans(p, c.o.until()) {
+			err := log.read(ctx, p, g)
+			if err != nil && !base.Unreadable(err) {
+				return false, err
+			}
+			if err == nil && log.last == g.index {
+				logs = append(logs, log)
+			}
 		}
 	}
 	for _, log := range logs {
 		for row, index := range log.written {
 			// An entry can be wrong in one log, too.
 			denied := slices.ContainsFunc(logs, func(other *logScan) bool {
-				return other.first <= index && other.written[row] == 0
+				return other.doubted[row] != nil && other.first <= index && other.written[row] == 0
 			})
 			if v := g.doubted[row]; !denied && !c.isRewound(v.ts) {
 				v.confirmed, some = true, true
@@ -101,11 +134,29 @@ type logScan struct {
 	written map[string]uint64
 }
 
+// newScans returns the scans of one log: one of all its entries, and one for each doubted.heldAt.
+func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
+	byIndex := map[uint64]*logScan{}
+	for row, v := range g.doubted {
+		s := byIndex[v.heldAt]
+		if s == nil {
+			after := cmp.Or(v.heldAt, p.Truncated)
+			s = &logScan{doubted: map[string]*doubted{}, until: until, first: after + 1,
+				last: after, written: map[string]uint64{}}
+			byIndex[v.heldAt] = s
+		}
+		if s.doubted[row] = v; v.heldAt != 0 {
+			s.written[row] = s.first
+		}
+	}
+	return slices.Collect(maps.Values(byIndex))
+}
+
 // read reads the log of a replica up to the index of its region, or up to its first hole.
 func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
 	for from := s.first; from <= g.index && s.last == from-1; from += entriesAtOnce {
-		entries, err := p.on.Entries(ctx,
-			cluster.LogRange{Region: g.id, First: from, Last: min(g.index, from+entriesAtOnce-1)})
+		entries, err := p.on.Entries(ctx, cluster.LogRange{Region: g.id, First: from,
+			Last: min(g.index, from+entriesAtOnce-1), Truncated: true})
 		if err != nil {
 			return err
 		}

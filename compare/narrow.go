@@ -348,7 +348,12 @@ func (j *job) compareKey(key []byte, all []*item) {
 		j.ahead = j.ahead || j.Raw != scan.RawNone ||
 			!slices.ContainsFunc(all[n:], all[0].within) && !j.isDropped(j.Raw, b)
 	}
-	if b.dispute = b.find(b.items); b.dispute != nil {
+	b.dispute = b.find(b.items)
+	if b.dispute == nil && j.wants(key) && j.Raw == scan.RawNone && j.c.thinsAt() {
+		b.dispute = j.findCollected(*b)
+		b.mayBeCollected = b.dispute != nil
+	}
+	if b.dispute != nil {
 		j.add(j.Raw, b)
 	}
 }

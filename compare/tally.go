@@ -300,7 +300,7 @@ func (t *tally) add(mode scan.RawMode, b *ballot) {
 	hidden := slices.ContainsFunc(b.items,
 		func(k *item) bool { return k.later != 0 && k.later <= t.c.collected() })
 	b.mayBeDestroyed = t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key)
-	b.mayBeCollected = hidden || b.mayBeDestroyed
+	b.mayBeCollected = b.mayBeCollected || hidden || b.mayBeDestroyed
 	t.out.Keys++
 	t.voteOnKey(*b)
 	if len(t.first) < t.c.o.Rows {

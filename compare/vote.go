@@ -170,7 +170,7 @@ func (t *tally) voteOnKey(b ballot) {
 		holder := b.holder()
 		givenUp := holder >= 0 && (!ok || !b.isKept(odd))
 		if givenUp {
-			t.group.doubt(&b, holder)
+			t.group.doubt(&b, holder, 0)
 		}
 		if !ok {
 			t.out.Undecided++
