@@ -33,6 +33,17 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the longer log is on a replica with a bad range": 216,
 		"only a store without a raft log knows a commit":  3480,
 		"only a replica that lags has the right value":    6846,
+		"the file of an uncommitted ingest is damaged":    12004,
+		"only a replica that lags has a row of T":         12514,
+		"reset needs no record of a truncated SST":        12558,
+		"a replica that lags has a wrong start_ts":        12761,
+		"a wrong commit in the log follows a right lock":  12813,
+		"a GC fence is after T":                           13418,
+		"a false last index equals a false applied index": 13428,
+		"a range ends before it starts":                   13620,
+		"the new MANIFEST cannot be drafted":              14565,
+		"a third replica has a damaged log entry":         15334,
+		"a wrong range hides a difference of the others":  15423,
 	} {
 		t.Run(name, func(t *testing.T) {
 			faults.Simulate(t, faults.Seeds{First: seed, Last: seed}, runInMemory)
