@@ -159,7 +159,7 @@ func (t *tally) records() {
 		}
 	}
 	for _, i := range odd {
-		if partOf(level[right], level[i]) == "range" {
+		if partOf(level[right], level[i]) == "range" && slices.Contains(t.level, level[right]) {
 			t.demote(level[i])
 		}
 	}
