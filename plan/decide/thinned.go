@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 )
@@ -92,9 +93,25 @@ func compareAtT(f *cluster.Facts, replicas []*plan.PeerReport,
 		}
 	}
 	if len(missing) == 0 {
-		return len(sums) > 1, nil
+		return len(sums) > 1 || hasUnappliedCommit(replicas, opt.ToTS), nil
 	}
 	return false, plan.AskReplicaSum.Pose(id, missing, "whether GC has left the same rows of T",
 		plan.ReplicaQuery{RegionID: region, Spans: []plan.Span{keys}, SafePoint: opt.ToTS,
 			Until: opt.ToTS, NoValues: true})
+}
+
+// hasUnappliedCommit tells whether a replica has yet to apply a commit up to t that another one has
+// applied. The sums leave out unapplied entries, so they can be equal if GC has taken it there.
+func hasUnappliedCommit(replicas []*plan.PeerReport, t mvcc.TS) bool {
+	applied := uint64(0)
+	for _, p := range replicas {
+		applied = max(applied, p.Applied)
+	}
+	commitsByT := func(g plan.LogGroup) bool {
+		return g.First <= applied && g.Write != nil && g.Write.MinCommitTS != 0 &&
+			g.Write.MinCommitTS <= t
+	}
+	return slices.ContainsFunc(replicas, func(p *plan.PeerReport) bool {
+		return p.Applied < applied && slices.ContainsFunc(p.EntriesAbove(p.Applied), commitsByT)
+	})
 }
