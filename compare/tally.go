@@ -147,7 +147,7 @@ func (t *tally) records() {
 	}
 	// No SST of the rows has the record, so only damage that may be anywhere takes the vote.
 	intact := func(i int) bool { return !t.damaged(level[i], cluster.Span{}) }
-	odd, _ := t.vote(d, intact)
+	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !level[i].Span().Empty() })
 	for _, i := range odd {
 		o := t.blame(level[i], !intact(i))
 		o.Record, o.Wrong = true, intact(i)

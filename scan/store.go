@@ -346,7 +346,7 @@ func (s *Store) readRegions(fn func(Region) error) error {
 		}
 		r := Region{ID: id}
 		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil ||
-			s.o.SkipDamage && impossibleState(id, r.State) != nil {
+			s.o.SkipDamage && r.State.Region.ID != id {
 			err = UndecodableState(v.User(), v.Value())
 			if err = s.badRegionState(id, err); err != nil {
 				return err

@@ -60,35 +60,16 @@ func UndecodableState(key, value []byte) (err error) {
 	switch kind, id, _, ok := raftstate.ParseLocalKey(key); {
 	case !ok:
 	case kind == raftstate.KeyRegionState:
-		_, err = ParseRegionState(id, value)
+		var r raftstate.RegionLocalState
+		if r, err = raftstate.ParseRegionLocalState(value); err == nil && r.Region.ID != id {
+			err = fmt.Errorf("the region state under id %d is that of region %d", id, r.Region.ID)
+		}
 	case kind == raftstate.KeyApplyState:
 		_, err = raftstate.ParseRaftApplyState(value)
 	case kind == raftstate.KeySnapshotRaftState:
 		_, err = raftstate.ParseRaftLocalState(value)
 	}
 	return err
-}
-
-// ParseRegionState decodes the region state under an id. One that TiKV cannot have written there is
-// an error, too.
-func ParseRegionState(id uint64, value []byte) (raftstate.RegionLocalState, error) {
-	r, err := raftstate.ParseRegionLocalState(value)
-	if err == nil {
-		err = impossibleState(id, r)
-	}
-	return r, err
-}
-
-// impossibleState returns why TiKV cannot have written a region state under an id; nil if it can.
-func impossibleState(id uint64, r raftstate.RegionLocalState) error {
-	switch d := r.Region; {
-	case d.ID != id:
-		return fmt.Errorf("the region state under id %d is that of region %d", id, d.ID)
-	case r.State != raftstate.Tombstone && len(d.EndKey) > 0 &&
-		bytes.Compare(d.StartKey, d.EndKey) > 0:
-		return fmt.Errorf("the range of region %d ends before it starts", id)
-	}
-	return nil
 }
 
 // BadRecord returns the error for a record with a data key that does not decode.

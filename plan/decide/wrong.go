@@ -33,6 +33,10 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 		}
 		for _, p := range r.Live {
 			switch {
+			case !plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey):
+				q := mark(p, "its range ends before it starts")
+				q.Region = new(withPossibleRange(*p.Region, r.Live))
+				giveUp(q)
 			case p.State == raftstate.Applying:
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
 				mark(p, "its raft state has a commit index after its last entry").Commit = p.Applied
@@ -82,6 +86,22 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 		}
 	}
 	return in, out
+}
+
+// withPossibleRange returns a region record with the range and the version of another replica. It
+// prefers one with the same version. If no replica has a possible range, it changes nothing.
+func withPossibleRange(r raftstate.Region, peers []*plan.PeerReport) raftstate.Region {
+	out := r
+	for _, o := range peers {
+		if !plan.StartBeforeEnd(o.Region.StartKey, o.Region.EndKey) {
+			continue
+		}
+		out.StartKey, out.EndKey = o.Region.StartKey, o.Region.EndKey
+		if out.Epoch.Version = o.Region.Epoch.Version; out.Epoch == r.Epoch {
+			break
+		}
+	}
+	return out
 }
 
 // farAhead is how many entries TiKV applies by default before it has logged them:

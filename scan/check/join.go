@@ -103,7 +103,8 @@ func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 			return nil, false
 		}
 		r := scan.Region{ID: id}
-		if r.State, err = scan.ParseRegionState(id, bytes.Clone(value)); err != nil {
+		if r.State, err = raftstate.ParseRegionLocalState(bytes.Clone(value)); err != nil ||
+			r.State.Region.ID != id {
 			return nil, false
 		}
 		out = append(out, r)

@@ -126,7 +126,12 @@ func (c *checker) loadRegions() bool {
 			switch {
 			case ok && kind == raftstate.KeyRegionState:
 				r := scan.Region{ID: id, Raw: bytes.Clone(value)}
-				if r.State, err = scan.ParseRegionState(id, r.Raw); err == nil {
+				if r.State, err = raftstate.ParseRegionLocalState(r.Raw); err == nil &&
+					r.State.Region.ID != id {
+					err = fmt.Errorf("the region state under id %d is that of region %d", id,
+						r.State.Region.ID)
+				}
+				if err == nil {
 					s.Regions = append(s.Regions, r)
 				}
 			case ok && kind == raftstate.KeyApplyState:
