@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -59,7 +60,7 @@ type tally struct {
 type missed struct {
 	plan.RowCount
 	keys  plan.Span // from the first row to the last one
-	first []rowKey
+	first []rowKey  // the lowest keys, in order
 }
 
 // rowKey is the key of a row, as in a region's range.
@@ -81,7 +82,9 @@ func (m *missed) add(o missed) {
 	}
 	m.Add(o.RowCount)
 	m.keys = m.keys.Hull(o.keys)
-	m.first = append(m.first, o.first[:min(len(o.first), rowsNamed-len(m.first))]...)
+	m.first = slices.Concat(m.first, o.first)
+	slices.SortFunc(m.first, func(a, b rowKey) int { return bytes.Compare(a.key, b.key) })
+	m.first = m.first[:min(len(m.first), rowsNamed)]
 }
 
 // txn is a transaction.

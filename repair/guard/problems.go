@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"maps"
@@ -53,12 +52,11 @@ func (f *finding) ranges() []problem.KeyRows {
 
 // firstRows names the rows with the lowest keys.
 func (f *finding) firstRows() (out []problem.NamedRow) {
-	var keys []rowKey
+	var all missed
 	for _, l := range f.rows {
-		keys = append(keys, l.first...)
+		all.add(l.missed)
 	}
-	slices.SortFunc(keys, func(a, b rowKey) int { return bytes.Compare(a.key, b.key) })
-	for _, k := range keys[:min(len(keys), rowsNamed)] {
+	for _, k := range all.first {
 		user, err := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, k.key...))
 		if k.plain || err != nil {
 			user = k.key
