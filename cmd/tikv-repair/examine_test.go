@@ -182,9 +182,10 @@ func TestNoMajority(t *testing.T) {
 	says(t, two, 2, dumpAll+left, "no majority shows which one is right")
 	says(t, two, 1, recover+left, "no-majority", "6F6464 at ", "--winner")
 	forced := cloneMem(t, two)
-	says(t, forced, 0, recover+" --force=no-majority"+left, "Done and verified")
+	says(t, forced, 0, recover+" --force=no-majority"+left, "no majority shows", "Done in")
 	says(t, forced, 0, "check"+left)
-	says(t, two, 0, fmt.Sprintf("%s --winner %d=4%s", recover, region, left), "Done and verified")
+	says(t, two, 0, fmt.Sprintf("%s --winner %d=4%s", recover, region, left),
+		"only your --winner says", "Done in")
 	if says(t, two, 0, dumpAll+left) != want {
 		t.Error("the rows are not those of the winner")
 	}
