@@ -269,6 +269,9 @@ func slowRun(t *testing.T, mem *vfs.MemFS, line, status string, args []string,
 		seen[verb] = map[string]string{}
 	}
 	for _, s := range ear.signs {
+		if s.Unit == "SSTs" && s.Total == 0 {
+			continue // it has no file to read, and is heard only if another goroutine reads one
+		}
 		phase := s.Phase
 		if i := strings.IndexByte(phase, '/'); i >= 0 {
 			phase = phase[:i] + "FILE"
@@ -279,7 +282,9 @@ func slowRun(t *testing.T, mem *vfs.MemFS, line, status string, args []string,
 		} else if s.Total > 0 {
 			counts += ", time left"
 		}
-		if have := seen[verb][phase]; len(have) < len(counts) || phase == "" {
+		// Whether a phase is also heard before it knows its total depends on the scheduler.
+		if have := seen[verb][phase]; !strings.HasSuffix(have, "time left") &&
+			(s.Total > 0 || len(have) < len(counts)) || phase == "" {
 			seen[verb][phase] = counts
 		}
 		if s.Step != verb {
