@@ -20,7 +20,8 @@ type item struct {
 	values   []value
 	// later is the oldest Put or Delete that until has left out; 0: none.
 	later mvcc.TS
-	// cutAt is the time of until; 0: none. The GC fence of a later version hides nothing then.
+	// cutAt is the time after which until has left out versions; 0: it has not. No reader is later:
+	// a GC fence that points to such a version would hide the row.
 	cutAt mvcc.TS
 }
 

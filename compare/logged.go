@@ -19,7 +19,8 @@ import (
 // the row. Then each replica that lacks the version has lost it.
 //
 // At a time below the GC safe point, only a replica that lags may still have a row. It was there at
-// that time if none of the entries which that replica lacks has deleted it by then.
+// that time if none of the entries which that replica lacks has deleted it by then. They may have
+// changed it, so its version can be too old.
 
 // doubted is a version that a replica has, and that the vote would give up.
 type doubted struct {

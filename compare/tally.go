@@ -160,14 +160,14 @@ func (t *tally) records() {
 	}
 	for _, i := range odd {
 		if partOf(level[right], level[i]) == "range" && slices.Contains(t.level, level[right]) {
-			t.demote(level[i])
+			t.treatAsLagging(level[i])
 		}
 	}
 }
 
-// demote compares only the rows that a replica has, as if it lagged. The replicas at the index are
+// treatAsLagging lets only the rows that a replica has be compared. The replicas at the index are
 // compared in the keys that they share, so a wrong range would hide differences of the others.
-func (t *tally) demote(p *replica) {
+func (t *tally) treatAsLagging(p *replica) {
 	if slices.Contains(t.level, p) {
 		t.level = slices.DeleteFunc(slices.Clone(t.level), func(o *replica) bool { return o == p })
 		t.late = append(t.late, p)

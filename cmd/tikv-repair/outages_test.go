@@ -25,7 +25,8 @@ func TestOutages(t *testing.T) {
 	faults.Simulate(t, seeds, runInMemory)
 }
 
-// Each of these seeds has once shown a defect that no other test has.
+// Each of these seeds has shown a defect that no other test has. A change of what the simulator
+// draws gives them other outages, which prove nothing about these defects: then find new seeds.
 func TestSeedsThatFailed(t *testing.T) {
 	fixtures.Long(t)
 	for name, seed := range map[string]uint64{

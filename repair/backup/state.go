@@ -42,7 +42,7 @@ type State struct {
 	Busy []string `json:"busy,omitempty"`
 	// Marked are the stores with a panic_mark_file that belongs to no repair.
 	Marked []string `json:"marked,omitempty"`
-	// Rejected says why the examination of an unfinished repair has failed.
+	// Rejected says why an unfinished repair has failed its examination, or the check of its files.
 	Rejected string `json:"failed_examination,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`

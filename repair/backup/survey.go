@@ -21,7 +21,7 @@ type Journal struct {
 	Fenced                     bool
 	// Changed: a server or another repair has changed the directory since, so undo refuses.
 	Changed bool
-	// Rejected says why the examination after the repair has failed; "": it has not.
+	// Rejected says why the result must not be used; "": nothing speaks against it.
 	Rejected string
 	// Idle: the plan changes nothing on this store.
 	Idle bool
