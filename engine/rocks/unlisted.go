@@ -85,15 +85,38 @@ type Record struct {
 	Overwrites bool
 }
 
+// open opens the SST so that its readers skip damaged blocks. It returns nil if none can be read.
+func (u *Unlisted) open() (*sst.Reader, error) {
+	r, err := sst.Open(u.db.FS, u.Path, sst.ReaderOptions{CF: u.CF, LargestSeq: u.seq,
+		Skip: func(sst.Gap) {}})
+	if base.Unreadable(err) {
+		return nil, nil
+	}
+	return r, err
+}
+
+// hasRecordBetween tells whether the SST has a record between two sequence numbers.
+func (u *Unlisted) hasRecordBetween(after, before uint64) (found bool, err error) {
+	r, err := u.open()
+	if r == nil {
+		return false, err
+	}
+	it := r.NewIter()
+	defer func() { err = errors.Join(err, it.Close(), r.Close()) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		if seq := it.Key().Seq; after < seq && seq < before {
+			return true, nil
+		}
+	}
+	return false, it.Err()
+}
+
 // EachMissing calls fn with the records of the SST that would change what the database shows, in
 // key order and in batches. It skips blocks that cannot be read. No iterator of the database is
 // open during a call, so fn may use an Overlay.
 func (u *Unlisted) EachMissing(fn func([]Record) error) (err error) {
-	r, err := sst.Open(u.db.FS, u.Path, sst.ReaderOptions{CF: u.CF, LargestSeq: u.seq,
-		Skip: func(sst.Gap) {}})
-	if base.Unreadable(err) {
-		return nil
-	} else if err != nil {
+	r, err := u.open()
+	if r == nil {
 		return err
 	}
 	it := Newest(r.NewIter())

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
@@ -102,24 +103,49 @@ func firstLogged(fs base.FS, dir string) (uint64, error) {
 }
 
 // endLost returns an error if the last records of the MANIFEST are lost, although it reads whole:
-// the logs begin later than it ends, and tables that it does not name have what is between.
+// a table that it does not name has records from before the write-ahead logs. RocksDB deletes a log
+// only after the MANIFEST has its flush.
 func (db *DB) endLost() (mended, err error) {
-	if db.Rebuilt != nil {
+	if db.Rebuilt != nil || len(db.Log.Logs) == 0 {
 		return nil, nil
 	}
+	logged := ikey.MaxSeq // the first sequence number in the logs
 	for _, l := range db.Log.Logs {
-		if l.Skipped || l.Records == 0 && len(l.Damage) == 0 {
+		if !l.Skipped && (l.Records > 0 || len(l.Damage) > 0) {
+			logged = l.FirstSeq
+			break
+		}
+	}
+	var unnamed uint64
+	if logged != ikey.MaxSeq && logged > db.State.LastSeq+1 { // the gap is proof enough
+		unnamed, err = db.State.Unnamed(db.FS, db.Dir)
+	} else {
+		unnamed, err = db.findUnnamedFlush(logged)
+	}
+	if unnamed == 0 || err != nil {
+		return nil, err
+	}
+	return base.Corruptf(db.State.Path, 0, "its end is lost: it does not name table %d",
+		unnamed), nil
+}
+
+// findUnnamedFlush returns the number of a table that no MANIFEST names, and that has a record
+// between the last flush of its column family and a sequence number; 0 if there is none.
+func (db *DB) findUnnamedFlush(before uint64) (uint64, error) {
+	all, err := db.Unlisted()
+	if err != nil {
+		return 0, err
+	}
+	for _, u := range all {
+		cf := db.cfs[u.CF]
+		if u.Removed || u.Ingested || u.Number < cf.Meta.LogNumber || !db.MayLackLog(u.CF) {
 			continue
 		}
-		if l.FirstSeq <= db.State.LastSeq+1 {
-			return nil, nil
+		flushed, _ := cf.FlushedUpTo()
+		found, err := u.hasRecordBetween(flushed, before)
+		if found || err != nil {
+			return u.Number, err
 		}
-		unnamed, err := db.State.Unnamed(db.FS, db.Dir)
-		if unnamed == 0 || err != nil {
-			return nil, err
-		}
-		return base.Corruptf(db.State.Path, 0, "its end is lost: it does not name table %d",
-			unnamed), nil
 	}
-	return nil, nil
+	return 0, nil
 }
