@@ -274,7 +274,9 @@ func (s *Store) raftLogDamage() []problem.Problem {
 	add := func(path, reason string) {
 		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason})
 	}
-	if len(rep.Files) == 0 {
+	// raft-engine always has a file to append to. The rewrite queue alone has only old entries.
+	appendable := func(f raftlog.FileReport) bool { return f.Queue == raftlog.Append }
+	if !slices.ContainsFunc(rep.Files, appendable) {
 		add(rep.Dir, "there are no raft log files")
 	}
 	for _, f := range s.Found.Files {

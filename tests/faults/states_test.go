@@ -3,9 +3,11 @@ package faults
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -125,4 +127,47 @@ func TestDisputedEntry(t *testing.T) {
 		!strings.Contains(err.Error(), "their log entry 76 is not the same") {
 		t.Errorf("no refusal for the entry: %v", err)
 	}
+}
+
+// The MANIFEST has lost the records of its last flush, or some of them. The write-ahead log of that
+// time is deleted, so only the SSTs that it does not name have these rows.
+func TestManifestLacksLastFlush(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "multi3-ingest", "all-flushed")
+	read := func(s store) map[slot]string {
+		o, err := scan.Open(s.fs(), s.dir, scan.Options{Manifest: rocks.ManifestMended})
+		must(t, err)
+		defer o.Close()
+		n := &node{Store: o, records: map[slot]string{}}
+		must(t, n.loadRecords())
+		return n.records
+	}
+	const recordsOfFlush = 6 // one for each column family, and two about the logs
+	for _, writesLater := range []bool{false, true} {
+		for lost := 1; lost <= recordsOfFlush; lost++ {
+			s := store{t, c.copy(t), c.dirs[0]}
+			var path string
+			s.look(func(o *scan.Store) {
+				path = o.DB.State.Path
+				if writesLater {
+					s.commit(o.DB, change{scan.CFDefault, []byte("zlater"), []byte("v")})
+				}
+			})
+			want, edits := read(s), s.records(path)
+			s.writeRecords(path, edits[:len(edits)-lost])
+			if got := read(s); !maps.Equal(got, want) {
+				t.Errorf("without %d records, and later writes %t: %d records, want %d", lost,
+					writesLater, len(got), len(want))
+			}
+		}
+	}
+}
+
+// Store 1 has only tombstones, so no region misses its raft log. TiKV still does not start.
+func TestOnlyRewriteQueueIsLeft(t *testing.T) {
+	t.Parallel()
+	fixtures.Long(t)
+	c := newCluster(t, "multi5-lost3", "as-written")
+	must(t, c.mem.Remove("/store2/raft-engine/0000000000000001.raftlog"))
+	must(t, c.repairs(c.mem, operator{dirs: c.dirs, raftLost: true}))
 }
