@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 	"context"
+	"errors"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -99,9 +100,10 @@ func (w *shard) doubt(key []byte) {
 }
 
 // noteGap notes a record for a Survey. From maxAlike records on, it widens the last gap of the
-// column family.
+// column family. Outside the regions, TiKV may have been deleting values. But a record that does
+// not decode is damage there, too: a rewind reads it.
 func (w *shard) noteGap(cf string, key []byte, why error) {
-	if w.doubt(key); !w.c.survey || !w.at.live {
+	if w.doubt(key); !w.c.survey || !w.at.live && errors.Is(why, errNoValue) {
 		return
 	}
 	key = bytes.Clone(key)
