@@ -45,6 +45,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the new MANIFEST cannot be drafted":              14565,
 		"a third replica has a damaged log entry":         15334,
 		"a wrong range hides a difference of the others":  15423,
+		"a record outside all regions does not decode":    17068,
+		"status continues a repair with --quick":          20332,
 		"a plan from files, and an unapplied commit of T": 19563,
 	} {
 		t.Run(name, func(t *testing.T) {

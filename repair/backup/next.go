@@ -210,6 +210,9 @@ func (r *wholeRepair) rerun() advice.Text {
 	} else if p.Heals {
 		add("`--raft-lost`") // a store may have lost its raft directory
 	}
+	if p.Quick { // without it, the command can meet damage that the plan does not know
+		add("`--quick`")
+	}
 	if len(p.Failed) > 0 {
 		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(p.Failed), " ", ""))
 	}

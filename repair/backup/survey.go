@@ -40,6 +40,7 @@ type Decisions struct {
 	// Stores are all stores of the plan. Changes are those that it changes.
 	Stores, Changes, Failed           []uint64
 	Consistent, Mend, Heals, Outdated bool
+	Quick                             bool
 	ByHand                            []plan.ByHand
 	Forced                            []string
 	PDURL                             string // a client URL, if the plan has seen PD
@@ -53,6 +54,7 @@ func decisionsOf(p *plan.Plan) *Decisions {
 			d.Changes = append(d.Changes, s.StoreID)
 		}
 	}
+	d.Quick = p.AfterRepair != nil && p.AfterRepair.Quick
 	if p.PD != nil && len(p.PD.Newest.ClientURLs) > 0 {
 		d.PDURL = p.PD.Newest.ClientURLs[0]
 	}

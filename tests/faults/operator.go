@@ -52,10 +52,8 @@ type person struct {
 
 	choseWinner bool // in any repair
 
-	repairs []doneRepair
-	// readsMoreNow: a repair that began with --quick is continued without it.
-	readsMoreNow bool
-	findings     []finding
+	repairs  []doneRepair
+	findings []finding
 }
 
 // doneRepair is a repair that has ended with the status 0.
@@ -253,9 +251,7 @@ func (p *person) goOnAfterKill(before *vfs.MemFS, typed []string) screen {
 		return screen{killed: true}
 	}
 	s := p.run(append(next, "--yes")...)
-	// The command of status has no --quick, so it can find damage that the plan does not know.
-	p.readsMoreNow = p.quick
-	if s.status != 0 && !(s.status == 3 && p.readsMoreNow) {
+	if s.status != 0 && s.status != 3 { // leaveHalfWay judges 3
 		p.find(noEnd, "the command of status ends with %d", s.status)
 	}
 	if next[0] == "clean" { // the stores were done
@@ -282,7 +278,7 @@ func (p *person) leaveHalfWay(failed screen) bool {
 	unread := !p.readsAll() && slices.ContainsFunc(p.landed, func(b blow) bool {
 		return strings.HasSuffix(b.name, "/wrong-seq") || strings.HasSuffix(b.name, "/wrong-order")
 	})
-	if p.way != byFiles && !unread && !p.readsMoreNow || p.undamaged() {
+	if p.way != byFiles && !unread || p.undamaged() {
 		p.find(failsLate, "the repair ends with 3: %.300s", failed.lastError())
 	}
 	if p.way != byFiles {
@@ -301,7 +297,7 @@ func (p *person) leaveHalfWay(failed screen) bool {
 		return false
 	}
 	p.undo(p.struck)
-	p.way, p.quick, p.readsMoreNow = byRecover, false, false
+	p.way, p.quick = byRecover, false
 	return true
 }
 
