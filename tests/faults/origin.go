@@ -29,6 +29,9 @@ var origins = []string{
 }
 
 const (
+	// madeFixture is the origin that no TiKV has written.
+	madeFixture = "rocksdb-6.29"
+
 	pdDir        = "/pd"
 	etcdDatabase = pdDir + "/member/snap/db"
 )
@@ -79,6 +82,11 @@ func readOrigin(t testing.TB, fixture string) *origin {
 	} else {
 		replicate(t, o.mem, o.dirs)
 	}
+	if fixture == madeFixture {
+		for _, dir := range o.dirs {
+			store{t, o.mem, dir}.renewApplyStates()
+		}
+	}
 	o.dropUnused(t)
 
 	w, err := start(fixtures.Disk(o.mem), o.dirs)
@@ -99,6 +107,19 @@ func readOrigin(t testing.TB, fixture string) *origin {
 	}
 	o.findOpenRegions(t, w)
 	return o
+}
+
+// renewApplyStates writes all apply states once more. In a made store, rows can be newer than the
+// apply state of their region. TiKV writes both in one batch, and a repair relies on that.
+func (s store) renewApplyStates() {
+	s.look(func(o *scan.Store) {
+		var states []change
+		for _, r := range o.LiveRegions() {
+			states = append(states, change{scan.CFRaft, raftstate.ApplyStateKey(r.ID), r.Apply.Raw})
+		}
+		s.commit(o.DB, states...)
+	})
+	s.look(func(o *scan.Store) { s.flush(o.DB, lastLevel, scan.CFRaft) })
 }
 
 // dropUnused deletes the expected results of a fixture, and the unused end of etcd's database,
