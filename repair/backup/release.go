@@ -178,7 +178,7 @@ func release(fs base.FS, dir string, o ReleaseOptions) (*Released, error) {
 			advice.Say("`apply --plan PLAN %D`", dir))
 	}
 	if tx.J.Rejected != "" {
-		return nil, refuse("the repair has failed its examination: "+tx.J.Rejected,
+		return nil, refuse("the repair has failed a check: "+tx.J.Rejected,
 			advice.Say("take it back on all stores: `status %D` has the command", dir))
 	}
 	own := new(agent.Result)

@@ -59,7 +59,7 @@ func (s State) String() string {
 		return "no repair was done here, or its backup has been discarded"
 	}
 	if s.Rejected != "" {
-		return fmt.Sprintf("the repair %s has failed its examination: %s", s.RepairID, s.Rejected)
+		return fmt.Sprintf("the repair %s has failed a check: %s", s.RepairID, s.Rejected)
 	}
 	return fmt.Sprintf("the repair %s is %s", s.RepairID, s.Phase)
 }

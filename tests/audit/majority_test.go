@@ -176,7 +176,7 @@ func TestLossyWriter(t *testing.T) {
 	}
 	plans, err := filepath.Glob(dir + "/store0/tikv-repair/*/plan.json")
 	must(t, err)
-	want(t, dir, 12, "release --yes --plan "+plans[0]+stores, "has failed its examination")
+	want(t, dir, 12, "release --yes --plan "+plans[0]+stores, "has failed a check")
 	want(t, dir, 0, "status"+stores, "must not be used", "Next tikv-repair undo")
 	want(t, dir, 0, "undo --yes"+stores)
 	want(t, dir, 0, "recover --yes --pd pd"+stores, "Done and verified")
