@@ -159,7 +159,7 @@ func (t *tally) records() {
 		}
 	}
 	for _, i := range odd {
-		if partOf(level[right], level[i]) == "range" && slices.Contains(t.level, level[right]) {
+		if partOf(level[right], level[i]) == partRange && slices.Contains(t.level, level[right]) {
 			t.treatAsLagging(level[i])
 		}
 	}
@@ -179,7 +179,7 @@ func (t *tally) treatAsLagging(p *replica) {
 // this needs no majority.
 func (t *tally) blameRefutedRanges() {
 	for _, p := range t.late {
-		if p.outsideRange && p.Region.ID == t.group.id && partOf(t.level[0], p) == "range" {
+		if p.outsideRange && p.Region.ID == t.group.id && partOf(t.level[0], p) == partRange {
 			o := t.blame(p, false)
 			o.Record, o.Wrong = true, true
 			t.out.Record = recordDifference(t.level[0], p)
@@ -198,21 +198,32 @@ func peers(p *replica) []raftstate.Peer {
 		func(a, b raftstate.Peer) int { return cmp.Compare(a.ID, b.ID) })
 }
 
+// recordPart names a part of a region record.
+type recordPart string
+
+const (
+	partRange recordPart = "range"
+	partEpoch recordPart = "epoch"
+	partState recordPart = "state"
+	partPeers recordPart = "list of peers"
+	partOther recordPart = "record"
+)
+
 // partOf returns the part in which two region records differ.
-func partOf(a, b *replica) string {
+func partOf(a, b *replica) recordPart {
 	x, y := a.Region, b.Region
 	switch {
 	case x.Epoch.Version == y.Epoch.Version &&
 		(!bytes.Equal(x.StartKey, y.StartKey) || !bytes.Equal(x.EndKey, y.EndKey)):
-		return "range"
+		return partRange
 	case x.Epoch != y.Epoch:
-		return "epoch"
+		return partEpoch
 	case a.State != b.State:
-		return "state"
+		return partState
 	case !slices.Equal(x.Peers, y.Peers):
-		return "list of peers"
+		return partPeers
 	}
-	return "record"
+	return partOther
 }
 
 // weighSums takes the replicas out of the tally whose rows need no closer look. It returns whether
