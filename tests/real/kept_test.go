@@ -95,6 +95,8 @@ func TestRegionRecordIsLost(t *testing.T) {
 			rows := string(fixtures.File(t, fixture, "expect/END.tsv"))
 			c.eachStoreServes(c.bank.Client, rows)
 
+			// PD would merge a new, empty region back before split has seen it.
+			check(t, c.post("config", object{"max-merge-region-size": 0}))
 			// The first and the last region have had the conf change, and table 89 the merge.
 			txn, err := c.bank.Begin()
 			check(t, err)
