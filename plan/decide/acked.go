@@ -60,7 +60,14 @@ func logDamaged(s *plan.StoreReport) bool {
 func (pl *planner) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
 	index, term = p.CommittedEnd()
 	end, endTerm := p.LogEnd()
-	if p.Gaps == "" && len(pl.forgetful) == 0 || end <= index || reachOf(p, index) < end ||
+	g := group{peers: peers}
+	// If damage has taken a whole replica, TiKV creates its peer anew, and that votes for any log.
+	wiped := func(q raftstate.Peer) bool {
+		s := pl.Store(q.StoreID)
+		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
+	}
+	if end <= index || reachOf(p, index) < end ||
+		p.Gaps == "" && len(pl.forgetful) == 0 && !slices.ContainsFunc(p.Region.Peers, wiped) ||
 		slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
 			_, later := o.LogEnd()
 			return later > endTerm // a newer leader had other entries
@@ -68,14 +75,12 @@ func (pl *planner) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index
 		return index, term
 	}
 	if plan.Quorum(pl.Latest(peers), func(q raftstate.Peer) bool {
-		i := slices.IndexFunc(peers, func(o *plan.PeerReport) bool {
-			return o.StoreID == q.StoreID
-		})
-		if i < 0 {
-			return p.Gaps != "" && pl.Store(q.StoreID) == nil // a lost store
+		o := g.peerOn(q.StoreID)
+		if o == nil {
+			return wiped(q) || p.Gaps != "" && pl.Store(q.StoreID) == nil // a lost store
 		}
-		last, _ := peers[i].LogEnd()
-		return last >= end && sameLog(p, peers[i], end) || last < end && pl.forgetful[q.StoreID]
+		last, _ := o.LogEnd()
+		return last >= end && sameLog(p, o, end) || last < end && pl.forgetful[q.StoreID]
 	}) {
 		return end, endTerm
 	}
