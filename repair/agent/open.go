@@ -57,7 +57,7 @@ func (s *opened) met() bool { return s.unread && len(s.Damage()) > 0 }
 type Opened struct {
 	ClusterID, StoreID uint64 // 0: unknown
 	APIVersion         int32  // a raftstate.APIVersion
-	// Damaged: damage was met so far, or the identity is lost.
+	// Damaged: damage was met so far, the identity is lost, or Salvage has found something to heal.
 	Damaged bool
 	// RegionsLost: PD may know regions whose records are lost. RecordsUnreadable: a damaged SST
 	// has region records.
@@ -83,7 +83,8 @@ func (o *Opened) Locate(h ask.Host) {
 func (a *agent) state() *Opened {
 	s := a.opened
 	return &Opened{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
-		APIVersion: int32(s.Ident.APIVersion), Damaged: len(s.Damage()) > 0 || s.IdentLost,
+		APIVersion:  int32(s.Ident.APIVersion),
+		Damaged:     len(s.Damage()) > 0 || s.IdentLost || s.heal != nil,
 		RegionsLost: s.RegionsLost() || a.job.Mend != nil, Possible: s.possible,
 		Unread: s.unread, Unrecorded: report.Unrecorded(s.Store),
 		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
