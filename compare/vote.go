@@ -179,6 +179,10 @@ func (t *tally) voteOnKey(b ballot) {
 		for _, i := range odd {
 			t.addFault(&faults[i], &b, i, givenUp)
 		}
+		if d := b.findAmongWinners(odd); d != nil {
+			b.dispute = d
+			continue
+		}
 		hidesOlder = hidesOlder || !givenUp && !b.lock && b.newest() <= t.c.collected()
 		b.goOn(hidesOlder)
 	}
@@ -210,6 +214,22 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 	case !damaged || t.hasVote(b, replica):
 		f.wrong = true
 	}
+}
+
+// findAmongWinners returns the dispute about the form of the newest record, if the replicas that
+// have won the vote differ in it; else nil. For a reader, all deletions are the same.
+func (b *ballot) findAmongWinners(odd []int) *dispute {
+	var all, winners []*item
+	for i, k := range b.items {
+		all = append(all, k.filter(func(ts mvcc.TS) bool { return !b.lock && ts == b.newest() }))
+		if !slices.Contains(odd, i) {
+			winners = append(winners, all[i])
+		}
+	}
+	if common(winners) == nil {
+		return nil
+	}
+	return common(all)
 }
 
 // goOn takes the record of the dispute out of the items, and finds the next dispute. With
