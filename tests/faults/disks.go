@@ -22,6 +22,8 @@ type disk struct {
 	rows rows
 	// salvageable also has the versions in damaged files, which a repair may or may not find.
 	salvageable rows
+	// forgotten are the versions in entries that the raft logs have lost without any sign.
+	forgotten rows
 	// replicas are those before the damage.
 	replicas []replica
 }
@@ -66,7 +68,42 @@ func (s *site) readDisk(i int) *disk {
 		}
 	}
 	out.rows, out.salvageable = rowsOf(records), rowsOf(all)
+	if s.onlyLostLogEnds(i) {
+		out.forgotten = d.findForgotten(o)
+	}
 	return out
+}
+
+// onlyLostLogEnds tells whether all faults of a store take whole records from the end of its raft
+// store, so that the files look like those of an earlier time.
+func (s *site) onlyLostLogEnds(store int) bool {
+	cuts := []string{"newest-raftlog/missing", "newest-raftlog/stale", "raftdb-wal/stale"}
+	return !slices.ContainsFunc(s.landed,
+		func(b blow) bool { return b.store == store && !slices.Contains(cuts, b.name) })
+}
+
+// findForgotten returns the versions in the entries that the raft logs of a store have lost. It
+// returns none if that shows: the store does not open, or an apply state names a lost entry.
+func (d damage) findForgotten(before *scan.Store) rows {
+	after, err := scan.Open(d.after.fs(), d.after.dir, scan.Options{})
+	if err != nil {
+		return nil
+	}
+	defer after.Close()
+	records := map[slot]string{}
+	for _, r := range before.LiveRegions() {
+		left, err := after.RaftStateOf(r.ID)
+		if err != nil || left == nil || r.Apply == nil ||
+			max(r.Apply.AppliedIndex, r.Apply.CommitIndex) > left.LastIndex {
+			return nil
+		}
+		for _, e := range d.before.entries(before, r.ID) {
+			if e.Index > left.LastIndex {
+				addPuts(records, e)
+			}
+		}
+	}
+	return rowsOf(records)
 }
 
 // hasFalseState tells whether a fault has changed a raft record or a region record of a store.
@@ -166,11 +203,16 @@ func addCommitted(s store, records map[slot]string, o *scan.Store, r scan.Region
 		if e.Index > state.HardState.Commit || !onlyWrites(e, r.State.Region) {
 			return
 		}
-		cmd, _ := raftstate.Decode(e)
-		for _, q := range cmd.Requests {
-			if q.Op == raftstate.OpPut {
-				records[slot{q.CF, string(q.Key)}] = string(q.Value)
-			}
+		addPuts(records, e)
+	}
+}
+
+// addPuts adds the records that a log entry writes.
+func addPuts(records map[slot]string, e raftstate.Entry) {
+	cmd, _ := raftstate.Decode(e)
+	for _, q := range cmd.Requests {
+		if q.Op == raftstate.OpPut {
+			records[slot{q.CF, string(q.Key)}] = string(q.Value)
 		}
 	}
 }

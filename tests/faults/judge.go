@@ -286,10 +286,10 @@ func (v *verdict) holders(row string, x version) []*disk {
 // isUnknowable tells whether no program could see that a row is wrong. That needs a fault under a
 // good checksum, and disks that look as they would if the served row were right.
 func (v *verdict) isUnknowable(row string, want, got version) bool {
-	if !v.falsified[row] {
-		return false
-	}
 	right := v.holders(row, want)
+	if !v.falsified[row] {
+		return len(right) == 0 && got.commit < want.commit && v.wasForgotten(row, want)
+	}
 	switch {
 	case len(right) == 0: // no disk contradicts the served row, except against a majority
 		return !slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
@@ -317,6 +317,15 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 		return wrong > len(right)
 	}
 	return v.mayBeDeleted(row, want, got)
+}
+
+// wasForgotten tells whether a raft log has lost the entry of a version, and shows no sign of a
+// loss. The disks then look as if nobody had acknowledged that entry.
+func (v *verdict) wasForgotten(row string, x version) bool {
+	return slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
+		return slices.ContainsFunc(d.forgotten[row],
+			func(o version) bool { return o.commit == x.commit })
+	})
 }
 
 // mayBeDeleted tells whether only replicas that are behind in the log have a row, and GC may have
