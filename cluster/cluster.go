@@ -28,6 +28,7 @@ type Cluster struct {
 	Raw scan.RawMode
 
 	perHost int                // see ask.Each
+	avoided []plan.RegionStore // see Avoiding
 	regions map[uint64][]claim // see byRegion
 	ranges  []ranked
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
@@ -125,6 +126,17 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 	return c, nil
 }
 
+// Avoiding returns a view of the cluster that reads some replicas only if there is no other one.
+func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
+	if len(replicas) == 0 {
+		return c
+	}
+	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
+		avoided: replicas}
+	view.rank()
+	return view
+}
+
 // Reset takes back all that was applied to some stores in memory, so that they can be opened again.
 // It goes on if ctx is cancelled: a repair must never write these entries.
 func Reset(ctx context.Context, stores []ask.Store) error {
@@ -183,6 +195,9 @@ func (c *Cluster) rank() {
 				continue
 			}
 			r := p.rank(regions[p.Region.ID])
+			if slices.Contains(c.avoided, plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}) {
+				r.Gaps, r.Outvoted = true, true
+			}
 			ranks, claims = append(ranks, r), append(claims, p)
 			for _, child := range p.Children {
 				child.ID = p.Region.ID

@@ -39,9 +39,12 @@ type Options struct {
 	Rows        int // how many keys are listed for each region
 	Threads     int
 	Now         time.Time // raw pairs that have expired by then count as deleted
-	// Schema reads the schema at a time, if keys may differ. Its result is nil if no store has that
-	// of TiDB.
-	Schema func(context.Context, mvcc.TS) (Schema, error)
+	// Schema reads the schema at a time, if keys may differ. It avoids the replicas in wrong. Its
+	// result is nil if no store has that of TiDB.
+	Schema func(ctx context.Context, at mvcc.TS, wrong []plan.RegionStore) (Schema, error)
+	// SchemaBefore is Result.Schema of the comparison before a repair; may be nil. Damage can take
+	// the record of a DROP, and a store that has destroyed the table does not get it back.
+	SchemaBefore Schema
 }
 
 // Rule returns the rule of the sums that Run asks for.
@@ -51,15 +54,6 @@ func (o Options) Rule() scan.SumRule {
 
 // until returns the newest timestamp that counts.
 func (o Options) until() mvcc.TS { return cmp.Or(o.At, mvcc.MaxTS) }
-
-// Schema knows the tables that exist.
-type Schema interface {
-	// Dropped tells whether a user key belongs to a table or an index that does not exist any more.
-	// TiKV deletes such keys on each store by itself, and not through the raft log.
-	Dropped(user []byte) bool
-	// Describe names the table and the row of a user key, and the columns of each stored value.
-	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
-}
 
 // Verdict of a region.
 type Verdict string
@@ -80,6 +74,8 @@ type Result struct {
 	Single int `json:"regions_on_one_store"`
 	// NoSchema: keys differ, and no store has the schema. So rows of dropped tables count, too.
 	NoSchema bool `json:"no_schema,omitempty"`
+	// Schema is the one by which keys of dropped tables were left out; nil if none were.
+	Schema Schema `json:"-"`
 	// LostIngests are the entries at which TiKV will panic. See cluster.Lag.
 	LostIngests []*problem.IngestFile `json:"-"`
 	// OldPD is set if a store has a commit after Options.Clock.
@@ -159,6 +155,10 @@ type comparison struct {
 	out     *Result
 	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
 	schema  Schema                             // see readSchema
+	// wrongSchemas are the replicas of the schema that have lost a vote. disputedSchema: a vote on
+	// the schema has no majority. See checkSchema.
+	wrongSchemas   []plan.RegionStore
+	disputedSchema bool
 }
 
 // collected returns the time up to which GC may have deleted versions.
@@ -206,6 +206,9 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 		}
 	}
 	if err := c.compareAgain(ctx, all, confirmed); err != nil {
+		return nil, err
+	}
+	if err := c.checkSchema(ctx, all); err != nil {
 		return nil, err
 	}
 	return out, c.findLostIngests(ctx, all)
@@ -331,6 +334,7 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 	later, err := c.compare(ctx, groups)
 	for i, r := range later {
 		if !r.Rivals {
+			r.Unfounded = cmp.Or(r.Unfounded, c.out.Regions[places[i]].Unfounded)
 			c.out.Regions[places[i]] = r
 		}
 	}

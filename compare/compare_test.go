@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -72,7 +73,9 @@ func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 		t.Fatal(err)
 	}
 	if catalog != nil {
-		o.Schema = func(context.Context, mvcc.TS) (Schema, error) { return catalog, nil }
+		o.Schema = func(context.Context, mvcc.TS, []plan.RegionStore) (Schema, error) {
+			return catalog, nil
+		}
 	}
 	r, err := Run(t.Context(), c, o)
 	if err != nil {

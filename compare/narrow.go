@@ -254,20 +254,6 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	return g.Wait()
 }
 
-// readSchema reads the schema at Options.At, unless it has done so. If GC may have thinned that
-// one, it reads the newest one.
-func (c *comparison) readSchema(ctx context.Context) (err error) {
-	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
-		at := c.o.until()
-		if c.thinsAt() {
-			at = mvcc.MaxTS
-		}
-		c.schema, err = c.o.Schema(ctx, at)
-	}
-	c.out.NoSchema = c.schema == nil
-	return err
-}
-
 // read compares the wanted records of the jobs, with one stream from each store.
 func (c *comparison) read(ctx context.Context, jobs []*job) error {
 	readers := map[*cluster.Member]*itemReader{}

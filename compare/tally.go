@@ -287,21 +287,6 @@ func userKey(mode scan.RawMode, dbKey []byte) []byte {
 	return dbKey[1:]
 }
 
-// isDroppedIn tells whether a schema, which may be nil, lacks the table or the index of a key.
-func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
-	return s != nil && mode == scan.RawNone && s.Dropped(userKey(mode, dbKey))
-}
-
-// isDropped tells whether a key belongs to a dropped table, which each store destroys by itself. GC
-// does so when the safe point has passed all versions. Below the safe point, no schema shows which
-// tables existed, so all count.
-func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
-	return !t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key) &&
-		!slices.ContainsFunc(b.items, func(k *item) bool {
-			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected()
-		})
-}
-
 // add counts a key that differs, and puts it to the vote.
 func (t *tally) add(mode scan.RawMode, b *ballot) {
 	if t.isDropped(mode, b) {

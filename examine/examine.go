@@ -51,8 +51,9 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	if mixed(c.Members) {
 		return r, nil // Regions names the directories
 	}
-	o.Schema = func(ctx context.Context, at mvcc.TS) (compare.Schema, error) {
-		snapshot := c.Unresolved()
+	o.Schema = func(ctx context.Context, at mvcc.TS,
+		wrong []plan.RegionStore) (compare.Schema, error) {
+		snapshot := c.Avoiding(wrong).Unresolved()
 		snapshot.T = at
 		catalog, err := (&export.Cluster{Snapshot: snapshot}).Catalog(ctx)
 		if catalog != nil {

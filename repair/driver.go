@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -45,9 +46,10 @@ type driver struct {
 type attempt struct {
 	mode     mode
 	res      *ClusterResult
-	borrowed []plan.Recall // lost records that the stores had for their reports
-	dropped  []string      // see Summary.DroppedTails
-	reports  *plan.Input   // of which the plan was made
+	borrowed []plan.Recall  // lost records that the stores had for their reports
+	dropped  []string       // see Summary.DroppedTails
+	schema   compare.Schema // of the first examination: see compare.Options.SchemaBefore
+	reports  *plan.Input    // of which the plan was made
 	plan     *plan.Plan
 	members  []*Member   // the prepared stores, in the order of the plan; also idle ones
 	metas    []ask.Store // the directories of PD that have a region-meta

@@ -91,6 +91,9 @@ func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	r, err := d.examine(ctx, o)
 	if err == nil {
 		d.o.Plan.Examination = r.Examination
+		if r.Replicas != nil {
+			d.schema = r.Replicas.Schema
+		}
 	}
 	return err
 }
@@ -154,6 +157,7 @@ func (d *driver) examineResult(ctx context.Context) error {
 // those of the regions that its rewind keeps on several stores.
 func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
 	o := d.comparing(0)
+	o.SchemaBefore = d.schema
 	if !d.mode.compares {
 		kept := verify.Kept(d.plan)
 		// Release compares the hashes in the results of apply.
@@ -166,6 +170,10 @@ func (d *driver) findContradictions(ctx context.Context) (found []string, _ erro
 	for _, x := range r.Differences {
 		found = append(found,
 			fmt.Sprintf("the replicas of region %d differ: %s", x.Region, x.How()))
+	}
+	for _, x := range r.Unfounded {
+		found = append(found, fmt.Sprintf("region %d on store %d has applied entries that no log has",
+			x.Region, x.Store))
 	}
 	others := r.Regions()
 	for _, p := range r.Ingests {

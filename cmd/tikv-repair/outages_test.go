@@ -18,9 +18,14 @@ import (
 // TestOutages plays the simulator of tests/faults. TIKV_REPAIR_OUTAGES names its seeds.
 func TestOutages(t *testing.T) {
 	text := cmp.Or(os.Getenv("TIKV_REPAIR_OUTAGES"), fmt.Sprint("1-", fixtures.Sample(8, 300)))
+	simulate(t, text)
+}
+
+// simulate plays the seeds that a text names. See faults.ParseSeeds.
+func simulate(t *testing.T, text string) {
 	seeds, err := faults.ParseSeeds(text)
 	if err != nil {
-		t.Fatal("TIKV_REPAIR_OUTAGES: ", err)
+		t.Fatalf("seeds %q: %v", text, err)
 	}
 	faults.Simulate(t, seeds, runInMemory)
 }
@@ -29,28 +34,34 @@ func TestOutages(t *testing.T) {
 // draws gives them other outages, which prove nothing about these defects: then find new seeds.
 func TestSeedsThatFailed(t *testing.T) {
 	fixtures.Long(t)
-	for name, seed := range map[string]uint64{
-		"a start_ts after its commit hides a loss":        43,
-		"the longer log is on a replica with a bad range": 216,
-		"only a store without a raft log knows a commit":  3480,
-		"only a replica that lags has the right value":    6846,
-		"the file of an uncommitted ingest is damaged":    12004,
-		"only a replica that lags has a row of T":         12514,
-		"reset needs no record of a truncated SST":        12558,
-		"a replica that lags has a wrong start_ts":        12761,
-		"a wrong commit in the log follows a right lock":  12813,
-		"a GC fence is after T":                           13418,
-		"a false last index equals a false applied index": 13428,
-		"a range ends before it starts":                   13620,
-		"the new MANIFEST cannot be drafted":              14565,
-		"a third replica has a damaged log entry":         15334,
-		"a wrong range hides a difference of the others":  15423,
-		"a record outside all regions does not decode":    17068,
-		"status continues a repair with --quick":          20332,
-		"a plan from files, and an unapplied commit of T": 19563,
+	for name, seed := range map[string]string{
+		"a start_ts after its commit hides a loss":        "43",
+		"the longer log is on a replica with a bad range": "216",
+		"only a store without a raft log knows a commit":  "3480",
+		"only a replica that lags has the right value":    "6846",
+		"the file of an uncommitted ingest is damaged":    "12004",
+		"only a replica that lags has a row of T":         "12514",
+		"reset needs no record of a truncated SST":        "12558",
+		"a replica that lags has a wrong start_ts":        "12761",
+		"a wrong commit in the log follows a right lock":  "12813",
+		"a GC fence is after T":                           "13418",
+		"a false last index equals a false applied index": "13428",
+		"a range ends before it starts":                   "13620",
+		"the new MANIFEST cannot be drafted":              "14565",
+		"a third replica has a damaged log entry":         "15334",
+		"a wrong range hides a difference of the others":  "15423",
+		"a record outside all regions does not decode":    "17068",
+		"status continues a repair with --quick":          "20332",
+		"a plan from files, and an unapplied commit of T": "19563",
+		"one replica of the schema has lost a table":      "1000416/4,1",
+		"a join brings a dropped table back":              "1000976/2",
+		"the winners of a vote differ in a deletion":      "1003545",
+		"a false applied index beside a dispute":          "1003487/3",
+		"a lost region record has acknowledged entries":   "1004095/2,3",
+		"--quick has left damage that costs no record":    "1006800",
 	} {
 		t.Run(name, func(t *testing.T) {
-			faults.Simulate(t, faults.Seeds{First: seed, Last: seed}, runInMemory)
+			simulate(t, seed)
 		})
 	}
 }

@@ -1,0 +1,91 @@
+package compare
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// Schema knows the tables that exist.
+type Schema interface {
+	// Dropped tells whether a user key belongs to a table or an index that does not exist any more.
+	// TiKV deletes such keys on each store by itself, and not through the raft log.
+	Dropped(user []byte) bool
+	// Describe names the table and the row of a user key, and the columns of each stored value.
+	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
+}
+
+// readSchema reads the schema at Options.At, unless it has done so. If GC may have thinned that
+// one, it reads the newest one.
+func (c *comparison) readSchema(ctx context.Context) (err error) {
+	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
+		at := c.o.until()
+		if c.thinsAt() {
+			at = mvcc.MaxTS
+		}
+		c.schema, err = c.o.Schema(ctx, at, c.wrongSchemas)
+	}
+	c.out.NoSchema = c.schema == nil
+	return err
+}
+
+// checkSchema compares the regions with keys of dropped tables once more, if the replicas of the
+// schema differ. The one that was read may just have lost the record of a table.
+func (c *comparison) checkSchema(ctx context.Context, all []*group) error {
+	withDropped := map[*group]bool{}
+	for i, g := range all {
+		r := &c.out.Regions[i]
+		if r.Dropped > 0 {
+			withDropped[g] = true
+		}
+		if slices.ContainsFunc(r.Disputed, hasSchemaKeys) {
+			c.noteWrongSchemas(r)
+		}
+	}
+	if len(withDropped) == 0 {
+		return nil
+	}
+	if len(c.wrongSchemas) > 0 || c.disputedSchema {
+		c.schema = nil
+		if err := c.compareAgain(ctx, all, withDropped); err != nil {
+			return err
+		}
+	}
+	if !c.disputedSchema {
+		c.out.Schema = c.schema
+	}
+	return nil
+}
+
+func hasSchemaKeys(s plan.Span) bool {
+	return plan.Overlaps(s.Start, s.End, plan.SchemaSpan.Start, plan.SchemaSpan.End)
+}
+
+// noteWrongSchemas takes the result of a region in which keys of the schema differ.
+func (c *comparison) noteWrongSchemas(r *Region) {
+	c.disputedSchema = c.disputedSchema || r.NoMajority
+	for _, o := range r.Odd {
+		c.wrongSchemas = append(c.wrongSchemas,
+			plan.RegionStore{Region: r.RegionID, Store: o.StoreID})
+	}
+}
+
+// isDroppedIn tells whether a schema, which may be nil, lacks the table or the index of a key.
+func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
+	return s != nil && mode == scan.RawNone && s.Dropped(userKey(mode, dbKey))
+}
+
+// isDropped tells whether a key belongs to a dropped table, which each store destroys by itself. GC
+// does so when the safe point has passed all versions. Below the safe point, no schema shows which
+// tables existed, so all count.
+func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
+	dropped := !t.c.disputedSchema && isDroppedIn(t.c.schema, mode, b.key) ||
+		isDroppedIn(t.c.o.SchemaBefore, mode, b.key)
+	return dropped && !t.c.thinsAt() &&
+		!slices.ContainsFunc(b.items, func(k *item) bool {
+			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected()
+		})
+}
