@@ -298,7 +298,12 @@ func (w *world) next(n *node, r *replica) (raftstate.Entry, bool) {
 	if !w.follows(n, r) {
 		return own, false
 	}
-	sent, ok := w.leader(r.ID).log(r.ID).entries[r.applied+1]
+	leader := w.leader(r.ID).log(r.ID)
+	// The leader goes on from the end of the log, even if more is applied. Else it sends a snapshot.
+	if _, continues := leader.entries[min(r.applied, n.log(r.ID).last)+1]; !continues {
+		return own, false
+	}
+	sent, ok := leader.entries[r.applied+1]
 	if ok && has && own.Term == sent.Term {
 		return own, true
 	}
