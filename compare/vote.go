@@ -179,8 +179,7 @@ func (t *tally) voteOnKey(b ballot) {
 		for _, i := range odd {
 			t.addFault(&faults[i], &b, i, givenUp)
 		}
-		if d := b.findAmongWinners(odd); d != nil {
-			b.dispute = d
+		if b.goOnAmongWinners(odd) {
 			continue
 		}
 		hidesOlder = hidesOlder || !givenUp && !b.lock && b.newest() <= t.c.collected()
@@ -216,20 +215,26 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 	}
 }
 
-// findAmongWinners returns the dispute about the form of the newest record, if the replicas that
-// have won the vote differ in it; else nil. For a reader, all deletions are the same.
-func (b *ballot) findAmongWinners(odd []int) *dispute {
-	var all, winners []*item
+// goOnAmongWinners takes the newest record out of the replicas that have lost the vote. If the
+// others still differ in it, that is the next dispute, and it returns true. A vote can be about
+// less than the whole record: for a reader, all deletions are the same.
+func (b *ballot) goOnAmongWinners(losers []int) bool {
+	if b.lock {
+		return false
+	}
+	items, records := slices.Clone(b.items), make([]*item, len(b.items))
 	for i, k := range b.items {
-		all = append(all, k.filter(func(ts mvcc.TS) bool { return !b.lock && ts == b.newest() }))
-		if !slices.Contains(odd, i) {
-			winners = append(winners, all[i])
+		if slices.Contains(losers, i) {
+			items[i] = k.filter(func(ts mvcc.TS) bool { return ts != b.newest() })
+			items[i].lock = k.lock
 		}
+		records[i] = items[i].filter(func(ts mvcc.TS) bool { return ts == b.newest() })
 	}
-	if common(winners) == nil {
-		return nil
+	d := common(records)
+	if d != nil {
+		b.items, b.dispute = items, d
 	}
-	return common(all)
+	return d != nil
 }
 
 // goOn takes the record of the dispute out of the items, and finds the next dispute. With

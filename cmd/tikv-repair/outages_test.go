@@ -59,6 +59,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a false applied index beside a dispute":          "1003487/3",
 		"a lost region record has acknowledged entries":   "1004095/2,3",
 		"--quick has left damage that costs no record":    "1006800",
+		"the winners of a vote differ in a value":         "1034156/3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
