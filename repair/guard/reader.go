@@ -66,11 +66,13 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 }
 
 // traceDeletions takes the deletions of rows from the entries RowRange.Deletions, and sets traced.
-// The data must have all else that these entries have written.
+// They stand in for those that GC has removed. The data must have all else that these entries have
+// written.
 func (r *reader) traceDeletions(s *scan.Store) {
 	r.log.Keep = func(q raftstate.Request) bool {
 		w, err := mvcc.PeekWrite(q.Value)
-		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete
+		return q.CF == scan.CFWrite && err == nil && w.Type == mvcc.WriteDelete &&
+			!r.hasLostDeletion(s, q.Key)
 	}
 	entries, named := r.in.Deletions, uint64(0)
 	first := r.log.Begin(scan.Region{}, entries.First-1)
@@ -82,6 +84,28 @@ func (r *reader) traceDeletions(s *scan.Store) {
 			return nil
 		}))
 	r.traced, r.log.Ingests = named == entries.Last-entries.First+1, false
+}
+
+// hasLostDeletion tells whether the data have a Put of a row in the place of a deletion, which has
+// this key in a log entry. GC removes a deletion only after all that it hides.
+func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
+	key := append([]byte{mvcc.DataPrefix}, logKey...)
+	row, _, ok := mvcc.SplitKey(key)
+	if !ok {
+		return false
+	}
+	older, err := s.DB.CF(scan.CFWrite).NewStream(key, mvcc.AppendTS(bytes.Clone(row), 0), nil)
+	if r.note(err); err != nil {
+		return false
+	}
+	defer func() { r.note(older.Close()) }()
+	for ok := older.First(); ok; ok = older.Next() {
+		w, err := mvcc.PeekWrite(older.Value())
+		if err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete) {
+			return w.Type == mvcc.WritePut
+		}
+	}
+	return false
 }
 
 // namesItsRows tells whether a log entry changes only the keys that it lists.
