@@ -44,7 +44,8 @@ func (s *site) readDisk(i int) *disk {
 	before, after := store{s.t, s.readable, dir}, store{s.t, s.struck, dir}
 	o, err := scan.Open(before.fs(), dir, scan.Options{})
 	if err != nil { // a record of the store or of a region does not decode
-		o, err = scan.Open(before.fs(), dir, scan.Options{NoRegions: true, NoRaft: true})
+		o, err = scan.Open(before.fs(), dir,
+			scan.Options{NoRegions: true, NoRaft: true, SkipDamage: true})
 	}
 	if err != nil {
 		s.tell("the judge cannot read %s: %v", dir, err)

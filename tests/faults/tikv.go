@@ -209,17 +209,31 @@ func start(fs base.FS, dirs []string) (*world, error) {
 		defer n.Close()
 		w.nodes = append(w.nodes, n)
 	}
+	// A replica stands for no election while it has committed conf changes to apply.
+	for _, next := range []entrySource{w.nextCommitted, w.next} {
+		if err := w.applyAll(next); err != nil {
+			return nil, err
+		}
+	}
+	return w, nil
+}
+
+// entrySource returns the entry that a replica applies next; false if there is none.
+type entrySource func(*node, *replica) (raftstate.Entry, bool)
+
+// applyAll lets the replicas apply entries until none has any left.
+func (w *world) applyAll(next entrySource) error {
 	for moved := true; moved; {
 		moved = false
 		for _, n := range w.nodes {
 			for _, id := range slices.Sorted(maps.Keys(n.replicas)) {
 				for n.replicas[id] != nil {
-					e, ok := w.next(n, n.replicas[id])
+					e, ok := next(n, n.replicas[id])
 					if !ok {
 						break
 					}
 					if err := w.apply(n, n.replicas[id], e); err != nil {
-						return nil, fmt.Errorf("store %d stops at entry %d of region %d: %w", n.id,
+						return fmt.Errorf("store %d stops at entry %d of region %d: %w", n.id,
 							e.Index, id, err)
 					}
 					moved = true
@@ -227,7 +241,7 @@ func start(fs base.FS, dirs []string) (*world, error) {
 			}
 		}
 	}
-	return w, nil
+	return nil
 }
 
 // leader returns the voter with the shortest log that a majority elects; nil if there is none. A
@@ -288,13 +302,19 @@ func (w *world) follows(n *node, r *replica) bool {
 	return own.ID == listed.ID
 }
 
-// next returns the entry that a replica applies next. Raft takes it from the replica's own log if
+// nextCommitted is the entrySource of a replica without a leader.
+func (w *world) nextCommitted(n *node, r *replica) (raftstate.Entry, bool) {
+	own, has := n.log(r.ID).entries[r.applied+1]
+	return own, has && own.Index <= n.log(r.ID).commit
+}
+
+// next is the entrySource of a cluster that runs. Raft takes an entry from the replica's own log if
 // it is committed there, or if the leader's entry has the same term.
 func (w *world) next(n *node, r *replica) (raftstate.Entry, bool) {
-	own, has := n.log(r.ID).entries[r.applied+1]
-	if has && own.Index <= n.log(r.ID).commit {
+	if own, committed := w.nextCommitted(n, r); committed {
 		return own, true
 	}
+	own, has := n.log(r.ID).entries[r.applied+1]
 	if !w.follows(n, r) {
 		return own, false
 	}
