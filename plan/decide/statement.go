@@ -16,8 +16,9 @@ func (pl *planner) losses() *plan.Losses {
 	}
 	until := pl.opt.ToTS // no missing write is newer; 0: not known
 	for _, p := range pl.in.PD {
-		// A PD that knows no later time than the stores is an old copy.
-		if !pl.rewind() && p.TSO >= pl.MaxTS() {
+		// A PD that knows no later time than the stores is an old copy. If stores are lost, PD can
+		// have been cut off together with the others.
+		if !pl.rewind() && p.TSO >= pl.MaxTS() && len(pl.opt.FailedStores) == 0 {
 			until = max(until, p.TSO)
 		}
 	}
