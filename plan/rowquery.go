@@ -61,6 +61,9 @@ type RowRange struct {
 	RegionID uint64 `json:"region_id,omitempty"`
 	Applied  uint64 `json:"applied,omitempty"`
 	Last     uint64 `json:"last,omitempty"`
+	// Version is that of the region when TiKV applies these entries. It refuses those of another
+	// version. 0: the entries themselves show it.
+	Version uint64 `json:"version,omitempty"`
 	// Deletions are applied log entries of the region. The rows that they delete count as deleted,
 	// although GC may have removed these deletions from the data.
 	Deletions Indexes `json:"deletions_in,omitzero"`

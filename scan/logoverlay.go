@@ -50,6 +50,13 @@ func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
 	return applied + 1
 }
 
+// BeginExactly is Begin for a replica that has a record at its applied index. Begin lets the
+// entries overrule a record that may be old. TiKV does not, and nor does BeginExactly.
+func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint64) (first uint64) {
+	l.follower, l.after = raftstate.NewFollower(state, applied), applied
+	return applied + 1
+}
+
 // Add takes the next entry that can be read. It returns false if the entry does not decode.
 func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	o, err := l.follower.Next(e)

@@ -55,8 +55,13 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 	if in.Last > in.Applied {
 		r.log.Keep = func(q raftstate.Request) bool { return in.Raw == (q.CF == scan.CFDefault) }
 		region, _ := s.Region(in.RegionID)
-		r.note(raftlog.Readable(s.Raft, in.RegionID, r.log.Begin(region, in.Applied),
-			raftlog.After(in.Last), func(error) {}, func(e raftstate.Entry) error {
+		first := r.log.Begin(region, in.Applied)
+		if in.Version != 0 {
+			region.State.Region.Epoch.Version = in.Version
+			first = r.log.BeginExactly(region.State, in.Applied)
+		}
+		r.note(raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
+			func(error) {}, func(e raftstate.Entry) error {
 				r.log.Add(e)
 				return nil
 			}))

@@ -81,7 +81,7 @@ func (g *guard) askKeepers(r round, s *stretch, history bool) (parts []plan.Span
 	s.kept = s.kept[:0]
 	for _, k := range s.keepers {
 		in := plan.RowRange{Span: s.span, Raw: s.in.Raw, RegionID: k.ID, Applied: k.now.Applied,
-			Last: k.now.Last, Parts: parts, History: history}
+			Last: k.now.Last, Version: k.Epoch.Version, Parts: parts, History: history}
 		if !in.Raw {
 			in.Deletions = s.entriesAfter(k)
 		}
