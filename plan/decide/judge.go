@@ -344,9 +344,8 @@ func (pl *planner) staleLeader(g *group) string {
 		if !pl.alive(g, q) {
 			return false
 		}
-		end, _ := p.LogEnd()
 		term, ok := p.TermAt(g.known)
-		return end < g.known || ok && g.knownTerm != 0 && term != g.knownTerm
+		return p.Last < g.known || ok && g.knownTerm != 0 && term != g.knownTerm
 	}
 	now := pl.Latest(g.peers)
 	from = now.Epoch
@@ -367,7 +366,7 @@ func (pl *planner) staleLeader(g *group) string {
 		return plan.Quorum(r, func(q raftstate.Peer) bool {
 			o := g.peerOn(q.StoreID)
 			if o == nil && !behind(q) || o != nil && (!pl.alive(g, q) || !o.ListensTo(p) ||
-				compareEnd(o, p) > 0) {
+				compareLogs(o, p) > 0) {
 				return false
 			}
 			who = append(who, q.StoreID)
@@ -438,7 +437,13 @@ func (pl *planner) removedFrom(id uint64, now *raftstate.Region, peers []*plan.P
 	return ""
 }
 
-// compareEnd orders two logs as raft does in an election.
+// compareLogs orders two logs as raft does in an election. Entries that a replica has applied, and
+// that its log lacks, do not count there.
+func compareLogs(a, b *plan.PeerReport) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+}
+
+// compareEnd orders two replicas by the last entry in their logs or in their data.
 func compareEnd(a, b *plan.PeerReport) int {
 	ia, ta := a.LogEnd()
 	ib, tb := b.LogEnd()

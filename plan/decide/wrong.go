@@ -43,6 +43,9 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			case p.Truncated.Index > p.Applied: // likewise
 				q := mark(p, "its apply state has a truncated index after its applied index")
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
+			case (p == refuted || isUnfounded(p, opt)) && opt.Winners[r.ID] == p.StoreID:
+				// If its applied index is false, the entries before it are never applied.
+				out.choices = append(out.choices, choice(spanOf(p.Region), true))
 			case p == refuted, isUnfounded(p, opt):
 				q := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
@@ -120,13 +123,17 @@ func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
 		return farAhead
 	}
 	p := loneClaim(in, margin)
-	if p == nil || opt.Winners[p.RegionID] == p.StoreID {
+	if p == nil {
 		return nil
 	}
+	supports := func(o *plan.PeerReport) bool {
+		return o != p && max(o.Last, o.Applied)+margin(p) >= max(p.Applied, p.Commit)
+	}
+	// Lost stores cannot contradict the claim, so one intact replica must be enough.
+	canReplace := func(o *plan.PeerReport) bool { return o != p && o.Usable && o.Gaps == "" }
 	for r := range in.Regions() {
-		if r.ID == p.RegionID && allOthers(p, r.Live, func(o *plan.PeerReport) bool {
-			return max(o.Last, o.Applied)+margin(p) < max(p.Applied, p.Commit)
-		}) {
+		if r.ID == p.RegionID && slices.ContainsFunc(r.Live, canReplace) &&
+			!slices.ContainsFunc(r.Live, supports) {
 			return p
 		}
 	}
@@ -136,9 +143,8 @@ func refutedClaim(in plan.Input, opt plan.Options) *plan.PeerReport {
 // isUnfounded tells whether a replica has applied entries that are in no log, and that have left no
 // trace in its rows. Whether they were real or not, the other replicas have all that it has.
 func isUnfounded(p *plan.PeerReport, opt plan.Options) bool {
-	return p.Applied > p.Last && opt.Winners[p.RegionID] != p.StoreID &&
-		slices.Contains(opt.Examination.Unfounded,
-			plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
+	return p.Applied > p.Last && slices.Contains(opt.Examination.Unfounded,
+		plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
 }
 
 // termUnknown tells whether the apply state of p has a term that no voter has reached.
