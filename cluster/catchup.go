@@ -56,6 +56,8 @@ type Lag struct {
 	Ingest *problem.IngestFile
 	// OutsideRange: the reason is an entry that writes outside the range of the replica.
 	OutsideRange bool
+	// Fork is set if the other replicas have different entries where its own log has none.
+	Fork *Fork
 	// Born are the replicas that splits have created. Later calls can ask the store about them.
 	// Merged tells that merges have made other replicas of the store tombstones.
 	Born   []Replica
@@ -71,6 +73,9 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 		logs, err := c.logsFor(ctx, lags, regions)
 		if err != nil {
 			return err
+		}
+		for i, l := range lags[:len(logs)] {
+			l.Fork = findFork(logs[i], l.Replica.Last)
 		}
 		err = c.Each(ctx, func(ctx context.Context, _ int, m *Member) error {
 			var goals []Goal
@@ -158,7 +163,7 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 	for i, m := range c.Members {
 		for n, log := range answers[i] {
 			at := places[m][n]
-			if log.Dir = m.Dir(); m == lags[at].Ahead {
+			if log.Dir, log.on = m.Dir(), m; m == lags[at].Ahead {
 				out[at] = slices.Insert(out[at], 0, log)
 			} else {
 				out[at] = append(out[at], log)

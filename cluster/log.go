@@ -22,6 +22,8 @@ type Log struct {
 	Absent string
 	replay.SourceLog
 	Entries [][]byte
+
+	on *Member // the caller sets it, too
 }
 
 // LogBudget is the size of the entries after which a store answers no more ranges, in bytes.
@@ -86,4 +88,42 @@ func (l Log) Source(region uint64) (*SentLog, error) {
 // Log implements replay.Source.
 func (s *SentLog) Log(uint64) (replay.SourceLog, string, error) {
 	return s.log.SourceLog, s.log.Absent, nil
+}
+
+// Fork is a log entry of which two stores have different commands with the same term. Raft never
+// writes that, and takes the two for the same entry.
+type Fork struct {
+	Index  uint64
+	Stores [2]*Member
+}
+
+// findFork returns the first fork after an index in some logs of a region; nil if there is none.
+// An entry that does not decode is left to the checks of its own store.
+func findFork(logs []Log, after uint64) *Fork {
+	type logged struct {
+		raftstate.Entry
+		on *Member
+	}
+	seen := map[uint64]logged{}
+	for _, log := range logs {
+		for _, raw := range log.Entries {
+			e, err := raftstate.ParseEntry(raw)
+			if err != nil || e.Index <= after {
+				continue
+			}
+			first, again := seen[e.Index]
+			if !again {
+				seen[e.Index] = logged{e, log.on}
+			} else if first.Term == e.Term && !bytes.Equal(first.Data, e.Data) &&
+				decodes(first.Entry) && decodes(e) {
+				return &Fork{Index: e.Index, Stores: [2]*Member{first.on, log.on}}
+			}
+		}
+	}
+	return nil
+}
+
+func decodes(e raftstate.Entry) bool {
+	_, err := raftstate.Decode(e)
+	return err == nil
 }

@@ -24,6 +24,7 @@ type replica struct {
 	// replaced: TiKV deletes the replica when it starts, or sends it a snapshot.
 	replaced bool
 	ingest   *problem.IngestFile // see cluster.Lag
+	fork     *cluster.Fork       // among the committed entries that it has yet to receive
 	// outsideRange: its next log entry writes outside its range.
 	outsideRange bool
 	sum          scan.Sum
@@ -193,6 +194,9 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 			p.apart = lags[i].Short
 		}
 		p.ingest, p.outsideRange = cmp.Or(p.ingest, lags[i].Ingest), lags[i].OutsideRange
+		if !lags[i].Uncommitted { // the planner compares the others
+			p.fork = cmp.Or(p.fork, lags[i].Fork)
+		}
 	}
 	for _, l := range lags {
 		l.On.Replicas = append(l.On.Replicas, l.Born...)

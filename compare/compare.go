@@ -78,6 +78,8 @@ type Result struct {
 	Schema Schema `json:"-"`
 	// LostIngests are the entries at which TiKV will panic. See cluster.Lag.
 	LostIngests []*problem.IngestFile `json:"-"`
+	// Forks are the replicas that may get a wrong entry from their leader.
+	Forks []plan.Fork `json:"-"`
 	// OldPD is set if a store has a commit after Options.Clock.
 	OldPD *problem.PDBehindStore `json:"-"`
 }
@@ -211,7 +213,29 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	if err := c.checkSchema(ctx, all); err != nil {
 		return nil, err
 	}
+	c.listForks(all)
 	return out, c.findLostIngests(ctx, all)
+}
+
+// listForks lists the forks between replicas with right rows. Both have applied the right entry,
+// and nothing shows whose log has it.
+func (c *comparison) listForks(all []*group) {
+	for i, g := range all {
+		r := &c.out.Regions[i]
+		for _, p := range g.replicas {
+			if p.fork == nil || p.replaced || r.NoMajority {
+				continue
+			}
+			a, b := p.fork.Stores[0], p.fork.Stores[1]
+			if slices.ContainsFunc(r.Odd,
+				func(o Odd) bool { return o.StoreID == a.StoreID || o.StoreID == b.StoreID }) {
+				continue
+			}
+			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: p.on.StoreID,
+				Conflict: &problem.LogConflict{Store: a.StoreID, Region: g.id, Source: b.Dir(),
+					Index: p.fork.Index}})
+		}
+	}
 }
 
 // findLostIngests lets the replicas take the entries that they have yet to receive, up to the end

@@ -66,7 +66,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	if r.Replicas, err = compare.Run(ctx, c, o); err != nil {
 		return nil, err
 	}
-	r.Ingests = r.Replicas.LostIngests
+	r.Ingests, r.Forks = r.Replicas.LostIngests, r.Replicas.Forks
 	var dirs []string
 	for _, m := range c.Members {
 		dirs = append(dirs, m.Dir())
@@ -112,6 +112,9 @@ func (r *Result) Problems() (out []problem.Problem) {
 	}
 	if r.Rewind != nil {
 		return append(out, r.Rewind)
+	}
+	for _, f := range r.Forks {
+		out = append(out, f.Conflict)
 	}
 	for _, d := range r.Differences {
 		if p := d.Problem(); p != nil {

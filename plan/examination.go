@@ -20,13 +20,15 @@ type Examination struct {
 	InPart []RegionStore
 	// Ingests are the entries that replicas have yet to receive, and whose files they have lost.
 	Ingests []*problem.IngestFile
+	// Forks are the replicas that may get a wrong entry from their leader.
+	Forks []Fork
 	// Rewind is a rewind that only some stores have; nil: there is none.
 	Rewind *problem.PartialRewind
 }
 
 // HasFindings tells whether the comparison has found anything that a repair changes.
 func (e Examination) HasFindings() bool {
-	return len(e.Differences)+len(e.Unfounded)+len(e.Ingests) > 0
+	return len(e.Differences)+len(e.Unfounded)+len(e.Ingests)+len(e.Forks) > 0
 }
 
 // Before returns the part that still matters to a reader or a rewind at t; 0: now. A rewind that
@@ -36,6 +38,13 @@ func (e Examination) Before(t mvcc.TS) Examination {
 		return Examination{At: e.At, Ingests: e.Ingests}
 	}
 	return e
+}
+
+// Fork is a committed log entry that differs between two replicas with the same rows, and that a
+// third one has yet to receive.
+type Fork struct {
+	Receiver uint64 // the store of the third one
+	Conflict *problem.LogConflict
 }
 
 // Difference is a region whose replicas differ at the same log index.

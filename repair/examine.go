@@ -179,6 +179,9 @@ func (d *driver) findContradictions(ctx context.Context) (found []string, _ erro
 	for _, p := range r.Ingests {
 		others = append(others, p)
 	}
+	for _, f := range r.Forks {
+		others = append(others, f.Conflict)
+	}
 	if r.Rewind != nil && !slices.Contains(d.plan.Forced, r.Rewind.Name()) {
 		others = append(others, r.Rewind)
 	}

@@ -103,7 +103,7 @@ func (c *checked) repair(errors []problem.Problem, lookIn []string) nextStep {
 	ofCluster := func(p problem.Problem) bool {
 		return is[*problem.ClusterStart](p) || is[*problem.OddReplica](p) ||
 			is[*problem.NoMajority](p) || is[*problem.StaleLock](p) || badLog(p) ||
-			is[*problem.StoresUnfit](p)
+			is[*problem.StoresUnfit](p) || is[*problem.LogConflict](p)
 	}
 	var stuck []uint64 // regions that keep TiKV from starting, and have other replicas
 	for _, p := range errors {

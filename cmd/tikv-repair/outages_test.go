@@ -61,6 +61,9 @@ func TestSeedsThatFailed(t *testing.T) {
 		"--quick has left damage that costs no record":              "1006800",
 		"the winners of a vote differ in a value":                   "1034156/3",
 		"the kept replicas have lost a deletion that their log has": "1033548/4",
+		"a replica that lags can get a wrong entry":                 "1037866/1",
+		"a false applied index beside a stale epoch":                "1039136/2",
+		"PD is as old as the only survivor":                         "1040692",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -28,7 +28,7 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 			return in, out
 		}
 	}
-	if len(e.Differences)+len(e.Ingests) > 0 {
+	if e.HasFindings() {
 		in.Peers = slices.Clone(in.Peers)
 	}
 	for _, p := range e.Ingests {
@@ -36,10 +36,17 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 			giveGaps(q, fmt.Sprintf("it has lost the file that log entry %d ingests", p.Index))
 		}
 	}
+	for _, f := range e.Forks {
+		c := f.Conflict
+		if q := editPeer(in.Peers, plan.RegionStore{Region: c.Region, Store: f.Receiver}); q != nil {
+			giveGaps(q, fmt.Sprintf("it lacks log entry %d, which differs between the others",
+				c.Index))
+		}
+	}
 	refuted := refutedClaim(in, opt)
 	for _, d := range e.Differences {
 		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last &&
-			slices.Contains(d.Stores, refuted.StoreID) {
+			slices.Contains(d.Stores, refuted.StoreID) && opt.Winners[d.Region] != refuted.StoreID {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
 		if !d.Rivals { // the logs decide, see otherHistory
