@@ -8,21 +8,32 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair.
+// itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair. A value
+// in upper case is a long one, "?" a long one that is missing, and "-" a deletion. With "'" behind
+// it, the record has a wrong start_ts.
 func itemOf(text string) *item {
 	k := &item{}
 	for word := range strings.FieldsSeq(text) {
 		var v version
-		var value string
-		if _, err := fmt.Sscanf(word, "%d=%s", &v.ts, &value); err != nil {
+		var form string
+		if _, err := fmt.Sscanf(word, "%d=%s", &v.ts, &form); err != nil {
 			panic(err)
 		}
-		if v.ts == 0 {
-			k.data = append(k.data, value...)
-		} else {
-			k.data = mvcc.Write{Type: mvcc.WritePut, StartTS: v.ts - 1, HasShortValue: true,
-				ShortValue: []byte(value)}.Append(k.data)
+		form, wrongStart := strings.CutSuffix(form, "'")
+		w := mvcc.Write{Type: mvcc.WritePut, StartTS: max(v.ts, 1) - 1}
+		switch {
+		case form == "-":
+			w.Type = mvcc.WriteDelete
+		case form == "?":
+		case form == strings.ToUpper(form):
+			k.values = append(k.values, value{w.StartTS, hash{form[0]}})
+		default:
+			w.HasShortValue, w.ShortValue = true, []byte(form)
 		}
+		if wrongStart {
+			w.StartTS--
+		}
+		k.data = w.Append(k.data)
 		v.end = len(k.data)
 		k.versions = append(k.versions, v)
 	}
@@ -41,14 +52,13 @@ func TestReplicaBehindVotes(t *testing.T) {
 		{"a raw pair was written again", "0=new", "0=new", "0=old", "none"},
 		{"a raw pair differs", "0=new", "0=other", "0=old", "nobody knows"},
 	} {
-		got := "none"
-		if d := judge([]*item{itemOf(c.a), itemOf(c.b)}, []*item{itemOf(c.c)}, 0); d != nil {
+		result, got := tallyOf(Options{}, c.a, c.b, "<"+c.c), "none"
+		if result.NoMajority {
 			got = "nobody knows"
-			if odd, _, ok := d.odd(func(int) bool { return true }); ok {
-				got = ""
-				for _, i := range odd {
-					got += string(rune('A' + i))
-				}
+		} else if len(result.Odd) > 0 {
+			got = ""
+			for _, odd := range result.Odd {
+				got += string(rune(odd.StoreID))
 			}
 		}
 		if got != c.wrong {

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -21,7 +22,8 @@ func TestAlignExpiries(t *testing.T) {
 	const now, tolerance = 5, plan.ExpiryTolerance
 	differ := func(keys ...*item) bool {
 		alignExpiries(keys, now)
-		return between(keys, mvcc.MaxTS) != nil
+		b := &ballot{items: keys, level: len(keys), safePoint: mvcc.MaxTS}
+		return len(slices.Collect(b.disputes())) > 0
 	}
 	for early := uint64(1); early < 3*tolerance; early++ {
 		for late := early; late < 3*tolerance; late++ {

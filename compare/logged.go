@@ -39,22 +39,22 @@ const (
 	entriesAtOnce = 1024
 )
 
-// doubt notes the newest record of a ballot, as one replica holds it. See doubted for heldAt.
+// doubt notes the disputed record of a ballot, as one replica holds it. See doubted for heldAt.
 func (g *group) doubt(b *ballot, holder int, heldAt uint64) {
 	k := b.items[holder]
-	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.newest()))))
+	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.ts))))
 	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
 		return
 	}
 	if g.doubted == nil {
 		g.doubted = map[string]*doubted{}
 	}
-	g.doubted[string(b.key[1:])] = &doubted{ts: b.newest(), write: w, heldAt: heldAt}
+	g.doubted[string(b.key[1:])] = &doubted{ts: b.ts, write: w, heldAt: heldAt}
 }
 
 // findCollected returns the dispute about a row that only a replica which lags has, once the logs
 // have confirmed that row. Until then it notes the doubt, and returns nil.
-func (t *tally) findCollected(b ballot) *dispute {
+func (t *tally) findCollected(b *ballot) *dispute {
 	n := len(t.level)
 	if slices.ContainsFunc(b.items[:n], func(k *item) bool { return k.newest(mvcc.MaxTS) >= 0 }) {
 		return nil
@@ -69,19 +69,20 @@ func (t *tally) findCollected(b ballot) *dispute {
 		}
 		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)), says: make([]string, len(b.items))}
 		copy(b.says, slices.Repeat([]string{none}, n))
-		b.at[i], b.says[i] = k.tsOf(version), k.text(version)
-		if t.group.isConfirmed(&b) {
+		b.ts = k.tsOf(version)
+		b.at[i], b.says[i] = b.ts, present
+		if t.group.isConfirmed(b) {
 			return b.dispute
 		}
-		t.group.doubt(&b, i, p.Index)
+		t.group.doubt(b, i, p.Index)
 	}
 	return nil
 }
 
-// isConfirmed tells whether the logs have the newest record of a ballot.
+// isConfirmed tells whether the logs have the disputed record of a ballot.
 func (g *group) isConfirmed(b *ballot) bool {
 	v := g.doubted[string(b.key[1:])]
-	return v != nil && v.confirmed && v.ts == b.newest()
+	return v != nil && v.confirmed && v.ts == b.ts && !b.lock
 }
 
 // confirm looks for the doubted versions of a region in the logs of its replicas. It returns true

@@ -322,24 +322,24 @@ func (j *job) merge(in []*itemReader) error {
 
 // compareKey judges a key of which the replicas have different records.
 func (j *job) compareKey(key []byte, all []*item) {
-	b := &ballot{key: key, replicas: j.all()}
+	b := &ballot{key: key, replicas: j.all(), level: len(j.level), safePoint: j.c.collected(),
+		onlyShared: !j.wants(key)}
 	for _, k := range all {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
-	b.find = common // only the replicas with garbage have sent the key
-	if n := len(j.level); j.wants(key) {
-		b.find = func(items []*item) *dispute {
-			return judge(items[:n], items[n:], j.c.collected())
-		}
+	if !b.onlyShared {
 		j.ahead = j.ahead || j.Raw != scan.RawNone ||
-			!slices.ContainsFunc(all[n:], all[0].within) && !j.isDropped(j.Raw, b)
+			!slices.ContainsFunc(all[b.level:], all[0].within) && !j.isDropped(j.Raw, b)
 	}
-	b.dispute = b.find(b.items)
-	if b.dispute == nil && j.wants(key) && j.Raw == scan.RawNone && j.c.thinsAt() {
-		b.dispute = j.findCollected(*b)
-		b.mayBeCollected = b.dispute != nil
+	for first := range b.disputes() {
+		j.add(j.Raw, b, first, b.disputes())
+		return
 	}
-	if b.dispute != nil {
-		j.add(j.Raw, b)
+	if b.onlyShared || j.Raw != scan.RawNone || !j.c.thinsAt() {
+		return
+	}
+	if d := j.findCollected(b); d != nil {
+		b.mayBeCollected = true
+		j.add(j.Raw, b, d, slices.Values([]*dispute{d}))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -287,8 +288,8 @@ func userKey(mode scan.RawMode, dbKey []byte) []byte {
 	return dbKey[1:]
 }
 
-// add counts a key that differs, and puts it to the vote.
-func (t *tally) add(mode scan.RawMode, b *ballot) {
+// add counts a key that differs, and puts its disputes to the vote. A list shows the first one.
+func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*dispute]) {
 	if t.isDropped(mode, b) {
 		t.out.Dropped++
 		return
@@ -298,8 +299,8 @@ func (t *tally) add(mode scan.RawMode, b *ballot) {
 	b.mayBeDestroyed = t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key)
 	b.mayBeCollected = b.mayBeCollected || hidden || b.mayBeDestroyed
 	t.out.Keys++
-	t.voteOnKey(*b)
+	t.voteOnKey(b, all)
 	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listed{bytes.Clone(userKey(mode, b.key)), b.dispute})
+		t.first = append(t.first, listed{bytes.Clone(userKey(mode, b.key)), first})
 	}
 }

@@ -2,8 +2,9 @@ package compare
 
 import (
 	"bytes"
-	"cmp"
+	"iter"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -17,7 +18,7 @@ import (
 //   - The comparison is at a time below the GC safe point, and GC may have taken the record.
 //   - A raft log shows that the record was written, and not deleted since. See logged.go.
 
-// stance is what a replica has of the newest record in a dispute.
+// stance is what a replica has of the disputed record in a dispute.
 type stance uint8
 
 const (
@@ -29,27 +30,10 @@ const (
 	lacks
 )
 
-// ballot is a dispute about one key, with all that the vote must know.
-type ballot struct {
-	*dispute
-	key      []byte // of the database, without a timestamp
-	replicas []*replica
-	items    []*item // by replica, as the fields of the dispute
-	// find returns the newest dispute between such items; nil if there is none.
-	find func([]*item) *dispute
-	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
-	mayBeCollected bool
-	// mayBeDestroyed: the table is dropped since, so GC can have deleted the lock, too.
-	mayBeDestroyed bool
-}
-
-// newest returns the timestamp of the record that the dispute is about.
-func (b *ballot) newest() mvcc.TS { return slices.Max(b.at) }
-
-// committed returns item.committed of the newest record in a replica.
+// committed returns item.committed of the disputed version in a replica.
 func (b *ballot) committed(replica int) string {
 	k := b.items[replica]
-	if i := k.find(b.newest()); i >= 0 && !b.lock {
+	if i := k.find(b.ts); i >= 0 && !b.lock {
 		return k.committed(i)
 	}
 	return abstains
@@ -57,42 +41,40 @@ func (b *ballot) committed(replica int) string {
 
 func (b *ballot) stance(replica int) stance {
 	k := b.items[replica]
-	i := k.find(b.newest())
 	switch {
 	case b.lock && b.mayBeDestroyed && len(k.lock) == 0:
 		return lacks
 	case b.lock:
 		return hasOther
-	case i < 0:
+	case k.find(b.ts) < 0, b.lacksOnlyValue(replica):
 		return lacks
-	case k.committed(i) != abstains:
+	case b.committed(replica) != abstains:
 		return holds
-	}
-	contradicted := slices.ContainsFunc(b.items, func(o *item) bool {
-		j := o.find(b.newest())
-		return j >= 0 && o.committed(j) != abstains && o.head(j) != k.head(i)
-	})
-	if k.head(i) != abstains && !contradicted {
-		return lacks // only its value
 	}
 	return hasOther
 }
 
-// isImpossible tells whether a replica has the newest record in a form that TiKV never writes.
+// lacksOnlyValue tells whether the dispute is about a value that a replica cannot read.
+func (b *ballot) lacksOnlyValue(replica int) bool {
+	word := b.says[replica]
+	return word == noValue || strings.HasPrefix(word, unreadable)
+}
+
+// isImpossible tells whether a replica has the disputed record in a form that TiKV never writes.
 func (b *ballot) isImpossible(replica int) bool {
 	k := b.items[replica]
-	i := k.find(b.newest())
+	i := k.find(b.ts)
 	if b.lock || i < 0 {
 		return false
 	}
 	w, err := mvcc.PeekWrite(k.record(i))
-	return err != nil || w.StartTS > b.newest()
+	return err != nil || w.StartTS > b.ts
 }
 
-// holder returns the first replica that holds the newest record; -1 if there is none.
+// holder returns the first replica that holds the disputed record; -1 if there is none.
 func (b *ballot) holder() int {
 	for i := range b.items {
-		if b.stance(i) == holds {
+		if b.stance(i) == holds && !b.lost[i] {
 			return i
 		}
 	}
@@ -122,7 +104,7 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 		return !damaged || !t.mayBeUncovered(b, replica) && !t.mayHaveLostDeletion(b, replica)
 	case lacks:
 		// A record without its value shows by itself what the replica has lost.
-		onlyValue := !b.lock && b.items[replica].find(b.newest()) >= 0 && b.holder() >= 0
+		onlyValue := b.lacksOnlyValue(replica) && b.holder() >= 0
 		return !damaged && !onlyValue && !b.mayBeCollected && !t.group.isConfirmed(b)
 	}
 	return !damaged
@@ -132,9 +114,9 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 // intact one. A rollback rewrites a commit record with a flag, and a raw pair is replaced in place.
 func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 	for i := range b.items {
-		rewritten := b.newest() == 0 || b.committed(i) == b.committed(replica)
-		if rewritten && b.stance(i) == holds && b.says[i] != b.says[replica] &&
-			!t.damagedAt(b, i) {
+		rewritten := b.ts == 0 || b.committed(i) == b.committed(replica)
+		if rewritten && b.stance(i) == holds && b.says[i] != abstains &&
+			b.says[i] != b.says[replica] && !t.damagedAt(b, i) {
 			return true
 		}
 	}
@@ -145,7 +127,7 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 // which GC has taken from an intact replica together with the row.
 func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	p := b.replicas[replica]
-	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.newest() > t.c.collected() {
+	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.ts > t.c.collected() {
 		return false
 	}
 	for i, k := range b.items[:len(t.level)] {
@@ -156,35 +138,28 @@ func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	return false
 }
 
-// mostDisputes bounds the records of one key that are put to the vote.
-const mostDisputes = 8
-
-// voteOnKey decides the disputes about a key, the newest first: another replica can be wrong in
-// each. It blames the replicas that contradict the results.
-func (t *tally) voteOnKey(b ballot) {
+// voteOnKey decides the disputes about a key: another replica can be wrong in each. It blames the
+// replicas that contradict the results.
+func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 	t.out.Disputed = addRow(t.out.Disputed, b.key)
 	faults := make([]keyFault, len(b.replicas))
-	hidesOlder := false
-	for n := 0; b.dispute != nil && n < mostDisputes; n++ {
-		odd, ok := t.vote(b.dispute, func(i int) bool { return t.hasVote(&b, i) })
+	undecided := false
+	for b.dispute = range disputes {
+		odd, ok := t.vote(b.dispute, func(i int) bool { return t.hasVote(b, i) })
 		holder := b.holder()
 		givenUp := holder >= 0 && (!ok || !b.isKept(odd))
 		if givenUp {
-			t.group.doubt(&b, holder, 0)
+			t.group.doubt(b, holder, 0)
 		}
-		if !ok {
-			t.out.Undecided++
-			break
+		undecided = undecided || !ok
+		for _, i := range odd {
+			t.addFault(&faults[i], b, i, givenUp)
 		}
 		for _, i := range odd {
-			t.addFault(&faults[i], &b, i, givenUp)
+			b.lost[i] = true
 		}
-		if b.goOnAmongWinners(odd) {
-			continue
-		}
-		hidesOlder = hidesOlder || !givenUp && !b.lock && b.newest() <= t.c.collected()
-		b.goOn(hidesOlder)
 	}
+	t.out.Undecided += int64(plan.Btoi(undecided))
 	for i, f := range faults {
 		if !f.differs {
 			continue
@@ -215,51 +190,10 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 	}
 }
 
-// goOnAmongWinners takes the newest record out of the replicas that have lost the vote. If the
-// others still differ in it, that is the next dispute, and it returns true. A vote can be about
-// less than the whole record: for a reader, all deletions are the same.
-func (b *ballot) goOnAmongWinners(losers []int) bool {
-	if b.lock {
-		return false
-	}
-	items, records := slices.Clone(b.items), make([]*item, len(b.items))
-	for i, k := range b.items {
-		if slices.Contains(losers, i) {
-			items[i] = k.filter(func(ts mvcc.TS) bool { return ts != b.newest() })
-			items[i].lock = k.lock
-		}
-		records[i] = items[i].filter(func(ts mvcc.TS) bool { return ts == b.newest() })
-	}
-	d := common(records)
-	if d != nil {
-		b.items, b.dispute = items, d
-	}
-	return d != nil
-}
-
-// goOn takes the record of the dispute out of the items, and finds the next dispute. With
-// hidesOlder, GC may have deleted any older version, so that only shared ones are compared.
-func (b *ballot) goOn(hidesOlder bool) {
-	var rest, locks []*item
-	for _, k := range b.items {
-		left := k.filter(func(ts mvcc.TS) bool { return b.lock || ts != b.newest() })
-		if !b.lock {
-			left.lock = k.lock
-		}
-		rest, locks = append(rest, left), append(locks, &item{lock: left.lock, values: k.values})
-	}
-	b.items = rest
-	if hidesOlder {
-		b.dispute = cmp.Or(b.find(locks), common(rest))
-	} else {
-		b.dispute = b.find(rest)
-	}
-}
-
-// isKept tells whether a replica that is not among the odd ones holds the newest record.
+// isKept tells whether a replica that is not among the odd ones holds the disputed record.
 func (b *ballot) isKept(odd []int) bool {
 	for i := range b.items {
-		if b.stance(i) == holds && !slices.Contains(odd, i) {
+		if b.stance(i) == holds && !b.lost[i] && !slices.Contains(odd, i) {
 			return true
 		}
 	}

@@ -2,34 +2,48 @@ package compare
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// voteOn puts one key of the replicas A, B, … to the vote, and describes the result. A row that
-// begins with "!" is in a damaged place.
-func voteOn(o Options, rows ...string) string {
+// tallyOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
+// damaged place. One that begins with "<" is on a replica that lags; these come last.
+func tallyOf(o Options, rows ...string) *Region {
 	t := &tally{c: &comparison{o: o}, group: new(group), out: new(Region),
 		odd: map[*replica]*Odd{}}
 	var items []*item
 	for i, row := range rows {
 		p := &replica{Replica: new(cluster.Replica),
 			on: &cluster.Member{Info: &cluster.Info{StoreID: uint64('A' + i)}}}
+		row, lags := strings.CutPrefix(row, "<")
 		row, damaged := strings.CutPrefix(row, "!")
 		if damaged {
 			p.Gaps = "damaged"
 		}
-		t.level, items = append(t.level, p), append(items, itemOf(row))
+		if lags {
+			t.late = append(t.late, p)
+		} else {
+			t.level = append(t.level, p)
+		}
+		items = append(items, itemOf(row))
 	}
 	j := &job{tally: t, Area: Area{Raw: scan.RawNone, Buckets: 1, Wanted: []byte{1}}}
 	j.compareKey(mvcc.LockKey([]byte("k")), items)
 	t.end()
+	return t.out
+}
+
+// voteOn describes the result of tallyOf.
+func voteOn(o Options, rows ...string) string {
+	result := tallyOf(o, rows...)
 	var words []string
-	for _, odd := range t.out.Odd {
+	for _, odd := range result.Odd {
 		word := fmt.Sprintf("%c", odd.StoreID)
 		for _, is := range []struct {
 			so   bool
@@ -42,7 +56,7 @@ func voteOn(o Options, rows ...string) string {
 		}
 		words = append(words, word)
 	}
-	if t.out.NoMajority {
+	if result.NoMajority {
 		words = append(words, "no majority")
 	}
 	return strings.Join(words, ", ")
@@ -82,4 +96,56 @@ func TestVote(t *testing.T) {
 			t.Errorf("%q at %d: %q, want %q", c.rows, c.o.At, got, c.want)
 		}
 	}
+}
+
+// A repair keeps the intact replicas that no vote has blamed. If these still differ, its second
+// examination fails.
+func TestWinnersAgree(t *testing.T) {
+	forms := []string{"", "a", "b", "-", "-'", "X", "Y", "?", "X'"}
+	var rows []string
+	for _, newer := range forms {
+		for _, older := range forms {
+			row := ""
+			if newer != "" {
+				row = "60=" + newer
+			}
+			if older != "" {
+				row += " 10=" + older
+			}
+			rows = append(rows, row)
+		}
+	}
+	// The marks of the three replicas: see tallyOf.
+	marks := [][3]string{{}, {"!"}, {"", "", "<"}, {"!", "", "<"}, {"", "", "<!"}, {"", "<", "<"}}
+	n, failures := len(rows), 0
+	for _, safePoint := range []mvcc.TS{0, 50, 70, mvcc.MaxTS} {
+		for _, mark := range marks {
+			for i := range fixtures.Every(499, 0, n*n*n-1) {
+				three := []string{mark[0] + rows[i%n], mark[1] + rows[i/n%n], mark[2] + rows[i/n/n]}
+				if left := differingWinners(Options{SafePoint: safePoint}, three); left != nil {
+					t.Errorf("%q, safe point %d: the vote leaves %q", three, safePoint, left)
+					if failures++; failures == 30 {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// differingWinners returns the intact rows that no vote has blamed, if these differ; else nil.
+func differingWinners(o Options, rows []string) (winners []string) {
+	first := tallyOf(o, rows...)
+	for i, row := range rows {
+		blamed := slices.ContainsFunc(first.Odd,
+			func(odd Odd) bool { return odd.StoreID == uint64('A'+i) })
+		if !blamed && !strings.Contains(row, "!") {
+			winners = append(winners, row)
+		}
+	}
+	if first.NoMajority || len(winners) < 2 || strings.HasPrefix(winners[0], "<") ||
+		tallyOf(o, winners...).Verdict != Differs {
+		return nil
+	}
+	return winners
 }
