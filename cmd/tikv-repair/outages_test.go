@@ -64,6 +64,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a replica that lags can get a wrong entry":                 "1037866/1",
 		"a false applied index beside a stale epoch":                "1039136/2",
 		"PD is as old as the only survivor":                         "1040692",
+		"the only replica of a new region is unusable":              "1050213/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

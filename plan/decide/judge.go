@@ -226,6 +226,11 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 	}
 	for _, x := range pl.winnersOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		if x.claim != nil && x.child && x.p == g.best {
+			// The plan retires that region, and its tombstones would keep the split from creating it.
+			if child := pl.group(x.region.ID); child != nil && len(child.peers) > 0 && child.won == 0 {
+				return g.because(plan.CauseNeighbour, fmt.Sprintf(
+					"region %d, which it splits off, has no usable replica", x.region.ID))
+			}
 			if why := plan.Lacks(x.region, pl.willExist(x.region)); why != "" {
 				return g.because(plan.CauseNeighbour, fmt.Sprintf(
 					"region %d, which it splits off, would have no leader: %s", x.region.ID, why))
