@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/pdstate"
@@ -163,6 +164,13 @@ type StoreReport struct {
 
 // HasActivity tells whether the report has the evidence for Consistency.
 func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
+
+// HasLogDamage tells whether the files of the raft store are damaged.
+func (s *StoreReport) HasLogDamage() bool {
+	return slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
+		return p.Name == (*problem.RaftLogDamage)(nil).Name()
+	})
+}
 
 // The engines. tikv-repair can repair only EngineV1. EngineV2 is partitioned-raft-kv.
 const (

@@ -21,9 +21,10 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 	}
 	var stores []guard.Member
 	for _, m := range d.members {
-		stores = append(stores, guard.Member{Store: m,
-			Actions: d.plan.Store(m.Result.StoreID).Actions,
-			Forgets: d.hasLostRecords(m.Result.StoreID)})
+		id := m.Result.StoreID
+		forgets, withLogs := d.findLostRecords(id)
+		stores = append(stores, guard.Member{Store: m, Actions: d.plan.Store(id).Actions,
+			Forgets: forgets, ForgetsLogs: withLogs})
 	}
 	for _, s := range d.stores {
 		if d.onlyAnswers(s) {
@@ -45,14 +46,19 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 	return nil
 }
 
-// hasLostRecords tells whether a store may have rows of replicas whose region records are lost.
-// TiKV deletes such rows.
-func (d *driver) hasLostRecords(store uint64) bool {
+// findLostRecords tells whether a store may have rows of replicas whose region records are lost,
+// and whether their raft logs may be lost, too. TiKV deletes such rows.
+func (d *driver) findLostRecords(store uint64) (lost, withLogs bool) {
 	if d.mode.mends {
-		return d.plan.Mend.Forgets
+		return d.plan.Mend.Forgets, false
 	}
-	return d.reports != nil && slices.ContainsFunc(d.reports.Stores,
-		func(s *plan.StoreReport) bool { return s.StoreID == store && len(s.LostRecords) > 0 })
+	for i := 0; d.reports != nil && i < len(d.reports.Stores); i++ {
+		if s := d.reports.Stores[i]; s.StoreID == store {
+			withLogs = s.RegionsLost && s.HasLogDamage() // then nothing names these replicas
+			return withLogs || len(s.LostRecords) > 0, withLogs
+		}
+	}
+	return false, false
 }
 
 // guardRows gives the members the problems of the rows that they lose, and that the result lacks.

@@ -65,6 +65,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a false applied index beside a stale epoch":                "1039136/2",
 		"PD is as old as the only survivor":                         "1040692",
 		"the only replica of a new region is unusable":              "1050213/1",
+		"a store has lost its region records and its logs":          "1051903/4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -13,7 +12,7 @@ import (
 // can lack its end, too.
 func (pl *planner) findForgetful() {
 	for _, s := range pl.in.Stores {
-		if logDamaged(s) {
+		if s.HasLogDamage() {
 			pl.forgetful[s.StoreID] = true
 		}
 	}
@@ -45,13 +44,6 @@ func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
 			pl.forgetful[p.StoreID] = true
 		}
 	}
-}
-
-// logDamaged tells whether the files of a raft store are damaged.
-func logDamaged(s *plan.StoreReport) bool {
-	return slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
-		return p.Name == (*problem.RaftLogDamage)(nil).Name()
-	})
 }
 
 // ackedEnd returns the last entry of a replica that clients may have been told about, with its

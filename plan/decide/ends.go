@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/consistent"
-	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -59,9 +58,7 @@ func (pl *planner) findStoreEnds() {
 		lockCommits: map[mvcc.TS]mvcc.TS{}}
 	for _, s := range pl.in.Stores {
 		e.repaired = e.repaired || !s.Earlier.HoldsWithoutGC()
-		e.logDamaged[s.StoreID] = slices.ContainsFunc(s.Problems, func(p problem.JSON) bool {
-			return p.Name == (*problem.RaftLogDamage)(nil).Name()
-		})
+		e.logDamaged[s.StoreID] = s.HasLogDamage()
 	}
 	for _, p := range pl.in.Peers {
 		// TiKV may apply entries before it has logged them, but then it starts again.

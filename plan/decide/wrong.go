@@ -179,7 +179,7 @@ func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.
 		}
 		lone = p
 	}
-	if slices.ContainsFunc(in.Stores, logDamaged) {
+	if slices.ContainsFunc(in.Stores, (*plan.StoreReport).HasLogDamage) {
 		return nil
 	}
 	return lone

@@ -136,7 +136,7 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	case c.from.returned, k.old == nil, k.action != nil && (k.action.DeleteData || k.action.Adopt):
 		return false
 	case c.old == nil:
-		return c.shared
+		return c.shared && !c.from.ForgetsLogs
 	case k.old.ID != c.old.ID:
 		return k.old.Epoch.Version > c.old.Epoch.Version && (c.shared || c.old.merged)
 	}

@@ -27,6 +27,8 @@ type Member struct {
 	// Forgets: the repair gives up replicas whose records are lost. Their rows may be at any key
 	// outside the live regions.
 	Forgets bool
+	// ForgetsLogs: their raft logs may be lost, too. No other replica need have their entries.
+	ForgetsLogs bool
 }
 
 // Repair is what Check judges.
