@@ -52,7 +52,7 @@ type ballot struct {
 	level    int     // this many replicas are at the index of the region; the others lag
 	// safePoint is the time up to which GC may have deleted versions.
 	safePoint mvcc.TS
-	// onlyShared: only the replicas with garbage have sent the key. The others seem to have nothing.
+	// onlyShared: only the replicas with garbage have sent the key. The others seem to be empty.
 	onlyShared bool
 	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
 	mayBeCollected bool

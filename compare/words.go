@@ -44,7 +44,7 @@ func (k *item) tsOf(i int) mvcc.TS {
 	return k.versions[i].ts
 }
 
-// decidesRow tells whether a reader stops at a version: it is a Put or a Delete, or does not decode.
+// decidesRow tells whether a reader stops at a version: a Put, a Delete, or an undecodable one.
 func (k *item) decidesRow(i int) bool {
 	_, err := mvcc.PeekWrite(k.record(i))
 	return err != nil || k.changesRow(i)

@@ -38,7 +38,8 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 	}
 	for _, f := range e.Forks {
 		c := f.Conflict
-		if q := editPeer(in.Peers, plan.RegionStore{Region: c.Region, Store: f.Receiver}); q != nil {
+		q := editPeer(in.Peers, plan.RegionStore{Region: c.Region, Store: f.Receiver})
+		if q != nil {
 			giveGaps(q, fmt.Sprintf("it lacks log entry %d, which differs between the others",
 				c.Index))
 		}

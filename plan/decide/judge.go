@@ -226,8 +226,9 @@ func (pl *planner) findWhyUnhealthy(g *group) string {
 	}
 	for _, x := range pl.winnersOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		if x.claim != nil && x.child && x.p == g.best {
-			// The plan retires that region, and its tombstones would keep the split from creating it.
-			if child := pl.group(x.region.ID); child != nil && len(child.peers) > 0 && child.won == 0 {
+			// The plan retires such a region. With its tombstones, the split would create nothing.
+			child := pl.group(x.region.ID)
+			if child != nil && len(child.peers) > 0 && child.won == 0 {
 				return g.because(plan.CauseNeighbour, fmt.Sprintf(
 					"region %d, which it splits off, has no usable replica", x.region.ID))
 			}

@@ -319,7 +319,7 @@ func (w *world) next(n *node, r *replica) (raftstate.Entry, bool) {
 		return own, false
 	}
 	leader := w.leader(r.ID).log(r.ID)
-	// The leader goes on from the end of the log, even if more is applied. Else it sends a snapshot.
+	// The leader goes on from the end of the log, even if more is applied, or sends a snapshot.
 	if _, continues := leader.entries[min(r.applied, n.log(r.ID).last)+1]; !continues {
 		return own, false
 	}
