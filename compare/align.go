@@ -54,15 +54,19 @@ type group struct {
 
 // groups returns the regions of which at least two stores have a replica, by id, and the number of
 // regions that only one store has.
-func groups(c *cluster.Cluster, wanted func(*cluster.Replica) bool) (out []*group, single int) {
+func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group, single int) {
 	all, chosen := map[uint64][]*replica{}, map[uint64]bool{}
-	for _, m := range c.Members {
+	for _, m := range c.cluster.Members {
 		for i := range m.Replicas {
 			r := &m.Replicas[i]
 			if r.State == raftstate.Tombstone { // a merge has taken it in
 				continue
 			}
-			all[r.Region.ID] = append(all[r.Region.ID], newReplica(m, r))
+			p := newReplica(m, r)
+			if store, found := c.unfounded[r.Region.ID]; found && store == m.StoreID {
+				p.apart, p.empty = "its applied index is beyond all raft logs", true
+			}
+			all[r.Region.ID] = append(all[r.Region.ID], p)
 			if r.Region.ID != 0 && wanted(r) {
 				chosen[r.Region.ID] = true
 			}

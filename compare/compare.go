@@ -156,7 +156,9 @@ type comparison struct {
 	cluster *cluster.Cluster
 	out     *Result
 	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
-	schema  Schema                             // see readSchema
+	// unfounded has Region.Unfounded, by region. These replicas are not compared any more.
+	unfounded map[uint64]uint64
+	schema    Schema // see readSchema
 	// wrongSchemas are the replicas of the schema that have lost a vote. disputedSchema: a vote on
 	// the schema has no majority. See checkSchema.
 	wrongSchemas   []plan.RegionStore
@@ -179,7 +181,8 @@ func (c *comparison) thinsAt() bool { return c.o.At != 0 && c.collected() > c.o.
 // missing log entries in memory, so the cluster must not be used for anything else afterwards.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
 	out := &Result{Regions: []Region{}}
-	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{}}
+	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{},
+		unfounded: map[uint64]uint64{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
 		if o.Clock != 0 && m.Newest >= o.Clock && m.Newest != mvcc.MaxTS {
@@ -188,14 +191,8 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 				TSOFloor: o.Clock, Ignored: true}
 		}
 	}
-	all, err := c.align(ctx)
-	if err == nil {
-		out.Regions, err = c.compare(ctx, all)
-	}
+	all, err := c.compareAll(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if err := c.compareWithoutUnfounded(ctx, all); err != nil {
 		return nil, err
 	}
 	if err := c.compareAtLogEnd(ctx, all); err != nil {
@@ -263,34 +260,24 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 	return nil
 }
 
-// compareWithoutUnfounded compares the other replicas of a region with each other, if one has an
-// applied index that they cannot reach. That one will not stay. See Region.Unfounded.
-func (c *comparison) compareWithoutUnfounded(ctx context.Context, all []*group) error {
-	for i, g := range all {
-		store := c.out.Regions[i].Unfounded
-		if store == 0 {
-			continue
+// compareAll compares all regions at their highest applied index. If that of a replica is unfounded,
+// it begins again without this replica, which will not stay. See Region.Unfounded.
+func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
+	for again := true; again; {
+		if all, err = c.align(ctx); err != nil {
+			return nil, err
 		}
-		others := []*group{{id: g.id, replicas: slices.DeleteFunc(slices.Clone(g.replicas),
-			func(p *replica) bool { return p.on.StoreID == store })}}
-		if _, err := align(ctx, c.cluster, others, applied); err != nil {
-			return err
+		if c.out.Regions, err = c.compare(ctx, all); err != nil {
+			return nil, err
 		}
-		for _, p := range others[0].replicas {
-			if !p.empty && p.Index == others[0].index {
-				p.apart = ""
+		again = false
+		for _, r := range c.out.Regions {
+			if r.Unfounded != 0 && c.unfounded[r.RegionID] == 0 {
+				c.unfounded[r.RegionID], again = r.Unfounded, true
 			}
 		}
-		results, err := c.compare(ctx, others)
-		if err != nil {
-			return err
-		}
-		if r := results[0]; r.Verdict == Differs {
-			r.Unfounded = store
-			all[i], c.out.Regions[i] = others[0], r
-		}
 	}
-	return nil
+	return all, nil
 }
 
 // compareAtLogEnd compares the regions that differ once more, after all entries of their logs.
@@ -331,7 +318,7 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 	for _, g := range all {
 		known[g.id] = true
 	}
-	children, _ := groups(c.cluster,
+	children, _ := c.groups(
 		func(r *cluster.Replica) bool { return r.Parent != 0 && !known[r.Region.ID] })
 	if _, err := align(ctx, c.cluster, children, applied); err != nil {
 		return nil, err
@@ -358,7 +345,6 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 	later, err := c.compare(ctx, groups)
 	for i, r := range later {
 		if !r.Rivals {
-			r.Unfounded = cmp.Or(r.Unfounded, c.out.Regions[places[i]].Unfounded)
 			c.out.Regions[places[i]] = r
 		}
 	}
@@ -374,7 +360,7 @@ func (c *comparison) align(ctx context.Context) (all []*group, err error) {
 			(c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span()))
 	}
 	for again := true; again && err == nil; {
-		all, c.out.Single = groups(c.cluster, wanted)
+		all, c.out.Single = c.groups(wanted)
 		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.unread), applied)
 	}
 	addParents(all)

@@ -151,9 +151,11 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 		if givenUp {
 			t.group.doubt(b, holder, 0)
 		}
-		undecided = undecided || !ok
+		if !ok {
+			undecided, odd = true, t.findUntrusted(b)
+		}
 		for _, i := range odd {
-			t.addFault(&faults[i], b, i, givenUp)
+			t.addFault(&faults[i], b, i, givenUp && ok)
 		}
 		for _, i := range odd {
 			b.lost[i] = true
@@ -170,6 +172,17 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 			o.Lacks = addRow(o.Lacks, b.key)
 		}
 	}
+}
+
+// findUntrusted returns the replicas that lose a dispute without a majority: those without a vote
+// whose record is impossible, or in a damaged place. They must not stay beside the others.
+func (t *tally) findUntrusted(b *ballot) (replicas []int) {
+	for i, word := range b.says {
+		if word != abstains && !t.hasVote(b, i) && (b.isImpossible(i) || t.damagedAt(b, i)) {
+			replicas = append(replicas, i)
+		}
+	}
+	return replicas
 }
 
 // keyFault says how a replica contradicts the majority at one key. See Odd for the fields.

@@ -87,6 +87,9 @@ func TestVote(t *testing.T) {
 		{now, []string{"90=b 60=a", "60=a", "90=b 60=x"}, "B lacks, C wrong"},
 		{now, []string{"90=b 10=a", "10=a", "10=x"}, "A wrong alone, C wrong"},
 
+		// Without any vote, a damaged replica must not stay beside the others.
+		{now, []string{"!", "!10=?"}, "A explained, B explained"},
+
 		// GC can have taken a version of T only if a later one hides it at the safe point.
 		{atT, []string{"30=b 10=a", "30=b", "30=b"}, "B explained lacks, C explained lacks"},
 		{atT, []string{"90=b 10=a", "90=b", "90=b"}, "A wrong alone"},

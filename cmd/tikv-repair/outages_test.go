@@ -66,6 +66,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"PD is as old as the only survivor":                         "1040692",
 		"the only replica of a new region is unusable":              "1050213/1",
 		"a store has lost its region records and its logs":          "1051903/4",
+		"a false applied index hides a split":                       "1068464",
+		"no replica has a vote":                                     "1071424/1,2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
