@@ -165,7 +165,7 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	if _, err := h.DropBroken(h.intact(), func(scan.Region) {}); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(h.dropStaleLocks(), h.guessApplied()); err != nil {
+	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
 		return nil, err
 	}
 	if asked, err := h.dropAsked(); err != nil || !asked && !leftovers && !h.Damaged() {

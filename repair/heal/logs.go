@@ -2,6 +2,7 @@ package heal
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -108,7 +109,8 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		case s.LogCut() && (idle || !l.Unflushed): // SSTs may have writes of lost entries
 		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
 			if from > 0 && l.Unflushed {
-				return addLost(s, r, from)
+				return addLost(s, r, plan.Indexes{First: from + 1, Last: r.Apply.AppliedIndex},
+					func(e raftstate.Entry) []raftstate.Request { return inLostWAL(s, r, e) })
 			}
 		case uncovered[r.ID], overlapped[r.ID] != 0:
 		case l.Unflushed || idle:
@@ -197,9 +199,24 @@ func unflushed(s *scan.Store, cf string) (n int) {
 	return n
 }
 
-// addLost adds the records that a region lacks, from the readable log entries after from. It
-// leaves out locks: nobody knows whether an unreadable entry has deleted them.
-func addLost(s *scan.Store, r scan.Region, from uint64) error {
+// inLostWAL returns the requests of an applied entry that the write-ahead logs may have lost.
+func inLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftstate.Request {
+	cmd, err := raftstate.Decode(e)
+	if err != nil {
+		return nil
+	}
+	if at, ok := cmd.Epoch(); !ok || at.Version != r.State.Region.Epoch.Version {
+		return nil // TiKV may have refused the command
+	}
+	return slices.DeleteFunc(cmd.Requests,
+		func(q raftstate.Request) bool { return unflushed(s, q.CF) == 0 })
+}
+
+// addLost adds the records that a region lacks, from the readable ones of some log entries.
+// requests returns the part of an entry that counts. It leaves out locks: nobody knows whether an
+// unreadable entry has deleted them.
+func addLost(s *scan.Store, r scan.Region, entries plan.Indexes,
+	requests func(raftstate.Entry) []raftstate.Request) error {
 	first, _, ok, err := s.Raft.Bounds(r.ID)
 	if err != nil || !ok {
 		return ignoreDamage(err)
@@ -207,18 +224,11 @@ func addLost(s *scan.Store, r scan.Region, from uint64) error {
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
 	lower, upper := r.Bounds()
-	return raftlog.Readable(s.Raft, r.ID, max(from+1, first), r.Apply.AppliedIndex+1, s.Met,
+	return raftlog.Readable(s.Raft, r.ID, max(entries.First, first), entries.Last+1, s.Met,
 		func(e raftstate.Entry) error {
-			cmd, err := raftstate.Decode(e)
-			if err != nil {
-				return nil
-			}
-			if at, ok := cmd.Epoch(); !ok || at.Version != r.State.Region.Epoch.Version {
-				return nil // TiKV may have refused the command
-			}
-			for _, q := range cmd.Requests {
+			for _, q := range requests(e) {
 				key := append([]byte{mvcc.DataPrefix}, q.Key...)
-				if q.Op != raftstate.OpPut || q.CF == scan.CFLock || unflushed(s, q.CF) == 0 ||
+				if q.Op != raftstate.OpPut || q.CF == scan.CFLock ||
 					bytes.Compare(key, lower) < 0 || bytes.Compare(key, upper) >= 0 {
 					continue
 				}

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -14,10 +15,8 @@ import (
 
 // guessApplied gives a new apply state to each region whose own is lost. The last entry of the log
 // is the best guess for the applied index: later entries were never applied, and earlier ones can
-// be in the data.
+// be in the data. If they are not, the data get the committed versions from the log.
 func (h *Healing) guessApplied() error {
-	ov := h.Store.DB.NewOverlay()
-	defer ov.Close()
 	h.guessed = map[uint64]bool{}
 	for i := range h.Store.Regions {
 		r := &h.Store.Regions[i]
@@ -35,8 +34,7 @@ func (h *Healing) guessApplied() error {
 			return err
 		}
 		r.Apply, r.ApplyErr, h.guessed[r.ID] = &next, nil, true
-		if err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID),
-			next.Raw); err != nil {
+		if err := h.addGuessed(*r, raft.HardState.Commit); err != nil {
 			return err
 		}
 		if !h.recordsInGap(*r) {
@@ -50,6 +48,26 @@ func (h *Healing) guessApplied() error {
 		}
 	}
 	return nil
+}
+
+// addGuessed adds the guessed apply state of a region to the view, and the versions that the data
+// lack of the log entries up to a commit index.
+func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
+	ov := h.Store.DB.NewOverlay()
+	err := ov.Add(scan.CFRaft, ikey.KindPut, raftstate.ApplyStateKey(r.ID), r.Apply.Raw)
+	ov.Close()
+	if err != nil {
+		return err
+	}
+	h.staleLocks = true // the locks of these versions are still there
+	entries := plan.Indexes{Last: min(committed, r.Apply.AppliedIndex)}
+	var log raftstate.Follower // nothing tells at which entry the region had its record
+	return addLost(h.Store, r, entries, func(e raftstate.Entry) []raftstate.Request {
+		if o, err := log.Next(e); err == nil && o.Applied() {
+			return o.Requests
+		}
+		return nil
+	})
 }
 
 // appliedAll returns the apply state of a replica that has applied its log up to last.

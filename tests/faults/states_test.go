@@ -8,7 +8,10 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -170,4 +173,36 @@ func TestOnlyRewriteQueueIsLeft(t *testing.T) {
 	c := newCluster(t, "multi5-lost3", "as-written")
 	must(t, c.mem.Remove("/store2/raft-engine/0000000000000001.raftlog"))
 	must(t, c.repairs(c.mem, operator{dirs: c.dirs, raftLost: true}))
+}
+
+// Store 1 has yet to apply entry 10 of region 572, a commit, and its apply state is bad. The guess
+// is that it has applied its whole log, so the commit must come from there.
+func TestGuessSkipsNoCommit(t *testing.T) {
+	t.Parallel()
+	s := store{t, newCluster(t, "v857-power3", "as-written").mem, "/store0"}
+	var committed raftstate.Request
+	s.look(func(o *scan.Store) {
+		for _, e := range s.entries(o, 572) {
+			if e.Index == 10 {
+				committed, _ = firstPut(e)
+			}
+		}
+		s.commit(o.DB, change{scan.CFRaft, raftstate.ApplyStateKey(572), []byte{0xFF}})
+	})
+	o, err := commit.OpenDamaged(scan.Options{}, func(so scan.Options) (*scan.Store, error) {
+		return scan.Open(s.fs(), s.dir, so)
+	})
+	must(t, err)
+	defer o.Close()
+	_, err = heal.All(o, 1, nil)
+	must(t, err)
+	n := &node{Store: o, records: map[slot]string{}}
+	must(t, n.loadRecords())
+	if got := n.records[slot{scan.CFWrite, string(committed.Key)}]; got != string(committed.Value) {
+		t.Errorf("the write record is %X, want %X", got, committed.Value)
+	}
+	row, _, _ := mvcc.SplitLogKey(committed.Key)
+	if lock, there := n.records[slot{scan.CFLock, string(row)}]; there {
+		t.Errorf("the lock %X is left beside it", lock)
+	}
 }
