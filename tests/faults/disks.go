@@ -59,12 +59,16 @@ func (s *site) readDisk(i int) *disk {
 		damage{before: before, after: before}.addIntact(all, o, cf)
 	}
 	out := new(disk)
+	// Entries count only together with the records of their region.
+	canApply := !d.touches(o.Layout.RaftDir) && !s.hasFalseState(i) &&
+		!slices.ContainsFunc(o.DB.CF(scan.CFRaft).Files(),
+			func(f rocks.LevelFile) bool { return d.changed[o.DB.TablePath(f.Number)] })
 	for _, r := range o.LiveRegions() {
 		if r.Apply == nil {
 			continue
 		}
 		out.replicas = append(out.replicas, replica{r.State.Region, r.Apply.AppliedIndex})
-		if !d.touches(o.Layout.RaftDir) && !s.hasFalseState(i) {
+		if canApply {
 			addCommitted(before, records, o, r)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 
@@ -188,14 +189,23 @@ func (l *life) garbage(stored rows, own storeLife) (out []slot) {
 	return out
 }
 
+// gcLife is how far TiDB keeps the safe point in the past.
+const gcLife = 10 * time.Minute
+
 // settle flushes or compacts a store at midlife.
-func (l *life) settle(s store, to layout) {
+func (l *life) settle(s store, own storeLife) {
 	level := 0
-	switch to {
+	switch own.layout {
 	case unflushed:
 		return
 	case compacted:
 		level = lastLevel
 	}
-	s.look(func(o *scan.Store) { s.flushAt(l.midlife.Time(), o.DB, level, o.DB.Names()...) })
+	now := l.midlife.Time()
+	// A quick life has no time to wait for GC, but its files must look as if it had.
+	collected := own.collectsUpTo.Time().Add(gcLife)
+	if own.collectsUpTo != 0 && collected.After(now) {
+		now = collected
+	}
+	s.look(func(o *scan.Store) { s.flushAt(now, o.DB, level, o.DB.Names()...) })
 }

@@ -48,7 +48,7 @@ func newSite(t testing.TB, o *outage) *site {
 	}
 	s.strike(oldRecord)
 	for i, own := range l.stores {
-		l.settle(s.store(i), own.layout)
+		l.settle(s.store(i), own)
 		s.store(i).follow(l.logs, own.downAt, own.unapplied)
 	}
 	if l.hasPD && !l.oldPD {
