@@ -68,6 +68,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a store has lost its region records and its logs":          "1051903/4",
 		"a false applied index hides a split":                       "1068464",
 		"no replica has a vote":                                     "1071424/1,2",
+		"a replica without raft records votes":                      "1077582/3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -340,6 +340,12 @@ func (pl *planner) alive(g *group, q raftstate.Peer) bool {
 func (pl *planner) staleLeader(g *group) string {
 	var who []uint64
 	var from raftstate.Epoch
+	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
+	// gives that to any candidate.
+	mayVote := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		return pl.alive(g, q) || p.NoRaft && p.NoApply && !pl.mustDelete(p)
+	}
 	behind := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
@@ -347,7 +353,7 @@ func (pl *planner) staleLeader(g *group) string {
 			// there. An empty replica votes for every candidate.
 			return pl.canBeCreated(g.id, q, from) && g.known > raftstate.InitLogIndex
 		}
-		if !pl.alive(g, q) {
+		if !mayVote(q) {
 			return false
 		}
 		term, ok := p.TermAt(g.known)
@@ -371,7 +377,7 @@ func (pl *planner) staleLeader(g *group) string {
 		who = nil
 		return plan.Quorum(r, func(q raftstate.Peer) bool {
 			o := g.peerOn(q.StoreID)
-			if o == nil && !behind(q) || o != nil && (!pl.alive(g, q) || !o.ListensTo(p) ||
+			if o == nil && !behind(q) || o != nil && (!mayVote(q) || !o.ListensTo(p) ||
 				compareLogs(o, p) > 0) {
 				return false
 			}
