@@ -356,6 +356,13 @@ func (v *verdict) readStatements() []statement {
 	return v.statements
 }
 
+// isUnseenImport tells whether an import has written a version, and a fault has deleted its file.
+// That was the only sign that the rows came later than their timestamp says.
+func (v *verdict) isUnseenImport(x version) bool {
+	return x.start == x.commit &&
+		slices.ContainsFunc(v.given, func(i int) bool { return v.has(i, "ingest/missing") })
+}
+
 // namedFate returns the worst fate that a repair has stated for a version. held: a disk has it.
 func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
 	fate := plan.FateComplete
@@ -372,8 +379,10 @@ func (v *verdict) namedFate(row string, missing version, held bool) plan.Fate {
 			continue
 		}
 		r := losses.At([]byte(row))
-		if r == nil || r.Fate == plan.FateComplete || missing.commit <= r.Since && r.Since != 0 ||
-			r.Until != 0 && missing.commit > r.Until {
+		if r == nil || r.Fate == plan.FateComplete || r.Until != 0 && missing.commit > r.Until {
+			continue
+		}
+		if missing.commit <= r.Since && r.Since != 0 && (held || !v.isUnseenImport(missing)) {
 			continue
 		}
 		if r.Fate != plan.FateIdle {
