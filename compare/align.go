@@ -63,7 +63,7 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group, s
 				continue
 			}
 			p := newReplica(m, r)
-			if store, found := c.unfounded[r.Region.ID]; found && store == m.StoreID {
+			if first, found := c.unfounded[r.Region.ID]; found && first.Unfounded == m.StoreID {
 				p.apart, p.empty = "its applied index is beyond all raft logs", true
 			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)

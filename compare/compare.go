@@ -156,8 +156,9 @@ type comparison struct {
 	cluster *cluster.Cluster
 	out     *Result
 	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
-	// unfounded has Region.Unfounded, by region. These replicas are not compared any more.
-	unfounded map[uint64]uint64
+	// unfounded has the first result of each region with Region.Unfounded. Later ones leave that
+	// replica out.
+	unfounded map[uint64]Region
 	schema    Schema // see readSchema
 	// wrongSchemas are the replicas of the schema that have lost a vote. disputedSchema: a vote on
 	// the schema has no majority. See checkSchema.
@@ -182,7 +183,7 @@ func (c *comparison) thinsAt() bool { return c.o.At != 0 && c.collected() > c.o.
 func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, error) {
 	out := &Result{Regions: []Region{}}
 	c := &comparison{o: o, cluster: stores, out: out, damaged: map[*cluster.Member][]cluster.Span{},
-		unfounded: map[uint64]uint64{}}
+		unfounded: map[uint64]Region{}}
 	for _, m := range stores.Members {
 		out.Stores = append(out.Stores, Compared{m.StoreID, m.Dir()})
 		if o.Clock != 0 && m.Newest >= o.Clock && m.Newest != mvcc.MaxTS {
@@ -211,6 +212,7 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 		return nil, err
 	}
 	c.listForks(all)
+	c.showUnfounded()
 	return out, c.findLostIngests(ctx, all)
 }
 
@@ -228,7 +230,8 @@ func (c *comparison) listForks(all []*group) {
 				func(o Odd) bool { return o.StoreID == a.StoreID || o.StoreID == b.StoreID }) {
 				continue
 			}
-			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: p.on.StoreID,
+			receiver := plan.RegionStore{Region: cmp.Or(p.Parent, g.id), Store: p.on.StoreID}
+			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: receiver,
 				Conflict: &problem.LogConflict{Store: a.StoreID, Region: g.id, Source: b.Dir(),
 					Index: p.fork.Index}})
 		}
@@ -260,8 +263,8 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 	return nil
 }
 
-// compareAll compares all regions at their highest applied index. If that of a replica is unfounded,
-// it begins again without this replica, which will not stay. See Region.Unfounded.
+// compareAll compares all regions at their highest applied index. If that is unfounded, it begins
+// again without this replica, which will not stay. See Region.Unfounded.
 func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	for again := true; again; {
 		if all, err = c.align(ctx); err != nil {
@@ -272,12 +275,21 @@ func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 		}
 		again = false
 		for _, r := range c.out.Regions {
-			if r.Unfounded != 0 && c.unfounded[r.RegionID] == 0 {
-				c.unfounded[r.RegionID], again = r.Unfounded, true
+			if _, known := c.unfounded[r.RegionID]; r.Unfounded != 0 && !known {
+				c.unfounded[r.RegionID], again = r, true
 			}
 		}
 	}
 	return all, nil
+}
+
+// showUnfounded takes the first result of a region back, if only its unfounded replica differs.
+func (c *comparison) showUnfounded() {
+	for i, r := range c.out.Regions {
+		if first := c.unfounded[r.RegionID]; first.Verdict == Differs && r.Verdict != Differs {
+			c.out.Regions[i] = first
+		}
+	}
 }
 
 // compareAtLogEnd compares the regions that differ once more, after all entries of their logs.

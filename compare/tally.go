@@ -31,7 +31,7 @@ func (t *tally) all() []*replica { return slices.Concat(t.level, t.late) }
 // begin sorts the replicas of a region by whether they have reached its index.
 func (c *comparison) begin(g *group, out *Region) *tally {
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
-		Rivals: g.rivals, Unfounded: c.unfounded[g.id]}
+		Rivals: g.rivals, Unfounded: c.unfounded[g.id].Unfounded}
 	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		if p.Parent != 0 {

@@ -43,7 +43,7 @@ func (e Examination) Before(t mvcc.TS) Examination {
 // Fork is a committed log entry that differs between two replicas with the same rows, and that a
 // third one has yet to receive.
 type Fork struct {
-	Receiver uint64 // the store of the third one
+	Receiver RegionStore // the third one
 	Conflict *problem.LogConflict
 }
 

@@ -37,11 +37,9 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 		}
 	}
 	for _, f := range e.Forks {
-		c := f.Conflict
-		q := editPeer(in.Peers, plan.RegionStore{Region: c.Region, Store: f.Receiver})
-		if q != nil {
+		if q := editPeer(in.Peers, f.Receiver); q != nil {
 			giveGaps(q, fmt.Sprintf("it lacks log entry %d, which differs between the others",
-				c.Index))
+				f.Conflict.Index))
 		}
 	}
 	refuted := refutedClaim(in, opt)
