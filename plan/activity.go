@@ -26,6 +26,8 @@ type Activity struct {
 	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Tables are the tables with known writes, by id; nil in reports of older versions.
 	Tables []TableActivity `json:"tables,omitempty"`
+	// Importing: a file of the region waits in import/, and cannot be read. It may be of any table.
+	Importing bool `json:"importing,omitempty"`
 }
 
 func compareActivity(a, b *Activity) int {

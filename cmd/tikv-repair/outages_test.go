@@ -69,6 +69,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a false applied index hides a split":                       "1068464",
 		"no replica has a vote":                                     "1071424/1,2",
 		"a replica without raft records votes":                      "1077582/3",
+		"the file of an import cannot be read":                      "30950/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

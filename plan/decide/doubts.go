@@ -126,9 +126,9 @@ func (d *doubts) byTable(x *piece, m plan.Missing) {
 			func(t plan.TableActivity, id int64) int { return cmp.Compare(t.Table, id) })
 		// The keys between two tables are not those that were written outside of all tables.
 		found = found && (table != 0 || plan.TableOf(part.Start) == 0 || len(part.End) == 0)
-		p.importing = found && a.Tables[i].Importing
+		p.importing = a.Importing || found && a.Tables[i].Importing
 		p.written = blind || found && consistent.BeingWritten(a.Tables[i], end) ||
-			d.ends.lacking[pieceTable{x, table}]
+			d.ends.lacking[pieceTable{x, table}] || a.Importing
 		if !p.written {
 			p.Fate = plan.FateIdle
 		}

@@ -24,8 +24,10 @@ type activity struct {
 	// ingested are the tables with an ingest after the last compaction of the log, or with a file
 	// in import/.
 	ingested []int64
-	bound    mvcc.TS
-	split    bool // an unapplied split was seen: later entries are of a part of the range
+	// importing: a file in import/ cannot be read, so it may be of any table.
+	importing bool
+	bound     mvcc.TS
+	split     bool // an unapplied split was seen: later entries are of a part of the range
 }
 
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
@@ -75,7 +77,7 @@ func (a *activity) table(id int64) *consistent.Recent {
 // line returns the line of the report.
 func (a *activity) line(store, region uint64) *plan.Activity {
 	l := &plan.Activity{StoreID: store, RegionID: region, Mark: a.Mark(), Bound: a.bound,
-		Busy: a.Busy()}
+		Busy: a.Busy(), Importing: a.importing}
 	if a.Regular() {
 		l.PauseMS = a.Pause().Milliseconds()
 	}
@@ -166,7 +168,7 @@ func (c *collector) activityLines() error {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.active)) {
-		if a := c.active[id]; a != nil && (a.Mark() != 0 || a.ingested != nil) {
+		if a := c.active[id]; a != nil && (a.Mark() != 0 || a.ingested != nil || a.importing) {
 			c.end.Evidence++
 			if err := c.line(a.line(c.head.StoreID, id)); err != nil {
 				return err
@@ -181,15 +183,18 @@ func (c *collector) activityLines() error {
 func (c *collector) waitingImports() error {
 	files, err := pending.Imports(c.s)
 	for _, f := range files {
-		key := f.FirstKey(c.s.FS)
-		if len(key) == 0 { // check reports the file
-			continue
+		key, id := f.FirstKey(c.s.FS), f.Region
+		if len(key) > 0 {
+			id = c.finder.ID(key) // the region may have split since
 		}
-		id := c.finder.ID(key)
 		if c.active[id] == nil {
 			c.active[id] = new(activity)
 		}
-		c.active[id].ingest(key[1:])
+		if len(key) > 0 {
+			c.active[id].ingest(key[1:])
+		} else {
+			c.active[id].importing = true
+		}
 	}
 	delete(c.active, 0) // no replica has these keys
 	return unlessUnreadable(err)
