@@ -299,6 +299,12 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		out.Short = "its raft state cannot be read"
 		return nil, nil
 	}
+	a := r.Apply
+	if a != nil && a.AppliedIndex > raft.LastIndex && a.CommitIndex == a.AppliedIndex {
+		if r.Apply, raft, err = withEmptyLog(*a, *raft); err != nil {
+			return nil, err
+		}
+	}
 	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
 	own, err := l.unapplied(r.ID, raftstate.Derive(raft, r.Apply), g.Index)
 	if err != nil {
@@ -356,6 +362,21 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		return conflict
 	})
 	return children, nil
+}
+
+// withEmptyLog returns the states of a replica whose log begins after its applied index. A repair
+// gives it that log if its own has lost applied entries. It then follows any log from there on.
+func withEmptyLog(apply raftstate.RaftApplyState, raft raftstate.RaftLocalState) (
+	*raftstate.RaftApplyState, *raftstate.RaftLocalState, error) {
+	at := raftstate.TruncatedState{Index: apply.AppliedIndex, Term: apply.CommitTerm}
+	apply, err := apply.WithTruncated(at)
+	if err != nil {
+		return nil, nil, err
+	}
+	hard := raft.HardState
+	hard.Commit = at.Index
+	raft, err = raft.With(hard, at.Index)
+	return &apply, &raft, err
 }
 
 // whyShort says why BringTo has ended at an index.

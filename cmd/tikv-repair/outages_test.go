@@ -70,6 +70,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"no replica has a vote":                                     "1071424/1,2",
 		"a replica without raft records votes":                      "1077582/3",
 		"the file of an import cannot be read":                      "30950/1",
+		"a replica catches up only with its new, empty log":         "32477/4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
