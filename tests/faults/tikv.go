@@ -153,7 +153,10 @@ func (n *node) loadRegions() error {
 			if err := n.takeSnapshot(r); err != nil {
 				return err
 			}
-			*l = raftLog{last: d.Applied}
+			// TiKV keeps a log that has gone on from the snapshot (recover_from_applying_state).
+			if raft == nil || raft.HardState.Commit < d.Applied {
+				*l = raftLog{last: d.Applied}
+			}
 		}
 		// TiKV takes applied entries that are missing at the start of a log for compacted.
 		compacted := d.Truncated.Index
