@@ -64,7 +64,7 @@ func TestMixedClusterRefuses(t *testing.T) {
 	p.want(0, "discard")
 	p.want(0, repair+" --dry-run -o /plan.json")
 	p.want(0, "apply --plan /plan.json --without h2,h3 h1:1")
-	const finish = "recover --tiup prod --failed-stores 1,5,9"
+	const finish = "recover --tiup prod --quick --failed-stores 1,5,9"
 	refused("unfinished", "tikv-repair "+finish+" to go back: tikv-repair undo --tiup prod Result")
 	p.want(12, repair+" --to-ts consistent", "next: tikv-repair recover --tiup prod",
 		"--failed-stores 1,5,9; to go back: tikv-repair undo --tiup prod")
