@@ -63,7 +63,7 @@ type Bucket struct {
 // empty.
 func (h Histogram) Buckets(n int) []Bucket {
 	if len(h.Counts) == 0 {
-		return nil
+		return []Bucket{} // --json prints a list
 	}
 	var keys []int64
 	for b := range h.Counts {
