@@ -72,7 +72,7 @@ type RowRange struct {
 	Parts []Span `json:"parts,omitempty"`
 	// History: versions below the safe point count, too.
 	History bool `json:"history,omitempty"`
-	// Erased asks for the rows that the new empty region RegionID has deleted, instead.
+	// Erased asks for the rows that the repair has deleted when it wrote RegionID, instead.
 	Erased bool `json:"erased,omitempty"`
 }
 

@@ -71,6 +71,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a replica without raft records votes":                      "1077582/3",
 		"the file of an import cannot be read":                      "30950/1",
 		"a replica catches up only with its new, empty log":         "32477/4",
+		"a join deletes the row of a winner":                        "1107305/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -55,9 +55,12 @@ func (pl *planner) intactParts(t *taking) (own intactSpans, others []intactSpans
 				in = append(in, s)
 			}
 		}
+		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
+		if pl.winners[w.RegionID] != 0 {
+			continue // the operator wants the rows of the winner, whatever the others lack
+		}
 		t.current[i] = in
 		others[i].writes = plan.Outside(in, p.Holes(plan.CFWrite))
-		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
 	}
 	return own, others
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
+	"github.com/tikv-repair/tikv-repair/repair/guard"
 	"github.com/tikv-repair/tikv-repair/repair/heal"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/verify"
@@ -59,7 +60,7 @@ func newPlanned(s *opened, p *plan.Plan, threads int, memory int64) *planned {
 	if p.Mend != nil {
 		a.describeMend()
 	}
-	a.Record, a.erased = a.record, map[uint64][]plan.Held{}
+	a.Record, a.erased = a.record, map[uint64]guard.Erased{}
 	a.Verify = func(ctx context.Context) (string, error) {
 		found, err := verify.Part(ctx, s.Store, a.p, a.part, a.Tx, a.broken, threads)
 		if err == nil && len(found) == 0 && a.hashes {

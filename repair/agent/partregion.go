@@ -2,12 +2,14 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -52,11 +54,12 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 		}
 	}
 	if act.Join != nil {
-		n, err := rows.Join(a.Store, act.Join)
+		joined, err := rows.Join(a.Store, act.Join, cmp.Or(a.p.ToTS, mvcc.MaxTS))
 		if err != nil {
 			return nil, err
 		}
-		line.After += fmt.Sprintf("; %s from %s", text.Plural(n, "record", "records"),
+		a.erased[act.RegionID] = guard.Erased{ByJoin: joined.GivenUp}
+		line.After += fmt.Sprintf("; %s from %s", text.Plural(joined.Added, "record", "records"),
 			text.Stores(act.Join.Stores()))
 	}
 	if act.Kind == plan.ActionTombstone {
@@ -66,9 +69,9 @@ func (a *planned) act(ctx context.Context, act *plan.Action) (*Line, error) {
 	}
 	if act.DeleteData {
 		n := act.New.Region
-		var err error
-		a.erased[n.ID], err = guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
+		held, err := guard.Held(ctx, a.Store, plan.Span{Start: n.StartKey, End: n.EndKey})
 		if err == nil {
+			a.erased[n.ID] = guard.Erased{ByEmptyRegion: held}
 			line.Deleted, err = a.deleteRange(n)
 		}
 		if err != nil {

@@ -39,7 +39,7 @@ type Part struct {
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
 
-	erased map[uint64][]plan.Held // see guard.Local
+	erased map[uint64]guard.Erased // see guard.Local
 	// work is Prepared.Work. workAfter is the part of it that follows Commit.
 	work      progress.Work
 	workAfter int64

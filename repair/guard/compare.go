@@ -17,7 +17,7 @@ type comparison struct {
 	old  *replica   // nil: the rows belong to no replica
 	here []*replica // all replicas of the span
 	all  []*replica // those that keep it
-	// erased: an empty region has deleted the rows already.
+	// erased: the store keeps the span, and has deleted the rows already. See Erased.
 	erased bool
 
 	keepers []*keeper // those of all that can be read

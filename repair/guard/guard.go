@@ -174,7 +174,7 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 				}
 				old, own := on(here, s.StoreID, false), on(all, s.StoreID, true)
 				switch {
-				case own != nil && beginsEmpty(all) && !erased[own]:
+				case own != nil && own.mayErase() && !erased[own]:
 					erased[own] = true
 				case own != nil,
 					!(s.Forgets && old == nil || changed && loses(s.StoreID, here, all)):

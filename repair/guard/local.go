@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"hash"
+	"iter"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -21,12 +22,19 @@ type Local struct {
 	Store *scan.Store
 	// Now decides which raw pairs have expired.
 	Now time.Time
-	// Erased are the rows that empty regions have taken out of the data already, by region id.
-	Erased map[uint64][]plan.Held
+	// Erased is by the id of the region that the repair writes.
+	Erased map[uint64]Erased
 	// Schema returns the tables in the schema that the store has.
 	Schema func(context.Context) ([]plan.TableName, error)
 	// Failed adds the state of the store to an error; may be nil.
 	Failed func(error) error
+}
+
+// Erased are the rows that the repair has taken out of the data already, on a store that keeps a
+// replica with their keys.
+type Erased struct {
+	ByEmptyRegion []plan.Held
+	ByJoin        []plan.Row // in key order
 }
 
 // Describe returns the store before the repair.
@@ -125,10 +133,7 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 			continue
 		}
 		if in.Erased {
-			for _, h := range l.Erased[in.RegionID] {
-				d.out = append(d.out, plan.RowDigest{Range: i, Span: h.Span, Table: h.Table,
-					RowCounts: plan.RowCounts{Lost: plan.RowCount{Rows: h.Rows, Newest: h.Last}}})
-			}
+			d.addErased(i, l.Erased[in.RegionID])
 			continue
 		}
 		r := l.newReader(ctx, q, in)
@@ -140,7 +145,7 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 			d.end()
 		}
 		if in.Parts == nil {
-			d.divide(r, in.Span)
+			d.divide(r.rows(in.Span))
 		}
 		if err := r.close(); err != nil {
 			return nil, err
@@ -162,10 +167,26 @@ type digester struct {
 	buf  []byte
 }
 
-// divide makes the digests of a span. Each has rows of one space.
-func (d *digester) divide(r *reader, in plan.Span) {
+// addErased makes the digests of erased rows, for the range with an index.
+func (d *digester) addErased(index int, e Erased) {
+	for _, h := range e.ByEmptyRegion {
+		d.out = append(d.out, plan.RowDigest{Range: index, Span: h.Span, Table: h.Table,
+			RowCounts: plan.RowCounts{Lost: plan.RowCount{Rows: h.Rows, Newest: h.Last}}})
+	}
+	d.next, d.raw = plan.RowDigest{Range: index}, false
+	d.divide(func(yield func(*plan.Row) bool) {
+		for i := range e.ByJoin {
+			if !yield(&e.ByJoin[i]) {
+				return
+			}
+		}
+	})
+}
+
+// divide makes the digests of some rows. Each has rows of one space.
+func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 	var names spaces
-	for x := range r.rows(in) {
+	for x := range rows {
 		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
 		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index, d.raw}) {
 			d.full += plan.Btoi(full)

@@ -23,6 +23,11 @@ type replica struct {
 
 func (r *replica) written() bool { return r.after && r.action != nil }
 
+// mayErase tells whether the repair may delete rows in the range of a replica that it writes.
+func (r *replica) mayErase() bool {
+	return r.written() && (r.action.DeleteData || r.action.Join != nil)
+}
+
 // serves tells whether a replica serves rows after the repair. A learner that the repair writes
 // does not: it becomes whatever its leader is.
 func (r *replica) serves() bool {

@@ -142,7 +142,7 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 func (g *guard) begin(c comparison) *comparison {
 	c.here, c.spaces = slices.Clone(c.here), map[space]*tally{}
 	for _, k := range c.all {
-		if g.stores[k.store] != nil && !beginsEmpty(c.all) {
+		if g.stores[k.store] != nil && !beginsEmpty(c.all) && !c.erased {
 			c.keepers = append(c.keepers, newKeeper(k, c.here))
 		}
 	}

@@ -74,7 +74,7 @@ func (j *joined) replicas() []offer { return append([]offer{j.own}, j.others...)
 // join plans what the replica with gaps must change at this key.
 func (j *joined) join() error {
 	for _, v := range j.own.writes {
-		if v.Type == mvcc.WritePut && !j.own.intact.Writes && j.collected(v) {
+		if j.isUncovered(v) {
 			j.delete(scan.CFWrite, mvcc.AppendTS(j.own.key, v.ts))
 		}
 	}
@@ -109,6 +109,23 @@ func (j *joined) collected(v version) bool {
 			return o.ts == v.ts || o.changesRow() && o.ts <= max(v.ts, c.resolved)
 		})
 	})
+}
+
+// findGivenUp returns the Put that the join deletes, although a reader of the own replica finds it
+// at a time, and no replica has a later version by then. It returns false if there is none.
+func (j *joined) findGivenUp(at mvcc.TS) (version, bool) {
+	for _, v := range j.own.writes {
+		hidden := j.any(func(o version) bool { return o.changesRow() && v.ts < o.ts && o.ts <= at })
+		if v.ts <= at && !hidden && j.isUncovered(v) {
+			return v, true
+		}
+	}
+	return version{}, false
+}
+
+// isUncovered tells whether an own record is a Put that GC had deleted before the damage.
+func (j *joined) isUncovered(v version) bool {
+	return v.Type == mvcc.WritePut && !j.own.intact.Writes && j.collected(v)
 }
 
 // replaces tells whether a row lacks a version, or has an earlier record with its timestamp.
@@ -162,32 +179,41 @@ func (j *joined) bring(start mvcc.TS, from offer) (bool, error) {
 	return ok || have != nil, nil
 }
 
+// Joined is the result of Join.
+type Joined struct {
+	Added int64 // records
+	// GivenUp are the rows that only the kept replica had, and that the join has deleted, in key
+	// order. An intact replica may also lack a row by a fault, so the guard has to judge them.
+	GivenUp []plan.Row
+
+	changes []change
+}
+
 // Join gives the replica of a store the records that only other replicas have, and deletes those
-// that the damage has uncovered. It returns how many records it has added.
-func Join(s *scan.Store, p *plan.JoinRows) (added int64, err error) {
-	var changes []change
+// that the damage has uncovered. until is the newest timestamp that the repair keeps.
+func Join(s *scan.Store, p *plan.JoinRows, until mvcc.TS) (*Joined, error) {
+	out := new(Joined)
 	for i := 0; i < len(p.Rows); {
 		n := i + 1 // replicas that have sent rows of the same span
 		for n < len(p.Rows) && bytes.Equal(p.Rows[n].Start, p.Rows[i].Start) {
 			n++
 		}
-		some, err := joinSpan(s, p.Rows[i:n], p)
-		if err != nil {
-			return 0, err
+		if err := out.joinSpan(s, p.Rows[i:n], p, until); err != nil {
+			return nil, err
 		}
-		changes, i = append(changes, some...), n
+		i = n
 	}
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
-	for _, c := range changes {
+	for _, c := range out.changes {
 		if c.kind == ikey.KindPut {
-			added++
+			out.Added++
 		}
 		if err := ov.Add(c.CF, c.kind, c.Key, c.Value); err != nil {
-			return added, err
+			return nil, err
 		}
 	}
-	return added, nil
+	return out, nil
 }
 
 // intactOf returns in which column families a replica is intact. Older plans do not tell them
@@ -218,7 +244,8 @@ func readOwn(s *scan.Store, all map[string]*row, sent []plan.Rows) error {
 }
 
 // joinSpan plans the changes for a span of which other replicas have sent their rows.
-func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, error) {
+func (out *Joined) joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows,
+	until mvcc.TS) error {
 	others := make([]map[string]*row, len(sent))
 	all := map[string]*row{}
 	for i, r := range sent {
@@ -235,9 +262,8 @@ func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, erro
 		}
 	}
 	if err := readOwn(s, all, sent); err != nil {
-		return nil, err
+		return err
 	}
-	var changes []change
 	for _, x := range sorted(all) {
 		j := joined{own: offer{row: x, intact: sent[0].KeptIntactIn}, safePoint: p.SafePoint,
 			resolved: p.Resolved, value: func(ts mvcc.TS) ([]byte, error) { return x.value(s, ts) }}
@@ -253,9 +279,13 @@ func joinSpan(s *scan.Store, sent []plan.Rows, p *plan.JoinRows) ([]change, erro
 			j.others = append(j.others, c)
 		}
 		if err := j.join(); err != nil {
-			return nil, err
+			return err
 		}
-		changes = append(changes, j.changes...)
+		out.changes = append(out.changes, j.changes...)
+		if v, found := j.findGivenUp(until); found {
+			out.GivenUp = append(out.GivenUp, plan.Row{Key: x.key[1:],
+				Versions: []plan.RowVersion{{Commit: v.ts, Start: v.StartTS}}})
+		}
 	}
-	return changes, nil
+	return nil
 }
