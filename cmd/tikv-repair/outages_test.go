@@ -72,6 +72,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the file of an import cannot be read":                      "30950/1",
 		"a replica catches up only with its new, empty log":         "32477/4",
 		"a join deletes the row of a winner":                        "1107305/1",
+		"a log with a wrong term completes another one":             "1107958/2",
+		"a snapshot is no part of a forced choice":                  "1112508/2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

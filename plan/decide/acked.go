@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -34,8 +33,7 @@ func (pl *planner) findForgetful() {
 // only those entries out of the command that all its peers have acknowledged.
 func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
 	peers := pl.in.Peers
-	i, _ := slices.BinarySearchFunc(peers, merge.Source.ID,
-		func(p *plan.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) })
+	i := firstPeer(peers, merge.Source.ID)
 	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
 		p := peers[i]
 		own, _ := p.Region.PeerOn(p.StoreID)

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // examined is what the planner takes from the examination, besides the gaps of replicas.
@@ -82,6 +83,7 @@ func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner ui
 				faults[store], others = plan.ReplicaFault{Wrong: true}, append(others, store)
 			}
 		}
+		distrustSnapshots(peers, d.Region)
 	}
 	for store, fault := range faults {
 		q := editPeer(peers, d.On(store))
@@ -104,6 +106,20 @@ func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner ui
 	case len(d.Odd) > 0:
 		e.problems = append(e.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
 			Replaced: true, Alone: d.Alone()})
+	}
+}
+
+// distrustSnapshots gives gaps to the replicas of a region that have yet to apply a snapshot. They
+// were not compared, so they may have any of the disputed records afterwards.
+func distrustSnapshots(peers []*plan.PeerReport, region uint64) {
+	for _, p := range peers[firstPeer(peers, region):] {
+		if p.RegionID != region {
+			break
+		}
+		if p.Live() && p.State == raftstate.Applying {
+			q := editPeer(peers, plan.RegionStore{Region: region, Store: p.StoreID})
+			giveGaps(q, "its snapshot may differ from the kept replica")
+		}
 	}
 }
 
@@ -193,11 +209,16 @@ func editPeer(peers []*plan.PeerReport, at plan.RegionStore) *plan.PeerReport {
 	return &q
 }
 
-// livePeer returns the index of a replica in peers, which are sorted by region; -1: none.
-func livePeer(peers []*plan.PeerReport, at plan.RegionStore) int {
-	i, _ := slices.BinarySearchFunc(peers, at.Region,
+// firstPeer returns the index at which the peers of a region begin. peers are sorted by region.
+func firstPeer(peers []*plan.PeerReport, region uint64) int {
+	i, _ := slices.BinarySearchFunc(peers, region,
 		func(p *plan.PeerReport, id uint64) int { return cmp.Compare(p.RegionID, id) })
-	for ; i < len(peers) && peers[i].RegionID == at.Region; i++ {
+	return i
+}
+
+// livePeer returns the index of a replica in peers; -1: none.
+func livePeer(peers []*plan.PeerReport, at plan.RegionStore) int {
+	for i := firstPeer(peers, at.Region); i < len(peers) && peers[i].RegionID == at.Region; i++ {
 		if peers[i].StoreID == at.Store && peers[i].Live() {
 			return i
 		}
@@ -209,11 +230,16 @@ func livePeer(peers []*plan.PeerReport, at plan.RegionStore) int {
 // and do not have the same raft log.
 func (pl *planner) otherHistory(g *group) string {
 	all := pl.opt.Examination.Differences
-	i, found := slices.BinarySearchFunc(all, g.id,
+	i, _ := slices.BinarySearchFunc(all, g.id,
 		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
-	// A rewind gives a replica with a bad log a new one, and does not delete it.
-	if !found || !all[i].Rivals || !pl.rewind() && slices.ContainsFunc(g.peers, pl.mustDelete) {
-		return ""
+	for ; i < len(all) && all[i].Region == g.id; i++ {
+		isDeleted := func(p *plan.PeerReport) bool {
+			return pl.mustDelete(p) && slices.Contains(all[i].Stores, p.StoreID)
+		}
+		// A rewind gives a replica with a bad log a new one, and does not delete it.
+		if all[i].Rivals && (pl.rewind() || !slices.ContainsFunc(g.peers, isDeleted)) {
+			return "its replicas have applied different log entries"
+		}
 	}
-	return "its replicas have applied different log entries"
+	return ""
 }

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -25,6 +26,9 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 	}
 	giveUp := func(q *plan.PeerReport) {
 		q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
+	}
+	distrustLog := func(q *plan.PeerReport) {
+		q.OnlyLog = q.Usable && q.Gaps == "" && !q.NoApply
 	}
 	refuted := refutedClaim(in, opt)
 	for r := range in.Regions() {
@@ -55,21 +59,25 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				giveUp(mark(p, "its apply state names term %d, which no replica has seen",
 					p.CommitTerm))
 			case termFallsAfter(p) != 0:
-				q := mark(p, "its log entry %d has a higher term than the next one",
-					termFallsAfter(p))
-				q.Commit = min(p.Commit, p.Applied)
-				giveUp(q)
+				index := termFallsAfter(p)
+				q := mark(p, "its log entry %d has a higher term than the next one", index)
+				q.Log = withoutEntry(p.Log, index)
+				if index > p.Applied {
+					q.Commit = min(p.Commit, p.Applied)
+					giveUp(q)
+				} else {
+					distrustLog(q)
+				}
 			case badAppliedEntry(p) != 0 && p.Stops() == "":
-				q := mark(p, "its log entry %d is damaged, and followers may need it",
-					badAppliedEntry(p))
-				q.OnlyLog = p.Usable && p.Gaps == "" && !p.NoApply
+				distrustLog(mark(p, "its log entry %d is damaged, and followers may need it",
+					badAppliedEntry(p)))
 			}
 		}
 		if d := findDispute(r.Live, opt.Winners[r.ID]); d != nil {
 			for _, p := range d.wrong {
 				q := mark(p, "its log entry %d differs from that of store %d", d.index,
 					d.right.StoreID)
-				q.Commit = min(p.Commit, d.index-1)
+				q.Commit, q.Log = min(p.Commit, d.index-1), withoutEntry(p.Log, d.index)
 				giveUp(q)
 			}
 			if !d.settled {
@@ -153,10 +161,17 @@ func termUnknown(p *plan.PeerReport, peers []*plan.PeerReport) bool {
 		allOthers(p, peers, func(o *plan.PeerReport) bool { return p.CommitTerm > o.HardTerm })
 }
 
-// termFallsAfter returns an unapplied log entry whose successor has a lower term, which raft never
-// writes; 0 if there is none.
+// withoutEntry returns a log in which a wrong entry is missing, so that no other replica takes it.
+func withoutEntry(log []plan.LogGroup, index uint64) []plan.LogGroup {
+	missing := plan.LogGroup{First: index, Last: index, Kind: plan.GroupMissing}
+	return slices.Concat(upTo(log, index-1), []plan.LogGroup{missing},
+		between(log, index, math.MaxUint64))
+}
+
+// termFallsAfter returns a log entry whose successor has a lower term, which raft never writes; 0
+// if there is none.
 func termFallsAfter(p *plan.PeerReport) uint64 {
-	groups := p.EntriesAbove(p.Applied)
+	groups := p.Log
 	for i := 1; i < len(groups); i++ {
 		if next := groups[i]; next.Term != 0 && next.Term < groups[i-1].Term {
 			return groups[i-1].Last
