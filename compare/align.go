@@ -66,6 +66,9 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group, s
 			if first, found := c.unfounded[r.Region.ID]; found && first.Unfounded == m.StoreID {
 				p.apart, p.empty = "its applied index is beyond all raft logs", true
 			}
+			if c.o.Deleted[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] {
+				p.apart, p.empty = "the repair deletes it", true
+			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)
 			if r.Region.ID != 0 && wanted(r) {
 				chosen[r.Region.ID] = true

@@ -19,6 +19,8 @@ import (
 type Options struct {
 	Regions []uint64       // only these; none: all
 	Spans   []cluster.Span // only the regions with such keys, sorted and disjoint; nil: all
+	// Deleted are replicas that a repair deletes. They are not compared, and have no vote.
+	Deleted map[plan.RegionStore]bool
 	// Unread tells the regions of which only the records are compared; nil: none.
 	Unread func(region uint64) bool
 	// SafePoint is the GC safe point; MaxTS: unknown. With Stale, GC may have gone further, and

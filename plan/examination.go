@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -29,6 +30,17 @@ type Examination struct {
 // HasFindings tells whether the comparison has found anything that a repair changes.
 func (e Examination) HasFindings() bool {
 	return len(e.Differences)+len(e.Unfounded)+len(e.Ingests)+len(e.Forks) > 0
+}
+
+// With returns the findings of both examinations. A region can then have several differences.
+func (e Examination) With(later Examination) Examination {
+	e.Differences = slices.Concat(e.Differences, later.Differences)
+	slices.SortStableFunc(e.Differences,
+		func(a, b Difference) int { return cmp.Compare(a.Region, b.Region) })
+	e.Unfounded = slices.Concat(e.Unfounded, later.Unfounded)
+	e.Ingests = slices.Concat(e.Ingests, later.Ingests)
+	e.Forks = slices.Concat(e.Forks, later.Forks)
+	return e
 }
 
 // Before returns the part that still matters to a reader or a rewind at t; 0: now. A rewind that

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -55,7 +56,7 @@ func (d *driver) examine(ctx context.Context, o compare.Options) (*examine.Resul
 		return nil, err
 	}
 	r, err := examine.Stores(ctx, stores, o)
-	if err == nil {
+	if err == nil && o.Regions == nil {
 		d.res.Coverage = r.Coverage()
 	}
 	return r, err
@@ -124,6 +125,64 @@ func (d *driver) examineAtT(ctx context.Context) error {
 		return nil
 	}
 	return d.decide(ctx, d.o.Plan)
+}
+
+// examineSurvivors compares the replicas that stay beside a deleted one, and plans again if they
+// differ. The first examination has compared them at the index of the most advanced replica. If
+// that was the deleted one, and they could not reach it, they were not compared with each other.
+func (d *driver) examineSurvivors(ctx context.Context) error {
+	if !d.canExamine() || !d.mode.compares {
+		return nil
+	}
+	o := d.comparing(d.o.Plan.ToTS)
+	o.SkipDamaged, o.Deleted = true, map[plan.RegionStore]bool{}
+	for {
+		if o.Regions = d.findUncompared(o.Deleted); o.Regions == nil {
+			return nil
+		}
+		r, err := d.examine(ctx, o)
+		if err != nil || !r.HasFindings() {
+			return err
+		}
+		d.o.Plan.Examination = d.o.Plan.Examination.With(r.Examination)
+		if err := d.decide(ctx, d.o.Plan); err != nil {
+			return err
+		}
+	}
+}
+
+// findUncompared adds the replicas that the plan deletes to a set. It returns the regions that have
+// a new one there, and that go on with replicas which no vote has shown to be equal.
+func (d *driver) findUncompared(deleted map[plan.RegionStore]bool) (regions []uint64) {
+	unsure := map[plan.RegionStore]bool{}
+	for _, at := range d.o.Plan.Examination.InPart {
+		unsure[at] = true
+	}
+	for _, x := range d.o.Plan.Examination.Differences {
+		for _, store := range x.Stores {
+			unsure[x.On(store)] = unsure[x.On(store)] || x.Rivals
+		}
+	}
+	changed := map[uint64]bool{}
+	for _, s := range d.plan.Stores {
+		for _, a := range s.Actions {
+			at := plan.RegionStore{Region: a.RegionID, Store: s.StoreID}
+			if a.Kind == plan.ActionTombstone && !deleted[at] {
+				deleted[at], changed[a.RegionID] = true, true
+			}
+		}
+	}
+	for _, r := range d.plan.Regions {
+		staysUnsure := func(s plan.Survivor) bool {
+			at := plan.RegionStore{Region: r.ID, Store: s.StoreID}
+			return unsure[at] && !deleted[at]
+		}
+		if r.Decision == plan.DecisionHealthy && changed[r.ID] &&
+			slices.ContainsFunc(r.Survivors, staysUnsure) {
+			regions = append(regions, r.ID)
+		}
+	}
+	return regions
 }
 
 // examineResult fails if the repaired stores contradict each other. It records that in the

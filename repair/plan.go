@@ -42,7 +42,10 @@ func (d *driver) makePlan(ctx context.Context) error {
 	if err := d.decide(ctx, d.o.Plan); err != nil {
 		return err
 	}
-	return d.examineAtT(ctx)
+	if err := d.examineAtT(ctx); err != nil {
+		return err
+	}
+	return d.examineSurvivors(ctx)
 }
 
 // decide collects the reports of all stores, and plans from them.

@@ -74,6 +74,9 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a join deletes the row of a winner":                        "1107305/1",
 		"a log with a wrong term completes another one":             "1107958/2",
 		"a snapshot is no part of a forced choice":                  "1112508/2",
+		"only a deleted replica is at the index":                    "1108316/2",
+		"the survivors have different logs":                         "1119541/1",
+		"a refuted index hides a wrong value":                       "1119603/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
