@@ -77,6 +77,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"only a deleted replica is at the index":                    "1108316/2",
 		"the survivors have different logs":                         "1119541/1",
 		"a refuted index hides a wrong value":                       "1119603/2,3",
+		"--quick opens an SST without its properties":               "1122263/4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

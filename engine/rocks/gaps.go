@@ -67,6 +67,10 @@ func (db *DB) Gaps() []Gap {
 	return out
 }
 
+// HasSalvaged tells whether a table with a damaged footer, index or properties was opened so far.
+// Gaps need not list it, because all its records may be readable. RocksDB does not open it.
+func (db *DB) HasSalvaged() bool { return db.tables.salvaged.Load() }
+
 // logged tells whether the write-ahead logs have all records of a lost table. RocksDB deletes a log
 // some time after it has flushed the records.
 func (db *DB) logged(cf string, t *manifest.FileMeta) bool {

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -20,6 +21,8 @@ type tableCache struct {
 	skip func(cf string, f *manifest.FileMeta) func(sst.Gap)
 	// clip hides the records outside the boundaries of a table, see Join.
 	clip bool
+	// salvaged: a table has opened only because damage is skipped.
+	salvaged atomic.Bool
 
 	mu    sync.Mutex
 	open  map[uint64]*cachedTable
@@ -76,6 +79,8 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 		c.mu.Lock()
 		delete(c.open, f.Number)
 		c.mu.Unlock()
+	} else if t.r.Salvaged() {
+		c.salvaged.Store(true)
 	}
 	close(t.ready)
 	if t.err != nil {

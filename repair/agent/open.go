@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -43,7 +45,7 @@ func openAny(so scan.Options, how Reading, open func(scan.Options) (*scan.Store,
 
 // salvage takes everything that cannot be read out of the store's view, and keeps all the rest.
 func (s *opened) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
-	if s.unread = how != ReadAll && len(s.Damage()) == 0; !s.unread && !s.Layout.Tablets {
+	if s.unread = how != ReadAll && !s.showsDamage(); !s.unread && !s.Layout.Tablets {
 		s.heal, err = heal.All(s.Store, threads, mend)
 	}
 	s.problems = report.StoreProblems(s.Store)
@@ -51,7 +53,12 @@ func (s *opened) salvage(threads int, how Reading, mend *plan.Mend) (err error) 
 }
 
 // met tells whether reading the store has met damage that salvage has not looked for.
-func (s *opened) met() bool { return s.unread && len(s.Damage()) > 0 }
+func (s *opened) met() bool { return s.unread && s.showsDamage() }
+
+// showsDamage tells whether all that was read so far has shown any damage.
+func (s *opened) showsDamage() bool {
+	return len(s.Damage()) > 0 || slices.ContainsFunc(s.Databases(), (*rocks.DB).HasSalvaged)
+}
 
 // Opened is the state of an opened store.
 type Opened struct {

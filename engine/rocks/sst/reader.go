@@ -61,8 +61,9 @@ type Reader struct {
 	global    bool
 	globalSeq uint64
 	// whole: a table without its index has all its data blocks, see salvage.
-	whole  bool
-	vetted blockSet
+	whole    bool
+	salvaged bool // see Salvaged
+	vetted   blockSet
 }
 
 // Keys of the metaindex. Source: tikv/rocksdb 8.10.tikv

@@ -20,7 +20,7 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
 		return nil
 	}
 	r := &Reader{path: path, f: f, o: o, props: &Properties{All: map[string]string{}},
-		meta: map[string]handle{}}
+		meta: map[string]handle{}, salvaged: true}
 	st, err := f.Stat()
 	if err == nil {
 		r.size = st.Size()
@@ -36,6 +36,9 @@ func salvage(fs base.FS, path string, o ReaderOptions, why error) *Reader {
 	}
 	return r
 }
+
+// Salvaged tells whether the table opens only with ReaderOptions.Skip. It may still have no gap.
+func (r *Reader) Salvaged() bool { return r.salvaged }
 
 // findBlocks makes the index from the data blocks, and finds the properties and the range
 // tombstones behind them.
