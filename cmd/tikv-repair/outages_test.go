@@ -78,6 +78,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the survivors have different logs":                         "1119541/1",
 		"a refuted index hides a wrong value":                       "1119603/2,3",
 		"--quick opens an SST without its properties":               "1122263/4",
+		"a plan from files keeps a wrong range":                     "1142055/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"slices"
@@ -40,6 +41,11 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			case !plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey):
 				q := mark(p, "its range ends before it starts")
 				q.Region = new(withPossibleRange(*p.Region, r.Live))
+				giveUp(q)
+			case outvotesRange(p, r.Live) != nil && opt.Winners[r.ID] != p.StoreID:
+				q := mark(p, "its range is not that of the majority")
+				right := []*plan.PeerReport{outvotesRange(p, r.Live)}
+				q.Region = new(withPossibleRange(*p.Region, right))
 				giveUp(q)
 			case p.State == raftstate.Applying:
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
@@ -113,6 +119,28 @@ func withPossibleRange(r raftstate.Region, peers []*plan.PeerReport) raftstate.R
 		}
 	}
 	return out
+}
+
+// outvotesRange returns a replica of a majority that has the epoch of p, and another range; nil if
+// there is none. Only a new version changes a range.
+func outvotesRange(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerReport {
+	sameRange := func(a, b *raftstate.Region) bool {
+		return bytes.Equal(a.StartKey, b.StartKey) && bytes.Equal(a.EndKey, b.EndKey)
+	}
+	g := group{peers: peers}
+	for _, o := range peers {
+		agrees := func(q raftstate.Peer) bool {
+			voter := g.peerOn(q.StoreID)
+			return voter != nil && voter.Region.Epoch == p.Region.Epoch &&
+				sameRange(voter.Region, o.Region)
+		}
+		if !sameRange(o.Region, p.Region) && o.Region.Epoch == p.Region.Epoch &&
+			plan.StartBeforeEnd(o.Region.StartKey, o.Region.EndKey) &&
+			plan.Quorum(p.Region, agrees) {
+			return o
+		}
+	}
+	return nil
 }
 
 // farAhead is how many entries TiKV applies by default before it has logged them:
