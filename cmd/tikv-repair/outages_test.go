@@ -79,6 +79,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a refuted index hides a wrong value":                       "1119603/2,3",
 		"--quick opens an SST without its properties":               "1122263/4",
 		"a plan from files keeps a wrong range":                     "1142055/2,3",
+		"a rival with writes of its own is deleted":                 "1149568/2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

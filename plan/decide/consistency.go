@@ -53,10 +53,11 @@ func (pl *planner) consistency() *plan.Consistency {
 	return c
 }
 
-// chosenKeys returns the keys at which replicas differ, and no majority has decided.
+// chosenKeys returns the keys at which replicas differ or may differ, and no majority has decided.
 func (pl *planner) chosenKeys() (keys []plan.Span) {
 	for _, f := range pl.found {
-		if f.Cause == plan.LossDisputed || f.Cause == plan.LossChosen {
+		switch f.Cause {
+		case plan.LossDisputed, plan.LossChosen, plan.LossDeleted:
 			keys = append(keys, f.Span)
 		}
 	}
