@@ -52,9 +52,11 @@ type group struct {
 	doubted map[string]*doubted
 }
 
-// groups returns the regions of which at least two stores have a replica, by id, and the number of
-// regions that only one store has.
-func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group, single int) {
+// isSingle tells whether only one store has the rows of a region.
+func (g *group) isSingle() bool { return len(g.replicas)+len(g.parents) == 1 }
+
+// groups returns the regions with a wanted replica, by id.
+func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 	all, chosen := map[uint64][]*replica{}, map[uint64]bool{}
 	for _, m := range c.cluster.Members {
 		for i := range m.Replicas {
@@ -76,15 +78,11 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group, s
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(chosen)) {
-		if len(all[id]) == 1 {
-			single++
-			continue
-		}
 		g := &group{id: id, replicas: all[id]}
 		g.start()
 		out = append(out, g)
 	}
-	return out, single
+	return out
 }
 
 func newReplica(m *cluster.Member, r *cluster.Replica) *replica {

@@ -332,8 +332,9 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 	for _, g := range all {
 		known[g.id] = true
 	}
-	children, _ := c.groups(
+	children := c.groups(
 		func(r *cluster.Replica) bool { return r.Parent != 0 && !known[r.Region.ID] })
+	children = slices.DeleteFunc(children, (*group).isSingle)
 	if _, err := align(ctx, c.cluster, children, applied); err != nil {
 		return nil, err
 	}
@@ -374,10 +375,13 @@ func (c *comparison) align(ctx context.Context) (all []*group, err error) {
 			(c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span()))
 	}
 	for again := true; again && err == nil; {
-		all, c.out.Single = c.groups(wanted)
+		all = c.groups(wanted)
 		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.unread), applied)
 	}
 	addParents(all)
+	regions := len(all)
+	all = slices.DeleteFunc(all, (*group).isSingle)
+	c.out.Single = regions - len(all)
 	return all, err
 }
 

@@ -93,7 +93,7 @@ func TestUntouchedReplicasAreEqual(t *testing.T) {
 		// Replicas lag behind splits and merges.
 		"multi3-merging-early": {40, 0}, "v857-power3": {20, 0},
 		// The other stores have truncated their logs too far.
-		"multi3-lagging": {12, 4}, "v857-restored3": {21, 7}, "lost-promise": {15, 1},
+		"multi3-lagging": {12, 4}, "v857-restored3": {21, 9}, "lost-promise": {15, 1},
 	}
 	for _, name := range fixtures.Some(2, slices.Sorted(maps.Keys(wants))) {
 		want := wants[name]

@@ -49,6 +49,9 @@ func (c *comparison) begin(g *group, out *Region) *tally {
 		}
 	}
 	for _, p := range g.parents {
+		if len(t.level) < 2 {
+			out.Verdict = Unclear
+		}
 		t.late = append(t.late, p)
 		out.noteUnsplit(p.on.StoreID, cmp.Or(p.Parent, p.Region.ID))
 		out.Apart = append(out.Apart, Apart{StoreID: p.on.StoreID, Index: p.at(),
@@ -156,7 +159,7 @@ func (t *tally) records() {
 	right := max(0, slices.IndexFunc(level, func(p *replica) bool { return t.odd[p] == nil }))
 	for i, p := range level {
 		if d.says[i] != d.says[right] {
-			t.out.Record = recordDifference(level[right], p)
+			t.out.Record = recordDifference(partOf(level[right], p), level[right], p)
 		}
 	}
 	for _, i := range odd {
@@ -176,21 +179,21 @@ func (t *tally) treatAsLagging(p *replica) {
 }
 
 // blameRefutedRanges blames the replicas whose range lacks a key of a log entry, if a replica with
-// another range and the same version has applied that entry. No leader proposes such an entry, so
-// this needs no majority.
+// another range has applied that entry. No leader proposes such an entry, so this needs no
+// majority.
 func (t *tally) blameRefutedRanges() {
 	for _, p := range t.late {
-		if p.outsideRange && p.Region.ID == t.group.id && partOf(t.level[0], p) == partRange {
+		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.level[0], p) {
 			o := t.blame(p, false)
 			o.Record, o.Wrong = true, true
-			t.out.Record = recordDifference(t.level[0], p)
+			t.out.Record = recordDifference(partRange, t.level[0], p)
 		}
 	}
 }
 
 // recordDifference says how the region record of a replica differs from the right one.
-func recordDifference(right, p *replica) string {
-	return fmt.Sprintf("the %s of the region on store %d is not that on store %d", partOf(right, p),
+func recordDifference(part recordPart, right, p *replica) string {
+	return fmt.Sprintf("the %s of the region on store %d is not that on store %d", part,
 		p.on.StoreID, right.on.StoreID)
 }
 
@@ -214,8 +217,7 @@ const (
 func partOf(a, b *replica) recordPart {
 	x, y := a.Region, b.Region
 	switch {
-	case x.Epoch.Version == y.Epoch.Version &&
-		(!bytes.Equal(x.StartKey, y.StartKey) || !bytes.Equal(x.EndKey, y.EndKey)):
+	case x.Epoch.Version == y.Epoch.Version && !haveSameRange(a, b):
 		return partRange
 	case x.Epoch != y.Epoch:
 		return partEpoch
@@ -225,6 +227,11 @@ func partOf(a, b *replica) recordPart {
 		return partPeers
 	}
 	return partOther
+}
+
+func haveSameRange(a, b *replica) bool {
+	return bytes.Equal(a.Region.StartKey, b.Region.StartKey) &&
+		bytes.Equal(a.Region.EndKey, b.Region.EndKey)
 }
 
 // weighSums takes the replicas out of the tally whose rows need no closer look. It returns whether

@@ -80,6 +80,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"--quick opens an SST without its properties":               "1122263/4",
 		"a plan from files keeps a wrong range":                     "1142055/2,3",
 		"a rival with writes of its own is deleted":                 "1149568/2",
+		"only one store has split the region":                       "1153049/3",
+		"a wrong range lags behind a split":                         "1154350/1,2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
