@@ -283,6 +283,16 @@ func (v *verdict) holders(row string, x version) []*disk {
 		func(d *disk) bool { return !slices.Contains(d.rows[row], x) })
 }
 
+// countVotes counts the given disks on which a repair may find a version.
+func (v *verdict) countVotes(row string, x version) (n int) {
+	for _, d := range v.readDisks() {
+		if slices.Contains(d.rows[row], x) || slices.Contains(d.salvageable[row], x) {
+			n++
+		}
+	}
+	return n
+}
+
 // isUnknowable tells whether no program could see that a row is wrong. That needs a fault under a
 // good checksum, and disks that look as they would if the served row were right.
 func (v *verdict) isUnknowable(row string, want, got version) bool {
@@ -295,7 +305,7 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 		return !slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
 			own := d.rows.at(row, v.at)
 			outvoted := own.commit == got.commit &&
-				len(v.holders(row, got)) > len(v.holders(row, own))
+				v.countVotes(row, got) > len(v.holders(row, own))
 			mayBeDeleted := got.commit == 0 && own.commit <= v.believedSafePoint() &&
 				v.isBehind(d, row)
 			superseded := slices.ContainsFunc(v.readDisks(), func(o *disk) bool {
