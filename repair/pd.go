@@ -20,7 +20,7 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 	has := make([]bool, len(d.o.PDDirs))
 	err = ask.Each(ctx, d.o.PDDirs, ask.InTurn,
 		func(ctx context.Context, i int, p ask.Store) (err error) {
-			has[i], err = agent.HasRegionMeta.Of(ctx, p, ask.None{})
+			has[i], err = agent.HasRegionMeta.Of(ctx, p, d.plan.PlanID)
 			return err
 		})
 	for i, p := range d.o.PDDirs {

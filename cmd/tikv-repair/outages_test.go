@@ -82,6 +82,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a rival with writes of its own is deleted":                 "1149568/2",
 		"only one store has split the region":                       "1153049/3",
 		"a wrong range lags behind a split":                         "1154350/1,2",
+		"the repair is killed in the directory of PD":               "1170444/1,3,4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -8,11 +8,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/clean"
 )
 
-// HasRegionMeta tells whether the directory of a PD has a region-meta to set aside.
+// HasRegionMeta tells whether SetMetaAside has work to do for the plan with an id.
 var HasRegionMeta = ask.New("pd/has-region-meta", (*agent).hasRegionMeta)
 
-func (a *agent) hasRegionMeta(context.Context, ask.None) (bool, error) {
-	return clean.HasRegionMeta(a.fs, a.dir), nil
+func (a *agent) hasRegionMeta(_ context.Context, planID string) (bool, error) {
+	return clean.HasRegionMeta(a.fs, a.dir, planID), nil
 }
 
 // Stamp names a repair.

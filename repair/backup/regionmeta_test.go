@@ -37,13 +37,14 @@ func TestRegionMetaAside(t *testing.T) {
 		return r
 	}
 	r := run()
-	if clean.HasRegionMeta(fs, "/pd") || !slices.Equal(r.Stores[0].PDDirs, []string{"/pd"}) {
+	if clean.HasRegionMeta(fs, "/pd", r.Plan.PlanID) ||
+		!slices.Equal(r.Stores[0].PDDirs, []string{"/pd"}) {
 		t.Fatalf("region-meta is still there; %q", r.Stores[0].PDDirs)
 	}
 	if err := fs.MkdirAll("/pd/region-meta", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if r = run(); !r.DoneBefore || !clean.HasRegionMeta(fs, "/pd") {
+	if r = run(); !r.DoneBefore || !clean.HasRegionMeta(fs, "/pd", r.Plan.PlanID) {
 		t.Errorf("the second run has changed PD: %+v", r)
 	}
 	if err := fs.Remove("/pd/region-meta"); err != nil {

@@ -42,8 +42,12 @@ type Region struct {
 	Stores *raftstate.Epoch `json:"epoch_on_stores,omitempty"`
 }
 
-// HasRegionMeta tells whether a PD directory has a region-meta to set aside.
-func HasRegionMeta(fs base.FS, dir string) bool {
+// HasRegionMeta tells whether a PD directory has a region-meta for repair id to set aside, or
+// whether that repair was interrupted there.
+func HasRegionMeta(fs base.FS, dir, id string) bool {
+	if tx, err := edit.Open(fs, dir, id); err == nil && tx.J.State != edit.Done {
+		return true
+	}
 	there, err := base.Exists(fs, fs.PathJoin(dir, regionmeta.Dir))
 	return err == nil && there
 }
