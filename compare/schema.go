@@ -86,6 +86,6 @@ func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 		isDroppedIn(t.c.o.SchemaBefore, mode, b.key)
 	return dropped && !t.c.thinsAt() &&
 		!slices.ContainsFunc(b.items, func(k *item) bool {
-			return len(k.versions) > 0 && k.versions[0].ts > t.c.collected()
+			return k.lastWrite() > t.c.collected()
 		})
 }

@@ -159,3 +159,15 @@ func (k *item) lockText() string {
 	}
 	return b.String()
 }
+
+// lastWrite returns the newest timestamp of the versions and the lock of a key; 0 if it has none.
+func (k *item) lastWrite() (ts mvcc.TS) {
+	if len(k.versions) > 0 {
+		ts = k.versions[0].ts
+	}
+	locks, _, _ := mvcc.ParseLocks(k.lock)
+	for _, l := range locks {
+		ts = max(ts, l.StartTS)
+	}
+	return ts
+}
