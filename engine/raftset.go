@@ -226,7 +226,10 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 			return set, cmp.Or(err, d.checkExpected(set))
 		}
 		if d.o.RaftLost {
-			return raftSet{RaftEngine, d.candidates(RaftEngine)[0]}, nil
+			// If the store was moved, a directory of its old machine is no place for a new log.
+			places := slices.DeleteFunc(d.candidates(RaftEngine),
+				func(dir string) bool { return d.moved && !d.inside(dir) && !isDir(d.fs, dir) })
+			return raftSet{RaftEngine, places[0]}, nil
 		}
 		return raftSet{}, advised(missingPart(d.l.Dir,
 			fmt.Sprintf("there is no raft data: neither *.raftlog in %s nor CURRENT in %s",

@@ -84,6 +84,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a wrong range lags behind a split":                         "1154350/1,2",
 		"the repair is killed in the directory of PD":               "1170444/1,3,4",
 		"a dropped table has a lock that GC cannot have taken":      "1177983/1,2,4",
+		"a moved store has lost a raft volume":                      "1183866/2,4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
