@@ -38,6 +38,8 @@ type Options struct {
 	Recreate   []uint64      // regions whose peers are all destroyed
 	// Unreadable are peers that lack the values of rows at ToTS, while another replica has them.
 	Unreadable []RegionStore
+	// Stuck are peers that cannot apply the log entries that an earlier plan has given them.
+	Stuck []RegionStore
 	// Mend is nil if the plan may write all stores.
 	Mend *Mend
 	// Examination is empty if nobody has compared the stores.

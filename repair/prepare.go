@@ -106,7 +106,8 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 			members = append(members, &Member{Store: d.store(part.StoreID)})
 		}
 	}
-	err = ask.Each(ctx, members, perHost, func(ctx context.Context, _ int, m *Member) error {
+	stuck := make([]uint64, len(members)) // see planWithoutStuck
+	err = ask.Each(ctx, members, perHost, func(ctx context.Context, i int, m *Member) error {
 		if err := agent.TakePlan.Do(ctx, m, sent); err != nil {
 			return err
 		}
@@ -119,8 +120,14 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		if err == nil {
 			m.Prepared = *p
 		}
+		if e, ok := errors.AsType[*base.Error](err); ok && errors.Is(e, base.ErrPlanMismatch) {
+			stuck[i] = e.Region
+		}
 		return err
 	})
+	if d.planWithoutStuck(stuck) {
+		return errAgain
+	}
 	d.members = slices.DeleteFunc(members, func(m *Member) bool { return m.Result == nil })
 	for _, m := range d.members {
 		for _, name := range m.Accepted {
@@ -128,6 +135,23 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 		}
 	}
 	return err
+}
+
+// planWithoutStuck changes the options so that the next plan keeps no replica which cannot apply
+// its log entries. A wrong region record can cause that, and no report shows it. regions has one
+// for each store of the plan; 0: none. It returns false if a new plan would not help.
+func (d *driver) planWithoutStuck(regions []uint64) (changed bool) {
+	if d.mode.continues || d.mode.fromFiles || d.mode.mends {
+		return false
+	}
+	for i, region := range regions {
+		at := plan.RegionStore{Region: region, Store: d.plan.Stores[i].StoreID}
+		if region != 0 && !slices.Contains(d.o.Plan.Stuck, at) {
+			d.o.Say("planning again: store %d cannot apply the log of region %d", at.Store, region)
+			d.o.Plan.Stuck, changed = append(d.o.Plan.Stuck, at), true
+		}
+	}
+	return changed
 }
 
 // preview lets the stores complete their changes. Meanwhile it finds the limits of T; they are nil

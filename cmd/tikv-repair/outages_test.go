@@ -85,6 +85,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the repair is killed in the directory of PD":               "1170444/1,3,4",
 		"a dropped table has a lock that GC cannot have taken":      "1177983/1,2,4",
 		"a moved store has lost a raft volume":                      "1183866/2,4",
+		"the only usable replica has a wrong range":                 "1198720/1",
+		"the last own entry has a wrong term":                       "1202554/1,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

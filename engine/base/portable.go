@@ -40,6 +40,7 @@ type Portable struct {
 	Class  string      `json:"class,omitempty"` // of the outermost Error
 	Is     []string    `json:"is,omitempty"`
 	Path   string      `json:"path,omitempty"`
+	Region uint64      `json:"region,omitempty"`
 	Next   advice.Text `json:"next,omitempty"`
 	Store  string      `json:"store,omitempty"`
 }
@@ -65,7 +66,7 @@ func Pack(err error) *Portable {
 	p := &Portable{Text: err.Error(), Reason: Reason(err), Next: Advice(err), Store: StoreOf(err)}
 	outer, classed := errors.AsType[*Error](err)
 	if classed {
-		p.Path = outer.Path
+		p.Path, p.Region = outer.Path, outer.Region
 	} else if errors.As(err, new(*os.PathError)) || errors.As(err, new(syscall.Errno)) {
 		p.Class = "io"
 	}
@@ -88,8 +89,8 @@ func (p *Portable) Unpack() error {
 	out := &unpacked{text: p.Text}
 	for _, s := range sentinels {
 		if s.name == p.Class {
-			out.is = append([]error{&Error{Class: s.err, Path: p.Path, Reason: p.Reason,
-				Advice: p.Next}}, out.is...)
+			out.is = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
+				Reason: p.Reason, Advice: p.Next}}, out.is...)
 		}
 		for _, name := range p.Is {
 			if s.name == name {

@@ -48,7 +48,7 @@ func withNamed(in plan.Input, opt plan.Options) plan.Input {
 	for _, p := range opt.Examination.Ingests {
 		ids = append(ids, p.Region)
 	}
-	for _, at := range opt.Unreadable {
+	for _, at := range slices.Concat(opt.Unreadable, opt.Stuck) {
 		ids = append(ids, at.Region)
 	}
 	return in.Unpack(ids)

@@ -274,6 +274,9 @@ func (pl *planner) overrides() {
 	for _, t := range pl.opt.Unreadable {
 		pl.refused[t] = "values of its rows cannot be read"
 	}
+	for _, t := range pl.opt.Stuck {
+		pl.refused[t] = "it cannot apply its log entries"
+	}
 	for _, t := range pl.opt.Tombstones {
 		if pl.group(t.Region).peerOn(t.Store) == nil {
 			pl.problem(&problem.BadOverride{Option: "tombstone", Region: t.Region, Store: t.Store,

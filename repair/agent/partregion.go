@@ -145,7 +145,9 @@ func (a *planned) applyEntries(act *plan.Action, r scan.Region, line *Line) erro
 		return err
 	}
 	if reason != "" {
-		return a.mismatch(fmt.Sprintf("region %d: %s", r.ID, reason), Instead(a.p))
+		e := commit.Mismatch(a.Store, a.p, reason, Instead(a.p))
+		e.Region = r.ID
+		return e
 	}
 	line.Applied = &t
 	return nil

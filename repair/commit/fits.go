@@ -12,7 +12,7 @@ import (
 )
 
 // Mismatch is the error of a store that does not fit a plan.
-func Mismatch(s *scan.Store, p *plan.Plan, reason string, next advice.Text) error {
+func Mismatch(s *scan.Store, p *plan.Plan, reason string, next advice.Text) *base.Error {
 	return &base.Error{Class: base.ErrPlanMismatch, Op: "apply plan " + p.PlanID,
 		Path: s.Layout.Dir, Reason: reason, Advice: next}
 }
