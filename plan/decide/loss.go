@@ -20,6 +20,9 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
+	if pl.mayHaveSkipped(g) {
+		pl.lose(spanOf(w.Region), plan.FatePossible, plan.LossDeleted)
+	}
 	if g.whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
@@ -82,6 +85,19 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 			Versions: n, Unknown: unknown, Why: e.Why, Data: pl.DataIn(r.StartKey, r.EndKey)})
 	}
 	return l
+}
+
+// mayHaveSkipped tells whether the best replica may lack entries that other logs have. It claims to
+// have applied an entry that it does not know to be committed, and that a majority lacks. If that
+// index is false, only a comparison of the rows shows it.
+func (pl *planner) mayHaveSkipped(g *group) bool {
+	w := g.best
+	lacksEntry := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		return p != nil && p.Last < w.Applied && !pl.forgetful[q.StoreID]
+	}
+	return w.State != raftstate.Applying && w.Applied > max(w.Last, w.Commit) &&
+		plan.Quorum(w.Region, lacksEntry)
 }
 
 // onMajority tells whether a majority of the region has a log entry of the best replica. Then the
