@@ -163,7 +163,7 @@ func (t *tally) records() {
 		}
 	}
 	for _, i := range odd {
-		if partOf(level[right], level[i]) == partRange && slices.Contains(t.level, level[right]) {
+		if !haveSameRange(level[right], level[i]) && slices.Contains(t.level, level[right]) {
 			t.treatAsLagging(level[i])
 		}
 	}

@@ -88,6 +88,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the only usable replica has a wrong range":                 "1198720/1",
 		"the last own entry has a wrong term":                       "1202554/1,3",
 		"a plan from files keeps a false applied index":             "1213744/3,4",
+		"replicas differ in a region that no store has yet":         "1216894/3,4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

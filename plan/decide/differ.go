@@ -50,13 +50,25 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 			continue // the other replicas could not catch up with an index that does not exist
 		}
 		if !d.Rivals { // the logs decide, see otherHistory
-			out.settle(d, in.Peers, opt.Winners[d.Region])
-			if e.At != 0 && opt.Winners[d.Region] == 0 {
+			winner := winnerOf(d, opt)
+			out.settle(d, in.Peers, winner)
+			if e.At != 0 && winner == 0 {
 				markLagging(d, e.InPart, in.Peers)
 			}
 		}
 	}
 	return in, out
+}
+
+// winnerOf returns the store whose replica the operator wants for the rows of a difference; 0:
+// none. Before a split, that replica belongs to another region.
+func winnerOf(d plan.Difference, opt plan.Options) uint64 {
+	for _, store := range d.Stores {
+		if opt.Winners[d.On(store).Region] == store {
+			return store
+		}
+	}
+	return opt.Winners[d.Region]
 }
 
 // settle gives gaps to the replicas of a region that contradict the majority. If there is none, or
@@ -67,13 +79,14 @@ func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner ui
 		winner = 0
 	}
 	right := rightReplica(d, peers, winner)
-	faults := d.Faults
+	faults, named := d.Faults, d.Replicas
 	var others []uint64
 	if winner != 0 || d.NoMajority {
 		if right == nil {
 			return // overrides reports a winner without a replica
 		}
 		e.noteChoice(d, right, winner != 0)
+		named.Region = right.RegionID // --winner needs a region that a store has
 		faults = map[uint64]plan.ReplicaFault{}
 		if lacks := d.Faults[right.StoreID].Lacks; len(lacks) > 0 {
 			faults[right.StoreID] = plan.ReplicaFault{Lacks: lacks}
@@ -92,17 +105,17 @@ func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner ui
 		}
 		markFault(q, fault, slices.Contains(d.Damaged, store))
 		// A wrong range or epoch must not outrank the right one.
-		if d.Record != "" && right != nil && q.RegionID == d.Region {
+		if d.Record != "" && right != nil && q.RegionID == d.Region && right.RegionID == d.Region {
 			q.Region, q.State, q.MergeState = right.Region, right.State, right.MergeState
 		}
 	}
 	switch {
 	case winner != 0:
 		e.problems = append(e.problems,
-			&problem.OddReplica{Replicas: d.Replicas, Odd: others, Replaced: true, Winner: winner})
+			&problem.OddReplica{Replicas: named, Odd: others, Replaced: true, Winner: winner})
 	case d.NoMajority:
 		e.problems = append(e.problems,
-			&problem.NoMajority{Replicas: d.Replicas, Kept: right.StoreID})
+			&problem.NoMajority{Replicas: named, Kept: right.StoreID})
 	case len(d.Odd) > 0:
 		e.problems = append(e.problems, &problem.OddReplica{Replicas: d.Replicas, Odd: d.Odd,
 			Replaced: true, Alone: d.Alone()})
@@ -128,7 +141,7 @@ func distrustSnapshots(peers []*plan.PeerReport, region uint64) {
 func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *plan.PeerReport {
 	var candidates []*plan.PeerReport
 	for _, store := range d.Stores {
-		i := livePeer(peers, plan.RegionStore{Region: d.Region, Store: store})
+		i := livePeer(peers, d.On(store))
 		_, odd := d.Faults[store]
 		if i >= 0 && (store == winner || winner == 0 && (d.NoMajority || !odd)) {
 			candidates = append(candidates, peers[i])
@@ -138,7 +151,8 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 		return nil
 	}
 	return slices.MaxFunc(candidates, func(a, b *plan.PeerReport) int {
-		return cmp.Or(plan.Btoi(a.Usable)-plan.Btoi(b.Usable),
+		return cmp.Or(plan.Btoi(a.RegionID == d.Region)-plan.Btoi(b.RegionID == d.Region),
+			plan.Btoi(a.Usable)-plan.Btoi(b.Usable),
 			plan.Btoi(d.Faults[b.StoreID].Wrong)-plan.Btoi(d.Faults[a.StoreID].Wrong),
 			plan.Btoi(a.Gaps == "")-plan.Btoi(b.Gaps == ""), compareEnd(a, b))
 	})
