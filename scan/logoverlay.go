@@ -106,8 +106,9 @@ func (l *LogOverlay) of(cf string) []change {
 // nil if they delete it.
 func (l *LogOverlay) Value(key []byte) (value []byte, changed bool) {
 	all := l.of(CFDefault)
-	if i, found := slices.BinarySearchFunc(all, key, compareChange); found {
-		return all[i].value, true
+	i, _ := slices.BinarySearchFunc(all, key, compareChange)
+	for ; i < len(all) && bytes.Equal(all[i].key, key); i++ { // with History, the last one counts
+		value, changed = all[i].value, true
 	}
-	return nil, false
+	return value, changed
 }

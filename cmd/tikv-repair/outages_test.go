@@ -89,6 +89,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"the last own entry has a wrong term":                       "1202554/1,3",
 		"a plan from files keeps a false applied index":             "1213744/3,4",
 		"replicas differ in a region that no store has yet":         "1216894/3,4",
+		"only a log entry has the wrong long value":                 "2009444/1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

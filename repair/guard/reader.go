@@ -53,7 +53,7 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 		r.traceDeletions(s)
 	}
 	if in.Last > in.Applied {
-		r.log.Keep = func(q raftstate.Request) bool { return in.Raw == (q.CF == scan.CFDefault) }
+		r.log.Keep = func(q raftstate.Request) bool { return !in.Raw || q.CF == scan.CFDefault }
 		region, _ := s.Region(in.RegionID)
 		first := r.log.Begin(region, in.Applied)
 		if in.Version != 0 {
@@ -169,11 +169,13 @@ func (r *reader) version(row *scan.Row, rec scan.Record,
 	case !withSum:
 	case !w.NeedsDefault():
 		v.Sum = sumOf(v, w.ShortValue)
-	case !rec.Logged: // the value of a logged version may be in another entry
+	default:
 		value, found, err := r.cursor.Value(w.StartTS)
 		r.note(err)
-		if v.NoValue = !found || err != nil; !v.NoValue {
+		if found && err == nil {
 			v.Sum = sumOf(v, value)
+		} else {
+			v.NoValue = !rec.Logged // the query need not name the entry with the value
 		}
 	}
 	return v, true
