@@ -292,15 +292,17 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
-	if raft == nil && raftstate.Derive(nil, r.Apply).Applied == raftstate.InitLogIndex {
+	a := r.Apply
+	isNew := err == nil && raftstate.Derive(nil, a).Applied == raftstate.InitLogIndex
+	knowsTerm := a != nil && a.CommitIndex == a.AppliedIndex // of its last applied entry
+	if raft == nil || err != nil {
+		if !isNew && !knowsTerm {
+			out.Short = "its raft state cannot be read"
+			return nil, nil
+		}
 		raft = new(raftstate.InitialRaftState()) // as TiKV does for a new replica
 	}
-	if raft == nil || err != nil {
-		out.Short = "its raft state cannot be read"
-		return nil, nil
-	}
-	a := r.Apply
-	if a != nil && a.AppliedIndex > raft.LastIndex && a.CommitIndex == a.AppliedIndex {
+	if knowsTerm && a.AppliedIndex > raft.LastIndex {
 		if r.Apply, raft, err = withEmptyLog(*a, *raft); err != nil {
 			return nil, err
 		}

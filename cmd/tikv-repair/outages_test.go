@@ -90,6 +90,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a plan from files keeps a false applied index":             "1213744/3,4",
 		"replicas differ in a region that no store has yet":         "1216894/3,4",
 		"only a log entry has the wrong long value":                 "2009444/1",
+		"a replica without a raft log lacks a row":                  "2010329/3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
