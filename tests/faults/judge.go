@@ -286,7 +286,9 @@ func (v *verdict) holders(row string, x version) []*disk {
 // countVotes counts the given disks on which a repair may find a version.
 func (v *verdict) countVotes(row string, x version) (n int) {
 	for _, d := range v.readDisks() {
-		if slices.Contains(d.rows[row], x) || slices.Contains(d.salvageable[row], x) {
+		// A raft log can give a broken record back, and with it a wrong value.
+		if slices.Contains(d.rows[row], x) || slices.Contains(d.salvageable[row], x) ||
+			d.rows.at(row, v.at).broken {
 			n++
 		}
 	}
@@ -316,15 +318,7 @@ func (v *verdict) isUnknowable(row string, want, got version) bool {
 				!mayBeDeleted && !superseded
 		})
 	case got.commit == want.commit: // a majority has another record at the same timestamp
-		wrong := 0
-		for _, d := range v.readDisks() {
-			// A raft log can give a broken record back, and with it the wrong value.
-			if slices.Contains(d.rows[row], got) || slices.Contains(d.salvageable[row], got) ||
-				d.rows.at(row, v.at).broken {
-				wrong++
-			}
-		}
-		return wrong > len(right)
+		return v.countVotes(row, got) > len(right)
 	}
 	return v.mayBeDeleted(row, want, got)
 }
