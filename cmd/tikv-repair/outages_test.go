@@ -91,6 +91,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"replicas differ in a region that no store has yet":         "1216894/3,4",
 		"only a log entry has the wrong long value":                 "2009444/1",
 		"a replica without a raft log lacks a row":                  "2010329/3",
+		"--quick keeps a replica with a stale version":              "2027198/2,3,4",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

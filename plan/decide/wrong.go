@@ -2,6 +2,7 @@ package decide
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -37,15 +38,15 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			continue
 		}
 		for _, p := range r.Live {
+			right := cmp.Or(outvotesRange(p, r.Live), refutesVersion(p, r.Live))
 			switch {
 			case !plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey):
 				q := mark(p, "its range ends before it starts")
 				q.Region = new(withPossibleRange(*p.Region, r.Live))
 				giveUp(q)
-			case outvotesRange(p, r.Live) != nil && opt.Winners[r.ID] != p.StoreID:
-				q := mark(p, "its range is not that of the majority")
-				right := []*plan.PeerReport{outvotesRange(p, r.Live)}
-				q.Region = new(withPossibleRange(*p.Region, right))
+			case right != nil && opt.Winners[r.ID] != p.StoreID:
+				q := mark(p, "its region record is not that of store %d", right.StoreID)
+				q.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{right}))
 				giveUp(q)
 			case p.State == raftstate.Applying:
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
@@ -124,9 +125,6 @@ func withPossibleRange(r raftstate.Region, peers []*plan.PeerReport) raftstate.R
 // outvotesRange returns a replica of a majority that has the epoch of p, and another range; nil if
 // there is none. Only a new version changes a range.
 func outvotesRange(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerReport {
-	sameRange := func(a, b *raftstate.Region) bool {
-		return bytes.Equal(a.StartKey, b.StartKey) && bytes.Equal(a.EndKey, b.EndKey)
-	}
 	g := group{peers: peers}
 	for _, o := range peers {
 		agrees := func(q raftstate.Peer) bool {
@@ -141,6 +139,27 @@ func outvotesRange(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerRepor
 		}
 	}
 	return nil
+}
+
+// refutesVersion returns a replica with the range of p and a higher version, if the log of p has a
+// write for that version, and no entry that leads to it. TiKV would refuse the write on p. It
+// returns nil if there is no such replica.
+func refutesVersion(p *plan.PeerReport, peers []*plan.PeerReport) *plan.PeerReport {
+	for _, o := range peers {
+		version := o.Region.Epoch.Version
+		writesThere := func(g plan.LogGroup) bool {
+			return g.Write != nil && g.Epoch.Version == version
+		}
+		if version > p.Region.Epoch.Version && sameRange(o.Region, p.Region) && o.Usable &&
+			p.Gaps == "" && !p.SplitsOrMerges() && slices.ContainsFunc(p.Log, writesThere) {
+			return o
+		}
+	}
+	return nil
+}
+
+func sameRange(a, b *raftstate.Region) bool {
+	return bytes.Equal(a.StartKey, b.StartKey) && bytes.Equal(a.EndKey, b.EndKey)
 }
 
 // farAhead is how many entries TiKV applies by default before it has logged them:
