@@ -174,3 +174,35 @@ func TestJoinNeedsValues(t *testing.T) {
 		t.Error(offer{row: got})
 	}
 }
+
+// The own replica has a Put at 20 that an intact replica lacks, so the join deletes it. The guard
+// must hear of that, unless a later version hides the Put from a reader at the end of the repair.
+func TestJoinTellsWhatItGivesUp(t *testing.T) {
+	rowWith := func(writes map[mvcc.TS]byte) *row {
+		x := newRow([]byte("zkey"))
+		for ts, kind := range writes {
+			w := mvcc.Write{Type: kind, StartTS: ts - 1, HasShortValue: kind == mvcc.WritePut}
+			x.put(ts, w.Append(nil))
+		}
+		return x
+	}
+	for name, c := range map[string]struct {
+		theirs  map[mvcc.TS]byte
+		until   mvcc.TS
+		givenUp bool
+	}{
+		"no other version":  {nil, mvcc.MaxTS, true},
+		"the same version":  {map[mvcc.TS]byte{20: mvcc.WritePut}, mvcc.MaxTS, false},
+		"a later deletion":  {map[mvcc.TS]byte{30: mvcc.WriteDelete}, mvcc.MaxTS, false},
+		"deleted after T":   {map[mvcc.TS]byte{30: mvcc.WriteDelete}, 25, true},
+		"written after T":   {nil, 15, false},
+		"a later lock only": {map[mvcc.TS]byte{30: mvcc.WriteLock}, mvcc.MaxTS, true},
+	} {
+		j := joined{own: offer{row: rowWith(map[mvcc.TS]byte{20: mvcc.WritePut})},
+			others:    []offer{{row: rowWith(c.theirs), intact: plan.Intact{Writes: true}}},
+			safePoint: mvcc.MaxTS}
+		if v, got := j.findGivenUp(c.until); got != c.givenUp || got && v.ts != 20 {
+			t.Errorf("%s: gives up %d: %t, want %t", name, v.ts, got, c.givenUp)
+		}
+	}
+}
