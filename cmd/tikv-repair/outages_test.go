@@ -92,6 +92,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"only a log entry has the wrong long value":                 "2009444/1",
 		"a replica without a raft log lacks a row":                  "2010329/3",
 		"--quick keeps a replica with a stale version":              "2027198/2,3,4",
+		"reset deletes a replica beside a missing blob file":        "2054447/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
