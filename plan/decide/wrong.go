@@ -49,6 +49,9 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				q.Region = new(withPossibleRange(*p.Region, []*plan.PeerReport{right}))
 				giveUp(q)
 			case p.State == raftstate.Applying:
+			case p.NoApply && !p.Usable && p.Last > raftstate.InitLogIndex && p.Stops() == "":
+				// TiKV would apply its whole log again, on rows that nobody could compare.
+				giveUp(mark(p, "it has a raft log, and no apply state"))
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
 				mark(p, "its raft state has a commit index after its last entry").Commit = p.Applied
 			case p.Truncated.Index > p.Applied: // likewise
