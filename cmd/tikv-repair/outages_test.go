@@ -94,6 +94,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"--quick keeps a replica with a stale version":              "2027198/2,3,4",
 		"reset deletes a replica beside a missing blob file":        "2054447/2,3",
 		"a replica without an apply state stays uncompared":         "2074598/1,4",
+		"GC has thinned a region and the one that it splits off":    "2103794",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

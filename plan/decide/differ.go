@@ -44,6 +44,7 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 		}
 	}
 	refuted := refutedClaim(in, opt)
+	var voted []plan.Difference
 	for _, d := range e.Differences {
 		if refuted != nil && refuted.RegionID == d.Region && refuted.Applied > refuted.Last &&
 			slices.Contains(d.Stores, refuted.StoreID) && opt.Winners[d.Region] != refuted.StoreID {
@@ -52,10 +53,13 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 		if !d.Rivals { // the logs decide, see otherHistory
 			winner := winnerOf(d, opt)
 			out.settle(d, in.Peers, winner)
-			if e.At != 0 && winner == 0 {
-				markLagging(d, e.InPart, in.Peers)
+			if winner == 0 {
+				voted = append(voted, d)
 			}
 		}
+	}
+	if e.At != 0 {
+		markLagging(voted, e.InPart, in.Peers)
 	}
 	return in, out
 }

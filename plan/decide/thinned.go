@@ -58,18 +58,27 @@ func markThinned(p *plan.PeerReport) {
 
 // markLagging gives gaps to the replicas that cannot catch up, if GC has thinned all others. Such a
 // replica must not win: it only gives its rows to one that has the later log entries.
-func markLagging(d plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
-	var lagging []plan.RegionStore
-	for _, store := range d.Stores {
-		if at := d.On(store); slices.Contains(inPart, at) {
-			lagging = append(lagging, at)
-		} else if !slices.Contains(d.Damaged, store) || d.Faults[store].Wrong {
-			return
+func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
+	// A replica that has yet to split can be thinned in the difference of another region.
+	thinned := map[plan.RegionStore]bool{}
+	for _, d := range all {
+		for _, store := range d.Damaged {
+			thinned[d.On(store)] = thinned[d.On(store)] || !d.Faults[store].Wrong
 		}
 	}
-	for _, at := range lagging {
-		if p := editPeer(peers, at); p != nil {
-			markThinned(p)
+	for _, d := range all {
+		lagging := slices.DeleteFunc(slices.Clone(d.Stores),
+			func(store uint64) bool { return !slices.Contains(inPart, d.On(store)) })
+		canWin := func(store uint64) bool {
+			return !slices.Contains(lagging, store) && !thinned[d.On(store)]
+		}
+		if slices.ContainsFunc(d.Stores, canWin) {
+			continue
+		}
+		for _, store := range lagging {
+			if p := editPeer(peers, d.On(store)); p != nil {
+				markThinned(p)
+			}
 		}
 	}
 }
