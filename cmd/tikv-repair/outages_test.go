@@ -95,6 +95,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"reset deletes a replica beside a missing blob file":        "2054447/2,3",
 		"a replica without an apply state stays uncompared":         "2074598/1,4",
 		"GC has thinned a region and the one that it splits off":    "2103794",
+		"a join brings back a row that was deleted before T":        "2123181/1,2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

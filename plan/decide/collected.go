@@ -44,7 +44,15 @@ func (pl *planner) safePoint() (collected bool) {
 	case p.Severity() == problem.Error:
 		pl.problem(&problem.UnknownSafePoint{})
 	}
-	return p.Trace != problem.GCNone
+	if p.Trace == problem.GCNone {
+		return false
+	}
+	// The entries that a replica has missed may have deleted its rows before T. GC leaves no sign
+	// of that in the others.
+	for _, keys := range pl.fromLagging {
+		pl.lose(keys, plan.FatePossible, plan.LossGaps)
+	}
+	return true
 }
 
 // worstTrace returns the trace that says most, and the stores that have it.

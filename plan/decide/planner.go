@@ -93,6 +93,9 @@ type output struct {
 	// key; true: the region went on without it.
 	found []loss.Finding
 	stale map[string]bool
+	// fromLagging are the keys at which a rewind joins the rows of a thinned replica that cannot
+	// catch up. joinRows adds them, and safePoint names them if GC has run.
+	fromLagging []plan.Span
 
 	txns     []txn.TxnVerdict
 	counters *restart.Counters

@@ -214,6 +214,9 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 			r.IntactIn = others[i].at(r.Span)
 			r.Intact = r.IntactIn.All()
 			j.Rows = append(j.Rows, r)
+			if len(r.Records) > 0 && isThinned(p) && (t.logs || !has(t.current[i], r.Span)) {
+				pl.fromLagging = append(pl.fromLagging, r.Span)
+			}
 		}
 		// Where the sums are equal, the kept replica is as intact as this one.
 		for _, sum := range q.Sums {

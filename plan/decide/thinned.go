@@ -56,6 +56,9 @@ func markThinned(p *plan.PeerReport) {
 	p.Damage, p.Differs, p.GapKeys = p.Damages(), true, nil
 }
 
+// isThinned tells whether the only gaps of a replica are those of markThinned.
+func isThinned(p *plan.PeerReport) bool { return p.Differs && p.Restored }
+
 // markLagging gives gaps to the replicas that cannot catch up, if GC has thinned all others. Such a
 // replica must not win: it only gives its rows to one that has the later log entries.
 func markLagging(all []plan.Difference, inPart []plan.RegionStore, peers []*plan.PeerReport) {
