@@ -96,6 +96,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a replica without an apply state stays uncompared":         "2074598/1,4",
 		"GC has thinned a region and the one that it splits off":    "2103794",
 		"a join brings back a row that was deleted before T":        "2123181/1,2",
+		"a replica with a bad log entry keeps rows that differ":     "2138989/2",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

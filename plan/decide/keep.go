@@ -32,6 +32,9 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 		pl.usedElsewhere[p] || p.SplitsOrMerges() || g.obsolete || !pl.opt.Mend.Sees(p.Region) {
 		return false
 	}
+	if len(pl.findRivals(g)) > 0 { // no vote has shown which rows are right
+		return false
+	}
 	var voters []*plan.PeerReport
 	for _, q := range p.Region.Peers {
 		if o := g.peerOn(q.StoreID); o != p && q.Role != raftstate.Learner {
