@@ -179,6 +179,10 @@ func Home() string {
 	return cmp.Or(os.Getenv("TIUP_HOME"), path.Join(home, ".tiup"))
 }
 
+// maxMeta bounds a topology. That of 1,000 stores has 1 MB, and the parser can need 200 times the
+// size in memory.
+const maxMeta = 2 << 20
+
 // meta is meta.yaml.
 type meta struct {
 	User     string
@@ -231,7 +235,7 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	all := path.Join(home, "storage/cluster/clusters")
 	dir := path.Join(all, name)
 	file := path.Join(dir, "meta.yaml")
-	b, err := base.ReadText(fs, file, 16<<20)
+	b, err := base.ReadText(fs, file, maxMeta)
 	if errors.Is(err, os.ErrNotExist) {
 		e := &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
 			Reason: "tiup has no cluster " + name,
@@ -275,7 +279,7 @@ func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 	if c.Locked, _ = base.Exists(fs, lock); !c.Locked {
 		file += aside
 	}
-	b, err := base.ReadText(fs, file, 16<<20)
+	b, err := base.ReadText(fs, file, maxMeta)
 	if err != nil && !c.Locked {
 		return
 	}
