@@ -1,6 +1,7 @@
 package look
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/cluster"
@@ -74,12 +75,16 @@ func (a *App) readsAt(c *cluster.Cluster, t mvcc.TS) {
 
 // Distance says where t is, seen from the newest commit.
 func Distance(t, newest mvcc.TS) string {
-	d := time.Duration(newest.Physical()-t.Physical()) * time.Millisecond
-	switch {
-	case t == newest:
+	if t == newest {
 		return "the same as"
-	case t < newest:
-		return d.String() + " before"
 	}
-	return (-d).String() + " after"
+	ms, side := t.Physical()-newest.Physical(), " after"
+	if t < newest {
+		ms, side = -ms, " before"
+	}
+	// A time.Duration ends at 292 years, and a timestamp with a digit too many is further away.
+	if years := ms / (365 * 24 * time.Hour).Milliseconds(); years > 1 {
+		return fmt.Sprintf("%d years%s", years, side)
+	}
+	return (time.Duration(ms) * time.Millisecond).String() + side
 }
