@@ -61,7 +61,17 @@ func (a Address) Login() string {
 
 // Namer returns a function that turns DIR, and the paths below it, into HOST:DIR in a sentence.
 func (a Address) Namer() func(string) string {
-	const before, after = `(^|[\s"'(])(`, `)($|[\s"'),:;/])`
-	own := regexp.MustCompile(before + regexp.QuoteMeta(a.Dir) + after)
-	return func(s string) string { return own.ReplaceAllString(s, "${1}"+a.Path("")+"${2}${3}") }
+	const spaces = " \t\n\f\r"
+	return func(s string) string {
+		var out strings.Builder
+		for at := range len(s) {
+			rest, found := strings.CutPrefix(s[at:], a.Dir)
+			if found && (at == 0 || strings.IndexByte(spaces+`"'(`, s[at-1]) >= 0) &&
+				(rest == "" || strings.IndexByte(spaces+`"'),:;/`, rest[0]) >= 0) {
+				out.WriteString(a.Path(""))
+			}
+			out.WriteByte(s[at])
+		}
+		return out.String()
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 
@@ -23,10 +24,18 @@ import (
 func Place(arg string) (string, error) {
 	if remote.Parse(arg).Remote() {
 		if there, _ := base.Exists(base.NewOS(), arg); !there {
-			return arg, nil
+			return arg, checkRemoteName(arg)
 		}
 	}
 	return base.Abs(arg)
+}
+
+// checkRemoteName refuses a name that the messages to a host would change.
+func checkRemoteName(arg string) error {
+	if utf8.ValidString(arg) {
+		return nil
+	}
+	return Usagef("%q is not UTF-8: on that host, make a link with a plain name, and name it", arg)
 }
 
 // Places is a flag that names one more DIR or HOST:DIR each time.
