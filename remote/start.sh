@@ -21,6 +21,15 @@ if [ "$stage" = store ]; then
   [ -n "$uid" ] || case $(LC_ALL=C stat -- "$dir" 2>&1) in
     *"Permission denied") why=$(sudo -n sh -c : < /dev/null 2>&1) || say nosudo "$why" ;;
   esac
+  # Only root can read lost+found. The far end opens what it needs there, and becomes the owner.
+  closed() { [ -d "$1/lost+found" ] && [ ! -r "$1/lost+found" ]; }
+  if [ "$me" != 0 ] && [ -n "$uid" ] &&
+    { [ "$uid" != "$me" ] || closed "$dir" || closed "$(stat -L -c %m -- "$dir" 2> /dev/null)"; } &&
+    sudo -n sh -c : < /dev/null > /dev/null 2>&1; then
+    cd / && exec sudo -n -H sh -c \
+      "stage=owner program=\$1 kib=\$2; export TIKV_REPAIR_OWNER=\$3; shift 3; $start" \
+      sh "$program" "$kib" "$TIKV_REPAIR_OWNER" "$@"
+  fi
   if [ "$me" != 0 ] && [ "${uid:-$me}" != "$me" ]; then
     if why=$(sudo -n -u "#$uid" sh -c : < /dev/null 2>&1); then
       cd / && exec sudo -n -H -u "#$uid" sh -c "stage=owner program=\$1 kib=\$2; shift 2; $start" \

@@ -135,8 +135,12 @@ begin 'files that only root can read'
 put bank/store0 h3/srv/kv
 mkdir -m 700 h3/srv/lost+found h3/srv/saved
 mv h3/srv/kv/db/000032.sst 'h3/srv/lost+found/#1234'
+run 0 recover --failed-stores 1,2 --dry-run h3:/srv/kv # through sudo
+says '#1234'
+on h3 mv /etc/sudoers.d/tidb /etc/sudoers.off
 run 2 recover --failed-stores 1,2 --dry-run h3:/srv/kv
 says 'log in as root@HOST'
+on h3 mv /etc/sudoers.off /etc/sudoers.d/tidb
 run 0 recover --failed-stores 1,2 --dry-run root@h3:/srv/kv
 says '#1234'
 mv 'h3/srv/lost+found/#1234' h3/srv/saved/
