@@ -41,6 +41,8 @@ type Consistency struct {
 	Price *Price `json:"price,omitempty"`
 	// Step is set if --to-ts consistent goes further back, because a job is open at that time.
 	Step *JobStep `json:"before_job,omitempty"`
+	// SetBy is the sign of a lag that has set TS; nil without TS.
+	SetBy *Lag `json:"set_by,omitempty"`
 	// Proven is the time up to which all regions are complete without an assumption; 0: none.
 	Proven     mvcc.TS `json:"proven_ts,omitempty"`
 	ProvenTime string  `json:"proven_time,omitempty"`
@@ -90,6 +92,28 @@ type Consistency struct {
 	// back, or fail on them.
 	Completed int `json:"completed_transactions,omitempty"`
 }
+
+// Lag is the sign that keeps the consistent time from being later.
+type Lag struct {
+	Sign  LagSign `json:"sign"`
+	Store uint64  `json:"store_id,omitempty"`
+	// In has the data of the replica that shows the sign. It is empty for a whole store.
+	In Tables `json:"in,omitzero"`
+	// Torn counts the transactions that are proven to be torn without a rewind.
+	Torn int `json:"torn_without_rewind"`
+}
+
+// LagSign is how a replica, or a store, shows that it may lack writes.
+type LagSign string
+
+// The signs.
+const (
+	SignStoreEnds  LagSign = "store-ends"     // in a stream of writes, or before the other stores
+	SignFallsQuiet LagSign = "writes-stop"    // of a busy replica, while its store goes on
+	SignLacks      LagSign = "lacks-writes"   // that a log or another replica shows
+	SignLocked     LagSign = "locks-at-end"   // of a transaction that commits after its last write
+	SignUndecided  LagSign = "no-commit-seen" // a primary key has no commit record
+)
 
 // Tables names the data in some regions.
 type Tables struct {

@@ -1,21 +1,23 @@
 package console
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// Line returns the command line with these arguments. It hides the command that prints the master
-// key, because people share the output.
+// secretFlag has a value that no printed command repeats, because people share the output.
+const secretFlag = "--master-key-command"
+
+// Line returns the command line with these arguments.
 func Line(args []string) advice.Text {
 	words := []advice.Arg{}
-	const secret = "--master-key-command"
 	for i, a := range args {
-		if i > 0 && args[i-1] == secret {
+		if i > 0 && args[i-1] == secretFlag {
 			a = "…"
-		} else if strings.HasPrefix(a, secret+"=") {
-			a = secret + "=…"
+		} else if strings.HasPrefix(a, secretFlag+"=") {
+			a = secretFlag + "=…"
 		}
 		words = append(words, advice.Arg{Text: a, Kind: advice.Value})
 	}
@@ -25,14 +27,18 @@ func Line(args []string) advice.Text {
 // Consistent is the value of a timestamp flag that lets the tool find the time.
 const Consistent = "consistent"
 
-// ToConsistent returns a command line with --to-ts consistent instead of its own T. It drops --yes,
-// so that the operator sees the preview.
-func ToConsistent(args []string) advice.Text {
+// WithT returns a command line with another value of --to-ts; "": without that flag. It drops
+// --yes, so that the operator sees the preview.
+func WithT(args []string, value string) advice.Text {
+	var flag []string
+	if value != "" {
+		flag = []string{"--to-ts", value}
+	}
 	var out []string
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
 		case a == "--":
-			return Line(append(append(out, "--to-ts", Consistent), args[i:]...))
+			return Line(slices.Concat(out, flag, args[i:]))
 		case a == "--to-ts":
 			i++
 		case !strings.HasPrefix(a, "--to-ts=") && a != "--yes" && a != "-y" &&
@@ -40,5 +46,5 @@ func ToConsistent(args []string) advice.Text {
 			out = append(out, a)
 		}
 	}
-	return Line(append(out, "--to-ts", Consistent))
+	return Line(append(out, flag...))
 }

@@ -262,7 +262,7 @@ func (v *view) judge(p *Page, failed error) {
 	v.Verdict = sentence(strings.Trim(did+"; "+but, "; "))
 	if c != nil && c.State == plan.TxnsTorn && consistent.Cures(p.plan) {
 		v.Next = advice.Say("For whole transactions, at the price of %s: %s", consistent.Price(c),
-			console.ToConsistent(p.Args))
+			console.WithT(p.Args, console.Consistent))
 		return
 	}
 	if idle {

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/evidence"
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
@@ -18,7 +19,10 @@ import (
 
 // Problems returns all problems of a repair, each once, the worst first.
 func Problems(sum *repair.Summary) []problem.JSON {
-	lists := [][]problem.JSON{sum.Plan.Problems}
+	var lists [][]problem.JSON
+	if sum.Plan != nil { // a mend can refuse before it has one
+		lists = append(lists, sum.Plan.Problems)
+	}
 	for _, r := range sum.Stores {
 		lists = append(lists, r.Problems)
 	}
@@ -37,8 +41,9 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		problems.notes = append(problems.notes, notIn(all, lostRecords(store))...)
 	}
 	return r.fit(func(s *screen) {
-		s.title(p, missingStores(all))
+		s.title(p, MissingStores(all))
 		s.loss(p, sum.Loss, "")
+		s.explainT(p)
 		s.damage(problems.damage)
 		d := s.Section("Changes")
 		s.changes(d, p)
@@ -57,6 +62,22 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 		s.errors(problems.blocking)
 		s.work(sum)
 	})
+}
+
+// explainT says why the plan has chosen its T, and how to do without the rewind.
+func (s *screen) explainT(p *plan.Plan) {
+	if !p.Consistent || p.ToTS == 0 || p.Consistency == nil || p.Consistency.SetBy == nil {
+		return
+	}
+	lag := p.Consistency.SetBy
+	d := s.Section("Why this T: %s", consistent.Sign(lag))
+	if lag.Torn > 0 {
+		d.Line("Without the rewind, at least %s torn.",
+			text.Count(lag.Torn, "transaction is", "transactions are"))
+	} else if s.WithT != nil {
+		d.Line("No torn transaction was found. To keep all commits, at the risk of an unseen one:")
+		d.Command("%s", s.WithT(""))
+	}
 }
 
 // notIn returns the problems that a list lacks.
@@ -112,7 +133,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	var ok []string
 	if p.Alone {
 		d.Item(console.Note, "the other stores of the cluster do not go back to T")
-	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(missingStores(problems.blocking)) == 0 {
+	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {
 		ok = append(ok, "all "+stores(len(p.Stores))+" are present")
 	}
 	if c := p.Consistency; p.Consistent && p.ToTS != 0 && c != nil && c.Step != nil {
@@ -123,7 +144,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	} else if p.Consistent && p.Final {
 		d.Item(console.OK, "no rewind is needed: no replica is known to lag")
 	}
-	if p.ToTS != 0 && p.KnowsSafePoint() {
+	if p.ToTS != 0 && p.KnowsSafePoint() && !p.HasOldPD() {
 		if p.SafePoint == 0 {
 			ok = append(ok, "GC has never run")
 		} else if p.SafePoint <= p.ToTS {

@@ -310,10 +310,30 @@ func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
 		}
 		d.Line("For %s, return to %s%s. That deletes %s:", what, c.Time, when, consistent.Price(c))
 		d.Command("%s", r.Consistent)
-	} else if c.SafeTS != 0 && c.Holds() {
-		d.Line("Replicas with recent writes are proven up to %s. --to-ts %s deletes %s.",
-			c.SafeTime, c.SafeTS, consistent.SafePrice(c))
+	} else if c.Holds() && !c.Verified() {
+		r.offerProof(d, p, when)
 	}
+}
+
+// offerProof gives the choices after a repair that has found no torn transaction, and has no proof.
+func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
+	usual := ""
+	if len(p.FailedStores) > 0 {
+		usual = "That is usual after a lost majority. "
+	}
+	d.Line("%sYou can go on, and check these tables when the cluster runs.", usual)
+	c := p.Verdict()
+	if c.SafeTS == 0 {
+		return
+	}
+	offer := fmt.Sprintf("Or, for a proof, return to %s%s. That deletes %s:", c.SafeTime, when,
+		consistent.SafePrice(c))
+	if r.WithT == nil {
+		d.Line("%s --to-ts %s", offer, c.SafeTS)
+		return
+	}
+	d.Line("%s", offer)
+	d.Command("%s", r.WithT(c.SafeTS.String()))
 }
 
 // checkTables adds the SQL that looks for torn transactions in the tables in doubt.

@@ -23,6 +23,9 @@ type Run struct {
 	Accepted map[string]bool
 	// Consistent is the way to the same repair with --to-ts consistent.
 	Consistent advice.Text
+	// WithT returns the same command with another value of --to-ts; "": without the flag. It is
+	// nil if that is not enough for another T.
+	WithT func(value string) advice.Text
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
 }

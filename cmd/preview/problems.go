@@ -79,6 +79,12 @@ func (r Run) sort(all []problem.JSON) (out sorted) {
 	return out
 }
 
+// Blocking returns the problems that refuse the repair.
+func (r Run) Blocking(all []problem.JSON) []problem.JSON { return r.sort(all).blocking }
+
+// FirstOfEachName returns one problem for all that have the same name.
+func FirstOfEachName(all []problem.JSON) []problem.JSON { return each(groupBy(all, name), first) }
+
 // repaired returns the damage that the repair of a store takes out.
 func repaired(r *agent.Result) []problem.JSON {
 	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
@@ -124,7 +130,7 @@ func (s *screen) damage(ps []problem.JSON) {
 // first returns one problem that stands for all of its name.
 func first(g []problem.JSON) problem.JSON {
 	p := g[0]
-	if missing := missingStores(g); len(missing) > 1 {
+	if missing := MissingStores(g); len(missing) > 1 {
 		next := advice.Say("add their data directories; if they are lost for ever: "+
 			"`--failed-stores %s`", idList(missing))
 		if p.NextStep().HasFlag("tiflash-stores") { // PD was not asked
@@ -148,7 +154,8 @@ func first(g []problem.JSON) problem.JSON {
 
 var missingReport = (*problem.MissingReport)(nil).Name()
 
-func missingStores(ps []problem.JSON) (ids []uint64) {
+// MissingStores returns the stores that some problems call missing.
+func MissingStores(ps []problem.JSON) (ids []uint64) {
 	for _, p := range ps {
 		if p.Name == missingReport {
 			ids = append(ids, placeOf(p).Store)
@@ -214,7 +221,7 @@ func (s *screen) errors(ps []problem.JSON) {
 // does. The step has all flags that are needed. If flags cannot settle a problem, it is that
 // problem's own.
 func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
-	blocking := r.sort(all).blocking
+	blocking := r.Blocking(all)
 	if len(blocking) == 0 {
 		return "", nil
 	}
@@ -226,7 +233,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 		stays := slices.IndexFunc(g, func(p problem.JSON) bool {
 			return !p.Forceable || !r.offers(p, "--force="+p.Name)
 		})
-		switch ids := missingStores(g); {
+		switch ids := MissingStores(g); {
 		case len(ids) > 0 && r.offers(p, "--failed-stores"):
 			flags = append(flags, "--failed-stores", idList(ids))
 			condition = ", if " + someStores(ids) + " will never return,"

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -220,6 +221,9 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		})
 	}
 	if reason, next := screen.Refusal(bad); reason != "" {
+		if len(preview.MissingStores(bad)) > 0 {
+			a.warnOfEmpty(files)
+		}
 		return &base.Error{Class: base.ErrProblems, Op: "plan", Reason: reason, Advice: next}
 	}
 	if out != "" {
@@ -229,6 +233,15 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	}
 	a.afterPlanning(p, out)
 	return nil
+}
+
+// warnOfEmpty names the files that are empty. Answers can be, but a report is only after a failure.
+func (a *app) warnOfEmpty(files []string) {
+	for _, file := range files {
+		if st, err := a.FS.Stat(file); err == nil && st.Mode().IsRegular() && st.Size() == 0 {
+			a.Warn("%s is empty: if it is a report, copy or collect it again", file)
+		}
+	}
 }
 
 // afterPlanning says what to do with a plan. out is its file; "" if it has none.
@@ -289,7 +302,7 @@ func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 // planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T
 // do not serve another one.
 func (a *app) planCure(p *plan.Plan) advice.Text {
-	again := console.ToConsistent(a.Args)
+	again := console.WithT(a.Args, console.Consistent)
 	if p.ToTS != 0 {
 		return advice.Say("run collect again with --to-ts consistent; then: %s", again)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
@@ -74,7 +75,10 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		}
 	}
 	screen := a.screen(command, po.Forced)
-	screen.Consistent = console.ToConsistent(a.Args)
+	screen.Consistent = console.WithT(a.Args, console.Consistent)
+	if command == "recover" { // reset needs a T, and has no lost stores
+		screen.WithT = func(value string) advice.Text { return console.WithT(a.Args, value) }
+	}
 	var shown []problem.JSON
 	to.Show = func(s *repair.Summary) {
 		for _, name := range s.Plan.Forced { // an interrupted run may have accepted more

@@ -113,6 +113,14 @@ type End struct {
 	Silent bool
 
 	believedDecided mvcc.TS
+	cause           Cause // of Believed
+}
+
+// Cause is the sign from which an end is believed.
+type Cause struct {
+	Sign  plan.LagSign
+	Store uint64
+	Keys  *plan.Span // of the replica that shows it; nil: unknown, or the whole store
 }
 
 // Time is the result of Find.
@@ -121,6 +129,8 @@ type Time struct {
 	TS mvcc.TS
 	// Proven is the newest time before all proven ends. It is at most Evidence.Newest.
 	Proven mvcc.TS
+	// Cause is that of TS.
+	Cause Cause
 
 	ranges []Range
 	ends   []End
@@ -148,12 +158,18 @@ func Find(e *Evidence) *Time {
 	ts := mvcc.MaxTS
 	for i := range e.Ranges {
 		t.ends[i] = m.end(&e.Ranges[i])
-		ts, t.Proven = min(ts, t.ends[i].Believed), min(t.Proven, t.ends[i].Proven)
+		if t.ends[i].Believed < ts {
+			ts, t.Cause = t.ends[i].Believed, t.ends[i].cause
+		}
+		t.Proven = min(t.Proven, t.ends[i].Proven)
 	}
 	// The commit record of an undecided transaction may be in the entries that its primary lacks.
 	for _, u := range e.Undecided {
 		if end := t.At(u.Primary); end != nil {
-			ts = min(ts, max(u.Earliest-1, end.believedDecided))
+			if decided := max(u.Earliest-1, end.believedDecided); decided < ts {
+				primary := plan.Span{Start: u.Primary, End: append(slices.Clip(u.Primary), 0)}
+				ts, t.Cause = decided, Cause{Sign: plan.SignUndecided, Keys: &primary}
+			}
 			t.Proven = min(t.Proven, max(u.Earliest-1, end.Decided))
 		}
 	}
@@ -164,13 +180,17 @@ func Find(e *Evidence) *Time {
 }
 
 // lag is a sign that a replica has stopped to receive entries between two times.
-type lag struct{ after, by mvcc.TS }
+type lag struct {
+	after, by mvcc.TS
+	cause     Cause
+}
 
 // storeEnd is until when a store is believed to have received the entries of all its replicas.
 type storeEnd struct {
 	at     mvcc.TS
 	binds  bool // the cluster may have gone on
 	silent bool
+	cause  Cause // of at
 }
 
 type model struct {
@@ -187,22 +207,24 @@ func newModel(e *Evidence) *model {
 	}
 	m.pauses = overduePauses(n)
 	proven := map[uint64][]lag{}
-	note := func(r Replica) {
+	note := func(r Replica, keys *plan.Span) {
 		if r.Locked != 0 && !m.underWay(r) {
 			r.Lacks = min(cmp.Or(r.Lacks, r.Locked), r.Locked)
 		}
 		if r.Short || r.Lacks != 0 {
-			proven[r.Store] = append(proven[r.Store], m.provenLag(r))
+			l := m.provenLag(r)
+			l.cause = Cause{plan.SignLacks, r.Store, keys}
+			proven[r.Store] = append(proven[r.Store], l)
 		}
 	}
 	for i := range e.Ranges {
-		note(e.Ranges[i].replica())
+		note(e.Ranges[i].replica(), &e.Ranges[i].Span)
 	}
 	for _, r := range e.Behind {
-		note(r)
+		note(r, nil)
 	}
 	for id, s := range e.Stores {
-		end := storeEnd{at: firstLag(s, proven[id])}
+		end := m.firstLag(id, proven[id])
 		if len(proven[id]) > 0 {
 			end.binds = true
 		} else if end.silent = s.Last < Before(e.Newest, Reach); !end.silent {
@@ -213,11 +235,17 @@ func newModel(e *Evidence) *model {
 	lags := proven
 	for i := range e.Ranges {
 		if r := e.Ranges[i].replica(); m.overdue(r) && m.near(r) {
-			lags[r.Store] = append(lags[r.Store], lag{r.Mark, m.due(r)})
+			lags[r.Store] = append(lags[r.Store],
+				lag{r.Mark, m.due(r), Cause{plan.SignFallsQuiet, r.Store, &e.Ranges[i].Span}})
 		}
 	}
 	for id, list := range lags {
-		m.ends[id] = storeEnd{at: min(m.ends[id].at, firstLag(e.Stores[id], list)), binds: true}
+		end := m.firstLag(id, list)
+		if before := m.ends[id]; before.at <= end.at {
+			end.at, end.cause = before.at, before.cause
+		}
+		end.binds = true
+		m.ends[id] = end
 	}
 	return m
 }
@@ -270,22 +298,24 @@ func (m *model) provenLag(r Replica) lag {
 	case r.CutOff:
 		by = min(by, m.due(r))
 	case r.Mark < Before(by, Reach) && m.Floor == 0 && (r.Pause == 0 || r.Pause > Reach):
-		return lag{by, by} // the first write after a long silence
+		return lag{after: by, by: by} // the first write after a long silence
 	}
-	return lag{min(r.Mark, by), by}
+	return lag{after: min(r.Mark, by), by: by}
 }
 
 // firstLag returns when the first lag on a store began. Its own end is one. The signs that show
 // first are taken to have one cause, and the replica that was written last tells its time best.
-func firstLag(s Store, lags []lag) (at mvcc.TS) {
-	lags = append(slices.Clip(lags), lag{s.Last, s.Last})
-	first := slices.MinFunc(lags, func(a, b lag) int { return cmp.Compare(a.by, b.by) }).by
+func (m *model) firstLag(store uint64, lags []lag) (end storeEnd) {
+	last := m.Stores[store].Last
+	lags = append(slices.Clip(lags), lag{last, last, Cause{Sign: plan.SignStoreEnds, Store: store}})
+	first := slices.MinFunc(lags, func(a, b lag) int { return cmp.Compare(a.by, b.by) })
+	end.cause = first.cause
 	for _, l := range lags {
-		if Before(l.by, together) <= first {
-			at = max(at, min(l.after, first))
+		if Before(l.by, together) <= first.by {
+			end.at = max(end.at, min(l.after, first.by))
 		}
 	}
-	return at
+	return end
 }
 
 func (m *model) end(x *Range) End {
@@ -307,14 +337,19 @@ func (m *model) end(x *Range) End {
 	switch {
 	case ended && !end.Silent:
 		end.Believed, end.believedDecided = end.Proven, end.Decided
+		end.cause = Cause{plan.SignFallsQuiet, x.Store, &x.Span}
+		if r.Short {
+			end.cause.Sign = plan.SignLacks
+		}
 	case store.binds:
 		end.Believed = max(end.Proven, commits(store.at, spread+margin))
 		end.believedDecided = max(end.Decided, commits(store.at, commitDelay))
+		end.cause = store.cause
 	default:
 		end.Believed, end.believedDecided = mvcc.MaxTS, mvcc.MaxTS
 	}
-	if r.Locked != 0 {
-		end.Believed = min(end.Believed, max(end.Proven, r.Locked-1))
+	if locked := max(end.Proven, r.Locked-1); r.Locked != 0 && locked < end.Believed {
+		end.Believed, end.cause = locked, Cause{plan.SignLocked, x.Store, &x.Span}
 	}
 	return end
 }

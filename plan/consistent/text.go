@@ -47,7 +47,8 @@ func Verdict(c *plan.Consistency) (out []string) {
 	say(c.Collected, "GC may have deleted rows of that time")
 	say(c.OldVersion, "an older version made the reports: run collect again")
 	say(c.Unanswered, "the stores have yet to answer the questions of this plan")
-	say(c.Holds() && !c.Verified(), "a replica may lag unseen in: %s", names(c.Unproven))
+	say(c.Holds() && !c.Verified(), "no torn one was found, but a replica may lag unseen in: %s",
+		names(c.Unproven))
 	if c.Verified() && c.State != plan.TxnsWhole {
 		say(true, "whole, if these were idle at the end: %s", names(c.Idle))
 		say(true, "all other regions are proven to be complete")
@@ -57,6 +58,25 @@ func Verdict(c *plan.Consistency) (out []string) {
 	say(c.Completed > 0, "the plan commits %s that clients could not finish",
 		text.Plural(c.Completed, "transaction", "transactions"))
 	return out
+}
+
+// Sign says what has set the consistent time, in a sentence without a full stop.
+func Sign(l *plan.Lag) string {
+	replica := fmt.Sprintf("a replica on store %d", l.Store)
+	if l.In.Names != "" {
+		replica = fmt.Sprintf("the replica of %s on store %d", l.In.Names, l.Store)
+	}
+	switch l.Sign {
+	case plan.SignStoreEnds:
+		return fmt.Sprintf("store %d ends there, and the cluster may have gone on", l.Store)
+	case plan.SignFallsQuiet:
+		return replica + " was busy, and then got no more writes. Its work may also have ended"
+	case plan.SignLocked:
+		return replica + " ends among the locks of a transaction"
+	case plan.SignUndecided:
+		return "a transaction has locks, and its commit record may be lost in: " + names(l.In)
+	}
+	return replica + " lacks writes"
 }
 
 // Lost names the data that lack rows at every time.

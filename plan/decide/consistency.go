@@ -26,8 +26,15 @@ func (pl *planner) consistency() *plan.Consistency {
 	if old := pl.inherit(c, at); old != 0 {
 		curable = min(cmp.Or(curable, old), old)
 	}
+	if t.TS != 0 {
+		c.SetBy = &plan.Lag{Sign: t.Cause.Sign, Store: t.Cause.Store, Torn: c.Torn}
+		if t.Cause.Keys != nil {
+			c.SetBy.In = pl.Tables([]plan.Span{*t.Cause.Keys})
+		}
+	}
 	if f := pl.opt.Found; f != nil && pl.rewind() { // that plan has also seen the later locks
-		if c.TS, c.Newest, c.Price = at, f.Newest, f.Price; c.Price == nil {
+		c.TS, c.Newest, c.Price, c.SetBy = at, f.Newest, f.Price, f.SetBy
+		if c.Price == nil {
 			pl.price(c)
 		}
 	} else if c.TS != 0 && c.TS < at && c.Unanswered {

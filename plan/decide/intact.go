@@ -103,7 +103,7 @@ func (x *prover) prove(in plan.Input) {
 	}
 }
 
-func (x *prover) rewinds() bool { return x.opt.ToTS != 0 || x.opt.Consistent }
+func (x *prover) rewinds() bool { return x.opt.ToTS != 0 }
 
 // intact tells whether a replica has no gaps, or is proven intact.
 func (x *prover) intact(p *plan.PeerReport) bool {

@@ -41,7 +41,7 @@ func within(table int64, s plan.Span) string {
 		return a.place()
 	}
 	if first && !last && !b.after {
-		return "below " + b.place()
+		return b.below()
 	}
 	if b.Handle != nil && !b.after {
 		b.Handle = new(*b.Handle - 1)
@@ -64,6 +64,17 @@ func within(table int64, s plan.Span) string {
 		return fmt.Sprintf("rows %d..%d", *a.Handle, *b.Handle)
 	}
 	return "from " + a.place() + " to " + b.place()
+}
+
+// below describes the keys of a table before a border. Its indexes come before its rows.
+func (b border) below() string {
+	switch {
+	case b.Handle != nil && *b.Handle == 0:
+		return "indexes, negative row ids"
+	case b.Handle != nil || b.Kind == mvcc.KeyRow:
+		return "indexes, and below " + b.place()
+	}
+	return "below " + b.place()
 }
 
 // place describes a border within its table.

@@ -60,7 +60,7 @@ func TestLabels(t *testing.T) {
 			"lost: shop.orders (rows 41000..58999) (17); 2 complete"},
 		{shop(), []Finding{finding(nil, rowKey(12, 7), plan.FatePossible, 0)},
 			"possibly-lost: TiDB's schema (0); possibly-lost: shop.orders (0); " +
-				"possibly-lost: shop.items (below row 7) (0); 1 complete"},
+				"possibly-lost: shop.items (indexes, and below row 7) (0); 1 complete"},
 		{shop(), []Finding{shared, finding(rowKey(12, 0), nil, plan.FateIdle, 0)},
 			"lost: shop.orders, shop.items (900); no-recent-write: shop.items (from row 7) (0); " +
 				"no-recent-write: shop.users (0); 0 complete"},

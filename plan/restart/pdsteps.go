@@ -231,8 +231,9 @@ func (s *restart) setMetaAside() {
 func (s *restart) setConfigAside() {
 	if r := s.in.Repair; r != nil && len(r.MovedDirs) > 0 {
 		dirs, machines := unique(r.MovedDirs)
-		s.add(Step{What: "Set last_tikv.toml aside" + machines + ", unless you have done so, or " +
-			"move these directories back to where TiKV ran",
+		s.add(Step{What: "Only if TiKV is to see the stores at these paths, set last_tikv.toml " +
+			"aside" + machines + ". Do not if a container mounts them where TiKV ran, or if " +
+			"you move them back",
 			Why:      "TiKV refuses to start when its data directory has changed",
 			Commands: []string{clean(dirs).String()}, Run: clean(dirs)})
 	}

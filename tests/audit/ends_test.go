@@ -88,7 +88,8 @@ func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 	safe := after(end, 5*time.Minute+37500*time.Millisecond) + 1
 	if verified(out) || strings.Count(last, "ADMIN CHECK") != 1 ||
 		!strings.Contains(last, "ADMIN CHECK TABLE `shop`.`key_mixed`;") ||
-		!strings.Contains(last, "--to-ts "+safe.String()+" deletes 11 commits") {
+		!strings.Contains(last, "That deletes 11 commits") ||
+		!strings.Contains(last, "--to-ts "+safe.String()+"\n") {
 		t.Error("the last lines lack the doubt, its check or the safe time")
 	}
 }
