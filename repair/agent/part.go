@@ -31,15 +31,16 @@ const CommandApply = "apply"
 // planned is one store's part of a plan.
 type planned struct {
 	Part
-	p       *plan.Plan
-	part    *plan.StorePlan
-	threads int
-	memory  int64
-	heal    *heal.Healing // nil: no file is damaged
-	quick   bool          // do not read the values at T
-	unasked bool          // see Preparation
-	hashes  bool          // the result needs Hashes
-	alone   bool          // the plan has no evidence about locks but that of this store
+	p        *plan.Plan
+	part     *plan.StorePlan
+	threads  int
+	memory   int64
+	heal     *heal.Healing // nil: no file is damaged
+	quick    bool          // do not read the values at T
+	raftLost bool          // see Job
+	unasked  bool          // see Preparation
+	hashes   bool          // the result needs Hashes
+	alone    bool          // the plan has no evidence about locks but that of this store
 
 	records *rocks.Run // of the raft column family
 	batch   raftlog.Batch
@@ -102,7 +103,7 @@ func (p *plannedRecord) cluster() (*plan.Plan, error) {
 
 func (a *planned) record(r *commit.Record) (any, error) {
 	r.RepairID, r.T, r.ToTime, r.Broken = a.p.PlanID, a.p.ToTS, a.p.ToTS.RFC3339(), a.broken
-	r.Damaged = a.heal != nil
+	r.Damaged, r.RaftLost = a.heal != nil, a.raftLost
 	a.Result.Command, a.Result.PlanHash = r.Command, a.p.Hash
 	cluster, err := a.p.Encode()
 	if err != nil {
@@ -174,6 +175,9 @@ func (a *planned) resume(o *Options) (done bool, err error) {
 		return false, err
 	case tx.J.State == edit.Done:
 		a.Result.DoneBefore, a.Result.Fenced = true, f != nil && f.Ours
+		if a.Idle && a.Result.Fenced { // nothing else verifies such a store before its fence goes
+			return true, a.checkFingerprint()
+		}
 	case published:
 		a.Result = p.Preview
 	default:
@@ -210,6 +214,11 @@ func (a *planned) unchanged() error {
 				act.RegionID), commit.PlanAgain(a.Store))
 		}
 	}
+	return a.checkFingerprint()
+}
+
+// checkFingerprint refuses if the store differs from the report that the plan was made from.
+func (a *planned) checkFingerprint() error {
 	now, err := report.Fingerprint(a.Store)
 	if err != nil {
 		return err

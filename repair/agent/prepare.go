@@ -117,6 +117,7 @@ func (a *agent) prepare(ctx context.Context, r Preparation) (*Prepared, error) {
 	}
 	p := newPlanned(a.opened, a.plan, a.job.Threads, a.job.Memory)
 	p.quick, p.alone, p.unasked = a.job.Quick, a.job.Alone, r.Unasked
+	p.raftLost = a.job.RaftLost
 	p.Result.PDDirs, p.Result.RepairDirs = r.PDDirs, r.Dirs
 	a.planned = p
 	a.follow(a.at, p)

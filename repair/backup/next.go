@@ -207,8 +207,9 @@ func (r *wholeRepair) rerun() advice.Text {
 	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		t = advice.Say("`reset`")
-	} else if p.Heals {
-		add("`--raft-lost`") // a store may have lost its raft directory
+	}
+	if r.any(func(p part) bool { return p.RaftLost }) {
+		add("`--raft-lost`")
 	}
 	if p.Quick { // without it, the command can meet damage that the plan does not know
 		add("`--quick`")

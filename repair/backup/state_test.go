@@ -86,7 +86,7 @@ func TestStateOf(t *testing.T) {
 		{"files from elsewhere", "begun! begun! . .", func(j *Journal) { j.LookedIn = true },
 			Unfinished, undo, ""},
 		{"all decisions", "begun! . . .", func(j *Journal) {
-			j.ToTS, j.Plan.Heals, j.Plan.Forced = 9, true, []string{"a", "b"}
+			j.ToTS, j.RaftLost, j.Plan.Forced = 9, true, []string{"a", "b"}
 			j.Plan.ByHand = []plan.ByHand{{Region: 4, Store: 1, What: "winner"},
 				{Region: 5, Store: 2, What: "tombstone"}}
 		}, Unfinished, "recover --raft-lost --failed-stores 7,8 --to-ts 9 --winner 4=1 " +

@@ -29,6 +29,8 @@ type Journal struct {
 	Kept bool
 	// LookedIn: the repair uses files from outside the store.
 	LookedIn bool
+	// RaftLost: the command had --raft-lost.
+	RaftLost bool
 	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
 	Places, PDs []string
 	// Plan is nil for a command that needs none.
@@ -38,17 +40,17 @@ type Journal struct {
 // Decisions are the parts of a plan from which its command can be built again.
 type Decisions struct {
 	// Stores are all stores of the plan. Changes are those that it changes.
-	Stores, Changes, Failed           []uint64
-	Consistent, Mend, Heals, Outdated bool
-	Quick                             bool
-	ByHand                            []plan.ByHand
-	Forced                            []string
-	PDURL                             string // a client URL, if the plan has seen PD
+	Stores, Changes, Failed    []uint64
+	Consistent, Mend, Outdated bool
+	Quick                      bool
+	ByHand                     []plan.ByHand
+	Forced                     []string
+	PDURL                      string // a client URL, if the plan has seen PD
 }
 
 func decisionsOf(p *plan.Plan) *Decisions {
 	d := &Decisions{Failed: p.FailedStores, Consistent: p.Consistent, Mend: p.Mend != nil,
-		Heals: p.Heals(), Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced}
+		Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced}
 	for _, s := range p.Stores {
 		if d.Stores = append(d.Stores, s.StoreID); !s.Idle() {
 			d.Changes = append(d.Changes, s.StoreID)

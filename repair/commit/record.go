@@ -31,6 +31,8 @@ type Record struct {
 	T         mvcc.TS  `json:"to_ts,omitempty"`
 	ToTime    string   `json:"to_time,omitempty"`
 	Force     []string `json:"force,omitempty"`
+	// RaftLost: the operator has given --raft-lost.
+	RaftLost bool `json:"raft_lost,omitempty"`
 	// Fingerprint of the store, or of the file that clean moves, before the repair.
 	Fingerprint string `json:"fingerprint"`
 	// Listing is set if the repair uses files from elsewhere. Then undo compares it instead.
