@@ -37,6 +37,7 @@ type Options struct {
 	// ReadResults reads one of Results; nil: backup.ReadResults.
 	ReadResults func(path string, p *plan.Plan) ([]*agent.Result, error)
 	State       string // file; empty: stateFile
+	Cache       string // directory for copies of State; empty: none
 	Release     string // of the TiKV that starts; empty: the same as before
 	DryRun      bool
 
@@ -127,6 +128,9 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		Left: []restart.Step{}}
 	if r.m, err = readMemory(fs, r.State); err != nil {
 		return nil, err
+	}
+	if o.State == "" {
+		r.takeCopy()
 	}
 	res, err := r.finish(ctx, live)
 	if err != nil && r.begun {
@@ -223,8 +227,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in.LeftStrict = restart.LeftStrict(live)
 	if unfinished { // of an earlier repair: PD still has its settings
 		old, earlier = r.m.old(), r.m.lasting()
-	} else if restart.Halted(live) && in.PD != nil { // by a run whose file is lost
-		old = in.PD
+	} else if restart.Halted(live) { // by a run whose file is lost
+		old = r.findOwnLimits(live, in.PD, p.PD)
 	}
 	live.Limits, live.AddPeer, live.DefaultAddPeer = old.Limits, old.AddPeer, old.DefaultAddPeer
 	in.Live, in.URL, in.Release = live, r.pd.URL(), r.Release
@@ -244,7 +248,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
-	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
+	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID, URL: r.pd.URL(),
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier,
 		Runs: map[string]advice.Text{}}

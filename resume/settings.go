@@ -45,6 +45,21 @@ func (r *run) expired(s restart.Step) waiting {
 		}}
 }
 
+// findOwnLimits returns the settings that PD had before a run halted it. live is the halted PD, and
+// earlier are views of it that may be nil, or halted, too.
+func (r *run) findOwnLimits(live *pdstate.Summary, earlier ...*pdstate.Summary) *pdstate.Summary {
+	for _, s := range earlier {
+		if s != nil && !restart.Halted(s) {
+			return s
+		}
+	}
+	r.Say("warning: PD is halted as by an unfinished resume, but %s is missing. It had PD's own "+
+		"limits, so PD gets its default ones. If you have that file, name it with --state", r.State)
+	defaults := *live
+	defaults.Limits = restart.DefaultLimits()
+	return &defaults
+}
+
 // changed compares PD's settings with the old ones. It also works after Ctrl-C.
 func (r *run) changed(ctx context.Context) restart.Changed {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)

@@ -30,6 +30,9 @@ func Halted(p *pdstate.Summary) bool {
 	})
 }
 
+// DefaultLimits returns the limits of a new PD.
+func DefaultLimits() []pdstate.Limit { return slices.Clone(scheduleLimits) }
+
 func (s *restart) resumeSchedulers() {
 	step := Step{What: "Start PD's other schedulers again",
 		Why: "now all regions have their replicas"}

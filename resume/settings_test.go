@@ -1,0 +1,27 @@
+package resume
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+)
+
+func TestHaltedLimitsAreNeverPDsOwn(t *testing.T) {
+	halted, own := &pdstate.Summary{Limits: restart.DefaultLimits()}, new(pdstate.Summary)
+	for i := range halted.Limits {
+		halted.Limits[i].Value = 0
+	}
+	var said string
+	r := &run{Options: Options{State: "resume-7.json",
+		Say: func(format string, args ...any) { said = fmt.Sprintf(format, args...) }}}
+	if got := r.findOwnLimits(halted, nil, halted, own); got != own || said != "" {
+		t.Errorf("beside a view from before the halt: %+v, %q", got, said)
+	}
+	got := r.findOwnLimits(halted, halted, nil)
+	if restart.Halted(got) || !strings.Contains(said, "resume-7.json is missing") {
+		t.Errorf("without one: %+v, %q", got, said)
+	}
+}
