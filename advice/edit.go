@@ -80,6 +80,18 @@ func (t Text) In(dir string, commands ...string) Text {
 	return out
 }
 
+// WithFlagsAsWords returns the text for a reader who will add its flags to a later command.
+func (t Text) WithFlagsAsWords() Text {
+	var b Builder
+	for _, p := range t {
+		if p.Flags != nil {
+			p = Part{Words: p.String()}
+		}
+		b.add(p)
+	}
+	return b.Text()
+}
+
 // For returns the text without the alternatives that need a flag which the running command lacks.
 // has gets the name of a flag without dashes.
 func (t Text) For(has func(flag string) bool) Text {

@@ -50,8 +50,8 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 			Advice: advice.Say("to see what it holds: `inspect %D`", dir)}
 	case has("db"):
 		return checkKV(fs, dir)
-	case len(names) == 0:
-		return notStore(dir, "the directory is empty", "if a file system belongs there, mount it")
+	case len(names) == 0 || slices.Equal(names, []string{"lost+found"}):
+		return noData(dir, errEmpty, "if a file system belongs there, mount it")
 	case isDir(fs, fs.PathJoin(dir, "member", "snap")) ||
 		isDir(fs, fs.PathJoin(dir, "member", "wal")):
 		return advised(notStore(dir, "this is a PD data directory, not a TiKV one", ""),
@@ -72,6 +72,10 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 		return notStore(dir, "this is a deploy directory of tiup; the data directory is "+data,
 			"name "+advice.Quote(data)+" instead")
 	}
+	if found := findDataDirs(fs, dir, names); len(found) > 1 {
+		return advised(notStore(dir, "there is no db/ in it, but it has data directories", ""),
+			advice.Say("name these instead: `check %D`", found))
+	}
 	for _, n := range names {
 		child := fs.PathJoin(dir, n)
 		if data := DeployedData(fs, child, "tikv"); data != "" {
@@ -83,7 +87,37 @@ func checkStore(fs base.FS, dir string, tablets bool) error {
 				"name "+advice.Quote(child)+" instead")
 		}
 	}
-	return notStore(dir, "there is no db/ in it", "name the TiKV data directory (storage.data-dir)")
+	return noData(dir, errNoDB, "name the TiKV data directory (storage.data-dir)")
+}
+
+// findDataDirs returns the data directories of PD and of TiKV among the children of a directory.
+func findDataDirs(fs base.FS, dir string, names []string) (found []string) {
+	for _, name := range names {
+		child := fs.PathJoin(dir, name)
+		if isDir(fs, fs.PathJoin(child, "member")) || isDir(fs, fs.PathJoin(child, "db")) {
+			found = append(found, child)
+		}
+	}
+	return found
+}
+
+// The reasons why a directory has no data. Nothing in it points to another directory.
+var (
+	errEmpty   = errors.New("the directory is empty")
+	errNoDB    = errors.New("there is no db/ in it")
+	errEmptyDB = errors.New("db/ holds no files of a RocksDB: they are lost, or TiKV has never " +
+		"started on this directory")
+)
+
+// FoundNoData tells whether an error says that a directory exists, and has no data of a store.
+func FoundNoData(err error) bool {
+	return errors.Is(err, errEmpty) || errors.Is(err, errNoDB) || errors.Is(err, errEmptyDB)
+}
+
+func noData(dir string, why error, next string) error {
+	e := notStore(dir, "", next)
+	e.Err = why
+	return e
 }
 
 // dataDirFlag finds the data directory in a start script, with or without quotes.
@@ -126,8 +160,7 @@ func checkKV(fs base.FS, dir string) error {
 			return nil
 		}
 	}
-	return notStore(dir, "db/ holds no files of a RocksDB: they are lost, or TiKV has never "+
-		"started on this directory", "")
+	return noData(dir, errEmptyDB, "")
 }
 
 // insideStore says which part of a data directory has files with these names. It returns "" for any

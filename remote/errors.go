@@ -90,6 +90,9 @@ func (refusal) Is(target error) bool { return target == ErrUnreachable }
 // Unreachable tells whether err is an error of the link.
 func Unreachable(err error) bool { return errors.Is(err, ErrUnreachable) }
 
+// Refused tells whether err is that of a host which answers, but does not let the program run.
+func Refused(err error) bool { return errors.As(err, new(refusal)) }
+
 // Malformed is the error for something that this program never sends. dir is HOST:DIR.
 func Malformed(dir, reason string, cause error) error {
 	return &base.Error{Class: base.ErrIO, Op: "talk to", Path: dir, Reason: reason, Err: cause,

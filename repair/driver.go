@@ -85,7 +85,8 @@ func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*Cluste
 	d := newDriver(stores, o)
 	defer d.close()
 	ro := Options{Preview: d.show, Verified: d.verified, OnlyFence: o.OnlyFence, atOnce: d.atOnce(),
-		Options: agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
+		rehearses: o.Patience != 0,
+		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
 	}
@@ -140,6 +141,9 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 		}
 	}
 	d.res.PlanID, d.res.Plan = d.plan.PlanID, d.plan
+	if d.o.OnlyPlan {
+		return nil
+	}
 	return d.prepare(ctx, o)
 }
 

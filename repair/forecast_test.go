@@ -24,7 +24,7 @@ func TestForecast(t *testing.T) {
 			"b": {{All: 3 * thread, Threads: 1}}}, 300, 100},
 		"a host sends nonsense": {map[string][]agent.Load{"a": {{All: -1, Threads: -1}}}, 0, 0},
 	} {
-		if f := forecast(c.hosts); f.All != c.all*time.Second || f.Quick != c.quick*time.Second {
+		if f := ForecastOf(c.hosts); f.All != c.all*time.Second || f.Quick != c.quick*time.Second {
 			t.Errorf("%s: %+v, want %d s and %d s", name, f, c.all, c.quick)
 		}
 	}

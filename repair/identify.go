@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -71,7 +72,7 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 		if err == nil {
 			s.Opened = *o
 		}
-		return err
+		return base.InStore(s.Dir(), err)
 	}
 	known := append(slices.Collect(maps.Values(live)), d.regionsOfPD()...)
 	for again := true; again; { // one id less for the others

@@ -91,7 +91,9 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 	if err != nil {
 		return nil, err
 	}
-	d.foresee()
+	if err := d.foresee(); err != nil {
+		return nil, err
+	}
 	told := map[string]bool{}
 	for _, s := range d.stores {
 		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)

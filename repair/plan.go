@@ -215,19 +215,6 @@ func FindConsistent(reports Reports) (*plan.Consistency, error) {
 	return p.Consistency, nil
 }
 
-// Foresee returns the plan that recover --quick makes for some stores, if no file is damaged.
-func Foresee(reports Reports, pd []*plan.PDReport, failed []uint64) (*plan.Plan, error) {
-	quick := Reports(func(o report.Options, w io.Writer) error {
-		o.Consistent, o.Quick = false, true
-		return reports(o, w)
-	})
-	in := plan.Input{PD: pd}
-	if err := quick.collect(&in, report.Options{}); err != nil {
-		return nil, err
-	}
-	return planWithAnswers(&in, plan.Options{PlanID: "read", FailedStores: failed}, quick.collect)
-}
-
 // FindJobs returns the periods in which a rewind of some stores refuses T, because a job is open.
 func FindJobs(reports Reports) ([]plan.JobPeriod, error) {
 	var in plan.Input

@@ -32,7 +32,8 @@ type Options struct {
 	// OnlyFence ends the run after "fence". A run without it continues.
 	OnlyFence bool
 
-	atOnce int // stores of a host that write side by side; 0: one
+	rehearses bool // the run ends after "refuse"
+	atOnce    int  // stores of a host that write side by side; 0: one
 }
 
 // Member is one store of a Run, with its planned change.
@@ -97,6 +98,9 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	some := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
 	if !some(func(m *Member) bool { return m.Changes || m.Begun || m.StayFenced }) {
 		return set(commit.StateUnchanged, nil)
+	}
+	if o.rehearses {
+		return set(commit.StateDryRun, nil)
 	}
 	if some((*Member).released) { // too late for a fence that an older release has left out
 		members = slices.DeleteFunc(slices.Clone(members),

@@ -1,5 +1,29 @@
 package scan
 
+import (
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// ListedBytes estimates DataBytes from the sizes of files, without opening the store. It passes
+// over those that it cannot see.
+func ListedBytes(fs base.FS, dataDir string) (n int64) {
+	db := fs.PathJoin(dataDir, "db")
+	for _, dir := range []string{db, fs.PathJoin(db, "titandb")} {
+		names, _ := fs.List(dir)
+		for _, name := range names {
+			if !strings.HasSuffix(name, ".sst") && !strings.HasSuffix(name, ".blob") {
+				continue
+			}
+			if info, err := fs.Stat(fs.PathJoin(dir, name)); err == nil {
+				n += info.Size()
+			}
+		}
+	}
+	return n
+}
+
 // SSTBytes returns the size of the SSTs of a column family.
 func (s *Store) SSTBytes(cf string) (n int64) {
 	for _, f := range s.DB.CF(cf).Files() {

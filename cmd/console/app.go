@@ -30,7 +30,9 @@ type Env struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	TempDir        string
-	Now            func() time.Time
+	// CacheDir is where the runs of one user leave notes for each other; "": nowhere.
+	CacheDir string
+	Now      func() time.Time
 	// Every calls do at intervals of d, until stop has returned.
 	Every      func(d time.Duration, do func()) (stop func())
 	Columns    func() int // of the terminal that stderr is; 0 is unknown
@@ -46,6 +48,8 @@ type Env struct {
 	Limit func(threads int, memory int64)
 	// SpareThreads adds threads for a command that writes many SSTs. It may be nil.
 	SpareThreads func()
+	// Patience is how long check reads data before it prints its command; 0: a minute.
+	Patience time.Duration
 	// Remote has the hooks with which tests replace the network.
 	Remote remote.Options
 }
@@ -268,6 +272,14 @@ func (a *App) Say(format string, args ...any) {
 		a.tell(remark(msg))
 	}
 	a.Log.Info(msg)
+}
+
+// SayDoc is Say for a document.
+func (a *App) SayDoc(d *Doc) {
+	if !a.Quiet {
+		a.tell(d.blocks...)
+	}
+	a.Log.Info(d.String())
 }
 
 // SayNext is Say for a next step, with a format of advice.Say.

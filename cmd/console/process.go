@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -42,6 +43,9 @@ func Main(version string, add func(*App)) (status int) {
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		Terminal: term.IsTerminal(int(os.Stderr.Fd())),
 		Answers:  term.IsTerminal(int(os.Stdin.Fd())),
+	}
+	if cache, err := os.UserCacheDir(); err == nil {
+		e.CacheDir = filepath.Join(cache, "tikv-repair")
 	}
 	// A reader that goes away, such as head, must not end a repair half way.
 	signal.Ignore(syscall.SIGPIPE)

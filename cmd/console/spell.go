@@ -25,6 +25,33 @@ func (h *Hosts) carried() (args []advice.Arg) {
 	return args
 }
 
+// ownFlags are not passed on to a suggested command. They are about the output of one run, or the
+// suggestion decides them itself.
+var ownFlags = []string{"json", "html", "quiet", "verbose", "progress", "log-file", "pd", "for",
+	"checksums"}
+
+// TypedFor returns the flags of this run that another command has, too. Spell adds the hostFlags.
+func (a *App) TypedFor(command string) (args []advice.Arg) {
+	other, _, err := a.Root.Find([]string{command})
+	if err != nil {
+		return nil
+	}
+	for _, f := range a.Hosts.typed {
+		flag := advice.Arg{Text: "--" + f.Name}
+		switch {
+		case other.Flag(f.Name) == nil, slices.Contains(ownFlags, f.Name),
+			slices.Contains(hostFlags, f.Name):
+		case flag.Text == secretFlag:
+			args = append(args, flag, advice.Arg{Text: "…"})
+		case f.NoOptDefVal == "":
+			args = append(args, flag, advice.Arg{Text: f.value, Kind: advice.Value})
+		case f.value == f.NoOptDefVal:
+			args = append(args, flag)
+		}
+	}
+	return args
+}
+
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
 func (a *App) Spell(t advice.Text) advice.Text {
 	t = t.MapDirs(a.Locate)

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/page"
 	"github.com/tikv-repair/tikv-repair/compare"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/examine"
@@ -79,6 +80,16 @@ type checked struct {
 	failures
 
 	diagnosis
+	// mending is the mend that check has rehearsed for its only store; nil if there is none.
+	mending *mending
+	// empty are the directories among Failed that have no data.
+	empty []string
+	// typedFor returns the flags of this run that another command has, too.
+	typedFor func(command string) []advice.Arg
+	looksIn  bool // --look-in is among them
+	// early: this is the quick check before a long one. It prints nothing.
+	early bool
+
 	nodes              Nodes
 	state              backup.State
 	given, stores, pds []string // directories
@@ -118,21 +129,18 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 			return err
 		}
 	}
-	c.options = o
-	members, err := a.checkEach(ctx, c)
-	if err != nil {
+	c.options, c.typedFor, c.looksIn = o, a.TypedFor, len(a.lookIn) > 0
+	if err := a.adviseEarly(ctx, c); err != nil {
+		return err
+	}
+	if err := a.inspectAll(ctx, c); err != nil {
 		return err
 	}
 	if c.first != nil && len(all) == 1 && !a.JSON {
 		return c.first
 	}
-	if c.state = a.State(ctx, a.TryReach(all)); c.state.Mixed() {
-		c.State = &c.state
-	}
-	if err := a.checkTogether(ctx, c, members); err != nil {
-		return err
-	}
-	next := c.next(a.lookIn)
+	c.addToPage(a.Page)
+	next := c.next()
 	next.text = a.Fit(next.text)
 	if c.holes || len(a.rescue.Holes()) > 0 {
 		next = nextStep{} // see failingDisk
@@ -152,6 +160,49 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	return nil
 }
 
+// inspectAll fills in the result of a check. It fails only if it is interrupted.
+func (a *App) inspectAll(ctx context.Context, c *checked) error {
+	members, err := a.checkEach(ctx, c)
+	if err != nil {
+		return err
+	}
+	c.state = a.State(ctx, a.TryReach(c.given))
+	if c.state.Mixed() {
+		c.State = &c.state
+	}
+	switch {
+	case len(c.Stores) == 0:
+		a.readClusterOfPD(c)
+		return nil
+	case len(c.given) == 1 && !c.options.Joined:
+		return a.diagnoseStore(ctx, c)
+	case c.options.Checksums:
+		return a.diagnose(ctx, c)
+	}
+	return a.checkTogether(ctx, c, members)
+}
+
+// addToPage gives all problems to the page of --html.
+func (c *checked) addToPage(p *page.Page) {
+	for _, member := range c.PD {
+		p.Problems(member.Findings)
+	}
+	for _, s := range c.Stores {
+		p.Problems(s.Findings)
+	}
+	if c.Together != nil {
+		p.Problems(c.Together.Findings)
+	}
+}
+
+// noteFailure notes a directory that could not be checked.
+func (a *App) noteFailure(c *checked, dir string, err error) {
+	if check.FoundNoData(err) {
+		c.empty = append(c.empty, dir)
+	}
+	a.fail(&c.failures, dir, err, len(c.given) > 1 && !c.early)
+}
+
 // checkEach checks each directory alone. It fails only if it is interrupted.
 func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, error) {
 	members, err := a.checkPDs(c)
@@ -169,9 +220,9 @@ func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, err
 		case errors.Is(o.Err, base.ErrInterrupted):
 			return nil, o.Err
 		case o.Err != nil:
-			a.fail(&c.failures, o.Dir(), o.Err, len(c.given) > 1)
+			a.noteFailure(c, o.Dir(), o.Err)
 		default:
-			r := a.checkedStore(o.Answer.result)
+			r := describeStore(o.Answer.result)
 			c.holes = c.holes || o.Answer.Holes
 			c.Stores = append(c.Stores, r)
 		}
@@ -186,26 +237,22 @@ func (a *App) checkTogether(ctx context.Context, c *checked, members []*check.PD
 	for _, s := range c.Stores {
 		results = append(results, s.CheckResult)
 	}
-	if len(c.given) == 1 && !c.options.Joined || len(results) == 0 || c.options.Checksums {
-		return nil
-	}
 	t := &c.together
 	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
 	if c.options.Joined {
 		*t = *check.CheckTogether(results, len(c.stores)-len(results))
-		if err := a.diagnose(ctx, c); err != nil {
-			return err
-		}
 		if err := a.checkReplicas(ctx, c, t); err != nil {
 			return err
 		}
 	}
 	t.WithPD(members, results)
-	if c.unfit != nil && len(c.errors()) == 0 { // the planner has not counted damage
+	if err := a.diagnose(ctx, c); err != nil {
+		return err
+	}
+	if c.unfit != nil {
 		t.Add(c.unfit)
 	}
 	c.Together = &checkedTogether{problem.Describe(t.Problems), t.More, t.NotChecked, c.coverage}
-	a.Page.Problems(c.Together.Findings)
 	return nil
 }
 
@@ -217,7 +264,7 @@ func (a *App) checkPDs(c *checked) (members []*check.PDResult, _ error) {
 		case errors.Is(err, base.ErrInterrupted):
 			return nil, err
 		case err != nil:
-			a.fail(&c.failures, dir.Name, err, len(c.given) > 1)
+			a.noteFailure(c, dir.Name, err)
 		default:
 			c.PD, members = append(c.PD, r), append(members, r.PDResult)
 		}
@@ -299,11 +346,10 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	return c, nil
 }
 
-func (a *App) checkedStore(r *check.CheckResult) checkedStore {
+func describeStore(r *check.CheckResult) checkedStore {
 	c := checkedStore{CheckResult: r, Findings: problem.Describe(r.Problems)}
 	if len(r.Problems) > 0 {
 		c.Worst = r.Worst().String()
 	}
-	a.Page.Problems(c.Findings)
 	return c
 }

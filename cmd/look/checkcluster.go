@@ -3,18 +3,13 @@ package look
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
@@ -23,12 +18,21 @@ import (
 // is empty. They may come back, so only the operator can call them lost.
 type Gone struct {
 	Stores []MissingStore
-	// Others are members of PD, and stores that PD has removed. Members counts the former.
+	// Others are members of PD, clients, and stores that PD has removed. Members counts the
+	// members.
 	Others  []string
 	Members int
+	// Without are the values of --without for the Others that no MissingStore.Host covers.
+	Without []string
 	// Class decides the exit status. It is nil if no node is gone.
 	Class error
 }
+
+// The reasons why a node is gone.
+const (
+	NoData   = "no data"
+	NoAnswer = "no answer"
+)
 
 // MissingStore is a store of the cluster that check has not seen. Without PD, it has either an id
 // or a node.
@@ -36,7 +40,8 @@ type MissingStore struct {
 	ID      uint64
 	Address string
 	Node    string // of tiup
-	Why     string // the node is gone
+	Host    string // of the node, if it is silent with all its servers
+	Why     string // NoData or NoAnswer
 }
 
 func (m MissingStore) String() string {
@@ -51,165 +56,228 @@ func (m MissingStore) String() string {
 	return fmt.Sprintf("store %d", m.ID)
 }
 
-// diagnosis is what check knows of the cluster as a whole.
+// unusableDir is a given directory that no repair can use.
+type unusableDir struct {
+	dir string
+	why string // follows the name of the directory: "has no data"
+	// empty: it has no data of the cluster, so the right volume may not be mounted.
+	empty bool
+}
+
+// diagnosis is what check knows of the cluster as a whole. diagnose sets all fields.
 type diagnosis struct {
+	// pd is what the given members of PD know; nil if none belongs to the cluster and can be read.
+	pd       *pdstate.Summary
+	pdReport []*plan.PDReport
+	// usable are the stores that a repair would get, and unusable the other directories.
+	usable   []checkedStore
+	unusable []unusableDir
+	// missing are the stores of the cluster that are not among the usable ones.
 	missing []MissingStore
 	// noQuorum: some keys cannot be served without the missing stores.
 	noQuorum bool
-	// unfit is set if the planner would change the stores.
+	// recovery is the recover that check has rehearsed; nil if it has rehearsed none.
+	recovery *recovery
+	// unfit is set if the planner would change stores that have a quorum.
 	unfit *problem.StoresUnfit
-	// sound: the planner would change nothing.
-	sound bool
 }
 
-// diagnose finds the missing stores, and asks the planner whether the others need a repair. Stores
-// of different moments have no error of their own. It fails only if it is interrupted.
+// diagnose finds the missing stores, and rehearses recover on the others. Stores of different
+// moments have no error of their own. It fails only if it is interrupted.
 func (a *App) diagnose(ctx context.Context, c *checked) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
+	sound := len(c.errorsOfStores()) == 0
 	switch {
-	case c.options.Release != "", c.holes, len(c.Failed) > 0, c.state.Mixed(),
-		c.state.Next.Suggests("resume"),     // the operator has chosen a repair already
-		len(a.Nodes.Stores) > len(c.stores), // the operator has named only some stores of tiup
-		slices.ContainsFunc(c.Stores, func(s checkedStore) bool {
-			return s.StoreID == 0 || s.Tablets || s.ClusterID != c.Stores[0].ClusterID
-		}),
+	case c.holes, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfTiup(),
+		sound && (c.options.Release != "" || c.options.Checksums),
+		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
+		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets || s.Running }),
 		slices.ContainsFunc(c.together.Problems, is[*problem.StoreTwice]):
 		return nil
 	}
-	var pds []*plan.PDReport
-	var known []pdstate.Store
-	if len(c.pds) > 0 {
-		pd, err := a.readPD(c.pds) // check has reported its errors
-		if err == nil && pd.Evidence.ClusterID == c.Stores[0].ClusterID {
-			pds, known = append(pds, report.FromPD(pd.Evidence, a.Version)), pd.Evidence.Stores
-		}
-	}
-	if c.findMissing(known); c.noQuorum {
+	a.readClusterOfPD(c)
+	if !c.sortStores() {
 		return nil
 	}
-	p, err := a.foresee(ctx, c, pds)
+	c.findMissing()
+	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.together.Problems, showsNoQuorum)
+	r := a.rehearseRecovery(ctx, c)
+	c.recovery = r
 	switch {
-	case base.IsInterrupted(err):
-		return err
-	case err != nil && len(c.errors()) == 0:
+	case ctx.Err() != nil:
+		return base.Interrupted(ctx)
+	case base.IsInterrupted(r.err):
+		return r.err
+	case !sound || c.noQuorum:
+	case r.unrewound != nil:
+		c.unfit = c.unfitBy(r.unrewound, r.rewinds)
+	case r.fails():
 		c.together.NotChecked = append(c.together.NotChecked,
-			"whether all regions can elect a leader: "+base.Reason(err))
-	case err == nil:
-		c.unfit = c.unfitBy(p)
-		c.sound = c.unfit == nil
+			"whether all regions can elect a leader: "+base.Reason(r.err))
 	}
 	return nil
 }
 
-// findMissing adds the stores that PD or a region lists, and that check has not seen.
-func (c *checked) findMissing(known []pdstate.Store) {
-	seen := map[uint64]bool{}
+// isPartOfTiup tells whether the operator has named only some stores of tiup.
+func (c *checked) isPartOfTiup() bool { return len(c.nodes.Stores) > len(c.stores) }
+
+func showsNoQuorum(p problem.Problem) bool {
+	switch p := p.(type) {
+	case *problem.StoreAbsent:
+		return p.Leaderless > 0
+	case *problem.ClusterGap:
+		return p.Unseen
+	}
+	return false
+}
+
+// readClusterOfPD reads the given members of PD, if they know the cluster of a store.
+func (a *App) readClusterOfPD(c *checked) {
+	if len(c.pds) == 0 {
+		return
+	}
+	pd, err := a.readPD(c.pds)
+	if err != nil { // check has reported it
+		return
+	}
+	e := pd.Evidence
+	named := slices.DeleteFunc(slices.Clone(c.Stores),
+		func(s checkedStore) bool { return s.ClusterID == 0 })
+	isOfPD := func(s checkedStore) bool { return s.ClusterID == e.ClusterID }
+	if len(named) == 0 || slices.ContainsFunc(named, isOfPD) {
+		c.pd, c.pdReport = &e.Summary, []*plan.PDReport{report.FromPD(e, a.Version)}
+	}
+}
+
+// sortStores divides the directories into usable and unusable ones. It returns false if no store is
+// usable, or if nothing tells which cluster the operator means.
+func (c *checked) sortStores() bool {
+	for _, dir := range c.empty {
+		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
+	}
+	cluster, known := c.findCluster()
 	for _, s := range c.Stores {
+		isNew := slices.ContainsFunc(c.together.Problems, func(p problem.Problem) bool {
+			n, ok := p.(*problem.NewStore)
+			return ok && n.Store == s.StoreID
+		})
+		switch {
+		case isNew:
+			c.unusable = append(c.unusable,
+				unusableDir{dir: s.Dir, why: "has a new store without data", empty: true})
+		case s.ClusterID != 0 && s.ClusterID != cluster:
+			c.unusable = append(c.unusable, unusableDir{dir: s.Dir, why: "is of another cluster"})
+		default:
+			c.usable = append(c.usable, s)
+		}
+	}
+	return known && len(c.usable) > 0
+}
+
+// findCluster returns the cluster of PD, or else that of most stores. The id is 0 if no store
+// knows its own. known is false if the stores contradict each other without a majority.
+func (c *checked) findCluster() (id uint64, known bool) {
+	if c.pd != nil {
+		return c.pd.ClusterID, true
+	}
+	stores, named := map[uint64]int{}, 0
+	for _, s := range c.Stores {
+		if s.ClusterID != 0 {
+			stores[s.ClusterID]++
+			named++
+		}
+	}
+	for id, n := range stores {
+		if 2*n > named {
+			return id, true
+		}
+	}
+	return 0, named == 0
+}
+
+// findMissing adds the stores that PD or a region lists, and that are not among the usable ones.
+// A store without an id may be any of these, unless PD knows its address. Then findMissing adds
+// none, and leaves that to the rehearsal.
+func (c *checked) findMissing() {
+	unseen := c.findUnseen()
+	for _, s := range c.usable {
+		if s.StoreID != 0 {
+			continue
+		}
+		i := slices.IndexFunc(unseen,
+			func(m MissingStore) bool { return m.Address != "" && m.Address == s.Address })
+		if i < 0 {
+			unseen = slices.DeleteFunc(unseen, func(m MissingStore) bool { return c.goneAt(m) < 0 })
+		} else {
+			unseen = slices.Delete(unseen, i, i+1)
+		}
+	}
+	for _, m := range unseen {
+		c.addMissing(m)
+	}
+}
+
+// findUnseen returns the stores that PD or a region lists, and whose id no usable store has.
+func (c *checked) findUnseen() (unseen []MissingStore) {
+	seen := map[uint64]bool{}
+	for _, s := range c.usable {
 		seen[s.StoreID] = true
 	}
-	for _, s := range known {
+	for i := 0; c.pd != nil && i < len(c.pd.Stores); i++ {
+		s := c.pd.Stores[i]
 		if !seen[s.ID] && !s.TiFlash() && s.State != pdstate.StoreTombstone {
-			i := slices.IndexFunc(c.missing, func(m MissingStore) bool {
-				return m.ID == 0 && m.Address == s.Address
-			})
-			if i < 0 {
-				i, c.missing = len(c.missing), append(c.missing, MissingStore{Address: s.Address})
-			}
-			c.missing[i].ID = s.ID
+			unseen = append(unseen, MissingStore{ID: s.ID, Address: s.Address})
 		}
 		seen[s.ID] = true
 	}
 	for _, p := range c.together.Problems {
-		switch p := p.(type) {
-		case *problem.StoreAbsent:
-			c.noQuorum = c.noQuorum || p.Leaderless > 0
-			for _, id := range p.Stores {
-				if !seen[id] {
-					c.missing = append(c.missing, MissingStore{ID: id})
-				}
+		absent, ok := p.(*problem.StoreAbsent)
+		for i := 0; ok && i < len(absent.Stores); i++ {
+			if id := absent.Stores[i]; !seen[id] {
+				seen[id] = true
+				unseen = append(unseen, MissingStore{ID: id})
 			}
-		case *problem.ClusterGap:
-			c.noQuorum = c.noQuorum || p.Unseen
 		}
 	}
-	c.noQuorum = c.noQuorum && len(c.missing) > 0
+	return unseen
 }
 
-// askCheckedReport is askReport for a store whose damage check has named already.
-var askCheckedReport = ask.NewOutput("check/report", ask.Writes(
-	func(r *reporter, ctx context.Context, o report.Options, w io.Writer) error {
-		r.checked = true
-		return r.report(ctx, o, w)
-	}))
+// goneAt returns the place in c.missing of the node of tiup that has the address of a store; -1 if
+// there is none.
+func (c *checked) goneAt(store MissingStore) int {
+	return slices.IndexFunc(c.missing,
+		func(m MissingStore) bool { return m.Node != "" && m.Address == store.Address })
+}
 
-// foresee returns the plan of recover, if the missing stores are lost. It reads no old data.
-func (a *App) foresee(ctx context.Context, c *checked, pds []*plan.PDReport) (*plan.Plan, error) {
-	stores := a.AtAll(a.TryReach(c.stores))
-	defer closeLocal(stores)
-	var failed []uint64
-	for _, m := range c.missing {
-		if m.ID != 0 {
-			failed = append(failed, m.ID)
-		}
+// addMissing adds a store with an id. It returns false if that store is known to be missing.
+func (c *checked) addMissing(store MissingStore) bool {
+	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
+		return false
 	}
-	return repair.Foresee(func(o report.Options, w io.Writer) error {
-		_, err := askCheckedReport.All(ctx, stores, o, w)
-		return err
-	}, pds, failed)
+	if i := c.goneAt(store); i >= 0 && c.missing[i].ID == 0 {
+		c.missing[i].ID = store.ID
+	} else {
+		c.missing = append(c.missing, store)
+	}
+	return true
 }
 
-// unfitBy returns why the stores need a plan; nil if they do not.
-func (c *checked) unfitBy(p *plan.Plan) *problem.StoresUnfit {
-	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.stores,
+// unfitBy returns why the stores need a plan without T; nil if they need no repair.
+func (c *checked) unfitBy(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
+	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
 		Repaired: c.state.Phase == backup.Done && !strings.HasPrefix(c.state.RepairID, "clean")}
-	// If TiKV has run on torn transactions since a repair, a rewind would delete all new commits.
-	if consistent.Cures(p) && (p.Busy() > 0 || c.state.Phase != backup.InService) {
+	if rewinds {
 		u.Since = p.Consistency.Time
 	}
-	if p.Busy() == 0 && u.Since == "" {
+	if p.Busy() == 0 && !rewinds {
 		return nil
 	}
 	return u
 }
 
-// missingText names the servers that check has not seen. The command of a repair has all of them.
-func (c *checked) missingText() string {
-	const shown = 6
-	var names []string
-	for _, m := range c.missing {
-		names = append(names, m.String())
+func (c *checked) usableDirs() (dirs []string) {
+	for _, s := range c.usable {
+		dirs = append(dirs, s.Dir)
 	}
-	names = append(names, c.nodes.Gone.Others...)
-	if more := len(names) - shown; more > 0 {
-		names = append(names[:shown], fmt.Sprintf("and %d more", more))
-	}
-	return "missing: " + strings.Join(names, ", ")
-}
-
-// missingNodes returns the missing stores that are nodes of tiup.
-func (c *checked) missingNodes() (nodes []string) {
-	for _, m := range c.nodes.Gone.Stores {
-		nodes = append(nodes, m.Node)
-	}
-	return nodes
-}
-
-// lostFlags returns the flags of a repair that gives up the servers that check has not seen.
-func (c *checked) lostFlags() []advice.Arg {
-	names := c.missingNodes()
-	// Without PD, recover finds the ids of nodes itself, and tells them from those of TiFlash.
-	if !slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == 0 }) {
-		for _, m := range c.missing[len(names):] {
-			names = append(names, fmt.Sprint(m.ID))
-		}
-	}
-	return append(listed("--failed-stores", names), listed("--without", c.nodes.Gone.Others)...)
-}
-
-// listed returns a flag with a list of values; nil if there are none.
-func listed(flag string, values []string) []advice.Arg {
-	if len(values) == 0 {
-		return nil
-	}
-	return repeated(flag, advice.Value, []string{strings.Join(values, ",")})
+	return dirs
 }

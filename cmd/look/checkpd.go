@@ -47,7 +47,6 @@ func (a *App) checkPD(dir console.Store) (checkedPD, error) {
 	if len(r.Problems) > 0 {
 		c.Worst = r.Problems[0].Severity().String()
 	}
-	a.Page.Problems(c.Findings)
 	return c, nil
 }
 
@@ -56,7 +55,7 @@ func (a *App) withoutTiFlash(c *checked, members []*check.PDResult) {
 	c.Stores = slices.DeleteFunc(c.Stores, func(s checkedStore) bool {
 		err := s.KnowTiFlash(members)
 		if err != nil {
-			a.fail(&c.failures, s.Dir, err, true)
+			a.noteFailure(c, s.Dir, err)
 		}
 		return err != nil
 	})

@@ -134,7 +134,12 @@ func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lin
 			if next.cures != nil && next.cures(dir.problems[i]) {
 				j.Next, j.Advice = "", nil
 			}
-			short = append(short, j)
+			// Two places of one file can have the same words on a screen.
+			if !slices.ContainsFunc(short, func(o problem.JSON) bool {
+				return o.Name == j.Name && o.Where == j.Where && o.Brief() == j.Brief()
+			}) {
+				short = append(short, j)
+			}
 		}
 		for name, n := range dir.more {
 			more[name] += n
@@ -358,7 +363,7 @@ func (c *checked) verdict() (console.Mark, string) {
 	switch {
 	case c.noQuorum:
 		return console.Warning, "some regions have no quorum without the missing stores"
-	case len(c.missing) > 0 || c.nodes.Gone.Members > 0:
+	case len(c.missing) > 0 || c.nodes.Gone.Members > 0 || c.lacksMembers():
 		return console.Warning, "no errors, but not all servers were checked"
 	case release != "":
 		good = fmt.Sprintf("TiKV %s will open %s", release, stores(len(c.Stores)))

@@ -140,7 +140,8 @@ func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) ad
 	}
 	next := advice.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)
 	for i, store := range slices.Sorted(maps.Keys(wrong)) {
-		step := advice.Say("`tombstone --regions %s %D`", commas(wrong[store]), dirs[store])
+		step := advice.Say("`tombstone --regions %s %D`",
+			strings.Join(formatIDs(wrong[store]), ","), dirs[store])
 		if i == 0 {
 			step = advice.Say("otherwise: %s", step)
 		}

@@ -44,8 +44,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 // planner must not see the entries that a cluster applies, so the store is opened for it alone.
 type reporter struct {
 	Job
-	s       *scan.Store // nil: not open
-	checked bool        // see reading.Checked
+	s *scan.Store // nil: not open
 }
 
 func init() {
@@ -69,10 +68,8 @@ func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (e
 }
 
 func (r *reporter) close() error {
-	if r.s != nil && r.checked {
+	if r.s != nil { // the command names the damage when it reads the rows
 		r.s.Close()
-	} else if r.s != nil {
-		r.closeStore(r.s)
 	}
 	r.s = nil
 	return nil

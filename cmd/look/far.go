@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
 var attached []func(*App, *ask.Local)
@@ -66,10 +67,16 @@ func (a *App) names(dirs []string) (names []string) {
 func (a *App) local(dir string) *ask.Local {
 	l := ask.NewLocal(dir)
 	l.Attach(Job{a, a.Locate(dir), dir, l})
+	agent.Attach(l, a.HostOf(dir))
 	for _, attach := range attached {
 		attach(a, l)
 	}
 	return l
+}
+
+// HostOf returns what a repair needs of the machine of a store.
+func (a *App) HostOf(dir string) agent.Host {
+	return agent.Host{FS: a.StoreFS(dir), Scan: a.ScanOptions(), Threads: a.Threads}
 }
 
 // unreached is a directory whose far end has not started.

@@ -163,3 +163,8 @@ func describe(key string) string {
 	b, _ := hex.DecodeString(key)
 	return mvcc.DescribeUserKey(b).String()
 }
+
+// withFlags puts flags after the name of a command. The text has that command only.
+func withFlags(command advice.Text, flags []advice.Arg) advice.Text {
+	return advice.Text{{Command: slices.Insert(command[0].Command, 1, flags...)}}
+}

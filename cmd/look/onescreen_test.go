@@ -8,12 +8,14 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cluster"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/export"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/scan/check"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -50,7 +52,8 @@ func checked30(change func(r *check.CheckResult)) *checked {
 		problem.Sort(r.Problems)
 		c.Stores, c.stores = append(c.Stores, checkedStore{CheckResult: r}), append(c.stores, r.Dir)
 	}
-	c.given = c.stores
+	c.given, c.options.Joined = c.stores, true
+	c.typedFor = func(string) []advice.Arg { return nil }
 	return c
 }
 
@@ -68,10 +71,12 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 		r.NotChecked = []string{long + r.Dir}
 		r.Dropped = []string{r.Dir + ": " + long}
 	})
-	d := c.doc(c.next([]string{"/old files"}))
+	c.usable, c.recovery = c.Stores, &recovery{rehearsal: rehearsal{err: repair.ErrTooLong}}
+	c.typedFor = func(string) []advice.Arg { return listed("--look-in", []string{"/old files"}) }
+	d := c.doc(c.next())
 	text := screen(t, d)
 	has(t, text, 1, `tikv-repair `)
-	has(t, text, 1, `^    tikv-repair recover --pd PD-DIR --look-in '/old files' `+
+	has(t, text, 1, `^    tikv-repair recover --look-in '/old files' `+
 		`'/data/my tikv-1' .* '/data/my tikv-30'$`)
 	has(t, text, 1, `^error damaged-file(.*\n)+error region-start`)
 	has(t, text, 1, `^/data/my tikv-1 +store 1 +16 +1$`)
@@ -88,7 +93,7 @@ func TestCheckVerdict(t *testing.T) {
 			r.Problems = []problem.Problem{&problem.DamagedFile{Path: r.Dir + "/db/1.sst"}}
 		}
 	})
-	text := screen(t, c.doc(c.next(nil)))
+	text := screen(t, c.doc(c.next()))
 	has(t, text, 1, `\ACheck 30 directories of cluster 7\n\nerror damaged-file, /data/my tikv-30/`)
 	has(t, text, 1, `^directory .*\n/data/my tikv-30 `)
 	has(t, text, 1, `^Result: errors in 1 of 30 stores; TiKV cannot start on 29 of 30 stores`)
@@ -98,12 +103,12 @@ func TestCheckVerdict(t *testing.T) {
 		verdict != "TiKV cannot start on 29 of 30 stores, because a repair is unfinished" {
 		t.Errorf("only fences: %s, %s", mark, verdict)
 	}
-	has(t, screen(t, c.doc(c.next(nil))), 1, `^  tikv-repair status '/data/my tikv-1' `)
+	has(t, screen(t, c.doc(c.next())), 1, `^  tikv-repair status '/data/my tikv-1' `)
 
 	c = checked30(func(*check.CheckResult) {})
-	has(t, screen(t, c.doc(c.next(nil))), 1, `^Result: everything is sound.\n\z`)
+	has(t, screen(t, c.doc(c.next())), 1, `^Result: everything is sound.\n\z`)
 	c.given, c.Failed = append(c.given, "/x"), []failedDir{{Dir: "/x"}}
-	has(t, screen(t, c.doc(c.next(nil))), 1, `^Result: 1 of 31 directories could not be checked.$`)
+	has(t, screen(t, c.doc(c.next())), 1, `^Result: 1 of 31 directories could not be checked.$`)
 }
 
 func TestInspectOf30Stores(t *testing.T) {

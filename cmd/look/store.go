@@ -1,7 +1,7 @@
 // Package look has the commands that only read, and how every command opens a store.
 //
-// Package scan/show gathers the facts, and the files *text.go print them. checknext.go chooses the
-// command with which check ends, and tablenames.go reads the names of tables.
+// Package scan/show gathers the facts, and the files *text.go print them. checkrehearsal.go
+// finds the command with which check ends, and tablenames.go reads the names of tables.
 package look
 
 import (

@@ -18,9 +18,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// adviceLine finds the command that check names first.
+// adviceLine finds the command with which check ends, unless it gives up a raft directory.
 var adviceLine = regexp.MustCompile(
-	`(?m)^Next\n(?:  if a backup has .*\n)?(?:  repair .*\n  )?  (tikv-repair .*)$`)
+	`(?m)^Next\n(?:  (?:if a backup has|the command will refuse:) .*\n(?:  .*\n)*?)?` +
+		`(?:  repair .*\n  )?  (tikv-repair .*)\n\nResult`)
 
 var advised = []string{"single-default", "single-raftdb", "single-levels", "single-titan",
 	"v857-levels"}

@@ -59,7 +59,7 @@ func TestStaleLock(t *testing.T) {
 				w.run(0, "recover"+threeStores, "Nothing to do")
 				return
 			}
-			w.run(1, "check"+threeStores, "stale-lock", "!lost-value", "PD-DIR"+threeStores)
+			w.run(1, "check"+threeStores, "stale-lock", "!lost-value", "recover"+threeStores)
 			w.run(1, "mend --key 74806F6464 /store0", "--force=multi-store on each store")
 			w.run(0, "recover --yes"+threeStores, fmt.Sprint(c.stores, " stale lock"),
 				"Data loss: none", "!replica deleted", "!replicas deleted")

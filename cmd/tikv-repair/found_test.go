@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -175,8 +176,8 @@ func TestFoundFiles(t *testing.T) {
 			c.hurt(o)
 			before := o.tree()
 			said := o.expect(1, append([]string{"check", "/data"}, c.flags...)...)
-			o.says(said, "error found-file", "  tikv-repair mend "+
-				strings.Join(append(c.flags, "/data"), " ")+"\n")
+			carried := slices.Concat(c.flags, o.flags, []string{"--threads 2 /data\n"})
+			o.says(said, "error found-file", "  tikv-repair mend "+strings.Join(carried, " "))
 			for _, command := range []string{"recover", "mend"} {
 				said = o.expect(0, append([]string{command, "--yes", "/data"}, c.flags...)...)
 				if namedLoss.MatchString(said) {

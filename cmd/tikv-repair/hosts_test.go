@@ -33,7 +33,9 @@ func (s twoSides) env(n *hosts.Net, out io.Writer, answer string) console.Env {
 	n.Far = func(_ remote.Address, pipes io.ReadWriteCloser) {
 		console.ServeFar(context.Background(), memEnv(s.far, nil, nil), addCommands, pipes)
 	}
-	return answering(overNet(memEnv(s.control, out, out), n), answer)
+	e := memEnv(s.control, out, out)
+	e.CacheDir = "/cache/tikv-repair"
+	return answering(overNet(e, n), answer)
 }
 
 type repeated string

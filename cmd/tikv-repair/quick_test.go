@@ -178,7 +178,7 @@ func TestChecksumsOfRunningStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := regexp.MustCompile(`(?s)` + filepath.Base(sst) + `.*stop its TiKV.*tikv-repair mend`)
+	found := regexp.MustCompile(`(?s)` + filepath.Base(sst) + `.*stop its TiKV.*tikv-repair check`)
 	if status, out := check("--checksums"); status != 1 || !found.MatchString(out) {
 		t.Errorf("damaged: status %d\n%s", status, out)
 	}

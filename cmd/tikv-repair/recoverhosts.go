@@ -7,7 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/repair"
-	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
@@ -15,9 +14,7 @@ import (
 func init() {
 	look.Attach(func(a *look.App, l *ask.Local) {
 		so := a.ScanOptions()
-		host := agent.Host{FS: a.StoreFS(l.Dir()), Scan: so, Threads: a.Threads}
-		agent.Attach(l, host)
-		region.Attach(l, host)
+		region.Attach(l, a.HostOf(l.Dir()))
 		backup.Attach(l, a.FS,
 			backup.Options{Overrides: so.Overrides, Memory: so.Memory, TempDir: so.TempDir})
 	})

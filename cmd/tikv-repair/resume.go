@@ -64,7 +64,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return err
 	}
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
-	o.Reach = a.StepsDirs
+	o.Reach, o.Cache = a.StepsDirs, a.CacheDir
 	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
 		at, err := a.Reach([]string{path})
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume"
 )
 
 func (a *app) statusCmd() *cobra.Command {
@@ -44,7 +45,13 @@ func (all statuses) Spell(spell advice.Speller) {
 // status shows all directories that it can read. If one is left, it fails in the end.
 func (a *app) status(ctx context.Context, args, typed []string) error {
 	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
-	state := backup.StateOf(dirs)
+	for _, s := range dirs[:len(args)] {
+		if s.Absent && a.tiup == nil { // a lost node of tiup may have no directory
+			s.Err = &base.Error{Class: base.ErrNotStore, Op: "status", Path: s.Dir,
+				Reason: "there is no such directory"}
+		}
+	}
+	state := a.withResume(backup.StateOf(dirs), dirs)
 	var errs []error
 	for i, s := range dirs[:len(args)] {
 		switch {
@@ -71,6 +78,24 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 		}
 	}
 	return a.FirstError(errs)
+}
+
+// withResume returns the state with the resume that this user has begun, and not finished.
+func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
+	url, unfinished := resume.FindUnfinished(a.FS, a.CacheDir, s.RepairID)
+	if !unfinished || s.Phase != backup.Done && s.Phase != backup.InService {
+		return s
+	}
+	var stores []string
+	for _, d := range dirs {
+		if !d.PD && d.Err == nil {
+			stores = append(stores, d.Dir)
+		}
+	}
+	s.Resuming = true
+	s.Next = advice.Say("`resume --pd-url %s %D`; until it has ended, PD may replace no lost "+
+		"replica, and the clients may be stopped", url, stores)
+	return s
 }
 
 // Without --verbose, status prints this much.
@@ -134,6 +159,9 @@ func verdictOf(s backup.State) (console.Mark, string) {
 			of = "PD"
 		}
 		verdict = fmt.Sprintf("the repair of %s is %s", of, s.Phase)
+	}
+	if s.Resuming {
+		mark, verdict = console.Warning, "the stores are repaired, but resume is unfinished"
 	}
 	if len(s.Busy) > 0 {
 		return console.Warning, fmt.Sprintf("another run of tikv-repair is at work on %s. "+

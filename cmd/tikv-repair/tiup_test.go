@@ -36,7 +36,6 @@ type prod struct {
 func newProd(t *testing.T, pdURL string) prod {
 	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}}
 	t.Setenv("TIUP_HOME", "/tiup")
-	t.Setenv("XDG_CACHE_HOME", "/cache")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
 	meta := `
@@ -143,7 +142,7 @@ func TestTiupFromStopToService(t *testing.T) {
 			before = len(pd.writes)
 		}
 	}
-	p.want(1, "resume", "left out: h2, h3", "Set last_tikv.toml aside", "nothing was started")
+	p.want(1, "resume", "left out: h2, h3", "set last_tikv.toml aside", "nothing was started")
 	p.want(0, "clean h1")
 	p.want(0, "resume --dry-run", "tiup cluster start prod -y -N h1:2379")
 	if p.ran() != "" {

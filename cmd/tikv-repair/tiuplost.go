@@ -39,12 +39,12 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 	for i, s := range a.TryReach(t.tried.Dirs()) {
 		failure[t.tried[i]] = s.Err
 	}
-	isSilent := func(n tiup.Node) bool { return remote.Unreachable(failure[n]) }
+	isUnreached := func(n tiup.Node) bool { return remote.Unreachable(failure[n]) }
 	// If a host answers, only a disk is lost. Then its other servers still count.
 	t.leave(t.Nodes.Without(t.chosen).Where(func(n tiup.Node) bool {
 		onHost := func(other tiup.Node) bool { return other.Host == n.Host }
 		tried := t.tried.Where(onHost)
-		return n.Role != tiup.TiKV && len(tried.Where(isSilent)) == len(tried) &&
+		return n.Role != tiup.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
 			(slices.Contains(lostHosts, n.Host) ||
 				len(tried) > 0 && len(t.out.Without(t.excluded).Of(tiup.TiKV).Where(onHost)) > 0)
 	}), "the stores of the host are lost")
@@ -58,19 +58,39 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 		return nil
 	}
 	nodes = nodes.Without(t.out)
-	silent := nodes.Where(isSilent)
-	var errs []error
-	if len(silent) > 0 {
-		errs = append(errs, silence(silent, failure[silent[0]]))
+	unreached := nodes.Where(isUnreached)
+	errs := groupByCause(unreached, failure)
+	for i := 1; i < len(errs); i++ { // each cause has its own next step
+		a.PrintError(errs[i])
 	}
-	for _, n := range nodes.Without(silent) {
+	errs = errs[:min(len(errs), 1)]
+	for _, n := range nodes.Without(unreached) {
 		errs = append(errs, failure[n])
 	}
 	err := a.FirstError(errs)
-	if len(silent) == 0 || len(silent) == len(nodes) { // then ssh is more likely at fault
+	silent := unreached.Where(func(n tiup.Node) bool { return !remote.Refused(failure[n]) })
+	if len(silent) == 0 || len(unreached) == len(nodes) { // then ssh is more likely at fault
 		return err
 	}
 	return a.adviseLost(cmd, err, silent)
+}
+
+// groupByCause returns one error for the hosts that are silent, and then one for each reason for
+// which hosts refuse the login.
+func groupByCause(unreached tiup.Nodes, failure map[tiup.Node]error) (errs []error) {
+	refusing := unreached.Where(func(n tiup.Node) bool { return remote.Refused(failure[n]) })
+	if silent := unreached.Without(refusing); len(silent) > 0 {
+		errs = append(errs, withOtherHosts(failure[silent[0]], "No answer from %s, either", silent))
+	}
+	cause := func(n tiup.Node) string {
+		return strings.ReplaceAll(base.Reason(failure[n]), n.Data.Host, "")
+	}
+	for len(refusing) > 0 {
+		alike := refusing.Where(func(n tiup.Node) bool { return cause(n) == cause(refusing[0]) })
+		errs = append(errs, withOtherHosts(failure[alike[0]], "The same on %s", alike))
+		refusing = refusing.Without(alike)
+	}
+	return errs
 }
 
 // leaveGone lets check go on without the nodes that are silent or empty, if a store is left. No
@@ -79,26 +99,54 @@ func (a *app) leaveGone(ctx context.Context, failure map[tiup.Node]error) {
 	t := a.tiup
 	nodes := t.tried.Without(t.out)
 	seen := a.probe(ctx, nodes, false)
-	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone })
+	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone && !seen[n].Refuses })
 	if len(gone) == 0 || len(nodes.Without(gone).Of(tiup.TiKV)) == 0 {
 		return
 	}
-	stores := a.stillStores(ctx, gone)
-	t.gone = look.Gone{Others: gone.Without(stores).IDs(), Members: len(gone.Of(tiup.PD)),
-		Class: base.ErrNotStore}
-	why := map[bool]string{true: "no data", false: "no answer"}
-	for _, n := range stores {
-		t.gone.Stores = append(t.gone.Stores,
-			look.MissingStore{Address: n.Advertised, Node: n.ID(), Why: why[seen[n].Empty]})
-	}
 	silent := gone.Where(func(n tiup.Node) bool { return !seen[n].Empty })
+	stores := a.stillStores(ctx, gone)
+	t.gone = look.Gone{Members: len(gone.Of(tiup.PD)), Class: base.ErrNotStore}
 	if len(silent) > 0 {
 		t.gone.Class = base.ErrIO
-		if err := failure[silent[0]]; err != nil {
-			a.PrintError(silence(silent, err))
+		if failure[silent[0]] != nil {
+			a.PrintError(groupByCause(silent, failure)[0])
+		}
+		silent = append(silent, a.findSilentClients(silent)...)
+	}
+	// A silent host is named as a whole, so that --failed-stores takes all its servers out.
+	var lostHosts []string
+	for _, n := range stores {
+		m := look.MissingStore{Address: n.Advertised, Node: n.ID(), Why: look.NoData}
+		if slices.Contains(silent, n) {
+			m.Why = look.NoAnswer
+			if len(t.left(tiup.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
+				m.Host, lostHosts = n.Host, append(lostHosts, n.Host)
+			}
+		}
+		t.gone.Stores = append(t.gone.Stores, m)
+	}
+	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
+	t.gone.Others = others.IDs()
+	t.gone.Without = t.names(others.Where(
+		func(n tiup.Node) bool { return !slices.Contains(lostHosts, n.Host) }))
+	t.implied = slices.Concat(t.implied, t.leave(silent, look.NoAnswer), t.leave(gone, look.NoData))
+}
+
+// findSilentClients returns the clients on the hosts of silent servers, and those on hosts without
+// a server that do not answer. resume could not stop them.
+func (a *app) findSilentClients(silent tiup.Nodes) tiup.Nodes {
+	t := a.tiup
+	onHostOf := func(nodes tiup.Nodes) func(tiup.Node) bool {
+		return func(n tiup.Node) bool { return len(nodes.Named(n.Host)) > 0 }
+	}
+	all := t.left(clients...)
+	found, apart := all.Where(onHostOf(silent)), all.Without(all.Where(onHostOf(t.tried)))
+	for i, s := range a.TryReach(apart.Dirs()) {
+		if remote.Unreachable(s.Err) && !remote.Refused(s.Err) {
+			found = append(found, apart[i])
 		}
 	}
-	t.implied = slices.Concat(t.implied, t.leave(silent, why[false]), t.leave(gone, why[true]))
+	return found
 }
 
 // stillStores returns the nodes of TiKV among some, without those that PD does not count as stores.
@@ -112,8 +160,8 @@ func (a *app) stillStores(ctx context.Context, nodes tiup.Nodes) tiup.Nodes {
 	})
 }
 
-// silence returns one error for all hosts that do not answer. first is that of the first node.
-func silence(nodes tiup.Nodes, first error) error {
+// withOtherHosts adds the hosts of some nodes to the error of the first one. format has one %s.
+func withOtherHosts(first error, format string, nodes tiup.Nodes) error {
 	var others []string
 	for _, n := range nodes {
 		if n.Host != nodes[0].Host && !slices.Contains(others, n.Host) {
@@ -123,7 +171,7 @@ func silence(nodes tiup.Nodes, first error) error {
 	if len(others) == 0 {
 		return first
 	}
-	return fmt.Errorf("%w. No answer from %s, either", first, strings.Join(others, ", "))
+	return fmt.Errorf("%w. %s", first, fmt.Sprintf(format, strings.Join(others, ", ")))
 }
 
 // adviseLost adds to an error how to declare the nodes lost that are silent or empty.
@@ -131,7 +179,7 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error
 	t := a.tiup
 	nodes := t.tried.Without(t.out)
 	seen := a.probe(cmd.Context(), nodes, false)
-	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone })
+	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone && !seen[n].Refuses })
 	if len(silent)+len(gone.Of(tiup.TiKV)) == 0 || len(gone) == len(nodes) {
 		return err
 	}
@@ -273,7 +321,9 @@ func (t *tiupRun) givenUp(last steps.LastRepair) tiup.Nodes {
 // sight is what a look at the data directory of a node shows.
 type sight struct {
 	Empty bool // it has no data of TiKV or PD
-	Gone  bool // it is empty, or its host is silent
+	Gone  bool // it is empty, or its host cannot be reached
+	// Refuses: its host answers, and refuses the login. Only the operator can call it lost.
+	Refuses bool
 	// Store is the id of a stopped store; 0: unknown. Runs: TiKV has locked the store.
 	Store uint64
 	Runs  bool
@@ -306,6 +356,7 @@ func (a *app) probe(ctx context.Context, nodes tiup.Nodes, identify bool) map[ti
 	seen := map[tiup.Node]sight{}
 	for i, o := range askSight.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
 		o.Answer.Gone = o.Answer.Empty || remote.Unreachable(o.Err)
+		o.Answer.Refuses = remote.Refused(o.Err)
 		seen[nodes[i]] = o.Answer
 	}
 	return seen
@@ -330,15 +381,15 @@ type lostNote struct {
 }
 
 // note returns the path and the Topology of the lostNote. The path is "" if there is no cache.
-func (t *tiupRun) note() (file, topology string) {
-	if cache, err := os.UserCacheDir(); err == nil {
-		file = path.Join(cache, "tikv-repair", "tiup-"+path.Base(t.Name)+".json")
+func (t *tiupRun) note(cache string) (file, topology string) {
+	if cache != "" {
+		file = path.Join(cache, "tiup-"+path.Base(t.Name)+".json")
 	}
 	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Meta, t.Nodes.IDs())))
 }
 
 func (a *app) readNote() steps.LastRepair {
-	file, topology := a.tiup.note()
+	file, topology := a.tiup.note(a.CacheDir)
 	var n lostNote
 	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
 		n.Topology != topology {
@@ -349,7 +400,7 @@ func (a *app) readNote() steps.LastRepair {
 
 // writeNote keeps last for later commands. If it fails, they only wait longer.
 func (a *app) writeNote(last steps.LastRepair) {
-	file, topology := a.tiup.note()
+	file, topology := a.tiup.note(a.CacheDir)
 	if file == "" || len(a.tiup.givenUp(last))+len(a.tiup.doubted) == 0 {
 		return
 	}

@@ -97,6 +97,16 @@ func (*OrphanRegion) Name() string       { return "orphan-region" }
 func (*OrphanRegion) Severity() Severity { return Warning }
 func (p *OrphanRegion) Where() string    { return atStore(p.Store) }
 
+// NewStore: a store has no region, and PD does not know it.
+type NewStore struct {
+	Store uint64 `json:"store_id"`
+	Dir   string `json:"dir"`
+}
+
+func (*NewStore) Name() string       { return "new-store" }
+func (*NewStore) Severity() Severity { return Error }
+func (p *NewStore) Where() string    { return atStore(p.Store) }
+
 // GCStalled: the GC safe point does not advance, so that old versions fill the disks.
 type GCStalled struct {
 	SafePoint mvcc.TS  `json:"safe_point,omitempty"` // 0: GC has never run

@@ -28,6 +28,7 @@ func examples() []Problem {
 		&TiFlashStore{Store: 9}, &GCStalled{},
 		&StaleLock{Store: 1, Key: "AB", StartTS: 6, CommitTS: 7},
 		&OrphanRegion{Store: 1, Dir: "d", Regions: []uint64{8}, Unknown: []uint64{7}},
+		&NewStore{Store: 1, Dir: "d"},
 		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 9}}, More: 1,
 			Before: GoodTime{TS: 4, Commits: new(int64(1))}, After: GoodTime{None: NeverEnded}},

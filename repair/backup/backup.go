@@ -31,6 +31,8 @@ type DirStatus struct {
 	PD   bool
 	// Busy: a run of tikv-repair has locked the store. Empty: the directory has no store.
 	Busy, Empty bool
+	// Absent: there is no such directory.
+	Absent bool
 	// Err says why StatusAll could not read the directory.
 	Err error `json:"-"`
 

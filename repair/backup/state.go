@@ -44,6 +44,8 @@ type State struct {
 	Marked []string `json:"marked,omitempty"`
 	// Rejected says why an unfinished repair has failed its examination, or the check of its files.
 	Rejected string `json:"failed_examination,omitempty"`
+	// Resuming: resume has begun, and has not ended. Only the command status sets it.
+	Resuming bool `json:"resume_unfinished,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
 	Next advice.Text `json:"-"`
 	// Undo is the command that takes the repair back on all stores.

@@ -104,6 +104,8 @@ var askStatus = ask.New("backups/status", (*directory).status).Checked(ask.NotNi
 func (l *directory) status(context.Context, ask.None) (s *DirStatus, err error) {
 	_, noDB := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
 	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: busy(l.fs, l.dir), Empty: noDB != nil}
+	there, err := base.Exists(l.fs, l.dir)
+	s.Absent = err == nil && !there
 	s.Repairs, err = Status(l.fs, l.dir)
 	for _, b := range s.Repairs {
 		s.Journals = append(s.Journals, b.journal)

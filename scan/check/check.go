@@ -82,6 +82,8 @@ type CheckResult struct {
 	Counts  CheckCounts `json:"checked"`
 	// Tablets: the store is one of partitioned-raft-kv, which mend refuses.
 	Tablets bool `json:"-"`
+	// Address is that of last_tikv.toml, by which PD knows the store; "": unknown.
+	Address string `json:"-"`
 
 	regions     []scan.Region      // for CheckTogether
 	regionsRead bool               // all of them
@@ -99,6 +101,17 @@ func (r *CheckResult) Worst() problem.Severity {
 	}
 	return worst
 }
+
+// HasOtherReplicas tells whether a region of the store has a peer on another store. It may have if
+// its region records cannot be read.
+func (r *CheckResult) HasOtherReplicas() bool {
+	return !r.regionsRead || slices.ContainsFunc(r.regions, func(region scan.Region) bool {
+		return region.Live() && len(region.State.Region.OtherStores(r.StoreID)) > 0
+	})
+}
+
+// FoundNoData tells whether Check has failed because the directory is empty, or has lost its db/.
+func FoundNoData(err error) bool { return engine.FoundNoData(err) }
 
 // maxAlike is how many problems of one name are kept. Damage can cause millions.
 const maxAlike = 200
@@ -138,6 +151,9 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		return c.done(), nil
 	}
 	c.res.Tablets = l.Tablets
+	if l.Config != nil {
+		c.res.Address = l.Config.Address
+	}
 	if err := c.open(fs, l); err != nil {
 		return nil, err
 	}

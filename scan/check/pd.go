@@ -76,7 +76,8 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 		} else {
 			t.Problems = append(t.Problems,
 				restart.IDProblems(&e.Summary, maxID(stores, first.ClusterID))...)
-			t.Problems = slices.Concat(t.Problems, garbage(e, own[0], stores), orphans(e, stores))
+			t.Problems = slices.Concat(t.Problems, garbage(e, own[0], stores), orphans(e, stores),
+				findNewStores(e, stores))
 		}
 	}
 	problem.Sort(t.Problems)

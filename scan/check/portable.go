@@ -21,12 +21,13 @@ type Portable struct {
 	RegionsRead bool
 	Survivors   []uint64
 	Splitting   []raftstate.Region
+	Address     string
 }
 
 // Pack returns the result as plain data.
 func (r *CheckResult) Pack() Portable {
 	p := Portable{r, problem.Pack(r.Problems), r.Tablets, map[uint64]raftstate.RegionLocalState{},
-		r.regionsRead, r.survivors, r.splitting}
+		r.regionsRead, r.survivors, r.splitting, r.Address}
 	for _, region := range r.regions {
 		p.Regions[region.ID] = region.State
 	}
@@ -36,7 +37,7 @@ func (r *CheckResult) Pack() Portable {
 // Unpack returns the result. locate gives the name that a path of the other process has here.
 func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	r := *p.Result
-	r.Dir, r.Tablets = locate(r.Dir), p.Tablets
+	r.Dir, r.Tablets, r.Address = locate(r.Dir), p.Tablets, p.Address
 	r.Problems, r.regions = []problem.Problem{}, nil
 	r.regionsRead, r.survivors, r.splitting = p.RegionsRead, p.Survivors, p.Splitting
 	for _, x := range p.Problems {

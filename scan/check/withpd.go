@@ -49,6 +49,18 @@ func orphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 	return out
 }
 
+// findNewStores returns the stores that TiKV has made on an empty directory, and that PD has not
+// accepted. It refuses them as long as an old store has their address.
+func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
+	for _, s := range stores {
+		if s.ClusterID == e.ClusterID && e.Damaged == "" && s.regionsRead && len(s.regions) == 0 &&
+			len(e.Unknown([]uint64{s.StoreID})) > 0 {
+			out = append(out, &problem.NewStore{Store: s.StoreID, Dir: s.Dir})
+		}
+	}
+	return out
+}
+
 // superseded tells whether newer regions have all keys of a replica. known are sorted by start key.
 func superseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
 	from := old.StartKey

@@ -40,8 +40,8 @@ var mayImport = map[string][]string{
 		"pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
-	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "resume", "repair", "cluster",
-		"examine", "export",
+	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
+		"cluster", "examine", "export",
 		"compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 
 	"cmd/evidence": {"cmd/console", "plan", "mvcc"},

@@ -1,0 +1,45 @@
+package look
+
+import (
+	"context"
+
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (agent.Load, error) {
+	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
+})
+
+// adviseEarly prints the command of a long check before that has read the rows, if a quick check
+// shows that the cluster needs recover. It fails only if it is interrupted.
+func (a *App) adviseEarly(ctx context.Context, whole *checked) error {
+	o := whole.options
+	if !o.Joined || o.Quick || o.Checksums {
+		return nil
+	}
+	hosts := map[string][]agent.Load{}
+	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(whole.stores)), ask.None{}) {
+		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
+	}
+	if repair.ForecastOf(hosts).All <= a.patience() {
+		return nil
+	}
+	quick := *whole
+	quick.options.Quick, quick.early = true, true
+	if err := a.inspectAll(ctx, &quick); err != nil {
+		return err
+	}
+	if !quick.needsRecover() || quick.nextOfPD() != nil {
+		return nil
+	}
+	var d console.Doc
+	Steps(d.Section("The cluster needs recover, which reads everything itself. To save the time "+
+		"of this check, end it with Ctrl-C:"), quick.adviseRecover())
+	d.Gap()
+	a.SayDoc(&d)
+	return nil
+}

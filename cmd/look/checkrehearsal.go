@@ -1,0 +1,243 @@
+package look
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// Check has no rules of its own for the command that it prints. It lets the driver rehearse that
+// command, and changes it as the driver's errors say. A rehearsal is a dry run that shows nothing.
+
+// rehearsal is how a command would end.
+type rehearsal struct {
+	plan *plan.Plan // nil if it ends before it has one
+	// refusals are the problems that the operator would have to settle.
+	refusals []problem.JSON
+	// err is nil if the command would work. It is repair.ErrTooLong if nobody knows.
+	err error
+}
+
+// changesStores tells whether the plan of the command has something to do.
+func (r rehearsal) changesStores() bool { return r.plan != nil && r.plan.Busy() > 0 }
+
+// hidesChanges tells whether the command is refused before its plan shows what it would change.
+func (r rehearsal) hidesChanges() bool {
+	isFatal := func(p problem.JSON) bool { return !p.Forceable }
+	return len(r.refusals) > 0 &&
+		(r.plan == nil || !r.plan.Final || slices.ContainsFunc(r.refusals, isFatal))
+}
+
+// fails tells whether the command would end with an error that no flag of a problem settles.
+func (r rehearsal) fails() bool {
+	return r.err != nil && len(r.refusals) == 0 && !errors.Is(r.err, repair.ErrTooLong)
+}
+
+// lacksRaft tells whether the command would end at a store without a raft directory.
+func (r rehearsal) lacksRaft() bool { return r.fails() && base.Advice(r.err).HasFlag("raft-lost") }
+
+// recovery is a command line of recover for the usable stores, and its rehearsal.
+type recovery struct {
+	// raftLost is --raft-lost, and rewinds is --to-ts consistent.
+	raftLost, rewinds bool
+	// nameless is a store that cannot tell its id, and candidates are the stores that it can be.
+	// The command takes it for the last one.
+	nameless   string
+	candidates []MissingStore
+	// onlyPlan: the rehearsal has ended with the plan, so it may lack refusals.
+	onlyPlan bool
+	// unrewound is the plan without T; nil if there is none.
+	unrewound *plan.Plan
+	rehearsal
+}
+
+// rehearseRecovery finds the recover that repairs the cluster. It moves the stores that the driver
+// cannot use from c.usable to c.missing.
+func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
+	// Most sound clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
+	r := &recovery{onlyPlan: c.rehearsesQuickly()}
+	for again := true; again; again = c.adjust(r) {
+		r.rehearsal = a.rehearseRecover(ctx, c, r)
+	}
+	r.unrewound = r.plan
+	if r.plan == nil {
+		// The flag costs nothing if no rewind is needed.
+		r.rewinds = errors.Is(r.err, repair.ErrTooLong) && len(c.missing) > 0
+		return r
+	}
+	var rewound *recovery
+	// If TiKV has run on torn transactions since a repair, a rewind would delete all new commits.
+	// If that repair waits for resume, the operator has just chosen its time.
+	chosen := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
+	if consistent.Cures(r.plan) && (r.changesStores() || !chosen) {
+		rewound = new(*r)
+		rewound.rewinds, rewound.onlyPlan = true, false
+		rewound.rehearsal = a.rehearseRecover(ctx, c, rewound)
+		if !r.changesStores() || !isWorse(rewound.rehearsal, r.rehearsal) {
+			return rewound
+		}
+	}
+	if r.onlyPlan && r.changesStores() {
+		r.onlyPlan = false
+		r.rehearsal = a.rehearseRecover(ctx, c, r)
+	}
+	if rewound != nil && !isWorse(rewound.rehearsal, r.rehearsal) {
+		return rewound
+	}
+	return r
+}
+
+// rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
+// error, or the command will have --quick.
+func (c *checked) rehearsesQuickly() bool {
+	return c.options.Quick || len(c.errorsOfStores()) == 0
+}
+
+// isWorse tells whether a command fails, or is refused for a problem that another one lacks.
+func isWorse(r, other rehearsal) bool {
+	return r.fails() || slices.ContainsFunc(r.refusals, func(p problem.JSON) bool {
+		return !slices.ContainsFunc(other.refusals,
+			func(o problem.JSON) bool { return o.Name == p.Name })
+	})
+}
+
+// adjust changes a command that has lacked a store or a flag. It returns false if it cannot.
+func (c *checked) adjust(r *recovery) bool {
+	if r.lacksRaft() && !r.raftLost {
+		r.raftLost = true
+		return true
+	}
+	added := false
+	for _, id := range preview.MissingStores(r.refusals) {
+		added = c.addMissing(c.describeStore(id)) || added
+	}
+	if added || !r.fails() || !base.Unreadable(r.err) {
+		return added
+	}
+	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
+	if i < 0 {
+		return false
+	}
+	if c.usable[i].StoreID == 0 && r.nameless == "" && c.guessIdentity(r, c.usable[i].Dir) {
+		return true
+	}
+	if len(c.usable) == 1 {
+		return false
+	}
+	c.unusable = append(c.unusable, unusableDir{dir: c.usable[i].Dir, why: "cannot be read"})
+	c.usable, r.candidates = slices.Delete(c.usable, i, i+1), nil
+	c.findMissing()
+	return true
+}
+
+// describeStore returns a missing store with the address that PD knows.
+func (c *checked) describeStore(id uint64) MissingStore {
+	for _, m := range c.findUnseen() {
+		if m.ID == id {
+			return m
+		}
+	}
+	return MissingStore{ID: id}
+}
+
+// guessIdentity takes a store without an id for the last of the stores that it can be, and the
+// others for missing. It returns false if there is no choice.
+func (c *checked) guessIdentity(r *recovery, dir string) bool {
+	candidates := slices.DeleteFunc(c.findUnseen(), func(m MissingStore) bool {
+		return slices.ContainsFunc(c.missing, func(o MissingStore) bool { return o.ID == m.ID })
+	})
+	if len(candidates) < 2 {
+		return false
+	}
+	r.nameless, r.candidates = dir, candidates
+	for _, m := range candidates[:len(candidates)-1] {
+		c.addMissing(m)
+	}
+	return true
+}
+
+// rehearseRecover rehearses one command line.
+func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out rehearsal) {
+	o := a.rehearsalOptions(c, "recover", &out)
+	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
+	o.Quick, o.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
+	for _, m := range c.missing {
+		if m.ID != 0 {
+			o.Plan.FailedStores = append(o.Plan.FailedStores, m.ID)
+		}
+	}
+	stores := a.AtAll(a.TryReach(c.usableDirs()))
+	defer closeLocal(stores)
+	res, err := repair.Cluster(ctx, stores, o)
+	if res != nil && res.DoneBefore { // the driver then makes no plan
+		out.plan = &plan.Plan{Final: true}
+	}
+	out.err = err
+	return out
+}
+
+// rehearseMend rehearses mend on the only store of a check.
+func (a *App) rehearseMend(ctx context.Context, c *checked, m *mending) (out rehearsal) {
+	o := a.rehearsalOptions(c, agent.CommandMend, &out)
+	o.RaftLost = m.raftLost
+	stores := a.AtAll(a.TryReach(c.stores))
+	defer closeLocal(stores)
+	_, out.err = repair.Mend(ctx, stores[0], nil, m.Mend, o)
+	return out
+}
+
+// rehearsalOptions returns the options of a rehearsal that writes its preview into out.
+func (a *App) rehearsalOptions(c *checked, command string, out *rehearsal) repair.ClusterOptions {
+	return repair.ClusterOptions{Command: command, DryRun: true, Patience: a.patience(),
+		Plan: plan.Options{PlanID: command + "-rehearsal", Tool: a.Version,
+			SafePoint: c.options.SafePoint},
+		PD: c.pdReport, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
+		Version: a.Version,
+		Show: func(s *repair.Summary) {
+			out.plan, out.refusals = s.Plan, preview.Run{}.Blocking(preview.Problems(s))
+		}}
+}
+
+// patience is the longest time for which check reads data without a word about its command.
+func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }
+
+// mending is a command line of mend, and its rehearsal.
+type mending struct {
+	plan.Mend
+	raftLost bool
+	rehearsal
+}
+
+// rehearseMending finds the mend that repairs the only store of a check. If that depends on the
+// other stores, it takes them for running. It fails only if it is interrupted.
+func (a *App) rehearseMending(ctx context.Context, c *checked) (*mending, error) {
+	m := &mending{Mend: plan.Mend{Records: needOf(c.Stores[0].CheckResult) == needsValues}}
+	asksForOthers := func(p problem.JSON) bool {
+		return p.Name == new(problem.OtherReplicas).Name()
+	}
+	for {
+		m.rehearsal = a.rehearseMend(ctx, c, m)
+		unknown := errors.Is(m.err, repair.ErrTooLong) && c.Stores[0].HasOtherReplicas()
+		switch {
+		case base.IsInterrupted(m.err):
+			return nil, m.err
+		case m.lacksRaft() && !m.raftLost:
+			m.raftLost = true
+		case m.Others == "" && (unknown || slices.ContainsFunc(m.refusals, asksForOthers)):
+			m.Others = plan.OthersWhole
+		default:
+			return m, nil
+		}
+	}
+}

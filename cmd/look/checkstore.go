@@ -1,0 +1,133 @@
+package look
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/scan/check"
+)
+
+// need is the kind of mend that the errors of one store need.
+type need int
+
+const (
+	needsNoMend need = iota
+	needsValues      // mend --key all
+	needsFiles
+)
+
+func needOf(r *check.CheckResult) need {
+	n := needsNoMend
+	for _, p := range r.Problems {
+		switch mend, value := problem.ByMend(p); {
+		case !isError(p) || r.Tablets:
+		case value && mend:
+			n = max(n, needsValues)
+		case mend || isRaftMissing(p):
+			n = needsFiles
+		}
+	}
+	return n
+}
+
+func isRaftMissing(p problem.Problem) bool {
+	part, ok := problem.Facts(p).(*problem.UnreadablePart)
+	return ok && advice.Text(part.Hint).HasFlag("raft-lost")
+}
+
+// diagnoseStore rehearses the repair of the only directory of a check. It fails only if it is
+// interrupted.
+func (a *App) diagnoseStore(ctx context.Context, c *checked) (err error) {
+	s := c.Stores[0]
+	switch {
+	case c.holes || c.state.Mixed() || s.Running || len(c.errors()) == 0:
+	case needOf(s.CheckResult) != needsNoMend:
+		c.mending, err = a.rehearseMending(ctx, c)
+	case !s.HasOtherReplicas() && !c.isPartOfTiup(): // the store is the whole cluster
+		err = a.diagnose(ctx, c)
+	}
+	return err
+}
+
+// nextOfStore returns the repair of the only store of a check. Its text is nil if there is none.
+func (c *checked) nextOfStore() nextStep {
+	m, stuck := c.mending, findStuck(c.errors())
+	switch {
+	case m != nil && !m.fails():
+		return nextStep{c.adviseMend(m), isMended}
+	case m == nil && len(stuck) > 0:
+		tombstone := c.command("tombstone", listed("--regions", formatIDs(stuck)), c.stores)
+		return nextStep{inTurn(c.adviseWholeCluster(),
+			advice.Say("if the other stores run: %s", tombstone)), stopsStart}
+	}
+	return nextStep{}
+}
+
+// adviseMend returns a mend with the cases that only the operator can tell apart.
+func (c *checked) adviseMend(m *mending) advice.Text {
+	var flags []advice.Arg
+	var cases advice.Text
+	when := "repair the store, then check again"
+	if m.Records {
+		flags = append(flags, literal("--key", "all")...)
+	}
+	if m.Others == plan.OthersWhole {
+		flags = append(flags, literal("--other-replicas=whole")...)
+		cases = c.adviseWholeCluster()
+		when = "if the other stores run without errors, " + when
+	}
+	if m.raftLost {
+		flags = append(flags, literal("--raft-lost")...)
+		cases = inTurn(advice.Words("if the raft directory still exists, mount it, or name it "+
+			"with --raft-dir, and check again. Go on ONLY if it is gone for good"), cases)
+	}
+	return inTurn(c.adviseCopy(), cases, adviseRefusals(m.rehearsal),
+		advice.Say("%s: %s", when, c.command("mend", flags, c.stores)))
+}
+
+// adviseWholeCluster returns the cases in which the other stores of a single one do not run.
+func (c *checked) adviseWholeCluster() advice.Text {
+	if c.nodes.Stores != nil {
+		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfTiup())
+	}
+	return advice.Say("if the whole cluster is down, add the directories of PD and of all other "+
+		"stores, and check again; if these are all gone for good, recover asks for their ids: %s",
+		c.command("recover", nil, c.stores))
+}
+
+// checkOfTiup returns the check of all nodes of tiup.
+func (c *checked) checkOfTiup() advice.Text {
+	return c.command("check", nil, slices.Concat(c.nodes.PDs, c.nodes.Stores))
+}
+
+// adviseSoundStore says what can stop a store in which check has found no error.
+func (c *checked) adviseSoundStore() advice.Text {
+	s := c.Stores[0]
+	next := advice.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
+		"status 137), its configuration, and its limit of open files")
+	switch {
+	case s.Counts.Regions == 0:
+		return inTurn(advice.Words("this store has no region. If TiKV dies with \"duplicated "+
+			"store address\", add the directories of PD and of all other stores, and check again"),
+			next)
+	case s.HasOtherReplicas():
+		return inTurn(c.adviseWholeCluster(), next, advice.Words("one store cannot show that its "+
+			"raft log has lost its end. If TiKV panics with \"to_commit\", see docs/errors.md"))
+	}
+	return next
+}
+
+// findStuck returns the regions that keep TiKV from starting, and that have other replicas.
+func findStuck(errors []problem.Problem) (regions []uint64) {
+	for _, p := range errors {
+		if start, ok := problem.Facts(p).(*problem.RegionStart); ok && len(start.Others) > 0 {
+			regions = append(regions, start.Region)
+		} else if isBadLog(p) {
+			regions = append(regions, problem.Facts(p).(*problem.RaftEntries).Region)
+		}
+	}
+	return regions
+}
