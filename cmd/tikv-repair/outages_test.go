@@ -21,6 +21,12 @@ func TestOutages(t *testing.T) {
 	simulate(t, text)
 }
 
+// TestPastedOutages plays the same outages with an operator who only pastes what check prints.
+func TestPastedOutages(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("paste:1-", fixtures.Sample(40, 300)))
+}
+
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
 func simulate(t *testing.T, text string) {
 	seeds, err := faults.ParseSeeds(text)

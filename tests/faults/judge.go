@@ -33,6 +33,7 @@ const (
 	failsLate          findingKind = "the repair fails after it has written"
 	releasedUnverified findingKind = "a failed repair is released"
 	noEnd              findingKind = "the next commands reach no end"
+	unannounced        findingKind = "check has not said that its command refuses"
 	notUndone          findingKind = "undo leaves a change"
 	refusalWrote       findingKind = "a refusal has written"
 	badStatus          findingKind = "a wrong exit status"
@@ -79,7 +80,7 @@ func (p *person) judgeAlarms() {
 	if p.flagged() {
 		p.find(falseAlarm, "a cluster without a fault needs %v", p.planFlags())
 	}
-	if path := p.firstChange(p.struck); path != "" && !p.repair.rewinds() {
+	if path := p.firstChange(p.struck); path != "" && !p.repair.rewinds() && !p.consistent {
 		p.find(falseAlarm, "a cluster without a fault is changed: %s", path)
 	}
 }
@@ -147,6 +148,11 @@ func (p *person) judgeResult() {
 	v := &verdict{person: p, at: cmp.Or(p.repair.toTS, mvcc.MaxTS)}
 	if p.repair.consistent || p.repair.toTS != p.toTS {
 		v.at = cmp.Or(v.readStatements()[0].Plan.ToTS, mvcc.MaxTS)
+	}
+	if p.pastes && p.consistent { // any of its repairs may have rewound
+		for _, s := range v.readStatements() {
+			v.at = min(v.at, cmp.Or(s.Plan.ToTS, mvcc.MaxTS))
+		}
 	}
 	w, err := start(fixtures.Disk(p.mem), p.dirs())
 	var records map[slot]string

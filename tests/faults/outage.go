@@ -16,6 +16,7 @@ type outage struct {
 	life   *life
 	blows  []blow
 	repair firstRepair
+	pastes bool // the operator is that of paste.go
 }
 
 // blow is one fault of an outage.

@@ -41,7 +41,11 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 	if len(p.landed) == 0 {
 		p.judgeCheck()
 	}
-	worked := p.work()
+	work := p.work
+	if o.pastes {
+		work = p.paste
+	}
+	worked := work()
 	p.judgeAlarms()
 	switch {
 	case worked && p.flagged():
@@ -82,11 +86,28 @@ type Seeds struct {
 	First, Last uint64
 	// Without are the numbers of faults to leave out.
 	Without []int
+	// Pastes: the operator only types check, and pastes its last command.
+	Pastes bool
+}
+
+// pastePrefix begins the text of Seeds with Pastes.
+const pastePrefix = "paste:"
+
+// draw makes the outage of one of the seeds.
+func (s Seeds) draw(t testing.TB, seed uint64) *outage {
+	o := drawOutage(t, seed).without(s.Without)
+	if s.Pastes {
+		return o.pasting()
+	}
+	return o
 }
 
 // String is the inverse of ParseSeeds.
 func (s Seeds) String() string {
 	text := fmt.Sprint(s.First)
+	if s.Pastes {
+		text = pastePrefix + text
+	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
 	}
@@ -99,7 +120,9 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
+// Each may follow "paste:".
 func ParseSeeds(text string) (s Seeds, err error) {
+	text, s.Pastes = strings.CutPrefix(text, pastePrefix)
 	seeds, without, _ := strings.Cut(text, "/")
 	first, last, many := strings.Cut(seeds, "-")
 	if !many {
@@ -126,7 +149,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 // operator has found it.
 func Simulate(t *testing.T, seeds Seeds, program Program) {
 	if seeds.First == seeds.Last {
-		replay(t, drawOutage(t, seeds.First).without(seeds.Without), program)
+		replay(t, seeds.draw(t, seeds.First), program)
 		return
 	}
 	var (
@@ -139,7 +162,7 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for seed := range queue {
-				o := drawOutage(t, seed)
+				o := seeds.draw(t, seed)
 				run := play(t, o, program)
 				if len(run.findings) > 0 {
 					reportFailure(t, o, run, program)
@@ -175,7 +198,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 		}
 		told[f.kind] = true
 	}
-	replayed := Seeds{First: o.seed, Last: o.seed, Without: without}
+	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Pastes: o.pastes}
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
