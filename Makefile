@@ -83,6 +83,10 @@ dist-test: dist ## install and run everything in dist below a temporary director
 demo: build ## repair real TiKV directories of the fixtures before your eyes
 	tests/demo/demo.sh
 
+.PHONY: tour
+tour: build ## test the main jobs of one store and of a fleet, with all their output
+	tests/demo/tour.sh
+
 .PHONY: fleet
 fleet: build ## play docs/fleet on fixtures: Ansible, Kubernetes, tiup (Python 3; ansible-core from PyPI)
 	tests/fleet/run.sh
@@ -144,6 +148,7 @@ fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the plann
 	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./plan/decide
 
 # FIRST-LAST, or one seed with its whole story. SEED/1,3 leaves out its faults 1 and 3.
+# With "paste:" in front, the operator only pastes what check prints.
 OUTAGES ?= 1-1000
 .PHONY: outages
 outages: ## let the simulator of tests/faults play outages with several faults (OUTAGES=1-1000)
