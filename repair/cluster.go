@@ -40,11 +40,8 @@ type ClusterOptions struct {
 	Memory  int64
 	Now     time.Time
 	Version string
-	// Patience makes a dry run a rehearsal, unless it is 0. That ends after the preview, or with
-	// ErrTooLong before it would read for a longer time.
-	Patience time.Duration
-	// OnlyPlan ends a rehearsal before the stores prepare their parts, and the guard reads rows.
-	OnlyPlan bool
+	// Rehearsal is nil unless check makes this dry run.
+	Rehearsal *Rehearsal
 	// Foresee is called once, before a command without Quick reads all data; may be nil.
 	Foresee func(Forecast)
 	// Show is called once, before anything is written.

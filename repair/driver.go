@@ -60,7 +60,8 @@ type attempt struct {
 type clusterStore struct {
 	ask.Store
 	earlier agent.Earlier
-	gone    error // the directory is no store
+	gone    error      // the directory is no store
+	load    agent.Load // of the first answer; the later ones lack it
 	agent.Opened
 }
 
@@ -85,7 +86,7 @@ func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*Cluste
 	d := newDriver(stores, o)
 	defer d.close()
 	ro := Options{Preview: d.show, Verified: d.verified, OnlyFence: o.OnlyFence, atOnce: d.atOnce(),
-		rehearses: o.Patience != 0,
+		rehearses: o.Rehearsal != nil,
 		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
 	if o.Confirm != nil {
 		ro.Confirm = func() (bool, error) { return o.Confirm(d.summary) }
@@ -141,8 +142,11 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 		}
 	}
 	d.res.PlanID, d.res.Plan = d.plan.PlanID, d.plan
-	if d.o.OnlyPlan {
+	if r := d.o.Rehearsal; r != nil && r.OnlyPlan {
 		return nil
+	}
+	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
+		return err
 	}
 	return d.prepare(ctx, o)
 }

@@ -108,9 +108,6 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
 		return nil
 	}
-	if d.o.Patience != 0 { // a rehearsal would read these rows for a second time
-		return nil
-	}
 	o := d.comparing(p.ToTS)
 	if kept := verify.Kept(p); !p.MayBeCollected() {
 		if len(kept) == 0 {

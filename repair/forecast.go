@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"errors"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -20,25 +19,17 @@ const (
 	diskRate   = 500 << 20 // each store has a disk of its own
 )
 
-// ErrTooLong ends a rehearsal that would read for longer than ClusterOptions.Patience.
-var ErrTooLong = errors.New("that would take too long")
-
-// foresee hands the forecast to the caller, if this attempt is the first that reads all data. It
-// ends a rehearsal that would take too long.
-func (d *driver) foresee() error {
+// foresee hands the forecast to the caller, if this attempt is the first that reads all data.
+func (d *driver) foresee() {
+	if d.o.Foresee == nil || d.o.Quick || d.mode.reading != agent.ReadAll {
+		return
+	}
 	hosts := map[string][]agent.Load{}
 	for _, s := range d.stores {
-		hosts[s.Host()] = append(hosts[s.Host()], s.Load)
+		hosts[s.Host()] = append(hosts[s.Host()], s.load)
 	}
-	f, readsAll := ForecastOf(hosts), d.mode.reading == agent.ReadAll
-	if d.o.Patience != 0 && (f.Quick > d.o.Patience || readsAll && f.All > d.o.Patience) {
-		return ErrTooLong
-	}
-	if d.o.Foresee != nil && !d.o.Quick && readsAll {
-		d.o.Foresee(f)
-		d.o.Foresee = nil
-	}
-	return nil
+	d.o.Foresee(ForecastOf(hosts))
+	d.o.Foresee = nil
 }
 
 // ForecastOf takes the stores by their host. Hosts read side by side.

@@ -85,15 +85,16 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 			case o.Damaged && d.mode.reading == agent.ReadStrict && d.mode.healsIfMet():
 				return agent.ErrDamageMet
 			}
-			s.Opened = *o
+			s.Opened, s.load = *o, o.Load
 			return nil
 		})
 	if err != nil {
 		return nil, err
 	}
-	if err := d.foresee(); err != nil {
+	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
 		return nil, err
 	}
+	d.foresee()
 	told := map[string]bool{}
 	for _, s := range d.stores {
 		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)

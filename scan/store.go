@@ -87,6 +87,8 @@ type Options struct {
 	Memo *Memo
 	// Sums gets the sums of the replicas from each pass over all rows. It may be nil.
 	Sums *Sums
+	// Pass gets the result of check's pass over all rows, or has it already. It may be nil.
+	Pass *Pass
 	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
 	StoreID, ClusterID uint64
 	// Logs and Manifest are those of rocks.Options, for the key-value database.
@@ -267,6 +269,7 @@ func (s *Store) open() error {
 	}
 	if s.o.Sums != nil {
 		s.o.Sums.seen = s.changes()
+		s.takePassedSums()
 	}
 	return s.recallIdent()
 }

@@ -131,13 +131,7 @@ func (s *Store) forgetLogged() {
 	if s.DB == nil {
 		return
 	}
-	s.Sums().forget(func(at replicaAt) bool {
-		lower, upper := at.bounds()
-		return slices.ContainsFunc(dataFamilies, func(cf string) bool {
-			found, err := s.DB.CF(cf).LogHolds(lower, upper)
-			return found || err != nil
-		})
-	})
+	s.Sums().forget(func(at replicaAt) bool { return s.mayHaveLogged(at.bounds()) })
 }
 
 // forgetRewritten forgets the replicas with records in an SST that only one of two views has.

@@ -327,8 +327,8 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	}
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
-		a.sums[a.Dir] = o.Open.Sums
 	}
+	o.Open.Pass = a.passOf(a.Dir)
 	if args.Release != "" {
 		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
 			return c, err

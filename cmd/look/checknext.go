@@ -247,7 +247,7 @@ func (r *recovery) adviseRewind() advice.Text {
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.
 func adviseRefusals(r rehearsal) (next advice.Text) {
-	if errors.Is(r.err, repair.ErrTooLong) {
+	if errors.Is(r.err, repair.ErrTooLong) && len(r.refusals) == 0 {
 		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
 	}
 	for _, p := range preview.FirstOfEachName(r.refusals) {

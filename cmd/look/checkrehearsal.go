@@ -65,8 +65,9 @@ type recovery struct {
 // rehearseRecovery finds the recover that repairs the cluster. It moves the stores that the driver
 // cannot use from c.usable to c.missing.
 func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
-	// Most sound clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
-	r := &recovery{onlyPlan: c.rehearsesQuickly()}
+	// Most sound clusters need nothing, or a rewind. So their first rehearsal skips old data, and
+	// ends with its plan.
+	r := &recovery{onlyPlan: c.options.Quick || len(c.errorsOfStores()) == 0}
 	for again := true; again; again = c.adjust(r) {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
 	}
@@ -96,12 +97,6 @@ func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
 		return rewound
 	}
 	return r
-}
-
-// rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
-// error, or the command will have --quick.
-func (c *checked) rehearsesQuickly() bool {
-	return c.options.Quick || len(c.errorsOfStores()) == 0
 }
 
 // isWorse tells whether a command fails, or is refused for a problem that another one lacks.
@@ -171,7 +166,7 @@ func (c *checked) guessIdentity(r *recovery, dir string) bool {
 func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out rehearsal) {
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
-	o.Quick, o.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
+	o.Quick, o.Rehearsal.OnlyPlan = c.options.Quick || r.onlyPlan, r.onlyPlan
 	for _, m := range c.missing {
 		if m.ID != 0 {
 			o.Plan.FailedStores = append(o.Plan.FailedStores, m.ID)
@@ -199,10 +194,11 @@ func (a *App) rehearseMend(ctx context.Context, c *checked, m *mending) (out reh
 
 // rehearsalOptions returns the options of a rehearsal that writes its preview into out.
 func (a *App) rehearsalOptions(c *checked, command string, out *rehearsal) repair.ClusterOptions {
-	return repair.ClusterOptions{Command: command, DryRun: true, Patience: a.patience(),
+	return repair.ClusterOptions{Command: command, DryRun: true,
+		Rehearsal: &repair.Rehearsal{Patience: a.patience()},
 		Plan: plan.Options{PlanID: command + "-rehearsal", Tool: a.Version,
 			SafePoint: c.options.SafePoint},
-		PD: c.pdReport, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
+		PD: c.pdReport, Now: c.comparing.Now, Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version,
 		Show: func(s *repair.Summary) {
 			out.plan, out.refusals = s.Plan, preview.Run{}.Blocking(preview.Problems(s))

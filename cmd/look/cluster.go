@@ -100,7 +100,10 @@ func (a *App) withStores(ctx context.Context, dirs []string, how reading,
 func (a *App) openAs(dir string, how reading) (s *scan.Store, done func(), err error) {
 	if how.Checked {
 		o := a.readAll()
-		o.Sums = a.sums[dir]
+		o.Pass = a.passOf(dir)
+		if rule := o.Pass.Rule; rule != nil {
+			o.Sums = &scan.Sums{Rule: *rule}
+		}
 		s, err = scan.Open(a.StoreFS(dir), dir, o)
 		return s, func() { s.Close() }, err
 	}

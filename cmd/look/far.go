@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 var attached []func(*App, *ask.Local)
@@ -76,7 +77,16 @@ func (a *App) local(dir string) *ask.Local {
 
 // HostOf returns what a repair needs of the machine of a store.
 func (a *App) HostOf(dir string) agent.Host {
-	return agent.Host{FS: a.StoreFS(dir), Scan: a.ScanOptions(), Threads: a.Threads}
+	o := a.ScanOptions()
+	o.Pass = a.passOf(dir)
+	return agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads}
+}
+
+// passOf returns the pass of this run over a store of this machine. It is empty until check has read
+// the store, and in all other commands.
+func (a *App) passOf(dir string) *scan.Pass {
+	p, _ := a.passes.LoadOrStore(dir, new(scan.Pass))
+	return p.(*scan.Pass)
 }
 
 // unreached is a directory whose far end has not started.

@@ -40,8 +40,8 @@ type App struct {
 	rescue base.Rescue
 	// holesAre is the class of the error about such sectors; nil: ErrIO.
 	holesAre   error
-	statements *export.Statements    // of --schema, once they are read
-	sums       map[string]*scan.Sums // that check has found, by directory
+	statements *export.Statements // of --schema, once they are read
+	passes     sync.Map           // see passOf
 	// told has the messages about damage that were printed.
 	told   map[string]bool
 	warned sync.Map // see warnOnce
@@ -53,7 +53,7 @@ type App struct {
 
 // New returns an App that can open stores.
 func New(a *console.App) *App {
-	l := &App{App: a, told: map[string]bool{}, sums: map[string]*scan.Sums{},
+	l := &App{App: a, told: map[string]bool{},
 		Known: func(problem.Problem) bool { return false }}
 	a.Layer(func(disk base.FS) base.FS { return l.Keys.Decrypt(l.rescue.Over(disk)) })
 	a.Judge = l.failingDisk

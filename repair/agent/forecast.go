@@ -14,14 +14,37 @@ import (
 // Load is how much a repair has to read of a store. It needs no SST to be opened.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
-	Threads    int   // of the host
+	// Passed is the part of All that check has read, and that its rehearsal does not read again.
+	Passed   int64
+	Replicas int
+	Threads  int // of the host
+}
+
+// OfReplicas estimates the bytes of n replicas of the store.
+func (l Load) OfReplicas(n int) int64 {
+	return int64(float64(l.All) * min(1, float64(n)/float64(max(l.Replicas, 1))))
+}
+
+// countPassed returns how many replicas a job need not read, because check has read them. A rewind
+// reads them all again, for the versions that it deletes.
+func countPassed(s *scan.Store, j Job) (n int) {
+	p := s.Passed()
+	lacksSums := j.Sums != nil && (p.Rule == nil || *p.Rule != *j.Sums)
+	if j.Rewinds || lacksSums || s.Titan != nil && !s.PassedAll() {
+		return 0
+	}
+	for _, r := range p.Replicas {
+		n += plan.Btoi(r.Clean)
+	}
+	return n
 }
 
 func loadOf(s *scan.Store, j Job, threads int) Load {
 	if s.Layout.Tablets {
 		return Load{}
 	}
-	l := Load{All: s.DataBytes(), Threads: threads}
+	l := Load{All: s.DataBytes(), Replicas: len(s.LiveRegions()), Threads: threads}
+	l.Passed = l.OfReplicas(countPassed(s, j))
 	if len(s.Damage()) > 0 { // see ReadQuick
 		l.Quick = l.All
 	} else if j.Rewinds {

@@ -10,7 +10,7 @@ import (
 // found good, and the rows of scan.Store.Unchecked.
 func (h *Healing) read(threads int) (found *check.Survey, err error) {
 	s := h.Store
-	if s.Titan != nil {
+	if s.Titan != nil && !s.PassedAll() {
 		if h.blobs, err = s.Titan.FindDamage(); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -182,9 +183,7 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if err := progress.Refused(fs); err != nil {
 		return nil, err // a step has taken the refusal for damage, or for nothing
 	}
-	if c.res.Worst() < problem.Error { // else other readers may have another view
-		c.keepSums()
-	}
+	c.keepPass()
 	return c.done(), nil
 }
 
@@ -205,6 +204,7 @@ type checker struct {
 
 	survey    bool // see Records
 	badBlobs  map[uint64]bool
+	passed    scan.Pass // a survey does not read its clean replicas again
 	summing   *summing  // nil: the shards add up nothing
 	firstPass *mvccPass // MVCC checks that were made while the tables were read; nil: none
 
@@ -217,6 +217,11 @@ type checker struct {
 	bare problem.StrayKeys
 	// damagedRanges has the key ranges of the damaged tables of the data column families
 	damagedRanges []keyRange
+	// For keepPass: the SSTs without a fault, the shards that have read all their rows, and whether
+	// a blob file or one of its values cannot be read.
+	goodSSTs map[uint64]bool
+	finished []*shard
+	badBlob  atomic.Bool
 }
 
 func (c *checker) store() uint64 { return c.s.Ident.StoreID }

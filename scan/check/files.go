@@ -37,6 +37,9 @@ func (c *checker) files(ctx context.Context) error {
 				return err
 			}
 			c.res.readOnce = len(read)
+			for number := range read {
+				c.noteGoodSST(number)
+			}
 		}
 		err := c.tables(ctx, db, func(cf string, n uint64) bool {
 			return (db != c.s.DB || c.o.apart || isData(cf)) && !read[n]
@@ -137,6 +140,8 @@ func (c *checker) table(ctx context.Context, cf *rocks.CF, f rocks.LevelFile) er
 	if n := t.records + t.props.NumRangeDels; sound && t.props.NumEntries != 0 &&
 		t.props.NumEntries != n {
 		t.rule(3, fmt.Sprintf("it holds %d records, its properties say %d", n, t.props.NumEntries))
+	} else if sound && !t.mislabelled && c.s.DB != nil && c.s.DB.CF(t.cf) == cf {
+		c.noteGoodSST(f.Number)
 	}
 	return nil
 }
@@ -162,6 +167,8 @@ type tableCheck struct {
 	min, max mvcc.TS // bounds of the properties; bounded: they hold for every record
 	bounded  bool
 	row      []byte // prefix of the last transactional key
+	// mislabelled: a record is outside the bounds of the properties.
+	mislabelled bool
 }
 
 func (t *tableCheck) rule(rule int, reason string) {
@@ -184,7 +191,7 @@ func (t *tableCheck) batch(b *sst.Batch) {
 		if ts := mvcc.KeyTS(user); ts < t.min || ts > t.max {
 			t.c.add(&problem.WrongProperties{Store: t.c.store(), Path: t.path, MinTS: t.min,
 				MaxTS: t.max, Key: text.Hex(user), Commit: ts})
-			t.bounded = false // one problem for each table
+			t.bounded, t.mislabelled = false, true // one problem for each table
 		}
 	}
 }
@@ -280,6 +287,7 @@ func (c *checker) blobFiles(ctx context.Context) error {
 			inRecord(err, f.Size) {
 			continue
 		}
+		c.badBlob.Store(true)
 		c.damaged(&problem.DamagedFile{Store: c.store(), Path: c.s.Titan.Path(f.Number)}, err)
 	}
 	return nil

@@ -3,7 +3,6 @@ package check
 import (
 	"bytes"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -60,7 +59,7 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 		}
 	}
 	c.o.Meter.Total.Add(reads.size)
-	j.shards = c.shards(slices.Clone(j.spans), mode)
+	j.shards = c.shards(c.withoutPassed(j.spans, regions), mode)
 	g, gctx := base.NewGroup(ctx)
 	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	for i, w := range j.shards {

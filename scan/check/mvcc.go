@@ -318,6 +318,7 @@ func (w *shard) value(cf string, it *rocks.Stream) ([]byte, bool) {
 	if err == nil || passes {
 		return v, err == nil
 	}
+	w.c.badBlob.Store(true)
 	if w.s.Titan == nil {
 		w.c.noTitan(err)
 		return nil, false

@@ -79,6 +79,7 @@ type shard struct {
 	doubts                  scan.RowSet // see doubt
 	alike                   map[string]uint64
 	again                   error // why the parts must be checked again after all tables were read
+	finished                bool  // run has read all parts
 
 	key    []byte    // 'z' | enc(user key) of the current key
 	wants  []want    // default rows that versions and locks of the key need
@@ -146,6 +147,7 @@ func (w *shard) run(ctx context.Context) error {
 			return err
 		}
 	}
+	w.finished = true
 	return nil
 }
 
@@ -197,6 +199,9 @@ func (w *shard) add(p problem.Problem) {
 func (w *shard) commit() {
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
+	if w.finished {
+		w.c.finished = append(w.c.finished, w)
+	}
 	res := w.c.res
 	for _, p := range w.found {
 		w.c.addLocked(p)

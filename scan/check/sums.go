@@ -88,7 +88,7 @@ func (c *checker) keepSums() {
 		func(w *shard) bool { return w.again == nil })
 	for _, r := range c.s.Regions {
 		lower, upper := r.Bounds()
-		if r.Live() && !slices.ContainsFunc(failed,
+		if r.Live() && !c.isPassed(r) && !slices.ContainsFunc(failed,
 			func(w *shard) bool { return w.meets([]keyRange{{lower, upper}}) }) {
 			known.Keep(r, c.summing.SumRule, sums[r.ID])
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
@@ -38,6 +39,9 @@ type Survey struct {
 func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
 	error) {
 	c := surveyor(s, threads, badBlobs)
+	if len(badBlobs) == 0 { // else a repair needs all rows that point into them
+		c.passed = s.Passed()
+	}
 	var size int64
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
 		for _, f := range s.DB.CF(name).Files() {
@@ -51,6 +55,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.Doubts.Add(nil, []byte{0xFF})
 		return out, err
 	}
+	maps.Copy(out.Good, c.passed.GoodSSTs)
 	c.keepSums()
 	for _, r := range c.firstPass.absent {
 		out.Doubts.Add(r.Bounds())
@@ -92,12 +97,8 @@ func surveyor(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
 		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
 }
 
-// doubt notes the row of a key for a Survey.
-func (w *shard) doubt(key []byte) {
-	if w.c.survey {
-		w.doubts.Add(key, key)
-	}
-}
+// doubt notes the row of a key for a second look.
+func (w *shard) doubt(key []byte) { w.doubts.Add(key, key) }
 
 // noteGap notes a record for a Survey. From maxAlike records on, it widens the last gap of the
 // column family. Outside the regions, TiKV may have been deleting values. But a record that does

@@ -1,0 +1,66 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/scan"
+)
+
+// keepPass tells later readers of the store which SSTs and replicas Check has read. It tells them
+// nothing if a blob file is damaged, because any row may point into that file.
+func (c *checker) keepPass() {
+	if c.o.Open.Pass == nil || len(c.finished) == 0 || c.badBlob.Load() {
+		return
+	}
+	var read []plan.Span
+	var doubts scan.RowSet
+	for _, w := range c.finished {
+		doubts.Join(&w.doubts)
+		for _, part := range w.parts {
+			if part.live { // the end of all data, 'z'+1, becomes the empty key
+				read = append(read, plan.Span{Start: part.lower[1:], End: part.upper[1:]})
+			}
+		}
+	}
+	read = plan.Union(read)
+	doubted, sums := doubts.Spans(), sumsOf(c.finished)
+
+	p := scan.Pass{GoodSSTs: c.goodSSTs, Replicas: map[uint64]scan.PassedReplica{}}
+	if c.summing != nil {
+		p.Rule = &c.summing.SumRule
+	}
+	for _, r := range c.s.LiveRegions() {
+		span := plan.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
+		if plan.StartBeforeEnd(span.Start, span.End) && plan.HasSpan(read, span.Start, span.End) {
+			p.Replicas[r.ID] = scan.PassedReplica{Span: span, Sum: sums[r.ID],
+				Clean: !plan.Touches(doubted, span)}
+		}
+	}
+	c.s.KeepPass(p)
+}
+
+// noteGoodSST adds an SST of the key-value database to scan.Pass.GoodSSTs.
+func (c *checker) noteGoodSST(number uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.goodSSTs == nil {
+		c.goodSSTs = map[uint64]bool{}
+	}
+	c.goodSSTs[number] = true
+}
+
+// withoutPassed returns the spans of some live regions, without those that an earlier pass has found
+// clean. spans are those of spansOf.
+func (c *checker) withoutPassed(spans []checkSpan, live []scan.Region) []checkSpan {
+	left, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.isPassed))
+	left = slices.DeleteFunc(left, func(s checkSpan) bool { return !s.live })
+	for _, s := range spans {
+		if !s.live {
+			left = append(left, s)
+		}
+	}
+	return left
+}
+
+func (c *checker) isPassed(r scan.Region) bool { return c.passed.Replicas[r.ID].Clean }

@@ -1,0 +1,137 @@
+package scan
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/plan"
+)
+
+// Pass is the result of check's pass over all rows of a store. The same run of check opens that
+// store again, to compare the replicas and to rehearse a repair. These steps need not read the
+// replicas that the pass has read. No file stores a Pass, and its zero value knows nothing.
+//
+// A later step can have another view of a damaged store. For example, it may keep the records after
+// a hole in the write-ahead log. Store.Passed leaves out the replicas for which that matters.
+type Pass struct {
+	// GoodSSTs are the SSTs of the key-value database that were read whole, and have no fault.
+	GoodSSTs map[uint64]bool
+	// Replicas are those whose rows were all read, by the id of their region.
+	Replicas map[uint64]PassedReplica
+	// Rule is that of their sums; nil: the pass has not summed them up.
+	Rule *SumRule
+
+	// The view of the pass, as Store.KeepPass has found it.
+	ssts map[uint64]*manifest.FileMeta
+	logs logView
+	// unlogged are the Replicas without a record in the write-ahead logs. It is empty if the logs
+	// are not damaged, because all views then have the same records.
+	unlogged map[uint64]bool
+}
+
+// PassedReplica is one replica of a Pass.
+type PassedReplica struct {
+	plan.Span
+	Sum Sum
+	// Clean: none of its rows needs a second look. See Store.Checked.
+	Clean bool
+}
+
+// logView tells apart the views that have different records from the same write-ahead logs.
+type logView struct {
+	lastSeq  uint64
+	salvaged bool
+}
+
+func (s *Store) logView() logView { return logView{s.DB.LastSeq, s.DB.Salvaged} }
+
+// dataSSTs returns the SSTs of the column families with rows, by their numbers.
+func (s *Store) dataSSTs() map[uint64]*manifest.FileMeta {
+	ssts := map[uint64]*manifest.FileMeta{}
+	for _, cf := range dataFamilies {
+		for _, f := range s.DB.CF(cf).Files() {
+			ssts[f.Number] = f.FileMeta
+		}
+	}
+	return ssts
+}
+
+// mayHaveLogged tells whether the write-ahead logs may have records of some rows.
+func (s *Store) mayHaveLogged(lower, upper []byte) bool {
+	return slices.ContainsFunc(dataFamilies, func(cf string) bool {
+		found, err := s.DB.CF(cf).LogHolds(lower, upper)
+		return found || err != nil
+	})
+}
+
+// KeepPass writes a pass over the present view into Options.Pass, which must not be nil.
+func (s *Store) KeepPass(p Pass) {
+	p.ssts, p.logs = s.dataSSTs(), s.logView()
+	if len(s.DB.Log.Problems) > 0 {
+		p.unlogged = map[uint64]bool{}
+		for id, r := range p.Replicas {
+			p.unlogged[id] = !s.mayHaveLogged(Bounds(r.Span))
+		}
+	}
+	*s.o.Pass = p
+}
+
+// Passed returns the part of Options.Pass that holds for the present view. A store that is open for
+// writing gets nothing: a repair trusts only its own reading, under its own lock.
+func (s *Store) Passed() Pass {
+	p := s.o.Pass
+	if p == nil || p.ssts == nil || s.o.Mode == base.LockExclusive || s.TitanMended != nil {
+		return Pass{}
+	}
+	out := Pass{GoodSSTs: p.GoodSSTs, Replicas: map[uint64]PassedReplica{}, Rule: p.Rule}
+	unsure := p.findUnsureRows(s.dataSSTs())
+	for _, region := range s.Regions {
+		r, found := p.Replicas[region.ID]
+		now := region.State.Region
+		if !found || !region.Live() || plan.Touches(unsure, r.Span) ||
+			!bytes.Equal(r.Start, now.StartKey) || !bytes.Equal(r.End, now.EndKey) {
+			continue
+		}
+		if p.logs == s.logView() || p.unlogged[region.ID] && !s.mayHaveLogged(region.Bounds()) {
+			out.Replicas[region.ID] = r
+		}
+	}
+	return out
+}
+
+// PassedAll tells whether Passed has all replicas. Then all their values in blob files are good.
+func (s *Store) PassedAll() bool {
+	n := len(s.Passed().Replicas)
+	return n > 0 && n == len(s.LiveRegions())
+}
+
+// findUnsureRows returns the rows of the SSTs that have a fault, and of those that are in only one
+// of two views: that of the pass, and one with the SSTs later.
+func (p *Pass) findUnsureRows(later map[uint64]*manifest.FileMeta) []plan.Span {
+	all := maps.Clone(p.ssts)
+	maps.Copy(all, later)
+	var rows RowSet
+	for number, f := range all {
+		if !p.GoodSSTs[number] || later[number] == nil {
+			rows.Add(f.Smallest.User, f.Largest.User)
+		}
+	}
+	return rows.Spans()
+}
+
+// takePassedSums starts Options.Sums with the sums of Options.Pass.
+func (s *Store) takePassedSums() {
+	p := s.Passed()
+	if p.Rule == nil {
+		return
+	}
+	s.o.Sums.forget(func(replicaAt) bool { return true }) // those of another view
+	for _, region := range s.Regions {
+		if r, found := p.Replicas[region.ID]; found {
+			s.o.Sums.Keep(region, *p.Rule, r.Sum)
+		}
+	}
+}
