@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/limits"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
@@ -101,7 +102,7 @@ func openView(s *scan.Store) (*view, error) {
 			continue // the store has no data of the region, or not all of it
 		}
 		raft, err := s.RaftStateOf(r.ID)
-		if err != nil {
+		if err != nil && !base.Unreadable(err) { // with a damaged one, the replica has no log
 			return nil, err
 		}
 		v.numbers[r.ID] = raftstate.Derive(raft, r.Apply)

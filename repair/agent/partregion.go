@@ -274,7 +274,7 @@ func (a *planned) describeUnapplied(act *plan.Action, r scan.Region, line *Line)
 		return nil
 	}
 	raft, err := a.Store.RaftStateOf(r.ID)
-	if err != nil {
+	if err != nil && !base.Unreadable(err) { // with a damaged one, no entry is known
 		return err
 	}
 	d := raftstate.Derive(raft, r.Apply)
