@@ -137,3 +137,13 @@ func TestPrograms(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTopologyIsBounded(t *testing.T) {
+	const topology = "topology: {tikv_servers: [{host: h1}]}\n"
+	for size, fits := range map[int]bool{2 << 20: true, 2<<20 + 1: false} {
+		_, err := load(t, "prod", topology+strings.Repeat("#", size-len(topology)))
+		if (err == nil) != fits {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}

@@ -28,6 +28,7 @@ var (
 func init() {
 	if info, ok := debug.ReadBuildInfo(); ok && version == "" {
 		version = cmp.Or(info.Main.Version, "unknown")
+		revision = cmp.Or(findRevision(info), revision)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
@@ -42,6 +43,11 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*plan.PDRe
 	}
 	r.PDProblems, r.Restart = problem.Describe(problems), plan.RestartOf(&shown)
 	next := look.PDNext(problems, slices.Concat(found.Dirs, dirs))
+	if unchanged && next == nil && !found.Majority() {
+		a.Warn("PD has no majority without its members %s. If they are gone for good: %s",
+			strings.Join(found.Lost, ", "),
+			a.Spell(advice.Say("`inspect --pd-steps %D`", slices.Concat(found.Dirs, dirs))))
+	}
 	if !unchanged || next == nil {
 		return nil
 	}

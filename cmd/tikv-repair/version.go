@@ -1,7 +1,9 @@
 package main
 
 import (
+	"regexp"
 	"runtime"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -28,4 +30,20 @@ func (a *app) versionCmd() *cobra.Command {
 			return a.PrintDoc(&d)
 		},
 	}
+}
+
+// pseudoVersion matches the version that Go gives to a commit without a tag.
+var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
+
+// findRevision returns the commit that Go has noted in a binary; "" if it has noted none.
+func findRevision(info *debug.BuildInfo) string {
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			return s.Value
+		}
+	}
+	if found := pseudoVersion.FindStringSubmatch(info.Main.Version); found != nil {
+		return found[1]
+	}
+	return ""
 }
