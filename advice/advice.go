@@ -29,6 +29,28 @@ type Arg struct {
 	Kind Kind   `json:"kind,omitempty"`
 }
 
+// Flag is a long flag as the operator has typed it.
+type Flag struct {
+	Name string `json:"name"`
+	// Value is empty for a flag that takes none, and for SecretFlag.
+	Value string `json:"value,omitempty"`
+}
+
+// SecretFlag has a value that no printed command repeats, because people share the output.
+const SecretFlag = "master-key-command"
+
+// Args returns the flag as words of a command line.
+func (f Flag) Args() []Arg {
+	name := Arg{Text: "--" + f.Name}
+	switch {
+	case f.Name == SecretFlag:
+		return []Arg{name, {Text: "…"}}
+	case f.Value == "":
+		return []Arg{name}
+	}
+	return []Arg{name, {Text: f.Value, Kind: Value}}
+}
+
 // Kind says how an Arg is written for a shell.
 type Kind string
 

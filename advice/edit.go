@@ -49,6 +49,18 @@ func (spell Speller) Respell(value *Text, sentence *string) {
 	}
 }
 
+// Dirs returns the data directories in the commands of the text.
+func (t Text) Dirs() (dirs []string) {
+	for _, p := range t {
+		for _, a := range p.Command {
+			if a.Kind == Dir {
+				dirs = append(dirs, a.Text)
+			}
+		}
+	}
+	return dirs
+}
+
 // MapDirs returns the text with each data directory replaced, for example by HOST:DIR.
 func (t Text) MapDirs(to func(dir string) string) Text {
 	mapped := func(args []Arg) []Arg {
@@ -80,6 +92,32 @@ func (t Text) In(dir string, commands ...string) Text {
 	return out
 }
 
+// InCluster returns the text with the directories of a cluster in place of DIR… and --pd PD-DIR in
+// its commands. If pds is empty, they lose that flag.
+func (t Text) InCluster(stores, pds []string) Text {
+	out := slices.Clone(t)
+	for i, p := range out {
+		var args []Arg
+		for j, a := range p.Command {
+			switch {
+			case a == Arg{Text: "DIR…"}:
+				for _, dir := range stores {
+					args = append(args, Arg{dir, Dir})
+				}
+			case a == Arg{Text: "PD-DIR"} && j > 0 && p.Command[j-1].Text == "--pd":
+				args = args[:len(args)-1]
+				for _, dir := range pds {
+					args = append(args, Arg{Text: "--pd"}, Arg{dir, Dir})
+				}
+			default:
+				args = append(args, a)
+			}
+		}
+		out[i].Command = args
+	}
+	return out
+}
+
 // WithFlagsAsWords returns the text for a reader who will add its flags to a later command.
 func (t Text) WithFlagsAsWords() Text {
 	var b Builder
@@ -95,16 +133,25 @@ func (t Text) WithFlagsAsWords() Text {
 // For returns the text without the alternatives that need a flag which the running command lacks.
 // has gets the name of a flag without dashes.
 func (t Text) For(has func(flag string) bool) Text {
-	lacks := func(p Part) bool {
+	return t.without(func(p Part) bool {
 		return slices.ContainsFunc(FlagNames(p.Flags), func(name string) bool { return !has(name) })
-	}
+	})
+}
+
+// WithoutCommands returns the text without the alternatives that have a command.
+func (t Text) WithoutCommands() Text {
+	return t.without(func(p Part) bool { return p.Command != nil })
+}
+
+// without returns the text without the alternatives that have an unwanted part.
+func (t Text) without(unwanted func(Part) bool) Text {
 	var out Text
 	for len(t) > 0 {
 		n := slices.IndexFunc(t, func(p Part) bool { return p.Words == Or })
 		if n < 0 {
 			n = len(t)
 		}
-		if !slices.ContainsFunc(t[:n], lacks) {
+		if !slices.ContainsFunc(t[:n], unwanted) {
 			if len(out) > 0 {
 				out = append(out, Part{Words: Or})
 			}

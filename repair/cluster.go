@@ -21,7 +21,8 @@ import (
 
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
 type ClusterOptions struct {
-	Command  string // reset or recover
+	Command  string        // reset or recover
+	Typed    []advice.Flag // see commit.Record
 	Plan     plan.Options
 	Given    *plan.Plan // of apply; nil: Cluster plans. Its fences stay until Release
 	PD       []*plan.PDReport

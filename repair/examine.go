@@ -108,6 +108,9 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	if !d.canExamine() || p.ToTS == 0 || d.o.Plan.Examination.At == p.ToTS || refused {
 		return nil
 	}
+	if d.o.Rehearsal != nil { // check has compared these rows as they are now, or is quick
+		return nil
+	}
 	o := d.comparing(p.ToTS)
 	if kept := verify.Kept(p); !p.MayBeCollected() {
 		if len(kept) == 0 {

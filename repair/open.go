@@ -25,7 +25,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 		AtOnce: min(d.atOnce(), sharing), Memory: o.Memory / int64(sharing),
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
-		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores}
+		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores, Typed: o.Typed}
 	if j.OnlyAnswers = d.onlyAnswers(s); !j.OnlyAnswers {
 		j.Mend = o.Plan.Mend
 	}
@@ -74,7 +74,7 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 			o, err := agent.Open.Of(ctx, s, d.job(s))
 			switch {
 			case errors.Is(err, base.ErrNotStore):
-				s.gone = err
+				s.gone = base.InStore(s.Dir(), err)
 				return nil
 			case err != nil:
 				return err

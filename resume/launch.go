@@ -55,7 +55,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 	in.PD, in.PDUnseen, in.Release = stopped, false, r.Release
 	revival := in.Revival()
 	if revival != nil && in.Repair == nil { // only PD needs a repair
-		id := "pd-" + r.Now().UTC().Format("20060102T150405Z")
+		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")
 		r.onlyPD = &plan.Plan{PlanID: id, ClusterID: in.Stores[0].ClusterID}
 		if stopped != nil { // its regions are those of the stores
 			stopped.HasMeta, r.onlyPD.PD = false, stopped

@@ -2,8 +2,6 @@ package resume
 
 import (
 	"encoding/json"
-	"net/url"
-	"path"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -21,7 +19,9 @@ type memory struct {
 	PlanID string `json:"plan_id"`
 	// ClusterID is 0 in files of 0.2.0: see run.owner.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
-	URL       string `json:"pd_url,omitempty"` // for the command that status prints
+	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
+	Flags []advice.Flag `json:"flags,omitempty"`
+	Dirs  []string      `json:"dirs,omitempty"`
 	// The settings that PD had before the first run. Files of 0.2.0 have only the first two.
 	Limits         []pdstate.Limit    `json:"limits"`
 	AddPeer        map[uint64]float64 `json:"add_peer"`
@@ -106,48 +106,6 @@ func (r *run) save() error {
 	if err := base.ReplaceFile(r.fs, r.State, ".tmp", b, ""); err != nil {
 		return err
 	}
-	// Without the copy, a run in the same directory still continues.
-	if r.Cache != "" && r.fs.MkdirAll(r.Cache, 0o700) == nil {
-		_ = base.ReplacePrivate(r.fs, copyOf(r.Cache, r.m.PlanID), ".tmp", b)
-	}
+	r.saveCopy(b)
 	return nil
-}
-
-// The state file is in the working directory. Its copy in the user's cache lets status, and a run
-// in another directory, know how far resume has come.
-
-func copyOf(cache, planID string) string {
-	return path.Join(cache, "resume-"+url.PathEscape(planID)+".json")
-}
-
-// readCopy returns the copy for a plan; nil if there is none that can be read.
-func readCopy(fs base.FS, cache, planID string) *memory {
-	if cache == "" || planID == "" {
-		return nil
-	}
-	m, _ := readMemory(fs, copyOf(cache, planID))
-	return m
-}
-
-// FindUnfinished tells whether a resume after a repair has begun and not ended, and on which PD.
-func FindUnfinished(fs base.FS, cache, planID string) (pdURL string, found bool) {
-	m := readCopy(fs, cache, planID)
-	if m == nil || m.Finished != "" {
-		return "", false
-	}
-	return m.URL, true
-}
-
-// takeCopy replaces the state of the working directory, if a run elsewhere has come further.
-func (r *run) takeCopy() {
-	m, own := readCopy(r.fs, r.Cache, r.Cluster.RepairID), r.m
-	switch {
-	case m == nil:
-	case own == nil || own.PlanID != m.PlanID:
-		if m.Finished == "" {
-			r.m = m
-		}
-	case own.Finished == "" && (m.Done > own.Done || m.Finished != ""):
-		r.m = m
-	}
 }

@@ -86,6 +86,10 @@ type run struct {
 	sent  int
 	// staysStrict: PD must go on refusing the lost stores by their labels.
 	staysStrict bool
+	// replaced is the plan of an unfinished run whose place this one takes; "": there is none.
+	replaced string
+	// uncopied: the run has warned that it cannot write the copy of its state.
+	uncopied bool
 	// confirmed: the operator has answered before PD was started.
 	confirmed bool
 	// onlyPD stands for a plan if this run has revived PD, and the stores needed no repair.
@@ -130,7 +134,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	if o.State == "" {
-		r.takeCopy()
+		r.takeCopy(live.ClusterID)
 	}
 	res, err := r.finish(ctx, live)
 	if err != nil && r.begun {
@@ -227,6 +231,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 	in.LeftStrict = restart.LeftStrict(live)
 	if unfinished { // of an earlier repair: PD still has its settings
 		old, earlier = r.m.old(), r.m.lasting()
+		r.replaced = r.m.PlanID
 	} else if restart.Halted(live) { // by a run whose file is lost
 		old = r.findOwnLimits(live, in.PD, p.PD)
 	}
@@ -248,7 +253,8 @@ func (r *run) prepare(ctx context.Context, live *pdstate.Summary) error {
 			Advice: advice.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
-	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID, URL: r.pd.URL(),
+	r.m = &memory{Format: memoryFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
+		Flags: r.flagsForPD(), Dirs: r.Dirs,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: earlier,
 		Runs: map[string]advice.Text{}}

@@ -77,6 +77,7 @@ func (a *App) checkFlagHosts(args []string) error {
 		place, _ := Place(arg) // the command reports the error
 		return remote.Parse(place).Remote()
 	})
+	a.Hosts.farStores = far
 	for _, f := range a.Hosts.typed {
 		if f.besideStore() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",

@@ -73,6 +73,8 @@ type Hosts struct {
 
 	flags *pflag.FlagSet
 	typed []typedFlag
+	// farStores: the command line has a store on another host. checkFlagHosts sets it.
+	farStores bool
 
 	// These are set at a far end. far gets the error of the run, which the control host prints.
 	origin *beginning

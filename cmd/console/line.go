@@ -7,8 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// secretFlag has a value that no printed command repeats, because people share the output.
-const secretFlag = "--master-key-command"
+const secretFlag = "--" + advice.SecretFlag
 
 // Line returns the command line with these arguments.
 func Line(args []string) advice.Text {

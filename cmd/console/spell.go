@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
@@ -36,20 +37,46 @@ func (a *App) TypedFor(command string) (args []advice.Arg) {
 	if err != nil {
 		return nil
 	}
-	for _, f := range a.Hosts.typed {
-		flag := advice.Arg{Text: "--" + f.Name}
-		switch {
-		case other.Flag(f.Name) == nil, slices.Contains(ownFlags, f.Name),
-			slices.Contains(hostFlags, f.Name):
-		case flag.Text == secretFlag:
-			args = append(args, flag, advice.Arg{Text: "…"})
-		case f.NoOptDefVal == "":
-			args = append(args, flag, advice.Arg{Text: f.value, Kind: advice.Value})
-		case f.value == f.NoOptDefVal:
-			args = append(args, flag)
+	for _, f := range a.Typed() {
+		if other.Flag(f.Name) != nil && !slices.Contains(ownFlags, f.Name) &&
+			!slices.Contains(hostFlags, f.Name) {
+			args = append(args, f.Args()...)
 		}
 	}
 	return args
+}
+
+// Typed returns the flags of this run. Paths of this machine are absolute, so that the flags mean
+// the same in any working directory.
+func (a *App) Typed() (flags []advice.Flag) {
+	for _, f := range a.Hosts.typed {
+		switch {
+		case f.value == "": // as if the flag were not there
+		case f.Name == advice.SecretFlag, f.value == f.NoOptDefVal:
+			flags = append(flags, advice.Flag{Name: f.Name})
+		case f.NoOptDefVal == "":
+			flags = append(flags, advice.Flag{Name: f.Name, Value: a.absolute(f)})
+		}
+	}
+	return flags
+}
+
+// absolute returns the value of a flag. If that names a file of this machine, it is an absolute
+// path.
+func (a *App) absolute(f typedFlag) string {
+	mayBeHere := f.besideStore() && !a.Hosts.farStores
+	switch f.Value.(type) {
+	case *Places, *OnePlace:
+		mayBeHere = true
+	}
+	if !mayBeHere {
+		return f.value
+	}
+	path, err := base.Abs(f.value)
+	if here, _ := base.Exists(a.bare, path); err != nil || !here {
+		return f.value
+	}
+	return path
 }
 
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.

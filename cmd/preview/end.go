@@ -146,6 +146,10 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 			"store:").Line("`release --plan %F %D RESULT…`", planFile, dir)
 		d.Line("RESULT… are the results, or the data directories, of the other stores. That of "+
 			"this store is %s", cmp.Or(resultFile, res.Backup+"/result.json"))
+	} else if p.Busy() == 1 && len(p.Stores) > 1 {
+		d.Section("The plan changes no other store, so this one has no fence now. If apply has "+
+			"fenced the others, run on each:").Line("`release --plan %F DIR %F`", planFile,
+			cmp.Or(resultFile, res.Backup+"/result.json"))
 	}
 	return d
 }

@@ -67,7 +67,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
-		OnlyFence: o.until != ""}
+		OnlyFence: o.until != "", Typed: backup.Repeatable(a.Typed())}
 	to.Show = func(s *repair.Summary) {
 		for _, tail := range s.DroppedTails {
 			a.Say("note: %s", tail)

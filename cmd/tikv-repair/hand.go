@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
@@ -71,7 +72,8 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 		return err
 	}
 	ho := region.Options{Command: command, Args: args, Force: force, DryRun: o.dryRun,
-		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources)}
+		Now: a.Now(), Version: a.Version, Say: a.Say, Sources: a.AtAll(o.sources),
+		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(string(command), slices.Collect(maps.Keys(force)))
 	var shown []problem.JSON
 	ho.Preview = func(r *agent.Result) {

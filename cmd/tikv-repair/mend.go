@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
 	"github.com/tikv-repair/tikv-repair/repair/mend"
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
@@ -106,7 +107,8 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 		Raw: slices.Contains(o.keys, mend.RawKeys)}
 	to := repair.ClusterOptions{Plan: po, PD: pd, DryRun: o.dryRun, Now: a.Now(),
 		Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
-		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID}
+		RaftLost: o.raftLost, StoreID: o.storeID, ClusterID: o.clusterID,
+		Typed: backup.Repeatable(a.Typed())}
 	screen := a.screen(agent.CommandMend, po.Forced)
 	var shown []problem.JSON
 	to.Show = func(s *repair.Summary) {

@@ -27,7 +27,7 @@ func (a *app) runCluster(ctx context.Context, dirs []console.Store, pdDirs []str
 	if err != nil {
 		return nil, err
 	}
-	o.PDDirs = a.AtAll(members)
+	o.PDDirs, o.Typed = a.AtAll(members), backup.Repeatable(a.Typed())
 	a.Track(dirs)
 	return repair.Cluster(ctx, a.AtAll(dirs), o)
 }

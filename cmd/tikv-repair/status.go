@@ -48,7 +48,8 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 	for _, s := range dirs[:len(args)] {
 		if s.Absent && a.tiup == nil { // a lost node of tiup may have no directory
 			s.Err = &base.Error{Class: base.ErrNotStore, Op: "status", Path: s.Dir,
-				Reason: "there is no such directory"}
+				Reason: "there is no such directory",
+				Advice: advice.Words("correct the path, or mount its volume")}
 		}
 	}
 	state := a.withResume(backup.StateOf(dirs), dirs)
@@ -82,8 +83,7 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 
 // withResume returns the state with the resume that this user has begun, and not finished.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
-	url, unfinished := resume.FindUnfinished(a.FS, a.CacheDir, s.RepairID)
-	if !unfinished || s.Phase != backup.Done && s.Phase != backup.InService {
+	if s.Mixed() {
 		return s
 	}
 	var stores []string
@@ -92,9 +92,11 @@ func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State 
 			stores = append(stores, d.Dir)
 		}
 	}
-	s.Resuming = true
-	s.Next = advice.Say("`resume --pd-url %s %D`; until it has ended, PD may replace no lost "+
-		"replica, and the clients may be stopped", url, stores)
+	if command := resume.FindUnfinished(a.FS, a.CacheDir, s, stores); command != nil {
+		s.Resuming = true
+		s.Next = advice.Say("%s; until it has ended, PD may replace no lost replica, and the "+
+			"clients may be stopped", command)
+	}
 	return s
 }
 
@@ -160,8 +162,11 @@ func verdictOf(s backup.State) (console.Mark, string) {
 		}
 		verdict = fmt.Sprintf("the repair of %s is %s", of, s.Phase)
 	}
+	if s.Phase == backup.Done && s.UndoneLater != "" {
+		verdict = fmt.Sprintf("%s is undone, and the earlier %s stays", s.UndoneLater, s.RepairID)
+	}
 	if s.Resuming {
-		mark, verdict = console.Warning, "the stores are repaired, but resume is unfinished"
+		mark, verdict = console.Warning, "the stores are ready, but resume is unfinished"
 	}
 	if len(s.Busy) > 0 {
 		return console.Warning, fmt.Sprintf("another run of tikv-repair is at work on %s. "+

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -8,12 +9,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 func TestStatusRefusesAMistypedPath(t *testing.T) {
-	newPower3(t).run(10, "status /stor0 /stor1", "no such directory", "!no repair was done")
+	newPower3(t).run(10, "status /stor0 /stor1", "no such directory", "correct the path",
+		"!no repair was done")
 }
 
 // interrupt damages the second store, and interrupts its repair when all stores are written.
@@ -32,7 +37,8 @@ func (w withPDs) interrupt(flags string) {
 }
 
 func TestStatusRepeatsOnlyTypedFlags(t *testing.T) {
-	for _, flag := range []string{"", " --raft-lost"} {
+	for _, flag := range []string{"", " --raft-lost",
+		" --safe-point 1 --look-in /pd --memory 256MiB"} {
 		t.Run(flag, func(t *testing.T) {
 			w := newPower3(t)
 			w.interrupt(flag)
@@ -83,4 +89,65 @@ func TestStatusKnowsAnUnfinishedResume(t *testing.T) {
 	if _, out := run(t.Context(), "status"); strings.Contains(out, "unfinished") {
 		t.Errorf("status in the end:\n%s", out)
 	}
+}
+
+// cutBehindFence runs a command, and lets each write fail as soon as /store1 has a fence.
+func (w withPDs) cutBehindFence(line string) {
+	e := memEnv(w.mem, io.Discard, io.Discard)
+	e.FS = base.NewMem(errorfs.Wrap(w.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		fence, err := w.mem.Stat("/store1/panic_mark_file")
+		if err == nil && fence.Size() > 0 && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+			return errorfs.ErrInjected
+		}
+		return nil
+	})))
+	newApp(e).Run(w.t.Context(), strings.Fields(line))
+}
+
+func TestStatusRepeatsACommandForOneStore(t *testing.T) {
+	for _, line := range []string{"mend --other-replicas whole /store1",
+		"tombstone --regions 564 /store1"} {
+		t.Run(line, func(t *testing.T) {
+			w := newPower3(t)
+			if strings.HasPrefix(line, "mend") {
+				w.flip("/store1/db/000028.log", 60000)
+			}
+			w.cutBehindFence(line + " --yes")
+			w.run(0, "status /store1", "tikv-repair "+line+"\n")
+			w.run(0, line+" --yes", "Done")
+		})
+	}
+}
+
+// A backup is on a host, which is not trusted, and which must not learn a secret.
+func TestStatusRepeatsNoProgram(t *testing.T) {
+	w := newPower3(t)
+	w.cutBehindFence("tombstone --regions 564 --threads 1 --master-key-command secret -y /store1")
+	backups := "/store1/tikv-repair/"
+	ids := must(w.mem.List(backups))
+	hurt(t, w.mem, backups+slices.Max(ids)+"/plan.json", func(b []byte) []byte {
+		if bytes.Contains(b, []byte("secret")) || !bytes.Contains(b, []byte(`"threads"`)) {
+			t.Errorf("the backup has:\n%s", b)
+		}
+		return bytes.ReplaceAll(b, []byte(`"threads"`), []byte(`"rsh"`))
+	})
+	w.run(0, "status /store1", "tombstone --regions 564 --master-key-command … /store1\n")
+}
+
+func TestUndoNamesTheRepairThatStays(t *testing.T) {
+	w := newPower3(t)
+	w.flip("/store1/db/000024.sst", 5000)
+	w.run(0, "mend --yes --other-replicas=whole /store1")
+	w.flip("/store0/db/000024.sst", 5000)
+	w.run(0, "recover --yes"+threeStores)
+	w.run(0, "undo --yes"+threeStores, " is undone, and the earlier mend-", "!stores is done")
+}
+
+func TestApplyForOneStoreNamesTheOtherFences(t *testing.T) {
+	w := newPower3(t)
+	w.flip("/store1/db/000024.sst", 5000)
+	w.run(0, "recover -n -o /plan"+threeStores)
+	w.run(0, "apply --yes --plan /plan /store0", "stays fenced")
+	w.run(0, "apply --yes --plan /plan -o /result /store1", "release --plan /plan DIR /result")
+	w.run(0, "release --yes --plan /plan /store0 /result", "Released")
 }

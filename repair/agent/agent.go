@@ -21,6 +21,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -61,7 +62,8 @@ type agent struct {
 // Job is the command for which a store works.
 type Job struct {
 	Command string
-	Version string // of the tool
+	Typed   []advice.Flag // see commit.Record
+	Version string        // of the tool
 	DryRun  bool
 	Now     time.Time
 	// Threads is 0 if the store takes its share of Host.Threads: AtOnce stores of the host work
@@ -100,6 +102,7 @@ const (
 // Options are what the change of a store knows of its command.
 type Options struct {
 	Command string
+	Typed   []advice.Flag   // see commit.Record
 	Version string          // of the tool
 	Force   map[string]bool // accepted problems
 	DryRun  bool
@@ -118,7 +121,7 @@ type Options struct {
 func (a *agent) begin(ctx context.Context, j Job) scan.Options {
 	j.Threads = cmp.Or(j.Threads, max(1, a.host.Threads/max(1, j.AtOnce)))
 	a.job, a.o = j, &Options{Command: j.Command, Version: j.Version, DryRun: j.DryRun, Now: j.Now,
-		Say: ask.SayOf(ctx)}
+		Typed: j.Typed, Say: ask.SayOf(ctx)}
 	so := a.host.Scan
 	so.Mode, so.Memory, so.Threads = base.LockToWrite(j.DryRun), j.Memory, j.Threads
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost

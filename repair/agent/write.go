@@ -210,6 +210,7 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 	if err != nil {
 		return err
 	}
+	r.Typed = o.Typed
 	file, err := p.Record(&r)
 	if err != nil {
 		return err

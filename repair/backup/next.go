@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
-	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
@@ -147,6 +145,8 @@ func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
 		return advice.Say("`clean %D`", open)
 	case !fenced: // a rerun finds the repair by its fence
 		return nil
+	case r.Typed != nil && slices.Contains(oneStoreCommands, r.Command):
+		return r.withTyped(allFlags, advice.Say("`%s %D`", r.Command, open))
 	case p == nil && r.Command == "reset":
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
 	case p == nil || p.Mend ||
@@ -156,13 +156,14 @@ func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
 		return nil
 	case !agent.OneCommand(r.RepairID) && (unnamed || r.local() != ""):
 		return r.finishByParts(stores, unnamed)
-	case unnamed || r.any(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
+	case unnamed,
+		r.Typed == nil && r.any(func(p part) bool { return p.LookedIn && p.State != edit.Done }):
 		return nil
 	}
 	if len(pds) == 0 && r.recorded() {
 		pds = r.PDs
 	}
-	return command(r.rerun(), pds, stores)
+	return r.withTyped(clusterFlags, command(r.rerun(), pds, stores))
 }
 
 // local returns a plan.json of the repair on this machine; "" if there is none.
@@ -185,12 +186,12 @@ func (r *wholeRepair) finishByParts(stores []string, unnamed bool) advice.Text {
 	}
 	switch {
 	case done < len(stores) && (unnamed || r.lacksPart()):
-		return advice.Say("`apply --plan %F %D`", file, stores)
+		return r.withTyped(applyFlags, advice.Say("`apply --plan %F %D`", file, stores))
 	case unnamed:
-		return advice.Say("`release --plan %F %D RESULT…`; RESULT is the result.json of each "+
-			"other store, when all are done", file, stores)
+		return r.withTyped(storeFlags, advice.Say("`release --plan %F %D RESULT…`; RESULT is the "+
+			"result.json of each other store, when all are done", file, stores))
 	}
-	return advice.Say("`release --plan %F %D`", file, stores)
+	return r.withTyped(storeFlags, advice.Say("`release --plan %F %D`", file, stores))
 }
 
 // lacksPart tells whether a store has not done its part.
@@ -199,59 +200,4 @@ func (r *wholeRepair) lacksPart() bool {
 		slices.ContainsFunc(r.Plan.Changes, func(id uint64) bool {
 			return !r.any(func(p part) bool { return p.StoreID == id })
 		})
-}
-
-// rerun returns the command that continues the plan, without directories. See agent.Arguments.
-func (r *wholeRepair) rerun() advice.Text {
-	p, t := r.Plan, advice.Say("`recover`")
-	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
-	if strings.HasPrefix(r.RepairID, "reset-") {
-		t = advice.Say("`reset`")
-	}
-	if r.any(func(p part) bool { return p.RaftLost }) {
-		add("`--raft-lost`")
-	}
-	if p.Quick { // without it, the command can meet damage that the plan does not know
-		add("`--quick`")
-	}
-	if len(p.Failed) > 0 {
-		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(p.Failed), " ", ""))
-	}
-	if p.Consistent {
-		add("`--to-ts consistent`")
-	} else if r.ToTS != 0 {
-		add("`--to-ts %s`", r.ToTS)
-	}
-	for _, h := range p.ByHand {
-		t = append(t, byHand(h)...)
-	}
-	if len(p.Forced) > 0 {
-		add("`--force=%s`", strings.Join(p.Forced, ","))
-	}
-	return t
-}
-
-func byHand(h plan.ByHand) advice.Text {
-	switch h.What {
-	case "winner":
-		return advice.Say("`--winner %d=%d`", h.Region, h.Store)
-	case "tombstone":
-		return advice.Say("`--tombstone %d@%d`", h.Region, h.Store)
-	}
-	return advice.Say("`--recreate %d`", h.Region)
-}
-
-// command joins a command and the flags that follow it, and adds the directories.
-func command(t advice.Text, pds, stores []string) advice.Text {
-	for _, dir := range pds {
-		t = append(t, advice.Say("`--pd %D`", dir)...)
-	}
-	var args []advice.Arg
-	for _, p := range t {
-		args = slices.Concat(args, p.Command, p.Flags)
-	}
-	for _, dir := range stores {
-		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
-	}
-	return advice.Text{{Command: args}}
 }

@@ -28,6 +28,8 @@ const (
 type State struct {
 	Phase    Phase  `json:"state"`
 	RepairID string `json:"repair_id,omitempty"`
+	// UndoneLater is the id of a later repair that is undone; "": there is none.
+	UndoneLater string `json:"-"`
 	// Stores counts the stores that have answered. PD is no store.
 	Stores int `json:"stores"`
 	// GivenFenced: a store that the operator has named has the fence of the repair.
@@ -76,7 +78,8 @@ func (s State) Refusal(command string) error {
 // about the repair that needs attention first, and else about the newest one.
 func StateOf(dirs []*DirStatus) State {
 	var r *wholeRepair
-	for _, other := range repairsOf(dirs) {
+	all := repairsOf(dirs)
+	for _, other := range all {
 		if r == nil || cmp.Or(other.urgency()-r.urgency(), other.compare(r)) > 0 {
 			r = other
 		}
@@ -85,6 +88,11 @@ func StateOf(dirs []*DirStatus) State {
 		r = &wholeRepair{dirs: dirs, phase: Untouched}
 	}
 	s := State{Phase: r.phase, RepairID: r.RepairID}
+	for _, other := range all {
+		if other.phase == Undone && other.compare(r) > 0 {
+			s.UndoneLater = other.RepairID
+		}
+	}
 	for _, d := range dirs {
 		switch {
 		case d.Err != nil:

@@ -147,7 +147,8 @@ func describeBackup(t *edit.Tx, f *engine.Fence, newer, dir string) *Backup {
 	*j = Journal{RepairID: b.RepairID, Command: b.Command, Started: t.J.Started, State: t.J.State,
 		StoreID: b.StoreID, ToTS: b.ToTS, Fenced: b.Fenced, Rejected: t.J.Rejected,
 		Changed: errors.Is(refused, base.ErrPlanMismatch),
-		Kept:    b.Result != nil && b.Result.Kept, LookedIn: p.Listing != "", RaftLost: p.RaftLost}
+		Kept:    b.Result != nil && b.Result.Kept, LookedIn: p.Listing != "", RaftLost: p.RaftLost,
+		Typed: p.Typed}
 	if p.Preview != nil {
 		j.Places, j.PDs = p.Preview.Dirs, p.Preview.PDDirs
 	}

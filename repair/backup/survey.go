@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
@@ -31,6 +32,8 @@ type Journal struct {
 	LookedIn bool
 	// RaftLost: the command had --raft-lost.
 	RaftLost bool
+	// Typed are its flags, as commit.Record has them.
+	Typed []advice.Flag
 	// Places are the directories of the repair, as it has reached them. PDs are those of PD.
 	Places, PDs []string
 	// Plan is nil for a command that needs none.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -31,8 +32,10 @@ type Record struct {
 	T         mvcc.TS  `json:"to_ts,omitempty"`
 	ToTime    string   `json:"to_time,omitempty"`
 	Force     []string `json:"force,omitempty"`
-	// RaftLost: the operator has given --raft-lost.
+	// RaftLost: the command had --raft-lost, or has applied a plan that allows for it.
 	RaftLost bool `json:"raft_lost,omitempty"`
+	// Typed are the flags that status repeats: see backup.Repeatable. It is nil in old records.
+	Typed []advice.Flag `json:"typed_flags,omitzero"`
 	// Fingerprint of the store, or of the file that clean moves, before the repair.
 	Fingerprint string `json:"fingerprint"`
 	// Listing is set if the repair uses files from elsewhere. Then undo compares it instead.

@@ -27,6 +27,7 @@ type Options struct {
 	Threads int // 0: those of agent.Host
 	Now     time.Time
 	Version string
+	Typed   []advice.Flag // see commit.Record
 	Preview func(*agent.Result)
 	Confirm func() (bool, error)
 	Say     func(format string, args ...any)
@@ -77,7 +78,7 @@ func Edit(ctx context.Context, store ask.Store, o Options) (*agent.Result, error
 	return repair.One(ctx, store, ro, o.Preview,
 		func(ctx context.Context) (*agent.Prepared, []plan.Action, error) {
 			b, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
-				o.Threads, o.Now, o.Version})
+				o.Threads, o.Now, o.Version, o.Typed})
 			if err == nil && len(o.Sources) > 0 && !b.Published {
 				err = b.stopped(store, handLogs(ctx, store, b, o.Sources))
 			}

@@ -66,6 +66,7 @@ type request struct {
 	Threads int
 	Now     time.Time
 	Version string
+	Typed   []advice.Flag
 }
 
 // begun describes a store that is open for an edit.
@@ -92,7 +93,7 @@ func (b *beside) begin(ctx context.Context, r request) (out begun, err error) {
 	b.opened = append(b.opened, s)
 	e := &Edits{command: r.Command, arguments: args, threads: cmp.Or(r.Threads, b.Threads),
 		o: &agent.Options{Command: string(r.Command), Version: r.Version, Force: r.Force,
-			DryRun: r.DryRun, Now: r.Now, Say: ask.SayOf(ctx)}}
+			DryRun: r.DryRun, Now: r.Now, Typed: r.Typed, Say: ask.SayOf(ctx)}}
 	e.Store, e.Record, e.Verify = s, e.record, e.verify
 	e.Result = &agent.Result{Command: string(r.Command), Lines: []agent.Line{},
 		Problems: []problem.JSON{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID}

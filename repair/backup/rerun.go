@@ -1,0 +1,110 @@
+package backup
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/repair/agent"
+)
+
+// A backup keeps the flags of its command, so that status can print that command again. A host is
+// not trusted, so status prints only the commands and flags that are listed here. None of them runs
+// a program, or answers a question.
+var (
+	// storeFlags tell any command where the files of a store are, and how to read them.
+	storeFlags = []string{"wal-dir", "raft-dir", "raft-wal-dir", "titan-dir", "config",
+		"master-key-file", advice.SecretFlag, "memory", "threads"}
+	applyFlags = slices.Concat(storeFlags, []string{"look-in"})
+	// clusterFlags are those of recover and reset, without the decisions that their plan has. The
+	// plan is more exact: a typed T or address can have another meaning later.
+	clusterFlags = slices.Concat(applyFlags,
+		[]string{"safe-point", "tiflash-stores", "alloc-id", "store-id", "cluster-id"})
+	// allFlags also has those of the oneStoreCommands.
+	allFlags = slices.Concat(clusterFlags, []string{"force", "pd", "raft-lost", "other-replicas",
+		"other-store", "key", "regions", "all", "keep-history", "from", "to-index", "peer"})
+
+	oneStoreCommands = []string{agent.CommandMend, "tombstone", "set-peers", "cut-tail",
+		"apply-tail"}
+)
+
+// Repeatable returns those flags of a command that its backup keeps. The result is not nil.
+func Repeatable(typed []advice.Flag) []advice.Flag {
+	return slices.DeleteFunc(append([]advice.Flag{}, typed...),
+		func(f advice.Flag) bool { return !slices.Contains(allFlags, f.Name) })
+}
+
+// withTyped adds flags of the repair to the command with which a text begins: those with one of
+// some names.
+func (r *wholeRepair) withTyped(names []string, t advice.Text) advice.Text {
+	// apply can run once for each store, and then with the paths of that store alone.
+	differs := func(p part) bool { return p.ofStore() && !slices.Equal(p.Typed, r.Typed) }
+	if r.Command == agent.CommandApply && (r.any(differs) || len(r.parts) < len(r.dirs)) {
+		return t
+	}
+	var flags []advice.Arg
+	for _, f := range r.Typed {
+		if slices.Contains(names, f.Name) {
+			flags = append(flags, f.Args()...)
+		}
+	}
+	t[0].Command = slices.Insert(t[0].Command, 1, flags...)
+	return t
+}
+
+// rerun returns the command that continues the plan, without directories. See agent.Arguments.
+func (r *wholeRepair) rerun() advice.Text {
+	p, t := r.Plan, advice.Say("`recover`")
+	add := func(format string, args ...any) { t = append(t, advice.Say(format, args...)...) }
+	if strings.HasPrefix(r.RepairID, "reset-") {
+		t = advice.Say("`reset`")
+	}
+	if r.any(func(p part) bool { return p.RaftLost }) {
+		add("`--raft-lost`")
+	}
+	if p.Quick { // without it, the command can meet damage that the plan does not know
+		add("`--quick`")
+	}
+	if len(p.Failed) > 0 {
+		add("`--failed-stores %s`", strings.ReplaceAll(text.IDs(p.Failed), " ", ""))
+	}
+	if p.Consistent {
+		add("`--to-ts consistent`")
+	} else if r.ToTS != 0 {
+		add("`--to-ts %s`", r.ToTS)
+	}
+	for _, h := range p.ByHand {
+		t = append(t, byHand(h)...)
+	}
+	if len(p.Forced) > 0 {
+		add("`--force=%s`", strings.Join(p.Forced, ","))
+	}
+	return t
+}
+
+func byHand(h plan.ByHand) advice.Text {
+	switch h.What {
+	case "winner":
+		return advice.Say("`--winner %d=%d`", h.Region, h.Store)
+	case "tombstone":
+		return advice.Say("`--tombstone %d@%d`", h.Region, h.Store)
+	}
+	return advice.Say("`--recreate %d`", h.Region)
+}
+
+// command joins a command and the flags that follow it, and adds the directories.
+func command(t advice.Text, pds, stores []string) advice.Text {
+	for _, dir := range pds {
+		t = append(t, advice.Say("`--pd %D`", dir)...)
+	}
+	var args []advice.Arg
+	for _, p := range t {
+		args = slices.Concat(args, p.Command, p.Flags)
+	}
+	for _, dir := range stores {
+		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
+	}
+	return advice.Text{{Command: args}}
+}

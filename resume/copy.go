@@ -1,0 +1,107 @@
+package resume
+
+import (
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// The state file is in the working directory. Its copy in the user's cache lets status, and a run
+// in another directory, know how far resume has come.
+
+const (
+	copyPrefix = "resume-"
+	// onlyPDPrefix begins the id of a repair of only PD. No store knows that id.
+	onlyPDPrefix = "pd-"
+)
+
+func copyOf(cache, planID string) string {
+	return path.Join(cache, copyPrefix+url.PathEscape(planID)+".json")
+}
+
+// saveCopy writes the copy. If that fails, a run in the same directory still continues.
+func (r *run) saveCopy(state []byte) {
+	if r.Cache == "" {
+		return
+	}
+	err := r.fs.MkdirAll(r.Cache, 0o700)
+	if err == nil {
+		err = base.ReplacePrivate(r.fs, copyOf(r.Cache, r.m.PlanID), ".tmp", state)
+	}
+	if err == nil && r.replaced != "" {
+		_ = r.fs.Remove(copyOf(r.Cache, r.replaced)) // it may have none
+	}
+	if err != nil && !r.uncopied {
+		r.uncopied = true
+		r.Say("warning: %v. If resume is interrupted, status will not know that: run resume "+
+			"again in this directory", err)
+	}
+}
+
+// readCopy returns the copy for some stores; nil if there is none that can be read. That is the
+// copy for their repair, unless a repair of only their PD is unfinished.
+func readCopy(fs base.FS, cache string, repair backup.State, stores []string) *memory {
+	if cache == "" {
+		return nil
+	}
+	names, _ := fs.List(cache)
+	isGiven := func(dir string) bool { return slices.Contains(stores, dir) }
+	for _, name := range names {
+		if !strings.HasPrefix(name, copyPrefix+onlyPDPrefix) || path.Ext(name) != ".json" {
+			continue
+		}
+		m, _ := readMemory(fs, path.Join(cache, name))
+		if m != nil && m.Finished == "" && slices.ContainsFunc(m.Dirs, isGiven) {
+			return m
+		}
+	}
+	m, _ := readMemory(fs, copyOf(cache, repair.RepairID))
+	return m
+}
+
+// FindUnfinished returns the command that continues an unfinished resume of some stores; nil if
+// there is none.
+func FindUnfinished(fs base.FS, cache string, repair backup.State, stores []string) advice.Text {
+	m := readCopy(fs, cache, repair, stores)
+	if m == nil || m.Finished != "" ||
+		repair.Phase == backup.Undone && m.PlanID == repair.RepairID {
+		return nil
+	}
+	command := advice.Say("`resume %D`", stores)
+	for _, f := range slices.Backward(m.Flags) {
+		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
+	}
+	return command
+}
+
+// flagsForPD returns the flags with which a run in any directory reaches the PD of this one.
+func (r *run) flagsForPD() []advice.Flag {
+	flags := []advice.Flag{{Name: "pd-url", Value: r.pd.URL()}}
+	for _, f := range []advice.Flag{{Name: "cacert", Value: r.CACert},
+		{Name: "cert", Value: r.Cert}, {Name: "key", Value: r.Key}} {
+		if file, err := base.Abs(f.Value); err == nil && f.Value != "" {
+			flags = append(flags, advice.Flag{Name: f.Name, Value: file})
+		}
+	}
+	return flags
+}
+
+// takeCopy replaces the state of the working directory, if a run elsewhere has come further.
+func (r *run) takeCopy(clusterID uint64) {
+	m, own := readCopy(r.fs, r.Cache, r.Cluster, r.Dirs), r.m
+	switch {
+	case m == nil:
+	case m.ClusterID != clusterID && m.PlanID != r.Cluster.RepairID: // it only had the same paths
+	case own == nil || own.PlanID != m.PlanID:
+		if m.Finished == "" {
+			r.m = m
+		}
+	case own.Finished == "" && (m.Done > own.Done || m.Finished != ""):
+		r.m = m
+	}
+}

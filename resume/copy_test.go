@@ -1,0 +1,35 @@
+package resume
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+)
+
+// A repair of only PD leaves no trace on a store, so its directories have to find the copy.
+func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
+	r := &run{fs: base.NewMem(vfs.NewMem()), Options: Options{State: "/state", Cache: "/cache"},
+		m: &memory{Format: memoryFormat, PlanID: onlyPDPrefix + "1", Dirs: []string{"h1:/kv"},
+			Flags: []advice.Flag{{Name: "pd-url", Value: "https://pd"},
+				{Name: "cacert", Value: "/ca"}},
+			Steps: []restart.Step{{Kind: restart.KindStart}}}}
+	want := func(dir, command string) {
+		t.Helper()
+		if err := r.save(); err != nil {
+			t.Fatal(err)
+		}
+		got := FindUnfinished(r.fs, r.Cache, backup.State{Phase: backup.Untouched}, []string{dir})
+		if got.String() != command {
+			t.Errorf("%s: got %q, want %q", dir, got, command)
+		}
+	}
+	want("h1:/kv", "tikv-repair resume --pd-url https://pd --cacert /ca h1:/kv")
+	want("h2:/kv", "")
+	r.replaced, r.m.PlanID = r.m.PlanID, "recover-1"
+	want("h1:/kv", "")
+}
