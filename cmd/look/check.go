@@ -82,6 +82,8 @@ type checked struct {
 	diagnosis
 	// mending is the mend that check has rehearsed for its only store; nil if there is none.
 	mending *mending
+	// deletion is the tombstone that it has rehearsed instead; nil if there is none.
+	deletion *deletion
 	// empty are the directories among Failed that have no data.
 	empty []string
 	// typedFor returns the flags of this run that another command has, too.
@@ -121,8 +123,8 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	}
 	a.holesAre = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
-	o.Joined = len(c.stores) > 1 ||
-		o.Release == "" && (len(c.pds) > 0 || c.nodes.Gone.Class != nil)
+	isAllOfTiup := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
+	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isAllOfTiup)
 	if safePoint != "" {
 		var err error
 		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {

@@ -1,19 +1,14 @@
 package look
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/cmd/console"
-	"github.com/tikv-repair/tikv-repair/cmd/preview"
 	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/plan/consistent"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
@@ -99,12 +94,15 @@ func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
 		}
 	}
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
-		return nextStep{text: inTurn(c.adviseCopy(),
-			advice.Words("recover cannot repair this: "+base.Reason(r.err)))}
+		why := advice.Words("recover cannot repair this: " + base.Reason(r.err))
+		if c.lacksClusterID() {
+			why = inTurn(c.adviseMissing(), adviseIDs)
+		}
+		return nextStep{text: inTurn(c.adviseCopy(), why)}
 	}
 	if r := c.recovery; r != nil && r.plan != nil &&
 		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isRecovered)) {
-		return c.nextOfUnchanged(errors)
+		return c.nextOfUnchanged()
 	}
 	alone := len(c.given) == 1 && len(c.Stores) == 1
 	if alone {
@@ -125,27 +123,51 @@ func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
 	}) {
 		return nextStep{text: inTurn(cases, advice.Words("follow the next step of each error"))}
 	}
-	if len(c.given) == 1 {
-		first = first.In(c.given[0])
+	dir := "" // of all errors
+	for _, d := range c.dirs() {
+		if n, _ := d.count(); n >= uint64(len(errors)) {
+			dir = d.dir
+		}
 	}
-	return nextStep{inTurn(cases, first), isError}
+	return nextStep{inTurn(cases, c.complete(first, dir)), isError}
+}
+
+// complete puts directories in place of the placeholders in the next step of a problem. dir has
+// that problem; "": it is one of several directories together.
+func (c *checked) complete(next advice.Text, dir string) advice.Text {
+	if dir != "" {
+		next = next.In(dir)
+	}
+	if c.recovery != nil { // otherwise check may have seen only a part of the cluster
+		next = next.InCluster(c.usableDirs(), c.pds)
+	}
+	return next
 }
 
 // nextOfUnchanged returns the next step for errors about which recover would do nothing.
-func (c *checked) nextOfUnchanged(errors []problem.Problem) nextStep {
-	isDifference := func(p problem.Problem) bool {
-		return is[*problem.OddReplica](p) || is[*problem.NoMajority](p)
-	}
-	if len(c.missing) == 0 || len(slices.DeleteFunc(slices.Clone(errors), isDifference)) > 0 {
-		next := advice.Words("recover would change nothing: follow the next step of each error")
-		if c.state.Next.Suggests("resume") {
-			next = inTurn(next, c.state.Next)
+func (c *checked) nextOfUnchanged() nextStep {
+	var why advice.Text
+	errors := c.errorsOfStores()
+	explain := func(is func(problem.Problem) bool, words string) {
+		if slices.ContainsFunc(errors, is) {
+			errors, why = slices.DeleteFunc(errors, is), inTurn(why, advice.Words(words))
 		}
-		return nextStep{text: next}
 	}
+	explain(is[*problem.TimestampOrder], "recover would leave the records with wrong timestamps, "+
+		"and TiKV starts with them. Check these rows when the cluster runs")
 	// PD may have been cut off together with the stores, and may not know the last safe point.
-	return nextStep{inTurn(advice.Words("without the missing stores, GC can explain these "+
-		"differences, so recover would change nothing"), c.adviseStart()), isRecovered}
+	if len(c.missing) > 0 {
+		explain(isDifference, "without the missing stores, GC can explain these differences, so "+
+			"recover would change nothing")
+	}
+	if !slices.ContainsFunc(errors, c.needsOwnStep) {
+		return nextStep{inTurn(why, c.adviseStart()), isRecovered}
+	}
+	next := advice.Words("recover would change nothing: follow the next step of each error")
+	if c.state.Next.Suggests("resume") {
+		next = inTurn(next, c.adviseResume())
+	}
+	return nextStep{text: next}
 }
 
 // needsOwnStep tells whether an error stays if the cluster starts without the unusable stores.
@@ -173,231 +195,6 @@ func (c *checked) needsRecover() bool {
 	return r.changesStores() || needed && r.hidesChanges() || c.state.Next.Suggests("recover")
 }
 
-// adviseRecover returns the repair of all stores. It first names all that this repair gives up.
-func (c *checked) adviseRecover() advice.Text {
-	r, what := c.recovery, "repair the cluster"
-	if r.rewinds {
-		what += ", and return to the newest consistent time"
-	}
-	lacking := inTurn(c.adviseMissing(), c.adviseRaft())
-	before := inTurn(c.adviseCopy(), lacking, r.adviseRewind(), adviseRefusals(r.rehearsal))
-	if lacking == nil {
-		return inTurn(before, advice.Say("%s. It shows a preview, and asks: %s", what,
-			c.recoverCommand(c.missing)))
-	}
-	if r.candidates == nil {
-		return inTurn(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
-			c.recoverCommand(c.missing)))
-	}
-	cases := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
-		r.nameless, what)
-	all := slices.Concat(c.missing, r.candidates[len(r.candidates)-1:])
-	for _, own := range r.candidates {
-		others := slices.DeleteFunc(slices.Clone(all),
-			func(m MissingStore) bool { return m.ID == own.ID })
-		cases = inTurn(cases, advice.Say("if it is %s: %s", own, c.recoverCommand(others)))
-	}
-	return inTurn(before, cases)
-}
-
-// recoverCommand returns the rehearsed command. It gives up some stores.
-func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
-	var nodes, ids []string
-	for _, m := range lost {
-		if name := cmp.Or(m.Host, m.Node); name == "" {
-			ids = append(ids, fmt.Sprint(m.ID))
-		} else if !slices.Contains(nodes, name) {
-			nodes = append(nodes, name)
-		}
-	}
-	// Without PD, recover finds the ids of nodes itself, and tells them from those of TiFlash.
-	if slices.ContainsFunc(lost, func(m MissingStore) bool { return m.ID == 0 }) {
-		ids = nil
-	}
-	flags := slices.Concat(listed("--failed-stores", append(nodes, ids...)),
-		listed("--without", c.nodes.Gone.Without))
-	if c.recovery.raftLost {
-		flags = append(flags, literal("--raft-lost")...)
-	}
-	if c.recovery.rewinds {
-		flags = append(flags, literal("--to-ts", console.Consistent)...)
-	}
-	for i := 0; c.pd != nil && i < len(c.pds); i++ {
-		flags = append(flags, advice.Arg{Text: "--pd"},
-			advice.Arg{Text: c.pds[i], Kind: advice.Dir})
-	}
-	if c.nodes.Stores != nil { // --failed-stores leaves the unusable nodes out
-		return c.command("recover", flags, c.stores)
-	}
-	return c.command("recover", flags, c.usableDirs())
-}
-
-// adviseRewind says what the rewind of the command deletes; nil without one.
-func (r *recovery) adviseRewind() advice.Text {
-	switch {
-	case !r.rewinds:
-		return nil
-	case r.plan == nil || r.plan.Consistency == nil:
-		return advice.Words("the command may delete the commits of the last seconds, to make " +
-			"transactions whole")
-	}
-	return advice.Words("to make transactions whole, the command deletes " +
-		consistent.Price(r.plan.Consistency))
-}
-
-// adviseRefusals says why a command will refuse, and what the operator can do then.
-func adviseRefusals(r rehearsal) (next advice.Text) {
-	if errors.Is(r.err, repair.ErrTooLong) && len(r.refusals) == 0 {
-		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
-	}
-	for _, p := range preview.FirstOfEachName(r.refusals) {
-		next = inTurn(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()),
-			advice.Say("then: %s", p.NextStep().WithFlagsAsWords()))
-	}
-	return next
-}
-
-// adviseCopy reminds of a backup, if a file is damaged.
-func (c *checked) adviseCopy() advice.Text {
-	if c.looksIn || !slices.ContainsFunc(c.errors(), is[*problem.DamagedFile]) {
-		return nil
-	}
-	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")
-}
-
-// adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
-func (c *checked) adviseRaft() advice.Text {
-	if !c.recovery.raftLost {
-		return nil
-	}
-	var dirs []string
-	for _, s := range c.usable {
-		if slices.ContainsFunc(s.Problems, isRaftMissing) {
-			dirs = append(dirs, s.Dir)
-		}
-	}
-	return advice.Say("missing: the raft logs of %s; if they still exist, mount them, and check "+
-		"again", SomeDirs(dirs))
-}
-
-// adviseMissing names the servers that check has not seen, and says how it can see them. It returns
-// nil if there are none.
-func (c *checked) adviseMissing() advice.Text {
-	missing := c.describeMissing()
-	if missing == nil {
-		return nil
-	}
-	how := "name their directories, too"
-	if c.nodes.Stores != nil {
-		how = "bring them back"
-	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
-		how = "mount their volumes or name their directories"
-	}
-	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
-}
-
-// describeMissing names the servers that check has not seen; nil if there are none.
-func (c *checked) describeMissing() (out advice.Text) {
-	const shown = 6
-	var names []string
-	for _, m := range c.missing {
-		names = append(names, m.String())
-	}
-	names = append(names, c.nodes.Gone.Others...)
-	if len(names) == 0 {
-		return nil
-	}
-	if more := len(names) - shown; more > 0 {
-		names = append(names[:shown], fmt.Sprintf("and %d more", more))
-	}
-	for _, d := range c.unusable[:min(len(c.unusable), shown)] {
-		out = inTurn(out, advice.Words(d.dir+" "+d.why))
-	}
-	return inTurn(out, advice.Words("missing: "+strings.Join(names, ", ")))
-}
-
-// adviseStart returns the next step of stores that need no repair; nil if that is not known.
-func (c *checked) adviseStart() advice.Text {
-	switch gone := c.nodes.Gone; {
-	case c.options.Checksums || c.options.Release != "":
-		return nil
-	case len(c.Stores) == 0:
-		return c.adviseMembers()
-	case !c.options.Joined:
-		return c.adviseSoundStore()
-	case c.state.Next.Suggests("resume"):
-		return c.state.Next
-	case c.recovery == nil || c.recovery.plan == nil || c.noQuorum:
-		return nil
-	case gone.Members > 0 && gone.Members >= len(c.pds):
-		var without []string
-		for _, m := range gone.Stores {
-			without = append(without, cmp.Or(m.Host, m.Node))
-		}
-		without = append(slices.Compact(without), gone.Without...)
-		return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
-			c.adviseMissing(),
-			c.command("resume", listed("--without", without), c.stores))
-	case c.lacksMembers():
-		return inTurn(c.describeMissing(), c.adviseMembers())
-	}
-	next := advice.Words("nothing to repair: start the cluster")
-	if missing := c.describeMissing(); missing != nil {
-		next = inTurn(missing, advice.Words("nothing to repair: all regions have a quorum "+
-			"without them. Start the cluster"), c.adviseReplacement())
-	}
-	if len(c.pds) == 0 {
-		return inTurn(next, advice.Say("PD was not checked. If it is lost, do not let a new PD "+
-			"begin a new cluster. Follow these steps: %s",
-			c.command("inspect", literal("--pd-steps"), c.usableDirs())))
-	}
-	return next
-}
-
-// lacksMembers tells whether the given members of PD are no majority. tiup knows that better.
-func (c *checked) lacksMembers() bool {
-	return c.pd != nil && !c.pd.Majority() && c.nodes.PDs == nil
-}
-
-// adviseMembers returns the way to a majority of PD; nil if it has one.
-func (c *checked) adviseMembers() advice.Text {
-	if !c.lacksMembers() {
-		return nil
-	}
-	missing := advice.Say("missing: %s of PD (%s); if they still exist, PD can start. To check "+
-		"them, name their directories, too",
-		text.Plural(c.pd.Voters-c.pd.Given, "member", "members"), strings.Join(c.pd.Lost, ", "))
-	if len(c.Stores) == 0 {
-		return advice.Say("%s; if they are gone for good, add the directories of all stores, and "+
-			"check again", missing)
-	}
-	return advice.Say("%s; the stores need no repair; ONLY if those members are gone for good, "+
-		"give PD a majority by these steps: %s", missing,
-		c.command("inspect", literal("--pd-steps"), slices.Concat(c.pds, c.usableDirs())))
-}
-
-// adviseReplacement says how a new store can take the address of one whose data is gone; nil if no
-// given directory is such a store.
-func (c *checked) adviseReplacement() (next advice.Text) {
-	emptied := func(m MissingStore) bool { return m.Why == NoData }
-	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
-		return nil
-	}
-	url := "http://PD-HOST:2379"
-	if c.pd != nil && len(c.pd.Newest.ClientURLs) > 0 {
-		url = c.pd.Newest.ClientURLs[0]
-	}
-	for _, m := range c.missing {
-		if m.ID != 0 && (m.Node == "" || emptied(m)) {
-			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
-			next = inTurn(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
-				"PD give it up, so that a new store can start there: curl -X DELETE %s",
-				m.ID, request))
-		}
-	}
-	return next
-}
-
 // command returns a command line with those flags of check that the command has, too.
 func (c *checked) command(name string, flags []advice.Arg, dirs []string) advice.Text {
 	args := slices.Concat(literal(name), flags, c.typedFor(name))
@@ -419,9 +216,12 @@ func stopsStart(p problem.Problem) bool {
 }
 
 func isRecovered(p problem.Problem) bool {
-	return isMended(p) || isAboutMissing(p) || is[*problem.OddReplica](p) ||
-		is[*problem.NoMajority](p) || is[*problem.StaleLock](p) || is[*problem.StoresUnfit](p) ||
-		is[*problem.LogConflict](p) || is[*problem.PDIDs](p)
+	return isMended(p) || isAboutMissing(p) || isDifference(p) || is[*problem.StaleLock](p) ||
+		is[*problem.StoresUnfit](p) || is[*problem.LogConflict](p) || is[*problem.PDIDs](p)
+}
+
+func isDifference(p problem.Problem) bool {
+	return is[*problem.OddReplica](p) || is[*problem.NoMajority](p)
 }
 
 func isAboutMissing(p problem.Problem) bool {

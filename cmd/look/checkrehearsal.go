@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/repair/region"
 )
 
 // Check has no rules of its own for the command that it prints. It lets the driver rehearse that
@@ -41,7 +42,8 @@ func (r rehearsal) hidesChanges() bool {
 
 // fails tells whether the command would end with an error that no flag of a problem settles.
 func (r rehearsal) fails() bool {
-	return r.err != nil && len(r.refusals) == 0 && !errors.Is(r.err, repair.ErrTooLong)
+	isRefusal := len(r.refusals) > 0 && !base.Unreadable(r.err)
+	return r.err != nil && !isRefusal && !errors.Is(r.err, repair.ErrTooLong)
 }
 
 // lacksRaft tells whether the command would end at a store without a raft directory.
@@ -65,9 +67,8 @@ type recovery struct {
 // rehearseRecovery finds the recover that repairs the cluster. It moves the stores that the driver
 // cannot use from c.usable to c.missing.
 func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
-	// Most sound clusters need nothing, or a rewind. So their first rehearsal skips old data, and
-	// ends with its plan.
-	r := &recovery{onlyPlan: c.options.Quick || len(c.errorsOfStores()) == 0}
+	// Most sound clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
+	r := &recovery{onlyPlan: c.rehearsesQuickly()}
 	for again := true; again; again = c.adjust(r) {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
 	}
@@ -99,6 +100,12 @@ func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
 	return r
 }
 
+// rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
+// error, or the command will have --quick.
+func (c *checked) rehearsesQuickly() bool {
+	return c.options.Quick || len(c.errorsOfStores()) == 0
+}
+
 // isWorse tells whether a command fails, or is refused for a problem that another one lacks.
 func isWorse(r, other rehearsal) bool {
 	return r.fails() || slices.ContainsFunc(r.refusals, func(p problem.JSON) bool {
@@ -117,23 +124,43 @@ func (c *checked) adjust(r *recovery) bool {
 	for _, id := range preview.MissingStores(r.refusals) {
 		added = c.addMissing(c.describeStore(id)) || added
 	}
-	if added || !r.fails() || !base.Unreadable(r.err) {
+	isEmpty := errors.Is(r.err, base.ErrNotStore)
+	if added || !r.fails() || !isEmpty && !base.Unreadable(r.err) {
 		return added
 	}
 	i := slices.Index(c.usableDirs(), base.StoreOf(r.err))
-	if i < 0 {
+	if i < 0 || c.lacksClusterID() && !isEmpty {
 		return false
 	}
-	if c.usable[i].StoreID == 0 && r.nameless == "" && c.guessIdentity(r, c.usable[i].Dir) {
+	s := c.usable[i]
+	if s.StoreID == 0 && !isEmpty && r.nameless == "" && c.guessIdentity(r, s.Dir) {
 		return true
 	}
 	if len(c.usable) == 1 {
 		return false
 	}
-	c.unusable = append(c.unusable, unusableDir{dir: c.usable[i].Dir, why: "cannot be read"})
-	c.usable, r.candidates = slices.Delete(c.usable, i, i+1), nil
+	if s.Dir == r.nameless { // the guess has not helped
+		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
+		r.nameless, r.candidates = "", nil
+	}
+	left := unusableDir{dir: s.Dir, why: "cannot be read"}
+	if isEmpty {
+		left.why = "has no data"
+	}
+	c.unusable, c.usable = append(c.unusable, left), slices.Delete(c.usable, i, i+1)
 	c.findMissing()
 	return true
+}
+
+// isCandidate tells whether the store without an id may be this one.
+func (r *recovery) isCandidate(m MissingStore) bool {
+	return r != nil && slices.Contains(r.candidates, m)
+}
+
+// lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
+func (c *checked) lacksClusterID() bool {
+	return c.pd == nil &&
+		!slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.ClusterID != 0 })
 }
 
 // describeStore returns a missing store with the address that PD knows.
@@ -166,7 +193,7 @@ func (c *checked) guessIdentity(r *recovery, dir string) bool {
 func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out rehearsal) {
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
-	o.Quick, o.Rehearsal.OnlyPlan = c.options.Quick || r.onlyPlan, r.onlyPlan
+	o.Quick, o.Rehearsal.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
 	for _, m := range c.missing {
 		if m.ID != 0 {
 			o.Plan.FailedStores = append(o.Plan.FailedStores, m.ID)
@@ -236,4 +263,26 @@ func (a *App) rehearseMending(ctx context.Context, c *checked) (*mending, error)
 			return m, nil
 		}
 	}
+}
+
+// deletion is a command line of tombstone, and its rehearsal.
+type deletion struct {
+	regions []uint64
+	rehearsal
+}
+
+// rehearseDeletion rehearses tombstone on the only store of a check. It fails only if it is
+// interrupted.
+func (a *App) rehearseDeletion(ctx context.Context, c *checked, regions []uint64) (*deletion,
+	error) {
+	d := &deletion{regions: regions}
+	stores := a.AtAll(a.TryReach(c.stores))
+	defer closeLocal(stores)
+	_, d.err = region.Edit(ctx, stores[0], region.Options{Command: region.Tombstone,
+		Args: region.Args{Regions: regions}, DryRun: true, Now: a.Now(), Version: a.Version,
+		Preview: func(r *agent.Result) { d.refusals = preview.Run{}.Blocking(r.Problems) }})
+	if base.IsInterrupted(d.err) {
+		return nil, d.err
+	}
+	return d, nil
 }

@@ -48,19 +48,21 @@ func (a *App) diagnoseStore(ctx context.Context, c *checked) (err error) {
 		c.mending, err = a.rehearseMending(ctx, c)
 	case !s.HasOtherReplicas() && !c.isPartOfTiup(): // the store is the whole cluster
 		err = a.diagnose(ctx, c)
+	case len(findStuck(c.errors())) > 0:
+		c.deletion, err = a.rehearseDeletion(ctx, c, findStuck(c.errors()))
 	}
 	return err
 }
 
 // nextOfStore returns the repair of the only store of a check. Its text is nil if there is none.
 func (c *checked) nextOfStore() nextStep {
-	m, stuck := c.mending, findStuck(c.errors())
+	m, d := c.mending, c.deletion
 	switch {
 	case m != nil && !m.fails():
 		return nextStep{c.adviseMend(m), isMended}
-	case m == nil && len(stuck) > 0:
-		tombstone := c.command("tombstone", listed("--regions", formatIDs(stuck)), c.stores)
-		return nextStep{inTurn(c.adviseWholeCluster(),
+	case d != nil && !d.fails():
+		tombstone := c.command("tombstone", listed("--regions", formatIDs(d.regions)), c.stores)
+		return nextStep{inTurn(c.adviseWholeCluster(), adviseRefusals(d.rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), stopsStart}
 	}
 	return nextStep{}
@@ -70,13 +72,15 @@ func (c *checked) nextOfStore() nextStep {
 func (c *checked) adviseMend(m *mending) advice.Text {
 	var flags []advice.Arg
 	var cases advice.Text
+	if m.Others == plan.OthersWhole || len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas() {
+		cases = c.adviseWholeCluster()
+	}
 	when := "repair the store, then check again"
 	if m.Records {
 		flags = append(flags, literal("--key", "all")...)
 	}
 	if m.Others == plan.OthersWhole {
 		flags = append(flags, literal("--other-replicas=whole")...)
-		cases = c.adviseWholeCluster()
 		when = "if the other stores run without errors, " + when
 	}
 	if m.raftLost {
@@ -93,10 +97,22 @@ func (c *checked) adviseWholeCluster() advice.Text {
 	if c.nodes.Stores != nil {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfTiup())
 	}
-	return advice.Say("if the whole cluster is down, add the directories of PD and of all other "+
-		"stores, and check again; if these are all gone for good, recover asks for their ids: %s",
-		c.command("recover", nil, c.stores))
+	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +
+		"other stores, and check again")
+	if c.lacksClusterID() {
+		return inTurn(down, adviseIDs)
+	}
+	var flags []advice.Arg
+	if slices.ContainsFunc(c.errors(), isRaftMissing) {
+		flags = literal("--raft-lost")
+	}
+	return advice.Say("%s; if these are all gone for good, recover asks for their ids: %s", down,
+		c.command("recover", flags, c.stores))
 }
+
+// adviseIDs is the way on if no directory knows the id of the cluster.
+var adviseIDs = advice.Say("no given directory has the ids of the store and its cluster; if no " +
+	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
 
 // checkOfTiup returns the check of all nodes of tiup.
 func (c *checked) checkOfTiup() advice.Text {
@@ -129,5 +145,6 @@ func findStuck(errors []problem.Problem) (regions []uint64) {
 			regions = append(regions, problem.Facts(p).(*problem.RaftEntries).Region)
 		}
 	}
-	return regions
+	slices.Sort(regions)
+	return slices.Compact(regions)
 }

@@ -130,6 +130,10 @@ func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lin
 			if len(dirs) > 1 && !strings.Contains(j.Where, dir.dir) {
 				j.Where = strings.TrimSuffix(dir.dir+", "+j.Where, ", ")
 			}
+			if j.Advice != nil {
+				j.Advice = c.complete(j.Advice, dir.dir)
+				j.Next = j.Advice.String()
+			}
 			all = append(all, j)
 			if next.cures != nil && next.cures(dir.problems[i]) {
 				j.Next, j.Advice = "", nil

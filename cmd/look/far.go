@@ -82,8 +82,8 @@ func (a *App) HostOf(dir string) agent.Host {
 	return agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads}
 }
 
-// passOf returns the pass of this run over a store of this machine. It is empty until check has read
-// the store, and in all other commands.
+// passOf returns the pass of this run over a store of this machine. It is empty until check has
+// read the store, and in all other commands.
 func (a *App) passOf(dir string) *scan.Pass {
 	p, _ := a.passes.LoadOrStore(dir, new(scan.Pass))
 	return p.(*scan.Pass)

@@ -46,7 +46,9 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 // Nodes are the directories that --tiup names, without those that are left out.
 type Nodes struct {
 	Stores, PDs []string
-	Gone        Gone
+	// IDs has the name of each store in tiup, by its directory.
+	IDs  map[string]string
+	Gone Gone
 }
 
 // State returns the state of the repair of the cluster to which the directories belong.

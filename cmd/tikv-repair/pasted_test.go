@@ -2,9 +2,8 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
-	"io"
 	"reflect"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
-	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -94,6 +92,7 @@ func TestCheckAsksAboutALostRaftVolume(t *testing.T) {
 func TestCheckCarriesItsFlags(t *testing.T) {
 	w := newPower3(t)
 	w.paste(0, "check --quick --safe-point 1 --memory 256MiB --verbose /pd /store0",
+		"with --quick, the command finds no damage",
 		"--pd /pd --quick --safe-point 1 --memory 256MiB /store0\n")
 }
 
@@ -176,14 +175,7 @@ func TestRewindSaysWhy(t *testing.T) {
 func TestTiupTakesNoHostThatAnswersForLost(t *testing.T) {
 	p := newProd(t, "")
 	var out strings.Builder
-	e := p.env(&hosts.Net{Down: []string{"h3"}}, &out, "")
-	link := e.Remote.Link
-	e.Remote.Link = func(at remote.Address) (io.ReadWriteCloser, error) {
-		if at.Host == "h2" {
-			return nil, errors.New("tidb@h2: Permission denied (publickey).")
-		}
-		return link(at)
-	}
+	e := p.env(&hosts.Net{Down: []string{"h3"}, Refusing: []string{"h2"}}, &out, "")
 	for _, command := range []string{"check", "recover"} {
 		out.Reset()
 		status := newApp(e).Run(t.Context(), []string{command, "--tiup", "prod"})
@@ -227,5 +219,28 @@ func TestConsistentDumpReadsAroundDamage(t *testing.T) {
 	w.flip("/store1/db/000024.sst", 5000)
 	if got := w.run(0, "dump --at consistent"+threeStores); string(got) != string(want) {
 		t.Error("the rows differ")
+	}
+}
+
+func TestCheckOfRepairedStoresEndsWithTheStart(t *testing.T) {
+	w := newPower3(t)
+	w.run(0, "recover --yes --failed-stores 4,5 --force=torn-transactions /store0")
+	w.run(0, "check /store0", "inspect --pd-steps /store0\n\nResult", "!PD-URL", "!discard")
+}
+
+func TestCheckNamesTheDirectoryInEachStep(t *testing.T) {
+	w := newPower3(t)
+	w.flip("/store1/db/000024.sst", 5000)
+	w.run(1, "check --verbose /pd"+threeStores, "mend /store1", "!DIR")
+}
+
+func TestRevisionAfterGoInstall(t *testing.T) {
+	for version, want := range map[string]string{"v0.4.0": "", "(devel)": "",
+		"v0.0.0-20261227120000-f79e18b2a0c1":   "f79e18b2a0c1",
+		"v0.4.1-0.20261227120000-f79e18b2a0c1": "f79e18b2a0c1"} {
+		got := findRevision(&debug.BuildInfo{Main: debug.Module{Version: version}})
+		if got != want {
+			t.Errorf("%s: %q", version, got)
+		}
 	}
 }

@@ -140,7 +140,10 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	}
 	a.Hosts.Shorten = t.shorten
 	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs(),
-		Gone: t.gone}
+		IDs: map[string]string{}, Gone: t.gone}
+	for _, n := range t.left(tiup.TiKV) {
+		a.Nodes.IDs[n.Data.String()] = n.ID()
+	}
 	if err := a.refuseUnits(cmd, slices.Concat(nodes, members)); err != nil {
 		return nil, err
 	}

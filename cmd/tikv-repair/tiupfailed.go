@@ -69,10 +69,23 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
 		}
 	}
-	for _, s := range a.storesOfPD(ctx) {
-		if s.State != pdstate.StoreTombstone { // another store may have its address now
-			take(s.ID, t.Nodes.Of(tiup.TiKV).Where(
-				func(n tiup.Node) bool { return n.Advertised == s.Address })...)
+	pd := a.summaryOfPD(ctx)
+	for _, s := range pd.Stores {
+		// Another store may have the address of a tombstone now.
+		if s.State == pdstate.StoreTombstone || !slices.Contains(ids, s.ID) {
+			continue
+		}
+		nodes := t.Nodes.Of(tiup.TiKV).Where(
+			func(n tiup.Node) bool { return n.Advertised == s.Address })
+		// A node that has replicas under another id stays: it may have the last copy of a row.
+		seen := a.probe(ctx, nodes.Without(t.out), true)
+		hasOtherStore := func(n tiup.Node) bool {
+			return seen[n].ReplicasOf == pd.ClusterID && seen[n].Store != s.ID
+		}
+		if slices.ContainsFunc(nodes, hasOtherStore) {
+			ids = slices.DeleteFunc(ids, func(id uint64) bool { return id == s.ID })
+		} else {
+			take(s.ID, nodes...)
 		}
 	}
 	if rest := t.left(tiup.TiKV).Without(lost); len(ids) > 0 {
@@ -89,9 +102,9 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 	t.leave(lost, "--failed-stores: "+text.Stores(found))
 }
 
-// storesOfPD returns the stores that the stopped members of PD know; nil if none can tell. The
+// summaryOfPD returns what the stopped members of PD know; it is empty if none can tell. The
 // command reports the errors of the members that it needs.
-func (a *app) storesOfPD(ctx context.Context) []pdstate.Store {
+func (a *app) summaryOfPD(ctx context.Context) pdstate.Summary {
 	var members []*show.PDMember
 	for _, s := range a.TryReach(a.tiup.left(tiup.PD).Dirs()) {
 		if s.Err != nil {
@@ -102,13 +115,13 @@ func (a *app) storesOfPD(ctx context.Context) []pdstate.Store {
 		}
 	}
 	if len(members) == 0 {
-		return nil
+		return pdstate.Summary{}
 	}
 	pd, err := show.JoinPD(members)
 	if err != nil {
-		return nil
+		return pdstate.Summary{}
 	}
-	return pd.Evidence.Summary.Stores
+	return pd.Evidence.Summary
 }
 
 // stillFailed returns the stores that a repair has given up, if TiKV has not run since. The next

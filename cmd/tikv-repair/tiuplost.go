@@ -152,7 +152,7 @@ func (a *app) findSilentClients(silent tiup.Nodes) tiup.Nodes {
 // stillStores returns the nodes of TiKV among some, without those that PD does not count as stores.
 // tiup may still list a node after a scale-in.
 func (a *app) stillStores(ctx context.Context, nodes tiup.Nodes) tiup.Nodes {
-	known := a.storesOfPD(ctx)
+	known := a.summaryOfPD(ctx).Stores
 	return nodes.Of(tiup.TiKV).Where(func(n tiup.Node) bool {
 		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
 			return s.Address == n.Advertised && s.State != pdstate.StoreTombstone
@@ -236,7 +236,7 @@ func (a *app) leaveScaled(ctx context.Context) {
 	offline := t.left(tiup.TiKV).Where(func(n tiup.Node) bool { return n.Offline })
 	if len(offline) > 0 {
 		state := map[string]string{} // by address; the newest store has it
-		for _, s := range slices.SortedFunc(slices.Values(a.storesOfPD(ctx)),
+		for _, s := range slices.SortedFunc(slices.Values(a.summaryOfPD(ctx).Stores),
 			func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) }) {
 			state[s.Address] = s.State
 		}
@@ -299,11 +299,19 @@ var askLastRepair = ask.New("tiup/last-repair",
 // lastRepair reaches the nodes that are to be tried, and asks the stores for their newest repair.
 func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
 	a.TryReach(a.tiup.tried.Dirs()) // all at once
-	stores := a.TryReach(a.tiup.tried.Of(tiup.TiKV).Dirs())
+	nodes := a.tiup.tried.Of(tiup.TiKV)
 	// A store that cannot tell is no reason to leave out any. The command reports its error.
-	for _, o := range askLastRepair.Try(ctx, a.AtAll(stores), ask.None{}) {
+	answers := askLastRepair.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), ask.None{})
+	for _, o := range answers {
 		if o.Err == nil && o.Answer.Supersedes(last) {
 			last = o.Answer
+		}
+	}
+	// A node that was a part of the repair is not lost, even if a lost store had its address.
+	for i, o := range answers {
+		if o.Err == nil && o.Answer.ID == last.ID {
+			last.LostStores = slices.DeleteFunc(last.LostStores,
+				func(address string) bool { return address == nodes[i].Advertised })
 		}
 	}
 	return last
@@ -327,6 +335,8 @@ type sight struct {
 	// Store is the id of a stopped store; 0: unknown. Runs: TiKV has locked the store.
 	Store uint64
 	Runs  bool
+	// ReplicasOf is the cluster of a stopped store that has region records; else 0.
+	ReplicasOf uint64
 }
 
 var askSight = ask.New("tiup/sight",
@@ -348,6 +358,9 @@ var askSight = ask.New("tiup/sight",
 			return s, nil
 		}
 		s.Store = store.Ident.StoreID
+		if store.ReadRegions() == nil && len(store.Regions) > 0 {
+			s.ReplicasOf = store.Ident.ClusterID
+		}
 		return s, store.Close()
 	})
 

@@ -98,7 +98,10 @@ func price(p *plan.Price, at, newest mvcc.TS) string {
 	if p.Estimated {
 		about = "about "
 	}
-	last := max(0, newest.Time().Sub(at.Time())).Round(100 * time.Millisecond)
+	last := max(0, newest.Time().Sub(at.Time()))
+	if last >= 50*time.Millisecond { // a shorter time would become 0s
+		last = last.Round(100 * time.Millisecond)
+	}
 	return fmt.Sprintf("%s%s, the last %s", about, text.Plural(p.Commits, "commit", "commits"),
 		last)
 }

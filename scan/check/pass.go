@@ -50,8 +50,8 @@ func (c *checker) noteGoodSST(number uint64) {
 	c.goodSSTs[number] = true
 }
 
-// withoutPassed returns the spans of some live regions, without those that an earlier pass has found
-// clean. spans are those of spansOf.
+// withoutPassed returns the spans of some live regions, without those that an earlier pass has
+// found clean. spans are those of spansOf.
 func (c *checker) withoutPassed(spans []checkSpan, live []scan.Region) []checkSpan {
 	left, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.isPassed))
 	left = slices.DeleteFunc(left, func(s checkSpan) bool { return !s.live })

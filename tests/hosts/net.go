@@ -21,8 +21,8 @@ const Rsh = `sh -c 'shift; exec "$@"' rsh`
 type Net struct {
 	// Far serves one session until the pipes end.
 	Far func(at remote.Address, pipes io.ReadWriteCloser)
-	// Down are the hosts that cannot be reached.
-	Down []string
+	// Down are the hosts that cannot be reached. Refusing ones answer, and refuse the key.
+	Down, Refusing []string
 	// Delay is added to each round trip.
 	Delay time.Duration
 	// CutAt is the number of the call, counted from 1 over all sessions, at which its session loses
@@ -49,6 +49,9 @@ func (n *Net) Options() remote.Options { return remote.Options{Link: n.link, Tra
 func (n *Net) link(at remote.Address) (io.ReadWriteCloser, error) {
 	if slices.Contains(n.Down, at.Host) {
 		return nil, errors.New("no route to host")
+	}
+	if slices.Contains(n.Refusing, at.Host) {
+		return nil, errors.New(at.Login() + ": Permission denied (publickey)")
 	}
 	near, far := net.Pipe()
 	n.ends.Go(func() { n.Far(at, far) })

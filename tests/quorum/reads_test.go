@@ -26,31 +26,11 @@ import (
 // withOldRows gives each store of v857-power3 the same old rows with long values. They stand for
 // the bulk of a store. It returns the SSTs of the values.
 func withOldRows(t *testing.T) (s subset, values []string) {
-	const files, rows, size = 4, 500, 1000
 	s = damaged(t, "v857-power3", nil)
 	for _, dir := range s.survive {
-		add := func(records []plan.Record) string {
-			path, err := many.AddSST(fixtures.Disk(s.mem), dir, 6, now, records)
-			must(t, err)
-			return path
-		}
-		rng := fixtures.Rand(t)
-		var writes []plan.Record
-		for f := range files {
-			var long []plan.Record
-			for i := range rows {
-				key, value := fmt.Appendf(nil, "u%d-%04d", f, i), make([]byte, size)
-				for j := range value {
-					value[j] = byte(rng.Uint32())
-				}
-				long = append(long,
-					plan.Record{CF: scan.CFDefault, Key: mvcc.DataKey(key, 5), Value: value})
-				writes = append(writes, plan.Record{CF: scan.CFWrite, Key: mvcc.DataKey(key, 6),
-					Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 5}.Append(nil)})
-			}
-			values = append(values, add(long))
-		}
-		add(writes)
+		added, err := many.AddOldRows(fixtures.Disk(s.mem), dir, now)
+		must(t, err)
+		values = append(values, added...)
 		// A repair would copy the preallocated space into its backup, and read the copy back.
 		store := open(t, s.mem, dir)
 		last := store.RaftReport.Files[len(store.RaftReport.Files)-1]

@@ -1,0 +1,200 @@
+package look
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// This file words the recover that check has rehearsed, and all that it gives up.
+
+// adviseRecover returns the repair of all stores. It first names all that this repair gives up.
+func (c *checked) adviseRecover() advice.Text {
+	r, what := c.recovery, "repair the cluster"
+	if r.rewinds {
+		what += ", and return to the newest consistent time"
+	}
+	lacking := inTurn(c.adviseMissing(), c.adviseRaft())
+	before := inTurn(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
+		adviseRefusals(r.rehearsal))
+	if lacking == nil {
+		return inTurn(before, advice.Say("%s. It shows a preview, and asks: %s", what,
+			c.recoverCommand(c.missing)))
+	}
+	if r.candidates == nil {
+		return inTurn(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
+			c.recoverCommand(c.missing)))
+	}
+	cases := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
+		r.nameless, what)
+	all := slices.Concat(c.missing, r.candidates[len(r.candidates)-1:])
+	for _, own := range r.candidates {
+		others := slices.DeleteFunc(slices.Clone(all),
+			func(m MissingStore) bool { return m.ID == own.ID })
+		cases = inTurn(cases, advice.Say("if it is %s: %s", own, c.recoverCommand(others)))
+	}
+	return inTurn(before, cases)
+}
+
+// recoverCommand returns the rehearsed command. It gives up some stores.
+func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
+	var nodes, ids []string
+	for _, m := range lost {
+		if name := cmp.Or(m.Host, m.Node); name == "" {
+			ids = append(ids, fmt.Sprint(m.ID))
+		} else if !slices.Contains(nodes, name) {
+			nodes = append(nodes, name)
+		}
+	}
+	// Without PD, recover finds the ids of nodes itself, and tells them from those of TiFlash.
+	// That works only if all other stores know their own.
+	if slices.ContainsFunc(lost, isOnlyNode) && c.isIdentified() {
+		ids = nil
+	}
+	flags := slices.Concat(listed("--failed-stores", append(nodes, ids...)),
+		listed("--without", c.leftOut()))
+	if c.recovery.raftLost {
+		flags = append(flags, literal("--raft-lost")...)
+	}
+	if c.recovery.rewinds {
+		flags = append(flags, literal("--to-ts", console.Consistent)...)
+	}
+	for i := 0; c.pd != nil && i < len(c.pds); i++ {
+		flags = append(flags, advice.Arg{Text: "--pd"},
+			advice.Arg{Text: c.pds[i], Kind: advice.Dir})
+	}
+	if c.nodes.Stores != nil { // --without has the unusable nodes
+		return c.command("recover", flags, c.stores)
+	}
+	return c.command("recover", flags, c.usableDirs())
+}
+
+// isOnlyNode tells whether a missing store is a node of tiup whose id nobody knows.
+func isOnlyNode(m MissingStore) bool { return m.ID == 0 }
+
+// isIdentified tells whether each store that check has seen is usable, and has its own id.
+func (c *checked) isIdentified() bool {
+	return len(c.unusable) == 0 &&
+		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
+}
+
+// leftOut returns the values of --without: the nodes of tiup that a command cannot use, and that
+// --failed-stores does not name.
+func (c *checked) leftOut() []string {
+	names := slices.Clone(c.nodes.Gone.Without)
+	for _, d := range c.unusable {
+		if id := c.nodes.IDs[d.dir]; id != "" {
+			names = append(names, id)
+		}
+	}
+	return names
+}
+
+// adviseRewind says what the rewind of the command deletes; nil without one.
+func (r *recovery) adviseRewind() advice.Text {
+	switch {
+	case !r.rewinds:
+		return nil
+	case r.plan == nil || r.plan.Consistency == nil:
+		return advice.Words("the command may delete the commits of the last seconds, to make " +
+			"transactions whole")
+	}
+	return advice.Words("to make transactions whole, the command deletes " +
+		consistent.Price(r.plan.Consistency))
+}
+
+// adviseRefusals says why a command will refuse, and what the operator can do then.
+func adviseRefusals(r rehearsal) (next advice.Text) {
+	if errors.Is(r.err, repair.ErrTooLong) && len(r.refusals) == 0 {
+		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
+	}
+	for _, p := range preview.FirstOfEachName(r.refusals) {
+		next = inTurn(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
+		// The refusal prints its commands itself. Here they would look like the one to paste.
+		if choices := p.NextStep().WithoutCommands(); choices != nil {
+			next = inTurn(next, advice.Say("then: %s", choices.WithFlagsAsWords()))
+		}
+	}
+	return next
+}
+
+// adviseQuick says what the command leaves out, if it gets --quick from check.
+func (c *checked) adviseQuick() advice.Text {
+	if !slices.Contains(advice.FlagNames(c.typedFor("recover")), "quick") {
+		return nil
+	}
+	return advice.Words("with --quick, the command finds no damage and no difference in old rows")
+}
+
+// adviseCopy reminds of a backup, if a file is damaged.
+func (c *checked) adviseCopy() advice.Text {
+	if c.looksIn || !slices.ContainsFunc(c.errors(), is[*problem.DamagedFile]) {
+		return nil
+	}
+	return advice.Words("if a backup has a copy of a damaged file, add --look-in FOLDER")
+}
+
+// adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
+func (c *checked) adviseRaft() advice.Text {
+	if !c.recovery.raftLost {
+		return nil
+	}
+	var dirs []string
+	for _, s := range c.usable {
+		if slices.ContainsFunc(s.Problems, isRaftMissing) {
+			dirs = append(dirs, s.Dir)
+		}
+	}
+	return advice.Say("missing: the raft logs of %s; if they still exist, mount them, and check "+
+		"again", SomeDirs(dirs))
+}
+
+// adviseMissing names the servers that check has not seen, and says how it can see them. It returns
+// nil if there are none.
+func (c *checked) adviseMissing() advice.Text {
+	missing := c.describeMissing()
+	if missing == nil {
+		return nil
+	}
+	how := "name their directories, too"
+	if c.nodes.Stores != nil {
+		how = "bring them back"
+	} else if slices.ContainsFunc(c.unusable, func(d unusableDir) bool { return d.empty }) {
+		how = "mount their volumes or name their directories"
+	}
+	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
+}
+
+// describeMissing names the servers that check has not seen; nil if there are none.
+func (c *checked) describeMissing() (out advice.Text) {
+	const shown = 6
+	var names []string
+	for _, m := range c.missing {
+		if !c.recovery.isCandidate(m) {
+			names = append(names, m.String())
+		}
+	}
+	names = append(names, c.nodes.Gone.Others...)
+	for _, d := range c.unusable[:min(len(c.unusable), shown)] {
+		out = inTurn(out, advice.Words(d.dir+" "+d.why))
+	}
+	if r := c.recovery; r != nil && r.candidates != nil {
+		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if more := len(names) - shown; more > 0 {
+		names = append(names[:shown], fmt.Sprintf("and %d more", more))
+	}
+	return inTurn(out, advice.Words("missing: "+strings.Join(names, ", ")))
+}

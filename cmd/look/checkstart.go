@@ -1,0 +1,110 @@
+package look
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+)
+
+// This file has the next step of check for stores that need no repair.
+
+// adviseStart returns the next step of stores that need no repair; nil if that is not known.
+func (c *checked) adviseStart() advice.Text {
+	switch gone := c.nodes.Gone; {
+	case c.options.Checksums || c.options.Release != "":
+		return nil
+	case len(c.Stores) == 0:
+		return c.adviseMembers()
+	case c.state.Next.Suggests("resume"):
+		return c.adviseResume()
+	case !c.options.Joined:
+		return c.adviseSoundStore()
+	case c.recovery == nil || c.recovery.plan == nil || c.noQuorum:
+		return nil
+	case gone.Members > 0 && gone.Members >= len(c.pds):
+		var without []string
+		for _, m := range gone.Stores {
+			without = append(without, cmp.Or(m.Host, m.Node))
+		}
+		without = append(slices.Compact(without), c.leftOut()...)
+		return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
+			c.adviseMissing(),
+			c.command("resume", listed("--without", without), c.stores))
+	case c.lacksMembers():
+		return inTurn(c.describeMissing(), c.adviseMembers())
+	}
+	next := advice.Words("nothing to repair: start the cluster")
+	if missing := c.describeMissing(); missing != nil {
+		next = inTurn(missing, advice.Words("nothing to repair: all regions have a quorum "+
+			"without them. Start the cluster"), c.adviseReplacement())
+	}
+	if len(c.pds) == 0 {
+		return inTurn(next, advice.Say("PD was not checked. If it is lost, do not let a new PD "+
+			"begin a new cluster. Follow these steps: %s",
+			c.command("inspect", literal("--pd-steps"), c.usableDirs())))
+	}
+	return next
+}
+
+// adviseResume returns the way back to service after a repair. Unlike status, it ends with that
+// command, and not with those that undo the repair or delete its backup.
+func (c *checked) adviseResume() advice.Text {
+	const repaired = "the stores are repaired: start no TiKV yet"
+	resume := c.state.Next[:1]
+	switch {
+	case c.nodes.Stores != nil:
+		return advice.Say("%s; bring the cluster back: %s", repaired, resume)
+	case c.lacksMembers() || slices.Contains(resume[0].Command, advice.Arg{Text: "PD-URL"}):
+		return advice.Say("%s; bring PD and TiKV back by these steps: %s", repaired,
+			c.command("inspect", literal("--pd-steps"), slices.Concat(c.pds, resume.Dirs())))
+	}
+	return advice.Say("%s; start PD, and then: %s", repaired, resume)
+}
+
+// lacksMembers tells whether the given members of PD are no majority. tiup knows that better.
+func (c *checked) lacksMembers() bool {
+	return c.pd != nil && !c.pd.Majority() && c.nodes.PDs == nil
+}
+
+// adviseMembers returns the way to a majority of PD; nil if it has one.
+func (c *checked) adviseMembers() advice.Text {
+	if !c.lacksMembers() {
+		return nil
+	}
+	missing := advice.Say("missing: %s of PD (%s); if they still exist, PD can start. To check "+
+		"them, name their directories, too",
+		text.Plural(c.pd.Voters-c.pd.Given, "member", "members"), strings.Join(c.pd.Lost, ", "))
+	if len(c.Stores) == 0 {
+		return advice.Say("%s; if they are gone for good, add the directories of all stores, and "+
+			"check again", missing)
+	}
+	return advice.Say("%s; the stores need no repair; ONLY if those members are gone for good, "+
+		"give PD a majority by these steps: %s", missing,
+		c.command("inspect", literal("--pd-steps"), slices.Concat(c.pds, c.usableDirs())))
+}
+
+// adviseReplacement says how a new store can take the address of one whose data is gone; nil if no
+// given directory is such a store.
+func (c *checked) adviseReplacement() (next advice.Text) {
+	emptied := func(m MissingStore) bool { return m.Why == NoData }
+	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
+		return nil
+	}
+	url := "http://PD-HOST:2379"
+	if c.pd != nil && len(c.pd.Newest.ClientURLs) > 0 {
+		url = c.pd.Newest.ClientURLs[0]
+	}
+	for _, m := range c.missing {
+		if m.ID != 0 && (m.Node == "" || emptied(m)) {
+			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
+			next = inTurn(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
+				"PD give it up, so that a new store can start there: curl -X DELETE %s",
+				m.ID, request))
+		}
+	}
+	return next
+}

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// The rehearsal does not read the old rows again, unless the damage is among them.
+func TestCheckReadsOnce(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		file   string // of /store1
+		offset int
+		// hitsOldRows: the damage concerns their region, so /store1 reads them again.
+		hitsOldRows bool
+	}{
+		"new rows":       {file: "db/000024.sst", offset: 5000, hitsOldRows: true},
+		"region records": {file: "db/000033.sst", offset: 1000, hitsOldRows: true},
+		"configuration":  {file: "last_tikv.toml"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newPower3(t)
+			values := map[string][]string{}
+			for _, dir := range strings.Fields(threeStores) {
+				values[dir] = must(many.AddOldRows(fixtures.Disk(w.mem), dir, time.Unix(1, 0)))
+			}
+			w.flip("/store1/"+c.file, c.offset)
+			if c.hitsOldRows {
+				delete(values, "/store1")
+			}
+			var out strings.Builder
+			e := memEnv(w.mem, &out, &out)
+			reads := fixtures.CountReads(e.FS)
+			e.FS = reads
+			newApp(e).Run(t.Context(), strings.Fields("check --threads 2 /pd"+threeStores))
+			contains(t, out.String(), "tikv-repair recover --pd /pd")
+			for dir, files := range values {
+				var read, size int64
+				for _, file := range files {
+					read, size = read+reads.Of(file), size+must(w.mem.Stat(file)).Size()
+				}
+				// The blocks at the borders of threads are read twice.
+				if times := float64(read) / float64(size); times < 0.9 || times > 1.15 {
+					t.Errorf("the old values of %s were read %.2f times", dir, times)
+				}
+			}
+		})
+	}
+}
