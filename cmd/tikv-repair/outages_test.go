@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/tests/faults"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/hosts"
 )
 
 // TestOutages plays the simulator of tests/faults. TIKV_REPAIR_OUTAGES names its seeds.
@@ -103,6 +104,18 @@ func TestSeedsThatFailed(t *testing.T) {
 		"GC has thinned a region and the one that it splits off":    "2103794",
 		"a join brings back a row that was deleted before T":        "2123181/1,2",
 		"a replica with a bad log entry keeps rows that differ":     "2138989/2",
+
+		"a refusal offers a command with a placeholder":      "paste:12/1,2,3",
+		"a node has its replicas under a wrong id":           "paste:225/1,3",
+		"a record with wrong timestamps stays":               "paste:671/1",
+		"a node has lost its id, and PD is lost":             "paste:793",
+		"two nodes have lost their ids":                      "paste:967",
+		"a repaired node has the address of a lost store":    "paste:1009/1,2",
+		"the last node of tiup is repaired":                  "paste:1117",
+		"the last store has lost its region records":         "paste:1352",
+		"a store has lost its only write-ahead log":          "paste:1561/1",
+		"no directory knows the cluster":                     "paste:1609",
+		"a rewind keeps a replica with a damaged raft state": "paste:1957/3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
@@ -111,13 +124,15 @@ func TestSeedsThatFailed(t *testing.T) {
 }
 
 // runInMemory is the faults.Program of this command line.
-func runInMemory(fs base.FS, now time.Time, args []string) (status int, stdout, stderr string) {
+func runInMemory(fs base.FS, n faults.Network, now time.Time, args []string) (status int, stdout,
+	stderr string) {
 	var out, errs strings.Builder
-	a := console.New(console.Env{Version: version, FS: fs, Stdin: strings.NewReader(""),
-		Stdout: &out, Stderr: &errs, TempDir: "/tmp", Now: func() time.Time { return now },
+	e := console.Env{Version: version, FS: fs, Stdin: strings.NewReader(""), Stdout: &out,
+		Stderr: &errs, TempDir: "/tmp", CacheDir: "/cache", Now: func() time.Time { return now },
 		Every:   func(time.Duration, func()) func() { return func() {} },
-		Columns: func() int { return 0 }})
-	addCommands(a)
-	status = a.Run(context.Background(), args)
+		Columns: func() int { return 0 }}
+	net := &hosts.Net{Down: n.Silent, Refusing: n.Refusing}
+	status = newApp(overNet(e, net)).Run(context.Background(), args)
+	net.Wait()
 	return status, out.String(), errs.String()
 }

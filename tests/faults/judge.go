@@ -34,6 +34,8 @@ const (
 	releasedUnverified findingKind = "a failed repair is released"
 	noEnd              findingKind = "the next commands reach no end"
 	unannounced        findingKind = "check has not said that its command refuses"
+	placeholder        findingKind = "a printed command has a placeholder"
+	hostMistaken       findingKind = "a host that answers is taken for lost"
 	notUndone          findingKind = "undo leaves a change"
 	refusalWrote       findingKind = "a refusal has written"
 	badStatus          findingKind = "a wrong exit status"

@@ -16,8 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// Program runs one command line of tikv-repair at a time on a file system.
-type Program func(fs base.FS, now time.Time, args []string) (status int, stdout, stderr string)
+// Program runs one command line of tikv-repair at a time on a file system, which all hosts share.
+type Program func(fs base.FS, n Network, now time.Time, args []string) (status int, stdout,
+	stderr string)
 
 // screen is what one command has printed.
 type screen struct {
@@ -40,6 +41,7 @@ func (s screen) lastError() string {
 type person struct {
 	*site
 	program Program
+	network Network
 	runs    int // commands so far
 
 	// The arguments of the next repair.
@@ -49,6 +51,8 @@ type person struct {
 	forced   []string
 	winners  map[uint64]uint64
 	moreArgs []string // such as --raft-lost
+
+	leftOut []string // nodes of tiup, for --without
 
 	choseWinner bool // in any repair
 
@@ -107,7 +111,7 @@ func (p *person) runOn(mem *vfs.MemFS, cutAt int, args []string) (s screen) {
 	p.runs++
 	now := p.life.now.Time().Add(time.Hour + time.Duration(p.runs)*time.Minute)
 	p.tell("$ tikv-repair %s", strings.Join(args, " "))
-	s.status, s.stdout, s.stderr = p.program(base.NewMem(fs), now,
+	s.status, s.stdout, s.stderr = p.program(base.NewMem(fs), p.network, now,
 		append(slices.Clone(args), "--threads=1", "--progress=none"))
 	s.killed = dead()
 	switch {

@@ -42,6 +42,8 @@ type origin struct {
 	mem  *vfs.MemFS
 	dirs []string
 	ids  []uint64 // of the stores in dirs
+	// addresses are those that PD knows, by the id of the store.
+	addresses map[uint64]string
 
 	hasPD     bool
 	clusterID uint64
@@ -79,6 +81,10 @@ func readOrigin(t testing.TB, fixture string) *origin {
 		pd, err := show.ReadPD(fixtures.Disk(o.mem), []string{pdDir})
 		must(t, err)
 		o.safePoint, o.end = pd.Evidence.SafePoint.TS, pd.Evidence.TSOFloor
+		o.addresses = map[uint64]string{}
+		for _, s := range pd.Evidence.Summary.Stores {
+			o.addresses[s.ID] = s.Address
+		}
 	} else {
 		replicate(t, o.mem, o.dirs)
 	}

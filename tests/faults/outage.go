@@ -17,6 +17,9 @@ type outage struct {
 	blows  []blow
 	repair firstRepair
 	pastes bool // the operator is that of paste.go
+	// withTiup: that operator has the cluster of hosts.go. pdURL is then the address of its PD.
+	withTiup bool
+	pdURL    string
 }
 
 // blow is one fault of an outage.

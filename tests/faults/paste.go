@@ -3,9 +3,12 @@ package faults
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // The operator of this file knows only the README: type check, paste its last command, and add a
@@ -15,8 +18,9 @@ import (
 const mostRepairs = 2
 
 // pasting returns the outage with an operator who pastes. PD is lost if that one would not give it.
-func (o outage) pasting() *outage {
-	o.pastes = true
+// Each odd seed has a cluster of tiup.
+func (o outage) pasting(pdURL string) *outage {
+	o.pastes, o.withTiup, o.pdURL = true, o.seed%2 == 1, pdURL
 	o.repair = firstRepair{way: byRecover, withPD: o.repair.withPD,
 		prefersWinner: o.repair.prefersWinner}
 	return &o
@@ -24,13 +28,22 @@ func (o outage) pasting() *outage {
 
 // paste repairs the cluster as check says. It returns false if check knows no way.
 func (p *person) paste() bool {
+	if p.withTiup {
+		p.deploy(rand.New(rand.NewPCG(p.seed, 4))) // see drawOutage
+	}
+	if len(p.network.Refusing) > 0 {
+		p.installKey(p.check())
+	}
 	for len(p.given) > 0 {
 		checked := p.check()
-		command := p.chooseCommand(checked)
+		if checked.says("give recover --store-id and --cluster-id") && !p.hasClusterID() {
+			return false
+		}
+		command := p.chooseRepair(checked)
 		if command == nil && p.leaveOutOtherCluster(checked) {
 			continue
 		} else if command == nil {
-			return p.startUnrepaired(checked)
+			return p.startCluster(checked)
 		}
 		if len(p.repairs) == mostRepairs {
 			p.find(noEnd, "check wants one more repair after %d", mostRepairs)
@@ -44,23 +57,47 @@ func (p *person) paste() bool {
 }
 
 func (p *person) check() screen {
-	args := []string{"check"}
-	if p.withPD {
-		args = append(args, pdDir)
+	args := p.dirs()
+	if p.withTiup {
+		args = []string{"--tiup", clusterName}
+		for _, node := range p.leftOut {
+			args = append(args, "--without", node)
+		}
+	} else if p.withPD {
+		args = append([]string{pdDir}, args...)
 	}
-	return p.run(append(args, p.dirs()...)...)
+	checked := p.run(append([]string{"check"}, args...)...)
+	for _, command := range checked.commands() {
+		if slices.ContainsFunc(command, placeholderWord.MatchString) {
+			p.find(placeholder, "%s", strings.Join(command, " "))
+		}
+	}
+	return checked
 }
 
-// chooseCommand returns the last repair that check has printed; nil if there is none. If check
+var placeholderWord = regexp.MustCompile(`^[A-Z][A-Z-]*$|…`)
+
+// next returns the section "Next" of a screen, and all that follows it.
+func (s screen) next() string {
+	_, next, _ := strings.Cut(s.stdout, "\nNext\n")
+	return next
+}
+
+// commands returns the command lines of that section.
+func (s screen) commands() (all [][]string) {
+	for _, found := range printedCommand.FindAllStringSubmatch(s.next(), -1) {
+		all = append(all, strings.Fields(strings.ReplaceAll(found[1], "\\\n", " ")))
+	}
+	return all
+}
+
+// chooseRepair returns the last repair that check has printed; nil if there is none. If check
 // gives cases, the person knows that no other store runs, and which store has which id.
-func (p *person) chooseCommand(checked screen) (command []string) {
-	_, next, _ := strings.Cut(checked.stdout, "\nNext\n")
+func (p *person) chooseRepair(checked screen) (command []string) {
 	alone := len(p.given) == 1 && !p.withPD && len(p.life.dirs) > 1
-	for _, found := range printedCommand.FindAllStringSubmatch(next, -1) {
-		words := strings.Fields(strings.ReplaceAll(found[1], "\\\n", " "))
+	for _, words := range checked.commands() {
 		givesUpOwn := slices.ContainsFunc(p.given, func(i int) bool {
-			return slices.Contains(words, p.life.dirs[i]) &&
-				slices.Contains(valuesOf(words, "--failed-stores"), fmt.Sprint(p.life.ids[i]))
+			return checked.says(p.life.dirs[i]+" has lost its id.") && p.namesAsFailed(words, i)
 		})
 		switch {
 		case words[0] == "recover" && (command == nil || !givesUpOwn),
@@ -71,33 +108,82 @@ func (p *person) chooseCommand(checked screen) (command []string) {
 	return command
 }
 
-// valuesOf returns the list that a command gives to a flag.
-func valuesOf(command []string, flag string) []string {
-	if i := slices.Index(command, flag); i >= 0 {
-		return strings.Split(command[i+1], ",")
-	}
-	return nil
+// namesAsFailed tells whether a command has a store in --failed-stores.
+func (p *person) namesAsFailed(command []string, store int) bool {
+	return slices.ContainsFunc(valuesOf(command, "--failed-stores"), func(name string) bool {
+		return name == fmt.Sprint(p.life.ids[store]) || name == hostOf(store) ||
+			name == nodeOf(store)
+	})
 }
 
-var unusableDir = regexp.MustCompile(`(?m)^  (/store\d) (has no data|cannot be read|is of another)`)
-
-// startUnrepaired ends an outage after a check without a repair. It returns false if the stores
-// must not start.
-func (p *person) startUnrepaired(checked screen) bool {
-	_, next, _ := strings.Cut(checked.stdout, "\nNext\n")
-	if checked.status == 0 || strings.Contains(next, "nothing to repair") ||
-		strings.Contains(next, "the stores need no repair") ||
-		strings.Contains(next, "recover would change nothing") ||
-		strings.Contains(next, "tikv-repair resume") {
-		for _, found := range unusableDir.FindAllStringSubmatch(checked.stdout, -1) {
-			p.giveUp(slices.Index(p.life.dirs, found[1]))
+// valuesOf returns the lists that follow a flag among some words.
+func valuesOf(words []string, flag string) (values []string) {
+	for i := 1; i < len(words); i++ {
+		if words[i-1] == flag {
+			values = append(values, strings.Split(words[i], ",")...)
 		}
-		return true
 	}
-	if len(p.repairs) > 0 || slices.ContainsFunc(p.given, p.isReadable) {
-		p.find(noEnd, "check ends with %d, and without a repair: %.300s", checked.status, next)
+	return values
+}
+
+var unusableDir = regexp.MustCompile(
+	`(?m)^  \S*(/store\d) (has no data|cannot be read|is of another)`)
+
+// startCluster ends an outage after a check without a repair. It returns false if the stores must
+// not start.
+func (p *person) startCluster(checked screen) bool {
+	next := checked.next()
+	allowed := checked.status == 0 || strings.Contains(next, "nothing to repair") ||
+		strings.Contains(next, "the stores need no repair") ||
+		strings.Contains(next, "the stores are repaired") ||
+		strings.Contains(next, "let resume give PD a quorum")
+	if strings.Contains(next, "next step of each error") {
+		allowed = p.hasAcceptedErrors(checked)
 	}
-	return false
+	if !allowed {
+		if len(p.repairs) > 0 || slices.ContainsFunc(p.given, p.isReadable) {
+			p.find(noEnd, "check ends with %d, and without a repair: %.300s", checked.status, next)
+		}
+		return false
+	}
+	p.tryStart(checked)
+	for _, found := range unusableDir.FindAllStringSubmatch(checked.stdout, -1) {
+		p.giveUp(slices.Index(p.life.dirs, found[1]))
+	}
+	for _, i := range slices.Clone(p.given) {
+		if strings.Contains(next, nodeOf(i)) { // it is named as missing
+			p.giveUp(i)
+		}
+	}
+	return true
+}
+
+var errorName = regexp.MustCompile(`(?m)^(?:error|fatal) ([a-z-]+)`)
+
+// hasAcceptedErrors tells whether check shows only errors that the person has let stay, by --force.
+func (p *person) hasAcceptedErrors(checked screen) bool {
+	found := errorName.FindAllStringSubmatch(checked.stdout, -1)
+	return len(found) > 0 && !slices.ContainsFunc(found,
+		func(name []string) bool { return !slices.Contains(p.forced, name[1]) })
+}
+
+// tryStart types the commands that lead to the start of the servers, as far as they need no PD.
+// These may end with 1, and steps for the operator: the stores have moved, or no host has a PD.
+func (p *person) tryStart(checked screen) {
+	for _, command := range checked.commands() {
+		if command[0] == "resume" && p.withTiup {
+			if slices.Contains(command, "--pd-url") {
+				p.find(noEnd, "resume would not start the servers: %s", command)
+				continue
+			}
+			command = append(command, "--dry-run")
+		} else if command[0] != "inspect" {
+			continue
+		}
+		if s := p.run(command...); s.status > 1 {
+			p.find(badStatus, "%s ends with %d: %.300s", command[0], s.status, s.lastError())
+		}
+	}
 }
 
 // leaveOutOtherCluster does as check says if stores have different cluster ids. The person knows
@@ -107,6 +193,7 @@ func (p *person) leaveOutOtherCluster(checked screen) bool {
 	if i < 0 || !checked.says("give directories of one cluster") {
 		return false
 	}
+	p.leftOut = append(p.leftOut, nodeOf(p.given[i]))
 	p.giveUp(p.given[i])
 	return true
 }
@@ -115,6 +202,21 @@ func (p *person) leaveOutOtherCluster(checked screen) bool {
 func (p *person) isReadable(store int) bool {
 	return !slices.ContainsFunc(p.landed, func(b blow) bool {
 		return b.store == store && (b.name == emptyVolume || b.name == "volume/db")
+	})
+}
+
+// hasClusterID tells whether the id of the cluster can still be read from PD or a given store.
+// Otherwise no command can be printed: the operator has to find that id in a log.
+func (p *person) hasClusterID() bool {
+	return p.withPD || slices.ContainsFunc(p.given, func(i int) bool {
+		o := scan.Options{NoRaft: true, NoRegions: true}.PastDamage()
+		o.Overrides.NoRaft = true
+		s, err := scan.Open(p.store(i).fs(), p.life.dirs[i], o)
+		if err != nil {
+			return false
+		}
+		defer s.Close()
+		return s.Ident.ClusterID != 0
 	})
 }
 
@@ -173,7 +275,8 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 func (p *person) notePasted(args []string, end screen, statement func() string) {
 	p.repairs = append(p.repairs, doneRepair{end: end, readAll: true, statement: statement})
 	for _, i := range slices.Clone(p.given) {
-		if !slices.Contains(args, p.life.dirs[i]) {
+		if p.withTiup && p.namesAsFailed(args, i) ||
+			!p.withTiup && !slices.Contains(args, p.life.dirs[i]) {
 			p.giveUp(i)
 		}
 	}

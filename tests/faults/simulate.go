@@ -2,6 +2,8 @@ package faults
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -88,6 +90,8 @@ type Seeds struct {
 	Without []int
 	// Pastes: the operator only types check, and pastes its last command.
 	Pastes bool
+
+	pdURL string // of a PD that does not serve; Simulate sets it
 }
 
 // pastePrefix begins the text of Seeds with Pastes.
@@ -97,7 +101,7 @@ const pastePrefix = "paste:"
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	o := drawOutage(t, seed).without(s.Without)
 	if s.Pastes {
-		return o.pasting()
+		return o.pasting(s.pdURL)
 	}
 	return o
 }
@@ -148,6 +152,11 @@ func ParseSeeds(text string) (s Seeds, err error) {
 // whole story. If TIKV_REPAIR_KEEP names a directory, it also leaves its cluster there, as the
 // operator has found it.
 func Simulate(t *testing.T, seeds Seeds, program Program) {
+	stoppedPD := httptest.NewServer(http.NotFoundHandler())
+	defer stoppedPD.Close()
+	seeds.pdURL = stoppedPD.URL
+	t.Setenv("TIUP_HOME", tiupHome)
+	t.Setenv("PATH", "") // the hosts do not have the systemd or the tiup of this machine
 	if seeds.First == seeds.Last {
 		replay(t, seeds.draw(t, seeds.First), program)
 		return
