@@ -117,6 +117,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 	seed.Write([]byte(t.Name()))
 	c := &cluster{T: t, dir: t.TempDir(), began: time.Now(), pdAddress: freeAddress(),
 		pdPeer: freeAddress(), rand: rand.New(rand.NewSource(int64(seed.Sum64())))}
+	c.env = []string{"XDG_CACHE_HOME=" + c.path("cache")}
 	t.Cleanup(c.end)
 
 	for i, zone := range strings.Fields(l.zones) {

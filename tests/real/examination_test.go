@@ -26,7 +26,7 @@ func TestSnapshotSpreadsALossAndLogsRemain(t *testing.T) {
 	c.crash()
 	c.onlyStore2HasTheRows(loss)
 
-	c.believe(c.parse(c.run(0, c.recover("--yes", "--json")...)))
+	c.believe(c.parse(c.run(0, append(c.advised(), "--yes", "--json")...)))
 	c.resume()
 	c.eachReplicaServes(loss.rows)
 	c.nothingLost()
@@ -46,13 +46,14 @@ func TestSnapshotSpreadsALossAndLogsAreCompacted(t *testing.T) {
 	c.onlyStore2HasTheRows(loss)
 
 	winner := fmt.Sprintf("%d=%d", loss.region, c.stores[2].id)
-	refusal := unwrap(c.run(1, c.recover("--yes")...))
+	advised := slices.Clip(c.advised())
+	refusal := unwrap(c.run(1, append(advised, "--yes")...))
 	for _, want := range []string{"rows-deleted", "--winner " + winner, "--force=rows-deleted"} {
 		if !strings.Contains(refusal, want) {
 			t.Errorf("the refusal does not name %s", want)
 		}
 	}
-	repair := c.recover("--winner", winner)
+	repair := append(advised, "--winner", winner)
 	c.believe(c.parse(c.run(0, append(repair, "--dry-run", "--json")...)))
 	result := unwrap(c.run(0, append(repair, "--yes")...))
 	for _, claim := range []string{"verified", "proven whole"} {

@@ -35,7 +35,7 @@ func (c *cluster) toHosts() {
 	}
 	c.giveToOwner()
 	// Only ssh runs on the control host of the script: resume must reach PD on this loopback.
-	c.env = []string{fmt.Sprintf("TIKV_REPAIR_RSH='%s' on '%s' ctl ssh", script, work)}
+	c.env = append(c.env, fmt.Sprintf("TIKV_REPAIR_RSH='%s' on '%s' ctl ssh", script, work))
 }
 
 // giveToOwner gives all files on test hosts to the user of these hosts. The servers run as root.

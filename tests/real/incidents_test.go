@@ -65,7 +65,7 @@ func TestLogCleanerDeletedTheWAL(t *testing.T) {
 	c.work(40)
 	c.crash()
 	c.remove(theWAL, 0)
-	c.repair([]string{"mend", "store0"})
+	c.repair(c.advisedFor("store0"))
 	c.resume()
 	c.nothingLost()
 }
@@ -74,7 +74,7 @@ func TestOnlyTheRaftLogIsLeft(t *testing.T) {
 	c := newBank(t, oneStore)
 	c.crash()
 	c.remove(theWAL, 0)
-	c.repair([]string{"mend", "--pd=pd", "--store-id=1", "store0"})
+	c.repair(c.advised(), "wal-damage")
 	c.resume()
 	c.nothingLost()
 }
@@ -86,7 +86,7 @@ func TestFsckMovedAnSST(t *testing.T) {
 	sst, _ := c.largest(0, anSST)
 	check(t, os.Mkdir(c.path("store0/lost+found"), 0o700))
 	check(t, os.Rename(sst, c.path("store0/lost+found/#131077")))
-	c.repair([]string{"mend", "store0"})
+	c.repair(c.advisedFor("store0"))
 	c.resume()
 	c.nothingLost()
 }
@@ -143,7 +143,7 @@ func TestDiskReturnsAfterOnlineRecovery(t *testing.T) {
 	c.closeBank()
 	c.recoverOnline(2, 3, 4)
 	c.lose(3, 4)
-	c.repair(c.recover())
+	c.repair(c.keepingAllCommits(c.advised())) // the operator knows that the bank had closed
 	c.resume()
 	c.nothingLost()
 }

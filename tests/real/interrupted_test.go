@@ -1,7 +1,9 @@
 package real
 
 import (
+	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -71,4 +73,40 @@ func (c *cluster) staysDown(state string) {
 		}
 	}
 	kill(c.pd)
+}
+
+// resume is killed when PD is halted, and TiKV starts. The operator comes back without the state
+// file, as in another working directory, and follows status.
+func TestResumeIsKilled(t *testing.T) {
+	c := newBank(t, fiveStores)
+	c.lose(2, 3, 4)
+	c.repair(c.advised())
+	c.startPD()
+	p := c.spawn("resume", *tool,
+		append([]string{"resume", "--yes", "--pd-url", "http://" + c.pdAddress}, c.dirs()...)...)
+	c.await("resume asks for TiKV", func() bool { return startTiKV.MatchString(p.output()) })
+	kill(p)
+	c.start(c.all()...)
+	client := c.connect()
+	defer client.Close()
+	c.await("a client reads a row", func() bool { return c.answers(client) })
+	if maps.Equal(c.scheduleLimits(), c.limits) {
+		t.Fatal("the scenario needs a halted PD")
+	}
+	states, _ := filepath.Glob(c.path("resume-*.json"))
+	check(t, os.Remove(states[0]))
+
+	status := append([]string{"status"}, c.dirs()...)
+	out := c.run(0, status...)
+	if !strings.Contains(out, "resume is unfinished") || strings.Contains(out, "discard") {
+		t.Fatal("status does not know the unfinished resume")
+	}
+	c.follow(out, "resume")
+	if now := c.scheduleLimits(); !maps.Equal(now, c.limits) {
+		t.Errorf("PD has the limits %v, and had %v", now, c.limits)
+	}
+	if !strings.Contains(c.run(0, status...), "is in service") {
+		t.Error("status does not know that resume has ended")
+	}
+	c.verdict()
 }

@@ -50,7 +50,7 @@ func TestIntactReplicasStay(t *testing.T) {
 	c.work(10)
 	c.crash()
 	c.flip(theWAL, 0, 1, 2)
-	c.keepsReplicas(c.recover())
+	c.keepsReplicas(c.advised())
 }
 
 // One store has lost the SST with its region states and apply states, and another one the end of
@@ -65,7 +65,7 @@ func TestReplicasStayWithoutTheirStates(t *testing.T) {
 	check(t, os.Remove(slices.Max(ssts))) // compact ends with the raft column family
 	c.filesGone = true
 	c.forget(1)
-	p := c.keepsReplicas(without(c.recover(), "--pd", c.place("pd")))
+	p := c.keepsReplicas(c.advisedFor(c.dirs()...))
 	if !slices.ContainsFunc(p.Regions,
 		func(r plan.RegionPlan) bool { return r.Cause.Kind == plan.CauseBadLog }) {
 		t.Error("no replica goes on with an empty log")
@@ -86,7 +86,7 @@ func TestRegionRecordIsLost(t *testing.T) {
 			c.disks.Hold = map[bank.Version]bool{} // there is no bank for noteDisks
 			fixtures.DirAt(t, fixture, c.dir, fixtures.WithPD())
 			check(t, lost.Make(base.NewOS(), c.path("store0")))
-			c.run(0, c.recover("--yes")...)
+			c.run(0, append(c.advised(), "--yes")...)
 			c.run(0, append([]string{"clean", "--yes"}, c.dirs()...)...) // the stores have moved
 			c.resume()
 			c.awaitStores()

@@ -60,8 +60,21 @@ func (c *cluster) readme(happened string, values ...any) []string {
 // advised returns the repair with which check ends for the whole cluster.
 func (c *cluster) advised() []string {
 	c.Helper()
-	output, _ := c.attempt(append([]string{"check", c.place("pd")}, c.dirs()...)...)
+	return c.ending(c.checkAll())
+}
+
+// advisedFor is advised for some directories.
+func (c *cluster) advisedFor(dirs ...string) []string {
+	c.Helper()
+	output, _ := c.attempt(append([]string{"check"}, dirs...)...)
 	return c.ending(output)
+}
+
+// checkAll returns the screen of check for the whole cluster.
+func (c *cluster) checkAll() string {
+	c.Helper()
+	output, _ := c.attempt(append([]string{"check", c.place("pd")}, c.dirs()...)...)
+	return output
 }
 
 // ending returns the command with which a screen of check ends.
@@ -70,6 +83,22 @@ func (c *cluster) ending(output string) []string {
 	line := regexp.MustCompile(`tikv-repair (.+)\s+Result: `).FindStringSubmatch(output)
 	if line == nil {
 		c.Fatalf("check does not end with a command:\n%s", output)
+	}
+	return strings.Fields(line[1])
+}
+
+// keepingAllCommits returns the command that the preview of a rewind offers in its place. It
+// returns the repair itself if that rewinds nothing.
+func (c *cluster) keepingAllCommits(repair []string) []string {
+	c.Helper()
+	if !slices.Contains(repair, "--to-ts") {
+		return repair
+	}
+	preview := c.run(0, append(repair, "--dry-run")...)
+	offer := regexp.MustCompile(`To keep all commits.*\s+tikv-repair (.+)`)
+	line := offer.FindStringSubmatch(preview)
+	if line == nil {
+		c.Fatal("the preview offers no command that keeps all commits")
 	}
 	return strings.Fields(line[1])
 }

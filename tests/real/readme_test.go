@@ -144,12 +144,8 @@ func TestOneStorePanics(t *testing.T) {
 	c := newBank(t, threeStores)
 	c.crash()
 	c.forget(1)
-	out := c.run(1, c.readme("One store does not start", "store1")...)
-	m := regexp.MustCompile(`tombstone --regions ([\d,]+)`).FindStringSubmatch(out)
-	if m == nil {
-		t.Fatalf("check suggests no tombstone:\n%s", out)
-	}
-	c.run(0, "tombstone", "--regions", m[1], "--yes", "store1")
+	advised := c.ending(c.run(1, c.readme("One store does not start", "store1")...))
+	c.run(0, append(advised, "--yes")...)
 	c.resume()
 	c.nothingLost()
 }

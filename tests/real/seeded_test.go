@@ -25,17 +25,15 @@ func TestSeeded(t *testing.T) {
 			c := newBank(t, []layout{fiveStores, threeStores, threeStores}[seed%3])
 			steps := c.trouble()
 			steps = append(steps, c.disaster()...)
-			command := c.recover()
+			t.Log(strings.Join(steps, ", "))
 			changed := false
 			if seed%4 == 1 { // as an operator who first wants to see what is left
-				changed = c.repair(command, losses...)
+				changed = c.repair(c.recover(), losses...)
+				changed = c.repair(c.recover("--to-ts", "consistent"), losses...) || changed
+			} else if checked := c.checkAll(); !strings.Contains(checked, "nothing to repair") {
+				changed = c.repair(c.ending(checked), losses...)
 			}
-			if seed%2 == 1 {
-				command = append(command, "--to-ts", "consistent")
-				steps = append(steps, "consistent")
-			}
-			t.Log(strings.Join(steps, ", "))
-			if c.repair(command, losses...) || changed {
+			if changed {
 				c.resume()
 			} else {
 				c.restart()
