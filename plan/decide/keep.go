@@ -32,7 +32,7 @@ func (pl *planner) needsNoLog(g *group, p *plan.PeerReport) bool {
 		pl.usedElsewhere[p] || p.SplitsOrMerges() || g.obsolete || !pl.opt.Mend.Sees(p.Region) {
 		return false
 	}
-	if len(pl.findRivals(g)) > 0 { // no vote has shown which rows are right
+	if len(pl.findRivals(g)) > 0 || pl.isComparedInPart(p) { // no vote has confirmed its rows
 		return false
 	}
 	var voters []*plan.PeerReport
