@@ -101,9 +101,17 @@ func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
 }
 
 // rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
-// error, or the command will have --quick.
+// sign of damage, or the command will have --quick.
 func (c *checked) rehearsesQuickly() bool {
-	return c.options.Quick || len(c.errorsOfStores()) == 0
+	return c.options.Quick ||
+		len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.all(), mayBeLostRecord)
+}
+
+// mayBeLostRecord tells whether a problem names raft records without a region record. One store can
+// only warn of these. The planner sees whether the other replicas still count on that one.
+func mayBeLostRecord(p problem.Problem) bool {
+	leftover, ok := problem.Facts(p).(*problem.RegionLeftover)
+	return ok && leftover.State == ""
 }
 
 // isWorse tells whether a command fails, or is refused for a problem that another one lacks.

@@ -116,6 +116,8 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a store has lost its only write-ahead log":          "paste:1561/1",
 		"no directory knows the cluster":                     "paste:1609",
 		"a rewind keeps a replica with a damaged raft state": "paste:1957/3",
+		"a replica without a log is compared only in part":   "paste:3002039/2,3",
+		"a lost region record is only a warning":             "paste:3002283",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)
