@@ -47,6 +47,8 @@ func (f Flag) Args() []Arg {
 		return []Arg{name, {Text: "…"}}
 	case f.Value == "":
 		return []Arg{name}
+	case strings.HasPrefix(f.Value, "-"): // as a word of its own, it could be read as a flag
+		return []Arg{{Text: name.Text + "=" + f.Value, Kind: Value}}
 	}
 	return []Arg{name, {Text: f.Value, Kind: Value}}
 }

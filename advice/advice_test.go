@@ -60,3 +60,11 @@ func TestQuoteThroughShell(t *testing.T) {
 		t.Errorf("%v: %q", err, got)
 	}
 }
+
+// The flags in a backup come from a host, which can give a value to a flag that takes none.
+func TestValueIsNoFlag(t *testing.T) {
+	got := FlagNames(Flag{Name: "all", Value: "--rsh=program"}.Args())
+	if len(got) != 1 || got[0] != "all" {
+		t.Errorf("the words have the flags %q", got)
+	}
+}
