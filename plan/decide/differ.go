@@ -154,8 +154,13 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 	if len(candidates) == 0 {
 		return nil
 	}
+	// The other replicas get the region record of this one, so its range must be possible.
+	hasKeys := func(p *plan.PeerReport) int {
+		return plan.Btoi(plan.StartBeforeEnd(p.Region.StartKey, p.Region.EndKey))
+	}
 	return slices.MaxFunc(candidates, func(a, b *plan.PeerReport) int {
-		return cmp.Or(plan.Btoi(a.RegionID == d.Region)-plan.Btoi(b.RegionID == d.Region),
+		return cmp.Or(hasKeys(a)-hasKeys(b),
+			plan.Btoi(a.RegionID == d.Region)-plan.Btoi(b.RegionID == d.Region),
 			plan.Btoi(a.Usable)-plan.Btoi(b.Usable),
 			plan.Btoi(d.Faults[b.StoreID].Wrong)-plan.Btoi(d.Faults[a.StoreID].Wrong),
 			plan.Btoi(a.Gaps == "")-plan.Btoi(b.Gaps == ""), compareEnd(a, b))
