@@ -22,6 +22,8 @@ type disk struct {
 	rows rows
 	// salvageable also has the versions in damaged files, which a repair may or may not find.
 	salvageable rows
+	// records are those behind rows. They also have the long values whose commit is yet to come.
+	records map[slot]string
 	// forgotten are the versions in entries that the raft logs have lost without any sign.
 	forgotten rows
 	// replicas are those before the damage.
@@ -72,7 +74,7 @@ func (s *site) readDisk(i int) *disk {
 			addCommitted(before, records, o, r)
 		}
 	}
-	out.rows, out.salvageable = rowsOf(records), rowsOf(all)
+	out.rows, out.salvageable, out.records = rowsOf(records), rowsOf(all), records
 	if s.onlyLostLogEnds(i) {
 		out.forgotten = d.findForgotten(o)
 	}

@@ -294,9 +294,12 @@ func (v *verdict) holders(row string, x version) []*disk {
 // countVotes counts the given disks on which a repair may find a version.
 func (v *verdict) countVotes(row string, x version) (n int) {
 	for _, d := range v.readDisks() {
+		// A replica that lags gets the commit of its prewritten value from the other logs.
+		value, prewritten := d.records[valueSlot(row, x.start)]
+		awaitsCommit := prewritten && value == x.value && d.rows.at(row, v.at).commit < x.commit
 		// A raft log can give a broken record back, and with it a wrong value.
 		if slices.Contains(d.rows[row], x) || slices.Contains(d.salvageable[row], x) ||
-			d.rows.at(row, v.at).broken {
+			d.rows.at(row, v.at).broken || awaitsCommit {
 			n++
 		}
 	}
