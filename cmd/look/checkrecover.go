@@ -65,6 +65,10 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 	}
+	if r := c.recovery; r.storeID != 0 {
+		flags = append(flags, literal("--store-id", fmt.Sprint(r.storeID),
+			"--cluster-id", fmt.Sprint(r.clusterID))...)
+	}
 	if c.recovery.rewinds {
 		flags = append(flags, literal("--to-ts", console.Consistent)...)
 	}

@@ -57,6 +57,8 @@ type recovery struct {
 	// The command takes it for the last one.
 	nameless   string
 	candidates []MissingStore
+	// storeID and clusterID are the flags of these names; 0: the command lacks them.
+	storeID, clusterID uint64
 	// onlyPlan: the rehearsal has ended with the plan, so it may lack refusals.
 	onlyPlan bool
 	// unrewound is the plan without T; nil if there is none.
@@ -144,8 +146,10 @@ func (c *checked) adjust(r *recovery) bool {
 	if s.StoreID == 0 && !isEmpty && r.nameless == "" && c.guessIdentity(r, s.Dir) {
 		return true
 	}
-	if len(c.usable) == 1 {
-		return false
+	if len(c.usable) == 1 { // check may have read the ids from a block that the repair drops
+		untried := r.storeID == 0 && s.StoreID != 0
+		r.storeID, r.clusterID = s.StoreID, s.ClusterID
+		return untried
 	}
 	if s.Dir == r.nameless { // the guess has not helped
 		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
@@ -201,6 +205,7 @@ func (c *checked) guessIdentity(r *recovery, dir string) bool {
 func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out rehearsal) {
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
+	o.StoreID, o.ClusterID = r.storeID, r.clusterID
 	o.Quick, o.Rehearsal.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
 	for _, m := range c.missing {
 		if m.ID != 0 {

@@ -42,6 +42,8 @@ func (a *App) checkReplicas(ctx context.Context, c *checked, t *check.Together) 
 		return nil
 	}
 	o := c.comparing
+	// A rewind may have deleted the commits that have shown PD to be old.
+	o.Stale = c.state.OldPD && c.options.SafePoint == 0
 	if c.options.Quick {
 		o.Unread = func(uint64) bool { return true }
 	}

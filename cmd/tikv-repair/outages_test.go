@@ -118,6 +118,9 @@ func TestSeedsThatFailed(t *testing.T) {
 		"a rewind keeps a replica with a damaged raft state": "paste:1957/3",
 		"a replica without a log is compared only in part":   "paste:3002039/2,3",
 		"a lost region record is only a warning":             "paste:3002283",
+		"only check can read the ids":                        "paste:3004019",
+		"an impossible range is among the choices":           "paste:3007822/1,4",
+		"a rewind hides that PD is old":                      "paste:3009626",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -46,6 +46,8 @@ type State struct {
 	Marked []string `json:"marked,omitempty"`
 	// Rejected says why an unfinished repair has failed its examination, or the check of its files.
 	Rejected string `json:"failed_examination,omitempty"`
+	// OldPD: the repair is done, and has found the directory of PD older than a store.
+	OldPD bool `json:"-"`
 	// Resuming: resume has begun, and has not ended. Only the command status sets it.
 	Resuming bool `json:"resume_unfinished,omitempty"`
 	// Next begins with the one next command. Remarks, and a way back, may follow.
@@ -113,6 +115,7 @@ func StateOf(dirs []*DirStatus) State {
 		}
 	}
 	s.GivenFenced = r.any(func(p part) bool { return p.Fenced && !p.dir.recorded })
+	s.OldPD = r.phase == Done && r.Plan != nil && r.Plan.OldPD
 	s.NotGiven, s.Absent = r.notGiven()
 	s.Undo = r.undo()
 	s.Next = r.next(s)

@@ -46,6 +46,7 @@ type Decisions struct {
 	Stores, Changes, Failed    []uint64
 	Consistent, Mend, Outdated bool
 	Quick                      bool
+	OldPD                      bool // see plan.Plan.HasOldPD
 	ByHand                     []plan.ByHand
 	Forced                     []string
 	PDURL                      string // a client URL, if the plan has seen PD
@@ -53,7 +54,7 @@ type Decisions struct {
 
 func decisionsOf(p *plan.Plan) *Decisions {
 	d := &Decisions{Failed: p.FailedStores, Consistent: p.Consistent, Mend: p.Mend != nil,
-		Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced}
+		Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced, OldPD: p.HasOldPD()}
 	for _, s := range p.Stores {
 		if d.Stores = append(d.Stores, s.StoreID); !s.Idle() {
 			d.Changes = append(d.Changes, s.StoreID)
