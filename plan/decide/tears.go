@@ -59,12 +59,22 @@ func (pl *planner) findTears() {
 		return &piecesIn(pl.pieces, key, append(key, 0))[0]
 	}
 	// The reports alone show the keys whose replicas end before the transaction began.
+	var early []tear
 	for _, t := range logged {
 		for _, key := range t.Keys {
 			if x := pieceOf(key); !x.packed && pl.endsBefore(x, key, t) {
-				pl.ends.tear(t.StartTS, t.CommitTS, key, x)
-				pl.ends.skewed = pl.ends.skewed || pl.closed(x) == mvcc.MaxTS
+				early = append(early, tear{t.StartTS, t.CommitTS, key, x})
 			}
+		}
+	}
+	// A region with a quorum lacks a key only if the stores are of different moments. A key that GC
+	// may have deleted does not prove that: a log can be empty, or end with the deletions of GC.
+	isComplete := func(t tear) bool { return pl.closed(t.in) == mvcc.MaxTS }
+	pl.ends.skewed = pl.ends.skewed || slices.ContainsFunc(early,
+		func(t tear) bool { return isComplete(t) && !pl.collected(t.commit) })
+	for _, t := range early {
+		if pl.ends.skewed || !isComplete(t) {
+			pl.ends.tear(t.start, t.commit, t.key, t.in)
 		}
 	}
 	asked := 0
