@@ -66,7 +66,11 @@ func (s *Store) Maxima() (*Maxima, error) {
 		return nil, err
 	}
 	damage = cmp.Or(damage, err)
+	truncated := map[uint64]uint64{}
 	err = s.EachRegion(func(r Region) error {
+		if r.Apply != nil {
+			truncated[r.ID] = r.Apply.TruncatedState.Index
+		}
 		m.Regions++
 		ids = append(ids, r.ID)
 		f := raftstate.Facts{MaxID: r.State.Region.MaxID()}
@@ -81,7 +85,7 @@ func (s *Store) Maxima() (*Maxima, error) {
 	}
 	damage = cmp.Or(damage, err)
 	slices.Sort(ids)
-	err = s.logMaxima(m, slices.Compact(ids))
+	err = s.logMaxima(m, slices.Compact(ids), truncated)
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
@@ -89,8 +93,10 @@ func (s *Store) Maxima() (*Maxima, error) {
 }
 
 // logMaxima reads every entry of the raft log, unapplied ones too: an unapplied split has already
-// given out ids, and an unapplied write may have been acknowledged.
-func (s *Store) logMaxima(m *Maxima, regions []uint64) (damage error) {
+// given out ids, and an unapplied write may have been acknowledged. truncated has the truncated
+// index of each region. The data have all that the entries up to it did, and TiKV never reads them
+// again. So their damage is no error.
+func (s *Store) logMaxima(m *Maxima, regions []uint64, truncated map[uint64]uint64) (damage error) {
 	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(regions), "regions")
 	defer ph.End()
 	meet := func(then base.Then, err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
@@ -101,9 +107,8 @@ func (s *Store) logMaxima(m *Maxima, regions []uint64) (damage error) {
 		id := regions[i]
 		var idAt, tsAt uint64 // the entries with the maxima of this log
 		var top raftstate.Facts
-		first, last, _, err := s.Raft.Bounds(id)
-		if err == nil {
-			err = raftlog.Readable(s.Raft, id, first, raftlog.After(last), func(err error) {
+		read := func(from, to uint64, meet func(base.Then, error)) error {
+			return raftlog.Readable(s.Raft, id, from, to, func(err error) {
 				s.MetThen(then)(err)
 				meet(then, err)
 			}, func(e raftstate.Entry) error {
@@ -124,6 +129,14 @@ func (s *Store) logMaxima(m *Maxima, regions []uint64) (damage error) {
 				}
 				return nil
 			})
+		}
+		first, last, _, err := s.Raft.Bounds(id)
+		needed := max(first, raftlog.After(min(truncated[id], last)))
+		if err == nil && first < needed {
+			err = read(first, needed, func(base.Then, error) {})
+		}
+		if err == nil {
+			err = read(needed, raftlog.After(last), meet)
 		}
 		if err != nil && !base.Unreadable(err) {
 			return err
