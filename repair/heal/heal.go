@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 	"github.com/tikv-repair/tikv-repair/repair/report"
 	"github.com/tikv-repair/tikv-repair/repair/rows"
@@ -226,8 +227,10 @@ func (h *Healing) BlobsDamaged() bool { return len(h.blobs) > 0 }
 // FilesDamaged tells whether a file of the key-value database is damaged.
 func (h *Healing) FilesDamaged() bool {
 	db := h.Store.DB
+	// badStates lacks a record that PD or another store has replaced in the view.
+	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
 	return len(h.SSTs)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
-		db.Mended != nil || h.odd ||
+		db.Mended != nil || h.odd || lostState ||
 		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
 }
