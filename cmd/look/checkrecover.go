@@ -85,9 +85,9 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 // isOnlyNode tells whether a missing store is a node of tiup whose id nobody knows.
 func isOnlyNode(m MissingStore) bool { return m.ID == 0 }
 
-// isIdentified tells whether each store that check has seen is usable, and has its own id.
+// isIdentified tells whether each store that is not gone is usable, and has its own id.
 func (c *checked) isIdentified() bool {
-	return len(c.unusable) == 0 &&
+	return len(c.unusable) == 0 && !c.nodes.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
 }
 

@@ -171,6 +171,9 @@ func (r *recovery) isCandidate(m MissingStore) bool {
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
 func (c *checked) lacksClusterID() bool {
+	if m := c.mending; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
+		return false // a repair also reads the rest of a cut SST
+	}
 	return c.pd == nil &&
 		!slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.ClusterID != 0 })
 }

@@ -49,6 +49,8 @@ type Nodes struct {
 	// IDs has the name of each store in tiup, by its directory.
 	IDs  map[string]string
 	Gone Gone
+	// Excluded: --without names a store.
+	Excluded bool
 }
 
 // State returns the state of the repair of the cluster to which the directories belong.

@@ -140,7 +140,7 @@ func (a *app) tiupArgs(cmd *cobra.Command, args []string) ([]string, error) {
 	}
 	a.Hosts.Shorten = t.shorten
 	a.Nodes = look.Nodes{Stores: t.left(tiup.TiKV).Dirs(), PDs: t.left(tiup.PD).Dirs(),
-		IDs: map[string]string{}, Gone: t.gone}
+		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.excluded.Of(tiup.TiKV)) > 0}
 	for _, n := range t.left(tiup.TiKV) {
 		a.Nodes.IDs[n.Data.String()] = n.ID()
 	}
