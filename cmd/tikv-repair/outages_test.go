@@ -121,6 +121,11 @@ func TestSeedsThatFailed(t *testing.T) {
 		"only check can read the ids":                        "paste:3004019",
 		"an impossible range is among the choices":           "paste:3007822/1,4",
 		"a rewind hides that PD is old":                      "paste:3009626",
+		"GC has emptied a region with a quorum":              "paste:3011673",
+		"a truncated log entry is damaged":                   "paste:3010279/1,2,4",
+		"only a repair can read the ids":                     "paste:3012106",
+		"PD replaces the only damaged record":                "paste:3017055",
+		"a store is left out, and PD is lost":                "paste:3017667/2,3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

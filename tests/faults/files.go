@@ -291,6 +291,9 @@ func wrongBlock(edit func(entry []byte, key, trailer int)) func(victim, string) 
 			return false
 		}
 		restarts := int(binary.LittleEndian.Uint32(block[end-4:]))
+		if restarts == 0 || 4*restarts > end-4 { // another fault has struck this block
+			return false
+		}
 		entry := block[binary.LittleEndian.Uint32(block[end-8-4*v.IntN(restarts):]):]
 		size, n := binary.Uvarint(entry[1:])
 		_, m := binary.Uvarint(entry[1+n:])

@@ -363,7 +363,8 @@ func (p *person) follow(refusal screen) bool {
 
 func (p *person) addForce(message string) (added bool) {
 	for _, found := range forceFlag.FindAllStringSubmatch(message, -1) {
-		if !slices.Contains(p.forced, found[1]) {
+		// The person can look the safe point up.
+		if !slices.Contains(p.forced, found[1]) && found[1] != "unknown-safe-point" {
 			p.forced, added = append(p.forced, found[1]), true
 		}
 	}

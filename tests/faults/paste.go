@@ -66,6 +66,9 @@ func (p *person) check() screen {
 	} else if p.withPD {
 		args = append([]string{pdDir}, args...)
 	}
+	if p.statesSafePoint {
+		args = append(args, "--safe-point", p.life.safePoint.String())
+	}
 	checked := p.run(append([]string{"check"}, args...)...)
 	for _, command := range checked.commands() {
 		if slices.ContainsFunc(command, placeholderWord.MatchString) {
@@ -234,6 +237,7 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 	before := clone(p.t, p.mem)
 	p.winners = map[uint64]uint64{} // those of an earlier repair may be gone
 	var failed []string
+	asksSafePoint := false
 	for attempt := range mostAttempts {
 		args := slices.Concat(pasted, failed)
 		for _, region := range slices.Sorted(maps.Keys(p.winners)) {
@@ -241,6 +245,9 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 		}
 		for _, name := range p.forced {
 			args = append(args, "--force="+name)
+		}
+		if asksSafePoint {
+			args = append(args, "--safe-point", p.life.safePoint.String())
 		}
 		s := p.run(append(args, "--yes")...)
 		if s.status == 0 || s.says("the stores need no repair, but PD does") {
@@ -262,6 +269,8 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 			failed = []string{"--failed-stores", lost[1]}
 		case strings.Contains(message, "bad-override") && len(p.winners) > 0:
 			p.winners, p.prefersWinner = map[uint64]uint64{}, false
+		case strings.Contains(message, "unknown-safe-point") && !asksSafePoint:
+			asksSafePoint, p.statesSafePoint = true, true
 		case !p.addWinner(message) && !p.addForce(message):
 			p.find(noEnd, "the refusal names no way on: %.400s", message)
 			return false
