@@ -43,7 +43,9 @@ func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	return r.fit(func(s *screen) {
 		s.title(p, MissingStores(all))
 		s.loss(p, sum.Loss, "")
-		s.explainT(p)
+		if s.most > 0 || len(problems.blocking) == 0 { // on a full screen, the refusal comes first
+			s.explainT(p)
+		}
 		s.damage(problems.damage)
 		d := s.Section("Changes")
 		s.changes(d, p)
