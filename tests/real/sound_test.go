@@ -54,12 +54,17 @@ func TestWipedStoreHasStartedAgain(t *testing.T) {
 	c.evictLeaders(2)
 	kill(wiped.process)
 	check(t, os.RemoveAll(c.path(wiped.dir)))
-	c.start(2)
-	wiped.mayEnd = true
-	c.await("the new store has died", func() bool { return !wiped.runs() })
-	if !strings.Contains(wiped.output(), "duplicated store address") {
-		t.Fatalf("the new store has died of: %s", wiped.lastWords())
-	}
+	// TiKV may end before it has written its last message, so it can need several starts.
+	c.await("the new store has died of its address", func() bool {
+		if strings.Contains(wiped.output(), "duplicated store address") {
+			return !wiped.runs()
+		}
+		if !wiped.runs() {
+			c.start(2)
+			wiped.mayEnd = true
+		}
+		return false
+	})
 	c.work(30)
 	c.crash()
 
