@@ -308,7 +308,13 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 		}
 	}
 	goal := replay.Goal{To: g.Index, Proven: !g.Uncommitted}
-	own, err := l.unapplied(r.ID, raftstate.Derive(raft, r.Apply), g.Index)
+	// An earlier goal may have applied own entries in memory. They still replace those of the
+	// others.
+	onDisk := r.Apply
+	if stored, ok := s.Region(r.ID); ok && stored.Apply != nil {
+		onDisk = stored.Apply
+	}
+	own, err := l.unapplied(r.ID, raftstate.Derive(raft, onDisk), g.Index)
 	if err != nil {
 		return nil, err
 	}
