@@ -62,7 +62,9 @@ type record struct {
 	kind uint64
 	data []byte
 	path string
-	at   int64
+	// at and end are its offsets in that file. The checksum of the next record continues sum.
+	at, end int64
+	sum     uint32
 }
 
 // errTorn is the cause of an error at a record that was not written to its end.
@@ -138,7 +140,7 @@ func (r *logReader) segment(fs base.FS, path string) error {
 			}
 			return base.Corruptf(path, at, "the checksum of a record does not fit")
 		}
-		if err := r.fn(record{kind, data, path, at}); err != nil {
+		if err := r.fn(record{kind, data, path, at, at + 8 + size + padding, r.sum}); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,84 @@
+package etcd
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// logEnd is how the log of a member ends.
+type logEnd struct {
+	term, vote, commit uint64 // of its last hard state
+	index              uint64 // of its last entry
+	last               record // without its data
+}
+
+func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
+	log, err := segments(fs, memberDir)
+	if err != nil {
+		return end, err
+	}
+	err = readLog(fs, log, func(r record) error {
+		switch n, _, _ := numbers(r.data, 0); r.kind {
+		case recordState:
+			end.term, end.vote, end.commit = n[1], n[2], n[3]
+		case recordEntry:
+			end.index = n[3]
+		}
+		end.last, end.last.data = r, nil
+		return nil
+	})
+	return end, err
+}
+
+// CommitApplied raises the commit index in the log of a stopped member to the last entry that its
+// database has applied. etcd does not sync that index, so a killed member often has a lower one.
+//
+// --force-new-cluster drops the entries above it, and leaves their writes in the database. A member
+// that joins later would replay the log without them, and have other revisions for ever. etcd
+// 3.5.22 and later raise the index themselves.
+func CommitApplied(fs base.FS, memberDir string) error {
+	end, err := readLogEnd(fs, memberDir)
+	if err != nil || end.commit >= end.index {
+		return err
+	}
+	held, err := Lock(fs, memberDir, base.LockShared) // it fails while the member runs
+	if err != nil {
+		return err
+	}
+	defer held.Close()
+	db, err := Open(fs, memberDir, Options{Locked: true})
+	if err != nil || db.Index <= end.commit {
+		return err
+	}
+	return end.writeCommit(fs, min(db.Index, end.index))
+}
+
+// writeCommit adds a hard state with this commit index to the log.
+func (e logEnd) writeCommit(fs base.FS, commit uint64) error {
+	varints := func(values ...uint64) (b []byte) { // the fields 1, 2 and so on
+		for i, v := range values {
+			b = protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType)
+			b = protowire.AppendVarint(b, v)
+		}
+		return b
+	}
+	state := varints(e.term, e.vote, commit)
+	record := varints(recordState, uint64(crc32.Update(e.last.sum, castagnoli, state)))
+	record = protowire.AppendBytes(protowire.AppendTag(record, 3, protowire.BytesType), state)
+	length, padding := uint64(len(record)), -len(record)&7
+	if padding > 0 {
+		length |= uint64(0x80|padding) << 56
+	}
+	segment, err := base.ReadFile(fs, e.last.path)
+	if err != nil {
+		return err
+	}
+	// What follows the last record is zeros, or a torn record that etcd would cut off.
+	segment = binary.LittleEndian.AppendUint64(segment[:e.last.end], length)
+	segment = append(append(segment, record...), make([]byte, padding)...)
+	return base.ReplaceFile(fs, e.last.path, ".tmp", segment, e.last.path)
+}
