@@ -15,7 +15,7 @@ type Options struct {
 
 	// FailedStores are lost for good: their replicas do not count, and they must never start again.
 	FailedStores []uint64
-	// LostNodes are the nodes of tiup that the operator has left out, for later commands.
+	// LostNodes are the nodes of a deployment that the operator has left out, for later commands.
 	LostNodes []string
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64

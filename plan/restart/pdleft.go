@@ -41,7 +41,7 @@ func (in Input) Route() PDRoute {
 		return PDRouteUnseen
 	case p == nil, p.Dead, in.newPD():
 		return PDRouteRecover
-	case p.Majority():
+	case p.Majority() && !in.PDMoved:
 		return PDRouteStart
 	}
 	return PDRouteForce

@@ -29,6 +29,9 @@ type Input struct {
 	LeftStrict bool `json:"-"`
 	// ReviveAt names the member on which resume carries out the Revival; empty: people do that.
 	ReviveAt string `json:"-"`
+	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
+	// each other in the cluster that they were copied from.
+	PDMoved bool `json:"-"`
 	// Release is the release of TiKV that will start; empty: the same as before.
 	Release string      `json:"release,omitempty"`
 	Stores  []KeptStore `json:"stores"` // those that stay, TiFlash not included

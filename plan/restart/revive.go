@@ -17,6 +17,8 @@ type Revival struct {
 	Dir       string
 	ClusterID uint64
 	AllocID   uint64 // above every id that was ever given out
+	// Moved: the member also has to learn its new peer URL.
+	Moved bool
 }
 
 // Revival returns nil if a start as usual is enough, or if only people can make PD start.
@@ -24,7 +26,8 @@ func (in Input) Revival() *Revival {
 	s := newRestart(in)
 	switch {
 	case s.route == PDRouteForce && len(s.faults(pdstate.CureDisarm)) == 0 && s.ruleCure() == nil:
-		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID}
+		return &Revival{Dir: s.pd.Newest.Dir, ClusterID: s.pd.ClusterID, AllocID: s.newID,
+			Moved: in.PDMoved}
 	case s.route == PDRouteRecover && len(in.Stores) > 0:
 		return &Revival{ClusterID: in.Stores[0].ClusterID, AllocID: s.newID}
 	}
@@ -64,6 +67,13 @@ func (s *restart) revive() {
 		return
 	}
 	p := s.pd
+	if s.in.PDMoved {
+		s.add(Step{What: "Make " + orDir(p.Newest) + " the only member of PD, and start it",
+			Why: "its data come from " + strings.Join(p.Newest.PeerURLs, ", "),
+			Warnings: []string{"if the cluster at that address still runs, first cut the network " +
+				"between the two. They have the same ids, and would damage each other"}})
+		return
+	}
 	s.add(Step{What: "Let " + orDir(p.Newest) + " forget the other members of PD, and start it",
 		Why: fmt.Sprintf("only %d of %d members can start, and this is the newest", p.Given,
 			p.Voters),

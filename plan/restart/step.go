@@ -150,10 +150,13 @@ func (s *restart) url() string {
 // program is a program that talks to PD, with its certificates.
 func (s *restart) program(name string) string {
 	if strings.HasPrefix(s.url(), "https:") {
-		name += " --cacert CA --cert CERT --key KEY"
+		name += Certificates
 	}
 	return name
 }
+
+// Certificates follows the name of a program that calls PD with TLS.
+const Certificates = " --cacert CA --cert CERT --key KEY"
 
 // curl is the command that sends a request.
 func (s *restart) curl(r pdstate.Request) string {

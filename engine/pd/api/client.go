@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -26,8 +27,15 @@ import (
 // patience bounds one request. PD answers most of them within milliseconds.
 const patience = 30 * time.Second
 
-// Options say where PD is. CACert, Cert and Key are PEM files; empty without TLS.
-type Options struct{ URL, CACert, Cert, Key string }
+// Options say where PD is.
+type Options struct {
+	URL string
+	// CACert, Cert and Key are PEM files. Without them, TLS has the certificates; nil: none.
+	CACert, Cert, Key string
+	TLS               *tls.Config
+	// Dial connects to the host of URL, if the network of this machine does not lead there.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
 
 // Client sends requests to one PD.
 type Client struct {
@@ -52,7 +60,8 @@ func New(fs base.FS, o Options) (*Client, error) {
 	if err != nil || u.Host == "" || u.Path != "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, usage(fmt.Sprintf("%q is not a URL of PD: write http://HOST:2379", o.URL))
 	}
-	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: patience}
+	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: patience, TLSClientConfig: o.TLS,
+		DialContext: o.Dial}
 	if o.CACert+o.Cert+o.Key != "" {
 		if u.Scheme != "https" {
 			return nil, usage("certificates need a URL that begins with https://")

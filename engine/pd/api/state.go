@@ -24,7 +24,8 @@ import (
 // members is PD's list of its members.
 type members struct {
 	Members []struct {
-		ID uint64 `json:"member_id"`
+		ID   uint64 `json:"member_id"`
+		Name string `json:"name"`
 	} `json:"members"`
 	Leader struct {
 		Name string `json:"name"`
@@ -39,6 +40,34 @@ func (c *Client) Ready(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	return m.Leader.Name != "", err
+}
+
+// MemberNames returns the members of PD; nil while it has no leader. One that has been added, and
+// has not started yet, has no name.
+func (c *Client) MemberNames(ctx context.Context) (names []string, _ error) {
+	var m members
+	if err := c.get(ctx, "members", &m); err != nil || m.Leader.Name == "" {
+		return nil, err
+	}
+	for _, member := range m.Members {
+		names = append(names, member.Name)
+	}
+	return names, nil
+}
+
+// MoveOnlyMember gives the only member of PD another peer URL. etcd tells it to those that join.
+func (c *Client) MoveOnlyMember(ctx context.Context, peerURL string) error {
+	var m members
+	if err := c.get(ctx, "members", &m); err != nil {
+		return err
+	}
+	if len(m.Members) != 1 {
+		return &base.Error{Class: base.ErrPartial, Op: "change PD",
+			Reason: fmt.Sprintf("it has %d members, not one", len(m.Members))}
+	}
+	_, err := c.Send(ctx, pdstate.Request{Method: "POST", Path: "/v3/cluster/member/update",
+		Body: fmt.Sprintf(`{"ID":"%d","peerURLs":[%q]}`, m.Members[0].ID, peerURL)})
+	return err
 }
 
 // Lease returns the lease of PD's leader; 0 during an election.
