@@ -69,7 +69,7 @@ type CheckResult struct {
 	Quick     bool      `json:"quick"`
 	Verified  *Verified `json:"checksums,omitempty"`   // only with CheckOptions.Checksums
 	Release   string    `json:"for_release,omitempty"` // only with CheckOptions.For
-	// Running: TiKV runs on the store. Only CheckOptions.Checksums is made for that.
+	// Running: TiKV runs on the store. Without CheckOptions.Checksums, only its regions are read.
 	Running bool `json:"running,omitempty"`
 	// Problems are sorted, the worst first. At most maxAlike have the same name. More counts the
 	// others by name.
@@ -169,6 +169,9 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	}
 	if o.Checksums {
 		steps = []func(context.Context) error{c.marks, c.checksums}
+	} else if c.res.Running {
+		c.skip("files, rows and raft logs: TiKV runs")
+		steps = []func(context.Context) error{c.identity, c.regions}
 	} else {
 		steps = append(steps, c.owner)
 	}

@@ -36,7 +36,7 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 		}
 		c.skip(f.Without)
 	}
-	if c.o.Open.NoRaft {
+	if c.o.Open.NoRaft && (c.o.Checksums || !c.res.Running) {
 		c.skip("the raft store: left out")
 	}
 	c.damage()
