@@ -81,7 +81,9 @@ func (a Address) Advice(t advice.Text) advice.Text { return t.MapDirs(a.Locate) 
 // call that fails with it may have been carried out.
 var ErrUnreachable = errors.New("the host is unreachable")
 
-// refusal is ErrUnreachable for a host that answers, but does not run the program.
+// ErrRefused is ErrUnreachable for a host that answers, but does not run the program.
+var ErrRefused error = refusal{}
+
 type refusal struct{}
 
 func (refusal) Error() string        { return "the login has failed" }

@@ -11,6 +11,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// Route is the way to one host. The zero value follows the Options.
+type Route struct {
+	// SSHFlags are more arguments for ssh.
+	SSHFlags []string
+	// Rsh replaces Options.Rsh, and names the host itself. Whoever sets it has seen that the host
+	// is there, so a failed login is a refusal. IfRefused is its next step.
+	Rsh       string
+	IfRefused advice.Text
+}
+
 // Logins has one login for each host and user. The zero value has none yet.
 type Logins struct {
 	all sync.Map // *login by the arguments of ssh
@@ -34,14 +44,17 @@ func (ls *Logins) Close() {
 
 // logIn returns the login of the host. If it has failed once, it is not tried again.
 func (s *Session) logIn(ctx context.Context) (*Session, error) {
-	var flags []string
-	if s.o.SSHFlags != nil {
-		flags = s.o.SSHFlags(s.Address)
+	if s.o.Route != nil {
+		var err error
+		if s.route, err = s.o.Route(ctx, s.Address); err != nil {
+			return nil, err
+		}
 	}
-	o := s.o
+	o, flags := s.o, s.route.SSHFlags
 	o.Note, o.Trace = nil, nil
 	known, _ := s.o.Logins.all.LoadOrStore(strings.Join(append(flags, s.Login()), "\n"),
-		&login{Session: NewSession(Address{User: s.User, Host: s.Host}, o)})
+		&login{Session: &Session{Address: Address{User: s.User, Host: s.Host}, o: o,
+			route: s.route}})
 	l := known.(*login)
 	l.once.Do(func() {
 		s.login.Store(l.Session)
@@ -75,6 +88,9 @@ const (
 // rsh returns the command that reaches the host. If its program is ssh, it gets the flags, and the
 // options that Options.Rsh does not set. They come first: Rsh may end with words for the host.
 func (s *Session) rsh(flags, options []string) (command string, ssh bool) {
+	if s.route.Rsh != "" {
+		return s.route.Rsh, false
+	}
 	command = strings.TrimSpace(s.o.Rsh)
 	if command == "" {
 		command = "ssh"
@@ -144,8 +160,10 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 func (s *Session) unreachable(said error) error {
 	has := func(text string) bool { return strings.Contains(said.Error(), text) }
 	e := &base.Error{Class: base.ErrIO, Op: "reach", Path: s.String(), Reason: said.Error(),
-		Err: refusal{}}
+		Err: ErrRefused}
 	switch {
+	case s.route.Rsh != "":
+		e.Advice = s.route.IfRefused
 	case has(denied) || has(tooManyKeys):
 		e.Advice = advice.Say("the host refuses the key or the password: add your key to "+
 			"authorized_keys of %s, or name another user", s.Login())

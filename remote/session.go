@@ -26,8 +26,8 @@ type Options struct {
 	// Rsh is a command of the shell that replaces ssh. It gets the words [USER@]HOST and sh. If it
 	// has %h, the host is put there instead.
 	Rsh string
-	// SSHFlags returns more arguments for ssh; it may be nil.
-	SSHFlags func(Address) []string
+	// Route returns the way to a directory; it may be nil. It is called for several at once.
+	Route func(context.Context, Address) (Route, error)
 	// Program is an installed tikv-repair on the hosts. Without it, this program is copied there.
 	Program string
 	// Folders returns more places with lost files, for base.RetainLostFiles; it may be nil.
@@ -54,6 +54,7 @@ type Session struct {
 	started
 
 	o     Options
+	route Route                   // set by logIn
 	login atomic.Pointer[Session] // of the host; its progress is that of the copy
 	conn  *conn
 	http  *http.ClientConn

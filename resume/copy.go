@@ -91,9 +91,24 @@ func (r *run) flagsForPD() []advice.Flag {
 	return flags
 }
 
-// takeCopy replaces the state of the working directory, if a run elsewhere has come further.
-func (r *run) takeCopy(clusterID uint64) {
-	m, own := readCopy(r.fs, r.Cache, r.Cluster, r.Dirs), r.m
+// parseCopy returns a state that a Launcher has kept; nil if there is none that can be read.
+func parseCopy(state []byte) *memory {
+	m, _ := parseMemory("", state)
+	return m
+}
+
+// ResultOf returns the result of the run whose state a Launcher has kept; nil unless it has ended.
+func ResultOf(state []byte) *Result {
+	m := parseCopy(state)
+	if m == nil || m.Finished == "" {
+		return nil
+	}
+	return &Result{State: StateDone, ClusterID: m.ClusterID, Steps: m.Steps, Left: m.left()}
+}
+
+// takeIfFurther replaces the state of the working directory, if a run elsewhere has come further.
+func (r *run) takeIfFurther(m *memory, clusterID uint64) {
+	own := r.m
 	switch {
 	case m == nil:
 	case m.ClusterID != clusterID && m.PlanID != r.Cluster.RepairID: // it only had the same paths

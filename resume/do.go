@@ -25,7 +25,9 @@ func (r *run) do(ctx context.Context) error {
 		return err
 	}
 	r.begun = true
-	r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
+	if !r.Launcher.holds() { // such a Launcher keeps them
+		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
+	}
 	for r.m.Done < len(r.m.Steps) {
 		s := r.m.Steps[r.m.Done]
 		switch {
@@ -203,15 +205,24 @@ func (r *run) elect(ctx context.Context) error {
 
 // leader waits until PD has a leader. Without a majority of its members, PD does not answer at all.
 func (r *run) leader(ctx context.Context) error {
+	var silence error // why the last request has got no answer
 	return r.wait(ctx, waiting{what: "waiting for a leader of PD",
 		check: func(ctx context.Context) (int, error) {
 			ready, err := r.pd.Ready(ctx)
 			if ready {
 				return 0, err
 			}
+			if r.Launcher.holds() && !final(err) {
+				silence, err = err, nil
+			}
 			return 1, err
 		},
 		explain: func() string {
+			if silence != nil {
+				return silence.Error() + ". If that lasts, read the log of PD"
+			} else if r.Launcher.holds() {
+				return "if that lasts, read the log of PD"
+			}
 			return advice.Say("PD needs most of its members. Do its other members still have " +
 				"their disks? Then start them, too. If they are lost for ever, stop PD, and " +
 				"follow the first steps of: `inspect --pd-steps PD-DIR… DIR…`").String()

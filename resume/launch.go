@@ -28,7 +28,21 @@ type Launcher struct {
 	// StopClients stops the servers at the addresses Clients, and keeps them stopped.
 	StopClients func(context.Context) error
 	Clients     []string
+	// HasMoved tells whether a member of PD with this peer URL comes from another deployment.
+	HasMoved func(peerURL string) bool
+
+	// PDStarted: PD runs, or it is starting, so Run must leave its directories alone.
+	PDStarted bool
+	// Holds: the Launcher has kept the stores stopped since the repair, whatever PD remembers of
+	// them. Its servers may need minutes until they listen.
+	Holds bool
+	// Keep keeps the state file for runs on other machines, and Kept is what an earlier run has
+	// kept.
+	Keep func(state []byte) error
+	Kept []byte
 }
+
+func (l *Launcher) holds() bool { return l != nil && l.Holds }
 
 // probeFor is how long a running PD may take to answer.
 const probeFor = 3 * time.Second
@@ -53,6 +67,7 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	in.PD, in.PDUnseen, in.Release = stopped, false, r.Release
+	in.PDMoved = stopped != nil && slices.ContainsFunc(stopped.Newest.PeerURLs, r.Launcher.HasMoved)
 	revival := in.Revival()
 	if revival != nil && in.Repair == nil { // only PD needs a repair
 		id := onlyPDPrefix + r.Now().UTC().Format("20060102T150405Z")

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
@@ -68,6 +69,11 @@ type Server struct {
 	// Home is the working directory of Program. Config holds its certificates and its master key.
 	Home, Program, Config string
 	CACert, Cert, Key     string // with which it accepts a client; empty without TLS
+	// Settings are the text of the configuration, if there is no file Config.
+	Settings string
+	// Loopback is a name in its certificate that leads to 127.0.0.1; "": it has that address
+	// itself.
+	Loopback string
 }
 
 // reviveFor bounds the run of pd-server. A member with a large database needs minutes.
@@ -111,11 +117,19 @@ func Revive(ctx context.Context, fs base.FS, dir string, s Server, r restart.Rev
 	} else if kept, err = keptDir(fs, dir, now); err == nil {
 		force = []string{"--force-new-cluster"}
 		err = copyTree(fs, fs.PathJoin(dir, "member"), fs.PathJoin(kept, "member"))
+		if err == nil {
+			err = etcd.CommitApplied(fs, fs.PathJoin(dir, "member"))
+		}
 	}
 	if err != nil {
 		return "", err
 	}
-	return kept, s.alone(ctx, fs, dir, force, r.Request(now))
+	return kept, s.runAlone(ctx, fs, dir, force, func(ctx context.Context, pd *api.Client) error {
+		if _, err := pd.Send(ctx, r.Request(now)); err != nil || !r.Moved {
+			return err
+		}
+		return pd.MoveOnlyMember(ctx, s.PeerURL)
+	})
 }
 
 func copyTree(fs base.FS, from, to string) error {
@@ -131,27 +145,31 @@ func copyTree(fs base.FS, from, to string) error {
 	return cmp.Or(err, base.SyncDir(fs, to))
 }
 
-// alone runs the server on loopback, where no TiKV or TiDB finds it, and sends it one request.
-func (s Server) alone(ctx context.Context, fs base.FS, dir string, flags []string,
-	request pdstate.Request) error {
+// runAlone runs the server on loopback, where no TiKV or TiDB finds it, and calls change.
+func (s Server) runAlone(ctx context.Context, fs base.FS, dir string, flags []string,
+	change func(context.Context, *api.Client) error) error {
 	scheme, _, _ := strings.Cut(s.PeerURL, ":")
 	urls, err := freeURLs(scheme, 2)
 	if err != nil {
 		return base.IO("find", "a free port", err)
 	}
-	client, err := api.New(fs,
-		api.Options{URL: urls[0], CACert: s.CACert, Cert: s.Cert, Key: s.Key})
+	own := strings.Replace(urls[0], "127.0.0.1", cmp.Or(s.Loopback, "127.0.0.1"), 1)
+	client, err := api.New(fs, api.Options{URL: own, CACert: s.CACert, Cert: s.Cert, Key: s.Key})
 	if err != nil {
 		return err
+	}
+	if s.Config == "" && s.Cert != "" {
+		flags = append(flags, "--cacert="+s.CACert, "--cert="+s.Cert, "--key="+s.Key)
 	}
 	running, stop := context.WithTimeout(ctx, reviveFor)
 	defer stop()
 	cmd := exec.CommandContext(running, s.Program, append(flags, "--name="+s.Name,
-		"--data-dir="+dir, "--config="+s.Config, "--client-urls="+urls[0],
-		"--advertise-client-urls="+urls[0], "--peer-urls="+urls[1],
+		"--data-dir="+dir, "--config="+cmp.Or(s.Config, "/dev/stdin"), "--client-urls="+urls[0],
+		"--advertise-client-urls="+own, "--peer-urls="+urls[1],
 		"--advertise-peer-urls="+s.PeerURL, "--initial-cluster="+s.Name+"="+s.PeerURL,
 		"--log-level=error")...)
 	var said bytes.Buffer
+	cmd.Stdin = strings.NewReader(s.Settings)
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = s.Home, &said, &said, 10*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if err := cmd.Start(); err != nil {
@@ -164,7 +182,7 @@ func (s Server) alone(ctx context.Context, fs base.FS, dir string, flags []strin
 		ready, _ = client.Ready(running) // it does not listen yet
 	}
 	if ready {
-		_, err = client.Send(running, request)
+		err = change(running, client)
 	}
 	stop()
 	switch exit := <-ended; {

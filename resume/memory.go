@@ -68,6 +68,27 @@ func lost(steps []restart.Step) []uint64 {
 	return nil
 }
 
+// left returns the steps that people do after resume.
+func (m *memory) left() []restart.Step {
+	left := []restart.Step{}
+	for _, s := range m.Steps {
+		s.Run = m.Runs[s.What]
+		if s.Run == nil && s.Discards {
+			s.Run = m.Discard
+		}
+		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters {
+			left = append(left, s)
+		}
+	}
+	for _, s := range slices.Concat(m.Steps, m.Earlier) {
+		if s.Later != "" {
+			left = append(left, restart.Step{What: "Later, " + s.Later,
+				Commands: []string{s.LaterCommand}})
+		}
+	}
+	return left
+}
+
 // lasting returns Earlier for a run that takes the place of this one.
 func (m *memory) lasting() []restart.Step {
 	return slices.DeleteFunc(slices.Concat(m.Steps[:m.Done], m.Earlier),
@@ -83,8 +104,12 @@ func readMemory(fs base.FS, file string) (*memory, error) {
 	if err != nil {
 		return nil, err
 	}
+	return parseMemory(file, b)
+}
+
+func parseMemory(file string, b []byte) (*memory, error) {
 	m := new(memory)
-	if err = json.Unmarshal(b, m); err != nil || m.Format != memoryFormat ||
+	if err := json.Unmarshal(b, m); err != nil || m.Format != memoryFormat ||
 		m.Done < 0 || m.Done > len(m.Steps) || startOf(m.Steps) < 0 {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read", Path: file, Err: err,
 			Reason: "this is not a file of this version of resume",
@@ -107,5 +132,8 @@ func (r *run) save() error {
 		return err
 	}
 	r.saveCopy(b)
+	if r.Launcher != nil && r.Launcher.Keep != nil {
+		return r.Launcher.Keep(b)
+	}
 	return nil
 }

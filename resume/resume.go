@@ -27,9 +27,11 @@ import (
 // Options say what was repaired, and how to reach PD.
 type Options struct {
 	URL, CACert, Cert, Key string // of PD; the last three are files
-	Plan                   string // file; or else Dirs
-	Dirs                   []string
-	Results                []string // of Plan: files, or data directories
+	// Way is how a deployment reaches PD. URL and the three files replace its fields.
+	Way     api.Options
+	Plan    string // file; or else Dirs
+	Dirs    []string
+	Results []string // of Plan: files, or data directories
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster backup.State
 	// Reach connects to the hosts of Dirs.
@@ -98,7 +100,9 @@ type run struct {
 }
 
 func (o *Options) client(fs base.FS, url string) (*api.Client, error) {
-	return api.New(fs, api.Options{URL: url, CACert: o.CACert, Cert: o.Cert, Key: o.Key})
+	way := o.Way
+	way.URL, way.CACert, way.Cert, way.Key = url, o.CACert, o.Cert, o.Key
+	return api.New(fs, way)
 }
 
 // Run brings the cluster back to service. If it is interrupted, the same call continues.
@@ -113,7 +117,7 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
-	if o.Launcher != nil {
+	if o.Launcher != nil && !o.Launcher.PDStarted {
 		if dry, err := r.launch(ctx); dry != nil || err != nil {
 			return dry, err
 		}
@@ -134,7 +138,10 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	if o.State == "" {
-		r.takeCopy(live.ClusterID)
+		r.takeIfFurther(readCopy(fs, r.Cache, r.Cluster, r.Dirs), live.ClusterID)
+	}
+	if o.Launcher != nil {
+		r.takeIfFurther(parseCopy(o.Launcher.Kept), live.ClusterID)
 	}
 	res, err := r.finish(ctx, live)
 	if err != nil && r.begun {
@@ -151,23 +158,7 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 	if r.m.Finished == "" {
 		r.m.Steps = restart.WithStartOfTiDB(r.m.Steps, r.m.Done, r.Launcher != nil)
 	}
-	r.res.Steps = r.m.Steps
-	var later []restart.Step
-	for _, s := range r.m.Steps {
-		if s.Run = r.m.Runs[s.What]; s.Run == nil && s.Discards {
-			s.Run = r.m.Discard
-		}
-		if s.Kind == restart.KindAfter || s.Kind == restart.KindCounters {
-			r.res.Left = append(r.res.Left, s)
-		}
-	}
-	for _, s := range slices.Concat(r.m.Steps, r.m.Earlier) {
-		if s.Later != "" {
-			later = append(later, restart.Step{What: "Later, " + s.Later,
-				Commands: []string{s.LaterCommand}})
-		}
-	}
-	r.res.Left = append(r.res.Left, later...)
+	r.res.Steps, r.res.Left = r.m.Steps, r.m.left()
 	if r.m.Finished != "" {
 		r.res.State = StateBefore
 		return r.res, nil
@@ -286,8 +277,16 @@ func (r *run) noRepair() error {
 	case backup.InService:
 		reason, next = c.String()+": "+reason, advice.Say("%s; after that: %s", next, c.Next)
 	}
-	return &base.Error{Class: base.ErrUsage, Op: "resume", Reason: reason, Advice: next}
+	return noRepairError{&base.Error{Class: base.ErrUsage, Op: "resume", Reason: reason,
+		Advice: next}}
 }
+
+type noRepairError struct{ error }
+
+func (e noRepairError) Unwrap() error { return e.error }
+
+// FoundNoRepair tells whether Run has refused because no repair waits for it.
+func FoundNoRepair(err error) bool { return errors.As(err, new(noRepairError)) }
 
 // read returns the repair that was done.
 func (r *run) read(ctx context.Context) (restart.Input, *backup.Outline, error) {

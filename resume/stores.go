@@ -39,7 +39,7 @@ func (r *run) stopped(ctx context.Context, steps []restart.Step) error {
 	reported := func(s api.Store) bool { return s.Reported }
 	reason := ", and PD is not ready for it"
 	running := among(stores, steps[startOf(steps)].Stores, reported)
-	if len(running) == 0 {
+	if len(running) == 0 || r.Launcher.holds() {
 		running, reason = among(stores, lost(steps), reported), ", which the repair has given up"
 	}
 	if len(running) == 0 {

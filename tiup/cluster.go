@@ -18,28 +18,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/remote"
-)
-
-// Role is the name that tiup has for a kind of server.
-type Role string
-
-// The roles that a repair concerns.
-const (
-	PD          Role = "pd"
-	TSO         Role = "tso"
-	Scheduling  Role = "scheduling"
-	Router      Role = "router"
-	Resources   Role = "resource-manager"
-	TiKV        Role = "tikv"
-	TiDB        Role = "tidb"
-	TiFlash     Role = "tiflash"
-	CDC         Role = "cdc"
-	KVCDC       Role = "tikv-cdc"
-	Pump        Role = "pump"
-	Drainer     Role = "drainer"
-	SparkMaster Role = "tispark-master"
-	SparkWorker Role = "tispark-worker"
 )
 
 // Cluster is one cluster of tiup.
@@ -50,11 +30,20 @@ type Cluster struct {
 	SSHKey, CACert, Cert, Key string
 	// UserUnits: the servers are units of systemctl --user.
 	UserUnits bool
-	Nodes     Nodes
+	Nodes     deploy.Nodes
+	// places has the place of each node, by its ID.
+	places map[string]place
 	// ScaleOut is the lock of an unfinished scale-out; "" if there is none. While it is Locked,
 	// tiup refuses start, stop and restart. Otherwise the operator has set it aside: see Unlock.
 	ScaleOut string
 	Locked   bool
+}
+
+// place is where tiup has installed a server.
+type place struct {
+	// home has the program, its configuration and its certificates.
+	home    string
+	sshPort int
 }
 
 // aside ends the name of the lock of a scale-out while tiup is not to see it.
@@ -71,94 +60,13 @@ func (c *Cluster) FinishScaleOut() []string {
 		Command{"cluster", "scale-out", c.Name, "--stage2"}.String()}
 }
 
-// Node is one server.
-type Node struct {
-	Role Role
-	Host string
-	Port int
-	// Name and PeerURL are those of a member of PD.
-	Name, PeerURL string
-	// Deploy is the directory with the program, its configuration and its certificates.
-	Deploy string
-	// Advertised is the address of a store as PD knows it, or the client URL of a member of PD.
-	Advertised string
-	// Data is the data directory, with the user and the host for ssh.
-	Data    remote.Address
-	SSHPort int
-	// Offline: a scale-in has begun to remove the node. New: a scale-out has yet to start it.
-	Offline, New bool
-}
-
-// ID returns HOST:PORT, as tiup cluster display prints it.
-func (n Node) ID() string { return net.JoinHostPort(n.Host, strconv.Itoa(n.Port)) }
-
-// Unit returns the name of the server in systemd.
-func (n Node) Unit() string { return fmt.Sprintf("%s-%d.service", n.Role, n.Port) }
-
-// OnHost tells whether name is a name of the node's host.
-func (n Node) OnHost(name string) bool {
-	name = strings.Trim(name, "[]")
-	host, _, _ := net.SplitHostPort(n.Advertised)
-	return name != "" && (name == n.Host || name == n.Data.Host || name == host)
-}
-
-// Is tells whether name is the node's id, address, host, role or directory. With ROLE@ in front, it
-// names only nodes of that role.
-func (n Node) Is(name string) bool {
-	name = strings.TrimPrefix(name, string(n.Role)+"@")
-	at := remote.Parse(name)
-	return name == n.ID() || name == string(n.Role) || n.OnHost(name) ||
-		name != "" && name == n.Advertised || n.OnHost(at.Host) && path.Clean(at.Dir) == n.Data.Dir
-}
-
-// Nodes is a list of servers.
-type Nodes []Node
-
-// Where returns the nodes for which f is true.
-func (ns Nodes) Where(f func(Node) bool) Nodes {
-	return slices.DeleteFunc(slices.Clone(ns), func(n Node) bool { return !f(n) })
-}
-
-// Of returns the nodes that have one of the roles.
-func (ns Nodes) Of(roles ...Role) Nodes {
-	return ns.Where(func(n Node) bool { return slices.Contains(roles, n.Role) })
-}
-
-// Named returns the nodes that have one of the names; see Node.Is.
-func (ns Nodes) Named(names ...string) Nodes {
-	return ns.Where(func(n Node) bool { return slices.ContainsFunc(names, n.Is) })
-}
-
-// Without returns the nodes that are not among the others.
-func (ns Nodes) Without(others Nodes) Nodes {
-	return ns.Where(func(n Node) bool { return !slices.Contains(others, n) })
-}
-
-// Among returns the nodes that are among the others.
-func (ns Nodes) Among(others Nodes) Nodes { return ns.Without(ns.Without(others)) }
-
-// IDs returns the ids of the nodes.
-func (ns Nodes) IDs() (ids []string) {
-	for _, n := range ns {
-		ids = append(ids, n.ID())
-	}
-	return ids
-}
-
-// Dirs returns the data directories as USER@HOST:DIR.
-func (ns Nodes) Dirs() (dirs []string) {
-	for _, n := range ns {
-		dirs = append(dirs, n.Data.String())
-	}
-	return dirs
-}
-
 // SSHFlags returns the arguments with which ssh reaches a host of the cluster. They leave the rest
 // of the user's configuration in force, and so the check of host keys.
 func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
-	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Data.Host == at.Host })
+	i := slices.IndexFunc(c.Nodes, func(n deploy.Node) bool { return n.Data.Host == at.Host })
 	// Behind NAT, several hosts have one name and different ports.
-	if exact := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Data == at }); exact >= 0 {
+	exact := slices.IndexFunc(c.Nodes, func(n deploy.Node) bool { return n.Data == at })
+	if exact >= 0 {
 		i = exact
 	}
 	if i < 0 {
@@ -167,7 +75,7 @@ func (c *Cluster) SSHFlags(at remote.Address) (flags []string) {
 	if c.SSHKey != "" {
 		flags = []string{"-i", c.SSHKey}
 	}
-	if port := c.Nodes[i].SSHPort; port != 22 {
+	if port := c.places[c.Nodes[i].ID()].sshPort; port != 22 {
 		flags = append(flags, "-p", strconv.Itoa(port))
 	}
 	return flags
@@ -252,9 +160,9 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	c := &Cluster{Name: name, Meta: file}
 	if err = yaml.Unmarshal(b, &m); err == nil {
 		c.Version = m.Version
-		c.Nodes, err = m.nodes()
+		c.Nodes, c.places, err = m.nodes()
 	}
-	if err == nil && len(c.Nodes.Of(TiKV)) == 0 {
+	if err == nil && len(c.Nodes.Of(deploy.TiKV)) == 0 {
 		err = errors.New("the cluster has no TiKV")
 	}
 	if err != nil {
@@ -288,35 +196,46 @@ func (c *Cluster) readScaleOut(fs base.FS, lock string) {
 	if yaml.Unmarshal(b, &m.Topology) != nil {
 		return
 	}
-	added, _ := m.nodes()
+	added, _, _ := m.nodes()
 	for i, n := range c.Nodes {
 		c.Nodes[i].New = slices.Contains(added.IDs(), n.ID())
 	}
 }
 
-func (m *meta) nodes() (all Nodes, err error) {
-	t := &m.Topology
+func (m *meta) nodes() (all deploy.Nodes, places map[string]place, err error) {
+	t, places := &m.Topology, map[string]place{}
 	for _, group := range []struct {
-		role      Role
+		role      deploy.Role
 		port      int
 		instances []instance
-	}{{PD, 2379, t.PD}, {TSO, 3379, t.TSO}, {Scheduling, 3379, t.Scheduling},
-		{Router, 3379, t.Router}, {Resources, 3379, t.Resources}, {TiKV, 20160, t.TiKV},
-		{TiDB, 4000, t.TiDB}, {TiFlash, 9000, t.TiFlash}, {CDC, 8300, t.CDC},
-		{KVCDC, 8600, t.KVCDC}, {Pump, 8250, t.Pump}, {Drainer, 8249, t.Drainer},
-		{SparkMaster, 7077, t.SparkMaster}, {SparkWorker, 7078, t.SparkWorker}} {
+	}{
+		{deploy.PD, 2379, t.PD},
+		{deploy.TSO, 3379, t.TSO},
+		{deploy.Scheduling, 3379, t.Scheduling},
+		{deploy.Router, 3379, t.Router},
+		{deploy.Resources, 3379, t.Resources},
+		{deploy.TiKV, 20160, t.TiKV},
+		{deploy.TiDB, 4000, t.TiDB},
+		{deploy.TiFlash, 9000, t.TiFlash},
+		{deploy.CDC, 8300, t.CDC},
+		{deploy.KVCDC, 8600, t.KVCDC},
+		{deploy.Pump, 8250, t.Pump},
+		{deploy.Drainer, 8249, t.Drainer},
+		{deploy.SparkMaster, 7077, t.SparkMaster},
+		{deploy.SparkWorker, 7078, t.SparkWorker},
+	} {
 		for _, i := range group.instances {
-			n := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
+			n, at := m.node(group.role, cmp.Or(i.ClientPort, i.TCPPort, i.Port, group.port), i)
 			if remote.Parse(n.Data.String()) != n.Data || !n.Data.Remote() {
-				return nil, fmt.Errorf("%q is not a user and a host", n.Data.Login())
+				return nil, nil, fmt.Errorf("%q is not a user and a host", n.Data.Login())
 			}
-			all = append(all, n)
+			all, places[n.ID()] = append(all, n), at
 		}
 	}
-	return all, nil
+	return all, places, nil
 }
 
-func (m *meta) node(role Role, port int, i instance) Node {
+func (m *meta) node(role deploy.Role, port int, i instance) (deploy.Node, place) {
 	g := m.Topology.Global
 	user, sub := cmp.Or(m.User, g.User, "tidb"), fmt.Sprintf("%s-%d", role, port)
 	below := func(parent, dir string) string {
@@ -325,19 +244,19 @@ func (m *meta) node(role Role, port int, i instance) Node {
 		}
 		return path.Join(parent, dir)
 	}
-	deploy := below(path.Join("/", "home", user),
+	home := below(path.Join("/", "home", user),
 		cmp.Or(i.DeployDir, path.Join(cmp.Or(g.DeployDir, "deploy"), sub)))
 	data := cmp.Or(g.DataDir, "data")
 	if path.IsAbs(data) {
 		data = path.Join(data, sub)
 	}
-	n := Node{Role: role, Host: i.Host, Port: port, SSHPort: cmp.Or(i.SSHPort, g.SSHPort, 22),
-		Deploy: deploy, Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
-			Dir: below(deploy, cmp.Or(i.DataDir, data))}, Offline: i.Offline}
+	n := deploy.Node{Role: role, Host: i.Host, Port: port,
+		Data: remote.Address{User: user, Host: cmp.Or(i.ManageHost, i.Host),
+			Dir: below(home, cmp.Or(i.DataDir, data))}, Offline: i.Offline}
 	switch role {
-	case TiKV:
+	case deploy.TiKV:
 		n.Advertised = cmp.Or(i.Addr, n.ID())
-	case PD:
+	case deploy.PD:
 		scheme := "http://"
 		if g.TLS {
 			scheme = "https://"
@@ -347,5 +266,5 @@ func (m *meta) node(role Role, port int, i instance) Node {
 		n.PeerURL = cmp.Or(i.PeerAddr,
 			scheme+net.JoinHostPort(i.Host, strconv.Itoa(cmp.Or(i.PeerPort, 2380))))
 	}
-	return n
+	return n, place{home, cmp.Or(i.SSHPort, g.SSHPort, 22)}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 )
 
 // Command is a command line of tiup, without the word tiup.
@@ -18,19 +19,11 @@ type Command []string
 // Command returns the command that does a verb, such as start, with some nodes. It names each node,
 // because tiup fails at the first host that it cannot reach. It is nil without nodes: tiup would
 // take that for all.
-func (c *Cluster) Command(verb string, nodes Nodes) Command {
+func (c *Cluster) Command(verb string, nodes deploy.Nodes) Command {
 	if len(nodes) == 0 {
 		return nil
 	}
 	return Command{"cluster", verb, c.Name, "-y", "-N", strings.Join(nodes.IDs(), ",")}
-}
-
-// Stop returns the commands that stop nodes, and keep them stopped if their host reboots.
-func (c *Cluster) Stop(nodes Nodes) []Command {
-	if len(nodes) == 0 {
-		return nil
-	}
-	return []Command{c.Command("stop", nodes), c.Command("disable", nodes)}
 }
 
 // String returns the line as a shell reads it.

@@ -217,6 +217,9 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		err = a.Root.ExecuteContext(ctx)
 		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))
 		a.countUntold()
+		if a.Hosts.Close != nil {
+			a.Hosts.Close()
+		}
 	}
 	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
 	if ok, e := base.Exists(a.bare, a.Temp); e == nil && ok {

@@ -66,14 +66,14 @@ var descriptor = regexp.MustCompile(`^/(dev/stdin$|dev/fd/|proc/self/fd/)`)
 // checkFlagHosts refuses a path on a host that has none of the command's directories, and a pipe of
 // this machine as a file of a host.
 func (a *App) checkFlagHosts(args []string) error {
-	tiup := a.cmd.Flag("tiup") != nil && a.cmd.Flag("tiup").Changed
+	deployed := NamesDeployment(a.cmd)
 	places := slices.Clone(args)
 	for _, f := range a.Hosts.typed {
 		if _, ok := f.Value.(*Places); ok && f.Name != "pd" {
 			places = append(places, f.value)
 		}
 	}
-	far := tiup || slices.ContainsFunc(places, func(arg string) bool {
+	far := deployed || slices.ContainsFunc(places, func(arg string) bool {
 		place, _ := Place(arg) // the command reports the error
 		return remote.Parse(place).Remote()
 	})
@@ -85,7 +85,7 @@ func (a *App) checkFlagHosts(args []string) error {
 					"so it cannot be a pipe of this machine", f.Name, f.value),
 				Advice: advice.Words("name a file on that host")}
 		}
-		if !f.besideStore() || tiup {
+		if !f.besideStore() || deployed {
 			continue
 		}
 		place, err := Place(f.value)

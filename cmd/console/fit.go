@@ -99,7 +99,7 @@ type word struct {
 
 // quotedCommand finds a command in a text that does not mark its commands.
 var quotedCommand = regexp.MustCompile(`(?:^|: )((?:tikv-repair|tikv-ctl|pd-ctl|pd-recover|` +
-	`pd-server|etcdctl|curl|tiup|ssh|scp|rsync|chown|mv|cp) .*?)(?: shows |$)`)
+	`pd-server|etcdctl|curl|tiup|kubectl|ssh|scp|rsync|chown|mv|cp) .*?)(?: shows |$)`)
 
 // clauses joins the words of each clause that fits into a line. Lines then break between clauses,
 // and grep still finds a phrase.

@@ -66,8 +66,10 @@ func (p *OnePlace) String() string { return string(*p) }
 type Hosts struct {
 	// Stores gives far ends their stores.
 	Stores FarStores
-	// SSHFlags returns more arguments of ssh for a directory; it may be nil.
-	SSHFlags func(remote.Address) []string
+	// Route is that of remote.Options.
+	Route func(context.Context, remote.Address) (remote.Route, error)
+	// Close is called after the last session of the run has ended; it may be nil.
+	Close func()
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
 
@@ -103,7 +105,7 @@ func (h *Hosts) addFlags(f *pflag.FlagSet) {
 
 func (a *App) remoteOptions() remote.Options {
 	o := a.Remote
-	o.Version, o.SSHFlags = a.Version, a.Hosts.SSHFlags
+	o.Version, o.Route = a.Version, a.Hosts.Route
 	flag := func(name, variable string) string {
 		return cmp.Or(a.Hosts.flags.Lookup(name).Value.String(), os.Getenv(variable))
 	}
@@ -243,6 +245,13 @@ func (a *App) FirstError(errs []error) (first error) {
 		}
 	}
 	return first
+}
+
+// Disconnect ends all far ends. A later Reach starts new ones, and tries failed hosts again.
+func (a *App) Disconnect() error {
+	err := a.endSessions(nil)
+	a.Hosts.links, a.Hosts.logins = nil, remote.Logins{}
+	return err
 }
 
 // endSessions ends all far ends, so that their locks are free when the run ends. A far end fails

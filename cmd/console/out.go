@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"io"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
@@ -132,6 +133,11 @@ func (a *App) hold(d *Doc) error {
 	}
 	a.result = d
 	return a.copyDoc(a.Stdout, d, a.Format())
+}
+
+// ResultSays tells whether the document that waits for the end of the command has some words.
+func (a *App) ResultSays(words string) bool {
+	return a.result != nil && strings.Contains(a.result.String(), words)
 }
 
 // flush prints what waits for the end of a screen, and leaves some lines free.

@@ -4,13 +4,33 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
 // hostFlags say how hosts are reached. Suggested commands repeat them.
-var hostFlags = []string{"rsh", "remote-path", "tiup", "without"}
+var hostFlags = []string{"rsh", "remote-path", "tiup", "kube", "without"}
+
+// NamesDeployment tells whether a command takes its directories from --tiup or --kube.
+func NamesDeployment(cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("tiup") || cmd.Flags().Changed("kube")
+}
+
+// SetHostFlag gives one of the hostFlags another value, for all commands that the run prints.
+func (a *App) SetHostFlag(f advice.Flag) error {
+	a.Args = slices.Clone(a.Args)
+	for i, arg := range a.Args {
+		if strings.HasPrefix(arg, "--"+f.Name+"=") {
+			a.Args[i] = "--" + f.Name + "=" + f.Value
+		} else if i > 0 && a.Args[i-1] == "--"+f.Name {
+			a.Args[i] = f.Value
+		}
+	}
+	return a.Hosts.flags.Set(f.Name, f.Value)
+}
 
 // carried returns the hostFlags of this run.
 func (h *Hosts) carried() (args []advice.Arg) {

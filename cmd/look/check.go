@@ -123,8 +123,12 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	}
 	a.holesAre = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
-	isAllOfTiup := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
-	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isAllOfTiup)
+	isWholeCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
+	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isWholeCluster)
+	if live := c.nodes.Live; live != nil && o.Release == "" {
+		o.MayRun, o.Running = true, live.Running
+		o.Joined = o.Joined || live.PDRuns || c.nodes.Gone.Class != nil
+	}
 	if safePoint != "" {
 		var err error
 		if o.SafePoint, err = ParseSafePoint(safePoint); err != nil {
@@ -243,11 +247,18 @@ func (a *App) checkTogether(ctx context.Context, c *checked, members []*check.PD
 	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
 	if c.options.Joined {
 		*t = *check.CheckTogether(results, len(c.stores)-len(results))
-		if err := a.checkReplicas(ctx, c, t); err != nil {
+		if c.hasRunningStore() { // each store was read at another moment
+			t.Problems = slices.DeleteFunc(t.Problems,
+				func(p problem.Problem) bool { return !isAboutMissing(p) })
+		} else if err := a.checkReplicas(ctx, c, t); err != nil {
 			return err
 		}
 	}
-	t.WithPD(members, results)
+	if c.nodes.Live.hasRunningPD() {
+		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
+	} else {
+		t.WithPD(members, results)
+	}
 	if err := a.diagnose(ctx, c); err != nil {
 		return err
 	}
@@ -281,6 +292,9 @@ type checkArgs struct {
 	Sums                     *scan.SumRule // nil: nobody compares the replicas
 	Release                  string
 	PD                       check.TargetPD
+	// MayRun: TiKV may run on a store. Running is that of Live.
+	MayRun  bool
+	Running []string
 }
 
 // readTarget reads the PD of --for, and refuses wrong values before any store is read.
@@ -324,7 +338,7 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
-	if args.Checksums {
+	if args.Checksums || slices.Contains(args.Running, a.Name) {
 		o.Open = a.running(o.Open)
 	}
 	if args.Sums != nil {
@@ -338,7 +352,15 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	}
 	fs := a.StoreFS(a.Dir)
 	defer console.Watch(fs, "check", o.Meter)()
-	if c.result, err = check.Check(ctx, fs, a.Dir, o); err != nil {
+	err = betweenCrashes(ctx, args.MayRun, func() (err error) {
+		c.result, err = check.Check(ctx, fs, a.Dir, o)
+		return err
+	})
+	if args.MayRun && errors.Is(err, base.ErrInUse) { // this start has not crashed
+		o.Open = a.running(o.Open)
+		c.result, err = check.Check(ctx, fs, a.Dir, o)
+	}
+	if err != nil {
 		return c, err
 	}
 	c.result.Problems, c.Holes = a.copyFirst(c.result.Problems), len(a.rescue.Holes()) > 0

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// Gone are the nodes of tiup that check goes on without: their host is silent, or their directory
-// is empty. They may come back, so only the operator can call them lost.
+// Gone are the nodes of a deployment that check goes on without: their host is silent, or their
+// directory is empty. They may come back, so only the operator can call them lost.
 type Gone struct {
 	Stores []MissingStore
 	// Others are members of PD, clients, and stores that PD has removed. Members counts the
@@ -24,6 +24,8 @@ type Gone struct {
 	Members int
 	// Without are the values of --without for the Others that no MissingStore.Host covers.
 	Without []string
+	// WithoutAtResume lacks the members that answer: resume may need one of them for a new PD.
+	WithoutAtResume []string
 	// Class decides the exit status. It is nil if no node is gone.
 	Class error
 }
@@ -39,7 +41,7 @@ const (
 type MissingStore struct {
 	ID      uint64
 	Address string
-	Node    string // of tiup
+	Node    string // of a deployment
 	Host    string // of the node, if it is silent with all its servers
 	Why     string // NoData or NoAnswer
 }
@@ -88,10 +90,11 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
 	sound := len(c.errorsOfStores()) == 0
 	switch {
-	case c.holes, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfTiup(),
+	case c.holes, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfDeployment(),
 		sound && (c.options.Release != "" || c.options.Checksums),
 		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
-		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets || s.Running }),
+		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
+		c.hasRunningStore() && (c.nodes.Live == nil || c.options.Checksums),
 		slices.ContainsFunc(c.together.Problems, is[*problem.StoreTwice]):
 		return nil
 	}
@@ -101,6 +104,10 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 	}
 	c.findMissing()
 	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.together.Problems, showsNoQuorum)
+	if c.hasRunningStore() {
+		c.recovery = c.foreseeRecovery()
+		return nil
+	}
 	r := a.rehearseRecovery(ctx, c)
 	c.recovery = r
 	switch {
@@ -118,8 +125,8 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 	return nil
 }
 
-// isPartOfTiup tells whether the operator has named only some stores of tiup.
-func (c *checked) isPartOfTiup() bool { return len(c.nodes.Stores) > len(c.stores) }
+// isPartOfDeployment tells whether the operator has named only some stores of a deployment.
+func (c *checked) isPartOfDeployment() bool { return len(c.nodes.Stores) > len(c.stores) }
 
 func showsNoQuorum(p problem.Problem) bool {
 	switch p := p.(type) {
@@ -133,6 +140,10 @@ func showsNoQuorum(p problem.Problem) bool {
 
 // readClusterOfPD reads the given members of PD, if they know the cluster of a store.
 func (a *App) readClusterOfPD(c *checked) {
+	if c.nodes.Live.hasRunningPD() {
+		c.pd = c.nodes.Live.PD
+		return
+	}
 	if len(c.pds) == 0 {
 		return
 	}
@@ -162,7 +173,7 @@ func (c *checked) sortStores() bool {
 			return ok && n.Store == s.StoreID
 		})
 		switch {
-		case isNew:
+		case isNew || c.nodes.Live.isNewStore(s):
 			c.unusable = append(c.unusable,
 				unusableDir{dir: s.Dir, why: "has a new store without data", empty: true})
 		case s.ClusterID != 0 && s.ClusterID != cluster:
@@ -186,6 +197,10 @@ func (c *checked) findCluster() (id uint64, known bool) {
 			stores[s.ClusterID]++
 			named++
 		}
+	}
+	// It is the word of one store against that of PD, and a repair would give it to the others.
+	if named == 1 && len(c.Stores) > 1 && slices.ContainsFunc(c.all(), is[*problem.ClusterMix]) {
+		return 0, false
 	}
 	for id, n := range stores {
 		if 2*n > named {
@@ -242,8 +257,8 @@ func (c *checked) findUnseen() (unseen []MissingStore) {
 	return unseen
 }
 
-// goneAt returns the place in c.missing of the node of tiup that has the address of a store; -1 if
-// there is none.
+// goneAt returns the place in c.missing of the node of a deployment that has the address of a
+// store; -1 if there is none.
 func (c *checked) goneAt(store MissingStore) int {
 	return slices.IndexFunc(c.missing,
 		func(m MissingStore) bool { return m.Node != "" && m.Address == store.Address })

@@ -70,6 +70,9 @@ func (c *checked) next() nextStep {
 			return is[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))
 		}}
 	}
+	if next := c.nextOfRunning(); next.text != nil {
+		return next
+	}
 	if c.needsRecover() {
 		return nextStep{c.adviseRecover(), isRecovered}
 	}
@@ -109,9 +112,9 @@ func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
 		if next := c.nextOfStore(); next.text != nil {
 			return next
 		}
-	} else if c.isPartOfTiup() && slices.ContainsFunc(errors, isRecovered) {
+	} else if c.isPartOfDeployment() && slices.ContainsFunc(errors, isRecovered) {
 		return nextStep{advice.Say("check all stores, for the command that repairs them: %s",
-			c.checkOfTiup()), isRecovered}
+			c.checkOfAll()), isRecovered}
 	}
 	var cases advice.Text
 	if alone && c.Stores[0].HasOtherReplicas() && c.options.Release == "" {

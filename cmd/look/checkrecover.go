@@ -25,7 +25,7 @@ func (c *checked) adviseRecover() advice.Text {
 	}
 	lacking := inTurn(c.adviseMissing(), c.adviseRaft())
 	before := inTurn(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
-		adviseRefusals(r.rehearsal))
+		adviseRefusals(r.rehearsal), c.nodes.Live.adviseStop())
 	if lacking == nil {
 		return inTurn(before, advice.Say("%s. It shows a preview, and asks: %s", what,
 			c.recoverCommand(c.missing)))
@@ -61,7 +61,7 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 		ids = nil
 	}
 	flags := slices.Concat(listed("--failed-stores", append(nodes, ids...)),
-		listed("--without", c.leftOut()))
+		listed("--without", c.leftOut(c.nodes.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 	}
@@ -82,7 +82,7 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 	return c.command("recover", flags, c.usableDirs())
 }
 
-// isOnlyNode tells whether a missing store is a node of tiup whose id nobody knows.
+// isOnlyNode tells whether a missing store is a node of a deployment whose id nobody knows.
 func isOnlyNode(m MissingStore) bool { return m.ID == 0 }
 
 // isIdentified tells whether each store that is not gone is usable, and has its own id.
@@ -91,10 +91,10 @@ func (c *checked) isIdentified() bool {
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
 }
 
-// leftOut returns the values of --without: the nodes of tiup that a command cannot use, and that
-// --failed-stores does not name.
-func (c *checked) leftOut() []string {
-	names := slices.Clone(c.nodes.Gone.Without)
+// leftOut returns the values of --without: the nodes of a deployment that a command cannot use, and
+// that --failed-stores does not name.
+func (c *checked) leftOut(gone []string) []string {
+	names := slices.Clone(gone)
 	for _, d := range c.unusable {
 		if id := c.nodes.IDs[d.dir]; id != "" {
 			names = append(names, id)
@@ -178,9 +178,19 @@ func (c *checked) adviseMissing() advice.Text {
 	return advice.Say("%s; if they still exist, %s, and check again", missing, how)
 }
 
+// shownServers is how many servers a next step names.
+const shownServers = 6
+
+// describeUnusable names the directories that no repair can use; nil if there are none.
+func (c *checked) describeUnusable() (out advice.Text) {
+	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
+		out = inTurn(out, advice.Words(d.dir+" "+d.why))
+	}
+	return out
+}
+
 // describeMissing names the servers that check has not seen; nil if there are none.
-func (c *checked) describeMissing() (out advice.Text) {
-	const shown = 6
+func (c *checked) describeMissing() advice.Text {
 	var names []string
 	for _, m := range c.missing {
 		if !c.recovery.isCandidate(m) {
@@ -188,17 +198,14 @@ func (c *checked) describeMissing() (out advice.Text) {
 		}
 	}
 	names = append(names, c.nodes.Gone.Others...)
-	for _, d := range c.unusable[:min(len(c.unusable), shown)] {
-		out = inTurn(out, advice.Words(d.dir+" "+d.why))
-	}
 	if r := c.recovery; r != nil && r.candidates != nil {
 		names = append(names, fmt.Sprintf("all but one of the %d stores below", len(r.candidates)))
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	if more := len(names) - shown; more > 0 {
-		names = append(names[:shown], fmt.Sprintf("and %d more", more))
+	if more := len(names) - shownServers; more > 0 {
+		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
 	}
-	return inTurn(out, advice.Words("missing: "+strings.Join(names, ", ")))
+	return inTurn(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
 }

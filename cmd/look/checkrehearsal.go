@@ -209,6 +209,7 @@ func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
 	o.StoreID, o.ClusterID = r.storeID, r.clusterID
+	c.nodes.Live.standInForPD(&o.Plan)
 	o.Quick, o.Rehearsal.OnlyPlan = c.rehearsesQuickly(), r.onlyPlan
 	for _, m := range c.missing {
 		if m.ID != 0 {
@@ -217,11 +218,13 @@ func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out
 	}
 	stores := a.AtAll(a.TryReach(c.usableDirs()))
 	defer closeLocal(stores)
-	res, err := repair.Cluster(ctx, stores, o)
-	if res != nil && res.DoneBefore { // the driver then makes no plan
-		out.plan = &plan.Plan{Final: true}
-	}
-	out.err = err
+	out.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+		res, err := repair.Cluster(ctx, stores, o)
+		if res != nil && res.DoneBefore { // the driver then makes no plan
+			out.plan = &plan.Plan{Final: true}
+		}
+		return err
+	})
 	return out
 }
 
@@ -231,7 +234,10 @@ func (a *App) rehearseMend(ctx context.Context, c *checked, m *mending) (out reh
 	o.RaftLost = m.raftLost
 	stores := a.AtAll(a.TryReach(c.stores))
 	defer closeLocal(stores)
-	_, out.err = repair.Mend(ctx, stores[0], nil, m.Mend, o)
+	out.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+		_, err := repair.Mend(ctx, stores[0], nil, m.Mend, o)
+		return err
+	})
 	return out
 }
 
@@ -244,7 +250,10 @@ func (a *App) rehearsalOptions(c *checked, command string, out *rehearsal) repai
 		PD: c.pdReport, Now: c.comparing.Now, Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version,
 		Show: func(s *repair.Summary) {
-			out.plan, out.refusals = s.Plan, preview.Run{}.Blocking(preview.Problems(s))
+			// The command will read the safe point when it has stopped PD.
+			run := preview.Run{Accepted: map[string]bool{
+				unknownSafePoint: c.nodes.Live.hasRunningPD()}}
+			out.plan, out.refusals = s.Plan, run.Blocking(preview.Problems(s))
 		}}
 }
 
@@ -294,9 +303,13 @@ func (a *App) rehearseDeletion(ctx context.Context, c *checked, regions []uint64
 	d := &deletion{regions: regions}
 	stores := a.AtAll(a.TryReach(c.stores))
 	defer closeLocal(stores)
-	_, d.err = region.Edit(ctx, stores[0], region.Options{Command: region.Tombstone,
+	o := region.Options{Command: region.Tombstone,
 		Args: region.Args{Regions: regions}, DryRun: true, Now: a.Now(), Version: a.Version,
-		Preview: func(r *agent.Result) { d.refusals = preview.Run{}.Blocking(r.Problems) }})
+		Preview: func(r *agent.Result) { d.refusals = preview.Run{}.Blocking(r.Problems) }}
+	d.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+		_, err := region.Edit(ctx, stores[0], o)
+		return err
+	})
 	if base.IsInterrupted(d.err) {
 		return nil, d.err
 	}

@@ -14,7 +14,7 @@ import (
 
 // adviseStart returns the next step of stores that need no repair; nil if that is not known.
 func (c *checked) adviseStart() advice.Text {
-	switch gone := c.nodes.Gone; {
+	switch {
 	case c.options.Checksums || c.options.Release != "":
 		return nil
 	case len(c.Stores) == 0:
@@ -22,18 +22,15 @@ func (c *checked) adviseStart() advice.Text {
 	case c.state.Next.Suggests("resume"):
 		return c.adviseResume()
 	case !c.options.Joined:
-		return c.adviseSoundStore()
+		return inTurn(c.adviseSoundStore(), c.adviseRelease())
 	case c.recovery == nil || c.recovery.plan == nil || c.noQuorum:
 		return nil
-	case gone.Members > 0 && gone.Members >= len(c.pds):
-		var without []string
-		for _, m := range gone.Stores {
-			without = append(without, cmp.Or(m.Host, m.Node))
-		}
-		without = append(slices.Compact(without), c.leftOut()...)
-		return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
-			c.adviseMissing(),
-			c.command("resume", listed("--without", without), c.stores))
+	case c.hasLostPD():
+		return c.adviseRevival()
+	case c.nodes.Live.hasMoved(c.pd):
+		return advice.Say("the stores need no repair, but the volumes of PD come from %s; give PD "+
+			"its new address, and start the cluster: %s", c.pd.Newest.PeerURLs[0],
+			c.resumeCommand())
 	case c.lacksMembers():
 		return inTurn(c.describeMissing(), c.adviseMembers())
 	}
@@ -41,13 +38,37 @@ func (c *checked) adviseStart() advice.Text {
 	if missing := c.describeMissing(); missing != nil {
 		next = inTurn(missing, advice.Words("nothing to repair: all regions have a quorum "+
 			"without them. Start the cluster"), c.adviseReplacement())
+	} else if len(c.unusable) > 0 {
+		next = inTurn(c.describeUnusable(), advice.Words("nothing to repair: no region has a peer "+
+			"there. Start the cluster without that directory"))
 	}
-	if len(c.pds) == 0 {
+	if len(c.pds) == 0 && !c.nodes.Live.hasRunningPD() {
 		return inTurn(next, advice.Say("PD was not checked. If it is lost, do not let a new PD "+
 			"begin a new cluster. Follow these steps: %s",
 			c.command("inspect", literal("--pd-steps"), c.usableDirs())))
 	}
-	return next
+	return inTurn(next, c.adviseRelease())
+}
+
+// hasLostPD tells whether the members of PD that a deployment has left are no majority.
+func (c *checked) hasLostPD() bool {
+	gone := c.nodes.Gone.Members
+	return gone > 0 && gone >= len(c.nodes.PDs)
+}
+
+func (c *checked) adviseRevival() advice.Text {
+	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
+		inTurn(c.adviseMissing(), c.nodes.Live.adviseStop()), c.resumeCommand())
+}
+
+// resumeCommand returns a resume without the nodes that are gone.
+func (c *checked) resumeCommand() advice.Text {
+	var without []string
+	for _, m := range c.nodes.Gone.Stores {
+		without = append(without, cmp.Or(m.Host, m.Node))
+	}
+	without = append(slices.Compact(without), c.leftOut(c.nodes.Gone.WithoutAtResume)...)
+	return c.command("resume", listed("--without", without), c.stores)
 }
 
 // adviseResume returns the way back to service after a repair. Unlike status, it ends with that
@@ -65,7 +86,7 @@ func (c *checked) adviseResume() advice.Text {
 	return advice.Say("%s; start PD, and then: %s", repaired, resume)
 }
 
-// lacksMembers tells whether the given members of PD are no majority. tiup knows that better.
+// lacksMembers tells whether the given members of PD are no majority. A deployment knows better.
 func (c *checked) lacksMembers() bool {
 	return c.pd != nil && !c.pd.Majority() && c.nodes.PDs == nil
 }
@@ -94,7 +115,10 @@ func (c *checked) adviseReplacement() (next advice.Text) {
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
 		return nil
 	}
-	url := "http://PD-HOST:2379"
+	curl, url := "curl", "http://PD-HOST:2379"
+	if c.nodes.Live != nil {
+		curl = c.nodes.Live.Curl
+	}
 	if c.pd != nil && len(c.pd.Newest.ClientURLs) > 0 {
 		url = c.pd.Newest.ClientURLs[0]
 	}
@@ -102,8 +126,8 @@ func (c *checked) adviseReplacement() (next advice.Text) {
 		if m.ID != 0 && (m.Node == "" || emptied(m)) {
 			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
 			next = inTurn(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
-				"PD give it up, so that a new store can start there: curl -X DELETE %s",
-				m.ID, request))
+				"PD give it up, so that a new store can start there: %s -X DELETE %s",
+				m.ID, curl, request))
 		}
 	}
 	return next

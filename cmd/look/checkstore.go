@@ -46,7 +46,7 @@ func (a *App) diagnoseStore(ctx context.Context, c *checked) (err error) {
 	case c.holes || c.state.Mixed() || s.Running || len(c.errors()) == 0:
 	case needOf(s.CheckResult) != needsNoMend:
 		c.mending, err = a.rehearseMending(ctx, c)
-	case !s.HasOtherReplicas() && !c.isPartOfTiup(): // the store is the whole cluster
+	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the whole cluster
 		err = a.diagnose(ctx, c)
 	case len(findStuck(c.errors())) > 0:
 		c.deletion, err = a.rehearseDeletion(ctx, c, findStuck(c.errors()))
@@ -95,7 +95,7 @@ func (c *checked) adviseMend(m *mending) advice.Text {
 // adviseWholeCluster returns the cases in which the other stores of a single one do not run.
 func (c *checked) adviseWholeCluster() advice.Text {
 	if c.nodes.Stores != nil {
-		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfTiup())
+		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
 	}
 	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +
 		"other stores, and check again")
@@ -114,8 +114,8 @@ func (c *checked) adviseWholeCluster() advice.Text {
 var adviseIDs = advice.Say("no given directory has the ids of the store and its cluster; if no " +
 	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
 
-// checkOfTiup returns the check of all nodes of tiup.
-func (c *checked) checkOfTiup() advice.Text {
+// checkOfAll returns the check of all nodes of a deployment.
+func (c *checked) checkOfAll() advice.Text {
 	return c.command("check", nil, slices.Concat(c.nodes.PDs, c.nodes.Stores))
 }
 

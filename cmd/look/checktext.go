@@ -300,7 +300,7 @@ func (c *checked) read(d *console.Doc) {
 	add(n.Values, "value", "values")
 	add(n.Locks, "lock", "locks")
 	add(n.LogEntries, "log entry", "log entries")
-	if slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running }) {
+	if c.options.Checksums && c.hasRunningStore() {
 		parts = append(parts, "the write-ahead logs")
 	} else if c.options.Checksums && len(c.Stores) > 0 {
 		parts = append(parts, "the write-ahead logs and the raft logs")

@@ -135,7 +135,7 @@ func transactionTable(d *console.Doc, txns []cluster.Transaction, tables []*expo
 
 // notForDiff are the flags of history that the suggested diff does not need, or gets from Spell.
 var notForDiff = []string{"since", "until", "table", "quiet", "verbose", "json", "progress",
-	"log-file", "rsh", "remote-path", "tiup", "without"}
+	"log-file", "rsh", "remote-path", "tiup", "kube", "without"}
 
 // flagsForDiff returns the other flags that the operator has typed. It hides the command that
 // prints the master key, because people share the output.

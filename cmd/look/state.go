@@ -43,14 +43,16 @@ func (a *App) survey(ctx context.Context, given []console.Store, anyHost bool) [
 	return all
 }
 
-// Nodes are the directories that --tiup names, without those that are left out.
+// Nodes are the directories of --tiup or --kube, without those that are left out.
 type Nodes struct {
 	Stores, PDs []string
-	// IDs has the name of each store in tiup, by its directory.
+	// IDs has the name of each store in the deployment, by its directory.
 	IDs  map[string]string
 	Gone Gone
 	// Excluded: --without names a store.
 	Excluded bool
+	// Live is set for check if the deployment stops its servers itself.
+	Live *Live
 }
 
 // State returns the state of the repair of the cluster to which the directories belong.

@@ -34,7 +34,7 @@ type App struct {
 	lookIn                                []string
 	noManifest                            bool
 	Keys                                  masterkey.Keys
-	// Nodes are empty without --tiup.
+	// Nodes are empty without a deployment.
 	Nodes Nodes
 	// rescue makes damage of the sectors that the disk cannot read.
 	rescue base.Rescue

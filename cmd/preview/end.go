@@ -179,7 +179,9 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 			replaced = append(replaced, l.Region)
 		}
 	}
-	if len(replaced) > 0 {
+	if r.Held && !res.Kept {
+		d.Section("Now start the store:").Command("`resume %D`", dir)
+	} else if len(replaced) > 0 {
 		// By itself, PD only replaces the replicas of a store that is down (tikv/pd release-8.5
 		// pkg/schedule/checker/rule_checker.go fixRulePeer).
 		d.Section("PD makes new replicas only when the deleted peers are removed. If the cluster " +
@@ -188,11 +190,11 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 			strings.ReplaceAll(text.IDs(replaced), ",", ""), res.StoreID))
 		d.Line("If it is stopped, start PD and no TiKV. Then:")
 		d.Command("`resume --pd-url PD-URL %D`", dir)
-		if r.Command == agent.CommandMend {
-			d.Verdict(console.Warning,
-				"Until the new replicas are there, do not mend another store "+
-					"with --other-replicas=whole: that could delete the last replicas.")
-		}
+	}
+	if len(replaced) > 0 && r.Command == agent.CommandMend {
+		d.Verdict(console.Warning,
+			"Until the new replicas are there, do not mend another store "+
+				"with --other-replicas=whole: that could delete the last replicas.")
 	}
 	if res.Kept {
 		d.Section("Replicas of this store may lack rows that others have. Before you start it, " +

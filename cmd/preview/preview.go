@@ -28,6 +28,8 @@ type Run struct {
 	WithT func(value string) advice.Text
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
+	// Held: the deployment keeps the servers stopped until resume.
+	Held bool
 }
 
 // screen is a document whose lists have a limit.

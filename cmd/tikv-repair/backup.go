@@ -11,9 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/console"
 	"github.com/tikv-repair/tikv-repair/cmd/preview"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/repair/backup"
-	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 type backupOptions struct {
@@ -62,7 +62,7 @@ func (a *app) backupCmd(name, question string,
 		if o.until != "" && undoneUntil[bo.Until] == "" {
 			return console.Usagef("--until is check, fence or restore, not %q", o.until)
 		}
-		if a.tiup == nil || !a.tiup.whole { // else all of PD is given, or left out
+		if a.deployed == nil || !a.deployed.whole { // else all of PD is given, or left out
 			bo.Reach = func(places []string) []ask.Store {
 				return a.AtAll(a.TryReach(places))
 			}
@@ -106,7 +106,7 @@ func (a *app) backupCmd(name, question string,
 			d = new(console.Doc)
 			d.Line("%s", undoneUntil[bo.Until])
 		} else if name == "undo" {
-			s := a.StateOnAllHosts(cmd.Context(), stores)
+			s := a.deployed.withHold(a.StateOnAllHosts(cmd.Context(), stores))
 			for _, b := range result.Stores {
 				b.SetNext(s.Next)
 			}
@@ -121,15 +121,15 @@ func (a *app) backupCmd(name, question string,
 	return cmd
 }
 
-// otherStores returns the recorded stores whose hosts answer. If tiup knows the given stores, it
-// also says where the others are now.
+// otherStores returns the recorded stores whose hosts answer. If the deployment knows the given
+// stores, it also says where the others are now.
 func (a *app) otherStores(given, places []string) []ask.Store {
-	if t := a.tiup; t != nil && len(t.chosen) == len(given) {
-		known := t.Nodes.Of(tiup.TiKV).Dirs()
+	if t := a.deployed; t != nil && len(t.chosen) == len(given) {
+		known := t.Nodes.Of(deploy.TiKV).Dirs()
 		// The repair has not recorded the stores that it took for lost.
 		same := len(places) > 0 &&
 			!slices.ContainsFunc(places, func(p string) bool { return !slices.Contains(known, p) })
-		places = slices.DeleteFunc(t.left(tiup.TiKV).Dirs(),
+		places = slices.DeleteFunc(t.left(deploy.TiKV).Dirs(),
 			func(dir string) bool { return same && !slices.Contains(places, dir) })
 	}
 	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {

@@ -1,8 +1,9 @@
 // Command tikv-repair repairs stopped TiKV stores.
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
-// and discard in backup.go. tiup*.go choose the nodes for --tiup, state.go refuses commands during
-// an unfinished repair, and released.go keeps old names. Package look has the commands that read.
+// and discard in backup.go. deployment*.go choose the nodes for --tiup and --kube, state.go refuses
+// commands during an unfinished repair, and released.go keeps old names. Package look has the
+// commands that read.
 package main
 
 import (
@@ -40,13 +41,13 @@ func Main() int { return console.Main(version, addCommands) }
 // app is one run of the command line, for the commands that write.
 type app struct {
 	*look.App
-	tiup *tiupRun // nil without --tiup
+	deployed *deployed // nil without --tiup and --kube
 }
 
 // addCommands lists the commands in the order in which an operator needs them.
 func addCommands(c *console.App) {
 	a := &app{App: look.New(c)}
-	addTiupFlags(a.Root.PersistentFlags())
+	addDeploymentFlags(a.Root.PersistentFlags())
 	looks := a.Commands()
 	take := func(name string) *cobra.Command {
 		i := slices.IndexFunc(looks, func(cmd *cobra.Command) bool { return cmd.Name() == name })
@@ -71,7 +72,7 @@ func addCommands(c *console.App) {
 	)
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
-		a.withTiup(cmd)
+		a.withDeployment(cmd)
 	}
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
 	a.Root.RunE = a.start

@@ -126,6 +126,9 @@ func TestSeedsThatFailed(t *testing.T) {
 		"only a repair can read the ids":                     "paste:3012106",
 		"PD replaces the only damaged record":                "paste:3017055",
 		"a store is left out, and PD is lost":                "paste:3017667/2,3",
+		"an emptied store had no peer":                       "paste:3024046",
+		"a wrong entry is just before the log's end":         "paste:3025994/1",
+		"the only id contradicts PD":                         "paste:3029490",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

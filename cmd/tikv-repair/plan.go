@@ -67,8 +67,8 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 	out := plan.Options{PlanID: fmt.Sprintf("%s-%s-%06x", command, now.Format("20060102T150405Z"),
 		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
 		AllocID: o.allocID, Winners: map[uint64]uint64{}}
-	if a.tiup != nil {
-		out.LostNodes = a.tiup.out.IDs()
+	if a.deployed != nil {
+		out.LostNodes = a.deployed.out.IDs()
 	}
 	if err := o.released.options(&out); err != nil {
 		return out, nil, err
@@ -117,7 +117,7 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the
 // planner. pds know their addresses.
 func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport) (err error) {
-	addIDs((*console.List)(&o.failed), a.tiup.stillFailed())
+	addIDs((*console.List)(&o.failed), a.deployed.stillFailed())
 	if out.FailedStores, err = plan.FindStores(o.failed, pds); err != nil {
 		return console.Usagef("--failed-stores: %v", err)
 	}

@@ -46,9 +46,12 @@ func (a *app) resumeCmd() *cobra.Command {
 }
 
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
-	launches := a.tiup != nil && a.tiup.whole && o.Plan == ""
-	if a.tiup != nil && !launches {
-		a.tiup.resumeDefaults(&o)
+	t := a.deployed
+	launches := t != nil && (t.whole || t.State().Holds) && o.Plan == ""
+	if t != nil && !launches {
+		if err := t.setWayToPD(cmd.Context(), &o); err != nil {
+			return err
+		}
 	}
 	switch {
 	case o.URL == "" && !launches:
@@ -76,7 +79,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
 	var res *resume.Result
 	if launches {
-		res, err = a.resumeWithTiup(cmd.Context(), o, yes)
+		res, err = a.resumeDeployment(cmd.Context(), o, yes)
 	} else {
 		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
@@ -95,6 +98,8 @@ func resumeDoc(r *resume.Result) *console.Doc {
 		return d
 	case resume.StateBefore:
 		d.Result(console.OK, "Nothing to do: resume was done before (%s).", r.File)
+	case stateReleased:
+		d.Result(console.OK, "Done: the servers can start again.")
 	default:
 		d.Result(console.OK, "Done: all regions have a leader.")
 	}

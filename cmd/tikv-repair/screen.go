@@ -17,7 +17,7 @@ import (
 // screen describes this run for its preview. forced are lists of accepted problems.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
 	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet,
-		Accepted: map[string]bool{}}
+		Held: a.deployed.holds(), Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
 	}

@@ -64,7 +64,8 @@ func startDoc(found machine.Found) *console.Doc {
 		}
 	}
 	if len(found.Stores) == 0 {
-		d.Field("CLUSTER", "its name in tiup. Without tiup: HOST:DIR of PD, and of each store")
+		d.Field("CLUSTER", "its name in tiup. On Kubernetes: --kube NAMESPACE/CLUSTER. Else: "+
+			"HOST:DIR of PD, and of each store")
 	} else {
 		d.Field("DIR…", "all stores that are left. Add those of other machines as HOST:DIR, or "+
 			"replace all directories by --tiup CLUSTER")

@@ -46,7 +46,7 @@ func (all statuses) Spell(spell advice.Speller) {
 func (a *app) status(ctx context.Context, args, typed []string) error {
 	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
 	for _, s := range dirs[:len(args)] {
-		if s.Absent && a.tiup == nil { // a lost node of tiup may have no directory
+		if s.Absent && a.deployed == nil { // a lost node of a deployment may have no directory
 			s.Err = &base.Error{Class: base.ErrNotStore, Op: "status", Path: s.Dir,
 				Reason: "there is no such directory",
 				Advice: advice.Words("correct the path, or mount its volume")}
@@ -83,8 +83,8 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 
 // withResume returns the state with the resume that this user has begun, and not finished.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
-	if s.Mixed() {
-		return s
+	if s.Mixed() || a.deployed.stops() {
+		return a.deployed.withHold(s)
 	}
 	var stores []string
 	for _, d := range dirs {

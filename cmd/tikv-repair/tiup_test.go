@@ -18,6 +18,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/advice"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -234,7 +235,7 @@ func TestTiupShortensSuggestions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := tiupRun{Cluster: c, out: c.Nodes.Named("h2", "h3")}
+	run := deployed{Topology: deploy.Topology{Nodes: c.Nodes}, out: c.Nodes.Named("h2", "h3")}
 	both := []string{"tidb@h1:/store0", "tidb@h1:/store1"}
 	for want, text := range map[string]advice.Text{
 		"recover -n":               advice.Say("`recover --pd %D -n %D`", "tidb@h1:/pd", both),

@@ -84,7 +84,7 @@ func (r *wholeRepair) next(s State) advice.Text {
 		if r.Plan != nil && r.Plan.PDURL != "" {
 			url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
 		}
-		return advice.Say("%s; start no TiKV before. Without --tiup, start PD first%s",
+		return advice.Say("%s; start no TiKV before. With --pd-url, start PD first%s",
 			command(slices.Concat(advice.Say("`resume`"), url), nil, stores), later)
 	}
 	return advice.Say("`check %D`; then %s%s", all, start, later)

@@ -35,9 +35,8 @@ const maxColumns = 100
 // import, both with what is below them. The longest matching entry counts. Arrows go down only;
 // inside an entry everything goes.
 var mayImport = map[string][]string{
-	"cmd": {"tiup", "resume", "repair", "examine", "cluster", "export", "compare", "scan", "plan",
-		"engine/base", "mvcc",
-		"pdstate", "raftstate"},
+	"cmd": {"tiup", "internal/kube", "internal/deploy", "resume", "repair", "examine", "cluster",
+		"export", "compare", "scan", "plan", "engine/base", "mvcc", "pdstate", "raftstate"},
 	// Decoding and file access are not for the command line: of the engine it sees the error
 	// classes and the seam. Only the console draws the progress.
 	"cmd/look": {"cmd/console", "cmd/evidence", "cmd/page", "cmd/preview", "resume", "repair",
@@ -71,13 +70,17 @@ var mayImport = map[string][]string{
 	"plan/text":    {"mvcc"},
 	"remote":       {"engine/base", "engine/progress"},
 	"ask":          {"engine/base"},
-	"tiup":         {"engine/base"},
 	"advice":       {}, // everybody may import it
 	"engine":       {"mvcc", "pdstate", "raftstate"},
 	"tidb":         {"mvcc"},
 	"mvcc":         {},
 	"pdstate":      {"mvcc", "raftstate"},
 	"raftstate":    {"mvcc"},
+	// A deployment, and its two kinds.
+	"internal/deploy": {"resume", "plan/restart", "engine/base", "engine/pd/api", "pdstate"},
+	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
+		"engine/progress", "engine/pd/api"},
+	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
 	// Leaves of the engine.
 	"engine/base":       {},
 	"engine/progress":   {"engine/base"},

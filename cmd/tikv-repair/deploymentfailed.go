@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
@@ -19,17 +20,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 	"github.com/tikv-repair/tikv-repair/scan/show"
-	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // takeFailed leaves out the stores that --failed-stores names as nodes, and gives them the
 // addresses that PD knows. It returns the hosts that are named as a whole.
-func (t *tiupRun) takeFailed(failed *console.List) (hosts []string) {
+func (t *deployed) takeFailed(failed *console.List) (hosts []string) {
 	var names []string
-	var lost tiup.Nodes
+	var lost deploy.Nodes
 	for _, name := range *failed {
-		stores := t.Nodes.Of(tiup.TiKV).Named(name)
-		if len(stores) == 0 || name == string(tiup.TiKV) {
+		stores := t.Nodes.Of(deploy.TiKV).Named(name)
+		if len(stores) == 0 || name == string(deploy.TiKV) {
 			names = append(names, name)
 			continue
 		}
@@ -50,7 +50,7 @@ func (t *tiupRun) takeFailed(failed *console.List) (hosts []string) {
 // remain. A wrong guess does no harm: the planner refuses if the regions list a store that is
 // neither given nor named.
 func (a *app) takeFailedIDs(cmd *cobra.Command) {
-	t, ctx := a.tiup, cmd.Context()
+	t, ctx := a.deployed, cmd.Context()
 	var ids []uint64
 	for _, name := range *list(cmd, "failed-stores") {
 		id, err := strconv.ParseUint(name, 10, 64)
@@ -62,9 +62,9 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 	if len(ids) == 0 {
 		return
 	}
-	var lost tiup.Nodes
+	var lost deploy.Nodes
 	var found []uint64
-	take := func(id uint64, nodes ...tiup.Node) {
+	take := func(id uint64, nodes ...deploy.Node) {
 		if i := slices.Index(ids, id); i >= 0 && len(nodes) > 0 {
 			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
 		}
@@ -75,11 +75,11 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 		if s.State == pdstate.StoreTombstone || !slices.Contains(ids, s.ID) {
 			continue
 		}
-		nodes := t.Nodes.Of(tiup.TiKV).Where(
-			func(n tiup.Node) bool { return n.Advertised == s.Address })
+		nodes := t.Nodes.Of(deploy.TiKV).Where(
+			func(n deploy.Node) bool { return n.IsStore(s) })
 		// A node that has replicas under another id stays: it may have the last copy of a row.
 		seen := a.probe(ctx, nodes.Without(t.out), true)
-		hasOtherStore := func(n tiup.Node) bool {
+		hasOtherStore := func(n deploy.Node) bool {
 			return seen[n].ReplicasOf == pd.ClusterID && seen[n].Store != s.ID
 		}
 		if slices.ContainsFunc(nodes, hasOtherStore) {
@@ -88,12 +88,12 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 			take(s.ID, nodes...)
 		}
 	}
-	if rest := t.left(tiup.TiKV).Without(lost); len(ids) > 0 {
+	if rest := t.left(deploy.TiKV).Without(lost); len(ids) > 0 {
 		seen := a.probe(ctx, rest, true)
 		for _, n := range rest {
 			take(seen[n].Store, n)
 		}
-		mute := rest.Where(func(n tiup.Node) bool { return seen[n].Gone })
+		mute := rest.Where(func(n deploy.Node) bool { return seen[n].Gone })
 		if len(mute) == len(ids) {
 			lost, found = append(lost, mute...), append(found, ids...)
 		}
@@ -102,11 +102,14 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 	t.leave(lost, "--failed-stores: "+text.Stores(found))
 }
 
-// summaryOfPD returns what the stopped members of PD know; it is empty if none can tell. The
-// command reports the errors of the members that it needs.
+// summaryOfPD returns what the members of PD know; it is empty if none can tell. The command
+// reports the errors of the members that it needs.
 func (a *app) summaryOfPD(ctx context.Context) pdstate.Summary {
+	if live := a.askRunningPD(ctx); live.ClusterID != 0 {
+		return *live
+	}
 	var members []*show.PDMember
-	for _, s := range a.TryReach(a.tiup.left(tiup.PD).Dirs()) {
+	for _, s := range a.TryReach(a.deployed.left(deploy.PD).Dirs()) {
 		if s.Err != nil {
 			continue
 		}
@@ -124,10 +127,57 @@ func (a *app) summaryOfPD(ctx context.Context) pdstate.Summary {
 	return pd.Evidence.Summary
 }
 
+// askRunningPD asks a member that the deployment takes for running, once in a run. The answer is
+// empty if there is none, or if PD has no leader.
+func (a *app) askRunningPD(ctx context.Context) *pdstate.Summary {
+	t := a.deployed
+	if t.livePD != nil {
+		return t.livePD
+	}
+	t.livePD = new(pdstate.Summary)
+	running := t.State().Running.Among(t.left(deploy.PD))
+	if 2*len(running) <= len(t.Nodes.Of(deploy.PD)) {
+		return t.livePD
+	}
+	live, err := deploy.AskRunningPD(ctx, a.FS, t.Deployment, running[0])
+	if err != nil {
+		a.Warn("%s runs, and does not answer: %v", running[0].ID(), err)
+		return t.livePD
+	}
+	live.Newest.ClientURLs = []string{running[0].Advertised}
+	t.livePD = live
+	return live
+}
+
+// addressIn returns the address by which PD knows the store of a node.
+func addressIn(known []pdstate.Store, n deploy.Node) string {
+	for _, s := range known {
+		if n.IsStore(s) && s.State != pdstate.StoreTombstone {
+			return s.Address
+		}
+	}
+	return n.Advertised
+}
+
+// useAddressesOfPD gives the nodes in --failed-stores the addresses by which PD knows them.
+func (a *app) useAddressesOfPD(cmd *cobra.Command) {
+	failed := *list(cmd, "failed-stores")
+	lost := a.deployed.Nodes.Of(deploy.TiKV).Named(failed...)
+	if len(lost) == 0 {
+		return
+	}
+	known := a.summaryOfPD(cmd.Context()).Stores
+	for _, n := range lost {
+		if i := slices.Index(failed, n.Advertised); i >= 0 {
+			failed[i] = addressIn(known, n)
+		}
+	}
+}
+
 // stillFailed returns the stores that a repair has given up, if TiKV has not run since. The next
 // repair must name them again, because resume tells PD only of those in the newest plan.
-func (t *tiupRun) stillFailed() []uint64 {
-	if t == nil || !t.last.InPlace || len(t.givenUp(t.last).Of(tiup.TiKV).Without(t.out)) > 0 {
+func (t *deployed) stillFailed() []uint64 {
+	if t == nil || !t.last.InPlace || len(t.givenUp(t.last).Of(deploy.TiKV).Without(t.out)) > 0 {
 		return nil
 	}
 	return t.last.FailedStores
@@ -142,15 +192,15 @@ func addIDs(to *console.List, ids []uint64) {
 // failedWithoutPD replaces the addresses in --failed-stores by ids, which only PD would know. If
 // all other stores of the topology are here, the lost ones are those that the regions list besides.
 // If the numbers do not fit, the planner names the stores that nobody has named.
-func (a *app) failedWithoutPD(cmd *cobra.Command, here tiup.Nodes) error {
-	t, failed, tiflash := a.tiup, list(cmd, "failed-stores"), list(cmd, "tiflash-stores")
-	lost := t.Nodes.Of(tiup.TiKV).Named(*failed...)
+func (a *app) failedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
+	t, failed, tiflash := a.deployed, list(cmd, "failed-stores"), list(cmd, "tiflash-stores")
+	lost := t.Nodes.Of(deploy.TiKV).Named(*failed...)
 	*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(lost.Named(s)) > 0 })
 	if t.last.InPlace { // the regions no longer list the stores that it has given up
 		lost = lost.Without(t.givenUp(t.last))
 	}
 	if len(*failed) > 0 || len(lost) == 0 ||
-		len(t.Nodes.Of(tiup.TiKV).Without(slices.Concat(lost, here, t.implied))) > 0 {
+		len(t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, here, t.implied))) > 0 {
 		return nil
 	}
 	voters, learners, err := a.missingStores(cmd, here)
@@ -158,7 +208,7 @@ func (a *app) failedWithoutPD(cmd *cobra.Command, here tiup.Nodes) error {
 		return err
 	}
 	// A store with only learners may be one of TiFlash.
-	switch n := len(t.Nodes.Of(tiup.TiFlash)); {
+	switch n := len(t.Nodes.Of(deploy.TiFlash)); {
 	case n == 0:
 		voters = append(voters, learners...)
 	case len(voters) == len(lost) && len(learners) <= n && len(*tiflash) == 0:
@@ -174,7 +224,7 @@ func (a *app) failedWithoutPD(cmd *cobra.Command, here tiup.Nodes) error {
 
 // missingStores returns the stores that the regions of some nodes list, and that are not among the
 // nodes. Both lists are empty if a node does not know its own id.
-func (a *app) missingStores(cmd *cobra.Command, nodes tiup.Nodes) (voters, learners []uint64,
+func (a *app) missingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters, learners []uint64,
 	err error) {
 	stores, err := a.Reach(nodes.Dirs())
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path"
 	"slices"
@@ -18,41 +19,41 @@ import (
 	"github.com/tikv-repair/tikv-repair/ask"
 	"github.com/tikv-repair/tikv-repair/cmd/look"
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
 	"github.com/tikv-repair/tikv-repair/pdstate"
 	"github.com/tikv-repair/tikv-repair/remote"
 	"github.com/tikv-repair/tikv-repair/resume/steps"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
 // reachNodes starts the far ends of nodes, and decides which nodes are left out. A node may fail to
 // answer only if the operator, now or at the last repair, has said that it is lost; but see
 // leaveGone. lostHosts are those that --failed-stores names as a whole.
-func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []string) error {
-	t := a.tiup
-	a.recall(cmd, nodes)
-	if t.whole {
+func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
+	t := a.deployed
+	t.leaveOutOfHold(cmd)
+	a.recall(cmd, nodes.Without(t.out))
+	if t.whole || t.stops() { // a hold must know whether any other store is left
 		a.takeFailedIDs(cmd)
+	}
+	if t.whole {
 		a.leaveScaled(cmd.Context())
 	}
-	failure := map[tiup.Node]error{}
+	failure := map[deploy.Node]error{}
 	for i, s := range a.TryReach(t.tried.Dirs()) {
 		failure[t.tried[i]] = s.Err
 	}
-	isUnreached := func(n tiup.Node) bool { return remote.Unreachable(failure[n]) }
+	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
 	// If a host answers, only a disk is lost. Then its other servers still count.
-	t.leave(t.Nodes.Without(t.chosen).Where(func(n tiup.Node) bool {
-		onHost := func(other tiup.Node) bool { return other.Host == n.Host }
+	t.leave(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
+		onHost := func(other deploy.Node) bool { return other.Host == n.Host }
 		tried := t.tried.Where(onHost)
-		return n.Role != tiup.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
+		return n.Role != deploy.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
 			(slices.Contains(lostHosts, n.Host) ||
-				len(tried) > 0 && len(t.out.Without(t.excluded).Of(tiup.TiKV).Where(onHost)) > 0)
+				len(tried) > 0 && len(t.out.Without(t.excluded).Of(deploy.TiKV).Where(onHost)) > 0)
 	}), "the stores of the host are lost")
 	if cmd.Name() == "check" && t.whole && !isSet(cmd, "checksums") && !cmd.Flag("for").Changed {
 		a.leaveGone(cmd.Context(), failure)
-	}
-	for _, why := range t.reasons {
-		a.Say("left out: %s", why)
 	}
 	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
 		return nil
@@ -68,25 +69,32 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes tiup.Nodes, lostHosts []strin
 		errs = append(errs, failure[n])
 	}
 	err := a.FirstError(errs)
-	silent := unreached.Where(func(n tiup.Node) bool { return !remote.Refused(failure[n]) })
+	silent := unreached.Where(func(n deploy.Node) bool { return !remote.Refused(failure[n]) })
 	if len(silent) == 0 || len(unreached) == len(nodes) { // then ssh is more likely at fault
 		return err
 	}
 	return a.adviseLost(cmd, err, silent)
 }
 
+// sayLeftOut names the nodes that the run leaves out.
+func (a *app) sayLeftOut() {
+	for _, why := range a.deployed.reasons {
+		a.Say("left out: %s", why)
+	}
+}
+
 // groupByCause returns one error for the hosts that are silent, and then one for each reason for
 // which hosts refuse the login.
-func groupByCause(unreached tiup.Nodes, failure map[tiup.Node]error) (errs []error) {
-	refusing := unreached.Where(func(n tiup.Node) bool { return remote.Refused(failure[n]) })
+func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs []error) {
+	refusing := unreached.Where(func(n deploy.Node) bool { return remote.Refused(failure[n]) })
 	if silent := unreached.Without(refusing); len(silent) > 0 {
 		errs = append(errs, withOtherHosts(failure[silent[0]], "No answer from %s, either", silent))
 	}
-	cause := func(n tiup.Node) string {
+	cause := func(n deploy.Node) string {
 		return strings.ReplaceAll(base.Reason(failure[n]), n.Data.Host, "")
 	}
 	for len(refusing) > 0 {
-		alike := refusing.Where(func(n tiup.Node) bool { return cause(n) == cause(refusing[0]) })
+		alike := refusing.Where(func(n deploy.Node) bool { return cause(n) == cause(refusing[0]) })
 		errs = append(errs, withOtherHosts(failure[alike[0]], "The same on %s", alike))
 		refusing = refusing.Without(alike)
 	}
@@ -95,17 +103,24 @@ func groupByCause(unreached tiup.Nodes, failure map[tiup.Node]error) (errs []err
 
 // leaveGone lets check go on without the nodes that are silent or empty, if a store is left. No
 // other command learns of that: the operator has to name them again.
-func (a *app) leaveGone(ctx context.Context, failure map[tiup.Node]error) {
-	t := a.tiup
+func (a *app) leaveGone(ctx context.Context, failure map[deploy.Node]error) {
+	t := a.deployed
 	nodes := t.tried.Without(t.out)
 	seen := a.probe(ctx, nodes, false)
-	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone && !seen[n].Refuses })
-	if len(gone) == 0 || len(nodes.Without(gone).Of(tiup.TiKV)) == 0 {
+	if t.stops() { // people cannot type the steps that check would print for such a PD
+		useless, _ := a.findLostMajority(ctx)
+		for _, n := range useless {
+			seen[n] = sight{Empty: true, Gone: true}
+		}
+	}
+	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
+	if len(gone) == 0 || len(nodes.Without(gone).Of(deploy.TiKV)) == 0 {
 		return
 	}
-	silent := gone.Where(func(n tiup.Node) bool { return !seen[n].Empty })
-	stores := a.stillStores(ctx, gone)
-	t.gone = look.Gone{Members: len(gone.Of(tiup.PD)), Class: base.ErrNotStore}
+	silent := gone.Where(func(n deploy.Node) bool { return !seen[n].Empty })
+	known := a.summaryOfPD(ctx).Stores
+	stores := stillStores(gone, known)
+	t.gone = look.Gone{Members: len(gone.Of(deploy.PD)), Class: base.ErrNotStore}
 	if len(silent) > 0 {
 		t.gone.Class = base.ErrIO
 		if failure[silent[0]] != nil {
@@ -116,10 +131,10 @@ func (a *app) leaveGone(ctx context.Context, failure map[tiup.Node]error) {
 	// A silent host is named as a whole, so that --failed-stores takes all its servers out.
 	var lostHosts []string
 	for _, n := range stores {
-		m := look.MissingStore{Address: n.Advertised, Node: n.ID(), Why: look.NoData}
+		m := look.MissingStore{Address: addressIn(known, n), Node: n.ID(), Why: look.NoData}
 		if slices.Contains(silent, n) {
 			m.Why = look.NoAnswer
-			if len(t.left(tiup.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
+			if len(t.left(deploy.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
 				m.Host, lostHosts = n.Host, append(lostHosts, n.Host)
 			}
 		}
@@ -127,19 +142,21 @@ func (a *app) leaveGone(ctx context.Context, failure map[tiup.Node]error) {
 	}
 	others := slices.Concat(gone, silent.Without(gone)).Without(stores)
 	t.gone.Others = others.IDs()
-	t.gone.Without = t.names(others.Where(
-		func(n tiup.Node) bool { return !slices.Contains(lostHosts, n.Host) }))
+	others = others.Where(func(n deploy.Node) bool { return !slices.Contains(lostHosts, n.Host) })
+	t.gone.Without = t.names(others)
+	t.gone.WithoutAtResume = t.names(others.Where(
+		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
 	t.implied = slices.Concat(t.implied, t.leave(silent, look.NoAnswer), t.leave(gone, look.NoData))
 }
 
 // findSilentClients returns the clients on the hosts of silent servers, and those on hosts without
 // a server that do not answer. resume could not stop them.
-func (a *app) findSilentClients(silent tiup.Nodes) tiup.Nodes {
-	t := a.tiup
-	onHostOf := func(nodes tiup.Nodes) func(tiup.Node) bool {
-		return func(n tiup.Node) bool { return len(nodes.Named(n.Host)) > 0 }
+func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
+	t := a.deployed
+	onHostOf := func(nodes deploy.Nodes) func(deploy.Node) bool {
+		return func(n deploy.Node) bool { return len(nodes.Named(n.Host)) > 0 }
 	}
-	all := t.left(clients...)
+	all := t.left(deploy.Clients...)
 	found, apart := all.Where(onHostOf(silent)), all.Without(all.Where(onHostOf(t.tried)))
 	for i, s := range a.TryReach(apart.Dirs()) {
 		if remote.Unreachable(s.Err) && !remote.Refused(s.Err) {
@@ -150,18 +167,17 @@ func (a *app) findSilentClients(silent tiup.Nodes) tiup.Nodes {
 }
 
 // stillStores returns the nodes of TiKV among some, without those that PD does not count as stores.
-// tiup may still list a node after a scale-in.
-func (a *app) stillStores(ctx context.Context, nodes tiup.Nodes) tiup.Nodes {
-	known := a.summaryOfPD(ctx).Stores
-	return nodes.Of(tiup.TiKV).Where(func(n tiup.Node) bool {
+// A deployment may still list a node after a scale-in.
+func stillStores(nodes deploy.Nodes, known []pdstate.Store) deploy.Nodes {
+	return nodes.Of(deploy.TiKV).Where(func(n deploy.Node) bool {
 		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
-			return s.Address == n.Advertised && s.State != pdstate.StoreTombstone
+			return n.IsStore(s) && s.State != pdstate.StoreTombstone
 		})
 	})
 }
 
 // withOtherHosts adds the hosts of some nodes to the error of the first one. format has one %s.
-func withOtherHosts(first error, format string, nodes tiup.Nodes) error {
+func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 	var others []string
 	for _, n := range nodes {
 		if n.Host != nodes[0].Host && !slices.Contains(others, n.Host) {
@@ -175,12 +191,12 @@ func withOtherHosts(first error, format string, nodes tiup.Nodes) error {
 }
 
 // adviseLost adds to an error how to declare the nodes lost that are silent or empty.
-func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error {
-	t := a.tiup
+func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
+	t := a.deployed
 	nodes := t.tried.Without(t.out)
 	seen := a.probe(cmd.Context(), nodes, false)
-	gone := nodes.Where(func(n tiup.Node) bool { return seen[n].Gone && !seen[n].Refuses })
-	if len(silent)+len(gone.Of(tiup.TiKV)) == 0 || len(gone) == len(nodes) {
+	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
+	if len(silent)+len(gone.Of(deploy.TiKV)) == 0 || len(gone) == len(nodes) {
 		return err
 	}
 	next := base.Advice(err)
@@ -192,9 +208,10 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error
 	if t.last.Undone && len(gone.Among(t.givenUp(t.last))) > 0 {
 		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.last.ID)
 	}
-	ids := func(nodes tiup.Nodes) string { return strings.Join(nodes.IDs(), ",") }
+	ids := func(nodes deploy.Nodes) string { return strings.Join(nodes.IDs(), ",") }
 	flags := advice.Say("`--without %s`", ids(gone))
-	if kv := a.stillStores(cmd.Context(), gone); len(kv) > 0 && cmd.Flag("failed-stores") != nil {
+	kv := stillStores(gone, a.summaryOfPD(cmd.Context()).Stores)
+	if len(kv) > 0 && cmd.Flag("failed-stores") != nil {
 		flags = advice.Say("`--failed-stores %s`", ids(kv))
 		if rest := gone.Without(kv); len(rest) > 0 {
 			flags = advice.Say("`--failed-stores %s --without %s`", ids(kv), ids(rest))
@@ -205,7 +222,7 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent tiup.Nodes) error
 }
 
 // leave leaves nodes out. It returns those that were not out before.
-func (t *tiupRun) leave(nodes tiup.Nodes, why string) tiup.Nodes {
+func (t *deployed) leave(nodes deploy.Nodes, why string) deploy.Nodes {
 	nodes = t.Nodes.Among(nodes).Without(t.out)
 	if t.out = append(t.out, nodes...); len(nodes) > 0 {
 		t.reasons = append(t.reasons, strings.Join(t.names(nodes), ", ")+" ("+why+")")
@@ -214,7 +231,7 @@ func (t *tiupRun) leave(nodes tiup.Nodes, why string) tiup.Nodes {
 }
 
 // names returns a value of --without for some nodes: the host, if all of its nodes are among them.
-func (t *tiupRun) names(nodes tiup.Nodes) (names []string) {
+func (t *deployed) names(nodes deploy.Nodes) (names []string) {
 	for _, n := range nodes {
 		if len(t.Nodes.Named(n.Host).Without(nodes)) == 0 {
 			names = append(names, n.Host)
@@ -225,22 +242,22 @@ func (t *tiupRun) names(nodes tiup.Nodes) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// leaveScaled leaves out the nodes that tiup lists, and that are no part of the cluster. A store
+// leaveScaled leaves out the nodes that are listed, and that are no part of the cluster. A store
 // that is only being removed still has replicas, so it counts.
 func (a *app) leaveScaled(ctx context.Context) {
-	t := a.tiup
-	added := t.tried.Without(t.out).Where(func(n tiup.Node) bool { return n.New })
+	t := a.deployed
+	added := t.tried.Without(t.out).Where(func(n deploy.Node) bool { return n.New })
 	seen := a.probe(ctx, added, false)
-	out := t.leave(added.Where(func(n tiup.Node) bool { return seen[n].Empty }),
+	out := t.leave(added.Where(func(n deploy.Node) bool { return seen[n].Empty }),
 		"a scale-out has yet to start them")
-	offline := t.left(tiup.TiKV).Where(func(n tiup.Node) bool { return n.Offline })
+	offline := t.left(deploy.TiKV).Where(func(n deploy.Node) bool { return n.Offline })
 	if len(offline) > 0 {
 		state := map[string]string{} // by address; the newest store has it
 		for _, s := range slices.SortedFunc(slices.Values(a.summaryOfPD(ctx).Stores),
 			func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) }) {
 			state[s.Address] = s.State
 		}
-		out = append(out, t.leave(offline.Where(func(n tiup.Node) bool {
+		out = append(out, t.leave(offline.Where(func(n deploy.Node) bool {
 			return state[n.Advertised] == pdstate.StoreTombstone
 		}), "scaled in: PD has them as tombstones")...)
 	}
@@ -248,8 +265,8 @@ func (a *app) leaveScaled(ctx context.Context) {
 }
 
 // recall reaches nodes, and leaves out those that the last repair has taken for lost.
-func (a *app) recall(cmd *cobra.Command, nodes tiup.Nodes) {
-	t, ctx, note := a.tiup, cmd.Context(), a.readNote()
+func (a *app) recall(cmd *cobra.Command, nodes deploy.Nodes) {
+	t, ctx, note := a.deployed, cmd.Context(), a.readNote()
 	t.doubted = t.givenUp(note).Without(t.chosen)
 	t.tried = nodes.Without(t.doubted)
 	t.last = a.lastRepair(ctx)
@@ -271,16 +288,16 @@ func (a *app) recall(cmd *cobra.Command, nodes tiup.Nodes) {
 	lost := t.givenUp(t.last).Without(t.chosen)
 	if !t.last.InPlace { // since then, a new server may have taken the place of a lost one
 		seen := a.probe(ctx, t.tried.Among(lost), !discarded)
-		lost = lost.Where(func(n tiup.Node) bool {
+		lost = lost.Where(func(n deploy.Node) bool {
 			s, tried := seen[n]
 			switch {
-			case n.Role != tiup.TiKV && !discarded && slices.Contains(afterRepair, cmd.Name()):
+			case n.Role != deploy.TiKV && !discarded && slices.Contains(afterRepair, cmd.Name()):
 				return true // resume finds out whether it needs a member of PD
 			case !tried:
-				return n.Role == tiup.TiKV || n.Role == tiup.PD
+				return n.Role == deploy.TiKV || n.Role == deploy.PD
 			}
 			return s.Gone ||
-				n.Role == tiup.TiKV && !discarded && !s.Runs && s.Store <= t.last.Highest
+				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.last.Highest
 		})
 	}
 	why := "lost at " + t.last.ID
@@ -288,18 +305,18 @@ func (a *app) recall(cmd *cobra.Command, nodes tiup.Nodes) {
 		why = "no part of " + t.last.ID + ". It is undone, so they do not count as lost"
 	}
 	t.lost = t.leave(lost, why)
-	t.implied = slices.Clone(t.lost)
+	t.implied = append(t.implied, t.lost...)
 }
 
-var askLastRepair = ask.New("tiup/last-repair",
+var askLastRepair = ask.New("deploy/last-repair",
 	func(j look.Job, _ context.Context, _ ask.None) (steps.LastRepair, error) {
 		return steps.Last(j.FS, j.Dir)
 	})
 
 // lastRepair reaches the nodes that are to be tried, and asks the stores for their newest repair.
 func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
-	a.TryReach(a.tiup.tried.Dirs()) // all at once
-	nodes := a.tiup.tried.Of(tiup.TiKV)
+	a.TryReach(a.deployed.tried.Dirs()) // all at once
+	nodes := a.deployed.tried.Of(deploy.TiKV)
 	// A store that cannot tell is no reason to leave out any. The command reports its error.
 	answers := askLastRepair.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), ask.None{})
 	for _, o := range answers {
@@ -310,19 +327,18 @@ func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
 	// A node that was a part of the repair is not lost, even if a lost store had its address.
 	for i, o := range answers {
 		if o.Err == nil && o.Answer.ID == last.ID {
-			last.LostStores = slices.DeleteFunc(last.LostStores,
-				func(address string) bool { return address == nodes[i].Advertised })
+			last.LostStores = slices.DeleteFunc(last.LostStores, nodes[i].HasAddress)
 		}
 	}
 	return last
 }
 
 // givenUp returns the nodes that a repair has taken for lost.
-func (t *tiupRun) givenUp(last steps.LastRepair) tiup.Nodes {
-	return t.Nodes.Where(func(n tiup.Node) bool {
+func (t *deployed) givenUp(last steps.LastRepair) deploy.Nodes {
+	return t.Nodes.Where(func(n deploy.Node) bool {
 		return slices.Contains(last.LostNodes, n.ID()) ||
-			n.Role == tiup.TiKV && slices.Contains(last.LostStores, n.Advertised) ||
-			n.Role == tiup.PD && slices.Contains(last.LostMembers, n.Name)
+			n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress) ||
+			n.Role == deploy.PD && slices.Contains(last.LostMembers, n.Name)
 	})
 }
 
@@ -339,7 +355,7 @@ type sight struct {
 	ReplicasOf uint64
 }
 
-var askSight = ask.New("tiup/sight",
+var askSight = ask.New("deploy/sight",
 	func(j look.Job, _ context.Context, identify bool) (s sight, _ error) {
 		names, err := j.FS.List(j.Dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -365,9 +381,10 @@ var askSight = ask.New("tiup/sight",
 	})
 
 // probe looks at nodes. To identify a store, it has to open it.
-func (a *app) probe(ctx context.Context, nodes tiup.Nodes, identify bool) map[tiup.Node]sight {
-	seen := map[tiup.Node]sight{}
+func (a *app) probe(ctx context.Context, nodes deploy.Nodes, identify bool) map[deploy.Node]sight {
+	seen := map[deploy.Node]sight{}
 	for i, o := range askSight.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
+		o.Answer.Empty = o.Answer.Empty || errors.Is(o.Err, deploy.ErrNoVolume)
 		o.Answer.Gone = o.Answer.Empty || remote.Unreachable(o.Err)
 		o.Answer.Refuses = remote.Refused(o.Err)
 		seen[nodes[i]] = o.Answer
@@ -375,14 +392,10 @@ func (a *app) probe(ctx context.Context, nodes tiup.Nodes, identify bool) map[ti
 	return seen
 }
 
-// sshFlags gives up early on a host whose servers were all lost.
-func (t *tiupRun) sshFlags(at remote.Address) []string {
-	flags := t.SSHFlags(at)
-	on := t.Nodes.Of(tiup.TiKV, tiup.PD).Named(at.Host)
-	if len(on) > 0 && len(on.Without(t.doubted)) == 0 {
-		flags = append(flags, "-o", "ConnectTimeout=3")
-	}
-	return flags
+// route gives up early on a host whose servers were all lost.
+func (t *deployed) route(ctx context.Context, at remote.Address) (remote.Route, error) {
+	on := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
+	return t.Route(ctx, at, len(on) > 0 && len(on.Without(t.doubted)) == 0)
 }
 
 // lostNote is a file in the user's cache. The stores know which nodes are lost, but without the
@@ -394,15 +407,15 @@ type lostNote struct {
 }
 
 // note returns the path and the Topology of the lostNote. The path is "" if there is no cache.
-func (t *tiupRun) note(cache string) (file, topology string) {
+func (t *deployed) note(cache string) (file, topology string) {
 	if cache != "" {
-		file = path.Join(cache, "tiup-"+path.Base(t.Name)+".json")
+		file = path.Join(cache, t.Flag.Name+"-"+url.PathEscape(t.Flag.Value)+".json")
 	}
-	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Meta, t.Nodes.IDs())))
+	return file, fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, t.Source, t.Nodes.IDs())))
 }
 
 func (a *app) readNote() steps.LastRepair {
-	file, topology := a.tiup.note(a.CacheDir)
+	file, topology := a.deployed.note(a.CacheDir)
 	var n lostNote
 	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
 		n.Topology != topology {
@@ -413,8 +426,8 @@ func (a *app) readNote() steps.LastRepair {
 
 // writeNote keeps last for later commands. If it fails, they only wait longer.
 func (a *app) writeNote(last steps.LastRepair) {
-	file, topology := a.tiup.note(a.CacheDir)
-	if file == "" || len(a.tiup.givenUp(last))+len(a.tiup.doubted) == 0 {
+	file, topology := a.deployed.note(a.CacheDir)
+	if file == "" || len(a.deployed.givenUp(last))+len(a.deployed.doubted) == 0 {
 		return
 	}
 	b, err := json.Marshal(lostNote{topology, last})

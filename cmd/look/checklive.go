@@ -1,0 +1,148 @@
+package look
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+	"github.com/tikv-repair/tikv-repair/repair"
+)
+
+// Live describes a deployment that stops its servers itself, and only for a repair. So check meets
+// servers that run, and others that crash again and again. The methods accept nil.
+type Live struct {
+	// Running are the directories of the servers that run, and have not just crashed.
+	Running []string
+	// PDRuns: check has not got the members of PD that run. PD is what they answer; nil: nothing.
+	PDRuns bool
+	PD     *pdstate.Summary
+	// Holds: servers stay stopped until resume.
+	Holds bool
+	// Curl and HasMoved are those of deploy.Deployment.
+	Curl     string
+	HasMoved func(peerURL string) bool
+}
+
+func (l *Live) hasRunningPD() bool { return l != nil && l.PDRuns }
+
+func (l *Live) hasMoved(pd *pdstate.Summary) bool {
+	return l != nil && pd != nil && slices.ContainsFunc(pd.Newest.PeerURLs, l.HasMoved)
+}
+
+// isNewStore tells whether a sound store has no region, and the running PD does not know it.
+func (l *Live) isNewStore(s checkedStore) bool {
+	return l != nil && l.PD != nil && s.Counts.Regions == 0 &&
+		!slices.ContainsFunc(s.Problems, isError) && len(l.PD.Unknown([]uint64{s.StoreID})) > 0
+}
+
+var unknownSafePoint = new(problem.UnknownSafePoint).Name()
+
+// standInForPD gives a rehearsal what the command will read when it has stopped PD.
+func (l *Live) standInForPD(o *plan.Options) {
+	if !l.hasRunningPD() {
+		return
+	}
+	o.Forced = []string{unknownSafePoint}
+	if l.PD != nil {
+		o.TiFlashStores = pdstate.TiFlashIDs(l.PD.Stores)
+	}
+}
+
+// adviseStop says that a command for the whole cluster ends its service; nil if nothing runs.
+func (l *Live) adviseStop() advice.Text {
+	if l == nil || len(l.Running) == 0 {
+		return nil
+	}
+	return advice.Words("the command asks, and then stops the whole cluster")
+}
+
+// adviseRelease returns the command that lets held servers start; nil if none are held.
+func (c *checked) adviseRelease() advice.Text {
+	if c.nodes.Live == nil || !c.nodes.Live.Holds {
+		return nil
+	}
+	return advice.Say("the servers stay stopped until you type: %s", c.resumeCommand())
+}
+
+// betweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the store
+// until it crashes. So read is then repeated for a while, as long as it finds the store in use.
+func betweenCrashes(ctx context.Context, restarts bool, read func() error) error {
+	const pause, attempts = 500 * time.Millisecond, 40
+	err := read()
+	for i := 1; restarts && i < attempts; i++ {
+		if !errors.Is(err, base.ErrInUse) || errors.Is(err, base.ErrOtherRun) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return base.Interrupted(ctx)
+		case <-time.After(pause):
+		}
+		err = read()
+	}
+	return err
+}
+
+func (c *checked) hasRunningStore() bool {
+	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
+}
+
+// foreseeRecovery returns the recover for stores that run. Nobody can rehearse it, just as if that
+// took too long. Its rewind costs nothing if none is needed.
+func (c *checked) foreseeRecovery() *recovery {
+	return &recovery{rewinds: true, raftLost: slices.ContainsFunc(c.errors(), isRaftMissing),
+		rehearsal: rehearsal{err: repair.ErrTooLong}}
+}
+
+// nextOfRunning returns the next step for a cluster that may still serve, so that check does not
+// advise an outage. Its text is nil if no store runs, or if only recover can help.
+func (c *checked) nextOfRunning() nextStep {
+	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
+		return nextStep{}
+	}
+	if c.recovery == nil {
+		if len(c.errors()) > 0 || !c.isPartOfDeployment() {
+			return nextStep{}
+		}
+		return nextStep{text: advice.Say("if the cluster does not serve, check all its stores: %s; "+
+			"to read the files of a running store: %s", c.checkOfAll(),
+			c.command("check", literal("--checksums"), c.stores))}
+	}
+	var damaged, down []string
+	for _, s := range c.usable {
+		if slices.ContainsFunc(s.Problems, isError) {
+			damaged = append(damaged, s.Dir)
+		} else if !s.Running {
+			down = append(down, s.Dir)
+		}
+	}
+	switch {
+	case len(damaged) == 1 && len(down)+len(c.missing) == 0 && !c.hasLostPD():
+		return nextStep{advice.Say("the other stores run, so this one can be repaired alone. For "+
+			"the command: %s", c.command("check", nil, damaged)), isRecovered}
+	case len(damaged) > 0:
+		return nextStep{}
+	case c.hasLostPD():
+		return nextStep{c.adviseRevival(), isAboutMissing}
+	}
+	next := inTurn(c.describeMissing(), c.adviseReplacement())
+	if len(down) == 0 && c.nodes.Live.PD != nil && !c.nodes.Live.Holds {
+		return nextStep{inTurn(advice.Say("nothing to repair: PD and a quorum of each region run; "+
+			"check --checksums and compare also read the files of running stores"), next), isAboutMissing}
+	}
+	if len(down) > 0 && !c.nodes.Live.Holds {
+		next = inTurn(next, advice.Words("TiKV does not run on "+SomeDirs(down)+
+			". Search docs/errors.md for the last lines of its log"))
+	}
+	// Stores of different moments have no error of their own, and some of them start.
+	next = inTurn(next, advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
+		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
+		"seconds: %s", c.recoverCommand(c.missing)))
+	return nextStep{inTurn(next, c.adviseRelease()), isAboutMissing}
+}

@@ -1,0 +1,403 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/kube"
+	"github.com/tikv-repair/tikv-repair/pdstate"
+	"github.com/tikv-repair/tikv-repair/resume"
+	"github.com/tikv-repair/tikv-repair/resume/steps"
+	"github.com/tikv-repair/tikv-repair/tiup"
+)
+
+// deployed is the cluster of --tiup or --kube, as far as this run uses it.
+type deployed struct {
+	deploy.Deployment
+	deploy.Topology
+	// out are all nodes that the run leaves out. --without names those that are excluded. Later
+	// commands leave out the implied ones by themselves.
+	out, excluded, implied deploy.Nodes
+	// reasons say why, for the screen.
+	reasons []string
+	// last is the newest repair of the cluster. Because of it, the nodes lost are out.
+	last steps.LastRepair
+	lost deploy.Nodes
+	// doubted are the nodes that were lost when this user last looked: see lostNote.
+	doubted deploy.Nodes
+	// gone are the nodes that check goes on without.
+	gone look.Gone
+	// tried are the nodes that the run has tried to reach.
+	tried deploy.Nodes
+	// records: the run is a repair, and tells the commands afterRepair which nodes are out.
+	records bool
+	// whole: there are no arguments. Otherwise chosen are the nodes that they name.
+	whole  bool
+	chosen deploy.Nodes
+	// given are the nodes for the arguments of the command, and members those for its --pd. others
+	// are its arguments that name no node.
+	given, members deploy.Nodes
+	others         []string
+	// livePD is what a running PD has answered: see summaryOfPD.
+	livePD *pdstate.Summary
+}
+
+// scope returns the part of the cluster that the run is about.
+func (t *deployed) scope() deploy.Scope {
+	return deploy.Scope{Nodes: slices.Concat(t.given, t.members), Out: t.out, Named: t.chosen,
+		Whole: t.allStores()}
+}
+
+// left returns the nodes of these roles that are not left out.
+func (t *deployed) left(roles ...deploy.Role) deploy.Nodes {
+	return t.Nodes.Of(roles...).Without(t.out)
+}
+
+// allStores tells whether the run has all stores that are left.
+func (t *deployed) allStores() bool {
+	return t.whole || len(t.left(deploy.TiKV).Without(t.chosen)) == 0
+}
+
+var (
+	// pdAsArgument are the commands that take the directories of PD among those of the stores.
+	pdAsArgument = []string{"inspect", "check", "status", "undo", "clean", "discard"}
+	// pdAsFlag are the commands that get them with --pd.
+	pdAsFlag = []string{"recover", "reset", "collect", "apply"}
+	// pdIfStopped are the commands that can do without PD, and get the members that are stopped.
+	// Some read them only with this flag.
+	pdIfStopped = map[string]string{"compare": "", "mend": "", "check": "for", "inspect": "space"}
+	// flagsWithDir take a data directory, and no name of a node.
+	flagsWithDir = []string{"--pd", "--other-store", "--from"}
+	// afterRepair are the commands that are about the last repair.
+	afterRepair = []string{"resume", "status", "undo", "clean", "discard"}
+)
+
+func addDeploymentFlags(f *pflag.FlagSet) {
+	f.String("tiup", "", "take all HOST:DIR from this `cluster` of tiup")
+	f.String("kube", "", "take all pods from this `ns/name` of tidb-operator")
+	f.Var(new(console.List), "without", "leave these hosts, `nodes` or pods out")
+}
+
+// withDeployment lets a command take its directories from a deployment.
+func (a *app) withDeployment(cmd *cobra.Command) {
+	check, run := cmd.Args, cmd.RunE
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		switch on, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
+		case has("kube") && (has("tiup") || has("rsh")):
+			return console.Usagef("--kube reaches the pods with kubectl: leave out --tiup and --rsh")
+		case on && cmd.Name() == "plan":
+			return console.Usagef("plan reads reports, and no hosts: leave --tiup and --kube out")
+		case on:
+			return nil
+		case has("without"):
+			return console.Usagef("--without needs --tiup CLUSTER, or --kube NAMESPACE/CLUSTER")
+		}
+		return check(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !console.NamesDeployment(cmd) {
+			return run(cmd, args)
+		}
+		err := a.runDeployed(cmd, args, func(dirs []string) error {
+			if err := check(cmd, dirs); err != nil {
+				return err
+			}
+			return run(cmd, dirs)
+		})
+		a.remindOfHold(cmd)
+		switch t, class := a.deployed, console.ClassOf(err); {
+		case t == nil || !t.whole && t.chosen == nil:
+		case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
+			return advise(err, t.AdviseStop(t.scope()))
+		case errors.Is(class, base.ErrNotStore):
+			return a.adviseLost(cmd, err, nil)
+		}
+		return err
+	}
+}
+
+// openDeployment is the only function that knows the kinds of deployments.
+func (a *app) openDeployment(cmd *cobra.Command) (deploy.Deployment, error) {
+	c := deploy.Console{Command: cmd.Name(), Say: a.Say, Warn: a.Warn,
+		Ask: func(question string) (bool, error) {
+			yes, err := a.Ask(question, false)
+			if errors.Is(err, base.ErrDeclined) {
+				return false, nil
+			}
+			return yes, err
+		},
+		Reach: func(nodes deploy.Nodes) ([]ask.Store, error) {
+			stores, err := a.Reach(nodes.Dirs())
+			return a.AtAll(stores), err
+		}}
+	if f := cmd.Flag("kube"); f.Changed {
+		return kube.Open(cmd.Context(), a.FS, f.Value.String(), c)
+	}
+	return tiup.Open(a.FS, cmd.Flag("tiup").Value.String(), c)
+}
+
+// runDeployed finds the directories of a command, stops their servers if it writes, and runs it.
+func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []string) error) error {
+	d, err := a.openDeployment(cmd)
+	if err != nil {
+		return err
+	}
+	a.Hosts.Close = func() {
+		if err := d.Close(); err != nil {
+			a.Warn("%v; %s", err, base.Advice(err))
+		}
+	}
+	if err := a.SetHostFlag(d.Topology().Flag); err != nil {
+		return err
+	}
+	err = a.selectAndStop(cmd, d, args)
+	a.sayLeftOut()
+	if err != nil {
+		return err
+	}
+	if step := os.Getenv(scriptStep); step != "" && a.deployed.stops() {
+		return a.runScriptStep(cmd.Context(), step)
+	}
+	dirs, err := a.setArguments(cmd)
+	if err != nil {
+		return err
+	}
+	return run(dirs)
+}
+
+// selectNodes sets a.deployed. Except for status, all nodes of the command have then answered.
+func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string) (err error) {
+	t := &deployed{Deployment: d, Topology: d.Topology(),
+		records: cmd.Name() == "recover" || cmd.Name() == "reset"}
+	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.route, t.shorten
+	if args, err = t.argsAfterHold(cmd, args); err != nil {
+		return err
+	}
+	t.whole = len(args) == 0
+	for _, name := range *list(cmd, "without") {
+		if len(t.Nodes.Named(name)) == 0 {
+			return t.unknown(name)
+		}
+	}
+	t.excluded = t.leave(t.Nodes.Named(*list(cmd, "without")...), "--without")
+	lostHosts := t.takeFailed(list(cmd, "failed-stores"))
+	if t.others, err = t.choose(args); err != nil {
+		return err
+	}
+	if cmd.Name() == "resume" && t.isEnding() { // it needs no directory
+		t.leaveOutOfHold(cmd)
+		return nil
+	}
+	nodes, members := t.nodesOf(cmd)
+	if len(nodes) > 1 && strings.HasSuffix(cmd.Use, " DIR") {
+		return console.Usagef("%s works on one store: name one of %s", cmd.Name(),
+			strings.Join(nodes.IDs(), ", "))
+	}
+	if err := a.reachNodes(cmd, slices.Concat(nodes, members), lostHosts); err != nil {
+		return err
+	}
+	t.given, t.members = nodes.Without(t.out), members.Without(t.out)
+	return nil
+}
+
+// setArguments returns the directories of a command, and sets the flags that name nodes.
+func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
+	t := a.deployed
+	if named := t.out.Without(t.implied); len(named) > 0 {
+		*list(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
+	}
+	a.Nodes = look.Nodes{Stores: t.left(deploy.TiKV).Dirs(), PDs: t.left(deploy.PD).Dirs(),
+		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.excluded.Of(deploy.TiKV)) > 0}
+	for _, n := range t.left(deploy.TiKV) {
+		a.Nodes.IDs[n.Data.String()] = n.ID()
+	}
+	if cmd.Name() == "check" && t.stops() {
+		a.Nodes.Live = a.describeLive(cmd.Context())
+	}
+	if err := a.setPD(cmd, t.members); err != nil {
+		return nil, err
+	}
+	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
+		err = a.failedWithoutPD(cmd, t.given)
+	} else {
+		a.useAddressesOfPD(cmd)
+	}
+	if t.records && !isSet(cmd, "dry-run") && len(t.out) > 0 {
+		a.writeNote(steps.LastRepair{LostNodes: t.out.IDs()})
+	}
+	return append(t.given.Dirs(), t.others...), err
+}
+
+// nodesOf returns the nodes for the arguments of a command, and those that it needs for --pd.
+func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
+	name := cmd.Name()
+	nodes = t.chosen
+	if t.whole {
+		nodes = t.left(deploy.TiKV)
+		// --space and --checksums are about the stores, and PD may run.
+		if name == "resume" && !t.State().HasStarted(deploy.PD) ||
+			slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") &&
+				!isSet(cmd, "checksums") {
+			nodes = t.left(deploy.TiKV, deploy.PD)
+		}
+	}
+	if !slices.Contains(pdAsFlag, name) {
+		return nodes, nil
+	}
+	members, nodes = nodes.Of(deploy.PD), nodes.Of(deploy.TiKV)
+	// apply changes some stores without PD.
+	if len(members) == 0 && !cmd.Flags().Changed("pd") && !cmd.Flags().Changed("answer") &&
+		(t.whole || name != "apply") {
+		members = t.left(deploy.PD)
+	}
+	return nodes, members
+}
+
+// setPD gives a command its --pd. members are those that it needs.
+func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
+	with, optional := pdIfStopped[cmd.Name()]
+	optional = optional && !cmd.Flags().Changed("pd") && (with == "" || cmd.Flags().Changed(with))
+	if optional {
+		members = a.deployed.left(deploy.PD)
+	}
+	known := a.askMembers(cmd.Context(), members)
+	if optional {
+		members = members.Where(func(n deploy.Node) bool {
+			return known[n].State == resume.MemberStopped
+		})
+		if _, one := cmd.Flag("pd").Value.(*console.OnePlace); one && len(members) > 0 {
+			members = members[:1]
+			a.Args = append([]string{"--pd=" + members.Dirs()[0]}, a.Args...) // for the far end
+		}
+	}
+	empty := members.Where(func(n deploy.Node) bool { return known[n].State == resume.MemberEmpty })
+	if len(empty) > 0 {
+		return &base.Error{Class: base.ErrNotStore, Op: "read PD",
+			Path: strings.Join(empty.Dirs(), ", "), Reason: "there are no data of a cluster",
+			Advice: advice.Say("mount the disks; only if they are lost for ever, add: `--without %s`",
+				strings.Join(empty.IDs(), ","))}
+	}
+	for _, dir := range members.Dirs() {
+		if err := cmd.Flags().Set("pd", dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// list returns the value of a flag; an empty one if the command has no such flag.
+func list(cmd *cobra.Command, flag string) *console.List {
+	if f := cmd.Flag(flag); f != nil {
+		return f.Value.(*console.List)
+	}
+	return new(console.List)
+}
+
+func isSet(cmd *cobra.Command, flag string) bool {
+	return cmd.Flag(flag) != nil && cmd.Flag(flag).Value.String() == "true"
+}
+
+func (t *deployed) unknown(name string) error {
+	return &base.Error{Class: base.ErrUsage, Op: "usage",
+		Reason: fmt.Sprintf("cluster %s has no node %s", t.Name, name),
+		Advice: advice.Words("name a host, or one of " + strings.Join(t.Nodes.Of(deploy.TiKV,
+			deploy.PD).IDs(), ", "))}
+}
+
+// choose finds the nodes that arguments name. It returns the other arguments.
+func (t *deployed) choose(args []string) (others []string, err error) {
+	for _, arg := range args {
+		named := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(arg)
+		if stores := named.Of(deploy.TiKV); len(stores) > 0 { // a host means its stores
+			named = stores
+		}
+		if len(named) == 0 && !strings.Contains(arg, "/") {
+			if there, _ := base.Exists(base.NewOS(), arg); !there {
+				return nil, t.unknown(arg)
+			}
+		}
+		if t.chosen = append(t.chosen, named.Without(t.chosen)...); len(named) == 0 {
+			others = append(others, arg)
+		}
+	}
+	return others, nil
+}
+
+// shorten takes the directories out of a suggested command, if the deployment means the same.
+func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
+	var short []advice.Arg
+	missing := t.left(deploy.TiKV)
+	for _, arg := range command {
+		named := t.left(deploy.TiKV, deploy.PD).Named(arg.Text)
+		switch {
+		case arg.Kind == advice.Dir && len(named) > 0:
+			missing = missing.Without(named)
+		case arg.Kind == advice.Dir:
+			return t.withPodNames(command)
+		case arg.Text == "DIR…":
+			missing = nil
+		case !strings.HasPrefix(arg.Text, "PD-DIR"):
+			short = append(short, arg)
+			continue
+		}
+		if n := len(short) - 1; short[n].Text == "--pd" {
+			short = short[:n]
+		}
+	}
+	if len(missing) > 0 && !t.isHeldResume(command) {
+		return t.withPodNames(command)
+	}
+	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
+		short = slices.Delete(short, i, i+2)
+	}
+	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.records &&
+		slices.Contains(afterRepair, short[0].Text) {
+		return slices.Delete(short, i, i+2)
+	}
+	return short
+}
+
+// withPodNames names the directories in a command by their pods, if they have one.
+func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
+	command = slices.Clone(command)
+	for i, arg := range command {
+		named := t.Nodes.Named(arg.Text)
+		isValue := i > 0 && slices.Contains(flagsWithDir, command[i-1].Text)
+		if arg.Kind == advice.Dir && !isValue && len(named) == 1 && named[0].ID() == named[0].Host {
+			command[i].Text = named[0].ID()
+		}
+	}
+	return command
+}
+
+// toStart returns the clients of these roles that may start. A Pump or a Drainer that a scale-in
+// has taken offline would come back. TiFlash has to run until PD has moved its replicas away.
+func (t *deployed) toStart(roles ...deploy.Role) deploy.Nodes {
+	return t.left(roles...).Where(func(n deploy.Node) bool {
+		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
+	})
+}
+
+// withNext is an error with another next step.
+type withNext struct {
+	error
+	first *base.Error
+}
+
+func (e withNext) Unwrap() []error { return []error{e.first, e.error} }
+
+func advise(err error, next advice.Text) error {
+	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
+}

@@ -1,0 +1,272 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/cmd/console"
+	"github.com/tikv-repair/tikv-repair/cmd/look"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/repair/backup"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// launch is a resume that also stops the clients, and starts PD, TiKV and TiDB.
+type launch struct {
+	*app
+	pd *deployedPD
+	// stores and tidb are the nodes that it starts, and clients those that it keeps stopped before.
+	stores, tidb, clients deploy.Nodes
+	// confirmed: the operator has answered the question.
+	confirmed bool
+	// tidbErr is the error of the last start of TiDB.
+	tidbErr error
+}
+
+// resumeDeployment runs a launch. If servers are held without a repair, it only lets them go.
+func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) (*resume.Result,
+	error) {
+	t := a.deployed
+	if err := t.CheckStart(); err != nil {
+		return nil, err
+	}
+	state := t.State()
+	if state.Holds && len(o.Cluster.Busy) > 0 { // the end of the hold would take its pods away
+		return nil, &base.Error{Class: base.ErrInUse, Op: "resume", Path: o.Cluster.Busy[0],
+			Err: base.ErrOtherRun, Advice: o.Cluster.Next}
+	}
+	// A store that was only stopped may be too damaged for resume to read it.
+	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
+	if t.isEnding() || !t.whole && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
+		return a.endHold(ctx, o.DryRun, yes)
+	}
+	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.given.Of(deploy.TiKV)}
+	if t.whole {
+		l.tidb, l.clients = t.toStart(deploy.EarlyClients...), t.left(deploy.Clients...)
+	}
+	if err := t.setWayToPD(ctx, &o); err != nil {
+		return nil, err
+	}
+	if t.whole && state.HasStarted(deploy.PD) && !o.DryRun { // that start may have been interrupted
+		if err := l.startPD().Run(ctx); err != nil {
+			return nil, err
+		}
+	}
+	o.Dirs, o.Launcher, o.Preview = l.stores.Dirs(), l.newLauncher(ctx), l.preview
+	o.Confirm = func() (_ bool, err error) {
+		l.confirmed, err = a.Ask("Bring "+t.Name+" back to service?", yes)
+		return l.confirmed, err
+	}
+	res, err := resume.Run(ctx, a.FS, o)
+	cannotRead := base.Unreadable(err) || errors.Is(err, base.ErrNotStore) ||
+		errors.Is(err, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun)
+	switch {
+	case state.Holds && !l.confirmed && (resume.FoundNoRepair(err) || unrepaired && cannotRead),
+		state.Holds && err == nil && res.State == resume.StateBefore:
+		return a.endHold(ctx, o.DryRun, yes)
+	case err == nil && res.State == resume.StateDone:
+		l.finish(ctx, res)
+	}
+	return res, err
+}
+
+// startPD starts the members that are left. They are known only after their directories are read.
+func (l *launch) startPD() deploy.Change {
+	return l.deployed.Start(l.deployed.left(deploy.OfPD...))
+}
+
+// handBack returns the last change of the launch. It is empty while clients have to stay held.
+func (l *launch) handBack(steps []restart.Step) deploy.Change {
+	t := l.deployed
+	waiting := t.toStart(deploy.LateClients...)
+	if restart.Has(steps, restart.KindCounters) {
+		waiting = append(waiting, l.tidb...)
+	}
+	if len(waiting.Among(t.State().Held)) > 0 {
+		return deploy.Change{}
+	}
+	return t.Finish(slices.Concat(t.left(deploy.Servers...), l.tidb))
+}
+
+func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
+	t, state := l.deployed, l.deployed.State()
+	launcher := &resume.Launcher{Stopped: l.pd.stopped, Choose: l.pd.choose, HasMoved: t.HasMoved,
+		Stores: len(t.Nodes.Of(deploy.TiKV)), TiKV: t.Start(l.stores).Run, Clients: l.clients.IDs(),
+		Holds: state.Holds, PDStarted: state.HasStarted(deploy.PD), Kept: state.Resume}
+	launcher.Keep = func(state []byte) error { // a step that is done counts after Ctrl-C, too
+		return t.KeepResume(context.WithoutCancel(ctx), state)
+	}
+	launcher.StopClients = func(ctx context.Context) error {
+		err := t.StopClients(l.clients).Run(ctx)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		return advise(err, advice.Say("TiKV must not start while clients run. Make this line "+
+			"work; only if a host is off, add: `--without HOST`"))
+	}
+	launcher.PD = func(ctx context.Context) error {
+		if launcher.PDStarted {
+			return nil
+		}
+		if err := l.pd.giveUp(ctx); err != nil {
+			return err
+		}
+		if err := l.pd.revive(ctx); err != nil {
+			return err
+		}
+		return l.startPD().Run(ctx)
+	}
+	if len(l.tidb) > 0 {
+		launcher.TiDB = func(ctx context.Context) error {
+			// A TiDB runs already if a release has begun this resume.
+			l.tidbErr = t.Restart(l.tidb).Run(ctx)
+			return l.tidbErr
+		}
+	}
+	return launcher
+}
+
+// preview shows the steps of resume, and the changes of the deployment among them.
+func (l *launch) preview(steps []restart.Step) {
+	t, d := l.deployed, look.ResumeDoc(steps)
+	defer l.ShowDoc(d)
+	startTiDB := t.Restart(l.tidb)
+	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {
+		startTiDB = deploy.Change{}
+		byHand := t.startByHand("", t.Start(l.tidb))
+		d.Line("you start TiDB yourself: %s", byHand.Commands[0])
+	}
+	const title = "resume makes these changes, each at its moment:"
+	switch {
+	case restart.Has(steps, restart.KindStart):
+		addChanges(d.Section(title), t.StopClients(l.clients), l.startPD(), t.Start(l.stores),
+			startTiDB, l.handBack(steps))
+	case restart.Has(steps, restart.KindStartClients):
+		addChanges(d.Section(title), l.startPD(), startTiDB, l.handBack(steps))
+	}
+}
+
+// finish hands the servers back, and adds the steps that are left to the result.
+func (l *launch) finish(ctx context.Context, res *resume.Result) {
+	t := l.deployed
+	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
+		res.Left = slices.Insert(res.Left, 0, t.startByHand(
+			"Keep applications from connecting to TiDB, and start it", t.Start(l.tidb)))
+	}
+	// TiKV serves, so the operator gets the lines that have failed.
+	leave := func(c deploy.Change, err error) {
+		if err == nil {
+			return
+		}
+		step := t.startByHand("Run this line again, without hosts that are lost", c)
+		step.Why = base.Reason(err)
+		res.Left = append(res.Left, step)
+		l.FailWith(&base.Error{Class: base.ErrPartial, Op: "resume", Err: err,
+			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
+	}
+	leave(t.Restart(l.tidb), l.tidbErr)
+	last := l.handBack(res.Steps)
+	leave(last, last.Run(ctx))
+	if t.whole {
+		res.Left = slices.Concat(res.Left, t.leftOfClients(),
+			t.LeftToDo(t.out))
+	}
+	t.spellRequests(res)
+}
+
+// startByHand returns the step with which people make some changes. If they cannot type these,
+// another resume makes them: see endHold.
+func (t *deployed) startByHand(what string, changes ...deploy.Change) restart.Step {
+	step := restart.Step{What: what}
+	for _, c := range changes {
+		step.Commands = append(step.Commands, c.Commands...)
+	}
+	if step.Commands == nil {
+		step.Commands = []string{t.command("resume").String()}
+	}
+	return step
+}
+
+// leftOfClients returns the steps for the clients that resume has not started.
+func (t *deployed) leftOfClients() (steps []restart.Step) {
+	if out := t.Nodes.Of(deploy.Clients...).Among(t.out); len(out) > 0 {
+		steps = append(steps, restart.Step{
+			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
+			Why:  "resume has left them out, so they may have their state from before the repair"})
+	}
+	if rest := t.toStart(deploy.LateClients...); len(rest) > 0 {
+		step := t.startByHand("After the steps above, start the other clients", t.Start(rest),
+			t.Finish(rest))
+		if t.holds() {
+			step.Warnings = []string{"the operator stays paused until then"}
+		}
+		steps = append(steps, step)
+	}
+	return steps
+}
+
+// firstMember returns the member of PD that gets the requests. If all members are lost, the new PD
+// has the address of an old one.
+func (t *deployed) firstMember() deploy.Node {
+	left := t.left(deploy.PD)
+	return slices.Concat(left.Among(t.State().Running), left, t.Nodes.Of(deploy.PD),
+		deploy.Nodes{{}})[0]
+}
+
+// setWayToPD gives resume the address of PD and the certificates, unless flags have done so.
+func (t *deployed) setWayToPD(ctx context.Context, o *resume.Options) (err error) {
+	o.URL = cmp.Or(o.URL, t.firstMember().Advertised)
+	if o.Way, err = t.ReachPD(ctx, o.URL); err != nil {
+		return err
+	}
+	if o.CACert+o.Cert+o.Key == "" {
+		o.CACert, o.Cert, o.Key = o.Way.CACert, o.Way.Cert, o.Way.Key
+	}
+	return nil
+}
+
+// spellRequests makes the requests to PD in a result work on the control host.
+func (t *deployed) spellRequests(res *resume.Result) {
+	curl := t.Curl(t.firstMember())
+	spell := func(lines []string) {
+		for i, line := range lines {
+			if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
+				lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)
+			}
+		}
+	}
+	spell(res.Changed.Restore)
+	for _, step := range res.Left {
+		spell(step.Commands)
+	}
+}
+
+// afterRepairDoc has the steps from a repaired cluster to service. repaired name the repair.
+func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc {
+	if t := a.deployed; t == nil || !t.allStores() {
+		return look.ShortDoc(in, repaired...)
+	}
+	if in.PD != nil { // the repair has set region-meta aside
+		in.PD = new(*in.PD)
+		in.PD.HasMeta = false
+	}
+	in.PDUnseen = false
+	if in.Revival() != nil { // resume chooses the member, and asks
+		in.ReviveAt = "one member"
+	}
+	what := "stops the clients, and starts PD, TiKV and TiDB"
+	if len(a.deployed.left(deploy.TiDB)) == 0 {
+		what = "starts PD and TiKV"
+	} else if in.Repair != nil && !in.Repair.Counters.Holds() {
+		what = "stops the clients, and starts PD and TiKV"
+	}
+	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
+		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
+		Run:  advice.Say("`resume %D`", a.deployed.left(deploy.TiKV).Dirs())}))
+}

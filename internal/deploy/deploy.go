@@ -1,0 +1,140 @@
+// Package deploy is what the commands know of the tool that runs a cluster: which servers exist,
+// and how to reach, stop and start them. Packages tiup and internal/kube implement it.
+package deploy
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// Deployment is one cluster, for one run of a command. A method that returns a Change has changed
+// nothing yet, so the command can show it first.
+type Deployment interface {
+	Topology() Topology
+	State() State
+
+	// Route returns the way to a shell beside a data directory. doubted says that the host was lost
+	// at the last look, so that it is not worth a long wait.
+	Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route, error)
+	// ReachPD returns the way to the API of a member of PD. The member need not run yet.
+	ReachPD(ctx context.Context, url string) (api.Options, error)
+	// Curl returns the words that take the place of curl, if people send a request to a member.
+	Curl(member Node) string
+	// Close removes what the run has made to reach the servers. It also works after Ctrl-C.
+	Close() error
+
+	// Stop returns the change after which no server of a repair runs or can start. It is empty if
+	// that is so already. Stop fails with base.ErrInUse if people have to stop them.
+	Stop(ctx context.Context, s Scope) (Change, error)
+	// AdviseStop returns the next step of a command that has met a running server.
+	AdviseStop(s Scope) advice.Text
+
+	Starter
+}
+
+// Starter is the part of a Deployment that resume uses. Each Change can be repeated.
+type Starter interface {
+	// CheckStart returns why no server can be started; nil if they can.
+	CheckStart() error
+	// StopClients stops clients, and keeps them stopped.
+	StopClients(clients Nodes) Change
+	// GiveUp keeps the old data of lost servers from starting with the others. PD itself refuses
+	// those that are not among the dangerous ones. GiveUp asks before it deletes anything.
+	GiveUp(ctx context.Context, lost, dangerous Nodes) error
+	// Start starts servers. Restart also makes clients that run already forget their state.
+	Start(nodes Nodes) Change
+	Restart(clients Nodes) Change
+	// Finish hands the servers back to their supervisor.
+	Finish(started Nodes) Change
+	// LeftToDo returns the steps about the nodes that resume has left out.
+	LeftToDo(out Nodes) []restart.Step
+	// KeepResume keeps the state file of resume for State.Resume.
+	KeepResume(ctx context.Context, state []byte) error
+
+	// Server says how to run a member of PD beside its directory.
+	Server(member Node) resume.Server
+	// HasMoved tells whether a member with this peer URL in its data comes from another deployment.
+	HasMoved(peerURL string) bool
+	// ProvidePD returns the steps after which a member can run a new PD. answers says that its
+	// directory can be reached.
+	ProvidePD(member Node, answers bool) []restart.Step
+}
+
+// Topology names a cluster and its servers.
+type Topology struct {
+	Name  string
+	Nodes Nodes
+	// Tool starts the servers, and Flag names the cluster in a command line.
+	Tool string
+	Flag advice.Flag
+	// Source differs between clusters that have the same name and the same nodes.
+	Source string
+}
+
+// State is what a deployment itself knows of a repair. It is zero if people stop the servers.
+type State struct {
+	// Stops: a repair stops the servers itself. So they may run when a command begins.
+	Stops bool
+	// Running are the servers that run, and have not just crashed.
+	Running Nodes
+	// Holds: a repair has begun to stop servers, and resume has not finished. The other fields are
+	// only set then.
+	Holds bool
+	// Scope is that of the repair. Held are the servers that resume has yet to start.
+	Scope Scope
+	Held  Nodes
+	// Finishing: an interrupted run has begun Finish.
+	Finishing bool
+	// Resume is the last state that KeepResume has got.
+	Resume []byte
+}
+
+// HasStarted tells whether resume has begun to start the servers of a role.
+func (s State) HasStarted(role Role) bool { return s.Holds && len(s.Held.Of(role)) == 0 }
+
+// Scope is the part of a cluster that a command is about.
+type Scope struct {
+	// Nodes are the servers whose directories it uses. Out are those that it leaves out.
+	Nodes, Out Nodes
+	// Named are the servers among its arguments.
+	Named Nodes
+	// Whole: Nodes has all stores that are not Out.
+	Whole bool
+}
+
+// Change is a change of a deployment. The zero value changes nothing.
+type Change struct {
+	// Commands are the lines of shell that Do runs. A change that people cannot type has Effects:
+	// one phrase for each thing that it does.
+	Commands, Effects []string
+	Do                func(context.Context) error
+}
+
+// Run makes the change.
+func (c Change) Run(ctx context.Context) error {
+	if c.Do == nil {
+		return nil
+	}
+	return c.Do(ctx)
+}
+
+// Console is what a deployment needs of the running command.
+type Console struct {
+	// Command is the name of the command.
+	Command   string
+	Say, Warn func(format string, args ...any)
+	// Ask asks a question that --yes does not answer. Without a terminal, the answer is no.
+	Ask func(question string) (bool, error)
+	// Reach returns the data directories of some nodes.
+	Reach func(Nodes) ([]ask.Store, error)
+}
+
+// ErrNoVolume is among the causes of an error of Route if the data directory does not exist.
+var ErrNoVolume = errors.New("the server has no volume")

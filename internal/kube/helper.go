@@ -1,0 +1,252 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/remote"
+)
+
+// helpers is what a run knows of the pods that reach volumes for it.
+type helpers struct {
+	// templates are laid over the helpers of each role.
+	templates map[deploy.Role]json.RawMessage
+
+	mu sync.Mutex
+	// made are the helpers that this run has made, or has tried to make.
+	made []string
+	// absent has the error of each server whose helper has found no node.
+	absent map[string]error
+}
+
+// How long a helper may wait for a node and its kubelet. An autoscaler needs minutes for a new
+// node. If the pod of the server has found none either, there is little hope.
+const nodePatience, shortNodePatience = 3 * time.Minute, 10 * time.Second
+
+func (c *cluster) Route(ctx context.Context, at remote.Address, doubted bool) (remote.Route,
+	error) {
+	s := c.serverOf(at.Host)
+	if s == nil { // a host of ssh
+		return remote.Route{}, nil
+	}
+	if err := c.checkReachable(s); err != nil {
+		return remote.Route{}, err
+	}
+	pod, container := s.Host, string(s.Role)
+	if !c.runs(s) || s.container().hasReadOnlyRoot() {
+		if err := c.startHelper(ctx, s, doubted); err != nil {
+			return remote.Route{}, err
+		}
+		pod, container = helperPrefix+s.Host, helperContainer
+	}
+	return remote.Route{Rsh: c.spell("exec", "-i", pod, "-c", container, "--"),
+		IfRefused: advice.Words("make this work, and run the same command again: " +
+			c.spell("exec", pod, "-c", container, "--", "true"))}, nil
+}
+
+// cause gives an error the identity of others, without their text.
+type cause struct {
+	text string
+	is   []error
+}
+
+func (c cause) Error() string   { return c.text }
+func (c cause) Unwrap() []error { return c.is }
+
+// cannotReach returns an error of Route. With remote.ErrRefused, nobody takes the server for lost.
+func (s *server) cannotReach(reason, next string, is ...error) error {
+	return &base.Error{Class: base.ErrIO, Op: "reach", Path: s.Host, Err: cause{reason, is},
+		Advice: advice.Words(next)}
+}
+
+// checkReachable returns what the objects of a server say against reaching its directory.
+func (c *cluster) checkReachable(s *server) error {
+	p, data := c.pods[s.Host], s.dataClaim()
+	switch {
+	case c.runs(s) && s.hasData():
+		return nil
+	case s.hasData() && !c.claims[data].hasVolume():
+		return s.cannotReach("its claim "+data+" is missing, or is being deleted",
+			"if its volume still exists, bind a claim of that name to it",
+			remote.ErrUnreachable, deploy.ErrNoVolume)
+	case c.isOnDeadNode(p) && !p.hasEnded():
+		return s.cannotReach("its node "+p.Spec.NodeName+" is not ready",
+			"bring the node back. If the volume can move, power the node off, and delete the pod "+
+				"with --force", remote.ErrUnreachable)
+	case !s.hasData():
+		return s.cannotReach("it is no TiKV and no PD", "name another pod", remote.ErrRefused)
+	case p != nil && p.Spec.NodeName != "" && !p.hasEnded() &&
+		slices.Contains(c.claims[data].Spec.AccessModes, "ReadWriteOncePod"):
+		return s.cannotReach("it does not run, and its volume allows no second pod",
+			"suspend the cluster. Under operator 1, you can also give the pod the annotation "+
+				"runmode=debug, and wait until its container has run for a minute", remote.ErrRefused)
+	}
+	for _, name := range s.claims() {
+		// Without it, a repair would write the logs of the store into the helper.
+		if !c.claims[name].hasVolume() {
+			return s.cannotReach("its claim "+name+" is missing, or is being deleted",
+				"make a claim of that name: for its old volume, or an empty one if that is lost",
+				remote.ErrRefused)
+		}
+	}
+	return nil
+}
+
+// startHelper returns when the helper of a server runs. It uses that of another run.
+func (c *cluster) startHelper(ctx context.Context, s *server, doubted bool) error {
+	h, name := &c.helpers, helperPrefix+s.Host
+	h.mu.Lock()
+	err := h.absent[name]
+	h.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	limit := nodePatience
+	if p := c.pods[s.Host]; doubted || p != nil && !p.isPlaceholder() && p.Spec.NodeName == "" {
+		limit = shortNodePatience
+	}
+	began, made := time.Now(), false
+	err = c.await(ctx, func(pods map[string]*pod) (string, error) {
+		p := pods[name]
+		switch {
+		case p == nil && !made:
+			made = true
+			return "the pod " + name, c.makeHelper(ctx, s)
+		case p == nil || !c.isHelper(p):
+			return "", s.cannotReach("someone else has made or deleted the pod "+name,
+				"run the same command again when no such pod exists", remote.ErrRefused)
+		case !made && (p.Deleted != "" || p.hasEnded()):
+			return "the end of the old pod " + name, c.deletePods(ctx, []string{name})
+		}
+		return c.judgeHelper(s, p, time.Since(began), limit)
+	})
+	if remote.Unreachable(err) && !remote.Refused(err) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.absent[name] = err
+	}
+	return err
+}
+
+func (c *cluster) makeHelper(ctx context.Context, s *server) error {
+	h, name := &c.helpers, helperPrefix+s.Host
+	h.mu.Lock()
+	if len(h.made) == 0 && !slices.Contains(c.record.Pods, s.Host) {
+		c.console.Say("making pods named %sPOD to read the volumes. They are removed afterwards",
+			helperPrefix)
+	}
+	h.made = append(h.made, name)
+	h.mu.Unlock()
+	// After Ctrl-C, the pod must exist before Close looks for it.
+	_, err := send(context.WithoutCancel(ctx), c.kubectl, []json.RawMessage{c.newHelper(s)},
+		"create")
+	if err == nil || says(err, "already exists") {
+		return nil
+	}
+	return s.cannotReach(base.Reason(err), base.Advice(err).String(), remote.ErrRefused)
+}
+
+// hopeless are the reasons of a waiting container that only people can change.
+var hopeless = []string{"ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull",
+	"CreateContainerConfigError", "CrashLoopBackOff"}
+
+// judgeHelper is a step of await. limit is how long the helper may wait for a node.
+func (c *cluster) judgeHelper(s *server, p *pod, waited, limit time.Duration) (string, error) {
+	const again = "solve this, and run the same command again"
+	state := p.statusOf(helperContainer).State
+	scheduled := p.Status.Conditions.find("PodScheduled")
+	if p.Spec.NodeName != "" || volumeHasNoNode.MatchString(scheduled.Message) {
+		limit = min(limit, 3*shortNodePatience) // no new node would help
+	}
+	switch {
+	case c.isOnDeadNode(p):
+		return "", s.cannotReach("its node "+p.Spec.NodeName+" is not ready", again,
+			remote.ErrUnreachable)
+	case state.Running != nil:
+		return "", nil
+	case p.hasEnded() || slices.Contains(hopeless, state.Waiting.Reason):
+		return "", s.cannotReach("the pod "+p.Name+" does not start: "+
+			cmp.Or(p.Status.Message, state.Waiting.Message, state.Waiting.Reason), again,
+			remote.ErrRefused)
+	case state.Waiting.Reason != "":
+		return "the pod " + p.Name + ", which shows " + state.Waiting.Reason, nil
+	}
+	why := cmp.Or(scheduled.Message, "no kubelet has taken it")
+	if waited > limit {
+		return "", s.cannotReach("a pod for its volume stays Pending: "+why,
+			"if the volume still exists, "+again, remote.ErrUnreachable)
+	}
+	return "the pod " + p.Name + ": " + why, nil
+}
+
+// volumeHasNoNode matches the message of the scheduler for a volume whose node is gone.
+var volumeHasNoNode = regexp.MustCompile(`(?i)volume('s)? node affinity|nodeinfo not found`)
+
+func (c *cluster) isHelper(p *pod) bool {
+	return p != nil && p.Labels[ownLabel] == c.name && len(p.Owners) == 0 && !p.isPlaceholder()
+}
+
+// removeHelpers deletes helpers, and waits until they have let their volumes go.
+func (c *cluster) removeHelpers(ctx context.Context, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	// No kubelet would confirm the end of these.
+	unseen := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return len(c.pods[name].Status.ContainerStatuses) > 0 && !c.isOnDeadNode(c.pods[name])
+	})
+	err := errors.Join(c.deletePods(ctx, names), c.deletePods(ctx, unseen, "--force"))
+	if err != nil {
+		return err
+	}
+	return c.awaitEach(ctx, names, "the end of %s", func(p *pod) bool { return p == nil })
+}
+
+// tidyHelpers removes the helpers of this run, and those that a killed run has left. Those of held
+// servers stay until these start: the next command needs them.
+func (c *cluster) tidyHelpers(ctx context.Context) error {
+	made := c.helpers.made
+	if len(made) == 0 && !slices.ContainsFunc(slices.Collect(maps.Values(c.pods)), c.isHelper) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	err := c.readPods(ctx)
+	var names []string
+	for name, p := range c.pods {
+		if !c.isHelper(p) {
+			continue
+		}
+		runs := p.statusOf(helperContainer).State.Running != nil
+		if runs && c.pods[strings.TrimPrefix(name, helperPrefix)].isHeld() {
+			continue
+		}
+		if slices.Contains(made, name) || !runs || !c.isInUse(ctx, name) {
+			names = append(names, name)
+		}
+	}
+	if err = cmp.Or(err, c.removeHelpers(ctx, names)); err == nil {
+		return nil
+	}
+	return &base.Error{Class: base.ErrIO, Op: "remove the helper pods", Err: err,
+		Advice: advice.Words("the next command tries again. To see them: " +
+			c.spell("get", "pods", "-l", "app=tikv-repair"))}
+}
+
+// isInUse tells whether another run has a far end in a helper.
+func (c *cluster) isInUse(ctx context.Context, helper string) bool {
+	// The brackets keep grep from finding itself.
+	return c.run(ctx, "exec", helper, "-c", helperContainer, "--", "sh", "-c",
+		"grep -qs -e '--far-[e]nd' /proc/[0-9]*/cmdline") == nil
+}

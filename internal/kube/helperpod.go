@@ -1,0 +1,113 @@
+package kube
+
+import (
+	"encoding/json"
+	"os"
+	"path"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+// helperPrefix begins the name of a helper. Its container is helperContainer.
+const helperPrefix, helperContainer = "repair-", "repair"
+
+// templatesVariable names a directory with tikv.yaml and pd.yaml: see docs/fleet/kubernetes.
+const templatesVariable = "TIKV_REPAIR_POD_TEMPLATES"
+
+// readTemplates reads what people want to add to the helpers.
+func (h *helpers) readTemplates(fs base.FS) error {
+	dir := os.Getenv(templatesVariable)
+	if dir == "" {
+		return nil
+	}
+	h.templates = map[deploy.Role]json.RawMessage{}
+	for _, role := range []deploy.Role{deploy.TiKV, deploy.PD} {
+		file := path.Join(dir, string(role)+".yaml")
+		text, err := base.ReadText(fs, file, 1<<20)
+		if err != nil {
+			return err
+		}
+		var job struct {
+			Spec struct{ Template map[string]any }
+		}
+		if err = yaml.Unmarshal(text, &job); err == nil {
+			h.templates[role], err = json.Marshal(job.Spec.Template)
+		}
+		if err != nil {
+			return &base.Error{Class: base.ErrUsage, Op: "read", Path: file,
+				Err: base.WithHidden(text, err)}
+		}
+	}
+	return nil
+}
+
+// smallRequests let a helper fit on a node that its crashing server has filled.
+var smallRequests = amounts{CPU: encode("100m"), Memory: encode("256Mi")}
+
+// newIdlePod returns a pod that does nothing, with the image, the user and the limits of a server.
+// It has none of its labels, so that neither a Service nor the operator takes it for that server.
+// It has no init container and no sidecar either: they may write to the store.
+func (c *cluster) newIdlePod(name string, like *server) pod {
+	own := like.container()
+	own.Name, own.Command = helperContainer, []string{"tail", "-f", "/dev/null"}
+	own.Resources.Requests, own.Mounts = smallRequests, nil
+	return pod{object: c.newObject("Pod", name), Spec: podSpec{podSettings: like.spec.podSettings,
+		SecurityContext: like.spec.SecurityContext, ServiceAccount: like.spec.ServiceAccount,
+		GraceSeconds: 1, Containers: []container{own}}}
+}
+
+// newHelper returns the pod that has the volumes of a server: its data, logs, keys and
+// certificates.
+func (c *cluster) newHelper(s *server) json.RawMessage {
+	p := c.newIdlePod(helperPrefix+s.Host, s)
+	p.Labels["app"] = "tikv-repair"
+	p.Annotations = map[string]string{"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+	p.Spec.NodeName = c.findNodeOfVolume(s)
+	// PD verifies its certificate when it calls itself.
+	if name := c.Server(s.Node).Loopback; name != "" {
+		p.Spec.HostAliases = append(slices.Clip(p.Spec.HostAliases),
+			hostAlias{"127.0.0.1", []string{name}})
+	}
+
+	// The root file system may be read-only.
+	files := mount{Name: "repair-files", Path: "/repair"}
+	p.Spec.Volumes = append(s.volumes(),
+		volume{"name": encode(files.Name), "emptyDir": json.RawMessage("{}")})
+	own := &p.Spec.Containers[0]
+	own.Mounts = append(slices.Clone(s.container().Mounts), files)
+	own.Env = []variable{{Name: "TMPDIR", Value: files.Path}}
+	for _, v := range s.container().Env {
+		if stringOf(fieldOf(v.ValueFrom, "fieldRef", "fieldPath")) == "metadata.name" {
+			v = variable{Name: v.Name, Value: s.Host} // subPathExpr may use it
+		}
+		// resourceFieldRef may name the container of the server.
+		if v.Name != "TMPDIR" && fieldOf(v.ValueFrom, "resourceFieldRef") == nil {
+			own.Env = append(own.Env, v)
+		}
+	}
+	return overlay(encode(p), c.helpers.templates[s.Role])
+}
+
+// findNodeOfVolume returns the node on which a pod has the data of a server; "" if there is none.
+// Most volumes can be attached to only one node at a time.
+func (c *cluster) findNodeOfVolume(s *server) (name string) {
+	claim := s.dataClaim()
+	hasClaim := func(v volume) bool { return v.objectOf(fromClaim) == claim }
+	for _, p := range c.pods {
+		if p.Spec.NodeName == "" || c.isOnDeadNode(p) ||
+			!slices.ContainsFunc(p.Spec.Volumes, hasClaim) {
+			continue
+		}
+		if !p.hasEnded() {
+			return p.Spec.NodeName
+		}
+		if c.nodes[p.Spec.NodeName] != nil { // the volume may still be attached there
+			name = p.Spec.NodeName
+		}
+	}
+	return name
+}

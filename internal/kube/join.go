@@ -1,0 +1,87 @@
+package kube
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+// Members of PD with new volumes must join one at a time. If two add themselves at once, each ends
+// because the other has not started, and PD has lost its majority again.
+
+// joinPatience is how long resume waits for one member. It may need a new node or volume.
+const joinPatience = 2 * time.Minute
+
+// findJoiners returns the members among all that start after the wanted ones.
+func (c *cluster) findJoiners(all, wanted deploy.Nodes) deploy.Nodes {
+	return all.Of(deploy.PD).Without(wanted).Where(func(n deploy.Node) bool {
+		// A StatefulSet makes no pod beyond a placeholder. Such a member waits a random time in its
+		// start script, as in a new cluster.
+		p, ordinal := c.pods[n.Host], c.serverOf(n.Host).ordinal
+		isLater := func(w deploy.Node) bool { return c.serverOf(w.Host).ordinal > ordinal }
+		return p == nil || !p.isPlaceholder() || !slices.ContainsFunc(wanted.Of(deploy.PD), isLater)
+	})
+}
+
+// letJoin lets members go in turn. It asks a member that has started before them.
+func (c *cluster) letJoin(ctx context.Context, joiners deploy.Nodes, first deploy.Node) error {
+	way, err := c.ReachPD(ctx, first.Advertised)
+	if err != nil {
+		return err
+	}
+	pd, err := api.New(nil, way) // it has no files
+	if err != nil {
+		return err
+	}
+	for _, n := range joiners {
+		isListed, err := c.awaitMember(ctx, pd, n, 0)
+		if err != nil {
+			return err
+		}
+		if isListed && !slices.Contains(c.State().Running, n) {
+			c.listed = append(c.listed, n)
+		}
+		// A StatefulSet that has met the placeholder may wait minutes before it tries again. It
+		// does so at once when release scales it up.
+		if s, p := c.serverOf(n.Host), c.pods[n.Host]; c.sets[s.set] != nil && p != nil &&
+			p.isPlaceholder() {
+			if err := c.scale(ctx, s.ordinal, s.set); err != nil {
+				return err
+			}
+		}
+		if err := c.startPods(ctx, deploy.Nodes{n}, deploy.Nodes{n}); err != nil {
+			return err
+		}
+		if isListed, err = c.awaitMember(ctx, pd, n, joinPatience); err != nil {
+			return err
+		}
+		if !isListed {
+			c.console.Warn("%s has not joined PD yet. resume goes on without it", n.Host)
+		}
+	}
+	return nil
+}
+
+// awaitMember waits until PD has a leader, and for a limited time until it lists a member.
+func (c *cluster) awaitMember(ctx context.Context, pd *api.Client, n deploy.Node,
+	limit time.Duration) (isListed bool, err error) {
+	began := time.Now()
+	err = c.await(ctx, func(map[string]*pod) (string, error) {
+		names, err := pd.MemberNames(ctx)
+		isListed = slices.Contains(names, n.Name)
+		switch {
+		case err != nil:
+			return "PD (" + base.Reason(err) + ")", base.Interrupted(ctx)
+		case names == nil:
+			return "a leader of PD", nil
+		case !isListed && time.Since(began) < limit:
+			return n.Host + " to join PD", nil
+		}
+		return "", nil
+	})
+	return isListed, err
+}

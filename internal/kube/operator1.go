@@ -1,0 +1,209 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+// Operator 1 keeps a cluster in one TidbCluster, and makes a StatefulSet for each component. The
+// rules of this file are those of its package pkg/manager/member, in 1.5 and 1.6.
+
+const tidbClusters = "tidbclusters.pingcap.com"
+
+type tidbCluster struct {
+	object
+	// Spec has the settings of all components, and those of each component under its name.
+	Spec json.RawMessage
+}
+
+// component1 is the spec of one component, laid over that of the TidbCluster.
+type component1 struct {
+	podSettings
+	containerSettings
+	Replicas                                                      int
+	BaseImage, Version, ServiceAccount, DataSubDir, ClusterDomain string
+	AcrossK8s                                                     bool
+	TLSCluster                                                    struct{ Enabled bool }
+	PodSecurityContext, Config                                    json.RawMessage
+	Limits                                                        amounts
+	StorageVolumes                                                []struct{ Name, MountPath string }
+	AdditionalVolumes                                             []volume
+	AdditionalVolumeMounts                                        []mount
+}
+
+// componentSpecs returns the specs of the components that a repair concerns, by their names.
+func (t *tidbCluster) componentSpecs() map[string]json.RawMessage {
+	specs := map[string]json.RawMessage{}
+	for name := range roles {
+		if spec := fieldOf(t.Spec, name); spec != nil {
+			specs[name] = spec
+		}
+	}
+	var microservices []json.RawMessage
+	if stringOf(fieldOf(t.Spec, "pd", "mode")) == "ms" {
+		_ = json.Unmarshal(fieldOf(t.Spec, "pdms"), &microservices) // it may have none
+	}
+	for _, spec := range microservices {
+		specs[keyOf(spec)] = spec
+	}
+	return specs
+}
+
+func isTrue(value json.RawMessage) bool { return string(value) == "true" }
+
+func suspends(spec json.RawMessage) bool {
+	return isTrue(fieldOf(spec, "suspendAction", "suspendStatefulSet"))
+}
+
+// readOperator1 finds the servers of a TidbCluster.
+func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
+	c.resource, c.paused = tidbClusters, isTrue(fieldOf(t.Spec, "paused"))
+	c.shared = fieldOf(t.Spec, "cluster") != nil || fieldOf(t.Spec, "pdAddresses") != nil ||
+		isTrue(fieldOf(t.Spec, "acrossK8s"))
+	if err := c.readSets(ctx); err != nil {
+		return err
+	}
+	// A client that is suspended by its own spec stays so: the cluster serves without it.
+	specs, wake := t.componentSpecs(), map[string]json.RawMessage{}
+	if suspends(t.Spec) {
+		wake["suspendAction"] = nil
+	}
+	for name, role := range roles {
+		var component component1
+		if specs[name] != nil {
+			// The second call replaces the lists and adds to the maps, as the operator does.
+			err := errors.Join(json.Unmarshal(t.Spec, &component),
+				json.Unmarshal(specs[name], &component))
+			if err != nil {
+				return base.IO("read", "the TidbCluster "+c.name, err)
+			}
+		}
+		if suspends(specs[name]) && (role == deploy.PD || role == deploy.TiKV) {
+			wake[name] = json.RawMessage(`{"suspendAction":null}`)
+		} else if suspends(specs[name]) {
+			component.Replicas = 0
+		}
+		for _, ordinal := range c.findOrdinals(t, name, component.Replicas) {
+			c.servers = append(c.servers, c.newServer1(name, ordinal, component))
+		}
+	}
+	if len(wake) > 0 {
+		c.wake = string(encode(wake))
+	}
+	return nil
+}
+
+// readSets reads the StatefulSets. There are none while the cluster is suspended, before its first
+// start, and with the feature AdvancedStatefulSet.
+func (c *cluster) readSets(ctx context.Context) error {
+	if c.resource != tidbClusters {
+		return nil
+	}
+	sets, err := get[statefulSet](ctx, c.kubectl, "statefulsets.apps")
+	c.sets = byName(slices.DeleteFunc(sets, func(s statefulSet) bool { return s.Deleted != "" }))
+	return err
+}
+
+// findOrdinals returns the numbers of the pods of a component. Each claim with data counts, also if
+// a failover has added it, or if someone has scaled its StatefulSet down.
+func (c *cluster) findOrdinals(t *tidbCluster, component string, replicas int) (all []int) {
+	name := c.name + "-" + component
+	if set := c.sets[name]; set != nil {
+		replicas = cmp.Or(set.Spec.Replicas, c.record.Replicas[name], replicas)
+	}
+	var gaps []int // of AdvancedStatefulSet; most clusters have no such annotation
+	_ = json.Unmarshal([]byte(t.Annotations[component+".tidb.pingcap.com/delete-slots"]), &gaps)
+	for i := 0; len(all) < replicas; i++ {
+		if !slices.Contains(gaps, i) {
+			all = append(all, i)
+		}
+	}
+	add := func(object, prefix string) {
+		number, found := strings.CutPrefix(object, prefix)
+		if i, err := strconv.Atoi(number); found && err == nil {
+			all = append(all, i)
+		}
+	}
+	for pod := range c.pods {
+		add(pod, name+"-")
+	}
+	for _, claim := range c.claims {
+		isScaledIn := claim.Annotations["tidb.pingcap.com/pvc-defer-deleting"] != ""
+		if claim.hasVolume() && !isScaledIn {
+			add(claim.Name, component+"-"+name+"-")
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(all)))
+}
+
+func (c *cluster) newServer1(name string, ordinal int, spec component1) *server {
+	set := c.name + "-" + name
+	s := newServer(roles[name], fmt.Sprintf("%s-%d", set, ordinal))
+	s.set, s.ordinal = set, ordinal
+	if !s.hasData() {
+		return s
+	}
+	domain := strings.TrimSuffix(
+		fmt.Sprintf("%s.%s-peer.%s.svc.%s", s.Host, set, c.namespace, spec.ClusterDomain), ".")
+	s.advertise(domain, ports{}, spec.TLSCluster.Enabled)
+	if s.Role == deploy.PD {
+		s.Name, s.settings = s.Host, stringOf(spec.Config)
+		if spec.ClusterDomain != "" || spec.AcrossK8s {
+			s.Name = domain
+		}
+	}
+	if c.sets[set] != nil {
+		s.takeTemplate(c.sets[set])
+	} else {
+		s.takeComponent(spec)
+	}
+	s.Data.Dir = path.Join(s.Data.Dir, spec.DataSubDir)
+	return s
+}
+
+// takeTemplate gives a server the pod that its StatefulSet would make.
+func (s *server) takeTemplate(set *statefulSet) {
+	s.spec = set.Spec.Template.Spec
+	s.spec.Volumes = slices.Clone(s.spec.Volumes)
+	for _, claim := range set.Spec.VolumeClaimTemplates {
+		s.attach(newVolume(claim.Name, fromClaim, claim.Name+"-"+s.Host))
+	}
+}
+
+// takeComponent gives a server the pod that the operator would make, without its ConfigMap.
+func (s *server) takeComponent(spec component1) {
+	role := string(s.Role)
+	own := container{containerSettings: spec.containerSettings, Name: role,
+		Resources: resources{Limits: spec.Limits},
+		Mounts:    slices.Clone(spec.AdditionalVolumeMounts)}
+	if spec.BaseImage != "" || own.Image == "" {
+		own.Image = strings.TrimSuffix(cmp.Or(spec.BaseImage, "pingcap/"+role)+":"+spec.Version,
+			":")
+	}
+	s.spec = podSpec{podSettings: spec.podSettings, SecurityContext: spec.PodSecurityContext,
+		ServiceAccount: spec.ServiceAccount, Containers: []container{own},
+		Volumes: slices.Clone(spec.AdditionalVolumes)}
+	s.attach(newVolume(role, fromClaim, role+"-"+s.Host), mount{Path: s.Data.Dir})
+	for _, v := range spec.StorageVolumes {
+		var mounts []mount // without a path, AdditionalVolumeMounts has the volume
+		if v.MountPath != "" {
+			mounts = []mount{{Path: v.MountPath}}
+		}
+		name := role + "-" + v.Name
+		s.attach(newVolume(name, fromClaim, name+"-"+s.Host), mounts...)
+	}
+	if spec.TLSCluster.Enabled {
+		s.attach(newVolume(role+"-tls", fromSecret, s.set+"-cluster-secret"),
+			mount{Path: s.tlsDir(), ReadOnly: true})
+	}
+}

@@ -1,0 +1,145 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+// Operator 2 has one object for each server, its instance, and makes the pod itself. The rules of
+// this file are those of its packages pkg/controllers and pkg/configs.
+
+const (
+	group2         = "core.pingcap.com"
+	clusters2      = "clusters." + group2
+	clusterLabel   = "pingcap.com/cluster"
+	componentLabel = "pingcap.com/component"
+)
+
+type cluster2 struct {
+	Spec struct {
+		Paused        bool
+		SuspendAction struct{ SuspendCompute bool }
+		TLSCluster    struct{ Enabled bool }
+	}
+}
+
+type instance struct {
+	object
+	Status struct{ ID string }
+	Spec   struct {
+		Image, Version, Subdomain, Config string
+		Offline                           bool
+		Topology                          map[string]string
+		Resources                         amounts
+		Server                            struct{ Ports ports }
+		Volumes                           []struct {
+			Name   string
+			Mounts []struct {
+				mount
+				Type string
+			}
+		}
+		Overlay struct {
+			Pod struct{ Spec json.RawMessage }
+		}
+	}
+}
+
+// instanceResources are those of all releases.
+var instanceResources = []string{"pds", "tsos", "schedulings", "schedulers", "routers",
+	"resourcemanagers", "tikvs", "tidbs", "tiflashes", "ticdcs"}
+
+// readOperator2 finds the servers of a Cluster.
+func (c *cluster) readOperator2(ctx context.Context, t *cluster2) error {
+	c.resource, c.paused = clusters2, t.Spec.Paused
+	if t.Spec.SuspendAction.SuspendCompute {
+		c.wake = `{"suspendAction":null}`
+	}
+	instances, err := c.readInstances(ctx)
+	if err != nil {
+		return err
+	}
+	for _, i := range instances {
+		s, err := c.newServer2(i, t.Spec.TLSCluster.Enabled)
+		if err != nil {
+			return err
+		}
+		c.servers = append(c.servers, s)
+	}
+	for _, p := range c.pods { // its instance may be gone
+		role := roles[p.Labels[componentLabel]]
+		if p.Labels[clusterLabel] == c.name && role != "" && c.serverOf(p.Name) == nil {
+			s := newServer(role, p.Name)
+			s.advertise(p.Name, ports{}, t.Spec.TLSCluster.Enabled)
+			c.servers = append(c.servers, s)
+		}
+	}
+	return nil
+}
+
+func (c *cluster) readInstances(ctx context.Context) ([]instance, error) {
+	out, err := c.call(ctx, nil, "api-resources", "--api-group", group2, "--cached", "-o=name")
+	// kubectl also fails if another group does not answer, as after the loss of a node.
+	served := slices.DeleteFunc(strings.Fields(string(out)), func(name string) bool {
+		return !slices.Contains(instanceResources, strings.TrimSuffix(name, "."+group2))
+	})
+	if len(served) == 0 {
+		return nil, err
+	}
+	return get[instance](ctx, c.kubectl, strings.Join(served, ","), "-l", clusterLabel+"="+c.name)
+}
+
+// hasTag matches an image with a tag or a digest.
+var hasTag = regexp.MustCompile(`[:@][^/]*$`)
+
+// newServer2 returns a server with the pod that the operator would make, without its ConfigMap.
+func (c *cluster) newServer2(i instance, tls bool) (*server, error) {
+	// The instance kv-a1b2 has the pod kv-tikv-a1b2.
+	component, dash := i.Labels[componentLabel], strings.LastIndexByte(i.Name, '-')
+	prefix := i.Name[:dash+1] + component
+	s := newServer(roles[component], prefix+"-"+i.Name[dash+1:])
+	s.marks = metadata{Labels: i.Labels,
+		Owners: []owner{{i.APIVersion, i.Kind, i.Name, i.UID, true}}}
+	if !s.hasData() {
+		return s, nil
+	}
+	spec := i.Spec
+	s.Offline = spec.Offline
+	s.noteStoreID(i.Status.ID)
+	s.advertise(s.Host+"."+spec.Subdomain+"."+c.namespace, spec.Server.Ports, tls)
+	if s.Role == deploy.PD {
+		s.Name, s.settings = i.Name, spec.Config
+	}
+	own := container{Name: component, Resources: resources{Limits: spec.Resources}}
+	own.Image = cmp.Or(spec.Image, "pingcap/"+component)
+	if !hasTag.MatchString(own.Image) {
+		own.Image += ":" + spec.Version
+	}
+	s.spec.Containers, s.spec.NodeSelector = []container{own}, spec.Topology
+	for _, v := range spec.Volumes {
+		var mounts []mount
+		for _, m := range v.Mounts {
+			if m.Type == "data" {
+				m.Path = path.Clean(cmp.Or(m.Path, s.Data.Dir))
+				s.Data.Dir = m.Path
+			}
+			mounts = append(mounts, m.mount)
+		}
+		s.attach(newVolume("ti-vol-"+v.Name, fromClaim, v.Name+"-"+s.Host), mounts...)
+	}
+	if tls && s.Role == deploy.PD {
+		s.attach(newVolume("ti-tls", fromSecret, prefix+"-cluster-secret"),
+			mount{Path: s.tlsDir(), ReadOnly: true})
+	}
+	merged := overlay(encode(s.spec), spec.Overlay.Pod.Spec)
+	s.spec = podSpec{}
+	return s, base.IO("read", "the overlay of "+i.Name, json.Unmarshal(merged, &s.spec))
+}

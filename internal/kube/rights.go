@@ -1,0 +1,71 @@
+package kube
+
+import (
+	"context"
+	"path"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+// right is the permission for one verb on a resource.
+type right struct {
+	Verb        string `json:"verb"`
+	Group       string `json:"group,omitempty"`
+	Resource    string `json:"resource"`
+	Subresource string `json:"subresource,omitempty"`
+	Name        string `json:"name,omitempty"`
+	Namespace   string `json:"namespace"`
+}
+
+type accessReview struct {
+	object
+	Spec struct {
+		Right right `json:"resourceAttributes"`
+	} `json:"spec"`
+	Status struct{ Allowed bool } `json:"status,omitzero"`
+}
+
+// checkRights refuses a hold that the user could begin, and could not end. The right to delete
+// claims is not among them: someone else can do that.
+func (c *cluster) checkRights(ctx context.Context, whole bool) error {
+	rights := []right{
+		{Verb: "create", Resource: "pods"},
+		{Verb: "patch", Resource: "pods"},
+		{Verb: "delete", Resource: "pods"},
+		{Verb: "create", Resource: "pods", Subresource: "exec"},
+		{Verb: "create", Resource: "pods", Subresource: "portforward"},
+		{Verb: "create", Resource: "configmaps"},
+		{Verb: "get", Resource: "configmaps", Name: c.recordName()},
+		{Verb: "update", Resource: "configmaps", Name: c.recordName()},
+		{Verb: "delete", Resource: "configmaps", Name: c.recordName()},
+	}
+	if whole || c.paused {
+		resource, group, _ := strings.Cut(c.resource, ".")
+		rights = append(rights,
+			right{Verb: "patch", Group: group, Resource: resource, Name: c.name})
+	}
+	if whole && c.resource == tidbClusters {
+		rights = append(rights, right{Verb: "get", Group: "apps", Resource: "statefulsets"},
+			right{Verb: "patch", Group: "apps", Resource: "statefulsets", Subresource: "scale"})
+	}
+	reviews := make([]accessReview, len(rights))
+	for i, r := range rights {
+		r.Namespace = c.namespace
+		reviews[i].object = object{APIVersion: "authorization.k8s.io/v1",
+			Kind: "SelfSubjectAccessReview"}
+		reviews[i].Spec.Right = r
+	}
+	reviews, err := send(ctx, c.kubectl, reviews, "create")
+	var lacking []string
+	for _, review := range reviews {
+		if r := review.Spec.Right; !review.Status.Allowed {
+			lacking = append(lacking, r.Verb+" "+path.Join(r.Resource, r.Subresource))
+		}
+	}
+	if lacking == nil {
+		return err
+	}
+	return &base.Error{Class: base.ErrIO, Op: c.console.Command, Advice: adviseRole,
+		Reason: "in " + c.namespace + ", you may not: " + listOf(lacking) + "; nothing was changed"}
+}

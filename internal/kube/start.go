@@ -1,0 +1,209 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+func (c *cluster) CheckStart() error { return nil }
+
+// StopClients has nothing to do: the hold has stopped them.
+func (c *cluster) StopClients(deploy.Nodes) deploy.Change { return deploy.Change{} }
+
+// Restart is Start, because no client has run since the hold began.
+func (c *cluster) Restart(clients deploy.Nodes) deploy.Change { return c.Start(clients) }
+
+// Start also lets the other pods of the same roles go: a StatefulSet has no gaps. GiveUp has made
+// that safe. Those with new volumes then take the places of the lost servers.
+func (c *cluster) Start(nodes deploy.Nodes) deploy.Change {
+	var started []deploy.Role
+	for _, n := range nodes {
+		started = append(started, n.Role)
+	}
+	all := c.allNodes().Named(c.record.Pods...).Of(started...)
+	if len(all) == 0 {
+		return deploy.Change{}
+	}
+	change := deploy.Change{Effects: c.describeRelease(all, nodes)}
+	if c.wake != "" && c.record.Whole && slices.Contains(started, deploy.PD) {
+		change.Effects = slices.Insert(change.Effects, 0,
+			"end the suspension: spec.suspendAction of "+c.name)
+	}
+	change.Do = func(ctx context.Context) error {
+		r := c.record
+		r.Started = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Started, started))))
+		// A revival has changed which members have the data of PD.
+		r.Out = c.allNodes().Named(append(all.IDs(), r.Out...)...).Without(nodes).IDs()
+		if err := c.saveRecord(ctx, r); err != nil {
+			return err
+		}
+		if c.wake != "" && r.Whole {
+			if err := c.patchSpec(ctx, c.wake); err != nil {
+				return err
+			}
+			c.wake = ""
+		}
+		joiners := c.findJoiners(all, nodes)
+		if err := c.startPods(ctx, all.Without(joiners), nodes); err != nil || len(joiners) == 0 {
+			return err
+		}
+		return c.letJoin(ctx, joiners, nodes.Of(deploy.PD)[0])
+	}
+	return change
+}
+
+// startPods is release and letOperatorMake. The operator is then paused again.
+func (c *cluster) startPods(ctx context.Context, all, wanted deploy.Nodes) error {
+	c.console.Say("starting %s", listOf(all.IDs()))
+	if err := c.release(ctx, all, wanted); err != nil {
+		return err
+	}
+	if err := c.letOperatorMake(ctx, wanted); err != nil || c.paused {
+		return err
+	}
+	return c.hold(ctx) // the operator may have made the StatefulSets of the others
+}
+
+func (c *cluster) Finish(deploy.Nodes) deploy.Change {
+	r := c.record
+	all := c.allNodes().Named(r.Pods...)
+	if len(r.Pods) == 0 {
+		return deploy.Change{}
+	}
+	var change deploy.Change
+	if r.Whole && !r.WasPaused {
+		change.Effects = []string{"end the pause of the operator"}
+	}
+	change.Effects = append(change.Effects, "let go all pods that are still held, with the old "+
+		"number of replicas", "delete the helper pods, and the ConfigMap "+c.recordName())
+	change.Do = func(ctx context.Context) error {
+		r := c.record
+		r.Finishing = true
+		if err := c.saveRecord(ctx, r); err != nil {
+			return err
+		}
+		// Without a repair, a cluster that was down stays down.
+		wanted := all.Without(all.Named(r.Out...))
+		if len(r.Started) == 0 {
+			wanted = wanted.Named(r.Existed...)
+		}
+		if err := c.release(ctx, all, wanted); err != nil {
+			return err
+		}
+		if r.WasPaused {
+			if err := c.letOperatorMake(ctx, wanted); err != nil {
+				return err
+			}
+			c.console.Say("%s was paused before, and stays so. To end that: %s", c.name,
+				c.spell("patch", c.resource, c.name, "--type=merge", "-p", `{"spec":{"paused":false}}`))
+		}
+		if err := c.setPaused(ctx, r.WasPaused); err != nil {
+			return err
+		}
+		return c.deleteRecord(ctx)
+	}
+	return change
+}
+
+// describeRelease returns the effects of release, and of letOperatorMake.
+func (c *cluster) describeRelease(all, wanted deploy.Nodes) []string {
+	how := []string{"let " + listOf(all.IDs()) + " start"}
+	replicas := c.planReplicas(all, wanted)
+	for _, set := range slices.Sorted(maps.Keys(replicas)) {
+		how = append(how, fmt.Sprintf("scale %s to %d", set, replicas[set]))
+	}
+	if c.paused && len(c.withoutSet(wanted)) > 0 {
+		how = append(how, "interrupt the pause until the operator has made these pods")
+	}
+	return []string{strings.Join(how, "; ")}
+}
+
+// planReplicas returns the StatefulSets that need more replicas: as many as before the hold, and
+// enough for the wanted servers. One that had none gets all its servers.
+func (c *cluster) planReplicas(all, wanted deploy.Nodes) map[string]int {
+	replicas := map[string]int{}
+	for _, n := range all {
+		s := c.serverOf(n.Host)
+		needed := c.record.Replicas[s.set]
+		if slices.Contains(wanted, n) || needed == 0 && len(wanted.Of(n.Role)) > 0 {
+			needed = max(needed, s.ordinal+1)
+		}
+		if set := c.sets[s.set]; set != nil && set.Spec.Replicas < needed {
+			replicas[s.set] = max(replicas[s.set], needed)
+		}
+	}
+	return replicas
+}
+
+// release ends the hold of all these servers, so that at least the wanted ones get new pods.
+func (c *cluster) release(ctx context.Context, all, wanted deploy.Nodes) error {
+	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
+		return err
+	}
+	var helpers, leftovers, marked []string
+	for _, n := range all {
+		if c.isHelper(c.pods[helperPrefix+n.Host]) {
+			helpers = append(helpers, helperPrefix+n.Host)
+		}
+		p, s := c.pods[n.Host], c.serverOf(n.Host)
+		if p.hasFinalizer() {
+			marked = append(marked, n.Host)
+		}
+		// A pod on a dead node would keep its deleted claim, and its name, for ever.
+		isGivenUp := p != nil && p.Deleted != "" && !p.hasEnded() && s.hasData() &&
+			!c.claims[s.dataClaim()].hasVolume()
+		if isGivenUp || p != nil && p.isPlaceholder() && p.Deleted == "" {
+			leftovers = append(leftovers, n.Host)
+		}
+	}
+	if err := c.removeHelpers(ctx, helpers); err != nil {
+		return err
+	}
+	if err := c.deletePods(ctx, leftovers, "--force"); err != nil {
+		return err
+	}
+	if err := c.patchFinalizers(ctx, marked, "$deleteFromPrimitiveList/finalizers"); err != nil {
+		return err
+	}
+	replicas := c.planReplicas(all, wanted)
+	for _, set := range slices.Sorted(maps.Keys(replicas)) {
+		if err := c.scale(ctx, replicas[set], set); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withoutSet returns the servers whose pods only the operator can make.
+func (c *cluster) withoutSet(nodes deploy.Nodes) deploy.Nodes {
+	return nodes.Where(func(n deploy.Node) bool { return c.sets[c.serverOf(n.Host).set] == nil })
+}
+
+// letOperatorMake ends the pause if some servers need the operator, and waits for their pods. The
+// held pods keep it from starting any other server.
+func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error {
+	isMade := func(p *pod) bool {
+		return p != nil && (p.Deleted == "" && !p.isPlaceholder() || c.isOnDeadNode(p))
+	}
+	lacking := c.withoutSet(nodes).Where(func(n deploy.Node) bool {
+		return !isMade(c.pods[n.Host])
+	})
+	if len(lacking) == 0 {
+		return nil
+	}
+	if c.paused && !c.record.Finishing { // a pod without our finalizer may have gone since
+		if err := c.hold(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.setPaused(ctx, false); err != nil {
+		return err
+	}
+	return c.awaitEach(ctx, lacking.IDs(), "tidb-operator to make %s", isMade)
+}

@@ -1,0 +1,302 @@
+package kube
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+)
+
+const (
+	// finalizer keeps the pod of a held server from being replaced.
+	finalizer = "tikv-repair/hold"
+	// noScheduler is the scheduler of a placeholder. It does not exist, so that pod gets no node.
+	noScheduler = "tikv-repair-placeholder"
+	// graceSeconds is the time that a server gets for its end. Operator 2 would give TiKV hours to
+	// move its leaders, which it cannot do without a quorum.
+	graceSeconds = 30
+)
+
+func (p *pod) isPlaceholder() bool { return p.Spec.SchedulerName == noScheduler }
+
+func (p *pod) hasFinalizer() bool { return p != nil && slices.Contains(p.Finalizers, finalizer) }
+
+func (p *pod) isHeld() bool { return p.hasFinalizer() && p.Deleted != "" }
+
+// isStopped tells whether nothing is left to do for the hold of a pod. On a dead node, a pod never
+// ends. It cannot start again either: a kubelet that returns finds it deleted.
+func (c *cluster) isStopped(p *pod) bool {
+	if p == nil || p.Deleted == "" {
+		return false
+	}
+	mayBeDead := c.nodes == nil && slices.Contains(c.record.Out, p.Name)
+	return p.isHeld() && p.hasEnded() || c.isOnDeadNode(p) || mayBeDead
+}
+
+func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, error) {
+	r, err := c.planHold(scope)
+	if err != nil {
+		return deploy.Change{}, err
+	}
+	change := deploy.Change{Effects: c.describeHold(r)}
+	if change.Effects == nil && bytes.Equal(encode(r), encode(c.record)) {
+		return change, nil
+	}
+	if err := c.checkHold(ctx, r, scope.Nodes); err != nil {
+		return deploy.Change{}, err
+	}
+	change.Do = func(ctx context.Context) error {
+		if err := c.saveRecord(ctx, r); err != nil {
+			return err
+		}
+		return c.hold(ctx)
+	}
+	return change, nil
+}
+
+// planHold returns the record of the hold for a command. A hold only grows.
+func (c *cluster) planHold(scope deploy.Scope) (record, error) {
+	r, all := c.record, c.allNodes()
+	if len(r.Pods) == 0 {
+		r.WasPaused = c.paused
+		for _, s := range c.servers {
+			if p := c.pods[s.Host]; p != nil && p.Deleted == "" && c.wake == "" {
+				r.Existed = append(r.Existed, s.Host)
+			}
+		}
+	}
+	// If no server has a pod, no store can start again without the others.
+	isDown := !slices.ContainsFunc(all.Of(deploy.Servers...),
+		func(n deploy.Node) bool { return c.pods[n.Host] != nil && c.pods[n.Host].Deleted == "" })
+	unnamed := scope.Nodes.Without(scope.Named)
+	switch whole := scope.Whole || r.Whole || isDown; {
+	case whole && c.shared:
+		return r, c.refuse("other TidbClusters have servers of this cluster",
+			"stop them all, give each volume a pod, and name these as POD:DIR with --rsh")
+	case whole && !scope.Whole && (len(r.Started) > 0 || r.Finishing):
+		return r, c.refuse("resume has begun to start the cluster",
+			"let resume finish first; or name no pod, to stop the whole cluster again")
+	case whole:
+		if !r.Whole {
+			r.Replicas = c.countReplicas(all)
+		}
+		r.Whole, r.Pods = true, all.IDs()
+	case len(unnamed) > 0:
+		return r, c.refuse("it would stop "+listOf(unnamed.IDs())+", while other stores may serve",
+			"to repair the whole cluster, name no pod. For one store, check its pod")
+	default:
+		r.Pods = all.Named(append(scope.Nodes.IDs(), r.Pods...)...).IDs()
+	}
+	if scope.Whole {
+		r.Out = all.Among(scope.Out).IDs()
+	}
+	r.Started, r.Finishing = nil, false
+	return r, nil
+}
+
+func (c *cluster) refuse(reason, next string) error {
+	return &base.Error{Class: base.ErrUsage, Op: c.console.Command,
+		Reason: reason + "; nothing was changed", Advice: advice.Words(next)}
+}
+
+// countReplicas returns the StatefulSets of some servers that have replicas, with their number.
+func (c *cluster) countReplicas(nodes deploy.Nodes) map[string]int {
+	replicas := map[string]int{}
+	for _, n := range nodes {
+		if set := c.sets[c.serverOf(n.Host).set]; set != nil && set.Spec.Replicas > 0 {
+			replicas[set.Name] = set.Spec.Replicas
+		}
+	}
+	return replicas
+}
+
+// heldBy returns the servers that a record keeps stopped.
+func (c *cluster) heldBy(r record) deploy.Nodes {
+	nodes := c.allNodes().Named(r.Pods...)
+	return nodes.Without(nodes.Of(r.Started...))
+}
+
+// describeHold returns what hold would change for a record; nil if nothing.
+func (c *cluster) describeHold(r record) (effects []string) {
+	add := func(format string, names []string) {
+		if len(names) > 0 {
+			effects = append(effects, fmt.Sprintf(format, listOf(names)))
+		}
+	}
+	if r.Whole && !c.paused {
+		add("pause the operator: spec.paused of %s", []string{c.name})
+	}
+	var running, absent []string
+	for _, name := range c.heldBy(r).IDs() {
+		if p := c.pods[name]; p == nil {
+			absent = append(absent, name)
+		} else if !c.isStopped(p) {
+			running = append(running, name)
+		}
+	}
+	add("stop these pods, which then stay Terminating: %s", running)
+	add("make placeholders, so that these pods cannot start: %s", absent)
+	if r.Whole {
+		add("scale these StatefulSets to 0: %s",
+			slices.Sorted(maps.Keys(c.countReplicas(c.heldBy(r)))))
+	}
+	if effects == nil {
+		return nil
+	}
+	return append(effects, "mount the volumes in pods named "+helperPrefix+"POD",
+		"note all this in the ConfigMap "+c.recordName()+", so that resume can take it back")
+}
+
+// checkHold finds what would keep a repair from its end, while the servers still run.
+func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) error {
+	if err := c.checkRights(ctx, r.Whole); err != nil {
+		return err
+	}
+	for name := range r.Replicas {
+		if set := c.sets[name]; set != nil && set.Spec.Retention.WhenScaled == "Delete" {
+			return c.refuse("the StatefulSet "+name+" deletes its claims when it is scaled",
+				"set its persistentVolumeClaimRetentionPolicy to Retain")
+		}
+	}
+	if members := c.allNodes().Of(deploy.PD); len(members) > 0 { // resume needs its certificate
+		if _, err := c.ReachPD(ctx, members[0].Advertised); err != nil {
+			return err
+		}
+	}
+	var helpers []json.RawMessage
+	for _, n := range needed {
+		if s := c.serverOf(n.Host); c.runs(s) {
+			helpers = append(helpers, c.newHelper(s))
+		}
+	}
+	_, err := send(ctx, c.kubectl, helpers, "create", "--dry-run=server")
+	if says(err, "already exists") || says(err, "exceeded quota") { // the servers will free theirs
+		return nil
+	}
+	return err
+}
+
+// hold stops the servers that the record holds. TiKV needs PD for its end, so PD is the last.
+func (c *cluster) hold(ctx context.Context) error {
+	if err := c.setPaused(ctx, c.record.Whole || c.record.WasPaused); err != nil {
+		return err
+	}
+	held := c.heldBy(c.record)
+	for _, nodes := range []deploy.Nodes{held.Of(deploy.Clients...), held.Of(deploy.TiKV),
+		held.Of(deploy.OfPD...)} {
+		if len(nodes) == 0 {
+			continue
+		}
+		err := c.await(ctx, func(pods map[string]*pod) (string, error) {
+			c.pods = pods
+			return c.holdPods(ctx, nodes)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if !c.record.Whole {
+		return nil
+	}
+	if err := c.readSets(ctx); err != nil {
+		return err
+	}
+	return c.scale(ctx, 0, slices.Sorted(maps.Keys(c.countReplicas(held)))...)
+}
+
+// holdPods is a step of await. If a pod is replaced meanwhile, the next step holds the new one.
+func (c *cluster) holdPods(ctx context.Context, nodes deploy.Nodes) (string, error) {
+	var placeholders []pod
+	var unmarked, undeleted, waiting []string
+	for _, name := range nodes.IDs() {
+		p := c.pods[name]
+		if c.isStopped(p) {
+			continue
+		}
+		waiting = append(waiting, name)
+		if p == nil {
+			placeholders = append(placeholders, c.newPlaceholder(c.serverOf(name)))
+		} else if p.Deleted == "" && !p.hasFinalizer() {
+			unmarked = append(unmarked, name)
+		}
+		if p == nil || p.Grace == nil || *p.Grace > graceSeconds {
+			undeleted = append(undeleted, name)
+		}
+	}
+	if waiting == nil {
+		return "", nil
+	}
+	_, err := send(ctx, c.kubectl, placeholders, "create")
+	if err == nil {
+		err = c.patchFinalizers(ctx, unmarked, "finalizers")
+	}
+	if err == nil {
+		err = c.deletePods(ctx, undeleted, fmt.Sprint("--grace-period=", graceSeconds))
+	}
+	if says(err, "already exists") || says(err, "(NotFound)") || says(err, "no new finalizers") {
+		err = nil
+	}
+	return "the end of " + listOf(waiting), err
+}
+
+// newPlaceholder returns a pod that only takes the name of a server. It is like a pod of TiKV, so
+// that it passes the same policies.
+func (c *cluster) newPlaceholder(s *server) pod {
+	p := c.newIdlePod(s.Host, c.serverOf(c.allNodes().Of(deploy.TiKV)[0].Host))
+	maps.Copy(p.Labels, s.marks.Labels)
+	p.Owners, p.Finalizers, p.Spec.SchedulerName = s.marks.Owners, []string{finalizer}, noScheduler
+	p.Spec.Containers[0].Resources.Limits = smallRequests
+	return p
+}
+
+// patchFinalizers adds our finalizer to pods, or takes it away, by this key of a strategic patch.
+func (c *cluster) patchFinalizers(ctx context.Context, names []string, key string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	return c.run(ctx, slices.Concat([]string{"patch", "pods"}, names,
+		[]string{"-p", fmt.Sprintf(`{"metadata":{%q:[%q]}}`, key, finalizer)})...)
+}
+
+func (c *cluster) scale(ctx context.Context, replicas int, sets ...string) error {
+	if len(sets) == 0 {
+		return nil
+	}
+	return c.run(ctx,
+		append([]string{"scale", "statefulsets.apps", fmt.Sprint("--replicas=", replicas)},
+			sets...)...)
+}
+
+// patchSpec changes the spec of the cluster.
+func (c *cluster) patchSpec(ctx context.Context, patch string) error {
+	return c.run(ctx, "patch", c.resource, c.name, "--type=merge", "-p", `{"spec":`+patch+`}`)
+}
+
+func (c *cluster) setPaused(ctx context.Context, paused bool) error {
+	if c.paused == paused {
+		return nil
+	}
+	patch := `{"paused":null}`
+	if paused {
+		patch = `{"paused":true}`
+	}
+	if err := c.patchSpec(ctx, patch); err != nil {
+		return err
+	}
+	c.paused = paused
+	return nil
+}
+
+func (c *cluster) AdviseStop(deploy.Scope) advice.Text {
+	if c.console.Command == "resume" {
+		return advice.Words("if a lost node still runs, power it off, and run the same command again")
+	}
+	return advice.Words("a command that only looks stops no pod. A repair without --dry-run asks " +
+		"before it stops the servers, and again after its preview")
+}

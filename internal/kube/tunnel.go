@@ -1,0 +1,92 @@
+package kube
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os/exec"
+	"regexp"
+	"sync"
+	"syscall"
+)
+
+// tunnels has the kubectl port-forward of a run. It leads to one pod at a time.
+type tunnels struct {
+	mu sync.Mutex
+	// pod is where it leads, and address where it listens. stop ends it; nil: none runs.
+	pod, address string
+	stop         func()
+}
+
+// dial connects to a port of a pod. kubectl ends if that pod restarts, or does not listen yet. The
+// next call then starts it again.
+func (t *tunnels) dial(ctx context.Context, k kubectl, pod, port string) (net.Conn, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var dialer net.Dialer
+	if t.stop != nil && t.pod == pod {
+		if conn, err := dialer.DialContext(ctx, "tcp", t.address); err == nil {
+			return conn, nil
+		}
+	}
+	if err := t.start(ctx, k, pod, port); err != nil {
+		return nil, err
+	}
+	return dialer.DialContext(ctx, "tcp", t.address)
+}
+
+// watchdog runs its arguments until its standard input ends. So the port also closes if this
+// program is killed.
+const watchdog = `"$@" & exec >&- 2>&-; read -r _; kill -TERM -$$`
+
+var forwarding = regexp.MustCompile(`^Forwarding from (127\.0\.0\.1:\d+) `)
+
+func (t *tunnels) start(ctx context.Context, k kubectl, pod, port string) error {
+	if t.stop != nil {
+		t.stop()
+	}
+	cmd := exec.Command("/bin/sh", append([]string{"-c", watchdog, "sh"},
+		k.commandLine("port-forward", "--address=127.0.0.1", "pod/"+pod, ":"+port)...)...)
+	// After Ctrl-C, resume still has to ask PD for the settings that it has changed.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	output, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	t.pod, t.stop = "", sync.OnceFunc(func() {
+		input.Close()
+		_ = cmd.Wait() // it ends by a signal
+	})
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	defer context.AfterFunc(ctx, t.stop)()
+	said := "no answer"
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		said = lines.Text()
+		if found := forwarding.FindStringSubmatch(said); found != nil {
+			t.pod, t.address = pod, found[1]
+			// It prints a line for each connection.
+			go func() { _, _ = io.Copy(io.Discard, output) }()
+			return nil
+		}
+	}
+	return errors.New("kubectl port-forward: " + said)
+}
+
+func (t *tunnels) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stop != nil {
+		t.stop()
+	}
+}

@@ -1,0 +1,104 @@
+package kube
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+)
+
+const (
+	pollEvery = 400 * time.Millisecond
+	// patience bounds a wait for Kubernetes. It takes six minutes to move a volume off a dead node.
+	patience = 10 * time.Minute
+	// explainEvery is how often a wait says what it lacks.
+	explainEvery = 30 * time.Second
+)
+
+// podWatch lets all waits of a run share their calls of kubectl.
+type podWatch struct {
+	mu sync.Mutex
+	// pods is the answer to a call that began at asked.
+	pods  map[string]*pod
+	asked time.Time
+}
+
+// list returns the pods as they are now, or later.
+func (w *podWatch) list(ctx context.Context, k kubectl) (map[string]*pod, error) {
+	now := time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.asked.After(now) {
+		return w.pods, nil
+	}
+	if err := sleep(ctx, pollEvery-time.Since(w.asked)); err != nil {
+		return nil, err
+	}
+	asked := time.Now()
+	pods, err := get[pod](ctx, k, "pods")
+	if err != nil {
+		return nil, err
+	}
+	w.pods, w.asked = byName(pods), asked
+	return w.pods, nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return base.Interrupted(ctx)
+}
+
+// await shows the pods to step until that lacks nothing. lacking completes "waiting for".
+func (c *cluster) await(ctx context.Context,
+	step func(pods map[string]*pod) (lacking string, _ error)) error {
+	began, due := time.Now(), explainEvery
+	for {
+		pods, err := c.watch.list(ctx, c.kubectl)
+		if err != nil {
+			return err
+		}
+		lacking, err := step(pods)
+		switch waited := time.Since(began); {
+		case err != nil || lacking == "":
+			return err
+		case waited > patience:
+			return &base.Error{Class: base.ErrIO, Op: "wait for " + lacking,
+				Reason: "it has not happened within " + patience.String(),
+				Advice: advice.Words("solve this, and run the same command again. To see why: " +
+					c.spell("get", "events"))}
+		case waited > due:
+			c.console.Say("still waiting for %s", lacking)
+			due += explainEvery
+		}
+	}
+}
+
+// awaitEach waits until each of some pods is as done wants it. A pod that does not exist is nil.
+// format gets the names of the others.
+func (c *cluster) awaitEach(ctx context.Context, names []string, format string,
+	done func(*pod) bool) error {
+	return c.await(ctx, func(pods map[string]*pod) (string, error) {
+		left := slices.DeleteFunc(slices.Clone(names),
+			func(name string) bool { return done(pods[name]) })
+		if len(left) == 0 {
+			return "", nil
+		}
+		return fmt.Sprintf(format, listOf(left)), nil
+	})
+}
+
+// deletePods begins to delete pods, and does not wait for their end.
+func (c *cluster) deletePods(ctx context.Context, names []string, flags ...string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	return c.run(ctx, slices.Concat([]string{"delete", "pods"}, names, flags,
+		[]string{"--ignore-not-found", "--wait=false"})...)
+}

@@ -1,0 +1,216 @@
+package tiup
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/advice"
+	"github.com/tikv-repair/tikv-repair/ask"
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/pd/api"
+	"github.com/tikv-repair/tikv-repair/internal/deploy"
+	"github.com/tikv-repair/tikv-repair/plan/restart"
+	"github.com/tikv-repair/tikv-repair/remote"
+	"github.com/tikv-repair/tikv-repair/resume"
+)
+
+// deployment is a cluster of tiup as a deploy.Deployment. People stop its servers, and tiup keeps
+// nothing about a repair.
+type deployment struct {
+	*Cluster
+	console deploy.Console
+}
+
+// Open returns the cluster with this name.
+func Open(fs base.FS, name string, console deploy.Console) (deploy.Deployment, error) {
+	c, err := Load(fs, Home(), name)
+	if err != nil {
+		return nil, err
+	}
+	return deployment{c, console}, nil
+}
+
+func (d deployment) Topology() deploy.Topology {
+	return deploy.Topology{Name: d.Name, Nodes: d.Nodes, Tool: "tiup", Source: d.Meta,
+		Flag: advice.Flag{Name: "tiup", Value: d.Name}}
+}
+
+func (deployment) State() deploy.State { return deploy.State{} }
+
+func (deployment) KeepResume(context.Context, []byte) error { return nil }
+
+func (deployment) Close() error { return nil }
+
+func (d deployment) Route(_ context.Context, at remote.Address, doubted bool) (remote.Route,
+	error) {
+	flags := d.SSHFlags(at)
+	if doubted {
+		flags = append(flags, "-o", "ConnectTimeout=3")
+	}
+	return remote.Route{SSHFlags: flags}, nil
+}
+
+func (d deployment) ReachPD(_ context.Context, url string) (api.Options, error) {
+	if !strings.HasPrefix(url, "https:") {
+		return api.Options{URL: url}, nil
+	}
+	return api.Options{URL: url, CACert: d.CACert, Cert: d.Cert, Key: d.Key}, nil
+}
+
+func (deployment) Curl(deploy.Node) string { return "curl" }
+
+var askUnit = ask.New("tiup/unit",
+	func(_ *ask.Local, ctx context.Context, u Unit) (UnitState, error) { return u.State(ctx), nil })
+
+// Stop refuses while systemd would start a server. One that crashes holds no lock most of the time,
+// and would start as soon as the repair is done.
+func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, error) {
+	stores, err := d.console.Reach(s.Nodes)
+	if err != nil {
+		return deploy.Change{}, err
+	}
+	states := make([]UnitState, len(stores))
+	err = ask.Each(ctx, stores, 1, func(ctx context.Context, i int, at ask.Store) (err error) {
+		name := fmt.Sprintf("%s-%d.service", s.Nodes[i].Role, s.Nodes[i].Port)
+		states[i], err = askUnit.Of(ctx, at, Unit{Name: name, User: d.UserUnits})
+		return err
+	})
+	if err != nil {
+		return deploy.Change{}, err
+	}
+	state := func(n deploy.Node) UnitState { return states[slices.Index(s.Nodes, n)] }
+	active := s.Nodes.Where(func(n deploy.Node) bool { return state(n).Active })
+	if len(active) > 0 {
+		return deploy.Change{}, &base.Error{Class: base.ErrInUse, Op: d.console.Command,
+			Reason: "systemd keeps these servers running: " + strings.Join(active.IDs(), ", ") +
+				"; nothing was written"}
+	}
+	enabled := s.Nodes.Where(func(n deploy.Node) bool { return state(n).Enabled })
+	if len(enabled) > 0 && s.Whole {
+		d.console.Warn("a reboot would start servers too early. To prevent it:\n  %s",
+			d.Command("disable", enabled))
+	}
+	return deploy.Change{}, nil
+}
+
+func (d deployment) AdviseStop(s deploy.Scope) advice.Text {
+	// Clients have lines of their own: tiup ends at a host that does not answer.
+	left := d.Nodes.Without(s.Out)
+	lines := slices.Concat(d.change(left.Of(deploy.Clients...), "stop", "disable").Commands,
+		d.change(left.Of(deploy.Servers...), "stop", "disable").Commands)
+	if !s.Whole {
+		lines = d.change(s.Named, "stop").Commands
+	}
+	if d.Locked {
+		lines = slices.Insert(lines, 0, d.Unlock())
+	}
+	return advice.Words("stop the servers with these lines, and run the same command again\n    " +
+		strings.Join(lines, "\n    "))
+}
+
+// change returns the change that does some verbs with nodes, one after the other.
+func (d deployment) change(nodes deploy.Nodes, verbs ...string) (c deploy.Change) {
+	if len(nodes) == 0 {
+		return c
+	}
+	for _, verb := range verbs {
+		c.Commands = append(c.Commands, d.Command(verb, nodes).String())
+	}
+	c.Do = func(ctx context.Context) error {
+		for _, verb := range verbs {
+			command := d.Command(verb, nodes)
+			d.console.Say("%s", command)
+			if err := command.Run(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return c
+}
+
+func (d deployment) CheckStart() error {
+	if !d.Locked {
+		return nil
+	}
+	return &base.Error{Class: base.ErrProblems, Op: "resume",
+		Reason: "tiup starts no server while a scale-out is unfinished; nothing was started",
+		Advice: advice.Words("set its lock aside, and run the same command again\n    " +
+			d.Unlock())}
+}
+
+func (d deployment) StopClients(clients deploy.Nodes) deploy.Change {
+	return d.change(clients, "stop", "disable")
+}
+
+// GiveUp has nothing to do: tiup starts only the nodes that it is given.
+func (deployment) GiveUp(context.Context, deploy.Nodes, deploy.Nodes) error { return nil }
+
+func (d deployment) Start(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "start") }
+
+func (d deployment) Restart(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "restart") }
+
+func (d deployment) Finish(nodes deploy.Nodes) deploy.Change { return d.change(nodes, "enable") }
+
+func (d deployment) LeftToDo(out deploy.Nodes) (steps []restart.Step) {
+	if d.ScaleOut != "" {
+		steps = append(steps, restart.Step{What: "Finish the scale-out",
+			Commands: d.FinishScaleOut()})
+	}
+	old := d.Nodes.Where(func(n deploy.Node) bool { return !n.New })
+	if gone := old.Among(out); len(gone) > 0 {
+		steps = append(steps, restart.Step{
+			What:     "If these nodes are lost for ever, let tiup forget them",
+			Why:      "tiup cluster start would start them with their old data",
+			Warnings: []string{"this deletes their directories, if tiup reaches the hosts"},
+			Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
+				strings.Join(gone.IDs(), ",")}.String()}})
+	}
+	if len(d.Nodes.Of(deploy.PD).Without(out)) < len(old.Of(deploy.PD)) {
+		steps = append(steps, restart.Step{What: "Then replace the members that PD has lost",
+			Commands: []string{Command{"cluster", "scale-out", d.Name, "FILE"}.String()}})
+	}
+	return steps
+}
+
+func (d deployment) Server(n deploy.Node) resume.Server {
+	home := d.places[n.ID()].home
+	in := func(file string) string { return path.Join(home, file) }
+	s := resume.Server{Name: n.Name, PeerURL: n.PeerURL, Home: home,
+		Program: in("bin/pd-server"), Config: in("conf/pd.toml")}
+	if strings.HasPrefix(n.PeerURL, "https:") {
+		s.CACert, s.Cert, s.Key = in("tls/ca.crt"), in("tls/pd.crt"), in("tls/pd.pem")
+	}
+	return s
+}
+
+// HasMoved cannot tell: a host has many names, and the topology has only one of them.
+func (deployment) HasMoved(string) bool { return false }
+
+// ProvidePD gives the member a machine and its files. tiup cannot scale out without a PD.
+func (d deployment) ProvidePD(n deploy.Node, answers bool) (steps []restart.Step) {
+	if !answers {
+		steps = append(steps, restart.Step{
+			What: "Give a new machine the address " + n.Host + ", and the user " + n.Data.User +
+				" with tiup's key and rights. To use another host, such as one of TiKV, change the " +
+				"host of " + n.Name + " in " + d.Meta + ", and run resume again for its lines",
+			Why: "no host of PD answers"})
+	}
+	ssh := strings.Join(slices.Concat([]string{"ssh"}, d.SSHFlags(n.Data),
+		[]string{n.Data.Login()}), " ")
+	home := d.places[n.ID()].home
+	in := func(file string) string { return advice.Quote(path.Join(home, file)) }
+	server := in("bin/pd-server")
+	return append(steps, restart.Step{What: "Install PD on that host, and do not start it",
+		Commands: []string{
+			Command{"install", "pd:" + d.Version}.String(),
+			ssh + " " + advice.Quote("mkdir -p "+strings.Join([]string{in("bin"), in("conf"),
+				in("log"), in("scripts"), advice.Quote(n.Data.Dir)}, " ")+
+				" && cat > "+server+" && chmod +x "+server) + " < " +
+				advice.Quote(path.Join(Home(), "components/pd", d.Version, "pd-server")),
+			Command{"cluster", "reload", d.Name, "-y", "--skip-restart", "--force"}.String()},
+		Why: "reload writes the configuration, the script and the unit. It passes over lost hosts"})
+}
