@@ -1,0 +1,115 @@
+package kubesim
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// spareNode has the pods without a volume, and the new volumes of pods whose node is dead.
+const spareNode = "spare"
+
+// NodeOf returns the node with the first volumes of a pod. Each pod has its own.
+func NodeOf(namespace, pod string) string { return namespace + "-" + pod }
+
+func (c *Cluster) addNode(name string) {
+	_ = c.request("POST", "/api/v1/nodes", fmt.Sprintf(`{
+		metadata: {name: %[1]s, labels: {kubernetes.io/hostname: %[1]s}},
+		status: {allocatable: {cpu: 64, memory: 1Ti, pods: 500},
+			conditions: [{type: Ready, status: "True"}], addresses: [{type: InternalIP, address: %s}],
+			daemonEndpoints: {kubeletEndpoint: {Port: 10250}}}}`, name, gateway), nil) // it may exist
+}
+
+// Volume returns the directory of a claim. A test may fill it before the claim exists.
+func (c *Cluster) Volume(namespace, claim string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := namespace + "/" + claim
+	if c.volumes[key] == "" {
+		dir, err := os.MkdirTemp(c.dir, "volume")
+		must(c.t, err)
+		c.volumes[key] = dir
+	}
+	return c.volumes[key]
+}
+
+var podOfClaim = regexp.MustCompile(`\w+-(tikv|pd)-\w+$`)
+
+// provision gives each new claim a local volume.
+func (c *Cluster) provision() {
+	var claims struct{ Items []struct{ Metadata metadata } }
+	// The next round tries again.
+	_ = c.request("GET", "/api/v1/persistentvolumeclaims", "", &claims)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, item := range claims.Items {
+		m := item.Metadata
+		if c.provided[m.key()] == m.UID {
+			continue
+		}
+		node := NodeOf(m.Namespace, podOfClaim.FindString(m.Name))
+		if c.provided[m.key()] != "" {
+			delete(c.volumes, m.key())
+			node = spareNode
+		}
+		c.provided[m.key()] = m.UID
+		c.addNode(node)
+		must(c.t, c.request("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{
+			metadata: {name: pv-%[1]s},
+			spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], local: {path: /volume},
+				storageClassName: local, claimRef: {uid: %[1]q, namespace: %s, name: %s},
+				nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [
+					{key: kubernetes.io/hostname, operator: In, values: [%s]}]}]}}}}`,
+			m.UID, m.Namespace, m.Name, node), nil))
+	}
+}
+
+type volume struct {
+	Name                  string
+	PersistentVolumeClaim *struct{ ClaimName string }
+	Secret                *struct{ SecretName string }
+	DownwardAPI           *struct{}
+	ConfigMap             *struct {
+		Name  string
+		Items []struct{ Key, Path string }
+	}
+}
+
+// prepareVolume returns the directory for a volume of a pod. It belongs to the user of that pod.
+func (c *Cluster) prepareVolume(p *pod, name string) (dir string, err error) {
+	v := p.Spec.Volumes[slices.IndexFunc(p.Spec.Volumes, func(v volume) bool {
+		return v.Name == name
+	})]
+	own, objects := filepath.Join("pods", p.UID, name), "/api/v1/namespaces/"+p.Namespace
+	dir = c.path(own)
+	switch {
+	case v.PersistentVolumeClaim != nil:
+		dir = c.Volume(p.Namespace, v.PersistentVolumeClaim.ClaimName)
+	case v.DownwardAPI != nil:
+		c.write(own+"/annotations", "")
+	case v.Secret != nil:
+		var secret struct{ Data map[string][]byte }
+		err = c.request("GET", objects+"/secrets/"+v.Secret.SecretName, "", &secret)
+		for file, content := range secret.Data {
+			c.write(own+"/"+file, string(content))
+		}
+	case v.ConfigMap != nil:
+		var m struct{ Data map[string]string }
+		err = c.request("GET", objects+"/configmaps/"+v.ConfigMap.Name, "", &m)
+		for file, content := range m.Data {
+			c.write(own+"/"+file, content)
+		}
+		for _, item := range v.ConfigMap.Items {
+			c.write(own+"/"+item.Path, m.Data[item.Key])
+		}
+	}
+	user := p.Spec.SecurityContext.RunAsUser
+	return dir, errors.Join(err, os.MkdirAll(dir, 0o755),
+		filepath.WalkDir(dir, func(file string, _ os.DirEntry, _ error) error {
+			_ = os.Lchown(file, user, user) // a running server may have deleted it
+			return nil
+		}))
+}
