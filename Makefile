@@ -88,7 +88,7 @@ tour: build ## test the main jobs of one store and of a fleet, with all their ou
 	tests/demo/tour.sh
 
 .PHONY: fleet
-fleet: build ## play docs/fleet on fixtures: Ansible, Kubernetes, tiup (Python 3; ansible-core from PyPI)
+fleet: build ## play --kube and docs/fleet on fixtures: Ansible, Kubernetes, tiup (root; Python 3; ansible-core from PyPI)
 	tests/fleet/run.sh
 
 .PHONY: hosts

@@ -1,20 +1,13 @@
-# The Job that holds the volumes of a pod of TiKV during the repair. repair.sh fills it from that pod.
-# What you set here wins over the pod's value, such as an image or annotations.
+# repair.sh lays spec.template over the helper pod of each TiKV, which copies the pod of that server.
+# What you set here wins, such as an image, annotations or a sidecar. The other fields do not count.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: repair-tikv
-  labels: { app: tikv-repair }
 spec:
   template:
     metadata:
       labels: { app: tikv-repair }
     spec:
-      restartPolicy: OnFailure
-      terminationGracePeriodSeconds: 5
       containers:
         - name: repair
-          command: [tail, -f, /dev/null]
-          env: [{ name: TMPDIR, value: /repair }] # the root file system may be read-only
-          volumeMounts: [{ name: repair-files, mountPath: /repair }]
-      volumes: [{ name: repair-files, emptyDir: {} }]

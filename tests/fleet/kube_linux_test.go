@@ -1,0 +1,301 @@
+package fleet
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/kubesim"
+)
+
+var (
+	kubeBin = flag.String("kube-bin", "", "directory with the programs of Kubernetes")
+	tool    = flag.String("tool", "", "the binary to judge")
+	kills   = flag.Int("kills", 3, "at how many calls of kubectl the tool is killed; 0: at each")
+	sample  = flag.Uint64("sample", 0, "chooses these calls")
+)
+
+// declined is the exit status of a question without a yes.
+const declined = 32
+
+func TestKubernetes(t *testing.T) {
+	if *kubeBin == "" {
+		t.Skip("needs Kubernetes: make fleet")
+	}
+	if !kubesim.Isolate(t) {
+		return
+	}
+	self, err := os.Executable()
+	answers, other := filepath.Abs("../../cmd/tikv-repair/testdata/pd-8.5.7.jsonl")
+	if err := errors.Join(err, other); err != nil {
+		t.Fatal(err)
+	}
+	sim := kubesim.Start(t, *kubeBin, map[string]string{"/tikv-server": self, "/pd-server": self,
+		recording: answers, "/tools/tikv-repair": *tool})
+	t.Cleanup(func() {
+		if t.Failed() {
+			sim.KeepLogs("../../.cache/fleet/pods")
+		}
+	})
+	kubesim.InstallCRDs(t)
+	one, two := kubesim.TiDB{Operator: 1}, kubesim.TiDB{Operator: 2}
+	withCDC := []kubesim.Component{{Name: "ticdc", Replicas: 1}}
+	for _, c := range []struct {
+		name string
+		kubesim.TiDB
+		play func(*site)
+	}{
+		{"refusals", one, refusalsChangeNothing},
+		{"one pod", one, onePodCrashes},
+		{"lost stores", kubesim.TiDB{Operator: 1, TLS: true}, storesAreLost},
+		{"operator 2", kubesim.TiDB{Operator: 2, ReadOnlyRoot: true, Components: withCDC},
+			underOperator2},
+		{"suspended", two, suspendedAndUndone},
+		{"restored", kubesim.TiDB{Operator: 1, Paused: true}, restoredAtOtherPaths},
+		{"script 1", one, scriptUnderOperator1},
+		{"script 2", two, scriptUnderOperator2},
+		{"killed", one, killedAtEachCall},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.play(newSite(t, sim, c.TiDB))
+		})
+	}
+}
+
+const recoverLost = "recover --yes --failed-stores basic-tikv-2,basic-tikv-3,basic-tikv-4"
+
+func refusalsChangeNothing(s *site) {
+	s.Want(0, "check"+s.kube, "context admin, cluster", "nothing to repair")
+	if slices.ContainsFunc(s.Calls, changing.MatchString) {
+		s.Error("check has changed a cluster that serves:", s.Calls)
+	}
+	s.Want(0, "check --checksums"+s.kube)
+	s.Want(16, "check --kube basic", "NAMESPACE/CLUSTER")
+	s.Want(16, "check"+s.kube+"x", "there is no such cluster")
+	s.Want(8, "check"+s.kube+"@other", "other")
+	s.Want(16, "check tikv-9"+s.kube, "has no node tikv-9")
+	s.Want(16, "resume --yes"+s.kube, "no repair has stopped a server")
+	s.Want(12, "undo --yes"+s.kube, "nothing was stopped")
+	s.Want(11, "recover --dry-run"+s.kube, "stops no pod")
+	s.Want(16, "reset --yes --to-ts noon"+s.kube, "noon")
+	s.Want(16, "recover --yes basic-tikv-0"+s.kube, "it would stop basic-pd-0")
+	s.Want(declined, "recover"+s.kube, "pause the operator", "scale these StatefulSets to 0")
+
+	asUser := s.kube + "@" + kubesim.User
+	s.Want(8, "check"+asUser, "cannot list resource", "the Role")
+	s.grantRole(roleToLook)
+	s.Want(8, "recover --yes"+asUser, "you may not: patch pods")
+	s.loseNodes()
+	s.Want(8, "recover --yes"+s.kube, "is not ready", "--failed-stores basic-tikv-2,")
+	s.Env = []string{"PATH=/nowhere"}
+	s.Want(8, "check"+s.kube, "kubectl", "not in PATH")
+	s.isUntouched()
+}
+
+// changing matches the calls of kubectl that may change an object.
+var changing = regexp.MustCompile(` (create|replace|patch|scale|delete) `)
+
+// crash makes the TiKV of a pod crash.
+func (s *site) crash(pod string) {
+	s.must(s.sim.Process(s.Namespace, pod).Kill())
+	s.kubectl("wait", "--for=condition=ready=false", "pod/"+pod)
+}
+
+func onePodCrashes(s *site) {
+	const pod = "basic-tikv-1"
+	s.must(os.WriteFile(s.store(1)+"/"+crashMark, nil, 0o644))
+	s.must(os.Truncate(s.store(1)+"/db/CURRENT", 0))
+	s.crash(pod)
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
+		hit := kubesim.Person{T: s.T, Tool: *tool, Signal: signal, At: 1, Counted: " exec "}
+		hit.Type(strings.Fields("check " + pod + s.kube)...)
+		if isLeft := s.runs("repair-" + pod); isLeft != (signal == syscall.SIGKILL) {
+			s.Errorf("after %s, the helper is left: %t", signal, isLeft)
+		}
+	}
+	checked := s.Want(1, "check"+s.kube, "can be repaired alone")
+	s.isUntouched(pod)
+	s.Env = nil // the program copies itself
+	checked = s.Want(1, checked.Command("check"), "They are removed afterwards")
+	mended := s.Want(0, checked.Command("mend")+" --yes",
+		"which then stay Terminating: "+pod+" mount")
+	if s.runs(pod) || s.AskStatus(s.Namespace+"/basic") != mended.Command("resume") {
+		s.Error("the pod is not held until resume")
+	}
+	s.Want(0, mended.Command("resume")+" --yes")
+	s.awaitRunning(pod)
+	s.isUntouched(pod)
+}
+
+// One node is dead, one is deleted, and one claim is new. The user has only the least Role.
+func storesAreLost(s *site) {
+	s.sim.KillNodes(s.T, s.Namespace, lostPods[:2]...)
+	s.kubectl("delete", "node", kubesim.NodeOf(s.Namespace, lostPods[1]))
+	s.kubectl("delete", "pod", lostPods[1], "--force")
+	s.kubectl("delete", "--wait=false", "pod/"+lostPods[0], "pvc/tikv-"+lostPods[2],
+		"pvc/tikv-raft-"+lostPods[2], "pod/"+lostPods[2])
+	kubesim.Await(s.T, "a new pod", func() bool { return len(s.takeStarts()) > 0 })
+	s.grantRole(wholeRole)
+	claims := s.claimIDs()
+
+	checked := s.Want(8, "check"+s.kube+"@"+kubesim.User, "basic-tikv-2, basic-tikv-3 (no answer)",
+		"basic-tikv-4 (no data)")
+	s.isUntouched(lostPods[2])
+	resume := s.Want(0,
+		checked.Command("recover")+" --yes --force=most-rows-lost").Command("resume")
+	s.sim.ReviveNode(s.T, s.Namespace, lostPods[0])
+	s.staysDown()
+	resumed := s.Want(0, resume+" --yes", "context "+kubesim.User, "the claims stay", "delete pvc")
+	s.hasResumed()
+	s.isAsBefore()
+	if s.claimIDs() != claims {
+		s.Error("--yes has deleted a claim")
+	}
+	if exec.Command("grep", "-rq", "BEGIN", resumed.Home).Run() == nil {
+		s.Error("a key or a certificate is left on the control host")
+	}
+}
+
+func underOperator2(s *site) {
+	s.loseNodes()
+	s.grantRole(wholeRole)
+	resume := s.Want(0, recoverLost+s.kube+"@"+kubesim.User).Command("resume")
+	// Not even an operator that runs can start a server.
+	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p", `{"spec":{"paused":false}}`)
+	s.staysDown()
+	s.Want(declined, resume+" --yes", "would delete the claims")
+	s.Answers = "yes\n"
+	resumed := s.Want(0, resume+" --yes", "Delete these claims?", "start the other clients")
+	s.hasResumed()
+	if s.runs("basic-ticdc-0") {
+		s.Error("TiCDC has not waited")
+	}
+	s.Want(0, resumed.Command("resume"), "Do the steps above")
+	s.awaitRunning("basic-ticdc-0")
+	s.isAsBefore()
+}
+
+func suspendedAndUndone(s *site) {
+	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p",
+		`{"spec":{"suspendAction":{"suspendCompute":true}}}`)
+	s.kubectl("wait", "--for=delete", "pod", "--all")
+	s.kubectl("delete", "pvc", "tikv-"+lostPods[0], "tikv-"+lostPods[1], "tikv-"+lostPods[2])
+	s.before = s.Describe(s.T)
+	files := fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair")
+	checked := s.Want(10, "check"+s.kube, "(no data)")
+	s.isUntouched()
+	s.Want(0, checked.Command("recover")+" --yes --force=most-rows-lost", "make placeholders")
+	undone := s.Want(0, "undo --yes"+s.kube)
+	s.Want(0, undone.Command("resume")+" --yes", "No repair waits")
+	s.staysDown()
+	s.isAsBefore()
+	fixtures.SameTree(s.T, "store 0", fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair"),
+		files)
+}
+
+// The cluster has never run: it has no StatefulSet, and no ConfigMap.
+func restoredAtOtherPaths(s *site) {
+	recovered := s.Want(0, "recover --yes --failed-stores 1,5,9"+s.kube, "last_tikv.toml")
+	s.Want(0, recovered.Command("clean")+" --yes")
+	s.staysDown()
+	s.Want(0, recovered.Command("resume")+" --yes", "was paused before")
+	s.hasResumed()
+	s.before += "basic-pd: 1\nbasic-tidb: 1\nbasic-tikv: 5\n"
+	s.isAsBefore()
+}
+
+func scriptUnderOperator1(s *site) {
+	one := []string{"STORES=tikv-1", "PD="}
+	s.script(16, one, "plan", "is not stopped")
+	s.script(16, one[:1], "stop", "it would stop basic-pd-0")
+	s.script(0, one, "stop")
+	s.script(0, one, "end")
+	s.awaitRunning("basic-tikv-1")
+	s.isUntouched("basic-tikv-1")
+
+	s.script(16, []string{"LOST=tikv2"}, "stop", "has no node tikv2")
+	s.script(16, []string{"LOST=tikv-2", "STORES=tikv-0 tikv-2"}, "stop", "in STORES and in LOST")
+	s.loseNodes()
+	all := []string{"LOST=tikv-2 basic-tikv-3 9", "STORES=tikv-0 tikv-1", "PD=pd-0"}
+	for _, step := range strings.Fields("stop stop plan apply undo plan apply end end") {
+		s.script(0, all, step)
+	}
+	s.hasResumed()
+	s.isAsBefore()
+}
+
+func scriptUnderOperator2(s *site) {
+	s.loseNodes()
+	lost := []string{"LOST=" + strings.Join(lostPods, " ")}
+	for _, step := range strings.Fields("stop plan apply") {
+		s.script(0, lost, step)
+	}
+	s.script(declined, lost, "pd", "delete pvc")
+	for _, pod := range lostPods {
+		s.kubectl("delete", "pvc", "--wait=false", "tikv-"+pod, "tikv-raft-"+pod)
+	}
+	s.script(0, lost, "pd")
+	s.awaitRunning("basic-pd-0")
+	s.script(12, lost, "end")
+	s.script(0, lost, "release")
+	s.script(0, lost, "end")
+	s.hasResumed()
+	s.isAsBefore()
+}
+
+// acting matches all calls but those that read objects. To be killed at one of these leaves the
+// same objects as to be killed at the next call that acts.
+const acting = " (create|replace|patch|scale|delete|exec|port-forward) "
+
+// repairAndFollow types recover and resume. After a kill, it does what status says.
+func (s *site) repairAndFollow() {
+	s.loseNodes()
+	s.Answers = "yes\n"
+	command := recoverLost + s.kube
+	for range 4 {
+		if strings.HasPrefix(command, "recover") {
+			command += " --force=most-rows-lost"
+		}
+		screen := s.Type(strings.Fields(command + " --yes")...)
+		switch {
+		case screen.Status > 0:
+			s.Fatal("the command has failed")
+		case screen.Status < 0:
+			command = s.AskStatus(s.Namespace + "/basic")
+		case strings.HasPrefix(command, "recover"):
+			command = screen.Command("resume")
+		default:
+			s.hasResumed()
+			s.isAsBefore()
+			return
+		}
+	}
+	s.Fatal("the commands reach no end")
+}
+
+func killedAtEachCall(first *site) {
+	first.repairAndFollow()
+	calls := len(regexp.MustCompile(acting).FindAllString(strings.Join(first.Calls, ""), -1))
+	order := rand.New(rand.NewPCG(*sample, 0)).Perm(calls)
+	for _, i := range order[:min(cmp.Or(*kills, calls), calls)] {
+		first.Run(fmt.Sprint("call ", i+1), func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, first.sim, kubesim.TiDB{Operator: 1})
+			s.Signal, s.At, s.Counted = syscall.SIGKILL, i+1, acting
+			s.repairAndFollow()
+		})
+	}
+}
