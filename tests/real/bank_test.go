@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -45,7 +46,9 @@ type clients struct {
 
 	mu    sync.Mutex
 	acked bank.Ledger
-	theft int64 // a bad release loses this much money in each transfer
+	// failures are the errors of transfers, without conflicts. Most disasters cause some.
+	failures []error
+	theft    int64 // a bad release loses this much money in each transfer
 	// choose returns the table of an account of the next transfer.
 	choose func(*rand.Rand) int64
 }
@@ -95,6 +98,9 @@ func (c *cluster) openBank() {
 	})
 }
 
+// conflict matches the errors of a transaction that has met another one.
+var conflict = regexp.MustCompile(`(?i)write ?conflict|deadlock|lock wait timeout`)
+
 // load repeats a transaction in each worker until the bank closes, and waits for the first commits.
 func (c *cluster) load(transaction func(context.Context, *rand.Rand) error) {
 	c.Helper()
@@ -106,8 +112,14 @@ func (c *cluster) load(transaction func(context.Context, *rand.Rand) error) {
 		defer b.turn.RUnlock()
 		ctx, cancel := context.WithTimeout(open, 10*time.Second)
 		defer cancel()
-		if ctx.Err() == nil {
-			_ = transaction(ctx, r) // conflicts and disasters are expected
+		if ctx.Err() != nil {
+			return
+		}
+		if err := transaction(ctx, r); err != nil && !conflict.MatchString(err.Error()) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.failures = append(b.failures,
+				fmt.Errorf("%.1fs: %w", time.Since(c.began).Seconds(), err))
 		}
 	}
 	for range workers {

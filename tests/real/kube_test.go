@@ -1,0 +1,205 @@
+package real
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/tests/kubesim"
+)
+
+var operator1, operator2 = kubesim.TiDB{Operator: 1}, kubesim.TiDB{Operator: 2}
+
+func TestKubeOnePodCrashes(t *testing.T)  { onKubernetes(t, operator1, 1, onePodCrashes) }
+func TestKube2OnePodCrashes(t *testing.T) { onKubernetes(t, operator2, 1, onePodCrashes) }
+
+func TestKubeMajorityIsLost(t *testing.T) {
+	onKubernetes(t, kubesim.TiDB{Operator: 1, TLS: true}, 3, majorityIsLost)
+}
+
+func TestKube2MajorityIsLost(t *testing.T)    { onKubernetes(t, operator2, 3, majorityIsLost) }
+func TestKubeToolIsKilled(t *testing.T)       { onKubernetes(t, operator1, 3, toolIsKilled) }
+func TestKubeSuspended(t *testing.T)          { onKubernetes(t, operator1, 1, suspendedAndRewound) }
+func TestKubeVolumesAreRestored(t *testing.T) { onKubernetes(t, operator1, 3, volumesAreRestored) }
+
+func TestKubePDHasNoMajority(t *testing.T) {
+	onKubernetes(t, operator1, 3, func(p *pods) {
+		p.bank.close()
+		p.sim.KillNodes(p.T, p.Namespace, p.members[:2]...)
+		p.reviveOnlyPD(8)
+	})
+}
+
+// The only member has got a new volume, and has begun a new cluster.
+func TestKubePDIsWiped(t *testing.T) {
+	onKubernetes(t, operator1, 1, func(p *pods) {
+		p.bank.close()
+		p.kubectl("delete", "pvc/pd-basic-pd-0", "pod/basic-pd-0")
+		p.await("a new PD leads", func() bool { return p.get("leader", new(struct{})) == nil })
+		var crashed []string
+		p.await("all stores have crashed", func() bool {
+			crashed = append(crashed, p.takeStarts()...)
+			return len(without(p.kvs, crashed...)) == 0
+		})
+		p.reviveOnlyPD(10)
+	})
+}
+
+func (p *pods) reviveOnlyPD(statusOfCheck int) {
+	checked := p.person.Want(statusOfCheck, "check --kube "+p.name(), "give PD a quorum")
+	p.person.Answers = "yes\n"
+	p.person.Want(0, checked.Command("resume")+" --yes")
+	if p.judge() > 0 {
+		p.Error("acknowledged commits are lost")
+	}
+}
+
+// One store loses an SST, and the bank stays open.
+func onePodCrashes(p *pods) {
+	pod := p.kvs[1]
+	p.compact(1)
+	check(p.T, os.Symlink(p.dataDir(pod), p.path(pod)))
+	p.stores[1].dir = pod
+	p.remove(anSST, 1)
+	check(p.T, p.sim.Process(p.Namespace, pod).Kill())
+	p.await("the other stores lead", func() bool {
+		return !slices.ContainsFunc(p.regions(), func(r region) bool {
+			return r.Leader.Store == p.stores[1].id
+		})
+	})
+	p.quietly(func() { p.bank.failures = nil })
+	commits := len(p.bank.ledger())
+
+	checked := p.person.Want(1, "check --kube "+p.name(), "can be repaired alone")
+	checked = p.person.Want(1, checked.Command("check"))
+	mended := p.person.Want(0, checked.Command("mend")+" --yes")
+	if others := without(p.takeStarts(), pod); len(others) > 0 {
+		p.Error("other pods have restarted:", others)
+	}
+	p.staysDown()
+	p.tell("resume begins")
+	p.person.Want(0, mended.Command("resume")+" --yes")
+	p.closeBank()
+	p.Logf("during the repair: %d transfers, %d failures", len(p.bank.ledger())-commits,
+		len(p.bank.failures))
+	if started := p.takeStarts(); len(p.bank.failures) > 0 ||
+		!slices.Equal(started, []string{pod}) {
+		p.Error("started:", started, "failures:", p.bank.failures)
+	}
+	if p.judge() > 0 {
+		p.Error("acknowledged commits are lost")
+	}
+}
+
+// loseMajority powers the nodes of two stores and two members of PD off. It returns the command of
+// check.
+func (p *pods) loseMajority() string {
+	p.sim.KillNodes(p.T, p.Namespace, p.kvs[1:]...)
+	p.bank.close() // it would wait for a PD
+	p.sim.KillNodes(p.T, p.Namespace, p.members[1:]...)
+	checked := p.person.Want(8, "check --kube "+p.name(), "ONLY if they are gone for good")
+	if now := p.Describe(p.T); now != p.before || len(p.takeStarts()) > 0 {
+		p.Fatal("check has changed the cluster:", now)
+	}
+	return checked.Command("recover")
+}
+
+func majorityIsLost(p *pods) {
+	resume := p.person.Want(0, p.loseMajority()+" --yes").Command("resume")
+	p.believeBackup(p.kvs[0])
+	p.sim.ReviveNode(p.T, p.Namespace, p.kvs[1])
+	p.staysDown()
+	p.person.Want(declined, resume+" --yes", "--yes does not delete a claim")
+	p.person.Answers = "yes\nyes\n"
+	resumed := p.person.Want(0, resume, "Delete these claims?")
+	p.findServers()
+	// The last lines restore the number of replicas.
+	line := regexp.MustCompile(`kubectl .* curl .*max-replicas.*`).FindString(resumed.Text)
+	if out, err := exec.Command("sh", "-c", line).CombinedOutput(); err != nil || line == "" {
+		p.Fatalf("%q: %v: %s", line, err, out)
+	}
+	p.replicate(nil)
+	p.person.Want(0, resumed.Command("discard")+" --yes")
+	p.judge()
+}
+
+// declined is the exit status of a question without a yes.
+const declined = 32
+
+// Each run makes a few changes of the cluster, and is then killed.
+func toolIsKilled(p *pods) {
+	command := p.loseMajority()
+	for round := 0; ; round++ {
+		doomed := kubesim.Person{T: p.T, Tool: *tool, Env: p.person.Env, Answers: "yes\n",
+			Signal:  syscall.SIGKILL,
+			Counted: " (patch|delete|scale|replace) ", At: 2 + round/4}
+		s := doomed.Type(strings.Fields(command + " --yes")...)
+		if s.Status > 0 || round > 50 {
+			p.Fatalf("round %d: status %d", round, s.Status)
+		}
+		if s.Status == 0 && strings.HasPrefix(command, "resume") {
+			p.Log("runs:", round+1)
+			break
+		}
+		command = p.person.AskStatus(p.name())
+	}
+	p.believeBackup(p.kvs[0])
+	p.judge()
+}
+
+func suspendedAndRewound(p *pods) {
+	good := p.releaseBug()
+	p.work(30)
+	p.bank.close()
+	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p",
+		`{"spec":{"suspendAction":{"suspendStatefulSet":true}}}`)
+	p.kubectl("wait", "--for=delete", "--timeout=3m", "pod/"+p.members[0], "statefulset/basic-pd")
+	reset := p.person.Want(0, fmt.Sprintf("reset --yes --to-ts %s --kube %s", good, p.name()))
+	p.claims.T = good
+	p.staysDown()
+	p.person.Want(0, reset.Command("resume")+" --yes", "end the suspension")
+	p.judge()
+}
+
+// Snapshots of different moments become a paused cluster in another namespace.
+func volumesAreRestored(p *pods) {
+	const restored = "restored"
+	order := slices.Concat(p.kvs[:1], p.members, p.kvs[1:])
+	for _, pod := range order {
+		claims := []string{"pd-" + pod}
+		if slices.Contains(p.kvs, pod) {
+			claims = []string{"tikv-" + pod, "tikv-raft-" + pod}
+			p.split(row(100, 1+p.rand.Int63n(perTable-1)))
+			p.work(30)
+		}
+		server := p.sim.Process(p.Namespace, pod)
+		check(p.T, server.Signal(syscall.SIGSTOP))
+		time.Sleep(50 * time.Millisecond)
+		for _, claim := range claims {
+			check(p.T, os.CopyFS(p.sim.Volume(restored, claim),
+				os.DirFS(p.sim.Volume(p.Namespace, claim))))
+		}
+		check(p.T, server.Signal(syscall.SIGCONT))
+	}
+	p.bank.close()
+	p.sim.KillNodes(p.T, p.Namespace, order...)
+	p.Namespace, p.Paused = restored, true
+	p.deploy()
+
+	recover := p.person.Type("check", "--kube", p.name()).Command("recover") + " --yes"
+	done := p.person.Type(strings.Fields(recover)...)
+	if done.Says("--force=pd-behind-store") {
+		done = p.person.Want(0, recover+" --force=pd-behind-store")
+	}
+	p.believeBackup(p.kvs[0])
+	p.staysDown()
+	p.person.Want(0, done.Command("resume")+" --yes", "cut the network", "was paused before")
+	p.kubectl("patch", "tidbcluster", "basic", "--type=merge", "-p", `{"spec":{"paused":null}}`)
+	p.judge()
+}
