@@ -156,7 +156,9 @@ func (r *run) finish(ctx context.Context, live *pdstate.Summary) (*Result, error
 		return nil, err
 	}
 	if r.m.Finished == "" {
-		r.m.Steps = restart.WithStartOfTiDB(r.m.Steps, r.m.Done, r.Launcher != nil)
+		// Beside one held store, TiDB has never stopped.
+		starts := r.Launcher != nil && (r.Launcher.TiDB != nil || !r.Launcher.Holds)
+		r.m.Steps = restart.WithStartOfTiDB(r.m.Steps, r.m.Done, starts)
 	}
 	r.res.Steps, r.res.Left = r.m.Steps, r.m.left()
 	if r.m.Finished != "" {

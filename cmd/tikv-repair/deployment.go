@@ -356,7 +356,8 @@ func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 			short = short[:n]
 		}
 	}
-	if len(missing) > 0 && !t.isHeldResume(command) {
+	// resume finds held servers itself.
+	if len(missing) > 0 && (command[0].Text != "resume" || !t.holds()) {
 		return t.withPodNames(command)
 	}
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {

@@ -135,10 +135,11 @@ func (a *app) askRunningPD(ctx context.Context) *pdstate.Summary {
 		return t.livePD
 	}
 	t.livePD = new(pdstate.Summary)
-	running := t.State().Running.Among(t.left(deploy.PD))
+	running := t.State().Running.Of(deploy.PD)
 	if 2*len(running) <= len(t.Nodes.Of(deploy.PD)) {
 		return t.livePD
 	}
+	running = append(running.Without(t.out), running...)
 	live, err := deploy.AskRunningPD(ctx, a.FS, t.Deployment, running[0])
 	if err != nil {
 		a.Warn("%s runs, and does not answer: %v", running[0].ID(), err)

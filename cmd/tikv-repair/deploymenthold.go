@@ -22,7 +22,7 @@ import (
 // deploy.State. This file begins and ends such a hold.
 
 // stops tells whether the run has such a deployment.
-func (t *deployed) stops() bool { return t != nil && t.Deployment != nil && t.State().Stops }
+func (t *deployed) stops() bool { return t != nil && t.State().Stops }
 
 // holds tells whether the run has a deployment that holds servers.
 func (t *deployed) holds() bool { return t.stops() && t.State().Holds }
@@ -49,7 +49,11 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 	if !needed || err != nil {
 		return err
 	}
-	stop, err := d.Stop(cmd.Context(), a.deployed.scope())
+	scope := a.deployed.scope()
+	if state := d.State(); state.Holds && !a.deployed.records { // its --without is for this run
+		scope.Out = state.Scope.Out
+	}
+	stop, err := d.Stop(cmd.Context(), scope)
 	if stop.Do == nil || err != nil {
 		return err
 	}
@@ -184,11 +188,6 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 	return args, nil
 }
 
-// isHeldResume tells whether a suggested command is a resume that finds its servers itself.
-func (t *deployed) isHeldResume(command []advice.Arg) bool {
-	return t.holds() && command[0].Text == "resume"
-}
-
 // leaveOutOfHold leaves out the nodes that the command which has stopped the servers has left out.
 // A new repair has to name them again.
 func (t *deployed) leaveOutOfHold(cmd *cobra.Command) {
@@ -203,6 +202,9 @@ func (t *deployed) leaveOutOfHold(cmd *cobra.Command) {
 
 // withHold returns the state of a repair, with the next step for servers that are held.
 func (t *deployed) withHold(s backup.State) backup.State {
+	if t.stops() && !t.holds() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
+		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
+	}
 	if !t.holds() || s.Mixed() || len(s.Busy) > 0 {
 		return s
 	}

@@ -291,8 +291,11 @@ func (a *app) recall(cmd *cobra.Command, nodes deploy.Nodes) {
 		lost = lost.Where(func(n deploy.Node) bool {
 			s, tried := seen[n]
 			switch {
-			case n.Role != deploy.TiKV && !discarded && slices.Contains(afterRepair, cmd.Name()):
-				return true // resume finds out whether it needs a member of PD
+			case n.Role != deploy.TiKV && !discarded && !t.stops() &&
+				slices.Contains(afterRepair, cmd.Name()):
+				// resume finds out whether it needs a member of PD. A hold has its own record, and
+				// ends with new servers under the old names.
+				return true
 			case !tried:
 				return n.Role == deploy.TiKV || n.Role == deploy.PD
 			}

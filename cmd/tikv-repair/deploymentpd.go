@@ -164,15 +164,18 @@ func (p *deployedPD) giveUp(ctx context.Context) error {
 	if !t.stops() || t.State().HasStarted(deploy.PD) {
 		return nil
 	}
-	lost := t.out.Of(deploy.TiKV, deploy.PD).Without(p.others)
+	// Old members could be a second PD, or bring the regions from before the repair.
 	var dangerous deploy.Nodes
-	if p.revival != nil { // its old members could be a second cluster
-		dangerous = lost.Of(deploy.PD)
+	if p.revival != nil || t.last.InPlace {
+		dangerous = t.out.Of(deploy.PD).Without(p.others)
+	}
+	// A store that only this run leaves out is still a part of the cluster.
+	lost := dangerous
+	if t.last.InPlace {
+		lost = slices.Concat(lost, t.givenUp(t.last).Of(deploy.TiKV).Among(t.out))
 	}
 	if p.revival != nil && p.revival.Dir == "" { // a new PD would accept any store
 		dangerous = lost
-	} else if !t.last.InPlace { // no repair has given up a store
-		lost = lost.Of(deploy.PD)
 	}
 	seen := p.probe(ctx, lost, false)
 	return t.GiveUp(ctx, lost.Where(func(n deploy.Node) bool { return !seen[n].Empty }), dangerous)

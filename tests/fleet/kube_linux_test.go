@@ -176,7 +176,10 @@ func underOperator2(s *site) {
 	// Not even an operator that runs can start a server.
 	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p", `{"spec":{"paused":false}}`)
 	s.staysDown()
-	s.Want(declined, resume+" --yes", "would delete the claims")
+	refused := s.Want(declined, resume+" --yes --without basic-tikv-1", "would delete the claims")
+	if refused.Says("tikv-basic-tikv-1") {
+		s.Error("resume asks for the claim of a repaired store")
+	}
 	s.Answers = "yes\n"
 	resumed := s.Want(0, resume+" --yes", "Delete these claims?", "start the other clients")
 	s.hasResumed()

@@ -43,6 +43,9 @@ type clients struct {
 	killed  uint32 // ends the retries of client-go, which outlast a context by up to a minute
 	// turn is held for reading by each transfer.
 	turn sync.RWMutex
+	// inTurn, if set, lets one transfer run at a time. Otherwise an optimistic and a pessimistic
+	// one can wait for each other until they fail, also in a sound cluster.
+	inTurn *sync.Mutex
 
 	mu    sync.Mutex
 	acked bank.Ledger
@@ -110,6 +113,10 @@ func (c *cluster) load(transaction func(context.Context, *rand.Rand) error) {
 	once := func(r *rand.Rand) {
 		b.turn.RLock()
 		defer b.turn.RUnlock()
+		if b.inTurn != nil {
+			b.inTurn.Lock()
+			defer b.inTurn.Unlock()
+		}
 		ctx, cancel := context.WithTimeout(open, 10*time.Second)
 		defer cancel()
 		if ctx.Err() != nil {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -73,7 +74,11 @@ func onePodCrashes(p *pods) {
 			return r.Leader.Store == p.stores[1].id
 		})
 	})
-	p.quietly(func() { p.bank.failures = nil })
+	p.quietly(func() {
+		_, err := p.bank.GC(p.Context(), uint64(p.now())) // resolves the locks of the crash
+		check(p.T, err)
+		p.bank.failures, p.bank.inTurn = nil, new(sync.Mutex)
+	})
 	commits := len(p.bank.ledger())
 
 	checked := p.person.Want(1, "check --kube "+p.name(), "can be repaired alone")
@@ -125,6 +130,7 @@ func majorityIsLost(p *pods) {
 		p.Fatalf("%q: %v: %s", line, err, out)
 	}
 	p.replicate(nil)
+	p.person.Want(16, resume+" --yes", "no repair has stopped a server")
 	p.person.Want(0, resumed.Command("discard")+" --yes")
 	p.judge()
 }

@@ -267,6 +267,9 @@ func (p *pods) membersAgree() {
 // operatorIsBack demands that the operator makes a service again.
 func (p *pods) operatorIsBack() {
 	p.kubectl("delete", "service", "basic-pd")
+	if p.Real && p.Operator == 2 { // it does not watch its services
+		p.kubectl("annotate", "pdgroup", "basic", "look=again")
+	}
 	p.await("the operator has taken the cluster back", func() bool {
 		time.Sleep(time.Second)
 		return p.kubectl("get", "service", "basic-pd", "--ignore-not-found") != ""
