@@ -111,7 +111,7 @@ var changing = regexp.MustCompile(` (create|replace|patch|scale|delete) `)
 // crash makes the TiKV of a pod crash.
 func (s *site) crash(pod string) {
 	s.must(s.sim.Process(s.Namespace, pod).Kill())
-	s.kubectl("wait", "--for=condition=ready=false", "pod/"+pod)
+	s.kubectl("wait", "--timeout=3m", "--for=condition=ready=false", "pod/"+pod)
 }
 
 func onePodCrashes(s *site) {
@@ -194,7 +194,7 @@ func underOperator2(s *site) {
 func suspendedAndUndone(s *site) {
 	s.kubectl("patch", "cluster", "basic", "--type=merge", "-p",
 		`{"spec":{"suspendAction":{"suspendCompute":true}}}`)
-	s.kubectl("wait", "--for=delete", "pod", "--all")
+	s.kubectl("wait", "--timeout=3m", "--for=delete", "pod", "--all")
 	s.kubectl("delete", "pvc", "tikv-"+lostPods[0], "tikv-"+lostPods[1], "tikv-"+lostPods[2])
 	s.before = s.Describe(s.T)
 	files := fixtures.Tree(s.T, base.NewOS(), s.store(0), "tikv-repair")

@@ -87,7 +87,7 @@ func InstallCRDs(t testing.TB) {
 			map[string]string{"Group": group, "Kind": kind, "Plural": strings.ToLower(kind) + "s"}))
 	}
 	Kubectl(t, all.String(), "create", "-f", "-")
-	Kubectl(t, "", "wait", "--for=condition=established", "crd", "--all")
+	Kubectl(t, "", "wait", "--timeout=3m", "--for=condition=established", "crd", "--all")
 }
 
 // Deploy makes a cluster. secrets has the files of each Secret. The pods of TiKV mount "key".
