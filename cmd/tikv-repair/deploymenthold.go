@@ -165,7 +165,7 @@ func (a *app) confirm(command, question string, yes bool) error {
 // remindOfHold says that servers stay stopped, unless the result of the command does.
 func (a *app) remindOfHold(cmd *cobra.Command) {
 	t := a.deployed
-	if t.holds() && writes(cmd) && !a.ResultSays("tikv-repair resume") {
+	if t.holds() && writes(cmd) && !a.ResultSays(advice.Program+" resume") {
 		a.Say("the servers stay stopped until you type: %s", t.command("resume"))
 	}
 }
