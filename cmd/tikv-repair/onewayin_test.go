@@ -106,7 +106,8 @@ func TestTiupCheckWithoutPD(t *testing.T) {
 	p.down = nil
 	p.want(0, "check --quick", "nothing to repair: start the cluster")
 	p.empty("/pd")
-	p.want(10, "check --quick", "missing: h1:2379", "resume --tiup prod --without h1:2379 Result")
+	// The new PD is made on the emptied member, so --without must not name it.
+	p.want(10, "check --quick", "missing: h1:2379", "resume --tiup prod Result")
 	p.down = []string{"h2", "h3"}
 	screen, _ := p.want(8, "check --quick", "h2:3 (no answer)")
 	p.want(0, lastCommand(t, screen), "Done")
