@@ -21,6 +21,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tikv-repair/tikv-repair/engine/base"
+	_ "github.com/tikv-repair/tikv-repair/internal/smallpages" // see limit
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 

@@ -162,6 +162,21 @@ func TestMemoryBound(t *testing.T) {
 	}
 }
 
+// installInOneWrite returns a copy of the program. After one large write, the page cache has it in
+// its largest folios, so each page fault maps as much as it can: see package smallpages.
+func installInOneWrite(t *testing.T) string {
+	t.Helper()
+	program, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "tikv-repair-peak")
+	if err := os.WriteFile(path, program, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
 // within runs a writing command with a bound, and wants the kernel to have seen no more memory. The
 // command's document goes to res.
 func within(t *testing.T, mib int, res any, args ...string) {
@@ -169,7 +184,7 @@ func within(t *testing.T, mib int, res any, args ...string) {
 	peak := filepath.Join(t.TempDir(), "peak")
 	args = append(args, "--yes", "--json", "--progress=none", "--threads", "16", "--memory",
 		fmt.Sprintf("%dMiB", mib))
-	cmd := exec.Command("tikv-repair-peak", args...)
+	cmd := exec.Command(installInOneWrite(t), args...)
 	cmd.Env = append(os.Environ(), peakFile+"="+peak, "GOGC=") // as users have it
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

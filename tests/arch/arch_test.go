@@ -47,8 +47,9 @@ var mayImport = map[string][]string{
 	"cmd/preview":  {"cmd/console", "cmd/evidence", "repair", "plan", "mvcc"},
 	"cmd/page": {"cmd/console", "cmd/preview", "repair", "scan", "plan", "engine/base", "mvcc",
 		"raftstate"},
-	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text"},
-	"resume":      {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
+	"cmd/console": {"engine/base", "engine/progress", "plan/problem", "plan/text",
+		"internal/smallpages"},
+	"resume": {"repair", "scan", "plan", "engine", "mvcc", "pdstate", "raftstate"},
 	"repair": {"examine", "compare", "cluster", "scan", "plan", "engine", "tidb", "mvcc",
 		"pdstate", "raftstate"},
 	"examine": {"compare", "export", "cluster", "scan", "plan", "engine/base", "mvcc",
@@ -81,6 +82,8 @@ var mayImport = map[string][]string{
 	"internal/kube": {"internal/deploy", "resume", "plan/restart", "engine/base",
 		"engine/progress", "engine/pd/api"},
 	"tiup": {"internal/deploy", "resume", "plan/restart", "engine/base", "engine/pd/api"},
+	// It must be initialised before all others.
+	"internal/smallpages": {},
 	// Leaves of the engine.
 	"engine/base":       {},
 	"engine/progress":   {"engine/base"},
