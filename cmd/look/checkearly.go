@@ -18,7 +18,7 @@ var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (
 // shows that the cluster needs recover. It fails only if it is interrupted.
 func (a *App) adviseEarly(ctx context.Context, whole *checked) error {
 	o := whole.options
-	if !o.Joined || o.Quick || o.Checksums {
+	if !o.Joined || o.Quick || o.Checksums || whole.nodes.Live.adviseOutside() != nil {
 		return nil
 	}
 	hosts := map[string][]agent.Load{}

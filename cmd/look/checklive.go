@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/advice"
@@ -24,6 +25,8 @@ type Live struct {
 	PD     *pdstate.Summary
 	// Holds: servers stay stopped until resume.
 	Holds bool
+	// Outside names the parts of the cluster that the deployment can neither reach nor stop.
+	Outside []string
 	// Curl and HasMoved are those of deploy.Deployment.
 	Curl     string
 	HasMoved func(peerURL string) bool
@@ -60,6 +63,18 @@ func (l *Live) adviseStop() advice.Text {
 		return nil
 	}
 	return advice.Words("the command asks, and then stops the whole cluster")
+}
+
+// adviseOutside takes the place of any advice about missing servers, and of any repair of the
+// cluster, if check has seen only a part of it. Otherwise it returns nil.
+func (l *Live) adviseOutside() advice.Text {
+	if l == nil || len(l.Outside) == 0 {
+		return nil
+	}
+	return inTurn(advice.Words("check has not seen these parts of the cluster, so their servers may "+
+		"be sound: "+strings.Join(l.Outside, ", ")),
+		advice.Words("for the command that repairs one store, check its pod"),
+		advice.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))
 }
 
 // adviseRelease returns the command that lets held servers start; nil if none are held.

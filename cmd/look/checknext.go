@@ -65,6 +65,9 @@ func (c *checked) next() nextStep {
 	case len(errors) == 0 && slices.ContainsFunc(all, is[*problem.Fenced]):
 		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
 	}
+	if next := c.nodes.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
+		return nextStep{inTurn(next, c.adviseRelease()), isRecovered}
+	}
 	if next := c.nextOfPD(); next != nil {
 		return nextStep{next, func(p problem.Problem) bool {
 			return is[*problem.PDStart](p) && strings.Contains(next.String(), problem.Next(p))

@@ -236,7 +236,7 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 	t := a.deployed
 	state := t.State()
 	live := &look.Live{Running: state.Running.Dirs(), Holds: state.Holds, HasMoved: t.HasMoved,
-		Curl: t.Curl(t.firstMember())}
+		Curl: t.Curl(t.firstMember()), Outside: state.Outside}
 	if !t.whole {
 		return live
 	}

@@ -84,6 +84,9 @@ type State struct {
 	Stops bool
 	// Running are the servers that run, and have not just crashed.
 	Running Nodes
+	// Outside names the parts of the cluster that are not among the nodes, and that the deployment
+	// can neither reach nor stop. If there are any, Stop refuses to stop the cluster.
+	Outside []string
 	// Holds: a repair has begun to stop servers, and resume has not finished. The other fields are
 	// only set then.
 	Holds bool

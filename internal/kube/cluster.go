@@ -27,8 +27,8 @@ type cluster struct {
 	// "": it is not suspended. The run updates both when it changes them.
 	paused bool
 	wake   string
-	// shared: other TidbClusters have servers of the same cluster.
-	shared  bool
+	// outside names the parts of the cluster that this object does not run: see findOutside.
+	outside []string
 	servers []*server
 	record  record
 	// kept are the lost servers whose claims the user has chosen to keep, in this run.
@@ -217,7 +217,7 @@ func (c *cluster) Topology() deploy.Topology {
 
 func (c *cluster) State() deploy.State {
 	all, r := c.allNodes(), c.record
-	return deploy.State{Stops: true, Holds: len(r.Pods) > 0,
+	return deploy.State{Stops: true, Holds: len(r.Pods) > 0, Outside: c.outside,
 		Running: all.Where(func(n deploy.Node) bool { return c.runs(c.serverOf(n.Host)) }),
 		Scope: deploy.Scope{Nodes: all.Named(r.Pods...), Out: all.Named(r.Out...),
 			Whole: r.Whole},

@@ -176,9 +176,35 @@ func TestHoldIsAsSmallAsItsCommand(t *testing.T) {
 			t.Errorf("%s: %+v, %v", named.IDs(), r, err)
 		}
 	}
-	c.shared = true
-	if _, err := c.planHold(deploy.Scope{Whole: true}); !errors.Is(err, base.ErrUsage) {
-		t.Error("with other TidbClusters:", err)
+}
+
+func TestHoldRefusesAPartOfACluster(t *testing.T) {
+	const joins = `cluster: {name: basic}`
+	const rests = joins + `, suspendAction: {suspendStatefulSet: true}`
+	for _, c := range []struct{ spec, status, otherSpec, outside string }{
+		{},
+		{spec: `cluster: {name: first}`, outside: "TidbCluster ns/first"},
+		{spec: `pdAddresses: [a]`, outside: "spec.pdAddresses"},
+		{spec: `acrossK8s: true`, outside: "spec.acrossK8s"},
+		{otherSpec: joins, outside: "TidbCluster ns/other"},
+		{otherSpec: `cluster: {name: basic, namespace: elsewhere}`},
+		{otherSpec: rests + `, tidb: {replicas: 1}`},
+		{otherSpec: rests + `, tikv: {replicas: 1}`, outside: "TidbCluster ns/other"},
+		{status: `tikv: {peerStores: {"9": {ip: far-tikv-0, state: Up}}}`, outside: "far-tikv-0"},
+		{status: `tikv: {peerStores: {"9": {ip: old-tikv-0, state: Down}}}`},
+		{status: `pd: {peerMembers: {far-pd-0: {health: true}}}`, outside: "far-pd-0"},
+		{status: `pd: {peerMembers: {basic-pd-0: {health: true}, old-pd-1: {health: false}}}`},
+	} {
+		cluster := mustOpen(t, map[string]string{tidbClusters: fmt.Sprintf(`
+- metadata: {name: basic, namespace: ns}
+  spec: {pd: {replicas: 1}, tikv: {replicas: 3}, %s}
+  status: {%s}
+- metadata: {name: other, namespace: ns}
+  spec: {%s}`, c.spec, c.status, c.otherSpec)})
+		_, err := cluster.planHold(deploy.Scope{Whole: true})
+		if says(err, c.outside) != (c.outside != "") {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }
 

@@ -23,7 +23,8 @@ const tidbClusters = "tidbclusters.pingcap.com"
 type tidbCluster struct {
 	object
 	// Spec has the settings of all components, and those of each component under its name.
-	Spec json.RawMessage
+	Spec   json.RawMessage
+	Status struct{ PD, TiKV, TiFlash foreignServers }
 }
 
 // component1 is the spec of one component, laid over that of the TidbCluster.
@@ -68,8 +69,6 @@ func suspends(spec json.RawMessage) bool {
 // readOperator1 finds the servers of a TidbCluster.
 func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 	c.resource, c.paused = tidbClusters, isTrue(fieldOf(t.Spec, "paused"))
-	c.shared = fieldOf(t.Spec, "cluster") != nil || fieldOf(t.Spec, "pdAddresses") != nil ||
-		isTrue(fieldOf(t.Spec, "acrossK8s"))
 	if err := c.readSets(ctx); err != nil {
 		return err
 	}
@@ -100,7 +99,9 @@ func (c *cluster) readOperator1(ctx context.Context, t *tidbCluster) error {
 	if len(wake) > 0 {
 		c.wake = string(encode(wake))
 	}
-	return nil
+	others, err := c.listTidbClusters(ctx)
+	c.outside = c.findOutside(t, others)
+	return err
 }
 
 // readSets reads the StatefulSets. There are none while the cluster is suspended, before its first

@@ -76,9 +76,9 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 		func(n deploy.Node) bool { return c.pods[n.Host] != nil && c.pods[n.Host].Deleted == "" })
 	unnamed := scope.Nodes.Without(scope.Named)
 	switch whole := scope.Whole || r.Whole || isDown; {
-	case whole && c.shared:
-		return r, c.refuse("other TidbClusters have servers of this cluster",
-			"stop them all, give each volume a pod, and name these as POD:DIR with --rsh")
+	case whole && len(c.outside) > 0:
+		return r, c.refuse("it cannot stop these parts of the cluster: "+listOf(c.outside),
+			"see \"Several TidbClusters\" in docs/runbooks/kubernetes.md")
 	case whole && !scope.Whole && (len(r.Started) > 0 || r.Finishing):
 		return r, c.refuse("resume has begun to start the cluster",
 			"let resume finish first; or name no pod, to stop the whole cluster again")

@@ -100,6 +100,15 @@ func refusalsChangeNothing(s *site) {
 	s.Want(8, "recover --yes"+asUser, "you may not: patch pods")
 	s.loseNodes()
 	s.Want(8, "recover --yes"+s.kube, "is not ready", "--failed-stores basic-tikv-2,")
+	kubesim.Kubectl(s.T, `{"apiVersion": "pingcap.com/v1alpha1", "kind": "TidbCluster",
+		"metadata": {"name": "more"}, "spec": {"cluster": {"name": "basic"}}}`,
+		"--namespace", s.Namespace, "create", "-f", "-")
+	joined := "TidbCluster " + s.Namespace + "/more"
+	if s.Want(8, "check"+s.kube, joined).Says("--failed-stores") {
+		s.Error("check offers to give up stores that another TidbCluster may run")
+	}
+	s.Want(16, recoverLost+asUser, joined)
+	s.kubectl("delete", "tidbclusters.pingcap.com", "more")
 	s.Env = []string{"PATH=/nowhere"}
 	s.Want(8, "check"+s.kube, "kubectl", "not in PATH")
 	s.isUntouched()
