@@ -174,7 +174,8 @@ func (b *Builder) Literal(s string) {
 		}
 		if b.command {
 			for j, word := range strings.Split(piece, " ") {
-				if b.open = b.open && j == 0; word != "" {
+				b.open = b.open && j == 0
+				if word != "" {
 					b.Value(Literal, word)
 				}
 			}

@@ -122,7 +122,8 @@ func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
 			if source.on != l.On {
 				continue
 			}
-			if source.State = raftstate.Tombstone; source.Gaps != "" {
+			source.State = raftstate.Tombstone
+			if source.Gaps != "" {
 				p.Gaps, p.GapSpans = source.Gaps, nil
 			}
 		}
@@ -163,7 +164,8 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 	for i, m := range c.Members {
 		for n, log := range answers[i] {
 			at := places[m][n]
-			if log.Dir, log.on = m.Dir(), m; m == lags[at].Ahead {
+			log.Dir, log.on = m.Dir(), m
+			if m == lags[at].Ahead {
 				out[at] = slices.Insert(out[at], 0, log)
 			} else {
 				out[at] = append(out[at], log)
@@ -355,7 +357,8 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if goal.Steps != nil && err == nil {
 		rp.Region.State, children = course.At(done.To)
 	}
-	if l.regions[r.ID] = rp.Region; err != nil || done.To == g.Index {
+	l.regions[r.ID] = rp.Region
+	if err != nil || done.To == g.Index {
 		return children, err
 	}
 	out.Short = whyShort(done.To, problems)

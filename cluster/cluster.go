@@ -107,7 +107,8 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 	})
 	var known *Member
 	for _, m := range c.Members {
-		if c.Raw = max(c.Raw, m.Raw); m.ClusterID == 0 {
+		c.Raw = max(c.Raw, m.Raw)
+		if m.ClusterID == 0 {
 			continue
 		}
 		if known = cmp.Or(known, m); known.ClusterID != m.ClusterID {

@@ -64,7 +64,8 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 			}
 		}
 		for _, f := range met {
-			if f.Span = f.Within(span); !f.Empty() {
+			f.Span = f.Within(span)
+			if !f.Empty() {
 				all = append(all, f)
 			}
 		}

@@ -135,7 +135,8 @@ func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err err
 		r.State = a.State
 		l.regions[r.ID] = r
 		p := l.replica(r)
-		if p.Children, p.Gaps = a.Children, gaps; a.Stopped != nil {
+		p.Children, p.Gaps = a.Children, gaps
+		if a.Stopped != nil {
 			p.Stopped = a.Stopped.Reason
 		}
 		switch {
@@ -148,7 +149,8 @@ func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err err
 		case s.DB.Log.Err() != nil:
 			p.Gaps = "the write-ahead log is damaged"
 		case Overlap(damaged, p.Span()):
-			if p.Gaps = "an SST is damaged or missing"; gaps == "" {
+			p.Gaps = "an SST is damaged or missing"
+			if gaps == "" {
 				p.GapSpans = overlapping(damaged, p.Span())
 			}
 		}
@@ -188,7 +190,8 @@ func (l *Local) replica(r scan.Region) Replica {
 			p.Term = term
 		}
 		p.Committed, p.Truncated, p.Last = d.Committed, d.Truncated.Index, d.Last
-		if p.LastTerm = p.Term; d.Last > p.Index {
+		p.LastTerm = p.Term
+		if d.Last > p.Index {
 			p.LastTerm, _ = d.TermOf(d.Last, terms.Term)
 		}
 	}

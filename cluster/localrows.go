@@ -123,7 +123,8 @@ type damageWatch struct {
 func (d *damageWatch) tell(s Span, to rowSink) error {
 	if n := len(d.l.s.DB.GapsSince(max(d.seen, 0))); n > 0 || d.seen < 0 {
 		d.seen, d.told = max(d.seen, 0)+n, false
-		if d.spans = d.l.Damaged(scan.CFWrite); d.l.raw != scan.RawNone {
+		d.spans = d.l.Damaged(scan.CFWrite)
+		if d.l.raw != scan.RawNone {
 			// Raw pairs have no write records.
 			raw := spanOf(nil, nil)
 			if d.l.raw == scan.RawV2 {

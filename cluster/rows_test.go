@@ -124,7 +124,8 @@ func TestDealtRegionsGiveTheRowsOfClients(t *testing.T) {
 		for key, value := range state {
 			lines = append(lines, fmt.Sprintf("%X\t%X\n", key, value))
 		}
-		if slices.Sort(lines); strings.Join(lines, "") != want {
+		slices.Sort(lines)
+		if strings.Join(lines, "") != want {
 			t.Errorf("at %d: the changes lead to other rows", at)
 		}
 		earlier = s
@@ -148,7 +149,8 @@ func TestHistoryDoesNotDependOnWhereRegionsAre(t *testing.T) {
 		for _, b := range h.Buckets {
 			versions -= b.Puts + b.Deletes
 		}
-		if got[i] = h; versions != 0 || len(h.Largest) != 20 {
+		got[i] = h
+		if versions != 0 || len(h.Largest) != 20 {
 			t.Errorf("%d versions are not counted; %d transactions", versions, len(h.Largest))
 		}
 	}

@@ -195,7 +195,8 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	for i, p := range lagging {
 		g := owners[i]
 		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
-		if p.apart, g.conflict = "", g.conflict || lags[i].Conflict; p.Index < g.index {
+		p.apart, g.conflict = "", g.conflict || lags[i].Conflict
+		if p.Index < g.index {
 			p.apart = lags[i].Short
 		}
 		p.ingest, p.outsideRange = cmp.Or(p.ingest, lags[i].Ingest), lags[i].OutsideRange

@@ -57,7 +57,8 @@ func attached(s *scan.Store) ask.Store {
 
 func run(t *testing.T, stores []*scan.Store, o Options) *Result {
 	t.Helper()
-	if o.Threads = 2; o.Now.IsZero() {
+	o.Threads = 2
+	if o.Now.IsZero() {
 		o.Now = time.Unix(1_800_000_000, 0)
 	}
 	var all []ask.Store
@@ -101,7 +102,8 @@ func TestUntouchedReplicasAreEqual(t *testing.T) {
 		r := run(t, openAll(t, fs, fixtures.Stores(t, name)...), Options{SafePoint: 1})
 		count := map[Verdict]int{}
 		for _, g := range r.Regions {
-			if count[g.Verdict]++; g.Verdict == Differs {
+			count[g.Verdict]++
+			if g.Verdict == Differs {
 				t.Errorf("%s: %+v", name, g)
 			}
 		}

@@ -126,7 +126,8 @@ func (b *ballot) ask(word func(replica int) string) *dispute {
 		if b.lost[i] || b.ts == 0 && b.lags(i) {
 			continue
 		}
-		if d.says[i], d.at[i] = word(i), b.ts; k.find(b.ts) < 0 {
+		d.says[i], d.at[i] = word(i), b.ts
+		if k.find(b.ts) < 0 {
 			d.at[i] = k.tsOf(k.newest(b.ts))
 		}
 	}

@@ -147,7 +147,8 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 				last: after, written: map[string]uint64{}}
 			byIndex[v.heldAt] = s
 		}
-		if s.doubted[row] = v; v.heldAt != 0 {
+		s.doubted[row] = v
+		if v.heldAt != 0 {
 			s.written[row] = s.first
 		}
 	}

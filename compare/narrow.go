@@ -216,7 +216,8 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	for _, t := range tallies {
 		if kept, garbage := t.weighSums(); kept || garbage {
 			mine := t.jobs(garbage)
-			if jobs = append(jobs, mine...); kept {
+			jobs = append(jobs, mine...)
+			if kept {
 				differ = append(differ, mine...)
 			}
 		}
@@ -300,7 +301,8 @@ func (j *job) merge(in []*itemReader) error {
 			return nil
 		}
 		for i, r := range in {
-			if keys[i] = &r.item; !bytes.Equal(r.key, key) {
+			keys[i] = &r.item
+			if !bytes.Equal(r.key, key) {
 				keys[i] = &item{}
 			}
 		}

@@ -67,7 +67,8 @@ func TestSums(t *testing.T) {
 			}
 			ov := s.DB.NewOverlay()
 			edit{t, s, ov}.put(cf, key, value)
-			if ov.Close(); rollBack() != nil || !maps.Equal(sums(fresh), before) ||
+			ov.Close()
+			if rollBack() != nil || !maps.Equal(sums(fresh), before) ||
 				!maps.Equal(sums(s), before) {
 				t.Errorf("%s, %s: the old record does not give the old sums", name, cf)
 			}

@@ -168,7 +168,8 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 		}
 		o := t.blame(b.replicas[i], !f.unexplained)
 		o.Keys, o.Alone = o.Keys+1, o.Alone+int64(plan.Btoi(f.alone))
-		if o.Wrong = o.Wrong || f.wrong; f.lacks {
+		o.Wrong = o.Wrong || f.wrong
+		if f.lacks {
 			o.Lacks = addRow(o.Lacks, b.key)
 		}
 	}

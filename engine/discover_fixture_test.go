@@ -108,10 +108,12 @@ func TestDiscoverNoTabletsByAccident(t *testing.T) {
 				return nil
 			})))
 		l, err := engine.Discover(fs, "/data", engine.Overrides{})
-		if more = n >= k; err != nil {
+		more = n >= k
+		if err != nil {
 			continue
 		}
-		if found++; l.Tablets {
+		found++
+		if l.Tablets {
 			t.Errorf("stat %d fails: %+v", k, l)
 		}
 	}

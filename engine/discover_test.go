@@ -29,7 +29,8 @@ func (tr tree) with(changes tree) tree {
 	out := tree{}
 	for _, t := range []tree{tr, changes} {
 		for p, c := range t {
-			if out[p] = c; c == "-" {
+			out[p] = c
+			if c == "-" {
 				delete(out, p)
 			}
 		}

@@ -58,12 +58,14 @@ func FindClosed(fs base.FS, l *Layout) *Closed {
 	}
 	roots = append(roots, l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir, l.SpillDir,
 		l.SnapDir, l.ImportDir)
-	if f.seen = map[string]bool{"": true}; f.closed(l.Dir) {
+	f.seen = map[string]bool{"": true}
+	if f.closed(l.Dir) {
 		f.Roots = append(f.Roots, l.Dir)
 	}
 	for _, root := range roots {
 		before := len(f.Files)
-		if f.walk(root); len(f.Files) > before {
+		f.walk(root)
+		if len(f.Files) > before {
 			f.Roots = append(f.Roots, root)
 		}
 	}
@@ -88,7 +90,8 @@ func (f *closedFinder) walk(path string) {
 		return
 	}
 	f.seen[path] = true
-	if f.closed(path); !isDir(f.fs, path) {
+	f.closed(path)
+	if !isDir(f.fs, path) {
 		return
 	}
 	names, _ := list(f.fs, path) // a directory that cannot be listed is closed

@@ -50,7 +50,8 @@ func (d *discovery) wholeRaft() error {
 		return notADir("--raft-wal-dir", d.o.RaftWALDir)
 	}
 	c := d.l.Config
-	if d.l.SpillDir = d.spillDir; d.spillDir != "" || c == nil || c.RaftEngine.SpillDir == "" {
+	d.l.SpillDir = d.spillDir
+	if d.spillDir != "" || c == nil || c.RaftEngine.SpillDir == "" {
 		return nil
 	}
 	const setting = "raft-engine.spill-dir of last_tikv.toml"

@@ -54,7 +54,8 @@ func rowCopy(c compare.Copy) problem.RowCopy {
 		out.Type, out.ExpireUnix = "value", c.Value.ExpireUnix
 	}
 	value := []rune(cmp.Or(c.Columns, c.Hex()))
-	if out.Value = string(value); len(value) > valueShown {
+	out.Value = string(value)
+	if len(value) > valueShown {
 		out.Value = string(value[:valueShown]) + "…"
 	}
 	return out

@@ -25,7 +25,8 @@ func partialRewind(members []*cluster.Member, compared *compare.Result) *problem
 	idle := true // the rewound stores have taken no write since
 	var others []*cluster.Member
 	for _, m := range members {
-		if p.Dirs = append(p.Dirs, m.Dir()); slices.ContainsFunc(m.Rewinds,
+		p.Dirs = append(p.Dirs, m.Dir())
+		if slices.ContainsFunc(m.Rewinds,
 			func(r scan.Rewind) bool { return r.T == last.T }) {
 			p.Stores, p.Rewound = append(p.Stores, m.StoreID), append(p.Rewound, m.Dir())
 			idle = idle && m.Newest <= last.T

@@ -149,7 +149,8 @@ func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []strin
 		if b == nil || err != nil {
 			values = nil
 		}
-		if all = append(all, values); values == nil {
+		all = append(all, values)
+		if values == nil {
 			continue
 		}
 		if n++; n == 1 {

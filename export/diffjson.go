@@ -58,7 +58,8 @@ func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 			key []byte) error {
 			return put(what, t.Name(), key, byColumn(columns, v[0]), byColumn(columns, v[1]))
 		})
-		if all = append(all, c); err != nil {
+		all = append(all, c)
+		if err != nil {
 			break
 		}
 	}

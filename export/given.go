@@ -217,7 +217,8 @@ func (c *Cluster) samples(ctx context.Context, most int) (out []sample, err erro
 		if err != nil || key == nil {
 			return out, err
 		}
-		if next = append(key, 0); len(key) <= 8 {
+		next = append(key, 0)
+		if len(key) <= 8 {
 			continue // no key of a table
 		}
 		s := sample{id: int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)}

@@ -82,7 +82,8 @@ func TestCollations(t *testing.T) {
 		for _, s := range strings.Fields(text) {
 			values = append(values, tidb.Value{Form: tidb.Text, Data: []byte(s)})
 		}
-		if c.collation(values); c.collations != want {
+		c.collation(values)
+		if c.collations != want {
 			t.Errorf("%s: %q", text, c.collations)
 		}
 	}

@@ -96,7 +96,8 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 				bad(err)
 			}
 			all = Pairs{all.Rows + b.Rows, all.Bytes + b.Bytes, all.Bad + int64(len(b.bad))}
-			if o.Meter.Rows.Add(b.Rows); b.last {
+			o.Meter.Rows.Add(b.Rows)
+			if b.last {
 				o.Meter.Done.Add(chunks[i].Size)
 				i++
 			}

@@ -120,7 +120,8 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 					out.add(p)
 				}
 			})
-			if out.end(); err != nil {
+			out.end()
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -149,7 +150,8 @@ func (u *Undo) prepare(ctx context.Context, t *Table) (x *undone, err error) {
 		if !c.whole() {
 			return nil
 		}
-		if x.rows[what]++; x.moves(c) {
+		x.rows[what]++
+		if x.moves(c) {
 			x.moved++
 		}
 		if what != Added && !stored {
@@ -340,7 +342,8 @@ func (u *Undo) title(ctx context.Context) (lines []string, err error) {
 		line := fmt.Sprintf("This takes back %s: all that committed after %s and until %s.",
 			text.Plural(int64(n), "transaction", "transactions"), u.From.T.RFC3339(),
 			u.To.T.RFC3339())
-		if lines = append(lines, line); n > 1 {
+		lines = append(lines, line)
+		if n > 1 {
 			u.Warn(line + " --transaction takes back a single one.")
 		}
 	}

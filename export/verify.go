@@ -155,7 +155,8 @@ func (u *Undo) references(ctx context.Context, all []*undone) error {
 					if !ok || seen[condition] {
 						return
 					}
-					if orphans.add(condition); len(seen) < 1<<20 {
+					orphans.add(condition)
+					if len(seen) < 1<<20 {
 						seen[condition] = true
 					}
 				})

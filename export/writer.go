@@ -64,7 +64,8 @@ func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 	}
 	o.insert = "INSERT INTO " + tidb.Quote(string(t.Info.Name)) + " (" + strings.Join(names, ",") +
 		") VALUES\n"
-	if o.head = t.session(); f == CSV {
+	o.head = t.session()
+	if f == CSV {
 		o.head = strings.Join(quoted, ",") + "\r\n"
 	}
 	return o
@@ -93,7 +94,8 @@ func (o *writer) row(r *cluster.Row) error {
 			return err
 		}
 	}
-	if o.written.Add(r); o.written.Rows%meterStep == 0 {
+	o.written.Add(r)
+	if o.written.Rows%meterStep == 0 {
 		o.meter.Rows.Add(meterStep)
 	}
 	one := tidb.AppendSQL

@@ -63,7 +63,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 	borders := map[string][]int{} // the rules that begin or end at a key
 	for i, r := range rules {
 		start, end := strings.ToLower(r.StartKey), strings.ToLower(r.EndKey)
-		if borders[start] = append(borders[start], i); end != "" {
+		borders[start] = append(borders[start], i)
+		if end != "" {
 			borders[end] = append(borders[end], i)
 		}
 	}

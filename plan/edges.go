@@ -72,10 +72,12 @@ func (e Edges) Found() bool { return e.First.Key != nil }
 
 // Append adds the edges of a later part of the span.
 func (e *Edges) Append(later Edges) {
-	if e.Unsure = e.Unsure || later.Unsure; !later.Found() {
+	e.Unsure = e.Unsure || later.Unsure
+	if !later.Found() {
 		return
 	}
-	if e.Last = later.Last; !e.Found() {
+	e.Last = later.Last
+	if !e.Found() {
 		e.First = later.First
 	}
 }

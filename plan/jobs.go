@@ -57,7 +57,8 @@ func JobPeriods(jobs []Job) (out []JobPeriod) {
 			out = append(out, JobPeriod{Period: j.Period})
 		}
 		p := &out[len(out)-1]
-		if p.Jobs = append(p.Jobs, j); p.End != 0 && j.Has(p.End) {
+		p.Jobs = append(p.Jobs, j)
+		if p.End != 0 && j.Has(p.End) {
 			p.End = j.End
 		}
 	}

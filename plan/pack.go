@@ -96,7 +96,8 @@ func (w *packer) peer(p *PeerReport, before [partCount]packedBytes) []byte {
 	for i, pack := range [partCount]func(*packedBytes, *PeerRecords){
 		(*packedBytes).putRegion, (*packedBytes).putNumbers, (*packedBytes).putLog} {
 		w.part = w.part[:0]
-		if pack(&w.part, p.PeerRecords); bytes.Equal(w.part, before[i]) {
+		pack(&w.part, p.PeerRecords)
+		if bytes.Equal(w.part, before[i]) {
 			w.part = w.part[:0]
 		}
 		w.record.putBytes(w.part)
@@ -129,7 +130,8 @@ func (b *packedBytes) put(numbers ...uint64) {
 
 func (b *packedBytes) number() (n uint64) {
 	for s, i := *b, 0; ; i++ {
-		if n |= uint64(s[i]&0x7f) << (7 * i & 63); s[i] < 0x80 {
+		n |= uint64(s[i]&0x7f) << (7 * i & 63)
+		if s[i] < 0x80 {
 			*b = s[i+1:]
 			return n
 		}
@@ -268,7 +270,8 @@ func (u *peerBuffer) unpack(a arena, id uint64, last ref) []*PeerReport {
 		if region != nil || numbers != nil || log != nil {
 			old := now
 			now = next(&u.records)
-			if now.RegionID, now.Usable = id, true; region != nil {
+			now.RegionID, now.Usable = id, true
+			if region != nil {
 				now.Region = u.region(id, region)
 			} else {
 				now.Region = old.Region

@@ -154,7 +154,8 @@ func (in Input) UnpackFor(p *Plan) Input {
 	for _, s := range p.Stores {
 		for i := range s.Actions {
 			a := &s.Actions[i]
-			if ids = append(ids, a.RegionID); a.Kind != ActionTombstone {
+			ids = append(ids, a.RegionID)
+			if a.Kind != ActionTombstone {
 				ids = append(ids,
 					in.Packed.In(Span{Start: a.New.Region.StartKey, End: a.New.Region.EndKey})...)
 			}

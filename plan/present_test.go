@@ -28,7 +28,8 @@ func TestSeal(t *testing.T) {
 		}
 	}
 	again := *p
-	if again.Seal(); again.Hash != p.Hash {
+	again.Seal()
+	if again.Hash != p.Hash {
 		t.Errorf("sealed again: %s after %s", again.Hash, p.Hash)
 	}
 }

@@ -147,7 +147,8 @@ func BestFirst(replicas []Rank) []int {
 		if best.Region == nil || best.Region.ID != r.Region.ID {
 			best, limit = r, Recreated
 		}
-		if version[i] = min(RangeVersion(r.Region), limit); !r.Unsplit {
+		version[i] = min(RangeVersion(r.Region), limit)
+		if !r.Unsplit {
 			limit = version[i]
 		}
 		beaten[i] = r.StoreID != best.StoreID

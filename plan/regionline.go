@@ -135,7 +135,8 @@ func (l *regionLine) region(b fields, r *raftstate.Region) fields {
 func (l *regionLine) group(b fields, g *LogGroup) fields {
 	b, ok := b.number(`{"first":`, &g.First).number(`,"last":`, &g.Last).
 		number(`,"term":`, &g.Term).skip(`,"group":"write"`)
-	if g.Kind = GroupWrite; !ok {
+	g.Kind = GroupWrite
+	if !ok {
 		b = b.want(`,"group":`).text(&g.Kind)
 	}
 	if b, ok = b.skip(`,"epoch":`); ok {
@@ -214,7 +215,8 @@ func (b fields) digits(to *uint64) fields {
 	for ; n < len(b) && b[n]-'0' <= 9; n++ {
 		v = v*10 + uint64(b[n]-'0')
 	}
-	if *to = v; n == 0 || n > 19 || n > 1 && b[0] == '0' {
+	*to = v
+	if n == 0 || n > 19 || n > 1 && b[0] == '0' {
 		return nil
 	}
 	return b[n:]

@@ -187,7 +187,8 @@ func (in *Input) end(line []byte) error {
 		return err
 	}
 	want := in.counts
-	if want.Kind = e.Kind; *e != want {
+	want.Kind = e.Kind
+	if *e != want {
 		return fmt.Errorf("the report of store %d is incomplete: it has %d regions, %d locks, %d "+
 			"answers and %d other lines, but its end line says %d, %d, %d and %d; run "+
 			"collect on that store again", want.StoreID, want.Regions, want.Locks, want.Answers,

@@ -21,7 +21,8 @@ func (m *EpochSim) Apply(e Entry) string {
 	}
 	m.f.Region.Epoch = m.Epoch
 	o := m.f.Apply(c)
-	if m.Epoch = m.f.Region.Epoch; o.Refusal > WrongVersion {
+	m.Epoch = m.f.Region.Epoch
+	if o.Refusal > WrongVersion {
 		return ""
 	}
 	return o.NoOp()

@@ -79,7 +79,8 @@ func (f *Follower) Next(e Entry) (Outcome, error) {
 	if err != nil || e.Index > f.next {
 		f.Miss()
 	}
-	if f.next = e.Index + 1; err != nil {
+	f.next = e.Index + 1
+	if err != nil {
 		return Outcome{}, err
 	}
 	return f.Apply(c), nil

@@ -101,7 +101,8 @@ type story struct {
 func (s story) then(m move, stale bool) story {
 	n := len(s.commands)
 	c := Command{Kind: CommandWrite, Header: Header{Epoch: s.now}}
-	if s.fresh = !stale; stale {
+	s.fresh = !stale
+	if stale {
 		c.Header.Epoch = s.before
 	}
 	if m.flag {

@@ -148,7 +148,8 @@ func (s *Session) startRelay(ctx context.Context, flags []string) (c *child, err
 		asked := s.o.Prompt()
 		done := sync.OnceFunc(func() { asked(); prompting.Unlock() })
 		defer done()
-		if batch = nil; strings.Contains(try(done), tooManyKeys) && identities == nil {
+		batch = nil
+		if strings.Contains(try(done), tooManyKeys) && identities == nil {
 			identities = []string{"IdentitiesOnly=yes"} // an unknown host key has hidden this
 			try(done)
 		}

@@ -199,7 +199,8 @@ func (s *Server) news(w http.ResponseWriter, r *http.Request) {
 		}
 		if show != nil {
 			sign, ok := show()
-			if n.Work = sign.Work; ok && busy {
+			n.Work = sign.Work
+			if ok && busy {
 				n.Sign = &sign
 			}
 			n.Work.Since = 0 // else there would always be news

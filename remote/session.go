@@ -276,7 +276,8 @@ func (a *answer) Read(p []byte) (n int, err error) {
 
 func (a *answer) outcome() error {
 	if a.s.o.Trace != nil {
-		if a.s.o.Trace(a.s, a.name, true); a.s.conn.ended() {
+		a.s.o.Trace(a.s, a.name, true)
+		if a.s.conn.ended() {
 			return a.s.cut()
 		}
 	}
@@ -285,7 +286,8 @@ func (a *answer) outcome() error {
 	if err != nil || json.Unmarshal(b, &o) != nil {
 		return a.s.cut()
 	}
-	if a.s.note(o.Notes); a.s.refused.Load() != nil {
+	a.s.note(o.Notes)
+	if a.s.refused.Load() != nil {
 		return a.s.cut()
 	}
 	if o.Error != nil && o.Error.Portable == nil {

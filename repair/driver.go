@@ -94,7 +94,8 @@ func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*Cluste
 	state, err := Run(ctx, ro, d.planAll)
 	d.show()
 	d.finish(state)
-	if err = d.stopped(ctx, err); d.res.Plan == nil {
+	err = d.stopped(ctx, err)
+	if d.res.Plan == nil {
 		return nil, err
 	}
 	return d.res, err

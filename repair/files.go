@@ -157,7 +157,8 @@ func (f *files) askNext(p *plan.Plan) {
 	solves := len(p.Blocking()) > 0 && guard.Decides(p) // the guard's answers can solve them
 	for _, id := range slices.Sorted(maps.Keys(f.open)) {
 		q := *f.open[id]
-		if slices.Sort(q.Stores); solves && q.OfGuard() {
+		slices.Sort(q.Stores)
+		if solves && q.OfGuard() {
 			p.Questions, p.Final = append(p.Questions, q), false
 		} else {
 			p.Optional = append(p.Optional, q)

@@ -35,7 +35,8 @@ func TestMode(t *testing.T) {
 			t.Errorf("%+v, continues %v: %+v", c.o, c.continued != nil, m)
 		}
 		// There is no third attempt.
-		if c.o.damage = agent.ErrDamageMet; modeOf(&c.o, c.continued).readsAgain {
+		c.o.damage = agent.ErrDamageMet
+		if modeOf(&c.o, c.continued).readsAgain {
 			t.Errorf("%+v reads again after damage", c.o)
 		}
 	}

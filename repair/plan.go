@@ -30,7 +30,8 @@ func (d *driver) makePlan(ctx context.Context) error {
 		if err := d.decide(ctx, o); err != nil {
 			return err
 		}
-		if d.o.Plan = d.o.Plan.At(d.plan.Consistency); modeOf(&d.o, nil) != d.mode {
+		d.o.Plan = d.o.Plan.At(d.plan.Consistency)
+		if modeOf(&d.o, nil) != d.mode {
 			return errAgain // a rewind reads strictly
 		}
 		if d.o.Plan.ToTS != 0 && d.mode.compares {

@@ -95,7 +95,8 @@ func (r *reported) replies(f *files) []ask.Reply {
 			return none, nil
 		}),
 		agent.Report.Reply(func(o report.Options) (ask.None, error) {
-			if f.take(nil); r.outdated || o.Questions != nil {
+			f.take(nil)
+			if r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
 			}
 			return none, nil // the driver has it

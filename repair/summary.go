@@ -78,7 +78,8 @@ func timeNeeded(members []*Member) time.Duration {
 	hosts := map[string][]progress.Work{}
 	for _, m := range members {
 		w := m.Work
-		if w.Known = true; !m.Changes {
+		w.Known = true
+		if !m.Changes {
 			w.Left = 0
 		}
 		hosts[m.Host()] = append(hosts[m.Host()], w)

@@ -41,7 +41,8 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 			body, _ := io.ReadAll(q.Body)
 			switch strings.TrimPrefix(q.URL.Path, "/pd/api/v1/") {
 			case "store/3/label":
-				if labelled = !c.noLabels; c.noLabels {
+				labelled = !c.noLabels
+				if c.noLabels {
 					w.WriteHeader(http.StatusForbidden)
 				}
 			case "config/replicate":
@@ -60,10 +61,12 @@ func TestLostStoreIsNeverAccepted(t *testing.T) {
 			if !strings.Contains(format, "Start TiKV now") {
 				return
 			}
-			if started = true; (f.slept == 0) != c.atOnce {
+			started = true
+			if (f.slept == 0) != c.atOnce {
 				t.Errorf("%s: TiKV starts after %s", c.name, f.slept)
 			}
-			if check(); c.hasRegions {
+			check()
+			if c.hasRegions {
 				f.stores = `{"store":{"id":3,"state_name":"Offline"},"status":{"region_count":1}}`
 			}
 		}

@@ -103,7 +103,8 @@ func (r *run) launch(ctx context.Context) (*Result, error) {
 		in.Live = stopped
 	}
 	list := r.steps(in)
-	if r.Preview(list); r.DryRun {
+	r.Preview(list)
+	if r.DryRun {
 		return &Result{State: StateDryRun, URL: r.pd.URL(), ClusterID: p.ClusterID, Steps: list,
 			Left: []restart.Step{}}, nil
 	}

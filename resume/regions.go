@@ -28,7 +28,8 @@ func (r *run) remembered(ctx context.Context, p *backup.Outline) (known, stale i
 		if err != nil {
 			return 0, 0, err
 		}
-		if known++; next == nil { // as a rule PD knows none, and the plan is not read again
+		known++
+		if next == nil { // as a rule PD knows none, and the plan is not read again
 			var stop func()
 			next, stop = iter.Pull2(p.NewRegions())
 			defer stop()
@@ -219,7 +220,8 @@ func (r *run) replace(s restart.Step) waiting {
 				}); gone[i] {
 					continue
 				}
-				if left.add(x.Region); !send {
+				left.add(x.Region)
+				if !send {
 					continue
 				}
 				_, err = r.pd.Send(ctx, s.Requests[i])

@@ -129,7 +129,8 @@ func Run(ctx context.Context, fs base.FS, o Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.known = live.Stores; o.State == "" {
+	r.known = live.Stores
+	if o.State == "" {
 		r.State = stateFile(live.ClusterID)
 	}
 	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
@@ -304,7 +305,8 @@ func (r *run) read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
 			return in, nil, err
 		}
-		if in, p, err = r.dirs.Read(ctx); r.onlyPD != nil {
+		in, p, err = r.dirs.Read(ctx)
+		if r.onlyPD != nil {
 			in, p = r.withOnlyPD(in)
 		}
 		if p != nil && in.PD == nil {

@@ -98,12 +98,14 @@ func (c *large) files(t *testing.T) (name string, size int64) {
 			t.Fatal(err)
 		}
 		w := bufio.NewWriter(f)
-		if fill(w); w.Flush() != nil {
+		fill(w)
+		if w.Flush() != nil {
 			t.Fatal("cannot write ", name)
 		}
 		n, _ := f.Seek(0, io.SeekCurrent)
 		end(f, n)
-		if size += n; f.Close() != nil {
+		size += n
+		if f.Close() != nil {
 			t.Fatal("cannot close ", name)
 		}
 	}

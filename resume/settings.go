@@ -66,7 +66,8 @@ func (r *run) changed(ctx context.Context) restart.Changed {
 	defer cancel()
 	now, err := r.pd.Settings(ctx)
 	if err != nil || now.ClusterID != r.m.ClusterID {
-		if now = nil; r.m.Finished != "" { // PD has accepted the old values
+		now = nil
+		if r.m.Finished != "" { // PD has accepted the old values
 			now = r.m.old()
 			now.StrictLabels = r.staysStrict
 		}

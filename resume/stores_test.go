@@ -14,7 +14,8 @@ import (
 // PD has forgotten the store. An Offline store becomes a tombstone while resume sleeps.
 func scaleIn(f *fake, state string, destroyed bool) *string {
 	set := func(s string) {
-		if state, f.stores = s, store(1, "Up", "0B"); s == "Up" || s == "Offline" {
+		state, f.stores = s, store(1, "Up", "0B")
+		if s == "Up" || s == "Offline" {
 			f.stores += "," + store(2, s, "0B")
 		}
 	}

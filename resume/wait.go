@@ -43,7 +43,8 @@ func (r *run) wait(ctx context.Context, w waiting) error {
 	for every := firstPoll; ; every = min(2*every, pollEvery) {
 		began := r.Now()
 		left, err := w.check(ctx)
-		if failures++; err == nil {
+		failures++
+		if err == nil {
 			failures = 0
 		}
 		if err == nil && left == 0 || failures > maxFailures || final(err) {

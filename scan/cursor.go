@@ -60,7 +60,8 @@ func (x *Row) Lock() []byte {
 
 // AppendKey appends the database key of one of the row's records.
 func (x *Row) AppendKey(dst []byte, r Record) []byte {
-	if dst = append(dst, x.Key...); r.Stamped {
+	dst = append(dst, x.Key...)
+	if r.Stamped {
 		return mvcc.AppendTS(dst, r.TS)
 	}
 	return dst
@@ -136,7 +137,8 @@ func (c *Cursor) Seek(key []byte) {
 // Jump is Seek in both directions.
 func (c *Cursor) Jump(key []byte) {
 	for _, f := range [...]*family{&c.versions, &c.locks} {
-		if f.log = c.in.Log.of(f.cf); f.stream != nil {
+		f.log = c.in.Log.of(f.cf)
+		if f.stream != nil {
 			f.stream.Jump(key)
 		}
 	}
@@ -201,7 +203,8 @@ func (c *Cursor) nextBelow(upper []byte) bool {
 // settle finds the next record of a family after a move.
 func (c *Cursor) settle(f *family) {
 	for f.logged = false; ; f.log = f.log[1:] {
-		if f.at = nil; f.stream != nil && f.stream.Valid() {
+		f.at = nil
+		if f.stream != nil && f.stream.Valid() {
 			f.at = f.stream.User()
 		} else if f.stream != nil {
 			c.note(f.stream.Err())
@@ -224,7 +227,8 @@ func (c *Cursor) settle(f *family) {
 			break
 		}
 	}
-	if f.row = f.at; f.stamped {
+	f.row = f.at
+	if f.stamped {
 		if row, _, ok := mvcc.SplitKey(f.at); ok {
 			f.row = row
 		}

@@ -50,7 +50,8 @@ func TestCursorYieldsEachRecordOnce(t *testing.T) {
 	for name, raw := range map[string]RawMode{"single-titan": RawNone, "single-default": RawNone,
 		"raw-v1": RawV1, "raw-v2": RawV2} {
 		s, in, cf := openForCursor(t, name), allKeys, CFDefault
-		if in.Raw = raw; raw == RawNone {
+		in.Raw = raw
+		if raw == RawNone {
 			cf = CFWrite
 			ov := s.DB.NewOverlay()
 			if err := ov.Add(cf, ikey.KindPut, []byte("z malformed"), []byte("x")); err != nil {

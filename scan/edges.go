@@ -19,13 +19,15 @@ func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 		c: s.NewCursor(ctx, Selection{Lower: lower, Upper: upper})}
 	var e plan.Edges
 	if f.from(lower) {
-		if e.First = f.edge; !seek.OnlyFirst {
+		e.First = f.edge
+		if !seek.OnlyFirst {
 			f.last()
 			e.Last = f.edge
 		}
 	}
 	err := f.c.Close()
-	if e.Unsure = f.undecodable; base.Unreadable(err) {
+	e.Unsure = f.undecodable
+	if base.Unreadable(err) {
 		e.Unsure, err = true, nil
 	}
 	return e, err

@@ -269,7 +269,8 @@ func (s *Store) LookUp(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, e
 		}
 		rolledBack, err2 := ev.RollbackAt(k.Key, k.Start)
 		locks, err3 := ev.LockOf(k.Key)
-		if out[i].RolledBack = rolledBack; errors.Is(err3, txn.ErrHidden) {
+		out[i].RolledBack = rolledBack
+		if errors.Is(err3, txn.ErrHidden) {
 			out[i].Hidden, err3 = true, nil
 		}
 		if err := cmp.Or(context.Cause(ctx), err1, err2, err3); err != nil {

@@ -49,7 +49,8 @@ func (s *Store) search() error {
 	if err != nil {
 		return err
 	}
-	if s.Found = *r; len(r.Files) > 0 {
+	s.Found = *r
+	if len(r.Files) > 0 {
 		s.FS = r.View
 	}
 	return nil
@@ -112,7 +113,8 @@ func (s *Store) misfits(fs base.FS) (n int, err error) {
 	}
 	recorded := map[uint64]bool{}
 	err = t.EachRegion(func(r Region) error {
-		if recorded[r.ID] = true; r.Live() && r.Apply != nil && !t.fits(r) {
+		recorded[r.ID] = true
+		if r.Live() && r.Apply != nil && !t.fits(r) {
 			n++
 		}
 		return nil

@@ -127,7 +127,8 @@ func (s *Store) recallIdent() error {
 			"the store and the cluster is lost; by %s, this is store %d of cluster %d",
 			s.Layout.Dir, from, id.StoreID, id.ClusterID))
 		id.APIVersion = s.Ident.APIVersion
-		if s.Ident = id; s.o.Mode == base.LockShared {
+		s.Ident = id
+		if s.o.Mode == base.LockShared {
 			return nil
 		}
 		return s.Identify(id)
@@ -187,7 +188,8 @@ func (s *Store) identOfLog() (id raftstate.StoreIdent, from string, err error) {
 				id.StoreID, _ = strconv.ParseUint(string(m[1]), 10, 64)
 			}
 		}
-		if f.Close(); id.ClusterID != 0 {
+		f.Close()
+		if id.ClusterID != 0 {
 			return id, "TiKV's log " + path, nil
 		}
 	}

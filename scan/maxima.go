@@ -121,7 +121,8 @@ func (s *Store) logMaxima(m *Maxima, regions []uint64, truncated map[uint64]uint
 					return nil
 				}
 				var f raftstate.Facts
-				if f.Add(&c); f.MaxID > top.MaxID {
+				f.Add(&c)
+				if f.MaxID > top.MaxID {
 					top.MaxID, idAt = f.MaxID, e.Index
 				}
 				if f.MaxTS > top.MaxTS && f.MaxTS != mvcc.MaxTS {

@@ -45,7 +45,8 @@ func (s *Store) openRaft() error {
 		if err != nil {
 			return err // a nil *Engine must not become a Store
 		}
-		if s.Raft, s.RaftReport = e, rep; s.o.Memo != nil {
+		s.Raft, s.RaftReport = e, rep
+		if s.o.Memo != nil {
 			s.o.Memo.raft = e
 		}
 		return nil

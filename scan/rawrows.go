@@ -219,7 +219,8 @@ func (r *Rows) nextRawV1(s segment) (found, more bool) {
 	if r.fwd {
 		r.pairs.Next()
 	}
-	if r.fwd = true; !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.upper) >= 0 {
+	r.fwd = true
+	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.upper) >= 0 {
 		r.err = r.pairs.Err()
 		return false, false
 	}

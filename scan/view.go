@@ -269,7 +269,8 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 		var ok bool
 		if prefix, _, ok = mvcc.SplitKey(r.write.User()); !ok {
 			key := bytes.Clone(r.write.User())
-			if r.write.Next(); lock == nil || bytes.Compare(key, lock) < 0 {
+			r.write.Next()
+			if lock == nil || bytes.Compare(key, lock) < 0 {
 				r.prefix, r.fwd = append(r.prefix[:0], key...), false
 				r.row = row{user: key[1:], err: r.bad("read write record", CFWrite, key, "",
 					fmt.Errorf("the key is not that of a transactional record"))}

@@ -79,7 +79,8 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 		}
 		if c != first {
 			x := t.indexOf(c)
-			if a.Unordered = x == nil; x != nil {
+			a.Unordered = x == nil
+			if x != nil {
 				a.Index, a.Global, a.Flagged = x.ID, x.Global, true
 			}
 		}

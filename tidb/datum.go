@@ -66,7 +66,8 @@ func takeDatum(b []byte) (d datum, rest []byte, err error) {
 		if size <= 0 {
 			return d, nil, errShort
 		}
-		if b = b[size:]; flag == 8 {
+		b = b[size:]
+		if flag == 8 {
 			return datum{kind: kindInt, i: n, u: uint64(n)}, b, nil
 		}
 		if n < 0 || n > int64(len(b)) {

@@ -155,7 +155,8 @@ func (t *FieldType) appendTime(dst []byte, p uint64) ([]byte, error) {
 	}
 	dst = append(appendDigits(append(dst, ' '), hour, 2), ':')
 	dst = appendDigits(append(appendDigits(dst, minute, 2), ':'), second, 2)
-	if dst = appendFraction(dst, micro, int(t.Decimal)); t.Tp == typeTimestamp && year > 0 {
+	dst = appendFraction(dst, micro, int(t.Decimal))
+	if t.Tp == typeTimestamp && year > 0 {
 		dst = append(dst, utc...)
 	}
 	return dst, nil

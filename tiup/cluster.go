@@ -173,7 +173,8 @@ func Load(fs base.FS, home, name string) (*Cluster, error) {
 	if ok, _ := base.Exists(fs, path.Join(dir, "ssh/id_rsa")); ok {
 		c.SSHKey = path.Join(dir, "ssh/id_rsa")
 	}
-	if c.UserUnits = m.Topology.Global.SystemdMode == "user"; m.Topology.Global.TLS {
+	c.UserUnits = m.Topology.Global.SystemdMode == "user"
+	if m.Topology.Global.TLS {
 		c.CACert, c.Cert, c.Key = dir+"/tls/ca.crt", dir+"/tls/client.crt", dir+"/tls/client.pem"
 	}
 	c.readScaleOut(fs, path.Join(dir, ".scale-out.yaml"))

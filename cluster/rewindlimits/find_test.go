@@ -390,7 +390,8 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 				t.Errorf("region %d: %s is torn at %s; it committed at %s", region, start,
 					x.CommitTS, commit)
 			}
-			if torn++; lowest == 0 || x.CommitTS < lowest {
+			torn++
+			if lowest == 0 || x.CommitTS < lowest {
 				lowest = x.CommitTS
 			}
 			for _, k := range x.Keys {
@@ -401,7 +402,8 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 			}
 			delete(named, start)
 		case limits.TxnIncomplete:
-			if incomplete++; !named[start] {
+			incomplete++
+			if !named[start] {
 				t.Errorf("region %d: %s is incomplete, and nothing names a key there", region,
 					start)
 			}

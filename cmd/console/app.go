@@ -212,7 +212,8 @@ func (a *App) interrupted() error {
 // Run executes one command line and returns the exit status.
 func (a *App) Run(ctx context.Context, args []string) int {
 	args, err := a.joinLists(args)
-	if a.Args, a.ctx = args, ctx; err == nil {
+	a.Args, a.ctx = args, ctx
+	if err == nil {
 		a.Root.SetArgs(args)
 		err = a.Root.ExecuteContext(ctx)
 		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))

@@ -22,7 +22,8 @@ func escapeExcept(s, kept string) string {
 		invalid := r == utf8.RuneError && n == 1
 		if invalid || advice.IsControl(r) && !strings.ContainsRune(kept, r) {
 			b.WriteString(s[done:i])
-			if done = i + n; invalid || r < ' ' {
+			done = i + n
+			if invalid || r < ' ' {
 				fmt.Fprintf(&b, `\x%02x`, s[i])
 			} else {
 				fmt.Fprintf(&b, `\u%04x`, r)

@@ -175,7 +175,8 @@ func (a *App) TryReach(args []string) []Store {
 	a.refuseAliases(args, links)
 	stores := make([]Store, len(args))
 	for i, l := range links {
-		if stores[i] = (Store{Name: args[i], Dir: args[i]}); l != nil {
+		stores[i] = (Store{Name: args[i], Dir: args[i]})
+		if l != nil {
 			l.name = l.String()
 			stores[i] = Store{l.name, l.Dir, l.Session, l.err}
 		}

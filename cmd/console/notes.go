@@ -79,10 +79,13 @@ func (a *App) sayDamage(host string, p problem.JSON) {
 	hide := !a.Verbose && t.shown >= problemsShown && t.names[p.Name]
 	if hide {
 		t.untold[p.Name]++
-	} else if t.shown, t.names[p.Name] = t.shown+1, true; t.steps[p.Next] && !a.Verbose {
-		p.Next, p.Advice = "", nil
 	} else {
-		t.steps[p.Next] = true
+		t.shown, t.names[p.Name] = t.shown+1, true
+		if t.steps[p.Next] && !a.Verbose {
+			p.Next, p.Advice = "", nil
+		} else {
+			t.steps[p.Next] = true
+		}
 	}
 	a.Hosts.mu.Unlock()
 	if hide {

@@ -144,7 +144,8 @@ func (a *App) ResultSays(words string) bool {
 func (a *App) flush(free int) error {
 	a.countUntold()
 	d := a.result
-	if a.result = nil; d == nil {
+	a.result = nil
+	if d == nil {
 		return nil
 	}
 	return base.IO("write", "the output", a.write(a.Stdout, d, a.fitting(a.Format(), free)))

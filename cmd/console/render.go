@@ -189,7 +189,8 @@ func (v verbatim) render(r *renderer) {
 
 func (it item) render(r *renderer) {
 	label, width := Escape(it.label), r.labels
-	if width += 2; r.labels <= 1 {
+	width += 2
+	if r.labels <= 1 {
 		width = 2 // a sign
 	}
 	r.flow(r.paint(it.style, label)+strings.Repeat(" ", width-columnsOf(label)), width, width,
@@ -296,7 +297,8 @@ func (t *Table) render(r *renderer) {
 		var b strings.Builder
 		flush := func() {
 			s := strings.TrimRight(b.String(), " ")
-			if b.Reset(); n == 0 && t.header != nil {
+			b.Reset()
+			if n == 0 && t.header != nil {
 				s = r.paint(bold, s)
 			}
 			if s != "" {

@@ -98,7 +98,8 @@ func TestColors(t *testing.T) {
 		{false, true}} {
 		var out, talk, page bytes.Buffer
 		e := memEnv(vfs.NewMem(), &out, &talk)
-		if e.Colors, e.Terminal = c.wanted, c.terminal; c.terminal {
+		e.Colors, e.Terminal = c.wanted, c.terminal
+		if c.terminal {
 			e.OutColumns = func() int { return 80 }
 		}
 		a := New(e)

@@ -73,7 +73,8 @@ func PDNext(problems []problem.Problem, dirs []string) advice.Text {
 			return advice.Say("`inspect --pd-steps %D`; name all members of PD and all stores "+
 				"that are left", dirs)
 		case start != nil && !seen[start.Command.String()]:
-			if seen[start.Command.String()] = true; next != nil {
+			seen[start.Command.String()] = true
+			if next != nil {
 				next = advice.Say("%s && ", next)
 			}
 			next = advice.Say("%s%s", next, problem.Advice(p))

@@ -26,7 +26,8 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (t mvcc.TS,
 	if err != nil {
 		return 0, err
 	}
-	if t = c.At(); c.TS == 0 {
+	t = c.At()
+	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")
 	} else {
 		a.Say("the consistent time is %s; it leaves out %s", c.Time, consistent.Price(c))

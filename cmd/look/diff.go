@@ -41,8 +41,11 @@ func (a *App) diffCmd() *cobra.Command {
 		var err error
 		if transaction == "" {
 			o.from, o.to, err = twoTimes("from", from, "to", to)
-		} else if o.transaction, err = ParseT("transaction", transaction); from+to != "" {
-			return console.Usagef("--transaction stands alone: leave out --from and --to")
+		} else {
+			o.transaction, err = ParseT("transaction", transaction)
+			if from+to != "" {
+				return console.Usagef("--transaction stands alone: leave out --from and --to")
+			}
 		}
 		if o.keepNewer && format != string(export.SQL) {
 			return console.Usagef("--keep-newer needs --format sql")

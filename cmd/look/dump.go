@@ -142,7 +142,8 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 		a.PrintError(err)
 		a.Log.Error(err.Error(), "next", a.NextStep(err).String())
 	})
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		return err
 	}
 	a.Say("%s, %s", text.Plural(done.Rows, "row", "rows"), console.Bytes(uint64(done.Bytes)))

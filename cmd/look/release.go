@@ -6,7 +6,8 @@ import "github.com/tikv-repair/tikv-repair/plan/release"
 type Release string
 
 func (r *Release) Set(text string) error {
-	if *r = ""; text == "" {
+	*r = ""
+	if text == "" {
 		return nil
 	}
 	v, err := release.Parse(text)

@@ -176,7 +176,8 @@ func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more fi
 		o := export.Options{Threads: a.threads(), Meter: new(scan.Meter), ChunkSize: chunkSize}
 		stop := console.Watch(a.FS, cmd.Name(), o.Meter)
 		done, err := do(c, tables, o)
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			return err
 		}
 		return a.missing(c, tables, done, unread, exact)

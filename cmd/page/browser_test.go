@@ -100,7 +100,8 @@ func (b tab) reads(css, words string) {
 	for range 100 { // the search waits for the end of typing
 		var err error
 		got, err = chromedp.Run(b.ctx, chromedp.Text(chromedp.CSS(css)))
-		if b.must(err); strings.Contains(got, words) {
+		b.must(err)
+		if strings.Contains(got, words) {
 			return
 		}
 		time.Sleep(20 * time.Millisecond)

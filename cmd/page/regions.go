@@ -242,11 +242,14 @@ func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
 			is, a.why = damaged, trouble
 		}
 		at := m.store[c.StoreID]
-		if a.before.set(at, is); is != outdated {
+		a.before.set(at, is)
+		if is != outdated {
 			a.was = max(a.was, is)
 		}
-		if a.is = max(a.is, replaced); r == nil { // the plan does not change it
-			if a.is = max(a.is, is); m.p.plan != nil && m.p.plan.ToTS != 0 {
+		a.is = max(a.is, replaced)
+		if r == nil { // the plan does not change it
+			a.is = max(a.is, is)
+			if m.p.plan != nil && m.p.plan.ToTS != 0 {
 				a.is = rewound
 			}
 			a.then.set(at, a.is)
@@ -293,7 +296,8 @@ func (m *mapper) decide(r *plan.RegionPlan) {
 	}
 	for _, peer := range r.New.Peers {
 		if at, ok := m.store[peer.StoreID]; ok {
-			if a.then.set(at, a.is); m.Stores[at].Lost {
+			a.then.set(at, a.is)
+			if m.Stores[at].Lost {
 				a.then.set(at, lost)
 			}
 		}
@@ -388,7 +392,8 @@ func (m *mapper) names(bounds []string) {
 			}
 			t.End = max(i, 1)
 		}
-		if before = id; i == len(bounds) {
+		before = id
+		if i == len(bounds) {
 			break
 		}
 		if len(bounds) > shortKeys {
@@ -420,7 +425,8 @@ func describe(in plan.Input, bound string) (id, last int64, space, key string) {
 	switch {
 	case k.TableID != 0:
 		name := in.TableName(k.TableID)
-		if last = k.TableID; k.Kind == mvcc.KeyTable && k.Rest == "" {
+		last = k.TableID
+		if k.Kind == mvcc.KeyTable && k.Rest == "" {
 			last-- // a region begins with the table
 		}
 		key = strings.Replace(key, fmt.Sprintf("table %d", k.TableID), name, 1)

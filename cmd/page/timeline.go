@@ -150,7 +150,8 @@ func window(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
 		if i == 0 {
 			w = t.Missing
 		}
-		if w.Since = min(w.Since, t.Since); w.Until != 0 && (t.Until == 0 || t.Until > w.Until) {
+		w.Since = min(w.Since, t.Since)
+		if w.Until != 0 && (t.Until == 0 || t.Until > w.Until) {
 			w.Until = t.Until
 		}
 	}
@@ -350,7 +351,8 @@ func (l *timeLine) addWindow(name, class string, w plan.Missing) {
 		}
 	}
 	if w.Until != 0 {
-		if right = l.x(w.Until.Physical()); w.Since != 0 {
+		right = l.x(w.Until.Physical())
+		if w.Since != 0 {
 			row.Note = "and the next " + apart(w.Since, w.Until)
 		} else {
 			row.Time, row.Note = l.clock(w.Until), "and earlier"

@@ -30,7 +30,8 @@ func ending(made *plan.Plan, ends ...mvcc.TS) *Page {
 	for i, end := range ends {
 		in.Stores = append(in.Stores, &plan.StoreReport{StoreID: uint64(i + 1), NewestCommit: end})
 	}
-	if p.Reports(in); made != nil {
+	p.Reports(in)
+	if made != nil {
 		p.Plan(made)
 	}
 	return p

@@ -255,7 +255,8 @@ func (v *view) judge(p *Page, failed error) {
 	}):
 		but = "there are warnings"
 	default:
-		if v.Mood = "ok"; did == "" {
+		v.Mood = "ok"
+		if did == "" {
 			but = "no problems"
 		}
 	}

@@ -167,7 +167,8 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 func (s *screen) section(title string, d *console.Doc) {
 	to := &s.Doc
 	if d.String() == "" {
-		if to = s.Verbose(); d.Text(console.Format{Verbose: true}) == "" {
+		to = s.Verbose()
+		if d.Text(console.Format{Verbose: true}) == "" {
 			return
 		}
 	}

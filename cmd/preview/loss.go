@@ -71,7 +71,8 @@ func facts(l *plan.Losses, most int) (out []Fact) {
 	lines := func(f plan.Fate) [][]plan.TableLoss {
 		n := 0
 		return groupBy(l.Of(f), func(t plan.TableLoss) line {
-			if n++; t.Name != "" && f == plan.FateLost || t.Name == "" && most == longest {
+			n++
+			if t.Name != "" && f == plan.FateLost || t.Name == "" && most == longest {
 				return line{own: n}
 			} else if f == plan.FateIdle {
 				return line{}

@@ -144,7 +144,8 @@ func first(g []problem.JSON) problem.JSON {
 	for _, q := range g {
 		others[q.Where] = true
 	}
-	if delete(others, p.Where); len(others) > 0 {
+	delete(others, p.Where)
+	if len(others) > 0 {
 		p.Where = cmp.Or(p.Where, "this") + " and " + text.Number(len(others)) + " more"
 	} else if len(g) > 1 {
 		p.What += " (and " + text.Number(len(g)-1) + " more of this kind)"
@@ -248,13 +249,15 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.
 	reason = "refused because of " + strings.Join(names, ", ")
 	if p := blocking[0]; r.Quiet || !r.Format.Terminal {
-		if reason = p.Name + ": " + p.Brief(); len(names) > 1 {
+		reason = p.Name + ": " + p.Brief()
+		if len(names) > 1 {
 			reason += "; also: " + strings.Join(names[1:], ", ")
 		} else if len(blocking) == 1 {
 			next = p.NextStep()
 		}
 	}
-	if reason += "; nothing was written"; next != nil {
+	reason += "; nothing was written"
+	if next != nil {
 		return reason, next
 	}
 	return reason, advice.Say("solve the problems, or%s go on with `%s`", condition,

@@ -50,7 +50,8 @@ func TestApplyOfAllStoresAndUndoInSteps(t *testing.T) {
 	s.run(12, "apply -y --plan /plan --pd /pd /store0")
 	s.wantFences("a refusal", "")
 	s.run(0, "apply -y --plan /plan --pd /pd -o /all"+s.all())
-	if s.wantFences("apply", s.all()); s.hasRegionMeta() {
+	s.wantFences("apply", s.all())
+	if s.hasRegionMeta() {
 		t.Error("PD keeps its old regions")
 	}
 	s.run(0, "release -y --plan /plan /store0 /all")
@@ -74,7 +75,8 @@ func TestApplyOfAllStoresAndUndoInSteps(t *testing.T) {
 	if s.hasRegionMeta() {
 		t.Error("apply --pd keeps the old regions")
 	}
-	if s.run(0, "undo -y --plan /plan /pd"); !s.hasRegionMeta() {
+	s.run(0, "undo -y --plan /plan /pd")
+	if !s.hasRegionMeta() {
 		t.Error("undo --plan has not found the backup of PD")
 	}
 }

@@ -71,7 +71,8 @@ func (s *site) run(status int, line string, dirs ...string) (stdout, stderr stri
 	env := memEnv(s.mem, &out, &talk)
 	now := env.Now().Add(time.Duration(s.runs) * time.Second) // each repair has its own id
 	env.Now = func() time.Time { return now }
-	if s.runs++; s.inject != nil {
+	s.runs++
+	if s.inject != nil {
 		env.FS = base.NewMem(errorfs.Wrap(s.mem, s.inject))
 	}
 	if got := newApp(env).Run(s.Context(), append(strings.Fields(line), dirs...)); got != status {

@@ -84,7 +84,8 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	round := func() error {
 		*res = clean.Result{State: commit.StateUnchanged}
 		return allOf(ctx, a, askClean, stores, args, func(r *clean.Result) {
-			if res.Dirs = append(res.Dirs, r.Dirs...); r.State != commit.StateUnchanged {
+			res.Dirs = append(res.Dirs, r.Dirs...)
+			if r.State != commit.StateUnchanged {
 				res.State = r.State
 			}
 		})
@@ -92,7 +93,8 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	if err := round(); err != nil {
 		return nil, err
 	}
-	if o.Preview(res); o.DryRun || res.State == commit.StateUnchanged {
+	o.Preview(res)
+	if o.DryRun || res.State == commit.StateUnchanged {
 		return res, nil
 	}
 	if err := commit.Ask(clean.Command, strings.Join(dirs, ", "), o.Confirm); err != nil {
@@ -125,7 +127,8 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 	if err := round(false); err != nil {
 		return nil, err
 	}
-	if o.Preview(res); o.DryRun || res.State == commit.StateUnchanged {
+	o.Preview(res)
+	if o.DryRun || res.State == commit.StateUnchanged {
 		return res, nil
 	}
 	if err := commit.Ask("clean --space", strings.Join(dirs, ", "), o.Confirm); err != nil {
@@ -151,7 +154,8 @@ func allOf[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
 	stores []console.Store, args cleanArgs, add func(R)) error {
 	var errs []error
 	for _, o := range q.Try(ctx, a.AtAll(stores), args) {
-		if errs = append(errs, o.Err); o.Err == nil {
+		errs = append(errs, o.Err)
+		if o.Err == nil {
 			add(o.Answer)
 		}
 	}

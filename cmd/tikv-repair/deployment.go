@@ -328,7 +328,8 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 				return nil, t.unknown(arg)
 			}
 		}
-		if t.chosen = append(t.chosen, named.Without(t.chosen)...); len(named) == 0 {
+		t.chosen = append(t.chosen, named.Without(t.chosen)...)
+		if len(named) == 0 {
 			others = append(others, arg)
 		}
 	}

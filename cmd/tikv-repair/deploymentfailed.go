@@ -36,7 +36,8 @@ func (t *deployed) takeFailed(failed *console.List) (hosts []string) {
 		for _, n := range stores {
 			names = append(names, n.Advertised)
 		}
-		if lost = append(lost, stores...); stores[0].OnHost(name) {
+		lost = append(lost, stores...)
+		if stores[0].OnHost(name) {
 			hosts = append(hosts, stores[0].Host)
 		}
 	}
@@ -215,7 +216,8 @@ func (a *app) failedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
 	case len(voters) == len(lost) && len(learners) <= n && len(*tiflash) == 0:
 		addIDs(tiflash, learners)
 	}
-	if slices.Sort(voters); len(voters) > 0 && len(voters) <= len(lost) {
+	slices.Sort(voters)
+	if len(voters) > 0 && len(voters) <= len(lost) {
 		a.Say("the regions list %s besides those that are left: these are the lost ones",
 			text.Stores(voters))
 		addIDs(failed, voters)

@@ -224,7 +224,8 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) err
 // leave leaves nodes out. It returns those that were not out before.
 func (t *deployed) leave(nodes deploy.Nodes, why string) deploy.Nodes {
 	nodes = t.Nodes.Among(nodes).Without(t.out)
-	if t.out = append(t.out, nodes...); len(nodes) > 0 {
+	t.out = append(t.out, nodes...)
+	if len(nodes) > 0 {
 		t.reasons = append(t.reasons, strings.Join(t.names(nodes), ", ")+" ("+why+")")
 	}
 	return nodes

@@ -119,7 +119,8 @@ func (p *deployedPD) takeBack() bool {
 		state := p.members[n].State
 		return state != "" && !state.Lost()
 	})
-	if p.deployed.out = p.deployed.out.Without(back); len(back) > 0 {
+	p.deployed.out = p.deployed.out.Without(back)
+	if len(back) > 0 {
 		p.Say("these members of PD are not lost: %s", strings.Join(back.IDs(), ", "))
 	}
 	return len(back) > 0

@@ -109,7 +109,8 @@ func (o *operator) obey() bool {
 			o.t.Fatalf("no advice:\n%s%s", out, errs)
 		}
 		status, out, errs = o.run(append(args, "--yes")...)
-		if o.said += out + errs; status != 0 && asks.MatchString(out+errs) {
+		o.said += out + errs
+		if status != 0 && asks.MatchString(out+errs) {
 			return false
 		} else if status != 0 {
 			o.t.Fatalf("%s: exit status %d\n%s%s", args, status, out, errs)
@@ -198,7 +199,8 @@ func TestRecoverEachFile(t *testing.T) {
 		func(o *operator, file string) { o.write(file, nil) },
 		func(o *operator, file string) {
 			data, err := base.ReadFile(base.NewMem(o.mem), file)
-			if o.must(err); len(data) > 0 {
+			o.must(err)
+			if len(data) > 0 {
 				data[len(data)/3] ^= 0x10
 				o.write(file, data)
 			}
@@ -290,7 +292,8 @@ func TestLogDeletedWithoutWitness(t *testing.T) {
 				}
 				t.Run(name+" "+path.Base(file)+" "+how, func(t *testing.T) {
 					o := newOperator(t, name)
-					if blind[how](o); file != "" {
+					blind[how](o)
+					if file != "" {
 						o.must(o.mem.Remove(file))
 					} else if _, out, _ := o.run("check", "/data"); strings.Contains(out, "wal-") {
 						t.Errorf("no log is missing:\n%s", out)

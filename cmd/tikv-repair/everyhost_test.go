@@ -153,7 +153,8 @@ func TestApplyTailFetchesIngestedFiles(t *testing.T) {
 		e := s.env(n, &errs, "")
 		e.Stdout = &out
 		status := newApp(e).Run(t.Context(), strings.Fields(line+dirs))
-		if n.Wait(); status != 0 || json.Unmarshal([]byte(out.String()), &r) != nil {
+		n.Wait()
+		if status != 0 || json.Unmarshal([]byte(out.String()), &r) != nil {
 			t.Fatalf("%s: status %d\n%s", dirs, status, &errs)
 		}
 		if source := strings.Fields(dirs)[0]; !slices.Contains(
@@ -207,7 +208,8 @@ func TestSourceIsCut(t *testing.T) {
 		}
 		status := newApp(e).Run(t.Context(),
 			strings.Fields("apply-tail -y --from h3:/store3 h1:/store1"))
-		if n.Wait(); status == 0 && limit > 512 {
+		n.Wait()
+		if status == 0 && limit > 512 {
 			return
 		}
 		if status != 8 || !strings.Contains(out.String(), "talk to h3:/store3") ||
@@ -225,7 +227,8 @@ func TestSilentSource(t *testing.T) {
 	s, n := newTwoSides(t, "multi3-lagging"), &hosts.Net{Down: []string{"h2"}}
 	status := newApp(s.env(n, &out, "yes")).Run(t.Context(),
 		strings.Fields("apply-tail --from h2:/store1 h1:/store0"))
-	if n.Wait(); status != 8 || !strings.Contains(out.String(), "error: reach h2:/store1") {
+	n.Wait()
+	if status != 8 || !strings.Contains(out.String(), "error: reach h2:/store1") {
 		t.Errorf("status %d\n%s", status, &out)
 	}
 }
@@ -327,7 +330,8 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 		var out strings.Builder
 		n := &hosts.Net{Down: []string{down}}
 		got := newApp(s.env(n, &out, "yes")).Run(t.Context(), strings.Fields(line))
-		if n.Wait(); got != status {
+		n.Wait()
+		if got != status {
 			t.Fatalf("%s: status %d\n%s", line, got, &out)
 		}
 		contains(t, out.String(), texts...)

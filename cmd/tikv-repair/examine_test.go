@@ -36,7 +36,8 @@ func dropRow(_ *scan.Store, ov *rocks.Overlay, key, _ []byte) error {
 
 func changeValue(_ *scan.Store, ov *rocks.Overlay, key, value []byte) error {
 	w, err := mvcc.ParseWrite(value)
-	if w.ShortValue = []byte("odd"); err != nil {
+	w.ShortValue = []byte("odd")
+	if err != nil {
 		return err
 	}
 	return ov.Add(scan.CFWrite, ikey.KindPut, key, w.Append(nil))
@@ -85,7 +86,8 @@ func harm(t *testing.T, mem *vfs.MemFS, dir string, n int, do fault) (region uin
 		if err := c.Close(); err != nil || key == nil {
 			t.Fatalf("no such row: %v", err)
 		}
-		if region = s.RegionOf(key); do(s, ov, key, value) != nil {
+		region = s.RegionOf(key)
+		if do(s, ov, key, value) != nil {
 			t.Fatal("the fault fails")
 		}
 	})

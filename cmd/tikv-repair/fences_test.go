@@ -241,7 +241,8 @@ func TestDryRunRefusesAFullDisk(t *testing.T) {
 		_, err, _ := strings.Cut(out.String(), "error: ")
 		errs = append(errs, err)
 	}
-	if contains(t, errs[0], "0 MiB are free"); errs[0] != errs[1] {
+	contains(t, errs[0], "0 MiB are free")
+	if errs[0] != errs[1] {
 		t.Errorf("%q", errs)
 	}
 }

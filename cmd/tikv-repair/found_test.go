@@ -113,7 +113,8 @@ func (o *operator) halfRepair() {
 		o.move(file, "/data/db/lost/"+path.Base(file))
 	})
 	for _, cf := range st.CFs {
-		if cf.LogNumber, st.MinLogToKeep = 0, 0; cf.Name != "lock" {
+		cf.LogNumber, st.MinLogToKeep = 0, 0
+		if cf.Name != "lock" {
 			clear(cf.Levels[:])
 		}
 	}

@@ -130,7 +130,8 @@ func TestRecoverCuresOddRecords(t *testing.T) {
 				_, refusal := runOn(t, mem, 1, args...) // this is the only replica
 				contains(t, refusal, "--force=unreadable-keys")
 				runOn(t, mem, 0, append(args, "--force=unreadable-keys")...)
-				if runOn(t, mem, 0, "check", "/data"); rowsOf(t, mem) != want {
+				runOn(t, mem, 0, "check", "/data")
+				if rowsOf(t, mem) != want {
 					t.Error("the rows have changed")
 				}
 			}
@@ -218,7 +219,8 @@ func TestStrayRawKey(t *testing.T) {
 	runOn(t, mem, 0, resetOdd...)
 
 	mem = withRecords(t, "v857-levels", "/data", raw)
-	if runOn(t, mem, 0, "mend", "--yes", "--key", "636667", "/data"); there(mem) {
+	runOn(t, mem, 0, "mend", "--yes", "--key", "636667", "/data")
+	if there(mem) {
 		t.Error("the named key is still there")
 	}
 	if out, _ := runOn(t, fixtures.Mem(t, "raw-v1"), 0, "mend", "--yes", "--key", "raw",

@@ -46,7 +46,8 @@ func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.S
 			t.Fatal(err)
 		}
 		_, here := s.RegionFinder().Find(writes[0].Key)
-		if s.Close(); !here {
+		s.Close()
+		if !here {
 			continue
 		}
 		for _, records := range [][]plan.Record{writes, values} {
@@ -105,7 +106,8 @@ func TestForecastComesFirst(t *testing.T) {
 			repair.ClusterOptions{Command: "recover", DryRun: true, Quick: quick, Threads: 1,
 				Plan: plan.Options{FailedStores: []uint64{1, 5, 9}, Consistent: consistent},
 				Foresee: func(f repair.Forecast) {
-					if all = append(all, f); fs.Bytes.Load() > rows*idleRowBytes/10 {
+					all = append(all, f)
+					if fs.Bytes.Load() > rows*idleRowBytes/10 {
 						t.Errorf("%d bytes are read before the forecast", fs.Bytes.Load())
 					}
 				}})

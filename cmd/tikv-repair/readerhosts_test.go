@@ -43,7 +43,8 @@ func sameOnHosts(t *testing.T, mem *vfs.MemFS, dirs []string, lines ...string) {
 	for _, line := range lines {
 		n := new(hosts.Net)
 		want, got := read(t, mem, line, dirs...), readOnHosts(t, mem, n, line, dirs...)
-		if n.Wait(); got.out != want.out || got.status != want.status || want.status > 2 {
+		n.Wait()
+		if got.out != want.out || got.status != want.status || want.status > 2 {
 			t.Errorf("%s %s: exit status %d, locally %d\n%s%s\nlocally:\n%s%s", line, dirs,
 				got.status,
 				want.status, clipped(got.out), got.talk, clipped(want.out), want.talk)
@@ -86,7 +87,8 @@ func TestReadersUseFilesOnTheirHosts(t *testing.T) {
 	at := fixtures.Facts(t, name).END
 	got := readOnHosts(t, mem, n, fmt.Sprint("dump --master-key-file /master.key --at ", at),
 		"/data")
-	if n.Wait(); got.status != 0 || got.out != string(fixtures.ExpectAt(t, name, at)) {
+	n.Wait()
+	if got.status != 0 || got.out != string(fixtures.ExpectAt(t, name, at)) {
 		t.Errorf("exit status %d\n%s", got.status, got.talk)
 	}
 }

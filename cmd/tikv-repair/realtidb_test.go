@@ -248,7 +248,8 @@ func TestRealTiDBDroppedRowsAreDumped(t *testing.T) {
 			r.compare(name, table, rows, want[table])
 		}
 	}
-	if slices.Sort(found); !slices.Equal(found, []string{"by_range", "dropped", "truncated"}) {
+	slices.Sort(found)
+	if !slices.Equal(found, []string{"by_range", "dropped", "truncated"}) {
 		t.Errorf("dropped tables: %v", found)
 	}
 }

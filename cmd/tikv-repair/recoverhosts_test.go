@@ -207,7 +207,8 @@ func TestUnreachableIsNotLost(t *testing.T) {
 	n := &hosts.Net{Down: []string{"h2"}}
 	status := newApp(s.env(n, &out, "yes")).Run(t.Context(),
 		strings.Fields("recover --failed-stores 1,5,9 h1:/store0 h2:/store1"))
-	if n.Wait(); status != 8 || strings.Contains(out.String(), "failed-stores") ||
+	n.Wait()
+	if status != 8 || strings.Contains(out.String(), "failed-stores") ||
 		!maps.Equal(before, fixtures.Tree(t, s.far, "/", "")) {
 		t.Errorf("status %d\n%s", status, &out)
 	}

@@ -99,7 +99,8 @@ func TestTableOfReleases(t *testing.T) {
 			}
 			if last := len(repairs) - 1; words[0] == "undo" {
 				changed := repairs[last]
-				if repairs = repairs[:last]; !changed {
+				repairs = repairs[:last]
+				if !changed {
 					continue
 				}
 			}

@@ -66,7 +66,8 @@ func commands(a *txtar.Archive) (out []string) {
 func statusesOnly(file, script string) string {
 	lines := strings.Split(script, "\n")
 	for i, l := range lines {
-		if lines[i] = promise.Today(file, l); aboutText.MatchString(l) {
+		lines[i] = promise.Today(file, l)
+		if aboutText.MatchString(l) {
 			lines[i] = ""
 		}
 	}

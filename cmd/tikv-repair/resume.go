@@ -18,7 +18,8 @@ func (a *app) resumeCmd() *cobra.Command {
 	var o resume.Options
 	var yes bool
 	cmd := console.Command("resume", func(cmd *cobra.Command, args []string) error {
-		if o.Dirs = args; o.Plan != "" {
+		o.Dirs = args
+		if o.Plan != "" {
 			o.Dirs, o.Results = nil, args
 		}
 		return a.resume(cmd, o, yes)

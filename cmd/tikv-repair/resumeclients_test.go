@@ -115,7 +115,8 @@ func TestTiupStopsClientsInEachRunBeforeTiKV(t *testing.T) {
 	pd.leased("/tidb/cdc", "/capture/1", `{"address":"h3:8300"}`, 1)
 	stores := pd.answers["GET /pd/api/v1/stores"]
 	pd.asked = func() {
-		if pd.answer("stores", `{"stores":[]}`); strings.Contains(p.ran(), tikvStarts) {
+		pd.answer("stores", `{"stores":[]}`)
+		if strings.Contains(p.ran(), tikvStarts) {
 			pd.answers["GET /pd/api/v1/stores"] = stores[len(stores)-1:]
 		}
 		if n := len(pd.writes); strings.Contains(pd.writes[n-1], addReplicas) {

@@ -88,7 +88,8 @@ func (e *explorer) look(w world) (s filesSay) {
 			store.Close()
 		}
 		fence, _ := engine.ReadFence(fs, dir)
-		if s.contents = append(s.contents, content); fence != nil {
+		s.contents = append(s.contents, content)
+		if fence != nil {
 			s.fenced++
 		} else {
 			s.free++
@@ -120,7 +121,8 @@ func (e *explorer) judge(w world, out string) (isNew bool) {
 	if e.seen[s.key] {
 		return false
 	}
-	if e.seen[s.key] = true; e.mixed(s) && s.free > 0 {
+	e.seen[s.key] = true
+	if e.mixed(s) && s.free > 0 {
 		e.fail(w, "a store of a mixed cluster is free to start", out)
 		return false
 	}

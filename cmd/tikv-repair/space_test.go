@@ -47,7 +47,8 @@ func onSmallDisk(t *testing.T, mem *vfs.MemFS, free uint64, line string) string 
 		e.Stderr = &out
 	}
 	status := newApp(e).Run(t.Context(), strings.Fields(line))
-	if n.Wait(); status != 0 {
+	n.Wait()
+	if status != 0 {
 		t.Fatalf("%s: status %d\n%s", line, status, &out)
 	}
 	return out.String()

@@ -50,7 +50,8 @@ func startDoc(found machine.Found) *console.Doc {
 			command = forTiup(command)
 		}
 		d.Line("%s:", day[0])
-		if d.Command("%s", filled(command, f)); i == 0 {
+		d.Command("%s", filled(command, f))
+		if i == 0 {
 			d.Line("It ends with the command that repairs the cluster. In other cases:")
 			d.Gap()
 		}

@@ -68,7 +68,8 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 			all[args[i]], all[typed[i]] = s.Repairs, s.Repairs
 		}
 		for _, b := range s.Repairs {
-			if b.Cluster = &state; b.RepairID == state.RepairID || state.Mixed() {
+			b.Cluster = &state
+			if b.RepairID == state.RepairID || state.Mixed() {
 				b.SetNext(state.Next)
 			}
 		}
@@ -181,7 +182,8 @@ func verdictOf(s backup.State) (console.Mark, string) {
 	if len(s.Marked) > 0 {
 		marked := "panic_mark_file keeps TiKV from starting on " +
 			look.Stores(len(s.Marked), s.Stores)
-		if mark, verdict = console.Failed, verdict+". "+marked; s.Phase == backup.Untouched {
+		mark, verdict = console.Failed, verdict+". "+marked
+		if s.Phase == backup.Untouched {
 			verdict = marked
 		}
 	}

@@ -62,7 +62,8 @@ func (s carried) plan(toTS, flags string) (status int, out string) {
 		if err != nil {
 			s.Fatal(err)
 		}
-		if ask = "--answer /plan"; len(p.AllQuestions()) == 0 {
+		ask = "--answer /plan"
+		if len(p.AllQuestions()) == 0 {
 			return 0, out
 		}
 	}

@@ -200,7 +200,8 @@ func TestCommandsOfDocsParse(t *testing.T) {
 	for _, ending := range []string{".md", "help.txt"} {
 		eachFile(t, ending, func(name, text string) {
 			n, err := parsePrinted(text)
-			if total += n; err != nil {
+			total += n
+			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		})

@@ -136,7 +136,8 @@ func TestTiupFromStopToService(t *testing.T) {
 	recorded := pd.answers[members][1:] // the first says that PD is starting
 	var before int
 	pd.asked = func() {
-		if pd.answers[members] = recorded; !strings.Contains(p.ran(), "start") {
+		pd.answers[members] = recorded
+		if !strings.Contains(p.ran(), "start") {
 			pd.answers[members] = []exchange{{Status: 503}}
 		}
 		if !strings.Contains(p.ran(), "h1:1") {

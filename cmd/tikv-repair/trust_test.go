@@ -102,7 +102,8 @@ func (s twoSides) runPatched(t *testing.T, line string, patch func(*response)) (
 func forward(ctx context.Context, to *remote.Session, name string, request []byte) *response {
 	r := &response{question: name}
 	body, err := to.Call(ctx, name, request)
-	if r.err = err; err != nil {
+	r.err = err
+	if err != nil {
 		return r
 	}
 	defer body.Close()
@@ -154,7 +155,8 @@ func (r *response) change(f func(v any) any) {
 	}
 	var v any
 	d := json.NewDecoder(bytes.NewReader(r.answer))
-	if d.UseNumber(); d.Decode(&v) == nil {
+	d.UseNumber()
+	if d.Decode(&v) == nil {
 		r.answer = must(json.Marshal(walk(v)))
 	}
 }
@@ -274,7 +276,8 @@ func TestHostCannotAsk(t *testing.T) {
 	var out strings.Builder
 	e := overNet(memEnv(vfs.NewMem(), &out, &out), n)
 	status := newApp(e).Run(t.Context(), []string{"region", "h1:/data"})
-	if n.Wait(); status != 8 || !strings.Contains(out.String(), "talk to h1:/data") {
+	n.Wait()
+	if status != 8 || !strings.Contains(out.String(), "talk to h1:/data") {
 		t.Errorf("status %d\n%s", status, &out)
 	}
 }
@@ -346,7 +349,8 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 					}
 					return s
 				})(r)
-				if r.message, r.note = text, text; r.question == "scan" {
+				r.message, r.note = text, text
+				if r.question == "scan" {
 					r.output = []byte(text)
 				}
 				if fails {

@@ -71,7 +71,8 @@ func (d *descriptors) add(f *pooledFile) {
 	defer d.mu.Unlock()
 	for e := d.open.Front(); e != nil && d.open.Len() >= d.limit; {
 		old := e.Value.(*pooledFile)
-		if e = e.Next(); old.mu.TryLock() {
+		e = e.Next()
+		if old.mu.TryLock() {
 			d.open.Remove(old.place)
 			old.place = nil
 			old.release()
@@ -134,7 +135,8 @@ func (f *pooledFile) reopen() error {
 
 // withFile calls do with the open file. After keep, the file has its descriptor until it is closed.
 func withFile[T any](f *pooledFile, keep bool, do func(vfs.File) (T, error)) (v T, err error) {
-	if f.mu.RLock(); f.file != nil {
+	f.mu.RLock()
+	if f.file != nil {
 		defer f.mu.RUnlock()
 	} else {
 		f.mu.RUnlock()

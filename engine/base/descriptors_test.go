@@ -62,7 +62,8 @@ func TestDescriptorsAreShared(t *testing.T) {
 	if open > 2+4 { // a file that is in a call keeps its descriptor
 		t.Errorf("%d descriptors", open)
 	}
-	if files[0].Close(); files[0].Fd() != vfs.InvalidFd {
+	files[0].Close()
+	if files[0].Fd() != vfs.InvalidFd {
 		t.Error("a closed file is opened again")
 	}
 }

@@ -189,7 +189,8 @@ func (r *directReader) ReadAt(p []byte, off int64) (int, error) {
 			done += copy(p[done:], r.buf[at-r.off:r.n])
 			continue
 		}
-		if r.off = at &^ (directAlign - 1); off+int64(len(p)) <= int64(len(r.buf)) {
+		r.off = at &^ (directAlign - 1)
+		if off+int64(len(p)) <= int64(len(r.buf)) {
 			r.off = 0 // one read for a small file, although its end is needed first
 		}
 		n, err := r.File.ReadAt(r.buf, r.off)

@@ -67,7 +67,8 @@ func (v *View) List(dir string) ([]string, error) {
 		if v.PathDir(path) != v.PathJoin(dir) {
 			continue
 		}
-		if err = nil; !slices.Contains(names, v.PathBase(path)) {
+		err = nil
+		if !slices.Contains(names, v.PathBase(path)) {
 			names = append(names, v.PathBase(path))
 		}
 	}

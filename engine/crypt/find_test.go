@@ -64,7 +64,8 @@ func TestWrongKeyByte(t *testing.T) {
 	whole := read(t, fs, name)
 	for at := range fixtures.Every(5, 0, len(whole)-1) {
 		b := []byte(whole)
-		if b[at] ^= 0x93; at > 0 && at < 4 {
+		b[at] ^= 0x93
+		if at > 0 && at < 4 {
 			continue // TiKV ignores these bytes
 		}
 		write(t, fs, name, string(b))

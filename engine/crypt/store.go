@@ -109,7 +109,8 @@ func loadDamaged(fs base.FS, dir string) (*Dict, error) {
 		}
 	case d == nil && err == nil:
 		there, e := base.Exists(fs, fs.PathJoin(dir, KeyDict))
-		if err = e; there {
+		err = e
+		if there {
 			d = salvage(name, nil, base.Corruptf(name, 0, "the file is missing"))
 		}
 	}

@@ -216,7 +216,8 @@ func (j *Journal) paths() []*string {
 		out = append(out, &j.Cuts[i].Path, &j.Cuts[i].Tail)
 	}
 	for i := range j.Logs {
-		if out = append(out, &j.Logs[i].Path); j.Logs[i].Next != "" {
+		out = append(out, &j.Logs[i].Path)
+		if j.Logs[i].Next != "" {
 			out = append(out, &j.Logs[i].Next)
 		}
 	}

@@ -86,7 +86,8 @@ func begin(fs base.FS, dataDir, planID, command string, plan any, dirs []string,
 	if err != nil {
 		return nil, err
 	}
-	if t.J.Sequence = 1; len(earlier) > 0 {
+	t.J.Sequence = 1
+	if len(earlier) > 0 {
 		t.J.Sequence += earlier[len(earlier)-1].J.Sequence
 	}
 	for _, d := range dirs {

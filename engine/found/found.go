@@ -79,7 +79,8 @@ func Search(fs base.FS, l *engine.Layout, o Options) (*Result, error) {
 	s := &search{fs: fs, l: l, o: o}
 	r := Result{View: base.NewView(fs)}
 	err := s.list()
-	if r.Closed = s.closed; err != nil || len(s.candidates) == 0 {
+	r.Closed = s.closed
+	if err != nil || len(s.candidates) == 0 {
 		return &r, err
 	}
 	defer progress.Begin(fs, "looking for missing files").End()

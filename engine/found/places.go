@@ -167,7 +167,8 @@ func (s *search) prepare() error {
 		} else if !ok {
 			continue
 		}
-		if all = append(all, c); s.l.Encrypted {
+		all = append(all, c)
+		if s.l.Encrypted {
 			twin := *c
 			twin.rekeyed = true
 			all = append(all, &twin)

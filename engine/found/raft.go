@@ -50,7 +50,8 @@ func (s *search) raftLogs(r *Result) (out []guess, err error) {
 		}
 		g := guess{proof: before}
 		for _, seq := range slices.Sorted(maps.Keys(all)) {
-			if g.files = append(g.files, all[seq]); seq > first || own[raftlog.Append][seq] != "" {
+			g.files = append(g.files, all[seq])
+			if seq > first || own[raftlog.Append][seq] != "" {
 				g.proof = joined
 			}
 		}

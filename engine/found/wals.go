@@ -58,7 +58,8 @@ func holes(rep *wal.Report, st *manifest.State) (out []*hole) {
 				h.numbers = append(h.numbers, n)
 			}
 		}
-		if slices.Sort(h.numbers); len(h.numbers) > 0 || left != nil && bad[left.Number] {
+		slices.Sort(h.numbers)
+		if len(h.numbers) > 0 || left != nil && bad[left.Number] {
 			out = append(out, h)
 		}
 		left = right

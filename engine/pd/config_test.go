@@ -25,7 +25,8 @@ func TestOwnDefaultRule(t *testing.T) {
 			t.Fatal(err)
 		}
 		var p pdstate.Summary
-		if config(k, &p); p.OwnDefaultRule != own || p.DefaultAddPeer != 40 {
+		config(k, &p)
+		if p.OwnDefaultRule != own || p.DefaultAddPeer != 40 {
 			t.Errorf("%s: %+v", rule, p)
 		}
 	}

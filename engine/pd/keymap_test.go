@@ -249,7 +249,8 @@ func TestBadValues(t *testing.T) {
 		if len(k.Bad) != 1 || !strings.HasPrefix(k.Bad[0], key+" (revision ") {
 			t.Errorf("%s: %q", key, k.Bad)
 		}
-		if k.safePoint(); key == root+"/gc/safe_point" && k.GC.Known {
+		k.safePoint()
+		if key == root+"/gc/safe_point" && k.GC.Known {
 			t.Error("a safe point that does not decode counts as none")
 		}
 	}

@@ -107,7 +107,8 @@ func (o *outcome) bounds() (first, last uint64, ok bool) {
 		first, last, ok = o.added[0].Index, o.added[n-1].Index, true
 	}
 	if o.keepBelow > o.first {
-		if first = o.first; !ok {
+		first = o.first
+		if !ok {
 			last, ok = o.keepBelow-1, true
 		}
 	}

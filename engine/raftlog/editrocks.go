@@ -58,7 +58,8 @@ func (k *dbKV) jump(key []byte) *rocks.Stream {
 	if k.near == nil {
 		return nil
 	}
-	if k.near.Jump(key); k.near.Err() != nil {
+	k.near.Jump(key)
+	if k.near.Err() != nil {
 		return nil
 	}
 	return k.near

@@ -163,7 +163,8 @@ func (p *pastRuns) place(b *batch, block uint32) {
 			if g := p.open[it.group]; g != nil && it.index > g.last()+1 {
 				p.end(it.group, false)
 			}
-			if p.room -= int64(perEntry * len(it.spans)); p.open[it.group] == nil {
+			p.room -= int64(perEntry * len(it.spans))
+			if p.open[it.group] == nil {
 				p.room -= perRun
 			}
 			_ = p.open.apply(it, block, true) // with holes allowed it cannot fail

@@ -42,7 +42,8 @@ func (r *rounds) add(b *batch, block uint32) error {
 	r.next = append(r.next, heldBatch{*b, block})
 	r.size += int(unsafe.Sizeof(*b)) + cap(b.stored) + cap(b.section) +
 		cap(b.items)*int(unsafe.Sizeof(item{}))
-	if b.stored, b.section, b.items = spare.stored, spare.section, spare.items; r.size < roundSize {
+	b.stored, b.section, b.items = spare.stored, spare.section, spare.items
+	if r.size < roundSize {
 		return nil
 	}
 	return r.start()
@@ -72,7 +73,8 @@ func (r *rounds) start() error {
 
 func (r *rounds) wait() error {
 	g := r.busy
-	if r.busy = nil; g == nil {
+	r.busy = nil
+	if g == nil {
 		return nil
 	}
 	return g.Wait()

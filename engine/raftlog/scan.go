@@ -147,7 +147,8 @@ func readBatch(w *window, off int64, sig uint32, b *batch) error {
 	if b.items, err = decodeItems(b.items, b.section); err != nil {
 		return &badBatch{err}
 	}
-	if b.stored = b.stored[:0]; w.entries && b.hasEntries() {
+	b.stored = b.stored[:0]
+	if w.entries && b.hasEntries() {
 		b.stored, err = readBlock(w, b.blockRef(0), b.stored)
 		if _, bad := err.(*badBatch); !bad {
 			return err

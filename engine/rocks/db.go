@@ -230,7 +230,8 @@ func (db *DB) replay(cfs map[uint32]*CF, stop func() error, salvage bool, end *w
 	}
 	records := 0
 	in := db.replayInput()
-	if in.Salvage = salvage; !salvage {
+	in.Salvage = salvage
+	if !salvage {
 		in.End = end
 	}
 	return wal.Replay(db.FS, in, func(r wal.Record) error {

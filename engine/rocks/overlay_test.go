@@ -115,7 +115,8 @@ func TestOverlayKeepsTheOrder(t *testing.T) {
 		bottom += getsStopAtTheFirst(t, cf, want)
 		must(db.Close())
 	}
-	if t.Logf("%d chunks closed, %d tables on a deeper level", closed, bottom); closed == 0 ||
+	t.Logf("%d chunks closed, %d tables on a deeper level", closed, bottom)
+	if closed == 0 ||
 		bottom == 0 {
 		t.Error("the test shows less than it should")
 	}
@@ -148,7 +149,8 @@ func getsStopAtTheFirst(t *testing.T, cf *CF, want map[string]string) (bottom in
 			if err != nil {
 				t.Fatal(err)
 			}
-			if tb.level = level; level > 0 {
+			tb.level = level
+			if level > 0 {
 				bottom++
 			}
 		}

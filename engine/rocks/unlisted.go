@@ -54,7 +54,8 @@ func (db *DB) Unlisted() (out []*Unlisted, err error) {
 			} else if err != nil {
 				return nil, err
 			}
-			if f.CF, u.Ingested = o.CF, o.Ingested; o.CF == sst.NoCF && named {
+			f.CF, u.Ingested = o.CF, o.Ingested
+			if o.CF == sst.NoCF && named {
 				f.CF = h.Files[n].CF
 			}
 		}

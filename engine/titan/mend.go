@@ -47,7 +47,8 @@ func (s *Store) describe(number uint64) (File, error) {
 	s.manifest.Files[number] = f // for Walk; without its meta data, no count is expected
 	defer delete(s.manifest.Files, number)
 	err = s.Walk(number, func(_, _ int64, key, _ []byte) error {
-		if f.Entries++; f.Smallest == nil || bytes.Compare(key, f.Smallest) < 0 {
+		f.Entries++
+		if f.Smallest == nil || bytes.Compare(key, f.Smallest) < 0 {
 			f.Smallest = bytes.Clone(key)
 		}
 		if bytes.Compare(key, f.Largest) > 0 {

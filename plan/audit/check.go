@@ -48,7 +48,8 @@ var Invariants = []Invariant{
 // result.
 func Check(in plan.Input, p *plan.Plan) []Violation {
 	c := carryOut(in.Sorted().UnpackFor(p), p)
-	if c.checkPacked(); len(c.violations) > 0 {
+	c.checkPacked()
+	if len(c.violations) > 0 {
 		return c.violations
 	}
 	invariants := Invariants

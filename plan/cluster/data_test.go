@@ -58,7 +58,8 @@ func TestNoTiDB(t *testing.T) {
 		}
 		seen := f.addPeers()
 		f.findTables()
-		if f.findLayout(seen); f.Layout.NoTiDB != c.want {
+		f.findLayout(seen)
+		if f.Layout.NoTiDB != c.want {
 			t.Errorf("%s: NoTiDB is %v", what, f.Layout.NoTiDB)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 func RowsOf(in plan.Input, held []plan.Held) (out problem.Rows) {
 	rows := map[int64]int64{}
 	for _, h := range held {
-		if out.Newest = max(out.Newest, h.Last); h.Rows > 0 {
+		out.Newest = max(out.Newest, h.Last)
+		if h.Rows > 0 {
 			rows[h.Table] += h.Rows
 		}
 	}

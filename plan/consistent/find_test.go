@@ -92,7 +92,8 @@ func TestWhereReplicasEnd(t *testing.T) {
 	} {
 		got, silent := Find(evidence(c.e)), 0
 		for _, end := range got.ends {
-			if silent += plan.Btoi(end.Silent); end.Proven > end.Believed {
+			silent += plan.Btoi(end.Silent)
+			if end.Proven > end.Believed {
 				t.Errorf("%s: %+v", c.what, end)
 			}
 		}
@@ -123,7 +124,8 @@ func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
 			}
 			prices = append(prices, end.Sub(Find(evidence(e)).TS.Time()))
 		}
-		if slices.Sort(prices); prices[len(prices)*3/4] > spread+margin+100*time.Millisecond {
+		slices.Sort(prices)
+		if prices[len(prices)*3/4] > spread+margin+100*time.Millisecond {
 			t.Errorf("%d regions: %v", regions, prices)
 		}
 	}

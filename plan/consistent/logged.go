@@ -73,7 +73,8 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	t := g.txns[start]
 	if t == nil {
 		t = &LoggedTxn{LoggedTxn: plan.LoggedTxn{StartTS: start, CommitTS: commit}}
-		if g.txns[start] = t; applied {
+		g.txns[start] = t
+		if applied {
 			t.Applied, _, _ = mvcc.DecodeBytes(key)
 		}
 	}

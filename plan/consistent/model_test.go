@@ -81,7 +81,8 @@ func (h *history) log(e entry) { h.logs[regionOf(e.key)] = append(h.logs[regionO
 func (h *history) steps(c *client, reversed bool) []func() {
 	out := []func(){func() { c.start = stamp(h.now) }}
 	each := func(keys []string, f func(key string)) {
-		if keys = slices.Clone(keys); reversed {
+		keys = slices.Clone(keys)
+		if reversed {
 			slices.Reverse(keys)
 		}
 		for _, key := range keys {
@@ -110,7 +111,8 @@ func (h *history) steps(c *client, reversed bool) []func() {
 			h.now += longStep
 		}
 		l := lock(mvcc.LockPut)
-		if l.AsyncCommit = c.async; c.async {
+		l.AsyncCommit = c.async
+		if c.async {
 			l.MinCommitTS = minCommit()
 			c.commit = max(c.commit, l.MinCommitTS)
 		}
@@ -152,7 +154,8 @@ func run(first, second protocol, ahead int, between time.Duration, reversed bool
 		if len(steps[i]) == 0 {
 			i = 1
 		}
-		if h.now += tick; len(steps[0]) == 0 {
+		h.now += tick
+		if len(steps[0]) == 0 {
 			h.now, between = h.now+between, 0
 		}
 		steps[i][0]()
@@ -193,7 +196,8 @@ func (h *history) survivor(cut [regions]int, before rhythm, logged bool) *surviv
 			if e.c == nil {
 				continue
 			}
-			if s.locks[e.key] = e.lock; e.lock == nil {
+			s.locks[e.key] = e.lock
+			if e.lock == nil {
 				delete(s.locks, e.key)
 				s.commits[e.key] = e.c
 			}

@@ -120,7 +120,8 @@ func (pl *planner) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS)
 		key := mvcc.EncodeBytes(nil, t.key)
 		keys = append(keys, plan.Span{Start: key, End: append(key, 0)})
 		torn[t.start], c.TornSince = true, min(cmp.Or(c.TornSince, t.commit), t.commit)
-		if regions[t.in] = true; t.in.claim != nil {
+		regions[t.in] = true
+		if t.in.claim != nil {
 			curable = min(cmp.Or(curable, t.commit), t.commit)
 		}
 	}
@@ -152,7 +153,8 @@ func (pl *planner) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 		if old.TS == 0 {
 			continue
 		}
-		if c.TS = min(cmp.Or(c.TS, old.TS), old.TS); at > old.TS && c.Behind.Regions == 0 {
+		c.TS = min(cmp.Or(c.TS, old.TS), old.TS)
+		if at > old.TS && c.Behind.Regions == 0 {
 			c.Behind = old.Behind
 		}
 		if old.Torn == 0 || old.TornSince > at || old.TornSince <= old.TS {

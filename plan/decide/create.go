@@ -23,7 +23,8 @@ func (pl *planner) createFrom(x piece) {
 		Loss: plan.Loss{Certainty: plan.LossPossible}}
 	o := pl.follow(x.p)
 	join := pl.joinAndNote(&rp, x.p, o, x.span(), pl.take(x.p, o, x.span()))
-	if pl.noteStale(&rp, x.g, &x); rp.Decision == plan.DecisionSplitOff {
+	pl.noteStale(&rp, x.g, &x)
+	if rp.Decision == plan.DecisionSplitOff {
 		rp.Cause.Kind = plan.CauseNeighbour
 	}
 	pl.create(rp, plan.Action{Join: join})
@@ -34,7 +35,8 @@ func (pl *planner) createFrom(x piece) {
 func (pl *planner) fillHole(at int) {
 	x := pl.pieces[at]
 	all, asked := pl.findOrphans(x)
-	if pl.adopted[string(x.start)] = all; len(all) == 0 {
+	pl.adopted[string(x.start)] = all
+	if len(all) == 0 {
 		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: pl.storeFor(at)}}
 	}
 	for _, o := range all {

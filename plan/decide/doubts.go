@@ -71,7 +71,8 @@ func (d *doubts) writtenTables() map[int64]bool {
 	for _, a := range d.in.Activity {
 		for _, t := range a.Tables {
 			k := onStore{t.Table, a.StoreID}
-			if note(t, a.StoreID); pooled[k] == nil {
+			note(t, a.StoreID)
+			if pooled[k] == nil {
 				pooled[k] = new(consistent.Recent)
 			}
 			pooled[k].Add(t.Last)

@@ -60,7 +60,8 @@ func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garb
 		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	for _, a := range answers {
 		c := plan.AskCollected.Value(a)
-		if g.traces[a.StoreID] = c.Trace; c.Trace == problem.GCNone && !c.Searched {
+		g.traces[a.StoreID] = c.Trace
+		if c.Trace == problem.GCNone && !c.Searched {
 			g.traces[a.StoreID] = problem.GCUnsearched
 		}
 		g.blind[a.StoreID], g.seen = g.traces[a.StoreID] != problem.GCNone, g.seen || c.Trace.Seen()

@@ -85,10 +85,12 @@ func (pl *planner) storeEnds() map[uint64]consistent.Store {
 		if p == nil || !p.Live() {
 			continue
 		}
-		if out[a.StoreID] = (consistent.Store{Last: max(out[a.StoreID].Last, a.Mark)}); p.Quiet() {
+		out[a.StoreID] = (consistent.Store{Last: max(out[a.StoreID].Last, a.Mark)})
+		if p.Quiet() {
 			continue
 		}
-		if open[a.StoreID].Add(a.Mark); a.Busy {
+		open[a.StoreID].Add(a.Mark)
+		if a.Busy {
 			busy[a.StoreID] = max(busy[a.StoreID], a.Mark)
 		}
 	}

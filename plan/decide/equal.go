@@ -47,7 +47,8 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 		case pl.isComparedInPart(p) || pl.isComparedInPart(w):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
-		if notKept[p.StoreID] = why; why == "" {
+		notKept[p.StoreID] = why
+		if why == "" {
 			rest = append(rest, p)
 			from = min(from, p.Applied)
 		}

@@ -80,7 +80,8 @@ func (pl *planner) keptIngests(spans []plan.Span, logged bool) {
 	var all plan.Edges
 	for _, e := range pl.edges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
 		logged) {
-		if all.Append(e); e.Found() {
+		all.Append(e)
+		if e.Found() {
 			p.Oldest = min(cmp.Or(p.Oldest, e.First.TS), e.First.TS, e.Last.TS)
 			data.AddRows(spanOfRows(e))
 		}
@@ -125,7 +126,8 @@ func (pl *planner) reusedIDs() (found []plan.Span) {
 		if !e.Found() {
 			continue
 		}
-		if found = append(found, spans[i]); owners[i] == nil {
+		found = append(found, spans[i])
+		if owners[i] == nil {
 			tables := pl.Data()
 			tables.AddRows(spanOfRows(e))
 			names = append(names, tables.String())

@@ -44,7 +44,8 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 		return in, proofs{}
 	}
 	x := newProver(f, in, opt)
-	if x.prove(in); len(x.ask) > 0 {
+	x.prove(in)
+	if len(x.ask) > 0 {
 		// A replica that is proven intact proves others. To save a round, ask for their sums, too.
 		next := newProver(f, in, opt)
 		next.ask, next.hopes = x.ask, true
@@ -60,7 +61,8 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 			continue
 		}
 		q := *p
-		if q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q; x.proven[p] {
+		q.PeerRecords, in.Peers[i] = new(*p.PeerRecords), &q
+		if x.proven[p] {
 			q.Gaps, q.GapKeys, q.Damage, q.Restored, q.Doubt = "", nil, nil, false, nil
 		} else {
 			q.Usable, q.Reason = false, "its region record is lost"
@@ -225,7 +227,8 @@ func sharedDamage(peers []*plan.PeerReport, of func(*plan.PeerReport) []plan.Dam
 					part.Certain, part.Rows = false, 0
 				}
 				part.Span, part.CF = in, cmp.Or(d.CF, o.CF)
-				if both = append(both, part); plan.Covers(o.Start, o.End, d.Start, d.End) &&
+				both = append(both, part)
+				if plan.Covers(o.Start, o.End, d.Start, d.End) &&
 					part.CF == d.CF {
 					break
 				}

@@ -371,7 +371,8 @@ func (pl *planner) staleLeader(g *group) string {
 	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
 		r, _ := pl.follow(p).region(p, min(p.Commit, p.Last))
 		own, _ := r.PeerOn(p.StoreID)
-		if from = p.Region.Epoch; own.Role == raftstate.Learner || !behind(own) {
+		from = p.Region.Epoch
+		if own.Role == raftstate.Learner || !behind(own) {
 			return false
 		}
 		who = nil

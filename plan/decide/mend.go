@@ -32,7 +32,8 @@ func (pl *planner) mend() {
 		switch p := g.peerOn(m.Store); {
 		case p == nil:
 		case pl.settled(p):
-			if pl.noteAlike(g); pl.mustDelete(p) {
+			pl.noteAlike(g)
+			if pl.mustDelete(p) {
 				pl.replace(g, p)
 			}
 		case vouched && shared(p) && (pl.newlyDamaged(p) || pl.leaving[p]):

@@ -76,7 +76,8 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 	var spans []plan.Span // of active
 	g, x := new(group), &piece{claim: new(claim)}
 	for r := range in.Packed.Regions() {
-		if *g = (group{id: r.ID, peers: r.Live}); !pl.isSettled(g, x) {
+		*g = (group{id: r.ID, peers: r.Live})
+		if !pl.isSettled(g, x) {
 			ids = append(ids, r.ID)
 		} else if bounds[r.ID] != 0 {
 			active = append(active, r.ID)
@@ -102,7 +103,8 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 // isSettled tells whether a packed region needs no change, and is proven to lack nothing. It uses x
 // for the piece of the region.
 func (pl *planner) isSettled(g *group, x *piece) bool {
-	if pl.examineGroup(g); g.best == nil || !pl.agree(g) || pl.DeletedInPD(g.id) ||
+	pl.examineGroup(g)
+	if g.best == nil || !pl.agree(g) || pl.DeletedInPD(g.id) ||
 		pl.minorityCommit(g) || pl.rewind() && !pl.equal(g) {
 		return false
 	}

@@ -80,7 +80,8 @@ func TestPackedRegionsChangeNoPlan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in, opt := f.input(), f.options()
 			opt.Consistent = false
-			if change(&in, &opt); in.Packed.Len() < f.regions/2 {
+			change(&in, &opt)
+			if in.Packed.Len() < f.regions/2 {
 				t.Fatalf("only %d regions are packed", in.Packed.Len())
 			}
 			for _, s := range in.Stores {
@@ -153,7 +154,8 @@ func TestHealthyRegionCostsLittle(t *testing.T) {
 	k1, b1, n1 := cost(fleet{regions: 2 * regions, stores: 33, whole: true})
 	got := fmt.Sprintf("a region keeps %d bytes, and allocates %d bytes in %.2f allocations",
 		(k1-k0)/regions, (b1-b0)/regions, float64(n1-n0)/regions)
-	if t.Log(got); k1-k0 > 280*regions || b1-b0 > 600*regions || n1-n0 > regions/10 {
+	t.Log(got)
+	if k1-k0 > 280*regions || b1-b0 > 600*regions || n1-n0 > regions/10 {
 		t.Error("that is too much")
 	}
 }

@@ -235,12 +235,14 @@ func (pl *planner) choose() {
 
 // make returns nil, or a wrong plan, if it needs packed regions.
 func (pl *planner) make() *plan.Plan {
-	if pl.choose(); len(pl.needs.regions) > 0 {
+	pl.choose()
+	if len(pl.needs.regions) > 0 {
 		return nil
 	}
 	var c *plan.Consistency
 	if pl.opt.Mend == nil {
-		if pl.transactions(); pl.ends.skewed { // no majority proves anything
+		pl.transactions()
+		if pl.ends.skewed { // no majority proves anything
 			pl.needs.add(pl.in.Packed.In(plan.Span{})...)
 		}
 		if len(pl.needs.regions) > 0 {

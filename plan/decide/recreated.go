@@ -83,7 +83,8 @@ func (pl *planner) settle(contested map[*claim]bool, below []piece) {
 			winner := x.claim
 			if old.claim != nil && pl.contests(old.claim, x.claim) {
 				if c := pl.weigh(x.claim, old.claim, s); c != nil {
-					if found = c.addTo(found); c.KeepOld {
+					found = c.addTo(found)
+					if c.KeepOld {
 						winner, old.g.uncovered, x.g.covered = old.claim, true, true
 					}
 				}

@@ -63,7 +63,8 @@ func TestSiteInSync(t *testing.T) {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: uint64(i + 1),
 				Labels: map[string]string{"zone": zone}})
 		}
-		if in.PD = append(in.PD, pd); c.damagedLog != 0 {
+		in.PD = append(in.PD, pd)
+		if c.damagedLog != 0 {
 			in.Stores[1].Problems = problem.Describe([]problem.Problem{&problem.RaftLogDamage{}})
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}

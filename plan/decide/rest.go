@@ -58,7 +58,8 @@ func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.Peer
 			continue
 		}
 		reach := pl.reach(p, peers)
-		if most = max(most, reach); p.State == raftstate.Normal &&
+		most = max(most, reach)
+		if p.State == raftstate.Normal &&
 			(w == nil || reach > end || reach == end && p.Applied > w.Applied) {
 			w, end = p, reach
 		}

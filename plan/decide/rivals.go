@@ -157,7 +157,8 @@ func (pl *planner) markWentOn(claims []claim) {
 			}
 			_, listed := g.best.Region.PeerOn(p.StoreID)
 			alone := !listed && wroteWithout(g.best, p)
-			if wrote[g] = wrote[g] || alone; !alone {
+			wrote[g] = wrote[g] || alone
+			if !alone {
 				continue
 			}
 			for _, q := range g.best.Region.Peers {
@@ -233,7 +234,8 @@ func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, w
 		if first > last || g.First > first || g.Kind == plan.GroupMissing {
 			break
 		}
-		if first = g.Last + 1; g.Write != nil {
+		first = g.Last + 1
+		if g.Write != nil {
 			sum.Add(*g.Write)
 		}
 	}

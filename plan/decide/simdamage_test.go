@@ -138,7 +138,8 @@ func (c *simCluster) stories() string {
 func (c *simCluster) survive(kinds []simDamage) error {
 	opt := plan.Options{PlanID: "p", Tool: "t", Made: "m", AllocID: c.nextID}
 	for i, s := range slices.Clone(c.stores) {
-		if c.harm(s, kinds[i]); kinds[i] == lostStore {
+		c.harm(s, kinds[i])
+		if kinds[i] == lostStore {
 			opt.FailedStores = append(opt.FailedStores, s.id)
 			c.stores = slices.DeleteFunc(c.stores, func(o *simStore) bool { return o == s })
 		}

@@ -168,7 +168,8 @@ func (c *simCluster) losses(p *plan.Plan, problems []problem.Problem, had, data,
 		case above || now[w.id] || !had[w.id] || w.id < len(gone) && gone[w.id]:
 		case p != nil && (simNamed(p, problems, w) ||
 			(!data[w.id] || p.ToTS != 0) && c.mayLack(w.key)):
-			if lost++; c.calledComplete(w.key) {
+			lost++
+			if c.calledComplete(w.key) {
 				return 0, fmt.Errorf("%s is lost, and its key is called complete", w)
 			}
 		default:

@@ -23,7 +23,8 @@ func (pl *planner) losses() *plan.Losses {
 		}
 	}
 	for _, d := range pl.ends.doubts {
-		if d.Until = until; d.importing {
+		d.Until = until
+		if d.importing {
 			d.Since = 0
 		}
 		pl.found = append(pl.found, d.Finding)

@@ -457,7 +457,8 @@ func storyLog(p *plan.PeerReport, text string) error {
 		}
 		first, last, ok := strings.Cut(index, "-")
 		g.First = num(first)
-		if g.Last = g.First; ok {
+		g.Last = g.First
+		if ok {
 			g.Last = num(last)
 		}
 		what, arg, _ := strings.Cut(strings.TrimSuffix(what, ")"), "(")

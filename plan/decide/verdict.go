@@ -82,7 +82,8 @@ func (pl *planner) tablesOf(doubts []doubt) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
-		if regions[d.x] = true; d.table != 0 || d.whole {
+		regions[d.x] = true
+		if d.table != 0 || d.whole {
 			tables = append(tables, d.Span)
 		} else {
 			others = append(others, d.Span)

@@ -118,7 +118,8 @@ func withPossibleRange(r raftstate.Region, peers []*plan.PeerReport) raftstate.R
 			continue
 		}
 		out.StartKey, out.EndKey = o.Region.StartKey, o.Region.EndKey
-		if out.Epoch.Version = o.Region.Epoch.Version; out.Epoch == r.Epoch {
+		out.Epoch.Version = o.Region.Epoch.Version
+		if out.Epoch == r.Epoch {
 			break
 		}
 	}

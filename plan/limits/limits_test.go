@@ -32,7 +32,8 @@ type replica struct {
 func (c *replica) Holder(user []byte) (raftstate.Region, uint64, bool) {
 	r := raftstate.Region{ID: 1, Epoch: raftstate.Epoch{Version: 1}}
 	if user[0] < 'a' {
-		if r.ID = 2; c.version > 0 {
+		r.ID = 2
+		if c.version > 0 {
 			r.ID, r.Epoch.Version = 3, c.version
 		}
 	}

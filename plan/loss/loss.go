@@ -361,7 +361,8 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 		Missing: r.Missing}
 	most := r.Rows
 	for _, r := range ranges[1:] {
-		if widen(&t.Missing, r.Missing); r.Rows > most || t.Cause == plan.LossOutcome {
+		widen(&t.Missing, r.Missing)
+		if r.Rows > most || t.Cause == plan.LossOutcome {
 			most, t.Cause = r.Rows, r.Cause
 		}
 		t.Rows += r.Rows
@@ -392,7 +393,8 @@ func OfDamage(d plan.Damage) Finding {
 // AddDeleted adds rows that only a deleted replica has to a plan, and to what Plan.Loss and
 // Plan.Verdict return. Several stores may hold the same rows. The plan keeps its hash.
 func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
-	if p.Deleted = append(p.Deleted, d); p.Losses != nil {
+	p.Deleted = append(p.Deleted, d)
+	if p.Losses != nil {
 		p.Guarded = withDeleted(p.Losses, p.Deleted)
 	}
 	if c := p.Verdict(); c != nil {

@@ -114,7 +114,8 @@ func TestOverlappingFindings(t *testing.T) {
 		for range r.IntN(7) {
 			a := r.IntN(24)
 			f := finding(key(a), key(a+1+r.IntN(12)), fates[r.IntN(3)], 0)
-			if f.Since, f.Shared = mvcc.TS(r.IntN(9)), r.IntN(4) == 0; r.IntN(6) == 0 {
+			f.Since, f.Shared = mvcc.TS(r.IntN(9)), r.IntN(4) == 0
+			if r.IntN(6) == 0 {
 				f.End = nil
 			}
 			found = append(found, f)

@@ -77,7 +77,8 @@ func (g GoodTime) String() string {
 	if g.Commits == nil {
 		return s
 	}
-	if s += ", which deletes "; g.Estimated {
+	s += ", which deletes "
+	if g.Estimated {
 		s += "about "
 	}
 	return s + text.Plural(*g.Commits, "commit", "commits")

@@ -145,7 +145,8 @@ func TestPage(t *testing.T) {
 		if others != nil {
 			row += " (" + strings.Join(others, ", ") + ")"
 		}
-		if row += " | " + m.what; m.cost != "" {
+		row += " | " + m.what
+		if m.cost != "" {
 			row += " | " + m.cost
 		}
 		rows[section] += row + " |\n"

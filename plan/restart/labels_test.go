@@ -37,7 +37,8 @@ func TestStrictLabels(t *testing.T) {
 		},
 	} {
 		in := labelInput()
-		if change(&in); Has(Steps(in), KindStrictLabels) || Has(Steps(in), KindAnyLabels) {
+		change(&in)
+		if Has(Steps(in), KindStrictLabels) || Has(Steps(in), KindAnyLabels) {
 			t.Error(name)
 		}
 	}

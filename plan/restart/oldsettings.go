@@ -38,7 +38,8 @@ func (s *restart) resumeSchedulers() {
 		Why: "now all regions have their replicas"}
 	on, halted := map[string]int{}, Halted(s.pd)
 	for _, l := range scheduleLimits[1:] {
-		if on[l.Name] = limitOf(s.pd, l); halted {
+		on[l.Name] = limitOf(s.pd, l)
+		if halted {
 			on[l.Name] = l.Value
 		}
 	}

@@ -161,7 +161,8 @@ func newRestart(in Input) *restart {
 		raise(st.MaxID, st.MaxTS)
 	}
 	if p := s.pd; p != nil {
-		if s.found = p.Faults; !in.newPD() {
+		s.found = p.Faults
+		if !in.newPD() {
 			raise(p.MaxID, p.Window)
 			raise(p.AllocID, pdstate.TSFound{})
 		}

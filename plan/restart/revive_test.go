@@ -27,7 +27,8 @@ func TestRevivalOfAMinority(t *testing.T) {
 	if in.Revival() != nil {
 		t.Error("a member with an alarm exits before it takes the request")
 	}
-	if pd.Given, pd.Faults = 3, nil; in.Revival() != nil {
+	pd.Given, pd.Faults = 3, nil
+	if in.Revival() != nil {
 		t.Error("a majority needs no revival")
 	}
 }

@@ -32,7 +32,8 @@ func Check(p *plan.Plan, in *plan.Input, written map[uint64]int64) (low []proble
 	for _, pd := range in.PD {
 		c.ratio = cmp.Or(pd.LowSpaceRatio, c.ratio)
 	}
-	if known = c.addStores(p, in, written); len(c.disks) == 0 {
+	known = c.addStores(p, in, written)
+	if len(c.disks) == 0 {
 		return nil, false
 	}
 	c.copyReplicas(p, in)

@@ -41,7 +41,8 @@ func Shorten(key string) string {
 	if i := strings.LastIndexByte(cut, '\\'); i > len(cut)-len(`\x00`) { // a part of an escape
 		cut = strings.TrimRight(cut[:i], `\`)
 	}
-	if cut = strings.TrimSuffix(cut, "…") + "…"; strings.HasSuffix(key, `"`) {
+	cut = strings.TrimSuffix(cut, "…") + "…"
+	if strings.HasSuffix(key, `"`) {
 		return cut + `"`
 	}
 	return cut

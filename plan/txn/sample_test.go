@@ -12,7 +12,8 @@ func TestSampleCountsEachTransactionOnce(t *testing.T) {
 		var a, b Sample
 		for i := range n {
 			start := mvcc.TS(471378644235714561 + i/7<<18 + i%7)
-			if a.Add(start); i%50 == 0 {
+			a.Add(start)
+			if i%50 == 0 {
 				b.Add(start)
 			}
 		}

@@ -103,7 +103,8 @@ var Open = ask.New("store/open", (*agent).open).Checked(ask.NotNil)
 func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	a.free()
 	so := a.begin(ctx, j)
-	if so.Memo = &a.memo; j.Sums != nil {
+	so.Memo = &a.memo
+	if j.Sums != nil {
 		so.Sums = &scan.Sums{Rule: *j.Sums}
 	}
 	s, err := openAny(so, j.Reading, func(so scan.Options) (*scan.Store, error) {
@@ -112,7 +113,8 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	if err != nil {
 		return nil, a.stopped(a.unreadable(err))
 	}
-	if a.opened = s; j.OnlyAnswers {
+	a.opened = s
+	if j.OnlyAnswers {
 		a.at.Attach(Guarded(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {

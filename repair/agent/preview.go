@@ -77,7 +77,8 @@ func (a *planned) read(ctx context.Context, o *Options) (err error) {
 	o.Say("reading versions newer than %s", ro.T)
 	end := c.SSTs.Phase("reading versions newer than T")
 	c.Effect, err = c.SSTs.Read(ctx)
-	if end(); err != nil {
+	end()
+	if err != nil {
 		return err
 	}
 	defer c.SSTs.Phase("planning the new version")()

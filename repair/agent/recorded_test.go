@@ -72,7 +72,8 @@ func TestPlanFileCannotWrite(t *testing.T) {
 				error) {
 				return scan.Open(fixtures.Disk(mem), dir, so)
 			})
-		if s.Close(); err == nil ||
+		s.Close()
+		if err == nil ||
 			!strings.Contains(err.Error(), "is not ready for the question") {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -27,7 +27,8 @@ func (a *agent) report(ctx context.Context, o report.Options, out io.Writer) (as
 }
 
 func (s *opened) report(ctx context.Context, out io.Writer, o report.Options) (err error) {
-	if o.Harm = nil; s.heal != nil {
+	o.Harm = nil
+	if s.heal != nil {
 		o.Harm = s.heal.Harms
 		if o.LostRecords, err = s.heal.LostRecords(); err != nil {
 			return err

@@ -389,7 +389,8 @@ func (g *group) stopped(err error) error {
 	if errors.Is(err, context.Canceled) && !remote.Unreachable(err) {
 		e.Class = base.ErrInterrupted
 	}
-	if e.Advice = advice.Say("remove the cause, then: %s", g.again(g.id, dirs...)); !g.discard {
+	e.Advice = advice.Say("remove the cause, then: %s", g.again(g.id, dirs...))
+	if !g.discard {
 		e.Advice = advice.Say("start no TiKV; %s", e.Advice)
 	}
 	return e

@@ -46,7 +46,8 @@ func TestOutline(t *testing.T) {
 		}
 		var ids uint64
 		for r, err := range o.NewRegions() {
-			if ids = 10*ids + r.ID; err != nil {
+			ids = 10*ids + r.ID
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -25,7 +25,8 @@ type recordedPD struct {
 func (g *group) recorded() (all []recordedPD) {
 	seen, given := map[string]bool{}, 0
 	for _, d := range g.dirs {
-		if seen[d.Dir()] = true; d.cache {
+		seen[d.Dir()] = true
+		if d.cache {
 			given++
 		}
 	}
@@ -38,7 +39,8 @@ func (g *group) recorded() (all []recordedPD) {
 				continue
 			}
 			pd := recordedPD{d, []string{dir}}
-			if seen[dir] = true; d.Host() != "" && !remote.Parse(dir).Remote() {
+			seen[dir] = true
+			if d.Host() != "" && !remote.Parse(dir).Remote() {
 				pd.places = append(pd.places, remote.Parse(d.Dir()).Path(dir))
 			}
 			all = append(all, pd)

@@ -146,7 +146,8 @@ func repairsOf(dirs []*DirStatus) (all []*wholeRepair) {
 				r = &wholeRepair{Journal: j, dirs: dirs}
 				all, byID[j.RepairID] = append(all, r), r
 			}
-			if r.parts = append(r.parts, part{j, d, i}); !d.PD && r.Plan == nil {
+			r.parts = append(r.parts, part{j, d, i})
+			if !d.PD && r.Plan == nil {
 				r.Journal = j
 			}
 		}

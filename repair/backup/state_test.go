@@ -21,7 +21,9 @@ func journals(dirs string, change func(*Journal)) (all []*DirStatus) {
 		d := &DirStatus{Dir: names[i], PD: i == 3}
 		if word == "-" {
 			continue
-		} else if all = append(all, d); word == "?" {
+		}
+		all = append(all, d)
+		if word == "?" {
 			d.Err = errors.New("unreachable")
 		}
 		for one := range strings.FieldsFuncSeq(word, func(r rune) bool {
@@ -33,12 +35,16 @@ func journals(dirs string, change func(*Journal)) (all []*DirStatus) {
 			}
 			j := Journal{RepairID: id, State: edit.State(strings.TrimRight(state, "!~")),
 				Fenced: strings.Contains(state, "!"), Changed: strings.Contains(state, "~")}
-			if j.Command, _, _ = strings.Cut(id, "-"); d.PD {
+			j.Command, _, _ = strings.Cut(id, "-")
+			if d.PD {
 				j.Command = "clean"
-			} else if j.StoreID = uint64(i + 1); !own {
-				j.Idle, j.Places, j.PDs = i == 2, names, names[3:]
-				j.Plan = &Decisions{Stores: []uint64{1, 2, 3}, Changes: []uint64{1, 2},
-					Failed: []uint64{7, 8}, PDURL: "http://pd:1"}
+			} else {
+				j.StoreID = uint64(i + 1)
+				if !own {
+					j.Idle, j.Places, j.PDs = i == 2, names, names[3:]
+					j.Plan = &Decisions{Stores: []uint64{1, 2, 3}, Changes: []uint64{1, 2},
+						Failed: []uint64{7, 8}, PDURL: "http://pd:1"}
+				}
 			}
 			if change != nil && j.Plan != nil {
 				change(&j)
@@ -147,7 +153,8 @@ func TestStateOf(t *testing.T) {
 		})); s.Stores != want || strings.Contains(c.dirs, "?") != (len(s.NotReached) > 0) {
 			t.Errorf("%s: %d stores, not reached: %v", c.name, s.Stores, s.NotReached)
 		}
-		if slices.Reverse(dirs); StateOf(dirs).Phase != s.Phase {
+		slices.Reverse(dirs)
+		if StateOf(dirs).Phase != s.Phase {
 			t.Errorf("%s: the order of the directories changes the state", c.name)
 		}
 	}

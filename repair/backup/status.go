@@ -69,7 +69,8 @@ type Backup struct {
 
 // Spell replaces the next steps.
 func (b *Backup) Spell(spell advice.Speller) {
-	if spell.Respell(&b.Advice, &b.Next); b.Result != nil {
+	spell.Respell(&b.Advice, &b.Next)
+	if b.Result != nil {
 		b.Result.Spell(spell)
 	}
 }

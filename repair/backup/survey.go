@@ -56,7 +56,8 @@ func decisionsOf(p *plan.Plan) *Decisions {
 	d := &Decisions{Failed: p.FailedStores, Consistent: p.Consistent, Mend: p.Mend != nil,
 		Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced, OldPD: p.HasOldPD()}
 	for _, s := range p.Stores {
-		if d.Stores = append(d.Stores, s.StoreID); !s.Idle() {
+		d.Stores = append(d.Stores, s.StoreID)
+		if !s.Idle() {
 			d.Changes = append(d.Changes, s.StoreID)
 		}
 	}
@@ -87,7 +88,8 @@ func Survey(ctx context.Context, dirs []ask.Store, known []string,
 	})
 	slices.Sort(places)
 	for _, s := range StatusAll(ctx, reach(slices.Compact(places))) {
-		if s.recorded = true; s.Err == nil && s.Empty {
+		s.recorded = true
+		if s.Err == nil && s.Empty {
 			s.Err = errors.New("there is no store")
 		}
 		all = append(all, s)

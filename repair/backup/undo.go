@@ -138,7 +138,8 @@ var askChoose = ask.New("backups/choose", (*directory).choose).Checked(
 func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 	command := "discard"
 	l.o.Overrides.TiFlash = true
-	if l.request = r; !r.Discard {
+	l.request = r
+	if !r.Discard {
 		// mend may have been interrupted before it made a raft store.
 		command, l.o.Overrides.RaftLost = "undo", true
 	}
@@ -175,7 +176,8 @@ func (l *directory) lock() (*Chosen, error) {
 		return nil, err
 	}
 	c := &Chosen{Backup: describeBackup(t, f, "", l.dir), Before: map[uint64]plan.Fingerprint{}}
-	if l.tx = t; r.Discard {
+	l.tx = t
+	if r.Discard {
 		return c, t.MayDiscard()
 	}
 	c.Backup.Unchanged = t.J.State == edit.Undone && (f == nil || f.PlanID != t.J.PlanID)

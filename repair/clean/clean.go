@@ -126,7 +126,8 @@ func Run(fs base.FS, dirs []string, o Options) (*Result, error) {
 		if err := c.look(all); err != nil {
 			return nil, commit.Stopped(fs, c.dir, Command, false, err)
 		}
-		if res.Dirs = append(res.Dirs, c.res); c.res.State != commit.StateUnchanged {
+		res.Dirs = append(res.Dirs, c.res)
+		if c.res.State != commit.StateUnchanged {
 			res.State = commit.StateDryRun
 		}
 	}

@@ -45,7 +45,8 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 func allGoOn(s *scan.Store, each func(func(scan.Region) error) error) bool {
 	all, recorded := true, false
 	err := each(func(r scan.Region) error {
-		if recorded = true; all && r.Live() {
+		recorded = true
+		if all && r.Live() {
 			why, err := CannotGoOn(s, r, s.Met)
 			all = err == nil && why == ""
 		}

@@ -100,7 +100,8 @@ func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
 		return false
 	}
 	older, err := s.DB.CF(scan.CFWrite).NewStream(key, mvcc.AppendTS(bytes.Clone(row), 0), nil)
-	if r.note(err); err != nil {
+	r.note(err)
+	if err != nil {
 		return false
 	}
 	defer func() { r.note(older.Close()) }()
@@ -193,7 +194,8 @@ func (r *reader) pair(v plan.RowVersion, rec scan.Record, withSum bool) plan.Row
 	if err != nil {
 		value = stored
 	}
-	if v.Deleted = deleted; withSum {
+	v.Deleted = deleted
+	if withSum {
 		v.Sum = sumOf(v, value)
 	}
 	v.Deleted = deleted || expiry != 0 && r.now != 0 && plan.MayHaveExpired(expiry, r.now)

@@ -370,7 +370,8 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 	committed := map[txn]mvcc.TS{}
 	err := atOnce(g.members, func(s *member) error {
 		q := g.query(r[s])
-		if q.Primaries = true; len(q.Ranges) == 0 {
+		q.Primaries = true
+		if len(q.Ranges) == 0 {
 			return nil
 		}
 		return rowsOf(ctx, s.Store, q, func(x plan.Row) error {

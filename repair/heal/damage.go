@@ -60,7 +60,8 @@ func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	id := g.CF + g.Path + string(g.First) + string(g.Last)
 	c := h.gapCosts[id]
 	if c == nil {
-		if c = h.costOf(g); h.gapCosts == nil {
+		c = h.costOf(g)
+		if h.gapCosts == nil {
 			h.gapCosts = map[string]*gapCost{}
 		}
 		h.gapCosts[id] = c
@@ -68,7 +69,8 @@ func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	for _, s := range c.left {
 		if part, ok := s.Cut(in.Start, in.End); ok {
 			d := c.Damage
-			if d.Span = part; len(out) > 0 {
+			d.Span = part
+			if len(out) > 0 {
 				d.Rows = 0
 			}
 			out = append(out, d)
@@ -250,7 +252,8 @@ func condense(all []plan.Damage) (out []plan.Damage) {
 			continue
 		}
 		o := &out[i]
-		if o.Rows += d.Rows; bytes.Compare(d.Start, o.Start) < 0 {
+		o.Rows += d.Rows
+		if bytes.Compare(d.Start, o.Start) < 0 {
 			o.Start = d.Start
 		}
 		if plan.CompareEnds(d.End, o.End) > 0 {

@@ -90,7 +90,8 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 	}
 	n, reached, err := logs.Refill(l)
 	// The GC of RawKV deletes versions, too, and uncoveredByGC does not see them.
-	if h.Restored += n; err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
+	h.Restored += n
+	if err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return err
 	}
 	applied, err := relog.AppliedAround(s, l)
@@ -115,7 +116,8 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 		case uncovered[r.ID], overlapped[r.ID] != 0:
 		case l.Unflushed || idle:
 			old, err := recordMayBeOld(s, r, from)
-			if h.wal[r.ID] = walIntact; old {
+			h.wal[r.ID] = walIntact
+			if old {
 				h.wal[r.ID] = walRestored
 			}
 			return err

@@ -40,7 +40,8 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 	if len(writes.Regions) > 0 {
 		lost = append(lost, writes)
 	}
-	if lost = append(lost, h.BadRecords()...); versions != nil {
+	lost = append(lost, h.BadRecords()...)
+	if versions != nil {
 		lost = append(lost, versions)
 	}
 	if h.raw != nil {

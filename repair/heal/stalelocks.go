@@ -36,10 +36,12 @@ func (h *Healing) dropStaleLocks() error {
 		if err != nil || !stale {
 			return false, ignoreDamage(err)
 		}
-		if h.StaleLocks++; keys[r.ID] == nil {
+		h.StaleLocks++
+		if keys[r.ID] == nil {
 			keys[r.ID] = map[string]bool{}
 		}
-		if keys[r.ID][string(key[1:])] = true; rest != nil {
+		keys[r.ID][string(key[1:])] = true
+		if rest != nil {
 			shared[string(key)] = rest
 		}
 		return rest == nil, nil

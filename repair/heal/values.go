@@ -265,7 +265,8 @@ func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
 			continue
 		}
 		commit, old := v.TS, changed
-		if changed = true; !w.NeedsDefault() {
+		changed = true
+		if !w.NeedsDefault() {
 			continue
 		}
 		if has, err := h.hasValue(c, w.StartTS); err != nil {
@@ -339,12 +340,14 @@ func (h *Healing) lostLocks(keys []string, lastReplica bool, found func(broken))
 		if d.Lock.NeedsDefault() && !resolved && !d.Shared {
 			_, _, found, err := h.Store.DB.CF(scan.CFDefault).Get(
 				mvcc.DataKey(d.UserKey, d.Lock.StartTS))
-			if empty = !found; err != nil && !base.Unreadable(err) {
+			empty = !found
+			if err != nil && !base.Unreadable(err) {
 				return err
 			}
 		}
 		half, err := halfCommitted(ev, d)
-		if half = half && !h.beforeJoin; err != nil {
+		half = half && !h.beforeJoin
+		if err != nil {
 			return err
 		}
 		if !resolved && !named && !empty && !half &&

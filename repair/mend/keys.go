@@ -41,7 +41,8 @@ func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if lost = h.BadRecords(); versions != nil {
+		lost = h.BadRecords()
+		if versions != nil {
 			lost = append(lost, versions)
 		}
 	}

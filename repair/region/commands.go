@@ -230,7 +230,8 @@ func (h *regionEdit) skipped(rp *replay.RegionPlan) (first *problem.SkippedEntry
 			if kind == "" {
 				return nil
 			}
-			if last = e.Index; first == nil {
+			last = e.Index
+			if first == nil {
 				first = &problem.SkippedEntry{
 					Store:  h.Store.Ident.StoreID,
 					Region: id,

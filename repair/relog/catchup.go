@@ -137,7 +137,8 @@ func (c *CatchUp) readReplicas() error {
 		x := &replica{stored: r, region: r.State.Region, state: r.State.State}
 		x.fixed = !r.Live() || r.Apply == nil || own.IsWitness ||
 			x.state != raftstate.Normal && x.state != raftstate.Merging
-		if c.replicas[r.ID] = x; r.Live() {
+		c.replicas[r.ID] = x
+		if r.Live() {
 			x.applied, live = raftstate.Derive(nil, r.Apply).Applied, append(live, x)
 		}
 		return nil
@@ -379,7 +380,8 @@ func (x *replica) records() (r scan.Region, err error) {
 	if r.State, err = r.State.Rewrite(x.state, x.region, x.state == raftstate.Merging); err != nil {
 		return r, err
 	}
-	if r.Raw = r.State.Raw; x.state == raftstate.Tombstone {
+	r.Raw = r.State.Raw
+	if x.state == raftstate.Tombstone {
 		r.Apply = nil
 		return r, nil
 	}

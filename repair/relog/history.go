@@ -220,7 +220,8 @@ func cut(region, first, last uint64, read reader) ([]*segment, error) {
 func (c *cutter) begin(index uint64, before *segment, version uint64) {
 	c.open = &segment{region: c.region, first: index, last: index - 1, version: version,
 		read: c.read, before: before}
-	if c.out = append(c.out, c.open); before != nil {
+	c.out = append(c.out, c.open)
+	if before != nil {
 		before.after = c.open
 	}
 }

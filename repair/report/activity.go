@@ -33,7 +33,8 @@ type activity struct {
 // add adds timestamps of the replica. sure: they are in the data, or in committed entries.
 func (a *activity) add(sure bool, stamps ...mvcc.TS) {
 	for _, ts := range stamps {
-		if a.bound = max(a.bound, ts); sure {
+		a.bound = max(a.bound, ts)
+		if sure {
 			a.Add(ts)
 		}
 	}
@@ -66,7 +67,8 @@ func (a *activity) ingest(key []byte) {
 func (a *activity) table(id int64) *consistent.Recent {
 	t := a.tables[id]
 	if t == nil {
-		if t = new(consistent.Recent); a.tables == nil {
+		t = new(consistent.Recent)
+		if a.tables == nil {
 			a.tables = map[int64]*consistent.Recent{}
 		}
 		a.tables[id] = t
@@ -137,7 +139,8 @@ func (c *collector) watch(p *plan.PeerReport, a activity) {
 	alone := len(p.Log) == 0 && len(p.Region.Peers) == 1 && c.head.Earlier == nil &&
 		!c.head.Damaged && p.Stops() == ""
 	if p.Usable && !alone && (recent || !p.Quiet()) {
-		if c.active[p.RegionID] = nil; a.bound != 0 || a.ingested != nil {
+		c.active[p.RegionID] = nil
+		if a.bound != 0 || a.ingested != nil {
 			c.active[p.RegionID] = new(a)
 		}
 	}

@@ -23,7 +23,8 @@ func (c *collector) ingests(ctx context.Context, q plan.IngestsQuery) (a plan.In
 	for _, id := range q.Regions {
 		if r, ok := c.s.Region(id); ok && r.Live() {
 			found, err := c.lateIngests(r, q.At, a.SSTs)
-			if a.Logged = append(a.Logged, found...); unlessUnreadable(err) != nil {
+			a.Logged = append(a.Logged, found...)
+			if unlessUnreadable(err) != nil {
 				return a, err
 			}
 		}

@@ -126,7 +126,8 @@ func (c *collector) run(ctx context.Context) error {
 	if err := c.store(); err != nil {
 		return err
 	}
-	if c.head.Answers = c.o.PlanID; c.o.PlanID != "" {
+	c.head.Answers = c.o.PlanID
+	if c.o.PlanID != "" {
 		if err := c.line(&c.head); err != nil {
 			return err
 		}
@@ -206,7 +207,8 @@ func (c *collector) logs() (map[uint64]uint64, error) {
 		if err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
-		if out[id] = last; !ok || err != nil || first != raftstate.InitLogIndex+1 {
+		out[id] = last
+		if !ok || err != nil || first != raftstate.InitLogIndex+1 {
 			delete(out, id)
 		}
 	}
@@ -332,7 +334,8 @@ func (c *collector) peer(ctx context.Context, r scan.Region, then base.Then) (*p
 	if err := c.startRules(p, r, raft, bad); err != nil {
 		return nil, err
 	}
-	if p.OnlyLog = r.Apply != nil; c.o.Harm != nil {
+	p.OnlyLog = r.Apply != nil
+	if c.o.Harm != nil {
 		c.harm(p, r)
 	}
 	if err := c.usable(ctx, p, r, raft); err != nil {

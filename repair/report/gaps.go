@@ -17,7 +17,8 @@ import (
 func (c *collector) mended(repairs []*edit.Tx) error {
 	m, err := c.s.Mended(repairs)
 	c.gaps, c.gapKeys = m.Gaps, map[uint64][]plan.Gap{}
-	if c.mendGaps = maps.Clone(m.Gaps); m.After == c.head.Fingerprint {
+	c.mendGaps = maps.Clone(m.Gaps)
+	if m.After == c.head.Fingerprint {
 		c.kept = m.Kept
 	}
 	for _, after := range m.Deleted {
@@ -71,18 +72,21 @@ type Harm struct {
 // harm adds what damaged files have taken from a region.
 func (c *collector) harm(p *plan.PeerReport, r scan.Region) {
 	h := c.o.Harm(r)
-	if p.LockedAt = h.LockedAt; h.Lacks != "" {
+	p.LockedAt = h.LockedAt
+	if h.Lacks != "" {
 		if c.gaps[r.ID] == "" {
 			c.gapKeys[r.ID] = h.Keys
 			// An earlier repair may have written records that no log has.
 			p.Damage, p.Restored = h.Damage, len(h.Damage) == 0 && !c.repaired
-			if p.Doubt = &h.Doubt; c.repaired {
+			p.Doubt = &h.Doubt
+			if c.repaired {
 				p.Doubt.Since = 0
 			}
 		}
 		c.gaps[r.ID] = h.Lacks
 	}
-	if p.OnlyLog = p.OnlyLog && !h.Guessed; h.Stops != "" && p.Stops() == "" {
+	p.OnlyLog = p.OnlyLog && !h.Guessed
+	if h.Stops != "" && p.Stops() == "" {
 		p.StartRules = append(p.StartRules, plan.StartRule{
 			Consequence: raftstate.StopsStart.String(), Message: h.Stops})
 	}

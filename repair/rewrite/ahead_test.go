@@ -118,7 +118,8 @@ func TestAheadWritesTheSame(t *testing.T) {
 		if i < 3 {
 			o = everyRow(rng, i == 1)
 		}
-		if o.lowest = 12 * (i % 2); i == 2 { // the first rows are all newer than T
+		o.lowest = 12 * (i % 2)
+		if i == 2 { // the first rows are all newer than T
 			o.lowest = 12
 			o.ops = slices.DeleteFunc(o.ops, func(op oddOp) bool {
 				return mvcc.KeyTS(op.User) <= oddT &&
@@ -148,7 +149,8 @@ func TestAheadWritesTheSame(t *testing.T) {
 			}
 			same(t, o.text, got, want)
 			ahead, later = ahead+got.ahead, later+got.Draft.Rewritten+got.Draft.Dropped-got.ahead
-			if empty += got.empty; got.ahead > 0 {
+			empty += got.empty
+			if got.ahead > 0 {
 				fenced += len(got.Effect["gcFenced"].([]uint64))
 			}
 		}
@@ -203,7 +205,8 @@ func TestAheadNeverFails(t *testing.T) {
 					return nil
 				}
 				got, err := rewind(t, s, ro, false)
-				if fail = nil; err != nil {
+				fail = nil
+				if err != nil {
 					t.Fatalf("operation %d: %v", k, err)
 				}
 				same(t, cause.Error(), got, want)

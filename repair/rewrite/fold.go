@@ -71,7 +71,8 @@ func (p *physical) foldLog(cf *rocks.CF, run *rocks.Run) {
 	chunks := cf.Log().Chunks()
 	for i, c := range chunks {
 		number, added := p.number, &rocks.Run{}
-		if p.number++; i == len(chunks)-1 {
+		p.number++
+		if i == len(chunks)-1 {
 			added = run
 		}
 		p.w.expect(c.Bytes() + added.Bytes())
@@ -226,7 +227,8 @@ func (r *ruled) settle(ok bool) bool {
 			r.err = err
 			return false
 		}
-		if r.changed, r.value = f == recordChanged, v; f != recordDropped {
+		r.changed, r.value = f == recordChanged, v
+		if f != recordDropped {
 			return true
 		}
 	}

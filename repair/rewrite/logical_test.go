@@ -518,7 +518,8 @@ func sameFates(t *testing.T, what string, w *Rewriter, count map[string]int) {
 					t.Fatalf("%s: table %d, %v: dropped %v, changed %v, want fate %d", what,
 						f.Number, in.Key(i), got.drop[i], isChanged, fate)
 				}
-				if gcFenced = gcFenced || fate == recordChanged; fate != recordKept {
+				gcFenced = gcFenced || fate == recordChanged
+				if fate != recordKept {
 					touched++
 				}
 			}

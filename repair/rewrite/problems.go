@@ -34,7 +34,8 @@ func Unreadable(l LostValues, store uint64, dir string) []problem.Problem {
 	p := &problem.UnreadableRows{Store: store, Dir: dir}
 	for _, region := range slices.Sorted(maps.Keys(l)) {
 		r := l[region]
-		if p.Rows += r.Rows; len(p.Keys) < most {
+		p.Rows += r.Rows
+		if len(p.Keys) < most {
 			p.Keys = append(p.Keys, fmt.Sprintf("%X", r.Key))
 		}
 		p.Reason = cmp.Or(p.Reason, r.Reason)

@@ -350,7 +350,8 @@ func (w *Rewriter) dropAbove(b *sst.Batch, f *fates) error {
 	for i := range f.drop {
 		u := b.User(i)
 		if n := len(u) - 8; i == 0 || row != n || !b.Shares(i, n) {
-			if row = -1; isTxnKey(u) {
+			row = -1
+			if isTxnKey(u) {
 				row = n
 			}
 		}

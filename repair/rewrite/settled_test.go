@@ -76,7 +76,8 @@ func (l *life) step() {
 		for _, f := range l.tables[:n] {
 			all = append(all, f.records...)
 		}
-		if l.tables = l.tables[n:]; len(all) > 0 {
+		l.tables = l.tables[n:]
+		if len(all) > 0 {
 			l.flush(all, 6, l.clock())
 		}
 	case 5: // a snapshot or a backup brings records of another machine

@@ -26,7 +26,8 @@ func (t *tableNames) of(prefix []byte) (string, int64) {
 	t.name, t.id = "undecodable keys", 0
 	if err == nil {
 		k := mvcc.DescribeUserKey(user)
-		if t.name = k.Space(); k.KeyspaceID == nil {
+		t.name = k.Space()
+		if k.KeyspaceID == nil {
 			t.id = k.TableID
 		}
 	}

@@ -132,7 +132,8 @@ func (h *history) collected() (out []version) {
 func (h *history) replicaOf(writes []version, lock []byte, whole plan.Intact) offer {
 	x := newRow(h.now.key)
 	for _, v := range writes {
-		if x.put(v.ts, v.raw); v.NeedsDefault() {
+		x.put(v.ts, v.raw)
+		if v.NeedsDefault() {
 			x.setValue(v.StartTS, valueOf(v.StartTS))
 		}
 	}

@@ -235,7 +235,8 @@ func eachNewest(cf *rocks.CF, fn func(*rocks.Pass) error) error {
 	var last []byte
 	for ; p.Valid() && err == nil; p.Next() {
 		if !bytes.Equal(p.User(), last) {
-			if last = append(last[:0], p.User()...); !p.Covered() {
+			last = append(last[:0], p.User()...)
+			if !p.Covered() {
 				err = fn(p)
 			}
 		}

@@ -71,7 +71,8 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 	missing := last - r.Apply.AppliedIndex
 	err := h.s.Raft.Entries(r.ID, h.log.Begin(r, r.Apply.AppliedIndex), last+1,
 		func(e raftstate.Entry) error {
-			if missing--; !h.log.Add(e) {
+			missing--
+			if !h.log.Add(e) {
 				return errIncomplete
 			}
 			return nil
@@ -103,7 +104,8 @@ func (h *replicaSum) addRows(span plan.Span) error {
 func (h *replicaSum) each(cf string, span plan.Span,
 	fn func(*scan.Cursor, scan.Record) error) (err error) {
 	in := scan.Selection{Log: h.log, NoVersions: cf == scan.CFLock, NoLocks: cf != scan.CFLock}
-	if in.Lower, in.Upper = scan.Bounds(span); cf == scan.CFDefault {
+	in.Lower, in.Upper = scan.Bounds(span)
+	if cf == scan.CFDefault {
 		in.Raw = scan.RawV1 // takes each key as it is
 	}
 	h.add(nil, []byte(cf))

@@ -211,7 +211,8 @@ func (x *restoring) startsOf(row []byte) (out []mvcc.TS, err error) {
 	for p.Find(row); p.Valid() && mvcc.IsVersion(p.User(), row); p.Next() {
 		if ts := mvcc.KeyTS(p.User()); ts != last {
 			w, bad := mvcc.ParseWrite(p.Value())
-			if last = ts; p.Kind() == ikey.KindPut && !p.Covered() && bad == nil &&
+			last = ts
+			if p.Kind() == ikey.KindPut && !p.Covered() && bad == nil &&
 				w.NeedsDefault() {
 				out = append(out, w.StartTS)
 			}

@@ -74,7 +74,8 @@ func Last(fs base.FS, dir string) (last LastRepair, err error) {
 			r.InPlace = inPlace
 			return r, nil
 		}
-		if r.Undone = true; last.ID == "" {
+		r.Undone = true
+		if last.ID == "" {
 			last = r
 		}
 	}

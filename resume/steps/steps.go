@@ -83,7 +83,8 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *backup.Outline, error) 
 			return in, nil, err
 		}
 		f.Store.Dir, f.Store.Destroyed = dirs[i], f.Destroyed
-		if in.Stores = append(in.Stores, *f.Store); f.PlanID != "" && f.Started >= last.Started {
+		in.Stores = append(in.Stores, *f.Store)
+		if f.PlanID != "" && f.Started >= last.Started {
 			last = f
 		}
 		editID = max(editID, f.EditID)

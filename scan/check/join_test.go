@@ -191,7 +191,8 @@ func TestCheckJoinFindsTheSame(t *testing.T) {
 			}
 			n := 0
 			edit := func(k *ikey.Key, v *[]byte) int {
-				if n++; h.edit == nil {
+				n++
+				if h.edit == nil {
 					return 1
 				}
 				copies := h.edit(rng, n-1, k, v)

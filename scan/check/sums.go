@@ -115,7 +115,8 @@ func (m *summer) begin(key []byte) {
 	}
 	if m.to == nil || bytes.Compare(key, m.end) >= 0 {
 		r, ok := m.summing.regions.Find(key)
-		if m.to = nil; !ok {
+		m.to = nil
+		if !ok {
 			return
 		}
 		if m.regions == nil {

@@ -63,7 +63,8 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	for _, w := range c.firstPass.shards {
 		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.again != nil
 		out.StaleLocks = out.StaleLocks || w.staleLocks
-		if out.Doubts.Join(&w.doubts); w.again != nil {
+		out.Doubts.Join(&w.doubts)
+		if w.again != nil {
 			out.Doubts.Add(w.parts[0].lower, w.parts[len(w.parts)-1].upper)
 		}
 		for _, p := range w.found {
@@ -104,7 +105,8 @@ func (w *shard) doubt(key []byte) { w.doubts.Add(key, key) }
 // column family. Outside the regions, TiKV may have been deleting values. But a record that does
 // not decode is damage there, too: a rewind reads it.
 func (w *shard) noteGap(cf string, key []byte, why error) {
-	if w.doubt(key); !w.c.survey || !w.at.live && errors.Is(why, errNoValue) {
+	w.doubt(key)
+	if !w.c.survey || !w.at.live && errors.Is(why, errNoValue) {
 		return
 	}
 	key = bytes.Clone(key)

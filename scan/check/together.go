@@ -159,7 +159,8 @@ func (j *clusterCheck) stopped() {
 			p.Stores = append(p.Stores, s.StoreID)
 		}
 	}
-	if slices.Sort(p.Stores); len(p.Stores) > 0 {
+	slices.Sort(p.Stores)
+	if len(p.Stores) > 0 {
 		j.t.add(p)
 	}
 }
@@ -271,7 +272,8 @@ func (j *clusterCheck) absent() {
 	for id := range missing {
 		p.Stores = append(p.Stores, id)
 	}
-	if slices.Sort(p.Stores); len(p.Stores) > 0 {
+	slices.Sort(p.Stores)
+	if len(p.Stores) > 0 {
 		j.t.add(p)
 		j.unseen = true
 	}

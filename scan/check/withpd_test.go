@@ -46,7 +46,8 @@ func TestStalledGC(t *testing.T) {
 		garbage(e, old, []*CheckResult{{}}) != nil {
 		t.Error("GC has never run: only an old cluster with transactions needs a word")
 	}
-	if e.SafePoint.TS = 9*day + day/2; StalledGC(e) != nil {
+	e.SafePoint.TS = 9*day + day/2
+	if StalledGC(e) != nil {
 		t.Error("the safe point is recent")
 	}
 	e.SafePoint.TS = 2 * day

@@ -51,7 +51,8 @@ func TestFind(t *testing.T) {
 		PDs: []string{"/tidb-data/pd-2379"}, Running: []string{"/disk 1/run"}}
 	got := Find(fs)
 	clusters := fmt.Sprintf("%+v", got.Clusters)
-	if got.Clusters = nil; !reflect.DeepEqual(got, want) {
+	got.Clusters = nil
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\nwant %+v", got, want)
 	}
 	if len(clusters) == 0 || !strings.Contains(clusters,

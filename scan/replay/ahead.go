@@ -229,7 +229,8 @@ func (a *readAhead) apply(l *pendingLog) error {
 			}
 		}
 		if source == nil || source.plan.Derived.Applied < t.merge.Commit {
-			if limit = t.Index - 1; t.Index < l.last { // the merge itself changes no row
+			limit = t.Index - 1
+			if t.Index < l.last { // the merge itself changes no row
 				why = "it is a merge that this store cannot finish alone"
 			}
 			break

@@ -25,7 +25,8 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 			return merged, false, nil
 		}
 		more, ok, err := applySource(s, regions, t)
-		if merged = append(merged, more...); !ok || err != nil {
+		merged = append(merged, more...)
+		if !ok || err != nil {
 			return merged, false, err
 		}
 	}

@@ -98,7 +98,8 @@ func parseName(text string) (key []byte, ok bool) {
 		return nil, false
 	}
 	id, err := strconv.ParseInt(table, 10, 64)
-	if key = appendInt([]byte{'t'}, id); kind != "" {
+	key = appendInt([]byte{'t'}, id)
+	if kind != "" {
 		key = append(key, '_', kind[0])
 	}
 	if number != "" && err == nil {

@@ -24,7 +24,8 @@ func (all Reports) Spell(spell advice.Speller) {
 		for i := range r.Backups {
 			spell.Respell(&r.Backups[i].Advice, &r.Backups[i].Next)
 		}
-		if problem.Spell(spell, r.Kept); r.GC != nil {
+		problem.Spell(spell, r.Kept)
+		if r.GC != nil {
 			spell.Respell(&r.GC.Advice, &r.GC.Next)
 		}
 	}

@@ -77,7 +77,8 @@ func TestDoubtNamesBothTimesAndTheCheck(t *testing.T) {
 		}
 		add(s1, a)
 		add(s1, shared)
-		if add(s4, shared); i%10 == 9 && i < 20 {
+		add(s4, shared)
+		if i%10 == 9 && i < 20 {
 			add(s4, b)
 		}
 	}

@@ -170,7 +170,8 @@ func receive(t *testing.T, dir string, settle bool, byTable map[int64][]command)
 			for _, p := range c {
 				q := &raft_cmdpb.Request{CmdType: raft_cmdpb.CmdType_Put,
 					Put: &raft_cmdpb.PutRequest{Cf: p.CF, Key: p.Key[1:], Value: p.Value}}
-				if data[p.CF+string(p.Key)] = p; p.Value == nil {
+				data[p.CF+string(p.Key)] = p
+				if p.Value == nil {
 					delete(data, p.CF+string(p.Key))
 					q = &raft_cmdpb.Request{CmdType: raft_cmdpb.CmdType_Delete,
 						Delete: &raft_cmdpb.DeleteRequest{Cf: p.CF, Key: p.Key[1:]}}

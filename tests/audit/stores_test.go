@@ -27,7 +27,8 @@ func runWith(t *testing.T, program, dir, line string) (out string, status int) {
 	cmd := exec.Command(program, append(strings.Fields(line), "--progress=none")...)
 	cmd.Dir = dir
 	b, _ := cmd.CombinedOutput()
-	if status = cmd.ProcessState.ExitCode(); !strings.HasPrefix(line, "dump") {
+	status = cmd.ProcessState.ExitCode()
+	if !strings.HasPrefix(line, "dump") {
 		t.Logf("$ tikv-repair %s\n%sstatus %d", line, b, status)
 	}
 	return string(b), status

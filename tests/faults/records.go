@@ -294,7 +294,8 @@ func (s store) replaceLog(o *scan.Store, region uint64, state []byte, log []raft
 		return
 	}
 	var b raftlog.Batch
-	if b.Clean(region); len(log) > 0 {
+	b.Clean(region)
+	if len(log) > 0 {
 		must(s.t, b.Entries(region, log))
 	}
 	if state != nil {

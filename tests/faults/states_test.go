@@ -68,7 +68,8 @@ func TestAcknowledgedInOneLog(t *testing.T) {
 	w, err := start(fixtures.Disk(c.mem), c.dirs)
 	must(t, err)
 	got, err := w.served()
-	if must(t, err); got[at] != string(acknowledged.Value) {
+	must(t, err)
+	if got[at] != string(acknowledged.Value) {
 		t.Errorf("the worst leader serves %X for %v", got[at], at)
 	}
 }
@@ -89,7 +90,8 @@ func TestAppliedEntryInNoLog(t *testing.T) {
 	must(t, err)
 	got, err := w.served()
 	at := slot{applied.CF, string(applied.Key)}
-	if must(t, err); applied.Value == nil || got[at] != string(applied.Value) {
+	must(t, err)
+	if applied.Value == nil || got[at] != string(applied.Value) {
 		t.Errorf("the worst leader serves %X for %v", got[at], at)
 	}
 }

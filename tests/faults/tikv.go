@@ -130,7 +130,8 @@ func (n *node) loadLogs() error {
 
 func (n *node) loadRegions() error {
 	for _, r := range n.Regions {
-		if n.tombs[r.ID] = r.State.State == raftstate.Tombstone; !r.Live() {
+		n.tombs[r.ID] = r.State.State == raftstate.Tombstone
+		if !r.Live() {
 			continue
 		}
 		raft, err := n.RaftStateOf(r.ID)
@@ -163,7 +164,8 @@ func (n *node) loadRegions() error {
 		for len(l.entries) > 0 && compacted < d.Applied && l.entries[compacted+1].Index == 0 {
 			compacted++
 		}
-		if l.commit = min(d.Commit, l.last); l.last <= d.Truncated.Index {
+		l.commit = min(d.Commit, l.last)
+		if l.last <= d.Truncated.Index {
 			l.lastTerm = d.Truncated.Term
 		} else if uint64(len(l.entries)) != l.last-compacted {
 			return fmt.Errorf("the log of region %d has a hole", r.ID)
@@ -335,7 +337,8 @@ func (w *world) next(n *node, r *replica) (raftstate.Entry, bool) {
 
 func (w *world) apply(n *node, r *replica, e raftstate.Entry) error {
 	cmd, err := raftstate.Decode(e)
-	if r.applied++; err != nil {
+	r.applied++
+	if err != nil {
 		return err
 	}
 	checks := raftstate.EpochCheck{Version: true}

@@ -226,7 +226,8 @@ func TestAllReplicasBecomeOne(t *testing.T) {
 		}
 		t.Logf("%s: %d commits that some replica lacked, %d now; %d replicas equal; left: %v", name,
 			before, after, equal, left)
-		if lacked += before; after != 0 || equal == 0 {
+		lacked += before
+		if after != 0 || equal == 0 {
 			t.Errorf("%s: %d commits are missing, before %d", name, after, before)
 		}
 	}

@@ -265,7 +265,8 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	gone := 0
 	for k, v := range before {
 		if after[k] != v {
-			if gone++; d.whole {
+			gone++
+			if d.whole {
 				t.Errorf("%.150s is %.40q, was %.40q", k, after[k], v)
 			}
 		}

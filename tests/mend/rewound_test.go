@@ -27,7 +27,8 @@ func TestLostManifestAfterARewind(t *testing.T) {
 			want := w.records(t)
 			for _, f := range slices.Backward(w.files(t, "db", "")) {
 				if strings.Contains(f, "MANIFEST") {
-					if must(t, w.mem.Remove(f)); !c.all {
+					must(t, w.mem.Remove(f))
+					if !c.all {
 						break
 					}
 				}

@@ -28,7 +28,8 @@ func TestInterruptedBesideOtherStores(t *testing.T) {
 		var writes atomic.Int64
 		whole := &world{damaged.store, damaged.durable(t)}
 		want, err := mends.Run(t.Context(), fixtures.FailFrom(whole.mem, 0, &writes), dir, o)
-		if must(t, err); len(want.Lines)+len(want.Gaps) == 0 {
+		must(t, err)
+		if len(want.Lines)+len(want.Gaps) == 0 {
 			t.Fatal("the damage concerns no replica")
 		}
 		for n := range fixtures.Every(23, 1, writes.Load()) {

@@ -50,7 +50,8 @@ func TestPlanWithoutAnswers(t *testing.T) {
 			for _, s := range repair.Local(fs, dirs, scan.Options{}) {
 				res, err := repair.Apply(t.Context(), s,
 					repair.ClusterOptions{Given: p, Threads: 1})
-				if must(t, err); res.State != commit.StateDone && !p.Store(res.StoreID).Idle() {
+				must(t, err)
+				if res.State != commit.StateDone && !p.Store(res.StoreID).Idle() {
 					t.Errorf("%s is %s", s.Dir(), res.State)
 				}
 			}

@@ -124,7 +124,8 @@ func (f *finding) run(t *testing.T) {
 	if len(dirs) == 0 {
 		dirs = fixtures.Stores(t, f.name)
 	}
-	if a.dirs = dirs; !f.closed {
+	a.dirs = dirs
+	if !f.closed {
 		a.read(t, dirs)
 	}
 	s := a.survivors(dirs...)

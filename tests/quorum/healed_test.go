@@ -112,7 +112,8 @@ func TestRecoverHealsDamagedStores(t *testing.T) {
 				if got[x] {
 					continue
 				}
-				if lost++; lossAt(res.Plan, x.key, 0) == "" {
+				lost++
+				if lossAt(res.Plan, x.key, 0) == "" {
 					t.Errorf("the row %X is lost without a word", x.key)
 				}
 			}
@@ -379,7 +380,8 @@ func TestHalfCommittedTransactions(t *testing.T) {
 					lost++
 				}
 			}
-			if seen++; ended > 0 && lost > 0 {
+			seen++
+			if ended > 0 && lost > 0 {
 				t.Errorf("nobody can end the transaction of %X: %d keys committed, %d are lost",
 					at.User, ended, lost)
 			}

@@ -39,7 +39,8 @@ func lockRecord(key string, kind byte, start mvcc.TS, primary, value string,
 	l := mvcc.Lock{Type: kind, Primary: []byte(primary), StartTS: joinTS + start, TTL: 3000,
 		ForUpdateTS: joinTS + start, HasShortValue: value != "", ShortValue: []byte(value)}
 	for _, k := range secondaries {
-		if l.AsyncCommit, l.MinCommitTS = true, joinTS+start+1; k != "" {
+		l.AsyncCommit, l.MinCommitTS = true, joinTS+start+1
+		if k != "" {
 			l.Secondaries = append(l.Secondaries, []byte(k))
 		}
 	}

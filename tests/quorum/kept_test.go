@@ -102,7 +102,8 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 		(&repaired{plan: p}).starts(t, after)
 		for _, was := range before.LiveRegions() {
 			now, ok := after.Region(was.ID)
-			if c.deleted += plan.Btoi(ok && !now.Live()); !ok || !now.Live() || lacks[was.ID] ||
+			c.deleted += plan.Btoi(ok && !now.Live())
+			if !ok || !now.Live() || lacks[was.ID] ||
 				was.Apply == nil ||
 				!bytes.Equal(now.State.Region.EndKey, was.State.Region.EndKey) ||
 				!bytes.Equal(now.State.Region.StartKey, was.State.Region.StartKey) {
@@ -113,7 +114,8 @@ func repairAndCompare(t *testing.T, sound, mem *vfs.MemFS,
 			if want == nil || got == nil {
 				continue
 			}
-			if c.compared++; !maps.Equal(got, want) {
+			c.compared++
+			if !maps.Equal(got, want) {
 				t.Errorf("%s: region %d has %d records at entry %d, and other ones than the %d "+
 					"before the damage", dir, was.ID, len(got), index, len(want))
 			}
@@ -220,7 +222,8 @@ func addSSTs(t *testing.T, sound, mem *vfs.MemFS, ssts []addedSST) {
 					continue
 				}
 				path, err := many.AddSST(fixtures.Disk(fs), dir, a.level, now, a.records)
-				if must(t, err); fs == mem && a.on[i] == 'd' {
+				must(t, err)
+				if fs == mem && a.on[i] == 'd' {
 					damaged = append(damaged, path)
 				}
 			}
@@ -276,7 +279,8 @@ func TestSumsDecide(t *testing.T) {
 			sound, mem := fixtures.Mem(t, "v857-power3"), fixtures.Mem(t, "v857-power3")
 			addSSTs(t, sound, mem, c.ssts)
 			got, p := repairAndCompare(t, sound, mem, c.pd)
-			if got.compared = 0; got != c.want {
+			got.compared = 0
+			if got != c.want {
 				t.Errorf("%+v, want %+v", got, c.want)
 			}
 			named := len(p.Loss().Of(plan.FateLost))+len(p.Loss().Of(plan.FatePossible)) > 0

@@ -198,7 +198,8 @@ func (c *cluster) within(limit time.Duration, done func() bool) bool {
 const patience = 3 * time.Minute
 
 func (c *cluster) await(what string, done func() bool) {
-	if c.Helper(); !c.within(patience, done) {
+	c.Helper()
+	if !c.within(patience, done) {
 		c.Fatalf("waited %s until %s", patience, what)
 	}
 	c.tell("%s", what)

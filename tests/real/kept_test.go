@@ -33,7 +33,8 @@ func idleRegions(t *testing.T) *cluster {
 // keepsReplicas repairs the cluster without --force, and wants few replicas deleted.
 func (c *cluster) keepsReplicas(preview []string) *plan.Plan {
 	p := c.parse(c.run(0, append(preview, "--json", "--dry-run")...)).Plan
-	if c.Logf("the plan deletes %d replicas", p.Summary.Tombstoned); p.Summary.Tombstoned > 10 {
+	c.Logf("the plan deletes %d replicas", p.Summary.Tombstoned)
+	if p.Summary.Tombstoned > 10 {
 		c.Error("want at most 10")
 	}
 	c.repair(preview)

@@ -109,7 +109,8 @@ var notRun = struct {
 
 // need skips a scenario if the path of a program is "". The last lines of the suite then name it.
 func need(t *testing.T, program, path string) {
-	if t.Helper(); path != "" || testing.Short() {
+	t.Helper()
+	if path != "" || testing.Short() {
 		return
 	}
 	notRun.Lock()
@@ -202,7 +203,8 @@ func TestFindPrograms(t *testing.T) {
 }
 
 func check(t *testing.T, err error) {
-	if t.Helper(); err != nil {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }

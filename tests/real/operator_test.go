@@ -172,7 +172,8 @@ func (c *cluster) attempt(args ...string) (output string, status int) {
 	c.noteDisks()
 	stdout, stderr, status := c.execute(*tool, args...)
 	shown := string(stdout) + string(stderr)
-	if output = shown; slices.Contains(args, "--json") {
+	output = shown
+	if slices.Contains(args, "--json") {
 		output, shown = string(stdout), string(stderr)
 	}
 	c.tell("$ tikv-repair %s   (exit status %d)\n%s", strings.Join(args, " "), status, shown)

@@ -38,7 +38,8 @@ func (c *cluster) spawn(name, program string, args ...string) *process {
 	go func() {
 		runtime.LockOSThread() // Pdeathsig follows the thread
 		err := p.cmd.Start()
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = p.cmd.Wait()
 			close(p.ended)
 		}

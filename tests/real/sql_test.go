@@ -132,7 +132,8 @@ func TestSQLDropTable(t *testing.T) {
 				c.wantRows(manyRows, "archive")
 			} else {
 				var collected problem.SafePointAboveT
-				if c.refused(preview, &collected); !strings.Contains(collected.Data, "archive") {
+				c.refused(preview, &collected)
+				if !strings.Contains(collected.Data, "archive") {
 					t.Errorf("the problem names %q, and not the dropped table", collected.Data)
 				}
 				c.backInService(preview, collected.Name())

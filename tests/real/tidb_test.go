@@ -85,7 +85,8 @@ func (c *sqlBank) job(statement string) (before, inside, after mvcc.TS) {
 			open = append(open, t)
 		}
 	}
-	if check(c.T, <-ended); len(open) == 0 {
+	check(c.T, <-ended)
+	if len(open) == 0 {
 		c.Fatalf("%s: its job was never seen", statement)
 	}
 	c.await("the job has ended: "+statement, func() bool { return c.openJobs() == 0 })
@@ -184,7 +185,8 @@ func (c *sqlBank) highestTable() int64 {
 	ts, err := client.GetTimestamp(c.Context())
 	check(c.T, err)
 	it, err := client.GetSnapshot(ts).IterReverse(bank.TableStart(1<<47), bank.TableStart(0))
-	if check(c.T, err); !it.Valid() {
+	check(c.T, err)
+	if !it.Valid() {
 		c.Fatal("no table has a key")
 	}
 	return mvcc.DescribeUserKey(it.Key()).TableID
@@ -202,7 +204,8 @@ func (c *sqlBank) tablesHold() {
 			c.Error(err)
 		}
 	}
-	if c.Logf("ADMIN CHECK TABLE has run on %d tables", len(all)); len(all) < len(sqlTables) {
+	c.Logf("ADMIN CHECK TABLE has run on %d tables", len(all))
+	if len(all) < len(sqlTables) {
 		c.Error("tables are missing")
 	}
 	for _, table := range c.reusingIDs() {

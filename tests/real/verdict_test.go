@@ -25,7 +25,8 @@ var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
 // have its old limits then.
 func (c *cluster) resume() (output string) {
 	c.Helper()
-	if c.startPD(); c.limits == nil {
+	c.startPD()
+	if c.limits == nil {
 		c.limits = c.scheduleLimits()
 	}
 	began := time.Now()
@@ -187,7 +188,8 @@ func (c *cluster) sameReplicas() {
 		verdicts[r.Verdict]++
 	}
 	// PD may have been moving some replicas. compare calls their regions unclear, and ends with 0.
-	if c.Log("replicas:", verdicts); status != 0 || 2*verdicts["equal"] < replicated {
+	c.Log("replicas:", verdicts)
+	if status != 0 || 2*verdicts["equal"] < replicated {
 		c.attempt(compare...) // for the story
 		c.Errorf("compare: exit status %d for %d regions with several replicas", status, replicated)
 	}
@@ -227,7 +229,8 @@ func (c *cluster) raiseSafePoint(client *txnkv.Client) {
 
 // nothingLost is verdict for a repair that must keep every acknowledged commit.
 func (c *cluster) nothingLost() {
-	if c.Helper(); len(c.verdict().Lost) > 0 {
+	c.Helper()
+	if len(c.verdict().Lost) > 0 {
 		c.Error("acknowledged commits are lost")
 	}
 }
@@ -235,7 +238,8 @@ func (c *cluster) nothingLost() {
 // whole is verdict for a repair that must say that transactions are whole.
 func (c *cluster) whole() {
 	c.Helper()
-	if c.verdict(); c.claims.MayBeTorn {
+	c.verdict()
+	if c.claims.MayBeTorn {
 		c.Error("the repair does not say that transactions are whole")
 	}
 }

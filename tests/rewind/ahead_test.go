@@ -37,7 +37,8 @@ func TestResetWithoutQuestion(t *testing.T) {
 				func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") &&
 						strings.Contains(op.Path, scan.SpillDirName) {
-						if ahead.Add(1); ask || strings.HasSuffix(name, fixtures.Encrypted) {
+						ahead.Add(1)
+						if ask || strings.HasSuffix(name, fixtures.Encrypted) {
 							t.Errorf("%s: %s is written, asked: %v", name, op.Path, ask)
 						}
 					}
@@ -53,7 +54,8 @@ func TestResetWithoutQuestion(t *testing.T) {
 		}
 		fixtures.SameTree(t, name, tree, wantTree)
 	}
-	if t.Logf("%d tables ahead", ahead.Load()); ahead.Load() == 0 && !fixtures.Sampled() {
+	t.Logf("%d tables ahead", ahead.Load())
+	if ahead.Load() == 0 && !fixtures.Sampled() {
 		t.Error("no table is written while the store is read")
 	}
 }

@@ -96,7 +96,8 @@ func TestRealRocksDBUsesOurFilters(t *testing.T) {
 	asked := 0
 	took("Get of an absent row", func(key, _ []byte) {
 		if key = absent(key); !present[string(key[:len(key)-8])] {
-			if asked++; len(get(key)) != 0 {
+			asked++
+			if len(get(key)) != 0 {
 				t.Fatalf("%X is found", key)
 			}
 		}

@@ -191,7 +191,8 @@ func checkMeta(t testing.TB, f rocks.LevelFile, r *sst.Reader) {
 		}
 		last = it.Key().Clone()
 		lo, hi = min(lo, last.Seq), max(hi, last.Seq)
-		if n++; last.Kind == ikey.KindDelete || last.Kind == ikey.KindSingleDelete {
+		n++
+		if last.Kind == ikey.KindDelete || last.Kind == ikey.KindSingleDelete {
 			deletes++
 		}
 	}

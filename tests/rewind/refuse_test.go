@@ -65,7 +65,8 @@ func TestRawV2(t *testing.T) {
 		}
 		for ; it.Valid(); it.Next() {
 			prefix, at, ok := mvcc.SplitKey(it.User())
-			if left++; !ok || mvcc.IsRawV2Prefix(prefix) && at > ts {
+			left++
+			if !ok || mvcc.IsRawV2Prefix(prefix) && at > ts {
 				t.Errorf("at %s: entry %X is left", ts, it.User())
 			}
 		}

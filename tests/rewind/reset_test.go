@@ -315,7 +315,8 @@ func TestDryRunTellsTheTruth(t *testing.T) {
 			dry.State, dry.Seconds, dry.RepairID, dry.Backup = real.State, real.Seconds,
 				real.RepairID,
 				real.Backup
-			if dry.Problems, real.Problems = nil, nil; *noSlices(dry) != *noSlices(real) {
+			dry.Problems, real.Problems = nil, nil
+			if *noSlices(dry) != *noSlices(real) {
 				t.Errorf("%s at %s: dry run %+v\nreal %+v", name, ts, dry, real)
 			}
 			if shown.VersionsRemoved != real.VersionsRemoved ||
@@ -395,7 +396,8 @@ func checkPlaces(t testing.TB, old []place, s *scan.Store) {
 			newest = newest && (o.cf != f.cf || o.Number == f.Number || o.Level > 0 ||
 				o.Epoch < f.Epoch || f.Epoch == 0 && o.LargestSeq < f.LargestSeq)
 		}
-		if folded[f.cf] = true; !newest {
+		folded[f.cf] = true
+		if !newest {
 			t.Errorf("%s: new file %+v at level %d has no predecessor and is not the newest", f.cf,
 				f.FileMeta, f.Level)
 		}

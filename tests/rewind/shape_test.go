@@ -141,7 +141,8 @@ func (b *shaper) family(name string, want map[string]rec) {
 	epoch := uint64(0)
 	for i := range runs {
 		run := ops[i*len(ops)/runs : (i+1)*len(ops)/runs]
-		if epoch++; b.oldEpochs {
+		epoch++
+		if b.oldEpochs {
 			epoch = 0
 		}
 		if len(run) == 0 {

@@ -55,7 +55,8 @@ func TestFenceInFileThatStays(t *testing.T) {
 			}
 			closing(t, it)
 			closing(t, s)
-			if total += int(found); res.FencesCleared < found {
+			total += int(found)
+			if res.FencesCleared < found {
 				t.Errorf("%s at %s: %d fences cleared, %d of them on top of files that stay", name,
 					ts, res.FencesCleared, found)
 			}
@@ -212,7 +213,8 @@ func TestFoldBesideIngestedFile(t *testing.T) {
 			}
 		}
 		in := logged[len(logged)/2]
-		if in.seq = s.DB.LastSeq + 10; !common {
+		in.seq = s.DB.LastSeq + 10
+		if !common {
 			prefix, _, _ := split(in.key)
 			// an old version, which the log does not have
 			in.key = string(mvcc.AppendTS([]byte(prefix), 5))

@@ -41,7 +41,8 @@ func Write(ctx context.Context, v *scan.View, w io.Writer, o Options) (res Resul
 		key := rows.UserKey()
 		value, bad := rows.Value()
 		if bad != nil {
-			if res.Bad, err = res.Bad+1, cmp.Or(err, bad); !errors.Is(bad, base.ErrCorrupt) {
+			res.Bad, err = res.Bad+1, cmp.Or(err, bad)
+			if !errors.Is(bad, base.ErrCorrupt) {
 				break
 			}
 			if o.Bad != nil {

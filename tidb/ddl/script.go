@@ -106,7 +106,8 @@ func (s *script) scan() error {
 		switch c := ahead[0]; {
 		case c == '\n':
 			s.take(1)
-			if s.line, s.lineStart = s.line+1, true; s.oneLine {
+			s.line, s.lineStart = s.line+1, true
+			if s.oneLine {
 				return nil
 			}
 		case c == ' ' || c == '\t' || c == '\r':
@@ -188,7 +189,8 @@ func (s *script) comment(end string) error {
 		case string(b) == "\n" && end == "\n":
 			return nil
 		case string(b) == end:
-			if s.drop(len(end)); len(s.text) > 0 && s.kind != skipped {
+			s.drop(len(end))
+			if len(s.text) > 0 && s.kind != skipped {
 				s.text = append(s.text, ' ')
 			}
 			return nil
@@ -317,7 +319,8 @@ func (s *script) keyword() error {
 	case first && !slices.Contains([]string{"CREATE", "ALTER", "DROP", "RENAME"}, word):
 		return s.unknown()
 	case slices.Contains(unread, word):
-		if s.skip(); s.words[0] == "CREATE" {
+		s.skip()
+		if s.words[0] == "CREATE" {
 			s.others++
 		}
 	case slices.Contains(foreign, word):
@@ -362,8 +365,10 @@ func (s *script) decoration() (ends bool, err error) {
 		return false, nil // most lines of a backup
 	}
 	if m := prompt.FindSubmatch(line); m != nil {
-		if s.lineStart = begun; !begun {
-			if s.drop(len(m[0])); len(m[1]) > 0 && string(m[1]) != "(none)" {
+		s.lineStart = begun
+		if !begun {
+			s.drop(len(m[0]))
+			if len(m[1]) > 0 && string(m[1]) != "(none)" {
 				s.database = string(m[1])
 			}
 		}
@@ -371,7 +376,8 @@ func (s *script) decoration() (ends bool, err error) {
 	}
 	switch m := label.FindSubmatch(line); {
 	case frame.Match(line):
-		if s.lineStart = begun; begun {
+		s.lineStart = begun
+		if begun {
 			return true, nil
 		}
 		return false, s.comment("\n")
@@ -399,7 +405,8 @@ func (s *script) batchLine() error {
 	if e != nil && e != io.EOF {
 		return e
 	}
-	if s.others += inner.others; e == nil {
+	s.others += inner.others
+	if e == nil {
 		s.text, s.kind, s.first = append(s.text, st.text...), kept, s.line
 	}
 	s.line, s.lineStart = s.line+1, true

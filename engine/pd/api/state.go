@@ -180,7 +180,8 @@ const keysPerPage = 1000
 func (c *Client) keys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
 	for {
 		page, more, err := c.keyPage(ctx, start, end)
-		if out = append(out, page...); err != nil || !more || len(page) == 0 {
+		out = append(out, page...)
+		if err != nil || !more || len(page) == 0 {
 			return out, err
 		}
 		start = string(page[len(page)-1].Key) + "\x00"

@@ -282,7 +282,8 @@ func (d *decoder) custom(e *Edit, f *FileMeta, tag uint32) {
 	case customFileChecksum:
 		f.Checksum = string(value)
 	case customFileChecksumFunc:
-		if f.ChecksumFunc = ChecksumFuncNone; string(value) != ChecksumFuncNone {
+		f.ChecksumFunc = ChecksumFuncNone
+		if string(value) != ChecksumFuncNone {
 			f.ChecksumFunc = string(value)
 		}
 	case customTemperature:

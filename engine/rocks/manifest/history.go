@@ -67,7 +67,8 @@ func (h *History) read(fs base.FS, path string) error {
 		if e, err := decodeEdit(slices.Clone(payload)); err == nil {
 			h.add(e)
 			if snapshot && e.NextFileNumber != nil {
-				if snapshot = false; removes(e) {
+				snapshot = false
+				if removes(e) {
 					h.Removed[e.DeletedFiles[0].Number] = true
 				}
 			}

@@ -287,7 +287,8 @@ func (s *left) wrong(t testing.TB, how string, got map[string]string,
 	t.Helper()
 	for _, key := range []string{"a", "b", "c"} {
 		if want := s.rows[how][key]; got[key] != want {
-			if n++; !named(doubts, key) {
+			n++
+			if !named(doubts, key) {
 				t.Errorf("%s: %q instead of %q, and no report\n%v", how, got[key], want, s.files)
 			}
 		}
@@ -328,7 +329,8 @@ func TestAllOrdersWithInfoLog(t *testing.T) {
 			s := l[ids[i]]
 			for how, log := range s.logs {
 				got, doubts := s.open(t, log[:max(0, len(log)-missing)])
-				if s.wrong(t, how, got, doubts); missing == 0 && len(doubts) > 0 {
+				s.wrong(t, how, got, doubts)
+				if missing == 0 && len(doubts) > 0 {
 					t.Errorf("%s: the report names %v", how, doubts)
 				}
 				n++

@@ -314,7 +314,8 @@ func (b *builder) readTable(t *table) error {
 	p := r.Props()
 	t.LargestSeq, t.ingested = r.GlobalSeq()
 	t.guessed = t.ingested && t.LargestSeq == 0
-	if t.cf, t.torn = p.CFID, gap != nil; p.Comparator == "" {
+	t.cf, t.torn = p.CFID, gap != nil
+	if p.Comparator == "" {
 		t.cf = unknownCF // the properties are lost
 	}
 	t.dels, err = r.RangeDels()

@@ -251,7 +251,8 @@ func TestRowsOfAReturnedRegion(t *testing.T) {
 	for ok := s.First(); ok; ok = s.Next() {
 		n++
 	}
-	if must(t, s.Err()); n != rows {
+	must(t, s.Err())
+	if n != rows {
 		t.Errorf("%d rows, want %d", n, rows)
 	}
 }

@@ -170,7 +170,8 @@ func (b *Batches) Next() bool {
 
 // skip gives up the loaded block after an error, if the reader continues behind damage.
 func (b *Batches) skip() bool {
-	if b.recs = b.recs[:0]; !b.r.skips(b.blk, b.err) {
+	b.recs = b.recs[:0]
+	if !b.r.skips(b.blk, b.err) {
 		return false
 	}
 	b.err, b.block, b.off, b.sought = nil, block{}, 0, nil
@@ -303,7 +304,8 @@ func (b *Batches) begin() bool {
 		return true
 	}
 	at, ok := c.restartBelow(user)
-	if b.off = at; !ok {
+	b.off = at
+	if !ok {
 		return b.corrupt("%s", c.bad)
 	}
 	return true

@@ -106,7 +106,8 @@ func (f *Filter) Denied(b *Batch) []byte {
 		}
 		// The filter entry is always a prefix of the user key.
 		if n := len(key); n != before || !b.Shares(i, n) {
-			if before = n; !f.mayHold(key) {
+			before = n
+			if !f.mayHold(key) {
 				return b.User(i)
 			}
 		}

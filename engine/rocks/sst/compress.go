@@ -276,7 +276,8 @@ func (c *compressor) compressZSTD(raw []byte) ([]byte, error) {
 	if c.second, err = encodeZSTD(zstdPlainEncoders, raw, c.second); err != nil {
 		return nil, err
 	}
-	if c.zstd = zstdEncoders; len(c.second) <= len(out)+len(out)/100 {
+	c.zstd = zstdEncoders
+	if len(c.second) <= len(out)+len(out)/100 {
 		c.zstd = zstdPlainEncoders
 	}
 	return out, nil
@@ -289,7 +290,8 @@ func (c *compressor) compressWithin(raw []byte, room int) ([]byte, byte, error) 
 		return c.compress(raw, c.code)
 	}
 	out, code, err := c.compress(raw, CompressionSnappy)
-	if c.snappy = len(out); len(out) > room {
+	c.snappy = len(out)
+	if len(out) > room {
 		return c.compress(raw, c.code)
 	}
 	return out, code, err

@@ -15,7 +15,8 @@ func (w *Writer) AddBatch(b *Batch, drop []bool) error {
 	shared, before := 0, 0 // with the last added user key, and its length; 0 before the first one
 	for i := range b.recs {
 		r := &b.recs[i]
-		if shared = min(shared, int(r.shared)); drop[i] {
+		shared = min(shared, int(r.shared))
+		if drop[i] {
 			continue
 		}
 		n := int(r.klen)

@@ -24,7 +24,8 @@ func (b *Batches) decode() bool {
 	}
 	b.buf.arena, b.buf.recs, b.arena, b.recs, b.off = d.arena, d.recs, d.arena, d.recs, d.off
 	ended := d.off >= len(d.entries)
-	if b.whole = start == 0 && ended; ended && len(d.recs) > 0 &&
+	b.whole = start == 0 && ended
+	if ended && len(d.recs) > 0 &&
 		b.r.aboveSeparator(d.prev, b.blk) {
 		return b.corrupt("last record is above the block's separator")
 	}

@@ -91,7 +91,8 @@ func (h *HeadReader) quick(path string, end []byte, size int64) bool {
 		n++
 		switch string(key) {
 		case metaProperties:
-			if props = at; at == (handle{}) {
+			props = at
+			if at == (handle{}) {
 				return "bad"
 			}
 		case metaPropertiesLegacy:

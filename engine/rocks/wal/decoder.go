@@ -178,7 +178,8 @@ func (d *decoder) fill(p *piece) (more bool) {
 			e.count = binary.LittleEndian.Uint32(payload[8:])
 			d.keep(p, &e, payload)
 		}
-		if p.entries = append(p.entries, e); e.last() {
+		p.entries = append(p.entries, e)
+		if e.last() {
 			return false
 		}
 	}

@@ -128,7 +128,8 @@ func blocks(r io.Reader, part int64) func() ([]byte, error) {
 			rest = buf[:n]
 		}
 		block := rest[:min(BlockSize, len(rest))]
-		if rest = rest[len(block):]; len(block) == BlockSize {
+		rest = rest[len(block):]
+		if len(block) == BlockSize {
 			return block, nil
 		}
 		return block, err
