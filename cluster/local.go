@@ -227,7 +227,7 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 			last = mvcc.AppendTS(row, 0) // the oldest version sorts last
 		}
 	}
-	return all.Within(Span{first, keySpan(last).Upper})
+	return all.Within(Span{Lower: first, Upper: keySpan(last).Upper})
 }
 
 // damage tells what the questions so far have met.

@@ -206,7 +206,7 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 	for i, s := range q.Spans {
 		counts[i] = make([]counter, len(pieces[i]))
 		for n, p := range pieces[i] {
-			piece := Query{q.T, []Span{{s.Lower, p.Upper}}}
+			piece := Query{q.T, []Span{{Lower: s.Lower, Upper: p.Upper}}}
 			s.Lower = p.Upper
 			g.Go(func() error {
 				err := l.read(ctx, piece, &counts[i][n])

@@ -167,7 +167,7 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 	defer p.close()
 	err := r.streams.read(k, func(kind byte, row *Row) error {
 		if kind == kindDamage {
-			p.damage(Span{bytes.Clone(row.Key), bytes.Clone(row.Value)})
+			p.damage(Span{Lower: bytes.Clone(row.Key), Upper: bytes.Clone(row.Value)})
 			return nil
 		}
 		return p.row(row)

@@ -215,8 +215,8 @@ func (s *scripted) Ask(ctx context.Context, c ask.Call) error {
 			r := Row{Value: fmt.Append(nil, s.info.StoreID)}
 			switch rest[0] {
 			case '(':
-				if d := span.Within(Span{mvcc.LockKey(rest[1:2]),
-					mvcc.LockKey(rest[2:3])}); !d.Empty() {
+				if d := span.Within(Span{Lower: mvcc.LockKey(rest[1:2]),
+					Upper: mvcc.LockKey(rest[2:3])}); !d.Empty() {
 					_ = out.record(kindDamage, &Row{Key: d.Lower, Value: d.Upper})
 				}
 				rest = rest[3:]

@@ -10,42 +10,28 @@ import (
 )
 
 // Span is the range [Lower, Upper) of database keys. All of them begin with mvcc.DataPrefix.
-type Span struct{ Lower, Upper []byte }
+type Span = scan.Span
 
 // spanOf returns the database keys between two borders of regions.
 func spanOf(start, end []byte) Span {
-	s := Span{append([]byte{mvcc.DataPrefix}, start...), append([]byte{mvcc.DataPrefix}, end...)}
+	s := Span{Lower: append([]byte{mvcc.DataPrefix}, start...),
+		Upper: append([]byte{mvcc.DataPrefix}, end...)}
 	if len(end) == 0 {
 		s.Upper[0]++
 	}
 	return s
 }
 
-// Empty tells whether the span has no keys.
-func (s Span) Empty() bool { return bytes.Compare(s.Lower, s.Upper) >= 0 }
-
-// Has tells whether the span has a key.
-func (s Span) Has(key []byte) bool {
-	return bytes.Compare(s.Lower, key) <= 0 && bytes.Compare(key, s.Upper) < 0
-}
-
-// Within returns the keys that both spans have.
-func (s Span) Within(o Span) Span {
-	return Span{scan.MaxKey(s.Lower, o.Lower), scan.MinKey(s.Upper, o.Upper)}
-}
-
-func (s Span) span() Span { return s }
-
 // overlapping returns the elements that share keys with s. They must be sorted and disjoint.
-func overlapping[E interface{ span() Span }](all []E, s Span) []E {
+func overlapping[E interface{ Keys() Span }](all []E, s Span) []E {
 	if s.Empty() {
 		return nil
 	}
 	all = all[sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].span().Upper, s.Lower) > 0
+		return bytes.Compare(all[i].Keys().Upper, s.Lower) > 0
 	}):]
 	return all[:sort.Search(len(all), func(i int) bool {
-		return bytes.Compare(all[i].span().Lower, s.Upper) >= 0
+		return bytes.Compare(all[i].Keys().Lower, s.Upper) >= 0
 	})]
 }
 
@@ -54,10 +40,8 @@ func Union(spans []Span) (out []Span) {
 	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b Span) int {
 		return bytes.Compare(a.Lower, b.Lower)
 	}) {
-		if n := len(out) - 1; n >= 0 && bytes.Compare(s.Lower, out[n].Upper) <= 0 {
-			out[n].Upper = scan.MaxKey(out[n].Upper, s.Upper)
-		} else if !s.Empty() {
-			out = append(out, s)
+		if !s.Empty() {
+			out = scan.AppendSpan(out, s)
 		}
 	}
 	return out
@@ -67,7 +51,7 @@ func Union(spans []Span) (out []Span) {
 func Overlap(spans []Span, s Span) bool { return len(overlapping(spans, s)) > 0 }
 
 // keySpan returns the span that has only one database key.
-func keySpan(key []byte) Span { return Span{key, append(key[:len(key):len(key)], 0)} }
+func keySpan(key []byte) Span { return Span{Lower: key, Upper: append(key[:len(key):len(key)], 0)} }
 
 // Key returns the database key of a user key, without a timestamp.
 func (c *Cluster) Key(user []byte) []byte {

@@ -59,7 +59,7 @@ type gcWalk struct {
 	s       *Store
 	t, late mvcc.TS // only a store that has seen the time late can know a safe point above t
 	since   manifest.Since
-	live    []span
+	live    []Span
 
 	// Sequence numbers: of the first records above t and late, and of the last tombstone that may
 	// hide a version.

@@ -22,9 +22,9 @@ type destroyed struct {
 // tombstones when a replica has moved to another store. That is no loss.
 func (w *gcWalk) served(s plan.Span) bool {
 	i := sort.Search(len(w.live), func(i int) bool {
-		return plan.StartBeforeEnd(s.Start, w.live[i].upper[1:])
+		return plan.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
 	})
-	return i < len(w.live) && plan.StartBeforeEnd(w.live[i].lower[1:], s.End)
+	return i < len(w.live) && plan.StartBeforeEnd(w.live[i].Lower[1:], s.End)
 }
 
 // rowSpan returns the rows from one database key to another, both included. A key outside of the

@@ -220,7 +220,7 @@ func (r *Rows) nextRawV1(s segment) (found, more bool) {
 		r.pairs.Next()
 	}
 	r.fwd = true
-	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.upper) >= 0 {
+	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.Upper) >= 0 {
 		r.err = r.pairs.Err()
 		return false, false
 	}

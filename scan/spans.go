@@ -9,29 +9,49 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// span is a half-open range of database keys.
-type span struct{ lower, upper []byte }
+// Span is a half-open range of database keys.
+type Span struct{ Lower, Upper []byte }
+
+// Empty tells whether the span has no keys.
+func (s Span) Empty() bool { return bytes.Compare(s.Lower, s.Upper) >= 0 }
+
+// Has tells whether the span has a key.
+func (s Span) Has(key []byte) bool {
+	return bytes.Compare(s.Lower, key) <= 0 && bytes.Compare(key, s.Upper) < 0
+}
+
+// Within returns the keys that both spans have.
+func (s Span) Within(o Span) Span {
+	return Span{MaxKey(s.Lower, o.Lower), MinKey(s.Upper, o.Upper)}
+}
+
+// Keys returns s. It lets generic code reach the span of any type that embeds one.
+func (s Span) Keys() Span { return s }
+
+// AppendSpan appends a span that begins at or after all others. If it overlaps or touches the last
+// one, the two become one.
+func AppendSpan(spans []Span, s Span) []Span {
+	if last := len(spans) - 1; last >= 0 && bytes.Compare(s.Lower, spans[last].Upper) <= 0 {
+		spans[last].Upper = MaxKey(spans[last].Upper, s.Upper)
+		return spans
+	}
+	return append(spans, s)
+}
 
 // liveSpans returns the ranges of the live regions in key order, with adjacent ranges joined.
 // Clients can read no other keys.
-func (s *Store) liveSpans() []span {
-	var out []span
+func (s *Store) liveSpans() []Span {
+	var out []Span
 	for _, r := range s.LiveRegions() {
 		lower, upper := r.Bounds()
-		if n := len(out); n > 0 && bytes.Compare(lower, out[n-1].upper) <= 0 {
-			if bytes.Compare(upper, out[n-1].upper) > 0 {
-				out[n-1].upper = upper
-			}
-			continue
-		}
-		out = append(out, span{lower, upper})
+		out = AppendSpan(out, Span{lower, upper})
 	}
 	return out
 }
 
 // segment is a span in which all keys are raw or all keys are transactional.
 type segment struct {
-	span
+	Span
 	raw RawMode
 }
 
@@ -40,17 +60,17 @@ type segment struct {
 func (v *View) segments(lower, upper []byte) []segment {
 	var out []segment
 	first := sort.Search(len(v.spans), func(i int) bool {
-		return bytes.Compare(v.spans[i].upper, lower) > 0
+		return bytes.Compare(v.spans[i].Upper, lower) > 0
 	})
 	for _, s := range v.spans[first:] {
-		if upper != nil && bytes.Compare(s.lower, upper) >= 0 {
+		if upper != nil && bytes.Compare(s.Lower, upper) >= 0 {
 			break
 		}
-		if lower != nil && bytes.Compare(s.lower, lower) < 0 {
-			s.lower = lower
+		if lower != nil && bytes.Compare(s.Lower, lower) < 0 {
+			s.Lower = lower
 		}
-		if upper != nil && bytes.Compare(s.upper, upper) > 0 {
-			s.upper = upper
+		if upper != nil && bytes.Compare(s.Upper, upper) > 0 {
+			s.Upper = upper
 		}
 		cuts := []segment{{s, v.Raw}}
 		if v.Raw == RawV2 {
@@ -58,13 +78,13 @@ func (v *View) segments(lower, upper []byte) []segment {
 			// transactional.
 			from, to := []byte{mvcc.DataPrefix, 'r'}, []byte{mvcc.DataPrefix, 'r' + 1}
 			cuts = []segment{
-				{span{s.lower, MinKey(s.upper, from)}, RawNone},
-				{span{MaxKey(s.lower, from), MinKey(s.upper, to)}, RawV2},
-				{span{MaxKey(s.lower, to), s.upper}, RawNone},
+				{Span{s.Lower, MinKey(s.Upper, from)}, RawNone},
+				{Span{MaxKey(s.Lower, from), MinKey(s.Upper, to)}, RawV2},
+				{Span{MaxKey(s.Lower, to), s.Upper}, RawNone},
 			}
 		}
 		for _, c := range cuts {
-			if bytes.Compare(c.lower, c.upper) < 0 {
+			if !c.Empty() {
 				out = append(out, c)
 			}
 		}

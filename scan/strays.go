@@ -20,13 +20,13 @@ func (s *Store) addStrays() error {
 		return nil
 	}
 	at := []byte{mvcc.DataPrefix}
-	var free []span
+	var free []Span
 	for _, r := range s.liveSpans() {
-		free, at = append(free, span{at, r.lower}), r.upper
+		free, at = append(free, Span{at, r.Lower}), r.Upper
 	}
-	free = append(free, span{at, []byte{mvcc.DataPrefix + 1}})
+	free = append(free, Span{at, []byte{mvcc.DataPrefix + 1}})
 	for _, f := range free {
-		there, err := s.HasRecords(f.lower, f.upper)
+		there, err := s.HasRecords(f.Lower, f.Upper)
 		if err != nil {
 			return err
 		}
@@ -34,9 +34,9 @@ func (s *Store) addStrays() error {
 			continue
 		}
 		r := Region{ApplyErr: errStray}
-		r.State.Region.StartKey = bytes.Clone(f.lower[1:])
-		if f.upper[0] == mvcc.DataPrefix {
-			r.State.Region.EndKey = bytes.Clone(f.upper[1:])
+		r.State.Region.StartKey = bytes.Clone(f.Lower[1:])
+		if f.Upper[0] == mvcc.DataPrefix {
+			r.State.Region.EndKey = bytes.Clone(f.Upper[1:])
 		}
 		r.State.Region.Peers = []raftstate.Peer{{StoreID: s.Ident.StoreID}}
 		s.Regions = slices.Insert(s.Regions, 0, r)

@@ -28,7 +28,7 @@ type View struct {
 
 	Store    *Store
 	evidence OpenEvidence
-	spans    []span
+	spans    []Span
 	// commits has the Put and Delete locks that committed at or before T, by user key. If there are
 	// more than maxCommits, commits is empty, and Rows uses the decider by to decide the locks
 	// again.
@@ -93,7 +93,7 @@ func (s *Store) NewPlainView(t mvcc.TS) (*View, error) {
 // ignores locks and regions, so it works for a store that was opened with NoRegions.
 func (s *Store) NewestRows(lower, upper []byte) (*Rows, error) {
 	v := &View{T: mvcc.MaxTS, Store: s}
-	return v.rows([]segment{{span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
+	return v.rows([]segment{{Span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
 }
 
 // Rows iterates over the rows that a client reads, in the order of user keys. It holds at most one
@@ -156,7 +156,7 @@ func (v *View) rows(segs []segment) (*Rows, error) {
 	if len(r.segs) == 0 {
 		return r, nil
 	}
-	lo, hi := r.segs[0].lower, r.segs[len(r.segs)-1].upper
+	lo, hi := r.segs[0].Lower, r.segs[len(r.segs)-1].Upper
 	var txn, raw bool
 	for _, s := range r.segs {
 		txn = txn || s.raw == RawNone
@@ -194,7 +194,7 @@ func (r *Rows) Watch(ctx context.Context, m *Meter) {
 		if r.write == nil {
 			cf = CFDefault
 		}
-		r.track = NewTrack(r.v.Store.DB.CF(cf), r.segs[0].lower, r.segs[len(r.segs)-1].upper, m)
+		r.track = NewTrack(r.v.Store.DB.CF(cf), r.segs[0].Lower, r.segs[len(r.segs)-1].Upper, m)
 	}
 }
 
@@ -206,11 +206,11 @@ func (r *Rows) enter() {
 	}
 	s := r.segs[r.seg]
 	if s.raw != RawNone {
-		r.pairs.SeekGE(s.lower)
+		r.pairs.SeekGE(s.Lower)
 		return
 	}
-	r.write.SeekGE(s.lower)
-	for r.committed() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.lower) < 0 {
+	r.write.SeekGE(s.Lower)
+	for r.committed() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.Lower) < 0 {
 		r.commits = r.commits[1:]
 	}
 }
@@ -260,7 +260,7 @@ func (r *Rows) nextTxn(s segment) (found, more bool) {
 	}
 	var lock []byte
 	if r.committed() {
-		if lock = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lock, s.upper) >= 0 {
+		if lock = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lock, s.Upper) >= 0 {
 			lock = nil
 		}
 	}
@@ -356,7 +356,7 @@ func (r *Rows) skipVersions(it *rocks.Stream, s segment) bool {
 		}
 	}
 	r.fwd = false
-	return ok && bytes.Compare(it.User(), s.upper) < 0
+	return ok && bytes.Compare(it.User(), s.Upper) < 0
 }
 
 // versions returns a function for mvcc.Visible, which returns the records of the current key from T

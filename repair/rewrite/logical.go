@@ -51,7 +51,7 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 		g.Go(func() error {
 			p := w.newPass(ctx, i)
 			parts[i] = p.e
-			if err := p.run(sh.lower, sh.upper); err != nil {
+			if err := p.run(sh.Lower, sh.Upper); err != nil {
 				return err
 			}
 			return p.limitMemory(true)

@@ -10,7 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-type shard struct{ lower, upper []byte }
+// shard is a part of the keys that one thread rewrites.
+type shard = scan.Span
 
 const (
 	shardBytes           = 16 << 20
@@ -36,18 +37,18 @@ func (w *Rewriter) shards() []shard {
 		}
 	}
 	n := min(max(int(size/shardBytes), minShards), maxShards)
-	out := []shard{{lower: []byte{'z'}}}
+	out := []shard{{Lower: []byte{'z'}}}
 	for _, at := range w.store.Cuts(n, scan.RawNone, read, scan.CFWrite) {
 		if len(w.settled) == 0 && 2*len(lowest) >= n {
 			at = tableBorder(lowest, at)
 		}
 		last := &out[len(out)-1]
-		if bytes.Compare(at, last.lower) > 0 {
-			last.upper = at
-			out = append(out, shard{lower: at})
+		if bytes.Compare(at, last.Lower) > 0 {
+			last.Upper = at
+			out = append(out, shard{Lower: at})
 		}
 	}
-	out[len(out)-1].upper = []byte{'z' + 1}
+	out[len(out)-1].Upper = []byte{'z' + 1}
 	return out
 }
 

@@ -219,7 +219,7 @@ type checker struct {
 	// bare has the keys of the default column family that are not transactional
 	bare problem.StrayKeys
 	// damagedRanges has the key ranges of the damaged tables of the data column families
-	damagedRanges []keyRange
+	damagedRanges []scan.Span
 	// For keepPass: the SSTs without a fault, the shards that have read all their rows, and whether
 	// a blob file or one of its values cannot be read.
 	goodSSTs map[uint64]bool

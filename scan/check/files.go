@@ -214,8 +214,8 @@ func (c *checker) noteDamagedRanges() {
 		cf := db.CF(name)
 		for _, f := range cf.Files() {
 			if c.paths[db.TablePath(f.Number)] != nil {
-				c.damagedRanges = append(c.damagedRanges, keyRange{keyPrefix(f.Smallest.User),
-					pastVersions(f.Largest.User)})
+				c.damagedRanges = append(c.damagedRanges, scan.Span{Lower: keyPrefix(
+					f.Smallest.User), Upper: pastVersions(f.Largest.User)})
 			}
 		}
 	}

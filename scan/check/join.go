@@ -257,10 +257,10 @@ func (t *tableRead) restGood(r *sst.Reader) bool {
 }
 
 // meets reports whether the shard has keys in one of the damaged ranges.
-func (w *shard) meets(bad []keyRange) bool {
+func (w *shard) meets(bad []scan.Span) bool {
 	for _, p := range w.parts {
 		for _, b := range bad {
-			if bytes.Compare(b.lower, p.upper) < 0 && bytes.Compare(b.upper, p.lower) > 0 {
+			if bytes.Compare(b.Lower, p.Upper) < 0 && bytes.Compare(b.Upper, p.Lower) > 0 {
 				return true
 			}
 		}

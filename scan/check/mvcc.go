@@ -53,8 +53,8 @@ func (c *checker) records(ctx context.Context) error {
 func (c *checker) localKeys() error {
 	for _, name := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		stray := &problem.StrayKeys{CF: name}
-		for _, b := range []keyRange{{nil, []byte{'z'}}, {[]byte{'z' + 1}, nil}} {
-			v, err := c.s.DB.CF(name).NewStream(b.lower, b.upper, nil)
+		for _, b := range []scan.Span{{Upper: []byte{'z'}}, {Lower: []byte{'z' + 1}}} {
+			v, err := c.s.DB.CF(name).NewStream(b.Lower, b.Upper, nil)
 			if err != nil {
 				c.fail("column family "+name, err)
 				continue

@@ -19,7 +19,7 @@ func (c *checker) keepPass() {
 		doubts.Join(&w.doubts)
 		for _, part := range w.parts {
 			if part.live { // the end of all data, 'z'+1, becomes the empty key
-				read = append(read, plan.Span{Start: part.lower[1:], End: part.upper[1:]})
+				read = append(read, plan.Span{Start: part.Lower[1:], End: part.Upper[1:]})
 			}
 		}
 	}

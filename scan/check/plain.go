@@ -19,7 +19,7 @@ import (
 // The limit is right because no encoded user key is a proper prefix of another one. So a write
 // record below the next default row and the next lock belongs to an earlier user key.
 func (w *shard) plain(ctx context.Context) error {
-	limit := w.at.upper
+	limit := w.at.Upper
 	if w.defaults.Valid() {
 		prefix, _, ok := mvcc.SplitKey(w.defaults.User())
 		if !ok {

@@ -116,23 +116,20 @@ func (c *checker) overlap(a, b scan.Region) {
 		Version: y.Epoch.Version, Against: x.Epoch.Version})
 }
 
-// keyRange is a half-open range of database keys.
-type keyRange struct{ lower, upper []byte }
-
 // checkSpan is a range of data keys that are checked in the same way.
 type checkSpan struct {
-	keyRange
+	scan.Span
 	live bool // false: no region of this store holds it
 }
 
 // spansOf splits ['z', 'z'+1) into ranges with and without a live region. It leaves out regions
 // whose data is incomplete or missing, and returns them as absent.
 func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
-	var held []keyRange
+	var held []scan.Span
 	at := []byte{'z'}
 	outside := func(upTo []byte) {
 		if bytes.Compare(at, upTo) < 0 {
-			out = append(out, checkSpan{keyRange: keyRange{at, upTo}})
+			out = append(out, checkSpan{Span: scan.Span{Lower: at, Upper: upTo}})
 		}
 	}
 	for _, r := range live {
@@ -143,15 +140,11 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 			absent = append(absent, r)
 			continue
 		}
-		if n := len(held); n > 0 && bytes.Compare(lower, held[n-1].upper) <= 0 {
-			held[n-1].upper = scan.MaxKey(held[n-1].upper, upper)
-		} else {
-			held = append(held, keyRange{lower, upper})
-		}
+		held = scan.AppendSpan(held, scan.Span{Lower: lower, Upper: upper})
 	}
 	outside([]byte{'z' + 1})
 	for _, l := range held {
-		out = append(out, checkSpan{keyRange: l, live: true})
+		out = append(out, checkSpan{Span: l, live: true})
 	}
 	return out, absent
 }
@@ -165,7 +158,7 @@ func (c *checker) unchecked(mode scan.RawMode) []checkSpan {
 			r.State.State.String() + ")")
 	}
 	same := func(a, b checkSpan) bool {
-		return a.live == b.live && bytes.Equal(a.lower, b.lower) && bytes.Equal(a.upper, b.upper)
+		return a.live == b.live && bytes.Equal(a.Lower, b.Lower) && bytes.Equal(a.Upper, b.Upper)
 	}
 	if c.firstPass == nil || c.firstPass.mode != mode || !slices.EqualFunc(spans, c.firstPass.spans,
 		same) {
@@ -190,13 +183,15 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	for _, b := range c.damagedRanges {
 		var next []checkSpan
 		for _, s := range spans {
-			if bytes.Compare(b.upper, s.lower) <= 0 || bytes.Compare(b.lower, s.upper) >= 0 {
+			if bytes.Compare(b.Upper, s.Lower) <= 0 || bytes.Compare(b.Lower, s.Upper) >= 0 {
 				next = append(next, s)
 				continue
 			}
-			for _, cut := range []keyRange{{s.lower, b.lower}, {b.upper, s.upper}} {
-				if bytes.Compare(cut.lower, cut.upper) < 0 && bytes.Compare(cut.lower,
-					s.lower) >= 0 && bytes.Compare(cut.upper, s.upper) <= 0 {
+			before := scan.Span{Lower: s.Lower, Upper: b.Lower}
+			after := scan.Span{Lower: b.Upper, Upper: s.Upper}
+			for _, cut := range []scan.Span{before, after} {
+				if bytes.Compare(cut.Lower, cut.Upper) < 0 && bytes.Compare(cut.Lower,
+					s.Lower) >= 0 && bytes.Compare(cut.Upper, s.Upper) <= 0 {
 					next = append(next, checkSpan{cut, s.live})
 				}
 			}

@@ -22,11 +22,11 @@ const shardsPerThread = 4
 // key are in the same shard. A span without a live region is not split, because Check reports it as
 // one problem. The spans must not overlap.
 func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
-	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.lower, b.lower) })
+	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.Lower, b.Lower) })
 	var out []*shard
 	var last *shard
 	add := func(s checkSpan, cut bool) {
-		if bytes.Compare(s.lower, s.upper) >= 0 {
+		if bytes.Compare(s.Lower, s.Upper) >= 0 {
 			return
 		}
 		if last == nil || cut {
@@ -38,16 +38,16 @@ func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 	wanted := func(f rocks.LevelFile) bool {
 		smallest, largest := f.Smallest.User, f.Largest.User
 		after := sort.Search(len(spans),
-			func(i int) bool { return bytes.Compare(spans[i].lower, largest) > 0 })
-		return after > 0 && bytes.Compare(spans[after-1].upper, smallest) > 0
+			func(i int) bool { return bytes.Compare(spans[i].Lower, largest) > 0 })
+		return after > 0 && bytes.Compare(spans[after-1].Upper, smallest) > 0
 	}
 	cuts := c.s.Cuts(shardsPerThread*c.o.Threads, mode, wanted, scan.CFWrite, scan.CFDefault)
 	for _, s := range spans {
 		cut := false
-		for len(cuts) > 0 && bytes.Compare(cuts[0], s.upper) < 0 {
-			if at := cuts[0]; (s.live || c.survey) && bytes.Compare(at, s.lower) > 0 {
-				add(checkSpan{keyRange{s.lower, at}, s.live}, cut)
-				s.lower = at
+		for len(cuts) > 0 && bytes.Compare(cuts[0], s.Upper) < 0 {
+			if at := cuts[0]; (s.live || c.survey) && bytes.Compare(at, s.Lower) > 0 {
+				add(checkSpan{scan.Span{Lower: s.Lower, Upper: at}, s.live}, cut)
+				s.Lower = at
 			}
 			cut, cuts = true, cuts[1:]
 		}
@@ -122,7 +122,7 @@ func (w *shard) runAfterTables(ctx context.Context) error {
 		}
 		if err != nil {
 			w.c.fail("data", err)
-			w.c.skip("some of the keys " + text.Hex(s.lower) + " to " + text.Hex(s.upper))
+			w.c.skip("some of the keys " + text.Hex(s.Lower) + " to " + text.Hex(s.Upper))
 		}
 	}
 	return nil
@@ -137,7 +137,7 @@ func (w *shard) run(ctx context.Context) error {
 	}
 	for _, w.at = range w.parts {
 		for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
-			it.SeekGE(w.at.lower)
+			it.SeekGE(w.at.Lower)
 		}
 		look := w.outside
 		if w.at.live || w.c.survey { // a repair may give these rows a region
@@ -152,7 +152,7 @@ func (w *shard) run(ctx context.Context) error {
 }
 
 func (w *shard) open() error {
-	lower, upper := w.parts[0].lower, w.parts[len(w.parts)-1].upper
+	lower, upper := w.parts[0].Lower, w.parts[len(w.parts)-1].Upper
 	for _, o := range []struct {
 		cf string
 		to **rocks.Stream
@@ -260,7 +260,7 @@ func (w *shard) err() error {
 
 // in reports whether a cursor is inside the current part.
 func (w *shard) in(it *rocks.Stream) bool {
-	return it.Valid() && bytes.Compare(it.User(), w.at.upper) < 0
+	return it.Valid() && bytes.Compare(it.User(), w.at.Upper) < 0
 }
 
 // outside counts the records of a span without a live region.
@@ -278,8 +278,8 @@ func (w *shard) outside(ctx context.Context) error {
 		}
 	}
 	if len(found) > 0 {
-		w.add(&problem.OutsideData{Store: w.c.store(), Start: text.Hex(w.at.lower),
-			End: text.Hex(w.at.upper), Records: found})
+		w.add(&problem.OutsideData{Store: w.c.store(), Start: text.Hex(w.at.Lower),
+			End: text.Hex(w.at.Upper), Records: found})
 	}
 	return nil
 }

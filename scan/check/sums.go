@@ -89,7 +89,7 @@ func (c *checker) keepSums() {
 	for _, r := range c.s.Regions {
 		lower, upper := r.Bounds()
 		if r.Live() && !c.isPassed(r) && !slices.ContainsFunc(failed,
-			func(w *shard) bool { return w.meets([]keyRange{{lower, upper}}) }) {
+			func(w *shard) bool { return w.meets([]scan.Span{{Lower: lower, Upper: upper}}) }) {
 			known.Keep(r, c.summing.SumRule, sums[r.ID])
 		}
 	}

@@ -65,7 +65,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
 		if w.again != nil {
-			out.Doubts.Add(w.parts[0].lower, w.parts[len(w.parts)-1].upper)
+			out.Doubts.Add(w.parts[0].Lower, w.parts[len(w.parts)-1].Upper)
 		}
 		for _, p := range w.found {
 			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {

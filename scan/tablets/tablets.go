@@ -50,7 +50,7 @@ type Tablet struct {
 }
 
 // Span is a half-open range of database keys.
-type Span struct{ Lower, Upper []byte }
+type Span = scan.Span
 
 // opening is the state of one Open.
 type opening struct {
@@ -359,17 +359,18 @@ func (c *spans) take(lower, upper []byte) (free []Span) {
 	first := sort.Search(len(all), func(i int) bool {
 		return bytes.Compare(all[i].Upper, lower) > 0
 	})
-	whole, next := Span{lower, upper}, first
+	whole, next := Span{Lower: lower, Upper: upper}, first
 	for ; next < len(all) && bytes.Compare(all[next].Lower, upper) < 0; next++ {
 		o := all[next]
 		if bytes.Compare(lower, o.Lower) < 0 {
-			free = append(free, Span{lower, o.Lower})
+			free = append(free, Span{Lower: lower, Upper: o.Lower})
 		}
 		lower = o.Upper
-		whole = Span{scan.MinKey(whole.Lower, o.Lower), scan.MaxKey(whole.Upper, o.Upper)}
+		whole = Span{Lower: scan.MinKey(whole.Lower, o.Lower),
+			Upper: scan.MaxKey(whole.Upper, o.Upper)}
 	}
 	if bytes.Compare(lower, upper) < 0 {
-		free = append(free, Span{lower, upper})
+		free = append(free, Span{Lower: lower, Upper: upper})
 	}
 	*c = slices.Replace(all, first, next, whole)
 	return free
