@@ -33,7 +33,7 @@ func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 
 // modeOf returns the mode of a command. continued is the plan that it continues; nil: it makes one.
 func modeOf(o *ClusterOptions, continued *plan.Plan) mode {
-	reset := o.Command == "reset"
+	reset := o.Command == agent.CommandReset
 	m := mode{continues: continued != nil, compares: !reset && !o.Quick && o.Given == nil,
 		onlyRewinds: reset, onePart: o.onePart, fromFiles: o.reports != nil,
 		mends: o.Plan.Mend != nil}

@@ -93,7 +93,7 @@ func notIn(list, problems []problem.JSON) []problem.JSON {
 
 func (s *screen) title(p *plan.Plan, missing []uint64) {
 	verb, what, to := "Recover", stores(len(p.Stores)), ", back to "
-	if s.Run.Command == "reset" {
+	if s.Run.Command == agent.CommandReset {
 		verb, to = "Reset", " to "
 	}
 	var gone []string

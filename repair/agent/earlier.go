@@ -118,7 +118,7 @@ func (a *agent) unfinished(ctx context.Context, r Rerun, so scan.Options) (*Earl
 		return &base.Error{Class: base.ErrPlanMismatch, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: advice.Say("`status %D`", a.dir)}
 	}
-	if own.Cluster == nil && (own.Command == "reset" || r.Mend != nil && mendedFiles(tx)) {
+	if own.Cluster == nil && (own.Command == CommandReset || r.Mend != nil && mendedFiles(tx)) {
 		return a.finishUnplanned(ctx, r, so, tx, &own.Record)
 	}
 	if own.Cluster == nil {

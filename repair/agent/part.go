@@ -28,6 +28,12 @@ import (
 // CommandApply is the command name of apply in journals.
 const CommandApply = "apply"
 
+// CommandRecover and CommandReset are the commands that make a plan, and apply it to all stores.
+const (
+	CommandRecover = "recover"
+	CommandReset   = "reset"
+)
+
 // planned is one store's part of a plan.
 type planned struct {
 	Part

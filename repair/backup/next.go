@@ -79,7 +79,8 @@ func (r *wholeRepair) next(s State) advice.Text {
 	case r.any(func(p part) bool { return p.Kept }):
 		return advice.Say("%s; name all stores that are left, and PD. Start no TiKV before%s",
 			command(advice.Say("`recover`"), pds, stores), back)
-	case r.Command == agent.CommandApply || r.Command == "reset" || r.Command == "recover":
+	case r.Command == agent.CommandApply || r.Command == agent.CommandReset ||
+		r.Command == agent.CommandRecover:
 		url := advice.Say("`--pd-url PD-URL`")
 		if r.Plan != nil && r.Plan.PDURL != "" {
 			url = advice.Say("`--pd-url %s`", r.Plan.PDURL)
@@ -147,7 +148,7 @@ func (r *wholeRepair) finish(stores, pds []string, unnamed bool) advice.Text {
 		return nil
 	case r.Typed != nil && slices.Contains(oneStoreCommands, r.Command):
 		return r.withTyped(allFlags, advice.Say("`%s %D`", r.Command, open))
-	case p == nil && r.Command == "reset":
+	case p == nil && r.Command == agent.CommandReset:
 		return advice.Say("`reset --to-ts %s %D`", r.ToTS, open)
 	case p == nil || p.Mend ||
 		p.Outdated && r.any(func(p part) bool { return p.State == edit.Begun }):

@@ -209,7 +209,7 @@ func (b *Backup) operations(p *anyRecord) {
 				add(r.Region, string(r.Kind))
 			}
 		}
-		if b.Command == "reset" || len(v.Rewind) > 0 {
+		if b.Command == agent.CommandReset || len(v.Rewind) > 0 {
 			add(0, "rewind")
 		}
 	}

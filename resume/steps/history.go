@@ -48,7 +48,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		if t.J.State != edit.Done || res.After == (plan.Fingerprint{}) {
 			continue
 		}
-		if res.PlanHash != "" && t.J.Command != "mend" {
+		if res.PlanHash != "" && t.J.Command != agent.CommandMend {
 			d.PlanID, d.RepairDirs, d.Started = t.J.PlanID, res.Dirs, t.J.Started
 		} else {
 			if !beganAt(t, after) {
