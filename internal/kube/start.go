@@ -188,6 +188,12 @@ func (c *cluster) withoutSet(nodes deploy.Nodes) deploy.Nodes {
 // letOperatorMake ends the pause if some servers need the operator, and waits for their pods. The
 // held pods keep it from starting any other server.
 func (c *cluster) letOperatorMake(ctx context.Context, nodes deploy.Nodes) error {
+	if len(c.withoutSet(nodes)) == 0 {
+		return nil
+	}
+	if err := c.readPods(ctx); err != nil { // release may have deleted a pod on a dead node
+		return err
+	}
 	isMade := func(p *pod) bool {
 		return p != nil && (p.Deleted == "" && !p.isPlaceholder() || c.isOnDeadNode(p))
 	}

@@ -123,6 +123,9 @@ func majorityIsLost(p *pods) {
 	p.person.Want(declined, resume+" --yes", "--yes does not delete a claim")
 	p.person.Answers = "yes\nyes\n"
 	resumed := p.person.Want(0, resume, "Delete these claims?")
+	if resumed.Says("has not joined PD") {
+		p.Error("the new members of PD have not joined one at a time")
+	}
 	p.findServers()
 	// The last lines restore the number of replicas.
 	line := regexp.MustCompile(`kubectl .* curl .*max-replicas.*`).FindString(resumed.Text)
