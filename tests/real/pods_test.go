@@ -86,6 +86,12 @@ func onKubernetes(t *testing.T, d kubesim.TiDB, members int, scenario func(*pods
 	p.deploy()
 	p.findServers()
 	p.replicate(nil)
+	if d.Real && d.Operator == 2 {
+		// Until then, a member with a new volume would begin a PD of its own, and would not join.
+		kubesim.Await(t, "the end of the bootstrap", func() bool {
+			return !strings.Contains(p.kubectl("get", "pds", "-o=json"), "initial-cluster-num")
+		})
+	}
 	p.limits = p.scheduleLimits()
 	p.openBank()
 	p.before = p.Describe(t)
