@@ -9,37 +9,39 @@ import (
 
 // findForgetful finds the stores whose raft logs have lost entries. There, a log that looks intact
 // can lack its end, too.
-func (pl *planner) findForgetful() {
-	for _, s := range pl.in.Stores {
+func findForgetful(reports plan.Input) map[uint64]bool {
+	forgetful := map[uint64]bool{}
+	for _, s := range reports.Stores {
 		if s.HasLogDamage() {
-			pl.forgetful[s.StoreID] = true
+			forgetful[s.StoreID] = true
 		}
 	}
-	for r := range pl.in.Regions() {
+	for r := range reports.Regions() {
 		for _, p := range r.Live {
 			if p.State != raftstate.Applying && p.Commit > p.Last {
-				pl.forgetful[p.StoreID] = true
+				forgetful[p.StoreID] = true
 			}
 			for _, g := range p.Log {
 				if g.Admin != nil && g.Admin.Source != nil {
-					pl.findForgetfulSources(g.Admin)
+					addForgetfulSources(forgetful, reports.Peers, g.Admin)
 				}
 			}
 		}
 	}
+	return forgetful
 }
 
-// findForgetfulSources finds the stores that cannot finish a merge. The leader of the source leaves
+// addForgetfulSources adds the stores that cannot finish a merge. The leader of the source leaves
 // only those entries out of the command that all its peers have acknowledged.
-func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
-	peers := pl.in.Peers
+func addForgetfulSources(forgetful map[uint64]bool, peers []*plan.PeerReport,
+	merge *raftstate.Admin) {
 	i := firstPeer(peers, merge.Source.ID)
 	for ; i < len(peers) && peers[i].RegionID == merge.Source.ID; i++ {
 		p := peers[i]
 		own, _ := p.Region.PeerOn(p.StoreID)
 		if q, listed := merge.Source.PeerOn(p.StoreID); listed && q.ID == own.ID && p.Live() &&
 			p.LacksMerge(merge) {
-			pl.forgetful[p.StoreID] = true
+			forgetful[p.StoreID] = true
 		}
 	}
 }
@@ -47,30 +49,30 @@ func (pl *planner) findForgetfulSources(merge *raftstate.Admin) {
 // ackedEnd returns the last entry of a replica that clients may have been told about, with its
 // term. The replica may not know yet that the entry is committed. Raft keeps such an entry as long
 // as a majority has it. But stores can forget it, and a replica with gaps does not vote any more.
-func (pl *planner) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
+func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, term uint64) {
 	index, term = p.CommittedEnd()
 	end, endTerm := p.LogEnd()
 	g := group{peers: peers}
 	// If damage has taken a whole replica, TiKV creates its peer anew, and that votes for any log.
 	wiped := func(q raftstate.Peer) bool {
-		s := pl.Store(q.StoreID)
+		s := in.Store(q.StoreID)
 		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
 	}
 	if end <= index || reachOf(p, index) < end ||
-		p.Gaps == "" && len(pl.forgetful) == 0 && !slices.ContainsFunc(p.Region.Peers, wiped) ||
+		p.Gaps == "" && len(in.forgetful) == 0 && !slices.ContainsFunc(p.Region.Peers, wiped) ||
 		slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
 			_, later := o.LogEnd()
 			return later > endTerm // a newer leader had other entries
 		}) {
 		return index, term
 	}
-	if plan.Quorum(pl.Latest(peers), func(q raftstate.Peer) bool {
+	if plan.Quorum(in.Latest(peers), func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
 		if o == nil {
-			return wiped(q) || p.Gaps != "" && pl.Store(q.StoreID) == nil // a lost store
+			return wiped(q) || p.Gaps != "" && in.Store(q.StoreID) == nil // a lost store
 		}
 		last, _ := o.LogEnd()
-		return last >= end && sameLog(p, o, end) || last < end && pl.forgetful[q.StoreID]
+		return last >= end && sameLog(p, o, end) || last < end && in.forgetful[q.StoreID]
 	}) {
 		return end, endTerm
 	}

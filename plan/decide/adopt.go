@@ -3,6 +3,7 @@ package decide
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -19,25 +20,25 @@ type orphans struct {
 // findOrphans divides a hole among the stores that hold rows in it; nil if none does. If the rows
 // of two stores overlap, the later write decides, then the number of rows. asked is false if the
 // stores have yet to count their rows.
-func (pl *planner) findOrphans(x piece) (out []orphans, asked bool) {
-	held, asked := pl.held(plan.Span{Start: x.start, End: x.end}, pl.StoreIDs(), false,
+func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
+	held, asked := cp.held(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(), false,
 		"whether a store holds rows at keys of which no replica is left")
 	type run struct {
 		plan.Held
 		store uint64
 	}
 	var all, taken []run
-	for _, store := range pl.StoreIDs() {
+	for _, store := range cp.StoreIDs() {
 		refused, peers := false, []*plan.PeerReport(nil)
-		if len(pl.refused) > 0 { // as are those of opt.Recreate
-			peers = pl.peersAt(store, x.start, x.end)
+		if len(cp.replicas.refused) > 0 { // as are those of opt.Recreate
+			peers = cp.peersAt(store, x.start, x.end)
 		}
 		for _, p := range peers {
-			if slices.Contains(pl.opt.Recreate, p.RegionID) {
+			if slices.Contains(cp.opt.Recreate, p.RegionID) {
 				return nil, true
 			}
 			at := plan.RegionStore{Region: p.RegionID, Store: store}
-			refused = refused || pl.refused[at] != ""
+			refused = refused || cp.replicas.refused[at] != ""
 		}
 		for _, h := range held[store] {
 			if h.Rows > 0 && !refused {
@@ -69,4 +70,22 @@ func (pl *planner) findOrphans(x piece) (out []orphans, asked bool) {
 		last.rows = append(last.rows, r.Held)
 	}
 	return out, asked
+}
+
+// held returns the rows that some stores, sorted, hold in a span. If an answer is missing, it adds
+// the question to the plan and returns false. needed: the plan is not final without the answers.
+func (in *input) held(n *notes, s plan.Span, stores []uint64, needed bool,
+	reason string) (map[uint64][]plan.Held, bool) {
+	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
+		[]byte(s.End))))
+	q := plan.AskHeld.Pose(id, stores, reason, plan.HeldQuery{Spans: []plan.Span{s}})
+	if !in.answeredBy(q) {
+		n.questions[q.ID], n.optional[q.ID] = q, !needed
+		return nil, false
+	}
+	out := map[uint64][]plan.Held{}
+	for _, store := range q.Stores {
+		out[store] = plan.AskHeld.Value(in.Answer(q.ID, store)).Held
+	}
+	return out, true
 }

@@ -1,34 +1,23 @@
 package decide
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// because returns why. If that is the first reason why the region is unhealthy, it notes the kind.
-func (g *group) because(kind plan.CauseKind, why string) string {
-	if why != "" {
-		g.cause = cmp.Or(g.cause, kind)
-	}
-	return why
-}
-
 // causeOf returns why the plan changes a region, as a value and as a sentence.
-func (pl *planner) causeOf(g *group) (plan.Cause, string) {
+func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 	switch {
-	case g.whyUnhealthy != "" && g.cause == plan.CauseNoQuorum:
-		return pl.countReplicas(g, g.cause), g.whyUnhealthy
-	case g.whyUnhealthy != "":
-		return plan.Cause{Kind: g.cause}, g.whyUnhealthy
-	case pl.winners[g.id] != 0:
+	case dg.of(g).whyUnhealthy != "" && dg.of(g).cause == plan.CauseNoQuorum:
+		return dg.countReplicas(g, dg.of(g).cause), dg.of(g).whyUnhealthy
+	case dg.of(g).whyUnhealthy != "":
+		return plan.Cause{Kind: dg.of(g).cause}, dg.of(g).whyUnhealthy
+	case dg.replicas.winners[g.id] != 0:
 		return plan.Cause{Kind: plan.CauseByHand}, "--winner names the copy to keep"
-	case g.commits:
+	case dg.of(g).commits:
 		return plan.Cause{Kind: plan.CauseCommit},
 			"it has the primary key of a transaction that clients could not finish"
-	case pl.rewind():
+	case dg.rewind():
 		return plan.Cause{Kind: plan.CauseRewind}, "the rewind needs equal replicas"
 	}
 	return plan.Cause{Kind: plan.CauseNeighbour},
@@ -36,29 +25,40 @@ func (pl *planner) causeOf(g *group) (plan.Cause, string) {
 }
 
 // countReplicas returns a cause with the numbers of the replicas that cannot vote.
-func (pl *planner) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
-	peers := pl.Latest(g.peers).Peers
+func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
+	peers := dg.Latest(g.peers).Peers
 	c := plan.Cause{Kind: kind, Replicas: len(peers)}
 	for _, q := range peers {
 		switch p := g.peerOn(q.StoreID); {
-		case pl.Store(q.StoreID) == nil || pl.Abandoned(q.StoreID):
+		case dg.Store(q.StoreID) == nil || dg.Abandoned(q.StoreID):
 			c.Lost++
-		case p != nil && pl.namedByHand(p):
+		case p != nil && dg.namedByHand(p):
 			return plan.Cause{Kind: plan.CauseByHand}
-		case p != nil && pl.usedElsewhere[p]:
+		case p != nil && dg.usedElsewhere[p]:
 			c.Absent++
-		case p != nil && (pl.mustDelete(p) || !p.Usable && p.State != raftstate.Applying &&
+		case p != nil && (dg.mustDelete(p) || !p.Usable && p.State != raftstate.Applying &&
 			!q.IsWitness):
 			c.Damaged++
-		case !pl.alive(g, q):
+		case !dg.alive(g, q):
 			c.Absent++
 		}
 	}
 	return c
 }
 
-// namedByHand tells whether --tombstone or --recreate names a replica.
-func (pl *planner) namedByHand(p *plan.PeerReport) bool {
-	return slices.Contains(pl.opt.Recreate, p.RegionID) ||
-		slices.Contains(pl.opt.Tombstones, plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
+// regionPlan returns the plan for an existing region, with its survivors and without the result.
+func (dg *diagnosis) regionPlan(g *group, d plan.Decision) plan.RegionPlan {
+	old := *dg.Latest(g.peers)
+	rp := plan.RegionPlan{ID: g.id, Range: dg.rangeOf(old), Decision: d,
+		LostQuorum: dg.of(g).whyUnhealthy != "", Old: old}
+	rp.Cause, rp.Reason = dg.causeOf(g)
+	for _, p := range g.peers {
+		own, _ := p.Region.PeerOn(p.StoreID)
+		rp.Survivors = append(rp.Survivors, plan.Survivor{StoreID: p.StoreID, PeerID: own.ID,
+			Role:  own.Role.String(),
+			State: p.State.String(), ConfVer: p.Region.Epoch.ConfVer,
+			Version:     p.Region.Epoch.Version,
+			RaftNumbers: p.RaftNumbers})
+	}
+	return rp
 }

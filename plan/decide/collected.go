@@ -9,48 +9,48 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-func (pl *planner) collectedQuestion(at mvcc.TS) *plan.Question {
-	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), pl.StoreIDs(),
+func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
+	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
 
 // safePoint asks the stores what GC has deleted since T, unless the GC safe point is known to be at
 // or below T. It adds the rows that are gone to the loss statement. It returns true if GC may have
 // deleted versions that were visible at T.
-func (pl *planner) safePoint() (collected bool) {
-	at, cutOff := pl.opt.ToTS, pl.CutOff(pl.opt.ToTS)
-	sp, _, known := pl.SafePoint()
-	known = known && !pl.HasOldPD()
+func (rv *review) safePoint() (collected bool) {
+	at, cutOff := rv.opt.ToTS, rv.CutOff(rv.opt.ToTS)
+	sp, _, known := rv.SafePoint()
+	known = known && !rv.HasOldPD()
 	// Without cutOff, a higher safe point is fatal, and an unknown one is a problem already.
-	if !cutOff && (known || sp > at || !pl.rewind() || !pl.HasActivity()) {
+	if !cutOff && (known || sp > at || !rv.rewind() || !rv.HasActivity()) {
 		// An earlier rewind may have left that doubt.
-		return slices.ContainsFunc(pl.in.Stores, func(s *plan.StoreReport) bool {
+		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
-	q := pl.collectedQuestion(at)
-	schema := pl.schemaAt(at, false)
-	if !pl.answeredBy(q) {
-		pl.pose(q, cutOff)
+	q := rv.collectedQuestion(at)
+	schema := rv.schemaAt(at, false)
+	if !rv.answeredBy(q) {
+		rv.notes.pose(q, cutOff)
 		return false
 	}
-	g := pl.newGarbage(pl.Answers(q.ID), schema)
+	g := rv.newGarbage(rv.Answers(q.ID), schema)
 	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: g.addLosses()}
 	p.Trace, p.Stores = g.worstTrace()
 	switch {
 	case !cutOff:
 	case sp > at:
-		pl.problem(p)
+		rv.notes.problem(p)
 	case p.Severity() == problem.Error:
-		pl.problem(&problem.UnknownSafePoint{})
+		rv.notes.problem(&problem.UnknownSafePoint{})
 	}
 	if p.Trace == problem.GCNone {
 		return false
 	}
 	// The entries that a replica has missed may have deleted its rows before T. GC leaves no sign
 	// of that in the others.
-	for _, keys := range pl.fromLagging {
-		pl.lose(keys, plan.FatePossible, plan.LossGaps)
+	for _, keys := range rv.effects.fromLagging {
+		rv.notes.lose(keys, plan.FatePossible, plan.LossGaps)
 	}
 	return true
 }

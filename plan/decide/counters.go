@@ -17,10 +17,18 @@ const maxCounterSeeks = 1 << 18
 
 // counterCheck compares TiDB's counters with the ids in the result.
 type counterCheck struct {
+	// checkCounters sets these. schema has the counters, and ingested is that of lateKeys.
+	review   *review
+	schema   *plan.Schema
+	ingested []plan.Span
+
+	// Counters and lags are the results of checkCounters. They grow as the answers are read.
 	restart.Counters
-	pl     *planner
-	schema *plan.Schema
-	spans  []plan.Span // of the ids above the counters
+	lags lags
+
+	// addTable fills the others. spans are the keys of the ids above the counters, and should have
+	// no rows. The first span is that of NextGlobalID.
+	spans []plan.Span
 	// written has, for each span, the time of the last write of its counter. ALTER TABLE … FORCE
 	// can lower a counter below the ids of deleted rows. So only later deletions show a lag.
 	written []mvcc.TS
@@ -43,14 +51,15 @@ type tableCounter struct {
 // checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
 // are none. It runs after act, and before consistency: an id above its counter shows that the
 // replica of the counter lags.
-func (pl *planner) checkCounters() *restart.Counters {
-	if len(pl.in.Tables) == 0 || pl.Alone() ||
-		len(pl.reused)+len(pl.ingested) == 0 && !pl.doubtsCountersIn(plan.SchemaSpan) {
-		return nil
+func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
+	if len(rv.reports.Tables) == 0 || rv.Alone() ||
+		late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
+		return nil, nil
 	}
-	c := counterCheck{pl: pl, schema: pl.schemaAt(pl.lastTS(), pl.opt.Consistent)}
+	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
+		schema: rv.schemaAt(rv.lastTS(), rv.opt.Consistent)}
 	if c.schema == nil {
-		return &restart.Counters{Unanswered: true}
+		return &restart.Counters{Unanswered: true}, c.lags
 	}
 	c.spans = []plan.Span{userSpan(tidb.TablesAbove(c.schema.NextGlobalID))}
 	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
@@ -63,20 +72,21 @@ func (pl *planner) checkCounters() *restart.Counters {
 	}
 	edges := c.seek(c.spans, c.written)
 	if edges == nil || !c.seekBelowMax(edges) {
-		return &restart.Counters{Unanswered: true}
+		return &restart.Counters{Unanswered: true}, c.lags
 	}
 	c.checkGlobalID(edges[0])
 	c.checkTables(edges)
 	if c.Holds() && len(c.Unchecked) == 0 {
-		return nil
+		return nil, c.lags
 	}
-	return &c.Counters
+	return &c.Counters, c.lags
 }
 
 // seek returns the edges of some spans above counters; nil if an answer is missing.
 func (c *counterCheck) seek(spans []plan.Span, written []mvcc.TS) []plan.Edges {
-	return c.pl.edgesWithDeletions(plan.Seek{At: c.pl.lastTS(), Deleted: true}, spans, written,
-		"whether rows have ids above TiDB's counters", c.pl.opt.Consistent)
+	return c.review.edgesWithDeletions(plan.Seek{At: c.review.lastTS(), Deleted: true}, spans,
+		written,
+		"whether rows have ids above TiDB's counters", c.review.opt.Consistent)
 }
 
 // seekBelowMax replaces the edges that end at the highest possible number by those of the rows
@@ -113,33 +123,34 @@ func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
 }
 
 // doubtsCountersIn tells whether the result may lack a write to some keys of the schema.
-func (pl *planner) doubtsCountersIn(s plan.Span) bool {
-	pieces := piecesIn(pl.pieces, s.Start, s.End)
+func (rv *review) doubtsCountersIn(s plan.Span) bool {
+	pieces := piecesIn(rv.keys.pieces, s.Start, s.End)
 	for i := range pieces {
-		if !pieces[i].packed && pl.doubtsCountersOf(&pieces[i]) {
+		if !pieces[i].packed && rv.doubtsCountersOf(&pieces[i]) {
 			return true
 		}
 	}
 	return false
 }
 
-func (pl *planner) doubtsCountersOf(x *piece) bool {
-	if m := pl.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
+func (rv *review) doubtsCountersOf(x *piece) bool {
+	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
 		return x.claim != nil && x.p.StoreID == m.Store && !shared(x.p) &&
-			(x.p.Gaps != "" || x.p.Stops() != "" || pl.Store(m.Store).LogCut)
+			(x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut)
 	}
-	return x.claim == nil || max(pl.closed(x), pl.activity(x).Mark) < pl.lastTS() ||
-		pl.rests[x.p] != nil && len(pl.rests[x.p].holes) > 0 || pl.gaps(x.p, pl.follow(x.p)) != ""
+	return x.claim == nil || max(rv.ends.closed(x), rv.replicas.activity(x).Mark) < rv.lastTS() ||
+		rv.rests[x.p] != nil && len(rv.rests[x.p].holes) > 0 ||
+		rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) != ""
 }
 
 // addTable adds the keys of a table that have ids above its counters.
 func (c *counterCheck) addTable(t *plan.SchemaTable) {
-	if t.Sequence && c.pl.doubtsCountersIn(userSpan(tidb.TableRange())) {
+	if t.Sequence && c.review.doubtsCountersIn(userSpan(tidb.TableRange())) {
 		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: "SEQUENCE"})
 	}
 	// An import raises the counters after its ingests, and a rewind takes only that back.
 	imported := slices.ContainsFunc(t.RowIDs(),
-		func(id int64) bool { return plan.Touches(c.pl.ingested, plan.TableSpan(id)) })
+		func(id int64) bool { return plan.Touches(c.ingested, plan.TableSpan(id)) })
 	for _, a := range t.AutoIDs {
 		x, db := tableCounter{AutoID: a, table: t, from: len(c.spans)}, t.DBID
 		for _, n := range t.Counters { // a table that was moved may have left an old one
@@ -147,7 +158,8 @@ func (c *counterCheck) addTable(t *plan.SchemaTable) {
 				x.value, x.written, db = uint64(n.Value), n.Written, n.DBID
 			}
 		}
-		if x.home = c.pl.pieceOf(a.Key(db, t.ID)); !imported && !c.pl.doubtsCountersOf(x.home) {
+		if x.home = c.review.keys.pieceOf(a.Key(db, t.ID)); !imported &&
+			!c.review.doubtsCountersOf(x.home) {
 			continue
 		}
 		ids := t.RowIDs()
@@ -195,7 +207,7 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.lag(c.pl.pieceOf(key), cmp.Or(c.since(above), c.pl.newest()))
+	c.lag(c.review.keys.pieceOf(key), cmp.Or(c.since(above), c.review.newest()))
 }
 
 func (c *counterCheck) checkTables(edges []plan.Edges) {
@@ -239,7 +251,7 @@ func (c *counterCheck) since(e plan.Edges) (ts mvcc.TS) {
 
 // lag notes that the replica of a counter lacks a write, unless damage or an ingest is the cause.
 func (c *counterCheck) lag(x *piece, ts mvcc.TS) {
-	if ts != 0 && c.pl.opt.Mend == nil && !c.schema.Partial && c.pl.doubtsCountersOf(x) {
-		c.pl.ends.lag(x, ts)
+	if ts != 0 && c.review.opt.Mend == nil && !c.schema.Partial && c.review.doubtsCountersOf(x) {
+		c.lags.add(x, ts)
 	}
 }

@@ -1,33 +1,20 @@
 package decide
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
-
-// damageOf returns what damaged files have taken from a replica, and from those that it merges in.
-func (pl *planner) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
-	all := p.Damages()
-	for _, s := range o.steps {
-		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
-			if q := pl.group(s.admin.Source.ID).peerOn(p.StoreID); q != nil {
-				all = slices.Concat(all, q.Damages())
-			}
-		}
-	}
-	return all
-}
 
 // noteDamage adds the records that the kept replica p lacks in a span, and that no other replica
 // brings. t and j are what it takes from others. It returns false if the result lacks nothing.
-func (pl *planner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *taking,
+func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *taking,
 	j *plan.JoinRows) bool {
-	before := len(pl.found)
-	for _, d := range pl.damageOf(p, o) {
+	before := len(cp.notes.losses)
+	for _, d := range cp.replicas.damageOf(p, o) {
 		span, ok := d.Cut(in.Start, in.End)
 		if !ok {
 			continue
@@ -43,10 +30,10 @@ func (pl *planner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *ta
 			d.Certain, d.Rows = false, 0
 		}
 		for _, d.Span = range left {
-			pl.found = append(pl.found, loss.OfDamage(d))
+			cp.notes.losses = append(cp.notes.losses, loss.OfDamage(d))
 		}
 	}
-	return len(pl.found) > before
+	return len(cp.notes.losses) > before
 }
 
 // uncured returns the parts of a span in which no other replica has all records of a column family;
@@ -81,4 +68,24 @@ func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
 		}
 	}
 	return int64(len(rows))
+}
+
+// joinAndNote returns the rows that the kept replica p of a region takes from others. It adds the
+// gaps that remain in the span to the region's loss.
+func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome,
+	in plan.Span,
+	t *taking) *plan.JoinRows {
+	j, l := cp.joinRows(rp.ID, t), &rp.Loss
+	if j != nil {
+		cp.effects.joins[cp.replicas.group(p.RegionID)] = true
+	}
+	if cp.noteDamage(p, o, in, t, j) {
+		cp.effects.lacking[p.StoreID] = true
+		if l.Certainty == plan.LossNone {
+			l.Certainty = plan.LossPossible
+		}
+		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may lack records: %s",
+			p.StoreID, cp.replicas.gaps(p, o)))
+	}
+	return j
 }

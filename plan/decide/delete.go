@@ -10,49 +10,49 @@ import (
 // blockOldGroup creates a tombstone on each store that the region lists and that has no replica of
 // it. Otherwise, an unapplied split in another log, or a message of the old group, could create a
 // replica there. With that replica, the old group could elect a second leader.
-func (pl *planner) blockOldGroup(g *group, n raftstate.Region) {
-	stores := pl.unborn(g)
+func (cp *changePlanner) blockOldGroup(g *group, n raftstate.Region) {
+	stores := cp.health.unborn(g)
 	for _, p := range g.peers {
 		for _, q := range p.Region.Peers {
-			if !slices.Contains(stores, q.StoreID) && pl.Store(q.StoreID) != nil &&
+			if !slices.Contains(stores, q.StoreID) && cp.Store(q.StoreID) != nil &&
 				g.peerOn(q.StoreID) == nil {
 				stores = append(stores, q.StoreID)
 			}
 		}
 	}
-	pl.block(g, n, stores)
+	cp.block(g, n, stores)
 }
 
 // block creates a tombstone of a region on stores that have no replica of it.
-func (pl *planner) block(g *group, n raftstate.Region, stores []uint64) {
+func (cp *changePlanner) block(g *group, n raftstate.Region, stores []uint64) {
 	for _, s := range stores {
 		a := plan.Action{Kind: plan.ActionTombstone, RegionID: g.id,
 			Reason: "the old group must not start again on this store",
 			New:    plan.NewState{State: raftstate.Tombstone, Region: without(&n, s)}}
-		for _, t := range pl.bare[g.id] {
+		for _, t := range cp.replicas.bare[g.id] {
 			if t.StoreID == s {
 				a.Old = t.Fingerprint
 			}
 		}
-		pl.actions[s] = append(pl.actions[s], a)
+		cp.addAction(s, a)
 	}
 }
 
 // unborn returns the stores on which unapplied splits will create replicas that the region does not
 // list any more, if these could elect a leader among themselves. This happens if an earlier repair
 // of the region has not reached these stores.
-func (pl *planner) unborn(g *group) []uint64 {
-	now := pl.Latest(g.peers)
-	for _, p := range pl.splits {
-		if !pl.pendingReplicas[g.id][p.StoreID] {
+func (dg *diagnosis) unborn(g *group) []uint64 {
+	now := dg.Latest(g.peers)
+	for _, p := range dg.replicas.splits {
+		if !dg.pendingReplicas[g.id][p.StoreID] {
 			continue
 		}
-		for _, s := range pl.follow(p).steps {
+		for _, s := range dg.replicas.follow(p).steps {
 			for _, child := range s.children {
 				var stores []uint64
 				if child.ID == g.id && plan.Quorum(&child, func(q raftstate.Peer) bool {
 					own, _ := now.PeerOn(q.StoreID)
-					old := own.ID != q.ID && pl.pendingReplicas[g.id][q.StoreID] &&
+					old := own.ID != q.ID && dg.pendingReplicas[g.id][q.StoreID] &&
 						g.peerOn(q.StoreID) == nil
 					if old && !slices.Contains(stores, q.StoreID) {
 						stores = append(stores, q.StoreID)
@@ -69,17 +69,17 @@ func (pl *planner) unborn(g *group) []uint64 {
 
 // tombstone destroys a peer. record is the descriptor in the tombstone: TiKV drops messages that
 // have an older epoch, and messages to a peer id in its peer list.
-func (pl *planner) tombstone(p *plan.PeerReport, why string, record raftstate.Region) {
+func (cp *changePlanner) tombstone(p *plan.PeerReport, why string, record raftstate.Region) {
 	a := plan.Action{Kind: plan.ActionTombstone, RegionID: p.RegionID, Old: p.Fingerprint,
 		Reason: why,
 		New:    plan.NewState{State: raftstate.Tombstone, Region: record}}
-	if pl.usedElsewhere[p] {
-		a.Apply = pl.apply(p, pl.follow(p).index)
+	if cp.health.usedElsewhere[p] {
+		a.Apply = cp.apply(p, cp.replicas.follow(p).index)
 	}
-	if f, ok := pl.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
+	if f, ok := cp.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
 		f.commit > p.Applied {
 		end, _ := p.LogEnd()
-		a.Apply = pl.apply(p, min(end, f.commit))
+		a.Apply = cp.apply(p, min(end, f.commit))
 		if end < f.commit {
 			if a.Apply == nil {
 				a.Apply = &plan.ApplyLog{From: p.Applied}
@@ -87,8 +87,8 @@ func (pl *planner) tombstone(p *plan.PeerReport, why string, record raftstate.Re
 			a.Apply.To, a.Apply.Term, a.Apply.Merge = f.commit, 0, &f.MergeEntries
 		}
 	}
-	pl.destroyed[p] = true
-	pl.actions[p.StoreID] = append(pl.actions[p.StoreID], a)
+	cp.effects.destroyed[p] = true
+	cp.addAction(p.StoreID, a)
 }
 
 // without returns a descriptor without the peer on a store, so that PD can place a replica there

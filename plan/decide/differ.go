@@ -248,31 +248,3 @@ func livePeer(peers []*plan.PeerReport, at plan.RegionStore) int {
 	}
 	return -1
 }
-
-// findRivals returns the differences of a region whose replicas do not have the same raft log.
-func (pl *planner) findRivals(g *group) (found []plan.Difference) {
-	all := pl.opt.Examination.Differences
-	i, _ := slices.BinarySearchFunc(all, g.id,
-		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
-	for ; i < len(all) && all[i].Region == g.id; i++ {
-		if all[i].Rivals {
-			found = append(found, all[i])
-		}
-	}
-	return found
-}
-
-// otherHistory returns a reason if the examination has found that the replicas of a region differ,
-// and do not have the same raft log.
-func (pl *planner) otherHistory(g *group) string {
-	for _, d := range pl.findRivals(g) {
-		isDeleted := func(p *plan.PeerReport) bool {
-			return pl.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
-		}
-		// A rewind gives a replica with a bad log a new one, and does not delete it.
-		if pl.rewind() || !slices.ContainsFunc(g.peers, isDeleted) {
-			return "its replicas have applied different log entries"
-		}
-	}
-	return ""
-}

@@ -26,22 +26,22 @@ type doubt struct {
 // doubts gathers them. Keys without a finding are proven complete, so every doubt has to end up
 // here.
 type doubts struct {
-	*planner
+	*review
 	time    *consistent.Time
 	catalog *loss.Catalog
 	all     []doubt
 }
 
 // findDoubts returns the doubts about writes that the result should have.
-func (pl *planner) findDoubts(t *consistent.Time) []doubt {
-	d := &doubts{planner: pl, time: t, catalog: pl.Catalog()}
-	for i := range pl.pieces {
-		if x := &pl.pieces[i]; x.claim != nil {
+func (rv *review) findDoubts(t *consistent.Time) []doubt {
+	d := &doubts{review: rv, time: t, catalog: rv.Catalog()}
+	for i := range rv.keys.pieces {
+		if x := &rv.keys.pieces[i]; x.claim != nil {
 			d.logEnd(x)
 			d.lostEntries(x)
 		}
 	}
-	if len(d.all)+len(pl.found) == 0 {
+	if len(d.all)+len(rv.notes.losses) == 0 {
 		return nil
 	}
 	d.openLocks()
@@ -53,7 +53,7 @@ func (pl *planner) findDoubts(t *consistent.Time) []doubt {
 			p.Since = max(p.Since, consistent.Before(d.heard(p.x), consistent.Window))
 		}
 	}
-	return slices.DeleteFunc(d.all, func(p doubt) bool { return p.Since >= pl.lastTS() })
+	return slices.DeleteFunc(d.all, func(p doubt) bool { return p.Since >= rv.lastTS() })
 }
 
 // writtenTables returns the tables that were being written, in any region. A table can have a
@@ -68,7 +68,7 @@ func (d *doubts) writtenTables() map[int64]bool {
 		out[t.Table] = out[t.Table] ||
 			consistent.BeingWritten(t, min(d.ends.stores[store].Last, d.lastTS()))
 	}
-	for _, a := range d.in.Activity {
+	for _, a := range d.reports.Activity {
 		for _, t := range a.Tables {
 			k := onStore{t.Table, a.StoreID}
 			note(t, a.StoreID)
@@ -104,7 +104,7 @@ func (d *doubts) logEnd(x *piece) {
 		return
 	}
 	m := plan.Missing{Fate: plan.FatePossible, Cause: d.whyOpen(x), Since: end.Proven}
-	if d.stale[string(x.start)] { // the silence of a removed replica says nothing
+	if d.effects.stale[string(x.start)] { // the silence of a removed replica says nothing
 		d.add(x, loss.Finding{Span: x.span(), Missing: m})
 	} else {
 		d.byTable(x, m)
@@ -117,7 +117,7 @@ func (d *doubts) add(x *piece, f loss.Finding) {
 
 // byTable adds the tables of a piece: those that were being written with m, all others as idle.
 func (d *doubts) byTable(x *piece, m plan.Missing) {
-	store, a, end := d.Store(x.p.StoreID), d.activity(x), d.heard(x)
+	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heard(x)
 	// Reports have no activity of raw data and of snapshots. Older ones have none for each table.
 	blind := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
 		a.Tables == nil && a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
@@ -129,7 +129,7 @@ func (d *doubts) byTable(x *piece, m plan.Missing) {
 		found = found && (table != 0 || plan.TableOf(part.Start) == 0 || len(part.End) == 0)
 		p.importing = a.Importing || found && a.Tables[i].Importing
 		p.written = blind || found && consistent.BeingWritten(a.Tables[i], end) ||
-			d.ends.lacking[pieceTable{x, table}] || a.Importing
+			d.txns.lacking[pieceTable{x, table}] || a.Importing
 		if !p.written {
 			p.Fate = plan.FateIdle
 		}
@@ -139,11 +139,11 @@ func (d *doubts) byTable(x *piece, m plan.Missing) {
 
 // lostEntries adds the committed log entries that the region of a piece lacks.
 func (d *doubts) lostEntries(x *piece) {
-	for _, e := range x.g.lostEntries {
+	for _, e := range d.effects.lostEntries[x.g] {
 		f := loss.Finding{Span: x.span(),
 			Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossEntries}}
 		if e.First > x.g.outcome.index { // the entries follow those that the result has
-			f.Since = consistent.Decided(d.activity(x).Mark)
+			f.Since = consistent.Decided(d.replicas.activity(x).Mark)
 		}
 		if d.rewind() { // the entries have changes up to T
 			f.Since = min(f.Since, cmp.Or(e.MinCommitTS, 1)-1, d.opt.ToTS-1)
@@ -151,7 +151,8 @@ func (d *doubts) lostEntries(x *piece) {
 		switch {
 		case e.StoreID == 0: // nobody knows what they have written
 			d.byTable(x, f.Missing)
-		case e.Versions > 0 && x == x.g.keeps && !x.g.joins && !d.rewind():
+		case e.Versions > 0 && x == d.keys.shareOf(x.g).keeps && !d.effects.joins[x.g] &&
+			!d.rewind():
 			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
 			fallthrough
 		default:
@@ -165,13 +166,13 @@ func (d *doubts) lostEntries(x *piece) {
 func (d *doubts) openLocks() {
 	earliest := map[*piece]mvcc.TS{}
 	for _, t := range d.lockedTxns(d.lastTS()) {
-		if rolledBack, _ := d.ev.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
-			d.ends.lockCommits[t.StartTS] != 0 {
+		if rolledBack, _ := d.txns.evidence.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
+			d.txns.lockCommits[t.StartTS] != 0 {
 			continue
 		}
 		since := mvcc.MaxTS
 		for _, key := range t.keys {
-			if x := d.pieceOf([]byte(key)); x.claim == nil {
+			if x := d.keys.pieceOf([]byte(key)); x.claim == nil {
 				since = 0
 			} else if end := d.time.At(x.start); end != nil && key == t.Primary {
 				since = min(since, end.Decided)
@@ -182,7 +183,8 @@ func (d *doubts) openLocks() {
 		m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
 			Since: max(since, t.earliest()-1)}
 		for _, l := range t.locks {
-			if x := d.pieceOf(l.Key); m.Since < d.lastTS() && d.ev.kept(l) && x.claim != nil {
+			if x := d.keys.pieceOf(l.Key); m.Since < d.lastTS() && d.txns.evidence.kept(l) &&
+				x.claim != nil {
 				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), m.Since)
 				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: m}, x: x, written: true}
 				if p.table = tableOf(l.Key); p.table != 0 {

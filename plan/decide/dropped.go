@@ -21,7 +21,7 @@ import (
 // dropped after T. An empty table is no loss, so each finding needs evidence. docs/consistency.md
 // lists it.
 type garbage struct {
-	*planner
+	*review
 	schema *plan.Schema               // at T; nil: not known
 	traces map[uint64]problem.GCTrace // by store
 	seen   bool                       // a trace shows that GC may have changed the schema, too
@@ -55,8 +55,8 @@ type destroyedPart struct {
 }
 
 // newGarbage sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
-func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garbage {
-	g := &garbage{planner: pl, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
+func (rv *review) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garbage {
+	g := &garbage{review: rv, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
 		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	for _, a := range answers {
 		c := plan.AskCollected.Value(a)
@@ -70,7 +70,7 @@ func (pl *planner) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garb
 		n := len(g.destroyed)
 		for _, d := range plan.AskCollected.Value(a).Destroyed {
 			// Without lost stores, the result has no replica that lags.
-			if d.Early && len(pl.opt.FailedStores) == 0 {
+			if d.Early && len(rv.opt.FailedStores) == 0 {
 				continue
 			}
 			kept := g.keptOn(a.StoreID, d.Span)
@@ -119,9 +119,9 @@ func objectsOf(s *plan.Schema) (out []object) {
 
 // keptOn returns the parts of a span that a store still has after the plan.
 func (g *garbage) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
-	for _, x := range g.winnersOf(s.Start, s.End) {
+	for _, x := range g.keys.winnersOf(s.Start, s.End) {
 		if part, ok := s.Cut(x.start, x.end); ok && x.claim != nil {
-			if p := x.g.peerOn(store); x.p.StoreID == store || p != nil && !g.output.destroyed[p] {
+			if p := x.g.peerOn(store); x.p.StoreID == store || p != nil && !g.effects.destroyed[p] {
 				parts = append(parts, part)
 			}
 		}
@@ -189,8 +189,8 @@ func (g *garbage) addLosses() string {
 
 // joinsIn tells whether a kept replica in a span takes rows from others.
 func (g *garbage) joinsIn(s plan.Span) bool {
-	return slices.ContainsFunc(g.winnersOf(s.Start, s.End),
-		func(x piece) bool { return x.claim != nil && x.g.joins })
+	return slices.ContainsFunc(g.keys.winnersOf(s.Start, s.End),
+		func(x piece) bool { return x.claim != nil && g.effects.joins[x.g] })
 }
 
 // tidbGCLife is the shortest tidb_gc_life_time.
@@ -234,14 +234,14 @@ func (g *garbage) markDropped() {
 func (g *garbage) deleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	var lists []plan.Span
 	var done int64
-	for id, t := range g.in.Tables {
+	for id, t := range g.reports.Tables {
 		if t.DB == "mysql" && t.Name == tidb.DoneDeleteRangeTable {
 			lists, done = append(lists, plan.RowSpan(id)), id
 		} else if t.DB == "mysql" && t.Name == tidb.DeleteRangeTable {
 			lists = append(lists, plan.RowSpan(id))
 		}
 	}
-	answers, _, _ := askKept(g.planner, plan.AskDeleteRanges, lists, false,
+	answers, _, _ := askKept(g.review, plan.AskDeleteRanges, lists, false,
 		"which tables and indexes TiDB has dropped",
 		func(q plan.KeptRows) plan.KeptRows { return q })
 	known := map[int64]bool{}
@@ -271,7 +271,9 @@ func (g *garbage) firstRows(spans []plan.Span) []plan.Edges {
 		"whether tables and indexes have rows at "+g.opt.ToTS.String(), false)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
-			g.winnersOf(spans[i].Start, spans[i].End), func(x piece) bool { return x.claim == nil })
+			g.keys.winnersOf(spans[i].Start, spans[i].End), func(x piece) bool {
+				return x.claim == nil
+			})
 	}
 	return found
 }
@@ -331,7 +333,7 @@ func (g *garbage) emptiedOnStores() {
 		if !o.dropped || o.index != nil {
 			continue
 		}
-		for _, x := range g.winnersOf(o.Start, o.End) {
+		for _, x := range g.keys.winnersOf(o.Start, o.End) {
 			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.blind[x.p.StoreID] {
 				parts, spans = append(parts, part{o, x.p.StoreID}), append(spans, s)
 			}
@@ -369,8 +371,8 @@ func (g *garbage) add(s plan.Span, o *object, m plan.Missing) {
 			index = " index " + o.index.Name
 		}
 	} else if id := plan.TableOf(s.Start); id != 0 {
-		f.Name = g.in.TableName(id)
+		f.Name = g.reports.TableName(id)
 	}
-	g.found = append(g.found, f)
+	g.notes.losses = append(g.notes.losses, f)
 	g.names = append(g.names, cmp.Or(f.Name, loss.Keys(g.Layout, s))+index)
 }

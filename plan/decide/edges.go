@@ -12,13 +12,13 @@ import (
 // edges returns the first and the last row of each span, as the kept replicas have them after their
 // unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the plan
 // is not final without the answers. Before act, it misses the rows that a hole adopts.
-func (pl *planner) edges(seek plan.Seek, spans []plan.Span, reason string,
+func (rv *review) edges(seek plan.Seek, spans []plan.Span, reason string,
 	needed bool) []plan.Edges {
-	return pl.edgesWithDeletions(seek, spans, nil, reason, needed)
+	return rv.edgesWithDeletions(seek, spans, nil, reason, needed)
 }
 
 // edgesWithDeletions is edges with a Seek.DeletedAfter for each span. deletedAfter may be nil.
-func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
+func (rv *review) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
 	reason string, needed bool) []plan.Edges {
 	type part struct {
 		span  int
@@ -27,7 +27,7 @@ func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deleted
 	}
 	var parts []part
 	out := make([]plan.Edges, len(spans))
-	queries, logs := map[uint64]*plan.EdgesQuery{}, pl.newKeptLogs()
+	queries, logs := map[uint64]*plan.EdgesQuery{}, rv.replicas.newKeptLogs()
 	add := func(i int, store uint64, kept plan.Span) {
 		s, ok := spans[i].Cut(kept.Start, kept.End)
 		if !ok {
@@ -48,17 +48,18 @@ func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deleted
 		}
 	}
 	for i, span := range spans {
-		for _, x := range pl.winnersOf(span.Start, span.End) {
+		for _, x := range rv.keys.winnersOf(span.Start, span.End) {
 			switch {
 			case x.claim == nil:
-				out[i].Unsure = out[i].Unsure || pl.opt.Mend != nil // another store may have it
-				for _, o := range pl.adopted[string(x.start)] {
+				out[i].Unsure = out[i].Unsure || rv.opt.Mend != nil // another store may have it
+				for _, o := range rv.effects.adopted[string(x.start)] {
 					add(i, o.store, o.Span)
 				}
 			case x.p.HasSnapshot(): // the database has the rows from before it
 				out[i].Unsure = true
 			default:
-				out[i].Unsure = out[i].Unsure || pl.gaps(x.p, pl.follow(x.p)) != ""
+				out[i].Unsure = out[i].Unsure ||
+					rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) != ""
 				logs.add(x.p)
 				add(i, x.p.StoreID, x.span())
 			}
@@ -66,11 +67,11 @@ func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deleted
 	}
 	answers := map[uint64][]plan.Edges{}
 	for store, q := range queries {
-		q.Logs, q.Committed = logs.of[store], pl.committedIn(q.Spans, seek.At)
+		q.Logs, q.Committed = logs.of[store], rv.committedIn(q.Spans, seek.At)
 		asked := plan.AskEdges.Pose("", []uint64{store}, reason, *q)
 		asked.ID = "edges-" + plan.FingerprintOf(asked.Argument).String()
-		if a := plan.AskEdges.Value(pl.Answer(asked.ID, store)); a == nil {
-			pl.pose(asked, needed)
+		if a := plan.AskEdges.Value(rv.Answer(asked.ID, store)); a == nil {
+			rv.notes.pose(asked, needed)
 		} else if len(a.Edges) == len(q.Spans) {
 			answers[store] = a.Edges
 		}
@@ -85,13 +86,13 @@ func (pl *planner) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deleted
 }
 
 // committedIn returns the transactions that have locks in some spans, and have committed by a time.
-func (pl *planner) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
+func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 	if at == mvcc.MaxTS {
 		return nil
 	}
 	spans, starts := plan.Union(slices.Clone(spans)), map[mvcc.TS]bool{}
-	for _, l := range pl.in.Locks {
-		if commit := pl.ends.lockCommits[l.StartTS]; commit != 0 && commit <= at &&
+	for _, l := range rv.reports.Locks {
+		if commit := rv.txns.lockCommits[l.StartTS]; commit != 0 && commit <= at &&
 			plan.HasKey(spans, mvcc.EncodeBytes(nil, l.Key)) {
 			starts[l.StartTS] = true
 		}
@@ -101,26 +102,27 @@ func (pl *planner) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 
 // keptLogs collects the unapplied entries that bring some replicas to the result of the plan.
 type keptLogs struct {
-	pl   *planner
-	of   map[uint64][]plan.KeptLog // by store
-	seen map[*plan.PeerReport]bool
+	replicas *replicaSet
+	of       map[uint64][]plan.KeptLog // by store
+	seen     map[*plan.PeerReport]bool
 }
 
-func (pl *planner) newKeptLogs() *keptLogs {
-	return &keptLogs{pl, map[uint64][]plan.KeptLog{}, map[*plan.PeerReport]bool{}}
+func (rs *replicaSet) newKeptLogs() *keptLogs {
+	return &keptLogs{rs, map[uint64][]plan.KeptLog{}, map[*plan.PeerReport]bool{}}
 }
 
 // add adds the entries of a replica, after those of the regions that it merges in.
-func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.pl.follow(p).index, nil) }
+func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.replicas.follow(p).index, nil) }
 
 func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
 	if p == nil || to <= p.Applied || k.seen[p] {
 		return
 	}
 	k.seen[p] = true
-	a := k.pl.entriesTo(p, min(to, k.pl.follow(p).index), func(source uint64, m sourceMerge) {
-		k.addTo(k.pl.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
-	})
+	a := k.replicas.entriesTo(p, min(to, k.replicas.follow(p).index),
+		func(source uint64, m sourceMerge) {
+			k.addTo(k.replicas.group(source).peerOn(p.StoreID), m.commit, &m.MergeEntries)
+		})
 	if a == nil {
 		a = &plan.ApplyLog{From: p.Applied}
 	}

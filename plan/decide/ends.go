@@ -11,73 +11,69 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// ends is the evidence for how far the kept replicas reach in time.
-type ends struct {
+// logEnds is the evidence for how far the kept replicas reach in time. A replica may lack the last
+// entries that lost stores have committed without it. findEnds sets all fields.
+type logEnds struct {
+	*input
+	replicas *replicaSet
+	keys     *keyMap
+
 	// skewed: the stores are copies of different moments, or their disks have lost synced writes.
 	// Then even a majority can lack committed entries.
-	skewed     bool
-	logDamaged map[uint64]bool // by store
-	repaired   bool            // an earlier repair has left a doubt
-	site       *plan.PDReport  // if all stores of one site of DR Auto-Sync are left
+	skewed bool
+	// logDamaged has the stores whose raft logs may lack entries that they have acknowledged.
+	logDamaged map[uint64]bool
+	// repaired: an earlier repair could not prove that transactions are whole.
+	repaired bool
+	// site is the report of PD if all stores of one site of DR Auto-Sync are left; otherwise nil.
+	site *plan.PDReport
 
-	// See consistent.Evidence.
-	stores    map[uint64]consistent.Store
-	behind    []consistent.Replica
-	undecided []consistent.Undecided
-
-	lags, locked map[*piece]mvcc.TS  // see Lacks and Locked of consistent.Replica
-	lacking      map[pieceTable]bool // the tables of these writes
-	tears        []tear
-	lockCommits  map[mvcc.TS]mvcc.TS // committed transactions that have locks, by start_ts
-
-	doubts []doubt // the result of all this evidence
-
-	completed, stuck int // see plan.Consistency
+	// stores has the last write of each store, and behind the replicas that lack writes of their
+	// region. consistent.Find takes both as signs of a lag.
+	stores map[uint64]consistent.Store
+	behind []consistent.Replica
+	// earlyTears are the keys of committed transactions whose replicas end before these began.
+	earlyTears []tear
 }
 
-type pieceTable struct {
-	x     *piece
-	table int64
-}
-
-// findEnds sums up what the reports say about whole stores.
-func (pl *planner) findEnds() {
-	pl.findStoreEnds()
-	e := &pl.ends
-	e.stores, e.behind = pl.storeEnds(), pl.replicasBehind()
-	for i := 0; i < len(pl.groups) && !e.skewed; i++ {
-		e.skewed = pl.minorityCommit(&pl.groups[i])
+// findEnds sums up what the reports say about the ends of the raft logs. It needs no answers.
+func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
+	le := newLogEnds(replicas, keys)
+	le.stores, le.behind = le.storeEnds(), le.replicasBehind()
+	for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
+		le.skewed = le.minorityCommit(&replicas.groups[i])
 	}
+	le.findEarlyTears()
+	return le
 }
 
-// findStoreEnds is the part of findEnds that needs no groups.
-func (pl *planner) findStoreEnds() {
-	e := &pl.ends
-	*e = ends{logDamaged: map[uint64]bool{}, site: pl.WholeSite(), lags: map[*piece]mvcc.TS{},
-		locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{},
-		lockCommits: map[mvcc.TS]mvcc.TS{}}
-	for _, s := range pl.in.Stores {
-		e.repaired = e.repaired || !s.Earlier.HoldsWithoutGC()
-		e.logDamaged[s.StoreID] = s.HasLogDamage()
+// newLogEnds is the part of findEnds that needs no groups and no keys.
+func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
+	le := &logEnds{input: replicas.input, replicas: replicas, keys: keys,
+		logDamaged: map[uint64]bool{}, site: replicas.WholeSite()}
+	for _, s := range le.reports.Stores {
+		le.repaired = le.repaired || !s.Earlier.HoldsWithoutGC()
+		le.logDamaged[s.StoreID] = s.HasLogDamage()
 	}
-	for _, p := range pl.in.Peers {
+	for _, p := range le.reports.Peers {
 		// TiKV may apply entries before it has logged them, but then it starts again.
 		if p.Live() && p.State != raftstate.Applying && p.Commit > p.Last && p.Stops() != "" {
-			e.logDamaged[p.StoreID] = true
+			le.logDamaged[p.StoreID] = true
 		}
 	}
+	return le
 }
 
 // storeEnds returns how each store ends.
-func (pl *planner) storeEnds() map[uint64]consistent.Store {
+func (le *logEnds) storeEnds() map[uint64]consistent.Store {
 	out, open := map[uint64]consistent.Store{}, map[uint64]*consistent.Recent{}
-	for _, s := range pl.in.Stores {
+	for _, s := range le.reports.Stores {
 		out[s.StoreID], open[s.StoreID] = consistent.Store{Last: s.NewestCommit},
 			new(consistent.Recent)
 	}
 	busy := map[uint64]mvcc.TS{}
-	peersOf, g := pl.in.PeersOf(), group{}
-	for i, a := range pl.in.Activity {
+	peersOf, g := le.reports.PeersOf(), group{}
+	for i, a := range le.reports.Activity {
 		if i == 0 || a.RegionID != g.id {
 			g.id, g.peers = a.RegionID, peersOf(a.RegionID)
 		}
@@ -105,16 +101,16 @@ func (pl *planner) storeEnds() map[uint64]consistent.Store {
 }
 
 // replicasBehind returns the replicas that lack writes which the best one of their region has.
-func (pl *planner) replicasBehind() (out []consistent.Replica) {
-	for i := range pl.groups {
-		g := &pl.groups[i]
+func (le *logEnds) replicasBehind() (out []consistent.Replica) {
+	for i := range le.replicas.groups {
+		g := &le.replicas.groups[i]
 		if g.best == nil {
 			continue
 		}
-		best := pl.in.ActivityOf(g.id, g.best.StoreID)
-		for _, p := range pl.Current(g.peers) {
+		best := le.reports.ActivityOf(g.id, g.best.StoreID)
+		for _, p := range le.Current(g.peers) {
 			last := max(p.Last, p.Applied)
-			r := replicaEnd(p, pl.in.ActivityOf(g.id, p.StoreID))
+			r := replicaEnd(p, le.reports.ActivityOf(g.id, p.StoreID))
 			if g.best.Applied <= last || best.Mark <= r.Mark {
 				continue
 			}
@@ -138,12 +134,9 @@ func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 		Pause: time.Duration(a.PauseMS) * time.Millisecond}
 }
 
-// horizon returns the newest timestamp on a store. The store was running until then.
-func (pl *planner) horizon(store uint64) mvcc.TS { return pl.Store(store).MaxTS }
-
 // minorityCommit tells whether an entry is committed although no majority can have it. That is
 // impossible if all stores are as their servers left them.
-func (pl *planner) minorityCommit(g *group) bool {
+func (le *logEnds) minorityCommit(g *group) bool {
 	known := uint64(raftstate.InitLogIndex)
 	for _, p := range g.peers {
 		if p.Region.Epoch.ConfVer != g.peers[0].Region.Epoch.ConfVer {
@@ -154,7 +147,7 @@ func (pl *planner) minorityCommit(g *group) bool {
 	return g.best != nil && len(g.outcome.steps) == 0 &&
 		!plan.Quorum(g.best.Region, func(q raftstate.Peer) bool {
 			p := g.peerOn(q.StoreID)
-			if p == nil || !pl.remembers(g, q) {
+			if p == nil || !le.remembers(g, q) {
 				return true
 			}
 			end, _ := p.LogEnd()
@@ -164,13 +157,14 @@ func (pl *planner) minorityCommit(g *group) bool {
 
 // remembers tells whether the result has every entry that a peer has acknowledged, if the region
 // has committed it.
-func (pl *planner) remembers(g *group, q raftstate.Peer) bool {
-	s, p := pl.Store(q.StoreID), g.peerOn(q.StoreID)
+func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
+	s, p := le.Store(q.StoreID), g.peerOn(q.StoreID)
 	switch {
-	case s == nil || pl.Abandoned(q.StoreID) || pl.ends.logDamaged[q.StoreID]:
+	case s == nil || le.Abandoned(q.StoreID) || le.logDamaged[q.StoreID]:
 		return false
 	case p == nil: // it has not been created yet, or it was deleted
-		return !s.Damaged && !s.MendDeleted && pl.canBeCreated(g.id, q, g.best.Region.Epoch)
+		return !s.Damaged && !s.MendDeleted &&
+			le.replicas.canBeCreated(g.id, q, g.best.Region.Epoch)
 	}
 	own, _ := p.Region.PeerOn(p.StoreID)
 	end, term := p.LogEnd()
@@ -179,41 +173,41 @@ func (pl *planner) remembers(g *group, q raftstate.Peer) bool {
 }
 
 // short tells whether a piece is known to lack committed log entries.
-func (pl *planner) short(x *piece) bool {
-	return x.p != x.g.best || !x.whole() || slices.ContainsFunc(pl.Current(x.g.peers),
+func (le *logEnds) short(x *piece) bool {
+	return x.p != x.g.best || !x.whole() || slices.ContainsFunc(le.Current(x.g.peers),
 		func(p *plan.PeerReport) bool { return max(p.Applied, p.Commit) > x.g.outcome.index })
 }
 
 // closed returns the time up to which a piece has all committed entries, because a survivor is in
 // every majority. It is mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven.
-func (pl *planner) closed(x *piece) mvcc.TS {
-	if x.claim == nil || pl.short(x) {
+func (le *logEnds) closed(x *piece) mvcc.TS {
+	if x.claim == nil || le.short(x) {
 		return 0
 	}
-	g, e := x.g, &pl.ends
+	g := x.g
 	now, _ := g.outcome.region(x.p, g.outcome.index)
-	if !e.skewed && pl.siteRemembers(g, now) && pl.siteRemembers(g, x.p.Region) {
+	if !le.skewed && le.siteRemembers(g, now) && le.siteRemembers(g, x.p.Region) {
 		return mvcc.MaxTS
 	}
 	// knownUntil tells whether each majority has a survivor that was running at ts.
 	knownUntil := func(ts mvcc.TS) bool {
 		away := func(q raftstate.Peer) bool {
-			return !pl.remembers(g, q) || pl.horizon(q.StoreID) < ts
+			return !le.remembers(g, q) || le.horizon(q.StoreID) < ts
 		}
 		return !plan.Quorum(now, away) && (now == x.p.Region || !plan.Quorum(x.p.Region, away))
 	}
 	// The earlier repair has made the survivor the only voter.
-	if e.repaired && plan.Quorum(now, func(q raftstate.Peer) bool {
+	if le.repaired && plan.Quorum(now, func(q raftstate.Peer) bool {
 		return q.StoreID == x.p.StoreID
 	}) || !knownUntil(0) {
 		return 0
 	}
-	if !e.skewed {
+	if !le.skewed {
 		return mvcc.MaxTS
 	}
 	until := mvcc.TS(0)
 	for _, p := range g.peers {
-		if h := pl.horizon(p.StoreID); h > until && knownUntil(h) {
+		if h := le.horizon(p.StoreID); h > until && knownUntil(h) {
 			until = h
 		}
 	}
@@ -223,8 +217,8 @@ func (pl *planner) closed(x *piece) mvcc.TS {
 // siteRemembers tells whether DR Auto-Sync proves that the result has all committed entries of a
 // region. In the state sync, a commit needs a voter of each site that has voters. Any voter of the
 // site may have been that one, and learners never count.
-func (pl *planner) siteRemembers(g *group, r *raftstate.Region) bool {
-	pd := pl.ends.site
+func (le *logEnds) siteRemembers(g *group, r *raftstate.Region) bool {
+	pd := le.site
 	if pd == nil || pd.DRState != "sync" || pd.DRReserve != "" {
 		return false
 	}
@@ -234,16 +228,17 @@ func (pl *planner) siteRemembers(g *group, r *raftstate.Region) bool {
 		if i >= 0 && q.Role != raftstate.Learner {
 			site := pd.Stores[i].Labels[sites.LabelKey]
 			before, seen := all[site]
-			all[site] = (before || !seen) && pl.remembers(g, q)
+			all[site] = (before || !seen) && le.remembers(g, q)
 		}
 	}
 	return all[sites.Primary] || all[sites.DR]
 }
 
 // mayLag tells whether any kept replica may lack committed entries or rows.
-func (pl *planner) mayLag() bool {
-	for i := range pl.pieces {
-		if x := &pl.pieces[i]; !x.packed && (pl.closed(x) != mvcc.MaxTS || !pl.asReported(x)) {
+func (le *logEnds) mayLag() bool {
+	for i := range le.keys.pieces {
+		if x := &le.keys.pieces[i]; !x.packed &&
+			(le.closed(x) != mvcc.MaxTS || !le.replicas.asReported(x)) {
 			return true
 		}
 	}
@@ -251,62 +246,12 @@ func (pl *planner) mayLag() bool {
 }
 
 // activity returns the activity of the replica that serves a piece; zero if it has no recent one.
-func (pl *planner) activity(x *piece) plan.Activity {
-	a := pl.in.ActivityOf(x.p.RegionID, x.p.StoreID)
-	for _, g := range x.p.EntriesAbove(pl.follow(x.p).index) {
+func (rs *replicaSet) activity(x *piece) plan.Activity {
+	a := rs.reports.ActivityOf(x.p.RegionID, x.p.StoreID)
+	for _, g := range x.p.EntriesAbove(rs.follow(x.p).index) {
 		if g.Write != nil && g.Last <= x.p.Commit { // the result lacks these entries
 			a.Mark = min(a.Mark, g.Write.MinTS())
 		}
 	}
 	return a
-}
-
-// rangeAt describes the end of the replica that serves a piece. It is false if that lacks nothing.
-func (pl *planner) rangeAt(x *piece, newest mvcc.TS) (consistent.Range, bool) {
-	e := &pl.ends
-	r := consistent.Range{Span: x.span(), Closed: pl.closed(x)}
-	if _, old := pl.stale[string(x.start)]; old {
-		r.Closed = 0
-	}
-	if r.Closed == mvcc.MaxTS && e.lags[x] == 0 {
-		return r, false
-	}
-	a := pl.activity(x)
-	r.Replica = replicaEnd(x.p, a)
-	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, e.lags[x], e.locked[x]
-	async := e.site != nil && e.site.DRState != "sync" && r.Closed != mvcc.MaxTS
-	if short := pl.short(x); short && r.Mark >= consistent.Before(newest, consistent.Reach) {
-		r.Short = true
-	} else if r.Lacks == 0 && (short || async && !x.p.Quiet()) {
-		r.Lacks = newest
-	}
-	for _, p := range x.g.peers {
-		if p != x.p {
-			r.Others = append(r.Others, p.StoreID)
-		}
-	}
-	return r, true
-}
-
-// newest returns the newest commit_ts of the result.
-func (pl *planner) newest() (ts mvcc.TS) {
-	for _, s := range pl.in.Stores {
-		ts = max(ts, s.NewestCommit)
-	}
-	for _, commit := range pl.ends.lockCommits {
-		ts = max(ts, commit)
-	}
-	return max(ts, pl.packedCommit, newestUnapplied(pl.in.Peers))
-}
-
-// newestUnapplied returns the newest commit_ts in the unapplied entries of some peers.
-func newestUnapplied(peers []*plan.PeerReport) (ts mvcc.TS) {
-	for _, p := range peers {
-		for _, g := range p.EntriesAbove(p.Applied) {
-			if g.Write != nil {
-				ts = max(ts, g.Write.MaxCommitTS)
-			}
-		}
-	}
-	return ts
 }

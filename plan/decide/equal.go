@@ -11,7 +11,7 @@ import (
 // equals returns the replicas that a region keeps in a rewind, and the index at which their new
 // logs begin. This is the last entry that changes anything at or below T. Some replicas may have
 // applied later entries. Those change only versions newer than T, which the rewind deletes.
-func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
+func (dg *diagnosis) equals(g *group) (at uint64, kept []*plan.PeerReport,
 	notKept map[uint64]string) {
 	w := g.best
 	last, _ := w.LogEnd()
@@ -24,27 +24,27 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 		switch {
 		case p == w:
 			continue
-		case !pl.usable(p):
-			why = pl.whyNot(p)
-		case pl.Abandoned(p.StoreID) && !pl.Abandoned(w.StoreID):
+		case !dg.replicas.usable(p):
+			why = dg.replicas.whyNot(p)
+		case dg.Abandoned(p.StoreID) && !dg.Abandoned(w.StoreID):
 			why = "an earlier repair counted its store as failed"
 		case p.HasSnapshot():
 			why = "it waits for a snapshot"
-		case pl.gaps(p, pl.follow(p)) != "":
-			why = pl.gaps(p, pl.follow(p))
-		case pl.gaps(w, g.outcome) != "":
+		case dg.replicas.gaps(p, dg.replicas.follow(p)) != "":
+			why = dg.replicas.gaps(p, dg.replicas.follow(p))
+		case dg.replicas.gaps(w, g.outcome) != "":
 			why = differs
 		case wentOwnWay(w, p):
 			why = ownHistory
-		case pl.otherHistory(g) != "":
+		case dg.otherHistory(g) != "":
 			why = differsFromOthers
-		case pl.usedElsewhere[p]:
+		case dg.usedElsewhere[p]:
 			why = "its data are used for another region"
 		case end < w.Truncated.Index:
 			why = "it lags behind the start of the kept log"
 		case p.Applied > last || !sameLog(w, p, p.Applied):
 			why = "it has applied entries that the kept log lacks"
-		case pl.isComparedInPart(p) || pl.isComparedInPart(w):
+		case dg.replicas.isComparedInPart(p) || dg.replicas.isComparedInPart(w):
 			why = "not all its rows could be compared with those of the kept replica"
 		}
 		notKept[p.StoreID] = why
@@ -53,11 +53,11 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 			from = min(from, p.Applied)
 		}
 	}
-	at = max(from, plan.LastAtOrBelow(g.peers, w, from, g.outcome.index, pl.opt.ToTS))
+	at = max(from, plan.LastAtOrBelow(g.peers, w, from, g.outcome.index, dg.opt.ToTS))
 	kept = append(kept, w)
 	region, _ := g.outcome.region(w, at)
 	for _, p := range rest {
-		o := pl.follow(p)
+		o := dg.replicas.follow(p)
 		mine, _ := o.region(p, at)
 		if o.index < at || !sameLog(w, p, at) || mine.Epoch.Version != region.Epoch.Version {
 			notKept[p.StoreID] = fmt.Sprintf("its log lacks entries up to %d, which change "+
@@ -71,12 +71,12 @@ func (pl *planner) equals(g *group) (at uint64, kept []*plan.PeerReport,
 
 // isComparedInPart tells whether the examination could not see if a replica lacks rows, or one that
 // it merges in.
-func (pl *planner) isComparedInPart(p *plan.PeerReport) bool {
+func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 	inPart := func(region uint64) bool {
-		return pl.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
+		return rs.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
 	}
-	return len(pl.inPart) > 0 && (inPart(p.RegionID) ||
-		slices.ContainsFunc(pl.follow(p).steps, func(s step) bool {
+	return len(rs.inPart) > 0 && (inPart(p.RegionID) ||
+		slices.ContainsFunc(rs.follow(p).steps, func(s step) bool {
 			return s.admin != nil && s.admin.Source != nil && inPart(s.admin.Source.ID)
 		}))
 }
@@ -90,13 +90,13 @@ func sameLog(a, b *plan.PeerReport, index uint64) bool {
 // equal tells whether a rewind needs to change no record of a region: all its replicas are here,
 // are sound, and have the same log. TiKV has applied all of it that has an effect: no entry can
 // bring a deleted version back.
-func (pl *planner) equal(g *group) bool {
+func (dg *diagnosis) equal(g *group) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
-	return len(g.peers) == len(first.Region.Peers) && g.whyUnhealthy == "" && !g.obsolete &&
+	return len(g.peers) == len(first.Region.Peers) &&
 		!slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
 			e, t := p.LogEnd()
-			return e != end || t != term || !p.Region.Equal(*first.Region) || pl.mustDelete(p) ||
+			return e != end || t != term || !p.Region.Equal(*first.Region) || dg.mustDelete(p) ||
 				p.State != raftstate.Normal || !p.Inert() || p.Region.IsInFlashback ||
 				slices.ContainsFunc(p.StartRules, func(r plan.StartRule) bool {
 					return r.Consequence != raftstate.StopsOldLines.String()

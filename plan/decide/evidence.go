@@ -2,7 +2,6 @@ package decide
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
@@ -19,36 +18,35 @@ func keyQuestionID(key raftstate.Key, start mvcc.TS) string {
 	return fmt.Sprintf("key-%s-%s", key, start)
 }
 
-// answeredBy tells whether every store that a question goes to has answered it.
-func (pl *planner) answeredBy(q *plan.Question) bool {
-	for _, s := range q.Stores {
-		if pl.Answer(q.ID, s) == nil {
-			return false
-		}
-	}
-	return true
-}
-
 // answered implements txn.Evidence with the answers of the stores. A commit record or a rollback
 // record counts on every store. A lock, or the absence of records, counts only on the store whose
 // replica the region keeps.
 type answered struct {
-	pl      *planner
-	locks   map[string][]*plan.LockReport // by raw user key
-	commits map[mvcc.TS]mvcc.TS           // that the stores have found at any key, by start_ts
-	start   mvcc.TS                       // of the transaction that is being judged
-	open    bool                          // a question about transactions has no answer yet
+	*input
+	replicas *replicaSet
+	keys     *keyMap
+	notes    *notes
+
+	// newAnswered fills these. locks has the reported locks by their raw user key. commits has each
+	// commit_ts that a store has found at any key, by its start_ts.
+	locks   map[string][]*plan.LockReport
+	commits map[mvcc.TS]mvcc.TS
+	// start is the start_ts of the transaction that txn.Judge is deciding. Its caller sets it.
+	start mvcc.TS
+	// open is set as soon as a question about a transaction has no answer.
+	open bool
 }
 
-func (pl *planner) newAnswered() *answered {
-	e := &answered{pl: pl, locks: map[string][]*plan.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
-	for _, l := range pl.in.Locks {
+func newAnswered(replicas *replicaSet, keys *keyMap, n *notes) *answered {
+	e := &answered{input: replicas.input, replicas: replicas, keys: keys, notes: n,
+		locks: map[string][]*plan.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
+	for _, l := range e.reports.Locks {
 		e.locks[string(l.Key)] = append(e.locks[string(l.Key)], l)
 	}
-	for _, t := range pl.in.Logged {
+	for _, t := range e.reports.Logged {
 		e.commits[t.StartTS] = t.CommitTS
 	}
-	for a, found := range plan.AskCommits.Values(pl.in.Answers) {
+	for a, found := range plan.AskCommits.Values(e.reports.Answers) {
 		for _, c := range found.Commits {
 			if e.counts(a.StoreID, c.RegionID, c.Index) {
 				e.commits[c.StartTS] = c.CommitTS
@@ -61,32 +59,17 @@ func (pl *planner) newAnswered() *answered {
 // has tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
 func (e *answered) has(q *plan.Question, needed bool) bool {
-	if e.pl.answeredBy(q) {
+	if e.answeredBy(q) {
 		return true
 	}
-	e.pl.pose(q, needed)
+	e.notes.pose(q, needed)
 	e.open = true
 	return false
 }
 
-// pose adds a question to the plan. needed: the plan is not final without the answer.
-func (pl *planner) pose(q *plan.Question, needed bool) {
-	if old := pl.ask[q.ID]; old != nil {
-		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
-		needed = needed || !pl.optional[q.ID]
-	}
-	pl.ask[q.ID], pl.optional[q.ID] = q, !needed
-}
-
-// pieceOf returns the piece of the key space that has a raw user key.
-func (pl *planner) pieceOf(user []byte) *piece {
-	key := mvcc.EncodeBytes(nil, user)
-	return &pl.winnersOf(key, append(key, 0))[0]
-}
-
 // home returns the replica that serves a key after the repair; nil without one.
 func (e *answered) home(user []byte) *plan.PeerReport {
-	if x := e.pl.pieceOf(user); x.claim != nil {
+	if x := e.keys.pieceOf(user); x.claim != nil {
 		return x.p
 	}
 	return nil
@@ -104,14 +87,14 @@ func (e *answered) counts(store, region, index uint64) bool {
 	if index == 0 {
 		return true
 	}
-	g := e.pl.group(region)
+	g := e.replicas.group(region)
 	p := g.peerOn(store)
 	return p != nil && g.best != nil && index <= plan.CommonEnd(g.best, p) &&
 		index <= g.outcome.index
 }
 
 func (e *answered) facts(user []byte, start mvcc.TS, f func(a *plan.Answer, k plan.KeyFact) bool) {
-	for _, a := range e.pl.Answers(keyQuestionID(user, start)) {
+	for _, a := range e.Answers(keyQuestionID(user, start)) {
 		at := plan.AskKey.Value(a)
 		for _, k := range at.Facts {
 			if e.counts(a.StoreID, at.RegionID, k.Index) && f(a, k) {
@@ -134,15 +117,15 @@ const (
 
 // state returns what the kept replica has of a transaction at a key.
 func (e *answered) state(user []byte, start mvcc.TS) keyState {
-	x := e.pl.pieceOf(user)
+	x := e.keys.pieceOf(user)
 	if x.claim == nil {
 		return keyMissing
 	}
-	a := plan.AskKey.Value(e.pl.Answer(keyQuestionID(user, start), x.p.StoreID))
+	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, start), x.p.StoreID))
 	if a == nil || !a.Here {
 		return keyUnknown
 	}
-	state, end := keyMissing, e.pl.follow(x.p).index
+	state, end := keyMissing, e.replicas.follow(x.p).index
 	for _, k := range a.Facts {
 		switch {
 		case k.Index > end && a.RegionID == x.p.RegionID:
@@ -157,15 +140,10 @@ func (e *answered) state(user []byte, start mvcc.TS) keyState {
 		}
 	}
 	// After a merge, the log of another region has the later writes to the key.
-	if a.RegionID != x.p.RegionID || !e.pl.asReported(x) {
+	if a.RegionID != x.p.RegionID || !e.replicas.asReported(x) {
 		return keyUnknown
 	}
 	return state
-}
-
-// asReported tells whether the result has exactly the records that the store of a piece knows of.
-func (pl *planner) asReported(x *piece) bool {
-	return pl.rests[x.p] == nil && !x.p.HasSnapshot() && pl.gaps(x.p, pl.follow(x.p)) == ""
 }
 
 // CommitOf and the following methods implement txn.Evidence.
@@ -200,7 +178,7 @@ func (e *answered) LockOf(user []byte) (out []mvcc.Lock, err error) {
 		if l.StoreID != home.StoreID {
 			continue
 		}
-		if g := e.pl.group(l.RegionID); l.Index > 0 && (g == nil || g.best == nil ||
+		if g := e.replicas.group(l.RegionID); l.Index > 0 && (g == nil || g.best == nil ||
 			l.Index > g.outcome.index) {
 			continue
 		}
@@ -221,6 +199,6 @@ func (e *answered) Here(user []byte) bool {
 	if h == nil {
 		return false
 	}
-	a := plan.AskKey.Value(e.pl.Answer(keyQuestionID(user, e.start), h.StoreID))
+	a := plan.AskKey.Value(e.Answer(keyQuestionID(user, e.start), h.StoreID))
 	return a != nil && a.Here
 }

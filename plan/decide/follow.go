@@ -47,7 +47,7 @@ func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, ra
 }
 
 // follow returns the outcome of the unapplied entries of a replica.
-func (pl *planner) follow(p *plan.PeerReport) outcome {
+func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	o := outcome{}
 	o.index, o.term = p.LogEnd()
 	if p.HasSnapshot() {
@@ -84,7 +84,7 @@ func (pl *planner) follow(p *plan.PeerReport) outcome {
 			// for corruption and stop.
 			needed = g.Admin.HashIndex > p.Applied
 		case g.Changes(cur):
-			if why := pl.cannot(p, g); why != "" {
+			if why := rs.cannot(p, g); why != "" {
 				return halt(first, why)
 			}
 			s := step{index: first, admin: g.Admin}
@@ -108,7 +108,7 @@ func (pl *planner) follow(p *plan.PeerReport) outcome {
 }
 
 // cannot returns why a repair cannot apply an admin entry that takes effect; "" if it can.
-func (pl *planner) cannot(p *plan.PeerReport, g plan.LogGroup) string {
+func (rs *replicaSet) cannot(p *plan.PeerReport, g plan.LogGroup) string {
 	if g.Admin == nil || g.Admin.Type != raftstate.AdminCommitMerge {
 		return ""
 	}
@@ -116,15 +116,15 @@ func (pl *planner) cannot(p *plan.PeerReport, g plan.LogGroup) string {
 		return "the merge names no source region"
 	}
 	id, epoch := g.Admin.Source.ID, g.Admin.Source.Epoch
-	source := pl.group(id)
+	source := rs.group(id)
 	s := source.peerOn(p.StoreID)
 	switch {
-	case s == nil || !pl.usable(s):
+	case s == nil || !rs.usable(s):
 		return fmt.Sprintf("it merges in region %d, which has no usable copy on this store", id)
 	case s.LacksMerge(g.Admin):
 		return fmt.Sprintf("it merges in region %d, whose log on this store ends at %d, before "+
 			"the %d entries that the merge carries", id, s.Last, g.Admin.SourceEntries)
-	case pl.follow(s).stop != "" && pl.follow(s).index < min(g.Admin.Commit, s.Last):
+	case rs.follow(s).stop != "" && rs.follow(s).index < min(g.Admin.Commit, s.Last):
 		return fmt.Sprintf("it merges in region %d, whose log on this store cannot be read", id)
 	case slices.ContainsFunc(source.peers, func(o *plan.PeerReport) bool {
 		return o.Region.Epoch.Version > epoch.Version
@@ -132,4 +132,42 @@ func (pl *planner) cannot(p *plan.PeerReport, g plan.LogGroup) string {
 		return fmt.Sprintf("it merges in region %d, which has rolled the merge back", id)
 	}
 	return ""
+}
+
+// entriesTo is apply, and calls merges for the source of each merge.
+func (rs *replicaSet) entriesTo(p *plan.PeerReport, to uint64,
+	merges func(source uint64, m sourceMerge)) *plan.ApplyLog {
+	if to <= p.Applied {
+		return nil
+	}
+	a := &plan.ApplyLog{From: p.Applied, To: to}
+	if r := rs.rests[p]; r != nil && to > r.after {
+		a.Rest, a.Holes = r.entries[:to-r.after], len(r.holes) > 0
+	}
+	a.Term, _ = p.TermAt(to)
+	for _, s := range rs.follow(p).steps {
+		if s.index > to {
+			break
+		}
+		step := plan.RegionStep{Index: s.index, Region: s.after}
+		if s.admin != nil {
+			step.Type = s.admin.Type
+			if s.admin.Type == raftstate.AdminCommitMerge {
+				m := plan.MergeEntries{RegionID: p.RegionID, Index: s.index}
+				if r := rs.rests[p]; r != nil && s.index > r.after {
+					m.Entry = r.entries[s.index-r.after-1]
+				}
+				merges(s.admin.Source.ID, sourceMerge{m, s.admin.Commit})
+			}
+		}
+		a.Steps = append(a.Steps, step)
+	}
+	return a
+}
+
+// sourceMerge is a merge that the plan applies on one store. commit is the last log entry of the
+// source.
+type sourceMerge struct {
+	plan.MergeEntries
+	commit uint64
 }

@@ -13,57 +13,68 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// lateKeys are the keys with rows that came after T, and have older timestamps.
+type lateKeys struct {
+	// reused are the keys of table ids and index ids that TiDB had not given out at T.
+	reused []plan.Span
+	// ingested are the keys of the SSTs that were ingested after T, or may have been.
+	ingested []plan.Span
+}
+
+func (l lateKeys) isEmpty() bool { return len(l.reused)+len(l.ingested) == 0 }
+
 // lateRows names the rows that came after T, and that a rewind keeps. Imports and restores ingest
 // rows with older timestamps.
-func (pl *planner) lateRows() {
-	if !pl.rewind() {
-		return
+func (rv *review) lateRows() (late lateKeys) {
+	if !rv.rewind() {
+		return late
 	}
-	logged, unsure := pl.lateIngests()
-	pl.reused, pl.ingested = pl.reusedIDs(), plan.Union(slices.Concat(logged, unsure))
+	logged, unsure := rv.lateIngests()
+	late.reused, late.ingested = rv.reusedIDs(), plan.Union(slices.Concat(logged, unsure))
 	// A table under a reused id has come after T, whatever else the files show.
-	logged = plan.Outside(logged, pl.reused)
-	pl.keptIngests(logged, true)
-	pl.keptIngests(slices.DeleteFunc(plan.Outside(unsure, pl.reused),
+	logged = plan.Outside(logged, late.reused)
+	rv.keptIngests(logged, true)
+	rv.keptIngests(slices.DeleteFunc(plan.Outside(unsure, late.reused),
 		func(s plan.Span) bool { return plan.Touches(logged, s) }), false)
+	return late
 }
 
 // lateIngests returns the keys into which the kept replicas have ingested SSTs after T: by their
 // raft logs, and by the times of their SSTs alone.
-func (pl *planner) lateIngests() (logged, unsure []plan.Span) {
+func (rv *review) lateIngests() (logged, unsure []plan.Span) {
 	regions := map[uint64][]uint64{}
-	for _, p := range pl.in.Peers {
+	for _, p := range rv.reports.Peers {
 		if slices.ContainsFunc(p.Log,
 			func(g plan.LogGroup) bool { return g.Write != nil && g.Write.Ingests > 0 }) {
 			regions[p.StoreID] = append(regions[p.StoreID], p.RegionID)
 		}
 	}
 	answers := map[uint64]*plan.Ingests{}
-	for _, store := range pl.StoreIDs() {
-		q := plan.AskIngests.Pose(fmt.Sprintf("ingests-%s", pl.opt.ToTS), []uint64{store},
-			"which SSTs were ingested after T", plan.IngestsQuery{At: pl.opt.ToTS,
+	for _, store := range rv.StoreIDs() {
+		q := plan.AskIngests.Pose(fmt.Sprintf("ingests-%s", rv.opt.ToTS), []uint64{store},
+			"which SSTs were ingested after T", plan.IngestsQuery{At: rv.opt.ToTS,
 				Regions: regions[store]})
 		if len(regions[store]) > 0 {
 			q.ID += fmt.Sprintf("-%d", store)
 		}
-		if answers[store] = plan.AskIngests.Value(pl.Answer(q.ID, store)); answers[store] == nil {
-			pl.pose(q, len(regions[store]) > 0)
+		if answers[store] = plan.AskIngests.Value(rv.Answer(q.ID, store)); answers[store] == nil {
+			rv.notes.pose(q, len(regions[store]) > 0)
 			answers[store] = &plan.Ingests{}
 		}
 	}
 	for store, a := range answers {
 		for _, x := range a.Logged {
-			if pl.ev.counts(store, x.RegionID, x.Index) {
+			if rv.txns.evidence.counts(store, x.RegionID, x.Index) {
 				logged = append(logged, x.Span)
 			}
 		}
 		for _, s := range a.SSTs {
-			for _, x := range pl.winnersOf(s.Start, s.End) {
+			for _, x := range rv.keys.winnersOf(s.Start, s.End) {
 				// A snapshot reaches one replica, an ingest all that have applied as much.
 				part, ok := s.Cut(x.start, x.end)
 				if ok && x.claim != nil && x.p.StoreID == store &&
 					!slices.ContainsFunc(x.g.peers, func(p *plan.PeerReport) bool {
-						return pl.usable(p) && p.Applied >= x.p.Applied &&
+						return rv.replicas.usable(p) && p.Applied >= x.p.Applied &&
 							!plan.Touches(answers[p.StoreID].SSTs, part)
 					}) {
 					unsure = append(unsure, part)
@@ -75,10 +86,10 @@ func (pl *planner) lateIngests() (logged, unsure []plan.Span) {
 }
 
 // keptIngests adds a problem if ingested spans have rows at T.
-func (pl *planner) keptIngests(spans []plan.Span, logged bool) {
-	p, data := &problem.IngestedAfterT{T: pl.opt.ToTS, Logged: logged}, pl.Data()
+func (rv *review) keptIngests(spans []plan.Span, logged bool) {
+	p, data := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: logged}, rv.Data()
 	var all plan.Edges
-	for _, e := range pl.edges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
+	for _, e := range rv.edges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
 		logged) {
 		all.Append(e)
 		if e.Found() {
@@ -88,8 +99,8 @@ func (pl *planner) keptIngests(spans []plan.Span, logged bool) {
 	}
 	if all.Found() {
 		s := spanOfRows(all)
-		p.Data, p.Tables = cmp.Or(data.String(), pl.DataIn(s.Start, s.End)), data.Tables()
-		pl.problem(p)
+		p.Data, p.Tables = cmp.Or(data.String(), rv.DataIn(s.Start, s.End)), data.Tables()
+		rv.notes.problem(p)
 	}
 }
 
@@ -97,19 +108,20 @@ func spanOfRows(e plan.Edges) plan.Span { return plan.SpanOfRows(e.First.Key, e.
 
 // reusedIDs adds a problem if there are rows at T under ids that TiDB will give out after the
 // rewind. It returns their keys.
-func (pl *planner) reusedIDs() (found []plan.Span) {
-	at, needed := pl.opt.ToTS, pl.hasSystemTables()
-	schema := pl.schemaAt(at, needed)
+func (rv *review) reusedIDs() (found []plan.Span) {
+	at, needed := rv.opt.ToTS, rv.hasSystemTables()
+	schema := rv.schemaAt(at, needed)
 	if schema == nil || schema.NextGlobalID == 0 {
 		return nil
 	}
 	spans := []plan.Span{userSpan(tidb.TablesAbove(schema.NextGlobalID))}
 	owners := []*plan.SchemaTable{nil}
-	lags := pl.mayLag()
+	lags := rv.ends.mayLag()
 	for i := range schema.Tables {
 		t := &schema.Tables[i]
 		// Only a later change of the table can have given out another id.
-		if now, exists := pl.in.Tables[t.ID]; t.NoRows || exists && now.CommitTS <= at && !lags {
+		if now, exists := rv.reports.Tables[t.ID]; t.NoRows || exists && now.CommitTS <= at &&
+			!lags {
 			continue
 		}
 		last := t.MaxIndexID
@@ -121,14 +133,14 @@ func (pl *planner) reusedIDs() (found []plan.Span) {
 		}
 	}
 	var names []string
-	for i, e := range pl.edges(plan.Seek{At: at}, spans,
+	for i, e := range rv.edges(plan.Seek{At: at}, spans,
 		"whether rows are under ids that the schema at T has not given out", needed) {
 		if !e.Found() {
 			continue
 		}
 		found = append(found, spans[i])
 		if owners[i] == nil {
-			tables := pl.Data()
+			tables := rv.Data()
 			tables.AddRows(spanOfRows(e))
 			names = append(names, tables.String())
 		} else {
@@ -141,7 +153,7 @@ func (pl *planner) reusedIDs() (found []plan.Span) {
 		names = append(names[:most], text.Plural(len(names)-most, "more index", "more indexes"))
 	}
 	if len(names) > 0 {
-		pl.problem(&problem.ReusedIDs{T: at, NextGlobalID: schema.NextGlobalID,
+		rv.notes.problem(&problem.ReusedIDs{T: at, NextGlobalID: schema.NextGlobalID,
 			Data: strings.Join(names, ", ")})
 	}
 	return found

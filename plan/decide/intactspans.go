@@ -23,30 +23,30 @@ func (w intactSpans) at(s plan.Span) plan.Intact {
 
 // intactParts returns where the kept replica is intact, and where each replica of t.from is. The
 // records may be in the unapplied writes of their logs.
-func (pl *planner) intactParts(t *taking) (own intactSpans, others []intactSpans) {
+func (cp *changePlanner) intactParts(t *taking) (own intactSpans, others []intactSpans) {
 	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
 	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
-	end := max(t.after.index, pl.group(w.RegionID).known)
+	end := max(t.after.index, cp.replicas.group(w.RegionID).known)
 	for _, p := range t.from {
 		if p.RegionID == w.RegionID {
-			end = max(end, pl.lastWrite(p))
-		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || pl.lacksMerge(all) {
+			end = max(end, cp.replicas.lastWrite(p))
+		} else if p.Region.Epoch.Version > w.Region.Epoch.Version || cp.lacksMerge(all) {
 			return own, others // the keys went on in another region
 		}
 	}
 	if !t.behind && t.after.index == end {
-		own.writes = plan.Outside(t.spans, pl.holes(w, t.after, all, plan.CFWrite))
-		own.locks = plan.Outside(t.spans, pl.holes(w, t.after, all, plan.CFLock))
+		own.writes = plan.Outside(t.spans, cp.replicas.holes(w, t.after, all, plan.CFWrite))
+		own.locks = plan.Outside(t.spans, cp.replicas.holes(w, t.after, all, plan.CFLock))
 	}
 	for i, p := range t.from {
-		log := pl.follow(p)
-		last := min(log.index, pl.validEnd(p))
+		log := cp.replicas.follow(p)
+		last := min(log.index, cp.replicas.validEnd(p))
 		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
 			log.stop != "" || !sameLog(p, w, min(last, t.after.index)) ||
 			slices.ContainsFunc(p.EntriesAbove(p.Applied), beyondRows) {
 			continue
 		}
-		if last < end && !pl.catchUp(&others[i], p, last, end) {
+		if last < end && !cp.catchUp(&others[i], p, last, end) {
 			continue
 		}
 		var in []plan.Span
@@ -56,7 +56,7 @@ func (pl *planner) intactParts(t *taking) (own intactSpans, others []intactSpans
 			}
 		}
 		others[i].locks = plan.Outside(in, p.Holes(plan.CFLock))
-		if pl.winners[w.RegionID] != 0 {
+		if cp.replicas.winners[w.RegionID] != 0 {
 			continue // the operator wants the rows of the winner, whatever the others lack
 		}
 		t.current[i] = in
@@ -77,12 +77,12 @@ const maxLag = 10_000
 // catchUp gets the entries (last, end] for a replica from another log; false if no log has them.
 // Under load, most replicas lack the last entries of the leader. Without them they could not tell
 // whether a record is deleted, or has yet to come.
-func (pl *planner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64) bool {
+func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64) bool {
 	if end-last > maxLag {
 		return false
 	}
-	for _, o := range pl.sameHistory(p) {
-		if min(reachOf(o, last), pl.validEnd(o)) < end || !sameLog(p, o, last) ||
+	for _, o := range cp.replicas.sameHistory(p) {
+		if min(reachOf(o, last), cp.replicas.validEnd(o)) < end || !sameLog(p, o, last) ||
 			slices.ContainsFunc(between(o.Log, last, end), func(g plan.LogGroup) bool {
 				return beyondRows(g) || g.Kind == plan.GroupOpaque ||
 					g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
@@ -91,8 +91,8 @@ func (pl *planner) catchUp(to *intactSpans, p *plan.PeerReport, last, end uint64
 		}
 		q := logQuestion(o.RegionID, o.StoreID, last+1, end)
 		q.ID, q.Reason = fmt.Sprintf("%s-%d", q.ID, end), "log entries that a copy with gaps lacks"
-		if a := plan.AskLog.Value(pl.Answer(q.ID, o.StoreID)); a == nil {
-			pl.ask[q.ID], to.asked = q, true
+		if a := plan.AskLog.Value(cp.Answer(q.ID, o.StoreID)); a == nil {
+			cp.notes.questions[q.ID], to.asked = q, true
 			return true
 		} else if uint64(len(a.Entries)) == end-last {
 			to.entries = a.Entries

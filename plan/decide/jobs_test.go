@@ -22,15 +22,15 @@ func TestDropLeftovers(t *testing.T) {
 		"began after T":   {job: restore(plan.Period{Begin: 30})},
 		"no restore":      {job: plan.Job{Job: tidb.Job{Kind: tidb.JobDDL}}, kept: true},
 	} {
-		pl := &planner{opt: plan.Options{ToTS: at}}
-		pl.ask, pl.optional = map[string]*plan.Question{}, map[string]bool{}
+		n, late := newNotes(), lateKeys{}
+		rv := &review{input: &input{opt: plan.Options{ToTS: at}}, notes: n}
 		unanswered := plan.AskIngests.Pose("ingests", []uint64{1}, "", plan.IngestsQuery{At: at})
-		pl.pose(unanswered, false)
+		n.pose(unanswered, false)
 		if c.ingested {
-			pl.ingested = []plan.Span{plan.TableSpan(7)}
+			late.ingested = []plan.Span{plan.TableSpan(7)}
 		}
-		kept := len(pl.dropLeftovers([]plan.Job{c.job}, at)) > 0
-		warns, needsAnswer := len(pl.problems) > 0, !pl.optional[unanswered.ID]
+		kept := len(rv.dropLeftovers([]plan.Job{c.job}, at, late)) > 0
+		warns, needsAnswer := len(n.problems) > 0, !n.optional[unanswered.ID]
 		if kept != c.kept || warns != c.warns || needsAnswer != c.warns {
 			t.Errorf("%s: kept %t, warns %t, needs the answer %t", name, kept, warns, needsAnswer)
 		}

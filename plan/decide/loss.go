@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -12,21 +11,21 @@ import (
 
 // lossOf returns the log entries that a survivor has applied, or knows to be committed, and that
 // the result lacks.
-func (pl *planner) lossOf(g *group) plan.Loss {
+func (cp *changePlanner) lossOf(g *group) plan.Loss {
 	w := g.best
 	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
 	for _, p := range g.peers {
 		if wentOwnWay(w, p) {
-			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
+			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
-	if pl.mayHaveSkipped(g) {
-		pl.lose(spanOf(w.Region), plan.FatePossible, plan.LossDeleted)
+	if cp.mayHaveSkipped(g) {
+		cp.notes.lose(spanOf(w.Region), plan.FatePossible, plan.LossDeleted)
 	}
-	if g.whyUnhealthy == "" {
+	if cp.health.of(g).whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
-	if r := pl.rests[w]; r != nil {
+	if r := cp.rests[w]; r != nil {
 		l.Entries = append(l.Entries, r.holes...)
 	}
 	top := g.outcome.index
@@ -39,21 +38,21 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 			from, why = shared, "the kept log has other entries in their place"
 		}
 		if e := lostRange(p, from, have, why); e != nil &&
-			(!pl.rewind() || plan.LastAtOrBelow(g.peers, p, from, have, pl.opt.ToTS) > from) {
+			(!cp.rewind() || plan.LastAtOrBelow(g.peers, p, from, have, cp.opt.ToTS) > from) {
 			l.Entries = append(l.Entries, *e)
 			top = max(top, have)
 		}
 	}
 	for _, p := range g.peers {
-		if p.Commit > top && !pl.rewind() {
+		if p.Commit > top && !cp.rewind() {
 			l.Entries = append(l.Entries, plan.LostEntries{First: top + 1, Last: p.Commit,
 				Why: "a survivor knows them to be committed, and no survivor has them"})
 			top = p.Commit
 		}
 	}
-	if end, _ := w.LogEnd(); end > top && pl.onMajority(g, end) {
-		if e := lostRange(w, top, end, g.outcome.stop); !pl.rewind() ||
-			plan.LastAtOrBelow(g.peers, w, top, end, pl.opt.ToTS) > top {
+	if end, _ := w.LogEnd(); end > top && cp.onMajority(g, end) {
+		if e := lostRange(w, top, end, g.outcome.stop); !cp.rewind() ||
+			plan.LastAtOrBelow(g.peers, w, top, end, cp.opt.ToTS) > top {
 			l.Entries = append(l.Entries, *e)
 		}
 	} else if end > top {
@@ -74,15 +73,15 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 	if len(l.Entries) > 0 {
 		l.Certainty = plan.LossCertain
 		e := l.Entries[0]
-		g.lostEntries = l.Entries
+		cp.effects.lostEntries[g] = l.Entries
 		n, unknown := uint64(0), false
 		for _, x := range l.Entries {
 			n, unknown = n+x.Versions, unknown || x.StoreID == 0
 		}
-		r := pl.Latest(g.peers)
-		pl.problem(&problem.CertainLoss{Region: g.id, Store: e.StoreID, First: e.First,
+		r := cp.Latest(g.peers)
+		cp.notes.problem(&problem.CertainLoss{Region: g.id, Store: e.StoreID, First: e.First,
 			Last:     l.Entries[len(l.Entries)-1].Last,
-			Versions: n, Unknown: unknown, Why: e.Why, Data: pl.DataIn(r.StartKey, r.EndKey)})
+			Versions: n, Unknown: unknown, Why: e.Why, Data: cp.DataIn(r.StartKey, r.EndKey)})
 	}
 	return l
 }
@@ -90,11 +89,11 @@ func (pl *planner) lossOf(g *group) plan.Loss {
 // mayHaveSkipped tells whether the best replica may lack entries that other logs have. It claims to
 // have applied an entry that it does not know to be committed, and that a majority lacks. If that
 // index is false, only a comparison of the rows shows it.
-func (pl *planner) mayHaveSkipped(g *group) bool {
+func (cp *changePlanner) mayHaveSkipped(g *group) bool {
 	w := g.best
 	lacksEntry := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		return p != nil && p.Last < w.Applied && !pl.forgetful[q.StoreID]
+		return p != nil && p.Last < w.Applied && !cp.forgetful[q.StoreID]
 	}
 	return w.State != raftstate.Applying && w.Applied > max(w.Last, w.Commit) &&
 		plan.Quorum(w.Region, lacksEntry)
@@ -102,8 +101,8 @@ func (pl *planner) mayHaveSkipped(g *group) bool {
 
 // onMajority tells whether a majority of the region has a log entry of the best replica. Then the
 // entry is committed, even if no replica has learned it yet.
-func (pl *planner) onMajority(g *group, index uint64) bool {
-	return plan.Quorum(pl.Latest(g.peers), func(q raftstate.Peer) bool {
+func (cp *changePlanner) onMajority(g *group, index uint64) bool {
+	return plan.Quorum(cp.Latest(g.peers), func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
 			return false
@@ -151,30 +150,31 @@ func lostRange(p *plan.PeerReport, from, to uint64, why string) *plan.LostEntrie
 
 // noteStale reports a replica if anything proves that a newer one existed. The writes since then
 // are lost.
-func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
+func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	why, severity := "", problem.Error
 	switch {
-	case g.covered && x.p == g.best:
+	case cp.keys.shareOf(g).covered && x.p == g.best:
 		return
 	case x.p != g.best || !x.whole():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
 	case x.child:
-		if why = pl.removedFrom(x.region.ID, x.region, nil); why == "" {
+		if why = cp.health.removedFrom(x.region.ID, x.region, nil); why == "" {
 			rp.Decision = plan.DecisionSplitOff
 			return
 		}
 	default:
-		why = pl.removedFrom(g.id, pl.Latest(g.peers), g.peers)
+		why = cp.health.removedFrom(g.id, cp.Latest(g.peers), g.peers)
 	}
-	if v := pl.PDVersion(x.start, x.end); why == "" && v > x.version && !pl.rewind() &&
-		!g.uncovered {
+	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewind() &&
+		!cp.keys.shareOf(g).uncovered {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
 			"has version %d", v, x.version), problem.Warning
 	}
 	if why == "" {
 		return
 	}
-	pl.stale[string(x.start)] = pl.removedFrom(g.id, pl.Latest(g.peers), g.peers) != ""
+	cp.effects.stale[string(x.start)] = cp.health.removedFrom(g.id, cp.Latest(g.peers),
+		g.peers) != ""
 	if severity == problem.Error {
 		rp.Decision = plan.DecisionStale
 	}
@@ -182,35 +182,38 @@ func (pl *planner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		rp.Loss.Certainty = plan.LossPossible
 	}
 	rp.Loss.Notes = append(rp.Loss.Notes, "an old copy: "+why)
-	pl.problem(&problem.StaleCopy{Region: rp.ID, Store: x.p.StoreID, Start: x.start, End: x.end,
+	cp.notes.problem(&problem.StaleCopy{Region: rp.ID, Store: x.p.StoreID, Start: x.start,
+		End:    x.end,
 		Why:    why,
 		Level:  severity,
-		Newest: x.p.NewestCommit(), Data: pl.DataIn(x.start, x.end)})
+		Newest: x.p.NewestCommit(), Data: cp.DataIn(x.start, x.end)})
 }
 
 // noteOldReplicas notes the replicas that are older than an earlier repair. Newer replicas keep
 // their keys. Rows that only the old replicas have are lost.
-func (pl *planner) noteOldReplicas(g *group) {
-	if g.uncovered || g.covered || g.losesRows { // uncover has named the problem
+func (cp *changePlanner) noteOldReplicas(g *group) {
+	// Uncover has named the problem.
+	if cp.keys.shareOf(g).uncovered || cp.keys.shareOf(g).covered || cp.keys.shareOf(g).losesRows {
 		return
 	}
-	now := pl.Latest(g.peers)
+	now := cp.Latest(g.peers)
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		q, _ := now.PeerOn(p.StoreID)
-		if pl.usable(p) && (pl.Abandoned(p.StoreID) || pl.DeletedInPD(g.id) && !pl.mergedAway(p) ||
-			(g.won == 0 || own.ID != q.ID) && pl.repairedSince(p)) {
-			pl.oldReplicas[p.StoreID] = append(pl.oldReplicas[p.StoreID], g.id)
-			pl.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
+		if cp.replicas.usable(p) &&
+			(cp.Abandoned(p.StoreID) || cp.DeletedInPD(g.id) && !cp.mergedAway(p) ||
+				(cp.keys.shareOf(g).won == 0 || own.ID != q.ID) && cp.repairedSince(p)) {
+			cp.changes.oldReplicas[p.StoreID] = append(cp.changes.oldReplicas[p.StoreID], g.id)
+			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 }
 
 // mergedAway tells whether a merge explains that a replica's region is gone. Then each region that
 // has its keys now has a higher version, and a conf_ver that no repair has raised.
-func (pl *planner) mergedAway(p *plan.PeerReport) bool {
+func (cp *changePlanner) mergedAway(p *plan.PeerReport) bool {
 	was := p.Region.Epoch
-	return !slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
+	return !slices.ContainsFunc(cp.keys.winnersOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
 			return x.claim != nil && x.p != p && (x.region.Epoch.Version <= was.Version ||
 				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
@@ -220,8 +223,8 @@ func (pl *planner) mergedAway(p *plan.PeerReport) bool {
 // repairedSince tells whether an earlier repair separates a replica from the region that has its
 // keys now. Either a recovery created that region empty, or the replica's conf_ver is so high that
 // only a repair can have raised it.
-func (pl *planner) repairedSince(p *plan.PeerReport) bool {
-	return slices.ContainsFunc(pl.winnersOf(p.Region.StartKey, p.Region.EndKey),
+func (cp *changePlanner) repairedSince(p *plan.PeerReport) bool {
+	return slices.ContainsFunc(cp.keys.winnersOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
 			return x.claim != nil && (x.version == plan.Recreated || x.wentOn ||
 				x.region.Epoch.ConfVer+
@@ -229,24 +232,27 @@ func (pl *planner) repairedSince(p *plan.PeerReport) bool {
 		})
 }
 
-// window returns the time from which writes may be missing: from the end of the first replica to
-// PD's last timestamp.
-func (pl *planner) window(c *plan.Consistency) string {
-	last := mvcc.TS(0)
-	for _, p := range pl.in.PD {
-		last = max(last, p.TSO)
+// noteOverrun notes a kept replica that loses keys to a side that has gone on without it.
+func (cp *changePlanner) noteOverrun(g *group) {
+	if !cp.keys.shareOf(g).keeps.wentOn &&
+		slices.ContainsFunc(cp.keys.winnersOf(g.outcome.span(g.best)),
+			func(x piece) bool {
+				return x.claim != nil && x.wentOn &&
+					x.p.StoreID != g.best.StoreID
+			}) {
+		cp.changes.oldReplicas[g.best.StoreID] = append(cp.changes.oldReplicas[g.best.StoreID],
+			g.id)
 	}
-	since := pl.newest()
-	if since == 0 {
-		return ""
-	}
-	s := "the newest commit that is left is of " + since.RFC3339()
-	if c.TS != 0 {
-		since, s = c.TS, "commits may be missing from "+c.Time+" on"
-	}
-	if last > since {
-		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",
-			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*1e6))
-	}
-	return s
 }
+
+// rivalNotes names the rivals of the kept replica whose last writes its log cannot confirm.
+func rivalNotes(g *group) (notes []string) {
+	for _, p := range g.peers {
+		if wentOwnWay(g.best, p) {
+			notes = append(notes, fmt.Sprintf(rivalNote, p.StoreID))
+		}
+	}
+	return notes
+}
+
+const rivalNote = "store %d has other peers: if it took writes without the kept copy, they are lost"

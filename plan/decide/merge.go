@@ -10,8 +10,8 @@ import (
 // stuckMerge returns a reason if TiKV would panic when it finishes a merge. This happens if a
 // replica of the source is missing, or lacks log entries that the merge command does not carry. An
 // earlier unapplied split may create the source. Its log can be there already, or be lost.
-func (pl *planner) stuckMerge(g *group) string {
-	now := pl.Latest(g.peers)
+func (dg *diagnosis) stuckMerge(g *group) string {
+	now := dg.Latest(g.peers)
 	for _, holder := range g.peers {
 		for _, e := range holder.Log {
 			if e.Admin == nil || e.Admin.Type != raftstate.AdminCommitMerge ||
@@ -22,7 +22,7 @@ func (pl *planner) stuckMerge(g *group) string {
 				e.First > holder.Commit {
 				continue // a leader overwrites this entry
 			}
-			source := pl.group(e.Admin.Source.ID)
+			source := dg.replicas.group(e.Admin.Source.ID)
 			for _, p := range g.peers {
 				// If the log of a replica ends before the holder's log begins, the replica gets a
 				// snapshot instead.
@@ -34,10 +34,10 @@ func (pl *planner) stuckMerge(g *group) string {
 				s, stuck := source.peerOn(p.StoreID), source != nil
 				if s != nil {
 					stuck = s.LacksMerge(e.Admin)
-				} else if source == nil && pl.pendingReplicas[e.Admin.Source.ID][p.StoreID] {
-					log := max(raftstate.InitLogIndex, pl.Store(p.StoreID).Logs[e.Admin.Source.ID])
+				} else if source == nil && dg.pendingReplicas[e.Admin.Source.ID][p.StoreID] {
+					log := max(raftstate.InitLogIndex, dg.Store(p.StoreID).Logs[e.Admin.Source.ID])
 					stuck = log+uint64(e.Admin.SourceEntries) < e.Admin.Commit
-				} else if pl.Store(p.StoreID).Damaged { // it may have lost the record of the source
+				} else if dg.Store(p.StoreID).Damaged { // it may have lost the record of the source
 					stuck = stuck || e.Epoch.Version >= p.Region.Epoch.Version
 				}
 				if stuck {
@@ -54,14 +54,14 @@ func (pl *planner) stuckMerge(g *group) string {
 		if p.Region.Epoch.Version+raftstate.EpochMargin <= now.Epoch.Version {
 			continue // a repair has ended its merge, and it gets a snapshot
 		}
-		first, peers := pl.carriedFrom(p)
+		first, peers := dg.carriedFrom(p)
 		for _, q := range peers {
 			end := uint64(raftstate.InitLogIndex)
 			if o := g.peerOn(q.StoreID); o != nil && !o.HasSnapshot() {
 				end = o.Last
 			} else if o != nil {
 				end, _ = o.LogEnd()
-			} else if pl.Store(q.StoreID) == nil {
+			} else if dg.Store(q.StoreID) == nil {
 				continue
 			}
 			if end+1 < first {
@@ -74,13 +74,13 @@ func (pl *planner) stuckMerge(g *group) string {
 
 // carriedFrom returns the MinIndex of the merge that a replica has begun, or will begin by its log,
 // and the peers that the region then has; 0: there is no merge.
-func (pl *planner) carriedFrom(p *plan.PeerReport) (first uint64, peers []raftstate.Peer) {
+func (dg *diagnosis) carriedFrom(p *plan.PeerReport) (first uint64, peers []raftstate.Peer) {
 	if m := p.MergeState; p.State == raftstate.Merging && m != nil {
 		first, peers = m.MinIndex, p.Region.Peers
 	}
 	for _, e := range p.EntriesAbove(p.Applied) {
 		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge {
-			r, _ := pl.follow(p).region(p, e.First)
+			r, _ := dg.replicas.follow(p).region(p, e.First)
 			first, peers = e.Admin.MinIndex, r.Peers
 		}
 	}

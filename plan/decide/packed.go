@@ -61,11 +61,13 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 	if in.Packed.Len() == 0 {
 		return in, 0
 	}
-	pl := newPlanner(f, in, opt, nil)
-	if pl.completesLogs() {
-		pl.findForgetful()
+	// The steps lend their rules. They have no groups here, and get one region at a time.
+	known := &input{Facts: f, opt: opt, reports: in}
+	if known.completesLogs() {
+		known.forgetful = findForgetful(in)
 	}
-	pl.findStoreEnds()
+	replicas := &replicaSet{input: known}
+	health, ends := newDiagnosis(replicas, nil), newLogEnds(replicas, nil)
 	bounds := map[uint64]mvcc.TS{} // the lowest of each region
 	for _, a := range in.Activity {
 		if a.Bound != 0 {
@@ -77,7 +79,8 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 	g, x := new(group), &piece{claim: new(claim)}
 	for r := range in.Packed.Regions() {
 		*g = (group{id: r.ID, peers: r.Live})
-		if !pl.isSettled(g, x) {
+		replicas.examineGroup(g)
+		if !isSettled(health, ends, g, x) {
 			ids = append(ids, r.ID)
 		} else if bounds[r.ID] != 0 {
 			active = append(active, r.ID)
@@ -102,26 +105,25 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 
 // isSettled tells whether a packed region needs no change, and is proven to lack nothing. It uses x
 // for the piece of the region.
-func (pl *planner) isSettled(g *group, x *piece) bool {
-	pl.examineGroup(g)
-	if g.best == nil || !pl.agree(g) || pl.DeletedInPD(g.id) ||
-		pl.minorityCommit(g) || pl.rewind() && !pl.equal(g) {
+func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
+	if g.best == nil || !health.agree(g) || health.DeletedInPD(g.id) ||
+		ends.minorityCommit(g) || health.rewind() && !health.equal(g) {
 		return false
 	}
 	r := g.best.Region
 	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, g: g, p: g.best}
-	return pl.closed(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
-		func(q raftstate.Peer) bool { return pl.ends.logDamaged[q.StoreID] })
+	return ends.closed(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
+		func(q raftstate.Peer) bool { return ends.logDamaged[q.StoreID] })
 }
 
 // markPacked marks the pieces of the packed regions. Where such regions border on a hole, the
 // planner needs the one at the border.
-func (pl *planner) markPacked() {
-	for _, run := range pl.in.Packed.Runs() {
-		x := &piecesIn(pl.pieces, run.Start, run.End)[0]
+func (km *keyMap) markPacked() {
+	for _, run := range km.reports.Packed.Runs() {
+		x := &piecesIn(km.pieces, run.Start, run.End)[0]
 		if x.packed = x.claim == nil && bytes.Equal(x.start, run.Start) &&
 			bytes.Equal(x.end, run.End); !x.packed {
-			pl.needs.add(run.First, run.Last)
+			km.replicas.needs.add(run.First, run.Last)
 		}
 	}
 }

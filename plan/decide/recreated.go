@@ -17,8 +17,9 @@ import (
 // laidOver tells whether the records show that a region has not inherited the rows of an older one.
 //
 // Source: tikv/tikv v8.5.7 cmd/tikv-ctl/src/executor.rs (recreate_region).
-func (pl *planner) laidOver(top, old *claim) bool {
-	if top.child || top.g == old.g || pl.teams.of(int(top.g.at)) == pl.teams.of(int(old.g.at)) {
+func (km *keyMap) laidOver(top, old *claim) bool {
+	if top.child || top.g == old.g ||
+		km.replicas.teams.of(int(top.g.at)) == km.replicas.teams.of(int(old.g.at)) {
 		return false
 	}
 	if top.version == plan.Recreated {
@@ -32,28 +33,29 @@ func (pl *planner) laidOver(top, old *claim) bool {
 		return true
 	}
 	return now.ConfVer == 1 && was.ConfVer > 1 && top.g.id > old.g.id &&
-		!slices.ContainsFunc(pl.tombs(old.g.id), func(t plan.Tombstone) bool { return t.Merged })
+		!slices.ContainsFunc(km.tombs(old.g.id), func(t plan.Tombstone) bool { return t.Merged })
 }
 
 // contests tells whether a claim may take keys from the one that has won them. --winner does so for
 // a region that would have no keys at all.
-func (pl *planner) contests(old, top *claim) bool {
-	return pl.laidOver(top, old) || pl.winners[old.g.id] != 0 && old.best && !old.child &&
-		pl.teams.of(int(top.g.at)) != pl.teams.of(int(old.g.at)) && !slices.ContainsFunc(
-		pl.winnersOf(old.region.StartKey, old.region.EndKey),
-		func(x piece) bool { return x.claim != nil && x.g == old.g })
+func (km *keyMap) contests(old, top *claim) bool {
+	return km.laidOver(top, old) || km.replicas.winners[old.g.id] != 0 && old.best && !old.child &&
+		km.replicas.teams.of(int(top.g.at)) != km.replicas.teams.of(int(old.g.at)) &&
+		!slices.ContainsFunc(
+			km.winnersOf(old.region.StartKey, old.region.EndKey),
+			func(x piece) bool { return x.claim != nil && x.g == old.g })
 }
 
 // uncover gives keys back to older replicas if the region that has won them began empty, and has
 // taken no writes there. If it has, the operator chooses.
-func (pl *planner) uncover(claims []claim) {
+func (km *keyMap) uncover(claims []claim, n *notes) {
 	tops := map[*group]bool{}
 	for { // a replica that gets keys back may have begun empty itself
 		contested := map[*claim]bool{}
 		for i := range claims {
 			if c := &claims[i]; !c.wonAll && !tops[c.g] {
-				for _, x := range pl.winnersOf(c.region.StartKey, c.region.EndKey) {
-					if x.claim != nil && !tops[x.g] && pl.contests(c, x.claim) {
+				for _, x := range km.winnersOf(c.region.StartKey, c.region.EndKey) {
+					if x.claim != nil && !tops[x.g] && km.contests(c, x.claim) {
 						contested[x.claim] = true
 					}
 				}
@@ -65,15 +67,15 @@ func (pl *planner) uncover(claims []claim) {
 		for c := range contested {
 			tops[c.g] = true
 		}
-		pl.settle(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }))
+		km.settle(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }), n)
 	}
 }
 
 // settle decides the pieces of the contested claims. below are the pieces without these claims.
-func (pl *planner) settle(contested map[*claim]bool, below []piece) {
+func (km *keyMap) settle(contested map[*claim]bool, below []piece, n *notes) {
 	var out []piece
 	var found []*contest
-	for _, x := range pl.pieces {
+	for _, x := range km.pieces {
 		if !contested[x.claim] {
 			out = appendPiece(out, x)
 			continue
@@ -81,21 +83,22 @@ func (pl *planner) settle(contested map[*claim]bool, below []piece) {
 		for _, old := range piecesIn(below, x.start, x.end) {
 			s, _ := plan.Span{Start: x.start, End: x.end}.Cut(old.start, old.end)
 			winner := x.claim
-			if old.claim != nil && pl.contests(old.claim, x.claim) {
-				if c := pl.weigh(x.claim, old.claim, s); c != nil {
+			if old.claim != nil && km.contests(old.claim, x.claim) {
+				if c := km.weigh(x.claim, old.claim, s, n); c != nil {
 					found = c.addTo(found)
 					if c.KeepOld {
-						winner, old.g.uncovered, x.g.covered = old.claim, true, true
+						winner = old.claim
+						km.shareOf(old.g).uncovered, km.shareOf(x.g).covered = true, true
 					}
 				}
 			}
 			out = appendPiece(out, piece{start: s.Start, end: s.End, claim: winner})
 		}
 	}
-	pl.pieces = out
+	km.pieces = out
 	for _, c := range found {
-		c.Own, c.OldRows = cluster.RowsOf(pl.in, c.own), cluster.RowsOf(pl.in, c.old)
-		pl.problem(&c.RecreatedRegion)
+		c.Own, c.OldRows = cluster.RowsOf(km.reports, c.own), cluster.RowsOf(km.reports, c.old)
+		n.problem(&c.RecreatedRegion)
 	}
 }
 
@@ -107,10 +110,10 @@ type contest struct {
 
 // weigh chooses between two replicas of a span. It returns nil if the stores have yet to count
 // their rows, or if only the newer replica has any.
-func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
+func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	stores := []uint64{top.p.StoreID, old.p.StoreID}
 	slices.Sort(stores)
-	held, ok := pl.held(s, slices.Compact(stores), true,
+	held, ok := km.held(n, s, slices.Compact(stores), true,
 		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
 	if !ok {
 		return nil
@@ -119,18 +122,19 @@ func (pl *planner) weigh(top, old *claim, s plan.Span) *contest {
 	c.Region, c.Store, c.Old = top.g.id, top.p.StoreID, []uint64{old.g.id}
 	c.Winners = []string{fmt.Sprintf("%d=%d", old.g.id, old.g.best.StoreID)}
 	c.Written = len(c.own) > 0 || hasUnappliedWrites(top.p)
-	c.KeepOld = pl.winners[old.g.id] != 0 || !c.Written && pl.winners[top.g.id] == 0
+	c.KeepOld = km.replicas.winners[old.g.id] != 0 || !c.Written &&
+		km.replicas.winners[top.g.id] == 0
 	switch {
 	case !c.KeepOld && len(c.old) == 0 && !hasUnappliedWrites(old.p):
 		return nil
 	case c.KeepOld && c.Written:
-		top.g.losesRows = true
-		pl.lose(s, plan.FatePossible, plan.LossRecreated)
-		pl.loseRows(c.own, plan.LossRecreated)
+		km.shareOf(top.g).losesRows = true
+		n.lose(s, plan.FatePossible, plan.LossRecreated)
+		n.loseRows(c.own, plan.LossRecreated)
 	case !c.KeepOld:
-		old.g.losesRows = true
-		pl.lose(s, plan.FatePossible, plan.LossRecreated)
-		pl.loseRows(c.old, plan.LossRecreated)
+		km.shareOf(old.g).losesRows = true
+		n.lose(s, plan.FatePossible, plan.LossRecreated)
+		n.loseRows(c.old, plan.LossRecreated)
 	}
 	return c
 }
@@ -156,22 +160,4 @@ func (c *contest) addTo(all []*contest) []*contest {
 	}
 	c.own, c.old = slices.Clone(c.own), slices.Clone(c.old)
 	return append(all, c)
-}
-
-// held returns the rows that some stores, sorted, hold in a span. If an answer is missing, it adds
-// the question to the plan and returns false. needed: the plan is not final without the answers.
-func (pl *planner) held(s plan.Span, stores []uint64, needed bool,
-	reason string) (map[uint64][]plan.Held, bool) {
-	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
-		[]byte(s.End))))
-	q := plan.AskHeld.Pose(id, stores, reason, plan.HeldQuery{Spans: []plan.Span{s}})
-	if !pl.answeredBy(q) {
-		pl.ask[q.ID], pl.optional[q.ID] = q, !needed
-		return nil, false
-	}
-	out := map[uint64][]plan.Held{}
-	for _, store := range q.Stores {
-		out[store] = plan.AskHeld.Value(pl.Answer(q.ID, store)).Held
-	}
-	return out, true
 }

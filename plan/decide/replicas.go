@@ -2,89 +2,104 @@ package decide
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// replicaSet has the surviving replicas of each region, and the best one among them.
+// chooseReplicas sets all its fields.
+type replicaSet struct {
+	*input
+	// groups has each region that is not packed, sorted by id.
+	groups []group
+	// bare has the peers that have records and no range, by region.
+	bare map[uint64][]*plan.PeerReport
+	// splits are the replicas that have yet to apply a split or a merge.
+	splits []*plan.PeerReport
+	// teams joins the regions of each unfinished merge.
+	teams teams
+	// refused are the replicas that the audit or the options have ruled out.
+	refused refusals
+	// winners has the store that --winner names for a region, if its replica is usable.
+	winners map[uint64]uint64
+	// needs is no decision. It grows whenever any step looks for a region that is packed.
+	needs needs
+}
+
+// refusals has the replicas that a plan must not keep, each with the reason.
+type refusals map[plan.RegionStore]string
+
 // group holds the surviving replicas of one region id.
 type group struct {
+	// index sets these. at is the place of the group in replicaSet.groups, and in the lists that
+	// later steps keep for each group. peers are live, have a range, and are sorted by store.
 	id    uint64
-	at    int32              // its index in planner.groups and planner.teams
-	won   int32              // pieces that replicas of this region won in the sweep
-	peers []*plan.PeerReport // live, with a range; by store
+	at    int32
+	peers []*plan.PeerReport
 
-	// best is the replica that the region keeps; nil: no replica is usable.
+	// examineGroup sets the others. best is the replica that the region keeps if it needs a repair;
+	// nil: no replica is usable. outcome is its state after its unapplied entries.
 	best    *plan.PeerReport
-	outcome outcome // of best
-	// known is the last log entry that must not be lost: see ackedEnd.
-	known     uint64
-	knownTerm uint64
+	outcome outcome
+	// known and knownTerm name the last log entry that a client may have been told about. No leader
+	// may lack it.
+	known, knownTerm uint64
+}
 
-	// See uncover: it gets keys back from a region that began empty; it is such a region; rows of
-	// it are lost, because both have rows at the same keys.
-	uncovered, covered, losesRows bool
-
-	keeps        *piece // the piece that the region keeps; nil: best won no piece of its own range
-	obsolete     bool   // newer regions have taken over all its keys
-	whyUnhealthy string // see findWhyUnhealthy; "": it needs no repair
-	awaitsSplit  bool   // unapplied splits in other logs create replicas of it
-	commits      bool   // the plan commits locks in its data
-	touched      bool   // the plan changes it
-	joins        bool   // its kept replica takes rows from others
-
-	cause       plan.CauseKind // of whyUnhealthy
-	lostEntries []plan.LostEntries
+// chooseReplicas finds the best replica of each region, and follows its raft log to the end.
+func chooseReplicas(in *input, refused refusals, n *notes) *replicaSet {
+	rs := &replicaSet{input: in, bare: map[uint64][]*plan.PeerReport{}, refused: refusals{},
+		winners: map[uint64]uint64{}}
+	maps.Copy(rs.refused, refused)
+	rs.index()
+	rs.overrides(n)
+	rs.eachGroup(rs.examineGroup)
+	for i := range rs.groups {
+		rs.link(i)
+	}
+	return rs
 }
 
 // index sorts the peers into groups by region id.
-func (pl *planner) index() {
+func (rs *replicaSet) index() {
 	n := 0
-	for range pl.in.Regions() {
+	for range rs.reports.Regions() {
 		n++
 	}
-	pl.groups = make([]group, 0, n)
-	for r := range pl.in.Regions() {
-		pl.groups = append(pl.groups, group{id: r.ID, at: int32(len(pl.groups)), peers: r.Live})
+	rs.groups = make([]group, 0, n)
+	for r := range rs.reports.Regions() {
+		rs.groups = append(rs.groups, group{id: r.ID, at: int32(len(rs.groups)), peers: r.Live})
 		if len(r.Bare) > 0 {
-			pl.bare[r.ID] = r.Bare
+			rs.bare[r.ID] = r.Bare
 		}
 	}
-	pl.teams = newTeams(n)
+	rs.teams = newTeams(n)
 }
 
-// tombs returns the tombstones of a region.
-func (pl *planner) tombs(id uint64) []plan.Tombstone {
-	i, _ := slices.BinarySearchFunc(pl.in.Tombs, id, func(t plan.Tombstone, id uint64) int {
-		return cmp.Compare(t.RegionID, id)
-	})
-	j := i
-	for j < len(pl.in.Tombs) && pl.in.Tombs[j].RegionID == id {
-		j++
-	}
-	return pl.in.Tombs[i:j]
-}
-
-// place returns the index of a region in pl.groups; -1 if no survivor has the region.
-func (pl *planner) place(id uint64) int {
-	i := sort.Search(len(pl.groups), func(i int) bool { return pl.groups[i].id >= id })
-	if i < len(pl.groups) && pl.groups[i].id == id {
+// place returns the index of a region in rs.groups; -1 if no survivor has the region.
+func (rs *replicaSet) place(id uint64) int {
+	i := sort.Search(len(rs.groups), func(i int) bool { return rs.groups[i].id >= id })
+	if i < len(rs.groups) && rs.groups[i].id == id {
 		return i
 	}
-	if pl.in.Packed.Has(id) {
-		pl.needs.add(id)
+	if rs.reports.Packed.Has(id) {
+		rs.needs.add(id)
 	}
 	return -1
 }
 
 // group returns the survivors of a region; nil if there are none.
-func (pl *planner) group(id uint64) *group {
-	if i := pl.place(id); i >= 0 {
-		return &pl.groups[i]
+func (rs *replicaSet) group(id uint64) *group {
+	if i := rs.place(id); i >= 0 {
+		return &rs.groups[i]
 	}
 	return nil
 }
@@ -104,10 +119,12 @@ func (g *group) peerOn(store uint64) *plan.PeerReport {
 
 // usable tells whether the region can keep a replica: the data are complete. Its log may be
 // damaged.
-func (pl *planner) usable(p *plan.PeerReport) bool {
+func (rs *replicaSet) usable(p *plan.PeerReport) bool { return isUsable(p, rs.refused) }
+
+func isUsable(p *plan.PeerReport, refused refusals) bool {
+	at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
 	own, here := p.Region.PeerOn(p.StoreID)
-	if !here || own.IsWitness || pl.refused[plan.RegionStore{Region: p.RegionID,
-		Store: p.StoreID}] != "" {
+	if !here || own.IsWitness || refused[at] != "" {
 		return false
 	}
 	return p.HasSnapshot() || p.Usable && (p.State == raftstate.Normal ||
@@ -115,13 +132,13 @@ func (pl *planner) usable(p *plan.PeerReport) bool {
 }
 
 // whyNot returns why a replica is not usable.
-func (pl *planner) whyNot(p *plan.PeerReport) string {
-	return cmp.Or(pl.refused[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}], p.Reason,
+func (rs *replicaSet) whyNot(p *plan.PeerReport) string {
+	return cmp.Or(rs.refused[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}], p.Reason,
 		"it has no data")
 }
 
 // eachGroup calls f for all groups, several at the same time. f must change nothing but its group.
-func (pl *planner) eachGroup(f func(*group)) {
+func (rs *replicaSet) eachGroup(f func(*group)) {
 	const threads, part = 8, 1024
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -129,11 +146,11 @@ func (pl *planner) eachGroup(f func(*group)) {
 		workers.Go(func() {
 			for {
 				end := int(next.Add(part))
-				if end-part >= len(pl.groups) {
+				if end-part >= len(rs.groups) {
 					return
 				}
-				for i := end - part; i < min(end, len(pl.groups)); i++ {
-					f(&pl.groups[i])
+				for i := end - part; i < min(end, len(rs.groups)); i++ {
+					f(&rs.groups[i])
 				}
 			}
 		})
@@ -141,26 +158,18 @@ func (pl *planner) eachGroup(f func(*group)) {
 	workers.Wait()
 }
 
-// examine chooses the best replica of each region, and follows its log.
-func (pl *planner) examine() {
-	pl.eachGroup(pl.examineGroup)
-	for i := range pl.groups {
-		pl.link(i)
-	}
-}
-
-func (pl *planner) examineGroup(g *group) {
-	for _, p := range pl.Current(g.peers) {
-		if i, t := pl.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
+func (rs *replicaSet) examineGroup(g *group) {
+	for _, p := range rs.Current(g.peers) {
+		if i, t := rs.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
 			g.known, g.knownTerm = i, t
 		}
 	}
-	s, named := pl.winners[g.id]
+	s, named := rs.winners[g.id]
 	for _, p := range g.peers {
-		if !pl.usable(p) || named && p.StoreID != s {
+		if !rs.usable(p) || named && p.StoreID != s {
 			continue
 		}
-		if e := pl.follow(p); g.best == nil || pl.better(g, p, e, g.best, g.outcome) {
+		if e := rs.follow(p); g.best == nil || rs.better(g, p, e, g.best, g.outcome) {
 			g.best, g.outcome = p, e
 		}
 	}
@@ -168,11 +177,11 @@ func (pl *planner) examineGroup(g *group) {
 
 // better tells whether replica a is better than replica b, by plan.Rank. ea and eb are the outcomes
 // of their logs.
-func (pl *planner) better(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
+func (rs *replicaSet) better(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
 	eb outcome) bool {
 	rank := func(p *plan.PeerReport, o outcome, forked bool) plan.Rank {
-		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: pl.Abandoned(p.StoreID),
-			Gaps: pl.gaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
+		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: rs.Abandoned(p.StoreID),
+			Gaps: rs.gaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
 			Contradicted: contradicted(g, p), Term: o.term, Index: o.index,
 			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
@@ -197,21 +206,21 @@ func contradicted(g *group, p *plan.PeerReport) bool {
 }
 
 // link joins the regions of an unfinished merge into one team.
-func (pl *planner) link(i int) {
-	g := &pl.groups[i]
+func (rs *replicaSet) link(i int) {
+	g := &rs.groups[i]
 	join := func(r *raftstate.Region) {
 		if r == nil {
 			return
 		}
-		if j := pl.place(r.ID); j >= 0 {
-			pl.teams.join(i, j)
+		if j := rs.place(r.ID); j >= 0 {
+			rs.teams.join(i, j)
 		}
 	}
 	for _, p := range g.peers {
 		if p.SplitsOrMerges() {
-			pl.splits = append(pl.splits, p)
+			rs.splits = append(rs.splits, p)
 		}
-		if pl.Abandoned(p.StoreID) {
+		if rs.Abandoned(p.StoreID) {
 			continue
 		}
 		if p.State == raftstate.Merging && p.MergeState != nil {
@@ -219,7 +228,7 @@ func (pl *planner) link(i int) {
 		}
 		// Another replica may not have applied a merge that this one has applied.
 		for _, e := range p.Log {
-			if e.Admin != nil && e.Admin.Source != nil && pl.here(e.Admin.Source.ID) {
+			if e.Admin != nil && e.Admin.Source != nil && rs.here(e.Admin.Source.ID) {
 				join(e.Admin.Source)
 			}
 			if e.Admin != nil && e.Last > p.Applied {
@@ -230,14 +239,14 @@ func (pl *planner) link(i int) {
 }
 
 // here tells whether a region has live replicas on stores that are not abandoned.
-func (pl *planner) here(id uint64) bool {
-	g := pl.group(id)
+func (rs *replicaSet) here(id uint64) bool {
+	g := rs.group(id)
 	return g != nil && slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
-		return !pl.Abandoned(p.StoreID)
+		return !rs.Abandoned(p.StoreID)
 	})
 }
 
-// teams is a union-find structure over pl.groups: it joins regions that the plan must change
+// teams is a union-find structure over rs.groups: it joins regions that the plan must change
 // together.
 type teams []int32
 
@@ -257,3 +266,49 @@ func (t teams) of(i int) int {
 }
 
 func (t teams) join(a, b int) { t[t.of(a)] = int32(t.of(b)) }
+
+// overrides refuses the replicas that the options name, and checks --tombstone and --winner.
+func (rs *replicaSet) overrides(n *notes) {
+	for _, t := range rs.opt.Unreadable {
+		rs.refused[t] = "values of its rows cannot be read"
+	}
+	for _, t := range rs.opt.Stuck {
+		rs.refused[t] = "it cannot apply its log entries"
+	}
+	for _, t := range rs.opt.Tombstones {
+		if rs.group(t.Region).peerOn(t.Store) == nil {
+			n.problem(&problem.BadOverride{Option: "tombstone", Region: t.Region, Store: t.Store,
+				Reason: "there is no live peer of this region on this store"})
+			continue
+		}
+		rs.refused[t] = "--tombstone names it"
+	}
+	for _, id := range rs.opt.Recreate {
+		g := rs.group(id)
+		if g == nil || len(g.peers) == 0 {
+			n.problem(&problem.BadOverride{Option: "recreate", Region: id,
+				Reason: "no store has a live peer of this region"})
+			continue
+		}
+		for _, p := range g.peers {
+			at := plan.RegionStore{Region: id, Store: p.StoreID}
+			rs.refused[at] = "--recreate names its region"
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(rs.opt.Winners)) {
+		s := rs.opt.Winners[id]
+		p, why := rs.group(id).peerOn(s), ""
+		switch {
+		case p == nil:
+			why = "there is no live peer of this region on this store"
+		case !rs.usable(p):
+			why = "this copy cannot be kept: " + rs.whyNot(p)
+		default:
+			rs.winners[id] = s
+			continue
+		}
+		n.problem(&problem.BadOverride{Option: "winner", Region: id, Store: s, Reason: why})
+	}
+}
+
+func (g *group) String() string { return fmt.Sprintf("region %d", g.id) }

@@ -69,12 +69,10 @@ func TestSiteInSync(t *testing.T) {
 		}
 		opt := plan.Options{FailedStores: []uint64{1, 2, 3}}
 		facts, _ := cluster.New(in, opt)
-		pl := newPlanner(facts, in, opt, map[plan.RegionStore]string{})
-		pl.index()
-		pl.examine()
-		pl.sweep()
-		pl.findEnds()
-		if got := pl.closed(&pl.pieces[0]) == mvcc.MaxTS; got != c.complete {
+		replicas := chooseReplicas(&input{Facts: facts, reports: in, opt: opt}, nil, newNotes())
+		keys := divideKeys(replicas, newNotes())
+		if got := findEnds(replicas,
+			keys).closed(&keys.pieces[0]) == mvcc.MaxTS; got != c.complete {
 			t.Errorf("%s: complete: %t, want %t", c.what, got, c.complete)
 		}
 	}

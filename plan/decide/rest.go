@@ -19,45 +19,50 @@ type rest struct {
 	holes []plan.LostEntries
 }
 
-// completeLogs gives each region whose intact replicas all lack committed entries the missing ones
-// from the logs of the other replicas. From then on, the planner sees the longer log.
-func (pl *planner) completeLogs() {
-	peers, cloned := pl.in.Peers, false
-	for i := 0; i < len(peers); {
-		j := i
-		for j < len(peers) && peers[j].RegionID == peers[i].RegionID {
-			j++
-		}
-		if at, p, r := pl.complete(peers[i:j]); p != nil {
-			if !cloned {
-				peers, cloned = slices.Clone(peers), true
-			}
-			peers[i+at] = p
-			pl.rests[p] = r
-		}
-		i = j
+// completeLogs returns the input in which a region whose intact replicas all lack committed entries
+// has got them from the logs of the other replicas. All later steps see the longer log.
+func completeLogs(in *input, refused refusals, n *notes) *input {
+	if !in.completesLogs() {
+		return in
 	}
-	pl.in.Peers = peers
+	out := *in
+	out.forgetful, out.rests = findForgetful(in.reports), map[*plan.PeerReport]*rest{}
+	peers := in.reports.Peers // sorted by region
+	for first, end := 0, 0; first < len(peers); first = end {
+		for end < len(peers) && peers[end].RegionID == peers[first].RegionID {
+			end++
+		}
+		at, longer, r := out.complete(peers[first:end], refused, n)
+		if longer == nil {
+			continue
+		}
+		if len(out.rests) == 0 {
+			out.reports.Peers = slices.Clone(peers)
+		}
+		out.reports.Peers[first+at], out.rests[longer] = longer, r
+	}
+	return &out
 }
 
 // complete returns the best intact replica of a region with a longer log, and its index in peers.
 // It returns nil if that replica needs no entries of others, or if the stores have yet to send
 // them.
-func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.PeerReport, r *rest) {
+func (in *input) complete(peers []*plan.PeerReport, refused refusals,
+	n *notes) (at int, longer *plan.PeerReport, r *rest) {
 	var w *plan.PeerReport
 	known, most, end := uint64(0), uint64(0), uint64(0)
 	all := peers
 	peers = slices.DeleteFunc(slices.Clone(all), func(p *plan.PeerReport) bool {
-		return !p.Live() || pl.Abandoned(p.StoreID) ||
+		return !p.Live() || in.Abandoned(p.StoreID) ||
 			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return outlived(p, o) })
 	})
 	for _, p := range peers {
-		acked, _ := pl.ackedEnd(p, peers)
+		acked, _ := in.ackedEnd(p, peers)
 		known = max(known, acked)
-		if !pl.usable(p) || p.Gaps != "" {
+		if !isUsable(p, refused) || p.Gaps != "" {
 			continue
 		}
-		reach := pl.reach(p, peers)
+		reach := in.reach(p, peers)
 		most = max(most, reach)
 		if p.State == raftstate.Normal &&
 			(w == nil || reach > end || reach == end && p.Applied > w.Applied) {
@@ -73,7 +78,7 @@ func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.Peer
 	x.LastTerm, _ = w.TermAt(end)
 	asked := false
 	for next := end; next < known; {
-		from := pl.donor(&x, peers, next, known)
+		from := donor(&x, peers, next, known)
 		if from == nil && r.skip(&x, peers, next) {
 			next = x.Last
 			continue
@@ -82,9 +87,9 @@ func (pl *planner) complete(peers []*plan.PeerReport) (at int, longer *plan.Peer
 		}
 		to := reachOf(from, next)
 		q := logQuestion(w.RegionID, from.StoreID, next+1, to)
-		a := plan.AskLog.Value(pl.Answer(q.ID, from.StoreID))
+		a := plan.AskLog.Value(in.Answer(q.ID, from.StoreID))
 		if a == nil {
-			pl.ask[q.ID], asked = q, true
+			n.questions[q.ID], asked = q, true
 		} else if uint64(len(a.Entries)) != to-next {
 			break // the entries cannot be read any more
 		} else {
@@ -140,7 +145,7 @@ func (r *rest) skip(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bo
 
 // reach returns the last entry that a replica can apply itself, without those that contradict
 // committed entries of another replica.
-func (pl *planner) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
+func (in *input) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 	end, _ := p.CommittedEnd()
 	if p.HasSnapshot() {
 		return end
@@ -153,7 +158,7 @@ func (pl *planner) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 		end = g.Last
 	}
 	for _, o := range peers {
-		if acked, _ := pl.ackedEnd(o, peers); o != p && !sameLog(p, o, min(acked, end)) {
+		if acked, _ := in.ackedEnd(o, peers); o != p && !sameLog(p, o, min(acked, end)) {
 			return p.Applied
 		}
 	}
@@ -162,7 +167,7 @@ func (pl *planner) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 
 // donor returns the replica whose log continues x behind the entry at end, and reaches farthest.
 // known is the last entry that is known to be committed.
-func (pl *planner) donor(x *plan.PeerReport, peers []*plan.PeerReport,
+func donor(x *plan.PeerReport, peers []*plan.PeerReport,
 	end, known uint64) (best *plan.PeerReport) {
 	for _, p := range peers {
 		to := reachOf(p, end)
@@ -224,4 +229,10 @@ func logQuestion(region, store, first, last uint64) *plan.Question {
 	return plan.AskLog.Pose(fmt.Sprintf("log-%d-%d-%d", region, store, first), []uint64{store},
 		"log entries that a whole copy of the region lacks",
 		plan.LogQuery{RegionID: region, First: first, Last: last})
+}
+
+// completesLogs tells whether replicas take committed entries from the logs of others.
+func (in *input) completesLogs() bool {
+	return !in.rewind() || in.heals() || len(in.opt.Examination.Differences) > 0 ||
+		comparesAtT(in.Facts, in.opt)
 }

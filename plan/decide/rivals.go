@@ -145,12 +145,12 @@ func usedLater(a, b *plan.PeerReport) int {
 
 // markWentOn marks the claims of a side that has taken writes without its rivals. Both sides may
 // have split their regions, so versions do not tell which replica clients have used last.
-func (pl *planner) markWentOn(claims []claim) {
+func (rs *replicaSet) markWentOn(claims []claim) {
 	without := map[[2]uint64]bool{} // the first store has gone on without the second
 	went := map[uint64]bool{}       // the first stores
 	wrote := map[*group]bool{}      // has all regions with rivals
-	for i := range pl.groups {
-		g := &pl.groups[i]
+	for i := range rs.groups {
+		g := &rs.groups[i]
 		for _, p := range g.peers {
 			if g.best == nil || !rivals(g.best, p) {
 				continue
@@ -173,18 +173,10 @@ func (pl *planner) markWentOn(claims []claim) {
 		}
 		// A region that only this side knows comes from one of its splits.
 		alone, contested := wrote[c.g]
-		c.wentOn = alone || !contested && len(pl.tombs(c.g.id)) == 0 &&
+		c.wentOn = alone || !contested && len(rs.tombs(c.g.id)) == 0 &&
 			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {
 				return without[[2]uint64{c.p.StoreID, q.StoreID}]
 			})
-	}
-}
-
-// noteOverrun notes a kept replica that loses keys to a side that has gone on without it.
-func (pl *planner) noteOverrun(g *group) {
-	if !g.keeps.wentOn && slices.ContainsFunc(pl.winnersOf(g.outcome.span(g.best)),
-		func(x piece) bool { return x.claim != nil && x.wentOn && x.p.StoreID != g.best.StoreID }) {
-		pl.oldReplicas[g.best.StoreID] = append(pl.oldReplicas[g.best.StoreID], g.id)
 	}
 }
 
@@ -196,20 +188,6 @@ func wroteWithout(w, p *plan.PeerReport) bool {
 	return w.Truncated.Term > term || slices.ContainsFunc(w.Log, func(g plan.LogGroup) bool {
 		return g.Write != nil && (g.Term > term || ok && g.Last > shared)
 	})
-}
-
-// secondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
-// leader, and no merge in their logs would stop them.
-func (pl *planner) secondGroup(g *group) string {
-	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
-		o := pl.follow(p)
-		_, state := o.region(p, o.index)
-		return state == raftstate.Merging || o.stop != ""
-	})
-	if pl.electable(free, func(raftstate.Peer) bool { return false }) {
-		return "its old replicas can elect a leader"
-	}
-	return ""
 }
 
 // ownHistory is why a replica cannot stay if wentOwnWay is true.
@@ -302,15 +280,3 @@ func within(part, all raftstate.WriteSum) bool {
 		both.MaxCommitTS == all.MaxCommitTS && both.MinStartTS == all.MinStartTS &&
 		both.MaxStartTS == all.MaxStartTS
 }
-
-// rivalNotes names the rivals of the kept replica whose last writes its log cannot confirm.
-func rivalNotes(g *group) (notes []string) {
-	for _, p := range g.peers {
-		if wentOwnWay(g.best, p) {
-			notes = append(notes, fmt.Sprintf(rivalNote, p.StoreID))
-		}
-	}
-	return notes
-}
-
-const rivalNote = "store %d has other peers: if it took writes without the kept copy, they are lost"

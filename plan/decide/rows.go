@@ -7,7 +7,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // taking is what a kept replica can take from others, because no replica of the region is intact.
@@ -30,29 +29,29 @@ type taking struct {
 }
 
 // take returns what a kept replica can take in a span; nil if there is nothing.
-func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
+func (cp *changePlanner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	// A rewind keeps several replicas, unless the best one has gaps.
-	intact := pl.gaps(w, o) == ""
-	if pl.rewind() && (intact || !pl.heals() && !w.Differs) {
+	intact := cp.replicas.gaps(w, o) == ""
+	if cp.rewind() && (intact || !cp.heals() && !w.Differs) {
 		return nil
 	}
 	// A log with entries that only TiKV can apply must stay.
-	if pl.winners[w.RegionID] != 0 && intact || pl.Store(w.StoreID).RawData ||
+	if cp.replicas.winners[w.RegionID] != 0 && intact || cp.Store(w.StoreID).RawData ||
 		!appliesOffline(w, o) {
 		return nil
 	}
-	t := &taking{kept: w, after: o, spans: pl.holes(w, o, in, "")}
+	t := &taking{kept: w, after: o, spans: cp.replicas.holes(w, o, in, "")}
 	lost := uint64(0) // the first log entry that the region loses
-	if all := pl.group(w.RegionID).lostEntries; len(all) > 0 {
+	if all := cp.effects.lostEntries[cp.replicas.group(w.RegionID)]; len(all) > 0 {
 		lost = all[0].First
 	}
-	if r := pl.rests[w]; r != nil && len(r.holes) > 0 {
+	if r := cp.rests[w]; r != nil && len(r.holes) > 0 {
 		lost = r.holes[0].First
 	}
-	if t.behind = lost != 0 || pl.lacksMerge(in); t.behind {
+	if t.behind = lost != 0 || cp.lacksMerge(in); t.behind {
 		t.logs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
-	t.from = pl.sources(t)
+	t.from = cp.sources(t)
 	// The data of another replica may have what the log lacks.
 	t.logs = t.logs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
 		return p.RegionID == w.RegionID && lost != 0 && p.Applied >= lost && p != w ||
@@ -70,40 +69,14 @@ func (pl *planner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
 	return t
 }
 
-// holes returns the parts of a span in which a kept replica has gaps in a column family; "": in
-// any.
-func (pl *planner) holes(w *plan.PeerReport, o outcome, in plan.Span, cf string) (out []plan.Span) {
-	all := w.Holes(cf)
-	for _, s := range o.steps {
-		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
-			if q := pl.group(s.admin.Source.ID).peerOn(w.StoreID); q != nil {
-				all = append(all, q.Holes(cf)...)
-			}
-		}
-	}
-	slices.SortFunc(all, func(a, b plan.Span) int {
-		return cmp.Compare(string(a.Start), string(b.Start))
-	})
-	for _, h := range all {
-		s, ok := h.Cut(in.Start, in.End)
-		if n := len(out); ok && n > 0 && plan.StartBeforeEnd(s.Start, out[n-1].End) {
-			if plan.CompareEnds(s.End, out[n-1].End) > 0 {
-				out[n-1].End = s.End
-			}
-		} else if ok {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
 // lacksMerge tells whether the plan gives up a merge of a region in a span. The log of the other
 // region may have later writes to the span.
-func (pl *planner) lacksMerge(in plan.Span) bool {
-	return slices.ContainsFunc(pl.splits, func(p *plan.PeerReport) bool {
-		g := pl.group(p.RegionID)
-		return g.touched && slices.ContainsFunc(p.EntriesAbove(max(p.Applied, g.outcome.index)),
-			func(e plan.LogGroup) bool { return mergesIn(e, in) })
+func (cp *changePlanner) lacksMerge(in plan.Span) bool {
+	return slices.ContainsFunc(cp.replicas.splits, func(p *plan.PeerReport) bool {
+		g := cp.replicas.group(p.RegionID)
+		return cp.health.of(g).touched &&
+			slices.ContainsFunc(p.EntriesAbove(max(p.Applied, g.outcome.index)),
+				func(e plan.LogGroup) bool { return mergesIn(e, in) })
 	})
 }
 
@@ -126,23 +99,23 @@ func hasWrites(p, w *plan.PeerReport, o outcome) bool {
 
 // sources returns the replicas that have rows in the spans. A replica that is older than an earlier
 // repair is none: its rows may have been deleted since.
-func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
+func (cp *changePlanner) sources(t *taking) (out []*plan.PeerReport) {
 	see := func(p *plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
-		if (p != t.kept || end > t.after.index) && p.Usable && pl.refused[at] == "" &&
-			!pl.isOld(p) && !outlived(p, t.kept) && !slices.Contains(out, p) {
+		if (p != t.kept || end > t.after.index) && p.Usable && cp.replicas.refused[at] == "" &&
+			!cp.isOld(p) && !outlived(p, t.kept) && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
 	}
 	for _, s := range t.spans {
-		for _, store := range pl.StoreIDs() {
-			for _, p := range pl.peersAt(store, s.Start, s.End) {
+		for _, store := range cp.StoreIDs() {
+			for _, p := range cp.peersAt(store, s.Start, s.End) {
 				see(p)
 			}
 		}
 		// The log of a region also has rows of a region that it merges in.
-		for _, p := range pl.splits {
+		for _, p := range cp.replicas.splits {
 			if slices.ContainsFunc(p.EntriesAbove(p.Applied), func(e plan.LogGroup) bool {
 				return mergesIn(e, s)
 			}) {
@@ -155,20 +128,20 @@ func (pl *planner) sources(t *taking) (out []*plan.PeerReport) {
 
 // joinRows returns the rows that a kept replica takes from others. It first asks the store of the
 // kept replica for sums of its rows, and then the others for the rows that differ.
-func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
+func (cp *changePlanner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	if t == nil {
 		return nil
 	}
 	j = &plan.JoinRows{SafePoint: mvcc.MaxTS}
-	if sp, _, known := pl.SafePoint(); known {
+	if sp, _, known := cp.SafePoint(); known {
 		j.SafePoint = sp
 	}
-	j.Resolved = min(pl.locksResolved(), j.SafePoint, pl.lastTS())
+	j.Resolved = min(cp.locksResolved(), j.SafePoint, cp.lastTS())
 	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
 	var own intactSpans
 	others := make([]intactSpans, len(t.from))
 	if !t.logs {
-		own, others = pl.intactParts(t)
+		own, others = cp.intactParts(t)
 		ask.Spans = pieces(t.spans, append([]intactSpans{own}, others...))
 	}
 	// An answer counts only for the same question.
@@ -178,9 +151,9 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		q := plan.AskSums.Pose("sums-"+name, []uint64{t.kept.StoreID},
 			"which rows the kept copy has",
 			plan.SumsQuery{RegionID: t.kept.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
-		a := plan.AskSums.Value(pl.Answer(q.ID, t.kept.StoreID))
+		a := plan.AskSums.Value(cp.Answer(q.ID, t.kept.StoreID))
 		if a == nil {
-			pl.ask[q.ID] = q
+			cp.notes.questions[q.ID] = q
 		}
 		if a == nil || slices.ContainsFunc(others, func(w intactSpans) bool { return w.asked }) {
 			t.waits = true
@@ -194,7 +167,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	}
 	for i, p := range t.from {
 		q, kind := ask, plan.AskRows
-		q.RegionID, q.Void = p.RegionID, pl.void(p)
+		q.RegionID, q.Void = p.RegionID, cp.replicas.void(p)
 		id := fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
 		if q.Entries = others[i].entries; len(q.Entries) > 0 {
 			kind = plan.AskRowsAfter
@@ -202,9 +175,10 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 		if len(q.Void)+len(q.Entries) > 0 {
 			id += "-" + plan.FingerprintOf(fmt.Append(nil, q.Void, len(q.Entries))).String()
 		}
-		a := kind.Value(pl.Answer(id, p.StoreID))
+		a := kind.Value(cp.Answer(id, p.StoreID))
 		if a == nil {
-			pl.ask[id] = kind.Pose(id, []uint64{p.StoreID}, "rows that the kept copy may lack", q)
+			cp.notes.questions[id] = kind.Pose(id, []uint64{p.StoreID},
+				"rows that the kept copy may lack", q)
 			t.waits = true
 			continue
 		}
@@ -215,7 +189,7 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 			r.Intact = r.IntactIn.All()
 			j.Rows = append(j.Rows, r)
 			if len(r.Records) > 0 && isThinned(p) && (t.logs || !has(t.current[i], r.Span)) {
-				pl.fromLagging = append(pl.fromLagging, r.Span)
+				cp.effects.fromLagging = append(cp.effects.fromLagging, r.Span)
 			}
 		}
 		// Where the sums are equal, the kept replica is as intact as this one.
@@ -244,12 +218,12 @@ func (pl *planner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 // locksResolved returns the timestamp below which the stores have no open lock; 0 if none is
 // certain. PD knows it of the cluster. But survivors of a lost site, and stores that were cut off,
 // may lack the entries that resolved the locks.
-func (pl *planner) locksResolved() (ts mvcc.TS) {
-	for _, p := range pl.in.PD {
+func (cp *changePlanner) locksResolved() (ts mvcc.TS) {
+	for _, p := range cp.reports.PD {
 		ts = max(ts, p.LocksResolved)
 	}
 	behind := func(s *plan.StoreReport) bool { return s.NewestCommit <= ts }
-	if len(pl.opt.FailedStores) > 0 || slices.ContainsFunc(pl.in.Stores, behind) {
+	if len(cp.opt.FailedStores) > 0 || slices.ContainsFunc(cp.reports.Stores, behind) {
 		return 0
 	}
 	return ts

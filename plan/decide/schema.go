@@ -13,16 +13,16 @@ import (
 // schemaAt returns TiDB's schema as the kept replicas have it at a time. It returns nil if the
 // cluster has no TiDB, or if an answer is missing; then the plan has the question. needed: the plan
 // is not final without the answer. It must run after transactions.
-func (pl *planner) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
-	if len(pl.in.Tables) == 0 {
+func (rv *review) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
+	if len(rv.reports.Tables) == 0 {
 		return nil
 	}
-	if s := pl.schemas[at]; s != nil {
+	if s := rv.schemas[at]; s != nil {
 		return s
 	}
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
 		userSpan(tidb.GlobalIDRange())}
-	parts, whole, answered := askKept(pl, plan.AskSchema, spans, needed, "TiDB's schema",
+	parts, whole, answered := askKept(rv, plan.AskSchema, spans, needed, "TiDB's schema",
 		func(rows plan.KeptRows) plan.SchemaQuery {
 			return plan.SchemaQuery{At: at, KeptRows: rows}
 		})
@@ -31,7 +31,7 @@ func (pl *planner) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
 	}
 	s := plan.JoinSchemas(parts)
 	s.Partial = s.Partial || !whole
-	pl.schemas[at] = s
+	rv.schemas[at] = s
 	return s
 }
 
@@ -42,17 +42,17 @@ func userSpan(lower, upper []byte) plan.Span {
 
 // askKept asks each store about its kept replicas in some spans, and returns the answers. whole is
 // false if the result of the plan has other rows in the spans than these replicas show.
-func askKept[A, R any](pl *planner, kind plan.Kind[A, R], spans []plan.Span, needed bool,
+func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, needed bool,
 	reason string, query func(plan.KeptRows) A) (answers []*R, whole, answered bool) {
-	kept, whole := pl.keptRows(spans)
+	kept, whole := rv.keptRows(spans)
 	answered = true
 	for _, store := range slices.Sorted(maps.Keys(kept)) {
 		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
 		q.ID = fmt.Sprintf("%s-%d-%s", kind, store, plan.FingerprintOf(q.Argument))
-		if a := pl.Answer(q.ID, store); a != nil {
+		if a := rv.Answer(q.ID, store); a != nil {
 			answers = append(answers, kind.Value(a))
 		} else {
-			pl.pose(q, needed)
+			rv.notes.pose(q, needed)
 			answered = false
 		}
 	}
@@ -60,16 +60,16 @@ func askKept[A, R any](pl *planner, kind plan.Kind[A, R], spans []plan.Span, nee
 }
 
 // keptRows divides spans among the stores whose replicas the plan keeps.
-func (pl *planner) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, whole bool) {
+func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, whole bool) {
 	kept, whole = map[uint64]*plan.KeptRows{}, true
-	regions, logs := map[plan.RegionStore]bool{}, pl.newKeptLogs()
+	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
 	for _, s := range plan.Union(spans) {
-		for _, x := range pl.winnersOf(s.Start, s.End) {
+		for _, x := range rv.keys.winnersOf(s.Start, s.End) {
 			if x.claim == nil || x.p.HasSnapshot() {
 				whole = false
 				continue
 			}
-			whole = whole && pl.gaps(x.p, pl.follow(x.p)) == ""
+			whole = whole && rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) == ""
 			store := x.p.StoreID
 			if kept[store] == nil {
 				kept[store] = &plan.KeptRows{}
@@ -80,8 +80,8 @@ func (pl *planner) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, 
 			regions[plan.RegionStore{Region: x.p.RegionID, Store: store}] = true
 		}
 	}
-	for _, l := range pl.in.Locks {
-		c := plan.FoundCommit{StartTS: l.StartTS, CommitTS: pl.ends.lockCommits[l.StartTS]}
+	for _, l := range rv.reports.Locks {
+		c := plan.FoundCommit{StartTS: l.StartTS, CommitTS: rv.txns.lockCommits[l.StartTS]}
 		if c.CommitTS != 0 && regions[plan.RegionStore{Region: l.RegionID, Store: l.StoreID}] &&
 			!slices.Contains(kept[l.StoreID].Commits, c) {
 			kept[l.StoreID].Commits = append(kept[l.StoreID].Commits, c)

@@ -1,86 +1,116 @@
 package decide
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/plan/loss"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // losses returns the loss statement. It runs after consistency.
-func (pl *planner) losses() *plan.Losses {
-	if pl.Alone() {
+func (rv *review) losses(doubts []doubt) *plan.Losses {
+	if rv.Alone() {
 		return nil
 	}
-	until := pl.opt.ToTS // no missing write is newer; 0: not known
-	for _, p := range pl.in.PD {
+	until := rv.opt.ToTS // no missing write is newer; 0: not known
+	for _, p := range rv.reports.PD {
 		// A PD that knows no later time than the stores is an old copy. If stores are lost, PD can
 		// have been cut off together with the others.
-		if !pl.rewind() && p.TSO >= pl.MaxTS() && len(pl.opt.FailedStores) == 0 {
+		if !rv.rewind() && p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
 			until = max(until, p.TSO)
 		}
 	}
-	for _, d := range pl.ends.doubts {
+	for _, d := range doubts {
 		d.Until = until
 		if d.importing {
 			d.Since = 0
 		}
-		pl.found = append(pl.found, d.Finding)
+		rv.notes.losses = append(rv.notes.losses, d.Finding)
 	}
-	for _, t := range pl.ends.tears {
-		if t.in.claim == nil || t.in.g.joins || t.commit > pl.lastTS() { // a join may bring the key
+	for _, t := range rv.txns.tears {
+		// A join may bring the key.
+		if t.in.claim == nil || rv.effects.joins[t.in.g] || t.commit > rv.lastTS() {
 			continue
 		}
 		key := mvcc.EncodeBytes(nil, t.key)
-		pl.found = append(pl.found, loss.Finding{
+		rv.notes.losses = append(rv.notes.losses, loss.Finding{
 			Span: plan.Span{Start: key, End: append(slices.Clip(key), 0)},
 			Missing: plan.Missing{Fate: plan.FateLost, Cause: plan.LossTorn, Rows: 1,
 				Since: t.commit - 1, Until: t.commit}})
 	}
-	return pl.Catalog().OfCluster(pl.found)
+	return rv.Catalog().OfCluster(rv.notes.losses)
 }
-
-// lose adds a finding about writes of any age.
-func (pl *planner) lose(in plan.Span, fate plan.Fate, cause plan.LossCause) {
-	pl.found = append(pl.found, loss.Finding{Span: in,
-		Missing: plan.Missing{Fate: fate, Cause: cause}})
-}
-
-// loseRows adds the rows that a store has counted, and that the result lacks.
-func (pl *planner) loseRows(rows []plan.Held, cause plan.LossCause) {
-	for _, h := range rows {
-		if h.Rows > 0 {
-			pl.found = append(pl.found, loss.Finding{Span: h.Span,
-				Missing: plan.Missing{Fate: plan.FateLost, Cause: cause, Rows: h.Rows}})
-		}
-	}
-}
-
-func (x *piece) span() plan.Span { return plan.Span{Start: x.start, End: x.end} }
-
-func spanOf(r *raftstate.Region) plan.Span { return plan.Span{Start: r.StartKey, End: r.EndKey} }
 
 // whyOpen returns why nothing proves that a piece has the end of its log.
-func (pl *planner) whyOpen(x *piece) plan.LossCause {
-	now := pl.Latest(x.g.peers)
+func (rv *review) whyOpen(x *piece) plan.LossCause {
+	now := rv.Latest(x.g.peers)
 	has := func(is func(store uint64) bool) bool {
 		return slices.ContainsFunc(now.Peers, func(q raftstate.Peer) bool { return is(q.StoreID) })
 	}
-	switch _, old := pl.stale[string(x.start)]; {
+	switch _, old := rv.effects.stale[string(x.start)]; {
 	case old:
 		return plan.LossOldReplica
-	case has(func(id uint64) bool { return pl.ends.logDamaged[id] }):
+	case has(func(id uint64) bool { return rv.ends.logDamaged[id] }):
 		return plan.LossRaftLog
-	case has(func(id uint64) bool { return pl.Store(id) == nil || pl.Abandoned(id) }):
+	case has(func(id uint64) bool { return rv.Store(id) == nil || rv.Abandoned(id) }):
 		return plan.LossStores
-	case pl.short(x):
+	case rv.ends.short(x):
 		return plan.LossEntries
-	case pl.ends.skewed:
+	case rv.ends.skewed:
 		return plan.LossSkewed
-	case pl.ends.repaired:
+	case rv.ends.repaired:
 		return plan.LossEarlier
 	}
 	return plan.LossStores
+}
+
+// healed decides whether damaged files cost data. The repair takes out what cannot be read. That is
+// a loss only if a kept replica of the store lacks records. A damaged raft log may have had
+// committed entries that no other log has, if a majority of a region has such logs.
+func (rv *review) healed() {
+	logs := map[uint64]bool{}
+	for _, p := range rv.notes.problems {
+		if store, d := problem.DamageOf(p); d != nil &&
+			d.Name() == (*problem.RaftLogDamage)(nil).Name() {
+			logs[store] = true
+		}
+	}
+	unsure := len(logs) > 0 && slices.ContainsFunc(rv.replicas.groups, func(g group) bool {
+		return len(g.peers) > 0 && plan.Quorum(rv.Latest(g.peers),
+			func(q raftstate.Peer) bool { return logs[q.StoreID] })
+	})
+	for i, p := range rv.notes.problems {
+		store, d := problem.DamageOf(p)
+		if d == nil || !rv.Store(store).Damaged {
+			continue
+		}
+		d.Lost = rv.effects.lacking[store] || unsure && logs[store]
+		rv.notes.problems[i] = d
+	}
+}
+
+// window returns the time from which writes may be missing: from the end of the first replica to
+// PD's last timestamp.
+func (rv *review) window(c *plan.Consistency) string {
+	last := mvcc.TS(0)
+	for _, p := range rv.reports.PD {
+		last = max(last, p.TSO)
+	}
+	since := rv.newest()
+	if since == 0 {
+		return ""
+	}
+	s := "the newest commit that is left is of " + since.RFC3339()
+	if c.TS != 0 {
+		since, s = c.TS, "commits may be missing from "+c.Time+" on"
+	}
+	if last > since {
+		s += fmt.Sprintf("; PD gave out timestamps until %s at the latest, %s later",
+			last.RFC3339(), last.Time().Sub(since.Time()).Round(100*1e6))
+	}
+	return s
 }

@@ -6,9 +6,36 @@ import (
 	"container/heap"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
+
+// keyMap says which replica serves each key after the repair. Replicas that lag behind a split or a
+// merge overlap newer regions, so the best replica of a region need not get all its keys.
+// divideKeys sets all fields.
+type keyMap struct {
+	*input
+	replicas *replicaSet
+	// pieces cover the key space, in the order of their keys.
+	pieces []piece
+	// shares has what each group has got, in the order of the groups.
+	shares []share
+}
+
+// share is what the replicas of one region have got of the key space.
+type share struct {
+	// keeps is the piece that the region keeps; nil: its best replica has won none of its own
+	// range.
+	keeps *piece
+	// won counts the pieces of all its replicas.
+	won int32
+	// uncover sets these. covered: the region began empty, and gives keys back to an older one.
+	// uncovered: it is that older one. losesRows: both have rows there, and this one loses them.
+	covered, uncovered, losesRows bool
+}
+
+func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.at] }
 
 // claim is a part of the key space that one replica can serve.
 type claim struct {
@@ -51,20 +78,34 @@ func (p piece) whole() bool {
 	return bytes.Equal(p.start, p.region.StartKey) && bytes.Equal(p.end, p.region.EndKey)
 }
 
-// sweep divides the key space into pieces, and finds the newest replica of each.
-func (pl *planner) sweep() {
-	claims := pl.claims()
-	pl.markWentOn(claims)
+// divideKeys divides the key space into pieces, and finds the newest replica of each.
+func divideKeys(replicas *replicaSet, n *notes) *keyMap {
+	km := &keyMap{input: replicas.input, replicas: replicas,
+		shares: make([]share, len(replicas.groups))}
+	claims := replicas.claims()
+	replicas.markWentOn(claims)
 	slices.SortFunc(claims, func(a, b claim) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
-	pl.pieces = divide(claims, func(*claim) bool { return true })
-	for _, x := range pl.pieces {
+	km.pieces = divide(claims, func(*claim) bool { return true })
+	for _, x := range km.pieces {
 		if x.claim != nil {
 			x.wonAll = x.whole()
 		}
 	}
-	pl.uncover(claims)
+	km.uncover(claims, n)
+	km.markPacked()
+	for i, x := range km.pieces {
+		if x.claim == nil {
+			continue
+		}
+		s := km.shareOf(x.g)
+		s.won++
+		if x.p == x.g.best && !x.child && s.keeps == nil {
+			s.keeps = &km.pieces[i]
+		}
+	}
+	return km
 }
 
 // divide gives each key to the newest of the claims that count. They are sorted by start key.
@@ -109,10 +150,10 @@ func appendPiece(all []piece, x piece) []piece {
 }
 
 // winnersOf returns the pieces that overlap a range.
-func (pl *planner) winnersOf(start, end raftstate.Key) []piece {
-	all := piecesIn(pl.pieces, start, end)
+func (km *keyMap) winnersOf(start, end raftstate.Key) []piece {
+	all := piecesIn(km.pieces, start, end)
 	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
-		pl.needs.add(pl.in.Packed.In(plan.Span{Start: start, End: end})...)
+		km.replicas.needs.add(km.reports.Packed.In(plan.Span{Start: start, End: end})...)
 	}
 	return all
 }
@@ -147,20 +188,20 @@ func (h *claimHeap) Pop() any {
 // claims returns the claims of all regions. Normally, only the best replica of a region has claims.
 // Another replica has claims if it has keys that the best replica lacks: a replica that lags behind
 // a split still has the other half.
-func (pl *planner) claims() []claim {
-	out := make([]claim, 0, len(pl.groups))
-	for i := range pl.groups {
-		g := &pl.groups[i]
+func (rs *replicaSet) claims() []claim {
+	out := make([]claim, 0, len(rs.groups))
+	for i := range rs.groups {
+		g := &rs.groups[i]
 		if g.best == nil {
 			continue
 		}
 		region, _ := g.outcome.region(g.best, g.outcome.index)
 		version := plan.RangeVersion(region)
-		out = pl.claim(out, g, g.best, g.outcome, version)
+		out = rs.claim(out, g, g.best, g.outcome, version)
 		for _, p := range g.peers {
-			if p != g.best && pl.usable(p) &&
+			if p != g.best && rs.usable(p) &&
 				!plan.Covers(region.StartKey, region.EndKey, p.Region.StartKey, p.Region.EndKey) {
-				out = pl.claim(out, g, p, pl.follow(p), version)
+				out = rs.claim(out, g, p, rs.follow(p), version)
 			}
 		}
 	}
@@ -170,9 +211,10 @@ func (pl *planner) claims() []claim {
 // claim adds the claims of one replica to out: for the region itself, and for the regions that
 // splits in its log create. top is the version of the region's best replica. No other replica of
 // the region gets a higher version.
-func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, top uint64) []claim {
+func (rs *replicaSet) claim(out []claim, g *group, p *plan.PeerReport, o outcome,
+	top uint64) []claim {
 	region, _ := o.region(p, o.index)
-	c := claim{region: region, g: g, p: p, current: !pl.isOld(p),
+	c := claim{region: region, g: g, p: p, current: !rs.isOld(p),
 		version: min(region.Epoch.Version, top),
 		best:    p == g.best, term: o.term, index: o.index}
 	if c.best {
@@ -182,7 +224,7 @@ func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, t
 	for i := range o.steps {
 		for j := range o.steps[i].children {
 			r := &o.steps[i].children[j]
-			made := pl.group(r.ID) != nil && pl.group(r.ID).best != nil
+			made := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
 			out = append(out, claim{region: r, g: g, p: p, child: true, made: made,
 				current: c.current, version: min(r.Epoch.Version, top),
 				best: c.best, term: c.term, index: c.index})
@@ -191,8 +233,18 @@ func (pl *planner) claim(out []claim, g *group, p *plan.PeerReport, o outcome, t
 	return out
 }
 
-// isOld tells whether a replica is known to be old: an earlier repair counted its store as failed,
-// or PD no longer has its region.
-func (pl *planner) isOld(p *plan.PeerReport) bool {
-	return pl.Abandoned(p.StoreID) || pl.DeletedInPD(p.RegionID)
+// pieceOf returns the piece of the key space that has a raw user key.
+func (km *keyMap) pieceOf(user []byte) *piece {
+	key := mvcc.EncodeBytes(nil, user)
+	return &km.winnersOf(key, append(key, 0))[0]
 }
+
+// peekAt is pieceOf for a caller that does not need the region if it is packed.
+func (km *keyMap) peekAt(user []byte) *piece {
+	key := mvcc.EncodeBytes(nil, user)
+	return &piecesIn(km.pieces, key, append(key, 0))[0]
+}
+
+func (x *piece) span() plan.Span { return plan.Span{Start: x.start, End: x.end} }
+
+func spanOf(r *raftstate.Region) plan.Span { return plan.Span{Start: r.StartKey, End: r.EndKey} }

@@ -14,6 +14,56 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// transactions is what becomes of the transactions that were open when the stores stopped.
+// decideTransactions sets all fields.
+type transactions struct {
+	// evidence has the records that the stores have found of them.
+	evidence *answered
+	// verdicts say, in a rewind, which transactions with locks have committed by T.
+	verdicts []txn.TxnVerdict
+	// lockCommits has the commit_ts of each committed transaction that has locks, by its start_ts.
+	lockCommits map[mvcc.TS]mvcc.TS
+	// undecided are the transactions with locks whose outcome no record shows.
+	undecided []consistent.Undecided
+
+	// commits are the locks that a plan without a rewind commits, because clients could not. They
+	// are listed by the start key of their piece, and committing has their regions. completed
+	// counts these transactions, and stuck those whose locks the repair cannot reach.
+	commits          map[string][]plan.LockCommit
+	committing       []*group
+	completed, stuck int
+
+	// The others show that replicas lag. tears are the keys that committed transactions lack, and
+	// lags has the oldest missing write of each piece. locked has the oldest commit of which a
+	// piece has only the lock. lacking has the tables of all these writes.
+	tears   []tear
+	lags    lags
+	locked  map[*piece]mvcc.TS
+	lacking map[pieceTable]bool
+}
+
+// txnJudge is one call of decideTransactions: its arguments, and its result txns.
+type txnJudge struct {
+	*input
+	replicas *replicaSet
+	keys     *keyMap
+	ends     *logEnds
+	notes    *notes
+	txns     *transactions
+}
+
+// decideTransactions decides the transactions that have locks, and looks for torn ones. It uses the
+// reports and the answers of the stores. If an answer is missing, it adds a question to the notes.
+func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *notes) *transactions {
+	txns := &transactions{evidence: newAnswered(replicas, keys, n), verdicts: []txn.TxnVerdict{},
+		lockCommits: map[mvcc.TS]mvcc.TS{}, commits: map[string][]plan.LockCommit{},
+		lags: lags{}, locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{}}
+	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
+	tj.findTears()
+	tj.decideLocks()
+	return txns
+}
+
 // locked is a transaction that has locks on some store.
 type locked struct {
 	mvcc.TxnKey
@@ -30,9 +80,9 @@ func (t *locked) earliest() (ts mvcc.TS) {
 }
 
 // lockedTxns returns the transactions of the reported locks, by start_ts, up to until.
-func (pl *planner) lockedTxns(until mvcc.TS) (out []*locked) {
+func (in *input) lockedTxns(until mvcc.TS) (out []*locked) {
 	all := map[mvcc.TxnKey]*locked{}
-	for _, l := range pl.in.Locks {
+	for _, l := range in.reports.Locks {
 		if l.StartTS > until {
 			continue // in a report that was made without T
 		}
@@ -53,14 +103,11 @@ func (pl *planner) lockedTxns(until mvcc.TS) (out []*locked) {
 	return out
 }
 
-// transactions decides the transactions that have locks, and looks for torn ones. It uses the
-// reports and the answers of the stores. If an answer is missing, it adds a question to the plan.
-func (pl *planner) transactions() {
-	pl.ev = pl.newAnswered()
-	pl.findEnds()
-	pl.findTears()
-	j := txn.NewJudge(pl.lastTS(), pl.ev)
-	all := pl.lockedTxns(pl.lastTS())
+// decideLocks finds the outcome of each transaction with locks that clients cannot be left to
+// resolve.
+func (tj *txnJudge) decideLocks() {
+	j := txn.NewJudge(tj.lastTS(), tj.txns.evidence)
+	all := tj.lockedTxns(tj.lastTS())
 	for _, t := range all {
 		for _, l := range t.locks {
 			j.Note(txn.LockAt{UserKey: l.Key, Lock: l.Lock()})
@@ -68,55 +115,55 @@ func (pl *planner) transactions() {
 	}
 	// If no region can lag, clients resolve every lock. Only damage or an earlier repair can have
 	// left one that they fail on.
-	lags := pl.mayLag()
-	if !pl.rewind() && !lags {
-		all = slices.DeleteFunc(all, func(t *locked) bool { return !pl.mayBeStuck(t) })
+	lags := tj.ends.mayLag()
+	if !tj.rewind() && !lags {
+		all = slices.DeleteFunc(all, func(t *locked) bool { return !tj.mayBeStuck(t) })
 	}
 	// Without a rewind, a plan without the answers only leaves the locks as they are.
-	needed := pl.rewind() || lags && pl.opt.Consistent
-	searched := !pl.rewind() && !lags || pl.searchCommits(j, all)
+	needed := tj.rewind() || lags && tj.opt.Consistent
+	searched := !tj.rewind() && !lags || tj.searchCommits(j, all)
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range all {
-		v, answered := pl.verdict(j, t, needed)
-		if pl.rewind() {
-			pl.txns = append(pl.txns,
+		v, answered := tj.verdict(j, t, needed)
+		if tj.rewind() {
+			tj.txns.verdicts = append(tj.txns.verdicts,
 				txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
 		}
 		if !answered {
 			continue
 		}
-		pl.noteLocked(t, v)
+		tj.noteLocked(t, v)
 		switch {
-		case !pl.rewind() && v.Outcome == txn.OutcomeCommitted:
-			pl.commitLocks(t, v.CommitTS)
-		case pl.rewind() && v.Outcome == txn.OutcomeUnknown && searched:
+		case !tj.rewind() && v.Outcome == txn.OutcomeCommitted:
+			tj.commitLocks(t, v.CommitTS)
+		case tj.rewind() && v.Outcome == txn.OutcomeUnknown && searched:
 			unresolved.Keys += len(t.locks)
 			unresolved.Txns = append(unresolved.Txns, t.TxnKey)
 		}
 	}
 	if unresolved.Keys > 0 {
-		pl.problem(&unresolved)
+		tj.notes.problem(&unresolved)
 	}
 }
 
 // searchCommits asks all stores for commit records of the transactions, at keys that no lock names.
 // It returns false if the answers are missing.
-func (pl *planner) searchCommits(j *txn.Judge, all []*locked) bool {
-	q := pl.commitsQuestion(pl.lastTS(), slices.DeleteFunc(slices.Clone(all),
+func (tj *txnJudge) searchCommits(j *txn.Judge, all []*locked) bool {
+	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(all),
 		func(t *locked) bool { return j.Late(t.TxnKey) != "" }))
-	if q == nil || !pl.HasActivity() {
+	if q == nil || !tj.HasActivity() {
 		return true
 	}
 	// The plan that has found T has asked about all locks, and about all times.
-	if pl.opt.Found != nil &&
-		pl.answeredBy(pl.commitsQuestion(mvcc.MaxTS, pl.lockedTxns(mvcc.MaxTS))) {
+	if tj.opt.Found != nil &&
+		tj.answeredBy(tj.commitsQuestion(mvcc.MaxTS, tj.lockedTxns(mvcc.MaxTS))) {
 		return true
 	}
-	return pl.ev.has(q, pl.rewind() || pl.opt.Consistent)
+	return tj.txns.evidence.has(q, tj.rewind() || tj.opt.Consistent)
 }
 
 // commitsQuestion returns nil if there is no transaction.
-func (pl *planner) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Question {
+func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Question {
 	q := plan.CommitsQuery{Until: until}
 	for _, t := range txns {
 		q.Starts = append(q.Starts, t.StartTS)
@@ -125,25 +172,25 @@ func (pl *planner) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Question
 		return nil
 	}
 	id := fmt.Sprintf("commits-%s-%s", until, plan.FingerprintOf(fmt.Append(nil, q.Starts)))
-	return plan.AskCommits.Pose(id, pl.StoreIDs(),
+	return plan.AskCommits.Pose(id, tj.StoreIDs(),
 		"whether transactions with locks have committed at other keys", q)
 }
 
 // verdict returns the outcome of a transaction, and whether the stores were asked about its keys.
-func (pl *planner) verdict(j *txn.Judge, t *locked, needed bool) (v txn.Verdict, answered bool) {
+func (tj *txnJudge) verdict(j *txn.Judge, t *locked, needed bool) (v txn.Verdict, answered bool) {
 	if why := j.Late(t.TxnKey); why != "" {
 		return txn.Verdict{Outcome: txn.OutcomeLate, Reason: why}, false
 	}
 	answered = true
 	for _, key := range t.keys {
-		q := keyQuestion(raftstate.Key(key), t.StartTS, pl.StoreIDs())
-		answered = pl.ev.has(q, needed) && answered
+		q := keyQuestion(raftstate.Key(key), t.StartTS, tj.StoreIDs())
+		answered = tj.txns.evidence.has(q, needed) && answered
 	}
 	if !answered {
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
 			Reason: "the stores have not answered yet: run collect --answer, then plan again"}, false
 	}
-	pl.ev.start = t.StartTS
+	tj.txns.evidence.start = t.StartTS
 	v, err := j.Verdict(t.TxnKey)
 	if err != nil {
 		v = txn.Verdict{Outcome: txn.OutcomeUnknown, Reason: err.Error()}
@@ -154,10 +201,10 @@ func (pl *planner) verdict(j *txn.Judge, t *locked, needed bool) (v txn.Verdict,
 // mayBeStuck tells whether clients may fail on the locks of an async commit. They do if one
 // secondary has committed and another one is missing: "commit TS mismatch in async commit
 // recovery".
-func (pl *planner) mayBeStuck(t *locked) bool {
+func (tj *txnJudge) mayBeStuck(t *locked) bool {
 	kept := map[string]bool{}
 	for _, l := range t.locks {
-		kept[string(l.Key)] = kept[string(l.Key)] || pl.ev.kept(l)
+		kept[string(l.Key)] = kept[string(l.Key)] || tj.txns.evidence.kept(l)
 	}
 	unlocked := 0
 	for _, key := range t.keys {
@@ -167,33 +214,33 @@ func (pl *planner) mayBeStuck(t *locked) bool {
 }
 
 // noteLocked adds what a transaction with locks says about the ends of the replicas.
-func (pl *planner) noteLocked(t *locked, v txn.Verdict) {
+func (tj *txnJudge) noteLocked(t *locked, v txn.Verdict) {
 	primary := []byte(t.Primary)
-	commit := cmp.Or(v.CommitTS, pl.ev.commits[t.StartTS])
+	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
 	if commit == 0 {
-		rolledBack, _ := pl.ev.RollbackAt(primary, t.StartTS)
-		if rolledBack || !slices.ContainsFunc(t.locks, pl.ev.kept) {
+		rolledBack, _ := tj.txns.evidence.RollbackAt(primary, t.StartTS)
+		if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.kept) {
 			return
 		}
-		pl.ends.undecided = append(pl.ends.undecided,
+		tj.txns.undecided = append(tj.txns.undecided,
 			consistent.Undecided{Earliest: t.earliest(), Primary: mvcc.EncodeBytes(nil, primary)})
 		return
 	}
-	pl.ends.lockCommits[t.StartTS] = commit
+	tj.txns.lockCommits[t.StartTS] = commit
 	for _, key := range t.keys {
-		if pl.ev.state([]byte(key), t.StartTS) == keyMissing && !pl.collected(commit) {
-			pl.ends.tear(t.StartTS, commit, []byte(key), pl.pieceOf([]byte(key)))
+		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing && !tj.collected(commit) {
+			tj.txns.tear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
 		}
 	}
 	// A two-phase commit commits its primary first.
-	if pl.ev.state(primary, t.StartTS) == keyLocked {
-		pl.ends.lacks(pl.pieceOf(primary), primary, commit)
+	if tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
+		tj.txns.lacks(tj.keys.pieceOf(primary), primary, commit)
 	}
 	for _, l := range t.locks {
-		if x := pl.pieceOf(l.Key); pl.ev.kept(l) && !pl.collected(commit) &&
-			max(pl.closed(x), pl.activity(x).Mark) < commit {
-			pl.ends.locked[x] = min(cmp.Or(pl.ends.locked[x], commit), commit)
-			pl.ends.lacking[pieceTable{x, tableOf(l.Key)}] = true
+		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.kept(l) && !tj.collected(commit) &&
+			max(tj.ends.closed(x), tj.replicas.activity(x).Mark) < commit {
+			tj.txns.locked[x] = min(cmp.Or(tj.txns.locked[x], commit), commit)
+			tj.txns.lacking[pieceTable{x, tableOf(l.Key)}] = true
 		}
 	}
 }
@@ -207,35 +254,37 @@ func (pl *planner) noteLocked(t *locked, v txn.Verdict) {
 //   - In all other cases they roll the locks back, also if another key has committed.
 //
 // So it is nearly always enough to commit the primary.
-func (pl *planner) commitLocks(t *locked, commit mvcc.TS) {
-	if !slices.ContainsFunc(t.locks, pl.ev.kept) {
+func (tj *txnJudge) commitLocks(t *locked, commit mvcc.TS) {
+	if !slices.ContainsFunc(t.locks, tj.txns.evidence.kept) {
 		return
 	}
 	keys := map[string]bool{}
-	state := func(key string) keyState { return pl.ev.state([]byte(key), t.StartTS) }
+	state := func(key string) keyState { return tj.txns.evidence.state([]byte(key), t.StartTS) }
 	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.keys, func(key string) bool {
 		return state(key) != keyLockedAsync && state(key) != keyCommitted
 	}) {
 		keys[t.Primary] = true
 	}
 	for _, l := range t.locks {
-		if l.MinCommitTS > commit && pl.ev.kept(l) && state(string(l.Key)) != keyCommitted {
+		if l.MinCommitTS > commit && tj.txns.evidence.kept(l) &&
+			state(string(l.Key)) != keyCommitted {
 			keys[string(l.Key)] = true
 		}
 	}
 	for key := range keys {
-		if x := pl.pieceOf([]byte(key)); x.claim != nil && !appliesOffline(x.p, pl.follow(x.p)) {
-			pl.ends.stuck++
+		if x := tj.keys.pieceOf([]byte(key)); x.claim != nil &&
+			!appliesOffline(x.p, tj.replicas.follow(x.p)) {
+			tj.txns.stuck++
 			return
 		}
 	}
-	pl.ends.completed += plan.Btoi(len(keys) > 0)
+	tj.txns.completed += plan.Btoi(len(keys) > 0)
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
-		x := pl.pieceOf([]byte(key))
-		pl.commits[string(x.start)] = append(pl.commits[string(x.start)],
+		x := tj.keys.pieceOf([]byte(key))
+		tj.txns.commits[string(x.start)] = append(tj.txns.commits[string(x.start)],
 			plan.LockCommit{Key: raftstate.Key(key), StartTS: t.StartTS, CommitTS: commit})
 		if x.claim != nil {
-			x.g.commits = true
+			tj.txns.committing = append(tj.txns.committing, x.g)
 		}
 	}
 }

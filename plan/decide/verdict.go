@@ -11,10 +11,10 @@ import (
 
 // nameDoubts fills the fields of c that say why transactions are not proven to be whole. They sort
 // the doubts of the loss statement: a table is idle here only if it is idle there.
-func (pl *planner) nameDoubts(c *plan.Consistency, t *consistent.Time) {
+func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []doubt) {
 	var written, behind, silent, unproven, idle, idleBehind []doubt
-	at, safe := min(pl.lastTS(), c.Newest), mvcc.MaxTS
-	for _, d := range pl.ends.doubts {
+	at, safe := min(rv.lastTS(), c.Newest), mvcc.MaxTS
+	for _, d := range doubts {
 		if d.written {
 			written = append(written, d)
 		}
@@ -46,39 +46,39 @@ func (pl *planner) nameDoubts(c *plan.Consistency, t *consistent.Time) {
 	}
 	// An earlier repair had more evidence.
 	if c.Behind.Regions == 0 || len(behind) > 0 {
-		c.Behind = pl.tablesOf(behind)
+		c.Behind = rv.tablesOf(behind)
 	}
 	if len(unproven) > 0 {
-		c.Unproven = pl.tablesOf(unproven)
+		c.Unproven = rv.tablesOf(unproven)
 	}
-	c.Written, c.Silent, c.Idle = pl.tablesOf(written), pl.tablesOf(silent),
-		pl.tablesOf(append(idle, idleBehind...))
+	c.Written, c.Silent, c.Idle = rv.tablesOf(written), rv.tablesOf(silent),
+		rv.tablesOf(append(idle, idleBehind...))
 	c.SilentSinceTime = c.SilentSince.RFC3339()
-	c.CheckSQL = pl.CheckTables(slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs,
+	c.CheckSQL = rv.CheckTables(slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs,
 		c.Unproven.IDs))
-	pl.nameSafeTime(c, safe)
+	rv.nameSafeTime(c, safe)
 }
 
 // nameSafeTime sets the time that the marks prove, if it is a choice, and counts the commits after
 // it. It asks together with the question about c.TS, so that it costs no round.
-func (pl *planner) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
-	if sp, _, _ := pl.SafePoint(); safe <= sp || safe >= min(c.At(), pl.lastTS()) ||
-		!pl.HasActivity() {
+func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
+	if sp, _, _ := rv.SafePoint(); safe <= sp || safe >= min(c.At(), rv.lastTS()) ||
+		!rv.HasActivity() {
 		return
 	}
-	if f := pl.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
+	if f := rv.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
 		c.SafeTS, c.SafePrice = f.SafeTS, f.SafePrice
-	} else if q := pl.newerQuestion(safe); pl.answeredBy(q) {
-		c.SafeTS, c.SafePrice = safe, pl.commitsAfter(safe)
+	} else if q := rv.newerQuestion(safe); rv.answeredBy(q) {
+		c.SafeTS, c.SafePrice = safe, rv.commitsAfter(safe)
 	} else {
 		c.SafeTS = safe
-		pl.pose(q, false)
+		rv.notes.pose(q, false)
 	}
 	c.SafeTime = c.SafeTS.RFC3339()
 }
 
 // tablesOf names what a person can check: the tables of some doubts, or else their keys.
-func (pl *planner) tablesOf(doubts []doubt) plan.Tables {
+func (rv *review) tablesOf(doubts []doubt) plan.Tables {
 	var tables, others []plan.Span
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
@@ -92,7 +92,7 @@ func (pl *planner) tablesOf(doubts []doubt) plan.Tables {
 	if len(tables) == 0 {
 		tables = others
 	}
-	t := pl.Tables(plan.Union(tables))
+	t := rv.Tables(plan.Union(tables))
 	t.Regions = len(regions)
 	return t
 }

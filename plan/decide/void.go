@@ -10,12 +10,12 @@ import (
 // void returns the unapplied entries of a replica whose records no other replica may take: TiKV
 // refuses them for their epoch, or a newer leader has replaced them. A refused one-phase commit
 // leaves no rollback record, so only the log tells that it failed.
-func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
+func (rs *replicaSet) void(p *plan.PeerReport) (out []plan.Indexes) {
 	var raised []versionAt
-	for _, o := range pl.sameHistory(p) {
-		raised = append(raised, pl.versions(o)...)
+	for _, o := range rs.sameHistory(p) {
+		raised = append(raised, rs.versions(o)...)
 	}
-	valid := pl.validEnd(p)
+	valid := rs.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		checked := g.Kind == plan.GroupWrite || g.Admin != nil
 		if checked && g.First <= valid && slices.ContainsFunc(raised, func(v versionAt) bool {
@@ -33,10 +33,10 @@ func (pl *planner) void(p *plan.PeerReport) (out []plan.Indexes) {
 }
 
 // sameHistory returns the replicas of p's region that no earlier repair has parted from p, with p.
-func (pl *planner) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
-	return slices.DeleteFunc(slices.Clone(pl.group(p.RegionID).peers),
+func (rs *replicaSet) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
+	return slices.DeleteFunc(slices.Clone(rs.group(p.RegionID).peers),
 		func(o *plan.PeerReport) bool {
-			return o != p && (pl.isOld(o) || outlived(o, p) || outlived(p, o))
+			return o != p && (rs.isOld(o) || outlived(o, p) || outlived(p, o))
 		})
 }
 
@@ -45,10 +45,10 @@ type versionAt struct{ index, version uint64 }
 
 // versions returns how the version of a region grows along the log of a replica. Unlike follow, it
 // goes on behind entries that cannot be read: the epoch in a header is one that the region has had.
-func (pl *planner) versions(p *plan.PeerReport) []versionAt {
+func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
 	log.TrustHeaders = true
-	out, valid := []versionAt{{p.Applied + 1, p.Region.Epoch.Version}}, pl.validEnd(p)
+	out, valid := []versionAt{{p.Applied + 1, p.Region.Epoch.Version}}, rs.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		if g.First > valid {
 			break
@@ -67,8 +67,8 @@ func (pl *planner) versions(p *plan.PeerReport) []versionAt {
 // validEnd returns the last entry of a replica that is committed, or may be. If another log has a
 // newer term, the entry must be in that log: a leader has all committed entries of earlier terms.
 // A log that has an entry of a term also has all earlier entries of that term.
-func (pl *planner) validEnd(p *plan.PeerReport) uint64 {
-	peers, newest := pl.sameHistory(p), uint64(0)
+func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
+	peers, newest := rs.sameHistory(p), uint64(0)
 	for _, o := range peers {
 		_, term := o.LogEnd()
 		newest = max(newest, term)
@@ -110,8 +110,8 @@ func lastOfTerm(p *plan.PeerReport, term uint64) (index uint64) {
 }
 
 // lastWrite returns the last entry from which a replica has records, in its data or in its log.
-func (pl *planner) lastWrite(p *plan.PeerReport) uint64 {
-	last, valid := p.Applied, pl.validEnd(p)
+func (rs *replicaSet) lastWrite(p *plan.PeerReport) uint64 {
+	last, valid := p.Applied, rs.validEnd(p)
 	for _, g := range p.EntriesAbove(p.Applied) {
 		if g.Write != nil && g.First <= valid {
 			last = min(g.Last, valid)

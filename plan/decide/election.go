@@ -1,0 +1,184 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// votes tells whether a peer takes part in elections after TiKV has started. A peer without data
+// may do so.
+func (dg *diagnosis) votes(p *plan.PeerReport) bool {
+	own, ok := p.Region.PeerOn(p.StoreID)
+	if !ok || dg.mustDelete(p) || dg.Abandoned(p.StoreID) &&
+		!slices.Contains(dg.Current(dg.replicas.group(p.RegionID).peers), p) {
+		return false
+	}
+	return p.HasSnapshot() || p.State == raftstate.Unavailable || p.State != raftstate.Applying &&
+		(p.Usable || own.IsWitness)
+}
+
+// knowsRemoval tells whether the committed log entries of a peer remove the peer itself.
+func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
+	r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+	_, listed := r.PeerOn(p.StoreID)
+	return !listed
+}
+
+// alive tells whether a replica that a region names takes part in elections. An empty replica,
+// which TiKV creates when a candidate asks for its vote, does not count beside one that the plan
+// deletes: too few replicas would carry the region.
+func (dg *diagnosis) alive(g *group, q raftstate.Peer) bool {
+	p := g.peerOn(q.StoreID)
+	if p == nil && slices.ContainsFunc(g.peers, dg.mustDelete) {
+		return dg.pendingReplicas[g.id][q.StoreID]
+	}
+	if p == nil {
+		return dg.willExist(dg.Latest(g.peers))(q)
+	}
+	own, _ := p.Region.PeerOn(p.StoreID)
+	return own.ID == q.ID && dg.votes(p) && !dg.replicas.knowsRemoval(p)
+}
+
+// staleLeader returns a reason if a majority can elect a leader that lacks committed entries of
+// another replica. This happens if disks lost synced writes, or if the stores are replicas from
+// different times. Such a leader would overwrite the last good replica.
+func (dg *diagnosis) staleLeader(g *group) string {
+	var who []uint64
+	var from raftstate.Epoch
+	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
+	// gives that to any candidate.
+	mayVote := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		return dg.alive(g, q) || p.NoRaft && p.NoApply && !dg.mustDelete(p)
+	}
+	behind := func(q raftstate.Peer) bool {
+		p := g.peerOn(q.StoreID)
+		if p == nil {
+			// An unapplied split, or a message from another replica, can create an empty replica
+			// there. An empty replica votes for every candidate.
+			return dg.replicas.canBeCreated(g.id, q, from) && g.known > raftstate.InitLogIndex
+		}
+		if !mayVote(q) {
+			return false
+		}
+		term, ok := p.TermAt(g.known)
+		return p.Last < g.known || ok && g.knownTerm != 0 && term != g.knownTerm
+	}
+	now := dg.Latest(g.peers)
+	from = now.Epoch
+	if plan.Quorum(now, func(q raftstate.Peer) bool {
+		return g.peerOn(q.StoreID) == nil && behind(q)
+	}) {
+		return fmt.Sprintf("its other replicas are empty, and store %d has applied log entry %d",
+			cluster.Newest(g.peers).StoreID, g.known)
+	}
+	// Each replica counts votes by its own peer list. Replicas with longer logs do not vote for it.
+	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
+		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		own, _ := r.PeerOn(p.StoreID)
+		from = p.Region.Epoch
+		if own.Role == raftstate.Learner || !behind(own) {
+			return false
+		}
+		who = nil
+		return plan.Quorum(r, func(q raftstate.Peer) bool {
+			o := g.peerOn(q.StoreID)
+			if o == nil && !behind(q) || o != nil && (!mayVote(q) || !o.ListensTo(p) ||
+				compareLogs(o, p) > 0) {
+				return false
+			}
+			who = append(who, q.StoreID)
+			return true
+		})
+	}) {
+		slices.Sort(who)
+		return fmt.Sprintf("%s can elect a leader without log entry %d, which another store has",
+			text.Stores(slices.Compact(who)), g.known)
+	}
+	return ""
+}
+
+// canBeCreated tells whether a message from a replica with the epoch from would create the replica
+// q on a store that has none. A tombstone prevents this if its epoch is newer, or if it is the
+// tombstone of q or of a newer peer.
+func (rs *replicaSet) canBeCreated(region uint64, q raftstate.Peer, from raftstate.Epoch) bool {
+	return rs.Store(q.StoreID) != nil && rs.group(region).peerOn(q.StoreID) == nil &&
+		!slices.ContainsFunc(rs.tombs(region), func(t plan.Tombstone) bool {
+			return t.StoreID == q.StoreID && (t.Merged || t.Own >= q.ID ||
+				t.Epoch.ConfVer > from.ConfVer ||
+				t.Epoch.Version > from.Version)
+		})
+}
+
+// noLeader returns a reason if no replica with data can win an election. A candidate needs a
+// majority of its own configuration, with logs that are not longer than its log.
+func (dg *diagnosis) noLeader(g *group) string {
+	if len(dg.pendingReplicas[g.id]) > 0 {
+		return "" // unapplied splits will create more replicas
+	}
+	for _, p := range g.peers {
+		own, _ := p.Region.PeerOn(p.StoreID)
+		if own.Role == raftstate.Learner || !dg.replicas.usable(p) || !dg.votes(p) ||
+			dg.replicas.knowsRemoval(p) {
+			continue
+		}
+		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
+		if plan.Quorum(r, func(q raftstate.Peer) bool {
+			o := g.peerOn(q.StoreID)
+			return dg.alive(g, q) && (o == nil || o.ListensTo(p) && compareEnd(o, p) <= 0)
+		}) {
+			return ""
+		}
+	}
+	return "no replica with data can be elected: others have longer logs"
+}
+
+// electable tells whether some peers could elect a leader among themselves, with the votes of
+// others.
+func (rs *replicaSet) electable(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
+	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
+		r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
+		return plan.Quorum(r, func(q raftstate.Peer) bool {
+			return others(q) || slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
+				own, ok := o.Region.PeerOn(o.StoreID)
+				return ok && own.ID == q.ID
+			})
+		})
+	})
+}
+
+// secondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
+// leader, and no merge in their logs would stop them.
+func (rs *replicaSet) secondGroup(g *group) string {
+	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
+		o := rs.follow(p)
+		_, state := o.region(p, o.index)
+		return state == raftstate.Merging || o.stop != ""
+	})
+	if rs.electable(free, func(raftstate.Peer) bool { return false }) {
+		return "its old replicas can elect a leader"
+	}
+	return ""
+}
+
+// compareLogs orders two logs as raft does in an election. Entries that a replica has applied, and
+// that its log lacks, do not count there.
+func compareLogs(a, b *plan.PeerReport) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+}
+
+// compareEnd orders two replicas by the last entry in their logs or in their data.
+func compareEnd(a, b *plan.PeerReport) int {
+	ia, ta := a.LogEnd()
+	ib, tb := b.LogEnd()
+	if ta != tb {
+		return int(int64(ta) - int64(tb))
+	}
+	return int(int64(ia) - int64(ib))
+}

@@ -1,0 +1,148 @@
+package decide
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/cluster"
+	"github.com/tikv-repair/tikv-repair/plan/consistent"
+	"github.com/tikv-repair/tikv-repair/plan/text"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// input is what all steps know. prepareInput makes it, and completeLogs returns a copy with longer
+// logs. The other steps only read it.
+type input struct {
+	*cluster.Facts
+	opt plan.Options
+	// reports are those of the stores, as corrected by prepareInput: a replica that is proven wrong
+	// has got gaps, and one that is proven intact has lost them.
+	reports plan.Input
+	// alike has the regions whose replicas all have gaps and the same rows, with the records that
+	// they may all lack.
+	alike map[uint64][]plan.Damage
+	// inPart has the replicas of which the examination could not compare all rows.
+	inPart map[plan.RegionStore]bool
+	// packedCommit is the newest commit_ts in the unapplied entries of the packed regions.
+	packedCommit mvcc.TS
+
+	// completeLogs sets these. forgetful has the stores whose raft logs have lost entries. rests
+	// has the entries that a replica takes from other stores.
+	forgetful map[uint64]bool
+	rests     map[*plan.PeerReport]*rest
+}
+
+// prepareInput corrects the reports by all that comparisons of replicas have shown. It also returns
+// the notes that hold for any plan. The input is nil if the reports do not belong together.
+func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
+	reports, differences := withDifferences(withNamed(reports, opt), opt)
+	facts, general := cluster.New(reports, opt)
+	if facts == nil {
+		return nil, &notes{problems: general}
+	}
+	reports, disputes := withoutWrongRecords(facts, reports, opt)
+	reports, proofs := withoutFalseGaps(facts, reports, opt)
+	reports, sumsAtT := withThinned(facts, reports, opt)
+	reports = withoutRelocking(reports)
+	reports, packedCommit := withUnsettled(facts, reports, opt)
+
+	inPart := map[plan.RegionStore]bool{}
+	for _, at := range opt.Examination.InPart {
+		inPart[at] = true
+	}
+	n := newNotes()
+	n.problems = slices.Concat(general, differences.problems, disputes.problems)
+	n.losses = slices.Concat(differences.choices, disputes.choices)
+	for _, q := range slices.AppendSeq(sumsAtT, maps.Values(proofs.ask)) {
+		n.questions[q.ID], n.optional[q.ID] = q, true
+	}
+	return &input{Facts: facts, opt: opt, reports: reports, alike: proofs.alike, inPart: inPart,
+		packedCommit: packedCommit}, n
+}
+
+// unpack returns a copy of the input in which some regions are no longer packed.
+func (in *input) unpack(regions ...uint64) *input {
+	out := *in
+	out.reports = in.reports.Unpack(regions)
+	return &out
+}
+
+// rewind tells whether the plan rewinds the stores to a T.
+func (in *input) rewind() bool { return in.opt.ToTS != 0 }
+
+// lastTS returns the newest timestamp that the result keeps.
+func (in *input) lastTS() mvcc.TS { return cmp.Or(in.opt.ToTS, mvcc.MaxTS) }
+
+// heals tells whether the plan takes damage out of the files of a store.
+func (in *input) heals() bool {
+	return slices.ContainsFunc(in.reports.Stores, func(s *plan.StoreReport) bool {
+		return s.Damaged
+	})
+}
+
+// tombs returns the tombstones of a region.
+func (in *input) tombs(id uint64) []plan.Tombstone {
+	i, _ := slices.BinarySearchFunc(in.reports.Tombs, id, func(t plan.Tombstone, id uint64) int {
+		return cmp.Compare(t.RegionID, id)
+	})
+	j := i
+	for j < len(in.reports.Tombs) && in.reports.Tombs[j].RegionID == id {
+		j++
+	}
+	return in.reports.Tombs[i:j]
+}
+
+// isOld tells whether a replica is known to be old: an earlier repair counted its store as failed,
+// or PD no longer has its region.
+func (in *input) isOld(p *plan.PeerReport) bool {
+	return in.Abandoned(p.StoreID) || in.DeletedInPD(p.RegionID)
+}
+
+// answeredBy tells whether every store that a question goes to has answered it.
+func (in *input) answeredBy(q *plan.Question) bool {
+	for _, s := range q.Stores {
+		if in.Answer(q.ID, s) == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// horizon returns the newest timestamp on a store. The store was running until then.
+func (in *input) horizon(store uint64) mvcc.TS { return in.Store(store).MaxTS }
+
+// collected tells whether GC may have deleted the records of a transaction. Without a safe point,
+// it takes TiDB's shortest GC life time.
+func (in *input) collected(commit mvcc.TS) bool {
+	sp, _, known := in.SafePoint()
+	if !known {
+		sp = max(sp, consistent.Before(in.MaxTS(), consistent.Reach))
+	}
+	return commit <= sp
+}
+
+// hasSystemTables tells whether a TiDB has bootstrapped the cluster.
+func (in *input) hasSystemTables() bool {
+	for _, t := range in.reports.Tables {
+		if t.DB == "mysql" {
+			return true
+		}
+	}
+	return false
+}
+
+// namedByHand tells whether --tombstone or --recreate names a replica.
+func (in *input) namedByHand(p *plan.PeerReport) bool {
+	return slices.Contains(in.opt.Recreate, p.RegionID) ||
+		slices.Contains(in.opt.Tombstones, plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
+}
+
+// rangeOf describes a region's range.
+func (in *input) rangeOf(r raftstate.Region) plan.Range {
+	return plan.Range{Start: r.StartKey, End: r.EndKey,
+		StartText: text.Key(r.StartKey, in.Layout.Keyspaces),
+		EndText:   text.Key(r.EndKey, in.Layout.Keyspaces)}
+}

@@ -1,0 +1,67 @@
+package decide
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/loss"
+	"github.com/tikv-repair/tikv-repair/plan/problem"
+)
+
+// notes collects what the steps have to tell the operator, and to ask the stores. Each step adds
+// to it, and assemble writes it into the plan.
+type notes struct {
+	problems []problem.Problem
+	// losses are the findings from which the loss statement is made.
+	losses []loss.Finding
+	// questions are those without an answer, by their ids. The plan is not final while it has one
+	// that is not optional.
+	questions map[string]*plan.Question
+	optional  map[string]bool
+}
+
+func newNotes() *notes {
+	return &notes{questions: map[string]*plan.Question{}, optional: map[string]bool{}}
+}
+
+func (n *notes) clone() *notes {
+	return &notes{problems: slices.Clone(n.problems), losses: slices.Clone(n.losses),
+		questions: maps.Clone(n.questions), optional: maps.Clone(n.optional)}
+}
+
+func (n *notes) problem(p problem.Problem) { n.problems = append(n.problems, p) }
+
+// lose adds a finding about writes of any age.
+func (n *notes) lose(in plan.Span, fate plan.Fate, cause plan.LossCause) {
+	n.losses = append(n.losses, loss.Finding{Span: in,
+		Missing: plan.Missing{Fate: fate, Cause: cause}})
+}
+
+// loseRows adds the rows that a store has counted, and that the result lacks.
+func (n *notes) loseRows(rows []plan.Held, cause plan.LossCause) {
+	for _, h := range rows {
+		if h.Rows > 0 {
+			n.losses = append(n.losses, loss.Finding{Span: h.Span,
+				Missing: plan.Missing{Fate: plan.FateLost, Cause: cause, Rows: h.Rows}})
+		}
+	}
+}
+
+// pose adds a question to the plan. needed: the plan is not final without the answer.
+func (n *notes) pose(q *plan.Question, needed bool) {
+	if old := n.questions[q.ID]; old != nil {
+		q.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Stores, q.Stores))))
+		needed = needed || !n.optional[q.ID]
+	}
+	n.questions[q.ID], n.optional[q.ID] = q, !needed
+}
+
+// needIngests keeps the plan from being final until all stores have named their ingests after T.
+func (n *notes) needIngests() {
+	for id, q := range n.questions {
+		if plan.AskIngests.Is(*q) {
+			n.optional[id] = false
+		}
+	}
+}

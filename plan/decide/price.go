@@ -1,0 +1,57 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/plan/txn"
+)
+
+func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
+	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
+		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
+}
+
+// askAhead saves rounds: it asks about the consistent time before that is certain. The answers
+// about transactions rarely move that time. Those about replicas often do.
+func (rv *review) askAhead(at mvcc.TS) {
+	for _, q := range rv.notes.questions {
+		if !plan.AskKey.Is(*q) && !plan.AskCommits.Is(*q) {
+			return
+		}
+	}
+	if rv.HasActivity() {
+		rv.ask(rv.newerQuestion(at), false)
+	}
+	if rv.opt.Consistent && rv.CutOff(at) {
+		rv.ask(rv.collectedQuestion(at), false)
+	}
+}
+
+// price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
+func (rv *review) price(c *plan.Consistency) {
+	mayBeNone := c.Torn == 0 && !rv.rewind()
+	if !rv.HasActivity() || !rv.ask(rv.newerQuestion(c.TS), rv.opt.Consistent && mayBeNone) {
+		return
+	}
+	if c.Price = rv.commitsAfter(c.TS); c.Price.Commits == 0 && mayBeNone {
+		c.TS, c.Price = 0, nil // only rollbacks are later
+	}
+}
+
+// commitsAfter counts the commits after a time, from the answers to its newerQuestion.
+func (rv *review) commitsAfter(at mvcc.TS) *plan.Price {
+	var all txn.Sample
+	for _, a := range rv.Answers(rv.newerQuestion(at).ID) {
+		if newer := plan.AskNewer.Value(a).Sample; newer != nil {
+			all.Join(newer)
+		}
+	}
+	for start, commit := range rv.txns.lockCommits {
+		if commit > at {
+			all.Add(start)
+		}
+	}
+	return &plan.Price{Commits: all.Count(), Estimated: all.Level > 0}
+}

@@ -1,0 +1,198 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/plan"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// findWhyUnhealthy returns why TiKV would not serve a region, or would lose writes of it. It
+// returns "" if the region needs no repair.
+func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
+	if g.best == nil {
+		return plan.CauseNoQuorum, "no survivor has usable data"
+	}
+	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool { return dg.rests[p] != nil }) {
+		return plan.CauseLogs,
+			"its whole copies lack committed log entries that other stores have"
+	}
+	if dg.keys.shareOf(g).covered {
+		return plan.CauseRecreated,
+			"it began empty, and older replicas get keys of it back"
+	}
+	for _, x := range dg.keys.winnersOf(g.outcome.span(g.best)) {
+		if x.claim != nil && dg.replicas.teams.of(int(x.g.at)) != dg.replicas.teams.of(int(g.at)) {
+			return plan.CauseSuperseded,
+				fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
+		}
+	}
+	if why := cmp.Or(rivalry(g), dg.otherHistory(g)); why != "" {
+		return plan.CauseRivals, why
+	}
+	if dg.agree(g) {
+		return "", ""
+	}
+	alive := func(q raftstate.Peer) bool { return dg.alive(g, q) }
+	now := dg.Latest(g.peers)
+	if r, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last)); plan.CompareEpoch(r.Epoch,
+		now.Epoch) > 0 {
+		// A committed conf change counts even if it is not applied. But the plan deletes no voter
+		// that the applied configuration needs.
+		if why := plan.Lacks(now, alive); why != "" && slices.ContainsFunc(g.peers, dg.mustDelete) {
+			return "", why
+		}
+		now = r
+	}
+	if why := plan.Lacks(now, alive); why != "" {
+		return plan.CauseNoQuorum, why
+	}
+	for _, x := range dg.keys.winnersOf(g.best.Region.StartKey, g.best.Region.EndKey) {
+		if x.claim != nil && x.child && x.p == g.best {
+			// The plan retires such a region. With its tombstones, the split would create nothing.
+			child := dg.replicas.group(x.region.ID)
+			if child != nil && len(child.peers) > 0 && dg.keys.shareOf(child).won == 0 {
+				return plan.CauseNeighbour, fmt.Sprintf(
+					"region %d, which it splits off, has no usable replica", x.region.ID)
+			}
+			if why := plan.Lacks(x.region, dg.willExist(x.region)); why != "" {
+				return plan.CauseNeighbour, fmt.Sprintf(
+					"region %d, which it splits off, would have no leader: %s", x.region.ID, why)
+			}
+		}
+	}
+	// Raft may have to commit the unapplied conf changes: each configuration needs a majority.
+	for _, s := range g.outcome.steps {
+		if why := plan.Lacks(&s.after, alive); why != "" {
+			return plan.CauseNoQuorum,
+				fmt.Sprintf("%s once log entry %d is applied", why, s.index)
+		}
+	}
+	for _, reason := range []struct {
+		kind plan.CauseKind
+		why  string
+	}{
+		{plan.CauseUnfinished, dg.halfRepaired(g)},
+		{plan.CauseLogs, dg.staleLeader(g)},
+		{plan.CauseNoLeader, dg.noLeader(g)},
+		{plan.CauseNeighbour, cmp.Or(mergeWithoutLog(g), dg.stuckMerge(g))},
+		{plan.CauseOldReplica, dg.removedFrom(g.id, now, g.peers)},
+	} {
+		if reason.why != "" {
+			return reason.kind, reason.why
+		}
+	}
+	return "", ""
+}
+
+// agree tells whether a majority of a region survived, and all survivors are equal. They have the
+// same descriptor, and their logs hold only writes and end with the same entry. Then each of them
+// can be the leader.
+func (dg *diagnosis) agree(g *group) bool {
+	first := g.peers[0]
+	for i, p := range g.peers {
+		if p.Region != first.Region || p.Last != first.Last || p.LastTerm != first.LastTerm ||
+			dg.Abandoned(p.StoreID) || dg.mustDelete(p) {
+			return false
+		}
+		if i > 0 && p.PeerRecords == g.peers[i-1].PeerRecords {
+			continue
+		}
+		if term, ok := p.TermAt(g.known); !p.Plain() || !ok || term != g.knownTerm {
+			return false
+		}
+	}
+	inPD, _ := dg.PDRegion(g.id)
+	return len(dg.tombs(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
+		plan.Quorum(first.Region, func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
+}
+
+// halfRepaired returns a reason if an earlier repair has changed only some of the replicas. In that
+// case, one replica has a newer configuration than another one in its peer list, and the log
+// entries between them do not explain the difference.
+func (dg *diagnosis) halfRepaired(g *group) string {
+	const most = 8 // replicas that one log entry changes
+	for _, a := range dg.Current(g.peers) {
+		for _, b := range g.peers {
+			own, _ := b.Region.PeerOn(b.StoreID)
+			if q, listed := a.Region.PeerOn(b.StoreID); !listed || q.ID != own.ID ||
+				a.Region.Epoch.ConfVer <= b.Region.Epoch.ConfVer {
+				continue
+			}
+			// entries that are truncated: each may be a conf change
+			changes := max(a.Truncated.Index, b.Applied) - b.Applied
+			for _, e := range a.EntriesAbove(b.Applied) {
+				if e.First <= a.Applied && (e.Admin != nil || e.Kind == plan.GroupMissing) {
+					changes += most
+				}
+			}
+			ahead := a.Region.Epoch.ConfVer - b.Region.Epoch.ConfVer
+			if ahead > max(changes, raftstate.EpochMargin/2) {
+				return fmt.Sprintf("an earlier repair has changed store %d, and not yet store %d",
+					a.StoreID, b.StoreID)
+			}
+		}
+	}
+	now := dg.Latest(g.peers)
+	for _, t := range dg.tombs(g.id) {
+		if t.Epoch.ConfVer > now.Epoch.ConfVer+raftstate.EpochMargin/2 {
+			return fmt.Sprintf("an earlier repair has deleted its replica on store %d, and was "+
+				"not finished", t.StoreID)
+		}
+	}
+	return ""
+}
+
+// removedFrom returns a reason if a region had continued without its surviving replicas. In that
+// case, a tombstone or PD has a higher conf_ver and lists none of them.
+func (dg *diagnosis) removedFrom(id uint64, now *raftstate.Region,
+	peers []*plan.PeerReport) string {
+	listed := func(q uint64) bool {
+		return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
+			own, _ := p.Region.PeerOn(p.StoreID)
+			return own.ID == q
+		})
+	}
+	const abandoned = "its surviving replicas are old: the region continued without them, as "
+	for _, t := range dg.tombs(id) {
+		if t.Epoch.ConfVer > now.Epoch.ConfVer && len(t.Peers) > 0 && !slices.ContainsFunc(t.Peers,
+			listed) {
+			return fmt.Sprintf(abandoned+"store %d shows", t.StoreID)
+		}
+	}
+	if r, ok := dg.PDRegion(id); ok && r.Epoch.ConfVer > now.Epoch.ConfVer &&
+		!slices.ContainsFunc(r.Peers, func(q raftstate.Peer) bool { return listed(q.ID) }) {
+		return abandoned + "PD's directory shows"
+	}
+	return ""
+}
+
+// findRivals returns the differences of a region whose replicas do not have the same raft log.
+func (in *input) findRivals(g *group) (found []plan.Difference) {
+	all := in.opt.Examination.Differences
+	i, _ := slices.BinarySearchFunc(all, g.id,
+		func(d plan.Difference, id uint64) int { return cmp.Compare(d.Region, id) })
+	for ; i < len(all) && all[i].Region == g.id; i++ {
+		if all[i].Rivals {
+			found = append(found, all[i])
+		}
+	}
+	return found
+}
+
+// otherHistory returns a reason if the examination has found that the replicas of a region differ,
+// and do not have the same raft log.
+func (dg *diagnosis) otherHistory(g *group) string {
+	for _, d := range dg.findRivals(g) {
+		isDeleted := func(p *plan.PeerReport) bool {
+			return dg.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
+		}
+		// A rewind gives a replica with a bad log a new one, and does not delete it.
+		if dg.rewind() || !slices.ContainsFunc(g.peers, isDeleted) {
+			return "its replicas have applied different log entries"
+		}
+	}
+	return ""
+}
