@@ -7,6 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file finds the last log entry of a region that a client may have been told about. That is
+// more than the commit index: a leader answers before its followers learn of the commit.
+
 // findForgetful finds the stores whose raft logs have lost entries. There, a log that looks intact
 // can lack its end, too.
 func findForgetful(reports plan.Input) map[uint64]bool {
@@ -53,19 +56,25 @@ func (in *input) ackedEnd(p *plan.PeerReport, peers []*plan.PeerReport) (index, 
 	index, term = p.CommittedEnd()
 	end, endTerm := p.LogEnd()
 	g := group{peers: peers}
-	// If damage has taken a whole replica, TiKV creates its peer anew, and that votes for any log.
+	// If damage has taken an entire replica, TiKV creates its peer anew, and that votes for any
+	// log.
 	wiped := func(q raftstate.Peer) bool {
 		s := in.Store(q.StoreID)
 		return s != nil && s.Damaged && g.peerOn(q.StoreID) == nil
 	}
-	if end <= index || reachOf(p, index) < end ||
-		p.Gaps == "" && len(in.forgetful) == 0 && !slices.ContainsFunc(p.Region.Peers, wiped) ||
-		slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
-			_, later := o.LogEnd()
-			return later > endTerm // a newer leader had other entries
-		}) {
+	if end <= index || reachOf(p, index) < end { // it has no later entries that can be applied
 		return index, term
 	}
+	raftKeepsThem := p.Gaps == "" && len(in.forgetful) == 0 &&
+		!slices.ContainsFunc(p.Region.Peers, wiped)
+	hasNewerLeader := func(o *plan.PeerReport) bool { // that leader had other entries
+		_, later := o.LogEnd()
+		return later > endTerm
+	}
+	if raftKeepsThem || slices.ContainsFunc(peers, hasNewerLeader) {
+		return index, term
+	}
+	// The entries count if a majority has them, or may have had them.
 	if plan.Quorum(in.Latest(peers), func(q raftstate.Peer) bool {
 		o := g.peerOn(q.StoreID)
 		if o == nil {

@@ -64,7 +64,8 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	if cp.Shared(g.peers) {
 		for _, p := range g.peers {
 			if why := cp.health.whyDelete(p); why != "" {
-				cp.notes.problem(&problem.RegionStart{Store: p.StoreID, Region: g.id, Reason: why,
+				cp.notes.addProblem(&problem.RegionStart{Store: p.StoreID, Region: g.id,
+					Reason: why,
 					Others: p.Region.OtherStores(p.StoreID)})
 			}
 		}
@@ -73,7 +74,7 @@ func (cp *changePlanner) leaveAlone(g *group) {
 	cp.noteOldReplicas(g)
 	cp.noteAlike(g)
 	now := *cp.Latest(g.peers)
-	cp.block(g, now, cp.health.unborn(g))
+	cp.addTombstones(g, now, cp.health.findUnbornRivals(g))
 	var strays []*plan.PeerReport
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
@@ -81,21 +82,21 @@ func (cp *changePlanner) leaveAlone(g *group) {
 			strays = append(strays, p)
 		}
 	}
-	rival := len(strays) > 0 && cp.replicas.electable(strays, func(q raftstate.Peer) bool {
+	rival := len(strays) > 0 && cp.replicas.canElect(strays, func(q raftstate.Peer) bool {
 		return cp.replicas.canBeCreated(g.id, q, strays[0].Region.Epoch)
 	})
 	for _, p := range g.peers {
-		if slices.Contains(strays, p) && rival || leftover(g, p) || cp.Abandoned(p.StoreID) &&
+		if slices.Contains(strays, p) && rival || isLeftover(g, p) || cp.Abandoned(p.StoreID) &&
 			(cp.health.of(g).obsolete || slices.Contains(strays, p)) {
-			cp.tombstone(p,
+			cp.destroyPeer(p,
 				"it had been removed from the region, and could start as a second group",
-				without(&now, p.StoreID))
+				withoutPeerOn(&now, p.StoreID))
 			continue
 		}
 		if !cp.health.mustDelete(p) {
 			if own, _ := p.Region.PeerOn(p.StoreID); !p.Usable && !own.IsWitness &&
 				!p.HasSnapshot() {
-				cp.notes.problem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
+				cp.notes.addProblem(&problem.UnusablePeer{Store: p.StoreID, Region: p.RegionID,
 					Reason: p.Reason})
 			}
 			continue
@@ -113,7 +114,7 @@ func (cp *changePlanner) replace(g *group, p *plan.PeerReport) {
 	// The tombstone's peer list keeps this peer, so that TiKV does not create it again with the
 	// same id and an empty log. Other replicas may rely on a vote that this peer has given.
 	why := cp.health.whyDelete(p)
-	cp.tombstone(p, why, *p.Region)
+	cp.destroyPeer(p, why, *p.Region)
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Reason = "one of its replicas is destroyed: " + why
 	rp.Cause = cp.health.countReplicas(g, plan.CauseBadReplica)
@@ -150,11 +151,11 @@ func (cp *changePlanner) retire(g *group) {
 		if f, ok := cp.sourceMerges[plan.RegionStore{Region: g.id, Store: p.StoreID}]; ok {
 			rp.Decision, why = plan.DecisionMerged,
 				fmt.Sprintf("region %d merges it in", f.RegionID)
-		} else if !cp.replicas.usable(p) {
-			why = cp.replicas.whyNot(p)
+		} else if !cp.replicas.isUsable(p) {
+			why = cp.replicas.whyUnusable(p)
 		}
 		rp.Survivors[i].Why = why
-		cp.tombstone(p, why, without(&record, p.StoreID))
+		cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
 	}
 	cp.changes.regions = append(cp.changes.regions, rp)
 }

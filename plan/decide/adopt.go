@@ -13,15 +13,17 @@ import (
 // lost, or TiKV has not yet deleted the rows of a removed replica.
 type orphans struct {
 	plan.Span // of the region that adopts them
-	store     uint64
-	rows      []plan.Held
+	// store gets the new region, and rows count what it holds there.
+	store uint64
+	rows  []plan.Held
 }
 
 // findOrphans divides a hole among the stores that hold rows in it; nil if none does. If the rows
 // of two stores overlap, the later write decides, then the number of rows. asked is false if the
 // stores have yet to count their rows.
 func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
-	held, asked := cp.held(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(), false,
+	held, asked := cp.askHeldRows(cp.notes, plan.Span{Start: x.start, End: x.end}, cp.StoreIDs(),
+		false,
 		"whether a store holds rows at keys of which no replica is left")
 	type run struct {
 		plan.Held
@@ -72,14 +74,15 @@ func (cp *changePlanner) findOrphans(x piece) (out []orphans, asked bool) {
 	return out, asked
 }
 
-// held returns the rows that some stores, sorted, hold in a span. If an answer is missing, it adds
-// the question to the plan and returns false. needed: the plan is not final without the answers.
-func (in *input) held(n *notes, s plan.Span, stores []uint64, needed bool,
+// askHeldRows returns the rows that some stores, sorted, hold in a span. If an answer is missing,
+// it adds the question to the plan and returns false. needed: the plan is not final without the
+// answers.
+func (in *input) askHeldRows(n *notes, s plan.Span, stores []uint64, needed bool,
 	reason string) (map[uint64][]plan.Held, bool) {
 	id := fmt.Sprintf("held-%s", plan.FingerprintOf(fmt.Appendf(nil, "%x %x", []byte(s.Start),
 		[]byte(s.End))))
 	q := plan.AskHeld.Pose(id, stores, reason, plan.HeldQuery{Spans: []plan.Span{s}})
-	if !in.answeredBy(q) {
+	if !in.isAnswered(q) {
 		n.questions[q.ID], n.optional[q.ID] = q, !needed
 		return nil, false
 	}

@@ -5,6 +5,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file explains to the operator why the plan changes a region.
+
 // causeOf returns why the plan changes a region, as a value and as a sentence.
 func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 	switch {
@@ -17,7 +19,7 @@ func (dg *diagnosis) causeOf(g *group) (plan.Cause, string) {
 	case dg.of(g).commits:
 		return plan.Cause{Kind: plan.CauseCommit},
 			"it has the primary key of a transaction that clients could not finish"
-	case dg.rewind():
+	case dg.rewinds():
 		return plan.Cause{Kind: plan.CauseRewind}, "the rewind needs equal replicas"
 	}
 	return plan.Cause{Kind: plan.CauseNeighbour},
@@ -32,14 +34,14 @@ func (dg *diagnosis) countReplicas(g *group, kind plan.CauseKind) plan.Cause {
 		switch p := g.peerOn(q.StoreID); {
 		case dg.Store(q.StoreID) == nil || dg.Abandoned(q.StoreID):
 			c.Lost++
-		case p != nil && dg.namedByHand(p):
+		case p != nil && dg.isNamedByHand(p):
 			return plan.Cause{Kind: plan.CauseByHand}
 		case p != nil && dg.usedElsewhere[p]:
 			c.Absent++
 		case p != nil && (dg.mustDelete(p) || !p.Usable && p.State != raftstate.Applying &&
 			!q.IsWitness):
 			c.Damaged++
-		case !dg.alive(g, q):
+		case !dg.isAlive(g, q):
 			c.Absent++
 		}
 	}

@@ -9,40 +9,44 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
+// This file checks whether GC has deleted versions that a rewind to T needs. A store shows that by
+// traces in its files. dropped.go then names the rows.
+
 func (rv *review) collectedQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskCollected.Pose(fmt.Sprintf("collected-%s", at), rv.StoreIDs(),
 		"whether GC has deleted versions since "+at.String(), plan.TimeQuery{At: at})
 }
 
-// safePoint asks the stores what GC has deleted since T, unless the GC safe point is known to be at
+// checkGC asks the stores what GC has deleted since T, unless the GC safe point is known to be at
 // or below T. It adds the rows that are gone to the loss statement. It returns true if GC may have
 // deleted versions that were visible at T.
-func (rv *review) safePoint() (collected bool) {
+func (rv *review) checkGC() (collected bool) {
+	// cutOff: the stores may have stopped before GC reached them, so only their files can tell.
 	at, cutOff := rv.opt.ToTS, rv.CutOff(rv.opt.ToTS)
 	sp, _, known := rv.SafePoint()
 	known = known && !rv.HasOldPD()
 	// Without cutOff, a higher safe point is fatal, and an unknown one is a problem already.
-	if !cutOff && (known || sp > at || !rv.rewind() || !rv.HasActivity()) {
+	if !cutOff && (known || sp > at || !rv.rewinds() || !rv.HasActivity()) {
 		// An earlier rewind may have left that doubt.
 		return slices.ContainsFunc(rv.reports.Stores, func(s *plan.StoreReport) bool {
 			return s.Earlier != nil && s.Earlier.Collected
 		})
 	}
 	q := rv.collectedQuestion(at)
-	schema := rv.schemaAt(at, false)
-	if !rv.answeredBy(q) {
+	schema := rv.askSchema(at, false)
+	if !rv.isAnswered(q) {
 		rv.notes.pose(q, cutOff)
 		return false
 	}
-	g := rv.newGarbage(rv.Answers(q.ID), schema)
+	g := rv.newGCCheck(rv.Answers(q.ID), schema)
 	p := &problem.SafePointAboveT{T: at, SafePoint: sp, Data: g.addLosses()}
 	p.Trace, p.Stores = g.worstTrace()
 	switch {
 	case !cutOff:
 	case sp > at:
-		rv.notes.problem(p)
+		rv.notes.addProblem(p)
 	case p.Severity() == problem.Error:
-		rv.notes.problem(&problem.UnknownSafePoint{})
+		rv.notes.addProblem(&problem.UnknownSafePoint{})
 	}
 	if p.Trace == problem.GCNone {
 		return false
@@ -56,7 +60,7 @@ func (rv *review) safePoint() (collected bool) {
 }
 
 // worstTrace returns the trace that says most, and the stores that have it.
-func (g *garbage) worstTrace() (worst problem.GCTrace, stores []uint64) {
+func (g *gcCheck) worstTrace() (worst problem.GCTrace, stores []uint64) {
 	rank := func(t problem.GCTrace) int {
 		return plan.Btoi(t != problem.GCNone) + plan.Btoi(t.Seen()) +
 			plan.Btoi(t == problem.GCDestroyed)

@@ -10,8 +10,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// consistency says whether the transactions of the result are whole. It runs after act.
-func (rv *review) consistency(counterLags lags) (*plan.Consistency, []doubt) {
+// This file makes the verdict on transactions. It gives consistent.Find the end of each kept
+// replica, gets the consistent T, and adds the torn transactions and the doubts.
+// docs/consistency.md has an example.
+
+// judgeConsistency returns the verdict on transactions, and the doubts behind it. counterLags are
+// the signs of a lag that checkCounters has found.
+func (rv *review) judgeConsistency(counterLags lags) (*plan.Consistency, []doubt) {
 	allLags := maps.Clone(rv.txns.lags)
 	for x, written := range counterLags {
 		allLags.add(x, written)
@@ -23,10 +28,10 @@ func (rv *review) consistency(counterLags lags) (*plan.Consistency, []doubt) {
 	c := &plan.Consistency{TS: t.TS, Newest: e.Newest, Proven: t.Proven,
 		Incomplete: rv.Tables(incomplete), GivenUp: rv.Tables(rv.chosenKeys()),
 		Unanswered: rv.txns.evidence.open,
-		OldVersion: !rv.HasActivity() && rv.ends.mayLag(), Collected: rv.safePoint(),
+		OldVersion: !rv.HasActivity() && rv.ends.mayLag(), Collected: rv.checkGC(),
 		Stuck: rv.txns.stuck, Completed: rv.txns.completed}
 	curable := rv.countTears(c, at)
-	if old := rv.inherit(c, at); old != 0 {
+	if old := rv.inheritDoubts(c, at); old != 0 {
 		curable = min(cmp.Or(curable, old), old)
 	}
 	if t.TS != 0 {
@@ -35,19 +40,20 @@ func (rv *review) consistency(counterLags lags) (*plan.Consistency, []doubt) {
 			c.SetBy.In = rv.Tables([]plan.Span{*t.Cause.Keys})
 		}
 	}
-	if f := rv.opt.Found; f != nil && rv.rewind() { // that plan has also seen the later locks
+	// Found is the verdict of the plan that has chosen this T. It has also seen the locks after T.
+	if f := rv.opt.Found; f != nil && rv.rewinds() {
 		c.TS, c.Newest, c.Price, c.SetBy = at, f.Newest, f.Price, f.SetBy
 		if c.Price == nil {
-			rv.price(c)
+			rv.setPrice(c)
 		}
 	} else if c.TS != 0 && c.TS < at && c.Unanswered {
 		rv.askAhead(c.TS)
 	} else if c.TS != 0 && c.TS < at {
-		rv.price(c)
+		rv.setPrice(c)
 	}
 	rv.nameDoubts(c, t, doubts)
-	if rv.rewind() && curable != 0 && !rv.Alone() {
-		rv.notes.problem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
+	if rv.rewinds() && curable != 0 && !rv.Alone() {
+		rv.notes.addProblem(&problem.TornTransactions{T: at, Count: c.Torn, Since: curable,
 			Data: c.TornIn.Names})
 	}
 	switch {
@@ -76,7 +82,8 @@ func (rv *review) chosenKeys() (keys []plan.Span) {
 
 // evidenceOfTime returns the input of consistent.Find, and the spans that lack rows at every time.
 func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete []plan.Span) {
-	e = &consistent.Evidence{Newest: rv.newest(), Stores: rv.ends.stores, Behind: rv.ends.behind,
+	e = &consistent.Evidence{Newest: rv.newestCommit(), Stores: rv.ends.stores,
+		Behind:    rv.ends.behind,
 		Undecided: rv.txns.undecided}
 	if rv.ends.site != nil {
 		e.Floor = rv.ends.site.ConsistentTS
@@ -87,8 +94,8 @@ func (rv *review) evidenceOfTime(lags lags) (e *consistent.Evidence, incomplete 
 			continue
 		}
 		if x.claim == nil || rv.effects.lacking[x.p.StoreID] &&
-			rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) != "" ||
-			rv.rests[x.p] != nil && len(rv.rests[x.p].holes) > 0 {
+			rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != "" ||
+			rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 {
 			incomplete = append(incomplete, plan.Span{Start: x.start, End: x.end})
 		}
 		if x.claim == nil {
@@ -127,9 +134,10 @@ func (rv *review) countTears(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) 
 	return curable
 }
 
-// inherit adds the doubts of an earlier repair, which had more evidence. It returns since when that
-// repair has left torn transactions that an earlier T would delete; 0 if it has left none.
-func (rv *review) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
+// inheritDoubts adds the doubts of an earlier repair, which had more evidence. It returns since
+// when that repair has left torn transactions that an earlier T would delete; 0 if it has left
+// none.
+func (rv *review) inheritDoubts(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		old := s.Earlier
 		if old == nil {
@@ -158,7 +166,7 @@ func (rv *review) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 			continue
 		}
 		curable, c.TornSince = old.TornSince, min(cmp.Or(c.TornSince, at), old.TornSince)
-		if !rv.rewind() && old.Torn > c.Torn {
+		if !rv.rewinds() && old.Torn > c.Torn {
 			c.Torn, c.TornIn = old.Torn, old.TornIn
 		}
 		c.Torn = max(c.Torn, 1)
@@ -167,9 +175,10 @@ func (rv *review) inherit(c *plan.Consistency, at mvcc.TS) (curable mvcc.TS) {
 }
 
 // rangeAt describes the end of the replica that serves a piece. It is false if that lacks nothing.
+// lag is the time of the oldest write that it is known to lack; 0: none.
 func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool) {
 	site := rv.ends.site
-	r := consistent.Range{Span: x.span(), Closed: rv.ends.closed(x)}
+	r := consistent.Range{Span: x.span(), Closed: rv.ends.completeUntil(x)}
 	if _, old := rv.effects.stale[string(x.start)]; old {
 		r.Closed = 0
 	}
@@ -180,7 +189,8 @@ func (rv *review) rangeAt(x *piece, lag, newest mvcc.TS) (consistent.Range, bool
 	r.Replica = replicaEnd(x.p, a)
 	r.CutOff, r.Lacks, r.Locked = r.CutOff || a.Busy && x.child, lag, rv.txns.locked[x]
 	async := site != nil && site.DRState != "sync" && r.Closed != mvcc.MaxTS
-	if short := rv.ends.short(x); short && r.Mark >= consistent.Before(newest, consistent.Reach) {
+	if short := rv.ends.lacksCommitted(x); short &&
+		r.Mark >= consistent.Before(newest, consistent.Reach) {
 		r.Short = true
 	} else if r.Lacks == 0 && (short || async && !x.p.Quiet()) {
 		r.Lacks = newest

@@ -12,6 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// TiDB takes new row ids and table ids from counters in the schema. If a repair keeps a row, and
+// loses the write that raised its counter, TiDB gives out the same id again. This file looks for
+// rows above the counters.
+
 // maxCounterSeeks bounds the question: a table needs a seek for each shard of each partition.
 const maxCounterSeeks = 1 << 18
 
@@ -38,7 +42,8 @@ type counterCheck struct {
 // tableCounter is a number of a table whose counter is in doubt.
 type tableCounter struct {
 	tidb.AutoID
-	table    *plan.SchemaTable
+	table *plan.SchemaTable
+	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
 	value    uint64
 	written  mvcc.TS // when the counter got its value
 	home     *piece  // of the counter
@@ -49,15 +54,15 @@ type tableCounter struct {
 }
 
 // checkCounters returns the counters that are behind the data, or cannot be checked; nil if there
-// are none. It runs after act, and before consistency: an id above its counter shows that the
-// replica of the counter lags.
+// are none. An id above its counter also shows that the replica of the counter lags: these are the
+// lags that it returns.
 func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 	if len(rv.reports.Tables) == 0 || rv.Alone() ||
 		late.isEmpty() && !rv.doubtsCountersIn(plan.SchemaSpan) {
 		return nil, nil
 	}
 	c := counterCheck{review: rv, ingested: late.ingested, lags: lags{},
-		schema: rv.schemaAt(rv.lastTS(), rv.opt.Consistent)}
+		schema: rv.askSchema(rv.lastTS(), rv.opt.Consistent)}
 	if c.schema == nil {
 		return &restart.Counters{Unanswered: true}, c.lags
 	}
@@ -84,7 +89,7 @@ func (rv *review) checkCounters(late lateKeys) (*restart.Counters, lags) {
 
 // seek returns the edges of some spans above counters; nil if an answer is missing.
 func (c *counterCheck) seek(spans []plan.Span, written []mvcc.TS) []plan.Edges {
-	return c.review.edgesWithDeletions(plan.Seek{At: c.review.lastTS(), Deleted: true}, spans,
+	return c.review.askEdgesWithDeletions(plan.Seek{At: c.review.lastTS(), Deleted: true}, spans,
 		written,
 		"whether rows have ids above TiDB's counters", c.review.opt.Consistent)
 }
@@ -104,7 +109,7 @@ func (c *counterCheck) seekBelowMax(edges []plan.Edges) bool {
 				continue
 			}
 			x.hasMax = true
-			c.lag(x.home, c.since(edges[at]))
+			c.noteLag(x.home, c.raisedBy(edges[at]))
 			below := c.spans[at]
 			below.End = mvcc.EncodeBytes(nil, x.FirstKey(last))
 			places = append(places, at)
@@ -135,12 +140,13 @@ func (rv *review) doubtsCountersIn(s plan.Span) bool {
 
 func (rv *review) doubtsCountersOf(x *piece) bool {
 	if m := rv.opt.Mend; m != nil { // mend deletes a shared replica, or leaves it to recover
-		return x.claim != nil && x.p.StoreID == m.Store && !shared(x.p) &&
+		return x.claim != nil && x.p.StoreID == m.Store && !hasOtherPeers(x.p) &&
 			(x.p.Gaps != "" || x.p.Stops() != "" || rv.Store(m.Store).LogCut)
 	}
-	return x.claim == nil || max(rv.ends.closed(x), rv.replicas.activity(x).Mark) < rv.lastTS() ||
-		rv.rests[x.p] != nil && len(rv.rests[x.p].holes) > 0 ||
-		rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) != ""
+	return x.claim == nil ||
+		max(rv.ends.completeUntil(x), rv.replicas.activity(x).Mark) < rv.lastTS() ||
+		rv.borrowed[x.p] != nil && len(rv.borrowed[x.p].holes) > 0 ||
+		rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != ""
 }
 
 // addTable adds the keys of a table that have ids above its counters.
@@ -207,9 +213,10 @@ func (c *counterCheck) checkGlobalID(above plan.Edges) {
 	}
 	c.GlobalID = restart.RaiseGlobalID(value, highest, scratch)
 	key, _ := tidb.GlobalIDRange()
-	c.lag(c.review.keys.pieceOf(key), cmp.Or(c.since(above), c.review.newest()))
+	c.noteLag(c.review.keys.pieceOf(key), cmp.Or(c.raisedBy(above), c.review.newestCommit()))
 }
 
+// checkTables adds the counters that have rows above them to Behind. edges are those of c.spans.
 func (c *counterCheck) checkTables(edges []plan.Edges) {
 	type shared struct {
 		table   int64
@@ -221,7 +228,7 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 		unsure := x.skipped
 		for _, e := range edges[x.from:x.to] {
 			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
-			c.lag(x.home, c.since(e))
+			c.noteLag(x.home, c.raisedBy(e))
 		}
 		if unsure || x.hasMax {
 			c.Unchecked = append(c.Unchecked, found)
@@ -238,9 +245,9 @@ func (c *counterCheck) checkTables(edges []plan.Edges) {
 	}
 }
 
-// since returns a time at which a counter was already above some rows; 0: none is known. A restored
-// or imported row has a time from before its ingest, which the schema may have reached.
-func (c *counterCheck) since(e plan.Edges) (ts mvcc.TS) {
+// raisedBy returns a time at which a counter was already above some rows; 0: none is known. A
+// restored or imported row has a time from before its ingest, which the schema may have reached.
+func (c *counterCheck) raisedBy(e plan.Edges) (ts mvcc.TS) {
 	for _, row := range []plan.Edge{e.First, e.Last} {
 		if row.TS > c.schema.Written {
 			ts = min(cmp.Or(ts, row.TS), row.TS)
@@ -249,8 +256,9 @@ func (c *counterCheck) since(e plan.Edges) (ts mvcc.TS) {
 	return ts
 }
 
-// lag notes that the replica of a counter lacks a write, unless damage or an ingest is the cause.
-func (c *counterCheck) lag(x *piece, ts mvcc.TS) {
+// noteLag notes that the replica of a counter lacks a write, unless damage or an ingest is the
+// cause.
+func (c *counterCheck) noteLag(x *piece, ts mvcc.TS) {
 	if ts != 0 && c.review.opt.Mend == nil && !c.schema.Partial && c.review.doubtsCountersOf(x) {
 		c.lags.add(x, ts)
 	}

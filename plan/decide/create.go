@@ -13,6 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file plans new regions, for keys that no existing region can keep. A hole is a piece of the
+// key space of which no store has a usable replica.
+
 // createFrom creates a new region for keys that only a replica of another region has. The data stay
 // on the store of that replica.
 func (cp *changePlanner) createFrom(x piece) {
@@ -23,7 +26,7 @@ func (cp *changePlanner) createFrom(x piece) {
 		WinnerStore: x.p.StoreID, KeptStores: []uint64{x.p.StoreID},
 		Loss: plan.Loss{Certainty: plan.LossPossible}}
 	o := cp.replicas.follow(x.p)
-	join := cp.joinAndNote(&rp, x.p, o, x.span(), cp.take(x.p, o, x.span()))
+	join := cp.joinAndNote(&rp, x.p, o, x.span(), cp.findRowSources(x.p, o, x.span()))
 	cp.noteStale(&rp, x.g, &x)
 	if rp.Decision == plan.DecisionSplitOff {
 		rp.Cause.Kind = plan.CauseNeighbour
@@ -41,9 +44,9 @@ func (cp *changePlanner) fillHole(at int) {
 		all = []orphans{{Span: plan.Span{Start: x.start, End: x.end}, store: cp.storeFor(at)}}
 	}
 	for _, o := range all {
-		for _, p := range cp.inTheWay(o.store, piece{start: o.Start, end: o.End}) {
-			cp.tombstone(p, "its data cannot be used, and a new region takes its keys",
-				without(p.Region, p.StoreID))
+		for _, p := range cp.peersInTheWay(o.store, piece{start: o.Start, end: o.End}) {
+			cp.destroyPeer(p, "its data cannot be used, and a new region takes its keys",
+				withoutPeerOn(p.Region, p.StoreID))
 		}
 		r := cp.newRegion(o.Start, o.End, o.store)
 		cp.noteHole(r, o, asked)
@@ -78,7 +81,7 @@ func (cp *changePlanner) storeFor(at int) uint64 {
 	}
 	stores = append(stores, cp.StoreIDs()...)
 	for _, s := range stores {
-		if len(cp.inTheWay(s, cp.keys.pieces[at])) == 0 {
+		if len(cp.peersInTheWay(s, cp.keys.pieces[at])) == 0 {
 			return s
 		}
 	}
@@ -99,19 +102,19 @@ func (cp *changePlanner) noteHole(r raftstate.Region, o orphans, asked bool) {
 			cp.effects.lacking[s] = true
 		}
 	}
-	cp.notes.problem(hole)
+	cp.notes.addProblem(hole)
 	if cp.SchemaIn(o.Start, o.End) && !slices.ContainsFunc(o.rows, func(h plan.Held) bool {
 		return h.Table == 0 && cp.SchemaIn(h.Start, h.End)
 	}) {
-		cp.notes.problem(&problem.LostSchema{Region: r.ID, Store: o.store})
+		cp.notes.addProblem(&problem.LostSchema{Region: r.ID, Store: o.store})
 	}
 }
 
-// inTheWay returns the live peers of a store that overlap a hole. Their data are unusable:
-// otherwise the sweep would have used them for these keys.
-func (cp *changePlanner) inTheWay(store uint64, x piece) []*plan.PeerReport {
+// peersInTheWay returns the live peers of a store that overlap a hole. Their data are unusable:
+// otherwise divideKeys would have used them for these keys.
+func (cp *changePlanner) peersInTheWay(store uint64, x piece) []*plan.PeerReport {
 	return slices.DeleteFunc(cp.peersAt(store, x.start, x.end), func(p *plan.PeerReport) bool {
-		return cp.replicas.usable(p) || cp.effects.destroyed[p]
+		return cp.replicas.isUsable(p) || cp.effects.destroyed[p]
 	})
 }
 

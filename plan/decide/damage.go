@@ -9,9 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/loss"
 )
 
+// This file names the records that a kept replica with gaps still lacks after it has taken rows
+// from the other replicas.
+
 // noteDamage adds the records that the kept replica p lacks in a span, and that no other replica
 // brings. t and j are what it takes from others. It returns false if the result lacks nothing.
-func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *taking,
+func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span, t *rowJoin,
 	j *plan.JoinRows) bool {
 	before := len(cp.notes.losses)
 	for _, d := range cp.replicas.damageOf(p, o) {
@@ -19,13 +22,13 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span,
 		if !ok {
 			continue
 		}
-		left := t.uncured(span, d.CF)
+		left := t.stillMissing(span, d.CF)
 		if len(left) == 0 {
 			continue
 		}
 		// The loss is certain only if the others bring less than half of the lost rows.
 		brought := rowsIn(j, left)
-		if d.Rows -= brought; !has(left, span) || d.Rows < brought ||
+		if d.Rows -= brought; !anyCovers(left, span) || d.Rows < brought ||
 			t != nil && t.waits {
 			d.Certain, d.Rows = false, 0
 		}
@@ -36,11 +39,12 @@ func (cp *changePlanner) noteDamage(p *plan.PeerReport, o outcome, in plan.Span,
 	return len(cp.notes.losses) > before
 }
 
-// uncured returns the parts of a span in which no other replica has all records of a column family;
-// "": of all.
-func (t *taking) uncured(s plan.Span, cf string) []plan.Span {
+// stillMissing returns the parts of a span in which no other replica has all records of a column
+// family; "": of all.
+func (t *rowJoin) stillMissing(s plan.Span, cf string) []plan.Span {
 	if cf == "" {
-		return plan.Union(slices.Concat(t.uncured(s, plan.CFWrite), t.uncured(s, plan.CFLock)))
+		return plan.Union(slices.Concat(t.stillMissing(s, plan.CFWrite),
+			t.stillMissing(s, plan.CFLock)))
 	}
 	left := []plan.Span{s}
 	for i := 0; t != nil && i < len(t.current); i++ {
@@ -74,7 +78,7 @@ func rowsIn(j *plan.JoinRows, spans []plan.Span) int64 {
 // gaps that remain in the span to the region's loss.
 func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o outcome,
 	in plan.Span,
-	t *taking) *plan.JoinRows {
+	t *rowJoin) *plan.JoinRows {
 	j, l := cp.joinRows(rp.ID, t), &rp.Loss
 	if j != nil {
 		cp.effects.joins[cp.replicas.group(p.RegionID)] = true
@@ -85,7 +89,7 @@ func (cp *changePlanner) joinAndNote(rp *plan.RegionPlan, p *plan.PeerReport, o 
 			l.Certainty = plan.LossPossible
 		}
 		l.Notes = append(l.Notes, fmt.Sprintf("the copy of store %d may lack records: %s",
-			p.StoreID, cp.replicas.gaps(p, o)))
+			p.StoreID, cp.replicas.whyGaps(p, o)))
 	}
 	return j
 }

@@ -7,11 +7,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file plans tombstones. A tombstone destroys a replica, and keeps TiKV from creating the same
+// peer again.
+
 // blockOldGroup creates a tombstone on each store that the region lists and that has no replica of
 // it. Otherwise, an unapplied split in another log, or a message of the old group, could create a
 // replica there. With that replica, the old group could elect a second leader.
 func (cp *changePlanner) blockOldGroup(g *group, n raftstate.Region) {
-	stores := cp.health.unborn(g)
+	stores := cp.health.findUnbornRivals(g)
 	for _, p := range g.peers {
 		for _, q := range p.Region.Peers {
 			if !slices.Contains(stores, q.StoreID) && cp.Store(q.StoreID) != nil &&
@@ -20,15 +23,15 @@ func (cp *changePlanner) blockOldGroup(g *group, n raftstate.Region) {
 			}
 		}
 	}
-	cp.block(g, n, stores)
+	cp.addTombstones(g, n, stores)
 }
 
-// block creates a tombstone of a region on stores that have no replica of it.
-func (cp *changePlanner) block(g *group, n raftstate.Region, stores []uint64) {
+// addTombstones creates a tombstone of a region on stores that have no replica of it.
+func (cp *changePlanner) addTombstones(g *group, n raftstate.Region, stores []uint64) {
 	for _, s := range stores {
 		a := plan.Action{Kind: plan.ActionTombstone, RegionID: g.id,
 			Reason: "the old group must not start again on this store",
-			New:    plan.NewState{State: raftstate.Tombstone, Region: without(&n, s)}}
+			New:    plan.NewState{State: raftstate.Tombstone, Region: withoutPeerOn(&n, s)}}
 		for _, t := range cp.replicas.bare[g.id] {
 			if t.StoreID == s {
 				a.Old = t.Fingerprint
@@ -38,16 +41,16 @@ func (cp *changePlanner) block(g *group, n raftstate.Region, stores []uint64) {
 	}
 }
 
-// unborn returns the stores on which unapplied splits will create replicas that the region does not
-// list any more, if these could elect a leader among themselves. This happens if an earlier repair
-// of the region has not reached these stores.
-func (dg *diagnosis) unborn(g *group) []uint64 {
+// findUnbornRivals returns the stores on which unapplied splits will create replicas that the
+// region does not list any more, if these could elect a leader among themselves. This happens if an
+// earlier repair of the region has not reached these stores.
+func (dg *diagnosis) findUnbornRivals(g *group) []uint64 {
 	now := dg.Latest(g.peers)
 	for _, p := range dg.replicas.splits {
 		if !dg.pendingReplicas[g.id][p.StoreID] {
 			continue
 		}
-		for _, s := range dg.replicas.follow(p).steps {
+		for _, s := range dg.replicas.follow(p).changes {
 			for _, child := range s.children {
 				var stores []uint64
 				if child.ID == g.id && plan.Quorum(&child, func(q raftstate.Peer) bool {
@@ -67,19 +70,19 @@ func (dg *diagnosis) unborn(g *group) []uint64 {
 	return nil
 }
 
-// tombstone destroys a peer. record is the descriptor in the tombstone: TiKV drops messages that
+// destroyPeer destroys a peer. record is the descriptor in the tombstone: TiKV drops messages that
 // have an older epoch, and messages to a peer id in its peer list.
-func (cp *changePlanner) tombstone(p *plan.PeerReport, why string, record raftstate.Region) {
+func (cp *changePlanner) destroyPeer(p *plan.PeerReport, why string, record raftstate.Region) {
 	a := plan.Action{Kind: plan.ActionTombstone, RegionID: p.RegionID, Old: p.Fingerprint,
 		Reason: why,
 		New:    plan.NewState{State: raftstate.Tombstone, Region: record}}
 	if cp.health.usedElsewhere[p] {
-		a.Apply = cp.apply(p, cp.replicas.follow(p).index)
+		a.Apply = cp.planApply(p, cp.replicas.follow(p).index)
 	}
 	if f, ok := cp.sourceMerges[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}]; ok &&
 		f.commit > p.Applied {
 		end, _ := p.LogEnd()
-		a.Apply = cp.apply(p, min(end, f.commit))
+		a.Apply = cp.planApply(p, min(end, f.commit))
 		if end < f.commit {
 			if a.Apply == nil {
 				a.Apply = &plan.ApplyLog{From: p.Applied}
@@ -91,9 +94,9 @@ func (cp *changePlanner) tombstone(p *plan.PeerReport, why string, record raftst
 	cp.addAction(p.StoreID, a)
 }
 
-// without returns a descriptor without the peer on a store, so that PD can place a replica there
-// again.
-func without(r *raftstate.Region, store uint64) raftstate.Region {
+// withoutPeerOn returns a descriptor without the peer on a store, so that PD can place a replica
+// there again.
+func withoutPeerOn(r *raftstate.Region, store uint64) raftstate.Region {
 	n := *r
 	n.Peers = slices.DeleteFunc(slices.Clone(r.Peers), func(q raftstate.Peer) bool {
 		return q.StoreID == store

@@ -11,8 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// examined is what the planner takes from the examination, besides the gaps of replicas.
-type examined struct {
+// The examination has compared the rows of the replicas before the planner runs. This file applies
+// its result to the reports: a replica that the majority contradicts gets gaps, as if a file of it
+// were damaged. So the later steps need only one rule for both.
+
+// voteNotes is what a vote between replicas adds to the plan, besides the gaps of the losers.
+type voteNotes struct {
 	problems []problem.Problem
 	// choices are the keys at which the operator, or chance, decides between replicas that differ.
 	choices []loss.Finding
@@ -21,7 +25,7 @@ type examined struct {
 // withDifferences returns the input in which the replicas that the examination has found wrong have
 // gaps. The planner replaces them like damaged ones, and still takes the entries of their logs. It
 // does not change in.
-func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examined) {
+func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out voteNotes) {
 	e := opt.Examination.Before(opt.ToTS)
 	if e.Rewind != nil {
 		out.problems = append(out.problems, e.Rewind)
@@ -50,7 +54,7 @@ func withDifferences(in plan.Input, opt plan.Options) (_ plan.Input, out examine
 			slices.Contains(d.Stores, refuted.StoreID) && opt.Winners[d.Region] != refuted.StoreID {
 			continue // the other replicas could not catch up with an index that does not exist
 		}
-		if !d.Rivals { // the logs decide, see otherHistory
+		if !d.Rivals { // the logs decide, see whyHistoriesDiffer
 			winner := winnerOf(d, opt)
 			out.settle(d, in.Peers, winner)
 			if winner == 0 {
@@ -77,7 +81,7 @@ func winnerOf(d plan.Difference, opt plan.Options) uint64 {
 
 // settle gives gaps to the replicas of a region that contradict the majority. If there is none, or
 // the operator overrules it, all but one are wrong. winner is the operator's store; 0: none.
-func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
+func (e *voteNotes) settle(d plan.Difference, peers []*plan.PeerReport, winner uint64) {
 	_, overrules := d.Faults[winner]
 	if !d.NoMajority && !overrules {
 		winner = 0
@@ -87,7 +91,7 @@ func (e *examined) settle(d plan.Difference, peers []*plan.PeerReport, winner ui
 	var others []uint64
 	if winner != 0 || d.NoMajority {
 		if right == nil {
-			return // overrides reports a winner without a replica
+			return // applyOverrides reports a winner without a replica
 		}
 		e.noteChoice(d, right, winner != 0)
 		named.Region = right.RegionID // --winner needs a region that a store has
@@ -168,18 +172,19 @@ func rightReplica(d plan.Difference, peers []*plan.PeerReport, winner uint64) *p
 }
 
 // noteChoice notes that no majority stands behind the rows of the kept replica.
-func (e *examined) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
+func (e *voteNotes) noteChoice(d plan.Difference, kept *plan.PeerReport, byWinner bool) {
 	keys := d.Disputed
 	if len(keys) == 0 || d.Record != "" {
 		keys = []plan.Span{spanOf(kept.Region)}
 	}
 	for _, s := range keys {
-		e.choices = append(e.choices, choice(s, byWinner))
+		e.choices = append(e.choices, undecidedKeys(s, byWinner))
 	}
 }
 
-// choice returns the finding about keys at which replicas differ, and no majority has decided.
-func choice(keys plan.Span, byWinner bool) loss.Finding {
+// undecidedKeys returns the finding about keys at which replicas differ, and no majority has
+// decided.
+func undecidedKeys(keys plan.Span, byWinner bool) loss.Finding {
 	m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossDisputed}
 	if byWinner {
 		m.Cause = plan.LossChosen

@@ -11,46 +11,49 @@ import (
 )
 
 // doubt is a part of a piece that may lack the writes after Since. The loss statement and the
-// verdict on transactions are made from the same doubts. docs/planner.md has the rules.
+// verdict on transactions are made from the same doubts, so they cannot contradict each other.
 type doubt struct {
 	loss.Finding
-	x     *piece
-	table int64
-	whole bool // the part is the whole piece, with all its tables
+	// x is the piece that has the keys, and table their table; 0: none, or several.
+	x      *piece
+	table  int64
+	entire bool // the part is the entire piece, with all its tables
 	// written: the keys themselves show recent writes, not only other regions of their table.
 	written bool
 	// importing: the rows that may be missing are ingested ones, with timestamps of any age.
 	importing bool
 }
 
-// doubts gathers them. Keys without a finding are proven complete, so every doubt has to end up
-// here.
-type doubts struct {
+// doubtFinder gathers the doubts of one plan. Keys without a finding count as proven complete, so
+// every doubt has to end up here.
+type doubtFinder struct {
 	*review
+	// time says up to when each piece is proven complete, and catalog cuts a piece into its tables.
 	time    *consistent.Time
 	catalog *loss.Catalog
-	all     []doubt
+	// all grows with each method whose name begins with add.
+	all []doubt
 }
 
 // findDoubts returns the doubts about writes that the result should have.
 func (rv *review) findDoubts(t *consistent.Time) []doubt {
-	d := &doubts{review: rv, time: t, catalog: rv.Catalog()}
+	d := &doubtFinder{review: rv, time: t, catalog: rv.Catalog()}
 	for i := range rv.keys.pieces {
 		if x := &rv.keys.pieces[i]; x.claim != nil {
-			d.logEnd(x)
-			d.lostEntries(x)
+			d.addOpenLogEnd(x)
+			d.addLostEntries(x)
 		}
 	}
 	if len(d.all)+len(rv.notes.losses) == 0 {
 		return nil
 	}
-	d.openLocks()
+	d.addOpenLocks()
 	written := d.writtenTables()
 	for i := range d.all {
 		// The next write to a table can go to any of its regions.
 		if p := &d.all[i]; p.Fate == plan.FateIdle && written[p.table] {
 			p.Fate = plan.FatePossible
-			p.Since = max(p.Since, consistent.Before(d.heard(p.x), consistent.Window))
+			p.Since = max(p.Since, consistent.Before(d.heardUntil(p.x), consistent.Window))
 		}
 	}
 	return slices.DeleteFunc(d.all, func(p doubt) bool { return p.Since >= rv.lastTS() })
@@ -58,7 +61,7 @@ func (rv *review) findDoubts(t *consistent.Time) []doubt {
 
 // writtenTables returns the tables that were being written, in any region. A table can have a
 // rhythm that none of its regions shows.
-func (d *doubts) writtenTables() map[int64]bool {
+func (d *doubtFinder) writtenTables() map[int64]bool {
 	type onStore struct {
 		table int64
 		store uint64
@@ -89,16 +92,16 @@ func (d *doubts) writtenTables() map[int64]bool {
 	return out
 }
 
-// heard returns the time at which a table of a piece has to be silent to count as idle.
-func (d *doubts) heard(x *piece) mvcc.TS {
+// heardUntil returns the time at which a table of a piece has to be silent to count as idle.
+func (d *doubtFinder) heardUntil(x *piece) mvcc.TS {
 	if end := d.time.At(x.start); end != nil {
 		return min(end.Heard, d.lastTS())
 	}
 	return min(d.ends.stores[x.p.StoreID].Last, d.lastTS())
 }
 
-// logEnd adds a piece whose log may have gone on after the end of the kept replica.
-func (d *doubts) logEnd(x *piece) {
+// addOpenLogEnd adds a piece whose log may have gone on after the end of the kept replica.
+func (d *doubtFinder) addOpenLogEnd(x *piece) {
 	end := d.time.At(x.start)
 	if end == nil {
 		return
@@ -107,17 +110,17 @@ func (d *doubts) logEnd(x *piece) {
 	if d.effects.stale[string(x.start)] { // the silence of a removed replica says nothing
 		d.add(x, loss.Finding{Span: x.span(), Missing: m})
 	} else {
-		d.byTable(x, m)
+		d.addByTable(x, m)
 	}
 }
 
-func (d *doubts) add(x *piece, f loss.Finding) {
-	d.all = append(d.all, doubt{Finding: f, x: x, whole: true, written: true})
+func (d *doubtFinder) add(x *piece, f loss.Finding) {
+	d.all = append(d.all, doubt{Finding: f, x: x, entire: true, written: true})
 }
 
-// byTable adds the tables of a piece: those that were being written with m, all others as idle.
-func (d *doubts) byTable(x *piece, m plan.Missing) {
-	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heard(x)
+// addByTable adds the tables of a piece: those that were being written with m, all others as idle.
+func (d *doubtFinder) addByTable(x *piece, m plan.Missing) {
+	store, a, end := d.Store(x.p.StoreID), d.replicas.activity(x), d.heardUntil(x)
 	// Reports have no activity of raw data and of snapshots. Older ones have none for each table.
 	blind := !store.HasActivity() || x.p.HasSnapshot() || store.RawData && !x.p.Quiet() ||
 		a.Tables == nil && a.Mark != 0 && a.Mark >= consistent.Before(end, consistent.Window)
@@ -137,22 +140,22 @@ func (d *doubts) byTable(x *piece, m plan.Missing) {
 	})
 }
 
-// lostEntries adds the committed log entries that the region of a piece lacks.
-func (d *doubts) lostEntries(x *piece) {
+// addLostEntries adds the committed log entries that the region of a piece lacks.
+func (d *doubtFinder) addLostEntries(x *piece) {
 	for _, e := range d.effects.lostEntries[x.g] {
 		f := loss.Finding{Span: x.span(),
 			Missing: plan.Missing{Fate: plan.FatePossible, Cause: plan.LossEntries}}
 		if e.First > x.g.outcome.index { // the entries follow those that the result has
 			f.Since = consistent.Decided(d.replicas.activity(x).Mark)
 		}
-		if d.rewind() { // the entries have changes up to T
+		if d.rewinds() { // the entries have changes up to T
 			f.Since = min(f.Since, cmp.Or(e.MinCommitTS, 1)-1, d.opt.ToTS-1)
 		}
 		switch {
 		case e.StoreID == 0: // nobody knows what they have written
-			d.byTable(x, f.Missing)
+			d.addByTable(x, f.Missing)
 		case e.Versions > 0 && x == d.keys.shareOf(x.g).keeps && !d.effects.joins[x.g] &&
-			!d.rewind():
+			!d.rewinds():
 			f.Fate, f.Rows, f.Shared = plan.FateLost, int64(e.Versions), true
 			fallthrough
 		default:
@@ -161,9 +164,9 @@ func (d *doubts) lostEntries(x *piece) {
 	}
 }
 
-// openLocks adds the locks whose transactions may have committed in lost log entries. Clients roll
-// them back, also in a region that lacks nothing itself.
-func (d *doubts) openLocks() {
+// addOpenLocks adds the locks whose transactions may have committed in lost log entries. Clients
+// roll them back, also in a region that lacks nothing itself.
+func (d *doubtFinder) addOpenLocks() {
 	earliest := map[*piece]mvcc.TS{}
 	for _, t := range d.lockedTxns(d.lastTS()) {
 		if rolledBack, _ := d.txns.evidence.RollbackAt([]byte(t.Primary), t.StartTS); rolledBack ||
@@ -183,7 +186,7 @@ func (d *doubts) openLocks() {
 		m := plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome,
 			Since: max(since, t.earliest()-1)}
 		for _, l := range t.locks {
-			if x := d.keys.pieceOf(l.Key); m.Since < d.lastTS() && d.txns.evidence.kept(l) &&
+			if x := d.keys.pieceOf(l.Key); m.Since < d.lastTS() && d.txns.evidence.isKept(l) &&
 				x.claim != nil {
 				earliest[x] = min(cmp.Or(earliest[x], mvcc.MaxTS), m.Since)
 				p := doubt{Finding: loss.Finding{Span: x.span(), Missing: m}, x: x, written: true}
@@ -196,7 +199,8 @@ func (d *doubts) openLocks() {
 	}
 	// A report has only one of the locks of a transaction in each region.
 	for x, since := range earliest {
-		d.byTable(x, plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since})
+		d.addByTable(x,
+			plan.Missing{Fate: plan.FatePossible, Cause: plan.LossOutcome, Since: since})
 	}
 }
 

@@ -17,21 +17,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// garbage finds the rows of T that GC has deleted, above all those of tables and indexes that were
+// gcCheck finds the rows of T that GC has deleted, above all those of tables and indexes that were
 // dropped after T. An empty table is no loss, so each finding needs evidence. docs/consistency.md
 // lists it.
-type garbage struct {
+type gcCheck struct {
 	*review
-	schema *plan.Schema               // at T; nil: not known
-	traces map[uint64]problem.GCTrace // by store
-	seen   bool                       // a trace shows that GC may have changed the schema, too
+	// newGCCheck sets the fields up to destroyed, from the answers. schema is that at T; nil: not
+	// known.
+	schema *plan.Schema
+	// traces has the strongest sign of GC in the files of each store.
+	traces map[uint64]problem.GCTrace
+	seen   bool // a trace shows that GC may have changed the schema, too
 	// blind are the stores on which GC can have deleted rows at keys that no file names.
-	blind     map[uint64]bool
-	objects   []object // of the schema at T, by key
+	blind   map[uint64]bool
+	objects []object // of the schema at T, by key
+	// destroyed are the keys that GC has deleted as ranges since T, on the replicas that stay.
 	destroyed []destroyedPart
 	// remains has the tables and partitions with a row or an index entry at T, or maybe with one.
+	// seek sets it.
 	remains map[int64]bool
-	names   []string // of the objects with a finding
+	// names are those of the objects with a finding. add appends to it.
+	names []string
 }
 
 // object is what DROP and TRUNCATE delete: the rows of a table or a partition, or one index there.
@@ -41,8 +47,9 @@ type object struct {
 	table *plan.SchemaTable
 	index *plan.SchemaIndex // nil: the rows
 
-	dropped bool // a later schema lacks it, or TiDB has given its keys to GC
-	// Whether it has keys at T. Both are false if that is not known.
+	// dropped: a later schema lacks it, or TiDB has given its keys to GC. markDropped sets it.
+	dropped bool
+	// Whether it has keys at T. Both are false until seek has got its answers.
 	filled, empty bool
 }
 
@@ -54,9 +61,9 @@ type destroyedPart struct {
 	doubtful bool
 }
 
-// newGarbage sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
-func (rv *review) newGarbage(answers []*plan.Answer, schema *plan.Schema) *garbage {
-	g := &garbage{review: rv, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
+// newGCCheck sorts out the answers to plan.AskCollected. schema is that at T, and may be nil.
+func (rv *review) newGCCheck(answers []*plan.Answer, schema *plan.Schema) *gcCheck {
+	g := &gcCheck{review: rv, traces: map[uint64]problem.GCTrace{}, blind: map[uint64]bool{},
 		schema: schema, objects: objectsOf(schema), remains: map[int64]bool{}}
 	for _, a := range answers {
 		c := plan.AskCollected.Value(a)
@@ -118,8 +125,8 @@ func objectsOf(s *plan.Schema) (out []object) {
 }
 
 // keptOn returns the parts of a span that a store still has after the plan.
-func (g *garbage) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
-	for _, x := range g.keys.winnersOf(s.Start, s.End) {
+func (g *gcCheck) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
+	for _, x := range g.keys.piecesOf(s.Start, s.End) {
 		if part, ok := s.Cut(x.start, x.end); ok && x.claim != nil {
 			if p := x.g.peerOn(store); x.p.StoreID == store || p != nil && !g.effects.destroyed[p] {
 				parts = append(parts, part)
@@ -131,7 +138,7 @@ func (g *garbage) keptOn(store uint64, s plan.Span) (parts []plan.Span) {
 
 // divide adds the parts of some destroyed keys. Other tables than those of the schema at T were
 // dropped before T, or created after it, unless the schema is not known, or GC has changed it.
-func (g *garbage) divide(d plan.Destroyed) {
+func (g *gcCheck) divide(d plan.Destroyed) {
 	add := func(s plan.Span, in *object, doubtful bool) {
 		part := destroyedPart{d, in, doubtful}
 		part.Span = s
@@ -159,7 +166,7 @@ func (g *garbage) divide(d plan.Destroyed) {
 }
 
 // addLosses adds the findings to the loss statement, and names their first objects.
-func (g *garbage) addLosses() string {
+func (g *gcCheck) addLosses() string {
 	if len(g.destroyed) == 0 && !slices.Contains(slices.Collect(maps.Values(g.blind)), true) {
 		return ""
 	}
@@ -178,7 +185,7 @@ func (g *garbage) addLosses() string {
 		}
 		g.add(d.Span, d.in, m)
 	}
-	g.emptiedOnStores()
+	g.addEmptiedTables()
 	slices.Sort(g.names)
 	g.names = slices.Compact(g.names)
 	if most := 5; len(g.names) > most {
@@ -188,8 +195,8 @@ func (g *garbage) addLosses() string {
 }
 
 // joinsIn tells whether a kept replica in a span takes rows from others.
-func (g *garbage) joinsIn(s plan.Span) bool {
-	return slices.ContainsFunc(g.keys.winnersOf(s.Start, s.End),
+func (g *gcCheck) joinsIn(s plan.Span) bool {
+	return slices.ContainsFunc(g.keys.piecesOf(s.Start, s.End),
 		func(x piece) bool { return x.claim != nil && g.effects.joins[x.g] })
 }
 
@@ -197,8 +204,8 @@ func (g *garbage) joinsIn(s plan.Span) bool {
 const tidbGCLife = 10 * time.Minute
 
 // markDropped marks the objects that were dropped or truncated before the GC safe point.
-func (g *garbage) markDropped() {
-	until := g.newest()
+func (g *gcCheck) markDropped() {
+	until := g.newestCommit()
 	if sp, _, known := g.SafePoint(); known {
 		until = min(until, sp)
 	} else if len(g.opt.FailedStores) == 0 {
@@ -207,14 +214,14 @@ func (g *garbage) markDropped() {
 	if g.schema == nil {
 		return
 	}
-	ranges := g.deleteRanges(until)
+	ranges := g.askDeleteRanges(until)
 	for i := range g.objects {
 		g.objects[i].dropped = plan.HasSpan(ranges, g.objects[i].Start, g.objects[i].End)
 	}
 	if until <= g.opt.ToTS {
 		return
 	}
-	later := g.schemaAt(until, false)
+	later := g.askSchema(until, false)
 	if later == nil || later.Partial {
 		return
 	}
@@ -228,10 +235,10 @@ func (g *garbage) markDropped() {
 	}
 }
 
-// deleteRanges returns the keys that TiDB has given to GC after T, and up to a time. Later ones
+// askDeleteRanges returns the keys that TiDB has given to GC after T, and up to a time. Later ones
 // count if GC has listed them as done. It also adds the tables among them that the schema at T
 // lacks, although their ids are older: GC may have deleted that version of the schema.
-func (g *garbage) deleteRanges(until mvcc.TS) (ranges []plan.Span) {
+func (g *gcCheck) askDeleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	var lists []plan.Span
 	var done int64
 	for id, t := range g.reports.Tables {
@@ -265,13 +272,13 @@ func (g *garbage) deleteRanges(until mvcc.TS) (ranges []plan.Span) {
 	return plan.Union(ranges)
 }
 
-// firstRows returns the first row of each span at T; nil if the stores have yet to answer.
-func (g *garbage) firstRows(spans []plan.Span) []plan.Edges {
-	found := g.edges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
+// askFirstRows returns the first row of each span at T; nil if the stores have yet to answer.
+func (g *gcCheck) askFirstRows(spans []plan.Span) []plan.Edges {
+	found := g.askEdges(plan.Seek{At: g.opt.ToTS, OnlyFirst: true}, spans,
 		"whether tables and indexes have rows at "+g.opt.ToTS.String(), false)
 	for i := range found {
 		found[i].Unsure = found[i].Unsure || slices.ContainsFunc(
-			g.keys.winnersOf(spans[i].Start, spans[i].End), func(x piece) bool {
+			g.keys.piecesOf(spans[i].Start, spans[i].End), func(x piece) bool {
 				return x.claim == nil
 			})
 	}
@@ -279,7 +286,7 @@ func (g *garbage) firstRows(spans []plan.Span) []plan.Edges {
 }
 
 // seek finds out which objects have keys at T, and returns what is left of each destroyed part.
-func (g *garbage) seek() []plan.Edges {
+func (g *gcCheck) seek() []plan.Edges {
 	var spans []plan.Span
 	for _, d := range g.destroyed {
 		spans = append(spans, d.Span)
@@ -287,7 +294,7 @@ func (g *garbage) seek() []plan.Edges {
 	for _, o := range g.objects {
 		spans = append(spans, o.Span)
 	}
-	found := g.firstRows(spans)
+	found := g.askFirstRows(spans)
 	for i := 0; found != nil && i < len(g.objects); i++ {
 		o, e := &g.objects[i], found[len(g.destroyed)+i]
 		o.filled, o.empty = e.Found(), !e.Found() && !e.Unsure
@@ -297,7 +304,7 @@ func (g *garbage) seek() []plan.Edges {
 }
 
 // compareIndexes adds each index without entries beside rows, and the reverse.
-func (g *garbage) compareIndexes() {
+func (g *gcCheck) compareIndexes() {
 	hasRows, hasEntries, rowsDropped := map[int64]bool{}, map[int64]bool{}, map[int64]bool{}
 	for _, o := range g.objects {
 		rowsDropped[o.id] = rowsDropped[o.id] || o.index == nil && o.dropped
@@ -319,9 +326,9 @@ func (g *garbage) compareIndexes() {
 	}
 }
 
-// emptiedOnStores adds the dropped tables of which a blind store has no row. Each store destroys a
+// addEmptiedTables adds the dropped tables of which a blind store has no row. Each store destroys a
 // table by itself, so the rows of other stores prove nothing.
-func (g *garbage) emptiedOnStores() {
+func (g *gcCheck) addEmptiedTables() {
 	type part struct {
 		*object
 		store uint64
@@ -333,13 +340,13 @@ func (g *garbage) emptiedOnStores() {
 		if !o.dropped || o.index != nil {
 			continue
 		}
-		for _, x := range g.keys.winnersOf(o.Start, o.End) {
+		for _, x := range g.keys.piecesOf(o.Start, o.End) {
 			if s, ok := o.Cut(x.start, x.end); ok && x.claim != nil && g.blind[x.p.StoreID] {
 				parts, spans = append(parts, part{o, x.p.StoreID}), append(spans, s)
 			}
 		}
 	}
-	found, filled := g.firstRows(spans), map[part]bool{}
+	found, filled := g.askFirstRows(spans), map[part]bool{}
 	for i, e := range found {
 		filled[parts[i]] = filled[parts[i]] || e.Found()
 	}
@@ -352,7 +359,7 @@ func (g *garbage) emptiedOnStores() {
 
 // add adds a finding, for all of o if nothing is left of it. o is nil for keys outside of the
 // schema at T.
-func (g *garbage) add(s plan.Span, o *object, m plan.Missing) {
+func (g *gcCheck) add(s plan.Span, o *object, m plan.Missing) {
 	m.Cause, m.Until = plan.LossCollected, g.opt.ToTS
 	f, index := loss.Finding{Span: s, Missing: m}, ""
 	if o != nil {

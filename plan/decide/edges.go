@@ -9,17 +9,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// edges returns the first and the last row of each span, as the kept replicas have them after their
-// unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the plan
-// is not final without the answers. Before act, it misses the rows that a hole adopts.
-func (rv *review) edges(seek plan.Seek, spans []plan.Span, reason string,
+// This file asks the stores whether spans have rows after the repair. The edges of a span are its
+// first and its last row. They cost two seeks, however large the span is.
+
+// askEdges returns the first and the last row of each span, as the kept replicas have them after
+// their unapplied entries. If an answer is missing, it asks the stores and returns nil. needed: the
+// plan is not final without the answers.
+func (rv *review) askEdges(seek plan.Seek, spans []plan.Span, reason string,
 	needed bool) []plan.Edges {
-	return rv.edgesWithDeletions(seek, spans, nil, reason, needed)
+	return rv.askEdgesWithDeletions(seek, spans, nil, reason, needed)
 }
 
-// edgesWithDeletions is edges with a Seek.DeletedAfter for each span. deletedAfter may be nil.
-func (rv *review) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
+// askEdgesWithDeletions is askEdges with a Seek.DeletedAfter for each span. deletedAfter may be
+// nil.
+func (rv *review) askEdgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedAfter []mvcc.TS,
 	reason string, needed bool) []plan.Edges {
+	// A span can lie on several stores. Each store gets one question, with all its parts.
 	type part struct {
 		span  int
 		store uint64
@@ -48,7 +53,7 @@ func (rv *review) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedA
 		}
 	}
 	for i, span := range spans {
-		for _, x := range rv.keys.winnersOf(span.Start, span.End) {
+		for _, x := range rv.keys.piecesOf(span.Start, span.End) {
 			switch {
 			case x.claim == nil:
 				out[i].Unsure = out[i].Unsure || rv.opt.Mend != nil // another store may have it
@@ -59,7 +64,7 @@ func (rv *review) edgesWithDeletions(seek plan.Seek, spans []plan.Span, deletedA
 				out[i].Unsure = true
 			default:
 				out[i].Unsure = out[i].Unsure ||
-					rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) != ""
+					rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) != ""
 				logs.add(x.p)
 				add(i, x.p.StoreID, x.span())
 			}
@@ -104,7 +109,8 @@ func (rv *review) committedIn(spans []plan.Span, at mvcc.TS) []mvcc.TS {
 type keptLogs struct {
 	replicas *replicaSet
 	of       map[uint64][]plan.KeptLog // by store
-	seen     map[*plan.PeerReport]bool
+	// seen has the replicas whose entries are in of.
+	seen map[*plan.PeerReport]bool
 }
 
 func (rs *replicaSet) newKeptLogs() *keptLogs {
@@ -114,6 +120,8 @@ func (rs *replicaSet) newKeptLogs() *keptLogs {
 // add adds the entries of a replica, after those of the regions that it merges in.
 func (k *keptLogs) add(p *plan.PeerReport) { k.addTo(p, k.replicas.follow(p).index, nil) }
 
+// addTo adds the entries of a replica up to an index. If p is the source of a merge, that command
+// has the entries which its own log lacks.
 func (k *keptLogs) addTo(p *plan.PeerReport, to uint64, merge *plan.MergeEntries) {
 	if p == nil || to <= p.Applied || k.seen[p] {
 		return

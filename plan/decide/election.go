@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file predicts the elections of a region if TiKV starts without a repair: who votes, and
+// whether the leader would have all entries.
+
 // votes tells whether a peer takes part in elections after TiKV has started. A peer without data
 // may do so.
 func (dg *diagnosis) votes(p *plan.PeerReport) bool {
@@ -30,10 +33,10 @@ func (rs *replicaSet) knowsRemoval(p *plan.PeerReport) bool {
 	return !listed
 }
 
-// alive tells whether a replica that a region names takes part in elections. An empty replica,
+// isAlive tells whether a replica that a region names takes part in elections. An empty replica,
 // which TiKV creates when a candidate asks for its vote, does not count beside one that the plan
 // deletes: too few replicas would carry the region.
-func (dg *diagnosis) alive(g *group, q raftstate.Peer) bool {
+func (dg *diagnosis) isAlive(g *group, q raftstate.Peer) bool {
 	p := g.peerOn(q.StoreID)
 	if p == nil && slices.ContainsFunc(g.peers, dg.mustDelete) {
 		return dg.pendingReplicas[g.id][q.StoreID]
@@ -45,17 +48,17 @@ func (dg *diagnosis) alive(g *group, q raftstate.Peer) bool {
 	return own.ID == q.ID && dg.votes(p) && !dg.replicas.knowsRemoval(p)
 }
 
-// staleLeader returns a reason if a majority can elect a leader that lacks committed entries of
+// whyStaleLeader returns a reason if a majority can elect a leader that lacks committed entries of
 // another replica. This happens if disks lost synced writes, or if the stores are replicas from
 // different times. Such a leader would overwrite the last good replica.
-func (dg *diagnosis) staleLeader(g *group) string {
+func (dg *diagnosis) whyStaleLeader(g *group) string {
 	var who []uint64
 	var from raftstate.Epoch
 	// Without raft records, a replica starts like a new one. No plan relies on its vote, but it
 	// gives that to any candidate.
 	mayVote := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
-		return dg.alive(g, q) || p.NoRaft && p.NoApply && !dg.mustDelete(p)
+		return dg.isAlive(g, q) || p.NoRaft && p.NoApply && !dg.mustDelete(p)
 	}
 	behind := func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
@@ -109,29 +112,29 @@ func (dg *diagnosis) staleLeader(g *group) string {
 // tombstone of q or of a newer peer.
 func (rs *replicaSet) canBeCreated(region uint64, q raftstate.Peer, from raftstate.Epoch) bool {
 	return rs.Store(q.StoreID) != nil && rs.group(region).peerOn(q.StoreID) == nil &&
-		!slices.ContainsFunc(rs.tombs(region), func(t plan.Tombstone) bool {
+		!slices.ContainsFunc(rs.tombstonesOf(region), func(t plan.Tombstone) bool {
 			return t.StoreID == q.StoreID && (t.Merged || t.Own >= q.ID ||
 				t.Epoch.ConfVer > from.ConfVer ||
 				t.Epoch.Version > from.Version)
 		})
 }
 
-// noLeader returns a reason if no replica with data can win an election. A candidate needs a
+// whyNoLeader returns a reason if no replica with data can win an election. A candidate needs a
 // majority of its own configuration, with logs that are not longer than its log.
-func (dg *diagnosis) noLeader(g *group) string {
+func (dg *diagnosis) whyNoLeader(g *group) string {
 	if len(dg.pendingReplicas[g.id]) > 0 {
 		return "" // unapplied splits will create more replicas
 	}
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
-		if own.Role == raftstate.Learner || !dg.replicas.usable(p) || !dg.votes(p) ||
+		if own.Role == raftstate.Learner || !dg.replicas.isUsable(p) || !dg.votes(p) ||
 			dg.replicas.knowsRemoval(p) {
 			continue
 		}
 		r, _ := dg.replicas.follow(p).region(p, min(p.Commit, p.Last))
 		if plan.Quorum(r, func(q raftstate.Peer) bool {
 			o := g.peerOn(q.StoreID)
-			return dg.alive(g, q) && (o == nil || o.ListensTo(p) && compareEnd(o, p) <= 0)
+			return dg.isAlive(g, q) && (o == nil || o.ListensTo(p) && compareEnd(o, p) <= 0)
 		}) {
 			return ""
 		}
@@ -139,9 +142,9 @@ func (dg *diagnosis) noLeader(g *group) string {
 	return "no replica with data can be elected: others have longer logs"
 }
 
-// electable tells whether some peers could elect a leader among themselves, with the votes of
+// canElect tells whether some peers could elect a leader among themselves, with the votes of
 // others.
-func (rs *replicaSet) electable(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
+func (rs *replicaSet) canElect(peers []*plan.PeerReport, others func(raftstate.Peer) bool) bool {
 	return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
 		r, _ := rs.follow(p).region(p, min(p.Commit, p.Last))
 		return plan.Quorum(r, func(q raftstate.Peer) bool {
@@ -153,15 +156,15 @@ func (rs *replicaSet) electable(peers []*plan.PeerReport, others func(raftstate.
 	})
 }
 
-// secondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
+// whySecondGroup returns a reason if replicas of a region whose keys newer regions have can elect a
 // leader, and no merge in their logs would stop them.
-func (rs *replicaSet) secondGroup(g *group) string {
+func (rs *replicaSet) whySecondGroup(g *group) string {
 	free := slices.DeleteFunc(slices.Clone(g.peers), func(p *plan.PeerReport) bool {
 		o := rs.follow(p)
 		_, state := o.region(p, o.index)
 		return state == raftstate.Merging || o.stop != ""
 	})
-	if rs.electable(free, func(raftstate.Peer) bool { return false }) {
+	if rs.canElect(free, func(raftstate.Peer) bool { return false }) {
 		return "its old replicas can elect a leader"
 	}
 	return ""

@@ -41,7 +41,7 @@ func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := newLogEnds(replicas, keys)
 	le.stores, le.behind = le.storeEnds(), le.replicasBehind()
 	for i := 0; i < len(replicas.groups) && !le.skewed; i++ {
-		le.skewed = le.minorityCommit(&replicas.groups[i])
+		le.skewed = le.hasMinorityCommit(&replicas.groups[i])
 	}
 	le.findEarlyTears()
 	return le
@@ -129,14 +129,16 @@ func (le *logEnds) replicasBehind() (out []consistent.Replica) {
 	return out
 }
 
+// replicaEnd describes the last write of a replica. It counts as cut off if it was busy, and its
+// log ends amid writes.
 func replicaEnd(p *plan.PeerReport, a plan.Activity) consistent.Replica {
 	return consistent.Replica{Store: p.StoreID, Mark: a.Mark, CutOff: a.Busy && !p.Quiet(),
 		Pause: time.Duration(a.PauseMS) * time.Millisecond}
 }
 
-// minorityCommit tells whether an entry is committed although no majority can have it. That is
+// hasMinorityCommit tells whether an entry is committed although no majority can have it. That is
 // impossible if all stores are as their servers left them.
-func (le *logEnds) minorityCommit(g *group) bool {
+func (le *logEnds) hasMinorityCommit(g *group) bool {
 	known := uint64(raftstate.InitLogIndex)
 	for _, p := range g.peers {
 		if p.Region.Epoch.ConfVer != g.peers[0].Region.Epoch.ConfVer {
@@ -144,7 +146,7 @@ func (le *logEnds) minorityCommit(g *group) bool {
 		}
 		known = max(known, p.Applied, p.Commit)
 	}
-	return g.best != nil && len(g.outcome.steps) == 0 &&
+	return g.best != nil && len(g.outcome.changes) == 0 &&
 		!plan.Quorum(g.best.Region, func(q raftstate.Peer) bool {
 			p := g.peerOn(q.StoreID)
 			if p == nil || !le.remembers(g, q) {
@@ -172,16 +174,16 @@ func (le *logEnds) remembers(g *group, q raftstate.Peer) bool {
 		(end <= g.outcome.index || term < g.outcome.term)
 }
 
-// short tells whether a piece is known to lack committed log entries.
-func (le *logEnds) short(x *piece) bool {
-	return x.p != x.g.best || !x.whole() || slices.ContainsFunc(le.Current(x.g.peers),
+// lacksCommitted tells whether a piece is known to lack committed log entries.
+func (le *logEnds) lacksCommitted(x *piece) bool {
+	return x.p != x.g.best || !x.isEntireClaim() || slices.ContainsFunc(le.Current(x.g.peers),
 		func(p *plan.PeerReport) bool { return max(p.Applied, p.Commit) > x.g.outcome.index })
 }
 
-// closed returns the time up to which a piece has all committed entries, because a survivor is in
-// every majority. It is mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven.
-func (le *logEnds) closed(x *piece) mvcc.TS {
-	if x.claim == nil || le.short(x) {
+// completeUntil returns the time up to which a piece has all committed entries, because a survivor
+// is in every majority. It is mvcc.MaxTS if the piece lacks nothing, and 0 if nothing is proven.
+func (le *logEnds) completeUntil(x *piece) mvcc.TS {
+	if x.claim == nil || le.lacksCommitted(x) {
 		return 0
 	}
 	g := x.g
@@ -192,7 +194,7 @@ func (le *logEnds) closed(x *piece) mvcc.TS {
 	// knownUntil tells whether each majority has a survivor that was running at ts.
 	knownUntil := func(ts mvcc.TS) bool {
 		away := func(q raftstate.Peer) bool {
-			return !le.remembers(g, q) || le.horizon(q.StoreID) < ts
+			return !le.remembers(g, q) || le.lastRunning(q.StoreID) < ts
 		}
 		return !plan.Quorum(now, away) && (now == x.p.Region || !plan.Quorum(x.p.Region, away))
 	}
@@ -207,7 +209,7 @@ func (le *logEnds) closed(x *piece) mvcc.TS {
 	}
 	until := mvcc.TS(0)
 	for _, p := range g.peers {
-		if h := le.horizon(p.StoreID); h > until && knownUntil(h) {
+		if h := le.lastRunning(p.StoreID); h > until && knownUntil(h) {
 			until = h
 		}
 	}
@@ -238,7 +240,7 @@ func (le *logEnds) siteRemembers(g *group, r *raftstate.Region) bool {
 func (le *logEnds) mayLag() bool {
 	for i := range le.keys.pieces {
 		if x := &le.keys.pieces[i]; !x.packed &&
-			(le.closed(x) != mvcc.MaxTS || !le.replicas.asReported(x)) {
+			(le.completeUntil(x) != mvcc.MaxTS || !le.replicas.isAsReported(x)) {
 			return true
 		}
 	}

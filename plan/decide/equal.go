@@ -8,10 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// equals returns the replicas that a region keeps in a rewind, and the index at which their new
-// logs begin. This is the last entry that changes anything at or below T. Some replicas may have
-// applied later entries. Those change only versions newer than T, which the rewind deletes.
-func (dg *diagnosis) equals(g *group) (at uint64, kept []*plan.PeerReport,
+// A rewind deletes versions on each store by itself, behind the back of raft. So it may keep
+// several replicas of a region only if they are equal afterwards. This file finds them.
+
+// chooseEqualReplicas returns the replicas that a region keeps in a rewind, and the index at which
+// their new logs begin. This is the last entry that changes anything at or below T. Some replicas
+// may have applied later entries. Those change only versions newer than T, which the rewind
+// deletes.
+func (dg *diagnosis) chooseEqualReplicas(g *group) (at uint64, kept []*plan.PeerReport,
 	notKept map[uint64]string) {
 	w := g.best
 	last, _ := w.LogEnd()
@@ -24,19 +28,19 @@ func (dg *diagnosis) equals(g *group) (at uint64, kept []*plan.PeerReport,
 		switch {
 		case p == w:
 			continue
-		case !dg.replicas.usable(p):
-			why = dg.replicas.whyNot(p)
+		case !dg.replicas.isUsable(p):
+			why = dg.replicas.whyUnusable(p)
 		case dg.Abandoned(p.StoreID) && !dg.Abandoned(w.StoreID):
 			why = "an earlier repair counted its store as failed"
 		case p.HasSnapshot():
 			why = "it waits for a snapshot"
-		case dg.replicas.gaps(p, dg.replicas.follow(p)) != "":
-			why = dg.replicas.gaps(p, dg.replicas.follow(p))
-		case dg.replicas.gaps(w, g.outcome) != "":
-			why = differs
+		case dg.replicas.whyGaps(p, dg.replicas.follow(p)) != "":
+			why = dg.replicas.whyGaps(p, dg.replicas.follow(p))
+		case dg.replicas.whyGaps(w, g.outcome) != "":
+			why = keptMayLackRecords
 		case wentOwnWay(w, p):
 			why = ownHistory
-		case dg.otherHistory(g) != "":
+		case dg.whyHistoriesDiffer(g) != "":
 			why = differsFromOthers
 		case dg.usedElsewhere[p]:
 			why = "its data are used for another region"
@@ -76,7 +80,7 @@ func (rs *replicaSet) isComparedInPart(p *plan.PeerReport) bool {
 		return rs.inPart[plan.RegionStore{Region: region, Store: p.StoreID}]
 	}
 	return len(rs.inPart) > 0 && (inPart(p.RegionID) ||
-		slices.ContainsFunc(rs.follow(p).steps, func(s step) bool {
+		slices.ContainsFunc(rs.follow(p).changes, func(s regionChange) bool {
 			return s.admin != nil && s.admin.Source != nil && inPart(s.admin.Source.ID)
 		}))
 }
@@ -87,10 +91,10 @@ func sameLog(a, b *plan.PeerReport, index uint64) bool {
 	return same || !known
 }
 
-// equal tells whether a rewind needs to change no record of a region: all its replicas are here,
-// are sound, and have the same log. TiKV has applied all of it that has an effect: no entry can
-// bring a deleted version back.
-func (dg *diagnosis) equal(g *group) bool {
+// isReadyForRewind tells whether a rewind needs to change no record of a region: all its replicas
+// are here, are sound, and have the same log. TiKV has applied all of it that has an effect: no
+// entry can bring a deleted version back.
+func (dg *diagnosis) isReadyForRewind(g *group) bool {
 	first := g.peers[0]
 	end, term := first.LogEnd()
 	return len(g.peers) == len(first.Region.Peers) &&

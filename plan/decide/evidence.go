@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file reads the answers of the stores about single keys of transactions: commit records,
+// rollback records and locks, in the data and in unapplied entries.
+
 func keyQuestion(key raftstate.Key, start mvcc.TS, stores []uint64) *plan.Question {
 	return plan.AskKey.Pose(keyQuestionID(key, start), stores,
 		"whether the transaction with this start_ts committed: "+start.String(),
@@ -18,17 +21,17 @@ func keyQuestionID(key raftstate.Key, start mvcc.TS) string {
 	return fmt.Sprintf("key-%s-%s", key, start)
 }
 
-// answered implements txn.Evidence with the answers of the stores. A commit record or a rollback
+// txnEvidence implements txn.Evidence with the answers of the stores. A commit record or a rollback
 // record counts on every store. A lock, or the absence of records, counts only on the store whose
 // replica the region keeps.
-type answered struct {
+type txnEvidence struct {
 	*input
 	replicas *replicaSet
 	keys     *keyMap
 	notes    *notes
 
-	// newAnswered fills these. locks has the reported locks by their raw user key. commits has each
-	// commit_ts that a store has found at any key, by its start_ts.
+	// newTxnEvidence fills these. locks has the reported locks by their raw user key. commits has
+	// each commit_ts that a store has found at any key, by its start_ts.
 	locks   map[string][]*plan.LockReport
 	commits map[mvcc.TS]mvcc.TS
 	// start is the start_ts of the transaction that txn.Judge is deciding. Its caller sets it.
@@ -37,8 +40,8 @@ type answered struct {
 	open bool
 }
 
-func newAnswered(replicas *replicaSet, keys *keyMap, n *notes) *answered {
-	e := &answered{input: replicas.input, replicas: replicas, keys: keys, notes: n,
+func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *notes) *txnEvidence {
+	e := &txnEvidence{input: replicas.input, replicas: replicas, keys: keys, notes: n,
 		locks: map[string][]*plan.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
 	for _, l := range e.reports.Locks {
 		e.locks[string(l.Key)] = append(e.locks[string(l.Key)], l)
@@ -48,7 +51,7 @@ func newAnswered(replicas *replicaSet, keys *keyMap, n *notes) *answered {
 	}
 	for a, found := range plan.AskCommits.Values(e.reports.Answers) {
 		for _, c := range found.Commits {
-			if e.counts(a.StoreID, c.RegionID, c.Index) {
+			if e.isInResult(a.StoreID, c.RegionID, c.Index) {
 				e.commits[c.StartTS] = c.CommitTS
 			}
 		}
@@ -56,10 +59,10 @@ func newAnswered(replicas *replicaSet, keys *keyMap, n *notes) *answered {
 	return e
 }
 
-// has tells whether the stores have answered a question. If not, it adds the question to the plan.
+// ask tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
-func (e *answered) has(q *plan.Question, needed bool) bool {
-	if e.answeredBy(q) {
+func (e *txnEvidence) ask(q *plan.Question, needed bool) bool {
+	if e.isAnswered(q) {
 		return true
 	}
 	e.notes.pose(q, needed)
@@ -67,23 +70,23 @@ func (e *answered) has(q *plan.Question, needed bool) bool {
 	return false
 }
 
-// home returns the replica that serves a key after the repair; nil without one.
-func (e *answered) home(user []byte) *plan.PeerReport {
+// replicaOf returns the replica that serves a key after the repair; nil without one.
+func (e *txnEvidence) replicaOf(user []byte) *plan.PeerReport {
 	if x := e.keys.pieceOf(user); x.claim != nil {
 		return x.p
 	}
 	return nil
 }
 
-// kept tells whether a lock is on the replica that serves its key after the repair.
-func (e *answered) kept(l *plan.LockReport) bool {
-	home := e.home(l.Key)
+// isKept tells whether a lock is on the replica that serves its key after the repair.
+func (e *txnEvidence) isKept(l *plan.LockReport) bool {
+	home := e.replicaOf(l.Key)
 	return home != nil && home.StoreID == l.StoreID
 }
 
-// counts tells whether a fact is part of the result. Facts from the data always are. A fact from a
-// log entry is, if the kept replica has the same entry.
-func (e *answered) counts(store, region, index uint64) bool {
+// isInResult tells whether a fact is part of the result. Facts from the data always are. A fact
+// from a log entry is, if the kept replica has the same entry.
+func (e *txnEvidence) isInResult(store, region, index uint64) bool {
 	if index == 0 {
 		return true
 	}
@@ -93,11 +96,14 @@ func (e *answered) counts(store, region, index uint64) bool {
 		index <= g.outcome.index
 }
 
-func (e *answered) facts(user []byte, start mvcc.TS, f func(a *plan.Answer, k plan.KeyFact) bool) {
+// eachFact calls f for each record of a transaction at a raw user key that is part of the result,
+// until f returns true.
+func (e *txnEvidence) eachFact(user []byte, start mvcc.TS,
+	f func(a *plan.Answer, k plan.KeyFact) bool) {
 	for _, a := range e.Answers(keyQuestionID(user, start)) {
 		at := plan.AskKey.Value(a)
 		for _, k := range at.Facts {
-			if e.counts(a.StoreID, at.RegionID, k.Index) && f(a, k) {
+			if e.isInResult(a.StoreID, at.RegionID, k.Index) && f(a, k) {
 				return
 			}
 		}
@@ -116,7 +122,7 @@ const (
 )
 
 // state returns what the kept replica has of a transaction at a key.
-func (e *answered) state(user []byte, start mvcc.TS) keyState {
+func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	x := e.keys.pieceOf(user)
 	if x.claim == nil {
 		return keyMissing
@@ -140,18 +146,18 @@ func (e *answered) state(user []byte, start mvcc.TS) keyState {
 		}
 	}
 	// After a merge, the log of another region has the later writes to the key.
-	if a.RegionID != x.p.RegionID || !e.replicas.asReported(x) {
+	if a.RegionID != x.p.RegionID || !e.replicas.isAsReported(x) {
 		return keyUnknown
 	}
 	return state
 }
 
 // CommitOf and the following methods implement txn.Evidence.
-func (e *answered) CommitOf(start mvcc.TS) (mvcc.TS, error) { return e.commits[start], nil }
+func (e *txnEvidence) CommitOf(start mvcc.TS) (mvcc.TS, error) { return e.commits[start], nil }
 
-func (e *answered) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
+func (e *txnEvidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
 	found bool, err error) {
-	e.facts(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
+	e.eachFact(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
 		if k.Commit != nil && len(k.Commit.Type) == 1 {
 			commit, w, found = k.Commit.CommitTS,
 				mvcc.Write{Type: k.Commit.Type[0], StartTS: start}, true
@@ -161,16 +167,16 @@ func (e *answered) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w m
 	return commit, w, found, nil
 }
 
-func (e *answered) RollbackAt(user []byte, start mvcc.TS) (rolled bool, err error) {
-	e.facts(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
+func (e *txnEvidence) RollbackAt(user []byte, start mvcc.TS) (rolled bool, err error) {
+	e.eachFact(user, start, func(_ *plan.Answer, k plan.KeyFact) bool {
 		rolled = k.Rollback
 		return rolled
 	})
 	return rolled, nil
 }
 
-func (e *answered) LockOf(user []byte) (out []mvcc.Lock, err error) {
-	home := e.home(user)
+func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
+	home := e.replicaOf(user)
 	if home == nil {
 		return nil, nil
 	}
@@ -183,7 +189,7 @@ func (e *answered) LockOf(user []byte) (out []mvcc.Lock, err error) {
 			continue
 		}
 		gone := false
-		e.facts(user, l.StartTS, func(a *plan.Answer, k plan.KeyFact) bool {
+		e.eachFact(user, l.StartTS, func(a *plan.Answer, k plan.KeyFact) bool {
 			gone = k.Unlock && a.StoreID == home.StoreID && k.Index > l.Index
 			return gone
 		})
@@ -194,8 +200,8 @@ func (e *answered) LockOf(user []byte) (out []mvcc.Lock, err error) {
 	return out, nil
 }
 
-func (e *answered) Here(user []byte) bool {
-	h := e.home(user)
+func (e *txnEvidence) Here(user []byte) bool {
+	h := e.replicaOf(user)
 	if h == nil {
 		return false
 	}

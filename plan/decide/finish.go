@@ -15,7 +15,7 @@ import (
 // notes that the changes solve.
 func assemble(in *input, c *changes, n *notes) *plan.Plan {
 	for _, store := range slices.Sorted(maps.Keys(c.oldReplicas)) {
-		n.problem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})
+		n.addProblem(&problem.ReturnedStore{Store: store, Regions: c.oldReplicas[store]})
 	}
 	slices.SortStableFunc(c.regions, func(a, b plan.RegionPlan) int {
 		return cmp.Or(bytes.Compare(a.Range.Start, b.Range.Start), cmp.Compare(a.ID, b.ID))
@@ -92,7 +92,7 @@ func summarise(in *input, c *changes, e *effects) (s plan.Summary) {
 	s.AffectedTables = append(append(s.AffectedTables, data.Tables()...), gone.Tables()...)
 	slices.Sort(s.AffectedTables)
 	s.AffectedTables = slices.Compact(s.AffectedTables)
-	if in.rewind() { // the rows of all regions go back, also where no record changes
+	if in.rewinds() { // the rows of all regions go back, also where no record changes
 		s.Healthy, s.Rewound = 0, s.Rewound+s.Healthy
 	}
 	s.Tombstoned = len(e.destroyed)
@@ -104,7 +104,7 @@ func storePlans(in *input, c *changes) (out []plan.StorePlan) {
 	for _, id := range in.StoreIDs() {
 		s := in.Store(id)
 		out = append(out, plan.StorePlan{StoreID: id, Fingerprint: s.Fingerprint,
-			Rewind:  in.rewind(),
+			Rewind:  in.rewinds(),
 			Salvage: s.Salvaged, Heal: s.Damaged,
 			Actions: append([]plan.Action{}, c.actions[id]...)})
 	}

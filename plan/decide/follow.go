@@ -17,14 +17,15 @@ type outcome struct {
 	// conf_ver, TiKV skips unapplied ingests, splits and merges, and deletes the files of the
 	// ingests.
 	offline uint64
-	steps   []step // entries that change the region's descriptor
-	stop    string // why the rest of the log cannot be applied; "": all of it can
+	changes []regionChange // entries that change the region's descriptor
+	stop    string         // why the rest of the log cannot be applied; "": all of it can
 }
 
-// step is a log entry that changes the descriptor of its region.
-type step struct {
-	index    uint64
-	admin    *raftstate.Admin // nil: raft left a joint state by itself
+// regionChange is a log entry that changes the descriptor of its region.
+type regionChange struct {
+	index uint64
+	admin *raftstate.Admin // nil: raft left a joint state by itself
+	// after and state are the descriptor and the state of the peer after the entry.
 	after    raftstate.Region
 	state    raftstate.PeerState
 	children []raftstate.Region // that a split creates
@@ -38,8 +39,8 @@ func (o outcome) span(p *plan.PeerReport) (start, end raftstate.Key) {
 
 // region returns the descriptor and the state of a replica after the log entry at index.
 func (o outcome) region(p *plan.PeerReport, index uint64) (*raftstate.Region, raftstate.PeerState) {
-	for i := len(o.steps) - 1; i >= 0; i-- {
-		if s := &o.steps[i]; s.index <= index {
+	for i := len(o.changes) - 1; i >= 0; i-- {
+		if s := &o.changes[i]; s.index <= index {
 			return &s.after, s.state
 		}
 	}
@@ -61,7 +62,7 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	halt := func(at uint64, why string) outcome {
 		o.index, o.stop = at-1, why
 		o.term, _ = p.TermAt(at - 1)
-		o.steps = slices.DeleteFunc(o.steps, func(s step) bool { return s.index >= at })
+		o.changes = slices.DeleteFunc(o.changes, func(s regionChange) bool { return s.index >= at })
 		return o
 	}
 	next := p.Applied + 1
@@ -84,13 +85,13 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 			// for corruption and stop.
 			needed = g.Admin.HashIndex > p.Applied
 		case g.Changes(cur):
-			if why := rs.cannot(p, g); why != "" {
+			if why := rs.whyNotApplicable(p, g); why != "" {
 				return halt(first, why)
 			}
-			s := step{index: first, admin: g.Admin}
+			s := regionChange{index: first, admin: g.Admin}
 			s.after, s.state, s.children = cur.After(state, asApplied(p, cur, g))
-			o.steps = append(o.steps, s)
-			cur, state = &o.steps[len(o.steps)-1].after, s.state
+			o.changes = append(o.changes, s)
+			cur, state = &o.changes[len(o.changes)-1].after, s.state
 			needed = g.Admin != nil && g.Admin.Type.Checks().Version
 		}
 		if needed && blocked != 0 {
@@ -107,8 +108,9 @@ func (rs *replicaSet) follow(p *plan.PeerReport) outcome {
 	return o
 }
 
-// cannot returns why a repair cannot apply an admin entry that takes effect; "" if it can.
-func (rs *replicaSet) cannot(p *plan.PeerReport, g plan.LogGroup) string {
+// whyNotApplicable returns why a repair cannot apply an admin entry that takes effect; "" if it
+// can.
+func (rs *replicaSet) whyNotApplicable(p *plan.PeerReport, g plan.LogGroup) string {
 	if g.Admin == nil || g.Admin.Type != raftstate.AdminCommitMerge {
 		return ""
 	}
@@ -119,7 +121,7 @@ func (rs *replicaSet) cannot(p *plan.PeerReport, g plan.LogGroup) string {
 	source := rs.group(id)
 	s := source.peerOn(p.StoreID)
 	switch {
-	case s == nil || !rs.usable(s):
+	case s == nil || !rs.isUsable(s):
 		return fmt.Sprintf("it merges in region %d, which has no usable copy on this store", id)
 	case s.LacksMerge(g.Admin):
 		return fmt.Sprintf("it merges in region %d, whose log on this store ends at %d, before "+
@@ -134,18 +136,19 @@ func (rs *replicaSet) cannot(p *plan.PeerReport, g plan.LogGroup) string {
 	return ""
 }
 
-// entriesTo is apply, and calls merges for the source of each merge.
+// entriesTo describes the unapplied entries of a replica up to the index to; nil if there are none.
+// It calls merges for the source of each merge among them.
 func (rs *replicaSet) entriesTo(p *plan.PeerReport, to uint64,
 	merges func(source uint64, m sourceMerge)) *plan.ApplyLog {
 	if to <= p.Applied {
 		return nil
 	}
 	a := &plan.ApplyLog{From: p.Applied, To: to}
-	if r := rs.rests[p]; r != nil && to > r.after {
+	if r := rs.borrowed[p]; r != nil && to > r.after {
 		a.Rest, a.Holes = r.entries[:to-r.after], len(r.holes) > 0
 	}
 	a.Term, _ = p.TermAt(to)
-	for _, s := range rs.follow(p).steps {
+	for _, s := range rs.follow(p).changes {
 		if s.index > to {
 			break
 		}
@@ -154,7 +157,7 @@ func (rs *replicaSet) entriesTo(p *plan.PeerReport, to uint64,
 			step.Type = s.admin.Type
 			if s.admin.Type == raftstate.AdminCommitMerge {
 				m := plan.MergeEntries{RegionID: p.RegionID, Index: s.index}
-				if r := rs.rests[p]; r != nil && s.index > r.after {
+				if r := rs.borrowed[p]; r != nil && s.index > r.after {
 					m.Entry = r.entries[s.index-r.after-1]
 				}
 				merges(s.admin.Source.ID, sourceMerge{m, s.admin.Commit})

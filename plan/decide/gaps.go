@@ -9,16 +9,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// differs is why a replica cannot stay beside a kept replica with gaps.
-const differs = "the kept copy may lack records that this one has"
+// This file tells what damage has taken from a replica, as it will be after its unapplied entries.
 
-// gaps returns why a replica may lack records among those that it has applied; "" if it is intact.
-// o is the outcome of its log: a merge brings in the gaps of its source.
-func (rs *replicaSet) gaps(p *plan.PeerReport, o outcome) string {
+// keptMayLackRecords is why a replica cannot stay beside a kept replica with gaps.
+const keptMayLackRecords = "the kept copy may lack records that this one has"
+
+// whyGaps returns why a replica may lack records among those that it has applied; "" if it is
+// intact. o is the outcome of its log: a merge brings in the gaps of its source.
+func (rs *replicaSet) whyGaps(p *plan.PeerReport, o outcome) string {
 	if p.Gaps != "" {
 		return p.Gaps
 	}
-	for _, s := range o.steps {
+	for _, s := range o.changes {
 		if s.admin == nil || s.admin.Type != raftstate.AdminCommitMerge {
 			continue
 		}
@@ -29,17 +31,18 @@ func (rs *replicaSet) gaps(p *plan.PeerReport, o outcome) string {
 	return ""
 }
 
-func outlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
+// isOutlived tells whether the replica a is from before an earlier repair that b has gone through.
+func isOutlived(a, b *plan.PeerReport) bool { return plan.Outlived(a.Region, b.Region) }
 
-// asReported tells whether the result has exactly the records that the store of a piece knows of.
-func (rs *replicaSet) asReported(x *piece) bool {
-	return rs.rests[x.p] == nil && !x.p.HasSnapshot() && rs.gaps(x.p, rs.follow(x.p)) == ""
+// isAsReported tells whether the result has exactly the records that the store of a piece knows of.
+func (rs *replicaSet) isAsReported(x *piece) bool {
+	return rs.borrowed[x.p] == nil && !x.p.HasSnapshot() && rs.whyGaps(x.p, rs.follow(x.p)) == ""
 }
 
 // damageOf returns what damaged files have taken from a replica, and from those that it merges in.
 func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	all := p.Damages()
-	for _, s := range o.steps {
+	for _, s := range o.changes {
 		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
 			if q := rs.group(s.admin.Source.ID).peerOn(p.StoreID); q != nil {
 				all = slices.Concat(all, q.Damages())
@@ -49,12 +52,12 @@ func (rs *replicaSet) damageOf(p *plan.PeerReport, o outcome) []plan.Damage {
 	return all
 }
 
-// holes returns the parts of a span in which a kept replica has gaps in a column family; "": in
+// gapSpans returns the parts of a span in which a kept replica has gaps in a column family; "": in
 // any.
-func (rs *replicaSet) holes(w *plan.PeerReport, o outcome, in plan.Span,
+func (rs *replicaSet) gapSpans(w *plan.PeerReport, o outcome, in plan.Span,
 	cf string) (out []plan.Span) {
 	all := w.Holes(cf)
-	for _, s := range o.steps {
+	for _, s := range o.changes {
 		if s.admin != nil && s.admin.Type == raftstate.AdminCommitMerge {
 			if q := rs.group(s.admin.Source.ID).peerOn(w.StoreID); q != nil {
 				all = append(all, q.Holes(cf)...)

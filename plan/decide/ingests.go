@@ -23,25 +23,25 @@ type lateKeys struct {
 
 func (l lateKeys) isEmpty() bool { return len(l.reused)+len(l.ingested) == 0 }
 
-// lateRows names the rows that came after T, and that a rewind keeps. Imports and restores ingest
-// rows with older timestamps.
-func (rv *review) lateRows() (late lateKeys) {
-	if !rv.rewind() {
+// checkLateRows reports the rows that came after T, and that a rewind keeps, and returns their
+// keys. Imports and restores ingest rows with older timestamps.
+func (rv *review) checkLateRows() (late lateKeys) {
+	if !rv.rewinds() {
 		return late
 	}
-	logged, unsure := rv.lateIngests()
-	late.reused, late.ingested = rv.reusedIDs(), plan.Union(slices.Concat(logged, unsure))
+	logged, unsure := rv.findLateIngests()
+	late.reused, late.ingested = rv.checkReusedIDs(), plan.Union(slices.Concat(logged, unsure))
 	// A table under a reused id has come after T, whatever else the files show.
 	logged = plan.Outside(logged, late.reused)
-	rv.keptIngests(logged, true)
-	rv.keptIngests(slices.DeleteFunc(plan.Outside(unsure, late.reused),
+	rv.reportKeptIngests(logged, true)
+	rv.reportKeptIngests(slices.DeleteFunc(plan.Outside(unsure, late.reused),
 		func(s plan.Span) bool { return plan.Touches(logged, s) }), false)
 	return late
 }
 
-// lateIngests returns the keys into which the kept replicas have ingested SSTs after T: by their
-// raft logs, and by the times of their SSTs alone.
-func (rv *review) lateIngests() (logged, unsure []plan.Span) {
+// findLateIngests returns the keys into which the kept replicas have ingested SSTs after T: by
+// their raft logs, and by the times of their SSTs alone.
+func (rv *review) findLateIngests() (logged, unsure []plan.Span) {
 	regions := map[uint64][]uint64{}
 	for _, p := range rv.reports.Peers {
 		if slices.ContainsFunc(p.Log,
@@ -64,17 +64,17 @@ func (rv *review) lateIngests() (logged, unsure []plan.Span) {
 	}
 	for store, a := range answers {
 		for _, x := range a.Logged {
-			if rv.txns.evidence.counts(store, x.RegionID, x.Index) {
+			if rv.txns.evidence.isInResult(store, x.RegionID, x.Index) {
 				logged = append(logged, x.Span)
 			}
 		}
 		for _, s := range a.SSTs {
-			for _, x := range rv.keys.winnersOf(s.Start, s.End) {
+			for _, x := range rv.keys.piecesOf(s.Start, s.End) {
 				// A snapshot reaches one replica, an ingest all that have applied as much.
 				part, ok := s.Cut(x.start, x.end)
 				if ok && x.claim != nil && x.p.StoreID == store &&
 					!slices.ContainsFunc(x.g.peers, func(p *plan.PeerReport) bool {
-						return rv.replicas.usable(p) && p.Applied >= x.p.Applied &&
+						return rv.replicas.isUsable(p) && p.Applied >= x.p.Applied &&
 							!plan.Touches(answers[p.StoreID].SSTs, part)
 					}) {
 					unsure = append(unsure, part)
@@ -85,11 +85,11 @@ func (rv *review) lateIngests() (logged, unsure []plan.Span) {
 	return plan.Union(logged), plan.Union(unsure)
 }
 
-// keptIngests adds a problem if ingested spans have rows at T.
-func (rv *review) keptIngests(spans []plan.Span, logged bool) {
+// reportKeptIngests adds a problem if ingested spans have rows at T.
+func (rv *review) reportKeptIngests(spans []plan.Span, logged bool) {
 	p, data := &problem.IngestedAfterT{T: rv.opt.ToTS, Logged: logged}, rv.Data()
 	var all plan.Edges
-	for _, e := range rv.edges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
+	for _, e := range rv.askEdges(plan.Seek{At: p.T}, spans, "whether a rewind keeps ingested rows",
 		logged) {
 		all.Append(e)
 		if e.Found() {
@@ -100,17 +100,17 @@ func (rv *review) keptIngests(spans []plan.Span, logged bool) {
 	if all.Found() {
 		s := spanOfRows(all)
 		p.Data, p.Tables = cmp.Or(data.String(), rv.DataIn(s.Start, s.End)), data.Tables()
-		rv.notes.problem(p)
+		rv.notes.addProblem(p)
 	}
 }
 
 func spanOfRows(e plan.Edges) plan.Span { return plan.SpanOfRows(e.First.Key, e.Last.Key) }
 
-// reusedIDs adds a problem if there are rows at T under ids that TiDB will give out after the
+// checkReusedIDs adds a problem if there are rows at T under ids that TiDB will give out after the
 // rewind. It returns their keys.
-func (rv *review) reusedIDs() (found []plan.Span) {
+func (rv *review) checkReusedIDs() (found []plan.Span) {
 	at, needed := rv.opt.ToTS, rv.hasSystemTables()
-	schema := rv.schemaAt(at, needed)
+	schema := rv.askSchema(at, needed)
 	if schema == nil || schema.NextGlobalID == 0 {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (rv *review) reusedIDs() (found []plan.Span) {
 		}
 	}
 	var names []string
-	for i, e := range rv.edges(plan.Seek{At: at}, spans,
+	for i, e := range rv.askEdges(plan.Seek{At: at}, spans,
 		"whether rows are under ids that the schema at T has not given out", needed) {
 		if !e.Found() {
 			continue
@@ -153,7 +153,7 @@ func (rv *review) reusedIDs() (found []plan.Span) {
 		names = append(names[:most], text.Plural(len(names)-most, "more index", "more indexes"))
 	}
 	if len(names) > 0 {
-		rv.notes.problem(&problem.ReusedIDs{T: at, NextGlobalID: schema.NextGlobalID,
+		rv.notes.addProblem(&problem.ReusedIDs{T: at, NextGlobalID: schema.NextGlobalID,
 			Data: strings.Join(names, ", ")})
 	}
 	return found

@@ -29,16 +29,16 @@ type input struct {
 	// packedCommit is the newest commit_ts in the unapplied entries of the packed regions.
 	packedCommit mvcc.TS
 
-	// completeLogs sets these. forgetful has the stores whose raft logs have lost entries. rests
+	// completeLogs sets these. forgetful has the stores whose raft logs have lost entries. borrowed
 	// has the entries that a replica takes from other stores.
 	forgetful map[uint64]bool
-	rests     map[*plan.PeerReport]*rest
+	borrowed  map[*plan.PeerReport]*borrowedLog
 }
 
 // prepareInput corrects the reports by all that comparisons of replicas have shown. It also returns
 // the notes that hold for any plan. The input is nil if the reports do not belong together.
 func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
-	reports, differences := withDifferences(withNamed(reports, opt), opt)
+	reports, differences := withDifferences(unpackNamed(reports, opt), opt)
 	facts, general := cluster.New(reports, opt)
 	if facts == nil {
 		return nil, &notes{problems: general}
@@ -47,7 +47,7 @@ func prepareInput(reports plan.Input, opt plan.Options) (*input, *notes) {
 	reports, proofs := withoutFalseGaps(facts, reports, opt)
 	reports, sumsAtT := withThinned(facts, reports, opt)
 	reports = withoutRelocking(reports)
-	reports, packedCommit := withUnsettled(facts, reports, opt)
+	reports, packedCommit := unpackUnsettled(facts, reports, opt)
 
 	inPart := map[plan.RegionStore]bool{}
 	for _, at := range opt.Examination.InPart {
@@ -70,8 +70,8 @@ func (in *input) unpack(regions ...uint64) *input {
 	return &out
 }
 
-// rewind tells whether the plan rewinds the stores to a T.
-func (in *input) rewind() bool { return in.opt.ToTS != 0 }
+// rewinds tells whether the plan rewinds the stores to a T.
+func (in *input) rewinds() bool { return in.opt.ToTS != 0 }
 
 // lastTS returns the newest timestamp that the result keeps.
 func (in *input) lastTS() mvcc.TS { return cmp.Or(in.opt.ToTS, mvcc.MaxTS) }
@@ -83,8 +83,8 @@ func (in *input) heals() bool {
 	})
 }
 
-// tombs returns the tombstones of a region.
-func (in *input) tombs(id uint64) []plan.Tombstone {
+// tombstonesOf returns the tombstones of a region.
+func (in *input) tombstonesOf(id uint64) []plan.Tombstone {
 	i, _ := slices.BinarySearchFunc(in.reports.Tombs, id, func(t plan.Tombstone, id uint64) int {
 		return cmp.Compare(t.RegionID, id)
 	})
@@ -101,8 +101,8 @@ func (in *input) isOld(p *plan.PeerReport) bool {
 	return in.Abandoned(p.StoreID) || in.DeletedInPD(p.RegionID)
 }
 
-// answeredBy tells whether every store that a question goes to has answered it.
-func (in *input) answeredBy(q *plan.Question) bool {
+// isAnswered tells whether every store that a question goes to has answered it.
+func (in *input) isAnswered(q *plan.Question) bool {
 	for _, s := range q.Stores {
 		if in.Answer(q.ID, s) == nil {
 			return false
@@ -111,12 +111,12 @@ func (in *input) answeredBy(q *plan.Question) bool {
 	return true
 }
 
-// horizon returns the newest timestamp on a store. The store was running until then.
-func (in *input) horizon(store uint64) mvcc.TS { return in.Store(store).MaxTS }
+// lastRunning returns the newest timestamp on a store. The store was running until then.
+func (in *input) lastRunning(store uint64) mvcc.TS { return in.Store(store).MaxTS }
 
-// collected tells whether GC may have deleted the records of a transaction. Without a safe point,
-// it takes TiDB's shortest GC life time.
-func (in *input) collected(commit mvcc.TS) bool {
+// mayBeCollected tells whether GC may have deleted the records of a transaction. Without a safe
+// point, it takes TiDB's shortest GC life time.
+func (in *input) mayBeCollected(commit mvcc.TS) bool {
 	sp, _, known := in.SafePoint()
 	if !known {
 		sp = max(sp, consistent.Before(in.MaxTS(), consistent.Reach))
@@ -134,8 +134,8 @@ func (in *input) hasSystemTables() bool {
 	return false
 }
 
-// namedByHand tells whether --tombstone or --recreate names a replica.
-func (in *input) namedByHand(p *plan.PeerReport) bool {
+// isNamedByHand tells whether --tombstone or --recreate names a replica.
+func (in *input) isNamedByHand(p *plan.PeerReport) bool {
 	return slices.Contains(in.opt.Recreate, p.RegionID) ||
 		slices.Contains(in.opt.Tombstones, plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
 }

@@ -10,31 +10,41 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/cluster"
 )
 
+// A damaged file gives gaps to each replica that may have had records in it. Most of them have lost
+// nothing. This file proves that, so that TiKV need not copy them again.
+//
+// A suspect is a replica with gaps. A sum is a checksum of the rows in some keys, as a replica
+// would have them at a given log entry. If a suspect has the same sums in its gaps as an intact
+// replica, it is intact, too.
+
 // proofs is what sums tell about the replicas of damaged stores, and what they have yet to tell.
 type proofs struct {
 	// alike has the regions whose replicas all have gaps, and all have the same rows. They lack the
 	// same records, if any, so a snapshot would give them nothing.
 	alike map[uint64][]plan.Damage
-	ask   map[string]*plan.Question
+	// ask has the questions for sums that have no answer yet, by their ids.
+	ask map[string]*plan.Question
 }
 
 // prover finds the replicas of damaged stores that have lost nothing. It compares each of them with
-// other replicas at the same log entry. docs/planner.md has the proofs.
+// other replicas at the same log entry. prove fills proofs and proven; newProver sets the rest.
 type prover struct {
 	*cluster.Facts
 	proofs
 	opt   plan.Options
 	peers []*plan.PeerReport
-	// targets has the replica whose unapplied entries merge another one in.
+	// targets has, for the source of a merge, the replica on its store that will merge it in.
 	targets map[*plan.PeerReport]*plan.PeerReport
-	proven  map[*plan.PeerReport]bool
+	// proven has the suspects that are proven intact so far. They can then prove others.
+	proven map[*plan.PeerReport]bool
 	// safePoint: no reader and no lock needs a version that a newer one hides at this time.
 	// exact: GC has deleted no other version.
 	safePoint mvcc.TS
 	exact     bool
 	raw       bool // a store has data of RawKV
-	// hopes: sums that have yet to come count as equal. Only the questions of such a prover count.
-	hopes bool
+	// assumesEqual: sums that have yet to come count as equal. Such a prover decides nothing. It
+	// only finds the questions of the next round.
+	assumesEqual bool
 }
 
 // withoutFalseGaps returns the input in which the replicas that are proven intact have no gaps. It
@@ -48,16 +58,19 @@ func withoutFalseGaps(f *cluster.Facts, in plan.Input, opt plan.Options) (plan.I
 	if len(x.ask) > 0 {
 		// A replica that is proven intact proves others. To save a round, ask for their sums, too.
 		next := newProver(f, in, opt)
-		next.ask, next.hopes = x.ask, true
+		next.ask, next.assumesEqual = x.ask, true
 		next.prove(in)
 	}
 	in.Peers = slices.Clone(in.Peers)
 	for i, p := range in.Peers {
-		// A borrowed descriptor may have keys that the replica never had.
-		unproven := p.Doubts().Borrowed && slices.ContainsFunc(x.replicas(p.RegionID),
+		// A replica that has lost its region record has borrowed that of another store. It may
+		// never have had all these keys, so without a proof it gives way to a replica with its own
+		// record.
+		needsProof := p.Doubts().Borrowed && slices.ContainsFunc(x.replicas(p.RegionID),
 			func(o *plan.PeerReport) bool { return o.Usable && !o.Doubts().Borrowed })
-		// The backup of a mend names its gaps until a plan changes the replica.
-		if !x.proven[p] && !unproven || p.Mended {
+		// If mend has kept the replica with gaps, each later report names them again. They stay, so
+		// that this plan replaces the replica.
+		if p.Mended || !(x.proven[p] || needsProof) {
 			continue
 		}
 		q := *p
@@ -92,14 +105,16 @@ func newProver(f *cluster.Facts, in plan.Input, opt plan.Options) *prover {
 	return x
 }
 
+// prove first compares the replicas of regions that have no intact one. It then compares each
+// suspect that is left with an intact replica.
 func (x *prover) prove(in plan.Input) {
 	for r := range in.Regions() {
-		if !slices.ContainsFunc(r.Live, x.intact) {
-			x.byEachOther(r.Live)
+		if !slices.ContainsFunc(r.Live, x.isIntact) {
+			x.proveByEachOther(r.Live)
 		}
 	}
 	for _, p := range in.Peers {
-		if x.suspect(p) && x.byIntact(p) {
+		if x.isSuspect(p) && x.matchesIntactReplica(p) {
 			x.proven[p] = true
 		}
 	}
@@ -107,45 +122,49 @@ func (x *prover) prove(in plan.Input) {
 
 func (x *prover) rewinds() bool { return x.opt.ToTS != 0 }
 
-// intact tells whether a replica has no gaps, or is proven intact.
-func (x *prover) intact(p *plan.PeerReport) bool {
+// isIntact tells whether a replica has no gaps, or is proven intact.
+func (x *prover) isIntact(p *plan.PeerReport) bool {
 	return p.Usable && !x.Abandoned(p.StoreID) && (p.Gaps == "" || x.proven[p])
 }
 
-// suspect tells whether a replica has gaps, and sums can prove it intact. They cannot if its data
+// isSuspect tells whether a replica has gaps, and sums can prove it intact. They cannot if its data
 // may have the rows of a split whose records are lost.
-func (x *prover) suspect(p *plan.PeerReport) bool {
-	return p.Usable && p.Gaps != "" && !p.Differs && !x.proven[p] &&
-		!x.Abandoned(p.StoreID) && p.Stops() == "" &&
-		(x.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil) &&
-		(p.Restored || len(p.GapKeys) > 0 || !slices.ContainsFunc(p.EntriesAbove(p.Applied),
-			func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 }))
+func (x *prover) isSuspect(p *plan.PeerReport) bool {
+	if p.Gaps == "" || p.Differs || x.proven[p] { // nothing is left to prove
+		return false
+	}
+	canStay := p.Usable && !x.Abandoned(p.StoreID) && p.Stops() == ""
+	fromDamage := x.Store(p.StoreID).Damaged || p.Mended && p.Doubt != nil
+	mayLackAnyRecord := !p.Restored && len(p.GapKeys) == 0
+	awaitsSplit := slices.ContainsFunc(p.EntriesAbove(p.Applied),
+		func(g plan.LogGroup) bool { return g.Admin != nil && len(g.Admin.Splits) > 0 })
+	return canStay && fromDamage && !(mayLackAnyRecord && awaitsSplit)
 }
 
-// keys returns the keys at which a suspect can differ from an intact replica. The borders of gaps
-// are those of rows, and RawKV has none.
-func (x *prover) keys(p *plan.PeerReport) []plan.Span {
+// doubtedKeys returns the keys at which a suspect can differ from an intact replica. The borders of
+// gaps are those of rows, and RawKV has none.
+func (x *prover) doubtedKeys(p *plan.PeerReport) []plan.Span {
 	if x.raw || p.Doubts().Raw {
 		return []plan.Span{spanOf(p.Region)}
 	}
 	return plan.Union(p.Holes(""))
 }
 
-// byIntact tells whether an intact replica has the same sums as p. If the other stores have merged
-// the region away, it is a replica of the region that has its keys.
-func (x *prover) byIntact(p *plan.PeerReport) bool {
-	keys := x.keys(p)
+// matchesIntactReplica tells whether an intact replica has the same sums as p. If the other stores
+// have merged the region away, it is a replica of the region that has its keys.
+func (x *prover) matchesIntactReplica(p *plan.PeerReport) bool {
+	keys := x.doubtedKeys(p)
 	seen := map[*plan.PeerReport]bool{}
 	for t := p; t != nil && !seen[t]; t = x.targets[t] {
 		seen[t] = true
 		for _, w := range x.replicas(t.RegionID) {
-			if w == t || !x.intact(w) {
+			if w == t || !x.isIntact(w) {
 				continue
 			}
 			own, theirs := x.routes(t, w, keys)
 			if own == nil || !slices.Equal(own.peers, []*plan.PeerReport{p}) ||
 				slices.ContainsFunc(theirs.peers,
-					func(o *plan.PeerReport) bool { return !x.intact(o) }) {
+					func(o *plan.PeerReport) bool { return !x.isIntact(o) }) {
 				continue
 			}
 			q := x.question([]*plan.PeerReport{p}, t.RegionID, max(t.Applied, w.Applied),
@@ -162,11 +181,11 @@ func (x *prover) byIntact(p *plan.PeerReport) bool {
 	return false
 }
 
-// byEachOther handles a region without an intact replica. Replicas with equal sums are intact if
-// each key is outside the gaps of one of them.
-func (x *prover) byEachOther(peers []*plan.PeerReport) {
+// proveByEachOther handles a region without an intact replica. Replicas with equal sums are intact
+// if each key is outside the gaps of one of them.
+func (x *prover) proveByEachOther(peers []*plan.PeerReport) {
 	group := slices.DeleteFunc(slices.Clone(peers),
-		func(p *plan.PeerReport) bool { return !x.suspect(p) })
+		func(p *plan.PeerReport) bool { return !x.isSuspect(p) })
 	if len(group) < 2 {
 		return
 	}
@@ -178,7 +197,7 @@ func (x *prover) byEachOther(peers []*plan.PeerReport) {
 		own, _ := x.routes(p, top, keys)
 		back, _ := x.routes(top, p, keys)
 		return own == nil || back == nil || len(own.sources) > 0 ||
-			len(outside(x.keys(p), top.Region)) > 0
+			len(outside(x.doubtedKeys(p), top.Region)) > 0
 	})
 	if len(group) < 2 {
 		return
@@ -291,7 +310,7 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 			sums, classes = append(sums, a.Sums), append(classes, []*plan.PeerReport{p})
 		}
 	}
-	if open && x.hopes {
+	if open && x.assumesEqual {
 		return [][]*plan.PeerReport{peers}
 	} else if open {
 		return nil
@@ -302,6 +321,7 @@ func (x *prover) compare(q sumQuestion, peers ...*plan.PeerReport) (classes [][]
 // sumQuestion is a question for sums of replicas, before its stores are known.
 type sumQuestion struct {
 	plan.ReplicaQuery
+	// kind says whether the sums cover rows or raw records. id is the same for equal questions.
 	kind plan.Kind[plan.ReplicaQuery, plan.RowSums]
 	id   string
 }
@@ -317,7 +337,7 @@ func (x *prover) question(suspects []*plan.PeerReport, region, index uint64,
 		Last: index, Sources: slices.Compact(sources)}}
 	d := plan.Doubt{Since: mvcc.MaxTS}
 	for _, p := range suspects {
-		d, q.Spans = d.Or(p.Doubts()), append(q.Spans, x.keys(p)...)
+		d, q.Spans = d.Or(p.Doubts()), append(q.Spans, x.doubtedKeys(p)...)
 	}
 	q.Spans = plan.Union(q.Spans)
 	switch {

@@ -8,9 +8,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// If a kept replica takes rows from others (see rowJoin), a record that only some of them have was
+// either lost or deleted. Only a replica that is intact at that key, and has all log entries, can
+// tell which. This file finds where each replica is intact in that sense.
+
 // intactSpans are the spans in which a replica lacks no write record, and those in which it lacks
 // no lock.
 type intactSpans struct {
+	// findIntactSpans sets these two, and catchUp the others.
 	writes, locks []plan.Span
 	// entries are the log entries that the replica needs for that. asked: they have yet to come.
 	entries [][]byte
@@ -18,12 +23,12 @@ type intactSpans struct {
 }
 
 func (w intactSpans) at(s plan.Span) plan.Intact {
-	return plan.Intact{Writes: has(w.writes, s), Locks: has(w.locks, s)}
+	return plan.Intact{Writes: anyCovers(w.writes, s), Locks: anyCovers(w.locks, s)}
 }
 
-// intactParts returns where the kept replica is intact, and where each replica of t.from is. The
-// records may be in the unapplied writes of their logs.
-func (cp *changePlanner) intactParts(t *taking) (own intactSpans, others []intactSpans) {
+// findIntactSpans returns where the kept replica is intact, and where each replica of t.from is.
+// The records may be in the unapplied writes of their logs.
+func (cp *changePlanner) findIntactSpans(t *rowJoin) (own intactSpans, others []intactSpans) {
 	w, all := t.kept, plan.Span{Start: t.spans[0].Start, End: t.spans[len(t.spans)-1].End}
 	others, t.current = make([]intactSpans, len(t.from)), make([][]plan.Span, len(t.from))
 	end := max(t.after.index, cp.replicas.group(w.RegionID).known)
@@ -35,15 +40,15 @@ func (cp *changePlanner) intactParts(t *taking) (own intactSpans, others []intac
 		}
 	}
 	if !t.behind && t.after.index == end {
-		own.writes = plan.Outside(t.spans, cp.replicas.holes(w, t.after, all, plan.CFWrite))
-		own.locks = plan.Outside(t.spans, cp.replicas.holes(w, t.after, all, plan.CFLock))
+		own.writes = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFWrite))
+		own.locks = plan.Outside(t.spans, cp.replicas.gapSpans(w, t.after, all, plan.CFLock))
 	}
 	for i, p := range t.from {
 		log := cp.replicas.follow(p)
 		last := min(log.index, cp.replicas.validEnd(p))
 		if p == w || p.RegionID != w.RegionID || p.Region.Epoch.Version != w.Region.Epoch.Version ||
 			log.stop != "" || !sameLog(p, w, min(last, t.after.index)) ||
-			slices.ContainsFunc(p.EntriesAbove(p.Applied), beyondRows) {
+			slices.ContainsFunc(p.EntriesAbove(p.Applied), hasHiddenEffect) {
 			continue
 		}
 		if last < end && !cp.catchUp(&others[i], p, last, end) {
@@ -65,8 +70,9 @@ func (cp *changePlanner) intactParts(t *taking) (own intactSpans, others []intac
 	return own, others
 }
 
-// beyondRows tells whether log entries have an effect on the data that their records do not show.
-func beyondRows(g plan.LogGroup) bool {
+// hasHiddenEffect tells whether log entries have an effect on the data that their records do not
+// show.
+func hasHiddenEffect(g plan.LogGroup) bool {
 	return g.Write != nil && g.Write.Ingests > 0 || g.Blocked != "" ||
 		g.Admin != nil && g.Admin.Type.Checks().Version
 }
@@ -81,10 +87,10 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 	if end-last > maxLag {
 		return false
 	}
-	for _, o := range cp.replicas.sameHistory(p) {
+	for _, o := range cp.replicas.peersOfSameHistory(p) {
 		if min(reachOf(o, last), cp.replicas.validEnd(o)) < end || !sameLog(p, o, last) ||
 			slices.ContainsFunc(between(o.Log, last, end), func(g plan.LogGroup) bool {
-				return beyondRows(g) || g.Kind == plan.GroupOpaque ||
+				return hasHiddenEffect(g) || g.Kind == plan.GroupOpaque ||
 					g.Write != nil && g.Epoch.Version != p.Region.Epoch.Version
 			}) {
 			continue
@@ -102,8 +108,8 @@ func (cp *changePlanner) catchUp(to *intactSpans, p *plan.PeerReport, last, end 
 	return false
 }
 
-// pieces cuts spans so that each replica is intact in all of a piece, or nowhere in it.
-func pieces(spans []plan.Span, replicas []intactSpans) (out []plan.Span) {
+// cutAtBorders cuts spans so that each replica is intact in all of a piece, or nowhere in it.
+func cutAtBorders(spans []plan.Span, replicas []intactSpans) (out []plan.Span) {
 	var borders []string
 	for _, c := range replicas {
 		for _, s := range slices.Concat(c.writes, c.locks) {
@@ -122,8 +128,8 @@ func pieces(spans []plan.Span, replicas []intactSpans) (out []plan.Span) {
 	return out
 }
 
-// has tells whether one of the spans covers s.
-func has(spans []plan.Span, s plan.Span) bool {
+// anyCovers tells whether one of the spans covers s.
+func anyCovers(spans []plan.Span, s plan.Span) bool {
 	return slices.ContainsFunc(spans, func(o plan.Span) bool {
 		return plan.Covers(o.Start, o.End, s.Start, s.End)
 	})

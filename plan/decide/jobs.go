@@ -14,13 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
+// A job is a DDL job, an import or a restore. It writes in many transactions, so a rewind into the
+// middle of one can leave a table that TiDB cannot finish. This file checks T against the jobs.
+
 // cheapStep is how far --to-ts consistent goes back by itself, to get before a job.
 const cheapStep = 10 * time.Second
 
 // jobsNamed is how many jobs a problem names.
 const jobsNamed = 3
 
-// Jobs returns the periods in which a rewind of these stores refuses T. The result is whole only
+// Jobs returns the periods in which a rewind of these stores refuses T. The result is complete only
 // if no question is left. It leaves out restores that have never ended: see dropLeftovers.
 func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	in = in.Sorted().UnpackAll()
@@ -33,7 +36,7 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	keys := divideKeys(replicas, n)
 	ends := findEnds(replicas, keys)
 	txns := decideTransactions(replicas, keys, ends, n)
-	jobs := newReview(replicas, keys, ends, txns, new(effects), n).allJobs(mvcc.MaxTS)
+	jobs := newReview(replicas, keys, ends, txns, new(effects), n).askJobs(mvcc.MaxTS)
 	periods = plan.JobPeriods(slices.DeleteFunc(jobs, plan.Job.MayBeLeftover))
 	for _, id := range slices.Sorted(maps.Keys(n.questions)) {
 		questions = append(questions, *n.questions[id])
@@ -41,26 +44,27 @@ func Jobs(in plan.Input) (periods []plan.JobPeriod, questions []plan.Question) {
 	return periods, questions
 }
 
-// jobs refuses a T at which a job is open. In the plan that finds T, it steps before the job if
-// that is cheap. It runs after consistency.
-func (rv *review) jobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
+// checkJobs adds a problem if a job is open at T. In the plan that finds T, it instead returns the
+// step from consistentTS to a time before the job, if that is cheap. The plan of the rewind repeats
+// that step.
+func (rv *review) checkJobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep) {
 	at := rv.opt.ToTS
-	if !rv.rewind() && (rv.opt.Consistent || rv.opt.FindsT) {
+	if !rv.rewinds() && (rv.opt.Consistent || rv.opt.FindsT) {
 		at = consistentTS
 	} else if rv.opt.Found != nil {
 		step = rv.opt.Found.Step
 	}
 	// Without a later commit, a rewind leaves the state of a crash. TiDB continues jobs from there.
-	if at == 0 || at >= rv.newest() {
+	if at == 0 || at >= rv.newestCommit() {
 		return step
 	}
-	periods := plan.JobPeriods(rv.dropLeftovers(rv.allJobs(at), at, late))
+	periods := plan.JobPeriods(rv.dropLeftovers(rv.askJobs(at), at, late))
 	p := periodAt(periods, at)
 	if p == nil {
 		return step
 	}
 	jobs, before := p.At(at), rv.goodBefore(periods, min(at, cmp.Or(consistentTS, at)))
-	if !rv.rewind() {
+	if !rv.rewinds() {
 		if before.None == "" && at.Time().Sub(before.TS.Time()) <= cheapStep {
 			step = &plan.JobStep{From: at, Job: jobs[0], To: before.TS}
 		}
@@ -73,8 +77,8 @@ func (rv *review) jobs(late lateKeys, consistentTS mvcc.TS) (step *plan.JobStep)
 		after = problem.GoodTime{None: problem.NotConsistent}
 	}
 	n := min(len(jobs), jobsNamed)
-	rv.notes.problem(&problem.JobAtT{T: at, Jobs: jobs[:n], More: len(jobs) - n,
-		Before: rv.priced(before), After: rv.priced(after)})
+	rv.notes.addProblem(&problem.JobAtT{T: at, Jobs: jobs[:n], More: len(jobs) - n,
+		Before: rv.addPrice(before), After: rv.addPrice(after)})
 	return step
 }
 
@@ -90,13 +94,13 @@ func (rv *review) dropLeftovers(jobs []plan.Job, at mvcc.TS, late lateKeys) []pl
 		}
 	}
 	// A plan that only finds T knows no ingests. The plan of the rewind then looks at them.
-	if len(open) > 0 && rv.rewind() {
+	if len(open) > 0 && rv.rewinds() {
 		if !late.isEmpty() {
 			return jobs
 		}
 		rv.notes.needIngests()
 		n := min(len(open), jobsNamed)
-		rv.notes.problem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n,
+		rv.notes.addProblem(&problem.JobAtT{T: at, Jobs: open[:n], More: len(open) - n,
 			Leftover: true})
 	}
 	return slices.DeleteFunc(jobs, plan.Job.MayBeLeftover)
@@ -116,8 +120,8 @@ func (rv *review) goodBefore(periods []plan.JobPeriod, ts mvcc.TS) problem.GoodT
 	return problem.GoodTime{TS: ts}
 }
 
-// priced adds the price to a time, unless the operator has decided against that time.
-func (rv *review) priced(t problem.GoodTime) problem.GoodTime {
+// addPrice adds the price to a time, unless the operator has decided against that time.
+func (rv *review) addPrice(t problem.GoodTime) problem.GoodTime {
 	if t.None != "" || slices.Contains(rv.opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
@@ -135,11 +139,11 @@ func periodAt(periods []plan.JobPeriod, ts mvcc.TS) *plan.JobPeriod {
 	return nil
 }
 
-// allJobs returns the jobs of all times; nil if an answer is missing. The schema at a time tells
+// askJobs returns the jobs of all times; nil if an answer is missing. The schema at a time tells
 // how to read the job tables.
-func (rv *review) allJobs(at mvcc.TS) []plan.Job {
-	needed := (rv.rewind() || rv.opt.Consistent) && rv.hasSystemTables()
-	schema := rv.schemaAt(at, needed)
+func (rv *review) askJobs(at mvcc.TS) []plan.Job {
+	needed := (rv.rewinds() || rv.opt.Consistent) && rv.hasSystemTables()
+	schema := rv.askSchema(at, needed)
 	if schema == nil {
 		return nil
 	}

@@ -81,7 +81,7 @@ func (dg *diagnosis) judge() {
 	dg.findPendingReplicas()
 	for _, x := range dg.keys.pieces {
 		if x.claim != nil && x.p != x.g.best {
-			dg.usedElsewhere[x.p] = !x.child || leftover(x.g, x.p) ||
+			dg.usedElsewhere[x.p] = !x.child || isLeftover(x.g, x.p) ||
 				!plan.Quorum(x.region, dg.willExist(x.region))
 		}
 	}
@@ -107,15 +107,15 @@ func (dg *diagnosis) judge() {
 func (dg *diagnosis) judgeRegion(g *group) {
 	h := dg.of(g)
 	h.awaitsSplit = len(dg.pendingReplicas[g.id]) > 0
-	h.obsolete = dg.keys.shareOf(g).won == 0 && dg.takenOver(g)
+	h.obsolete = dg.keys.shareOf(g).won == 0 && dg.isTakenOver(g)
 	if !h.obsolete {
 		h.cause, h.whyUnhealthy = dg.findWhyUnhealthy(g)
 		return
 	}
 	// The source of a merge still elects leaders until the merge is done.
 	h.cause = plan.CauseSuperseded
-	h.whyUnhealthy = cmp.Or(dg.staleLeader(g), mergeWithoutLog(g), rivalry(g),
-		dg.replicas.secondGroup(g))
+	h.whyUnhealthy = cmp.Or(dg.whyStaleLeader(g), whyMergeLacksLog(g), whyRivals(g),
+		dg.replicas.whySecondGroup(g))
 }
 
 // touchTeams marks the regions that the plan changes, and tells whether it has found a new one.
@@ -132,7 +132,7 @@ func (dg *diagnosis) touchTeams(teams []teamHealth) (found bool) {
 		switch {
 		case dg.Shared(g.peers): // a plan for one store cannot judge it
 		case dg.replicas.winners[g.id] != 0, h.whyUnhealthy != "", h.commits,
-			dg.rewind() && (h.obsolete || !dg.equal(g)),
+			dg.rewinds() && (h.obsolete || !dg.isReadyForRewind(g)),
 			team.merging && slices.ContainsFunc(g.peers, isDeleted): // the merge may need that peer
 			team.touched = true
 		}
@@ -159,7 +159,7 @@ func (dg *diagnosis) findPendingReplicas() {
 				continue
 			}
 			for _, s := range e.Admin.Splits {
-				if slices.ContainsFunc(dg.tombs(s.NewRegionID), func(t plan.Tombstone) bool {
+				if slices.ContainsFunc(dg.tombstonesOf(s.NewRegionID), func(t plan.Tombstone) bool {
 					return t.StoreID == p.StoreID
 				}) {
 					continue // a split creates no replica where a tombstone exists
@@ -208,10 +208,10 @@ func (dg *diagnosis) whyDelete(p *plan.PeerReport) string {
 	return p.Gaps
 }
 
-// takenOver tells whether newer regions have all keys of a region, and no log can undo that.
-func (dg *diagnosis) takenOver(g *group) bool {
+// isTakenOver tells whether newer regions have all keys of a region, and no log can undo that.
+func (dg *diagnosis) isTakenOver(g *group) bool {
 	r := dg.Latest(g.peers)
-	for _, x := range dg.keys.winnersOf(r.StartKey, r.EndKey) {
+	for _, x := range dg.keys.piecesOf(r.StartKey, r.EndKey) {
 		if x.claim == nil {
 			return false
 		}
@@ -226,9 +226,9 @@ func (dg *diagnosis) takenOver(g *group) bool {
 	return true
 }
 
-// leftover tells whether an interrupted earlier repair should have deleted a replica. The function
-// unlisted explains which replicas a repair deletes.
-func leftover(g *group, p *plan.PeerReport) bool {
+// isLeftover tells whether an interrupted earlier repair should have deleted a replica. The
+// function dropUnlisted explains which replicas a repair deletes.
+func isLeftover(g *group, p *plan.PeerReport) bool {
 	now := cluster.Newest(g.peers).Region
 	own, _ := p.Region.PeerOn(p.StoreID)
 	q, listed := now.PeerOn(p.StoreID)

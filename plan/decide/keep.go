@@ -8,6 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file has the two cases in which a healthy region keeps a damaged replica: all its replicas
+// have the same rows, or only the raft log of one is damaged.
+
 // noteAlike names the records that all replicas of a region may lack, if the region keeps them all.
 func (cp *changePlanner) noteAlike(g *group) {
 	if cp.alike[g.id] == nil {
@@ -28,7 +31,7 @@ func (cp *changePlanner) noteAlike(g *group) {
 // forgets its vote and the later entries, which may have been committed with its help. That is safe
 // if all voters have seen the same term, and either it or all the others have the longest log.
 func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
-	if !p.OnlyLog || p.Gaps != "" || !dg.replicas.usable(p) || p.State != raftstate.Normal ||
+	if !p.OnlyLog || p.Gaps != "" || !dg.replicas.isUsable(p) || p.State != raftstate.Normal ||
 		dg.usedElsewhere[p] || p.SplitsOrMerges() || dg.of(g).obsolete ||
 		!dg.opt.Mend.Sees(p.Region) {
 		return false
@@ -40,7 +43,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	var voters []*plan.PeerReport
 	for _, q := range p.Region.Peers {
 		if o := g.peerOn(q.StoreID); o != p && q.Role != raftstate.Learner {
-			if o == nil || !dg.alive(g, q) {
+			if o == nil || !dg.isAlive(g, q) {
 				return false
 			}
 			voters = append(voters, o)
@@ -60,7 +63,7 @@ func (dg *diagnosis) needsNoLog(g *group, p *plan.PeerReport) bool {
 	// earlier entries.
 	if p.Applied < end && (p.Applied < w.Truncated.Index || end > w.Last) ||
 		slices.ContainsFunc(between(w.Log, p.Applied, end), func(e plan.LogGroup) bool {
-			return !plainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region))
+			return !hasOnlyPlainWrites(e, p.Region) && (e.Admin == nil || e.Changes(p.Region))
 		}) {
 		return false
 	}
@@ -78,7 +81,7 @@ func (cp *changePlanner) emptyLog(g *group, p *plan.PeerReport, to uint64) {
 	state.State = p.State
 	cp.addAction(p.StoreID, plan.Action{Kind: plan.ActionRewrite,
 		RegionID: g.id, Old: p.Fingerprint, Reason: why, Strategy: plan.DropUnapplied,
-		Apply: cp.apply(p, to), New: state})
+		Apply: cp.planApply(p, to), New: state})
 	cp.keepAll(g, plan.CauseBadLog, "one of its replicas keeps its rows, and "+why,
 		plan.Loss{Certainty: plan.LossNone})
 }

@@ -9,9 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// lossOf returns the log entries that a survivor has applied, or knows to be committed, and that
-// the result lacks.
-func (cp *changePlanner) lossOf(g *group) plan.Loss {
+// This file names what a region loses by keeping one replica: committed log entries that it lacks,
+// and the writes of replicas that are deleted.
+
+// noteLostEntries returns the log entries that a survivor has applied, or knows to be committed,
+// and that the result lacks. If there are any, it adds the problem CertainLoss.
+func (cp *changePlanner) noteLostEntries(g *group) plan.Loss {
 	w := g.best
 	l := plan.Loss{Certainty: plan.LossPossible, Notes: rivalNotes(g)}
 	for _, p := range g.peers {
@@ -25,7 +28,7 @@ func (cp *changePlanner) lossOf(g *group) plan.Loss {
 	if cp.health.of(g).whyUnhealthy == "" {
 		l.Certainty = plan.LossNone
 	}
-	if r := cp.rests[w]; r != nil {
+	if r := cp.borrowed[w]; r != nil {
 		l.Entries = append(l.Entries, r.holes...)
 	}
 	top := g.outcome.index
@@ -34,24 +37,24 @@ func (cp *changePlanner) lossOf(g *group) plan.Loss {
 		from, why := g.outcome.index, "the longest surviving log does not have them"
 		if p == w {
 			why = g.outcome.stop
-		} else if shared, ok := forked(w, p, min(have, from)); ok {
+		} else if shared, ok := findFork(w, p, min(have, from)); ok {
 			from, why = shared, "the kept log has other entries in their place"
 		}
 		if e := lostRange(p, from, have, why); e != nil &&
-			(!cp.rewind() || plan.LastAtOrBelow(g.peers, p, from, have, cp.opt.ToTS) > from) {
+			(!cp.rewinds() || plan.LastAtOrBelow(g.peers, p, from, have, cp.opt.ToTS) > from) {
 			l.Entries = append(l.Entries, *e)
 			top = max(top, have)
 		}
 	}
 	for _, p := range g.peers {
-		if p.Commit > top && !cp.rewind() {
+		if p.Commit > top && !cp.rewinds() {
 			l.Entries = append(l.Entries, plan.LostEntries{First: top + 1, Last: p.Commit,
 				Why: "a survivor knows them to be committed, and no survivor has them"})
 			top = p.Commit
 		}
 	}
-	if end, _ := w.LogEnd(); end > top && cp.onMajority(g, end) {
-		if e := lostRange(w, top, end, g.outcome.stop); !cp.rewind() ||
+	if end, _ := w.LogEnd(); end > top && cp.isOnMajority(g, end) {
+		if e := lostRange(w, top, end, g.outcome.stop); !cp.rewinds() ||
 			plan.LastAtOrBelow(g.peers, w, top, end, cp.opt.ToTS) > top {
 			l.Entries = append(l.Entries, *e)
 		}
@@ -79,7 +82,7 @@ func (cp *changePlanner) lossOf(g *group) plan.Loss {
 			n, unknown = n+x.Versions, unknown || x.StoreID == 0
 		}
 		r := cp.Latest(g.peers)
-		cp.notes.problem(&problem.CertainLoss{Region: g.id, Store: e.StoreID, First: e.First,
+		cp.notes.addProblem(&problem.CertainLoss{Region: g.id, Store: e.StoreID, First: e.First,
 			Last:     l.Entries[len(l.Entries)-1].Last,
 			Versions: n, Unknown: unknown, Why: e.Why, Data: cp.DataIn(r.StartKey, r.EndKey)})
 	}
@@ -99,9 +102,9 @@ func (cp *changePlanner) mayHaveSkipped(g *group) bool {
 		plan.Quorum(w.Region, lacksEntry)
 }
 
-// onMajority tells whether a majority of the region has a log entry of the best replica. Then the
+// isOnMajority tells whether a majority of the region has a log entry of the best replica. Then the
 // entry is committed, even if no replica has learned it yet.
-func (cp *changePlanner) onMajority(g *group, index uint64) bool {
+func (cp *changePlanner) isOnMajority(g *group, index uint64) bool {
 	return plan.Quorum(cp.Latest(g.peers), func(q raftstate.Peer) bool {
 		p := g.peerOn(q.StoreID)
 		if p == nil {
@@ -112,9 +115,9 @@ func (cp *changePlanner) onMajority(g *group, index uint64) bool {
 	})
 }
 
-// parted returns the last index at or below from at which two logs have the same entry. If the
-// reports do not tell it, parted returns the initial index of all logs.
-func parted(a, b *plan.PeerReport, from uint64) uint64 {
+// lastSharedEntry returns the last index at or below from at which two logs have the same entry. If
+// the reports do not tell it, parted returns the initial index of all logs.
+func lastSharedEntry(a, b *plan.PeerReport, from uint64) uint64 {
 	for ; from > raftstate.InitLogIndex; from-- {
 		if same, known := plan.SameAt(a, b, from); same || !known {
 			break
@@ -155,17 +158,17 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	switch {
 	case cp.keys.shareOf(g).covered && x.p == g.best:
 		return
-	case x.p != g.best || !x.whole():
+	case x.p != g.best || !x.isEntireClaim():
 		why = "newer regions hold the rest of its keys, and nobody else has these"
 	case x.child:
-		if why = cp.health.removedFrom(x.region.ID, x.region, nil); why == "" {
+		if why = cp.health.whyLeftBehind(x.region.ID, x.region, nil); why == "" {
 			rp.Decision = plan.DecisionSplitOff
 			return
 		}
 	default:
-		why = cp.health.removedFrom(g.id, cp.Latest(g.peers), g.peers)
+		why = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers), g.peers)
 	}
-	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewind() &&
+	if v := cp.PDVersion(x.start, x.end); why == "" && v > x.version && !cp.rewinds() &&
 		!cp.keys.shareOf(g).uncovered {
 		why, severity = fmt.Sprintf("PD's directory knows version %d of these keys, this copy "+
 			"has version %d", v, x.version), problem.Warning
@@ -173,7 +176,7 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 	if why == "" {
 		return
 	}
-	cp.effects.stale[string(x.start)] = cp.health.removedFrom(g.id, cp.Latest(g.peers),
+	cp.effects.stale[string(x.start)] = cp.health.whyLeftBehind(g.id, cp.Latest(g.peers),
 		g.peers) != ""
 	if severity == problem.Error {
 		rp.Decision = plan.DecisionStale
@@ -182,7 +185,7 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *group, x *piece) {
 		rp.Loss.Certainty = plan.LossPossible
 	}
 	rp.Loss.Notes = append(rp.Loss.Notes, "an old copy: "+why)
-	cp.notes.problem(&problem.StaleCopy{Region: rp.ID, Store: x.p.StoreID, Start: x.start,
+	cp.notes.addProblem(&problem.StaleCopy{Region: rp.ID, Store: x.p.StoreID, Start: x.start,
 		End:    x.end,
 		Why:    why,
 		Level:  severity,
@@ -200,33 +203,33 @@ func (cp *changePlanner) noteOldReplicas(g *group) {
 	for _, p := range g.peers {
 		own, _ := p.Region.PeerOn(p.StoreID)
 		q, _ := now.PeerOn(p.StoreID)
-		if cp.replicas.usable(p) &&
-			(cp.Abandoned(p.StoreID) || cp.DeletedInPD(g.id) && !cp.mergedAway(p) ||
-				(cp.keys.shareOf(g).won == 0 || own.ID != q.ID) && cp.repairedSince(p)) {
+		if cp.replicas.isUsable(p) &&
+			(cp.Abandoned(p.StoreID) || cp.DeletedInPD(g.id) && !cp.isMergedAway(p) ||
+				(cp.keys.shareOf(g).won == 0 || own.ID != q.ID) && cp.isRepairedSince(p)) {
 			cp.changes.oldReplicas[p.StoreID] = append(cp.changes.oldReplicas[p.StoreID], g.id)
 			cp.notes.lose(spanOf(p.Region), plan.FatePossible, plan.LossDeleted)
 		}
 	}
 }
 
-// mergedAway tells whether a merge explains that a replica's region is gone. Then each region that
-// has its keys now has a higher version, and a conf_ver that no repair has raised.
-func (cp *changePlanner) mergedAway(p *plan.PeerReport) bool {
+// isMergedAway tells whether a merge explains that a replica's region is gone. Then each region
+// that has its keys now has a higher version, and a conf_ver that no repair has raised.
+func (cp *changePlanner) isMergedAway(p *plan.PeerReport) bool {
 	was := p.Region.Epoch
-	return !slices.ContainsFunc(cp.keys.winnersOf(p.Region.StartKey, p.Region.EndKey),
+	return !slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
 			return x.claim != nil && x.p != p && (x.region.Epoch.Version <= was.Version ||
 				x.region.Epoch.ConfVer >= was.ConfVer+raftstate.EpochMargin)
 		})
 }
 
-// repairedSince tells whether an earlier repair separates a replica from the region that has its
+// isRepairedSince tells whether an earlier repair separates a replica from the region that has its
 // keys now. Either a recovery created that region empty, or the replica's conf_ver is so high that
 // only a repair can have raised it.
-func (cp *changePlanner) repairedSince(p *plan.PeerReport) bool {
-	return slices.ContainsFunc(cp.keys.winnersOf(p.Region.StartKey, p.Region.EndKey),
+func (cp *changePlanner) isRepairedSince(p *plan.PeerReport) bool {
+	return slices.ContainsFunc(cp.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool {
-			return x.claim != nil && (x.version == plan.Recreated || x.wentOn ||
+			return x.claim != nil && (x.version == plan.Recreated || x.tookWritesAlone ||
 				x.region.Epoch.ConfVer+
 					raftstate.EpochMargin <= p.Region.Epoch.ConfVer)
 		})
@@ -234,10 +237,10 @@ func (cp *changePlanner) repairedSince(p *plan.PeerReport) bool {
 
 // noteOverrun notes a kept replica that loses keys to a side that has gone on without it.
 func (cp *changePlanner) noteOverrun(g *group) {
-	if !cp.keys.shareOf(g).keeps.wentOn &&
-		slices.ContainsFunc(cp.keys.winnersOf(g.outcome.span(g.best)),
+	if !cp.keys.shareOf(g).keeps.tookWritesAlone &&
+		slices.ContainsFunc(cp.keys.piecesOf(g.outcome.span(g.best)),
 			func(x piece) bool {
-				return x.claim != nil && x.wentOn &&
+				return x.claim != nil && x.tookWritesAlone &&
 					x.p.StoreID != g.best.StoreID
 			}) {
 		cp.changes.oldReplicas[g.best.StoreID] = append(cp.changes.oldReplicas[g.best.StoreID],

@@ -27,35 +27,35 @@ func planMend(replicas *replicaSet, keys *keyMap, health *diagnosis,
 		g := &replicas.groups[i]
 		switch p := g.peerOn(m.Store); {
 		case p == nil:
-		case health.settled(p):
+		case health.isServedWithoutRepair(p):
 			cp.noteAlike(g)
 			if health.mustDelete(p) {
 				cp.replace(g, p)
 			}
-		case vouched && shared(p) && (health.newlyDamaged(p) || health.leaving[p]):
-			cp.tombstone(p, health.whyDelete(p), *p.Region)
-		case health.mustDelete(p) && shared(p) && !health.mayKeep(p):
+		case vouched && hasOtherPeers(p) && (health.isNewlyDamaged(p) || health.leaving[p]):
+			cp.destroyPeer(p, health.whyDelete(p), *p.Region)
+		case health.mustDelete(p) && hasOtherPeers(p) && !health.mayKeep(p):
 			undecided = append(undecided, p)
-		case health.newlyDamaged(p):
+		case health.isNewlyDamaged(p):
 			cp.keepDamaged(g, p, p.PastCut && !endLost)
-		case !m.Alone && cp.forgetful[m.Store] && shared(p) && m.Sees(p.Region):
+		case !m.Alone && cp.forgetful[m.Store] && hasOtherPeers(p) && m.Sees(p.Region):
 			undecided = append(undecided, p) // only the damage shows that entries are missing
 		}
 	}
 	if len(undecided) > 0 {
 		p := undecided[0]
-		cp.notes.problem(&problem.OtherReplicas{Store: m.Store, Regions: len(undecided),
+		cp.notes.addProblem(&problem.OtherReplicas{Store: m.Store, Regions: len(undecided),
 			First: p.RegionID, Others: p.Region.OtherStores(m.Store), Keys: m.Records,
 			Seen: !m.Alone})
 	}
 	if !vouched {
-		cp.lostRecords()
+		cp.reportLostRecords()
 	}
 	return cp.changes, cp.effects
 }
 
-// shared tells whether the region of a replica has peers on other stores.
-func shared(p *plan.PeerReport) bool { return len(p.Region.OtherStores(p.StoreID)) > 0 }
+// hasOtherPeers tells whether the region of a replica has peers on other stores.
+func hasOtherPeers(p *plan.PeerReport) bool { return len(p.Region.OtherStores(p.StoreID)) > 0 }
 
 // keepDamaged keeps a replica with all that it has, and names its losses. applied: the replica has
 // applied all entries that its raft log has lost.
@@ -68,7 +68,7 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool)
 	}
 	end := p.Last
 	if p.Stops() != "" && p.State != raftstate.Applying {
-		end = cp.restart(g, p)
+		end = cp.restartWithEmptyLog(g, p)
 	}
 	if p.Stops() == "" && !cp.Store(p.StoreID).LogCut {
 		kept.GapKeys, kept.Damage, kept.Restored, kept.Doubt = p.GapKeys, p.Damage, p.Restored,
@@ -76,16 +76,16 @@ func (cp *changePlanner) keepDamaged(g *group, p *plan.PeerReport, applied bool)
 	} else if !applied || p.Gaps != "" {
 		cp.notes.losses = append(cp.notes.losses,
 			loss.Finding{Span: spanOf(p.Region), Missing: plan.Missing{
-				Fate: plan.FatePossible, Cause: plan.LossRaftLog, Since: cp.completeUntil(p, end)}})
+				Fate: plan.FatePossible, Cause: plan.LossRaftLog, Since: cp.provenUntil(p, end)}})
 	}
-	if shared(p) {
+	if hasOtherPeers(p) {
 		cp.changes.kept = append(cp.changes.kept, kept)
 	}
 }
 
-// completeUntil returns the time up to which a replica has all commits, if it keeps its log entries
+// provenUntil returns the time up to which a replica has all commits, if it keeps its log entries
 // up to end; 0 if no time is proven.
-func (cp *changePlanner) completeUntil(p *plan.PeerReport, end uint64) mvcc.TS {
+func (cp *changePlanner) provenUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 	a := cp.reports.ActivityOf(p.RegionID, p.StoreID)
 	if !p.Usable || p.Gaps != "" || cp.Store(p.StoreID).RawData ||
 		slices.ContainsFunc(a.Tables, func(t plan.TableActivity) bool { return t.Importing }) {
@@ -105,32 +105,33 @@ func (cp *changePlanner) completeUntil(p *plan.PeerReport, end uint64) mvcc.TS {
 	return consistent.Decided(a.Mark)
 }
 
-// restart lets a replica start with an empty raft log. It first applies the committed entries that
-// it can read, up to the first one that changes the descriptor. It returns the last one.
-func (cp *changePlanner) restart(g *group, p *plan.PeerReport) uint64 {
+// restartWithEmptyLog lets a replica start with an empty raft log. It first applies the committed
+// entries that it can read, up to the first one that changes the descriptor. It returns the last
+// one.
+func (cp *changePlanner) restartWithEmptyLog(g *group, p *plan.PeerReport) uint64 {
 	o := cp.replicas.follow(p)
 	to := min(o.index, reachOf(p, p.Applied))
-	if committed, _ := p.CommittedEnd(); shared(p) {
+	if committed, _ := p.CommittedEnd(); hasOtherPeers(p) {
 		to = min(to, committed)
 	}
-	if len(o.steps) > 0 {
-		to = min(to, o.steps[0].index-1)
+	if len(o.changes) > 0 {
+		to = min(to, o.changes[0].index-1)
 	}
 	to = max(to, p.Applied)
 	cp.emptyLog(g, p, to)
 	return to
 }
 
-// lostRecords refuses to forget replicas without a region record, unless other stores serve them.
-// TiKV deletes the rows that are in no region.
-func (cp *changePlanner) lostRecords() {
+// reportLostRecords adds a problem if replicas have lost their region record, unless other stores
+// serve their keys. TiKV would delete their rows, because they are in no region.
+func (cp *changePlanner) reportLostRecords() {
 	m, s := cp.opt.Mend, cp.Store(cp.opt.Mend.Store)
 	lost := slices.DeleteFunc(slices.Clone(s.LostRecords), func(id uint64) bool {
 		g := cp.replicas.group(id)
-		return g != nil && g.best != nil && cp.health.settled(g.best)
+		return g != nil && g.best != nil && cp.health.isServedWithoutRepair(g.best)
 	})
 	if len(lost) > 0 {
-		cp.notes.problem(&problem.LostRegions{Store: m.Store, Dir: s.DataDir, Regions: len(lost),
+		cp.notes.addProblem(&problem.LostRegions{Store: m.Store, Dir: s.DataDir, Regions: len(lost),
 			First: lost[0], Cluster: m.ClusterID})
 	}
 }

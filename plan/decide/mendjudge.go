@@ -30,7 +30,7 @@ const leavesMerge = "it cannot finish a merge without a replica that is deleted"
 func (dg *diagnosis) leaveMerges() {
 	m, damaged := dg.opt.Mend, map[int]bool{}
 	for i := range dg.replicas.groups {
-		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil && dg.newlyDamaged(p) &&
+		if p := dg.replicas.groups[i].peerOn(m.Store); p != nil && dg.isNewlyDamaged(p) &&
 			!m.Sees(p.Region) {
 			damaged[dg.replicas.teams.of(i)] = true
 		}
@@ -49,7 +49,7 @@ func (dg *diagnosis) leaveMerges() {
 func (dg *diagnosis) touchUndecided(n *notes) {
 	for id, q := range n.questions {
 		if plan.AskLog.Is(*q) {
-			log, _ := plan.AskLog.Argument(*q) // complete has just made it
+			log, _ := plan.AskLog.Argument(*q) // completeLog has just made it
 			dg.of(dg.replicas.group(log.RegionID)).touched = true
 		}
 		n.optional[id] = true // a report file answers nothing
@@ -62,15 +62,16 @@ func (dg *diagnosis) touchUndecided(n *notes) {
 	}
 }
 
-// settled tells whether regions that need no repair serve all keys of a replica, and do not rely on
-// a damaged replica for that.
-func (dg *diagnosis) settled(p *plan.PeerReport) bool {
-	return !slices.ContainsFunc(dg.keys.winnersOf(p.Region.StartKey, p.Region.EndKey),
+// isServedWithoutRepair tells whether regions that need no repair serve all keys of a replica, and
+// do not rely on a damaged replica for that.
+func (dg *diagnosis) isServedWithoutRepair(p *plan.PeerReport) bool {
+	return !slices.ContainsFunc(dg.keys.piecesOf(p.Region.StartKey, p.Region.EndKey),
 		func(x piece) bool { return x.claim == nil || dg.of(x.g).touched || dg.usedElsewhere[x.p] })
 }
 
-// newlyDamaged tells whether a replica has a fault besides the gaps that an earlier mend has kept.
-func (dg *diagnosis) newlyDamaged(p *plan.PeerReport) bool {
+// isNewlyDamaged tells whether a replica has a fault besides the gaps that an earlier mend has
+// kept.
+func (dg *diagnosis) isNewlyDamaged(p *plan.PeerReport) bool {
 	why := dg.whyDelete(p)
 	return why != "" && why != leavesMerge && !(p.Mended && why == p.Gaps)
 }
@@ -80,7 +81,7 @@ func (dg *diagnosis) newlyDamaged(p *plan.PeerReport) bool {
 func (dg *diagnosis) mayHaveForgotten(p *plan.PeerReport) bool {
 	m := dg.opt.Mend
 	return m != nil && p.StoreID == m.Store && dg.Store(m.Store).LogCut &&
-		(!shared(p) || !m.Sees(p.Region))
+		(!hasOtherPeers(p) || !m.Sees(p.Region))
 }
 
 // mayKeep tells whether a damaged replica may stay in a region that needs a repair. If the other
@@ -88,7 +89,7 @@ func (dg *diagnosis) mayHaveForgotten(p *plan.PeerReport) bool {
 func (dg *diagnosis) mayKeep(p *plan.PeerReport) bool {
 	m := dg.opt.Mend
 	if m.Alone {
-		return m.Others == plan.OthersLost || !dg.newlyDamaged(p)
+		return m.Others == plan.OthersLost || !dg.isNewlyDamaged(p)
 	}
 	return p.Stops() == "" && !dg.forgetful[m.Store] && !dg.Store(m.Store).LogCut
 }

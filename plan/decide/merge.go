@@ -7,10 +7,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// stuckMerge returns a reason if TiKV would panic when it finishes a merge. This happens if a
+// This file finds unfinished merges on which TiKV would panic. The plan then finishes or ends such
+// a merge itself.
+
+// whyMergeIsStuck returns a reason if TiKV would panic when it finishes a merge. This happens if a
 // replica of the source is missing, or lacks log entries that the merge command does not carry. An
 // earlier unapplied split may create the source. Its log can be there already, or be lost.
-func (dg *diagnosis) stuckMerge(g *group) string {
+func (dg *diagnosis) whyMergeIsStuck(g *group) string {
 	now := dg.Latest(g.peers)
 	for _, holder := range g.peers {
 		for _, e := range holder.Log {
@@ -87,10 +90,10 @@ func (dg *diagnosis) carriedFrom(p *plan.PeerReport) (first uint64, peers []raft
 	return first, peers
 }
 
-// mergeWithoutLog returns a reason if a replica that is being merged lacks log entries from
+// whyMergeLacksLog returns a reason if a replica that is being merged lacks log entries from
 // MinIndex on. Every such replica reads them when it goes on with the merge, and TiKV panics
 // without them: "failed to get merge entires".
-func mergeWithoutLog(g *group) string {
+func whyMergeLacksLog(g *group) string {
 	for _, p := range g.peers {
 		if m := p.MergeState; p.State == raftstate.Merging && m != nil && m.MinIndex > 0 &&
 			p.Truncated.Index >= m.MinIndex {

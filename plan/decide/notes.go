@@ -30,9 +30,9 @@ func (n *notes) clone() *notes {
 		questions: maps.Clone(n.questions), optional: maps.Clone(n.optional)}
 }
 
-func (n *notes) problem(p problem.Problem) { n.problems = append(n.problems, p) }
+func (n *notes) addProblem(p problem.Problem) { n.problems = append(n.problems, p) }
 
-// lose adds a finding about writes of any age.
+// lose adds a finding that some keys lack, or may lack, writes of any age.
 func (n *notes) lose(in plan.Span, fate plan.Fate, cause plan.LossCause) {
 	n.losses = append(n.losses, loss.Finding{Span: in,
 		Missing: plan.Missing{Fate: fate, Cause: cause}})

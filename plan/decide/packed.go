@@ -22,6 +22,7 @@ import (
 
 // needs are the packed regions that the planner has looked for.
 type needs struct {
+	// mu guards regions, because eachGroup runs in parallel.
 	mu      sync.Mutex
 	regions []uint64
 }
@@ -32,9 +33,9 @@ func (n *needs) add(ids ...uint64) {
 	n.regions = append(n.regions, ids...)
 }
 
-// withNamed unpacks the regions that the examination names. A mend, and the rewind of one store,
+// unpackNamed unpacks the regions that the examination names. A mend, and the rewind of one store,
 // have rules for all regions.
-func withNamed(in plan.Input, opt plan.Options) plan.Input {
+func unpackNamed(in plan.Input, opt plan.Options) plan.Input {
 	if opt.Mend != nil || opt.ToTS != 0 && len(in.Stores) == 1 {
 		return in.UnpackAll()
 	}
@@ -54,9 +55,9 @@ func withNamed(in plan.Input, opt plan.Options) plan.Input {
 	return in.Unpack(ids)
 }
 
-// withUnsettled unpacks the regions that are not settled. It also returns the newest commit_ts in
+// unpackUnsettled unpacks the regions that are not settled. It also returns the newest commit_ts in
 // the unapplied entries of all packed regions.
-func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
+func unpackUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
 	newest mvcc.TS) {
 	if in.Packed.Len() == 0 {
 		return in, 0
@@ -79,7 +80,7 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 	g, x := new(group), &piece{claim: new(claim)}
 	for r := range in.Packed.Regions() {
 		*g = (group{id: r.ID, peers: r.Live})
-		replicas.examineGroup(g)
+		replicas.chooseBest(g)
 		if !isSettled(health, ends, g, x) {
 			ids = append(ids, r.ID)
 		} else if bounds[r.ID] != 0 {
@@ -106,13 +107,13 @@ func withUnsettled(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.In
 // isSettled tells whether a packed region needs no change, and is proven to lack nothing. It uses x
 // for the piece of the region.
 func isSettled(health *diagnosis, ends *logEnds, g *group, x *piece) bool {
-	if g.best == nil || !health.agree(g) || health.DeletedInPD(g.id) ||
-		ends.minorityCommit(g) || health.rewind() && !health.equal(g) {
+	if g.best == nil || !health.replicasAgree(g) || health.DeletedInPD(g.id) ||
+		ends.hasMinorityCommit(g) || health.rewinds() && !health.isReadyForRewind(g) {
 		return false
 	}
 	r := g.best.Region
 	x.start, x.end, *x.claim = r.StartKey, r.EndKey, claim{region: r, g: g, p: g.best}
-	return ends.closed(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
+	return ends.completeUntil(x) == mvcc.MaxTS && !slices.ContainsFunc(r.Peers,
 		func(q raftstate.Peer) bool { return ends.logDamaged[q.StoreID] })
 }
 

@@ -12,7 +12,7 @@ import (
 //
 // audit.Check tests each plan. If a replica violates an invariant, Make reports the problem
 // RefusedCopy and plans again without that replica. So a fault of the planner costs one replica of
-// a region, not the whole plan.
+// a region, not the entire plan.
 func Make(in plan.Input, opt plan.Options) (*plan.Plan, []problem.Problem) {
 	in = in.Sorted()
 	p, problems := makeAudited(in, opt)
@@ -49,7 +49,7 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 			case v.Keys != nil:
 				n.lose(*v.Keys, v.Fate, plan.LossUnexplained)
 			case v.Lost != nil:
-				unnamed(p, v, in, n)
+				addAuditedLoss(p, v, in, n)
 			case d.refused[at] != "" || v.Region == 0:
 				// No other replica can be refused, so the planner has a bug. The fault blocks the
 				// plan.
@@ -59,7 +59,7 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 				return p, append(n.problems, fault)
 			case refused[at] == "":
 				refused[at] = v.What
-				general.problem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
+				general.addProblem(&problem.RefusedCopy{Store: v.Store, Region: v.Region,
 					Reason: v.What})
 			}
 		}
@@ -77,8 +77,8 @@ func makeAudited(reports plan.Input, opt plan.Options) (*plan.Plan, []problem.Pr
 	}
 }
 
-// unnamed adds a loss to the plan that audit.Check found and the planner did not name.
-func unnamed(p *plan.Plan, v audit.Violation, in *input, n *notes) {
+// addAuditedLoss adds a loss to the plan that audit.Check found and the planner did not name.
+func addAuditedLoss(p *plan.Plan, v audit.Violation, in *input, n *notes) {
 	x := &problem.CertainLoss{Region: v.Region, Store: v.Store, First: v.Lost.First,
 		Last: v.Lost.Last,
 		Why:  v.Lost.Why}
@@ -90,7 +90,7 @@ func unnamed(p *plan.Plan, v audit.Violation, in *input, n *notes) {
 				plan.LossEntries)
 		}
 	}
-	n.problem(x)
+	n.addProblem(x)
 	problem.Sort(n.problems)
 	p.Problems = problem.Describe(n.problems)
 	p.Seal()

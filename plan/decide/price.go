@@ -8,6 +8,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
+// The price of a rewind is the number of commits that it deletes. The stores count them.
+
 func (rv *review) newerQuestion(at mvcc.TS) *plan.Question {
 	return plan.AskNewer.Pose(fmt.Sprintf("newer-%s", at), rv.StoreIDs(),
 		"how many transactions committed after "+at.String(), plan.TimeQuery{At: at})
@@ -29,9 +31,9 @@ func (rv *review) askAhead(at mvcc.TS) {
 	}
 }
 
-// price counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
-func (rv *review) price(c *plan.Consistency) {
-	mayBeNone := c.Torn == 0 && !rv.rewind()
+// setPrice counts the commits that a rewind to c.TS deletes. If there is none, it sets c.TS to 0.
+func (rv *review) setPrice(c *plan.Consistency) {
+	mayBeNone := c.Torn == 0 && !rv.rewinds()
 	if !rv.HasActivity() || !rv.ask(rv.newerQuestion(c.TS), rv.opt.Consistent && mayBeNone) {
 		return
 	}

@@ -14,10 +14,11 @@ import (
 // or a merge. But tikv-ctl's recreate-region and PD's online recovery create regions that begin
 // empty. If an older replica comes back, the rows decide which of the two gets the keys.
 
-// laidOver tells whether the records show that a region has not inherited the rows of an older one.
+// isLaidOver tells whether the records show that a region has not inherited the rows of an older
+// one.
 //
 // Source: tikv/tikv v8.5.7 cmd/tikv-ctl/src/executor.rs (recreate_region).
-func (km *keyMap) laidOver(top, old *claim) bool {
+func (km *keyMap) isLaidOver(top, old *claim) bool {
 	if top.child || top.g == old.g ||
 		km.replicas.teams.of(int(top.g.at)) == km.replicas.teams.of(int(old.g.at)) {
 		return false
@@ -33,16 +34,19 @@ func (km *keyMap) laidOver(top, old *claim) bool {
 		return true
 	}
 	return now.ConfVer == 1 && was.ConfVer > 1 && top.g.id > old.g.id &&
-		!slices.ContainsFunc(km.tombs(old.g.id), func(t plan.Tombstone) bool { return t.Merged })
+		!slices.ContainsFunc(km.tombstonesOf(old.g.id), func(t plan.Tombstone) bool {
+			return t.Merged
+		})
 }
 
 // contests tells whether a claim may take keys from the one that has won them. --winner does so for
 // a region that would have no keys at all.
 func (km *keyMap) contests(old, top *claim) bool {
-	return km.laidOver(top, old) || km.replicas.winners[old.g.id] != 0 && old.best && !old.child &&
+	return km.isLaidOver(top, old) || km.replicas.winners[old.g.id] != 0 && old.best &&
+		!old.child &&
 		km.replicas.teams.of(int(top.g.at)) != km.replicas.teams.of(int(old.g.at)) &&
 		!slices.ContainsFunc(
-			km.winnersOf(old.region.StartKey, old.region.EndKey),
+			km.piecesOf(old.region.StartKey, old.region.EndKey),
 			func(x piece) bool { return x.claim != nil && x.g == old.g })
 }
 
@@ -54,7 +58,7 @@ func (km *keyMap) uncover(claims []claim, n *notes) {
 		contested := map[*claim]bool{}
 		for i := range claims {
 			if c := &claims[i]; !c.wonAll && !tops[c.g] {
-				for _, x := range km.winnersOf(c.region.StartKey, c.region.EndKey) {
+				for _, x := range km.piecesOf(c.region.StartKey, c.region.EndKey) {
 					if x.claim != nil && !tops[x.g] && km.contests(c, x.claim) {
 						contested[x.claim] = true
 					}
@@ -67,12 +71,13 @@ func (km *keyMap) uncover(claims []claim, n *notes) {
 		for c := range contested {
 			tops[c.g] = true
 		}
-		km.settle(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }), n)
+		km.settleContests(contested, divide(claims, func(c *claim) bool { return !tops[c.g] }), n)
 	}
 }
 
-// settle decides the pieces of the contested claims. below are the pieces without these claims.
-func (km *keyMap) settle(contested map[*claim]bool, below []piece, n *notes) {
+// settleContests decides the pieces of the contested claims. below are the pieces without these
+// claims.
+func (km *keyMap) settleContests(contested map[*claim]bool, below []piece, n *notes) {
 	var out []piece
 	var found []*contest
 	for _, x := range km.pieces {
@@ -98,13 +103,14 @@ func (km *keyMap) settle(contested map[*claim]bool, below []piece, n *notes) {
 	km.pieces = out
 	for _, c := range found {
 		c.Own, c.OldRows = cluster.RowsOf(km.reports, c.own), cluster.RowsOf(km.reports, c.old)
-		n.problem(&c.RecreatedRegion)
+		n.addProblem(&c.RecreatedRegion)
 	}
 }
 
 // contest is the choice between a region that began empty and the older replicas below it.
 type contest struct {
 	problem.RecreatedRegion
+	// own are the rows of the region that began empty, and old those of the older replicas.
 	own, old []plan.Held
 }
 
@@ -113,7 +119,7 @@ type contest struct {
 func (km *keyMap) weigh(top, old *claim, s plan.Span, n *notes) *contest {
 	stores := []uint64{top.p.StoreID, old.p.StoreID}
 	slices.Sort(stores)
-	held, ok := km.held(n, s, slices.Compact(stores), true,
+	held, ok := km.askHeldRows(n, s, slices.Compact(stores), true,
 		fmt.Sprintf("whether region %d has the rows of the older region %d", top.g.id, old.g.id))
 	if !ok {
 		return nil

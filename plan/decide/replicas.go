@@ -39,13 +39,13 @@ type refusals map[plan.RegionStore]string
 
 // group holds the surviving replicas of one region id.
 type group struct {
-	// index sets these. at is the place of the group in replicaSet.groups, and in the lists that
-	// later steps keep for each group. peers are live, have a range, and are sorted by store.
+	// groupByRegion sets these. at is the place of the group in replicaSet.groups, and in the lists
+	// that later steps keep for each group. peers are live, have a range, and are sorted by store.
 	id    uint64
 	at    int32
 	peers []*plan.PeerReport
 
-	// examineGroup sets the others. best is the replica that the region keeps if it needs a repair;
+	// chooseBest sets the others. best is the replica that the region keeps if it needs a repair;
 	// nil: no replica is usable. outcome is its state after its unapplied entries.
 	best    *plan.PeerReport
 	outcome outcome
@@ -59,17 +59,17 @@ func chooseReplicas(in *input, refused refusals, n *notes) *replicaSet {
 	rs := &replicaSet{input: in, bare: map[uint64][]*plan.PeerReport{}, refused: refusals{},
 		winners: map[uint64]uint64{}}
 	maps.Copy(rs.refused, refused)
-	rs.index()
-	rs.overrides(n)
-	rs.eachGroup(rs.examineGroup)
+	rs.groupByRegion()
+	rs.applyOverrides(n)
+	rs.eachGroup(rs.chooseBest)
 	for i := range rs.groups {
-		rs.link(i)
+		rs.joinMergeTeam(i)
 	}
 	return rs
 }
 
-// index sorts the peers into groups by region id.
-func (rs *replicaSet) index() {
+// groupByRegion sorts the peers into groups by region id.
+func (rs *replicaSet) groupByRegion() {
 	n := 0
 	for range rs.reports.Regions() {
 		n++
@@ -84,8 +84,8 @@ func (rs *replicaSet) index() {
 	rs.teams = newTeams(n)
 }
 
-// place returns the index of a region in rs.groups; -1 if no survivor has the region.
-func (rs *replicaSet) place(id uint64) int {
+// indexOf returns the index of a region in rs.groups; -1 if no survivor has the region.
+func (rs *replicaSet) indexOf(id uint64) int {
 	i := sort.Search(len(rs.groups), func(i int) bool { return rs.groups[i].id >= id })
 	if i < len(rs.groups) && rs.groups[i].id == id {
 		return i
@@ -98,7 +98,7 @@ func (rs *replicaSet) place(id uint64) int {
 
 // group returns the survivors of a region; nil if there are none.
 func (rs *replicaSet) group(id uint64) *group {
-	if i := rs.place(id); i >= 0 {
+	if i := rs.indexOf(id); i >= 0 {
 		return &rs.groups[i]
 	}
 	return nil
@@ -117,9 +117,9 @@ func (g *group) peerOn(store uint64) *plan.PeerReport {
 	return nil
 }
 
-// usable tells whether the region can keep a replica: the data are complete. Its log may be
+// isUsable tells whether the region can keep a replica: the data are complete. Its log may be
 // damaged.
-func (rs *replicaSet) usable(p *plan.PeerReport) bool { return isUsable(p, rs.refused) }
+func (rs *replicaSet) isUsable(p *plan.PeerReport) bool { return isUsable(p, rs.refused) }
 
 func isUsable(p *plan.PeerReport, refused refusals) bool {
 	at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
@@ -131,8 +131,8 @@ func isUsable(p *plan.PeerReport, refused refusals) bool {
 		p.State == raftstate.Merging)
 }
 
-// whyNot returns why a replica is not usable.
-func (rs *replicaSet) whyNot(p *plan.PeerReport) string {
+// whyUnusable returns why a replica is not usable.
+func (rs *replicaSet) whyUnusable(p *plan.PeerReport) string {
 	return cmp.Or(rs.refused[plan.RegionStore{Region: p.RegionID, Store: p.StoreID}], p.Reason,
 		"it has no data")
 }
@@ -158,7 +158,7 @@ func (rs *replicaSet) eachGroup(f func(*group)) {
 	workers.Wait()
 }
 
-func (rs *replicaSet) examineGroup(g *group) {
+func (rs *replicaSet) chooseBest(g *group) {
 	for _, p := range rs.Current(g.peers) {
 		if i, t := rs.ackedEnd(p, g.peers); i > g.known || i == g.known && t > g.knownTerm {
 			g.known, g.knownTerm = i, t
@@ -166,35 +166,35 @@ func (rs *replicaSet) examineGroup(g *group) {
 	}
 	s, named := rs.winners[g.id]
 	for _, p := range g.peers {
-		if !rs.usable(p) || named && p.StoreID != s {
+		if !rs.isUsable(p) || named && p.StoreID != s {
 			continue
 		}
-		if e := rs.follow(p); g.best == nil || rs.better(g, p, e, g.best, g.outcome) {
+		if e := rs.follow(p); g.best == nil || rs.isBetter(g, p, e, g.best, g.outcome) {
 			g.best, g.outcome = p, e
 		}
 	}
 }
 
-// better tells whether replica a is better than replica b, by plan.Rank. ea and eb are the outcomes
-// of their logs.
-func (rs *replicaSet) better(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
+// isBetter tells whether replica a is better than replica b, by plan.Rank. ea and eb are the
+// outcomes of their logs.
+func (rs *replicaSet) isBetter(g *group, a *plan.PeerReport, ea outcome, b *plan.PeerReport,
 	eb outcome) bool {
 	rank := func(p *plan.PeerReport, o outcome, forked bool) plan.Rank {
 		return plan.Rank{StoreID: p.StoreID, Region: p.Region, Abandoned: rs.Abandoned(p.StoreID),
-			Gaps: rs.gaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
-			Contradicted: contradicted(g, p), Term: o.term, Index: o.index,
+			Gaps: rs.whyGaps(p, o) != "", Outvoted: p.Outvoted, Forked: forked,
+			Contradicted: isContradicted(g, p), Term: o.term, Index: o.index,
 			Snapshot: p.HasSnapshot(), Applied: p.Applied}
 	}
 	later := usedLater(a, b)
 	return rank(a, ea, later < 0).Compare(rank(b, eb, later > 0)) > 0
 }
 
-// contradicted tells whether the log of p contradicts applied or committed entries of another
+// isContradicted tells whether the log of p contradicts applied or committed entries of another
 // survivor. Its entries may come from an earlier leader, and may never have been committed.
-func contradicted(g *group, p *plan.PeerReport) bool {
+func isContradicted(g *group, p *plan.PeerReport) bool {
 	end, _ := p.LogEnd()
 	for _, o := range g.peers {
-		if o == p || rivals(p, o) {
+		if o == p || areRivals(p, o) {
 			continue
 		}
 		held, _ := o.CommittedEnd()
@@ -205,14 +205,14 @@ func contradicted(g *group, p *plan.PeerReport) bool {
 	return false
 }
 
-// link joins the regions of an unfinished merge into one team.
-func (rs *replicaSet) link(i int) {
+// joinMergeTeam joins the regions of an unfinished merge into one team.
+func (rs *replicaSet) joinMergeTeam(i int) {
 	g := &rs.groups[i]
 	join := func(r *raftstate.Region) {
 		if r == nil {
 			return
 		}
-		if j := rs.place(r.ID); j >= 0 {
+		if j := rs.indexOf(r.ID); j >= 0 {
 			rs.teams.join(i, j)
 		}
 	}
@@ -228,7 +228,7 @@ func (rs *replicaSet) link(i int) {
 		}
 		// Another replica may not have applied a merge that this one has applied.
 		for _, e := range p.Log {
-			if e.Admin != nil && e.Admin.Source != nil && rs.here(e.Admin.Source.ID) {
+			if e.Admin != nil && e.Admin.Source != nil && rs.hasLiveReplica(e.Admin.Source.ID) {
 				join(e.Admin.Source)
 			}
 			if e.Admin != nil && e.Last > p.Applied {
@@ -238,8 +238,8 @@ func (rs *replicaSet) link(i int) {
 	}
 }
 
-// here tells whether a region has live replicas on stores that are not abandoned.
-func (rs *replicaSet) here(id uint64) bool {
+// hasLiveReplica tells whether a region has live replicas on stores that are not abandoned.
+func (rs *replicaSet) hasLiveReplica(id uint64) bool {
 	g := rs.group(id)
 	return g != nil && slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool {
 		return !rs.Abandoned(p.StoreID)
@@ -267,8 +267,8 @@ func (t teams) of(i int) int {
 
 func (t teams) join(a, b int) { t[t.of(a)] = int32(t.of(b)) }
 
-// overrides refuses the replicas that the options name, and checks --tombstone and --winner.
-func (rs *replicaSet) overrides(n *notes) {
+// applyOverrides refuses the replicas that the options name, and checks --tombstone and --winner.
+func (rs *replicaSet) applyOverrides(n *notes) {
 	for _, t := range rs.opt.Unreadable {
 		rs.refused[t] = "values of its rows cannot be read"
 	}
@@ -277,7 +277,7 @@ func (rs *replicaSet) overrides(n *notes) {
 	}
 	for _, t := range rs.opt.Tombstones {
 		if rs.group(t.Region).peerOn(t.Store) == nil {
-			n.problem(&problem.BadOverride{Option: "tombstone", Region: t.Region, Store: t.Store,
+			n.addProblem(&problem.BadOverride{Option: "tombstone", Region: t.Region, Store: t.Store,
 				Reason: "there is no live peer of this region on this store"})
 			continue
 		}
@@ -286,7 +286,7 @@ func (rs *replicaSet) overrides(n *notes) {
 	for _, id := range rs.opt.Recreate {
 		g := rs.group(id)
 		if g == nil || len(g.peers) == 0 {
-			n.problem(&problem.BadOverride{Option: "recreate", Region: id,
+			n.addProblem(&problem.BadOverride{Option: "recreate", Region: id,
 				Reason: "no store has a live peer of this region"})
 			continue
 		}
@@ -301,13 +301,13 @@ func (rs *replicaSet) overrides(n *notes) {
 		switch {
 		case p == nil:
 			why = "there is no live peer of this region on this store"
-		case !rs.usable(p):
-			why = "this copy cannot be kept: " + rs.whyNot(p)
+		case !rs.isUsable(p):
+			why = "this copy cannot be kept: " + rs.whyUnusable(p)
 		default:
 			rs.winners[id] = s
 			continue
 		}
-		n.problem(&problem.BadOverride{Option: "winner", Region: id, Store: s, Reason: why})
+		n.addProblem(&problem.BadOverride{Option: "winner", Region: id, Store: s, Reason: why})
 	}
 }
 

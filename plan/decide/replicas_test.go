@@ -72,7 +72,7 @@ func TestSiteInSync(t *testing.T) {
 		replicas := chooseReplicas(&input{Facts: facts, reports: in, opt: opt}, nil, newNotes())
 		keys := divideKeys(replicas, newNotes())
 		if got := findEnds(replicas,
-			keys).closed(&keys.pieces[0]) == mvcc.MaxTS; got != c.complete {
+			keys).completeUntil(&keys.pieces[0]) == mvcc.MaxTS; got != c.complete {
 			t.Errorf("%s: complete: %t, want %t", c.what, got, c.complete)
 		}
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// rest are log entries that an intact replica takes from other stores, which no replica can send
-// it: the logs that have them belong to replicas with gaps, or begin behind the data of these
-// replicas.
-type rest struct {
-	after   uint64 // the last entry that the replica has itself
+// borrowedLog has the log entries that the repair gives an intact replica from other stores. Raft
+// could not send them: the logs that have them belong to replicas with gaps, or begin after the
+// data of these replicas. completeLog sets all fields.
+type borrowedLog struct {
+	after uint64 // the last entry that the replica has itself
+	// entries are the encoded entries that follow it, without a break.
 	entries [][]byte
 	// holes are committed entries that no log has any more. Empty entries take their place, so that
 	// the later ones are not lost, too.
@@ -26,35 +27,37 @@ func completeLogs(in *input, refused refusals, n *notes) *input {
 		return in
 	}
 	out := *in
-	out.forgetful, out.rests = findForgetful(in.reports), map[*plan.PeerReport]*rest{}
+	out.forgetful, out.borrowed = findForgetful(in.reports), map[*plan.PeerReport]*borrowedLog{}
 	peers := in.reports.Peers // sorted by region
 	for first, end := 0, 0; first < len(peers); first = end {
 		for end < len(peers) && peers[end].RegionID == peers[first].RegionID {
 			end++
 		}
-		at, longer, r := out.complete(peers[first:end], refused, n)
+		at, longer, r := out.completeLog(peers[first:end], refused, n)
 		if longer == nil {
 			continue
 		}
-		if len(out.rests) == 0 {
+		if len(out.borrowed) == 0 {
 			out.reports.Peers = slices.Clone(peers)
 		}
-		out.reports.Peers[first+at], out.rests[longer] = longer, r
+		out.reports.Peers[first+at], out.borrowed[longer] = longer, r
 	}
 	return &out
 }
 
-// complete returns the best intact replica of a region with a longer log, and its index in peers.
-// It returns nil if that replica needs no entries of others, or if the stores have yet to send
-// them.
-func (in *input) complete(peers []*plan.PeerReport, refused refusals,
-	n *notes) (at int, longer *plan.PeerReport, r *rest) {
-	var w *plan.PeerReport
-	known, most, end := uint64(0), uint64(0), uint64(0)
+// completeLog returns the best intact replica of a region with a longer log, and its index in
+// peers. It returns nil if that replica needs no entries of others, or if the stores have yet to
+// send them.
+func (in *input) completeLog(peers []*plan.PeerReport, refused refusals,
+	n *notes) (at int, longer *plan.PeerReport, r *borrowedLog) {
+	var w *plan.PeerReport // the intact replica that gets the entries
+	var end uint64         // the last entry that w can apply itself
+	var most uint64        // the same of any intact replica, also of one in a merge
+	var known uint64       // the last entry that must not be lost
 	all := peers
 	peers = slices.DeleteFunc(slices.Clone(all), func(p *plan.PeerReport) bool {
 		return !p.Live() || in.Abandoned(p.StoreID) ||
-			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return outlived(p, o) })
+			slices.ContainsFunc(all, func(o *plan.PeerReport) bool { return isOutlived(p, o) })
 	})
 	for _, p := range peers {
 		acked, _ := in.ackedEnd(p, peers)
@@ -62,7 +65,7 @@ func (in *input) complete(peers []*plan.PeerReport, refused refusals,
 		if !isUsable(p, refused) || p.Gaps != "" {
 			continue
 		}
-		reach := in.reach(p, peers)
+		reach := in.applicableEnd(p, peers)
 		most = max(most, reach)
 		if p.State == raftstate.Normal &&
 			(w == nil || reach > end || reach == end && p.Applied > w.Applied) {
@@ -72,14 +75,15 @@ func (in *input) complete(peers []*plan.PeerReport, refused refusals,
 	if w == nil || known <= most {
 		return 0, nil, nil
 	}
+	// x is the copy of w whose log grows, by the entries of one donor after the other.
 	x, records := *w, *w.PeerRecords
-	x.PeerRecords, r = &records, &rest{after: end}
+	x.PeerRecords, r = &records, &borrowedLog{after: end}
 	x.Log = upTo(w.Log, end)
 	x.LastTerm, _ = w.TermAt(end)
 	asked := false
 	for next := end; next < known; {
-		from := donor(&x, peers, next, known)
-		if from == nil && r.skip(&x, peers, next) {
+		from := findDonor(&x, peers, next, known)
+		if from == nil && r.fillHole(&x, peers, next) {
 			next = x.Last
 			continue
 		} else if from == nil {
@@ -108,10 +112,10 @@ func (in *input) complete(peers []*plan.PeerReport, refused refusals,
 // maxHole is how many missing entries in a row may become empty ones.
 const maxHole = 100_000
 
-// skip fills the hole behind the entry at end with empty entries. It returns false if no log goes
-// on with an entry of the same region version behind the hole, or if the hole may hide a split or a
-// merge.
-func (r *rest) skip(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bool {
+// fillHole fills the hole after the entry at end with empty entries. It returns false if no log
+// goes on with an entry of the same region version after the hole, or if the hole may hide a split
+// or a merge.
+func (r *borrowedLog) fillHole(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bool {
 	last, term := uint64(0), x.LastTerm
 	for _, p := range peers {
 		for _, g := range p.EntriesAbove(end) {
@@ -143,9 +147,9 @@ func (r *rest) skip(x *plan.PeerReport, peers []*plan.PeerReport, end uint64) bo
 	return true
 }
 
-// reach returns the last entry that a replica can apply itself, without those that contradict
-// committed entries of another replica.
-func (in *input) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
+// applicableEnd returns the last entry that a replica can apply itself, without those that
+// contradict committed entries of another replica.
+func (in *input) applicableEnd(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 	end, _ := p.CommittedEnd()
 	if p.HasSnapshot() {
 		return end
@@ -165,9 +169,9 @@ func (in *input) reach(p *plan.PeerReport, peers []*plan.PeerReport) uint64 {
 	return end
 }
 
-// donor returns the replica whose log continues x behind the entry at end, and reaches farthest.
+// findDonor returns the replica whose log continues x after the entry at end, and reaches farthest.
 // known is the last entry that is known to be committed.
-func donor(x *plan.PeerReport, peers []*plan.PeerReport,
+func findDonor(x *plan.PeerReport, peers []*plan.PeerReport,
 	end, known uint64) (best *plan.PeerReport) {
 	for _, p := range peers {
 		to := reachOf(p, end)
@@ -188,7 +192,7 @@ func donor(x *plan.PeerReport, peers []*plan.PeerReport,
 	return best
 }
 
-// reachOf returns the last entry that a log has without a hole behind the entry at index. An entry
+// reachOf returns the last entry that a log has without a hole after the entry at index. An entry
 // counts only if a repair can apply it without other files.
 func reachOf(p *plan.PeerReport, index uint64) uint64 {
 	for _, g := range p.EntriesAbove(index) {
@@ -231,8 +235,9 @@ func logQuestion(region, store, first, last uint64) *plan.Question {
 		plan.LogQuery{RegionID: region, First: first, Last: last})
 }
 
-// completesLogs tells whether replicas take committed entries from the logs of others.
+// completesLogs tells whether replicas take committed entries from the logs of others. A rewind of
+// sound stores needs none: it keeps the replica with the longest log.
 func (in *input) completesLogs() bool {
-	return !in.rewind() || in.heals() || len(in.opt.Examination.Differences) > 0 ||
+	return !in.rewinds() || in.heals() || len(in.opt.Examination.Differences) > 0 ||
 		comparesAtT(in.Facts, in.opt)
 }

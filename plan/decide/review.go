@@ -19,7 +19,7 @@ type review struct {
 	effects  *effects
 	notes    *notes
 
-	// schemas keeps the schemas that schemaAt has put together, by their time.
+	// schemas keeps the schemas that askSchema has put together, by their time.
 	schemas map[mvcc.TS]*plan.Schema
 }
 
@@ -31,15 +31,15 @@ func newReview(replicas *replicaSet, keys *keyMap, ends *logEnds, txns *transact
 // ask tells whether the stores have answered a question. If not, it adds the question to the plan.
 // needed: the plan is not final without the answer.
 func (rv *review) ask(q *plan.Question, needed bool) bool {
-	if rv.answeredBy(q) {
+	if rv.isAnswered(q) {
 		return true
 	}
 	rv.notes.pose(q, needed)
 	return false
 }
 
-// newest returns the newest commit_ts of the result.
-func (rv *review) newest() (ts mvcc.TS) {
+// newestCommit returns the newest commit_ts of the result.
+func (rv *review) newestCommit() (ts mvcc.TS) {
 	for _, s := range rv.reports.Stores {
 		ts = max(ts, s.NewestCommit)
 	}

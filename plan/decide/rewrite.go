@@ -21,73 +21,46 @@ import (
 func (cp *changePlanner) rewrite(g *group) {
 	w, x := g.best, cp.keys.shareOf(g).keeps
 	region, state := g.outcome.region(w, g.outcome.index)
-	n := *region
+	n := *region // the new descriptor
 	n.StartKey, n.EndKey = x.start, x.end
 	n.Epoch.ConfVer = cp.NewEpoch().ConfVer
-	loss := cp.lossOf(g)
-	take := cp.take(w, g.outcome, x.span())
-	anew := !w.HasSnapshot() &&
-		(cp.rewind() || take != nil || cp.health.of(g).commits || !x.whole() ||
-			state != raftstate.Normal ||
-			g.outcome.stop != "" || w.Stops() != "" || cp.rests[w] != nil ||
-			w.Applied > w.Last || slices.ContainsFunc(w.Log, func(e plan.LogGroup) bool {
-			return e.Kind == plan.GroupMissing
-		}) ||
-			// TiKV creates no replica on a store that has a tombstone with a newer version.
-			slices.ContainsFunc(cp.tombs(g.id), func(t plan.Tombstone) bool {
-				return t.Epoch.Version > n.Epoch.Version
-			}))
+	loss := cp.noteLostEntries(g)
+	take := cp.findRowSources(w, g.outcome, x.span())
+	emptiesLog := !w.HasSnapshot() &&
+		(take != nil || state != raftstate.Normal || cp.needsEmptyLog(g, &n))
+	// The repair applies the entries up to the index to. The kept log starts after begin.
 	to, begin := max(w.Applied, g.outcome.offline), w.Truncated.Index
-	if anew {
+	if emptiesLog {
 		n.Epoch.Version = cp.NewEpoch().Version
 		to = g.outcome.index
 		begin = to
 	}
 	if n.IsInFlashback {
-		cp.notes.problem(&problem.Flashback{Store: w.StoreID, Region: g.id,
+		cp.notes.addProblem(&problem.Flashback{Store: w.StoreID, Region: g.id,
 			StartTS: mvcc.TS(n.FlashbackStartTS)})
 		n.IsInFlashback, n.FlashbackStartTS = false, 0
 	}
 	rp := cp.health.regionPlan(g, plan.DecisionRewrite)
 	rp.Loss = loss
 	join := cp.joinAndNote(&rp, w, g.outcome, x.span(), take)
-	if w.HasSnapshot() && cp.rewind() {
-		cp.notes.problem(&problem.RegionState{Store: w.StoreID, Region: g.id,
+	if w.HasSnapshot() && cp.rewinds() {
+		cp.notes.addProblem(&problem.RegionState{Store: w.StoreID, Region: g.id,
 			State: w.State.String()})
 	}
-	kept, role := []*plan.PeerReport{w}, raftstate.Learner
-	notKept := map[uint64]string{}
-	if cp.rewind() {
-		to, kept, notKept = cp.health.equals(g)
-		role = raftstate.Voter
+	var kept []*plan.PeerReport
+	var notKept map[uint64]string // the reason for each other replica, by store
+	if cp.rewinds() {
+		to, kept, notKept = cp.health.chooseEqualReplicas(g)
 		if cp.health.of(g).whyUnhealthy == "" {
 			rp.Decision = plan.DecisionRewind
 		}
 	} else {
-		for _, p := range g.peers {
-			if p == w {
-				continue
-			}
-			if notKept[p.StoreID] = cp.health.cannotFollow(g, p, &n, anew,
-				begin); notKept[p.StoreID] == "" {
-				kept = append(kept, p)
-			}
-		}
+		kept, notKept = cp.health.chooseLearners(g, &n, emptiesLog, begin)
 	}
 	slices.SortFunc(kept, func(a, b *plan.PeerReport) int {
 		return cmp.Compare(a.StoreID, b.StoreID)
 	})
-	n.Peers = nil
-	for _, p := range kept {
-		own, _ := p.Region.PeerOn(p.StoreID)
-		q := raftstate.Peer{ID: own.ID, StoreID: p.StoreID, Role: role}
-		if p == w {
-			q.Role = raftstate.Voter
-		} else if own.Role == raftstate.Learner && cp.health.of(g).whyUnhealthy == "" {
-			q.Role = raftstate.Learner
-		}
-		n.Peers = append(n.Peers, q)
-	}
+	n.Peers = cp.newPeerList(g, kept)
 	rp.New, rp.Range, rp.WinnerStore = n, cp.rangeOf(n), w.StoreID
 	if w.HasSnapshot() {
 		rp.Decision = plan.DecisionWait
@@ -98,14 +71,14 @@ func (cp *changePlanner) rewrite(g *group) {
 		rp.KeptStores = append(rp.KeptStores, p.StoreID)
 		a := plan.Action{Kind: plan.ActionRewrite, RegionID: g.id, Old: p.Fingerprint,
 			Reason: rp.Reason}
-		if p == w || cp.rewind() {
-			a.Apply = cp.apply(p, to)
+		if p == w || cp.rewinds() {
+			a.Apply = cp.planApply(p, to)
 		}
 		if p == w {
 			a.Join, a.Commits = join, cp.commits[string(x.start)]
 		}
 		a.Strategy = plan.KeepWrites
-		if anew && (p == w || cp.rewind()) {
+		if emptiesLog && (p == w || cp.rewinds()) {
 			a.Strategy = plan.DropUnapplied
 		}
 		a.New = cp.newState(g, p, n, to, a.Strategy)
@@ -117,7 +90,7 @@ func (cp *changePlanner) rewrite(g *group) {
 	for _, p := range g.peers {
 		record.Epoch.Version = min(record.Epoch.Version, p.Region.Epoch.Version)
 	}
-	cp.unlisted(g, &n, record, kept, notKept)
+	cp.dropUnlisted(g, &n, record, kept, notKept)
 	cp.blockOldGroup(g, record)
 	for i := range rp.Survivors {
 		s := &rp.Survivors[i]
@@ -127,6 +100,54 @@ func (cp *changePlanner) rewrite(g *group) {
 	}
 	rp.CopyBytes = w.Bytes * uint64(max(0, len(cp.Latest(g.peers).Peers)-len(kept)))
 	cp.changes.regions = append(cp.changes.regions, rp)
+}
+
+// needsEmptyLog tells whether TiKV cannot go on with the log of the best replica, if the region
+// gets the descriptor n.
+func (cp *changePlanner) needsEmptyLog(g *group, n *raftstate.Region) bool {
+	w := g.best
+	changesData := cp.rewinds() || cp.health.of(g).commits || cp.borrowed[w] != nil
+	changesRange := !cp.keys.shareOf(g).keeps.isEntireClaim()
+	logIsBroken := g.outcome.stop != "" || w.Stops() != "" || w.Applied > w.Last ||
+		slices.ContainsFunc(w.Log, func(e plan.LogGroup) bool {
+			return e.Kind == plan.GroupMissing
+		})
+	// TiKV creates no replica on a store that has a tombstone with a newer version.
+	needsNewVersion := slices.ContainsFunc(cp.tombstonesOf(g.id),
+		func(t plan.Tombstone) bool { return t.Epoch.Version > n.Epoch.Version })
+	return changesData || changesRange || logIsBroken || needsNewVersion
+}
+
+// chooseLearners returns the best replica, and those that can follow it as learners. notKept has
+// the reason for each other store. The arguments are those of whyNoLearner.
+func (dg *diagnosis) chooseLearners(g *group, n *raftstate.Region, emptiesLog bool,
+	begin uint64) (kept []*plan.PeerReport, notKept map[uint64]string) {
+	kept, notKept = []*plan.PeerReport{g.best}, map[uint64]string{}
+	for _, p := range g.peers {
+		if p == g.best {
+			continue
+		}
+		if why := dg.whyNoLearner(g, p, n, emptiesLog, begin); why != "" {
+			notKept[p.StoreID] = why
+		} else {
+			kept = append(kept, p)
+		}
+	}
+	return kept, notKept
+}
+
+// newPeerList gives the kept replicas their roles. They keep their peer ids.
+func (cp *changePlanner) newPeerList(g *group, kept []*plan.PeerReport) (peers []raftstate.Peer) {
+	for _, p := range kept {
+		own, _ := p.Region.PeerOn(p.StoreID)
+		staysLearner := own.Role == raftstate.Learner && cp.health.of(g).whyUnhealthy == ""
+		role := raftstate.Learner
+		if p == g.best || cp.rewinds() && !staysLearner {
+			role = raftstate.Voter
+		}
+		peers = append(peers, raftstate.Peer{ID: own.ID, StoreID: p.StoreID, Role: role})
+	}
+	return peers
 }
 
 // newState returns the values of a kept peer's records after the repair.
@@ -174,17 +195,19 @@ func (cp *changePlanner) termOf(g *group, p *plan.PeerReport, index uint64) uint
 	return p.HardTerm // a group of one peer can continue from any term
 }
 
-// apply returns the log entries that a repair applies to a replica, up to the index to; nil if the
-// replica has applied them. If merges are among them, apply notes their sources in cp.sourceMerges.
-func (cp *changePlanner) apply(p *plan.PeerReport, to uint64) *plan.ApplyLog {
+// planApply returns the log entries that a repair applies to a replica, up to the index to; nil if
+// the replica has applied them. If merges are among them, it adds their sources to sourceMerges.
+func (cp *changePlanner) planApply(p *plan.PeerReport, to uint64) *plan.ApplyLog {
 	return cp.replicas.entriesTo(p, to, func(source uint64, m sourceMerge) {
 		cp.sourceMerges[plan.RegionStore{Region: source, Store: p.StoreID}] = m
 	})
 }
 
-// cannotFollow returns why a survivor cannot be a learner of the region. It returns "" if raft can
-// bring the survivor up to date, by a snapshot or from the kept log.
-func (dg *diagnosis) cannotFollow(g *group, p *plan.PeerReport, n *raftstate.Region, anew bool,
+// whyNoLearner returns why a survivor cannot be a learner of the region. It returns "" if raft can
+// bring the survivor up to date, by a snapshot or from the kept log. n is the new descriptor, and
+// the kept log starts after begin. emptiesLog says that the repair leaves no entry in that log.
+func (dg *diagnosis) whyNoLearner(g *group, p *plan.PeerReport, n *raftstate.Region,
+	emptiesLog bool,
 	begin uint64) string {
 	w := g.best
 	end, _ := p.LogEnd()
@@ -195,11 +218,11 @@ func (dg *diagnosis) cannotFollow(g *group, p *plan.PeerReport, n *raftstate.Reg
 		return same && known
 	}
 	switch {
-	case !dg.replicas.usable(p):
-		return dg.replicas.whyNot(p)
+	case !dg.replicas.isUsable(p):
+		return dg.replicas.whyUnusable(p)
 	case dg.mustDelete(p):
 		return dg.whyDelete(p)
-	case p.Applied > p.Last || dg.rests[p] != nil:
+	case p.Applied > p.Last || dg.borrowed[p] != nil:
 		return "its log ends before its data"
 	case p.State != raftstate.Normal:
 		return "its state is " + p.State.String()
@@ -211,11 +234,11 @@ func (dg *diagnosis) cannotFollow(g *group, p *plan.PeerReport, n *raftstate.Reg
 		return "it has another range"
 	case end < begin:
 		return "" // it gets a snapshot
-	case dg.replicas.gaps(w, g.outcome) != "":
-		return differs
-	case dg.otherHistory(g) != "":
+	case dg.replicas.whyGaps(w, g.outcome) != "":
+		return keptMayLackRecords
+	case dg.whyHistoriesDiffer(g) != "":
 		return differsFromOthers
-	case anew:
+	case emptiesLog:
 		return "the repair empties the log of the region"
 	case p.Region.Epoch.Version != n.Epoch.Version:
 		return "it lags behind a split or a merge"
@@ -238,10 +261,10 @@ var notForLearners = []raftstate.AdminType{raftstate.AdminPrepareFlashback,
 	raftstate.AdminFinishFlashback,
 	raftstate.AdminBatchSwitchWitness, raftstate.AdminVerifyHash}
 
-// unlisted handles the survivors that a region does not keep. Normally, TiKV destroys them, and PD
-// adds new replicas. The plan destroys those that TiKV could not destroy, or that could continue as
-// a second group.
-func (cp *changePlanner) unlisted(g *group, n *raftstate.Region, record raftstate.Region,
+// dropUnlisted handles the survivors that a region does not keep. Normally, TiKV destroys them, and
+// PD adds new replicas. The plan destroys those that TiKV could not destroy, or that could continue
+// as a second group.
+func (cp *changePlanner) dropUnlisted(g *group, n *raftstate.Region, record raftstate.Region,
 	kept []*plan.PeerReport, notKept map[uint64]string) {
 	var rest []*plan.PeerReport
 	for _, p := range g.peers {
@@ -249,17 +272,17 @@ func (cp *changePlanner) unlisted(g *group, n *raftstate.Region, record raftstat
 			rest = append(rest, p)
 		}
 	}
-	rival := cp.replicas.electable(rest, func(raftstate.Peer) bool { return false })
+	rival := cp.replicas.canElect(rest, func(raftstate.Peer) bool { return false })
 	for _, p := range rest {
 		why := cmp.Or(notKept[p.StoreID], "it cannot follow")
 		have, _ := p.CommittedEnd()
 		end, _ := p.LogEnd()
 		// A later plan must not take this replica for the newer one.
 		ahead := end > g.outcome.index || !sameLog(g.best, p, have) ||
-			p.Region.Epoch.Version > n.Epoch.Version || rivals(g.best, p)
-		if cp.rewind() || rival || ahead || cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
-			p.State != raftstate.Normal || !cp.replicas.usable(p) || p.SplitsOrMerges() {
-			cp.tombstone(p, why, without(&record, p.StoreID))
+			p.Region.Epoch.Version > n.Epoch.Version || areRivals(g.best, p)
+		if cp.rewinds() || rival || ahead || cp.health.mustDelete(p) || cp.Abandoned(p.StoreID) ||
+			p.State != raftstate.Normal || !cp.replicas.isUsable(p) || p.SplitsOrMerges() {
+			cp.destroyPeer(p, why, withoutPeerOn(&record, p.StoreID))
 		}
 	}
 }

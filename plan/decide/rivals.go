@@ -14,12 +14,12 @@ import (
 // changed the peers on some stores only. Each side may have elected a leader, even in the same
 // term. So equal terms at an index do not show that their logs are equal.
 
-func rivals(a, b *plan.PeerReport) bool { return conflict(a, b) != plan.NoConflict }
+func areRivals(a, b *plan.PeerReport) bool { return conflict(a, b) != plan.NoConflict }
 
 // conflict compares the descriptors that two replicas have, and those that they get from their
 // committed entries. At one index of one log, the versions must be equal, too.
 func conflict(a, b *plan.PeerReport) plan.Conflict {
-	if a.Region == b.Region || outlived(a, b) || outlived(b, a) {
+	if a.Region == b.Region || isOutlived(a, b) || isOutlived(b, a) {
 		return plan.NoConflict
 	}
 	if a.Applied > b.Applied {
@@ -32,7 +32,7 @@ func conflict(a, b *plan.PeerReport) plan.Conflict {
 			}
 		}
 	}
-	if _, whole := writesIn(a, a.Applied+1, b.Applied); whole && sameLog(a, b, b.Applied) {
+	if _, complete := writesIn(a, a.Applied+1, b.Applied); complete && sameLog(a, b, b.Applied) {
 		all := descriptors(a, b.Applied)
 		if all[len(all)-1].Epoch.Version != b.Region.Epoch.Version {
 			return plan.RangeConflict
@@ -57,18 +57,18 @@ func descriptors(p *plan.PeerReport, index uint64) []*raftstate.Region {
 	return all
 }
 
-// rivalry returns a reason if the replicas of a region cannot go on together after another tool has
-// changed peers.
-func rivalry(g *group) string {
+// whyRivals returns a reason if the replicas of a region cannot go on together after another tool
+// has changed peers.
+func whyRivals(g *group) string {
 	newest := cluster.Newest(g.peers)
 	peers := slices.DeleteFunc(slices.Clone(g.peers),
 		func(p *plan.PeerReport) bool { return getsSnapshot(p, g.best) })
 	for i, p := range peers {
-		if outlived(p, newest) {
+		if isOutlived(p, newest) {
 			continue
 		}
 		for _, o := range peers[:i] {
-			if c := conflict(o, p); c != plan.NoConflict && !outlived(o, newest) {
+			if c := conflict(o, p); c != plan.NoConflict && !isOutlived(o, newest) {
 				return fmt.Sprintf("stores %d and %d disagree about its %s", o.StoreID,
 					p.StoreID, c)
 			}
@@ -79,7 +79,7 @@ func rivalry(g *group) string {
 				continue
 			}
 			all := descriptors(p, e.First-1)
-			if r := all[len(all)-1]; e.Changes(r) && lostPeers(r, e.Admin) {
+			if r := all[len(all)-1]; e.Changes(r) && splitsForMorePeers(r, e.Admin) {
 				return fmt.Sprintf("store %d lists too few peers for the split in log entry %d",
 					p.StoreID, e.First)
 			}
@@ -94,11 +94,11 @@ func rivalry(g *group) string {
 func getsSnapshot(p, w *plan.PeerReport) bool {
 	own, _ := p.Region.PeerOn(p.StoreID)
 	end, _ := p.LogEnd()
-	return w != nil && own.Role == raftstate.Learner && end < w.Truncated.Index && !rivals(p, w)
+	return w != nil && own.Role == raftstate.Learner && end < w.Truncated.Index && !areRivals(p, w)
 }
 
-// lostPeers tells whether a command is a split with ids for more peers than a region has.
-func lostPeers(r *raftstate.Region, a *raftstate.Admin) bool {
+// splitsForMorePeers tells whether a command is a split with ids for more peers than a region has.
+func splitsForMorePeers(r *raftstate.Region, a *raftstate.Admin) bool {
 	return a != nil && len(a.Splits) > 0 && len(a.Splits[0].NewPeerIDs) > len(r.Peers)
 }
 
@@ -106,7 +106,7 @@ func lostPeers(r *raftstate.Region, a *raftstate.Admin) bool {
 // TiKV would refuse takes effect, as it has on the other stores, unless the log shows that the
 // region went on without it.
 func asApplied(p *plan.PeerReport, r *raftstate.Region, g plan.LogGroup) *raftstate.Admin {
-	if !lostPeers(r, g.Admin) || wentOnUnsplit(p, g) {
+	if !splitsForMorePeers(r, g.Admin) || wentOnUnsplit(p, g) {
 		return g.Admin
 	}
 	a := *g.Admin
@@ -134,25 +134,25 @@ func wentOnUnsplit(p *plan.PeerReport, split plan.LogGroup) bool {
 // usedLater compares two rivals with different logs by their newest commits; 0 if that does not
 // tell. A side that was started only for a moment has the higher term, but not the newer writes.
 func usedLater(a, b *plan.PeerReport) int {
-	if !rivals(a, b) || a.NewestCommit() == 0 || b.NewestCommit() == 0 {
+	if !areRivals(a, b) || a.NewestCommit() == 0 || b.NewestCommit() == 0 {
 		return 0
 	}
-	if _, ok := forked(a, b, min(a.Last, b.Last)); !ok {
+	if _, ok := findFork(a, b, min(a.Last, b.Last)); !ok {
 		return 0
 	}
 	return cmp.Compare(a.NewestCommit(), b.NewestCommit())
 }
 
-// markWentOn marks the claims of a side that has taken writes without its rivals. Both sides may
-// have split their regions, so versions do not tell which replica clients have used last.
-func (rs *replicaSet) markWentOn(claims []claim) {
+// markWritesAlone marks the claims of a side that has taken writes without its rivals. Both sides
+// may have split their regions, so versions do not tell which replica clients have used last.
+func (rs *replicaSet) markWritesAlone(claims []claim) {
 	without := map[[2]uint64]bool{} // the first store has gone on without the second
 	went := map[uint64]bool{}       // the first stores
 	wrote := map[*group]bool{}      // has all regions with rivals
 	for i := range rs.groups {
 		g := &rs.groups[i]
 		for _, p := range g.peers {
-			if g.best == nil || !rivals(g.best, p) {
+			if g.best == nil || !areRivals(g.best, p) {
 				continue
 			}
 			_, listed := g.best.Region.PeerOn(p.StoreID)
@@ -168,12 +168,12 @@ func (rs *replicaSet) markWentOn(claims []claim) {
 	}
 	for i := range claims {
 		c := &claims[i]
-		if !c.best || c.made || !went[c.p.StoreID] {
+		if !c.best || c.splitAppliedElsewhere || !went[c.p.StoreID] {
 			continue
 		}
 		// A region that only this side knows comes from one of its splits.
 		alone, contested := wrote[c.g]
-		c.wentOn = alone || !contested && len(rs.tombs(c.g.id)) == 0 &&
+		c.tookWritesAlone = alone || !contested && len(rs.tombstonesOf(c.g.id)) == 0 &&
 			!slices.ContainsFunc(c.p.Region.Peers, func(q raftstate.Peer) bool {
 				return without[[2]uint64{c.p.StoreID, q.StoreID}]
 			})
@@ -184,7 +184,7 @@ func (rs *replicaSet) markWentOn(claims []claim) {
 func wroteWithout(w, p *plan.PeerReport) bool {
 	end, term := p.LogEnd()
 	last, _ := w.LogEnd()
-	shared, ok := forked(w, p, min(end, last))
+	shared, ok := findFork(w, p, min(end, last))
 	return w.Truncated.Term > term || slices.ContainsFunc(w.Log, func(g plan.LogGroup) bool {
 		return g.Write != nil && (g.Term > term || ok && g.Last > shared)
 	})
@@ -196,18 +196,19 @@ const ownHistory = "it has other peers, and may have followed another leader"
 // wentOwnWay tells whether p is a rival of the kept replica w that may have other writes. Raft
 // would never notice them. Only equal logs with equal timestamps rule that out.
 func wentOwnWay(w, p *plan.PeerReport) bool {
-	if !rivals(w, p) {
+	if !areRivals(w, p) {
 		return false
 	}
-	mine, whole := writesIn(w, w.Truncated.Index+1, w.Last)
+	mine, complete := writesIn(w, w.Truncated.Index+1, w.Last)
 	theirs, also := writesIn(p, p.Truncated.Index+1, p.Last)
-	return !whole || !also || mine != theirs || mine.Unstamped > 0 || w.Truncated != p.Truncated ||
+	return !complete || !also || mine != theirs || mine.Unstamped > 0 ||
+		w.Truncated != p.Truncated ||
 		w.Last != p.Last || w.LastTerm != p.LastTerm
 }
 
-// writesIn sums up the groups of a log that have any of the entries from first to last. whole is
+// writesIn sums up the groups of a log that have any of the entries from first to last. complete is
 // false if the log lacks one of these entries.
-func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, whole bool) {
+func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, complete bool) {
 	for _, g := range p.EntriesAbove(first - 1) {
 		if first > last || g.First > first || g.Kind == plan.GroupMissing {
 			break
@@ -220,12 +221,12 @@ func writesIn(p *plan.PeerReport, first, last uint64) (sum raftstate.WriteSum, w
 	return sum, first > last
 }
 
-// forked tells whether the logs of two replicas differ at or below an index. If so, it returns the
-// last entry that they are known to share.
-func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
-	if rivals(w, p) {
+// findFork tells whether the logs of two replicas differ at or below an index. If so, it returns
+// the last entry that they are known to share.
+func findFork(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
+	if areRivals(w, p) {
 		if at := skippedSplit(w); at != 0 && at <= index {
-			return parted(w, p, at), true
+			return lastSharedEntry(w, p, at), true
 		}
 		if at := min(firstOther(w, p), firstOther(p, w)); at <= index {
 			// Two leaders of one term have written the same first entry, and perhaps more.
@@ -233,20 +234,20 @@ func forked(w, p *plan.PeerReport, index uint64) (shared uint64, ok bool) {
 			for termIs(w, at, term) && termIs(p, at, term) && at > p.Truncated.Index {
 				at--
 			}
-			return parted(w, p, at), true
+			return lastSharedEntry(w, p, at), true
 		}
 	}
 	if sameLog(w, p, index) {
 		return 0, false
 	}
-	return parted(w, p, index), true
+	return lastSharedEntry(w, p, index), true
 }
 
 // skippedSplit returns the first split in the log that a replica has refused; 0 if there is none.
 // The version of the region has stayed the same after such a split.
 func skippedSplit(p *plan.PeerReport) uint64 {
 	for _, g := range p.Log {
-		if lostPeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) ||
+		if splitsForMorePeers(p.Region, g.Admin) && (wentOnUnsplit(p, g) ||
 			g.Last <= p.Applied && g.Epoch.Version == p.Region.Epoch.Version) {
 			return g.First
 		}
@@ -263,17 +264,17 @@ func termIs(p *plan.PeerReport, index, term uint64) bool {
 // entries; the highest index if no group shows that.
 func firstOther(a, b *plan.PeerReport) uint64 {
 	for _, g := range a.Log {
-		theirs, whole := writesIn(b, g.First, g.Last)
+		theirs, complete := writesIn(b, g.First, g.Last)
 		if !sameLog(a, b, g.First) ||
-			whole && g.Write != nil && sameLog(a, b, g.Last) && !within(*g.Write, theirs) {
+			complete && g.Write != nil && sameLog(a, b, g.Last) && !canBePartOf(*g.Write, theirs) {
 			return g.First
 		}
 	}
 	return ^uint64(0)
 }
 
-// within tells whether the writes of part can be among those of all.
-func within(part, all raftstate.WriteSum) bool {
+// canBePartOf tells whether the writes of part can be among those of all.
+func canBePartOf(part, all raftstate.WriteSum) bool {
 	both := all
 	both.Add(part)
 	return part.Records <= all.Records && both.MinCommitTS == all.MinCommitTS &&

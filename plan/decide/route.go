@@ -8,6 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// Two replicas can be compared only at the same log entry. The one that lags adds the effect of its
+// unapplied entries to its checksums. This file finds out for the prover of intact.go whether it
+// can.
+
 // route is how the logs of one store bring some keys to a log entry of a region. On the way, they
 // change single records only, so a sum can include their effect.
 type route struct {
@@ -33,7 +37,7 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 	for _, g := range between(t.Log, t.Applied, index) {
 		switch {
 		case g.Kind <= plan.GroupWrite || g.Kind > plan.GroupConfChange:
-			if !plainWrites(g, r.region) {
+			if !hasOnlyPlainWrites(g, r.region) {
 				return nil
 			}
 			r.idle = r.idle && g.Write == nil
@@ -43,7 +47,8 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 			}
 			after, state, _ := r.region.After(r.state, asApplied(t, r.region, g))
 			if len(outside(inside(keys, r.region), &after)) > 0 ||
-				g.Admin != nil && g.Admin.Source != nil && !x.merge(r, t.StoreID, g.Admin, keys) {
+				g.Admin != nil && g.Admin.Source != nil &&
+					!x.addMergeSource(r, t.StoreID, g.Admin, keys) {
 				return nil
 			}
 			r.region, r.state, r.idle = &after, state, false
@@ -55,9 +60,9 @@ func (x *prover) route(t *plan.PeerReport, index uint64, keys []plan.Span) *rout
 	return r
 }
 
-// merge adds the source of a merge to a route, if it has some of the keys. It returns false if the
-// store cannot bring the source to the merge.
-func (x *prover) merge(r *route, store uint64, a *raftstate.Admin, keys []plan.Span) bool {
+// addMergeSource adds the source of a merge to a route, if it has some of the keys. It returns
+// false if the store cannot bring the source to the merge.
+func (x *prover) addMergeSource(r *route, store uint64, a *raftstate.Admin, keys []plan.Span) bool {
 	if keys = inside(keys, a.Source); len(keys) == 0 {
 		return true
 	}
@@ -93,8 +98,9 @@ func (x *prover) peer(region, store uint64) *plan.PeerReport {
 	return nil
 }
 
-// plainWrites tells whether log entries do no more than put and delete single records of a region.
-func plainWrites(g plan.LogGroup, r *raftstate.Region) bool {
+// hasOnlyPlainWrites tells whether log entries do no more than put and delete single records of a
+// region.
+func hasOnlyPlainWrites(g plan.LogGroup, r *raftstate.Region) bool {
 	return g.Kind <= plan.GroupWrite && g.Blocked == "" && (g.Write == nil ||
 		g.Write.Ingests+g.Write.DeleteRanges == 0 && g.Epoch.Version == r.Epoch.Version)
 }

@@ -9,16 +9,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// taking is what a kept replica can take from others, because no replica of the region is intact.
-// repair/rows has the rules for single rows.
-type taking struct {
+// rowJoin is what a kept replica can take from others, because no replica of its region is intact.
+// For example, store 1 has lost an SST with the rows a to c, and store 2 one with x to z. The plan
+// keeps store 1, and gives it a to c from store 2. repair/rows has the rules for single rows.
+type rowJoin struct {
+	// findRowSources sets the fields up to behind. kept gets the rows. after is the outcome of its
+	// log, and spans are the keys at which it may lack rows.
 	kept  *plan.PeerReport
-	after outcome // of its log
+	after outcome
 	spans []plan.Span
 	from  []*plan.PeerReport // replicas that may have more rows
-	// logs: the data of the replica are intact. It only takes rows from log entries that nobody can
-	// apply, because earlier entries are lost.
-	logs bool
+	// onlyLogs: the data of the replica are intact. It only takes rows from log entries that nobody
+	// can apply, because earlier entries are lost.
+	onlyLogs bool
 	// behind: the replica lacks log entries, of its own region or of one that it was merged into.
 	behind bool
 
@@ -28,11 +31,11 @@ type taking struct {
 	waits   bool
 }
 
-// take returns what a kept replica can take in a span; nil if there is nothing.
-func (cp *changePlanner) take(w *plan.PeerReport, o outcome, in plan.Span) *taking {
+// findRowSources returns what a kept replica can take in a span; nil if there is nothing.
+func (cp *changePlanner) findRowSources(w *plan.PeerReport, o outcome, in plan.Span) *rowJoin {
 	// A rewind keeps several replicas, unless the best one has gaps.
-	intact := cp.replicas.gaps(w, o) == ""
-	if cp.rewind() && (intact || !cp.heals() && !w.Differs) {
+	intact := cp.replicas.whyGaps(w, o) == ""
+	if cp.rewinds() && (intact || !cp.heals() && !w.Differs) {
 		return nil
 	}
 	// A log with entries that only TiKV can apply must stay.
@@ -40,25 +43,25 @@ func (cp *changePlanner) take(w *plan.PeerReport, o outcome, in plan.Span) *taki
 		!appliesOffline(w, o) {
 		return nil
 	}
-	t := &taking{kept: w, after: o, spans: cp.replicas.holes(w, o, in, "")}
+	t := &rowJoin{kept: w, after: o, spans: cp.replicas.gapSpans(w, o, in, "")}
 	lost := uint64(0) // the first log entry that the region loses
 	if all := cp.effects.lostEntries[cp.replicas.group(w.RegionID)]; len(all) > 0 {
 		lost = all[0].First
 	}
-	if r := cp.rests[w]; r != nil && len(r.holes) > 0 {
+	if r := cp.borrowed[w]; r != nil && len(r.holes) > 0 {
 		lost = r.holes[0].First
 	}
 	if t.behind = lost != 0 || cp.lacksMerge(in); t.behind {
-		t.logs, t.spans = len(t.spans) == 0, []plan.Span{in}
+		t.onlyLogs, t.spans = len(t.spans) == 0, []plan.Span{in}
 	}
-	t.from = cp.sources(t)
+	t.from = cp.replicasWithRows(t)
 	// The data of another replica may have what the log lacks.
-	t.logs = t.logs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
+	t.onlyLogs = t.onlyLogs && !slices.ContainsFunc(t.from, func(p *plan.PeerReport) bool {
 		return p.RegionID == w.RegionID && lost != 0 && p.Applied >= lost && p != w ||
 			p.RegionID != w.RegionID && p.StoreID != w.StoreID &&
 				plan.Overlaps(p.Region.StartKey, p.Region.EndKey, in.Start, in.End)
 	})
-	if t.logs {
+	if t.onlyLogs {
 		t.from = slices.DeleteFunc(t.from, func(p *plan.PeerReport) bool {
 			return !hasWrites(p, w, o)
 		})
@@ -97,14 +100,14 @@ func hasWrites(p, w *plan.PeerReport, o outcome) bool {
 	})
 }
 
-// sources returns the replicas that have rows in the spans. A replica that is older than an earlier
-// repair is none: its rows may have been deleted since.
-func (cp *changePlanner) sources(t *taking) (out []*plan.PeerReport) {
+// replicasWithRows returns the replicas that have rows in the spans. A replica that is older than
+// an earlier repair is none: its rows may have been deleted since.
+func (cp *changePlanner) replicasWithRows(t *rowJoin) (out []*plan.PeerReport) {
 	see := func(p *plan.PeerReport) {
 		end, _ := p.LogEnd()
 		at := plan.RegionStore{Region: p.RegionID, Store: p.StoreID}
 		if (p != t.kept || end > t.after.index) && p.Usable && cp.replicas.refused[at] == "" &&
-			!cp.isOld(p) && !outlived(p, t.kept) && !slices.Contains(out, p) {
+			!cp.isOld(p) && !isOutlived(p, t.kept) && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
 	}
@@ -126,9 +129,10 @@ func (cp *changePlanner) sources(t *taking) (out []*plan.PeerReport) {
 	return out
 }
 
-// joinRows returns the rows that a kept replica takes from others. It first asks the store of the
-// kept replica for sums of its rows, and then the others for the rows that differ.
-func (cp *changePlanner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
+// joinRows returns the rows that a kept replica takes from others; nil if there are none, or if
+// answers are missing. It first asks the store of the kept replica for checksums of its rows, and
+// then the others for the rows that differ.
+func (cp *changePlanner) joinRows(region uint64, t *rowJoin) (j *plan.JoinRows) {
 	if t == nil {
 		return nil
 	}
@@ -140,14 +144,14 @@ func (cp *changePlanner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	ask := plan.DiffQuery{Resolved: j.Resolved, Spans: t.spans}
 	var own intactSpans
 	others := make([]intactSpans, len(t.from))
-	if !t.logs {
-		own, others = cp.intactParts(t)
-		ask.Spans = pieces(t.spans, append([]intactSpans{own}, others...))
+	if !t.onlyLogs {
+		own, others = cp.findIntactSpans(t)
+		ask.Spans = cutAtBorders(t.spans, append([]intactSpans{own}, others...))
 	}
 	// An answer counts only for the same question.
 	name := fmt.Sprintf("%d-%d-%s", region, t.kept.StoreID,
-		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.logs, j.Resolved, ask.Spans)))
-	if !t.logs {
+		plan.FingerprintOf(fmt.Appendf(nil, "%t %d %x", t.onlyLogs, j.Resolved, ask.Spans)))
+	if !t.onlyLogs {
 		q := plan.AskSums.Pose("sums-"+name, []uint64{t.kept.StoreID},
 			"which rows the kept copy has",
 			plan.SumsQuery{RegionID: t.kept.RegionID, Spans: ask.Spans, Resolved: j.Resolved})
@@ -167,7 +171,7 @@ func (cp *changePlanner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 	}
 	for i, p := range t.from {
 		q, kind := ask, plan.AskRows
-		q.RegionID, q.Void = p.RegionID, cp.replicas.void(p)
+		q.RegionID, q.Void = p.RegionID, cp.replicas.voidEntries(p)
 		id := fmt.Sprintf("rows-%s-%d-%d", name, p.StoreID, p.RegionID)
 		if q.Entries = others[i].entries; len(q.Entries) > 0 {
 			kind = plan.AskRowsAfter
@@ -188,7 +192,8 @@ func (cp *changePlanner) joinRows(region uint64, t *taking) (j *plan.JoinRows) {
 			r.IntactIn = others[i].at(r.Span)
 			r.Intact = r.IntactIn.All()
 			j.Rows = append(j.Rows, r)
-			if len(r.Records) > 0 && isThinned(p) && (t.logs || !has(t.current[i], r.Span)) {
+			if len(r.Records) > 0 && isThinned(p) &&
+				(t.onlyLogs || !anyCovers(t.current[i], r.Span)) {
 				cp.effects.fromLagging = append(cp.effects.fromLagging, r.Span)
 			}
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// schemaAt returns TiDB's schema as the kept replicas have it at a time. It returns nil if the
+// askSchema returns TiDB's schema as the kept replicas have it at a time. It returns nil if the
 // cluster has no TiDB, or if an answer is missing; then the plan has the question. needed: the plan
-// is not final without the answer. It must run after transactions.
-func (rv *review) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
+// is not final without the answer.
+func (rv *review) askSchema(at mvcc.TS, needed bool) *plan.Schema {
 	if len(rv.reports.Tables) == 0 {
 		return nil
 	}
@@ -22,7 +22,7 @@ func (rv *review) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
 	}
 	spans := []plan.Span{userSpan(tidb.TableRange()), userSpan(tidb.DatabaseRange()),
 		userSpan(tidb.GlobalIDRange())}
-	parts, whole, answered := askKept(rv, plan.AskSchema, spans, needed, "TiDB's schema",
+	parts, complete, answered := askKept(rv, plan.AskSchema, spans, needed, "TiDB's schema",
 		func(rows plan.KeptRows) plan.SchemaQuery {
 			return plan.SchemaQuery{At: at, KeptRows: rows}
 		})
@@ -30,7 +30,7 @@ func (rv *review) schemaAt(at mvcc.TS, needed bool) *plan.Schema {
 		return nil
 	}
 	s := plan.JoinSchemas(parts)
-	s.Partial = s.Partial || !whole
+	s.Partial = s.Partial || !complete
 	rv.schemas[at] = s
 	return s
 }
@@ -40,11 +40,11 @@ func userSpan(lower, upper []byte) plan.Span {
 	return plan.Span{Start: mvcc.EncodeBytes(nil, lower), End: mvcc.EncodeBytes(nil, upper)}
 }
 
-// askKept asks each store about its kept replicas in some spans, and returns the answers. whole is
-// false if the result of the plan has other rows in the spans than these replicas show.
+// askKept asks each store about its kept replicas in some spans, and returns the answers. complete
+// is false if the result of the plan has other rows in the spans than these replicas show.
 func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, needed bool,
-	reason string, query func(plan.KeptRows) A) (answers []*R, whole, answered bool) {
-	kept, whole := rv.keptRows(spans)
+	reason string, query func(plan.KeptRows) A) (answers []*R, complete, answered bool) {
+	kept, complete := rv.keptRows(spans)
 	answered = true
 	for _, store := range slices.Sorted(maps.Keys(kept)) {
 		q := kind.Pose("", []uint64{store}, reason, query(*kept[store]))
@@ -56,20 +56,20 @@ func askKept[A, R any](rv *review, kind plan.Kind[A, R], spans []plan.Span, need
 			answered = false
 		}
 	}
-	return answers, whole, answered
+	return answers, complete, answered
 }
 
 // keptRows divides spans among the stores whose replicas the plan keeps.
-func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, whole bool) {
-	kept, whole = map[uint64]*plan.KeptRows{}, true
+func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, complete bool) {
+	kept, complete = map[uint64]*plan.KeptRows{}, true
 	regions, logs := map[plan.RegionStore]bool{}, rv.replicas.newKeptLogs()
 	for _, s := range plan.Union(spans) {
-		for _, x := range rv.keys.winnersOf(s.Start, s.End) {
+		for _, x := range rv.keys.piecesOf(s.Start, s.End) {
 			if x.claim == nil || x.p.HasSnapshot() {
-				whole = false
+				complete = false
 				continue
 			}
-			whole = whole && rv.replicas.gaps(x.p, rv.replicas.follow(x.p)) == ""
+			complete = complete && rv.replicas.whyGaps(x.p, rv.replicas.follow(x.p)) == ""
 			store := x.p.StoreID
 			if kept[store] == nil {
 				kept[store] = &plan.KeptRows{}
@@ -87,5 +87,5 @@ func (rv *review) keptRows(spans []plan.Span) (kept map[uint64]*plan.KeptRows, w
 			kept[l.StoreID].Commits = append(kept[l.StoreID].Commits, c)
 		}
 	}
-	return kept, whole
+	return kept, complete
 }

@@ -11,8 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// losses returns the loss statement. It runs after consistency.
-func (rv *review) losses(doubts []doubt) *plan.Losses {
+// This file makes the loss statement: which keys lack writes after the repair, of which time, and
+// why.
+
+// stateLosses returns the loss statement. It adds the doubts and the torn transactions to the
+// losses that the steps have noted. The rewind of a single store has no statement.
+func (rv *review) stateLosses(doubts []doubt) *plan.Losses {
 	if rv.Alone() {
 		return nil
 	}
@@ -20,7 +24,7 @@ func (rv *review) losses(doubts []doubt) *plan.Losses {
 	for _, p := range rv.reports.PD {
 		// A PD that knows no later time than the stores is an old copy. If stores are lost, PD can
 		// have been cut off together with the others.
-		if !rv.rewind() && p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
+		if !rv.rewinds() && p.TSO >= rv.MaxTS() && len(rv.opt.FailedStores) == 0 {
 			until = max(until, p.TSO)
 		}
 	}
@@ -58,7 +62,7 @@ func (rv *review) whyOpen(x *piece) plan.LossCause {
 		return plan.LossRaftLog
 	case has(func(id uint64) bool { return rv.Store(id) == nil || rv.Abandoned(id) }):
 		return plan.LossStores
-	case rv.ends.short(x):
+	case rv.ends.lacksCommitted(x):
 		return plan.LossEntries
 	case rv.ends.skewed:
 		return plan.LossSkewed
@@ -68,10 +72,10 @@ func (rv *review) whyOpen(x *piece) plan.LossCause {
 	return plan.LossStores
 }
 
-// healed decides whether damaged files cost data. The repair takes out what cannot be read. That is
-// a loss only if a kept replica of the store lacks records. A damaged raft log may have had
+// rateDamage decides whether damaged files cost data. The repair takes out what cannot be read.
+// That is a loss only if a kept replica of the store lacks records. A damaged raft log may have had
 // committed entries that no other log has, if a majority of a region has such logs.
-func (rv *review) healed() {
+func (rv *review) rateDamage() {
 	logs := map[uint64]bool{}
 	for _, p := range rv.notes.problems {
 		if store, d := problem.DamageOf(p); d != nil &&
@@ -93,14 +97,14 @@ func (rv *review) healed() {
 	}
 }
 
-// window returns the time from which writes may be missing: from the end of the first replica to
-// PD's last timestamp.
-func (rv *review) window(c *plan.Consistency) string {
+// describeWindow returns the time from which writes may be missing: from the end of the first
+// replica to PD's last timestamp.
+func (rv *review) describeWindow(c *plan.Consistency) string {
 	last := mvcc.TS(0)
 	for _, p := range rv.reports.PD {
 		last = max(last, p.TSO)
 	}
-	since := rv.newest()
+	since := rv.newestCommit()
 	if since == 0 {
 		return ""
 	}

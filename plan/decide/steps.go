@@ -42,23 +42,23 @@ func planAllStores(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dr
 
 	// All is decided. The review only describes the result.
 	rv := newReview(replicas, keys, ends, txns, effects, n)
-	late := rv.lateRows()
+	late := rv.checkLateRows()
 	counters, counterLags := rv.checkCounters(late)
-	verdict, doubts := rv.consistency(counterLags)
-	verdict.Step = rv.jobs(late, verdict.TS)
+	verdict, doubts := rv.judgeConsistency(counterLags)
+	verdict.Step = rv.checkJobs(late, verdict.TS)
 	if needs := replicas.needs.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.healed()
+	rv.rateDamage()
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters, p.Consistency = txns.verdicts, counters, verdict
-	p.Losses = rv.losses(doubts)
+	p.Losses = rv.stateLosses(doubts)
 	p.Summary = summarise(in, changes, effects)
-	if in.rewind() {
+	if in.rewinds() {
 		describeRewind(p, in, rv.schemas[p.ToTS])
 	} else if p.Summary.LossCertain+p.Summary.LossMaybe > 0 {
-		p.Summary.Window = rv.window(verdict)
+		p.Summary.Window = rv.describeWindow(verdict)
 	}
 	if p.Final {
 		p.PD, p.AfterRepair = plan.JoinPDSummaries(in.reports.PD), plan.AfterRepair(p, in.reports)
@@ -79,7 +79,7 @@ func planOneStore(in *input, replicas *replicaSet, keys *keyMap, n *notes) (*dra
 	if needs := replicas.needs.regions; len(needs) > 0 {
 		return nil, needs
 	}
-	rv.healed()
+	rv.rateDamage()
 
 	p := assemble(in, changes, n)
 	p.Txns, p.Counters = []txn.TxnVerdict{}, counters

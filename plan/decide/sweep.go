@@ -39,27 +39,38 @@ func (km *keyMap) shareOf(g *group) *share { return &km.shares[g.at] }
 
 // claim is a part of the key space that one replica can serve.
 type claim struct {
+	// appendClaims sets these. The replica p of the group g has the keys of region, after its
+	// unapplied entries.
 	region *raftstate.Region
 	g      *group
 	p      *plan.PeerReport
-	child  bool // region is created by a split in the log of p
-	made   bool // and another survivor has applied the split: its replica is newer
-	wonAll bool // no newer replica has any of its keys
+	// child: region is not that of g, but one that a split in the log of p creates.
+	child bool
+	// splitAppliedElsewhere: another store has applied that split, so its replica is newer.
+	splitAppliedElsewhere bool
+	// wonAll: no newer replica has any of its keys. divideKeys sets it after the first division.
+	wonAll bool
 
-	// These fields decide which replica is the newest, in this order.
-	current     bool // the replica is not abandoned: see isOld
-	wentOn      bool // see markWentOn
-	version     uint64
-	best        bool // its region keeps this replica
+	// The other fields decide which claim is the newest, in this order. notAbandoned: no earlier
+	// repair has given up the store, and PD has not deleted the region.
+	notAbandoned bool
+	// tookWritesAlone: another tool has parted the replicas into two raft groups, and clients have
+	// written to this one. markWritesAlone sets it.
+	tookWritesAlone bool
+	// version is that of the region's epoch. Each split and each merge raises it.
+	version uint64
+	// best: p is the best replica of its region.
+	best bool
+	// term and index are those of the last entry that p can apply.
 	term, index uint64
 }
 
-func (c *claim) newer(o *claim) bool {
-	return cmp.Or(cmp.Compare(plan.Btoi(c.current), plan.Btoi(o.current)),
-		cmp.Compare(plan.Btoi(c.wentOn), plan.Btoi(o.wentOn)),
+func (c *claim) isNewer(o *claim) bool {
+	return cmp.Or(cmp.Compare(plan.Btoi(c.notAbandoned), plan.Btoi(o.notAbandoned)),
+		cmp.Compare(plan.Btoi(c.tookWritesAlone), plan.Btoi(o.tookWritesAlone)),
 		cmp.Compare(c.version, o.version),
 		cmp.Compare(plan.Btoi(c.best), plan.Btoi(o.best)),
-		cmp.Compare(plan.Btoi(o.made), plan.Btoi(c.made)),
+		cmp.Compare(plan.Btoi(o.splitAppliedElsewhere), plan.Btoi(c.splitAppliedElsewhere)),
 		cmp.Compare(c.term, o.term),
 		cmp.Compare(c.index, o.index), cmp.Compare(o.g.id, c.g.id),
 		cmp.Compare(o.p.StoreID, c.p.StoreID)) > 0
@@ -68,13 +79,15 @@ func (c *claim) newer(o *claim) bool {
 // piece is a part of the key space, with the claim of the newest replica; nil: no survivor has
 // these keys, or settled regions have them.
 type piece struct {
+	// start and end are encoded keys, as in a region's range. An empty end is no bound.
 	start, end raftstate.Key
 	*claim
-	packed bool // see markPacked
+	// packed: the keys belong to packed regions, which need no change. markPacked sets it.
+	packed bool
 }
 
-// whole tells whether the replica won its whole claim.
-func (p piece) whole() bool {
+// isEntireClaim tells whether the replica won all keys of its claim.
+func (p piece) isEntireClaim() bool {
 	return bytes.Equal(p.start, p.region.StartKey) && bytes.Equal(p.end, p.region.EndKey)
 }
 
@@ -82,15 +95,15 @@ func (p piece) whole() bool {
 func divideKeys(replicas *replicaSet, n *notes) *keyMap {
 	km := &keyMap{input: replicas.input, replicas: replicas,
 		shares: make([]share, len(replicas.groups))}
-	claims := replicas.claims()
-	replicas.markWentOn(claims)
+	claims := replicas.collectClaims()
+	replicas.markWritesAlone(claims)
 	slices.SortFunc(claims, func(a, b claim) int {
 		return bytes.Compare(a.region.StartKey, b.region.StartKey)
 	})
 	km.pieces = divide(claims, func(*claim) bool { return true })
 	for _, x := range km.pieces {
 		if x.claim != nil {
-			x.wonAll = x.whole()
+			x.wonAll = x.isEntireClaim()
 		}
 	}
 	km.uncover(claims, n)
@@ -149,8 +162,8 @@ func appendPiece(all []piece, x piece) []piece {
 	return append(all, x)
 }
 
-// winnersOf returns the pieces that overlap a range.
-func (km *keyMap) winnersOf(start, end raftstate.Key) []piece {
+// piecesOf returns the pieces that overlap a range.
+func (km *keyMap) piecesOf(start, end raftstate.Key) []piece {
 	all := piecesIn(km.pieces, start, end)
 	if slices.ContainsFunc(all, func(x piece) bool { return x.packed }) {
 		km.replicas.needs.add(km.reports.Packed.In(plan.Span{Start: start, End: end})...)
@@ -175,7 +188,7 @@ func piecesIn(all []piece, start, end raftstate.Key) []piece {
 type claimHeap []*claim
 
 func (h claimHeap) Len() int           { return len(h) }
-func (h claimHeap) Less(i, j int) bool { return h[i].newer(h[j]) }
+func (h claimHeap) Less(i, j int) bool { return h[i].isNewer(h[j]) }
 func (h claimHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *claimHeap) Push(x any)        { *h = append(*h, x.(*claim)) }
 func (h *claimHeap) Pop() any {
@@ -185,10 +198,10 @@ func (h *claimHeap) Pop() any {
 	return x
 }
 
-// claims returns the claims of all regions. Normally, only the best replica of a region has claims.
-// Another replica has claims if it has keys that the best replica lacks: a replica that lags behind
-// a split still has the other half.
-func (rs *replicaSet) claims() []claim {
+// collectClaims returns the claims of all regions. Normally, only the best replica of a region has
+// claims. Another replica has claims if it has keys that the best replica lacks: a replica that
+// lags behind a split still has the other half.
+func (rs *replicaSet) collectClaims() []claim {
 	out := make([]claim, 0, len(rs.groups))
 	for i := range rs.groups {
 		g := &rs.groups[i]
@@ -197,36 +210,36 @@ func (rs *replicaSet) claims() []claim {
 		}
 		region, _ := g.outcome.region(g.best, g.outcome.index)
 		version := plan.RangeVersion(region)
-		out = rs.claim(out, g, g.best, g.outcome, version)
+		out = rs.appendClaims(out, g, g.best, g.outcome, version)
 		for _, p := range g.peers {
-			if p != g.best && rs.usable(p) &&
+			if p != g.best && rs.isUsable(p) &&
 				!plan.Covers(region.StartKey, region.EndKey, p.Region.StartKey, p.Region.EndKey) {
-				out = rs.claim(out, g, p, rs.follow(p), version)
+				out = rs.appendClaims(out, g, p, rs.follow(p), version)
 			}
 		}
 	}
 	return out
 }
 
-// claim adds the claims of one replica to out: for the region itself, and for the regions that
-// splits in its log create. top is the version of the region's best replica. No other replica of
-// the region gets a higher version.
-func (rs *replicaSet) claim(out []claim, g *group, p *plan.PeerReport, o outcome,
+// appendClaims adds the claims of one replica to out: for the region itself, and for the regions
+// that splits in its log create. top is the version of the region's best replica. No other replica
+// of the region gets a higher version.
+func (rs *replicaSet) appendClaims(out []claim, g *group, p *plan.PeerReport, o outcome,
 	top uint64) []claim {
 	region, _ := o.region(p, o.index)
-	c := claim{region: region, g: g, p: p, current: !rs.isOld(p),
+	c := claim{region: region, g: g, p: p, notAbandoned: !rs.isOld(p),
 		version: min(region.Epoch.Version, top),
 		best:    p == g.best, term: o.term, index: o.index}
 	if c.best {
 		c.version = top
 	}
 	out = append(out, c)
-	for i := range o.steps {
-		for j := range o.steps[i].children {
-			r := &o.steps[i].children[j]
+	for i := range o.changes {
+		for j := range o.changes[i].children {
+			r := &o.changes[i].children[j]
 			made := rs.group(r.ID) != nil && rs.group(r.ID).best != nil
-			out = append(out, claim{region: r, g: g, p: p, child: true, made: made,
-				current: c.current, version: min(r.Epoch.Version, top),
+			out = append(out, claim{region: r, g: g, p: p, child: true, splitAppliedElsewhere: made,
+				notAbandoned: c.notAbandoned, version: min(r.Epoch.Version, top),
 				best: c.best, term: c.term, index: c.index})
 		}
 	}
@@ -236,7 +249,7 @@ func (rs *replicaSet) claim(out []claim, g *group, p *plan.PeerReport, o outcome
 // pieceOf returns the piece of the key space that has a raw user key.
 func (km *keyMap) pieceOf(user []byte) *piece {
 	key := mvcc.EncodeBytes(nil, user)
-	return &km.winnersOf(key, append(key, 0))[0]
+	return &km.piecesOf(key, append(key, 0))[0]
 }
 
 // peekAt is pieceOf for a caller that does not need the region if it is packed.

@@ -16,13 +16,14 @@ type tear struct {
 	in            *piece // without a claim, no T makes the transaction whole
 }
 
-func (t *transactions) tear(start, commit mvcc.TS, key []byte, x *piece) {
+// addTear notes that a committed transaction lacks a raw user key in a piece.
+func (t *transactions) addTear(start, commit mvcc.TS, key []byte, x *piece) {
 	t.tears = append(t.tears, tear{start, commit, key, x})
-	t.lacks(x, key, commit)
+	t.addMissingWrite(x, key, commit)
 }
 
-// lacks notes that a piece lacks a part of a transaction, at a raw user key.
-func (t *transactions) lacks(x *piece, key []byte, commit mvcc.TS) {
+// addMissingWrite notes that a piece lacks a part of a transaction, at a raw user key.
+func (t *transactions) addMissingWrite(x *piece, key []byte, commit mvcc.TS) {
 	t.lacking[pieceTable{x, tableOf(key)}] = true
 	t.lags.add(x, commit)
 }
@@ -54,7 +55,7 @@ func (in *input) loggedTxns() []*plan.LoggedTxn {
 }
 
 // findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
-// withUnsettled has unpacked each one that could have such a tear.
+// unpackUnsettled has unpacked each one that could have such a tear.
 func (le *logEnds) findEarlyTears() {
 	for _, t := range le.loggedTxns() {
 		for _, key := range t.Keys {
@@ -65,9 +66,9 @@ func (le *logEnds) findEarlyTears() {
 	}
 	// A region with a quorum lacks a key only if the stores are of different moments. A key that GC
 	// may have deleted does not prove that: a log can be empty, or end with the deletions of GC.
-	isComplete := func(t tear) bool { return le.closed(t.in) == mvcc.MaxTS }
+	isComplete := func(t tear) bool { return le.completeUntil(t.in) == mvcc.MaxTS }
 	le.skewed = le.skewed || slices.ContainsFunc(le.earlyTears,
-		func(t tear) bool { return isComplete(t) && !le.collected(t.commit) })
+		func(t tear) bool { return isComplete(t) && !le.mayBeCollected(t.commit) })
 	if !le.skewed {
 		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)
 	}
@@ -76,15 +77,15 @@ func (le *logEnds) findEarlyTears() {
 // findTears asks the stores for the other keys of logged transactions that a replica may lack.
 func (tj *txnJudge) findTears() {
 	for _, t := range tj.ends.earlyTears {
-		tj.txns.tear(t.start, t.commit, t.key, t.in)
+		tj.txns.addTear(t.start, t.commit, t.key, t.in)
 	}
 	asked := 0
 	for _, t := range tj.loggedTxns() {
 		for _, key := range t.Keys {
 			x := tj.keys.peekAt(key)
-			if x.claim == nil || tj.ends.endsBefore(x, key, t) || tj.collected(t.CommitTS) ||
-				tj.rewind() && t.CommitTS > tj.opt.ToTS ||
-				consistent.Decided(max(tj.ends.closed(x),
+			if x.claim == nil || tj.ends.endsBefore(x, key, t) || tj.mayBeCollected(t.CommitTS) ||
+				tj.rewinds() && t.CommitTS > tj.opt.ToTS ||
+				consistent.Decided(max(tj.ends.completeUntil(x),
 					tj.replicas.activity(x).Mark)) >= t.CommitTS {
 				continue
 			}
@@ -92,9 +93,9 @@ func (tj *txnJudge) findTears() {
 				return
 			}
 			q := keyQuestion(key, t.StartTS, []uint64{x.p.StoreID})
-			if tj.txns.evidence.has(q, tj.opt.Consistent) &&
+			if tj.txns.evidence.ask(q, tj.opt.Consistent) &&
 				tj.txns.evidence.state(key, t.StartTS) == keyMissing {
-				tj.txns.tear(t.StartTS, t.CommitTS, key, x)
+				tj.txns.addTear(t.StartTS, t.CommitTS, key, x)
 			}
 		}
 	}
@@ -107,7 +108,7 @@ func (le *logEnds) endsBefore(x *piece, key []byte, t *plan.LoggedTxn) bool {
 	}
 	a, r, encoded := le.replicas.activity(x), x.p.Region, mvcc.EncodeBytes(nil, key)
 	// GC can delete all newer records, but not the end of a log.
-	return a.Bound != 0 && a.Bound < t.StartTS && le.replicas.asReported(x) &&
+	return a.Bound != 0 && a.Bound < t.StartTS && le.replicas.isAsReported(x) &&
 		plan.Overlaps(r.StartKey, r.EndKey, encoded, append(encoded, 0)) &&
-		!(x.p.Quiet() && le.collected(t.CommitTS))
+		!(x.p.Quiet() && le.mayBeCollected(t.CommitTS))
 }

@@ -18,7 +18,7 @@ import (
 // decideTransactions sets all fields.
 type transactions struct {
 	// evidence has the records that the stores have found of them.
-	evidence *answered
+	evidence *txnEvidence
 	// verdicts say, in a rewind, which transactions with locks have committed by T.
 	verdicts []txn.TxnVerdict
 	// lockCommits has the commit_ts of each committed transaction that has locks, by its start_ts.
@@ -55,7 +55,7 @@ type txnJudge struct {
 // decideTransactions decides the transactions that have locks, and looks for torn ones. It uses the
 // reports and the answers of the stores. If an answer is missing, it adds a question to the notes.
 func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *notes) *transactions {
-	txns := &transactions{evidence: newAnswered(replicas, keys, n), verdicts: []txn.TxnVerdict{},
+	txns := &transactions{evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
 		lockCommits: map[mvcc.TS]mvcc.TS{}, commits: map[string][]plan.LockCommit{},
 		lags: lags{}, locked: map[*piece]mvcc.TS{}, lacking: map[pieceTable]bool{}}
 	tj := &txnJudge{replicas.input, replicas, keys, ends, n, txns}
@@ -64,15 +64,16 @@ func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds, n *no
 	return txns
 }
 
-// locked is a transaction that has locks on some store.
-type locked struct {
+// lockedTxn is a transaction that has locks on some store.
+type lockedTxn struct {
 	mvcc.TxnKey
+	// locks are those of all stores, as lockedTxns has collected them.
 	locks []*plan.LockReport
 	keys  []string // that its locks name: the primary, and the secondaries of an async commit
 }
 
 // earliest returns the lowest commit_ts that the locks allow.
-func (t *locked) earliest() (ts mvcc.TS) {
+func (t *lockedTxn) earliest() (ts mvcc.TS) {
 	for _, l := range t.locks {
 		ts = max(ts, l.StartTS+1, l.ForUpdateTS+1, l.MinCommitTS)
 	}
@@ -80,15 +81,15 @@ func (t *locked) earliest() (ts mvcc.TS) {
 }
 
 // lockedTxns returns the transactions of the reported locks, by start_ts, up to until.
-func (in *input) lockedTxns(until mvcc.TS) (out []*locked) {
-	all := map[mvcc.TxnKey]*locked{}
+func (in *input) lockedTxns(until mvcc.TS) (out []*lockedTxn) {
+	all := map[mvcc.TxnKey]*lockedTxn{}
 	for _, l := range in.reports.Locks {
 		if l.StartTS > until {
 			continue // in a report that was made without T
 		}
 		k := txn.KeyOf(l.Lock())
 		if all[k] == nil {
-			all[k] = &locked{TxnKey: k, keys: []string{k.Primary}}
+			all[k] = &lockedTxn{TxnKey: k, keys: []string{k.Primary}}
 		}
 		t := all[k]
 		t.locks = append(t.locks, l)
@@ -116,16 +117,16 @@ func (tj *txnJudge) decideLocks() {
 	// If no region can lag, clients resolve every lock. Only damage or an earlier repair can have
 	// left one that they fail on.
 	lags := tj.ends.mayLag()
-	if !tj.rewind() && !lags {
-		all = slices.DeleteFunc(all, func(t *locked) bool { return !tj.mayBeStuck(t) })
+	if !tj.rewinds() && !lags {
+		all = slices.DeleteFunc(all, func(t *lockedTxn) bool { return !tj.mayBeStuck(t) })
 	}
 	// Without a rewind, a plan without the answers only leaves the locks as they are.
-	needed := tj.rewind() || lags && tj.opt.Consistent
-	searched := !tj.rewind() && !lags || tj.searchCommits(j, all)
+	needed := tj.rewinds() || lags && tj.opt.Consistent
+	searched := !tj.rewinds() && !lags || tj.searchCommits(j, all)
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range all {
-		v, answered := tj.verdict(j, t, needed)
-		if tj.rewind() {
+		v, answered := tj.findOutcome(j, t, needed)
+		if tj.rewinds() {
 			tj.txns.verdicts = append(tj.txns.verdicts,
 				txn.TxnVerdict{Txn: t.TxnKey, Verdict: v, Locks: len(t.locks)})
 		}
@@ -134,36 +135,37 @@ func (tj *txnJudge) decideLocks() {
 		}
 		tj.noteLocked(t, v)
 		switch {
-		case !tj.rewind() && v.Outcome == txn.OutcomeCommitted:
+		case !tj.rewinds() && v.Outcome == txn.OutcomeCommitted:
 			tj.commitLocks(t, v.CommitTS)
-		case tj.rewind() && v.Outcome == txn.OutcomeUnknown && searched:
+		case tj.rewinds() && v.Outcome == txn.OutcomeUnknown && searched:
 			unresolved.Keys += len(t.locks)
 			unresolved.Txns = append(unresolved.Txns, t.TxnKey)
 		}
 	}
 	if unresolved.Keys > 0 {
-		tj.notes.problem(&unresolved)
+		tj.notes.addProblem(&unresolved)
 	}
 }
 
 // searchCommits asks all stores for commit records of the transactions, at keys that no lock names.
 // It returns false if the answers are missing.
-func (tj *txnJudge) searchCommits(j *txn.Judge, all []*locked) bool {
+func (tj *txnJudge) searchCommits(j *txn.Judge, all []*lockedTxn) bool {
 	q := tj.commitsQuestion(tj.lastTS(), slices.DeleteFunc(slices.Clone(all),
-		func(t *locked) bool { return j.Late(t.TxnKey) != "" }))
+		func(t *lockedTxn) bool { return j.Late(t.TxnKey) != "" }))
 	if q == nil || !tj.HasActivity() {
 		return true
 	}
 	// The plan that has found T has asked about all locks, and about all times.
 	if tj.opt.Found != nil &&
-		tj.answeredBy(tj.commitsQuestion(mvcc.MaxTS, tj.lockedTxns(mvcc.MaxTS))) {
+		tj.isAnswered(tj.commitsQuestion(mvcc.MaxTS, tj.lockedTxns(mvcc.MaxTS))) {
 		return true
 	}
-	return tj.txns.evidence.has(q, tj.rewind() || tj.opt.Consistent)
+	return tj.txns.evidence.ask(q, tj.rewinds() || tj.opt.Consistent)
 }
 
-// commitsQuestion returns nil if there is no transaction.
-func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Question {
+// commitsQuestion asks all stores for any commit record of some transactions, up to a time. It
+// returns nil if there is no transaction.
+func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*lockedTxn) *plan.Question {
 	q := plan.CommitsQuery{Until: until}
 	for _, t := range txns {
 		q.Starts = append(q.Starts, t.StartTS)
@@ -176,15 +178,17 @@ func (tj *txnJudge) commitsQuestion(until mvcc.TS, txns []*locked) *plan.Questio
 		"whether transactions with locks have committed at other keys", q)
 }
 
-// verdict returns the outcome of a transaction, and whether the stores were asked about its keys.
-func (tj *txnJudge) verdict(j *txn.Judge, t *locked, needed bool) (v txn.Verdict, answered bool) {
+// findOutcome returns the outcome of a transaction, and whether the stores were asked about its
+// keys.
+func (tj *txnJudge) findOutcome(j *txn.Judge, t *lockedTxn, needed bool) (v txn.Verdict,
+	answered bool) {
 	if why := j.Late(t.TxnKey); why != "" {
 		return txn.Verdict{Outcome: txn.OutcomeLate, Reason: why}, false
 	}
 	answered = true
 	for _, key := range t.keys {
 		q := keyQuestion(raftstate.Key(key), t.StartTS, tj.StoreIDs())
-		answered = tj.txns.evidence.has(q, needed) && answered
+		answered = tj.txns.evidence.ask(q, needed) && answered
 	}
 	if !answered {
 		return txn.Verdict{Outcome: txn.OutcomeUnknown,
@@ -201,10 +205,10 @@ func (tj *txnJudge) verdict(j *txn.Judge, t *locked, needed bool) (v txn.Verdict
 // mayBeStuck tells whether clients may fail on the locks of an async commit. They do if one
 // secondary has committed and another one is missing: "commit TS mismatch in async commit
 // recovery".
-func (tj *txnJudge) mayBeStuck(t *locked) bool {
+func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
 	kept := map[string]bool{}
 	for _, l := range t.locks {
-		kept[string(l.Key)] = kept[string(l.Key)] || tj.txns.evidence.kept(l)
+		kept[string(l.Key)] = kept[string(l.Key)] || tj.txns.evidence.isKept(l)
 	}
 	unlocked := 0
 	for _, key := range t.keys {
@@ -214,12 +218,12 @@ func (tj *txnJudge) mayBeStuck(t *locked) bool {
 }
 
 // noteLocked adds what a transaction with locks says about the ends of the replicas.
-func (tj *txnJudge) noteLocked(t *locked, v txn.Verdict) {
+func (tj *txnJudge) noteLocked(t *lockedTxn, v txn.Verdict) {
 	primary := []byte(t.Primary)
 	commit := cmp.Or(v.CommitTS, tj.txns.evidence.commits[t.StartTS])
 	if commit == 0 {
 		rolledBack, _ := tj.txns.evidence.RollbackAt(primary, t.StartTS)
-		if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.kept) {
+		if rolledBack || !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
 			return
 		}
 		tj.txns.undecided = append(tj.txns.undecided,
@@ -228,17 +232,18 @@ func (tj *txnJudge) noteLocked(t *locked, v txn.Verdict) {
 	}
 	tj.txns.lockCommits[t.StartTS] = commit
 	for _, key := range t.keys {
-		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing && !tj.collected(commit) {
-			tj.txns.tear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
+		if tj.txns.evidence.state([]byte(key), t.StartTS) == keyMissing &&
+			!tj.mayBeCollected(commit) {
+			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.pieceOf([]byte(key)))
 		}
 	}
 	// A two-phase commit commits its primary first.
 	if tj.txns.evidence.state(primary, t.StartTS) == keyLocked {
-		tj.txns.lacks(tj.keys.pieceOf(primary), primary, commit)
+		tj.txns.addMissingWrite(tj.keys.pieceOf(primary), primary, commit)
 	}
 	for _, l := range t.locks {
-		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.kept(l) && !tj.collected(commit) &&
-			max(tj.ends.closed(x), tj.replicas.activity(x).Mark) < commit {
+		if x := tj.keys.pieceOf(l.Key); tj.txns.evidence.isKept(l) && !tj.mayBeCollected(commit) &&
+			max(tj.ends.completeUntil(x), tj.replicas.activity(x).Mark) < commit {
 			tj.txns.locked[x] = min(cmp.Or(tj.txns.locked[x], commit), commit)
 			tj.txns.lacking[pieceTable{x, tableOf(l.Key)}] = true
 		}
@@ -254,8 +259,8 @@ func (tj *txnJudge) noteLocked(t *locked, v txn.Verdict) {
 //   - In all other cases they roll the locks back, also if another key has committed.
 //
 // So it is nearly always enough to commit the primary.
-func (tj *txnJudge) commitLocks(t *locked, commit mvcc.TS) {
-	if !slices.ContainsFunc(t.locks, tj.txns.evidence.kept) {
+func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
+	if !slices.ContainsFunc(t.locks, tj.txns.evidence.isKept) {
 		return
 	}
 	keys := map[string]bool{}
@@ -266,7 +271,7 @@ func (tj *txnJudge) commitLocks(t *locked, commit mvcc.TS) {
 		keys[t.Primary] = true
 	}
 	for _, l := range t.locks {
-		if l.MinCommitTS > commit && tj.txns.evidence.kept(l) &&
+		if l.MinCommitTS > commit && tj.txns.evidence.isKept(l) &&
 			state(string(l.Key)) != keyCommitted {
 			keys[string(l.Key)] = true
 		}
@@ -289,7 +294,7 @@ func (tj *txnJudge) commitLocks(t *locked, commit mvcc.TS) {
 	}
 }
 
-// appliesOffline tells whether the repair can apply the whole log of a replica, and so can change
+// appliesOffline tells whether the repair can apply the entire log of a replica, and so can change
 // its data afterwards.
 func appliesOffline(p *plan.PeerReport, o outcome) bool {
 	return !p.HasSnapshot() && !slices.ContainsFunc(p.EntriesAbove(p.Applied),

@@ -9,13 +9,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// findWhyUnhealthy returns why TiKV would not serve a region, or would lose writes of it. It
-// returns "" if the region needs no repair.
+// findWhyUnhealthy returns why TiKV would not serve a region, or would lose writes of it: as a
+// kind, and as a sentence. The sentence is "" if the region needs no repair.
 func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if g.best == nil {
 		return plan.CauseNoQuorum, "no survivor has usable data"
 	}
-	if slices.ContainsFunc(g.peers, func(p *plan.PeerReport) bool { return dg.rests[p] != nil }) {
+	if slices.ContainsFunc(g.peers,
+		func(p *plan.PeerReport) bool { return dg.borrowed[p] != nil }) {
 		return plan.CauseLogs,
 			"its whole copies lack committed log entries that other stores have"
 	}
@@ -23,19 +24,19 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		return plan.CauseRecreated,
 			"it began empty, and older replicas get keys of it back"
 	}
-	for _, x := range dg.keys.winnersOf(g.outcome.span(g.best)) {
+	for _, x := range dg.keys.piecesOf(g.outcome.span(g.best)) {
 		if x.claim != nil && dg.replicas.teams.of(int(x.g.at)) != dg.replicas.teams.of(int(g.at)) {
 			return plan.CauseSuperseded,
 				fmt.Sprintf("region %d is newer and has keys of it", x.g.id)
 		}
 	}
-	if why := cmp.Or(rivalry(g), dg.otherHistory(g)); why != "" {
+	if why := cmp.Or(whyRivals(g), dg.whyHistoriesDiffer(g)); why != "" {
 		return plan.CauseRivals, why
 	}
-	if dg.agree(g) {
+	if dg.replicasAgree(g) {
 		return "", ""
 	}
-	alive := func(q raftstate.Peer) bool { return dg.alive(g, q) }
+	alive := func(q raftstate.Peer) bool { return dg.isAlive(g, q) }
 	now := dg.Latest(g.peers)
 	if r, _ := g.outcome.region(g.best, min(g.best.Commit, g.best.Last)); plan.CompareEpoch(r.Epoch,
 		now.Epoch) > 0 {
@@ -49,7 +50,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	if why := plan.Lacks(now, alive); why != "" {
 		return plan.CauseNoQuorum, why
 	}
-	for _, x := range dg.keys.winnersOf(g.best.Region.StartKey, g.best.Region.EndKey) {
+	for _, x := range dg.keys.piecesOf(g.best.Region.StartKey, g.best.Region.EndKey) {
 		if x.claim != nil && x.child && x.p == g.best {
 			// The plan retires such a region. With its tombstones, the split would create nothing.
 			child := dg.replicas.group(x.region.ID)
@@ -64,7 +65,7 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		}
 	}
 	// Raft may have to commit the unapplied conf changes: each configuration needs a majority.
-	for _, s := range g.outcome.steps {
+	for _, s := range g.outcome.changes {
 		if why := plan.Lacks(&s.after, alive); why != "" {
 			return plan.CauseNoQuorum,
 				fmt.Sprintf("%s once log entry %d is applied", why, s.index)
@@ -74,11 +75,11 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 		kind plan.CauseKind
 		why  string
 	}{
-		{plan.CauseUnfinished, dg.halfRepaired(g)},
-		{plan.CauseLogs, dg.staleLeader(g)},
-		{plan.CauseNoLeader, dg.noLeader(g)},
-		{plan.CauseNeighbour, cmp.Or(mergeWithoutLog(g), dg.stuckMerge(g))},
-		{plan.CauseOldReplica, dg.removedFrom(g.id, now, g.peers)},
+		{plan.CauseUnfinished, dg.whyHalfRepaired(g)},
+		{plan.CauseLogs, dg.whyStaleLeader(g)},
+		{plan.CauseNoLeader, dg.whyNoLeader(g)},
+		{plan.CauseNeighbour, cmp.Or(whyMergeLacksLog(g), dg.whyMergeIsStuck(g))},
+		{plan.CauseOldReplica, dg.whyLeftBehind(g.id, now, g.peers)},
 	} {
 		if reason.why != "" {
 			return reason.kind, reason.why
@@ -87,10 +88,10 @@ func (dg *diagnosis) findWhyUnhealthy(g *group) (plan.CauseKind, string) {
 	return "", ""
 }
 
-// agree tells whether a majority of a region survived, and all survivors are equal. They have the
-// same descriptor, and their logs hold only writes and end with the same entry. Then each of them
-// can be the leader.
-func (dg *diagnosis) agree(g *group) bool {
+// replicasAgree tells whether a majority of a region survived, and all survivors are equal. They
+// have the same descriptor, and their logs hold only writes and end with the same entry. Then each
+// of them can be the leader.
+func (dg *diagnosis) replicasAgree(g *group) bool {
 	first := g.peers[0]
 	for i, p := range g.peers {
 		if p.Region != first.Region || p.Last != first.Last || p.LastTerm != first.LastTerm ||
@@ -105,14 +106,14 @@ func (dg *diagnosis) agree(g *group) bool {
 		}
 	}
 	inPD, _ := dg.PDRegion(g.id)
-	return len(dg.tombs(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
+	return len(dg.tombstonesOf(g.id)) == 0 && inPD.Epoch.ConfVer <= first.Region.Epoch.ConfVer &&
 		plan.Quorum(first.Region, func(q raftstate.Peer) bool { return g.peerOn(q.StoreID) != nil })
 }
 
-// halfRepaired returns a reason if an earlier repair has changed only some of the replicas. In that
-// case, one replica has a newer configuration than another one in its peer list, and the log
+// whyHalfRepaired returns a reason if an earlier repair has changed only some of the replicas. In
+// that case, one replica has a newer configuration than another one in its peer list, and the log
 // entries between them do not explain the difference.
-func (dg *diagnosis) halfRepaired(g *group) string {
+func (dg *diagnosis) whyHalfRepaired(g *group) string {
 	const most = 8 // replicas that one log entry changes
 	for _, a := range dg.Current(g.peers) {
 		for _, b := range g.peers {
@@ -136,7 +137,7 @@ func (dg *diagnosis) halfRepaired(g *group) string {
 		}
 	}
 	now := dg.Latest(g.peers)
-	for _, t := range dg.tombs(g.id) {
+	for _, t := range dg.tombstonesOf(g.id) {
 		if t.Epoch.ConfVer > now.Epoch.ConfVer+raftstate.EpochMargin/2 {
 			return fmt.Sprintf("an earlier repair has deleted its replica on store %d, and was "+
 				"not finished", t.StoreID)
@@ -145,9 +146,9 @@ func (dg *diagnosis) halfRepaired(g *group) string {
 	return ""
 }
 
-// removedFrom returns a reason if a region had continued without its surviving replicas. In that
+// whyLeftBehind returns a reason if a region had continued without its surviving replicas. In that
 // case, a tombstone or PD has a higher conf_ver and lists none of them.
-func (dg *diagnosis) removedFrom(id uint64, now *raftstate.Region,
+func (dg *diagnosis) whyLeftBehind(id uint64, now *raftstate.Region,
 	peers []*plan.PeerReport) string {
 	listed := func(q uint64) bool {
 		return slices.ContainsFunc(peers, func(p *plan.PeerReport) bool {
@@ -156,7 +157,7 @@ func (dg *diagnosis) removedFrom(id uint64, now *raftstate.Region,
 		})
 	}
 	const abandoned = "its surviving replicas are old: the region continued without them, as "
-	for _, t := range dg.tombs(id) {
+	for _, t := range dg.tombstonesOf(id) {
 		if t.Epoch.ConfVer > now.Epoch.ConfVer && len(t.Peers) > 0 && !slices.ContainsFunc(t.Peers,
 			listed) {
 			return fmt.Sprintf(abandoned+"store %d shows", t.StoreID)
@@ -182,15 +183,15 @@ func (in *input) findRivals(g *group) (found []plan.Difference) {
 	return found
 }
 
-// otherHistory returns a reason if the examination has found that the replicas of a region differ,
-// and do not have the same raft log.
-func (dg *diagnosis) otherHistory(g *group) string {
+// whyHistoriesDiffer returns a reason if the examination has found that the replicas of a region
+// differ, and do not have the same raft log.
+func (dg *diagnosis) whyHistoriesDiffer(g *group) string {
 	for _, d := range dg.findRivals(g) {
 		isDeleted := func(p *plan.PeerReport) bool {
 			return dg.mustDelete(p) && slices.Contains(d.Stores, p.StoreID)
 		}
 		// A rewind gives a replica with a bad log a new one, and does not delete it.
-		if dg.rewind() || !slices.ContainsFunc(g.peers, isDeleted) {
+		if dg.rewinds() || !slices.ContainsFunc(g.peers, isDeleted) {
 			return "its replicas have applied different log entries"
 		}
 	}

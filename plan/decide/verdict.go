@@ -12,6 +12,9 @@ import (
 // nameDoubts fills the fields of c that say why transactions are not proven to be whole. They sort
 // the doubts of the loss statement: a table is idle here only if it is idle there.
 func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []doubt) {
+	// Each doubt goes into the field of c with the same name. behind: its replica shows a lag.
+	// silent: its writes end without such a sign. idle: its table was not being written. safe is
+	// the newest time that no doubt about written keys concerns.
 	var written, behind, silent, unproven, idle, idleBehind []doubt
 	at, safe := min(rv.lastTS(), c.Newest), mvcc.MaxTS
 	for _, d := range doubts {
@@ -59,8 +62,9 @@ func (rv *review) nameDoubts(c *plan.Consistency, t *consistent.Time, doubts []d
 	rv.nameSafeTime(c, safe)
 }
 
-// nameSafeTime sets the time that the marks prove, if it is a choice, and counts the commits after
-// it. It asks together with the question about c.TS, so that it costs no round.
+// nameSafeTime sets the time that the last writes of the replicas prove, if it is a choice, and
+// counts the commits after it. It asks together with the question about c.TS, so that it costs no
+// round.
 func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 	if sp, _, _ := rv.SafePoint(); safe <= sp || safe >= min(c.At(), rv.lastTS()) ||
 		!rv.HasActivity() {
@@ -68,7 +72,7 @@ func (rv *review) nameSafeTime(c *plan.Consistency, safe mvcc.TS) {
 	}
 	if f := rv.opt.Found; f != nil && f.SafePrice != nil && f.SafeTS <= safe {
 		c.SafeTS, c.SafePrice = f.SafeTS, f.SafePrice
-	} else if q := rv.newerQuestion(safe); rv.answeredBy(q) {
+	} else if q := rv.newerQuestion(safe); rv.isAnswered(q) {
 		c.SafeTS, c.SafePrice = safe, rv.commitsAfter(safe)
 	} else {
 		c.SafeTS = safe
@@ -83,7 +87,7 @@ func (rv *review) tablesOf(doubts []doubt) plan.Tables {
 	regions := map[*piece]bool{}
 	for _, d := range doubts {
 		regions[d.x] = true
-		if d.table != 0 || d.whole {
+		if d.table != 0 || d.entire {
 			tables = append(tables, d.Span)
 		} else {
 			others = append(others, d.Span)

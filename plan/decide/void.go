@@ -7,12 +7,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// void returns the unapplied entries of a replica whose records no other replica may take: TiKV
-// refuses them for their epoch, or a newer leader has replaced them. A refused one-phase commit
-// leaves no rollback record, so only the log tells that it failed.
-func (rs *replicaSet) void(p *plan.PeerReport) (out []plan.Indexes) {
+// A kept replica with gaps can take records from the unapplied entries of other replicas (see
+// rowJoin). This file finds the entries that it must not take, because they never took effect.
+
+// voidEntries returns the unapplied entries of a replica whose records no other replica may take:
+// TiKV refuses them for their epoch, or a newer leader has replaced them. A refused one-phase
+// commit leaves no rollback record, so only the log tells that it failed.
+func (rs *replicaSet) voidEntries(p *plan.PeerReport) (out []plan.Indexes) {
 	var raised []versionAt
-	for _, o := range rs.sameHistory(p) {
+	for _, o := range rs.peersOfSameHistory(p) {
 		raised = append(raised, rs.versions(o)...)
 	}
 	valid := rs.validEnd(p)
@@ -32,11 +35,12 @@ func (rs *replicaSet) void(p *plan.PeerReport) (out []plan.Indexes) {
 	return out
 }
 
-// sameHistory returns the replicas of p's region that no earlier repair has parted from p, with p.
-func (rs *replicaSet) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
+// peersOfSameHistory returns the replicas of p's region that no earlier repair has parted from p,
+// with p.
+func (rs *replicaSet) peersOfSameHistory(p *plan.PeerReport) []*plan.PeerReport {
 	return slices.DeleteFunc(slices.Clone(rs.group(p.RegionID).peers),
 		func(o *plan.PeerReport) bool {
-			return o != p && (rs.isOld(o) || outlived(o, p) || outlived(p, o))
+			return o != p && (rs.isOld(o) || isOutlived(o, p) || isOutlived(p, o))
 		})
 }
 
@@ -44,7 +48,7 @@ func (rs *replicaSet) sameHistory(p *plan.PeerReport) []*plan.PeerReport {
 type versionAt struct{ index, version uint64 }
 
 // versions returns how the version of a region grows along the log of a replica. Unlike follow, it
-// goes on behind entries that cannot be read: the epoch in a header is one that the region has had.
+// goes on after entries that cannot be read: the epoch in a header is one that the region has had.
 func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 	log := raftstate.NewFollower(raftstate.RegionLocalState{Region: *p.Region}, p.Applied)
 	log.TrustHeaders = true
@@ -68,7 +72,7 @@ func (rs *replicaSet) versions(p *plan.PeerReport) []versionAt {
 // newer term, the entry must be in that log: a leader has all committed entries of earlier terms.
 // A log that has an entry of a term also has all earlier entries of that term.
 func (rs *replicaSet) validEnd(p *plan.PeerReport) uint64 {
-	peers, newest := rs.sameHistory(p), uint64(0)
+	peers, newest := rs.peersOfSameHistory(p), uint64(0)
 	for _, o := range peers {
 		_, term := o.LogEnd()
 		newest = max(newest, term)

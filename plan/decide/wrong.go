@@ -17,8 +17,9 @@ import (
 // although their checksums are good. The planner then believes none of their claims that the fault
 // explains, and the replicas cannot stay as they are.
 func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ plan.Input,
-	out examined) {
+	out voteNotes) {
 	marked := map[*plan.PeerReport]*plan.PeerReport{}
+	// mark replaces a replica by a copy on which TiKV would not start, for the given reason.
 	mark := func(p *plan.PeerReport, format string, args ...any) *plan.PeerReport {
 		q := *p
 		q.PeerRecords, marked[p] = new(*p.PeerRecords), &q
@@ -26,6 +27,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 			Consequence: raftstate.StopsStart.String()}}, p.StartRules)
 		return &q
 	}
+	// giveUp also rules out the rows of a marked replica. distrustLog keeps them, if they are
+	// intact.
 	giveUp := func(q *plan.PeerReport) {
 		q.Usable, q.OnlyLog, q.Reason = false, false, q.StartRules[0].Message
 	}
@@ -50,7 +53,7 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				giveUp(q)
 			case p.State == raftstate.Applying:
 			case p.NoApply && !p.Usable && p.Last > raftstate.InitLogIndex && p.Stops() == "":
-				// TiKV would apply its whole log again, on rows that nobody could compare.
+				// TiKV would apply its entire log again, on rows that nobody could compare.
 				giveUp(mark(p, "it has a raft log, and no apply state"))
 			case p.HardCommit > p.Last: // no lost write explains this: both are in one record
 				mark(p, "its raft state has a commit index after its last entry").Commit = p.Applied
@@ -59,13 +62,13 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				q.Truncated = raftstate.TruncatedState{Index: p.Applied, Term: p.AppliedTerm}
 			case (p == refuted || isUnfounded(p, opt)) && opt.Winners[r.ID] == p.StoreID:
 				// If its applied index is false, the entries before it are never applied.
-				out.choices = append(out.choices, choice(spanOf(p.Region), true))
+				out.choices = append(out.choices, undecidedKeys(spanOf(p.Region), true))
 			case p == refuted, isUnfounded(p, opt):
 				q := mark(p, "its apply state names log entry %d, which no replica has",
 					max(p.Applied, p.Commit))
 				q.Applied, q.Commit = min(p.Applied, p.HardCommit), p.HardCommit
 				giveUp(q)
-			case p.Commit <= p.Last && termUnknown(p, r.Live):
+			case p.Commit <= p.Last && hasUnknownTerm(p, r.Live):
 				giveUp(mark(p, "its apply state names term %d, which no replica has seen",
 					p.CommitTerm))
 			case termFallsAfter(p) != 0:
@@ -94,7 +97,8 @@ func withoutWrongRecords(f *cluster.Facts, in plan.Input, opt plan.Options) (_ p
 				out.problems = append(out.problems, d.problem(in))
 			}
 			if !d.settled || d.overruled {
-				out.choices = append(out.choices, choice(spanOf(d.right.Region), d.overruled))
+				out.choices = append(out.choices,
+					undecidedKeys(spanOf(d.right.Region), d.overruled))
 			}
 		}
 	}
@@ -206,10 +210,12 @@ func isUnfounded(p *plan.PeerReport, opt plan.Options) bool {
 		plan.RegionStore{Region: p.RegionID, Store: p.StoreID})
 }
 
-// termUnknown tells whether the apply state of p has a term that no voter has reached.
-func termUnknown(p *plan.PeerReport, peers []*plan.PeerReport) bool {
+// hasUnknownTerm tells whether the apply state of p has a term that no voter has reached.
+func hasUnknownTerm(p *plan.PeerReport, peers []*plan.PeerReport) bool {
 	return p.CommitTerm > p.HardTerm &&
-		allOthers(p, peers, func(o *plan.PeerReport) bool { return p.CommitTerm > o.HardTerm })
+		allOthersContradict(p, peers, func(o *plan.PeerReport) bool {
+			return p.CommitTerm > o.HardTerm
+		})
 }
 
 // withoutEntry returns a log in which a wrong entry is missing, so that no other replica takes it.
@@ -251,9 +257,9 @@ func loneClaim(in plan.Input, margin func(*plan.PeerReport) uint64) (lone *plan.
 	return lone
 }
 
-// allOthers tells whether the other voters of a region are a majority, are intact, and all
-// contradict p.
-func allOthers(p *plan.PeerReport, peers []*plan.PeerReport,
+// allOthersContradict tells whether the other voters of a region are a majority, are intact, and
+// all contradict p.
+func allOthersContradict(p *plan.PeerReport, peers []*plan.PeerReport,
 	contradicts func(*plan.PeerReport) bool) bool {
 	g := group{peers: peers}
 	denies := func(q raftstate.Peer) bool {
@@ -270,6 +276,7 @@ func allOthers(p *plan.PeerReport, peers []*plan.PeerReport,
 // has the same term.
 type dispute struct {
 	index uint64
+	// right has the entry that counts, and wrong are the replicas with another one.
 	right *plan.PeerReport
 	wrong []*plan.PeerReport
 	// settled: a majority or the operator has chosen right. Otherwise it has the longest log.
@@ -303,7 +310,7 @@ func disputeAt(index uint64, p *plan.PeerReport, peers []*plan.PeerReport, winne
 	term, _ := p.TermAt(index)
 	holds := func(o *plan.PeerReport) bool {
 		g, _ := o.GroupAt(index)
-		return sum(o) != "" && g.Term == term && !g.Undecodable() && !rivals(p, o)
+		return sum(o) != "" && g.Term == term && !g.Undecodable() && !areRivals(p, o)
 	}
 	if !slices.ContainsFunc(peers, func(o *plan.PeerReport) bool {
 		return sum(o) != sum(p) && holds(o) && holds(p)
