@@ -129,6 +129,7 @@ func TestSeedsThatFailed(t *testing.T) {
 		"an emptied store had no peer":                       "paste:3024046",
 		"a wrong entry is just before the log's end":         "paste:3025994/1",
 		"the only id contradicts PD":                         "paste:3029490",
+		"a node with a wrong id has the last rows":           "paste:3030591",
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed)

@@ -284,8 +284,15 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 func (p *person) notePasted(args []string, end screen, statement func() string) {
 	p.repairs = append(p.repairs, doneRepair{end: end, readAll: true, statement: statement})
 	for _, i := range slices.Clone(p.given) {
-		if p.withTiup && p.namesAsFailed(args, i) ||
-			!p.withTiup && !slices.Contains(args, p.life.dirs[i]) {
+		isGivenUp := !slices.Contains(args, p.life.dirs[i])
+		if p.withTiup {
+			isGivenUp = p.namesAsFailed(args, i)
+		}
+		// A node with a wrong store id stays in the repair, and resume starts it under that id.
+		stays := p.withTiup && p.has(i, "identity/wrong-store") && !end.says(nodeOf(i))
+		if isGivenUp && stays {
+			p.failed = append(p.failed, p.life.ids[i])
+		} else if isGivenUp {
 			p.giveUp(i)
 		}
 	}
