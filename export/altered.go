@@ -15,9 +15,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// Comparable returns the tables whose rows can be compared with those of an earlier view of the
-// cluster, and says what has changed in the schema of the others. If the schema must be the same,
-// these are left out. Else only rows under another id are, which would all look new.
+// Comparable returns the tables whose rows can be compared with those of from, an earlier view of
+// the cluster. altered has a line for each table whose schema has changed since.
+//
+// If same is set, all altered tables are left out. Otherwise only tables and partitions with a new
+// id are left out, as after TRUNCATE: all their rows would look new.
 func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table,
 	same bool) (out []*Table, altered []string, err error) {
 	out = []*Table{} // nil would mean all keys
@@ -27,7 +29,7 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 			continue
 		}
 		seen[t.Info.ID] = true
-		how, err := c.altered(ctx, from, t.Info.ID)
+		how, err := c.schemaChanges(ctx, from, t.Info.ID)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -53,9 +55,9 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 	return out, altered, nil
 }
 
-// altered says how the schema of a table has changed since an earlier view of the cluster, and
-// when. It is empty if values mean the same.
-func (c *Cluster) altered(ctx context.Context, from *Cluster, id int64) ([]string, error) {
+// schemaChanges says how the schema of a table has changed since an earlier view of the cluster,
+// and when. It is empty if values mean the same.
+func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([]string, error) {
 	was, is := from.tables[id], c.tables[id]
 	if was != nil && is != nil && was.Name() == is.Name() && len(is.Info.Changes(was.Info)) == 0 {
 		return nil, nil

@@ -11,7 +11,9 @@ import (
 // Catalog finds the tables of keys, outside of keyspaces.
 type Catalog struct {
 	tables map[int64]*Table // by their ids and those of their partitions
-	live   plan.LiveTables
+	// live has the index ids of each table and partition. It is nil if a part of the schema does
+	// not decode. Cluster.Catalog sets both fields.
+	live plan.LiveTables
 }
 
 // Catalog reads the schema. It returns nil if the schema is on none of the stores, or is not that

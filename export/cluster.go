@@ -29,14 +29,22 @@ type Cluster struct {
 	// Blind is true if no store has the GC safe point, so that Collected is not known.
 	Blind bool
 
-	handles    tidb.Handles
-	prefix     []byte            // of all user keys: the keyspace
-	policies   map[string]string // the statements that make placement policies, by name
-	statistics *tidb.TableInfo   // of mysql.stats_meta
-	tables     map[int64]*Table  // by id
-	given      bool              // the tables are those of Given
-	collations string            // new_collation_enabled: True or False; "": not known
-	only       *One              // see Only
+	// handles bounds the rows by the first number in their keys. Where sets it.
+	handles tidb.Handles
+	// prefix begins all user keys of the keyspace that Keyspace has chosen; nil: no keyspace.
+	prefix []byte
+	// Tables sets policies, statistics and tables from the schema. policies has the statements that
+	// create the placement policies, by name.
+	policies   map[string]string
+	statistics *tidb.TableInfo  // of mysql.stats_meta
+	tables     map[int64]*Table // by id
+	// schemaGiven is true after Given has filled tables from the operator's statements.
+	schemaGiven bool
+	// collations is TiDB's new_collation_enabled: "True", "False", or "" if it is not known.
+	// noteCollation sets it while Tables reads the GC safe point.
+	collations string
+	// only is the transaction to which Only has limited Diff; nil: all transactions.
+	only *One
 }
 
 // Open prepares to read a cluster at t.
@@ -100,6 +108,7 @@ func (c *Cluster) hasRows(ctx context.Context, s cluster.Span) (there bool, err 
 
 // selection is the keys that a command reads.
 type selection struct {
+	// spans are the ranges to read. A table can have several, as for its partitions.
 	spans []cluster.Span
 	// tables has the table of each span, and ids the id under which its rows are stored. Without
 	// tables, they are nil and 0.
@@ -107,9 +116,9 @@ type selection struct {
 	ids    []int64
 }
 
-// selected returns the rows of the tables within all bounds; without tables, all keys from Lower to
-// Upper.
-func (c *Cluster) selected(tables []*Table) (out selection, err error) {
+// selectRows returns the key ranges of the tables' rows, within Lower, Upper and the bounds of
+// Where. If tables is nil, it returns all keys from Lower to Upper.
+func (c *Cluster) selectRows(tables []*Table) (out selection, err error) {
 	bounds := c.Span(c.Lower, c.Upper)
 	if tables == nil {
 		return selection{[]cluster.Span{bounds}, []*Table{nil}, []int64{0}}, nil
@@ -137,15 +146,15 @@ func (c *Cluster) selected(tables []*Table) (out selection, err error) {
 	return out, nil
 }
 
-// source names what the files of a dump come from. Files with the same number have the same rows
-// only if the source is the same.
-func (c *Cluster) source() string {
+// sourceHash identifies the input of a dump: the stores, the bounds, and any given schema. A later
+// run may keep the finished files only if its hash is the same.
+func (c *Cluster) sourceHash() string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%x %x %x %q %x", c.prefix, c.Lower, c.Upper, c.handles, c.Source())
-	if c.given { // the same rows give other values with other statements
+	if c.schemaGiven { // the same rows give other values with other statements
 		for _, id := range slices.Sorted(maps.Keys(c.tables)) {
 			t := c.tables[id]
-			fmt.Fprintf(h, " %d %q %q %v", id, t.DB.Name, t.given, t.Info.Partition)
+			fmt.Fprintf(h, " %d %q %q %v", id, t.DB.Name, t.givenCreate, t.Info.Partition)
 			for _, c := range t.Info.Columns {
 				fmt.Fprintf(h, " %d %q %q", c.ID, c.OriginDefault, c.OriginDefaultBit)
 			}
@@ -154,9 +163,9 @@ func (c *Cluster) source() string {
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 
-// inLanes reads chunks with several threads, and calls do for each chunk. Thread n of N gets the
-// chunks n, n+N, and so on, so that each thread needs only one call to each store.
-func (c *Cluster) inLanes(ctx context.Context, chunks []cluster.Chunk, lanes int,
+// readInParallel reads chunks with several threads, and calls do for each chunk. Thread n of N gets
+// the chunks n, n+N, and so on, so that each thread needs only one call to each store.
+func (c *Cluster) readInParallel(ctx context.Context, chunks []cluster.Chunk, lanes int,
 	do func(ctx context.Context, chunk int, r *cluster.Reader) error) error {
 	g, ctx := base.NewGroup(ctx)
 	for lane := range min(lanes, len(chunks)) {

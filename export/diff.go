@@ -35,11 +35,11 @@ type Changes struct {
 	Unfit                   int64 // rows that do not fit the schema: they are compared as they are
 }
 
-// changes calls fn for the rows of the tables that differ from an earlier snapshot, and counts them
-// in n. Without tables, it reads all keys from Lower to Upper.
-func (c *Cluster) changes(ctx context.Context, from *Cluster, tables []*Table, strict bool,
+// eachChange calls fn for the rows of the tables that differ from an earlier snapshot, and counts
+// them in n. Without tables, it reads all keys from Lower to Upper.
+func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table, strict bool,
 	n *Changes, fn func(what Change, was, now *cluster.Row) error) error {
-	in, err := c.selected(tables)
+	in, err := c.selectRows(tables)
 	if err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func (c *Cluster) changes(ctx context.Context, from *Cluster, tables []*Table, s
 // Diff finds the rows of a table that differ between from and to: two views of the same stores. It
 // calls fn with the values at both times, in the order of tidb.Rows.Columns, and the key. The table
 // is that of to, so a column that was added since has its default before. Tables must have been
-// called for both. If whole is set, damage is an error, and not counted as Unfit.
-func Diff(ctx context.Context, from, to *Cluster, t *Table, whole bool,
+// called for both. If strict is set, damage is an error, and not counted as Unfit.
+func Diff(ctx context.Context, from, to *Cluster, t *Table, strict bool,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
 	before := t.Info
 	if old := from.tables[t.Info.ID]; old != nil {
@@ -72,7 +72,7 @@ func Diff(ctx context.Context, from, to *Cluster, t *Table, whole bool,
 	}
 	decoders := [2]*tidb.Rows{tidb.NewRows(before), tidb.NewRows(t.Info)}
 	n := &Changes{Table: t}
-	return n, to.changes(ctx, from, []*Table{t}, whole, n, func(what Change,
+	return n, to.eachChange(ctx, from, []*Table{t}, strict, n, func(what Change,
 		was, now *cluster.Row) error {
 		var values [2][]tidb.Value
 		for i, r := range []*cluster.Row{was, now} {
@@ -107,7 +107,7 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 		case what == Changed:
 			fmt.Fprintf(out, ", %s:", t.where(columns, now, key))
 			for i, c := range columns {
-				if !same(v[0][i], now[i]) {
+				if !isSameValue(v[0][i], now[i]) {
 					fmt.Fprintf(out, " %s %s -> %s", c.Name, text(v[0][i]), text(now[i]))
 				}
 			}
@@ -158,7 +158,7 @@ func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []strin
 			continue
 		}
 		for i := range equal {
-			equal[i] = (n == 2 || equal[i]) && same(first[i], values[i])
+			equal[i] = (n == 2 || equal[i]) && isSameValue(first[i], values[i])
 		}
 	}
 	for _, values := range all {
@@ -171,7 +171,8 @@ func (t *Table) Versions(key []byte, stored [][]byte) (row string, texts []strin
 	return row, texts
 }
 
-// same compares the texts. The forms differ if the type of the column has changed.
-func same(a, b tidb.Value) bool {
+// isSameValue tells whether both values are NULL, or have the same text. It ignores other
+// differences of Form, which come from a change of the column's type.
+func isSameValue(a, b tidb.Value) bool {
 	return (a.Form == tidb.Null) == (b.Form == tidb.Null) && bytes.Equal(a.Data, b.Data)
 }

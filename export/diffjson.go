@@ -46,7 +46,7 @@ func PrintChangesJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	}
 	if tables == nil {
 		all = append(all, &Changes{})
-		err = to.changes(ctx, from, nil, false, all[0], func(what Change,
+		err = to.eachChange(ctx, from, nil, false, all[0], func(what Change,
 			was, now *cluster.Row) error {
 			return put(what, "", cmp.Or(now, was).Key, hexValue(was), hexValue(now))
 		})

@@ -14,11 +14,11 @@ import (
 )
 
 // Dropped returns the tables and partitions that were dropped or truncated before t, and whose rows
-// are still there. now has the tables of that time. Their names end with an id, because another
-// table may have the name now.
+// are still there. now has the tables that exist at t. The returned names end with an id, because
+// another table may have the name now.
 //
 // TiKV keeps old versions of the schema as long as it keeps old rows. If garbage collection has
-// deleted them, the list of finished changes may still have the table.
+// deleted them, the history of DDL jobs may still have the table.
 func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Table, error) {
 	known := rowIDs(slices.Values(now))
 	var out []*Table
@@ -41,7 +41,7 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 	}
 	var failed error
 	databases := map[int64]tidb.Database{}
-	err := c.versions(ctx, t, tidb.DatabaseRange, func(key, value []byte) error {
+	err := c.eachVersion(ctx, t, tidb.DatabaseRange, func(key, value []byte) error {
 		id, ok := tidb.DatabaseKey(key)
 		if _, newer := databases[id]; ok && !newer {
 			if db, err := tidb.ParseDatabase(value); err == nil {
@@ -50,7 +50,7 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 		}
 		return nil
 	})
-	err = errors.Join(err, c.versions(ctx, t, tidb.TableRange, func(key, value []byte) error {
+	err = errors.Join(err, c.eachVersion(ctx, t, tidb.TableRange, func(key, value []byte) error {
 		id, _, ok := tidb.TableKey(key)
 		info, err := tidb.ParseTableInfo(value)
 		if !ok || err != nil || info.State != tidb.Public {
@@ -58,11 +58,12 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, now []*Table) ([]*Tabl
 		}
 		return add(info, databases[id])
 	}))
-	err = errors.Join(err, c.schema(ctx, tidb.HistoryRange, func(_, value []byte, err error) {
-		if info, db, bad := tidb.ParseDropped(value); err == nil && bad == nil && info != nil {
-			failed = errors.Join(failed, add(info, db))
-		}
-	}), failed)
+	err = errors.Join(err,
+		c.readSchemaKeys(ctx, tidb.HistoryRange, func(_, value []byte, err error) {
+			if info, db, bad := tidb.ParseDropped(value); err == nil && bad == nil && info != nil {
+				failed = errors.Join(failed, add(info, db))
+			}
+		}), failed)
 	slices.SortFunc(out, compareNames)
 	return out, err
 }
@@ -78,8 +79,8 @@ func rowIDs(tables iter.Seq[*Table]) map[int64]bool {
 	return ids
 }
 
-// versions calls fn for all versions of the schema keys in a range up to t, newest first.
-func (c *Cluster) versions(ctx context.Context, t mvcc.TS, bounds func() (lower, upper []byte),
+// eachVersion calls fn for all versions of the schema keys in a range up to t, newest first.
+func (c *Cluster) eachVersion(ctx context.Context, t mvcc.TS, bounds func() (lower, upper []byte),
 	fn func(key, value []byte) error) error {
 	return c.Versions(ctx, []cluster.Span{c.span(bounds())}, cluster.Window{Until: t},
 		func(r *cluster.Row) error {

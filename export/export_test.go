@@ -65,7 +65,7 @@ func TestWrite(t *testing.T) {
 	s := openShop(t)
 	mem := base.NewMem(vfs.NewMem())
 	must(t, mem.MkdirAll("/out", 0o755)) // a run that was interrupted at its beginning
-	must(t, base.WriteFileSync(mem, "/out/metadata"+unfinished, nil, ""))
+	must(t, base.WriteFileSync(mem, "/out/metadata"+partSuffix, nil, ""))
 	o := Options{Format: SQL, Threads: 2, Meter: new(scan.Meter),
 		ChunkSize: 1 << 30}
 	c, tables := open(t, shop.T3, s)

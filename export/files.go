@@ -56,10 +56,12 @@ type Done struct {
 	// Missing estimates the number of rows in Gaps.
 	Missing Estimate
 
-	first, last uint64 // the numbers in the keys, as they sort; 0: they have none
+	// first and last are the lowest and the highest integer handle that add has seen, with the sign
+	// bit flipped as in a key. They are 0 if the rows have no such handles.
+	first, last uint64
 }
 
-// job is one file to write.
+// job is one file of rows to write. It gets one chunk: a key range that one thread reads.
 type job struct {
 	done *Done // of the table
 	name string
@@ -69,15 +71,15 @@ type job struct {
 // IMPORT INTO take. Files that an earlier run has finished are kept.
 func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*Table,
 	o Options) ([]*Done, error) {
-	in, done, err := c.begin(tables)
+	in, done, err := c.startResults(tables)
 	if err != nil {
 		return nil, err
 	}
 	f := folder{fs: fs, dir: dir}
-	if err := f.begin(c.T, o.Format, c.source()); err != nil {
+	if err := f.prepare(c.T, o.Format, c.sourceHash()); err != nil {
 		return nil, err
 	}
-	if err := f.schemas(c, tables); err != nil {
+	if err := f.writeSchemas(c, tables); err != nil {
 		return nil, err
 	}
 	all, err := c.Cut(ctx, o.ChunkSize, in.spans...)
@@ -91,7 +93,7 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		t := in.tables[k.Of]
 		j := job{done[t], fmt.Sprintf("%s.%09d", t.fileName(), files[t])}
 		files[t]++
-		if kept, err := f.keep(j, o.Format); err != nil {
+		if kept, err := f.keepIfFinished(j, o.Format); err != nil {
 			return nil, err
 		} else if !kept {
 			jobs, chunks = append(jobs, j), append(chunks, k)
@@ -99,7 +101,7 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		}
 	}
 	var mu sync.Mutex
-	err = c.inLanes(ctx, chunks, c.Threads(o.Threads), func(_ context.Context, i int,
+	err = c.readInParallel(ctx, chunks, c.Threads(o.Threads), func(_ context.Context, i int,
 		r *cluster.Reader) error {
 		w, err := f.write(jobs[i], o, r)
 		if err != nil {
@@ -112,17 +114,17 @@ func (c *Cluster) Write(ctx context.Context, fs base.FS, dir string, tables []*T
 		return nil
 	})
 	if err == nil { // the comments must name the damaged blocks that were met
-		err = f.definitions(c, tables, cluster.Unreadable, cluster.Spare)
+		err = f.writeDefinitions(c, tables, cluster.Unreadable, cluster.Spare)
 	}
 	if err = errors.Join(err, base.SyncDir(fs, dir)); err != nil {
 		return nil, err
 	}
-	return c.end(ctx, tables, done), nil
+	return c.finishResults(ctx, tables, done), nil
 }
 
 // Count counts the rows of the tables.
 func (c *Cluster) Count(ctx context.Context, tables []*Table) ([]*Done, error) {
-	in, done, err := c.begin(tables)
+	in, done, err := c.startResults(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -133,12 +135,13 @@ func (c *Cluster) Count(ctx context.Context, tables []*Table) ([]*Done, error) {
 	for i, t := range tallies {
 		done[in.tables[chunks[i].Of]].add(t, t.Unreadable)
 	}
-	return c.end(ctx, tables, done), nil
+	return c.finishResults(ctx, tables, done), nil
 }
 
-// begin returns the rows of the tables, and a Done with the gaps for each table.
-func (c *Cluster) begin(tables []*Table) (selection, map[*Table]*Done, error) {
-	in, err := c.selected(tables)
+// startResults returns the key ranges of the tables' rows. For each table, it also returns a Done
+// that has the ranges which no store has, and no counts yet.
+func (c *Cluster) startResults(tables []*Table) (selection, map[*Table]*Done, error) {
+	in, err := c.selectRows(tables)
 	done := map[*Table]*Done{}
 	for _, t := range tables {
 		done[t] = &Done{Table: t}
@@ -149,15 +152,17 @@ func (c *Cluster) begin(tables []*Table) (selection, map[*Table]*Done, error) {
 	return in, done, err
 }
 
-// end returns the results in the order of the tables, with estimates of the missing rows.
-func (c *Cluster) end(ctx context.Context, tables []*Table, done map[*Table]*Done) (out []*Done) {
+// finishResults returns the results in the order of the tables, with estimates of the missing rows.
+func (c *Cluster) finishResults(ctx context.Context, tables []*Table,
+	done map[*Table]*Done) (out []*Done) {
 	for _, t := range tables {
 		out = append(out, done[t])
 	}
-	c.estimate(ctx, out)
+	c.estimateMissing(ctx, out)
 	return out
 }
 
+// add counts the rows of one chunk.
 func (d *Done) add(t cluster.Tally, unfit int64) {
 	d.Rows, d.Unfit, d.Bytes = d.Rows+t.Rows, d.Unfit+unfit, d.Bytes+t.Bytes
 	d.Newest = max(d.Newest, t.Newest)
@@ -172,17 +177,18 @@ func (d *Done) add(t cluster.Tally, unfit int64) {
 // fileName is the name of the table as it may stand in the name of a file.
 func (t *Table) fileName() string {
 	database := databaseFile(t.DB.Name)
-	return database + "." + escaped(string(t.Info.Name), maxNames-len(database))
+	return database + "." + escapeName(string(t.Info.Name), maxNames-len(database))
 }
 
 // maxNames is the room for the two names in a file name of 255 bytes with the longest ending.
-const maxNames = 255 - len(".") - len(".000000000.unfit.tsv"+unfinished)
+const maxNames = 255 - len(".") - len(".000000000.unfit.tsv"+partSuffix)
 
-func databaseFile(name string) string { return escaped(name, 200) }
+func databaseFile(name string) string { return escapeName(name, 200) }
 
-// escaped replaces what file systems or Lightning's rules for names do not take. If the result
-// has more than room bytes, a hash replaces its end: the files have the whole names.
-func escaped(name string, room int) string {
+// escapeName percent-encodes the characters that file systems or TiDB Lightning refuse in a file
+// name. If the result has more than room bytes, a hash replaces its end. The statements in the
+// files have the complete names.
+func escapeName(name string, room int) string {
 	var b strings.Builder
 	for i := range len(name) {
 		if c := name[i]; c < ' ' || strings.IndexByte(`%"*./:<>?\|`, c) >= 0 {
@@ -205,12 +211,14 @@ type folder struct {
 	dir string
 }
 
-const unfinished = ".part"
+// partSuffix ends the name of a file until the file is complete.
+const partSuffix = ".part"
 
 func (f *folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
 
-// begin refuses a folder with another dump.
-func (f *folder) begin(t mvcc.TS, format Format, source string) error {
+// prepare creates the folder and its file "metadata", which identifies the dump. It accepts an
+// existing folder only if that is empty, or has an earlier run of the same dump.
+func (f *folder) prepare(t mvcc.TS, format Format, source string) error {
 	id := fmt.Sprintf("SHOW MASTER STATUS:\n\tLog: tidb-binlog\n\tPos: %d\n\tGTID:\n\n"+
 		"Format: %s\nSource: %s\n", t, format, source)
 	if err := f.fs.MkdirAll(f.dir, 0o755); err != nil {
@@ -228,7 +236,7 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 			return base.IO("list", f.dir, err)
 		}
 		if slices.ContainsFunc(names, func(n string) bool {
-			return n != "metadata"+unfinished && n != "lost+found"
+			return n != "metadata"+partSuffix && n != "lost+found"
 		}) {
 			return &base.Error{Class: base.ErrUsage, Op: "write the tables", Path: f.dir,
 				Reason: "the folder has other files",
@@ -245,18 +253,19 @@ func (f *folder) begin(t mvcc.TS, format Format, source string) error {
 	return nil
 }
 
+// put writes a small file atomically.
 func (f *folder) put(name, content string) error {
 	path := f.path(name)
-	if err := base.WriteFileSync(f.fs, path+unfinished, []byte(content), ""); err != nil {
+	if err := base.WriteFileSync(f.fs, path+partSuffix, []byte(content), ""); err != nil {
 		return err
 	}
-	return base.RenameSync(f.fs, path+unfinished, path)
+	return base.RenameSync(f.fs, path+partSuffix, path)
 }
 
-// schemas writes the statements that make databases, tables, views and sequences. Lightning would
-// take other files for rows if their names ended with .sql.
-func (f *folder) schemas(c *Cluster, tables []*Table) error {
-	files := map[string]string{"load.sh": c.script(tables)}
+// writeSchemas writes the statements that make databases, tables, views and sequences. Lightning
+// would take other files for rows if their names ended with .sql.
+func (f *folder) writeSchemas(c *Cluster, tables []*Table) error {
+	files := map[string]string{"load.sh": c.loadScript(tables)}
 	for _, t := range tables {
 		database, name := databaseFile(t.DB.Name), t.fileName()
 		files[database+"-schema-create.sql"] = t.DB.Create()
@@ -290,18 +299,18 @@ func (f *folder) schemas(c *Cluster, tables []*Table) error {
 			return err
 		}
 	}
-	return f.definitions(c, tables)
+	return f.writeDefinitions(c, tables)
 }
 
-// definitions writes the CREATE TABLE of each table, after comments that name its flaws. If kinds
-// are given, it writes only the tables with such a flaw.
-func (f *folder) definitions(c *Cluster, tables []*Table, kinds ...cluster.FlawKind) error {
+// writeDefinitions writes the CREATE TABLE of each table, after comments that name its flaws. If
+// kinds are given, it writes only the tables with such a flaw.
+func (f *folder) writeDefinitions(c *Cluster, tables []*Table, kinds ...cluster.FlawKind) error {
 	for _, t := range tables {
 		in := c.Incomplete([]*Table{t})
 		if t.Info.View != nil || t.Info.Sequence != nil || len(kinds) > 0 && !in.Has(kinds...) {
 			continue
 		}
-		err := f.put(t.fileName()+"-schema.sql", sqlHead+comment(in.Lines())+t.Create())
+		err := f.put(t.fileName()+"-schema.sql", sqlHead+incompleteComments(in.Lines())+t.Create())
 		if err != nil {
 			return err
 		}
@@ -314,8 +323,8 @@ func (f *folder) paths(j job, format Format) (rows, unfit string) {
 	return f.path(j.name + "." + string(format)), f.path(j.name + ".unfit.tsv")
 }
 
-// keep tells whether an earlier run has finished the file of a job, and counts it.
-func (f *folder) keep(j job, format Format) (bool, error) {
+// keepIfFinished tells whether an earlier run has finished the file of a job, and counts it.
+func (f *folder) keepIfFinished(j job, format Format) (bool, error) {
 	final, unfit := f.paths(j, format)
 	if ok, err := base.Exists(f.fs, final); !ok || err != nil {
 		return false, err
@@ -332,17 +341,18 @@ func (f *folder) keep(j job, format Format) (bool, error) {
 // write writes the file of a job, and beside it one with the rows that do not fit.
 func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 	final, unfit := f.paths(j, o.Format)
-	rows, err := base.CreatePrivate(f.fs, final+unfinished)
+	rows, err := base.CreatePrivate(f.fs, final+partSuffix)
 	if err != nil {
 		return nil, err
 	}
-	bad, err := base.CreatePrivate(f.fs, unfit+unfinished)
+	bad, err := base.CreatePrivate(f.fs, unfit+partSuffix)
 	if err != nil {
 		return nil, errors.Join(err, rows.Close())
 	}
 	out := newWriter(j.done.Table, o, rows, bad)
-	err = r.Next(out.row)
-	if e := errors.Join(out.end(), rows.Sync(), rows.Close(), bad.Sync(), bad.Close()); err == nil {
+	err = r.Next(out.writeRow)
+	if e := errors.Join(out.finish(), rows.Sync(), rows.Close(), bad.Sync(),
+		bad.Close()); err == nil {
 		err = base.IO("write", final, e)
 	}
 	if err != nil {
@@ -353,9 +363,9 @@ func (f *folder) write(j job, o Options, r *cluster.Reader) (*writer, error) {
 		keep bool
 	}{{unfit, out.unfitRows > 0}, {final, out.written.Rows > 0}} {
 		if x.keep {
-			err = base.RenameSync(f.fs, x.path+unfinished, x.path)
+			err = base.RenameSync(f.fs, x.path+partSuffix, x.path)
 		} else {
-			err = f.fs.Remove(x.path + unfinished)
+			err = f.fs.Remove(x.path + partSuffix)
 		}
 		if err != nil {
 			return nil, base.IO("write", x.path, err)

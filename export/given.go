@@ -20,8 +20,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb/ddl"
 )
 
-// sampled is how many rows show the shape of a table.
-const sampled = 200
+// This file serves --schema: TiDB's schema is lost, and the operator gives CREATE TABLE statements.
+// A statement lacks the table id under which the rows are stored. So Given reads a sample of rows
+// for each id, and tries which statement decodes them.
+
+// sampleSize is how many rows of each table id are tried against the statements.
+const sampleSize = 200
 
 // sample has the first rows that are stored under the id of a table or a partition.
 type sample struct {
@@ -29,11 +33,14 @@ type sample struct {
 	rows [][2][]byte // key and value
 }
 
-// match is a form of a table with the samples that fit it: one, or those of the partitions.
+// match is one possible answer to the question where a given table has its rows.
 type match struct {
-	info    *tidb.TableInfo
-	rows    []sample
-	columns int // that the rows have
+	// info is one of ddl.Table.Forms: a way in which TiDB may have stored the table.
+	info *tidb.TableInfo
+	// samples are those that fit info: one, or one for each partition with rows.
+	samples []sample
+	// score is the highest sample.score among samples.
+	score int
 }
 
 // Matched is the result of Given.
@@ -57,11 +64,11 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 				Reason: "--table-id names " + name + ", but no statement defines this table"}
 		}
 	}
-	samples, err := c.samples(ctx, sampled)
+	samples, err := c.readSamples(ctx, sampleSize)
 	if err != nil {
 		return out, err
 	}
-	matches, users := make([][]match, len(given)), map[int64][]string{}
+	matches, candidates := make([][]match, len(given)), map[int64][]string{}
 	for i, t := range given {
 		rows := slices.DeleteFunc(slices.Clone(samples), func(s sample) bool {
 			name := owner(known, s.id)
@@ -71,8 +78,8 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 		})
 		matches[i] = matchesOf(t, rows)
 		for _, m := range matches[i] {
-			for _, s := range m.rows {
-				users[s.id] = append(users[s.id], t.Name())
+			for _, s := range m.samples {
+				candidates[s.id] = append(candidates[s.id], t.Name())
 			}
 		}
 	}
@@ -83,8 +90,9 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			out.Empty = append(out.Empty, t.Name())
 		case len(ms) > 1:
 			unclear = append(unclear, t.Name()+" can be "+oneOf(ms))
-		case len(users[ms[0].rows[0].id]) > 1:
-			unclear = append(unclear, ms[0].String()+" can be "+oneOf(users[ms[0].rows[0].id]))
+		case len(candidates[ms[0].samples[0].id]) > 1:
+			unclear = append(unclear,
+				ms[0].String()+" can be "+oneOf(candidates[ms[0].samples[0].id]))
 		default:
 			out.Tables = append(out.Tables, ms[0].table(t))
 		}
@@ -96,13 +104,13 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			Advice: advice.Say("name the right ids: `--table-id db.table=ID`, where 0 is a table " +
 				"without rows, and ID,ID are partitions")}
 	}
-	c.Blind, c.given = c.T != mvcc.MaxTS, true
+	c.Blind, c.schemaGiven = c.T != mvcc.MaxTS, true
 	c.tables = map[int64]*Table{}
 	for _, t := range out.Tables {
 		c.tables[t.Info.ID] = t
 	}
 	for _, s := range samples {
-		if len(users[s.id]) == 0 {
+		if len(candidates[s.id]) == 0 {
 			out.Unused = append(out.Unused, s.id)
 		}
 	}
@@ -123,7 +131,7 @@ func oneOf[T match | string](all []T) string {
 	return strings.Join(names, " or ")
 }
 
-// owner returns the table that the operator has given an id; "": none.
+// owner returns the table to which the operator has assigned id; "": none.
 func owner(known map[string][]int64, id int64) string {
 	for name, ids := range known {
 		if slices.Contains(ids, id) {
@@ -143,44 +151,45 @@ func matchesOf(t *ddl.Table, samples []sample) (out []match) {
 			size = int64(len(info.Partition.Definitions))
 		}
 		for _, s := range samples {
-			columns := s.fits(info)
-			most = max(most, columns)
-			if columns == 0 {
+			score := s.score(info)
+			most = max(most, score)
+			if score == 0 {
 				continue
 			}
-			if n := len(out); n > 0 && out[n-1].info == info && s.id-out[n-1].rows[0].id < size {
+			if n := len(out); n > 0 && out[n-1].info == info && s.id-out[n-1].samples[0].id < size {
 				m := &out[n-1]
-				m.rows, m.columns = append(m.rows, s), max(m.columns, columns)
+				m.samples, m.score = append(m.samples, s), max(m.score, score)
 				continue
 			}
-			out = append(out, match{info, []sample{s}, columns})
+			out = append(out, match{info, []sample{s}, score})
 		}
 	}
-	return slices.DeleteFunc(out, func(m match) bool { return m.columns < most })
+	return slices.DeleteFunc(out, func(m match) bool { return m.score < most })
 }
 
-// fits returns how many columns the rows have if most of them fit, else 0. A few can be damaged.
-func (s sample) fits(t *tidb.TableInfo) (columns int) {
+// score says how well the rows fit t: 1 plus the most columns that one row stores. It is 0 unless
+// more than half of the rows fit. Not all must fit, because a few can be damaged.
+func (s sample) score(t *tidb.TableInfo) (best int) {
 	good := 0
 	for _, r := range s.rows {
 		if n, err := t.Fits(r[0], r[1]); err == nil {
-			good, columns = good+1, max(columns, n+1)
+			good, best = good+1, max(best, n+1)
 		}
 	}
 	if good <= len(s.rows)/2 {
 		return 0
 	}
-	return columns
+	return best
 }
 
 // String names the ids and shows the first row.
 func (m match) String() string {
 	var ids []uint64
-	for _, s := range m.rows {
+	for _, s := range m.samples {
 		ids = append(ids, uint64(s.id))
 	}
 	r := tidb.NewRows(m.info)
-	values, _ := r.Decode(m.rows[0].rows[0][0], m.rows[0].rows[0][1])
+	values, _ := r.Decode(m.samples[0].rows[0][0], m.samples[0].rows[0][1])
 	var shown []string
 	const most = 4 // columns
 	for i, v := range values[:min(len(values), most)] {
@@ -194,19 +203,19 @@ func (m match) String() string {
 // table returns the table with its ids.
 func (m match) table(t *ddl.Table) *Table {
 	info := *m.info
-	info.ID = m.rows[0].id
+	info.ID = m.samples[0].id
 	if info.Partition != nil {
 		p := *info.Partition
-		info.Partition, p.Definitions = &p, slices.Clone(p.Definitions[:len(m.rows)])
-		for i, s := range m.rows {
+		info.Partition, p.Definitions = &p, slices.Clone(p.Definitions[:len(m.samples)])
+		for i, s := range m.samples {
 			info.Partition.Definitions[i].ID = s.id
 		}
 	}
-	return &Table{DB: tidb.Database{Name: t.Database}, Info: &info, given: t.Create}
+	return &Table{DB: tidb.Database{Name: t.Database}, Info: &info, givenCreate: t.Create}
 }
 
-// samples reads the first rows of each table and partition, by id.
-func (c *Cluster) samples(ctx context.Context, most int) (out []sample, err error) {
+// readSamples reads the first rows of each table and partition, by id.
+func (c *Cluster) readSamples(ctx context.Context, most int) (out []sample, err error) {
 	for next := []byte("t"); ; {
 		var key []byte
 		err := c.read(ctx, next, []byte("u"), 1, func(k, _ []byte, err error) {

@@ -22,7 +22,7 @@ type Incomplete struct {
 	Locks *problem.UnresolvedLocks
 }
 
-// Flaw is a cluster.Flaw with its user keys.
+// Flaw is a range whose rows may be missing or old, with the cause, its user keys and its table.
 type Flaw struct {
 	cluster.Flaw
 	Keys Gap
@@ -36,7 +36,7 @@ type Flaw struct {
 // Incomplete returns the flaws of the tables and of their schema. Without tables, they are those of
 // all keys from Lower to Upper. Damaged blocks are among them after the rows have been read.
 func (c *Cluster) Incomplete(tables []*Table) Incomplete {
-	in, _ := c.selected(tables) // reading the rows fails with the same error
+	in, _ := c.selectRows(tables) // reading the rows fails with the same error
 	if tables == nil {
 		return c.IncompleteKeys(in.spans...)
 	}
@@ -56,12 +56,12 @@ func (c *Cluster) Incomplete(tables []*Table) Incomplete {
 
 // Spans returns the keys that are read for some tables: their rows, and the schema.
 func (c *Cluster) Spans(tables []*Table) []cluster.Span {
-	in, _ := c.selected(tables) // reading the rows fails with the same error
+	in, _ := c.selectRows(tables) // reading the rows fails with the same error
 	return append(c.schemaSpans(), in.spans...)
 }
 
 func (c *Cluster) schemaSpans() []cluster.Span {
-	if c.given {
+	if c.schemaGiven {
 		return nil
 	}
 	return []cluster.Span{c.span(tidb.DatabaseRange()), c.span(tidb.TableRange())}
@@ -89,7 +89,8 @@ func (c *Cluster) gaps(spans ...cluster.Span) (out []Gap) {
 	return out
 }
 
-func (c *Cluster) absent(spans ...cluster.Span) bool { return len(c.gaps(spans...)) > 0 }
+// hasAbsentKeys tells whether a part of the spans is on no store.
+func (c *Cluster) hasAbsentKeys(spans ...cluster.Span) bool { return len(c.gaps(spans...)) > 0 }
 
 // Has tells whether there is a flaw of one of the kinds.
 func (in Incomplete) Has(kinds ...cluster.FlawKind) bool {
@@ -97,8 +98,8 @@ func (in Incomplete) Has(kinds ...cluster.FlawKind) bool {
 		func(f Flaw) bool { return slices.Contains(kinds, f.Kind) })
 }
 
-// listed is how many ranges Lines names for one cause, or for one table.
-const listed = 10
+// maxListed is how many ranges Lines names for one cause, or for one table.
+const maxListed = 10
 
 // Lines describes the flaws for people. Absent ranges come first, each in a line of its own. Other
 // flaws with the same cause share one line.
@@ -125,7 +126,7 @@ func (in Incomplete) Lines() (lines []string) {
 		if c.kind == cluster.Absent {
 			lines = append(lines, absentLines(flaws[c])...)
 		} else {
-			lines = append(lines, namesOf(flaws[c])+": "+in.why(flaws[c]))
+			lines = append(lines, namesOf(flaws[c])+": "+in.explain(flaws[c]))
 		}
 	}
 	if in.Locks != nil {
@@ -140,17 +141,17 @@ func absentLines(flaws []Flaw) (lines []string) {
 	if t := flaws[0].Table; t != nil {
 		prefix = t.Name() + ": " + prefix
 	}
-	for _, f := range flaws[:min(len(flaws), listed)] {
-		lines = append(lines, prefix+f.rows())
+	for _, f := range flaws[:min(len(flaws), maxListed)] {
+		lines = append(lines, prefix+f.describeRange())
 	}
-	if more := len(flaws) - listed; more > 0 {
+	if more := len(flaws) - maxListed; more > 0 {
 		lines = append(lines, prefix+text.Plural(more, "more range", "more ranges"))
 	}
 	return lines
 }
 
-// why says what some flaws with one cause mean.
-func (in Incomplete) why(flaws []Flaw) string {
+// explain says what some flaws with one cause mean.
+func (in Incomplete) explain(flaws []Flaw) string {
 	switch f := flaws[0]; f.Kind {
 	case cluster.Gaps:
 		return fmt.Sprintf("the best replica, on store %d, may lack rows: %s", f.Store, f.Reason)
@@ -179,8 +180,8 @@ func (in Incomplete) why(flaws []Flaw) string {
 		"and %s", in.T.RFC3339(), newest)
 }
 
-// comment returns lines of Lines as comments of SQL.
-func comment(lines []string) string {
+// incompleteComments returns lines of Lines as comments of SQL.
+func incompleteComments(lines []string) string {
 	var b strings.Builder
 	for _, line := range lines {
 		b.WriteString(tidb.Comment("INCOMPLETE: " + line))
@@ -192,22 +193,23 @@ func comment(lines []string) string {
 func namesOf(flaws []Flaw) string {
 	var all []string
 	for _, f := range flaws {
-		switch _, whole := f.Keys.whole(); {
+		switch _, allRows := f.Keys.coversAllRows(); {
 		case f.Table == nil:
-			all = append(all, f.rows())
-		case whole:
+			all = append(all, f.describeRange())
+		case allRows:
 			all = append(all, f.Table.Name())
 		default:
-			all = append(all, f.Table.Name()+" ("+f.rows()+")")
+			all = append(all, f.Table.Name()+" ("+f.describeRange()+")")
 		}
 	}
-	if all = slices.Compact(all); len(all) > listed {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:listed], ", "), len(all)-listed)
+	if all = slices.Compact(all); len(all) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:maxListed], ", "),
+			len(all)-maxListed)
 	}
 	return strings.Join(all, ", ")
 }
 
-func (f Flaw) rows() string {
+func (f Flaw) describeRange() string {
 	switch {
 	case f.Schema:
 		return "the schema"
@@ -216,11 +218,13 @@ func (f Flaw) rows() string {
 	case f.Keys.Lower == nil && f.Keys.Upper == nil:
 		return "all keys"
 	case f.Keys.Lower == nil:
-		return "the keys before " + f.key(f.Keys.Upper)
+		return "the keys before " + f.describeKey(f.Keys.Upper)
 	case f.Keys.Upper == nil:
-		return "the keys from " + f.key(f.Keys.Lower) + " on"
+		return "the keys from " + f.describeKey(f.Keys.Lower) + " on"
 	}
-	return "the keys from " + f.key(f.Keys.Lower) + " to " + f.key(f.Keys.Upper)
+	return "the keys from " + f.describeKey(f.Keys.Lower) + " to " + f.describeKey(f.Keys.Upper)
 }
 
-func (f Flaw) key(user []byte) string { return mvcc.DescribeKey(user, f.keyspaces).String() }
+func (f Flaw) describeKey(user []byte) string {
+	return mvcc.DescribeKey(user, f.keyspaces).String()
+}

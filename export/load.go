@@ -12,8 +12,9 @@ import (
 //go:embed load.sh
 var loader string
 
-// script is the loader with what the new cluster needs.
-func (c *Cluster) script(tables []*Table) string {
+// loadScript returns load.sh with two variables filled in: the old cluster's collation setting, and
+// whether a table has CHECK constraints.
+func (c *Cluster) loadScript(tables []*Table) string {
 	checks := ""
 	for _, t := range tables {
 		if len(t.Info.Checks) > 0 {
@@ -33,9 +34,9 @@ func (c *Cluster) Needs() string {
 		"new_collations_enabled_on_first_bootstrap = false in tidb.toml, or some rows do not fit"
 }
 
-// collation notes new_collation_enabled, a row of mysql.tidb. Clusters that are older than this row
-// do not have the new collations.
-func (c *Cluster) collation(values []tidb.Value) {
+// noteCollation takes any row of mysql.tidb, and sets c.collations if the row is
+// new_collation_enabled. A bootstrapped cluster without that row has the old collations.
+func (c *Cluster) noteCollation(values []tidb.Value) {
 	for i, v := range values {
 		switch string(v.Data) {
 		case "new_collation_enabled":
@@ -60,5 +61,5 @@ func (t *Table) importInto() string {
 	for _, c := range tidb.NewRows(t.Info).Columns {
 		names = append(names, tidb.Quote(string(c.Name)))
 	}
-	return t.session() + "IMPORT INTO " + t.quoted() + " (" + strings.Join(names, ",") + ")\n"
+	return t.session() + "IMPORT INTO " + t.quotedName() + " (" + strings.Join(names, ",") + ")\n"
 }

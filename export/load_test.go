@@ -62,7 +62,7 @@ func TestLoadScript(t *testing.T) {
 			t.Errorf("IMPORT INTO runs in the cluster's SQL mode:\n%s", sent)
 		}
 		c.collations = "False"
-		must(t, os.WriteFile(filepath.Join(dir, "load.sh"), []byte(c.script(tables)), 0o644))
+		must(t, os.WriteFile(filepath.Join(dir, "load.sh"), []byte(c.loadScript(tables)), 0o644))
 		must(t, os.Remove(log))
 		if out, err := load(); err == nil || !strings.Contains(string(out), "bootstrap = False") {
 			t.Errorf("%v\n%s", err, out)
@@ -82,7 +82,7 @@ func TestCollations(t *testing.T) {
 		for _, s := range strings.Fields(text) {
 			values = append(values, tidb.Value{Form: tidb.Text, Data: []byte(s)})
 		}
-		c.collation(values)
+		c.noteCollation(values)
 		if c.collations != want {
 			t.Errorf("%s: %q", text, c.collations)
 		}

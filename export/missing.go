@@ -14,8 +14,9 @@ import (
 // Gap is a range of user keys. A nil key is no bound.
 type Gap struct{ Lower, Upper []byte }
 
-// whole tells whether the gap has all rows that are stored under an id.
-func (g Gap) whole() (id int64, whole bool) {
+// coversAllRows returns the id of the table or partition in which the gap begins, and whether the
+// gap covers all of its rows.
+func (g Gap) coversAllRows() (id int64, all bool) {
 	id, first := tidb.SplitRow(g.Lower)
 	end, _ := tidb.SplitRow(g.Upper)
 	return id, len(first) == 0 && end != id
@@ -23,8 +24,8 @@ func (g Gap) whole() (id int64, whole bool) {
 
 // String names the rows of a table in the gap.
 func (g Gap) String() string {
-	id, whole := g.whole()
-	if whole {
+	id, allRows := g.coversAllRows()
+	if allRows {
 		return fmt.Sprintf("any rows with the table id %d", id)
 	}
 	from, to := "the first row", "the last row"
@@ -40,19 +41,19 @@ func (g Gap) String() string {
 // Estimate says how many rows the gaps of a table may have held.
 type Estimate struct {
 	Rows int64  // two digits are right at best; 0: nobody knows
-	By   string // what it follows from
+	By   string // the source of the estimate, for people
 }
 
-// estimate fills in Done.Missing where there are gaps. TiDB counts the rows of its tables in
-// mysql.stats_meta. Without that, the gaps had as many rows as the numbers around them have.
-func (c *Cluster) estimate(ctx context.Context, done []*Done) {
+// estimateMissing sets Done.Missing for each table with gaps. It subtracts the rows that were read
+// from TiDB's count in mysql.stats_meta. If that count is of no use, it uses estimateByDensity.
+func (c *Cluster) estimateMissing(ctx context.Context, done []*Done) {
 	var counted map[int64]int64
 	for _, d := range done {
 		if len(d.Gaps) == 0 || d.Kept > 0 { // the rows in kept files are not counted
 			continue
 		}
 		if counted == nil {
-			counted = c.counted(ctx)
+			counted = c.readRowCounts(ctx)
 		}
 		n := counted[d.Table.Info.ID]
 		if n == 0 {
@@ -60,17 +61,17 @@ func (c *Cluster) estimate(ctx context.Context, done []*Done) {
 				n += counted[id]
 			}
 		}
-		whole := c.Lower == nil && c.Upper == nil && c.handles == tidb.Handles{}
-		if whole && n > d.Rows {
-			d.Missing = Estimate{rounded(float64(n - d.Rows)), "TiDB's statistics"}
+		unbounded := c.Lower == nil && c.Upper == nil && c.handles == tidb.Handles{}
+		if unbounded && n > d.Rows {
+			d.Missing = Estimate{roundToTwoDigits(float64(n - d.Rows)), "TiDB's statistics"}
 		} else {
-			d.Missing = Estimate{rounded(d.dense()), "the rows around them"}
+			d.Missing = Estimate{roundToTwoDigits(d.estimateByDensity()), "the rows around them"}
 		}
 	}
 }
 
-// rounded keeps two digits, and no fraction.
-func rounded(n float64) int64 {
+// roundToTwoDigits keeps two digits, and no fraction.
+func roundToTwoDigits(n float64) int64 {
 	if n > 0 && n < 1 {
 		return 1
 	}
@@ -78,9 +79,9 @@ func rounded(n float64) int64 {
 	return int64(math.Round(n/unit) * unit)
 }
 
-// counted reads how many rows TiDB counted, by the id of the table or partition. Any error leaves
-// some out.
-func (c *Cluster) counted(ctx context.Context) map[int64]int64 {
+// readRowCounts reads how many rows TiDB counted, by the id of the table or partition. Any error
+// leaves some out.
+func (c *Cluster) readRowCounts(ctx context.Context) map[int64]int64 {
 	out := map[int64]int64{}
 	if c.statistics == nil {
 		return out
@@ -101,9 +102,11 @@ func (c *Cluster) counted(ctx context.Context) map[int64]int64 {
 	return out
 }
 
-// dense returns how many rows the gaps had if their numbers were as densely used as those of the
-// rows that are there; 0 if the rows have no numbers, or if a gap has no end.
-func (d *Done) dense() float64 {
+// estimateByDensity returns how many rows the gaps had, if their integer handles were used as
+// densely as the others. For example, with 500 rows on 1,000 surviving handles, a gap of 200
+// handles had 100 rows. It returns 0 if the rows have no integer handles, or if all gaps lie
+// outside of the handles that are known to be in use.
+func (d *Done) estimateByDensity() float64 {
 	if d.Rows == 0 || d.last == 0 {
 		return 0
 	}
@@ -113,7 +116,8 @@ func (d *Done) dense() float64 {
 	}
 	lost := 0.0
 	for _, g := range d.Gaps {
-		if from, to := max(handle(g.Lower), first), min(handle(g.Upper), last+1); from < to {
+		if from, to := max(sortableHandle(g.Lower), first),
+			min(sortableHandle(g.Upper), last+1); from < to {
 			lost += float64(to - from)
 		}
 	}
@@ -124,11 +128,12 @@ func (d *Done) dense() float64 {
 	return float64(d.Rows) / held * lost
 }
 
-// handle is the number in the border of a gap, as it sorts.
-func handle(user []byte) uint64 {
+// sortableHandle returns the integer handle in a bound of a gap. Its sign bit stays flipped as in
+// the key, so handles compare as unsigned numbers.
+func sortableHandle(user []byte) uint64 {
 	id, rest := tidb.SplitRow(user)
 	if id == 0 {
-		return math.MaxUint64 // behind the rows
+		return math.MaxUint64 // after the rows
 	}
 	return binary.BigEndian.Uint64(append(rest[:len(rest):len(rest)], make([]byte, 8)...))
 }

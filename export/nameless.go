@@ -18,7 +18,7 @@ func (c *Cluster) Nameless(ctx context.Context, all []*Table) (out []*Table, err
 		return nil, nil
 	}
 	known := rowIDs(slices.Values(all))
-	found, err := c.samples(ctx, 1)
+	found, err := c.readSamples(ctx, 1)
 	for _, s := range found {
 		if !known[s.id] {
 			info := &tidb.TableInfo{ID: s.id, State: tidb.Public}

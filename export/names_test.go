@@ -11,7 +11,7 @@ func TestLongNamesFitIntoFileNames(t *testing.T) {
 	database := databaseFile(long + "库")
 	seen := map[string]bool{}
 	for _, table := range []string{long + "一", long + "二", strings.Repeat("/", 64), "t"} {
-		name := database + "." + escaped(table, maxNames-len(database))
+		name := database + "." + escapeName(table, maxNames-len(database))
 		if len(name+".000000000.unfit.tsv.part") > 255 || !utf8.ValidString(name) || seen[name] {
 			t.Errorf("%s has the file name %s", table, name)
 		}

@@ -41,9 +41,11 @@ func (c *Cluster) PairSpans() []cluster.Span {
 	return out
 }
 
-// batch is a part of the lines of one chunk.
+// batch is a part of the output for one chunk of keys. sendBatches fills it in a reading thread,
+// and PrintPairs prints the batches in key order.
 type batch struct {
 	Pairs
+	// lines has the formatted rows, and bad an error for each row that cannot be read.
 	lines []byte
 	bad   []error
 	last  bool // of its chunk
@@ -78,9 +80,9 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 				close(lane)
 			}
 		}()
-		return c.inLanes(ctx, chunks, len(lanes), func(ctx context.Context, i int,
+		return c.readInParallel(ctx, chunks, len(lanes), func(ctx context.Context, i int,
 			r *cluster.Reader) error {
-			return c.batches(ctx, o.Format, r, lanes[i%len(lanes)])
+			return c.sendBatches(ctx, o.Format, r, lanes[i%len(lanes)])
 		})
 	})
 	g.Go(func() error {
@@ -108,8 +110,9 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	return all, err
 }
 
-// batches formats the next chunk of a reader.
-func (c *Cluster) batches(ctx context.Context, f Format, r *cluster.Reader, to chan<- batch) error {
+// sendBatches formats the rows of the reader's next chunk, and sends them in batches.
+func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader,
+	to chan<- batch) error {
 	var b batch
 	send := func() error {
 		select {
@@ -173,7 +176,7 @@ func appendHex(dst, b []byte) []byte {
 // tables.
 func PrintKeys(ctx context.Context, from, to *Cluster, w io.Writer) (*Changes, error) {
 	out, c := bufio.NewWriter(w), &Changes{}
-	err := to.changes(ctx, from, nil, false, c, func(what Change, was, now *cluster.Row) error {
+	err := to.eachChange(ctx, from, nil, false, c, func(what Change, was, now *cluster.Row) error {
 		now = cmp.Or(now, was)
 		fmt.Fprintf(out, "%c %s:", "+~-"[what], mvcc.DescribeUserKey(now.Key))
 		if what == Changed {

@@ -77,7 +77,7 @@ func TestMissingRows(t *testing.T) {
 		}
 	}
 	for n, want := range map[float64]int64{0: 0, 0.2: 1, 7: 7, 99: 99, 1234: 1200, 95500: 96000} {
-		if got := rounded(n); got != want {
+		if got := roundToTwoDigits(n); got != want {
 			t.Errorf("%v becomes %d", n, got)
 		}
 	}

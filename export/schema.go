@@ -28,7 +28,7 @@ type Table struct {
 	// is nil if nobody knows.
 	Last *int64
 
-	given string // the statement that makes the table, if the schema of the cluster is lost
+	givenCreate string // the statement that makes the table, if the schema of the cluster is lost
 }
 
 // Name is the name with that of the database.
@@ -37,7 +37,7 @@ func (t *Table) Name() string { return t.DB.Name + "." + string(t.Info.Name) }
 // Tables reads the schema, sorted by name. unread are the tables whose schema does not decode.
 func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, err error) {
 	databases := map[int64]tidb.Database{}
-	err = c.schema(ctx, tidb.DatabaseRange, func(key, value []byte, err error) {
+	err = c.readSchemaKeys(ctx, tidb.DatabaseRange, func(key, value []byte, err error) {
 		id, ok := tidb.DatabaseKey(key)
 		if !ok {
 			return
@@ -57,7 +57,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		id   int64
 	}
 	counters := map[counter]*int64{}
-	err = c.schema(ctx, tidb.TableRange, func(key, value []byte, err error) {
+	err = c.readSchemaKeys(ctx, tidb.TableRange, func(key, value []byte, err error) {
 		if kind, _, id, ok := tidb.CounterKey(key); ok {
 			if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 				counters[counter{kind, id}] = &n
@@ -81,7 +81,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 		return nil, nil, err
 	}
 	c.policies = map[string]string{}
-	err = c.schema(ctx, tidb.PolicyRange, func(_, value []byte, err error) {
+	err = c.readSchemaKeys(ctx, tidb.PolicyRange, func(_, value []byte, err error) {
 		if name, create, bad := tidb.ParsePolicy(value); err == nil && bad == nil {
 			c.policies[name] = create
 		}
@@ -100,7 +100,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 	if c.T == mvcc.MaxTS || err != nil {
 		return out, unread, err
 	}
-	sp, err := c.safePoint(ctx)
+	sp, err := c.readSafePoint(ctx)
 	if sp > c.T {
 		c.Collected = sp
 	}
@@ -129,11 +129,11 @@ var ErrNoSchema error = &base.Error{Class: base.ErrCorrupt, Op: "read the schema
 		"TABLE statements with `--schema FILE`; or print keys and values: " +
 		"`dump --format jsonl --at T DIR`")}
 
-// schema calls fn for each key of a range of the schema.
-func (c *Cluster) schema(ctx context.Context, bounds func() (lower, upper []byte),
+// readSchemaKeys calls fn for each key of a range of the schema.
+func (c *Cluster) readSchemaKeys(ctx context.Context, bounds func() (lower, upper []byte),
 	fn func(key, value []byte, err error)) error {
 	lower, upper := bounds()
-	if c.absent(c.span(lower, upper)) {
+	if c.hasAbsentKeys(c.span(lower, upper)) {
 		return ErrNoSchema
 	}
 	return c.read(ctx, lower, upper, 0, fn)
@@ -149,12 +149,13 @@ func (c *Cluster) read(ctx context.Context, lower, upper []byte, limit int,
 	})
 }
 
-// safePoint returns the newest GC safe point that TiDB has saved, in mysql.tidb; 0: none is known.
-// Neither the table nor its rows need to have existed at the time of the cluster.
-func (c *Cluster) safePoint(ctx context.Context) (sp mvcc.TS, err error) {
+// readSafePoint returns the newest GC safe point that TiDB has saved in mysql.tidb; 0: none is
+// known. It reads all versions, so the table need not have existed at c.T. It also sets c.Blind and
+// c.collations.
+func (c *Cluster) readSafePoint(ctx context.Context) (sp mvcc.TS, err error) {
 	var found *tidb.TableInfo
 	system := map[int64]bool{} // ids of the database mysql: users may have a table tidb, too
-	err = c.versions(ctx, mvcc.MaxTS, tidb.DatabaseRange, func(key, value []byte) error {
+	err = c.eachVersion(ctx, mvcc.MaxTS, tidb.DatabaseRange, func(key, value []byte) error {
 		if id, ok := tidb.DatabaseKey(key); ok {
 			db, err := tidb.ParseDatabase(value)
 			system[id] = system[id] || err == nil && strings.EqualFold(db.Name, "mysql")
@@ -170,7 +171,7 @@ func (c *Cluster) safePoint(ctx context.Context) (sp mvcc.TS, err error) {
 		}
 		return nil
 	}
-	err = errors.Join(err, c.versions(ctx, mvcc.MaxTS, tidb.TableRange, look))
+	err = errors.Join(err, c.eachVersion(ctx, mvcc.MaxTS, tidb.TableRange, look))
 	if err != nil || found == nil {
 		c.Blind = true
 		return 0, err
@@ -178,10 +179,10 @@ func (c *Cluster) safePoint(ctx context.Context) (sp mvcc.TS, err error) {
 	rows := tidb.NewRows(found)
 	lower, upper := tidb.RowRange(found.ID)
 	bounds := func() ([]byte, []byte) { return lower, upper }
-	c.Blind = c.absent(c.span(lower, upper))
-	err = c.versions(ctx, mvcc.MaxTS, bounds, func(key, value []byte) error {
+	c.Blind = c.hasAbsentKeys(c.span(lower, upper))
+	err = c.eachVersion(ctx, mvcc.MaxTS, bounds, func(key, value []byte) error {
 		values, _ := rows.Decode(key, value)
-		c.collation(values)
+		c.noteCollation(values)
 		if !slices.ContainsFunc(values, func(v tidb.Value) bool {
 			return string(v.Data) == "tikv_gc_safe_point"
 		}) {

@@ -6,45 +6,55 @@ import (
 	"strings"
 )
 
-// piece is what one row needs of a statement.
-type piece struct {
+// rowStatement is the DELETE, UPDATE or INSERT that takes back the change of one row. It is kept in
+// parts, so that statementBatch can join several rows. The zero value is no statement.
+type rowStatement struct {
+	// head and tail are the text before and after the rows, such as "DELETE FROM t WHERE ".
 	head, tail string
 	row        string // the condition that finds the row, or its values
-	or         string // between two rows
+	separator  string // between two rows
 
-	// For UPDATE only.
+	// The remaining fields are for UPDATE only. set has the quoted columns, and values their new
+	// values.
 	set, values []string
-	key         string // the condition without the values
+	key         string // the condition that finds the row by its key alone
 	alone       bool   // the values cannot stand in a CASE
 }
 
-// shared writes statements for up to maxTogether rows each. With one for each row, a large change
-// takes long, and locks the rows meanwhile.
-type shared struct {
-	w      *bufio.Writer
-	pieces []piece
-	size   int
+// statementBatch joins the statements of up to maxBatchRows consecutive rows into one. With a
+// statement for each row, a large Undo takes long, and locks the rows meanwhile.
+//
+// A joined UPDATE looks like: SET a=CASE WHEN id=1 THEN 5 WHEN id=2 THEN 7 END WHERE (…) OR (…)
+type statementBatch struct {
+	w *bufio.Writer
+	// rows are those that add has collected since the last flush. size is the total length of their
+	// row texts.
+	rows []rowStatement
+	size int
 }
 
-func (s *shared) add(p piece) {
-	if len(s.pieces) > 0 {
-		first := s.pieces[0]
+// add collects p. It flushes before if p cannot join the collected rows, and afterwards if the
+// batch is full.
+func (s *statementBatch) add(p rowStatement) {
+	if len(s.rows) > 0 {
+		first := s.rows[0]
 		if p.alone || first.alone || p.head != first.head || p.tail != first.tail ||
 			!slices.Equal(p.set, first.set) {
-			s.end()
+			s.flush()
 		}
 	}
-	s.pieces, s.size = append(s.pieces, p), s.size+len(p.row)
-	if len(s.pieces) == maxTogether || s.size > maxStatement/4 {
-		s.end()
+	s.rows, s.size = append(s.rows, p), s.size+len(p.row)
+	if len(s.rows) == maxBatchRows || s.size > maxStatement/4 {
+		s.flush()
 	}
 }
 
-func (s *shared) end() {
-	if len(s.pieces) == 0 {
+// flush writes the collected rows as one statement, and empties the batch.
+func (s *statementBatch) flush() {
+	if len(s.rows) == 0 {
 		return
 	}
-	first, several := s.pieces[0], len(s.pieces) > 1
+	first, several := s.rows[0], len(s.rows) > 1
 	s.w.WriteString(first.head)
 	for i, column := range first.set {
 		if i > 0 {
@@ -56,7 +66,7 @@ func (s *shared) end() {
 			continue
 		}
 		s.w.WriteString("CASE")
-		for _, p := range s.pieces {
+		for _, p := range s.rows {
 			s.w.WriteString(" WHEN " + p.key + " THEN " + p.values[i])
 		}
 		s.w.WriteString(" END")
@@ -65,14 +75,14 @@ func (s *shared) end() {
 		s.w.WriteString(" WHERE ")
 	}
 	var rows []string
-	for _, p := range s.pieces {
-		if several && p.or == orRow {
+	for _, p := range s.rows {
+		if several && p.separator == orRow {
 			p.row = "(" + p.row + ")"
 		}
 		rows = append(rows, p.row)
 	}
-	s.w.WriteString(strings.Join(rows, first.or) + first.tail + ";\n")
-	s.pieces, s.size = nil, 0
+	s.w.WriteString(strings.Join(rows, first.separator) + first.tail + ";\n")
+	s.rows, s.size = nil, 0
 }
 
 const orRow = " OR "

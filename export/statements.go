@@ -18,8 +18,8 @@ type Statements struct {
 	Others int
 }
 
-// dumpling matches the files of Dumpling that define a database or a table.
-var dumpling = regexp.MustCompile(`^([^.]+)(-schema-create|\..+-schema)\.sql(\.gz)?$`)
+// dumplingSchemaFile matches the files of Dumpling that define a database or a table.
+var dumplingSchemaFile = regexp.MustCompile(`^([^.]+)(-schema-create|\..+-schema)\.sql(\.gz)?$`)
 
 // ReadStatements reads files of SQL, in this order, and folders of Dumpling. The definitions take
 // at most half of memory.
@@ -58,8 +58,8 @@ func definingFiles(fs base.FS, path string) (files []string, err error) {
 	}
 	for _, name := range names {
 		// For a view, Dumpling first makes a table with its name.
-		view := placeholder.ReplaceAllString(name, "-schema-view.sql$1")
-		if dumpling.MatchString(name) && (view == name || !slices.Contains(names, view)) {
+		view := schemaSuffix.ReplaceAllString(name, "-schema-view.sql$1")
+		if dumplingSchemaFile.MatchString(name) && (view == name || !slices.Contains(names, view)) {
 			files = append(files, fs.PathJoin(path, name))
 		}
 	}
@@ -72,8 +72,10 @@ func definingFiles(fs base.FS, path string) (files []string, err error) {
 	return files, nil
 }
 
-var placeholder = regexp.MustCompile(`-schema\.sql(\.gz)?$`)
+var schemaSuffix = regexp.MustCompile(`-schema\.sql(\.gz)?$`)
 
+// readStatements applies the statements of one file to s. If the file is Dumpling's, its name gives
+// the default database.
 func readStatements(fs base.FS, file string, s *ddl.Schema) error {
 	r, err := base.OpenText(fs, file)
 	if err != nil {
@@ -81,7 +83,7 @@ func readStatements(fs base.FS, file string, s *ddl.Schema) error {
 	}
 	defer r.Close()
 	database := ""
-	if m := dumpling.FindStringSubmatch(fs.PathBase(file)); m != nil {
+	if m := dumplingSchemaFile.FindStringSubmatch(fs.PathBase(file)); m != nil {
 		if database, err = url.PathUnescape(m[1]); err != nil {
 			database = m[1]
 		}

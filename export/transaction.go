@@ -16,7 +16,7 @@ import (
 // tables, in all keys from Lower to Upper. GC may have deleted some of them.
 func (c *Cluster) History(ctx context.Context, since, until mvcc.TS, tables []*Table, buckets,
 	largest int) (*cluster.History, error) {
-	in, err := c.selected(tables)
+	in, err := c.selectRows(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (c *Cluster) History(ctx context.Context, since, until mvcc.TS, tables []*T
 		cluster.Window{After: since, Until: until, Locks: true}, buckets, largest)
 }
 
-// One is one transaction.
+// One is a single transaction, as Find returns it.
 type One struct {
 	Start, Commit mvcc.TS
 
@@ -34,7 +34,7 @@ type One struct {
 
 // Find returns the transaction that began or committed at ts, from what it wrote in the tables.
 func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, error) {
-	in, err := c.selected(tables)
+	in, err := c.selectRows(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 	at := slices.IndexFunc(h.Largest, func(t cluster.Transaction) bool { return t.Start == ts })
 	switch {
 	case len(h.Largest) == 0:
-		return nil, c.notFound(ts, in)
+		return nil, c.notFoundError(ts, in)
 	case at < 0 && len(h.Largest) > 1:
 		return nil, &base.Error{Class: base.ErrUsage, Op: "find the transaction",
 			Reason: fmt.Sprintf("%d transactions committed at %s", len(h.Largest), ts),
@@ -75,12 +75,12 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 		})
 }
 
-func (c *Cluster) notFound(ts mvcc.TS, in selection) error {
+func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
 	err := &base.Error{Class: base.ErrUsage, Op: "find the transaction",
 		Reason: fmt.Sprintf("no transaction that began or committed at %s has written rows of "+
 			"these tables", ts),
 		Advice: advice.Say("`history --since T1 --until T2 DIR…` lists the largest transactions")}
-	if c.absent(in.spans...) {
+	if c.hasAbsentKeys(in.spans...) {
 		err.Class, err.Advice = base.ErrCorrupt, advice.Say("give the directories of more stores")
 		err.Reason += ", as far as these directories have them"
 	}
@@ -105,9 +105,11 @@ func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
 // the transaction may have written in ranges that are absent.
 func (c *Cluster) Only(one *One) { c.only = one }
 
-// transactions counts the transactions that committed in (since, T] and wrote rows of the tables.
-func (c *Cluster) transactions(ctx context.Context, since mvcc.TS, tables []*Table) (int, error) {
-	in, err := c.selected(tables)
+// countTransactions counts the transactions that committed in (since, T] and wrote rows of the
+// tables.
+func (c *Cluster) countTransactions(ctx context.Context, since mvcc.TS, tables []*Table) (int,
+	error) {
+	in, err := c.selectRows(tables)
 	if err != nil {
 		return 0, err
 	}

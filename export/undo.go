@@ -36,44 +36,60 @@ type Undo struct {
 
 	KeepNewer bool
 
-	out   *bufio.Writer
-	holds int64 // how much the transaction must count
-	rows  int64 // how many rows it counts with KeepNewer
+	// out buffers the script. Print sets it.
+	out *bufio.Writer
+	// wantSum is the value that the SQL variable @tikv_repair must reach for the script to commit.
+	// Each writeCheck adds to it.
+	wantSum int64
+	// optionalRows counts the rows that the script checks only to report them. writeRowCheck adds
+	// to it if KeepNewer is set.
+	optionalRows int64
 }
 
-// undone is what happens to the rows of one table.
-type undone struct {
+// tableUndo has the facts from which the statements for one table are made. Undo.prepare sets all
+// fields, in one pass over the table's changes.
+type tableUndo struct {
 	*Table
-	name     string // with the database, in backticks
-	columns  []*tidb.Column
-	count    *Changes
-	rows     [3]int64 // by Change: those that the statements take back
+	name    string // with the database, in backticks
+	columns []*tidb.Column
+	// count has all rows that differ, including those that cannot be taken back.
+	count *Changes
+	rows  [3]int64 // by Change: those that the statements take back
+	// unique has the columns that are part of a unique key.
 	unique   map[*tidb.Column]bool
 	computed bool // a unique key has a generated column
-	// moved rows change a unique key. They are deleted and inserted, so that rows can swap values.
+	// moved counts the rows whose change touches a unique key. The script deletes and inserts these
+	// rows instead of updating them, so that rows can swap values.
 	moved int64
-	// back has the primary keys that rows get back, if rows are not stored under their primary key.
-	back map[string]bool
-	kept []change // all changes; nil if they take too much memory
-	size int
+	// restoredKeys has the keyCondition of each row that gets its earlier values back. It is filled
+	// only if the primary key is not clustered: then an added row can have the same primary key.
+	restoredKeys map[string]bool
+	// cache has all undoable changes, and cacheSize their approximate bytes. cache is nil if they
+	// exceed maxCacheSize.
+	cache     []change
+	cacheSize int
 
 	keepNewer bool
 }
 
+// change is one row that differs between the two times.
 type change struct {
-	what   Change
+	what Change
+	// values has the row at the earlier time (side 0) and at the later time (side 1). A side is nil
+	// if the row does not exist then, or does not decode.
 	values [2][]tidb.Value
-	key    []byte
+	// key is the user key of the row.
+	key []byte
 }
 
-// maxKept is how many bytes of changes are kept for each table. Above it, they are read again for
-// each kind of statement.
-const maxKept = 32 << 20
+// maxCacheSize is how many bytes of changes are kept for each table. Above it, they are read again
+// for each kind of statement.
+const maxCacheSize = 32 << 20
 
 // Print writes the statements, and returns the changes of each table.
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
 	u.out = bufio.NewWriter(w)
-	var all []*undone
+	var all []*tableUndo
 	for _, t := range u.Tables {
 		if t.Info.ComputedKey() {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "make the statements",
@@ -89,7 +105,7 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 			all = append(all, x)
 		}
 	}
-	what, err := u.title(ctx)
+	what, err := u.describeScope(ctx)
 	if err == nil && u.Whole != nil {
 		err = u.Whole()
 	}
@@ -97,9 +113,10 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		return nil, err
 	}
 	if lines := u.To.Incomplete(u.Tables).Lines(); len(lines) > 0 {
-		u.out.WriteString(comment(append(lines, "these statements may take back only a part.")))
+		u.out.WriteString(incompleteComments(append(lines,
+			"these statements may take back only a part.")))
 	}
-	u.head(append(what, u.About...), all)
+	u.writeHeader(append(what, u.About...), all)
 	if len(all) == 0 {
 		return done, base.IO("write", "the output", u.out.Flush())
 	}
@@ -107,79 +124,80 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 	for _, x := range all {
 		moved += x.moved
 	}
-	for i, step := range []func(*undone, change) piece{remove, update, insert} {
+	for i, step := range []func(*tableUndo, change) rowStatement{deleteStatement, updateStatement,
+		insertStatement} {
 		if i == 1 && moved > 0 {
-			if err := u.mayInsert(ctx, all, moved); err != nil {
+			if err := u.writeMovedCheck(ctx, all, moved); err != nil {
 				return nil, err
 			}
 		}
 		for _, x := range all {
-			out := &shared{w: u.out}
-			err = u.each(ctx, x, func(c change) {
+			out := &statementBatch{w: u.out}
+			err = u.eachChange(ctx, x, func(c change) {
 				if p := step(x, c); p.head != "" {
 					out.add(p)
 				}
 			})
-			out.end()
+			out.flush()
 			if err != nil {
 				return nil, err
 			}
 		}
 	}
 	for _, x := range all {
-		if err := u.verify(ctx, x); err != nil {
+		if err := u.writeTableChecks(ctx, x); err != nil {
 			return nil, err
 		}
 	}
-	if err := u.references(ctx, all); err != nil {
+	if err := u.writeForeignKeyChecks(ctx, all); err != nil {
 		return nil, err
 	}
-	u.end()
+	u.writeCommit()
 	return done, base.IO("write", "the output", u.out.Flush())
 }
 
-// prepare counts the changes of a table.
-func (u *Undo) prepare(ctx context.Context, t *Table) (x *undone, err error) {
-	x = &undone{Table: t, name: t.quoted(), columns: tidb.NewRows(t.Info).Columns,
-		back: map[string]bool{}, kept: []change{}, keepNewer: u.KeepNewer}
+// prepare reads the changes of a table, counts them, and caches them if they fit in memory.
+func (u *Undo) prepare(ctx context.Context, t *Table) (x *tableUndo, err error) {
+	x = &tableUndo{Table: t, name: t.quotedName(), columns: tidb.NewRows(t.Info).Columns,
+		restoredKeys: map[string]bool{}, cache: []change{}, keepNewer: u.KeepNewer}
 	x.unique, x.computed = t.Info.Unique()
-	stored := t.Info.PKIsHandle || t.Info.IsCommonHandle || t.Info.HiddenKey()
+	keyedByHandle := t.Info.PKIsHandle || t.Info.IsCommonHandle || t.Info.HiddenKey()
 	x.count, err = Diff(ctx, u.From, u.To, t, true, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
 		c := change{what, values, key}
-		if !c.whole() {
+		if !c.isUndoable() {
 			return nil
 		}
 		x.rows[what]++
-		if x.moves(c) {
+		if x.isMoved(c) {
 			x.moved++
 		}
-		if what != Added && !stored {
-			x.back[t.Info.Where(x.columns, values[0], key)] = true
+		if what != Added && !keyedByHandle {
+			x.restoredKeys[t.Info.Where(x.columns, values[0], key)] = true
 		}
-		if x.kept != nil {
-			c = c.clone(&x.size)
-			x.kept = append(x.kept, c)
+		if x.cache != nil {
+			c = c.clone(&x.cacheSize)
+			x.cache = append(x.cache, c)
 		}
-		if x.size > maxKept {
-			x.kept = nil
+		if x.cacheSize > maxCacheSize {
+			x.cache = nil
 		}
 		return nil
 	})
 	return x, err
 }
 
-// each calls fn for all changes that decode.
-func (u *Undo) each(ctx context.Context, x *undone, fn func(change)) error {
-	if x.kept != nil {
-		for _, c := range x.kept {
+// eachChange calls fn for each undoable change of a table, from the cache or from the stores.
+func (u *Undo) eachChange(ctx context.Context, x *tableUndo, fn func(change)) error {
+	if x.cache != nil {
+		for _, c := range x.cache {
 			fn(c)
 		}
 		return nil
 	}
 	_, err := Diff(ctx, u.From, u.To, x.Table, true, func(what Change,
 		values [2][]tidb.Value, key []byte) error {
-		if c := (change{what, values, key}); c.whole() {
+		if c := (change{what, values, key}); c.isUndoable() {
 			fn(c)
 		}
 		return nil
@@ -187,28 +205,29 @@ func (u *Undo) each(ctx context.Context, x *undone, fn func(change)) error {
 	return err
 }
 
-// whole tells whether the values are known, and differ: they are the same if only a dropped column
-// has changed.
-func (c change) whole() bool {
+// isUndoable tells whether the values are known, and differ: they are the same if only a dropped
+// column has changed.
+func (c change) isUndoable() bool {
 	switch c.what {
 	case Added:
 		return c.values[1] != nil
 	case Deleted:
 		return c.values[0] != nil
 	}
-	return c.values[0] != nil && c.values[1] != nil && len(c.differ()) > 0
+	return c.values[0] != nil && c.values[1] != nil && len(c.changedColumns()) > 0
 }
 
-// differ returns the places of the columns with another value.
-func (c change) differ() (out []int) {
+// changedColumns returns the indexes of the columns whose value has changed.
+func (c change) changedColumns() (out []int) {
 	for i := range c.values[1] {
-		if !same(c.values[0][i], c.values[1][i]) {
+		if !isSameValue(c.values[0][i], c.values[1][i]) {
 			out = append(out, i)
 		}
 	}
 	return out
 }
 
+// clone returns a deep copy of c, and adds its approximate bytes to size.
 func (c change) clone(size *int) change {
 	c.key = bytes.Clone(c.key)
 	for i, values := range c.values {
@@ -221,11 +240,12 @@ func (c change) clone(size *int) change {
 	return c
 }
 
-func (x *undone) moves(c change) bool {
+// isMoved tells whether c is an update that may touch a unique key.
+func (x *tableUndo) isMoved(c change) bool {
 	if c.what != Changed {
 		return false
 	}
-	for _, i := range c.differ() {
+	for _, i := range c.changedColumns() {
 		if x.computed || x.unique[x.columns[i]] {
 			return true
 		}
@@ -233,33 +253,38 @@ func (x *undone) moves(c change) bool {
 	return false
 }
 
-func (t *Table) quoted() string {
+func (t *Table) quotedName() string {
 	return tidb.Quote(t.DB.Name) + "." + tidb.Quote(string(t.Info.Name))
 }
 
-// at finds the row of a change: as it was before, or as it is now.
-func (x *undone) at(c change, side int) string {
+// keyCondition returns the SQL condition that finds the row by its key, as it was at the earlier
+// time (side 0) or at the later time (side 1).
+func (x *tableUndo) keyCondition(c change, side int) string {
 	return x.Info.Where(x.columns, c.values[side], c.key)
 }
 
-func remove(x *undone, c change) (p piece) {
-	if c.what != Added && !x.moves(c) {
+// deleteStatement returns the DELETE for an added or a moved row, and no statement for others.
+func deleteStatement(x *tableUndo, c change) (p rowStatement) {
+	if c.what != Added && !x.isMoved(c) {
 		return p
 	}
-	p = piece{head: "DELETE FROM " + x.name + " WHERE ", or: orRow,
-		row: x.at(c, 1) + x.equal(c.values[1], nil)}
+	p = rowStatement{head: "DELETE FROM " + x.name + " WHERE ", separator: orRow,
+		row: x.keyCondition(c, 1) + x.valueCondition(c.values[1], nil)}
 	if c.what == Changed {
 		p.tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
 	}
 	return p
 }
 
-func update(x *undone, c change) (p piece) {
-	if c.what != Changed || x.moves(c) {
+// updateStatement returns the UPDATE for a changed row that is not moved, and no statement for
+// others.
+func updateStatement(x *tableUndo, c change) (p rowStatement) {
+	if c.what != Changed || x.isMoved(c) {
 		return p
 	}
-	written := x.written(c)
-	p = piece{head: "UPDATE " + x.name + " SET ", or: orRow, key: x.at(c, 1)}
+	written := x.columnsToRestore(c)
+	p = rowStatement{head: "UPDATE " + x.name + " SET ", separator: orRow,
+		key: x.keyCondition(c, 1)}
 	for i, column := range x.columns {
 		if slices.Contains(written, i) || column.OnUpdateNow() && !x.keepNewer {
 			p.set = append(p.set, tidb.Quote(string(column.Name)))
@@ -270,14 +295,14 @@ func update(x *undone, c change) (p piece) {
 	if !x.keepNewer {
 		written = nil
 	}
-	p.row = p.key + x.equal(c.values[1], written)
+	p.row = p.key + x.valueCondition(c.values[1], written)
 	return p
 }
 
-// written returns the places of the columns that must come back. With keepNewer, the time of the
-// last change does not, because the row changes now.
-func (x *undone) written(c change) (out []int) {
-	out = c.differ()
+// columnsToRestore returns the indexes of the columns that must get their earlier values. With
+// keepNewer, it leaves out columns with ON UPDATE CURRENT_TIMESTAMP, unless only those changed.
+func (x *tableUndo) columnsToRestore(c change) (out []int) {
+	out = c.changedColumns()
 	if x.keepNewer {
 		rest := slices.DeleteFunc(slices.Clone(out), func(i int) bool {
 			return x.columns[i].OnUpdateNow()
@@ -289,9 +314,10 @@ func (x *undone) written(c change) (out []int) {
 	return out
 }
 
-// insert leaves rows alone whose primary key or unique key is taken.
-func insert(x *undone, c change) (p piece) {
-	if c.what != Deleted && !x.moves(c) {
+// insertStatement returns the INSERT for a deleted or a moved row, and no statement for others. The
+// INSERT does nothing if the row's primary key or a unique key is taken.
+func insertStatement(x *tableUndo, c change) (p rowStatement) {
+	if c.what != Deleted && !x.isMoved(c) {
 		return p
 	}
 	var names, values []string
@@ -305,12 +331,13 @@ func insert(x *undone, c change) (p piece) {
 		values = append(values, fmt.Sprint(int64(binary.BigEndian.Uint64(handle)^1<<63)))
 	}
 	into, row := "INSERT INTO "+x.name+" ("+strings.Join(names, ",")+") ", strings.Join(values, ",")
-	return piece{head: into + "VALUES\n", row: "(" + row + ")", or: ",\n",
+	return rowStatement{head: into + "VALUES\n", row: "(" + row + ")", separator: ",\n",
 		tail: "\nON DUPLICATE KEY UPDATE " + names[0] + "=" + names[0]}
 }
 
-// equal is the condition that a row has these values: in the given places, or in all.
-func (x *undone) equal(values []tidb.Value, places []int) string {
+// valueCondition returns " AND " and a comparison with values for each column whose index is in
+// places; for all columns if places is nil. It skips columns that SQL cannot compare.
+func (x *tableUndo) valueCondition(values []tidb.Value, places []int) string {
 	var b strings.Builder
 	add := func(i int) {
 		if x.columns[i].Compares() {
@@ -328,14 +355,15 @@ func (x *undone) equal(values []tidb.Value, places []int) string {
 	return b.String()
 }
 
-// title says which transactions the statements take back, and what does not come back with them.
-func (u *Undo) title(ctx context.Context) (lines []string, err error) {
+// describeScope returns the first lines of the script: which transactions it takes back, and which
+// cascaded changes it does not. It also passes warnings to u.Warn.
+func (u *Undo) describeScope(ctx context.Context) (lines []string, err error) {
 	if o := u.One; o != nil {
 		lines = append(lines,
 			fmt.Sprintf("This takes back 1 transaction: it committed at %s = %s, "+
 				"and began at %s.", o.Commit, o.Commit.RFC3339(), o.Start))
 	} else {
-		n, err := u.To.transactions(ctx, u.From.T, u.Tables)
+		n, err := u.To.countTransactions(ctx, u.From.T, u.Tables)
 		if err != nil {
 			return nil, err
 		}
@@ -347,7 +375,7 @@ func (u *Undo) title(ctx context.Context) (lines []string, err error) {
 			u.Warn(line + " --transaction takes back a single one.")
 		}
 	}
-	for _, name := range u.To.cascades(u.Tables) {
+	for _, name := range u.To.cascadedTables(u.Tables) {
 		line := "Rows of " + name + " that changed through a foreign key do not come back: add " +
 			"--table " + name
 		lines = append(lines, line)
@@ -356,8 +384,8 @@ func (u *Undo) title(ctx context.Context) (lines []string, err error) {
 	return lines, nil
 }
 
-// head writes what the statements do, and prepares the session.
-func (u *Undo) head(about []string, all []*undone) {
+// writeHeader writes what the statements do, and prepares the session.
+func (u *Undo) writeHeader(about []string, all []*tableUndo) {
 	say := func(format string, args ...any) {
 		u.out.WriteString(tidb.Comment(fmt.Sprintf(format, args...)))
 	}
@@ -401,22 +429,23 @@ func (u *Undo) head(about []string, all []*undone) {
 		"SET @tikv_repair=0, @tikv_repair_rows=0, @tikv_repair_moved=0, @tikv_repair_was=0;\n")
 }
 
-// end commits if everything holds. If not, it fails: with text that is no statement, because TiDB
-// has no SIGNAL. PREPARE makes this work with clients that continue after an error, too.
-func (u *Undo) end() {
+// writeCommit writes the end of the script, which commits if all checks have passed. Otherwise the
+// script rolls back and fails. TiDB has no SIGNAL, so the script fails by preparing its error
+// message as a statement. This also works with clients that continue after an error.
+func (u *Undo) writeCommit() {
 	why := "nothing was changed: a row was written since. See --keep-newer"
 	if u.KeepNewer {
 		why = "nothing was changed: a unique key or a foreign key needs newer rows"
 	}
 	for _, x := range [][2]string{{"COMMIT", "ROLLBACK"}, {"DO 0", why}} {
 		fmt.Fprintf(u.out, "SET @tikv_repair_end=IF(@tikv_repair=%d,'%s','%s');\n"+
-			"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.holds, x[0], x[1])
+			"PREPARE tikv_repair FROM @tikv_repair_end;\n", u.wantSum, x[0], x[1])
 		if x[0] == "COMMIT" {
 			u.out.WriteString("EXECUTE tikv_repair;\n")
 		}
 	}
 	if u.KeepNewer {
 		fmt.Fprintf(u.out, "SELECT CONCAT(@tikv_repair_rows,' of %d') AS `rows as they were`;\n",
-			u.rows)
+			u.optionalRows)
 	}
 }

@@ -12,83 +12,97 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// maxTogether is how many rows one statement of an Undo counts.
-const maxTogether = 100
+// This file writes the checks in the SQL script of an Undo. They run on the server, inside the
+// script's transaction. Each check adds the result of a query to the variable @tikv_repair. The
+// script commits only if the sum is Undo.wantSum.
+//
+// A moved row is one whose change touches a unique key. The script deletes it and inserts it again.
 
-// together gathers conditions for statements that look at several rows.
-type together struct {
+// maxBatchRows is the most rows that one statement of an Undo changes or counts.
+const maxBatchRows = 100
+
+// conditionBatch joins the conditions of several rows with OR, so that one query checks them.
+type conditionBatch struct {
+	// conditions are those that add has collected since the last flush; size is their total length.
 	conditions []string
 	size       int
-	write      func(any string, n int)
+	// write is called by flush with the joined conditions and their number.
+	write func(any string, n int)
 }
 
-func (g *together) add(condition string) {
+func (g *conditionBatch) add(condition string) {
 	g.conditions, g.size = append(g.conditions, condition), g.size+len(condition)
-	if len(g.conditions) == maxTogether || g.size > maxStatement/4 {
-		g.end()
+	if len(g.conditions) == maxBatchRows || g.size > maxStatement/4 {
+		g.flush()
 	}
 }
 
-func (g *together) end() {
+func (g *conditionBatch) flush() {
 	if len(g.conditions) > 0 {
 		g.write("("+strings.Join(g.conditions, ") OR (")+")", len(g.conditions))
 	}
 	g.conditions, g.size = nil, 0
 }
 
-// count adds the result of a query to what the transaction counts. It must be n.
-func (u *Undo) count(n int, query string) {
-	u.holds += int64(n)
-	u.add("@tikv_repair", query)
+// writeCheck writes a check: the query must return n, or the script rolls back.
+func (u *Undo) writeCheck(n int, query string) {
+	u.wantSum += int64(n)
+	u.writeAddition("@tikv_repair", query)
 }
 
-// add adds the result of a query to a variable. In one statement with a subquery in the query, TiDB
-// v8.5 takes the variable for 0.
-func (u *Undo) add(variable, query string) {
+// writeAddition writes SQL that adds the result of a query to a variable. It needs two statements:
+// in a single one, TiDB v8.5 reads the variable as 0 if the query has a subquery.
+func (u *Undo) writeAddition(variable, query string) {
 	fmt.Fprintf(u.out, "SET @tikv_repair_one=(%s);\nSET %s=%s+@tikv_repair_one;\n", query, variable,
 		variable)
 }
 
-// countRows is count for rows that somebody may have written since.
-func (u *Undo) countRows(n int, query string) {
+// writeRowCheck is writeCheck for rows that somebody may have written since. With KeepNewer, the
+// script only reports their count, and does not roll back.
+func (u *Undo) writeRowCheck(n int, query string) {
 	if !u.KeepNewer {
-		u.count(n, query)
+		u.writeCheck(n, query)
 		return
 	}
-	u.rows += int64(n)
-	u.add("@tikv_repair_rows", query)
+	u.optionalRows += int64(n)
+	u.writeAddition("@tikv_repair_rows", query)
 }
 
-// moved counts the rows that change a unique key and are as they were.
-func (u *Undo) moved(ctx context.Context, x *undone, count func(n int, query string)) error {
-	there := &together{write: func(any string, n int) {
+// queryRestoredMoves calls count for each batch of n moved rows, with a query that counts how many
+// of them have their earlier values.
+func (u *Undo) queryRestoredMoves(ctx context.Context, x *tableUndo,
+	count func(n int, query string)) error {
+	there := &conditionBatch{write: func(any string, n int) {
 		count(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+any)
 	}}
-	err := u.each(ctx, x, func(c change) {
-		if x.moves(c) {
-			there.add(x.at(c, 0) + x.equal(c.values[0], nil))
+	err := u.eachChange(ctx, x, func(c change) {
+		if x.isMoved(c) {
+			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], nil))
 		}
 	})
-	there.end()
+	there.flush()
 	return err
 }
 
-// mayInsert lets the transaction fail if somebody has deleted one of the n rows that change a
-// unique key: they would come back. Either all of them were there to delete, or all are as they
-// were, because this is a second run.
-func (u *Undo) mayInsert(ctx context.Context, all []*undone, n int64) error {
+// writeMovedCheck writes a check that fails if somebody has deleted one of the n moved rows since:
+// the INSERT would bring it back. Either the script has just deleted all n rows, or all have their
+// earlier values because this is a second run.
+func (u *Undo) writeMovedCheck(ctx context.Context, all []*tableUndo, n int64) error {
 	for _, x := range all {
-		err := u.moved(ctx, x, func(_ int, query string) { u.add("@tikv_repair_was", query) })
+		err := u.queryRestoredMoves(ctx, x, func(_ int, query string) {
+			u.writeAddition("@tikv_repair_was", query)
+		})
 		if err != nil {
 			return err
 		}
 	}
-	u.count(1, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
+	u.writeCheck(1, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
 	return nil
 }
 
-// verify counts the rows of a table that are as they were.
-func (u *Undo) verify(ctx context.Context, x *undone) error {
+// writeTableChecks writes the checks that the changed and deleted rows of a table have their
+// earlier values, and that the added rows are gone.
+func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 	if x.moved > 0 { // values in columns that were added since would get lost
 		name := func(s string) string {
 			return string(tidb.AppendSQL(nil, tidb.Value{Form: tidb.Text, Data: []byte(s)}))
@@ -99,43 +113,45 @@ func (u *Undo) verify(ctx context.Context, x *undone) error {
 				names = append(names, name(string(c.Name)))
 			}
 		}
-		u.count(1, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
+		u.writeCheck(1, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
 			"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
 			strings.Join(names, ","), len(names), name(x.DB.Name), name(string(x.Info.Name))))
 	}
-	there := &together{write: func(any string, n int) {
-		u.countRows(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+any)
+	there := &conditionBatch{write: func(any string, n int) {
+		u.writeRowCheck(n, "SELECT COUNT(*) FROM "+x.name+" WHERE "+any)
 	}}
-	gone := &together{write: func(any string, n int) {
-		u.countRows(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, x.name, any))
+	gone := &conditionBatch{write: func(any string, n int) {
+		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, x.name, any))
 	}}
-	err := u.each(ctx, x, func(c change) {
+	err := u.eachChange(ctx, x, func(c change) {
 		switch {
-		case x.moves(c): // see below
+		case x.isMoved(c): // queryRestoredMoves checks these rows
 		case c.what == Changed:
-			there.add(x.at(c, 0) + x.equal(c.values[0], x.written(c)))
+			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], x.columnsToRestore(c)))
 		case c.what == Deleted:
-			there.add(x.at(c, 0) + x.equal(c.values[0], nil))
-		case !x.back[x.at(c, 1)]: // else the row that has this key again was counted
-			gone.add(x.at(c, 1))
+			there.add(x.keyCondition(c, 0) + x.valueCondition(c.values[0], nil))
+		// Else the row that has this key again was counted.
+		case !x.restoredKeys[x.keyCondition(c, 1)]:
+			gone.add(x.keyCondition(c, 1))
 		}
 	})
-	there.end()
-	gone.end()
-	return errors.Join(err, u.moved(ctx, x, u.count))
+	there.flush()
+	gone.flush()
+	return errors.Join(err, u.queryRestoredMoves(ctx, x, u.writeCheck))
 }
 
-// reference is a foreign key with its tables.
-type reference struct {
+// foreignKey is a foreign key with its tables.
+type foreignKey struct {
 	child, parent   *Table
 	columns, refers []string // in the child, and in the parent
 	changes         bool     // ON DELETE or ON UPDATE changes children
 }
 
-// references counts the rows that would refer to nothing. The server's own checks are off, because
-// they know no order in which rows could change, and because CASCADE would delete other rows.
-func (u *Undo) references(ctx context.Context, all []*undone) error {
-	for _, r := range u.To.references() {
+// writeForeignKeyChecks writes the checks that the script leaves no child row without its parent.
+// The server's own checks are off: they would depend on the order of the statements, and CASCADE
+// would delete other rows.
+func (u *Undo) writeForeignKeyChecks(ctx context.Context, all []*tableUndo) error {
+	for _, r := range u.To.foreignKeys() {
 		var child, same []string
 		for i, c := range r.columns {
 			column := "c." + tidb.Quote(c)
@@ -143,14 +159,16 @@ func (u *Undo) references(ctx context.Context, all []*undone) error {
 			same = append(same, "p."+tidb.Quote(r.refers[i])+"="+column)
 		}
 		seen := map[string]bool{}
-		orphans := &together{write: func(any string, _ int) {
-			u.count(1, "SELECT COUNT(*)=0 FROM "+r.child.quoted()+" AS c WHERE ("+any+") AND "+
-				strings.Join(child, " AND ")+" AND NOT EXISTS (SELECT 1 FROM "+r.parent.quoted()+
-				" AS p WHERE "+strings.Join(same, " AND ")+")")
+		orphans := &conditionBatch{write: func(any string, _ int) {
+			u.writeCheck(1,
+				"SELECT COUNT(*)=0 FROM "+r.child.quotedName()+" AS c WHERE ("+any+") AND "+
+					strings.Join(child,
+						" AND ")+" AND NOT EXISTS (SELECT 1 FROM "+r.parent.quotedName()+
+					" AS p WHERE "+strings.Join(same, " AND ")+")")
 		}}
 		for _, x := range all {
 			look := func(side int, names []string) error {
-				return u.each(ctx, x, func(c change) {
+				return u.eachChange(ctx, x, func(c change) {
 					condition, ok := r.condition(x.columns, c, side, names)
 					if !ok || seen[condition] {
 						return
@@ -172,14 +190,15 @@ func (u *Undo) references(ctx context.Context, all []*undone) error {
 				}
 			}
 		}
-		orphans.end()
+		orphans.flush()
 	}
 	return nil
 }
 
-// condition finds the children that have the values which a change brings back, or takes away, in
-// the named columns. ok is false if there are none.
-func (r *reference) condition(columns []*tidb.Column, c change, side int,
+// condition returns the SQL condition for the child rows that refer to the values of c in the named
+// columns. Side 0 has the values that the script restores, and side 1 those that it removes. ok is
+// false if the change cannot affect the foreign key.
+func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
 	names []string) (condition string, ok bool) {
 	values := c.values[side]
 	if values == nil {
@@ -197,7 +216,7 @@ func (r *reference) condition(columns []*tidb.Column, c change, side int,
 		if values[at].Form == tidb.Null {
 			return "", false
 		}
-		differs = differs || !same(c.values[0][at], c.values[1][at])
+		differs = differs || !isSameValue(c.values[0][at], c.values[1][at])
 		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+
 			string(tidb.AppendSQL(nil, values[at])))
 	}
@@ -207,14 +226,14 @@ func (r *reference) condition(columns []*tidb.Column, c change, side int,
 	return strings.Join(parts, " AND "), differs
 }
 
-// cascades names the other tables whose rows change with those of the given tables, by ON DELETE or
-// ON UPDATE.
-func (c *Cluster) cascades(tables []*Table) (names []string) {
+// cascadedTables names the other tables whose rows change with those of the given tables, by ON
+// DELETE or ON UPDATE.
+func (c *Cluster) cascadedTables(tables []*Table) (names []string) {
 	given := map[int64]bool{}
 	for _, t := range tables {
 		given[t.Info.ID] = true
 	}
-	for _, r := range c.references() {
+	for _, r := range c.foreignKeys() {
 		if given[r.parent.Info.ID] && !given[r.child.Info.ID] && r.changes &&
 			!slices.Contains(names, r.child.Name()) {
 			names = append(names, r.child.Name())
@@ -223,8 +242,8 @@ func (c *Cluster) cascades(tables []*Table) (names []string) {
 	return names
 }
 
-// references returns the foreign keys that TiDB enforces.
-func (c *Cluster) references() (out []*reference) {
+// foreignKeys returns the foreign keys that TiDB enforces.
+func (c *Cluster) foreignKeys() (out []*foreignKey) {
 	byName := map[string]*Table{}
 	for _, t := range c.tables {
 		byName[strings.ToLower(t.Name())] = t
@@ -235,15 +254,15 @@ func (c *Cluster) references() (out []*reference) {
 			db := cmp.Or(string(f.RefSchema), t.DB.Name)
 			parent := byName[strings.ToLower(db+"."+string(f.RefTable))]
 			if f.Enforced() && parent != nil && len(f.Columns) == len(f.RefColumns) {
-				out = append(out, &reference{t, parent, plain(f.Columns),
-					plain(f.RefColumns), f.Changes()})
+				out = append(out, &foreignKey{t, parent, toStrings(f.Columns),
+					toStrings(f.RefColumns), f.Changes()})
 			}
 		}
 	}
 	return out
 }
 
-func plain[S ~string](names []S) (out []string) {
+func toStrings[S ~string](names []S) (out []string) {
 	for _, n := range names {
 		out = append(out, string(n))
 	}

@@ -42,12 +42,15 @@ type writer struct {
 	unfit  io.Writer // rows as they are, in hex
 	format Format
 	insert string // the beginning of a statement
-	head   string
-	rows   *tidb.Rows
-	size   int // of the current statement; 0: none
-	buf    []byte
-	meter  *scan.Meter
+	// head is written before the first row: the session settings of SQL, or the header of CSV.
+	head string
+	rows *tidb.Rows
+	size int // of the current statement; 0: none
+	// buf is scratch space for the text of one row.
+	buf   []byte
+	meter *scan.Meter
 
+	// writeRow counts the rows for w in written, and the rows for unfit in unfitRows.
 	written   cluster.Tally
 	unfitRows int64
 }
@@ -71,8 +74,9 @@ func newWriter(t *Table, opts Options, w, unfit io.Writer) *writer {
 	return o
 }
 
-// row writes one row. A row that does not fit its table also goes to the other file, as it is.
-func (o *writer) row(r *cluster.Row) error {
+// writeRow writes one row. If the row does not fit its table, it writes key, value and reason to
+// o.unfit. Such a row is also written normally if the decoder has returned values.
+func (o *writer) writeRow(r *cluster.Row) error {
 	var values []tidb.Value
 	err := r.Err
 	if err == nil {
@@ -98,10 +102,10 @@ func (o *writer) row(r *cluster.Row) error {
 	if o.written.Rows%meterStep == 0 {
 		o.meter.Rows.Add(meterStep)
 	}
-	one := tidb.AppendSQL
+	appendValue := tidb.AppendSQL
 	switch o.buf = o.buf[:0]; {
 	case o.format == CSV:
-		one = tidb.AppendCSV
+		appendValue = tidb.AppendCSV
 	case o.size == 0:
 		o.buf = append(append(o.buf, o.insert...), '(')
 	default:
@@ -111,7 +115,7 @@ func (o *writer) row(r *cluster.Row) error {
 		if i > 0 {
 			o.buf = append(o.buf, ',')
 		}
-		o.buf = one(o.buf, v)
+		o.buf = appendValue(o.buf, v)
 	}
 	if o.format == CSV {
 		o.buf = append(o.buf, "\r\n"...)
@@ -125,7 +129,8 @@ func (o *writer) row(r *cluster.Row) error {
 	return err
 }
 
-func (o *writer) end() error {
+// finish ends the open INSERT, and flushes the output.
+func (o *writer) finish() error {
 	o.meter.Rows.Add(o.written.Rows % meterStep)
 	if o.size > 0 {
 		if _, err := o.w.WriteString(";\n"); err != nil {
@@ -136,12 +141,13 @@ func (o *writer) end() error {
 	return o.w.Flush()
 }
 
-// Print writes the rows of one table to w. Rows that do not fit go to unfit. SQL names the table's
-// flaws in comments: at the end those that only the rows have shown.
+// Print writes the rows of one table to w, and rows that do not fit its schema to unfit. In SQL,
+// comments at the top say why rows may be missing. Damage that is found while reading is named at
+// the end.
 func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Writer) (*Done,
 	error) {
 	tables := []*Table{t}
-	in, done, err := c.begin(tables)
+	in, done, err := c.startResults(tables)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +157,7 @@ func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Wr
 	}
 	out, known := newWriter(t, o, w, unfit), c.Incomplete(tables).Lines()
 	if o.Format == SQL {
-		if _, err := io.WriteString(w, comment(known)+out.head+t.Create()); err != nil {
+		if _, err := io.WriteString(w, incompleteComments(known)+out.head+t.Create()); err != nil {
 			return nil, err
 		}
 		out.head = ""
@@ -159,26 +165,27 @@ func (c *Cluster) Print(ctx context.Context, t *Table, o Options, w, unfit io.Wr
 	for _, k := range chunks {
 		o.Meter.Total.Add(k.Size)
 	}
-	err = c.inLanes(ctx, chunks, 1, func(_ context.Context, i int, r *cluster.Reader) error {
+	err = c.readInParallel(ctx, chunks, 1, func(_ context.Context, i int, r *cluster.Reader) error {
 		defer o.Meter.Done.Add(chunks[i].Size)
-		return r.Next(out.row)
+		return r.Next(out.writeRow)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err = out.end(); err == nil && o.Format == SQL {
-		_, err = io.WriteString(w, comment(slices.DeleteFunc(c.Incomplete(tables).Lines(),
-			func(line string) bool { return slices.Contains(known, line) })))
+	if err = out.finish(); err == nil && o.Format == SQL {
+		_, err = io.WriteString(w,
+			incompleteComments(slices.DeleteFunc(c.Incomplete(tables).Lines(),
+				func(line string) bool { return slices.Contains(known, line) })))
 	}
 	done[t].add(out.written, out.unfitRows)
-	return c.end(ctx, tables, done)[0], err
+	return c.finishResults(ctx, tables, done)[0], err
 }
 
 // Create returns the statement that makes the table, the view or the sequence.
 func (t *Table) Create() string {
 	switch {
-	case t.given != "":
-		return t.given
+	case t.givenCreate != "":
+		return t.givenCreate
 	case t.Info.View != nil:
 		return t.Info.CreateView()
 	case t.Info.Sequence != nil:
