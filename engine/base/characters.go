@@ -10,8 +10,8 @@ import (
 
 var errLoneCR = errors.New("a line ends with CR alone: convert the file with tr '\\r' '\\n'")
 
-// hidden returns an error if a text begins with a character that an editor does not show.
-func hidden(text []byte) error {
+// checkVisible returns an error if a text begins with a character that an editor does not show.
+func checkVisible(text []byte) error {
 	switch r, _ := utf8.DecodeRune(text); {
 	case r == '\r' && !bytes.HasPrefix(text, []byte("\r\n")):
 		return errLoneCR
@@ -24,7 +24,7 @@ func hidden(text []byte) error {
 // AtCharacter returns the error of a parser that has stopped at the beginning of rest. If the
 // character there is hidden or not ASCII, it names that: parsers name only its first byte.
 func AtCharacter(rest []byte, err error) error {
-	if why := hidden(rest); why != nil {
+	if why := checkVisible(rest); why != nil {
 		return why
 	}
 	if r, size := utf8.DecodeRune(rest); size > 1 {
@@ -40,7 +40,7 @@ func WithHidden(text []byte, err error) error {
 		return err
 	}
 	for i := range string(text) {
-		if why := hidden(text[i:]); why != nil {
+		if why := checkVisible(text[i:]); why != nil {
 			return fmt.Errorf("%w; line %d: %w", err, LineAt(text, int64(i)), why)
 		}
 	}

@@ -18,44 +18,45 @@ import (
 // moreFiles is the next step if the process has too few file descriptors.
 const moreFiles = "raise the limit for this command, and run it again: ulimit -n 1000000"
 
-// descriptors bounds the open SSTs, blob files and spill files of all stores together. A merge can
-// need more of them at once than the process may open. Above the limit, the file that was opened
-// first loses its descriptor, and its next read opens it again.
-type descriptors struct {
+// descriptorPool bounds the open SSTs, blob files and spill files of all stores together. A merge
+// can need more of them at once than the process may open. Above the limit, the file that was
+// opened first loses its descriptor, and its next read opens it again.
+type descriptorPool struct {
 	limit int
 	mu    sync.Mutex
 	open  list.List // *pooledFile with a descriptor, the oldest first
 }
 
 // processDescriptors leaves half of the limit to locks, logs, new files and sessions.
-var processDescriptors = sync.OnceValue(func() *descriptors {
+var processDescriptors = sync.OnceValue(func() *descriptorPool {
 	l := syscall.Rlimit{Cur: 1024}
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) // the usual limit stays
-	return &descriptors{limit: int(min(l.Cur, 1<<30) / 2)}
+	return &descriptorPool{limit: int(min(l.Cur, 1<<30) / 2)}
 })
 
-// immutable tells whether a file with this name never changes once it can be read. The file may be
-// staged.
-func immutable(name string) bool {
+// isImmutable tells whether a file with this name never changes once it can be read. The file may
+// be staged.
+func isImmutable(name string) bool {
 	return slices.ContainsFunc([]string{".sst", ".ldb", ".blob", SpillSuffix},
 		func(ext string) bool { return strings.Contains(filepath.Base(name), ext) })
 }
 
 // pooledFile is a file for reading whose descriptor can be taken away between two calls.
 type pooledFile struct {
-	pool *descriptors
+	pool *descriptorPool
 	name string
 	open func() (vfs.File, error)
 
-	mu     sync.RWMutex  // calls on file share it
-	file   vfs.File      // nil without a descriptor
-	info   vfs.FileInfo  // of the file when it lost its descriptor
-	place  *list.Element // in pool.open; guarded by pool.mu
+	mu      sync.RWMutex  // calls on file share it
+	file    vfs.File      // nil without a descriptor
+	info    vfs.FileInfo  // of the file when it lost its descriptor
+	element *list.Element // in pool.open; guarded by pool.mu
+	// closed is set by Close. The file must not be reopened then.
 	closed bool
 }
 
-// manage opens a file within the limit.
-func (d *descriptors) manage(name string, open func() (vfs.File, error)) (vfs.File, error) {
+// openFile opens a file within the limit.
+func (d *descriptorPool) openFile(name string, open func() (vfs.File, error)) (vfs.File, error) {
 	file, err := open()
 	if err != nil {
 		return nil, err
@@ -66,29 +67,29 @@ func (d *descriptors) manage(name string, open func() (vfs.File, error)) (vfs.Fi
 }
 
 // add counts the descriptor of f, and closes older ones that are not in a call.
-func (d *descriptors) add(f *pooledFile) {
+func (d *descriptorPool) add(f *pooledFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for e := d.open.Front(); e != nil && d.open.Len() >= d.limit; {
 		old := e.Value.(*pooledFile)
 		e = e.Next()
 		if old.mu.TryLock() {
-			d.open.Remove(old.place)
-			old.place = nil
+			d.open.Remove(old.element)
+			old.element = nil
 			old.release()
 			old.mu.Unlock()
 		}
 	}
-	f.place = d.open.PushBack(f)
+	f.element = d.open.PushBack(f)
 }
 
-// forget leaves the descriptor of f to f.
-func (d *descriptors) forget(f *pooledFile) {
+// remove takes f out of the pool, so that add never closes its descriptor.
+func (d *descriptorPool) remove(f *pooledFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if f.place != nil {
-		d.open.Remove(f.place)
-		f.place = nil
+	if f.element != nil {
+		d.open.Remove(f.element)
+		f.element = nil
 	}
 }
 
@@ -133,7 +134,8 @@ func (f *pooledFile) reopen() error {
 		Reason: "the file was deleted or replaced while too many other files were open"}
 }
 
-// withFile calls do with the open file. After keep, the file has its descriptor until it is closed.
+// withFile calls do with the open file, and reopens it first if necessary. If keep is set, f leaves
+// the pool and keeps its descriptor until Close.
 func withFile[T any](f *pooledFile, keep bool, do func(vfs.File) (T, error)) (v T, err error) {
 	f.mu.RLock()
 	if f.file != nil {
@@ -147,7 +149,7 @@ func withFile[T any](f *pooledFile, keep bool, do func(vfs.File) (T, error)) (v 
 		}
 	}
 	if keep {
-		f.pool.forget(f)
+		f.pool.remove(f)
 	}
 	return do(f.file)
 }
@@ -187,7 +189,7 @@ func (f *pooledFile) Sync() error {
 func (f *pooledFile) Close() (err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pool.forget(f)
+	f.pool.remove(f)
 	if f.file != nil {
 		err = f.file.Close()
 	}

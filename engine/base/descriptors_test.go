@@ -14,13 +14,13 @@ import (
 
 // pooled opens n files in a pool of two descriptors. Each file holds its number.
 func pooled(t *testing.T, n int) (files []*pooledFile) {
-	pool, dir := &descriptors{limit: 2}, t.TempDir()
+	pool, dir := &descriptorPool{limit: 2}, t.TempDir()
 	for i := range n {
 		name := filepath.Join(dir, fmt.Sprintf("%06d.sst", i))
 		if err := os.WriteFile(name, []byte{byte(i), 0xFF}, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, err := pool.manage(name, func() (vfs.File, error) { return vfs.Default.Open(name) })
+		f, err := pool.openFile(name, func() (vfs.File, error) { return vfs.Default.Open(name) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,8 +20,10 @@ const (
 // cache.
 type directFile struct {
 	vfs.File
-	buf    []byte // aligned, of directBuffer bytes
-	n      int    // bytes in buf
+	// buf collects the writes. It is aligned and has directBuffer bytes; nil after endDirect.
+	buf []byte
+	n   int // bytes in buf
+	// direct is true while the descriptor has O_DIRECT. setDirect sets it.
 	direct bool
 }
 
@@ -49,15 +51,15 @@ func WriteDirect(f vfs.File) vfs.File {
 		return f
 	}
 	d := &directFile{File: f}
-	if d.set(true) != nil {
+	if d.setDirect(true) != nil {
 		return f
 	}
 	d.buf = *directBuffers.Get().(*[]byte)
 	return d
 }
 
-// set switches direct mode on or off.
-func (d *directFile) set(on bool) error {
+// setDirect switches direct mode on or off.
+func (d *directFile) setDirect(on bool) error {
 	flags, err := unix.FcntlInt(d.Fd(), unix.F_GETFL, 0)
 	if err != nil {
 		return err
@@ -96,7 +98,7 @@ func (d *directFile) Write(p []byte) (int, error) {
 func (d *directFile) flush() error {
 	_, err := d.File.Write(d.buf[:d.n])
 	if errors.Is(err, unix.EINVAL) && d.direct {
-		if err = d.set(false); err == nil {
+		if err = d.setDirect(false); err == nil {
 			_, err = d.File.Write(d.buf[:d.n])
 		}
 	}
@@ -104,20 +106,20 @@ func (d *directFile) flush() error {
 	return err
 }
 
-// end writes the rest of the buffer and ends direct mode.
-func (d *directFile) end() error {
+// endDirect writes the rest of the buffer and ends direct mode.
+func (d *directFile) endDirect() error {
 	if d.buf == nil {
 		return nil
 	}
 	var err error
-	if whole := d.n &^ (directAlign - 1); whole > 0 && d.direct {
-		rest := append([]byte(nil), d.buf[whole:d.n]...)
-		d.n = whole
+	if aligned := d.n &^ (directAlign - 1); aligned > 0 && d.direct {
+		rest := append([]byte(nil), d.buf[aligned:d.n]...)
+		d.n = aligned
 		err = d.flush()
 		d.n = copy(d.buf, rest)
 	}
 	if d.direct && err == nil {
-		err = d.set(false)
+		err = d.setDirect(false)
 	}
 	if d.n > 0 && err == nil {
 		err = d.flush()
@@ -129,20 +131,20 @@ func (d *directFile) end() error {
 }
 
 func (d *directFile) Sync() error {
-	if err := d.end(); err != nil {
+	if err := d.endDirect(); err != nil {
 		return err
 	}
 	return d.File.Sync()
 }
 
 func (d *directFile) SyncData() error {
-	if err := d.end(); err != nil {
+	if err := d.endDirect(); err != nil {
 		return err
 	}
 	return d.File.SyncData()
 }
 
-func (d *directFile) Close() error { return errors.Join(d.end(), d.File.Close()) }
+func (d *directFile) Close() error { return errors.Join(d.endDirect(), d.File.Close()) }
 
 // directReads opens files for one pass from front to back, without the page cache if the file
 // system allows it.
@@ -162,7 +164,7 @@ func (d directReads) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	}
 	r := &directReader{File: f}
 	w := directFile{File: f}
-	if w.set(true) != nil {
+	if w.setDirect(true) != nil {
 		return f, nil
 	}
 	r.buf = *directBuffers.Get().(*[]byte)
@@ -172,9 +174,11 @@ func (d directReads) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 // directReader reads a file through one aligned buffer.
 type directReader struct {
 	vfs.File
+	// buf[:n] has the bytes of the file from offset off on; ReadAt refills it. buf is nil after
+	// Close, or after the file system has refused a direct read.
 	buf []byte
 	off int64
-	n   int // bytes of the window, from off on
+	n   int
 }
 
 func (r *directReader) ReadAt(p []byte, off int64) (int, error) {
@@ -198,7 +202,7 @@ func (r *directReader) ReadAt(p []byte, off int64) (int, error) {
 		if errors.Is(err, unix.EINVAL) {
 			// The file system accepts the flag and refuses the read.
 			w := directFile{File: r.File}
-			if err := w.set(false); err != nil {
+			if err := w.setDirect(false); err != nil {
 				return done, err
 			}
 			r.release()

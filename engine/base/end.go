@@ -14,7 +14,7 @@ type EndReader interface {
 // the memory of buf.
 //
 // On the machine's own file system, a file of the expected size costs three system calls and no
-// memory. This matters for a store with 100,000 tables. Other file systems open the file in the
+// memory. This matters for a store with 100,000 SSTs. Other file systems open the file in the
 // usual way.
 func ReadEnd(fs FS, name string, size int64, buf []byte) (end []byte, actual int64, err error) {
 	if quick, ok := fs.(EndReader); ok && size > 0 && len(buf) > 1 {

@@ -55,7 +55,7 @@ type Error struct {
 	Class  error  // one of the sentinels above
 	Op     string // what was attempted: "read MANIFEST", "open store"
 	Path   string // file or directory
-	Offset int64  // byte offset in Path; 0: Path as a whole
+	Offset int64  // byte offset in Path; 0: all of Path
 	CF     string // column family
 	Region uint64 // region id
 	Key    []byte // raw database key, printed in upper-case hex
@@ -145,7 +145,7 @@ func IO(op, path string, err error) error {
 const CopyFirst = "the disk fails: first copy the files to a good disk with ddrescue, which fills " +
 	"unreadable sectors"
 
-// FailingDisk is the whole next step, if no repair of the store is unfinished.
+// FailingDisk is the complete next step, if no repair of the store is unfinished.
 var FailingDisk = advice.Say(CopyFirst + "; then, on the copy: `mend COPY`")
 
 // readOps are the operations, as callers of IO name them, that change nothing on the disk.

@@ -22,22 +22,27 @@ import (
 // killed, nothing stays behind. All other directories are as in the file system below.
 type Frozen struct {
 	FS
-	roots, late []string
-	dirs        map[string]frozenDir
-	files       map[string]*frozenFile
+	// roots are the directories to freeze. raftDirs have the raft log, which is opened after the
+	// data.
+	roots, raftDirs []string
+	// dirs and files are the frozen state, by path. Each pass of Take fills them anew.
+	dirs  map[string]frozenDir
+	files map[string]*frozenFile
 }
 
+// frozenDir is a directory as freezeDir found it.
 type frozenDir struct {
 	info  vfs.FileInfo
 	names []string
-	mark  string // changes before a file that an engine needs is deleted
+	// version is the result of dirVersion just before names was listed.
+	version string
 }
 
-// NewFrozen returns a file system in which the directories roots stand still, each with all that is
-// below it. The raft log must be newer than the other data: late are the directories that have it.
-// Call Take before the first use, and Close after the last one.
+// NewFrozen returns a file system that freezes the directories roots, with all that is below them.
+// late are the directories of the raft log, which is frozen later so that it is not older than the
+// data. Call Take before the first use, and Close after the last one.
 func NewFrozen(fs FS, roots, late []string) *Frozen {
-	return &Frozen{FS: fs, roots: roots, late: late}
+	return &Frozen{FS: fs, roots: roots, raftDirs: late}
 }
 
 // maxPasses is how often Take looks for a moment in which no engine deletes files.
@@ -46,11 +51,11 @@ const maxPasses = 1000
 // Take freezes the directories as they are now. It can be called again, after all files have been
 // closed. If stop returns an error, Take ends with it.
 //
-// Before an engine deletes a table or a log, it writes to its MANIFEST; raft-engine begins a new
+// Before an engine deletes an SST or a log, it writes to its MANIFEST; raft-engine begins a new
 // file. If nothing of this happens during a pass over all files, the pass has all that is needed.
 func (f *Frozen) Take(stop func() error) error {
 	for range maxPasses {
-		if quiet, err := f.pass(stop); quiet || err != nil {
+		if quiet, err := f.tryFreeze(stop); quiet || err != nil {
 			return err
 		}
 	}
@@ -59,7 +64,10 @@ func (f *Frozen) Take(stop func() error) error {
 		Advice: advice.Words("run the command again")}
 }
 
-func (f *Frozen) pass(stop func() error) (quiet bool, err error) {
+// tryFreeze makes one pass that opens all files. It reuses the open SSTs and blob files of the
+// previous pass. quiet is true if no dirVersion has changed meanwhile, so that the files fit
+// together.
+func (f *Frozen) tryFreeze(stop func() error) (quiet bool, err error) {
 	old := f.files
 	f.dirs, f.files = map[string]frozenDir{}, map[string]*frozenFile{}
 	defer func() {
@@ -71,43 +79,43 @@ func (f *Frozen) pass(stop func() error) (quiet bool, err error) {
 	}()
 	var logs []string
 	for _, root := range f.roots {
-		if _, done := f.dirs[root]; done { // it is in another one
+		if _, done := f.dirs[root]; done { // the root lies in an earlier root
 			continue
 		}
-		if err := f.list(root, old, &logs, stop); err != nil {
+		if err := f.freezeDir(root, old, &logs, stop); err != nil {
 			return false, err
 		}
 	}
 	// The newest log comes first: the older ones are complete then.
 	slices.SortFunc(logs, func(a, b string) int {
-		return cmp.Or(cmp.Compare(f.rank(a), f.rank(b)), cmp.Compare(len(b), len(a)),
+		return cmp.Or(cmp.Compare(f.openOrder(a), f.openOrder(b)), cmp.Compare(len(b), len(a)),
 			cmp.Compare(b, a))
 	})
 	newest := map[string]bool{}
 	for _, path := range logs {
 		queue := filepath.Dir(path) + filepath.Ext(path)
-		if err := f.hold(path, !newest[queue]); err != nil {
+		if err := f.freezeFile(path, !newest[queue]); err != nil {
 			return false, err
 		}
 		newest[queue] = true
 	}
 	for dir, d := range f.dirs {
-		if mark, err := f.mark(dir); err != nil || mark != d.mark {
+		if version, err := f.dirVersion(dir); err != nil || version != d.version {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// rank tells when a file is read: tables before logs, and the raft log after the others. TiKV
-// enters a file into its dictionary of encrypted files before it writes the file, so the dictionary
-// comes last.
-func (f *Frozen) rank(path string) int {
+// openOrder ranks a file; lower ranks are opened first. SSTs come before write-ahead logs, and
+// those before the raft log. The encryption dictionaries come last, because TiKV enters a file
+// there before it writes the file.
+func (f *Frozen) openOrder(path string) int {
 	switch filepath.Ext(path) {
 	case ".dict":
 		return 3
 	case ".log", ".raftlog", ".rewrite":
-		if slices.ContainsFunc(f.late, func(dir string) bool { return within(path, dir) }) {
+		if slices.ContainsFunc(f.raftDirs, func(dir string) bool { return isWithin(path, dir) }) {
 			return 2
 		}
 		return 1
@@ -115,28 +123,29 @@ func (f *Frozen) rank(path string) int {
 	return 0
 }
 
-func within(path, dir string) bool {
+func isWithin(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// list opens the files in a directory and below it, and adds the logs to logs.
-func (f *Frozen) list(dir string, old map[string]*frozenFile, logs *[]string,
+// freezeDir opens the files in a directory and below it. It only adds logs and dictionaries to
+// logs, for the caller to open later. old has the files of the previous pass.
+func (f *Frozen) freezeDir(dir string, old map[string]*frozenFile, logs *[]string,
 	stop func() error) error {
 	d := frozenDir{}
 	var err error
 	if d.info, err = f.FS.Stat(dir); err != nil {
-		return f.skip(dir, err)
+		return f.tolerate(dir, err)
 	}
-	if d.mark, err = f.mark(dir); err != nil {
-		return f.skip(dir, err)
+	if d.version, err = f.dirVersion(dir); err != nil {
+		return f.tolerate(dir, err)
 	}
 	if d.names, err = f.FS.List(dir); err != nil {
-		return f.skip(dir, err)
+		return f.tolerate(dir, err)
 	}
 	f.dirs[dir] = d
 	for _, name := range d.names {
 		path := f.PathJoin(dir, name)
-		if file := old[path]; file != nil && written(name) {
+		if file := old[path]; file != nil && isWriteOnce(name) {
 			f.files[path] = file
 			continue
 		}
@@ -146,14 +155,14 @@ func (f *Frozen) list(dir string, old map[string]*frozenFile, logs *[]string,
 		info, err := f.FS.Stat(path)
 		switch {
 		case err != nil:
-			err = f.skip(path, err)
+			err = f.tolerate(path, err)
 		case info.IsDir():
-			err = f.list(path, old, logs, stop)
+			err = f.freezeDir(path, old, logs, stop)
 		case !info.Mode().IsRegular():
-		case f.rank(path) > 0:
+		case f.openOrder(path) > 0:
 			*logs = append(*logs, path)
 		default:
-			err = f.hold(path, false)
+			err = f.freezeFile(path, false)
 		}
 		if err != nil {
 			return err
@@ -162,38 +171,39 @@ func (f *Frozen) list(dir string, old map[string]*frozenFile, logs *[]string,
 	return nil
 }
 
-// written tells whether a file with that name is complete before an engine uses it.
-func written(name string) bool {
+// isWriteOnce tells whether a file with that name is complete before an engine uses it.
+func isWriteOnce(name string) bool {
 	return slices.Contains([]string{".sst", ".ldb", ".blob"}, filepath.Ext(name))
 }
 
-// mark returns the version of the database in a directory. Of other directories it returns the
-// names: a region may get another tablet, and raft-engine deletes files. Only in import, files come
-// and go while data is loaded.
-func (f *Frozen) mark(dir string) (string, error) {
+// dirVersion returns a text that changes if an engine may have deleted a needed file in dir. For a
+// RocksDB, it is the name and the size of the MANIFEST. For other directories, it is the list of
+// names: a region may get another tablet, and raft-engine deletes files. For "import" it is
+// constant, because files come and go there while data is loaded.
+func (f *Frozen) dirVersion(dir string) (string, error) {
 	current, err := ReadFile(f.FS, f.PathJoin(dir, "CURRENT"))
 	if err == nil {
 		manifest := strings.TrimSpace(string(current))
 		info, err := f.FS.Stat(f.PathJoin(dir, manifest))
 		if err != nil {
-			return "", f.skip(f.PathJoin(dir, manifest), err)
+			return "", f.tolerate(f.PathJoin(dir, manifest), err)
 		}
 		return fmt.Sprint(manifest, info.Size()), nil
 	}
 	if !errors.Is(err, os.ErrNotExist) || filepath.Base(dir) == "import" {
-		return "", f.skip(dir, err)
+		return "", f.tolerate(dir, err)
 	}
 	names, err := f.FS.List(dir)
 	if err != nil {
-		return "", f.skip(dir, err)
+		return "", f.tolerate(dir, err)
 	}
 	slices.Sort(names)
 	return strings.Join(names, "/"), nil
 }
 
-// skip decides what an error means for the snapshot. The other process may have deleted the file. A
-// file that may not be read is no error before somebody needs it.
-func (f *Frozen) skip(path string, err error) error {
+// tolerate returns nil for the errors that do not end a pass. A missing file is left out: TiKV has
+// deleted it. A missing permission is recorded, and returned when somebody opens the file.
+func (f *Frozen) tolerate(path string, err error) error {
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return nil
@@ -207,12 +217,13 @@ func (f *Frozen) skip(path string, err error) error {
 	return IO("open", path, err)
 }
 
-// hold opens a file. TiKV writes into the space that the newest file of raft-engine already has, so
-// a copy of that file is made.
-func (f *Frozen) hold(path string, newest bool) error {
+// freezeFile opens a file, and records it with its present size. newest says that it is the newest
+// log of its kind in its directory. Such a file of raft-engine is copied into memory, because TiKV
+// still writes into its preallocated space.
+func (f *Frozen) freezeFile(path string, newest bool) error {
 	file, err := f.FS.Open(path)
 	if err != nil {
-		return f.skip(path, err)
+		return f.tolerate(path, err)
 	}
 	file.Fd() // keeps the descriptor: TiKV may delete the file
 	info, err := file.Stat()
@@ -230,7 +241,7 @@ func (f *Frozen) hold(path string, newest bool) error {
 		held.content = slices.Clone(held.content[:min(end, len(held.content))])
 		held.size = int64(len(held.content))
 	}
-	if written(path) {
+	if isWriteOnce(path) {
 		held.size = -1
 	}
 	f.files[path] = held
@@ -247,14 +258,16 @@ func (f *Frozen) Close() error {
 	return err
 }
 
-// frozenFile is an open file that ends after size bytes: all others are newer. If size is negative,
-// the file does not change any more.
+// frozenFile is a file that freezeFile has opened. Readers see only its first size bytes: later
+// bytes were written after the freeze. size is negative for a write-once file, which needs no
+// limit.
 type frozenFile struct {
 	vfs.File
-	info    vfs.FileInfo
-	size    int64
-	content []byte // instead of the file
-	err     error  // why the file cannot be opened
+	info vfs.FileInfo
+	size int64
+	// content is the copy in memory that is read instead of File; nil if there is none.
+	content []byte
+	err     error // why the file cannot be opened
 }
 
 func (f *frozenFile) Close() error {
@@ -291,7 +304,8 @@ func (f *frozenFile) ReadAt(b []byte, off int64) (int, error) {
 	return io.NewSectionReader(f.File, 0, f.size).ReadAt(b, off)
 }
 
-// frozenReader is one use of an open file.
+// frozenReader is the result of one Open. It shares the frozenFile, and has its own offset for
+// Read.
 type frozenReader struct {
 	*frozenFile
 	off int64

@@ -12,17 +12,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
-// frozen tells whether a path is in a directory that stands still.
-func (f *Frozen) frozen(path string) bool {
+// This file has the FS methods of Frozen, a read-only snapshot of the directories of a running
+// store. Reads of these directories use the files that Take has opened, and writes are refused.
+
+// isFrozen tells whether a path is in one of the frozen directories.
+func (f *Frozen) isFrozen(path string) bool {
 	path = filepath.Clean(path)
-	return slices.ContainsFunc(f.roots, func(dir string) bool { return within(path, dir) })
+	return slices.ContainsFunc(f.roots, func(dir string) bool { return isWithin(path, dir) })
 }
 
 // Open returns a file as it was when it was frozen.
 func (f *Frozen) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	file := f.files[filepath.Clean(name)]
 	switch {
-	case !f.frozen(name):
+	case !f.isFrozen(name):
 		return f.FS.Open(name, o...)
 	case file == nil:
 		return nil, &os.PathError{Op: "open", Path: name, Err: os.ErrNotExist}
@@ -34,7 +37,7 @@ func (f *Frozen) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 
 // Stat describes a file or a directory as it was when it was frozen.
 func (f *Frozen) Stat(name string) (vfs.FileInfo, error) {
-	if !f.frozen(name) {
+	if !f.isFrozen(name) {
 		return f.FS.Stat(name)
 	}
 	name = filepath.Clean(name)
@@ -49,7 +52,7 @@ func (f *Frozen) Stat(name string) (vfs.FileInfo, error) {
 
 // List returns the names that a directory had when it was frozen.
 func (f *Frozen) List(name string) ([]string, error) {
-	if !f.frozen(name) {
+	if !f.isFrozen(name) {
 		return f.FS.List(name)
 	}
 	name = filepath.Clean(name)
@@ -66,17 +69,17 @@ func (f *Frozen) List(name string) ([]string, error) {
 	return names, nil
 }
 
-// LockFile locks nothing: nobody else uses files that stand still.
+// LockFile takes no lock in a frozen directory: the running TiKV has the locks.
 func (f *Frozen) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, error) {
-	if f.frozen(name) {
+	if f.isFrozen(name) {
 		return nopCloser{}, nil
 	}
 	return f.FS.LockFile(name, kind, mode)
 }
 
-// refuse returns an error for a name in a running store: nothing may be written there.
-func (f *Frozen) refuse(name string) error {
-	if !f.frozen(name) {
+// refuseIfFrozen returns an error for a name in a running store: nothing may be written there.
+func (f *Frozen) refuseIfFrozen(name string) error {
+	if !f.isFrozen(name) {
 		return nil
 	}
 	return &Error{Class: ErrInUse, Op: "write", Path: name, Reason: "TiKV runs on the store",
@@ -85,7 +88,7 @@ func (f *Frozen) refuse(name string) error {
 
 // Create refuses to write into a running store.
 func (f *Frozen) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return nil, err
 	}
 	return f.FS.Create(name, c)
@@ -94,7 +97,7 @@ func (f *Frozen) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 // OpenReadWrite refuses to write into a running store.
 func (f *Frozen) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File,
 	error) {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return nil, err
 	}
 	return f.FS.OpenReadWrite(name, c, o...)
@@ -102,7 +105,7 @@ func (f *Frozen) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.Op
 
 // MkdirAll refuses to write into a running store.
 func (f *Frozen) MkdirAll(name string, perm os.FileMode) error {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return err
 	}
 	return f.FS.MkdirAll(name, perm)
@@ -110,7 +113,7 @@ func (f *Frozen) MkdirAll(name string, perm os.FileMode) error {
 
 // Link refuses to write into a running store.
 func (f *Frozen) Link(oldname, newname string) error {
-	if err := errors.Join(f.refuse(oldname), f.refuse(newname)); err != nil {
+	if err := errors.Join(f.refuseIfFrozen(oldname), f.refuseIfFrozen(newname)); err != nil {
 		return err
 	}
 	return f.FS.Link(oldname, newname)
@@ -118,7 +121,7 @@ func (f *Frozen) Link(oldname, newname string) error {
 
 // Rename refuses to write into a running store.
 func (f *Frozen) Rename(oldname, newname string) error {
-	if err := errors.Join(f.refuse(oldname), f.refuse(newname)); err != nil {
+	if err := errors.Join(f.refuseIfFrozen(oldname), f.refuseIfFrozen(newname)); err != nil {
 		return err
 	}
 	return f.FS.Rename(oldname, newname)
@@ -126,7 +129,7 @@ func (f *Frozen) Rename(oldname, newname string) error {
 
 // Remove refuses to write into a running store.
 func (f *Frozen) Remove(name string) error {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return err
 	}
 	return f.FS.Remove(name)
@@ -134,7 +137,7 @@ func (f *Frozen) Remove(name string) error {
 
 // RemoveAll refuses to write into a running store.
 func (f *Frozen) RemoveAll(name string) error {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return err
 	}
 	return f.FS.RemoveAll(name)
@@ -142,7 +145,7 @@ func (f *Frozen) RemoveAll(name string) error {
 
 // Truncate refuses to write into a running store.
 func (f *Frozen) Truncate(name string, size int64) error {
-	if err := f.refuse(name); err != nil {
+	if err := f.refuseIfFrozen(name); err != nil {
 		return err
 	}
 	return f.FS.Truncate(name, size)

@@ -40,7 +40,7 @@ type LockKind int
 const (
 	// Flock is flock(2): <data-dir>/LOCK and raft-engine/LOCK.
 	Flock LockKind = iota
-	// Fcntl is a record lock over the whole file, taken as an open-file-description lock so that
+	// Fcntl is a record lock over the entire file, taken as an open-file-description lock so that
 	// closing another descriptor of the same file does not drop it: db/LOCK, raft/LOCK,
 	// titandb/LOCK.
 	Fcntl
@@ -137,7 +137,7 @@ func checkTruncate(name string, have, size int64) error {
 	return nil
 }
 
-// ReadFile returns the whole content of name.
+// ReadFile returns the entire content of name.
 func ReadFile(fs FS, name string) ([]byte, error) {
 	f, err := fs.Open(name)
 	if err != nil {
@@ -225,7 +225,7 @@ func ReplacePrivate(fs FS, name, suffix string, content []byte) error {
 	if IsStream(fs, name) {
 		return writeStream(name, content)
 	}
-	name, err := replaceable(fs, name)
+	name, err := resolveOutput(fs, name)
 	if err != nil {
 		return err
 	}

@@ -2,19 +2,22 @@ package base
 
 import "sync"
 
-// Then takes a step that must wait for the steps of all earlier items. See InOrder.
+// Then queues a step. InOrder runs the step after those of all earlier items.
 type Then func(step func() error)
 
 const (
-	mostItems = 64  // of one worker
-	mostSteps = 512 // that a worker hands over at once
+	maxItems = 64  // of one worker
+	maxSteps = 512 // that a worker hands over at once
 )
 
-// InOrder calls work for the items 0 to n-1, on several threads. work must change nothing that
-// other items use, but pass such changes to then. These steps run in the goroutine of the caller,
-// in the same order as with one thread. So the result and the error do not depend on the threads.
+// InOrder calls work for the items 0 to n-1, on several threads. work must change no shared state
+// itself. It wraps each such change in a function, a step, and passes that to then. The steps run
+// in the caller's goroutine, in the same order as with one thread. So the result and the error do
+// not depend on the number of threads.
 //
-// The first error of an item or a step ends all steps. A worker that is far ahead waits.
+// For example, work decodes file i in parallel, and its step appends the result to a list.
+//
+// No step runs after the first error of an item or a step. A worker that is far ahead waits.
 func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
 	if threads <= 1 || n <= 1 {
 		now := func(step func() error) {
@@ -33,7 +36,7 @@ func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
 	defer workers.Wait()
 	ended := make(chan struct{})
 	defer close(ended)
-	size := min(max(1, n/threads/4), mostItems)
+	size := min(max(1, n/threads/4), maxItems)
 	var running []chan []func() error
 	for next := 0; next < n || len(running) > 0; running = running[1:] {
 		for ; next < n && len(running) < threads; next += size {
@@ -52,7 +55,9 @@ func InOrder(threads, n int, work func(i int, then Then) error) (err error) {
 	return nil
 }
 
-// workAhead works on some items, and sends their steps to out. The last step has its error.
+// workAhead calls work for the items in [from, to), and sends their steps to out in batches. It
+// adds a last step that returns the error of work, or repeats its panic. InOrder closes ended when
+// it takes no more steps.
 func workAhead(from, to int, work func(int, Then) error, out chan<- []func() error,
 	ended <-chan struct{}) {
 	defer close(out)
@@ -67,7 +72,7 @@ func workAhead(from, to int, work func(int, Then) error, out chan<- []func() err
 		steps = nil
 	}
 	then := func(step func() error) {
-		if steps = append(steps, step); len(steps) == mostSteps {
+		if steps = append(steps, step); len(steps) == maxSteps {
 			send()
 		}
 	}
@@ -86,7 +91,7 @@ func workAhead(from, to int, work func(int, Then) error, out chan<- []func() err
 	send()
 }
 
-// Do is then for a step that cannot fail.
+// Do queues a step that cannot fail.
 func (then Then) Do(step func()) {
 	then(func() error {
 		step()

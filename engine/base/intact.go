@@ -8,71 +8,72 @@ import (
 
 // Intact returns a file system for repairs. It refuses all changes as soon as DiskFails returns an
 // error. So nothing that was read from an unreadable sector can get into a store.
-func Intact(fs FS) FS { return intact{fs} }
+func Intact(fs FS) FS { return intactFS{fs} }
 
-type intact struct{ FS }
+type intactFS struct{ FS }
 
 // Unwrap returns the file system below.
-func (f intact) Unwrap() vfs.FS { return f.FS }
+func (f intactFS) Unwrap() vfs.FS { return f.FS }
 
-func (f intact) file(file vfs.File, err error) (vfs.File, error) {
+func (f intactFS) wrapFile(file vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &intactFile{file, f.FS}, nil
 }
 
-func (f intact) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (f intactFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := DiskFails(f.FS); err != nil {
 		return nil, err
 	}
-	return f.file(f.FS.Create(name, c))
+	return f.wrapFile(f.FS.Create(name, c))
 }
 
-func (f intact) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File,
+func (f intactFS) OpenReadWrite(name string, c vfs.DiskWriteCategory,
+	o ...vfs.OpenOption) (vfs.File,
 	error) {
 	if err := DiskFails(f.FS); err != nil {
 		return nil, err
 	}
-	return f.file(f.FS.OpenReadWrite(name, c, o...))
+	return f.wrapFile(f.FS.OpenReadWrite(name, c, o...))
 }
 
-func (f intact) Link(old, name string) error {
+func (f intactFS) Link(old, name string) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}
 	return f.FS.Link(old, name)
 }
 
-func (f intact) Rename(old, name string) error {
+func (f intactFS) Rename(old, name string) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}
 	return f.FS.Rename(old, name)
 }
 
-func (f intact) Remove(name string) error {
+func (f intactFS) Remove(name string) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}
 	return f.FS.Remove(name)
 }
 
-func (f intact) RemoveAll(name string) error {
+func (f intactFS) RemoveAll(name string) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}
 	return f.FS.RemoveAll(name)
 }
 
-func (f intact) MkdirAll(name string, perm fs.FileMode) error {
+func (f intactFS) MkdirAll(name string, perm fs.FileMode) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}
 	return f.FS.MkdirAll(name, perm)
 }
 
-func (f intact) Truncate(name string, size int64) error {
+func (f intactFS) Truncate(name string, size int64) error {
 	if err := DiskFails(f.FS); err != nil {
 		return err
 	}

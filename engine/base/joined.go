@@ -14,20 +14,24 @@ import (
 // can have an encoding and a byte order mark of its own.
 func DecodeJSON(from io.Reader) (io.Reader, error) {
 	r, _, err := unzip(from)
-	return transform.NewReader(r, new(joined)), err
+	return transform.NewReader(r, new(jsonTranscoder)), err
 }
 
-// joined turns JSON values into UTF-8. It changes the encoding only between two values, so that it
-// never takes damage inside a value for a mark.
-type joined struct {
-	wide              binary.ByteOrder // nil: UTF-8
+// jsonTranscoder is a transform.Transformer that turns a sequence of JSON values into UTF-8. It
+// changes the encoding only between two top-level values, so it never mistakes damage inside a
+// value for a byte order mark.
+type jsonTranscoder struct {
+	// utf16Order is the byte order of the current value; nil for UTF-8. detectEncoding sets it.
+	utf16Order binary.ByteOrder
+	// trackNesting updates the other fields after each character. depth counts the open brackets.
+	// escaped is true after a backslash in a string.
 	depth             int
 	inString, escaped bool
 }
 
-func (j *joined) Reset() { *j = joined{} }
+func (j *jsonTranscoder) Reset() { *j = jsonTranscoder{} }
 
-func (j *joined) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+func (j *jsonTranscoder) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
 	for nSrc < len(src) {
 		rest := src[nSrc:]
 		switch {
@@ -36,29 +40,30 @@ func (j *joined) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err err
 		case len(dst)-nDst < utf8.UTFMax:
 			return nDst, nSrc, transform.ErrShortDst
 		case j.depth == 0 && !j.inString:
-			if n := j.between(rest); n > 0 {
+			if n := j.detectEncoding(rest); n > 0 {
 				nSrc += n
 				continue
 			}
 		}
 		c := rune(rest[0])
-		if j.wide == nil || len(rest) < 2 {
+		if j.utf16Order == nil || len(rest) < 2 {
 			dst[nDst] = rest[0]
 			nDst, nSrc = nDst+1, nSrc+1
 		} else {
-			if c, nSrc = rune(j.wide.Uint16(rest)), nSrc+2; utf16.IsSurrogate(c) && len(rest) >= 4 {
-				c, nSrc = utf16.DecodeRune(c, rune(j.wide.Uint16(rest[2:]))), nSrc+2
+			if c, nSrc = rune(j.utf16Order.Uint16(rest)), nSrc+2; utf16.IsSurrogate(c) &&
+				len(rest) >= 4 {
+				c, nSrc = utf16.DecodeRune(c, rune(j.utf16Order.Uint16(rest[2:]))), nSrc+2
 			}
 			nDst += utf8.EncodeRune(dst[nDst:], c)
 		}
-		j.follow(c)
+		j.trackNesting(c)
 	}
 	return nDst, nSrc, nil
 }
 
-// between finds the encoding of the next character, which is ASCII or a mark. It returns how many
-// bytes to skip.
-func (j *joined) between(b []byte) int {
+// detectEncoding looks at the character between two values. If it is a byte order mark or Ctrl-Z,
+// it returns the bytes to skip. Otherwise it must be ASCII, so its zero bytes show the encoding.
+func (j *jsonTranscoder) detectEncoding(b []byte) int {
 	switch {
 	case bytes.HasPrefix(b, []byte("\xef\xbb\xbf")):
 		return 3
@@ -67,17 +72,17 @@ func (j *joined) between(b []byte) int {
 	case b[0] == 0x1a: // the command copy of Windows ends a joined file with it
 		return 1
 	case len(b) > 1 && b[0] != 0 && b[1] == 0:
-		j.wide = binary.LittleEndian
+		j.utf16Order = binary.LittleEndian
 	case len(b) > 1 && b[0] == 0 && b[1] != 0:
-		j.wide = binary.BigEndian
+		j.utf16Order = binary.BigEndian
 	default:
-		j.wide = nil
+		j.utf16Order = nil
 	}
 	return 0
 }
 
-// follow keeps track of strings and brackets.
-func (j *joined) follow(c rune) {
+// trackNesting keeps track of strings and brackets.
+func (j *jsonTranscoder) trackNesting(c rune) {
 	switch {
 	case j.escaped:
 		j.escaped = false

@@ -16,6 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/advice"
 )
 
+// osFS is the FS of the operating system. Beyond pebble's vfs, it bounds the open SSTs
+// (descriptorPool), and gives root's new files to the owner of their directory (inheritedOwner). If
+// a permission is missing, it uses the files that RetainLostFiles has opened as root.
 type osFS struct{ vfs.FS }
 
 // NewOS returns the machine's file system.
@@ -24,7 +27,7 @@ func NewOS() FS { return osFS{vfs.Default} }
 // bare returns the system's error without pebble's stack trace. os.IsNotExist does not recognize an
 // error with a stack trace, errors.Is does. With bare errors both work.
 
-func bare(err error) error {
+func stripStack(err error) error {
 	var p *os.PathError
 	if errors.As(err, &p) {
 		return p
@@ -39,43 +42,45 @@ func bare(err error) error {
 func (o osFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	open := func() (vfs.File, error) {
 		f, err := o.FS.Open(name, opts...)
-		if e := retainedAfter(err, name); e.file != nil {
+		if e := retainedIfDenied(err, name); e.file != nil {
 			return e.open(), nil
 		}
-		return f, bare(err)
+		return f, stripStack(err)
 	}
-	if immutable(name) {
-		return processDescriptors().manage(name, open)
+	if isImmutable(name) {
+		return processDescriptors().openFile(name, open)
 	}
 	return open()
 }
 
 func (o osFS) OpenDir(name string) (vfs.File, error) {
 	f, err := o.FS.OpenDir(name)
-	return f, bare(err)
+	return f, stripStack(err)
 }
 
 func (o osFS) Stat(name string) (vfs.FileInfo, error) {
 	st, err := o.FS.Stat(name)
-	if e := retainedAfter(err, name); e.info != nil {
+	if e := retainedIfDenied(err, name); e.info != nil {
 		return e.info, nil
 	}
-	return st, bare(err)
+	return st, stripStack(err)
 }
 
 func (o osFS) List(dir string) ([]string, error) {
 	names, err := o.FS.List(dir)
-	if e := retainedAfter(err, dir); e.info != nil && e.info.IsDir() {
+	if e := retainedIfDenied(err, dir); e.info != nil && e.info.IsDir() {
 		return slices.Clone(e.names), nil
 	}
-	return names, bare(err)
+	return names, stripStack(err)
 }
 
-func (o osFS) Remove(name string) error { return bare(o.FS.Remove(name)) }
+func (o osFS) Remove(name string) error { return stripStack(o.FS.Remove(name)) }
 
-func (o osFS) Rename(oldname, newname string) error { return bare(o.FS.Rename(oldname, newname)) }
+func (o osFS) Rename(oldname, newname string) error {
+	return stripStack(o.FS.Rename(oldname, newname))
+}
 
-func (o osFS) Link(oldname, newname string) error { return bare(o.FS.Link(oldname, newname)) }
+func (o osFS) Link(oldname, newname string) error { return stripStack(o.FS.Link(oldname, newname)) }
 
 func (osFS) CopyAttrs(name, like string) error {
 	var want, now unix.Stat_t
@@ -91,7 +96,8 @@ func (osFS) CopyAttrs(name, like string) error {
 	} else if likeDir {
 		mode &^= 0o111
 	}
-	if to, ok := heir(name); ok && want.Uid == 0 { // another tool of root has written like
+	// Another tool of root has written like.
+	if to, ok := inheritedOwner(name); ok && want.Uid == 0 {
 		want.Uid, want.Gid = uint32(to.UID), uint32(to.GID)
 	}
 	err := IO("chmod", name, unix.Chmod(name, uint32(mode)))
@@ -101,20 +107,20 @@ func (osFS) CopyAttrs(name, like string) error {
 				Advice: advice.Say("run as root or as the owner of %s", like)}
 		}
 	}
-	if likeDir && noAttrs(err) {
+	if likeDir && isAttrRefusal(err) {
 		return nil
 	}
 	return err
 }
 
-// noAttrs tells whether an owner or a mode was refused: to a user who does not own the store, or by
-// a file system that has none, such as FAT.
-func noAttrs(err error) bool {
+// isAttrRefusal tells whether an owner or a mode was refused: to a user who does not own the store,
+// or by a file system that has none, such as FAT.
+func isAttrRefusal(err error) bool {
 	return errors.Is(err, os.ErrPermission) || errors.Is(err, errors.ErrUnsupported)
 }
 
 func (osFS) Private(name string) error {
-	if _, given := heir(name); given { // see Create
+	if _, given := inheritedOwner(name); given { // take back the file that Create gave away
 		_ = os.Lchown(name, 0, os.Getegid())
 	}
 	return IO("chmod", name, os.Chmod(name, 0o600))
@@ -249,7 +255,7 @@ func lockHolder(f *os.File, kind LockKind, mode LockMode) int {
 		st.Ino)
 	if table, err := os.ReadFile("/proc/locks"); err == nil {
 		for line := range strings.SplitSeq(string(table), "\n") {
-			if pid, ok := lockLine(line, id, kind); ok && pid > 0 {
+			if pid, ok := parseLockLine(line, id, kind); ok && pid > 0 {
 				return pid
 			}
 		}
@@ -257,10 +263,10 @@ func lockHolder(f *os.File, kind LockKind, mode LockMode) int {
 	return descriptorHolder(id, kind)
 }
 
-// lockLine parses a line like "1: POSIX ADVISORY WRITE 4242 fd:01:131 0 EOF" of /proc/locks or of
-// an fdinfo file. A process that waits has "->" in second place. ok tells whether the lock has that
-// kind and is on the file with that id.
-func lockLine(line, id string, kind LockKind) (pid int, ok bool) {
+// parseLockLine parses a line like "1: POSIX ADVISORY WRITE 4242 fd:01:131 0 EOF" of /proc/locks or
+// of an fdinfo file. A process that waits has "->" in second place. ok tells whether the lock has
+// that kind and is on the file with that id.
+func parseLockLine(line, id string, kind LockKind) (pid int, ok bool) {
 	w := strings.Fields(line)
 	if len(w) < 6 || w[5] != id || (w[1] == "FLOCK") != (kind == Flock) || w[1] == "LEASE" ||
 		w[1] == "DELEG" {
@@ -287,7 +293,7 @@ func descriptorHolder(id string, kind LockKind) int {
 			if !isLock {
 				continue
 			}
-			if _, ok := lockLine(rest, id, kind); ok {
+			if _, ok := parseLockLine(rest, id, kind); ok {
 				pid, _ := strconv.Atoi(strings.Split(name, "/")[2])
 				return pid
 			}

@@ -24,7 +24,7 @@ func CreatePrivate(fs FS, name string) (vfs.File, error) {
 	if err = fs.Private(name); err == nil {
 		err = fs.CopyAttrs(name, name) // Private has taken the file from the directory's owner
 	}
-	if err != nil && !noAttrs(err) {
+	if err != nil && !isAttrRefusal(err) {
 		f.Close()
 		return nil, err
 	}
@@ -37,9 +37,10 @@ func IsStream(fs FS, name string) bool {
 	return err == nil && st.Mode()&(os.ModeNamedPipe|os.ModeCharDevice) != 0
 }
 
-// WriteOutput writes a file that the operator has named: all that write produces, or nothing. It
-// writes into a stream. Otherwise a private file replaces the old one, or the target of a link.
-// cleanup is the file system that deletes the temporary file after an error.
+// WriteOutput writes a file that the operator has named: all that write produces, or nothing. If
+// name is a pipe or a character device, it writes into that. Otherwise a private file replaces the
+// old one, or the target of a link. cleanup is the file system that deletes the temporary file
+// after an error.
 func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error {
 	if IsStream(fs, name) {
 		var b bytes.Buffer // what a stream has got cannot be taken back
@@ -48,7 +49,7 @@ func WriteOutput(fs, cleanup FS, name string, write func(io.Writer) error) error
 		}
 		return writeStream(name, b.Bytes())
 	}
-	name, err := replaceable(fs, name)
+	name, err := resolveOutput(fs, name)
 	if err != nil {
 		return err
 	}
@@ -76,8 +77,8 @@ func WriteOutputBytes(fs FS, name string, content []byte) error {
 	})
 }
 
-// replaceable returns the path of the regular file that an output replaces or creates.
-func replaceable(fs FS, name string) (string, error) {
+// resolveOutput returns the path of the regular file that an output replaces or creates.
+func resolveOutput(fs FS, name string) (string, error) {
 	st, err := fs.Stat(name)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -92,7 +93,8 @@ func replaceable(fs FS, name string) (string, error) {
 	return RealPath(fs, name)
 }
 
-// writeStream waits for the reader of a pipe. FS cannot: it opens files for reading, too.
+// writeStream writes to a pipe or a device. It does not use FS, which opens files for reading too,
+// and so would not wait for the reader of a pipe.
 func writeStream(name string, content []byte) error {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {

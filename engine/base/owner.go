@@ -21,9 +21,9 @@ func OwnerOf(st os.FileInfo) (o Owner, ok bool) {
 	return Owner{int(s.Uid), int(s.Gid)}, true
 }
 
-// heir returns who must own a file that root puts at name: the owner of its directory. ok is false
-// if that is root, or if this process is not root's. TiKV could not open a file of root.
-func heir(name string) (o Owner, ok bool) {
+// inheritedOwner returns who must own a file that root puts at name: the owner of its directory. ok
+// is false if that is root, or if this process is not root's. TiKV could not open a file of root.
+func inheritedOwner(name string) (o Owner, ok bool) {
 	if os.Geteuid() != 0 {
 		return o, false
 	}
@@ -39,7 +39,7 @@ func heir(name string) (o Owner, ok bool) {
 // file is usable nevertheless.
 func (o osFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := o.FS.Create(name, c)
-	if to, ok := heir(name); ok && err == nil {
+	if to, ok := inheritedOwner(name); ok && err == nil {
 		_ = syscall.Fchown(int(f.Fd()), to.UID, to.GID)
 	}
 	return f, err
@@ -55,7 +55,7 @@ func giveToSudoer(f vfs.File) {
 		return
 	}
 	if o, ok := OwnerOf(st); ok && o.UID == 0 {
-		_ = syscall.Fchown(int(f.Fd()), uid, gid) // see Create
+		_ = syscall.Fchown(int(f.Fd()), uid, gid) // the file system may have no owners
 	}
 }
 
@@ -71,9 +71,9 @@ func (o osFS) MkdirAll(dir string, perm os.FileMode) error {
 	if err := o.FS.MkdirAll(dir, perm); err != nil || len(made) == 0 {
 		return err
 	}
-	if to, ok := heir(made[len(made)-1]); ok {
+	if to, ok := inheritedOwner(made[len(made)-1]); ok {
 		for _, d := range made {
-			_ = os.Lchown(d, to.UID, to.GID) // see Create
+			_ = os.Lchown(d, to.UID, to.GID) // the file system may have no owners
 		}
 	}
 	return nil

@@ -45,6 +45,7 @@ type Portable struct {
 	Store  string      `json:"store,omitempty"`
 }
 
+// sentinels are the errors that survive Pack and Unpack, with their names in a Portable.
 var sentinels = []struct {
 	name string
 	err  error
@@ -86,7 +87,7 @@ func (p *Portable) Unpack() error {
 	if p == nil {
 		return nil
 	}
-	out := &unpacked{text: p.Text}
+	out := &unpackedError{text: p.Text}
 	for _, s := range sentinels {
 		if s.name == p.Class {
 			out.is = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
@@ -104,10 +105,12 @@ func (p *Portable) Unpack() error {
 	return out
 }
 
-type unpacked struct {
+// unpackedError is the result of Unpack. Its field is has the errors that errors.Is and errors.As
+// find.
+type unpackedError struct {
 	text string
 	is   []error
 }
 
-func (e *unpacked) Error() string   { return e.text }
-func (e *unpacked) Unwrap() []error { return e.is }
+func (e *unpackedError) Error() string   { return e.text }
+func (e *unpackedError) Unwrap() []error { return e.is }

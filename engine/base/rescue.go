@@ -13,12 +13,14 @@ import (
 
 // Rescue turns read errors of the disk into damage. Unreadable sectors read as zeros, as in a copy
 // by ddrescue, so the checksums of the engines find them like any other damage. Every reader
-// continues behind them, and none needs code for read errors. The Rescue remembers the places, and
+// continues after them, and none needs code for read errors. The Rescue remembers the places, and
 // Intact keeps repairs from writing onto such a disk.
 type Rescue struct {
-	mu    sync.Mutex
+	mu sync.Mutex
+	// holes has one entry for each file with a read error. add merges new sectors into it.
 	holes []Hole
-	known map[Hole]bool // single sectors
+	// known has each argument of add, so that a repeated read does not count twice.
+	known map[Hole]bool
 }
 
 // Hole is what the disk could not read of a file.
@@ -42,19 +44,19 @@ func (r *Rescue) Holes() []Hole {
 	return slices.Clone(r.holes)
 }
 
-// Over returns fs with the rescue.
-func (r *Rescue) Over(fs FS) FS { return rescuing{fs, r} }
+// Over returns a file system that reads unreadable sectors of fs as zeros, and records them in r.
+func (r *Rescue) Over(fs FS) FS { return rescueFS{fs, r} }
 
-type rescuing struct {
+type rescueFS struct {
 	FS
 	r *Rescue
 }
 
 // Unwrap returns the file system below.
-func (f rescuing) Unwrap() vfs.FS { return f.FS }
+func (f rescueFS) Unwrap() vfs.FS { return f.FS }
 
 // QuickEnd has no rescue: after an error, the caller opens the file.
-func (f rescuing) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
+func (f rescueFS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
 	quick, ok := f.FS.(EndReader)
 	if !ok {
 		return nil, false
@@ -62,26 +64,27 @@ func (f rescuing) QuickEnd(name string, size int64, buf []byte) (end []byte, ok 
 	return quick.QuickEnd(name, size, buf)
 }
 
-func (f rescuing) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (f rescueFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name, opts...)
 	if err != nil {
-		return nil, f.lost("open", name, err)
+		return nil, f.recordMetadataError("open", name, err)
 	}
-	return &rescued{File: file, r: f.r, name: name}, nil
+	return &rescueFile{File: file, r: f.r, name: name}, nil
 }
 
-func (f rescuing) Stat(name string) (vfs.FileInfo, error) {
+func (f rescueFS) Stat(name string) (vfs.FileInfo, error) {
 	st, err := f.FS.Stat(name)
-	return st, f.lost("stat", name, err)
+	return st, f.recordMetadataError("stat", name, err)
 }
 
-func (f rescuing) List(name string) ([]string, error) {
+func (f rescueFS) List(name string) ([]string, error) {
 	names, err := f.FS.List(name)
-	return names, f.lost("list", name, err)
+	return names, f.recordMetadataError("list", name, err)
 }
 
-// lost makes damage of a read error in the records of the file system about a file.
-func (f rescuing) lost(op, name string, err error) error {
+// recordMetadataError records an EIO of open, stat or list as a Hole, and returns it with class
+// ErrCorrupt. It returns other errors unchanged.
+func (f rescueFS) recordMetadataError(op, name string, err error) error {
 	if !errors.Is(err, syscall.EIO) {
 		return err
 	}
@@ -89,15 +92,16 @@ func (f rescuing) lost(op, name string, err error) error {
 	return &Error{Class: ErrCorrupt, Op: op, Path: name, Err: err, Advice: FailingDisk}
 }
 
-// rescued is an open file. Read counts the position itself, because a failed read does not move it.
-type rescued struct {
+// rescueFile is an open file. Read counts the position itself, because a failed read does not move
+// it.
+type rescueFile struct {
 	vfs.File
 	r    *Rescue
 	name string
 	pos  int64
 }
 
-func (f *rescued) Read(p []byte) (int, error) {
+func (f *rescueFile) Read(p []byte) (int, error) {
 	n, err := f.ReadAt(p, f.pos)
 	if errors.Is(err, syscall.ESPIPE) { // a pipe has no sectors
 		return f.File.Read(p)
@@ -109,7 +113,9 @@ func (f *rescued) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (f *rescued) ReadAt(p []byte, off int64) (int, error) {
+// ReadAt repeats a read that fails with EIO sector by sector, and fills unreadable sectors with
+// zeros. After 16 such sectors, it treats the rest of p as unreadable.
+func (f *rescueFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(p, off)
 	if !errors.Is(err, syscall.EIO) {
 		return n, err
@@ -169,7 +175,7 @@ func (r *Rescue) add(h Hole) {
 // not take the place of data that another attempt might read.
 func DiskFails(fs vfs.FS) error {
 	for ; fs != nil; fs = fs.Unwrap() {
-		f, ok := fs.(rescuing)
+		f, ok := fs.(rescueFS)
 		if !ok {
 			continue
 		}

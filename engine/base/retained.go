@@ -15,18 +15,22 @@ import (
 // The file system of NewOS reads them if the process lacks the permission itself.
 var retained = map[string]retainedEntry{}
 
+// retainedEntry is a file that retain has opened, or a directory with the names that it has listed.
 type retainedEntry struct {
 	info  vfs.FileInfo
 	file  vfs.File // nil for a directory
 	names []string
 }
 
-// RetainLostFiles opens the places that may have missing files of the store in dir, for reading.
-// They are the folders, and each lost+found of root in dir, one level below it, and above it on the
-// same file system. Root calls it before it becomes another user, and before any other file access.
+// RetainLostFiles opens, for reading, the places that may have missing files of the store in dir.
+// They then stay readable after the process has given up root. Root calls it before it becomes
+// another user, and before any other file access.
 //
-// The owner of the store must not choose the files, so it follows no symbolic link in these places.
-// A place that it cannot open stays closed: the search reports it.
+// The places are the given folders, and each lost+found that root owns: in dir, one level below
+// dir, and above dir on the same file system.
+//
+// It follows no symbolic link in these places, or the owner of the store could make root open any
+// file. It skips a place that it cannot open; the later search for lost files reports that.
 func RetainLostFiles(dir string, folders []string) {
 	places := []string{dir}
 	names, _ := vfs.Default.List(dir)
@@ -89,8 +93,8 @@ func retain(path, opened string) {
 	}
 }
 
-// retainedAfter returns the entry of a path if err says that the permission is missing.
-func retainedAfter(err error, path string) (e retainedEntry) {
+// retainedIfDenied returns the entry of a path if err says that the permission is missing.
+func retainedIfDenied(err error, path string) (e retainedEntry) {
 	if errors.Is(err, os.ErrPermission) {
 		e = retained[filepath.Clean(path)]
 	}

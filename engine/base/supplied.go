@@ -20,9 +20,12 @@ import (
 // OpenText opens a text that a person has supplied: a file or a pipe, also compressed by gzip. The
 // reader gives UTF-8 without a byte order mark if the file has UTF-16 or such a mark. It passes all
 // other bytes on as they are, so that a parser can name the line of a wrong one.
-func OpenText(fs FS, name string) (io.ReadCloser, error) { return open(fs, name, DecodeText) }
+func OpenText(fs FS, name string) (io.ReadCloser, error) {
+	return openDecoded(fs, name, DecodeText)
+}
 
-func open(fs FS, name string, decode func(io.Reader) (io.Reader, error)) (io.ReadCloser, error) {
+func openDecoded(fs FS, name string, decode func(io.Reader) (io.Reader, error)) (io.ReadCloser,
+	error) {
 	f, err := fs.Open(name)
 	if err != nil {
 		return nil, IO("open", name, err)
@@ -46,11 +49,11 @@ func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
 	if _, err := statSupplied(fs, name, limit); err != nil {
 		return nil, err
 	}
-	f, err := open(fs, name, DecodeJSON)
+	f, err := openDecoded(fs, name, DecodeJSON)
 	if err != nil {
 		return nil, err
 	}
-	return readCloser{newLimited(f, name, limit), f}, nil
+	return readCloser{newLimitedReader(f, name, limit), f}, nil
 }
 
 const gzipMagic = "\x1f\x8b\x08"
@@ -103,7 +106,7 @@ func DecodeText(from io.Reader) (io.Reader, error) {
 func ReadText(fs FS, name string, limit int64) ([]byte, error) {
 	return readText(fs, name, limit, func(head []byte) error {
 		if i := bytes.IndexByte(head, 0); i >= 0 {
-			return wrongFile(name, fmt.Sprintf("this is not a text: line %d has a zero byte",
+			return wrongFileError(name, fmt.Sprintf("this is not a text: line %d has a zero byte",
 				LineAt(head, int64(i))))
 		}
 		return nil
@@ -145,9 +148,9 @@ func readText(fs FS, name string, limit int64, look func(head []byte) error) ([]
 	}
 	r, err := DecodeText(bytes.NewReader(b))
 	if err == nil && bytes.HasPrefix(b, []byte(gzipMagic)) {
-		b, err = io.ReadAll(unsized(r, name, limit))
+		b, err = io.ReadAll(limitUnsized(r, name, limit))
 	} else if err == nil {
-		b, err = io.ReadAll(newLimited(r, name, limit))
+		b, err = io.ReadAll(newLimitedReader(r, name, limit))
 	}
 	return b, IO("read", name, err)
 }
@@ -167,9 +170,9 @@ func WithLine(text []byte, err error) error {
 	return err
 }
 
-// piped has the bytes of pipes by their names. A pipe gives them once, but a command asks for a key
-// or a configuration for each store.
-var piped = struct {
+// pipeCache has the bytes of pipes by their names. A pipe gives them once, but a command asks for a
+// key or a configuration for each store.
+var pipeCache = struct {
 	sync.Mutex
 	bytes map[string][]byte
 }{bytes: map[string][]byte{}}
@@ -182,20 +185,23 @@ func ReadSupplied(fs FS, name string, limit int64) ([]byte, error) {
 	return readSupplied(fs, name, limit, func([]byte) error { return nil })
 }
 
+// readSupplied reads a file or a pipe of at most limit bytes. It calls look with the first headSize
+// bytes, and reads the rest only if look returns nil. A pipe that was read before comes from
+// pipeCache.
 func readSupplied(fs FS, name string, limit int64, look func([]byte) error) (b []byte, err error) {
 	st, err := statSupplied(fs, name, limit)
 	if err != nil {
 		return nil, err
 	}
 	if st.Mode()&os.ModeNamedPipe != 0 {
-		piped.Lock()
-		defer piped.Unlock()
-		if b, ok := piped.bytes[name]; ok {
+		pipeCache.Lock()
+		defer pipeCache.Unlock()
+		if b, ok := pipeCache.bytes[name]; ok {
 			return bytes.Clone(b), nil
 		}
 		defer func() {
 			if err == nil {
-				piped.bytes[name] = bytes.Clone(b)
+				pipeCache.bytes[name] = bytes.Clone(b)
 			}
 		}()
 	}
@@ -205,9 +211,9 @@ func readSupplied(fs FS, name string, limit int64, look func([]byte) error) (b [
 	}
 	defer f.Close()
 	var all bytes.Buffer
-	r := newLimited(f, name, limit)
+	r := newLimitedReader(f, name, limit)
 	if !st.Mode().IsRegular() {
-		r = unsized(f, name, limit)
+		r = limitUnsized(f, name, limit)
 	}
 	if _, err := all.ReadFrom(io.LimitReader(r, headSize)); err != nil {
 		return nil, IO("read", name, err)
@@ -229,38 +235,39 @@ func statSupplied(fs FS, name string, limit int64) (os.FileInfo, error) {
 	case err != nil:
 		return nil, IO("open", name, err)
 	case st.IsDir():
-		return nil, wrongFile(name, "this is a directory")
+		return nil, wrongFileError(name, "this is a directory")
 	case st.Mode().IsRegular() && st.Size() > limit:
-		return nil, tooLarge(name, limit)
+		return nil, tooLargeError(name, limit)
 	}
 	return st, nil
 }
 
-// limited fails with err after some bytes.
-type limited struct {
+// limitedReader fails with err once r has given too many bytes. Read counts left down.
+type limitedReader struct {
 	r    io.Reader
 	left int64
 	err  error
 }
 
-func newLimited(r io.Reader, name string, limit int64) *limited {
-	return &limited{r, limit, tooLarge(name, limit)}
+func newLimitedReader(r io.Reader, name string, limit int64) *limitedReader {
+	return &limitedReader{r, limit, tooLargeError(name, limit)}
 }
 
 // maxUnsized bounds a pipe or a compressed file that is read into memory: only reading it shows
 // that it is too large.
 const maxUnsized = 64 << 20
 
-func unsized(r io.Reader, name string, limit int64) *limited {
+// limitUnsized limits a pipe or a decompressed stream to limit bytes, and at most to maxUnsized.
+func limitUnsized(r io.Reader, name string, limit int64) *limitedReader {
 	if limit <= maxUnsized {
-		return newLimited(r, name, limit)
+		return newLimitedReader(r, name, limit)
 	}
-	return &limited{r, maxUnsized, &Error{Class: ErrUsage, Op: "read", Path: name,
+	return &limitedReader{r, maxUnsized, &Error{Class: ErrUsage, Op: "read", Path: name,
 		Reason: fmt.Sprintf("a pipe or a compressed file gives at most %d MiB", maxUnsized>>20),
 		Advice: advice.Words("name a plain file")}}
 }
 
-func (l *limited) Read(b []byte) (int, error) {
+func (l *limitedReader) Read(b []byte) (int, error) {
 	n, err := l.r.Read(b)
 	if l.left -= int64(n); l.left < 0 {
 		return 0, l.err
@@ -268,15 +275,15 @@ func (l *limited) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func tooLarge(name string, limit int64) error {
+func tooLargeError(name string, limit int64) error {
 	size := fmt.Sprintf("%d KiB", limit>>10)
 	if limit >= 1<<20 {
 		size = fmt.Sprintf("%d MiB", limit>>20)
 	}
-	return wrongFile(name, "a file of this kind has at most "+size)
+	return wrongFileError(name, "a file of this kind has at most "+size)
 }
 
-func wrongFile(name, reason string) error {
+func wrongFileError(name, reason string) error {
 	return &Error{Class: ErrUsage, Op: "read", Path: name, Reason: reason,
 		Advice: advice.Words("check that this is the right file")}
 }

@@ -19,6 +19,7 @@ type Source struct {
 // them: all changes go to the file system below.
 type View struct {
 	FS
+	// shown has the files that With has added, by the path at which they appear.
 	shown map[string]Source
 }
 
