@@ -78,8 +78,10 @@ type Dict struct {
 	// Home is the data directory in the names of the files: where TiKV last ran.
 	Home string
 
+	// files has the entries by Entry.Path. Parse or salvage fills it, and put changes it.
 	files map[string]Entry
-	sum   uint32 // checksum of the file
+	// sum is the CRC-32 of the file when it was read. It shows whether TiKV has written since.
+	sum uint32
 }
 
 // File dictionary. Sources: tikv/tikv master components/encryption/src/encrypted_file/header.rs,
@@ -120,8 +122,8 @@ func Load(fs base.FS, dir string) (*Dict, error) {
 	return Parse(name, b)
 }
 
-// header splits a dictionary into its version, its content, and what follows.
-func header(name string, b []byte) (version int, content, rest []byte, err error) {
+// parseHeader splits a dictionary into its version, its content, and what follows.
+func parseHeader(name string, b []byte) (version int, content, rest []byte, err error) {
 	if len(b) < headerSize {
 		return 0, nil, nil, base.Corruptf(name, 0, "the file is %d bytes long, its header alone "+
 			"has %d", len(b), headerSize)
@@ -151,7 +153,7 @@ func Parse(name string, b []byte) (*Dict, error) {
 	d := &Dict{Path: name, files: map[string]Entry{}, sum: crc32.ChecksumIEEE(b)}
 	var content, rest []byte
 	var err error
-	if d.Version, content, rest, err = header(name, b); err != nil {
+	if d.Version, content, rest, err = parseHeader(name, b); err != nil {
 		return nil, err
 	}
 	size := len(content)
@@ -190,7 +192,7 @@ var errTorn = errors.New("record is cut off")
 // than any acknowledged write.
 func (d *Dict) replay(b []byte, off int64) error {
 	for len(b) > 0 {
-		n, err := d.record(b)
+		n, err := d.applyRecord(b)
 		switch {
 		case errors.Is(err, errTorn) && hasRecord(b): // its length is wrong
 			return base.Corruptf(d.Path, off, "a record is cut off, and others follow")
@@ -205,7 +207,9 @@ func (d *Dict) replay(b []byte, off int64) error {
 	return nil
 }
 
-func (d *Dict) record(b []byte) (int, error) {
+// applyRecord applies the record at the start of b, and returns its length. The error is errTorn if
+// the record is cut off, or is the last one and has a wrong checksum.
+func (d *Dict) applyRecord(b []byte) (int, error) {
 	if len(b) < recordHeaderSize {
 		return 0, errTorn
 	}
@@ -283,9 +287,9 @@ func (d *Dict) encode() ([]byte, error) {
 	return append(b, content...), nil
 }
 
-// change returns a record that inserts e, or one that removes name if e is nil. TiKV refuses a
-// dictionary that removes a name that it does not have.
-func change(name string, e *Entry) ([]byte, error) {
+// encodeRecord returns a record that inserts e, or one that removes name if e is nil. TiKV refuses
+// a dictionary that removes a name that it does not have.
+func encodeRecord(name string, e *Entry) ([]byte, error) {
 	kind, info := byte(recordRemove), []byte(nil)
 	if e != nil {
 		var err error

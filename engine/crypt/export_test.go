@@ -16,4 +16,4 @@ func (d *Dict) Entries() []Entry {
 }
 
 // Change is change.
-var Change = change
+var Change = encodeRecord

@@ -84,7 +84,7 @@ func (f *file) decrypt(b []byte, off int64) {
 	}
 	// The first and the last block may be incomplete.
 	at := min(len(b), int(-off&(blockSize-1)))
-	if at > 0 && zero(b[:at]) && f.hole(off) {
+	if at > 0 && isZero(b[:at]) && f.isZeroBlock(off) {
 		skip(0, at)
 	}
 	for ; at+blockSize <= len(b); at += blockSize {
@@ -92,20 +92,20 @@ func (f *file) decrypt(b []byte, off int64) {
 			skip(at, at+blockSize)
 		}
 	}
-	if at < len(b) && zero(b[at:]) && f.hole(off+int64(at)) {
+	if at < len(b) && isZero(b[at:]) && f.isZeroBlock(off+int64(at)) {
 		skip(at, len(b))
 	}
 	skip(len(b), len(b))
 }
 
-func zero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
+func isZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
-// hole tells whether the whole block at off is zeros. The last block of a file, if it is
+// isZeroBlock tells whether the entire block at off is zeros. The last block of a file, if it is
 // incomplete, is data.
-func (f *file) hole(off int64) bool {
+func (f *file) isZeroBlock(off int64) bool {
 	var b [blockSize]byte
 	n, _ := f.File.ReadAt(b[:], off-off%blockSize)
-	return n == blockSize && zero(b[:])
+	return n == blockSize && isZero(b[:])
 }
 
 func (f *file) ReadAt(p []byte, off int64) (int, error) {

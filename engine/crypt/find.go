@@ -17,18 +17,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file recovers lost entries of file.dict. An entry names the data key of a file, and its
+// initial counter (IV). The data keys survive in key.dict, and are few enough to try all.
+//
+// The IV follows from one block of known plaintext, such as a magic number: in counter mode,
+// ciphertext XOR plaintext is the encrypted counter of that block. A signature lists such plaintext
+// for one kind of file.
+
 // findKeys finds the keys of encrypted files that the dictionary does not have, or has wrongly: a
 // crash or damage can take their entries. It changes the dictionary in memory, and describes the
-// damage in Dict.Damage. The next write of the store makes the dictionary on the disk whole.
+// damage in Dict.Damage. The next write of the store repairs the dictionary on the disk.
 func (s *store) findKeys() error {
-	bad := s.dict.Damage != nil
-	if !bad {
+	dictDamaged := s.dict.Damage != nil
+	if !dictDamaged {
 		// If encryption is off, an odd file is no reason to ask for a master key.
-		if some, err := s.anyEncrypted(); err != nil || !some {
+		if some, err := s.hasEncryptedFile(); err != nil || !some {
 			return err
 		}
 	}
-	files, err := s.unknown(bad)
+	files, err := s.listUndecryptable(dictDamaged)
 	if err != nil || len(files) == 0 {
 		return err
 	}
@@ -46,8 +53,8 @@ func (s *store) findKeys() error {
 	slices.SortFunc(x.keys, func(a, b candidate) int { // most files have the newest key
 		return cmp.Or(cmp.Compare(b.created, a.created), cmp.Compare(b.KeyID, a.KeyID))
 	})
-	// The last files are found with strings from the others.
-	isLast := func(p place) bool { return formOf(p.name, &hints{}).hinted }
+	// Files that need hints come last, because the hints are read from the other files.
+	isLast := func(p place) bool { return signatureOf(p.name, &hints{}).hinted }
 	files = slices.Concat(slices.DeleteFunc(slices.Clone(files), isLast),
 		slices.DeleteFunc(files, func(p place) bool { return !isLast(p) }))
 	found, lost := 0, []string{}
@@ -60,18 +67,19 @@ func (s *store) findKeys() error {
 		if _, old := s.dict.files[f.name]; e != nil {
 			s.dict.put(f.name, e)
 			found++
-		} else if !old && bad {
+		} else if !old && dictDamaged {
 			lost = append(lost, path.Base(f.name))
 		}
 		s.mu.Unlock()
 	}
-	s.lost = len(lost) > 0
-	s.describe(found, lost)
+	s.keysLost = len(lost) > 0
+	s.describeDamage(found, lost)
 	return nil
 }
 
-// describe completes the reason of the damage.
-func (s *store) describe(found int, lost []string) {
+// describeDamage adds the result of findKeys to Dict.Damage: how many keys it has found, and the
+// names of the files whose keys are lost.
+func (s *store) describeDamage(found int, lost []string) {
 	what := ""
 	if e, ok := errors.AsType[*base.Error](s.dict.Damage); ok {
 		what = base.Reason(e) + "; "
@@ -94,14 +102,14 @@ func (s *store) describe(found int, lost []string) {
 	s.dict.Damage = base.Corruptf(s.dict.Path, 0, "%s", what)
 }
 
-// anyEncrypted tells whether there is an encrypted file.
-func (s *store) anyEncrypted() (bool, error) {
+// hasEncryptedFile tells whether there is an encrypted file.
+func (s *store) hasEncryptedFile() (bool, error) {
 	s.mu.Lock()
 	files := maps.Clone(s.dict.files)
 	s.mu.Unlock()
 	for name, e := range files {
 		if e.Method.Encrypted() {
-			if there, err := base.Exists(s.fs, s.here(name)); err != nil || there {
+			if there, err := base.Exists(s.fs, s.currentPath(name)); err != nil || there {
 				return there, err
 			}
 		}
@@ -109,14 +117,16 @@ func (s *store) anyEncrypted() (bool, error) {
 	return false, nil
 }
 
-// unknown lists the files that the dictionary cannot decrypt. If the dictionary is sound, these are
-// files without an entry that are not plaintext.
-func (s *store) unknown(bad bool) (out []place, err error) {
+// listUndecryptable lists the files that are not plaintext, and that the dictionary cannot decrypt.
+// Files with an entry are tested only if dictDamaged is set. If such a file proves to be plaintext,
+// its entry is removed in memory.
+func (s *store) listUndecryptable(dictDamaged bool) (out []place, err error) {
 	look := func(p place, size int64) error {
-		form, e := formOf(p.name, &hints{}), s.entry(p.name)
+		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
 		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
 		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+backups)
-		if !encrypts(p.path) || size == 0 || form == nil || !bad && (e != nil || optional) {
+		if !isEncryptable(p.path) || size == 0 || sig == nil || !dictDamaged &&
+			(e != nil || optional) {
 			return nil
 		}
 		f, err := s.fs.Open(p.path)
@@ -124,14 +134,14 @@ func (s *store) unknown(bad bool) (out []place, err error) {
 			return base.IO("open", p.path, err)
 		}
 		defer f.Close()
-		plain := form.fits(f, size)
+		plain := sig.fits(f, size)
 		if e != nil && e.Method.Encrypted() {
 			keys, err := s.unlock()
 			if err != nil {
 				return err
 			}
 			if k := keys.Keys[e.KeyID]; k != nil {
-				if f, err := newFile(f, *e, k.Key); err == nil && form.fits(f, size) {
+				if f, err := newFile(f, *e, k.Key); err == nil && sig.fits(f, size) {
 					return nil
 				}
 			}
@@ -154,13 +164,13 @@ func (s *store) unknown(bad bool) (out []place, err error) {
 		err = cmp.Or(err, e)
 	}
 	walk(s.dir, s.home)
-	for _, part := range slices.Sorted(maps.Keys(s.parts)) {
+	for _, part := range slices.Sorted(maps.Keys(s.outsideDirs)) {
 		walk(part, part)
 	}
 	return out, err
 }
 
-// candidate is a data key.
+// candidate is a data key of key.dict that may have encrypted a file. Its Entry has no IV.
 type candidate struct {
 	Entry
 	key     []byte
@@ -168,14 +178,16 @@ type candidate struct {
 	cipher.Block
 }
 
-// finder finds the keys of files by their forms.
+// finder recovers the dictionary entries of files, one trial for each file.
 type finder struct {
 	*store
-	keys  []candidate
-	hints *hints // nil until a form needs them
+	// keys are the usable data keys, the newest first. findKeys sets them.
+	keys []candidate
+	// hints is nil until the first signature needs it. Then collectHints sets it.
+	hints *hints
 }
 
-// hints are strings of a store that some of its files have.
+// hints are guesses of plaintext for files without fixed bytes: write-ahead logs and IDENTITY.
 type hints struct {
 	frequent   []string // keys and values, of blockSize bytes
 	identities []string // ids of its database
@@ -183,12 +195,12 @@ type hints struct {
 
 // find returns the entry of a file, or nil if no key fits.
 func (x *finder) find(p place) (*Entry, error) {
-	form := formOf(p.name, &hints{})
-	if form.hinted {
+	sig := signatureOf(p.name, &hints{})
+	if sig.hinted {
 		if x.hints == nil {
-			x.sample()
+			x.collectHints()
 		}
-		form = formOf(p.name, x.hints)
+		sig = signatureOf(p.name, x.hints)
 	}
 	f, err := x.fs.Open(p.path)
 	if err != nil {
@@ -204,7 +216,7 @@ func (x *finder) find(p place) (*Entry, error) {
 	if err := base.ReadFullAt(f, p.path, begin, 0); err != nil || len(begin) < blockSize {
 		return nil, err
 	}
-	t := &trial{form: form, f: f, size: st.Size(), begin: begin, keys: x.keys}
+	t := &trial{signature: sig, f: f, size: st.Size(), prefix: begin, keys: x.keys}
 	if !t.find() {
 		return nil, nil
 	}
@@ -213,39 +225,43 @@ func (x *finder) find(p place) (*Entry, error) {
 
 // trial looks for the key and the initial counter of a file.
 type trial struct {
-	*form
-	f     vfs.File
-	size  int64
-	begin []byte
-	keys  []candidate
+	*signature
+	f    vfs.File
+	size int64
+	// prefix has the first bytes of f, still encrypted.
+	prefix []byte
+	keys   []candidate
+	// found is the entry that tryKey has tested last. It is the result once find returns true.
 	found Entry
 
+	// iv and first are scratch space of tryKey: the initial counter, and the decrypted first block.
 	iv, first [blockSize]byte
 }
 
-// find compares blocks of the file with the plaintext that they may have.
+// find tries each known plaintext of the signature: at the start of the file, at its end, and then
+// in every block of prefix. It tells whether it has found the entry.
 func (t *trial) find() bool {
-	if t.head != "" && t.is(0, t.begin, t.head) {
+	if t.head != "" && t.tryAllKeys(0, t.prefix, t.head) {
 		return true
 	}
 	last := t.size/blockSize - 1
-	for _, end := range t.ends { // each has a whole block, wherever the file ends
+	for _, end := range t.ends { // each has a complete block, wherever the file ends
 		var b [blockSize]byte
 		if n, _ := t.f.ReadAt(b[:], last*blockSize); n < len(b) {
 			break
 		}
-		if t.is(last, b[:], end[len(end)-int(t.size-last*blockSize):]) {
+		if t.tryAllKeys(last, b[:], end[len(end)-int(t.size-last*blockSize):]) {
 			return true
 		}
 	}
-	for at := 0; at+blockSize <= len(t.begin) && len(t.inside) > 0; at += blockSize {
-		b := t.begin[at : at+blockSize]
-		if zero(b) {
+	for at := 0; at+blockSize <= len(t.prefix) && len(t.inside) > 0; at += blockSize {
+		b := t.prefix[at : at+blockSize]
+		if isZero(b) {
 			continue
 		}
 		for _, s := range t.inside {
 			for ; len(s) >= blockSize; s = s[1:] {
-				if t.is(int64(at/blockSize), b, s) {
+				if t.tryAllKeys(int64(at/blockSize), b, s) {
 					return true
 				}
 			}
@@ -254,17 +270,19 @@ func (t *trial) find() bool {
 	return false
 }
 
-// is tells whether the block number at has this plaintext, with any key. It sets found.
-func (t *trial) is(at int64, cipher []byte, text string) bool {
+// tryAllKeys calls tryKey with each data key, until one fits.
+func (t *trial) tryAllKeys(at int64, cipher []byte, text string) bool {
 	for i := range t.keys {
-		if t.with(&t.keys[i], at, cipher, text) {
+		if t.tryKey(&t.keys[i], at, cipher, text) {
 			return true
 		}
 	}
 	return false
 }
 
-func (t *trial) with(key *candidate, at int64, cipher []byte, text string) bool {
+// tryKey assumes that cipher, the block number at of the file, is text encrypted with key. It
+// computes the initial counter from that, and tells whether the file then decrypts to a valid one.
+func (t *trial) tryKey(key *candidate, at int64, cipher []byte, text string) bool {
 	for i := range t.iv {
 		t.iv[i] = cipher[i] ^ text[i]
 	}
@@ -278,7 +296,7 @@ func (t *trial) with(key *candidate, at int64, cipher []byte, text string) bool 
 	if t.begins != nil {
 		key.Encrypt(t.first[:], t.iv[:])
 		for i := range t.first {
-			t.first[i] ^= t.begin[i]
+			t.first[i] ^= t.prefix[i]
 		}
 		if !t.begins(t.first[:]) {
 			return false
@@ -291,16 +309,16 @@ func (t *trial) with(key *candidate, at int64, cipher []byte, text string) bool 
 }
 
 const (
-	sampled     = 1 << 20 // bytes of plaintext to count strings in
+	sampleBytes = 1 << 20 // bytes of plaintext to count strings in
 	maxFrequent = 256
 )
 
-// sample reads plaintext of files whose keys are known. A write-ahead log has the same keys and
-// values as the raft logs and the tables, so their most frequent strings are in it, too.
-func (x *finder) sample() {
+// collectHints reads plaintext of files whose keys are known. A write-ahead log has the same keys
+// and values as the raft logs and the SSTs, so their most frequent strings are in it, too.
+func (x *finder) collectHints() {
 	x.hints = &hints{}
 	count := map[[blockSize]byte]int{}
-	left := sampled
+	left := sampleBytes
 	var names []string
 	_ = base.Walk(x.fs, x.dir, func(name string, _ vfs.FileInfo) { names = append(names, name) })
 	for _, ext := range []string{".raftlog", ".sst"} {
@@ -308,14 +326,14 @@ func (x *finder) sample() {
 			if path.Ext(name) != ext || left <= 0 {
 				continue
 			}
-			begin, end := x.plaintext(name, left)
+			begin, end := x.readEnds(name, left)
 			left -= len(begin)
 			for at := 0; at+blockSize <= len(begin); at++ {
 				if b := begin[at:]; b[0] != b[1] || b[1] != b[2] || b[2] != b[15] {
 					count[[blockSize]byte(b)]++
 				}
 			}
-			const id = ".db.identity" // a property of each table
+			const id = ".db.identity" // a property of each SST
 			if at := bytes.Index(end, []byte(id)); at >= 0 && at+len(id)+identitySize <= len(end) {
 				uuid := string(end[at+len(id):][:identitySize])
 				if !slices.Contains(x.hints.identities, uuid) {
@@ -333,10 +351,10 @@ func (x *finder) sample() {
 	}
 }
 
-// plaintext returns the first bytes of a file and its last ones; nil if the file cannot be read.
-func (x *finder) plaintext(name string, most int) (begin, end []byte) {
+// readEnds returns the first bytes of a file and its last ones; nil if the file cannot be read.
+func (x *finder) readEnds(name string, most int) (begin, end []byte) {
 	p := place{store: x.store, path: name, name: x.home + strings.TrimPrefix(name, x.dir)}
-	f, err := p.decrypted(x.fs.Open(name))
+	f, err := p.wrapFile(x.fs.Open(name))
 	if err != nil {
 		return nil, nil
 	}
@@ -345,7 +363,7 @@ func (x *finder) plaintext(name string, most int) (begin, end []byte) {
 	if err != nil || st.Size() == 0 {
 		return nil, nil
 	}
-	begin = make([]byte, min(st.Size(), int64(most), sampled/4))
+	begin = make([]byte, min(st.Size(), int64(most), sampleBytes/4))
 	end = make([]byte, min(st.Size(), 16<<10))
 	if base.ReadFullAt(f, name, begin, 0) != nil ||
 		base.ReadFullAt(f, name, end, st.Size()-int64(len(end))) != nil {

@@ -9,9 +9,10 @@ import (
 	"strings"
 )
 
-// form is what all files of a kind have in common. In counter mode, a block of plaintext and its
-// ciphertext give the initial counter. So the key of a file can be found again from such bytes.
-type form struct {
+// signature is the known plaintext of one kind of file, such as SSTs. findKeys uses it to recover a
+// lost entry of the file dictionary. In counter mode, a data key, one block of plaintext and its
+// ciphertext give the file's initial counter.
+type signature struct {
 	// head is how such a file begins, and ends are the ways in which it can end.
 	head string
 	ends []string
@@ -20,7 +21,8 @@ type form struct {
 	hinted bool // inside comes from the other files of the store
 	// begins is a quick test of the first block; it may be nil.
 	begins func(first []byte) bool
-	// fits tells whether plaintext is such a file. It tests more bytes than a guess has.
+	// fits tells whether decrypted content is such a file. It must test more than the one guessed
+	// block, which looks right with any key.
 	fits func(f io.ReaderAt, size int64) bool
 }
 
@@ -33,73 +35,74 @@ const (
 		"\x16\x05\x26\x25\x02\x00\x01\x0A\x01\xC1\xE9\x27\x27\x02\x00\x01\x0A\x00"
 	blobMagic     = "\x14\xA6\xE0\x2B"
 	blobEnd       = "\xC6\xED\x39\x8E\x14\xA6\xE0\x2B\x61\x96\x72\x41"
-	tableMagic    = "\xF7\xCF\xF4\x85\xB7\x41\xE2\x88"
-	maxTable      = 6  // highest format_version
+	sstMagic      = "\xF7\xCF\xF4\x85\xB7\x41\xE2\x88"
+	maxSSTVersion = 6  // highest format_version
 	identitySize  = 36 // a UUID as text
 	logHeaderSize = 7
 )
 
-// zeros follow the handles in the footers of tables and blob files.
+// zeros follow the handles in the footers of SSTs and blob files.
 var zeros = strings.Repeat("\x00", 20)
 
-// formOf returns the form of a file by its name, or nil.
-func formOf(name string, h *hints) *form {
+// signatureOf returns the signature of a file by its name; nil for other kinds of files.
+func signatureOf(name string, h *hints) *signature {
 	name = path.Base(name)
 	if i := strings.Index(name, rewriteSuffix); i >= 0 {
 		name = name[:i]
 	}
 	starts := func(head string) func(io.ReaderAt, int64) bool {
-		return func(f io.ReaderAt, _ int64) bool { return has(f, 0, head) }
+		return func(f io.ReaderAt, _ int64) bool { return hasAt(f, 0, head) }
 	}
 	switch ext := path.Ext(name); {
 	case ext == ".raftlog" || ext == ".rewrite":
-		return &form{head: raftLogHead, fits: starts(raftLogHead)}
+		return &signature{head: raftLogHead, fits: starts(raftLogHead)}
 	case strings.HasPrefix(name, "OPTIONS-"):
-		return &form{head: optionsHead, fits: starts(optionsHead)}
+		return &signature{head: optionsHead, fits: starts(optionsHead)}
 	case ext == ".sst" || ext == ".ldb":
 		var ends []string
-		for v := maxTable; v > 0; v-- {
-			ends = append(ends, zeros+string([]byte{byte(v), 0, 0, 0})+tableMagic)
+		for v := maxSSTVersion; v > 0; v-- {
+			ends = append(ends, zeros+string([]byte{byte(v), 0, 0, 0})+sstMagic)
 		}
-		return &form{ends: ends, fits: isTable}
+		return &signature{ends: ends, fits: isSST}
 	case ext == ".blob":
-		return &form{head: blobMagic + "\x03" + zeros[:11], ends: []string{zeros + blobEnd},
+		return &signature{head: blobMagic + "\x03" + zeros[:11], ends: []string{zeros + blobEnd},
 			fits: isBlobFile}
 	case ext == ".log":
-		return &form{inside: h.frequent, hinted: true, begins: beginsLog, fits: isLog}
+		return &signature{inside: h.frequent, hinted: true, begins: beginsLog, fits: isLog}
 	case strings.HasPrefix(name, "MANIFEST-"):
-		return &form{inside: []string{comparator, noBlobs}, fits: isLog}
+		return &signature{inside: []string{comparator, noBlobs}, fits: isLog}
 	case name == "IDENTITY":
-		return &form{inside: h.identities, hinted: true, fits: isIdentity}
+		return &signature{inside: h.identities, hinted: true, fits: isIdentity}
 	}
 	return nil
 }
 
-// has tells whether a file has a string at an offset.
-func has(f io.ReaderAt, off int64, s string) bool {
+// hasAt tells whether a file has a string at an offset.
+func hasAt(f io.ReaderAt, off int64, s string) bool {
 	b := make([]byte, len(s))
 	n, _ := f.ReadAt(b, off)
 	return off >= 0 && n == len(b) && string(b) == s
 }
 
-// isTable reads the end of the footer: zeros behind the handles, the format version, and the magic
+// isSST reads the end of the footer: zeros after the handles, the format version, and the magic
 // number.
-func isTable(f io.ReaderAt, size int64) bool {
+func isSST(f io.ReaderAt, size int64) bool {
 	const n = 28
 	b := make([]byte, n)
 	if got, _ := f.ReadAt(b, max(size-n, 0)); got < n {
 		return false
 	}
-	return string(b[:16]) == zeros[:16] && string(b[20:]) == tableMagic &&
-		binary.LittleEndian.Uint32(b[16:]) <= maxTable
+	return string(b[:16]) == zeros[:16] && string(b[20:]) == sstMagic &&
+		binary.LittleEndian.Uint32(b[16:]) <= maxSSTVersion
 }
 
 func isBlobFile(f io.ReaderAt, size int64) bool {
 	version := make([]byte, 4)
 	n, _ := f.ReadAt(version, int64(len(blobMagic)))
-	return n == len(version) && has(f, 0, blobMagic) && binary.LittleEndian.Uint32(version) <= 3 &&
+	return n == len(version) && hasAt(f, 0, blobMagic) &&
+		binary.LittleEndian.Uint32(version) <= 3 &&
 		// the header of version 3 has 20 bytes; a file that was still written has no end
-		(has(f, 8, zeros[:12]) || has(f, size-int64(len(blobEnd)), blobEnd))
+		(hasAt(f, 8, zeros[:12]) || hasAt(f, size-int64(len(blobEnd)), blobEnd))
 }
 
 func isIdentity(f io.ReaderAt, size int64) bool {

@@ -22,20 +22,23 @@ type FS struct {
 	base.FS
 	keys Keys
 
-	mu   sync.Mutex
+	mu sync.Mutex
+	// dirs caches the results of locateDir, by directory.
 	dirs map[string]place
 	// spills has the key of each file with base.SpillSuffix that was written since a store was
 	// found to be encrypted.
 	spills map[string][]byte
 }
 
-// place is a file or a directory. store is nil if it is in no encrypted store.
+// place is a file or a directory with the encrypted store that it belongs to. store is nil if there
+// is none. path is where it is now; name differs from path if the store has been moved.
 type place struct {
 	*store
 	path string
 	name string // in the dictionary
-	// other: it is in a data directory that has no dictionary.
-	other bool
+	// inPlainStore matters if store is nil: the directory is in a data directory without a file
+	// dictionary. So it cannot be a moved directory of an encrypted store. locateDir sets it.
+	inPlainStore bool
 }
 
 // New returns the file system. It asks for a master key when the first encrypted file of a store is
@@ -47,9 +50,9 @@ func New(fs base.FS, keys Keys) *FS {
 // Unwrap returns the file system below.
 func (f *FS) Unwrap() vfs.FS { return f.FS }
 
-// encrypts tells whether TiKV encrypts files of that name. It never encrypts CURRENT, LOCK,
+// isEncryptable tells whether TiKV encrypts files of that name. It never encrypts CURRENT, LOCK,
 // last_tikv.toml and the dictionaries.
-func encrypts(name string) bool {
+func isEncryptable(name string) bool {
 	name = filepath.Base(name)
 	if i := strings.Index(name, rewriteSuffix); i >= 0 { // staged
 		name = name[:i]
@@ -62,13 +65,13 @@ func encrypts(name string) bool {
 		name == "IDENTITY"
 }
 
-// place finds the store of a file. It has none if TiKV does not encrypt the file.
-func (f *FS) place(file string) (place, error) {
+// locateFile finds the store of a file. It has none if TiKV does not encrypt the file.
+func (f *FS) locateFile(file string) (place, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	dir, err := f.at(f.PathDir(file))
-	if !encrypts(file) || err != nil || dir.store == nil {
-		if !encrypts(file) {
+	dir, err := f.locateDir(f.PathDir(file))
+	if !isEncryptable(file) || err != nil || dir.store == nil {
+		if !isEncryptable(file) {
 			err = nil
 		}
 		return place{path: file}, err
@@ -76,8 +79,10 @@ func (f *FS) place(file string) (place, error) {
 	return place{store: dir.store, path: file, name: dir.name + "/" + f.PathBase(file)}, nil
 }
 
-// at finds the store that a directory is in.
-func (f *FS) at(dir string) (place, error) {
+// locateDir finds the encrypted store of a directory, and caches the result. It tries, in this
+// order: a file dictionary in dir, an outside directory of a known store, the store of the parent,
+// and an outside directory that has been moved. The caller holds f.mu.
+func (f *FS) locateDir(dir string) (place, error) {
 	if p, ok := f.dirs[dir]; ok {
 		return p, nil
 	}
@@ -92,19 +97,21 @@ func (f *FS) at(dir string) (place, error) {
 		return f.dirs[dir], nil
 	}
 	// A part of a store, such as its logs, may be in a directory of its own.
-	p, err := f.part(dir, func(name string) bool { return base.SameDir(f.FS, name, dir) })
+	p, err := f.locateOutsideDir(dir, func(name string) bool {
+		return base.SameDir(f.FS, name, dir)
+	})
 	if up := f.PathDir(dir); err == nil && p.store == nil && up != dir {
 		var above place
-		if above, err = f.at(up); above.store != nil {
+		if above, err = f.locateDir(up); above.store != nil {
 			p = place{store: above.store, path: dir, name: above.name + "/" + f.PathBase(dir)}
 		}
-		p.other = above.other
+		p.inPlainStore = above.inPlainStore
 	}
-	if err == nil && !p.other {
-		p.other, err = base.Exists(f.FS, f.PathJoin(dir, "db"))
+	if err == nil && !p.inPlainStore {
+		p.inPlainStore, err = base.Exists(f.FS, f.PathJoin(dir, "db"))
 	}
-	if err == nil && p.store == nil && !p.other { // a moved directory has kept its last name
-		p, err = f.part(dir, func(name string) bool {
+	if err == nil && p.store == nil && !p.inPlainStore { // a moved directory has kept its last name
+		p, err = f.locateOutsideDir(dir, func(name string) bool {
 			there, err := base.Exists(f.FS, name)
 			return err == nil && !there && f.PathBase(name) == f.PathBase(dir)
 		})
@@ -116,15 +123,15 @@ func (f *FS) at(dir string) (place, error) {
 	return p, nil
 }
 
-// part finds the store that has a part in dir, outside of its data directory. is tells whether a
-// directory of the dictionary is dir.
-func (f *FS) part(dir string, is func(string) bool) (place, error) {
+// locateOutsideDir finds the known store that keeps files in dir, outside of its data directory.
+// The function is tells whether a directory that the file dictionary names is dir.
+func (f *FS) locateOutsideDir(dir string, is func(string) bool) (place, error) {
 	found := place{path: dir}
 	for _, p := range f.dirs {
 		if p.store == nil || p.path != p.dir {
 			continue
 		}
-		for name := range p.parts {
+		for name := range p.outsideDirs {
 			if !is(name) {
 				continue
 			}
@@ -143,7 +150,7 @@ func (f *FS) part(dir string, is func(string) bool) (place, error) {
 // dictionary, which is nil if encryption was never on, and whether there are encrypted files.
 // outside are directories of the store that are not in dir: a lost dictionary does not name them.
 func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bool, err error) {
-	layer := find(fs)
+	layer := findLayer(fs)
 	if layer == nil {
 		layer = New(fs, func(Seal) ([][]byte, error) {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "open store", Path: dir,
@@ -154,26 +161,26 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 	layer.mu.Lock()
 	if p := layer.dirs[dir]; p.store != nil {
 		p.mu.Lock()
-		changed, err := p.changed()
+		changed, err := p.hasChangedOnDisk()
 		p.mu.Unlock()
 		if changed || err != nil { // TiKV has run since
 			maps.DeleteFunc(layer.dirs, func(_ string, q place) bool { return q.store == p.store })
 		}
 	}
-	s, err := layer.at(dir)
-	if err == nil && s.store != nil && !s.whole {
+	s, err := layer.locateDir(dir)
+	if err == nil && s.store != nil && !s.keysSearched {
 		if s.dict.Damage != nil {
-			layer.addParts(s.store, outside)
+			layer.addOutsideDirs(s.store, outside)
 		}
 		err = s.findKeys()
-		s.whole = err == nil
+		s.keysSearched = err == nil
 	}
 	layer.mu.Unlock()
 	if err != nil || s.store == nil {
 		return nil, false, err
 	}
 	s.dict.Home = s.home
-	if encrypted, err = s.anyEncrypted(); err != nil {
+	if encrypted, err = s.hasEncryptedFile(); err != nil {
 		return nil, false, err
 	}
 	damage := error(nil)
@@ -183,18 +190,18 @@ func Unlock(fs base.FS, dir string, outside ...string) (dict *Dict, encrypted bo
 			return nil, true, err
 		}
 		damage = keys.damage
-	} else if damage = s.unreadableKeys(); damage != nil && !errors.Is(damage, base.ErrCorrupt) {
+	} else if damage = s.checkKeyDict(); damage != nil && !errors.Is(damage, base.ErrCorrupt) {
 		return nil, false, damage
 	}
 	s.dict.Damage = cmp.Or(s.dict.Damage, damage)
-	s.unused = s.unused || !encrypted && s.dict.Damage != nil && !s.lost
+	s.dictsUnneeded = s.dictsUnneeded || !encrypted && s.dict.Damage != nil && !s.keysLost
 	return s.dict, encrypted, nil
 }
 
-// Enter gives the files of a store the names that they have where it is now. TiKV finds the key of
-// a file by its absolute path, without symbolic links.
+// Enter rewrites the file dictionary of a moved store, so that it has the present paths. TiKV finds
+// the key of a file by its absolute path, without symbolic links.
 func Enter(fs base.FS, dir string) error {
-	layer := find(fs)
+	layer := findLayer(fs)
 	if layer == nil {
 		return nil
 	}
@@ -204,24 +211,24 @@ func Enter(fs base.FS, dir string) error {
 	}
 	layer.mu.Lock()
 	defer layer.mu.Unlock()
-	p, err := layer.at(dir)
+	p, err := layer.locateDir(dir)
 	if err != nil || p.store == nil {
 		return err
 	}
 	maps.DeleteFunc(layer.dirs, func(_ string, q place) bool { return q.store == p.store })
-	return p.enter(home)
+	return p.moveHome(home)
 }
 
-// addParts enters directories of a store that are not in its data directory.
-func (f *FS) addParts(s *store, dirs []string) {
+// addOutsideDirs enters directories of a store that are not in its data directory.
+func (f *FS) addOutsideDirs(s *store, dirs []string) {
 	for _, dir := range dirs {
-		s.parts[dir] = true
+		s.outsideDirs[dir] = true
 	}
 	maps.DeleteFunc(f.dirs, func(_ string, p place) bool { return p.store == nil })
 }
 
-// find returns the FS among the file systems that fs is made of, or nil.
-func find(fs vfs.FS) *FS {
+// findLayer returns the FS among the file systems that fs is made of, or nil.
+func findLayer(fs vfs.FS) *FS {
 	for fs != nil {
 		if f, ok := fs.(*FS); ok {
 			return f
@@ -234,7 +241,7 @@ func find(fs vfs.FS) *FS {
 // QuickEnd is for plaintext only. Other files are opened in the usual way.
 func (f *FS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
 	quick, ok := f.FS.(base.EndReader)
-	p, err := f.place(name)
+	p, err := f.locateFile(name)
 	if !ok || err != nil || p.store != nil || strings.HasSuffix(name, base.SpillSuffix) {
 		return nil, false
 	}
@@ -242,19 +249,20 @@ func (f *FS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool)
 }
 
 func (f *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	p, err := f.place(name)
+	p, err := f.locateFile(name)
 	if err != nil {
 		return nil, err
 	}
 	file, err := f.FS.Open(name, opts...)
 	if strings.HasSuffix(name, base.SpillSuffix) && err == nil {
-		return f.spill(name, file)
+		return f.wrapSpill(name, file)
 	}
-	return p.decrypted(file, err)
+	return p.wrapFile(file, err)
 }
 
-// newSpill gives a new file a key that ends with the process, if there is an encrypted store.
-func (f *FS) newSpill(name string) error {
+// createSpillKey makes a random key for a new spill file, if an encrypted store is known. The key
+// is only in memory, so nobody can read the spilled records after the process has ended.
+func (f *FS) createSpillKey(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.dirs {
@@ -268,7 +276,8 @@ func (f *FS) newSpill(name string) error {
 	return nil
 }
 
-func (f *FS) spill(name string, file vfs.File) (vfs.File, error) {
+// wrapSpill makes an opened spill file encrypt and decrypt, if createSpillKey has given it a key.
+func (f *FS) wrapSpill(name string, file vfs.File) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if key := f.spills[name]; key != nil {
@@ -277,8 +286,9 @@ func (f *FS) spill(name string, file vfs.File) (vfs.File, error) {
 	return file, nil
 }
 
-// decrypted returns an opened file as plaintext.
-func (p place) decrypted(f vfs.File, err error) (vfs.File, error) {
+// wrapFile takes the results of opening p, and returns a file that is read and written as
+// plaintext. It closes f if it fails.
+func (p place) wrapFile(f vfs.File, err error) (vfs.File, error) {
 	if err != nil || p.store == nil {
 		return f, err
 	}
@@ -299,7 +309,7 @@ func (p place) decrypted(f vfs.File, err error) (vfs.File, error) {
 
 // Create gives the file a key before it exists.
 func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	p, err := f.place(name)
+	p, err := f.locateFile(name)
 	if err != nil {
 		return nil, err
 	}
@@ -314,26 +324,26 @@ func (f *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	}
 	spill := strings.HasSuffix(name, base.SpillSuffix)
 	if spill {
-		if err := f.newSpill(name); err != nil {
+		if err := f.createSpillKey(name); err != nil {
 			return nil, err
 		}
 	}
 	file, err := f.FS.Create(name, c)
 	if spill && err == nil {
-		return f.spill(name, file)
+		return f.wrapSpill(name, file)
 	}
-	return p.decrypted(file, err)
+	return p.wrapFile(file, err)
 }
 
 // OpenReadWrite opens an existing file.
 func (f *FS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File,
 	error) {
-	p, err := f.place(name)
+	p, err := f.locateFile(name)
 	if err != nil {
 		return nil, err
 	}
 	file, err := f.FS.OpenReadWrite(name, c, opts...)
-	return p.decrypted(file, err)
+	return p.wrapFile(file, err)
 }
 
 // ReuseForWrite is for engines that recycle their logs. This tool does not.
@@ -341,12 +351,13 @@ func (f *FS) ReuseForWrite(_, name string, _ vfs.DiskWriteCategory) (vfs.File, e
 	return nil, base.Unsupportedf(name, "a file cannot be reused")
 }
 
-// Remove first ends an interrupted rename: newStore looks for the first name.
+// Remove deletes a file, and keeps its entry. It first settles an interrupted rename: if the source
+// of that rename vanished, the next run would take the rename for done.
 func (f *FS) Remove(name string) error {
-	p, err := f.place(name)
+	p, err := f.locateFile(name)
 	if err == nil && p.store != nil {
 		p.mu.Lock()
-		err = p.settle()
+		err = p.settleRename()
 		p.mu.Unlock()
 	}
 	if err != nil {
@@ -357,7 +368,7 @@ func (f *FS) Remove(name string) error {
 
 // Link gives the new name the key of the old one.
 func (f *FS) Link(oldname, newname string) error {
-	from, to, replaces, err := f.both(oldname, newname)
+	from, to, replaces, err := f.locateBoth(oldname, newname)
 	if err != nil {
 		return err
 	}
@@ -372,7 +383,7 @@ func (f *FS) Link(oldname, newname string) error {
 
 // Rename gives the new name the key of the old one.
 func (f *FS) Rename(oldname, newname string) error {
-	from, to, replaces, err := f.both(oldname, newname)
+	from, to, replaces, err := f.locateBoth(oldname, newname)
 	if err != nil {
 		return err
 	}
@@ -388,12 +399,13 @@ func (f *FS) Rename(oldname, newname string) error {
 	return f.FS.Rename(oldname, newname)
 }
 
-// both finds two names of a file. replaces tells whether there is a file of the new name.
-func (f *FS) both(oldname, newname string) (from, to place, replaces bool, err error) {
-	if from, err = f.place(oldname); err != nil {
+// locateBoth locates the two names of a rename or a link, which must be in the same store. replaces
+// tells whether an encrypted store already has a file with the new name.
+func (f *FS) locateBoth(oldname, newname string) (from, to place, replaces bool, err error) {
+	if from, err = f.locateFile(oldname); err != nil {
 		return from, to, false, err
 	}
-	if to, err = f.place(newname); err != nil || to.store == nil && from.store == nil {
+	if to, err = f.locateFile(newname); err != nil || to.store == nil && from.store == nil {
 		return from, to, false, err
 	}
 	if from.store != to.store {

@@ -30,9 +30,10 @@ type Keys func(Seal) ([][]byte, error)
 // keyring has the data keys of a store.
 type keyring struct {
 	*encryptionpb.KeyDictionary
-	// damage is what is wrong with key.dict; nil if nothing is. whole is its right content then.
-	damage error
-	whole  []byte
+	// damage is set by loadKeys if key.dict has one wrong byte. corrected is then the right
+	// content. mendKeys writes it, and clears damage.
+	damage    error
+	corrected []byte
 }
 
 // loadKeys decrypts the key dictionary of a store (tikv/tikv master
@@ -42,7 +43,7 @@ func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
 	if there, err := base.Exists(fs, name); err != nil {
 		return nil, err
 	} else if !there {
-		return nil, missing(name)
+		return nil, missingDictError(name)
 	}
 	b, err := base.ReadFile(fs, name)
 	if err != nil {
@@ -53,18 +54,19 @@ func loadKeys(fs base.FS, dir string, keys Keys) (*keyring, error) {
 	if !ok || !errors.Is(err, base.ErrCorrupt) {
 		return &keyring{KeyDictionary: dict}, err
 	}
-	if whole := correct(b); whole != nil {
-		if dict, err := readKeys(name, whole, Seal{Dir: dir}, keys); err == nil {
+	if corrected := correctOneByte(b); corrected != nil {
+		if dict, err := readKeys(name, corrected, Seal{Dir: dir}, keys); err == nil {
 			return &keyring{dict, base.Corruptf(name, 0, "%s; one byte is wrong, and its "+
-				"right value follows from the checksum", base.Reason(e)), whole}, nil
+				"right value follows from the checksum", base.Reason(e)), corrected}, nil
 		}
 	}
-	e.Advice = advice.Words(restore)
+	e.Advice = advice.Words(restoreAdvice)
 	return nil, err
 }
 
+// readKeys decodes b, the content of key.dict. If it is sealed, it asks keys for the master key.
 func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDictionary, error) {
-	_, content, rest, err := header(name, b)
+	_, content, rest, err := parseHeader(name, b)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +88,7 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 		if err != nil {
 			return nil, err
 		}
-		if plain = open(&sealed, candidates); plain == nil {
+		if plain = unseal(&sealed, candidates); plain == nil {
 			return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt", Path: name,
 				Reason: "this is not the master key of the store, or the file is damaged",
 				Advice: advice.Words("name the right key with --master-key-file or " +
@@ -102,18 +104,18 @@ func readKeys(name string, b []byte, seal Seal, keys Keys) (*encryptionpb.KeyDic
 	return dict, nil
 }
 
-// missing is the error of a store with only one of its dictionaries.
-func missing(name string) error {
+// missingDictError is the error of a store with only one of its dictionaries.
+func missingDictError(name string) error {
 	return &base.Error{Class: base.ErrCorrupt, Op: "open", Path: name,
 		Reason: "the file is missing, and without it nobody can read the encrypted files",
-		Advice: advice.Words(restore)}
+		Advice: advice.Words(restoreAdvice)}
 }
 
-// restore is the next step for a store without a good dictionary.
-const restore = "restore the file from a copy of this store"
+// restoreAdvice is the next step for a store without a good dictionary.
+const restoreAdvice = "restore the file from a copy of this store"
 
-// open tries the master keys. It returns nil if none fits.
-func open(sealed *encryptionpb.EncryptedContent, keys [][]byte) []byte {
+// unseal decrypts the content with the first master key that fits. It returns nil if none does.
+func unseal(sealed *encryptionpb.EncryptedContent, keys [][]byte) []byte {
 	text := append(append([]byte{}, sealed.Content...), sealed.Metadata["aes_gcm_tag"]...)
 	iv := sealed.Metadata["iv"]
 	for _, key := range keys {

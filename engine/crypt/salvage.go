@@ -11,28 +11,28 @@ import (
 	"github.com/pingcap/kvproto/pkg/encryptionpb"
 )
 
-// salvage reads the whole parts of a damaged dictionary. The entries of the content have no
+// salvage reads the intact parts of a damaged dictionary. The entries of the content have no
 // checksum of their own, so findKeys compares them with the files.
 func salvage(name string, b []byte, damage error) *Dict {
 	d := &Dict{Path: name, Version: 2, Damage: damage, files: map[string]Entry{},
 		sum: crc32.ChecksumIEEE(b)}
 	for at := min(len(b), headerSize); at < len(b); {
-		n := d.wholeRecord(b[at:])
+		n := d.salvageRecord(b[at:])
 		if n == 0 {
-			n = d.contentEntry(b[at:])
+			n = d.salvageContentEntry(b[at:])
 		}
 		at += max(n, 1)
 	}
 	return d
 }
 
-// wholeRecord applies the record at the start of b. It returns its length; 0 if there is none.
-func (d *Dict) wholeRecord(b []byte) int {
+// salvageRecord applies the record at the start of b. It returns its length; 0 if there is none.
+func (d *Dict) salvageRecord(b []byte) int {
 	n := recordAt(b)
 	if n == 0 {
 		return 0
 	}
-	if _, err := d.record(b); err != nil {
+	if _, err := d.applyRecord(b); err != nil {
 		return 0 // it removes a file whose own record is lost
 	}
 	return n
@@ -63,9 +63,9 @@ func hasRecord(b []byte) bool {
 	return false
 }
 
-// contentEntry reads one entry of a FileDictionary, a protobuf map: a field 1 with the name and the
-// FileInfo inside. It returns the length of the entry; 0 if there is none.
-func (d *Dict) contentEntry(b []byte) int {
+// salvageContentEntry reads one entry of a FileDictionary, a protobuf map: a field 1 with the name
+// and the FileInfo inside. It returns the length of the entry; 0 if there is none.
+func (d *Dict) salvageContentEntry(b []byte) int {
 	if len(b) == 0 || b[0] != 0x0A {
 		return 0
 	}
@@ -87,9 +87,10 @@ func (d *Dict) contentEntry(b []byte) int {
 	return end
 }
 
-// correct returns a key dictionary in which one byte was wrong, with the right byte. It returns nil
-// if more is wrong, or if the checksum allows more than one answer.
-func correct(b []byte) []byte {
+// correctOneByte returns a copy of the content of key.dict with its one wrong byte corrected.
+// CRC-32 is linear, so the difference between the stored and the computed checksum shows which byte
+// has changed, and how. It returns nil if no single byte explains the difference, or if several do.
+func correctOneByte(b []byte) []byte {
 	if len(b) <= headerSize {
 		return nil
 	}

@@ -32,35 +32,43 @@ type store struct {
 	home string // the same directory in the dictionary: where TiKV last ran
 	keys Keys
 
-	parts map[string]bool // directories of the dictionary outside of home
-	whole bool            // findKeys has run
-	lost  bool            // it has not found all keys
-	// unused: no file needs a key, and the dictionaries are damaged.
-	unused bool
+	// outsideDirs are the store's directories that are not below home, such as a separate raft log.
+	// newStore takes them from the dictionary. Unlock adds more if the dictionary is damaged.
+	outsideDirs map[string]bool
+	// keysSearched is set by Unlock after findKeys has run without an error.
+	keysSearched bool
+	// keysLost is set by findKeys if it could not recover the key of some file.
+	keysLost bool
+	// dictsUnneeded is set by Unlock if a dictionary is damaged, but no file needs a key. newEntry
+	// then removes both dictionaries.
+	dictsUnneeded bool
 
-	mu       sync.Mutex
-	dict     *Dict
-	records  vfs.File // the dictionary, open for records; nil before the first change
+	mu      sync.Mutex
+	dict    *Dict
+	records vfs.File // the dictionary, open for records; nil before the first change
+	// end is the offset in records at which set appends the next record.
 	end      int64
 	dataKeys *keyring // nil until a file needs one
 	wrote    bool     // this run has changed the dictionary
-	// unsettled: newStore has found an interrupted rename. Its decision must be durable before the
-	// first name is removed.
-	unsettled bool
+	// renamePending is set if newStore has found a renameIntent, and has decided in memory which
+	// key the target has. That decision must be durable before the source of the rename is removed.
+	// openForChanges writes it, and clears the flag.
+	renamePending bool
 }
 
-// replacing is a rename over another file. The dictionary and the directory cannot change at the
-// same moment, so the old entry is saved in between.
-type replacing struct {
+// renameIntent is the content of renameIntentFile, which exists during a rename over another file.
+// The dictionary and the directory cannot change at the same moment. After a crash in between,
+// newStore restores the target's old entry from this record.
+type renameIntent struct {
 	From, To string    // names in the dictionary
 	Paths    [2]string // where these files were
 	Old      *Entry    // of To; nil if it had none
 }
 
 const (
-	replacingFile = FileDict + ".tikv-repair-rename"
-	rewriteSuffix = ".tikv-repair"
-	backups       = "/tikv-repair/" // below the data directory
+	renameIntentFile = FileDict + ".tikv-repair-rename"
+	rewriteSuffix    = ".tikv-repair"
+	backups          = "/tikv-repair/" // below the data directory
 )
 
 // newStore reads the dictionary in dir. It returns nil if there is none.
@@ -71,8 +79,8 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 	}
 	s := &store{fs: fs, dir: dir, dict: d, keys: keys}
 	s.home = s.findHome()
-	s.parts = s.outside()
-	name := fs.PathJoin(dir, replacingFile)
+	s.outsideDirs = s.findOutsideDirs()
+	name := fs.PathJoin(dir, renameIntentFile)
 	if there, err := base.Exists(fs, name); err != nil || !there {
 		return s, err
 	}
@@ -80,16 +88,16 @@ func newStore(fs base.FS, dir string, keys Keys) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	var r replacing
+	var r renameIntent
 	if json.Unmarshal(b, &r) != nil {
 		return s, nil // a crash has cut it off, so nothing was renamed
 	}
-	s.unsettled = true
-	from, to := s.here(r.From), s.here(r.To)
+	s.renamePending = true
+	from, to := s.currentPath(r.From), s.currentPath(r.To)
 	if !strings.HasPrefix(r.From, s.home+"/") {
 		from, to = r.Paths[0], r.Paths[1]
 	}
-	renamed, err := s.renamed(from, to)
+	renamed, err := s.isRenameDone(from, to)
 	if err == nil && !renamed {
 		d.put(r.To, r.Old)
 	}
@@ -117,9 +125,9 @@ func loadDamaged(fs base.FS, dir string) (*Dict, error) {
 	return d, err
 }
 
-// renamed tells whether an interrupted rename reached the disk. Then the first name is gone, or
+// isRenameDone tells whether an interrupted rename reached the disk. Then the source is gone, or
 // both are names of one file. Two files differ in their first bytes, because they have other keys.
-func (s *store) renamed(from, to string) (bool, error) {
+func (s *store) isRenameDone(from, to string) (bool, error) {
 	var begin [2][]byte
 	for i, name := range []string{from, to} {
 		there, err := base.Exists(s.fs, name)
@@ -164,8 +172,8 @@ func (s *store) findHome() string {
 	return home
 }
 
-// outside returns the directories of the dictionary that are not in the data directory.
-func (s *store) outside() map[string]bool {
+// findOutsideDirs returns the directories of the dictionary that are not in the data directory.
+func (s *store) findOutsideDirs() map[string]bool {
 	out := map[string]bool{}
 	for name := range s.dict.files {
 		if !strings.HasPrefix(name, s.home+"/") {
@@ -175,8 +183,8 @@ func (s *store) outside() map[string]bool {
 	return out
 }
 
-// here returns where a file of the dictionary is now, if it is in the data directory.
-func (s *store) here(name string) string {
+// currentPath returns where a file of the dictionary is now, if it is in the data directory.
+func (s *store) currentPath(name string) string {
 	if rest, ok := strings.CutPrefix(name, s.home+"/"); ok {
 		return s.dir + "/" + rest
 	}
@@ -220,14 +228,14 @@ func (s *store) dataKey(id uint64) ([]byte, error) {
 	return nil, &base.Error{Class: base.ErrUnsupported, Op: "decrypt",
 		Path:   s.fs.PathJoin(s.dir, KeyDict),
 		Reason: fmt.Sprintf("it lacks data key %d: it is older than the encrypted files", id),
-		Advice: advice.Words(restore)}
+		Advice: advice.Words(restoreAdvice)}
 }
 
 // newEntry returns the entry of a new file, encrypted as TiKV would do it now. It is nil if TiKV
 // writes plaintext.
 func (s *store) newEntry() (*Entry, error) {
-	if s.unused {
-		return nil, s.forget()
+	if s.dictsUnneeded {
+		return nil, s.removeDicts()
 	}
 	keys, err := s.unlock()
 	if err != nil {
@@ -258,12 +266,12 @@ func (s *store) set(name string, e *Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.dict.files[name]; !ok && e == nil {
-		return s.settle()
+		return s.settleRename()
 	}
-	if err := s.begin(); err != nil {
+	if err := s.openForChanges(); err != nil {
 		return err
 	}
-	b, err := change(name, e)
+	b, err := encodeRecord(name, e)
 	if err != nil {
 		return err
 	}
@@ -281,16 +289,17 @@ func (s *store) set(name string, e *Entry) error {
 	return nil
 }
 
-// settle makes the decision of newStore durable. The caller holds s.mu.
-func (s *store) settle() error {
-	if !s.unsettled {
+// settleRename makes the outcome of an interrupted rename durable, if newStore has found one. The
+// caller holds s.mu.
+func (s *store) settleRename() error {
+	if !s.renamePending {
 		return nil
 	}
-	return s.begin()
+	return s.openForChanges()
 }
 
-// enter changes the data directory in the names of the files, in one durable step.
-func (s *store) enter(home string) error {
+// moveHome changes the data directory in the names of the files, in one durable step.
+func (s *store) moveHome(home string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	names := slices.Collect(maps.Keys(s.dict.files))
@@ -306,7 +315,7 @@ func (s *store) enter(home string) error {
 	}
 	s.home = home
 	s.close()
-	err := s.begin()
+	err := s.openForChanges()
 	s.close()
 	return err
 }
@@ -318,14 +327,15 @@ func (s *store) close() {
 	}
 }
 
-// begin writes the dictionary anew before the first change, as TiKV does at each start. So an
-// incomplete record or an interrupted rename is gone.
-func (s *store) begin() error {
+// openForChanges opens s.records, unless it is open. It first writes the dictionary anew, as TiKV
+// does at each start. That drops an incomplete record and the entries of deleted backups, and
+// settles an interrupted rename. The caller holds s.mu.
+func (s *store) openForChanges() error {
 	if s.records != nil {
 		return nil
 	}
 	if !s.wrote {
-		if changed, err := s.changed(); err != nil {
+		if changed, err := s.hasChangedOnDisk(); err != nil {
 			return err
 		} else if changed {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: "write", Path: s.dict.Path,
@@ -336,7 +346,7 @@ func (s *store) begin() error {
 	}
 	for name := range s.dict.files {
 		if strings.HasPrefix(name, s.home+backups) {
-			if there, err := base.Exists(s.fs, s.here(name)); err != nil {
+			if there, err := base.Exists(s.fs, s.currentPath(name)); err != nil {
 				return err
 			} else if !there {
 				delete(s.dict.files, name)
@@ -358,14 +368,14 @@ func (s *store) begin() error {
 	if err := base.ReplaceFile(s.fs, file, rewriteSuffix, b, like); err != nil {
 		return err
 	}
-	if err := s.endReplacing(); err != nil {
+	if err := s.removeRenameIntent(); err != nil {
 		return err
 	}
 	f, err := s.fs.OpenReadWrite(file, base.DiskWriteCategory)
 	if err != nil {
 		return base.IO("open", file, err)
 	}
-	s.records, s.end, s.unsettled = f, int64(len(b)), false
+	s.records, s.end, s.renamePending = f, int64(len(b)), false
 	return nil
 }
 
@@ -377,7 +387,7 @@ func (s *store) mendKeys() error {
 	name := s.fs.PathJoin(s.dir, KeyDict)
 	like, err := base.Like(s.fs, name)
 	if err == nil {
-		err = base.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.whole, like)
+		err = base.ReplaceFile(s.fs, name, rewriteSuffix, s.dataKeys.corrected, like)
 	}
 	if err == nil {
 		s.dataKeys.damage = nil
@@ -385,9 +395,9 @@ func (s *store) mendKeys() error {
 	return err
 }
 
-// unreadableKeys returns why TiKV cannot read the key dictionary. It is for stores without
+// checkKeyDict returns why TiKV cannot read the key dictionary. It is for stores without
 // encrypted files.
-func (s *store) unreadableKeys() error {
+func (s *store) checkKeyDict() error {
 	name := s.fs.PathJoin(s.dir, KeyDict)
 	there, err := base.Exists(s.fs, name)
 	if err != nil {
@@ -401,14 +411,14 @@ func (s *store) unreadableKeys() error {
 	}
 	b, err := base.ReadFile(s.fs, name)
 	if err == nil {
-		_, _, _, err = header(name, b)
+		_, _, _, err = parseHeader(name, b)
 	}
 	return err
 }
 
-// forget removes dictionaries that no file needs. TiKV does not start with a damaged one, and makes
-// new ones if encryption is on.
-func (s *store) forget() error {
+// removeDicts removes dictionaries that no file needs. TiKV does not start with a damaged one, and
+// makes new ones if encryption is on.
+func (s *store) removeDicts() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.wrote {
@@ -424,8 +434,8 @@ func (s *store) forget() error {
 	return base.SyncDir(s.fs, s.dir)
 }
 
-// changed tells whether somebody else has written the dictionary since it was read.
-func (s *store) changed() (bool, error) {
+// hasChangedOnDisk tells whether somebody else has written the dictionary since it was read.
+func (s *store) hasChangedOnDisk() (bool, error) {
 	if s.wrote {
 		return false, nil
 	}
@@ -437,8 +447,8 @@ func (s *store) changed() (bool, error) {
 	return crc32.ChecksumIEEE(b) != s.dict.sum, err
 }
 
-func (s *store) endReplacing() error {
-	name := s.fs.PathJoin(s.dir, replacingFile)
+func (s *store) removeRenameIntent() error {
+	name := s.fs.PathJoin(s.dir, renameIntentFile)
 	if there, err := base.Exists(s.fs, name); err != nil || !there {
 		return err
 	}
@@ -453,22 +463,22 @@ func (s *store) endReplacing() error {
 //	crash before the rename: newStore gives the old file its key again.
 //	crash after it: the dictionary is right.
 func (s *store) replace(from, to place, old, e *Entry) error {
-	// The first name must be durable: newStore looks for it.
+	// The name of the source must be durable: newStore looks for it.
 	if err := base.SyncDir(s.fs, s.fs.PathDir(from.path)); err != nil {
 		return err
 	}
-	b, err := json.Marshal(replacing{From: from.name, To: to.name, Old: old,
+	b, err := json.Marshal(renameIntent{From: from.name, To: to.name, Old: old,
 		Paths: [2]string{from.path, to.path}})
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	err = s.begin()
+	err = s.openForChanges()
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	if err := base.WriteFileSync(s.fs, s.fs.PathJoin(s.dir, replacingFile), b,
+	if err := base.WriteFileSync(s.fs, s.fs.PathJoin(s.dir, renameIntentFile), b,
 		s.dict.Path); err != nil {
 		return err
 	}
@@ -484,5 +494,5 @@ func (s *store) replace(from, to place, old, e *Entry) error {
 	if err := base.SyncDir(s.fs, s.fs.PathDir(to.path)); err != nil {
 		return err
 	}
-	return s.endReplacing()
+	return s.removeRenameIntent()
 }
