@@ -18,7 +18,7 @@ import (
 // Meter counts how much of a piece of work is done, in bytes or in other units. Workers add to it,
 // and the printer reads it.
 type Meter struct {
-	// Total is the whole amount, or 0 if it is unknown. Done is the part that is done.
+	// Total is the entire amount, or 0 if it is unknown. Done is the part that is done.
 	Total, Done atomic.Int64
 	// Rows counts rows beside the bytes.
 	Rows atomic.Int64
@@ -30,22 +30,28 @@ type Meter struct {
 // are expected. All methods may be called from any goroutine.
 type Pulse struct {
 	*control
-	began         time.Time
+	began time.Time
+	// read and written count the bytes that have passed the watched file system.
 	read, written atomic.Int64
-	regions       atomic.Int64 // that phases have counted
+	// regions is the sum of Did over all phases whose unit is "regions".
+	regions atomic.Int64
 
 	mu     sync.Mutex
 	phases []*Phase // the phase that began last is the current one
-	// forecast is the last argument of Expect, and goal the work that is done when it comes true.
+	// Expect sets forecast to the work that is left, and goal to forecast plus the work done so
+	// far.
 	forecast, goal int64
-	known          bool
+	// known becomes true when Expect is called, or the main phase ends: the total work is known.
+	known bool
 }
 
 // control is what the pulses of one run share.
 type control struct {
-	now             func() time.Time
-	stop            func() error
-	ending, refused atomic.Bool
+	now  func() time.Time
+	stop func() error
+	// unwinding is set by Unwind: operations are allowed again. refused is set by checkStop when it
+	// first refuses an operation.
+	unwinding, refused atomic.Bool
 }
 
 // NewPulse makes a pulse. It calls stop before every file operation. If stop returns an error, the
@@ -58,9 +64,10 @@ func NewPulse(now func() time.Time, stop func() error) *Pulse {
 // printed after that may be incomplete.
 func (p *Pulse) Refused() bool { return p.refused.Load() }
 
-// ask is called before every file operation.
-func (p *Pulse) ask() error {
-	if p.ending.Load() {
+// checkStop returns an error if the run must stop, and records the refusal. It is called before
+// every file operation.
+func (p *Pulse) checkStop() error {
+	if p.unwinding.Load() {
 		return nil
 	}
 	err := p.stop()
@@ -73,7 +80,7 @@ func (p *Pulse) ask() error {
 // pulseOf returns the pulse of a watched file system, or nil.
 func pulseOf(fs vfs.FS) *Pulse {
 	for ; fs != nil; fs = fs.Unwrap() {
-		if w, ok := fs.(watched); ok {
+		if w, ok := fs.(watchedFS); ok {
 			return w.p
 		}
 	}
@@ -84,7 +91,7 @@ func pulseOf(fs vfs.FS) *Pulse {
 // from time to time.
 func Stopped(fs base.FS) error {
 	p := pulseOf(fs)
-	if p == nil || p.ending.Load() {
+	if p == nil || p.unwinding.Load() {
 		return nil
 	}
 	return p.stop()
@@ -104,7 +111,7 @@ func Refused(fs base.FS) error {
 // Unwind does nothing.
 func Unwind(fs base.FS) {
 	if p := pulseOf(fs); p != nil && p.stop() != nil {
-		p.ending.Store(true)
+		p.unwinding.Store(true)
 	}
 }
 
@@ -121,7 +128,7 @@ const (
 	BytesRead
 	// BytesWritten counts the bytes written to files during the phase.
 	BytesWritten
-	// Items counts tables, regions or files that the phase adds.
+	// Items counts SSTs, regions or files that the phase adds.
 	Items
 )
 
@@ -129,12 +136,15 @@ const (
 // shown.
 type Phase struct {
 	*Meter
-	p              *Pulse
-	name, unit     string
-	counting       Counting
-	began          time.Time
-	read0, written int64
-	main           bool
+	p *Pulse
+	// Begin sets name. Needs sets counting, and unit, which names the items.
+	name, unit string
+	counting   Counting
+	began      time.Time
+	// readBefore and writtenBefore are the pulse's byte counts at Begin.
+	readBefore, writtenBefore int64
+	// main is set by Main: nothing long follows this phase.
+	main bool
 }
 
 // Begin starts a phase on the pulse that watches fs. End must be called. A phase inside another
@@ -149,8 +159,8 @@ func Begin(fs base.FS, name string) *Phase {
 
 // Begin starts a phase. With a meter the phase counts bytes. With nil it counts nothing yet.
 func (p *Pulse) Begin(name string, m *Meter) *Phase {
-	ph := &Phase{Meter: m, p: p, name: name, began: p.now(), read0: p.read.Load(),
-		written: p.written.Load()}
+	ph := &Phase{Meter: m, p: p, name: name, began: p.now(), readBefore: p.read.Load(),
+		writtenBefore: p.written.Load()}
 	if m == nil {
 		ph.Meter = new(Meter)
 	} else {
@@ -186,7 +196,7 @@ func (ph *Phase) Did(n int64) error {
 	if ph.p != nil && ph.unit == "regions" {
 		ph.p.regions.Add(n)
 	}
-	if ph.p == nil || ph.p.ending.Load() {
+	if ph.p == nil || ph.p.unwinding.Load() {
 		return nil
 	}
 	return ph.p.stop()
@@ -235,7 +245,7 @@ func (p *Pulse) Sign() (s Sign, ok bool) {
 	if n > 1 {
 		s.Phase = p.phases[n-1].name
 	}
-	s.Work = p.work()
+	s.Work = p.estimateWork()
 	return s, n > 0
 }
 
@@ -257,7 +267,7 @@ func (ph *Phase) sign() Sign {
 	p := ph.p
 	s := Sign{Counting: ph.counting, Unit: ph.unit, Rows: ph.Rows.Load(),
 		Since: p.now().Sub(ph.began),
-		Read:  p.read.Load() - ph.read0, Written: p.written.Load() - ph.written,
+		Read:  p.read.Load() - ph.readBefore, Written: p.written.Load() - ph.writtenBefore,
 		Done: ph.Done.Load(), Total: ph.Total.Load()}
 	switch s.Counting {
 	case BytesRead:

@@ -12,35 +12,35 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// watched is a file system with a pulse. If the run must stop, an operation is not begun. For the
-// files this is the same as a run that was killed before the operation, and every edit can handle
-// that.
-type watched struct {
+// watchedFS is a file system that reports its bytes to a Pulse, the progress record of a run. After
+// Ctrl-C it begins no more operations. For the files, this is the same as a run that was killed
+// before the operation, and every edit can handle that.
+type watchedFS struct {
 	base.FS
 	p *Pulse
 }
 
 // Watch returns fs with this pulse. It counts the bytes read and written, and refuses operations
 // once the run must stop.
-func (p *Pulse) Watch(fs base.FS) base.FS { return watched{fs, p} }
+func (p *Pulse) Watch(fs base.FS) base.FS { return watchedFS{fs, p} }
 
 // Unrefused returns the file system without the interrupt check. Use it only to delete temporary
 // files.
 func Unrefused(fs base.FS) base.FS {
-	if w, ok := fs.(watched); ok {
+	if w, ok := fs.(watchedFS); ok {
 		return w.FS
 	}
 	return fs
 }
 
 // Unwrap returns the file system below.
-func (w watched) Unwrap() vfs.FS { return w.FS }
+func (w watchedFS) Unwrap() vfs.FS { return w.FS }
 
 // QuickEnd counts the bytes that it reads. If the run must stop, it reads nothing. ReadEnd then
 // opens the file in the usual way and gets the error.
-func (w watched) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
+func (w watchedFS) QuickEnd(name string, size int64, buf []byte) (end []byte, ok bool) {
 	quick, ok := w.FS.(base.EndReader)
-	if !ok || w.p.ask() != nil {
+	if !ok || w.p.checkStop() != nil {
 		return nil, false
 	}
 	if end, ok = quick.QuickEnd(name, size, buf); ok {
@@ -49,58 +49,59 @@ func (w watched) QuickEnd(name string, size int64, buf []byte) (end []byte, ok b
 	return end, ok
 }
 
-func (w watched) file(f vfs.File, err error) (vfs.File, error) {
+func (w watchedFS) wrapFile(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &watchedFile{f, w.p}, nil
 }
 
-func (w watched) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
-	return w.file(w.FS.Create(name, c))
+	return w.wrapFile(w.FS.Create(name, c))
 }
 
-func (w watched) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
-	return w.file(w.FS.Open(name, o...))
+	return w.wrapFile(w.FS.Open(name, o...))
 }
 
-func (w watched) OpenDir(name string) (vfs.File, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) OpenDir(name string) (vfs.File, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
-	return w.file(w.FS.OpenDir(name))
+	return w.wrapFile(w.FS.OpenDir(name))
 }
 
-func (w watched) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File,
+func (w watchedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory,
+	o ...vfs.OpenOption) (vfs.File,
 	error) {
-	if err := w.p.ask(); err != nil {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
-	return w.file(w.FS.OpenReadWrite(name, c, o...))
+	return w.wrapFile(w.FS.OpenReadWrite(name, c, o...))
 }
 
-func (w watched) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
-	return w.file(w.FS.ReuseForWrite(old, name, c))
+	return w.wrapFile(w.FS.ReuseForWrite(old, name, c))
 }
 
-func (w watched) Link(old, name string) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Link(old, name string) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.Link(old, name)
 }
 
-func (w watched) Remove(name string) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Remove(name string) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.Remove(name)
@@ -109,7 +110,7 @@ func (w watched) Remove(name string) error {
 // RemoveAll deletes one name at a time, because a directory can hold very many files. It calls
 // Remove first and follows no symbolic link to a directory. Remove fails with "not empty" only for
 // a directory, never for a link.
-func (w watched) RemoveAll(name string) error {
+func (w watchedFS) RemoveAll(name string) error {
 	err := w.Remove(name)
 	if err == nil || errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -134,71 +135,72 @@ func (w watched) RemoveAll(name string) error {
 	return w.Remove(name)
 }
 
-func (w watched) Rename(old, name string) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Rename(old, name string) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.Rename(old, name)
 }
 
-func (w watched) MkdirAll(name string, perm os.FileMode) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) MkdirAll(name string, perm os.FileMode) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.MkdirAll(name, perm)
 }
 
-func (w watched) Lock(name string) (io.Closer, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Lock(name string) (io.Closer, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
 	return w.FS.Lock(name)
 }
 
-func (w watched) List(name string) ([]string, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) List(name string) ([]string, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
 	return w.FS.List(name)
 }
 
-func (w watched) Stat(name string) (vfs.FileInfo, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Stat(name string) (vfs.FileInfo, error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
 	return w.FS.Stat(name)
 }
 
-func (w watched) GetDiskUsage(name string) (vfs.DiskUsage, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) GetDiskUsage(name string) (vfs.DiskUsage, error) {
+	if err := w.p.checkStop(); err != nil {
 		return vfs.DiskUsage{}, err
 	}
 	return w.FS.GetDiskUsage(name)
 }
 
-func (w watched) LockFile(name string, kind base.LockKind, mode base.LockMode) (io.Closer, error) {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) LockFile(name string, kind base.LockKind, mode base.LockMode) (io.Closer,
+	error) {
+	if err := w.p.checkStop(); err != nil {
 		return nil, err
 	}
 	return w.FS.LockFile(name, kind, mode)
 }
 
-func (w watched) CopyAttrs(name, like string) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) CopyAttrs(name, like string) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.CopyAttrs(name, like)
 }
 
-func (w watched) Private(name string) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Private(name string) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.Private(name)
 }
 
-func (w watched) Truncate(name string, size int64) error {
-	if err := w.p.ask(); err != nil {
+func (w watchedFS) Truncate(name string, size int64) error {
+	if err := w.p.checkStop(); err != nil {
 		return err
 	}
 	return w.FS.Truncate(name, size)
@@ -211,7 +213,7 @@ type watchedFile struct {
 }
 
 func (f *watchedFile) Read(b []byte) (int, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return 0, err
 	}
 	n, err := f.File.Read(b)
@@ -220,7 +222,7 @@ func (f *watchedFile) Read(b []byte) (int, error) {
 }
 
 func (f *watchedFile) ReadAt(b []byte, off int64) (int, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return 0, err
 	}
 	n, err := f.File.ReadAt(b, off)
@@ -229,7 +231,7 @@ func (f *watchedFile) ReadAt(b []byte, off int64) (int, error) {
 }
 
 func (f *watchedFile) Write(b []byte) (int, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return 0, err
 	}
 	n, err := f.File.Write(b)
@@ -238,7 +240,7 @@ func (f *watchedFile) Write(b []byte) (int, error) {
 }
 
 func (f *watchedFile) WriteAt(b []byte, off int64) (int, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return 0, err
 	}
 	n, err := f.File.WriteAt(b, off)
@@ -247,28 +249,28 @@ func (f *watchedFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 func (f *watchedFile) Stat() (vfs.FileInfo, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return nil, err
 	}
 	return f.File.Stat()
 }
 
 func (f *watchedFile) Sync() error {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return err
 	}
 	return f.File.Sync()
 }
 
 func (f *watchedFile) SyncData() error {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return err
 	}
 	return f.File.SyncData()
 }
 
 func (f *watchedFile) SyncTo(n int64) (bool, error) {
-	if err := f.p.ask(); err != nil {
+	if err := f.p.checkStop(); err != nil {
 		return false, err
 	}
 	return f.File.SyncTo(n)

@@ -27,7 +27,7 @@ const PerRegion = 96 << 10
 // Part returns fs with a pulse of its own, for one of several stores. That pulse stops with the
 // first one. Part returns fs and nil if fs is not watched.
 func Part(fs base.FS) (base.FS, *Pulse) {
-	w, ok := fs.(watched)
+	w, ok := fs.(watchedFS)
 	if !ok {
 		return fs, nil
 	}
@@ -41,7 +41,7 @@ func Expect(fs base.FS, left int64) {
 	if p := pulseOf(fs); p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.known, p.forecast, p.goal = true, left, p.done()+left
+		p.known, p.forecast, p.goal = true, left, p.workDone()+left
 	}
 }
 
@@ -72,16 +72,18 @@ func WorkOn(fs base.FS) Work {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.work()
+	return p.estimateWork()
 }
 
-func (p *Pulse) done() int64 {
+// workDone returns the work so far, in the unit of Work.
+func (p *Pulse) workDone() int64 {
 	return p.read.Load() + Writing(p.written.Load()) + p.regions.Load()*PerRegion
 }
 
-// work needs p.mu.
-func (p *Pulse) work() Work {
-	w := Work{Done: p.done(), Known: p.known, Since: p.now().Sub(p.began)}
+// estimateWork returns the work that is done and left. Left is the rest of the forecast, or the
+// rest of a running phase if that is larger. The caller holds p.mu.
+func (p *Pulse) estimateWork() Work {
+	w := Work{Done: p.workDone(), Known: p.known, Since: p.now().Sub(p.began)}
 	if p.forecast > 0 { // if it was too low, it is likely to be wrong for some more time
 		w.Left = max(p.goal-w.Done, (w.Done-p.goal)/2, p.forecast/20)
 	}
