@@ -16,12 +16,13 @@ import (
 
 // Comparison puts the directories of several members of one PD cluster side by side.
 type Comparison struct {
-	// Newest is the directory whose database has the most entries of the common log, Why in words.
-	// What the others have, it has.
+	// Newest is the directory whose database has applied the most entries of etcd's raft log. So it
+	// has all writes that the others have. Why says at which entry each database ends.
 	Newest string `json:"newest"`
 	Why    string `json:"why"`
-	// Given of Voters members were given. With a majority, the newest database has everything that
-	// was ever committed, but for the last moment.
+	// Voters counts the members of PD, and Given the voters among them with a usable directory.
+	// With a Majority, the newest database has all committed writes, except those of the last
+	// moment.
 	Given    int  `json:"given"`
 	Voters   int  `json:"voters"`
 	Majority bool `json:"majority"`
@@ -41,44 +42,44 @@ type Difference struct {
 // class ErrUsage when they are not of one etcd cluster.
 func Compare(ks []*Knowledge) (Comparison, error) {
 	c := Comparison{Differences: []Difference{}, Warnings: []string{}}
-	first := slices.MaxFunc(ks, byIndex)
-	order := []*Knowledge{first}
+	newest := slices.MaxFunc(ks, byIndex)
+	order := []*Knowledge{newest}
 	for _, k := range ks {
-		if k != first {
+		if k != newest {
 			order = append(order, k)
 		}
 	}
 	dirs := map[uint64]string{} // by member
 	var ends []string
 	for _, k := range order {
-		if a, b := k.Etcd.ClusterID, first.Etcd.ClusterID; a != b && a != 0 && b != 0 {
+		if a, b := k.Etcd.ClusterID, newest.Etcd.ClusterID; a != b && a != 0 && b != 0 {
 			return c, &base.Error{Class: base.ErrUsage, Op: "compare PD members", Path: k.Dir,
-				Reason: fmt.Sprintf("it belongs to etcd cluster %x, %s to %x", a, first.Dir, b),
+				Reason: fmt.Sprintf("it belongs to etcd cluster %x, %s to %x", a, newest.Dir, b),
 				Advice: advice.Words("name directories of one PD cluster")}
 		}
 		if other, twice := dirs[k.Etcd.MemberID]; twice && k.Etcd.MemberID != 0 {
 			c.warn("%s and %s are the same member %x, one of them is a copy: never start both",
 				other, k.Dir, k.Etcd.MemberID)
 		}
-		if !k.lost() {
+		if !k.isLost() {
 			dirs[k.Etcd.MemberID] = k.Dir
 		}
 		c.Order = append(c.Order, k.Dir)
 		ends = append(ends, fmt.Sprintf("%s ends at entry %d", k.Dir, k.Etcd.Index))
 	}
-	c.Newest, c.Why = first.Dir, strings.Join(ends, "; ")
-	c.count(first, dirs)
-	c.diff(order)
+	c.Newest, c.Why = newest.Dir, strings.Join(ends, "; ")
+	c.countVoters(newest, dirs)
+	c.findDifferences(order)
 	return c, nil
 }
 
 func byIndex(a, b *Knowledge) int { return cmp.Compare(a.Etcd.Index, b.Etcd.Index) }
 
-// lost tells whether the member can never start again.
-func (k *Knowledge) lost() bool { return pdstate.Lost(k.Faults) }
+// isLost tells whether the member can never start again.
+func (k *Knowledge) isLost() bool { return pdstate.Lost(k.Faults) }
 
-// of returns the newest of the compared members.
-func (c *Comparison) of(ks []*Knowledge) *Knowledge {
+// newestOf returns the newest of the compared members.
+func (c *Comparison) newestOf(ks []*Knowledge) *Knowledge {
 	return ks[slices.IndexFunc(ks, func(k *Knowledge) bool { return k.Dir == c.Newest })]
 }
 
@@ -86,10 +87,11 @@ func (c *Comparison) warn(format string, args ...any) {
 	c.Warnings = append(c.Warnings, fmt.Sprintf(format, args...))
 }
 
-// count counts the members, and the voters whose directory was given. The database goes on calling
-// a learner that was promoted a learner: so that no majority is claimed that is none, each member
-// counts as a voter as long as its directory is missing.
-func (c *Comparison) count(first *Knowledge, dirs map[uint64]string) {
+// countVoters sets Voters, Given and Majority. dirs has the usable directories by member id.
+//
+// etcd's database still calls a promoted learner a learner. To claim no false majority, each
+// learner counts in Voters, but not in Given.
+func (c *Comparison) countVoters(first *Knowledge, dirs map[uint64]string) {
 	c.Voters = len(first.Etcd.Members)
 	for _, m := range first.Etcd.Members {
 		if !m.Learner && dirs[m.ID] != "" {
@@ -102,7 +104,8 @@ func (c *Comparison) count(first *Knowledge, dirs map[uint64]string) {
 	}
 }
 
-func (c *Comparison) diff(order []*Knowledge) {
+// findDifferences adds to Differences each value on which the members disagree.
+func (c *Comparison) findDifferences(order []*Knowledge) {
 	for _, x := range []struct {
 		what string
 		of   func(*Knowledge) string

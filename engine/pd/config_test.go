@@ -25,7 +25,7 @@ func TestOwnDefaultRule(t *testing.T) {
 			t.Fatal(err)
 		}
 		var p pdstate.Summary
-		config(k, &p)
+		fillConfig(k, &p)
 		if p.OwnDefaultRule != own || p.DefaultAddPeer != 40 {
 			t.Errorf("%s: %+v", rule, p)
 		}

@@ -39,12 +39,12 @@ func Is(fs base.FS, dir string) bool {
 	if (isDir(fs, dir, regionmeta.Dir) || isDir(fs, dir, hotRegionDir)) && !isDir(fs, dir, "db") {
 		return true // it has lost etcd's files
 	}
-	return hidden(fs, dir) != nil && isDir(fs, dir, memberDir)
+	return permissionError(fs, dir) != nil && isDir(fs, dir, memberDir)
 }
 
-// hidden returns the error if this user may not look into dir. PD and etcd give their directories
-// mode 0700.
-func hidden(fs base.FS, dir string) error {
+// permissionError returns the error if this user may not look into dir. PD and etcd give their
+// directories mode 0700.
+func permissionError(fs base.FS, dir string) error {
 	if _, err := fs.Stat(fs.PathJoin(dir, memberDir, "snap")); errors.Is(err, os.ErrPermission) {
 		return err
 	}
@@ -84,7 +84,7 @@ func Check(fs base.FS, dir string) error {
 	case Is(fs, filepath.Dir(above)):
 		return not("this is a part of a PD data directory", "name "+filepath.Dir(above)+" instead")
 	}
-	if err := hidden(fs, dir); err != nil {
+	if err := permissionError(fs, dir); err != nil {
 		return base.IO("open PD directory", dir, err)
 	}
 	if data := engine.DeployedData(fs, dir, "pd"); data != "" {

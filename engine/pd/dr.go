@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// The states of DR Auto-Sync (section 10.1).
+// The states of DR Auto-Sync (docs/formats/pd-data.md section 10.1).
 const (
 	DRSync        = "sync"
 	DRAsyncWait   = "async_wait"
@@ -99,7 +99,7 @@ func (s DRStatus) String() string {
 	return text
 }
 
-// add takes a record; the highest state_id counts, of equals the first that was added.
+// add appends r to Records. r becomes Last if its state_id is higher than all earlier ones.
 func (d *DR) add(r DRRecord) {
 	d.Records = append(d.Records, r)
 	if d.Last == nil || r.StateID > d.Last.StateID {
@@ -110,8 +110,8 @@ func (d *DR) add(r DRRecord) {
 // maxDRState bounds DR_STATE: a line of JSON with a list of stores.
 const maxDRState = 1 << 20
 
-// readDRState reads the file next to etcd's directory (section 10.2). It was written without fsync
-// and without rename: empty or cut it is worth a warning, never an error.
+// readDRState reads the file DR_STATE (docs/formats/pd-data.md section 10.2). PD writes it without
+// fsync and without rename. So an empty or cut file gives a warning, not an error.
 func readDRState(fs base.FS, dir string) (rec *DRRecord, warning string, err error) {
 	path := fs.PathJoin(dir, drStateFile)
 	st, err := fs.Stat(path)

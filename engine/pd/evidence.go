@@ -81,13 +81,13 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 	if err != nil {
 		return c, nil, err
 	}
-	first := c.of(ks)
-	e := &Evidence{Summary: c.summary(ks), SafePoint: first.GC.SafePoint,
-		SafePointKnown: first.GC.Known, SafePointWhy: first.GC.Reason,
-		ServiceSafePoints: first.GC.Services, MinResolvedTS: first.MinResolvedTS,
-		DR: first.DR.Last, DRMode: first.DR.Mode}
+	newest := c.newestOf(ks)
+	e := &Evidence{Summary: c.summary(ks), SafePoint: newest.GC.SafePoint,
+		SafePointKnown: newest.GC.Known, SafePointWhy: newest.GC.Reason,
+		ServiceSafePoints: newest.GC.Services, MinResolvedTS: newest.MinResolvedTS,
+		DR: newest.DR.Last, DRMode: newest.DR.Mode}
 	// Use only the newest member: revisions are in order within one log only.
-	e.ConsistentTS, e.ConsistentWhy = first.ConsistentTS()
+	e.ConsistentTS, e.ConsistentWhy = newest.ConsistentTS()
 	var records []raftstate.Region
 	for _, k := range ks {
 		if k.GC.SafePoint.TS > e.SafePoint.TS {
@@ -110,6 +110,7 @@ func Join(ks []*Knowledge) (Comparison, *Evidence, error) {
 	return c, e, nil
 }
 
+// newestRegions merges the descriptors of all members into Evidence.Regions: one for each region.
 func newestRegions(records []raftstate.Region) []raftstate.Region {
 	newest, epochs := map[uint64]raftstate.Region{}, map[uint64]raftstate.Epoch{}
 	for _, r := range records {
@@ -130,7 +131,8 @@ func newestRegions(records []raftstate.Region) []raftstate.Region {
 	return out
 }
 
-// Reserve says why there may be a later state than DR; empty: DR is the last state.
+// Reserve returns a caveat for the operator: why PD may have had a later replication state than DR.
+// It is empty if DR is the last state, or nil.
 func (e *Evidence) Reserve() string {
 	if e.DR == nil {
 		return ""

@@ -14,24 +14,26 @@ import (
 // FaultsOf returns the faults of a directory whose database Read could not read; nil for any other
 // error.
 func FaultsOf(err error) []pdstate.Fault {
-	if e, ok := errors.AsType[*unreadable](err); ok {
+	if e, ok := errors.AsType[*unreadableError](err); ok {
 		return e.faults
 	}
 	return nil
 }
 
-// unreadable is the cause of an error of Read if the database cannot be read.
-type unreadable struct {
+// unreadableError is the cause of an error of Read if the database cannot be read.
+type unreadableError struct {
 	error
 	faults []pdstate.Fault
 }
 
-func (e *unreadable) Unwrap() error { return e.error }
+func (e *unreadableError) Unwrap() error { return e.error }
 
-// faults looks at everything in the directory that PD opens at its start (tikv/pd release-8.5
-// server/server.go startEtcd and startServer, server/join/join.go). st is etcd's database; nil if
-// it is unreadable. badKey is a key that PD needs and cannot decode; nil: none.
-func faults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fault, error) {
+// findStartFaults returns the damage that PD would meet at its start, each with its cure. It checks
+// all that PD opens (tikv/pd release-8.5 server/server.go startEtcd and startServer,
+// server/join/join.go). st is etcd's database; nil if it is unreadable. badKey is the error of a
+// key that PD needs and cannot decode; nil: none.
+func findStartFaults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fault,
+	error) {
 	start, err := etcd.Simulate(fs, fs.PathJoin(dir, memberDir), st, badKey)
 	if err != nil {
 		return nil, err
@@ -39,14 +41,14 @@ func faults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fau
 	var out []pdstate.Fault
 	switch {
 	case len(start.Spare) > 0:
-		out = append(out, spare(start.Fails, start.Spare...))
+		out = append(out, newMoveFault(start.Fails, start.Spare...))
 	case start.Fails != nil: // other faults of this member do not matter
-		f := fault(start.Fails, pdstate.CureReplace)
+		f := newFault(start.Fails, pdstate.CureReplace)
 		f.Dir = dir
 		return []pdstate.Fault{f}, nil
 	default:
 		for _, err := range start.Passed {
-			f := fault(err, "")
+			f := newFault(err, "")
 			f.Starts = true
 			out = append(out, f)
 		}
@@ -68,16 +70,16 @@ func faults(fs base.FS, dir string, st *etcd.State, badKey error) ([]pdstate.Fau
 	return out, err
 }
 
-// fault describes an error of class ErrCorrupt.
-func fault(err error, cure pdstate.Cure) pdstate.Fault {
+// newFault describes an error of class ErrCorrupt.
+func newFault(err error, cure pdstate.Cure) pdstate.Fault {
 	var e *base.Error
 	errors.As(err, &e)
 	return pdstate.Fault{Path: e.Path, Reason: e.Path + ": " + base.Reason(err), Cure: cure}
 }
 
-// spare describes an error that ends when these files are moved away.
-func spare(err error, paths ...string) pdstate.Fault {
-	f := fault(err, pdstate.CureMove)
+// newMoveFault describes an error whose cure is to move paths away.
+func newMoveFault(err error, paths ...string) pdstate.Fault {
+	f := newFault(err, pdstate.CureMove)
 	f.Spare = paths
 	return f
 }
@@ -90,9 +92,9 @@ func DamagedCaches(fs base.FS, dir string) ([]pdstate.Fault, error) {
 		path := fs.PathJoin(dir, name)
 		starts, err := regionmeta.Simulate(fs, path)
 		if errors.Is(err, base.ErrCorrupt) {
-			f := fault(err, pdstate.CureClean)
+			f := newFault(err, pdstate.CureClean)
 			if !isDir(fs, path) {
-				f = spare(err, path)
+				f = newMoveFault(err, path)
 			}
 			f.Dir, f.Path, f.Starts = dir, path, starts
 			out = append(out, f)
@@ -117,5 +119,6 @@ func joinFault(fs base.FS, dir string) ([]pdstate.Fault, error) {
 	if err != nil || memberList.MatchString(strings.TrimSpace(string(b))) {
 		return nil, err
 	}
-	return []pdstate.Fault{spare(base.Corruptf(path, 0, "this is no list of members"), path)}, nil
+	return []pdstate.Fault{newMoveFault(base.Corruptf(path, 0, "this is no list of members"),
+		path)}, nil
 }

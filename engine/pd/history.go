@@ -15,22 +15,23 @@ const (
 	resolvedKey = "/raft/min_resolved_ts"
 )
 
-// hasHistory chooses the keys that past reads.
+// hasHistory tells whether decodeHistory needs the earlier revisions of a key.
 func hasHistory(key string) bool {
 	return strings.HasPrefix(key, "/pd/") && (strings.HasSuffix(key, leaderKey) ||
 		strings.HasSuffix(key, drKey) || strings.HasSuffix(key, resolvedKey))
 }
 
-// past takes the earlier values: the last leader, which PD deletes when it stops; the replication
-// states; and the values of min-resolved-ts around them.
-func (d *decoder) past(revisions []etcd.KV) {
+// decodeHistory reads the revisions that etcd has not compacted yet, oldest first. They give the
+// last leader, whose key PD deletes when it stops. They also give the sequence of replication
+// states and of min-resolved-ts values, for ConsistentTS.
+func (d *decoder) decodeHistory(revisions []etcd.KV) {
 	k := d.k
 	for _, kv := range revisions {
 		from := d.source(kv)
 		from.Certainty = Superseded
 		switch string(kv.Key) {
 		case d.root + leaderKey:
-			_ = d.leader(kv, nil) // if it is the present value, its damage has been told
+			_ = d.decodeLeader(kv, nil) // decodeKey has reported a bad present value
 		case d.root + resolvedKey:
 			if ts, err := textTS(kv.Value, 16); err == nil {
 				k.resolved = append(k.resolved, stamp(ts, from))

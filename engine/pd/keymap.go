@@ -10,8 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// The keys of PD. In a pattern, R is /pd/<cluster id>, C is /ms/<cluster id>, * is one part of the
-// path, ** all that is left. A rule without decode names keys whose value does not matter here.
+// keyRule says how to decode the keys of PD that match a pattern. In a pattern, R is /pd/<cluster
+// id>, C is /ms/<cluster id>, * is one part of the path, ** all that is left. A rule without decode
+// names keys whose value does not matter here.
 //
 //	up to 8.5       lta, dc-location
 //	from 6.5 on     external_timestamp, keyspaces, cluster/markers
@@ -21,64 +22,65 @@ import (
 //
 // Source: tikv/pd server/storage/endpoint/key_path.go (6.1, 6.5), pkg/storage/endpoint/key_path.go
 // (7.1 to 8.1), pkg/utils/keypath/key_path.go (8.5), absolute_key_path.go (master).
-type rule struct {
+type keyRule struct {
 	pattern string
 	what    string
 	decode  func(d *decoder, kv etcd.KV, args []string) error
 }
 
-var rules = []rule{
+var keyRules = []keyRule{
 	{"/pd/cluster_id", "", nil},
-	{"R/raft", "", (*decoder).cluster},
-	{"R/raft/status/raft_bootstrap_time", "", (*decoder).bootstrap},
-	{"R/raft/s/*", "", (*decoder).store},
-	{"R/raft/r/*", "", (*decoder).region},
-	{"R/raft/min_resolved_ts", "", (*decoder).minResolved},
-	{"R/raft/external_timestamp", "", (*decoder).external},
-	{"R/schedule/store_weight/*/*", "", (*decoder).weight},
-	{"R/alloc_id", "", (*decoder).allocID},
-	{"R/timestamp", "", (*decoder).timestamp},
-	{"R/lta/*/timestamp", "", (*decoder).timestamp},
+	{"R/raft", "", (*decoder).decodeCluster},
+	{"R/raft/status/raft_bootstrap_time", "", (*decoder).decodeBootstrap},
+	{"R/raft/s/*", "", (*decoder).decodeStore},
+	{"R/raft/r/*", "", (*decoder).decodeRegion},
+	{"R/raft/min_resolved_ts", "", (*decoder).decodeMinResolved},
+	{"R/raft/external_timestamp", "", (*decoder).decodeExternalTS},
+	{"R/schedule/store_weight/*/*", "", (*decoder).decodeWeight},
+	{"R/alloc_id", "", (*decoder).decodeAllocID},
+	{"R/timestamp", "", (*decoder).decodeTSOWindow},
+	{"R/lta/*/timestamp", "", (*decoder).decodeTSOWindow},
 	{"R/dc-location/*", "local TSO: the member's location", nil},
-	{"R/leader", "", (*decoder).leader},
-	{"R/member/*/*", "", (*decoder).member},
-	{"R/config", "", (*decoder).config},
-	{"R/scheduler_config/**", "", (*decoder).scheduler},
-	{"R/rules/**", "", (*decoder).placementRule},
-	{"R/rule_group/**", "", (*decoder).ruleGroup},
-	{"R/region_label/**", "", (*decoder).labelRule},
-	{"R/replication_mode/dr-auto-sync", "", (*decoder).drStatus},
+	{"R/leader", "", (*decoder).decodeLeader},
+	{"R/member/*/*", "", (*decoder).decodeMember},
+	{"R/config", "", (*decoder).decodeConfig},
+	{"R/scheduler_config/**", "", (*decoder).decodeScheduler},
+	{"R/rules/**", "", (*decoder).decodePlacementRule},
+	{"R/rule_group/**", "", (*decoder).decodeRuleGroup},
+	{"R/region_label/**", "", (*decoder).decodeLabelRule},
+	{"R/replication_mode/dr-auto-sync", "", (*decoder).decodeDRStatus},
 	{"R/service_middleware", "limits of PD's own API", nil},
-	{"R/gc/safe_point", "", (*decoder).hexSafePoint},
-	{"R/gc/safe_point/service/**", "", (*decoder).serviceSafePoint},
+	{"R/gc/safe_point", "", (*decoder).decodeHexSafePoint},
+	{"R/gc/safe_point/service/**", "", (*decoder).decodeServiceSafePoint},
 	{"R/gc/gc_state_revision", "guard of GC transactions", nil},
-	{"R/gc/global_gc_barriers/**", "", (*decoder).globalBarrier},
-	{"R/keyspaces/meta/*", "", (*decoder).keyspace},
+	{"R/gc/global_gc_barriers/**", "", (*decoder).decodeGlobalBarrier},
+	{"R/keyspaces/meta/*", "", (*decoder).decodeKeyspace},
 	{"R/keyspaces/id/**", "name of a keyspace", nil},
 	{"R/keyspaces/alloc_id", "bound of keyspace ids", nil},
-	{"R/keyspaces/gc_safepoint/*/gc", "", (*decoder).hexSafePoint},
-	{"R/keyspaces/gc_safepoint/*/service/**", "", (*decoder).serviceSafePoint},
-	{"R/keyspaces/gc_safe_point/*", "", (*decoder).keyspaceSafePoint},
-	{"R/keyspaces/service_safe_point/*/**", "", (*decoder).serviceSafePoint},
-	{"/tidb/store/gcworker/saved_safe_point", "", (*decoder).decimalSafePoint},
-	{"/keyspaces/tidb/*/tidb/store/gcworker/saved_safe_point", "", (*decoder).decimalSafePoint},
+	{"R/keyspaces/gc_safepoint/*/gc", "", (*decoder).decodeHexSafePoint},
+	{"R/keyspaces/gc_safepoint/*/service/**", "", (*decoder).decodeServiceSafePoint},
+	{"R/keyspaces/gc_safe_point/*", "", (*decoder).decodeKeyspaceSafePoint},
+	{"R/keyspaces/service_safe_point/*/**", "", (*decoder).decodeServiceSafePoint},
+	{"/tidb/store/gcworker/saved_safe_point", "", (*decoder).decodeDecimalSafePoint},
+	{"/keyspaces/tidb/*/tidb/store/gcworker/saved_safe_point", "", (*decoder).decodeDecimalSafePoint},
 	{"/tidb/server/minstartts/**", "oldest transaction of a TiDB server", nil},
 	{"R/tso/keyspace_groups/membership/*", "keyspace group of the TSO service", nil},
-	{"C/tso/*/gta/timestamp", "", (*decoder).timestamp},
+	{"C/tso/*/gta/timestamp", "", (*decoder).decodeTSOWindow},
 	{"C/**", "registry of a PD microservice (leased)", nil},
 	{"resource_group/**", "resource control", nil},
-	{"R/cluster/markers/*", "", (*decoder).marker},
+	{"R/cluster/markers/*", "", (*decoder).decodeMarker},
 	{"R/affinity_groups/**", "affinity group", nil},
 	{"R/maintenance/**", "maintenance mark", nil},
 	{"R/meta_service_groups/**", "metadata service group", nil},
 	{"encryption_keys", "data keys of an encrypted region-meta", nil},
 }
 
-// vital are the patterns of the keys that a member must decode to become the leader.
-var vital = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp", "R/config",
+// vitalPatterns are the patterns of the keys that a member must decode to become the leader.
+var vitalPatterns = []string{"R/raft", "R/raft/s/*", "R/alloc_id", "R/timestamp", "R/config",
 	"R/schedule/store_weight/*/*"}
 
-// match fits a key to a pattern; root is /pd/<id>, services /ms/<id>.
+// match tells whether a key fits the pattern of a keyRule. args are the parts that * and ** have
+// matched. root is /pd/<id>, and services is /ms/<id>.
 func match(pattern, key, root, services string) (args []string, ok bool) {
 	for short, long := range map[string]string{"R/": root + "/", "C/": services + "/"} {
 		if rest, is := strings.CutPrefix(pattern, short); is {
@@ -102,23 +104,27 @@ func match(pattern, key, root, services string) (args []string, ok bool) {
 	return args, len(p) == len(k)
 }
 
-// clusterIDKey decides which tree counts.
+// clusterIDKey holds the id of the cluster. PD uses only the /pd/<id>/ keys with that id.
 const clusterIDKey = "/pd/cluster_id"
 
-// decoder decodes the keys of one database.
+// decoder fills a Knowledge from the keys of one etcd database.
 type decoder struct {
-	k        *Knowledge
-	root     string
-	priority map[uint64]*Member
-	stores   map[uint64]*Store
-	weights  map[uint64][2]*float64 // leader, region
+	k *Knowledge
+	// root is /pd/<cluster id>. decode sets it before the first key.
+	root string
+	// The decode methods collect members, stores and weights by id, because one record spans
+	// several keys. finish moves them into k.
+	members map[uint64]*Member
+	stores  map[uint64]*Store
+	weights map[uint64][2]*float64 // leader, region
 }
 
 func (d *decoder) source(kv etcd.KV) Source {
 	return Source{Dir: d.k.Dir, Key: string(kv.Key), Revision: kv.Mod, Certainty: Certain}
 }
 
-// decode decodes every key of a database. It fails only when it is not even PD's.
+// decode decodes every key of a database. It fails only if the cluster id does not decode. It lists
+// other undecodable keys in Knowledge.Bad.
 func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	k := &Knowledge{Dir: dir, Members: []Member{}, Stores: []Store{}, Rules: []pdstate.Rule{},
 		RuleGroups: []pdstate.RuleGroup{}, LabelRules: []LabelRule{},
@@ -126,7 +132,7 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 		Markers: []string{}, Warnings: []string{}}
 	k.GC.All, k.GC.Services, k.TSO.All, k.DR.Records, k.DR.History = []Timestamp{},
 		[]ServiceSafePoint{}, []Window{}, []DRRecord{}, []DRRecord{}
-	d := &decoder{k: k, priority: map[uint64]*Member{}, stores: map[uint64]*Store{},
+	d := &decoder{k: k, members: map[uint64]*Member{}, stores: map[uint64]*Store{},
 		weights: map[uint64][2]*float64{}}
 	id, ok := st.Get(clusterIDKey)
 	if ok {
@@ -141,12 +147,12 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	d.root = "/pd/" + strconv.FormatUint(k.ClusterID.Value, 10)
 	services := "/ms/" + strconv.FormatUint(k.ClusterID.Value, 10)
 	for _, kv := range st.Keys {
-		d.key(kv, services)
+		d.decodeKey(kv, services)
 	}
 	if !ok && len(k.OtherTrees) > 0 {
 		k.badKey = clusterIDKey + " is missing, so that PD would begin a new cluster"
 	}
-	d.past(st.History)
+	d.decodeHistory(st.History)
 	d.finish()
 	if id.Version > 1 {
 		k.Recovered = fmt.Sprintf("%s was written %d times", clusterIDKey, id.Version)
@@ -156,10 +162,12 @@ func decode(dir string, st *etcd.State) (*Knowledge, error) {
 	return k, nil
 }
 
-func (d *decoder) key(kv etcd.KV, services string) {
+// decodeKey decodes a key by the first of keyRules that matches. It records a key without a rule in
+// Knowledge.Unknown, or its cluster in OtherTrees. services is /ms/<cluster id>.
+func (d *decoder) decodeKey(kv etcd.KV, services string) {
 	key := string(kv.Key)
 	info := KeyInfo{Key: key, Bytes: len(kv.Value), Revision: kv.Mod}
-	for _, r := range rules {
+	for _, r := range keyRules {
 		args, ok := match(r.pattern, key, d.root, services)
 		if !ok {
 			continue
@@ -172,7 +180,7 @@ func (d *decoder) key(kv etcd.KV, services string) {
 		}
 		if err := r.decode(d, kv, args); err != nil {
 			d.k.Bad = append(d.k.Bad, fmt.Sprintf("%s (revision %d): %v", key, kv.Mod, err))
-			if slices.Contains(vital, r.pattern) {
+			if slices.Contains(vitalPatterns, r.pattern) {
 				d.k.badKey = d.k.Bad[len(d.k.Bad)-1]
 			}
 		}

@@ -214,7 +214,7 @@ func TestKeyMap(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.safePoint()
+		k.decideSafePoint()
 		if len(k.Bad) > 0 {
 			t.Errorf("%s: %v", c.key, k.Bad)
 			continue
@@ -249,7 +249,7 @@ func TestBadValues(t *testing.T) {
 		if len(k.Bad) != 1 || !strings.HasPrefix(k.Bad[0], key+" (revision ") {
 			t.Errorf("%s: %q", key, k.Bad)
 		}
-		k.safePoint()
+		k.decideSafePoint()
 		if key == root+"/gc/safe_point" && k.GC.Known {
 			t.Error("a safe point that does not decode counts as none")
 		}
@@ -291,7 +291,7 @@ func TestSafePointKnown(t *testing.T) {
 		if c.change == nil {
 			k.Etcd.Damage = []string{"x"}
 		}
-		k.safePoint()
+		k.decideSafePoint()
 		if k.GC.Known != c.known || !strings.Contains(k.GC.Reason, c.reason) ||
 			k.GC.SafePoint.TS != 0 {
 			t.Errorf("%s: known %v, %s", what, k.GC.Known, k.GC.Reason)
@@ -312,7 +312,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		k.safePoint()
+		k.decideSafePoint()
 		if _, err := json.Marshal(k); err != nil {
 			t.Error(err)
 		}

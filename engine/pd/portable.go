@@ -8,9 +8,10 @@ import (
 // Portable is the result of Read in a form that survives JSON, for another host.
 type Portable struct {
 	Knowledge *Knowledge
-	Tilings   []regionmeta.Tiling
-	Resolved  []Timestamp
-	// Faults are those of the error. See FaultsOf.
+	// Tilings and Resolved are the fields of Knowledge that its JSON leaves out.
+	Tilings  []regionmeta.Tiling
+	Resolved []Timestamp
+	// Faults is set if Read has failed. It has the damage that FaultsOf finds in the error.
 	Faults []pdstate.Fault
 }
 
@@ -36,7 +37,7 @@ func (p Portable) MapDirs(to func(dir string) string) {
 // Unpack returns the results of Read. err is the error that has come with p.
 func (p Portable) Unpack(err error) (*Knowledge, error) {
 	if err != nil {
-		return nil, &unreadable{err, p.Faults}
+		return nil, &unreadableError{err, p.Faults}
 	}
 	k := p.Knowledge
 	k.Tilings, k.resolved = p.Tilings, p.Resolved

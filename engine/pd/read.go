@@ -16,8 +16,8 @@ import (
 
 // Read reads a PD data directory whose PD is stopped. It holds shared locks while it reads and
 // writes nothing. Errors: ErrNotStore when dir is something else, ErrInUse while PD runs,
-// ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Damage of less than that is
-// told in the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
+// ErrCorrupt when etcd's backend is unreadable, ErrUnsupported, ErrIO. Lesser damage is listed in
+// the result: Faults, Etcd.Damage, RegionMetaError, Bad, Warnings.
 func Read(fs base.FS, dir string) (*Knowledge, error) {
 	if err := Check(fs, dir); err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 	}
 	k.Etcd = k.etcdOf(st)
 	if k.Leader == nil || k.Leader.ID != st.MemberID {
-		k.Etcd.publish(etcd.Published(fs, fs.PathJoin(dir, memberDir)))
+		k.Etcd.addPublished(etcd.Published(fs, fs.PathJoin(dir, memberDir)))
 	}
 	if err := k.findFaults(fs, st); err != nil {
 		return nil, err
@@ -72,15 +72,15 @@ func read(fs base.FS, dir string) (*Knowledge, error) {
 	if warning != "" {
 		k.warn("%s", warning)
 	}
-	k.regionMeta(fs)
-	k.safePoint()
-	k.notice(fs)
+	k.readRegionMeta(fs)
+	k.decideSafePoint()
+	k.addWarnings(fs)
 	return k, nil
 }
 
 // cannotRead returns the error of Read for a database that cannot be read.
 func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) error {
-	found, err := faults(fs, dir, st, badKey)
+	found, err := findStartFaults(fs, dir, st, badKey)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func cannotRead(fs base.FS, dir string, st *etcd.State, cause, badKey error) err
 		class = base.ErrNotStore
 	}
 	return &base.Error{Class: class, Op: "read PD's database", Path: dir,
-		Err: &unreadable{cause, found},
+		Err: &unreadableError{cause, found},
 		Advice: advice.Say("`check %D` tells how PD starts again. Until then, give the directory "+
 			"of another member of PD, or leave out --pd", dir)}
 }
@@ -100,8 +100,8 @@ func (k *Knowledge) findFaults(fs base.FS, st *etcd.State) (err error) {
 	if k.badKey != "" {
 		badKey = base.Corruptf(st.Backend, 0, "%s", k.badKey)
 	}
-	k.Faults, err = faults(fs, k.Dir, st, badKey)
-	if !k.lost() && len(k.Etcd.Damage) == 0 { // else rules may be missing only here
+	k.Faults, err = findStartFaults(fs, k.Dir, st, badKey)
+	if !k.isLost() && len(k.Etcd.Damage) == 0 { // else rules may be missing only here
 		k.Faults = append(k.Faults, k.ruleFaults()...)
 	}
 	for i := range k.Faults {
@@ -144,8 +144,8 @@ func Addresses(fs base.FS, dir string) []string {
 	return out
 }
 
-// publish adds the names and client URLs that the members published.
-func (e *Etcd) publish(all map[uint64]etcd.Attributes) {
+// addPublished adds the names and client URLs that the members published.
+func (e *Etcd) addPublished(all map[uint64]etcd.Attributes) {
 	for i := range e.Members {
 		m := &e.Members[i]
 		a := all[m.ID]
@@ -160,8 +160,9 @@ func (k *Knowledge) warn(format string, args ...any) {
 	k.Warnings = append(k.Warnings, fmt.Sprintf(format, args...))
 }
 
-// regionMeta reads the cache of descriptors; nothing of it keeps the rest from being used.
-func (k *Knowledge) regionMeta(fs base.FS) {
+// readRegionMeta reads PD's cache of region descriptors. It only records an error in
+// RegionMetaError, because the rest of the directory is still usable.
+func (k *Knowledge) readRegionMeta(fs base.FS) {
 	m, err := regionmeta.Read(fs, k.Dir)
 	if err != nil {
 		k.RegionMetaError = err.Error()
@@ -182,10 +183,10 @@ func (k *Knowledge) regionMeta(fs base.FS) {
 	}
 }
 
-// safePoint decides up to which timestamp GC may have deleted versions. A missing key means that GC
-// never ran, but only if pd-recover did not make this PD and its database is complete. A safe point
-// that PD saved just before a kill may be missing, so the reason says "at least".
-func (k *Knowledge) safePoint() {
+// decideSafePoint decides up to which timestamp GC may have deleted versions. A missing key means
+// that GC never ran, but only if pd-recover did not make this PD and its database is complete. A
+// safe point that PD saved just before a kill may be missing, so the reason says "at least".
+func (k *Knowledge) decideSafePoint() {
 	g := &k.GC
 	if len(g.All) > 0 {
 		g.SafePoint = g.All[0]
@@ -224,8 +225,8 @@ func (k *Knowledge) locksResolved() mvcc.TS {
 	return k.GC.All[len(k.GC.All)-1].TS
 }
 
-// notice collects what an operator has to know (section 12.4).
-func (k *Knowledge) notice(fs base.FS) {
+// addWarnings warns of unusual states of the directory (docs/formats/pd-data.md section 12.4).
+func (k *Knowledge) addWarnings(fs base.FS) {
 	if k.ClusterID.Value == 0 {
 		k.warn("there is no %s: this PD never started up completely", clusterIDKey)
 	}

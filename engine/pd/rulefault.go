@@ -11,11 +11,11 @@ import (
 // ruleFaults returns a fault if PD cannot load its placement rules.
 func (k *Knowledge) ruleFaults() []pdstate.Fault {
 	var p pdstate.Summary
-	config(k, &p)
+	fillConfig(k, &p)
 	set := pdstate.RuleSet{Rules: p.Rules, Groups: k.RuleGroups,
 		MaxReplicas: cmp.Or(p.MaxReplicas, 3)}
 	for _, s := range k.Stores {
-		set.Stores = append(set.Stores, s.common())
+		set.Stores = append(set.Stores, s.toPDState())
 	}
 	bad := set.BadRanges()
 	if len(bad) == 0 || !k.Bootstrapped {

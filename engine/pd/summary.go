@@ -14,9 +14,9 @@ import (
 
 // summary combines the members of one cluster into the data that the steps before a restart need.
 func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
-	k := c.of(ks)
-	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).lost)
-	if k.lost() && len(usable) > 0 {
+	k := c.newestOf(ks)
+	usable := slices.DeleteFunc(slices.Clone(ks), (*Knowledge).isLost)
+	if k.isLost() && len(usable) > 0 {
 		k = slices.MaxFunc(usable, byIndex)
 	}
 	p := pdstate.Summary{Dead: len(usable) == 0, New: !k.Bootstrapped,
@@ -49,13 +49,13 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 		}
 	}
 	for _, s := range k.Stores {
-		p.Stores = append(p.Stores, s.common())
+		p.Stores = append(p.Stores, s.toPDState())
 	}
 	if d := k.DR; d.Mode == "dr-auto-sync" {
 		p.Sites = &pdstate.Sites{LabelKey: d.Settings.LabelKey, Primary: d.Settings.Primary,
 			DR: d.Settings.DR}
 	}
-	config(k, &p)
+	fillConfig(k, &p)
 	for _, x := range ks {
 		p.Faults = append(p.Faults, x.Faults...)
 		p.HasMeta = p.HasMeta || x.RegionMeta != nil || x.RegionMetaError != ""
@@ -66,15 +66,15 @@ func (c *Comparison) summary(ks []*Knowledge) pdstate.Summary {
 			p.Window = pdstate.TSFound{Value: floor,
 				Where: fmt.Sprintf("%s, and %s for a later one", inDir(source), TSOMargin)}
 		}
-		maxID(x, &p.MaxID)
+		raiseMaxID(x, &p.MaxID)
 	}
 	return p
 }
 
 func inDir(s Source) string { return s.String() + " in " + s.Dir }
 
-// common returns the part of a record that repairs use.
-func (s Store) common() pdstate.Store {
+// toPDState returns the part of a record that repairs use.
+func (s Store) toPDState() pdstate.Store {
 	out := pdstate.Store{ID: s.ID, Address: s.Address, State: s.State}
 	for _, l := range s.Labels {
 		if out.Labels == nil {
@@ -88,16 +88,16 @@ func (s Store) common() pdstate.Store {
 // TiFlashIDs returns the ids of the stores of TiFlash.
 func (k *Knowledge) TiFlashIDs() (ids []uint64) {
 	for _, s := range k.Stores {
-		if s.common().TiFlash() {
+		if s.toPDState().TiFlash() {
 			ids = append(ids, s.ID)
 		}
 	}
 	return ids
 }
 
-// maxID raises m to the largest id in the records of a member. It ignores the bound of allocated
-// ids, because that is not an id of a record.
-func maxID(k *Knowledge, m *pdstate.IDFound) {
+// raiseMaxID raises m to the largest id in the records of a member. It ignores the bound of
+// allocated ids, because that is not an id of a record.
+func raiseMaxID(k *Knowledge, m *pdstate.IDFound) {
 	note := func(id uint64, where string) {
 		if id > m.Value {
 			*m = pdstate.IDFound{Value: id, Where: where}
@@ -117,8 +117,9 @@ func maxID(k *Knowledge, m *pdstate.IDFound) {
 	}
 }
 
-// config reads the limits, the number of replicas and the placement rules.
-func config(k *Knowledge, p *pdstate.Summary) {
+// fillConfig copies PD's persisted configuration from k to p: the scheduling limits, the cluster
+// version, the number of replicas and the placement rules.
+func fillConfig(k *Knowledge, p *pdstate.Summary) {
 	p.Limits = []pdstate.Limit{}
 	var schedule map[string]json.RawMessage
 	if json.Unmarshal(k.Config["schedule"], &schedule) == nil {

@@ -25,8 +25,8 @@ type Timestamp struct {
 
 func stamp(ts mvcc.TS, s Source) Timestamp { return Timestamp{ts, ts.RFC3339(), s} }
 
-// Knowledge is what one PD directory says. Fields of keys that do not exist are empty: section 7
-// of the reference lists those that are absent until they are first used.
+// Knowledge is what one PD directory says. Fields of keys that do not exist are empty: section 7 of
+// docs/formats/pd-data.md lists those that are absent until they are first used.
 type Knowledge struct {
 	Dir string `json:"dir"`
 	// ClusterID decides which of the /pd/<id>/ trees counts.
@@ -185,7 +185,7 @@ type ServiceSafePoint struct {
 	Timestamp
 }
 
-// GC holds up to where old versions may be gone.
+// GC has the safe points of garbage collection. Versions below them may be deleted.
 type GC struct {
 	// SafePoint is the highest of all safe points that GC may have used: a rewind must not go below
 	// it. Known is false when there is none and that proves nothing: Reason says why.
@@ -224,7 +224,7 @@ type KeyInfo struct {
 	Revision int64  `json:"mod_revision"`
 }
 
-// FormatTime gives a time in UTC; empty for the zero time.
+// formatTime returns a time in UTC; empty for the zero time.
 func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""

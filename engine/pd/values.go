@@ -22,6 +22,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file decodes the values of PD's keys in etcd. keyRules chooses the decode method for each
+// key. The method adds the value to d.k, and args has the parts of the key that the pattern's
+// wildcards have matched. Its error ends up in Knowledge.Bad, after the name of the key.
+
 // u64be is PD's number: exactly 8 bytes, big endian (tikv/pd pkg/utils/typeutil/conversion.go).
 func u64be(b []byte) (uint64, error) {
 	if len(b) != 8 {
@@ -43,7 +47,7 @@ func textTS(b []byte, radix int) (mvcc.TS, error) {
 // since 1970.
 func windowEnd(nanos uint64) mvcc.TS { return mvcc.TS(nanos/uint64(time.Millisecond)) << 18 }
 
-func (d *decoder) cluster(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeCluster(kv etcd.KV, _ []string) error {
 	var c metapb.Cluster
 	if err := c.Unmarshal(kv.Value); err != nil {
 		return err
@@ -55,7 +59,7 @@ func (d *decoder) cluster(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) bootstrap(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeBootstrap(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
 	if err == nil {
 		d.k.BootstrapTime = formatTime(time.Unix(0, int64(n)))
@@ -72,9 +76,9 @@ func idOf(s string) (uint64, error) {
 	return n, nil
 }
 
-// store decodes metapb.Store. On load PD forces the node state of Offline and Tombstone stores, so
-// stored pairs can disagree.
-func (d *decoder) store(kv etcd.KV, args []string) error {
+// decodeStore decodes metapb.Store. On load PD forces the node state of Offline and Tombstone
+// stores, so stored pairs can disagree.
+func (d *decoder) decodeStore(kv etcd.KV, args []string) error {
 	id, err := idOf(args[0])
 	if err != nil {
 		return err
@@ -110,7 +114,7 @@ func (d *decoder) store(kv etcd.KV, args []string) error {
 	return nil
 }
 
-func (d *decoder) weight(kv etcd.KV, args []string) error {
+func (d *decoder) decodeWeight(kv etcd.KV, args []string) error {
 	id, err := idOf(args[0])
 	if err != nil {
 		return err
@@ -132,7 +136,7 @@ func (d *decoder) weight(kv etcd.KV, args []string) error {
 	return nil
 }
 
-func (d *decoder) region(kv etcd.KV, args []string) error {
+func (d *decoder) decodeRegion(kv etcd.KV, args []string) error {
 	id, err := idOf(args[0])
 	if err != nil {
 		return err
@@ -148,7 +152,7 @@ func (d *decoder) region(kv etcd.KV, args []string) error {
 	return nil
 }
 
-func (d *decoder) minResolved(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeMinResolved(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
 	if err == nil {
 		t := stamp(ts, d.source(kv))
@@ -157,7 +161,7 @@ func (d *decoder) minResolved(kv etcd.KV, _ []string) error {
 	return err
 }
 
-func (d *decoder) external(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeExternalTS(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
 	if err == nil {
 		t := stamp(ts, d.source(kv))
@@ -166,7 +170,7 @@ func (d *decoder) external(kv etcd.KV, _ []string) error {
 	return err
 }
 
-func (d *decoder) allocID(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeAllocID(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
 	if err == nil {
 		d.k.AllocID = &Number{n, d.source(kv)}
@@ -174,9 +178,10 @@ func (d *decoder) allocID(kv etcd.KV, _ []string) error {
 	return err
 }
 
-// timestamp is the end of a TSO window. PD up to 8.5 takes the largest of all keys below /pd/<id>/
-// that end with "timestamp" and have 8 bytes; later ones read R/timestamp alone (section 11).
-func (d *decoder) timestamp(kv etcd.KV, _ []string) error {
+// decodeTSOWindow is the end of a TSO window. PD up to 8.5 takes the largest of all keys below
+// /pd/<id>/ that end with "timestamp" and have 8 bytes; later ones read R/timestamp alone
+// (docs/formats/pd-data.md section 11).
+func (d *decoder) decodeTSOWindow(kv etcd.KV, _ []string) error {
 	n, err := u64be(kv.Value)
 	if err != nil {
 		return err
@@ -194,7 +199,7 @@ func (d *decoder) timestamp(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) leader(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeLeader(kv etcd.KV, _ []string) error {
 	var m pdpb.Member
 	if err := m.Unmarshal(kv.Value); err != nil {
 		return err
@@ -205,15 +210,15 @@ func (d *decoder) leader(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) member(kv etcd.KV, args []string) error {
+func (d *decoder) decodeMember(kv etcd.KV, args []string) error {
 	id, err := idOf(args[0])
 	if err != nil {
 		return err
 	}
-	m := d.priority[id]
+	m := d.members[id]
 	if m == nil {
 		m = &Member{ID: id}
-		d.priority[id] = m
+		d.members[id] = m
 	}
 	text := string(kv.Value)
 	switch args[1] {
@@ -241,7 +246,7 @@ func (d *decoder) member(kv etcd.KV, args []string) error {
 var configSections = []string{"schedule", "replication", "pd-server", "replication-mode",
 	"label-property", "keyspace", "micro-service", "cluster-version", "store"}
 
-func (d *decoder) config(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeConfig(kv etcd.KV, _ []string) error {
 	var all map[string]json.RawMessage
 	if err := json.Unmarshal(kv.Value, &all); err != nil {
 		return err
@@ -265,7 +270,7 @@ func (d *decoder) config(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) scheduler(kv etcd.KV, args []string) error {
+func (d *decoder) decodeScheduler(kv etcd.KV, args []string) error {
 	if d.k.Schedulers == nil {
 		d.k.Schedulers = map[string]json.RawMessage{}
 	}
@@ -276,13 +281,13 @@ func (d *decoder) scheduler(kv etcd.KV, args []string) error {
 	return nil
 }
 
-func (d *decoder) placementRule(kv etcd.KV, _ []string) error {
+func (d *decoder) decodePlacementRule(kv etcd.KV, _ []string) error {
 	return appendJSON(&d.k.Rules, kv.Value)
 }
-func (d *decoder) ruleGroup(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeRuleGroup(kv etcd.KV, _ []string) error {
 	return appendJSON(&d.k.RuleGroups, kv.Value)
 }
-func (d *decoder) labelRule(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeLabelRule(kv etcd.KV, _ []string) error {
 	return appendJSON(&d.k.LabelRules, kv.Value)
 }
 
@@ -295,7 +300,7 @@ func appendJSON[T any](list *[]T, b []byte) error {
 	return nil
 }
 
-func (d *decoder) drStatus(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeDRStatus(kv etcd.KV, _ []string) error {
 	s, err := ParseDRStatus(kv.Value)
 	if err == nil {
 		d.k.DR.add(DRRecord{s, d.source(kv)})
@@ -303,34 +308,35 @@ func (d *decoder) drStatus(kv etcd.KV, _ []string) error {
 	return err
 }
 
-func (d *decoder) safePoint(kv etcd.KV, ts mvcc.TS, err error) error {
+func (d *decoder) addSafePoint(kv etcd.KV, ts mvcc.TS, err error) error {
 	if err == nil {
 		d.k.GC.All = append(d.k.GC.All, stamp(ts, d.source(kv)))
 	}
 	return err
 }
 
-func (d *decoder) hexSafePoint(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeHexSafePoint(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 16)
-	return d.safePoint(kv, ts, err)
+	return d.addSafePoint(kv, ts, err)
 }
 
-func (d *decoder) decimalSafePoint(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeDecimalSafePoint(kv etcd.KV, _ []string) error {
 	ts, err := textTS(kv.Value, 10)
-	return d.safePoint(kv, ts, err)
+	return d.addSafePoint(kv, ts, err)
 }
 
-func (d *decoder) keyspaceSafePoint(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeKeyspaceSafePoint(kv etcd.KV, _ []string) error {
 	var v struct {
 		SafePoint uint64 `json:"safe_point"`
 	}
 	err := json.Unmarshal(kv.Value, &v)
-	return d.safePoint(kv, mvcc.TS(v.SafePoint), err)
+	return d.addSafePoint(kv, mvcc.TS(v.SafePoint), err)
 }
 
 const never = math.MaxInt64
 
-func (d *decoder) barrier(kv etcd.KV, id string, keyspace *uint32, expired int64, ts uint64) {
+func (d *decoder) addServiceSafePoint(kv etcd.KV, id string, keyspace *uint32, expired int64,
+	ts uint64) {
 	s := ServiceSafePoint{ServiceID: id, KeyspaceID: keyspace, ExpiredAt: expired, Expires: "never",
 		Timestamp: stamp(mvcc.TS(ts), d.source(kv))}
 	if expired != 0 && expired != never {
@@ -339,9 +345,9 @@ func (d *decoder) barrier(kv etcd.KV, id string, keyspace *uint32, expired int64
 	d.k.GC.Services = append(d.k.GC.Services, s)
 }
 
-// serviceSafePoint decodes JSON. 6.5 and 7.1 name the keyspace space_id, as text. On master, no
-// keyspace_id means the null keyspace 0xFFFFFFFF (tikv/pd gc_states.go).
-func (d *decoder) serviceSafePoint(kv etcd.KV, _ []string) error {
+// decodeServiceSafePoint decodes JSON. 6.5 and 7.1 name the keyspace space_id, as text. On master,
+// no keyspace_id means the null keyspace 0xFFFFFFFF (tikv/pd gc_states.go).
+func (d *decoder) decodeServiceSafePoint(kv etcd.KV, _ []string) error {
 	var v struct {
 		ServiceID  string  `json:"service_id"`
 		ExpiredAt  int64   `json:"expired_at"`
@@ -356,11 +362,11 @@ func (d *decoder) serviceSafePoint(kv etcd.KV, _ []string) error {
 		id := uint32(n)
 		v.KeyspaceID = &id
 	}
-	d.barrier(kv, v.ServiceID, v.KeyspaceID, v.ExpiredAt, v.SafePoint)
+	d.addServiceSafePoint(kv, v.ServiceID, v.KeyspaceID, v.ExpiredAt, v.SafePoint)
 	return nil
 }
 
-func (d *decoder) globalBarrier(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeGlobalBarrier(kv etcd.KV, _ []string) error {
 	var v struct {
 		ID   string `json:"barrier_id"`
 		TS   uint64 `json:"barrier_ts"`
@@ -372,11 +378,11 @@ func (d *decoder) globalBarrier(kv etcd.KV, _ []string) error {
 	if v.Time == nil {
 		v.Time = new(int64)
 	}
-	d.barrier(kv, v.ID, nil, *v.Time, v.TS)
+	d.addServiceSafePoint(kv, v.ID, nil, *v.Time, v.TS)
 	return nil
 }
 
-func (d *decoder) keyspace(kv etcd.KV, _ []string) error {
+func (d *decoder) decodeKeyspace(kv etcd.KV, _ []string) error {
 	var m keyspacepb.KeyspaceMeta
 	if err := m.Unmarshal(kv.Value); err != nil {
 		return err
@@ -386,12 +392,13 @@ func (d *decoder) keyspace(kv etcd.KV, _ []string) error {
 	return nil
 }
 
-func (d *decoder) marker(_ etcd.KV, args []string) error {
+func (d *decoder) decodeMarker(_ etcd.KV, args []string) error {
 	d.k.Markers = append(d.k.Markers, args[0])
 	return nil
 }
 
-// finish joins what came in pieces.
+// finish moves the collected stores, weights and members into the Knowledge, sorted by id. It also
+// sorts the safe points, the highest first.
 func (d *decoder) finish() {
 	k := d.k
 	for id, w := range d.weights {
@@ -402,8 +409,8 @@ func (d *decoder) finish() {
 	for _, id := range slices.Sorted(maps.Keys(d.stores)) {
 		k.Stores = append(k.Stores, *d.stores[id])
 	}
-	for _, id := range slices.Sorted(maps.Keys(d.priority)) {
-		k.Members = append(k.Members, *d.priority[id])
+	for _, id := range slices.Sorted(maps.Keys(d.members)) {
+		k.Members = append(k.Members, *d.members[id])
 	}
 	if k.EtcdRegions == nil {
 		k.EtcdRegions = []raftstate.Region{}
