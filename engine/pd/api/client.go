@@ -24,8 +24,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/pdstate"
 )
 
-// patience bounds one request. PD answers most of them within milliseconds.
-const patience = 30 * time.Second
+// requestTimeout bounds one request. PD answers most of them within milliseconds.
+const requestTimeout = 30 * time.Second
 
 // Options say where PD is.
 type Options struct {
@@ -60,17 +60,17 @@ func New(fs base.FS, o Options) (*Client, error) {
 	if err != nil || u.Host == "" || u.Path != "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, usage(fmt.Sprintf("%q is not a URL of PD: write http://HOST:2379", o.URL))
 	}
-	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: patience, TLSClientConfig: o.TLS,
+	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: requestTimeout, TLSClientConfig: o.TLS,
 		DialContext: o.Dial}
 	if o.CACert+o.Cert+o.Key != "" {
 		if u.Scheme != "https" {
 			return nil, usage("certificates need a URL that begins with https://")
 		}
-		if t.TLSClientConfig, err = certificates(fs, o); err != nil {
+		if t.TLSClientConfig, err = loadCertificates(fs, o); err != nil {
 			return nil, err
 		}
 	}
-	return &Client{url: address, http: &http.Client{Transport: t, Timeout: patience,
+	return &Client{url: address, http: &http.Client{Transport: t, Timeout: requestTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error {
 			return http.ErrUseLastResponse
 		}}}, nil
@@ -79,7 +79,7 @@ func New(fs base.FS, o Options) (*Client, error) {
 // maxPEM is the size of the largest file with certificates or a key, in bytes.
 const maxPEM = 16 << 20
 
-func certificates(fs base.FS, o Options) (*tls.Config, error) {
+func loadCertificates(fs base.FS, o Options) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CACert != "" {
 		b, err := base.ReadText(fs, o.CACert, maxPEM)
@@ -147,13 +147,15 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 	return b, err
 }
 
-// do returns a *Refusal, or an error of class ErrIO.
+// do sends a request, and returns the body of the answer. The error is a *Refusal if the status is
+// not 200, and has class ErrIO if PD cannot be reached.
 func (c *Client) do(ctx context.Context, method, path, body string) ([]byte, error) {
-	return c.read(ctx, method, path, body, math.MaxInt64)
+	return c.doLimited(ctx, method, path, body, math.MaxInt64)
 }
 
-// read is do for the first bytes of an answer.
-func (c *Client) read(ctx context.Context, method, path, body string, limit int64) ([]byte, error) {
+// doLimited is do for the first bytes of an answer.
+func (c *Client) doLimited(ctx context.Context, method, path, body string, limit int64) ([]byte,
+	error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.url+path, strings.NewReader(body))
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "usage", Err: err}
@@ -176,13 +178,13 @@ func (c *Client) read(ctx context.Context, method, path, body string, limit int6
 	}
 	if answer.StatusCode != http.StatusOK {
 		return nil, &Refusal{Request: method + " " + path, Status: answer.StatusCode,
-			Text: plain(b)}
+			Text: refusalText(b)}
 	}
 	return b, nil
 }
 
-// plain is the text of a refusal: some are JSON strings.
-func plain(b []byte) string {
+// refusalText is the text of a refusal: some are JSON strings.
+func refusalText(b []byte) string {
 	var s string
 	if json.Unmarshal(b, &s) == nil {
 		return s
@@ -194,13 +196,14 @@ func plain(b []byte) string {
 func (c *Client) get(ctx context.Context, path string, into any) error {
 	b, err := c.do(ctx, "GET", pdstate.APIPath+path, "")
 	if err != nil {
-		return unread(err)
+		return wrapReadError(err)
 	}
 	return c.decode(b, into)
 }
 
-// unread is the error of a request that only reads.
-func unread(err error) error {
+// wrapReadError gives class ErrIO to the *Refusal of a request that only reads. It returns other
+// errors unchanged.
+func wrapReadError(err error) error {
 	if no, ok := err.(*Refusal); ok {
 		return &base.Error{Class: base.ErrIO, Op: "read PD's state", Err: no,
 			Advice: advice.Words("check that PD works, and run the same command again")}

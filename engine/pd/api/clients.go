@@ -19,7 +19,7 @@ type Registered struct {
 func (c *Client) Registered(ctx context.Context) (out []Registered, err error) {
 	for _, p := range []struct{ program, dir string }{{"TiDB", "/topology/tidb"},
 		{"TiCDC", "/tidb/cdc"}, {"TiKV-CDC", "/tikv/cdc/capture"}} {
-		keys, err := c.keys(ctx, p.dir+"/", p.dir+"0")
+		keys, err := c.readKeys(ctx, p.dir+"/", p.dir+"0")
 		if err != nil {
 			return nil, err
 		}

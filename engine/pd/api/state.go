@@ -76,7 +76,7 @@ func (c *Client) Lease(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	leader, err := c.keys(ctx, fmt.Sprintf("/pd/%d/leader", id), "")
+	leader, err := c.readKeys(ctx, fmt.Sprintf("/pd/%d/leader", id), "")
 	if err != nil || len(leader) == 0 {
 		return 0, err
 	}
@@ -92,7 +92,7 @@ func (c *Client) Revoke(ctx context.Context, lease int64) error {
 
 // ClusterID returns the id of PD's cluster.
 func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
-	keys, err := c.keys(ctx, "/pd/cluster_id", "")
+	keys, err := c.readKeys(ctx, "/pd/cluster_id", "")
 	if err != nil {
 		return 0, err
 	}
@@ -109,17 +109,19 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 // description that a stopped PD's directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.Summary, error) {
 	// Descriptors of regions can be many, and are not needed.
-	return c.state(ctx, [][2]string{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
+	return c.readState(ctx, [][2]string{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
 }
 
 // Settings is State with only the configuration and the markers. It takes the same time for any
 // number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.Summary, error) {
-	return c.state(ctx, [][2]string{{"/cluster/markers/", "/cluster/markers0"}})
+	return c.readState(ctx, [][2]string{{"/cluster/markers/", "/cluster/markers0"}})
 }
 
-// state reads the ranges of keys, which are relative to the root of the cluster.
-func (c *Client) state(ctx context.Context, ranges [][2]string) (*pdstate.Summary, error) {
+// readState builds a Summary from ranges of etcd's keys, PD's configuration and its members. The
+// ranges are relative to /pd/<cluster id>. "0" follows "/" in ASCII, so "x0" ends the keys below
+// "x/".
+func (c *Client) readState(ctx context.Context, ranges [][2]string) (*pdstate.Summary, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
@@ -130,7 +132,7 @@ func (c *Client) state(ctx context.Context, ranges [][2]string) (*pdstate.Summar
 	}
 	var keys []etcd.KV
 	for _, r := range append(ranges, [2]string{root + "/raft"}, [2]string{"/pd/cluster_id"}) {
-		more, err := c.keys(ctx, r[0], r[1])
+		more, err := c.readKeys(ctx, r[0], r[1])
 		if err != nil {
 			return nil, err
 		}
@@ -176,10 +178,10 @@ func (c *Client) state(ctx context.Context, ranges [][2]string) (*pdstate.Summar
 // keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.
 const keysPerPage = 1000
 
-// keys reads keys from start to end, or only the key start if end is empty.
-func (c *Client) keys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
+// readKeys reads keys from start to end, or only the key start if end is empty.
+func (c *Client) readKeys(ctx context.Context, start, end string) (out []etcd.KV, err error) {
 	for {
-		page, more, err := c.keyPage(ctx, start, end)
+		page, more, err := c.readKeyPage(ctx, start, end)
 		out = append(out, page...)
 		if err != nil || !more || len(page) == 0 {
 			return out, err
@@ -188,7 +190,7 @@ func (c *Client) keys(ctx context.Context, start, end string) (out []etcd.KV, er
 	}
 }
 
-func (c *Client) keyPage(ctx context.Context, start, end string) (out []etcd.KV, more bool,
+func (c *Client) readKeyPage(ctx context.Context, start, end string) (out []etcd.KV, more bool,
 	err error) {
 	body, err := json.Marshal(struct {
 		Key   []byte `json:"key"`
@@ -277,19 +279,19 @@ func (c *Client) StoreState(ctx context.Context, id uint64) (string, error) {
 	if no := new(Refusal); errors.As(err, &no) && strings.Contains(no.Text, "not found") {
 		return "", nil
 	}
-	return s.Store.State, found(err)
+	return s.Store.State, ignoreNotFound(err)
 }
 
 // Replicated tells whether every region has the replicas that the placement rules want. PD before
 // 5.3 cannot tell, and the result is false. PD 5.4 answers true or false.
 func (c *Client) Replicated(ctx context.Context) (bool, error) {
 	var state any
-	err := found(c.get(ctx, "regions/replicated?startKey=&endKey=", &state))
+	err := ignoreNotFound(c.get(ctx, "regions/replicated?startKey=&endKey=", &state))
 	return state == "REPLICATED" || state == true, err
 }
 
-// found returns an error, unless PD answered that there is no such thing.
-func found(err error) error {
+// ignoreNotFound returns nil if PD has answered with HTTP 404, and err otherwise.
+func ignoreNotFound(err error) error {
 	if no := new(Refusal); errors.As(err, &no) && no.Status == http.StatusNotFound {
 		return nil
 	}
@@ -320,16 +322,16 @@ type Region struct {
 // Region returns a region; without peers if PD does not know it.
 func (c *Client) Region(ctx context.Context, id uint64) (Region, error) {
 	var r Region
-	err := found(c.get(ctx, fmt.Sprintf("region/id/%d", id), &r))
+	err := ignoreNotFound(c.get(ctx, fmt.Sprintf("region/id/%d", id), &r))
 	return r, err
 }
 
 // Short returns how many regions lack a peer, and the ids of the first n of them. PD sends its list
 // in one piece, so Short reads only the beginning.
 func (c *Client) Short(ctx context.Context, n int) (count int, ids []uint64, err error) {
-	b, err := c.read(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
+	b, err := c.doLimited(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
 	if err != nil {
-		return 0, nil, unread(err)
+		return 0, nil, wrapReadError(err)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	for t, err := d.Token(); err == nil; t, err = d.Token() {
@@ -356,7 +358,7 @@ const pageSize = 1024
 func (c *Client) Regions(ctx context.Context, start string) iter.Seq2[Region, error] {
 	return func(yield func(Region, error) bool) {
 		for start := start; ; {
-			page, err := c.page(ctx, start)
+			page, err := c.readRegionPage(ctx, start)
 			if err != nil {
 				yield(Region{}, err)
 				return
@@ -374,7 +376,7 @@ func (c *Client) Regions(ctx context.Context, start string) iter.Seq2[Region, er
 	}
 }
 
-func (c *Client) page(ctx context.Context, start string) ([]Region, error) {
+func (c *Client) readRegionPage(ctx context.Context, start string) ([]Region, error) {
 	key, err := hex.DecodeString(start)
 	if err != nil {
 		return nil, &base.Error{Class: base.ErrUnsupported, Op: "read PD's regions", Path: c.url,
