@@ -2,7 +2,8 @@ package etcd
 
 import "cmp"
 
-// alarm is etcdserverpb.AlarmMember: 1 member, 2 kind. It is a key of the bucket "alarm".
+// alarm is an alarm that a member of etcd has raised. In the database, it is a key of the bucket
+// "alarm": an etcdserverpb.AlarmMember, with the protobuf fields 1 member and 2 kind.
 type alarm struct{ member, kind uint64 }
 
 func (a alarm) compare(b alarm) int { return cmp.Compare(a.member, b.member) }
@@ -17,12 +18,13 @@ const (
 	actionClear = 2
 )
 
-// applyAlarm applies a request of the log, if it is about an alarm.
+// applyAlarm updates raised if request, the data of a raft entry, raises or clears an alarm. It
+// ignores other requests, and those that do not decode.
 func applyAlarm(raised map[alarm]bool, request []byte) {
-	_, b, err := numbers(request, alarmField)
-	n, _, worse := numbers(b, 0)
+	_, b, err := decodeFields(request, alarmField)
+	n, _, innerErr := decodeFields(b, 0)
 	switch a := (alarm{n[2], n[3]}); {
-	case err != nil || worse != nil || a.kind == 0:
+	case err != nil || innerErr != nil || a.kind == 0:
 	case n[1] == actionRaise:
 		raised[a] = true
 	case n[1] == actionClear:

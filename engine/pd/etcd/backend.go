@@ -50,7 +50,7 @@ func ReadBackend(fs base.FS, path string, opt Options) (*State, error) {
 	// An etcd that was never written to is at revision 1.
 	r := backendReader{State: &State{Backend: path, Revision: 1, Damage: f.Notes},
 		history: opt.History, live: map[string]KV{}}
-	if err := errors.Join(f.Each(r.record), f.Close()); err != nil {
+	if err := errors.Join(f.Each(r.addRecord), f.Close()); err != nil {
 		return nil, err
 	}
 	// A database that was made and never committed to has nothing in it.
@@ -65,21 +65,23 @@ func ReadBackend(fs base.FS, path string, opt Options) (*State, error) {
 	return r.State, nil
 }
 
-// backendReader takes the records one by one.
+// backendReader builds a State from the records of a bbolt file.
 type backendReader struct {
 	*State
-	history  func(key string) bool
-	live     map[string]KV
+	history func(key string) bool
+	// live has the newest revision of each key that is not deleted. addKeyRecord updates it.
+	live map[string]KV
+	// hasIndex is set when addMetaRecord meets consistent_index.
 	hasIndex bool
 }
 
-// record takes one record of one bucket (etcd v3.5.15 server/mvcc/buckets/bucket.go).
-func (r *backendReader) record(bucket string, key, value []byte, at int64) error {
+// addRecord takes one record of one bucket (etcd v3.5.15 server/mvcc/buckets/bucket.go).
+func (r *backendReader) addRecord(bucket string, key, value []byte, at int64) error {
 	switch bucket {
 	case "key":
-		return r.keyRecord(key, value, at)
+		return r.addKeyRecord(key, value, at)
 	case "meta":
-		return r.metaRecord(string(key), value, at)
+		return r.addMetaRecord(string(key), value, at)
 	case "members":
 		var m Member
 		if err := json.Unmarshal(value, &m); err != nil {
@@ -87,7 +89,7 @@ func (r *backendReader) record(bucket string, key, value []byte, at int64) error
 		}
 		r.Members = append(r.Members, m)
 	case "alarm":
-		n, _, err := numbers(key, 0)
+		n, _, err := decodeFields(key, 0)
 		if err != nil {
 			return base.Corruptf(r.Backend, at, "bucket alarm: %v", err)
 		}
@@ -100,7 +102,9 @@ func (r *backendReader) record(bucket string, key, value []byte, at int64) error
 	return nil
 }
 
-func (r *backendReader) keyRecord(key, value []byte, at int64) error {
+// addKeyRecord applies one revision of a key. The revisions come in ascending order. at is the
+// offset in the file, for errors.
+func (r *backendReader) addKeyRecord(key, value []byte, at int64) error {
 	rev, ok := decodeRevision(key)
 	if !ok {
 		return base.Corruptf(r.Backend, at, "bucket key: %X is no revision", key[:min(len(key),
@@ -132,7 +136,7 @@ func (r *backendReader) keyRecord(key, value []byte, at int64) error {
 	return nil
 }
 
-func (r *backendReader) metaRecord(key string, value []byte, at int64) error {
+func (r *backendReader) addMetaRecord(key string, value []byte, at int64) error {
 	switch key {
 	case "consistent_index":
 		if len(value) != 8 {

@@ -16,13 +16,14 @@ type logEnd struct {
 	last               record // without its data
 }
 
+// readLogEnd reads the write-ahead log, and returns its last hard state, entry index and record.
 func readLogEnd(fs base.FS, memberDir string) (end logEnd, _ error) {
-	log, err := segments(fs, memberDir)
+	log, err := listSegments(fs, memberDir)
 	if err != nil {
 		return end, err
 	}
 	err = readLog(fs, log, func(r record) error {
-		switch n, _, _ := numbers(r.data, 0); r.kind {
+		switch n, _, _ := decodeFields(r.data, 0); r.kind {
 		case recordState:
 			end.term, end.vote, end.commit = n[1], n[2], n[3]
 		case recordEntry:

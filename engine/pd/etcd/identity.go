@@ -13,13 +13,13 @@ import (
 // segment. A damaged or missing log is no error: then the ids stay 0, unless there is only one
 // member.
 func (s *State) identify(fs base.FS) error {
-	all, err := segments(fs, s.Dir)
+	all, err := listSegments(fs, s.Dir)
 	if err != nil {
 		return err
 	}
 	for _, seg := range slices.Backward(all) {
 		err := readLog(fs, []segment{seg}, func(r record) error {
-			if n, _, err := numbers(r.data, 0); err == nil && r.kind == recordMetadata {
+			if n, _, err := decodeFields(r.data, 0); err == nil && r.kind == recordMetadata {
 				s.MemberID, s.ClusterID = n[1], n[2]
 			}
 			return io.EOF

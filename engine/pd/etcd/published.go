@@ -20,7 +20,7 @@ type Attributes struct {
 }
 
 // The database does not have the attributes, but the log and the snapshots beside it do (etcd
-// v3.5.15 server/etcdserver/server.go publish). In the log they stand behind their key and some
+// v3.5.15 server/etcdserver/server.go publish). In the log they follow their key and some
 // bytes of protobuf. In a snapshot, which is JSON, other fields are between, and quotes have a
 // backslash:
 //
@@ -30,8 +30,8 @@ var (
 	attributes    = regexp.MustCompile(`\{\\?"name\\?":[^}]+\}`)
 )
 
-// longest is the number of bytes behind a key in which its attributes must end.
-const longest = 1300
+// maxAttributesLen is the number of bytes after a key in which its attributes must end.
+const maxAttributesLen = 1300
 
 // Published returns the last attributes of each member that the log or a snapshot of memberDir has.
 // What cannot be read is left out.
@@ -45,14 +45,16 @@ func Published(fs base.FS, memberDir string) map[uint64]Attributes {
 		}
 		for _, n := range names {
 			if strings.HasSuffix(n, ".wal") || strings.HasSuffix(n, ".snap") {
-				published(fs, fs.PathJoin(dir, n), out)
+				searchAttributes(fs, fs.PathJoin(dir, n), out)
 			}
 		}
 	}
 	return out
 }
 
-func published(fs base.FS, path string, out map[uint64]Attributes) {
+// searchAttributes searches the bytes of one file for the attributes of members, and puts them into
+// out. It reads overlapping pieces, so that it also finds a match across their border.
+func searchAttributes(fs base.FS, path string, out map[uint64]Attributes) {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return
@@ -65,7 +67,7 @@ func published(fs base.FS, path string, out map[uint64]Attributes) {
 		text := b[:kept+n]
 		keys := attributesKey.FindAllSubmatchIndex(text, -1)
 		for i, m := range keys {
-			end := min(m[1]+longest, len(text))
+			end := min(m[1]+maxAttributesLen, len(text))
 			if i+1 < len(keys) {
 				end = min(end, keys[i+1][0])
 			}

@@ -34,18 +34,19 @@ const ownEntries = 2
 // damage that the caller has found in its keys, or nil. An error means that a file could not be
 // read.
 func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start, error) {
-	log, err := segments(fs, memberDir)
+	log, err := listSegments(fs, memberDir)
 	if err != nil {
 		return nil, err
 	}
-	all := starting{fs: fs, dir: memberDir, snap: fs.PathJoin(memberDir, snapDir), log: log,
+	all := simulation{fs: fs, dir: memberDir, snap: fs.PathJoin(memberDir, snapDir), log: log,
 		known: known, badKey: badKey}
 	start, fails := all.run()
 	if !errors.Is(fails, base.ErrCorrupt) {
 		return start, fails
 	}
-	// etcd reads old segments that it does not need. And from a whole log it builds all the rest.
-	var others []starting
+	// The start fails. Try it without the oldest segments, which etcd reads but may not need. Then
+	// try it without snap/: from a complete log, etcd builds the database again.
+	var others []simulation
 	var paths []string
 	for i := 1; i < len(log); i++ {
 		s := all
@@ -53,9 +54,9 @@ func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start,
 		s.log, s.Spare = log[i:], paths
 		others = append(others, s)
 	}
-	bare := all
-	bare.logOnly, bare.Spare = true, []string{all.snap}
-	for _, s := range append(others, bare) {
+	withoutSnap := all
+	withoutSnap.logOnly, withoutSnap.Spare = true, []string{all.snap}
+	for _, s := range append(others, withoutSnap) {
 		if start, err := s.run(); err == nil {
 			start.Fails, start.Passed = fails, nil
 			return start, nil
@@ -66,22 +67,27 @@ func Simulate(fs base.FS, memberDir string, known *State, badKey error) (*Start,
 	return &Start{Fails: fails}, nil
 }
 
-// starting is one start of etcd.
-type starting struct {
+// simulation is one simulated start of etcd, possibly without some files. run fills Start.
+type simulation struct {
 	Start
 	fs        base.FS
 	dir, snap string
-	log       []segment
-	logOnly   bool // as if snap did not exist
-	known     *State
-	badKey    error
+	// log has the segments that this start sees. Simulate leaves out the oldest ones in later
+	// tries.
+	log     []segment
+	logOnly bool // as if snap did not exist
+	// known and badKey are the arguments of Simulate: a database that is already read, and the
+	// damage in its keys.
+	known  *State
+	badKey error
 }
 
 // position names an entry of the raft log.
 type position struct{ index, term uint64 }
 
-// run returns an error of class ErrCorrupt if the start fails.
-func (s starting) run() (*Start, error) {
+// run chooses the snapshot and the database as etcd does, and replays the log on them. It returns
+// an error of class ErrCorrupt if the start fails.
+func (s simulation) run() (*Start, error) {
 	if len(s.log) == 0 {
 		return nil, base.Corruptf(s.fs.PathJoin(s.dir, walDir), 0, "etcd's log is missing")
 	}
@@ -94,7 +100,7 @@ func (s starting) run() (*Start, error) {
 		if from, err = s.newestSnapshot(listed); err != nil {
 			return nil, err
 		}
-		if db, err = s.database(from); err != nil {
+		if db, err = s.chooseDatabase(from); err != nil {
 			return nil, err
 		}
 	}
@@ -114,16 +120,16 @@ func (s starting) run() (*Start, error) {
 
 // listedSnapshots returns the committed snapshots that the log names. For this etcd reads all
 // segments, also those that it does not need otherwise.
-func (s *starting) listedSnapshots() ([]position, error) {
+func (s *simulation) listedSnapshots() ([]position, error) {
 	var listed []position
 	var commit uint64
 	err := readLog(s.fs, s.log, func(r record) error {
 		switch r.kind {
 		case recordSnapshot:
-			n, _, _ := numbers(r.data, 0)
+			n, _, _ := decodeFields(r.data, 0)
 			listed = append(listed, position{n[1], n[2]})
 		case recordState:
-			n, _, _ := numbers(r.data, 0)
+			n, _, _ := decodeFields(r.data, 0)
 			commit = n[3]
 		}
 		return nil
@@ -133,7 +139,7 @@ func (s *starting) listedSnapshots() ([]position, error) {
 
 // newestSnapshot returns the position of the newest listed snapshot that has a sound file; zero if
 // there is none.
-func (s *starting) newestSnapshot(listed []position) (position, error) {
+func (s *simulation) newestSnapshot(listed []position) (position, error) {
 	if there, err := base.Exists(s.fs, s.snap); err != nil || !there {
 		return position{}, err
 	}
@@ -165,19 +171,19 @@ func (s *starting) newestSnapshot(listed []position) (position, error) {
 //	data             raftpb.Snapshot: 1 members, 2 metadata
 //	metadata         1 voters, 2 index, 3 term
 func decodeSnapshot(b []byte) (p position, ok bool) {
-	outer, data, err := numbers(b, 2)
+	outer, data, err := decodeFields(b, 2)
 	if err != nil || len(data) == 0 || uint32(outer[1]) != crc32.Checksum(data, castagnoli) {
 		return p, false
 	}
-	_, metadata, err := numbers(data, 2)
-	n, _, worse := numbers(metadata, 0)
-	return position{n[2], n[3]}, err == nil && worse == nil
+	_, metadata, err := decodeFields(data, 2)
+	n, _, innerErr := decodeFields(metadata, 0)
+	return position{n[2], n[3]}, err == nil && innerErr == nil
 }
 
-// database returns the database from which etcd continues after a snapshot.
-func (s *starting) database(from position) (*State, error) {
+// chooseDatabase returns the database from which etcd continues after a snapshot.
+func (s *simulation) chooseDatabase(from position) (*State, error) {
 	path := s.fs.PathJoin(s.snap, dbName)
-	db, err := s.backend(path)
+	db, err := s.readDatabase(path)
 	switch {
 	case err != nil:
 		return nil, err
@@ -187,8 +193,8 @@ func (s *starting) database(from position) (*State, error) {
 		return new(State), nil
 	case db == nil:
 		return nil, base.Corruptf(path, 0, "the database is missing or empty")
-	case db.Index < from.index: // the leader has sent one
-		sent, err := s.backend(s.fs.PathJoin(s.snap,
+	case db.Index < from.index: // etcd takes the database that the leader has sent
+		sent, err := s.readDatabase(s.fs.PathJoin(s.snap,
 			fmt.Sprintf("%016x%s", from.index, sentSuffix)))
 		if err == nil && sent == nil {
 			err = base.Corruptf(path, 0, "the database ends at entry %d, before the snapshot "+
@@ -203,8 +209,8 @@ func (s *starting) database(from position) (*State, error) {
 	return db, nil
 }
 
-// backend reads a database; nil if the file is missing or empty.
-func (s *starting) backend(path string) (*State, error) {
+// readDatabase reads a database; nil if the file is missing or empty.
+func (s *simulation) readDatabase(path string) (*State, error) {
 	if s.known != nil && s.known.Backend == path {
 		return s.known, s.badKey
 	}
@@ -219,7 +225,7 @@ func (s *starting) backend(path string) (*State, error) {
 
 // replay verifies that the log continues a snapshot without a gap, and reaches the database. It
 // returns the alarms that are raised at the end of the log.
-func (s *starting) replay(from position, db *State) (map[alarm]bool, error) {
+func (s *simulation) replay(from position, db *State) (map[alarm]bool, error) {
 	log := s.log
 	for len(log) > 1 && log[1].first <= from.index {
 		log = log[1:]
@@ -240,7 +246,8 @@ func (s *starting) replay(from position, db *State) (map[alarm]bool, error) {
 	}
 	last, commit := from.index, uint64(0)
 	err := readLog(s.fs, log, func(r record) error {
-		n, data, err := numbers(r.data, 4)
+		// An entry has its type in n[1], and its index in n[3]. A hard state has commit in n[3].
+		n, data, err := decodeFields(r.data, 4)
 		switch {
 		case err != nil || r.kind < recordMetadata || r.kind > recordSnapshot:
 			return base.Corruptf(r.path, r.at, "a record of type %d does not decode", r.kind)

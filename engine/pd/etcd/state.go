@@ -64,6 +64,7 @@ type State struct {
 	// class base.ErrCorrupt.
 	Damage []error
 
+	// alarms are the raised alarms in the database. ReadBackend sets them, for Simulate.
 	alarms []alarm
 }
 

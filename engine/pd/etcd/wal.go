@@ -43,8 +43,8 @@ type segment struct {
 	seq, first uint64 // its number, and the index of its first entry
 }
 
-// segments lists the log in order. It is empty if there is no such directory.
-func segments(fs base.FS, memberDir string) ([]segment, error) {
+// listSegments lists the log in order. It is empty if there is no such directory.
+func listSegments(fs base.FS, memberDir string) ([]segment, error) {
 	dir := fs.PathJoin(memberDir, walDir)
 	names, err := walFiles(fs, dir)
 	var out []segment
@@ -76,21 +76,26 @@ func readLog(fs base.FS, all []segment, fn func(record) error) error {
 	r := logReader{fn: fn}
 	for i, s := range all {
 		r.last = i == len(all)-1
-		if err := r.segment(fs, s.path); err != nil && !(r.last && errors.Is(err, errTorn)) {
+		if err := r.readSegment(fs, s.path); err != nil && !(r.last && errors.Is(err, errTorn)) {
 			return err
 		}
 	}
 	return nil
 }
 
+// logReader has the state that readLog carries from one segment to the next.
 type logReader struct {
 	fn   func(record) error
 	last bool // no segment follows
-	sum  uint32
-	buf  []byte
+	// sum is the running checksum after the last record that was read.
+	sum uint32
+	// buf has the current record with its padding. The next record overwrites it.
+	buf []byte
 }
 
-func (r *logReader) segment(fs base.FS, path string) error {
+// readSegment verifies the records of one segment, and calls r.fn for each except recordCRC. The
+// error wraps errTorn if a record was not written to its end.
+func (r *logReader) readSegment(fs base.FS, path string) error {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return base.IO("open", path, err)
@@ -125,7 +130,7 @@ func (r *logReader) segment(fs base.FS, path string) error {
 		if _, err := io.ReadFull(in, r.buf); err != nil {
 			return base.IO("read", path, err)
 		}
-		n, data, err := numbers(r.buf[:size], 3)
+		n, data, err := decodeFields(r.buf[:size], 3)
 		kind, crc := n[1], uint32(n[2])
 		if err == nil && kind == recordCRC {
 			if r.sum != 0 && r.sum != crc {
@@ -160,9 +165,10 @@ func hasEmptySector(b []byte, at int64) bool {
 	return false
 }
 
-// numbers decodes a message of the log: its integers by field number, and the bytes of one field.
-func numbers(b []byte, field protowire.Number) (n [4]uint64, content []byte, err error) {
-	err = fields(b, func(f protowire.Number, v uint64, c []byte) {
+// decodeFields decodes a protobuf message without its generated type. n[i] is the integer field
+// number i, for 1 to 3. content has the bytes of the given field; pass 0 for none.
+func decodeFields(b []byte, field protowire.Number) (n [4]uint64, content []byte, err error) {
+	err = eachField(b, func(f protowire.Number, v uint64, c []byte) {
 		if f == field {
 			content = c
 		} else if int(f) < len(n) {

@@ -6,9 +6,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// fields calls fn for each field of a protobuf message: number has the value of an integer, content
-// that of bytes, text and messages, not copied.
-func fields(b []byte, fn func(n protowire.Number, number uint64, content []byte)) error {
+// eachField calls fn for each field of a protobuf message: number has the value of an integer,
+// content that of bytes, text and messages, not copied.
+func eachField(b []byte, fn func(n protowire.Number, number uint64, content []byte)) error {
 	for len(b) > 0 {
 		n, t, size := protowire.ConsumeTag(b)
 		if size < 0 {
@@ -38,7 +38,7 @@ func fields(b []byte, fn func(n protowire.Number, number uint64, content []byte)
 // create_revision i64, 3 mod_revision i64, 4 version i64, 5 value bytes, 6 lease i64. Key and Value
 // are parts of b.
 func decodeKeyValue(b []byte) (kv KV, err error) {
-	err = fields(b, func(n protowire.Number, number uint64, content []byte) {
+	err = eachField(b, func(n protowire.Number, number uint64, content []byte) {
 		switch n {
 		case 1:
 			kv.Key = content
