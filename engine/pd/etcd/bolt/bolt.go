@@ -1,9 +1,9 @@
-// Package bolt reads the bbolt file of etcd's backend through the seam, page by page.
+// Package bolt reads the bbolt file of etcd's backend through base.FS, page by page.
 //
 // go.etcd.io/bbolt itself is not used: it maps the file, so it needs a real one, and on damaged
 // pages it follows lengths and page numbers unchecked, into a fault or an endless recursion that no
 // recover catches. Here every length is checked against the page, every page is visited once, and
-// an error says at which byte. The library judges this reader in the tests.
+// an error says at which byte. The tests compare this reader with the library.
 package bolt
 
 import (
@@ -79,8 +79,10 @@ type File struct {
 
 	f    vfs.File
 	path string
+	// chooseMeta sets size, the bytes of the file, and meta, the meta page in use.
 	size int64
 	meta
+	// seen has the pages that Each has read so far. A second reference to a page is damage.
 	seen map[uint64]struct{}
 }
 
@@ -92,26 +94,27 @@ func Open(fs base.FS, path string) (*File, error) {
 		return nil, base.IO("open", path, err)
 	}
 	b := &File{f: f, path: path}
-	if err := b.open(); err != nil {
+	if err := b.chooseMeta(); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return b, nil
 }
 
-// Close gives the file back.
+// Close closes the file.
 func (b *File) Close() error { return base.IO("close", b.path, b.f.Close()) }
 
-func (b *File) open() error {
+// chooseMeta reads both meta pages, and takes the newest sound one. It adds damage to Notes.
+func (b *File) chooseMeta() error {
 	st, err := b.f.Stat()
 	if err != nil {
 		return base.IO("stat", b.path, err)
 	}
 	b.size = st.Size()
-	first, err0 := b.metaAt(0)
+	first, err0 := b.readMeta(0)
 	var second meta
 	var err1 error
 	if err0 == nil {
-		second, err1 = b.metaAt(first.pageSize)
+		second, err1 = b.readMeta(first.pageSize)
 	} else if second, err1 = b.lookForSecond(); err1 != nil {
 		return err0
 	}
@@ -137,14 +140,14 @@ func (b *File) open() error {
 // lookForSecond finds the second meta page when the first does not tell the page size.
 func (b *File) lookForSecond() (m meta, err error) {
 	for size := int64(minPage); size <= maxPage; size *= 2 {
-		if m, err = b.metaAt(size); err == nil && m.pageSize == size {
+		if m, err = b.readMeta(size); err == nil && m.pageSize == size {
 			return m, nil
 		}
 	}
 	return meta{}, base.Corruptf(b.path, 0, "no second meta page")
 }
 
-func (b *File) metaAt(at int64) (meta, error) {
+func (b *File) readMeta(at int64) (meta, error) {
 	buf := make([]byte, headerSize+metaSize)
 	if at+int64(len(buf)) > b.size {
 		return meta{}, base.Corruptf(b.path, b.size,
@@ -191,16 +194,18 @@ func (b *File) read(buf []byte, at int64) error {
 
 // page is one page with its overflow, or the inline page of a bucket.
 type page struct {
-	buf   []byte
-	at    int64 // offset in the file
+	buf []byte
+	at  int64 // offset in the file
+	// parse sets count, the number of elements, and leaf, which is false for a branch page.
 	count int
 	leaf  bool
 }
 
-func (b *File) page(id uint64) (page, error) {
-	if whole := uint64(b.size / b.pageSize); id < 2 || id >= b.pages || id >= whole {
+// readPage reads a branch or leaf page with its overflow pages, and marks them as seen.
+func (b *File) readPage(id uint64) (page, error) {
+	if inFile := uint64(b.size / b.pageSize); id < 2 || id >= b.pages || id >= inFile {
 		return page{}, base.Corruptf(b.path, b.size, "page %d is referenced; %d pages are used "+
-			"and the file has %d", id, b.pages, whole)
+			"and the file has %d", id, b.pages, inFile)
 	}
 	at := int64(id) * b.pageSize
 	if _, twice := b.seen[id]; twice {
@@ -278,12 +283,13 @@ func (b *File) Each(fn Visit) error {
 		if !bucket {
 			return base.Corruptf(b.path, at, "%q at top level is no bucket", clip(key))
 		}
-		return b.bucket(string(key), value, at, fn)
+		return b.walkBucket(string(key), value, at, fn)
 	}}
-	return root.tree(b.root)
+	return root.walkTree(b.root)
 }
 
-func (b *File) bucket(name string, head []byte, at int64, fn Visit) error {
+// walkBucket calls fn for the records of one bucket. head is the bucket's value in the root tree.
+func (b *File) walkBucket(name string, head []byte, at int64, fn Visit) error {
 	if len(head) < bucketSize {
 		return base.Corruptf(b.path, at, "bucket %q has a header of %d bytes", clip([]byte(name)),
 			len(head))
@@ -296,7 +302,7 @@ func (b *File) bucket(name string, head []byte, at int64, fn Visit) error {
 		return fn(name, key, value, at)
 	}}
 	if root := binary.LittleEndian.Uint64(head); root != 0 {
-		return w.tree(root)
+		return w.walkTree(root)
 	}
 	p, err := b.parse(head[bucketSize:], at)
 	if err == nil && !p.leaf {
@@ -312,11 +318,12 @@ func (b *File) bucket(name string, head []byte, at int64, fn Visit) error {
 type walker struct {
 	b     *File
 	visit func(key, value []byte, bucket bool, at int64) error
-	last  []byte
-	any   bool
+	// last is the key that walkLeaf has visited last. hasLast is false before the first key.
+	last    []byte
+	hasLast bool
 }
 
-func (w *walker) tree(root uint64) error { return w.walk(root, nil, nil, 0) }
+func (w *walker) walkTree(root uint64) error { return w.walk(root, nil, nil, 0) }
 
 // walk visits what is below page id; its keys are in [lo, hi), nil being no bound.
 func (w *walker) walk(id uint64, lo, hi []byte, depth int) error {
@@ -324,7 +331,7 @@ func (w *walker) walk(id uint64, lo, hi []byte, depth int) error {
 		return base.Corruptf(w.b.path, int64(id)*w.b.pageSize, "page %d is %d levels deep", id,
 			depth)
 	}
-	p, err := w.b.page(id)
+	p, err := w.b.readPage(id)
 	if err != nil {
 		return err
 	}
@@ -333,7 +340,7 @@ func (w *walker) walk(id uint64, lo, hi []byte, depth int) error {
 
 func (w *walker) walkPage(p page, lo, hi []byte, depth int) error {
 	if p.leaf {
-		return w.leaf(p, lo, hi)
+		return w.walkLeaf(p, lo, hi)
 	}
 	le := binary.LittleEndian
 	type child struct {
@@ -348,7 +355,7 @@ func (w *walker) walkPage(p page, lo, hi []byte, depth int) error {
 		if err != nil {
 			return err
 		}
-		if i > 0 && bytes.Compare(kids[i-1].key, key) >= 0 || !within(key, lo, hi) {
+		if i > 0 && bytes.Compare(kids[i-1].key, key) >= 0 || !isWithin(key, lo, hi) {
 			return base.Corruptf(w.b.path, p.at+int64(off), "branch keys out of order")
 		}
 		kids[i] = child{key, le.Uint64(e[8:])}
@@ -365,7 +372,7 @@ func (w *walker) walkPage(p page, lo, hi []byte, depth int) error {
 	return nil
 }
 
-func (w *walker) leaf(p page, lo, hi []byte) error {
+func (w *walker) walkLeaf(p page, lo, hi []byte) error {
 	le := binary.LittleEndian
 	for i := range p.count {
 		off := headerSize + i*elemSize
@@ -381,10 +388,10 @@ func (w *walker) leaf(p page, lo, hi []byte) error {
 			return base.Corruptf(w.b.path, p.at+int64(off), "leaf element flags %08X", flags)
 		}
 		key, value := both[:ksize:ksize], both[ksize:]
-		if w.any && bytes.Compare(w.last, key) >= 0 || !within(key, lo, hi) {
+		if w.hasLast && bytes.Compare(w.last, key) >= 0 || !isWithin(key, lo, hi) {
 			return base.Corruptf(w.b.path, p.at+int64(off), "keys out of order")
 		}
-		w.last, w.any = key, true
+		w.last, w.hasLast = key, true
 		if err := w.visit(key, value, flags == leafBucket, p.at); err != nil {
 			return err
 		}
@@ -392,7 +399,7 @@ func (w *walker) leaf(p page, lo, hi []byte) error {
 	return nil
 }
 
-func within(key, lo, hi []byte) bool {
+func isWithin(key, lo, hi []byte) bool {
 	return (lo == nil || bytes.Compare(key, lo) >= 0) && (hi == nil || bytes.Compare(key, hi) < 0)
 }
 
