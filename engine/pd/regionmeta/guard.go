@@ -10,11 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
-// goleveldb allocates what two places of a file ask for before it knows whether that many bytes are
-// there: the footer of a table, which has no checksum, and the records of a MANIFEST. Both are
-// looked at here first.
+// This file checks files before goleveldb reads them. goleveldb trusts the lengths in the footer of
+// an SST, which has no checksum, and in the records of a MANIFEST. A damaged length would make it
+// allocate any amount of memory.
 
-// Footer of a LevelDB table, at the end of the file:
+// Footer of a LevelDB SST, at the end of the file:
 //
 //	+---------------------+--------------------------+------------------+
 //	| metaindex handle    | index handle             | padding          |  40 bytes together
@@ -32,6 +32,7 @@ const (
 	blockTrailer = 5
 )
 
+// checkFooter verifies that the footer of an SST points to blocks inside the file.
 func checkFooter(path string, f io.ReaderAt, size int64) error {
 	if size < footerLen {
 		return base.Corruptf(path, 0, "%d bytes are too few for a table", size)
@@ -109,6 +110,7 @@ func checkManifest(path string, f io.ReaderAt, size int64) error {
 	}
 }
 
+// checkSession verifies the lengths and the levels in one record of a MANIFEST.
 func checkSession(b []byte) error {
 	number := func() (uint64, error) {
 		x, n := binary.Uvarint(b)
@@ -123,7 +125,7 @@ func checkSession(b []byte) error {
 		if err != nil {
 			return err
 		}
-		// an unknown tag has no fields: goleveldb goes on behind it as well
+		// an unknown tag has no fields: goleveldb continues after it as well
 		for _, field := range manifestTags[tag] {
 			x, err := number()
 			if err != nil {
@@ -158,10 +160,9 @@ const (
 	chunkHeader = 7
 )
 
-// tornHeader finds what goleveldb takes for the padding of a block that is not there: a log that
-// ends inside the header of a chunk. at is the offset of that header; -1 when the log does not end
-// so.
-func tornHeader(f io.ReaderAt, size int64) (at int64, err error) {
+// findTornHeader returns the offset of the chunk header inside which a log ends; -1 if it ends
+// elsewhere. goleveldb mistakes such an end for the padding of a block, and reports nothing.
+func findTornHeader(f io.ReaderAt, size int64) (at int64, err error) {
 	start := size / blockSize * blockSize
 	b := make([]byte, size-start)
 	if _, err := f.ReadAt(b, start); err != nil && !errors.Is(err, io.EOF) {

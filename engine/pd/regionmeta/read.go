@@ -57,13 +57,13 @@ type Meta struct {
 	// Unknown are keys of no known form.
 	Unknown []string `json:"unknown_keys,omitempty"`
 	// Damage says what did not read cleanly, in sentences; what PD itself would start with can be
-	// less than Records, or older. A log that was cut between two records looks whole.
+	// less than Records, or older. A log that was cut between two records looks intact.
 	Damage []string `json:"damage,omitempty"`
 }
 
-// Read reads the whole database without writing a byte. It gives nil without an error when there is
-// no region-meta in pdDir. The caller holds the lock on region-meta/LOCK. A torn or damaged log is
-// read as far as it goes, and Damage says so. Errors have class ErrCorrupt when nothing can be
+// Read reads the entire database without writing a byte. It gives nil without an error when there
+// is no region-meta in pdDir. The caller holds the lock on region-meta/LOCK. A torn or damaged log
+// is read as far as it goes, and Damage says so. Errors have class ErrCorrupt when nothing can be
 // read, or a record does not decode, and ErrUnsupported when the keys of regions are encrypted.
 func Read(fs base.FS, pdDir string) (*Meta, error) {
 	dir := fs.PathJoin(pdDir, Dir)
@@ -75,16 +75,16 @@ func Read(fs base.FS, pdDir string) (*Meta, error) {
 	err := m.scan(fs, strict)
 	if isDamage(err) {
 		// What PD does with such a directory: skip what does not check, and go on.
-		m.Damage = append(m.Damage, sentence(err))
+		m.Damage = append(m.Damage, damageText(err))
 		err = m.scan(fs, opt.StrictJournalChecksum|opt.StrictBlockChecksum)
 	}
 	if err != nil {
-		return nil, classed(dir, err)
+		return nil, classifyError(dir, err)
 	}
 	return m, nil
 }
 
-// isDamage tells bytes that do not check from everything else that may go wrong.
+// isDamage tells whether err is about corrupt bytes, and not, for example, about a failed read.
 func isDamage(err error) bool {
 	return isCorrupted(err) || errors.Is(err, base.ErrCorrupt)
 }
@@ -96,7 +96,7 @@ func isCorrupted(err error) bool {
 	return errors.As(err, &content) || errors.As(err, &file)
 }
 
-func sentence(err error) string {
+func damageText(err error) string {
 	var e *base.Error
 	if errors.As(err, &e) {
 		return e.Error()
@@ -104,8 +104,8 @@ func sentence(err error) string {
 	return "LevelDB: " + err.Error()
 }
 
-// classed gives an error of goleveldb its class.
-func classed(dir string, err error) error {
+// classifyError gives an error of goleveldb its class.
+func classifyError(dir string, err error) error {
 	var e *base.Error
 	switch {
 	case errors.As(err, &e):
@@ -118,9 +118,10 @@ func classed(dir string, err error) error {
 	return base.IO("read", dir, err)
 }
 
-// scan fills m anew.
+// scan reads all keys of the LevelDB into m, and replaces the records of an earlier scan. strict
+// says which kinds of damage goleveldb must not skip.
 func (m *Meta) scan(fs base.FS, strict opt.Strict) (err error) {
-	st := &readOnly{fs: fs, dir: m.Dir}
+	st := &readOnlyStorage{fs: fs, dir: m.Dir}
 	m.Records, m.Unknown, m.HistoryIndex = []Record{}, nil, 0
 	defer func() {
 		// A library that meets bytes which it does not expect must not take the tool down: the rest

@@ -18,7 +18,7 @@ import (
 // database is sound, or if PD makes a new one. Damage has class ErrCorrupt; starts tells whether PD
 // gets past it. A damaged log is no damage: PD drops it, as after each crash.
 func Simulate(fs base.FS, dir string) (starts bool, err error) {
-	st := &readOnly{fs: fs, dir: dir}
+	st := &readOnlyStorage{fs: fs, dir: dir}
 	if info, err := fs.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	} else if err == nil && !info.IsDir() {
@@ -41,10 +41,10 @@ func Simulate(fs base.FS, dir string) (starts bool, err error) {
 	}()
 	db, err := leveldb.Open(st, &opt.Options{ReadOnly: true, DisableBlockCache: true})
 	if err != nil {
-		return false, classed(dir, err)
+		return false, classifyError(dir, err)
 	}
 	defer db.Close()
-	if err := st.hasTables(db); err != nil {
+	if err := st.checkSSTsExist(db); err != nil {
 		return false, err
 	}
 	it := db.NewIterator(nil, nil)
@@ -57,16 +57,17 @@ func Simulate(fs base.FS, dir string) (starts bool, err error) {
 		}
 	}
 	if err := it.Error(); err != nil {
-		return true, classed(dir, err) // PD loads the regions up to here
+		return true, classifyError(dir, err) // PD loads the regions up to here
 	}
 	return true, nil
 }
 
-// hasTables verifies that all SSTs of the MANIFEST exist. goleveldb does so only if it may write.
-func (s *readOnly) hasTables(db *leveldb.DB) error {
+// checkSSTsExist verifies that all SSTs of the MANIFEST exist. goleveldb does so only if it may
+// write.
+func (s *readOnlyStorage) checkSSTsExist(db *leveldb.DB) error {
 	list, err := db.GetProperty("leveldb.sstables") // a line for each: NUMBER:SIZE[KEY .. KEY]
 	if err != nil {
-		return classed(s.dir, err)
+		return classifyError(s.dir, err)
 	}
 	for line := range strings.Lines(list) {
 		digits, _, _ := strings.Cut(line, ":")

@@ -23,29 +23,30 @@ const maxCurrent = 64
 // read-only; were it to make one, nothing would be written.
 var errReadOnly = errors.New("region-meta is read only")
 
-// readOnly is goleveldb's storage over the seam. It creates nothing, not even the LOCK and LOG that
-// goleveldb's own storage makes: the directory may be the last copy, or on a read-only mount.
-type readOnly struct {
+// readOnlyStorage is goleveldb's storage over base.FS. It creates nothing, not even the LOCK and
+// LOG that goleveldb's own storage makes: the directory may be the last copy, or on a read-only
+// mount.
+type readOnlyStorage struct {
 	fs  base.FS
 	dir string
 
 	mu sync.Mutex
-	// dropped are the sentences in which goleveldb says what it skips.
+	// dropped has a message for each piece of data that is skipped. Log and checkEnd add them.
 	dropped []string
 }
 
-type unlocked struct{}
+type nopLocker struct{}
 
-func (unlocked) Unlock() {}
+func (nopLocker) Unlock() {}
 
-// Lock takes nothing: the caller holds the locks of the whole PD directory.
-func (s *readOnly) Lock() (storage.Locker, error) { return unlocked{}, nil }
+// Lock takes nothing: the caller holds the locks of the entire PD directory.
+func (s *readOnlyStorage) Lock() (storage.Locker, error) { return nopLocker{}, nil }
 
 // lossMarks are the beginnings of goleveldb's log lines about skipped data (leveldb/session_util.go
 // dropper.Drop, leveldb/db.go recoverJournalRO, leveldb/session.go recover).
 var lossMarks = []string{"journal@drop ", "journal error: ", "manifest error: "}
 
-func (s *readOnly) Log(str string) {
+func (s *readOnlyStorage) Log(str string) {
 	for _, m := range lossMarks {
 		if strings.HasPrefix(str, m) {
 			s.mu.Lock()
@@ -55,7 +56,7 @@ func (s *readOnly) Log(str string) {
 	}
 }
 
-func (s *readOnly) losses() []string {
+func (s *readOnlyStorage) losses() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string(nil), s.dropped...)
@@ -69,7 +70,7 @@ func (s *readOnly) losses() []string {
 //
 // Source: syndtr/goleveldb leveldb/storage/file_storage.go (GetMeta). CURRENT.<n> and CURRENT.bak
 // are leftovers of an interrupted switch; goleveldb falls back to them, and so do we.
-func (s *readOnly) GetMeta() (storage.FileDesc, error) {
+func (s *readOnlyStorage) GetMeta() (storage.FileDesc, error) {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
 		return storage.FileDesc{}, err
@@ -82,7 +83,7 @@ func (s *readOnly) GetMeta() (storage.FileDesc, error) {
 	}
 	first := error(os.ErrNotExist)
 	for _, name := range candidates {
-		fd, err := s.current(name)
+		fd, err := s.readCurrent(name)
 		if err == nil {
 			return fd, nil
 		}
@@ -93,7 +94,7 @@ func (s *readOnly) GetMeta() (storage.FileDesc, error) {
 	return storage.FileDesc{}, first
 }
 
-func (s *readOnly) current(name string) (storage.FileDesc, error) {
+func (s *readOnlyStorage) readCurrent(name string) (storage.FileDesc, error) {
 	path := s.fs.PathJoin(s.dir, name)
 	st, err := s.fs.Stat(path)
 	if err != nil {
@@ -140,7 +141,7 @@ func parseName(name string) (storage.FileDesc, bool) {
 	return fd, err == nil
 }
 
-func (s *readOnly) List(ft storage.FileType) ([]storage.FileDesc, error) {
+func (s *readOnlyStorage) List(ft storage.FileType) ([]storage.FileDesc, error) {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
 		return nil, err
@@ -154,7 +155,7 @@ func (s *readOnly) List(ft storage.FileType) ([]storage.FileDesc, error) {
 	return out, nil
 }
 
-func (s *readOnly) path(fd storage.FileDesc) string {
+func (s *readOnlyStorage) path(fd storage.FileDesc) string {
 	p := s.fs.PathJoin(s.dir, fd.String())
 	if fd.Type == storage.TypeTable {
 		if _, err := s.fs.Stat(p); errors.Is(err, os.ErrNotExist) {
@@ -164,9 +165,9 @@ func (s *readOnly) path(fd storage.FileDesc) string {
 	return p
 }
 
-// Open opens a file for reading; a table only when its footer stays inside the file, a MANIFEST
+// Open opens a file for reading; an SST only when its footer stays inside the file, a MANIFEST
 // when its records decode.
-func (s *readOnly) Open(fd storage.FileDesc) (storage.Reader, error) {
+func (s *readOnlyStorage) Open(fd storage.FileDesc) (storage.Reader, error) {
 	path := s.path(fd)
 	f, err := s.fs.Open(path)
 	if err != nil {
@@ -190,8 +191,8 @@ func (s *readOnly) Open(fd storage.FileDesc) (storage.Reader, error) {
 
 // checkEnd notes a log that ends inside a header: goleveldb says nothing about it, not even when it
 // is strict.
-func (s *readOnly) checkEnd(path string, f io.ReaderAt, size int64) error {
-	at, err := tornHeader(f, size)
+func (s *readOnlyStorage) checkEnd(path string, f io.ReaderAt, size int64) error {
+	at, err := findTornHeader(f, size)
 	if err == nil && at >= 0 {
 		s.mu.Lock()
 		s.dropped = append(s.dropped, fmt.Sprintf(
@@ -210,8 +211,8 @@ type file struct {
 func (f *file) Read(p []byte) (int, error)                { return f.r.Read(p) }
 func (f *file) Seek(off int64, whence int) (int64, error) { return f.r.Seek(off, whence) }
 
-func (*readOnly) SetMeta(storage.FileDesc) error                  { return errReadOnly }
-func (*readOnly) Create(storage.FileDesc) (storage.Writer, error) { return nil, errReadOnly }
-func (*readOnly) Remove(storage.FileDesc) error                   { return errReadOnly }
-func (*readOnly) Rename(storage.FileDesc, storage.FileDesc) error { return errReadOnly }
-func (*readOnly) Close() error                                    { return nil }
+func (*readOnlyStorage) SetMeta(storage.FileDesc) error                  { return errReadOnly }
+func (*readOnlyStorage) Create(storage.FileDesc) (storage.Writer, error) { return nil, errReadOnly }
+func (*readOnlyStorage) Remove(storage.FileDesc) error                   { return errReadOnly }
+func (*readOnlyStorage) Rename(storage.FileDesc, storage.FileDesc) error { return errReadOnly }
+func (*readOnlyStorage) Close() error                                    { return nil }

@@ -14,7 +14,8 @@ type Range struct {
 	End   raftstate.Key `json:"end_key"`
 }
 
-// Tiling is what a PD has in memory after it loaded one family of records.
+// Tiling is the map of regions that PD has in memory after it has loaded region-meta. It has the
+// records of one Family: the form of keys that this version of PD reads.
 type Tiling struct {
 	Family Family `json:"family"`
 	// Live are the descriptors that PD goes on with, by start key; they do not overlap.
@@ -48,8 +49,7 @@ func (m *Meta) Tile(f Family) Tiling {
 	}
 	slices.SortStableFunc(all, byStart)
 	t := Tiling{Family: f}
-	// Only regions that are linked by overlaps have anything to do with each other; nearly always
-	// that is one region.
+	// Resolve each group all[from:to] of overlapping regions alone. Most groups have one region.
 	for from := 0; from < len(all); {
 		to, end := from+1, all[from].EndKey
 		for to < len(all) && (len(end) == 0 || bytes.Compare(all[to].StartKey, end) < 0) {
@@ -58,7 +58,7 @@ func (m *Meta) Tile(f Family) Tiling {
 			}
 			to++
 		}
-		live, lost := load(all[from:to])
+		live, lost := resolveOverlaps(all[from:to])
 		t.Live, t.Superseded = append(t.Live, live...), append(t.Superseded, lost...)
 		from = to
 	}
@@ -68,8 +68,10 @@ func (m *Meta) Tile(f Family) Tiling {
 
 func byStart(a, b raftstate.Region) int { return bytes.Compare(a.StartKey, b.StartKey) }
 
-// load gives the regions that are left, by start key, and those that lost against them.
-func load(linked []raftstate.Region) (live, lost []raftstate.Region) {
+// resolveOverlaps loads a group of overlapping descriptors as PD does, in the order of their ids. A
+// descriptor loses if it overlaps a live one with a higher version, unless isRecreated. Otherwise
+// it replaces all that it overlaps. live is sorted by start key.
+func resolveOverlaps(linked []raftstate.Region) (live, lost []raftstate.Region) {
 	if len(linked) == 1 {
 		return linked, nil
 	}
@@ -80,7 +82,7 @@ func load(linked []raftstate.Region) (live, lost []raftstate.Region) {
 		newer := func(l raftstate.Region) bool {
 			return overlap(l, r) && r.Epoch.Version < l.Epoch.Version
 		}
-		if !recreated(r) && slices.ContainsFunc(live, newer) {
+		if !isRecreated(r) && slices.ContainsFunc(live, newer) {
 			lost = append(lost, r)
 			continue
 		}
@@ -97,9 +99,9 @@ func load(linked []raftstate.Region) (live, lost []raftstate.Region) {
 	return live, lost
 }
 
-// recreated: unsafe recovery makes a region anew with the first epoch; PD takes it although its
-// version is lower.
-func recreated(r raftstate.Region) bool {
+// isRecreated tells whether r looks like a region that unsafe recovery has created anew, with the
+// first epoch. PD accepts such a region although its version is lower.
+func isRecreated(r raftstate.Region) bool {
 	return r.Epoch.Version == 1 && r.Epoch.ConfVer == 1 &&
 		(len(r.StartKey) > 0 || len(r.EndKey) > 0)
 }
