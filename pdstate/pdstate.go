@@ -25,7 +25,7 @@ const (
 
 const engineLabel = "engine"
 
-// TiFlash knows a store of TiFlash by its label (tikv/pd pkg/core/store.go IsTiFlash).
+// TiFlash tells whether the store has TiFlash's label (tikv/pd pkg/core/store.go IsTiFlash).
 func (s Store) TiFlash() bool {
 	return s.Labels[engineLabel] == "tiflash" || s.Labels[engineLabel] == "tiflash_compute"
 }
@@ -73,8 +73,8 @@ type Summary struct {
 	// Newest is the member whose database goes furthest, and Why says how that is known.
 	Newest Member `json:"newest"`
 	Why    string `json:"why"`
-	// Given of Voters have a directory. Others are all members but the newest, Lost those without a
-	// directory.
+	// Voters counts the members of PD, and Given the voters among them with a usable directory.
+	// Others names all members but the newest, and Lost those of them without a usable directory.
 	Given  int      `json:"given"`
 	Voters int      `json:"voters"`
 	Others []string `json:"others,omitempty"`

@@ -16,7 +16,7 @@ type Request struct {
 // APIPath is the common beginning of all paths of PD's HTTP API.
 const APIPath = "/pd/api/v1/"
 
-// URLPath returns the whole path.
+// URLPath returns the complete path.
 func (r Request) URLPath() string {
 	if strings.HasPrefix(r.Path, "/") {
 		return r.Path
@@ -29,12 +29,12 @@ func (r Request) URLPath() string {
 func Before(release string, major, minor int) bool {
 	a, rest, _ := strings.Cut(strings.TrimPrefix(release, "v"), ".")
 	b, _, _ := strings.Cut(rest, ".")
-	x, okX := number(a)
-	y, okY := number(b)
+	x, okX := parseNumber(a)
+	y, okY := parseNumber(b)
 	return okX && okY && (x < major || x == major && y < minor)
 }
 
-func number(s string) (n int, ok bool) {
+func parseNumber(s string) (n int, ok bool) {
 	for _, c := range s {
 		if c < '0' || c > '9' || n > 1000 {
 			return 0, false

@@ -61,6 +61,7 @@ func (r Rule) Matches(s Store) bool {
 	})
 }
 
+// Leads tells whether a replica of the rule can become the leader.
 func (r Rule) Leads() bool { return r.Role == "leader" || r.Role == "voter" }
 
 // Place is the part of a store's location that no two replicas of the rule may share.

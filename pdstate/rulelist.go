@@ -69,7 +69,7 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 		}
 	}
 	keys := append(slices.Sorted(maps.Keys(borders)), "")
-	var open []int // sorted
+	var open []int // indexes of the rules that cover the range from key on, sorted
 	for k, key := range keys[:len(keys)-1] {
 		for _, i := range borders[key] {
 			if at, ends := slices.BinarySearch(open, i); ends {
@@ -78,6 +78,8 @@ func (s RuleSet) BadRanges() (out []BadRange) {
 				open = slices.Insert(open, at, i)
 			}
 		}
+		// A group with Override hides all earlier groups. A rule with Override hides the earlier
+		// rules of its group.
 		var applied []Rule
 		for n, i := range open {
 			r := rules[i]
