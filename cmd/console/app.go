@@ -42,9 +42,9 @@ type Env struct {
 	Colors      bool // terminals have them, and the operator wants them
 	// Terminal: stderr is one, and progress may move.
 	Terminal bool
-	// Answers: stdin is a terminal, and questions can be answered.
+	// Answers: stdin is a terminal, so the operator can answer a prompt.
 	Answers bool
-	// Limit holds the whole process to --threads and --memory. It may be nil.
+	// Limit holds the entire process to --threads and --memory. It may be nil.
 	Limit func(threads int, memory int64)
 	// SpareThreads adds threads for a command that writes many SSTs. It may be nil.
 	SpareThreads func()
@@ -56,12 +56,13 @@ type Env struct {
 
 // Flags are the flags of all commands.
 type Flags struct {
-	Threads  int
-	Memory   ByteSize
-	Quiet    bool
-	Verbose  bool
-	JSON     bool
-	logFile  string
+	Threads int
+	Memory  ByteSize
+	Quiet   bool
+	Verbose bool
+	JSON    bool
+	logFile string
+	// progress is the value of --progress; "" lets startProgress choose. A far end sets "none".
 	progress string
 }
 
@@ -83,41 +84,47 @@ type App struct {
 
 	// Next is the last next step that was printed; see Doc.Next.
 	Next advice.Text
-	// Instead has, for a command, another one that does the same and knows more flags. It ends with
-	// DIR…. See Fit.
+	// Instead maps the name of a command to another command that does the same and has more flags.
+	// That other command ends with DIR…. Fit suggests it if a next step needs such a flag.
 	Instead map[string]advice.Text
 	// Judge may replace the error with which a run ends; it may be nil.
 	Judge func(error) error
 	// Over puts the layers of FS over another file system.
-	Over   func(base.FS) base.FS
-	bare   base.FS // FS without the pulse
+	Over func(base.FS) base.FS
+	// disk is Env.FS as New got it. It counts no bytes, and still works after Ctrl-C.
+	disk base.FS
+	// pulse counts the work on FS for the progress display, and fails file operations after Ctrl-C.
 	pulse  *progress.Pulse
 	total  total
 	screen *screen
 	cmd    *cobra.Command  // that runs; nil before the command line is parsed
 	ctx    context.Context // of the run
-	beats  func()          // ends the progress
-	failed error           // see FailWith
-	told   error           // see Told
-	result *Doc            // see OutputDoc
+	// stopProgress ends the progress display that begin has started.
+	stopProgress func()
+	// failed is the first error of FailWith. Run fails with it if the command itself succeeds.
+	failed error
+	// told is the error of Told. Run does not print it, because a document has said the same.
+	told error
+	// pendingDoc is the result that queueResult has queued, until flush prints it.
+	pendingDoc *Doc
 	// printed counts the lines of the current screen.
 	printed atomic.Int64
 	// operands are the arguments of cmd that are no flags.
 	operands []string
-	// understood: the command line was parsed. Later errors are not about usage.
-	understood bool
+	// parsed is set by begin. Before that, Run takes an error without a class for wrong usage.
+	parsed bool
 }
 
 // New returns an App without commands. Its FS counts bytes, and refuses to work after Ctrl-C.
 func New(e Env) *App {
 	a := &App{Env: e, Flags: new(Flags), Log: &logger{now: e.Now}, screen: &screen{err: e.Stderr},
-		ctx: context.Background(), beats: func() {}}
-	a.pulse = progress.NewPulse(e.Now, a.interrupted)
+		ctx: context.Background(), stopProgress: func() {}}
+	a.pulse = progress.NewPulse(e.Now, a.interruptError)
 	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
-	a.bare, a.Over = e.FS, a.pulse.Watch
+	a.disk, a.Over = e.FS, a.pulse.Watch
 	a.FS = a.Over(e.FS)
-	a.Stderr = talker{s: a.screen, w: e.Stderr, filter: new(filter)}
-	stdout := talker{s: a.screen, w: e.Stdout}
+	a.Stderr = screenWriter{s: a.screen, w: e.Stderr, filter: new(filter)}
+	stdout := screenWriter{s: a.screen, w: e.Stdout}
 	if a.Format().Terminal {
 		stdout.filter = new(filter)
 	}
@@ -148,11 +155,11 @@ func New(e Env) *App {
 // Layer puts a file system between the commands and the disk.
 func (a *App) Layer(over func(base.FS) base.FS) {
 	a.Over = func(disk base.FS) base.FS { return a.pulse.Watch(over(disk)) }
-	a.FS = a.Over(a.bare)
+	a.FS = a.Over(a.disk)
 }
 
 // Disk returns the file system without layers.
-func (a *App) Disk() base.FS { return a.bare }
+func (a *App) Disk() base.FS { return a.disk }
 
 func (a *App) addFlags(f *pflag.FlagSet) {
 	f.SortFlags = false
@@ -168,7 +175,8 @@ func (a *App) addFlags(f *pflag.FlagSet) {
 	a.Hosts.addFlags(f)
 }
 
-// begin checks the common flags.
+// begin runs before every command. It checks the common flags, opens the log, and starts the
+// progress display.
 func (a *App) begin(cmd *cobra.Command, args []string) error {
 	if a.Threads < 1 {
 		return Usagef("--threads must be at least 1")
@@ -181,26 +189,26 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	if a.Limit != nil {
 		a.Limit(a.Threads, int64(a.Memory))
 	}
-	a.understood, a.cmd, a.operands = true, cmd, args
+	a.parsed, a.cmd, a.operands = true, cmd, args
 	a.Hosts.typed = a.typedFlags()
 	if err := a.checkFlagHosts(args); err != nil {
 		return err
 	}
 	if a.logFile != "" {
 		// The log tells of an interruption, too.
-		if err := a.Log.open(a.bare, a.logFile); err != nil {
+		if err := a.Log.open(a.disk, a.logFile); err != nil {
 			return err
 		}
 		a.Log.Info("tikv-repair starts", "version", a.Version, "command", cmd.Name(), "args",
 			strings.Join(args, " "))
 	}
 	a.warnRepeated()
-	a.beats = a.beat(cmd.Name())
+	a.stopProgress = a.startProgress(cmd.Name())
 	return nil
 }
 
-// interrupted is the error of a run that has been asked to end.
-func (a *App) interrupted() error {
+// interruptError returns an error once the run has been asked to end, and nil before.
+func (a *App) interruptError() error {
 	select {
 	case <-a.ctx.Done():
 		return &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: context.Cause(a.ctx)}
@@ -217,31 +225,32 @@ func (a *App) Run(ctx context.Context, args []string) int {
 		a.Root.SetArgs(args)
 		err = a.Root.ExecuteContext(ctx)
 		err = a.endSessions(cmp.Or(err, a.flush(a.errorLines(cmp.Or(err, a.failed)))))
-		a.countUntold()
+		a.printHiddenDamage()
 		if a.Hosts.Close != nil {
 			a.Hosts.Close()
 		}
 	}
 	// Most runs make no temporary directory. If its place cannot be read, this run has made none.
-	if ok, e := base.Exists(a.bare, a.Temp); e == nil && ok {
-		if e := a.bare.RemoveAll(a.Temp); e != nil && err == nil {
+	if ok, e := base.Exists(a.disk, a.Temp); e == nil && ok {
+		if e := a.disk.RemoveAll(a.Temp); e != nil && err == nil {
 			err = base.IO("remove", a.Temp, e)
 		}
 	}
-	a.beats()
+	a.stopProgress()
 	if err == nil {
 		err = a.failed
 	}
 	if a.Judge != nil {
 		err = a.Judge(err)
 	}
-	if err != nil && !a.understood && ExitStatus(err) == exitBug {
+	if err != nil && !a.parsed && ExitStatus(err) == exitBug {
 		// Errors of cobra and pflag are about the command line.
 		err = &base.Error{Class: base.ErrUsage, Op: "usage", Reason: err.Error(),
 			Advice: a.nextCommand(err)}
 	}
-	if bare := !errors.As(err, new(*base.Error)); a.pulse.Refused() &&
-		ExitStatus(err) != exitInterrupted || bare && errors.Is(err, context.Canceled) {
+	unclassified := !errors.As(err, new(*base.Error))
+	hidesInterrupt := a.pulse.Refused() && ExitStatus(err) != exitInterrupted
+	if hidesInterrupt || unclassified && errors.Is(err, context.Canceled) {
 		// After Ctrl-C, file operations fail. The command may report this as another error, or as a
 		// problem in a file.
 		err = &base.Error{Class: base.ErrInterrupted, Op: "interrupted", Err: err,
@@ -251,8 +260,8 @@ func (a *App) Run(ctx context.Context, args []string) int {
 	if errors.Is(err, syscall.EPIPE) { // nobody reads any more
 		err, status = nil, 128+int(syscall.SIGPIPE)
 	}
-	if a.Hosts.far != nil {
-		*a.Hosts.far = err
+	if a.Hosts.runErr != nil {
+		*a.Hosts.runErr = err
 	} else if err != nil {
 		if err != a.told {
 			a.PrintError(err)
@@ -273,7 +282,7 @@ func (a *App) Run(ctx context.Context, args []string) int {
 func (a *App) Say(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
 	if !a.Quiet {
-		a.tell(remark(msg))
+		a.printMessage(remark(msg))
 	}
 	a.Log.Info(msg)
 }
@@ -281,7 +290,7 @@ func (a *App) Say(format string, args ...any) {
 // SayDoc is Say for a document.
 func (a *App) SayDoc(d *Doc) {
 	if !a.Quiet {
-		a.tell(d.blocks...)
+		a.printMessage(d.blocks...)
 	}
 	a.Log.Info(d.String())
 }
@@ -290,7 +299,7 @@ func (a *App) SayDoc(d *Doc) {
 func (a *App) SayNext(format string, args ...any) {
 	a.Next = advice.Say(format, args...)
 	if !a.Quiet {
-		a.tell(line{text: a.Next})
+		a.printMessage(line{text: a.Next})
 	}
 	a.Log.Info(a.Spell(a.Next).String())
 }
@@ -298,7 +307,7 @@ func (a *App) SayNext(format string, args ...any) {
 // Warn prints a warning on standard error, even with --quiet, and writes it into the log.
 func (a *App) Warn(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
-	a.tell(message{problem.Warning, msg})
+	a.printMessage(message{problem.Warning, msg})
 	a.Log.Warn(msg)
 }
 

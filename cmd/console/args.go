@@ -70,11 +70,11 @@ func (a *App) mayBeValue(arg string) bool {
 	if strings.HasPrefix(arg, "-") || strings.Contains(arg, "/") {
 		return false
 	}
-	there, _ := base.Exists(a.bare, arg)
+	there, _ := base.Exists(a.disk, arg)
 	return !there
 }
 
-// warnRepeated names the flags that take one value and were given different ones.
+// warnRepeated warns of each flag that takes one value, and was given different values.
 func (a *App) warnRepeated() {
 	last := map[string]string{}
 	for _, f := range a.Hosts.typed {
@@ -83,7 +83,7 @@ func (a *App) warnRepeated() {
 			continue
 		}
 		name := f.Name
-		if f.besideStore() { // each host has a value of its own
+		if f.isPathOnStoreHost() { // each host has a value of its own
 			name += ":" + remote.Parse(f.value).Host
 		}
 		if old, given := last[name]; given && old != f.value && f.NoOptDefVal == "" {
@@ -93,8 +93,8 @@ func (a *App) warnRepeated() {
 	}
 }
 
-// distinct refuses two paths of one directory.
-func distinct(dirs []string) error {
+// checkDistinctDirs refuses two paths of one directory.
+func checkDistinctDirs(dirs []string) error {
 	for i, dir := range dirs {
 		same := slices.IndexFunc(dirs[:i], func(other string) bool {
 			return other != dir && base.SameDir(base.NewOS(), other, dir)

@@ -24,9 +24,9 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 	if err := a.flush(1); err != nil {
 		return false, err
 	}
-	a.screen.ask(true)
+	a.screen.setAsking(true)
 	fmt.Fprintf(a.Stderr, "%s Type yes to go on: ", question)
-	defer a.screen.ask(false)
+	defer a.screen.setAsking(false)
 	type answer struct {
 		line string
 		err  error
@@ -40,7 +40,7 @@ func (a *App) Ask(question string, yes bool) (bool, error) {
 	select {
 	case <-a.ctx.Done():
 		fmt.Fprintln(a.Stderr)
-		return false, a.interrupted()
+		return false, a.interruptError()
 	case got := <-answered:
 		if got.err != nil && got.err != io.EOF {
 			return false, base.IO("read", "the answer", got.err)

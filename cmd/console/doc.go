@@ -151,12 +151,12 @@ func (d *Doc) Verdict(m Mark, format string, args ...any) {
 }
 
 // Verbose returns a part that only --verbose and the page show.
-func (d *Doc) Verbose() *Doc { return d.only(true) }
+func (d *Doc) Verbose() *Doc { return d.addDetail(true) }
 
 // Brief returns a part that --verbose and the page leave out, such as "12 more".
-func (d *Doc) Brief() *Doc { return d.only(false) }
+func (d *Doc) Brief() *Doc { return d.addDetail(false) }
 
-func (d *Doc) only(verbose bool) *Doc {
+func (d *Doc) addDetail(verbose bool) *Doc {
 	p := detail{verbose, new(Doc)}
 	d.add(p)
 	return p.body

@@ -74,7 +74,7 @@ const ExitHelp = `Exit status:
 `
 
 // PrintError prints an error and its next step on standard error.
-func (a *App) PrintError(err error) { a.tell(a.errorBlocks(err)...) }
+func (a *App) PrintError(err error) { a.printMessage(a.errorBlocks(err)...) }
 
 func (a *App) errorBlocks(err error) []block {
 	return []block{message{problem.Error, err.Error()}, nextStep(a.NextStep(err))}
@@ -82,7 +82,7 @@ func (a *App) errorBlocks(err error) []block {
 
 // errorLines returns how many lines the error of the run will take.
 func (a *App) errorLines(err error) int {
-	if err == nil || err == a.told || a.result == nil {
+	if err == nil || err == a.told || a.pendingDoc == nil {
 		return 0
 	}
 	return linesOf((&Doc{blocks: a.errorBlocks(err)}).Text(a.messageFormat()))

@@ -23,8 +23,8 @@ type FarStores interface {
 	Local(dir string) *ask.Local
 }
 
-// beginning tells a far end how the control host reaches it, and gives it its flags.
-type beginning struct {
+// beginRequest tells a far end how the control host reaches it, and gives it its flags.
+type beginRequest struct {
 	At      remote.Address
 	Carried []advice.Arg // see Hosts.carried
 	Flags   []string
@@ -36,11 +36,16 @@ var (
 	askEnd   = ask.New("end", (*farEnd).end)
 )
 
-// farEnd is the state of a session on its host.
+// farEnd is the state of this program when it serves a store on another host.
+//
+// The control host is the machine on which the operator types the command. For each HOST:DIR it
+// starts this program on HOST: that process is the far end. Their session consists of askBegin, the
+// questions of the command, and askEnd.
 type farEnd struct {
 	server *remote.Server
 	app    *App
-	at     atomic.Pointer[ask.Local]
+	// at answers the questions. It knows only the farEnd until begin replaces it with the store.
+	at atomic.Pointer[ask.Local]
 }
 
 // ServeFar is the far end of a session. It returns when the link ends.
@@ -58,11 +63,11 @@ func ServeFar(ctx context.Context, e Env, add func(*App), pipes io.ReadWriteClos
 
 // begin starts a run that lasts until the session ends. Its questions use the App as commands do.
 // It leaves the progress and the error of the run to the control host.
-func (f *farEnd) begin(_ context.Context, b beginning) (ask.None, error) {
+func (f *farEnd) begin(_ context.Context, b beginRequest) (ask.None, error) {
 	a, s := f.app, f.server
 	ready, end, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	var failed error
-	a.progress, a.Hosts.far, a.Hosts.notes, a.Hosts.origin = "none", &failed, s.Notes(), &b
+	a.progress, a.Hosts.runErr, a.Hosts.notes, a.Hosts.origin = "none", &failed, s.Notes(), &b
 	a.Hosts.Stores.AddFlags(a.Root.Flags())
 	a.Root.RunE = func(*cobra.Command, []string) error {
 		s.Show(a.pulse.Sign)
@@ -88,7 +93,7 @@ func (f *farEnd) begin(_ context.Context, b beginning) (ask.None, error) {
 }
 
 // end frees the locks, and returns the error of the far end's own run. failed is the error of the
-// control host. If App.Judge replaces it, the answer has the new one.
+// control host. If App.Judge replaces that error, judged is the replacement.
 func (f *farEnd) end(_ context.Context, failed *base.Portable) (judged *base.Portable, _ error) {
 	if a, err := f.app, failed.Unpack(); err != nil && a.Judge != nil {
 		if replaced := a.Judge(err); replaced != err {

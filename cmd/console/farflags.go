@@ -13,9 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// typedFlag is a flag as the operator has typed it.
+// typedFlag is one occurrence of a flag on the command line. The run passes such flags on to
+// suggested commands, and to the far ends: the processes that serve stores on other hosts.
 type typedFlag struct {
 	*pflag.Flag
+	// value is the text as typed, before the flag has parsed it or made a path absolute.
 	value string
 }
 
@@ -29,9 +31,9 @@ func (a *App) typedFlags() (all []typedFlag) {
 	return all
 }
 
-// besideStore tells whether the flag names a path on the host of the store, as PATH or HOST:PATH.
-// So master keys stay there.
-func (f typedFlag) besideStore() bool {
+// isPathOnStoreHost tells whether the flag names a path on the host of the store, as PATH or
+// HOST:PATH. The far end opens such a path, so a master key never leaves its host.
+func (f typedFlag) isPathOnStoreHost() bool {
 	switch f.Value.(type) {
 	case *Directory, *Directories:
 		return f.Name != "output"
@@ -39,9 +41,9 @@ func (f typedFlag) besideStore() bool {
 	return f.Name == "config" || f.Name == "master-key-file"
 }
 
-// on returns the flag for the far end of s; nothing if it names a path on another host.
-func (f typedFlag) on(s *remote.Session) []string {
-	if at := remote.Parse(f.value); f.besideStore() && f.value != "" {
+// argsFor returns the flag for the far end of s; nothing if it names a path on another host.
+func (f typedFlag) argsFor(s *remote.Session) []string {
+	if at := remote.Parse(f.value); f.isPathOnStoreHost() && f.value != "" {
 		if at.Remote() && at.Host != s.Host {
 			return nil
 		}
@@ -50,10 +52,10 @@ func (f typedFlag) on(s *remote.Session) []string {
 	return []string{"--" + f.Name + "=" + f.value}
 }
 
-// folders returns the folders of --look-in on the host of s.
-func (h *Hosts) folders(s *remote.Session) (paths []string) {
+// lookInFolders returns the folders of --look-in on the host of s.
+func (h *Hosts) lookInFolders(s *remote.Session) (paths []string) {
 	for _, f := range h.typed {
-		if on := f.on(s); f.Name == "look-in" && f.value != "" && on != nil {
+		if on := f.argsFor(s); f.Name == "look-in" && f.value != "" && on != nil {
 			paths = append(paths, strings.TrimPrefix(on[0], "--look-in="))
 		}
 	}
@@ -79,13 +81,13 @@ func (a *App) checkFlagHosts(args []string) error {
 	})
 	a.Hosts.farStores = far
 	for _, f := range a.Hosts.typed {
-		if f.besideStore() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
+		if f.isPathOnStoreHost() && far && descriptor.MatchString(remote.Parse(f.value).Dir) {
 			return &base.Error{Class: base.ErrUsage, Op: "usage",
 				Reason: fmt.Sprintf("--%s %s: this path is looked for on the host of the store, "+
 					"so it cannot be a pipe of this machine", f.Name, f.value),
 				Advice: advice.Words("name a file on that host")}
 		}
-		if !f.besideStore() || deployed {
+		if !f.isPathOnStoreHost() || deployed {
 			continue
 		}
 		place, err := Place(f.value)

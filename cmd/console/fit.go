@@ -21,14 +21,15 @@ const (
 	Columns = 160
 )
 
-// Roomy is the room of a document that fits its screen. A fuller screen has less, down to 0.
+// Roomy is the highest room. Room is a level of detail, not a number of lines: Doc.Text renders a
+// document with room Roomy, and then with less and less, down to 0, until the text fits.
 const Roomy = 5
 
-// fitted is a part that depends on the room.
-type fitted func(d *Doc, room int)
+// fittedPart is a block that builds its content anew for each room.
+type fittedPart func(d *Doc, room int)
 
 // Fit adds a part that build makes for a given room. It may be built several times.
-func (d *Doc) Fit(build func(d *Doc, room int)) { d.add(fitted(build)) }
+func (d *Doc) Fit(build func(d *Doc, room int)) { d.add(fittedPart(build)) }
 
 // IfRoom returns a part that is left out if the screen has less room than this.
 func (d *Doc) IfRoom(least int) *Doc {
@@ -45,13 +46,13 @@ func (d *Doc) IfRoom(least int) *Doc {
 // full screen, and counts the others.
 func (d *Doc) List(n, limit int, add func(d *Doc, i int)) {
 	d.Fit(func(d *Doc, room int) {
-		shown := share(n, limit, room)
+		shown := shownCount(n, limit, room)
 		for i := range shown {
 			add(d, i)
 		}
 		if shown < n {
 			d.Brief().Line("%s", andMore(n-shown))
-			d.add(detail{true, &Doc{blocks: []block{fitted(func(d *Doc, _ int) {
+			d.add(detail{true, &Doc{blocks: []block{fittedPart(func(d *Doc, _ int) {
 				for i := shown; i < n; i++ {
 					add(d, i)
 				}
@@ -60,8 +61,8 @@ func (d *Doc) List(n, limit int, add func(d *Doc, i int)) {
 	})
 }
 
-// share returns how many of n entries a list with this limit shows.
-func share(n, limit, room int) int {
+// shownCount returns how many of n entries a list with this limit shows.
+func shownCount(n, limit, room int) int {
 	if shown := max(limit*room/Roomy, 1); shown+1 < n {
 		return shown
 	}
@@ -77,8 +78,8 @@ func (d *Doc) Text(f Format) string {
 	}
 	for room := Roomy; ; room-- {
 		r := renderer{Format: f, room: room, data: d.Data}
-		r.doc(d)
-		for _, l := range r.last {
+		r.writeDoc(d)
+		for _, l := range r.results {
 			r.gap = r.gap || strings.Contains(r.out.String(), "\n\n")
 			l.render(&r)
 		}
@@ -91,8 +92,10 @@ func (d *Doc) Text(f Format) string {
 
 func linesOf(text string) int { return strings.Count(text, "\n") }
 
-// A word is what no line break divides. The spaces before it are dropped at a break.
+// A word is a piece of text that no line break divides.
 type word struct {
+	// spaces counts the spaces before the word; a line break drops them. width counts the columns
+	// of text, without its colour codes.
 	spaces, width int
 	text          string
 }
@@ -101,9 +104,9 @@ type word struct {
 var quotedCommand = regexp.MustCompile(`(?:^|: )((?:tikv-repair|tikv-ctl|pd-ctl|pd-recover|` +
 	`pd-server|etcdctl|curl|tiup|kubectl|ssh|scp|rsync|chown|mv|cp) .*?)(?: shows |$)`)
 
-// clauses joins the words of each clause that fits into a line. Lines then break between clauses,
-// and grep still finds a phrase.
-func clauses(words []word, width int) (out []word) {
+// joinClauses joins the words of each clause that fits into a line. Lines then break between
+// clauses, and grep still finds a phrase.
+func joinClauses(words []word, width int) (out []word) {
 	for from, i := 0, 0; i < len(words); i++ {
 		if t := words[i].text; i+1 < len(words) && !strings.HasSuffix(t, ";") &&
 			!strings.HasSuffix(t, ":") && !strings.HasSuffix(t, ".") {

@@ -51,8 +51,8 @@ func (l *List) Set(text string) error {
 func (l *List) Type() string   { return "list" }
 func (l *List) String() string { return strings.Join(*l, ",") }
 
-// SplitList returns the values of a list. Quotes, and brackets around the whole list, may have been
-// copied with it. Backquotes keep a name of SQL together, and stay.
+// SplitList returns the values of a list. Quotes, and brackets around the entire list, may have
+// been copied with it. Backquotes keep a name of SQL together, and stay.
 func SplitList(text string) []string {
 	text = strings.Trim(text, " \t\r\n\"'")
 	if inner, ok := strings.CutPrefix(text, "["); ok {
@@ -114,7 +114,7 @@ func DirArgs(many bool) cobra.PositionalArgs {
 		if cmd.Flag("dry-run") == nil { // only a repair locks a store against itself
 			return nil
 		}
-		return distinct(args)
+		return checkDistinctDirs(args)
 	}
 }
 

@@ -73,7 +73,7 @@ func helpText(cmd *cobra.Command, all bool) string {
 	if cmd.HasParent() {
 		fmt.Fprintf(&b, "\nUsage:\n  %s\n", cmd.UseLine())
 	}
-	commandsText(&b, cmd, all)
+	writeCommands(&b, cmd, all)
 	if cmd.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
 	}
@@ -89,10 +89,10 @@ func helpText(cmd *cobra.Command, all bool) string {
 			flags.AddFlag(recover.Flag(name))
 		}
 	}
-	flagsText(&b, "Flags", flags)
+	writeFlags(&b, "Flags", flags)
 	switch {
 	case all:
-		flagsText(&b, "Flags of all commands", cmd.InheritedFlags())
+		writeFlags(&b, "Flags of all commands", cmd.InheritedFlags())
 		b.WriteString("\n" + ExitHelp)
 	case cmd.HasParent():
 		fmt.Fprintf(&b, "\nAll flags and details: %s --help --verbose\n", cmd.CommandPath())
@@ -113,9 +113,9 @@ func helpText(cmd *cobra.Command, all bool) string {
 	return text + b.String()
 }
 
-// commandsText lists the commands below cmd. Unless all is set, it only names those after the first
-// group.
-func commandsText(b *strings.Builder, cmd *cobra.Command, all bool) {
+// writeCommands lists the commands below cmd. Unless all is set, it only names those after the
+// first group.
+func writeCommands(b *strings.Builder, cmd *cobra.Command, all bool) {
 	for i, g := range cmd.Groups() {
 		var names []string
 		var lines strings.Builder
@@ -146,7 +146,7 @@ func FlagsText(flags *pflag.FlagSet, columns int) string {
 	return flags.FlagUsagesWrapped(columns)
 }
 
-func flagsText(b *strings.Builder, title string, flags *pflag.FlagSet) {
+func writeFlags(b *strings.Builder, title string, flags *pflag.FlagSet) {
 	if flags.HasAvailableFlags() {
 		fmt.Fprintf(b, "\n%s:\n%s", title, FlagsText(flags, helpWidth))
 	}

@@ -62,39 +62,51 @@ func (p *OnePlace) Set(text string) error {
 func (p *OnePlace) Type() string   { return "directory" }
 func (p *OnePlace) String() string { return string(*p) }
 
-// Hosts are the links of a run to stores on other hosts.
+// Hosts are the links of a run to stores on other hosts. Each such store is served by a far end: a
+// process of this program on the store's host. The operator's machine is the control host.
 type Hosts struct {
 	// Stores gives far ends their stores.
 	Stores FarStores
-	// Route is that of remote.Options.
+	// Route says how to reach an address. It is passed on as remote.Options.Route.
 	Route func(context.Context, remote.Address) (remote.Route, error)
 	// Close is called after the last session of the run has ended; it may be nil.
 	Close func()
 	// Shorten leaves out of a suggested command what the hostFlags imply; it may be nil.
 	Shorten func([]advice.Arg) []advice.Arg
 
+	// flags are the flags of all commands, among them --rsh and --remote-path. addFlags sets them.
 	flags *pflag.FlagSet
+	// typed are the flags of the command line, in its order. App.begin sets them.
 	typed []typedFlag
 	// farStores: the command line has a store on another host. checkFlagHosts sets it.
 	farStores bool
 
-	// These are set at a far end. far gets the error of the run, which the control host prints.
-	origin *beginning
+	// origin is the request that has started this far end, and notes carries messages to the
+	// control host. farEnd.begin sets both; on the control host they are nil.
+	origin *beginRequest
 	notes  io.Writer
-	damage damageTold
-	far    *error
+	// damage counts the problems of SayDamage, on the control host.
+	damage damageTally
+	// runErr is set only at a far end. Run stores its error there, for the control host to print.
+	runErr *error
 
-	logins  remote.Logins
-	mu      sync.Mutex
-	links   []*link
-	repeats map[string]int // see Repeat
+	// logins is shared by all sessions, until Disconnect.
+	logins remote.Logins
+	// mu guards damage, links and repeats.
+	mu sync.Mutex
+	// links has each session that TryReach has tried to start since the last Disconnect.
+	links []*link
+	// repeats counts the messages of Repeat, by kind.
+	repeats map[string]int
 }
 
-// link is a session, or the error of its start.
+// link is the session with one remote store.
 type link struct {
 	*remote.Session
 	arg, name string // as typed, and with the absolute path
-	err       error
+	// err is set by TryReach if the far end has not started, or if another argument names the same
+	// directory.
+	err error
 }
 
 func (h *Hosts) addFlags(f *pflag.FlagSet) {
@@ -113,13 +125,13 @@ func (a *App) remoteOptions() remote.Options {
 	o.Program = flag("remote-path", "TIKV_REPAIR_REMOTE_PATH")
 	if a.Answers {
 		o.Prompt = func() func() {
-			a.screen.ask(true)
+			a.screen.setAsking(true)
 			a.screen.clear()
 			restore := keepTerminal(a.Stdin) // an ssh that is killed leaves the echo off
-			return func() { restore(); a.screen.ask(false) }
+			return func() { restore(); a.screen.setAsking(false) }
 		}
 	}
-	o.Note, o.Folders, o.Logins = a.printNotes, a.Hosts.folders, &a.Hosts.logins
+	o.Note, o.Folders, o.Logins = a.printNotes, a.Hosts.lookInFolders, &a.Hosts.logins
 	return o
 }
 
@@ -192,7 +204,7 @@ func (a *App) refuseAliases(args []string, links []*link) {
 	names := map[string]string{}
 	for i, l := range links {
 		if l == nil {
-			names[base.DirID(a.bare, args[i])] = args[i]
+			names[base.DirID(a.disk, args[i])] = args[i]
 		}
 	}
 	for _, l := range links {
@@ -218,19 +230,20 @@ func (a *App) beginFar(s *remote.Session, stores int) error {
 		a.Warn("%s belongs to another user (%s): if its files cannot be opened, log in as their "+
 			"owner or as root, or allow sudo without a password", s, s.NoSudo)
 	}
-	return askBegin.Do(a.ctx, ask.Remote(s), a.beginning(s, stores))
+	return askBegin.Do(a.ctx, ask.Remote(s), a.newBeginRequest(s, stores))
 }
 
 // storeFlags are the flags that a far end gets, besides those that name a path on its host.
 var storeFlags = []string{"threads", "quiet", "verbose", "without-manifest", "master-key-command"}
 
-// beginning returns the flags of a far end. It shares the memory of its host with other stores.
-func (a *App) beginning(s *remote.Session, stores int) beginning {
+// newBeginRequest returns the first request to a far end. stores is the number of stores on its
+// host, which share --memory.
+func (a *App) newBeginRequest(s *remote.Session, stores int) beginRequest {
 	memory := max(uint64(a.Memory)/uint64(stores), min(uint64(a.Memory), 128<<20))
-	b := beginning{s.Address, a.Hosts.carried(), []string{fmt.Sprint("--memory=", memory)}}
+	b := beginRequest{s.Address, a.Hosts.carriedFlags(), []string{fmt.Sprint("--memory=", memory)}}
 	for _, f := range a.Hosts.typed {
-		if f.besideStore() || slices.Contains(storeFlags, f.Name) {
-			b.Flags = append(b.Flags, f.on(s)...)
+		if f.isPathOnStoreHost() || slices.Contains(storeFlags, f.Name) {
+			b.Flags = append(b.Flags, f.argsFor(s)...)
 		}
 	}
 	return b

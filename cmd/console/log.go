@@ -26,11 +26,14 @@ import (
 type logger struct {
 	now func() time.Time
 
-	mu   sync.Mutex // hosts send their messages at any time
+	mu sync.Mutex // hosts send their messages at any time
+	// f and path are set by open. f is nil without --log-file, and after close.
 	f    vfs.File
 	path string
-	off  int64
-	err  error
+	// off is the end of the file, where the next line is written.
+	off int64
+	// err is the first error of a write. It stops the log, and close returns it.
+	err error
 }
 
 func (l *logger) open(fs base.FS, path string) error {
@@ -46,11 +49,11 @@ func (l *logger) open(fs base.FS, path string) error {
 	return base.IO("open log", path, err)
 }
 
-func (l *logger) Info(msg string, kv ...string)  { l.line("INFO", msg, kv) }
-func (l *logger) Warn(msg string, kv ...string)  { l.line("WARN", msg, kv) }
-func (l *logger) Error(msg string, kv ...string) { l.line("ERROR", msg, kv) }
+func (l *logger) Info(msg string, kv ...string)  { l.writeLine("INFO", msg, kv) }
+func (l *logger) Warn(msg string, kv ...string)  { l.writeLine("WARN", msg, kv) }
+func (l *logger) Error(msg string, kv ...string) { l.writeLine("ERROR", msg, kv) }
 
-func (l *logger) line(level, msg string, kv []string) {
+func (l *logger) writeLine(level, msg string, kv []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.f == nil || l.err != nil {

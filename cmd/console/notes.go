@@ -11,7 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// note is a message of a far end. One with a kind is counted on the control host.
+// note is a message that a far end, the process beside a remote store, sends to the control host.
+// It is plain Text, a call of Repeat (Kind is set), or a call of SayDamage (Damage is set). The
+// control host counts the last two for all stores together.
 type note struct {
 	Text    string
 	Kind    string        `json:",omitempty"`
@@ -50,11 +52,13 @@ func (a *App) repeat(n note) {
 	}
 }
 
-// damageTold is what a run has printed about damage, and what it has only counted.
-type damageTold struct {
+// damageTally records which problems sayDamage has printed, and which it has only counted.
+type damageTally struct {
+	// shown counts the printed problems. names and steps have their names and next steps.
 	shown        int
 	names, steps map[string]bool
-	untold       map[string]int // by name
+	// hidden counts the other problems by name, until printHiddenDamage reports them.
+	hidden map[string]int
 }
 
 // SayDamage prints damage that a command has met while it read a store. Without --verbose, it
@@ -74,11 +78,11 @@ func (a *App) sayDamage(host string, p problem.JSON) {
 	a.Hosts.mu.Lock()
 	t := &a.Hosts.damage
 	if t.names == nil {
-		t.names, t.steps, t.untold = map[string]bool{}, map[string]bool{}, map[string]int{}
+		t.names, t.steps, t.hidden = map[string]bool{}, map[string]bool{}, map[string]int{}
 	}
 	hide := !a.Verbose && t.shown >= problemsShown && t.names[p.Name]
 	if hide {
-		t.untold[p.Name]++
+		t.hidden[p.Name]++
 	} else {
 		t.shown, t.names[p.Name] = t.shown+1, true
 		if t.steps[p.Next] && !a.Verbose {
@@ -94,17 +98,18 @@ func (a *App) sayDamage(host string, p problem.JSON) {
 	if host != "" {
 		p.Where = host + p.Where
 	}
-	a.tell(problems{list: []problem.JSON{p}})
+	a.printMessage(problems{list: []problem.JSON{p}})
 }
 
-// countUntold ends the list of SayDamage.
-func (a *App) countUntold() {
+// printHiddenDamage prints how many problems of each name SayDamage has left out, and resets these
+// counts.
+func (a *App) printHiddenDamage() {
 	a.Hosts.mu.Lock()
-	untold := maps.Clone(a.Hosts.damage.untold)
-	clear(a.Hosts.damage.untold)
+	hidden := maps.Clone(a.Hosts.damage.hidden)
+	clear(a.Hosts.damage.hidden)
 	a.Hosts.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(untold)) {
-		a.tell(remark(moreProblems(untold[name], name)))
+	for _, name := range slices.Sorted(maps.Keys(hidden)) {
+		a.printMessage(remark(moreProblems(hidden[name], name)))
 	}
 }
 
@@ -128,7 +133,7 @@ func (a *App) printNotes(s *remote.Session, notes string) {
 			continue
 		}
 		for line := range strings.Lines(n.Text) {
-			a.tell(remark(host + strings.TrimSuffix(line, "\n")))
+			a.printMessage(remark(host + strings.TrimSuffix(line, "\n")))
 		}
 		a.Log.Info(strings.TrimSpace(n.Text), "host", s.Host)
 	}

@@ -11,6 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 )
 
+// This file prints results and messages. A result waits until the command ends or prompts, so that
+// its verdict comes after all warnings. It is then shortened to the lines that the messages have
+// left of the screen; fit.go has the rules.
+
 // WriterFunc is an io.Writer that takes all bytes or fails.
 type WriterFunc func([]byte) error
 
@@ -24,18 +28,18 @@ func (f WriterFunc) Write(p []byte) (int, error) {
 // Record also writes to w all that the run prints from now on, except the progress.
 func (a *App) Record(w io.Writer) {
 	for _, to := range []*io.Writer{&a.Stdout, &a.Stderr} {
-		if t, ok := (*to).(talker); ok {
-			t.copied = w
+		if t, ok := (*to).(screenWriter); ok {
+			t.transcript = w
 			*to = t
 		}
 	}
 }
 
-// whole returns an error if the run was interrupted: later file operations failed, and the output
-// would be incomplete.
-func (a *App) whole() error {
+// checkNotInterrupted returns an error if the run was interrupted: later file operations failed,
+// and the output would be incomplete.
+func (a *App) checkNotInterrupted() error {
 	if a.pulse.Refused() {
-		return a.interrupted()
+		return a.interruptError()
 	}
 	return nil
 }
@@ -45,10 +49,10 @@ type Advised interface{ Spell(advice.Speller) }
 
 // PrintJSON prints the one document of --json.
 func (a *App) PrintJSON(v any) error {
-	if err := a.whole(); err != nil {
+	if err := a.checkNotInterrupted(); err != nil {
 		return err
 	}
-	if d, ok := v.(Advised); ok && len(a.Hosts.carried()) > 0 {
+	if d, ok := v.(Advised); ok && len(a.Hosts.carriedFlags()) > 0 {
 		d.Spell(a.Spell)
 	}
 	e := json.NewEncoder(a.Stdout)
@@ -110,8 +114,9 @@ func (a *App) messageFormat() Format {
 	return f
 }
 
-// tell prints a message. There is no other place to tell that this fails.
-func (a *App) tell(blocks ...block) {
+// printMessage prints blocks on standard error. It drops a write error, which could not be shown
+// anywhere.
+func (a *App) printMessage(blocks ...block) {
 	_ = a.putDoc(a.Stderr, &Doc{blocks: blocks}, a.messageFormat())
 }
 
@@ -121,38 +126,42 @@ func (a *App) OutputDoc(v any, d *Doc) error {
 	if a.JSON {
 		return a.PrintJSON(v)
 	}
-	return a.hold(d)
+	return a.queueResult(d)
 }
 
-func (a *App) hold(d *Doc) error {
-	if err := cmp.Or(a.whole(), a.flush(0)); err != nil {
+// queueResult keeps d for the next flush, after it has printed an earlier result. The writer of
+// Record gets d at once.
+func (a *App) queueResult(d *Doc) error {
+	if err := cmp.Or(a.checkNotInterrupted(), a.flush(0)); err != nil {
 		return err
 	}
 	if next := d.next(); next != nil {
 		a.Next = next
 	}
-	a.result = d
+	a.pendingDoc = d
 	return a.copyDoc(a.Stdout, d, a.Format())
 }
 
 // ResultSays tells whether the document that waits for the end of the command has some words.
 func (a *App) ResultSays(words string) bool {
-	return a.result != nil && strings.Contains(a.result.String(), words)
+	return a.pendingDoc != nil && strings.Contains(a.pendingDoc.String(), words)
 }
 
-// flush prints what waits for the end of a screen, and leaves some lines free.
+// flush prints the counts of hidden damage, and the queued result. It shortens the result so that
+// free lines of the screen remain.
 func (a *App) flush(free int) error {
-	a.countUntold()
-	d := a.result
-	a.result = nil
+	a.printHiddenDamage()
+	d := a.pendingDoc
+	a.pendingDoc = nil
 	if d == nil {
 		return nil
 	}
-	return base.IO("write", "the output", a.write(a.Stdout, d, a.fitting(a.Format(), free)))
+	return base.IO("write", "the output", a.write(a.Stdout, d, a.limitToScreen(a.Format(), free)))
 }
 
-// fitting gives a format the rest of the screen. Many messages do not take more than half of it.
-func (a *App) fitting(f Format, free int) Format {
+// limitToScreen limits f to the unused lines of the screen, less free lines. However many messages
+// were printed, f gets at least half a screen.
+func (a *App) limitToScreen(f Format, free int) Format {
 	f.Lines = max(Lines-int(a.printed.Load())-free, Lines/2)
 	return f
 }
@@ -162,7 +171,7 @@ const verdictLines = 5
 
 // PrintDoc prints a result on standard output at once.
 func (a *App) PrintDoc(d *Doc) error {
-	if err := a.hold(d); err != nil {
+	if err := a.queueResult(d); err != nil {
 		return err
 	}
 	return a.flush(verdictLines)
@@ -172,7 +181,7 @@ func (a *App) PrintDoc(d *Doc) error {
 func (a *App) ShowDoc(d *Doc) {
 	// If nobody reads, to print the result fails, too.
 	_ = a.flush(0)
-	switch f := a.fitting(a.Format(), verdictLines); {
+	switch f := a.limitToScreen(a.Format(), verdictLines); {
 	case a.Quiet:
 	case a.JSON:
 		f.Colors = a.Terminal && a.Colors
@@ -183,29 +192,31 @@ func (a *App) ShowDoc(d *Doc) {
 	a.printed.Store(0)
 }
 
+// putDoc prints d, and copies it to the writer of Record.
 func (a *App) putDoc(w io.Writer, d *Doc, f Format) error {
 	return cmp.Or(a.write(w, d, f), a.copyDoc(w, d, f))
 }
 
+// write prints d, and counts its lines. The writer of Record gets no copy.
 func (a *App) write(w io.Writer, d *Doc, f Format) error {
 	text := d.Text(f)
 	a.printed.Add(int64(linesOf(text)))
-	if t, ok := w.(talker); ok {
+	if t, ok := w.(screenWriter); ok {
 		return t.put(nil, []byte(text))
 	}
 	_, err := io.WriteString(w, text)
 	return err
 }
 
-// copyDoc gives the page a document with all details.
+// copyDoc writes d with all details to the writer of Record, for --html. It prints nothing.
 func (a *App) copyDoc(w io.Writer, d *Doc, f Format) error {
-	t, ok := w.(talker)
-	if !ok || t.copied == nil {
+	t, ok := w.(screenWriter)
+	if !ok || t.transcript == nil {
 		return nil
 	}
-	whole := Format{Verbose: true, Fit: f.Fit, Spell: f.Spell}
+	detailed := Format{Verbose: true, Fit: f.Fit, Spell: f.Spell}
 	if f.Terminal {
-		whole.Width, whole.Terminal = min(f.Width, plainWidth), true
+		detailed.Width, detailed.Terminal = min(f.Width, plainWidth), true
 	}
-	return t.put([]byte(d.Text(whole)), nil)
+	return t.put([]byte(d.Text(detailed)), nil)
 }

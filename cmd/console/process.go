@@ -25,7 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// pipeColumns is Columns, or $COLUMNS if that is more: grep may need a whole sentence in one line.
+// pipeColumns is Columns, or $COLUMNS if that is more: grep may need a full sentence in one line.
 func pipeColumns() int {
 	wanted, _ := strconv.Atoi(os.Getenv("COLUMNS")) // 0 if it is not set
 	return max(wanted, Columns)
@@ -37,8 +37,8 @@ func Main(version string, add func(*App)) (status int) {
 	e := Env{
 		Version: version,
 		FS:      base.NewOS(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		TempDir: os.TempDir(), Now: time.Now, Every: every, Limit: limit,
-		SpareThreads: spareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
+		TempDir: os.TempDir(), Now: time.Now, Every: runEvery, Limit: limitProcess,
+		SpareThreads: addSpareThreads, Columns: columns(os.Stderr), OutColumns: columns(os.Stdout),
 		PipeColumns: pipeColumns(),
 		// https://no-color.org
 		Colors:   os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
@@ -73,9 +73,9 @@ func Main(version string, add func(*App)) (status int) {
 	return a.Run(ctx, os.Args[1:])
 }
 
-// limit makes all goroutines of the process share some threads, or all cores if they are fewer. It
-// tells the garbage collector how much memory the process may use.
-func limit(threads int, memory int64) {
+// limitProcess makes all goroutines of the process share some threads, or all cores if they are
+// fewer. It tells the garbage collector how much memory the process may use.
+func limitProcess(threads int, memory int64) {
 	if threads < runtime.GOMAXPROCS(0) {
 		runtime.GOMAXPROCS(threads)
 	}
@@ -87,9 +87,9 @@ func limit(threads int, memory int64) {
 	}
 }
 
-// spareThreads doubles the threads of a process that may use all cores. Go takes milliseconds to
+// addSpareThreads doubles the threads of a process that may use all cores. Go takes milliseconds to
 // replace a thread that waits for a direct write. Commands that only compute are slower with them.
-func spareThreads() {
+func addSpareThreads() {
 	if n := runtime.GOMAXPROCS(0); n > 1 && n == runtime.NumCPU() {
 		runtime.GOMAXPROCS(2 * n)
 	}
@@ -115,9 +115,9 @@ func columns(f *os.File) func() int {
 	}
 }
 
-// every calls do each time that d has passed, on a goroutine of its own, so that nothing else can
-// hold it up.
-func every(d time.Duration, do func()) (stop func()) {
+// runEvery calls do each time that d has passed, on a goroutine of its own, so that nothing else
+// can hold it up.
+func runEvery(d time.Duration, do func()) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)

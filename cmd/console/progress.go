@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
+// This file runs the progress display, and words it as text or JSON. A reading is the progress of
+// the command at one moment. It has a sign, a sample of the counters, for each store that works.
+
 // longestSilence is the longest time between two signs of life of a run.
 const longestSilence = 2 * time.Second
 
@@ -20,8 +23,8 @@ const (
 	barEvery   = 500 * time.Millisecond
 )
 
-// beat shows the progress of the run on standard error, until stop is called.
-func (a *App) beat(command string) (stop func()) {
+// startProgress shows the progress of the run on standard error, until stop is called.
+func (a *App) startProgress(command string) (stop func()) {
 	done := a.pulse.Begin(command, nil).End
 	mode := a.progress
 	switch {
@@ -49,14 +52,14 @@ func (a *App) beat(command string) (stop func()) {
 	}
 	a.total.last = a.Now()
 	ended := a.Every(every, func() {
-		if r, ok := a.read(command); ok {
+		if r, ok := a.takeReading(command); ok {
 			show(r)
 		}
 	})
 	return func() { ended(); a.screen.clear(); done() }
 }
 
-// Watch shows the progress of m as that of the whole work on fs, until stop is called.
+// Watch shows the progress of m as that of the entire work on fs, until stop is called.
 func Watch(fs base.FS, what string, m *progress.Meter) (stop func()) {
 	return progress.Watch(fs, what, m).End
 }
@@ -69,7 +72,7 @@ func (a *App) Compute(name string, do func() error) error {
 	go func() { done <- base.Catch(do) }()
 	select {
 	case <-a.ctx.Done():
-		return a.interrupted()
+		return a.interruptError()
 	case err := <-done:
 		if p, ok := err.(*base.Panic); ok {
 			panic(p)
@@ -101,13 +104,13 @@ func percent(r reading) int { return int(r.share * 100) }
 func (r reading) times() string {
 	text := r.elapsed.Round(time.Second).String() + " so far"
 	if r.known {
-		text += ", " + roughly(r.left) + " left"
+		text += ", " + roughDuration(r.left) + " left"
 	}
 	return text
 }
 
-// roughly prints an estimate without the digits that it does not know.
-func roughly(d time.Duration) string {
+// roughDuration prints an estimate without the digits that it does not know.
+func roughDuration(d time.Duration) string {
 	if d < 10*time.Minute {
 		return max(d.Round(time.Second), time.Second).String()
 	}
@@ -126,7 +129,7 @@ func (r reading) storeLines() (lines []storeLine) {
 			parts = slices.Insert(parts, 0, Escape(s.Phase))
 		}
 		if left, ok := s.Left(); ok && !r.known {
-			parts = append(parts, roughly(left)+" more for this step")
+			parts = append(parts, roughDuration(left)+" more for this step")
 		}
 		if len(parts) == 0 && s.store != "" {
 			parts = []string{"working"}
@@ -185,10 +188,10 @@ type signLine struct {
 	Seconds float64  `json:"seconds"`
 	Left    *float64 `json:"seconds_left,omitempty"`
 	// Whole is the same in all lines of a moment; nil until the command knows its total.
-	Whole *wholeLine `json:"command,omitempty"`
+	Whole *commandProgress `json:"command,omitempty"`
 }
 
-type wholeLine struct {
+type commandProgress struct {
 	Percent int     `json:"percent"`
 	Seconds float64 `json:"seconds"`
 	Left    float64 `json:"seconds_left"`
@@ -199,7 +202,7 @@ func signJSON(r reading, s storeSign) signLine {
 		Unit: "bytes", Rows: s.Rows, Read: s.Read, Written: s.Written,
 		Seconds: s.Since.Seconds()}
 	if r.known {
-		l.Whole = &wholeLine{percent(r), r.elapsed.Seconds(), r.left.Seconds()}
+		l.Whole = &commandProgress{percent(r), r.elapsed.Seconds(), r.left.Seconds()}
 	}
 	if s.Counting == progress.Items {
 		l.Unit = s.Unit

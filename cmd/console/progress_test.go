@@ -73,7 +73,7 @@ func TestProgress(t *testing.T) {
 		var out bytes.Buffer
 		a, clock, beat, every := beating(&out)
 		a.progress = c.mode
-		stop := a.beat("reset")
+		stop := a.startProgress("reset")
 		*clock = clock.Add(time.Minute)
 		if c.phase != nil {
 			defer c.phase(a).End()
@@ -129,7 +129,7 @@ func TestPhases(t *testing.T) {
 func TestEvery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
-		stop := every(time.Second, func() { n++ })
+		stop := runEvery(time.Second, func() { n++ })
 		time.Sleep(10*time.Second + time.Millisecond) // of the clock in this bubble
 		stop()
 		time.Sleep(10 * time.Second)

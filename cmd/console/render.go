@@ -44,29 +44,34 @@ var (
 // problemsShown is the number of problems of one name that are shown without --verbose.
 const problemsShown = 3
 
+// renderer turns a Doc into text. Doc.Text makes a new one for each attempt to fit the screen.
 type renderer struct {
 	Format
-	out    strings.Builder
+	out strings.Builder
+	// indent begins each line. A section extends it while its body is written.
 	indent string
 	gap    bool // an empty line is due
 	labels int  // width of the labels in the current list
-	room   int  // see Roomy
-	data   bool // see Doc.Data
-	last   []line
+	// room is the level of detail of this attempt, from Roomy down to 0.
+	room int
+	// data is Doc.Data: no word may be shortened.
+	data bool
+	// results collects the lines of Doc.Result. Doc.Text writes them after all other blocks.
+	results []line
 }
 
-// shown returns the blocks of d that this format shows.
-func (r *renderer) shown(d *Doc) (out []block) {
+// visibleBlocks returns the blocks of d that this format shows.
+func (r *renderer) visibleBlocks(d *Doc) (out []block) {
 	for _, b := range d.blocks {
 		switch p := b.(type) {
 		case detail:
 			if p.verbose == r.Verbose {
-				out = append(out, r.shown(p.body)...)
+				out = append(out, r.visibleBlocks(p.body)...)
 			}
-		case fitted:
+		case fittedPart:
 			var part Doc
 			p(&part, r.room)
-			out = append(out, r.shown(&part)...)
+			out = append(out, r.visibleBlocks(&part)...)
 		default:
 			out = append(out, b)
 		}
@@ -74,8 +79,10 @@ func (r *renderer) shown(d *Doc) (out []block) {
 	return out
 }
 
-func (r *renderer) doc(d *Doc) {
-	blocks := r.shown(d)
+// writeDoc writes the visible blocks of d. Before each run of adjacent items it measures their
+// labels, so that their texts begin in one column.
+func (r *renderer) writeDoc(d *Doc) {
+	blocks := r.visibleBlocks(d)
 	for i, end := 0, 0; i < len(blocks); i++ {
 		if i >= end {
 			r.labels = 0
@@ -91,7 +98,7 @@ func (r *renderer) doc(d *Doc) {
 	}
 }
 
-func (r *renderer) line(s string) {
+func (r *renderer) writeLine(s string) {
 	if r.gap && r.out.Len() > 0 {
 		r.out.WriteByte('\n')
 	}
@@ -108,8 +115,9 @@ func (r *renderer) paint(st style, s string) string {
 
 func columnsOf(s string) int { return utf8.RuneCountInString(s) }
 
-// flow writes a text after a head of the given width. Further lines are indented by hang.
-func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
+// writeWrapped writes head, which is width columns wide, and then t. It breaks lines between words,
+// but never inside a command. Further lines are indented by hang.
+func (r *renderer) writeWrapped(head string, width, hang int, t advice.Text, st style) {
 	words := []word{{}}
 	glue := func(s string, st style) {
 		w := &words[len(words)-1]
@@ -123,7 +131,7 @@ func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
 				}
 				words[len(words)-1].spaces++
 			}
-			glue(r.short(s, 40), "")
+			glue(r.shortenWord(s, 40), "")
 		}
 	}
 	for _, p := range r.spell(t) {
@@ -139,51 +147,52 @@ func (r *renderer) flow(head string, width, hang int, t advice.Text, st style) {
 		}
 	}
 	if !r.Terminal && r.Width > 0 {
-		words = clauses(words, r.Width-len(r.indent)-max(width, hang))
+		words = joinClauses(words, r.Width-len(r.indent)-max(width, hang))
 	}
 	body := ""
 	for _, w := range words {
 		if body != "" && body != "$" && w.text != "" && r.Width > 0 &&
 			len(r.indent)+width+w.spaces+w.width > r.Width {
-			r.line(head + r.paint(st, body))
+			r.writeLine(head + r.paint(st, body))
 			head, body, width, w.spaces = strings.Repeat(" ", hang), "", hang, 0
 		}
 		body += strings.Repeat(" ", w.spaces) + w.text
 		width += w.spaces + w.width
 	}
-	r.line(head + r.paint(st, body))
+	r.writeLine(head + r.paint(st, body))
 }
 
-// short shortens a word that fits no line after a margin. A path stays whole, as a command does.
-func (r *renderer) short(s string, margin int) string {
+// shortenWord shortens a word that fits no line after a margin. It never shortens an absolute path.
+func (r *renderer) shortenWord(s string, margin int) string {
 	if r.Width == 0 || r.Verbose || r.data || strings.HasPrefix(s, "/") {
 		return s
 	}
 	return Shorten(s, max(r.Width, Columns)-margin)
 }
 
-// lines writes a text that may have lines of its own. An indented one is a command.
-func (r *renderer) lines(head string, width, hang int, text string) {
+// writeLines is writeWrapped for a text that may have line breaks. An indented line is a command,
+// and is not wrapped.
+func (r *renderer) writeLines(head string, width, hang int, text string) {
 	for l := range strings.SplitSeq(text, "\n") {
 		if r.Width == 0 || width+columnsOf(l) <= r.Width || strings.HasPrefix(l, " ") {
-			r.line(head + Escape(l))
+			r.writeLine(head + Escape(l))
 		} else {
-			r.flow(head, width, hang, advice.Words(l), "")
+			r.writeWrapped(head, width, hang, advice.Words(l), "")
 		}
 		head, width = "", 0
 	}
 }
 
-func (gap) render(r *renderer)      { r.gap = true }
-func (p detail) render(r *renderer) { r.doc(&Doc{blocks: []block{p}}) }
-func (p fitted) render(r *renderer) { r.doc(&Doc{blocks: []block{p}}) }
-func (l result) render(r *renderer) { r.last = append(r.last, line(l)) }
-func (m remark) render(r *renderer) { r.lines("", 0, 2, string(m)) }
-func (l line) render(r *renderer)   { r.flow("", 0, 0, l.text, l.style) }
+func (gap) render(r *renderer)          { r.gap = true }
+func (p detail) render(r *renderer)     { r.writeDoc(&Doc{blocks: []block{p}}) }
+func (p fittedPart) render(r *renderer) { r.writeDoc(&Doc{blocks: []block{p}}) }
+func (l result) render(r *renderer)     { r.results = append(r.results, line(l)) }
+func (m remark) render(r *renderer)     { r.writeLines("", 0, 2, string(m)) }
+func (l line) render(r *renderer)       { r.writeWrapped("", 0, 0, l.text, l.style) }
 
 func (v verbatim) render(r *renderer) {
 	for l := range strings.Lines(string(v)) {
-		r.line(Escape(strings.TrimSuffix(l, "\n")))
+		r.writeLine(Escape(strings.TrimSuffix(l, "\n")))
 	}
 }
 
@@ -193,7 +202,8 @@ func (it item) render(r *renderer) {
 	if r.labels <= 1 {
 		width = 2 // a sign
 	}
-	r.flow(r.paint(it.style, label)+strings.Repeat(" ", width-columnsOf(label)), width, width,
+	r.writeWrapped(r.paint(it.style, label)+strings.Repeat(" ", width-columnsOf(label)), width,
+		width,
 		it.text, "")
 }
 
@@ -203,7 +213,7 @@ func (s section) render(r *renderer) {
 	}
 	outer := r.indent
 	r.indent += s.indent
-	r.doc(s.body)
+	r.writeDoc(s.body)
 	r.indent = outer
 }
 
@@ -226,16 +236,16 @@ func (ps problems) render(r *renderer) {
 		}
 		severity := p.Severity.String()
 		painted := r.paint(severityStyles[p.Severity], severity)
-		r.flow(painted, len(severity), 2, advice.Words(head), "")
+		r.writeWrapped(painted, len(severity), 2, advice.Words(head), "")
 		what := p.What
 		if !r.Verbose {
 			what = p.Brief()
 		}
-		r.flow("  ", 2, 2, advice.Words(what), "")
+		r.writeWrapped("  ", 2, 2, advice.Words(what), "")
 		nextStep(next).render(r)
 	}
 	for _, name := range hidden {
-		r.line(Escape(moreProblems(count[name]-limit, name)))
+		r.writeLine(Escape(moreProblems(count[name]-limit, name)))
 	}
 }
 
@@ -245,7 +255,7 @@ func moreProblems(n int, name string) string {
 
 func (m message) render(r *renderer) {
 	head := r.paint(severityStyles[m.severity], m.severity.String()) + ": "
-	r.lines(head, len(m.severity.String())+2, 2, m.text)
+	r.writeLines(head, len(m.severity.String())+2, 2, m.text)
 }
 
 func (n nextStep) render(r *renderer) {
@@ -256,17 +266,17 @@ func (n nextStep) render(r *renderer) {
 	if len(t) > 0 {
 		const head = "  next: "
 		if text := r.spell(t).String(); strings.Contains(text, "\n") {
-			r.lines(head, len(head), len(head), text)
+			r.writeLines(head, len(head), len(head), text)
 			return
 		}
-		r.flow(head, len(head), len(head), t, "")
+		r.writeWrapped(head, len(head), len(head), t, "")
 	}
 }
 
 func (t *Table) render(r *renderer) {
 	rows := t.rows
 	if t.Limit > 0 && !r.Verbose {
-		rows = rows[:share(len(rows), t.Limit, r.room)]
+		rows = rows[:shownCount(len(rows), t.Limit, r.room)]
 	}
 	more := len(t.rows) - len(rows)
 	if len(rows) > 0 && t.header != nil {
@@ -302,7 +312,7 @@ func (t *Table) render(r *renderer) {
 				s = r.paint(bold, s)
 			}
 			if s != "" {
-				r.line(s)
+				r.writeLine(s)
 			}
 		}
 		for i, cell := range row {
@@ -320,8 +330,8 @@ func (t *Table) render(r *renderer) {
 		flush()
 	}
 	if more > 0 {
-		r.line(andMore(more))
+		r.writeLine(andMore(more))
 	}
 }
 
-func (r *renderer) cell(s string) string { return r.short(Escape(s), 10) }
+func (r *renderer) cell(s string) string { return r.shortenWord(Escape(s), 10) }

@@ -13,23 +13,25 @@ import (
 // screen keeps the progress bar and all other output apart. Lines come from several goroutines, and
 // on a terminal the bar must be erased before another line is written.
 type screen struct {
-	mu       sync.Mutex
-	err      io.Writer
-	drawn    int // lines of progress on the terminal
+	mu    sync.Mutex
+	err   io.Writer
+	drawn int // lines of progress on the terminal
+	// question is true while a prompt waits for the operator; no bar is drawn then. setAsking sets
+	// it.
 	question bool
 }
 
-// talker erases the progress bar before it writes to w.
-type talker struct {
+// screenWriter is App.Stdout or App.Stderr. It erases the progress bar before it writes to w.
+type screenWriter struct {
 	s *screen
 	w io.Writer
 	// filter escapes control characters; nil: w is a file or a pipe, and gets the exact bytes.
 	filter *filter
-	// copied gets the plain text, too; nil: nobody does.
-	copied io.Writer
+	// transcript gets a copy of the plain text, for --html. It is nil until App.Record sets it.
+	transcript io.Writer
 }
 
-func (t talker) Write(p []byte) (int, error) {
+func (t screenWriter) Write(p []byte) (int, error) {
 	shown := p
 	if t.filter != nil {
 		shown = t.filter.escape(p)
@@ -40,8 +42,8 @@ func (t talker) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// put writes a text in the form that fits w.
-func (t talker) put(text, shown []byte) error {
+// put writes shown to w, and text to the transcript. Either may be empty.
+func (t screenWriter) put(text, shown []byte) error {
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
 	var err error
@@ -49,8 +51,8 @@ func (t talker) put(text, shown []byte) error {
 		t.s.wipe()
 		_, err = t.w.Write(shown)
 	}
-	if err == nil && t.copied != nil {
-		_, err = t.copied.Write(text)
+	if err == nil && t.transcript != nil {
+		_, err = t.transcript.Write(text)
 	}
 	return err
 }
@@ -98,14 +100,14 @@ func (s *screen) draw(r reading, columns int) {
 	s.drawn = len(lines)
 }
 
-// ask hides the progress while a question waits for its answer.
-func (s *screen) ask(on bool) {
+// setAsking hides the progress while a question waits for its answer.
+func (s *screen) setAsking(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.question = on
 }
 
-func (s *screen) asking() bool {
+func (s *screen) isAsking() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.question
@@ -125,7 +127,7 @@ func percentBar(percent, width int) string {
 	return strings.TrimRight(strings.TrimPrefix(b.String(), "\r"), " ")
 }
 
-// barLine is the whole command in one line of at most width columns.
+// barLine returns the progress of the entire command in one line of at most width columns.
 func barLine(r reading, width int) string {
 	if !r.known {
 		return cut(r.command+": "+r.times(), width)

@@ -25,9 +25,9 @@ func onTerminal(t *testing.T, do func(a *App)) string {
 	var out bytes.Buffer
 	synctest.Test(t, func(*testing.T) {
 		e := memEnv(vfs.NewMem(), io.Discard, &out)
-		e.Now, e.Every, e.Terminal, e.Columns = time.Now, every, true, func() int { return 100 }
+		e.Now, e.Every, e.Terminal, e.Columns = time.Now, runEvery, true, func() int { return 100 }
 		a := New(e)
-		stop := a.beat("reset")
+		stop := a.startProgress("reset")
 		do(a)
 		stop()
 	})
@@ -92,9 +92,9 @@ func TestBar(t *testing.T) {
 		{func(a *App) { // the time of a question does not count
 			first, second := twoStores(t, a)
 			work(t, first, "reading", 10)
-			a.screen.ask(true)
+			a.screen.setAsking(true)
 			time.Sleep(time.Hour)
-			a.screen.ask(false)
+			a.screen.setAsking(false)
 			work(t, second, "writing", 10)
 		}, "reset  52% " + bar(20) + " 20s so far, 20s left\n" +
 			"  /b (2 of 2): writing, 9.8KiB of 9.8KiB, 1000B/s"},
@@ -159,11 +159,11 @@ func TestBarAndTalk(t *testing.T) {
 		time.Sleep(time.Second + time.Millisecond)
 		a.Say("hello")
 		time.Sleep(time.Second)
-		a.screen.ask(true)
+		a.screen.setAsking(true)
 		fmt.Fprint(a.Stderr, "Sure? ")
 		a.screen.draw(reading{command: "reset"}, 80)
 		time.Sleep(time.Minute)
-		a.screen.ask(false)
+		a.screen.setAsking(false)
 	})
 	if !strings.Contains(out, eraseLine+"hello\n") || !strings.HasSuffix(out, eraseLine+"Sure? ") {
 		t.Errorf("%q", out)

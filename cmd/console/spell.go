@@ -11,6 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
+// This file makes suggested commands ready to paste. To spell a command is to write its directories
+// as HOST:DIR, and to add the flags by which this run reaches the hosts.
+
 // hostFlags say how hosts are reached. Suggested commands repeat them.
 var hostFlags = []string{"rsh", "remote-path", "tiup", "kube", "without"}
 
@@ -32,8 +35,8 @@ func (a *App) SetHostFlag(f advice.Flag) error {
 	return a.Hosts.flags.Set(f.Name, f.Value)
 }
 
-// carried returns the hostFlags of this run.
-func (h *Hosts) carried() (args []advice.Arg) {
+// carriedFlags returns the hostFlags of this run.
+func (h *Hosts) carriedFlags() (args []advice.Arg) {
 	if h.origin != nil {
 		return h.origin.Carried
 	}
@@ -75,16 +78,16 @@ func (a *App) Typed() (flags []advice.Flag) {
 		case f.Name == advice.SecretFlag, f.value == f.NoOptDefVal:
 			flags = append(flags, advice.Flag{Name: f.Name})
 		case f.NoOptDefVal == "":
-			flags = append(flags, advice.Flag{Name: f.Name, Value: a.absolute(f)})
+			flags = append(flags, advice.Flag{Name: f.Name, Value: a.absoluteValue(f)})
 		}
 	}
 	return flags
 }
 
-// absolute returns the value of a flag. If that names a file of this machine, it is an absolute
-// path.
-func (a *App) absolute(f typedFlag) string {
-	mayBeHere := f.besideStore() && !a.Hosts.farStores
+// absoluteValue returns the value of a flag. If that names a file of this machine, it is an
+// absolute path.
+func (a *App) absoluteValue(f typedFlag) string {
+	mayBeHere := f.isPathOnStoreHost() && !a.Hosts.farStores
 	switch f.Value.(type) {
 	case *Places, *OnePlace:
 		mayBeHere = true
@@ -93,7 +96,7 @@ func (a *App) absolute(f typedFlag) string {
 		return f.value
 	}
 	path, err := base.Abs(f.value)
-	if here, _ := base.Exists(a.bare, path); err != nil || !here {
+	if here, _ := base.Exists(a.disk, path); err != nil || !here {
 		return f.value
 	}
 	return path
@@ -102,7 +105,7 @@ func (a *App) absolute(f typedFlag) string {
 // Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
 func (a *App) Spell(t advice.Text) advice.Text {
 	t = t.MapDirs(a.Locate)
-	carried := a.Hosts.carried()
+	carried := a.Hosts.carriedFlags()
 	if len(carried) == 0 {
 		return t
 	}

@@ -22,7 +22,7 @@ func (a *App) nextCommand(err error) advice.Text {
 		for _, c := range a.Root.Commands() {
 			names = append(names, c.Name())
 		}
-		if near := nearest(m[1], names); near != "" {
+		if near := nearestName(m[1], names); near != "" {
 			return advice.Say("`%s`", near)
 		}
 	}
@@ -36,15 +36,16 @@ func flagError(cmd *cobra.Command, err error) error {
 	if missing := new(pflag.NotExistError); errors.As(err, &missing) {
 		var names []string
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-		if near := nearest(missing.GetSpecifiedName(), names); near != "" {
+		if near := nearestName(missing.GetSpecifiedName(), names); near != "" {
 			e.Advice = advice.Say("use `--%s`; all flags: %s", near, e.Advice)
 		}
 	}
 	return e
 }
 
-// Fit adapts a next step to the running command. A flag that this command lacks is suggested with
-// the command of Instead, if that one has it. Otherwise its alternative is left out.
+// Fit adapts a next step to the running command. If the step needs a flag that this command lacks,
+// Fit suggests the command of App.Instead with that flag. If that command lacks the flag too, Fit
+// leaves this alternative out.
 func (a *App) Fit(t advice.Text) advice.Text {
 	if a.cmd == nil {
 		return t
@@ -68,19 +69,19 @@ func (a *App) Fit(t advice.Text) advice.Text {
 	return t.For(func(name string) bool { return a.cmd.Flag(name) != nil })
 }
 
-// nearest is the name that a word was probably meant to be; "" if none is near.
-func nearest(word string, names []string) string {
+// nearestName is the name that a word was probably meant to be; "" if none is near.
+func nearestName(word string, names []string) string {
 	best, least := "", 1+max(1, len(word)/3)
 	for _, name := range names {
-		if d := distanceOf(word, name); d < least {
+		if d := editDistance(word, name); d < least {
 			best, least = name, d
 		}
 	}
 	return best
 }
 
-// distanceOf counts the letters to insert, delete or replace to turn a into b (Levenshtein).
-func distanceOf(a, b string) int {
+// editDistance counts the letters to insert, delete or replace to turn a into b (Levenshtein).
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -11,47 +11,54 @@ import (
 	"github.com/tikv-repair/tikv-repair/remote"
 )
 
-// lane is one of the stores whose work makes up the total of a command.
-type lane struct {
+// trackedStore is one of the stores whose work makes up the total of a command.
+type trackedStore struct {
 	Store
-	fs    base.FS // nil for a remote store, as is pulse
+	// fs and pulse are set by Track: pulse counts the work on fs. Both are nil for a remote store,
+	// whose session reports the progress.
+	fs    base.FS
 	pulse *progress.Pulse
 }
 
-// total measures a command from its start to its end, on all its stores.
+// total is the overall progress of a command, on all its stores. The display calls takeReading at
+// intervals. That collects a sign (progress.Sign, a sample of the counters) from each store, and
+// estimates the time that is left.
 type total struct {
-	mu    sync.Mutex
-	lanes []lane
-	last  time.Time // of the last reading
-	// elapsed and working leave out the time of questions. working begins with Track.
+	mu sync.Mutex
+	// stores are the reachable stores of the last call of Track.
+	stores []trackedStore
+	last   time.Time // of the last reading
+	// elapsed counts from the start of the command, and working from the last Track. Both leave out
+	// the time in which a prompt waits for the operator.
 	elapsed, working time.Duration
-	share            float64 // that is done; it never falls
+	// share is the fraction of the work that is done. takeReading raises it, to at most 0.99.
+	share float64
 }
 
 // Track makes the work on these stores the total of the progress display.
 func (a *App) Track(stores []Store) {
-	var lanes []lane
+	var tracked []trackedStore
 	for _, s := range stores {
-		l := lane{Store: s}
+		l := trackedStore{Store: s}
 		if s.Session == nil {
 			l.fs, l.pulse = progress.Part(a.FS)
 		}
 		if s.Err == nil {
-			lanes = append(lanes, l)
+			tracked = append(tracked, l)
 		}
 	}
 	w := &a.total
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.pass(a.Now(), false)
-	w.lanes, w.working = lanes, 0
+	w.advanceClocks(a.Now(), false)
+	w.stores, w.working = tracked, 0
 }
 
 // StoreFS returns FS for the work on a local store. After Track, the progress names that store.
 func (a *App) StoreFS(dir string) base.FS {
 	a.total.mu.Lock()
 	defer a.total.mu.Unlock()
-	for _, l := range a.total.lanes {
+	for _, l := range a.total.stores {
 		if l.fs != nil && l.Dir == dir {
 			return l.fs
 		}
@@ -59,8 +66,9 @@ func (a *App) StoreFS(dir string) base.FS {
 	return a.FS
 }
 
-// pass moves the clocks, and returns by how much.
-func (w *total) pass(now time.Time, waiting bool) (d time.Duration) {
+// advanceClocks adds the time since its last call to elapsed and working, and returns that time. It
+// adds nothing if a prompt is waiting.
+func (w *total) advanceClocks(now time.Time, waiting bool) (d time.Duration) {
 	if !waiting && !w.last.IsZero() {
 		d = now.Sub(w.last)
 	}
@@ -87,31 +95,32 @@ type storeSign struct {
 	progress.Sign
 }
 
-// read takes a reading. While a question waits, it only stops the clocks, and ok is false.
-func (a *App) read(command string) (r reading, ok bool) {
+// takeReading returns the present progress. While a prompt waits, it only stops the clocks, and ok
+// is false.
+func (a *App) takeReading(command string) (r reading, ok bool) {
 	w := &a.total
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	waiting := a.screen.asking()
-	passed := w.pass(a.Now(), waiting)
+	waiting := a.screen.isAsking()
+	passed := w.advanceClocks(a.Now(), waiting)
 	own, running := a.pulse.Sign()
 	if waiting || !running {
 		return r, false
 	}
 	r = reading{command: command, elapsed: w.elapsed}
 	hosts := map[string][]progress.Work{}
-	for i, l := range w.lanes {
+	for i, l := range w.stores {
 		s, busy := l.sign(command)
 		s.Work.Since = w.working
 		host := remote.Parse(l.Name).Host
 		hosts[host] = append(hosts[host], s.Work)
 		if busy {
-			r.stores = append(r.stores, storeSign{l.Name, nth(i, len(w.lanes)), s})
+			r.stores = append(r.stores, storeSign{l.Name, nth(i, len(w.stores)), s})
 		}
 	}
-	r.stores = append(r.stores, a.otherSigns(w.lanes)...)
+	r.stores = append(r.stores, a.untrackedSigns(w.stores)...)
 	if len(r.stores) == 0 || own.Phase != "" {
-		if len(w.lanes) > 0 && own.Phase == "" {
+		if len(w.stores) > 0 && own.Phase == "" {
 			own.Read, own.Written = 0, 0 // they lack the bytes of the stores
 		}
 		r.stores = slices.Insert(r.stores, 0, storeSign{Sign: own})
@@ -140,7 +149,7 @@ func nth(i, n int) string {
 }
 
 // sign describes the work on a store. busy is false if the store waits.
-func (l lane) sign(command string) (s progress.Sign, busy bool) {
+func (l trackedStore) sign(command string) (s progress.Sign, busy bool) {
 	if l.Session != nil {
 		return l.Session.Progress()
 	}
@@ -152,12 +161,14 @@ func (l lane) sign(command string) (s progress.Sign, busy bool) {
 	return s, busy
 }
 
-// otherSigns returns the progress of the far ends that work, and are no lanes.
-func (a *App) otherSigns(lanes []lane) (all []storeSign) {
+// untrackedSigns returns the progress of the busy remote stores that are not among stores.
+func (a *App) untrackedSigns(stores []trackedStore) (all []storeSign) {
 	a.Hosts.mu.Lock()
 	defer a.Hosts.mu.Unlock()
 	for _, s := range a.Hosts.links {
-		tracked := slices.ContainsFunc(lanes, func(l lane) bool { return l.Session == s.Session })
+		tracked := slices.ContainsFunc(stores, func(l trackedStore) bool {
+			return l.Session == s.Session
+		})
 		if sign, busy := s.Progress(); busy && !tracked {
 			all = append(all, storeSign{store: s.arg, Sign: sign})
 		}
