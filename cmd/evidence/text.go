@@ -35,7 +35,8 @@ func atMostText(atMost bool) string {
 	return ""
 }
 
-// All has all evidence.
+// All returns a document with all evidence: the newest commits of each store and region, replicas
+// with different applied indexes, TiDB's open jobs, and the locks.
 func All(l *limits.Limits) *console.Doc {
 	d := new(console.Doc)
 	forRegions := min(len(l.Stores), console.Roomy) - 1 // the room that their lists need
@@ -44,7 +45,7 @@ func All(l *limits.Limits) *console.Doc {
 		store := d.Section("store %d, %s", s.StoreID, s.Dir)
 		store.Field("newest commit", "%s; %d regions, %d locked keys",
 			stampText(s.Newest, s.NewestTime), len(s.Regions), s.LockedKeys)
-		regionLimits(store.IfRoom(forRegions).Table(), s.Regions)
+		addRegions(store.IfRoom(forRegions).Table(), s.Regions)
 	})
 	d.Fit(func(d *console.Doc, room int) {
 		if room < forRegions {
@@ -52,18 +53,20 @@ func All(l *limits.Limits) *console.Doc {
 		}
 	})
 	if len(l.Differ) > 0 {
-		replicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)
+		addReplicaGaps(d.Section("replicas with different applied indexes").Table(), l.Differ)
 	}
 	if len(l.Jobs) > 0 {
-		jobPeriods(d.Section("open jobs: a rewind refuses a T between these two").Table(), l.Jobs)
+		addJobPeriods(d.Section("open jobs: a rewind refuses a T between these two").Table(),
+			l.Jobs)
 	}
 	d.Gap()
 	Locks(d, l)
 	return d
 }
 
-// jobPeriods lists the periods by the good times around them, the newest first.
-func jobPeriods(t *console.Table, periods []plan.JobPeriod) {
+// addJobPeriods lists the periods in which a job of TiDB was open, the newest first. A row has the
+// last usable T before the period, the first one after it, and the job.
+func addJobPeriods(t *console.Table, periods []plan.JobPeriod) {
 	t.Limit = console.LinesShown
 	for _, p := range slices.Backward(periods) {
 		after, jobs := "the end", p.At(p.Begin)[0].String()
@@ -77,8 +80,8 @@ func jobPeriods(t *console.Table, periods []plan.JobPeriod) {
 	}
 }
 
-// regionLimits lists the regions, the one with the newest commit first.
-func regionLimits(t *console.Table, rs []limits.RegionLimits) {
+// addRegions lists the regions, the one with the newest commit first.
+func addRegions(t *console.Table, rs []limits.RegionLimits) {
 	t.Limit = console.LinesShown
 	rs = slices.Clone(rs)
 	slices.SortStableFunc(rs, func(a, b limits.RegionLimits) int {
@@ -96,7 +99,8 @@ func regionLimits(t *console.Table, rs []limits.RegionLimits) {
 	}
 }
 
-func replicaGaps(t *console.Table, gs []limits.ReplicaGap) {
+// addReplicaGaps lists the regions whose replicas have different applied indexes.
+func addReplicaGaps(t *console.Table, gs []limits.ReplicaGap) {
 	t.Limit = console.LinesShown
 	for _, g := range gs {
 		var applied []string
@@ -127,14 +131,16 @@ func Locks(d *console.Doc, l *limits.Limits) {
 			strings.ToUpper(fmt.Sprintf("%x", t.Txn.Primary)))
 	}
 	d.Fit(func(d *console.Doc, room int) {
-		unfinished(l, "transactions", txnsShown*room/console.Roomy, d.Field)
+		addUnfinishedTxns(l, "transactions", txnsShown*room/console.Roomy, d.Field)
 	})
 	for i, w := range l.Words {
 		line(map[bool]string{true: "conclusion"}[i == 0], "%s", w)
 	}
 }
 
-func unfinished(l *limits.Limits, name string, shown int,
+// addUnfinishedTxns counts the transactions by state, in a field called name. It then lists at most
+// shown of them. line adds one field.
+func addUnfinishedTxns(l *limits.Limits, name string, shown int,
 	line func(name, format string, args ...any)) {
 	var counts []string
 	for _, s := range limits.TxnStates() {
