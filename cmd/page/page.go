@@ -37,10 +37,12 @@ type Page struct {
 	// Fit adapts a next step to the command; it may be nil.
 	Fit func(advice.Text) advice.Text
 
-	reports  *plan.Input
-	plan     *plan.Plan
-	problems []problem.JSON
-	known    bool // the command has reported its problems, maybe none
+	// reports, plan and problems are set by the methods Reports, Plan and Problems, while the
+	// command runs. Each may stay nil.
+	reports       *plan.Input
+	plan          *plan.Plan
+	problems      []problem.JSON
+	problemsKnown bool // the command has reported its problems, maybe none
 	// Lost are the versions that a rewind deletes, by table.
 	Lost []*rewrite.TableLoss
 	loss *repair.Loss
@@ -69,7 +71,7 @@ func (p *Page) Problems(more []problem.JSON) {
 	if p == nil {
 		return
 	}
-	p.known = true
+	p.problemsKnown = true
 	for _, m := range more {
 		if !slices.ContainsFunc(p.problems, func(q problem.JSON) bool {
 			return q.Name == m.Name && q.Where == m.Where && q.What == m.What
@@ -113,7 +115,7 @@ var (
 // Write writes the page to a file that only its owner can read, because it contains keys of users.
 // failed is the error of the run; nil if there is none.
 func (p *Page) Write(fs base.FS, file string, failed error) error {
-	v, err := p.view(failed)
+	v, err := p.buildView(failed)
 	if err != nil {
 		return err
 	}
@@ -131,9 +133,9 @@ func (p *Page) command(without ...string) advice.Text {
 	}))
 }
 
-// steps completes the commands of a next step, so that they can be copied. dir is the directory of
-// the store with the problem, if it is known.
-func (p *Page) steps(next advice.Text, dir string) advice.Text {
+// completeCommands completes the commands of a next step, so that they can be copied. dir is the
+// directory of the store with the problem, if it is known.
+func (p *Page) completeCommands(next advice.Text, dir string) advice.Text {
 	if p.Fit != nil {
 		next = p.Fit(next)
 	}

@@ -115,7 +115,7 @@ func large(t *testing.T, regions int) *Page {
 }
 
 // written returns the file of a page, and the map in it.
-func written(t *testing.T, p *Page) (string, regions) {
+func written(t *testing.T, p *Page) (string, regionMap) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "page.html")
 	if err := p.Write(base.NewOS(), file, nil); err != nil {
@@ -141,7 +141,7 @@ func written(t *testing.T, p *Page) (string, regions) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var m regions
+	var m regionMap
 	if err := json.NewDecoder(z).Decode(&m); err != nil {
 		t.Fatal(err)
 	}
@@ -188,8 +188,9 @@ func TestPageOfManyRegions(t *testing.T) {
 func TestCommands(t *testing.T) {
 	p := newPage("recover", "/my data", "--yes")
 	var got string
-	for _, x := range p.steps(advice.Say("see `region --region 5 DIR`; else: `tombstone --regions "+
-		"5 DIR`; or add `--pd PD-DIR`; or accept: `--force=empty-region`"), "/s") {
+	for _, x := range p.completeCommands(
+		advice.Say("see `region --region 5 DIR`; else: `tombstone --regions "+
+			"5 DIR`; or add `--pd PD-DIR`; or accept: `--force=empty-region`"), "/s") {
 		if x.Command != nil {
 			got += "[" + x.String() + "]"
 		} else {

@@ -19,8 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// state is what happened, or will happen, to a copy of a region. Where the map has no room for two
-// copies, it shows the higher state.
+// state is what happened, or will happen, to a replica or a region. If the map has no room for two
+// replicas, it shows the higher state.
 type state int
 
 const (
@@ -30,9 +30,9 @@ const (
 	healthy
 	rewound
 	repaired
-	stuck
+	leaderless
 	damaged
-	oldCopy
+	fromOldReplica
 	lost
 	empty
 )
@@ -41,10 +41,13 @@ const (
 var stateNames = []string{"", "merged or split", "outdated copy", "healthy", "back to T",
 	"repaired", "no leader", "with a problem", "from an old copy", "lost", "new and empty"}
 
-// regions is the map. Its fields are columns, because 100,000 objects would need ten times the
-// room. The boundaries of all regions, in order, cut the key space into parts; a region covers
-// Width of them, from part Start on.
-type regions struct {
+// regionMap is the data from which page.js draws the regions of all stores.
+//
+// The boundaries of all regions, in order, cut the key space into parts. A region covers Width
+// parts, from part Start on. The fields from ID to harm are columns with one element for each
+// region, because 100,000 objects would need ten times the room. "As differences" means that an
+// element holds its value minus the value before it.
+type regionMap struct {
 	States []string   `json:"states"`
 	Stores []mapStore `json:"stores"`
 	Keys   []string   `json:"keys"`  // for people; part i begins at key i
@@ -58,17 +61,20 @@ type regions struct {
 	Width  []int   `json:"width"`
 	Before []int   `json:"before"` // index of texts: pairs "store state", store is an index
 	Then   []int   `json:"then"`   // the same after the repair
-	Was    []state `json:"was"`    // for clients
-	Is     []state `json:"is"`
-	Why    []int   `json:"why"`  // index of texts
-	Loss   []int   `json:"loss"` // index of texts
-	// Raft has three numbers for each surviving copy of a region that changes: the index of the
-	// store, the last index of the log, and the text why the copy is not kept. Last indexes are
-	// differences to the first one.
+	// Was and Is are the state of the region as clients see it, before and after the repair.
+	Was  []state `json:"was"`
+	Is   []state `json:"is"`
+	Why  []int   `json:"why"`  // index of texts
+	Loss []int   `json:"loss"` // index of texts
+	// Raft has three numbers for each surviving replica of a region that changes: the index of the
+	// store, the last index of its raft log, and the index of the text that says why it is not
+	// kept. Last indexes are differences to the first one.
 	Raft [][]int64 `json:"raft"`
 
+	// harm is the loss of each region, for the verdict and the list of tables.
 	harm []harm
-	lost int // number of stores
+	// lostStores counts the failed stores of the plan.
+	lostStores int
 }
 
 // harm is how much data of a region is lost.
@@ -81,7 +87,7 @@ const (
 	allData
 )
 
-// harmTexts say it for the regions of a table, in the order of the constants.
+// harmTexts describe each harm, in the order of the constants. %s is a number of regions.
 var harmTexts = []string{"", "maybe the last writes of %s", "committed writes of %s",
 	"all data of %s"}
 
@@ -108,24 +114,28 @@ type table struct {
 	End   int    `json:"end"` // exclusive
 }
 
-// area is a region with one range. Copies of one region may have different ranges.
+// area is a region with one key range. If the replicas of a region differ in their ranges, it has
+// several areas. addReplicas fills an area from the reports, and addDecision from the plan.
 type area struct {
-	id           uint64
-	start, end   string
-	before, then cells // today, and after the repair
-	was, is      state
-	why, loss    string
-	harm         harm
-	raft         []int64
+	id         uint64
+	start, end string
+	// The state of each replica, and of the region, before and after the repair.
+	replicasBefore, replicasAfter cells
+	stateBefore, stateAfter       state
+	// why explains the state. loss describes the lost data, and harm grades it.
+	why, loss string
+	harm      harm
+	// raft becomes an element of regionMap.Raft.
+	raft []int64
 }
 
-// cells has the state of a region on some stores. Regions are many, and their copies few, so that
-// a map would take more room.
+// cells has the state of each replica of a region. Regions are many, and their replicas few, so a
+// map would take more memory.
 type cells []cell
 
 type cell struct {
 	store int // index
-	is    state
+	state state
 }
 
 func (c *cells) set(store int, is state) {
@@ -133,31 +143,35 @@ func (c *cells) set(store int, is state) {
 	if i < 0 {
 		i, *c = len(*c), append(*c, cell{store: store})
 	}
-	(*c)[i].is = is
+	(*c)[i].state = is
 }
 
 func (c cells) String() string {
 	slices.SortFunc(c, func(a, b cell) int { return cmp.Compare(a.store, b.store) })
 	var b strings.Builder
 	for _, x := range c {
-		fmt.Fprintf(&b, "%d %d ", x.store, x.is)
+		fmt.Fprintf(&b, "%d %d ", x.store, x.state)
 	}
 	return strings.TrimSpace(b.String())
 }
 
+// mapper holds the state of buildMap.
 type mapper struct {
-	*regions
-	p     *Page
+	*regionMap
+	p *Page
+	// areas has the results of findOrAddArea, by region id and range.
 	areas map[string]*area
-	store map[uint64]int
-	texts map[string]int
+	// storeIndex maps a store id to its index in Stores, and textIndex a text to its index in
+	// Texts.
+	storeIndex map[uint64]int
+	textIndex  map[string]int
 }
 
-// regions makes the map from the reports of the stores and from the plan.
-func (p *Page) regions() *regions {
-	m := &mapper{regions: &regions{States: stateNames, After: p.plan != nil}, p: p,
-		areas: map[string]*area{}, store: map[uint64]int{}, texts: map[string]int{}}
-	m.text("")
+// buildMap makes the map from the reports of the stores and from the plan.
+func (p *Page) buildMap() *regionMap {
+	m := &mapper{regionMap: &regionMap{States: stateNames, After: p.plan != nil}, p: p,
+		areas: map[string]*area{}, storeIndex: map[uint64]int{}, textIndex: map[string]int{}}
+	m.internText("")
 	m.addStores()
 	planned := map[uint64]*plan.RegionPlan{}
 	if p.plan != nil {
@@ -165,14 +179,14 @@ func (p *Page) regions() *regions {
 			planned[p.plan.Regions[i].ID] = &p.plan.Regions[i]
 		}
 	}
-	m.copies(planned)
+	m.addReplicas(planned)
 	if p.plan != nil {
 		for i := range p.plan.Regions {
-			m.decide(&p.plan.Regions[i])
+			m.addDecision(&p.plan.Regions[i])
 		}
 	}
-	m.columns()
-	return m.regions
+	m.fillColumns()
+	return m.regionMap
 }
 
 func (m *mapper) addStores() {
@@ -188,18 +202,18 @@ func (m *mapper) addStores() {
 		}
 		for _, id := range made.FailedStores {
 			m.Stores = append(m.Stores, mapStore{ID: id, Lost: true})
-			m.lost++
+			m.lostStores++
 		}
 	}
 	slices.SortStableFunc(m.Stores, func(a, b mapStore) int { return cmp.Compare(a.ID, b.ID) })
 	m.Stores = slices.CompactFunc(m.Stores, func(a, b mapStore) bool { return a.ID == b.ID })
 	for i, s := range m.Stores {
-		m.store[s.ID] = i
+		m.storeIndex[s.ID] = i
 	}
 }
 
-// area returns the part of the map for one region and range.
-func (m *mapper) area(id uint64, start, end raftstate.Key) *area {
+// findOrAddArea returns the part of the map for one region and range.
+func (m *mapper) findOrAddArea(id uint64, start, end raftstate.Key) *area {
 	key := fmt.Sprintf("%d %d %s%s", id, len(start), string(start), string(end))
 	a := m.areas[key]
 	if a == nil {
@@ -209,15 +223,15 @@ func (m *mapper) area(id uint64, start, end raftstate.Key) *area {
 	return a
 }
 
-// copies adds the copies that the stores have today, and those of lost stores.
-func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
+// addReplicas adds the replicas that the stores have today, and those of lost stores.
+func (m *mapper) addReplicas(planned map[uint64]*plan.RegionPlan) {
 	if m.p.reports == nil {
 		return
 	}
 	newest, troubled := map[uint64]*raftstate.Region{}, map[place]string{}
 	for _, j := range m.p.problems {
 		if m.p.plan == nil && j.Severity >= problem.Error {
-			troubled[about(j)] = j.What
+			troubled[placeOf(j)] = j.What
 		}
 	}
 	for _, c := range m.p.reports.UnpackAll().Peers {
@@ -227,7 +241,7 @@ func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
 		if n := newest[c.RegionID]; n == nil || plan.CompareEpoch(n.Epoch, c.Region.Epoch) < 0 {
 			newest[c.RegionID] = c.Region
 		}
-		a, is := m.area(c.RegionID, c.Region.StartKey, c.Region.EndKey), healthy
+		a, is := m.findOrAddArea(c.RegionID, c.Region.StartKey, c.Region.EndKey), healthy
 		r := planned[c.RegionID]
 		trouble := cmp.Or(troubled[place{c.RegionID, c.StoreID}], troubled[place{c.RegionID, 0}])
 		switch {
@@ -237,31 +251,31 @@ func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
 		case r != nil && outcome(r) == outdated:
 			is = outdated
 		case r != nil && (r.LostQuorum || !plan.Quorum(c.Region, m.survives)):
-			is = stuck
+			is = leaderless
 		case trouble != "":
 			is, a.why = damaged, trouble
 		}
-		at := m.store[c.StoreID]
-		a.before.set(at, is)
+		at := m.storeIndex[c.StoreID]
+		a.replicasBefore.set(at, is)
 		if is != outdated {
-			a.was = max(a.was, is)
+			a.stateBefore = max(a.stateBefore, is)
 		}
-		a.is = max(a.is, replaced)
+		a.stateAfter = max(a.stateAfter, replaced)
 		if r == nil { // the plan does not change it
-			a.is = max(a.is, is)
+			a.stateAfter = max(a.stateAfter, is)
 			if m.p.plan != nil && m.p.plan.ToTS != 0 {
-				a.is = rewound
+				a.stateAfter = rewound
 			}
-			a.then.set(at, a.is)
+			a.replicasAfter.set(at, a.stateAfter)
 		}
 	}
 	for id, r := range newest {
-		a := m.area(id, r.StartKey, r.EndKey)
+		a := m.findOrAddArea(id, r.StartKey, r.EndKey)
 		for _, peer := range r.Peers {
-			if at, ok := m.store[peer.StoreID]; ok && m.Stores[at].Lost {
-				a.before.set(at, lost)
+			if at, ok := m.storeIndex[peer.StoreID]; ok && m.Stores[at].Lost {
+				a.replicasBefore.set(at, lost)
 				if planned[id] == nil {
-					a.then.set(at, lost)
+					a.replicasAfter.set(at, lost)
 				}
 			}
 		}
@@ -270,35 +284,35 @@ func (m *mapper) copies(planned map[uint64]*plan.RegionPlan) {
 
 // survives tells whether the store of a peer is not lost for ever.
 func (m *mapper) survives(peer raftstate.Peer) bool {
-	at, ok := m.store[peer.StoreID]
+	at, ok := m.storeIndex[peer.StoreID]
 	return !ok || !m.Stores[at].Lost
 }
 
-// decide adds the decision about a region.
-func (m *mapper) decide(r *plan.RegionPlan) {
-	a := m.area(r.ID, r.Range.Start, r.Range.End)
-	a.is, a.why = outcome(r), r.Reason
+// addDecision adds the decision about a region.
+func (m *mapper) addDecision(r *plan.RegionPlan) {
+	a := m.findOrAddArea(r.ID, r.Range.Start, r.Range.End)
+	a.stateAfter, a.why = outcome(r), r.Reason
 	switch {
 	case r.Decision == plan.DecisionCreate:
-		a.was = lost
+		a.stateBefore = lost
 	case m.p.reports == nil && r.LostQuorum:
-		a.was = stuck
+		a.stateBefore = leaderless
 	case m.p.reports == nil:
-		a.was = healthy
+		a.stateBefore = healthy
 	}
 	for _, s := range r.Survivors {
-		if at, ok := m.store[s.StoreID]; ok {
+		if at, ok := m.storeIndex[s.StoreID]; ok {
 			if m.p.reports == nil {
-				a.before.set(at, a.was)
+				a.replicasBefore.set(at, a.stateBefore)
 			}
-			a.raft = append(a.raft, int64(at), int64(s.Last), int64(m.text(s.Why)))
+			a.raft = append(a.raft, int64(at), int64(s.Last), int64(m.internText(s.Why)))
 		}
 	}
 	for _, peer := range r.New.Peers {
-		if at, ok := m.store[peer.StoreID]; ok {
-			a.then.set(at, a.is)
+		if at, ok := m.storeIndex[peer.StoreID]; ok {
+			a.replicasAfter.set(at, a.stateAfter)
 			if m.Stores[at].Lost {
-				a.then.set(at, lost)
+				a.replicasAfter.set(at, lost)
 			}
 		}
 	}
@@ -315,18 +329,18 @@ func (m *mapper) decide(r *plan.RegionPlan) {
 	}
 }
 
-// text returns the index of a text.
-func (m *mapper) text(s string) int {
-	i, ok := m.texts[s]
+// internText returns the index of s in Texts. It appends s if that is new.
+func (m *mapper) internText(s string) int {
+	i, ok := m.textIndex[s]
 	if !ok {
 		i = len(m.Texts)
-		m.texts[s], m.Texts = i, append(m.Texts, s)
+		m.textIndex[s], m.Texts = i, append(m.Texts, s)
 	}
 	return i
 }
 
-// columns sorts the areas by key, and writes them into the columns.
-func (m *mapper) columns() {
+// fillColumns sorts the areas by key, and writes them into the columns.
+func (m *mapper) fillColumns() {
 	all := slices.Collect(maps.Values(m.areas))
 	slices.SortFunc(all, func(a, b *area) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.id, b.id),
@@ -351,25 +365,25 @@ func (m *mapper) columns() {
 		m.ID, m.Start = append(m.ID, int64(a.id)-id), append(m.Start, first-start)
 		m.Width = append(m.Width, end-first)
 		id, start = int64(a.id), first
-		m.Before, m.Then = append(m.Before, m.text(a.before.String())),
-			append(m.Then, m.text(a.then.String()))
-		m.Was, m.Is = append(m.Was, a.was), append(m.Is, a.is)
+		m.Before, m.Then = append(m.Before, m.internText(a.replicasBefore.String())),
+			append(m.Then, m.internText(a.replicasAfter.String()))
+		m.Was, m.Is = append(m.Was, a.stateBefore), append(m.Is, a.stateAfter)
 		m.harm = append(m.harm, a.harm)
-		m.Why, m.Loss = append(m.Why, m.text(a.why)), append(m.Loss, m.text(a.loss))
+		m.Why, m.Loss = append(m.Why, m.internText(a.why)), append(m.Loss, m.internText(a.loss))
 		for i := len(a.raft) - 2; i > 1; i -= 3 {
 			a.raft[i] -= a.raft[1]
 		}
 		m.Raft = append(m.Raft, a.raft)
 	}
-	m.names(bounds)
+	m.nameBoundaries(bounds)
 }
 
 // shortKeys is the number of boundaries above which long keys are shortened: 12 characters find a
 // key in a table.
 const shortKeys = 20_000
 
-// names describes the boundaries, and finds the tables between them.
-func (m *mapper) names(bounds []string) {
+// nameBoundaries describes the boundaries, and finds the tables between them.
+func (m *mapper) nameBoundaries(bounds []string) {
 	var in plan.Input
 	if m.p.reports != nil {
 		in = *m.p.reports
@@ -451,7 +465,7 @@ func shorten(key string) string {
 }
 
 // pack returns the map as the script reads it: base64 of compressed JSON.
-func (m *regions) pack() (string, error) {
+func (m *regionMap) pack() (string, error) {
 	var b bytes.Buffer
 	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
 	if err != nil {

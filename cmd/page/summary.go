@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// tile has one figure of a plan. Unit is the small print that completes the figure. Mood is "", ok,
-// warning or error.
+// tile is a box in the summary of the page, with one figure of a plan: "Lost stores: 2 of 5". Unit
+// is the small print that completes the figure. Mood is "", ok, warning or error.
 type tile struct{ Name, Figure, Unit, Mood string }
 
 // fact has the sentences behind a figure. The page opens with the first ones.
@@ -26,12 +26,12 @@ type fact struct {
 const openSentences = 5
 
 // tiles returns the figures of the plan. losses is its loss statement.
-func (p *Page) tiles(m *regions, losses []preview.Fact) []tile {
+func (p *Page) tiles(m *regionMap, losses []preview.Fact) []tile {
 	made := p.plan
 	all := int64(len(m.Stores) + len(p.missingStores()))
 	out := []tile{{Name: "Stores", Figure: text.Number(all)}}
-	if m.lost > 0 {
-		out[0] = tile{Name: "Lost stores", Figure: text.Number(int64(m.lost)),
+	if m.lostStores > 0 {
+		out[0] = tile{Name: "Lost stores", Figure: text.Number(int64(m.lostStores)),
 			Unit: "of " + text.Number(all)}
 	}
 	if made.ToTS != 0 {
@@ -60,7 +60,7 @@ func timeTile(name string, ts mvcc.TS) tile {
 		Unit: ts.Time().Format(time.DateOnly) + " UTC"}
 }
 
-func counted(name, mood string, n int64, one, many string) tile {
+func countTile(name, mood string, n int64, one, many string) tile {
 	return tile{name, text.Number(n), noun(n, one, many), mood}
 }
 
@@ -69,7 +69,7 @@ func (p *Page) deletedTile() tile {
 	const name = "Deleted after T"
 	switch c := p.plan.Verdict(); {
 	case p.loss == nil && p.plan.Consistent && c != nil && c.Price != nil:
-		t := counted(name, "error", c.Price.Commits, "commit", "commits")
+		t := countTile(name, "error", c.Price.Commits, "commit", "commits")
 		if c.Price.Estimated {
 			t.Unit += ", estimated"
 		}
@@ -79,7 +79,7 @@ func (p *Page) deletedTile() tile {
 	}
 	// A raw entry of API V2 is a version, too.
 	if n := p.loss.Logical.Versions + p.loss.Logical.RawEntries; n > 0 {
-		return counted(name, "error", n, "version", "versions")
+		return countTile(name, "error", n, "version", "versions")
 	}
 	return tile{name, "Nothing", "", "ok"}
 }
@@ -97,14 +97,14 @@ func lossTiles(made *plan.Plan, losses []preview.Fact) (out []tile) {
 		return []tile{{name, "Not checked", "", "warning"}}
 	}
 	if has(preview.Certain) {
-		out = append(out, extent("Data is lost in", "error", rangesOf(made, plan.FateLost)))
+		out = append(out, extentTile("Data is lost in", "error", rangesOf(made, plan.FateLost)))
 	}
 	if has(preview.Possible) {
 		ranges := rangesOf(made, plan.FatePossible)
 		if c := made.Consistency; c != nil && c.Collected {
 			ranges = nil // GC may have deleted rows of any table
 		}
-		out = append(out, extent("Data may be lost in", "warning", ranges))
+		out = append(out, extentTile("Data may be lost in", "warning", ranges))
 	}
 	switch {
 	case out != nil:
@@ -128,8 +128,8 @@ func rangesOf(made *plan.Plan, fate plan.Fate) (out []plan.LossRange) {
 	return out
 }
 
-// extent counts the tables of some key ranges. If a range has no table, it counts the ranges.
-func extent(name, mood string, ranges []plan.LossRange) tile {
+// extentTile counts the tables of some key ranges. If a range has no table, it counts the ranges.
+func extentTile(name, mood string, ranges []plan.LossRange) tile {
 	if len(ranges) == 0 {
 		return tile{name, "Some keys", "", mood}
 	}
@@ -143,9 +143,9 @@ func extent(name, mood string, ranges []plan.LossRange) tile {
 		}
 	}
 	if tables[0] {
-		return counted(name, mood, int64(len(ranges)), "key range", "key ranges")
+		return countTile(name, mood, int64(len(ranges)), "key range", "key ranges")
 	}
-	return counted(name, mood, int64(len(tables)), "table", "tables")
+	return countTile(name, mood, int64(len(tables)), "table", "tables")
 }
 
 var lossNames = map[string]string{preview.Unchecked: "Not checked yet", preview.Certain: "Lost",
@@ -194,7 +194,7 @@ func (p *Page) facts(losses []preview.Fact) (out []fact) {
 func (p *Page) missingStores() (ids []uint64) {
 	for _, j := range p.problems {
 		if j.Name == (*problem.MissingReport)(nil).Name() {
-			ids = append(ids, about(j).Store)
+			ids = append(ids, placeOf(j).Store)
 		}
 	}
 	return ids

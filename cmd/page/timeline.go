@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
 
-// timeLine shows where the stores end, T, and the loss, on one linear axis. Its positions are per
-// cent of the width, so that it needs no script.
+// timeLine is the chart that shows T, the loss, and the end of each store: its newest commit. All
+// share one linear time axis. Positions are per cent of the width, so the chart needs no script.
 type timeLine struct {
 	Day    string // of all times; "" if they have several days
 	Rewind bool
@@ -55,7 +55,7 @@ const (
 	day                 = 24 * time.Hour
 )
 
-// timeLine returns nil if no time is known.
+// timeLine builds the chart. It returns nil if no time is known.
 func (p *Page) timeLine(stores []mapStore) *timeLine {
 	made, l := cmp.Or(p.plan, &plan.Plan{}), &timeLine{}
 	var ending []mapStore
@@ -77,7 +77,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 		return cmp.Compare(a.Newest, b.Newest)
 	})
 	offered, deleted, dropped := offeredTime(made), rewrite.Histogram{}, lostVersions(made)
-	certain, possible := window(made, plan.FateLost), window(made, plan.FatePossible)
+	certain, possible := lossWindow(made, plan.FateLost), lossWindow(made, plan.FatePossible)
 
 	// Unapplied entries can be newer than the end of their store.
 	last := l.newest
@@ -110,9 +110,9 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 	for _, group := range l.groups(ending) {
 		l.addStores(group, len(ending) == 1)
 	}
-	l.addEndless(silent, "no commit is known")
-	l.addEndless(p.missingStores(), "not given, end unknown")
-	l.addEndless(lost, "lost, end unknown")
+	l.addUnknownEnds(silent, "no commit is known")
+	l.addUnknownEnds(p.missingStores(), "not given, end unknown")
+	l.addUnknownEnds(lost, "lost, end unknown")
 	l.addBars("deleted", deleted, l.t.Physical(), last.Physical())
 	l.addBars("lost log entries", dropped, 0, l.to)
 	l.addWindow("lost writes", "certain", certain)
@@ -143,9 +143,9 @@ func lostVersions(made *plan.Plan) rewrite.Histogram {
 	return rewrite.Histogram{Counts: counts}
 }
 
-// window returns the time that contains all missing writes of one fate. Its Fate is "" if no keys
-// have that fate.
-func window(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
+// lossWindow returns the time that contains all missing writes of one fate. Its Fate is "" if no
+// keys have that fate.
+func lossWindow(made *plan.Plan, fate plan.Fate) (w plan.Missing) {
 	for i, t := range rangesOf(made, fate) {
 		if i == 0 {
 			w = t.Missing
@@ -277,7 +277,7 @@ func storesName(ids []uint64) string {
 
 // distances says how far two times are from origin: "1.3s to 24.3s".
 func distances(origin, near, far mvcc.TS) string {
-	a, b := apart(origin, near), apart(origin, far)
+	a, b := distanceText(origin, near), distanceText(origin, far)
 	switch {
 	case a == b:
 		return a
@@ -287,7 +287,7 @@ func distances(origin, near, far mvcc.TS) string {
 	return a + " to " + b
 }
 
-func apart(a, b mvcc.TS) string {
+func distanceText(a, b mvcc.TS) string {
 	switch d := a.Time().Sub(b.Time()).Abs(); {
 	case d == 0:
 		return "under 1ms"
@@ -304,8 +304,8 @@ func apart(a, b mvcc.TS) string {
 	}
 }
 
-// addEndless adds one lane for stores without a known end.
-func (l *timeLine) addEndless(ids []uint64, why string) {
+// addUnknownEnds adds one lane for stores without a known end.
+func (l *timeLine) addUnknownEnds(ids []uint64, why string) {
 	if len(ids) > 0 {
 		l.Lanes = append(l.Lanes, lane{Name: storesName(ids), Note: why,
 			Shapes: []shape{box("unknown", 0, 100)}})
@@ -353,7 +353,7 @@ func (l *timeLine) addWindow(name, class string, w plan.Missing) {
 	if w.Until != 0 {
 		right = l.x(w.Until.Physical())
 		if w.Since != 0 {
-			row.Note = "and the next " + apart(w.Since, w.Until)
+			row.Note = "and the next " + distanceText(w.Since, w.Until)
 		} else {
 			row.Time, row.Note = l.clock(w.Until), "and earlier"
 		}

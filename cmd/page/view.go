@@ -35,7 +35,7 @@ type view struct {
 	Problems            []*group
 	Count               int // of the problems
 	Time                *timeLine
-	Map                 *regions
+	Map                 *regionMap
 	Tables              []tableLine
 	Data                string // the map for the script
 	Hash                string // of the script: the browser runs no other
@@ -58,12 +58,12 @@ type statePart struct {
 
 // group has the problems of one name. The page opens with the first ones.
 type group struct {
-	First, Rest []shown
+	First, Rest []shownProblem
 	More        int // not listed
 }
 
-// shown is a problem with the region that it is about; 0: none.
-type shown struct {
+// shownProblem is a problem with the region that it is about; 0: none.
+type shownProblem struct {
 	problem.JSON
 	Region   uint64
 	Accepted bool
@@ -76,22 +76,22 @@ const (
 	maxAlike  = 200
 )
 
-func (p *Page) view(failed error) (*view, error) {
-	if !p.known && p.reports != nil {
+func (p *Page) buildView(failed error) (*view, error) {
+	if !p.problemsKnown && p.reports != nil {
 		for _, s := range p.reports.Stores {
 			p.Problems(s.Problems)
 		}
 	}
 	v := &view{Page: p, CSS: template.CSS(pageCSS), JS: template.JS(pageJS),
 		Title: "tikv-repair " + p.Command, Line: p.command().String(), Output: p.Output.String(),
-		Map: p.regions()}
+		Map: p.buildMap()}
 	var err error
 	if v.Data, err = v.Map.pack(); err != nil {
 		return nil, err
 	}
-	v.list(p)
+	v.groupProblems(p)
 	v.Open = p.plan == nil && len(p.problems) == 0
-	v.judge(p, failed)
+	v.setVerdict(p, failed)
 	if p.plan != nil {
 		losses := preview.Losses(p.plan, maxAlike)
 		v.Tiles, v.Facts = p.tiles(v.Map, losses), p.facts(losses)
@@ -105,7 +105,7 @@ func (p *Page) view(failed error) (*view, error) {
 }
 
 // tables counts the regions of each table, the worst tables first.
-func (m *regions) tables() []tableLine {
+func (m *regionMap) tables() []tableLine {
 	owner := make([]int, len(m.Keys)) // by part: the region that has it in the end, plus 1
 	start := 0
 	for r, d := range m.Start {
@@ -153,7 +153,7 @@ func (m *regions) tables() []tableLine {
 
 // stateOf returns the state of a region after the repair. If there is no plan, it returns the
 // present state.
-func (m *regions) stateOf(r int) state {
+func (m *regionMap) stateOf(r int) state {
 	if m.After {
 		return m.Is[r]
 	}
@@ -166,19 +166,21 @@ type place struct {
 	Store  uint64 `json:"store_id"`
 }
 
-func about(j problem.JSON) (at place) {
+// placeOf returns the region and the store that the details of a problem name.
+func placeOf(j problem.JSON) (at place) {
 	if json.Unmarshal(j.Details, &at) != nil {
 		return place{} // the details of this problem have other fields
 	}
 	return at
 }
 
-// list groups the problems: the worst first, and those of the cluster before those of regions.
-func (v *view) list(p *Page) {
+// groupProblems groups the problems: the worst first, and those of the cluster before those of
+// regions.
+func (v *view) groupProblems(p *Page) {
 	problems := slices.Clone(p.problems)
 	slices.SortStableFunc(problems, func(a, b problem.JSON) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity),
-			cmp.Compare(min(about(a).Region, 1), min(about(b).Region, 1)))
+			cmp.Compare(min(placeOf(a).Region, 1), min(placeOf(b).Region, 1)))
 	})
 	groups := map[string]*group{}
 	v.Count = len(problems)
@@ -188,14 +190,14 @@ func (v *view) list(p *Page) {
 			g = &group{}
 			groups[j.Name], v.Problems = g, append(v.Problems, g)
 		}
-		at, dir := about(j), ""
+		at, dir := placeOf(j), ""
 		for _, s := range v.Map.Stores {
 			if s.ID == at.Store {
 				dir = s.Name
 			}
 		}
 		j.What = sentence(j.What)
-		x := shown{JSON: j, Region: at.Region, Steps: p.steps(j.NextStep(), dir),
+		x := shownProblem{JSON: j, Region: at.Region, Steps: p.completeCommands(j.NextStep(), dir),
 			Accepted: p.plan != nil && j.Forceable && slices.Contains(p.plan.Forced, j.Name)}
 		switch {
 		case len(g.First) < openAlike:
@@ -208,18 +210,19 @@ func (v *view) list(p *Page) {
 	}
 }
 
-// done says what a command without an error has done.
-var done = map[string]string{"recover": "repaired and verified", "reset": "all data is back at T",
-	"plan": "the plan is made", "collect": "the report is written", "verify": "everything holds"}
+// successTexts says what a command without an error has done.
+var successTexts = map[string]string{"recover": "repaired and verified",
+	"reset": "all data is back at T",
+	"plan":  "the plan is made", "collect": "the report is written", "verify": "everything holds"}
 
-// judge says in one sentence how the run ended, and what to type next.
-func (v *view) judge(p *Page, failed error) {
+// setVerdict says in one sentence how the run ended, and what to type next.
+func (v *view) setVerdict(p *Page, failed error) {
 	if failed != nil {
-		v.failure(p, failed)
+		v.setFailure(p, failed)
 		return
 	}
 	dry := slices.ContainsFunc(p.Args, func(a string) bool { return a == "--dry-run" || a == "-n" })
-	did, but := done[p.Command], ""
+	did, but := successTexts[p.Command], ""
 	idle := p.plan != nil && p.plan.Busy() == 0
 	if idle {
 		did = "nothing to do"
@@ -230,7 +233,7 @@ func (v *view) judge(p *Page, failed error) {
 	if p.plan != nil {
 		c = p.plan.Verdict()
 	}
-	if !c.Verified() && did == done["recover"] {
+	if !c.Verified() && did == successTexts["recover"] {
 		did = "repaired"
 	}
 	v.Mood = "warning"
@@ -279,9 +282,10 @@ func (v *view) judge(p *Page, failed error) {
 	}
 }
 
-func (v *view) failure(p *Page, failed error) {
+// setFailure sets the verdict and the next step of a run that has failed.
+func (v *view) setFailure(p *Page, failed error) {
 	v.Mood, v.Error = "error", sentence(failed.Error())
-	v.Next = p.steps(console.NextStep(failed, nil), "")
+	v.Next = p.completeCommands(console.NextStep(failed, nil), "")
 	switch {
 	case errors.Is(failed, base.ErrPartial):
 		v.Verdict = "Stopped half-way"
@@ -294,6 +298,7 @@ func (v *view) failure(p *Page, failed error) {
 	}
 }
 
+// sentence returns s with a capital first letter.
 func sentence(s string) string {
 	return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):]
 }
@@ -308,7 +313,7 @@ func outcome(r *plan.RegionPlan) state {
 	case plan.DecisionCreate:
 		return empty
 	case plan.DecisionStale:
-		return oldCopy
+		return fromOldReplica
 	case plan.DecisionMerged:
 		return replaced
 	case plan.DecisionSuperseded, plan.DecisionRemoved:
