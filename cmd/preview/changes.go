@@ -29,8 +29,9 @@ var decisions = []struct {
 	{plan.DecisionHealthy, console.Changed, "left with the other replicas"},
 }
 
-// changes adds what a plan does with its regions. Those with one decision and cause share an entry.
-func (s *screen) changes(d *console.Doc, p *plan.Plan) {
+// addChanges adds what a plan does with its regions. Those with one decision and cause share an
+// entry.
+func (s *screen) addChanges(d *console.Doc, p *plan.Plan) {
 	why := func(r *plan.RegionPlan) string { return cmp.Or(r.Cause.String(), r.Reason) }
 	type entry struct {
 		mark    console.Mark
@@ -49,24 +50,24 @@ func (s *screen) changes(d *console.Doc, p *plan.Plan) {
 			entries = append(entries, entry{x.mark, x.what, g})
 		}
 	}
-	list(d, entries, max(s.most, 1), func(d *console.Doc, e entry) {
+	addList(d, entries, max(s.listLimit, 1), func(d *console.Doc, e entry) {
 		because := ": " + why(e.regions[0])
 		if e.regions[0].Decision == plan.DecisionMerged {
 			because = ""
 		} else if e.regions[0].Cause.Kind.KeepsAll() {
 			e.what = "kept"
 		}
-		d.Item(e.mark, "%s %s%s", theRegions(each(e.regions, regionID)), e.what, because)
-		replicas(d.Verbose().Indent(), e.regions)
+		d.Item(e.mark, "%s %s%s", nameRegions(mapSlice(e.regions, regionID)), e.what, because)
+		addKeptReplicas(d.Verbose().Indent(), e.regions)
 	}, func(d *console.Doc, rest []entry) {
 		n := 0
 		for _, e := range rest {
 			n += len(e.regions)
 		}
-		d.Item(console.Changed, "%s changed for other reasons", regions(n))
+		d.Item(console.Changed, "%s changed for other reasons", regionCount(n))
 	})
 	if n := p.Summary.Rewound; n > 0 {
-		d.Item(console.Changed, "%s rewound", regions(n))
+		d.Item(console.Changed, "%s rewound", regionCount(n))
 	}
 	if n := p.Summary.Tombstoned; n > 0 {
 		d.Item(console.Removed, "%s deleted", text.Count(n, "replica", "replicas"))
@@ -75,31 +76,32 @@ func (s *screen) changes(d *console.Doc, p *plan.Plan) {
 
 func regionID(r *plan.RegionPlan) uint64 { return r.ID }
 
-// theRegions counts regions, and names a few.
-func theRegions(ids []uint64) string {
+// nameRegions names up to three regions, and only counts more than that.
+func nameRegions(ids []uint64) string {
 	if len(ids) > 3 {
-		return regions(len(ids))
+		return regionCount(len(ids))
 	}
 	return text.Regions(slices.Sorted(slices.Values(ids)))
 }
 
-// replicas lists regions by the replica that they keep, with the planner's full reason.
-func replicas(d *console.Doc, rs []*plan.RegionPlan) {
+// addKeptReplicas lists regions by the replica that they keep, with the planner's full reason.
+func addKeptReplicas(d *console.Doc, rs []*plan.RegionPlan) {
 	groups := groupBy(rs, func(r *plan.RegionPlan) string {
 		return fmt.Sprint(r.WinnerStore, r.Reason)
 	})
-	for _, g := range groups[:min(len(groups), longest)] {
+	for _, g := range groups[:min(len(groups), verboseLimit)] {
 		on := ""
 		if g[0].WinnerStore != 0 {
 			on = fmt.Sprintf(", on store %d", g[0].WinnerStore)
 		}
-		d.Line("%s%s: %s", some(slices.Sorted(slices.Values(each(g, regionID))), longest), on,
+		d.Line("%s%s: %s",
+			joinFirst(slices.Sorted(slices.Values(mapSlice(g, regionID))), verboseLimit), on,
 			g[0].Reason)
 	}
 }
 
-// locks adds the locks that a rewind resolves.
-func locks(d *console.Doc, c *repair.Counts) {
+// addLocks adds the locks that a rewind resolves.
+func addLocks(d *console.Doc, c *repair.Counts) {
 	if c != nil && c.LocksCommitted+c.LocksRemoved > 0 {
 		d.Item(console.Changed, "%s resolved: %s committed, %s removed",
 			text.Count(c.LocksCommitted+c.LocksRemoved, "lock", "locks"),
@@ -108,8 +110,9 @@ func locks(d *console.Doc, c *repair.Counts) {
 	}
 }
 
-// restored adds the records that the raft logs give back to damaged stores, and their stale locks.
-func restored(d *console.Doc, rs ...*agent.Result) {
+// addRestoredRecords adds the records that the raft logs give back to damaged stores, and their
+// stale locks.
+func addRestoredRecords(d *console.Doc, rs ...*agent.Result) {
 	var n, stale int64
 	for _, r := range rs {
 		n, stale = n+r.Restored, stale+r.StaleLocks
@@ -123,29 +126,34 @@ func restored(d *console.Doc, rs ...*agent.Result) {
 	}
 }
 
-// edits adds the changes of the replicas of one store. Equal ones share an entry.
-func (s *screen) edits(d *console.Doc, lines []agent.Line, what func(agent.Line) string) {
-	list(d, groupBy(lines, what), max(s.most, 1), func(d *console.Doc, g []agent.Line) {
+// addEdits adds the changes of the replicas of one store. Equal ones share an entry.
+func (s *screen) addEdits(d *console.Doc, lines []agent.Line, what func(agent.Line) string) {
+	addList(d, groupBy(lines, what), max(s.listLimit, 1), func(d *console.Doc, g []agent.Line) {
 		mark := console.Changed
 		if g[0].Kind == plan.ActionCreate {
 			mark = console.Added
 		} else if g[0].Kind == plan.ActionTombstone || g[0].Replaced {
 			mark = console.Removed
 		}
-		d.Item(mark, "%s: %s", theRegions(each(g, func(l agent.Line) uint64 { return l.Region })),
+		d.Item(mark, "%s: %s", nameRegions(mapSlice(g, func(l agent.Line) uint64 {
+			return l.Region
+		})),
 			what(g[0]))
 		if len(lines) > 3 { // else the operator has named them, or can check them at a glance
 			d = d.Verbose()
 		}
-		for _, l := range g[:min(len(g), longest)] {
-			edit(d.Indent(), l, len(g) > 1)
+		for _, l := range g[:min(len(g), verboseLimit)] {
+			addEditDetails(d.Indent(), l, len(g) > 1)
 		}
 	}, func(d *console.Doc, rest [][]agent.Line) {
-		d.Item(console.Changed, "%s changed in other ways", regions(len(slices.Concat(rest...))))
+		d.Item(console.Changed, "%s changed in other ways",
+			regionCount(len(slices.Concat(rest...))))
 	})
 }
 
-func edit(d *console.Doc, l agent.Line, named bool) {
+// addEditDetails adds the state of one replica before and after its change. If named is set, it
+// begins with the id of the region.
+func addEditDetails(d *console.Doc, l agent.Line, named bool) {
 	if named {
 		d.Field("region", "%d", l.Region)
 	}
@@ -162,8 +170,8 @@ func edit(d *console.Doc, l agent.Line, named bool) {
 	}
 }
 
-// storeDetails adds what a rewind does on one store, for --verbose.
-func storeDetails(d *console.Doc, r *agent.Result) {
+// addStoreDetails adds what a rewind does on one store, for --verbose.
+func addStoreDetails(d *console.Doc, r *agent.Result) {
 	p := r.Preview
 	if p == nil {
 		return
@@ -187,7 +195,7 @@ func storeDetails(d *console.Doc, r *agent.Result) {
 		t.Add(text.Number(l.Locks), l.Decision, l.Reason)
 	}
 	t = d.Table("REGION", "APPLIED", "LAST", "UNAPPLIED ENTRIES")
-	for _, l := range p.Unapplied[:min(len(p.Unapplied), longest)] {
+	for _, l := range p.Unapplied[:min(len(p.Unapplied), verboseLimit)] {
 		what := "deleted"
 		if l.AppliedFirst > 0 {
 			what = fmt.Sprintf("applied up to %d (%s)", l.AppliedFirst,

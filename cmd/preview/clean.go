@@ -23,52 +23,53 @@ func (r Run) Clean(res *clean.Result) *console.Doc {
 		return new(console.Doc)
 	}
 	return r.fit(func(s *screen) {
-		s.Title("Clean %s", theDirs(dirs))
-		s.settings(dirs)
+		s.Title("Clean %s", nameDirs(dirs))
+		s.addSettings(dirs)
 		var changes, checks console.Doc
-		moved := slices.DeleteFunc(slices.Clone(dirs), onlyKeys)
-		for _, g := range groupBy(moved, cleaned) {
-			changes.Item(console.Removed, "%s moved into the backup: %s", cleaned(g[0]), theDirs(g))
+		moved := slices.DeleteFunc(slices.Clone(dirs), changesOnlyKeyDict)
+		for _, g := range groupBy(moved, movedName) {
+			changes.Item(console.Removed, "%s moved into the backup: %s", movedName(g[0]),
+				nameDirs(g))
 		}
 		moved = slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
 			return d.KeysFrom == ""
 		})
-		list(&changes, moved, s.most, func(to *console.Doc, d *clean.Dir) {
+		addList(&changes, moved, s.listLimit, func(to *console.Doc, d *clean.Dir) {
 			to.Item(console.Added,
 				"%s entered into file.dict, which has the keys of the files in %s",
 				d.Dir, d.KeysFrom)
-		}, andMore)
-		s.section("Changes", &changes)
+		}, addRestCount)
+		s.addSection("Changes", &changes)
 		var notes []string
 		for _, d := range dirs {
-			s.regionMeta(&checks, d)
+			s.addRegionMeta(&checks, d)
 			for _, n := range d.Notes {
 				notes = append(notes, d.Dir+": "+n)
 			}
 		}
-		list(&checks, notes, s.most, func(d *console.Doc, n string) {
+		addList(&checks, notes, s.listLimit, func(d *console.Doc, n string) {
 			d.Item(console.Note, "%s", n)
-		}, andMore)
-		s.section("Checks", &checks)
+		}, addRestCount)
+		s.addSection("Checks", &checks)
 		s.Gap()
 		s.Verdict(console.Unmarked, "Plan: change %s.", text.Count(len(dirs), "directory",
 			"directories"))
 	})
 }
 
-// onlyKeys tells whether clean changes nothing but the dictionary of an encrypted store.
-func onlyKeys(d *clean.Dir) bool { return d.KeysFrom != "" && d.Settings == nil }
+// changesOnlyKeyDict tells whether clean changes nothing but the dictionary of an encrypted store.
+func changesOnlyKeyDict(d *clean.Dir) bool { return d.KeysFrom != "" && d.Settings == nil }
 
-// cleaned names the file or directory that clean moves into the backup.
-func cleaned(d *clean.Dir) string {
+// movedName names the file or directory that clean moves into the backup.
+func movedName(d *clean.Dir) string {
 	if d.Kind == "pd" {
 		return cmp.Or(strings.Join(d.SetAside, " and "), "region-meta")
 	}
 	return "last_tikv.toml"
 }
 
-func dirOf(d *clean.Dir) string        { return d.Dir }
-func theDirs(dirs []*clean.Dir) string { return some(each(dirs, dirOf), 2) }
+func dirOf(d *clean.Dir) string         { return d.Dir }
+func nameDirs(dirs []*clean.Dir) string { return joinFirst(mapSlice(dirs, dirOf), 2) }
 
 // dangers are the groups of settings, the worst first.
 var dangers = []struct {
@@ -90,8 +91,8 @@ type setting struct {
 	dir string
 }
 
-// settings adds the settings that stores lose with last_tikv.toml, each name once.
-func (s *screen) settings(dirs []*clean.Dir) {
+// addSettings adds the settings that stores lose with last_tikv.toml, each name once.
+func (s *screen) addSettings(dirs []*clean.Dir) {
 	withSettings := 0
 	for _, d := range dirs {
 		withSettings += plan.Btoi(d.Settings != nil)
@@ -111,9 +112,11 @@ func (s *screen) settings(dirs []*clean.Dir) {
 		d, groups := s.Section("%s", x.title), groupBy(all,
 			func(o setting) string { return o.Name })
 		grave := x.danger == restart.DangerData || x.danger == restart.DangerStart
-		if !grave && (s.most < 5 || x.danger == restart.DangerTuning) {
+		if !grave && (s.listLimit < 5 || x.danger == restart.DangerTuning) {
 			d.Brief().Line("%s; see --verbose",
-				some(each(groups, func(g []setting) string { return g[0].Name }), s.most))
+				joinFirst(mapSlice(groups, func(g []setting) string {
+					return g[0].Name
+				}), s.listLimit))
 			d = d.Verbose()
 		}
 		for _, g := range groups {
@@ -121,12 +124,14 @@ func (s *screen) settings(dirs []*clean.Dir) {
 			for i, same := range values {
 				to, where := d, ""
 				if len(same) < withSettings {
-					where = ", in " + some(each(same, func(o setting) string { return o.dir }), 1)
+					where = ", in " + joinFirst(mapSlice(same, func(o setting) string {
+						return o.dir
+					}), 1)
 				}
 				if i > 0 {
 					to = d.Verbose()
 				}
-				s.setting(to, same[0].Setting, where)
+				s.addSetting(to, same[0].Setting, where)
 			}
 			if n := len(g) - len(values[0]); n > 0 {
 				d.Brief().Indent().Line("it differs on %s; see --verbose",
@@ -139,7 +144,7 @@ func (s *screen) settings(dirs []*clean.Dir) {
 	}
 }
 
-func (s *screen) setting(d *console.Doc, o restart.Setting, where string) {
+func (s *screen) addSetting(d *console.Doc, o restart.Setting, where string) {
 	d.Line("%s = %s%s", o.Name, cmp.Or(o.Value, `""`), where)
 	d = d.Indent()
 	if o.Source == restart.SettingInherited {
@@ -157,8 +162,8 @@ func (s *screen) setting(d *console.Doc, o restart.Setting, where string) {
 	d.Verbatim("to keep it: " + o.Line + " in " + o.Section)
 }
 
-// regionMeta compares the regions that a member of PD has cached with those of the stores.
-func (s *screen) regionMeta(to *console.Doc, d *clean.Dir) {
+// addRegionMeta compares the regions that a member of PD has cached with those of the stores.
+func (s *screen) addRegionMeta(to *console.Doc, d *clean.Dir) {
 	if len(d.OtherMembers) > 0 {
 		to.Item(console.Warning,
 			"THIS PD HAS OTHER MEMBERS: %s. A member that is not cleaned brings "+
@@ -169,15 +174,15 @@ func (s *screen) regionMeta(to *console.Doc, d *clean.Dir) {
 	if m == nil {
 		return
 	}
-	list(to, m.Damage, s.most, func(to *console.Doc, w string) {
+	addList(to, m.Damage, s.listLimit, func(to *console.Doc, w string) {
 		to.Item(console.Warning, "%s is damaged: %s", d.Dir, w)
-	}, andMore)
+	}, addRestCount)
 	differ := func(rs []clean.Region, what string) {
 		if len(rs) == 0 {
 			return
 		}
-		to.Item(console.Note, "%s has %s %s", d.Dir, regions(len(rs)), what)
-		for _, r := range rs[:min(len(rs), longest)] {
+		to.Item(console.Note, "%s has %s %s", d.Dir, regionCount(len(rs)), what)
+		for _, r := range rs[:min(len(rs), verboseLimit)] {
 			there := ""
 			if r.Stores != nil {
 				there = fmt.Sprintf("; on the stores version %d, conf_ver %d", r.Stores.Version,
@@ -193,7 +198,7 @@ func (s *screen) regionMeta(to *console.Doc, d *clean.Dir) {
 	if len(m.Stores) == 0 {
 		to.Item(console.Note,
 			"to compare the %s of %s with the stores, give their data directories, "+
-				"too", regions(m.Regions), d.Dir)
+				"too", regionCount(m.Regions), d.Dir)
 	} else if len(m.Newer)+len(m.Elsewhere) == 0 {
 		to.Item(console.OK,
 			"no region in %s is newer than on %s (%d are older): PD would work with "+
@@ -225,20 +230,20 @@ func CleanEnd(res *clean.Result) *console.Doc {
 		if d.Kind == "tikv" && len(d.Notes) > 0 {
 			return d.Notes[0]
 		}
-		return "there is no " + cleaned(d)
+		return "there is no " + movedName(d)
 	}
 	for _, g := range groupBy(idle, why) {
-		d.Line("Nothing to do in %s: %s.", theDirs(g), why(g[0]))
+		d.Line("Nothing to do in %s: %s.", nameDirs(g), why(g[0]))
 	}
 	if len(written) == 0 && len(idle) < len(res.Dirs) {
-		return dryRun(d)
+		return addDryRunVerdict(d)
 	} else if len(written) == 0 {
 		d.Verdict(console.OK, "Nothing was written.")
 		return d
 	}
-	d.Result(console.OK, "Done: cleaned %s.", theDirs(written))
-	if written = slices.DeleteFunc(written, onlyKeys); len(written) > 0 {
-		d.Section("To go back, until you start the servers:").Line("`undo %D`", each(written,
+	d.Result(console.OK, "Done: cleaned %s.", nameDirs(written))
+	if written = slices.DeleteFunc(written, changesOnlyKeyDict); len(written) > 0 {
+		d.Section("To go back, until you start the servers:").Line("`undo %D`", mapSlice(written,
 			dirOf))
 	}
 	for _, dir := range written {

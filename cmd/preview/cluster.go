@@ -29,40 +29,41 @@ func Problems(sum *repair.Summary) []problem.JSON {
 	if sum.Loss != nil {
 		lists = append(lists, sum.Loss.Listed)
 	}
-	return distinct(lists...)
+	return mergeProblems(lists...)
 }
 
 // Cluster is the preview of recover, reset and plan.
 func (r Run) Cluster(sum *repair.Summary) *console.Doc {
 	p, all := sum.Plan, Problems(sum)
-	problems := r.sort(all)
+	problems := r.classify(all)
 	for _, store := range sum.Stores {
-		problems.damage = append(problems.damage, notIn(all, repaired(store))...)
+		problems.damage = append(problems.damage, notIn(all, repairedDamage(store))...)
 		problems.notes = append(problems.notes, notIn(all, lostRecords(store))...)
 	}
 	return r.fit(func(s *screen) {
-		s.title(p, MissingStores(all))
-		s.loss(p, sum.Loss, "")
-		if s.most > 0 || len(problems.blocking) == 0 { // on a full screen, the refusal comes first
+		s.addTitle(p, MissingStores(all))
+		s.addLoss(p, sum.Loss, "")
+		// On a full screen, the refusal comes first.
+		if s.listLimit > 0 || len(problems.blocking) == 0 {
 			s.explainT(p)
 		}
-		s.damage(problems.damage)
+		s.addDamage(problems.damage)
 		d := s.Section("Changes")
-		s.changes(d, p)
-		locks(d, counts(sum.Loss))
-		restored(d, sum.Stores...)
+		s.addChanges(d, p)
+		addLocks(d, logicalCounts(sum.Loss))
+		addRestoredRecords(d, sum.Stores...)
 		if n := p.Summary.Healthy; n > 0 {
-			d.Item(console.Unmarked, "%s unchanged", regions(n))
+			d.Item(console.Unmarked, "%s unchanged", regionCount(n))
 		}
-		s.checks(sum, problems)
+		s.addChecks(sum, problems)
 		for _, store := range sum.Stores {
-			storeDetails(s.Verbose(), store)
+			addStoreDetails(s.Verbose(), store)
 		}
 		if sum.Loss != nil && sum.Loss.Limits != nil {
 			evidence.Locks(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
-		s.errors(problems.blocking)
-		s.work(sum)
+		s.addErrors(problems.blocking)
+		s.addPlanSummary(sum)
 	})
 }
 
@@ -91,17 +92,17 @@ func notIn(list, problems []problem.JSON) []problem.JSON {
 	})
 }
 
-func (s *screen) title(p *plan.Plan, missing []uint64) {
-	verb, what, to := "Recover", stores(len(p.Stores)), ", back to "
+func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
+	verb, what, to := "Recover", storeCount(len(p.Stores)), ", back to "
 	if s.Run.Command == agent.CommandReset {
 		verb, to = "Reset", " to "
 	}
 	var gone []string
 	if len(p.FailedStores) > 0 {
-		gone = append(gone, "lost: "+some(p.FailedStores, 8))
+		gone = append(gone, "lost: "+joinFirst(p.FailedStores, 8))
 	}
 	if len(missing) > 0 {
-		gone = append(gone, "missing: "+some(missing, 8))
+		gone = append(gone, "missing: "+joinFirst(missing, 8))
 	}
 	if len(gone) > 0 {
 		what = fmt.Sprintf("%d of %d stores (%s)", len(p.Stores),
@@ -117,17 +118,17 @@ func (s *screen) title(p *plan.Plan, missing []uint64) {
 	s.Verbose().Line("Plan %s, cluster %d", p.PlanID, p.ClusterID)
 }
 
-// checks adds the warnings, and then what was found in order.
-func (s *screen) checks(sum *repair.Summary, problems sorted) {
+// addChecks adds the warnings, and then the checks that have passed.
+func (s *screen) addChecks(sum *repair.Summary, problems problemsByKind) {
 	p := sum.Plan
 	var d console.Doc
-	s.notes(&d, problems.notes)
+	s.addNotes(&d, problems.notes)
 	if l := sum.Loss; l != nil && l.Limits != nil && l.Limits.TornAt != 0 &&
 		l.Limits.TornAt <= p.ToTS && p.Consistency.Holds() {
 		d.Item(console.Warning, "locks show a torn transaction at %s; see --verbose",
 			l.Limits.TornTime)
 	}
-	list(&d, sum.DroppedTails, 1, func(d *console.Doc, tail string) {
+	addList(&d, sum.DroppedTails, 1, func(d *console.Doc, tail string) {
 		d.Item(console.Note, "%s", tail)
 	}, func(d *console.Doc, rest []string) {
 		d.Item(console.Unmarked, "and %s more files with such an end", text.Number(len(rest)))
@@ -136,11 +137,11 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	if p.Alone {
 		d.Item(console.Note, "the other stores of the cluster do not go back to T")
 	} else if len(p.Stores) > 1 && len(p.FailedStores)+len(MissingStores(problems.blocking)) == 0 {
-		ok = append(ok, "all "+stores(len(p.Stores))+" are present")
+		ok = append(ok, "all "+storeCount(len(p.Stores))+" are present")
 	}
 	if c := p.Consistency; p.Consistent && p.ToTS != 0 && c != nil && c.Step != nil {
 		d.Item(console.OK, "T is just before %s. That is %s before the newest time at which no "+
-			"replica shows a lag", c.Step.Job, between(c.Step.To, c.Step.From))
+			"replica shows a lag", c.Step.Job, timeBetween(c.Step.To, c.Step.From))
 	} else if p.Consistent && p.ToTS != 0 {
 		d.Item(console.OK, "T is the newest time at which no replica shows a lag")
 	} else if p.Consistent && p.Final {
@@ -150,7 +151,7 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 		if p.SafePoint == 0 {
 			ok = append(ok, "GC has never run")
 		} else if p.SafePoint <= p.ToTS {
-			ok = append(ok, "T is "+between(p.SafePoint, p.ToTS)+" after the GC safe point")
+			ok = append(ok, "T is "+timeBetween(p.SafePoint, p.ToTS)+" after the GC safe point")
 		}
 		d.Verbose().Item(console.Note, "GC safe point %s, %s", p.SafePoint, p.SafePointSource)
 	}
@@ -160,11 +161,11 @@ func (s *screen) checks(sum *repair.Summary, problems sorted) {
 	if len(ok) > 0 {
 		d.Item(console.OK, "%s", strings.Join(ok, "; "))
 	}
-	s.section("Checks", &d)
+	s.addSection("Checks", &d)
 }
 
-// section adds a part with a heading, unless it is empty.
-func (s *screen) section(title string, d *console.Doc) {
+// addSection adds a part with a heading, unless it is empty.
+func (s *screen) addSection(title string, d *console.Doc) {
 	to := &s.Doc
 	if d.String() == "" {
 		to = s.Verbose()
@@ -175,8 +176,8 @@ func (s *screen) section(title string, d *console.Doc) {
 	to.Section("%s", title).Append(d)
 }
 
-// work sums the plan up.
-func (s *screen) work(sum *repair.Summary) {
+// addPlanSummary adds the last line of the preview: the stores to change, the bytes and the time.
+func (s *screen) addPlanSummary(sum *repair.Summary) {
 	p := sum.Plan
 	if p.Busy() == 0 {
 		s.Verdict(console.Unmarked, "Plan: change no store.")
@@ -187,12 +188,12 @@ func (s *screen) work(sum *repair.Summary) {
 		then = "; TiKV then copies about " + size(p.Summary.CopyBytes)
 	}
 	s.ifRoomy(s.Brief()).Line("Each store and region: --verbose, or --html FILE")
-	s.Verdict(console.Unmarked, "Plan: change %s%s%s%s.", stores(p.Busy()),
-		rewriting(sum.Stores...), about(sum.Takes), then)
+	s.Verdict(console.Unmarked, "Plan: change %s%s%s%s.", storeCount(p.Busy()),
+		rewriteClause(sum.Stores...), durationClause(sum.Takes), then)
 }
 
-// rewriting names the new files of a rewind; "" without one.
-func rewriting(rs ...*agent.Result) string {
+// rewriteClause names the new files of a rewind; "" without one.
+func rewriteClause(rs ...*agent.Result) string {
 	var ssts int
 	var bytes int64
 	for _, r := range rs {
@@ -209,15 +210,15 @@ func rewriting(rs ...*agent.Result) string {
 	return ""
 }
 
-// about names an estimated time; "" if it is unknown.
-func about(d time.Duration) string {
+// durationClause names an estimated time; "" if it is unknown.
+func durationClause(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
-	return ", " + roughly(d)
+	return ", " + roughDuration(d)
 }
 
-func roughly(d time.Duration) string {
+func roughDuration(d time.Duration) string {
 	switch {
 	case d > 3*time.Hour:
 		return fmt.Sprintf("about %.0f h", d.Hours())
@@ -230,9 +231,9 @@ func roughly(d time.Duration) string {
 // Question asks whether to repair a cluster. It repeats the loss of a rewind.
 func Question(sum *repair.Summary) string {
 	if sum.Loss == nil {
-		return "Change " + stores(sum.Plan.Busy()) + "?"
+		return "Change " + storeCount(sum.Plan.Busy()) + "?"
 	}
-	c := counts(sum.Loss)
+	c := logicalCounts(sum.Loss)
 	what := cmp.Or(Rewound(sum.Plan, sum.Loss), "no version")
 	about := ""
 	if c.Estimated {

@@ -5,8 +5,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/restart"
 )
 
-// counters says how to raise the counters of TiDB that are behind the data, or may be.
-func counters(d *console.Doc, c *restart.Counters) {
+// addCounterSteps says how to raise the counters of TiDB that are behind the data, or may be.
+func addCounterSteps(d *console.Doc, c *restart.Counters) {
 	for _, s := range c.Steps() {
 		d.Gap()
 		d.Verdict(console.Warning, "%s.", s.What)

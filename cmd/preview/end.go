@@ -15,8 +15,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// done adds the verdict of a repair.
-func done(d *console.Doc, verified bool, seconds float64, what string) {
+// This file has the closing lines of the commands that write: the verdict, the way back, and the
+// next steps.
+
+// addDone adds the verdict of a repair.
+func addDone(d *console.Doc, verified bool, seconds float64, what string) {
 	mark, word := console.OK, "Done and verified"
 	if !verified {
 		mark, word = console.Warning, "Done"
@@ -42,55 +45,58 @@ func givesUpRows(res *agent.Result) bool {
 // and adds the steps for TiDB's counters.
 func (r Run) Transactions(p *plan.Plan) *console.Doc {
 	d := new(console.Doc)
-	r.transactions(d, p, " before TiKV starts")
-	checkTables(d, p)
-	counters(d, p.Counters)
+	r.addTxnVerdict(d, p, " before TiKV starts")
+	addCheckSQL(d, p)
+	addCounterSteps(d, p.Counters)
 	return d
 }
 
-// verdict begins the end of a command that has written nothing.
-func (r Run) verdict(p *plan.Plan, shown bool) *console.Doc {
+// beginUnwrittenEnd returns the first closing lines of a command that has written nothing. They
+// have the verdict on transactions, unless the preview has shown it.
+func (r Run) beginUnwrittenEnd(p *plan.Plan, shown bool) *console.Doc {
 	d := new(console.Doc)
 	if r.Quiet || !shown {
-		r.transactions(d, p, "")
+		r.addTxnVerdict(d, p, "")
 	}
-	counters(d, p.Counters)
+	addCounterSteps(d, p.Counters)
 	return d
 }
 
 // ClusterEnd follows the preview of recover and reset. next returns the steps after a repair.
 func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *console.Doc {
 	p := res.Plan
-	d := r.verdict(p, !res.DoneBefore)
+	d := r.beginUnwrittenEnd(p, !res.DoneBefore)
 	switch unchanged := res.State == commit.StateUnchanged; {
 	case res.State == commit.StateDryRun:
-		return dryRun(d)
+		return addDryRunVerdict(d)
 	case unchanged && len(res.PDCleaned) > 0:
 		d.Verdict(console.OK, "The stores need no repair.")
 		return d
 	case unchanged && res.DoneBefore:
-		return nothing(d, "plan %s did the same on these stores, and they are unchanged since",
+		return addNothingToDo(d, "plan %s did the same on these stores, and they are unchanged since",
 			res.PlanID)
 	case unchanged && p.ToTS != 0:
-		return nothing(d, "all stores are at %s already", p.ToTime)
+		return addNothingToDo(d, "all stores are at %s already", p.ToTime)
 	case unchanged && res.Unread:
 		d.Line("The SSTs were not read: without --quick, recover also finds damage in them.")
 		fallthrough
 	case unchanged:
-		return nothing(d, "all regions are in order")
+		return addNothingToDo(d, "all regions are in order")
 	}
 	d = new(console.Doc)
-	what := stores(len(res.Stores)) + " changed"
+	what := storeCount(len(res.Stores)) + " changed"
 	if p.ToTS != 0 {
 		what = fmt.Sprintf("all stores are at %s (%s)", p.ToTS, p.ToTime)
 	}
 	if n := res.Coverage.Unread; n > 0 {
-		what += "; the rows of " + regions(n) + " were not compared"
+		what += "; the rows of " + regionCount(n) + " were not compared"
 	}
-	done(d, isVerified(p), res.Seconds, what)
-	compared(d, res)
+	addDone(d, isVerified(p), res.Seconds, what)
+	addCoverage(d, res)
 	var loss console.Doc
-	fields(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool { return f.Name == Unlikely }))
+	addFacts(&loss, slices.DeleteFunc(Losses(p, 1), func(f Fact) bool {
+		return f.Name == Unlikely
+	}))
 	if loss.String() != "" {
 		d.Section("Data loss").Append(&loss)
 	}
@@ -103,15 +109,15 @@ func (r Run) ClusterEnd(res *repair.ClusterResult, next func() *console.Doc) *co
 	return d
 }
 
-// compared says what the examination of the result has covered.
-func compared(d *console.Doc, res *repair.ClusterResult) {
+// addCoverage says what the examination of the result has covered.
+func addCoverage(d *console.Doc, res *repair.ClusterResult) {
 	c := res.Coverage
 	if c.Compared > 0 {
-		d.Line("The replicas of %s hold the same data.", regions(c.Compared))
+		d.Line("The replicas of %s hold the same data.", regionCount(c.Compared))
 	}
 	if c.InPart > 0 {
 		d.Line("In %s, a replica cannot catch up without TiKV: the others have its rows.",
-			regions(c.InPart))
+			regionCount(c.InPart))
 	}
 	if c.Unread > 0 {
 		d.Line("The region records agree. To compare all rows: `check %D`", res.Dirs)
@@ -127,20 +133,20 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 		d.Line("Fenced: TiKV cannot start. When all stores are, leave --until out.")
 		return d
 	case res.State == commit.StateUnchanged && !res.Fenced:
-		return nothing(d, "the plan changes no region of store %d, and it has no fence",
+		return addNothingToDo(d, "the plan changes no region of store %d, and it has no fence",
 			res.StoreID)
 	case res.State == commit.StateUnchanged:
 		d.Line("The plan changes no region of store %d.", res.StoreID)
 	case res.State == commit.StateDryRun:
-		return dryRun(d)
+		return addDryRunVerdict(d)
 	case res.DoneBefore:
-		nothing(d, "this plan was done on store %d before", res.StoreID)
+		addNothingToDo(d, "this plan was done on store %d before", res.StoreID)
 	default:
-		done(d, isVerified(p), res.Seconds,
+		addDone(d, isVerified(p), res.Seconds,
 			fmt.Sprintf("store %d, %s written", res.StoreID, size(res.Written)))
 	}
 	d.Append(r.Transactions(p))
-	undo(d, res, dir)
+	addUndoStep(d, res, dir)
 	if res.Fenced {
 		d.Section("The store stays fenced until all stores of the plan are done. Then, on each "+
 			"store:").Line("`release --plan %F %D RESULT…`", planFile, dir)
@@ -154,7 +160,7 @@ func (r Run) ApplyEnd(p *plan.Plan, res *agent.Result,
 	return d
 }
 
-func undo(d *console.Doc, res *agent.Result, dir string) {
+func addUndoStep(d *console.Doc, res *agent.Result, dir string) {
 	d.Section("To go back, until you start TiKV:").Line("`undo %D`", dir)
 	d.Verbose().Line("The backup is in %s", res.Backup)
 }
@@ -164,15 +170,16 @@ func (r Run) StoreEnd(res *agent.Result, dir string) *console.Doc {
 	d := new(console.Doc)
 	switch res.State {
 	case commit.StateUnchanged:
-		return nothing(d, "store %d needs no change", res.StoreID)
+		return addNothingToDo(d, "store %d needs no change", res.StoreID)
 	case commit.StateDryRun:
-		counters(d, res.Counters)
-		return dryRun(d)
+		addCounterSteps(d, res.Counters)
+		return addDryRunVerdict(d)
 	}
-	done(d, res.Counters.Holds() && !givesUpRows(res), res.Seconds,
-		fmt.Sprintf("%s has changed %s, %s written", r.Command, changed(res), size(res.Written)))
-	counters(d, res.Counters)
-	undo(d, res, dir)
+	addDone(d, res.Counters.Holds() && !givesUpRows(res), res.Seconds,
+		fmt.Sprintf("%s has changed %s, %s written", r.Command, describeChange(res),
+			size(res.Written)))
+	addCounterSteps(d, res.Counters)
+	addUndoStep(d, res, dir)
 	var replaced []uint64
 	for _, l := range res.Lines {
 		if l.Replaced {

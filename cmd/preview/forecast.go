@@ -14,9 +14,9 @@ func Forecast(f repair.Forecast) string {
 	}
 	saves := "little here"
 	if saved := f.All - f.Quick; saved > f.All/10 {
-		saves = roughly(saved)
+		saves = roughDuration(saved)
 	}
 	return fmt.Sprintf("Reading all %s takes %s at %s/s. --quick saves %s: it skips old data, "+
-		"and finds no damage or unequal replicas there.", size(f.Bytes), roughly(f.All),
+		"and finds no damage or unequal replicas there.", size(f.Bytes), roughDuration(f.All),
 		size(int64(float64(f.Bytes)/f.All.Seconds())), saves)
 }

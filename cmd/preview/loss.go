@@ -14,6 +14,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/rewrite"
 )
 
+// This file words the loss statement: the part of a preview that says which data a plan loses, and
+// how certain that is. The verdict on transactions follows it.
+
 // Fact is one line of a loss statement.
 type Fact struct{ Name, Text string }
 
@@ -35,11 +38,13 @@ func Losses(p *plan.Plan, most int) (out []Fact) {
 	return append(out, knownLosses(p, most)...)
 }
 
+// knownLosses returns the losses of a plan. Besides its key ranges, they cover rows that GC may
+// have deleted, and torn transactions.
 func knownLosses(p *plan.Plan, most int) (out []Fact) {
 	if l := p.Loss(); l != nil {
-		out = facts(l, most)
+		out = lossFacts(l, most)
 	} else {
-		out = summedUp(p)
+		out = factsFromSummary(p)
 	}
 	harmed := func(f Fact) bool { return f.Name != Unlikely }
 	if mayBeCollected(p) {
@@ -59,10 +64,10 @@ func knownLosses(p *plan.Plan, most int) (out []Fact) {
 // mayBeCollected tells whether GC may have deleted rows that the loss statement does not name.
 func mayBeCollected(p *plan.Plan) bool { return p.Consistency != nil && p.Consistency.Collected }
 
-// facts has one line for each table with a certain loss, and one for all that may lack writes for
-// the same reason. Keys outside of tables share a line for each reason, too. With the longest
-// lists, each range of such keys has its own line.
-func facts(l *plan.Losses, most int) (out []Fact) {
+// lossFacts returns one line for each table with a certain loss, and one for all tables that may
+// lack writes for the same reason. Keys outside of tables share a line for each reason, too. If
+// most is verboseLimit, each range of such keys has its own line.
+func lossFacts(l *plan.Losses, most int) (out []Fact) {
 	type line struct {
 		cause plan.LossCause
 		own   int
@@ -72,7 +77,7 @@ func facts(l *plan.Losses, most int) (out []Fact) {
 		n := 0
 		return groupBy(l.Of(f), func(t plan.TableLoss) line {
 			n++
-			if t.Name != "" && f == plan.FateLost || t.Name == "" && most == longest {
+			if t.Name != "" && f == plan.FateLost || t.Name == "" && most == verboseLimit {
 				return line{own: n}
 			} else if f == plan.FateIdle {
 				return line{}
@@ -91,22 +96,23 @@ func facts(l *plan.Losses, most int) (out []Fact) {
 		}
 	}
 	add(Certain, plan.FateLost, max(most, 1),
-		func(g []plan.TableLoss, why bool) string { return alike(g, 1, why) })
-	add(Possible, plan.FatePossible, longest,
-		func(g []plan.TableLoss, why bool) string { return alike(g, most, why) })
-	add(Unlikely, plan.FateIdle, longest, func(g []plan.TableLoss, _ bool) string {
+		func(g []plan.TableLoss, why bool) string { return sumUpLosses(g, 1, why) })
+	add(Possible, plan.FatePossible, verboseLimit,
+		func(g []plan.TableLoss, why bool) string { return sumUpLosses(g, most, why) })
+	add(Unlikely, plan.FateIdle, verboseLimit, func(g []plan.TableLoss, _ bool) string {
 		return labels(g, most) + ": no sign of a recent write"
 	})
 	return out
 }
 
-// labels names the first of some losses. Keys come after tables, and are long: it names few.
+// labels names about most of the tables and key ranges in ts, and counts the others. Key ranges
+// come last. They are long, so they get only keyColumns columns.
 func labels(ts []plan.TableLoss, most int) string {
 	const keyColumns = 72
 	ts = slices.SortedStableFunc(slices.Values(ts), func(a, b plan.TableLoss) int {
 		return plan.Btoi(a.Name == "") - plan.Btoi(b.Name == "")
 	})
-	all, columns := each(ts, plan.TableLoss.Label), 0
+	all, columns := mapSlice(ts, plan.TableLoss.Label), 0
 	for i, t := range ts[:min(len(ts), most+1)] {
 		if t.Name != "" {
 			continue
@@ -115,11 +121,12 @@ func labels(ts []plan.TableLoss, most int) string {
 			return strings.Join(all[:i], ", ") + " and " + text.Number(len(all)-i) + " more"
 		}
 	}
-	return some(all, most)
+	return joinFirst(all, most)
 }
 
-// alike sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is left".
-func alike(ts []plan.TableLoss, most int, why bool) string {
+// sumUpLosses sums up some losses: "shop.a, shop.b: about 70 rows, written after T; no replica is
+// left".
+func sumUpLosses(ts []plan.TableLoss, most int, why bool) string {
 	sum := ts[0].Missing
 	for _, t := range ts[1:] {
 		sum.Rows, sum.Since = sum.Rows+t.Rows, min(sum.Since, t.Since)
@@ -135,7 +142,7 @@ func alike(ts []plan.TableLoss, most int, why bool) string {
 	}
 	switch {
 	case sum.Since != 0 && sum.Until != 0:
-		what += written + " in the " + between(sum.Since, sum.Until) + " after " +
+		what += written + " in the " + timeBetween(sum.Since, sum.Until) + " after " +
 			sum.Since.RFC3339()
 	case sum.Since != 0:
 		what += written + " after " + sum.Since.RFC3339()
@@ -150,8 +157,8 @@ func alike(ts []plan.TableLoss, most int, why bool) string {
 	return labels(ts, most) + ": " + what
 }
 
-// summedUp is facts for a plan without a loss statement.
-func summedUp(p *plan.Plan) (out []Fact) {
+// factsFromSummary replaces lossFacts for a plan without a loss statement.
+func factsFromSummary(p *plan.Plan) (out []Fact) {
 	s := p.Summary
 	if len(s.EmptyRegions) > 0 {
 		out = append(out, Fact{Certain, "all data in: " +
@@ -170,7 +177,7 @@ func summedUp(p *plan.Plan) (out []Fact) {
 // Rewound says in one line what the rewind of a plan deletes; "" if nothing. l is nil if the stores
 // have not counted it.
 func Rewound(p *plan.Plan, l *repair.Loss) string {
-	c := counts(l)
+	c := logicalCounts(l)
 	switch {
 	case p.ToTS == 0:
 		return ""
@@ -189,21 +196,21 @@ func Rewound(p *plan.Plan, l *repair.Loss) string {
 	if c.RawEntries > 0 {
 		what = append(what, text.Count(c.RawEntries, "raw entry", "raw entries"))
 	}
-	return strings.Join(what, " and ") + ", the last " + between(p.ToTS, l.Newest)
+	return strings.Join(what, " and ") + ", the last " + timeBetween(p.ToTS, l.Newest)
 }
 
-// counts returns the numbers of a client; nil without l.
-func counts(l *repair.Loss) *repair.Counts {
+// logicalCounts returns the loss as a client sees it, not once for each replica; nil without l.
+func logicalCounts(l *repair.Loss) *repair.Counts {
 	if l == nil {
 		return nil
 	}
 	return &l.Logical
 }
 
-// loss adds the loss statement of a plan, and its verdict on transactions. l counts its rewind in
-// the given scope.
-func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
-	rewound, all := Rewound(p, l), Losses(p, s.most)
+// addLoss adds the loss statement of a plan, and its verdict on transactions. l counts its rewind
+// in the given scope.
+func (s *screen) addLoss(p *plan.Plan, l *repair.Loss, scope string) {
+	rewound, all := Rewound(p, l), Losses(p, s.listLimit)
 	var d *console.Doc
 	verdict := ""
 	if len(all) > 0 && all[0].Name == Unchecked {
@@ -220,30 +227,30 @@ func (s *screen) loss(p *plan.Plan, l *repair.Loss, scope string) {
 		d = s.Section("Data loss: none")
 	}
 	if l != nil && rewound != "" {
-		s.rewound(d, &l.Logical)
+		s.addRewoundVersions(d, &l.Logical)
 	}
 	if rewound != "" && len(all) > 0 {
 		d = s.Section("Other data loss%s", verdict)
 	}
-	fields(d.Brief(), all)
-	fields(d.Verbose(), Losses(p, longest))
+	addFacts(d.Brief(), all)
+	addFacts(d.Verbose(), Losses(p, verboseLimit))
 	if l := p.Loss(); l != nil && len(all) > 0 && verdict == "" && l.CompleteTables > 0 &&
 		!mayBeCollected(p) {
 		s.ifRoomy(d).Field("none", "%s proven complete",
 			text.Count(l.CompleteTables, "table is", "tables are"))
 	}
 	s.Gap()
-	s.transactions(&s.Doc, p, "")
+	s.addTxnVerdict(&s.Doc, p, "")
 }
 
-func fields(d *console.Doc, all []Fact) {
+func addFacts(d *console.Doc, all []Fact) {
 	for _, f := range all {
 		d.Field(f.Name, "%s", f.Text)
 	}
 }
 
-// rewound adds the versions that a rewind deletes, by table and by time.
-func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
+// addRewoundVersions adds the versions that a rewind deletes, by table and by time.
+func (s *screen) addRewoundVersions(d *console.Doc, c *repair.Counts) {
 	table := func(d *console.Doc, most int) {
 		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
 		var rest rewrite.TableLoss
@@ -259,8 +266,8 @@ func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
 				text.Number(rest.Versions))
 		}
 	}
-	table(d.Brief(), min(s.most+2, 5))
-	table(d.Verbose(), longest)
+	table(d.Brief(), min(s.listLimit+2, 5))
+	table(d.Verbose(), verboseLimit)
 	if bars := c.Times.Buckets(32); len(bars) > 1 {
 		s.ifRoomy(d).Verbatim(chart(bars))
 	}
@@ -275,8 +282,8 @@ func (s *screen) rewound(d *console.Doc, c *repair.Counts) {
 // chart draws the versions over time in one line.
 func chart(bars []rewrite.Bucket) string {
 	blocks := []rune("▁▂▃▄▅▆▇█")
-	most := slices.Max(each(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
-	line := each(bars, func(b rewrite.Bucket) rune {
+	most := slices.Max(mapSlice(bars, func(b rewrite.Bucket) int64 { return b.Versions }))
+	line := mapSlice(bars, func(b rewrite.Bucket) rune {
 		if b.Versions == 0 {
 			return '·'
 		}
@@ -285,9 +292,9 @@ func chart(bars []rewrite.Bucket) string {
 	return "T " + string(line) + " newest commit"
 }
 
-// transactions says whether transactions are whole, and how to make them so. when is the moment at
+// addTxnVerdict says whether transactions are whole, and how to make them so. when is the moment at
 // which to do that.
-func (r Run) transactions(d *console.Doc, p *plan.Plan, when string) {
+func (r Run) addTxnVerdict(d *console.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	verdict := consistent.Verdict(c)
 	if verdict == nil {
@@ -337,8 +344,8 @@ func (r Run) offerProof(d *console.Doc, p *plan.Plan, when string) {
 	d.Command("%s", r.WithT(c.SafeTS.String()))
 }
 
-// checkTables adds the SQL that looks for torn transactions in the tables in doubt.
-func checkTables(d *console.Doc, p *plan.Plan) {
+// addCheckSQL adds the SQL that looks for torn transactions in the tables in doubt.
+func addCheckSQL(d *console.Doc, p *plan.Plan) {
 	const most = 3
 	if p.Consistency == nil || len(p.Consistency.CheckSQL) == 0 {
 		return

@@ -21,7 +21,7 @@ type Run struct {
 	Format  console.Format
 	// Accepted are the names that --force has accepted.
 	Accepted map[string]bool
-	// Consistent is the way to the same repair with --to-ts consistent.
+	// Consistent says how to run the same repair with --to-ts consistent.
 	Consistent advice.Text
 	// WithT returns the same command with another value of --to-ts; "": without the flag. It is
 	// nil if that is not enough for another T.
@@ -32,40 +32,43 @@ type Run struct {
 	Held bool
 }
 
-// screen is a document whose lists have a limit.
+// screen is a preview that is being built. Its add methods append one part each.
 type screen struct {
 	console.Doc
 	Run
-	most int // entries of a list without --verbose
+	// listLimit is how many entries a list shows without --verbose. fit sets it.
+	listLimit int
 }
 
-// fit returns a screen whose lists are as long as its room.
+// fit returns a document that build fills when it is printed. If the text is too long for the
+// screen, build runs again with a lower listLimit, from console.Roomy down to 0.
 func (r Run) fit(build func(*screen)) *console.Doc {
-	whole := new(console.Doc)
-	whole.Fit(func(d *console.Doc, room int) {
-		s := &screen{Run: r, most: room}
+	doc := new(console.Doc)
+	doc.Fit(func(d *console.Doc, room int) {
+		s := &screen{Run: r, listLimit: room}
 		build(s)
 		d.Append(&s.Doc)
 	})
-	return whole
+	return doc
 }
 
-// roomy tells whether explanations have room.
-func (s *screen) roomy() bool { return s.most > 2 }
+// isRoomy tells whether explanations have room.
+func (s *screen) isRoomy() bool { return s.listLimit > 2 }
 
 // ifRoomy returns d, or its part for --verbose if the screen is full.
 func (s *screen) ifRoomy(d *console.Doc) *console.Doc {
-	if s.roomy() {
+	if s.isRoomy() {
 		return d
 	}
 	return d.Verbose()
 }
 
-// longest bounds a list with --verbose; --json has all of it.
-const longest = 1000
+// verboseLimit bounds a list with --verbose; --json has all of it.
+const verboseLimit = 1000
 
-// list adds the first most elements to d, and the others for --verbose. more sums those up.
-func list[T any](d *console.Doc, all []T, most int, add func(*console.Doc, T),
+// addList calls add for each element. Only --verbose shows those after the first most elements;
+// without it, more sums them up. A single remaining element is always shown.
+func addList[T any](d *console.Doc, all []T, most int, add func(*console.Doc, T),
 	more func(*console.Doc, []T)) {
 	if len(all) <= most+1 {
 		most = len(all)
@@ -78,22 +81,22 @@ func list[T any](d *console.Doc, all []T, most int, add func(*console.Doc, T),
 	}
 	more(d.Brief(), all[most:])
 	verbose := d.Verbose()
-	for _, x := range all[most:min(len(all), longest)] {
+	for _, x := range all[most:min(len(all), verboseLimit)] {
 		add(verbose, x)
 	}
-	if len(all) > longest {
+	if len(all) > verboseLimit {
 		verbose.Item(console.Unmarked, "and %s more; --json lists all",
-			text.Number(len(all)-longest))
+			text.Number(len(all)-verboseLimit))
 	}
 }
 
-// andMore ends a list.
-func andMore[T any](d *console.Doc, rest []T) {
+// addRestCount ends a shortened list with "and 12 more".
+func addRestCount[T any](d *console.Doc, rest []T) {
 	d.Item(console.Unmarked, "and %s more", text.Number(len(rest)))
 }
 
-// some joins the first names: "a, b and 12 more".
-func some[T any](names []T, most int) string {
+// joinFirst joins the first names: "a, b and 12 more".
+func joinFirst[T any](names []T, most int) string {
 	if most = max(most, 1); len(names) <= most+1 {
 		most = len(names)
 	}
@@ -112,15 +115,15 @@ func someStores(ids []uint64) string {
 	if len(ids) == 1 {
 		return text.Stores(ids)
 	}
-	return "stores " + some(ids, 8)
+	return "stores " + joinFirst(ids, 8)
 }
 
-func regions[N int | int64](n N) string { return text.Count(n, "region", "regions") }
-func stores(n int) string               { return text.Count(n, "store", "stores") }
-func size[N int64 | uint64](n N) string { return console.Bytes(uint64(n)) }
+func regionCount[N int | int64](n N) string { return text.Count(n, "region", "regions") }
+func storeCount(n int) string               { return text.Count(n, "store", "stores") }
+func size[N int64 | uint64](n N) string     { return console.Bytes(uint64(n)) }
 
-// between returns the time from one timestamp to a later one: "9.7s", "18m9s", "3 days".
-func between(from, to mvcc.TS) string {
+// timeBetween returns the time from one timestamp to a later one: "9.7s", "18m9s", "3 days".
+func timeBetween(from, to mvcc.TS) string {
 	ms := max(0, to.Physical()-from.Physical())
 	if days := ms / (24 * time.Hour).Milliseconds(); days > 1 {
 		return text.Count(days, "day", "days")
@@ -148,7 +151,7 @@ func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {
 	return groups
 }
 
-func each[T, U any](all []T, f func(T) U) []U {
+func mapSlice[T, U any](all []T, f func(T) U) []U {
 	out := make([]U, len(all))
 	for i, x := range all {
 		out[i] = f(x)
@@ -156,14 +159,14 @@ func each[T, U any](all []T, f func(T) U) []U {
 	return out
 }
 
-// dryRun is the verdict of --dry-run.
-func dryRun(d *console.Doc) *console.Doc {
+// addDryRunVerdict adds the verdict of --dry-run, and returns d.
+func addDryRunVerdict(d *console.Doc) *console.Doc {
 	d.Verdict(console.Unmarked, "Dry run, nothing was written. To apply, repeat without --dry-run.")
 	return d
 }
 
-// nothing is the verdict of a command that finds no work.
-func nothing(d *console.Doc, format string, args ...any) *console.Doc {
+// addNothingToDo adds the verdict of a command that finds no work, and returns d.
+func addNothingToDo(d *console.Doc, format string, args ...any) *console.Doc {
 	d.Result(console.OK, "Nothing to do: %s. Nothing was written.", advice.Say(format, args...))
 	return d
 }

@@ -21,11 +21,11 @@ func isDamage(p problem.JSON) bool {
 	return d != nil
 }
 
-func name(p problem.JSON) string { return p.Name }
+func problemName(p problem.JSON) string { return p.Name }
 
-// distinct joins lists of problems, the worst first. A store and the plan can both report one
+// mergeProblems joins lists of problems, the worst first. A store and the plan can both report one
 // problem, each with its own place and severity: the first report counts.
-func distinct(lists ...[]problem.JSON) []problem.JSON {
+func mergeProblems(lists ...[]problem.JSON) []problem.JSON {
 	type facts struct{ name, what, details string }
 	var out []problem.JSON
 	earlier := map[facts]bool{}
@@ -62,10 +62,11 @@ func placeOf(p problem.JSON) (at place) {
 	return at
 }
 
-// sorted has the problems of a repair by their part of the screen.
-type sorted struct{ damage, notes, blocking []problem.JSON }
+// problemsByKind is the result of classify. blocking problems refuse the repair. Of the others,
+// damage is about damaged files, and notes are the rest. Each kind has its own part of the screen.
+type problemsByKind struct{ damage, notes, blocking []problem.JSON }
 
-func (r Run) sort(all []problem.JSON) (out sorted) {
+func (r Run) classify(all []problem.JSON) (out problemsByKind) {
 	for _, p := range all {
 		switch {
 		case r.blocks(p):
@@ -80,31 +81,33 @@ func (r Run) sort(all []problem.JSON) (out sorted) {
 }
 
 // Blocking returns the problems that refuse the repair.
-func (r Run) Blocking(all []problem.JSON) []problem.JSON { return r.sort(all).blocking }
+func (r Run) Blocking(all []problem.JSON) []problem.JSON { return r.classify(all).blocking }
 
 // FirstOfEachName returns one problem for all that have the same name.
-func FirstOfEachName(all []problem.JSON) []problem.JSON { return each(groupBy(all, name), first) }
+func FirstOfEachName(all []problem.JSON) []problem.JSON {
+	return mapSlice(groupBy(all, problemName), representative)
+}
 
-// repaired returns the damage that the repair of a store takes out.
-func repaired(r *agent.Result) []problem.JSON {
+// repairedDamage returns the damage that the repair of a store takes out.
+func repairedDamage(r *agent.Result) []problem.JSON {
 	ps := slices.DeleteFunc(slices.Clone(r.Lost), func(p problem.JSON) bool { return !isDamage(p) })
 	named := map[string]bool{}
 	for _, p := range ps {
 		named[placeOf(p).Path] = true
 	}
-	var whole []problem.Problem
+	var lossless []problem.Problem
 	for _, path := range r.DamagedSSTs {
 		if !named[path] {
-			whole = append(whole, &problem.DamagedFile{Store: r.StoreID, Path: path,
+			lossless = append(lossless, &problem.DamagedFile{Store: r.StoreID, Path: path,
 				Reason: "the SST is damaged, but none of its records is lost"})
 		}
 	}
-	return append(ps, problem.Describe(whole)...)
+	return append(ps, problem.Describe(lossless)...)
 }
 
-// damage names the damaged files that the repair replaces. A file has one entry, which it shares
+// addDamage names the damaged files that the repair replaces. A file has one entry, which it shares
 // with those that have the same damage.
-func (s *screen) damage(ps []problem.JSON) {
+func (s *screen) addDamage(ps []problem.JSON) {
 	files := groupBy(ps, placeOf)
 	if len(files) == 0 {
 		return
@@ -112,7 +115,7 @@ func (s *screen) damage(ps []problem.JSON) {
 	d := s.Section("Damage in %s; the repair keeps what can be read",
 		text.Count(len(files), "file", "files"))
 	alike := groupBy(files, func(file []problem.JSON) string { return file[0].What })
-	list(d.Brief(), alike, max(s.most-1, 1), func(d *console.Doc, g [][]problem.JSON) {
+	addList(d.Brief(), alike, max(s.listLimit-1, 1), func(d *console.Doc, g [][]problem.JSON) {
 		where, what := g[0][0].Where, g[0][0].Brief()
 		if len(g) > 1 {
 			where += " and " + text.Count(len(g)-1, "more file", "more files")
@@ -121,14 +124,14 @@ func (s *screen) damage(ps []problem.JSON) {
 			what += " (and " + text.Count(n, "more place", "more places") + ")"
 		}
 		d.Item(console.Changed, "%s: %s", where, what)
-	}, func(d *console.Doc, rest [][][]problem.JSON) { andMore(d, slices.Concat(rest...)) })
-	for _, p := range ps[:min(len(ps), longest)] {
+	}, func(d *console.Doc, rest [][][]problem.JSON) { addRestCount(d, slices.Concat(rest...)) })
+	for _, p := range ps[:min(len(ps), verboseLimit)] {
 		d.Verbose().Item(console.Changed, "%s: %s (%s)", p.Where, p.What, p.Name)
 	}
 }
 
-// first returns one problem that stands for all of its name.
-func first(g []problem.JSON) problem.JSON {
+// representative returns one problem that stands for g, a group of problems with the same name.
+func representative(g []problem.JSON) problem.JSON {
 	p := g[0]
 	if missing := MissingStores(g); len(missing) > 1 {
 		next := advice.Say("add their data directories; if they are lost for ever: "+
@@ -167,8 +170,8 @@ func MissingStores(ps []problem.JSON) (ids []uint64) {
 
 func idList(ids []uint64) string { return strings.ReplaceAll(text.IDs(ids), " ", "") }
 
-// notes adds the problems that do not stop the repair, one entry for each name.
-func (s *screen) notes(d *console.Doc, ps []problem.JSON) {
+// addNotes adds the problems that do not stop the repair, one entry for each name.
+func (s *screen) addNotes(d *console.Doc, ps []problem.JSON) {
 	note := func(d *console.Doc, p problem.JSON, next bool) {
 		mark, head := console.Warning, p.Name
 		if p.Severity == problem.Info {
@@ -184,13 +187,16 @@ func (s *screen) notes(d *console.Doc, ps []problem.JSON) {
 			d.Item(console.Unmarked, "next: %s", step)
 		}
 	}
-	list(d.Brief(), groupBy(ps, name), s.most, func(d *console.Doc, g []problem.JSON) {
-		note(d, first(g), s.roomy() && g[0].Severity != problem.Info)
-	}, func(d *console.Doc, rest [][]problem.JSON) {
-		d.Item(console.Warning, "%s; see --verbose",
-			some(each(rest, func(g []problem.JSON) string { return g[0].Name }), len(rest)))
-	})
-	for _, p := range ps[:min(len(ps), longest)] {
+	addList(d.Brief(), groupBy(ps, problemName), s.listLimit,
+		func(d *console.Doc, g []problem.JSON) {
+			note(d, representative(g), s.isRoomy() && g[0].Severity != problem.Info)
+		}, func(d *console.Doc, rest [][]problem.JSON) {
+			d.Item(console.Warning, "%s; see --verbose",
+				joinFirst(mapSlice(rest, func(g []problem.JSON) string {
+					return g[0].Name
+				}), len(rest)))
+		})
+	for _, p := range ps[:min(len(ps), verboseLimit)] {
 		note(d.Verbose(), p, true)
 	}
 }
@@ -203,24 +209,24 @@ func (r Run) step(p problem.JSON) advice.Text {
 	return r.Format.Fit(p.NextStep())
 }
 
-// errors adds the problems that refuse the repair. No name is ever left out.
-func (s *screen) errors(ps []problem.JSON) {
+// addErrors adds the problems that refuse the repair. No name is ever left out.
+func (s *screen) addErrors(ps []problem.JSON) {
 	s.Gap()
 	var shown []problem.JSON
-	for _, g := range groupBy(ps, name) {
-		if s.roomy() && len(g) > 1 && g[0].Name != missingReport && g[0].Brief() != g[1].Brief() {
+	for _, g := range groupBy(ps, problemName) {
+		if s.isRoomy() && len(g) > 1 && g[0].Name != missingReport && g[0].Brief() != g[1].Brief() {
 			shown, g = append(shown, g[0]), g[1:]
 		}
-		shown = append(shown, first(g))
+		shown = append(shown, representative(g))
 	}
 	s.Brief().Problems(shown, nil)
-	s.Verbose().Problems(ps[:min(len(ps), longest)], nil)
+	s.Verbose().Problems(ps[:min(len(ps), verboseLimit)], nil)
 	s.Gap()
 }
 
 // Refusal returns the reason and the next step of a repair that some problems refuse; "" if none
-// does. The step has all flags that are needed. If flags cannot settle a problem, it is that
-// problem's own.
+// does. The step has all flags that are needed to go on. If no flag can settle a problem, Refusal
+// returns the next step of that problem.
 func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	blocking := r.Blocking(all)
 	if len(blocking) == 0 {
@@ -228,7 +234,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 	}
 	var names, flags, force []string
 	condition := ""
-	for _, g := range groupBy(blocking, name) {
+	for _, g := range groupBy(blocking, problemName) {
 		p := g[0]
 		names = append(names, p.Name)
 		stays := slices.IndexFunc(g, func(p problem.JSON) bool {
@@ -243,7 +249,7 @@ func (r Run) Refusal(all []problem.JSON) (reason string, next advice.Text) {
 		case stays < 0:
 			force = append(force, "--force="+p.Name)
 		case next == nil:
-			next = first(g[stays:]).NextStep()
+			next = representative(g[stays:]).NextStep()
 		}
 	}
 	// On a terminal, the problems stand right above the error. Elsewhere, the error may be alone.

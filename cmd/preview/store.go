@@ -16,8 +16,8 @@ import (
 
 // Apply is the preview of one store's part of a plan.
 func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
-	problems := r.sort(res.Problems)
-	problems.damage = append(problems.damage, repaired(res)...)
+	problems := r.classify(res.Problems)
+	problems.damage = append(problems.damage, repairedDamage(res)...)
 	problems.notes = append(problems.notes, lostRecords(res)...)
 	loss, scope := repair.LossOf(res.Preview), ""
 	if loss != nil {
@@ -40,32 +40,32 @@ func (r Run) Apply(p *plan.Plan, res *agent.Result) *console.Doc {
 			to = ", back to " + p.ToTime + " (" + p.ToTS.String() + ")"
 		}
 		s.Title("Apply %s to store %d%s", p.PlanID, res.StoreID, to)
-		s.loss(p, loss, scope)
-		s.damage(problems.damage)
+		s.addLoss(p, loss, scope)
+		s.addDamage(problems.damage)
 		var changes, checks console.Doc
-		s.edits(&changes, res.Lines, what)
-		locks(&changes, counts(loss))
-		restored(&changes, res)
-		s.section("Changes", &changes)
-		s.notes(&checks, problems.notes)
+		s.addEdits(&changes, res.Lines, what)
+		addLocks(&changes, logicalCounts(loss))
+		addRestoredRecords(&changes, res)
+		s.addSection("Changes", &changes)
+		s.addNotes(&checks, problems.notes)
 		if r := res.Preview; r != nil && !r.Unchanged && r.SpaceFree >= 0 &&
 			r.SpaceNeeded > r.SpaceFree/5*4 {
 			checks.Item(console.Warning, "store %d needs about %s, and has %s free", res.StoreID,
 				size(r.SpaceNeeded), size(r.SpaceFree))
 		}
-		s.section("Checks", &checks)
-		storeDetails(s.Verbose(), res)
-		s.errors(problems.blocking)
-		s.Verdict(console.Unmarked, "Plan: change %s%s%s.", changed(res), rewriting(res),
-			about(res.Preview.Takes()))
+		s.addSection("Checks", &checks)
+		addStoreDetails(s.Verbose(), res)
+		s.addErrors(problems.blocking)
+		s.Verdict(console.Unmarked, "Plan: change %s%s%s.", describeChange(res), rewriteClause(res),
+			durationClause(res.Preview.Takes()))
 	})
 }
 
-// changed names what a repair of one store changes.
-func changed(res *agent.Result) string {
+// describeChange names what a repair of one store changes.
+func describeChange(res *agent.Result) string {
 	switch {
 	case len(res.Lines) > 0:
-		return regions(len(res.Lines))
+		return regionCount(len(res.Lines))
 	case res.Rewind != nil:
 		return "the data"
 	}
@@ -74,34 +74,34 @@ func changed(res *agent.Result) string {
 
 // Store is the preview of mend, and of the commands that edit single regions.
 func (r Run) Store(res *agent.Result, dir string) *console.Doc {
-	problems := r.sort(res.Problems)
+	problems := r.classify(res.Problems)
 	return r.fit(func(s *screen) {
 		s.Title("%s on store %d, %s", r.Command, res.StoreID, dir)
 		var loss, changes, checks console.Doc
-		fields(loss.Brief(), storeLosses(res, s.most))
-		fields(loss.Verbose(), storeLosses(res, longest))
-		s.section("Data loss", &loss)
-		s.damage(slices.Concat(problems.damage, repaired(res)))
-		s.edits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
-		restored(&changes, res)
+		addFacts(loss.Brief(), storeLosses(res, s.listLimit))
+		addFacts(loss.Verbose(), storeLosses(res, verboseLimit))
+		s.addSection("Data loss", &loss)
+		s.addDamage(slices.Concat(problems.damage, repairedDamage(res)))
+		s.addEdits(&changes, res.Lines, func(l agent.Line) string { return l.Action })
+		addRestoredRecords(&changes, res)
 		if res.Locks > 0 {
 			changes.Item(console.Removed, "%s removed", text.Count(res.Locks, "lock", "locks"))
 		}
 		if res.Raft != nil {
 			changes.Verbose().Item(console.Added, "%s in the raft store, for %s", res.Raft.File,
-				regions(res.Raft.Regions))
+				regionCount(res.Raft.Regions))
 		}
-		s.section("Changes", &changes)
+		s.addSection("Changes", &changes)
 		if len(res.Unseen) > 0 {
 			checks.Item(console.Warning,
 				"%s not looked at: if a replica there is damaged, too, its "+
 					"rows are lost. To look: `--other-store DIR`", someStores(res.Unseen))
 		}
-		s.notes(&checks, problems.notes)
-		s.section("Checks", &checks)
-		s.errors(problems.blocking)
+		s.addNotes(&checks, problems.notes)
+		s.addSection("Checks", &checks)
+		s.addErrors(problems.blocking)
 		if len(res.Lines)+len(res.Lost)+res.Tables > 0 {
-			s.Verdict(console.Unmarked, "Plan: change %s.", changed(res))
+			s.Verdict(console.Unmarked, "Plan: change %s.", describeChange(res))
 		}
 	})
 }
@@ -122,9 +122,9 @@ func storeLosses(res *agent.Result, most int) (out []Fact) {
 	}
 	if versions > 0 {
 		out = append(out, Fact{Certain, text.Count(versions, "version", "versions") +
-			" in the unapplied entries of " + theRegions(ids)})
+			" in the unapplied entries of " + nameRegions(ids)})
 	}
-	for _, g := range groupBy(lostRecords(res), name) {
+	for _, g := range groupBy(lostRecords(res), problemName) {
 		for _, p := range g[:min(len(g), max(most, 1))] {
 			out = append(out, Fact{Certain, strings.TrimPrefix(p.Where+": "+p.What, ": ")})
 		}
@@ -133,7 +133,7 @@ func storeLosses(res *agent.Result, most int) (out []Fact) {
 		}
 	}
 	if res.Losses != nil {
-		out = append(out, facts(res.Losses, most)...)
+		out = append(out, lossFacts(res.Losses, most)...)
 	} else if res.MayLack != "" { // the result of an older version
 		out = append(out, Fact{Possible, "rows in: " + res.MayLack})
 	}

@@ -12,8 +12,8 @@ type Undone struct {
 	*backup.Backup
 }
 
-// failed tells whether this is a directory of PD in which undo has failed.
-func (u Undone) failed() bool { return u.Unchanged && u.State == "" && len(u.Notes) > 0 }
+// hasFailed tells whether this is a directory of PD in which undo has failed.
+func (u Undone) hasFailed() bool { return u.Unchanged && u.State == "" && len(u.Notes) > 0 }
 
 func (u Undone) printNotes(d *console.Doc) {
 	for _, n := range u.Notes {
@@ -29,18 +29,18 @@ func UndoEnd(all []Undone) *console.Doc {
 	}
 	d := new(console.Doc)
 	for _, g := range groupBy(all, func(u Undone) outcome {
-		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.failed()}
+		return outcome{u.RepairID, u.State, u.Earlier, u.Unchanged, u.hasFailed()}
 	}) {
-		b, dirs := g[0], each(g, func(u Undone) string { return u.Dir })
+		b, dirs := g[0], mapSlice(g, func(u Undone) string { return u.Dir })
 		switch {
-		case b.failed():
-			d.Line("%s: %s", some(dirs, 2), b.Notes[0])
+		case b.hasFailed():
+			d.Line("%s: %s", joinFirst(dirs, 2), b.Notes[0])
 			continue
 		case b.Unchanged && b.State == "":
-			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, some(dirs, 2))
+			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, joinFirst(dirs, 2))
 			continue
 		case b.Unchanged:
-			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, some(dirs, 2))
+			d.Line("Nothing to do: %s was undone before on %s.", b.RepairID, joinFirst(dirs, 2))
 			for _, u := range g {
 				u.printNotes(d)
 			}
@@ -49,7 +49,7 @@ func UndoEnd(all []Undone) *console.Doc {
 			d.Verdict(console.OK, "Undone and verified: %s is as it was before %s.", b.Dir,
 				b.RepairID)
 		default:
-			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.", some(dirs,
+			d.Verdict(console.OK, "Undone and verified: %s are as they were before %s.", joinFirst(dirs,
 				2),
 				b.RepairID)
 		}
@@ -61,7 +61,7 @@ func UndoEnd(all []Undone) *console.Doc {
 			u.printNotes(d)
 		}
 		if b.Earlier != "" {
-			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, some(dirs, 2))
+			d.Line("An earlier repair, %s, is still in place on %s.", b.Earlier, joinFirst(dirs, 2))
 		}
 	}
 	return d
@@ -80,7 +80,7 @@ func DiscardEnd(all []Undone) *console.Doc {
 			}
 		}
 		if len(without) == len(g) {
-			d.Line("Nothing to do: %s has no backup of %s.", some(without, 2), g[0].RepairID)
+			d.Line("Nothing to do: %s has no backup of %s.", joinFirst(without, 2), g[0].RepairID)
 		} else {
 			d.Line("Deleted the backup of %s: %s, %s.", g[0].RepairID,
 				text.Plural(files, "file", "files"), console.Bytes(uint64(bytes)))
