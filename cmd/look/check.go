@@ -70,8 +70,12 @@ type checkedTogether struct {
 	examine.Coverage
 }
 
-// checked is the result of check for all directories.
-type checked struct {
+// checkRun is the state of one run of check. Its exported fields are the result for --json.
+//
+// checkEach checks each directory alone, and checkTogether compares them. diagnose or diagnoseStore
+// then rehearses a repair: it makes a dry run that prints nothing. From all this, next chooses the
+// command that check suggests.
+type checkRun struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
@@ -81,9 +85,9 @@ type checked struct {
 
 	diagnosis
 	// mending is the mend that check has rehearsed for its only store; nil if there is none.
-	mending *mending
-	// deletion is the tombstone that it has rehearsed instead; nil if there is none.
-	deletion *deletion
+	mending *mendRehearsal
+	// deletion is the tombstone command that check has rehearsed instead; nil if there is none.
+	deletion *tombstoneRehearsal
 	// empty are the directories among Failed that have no data.
 	empty []string
 	// typedFor returns the flags of this run that another command has, too.
@@ -92,18 +96,26 @@ type checked struct {
 	// early: this is the quick check before a long one. It prints nothing.
 	early bool
 
-	nodes              Nodes
-	state              backup.State
-	given, stores, pds []string // directories
+	// nodes is a copy of App.Nodes; empty without --tiup and --kube.
+	nodes Nodes
+	// state says how far the last repair has come. inspectAll sets it.
+	state backup.State
+	// given are all directories of the command, which stores and pds divide by kind. App.check sets
+	// them first, and options, which each store gets.
+	given, stores, pds []string
 	options            checkArgs
-	together           check.Together
-	comparing          compare.Options
-	coverage           examine.Coverage
-	holes              bool // a disk cannot read some sectors
+	// together has the problems between directories. checkTogether sets it.
+	together check.Together
+	// compareOptions say how replicas are compared. checkEach sets them when it has read PD.
+	compareOptions compare.Options
+	// coverage counts the regions that checkReplicas has compared.
+	coverage examine.Coverage
+	// hasBadSectors is set by checkEach if the disk of a store cannot read some sectors.
+	hasBadSectors bool
 }
 
 // Spell implements console.Advised.
-func (c *checked) Spell(spell advice.Speller) {
+func (c *checkRun) Spell(spell advice.Speller) {
 	for _, s := range c.Stores {
 		problem.Spell(spell, s.Findings)
 	}
@@ -115,16 +127,18 @@ func (c *checked) Spell(spell advice.Speller) {
 	}
 }
 
+// check checks the directories of stores and PD in all. It prints their problems, and one next
+// step.
 func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint string) error {
-	c := &checked{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}}, given: all}
+	c := &checkRun{Stores: []checkedStore{}, failures: failures{Failed: []failedDir{}}, given: all}
 	c.stores, c.pds = a.splitPD(all)
 	if err := a.OneStore(c.stores); err != nil {
 		return err
 	}
-	a.holesAre = base.ErrProblems
+	a.badSectorClass = base.ErrProblems
 	c.given, c.nodes = a.names(all), a.Nodes
-	isWholeCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
-	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isWholeCluster)
+	isEntireCluster := len(c.nodes.Stores) == 1 && len(c.nodes.PDs) == 0
+	o.Joined = len(c.stores) > 1 || o.Release == "" && (len(c.pds) > 0 || isEntireCluster)
 	if live := c.nodes.Live; live != nil && o.Release == "" {
 		o.MayRun, o.Running = true, live.Running
 		o.Joined = o.Joined || live.PDRuns || c.nodes.Gone.Class != nil
@@ -148,8 +162,8 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 	c.addToPage(a.Page)
 	next := c.next()
 	next.text = a.Fit(next.text)
-	if c.holes || len(a.rescue.Holes()) > 0 {
-		next = nextStep{} // see failingDisk
+	if c.hasBadSectors || len(a.rescue.Holes()) > 0 {
+		next = nextStep{} // reportFailingDisk gives the advice: copy the store first
 	}
 	if err := a.OutputDoc(c, c.doc(next)); err != nil {
 		return err
@@ -167,7 +181,7 @@ func (a *App) check(ctx context.Context, all []string, o checkArgs, safePoint st
 }
 
 // inspectAll fills in the result of a check. It fails only if it is interrupted.
-func (a *App) inspectAll(ctx context.Context, c *checked) error {
+func (a *App) inspectAll(ctx context.Context, c *checkRun) error {
 	members, err := a.checkEach(ctx, c)
 	if err != nil {
 		return err
@@ -189,7 +203,7 @@ func (a *App) inspectAll(ctx context.Context, c *checked) error {
 }
 
 // addToPage gives all problems to the page of --html.
-func (c *checked) addToPage(p *page.Page) {
+func (c *checkRun) addToPage(p *page.Page) {
 	for _, member := range c.PD {
 		p.Problems(member.Findings)
 	}
@@ -202,22 +216,22 @@ func (c *checked) addToPage(p *page.Page) {
 }
 
 // noteFailure notes a directory that could not be checked.
-func (a *App) noteFailure(c *checked, dir string, err error) {
+func (a *App) noteFailure(c *checkRun, dir string, err error) {
 	if check.FoundNoData(err) {
 		c.empty = append(c.empty, dir)
 	}
-	a.fail(&c.failures, dir, err, len(c.given) > 1 && !c.early)
+	a.recordFailure(&c.failures, dir, err, len(c.given) > 1 && !c.early)
 }
 
 // checkEach checks each directory alone. It fails only if it is interrupted.
-func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, error) {
+func (a *App) checkEach(ctx context.Context, c *checkRun) ([]*check.PDResult, error) {
 	members, err := a.checkPDs(c)
 	if err != nil {
 		return nil, err
 	}
-	c.comparing = a.comparing(members, c.options.SafePoint)
+	c.compareOptions = a.newCompareOptions(members, c.options.SafePoint)
 	if len(c.stores) > 1 && !c.options.Quick {
-		c.options.Sums = new(c.comparing.Rule())
+		c.options.Sums = new(c.compareOptions.Rule())
 	}
 	stores := a.TryReach(c.stores)
 	a.Track(stores)
@@ -229,16 +243,16 @@ func (a *App) checkEach(ctx context.Context, c *checked) ([]*check.PDResult, err
 			a.noteFailure(c, o.Dir(), o.Err)
 		default:
 			r := describeStore(o.Answer.result)
-			c.holes = c.holes || o.Answer.Holes
+			c.hasBadSectors = c.hasBadSectors || o.Answer.Holes
 			c.Stores = append(c.Stores, r)
 		}
 	}
-	a.withoutTiFlash(c, members)
+	a.refuseTiFlash(c, members)
 	return members, nil
 }
 
 // checkTogether compares the directories. It fails only if it is interrupted.
-func (a *App) checkTogether(ctx context.Context, c *checked, members []*check.PDResult) error {
+func (a *App) checkTogether(ctx context.Context, c *checkRun, members []*check.PDResult) error {
 	var results []*check.CheckResult
 	for _, s := range c.Stores {
 		results = append(results, s.CheckResult)
@@ -270,7 +284,7 @@ func (a *App) checkTogether(ctx context.Context, c *checked, members []*check.PD
 }
 
 // checkPDs checks the directories of PD. It fails only if it is interrupted.
-func (a *App) checkPDs(c *checked) (members []*check.PDResult, _ error) {
+func (a *App) checkPDs(c *checkRun) (members []*check.PDResult, _ error) {
 	for _, dir := range a.TryReach(c.pds) {
 		r, err := a.checkPD(dir)
 		switch {
@@ -287,12 +301,15 @@ func (a *App) checkPDs(c *checked) (members []*check.PDResult, _ error) {
 
 // checkArgs say how each store is checked.
 type checkArgs struct {
+	// Quick and Checksums select what is read. Joined: the result will be compared with those of
+	// the other directories of the cluster.
 	Quick, Checksums, Joined bool
 	SafePoint                mvcc.TS
 	Sums                     *scan.SumRule // nil: nobody compares the replicas
-	Release                  string
-	PD                       check.TargetPD
-	// MayRun: TiKV may run on a store. Running is that of Live.
+	// Release is the value of --for, and PD what readTarget has read for it.
+	Release string
+	PD      check.TargetPD
+	// MayRun: TiKV may run on a store. Running are the directories on which it is known to run.
 	MayRun  bool
 	Running []string
 }
@@ -313,33 +330,36 @@ func (a *App) readTarget(o *checkArgs, dirs []string, pd string) error {
 	return err
 }
 
-// storeChecked has the result itself on this machine, and its portable form for another one.
-type storeChecked struct {
+// checkAnswer is the answer of one store to askCheck.
+type checkAnswer struct {
+	// result is set by checkStore. It does not travel between hosts: a remote store sends Packed,
+	// from which Locate restores result.
 	result *check.CheckResult
 	Packed *check.Portable
-	Holes  bool
+	// Holes: the disk cannot read some sectors.
+	Holes bool
 }
 
 // Locate implements ask.Located.
-func (c *storeChecked) Locate(h ask.Host) {
-	if c.packed() {
+func (c *checkAnswer) Locate(h ask.Host) {
+	if c.isPacked() {
 		c.result = c.Packed.Unpack(h.Locate)
 		c.result.Dir = h.String() // check goes there again, so the host must not choose it
 	}
 }
 
-func (c *storeChecked) packed() bool { return c.Packed != nil && c.Packed.Result != nil }
+func (c *checkAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Result != nil }
 
 var askCheck = ask.New("check", checkStore).Checked(
-	func(_ checkArgs, c storeChecked) bool { return c.packed() })
+	func(_ checkArgs, c checkAnswer) bool { return c.isPacked() })
 
-func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err error) {
-	a.holesAre = base.ErrProblems
+func checkStore(a Job, ctx context.Context, args checkArgs) (c checkAnswer, err error) {
+	a.badSectorClass = base.ErrProblems
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.ReadOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
 	if args.Checksums || slices.Contains(args.Running, a.Name) {
-		o.Open = a.running(o.Open)
+		o.Open = a.allowRunning(o.Open)
 	}
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
@@ -352,18 +372,19 @@ func checkStore(a Job, ctx context.Context, args checkArgs) (c storeChecked, err
 	}
 	fs := a.StoreFS(a.Dir)
 	defer console.Watch(fs, "check", o.Meter)()
-	err = betweenCrashes(ctx, args.MayRun, func() (err error) {
+	err = retryBetweenCrashes(ctx, args.MayRun, func() (err error) {
 		c.result, err = check.Check(ctx, fs, a.Dir, o)
 		return err
 	})
 	if args.MayRun && errors.Is(err, base.ErrInUse) { // this start has not crashed
-		o.Open = a.running(o.Open)
+		o.Open = a.allowRunning(o.Open)
 		c.result, err = check.Check(ctx, fs, a.Dir, o)
 	}
 	if err != nil {
 		return c, err
 	}
-	c.result.Problems, c.Holes = a.copyFirst(c.result.Problems), len(a.rescue.Holes()) > 0
+	c.result.Problems, c.Holes = a.withFailingDiskAdvice(c.result.Problems),
+		len(a.rescue.Holes()) > 0
 	if a.Name != a.Dir {
 		c.Packed = new(c.result.Pack())
 	}

@@ -66,7 +66,7 @@ type unusableDir struct {
 	empty bool
 }
 
-// diagnosis is what check knows of the cluster as a whole. diagnose sets all fields.
+// diagnosis is what check knows of the entire cluster. diagnose sets all fields.
 type diagnosis struct {
 	// pd is what the given members of PD know; nil if none belongs to the cluster and can be read.
 	pd       *pdstate.Summary
@@ -79,18 +79,19 @@ type diagnosis struct {
 	// noQuorum: some keys cannot be served without the missing stores.
 	noQuorum bool
 	// recovery is the recover that check has rehearsed; nil if it has rehearsed none.
-	recovery *recovery
+	recovery *recoverRehearsal
 	// unfit is set if the planner would change stores that have a quorum.
 	unfit *problem.StoresUnfit
 }
 
-// diagnose finds the missing stores, and rehearses recover on the others. Stores of different
-// moments have no error of their own. It fails only if it is interrupted.
-func (a *App) diagnose(ctx context.Context, c *checked) error {
+// diagnose finds the missing stores, and rehearses recover on the others: a dry run that prints
+// nothing. It does so even without errors, because stores from different moments each look sound
+// alone. It fails only if it is interrupted.
+func (a *App) diagnose(ctx context.Context, c *checkRun) error {
 	c.missing = slices.Clone(a.Nodes.Gone.Stores)
 	sound := len(c.errorsOfStores()) == 0
 	switch {
-	case c.holes, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfDeployment(),
+	case c.hasBadSectors, c.state.Mixed(), len(c.Failed) > len(c.empty), c.isPartOfDeployment(),
 		sound && (c.options.Release != "" || c.options.Checksums),
 		sound && c.state.Next.Suggests("resume"), // the operator has chosen a repair already
 		slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Tablets }),
@@ -108,7 +109,7 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 		c.recovery = c.foreseeRecovery()
 		return nil
 	}
-	r := a.rehearseRecovery(ctx, c)
+	r := a.findRecoverCommand(ctx, c)
 	c.recovery = r
 	switch {
 	case ctx.Err() != nil:
@@ -116,8 +117,8 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 	case base.IsInterrupted(r.err):
 		return r.err
 	case !sound || c.noQuorum:
-	case r.unrewound != nil:
-		c.unfit = c.unfitBy(r.unrewound, r.rewinds)
+	case r.planWithoutT != nil:
+		c.unfit = c.unfitProblem(r.planWithoutT, r.rewinds)
 	case r.fails():
 		c.together.NotChecked = append(c.together.NotChecked,
 			"whether all regions can elect a leader: "+base.Reason(r.err))
@@ -126,7 +127,7 @@ func (a *App) diagnose(ctx context.Context, c *checked) error {
 }
 
 // isPartOfDeployment tells whether the operator has named only some stores of a deployment.
-func (c *checked) isPartOfDeployment() bool { return len(c.nodes.Stores) > len(c.stores) }
+func (c *checkRun) isPartOfDeployment() bool { return len(c.nodes.Stores) > len(c.stores) }
 
 func showsNoQuorum(p problem.Problem) bool {
 	switch p := p.(type) {
@@ -139,7 +140,7 @@ func showsNoQuorum(p problem.Problem) bool {
 }
 
 // readClusterOfPD reads the given members of PD, if they know the cluster of a store.
-func (a *App) readClusterOfPD(c *checked) {
+func (a *App) readClusterOfPD(c *checkRun) {
 	if c.nodes.Live.hasRunningPD() {
 		c.pd = c.nodes.Live.PD
 		return
@@ -162,7 +163,7 @@ func (a *App) readClusterOfPD(c *checked) {
 
 // sortStores divides the directories into usable and unusable ones. It returns false if no store is
 // usable, or if nothing tells which cluster the operator means.
-func (c *checked) sortStores() bool {
+func (c *checkRun) sortStores() bool {
 	for _, dir := range c.empty {
 		c.unusable = append(c.unusable, unusableDir{dir: dir, why: "has no data", empty: true})
 	}
@@ -187,7 +188,7 @@ func (c *checked) sortStores() bool {
 
 // findCluster returns the cluster of PD, or else that of most stores. The id is 0 if no store
 // knows its own. known is false if the stores contradict each other without a majority.
-func (c *checked) findCluster() (id uint64, known bool) {
+func (c *checkRun) findCluster() (id uint64, known bool) {
 	if c.pd != nil {
 		return c.pd.ClusterID, true
 	}
@@ -199,7 +200,8 @@ func (c *checked) findCluster() (id uint64, known bool) {
 		}
 	}
 	// It is the word of one store against that of PD, and a repair would give it to the others.
-	if named == 1 && len(c.Stores) > 1 && slices.ContainsFunc(c.all(), is[*problem.ClusterMix]) {
+	if named == 1 && len(c.Stores) > 1 &&
+		slices.ContainsFunc(c.allProblems(), is[*problem.ClusterMix]) {
 		return 0, false
 	}
 	for id, n := range stores {
@@ -213,7 +215,7 @@ func (c *checked) findCluster() (id uint64, known bool) {
 // findMissing adds the stores that PD or a region lists, and that are not among the usable ones.
 // A store without an id may be any of these, unless PD knows its address. Then findMissing adds
 // none, and leaves that to the rehearsal.
-func (c *checked) findMissing() {
+func (c *checkRun) findMissing() {
 	unseen := c.findUnseen()
 	for _, s := range c.usable {
 		if s.StoreID != 0 {
@@ -233,7 +235,7 @@ func (c *checked) findMissing() {
 }
 
 // findUnseen returns the stores that PD or a region lists, and whose id no usable store has.
-func (c *checked) findUnseen() (unseen []MissingStore) {
+func (c *checkRun) findUnseen() (unseen []MissingStore) {
 	seen := map[uint64]bool{}
 	for _, s := range c.usable {
 		seen[s.StoreID] = true
@@ -259,13 +261,13 @@ func (c *checked) findUnseen() (unseen []MissingStore) {
 
 // goneAt returns the place in c.missing of the node of a deployment that has the address of a
 // store; -1 if there is none.
-func (c *checked) goneAt(store MissingStore) int {
+func (c *checkRun) goneAt(store MissingStore) int {
 	return slices.IndexFunc(c.missing,
 		func(m MissingStore) bool { return m.Node != "" && m.Address == store.Address })
 }
 
 // addMissing adds a store with an id. It returns false if that store is known to be missing.
-func (c *checked) addMissing(store MissingStore) bool {
+func (c *checkRun) addMissing(store MissingStore) bool {
 	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
 		return false
 	}
@@ -277,8 +279,9 @@ func (c *checked) addMissing(store MissingStore) bool {
 	return true
 }
 
-// unfitBy returns why the stores need a plan without T; nil if they need no repair.
-func (c *checked) unfitBy(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
+// unfitProblem returns the problem of stores that look sound, and still need a repair: p, the plan
+// without T, changes them, or they need a rewind. Otherwise it returns nil.
+func (c *checkRun) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	u := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
 		Repaired: c.state.Phase == backup.Done && !strings.HasPrefix(c.state.RepairID, "clean")}
 	if rewinds {
@@ -290,7 +293,7 @@ func (c *checked) unfitBy(p *plan.Plan, rewinds bool) *problem.StoresUnfit {
 	return u
 }
 
-func (c *checked) usableDirs() (dirs []string) {
+func (c *checkRun) usableDirs() (dirs []string) {
 	for _, s := range c.usable {
 		dirs = append(dirs, s.Dir)
 	}

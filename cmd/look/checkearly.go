@@ -14,21 +14,22 @@ var askLoad = ask.New("check/load", func(j Job, _ context.Context, _ ask.None) (
 	return agent.Load{All: scan.ListedBytes(j.FS, j.Dir), Threads: j.Threads}, nil
 })
 
-// adviseEarly prints the command of a long check before that has read the rows, if a quick check
-// shows that the cluster needs recover. It fails only if it is interrupted.
-func (a *App) adviseEarly(ctx context.Context, whole *checked) error {
-	o := whole.options
-	if !o.Joined || o.Quick || o.Checksums || whole.nodes.Live.adviseOutside() != nil {
+// adviseEarly saves the operator the wait for a long check. It first runs a quick check. If that
+// shows that the cluster needs recover, it prints the command at once. It fails only if it is
+// interrupted.
+func (a *App) adviseEarly(ctx context.Context, full *checkRun) error {
+	o := full.options
+	if !o.Joined || o.Quick || o.Checksums || full.nodes.Live.adviseOutside() != nil {
 		return nil
 	}
 	hosts := map[string][]agent.Load{}
-	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(whole.stores)), ask.None{}) {
+	for _, load := range askLoad.Try(ctx, a.AtAll(a.TryReach(full.stores)), ask.None{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
 	}
 	if repair.ForecastOf(hosts).All <= a.patience() {
 		return nil
 	}
-	quick := *whole
+	quick := *full
 	quick.options.Quick, quick.early = true, true
 	if err := a.inspectAll(ctx, &quick); err != nil {
 		return err

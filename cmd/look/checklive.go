@@ -20,7 +20,8 @@ import (
 type Live struct {
 	// Running are the directories of the servers that run, and have not just crashed.
 	Running []string
-	// PDRuns: check has not got the members of PD that run. PD is what they answer; nil: nothing.
+	// PDRuns: members of PD run, so check does not get their directories. PD is their answer over
+	// the network; nil if there is none.
 	PDRuns bool
 	PD     *pdstate.Summary
 	// Holds: servers stay stopped until resume.
@@ -34,6 +35,7 @@ type Live struct {
 
 func (l *Live) hasRunningPD() bool { return l != nil && l.PDRuns }
 
+// hasMoved tells whether HasMoved is true for a peer URL in the data of PD.
 func (l *Live) hasMoved(pd *pdstate.Summary) bool {
 	return l != nil && pd != nil && slices.ContainsFunc(pd.Newest.PeerURLs, l.HasMoved)
 }
@@ -57,7 +59,7 @@ func (l *Live) standInForPD(o *plan.Options) {
 	}
 }
 
-// adviseStop says that a command for the whole cluster ends its service; nil if nothing runs.
+// adviseStop says that a command for the entire cluster ends its service; nil if nothing runs.
 func (l *Live) adviseStop() advice.Text {
 	if l == nil || len(l.Running) == 0 {
 		return nil
@@ -71,23 +73,24 @@ func (l *Live) adviseOutside() advice.Text {
 	if l == nil || len(l.Outside) == 0 {
 		return nil
 	}
-	return inTurn(advice.Words("check has not seen these parts of the cluster, so their servers may "+
+	return joinAdvice(advice.Words("check has not seen these parts of the cluster, so their servers may "+
 		"be sound: "+strings.Join(l.Outside, ", ")),
 		advice.Words("for the command that repairs one store, check its pod"),
 		advice.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))
 }
 
 // adviseRelease returns the command that lets held servers start; nil if none are held.
-func (c *checked) adviseRelease() advice.Text {
+func (c *checkRun) adviseRelease() advice.Text {
 	if c.nodes.Live == nil || !c.nodes.Live.Holds {
 		return nil
 	}
 	return advice.Say("the servers stay stopped until you type: %s", c.resumeCommand())
 }
 
-// betweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the store
-// until it crashes. So read is then repeated for a while, as long as it finds the store in use.
-func betweenCrashes(ctx context.Context, restarts bool, read func() error) error {
+// retryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
+// store until it crashes. So read is then repeated for a while, as long as it finds the store in
+// use.
+func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
 	const pause, attempts = 500 * time.Millisecond, 40
 	err := read()
 	for i := 1; restarts && i < attempts; i++ {
@@ -104,20 +107,22 @@ func betweenCrashes(ctx context.Context, restarts bool, read func() error) error
 	return err
 }
 
-func (c *checked) hasRunningStore() bool {
+func (c *checkRun) hasRunningStore() bool {
 	return slices.ContainsFunc(c.Stores, func(s checkedStore) bool { return s.Running })
 }
 
-// foreseeRecovery returns the recover for stores that run. Nobody can rehearse it, just as if that
-// took too long. Its rewind costs nothing if none is needed.
-func (c *checked) foreseeRecovery() *recovery {
-	return &recovery{rewinds: true, raftLost: slices.ContainsFunc(c.errors(), isRaftMissing),
+// foreseeRecovery guesses the recover command if stores run, which rules out a rehearsal. The
+// result looks like a rehearsal that took too long. It always has a rewind, which costs nothing if
+// none is needed.
+func (c *checkRun) foreseeRecovery() *recoverRehearsal {
+	return &recoverRehearsal{rewinds: true,
+		raftLost:  slices.ContainsFunc(c.errors(), isRaftMissing),
 		rehearsal: rehearsal{err: repair.ErrTooLong}}
 }
 
 // nextOfRunning returns the next step for a cluster that may still serve, so that check does not
 // advise an outage. Its text is nil if no store runs, or if only recover can help.
-func (c *checked) nextOfRunning() nextStep {
+func (c *checkRun) nextOfRunning() nextStep {
 	if !c.hasRunningStore() || c.options.Checksums || c.noQuorum {
 		return nextStep{}
 	}
@@ -140,24 +145,24 @@ func (c *checked) nextOfRunning() nextStep {
 	switch {
 	case len(damaged) == 1 && len(down)+len(c.missing) == 0 && !c.hasLostPD():
 		return nextStep{advice.Say("the other stores run, so this one can be repaired alone. For "+
-			"the command: %s", c.command("check", nil, damaged)), isRecovered}
+			"the command: %s", c.command("check", nil, damaged)), isCuredByRecover}
 	case len(damaged) > 0:
 		return nextStep{}
 	case c.hasLostPD():
 		return nextStep{c.adviseRevival(), isAboutMissing}
 	}
-	next := inTurn(c.describeMissing(), c.adviseReplacement())
+	next := joinAdvice(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && c.nodes.Live.PD != nil && !c.nodes.Live.Holds {
-		return nextStep{inTurn(advice.Say("nothing to repair: PD and a quorum of each region run; "+
+		return nextStep{joinAdvice(advice.Say("nothing to repair: PD and a quorum of each region run; "+
 			"check --checksums and compare also read the files of running stores"), next), isAboutMissing}
 	}
 	if len(down) > 0 && !c.nodes.Live.Holds {
-		next = inTurn(next, advice.Words("TiKV does not run on "+SomeDirs(down)+
+		next = joinAdvice(next, advice.Words("TiKV does not run on "+SomeDirs(down)+
 			". Search docs/errors.md for the last lines of its log"))
 	}
 	// Stores of different moments have no error of their own, and some of them start.
-	next = inTurn(next, advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
+	next = joinAdvice(next, advice.Say("if the cluster serves, it needs no repair; ONLY if it does not, "+
 		"or if its volumes come from snapshots, stop and repair it. That may delete the last "+
 		"seconds: %s", c.recoverCommand(c.missing)))
-	return nextStep{inTurn(next, c.adviseRelease()), isAboutMissing}
+	return nextStep{joinAdvice(next, c.adviseRelease()), isAboutMissing}
 }

@@ -12,28 +12,30 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair"
 )
 
-// nextStep is the one next step of check.
+// nextStep is the one piece of advice with which check ends. checkRun.next chooses it from the
+// problems, and from the rehearsals: silent dry runs of the repairs that might help.
 type nextStep struct {
+	// text is nil if check has no advice.
 	text advice.Text
 	// cures tells whether the step deals with a problem, which then needs no step of its own. It
 	// may be nil.
 	cures func(problem.Problem) bool
 }
 
-// all returns the problems of all directories.
-func (c *checked) all() (all []problem.Problem) {
+// allProblems returns the problems of all directories.
+func (c *checkRun) allProblems() (all []problem.Problem) {
 	for _, dir := range c.dirs() {
 		all = append(all, dir.problems...)
 	}
 	return append(all, c.together.Problems...)
 }
 
-func (c *checked) errors() []problem.Problem {
-	return slices.DeleteFunc(c.all(), func(p problem.Problem) bool { return !isError(p) })
+func (c *checkRun) errors() []problem.Problem {
+	return slices.DeleteFunc(c.allProblems(), func(p problem.Problem) bool { return !isError(p) })
 }
 
 // errorsOfStores leaves out the errors that only PD has.
-func (c *checked) errorsOfStores() []problem.Problem {
+func (c *checkRun) errorsOfStores() []problem.Problem {
 	return slices.DeleteFunc(c.errors(), func(p problem.Problem) bool {
 		return is[*problem.PDStart](p) || is[*problem.PDNew](p) || is[*problem.PDIDs](p)
 	})
@@ -41,7 +43,7 @@ func (c *checked) errorsOfStores() []problem.Problem {
 
 // nextOfPD returns what to do about PD before the stores, whose repair reads it; nil if there is
 // nothing. After a repair, resume raises PD's ids.
-func (c *checked) nextOfPD() advice.Text {
+func (c *checkRun) nextOfPD() advice.Text {
 	errors := c.errors()
 	if c.needsRecover() || c.state.Next.Suggests("resume") {
 		errors = slices.DeleteFunc(errors, is[*problem.PDIDs])
@@ -49,14 +51,14 @@ func (c *checked) nextOfPD() advice.Text {
 	next := PDNext(errors, c.given)
 	planned := c.recovery != nil && c.recovery.plan != nil
 	if next != nil && planned && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
-		return inTurn(advice.Words("the stores need no repair, but PD does"), next)
+		return joinAdvice(advice.Words("the stores need no repair, but PD does"), next)
 	}
 	return next
 }
 
 // next returns what to do about all directories.
-func (c *checked) next() nextStep {
-	all, errors := c.all(), c.errors()
+func (c *checkRun) next() nextStep {
+	all, errors := c.allProblems(), c.errors()
 	switch {
 	case c.State != nil: // it also explains why the stores differ
 		return nextStep{c.State.Next, func(problem.Problem) bool { return true }}
@@ -66,7 +68,7 @@ func (c *checked) next() nextStep {
 		return nextStep{advice.Say("`status %D`", c.stores), is[*problem.Fenced]}
 	}
 	if next := c.nodes.Live.adviseOutside(); next != nil && !c.isPartOfDeployment() {
-		return nextStep{inTurn(next, c.adviseRelease()), isRecovered}
+		return nextStep{joinAdvice(next, c.adviseRelease()), isCuredByRecover}
 	}
 	if next := c.nextOfPD(); next != nil {
 		return nextStep{next, func(p problem.Problem) bool {
@@ -77,7 +79,7 @@ func (c *checked) next() nextStep {
 		return next
 	}
 	if c.needsRecover() {
-		return nextStep{c.adviseRecover(), isRecovered}
+		return nextStep{c.adviseRecover(), isCuredByRecover}
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.adviseStart(); start != nil {
@@ -91,23 +93,24 @@ func (c *checked) next() nextStep {
 }
 
 // nextOfErrors returns the next step for errors that recover does not repair.
-func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
+func (c *checkRun) nextOfErrors(errors []problem.Problem) nextStep {
 	for _, s := range c.Stores {
 		if s.Running && needOf(s.CheckResult) == needsFiles {
-			return nextStep{inTurn(c.adviseCopy(), advice.Say("take one store at a time: stop its "+
-				"TiKV, and check it for the command that repairs it: %s",
-				c.command("check", nil, []string{s.Dir}))), isMended}
+			return nextStep{joinAdvice(c.adviseCopy(),
+				advice.Say("take one store at a time: stop its "+
+					"TiKV, and check it for the command that repairs it: %s",
+					c.command("check", nil, []string{s.Dir}))), isCuredByMend}
 		}
 	}
 	if r := c.recovery; r != nil && r.fails() && base.Unreadable(r.err) {
 		why := advice.Words("recover cannot repair this: " + base.Reason(r.err))
 		if c.lacksClusterID() {
-			why = inTurn(c.adviseMissing(), adviseIDs)
+			why = joinAdvice(c.adviseMissing(), adviseIDs)
 		}
-		return nextStep{text: inTurn(c.adviseCopy(), why)}
+		return nextStep{text: joinAdvice(c.adviseCopy(), why)}
 	}
 	if r := c.recovery; r != nil && r.plan != nil &&
-		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isRecovered)) {
+		(len(r.refusals) > 0 || slices.ContainsFunc(errors, isCuredByRecover)) {
 		return c.nextOfUnchanged()
 	}
 	alone := len(c.given) == 1 && len(c.Stores) == 1
@@ -115,19 +118,19 @@ func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
 		if next := c.nextOfStore(); next.text != nil {
 			return next
 		}
-	} else if c.isPartOfDeployment() && slices.ContainsFunc(errors, isRecovered) {
+	} else if c.isPartOfDeployment() && slices.ContainsFunc(errors, isCuredByRecover) {
 		return nextStep{advice.Say("check all stores, for the command that repairs them: %s",
-			c.checkOfAll()), isRecovered}
+			c.checkOfAll()), isCuredByRecover}
 	}
 	var cases advice.Text
 	if alone && c.Stores[0].HasOtherReplicas() && c.options.Release == "" {
-		cases = c.adviseWholeCluster()
+		cases = c.adviseClusterDown()
 	}
 	first := problem.Advice(errors[0])
 	if slices.ContainsFunc(errors, func(p problem.Problem) bool {
 		return problem.Next(p) != first.String()
 	}) {
-		return nextStep{text: inTurn(cases, advice.Words("follow the next step of each error"))}
+		return nextStep{text: joinAdvice(cases, advice.Words("follow the next step of each error"))}
 	}
 	dir := "" // of all errors
 	for _, d := range c.dirs() {
@@ -135,12 +138,12 @@ func (c *checked) nextOfErrors(errors []problem.Problem) nextStep {
 			dir = d.dir
 		}
 	}
-	return nextStep{inTurn(cases, c.complete(first, dir)), isError}
+	return nextStep{joinAdvice(cases, c.fillInDirs(first, dir)), isError}
 }
 
-// complete puts directories in place of the placeholders in the next step of a problem. dir has
+// fillInDirs puts directories in place of the placeholders in the next step of a problem. dir has
 // that problem; "": it is one of several directories together.
-func (c *checked) complete(next advice.Text, dir string) advice.Text {
+func (c *checkRun) fillInDirs(next advice.Text, dir string) advice.Text {
 	if dir != "" {
 		next = next.In(dir)
 	}
@@ -151,12 +154,12 @@ func (c *checked) complete(next advice.Text, dir string) advice.Text {
 }
 
 // nextOfUnchanged returns the next step for errors about which recover would do nothing.
-func (c *checked) nextOfUnchanged() nextStep {
+func (c *checkRun) nextOfUnchanged() nextStep {
 	var why advice.Text
 	errors := c.errorsOfStores()
 	explain := func(is func(problem.Problem) bool, words string) {
 		if slices.ContainsFunc(errors, is) {
-			errors, why = slices.DeleteFunc(errors, is), inTurn(why, advice.Words(words))
+			errors, why = slices.DeleteFunc(errors, is), joinAdvice(why, advice.Words(words))
 		}
 	}
 	explain(is[*problem.TimestampOrder], "recover would leave the records with wrong timestamps, "+
@@ -167,17 +170,17 @@ func (c *checked) nextOfUnchanged() nextStep {
 			"recover would change nothing")
 	}
 	if !slices.ContainsFunc(errors, c.needsOwnStep) {
-		return nextStep{inTurn(why, c.adviseStart()), isRecovered}
+		return nextStep{joinAdvice(why, c.adviseStart()), isCuredByRecover}
 	}
 	next := advice.Words("recover would change nothing: follow the next step of each error")
 	if c.state.Next.Suggests("resume") {
-		next = inTurn(next, c.adviseResume())
+		next = joinAdvice(next, c.adviseResume())
 	}
 	return nextStep{text: next}
 }
 
 // needsOwnStep tells whether an error stays if the cluster starts without the unusable stores.
-func (c *checked) needsOwnStep(p problem.Problem) bool {
+func (c *checkRun) needsOwnStep(p problem.Problem) bool {
 	ofUsable := slices.ContainsFunc(c.usable, func(s checkedStore) bool {
 		return slices.ContainsFunc(s.Problems, isError)
 	})
@@ -186,14 +189,14 @@ func (c *checked) needsOwnStep(p problem.Problem) bool {
 }
 
 // needsRecover tells whether check ends with recover.
-func (c *checked) needsRecover() bool {
+func (c *checkRun) needsRecover() bool {
 	r := c.recovery
 	switch {
 	case r == nil:
 		return false
 	case errors.Is(r.err, repair.ErrTooLong):
-		return c.noQuorum || r.unrewound != nil ||
-			slices.ContainsFunc(c.errorsOfStores(), isRecovered)
+		return c.noQuorum || r.planWithoutT != nil ||
+			slices.ContainsFunc(c.errorsOfStores(), isCuredByRecover)
 	case r.fails():
 		return false
 	}
@@ -202,7 +205,7 @@ func (c *checked) needsRecover() bool {
 }
 
 // command returns a command line with those flags of check that the command has, too.
-func (c *checked) command(name string, flags []advice.Arg, dirs []string) advice.Text {
+func (c *checkRun) command(name string, flags []advice.Arg, dirs []string) advice.Text {
 	args := slices.Concat(literal(name), flags, c.typedFor(name))
 	for _, dir := range dirs {
 		args = append(args, advice.Arg{Text: dir, Kind: advice.Dir})
@@ -210,9 +213,10 @@ func (c *checked) command(name string, flags []advice.Arg, dirs []string) advice
 	return advice.Text{{Command: args}}
 }
 
-// The next functions tell which problems need no step of their own beside a command.
+// The predicates below serve as nextStep.cures: they tell which problems a suggested command deals
+// with.
 
-func isMended(p problem.Problem) bool {
+func isCuredByMend(p problem.Problem) bool {
 	mend, _ := problem.ByMend(p)
 	return mend || isRaftMissing(p) || stopsStart(p)
 }
@@ -221,8 +225,8 @@ func stopsStart(p problem.Problem) bool {
 	return is[*problem.RegionStart](p) || is[*problem.ClusterStart](p) || isBadLog(p)
 }
 
-func isRecovered(p problem.Problem) bool {
-	return isMended(p) || isAboutMissing(p) || isDifference(p) || is[*problem.StaleLock](p) ||
+func isCuredByRecover(p problem.Problem) bool {
+	return isCuredByMend(p) || isAboutMissing(p) || isDifference(p) || is[*problem.StaleLock](p) ||
 		is[*problem.StoresUnfit](p) || is[*problem.LogConflict](p) || is[*problem.PDIDs](p)
 }
 
@@ -241,8 +245,8 @@ func isBadLog(p problem.Problem) bool {
 	return ok && !e.Compacted && len(e.Others) > 0
 }
 
-// inTurn joins texts, so that each gets a line. It skips those that are nil.
-func inTurn(texts ...advice.Text) (all advice.Text) {
+// joinAdvice joins texts, so that each gets a line. It skips those that are nil.
+func joinAdvice(texts ...advice.Text) (all advice.Text) {
 	for _, t := range texts {
 		if len(all) > 0 && len(t) > 0 {
 			all = append(all, advice.Part{Words: advice.Or})
@@ -252,6 +256,7 @@ func inTurn(texts ...advice.Text) (all advice.Text) {
 	return all
 }
 
+// literal returns fixed words of a command line as its arguments.
 func literal(words ...string) (args []advice.Arg) {
 	for _, word := range words {
 		args = append(args, advice.Arg{Text: word})
@@ -259,8 +264,8 @@ func literal(words ...string) (args []advice.Arg) {
 	return args
 }
 
-// listed returns a flag with a list of values; nil if there are none.
-func listed(flag string, values []string) []advice.Arg {
+// listFlagArgs returns a flag with a list of values; nil if there are none.
+func listFlagArgs(flag string, values []string) []advice.Arg {
 	if len(values) == 0 {
 		return nil
 	}

@@ -50,8 +50,8 @@ func (a *App) checkPD(dir console.Store) (checkedPD, error) {
 	return c, nil
 }
 
-// withoutTiFlash refuses the stores that PD knows as TiFlash.
-func (a *App) withoutTiFlash(c *checked, members []*check.PDResult) {
+// refuseTiFlash refuses the stores that PD knows as TiFlash.
+func (a *App) refuseTiFlash(c *checkRun, members []*check.PDResult) {
 	c.Stores = slices.DeleteFunc(c.Stores, func(s checkedStore) bool {
 		err := s.KnowTiFlash(members)
 		if err != nil {

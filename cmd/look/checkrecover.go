@@ -18,35 +18,35 @@ import (
 // This file words the recover that check has rehearsed, and all that it gives up.
 
 // adviseRecover returns the repair of all stores. It first names all that this repair gives up.
-func (c *checked) adviseRecover() advice.Text {
+func (c *checkRun) adviseRecover() advice.Text {
 	r, what := c.recovery, "repair the cluster"
 	if r.rewinds {
 		what += ", and return to the newest consistent time"
 	}
-	lacking := inTurn(c.adviseMissing(), c.adviseRaft())
-	before := inTurn(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
+	lacking := joinAdvice(c.adviseMissing(), c.adviseRaft())
+	before := joinAdvice(c.adviseCopy(), lacking, r.adviseRewind(), c.adviseQuick(),
 		adviseRefusals(r.rehearsal), c.nodes.Live.adviseStop())
 	if lacking == nil {
-		return inTurn(before, advice.Say("%s. It shows a preview, and asks: %s", what,
+		return joinAdvice(before, advice.Say("%s. It shows a preview, and asks: %s", what,
 			c.recoverCommand(c.missing)))
 	}
 	if r.candidates == nil {
-		return inTurn(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
+		return joinAdvice(before, advice.Say("ONLY if they are gone for good, %s: %s", what,
 			c.recoverCommand(c.missing)))
 	}
 	cases := advice.Say("%s has lost its id. ONLY if the other stores are gone for good, %s",
-		r.nameless, what)
+		r.dirWithoutID, what)
 	all := slices.Concat(c.missing, r.candidates[len(r.candidates)-1:])
 	for _, own := range r.candidates {
 		others := slices.DeleteFunc(slices.Clone(all),
 			func(m MissingStore) bool { return m.ID == own.ID })
-		cases = inTurn(cases, advice.Say("if it is %s: %s", own, c.recoverCommand(others)))
+		cases = joinAdvice(cases, advice.Say("if it is %s: %s", own, c.recoverCommand(others)))
 	}
-	return inTurn(before, cases)
+	return joinAdvice(before, cases)
 }
 
-// recoverCommand returns the rehearsed command. It gives up some stores.
-func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
+// recoverCommand returns the rehearsed command line, with lost as its --failed-stores.
+func (c *checkRun) recoverCommand(lost []MissingStore) advice.Text {
 	var nodes, ids []string
 	for _, m := range lost {
 		if name := cmp.Or(m.Host, m.Node); name == "" {
@@ -60,8 +60,8 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 	if slices.ContainsFunc(lost, isOnlyNode) && c.isIdentified() {
 		ids = nil
 	}
-	flags := slices.Concat(listed("--failed-stores", append(nodes, ids...)),
-		listed("--without", c.leftOut(c.nodes.Gone.Without)))
+	flags := slices.Concat(listFlagArgs("--failed-stores", append(nodes, ids...)),
+		listFlagArgs("--without", c.withoutValues(c.nodes.Gone.Without)))
 	if c.recovery.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
 	}
@@ -86,14 +86,14 @@ func (c *checked) recoverCommand(lost []MissingStore) advice.Text {
 func isOnlyNode(m MissingStore) bool { return m.ID == 0 }
 
 // isIdentified tells whether each store that is not gone is usable, and has its own id.
-func (c *checked) isIdentified() bool {
+func (c *checkRun) isIdentified() bool {
 	return len(c.unusable) == 0 && !c.nodes.Excluded &&
 		!slices.ContainsFunc(c.usable, func(s checkedStore) bool { return s.StoreID == 0 })
 }
 
-// leftOut returns the values of --without: the nodes of a deployment that a command cannot use, and
-// that --failed-stores does not name.
-func (c *checked) leftOut(gone []string) []string {
+// withoutValues returns the values of --without: the nodes of a deployment that a command cannot
+// use, and that --failed-stores does not name.
+func (c *checkRun) withoutValues(gone []string) []string {
 	names := slices.Clone(gone)
 	for _, d := range c.unusable {
 		if id := c.nodes.IDs[d.dir]; id != "" {
@@ -104,7 +104,7 @@ func (c *checked) leftOut(gone []string) []string {
 }
 
 // adviseRewind says what the rewind of the command deletes; nil without one.
-func (r *recovery) adviseRewind() advice.Text {
+func (r *recoverRehearsal) adviseRewind() advice.Text {
 	switch {
 	case !r.rewinds:
 		return nil
@@ -122,17 +122,17 @@ func adviseRefusals(r rehearsal) (next advice.Text) {
 		return advice.Words("the command reads everything itself. It may then refuse, and name a flag")
 	}
 	for _, p := range preview.FirstOfEachName(r.refusals) {
-		next = inTurn(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
+		next = joinAdvice(next, advice.Words("the command will refuse: "+p.Name+": "+p.Brief()))
 		// The refusal prints its commands itself. Here they would look like the one to paste.
 		if choices := p.NextStep().WithoutCommands(); choices != nil {
-			next = inTurn(next, advice.Say("then: %s", choices.WithFlagsAsWords()))
+			next = joinAdvice(next, advice.Say("then: %s", choices.WithFlagsAsWords()))
 		}
 	}
 	return next
 }
 
 // adviseQuick says what the command leaves out, if it gets --quick from check.
-func (c *checked) adviseQuick() advice.Text {
+func (c *checkRun) adviseQuick() advice.Text {
 	if !slices.Contains(advice.FlagNames(c.typedFor("recover")), "quick") {
 		return nil
 	}
@@ -140,7 +140,7 @@ func (c *checked) adviseQuick() advice.Text {
 }
 
 // adviseCopy reminds of a backup, if a file is damaged.
-func (c *checked) adviseCopy() advice.Text {
+func (c *checkRun) adviseCopy() advice.Text {
 	if c.looksIn || !slices.ContainsFunc(c.errors(), is[*problem.DamagedFile]) {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (c *checked) adviseCopy() advice.Text {
 }
 
 // adviseRaft names the stores for which the command has --raft-lost; nil if it has not.
-func (c *checked) adviseRaft() advice.Text {
+func (c *checkRun) adviseRaft() advice.Text {
 	if !c.recovery.raftLost {
 		return nil
 	}
@@ -164,7 +164,7 @@ func (c *checked) adviseRaft() advice.Text {
 
 // adviseMissing names the servers that check has not seen, and says how it can see them. It returns
 // nil if there are none.
-func (c *checked) adviseMissing() advice.Text {
+func (c *checkRun) adviseMissing() advice.Text {
 	missing := c.describeMissing()
 	if missing == nil {
 		return nil
@@ -182,15 +182,15 @@ func (c *checked) adviseMissing() advice.Text {
 const shownServers = 6
 
 // describeUnusable names the directories that no repair can use; nil if there are none.
-func (c *checked) describeUnusable() (out advice.Text) {
+func (c *checkRun) describeUnusable() (out advice.Text) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
-		out = inTurn(out, advice.Words(d.dir+" "+d.why))
+		out = joinAdvice(out, advice.Words(d.dir+" "+d.why))
 	}
 	return out
 }
 
 // describeMissing names the servers that check has not seen; nil if there are none.
-func (c *checked) describeMissing() advice.Text {
+func (c *checkRun) describeMissing() advice.Text {
 	var names []string
 	for _, m := range c.missing {
 		if !c.recovery.isCandidate(m) {
@@ -207,5 +207,5 @@ func (c *checked) describeMissing() advice.Text {
 	if more := len(names) - shownServers; more > 0 {
 		names = append(names[:shownServers], fmt.Sprintf("and %d more", more))
 	}
-	return inTurn(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
+	return joinAdvice(c.describeUnusable(), advice.Words("missing: "+strings.Join(names, ", ")))
 }

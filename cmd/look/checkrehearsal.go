@@ -26,7 +26,8 @@ type rehearsal struct {
 	plan *plan.Plan // nil if it ends before it has one
 	// refusals are the problems that the operator would have to settle.
 	refusals []problem.JSON
-	// err is nil if the command would work. It is repair.ErrTooLong if nobody knows.
+	// err is nil if the command would work. It is repair.ErrTooLong if the outcome is unknown,
+	// because the rehearsal would take too long or stores run.
 	err error
 }
 
@@ -46,41 +47,43 @@ func (r rehearsal) fails() bool {
 	return r.err != nil && !isRefusal && !errors.Is(r.err, repair.ErrTooLong)
 }
 
-// lacksRaft tells whether the command would end at a store without a raft directory.
-func (r rehearsal) lacksRaft() bool { return r.fails() && base.Advice(r.err).HasFlag("raft-lost") }
+// lacksRaftDir tells whether the command would end at a store without a raft directory.
+func (r rehearsal) lacksRaftDir() bool {
+	return r.fails() && base.Advice(r.err).HasFlag("raft-lost")
+}
 
-// recovery is a command line of recover for the usable stores, and its rehearsal.
-type recovery struct {
+// recoverRehearsal is a command line of recover for the usable stores, and its rehearsal.
+type recoverRehearsal struct {
 	// raftLost is --raft-lost, and rewinds is --to-ts consistent.
 	raftLost, rewinds bool
-	// nameless is a store that cannot tell its id, and candidates are the stores that it can be.
-	// The command takes it for the last one.
-	nameless   string
-	candidates []MissingStore
+	// dirWithoutID is a store that cannot tell its id, and candidates are the stores that it can
+	// be. The command takes it for the last one. guessIdentity sets both.
+	dirWithoutID string
+	candidates   []MissingStore
 	// storeID and clusterID are the flags of these names; 0: the command lacks them.
 	storeID, clusterID uint64
 	// onlyPlan: the rehearsal has ended with the plan, so it may lack refusals.
 	onlyPlan bool
-	// unrewound is the plan without T; nil if there is none.
-	unrewound *plan.Plan
+	// planWithoutT is the plan without T; nil if there is none.
+	planWithoutT *plan.Plan
 	rehearsal
 }
 
-// rehearseRecovery finds the recover that repairs the cluster. It moves the stores that the driver
-// cannot use from c.usable to c.missing.
-func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
+// findRecoverCommand finds the recover that repairs the cluster. It moves the stores that the
+// driver cannot use from c.usable to c.missing.
+func (a *App) findRecoverCommand(ctx context.Context, c *checkRun) *recoverRehearsal {
 	// Most sound clusters need nothing, or a rewind. So their first rehearsal ends with its plan.
-	r := &recovery{onlyPlan: c.rehearsesQuickly()}
+	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly()}
 	for again := true; again; again = c.adjust(r) {
 		r.rehearsal = a.rehearseRecover(ctx, c, r)
 	}
-	r.unrewound = r.plan
+	r.planWithoutT = r.plan
 	if r.plan == nil {
 		// The flag costs nothing if no rewind is needed.
 		r.rewinds = errors.Is(r.err, repair.ErrTooLong) && len(c.missing) > 0
 		return r
 	}
-	var rewound *recovery
+	var rewound *recoverRehearsal
 	// If TiKV has run on torn transactions since a repair, a rewind would delete all new commits.
 	// If that repair waits for resume, the operator has just chosen its time.
 	chosen := c.state.Phase == backup.InService || c.state.Next.Suggests("resume")
@@ -104,9 +107,9 @@ func (a *App) rehearseRecovery(ctx context.Context, c *checked) *recovery {
 
 // rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
 // sign of damage, or the command will have --quick.
-func (c *checked) rehearsesQuickly() bool {
+func (c *checkRun) rehearsesQuickly() bool {
 	return c.options.Quick ||
-		len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.all(), mayBeLostRecord)
+		len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
 }
 
 // mayBeLostRecord tells whether a problem names raft records without a region record. One store can
@@ -124,9 +127,11 @@ func isWorse(r, other rehearsal) bool {
 	})
 }
 
-// adjust changes a command that has lacked a store or a flag. It returns false if it cannot.
-func (c *checked) adjust(r *recovery) bool {
-	if r.lacksRaft() && !r.raftLost {
+// adjust changes the command after a rehearsal, and returns whether another rehearsal is
+// worthwhile. Each call makes one kind of change. It adds --raft-lost, declares stores missing,
+// supplies the id of a store, or gives up a directory that cannot be read.
+func (c *checkRun) adjust(r *recoverRehearsal) bool {
+	if r.lacksRaftDir() && !r.raftLost {
 		r.raftLost = true
 		return true
 	}
@@ -143,7 +148,7 @@ func (c *checked) adjust(r *recovery) bool {
 		return false
 	}
 	s := c.usable[i]
-	if s.StoreID == 0 && !isEmpty && r.nameless == "" && c.guessIdentity(r, s.Dir) {
+	if s.StoreID == 0 && !isEmpty && r.dirWithoutID == "" && c.guessIdentity(r, s.Dir) {
 		return true
 	}
 	if len(c.usable) == 1 { // check may have read the ids from a block that the repair drops
@@ -151,9 +156,9 @@ func (c *checked) adjust(r *recovery) bool {
 		r.storeID, r.clusterID = s.StoreID, s.ClusterID
 		return untried
 	}
-	if s.Dir == r.nameless { // the guess has not helped
+	if s.Dir == r.dirWithoutID { // the guess has not helped
 		c.missing = slices.DeleteFunc(c.missing, r.isCandidate)
-		r.nameless, r.candidates = "", nil
+		r.dirWithoutID, r.candidates = "", nil
 	}
 	left := unusableDir{dir: s.Dir, why: "cannot be read"}
 	if isEmpty {
@@ -165,12 +170,12 @@ func (c *checked) adjust(r *recovery) bool {
 }
 
 // isCandidate tells whether the store without an id may be this one.
-func (r *recovery) isCandidate(m MissingStore) bool {
+func (r *recoverRehearsal) isCandidate(m MissingStore) bool {
 	return r != nil && slices.Contains(r.candidates, m)
 }
 
 // lacksClusterID tells whether no directory knows the id of the cluster. Each repair needs it.
-func (c *checked) lacksClusterID() bool {
+func (c *checkRun) lacksClusterID() bool {
 	if m := c.mending; m != nil && m.plan != nil && m.plan.ClusterID != 0 {
 		return false // a repair also reads the rest of a cut SST
 	}
@@ -179,7 +184,7 @@ func (c *checked) lacksClusterID() bool {
 }
 
 // describeStore returns a missing store with the address that PD knows.
-func (c *checked) describeStore(id uint64) MissingStore {
+func (c *checkRun) describeStore(id uint64) MissingStore {
 	for _, m := range c.findUnseen() {
 		if m.ID == id {
 			return m
@@ -190,14 +195,14 @@ func (c *checked) describeStore(id uint64) MissingStore {
 
 // guessIdentity takes a store without an id for the last of the stores that it can be, and the
 // others for missing. It returns false if there is no choice.
-func (c *checked) guessIdentity(r *recovery, dir string) bool {
+func (c *checkRun) guessIdentity(r *recoverRehearsal, dir string) bool {
 	candidates := slices.DeleteFunc(c.findUnseen(), func(m MissingStore) bool {
 		return slices.ContainsFunc(c.missing, func(o MissingStore) bool { return o.ID == m.ID })
 	})
 	if len(candidates) < 2 {
 		return false
 	}
-	r.nameless, r.candidates = dir, candidates
+	r.dirWithoutID, r.candidates = dir, candidates
 	for _, m := range candidates[:len(candidates)-1] {
 		c.addMissing(m)
 	}
@@ -205,7 +210,8 @@ func (c *checked) guessIdentity(r *recovery, dir string) bool {
 }
 
 // rehearseRecover rehearses one command line.
-func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out rehearsal) {
+func (a *App) rehearseRecover(ctx context.Context, c *checkRun,
+	r *recoverRehearsal) (out rehearsal) {
 	o := a.rehearsalOptions(c, "recover", &out)
 	o.RaftLost, o.Plan.Consistent = r.raftLost, r.rewinds
 	o.StoreID, o.ClusterID = r.storeID, r.clusterID
@@ -218,7 +224,7 @@ func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out
 	}
 	stores := a.AtAll(a.TryReach(c.usableDirs()))
 	defer closeLocal(stores)
-	out.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+	out.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		res, err := repair.Cluster(ctx, stores, o)
 		if res != nil && res.DoneBefore { // the driver then makes no plan
 			out.plan = &plan.Plan{Final: true}
@@ -229,12 +235,12 @@ func (a *App) rehearseRecover(ctx context.Context, c *checked, r *recovery) (out
 }
 
 // rehearseMend rehearses mend on the only store of a check.
-func (a *App) rehearseMend(ctx context.Context, c *checked, m *mending) (out rehearsal) {
+func (a *App) rehearseMend(ctx context.Context, c *checkRun, m *mendRehearsal) (out rehearsal) {
 	o := a.rehearsalOptions(c, agent.CommandMend, &out)
 	o.RaftLost = m.raftLost
 	stores := a.AtAll(a.TryReach(c.stores))
 	defer closeLocal(stores)
-	out.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+	out.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		_, err := repair.Mend(ctx, stores[0], nil, m.Mend, o)
 		return err
 	})
@@ -242,12 +248,12 @@ func (a *App) rehearseMend(ctx context.Context, c *checked, m *mending) (out reh
 }
 
 // rehearsalOptions returns the options of a rehearsal that writes its preview into out.
-func (a *App) rehearsalOptions(c *checked, command string, out *rehearsal) repair.ClusterOptions {
+func (a *App) rehearsalOptions(c *checkRun, command string, out *rehearsal) repair.ClusterOptions {
 	return repair.ClusterOptions{Command: command, DryRun: true,
 		Rehearsal: &repair.Rehearsal{Patience: a.patience()},
 		Plan: plan.Options{PlanID: command + "-rehearsal", Tool: a.Version,
 			SafePoint: c.options.SafePoint},
-		PD: c.pdReport, Now: c.comparing.Now, Threads: a.Threads, Memory: int64(a.Memory),
+		PD: c.pdReport, Now: c.compareOptions.Now, Threads: a.Threads, Memory: int64(a.Memory),
 		Version: a.Version,
 		Show: func(s *repair.Summary) {
 			// The command will read the safe point when it has stopped PD.
@@ -260,17 +266,18 @@ func (a *App) rehearsalOptions(c *checked, command string, out *rehearsal) repai
 // patience is the longest time for which check reads data without a word about its command.
 func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }
 
-// mending is a command line of mend, and its rehearsal.
-type mending struct {
+// mendRehearsal is a command line of mend, and its rehearsal.
+type mendRehearsal struct {
 	plan.Mend
+	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
 	raftLost bool
 	rehearsal
 }
 
-// rehearseMending finds the mend that repairs the only store of a check. If that depends on the
+// findMendCommand finds the mend that repairs the only store of a check. If that depends on the
 // other stores, it takes them for running. It fails only if it is interrupted.
-func (a *App) rehearseMending(ctx context.Context, c *checked) (*mending, error) {
-	m := &mending{Mend: plan.Mend{Records: needOf(c.Stores[0].CheckResult) == needsValues}}
+func (a *App) findMendCommand(ctx context.Context, c *checkRun) (*mendRehearsal, error) {
+	m := &mendRehearsal{Mend: plan.Mend{Records: needOf(c.Stores[0].CheckResult) == needsValues}}
 	asksForOthers := func(p problem.JSON) bool {
 		return p.Name == new(problem.OtherReplicas).Name()
 	}
@@ -280,7 +287,7 @@ func (a *App) rehearseMending(ctx context.Context, c *checked) (*mending, error)
 		switch {
 		case base.IsInterrupted(m.err):
 			return nil, m.err
-		case m.lacksRaft() && !m.raftLost:
+		case m.lacksRaftDir() && !m.raftLost:
 			m.raftLost = true
 		case m.Others == "" && (unknown || slices.ContainsFunc(m.refusals, asksForOthers)):
 			m.Others = plan.OthersWhole
@@ -290,23 +297,24 @@ func (a *App) rehearseMending(ctx context.Context, c *checked) (*mending, error)
 	}
 }
 
-// deletion is a command line of tombstone, and its rehearsal.
-type deletion struct {
+// tombstoneRehearsal is a command line of tombstone, and its rehearsal.
+type tombstoneRehearsal struct {
 	regions []uint64
 	rehearsal
 }
 
-// rehearseDeletion rehearses tombstone on the only store of a check. It fails only if it is
+// rehearseTombstone rehearses tombstone on the only store of a check. It fails only if it is
 // interrupted.
-func (a *App) rehearseDeletion(ctx context.Context, c *checked, regions []uint64) (*deletion,
+func (a *App) rehearseTombstone(ctx context.Context, c *checkRun,
+	regions []uint64) (*tombstoneRehearsal,
 	error) {
-	d := &deletion{regions: regions}
+	d := &tombstoneRehearsal{regions: regions}
 	stores := a.AtAll(a.TryReach(c.stores))
 	defer closeLocal(stores)
 	o := region.Options{Command: region.Tombstone,
 		Args: region.Args{Regions: regions}, DryRun: true, Now: a.Now(), Version: a.Version,
 		Preview: func(r *agent.Result) { d.refusals = preview.Run{}.Blocking(r.Problems) }}
-	d.err = betweenCrashes(ctx, c.options.MayRun, func() error {
+	d.err = retryBetweenCrashes(ctx, c.options.MayRun, func() error {
 		_, err := region.Edit(ctx, stores[0], o)
 		return err
 	})

@@ -13,7 +13,7 @@ import (
 // This file has the next step of check for stores that need no repair.
 
 // adviseStart returns the next step of stores that need no repair; nil if that is not known.
-func (c *checked) adviseStart() advice.Text {
+func (c *checkRun) adviseStart() advice.Text {
 	switch {
 	case c.options.Checksums || c.options.Release != "":
 		return nil
@@ -22,7 +22,7 @@ func (c *checked) adviseStart() advice.Text {
 	case c.state.Next.Suggests("resume"):
 		return c.adviseResume()
 	case !c.options.Joined:
-		return inTurn(c.adviseSoundStore(), c.adviseRelease())
+		return joinAdvice(c.adviseSoundStore(), c.adviseRelease())
 	case c.recovery == nil || c.recovery.plan == nil || c.noQuorum:
 		return nil
 	case c.hasLostPD():
@@ -32,48 +32,50 @@ func (c *checked) adviseStart() advice.Text {
 			"its new address, and start the cluster: %s", c.pd.Newest.PeerURLs[0],
 			c.resumeCommand())
 	case c.lacksMembers():
-		return inTurn(c.describeMissing(), c.adviseMembers())
+		return joinAdvice(c.describeMissing(), c.adviseMembers())
 	}
 	next := advice.Words("nothing to repair: start the cluster")
 	if missing := c.describeMissing(); missing != nil {
-		next = inTurn(missing, advice.Words("nothing to repair: all regions have a quorum "+
+		next = joinAdvice(missing, advice.Words("nothing to repair: all regions have a quorum "+
 			"without them. Start the cluster"), c.adviseReplacement())
 	} else if len(c.unusable) > 0 {
-		next = inTurn(c.describeUnusable(), advice.Words("nothing to repair: no region has a peer "+
-			"there. Start the cluster without that directory"))
+		next = joinAdvice(c.describeUnusable(),
+			advice.Words("nothing to repair: no region has a peer "+
+				"there. Start the cluster without that directory"))
 	}
 	if len(c.pds) == 0 && !c.nodes.Live.hasRunningPD() {
-		return inTurn(next, advice.Say("PD was not checked. If it is lost, do not let a new PD "+
+		return joinAdvice(next, advice.Say("PD was not checked. If it is lost, do not let a new PD "+
 			"begin a new cluster. Follow these steps: %s",
 			c.command("inspect", literal("--pd-steps"), c.usableDirs())))
 	}
-	return inTurn(next, c.adviseRelease())
+	return joinAdvice(next, c.adviseRelease())
 }
 
 // hasLostPD tells whether the members of PD that a deployment has left are no majority.
-func (c *checked) hasLostPD() bool {
+func (c *checkRun) hasLostPD() bool {
 	gone := c.nodes.Gone.Members
 	return gone > 0 && gone >= len(c.nodes.PDs)
 }
 
-func (c *checked) adviseRevival() advice.Text {
+// adviseRevival returns the next step if PD has lost its majority: resume gives it a new one.
+func (c *checkRun) adviseRevival() advice.Text {
 	return advice.Say("%s; ONLY if they are gone for good, let resume give PD a quorum: %s",
-		inTurn(c.adviseMissing(), c.nodes.Live.adviseStop()), c.resumeCommand())
+		joinAdvice(c.adviseMissing(), c.nodes.Live.adviseStop()), c.resumeCommand())
 }
 
 // resumeCommand returns a resume without the nodes that are gone.
-func (c *checked) resumeCommand() advice.Text {
+func (c *checkRun) resumeCommand() advice.Text {
 	var without []string
 	for _, m := range c.nodes.Gone.Stores {
 		without = append(without, cmp.Or(m.Host, m.Node))
 	}
-	without = append(slices.Compact(without), c.leftOut(c.nodes.Gone.WithoutAtResume)...)
-	return c.command("resume", listed("--without", without), c.stores)
+	without = append(slices.Compact(without), c.withoutValues(c.nodes.Gone.WithoutAtResume)...)
+	return c.command("resume", listFlagArgs("--without", without), c.stores)
 }
 
 // adviseResume returns the way back to service after a repair. Unlike status, it ends with that
 // command, and not with those that undo the repair or delete its backup.
-func (c *checked) adviseResume() advice.Text {
+func (c *checkRun) adviseResume() advice.Text {
 	const repaired = "the stores are repaired: start no TiKV yet"
 	resume := c.state.Next[:1]
 	switch {
@@ -87,12 +89,12 @@ func (c *checked) adviseResume() advice.Text {
 }
 
 // lacksMembers tells whether the given members of PD are no majority. A deployment knows better.
-func (c *checked) lacksMembers() bool {
+func (c *checkRun) lacksMembers() bool {
 	return c.pd != nil && !c.pd.Majority() && c.nodes.PDs == nil
 }
 
 // adviseMembers returns the way to a majority of PD; nil if it has one.
-func (c *checked) adviseMembers() advice.Text {
+func (c *checkRun) adviseMembers() advice.Text {
 	if !c.lacksMembers() {
 		return nil
 	}
@@ -110,7 +112,7 @@ func (c *checked) adviseMembers() advice.Text {
 
 // adviseReplacement says how a new store can take the address of one whose data is gone; nil if no
 // given directory is such a store.
-func (c *checked) adviseReplacement() (next advice.Text) {
+func (c *checkRun) adviseReplacement() (next advice.Text) {
 	emptied := func(m MissingStore) bool { return m.Why == NoData }
 	if len(c.unusable) == 0 && !slices.ContainsFunc(c.missing, emptied) {
 		return nil
@@ -125,7 +127,7 @@ func (c *checked) adviseReplacement() (next advice.Text) {
 	for _, m := range c.missing {
 		if m.ID != 0 && (m.Node == "" || emptied(m)) {
 			request := advice.Quote(fmt.Sprintf("%s/pd/api/v1/store/%d?force", url, m.ID))
-			next = inTurn(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
+			next = joinAdvice(next, advice.Say("ONLY if the data of store %d is gone for good, let "+
 				"PD give it up, so that a new store can start there: %s -X DELETE %s",
 				m.ID, curl, request))
 		}

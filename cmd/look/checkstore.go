@@ -10,6 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
+// This file finds the next step of check for a single store. check rehearses a repair, in a dry run
+// that prints nothing, before it suggests that repair.
+
 // need is the kind of mend that the errors of one store need.
 type need int
 
@@ -33,6 +36,7 @@ func needOf(r *check.CheckResult) need {
 	return n
 }
 
+// isRaftMissing tells whether a problem is a missing raft directory, which --raft-lost accepts.
 func isRaftMissing(p problem.Problem) bool {
 	part, ok := problem.Facts(p).(*problem.UnreadablePart)
 	return ok && advice.Text(part.Hint).HasFlag("raft-lost")
@@ -40,40 +44,41 @@ func isRaftMissing(p problem.Problem) bool {
 
 // diagnoseStore rehearses the repair of the only directory of a check. It fails only if it is
 // interrupted.
-func (a *App) diagnoseStore(ctx context.Context, c *checked) (err error) {
+func (a *App) diagnoseStore(ctx context.Context, c *checkRun) (err error) {
 	s := c.Stores[0]
 	switch {
-	case c.holes || c.state.Mixed() || s.Running || len(c.errors()) == 0:
+	case c.hasBadSectors || c.state.Mixed() || s.Running || len(c.errors()) == 0:
 	case needOf(s.CheckResult) != needsNoMend:
-		c.mending, err = a.rehearseMending(ctx, c)
-	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the whole cluster
+		c.mending, err = a.findMendCommand(ctx, c)
+	case !s.HasOtherReplicas() && !c.isPartOfDeployment(): // the store is the entire cluster
 		err = a.diagnose(ctx, c)
 	case len(findStuck(c.errors())) > 0:
-		c.deletion, err = a.rehearseDeletion(ctx, c, findStuck(c.errors()))
+		c.deletion, err = a.rehearseTombstone(ctx, c, findStuck(c.errors()))
 	}
 	return err
 }
 
 // nextOfStore returns the repair of the only store of a check. Its text is nil if there is none.
-func (c *checked) nextOfStore() nextStep {
+func (c *checkRun) nextOfStore() nextStep {
 	m, d := c.mending, c.deletion
 	switch {
 	case m != nil && !m.fails():
-		return nextStep{c.adviseMend(m), isMended}
+		return nextStep{c.adviseMend(m), isCuredByMend}
 	case d != nil && !d.fails():
-		tombstone := c.command("tombstone", listed("--regions", formatIDs(d.regions)), c.stores)
-		return nextStep{inTurn(c.adviseWholeCluster(), adviseRefusals(d.rehearsal),
+		tombstone := c.command("tombstone", listFlagArgs("--regions", formatIDs(d.regions)),
+			c.stores)
+		return nextStep{joinAdvice(c.adviseClusterDown(), adviseRefusals(d.rehearsal),
 			advice.Say("if the other stores run: %s", tombstone)), stopsStart}
 	}
 	return nextStep{}
 }
 
 // adviseMend returns a mend with the cases that only the operator can tell apart.
-func (c *checked) adviseMend(m *mending) advice.Text {
+func (c *checkRun) adviseMend(m *mendRehearsal) advice.Text {
 	var flags []advice.Arg
 	var cases advice.Text
 	if m.Others == plan.OthersWhole || len(m.refusals) > 0 && c.Stores[0].HasOtherReplicas() {
-		cases = c.adviseWholeCluster()
+		cases = c.adviseClusterDown()
 	}
 	when := "repair the store, then check again"
 	if m.Records {
@@ -85,22 +90,23 @@ func (c *checked) adviseMend(m *mending) advice.Text {
 	}
 	if m.raftLost {
 		flags = append(flags, literal("--raft-lost")...)
-		cases = inTurn(advice.Words("if the raft directory still exists, mount it, or name it "+
+		cases = joinAdvice(advice.Words("if the raft directory still exists, mount it, or name it "+
 			"with --raft-dir, and check again. Go on ONLY if it is gone for good"), cases)
 	}
-	return inTurn(c.adviseCopy(), cases, adviseRefusals(m.rehearsal),
+	return joinAdvice(c.adviseCopy(), cases, adviseRefusals(m.rehearsal),
 		advice.Say("%s: %s", when, c.command("mend", flags, c.stores)))
 }
 
-// adviseWholeCluster returns the cases in which the other stores of a single one do not run.
-func (c *checked) adviseWholeCluster() advice.Text {
+// adviseClusterDown says, after the check of a single store, what to do if the other stores do not
+// run.
+func (c *checkRun) adviseClusterDown() advice.Text {
 	if c.nodes.Stores != nil {
 		return advice.Say("if the whole cluster is down, check all its stores: %s", c.checkOfAll())
 	}
 	down := advice.Words("if the whole cluster is down, add the directories of PD and of all " +
 		"other stores, and check again")
 	if c.lacksClusterID() {
-		return inTurn(down, adviseIDs)
+		return joinAdvice(down, adviseIDs)
 	}
 	var flags []advice.Arg
 	if slices.ContainsFunc(c.errors(), isRaftMissing) {
@@ -115,23 +121,24 @@ var adviseIDs = advice.Say("no given directory has the ids of the store and its 
 	"other one is left, take them from TiKV's log, and give recover --store-id and --cluster-id")
 
 // checkOfAll returns the check of all nodes of a deployment.
-func (c *checked) checkOfAll() advice.Text {
+func (c *checkRun) checkOfAll() advice.Text {
 	return c.command("check", nil, slices.Concat(c.nodes.PDs, c.nodes.Stores))
 }
 
 // adviseSoundStore says what can stop a store in which check has found no error.
-func (c *checked) adviseSoundStore() advice.Text {
+func (c *checkRun) adviseSoundStore() advice.Text {
 	s := c.Stores[0]
 	next := advice.Words("if TiKV dies without a message, look at its memory limit (OOMKilled, " +
 		"status 137), its configuration, and its limit of open files")
 	switch {
 	case s.Counts.Regions == 0:
-		return inTurn(advice.Words("this store has no region. If TiKV dies with \"duplicated "+
+		return joinAdvice(advice.Words("this store has no region. If TiKV dies with \"duplicated "+
 			"store address\", add the directories of PD and of all other stores, and check again"),
 			next)
 	case s.HasOtherReplicas():
-		return inTurn(c.adviseWholeCluster(), next, advice.Words("one store cannot show that its "+
-			"raft log has lost its end. If TiKV panics with \"to_commit\", see docs/errors.md"))
+		return joinAdvice(c.adviseClusterDown(), next,
+			advice.Words("one store cannot show that its "+
+				"raft log has lost its end. If TiKV panics with \"to_commit\", see docs/errors.md"))
 	}
 	return next
 }

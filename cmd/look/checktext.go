@@ -31,7 +31,7 @@ type checkedDir struct {
 }
 
 // dirs lists the stores, PD, and the directories that could not be checked.
-func (c *checked) dirs() (out []checkedDir) {
+func (c *checkRun) dirs() (out []checkedDir) {
 	for _, s := range c.Stores {
 		role := "a store whose id cannot be read"
 		if s.StoreID != 0 {
@@ -68,16 +68,16 @@ func (d checkedDir) count() (errors, warnings uint64) {
 func isError(p problem.Problem) bool { return p.Severity() > problem.Warning }
 
 // doc returns the result for people. next is the one next step.
-func (c *checked) doc(next nextStep) *console.Doc {
+func (c *checkRun) doc(next nextStep) *console.Doc {
 	d, dirs := new(console.Doc), c.dirs()
 	if len(dirs) > 1 {
 		d.Gap()
-		dirTable(d.Brief(), dirs, false)
-		dirTable(d.Verbose(), dirs, true)
+		addDirTable(d.Brief(), dirs, false)
+		addDirTable(d.Verbose(), dirs, true)
 	}
 	d.Gap()
 	SomeLines(d, skippedShown, c.notChecked())
-	c.read(d)
+	c.addReadCounts(d)
 	d.Gap()
 	if next.text != nil {
 		Steps(d.Section("Next"), next.text)
@@ -87,20 +87,20 @@ func (c *checked) doc(next nextStep) *console.Doc {
 	d.Verdict(mark, "Result: %s.", verdict)
 	// The problems get the lines that the rest leaves. The title, two gaps and the count of the
 	// hidden problems take five.
-	whole := new(console.Doc)
-	c.title(whole, dirs)
-	whole.Gap()
+	screen := new(console.Doc)
+	c.addTitle(screen, dirs)
+	screen.Gap()
 	lines := min(problemLines, console.Lines-lineCount(d)-5)
-	whole.Fit(func(d *console.Doc, room int) {
-		c.problems(d, dirs, next, lines*room/console.Roomy)
+	screen.Fit(func(d *console.Doc, room int) {
+		c.addProblems(d, dirs, next, lines*room/console.Roomy)
 	})
-	whole.Append(d)
-	return whole
+	screen.Append(d)
+	return screen
 }
 
 func lineCount(d *console.Doc) int { return strings.Count(d.String(), "\n") }
 
-func (c *checked) title(d *console.Doc, dirs []checkedDir) {
+func (c *checkRun) addTitle(d *console.Doc, dirs []checkedDir) {
 	clusters := map[uint64]bool{}
 	for _, s := range c.Stores {
 		clusters[s.ClusterID] = true
@@ -120,8 +120,8 @@ func (c *checked) title(d *console.Doc, dirs []checkedDir) {
 	}
 }
 
-// problems prints the problems of all directories as one list, the worst first.
-func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lines int) {
+// addProblems prints the problems of all directories as one list, the worst first.
+func (c *checkRun) addProblems(d *console.Doc, dirs []checkedDir, next nextStep, lines int) {
 	var all, short []problem.JSON
 	more := map[string]uint64{}
 	for _, dir := range append(dirs, checkedDir{problems: c.together.Problems,
@@ -131,7 +131,7 @@ func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lin
 				j.Where = strings.TrimSuffix(dir.dir+", "+j.Where, ", ")
 			}
 			if j.Advice != nil {
-				j.Advice = c.complete(j.Advice, dir.dir)
+				j.Advice = c.fillInDirs(j.Advice, dir.dir)
 				j.Next = j.Advice.String()
 			}
 			all = append(all, j)
@@ -154,7 +154,7 @@ func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lin
 	slices.SortStableFunc(short, worstFirst)
 	d.Verbose().Problems(all, nil)
 	if len(more) > 0 {
-		d.Verbose().Line("Only counted: %s", counted(more))
+		d.Verbose().Line("Only counted: %s", formatCounts(more))
 	}
 	shown, hidden := pickProblems(short, lines)
 	for i := range shown { // one by one, so that Problems leaves out none
@@ -164,7 +164,7 @@ func (c *checked) problems(d *console.Doc, dirs []checkedDir, next nextStep, lin
 		more[j.Name]++
 	}
 	if len(more) > 0 {
-		d.Brief().Line("Not shown: %s. --verbose lists more.", counted(more))
+		d.Brief().Line("Not shown: %s. --verbose lists more.", formatCounts(more))
 	}
 }
 
@@ -212,9 +212,9 @@ func pickProblems(all []problem.JSON, lines int) (shown, hidden []problem.JSON) 
 	return shown, hidden
 }
 
-// dirTable lists the directories, those with errors first. Unless all is set, it leaves out those
-// without errors and warnings.
-func dirTable(d *console.Doc, dirs []checkedDir, all bool) {
+// addDirTable lists the directories, those with errors first. Unless all is set, it leaves out
+// those without errors and warnings.
+func addDirTable(d *console.Doc, dirs []checkedDir, all bool) {
 	weight := func(dir checkedDir) int {
 		switch errors, warnings := dir.count(); {
 		case errors > 0 || dir.failed:
@@ -238,7 +238,7 @@ func dirTable(d *console.Doc, dirs []checkedDir, all bool) {
 }
 
 // notChecked returns the checks that were not made, each once.
-func (c *checked) notChecked() (out []string) {
+func (c *checkRun) notChecked() (out []string) {
 	var order []string
 	dirs := map[string][]string{}
 	for _, s := range c.Stores {
@@ -261,8 +261,8 @@ func (c *checked) notChecked() (out []string) {
 	return out
 }
 
-// read says how much was read, of all stores together.
-func (c *checked) read(d *console.Doc) {
+// addReadCounts says how much was read, of all stores together.
+func (c *checkRun) addReadCounts(d *console.Doc) {
 	var n check.CheckCounts
 	var verified check.Verified
 	var dropped []string
@@ -321,7 +321,7 @@ func (c *checked) read(d *console.Doc) {
 }
 
 // verdict sums up all directories in one sentence.
-func (c *checked) verdict() (console.Mark, string) {
+func (c *checkRun) verdict() (console.Mark, string) {
 	var warnings uint64
 	var sick, fenced, problems int
 	for _, dir := range append(c.dirs(), checkedDir{problems: c.together.Problems}) {

@@ -20,26 +20,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// reading says how the stores of a cluster are opened.
-type reading struct {
+// openMode says how the stores of a cluster are opened.
+type openMode struct {
 	cluster.Options
 	// Strays reads the rows whose region records are lost, too.
 	Strays bool
 	// If a raft log cannot be read, the run fails in the end. With NeedsLog it fails at once, and
 	// with LogOptional not at all.
 	NeedsLog, LogOptional bool
-	// Checked: check has read the stores, and has said all that there is to say of each.
+	// Checked: check has read the stores and reported their problems, so opening prints nothing.
 	Checked bool
-	// Compared: all replicas are read before the best one is chosen. So a damaged block makes the
-	// output incomplete only if the flaws say so.
+	// Compared: all replicas are read before the best one is chosen. So a damaged block of data
+	// does not fail the run by itself; reportIncomplete decides that.
 	Compared bool
 }
 
 // allRows reads as much as the stores have.
-var allRows = reading{Strays: true}
+var allRows = openMode{Strays: true}
 
 // askOpen makes a store answer the questions of the packages cluster and compare.
-var askOpen = ask.New("read/open", func(j Job, _ context.Context, how reading) (ask.None, error) {
+var askOpen = ask.New("read/open", func(j Job, _ context.Context, how openMode) (ask.None, error) {
 	if before, ok := ask.State[*reporter](j.local); ok {
 		_ = before.close()
 	}
@@ -69,7 +69,7 @@ func (a *App) reachSorted(dirs []string) ([]console.Store, error) {
 }
 
 // withCluster opens the stores of one cluster, on this machine or on others, and calls do.
-func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
+func (a *App) withCluster(ctx context.Context, dirs []string, how openMode,
 	do func(*cluster.Cluster) error) error {
 	return a.withStores(ctx, dirs, how, func(stores []ask.Store) error {
 		c, err := cluster.Open(ctx, stores, how.Options)
@@ -81,7 +81,7 @@ func (a *App) withCluster(ctx context.Context, dirs []string, how reading,
 }
 
 // withStores is withCluster for a caller that opens the cluster itself.
-func (a *App) withStores(ctx context.Context, dirs []string, how reading,
+func (a *App) withStores(ctx context.Context, dirs []string, how openMode,
 	do func([]ask.Store) error) error {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
@@ -97,9 +97,9 @@ func (a *App) withStores(ctx context.Context, dirs []string, how reading,
 }
 
 // openAs opens one store of a cluster, and returns the function that closes it.
-func (a *App) openAs(dir string, how reading) (s *scan.Store, done func(), err error) {
+func (a *App) openAs(dir string, how openMode) (s *scan.Store, done func(), err error) {
 	if how.Checked {
-		o := a.readAll()
+		o := a.tolerantOptions()
 		o.Pass = a.passOf(dir)
 		if rule := o.Pass.Rule; rule != nil {
 			o.Sums = &scan.Sums{Rule: *rule}
@@ -119,8 +119,8 @@ func (a *App) openAs(dir string, how reading) (s *scan.Store, done func(), err e
 
 // openWithLog opens a store with its raft log, which has the newest writes. Without the log, all
 // other rows can still be read.
-func (a *App) openWithLog(dir string, how reading) (*scan.Store, error) {
-	o := a.readAll()
+func (a *App) openWithLog(dir string, how openMode) (*scan.Store, error) {
+	o := a.tolerantOptions()
 	o.Strays = how.Strays
 	s, err := a.OpenStore(dir, o)
 	if how.NeedsLog || !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, os.ErrNotExist) {
@@ -143,24 +143,25 @@ func (a *App) openWithLog(dir string, how reading) (*scan.Store, error) {
 	return s, nil
 }
 
-// settles is how long after a commit all of its rows are surely on a replica that keeps up.
-const settles = 10 * time.Second
+// settleTime is how long after a commit all of its rows are surely on a replica that keeps up.
+const settleTime = 10 * time.Second
 
-// settled fails the run if the rows of t may not have reached a running store when it was read.
-func (a *App) settled(c *cluster.Cluster, t mvcc.TS) {
+// failIfTooRecent fails the run if the rows of t may not have reached a running store when it was
+// read.
+func (a *App) failIfTooRecent(c *cluster.Cluster, t mvcc.TS) {
 	for _, m := range c.Members {
-		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settles {
+		if m.AsOf.IsZero() || t == mvcc.MaxTS || m.AsOf.Sub(t.Time()) >= settleTime {
 			continue
 		}
 		a.FailWith(&base.Error{Class: base.ErrProblems, Op: "read the running store", Path: m.Dir(),
 			Reason: "rows may be missing: not all replicas had reached " + t.RFC3339(),
 			Advice: advice.Say("run the command again after %s, or choose an earlier time",
-				t.Time().Add(settles).Format(time.RFC3339))})
+				t.Time().Add(settleTime).Format(time.RFC3339))})
 	}
 }
 
-// hidesRows returns an error if damage that was met so far may hide rows.
-func hidesRows(ctx context.Context, c *cluster.Cluster) error {
+// checkNoHiddenRows returns an error if damage that was met so far may hide rows.
+func checkNoHiddenRows(ctx context.Context, c *cluster.Cluster) error {
 	d, err := c.Damage(ctx)
 	if err != nil {
 		return err
@@ -168,10 +169,10 @@ func hidesRows(ctx context.Context, c *cluster.Cluster) error {
 	return d.HidesRows.Unpack()
 }
 
-// incomplete warns of each flaw, and returns an error if rows are known to be missing. If exact is
-// true, the output claims to have all rows of a time, and a range that is not known to have reached
-// this time is an error, too.
-func (a *App) incomplete(in export.Incomplete, exact bool) error {
+// reportIncomplete warns of each flaw of the output, and returns an error if rows are known to be
+// missing. If exact is true, the output claims to have all rows of a time. Then a range that is not
+// known to have reached this time is an error, too.
+func (a *App) reportIncomplete(in export.Incomplete, exact bool) error {
 	for _, line := range in.Lines() {
 		a.Warn("%s", line)
 	}
@@ -192,8 +193,8 @@ func (a *App) incomplete(in export.Incomplete, exact bool) error {
 
 const moreStores = "give the directories of more stores, if there are any"
 
-// warnBare says that raw data of API V1 beside transactional data is not printed.
-func (a *App) warnBare(c *cluster.Cluster) {
+// warnOfRawKeys says that raw data of API V1 beside transactional data is not printed.
+func (a *App) warnOfRawKeys(c *cluster.Cluster) {
 	var most uint64
 	for _, m := range c.Members {
 		most = max(most, m.BareKeys)

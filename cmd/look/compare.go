@@ -37,7 +37,7 @@ func (a *App) compareCmd() *cobra.Command {
 			return console.Usagef("--rows must not be negative")
 		}
 		o.Threads, o.Now = a.threads(), a.Now()
-		how := reading{Options: cluster.Options{Applied: true}}
+		how := openMode{Options: cluster.Options{Applied: true}}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
 			if err := a.setSafePoint(&o, c, safePoint, pd); err != nil {
 				return err
@@ -117,7 +117,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		return nil
 	}
 	e := &base.Error{Class: base.ErrProblems, Op: "compare",
-		Advice: wrongReplicas(found, dirs, names),
+		Advice: adviseOnWrongReplicas(found, dirs, names),
 		Reason: text.Plural(len(found.Differences), "region has replicas that differ",
 			"regions have replicas that differ")}
 	if p := found.Rewind; p != nil {
@@ -126,9 +126,9 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	return e
 }
 
-// wrongReplicas returns the commands that delete the replicas that contradict the majority. names
-// are the directories of all stores.
-func wrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
+// adviseOnWrongReplicas returns the commands that delete the replicas that contradict the majority.
+// names are the directories of all stores.
+func adviseOnWrongReplicas(r *examine.Result, dirs map[uint64]string, names []string) advice.Text {
 	wrong, decided := map[uint64][]uint64{}, true // regions by store
 	for _, d := range r.Differences {
 		odd := slices.Concat(d.Odd, d.Damaged)
@@ -169,7 +169,7 @@ func compareDoc(r *compare.Result, rows bool) *console.Doc {
 		limit = len(listed)
 	}
 	d.List(len(listed), limit, func(d *console.Doc, i int) {
-		regionDiffers(d, listed[i], rows)
+		addRegionDifference(d, listed[i], rows)
 	})
 	if r.Single > 0 {
 		d.Line("not compared: %s of which only one of these stores has a replica",
@@ -188,7 +188,9 @@ func compareDoc(r *compare.Result, rows bool) *console.Doc {
 	return d
 }
 
-func regionDiffers(d *console.Doc, g *compare.Region, rows bool) {
+// addRegionDifference says how the replicas of one region differ, and lists the keys. If rows is
+// set, a full screen does not shorten that list.
+func addRegionDifference(d *console.Doc, g *compare.Region, rows bool) {
 	var found string
 	switch {
 	case len(g.StoreIDs) == 0:
@@ -248,7 +250,7 @@ func addRow(d *console.Doc, r *compare.Row) {
 	t := d.Indent().Table()
 	same := sharedStart(r.Copies)
 	for _, c := range r.Copies {
-		t.Add(slices.Concat([]any{text.Stores(c.StoreIDs)}, copyCells(&c, same))...)
+		t.Add(slices.Concat([]any{text.Stores(c.StoreIDs)}, recordCells(&c, same))...)
 	}
 }
 
@@ -273,8 +275,8 @@ func sharedStart(copies []compare.Copy) int {
 	return n
 }
 
-// copyCells describes a record as mvcc does. It leaves out the first digits of the value.
-func copyCells(c *compare.Copy, omit int) []any {
+// recordCells describes a record as mvcc does. It leaves out the first digits of the value.
+func recordCells(c *compare.Copy, omit int) []any {
 	value := c.Hex()
 	if omit > 0 && omit < len(value) {
 		value = "…" + value[omit:]
@@ -283,19 +285,19 @@ func copyCells(c *compare.Copy, omit int) []any {
 	switch {
 	case len(c.Lock) > 0:
 		l := c.Lock[0]
-		return []any{l.StartTS, l.StartTime, "lock: " + l.Type, lockMore(l)}
+		return []any{l.StartTS, l.StartTime, "lock: " + l.Type, detailsOfLock(l)}
 	case c.Version != nil:
 		w := *c.Version
 		if value == "" {
-			value = writeValue(w)
+			value = valueOfWrite(w)
 		}
-		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value), writeMore(w)}
+		return []any{w.CommitTS, w.CommitTime, w.Type, cmp.Or(c.Columns, value), detailsOfWrite(w)}
 	case c.Value != nil:
 		ts := "-"
 		if c.Value.StartTS != nil {
 			ts = c.Value.StartTS.String()
 		}
-		return []any{ts, c.Value.StartTime, "raw", value, valueMore(*c.Value)}
+		return []any{ts, c.Value.StartTime, "raw", value, detailsOfValue(*c.Value)}
 	}
 	return []any{"nothing"}
 }

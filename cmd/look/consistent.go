@@ -61,7 +61,7 @@ var askReport = ask.NewOutput("read/report", ask.Writes((*reporter).report))
 
 func (r *reporter) report(ctx context.Context, o report.Options, w io.Writer) (err error) {
 	if r.s == nil {
-		if r.s, err = scan.Open(r.FS, r.Dir, r.readAll()); err != nil {
+		if r.s, err = scan.Open(r.FS, r.Dir, r.tolerantOptions()); err != nil {
 			return err
 		}
 	}
@@ -76,6 +76,7 @@ func (r *reporter) close() error {
 	return nil
 }
 
+// findConsistent lets the planner find the consistent time of the stores in dirs.
 func (a *App) findConsistent(ctx context.Context, dirs []string) (*plan.Consistency, error) {
 	places, err := a.reachSorted(dirs)
 	if err != nil {

@@ -20,15 +20,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// diffOptions are the flags of diff. The times are 0 if one transaction is shown.
+// diffOptions are the parsed flags of diff.
 type diffOptions struct {
-	from, to    mvcc.TS
+	// from and to are the two times to compare. With --transaction they are 0, until diff has found
+	// the commit and sets them around it.
+	from, to mvcc.TS
+	// transaction is the commit or start timestamp of --transaction; 0: not given.
 	transaction mvcc.TS
 	safePoint   mvcc.TS // 0: not given
 	tables      []string
-	sql         bool
-	keepNewer   bool
-	keys        *keyRange
+	// sql is --format sql: print the statements that take the changes back.
+	sql       bool
+	keepNewer bool
+	// keys has --key-from and --key-to.
+	keys *keyRange
 }
 
 func (a *App) diffCmd() *cobra.Command {
@@ -40,7 +45,7 @@ func (a *App) diffCmd() *cobra.Command {
 		}
 		var err error
 		if transaction == "" {
-			o.from, o.to, err = twoTimes("from", from, "to", to)
+			o.from, o.to, err = parseTimeRange("from", from, "to", to)
 		} else {
 			o.transaction, err = ParseT("transaction", transaction)
 			if from+to != "" {
@@ -57,9 +62,9 @@ func (a *App) diffCmd() *cobra.Command {
 			return err
 		}
 		if o.sql = format == string(export.SQL); o.sql {
-			a.noJSON(format)
+			a.warnJSONIgnored(format)
 		}
-		how := reading{Strays: !o.sql, NeedsLog: o.sql}
+		how := openMode{Strays: !o.sql, NeedsLog: o.sql}
 		err = a.withCluster(cmd.Context(), args, how, func(stores *cluster.Cluster) error {
 			return a.diff(cmd, stores, &o)
 		})
@@ -79,10 +84,10 @@ func (a *App) diffCmd() *cobra.Command {
 	f.BoolVar(&o.keepNewer, "keep-newer", false,
 		"with --format sql: keep values that were written since")
 	f.StringVar(&safePoint, "safe-point", "", "GC safe point `T`, if no directory has it")
-	tableFlag(cmd, &o.tables)
-	schemaFlags(cmd)
-	o.keys = keyFlags(cmd)
-	a.readFlags(f)
+	addTableFlags(cmd, &o.tables)
+	addSchemaFlags(cmd)
+	o.keys = addKeyRangeFlags(cmd)
+	a.addReadFlags(f)
 	return cmd
 }
 
@@ -91,7 +96,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	ctx := cmd.Context()
 	var one *export.One
 	if o.transaction > 0 {
-		c, tables, _, err := a.schemaOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
+		c, tables, _, err := a.selectTablesOrKeys(cmd, stores, o.transaction, o.tables, nil, o.keys)
 		if err != nil {
 			return err
 		}
@@ -100,8 +105,8 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		}
 		o.from, o.to = one.Commit-1, one.Commit
 	}
-	a.settled(stores, o.to)
-	old, _, _, err := a.snapshot(cmd, stores, o.from)
+	a.failIfTooRecent(stores, o.to)
+	old, _, _, err := a.readSchema(cmd, stores, o.from)
 	if o.keys.from+o.keys.to != "" && errors.Is(err, export.ErrNoSchema) {
 		old.Blind, err = true, nil
 	}
@@ -109,21 +114,21 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		return err
 	}
 	if o.sql {
-		if err := hidesRows(ctx, stores); err != nil {
+		if err := checkNoHiddenRows(ctx, stores); err != nil {
 			return err
 		}
 	}
-	if err := a.collected(old, o); err != nil {
+	if err := a.refuseIfCollected(old, o); err != nil {
 		return err
 	}
-	now, tables, unread, err := a.schemaOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
+	now, tables, unread, err := a.selectTablesOrKeys(cmd, stores, o.to, o.tables, nil, o.keys)
 	if err != nil {
 		return err
 	}
 	var about []string
 	named := tables
 	if tables != nil && !hasSchema(cmd) {
-		gone, err := matching(old.All(), o.tables)
+		gone, err := matchingTables(old.All(), o.tables)
 		if err != nil {
 			gone = nil // no such table at that time
 		}
@@ -135,7 +140,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 			a.Warn("%s", line)
 		}
 	}
-	if err := allMatch(named, o.tables); err != nil {
+	if err := checkAllPatternsMatch(named, o.tables); err != nil {
 		return err
 	}
 	if one != nil {
@@ -153,7 +158,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 		changes = append(changes, c)
 	case o.sql:
 		u := &export.Undo{From: old, To: now, Tables: tables, One: one, About: about,
-			KeepNewer: o.keepNewer, Whole: func() error { return hidesRows(ctx, stores) },
+			KeepNewer: o.keepNewer, Whole: func() error { return checkNoHiddenRows(ctx, stores) },
 			Warn: func(line string) { a.Warn("%s", line) }}
 		changes, err = u.Print(ctx, a.Stdout)
 	default:
@@ -162,7 +167,7 @@ func (a *App) diff(cmd *cobra.Command, stores *cluster.Cluster, o *diffOptions) 
 	if err != nil {
 		return err
 	}
-	return a.changed(now, tables, changes, unread)
+	return a.reportChanges(now, tables, changes, unread)
 }
 
 func printChanges(ctx context.Context, old, now *export.Cluster, tables []*export.Table,
@@ -177,12 +182,14 @@ func printChanges(ctx context.Context, old, now *export.Cluster, tables []*expor
 	return out, nil
 }
 
-// keeps is how long TiDB keeps old versions at least: it takes no smaller tidb_gc_life_time.
-const keeps = 10 * time.Minute
+// minGCLifeTime is how long TiDB keeps old versions at least: it takes no smaller
+// tidb_gc_life_time.
+const minGCLifeTime = 10 * time.Minute
 
-// collected refuses a time of which garbage collection has deleted rows. Without the GC safe point,
-// the old rows are surely there if TiKV ran on all stores within the time that TiDB keeps them.
-func (a *App) collected(old *export.Cluster, o *diffOptions) error {
+// refuseIfCollected refuses a time of which garbage collection has deleted rows. Without the GC
+// safe point, the old rows are surely there if TiKV ran on all stores within the time that TiDB
+// keeps them.
+func (a *App) refuseIfCollected(old *export.Cluster, o *diffOptions) error {
 	sp := old.Collected
 	if old.Blind && o.safePoint > old.T {
 		sp = o.safePoint
@@ -199,7 +206,7 @@ func (a *App) collected(old *export.Cluster, o *diffOptions) error {
 					"were there would look new", old.T.RFC3339()), Advice: advice.Words(next)}
 	}
 	young := len(old.All()) > 0 && !slices.ContainsFunc(old.Members, func(s *cluster.Member) bool {
-		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= keeps
+		return s.AsOf.IsZero() || s.AsOf.Sub(old.T.Time()) >= minGCLifeTime
 	})
 	if !old.Blind || o.safePoint > 0 || young {
 		return nil
@@ -215,8 +222,8 @@ func (a *App) collected(old *export.Cluster, o *diffOptions) error {
 	return nil
 }
 
-// changed prints the sums, and says what is missing.
-func (a *App) changed(now *export.Cluster, tables []*export.Table, changes []*export.Changes,
+// reportChanges prints the sums, and says what is missing.
+func (a *App) reportChanges(now *export.Cluster, tables []*export.Table, changes []*export.Changes,
 	unread []string) error {
 	var sum export.Changes
 	for _, c := range changes {
@@ -224,7 +231,7 @@ func (a *App) changed(now *export.Cluster, tables []*export.Table, changes []*ex
 		sum.Deleted, sum.Unfit = sum.Deleted+c.Deleted, sum.Unfit+c.Unfit
 	}
 	a.Say("%d added, %d changed, %d deleted", sum.Added, sum.Changed, sum.Deleted)
-	err := a.missing(now, tables, nil, unread, true)
+	err := a.reportMissing(now, tables, nil, unread, true)
 	if err == nil && sum.Unfit > 0 {
 		return &base.Error{Class: base.ErrCorrupt, Op: "compare the rows",
 			Reason: text.Plural(sum.Unfit, "row does", "rows do") + " not fit the schema: diff " +
@@ -234,7 +241,7 @@ func (a *App) changed(now *export.Cluster, tables []*export.Table, changes []*ex
 	return err
 }
 
-func twoTimes(flag1, text1, flag2, text2 string) (t1, t2 mvcc.TS, err error) {
+func parseTimeRange(flag1, text1, flag2, text2 string) (t1, t2 mvcc.TS, err error) {
 	t1, err1 := ParseT(flag1, text1)
 	t2, err2 := ParseT(flag2, text2)
 	if err = errors.Join(err1, err2); err == nil && t1 >= t2 {

@@ -31,7 +31,7 @@ func (a *App) dumpCmd() *cobra.Command {
 	cmd := console.Command("dump", func(cmd *cobra.Command, args []string) error {
 		switch export.Format(o.format) {
 		case export.SQL, export.CSV:
-			a.noJSON(o.format)
+			a.warnJSONIgnored(o.format)
 			return a.dumpTables(cmd, args, &o)
 		}
 		if o.out != "" || len(o.tables) > 0 || o.dropped || o.handles != "" {
@@ -45,20 +45,20 @@ func (a *App) dumpCmd() *cobra.Command {
 	f.StringVar(&o.format, "format", string(export.TSV),
 		"`form` of the rows: tsv, jsonl, sql or csv")
 	f.VarP(&o.out, "output", "o", "`folder` for the tables; sql and csv")
-	tableFlag(cmd, &o.tables)
+	addTableFlags(cmd, &o.tables)
 	f.BoolVar(&o.dropped, "include-dropped", false,
 		"also dropped tables whose rows are still there")
 	f.StringVar(&o.handles, "where-handle", "",
 		"only rows with these `numbers` in their keys: 100..200")
-	schemaFlags(cmd)
+	addSchemaFlags(cmd)
 	f.StringVar(&o.from, "from", "", "first user `key`, in hex")
 	f.StringVar(&o.to, "to", "", "user `key` to stop before, in hex")
-	a.readFlags(f)
+	a.addReadFlags(f)
 	return cmd
 }
 
-// noJSON says that --json does not change the output of a format.
-func (a *App) noJSON(format string) {
+// warnJSONIgnored says that --json does not change the output of a format.
+func (a *App) warnJSONIgnored(format string) {
 	if a.JSON {
 		a.Warn("--json does not apply to the rows of --format %s", format)
 	}
@@ -80,7 +80,7 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.bounds(a)
+	lower, upper, err := o.parseBounds(a)
 	if err != nil {
 		return err
 	}
@@ -112,8 +112,8 @@ func (a *App) dump(cmd *cobra.Command, dirs []string, o *dumpOptions) error {
 	})
 }
 
-func (o *dumpOptions) bounds(a *App) (lower, upper []byte, err error) {
-	return bounds(a.userKey, "from", o.from, "to", o.to)
+func (o *dumpOptions) parseBounds(a *App) (lower, upper []byte, err error) {
+	return parseBounds(a.parseUserKey, "from", o.from, "to", o.to)
 }
 
 // checkDump says how the kind of data changes a dump. hasT: the operator has given a time.
@@ -127,13 +127,13 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 	case !hasT:
 		return MissingTime("at")
 	default:
-		a.readsAt(c, t)
+		a.announceReadTime(c, t)
 	}
-	a.warnBare(c)
+	a.warnOfRawKeys(c)
 	return nil
 }
 
-// dumpPairs prints the rows, and says what is missing. exact is that of App.incomplete.
+// dumpPairs prints the rows, and says what is missing. exact is passed to reportIncomplete.
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format, exact bool) error {
 	o := export.Options{Format: f, Threads: a.threads(), Meter: new(scan.Meter),
 		ChunkSize: pairChunk}
@@ -148,7 +148,7 @@ func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format,
 	}
 	a.Say("%s, %s", text.Plural(done.Rows, "row", "rows"), console.Bytes(uint64(done.Bytes)))
 	in := c.IncompleteKeys(c.PairSpans()...)
-	switch err := a.incomplete(in, exact); {
+	switch err := a.reportIncomplete(in, exact); {
 	case done.Bad > 0:
 		return &base.Error{Class: base.ErrCorrupt, Op: "dump",
 			Reason: text.Plural(done.Bad, "row is", "rows are") +

@@ -21,17 +21,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// comparing returns the options of an examination whose problems show the first rows.
+// newCompareOptions returns the options of an examination whose problems show the first rows.
 // stated is the operator's GC safe point; 0: none.
-func (a *App) comparing(members []*check.PDResult, stated mvcc.TS) compare.Options {
+func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compare.Options {
 	o := compare.Options{Now: a.Now(), Threads: a.threads(), Rows: 3, SkipDamaged: true}
 	o.SafePoint, o.Clock = check.SafePoint(members, stated)
 	return o
 }
 
-// checkReplicas adds the problems of the examination to those of check. Its stores know the sums of
-// their replicas from their own check.
-func (a *App) checkReplicas(ctx context.Context, c *checked, t *check.Together) error {
+// checkReplicas adds the problems of the examination to t. The stores have computed the checksums
+// of their replicas during their own check.
+func (a *App) checkReplicas(ctx context.Context, c *checkRun, t *check.Together) error {
 	var dirs []string
 	for _, s := range c.Stores {
 		if s.StoreID != 0 && s.ClusterID == c.Stores[0].ClusterID {
@@ -41,13 +41,13 @@ func (a *App) checkReplicas(ctx context.Context, c *checked, t *check.Together) 
 	if len(dirs) < 2 {
 		return nil
 	}
-	o := c.comparing
+	o := c.compareOptions
 	// A rewind may have deleted the commits that have shown PD to be old.
 	o.Stale = c.state.OldPD && c.options.SafePoint == 0
 	if c.options.Quick {
 		o.Unread = func(uint64) bool { return true }
 	}
-	err := a.withStores(ctx, dirs, reading{Checked: true}, func(stores []ask.Store) error {
+	err := a.withStores(ctx, dirs, openMode{Checked: true}, func(stores []ask.Store) error {
 		r, err := examine.Stores(ctx, stores, o)
 		if err == nil {
 			t.Add(r.Problems()...)
@@ -71,7 +71,7 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 	how.Compared = len(dirs) > 1
 	return a.withStores(ctx, dirs, how, func(stores []ask.Store) (err error) {
 		if how.Compared {
-			if how.Suspects, err = a.suspects(ctx, stores, t, wanted); err != nil {
+			if how.Suspects, err = a.findSuspects(ctx, stores, t, wanted); err != nil {
 				return err
 			}
 		}
@@ -83,8 +83,8 @@ func (a *App) withCompared(ctx context.Context, dirs []string, t mvcc.TS,
 	})
 }
 
-// suspects returns the replicas that may have wrong rows at t, and warns of them.
-func (a *App) suspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
+// findSuspects returns the replicas that may have wrong rows at t, and warns of them.
+func (a *App) findSuspects(ctx context.Context, stores []ask.Store, t mvcc.TS,
 	wanted func(*cluster.Cluster) []cluster.Span) (map[plan.RegionStore]cluster.Suspect, error) {
 	// The reader needs only the versions at t. It does not know how far GC has gone.
 	o := compare.Options{SafePoint: min(t, mvcc.MaxTS-1), Stale: true, NoStrayPairs: true,

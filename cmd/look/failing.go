@@ -13,9 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// failingDisk names what the disk could not read, and makes this the error of the run: other damage
-// that was met may only be there because of it.
-func (a *App) failingDisk(err error) error {
+// reportFailingDisk sees the final error of every run, as App.Judge. If the disk could not read
+// some sectors (holes), it warns of them, and makes them the error of the run. Any other damage may
+// only be their consequence.
+func (a *App) reportFailingDisk(err error) error {
 	holes := a.rescue.Holes()
 	if len(holes) == 0 || base.IsInterrupted(err) {
 		return err
@@ -23,9 +24,9 @@ func (a *App) failingDisk(err error) error {
 	for _, h := range holes {
 		a.Warn("the disk cannot read %s", h)
 	}
-	out := &base.Error{Class: cmp.Or(a.holesAre, base.ErrIO), Op: "the disk cannot read " +
+	out := &base.Error{Class: cmp.Or(a.badSectorClass, base.ErrIO), Op: "the disk cannot read " +
 		text.Plural(len(holes), "file completely", "files completely"), Err: err,
-		Advice: a.copyThen()}
+		Advice: a.failingDiskAdvice()}
 	if err == nil {
 		out.Reason = "the output has all the rest"
 	}
@@ -35,8 +36,9 @@ func (a *App) failingDisk(err error) error {
 	return out
 }
 
-// copyThen returns the next step if the disk fails. mend refuses a store with an unfinished repair.
-func (a *App) copyThen() advice.Text {
+// failingDiskAdvice returns the next step if the disk fails: copy the store, and repair the copy.
+// For a store with a fence it suggests undo, because mend refuses an unfinished repair.
+func (a *App) failingDiskAdvice() advice.Text {
 	for _, h := range a.rescue.Holes() {
 		for dir, at := "", h.Path; dir != at; at = a.FS.PathDir(at) {
 			dir = at
@@ -48,10 +50,10 @@ func (a *App) copyThen() advice.Text {
 	return base.FailingDisk
 }
 
-// copyFirst changes the next step of problems if the disk fails.
-func (a *App) copyFirst(ps []problem.Problem) []problem.Problem {
+// withFailingDiskAdvice returns ps with failingDiskAdvice as their next step, if the disk fails.
+func (a *App) withFailingDiskAdvice(ps []problem.Problem) []problem.Problem {
 	if len(a.rescue.Holes()) == 0 {
 		return ps
 	}
-	return problem.WithNext(ps, a.copyThen())
+	return problem.WithNext(ps, a.failingDiskAdvice())
 }

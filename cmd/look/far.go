@@ -12,22 +12,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-var attached []func(*App, *ask.Local)
+// This file turns a directory into an ask.Store, which answers questions. A local directory answers
+// in this process. For HOST:DIR, a process of this program on that host answers: the far end. A
+// state is a value that is attached to the directory, and that the handler of a question gets as
+// its first argument.
+
+var attachHooks []func(*App, *ask.Local)
 
 // Attach registers a function that gives each directory the states for some questions; call it from
 // init. It runs beside the directory, which may be that of TiKV or of PD, and must not open it. At
 // a far end, the App has the store flags of the control host.
-func Attach(attach func(*App, *ask.Local)) { attached = append(attached, attach) }
+func Attach(attach func(*App, *ask.Local)) { attachHooks = append(attachHooks, attach) }
 
 // At returns the store that answers the questions for a directory, here or on its host.
 func (a *App) At(s console.Store) ask.Store {
 	switch {
 	case s.Err != nil:
-		return unreached{ask.Remote(s.Session), s.Err}
+		return unreachedStore{ask.Remote(s.Session), s.Err}
 	case s.Session != nil:
 		return ask.Remote(s.Session)
 	}
-	return a.local(s.Dir)
+	return a.newLocal(s.Dir)
 }
 
 // AtAll is At for several directories.
@@ -64,12 +69,12 @@ func (a *App) names(dirs []string) (names []string) {
 	return names
 }
 
-// local returns a directory of this machine with its states.
-func (a *App) local(dir string) *ask.Local {
+// newLocal returns a directory of this machine with its states.
+func (a *App) newLocal(dir string) *ask.Local {
 	l := ask.NewLocal(dir)
 	l.Attach(Job{a, a.Locate(dir), dir, l})
 	agent.Attach(l, a.HostOf(dir))
-	for _, attach := range attached {
+	for _, attach := range attachHooks {
 		attach(a, l)
 	}
 	return l
@@ -82,28 +87,28 @@ func (a *App) HostOf(dir string) agent.Host {
 	return agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads}
 }
 
-// passOf returns the pass of this run over a store of this machine. It is empty until check has
-// read the store, and in all other commands.
+// passOf returns what check has learned while it read a local store, for the later steps of the
+// same run. It is empty before that, and in all other commands.
 func (a *App) passOf(dir string) *scan.Pass {
 	p, _ := a.passes.LoadOrStore(dir, new(scan.Pass))
 	return p.(*scan.Pass)
 }
 
-// unreached is a directory whose far end has not started.
-type unreached struct {
+// unreachedStore is a directory whose far end has not started.
+type unreachedStore struct {
 	ask.Store
 	err error
 }
 
-func (u unreached) Ask(context.Context, ask.Call) error { return u.err }
+func (u unreachedStore) Ask(context.Context, ask.Call) error { return u.err }
 
 // farStores is the console.FarStores of an App.
 type farStores struct{ a *App }
 
-func (f farStores) Local(dir string) *ask.Local { return f.a.local(dir) }
+func (f farStores) Local(dir string) *ask.Local { return f.a.newLocal(dir) }
 
 func (f farStores) AddFlags(set *pflag.FlagSet) {
 	f.a.Keys.Far = true
-	f.a.readFlags(set)
+	f.a.addReadFlags(set)
 	f.a.LookInFlag(set)
 }

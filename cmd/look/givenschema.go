@@ -14,30 +14,32 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// schemaFlags are for clusters whose schema is lost.
-func schemaFlags(cmd *cobra.Command) {
+// addSchemaFlags adds --schema and --table-id. With them, the operator supplies the definitions of
+// the tables if TiDB's schema is lost.
+func addSchemaFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArray("schema", nil,
 		"`file` or folder with CREATE TABLE, for a lost schema")
 	cmd.Flags().StringArray("table-id", nil, "`id` of a table, as db.table=ID; with --schema")
-	takesList(cmd, "table-id")
+	markAsList(cmd, "table-id")
 }
 
-func takesList(cmd *cobra.Command, flag string) {
+// markAsList lets the console join the values of a flag that the shell has split at spaces.
+func markAsList(cmd *cobra.Command, flag string) {
 	cmd.Flag(flag).Annotations = map[string][]string{console.TakesList: nil}
 }
 
 func hasSchema(cmd *cobra.Command) bool {
-	return slices.ContainsFunc(values(cmd, "schema"), func(s string) bool { return s != "" })
+	return slices.ContainsFunc(flagValues(cmd, "schema"), func(s string) bool { return s != "" })
 }
 
-func values(cmd *cobra.Command, flag string) []string {
+func flagValues(cmd *cobra.Command, flag string) []string {
 	return cmd.Flags().Lookup(flag).Value.(pflag.SliceValue).GetSlice()
 }
 
 // tableIDs returns the values of --table-id, by table.
 func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 	ids := map[string][]int64{}
-	for _, value := range values(cmd, "table-id") {
+	for _, value := range flagValues(cmd, "table-id") {
 		if !addTableIDs(ids, value) {
 			return nil, console.Usagef("--table-id is db.table=ID, not %q", value)
 		}
@@ -48,7 +50,8 @@ func tableIDs(cmd *cobra.Command) (map[string][]int64, error) {
 	return ids, nil
 }
 
-// addTableIDs reads db.table=ID, with a list of ids for a table with partitions, or a list of such.
+// addTableIDs adds one value of --table-id to ids, and returns false if it is malformed. The forms
+// are "db.t=5", "db.t=5,6" for a table with partitions, and "db.t=5,db.u=7".
 func addTableIDs(ids map[string][]int64, value string) bool {
 	entries := []string{value} // the name of a single table needs no backquotes
 	if list := console.SplitList(value); len(list) > 1 && hasID.MatchString(list[0]) {
@@ -74,12 +77,12 @@ func addTableIDs(ids map[string][]int64, value string) bool {
 
 var hasID = regexp.MustCompile(`(?s)\..*=[0-9]+$`)
 
-// givenSchema finds the tables of --schema in the cluster.
-func (a *App) givenSchema(cmd *cobra.Command, c *export.Cluster,
+// readGivenSchema finds the tables of --schema in the cluster.
+func (a *App) readGivenSchema(cmd *cobra.Command, c *export.Cluster,
 	ids map[string][]int64) (_ []*export.Table, err error) {
 	first := a.statements == nil // diff asks twice, and a pipe can be read only once
 	if first {
-		a.statements, err = export.ReadStatements(a.FS, values(cmd, "schema"), int64(a.Memory))
+		a.statements, err = export.ReadStatements(a.FS, flagValues(cmd, "schema"), int64(a.Memory))
 		if err != nil {
 			return nil, err
 		}

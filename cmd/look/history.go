@@ -15,38 +15,38 @@ func (a *App) historyCmd() *cobra.Command {
 	var patterns []string
 	var keys *keyRange
 	cmd := console.Command("history", func(cmd *cobra.Command, args []string) error {
-		t1, t2, err := twoTimes("since", since, "until", until)
+		t1, t2, err := parseTimeRange("since", since, "until", until)
 		if err = errors.Join(err, keys.parse(a)); err != nil {
 			return err
 		}
 		return a.withCluster(cmd.Context(), args, allRows, func(stores *cluster.Cluster) error {
-			c, tables, unread, err := a.schemaOrKeys(cmd, stores, t2, patterns,
-				nameless(cmd, patterns), keys)
+			c, tables, unread, err := a.selectTablesOrKeys(cmd, stores, t2, patterns,
+				namelessFinder(cmd, patterns), keys)
 			if err == nil {
-				err = allMatch(tables, patterns)
+				err = checkAllPatternsMatch(tables, patterns)
 			}
 			if err != nil {
 				return err
 			}
-			h, err := c.History(cmd.Context(), t1, t2, tables, buckets, largest)
+			h, err := c.History(cmd.Context(), t1, t2, tables, buckets, largestTxns)
 			if err != nil {
 				return err
 			}
 			err = a.OutputDoc(h, historyDoc(h, tables, cmd.Flags(), args))
-			return errors.Join(err, a.missing(c, tables, nil, unread, false))
+			return errors.Join(err, a.reportMissing(c, tables, nil, unread, false))
 		})
 	})
 	f := cmd.Flags()
 	f.StringVar(&since, "since", "", "begin of the time, `T1`")
 	f.StringVar(&until, "until", "", "end of the time, `T2`")
-	tableFlag(cmd, &patterns)
-	schemaFlags(cmd)
-	keys = keyFlags(cmd)
-	a.readFlags(f)
+	addTableFlags(cmd, &patterns)
+	addSchemaFlags(cmd)
+	keys = addKeyRangeFlags(cmd)
+	a.addReadFlags(f)
 	return cmd
 }
 
 const (
-	buckets = 20 // rows of the histogram
-	largest = 20 // transactions
+	buckets     = 20 // rows of the histogram
+	largestTxns = 20 // transactions
 )

@@ -42,11 +42,11 @@ func historyDoc(h *cluster.History, tables []*export.Table, flags *pflag.FlagSet
 		return d
 	}
 	d.Section("Rows by time").Fit(func(d *console.Doc, room int) {
-		histogram(d, joined(h.Buckets, 1+(console.Roomy-room+1)/2))
+		addHistogram(d, mergeBuckets(h.Buckets, 1+(console.Roomy-room+1)/2))
 	})
 	if len(h.Largest) > 0 {
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
-		transactionTable(d.Section("Transactions with the most rows"), sorted, tables)
+		addTransactionTable(d.Section("Transactions with the most rows"), sorted, tables)
 		back := " (to take it back, add --format sql)"
 		if tables == nil {
 			back = ""
@@ -65,8 +65,8 @@ func largerFirst(a, b cluster.Transaction) int {
 	return cmp.Or(cmp.Compare(b.Puts+b.Deletes, a.Puts+a.Deletes), cmp.Compare(b.Bytes, a.Bytes))
 }
 
-// joined sums up each n buckets in one.
-func joined(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
+// mergeBuckets sums up each n buckets in one.
+func mergeBuckets(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
 	for part := range slices.Chunk(buckets, n) {
 		sum := cluster.Bucket{From: part[0].From}
 		for _, b := range part {
@@ -78,8 +78,9 @@ func joined(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
 	return out
 }
 
-// histogram prints a bar for each bucket with rows. Empty buckets between two bars share one row.
-func histogram(d *console.Doc, buckets []cluster.Bucket) {
+// addHistogram prints a bar for each bucket with rows. Empty buckets between two bars share one
+// row.
+func addHistogram(d *console.Doc, buckets []cluster.Bucket) {
 	top := int64(1)
 	for _, b := range buckets {
 		top = max(top, b.Puts+b.Deletes)
@@ -103,7 +104,7 @@ func histogram(d *console.Doc, buckets []cluster.Bucket) {
 	}
 }
 
-func transactionTable(d *console.Doc, txns []cluster.Transaction, tables []*export.Table) {
+func addTransactionTable(d *console.Doc, txns []cluster.Transaction, tables []*export.Table) {
 	names := map[int64]string{}
 	for _, t := range tables {
 		for _, id := range t.Info.RowIDs() {

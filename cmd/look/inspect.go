@@ -22,13 +22,13 @@ func (a *App) inspectCmd() *cobra.Command {
 		args = slices.Concat(args, pd)
 		switch {
 		case space:
-			return a.space(args)
+			return a.printSpace(args)
 		case limits && pdSteps:
 			return console.Usagef("--limits and --pd-steps exclude each other")
 		case limits:
-			return a.limits(cmd.Context(), args)
+			return a.printLimits(cmd.Context(), args)
 		case pdSteps:
-			return a.pdSteps(args)
+			return a.printPDSteps(args)
 		}
 		return a.inspect(cmd.Context(), args)
 	})
@@ -37,12 +37,12 @@ func (a *App) inspectCmd() *cobra.Command {
 	f.BoolVar(&pdSteps, "pd-steps", false, "print the steps to a running cluster")
 	f.BoolVar(&space, "space", false, "show what can be deleted when a disk is full")
 	f.Var((*console.Places)(&pd), "pd", "data `directory` of the stopped PD")
-	a.readFlags(f)
+	a.addReadFlags(f)
 	return cmd
 }
 
-// inspected is the result of inspect.
-type inspected struct {
+// inspectResult is the result of inspect.
+type inspectResult struct {
 	Stores []*show.Inspection `json:"stores"`
 	PD     []*show.PD         `json:"pd"`
 	failures
@@ -53,7 +53,7 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	out := &inspected{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
+	out := &inspectResult{Stores: []*show.Inspection{}, failures: failures{Failed: []failedDir{}}}
 	var members []*show.PDMember
 	for _, o := range askInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), ask.None{}) {
 		in, err := o.Answer, o.Err
@@ -63,7 +63,7 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 		}
 		switch {
 		case err != nil:
-			a.fail(&out.failures, o.Dir(), err, len(dirs) > 1)
+			a.recordFailure(&out.failures, o.Dir(), err, len(dirs) > 1)
 		case m != nil:
 			members = append(members, m)
 		default:
@@ -96,7 +96,7 @@ func inspectOne(a Job, _ context.Context, _ ask.None) (*show.Inspection, error) 
 	if show.IsPD(a.FS, a.Dir) {
 		return nil, nil
 	}
-	o, dir := a.readAll(), a.Dir
+	o, dir := a.tolerantOptions(), a.Dir
 	s, err := scan.Open(a.FS, dir, o)
 	var raftErr error
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrUnsupported) {

@@ -19,28 +19,28 @@ const (
 )
 
 // doc prints one store, or the members of PD, in full. Several stores get a row each.
-func (in *inspected) doc() *console.Doc {
+func (in *inspectResult) doc() *console.Doc {
 	d := new(console.Doc)
 	full := d
 	if len(in.Stores) > 1 || len(in.Stores) == 1 && len(in.PD) > 0 {
-		in.overview(d.Brief())
+		in.addOverview(d.Brief())
 		full = d.Verbose()
 	}
 	for _, s := range in.Stores {
 		full.Gap()
-		storeFields(full, s)
+		addStoreFields(full, s)
 	}
 	for _, p := range in.PD {
 		for _, facts := range p.Facts() {
 			full.Gap()
-			full.Fit(func(d *console.Doc, room int) { pdFields(d, facts, room) })
+			full.Fit(func(d *console.Doc, room int) { addPDFields(d, facts, room) })
 		}
 	}
 	return d
 }
 
-// pdFields adds the facts of PD. On a full screen, the minor ones and the stores give way.
-func pdFields(d *console.Doc, facts []show.Fact, room int) {
+// addPDFields adds the facts of PD. On a full screen, the minor ones and the stores give way.
+func addPDFields(d *console.Doc, facts []show.Fact, room int) {
 	var left []string
 	for len(facts) > 0 {
 		n := 1 // a fact with its further lines, or all stores
@@ -65,7 +65,7 @@ func pdFields(d *console.Doc, facts []show.Fact, room int) {
 	}
 }
 
-func (in *inspected) overview(d *console.Doc) {
+func (in *inspectResult) addOverview(d *console.Doc) {
 	var clusters []uint64
 	var urgent, warnings []string
 	for _, s := range in.Stores {
@@ -147,7 +147,7 @@ func exceptions(s *show.Inspection, verbose bool) (out []show.Fact) {
 	return out
 }
 
-func storeFields(d *console.Doc, s *show.Inspection) {
+func addStoreFields(d *console.Doc, s *show.Inspection) {
 	d.Field("directory", "%s", s.Dir)
 	d.Field("cluster, store", "%d, %d", s.ClusterID, s.StoreID)
 	for _, f := range exceptions(s, false) {
@@ -166,7 +166,7 @@ func storeFields(d *console.Doc, s *show.Inspection) {
 	d.Field("API version", "%s", api)
 	d.Field("RocksDB", "%s (TiKV %s; %s)", cmp.Or(s.Line.Version, s.Line.Dialect, "unknown"),
 		cmp.Or(s.Line.TiKV, "unknown"), s.Line.Evidence)
-	databaseFields(d, "key-value db", s.KV)
+	addDatabaseFields(d, "key-value db", s.KV)
 	d.Field("raft store", "%s in %s: %s, %s", s.Raft.Kind, s.Raft.Dir,
 		text.Plural(s.Raft.Regions, "region", "regions"),
 		text.Plural(s.Raft.Entries, "entry", "entries"))
@@ -174,7 +174,7 @@ func storeFields(d *console.Doc, s *show.Inspection) {
 		d.Field("recovery mode", "%s (raft-engine.recovery-mode of last_tikv.toml)", m)
 	}
 	if s.Raft.DB != nil {
-		databaseFields(d, "raft db", *s.Raft.DB)
+		addDatabaseFields(d, "raft db", *s.Raft.DB)
 	}
 	if t := s.Titan; t != nil {
 		d.Field("Titan", "%s, %s in %s", text.Plural(t.Files, "blob file", "blob files"),
@@ -186,14 +186,14 @@ func storeFields(d *console.Doc, s *show.Inspection) {
 	} else {
 		d.Field("newest commit", "%s = %s", s.Newest, s.NewestTime)
 	}
-	lockFields(d, s.Locks)
+	addLockFields(d, s.Locks)
 	for _, k := range s.Backups {
 		d.Field("repair", "%s, %s, begun %s, backup of %s", k.PlanID, k.State, k.Started,
 			bytesText(k.Bytes))
 	}
 }
 
-func databaseFields(d *console.Doc, name string, db show.Database) {
+func addDatabaseFields(d *console.Doc, name string, db show.Database) {
 	log := "the WAL"
 	if db.Tablets > 0 {
 		log = "the raft log only"
@@ -230,7 +230,7 @@ func databaseFields(d *console.Doc, name string, db show.Database) {
 
 // regionCounts returns the number of regions by state, and of those with unusual properties.
 func regionCounts(r show.RegionSummary) string {
-	s := cmp.Or(counted(r.ByState), "none")
+	s := cmp.Or(formatCounts(r.ByState), "none")
 	for _, x := range []struct {
 		n    int
 		what string
@@ -244,7 +244,7 @@ func regionCounts(r show.RegionSummary) string {
 	return s
 }
 
-func lockFields(d *console.Doc, l show.LockSummary) {
+func addLockFields(d *console.Doc, l show.LockSummary) {
 	if l.Keys == 0 {
 		d.Field("locks", "none")
 		return
@@ -254,7 +254,7 @@ func lockFields(d *console.Doc, l show.LockSummary) {
 		async = fmt.Sprintf(" (%d async commit)", l.AsyncCommit)
 	}
 	d.Field("locks", "%s of %s: %s%s", text.Plural(l.Keys, "key", "keys"),
-		text.Plural(l.Transactions, "transaction", "transactions"), counted(l.ByType), async)
+		text.Plural(l.Transactions, "transaction", "transactions"), formatCounts(l.ByType), async)
 	d.Field("  oldest start", "%s = %s", l.Oldest, l.OldestTime)
 	d.Field("  newest start", "%s = %s", l.Newest, l.NewestTime)
 }

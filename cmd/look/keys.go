@@ -18,9 +18,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// userKey reads a user key; nil when the flag is not set. It decodes a key of a TiDB table that is
-// encoded, as PD prints it. Another key that looks encoded may be a user key, and stays as it is.
-func (a *App) userKey(flag, text string) ([]byte, error) {
+// This file parses the keys in flags. A key has three forms. The user key is the one that a client
+// writes. The encoded key is its memcomparable form, as in region boundaries. The database key is
+// the one in RocksDB: 'z', and then the encoded key.
+
+// parseUserKey reads a user key; nil when the flag is not set. It decodes a key of a TiDB table
+// that is encoded, as PD prints it. Another key that looks encoded may be a user key, and stays as
+// it is.
+func (a *App) parseUserKey(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
 	if b == nil {
 		return nil, err
@@ -37,9 +42,9 @@ func (a *App) userKey(flag, text string) ([]byte, error) {
 	return b, nil
 }
 
-// dbBound reads a bound of database keys. It converts the other forms of a TiDB table's key, which
-// would lie before all rows.
-func (a *App) dbBound(flag, text string) ([]byte, error) {
+// parseDBBound reads a bound of database keys. It converts the other forms of a TiDB table's key,
+// which would lie before all rows.
+func (a *App) parseDBBound(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
 	const local = 0x01 // begins the store's own keys
 	if len(b) == 0 || b[0] <= local || b[0] >= mvcc.DataPrefix {
@@ -58,9 +63,9 @@ func (a *App) dbBound(flag, text string) ([]byte, error) {
 	return b, nil
 }
 
-// encodedKey reads an encoded key, and returns its database key. It converts the other forms of a
-// TiDB table's key.
-func (a *App) encodedKey(flag, text string) ([]byte, error) {
+// parseEncodedKey reads an encoded key, and returns its database key. It converts the other forms
+// of a TiDB table's key.
+func (a *App) parseEncodedKey(flag, text string) ([]byte, error) {
 	b, err := parseKey(flag, text)
 	if err != nil {
 		return nil, err
@@ -93,7 +98,8 @@ func parseKey(flag, text string) ([]byte, error) {
 type oneKey struct {
 	user, db      string
 	table, handle int64
-	flags         *pflag.FlagSet
+	// flags is set by addFlags. It tells a --table or --handle of 0 from a missing one.
+	flags *pflag.FlagSet
 }
 
 func (k *oneKey) addFlags(f *pflag.FlagSet) {
@@ -121,9 +127,9 @@ func (k *oneKey) check() error {
 	return nil
 }
 
-// readings returns the user keys that the flags can mean, the most literal one first: a raw key can
-// look like an encoded one. It needs the form of the raw data to decode a database key.
-func (k *oneKey) readings(raw scan.RawMode) (keys [][]byte, err error) {
+// candidateKeys returns the user keys that the flags can mean, the most literal one first: a raw
+// key can look like an encoded one. It needs the form of the raw data to decode a database key.
+func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
 	switch {
 	case k.user != "":
 		if plain, ok := show.PlainKey(k.user); ok {
@@ -154,11 +160,12 @@ func (k *oneKey) readings(raw scan.RawMode) (keys [][]byte, err error) {
 
 // keyRange has the flags that choose keys instead of tables.
 type keyRange struct {
-	from, to     string
+	from, to string
+	// lower and upper are from and to as user keys; nil: no bound. parse sets them.
 	lower, upper []byte
 }
 
-func keyFlags(cmd *cobra.Command) *keyRange {
+func addKeyRangeFlags(cmd *cobra.Command) *keyRange {
 	k := &keyRange{}
 	cmd.Flags().StringVar(&k.from, "key-from", "", "instead of tables: first user `key`, in hex")
 	cmd.Flags().StringVar(&k.to, "key-to", "", "user `key` to stop before, in hex")
@@ -166,12 +173,12 @@ func keyFlags(cmd *cobra.Command) *keyRange {
 }
 
 func (k *keyRange) parse(a *App) (err error) {
-	k.lower, k.upper, err = bounds(a.userKey, "key-from", k.from, "key-to", k.to)
+	k.lower, k.upper, err = parseBounds(a.parseUserKey, "key-from", k.from, "key-to", k.to)
 	return err
 }
 
-// bounds reads two flags with the ends of a range of keys.
-func bounds(read func(flag, text string) ([]byte, error), fromFlag, from, toFlag,
+// parseBounds reads two flags with the ends of a range of keys.
+func parseBounds(read func(flag, text string) ([]byte, error), fromFlag, from, toFlag,
 	to string) (lower, upper []byte, err error) {
 	if lower, err = read(fromFlag, from); err == nil {
 		upper, err = read(toFlag, to)
@@ -182,13 +189,14 @@ func bounds(read func(flag, text string) ([]byte, error), fromFlag, from, toFlag
 	return lower, upper, err
 }
 
-// schemaOrKeys is schema for commands that work without tables, too: then tables is nil, and the
-// cluster has the range of keys.
-func (a *App) schemaOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
+// selectTablesOrKeys is selectTables for commands that can also work on plain keys. They do so if k
+// has a range, or if there is no readable schema and no --table. Then tables is nil, and c is
+// limited to the range of k.
+func (a *App) selectTablesOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
 	patterns []string, more findTables, k *keyRange) (c *export.Cluster, tables []*export.Table,
 	unread []string, err error) {
 	if k.from+k.to == "" {
-		c, tables, unread, err = a.schema(cmd, stores, t, patterns, more)
+		c, tables, unread, err = a.selectTables(cmd, stores, t, patterns, more)
 		lost := c != nil && errors.Is(err, base.ErrCorrupt)
 		if !lost && !errors.Is(err, errNoTables) || len(patterns) > 0 {
 			return c, tables, unread, err
@@ -199,7 +207,7 @@ func (a *App) schemaOrKeys(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.T
 		}
 	} else if len(patterns) > 0 {
 		return nil, nil, nil, console.Usagef("--table and --key-from or --key-to exclude each other")
-	} else if c, _, _, err = a.snapshot(cmd, stores, t); err != nil &&
+	} else if c, _, _, err = a.readSchema(cmd, stores, t); err != nil &&
 		!errors.Is(err, export.ErrNoSchema) {
 		return nil, nil, nil, err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// limits prints the evidence about a time T to return to.
-func (a *App) limits(ctx context.Context, dirs []string) error {
+// printLimits prints the evidence about a time T to return to.
+func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	names, pdDirs, err := a.storesAndPD(dirs, "--limits")
 	if err != nil {
 		return err
@@ -61,13 +61,13 @@ func (a *App) limits(ctx context.Context, dirs []string) error {
 }
 
 var askOpenReport = ask.NewOutput("limits/report",
-	ask.Writes(func(o opened, ctx context.Context, r report.Options, w io.Writer) error {
+	ask.Writes(func(o openedStore, ctx context.Context, r report.Options, w io.Writer) error {
 		return report.Collect(ctx, o.s, w, r)
 	}))
 
 // askHasTiDB tells whether a store has the schema of a table.
 var askHasTiDB = ask.New("limits/has-tidb",
-	func(o opened, ctx context.Context, _ ask.None) (bool, error) {
+	func(o openedStore, ctx context.Context, _ ask.None) (bool, error) {
 		found := errors.New("found")
 		err := report.EachTable(ctx, o.s, o.s.RegionFinder(),
 			func(plan.TableName) error { return found })

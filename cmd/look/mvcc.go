@@ -23,19 +23,19 @@ func (a *App) mvccCmd() *cobra.Command {
 		if err := k.check(); err != nil {
 			return err
 		}
-		how := reading{LogOptional: true}
+		how := openMode{LogOptional: true}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
-			return a.mvcc(cmd.Context(), c, &k)
+			return a.printMVCC(cmd.Context(), c, &k)
 		})
 	})
 	k.addFlags(cmd.Flags())
-	a.readFlags(cmd.Flags())
+	a.addReadFlags(cmd.Flags())
 	return cmd
 }
 
-// mvcc prints the records of a key in its best replica.
-func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
-	keys, err := k.readings(c.Raw)
+// printMVCC prints the records of a key in its best replica.
+func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
+	keys, err := k.candidateKeys(c.Raw)
 	if err != nil {
 		return err
 	}
@@ -59,9 +59,9 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 	if in := newest.IncompleteKeys(c.Span(user, append(user, 0))); in.Has(cluster.Absent) {
 		a.Warn("no live region of these directories holds the key: clients do not see these records")
 	} else {
-		_ = a.incomplete(in, false)
+		_ = a.reportIncomplete(in, false)
 	}
-	if unreadable(r) {
+	if hasUnreadableRecord(r) {
 		return &base.Error{Class: base.ErrCorrupt, Op: "mvcc", Path: from.Dir(),
 			Reason: "the key has a record that cannot be read",
 			Advice: advice.Say("another replica of region %d may have it", r.Region)}
@@ -69,8 +69,8 @@ func (a *App) mvcc(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
 	return nil
 }
 
-// unreadable tells whether any record of the key does not decode or lacks its value.
-func unreadable(r *show.KeyReport) bool {
+// hasUnreadableRecord tells whether any record of the key does not decode or lacks its value.
+func hasUnreadableRecord(r *show.KeyReport) bool {
 	bad := false
 	for _, l := range r.Locks {
 		bad = bad || l.Error != "" || l.ValueMissing
@@ -103,17 +103,17 @@ func keyDoc(r *show.KeyReport) *console.Doc {
 	}
 	t := table("lock column family", len(r.Locks), "type", "start_ts", "started", "primary", "more")
 	for _, l := range r.Locks {
-		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, lockMore(l))
+		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, detailsOfLock(l))
 	}
 	t = table("write column family, newest first", len(r.Writes),
 		"commit_ts", "committed", "type", "start_ts", "value", "more")
 	for _, w := range r.Writes {
-		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, writeValue(w), writeMore(w))
+		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, valueOfWrite(w), detailsOfWrite(w))
 	}
 	t = table("default column family, newest first", len(r.Values),
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
-		t.Add(*v.StartTS, v.StartTime, v.Bytes, cut(v.Value), v.Owner, valueMore(v))
+		t.Add(*v.StartTS, v.StartTime, v.Bytes, cut(v.Value), v.Owner, detailsOfValue(v))
 	}
 	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
@@ -121,7 +121,7 @@ func keyDoc(r *show.KeyReport) *console.Doc {
 		if v.StartTS != nil {
 			ts = v.StartTS.String()
 		}
-		t.Add(ts, v.StartTime, v.Bytes, cut(v.Value), valueMore(v))
+		t.Add(ts, v.StartTime, v.Bytes, cut(v.Value), detailsOfValue(v))
 	}
 	return d
 }
@@ -144,7 +144,7 @@ func cut(hex string) string {
 	return hex[:valueShown] + "…"
 }
 
-func writeValue(w show.WriteView) string {
+func valueOfWrite(w show.WriteView) string {
 	switch {
 	case w.ShortValue != nil:
 		return cut(*w.ShortValue)
@@ -156,7 +156,7 @@ func writeValue(w show.WriteView) string {
 	return ""
 }
 
-// words are the parts of a line. They differ from record to record.
+// words collects the parts of a line. add appends a part only if its condition holds.
 type words []string
 
 func (w *words) add(ok bool, format string, args ...any) {
@@ -165,7 +165,8 @@ func (w *words) add(ok bool, format string, args ...any) {
 	}
 }
 
-func writeMore(w show.WriteView) string {
+// detailsOfWrite lists the optional fields of a write record, for the column "more".
+func detailsOfWrite(w show.WriteView) string {
 	var m words
 	m.add(w.Error != "", "DOES NOT DECODE: %s: %s", w.Error, w.Raw)
 	m.add(w.Protected, "protected")
@@ -188,7 +189,7 @@ func lastChange(ts mvcc.TS) string {
 	return ts.String()
 }
 
-func lockMore(l show.LockView) string {
+func detailsOfLock(l show.LockView) string {
 	var m words
 	m.add(l.Error != "", "DOES NOT DECODE: %s: %s", l.Error, l.Raw)
 	m.add(l.Shared, "shared")
@@ -205,7 +206,7 @@ func lockMore(l show.LockView) string {
 	return strings.Join(m, ", ")
 }
 
-func valueMore(v show.ValueView) string {
+func detailsOfValue(v show.ValueView) string {
 	var m words
 	m.add(v.Error != "", "CANNOT BE READ: %s", v.Error)
 	m.add(v.InTitan, "in Titan")

@@ -42,8 +42,8 @@ func has(t *testing.T, text string, count int, pattern string) {
 func dirOf(store uint64) string { return fmt.Sprintf("/data/my tikv-%d", store) }
 
 // checked30 returns the check of 30 stores. change fills in each result.
-func checked30(change func(r *check.CheckResult)) *checked {
-	c := new(checked)
+func checked30(change func(r *check.CheckResult)) *checkRun {
+	c := new(checkRun)
 	for id := uint64(1); id <= 30; id++ {
 		r := &check.CheckResult{Dir: dirOf(id), ClusterID: 7, StoreID: id,
 			Counts: check.CheckCounts{Regions: 4000, Files: 9000, BlobFiles: 70, Snapshots: 3,
@@ -71,8 +71,10 @@ func TestCheckOf30DamagedStores(t *testing.T) {
 		r.NotChecked = []string{long + r.Dir}
 		r.Dropped = []string{r.Dir + ": " + long}
 	})
-	c.usable, c.recovery = c.Stores, &recovery{rehearsal: rehearsal{err: repair.ErrTooLong}}
-	c.typedFor = func(string) []advice.Arg { return listed("--look-in", []string{"/old files"}) }
+	c.usable, c.recovery = c.Stores, &recoverRehearsal{rehearsal: rehearsal{err: repair.ErrTooLong}}
+	c.typedFor = func(string) []advice.Arg {
+		return listFlagArgs("--look-in", []string{"/old files"})
+	}
 	d := c.doc(c.next())
 	text := screen(t, d)
 	has(t, text, 1, `tikv-repair `)
@@ -112,7 +114,7 @@ func TestCheckVerdict(t *testing.T) {
 }
 
 func TestInspectOf30Stores(t *testing.T) {
-	var in inspected
+	var in inspectResult
 	for id := uint64(1); id <= 30; id++ {
 		in.Stores = append(in.Stores, &show.Inspection{Dir: dirOf(id), ClusterID: 7, StoreID: id,
 			Warnings: []string{strings.Repeat("a long warning, ", 9)}})
@@ -159,7 +161,7 @@ func TestHistoryText(t *testing.T) {
 	has(t, screen(t, doc()), 1, `\AResult: the stores have no commit of this time.\n\z`)
 
 	h.Buckets[3].Puts, h.Buckets[12].Puts = 1000, 1
-	for i := range int64(largest) { // in the order of time
+	for i := range int64(largestTxns) { // in the order of time
 		h.Largest = append(h.Largest,
 			cluster.Transaction{Commit: mvcc.TS(100 + i), Puts: i * 7 % 20})
 	}

@@ -19,25 +19,27 @@ const (
 	forRecords
 )
 
-// opened is the state of a store after askOpenFor.
-type opened struct {
+// openedStore is a store that askOpenFor has opened. The later questions of scan, raft-log and
+// inspect --limits read it.
+type openedStore struct {
 	Job
 	s *scan.Store
 }
 
-// askOpenFor is a question of its own, so that its warnings come before the output of the next one.
+// askOpenFor opens a store. It is a question of its own, so that its warnings come before the
+// output of the next question.
 var askOpenFor = ask.New("open", func(j Job, _ context.Context, p purpose) (ask.None, error) {
 	o := j.ReadOptions().PastDamage()
 	switch p {
 	case forRaftLog:
-		o = j.readAll()
+		o = j.tolerantOptions()
 	case forRecords:
-		o = j.readRows()
+		o = j.optionsWithoutRaft()
 	}
 	s, err := j.OpenStore(j.Dir, o)
 	if err == nil {
 		j.local.Defer(func() error { j.closeStore(s); return nil })
-		j.local.Attach(opened{j, s})
+		j.local.Attach(openedStore{j, s})
 		rewindlimits.Attach(j.local, s)
 	}
 	return ask.None{}, err

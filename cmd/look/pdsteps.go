@@ -17,8 +17,8 @@ func (a *App) StepsDirs(dirs []string) (steps.Dirs, error) {
 	return steps.Dirs{FS: a.FS, Temp: a.Temp, Stores: a.AtAll(places)}, err
 }
 
-// pdSteps prints the steps to a running cluster.
-func (a *App) pdSteps(dirs []string) error {
+// printPDSteps prints the steps to a running cluster.
+func (a *App) printPDSteps(dirs []string) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ type raftLogOptions struct {
 func (a *App) raftLogCmd() *cobra.Command {
 	var o raftLogOptions
 	cmd := console.Command("raft-log", func(cmd *cobra.Command, args []string) error {
-		return a.raftLog(cmd, args[0], &o)
+		return a.runRaftLog(cmd, args[0], &o)
 	})
 	f := cmd.Flags()
 	f.Uint64Var(&o.Region, "region", 0, "`id` of the region")
@@ -39,11 +39,11 @@ func (a *App) raftLogCmd() *cobra.Command {
 	f.BoolVar(&o.Unapplied, "tail", false, "print only unapplied entries")
 	f.BoolVar(&o.Full, "full", false, "print long values in full")
 	f.StringVar(&o.Format, "format", "text", "`form` of the entries: text or jsonl")
-	a.readFlags(f)
+	a.addReadFlags(f)
 	return cmd
 }
 
-func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
+func (a *App) runRaftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	switch {
 	case o.Region == 0:
 		return console.Usagef("missing flag: --region ID; %s lists the regions",
@@ -59,9 +59,9 @@ func (a *App) raftLog(cmd *cobra.Command, dir string, o *raftLogOptions) error {
 	return printFrom(cmd.Context(), a, dir, forRaftLog, askRaftLog, o)
 }
 
-var askRaftLog = ask.NewStream("raft-log", ask.Writes(opened.printRaftLog))
+var askRaftLog = ask.NewStream("raft-log", ask.Writes(openedStore.printRaftLog))
 
-func (a opened) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) error {
+func (a openedStore) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer) error {
 	res, err := show.RaftLogOf(a.s, o.Region)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (a opened) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer
 			o.Region)
 	}
 	out := bufio.NewWriterSize(w, 64<<10)
-	emit := func(e *show.LogEntry) error { return entryText(out, e) }
+	emit := func(e *show.LogEntry) error { return writeEntry(out, e) }
 	switch o.Format {
 	case "json":
 		emit = console.JSONEach[show.LogEntry](out, "{\"entries\":[\n")
@@ -85,7 +85,7 @@ func (a opened) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer
 		}
 	}
 	err = show.RaftLog(ctx, a.s, res, o.RaftLogOptions, emit)
-	if e := raftLogEnd(ctx, out, res, o.Format, err); err == nil {
+	if e := finishRaftLog(ctx, out, res, o.Format, err); err == nil {
 		err = e
 	}
 	if err != nil {
@@ -99,8 +99,8 @@ func (a opened) printRaftLog(ctx context.Context, o *raftLogOptions, w io.Writer
 	return nil
 }
 
-// raftLogEnd closes the output and adds the summary.
-func raftLogEnd(ctx context.Context, out *bufio.Writer, res *show.RaftLogResult, format string,
+// finishRaftLog closes the output and adds the summary.
+func finishRaftLog(ctx context.Context, out *bufio.Writer, res *show.RaftLogResult, format string,
 	failed error) error {
 	switch {
 	case format == "json":
@@ -130,7 +130,7 @@ func raftLogEnd(ctx context.Context, out *bufio.Writer, res *show.RaftLogResult,
 	return out.Flush()
 }
 
-func entryText(out io.Writer, e *show.LogEntry) error {
+func writeEntry(out io.Writer, e *show.LogEntry) error {
 	parts := words{fmt.Sprint(e.Index), fmt.Sprintf("term %d", e.Term), e.Status, e.Kind.String()}
 	if h := e.Header; h != nil {
 		parts.add(true, "epoch %d/%d peer %d", h.Epoch.ConfVer, h.Epoch.Version, h.PeerID)
@@ -171,11 +171,11 @@ func requestText(r *show.LogRequest) string {
 		if w.ShortValue != nil {
 			parts.add(true, "value %s", *w.ShortValue)
 		}
-		parts.add(writeMore(*w) != "", "%s", writeMore(*w))
+		parts.add(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
 	}
 	for _, l := range r.Locks {
 		parts.add(l.Error == "", "%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
-		parts.add(lockMore(l) != "", "%s", lockMore(l))
+		parts.add(detailsOfLock(l) != "", "%s", detailsOfLock(l))
 	}
 	if r.Value != nil {
 		parts.add(true, "%d bytes %s", r.ValueBytes, *r.Value)

@@ -29,7 +29,7 @@ type regionOptions struct {
 func (a *App) regionCmd() *cobra.Command {
 	var o regionOptions
 	cmd := console.Command("region", func(cmd *cobra.Command, args []string) error {
-		return a.region(cmd.Context(), args, &o)
+		return a.printRegions(cmd.Context(), args, &o)
 	})
 	f := cmd.Flags()
 	f.Var(&o.ids, "region", "`id` of the region; repeat for more")
@@ -39,7 +39,7 @@ func (a *App) regionCmd() *cobra.Command {
 	f.Var(&o.peerOn, "peer-on", "only regions with a peer on this `store`")
 	f.BoolVar(&o.all, "all", false, "list all regions, not only the first ones")
 	f.BoolVar(&o.skipTombstone, "skip-tombstone", false, "leave out tombstones")
-	a.readFlags(f)
+	a.addReadFlags(f)
 	return cmd
 }
 
@@ -51,7 +51,7 @@ type storeRegions struct {
 	Regions   show.RegionInfos `json:"region_infos"`
 }
 
-func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error {
+func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions) error {
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
@@ -69,14 +69,14 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	}
 	q := show.RegionQuery{IDs: o.ids, SkipTombstone: o.skipTombstone, PeerOn: o.peerOn}
 	var err error
-	if q.Key, err = a.userKey("key", o.key); err != nil {
+	if q.Key, err = a.parseUserKey("key", o.key); err != nil {
 		return err
 	}
 	if q.DBKey, err = parseKey("db-key", o.db); err != nil {
 		return err
 	}
 	if o.encoded != "" {
-		if q.DBKey, err = a.encodedKey("encoded-key", o.encoded); err != nil {
+		if q.DBKey, err = a.parseEncodedKey("encoded-key", o.encoded); err != nil {
 			return err
 		}
 	}
@@ -131,7 +131,7 @@ func (a *App) region(ctx context.Context, dirs []string, o *regionOptions) error
 	case stopped > 0:
 		return a.Told(&base.Error{Class: base.ErrProblems, Op: "region",
 			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", stopped, found),
-			Advice: checkThese(out)})
+			Advice: checkCommandFor(out)})
 	}
 	return nil
 }
@@ -142,15 +142,15 @@ type regionsRead struct {
 	RaftErr            *base.Portable
 }
 
-var askRegions = ask.New("region", regionsOf)
+var askRegions = ask.New("region", readRegions)
 
-// regionsOf reads the regions of one store. If the raft store is damaged, it sets RaftErr and reads
-// only the key-value database.
-func regionsOf(a Job, _ context.Context, q show.RegionQuery) (r regionsRead, err error) {
-	s, err := a.OpenStore(a.Dir, a.readAll())
+// readRegions reads the regions of one store. If the raft store is damaged, it sets RaftErr and
+// reads only the key-value database.
+func readRegions(a Job, _ context.Context, q show.RegionQuery) (r regionsRead, err error) {
+	s, err := a.OpenStore(a.Dir, a.tolerantOptions())
 	if errors.Is(err, base.ErrCorrupt) {
 		first := err
-		if s, err = a.OpenStore(a.Dir, a.readRows()); err != nil {
+		if s, err = a.OpenStore(a.Dir, a.optionsWithoutRaft()); err != nil {
 			return r, first
 		}
 		r.RaftErr = base.Pack(first)

@@ -75,7 +75,7 @@ func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
 		if !all && !verbose {
 			shown = rows[:min(len(rows), max(regionsShown*room/console.Roomy, 1))]
 		}
-		regionTable(d, shown, verbose)
+		addRegionTable(d, shown, verbose)
 		if n := len(rows) - len(shown); n > 0 {
 			d.Line("and %d more; --all lists all", n)
 		}
@@ -87,10 +87,10 @@ func regionsDoc(stores []storeRegions, all, verbose bool) *console.Doc {
 		d.Brief().Line("--verbose adds the epoch, the term and more indexes.")
 	}
 	d.Gap()
-	return regionsVerdict(d, stores, rows)
+	return addRegionsVerdict(d, stores, rows)
 }
 
-func regionTable(d *console.Doc, rows []replica, verbose bool) {
+func addRegionTable(d *console.Doc, rows []replica, verbose bool) {
 	header := []string{"region", "start", "end", "peers", "applied", "unapplied"}
 	if verbose {
 		header = append(header, "commit", "last", "truncated", "term", "conf_ver", "version")
@@ -114,7 +114,7 @@ func regionTable(d *console.Doc, rows []replica, verbose bool) {
 	}
 }
 
-func regionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *console.Doc {
+func addRegionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *console.Doc {
 	starts := map[string]int{}
 	for _, r := range rows {
 		starts[r.Verdict.Starts]++
@@ -127,7 +127,7 @@ func regionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *cons
 	of := func(state string) string { return share(starts[state], live, "this "+one, many) }
 	switch {
 	case starts[show.StartsNo] > 0:
-		Steps(d.Section("Next"), checkThese(stores))
+		Steps(d.Section("Next"), checkCommandFor(stores))
 		d.Gap()
 		d.Verdict(console.Failed, "Result: TiKV would not start because of %s.", of(show.StartsNo))
 	case starts[show.StartsUnknown] > 0:
@@ -144,7 +144,7 @@ func regionsVerdict(d *console.Doc, stores []storeRegions, rows []replica) *cons
 	return d
 }
 
-func checkThese(stores []storeRegions) advice.Text {
+func checkCommandFor(stores []storeRegions) advice.Text {
 	var dirs []string
 	for _, s := range stores {
 		dirs = append(dirs, s.Dir)

@@ -36,7 +36,7 @@ func (a *App) scanCmd() *cobra.Command {
 	f.Uint64Var(&o.Region, "region", 0, "`id` of the only region to print")
 	f.Int64Var(&o.Limit, "limit", 0, "stop after this `number` of records")
 	f.BoolVar(&o.Physical, "physical", false, "also print deleted and overwritten records")
-	a.readFlags(f)
+	a.addReadFlags(f)
 	return cmd
 }
 
@@ -52,16 +52,16 @@ func (a *App) scan(cmd *cobra.Command, dir string, o *rawScanFlags) error {
 		return console.Usagef("--limit %d: the limit must not be negative", o.Limit)
 	}
 	var err error
-	if o.Lower, o.Upper, err = bounds(a.dbBound, "from", o.from, "to", o.to); err != nil {
+	if o.Lower, o.Upper, err = parseBounds(a.parseDBBound, "from", o.from, "to", o.to); err != nil {
 		return err
 	}
 	o.JSON = a.JSON
 	return printFrom(cmd.Context(), a, dir, forRecords, askScan, o)
 }
 
-var askScan = ask.NewStream("scan", ask.Writes(opened.printRecords))
+var askScan = ask.NewStream("scan", ask.Writes(openedStore.printRecords))
 
-func (a opened) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) error {
+func (a openedStore) printRecords(ctx context.Context, o *rawScanFlags, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	emit := func(r *show.RawRecord) error {
 		_, err := fmt.Fprintln(out, recordText(r))
@@ -122,19 +122,19 @@ func recordText(r *show.RawRecord) string {
 	if w := r.Write; w != nil {
 		parts.add(true, "commit_ts %s %s", w.CommitTS, w.CommitTime)
 		parts.add(w.Type != "", "%s start_ts %s", w.Type, w.StartTS)
-		parts.add(writeValue(*w) != "", "value %s", writeValue(*w))
-		parts.add(writeMore(*w) != "", "%s", writeMore(*w))
+		parts.add(valueOfWrite(*w) != "", "value %s", valueOfWrite(*w))
+		parts.add(detailsOfWrite(*w) != "", "%s", detailsOfWrite(*w))
 	}
 	for _, l := range r.Locks {
 		parts.add(true, "%s start_ts %s primary %s", l.Type, l.StartTS, l.Primary)
-		parts.add(lockMore(l) != "", "%s", lockMore(l))
+		parts.add(detailsOfLock(l) != "", "%s", detailsOfLock(l))
 	}
 	if v := r.Value; v != nil {
 		if v.StartTS != nil {
 			parts.add(true, "ts %s %s", *v.StartTS, v.StartTime)
 		}
 		parts.add(true, "%d bytes %s", v.Bytes, cut(v.Value))
-		parts.add(valueMore(*v) != "", "%s", valueMore(*v))
+		parts.add(detailsOfValue(*v) != "", "%s", detailsOfValue(*v))
 	}
 	if r.State != nil {
 		b, err := json.Marshal(r.State)

@@ -20,8 +20,8 @@ func (j Job) findSpace(_ context.Context, safePoint mvcc.TS) (*space.Report, err
 		space.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
 }
 
-// space shows what can be deleted. With a directory of PD, it knows the GC safe point.
-func (a *App) space(dirs []string) error {
+// printSpace shows what can be deleted. With a directory of PD, it knows the GC safe point.
+func (a *App) printSpace(dirs []string) error {
 	stores, pdDirs, err := a.storesAndPD(dirs, "--space")
 	if err != nil {
 		return err

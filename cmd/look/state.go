@@ -10,8 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// Survey returns the journals of the given directories, then those of the other stores of their
-// repairs. A backup does not choose a host: Survey asks only on this machine, and a.Nodes.
+// Survey returns the journals of the given directories, then those of the other stores that their
+// repairs have recorded. A name in a backup must not make the tool log in to a host. So of these
+// other stores, Survey asks only those on this machine and those in a.Nodes.
 func (a *App) Survey(ctx context.Context, given []console.Store) []*backup.DirStatus {
 	return a.survey(ctx, given, false)
 }

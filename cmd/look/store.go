@@ -36,15 +36,18 @@ type App struct {
 	Keys                                  masterkey.Keys
 	// Nodes are empty without a deployment.
 	Nodes Nodes
-	// rescue makes damage of the sectors that the disk cannot read.
+	// rescue is a layer of the file system. It records the sectors that the disk cannot read, and
+	// lets readers treat them as damage.
 	rescue base.Rescue
-	// holesAre is the class of the error about such sectors; nil: ErrIO.
-	holesAre   error
-	statements *export.Statements // of --schema, once they are read
-	passes     sync.Map           // see passOf
+	// badSectorClass is the class of the error about such sectors; nil: ErrIO. check sets it.
+	badSectorClass error
+	statements     *export.Statements // of --schema, once they are read
+	// passes maps a local directory to its *scan.Pass. passOf fills it.
+	passes sync.Map
 	// told has the messages about damage that were printed.
-	told   map[string]bool
-	warned sync.Map // see warnOnce
+	told map[string]bool
+	// warned has the messages that warnOnce has printed.
+	warned sync.Map
 	// Page gathers what --html shows; nil without the flag.
 	Page *page.Page
 	// Known is true for damage that does not make the output incomplete: the run does not fail.
@@ -56,7 +59,7 @@ func New(a *console.App) *App {
 	l := &App{App: a, told: map[string]bool{},
 		Known: func(problem.Problem) bool { return false }}
 	a.Layer(func(disk base.FS) base.FS { return l.Keys.Decrypt(l.rescue.Over(disk)) })
-	a.Judge = l.failingDisk
+	a.Judge = l.reportFailingDisk
 	a.Hosts.Stores = farStores{l}
 	f := a.Root.PersistentFlags()
 	f.StringVar(&l.Keys.Config, "config", "",
@@ -98,8 +101,8 @@ func (a *App) LookInFlag(f *pflag.FlagSet) {
 		"look for missing files in this `folder`, too")
 }
 
-// readFlags are the flags of commands that read a store.
-func (a *App) readFlags(f *pflag.FlagSet) {
+// addReadFlags adds the flags of the commands that read a store.
+func (a *App) addReadFlags(f *pflag.FlagSet) {
 	a.StoreFlags(f)
 	f.BoolVar(&a.noManifest, "without-manifest", false,
 		"use all SSTs, whatever the MANIFEST says")
@@ -162,7 +165,7 @@ func (a *App) OpenStore(dir string, o scan.Options) (*scan.Store, error) {
 	return s, nil
 }
 
-// TellOpened says what is to be known of an opened store.
+// TellOpened prints the warnings and the damage that opening a store has revealed.
 func (a *App) TellOpened(s *scan.Store) {
 	for _, w := range s.Layout.Warnings {
 		if w == s.Layout.MovedWarning() {
@@ -204,7 +207,7 @@ func (a *App) tellStrays(s *scan.Store) {
 // problem is Known, the run then ends with an error, so that nobody takes its output for complete.
 func (a *App) TellDamage(s *scan.Store) {
 	a.sayDropped(s.DroppedTails())
-	for _, p := range a.copyFirst(s.Damage()) {
+	for _, p := range a.withFailingDiskAdvice(s.Damage()) {
 		j := problem.Describe([]problem.Problem{p})[0]
 		key := j.Name + j.Where + j.What
 		if a.told[key] {
@@ -235,30 +238,30 @@ func (a *App) sayDropped(tails []string) {
 	}
 }
 
-// running makes o accept stores on which TiKV runs.
-func (a *App) running(o scan.Options) scan.Options {
+// allowRunning makes o accept stores on which TiKV runs.
+func (a *App) allowRunning(o scan.Options) scan.Options {
 	o.Running = &scan.Running{Disk: a.rescue.Over(a.Disk()), Over: a.Over, Now: a.Now}
 	return o
 }
 
-// readAll reads running stores, too, and continues behind damage.
-func (a *App) readAll() scan.Options {
-	o := a.running(a.ReadOptions()).PastDamage()
+// tolerantOptions returns options that also open a running store, and read on after damage.
+func (a *App) tolerantOptions() scan.Options {
+	o := a.allowRunning(a.ReadOptions()).PastDamage()
 	if a.noManifest {
 		o.IgnoreManifest()
 	}
 	return o
 }
 
-// readRows is readAll without the raft store. Commands that read rows do not need it, so they work
-// even if it is damaged or lost.
-func (a *App) readRows() scan.Options {
-	o := a.readAll()
+// optionsWithoutRaft is tolerantOptions without the raft store. Commands that read rows do not need
+// it, so they work even if it is damaged or lost.
+func (a *App) optionsWithoutRaft() scan.Options {
+	o := a.tolerantOptions()
 	o.NoRaft, o.Overrides.NoRaft = true, true
 	return o
 }
 
-// closeStore names the damage that was met since the store was opened.
+// closeStore reports the damage that was met since the store was opened, and closes it.
 func (a *App) closeStore(s *scan.Store) {
 	a.TellDamage(s)
 	s.Close()

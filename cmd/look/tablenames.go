@@ -53,13 +53,13 @@ func matches(pattern string, t *export.Table) (bool, error) {
 // matchesAny tells whether a value of --table means one of the tables.
 func matchesAny(pattern string, tables []*export.Table) bool {
 	return slices.ContainsFunc(tables, func(t *export.Table) bool {
-		is, _ := matches(pattern, t) // matching checks the form
+		is, _ := matches(pattern, t) // matchingTables checks the form
 		return is
 	})
 }
 
 // splitPatterns splits the values of --table that are lists. A name can have a comma or a space, so
-// a value that means a table as a whole is no list.
+// a value that matches a table without being split is no list.
 func splitPatterns(values []string, tables []*export.Table) (patterns []string) {
 	for _, v := range values {
 		list := console.SplitList(v)
@@ -77,8 +77,8 @@ var errNoTables = &base.Error{Class: base.ErrUsage, Op: "usage",
 	Advice: advice.Say("for all rows by their keys: `dump --at T DIR`; if only the schema is " +
 		"lost: `dump --format sql --schema FILE --at T DIR`")}
 
-// matching returns the tables that the values of --table mean.
-func matching(all []*export.Table, patterns []string) (out []*export.Table, err error) {
+// matchingTables returns the tables that the values of --table mean.
+func matchingTables(all []*export.Table, patterns []string) (out []*export.Table, err error) {
 	patterns = splitPatterns(patterns, all)
 	for _, t := range all {
 		in := len(patterns) == 0 && !plan.SystemDB(t.DB.Name)
@@ -97,23 +97,23 @@ func matching(all []*export.Table, patterns []string) (out []*export.Table, err 
 	case len(all) == 0:
 		return nil, errNoTables
 	case len(out) == 0:
-		return nil, noMatch(patterns)
+		return nil, noMatchError(patterns)
 	}
 	return out, nil
 }
 
-// allMatch refuses values of --table that mean none of the tables.
-func allMatch(tables []*export.Table, patterns []string) error {
+// checkAllPatternsMatch refuses values of --table that mean none of the tables.
+func checkAllPatternsMatch(tables []*export.Table, patterns []string) error {
 	unused := slices.DeleteFunc(splitPatterns(patterns, tables), func(p string) bool {
 		return matchesAny(p, tables)
 	})
 	if len(unused) == 0 {
 		return nil
 	}
-	return noMatch(unused)
+	return noMatchError(unused)
 }
 
-func noMatch(patterns []string) error {
+func noMatchError(patterns []string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage",
 		Reason: strings.TrimSpace("no table matches " + strings.Join(patterns, ", ")),
 		Advice: advice.Say("`tables DIR…` lists them")}

@@ -18,7 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// chunkSize is the least size of the tables in a store whose rows make one file.
+// chunkSize is the least size of the SSTs whose rows make one output file.
 const chunkSize = 64 << 20
 
 func (a *App) tablesCmd() *cobra.Command {
@@ -40,7 +40,7 @@ func (a *App) tablesCmd() *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			others, err := nameless(cmd, patterns)(c, slices.Concat(all, out))
+			others, err := namelessFinder(cmd, patterns)(c, slices.Concat(all, out))
 			return append(out, others...), err
 		}
 		count := a.onTables(cmd, t, patterns, more, false, func(c *export.Cluster,
@@ -54,18 +54,18 @@ func (a *App) tablesCmd() *cobra.Command {
 		return a.withCluster(cmd.Context(), args, allRows, count)
 	})
 	cmd.Flags().StringVar(&at, "at", "", "time `T` to read at; without it, the newest rows")
-	tableFlag(cmd, &patterns)
+	addTableFlags(cmd, &patterns)
 	cmd.Flags().BoolVar(&dropped, "include-dropped", false,
 		"also dropped tables whose rows are still there")
-	schemaFlags(cmd)
-	a.readFlags(cmd.Flags())
+	addSchemaFlags(cmd)
+	a.addReadFlags(cmd.Flags())
 	return cmd
 }
 
-func tableFlag(cmd *cobra.Command, patterns *[]string) {
+func addTableFlags(cmd *cobra.Command, patterns *[]string) {
 	cmd.Flags().StringArrayVar(patterns, "table", nil,
 		"only this `table`, as db.table; * stands for any name")
-	takesList(cmd, "table")
+	markAsList(cmd, "table")
 	cmd.Flags().Uint32("keyspace", 0, "`id` of the only keyspace to read (API V2)")
 }
 
@@ -87,7 +87,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	lower, upper, err := o.bounds(a)
+	lower, upper, err := o.parseBounds(a)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	var wanted func(*cluster.Cluster) []cluster.Span
 	if len(o.tables) > 0 {
 		wanted = func(stores *cluster.Cluster) []cluster.Span {
-			c, tables, _, err := a.schema(cmd, stores, t, o.tables, more)
+			c, tables, _, err := a.selectTables(cmd, stores, t, o.tables, more)
 			if err != nil {
 				return nil // all rows: the schema may be that of a wrong replica
 			}
@@ -117,7 +117,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 		if o.out != "" {
 			done, err := c.Write(cmd.Context(), a.FS, string(o.out), tables, eo)
 			if err == nil {
-				a.Say("%s", written(done, string(o.out)))
+				a.Say("%s", describeWritten(done, string(o.out)))
 				if needs := c.Needs(); needs != "" {
 					a.Warn("%s", needs)
 				}
@@ -135,7 +135,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	return a.withCompared(cmd.Context(), dirs, t, wanted, write)
 }
 
-func written(done []*export.Done, dir string) string {
+func describeWritten(done []*export.Done, dir string) string {
 	var rows int64
 	kept := 0
 	for _, d := range done {
@@ -158,17 +158,17 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 }
 
 // onTables returns a function that reads the schema of a cluster at t, calls do with the tables
-// that match, and says what is missing. exact is that of App.incomplete.
+// that match, and says what is missing. exact is passed to reportIncomplete.
 func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more findTables,
 	exact bool, do func(*export.Cluster, []*export.Table, export.Options) ([]*export.Done, error),
 ) func(*cluster.Cluster) error {
 	return func(stores *cluster.Cluster) error {
 		if t != mvcc.MaxTS {
-			a.readsAt(stores, t)
+			a.announceReadTime(stores, t)
 		}
-		c, tables, unread, err := a.schema(cmd, stores, t, patterns, more)
+		c, tables, unread, err := a.selectTables(cmd, stores, t, patterns, more)
 		if err == nil {
-			err = allMatch(tables, patterns)
+			err = checkAllPatternsMatch(tables, patterns)
 		}
 		if err != nil {
 			return err
@@ -180,7 +180,7 @@ func (a *App) onTables(cmd *cobra.Command, t mvcc.TS, patterns []string, more fi
 		if err != nil {
 			return err
 		}
-		return a.missing(c, tables, done, unread, exact)
+		return a.reportMissing(c, tables, done, unread, exact)
 	}
 }
 
@@ -197,9 +197,9 @@ func openCluster(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (*expor
 	return c, err
 }
 
-// snapshot returns the cluster at t with all its tables: those of its schema, or of --schema.
+// readSchema returns the cluster at t with all its tables: those of its schema, or of --schema.
 // unread are those whose schema does not decode.
-func (a *App) snapshot(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
+func (a *App) readSchema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (c *export.Cluster,
 	all []*export.Table, unread []string, err error) {
 	ids, err := tableIDs(cmd)
 	if err != nil {
@@ -209,7 +209,7 @@ func (a *App) snapshot(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (
 		return nil, nil, nil, err
 	}
 	if hasSchema(cmd) {
-		all, err = a.givenSchema(cmd, c, ids)
+		all, err = a.readGivenSchema(cmd, c, ids)
 	} else {
 		all, unread, err = c.Tables(cmd.Context())
 	}
@@ -219,8 +219,9 @@ func (a *App) snapshot(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS) (
 // findTables returns tables that are not in the schema.
 type findTables func(c *export.Cluster, all []*export.Table) ([]*export.Table, error)
 
-// nameless finds the tables whose schema cannot be read, unless only some tables are wanted.
-func nameless(cmd *cobra.Command, patterns []string) findTables {
+// namelessFinder returns a function that finds the tables whose schema cannot be read. It finds
+// none if --table selects tables.
+func namelessFinder(cmd *cobra.Command, patterns []string) findTables {
 	return func(c *export.Cluster, all []*export.Table) ([]*export.Table, error) {
 		if len(patterns) > 0 {
 			return nil, nil
@@ -229,10 +230,12 @@ func nameless(cmd *cobra.Command, patterns []string) findTables {
 	}
 }
 
-// schema is snapshot with the tables that match. If more is set, these can match, too.
-func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, patterns []string,
+// selectTables is readSchema, but returns only the tables that match the patterns of --table. If
+// more is set, the tables that it finds can match, too.
+func (a *App) selectTables(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS,
+	patterns []string,
 	more findTables) (c *export.Cluster, tables []*export.Table, unread []string, err error) {
-	c, all, unread, err := a.snapshot(cmd, stores, t)
+	c, all, unread, err := a.readSchema(cmd, stores, t)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -259,7 +262,7 @@ func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, pat
 		}
 		all = append(all, others...)
 	}
-	if tables, err = matching(all, patterns); err == nil {
+	if tables, err = matchingTables(all, patterns); err == nil {
 		return c, tables, unread, nil
 	}
 	if d, e := stores.Damage(cmd.Context()); e != nil {
@@ -274,9 +277,10 @@ func (a *App) schema(cmd *cobra.Command, stores *cluster.Cluster, t mvcc.TS, pat
 	return c, nil, unread, err
 }
 
-// missing says what the output of the tables lacks; without tables, that of the keys. Then the exit
-// status is 2. exact is that of App.incomplete.
-func (a *App) missing(c *export.Cluster, tables []*export.Table, done []*export.Done,
+// reportMissing warns of all that the output of tables lacks; if tables is nil, the output of keys.
+// If rows are missing or do not fit the schema, it returns an error with exit status 2. exact is
+// passed to reportIncomplete.
+func (a *App) reportMissing(c *export.Cluster, tables []*export.Table, done []*export.Done,
 	unread []string, exact bool) error {
 	var unfit int64
 	lost := len(unread)
@@ -293,7 +297,7 @@ func (a *App) missing(c *export.Cluster, tables []*export.Table, done []*export.
 		a.Warn("the schema does not decode: %s", u)
 	}
 	in := c.Incomplete(tables)
-	err := a.incomplete(in, exact)
+	err := a.reportIncomplete(in, exact)
 	for _, d := range done {
 		unfit += d.Unfit
 		if d.Missing.Rows > 0 {

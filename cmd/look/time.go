@@ -66,11 +66,12 @@ func (a *App) echoT(t, newest mvcc.TS, known bool) {
 	}
 }
 
-// readsAt says at which time a cluster is read, and fails the run if that is too early.
-func (a *App) readsAt(c *cluster.Cluster, t mvcc.TS) {
+// announceReadTime prints the time at which a cluster is read. It fails the run if that time is too
+// recent for a running store.
+func (a *App) announceReadTime(c *cluster.Cluster, t mvcc.TS) {
 	newest, known := c.Newest()
 	a.echoT(t, newest, known)
-	a.settled(c, t)
+	a.failIfTooRecent(c, t)
 }
 
 // Distance says where t is, seen from the newest commit.

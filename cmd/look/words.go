@@ -30,7 +30,7 @@ func Steps(d *console.Doc, next advice.Text) {
 	}
 }
 
-// share returns "2 of 3 stores" or "all 3 stores"; only if there is just one.
+// share returns "2 of 3 stores" or "all 3 stores". If of is 1, it returns the text only.
 func share(n, of int, only, many string) string {
 	switch {
 	case of == 1:
@@ -52,8 +52,8 @@ func SomeDirs(dirs []string) string {
 	return strings.Join(dirs, ", ")
 }
 
-// counted returns "3 a, 1 b", sorted by name.
-func counted[N int | uint64](m map[string]N) string {
+// formatCounts returns "3 a, 1 b", sorted by name.
+func formatCounts[N int | uint64](m map[string]N) string {
 	var parts []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		parts = append(parts, fmt.Sprintf("%d %s", m[k], k))
@@ -80,11 +80,13 @@ const failuresShown = 2
 // failures gathers the errors of a command that goes on after a directory that it cannot read.
 type failures struct {
 	Failed []failedDir `json:"failed"`
-	first  error
+	// first is the first error. It decides the exit status.
+	first error
 }
 
-// fail notes the error of a directory. If the command has several, it prints the error at once.
-func (a *App) fail(f *failures, dir string, err error, several bool) {
+// recordFailure notes the error of a directory. If the command has several, it prints the error at
+// once.
+func (a *App) recordFailure(f *failures, dir string, err error, several bool) {
 	if several && (len(f.Failed) < failuresShown || a.Verbose) {
 		a.PrintError(err)
 	}
