@@ -51,7 +51,7 @@ func (a *app) applyCmd() *cobra.Command {
 
 // apply carries out the part of one store.
 func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
-	p, forced, err := a.givenPlan(o)
+	p, forced, err := a.readGivenPlan(o)
 	if err != nil {
 		return err
 	}
@@ -59,11 +59,11 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := a.beforeApply(ctx, stores, p); err != nil {
+	if err := a.checkBeforeApply(ctx, stores, p); err != nil {
 		return err
 	}
 	a.warnUnchecked(p, o.plan)
-	screen := a.afterPlan("apply", p.Forced, forced)
+	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
@@ -89,15 +89,16 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	if err == nil && o.out != "" && !o.dryRun {
 		err = commit.WriteJSON(a.FS, o.out, res)
 	}
-	return outcome(a, res, a.refusal(screen, shown, err), func(r *agent.Result) *console.Doc {
-		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
-	})
+	return printOutcome(a, res, a.explainRefusal(screen, shown, err),
+		func(r *agent.Result) *console.Doc {
+			return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
+		})
 }
 
-// givenPlan returns the plan of apply, and the problems of --force. It makes sure that the result
-// can be written.
-func (a *app) givenPlan(o *applyOptions) (p *plan.Plan, forced []string, err error) {
-	if p, err = a.planFile(o.plan); err != nil {
+// readGivenPlan returns the plan of apply, and the problems of --force. It makes sure that the
+// result can be written.
+func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err error) {
+	if p, err = a.readPlanFile(o.plan); err != nil {
 		return nil, nil, err
 	}
 	if o.out != "" {
@@ -109,8 +110,8 @@ func (a *app) givenPlan(o *applyOptions) (p *plan.Plan, forced []string, err err
 	return p, slices.Collect(maps.Keys(force)), err
 }
 
-// planFile reads --plan.
-func (a *app) planFile(path string) (*plan.Plan, error) {
+// readPlanFile reads --plan.
+func (a *app) readPlanFile(path string) (*plan.Plan, error) {
 	if path == "" {
 		return nil, console.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
@@ -133,7 +134,7 @@ func (a *app) releaseCmd() *cobra.Command {
 // release deletes the fence of each data directory in paths. A path of a file names the result of a
 // store on another machine.
 func (a *app) release(ctx context.Context, paths []string, file string, yes bool) error {
-	p, err := a.planFile(file)
+	p, err := a.readPlanFile(file)
 	if err != nil {
 		return err
 	}
@@ -141,7 +142,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	if err != nil {
 		return err
 	}
-	ro := releaseArgs{Plan: send(p, file)}
+	ro := releaseArgs{Plan: newSentPlan(p, file)}
 	var dirs []console.Store
 	results, err := askResults.All(ctx, a.AtAll(stores), ro.Plan, nil)
 	if err != nil {
@@ -192,7 +193,7 @@ func (a *app) release(ctx context.Context, paths []string, file string, yes bool
 	} else if !released {
 		return nil
 	}
-	d := a.afterPlan("release").Transactions(p)
+	d := a.screenAfterPlan("release").Transactions(p)
 	if len(dirs) < len(p.Stores) {
 		d.Title("Release all other stores of the plan before you start TiKV on any. Then:")
 	} else {

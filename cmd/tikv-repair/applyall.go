@@ -18,7 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/commit"
 )
 
-// keepPlan ends a dry run of recover that has -o.
+// keepPlan writes the plan of recover --dry-run to the file of -o.
 func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 	p := r.Plan
 	if r.Loss != nil { // apply need not count the rows again
@@ -28,7 +28,7 @@ func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 	return agent.WritePlan(a.FS, file, p)
 }
 
-// keptPlanDoc follows the preview of that run.
+// keptPlanDoc says how to apply the plan that keepPlan has written.
 func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 	next := advice.Say("`apply --plan %F %D`", file, dirs)
 	for _, dir := range pds {
@@ -40,10 +40,10 @@ func keptPlanDoc(file string, dirs, pds []string) *console.Doc {
 	return d
 }
 
-// applyAll carries out a whole plan as recover does: all stores are fenced before the first one
+// applyAll carries out an entire plan as recover does: all stores are fenced before the first one
 // changes. It leaves the comparison of the replicas, and the fences, to release.
 func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) error {
-	p, forced, err := a.givenPlan(o)
+	p, forced, err := a.readGivenPlan(o)
 	if err = cmp.Or(err, a.OneStore(dirs)); err != nil {
 		return err
 	}
@@ -62,16 +62,16 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	if len(stores) == 0 {
 		return a.applyToPD(ctx, p, o)
 	}
-	if err := a.beforeApply(ctx, stores, p); err != nil {
+	if err := a.checkBeforeApply(ctx, stores, p); err != nil {
 		return err
 	}
 	a.warnUnchecked(p, o.plan)
-	screen := a.afterPlan("apply", p.Forced, forced)
+	screen := a.screenAfterPlan("apply", p.Forced, forced)
 	var shown []problem.JSON
 	to := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pd, DryRun: o.dryRun,
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced}, RaftLost: p.Heals(),
 		Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
-		Step: a.step, Show: func(s *repair.Summary) {
+		Step: a.sayStep, Show: func(s *repair.Summary) {
 			shown = preview.Problems(s)
 			a.ShowDoc(screen.Cluster(s))
 		}}
@@ -81,10 +81,10 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		}
 	}
 	res, err := a.runCluster(ctx, stores, o.pd, to)
-	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, written) {
+	if res != nil && o.out != "" && slices.ContainsFunc(res.Stores, isWritten) {
 		err = cmp.Or(err, a.writeResults(o.out, res.Stores))
 	}
-	return outcome(a, res, a.refusal(screen, shown, err),
+	return printOutcome(a, res, a.explainRefusal(screen, shown, err),
 		func(r *repair.ClusterResult) *console.Doc {
 			return screen.ClusterEnd(r, func() *console.Doc {
 				if p.Busy() <= 1 { // there is no fence
@@ -97,12 +97,12 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 		})
 }
 
-// written tells whether a store has changed, or has begun to.
-func written(r *agent.Result) bool {
+// isWritten tells whether a store has changed, or has begun to.
+func isWritten(r *agent.Result) bool {
 	return r.State == commit.StateDone || r.State == commit.Halted(true)
 }
 
-// writeResults writes the results of several stores, one behind the other.
+// writeResults writes the results of several stores, one after the other.
 func (a *app) writeResults(path string, all []*agent.Result) error {
 	var b bytes.Buffer
 	for _, r := range all {

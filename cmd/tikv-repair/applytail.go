@@ -8,7 +8,7 @@ import (
 )
 
 func (a *app) applyTailCmd() *cobra.Command {
-	var o handOptions
+	var o editOptions
 	var to uint64
 	cmd := console.Command("apply-tail", func(cmd *cobra.Command, args []string) error {
 		stores, err := a.Reach(args)
@@ -26,7 +26,7 @@ func (a *app) applyTailCmd() *cobra.Command {
 		for _, s := range o.sources {
 			ra.From = append(ra.From, s.Name)
 		}
-		return a.hand(cmd, args[0], region.ApplyTail, ra, &o)
+		return a.editRegions(cmd, args[0], region.ApplyTail, ra, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
 	cmd.Flags().Var(new(console.Places), "from",

@@ -49,6 +49,8 @@ func (a *app) discardCmd() *cobra.Command {
 		preview.DiscardEnd)
 }
 
+// backupCmd returns the command undo or discard. run does its work on all directories, after the
+// operator has answered question. end describes the result.
 func (a *app) backupCmd(name, question string,
 	run func(context.Context, []ask.Store, backup.Options) ([]*backup.Backup, error),
 	end func([]preview.Undone) *console.Doc) *cobra.Command {
@@ -62,11 +64,13 @@ func (a *app) backupCmd(name, question string,
 		if o.until != "" && undoneUntil[bo.Until] == "" {
 			return console.Usagef("--until is check, fence or restore, not %q", o.until)
 		}
-		if a.deployed == nil || !a.deployed.whole { // else all of PD is given, or left out
+		if a.deployed == nil || !a.deployed.entireCluster { // else all of PD is given, or left out
 			bo.Reach = func(places []string) []ask.Store {
 				return a.AtAll(a.TryReach(places))
 			}
-			bo.Others = func(recorded []string) []ask.Store { return a.otherStores(args, recorded) }
+			bo.Others = func(recorded []string) []ask.Store {
+				return a.reachOtherStores(args, recorded)
+			}
 		}
 		bo.Confirm = func(chosen []*backup.Backup) (bool, error) {
 			a.sayChosen(chosen)
@@ -75,7 +79,7 @@ func (a *app) backupCmd(name, question string,
 		if o.plan != "" && o.planID != "" {
 			return console.Usagef("--plan and --plan-id exclude each other")
 		} else if o.plan != "" {
-			if bo.Plan, err = a.planFile(o.plan); err != nil {
+			if bo.Plan, err = a.readPlanFile(o.plan); err != nil {
 				return err
 			}
 		}
@@ -110,7 +114,7 @@ func (a *app) backupCmd(name, question string,
 			for _, b := range result.Stores {
 				b.SetNext(s.Next)
 			}
-			stateDoc(d, s)
+			addState(d, s)
 		}
 		if len(dirs) == 1 {
 			return a.OutputDoc(result.Stores[0], d)
@@ -121,15 +125,15 @@ func (a *app) backupCmd(name, question string,
 	return cmd
 }
 
-// otherStores returns the recorded stores whose hosts answer. If the deployment knows the given
-// stores, it also says where the others are now.
-func (a *app) otherStores(given, places []string) []ask.Store {
+// reachOtherStores returns the recorded stores whose hosts answer. If the deployment knows the
+// given stores, it also says where the others are now.
+func (a *app) reachOtherStores(given, places []string) []ask.Store {
 	if t := a.deployed; t != nil && len(t.chosen) == len(given) {
 		known := t.Nodes.Of(deploy.TiKV).Dirs()
 		// The repair has not recorded the stores that it took for lost.
 		same := len(places) > 0 &&
 			!slices.ContainsFunc(places, func(p string) bool { return !slices.Contains(known, p) })
-		places = slices.DeleteFunc(t.left(deploy.TiKV).Dirs(),
+		places = slices.DeleteFunc(t.remaining(deploy.TiKV).Dirs(),
 			func(dir string) bool { return same && !slices.Contains(places, dir) })
 	}
 	return a.AtAll(slices.DeleteFunc(a.TryReach(places), func(s console.Store) bool {

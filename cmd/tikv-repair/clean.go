@@ -27,7 +27,7 @@ func (a *app) cleanCmd() *cobra.Command {
 			return a.Ask("Move these files into the backup?", yes)
 		}
 		res, err := a.cleanAll(cmd.Context(), args, o)
-		return outcome(a, res, err, preview.CleanEnd)
+		return printOutcome(a, res, err, preview.CleanEnd)
 	})
 	f := cmd.Flags()
 	f.BoolVar(&space, "space", false, "delete files that nothing needs, if a disk is full")

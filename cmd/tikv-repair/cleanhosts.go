@@ -19,7 +19,13 @@ import (
 // With remote directories, clean takes two rounds. In the first, each directory is looked at up to
 // the question. In the second, each is cleaned.
 
+// cleanArgs are the arguments of askClean and askSpace.
+//
+// Another host cannot prompt the operator, so with remote directories clean takes two rounds. In
+// the first, Yes is false, and each directory only returns its preview. After the operator has
+// confirmed, the second round cleans.
 type cleanArgs struct {
+	// Seen has the answers of all directories to askSee, if there are several.
 	Seen                     []clean.Seen
 	DryRun, Yes, OnlyDamaged bool
 }
@@ -30,12 +36,12 @@ func cleanOptions(a *look.App, dryRun bool) clean.Options {
 }
 
 var (
-	askSee   = ask.New("clean/see", see)
+	askSee   = ask.New("clean/see", surveyForClean)
 	askClean = ask.New("clean", cleanOne).Checked(ask.NotNil)
 	askSpace = ask.New("clean/space", cleanSpace).Checked(ask.NotNil)
 )
 
-func see(j look.Job, _ context.Context, _ ask.None) (clean.Seen, error) {
+func surveyForClean(j look.Job, _ context.Context, _ ask.None) (clean.Seen, error) {
 	s, err := clean.See(j.FS, j.Dir, cleanOptions(j.App, false))
 	s.Dir = j.Name
 	return s, err
@@ -67,7 +73,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.unlessMixed(ctx, clean.Command, stores,
+	if _, err := a.refuseIfMixed(ctx, clean.Command, stores,
 		func(s backup.State) bool { return s.Next.Suggests(clean.Command) }); err != nil {
 		return nil, err
 	}
@@ -83,7 +89,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 	res := new(clean.Result)
 	round := func() error {
 		*res = clean.Result{State: commit.StateUnchanged}
-		return allOf(ctx, a, askClean, stores, args, func(r *clean.Result) {
+		return askAll(ctx, a, askClean, stores, args, func(r *clean.Result) {
 			res.Dirs = append(res.Dirs, r.Dirs...)
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
@@ -101,7 +107,7 @@ func (a *app) cleanAll(ctx context.Context, dirs []string, o clean.Options) (*cl
 		return nil, err
 	}
 	args.Yes = true
-	return res, partWay(round())
+	return res, markPartial(round())
 }
 
 // cleanSpaceAll is clean.Space for directories on any hosts.
@@ -117,7 +123,7 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 	res := new(clean.SpaceResult)
 	round := func(yes bool) error {
 		*res = clean.SpaceResult{State: commit.StateUnchanged}
-		return allOf(ctx, a, askSpace, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
+		return askAll(ctx, a, askSpace, stores, cleanArgs{Yes: yes}, func(r *clean.SpaceResult) {
 			res.Stores, res.Bytes = append(res.Stores, r.Stores...), res.Bytes+r.Bytes
 			if r.State != commit.StateUnchanged {
 				res.State = r.State
@@ -134,7 +140,7 @@ func (a *app) cleanSpaceAll(ctx context.Context, dirs []string,
 	if err := commit.Ask("clean --space", strings.Join(dirs, ", "), o.Confirm); err != nil {
 		return nil, err
 	}
-	return res, partWay(round(true))
+	return res, markPartial(round(true))
 }
 
 // reachOnce is Reach, but refuses a remote directory that is given twice.
@@ -149,8 +155,9 @@ func (a *app) reachOnce(dirs []string) ([]console.Store, error) {
 	return stores, err
 }
 
-// allOf asks all stores, also if it fails on some.
-func allOf[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
+// askAll asks all stores, even if some fail, and passes each answer to add. It returns the first
+// error.
+func askAll[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
 	stores []console.Store, args cleanArgs, add func(R)) error {
 	var errs []error
 	for _, o := range q.Try(ctx, a.AtAll(stores), args) {
@@ -162,8 +169,9 @@ func allOf[R any](ctx context.Context, a *app, q ask.Question[cleanArgs, R],
 	return a.FirstError(errs)
 }
 
-// partWay gives a link that is cut during a change the class of a change that has stopped half-way.
-func partWay(err error) error {
+// markPartial turns the error of a lost connection into ErrPartial, because the change may have
+// begun.
+func markPartial(err error) error {
 	if !remote.Unreachable(err) {
 		return err
 	}

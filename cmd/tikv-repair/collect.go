@@ -64,8 +64,8 @@ func dirsOrPD(pd *[]string) cobra.PositionalArgs {
 	}
 }
 
-// collected is the JSON form of the result.
-type collected struct {
+// collectResult is the JSON form of the result.
+type collectResult struct {
 	File   string           `json:"file"`
 	Format int              `json:"format"`
 	Stores []collectedStore `json:"stores"`
@@ -148,8 +148,8 @@ func (a *app) collect(cmd *cobra.Command, dirs []string, o *collectOptions) erro
 
 // writeReport writes the report of PD, and those of all stores.
 func (a *app) writeReport(ctx context.Context, stores []console.Store, file string,
-	args collectArgs) (*collected, error) {
-	c := &collected{File: file, Format: plan.ReportFormat, Stores: []collectedStore{},
+	args collectArgs) (*collectResult, error) {
+	c := &collectResult{File: file, Format: plan.ReportFormat, Stores: []collectedStore{},
 		PD: []collectedPD{}}
 	return c, report.WriteFile(a.FS, file, func(w io.Writer) error {
 		for _, p := range args.PD {
@@ -199,7 +199,7 @@ func (a *app) collectArgs(o *collectOptions, evidence *show.PDEvidence) (c colle
 		if err != nil {
 			return c, err
 		}
-		c.Answer = new(send(p, o.answer))
+		c.Answer = new(newSentPlan(p, o.answer))
 	}
 	return c, nil
 }
@@ -222,7 +222,7 @@ func (c collectArgs) options(a *look.App) (ro agent.CollectOptions, err error) {
 	return ro, nil
 }
 
-type storeReported struct {
+type collectAnswer struct {
 	Store   collectedStore
 	Tablets bool
 }
@@ -230,7 +230,7 @@ type storeReported struct {
 var askCollect = ask.NewOutput("collect", collectStore)
 
 // collectStore writes the report of one store.
-func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer) (r storeReported,
+func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer) (r collectAnswer,
 	err error) {
 	a.Known = func(problem.Problem) bool { return true } // the report names all damage
 	o, err := c.options(a.App)
@@ -266,7 +266,7 @@ func collectStore(a look.Job, ctx context.Context, c collectArgs, out io.Writer)
 	return r, err
 }
 
-func (c *collected) doc(answers bool) *console.Doc {
+func (c *collectResult) doc(answers bool) *console.Doc {
 	d := new(console.Doc)
 	for _, p := range c.PD {
 		d.Line("%s: PD of cluster %d, %s, %s", strings.Join(p.Dirs, ", "), p.ClusterID,

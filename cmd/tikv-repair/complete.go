@@ -11,9 +11,9 @@ import (
 // completeValues tells the shell which values some flags can have.
 func completeValues(root *cobra.Command) {
 	values := map[string]cobra.CompletionFunc{
-		"force":    fixed(problem.Names()...),
-		"cf":       fixed("default", "lock", "write", "raft"),
-		"progress": fixed("bar", "plain", "json", "none"),
+		"force":    fixedCompletions(problem.Names()...),
+		"cf":       fixedCompletions("default", "lock", "write", "raft"),
+		"progress": fixedCompletions("bar", "plain", "json", "none"),
 		"plan-id": func(_ *cobra.Command, dirs []string, _ string) ([]cobra.Completion,
 			cobra.ShellCompDirective) {
 			return repairIDs(dirs), cobra.ShellCompDirectiveNoFileComp
@@ -31,7 +31,7 @@ func completeValues(root *cobra.Command) {
 	}
 }
 
-func fixed(values ...string) cobra.CompletionFunc {
+func fixedCompletions(values ...string) cobra.CompletionFunc {
 	return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 }
 

@@ -8,13 +8,13 @@ import (
 )
 
 func (a *app) cutTailCmd() *cobra.Command {
-	var o handOptions
+	var o editOptions
 	var keep bool
 	cmd := console.Command("cut-tail", func(cmd *cobra.Command, args []string) error {
 		if o.all == (len(o.regions) > 0) {
 			return console.Usagef("missing flag: --regions IDS, or --all")
 		}
-		return a.hand(cmd, args[0], region.CutTail,
+		return a.editRegions(cmd, args[0], region.CutTail,
 			region.Args{Regions: o.ids(), KeepHistory: keep}, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions")

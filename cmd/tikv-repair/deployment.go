@@ -23,51 +23,60 @@ import (
 	"github.com/tikv-repair/tikv-repair/tiup"
 )
 
-// deployed is the cluster of --tiup or --kube, as far as this run uses it.
+// deployed is the cluster of --tiup or --kube, as far as this run uses it. A node is one server of
+// that cluster: TiKV, PD, or a client such as TiDB.
+//
+// Before the command runs, selectNodes fills this type: it decides which nodes the command gets,
+// and which are left out, mostly because they are lost. setArguments then turns the nodes into the
+// HOST:DIR arguments and flags that the operator would otherwise type.
 type deployed struct {
 	deploy.Deployment
 	deploy.Topology
-	// out are all nodes that the run leaves out. --without names those that are excluded. Later
-	// commands leave out the implied ones by themselves.
-	out, excluded, implied deploy.Nodes
-	// reasons say why, for the screen.
+	// leftOut are all nodes that the run leaves out; leaveOut adds to them. Of these, excluded are
+	// named by --without. implied are those that setArguments does not add to --without: later
+	// commands leave them out by themselves, or the operator must name them.
+	leftOut, excluded, implied deploy.Nodes
+	// reasons has a line for the screen for each group of nodes that leaveOut has added.
 	reasons []string
-	// last is the newest repair of the cluster. Because of it, the nodes lost are out.
-	last steps.LastRepair
-	lost deploy.Nodes
-	// doubted are the nodes that were lost when this user last looked: see lostNote.
-	doubted deploy.Nodes
-	// gone are the nodes that check goes on without.
+	// lastRepair is the newest repair of the cluster, and lost are the nodes that are left out
+	// because of it. leaveOutLostEarlier sets both, and also notedLost and tried.
+	lastRepair steps.LastRepair
+	lost       deploy.Nodes
+	// notedLost are the nodes that the lostNote in this user's cache calls lost.
+	notedLost deploy.Nodes
+	// gone are the silent or empty nodes that check goes on without. leaveOutGone sets them.
 	gone look.Gone
 	// tried are the nodes that the run has tried to reach.
 	tried deploy.Nodes
-	// records: the run is a repair, and tells the commands afterRepair which nodes are out.
-	records bool
-	// whole: there are no arguments. Otherwise chosen are the nodes that they name.
-	whole  bool
-	chosen deploy.Nodes
-	// given are the nodes for the arguments of the command, and members those for its --pd. others
-	// are its arguments that name no node.
+	// recordsLeftOut is true for recover and reset. They record the nodes that they leave out, so
+	// that the commands in afterRepair need no --without.
+	recordsLeftOut bool
+	// entireCluster is true if the command has no arguments. Otherwise chosen are the nodes that
+	// the arguments name.
+	entireCluster bool
+	chosen        deploy.Nodes
+	// given are the nodes that become the arguments of the command, and members those for its --pd.
+	// otherArgs are its arguments that name no node.
 	given, members deploy.Nodes
-	others         []string
-	// livePD is what a running PD has answered: see summaryOfPD.
+	otherArgs      []string
+	// livePD caches the answer of askRunningPD; nil before its first call.
 	livePD *pdstate.Summary
 }
 
 // scope returns the part of the cluster that the run is about.
 func (t *deployed) scope() deploy.Scope {
-	return deploy.Scope{Nodes: slices.Concat(t.given, t.members), Out: t.out, Named: t.chosen,
-		Whole: t.allStores()}
+	return deploy.Scope{Nodes: slices.Concat(t.given, t.members), Out: t.leftOut, Named: t.chosen,
+		Whole: t.hasAllStores()}
 }
 
-// left returns the nodes of these roles that are not left out.
-func (t *deployed) left(roles ...deploy.Role) deploy.Nodes {
-	return t.Nodes.Of(roles...).Without(t.out)
+// remaining returns the nodes of these roles that are not left out.
+func (t *deployed) remaining(roles ...deploy.Role) deploy.Nodes {
+	return t.Nodes.Of(roles...).Without(t.leftOut)
 }
 
-// allStores tells whether the run has all stores that are left.
-func (t *deployed) allStores() bool {
-	return t.whole || len(t.left(deploy.TiKV).Without(t.chosen)) == 0
+// hasAllStores tells whether the run has all stores that are left.
+func (t *deployed) hasAllStores() bool {
+	return t.entireCluster || len(t.remaining(deploy.TiKV).Without(t.chosen)) == 0
 }
 
 var (
@@ -76,7 +85,7 @@ var (
 	// pdAsFlag are the commands that get them with --pd.
 	pdAsFlag = []string{"recover", "reset", "collect", "apply"}
 	// pdIfStopped are the commands that can do without PD, and get the members that are stopped.
-	// Some read them only with this flag.
+	// If the value is not empty, the command reads PD only with the flag of that name.
 	pdIfStopped = map[string]string{"compare": "", "mend": "", "check": "for", "inspect": "space"}
 	// flagsWithDir take a data directory, and no name of a node.
 	flagsWithDir = []string{"--pd", "--other-store", "--from"}
@@ -90,8 +99,8 @@ func addDeploymentFlags(f *pflag.FlagSet) {
 	f.Var(new(console.List), "without", "leave these hosts, `nodes` or pods out")
 }
 
-// withDeployment lets a command take its directories from a deployment.
-func (a *app) withDeployment(cmd *cobra.Command) {
+// addDeploymentSupport lets a command take its directories from a deployment.
+func (a *app) addDeploymentSupport(cmd *cobra.Command) {
 	check, run := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch on, has := console.NamesDeployment(cmd), cmd.Flags().Changed; {
@@ -118,7 +127,7 @@ func (a *app) withDeployment(cmd *cobra.Command) {
 		})
 		a.remindOfHold(cmd)
 		switch t, class := a.deployed, console.ClassOf(err); {
-		case t == nil || !t.whole && t.chosen == nil:
+		case t == nil || !t.entireCluster && t.chosen == nil:
 		case errors.Is(class, base.ErrInUse) && !errors.Is(err, base.ErrOtherRun):
 			return advise(err, t.AdviseStop(t.scope()))
 		case errors.Is(class, base.ErrNotStore):
@@ -167,7 +176,7 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	if err != nil {
 		return err
 	}
-	if step := os.Getenv(scriptStep); step != "" && a.deployed.stops() {
+	if step := os.Getenv(scriptStep); step != "" && a.deployed.stopsServers() {
 		return a.runScriptStep(cmd.Context(), step)
 	}
 	dirs, err := a.setArguments(cmd)
@@ -180,20 +189,20 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 // selectNodes sets a.deployed. Except for status, all nodes of the command have then answered.
 func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string) (err error) {
 	t := &deployed{Deployment: d, Topology: d.Topology(),
-		records: cmd.Name() == "recover" || cmd.Name() == "reset"}
+		recordsLeftOut: cmd.Name() == "recover" || cmd.Name() == "reset"}
 	a.deployed, a.Hosts.Route, a.Hosts.Shorten = t, t.route, t.shorten
 	if args, err = t.argsAfterHold(cmd, args); err != nil {
 		return err
 	}
-	t.whole = len(args) == 0
-	for _, name := range *list(cmd, "without") {
+	t.entireCluster = len(args) == 0
+	for _, name := range *listFlag(cmd, "without") {
 		if len(t.Nodes.Named(name)) == 0 {
-			return t.unknown(name)
+			return t.unknownNodeError(name)
 		}
 	}
-	t.excluded = t.leave(t.Nodes.Named(*list(cmd, "without")...), "--without")
-	lostHosts := t.takeFailed(list(cmd, "failed-stores"))
-	if t.others, err = t.choose(args); err != nil {
+	t.excluded = t.leaveOut(t.Nodes.Named(*listFlag(cmd, "without")...), "--without")
+	lostHosts := t.leaveOutFailed(listFlag(cmd, "failed-stores"))
+	if t.otherArgs, err = t.choose(args); err != nil {
 		return err
 	}
 	if cmd.Name() == "resume" && t.isEnding() { // it needs no directory
@@ -208,49 +217,50 @@ func (a *app) selectNodes(cmd *cobra.Command, d deploy.Deployment, args []string
 	if err := a.reachNodes(cmd, slices.Concat(nodes, members), lostHosts); err != nil {
 		return err
 	}
-	t.given, t.members = nodes.Without(t.out), members.Without(t.out)
+	t.given, t.members = nodes.Without(t.leftOut), members.Without(t.leftOut)
 	return nil
 }
 
 // setArguments returns the directories of a command, and sets the flags that name nodes.
 func (a *app) setArguments(cmd *cobra.Command) (dirs []string, err error) {
 	t := a.deployed
-	if named := t.out.Without(t.implied); len(named) > 0 {
-		*list(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
+	if named := t.leftOut.Without(t.implied); len(named) > 0 {
+		*listFlag(cmd, "without"), cmd.Flag("without").Changed = t.names(named), true
 	}
-	a.Nodes = look.Nodes{Stores: t.left(deploy.TiKV).Dirs(), PDs: t.left(deploy.PD).Dirs(),
+	a.Nodes = look.Nodes{Stores: t.remaining(deploy.TiKV).Dirs(),
+		PDs: t.remaining(deploy.PD).Dirs(),
 		IDs: map[string]string{}, Gone: t.gone, Excluded: len(t.excluded.Of(deploy.TiKV)) > 0}
-	for _, n := range t.left(deploy.TiKV) {
+	for _, n := range t.remaining(deploy.TiKV) {
 		a.Nodes.IDs[n.Data.String()] = n.ID()
 	}
-	if cmd.Name() == "check" && t.stops() {
+	if cmd.Name() == "check" && t.stopsServers() {
 		a.Nodes.Live = a.describeLive(cmd.Context())
 	}
 	if err := a.setPD(cmd, t.members); err != nil {
 		return nil, err
 	}
 	if cmd.Name() == "recover" && !cmd.Flags().Changed("pd") {
-		err = a.failedWithoutPD(cmd, t.given)
+		err = a.resolveFailedWithoutPD(cmd, t.given)
 	} else {
 		a.useAddressesOfPD(cmd)
 	}
-	if t.records && !isSet(cmd, "dry-run") && len(t.out) > 0 {
-		a.writeNote(steps.LastRepair{LostNodes: t.out.IDs()})
+	if t.recordsLeftOut && !isSet(cmd, "dry-run") && len(t.leftOut) > 0 {
+		a.writeNote(steps.LastRepair{LostNodes: t.leftOut.IDs()})
 	}
-	return append(t.given.Dirs(), t.others...), err
+	return append(t.given.Dirs(), t.otherArgs...), err
 }
 
 // nodesOf returns the nodes for the arguments of a command, and those that it needs for --pd.
 func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	name := cmd.Name()
 	nodes = t.chosen
-	if t.whole {
-		nodes = t.left(deploy.TiKV)
+	if t.entireCluster {
+		nodes = t.remaining(deploy.TiKV)
 		// --space and --checksums are about the stores, and PD may run.
 		if name == "resume" && !t.State().HasStarted(deploy.PD) ||
 			slices.Contains(pdAsArgument, name) && !isSet(cmd, "space") &&
 				!isSet(cmd, "checksums") {
-			nodes = t.left(deploy.TiKV, deploy.PD)
+			nodes = t.remaining(deploy.TiKV, deploy.PD)
 		}
 	}
 	if !slices.Contains(pdAsFlag, name) {
@@ -259,8 +269,8 @@ func (t *deployed) nodesOf(cmd *cobra.Command) (nodes, members deploy.Nodes) {
 	members, nodes = nodes.Of(deploy.PD), nodes.Of(deploy.TiKV)
 	// apply changes some stores without PD.
 	if len(members) == 0 && !cmd.Flags().Changed("pd") && !cmd.Flags().Changed("answer") &&
-		(t.whole || name != "apply") {
-		members = t.left(deploy.PD)
+		(t.entireCluster || name != "apply") {
+		members = t.remaining(deploy.PD)
 	}
 	return nodes, members
 }
@@ -270,7 +280,7 @@ func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
 	with, optional := pdIfStopped[cmd.Name()]
 	optional = optional && !cmd.Flags().Changed("pd") && (with == "" || cmd.Flags().Changed(with))
 	if optional {
-		members = a.deployed.left(deploy.PD)
+		members = a.deployed.remaining(deploy.PD)
 	}
 	known := a.askMembers(cmd.Context(), members)
 	if optional {
@@ -297,8 +307,8 @@ func (a *app) setPD(cmd *cobra.Command, members deploy.Nodes) error {
 	return nil
 }
 
-// list returns the value of a flag; an empty one if the command has no such flag.
-func list(cmd *cobra.Command, flag string) *console.List {
+// listFlag returns the value of a flag; an empty one if the command has no such flag.
+func listFlag(cmd *cobra.Command, flag string) *console.List {
 	if f := cmd.Flag(flag); f != nil {
 		return f.Value.(*console.List)
 	}
@@ -309,7 +319,7 @@ func isSet(cmd *cobra.Command, flag string) bool {
 	return cmd.Flag(flag) != nil && cmd.Flag(flag).Value.String() == "true"
 }
 
-func (t *deployed) unknown(name string) error {
+func (t *deployed) unknownNodeError(name string) error {
 	return &base.Error{Class: base.ErrUsage, Op: "usage",
 		Reason: fmt.Sprintf("cluster %s has no node %s", t.Name, name),
 		Advice: advice.Words("name a host, or one of " + strings.Join(t.Nodes.Of(deploy.TiKV,
@@ -325,7 +335,7 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 		}
 		if len(named) == 0 && !strings.Contains(arg, "/") {
 			if there, _ := base.Exists(base.NewOS(), arg); !there {
-				return nil, t.unknown(arg)
+				return nil, t.unknownNodeError(arg)
 			}
 		}
 		t.chosen = append(t.chosen, named.Without(t.chosen)...)
@@ -336,12 +346,13 @@ func (t *deployed) choose(args []string) (others []string, err error) {
 	return others, nil
 }
 
-// shorten takes the directories out of a suggested command, if the deployment means the same.
+// shorten takes the directories out of a suggested command, if --tiup or --kube alone selects the
+// same nodes. It then also drops --pd-url, and a --without that the repair records.
 func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 	var short []advice.Arg
-	missing := t.left(deploy.TiKV)
+	missing := t.remaining(deploy.TiKV)
 	for _, arg := range command {
-		named := t.left(deploy.TiKV, deploy.PD).Named(arg.Text)
+		named := t.remaining(deploy.TiKV, deploy.PD).Named(arg.Text)
 		switch {
 		case arg.Kind == advice.Dir && len(named) > 0:
 			missing = missing.Without(named)
@@ -358,13 +369,13 @@ func (t *deployed) shorten(command []advice.Arg) []advice.Arg {
 		}
 	}
 	// resume finds held servers itself.
-	if len(missing) > 0 && (command[0].Text != "resume" || !t.holds()) {
+	if len(missing) > 0 && (command[0].Text != "resume" || !t.isHolding()) {
 		return t.withPodNames(command)
 	}
 	if i := slices.Index(short, advice.Arg{Text: "--pd-url"}); i >= 0 {
 		short = slices.Delete(short, i, i+2)
 	}
-	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.records &&
+	if i := slices.Index(short, advice.Arg{Text: "--without"}); i >= 0 && t.recordsLeftOut &&
 		slices.Contains(afterRepair, short[0].Text) {
 		return slices.Delete(short, i, i+2)
 	}
@@ -384,10 +395,11 @@ func (t *deployed) withPodNames(command []advice.Arg) []advice.Arg {
 	return command
 }
 
-// toStart returns the clients of these roles that may start. A Pump or a Drainer that a scale-in
-// has taken offline would come back. TiFlash has to run until PD has moved its replicas away.
-func (t *deployed) toStart(roles ...deploy.Role) deploy.Nodes {
-	return t.left(roles...).Where(func(n deploy.Node) bool {
+// clientsToStart returns the clients of these roles that may start. A Pump or a Drainer that a
+// scale-in has taken offline would come back. TiFlash has to run until PD has moved its replicas
+// away.
+func (t *deployed) clientsToStart(roles ...deploy.Role) deploy.Nodes {
+	return t.remaining(roles...).Where(func(n deploy.Node) bool {
 		return !n.New && (!n.Offline || n.Role == deploy.TiFlash)
 	})
 }
@@ -400,6 +412,7 @@ type withNext struct {
 
 func (e withNext) Unwrap() []error { return []error{e.first, e.error} }
 
+// advise returns err with next as its next step. The text and the class stay the same.
 func advise(err error, next advice.Text) error {
 	return withNext{err, &base.Error{Class: console.ClassOf(err), Advice: next}}
 }

@@ -22,9 +22,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// takeFailed leaves out the stores that --failed-stores names as nodes, and gives them the
-// addresses that PD knows. It returns the hosts that are named as a whole.
-func (t *deployed) takeFailed(failed *console.List) (hosts []string) {
+// This file interprets --failed-stores under --tiup and --kube. The operator may name a lost store
+// by node, host or store id. The run needs its node, to leave it out. The planner needs its id, or
+// the address by which PD knows it.
+
+// leaveOutFailed leaves out the stores that --failed-stores names by node or host. In failed, it
+// replaces these names by the advertised addresses. It returns the names that were hosts.
+func (t *deployed) leaveOutFailed(failed *console.List) (hosts []string) {
 	var names []string
 	var lost deploy.Nodes
 	for _, name := range *failed {
@@ -42,21 +46,23 @@ func (t *deployed) takeFailed(failed *console.List) (hosts []string) {
 		}
 	}
 	*failed = names
-	t.leave(lost, "--failed-stores")
+	t.leaveOut(lost, "--failed-stores")
 	return hosts
 }
 
-// takeFailedIDs leaves out the stores that --failed-stores names by their ids. PD knows their
-// addresses. Otherwise a store tells its own id, and those that cannot are lost if as many ids
-// remain. A wrong guess does no harm: the planner refuses if the regions list a store that is
-// neither given nor named.
-func (a *app) takeFailedIDs(cmd *cobra.Command) {
+// leaveOutFailedIDs leaves out the nodes of the stores that --failed-stores names by id. It finds
+// the node of an id in three ways, in this order. PD knows the address of the store. A node tells
+// its own store id. Or as many nodes are empty or unreachable as ids remain.
+//
+// A wrong guess does no harm: the planner refuses if the regions list a store that is neither given
+// nor named.
+func (a *app) leaveOutFailedIDs(cmd *cobra.Command) {
 	t, ctx := a.deployed, cmd.Context()
 	var ids []uint64
-	for _, name := range *list(cmd, "failed-stores") {
+	for _, name := range *listFlag(cmd, "failed-stores") {
 		id, err := strconv.ParseUint(name, 10, 64)
 		if err == nil && !slices.Contains(ids, id) &&
-			!(len(t.lost) > 0 && slices.Contains(t.last.FailedStores, id)) {
+			!(len(t.lost) > 0 && slices.Contains(t.lastRepair.FailedStores, id)) {
 			ids = append(ids, id)
 		}
 	}
@@ -70,7 +76,7 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 			ids, lost, found = slices.Delete(ids, i, i+1), append(lost, nodes...), append(found, id)
 		}
 	}
-	pd := a.summaryOfPD(ctx)
+	pd := a.readPDSummary(ctx)
 	for _, s := range pd.Stores {
 		// Another store may have the address of a tombstone now.
 		if s.State == pdstate.StoreTombstone || !slices.Contains(ids, s.ID) {
@@ -79,7 +85,7 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 		nodes := t.Nodes.Of(deploy.TiKV).Where(
 			func(n deploy.Node) bool { return n.IsStore(s) })
 		// A node that has replicas under another id stays: it may have the last copy of a row.
-		seen := a.probe(ctx, nodes.Without(t.out), true)
+		seen := a.probe(ctx, nodes.Without(t.leftOut), true)
 		hasOtherStore := func(n deploy.Node) bool {
 			return seen[n].ReplicasOf == pd.ClusterID && seen[n].Store != s.ID
 		}
@@ -89,7 +95,7 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 			take(s.ID, nodes...)
 		}
 	}
-	if rest := t.left(deploy.TiKV).Without(lost); len(ids) > 0 {
+	if rest := t.remaining(deploy.TiKV).Without(lost); len(ids) > 0 {
 		seen := a.probe(ctx, rest, true)
 		for _, n := range rest {
 			take(seen[n].Store, n)
@@ -100,17 +106,17 @@ func (a *app) takeFailedIDs(cmd *cobra.Command) {
 		}
 	}
 	slices.Sort(found)
-	t.leave(lost, "--failed-stores: "+text.Stores(found))
+	t.leaveOut(lost, "--failed-stores: "+text.Stores(found))
 }
 
-// summaryOfPD returns what the members of PD know; it is empty if none can tell. The command
+// readPDSummary returns what the members of PD know; it is empty if none can tell. The command
 // reports the errors of the members that it needs.
-func (a *app) summaryOfPD(ctx context.Context) pdstate.Summary {
+func (a *app) readPDSummary(ctx context.Context) pdstate.Summary {
 	if live := a.askRunningPD(ctx); live.ClusterID != 0 {
 		return *live
 	}
 	var members []*show.PDMember
-	for _, s := range a.TryReach(a.deployed.left(deploy.PD).Dirs()) {
+	for _, s := range a.TryReach(a.deployed.remaining(deploy.PD).Dirs()) {
 		if s.Err != nil {
 			continue
 		}
@@ -140,7 +146,7 @@ func (a *app) askRunningPD(ctx context.Context) *pdstate.Summary {
 	if 2*len(running) <= len(t.Nodes.Of(deploy.PD)) {
 		return t.livePD
 	}
-	running = append(running.Without(t.out), running...)
+	running = append(running.Without(t.leftOut), running...)
 	live, err := deploy.AskRunningPD(ctx, a.FS, t.Deployment, running[0])
 	if err != nil {
 		a.Warn("%s runs, and does not answer: %v", running[0].ID(), err)
@@ -163,12 +169,12 @@ func addressIn(known []pdstate.Store, n deploy.Node) string {
 
 // useAddressesOfPD gives the nodes in --failed-stores the addresses by which PD knows them.
 func (a *app) useAddressesOfPD(cmd *cobra.Command) {
-	failed := *list(cmd, "failed-stores")
+	failed := *listFlag(cmd, "failed-stores")
 	lost := a.deployed.Nodes.Of(deploy.TiKV).Named(failed...)
 	if len(lost) == 0 {
 		return
 	}
-	known := a.summaryOfPD(cmd.Context()).Stores
+	known := a.readPDSummary(cmd.Context()).Stores
 	for _, n := range lost {
 		if i := slices.Index(failed, n.Advertised); i >= 0 {
 			failed[i] = addressIn(known, n)
@@ -176,13 +182,14 @@ func (a *app) useAddressesOfPD(cmd *cobra.Command) {
 	}
 }
 
-// stillFailed returns the stores that a repair has given up, if TiKV has not run since. The next
-// repair must name them again, because resume tells PD only of those in the newest plan.
-func (t *deployed) stillFailed() []uint64 {
-	if t == nil || !t.last.InPlace || len(t.givenUp(t.last).Of(deploy.TiKV).Without(t.out)) > 0 {
+// stillFailedStores returns the stores that a repair has given up, if TiKV has not run since. The
+// next repair must name them again, because resume tells PD only of those in the newest plan.
+func (t *deployed) stillFailedStores() []uint64 {
+	if t == nil || !t.lastRepair.InPlace ||
+		len(t.nodesLostAt(t.lastRepair).Of(deploy.TiKV).Without(t.leftOut)) > 0 {
 		return nil
 	}
-	return t.last.FailedStores
+	return t.lastRepair.FailedStores
 }
 
 func addIDs(to *console.List, ids []uint64) {
@@ -191,21 +198,23 @@ func addIDs(to *console.List, ids []uint64) {
 	}
 }
 
-// failedWithoutPD replaces the addresses in --failed-stores by ids, which only PD would know. If
-// all other stores of the topology are here, the lost ones are those that the regions list besides.
-// If the numbers do not fit, the planner names the stores that nobody has named.
-func (a *app) failedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
-	t, failed, tiflash := a.deployed, list(cmd, "failed-stores"), list(cmd, "tiflash-stores")
+// resolveFailedWithoutPD replaces the addresses in --failed-stores by store ids, without PD's help.
+// here are the surviving nodes. If they are all other stores of the topology, then each further
+// store that their regions list must be a lost one. If there are more such stores than lost nodes,
+// it adds no id, and the planner reports them as missing.
+func (a *app) resolveFailedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
+	t, failed, tiflash := a.deployed, listFlag(cmd, "failed-stores"),
+		listFlag(cmd, "tiflash-stores")
 	lost := t.Nodes.Of(deploy.TiKV).Named(*failed...)
 	*failed = slices.DeleteFunc(*failed, func(s string) bool { return len(lost.Named(s)) > 0 })
-	if t.last.InPlace { // the regions no longer list the stores that it has given up
-		lost = lost.Without(t.givenUp(t.last))
+	if t.lastRepair.InPlace { // the regions no longer list the stores that it has given up
+		lost = lost.Without(t.nodesLostAt(t.lastRepair))
 	}
 	if len(*failed) > 0 || len(lost) == 0 ||
 		len(t.Nodes.Of(deploy.TiKV).Without(slices.Concat(lost, here, t.implied))) > 0 {
 		return nil
 	}
-	voters, learners, err := a.missingStores(cmd, here)
+	voters, learners, err := a.findMissingStores(cmd, here)
 	if err != nil {
 		return err
 	}
@@ -225,9 +234,9 @@ func (a *app) failedWithoutPD(cmd *cobra.Command, here deploy.Nodes) error {
 	return nil
 }
 
-// missingStores returns the stores that the regions of some nodes list, and that are not among the
-// nodes. Both lists are empty if a node does not know its own id.
-func (a *app) missingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters, learners []uint64,
+// findMissingStores returns the stores that the regions of some nodes list, and that are not among
+// the nodes. Both lists are empty if a node does not know its own id.
+func (a *app) findMissingStores(cmd *cobra.Command, nodes deploy.Nodes) (voters, learners []uint64,
 	err error) {
 	stores, err := a.Reach(nodes.Dirs())
 	if err != nil {

@@ -21,19 +21,19 @@ import (
 // Some deployments stop the servers of a repair themselves, and hold them until resume: see
 // deploy.State. This file begins and ends such a hold.
 
-// stops tells whether the run has such a deployment.
-func (t *deployed) stops() bool { return t != nil && t.State().Stops }
+// stopsServers tells whether the run has a deployment that stops its servers itself. t may be nil.
+func (t *deployed) stopsServers() bool { return t != nil && t.State().Stops }
 
-// holds tells whether the run has a deployment that holds servers.
-func (t *deployed) holds() bool { return t.stops() && t.State().Holds }
+// isHolding tells whether such a deployment keeps servers stopped now. t may be nil.
+func (t *deployed) isHolding() bool { return t.stopsServers() && t.State().Holds }
 
 // command returns a command for the deployment, without other arguments.
 func (t *deployed) command(name string) advice.Text {
 	return advice.Text{{Command: append([]advice.Arg{{Text: name}}, t.Flag.Args()...)}}
 }
 
-// writes tells whether a command changes files that a server has open.
-func writes(cmd *cobra.Command) bool {
+// changesServerFiles tells whether a command changes files that a server has open.
+func changesServerFiles(cmd *cobra.Command) bool {
 	return cmd.Flag("yes") != nil && !isSet(cmd, "dry-run") && !isSet(cmd, "space") &&
 		cmd.Name() != "resume" && cmd.Name() != "discard"
 }
@@ -41,7 +41,7 @@ func writes(cmd *cobra.Command) bool {
 // selectAndStop selects the nodes of a command, and stops their servers if it needs that. It
 // reaches them before it stops any, so that a forgotten lost node costs no outage.
 func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []string) error {
-	failed := slices.Clone(*list(cmd, "failed-stores"))
+	failed := slices.Clone(*listFlag(cmd, "failed-stores"))
 	if err := a.selectNodes(cmd, d, args); err != nil {
 		return err
 	}
@@ -50,7 +50,8 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 		return err
 	}
 	scope := a.deployed.scope()
-	if state := d.State(); state.Holds && !a.deployed.records { // its --without is for this run
+	// Its --without is for this run.
+	if state := d.State(); state.Holds && !a.deployed.recordsLeftOut {
 		scope.Out = state.Scope.Out
 	}
 	stop, err := d.Stop(cmd.Context(), scope)
@@ -74,7 +75,7 @@ func (a *app) selectAndStop(cmd *cobra.Command, d deploy.Deployment, args []stri
 		return err
 	}
 	// The stopped servers are reached in another way, and tell more.
-	*list(cmd, "failed-stores") = failed
+	*listFlag(cmd, "failed-stores") = failed
 	return a.selectNodes(cmd, d, args)
 }
 
@@ -85,9 +86,10 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 	state := t.State()
 	switch name := cmd.Name(); {
 	case !state.Stops:
-		return writes(cmd), nil
+		return changesServerFiles(cmd), nil
 	case name == "resume":
-		if !t.whole || isSet(cmd, "dry-run") || state.HasStarted(deploy.PD) || state.Finishing {
+		if !t.entireCluster || isSet(cmd, "dry-run") || state.HasStarted(deploy.PD) ||
+			state.Finishing {
 			return false, nil
 		}
 		// PD may need a revival. Without a reason for that, resume stops nothing that serves.
@@ -111,16 +113,16 @@ func (a *app) needsStop(cmd *cobra.Command) (bool, error) {
 	case name == "release": // it only takes the fences away
 		return false, nil
 	}
-	return writes(cmd), nil
+	return changesServerFiles(cmd), nil
 }
 
 // checkValues finds the mistakes in a command line that need no store. The command itself would
 // find them only after its servers have stopped.
 func (t *deployed) checkValues(cmd *cobra.Command) error {
-	for _, name := range *list(cmd, "failed-stores") {
+	for _, name := range *listFlag(cmd, "failed-stores") {
 		if _, err := strconv.ParseUint(name, 10, 64); err != nil &&
 			!strings.ContainsAny(name, ".:") {
-			return t.unknown(name)
+			return t.unknownNodeError(name)
 		}
 	}
 	if f := cmd.Flag("to-ts"); f != nil {
@@ -165,13 +167,13 @@ func (a *app) confirm(command, question string, yes bool) error {
 // remindOfHold says that servers stay stopped, unless the result of the command does.
 func (a *app) remindOfHold(cmd *cobra.Command) {
 	t := a.deployed
-	if t.holds() && writes(cmd) && !a.ResultSays(advice.Program+" resume") {
+	if t.isHolding() && changesServerFiles(cmd) && !a.ResultSays(advice.Program+" resume") {
 		a.Say("the servers stay stopped until you type: %s", t.command("resume"))
 	}
 }
 
-// argsAfterHold returns the arguments of a command. While only some servers are held, the commands
-// about a repair mean these.
+// argsAfterHold returns the arguments of a command. While only some servers are held, resume gets
+// the held nodes as its arguments. So do status, undo and discard, if they have none.
 func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, error) {
 	state := t.State()
 	switch name := cmd.Name(); {
@@ -188,24 +190,24 @@ func (t *deployed) argsAfterHold(cmd *cobra.Command, args []string) ([]string, e
 	return args, nil
 }
 
-// leaveOutOfHold leaves out the nodes that the command which has stopped the servers has left out.
-// A new repair has to name them again.
+// leaveOutOfHold leaves out the same nodes as the command that began the hold. It does nothing for
+// check, recover and reset: for a new repair, the operator has to name these nodes again.
 func (t *deployed) leaveOutOfHold(cmd *cobra.Command) {
-	if !t.records && cmd.Name() != "check" {
+	if !t.recordsLeftOut && cmd.Name() != "check" {
 		out := t.State().Scope.Out
 		if len(t.chosen.Without(out)) == 0 { // the command is about these
 			out = out.Without(t.chosen)
 		}
-		t.implied = append(t.implied, t.leave(out, "no part of the repair")...)
+		t.implied = append(t.implied, t.leaveOut(out, "no part of the repair")...)
 	}
 }
 
 // withHold returns the state of a repair, with the next step for servers that are held.
 func (t *deployed) withHold(s backup.State) backup.State {
-	if t.stops() && !t.holds() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
+	if t.stopsServers() && !t.isHolding() && s.Phase == backup.Untouched && len(s.NotReached) > 0 {
 		s.Next = t.command("check") // no repair has begun, so the missing stores hide none
 	}
-	if !t.holds() || s.Mixed() || len(s.Busy) > 0 {
+	if !t.isHolding() || s.Mixed() || len(s.Busy) > 0 {
 		return s
 	}
 	state, resume := t.State(), t.command("resume")
@@ -237,7 +239,7 @@ func (a *app) describeLive(ctx context.Context) *look.Live {
 	state := t.State()
 	live := &look.Live{Running: state.Running.Dirs(), Holds: state.Holds, HasMoved: t.HasMoved,
 		Curl: t.Curl(t.firstMember()), Outside: state.Outside}
-	if !t.whole {
+	if !t.entireCluster {
 		return live
 	}
 	// The files of a running PD cannot be read.
@@ -271,13 +273,13 @@ func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, er
 		res.ClusterID, res.Left = done.ClusterID, done.Left
 		t.spellRequests(res)
 		title = "TiKV serves. resume now makes these changes:"
-		tidb := t.toStart(deploy.EarlyClients...).Among(state.Held)
-		late := t.toStart(deploy.LateClients...).Among(state.Held)
+		tidb := t.clientsToStart(deploy.EarlyClients...).Among(state.Held)
+		late := t.clientsToStart(deploy.LateClients...).Among(state.Held)
 		switch {
 		case len(tidb) > 0:
 			title = "Keep applications from connecting to TiDB. resume now makes these changes:"
 			if len(late) > 0 {
-				change, res.Left = t.Start(tidb), append(res.Left, t.leftOfClients()...)
+				change, res.Left = t.Start(tidb), append(res.Left, t.remainingClientSteps()...)
 			}
 		case len(late) > 0:
 			a.SpellSteps(res.Left)
@@ -304,6 +306,7 @@ func (a *app) endHold(ctx context.Context, dryRun, yes bool) (*resume.Result, er
 // command: "stop" ends recover when the servers have stopped, and "pd" lets resume start only PD.
 const scriptStep = "TIKV_REPAIR_SCRIPT_STEP"
 
+// runScriptStep runs instead of the command if the variable scriptStep is set.
 func (a *app) runScriptStep(ctx context.Context, step string) error {
 	t := a.deployed
 	if step != "pd" {
@@ -312,5 +315,5 @@ func (a *app) runScriptStep(ctx context.Context, step string) error {
 	if err := a.newDeployedPD(ctx).giveUp(ctx); err != nil {
 		return err
 	}
-	return t.Start(t.left(deploy.OfPD...)).Run(ctx)
+	return t.Start(t.remaining(deploy.OfPD...)).Run(ctx)
 }

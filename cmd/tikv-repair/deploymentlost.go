@@ -26,18 +26,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// reachNodes starts the far ends of nodes, and decides which nodes are left out. A node may fail to
-// answer only if the operator, now or at the last repair, has said that it is lost; but see
-// leaveGone. lostHosts are those that --failed-stores names as a whole.
+// This file decides which nodes of --tiup or --kube a command leaves out, before the command runs.
+// A node is silent if its host does not answer, and empty if its directory has no data. In both
+// cases it is gone, but may come back. It is lost only when the operator says so.
+
+// reachNodes connects to nodes, and decides which of them are left out. A node may fail to answer
+// only if the operator, now or at the last repair, has said that it is lost. check and status also
+// go on without other nodes. lostHosts are the hosts that --failed-stores names.
 func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []string) error {
 	t := a.deployed
 	t.leaveOutOfHold(cmd)
-	a.recall(cmd, nodes.Without(t.out))
-	if t.whole || t.stops() { // a hold must know whether any other store is left
-		a.takeFailedIDs(cmd)
+	a.leaveOutLostEarlier(cmd, nodes.Without(t.leftOut))
+	if t.entireCluster || t.stopsServers() { // a hold must know whether any other store is left
+		a.leaveOutFailedIDs(cmd)
 	}
-	if t.whole {
-		a.leaveScaled(cmd.Context())
+	if t.entireCluster {
+		a.leaveOutScaled(cmd.Context())
 	}
 	failure := map[deploy.Node]error{}
 	for i, s := range a.TryReach(t.tried.Dirs()) {
@@ -45,20 +49,22 @@ func (a *app) reachNodes(cmd *cobra.Command, nodes deploy.Nodes, lostHosts []str
 	}
 	isUnreached := func(n deploy.Node) bool { return remote.Unreachable(failure[n]) }
 	// If a host answers, only a disk is lost. Then its other servers still count.
-	t.leave(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
+	t.leaveOut(t.Nodes.Without(t.chosen).Where(func(n deploy.Node) bool {
 		onHost := func(other deploy.Node) bool { return other.Host == n.Host }
 		tried := t.tried.Where(onHost)
 		return n.Role != deploy.TiKV && len(tried.Where(isUnreached)) == len(tried) &&
 			(slices.Contains(lostHosts, n.Host) ||
-				len(tried) > 0 && len(t.out.Without(t.excluded).Of(deploy.TiKV).Where(onHost)) > 0)
+				len(tried) > 0 &&
+					len(t.leftOut.Without(t.excluded).Of(deploy.TiKV).Where(onHost)) > 0)
 	}), "the stores of the host are lost")
-	if cmd.Name() == "check" && t.whole && !isSet(cmd, "checksums") && !cmd.Flag("for").Changed {
-		a.leaveGone(cmd.Context(), failure)
+	if cmd.Name() == "check" && t.entireCluster && !isSet(cmd, "checksums") &&
+		!cmd.Flag("for").Changed {
+		a.leaveOutGone(cmd.Context(), failure)
 	}
 	if cmd.Name() == "status" { // it shows the nodes that answer, and names the others
 		return nil
 	}
-	nodes = nodes.Without(t.out)
+	nodes = nodes.Without(t.leftOut)
 	unreached := nodes.Where(isUnreached)
 	errs := groupByCause(unreached, failure)
 	for i := 1; i < len(errs); i++ { // each cause has its own next step
@@ -101,16 +107,16 @@ func groupByCause(unreached deploy.Nodes, failure map[deploy.Node]error) (errs [
 	return errs
 }
 
-// leaveGone lets check go on without the nodes that are silent or empty, if a store is left. No
+// leaveOutGone lets check go on without the nodes that are silent or empty, if a store is left. No
 // other command learns of that: the operator has to name them again.
-func (a *app) leaveGone(ctx context.Context, failure map[deploy.Node]error) {
+func (a *app) leaveOutGone(ctx context.Context, failure map[deploy.Node]error) {
 	t := a.deployed
-	nodes := t.tried.Without(t.out)
+	nodes := t.tried.Without(t.leftOut)
 	seen := a.probe(ctx, nodes, false)
-	if t.stops() { // people cannot type the steps that check would print for such a PD
+	if t.stopsServers() { // people cannot type the steps that check would print for such a PD
 		useless, _ := a.findLostMajority(ctx)
 		for _, n := range useless {
-			seen[n] = sight{Empty: true, Gone: true}
+			seen[n] = probeResult{Empty: true, Gone: true}
 		}
 	}
 	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
@@ -118,8 +124,8 @@ func (a *app) leaveGone(ctx context.Context, failure map[deploy.Node]error) {
 		return
 	}
 	silent := gone.Where(func(n deploy.Node) bool { return !seen[n].Empty })
-	known := a.summaryOfPD(ctx).Stores
-	stores := stillStores(gone, known)
+	known := a.readPDSummary(ctx).Stores
+	stores := currentStores(gone, known)
 	t.gone = look.Gone{Members: len(gone.Of(deploy.PD)), Class: base.ErrNotStore}
 	if len(silent) > 0 {
 		t.gone.Class = base.ErrIO
@@ -128,13 +134,13 @@ func (a *app) leaveGone(ctx context.Context, failure map[deploy.Node]error) {
 		}
 		silent = append(silent, a.findSilentClients(silent)...)
 	}
-	// A silent host is named as a whole, so that --failed-stores takes all its servers out.
+	// The advice names a silent host itself, so that --failed-stores takes all its servers out.
 	var lostHosts []string
 	for _, n := range stores {
 		m := look.MissingStore{Address: addressIn(known, n), Node: n.ID(), Why: look.NoData}
 		if slices.Contains(silent, n) {
 			m.Why = look.NoAnswer
-			if len(t.left(deploy.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
+			if len(t.remaining(deploy.TiKV).Named(n.Host).Without(stores.Among(silent))) == 0 {
 				m.Host, lostHosts = n.Host, append(lostHosts, n.Host)
 			}
 		}
@@ -146,7 +152,8 @@ func (a *app) leaveGone(ctx context.Context, failure map[deploy.Node]error) {
 	t.gone.Without = t.names(others)
 	t.gone.WithoutAtResume = t.names(others.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || failure[n] != nil }))
-	t.implied = slices.Concat(t.implied, t.leave(silent, look.NoAnswer), t.leave(gone, look.NoData))
+	t.implied = slices.Concat(t.implied, t.leaveOut(silent, look.NoAnswer),
+		t.leaveOut(gone, look.NoData))
 }
 
 // findSilentClients returns the clients on the hosts of silent servers, and those on hosts without
@@ -156,7 +163,7 @@ func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
 	onHostOf := func(nodes deploy.Nodes) func(deploy.Node) bool {
 		return func(n deploy.Node) bool { return len(nodes.Named(n.Host)) > 0 }
 	}
-	all := t.left(deploy.Clients...)
+	all := t.remaining(deploy.Clients...)
 	found, apart := all.Where(onHostOf(silent)), all.Without(all.Where(onHostOf(t.tried)))
 	for i, s := range a.TryReach(apart.Dirs()) {
 		if remote.Unreachable(s.Err) && !remote.Refused(s.Err) {
@@ -166,9 +173,9 @@ func (a *app) findSilentClients(silent deploy.Nodes) deploy.Nodes {
 	return found
 }
 
-// stillStores returns the nodes of TiKV among some, without those that PD does not count as stores.
-// A deployment may still list a node after a scale-in.
-func stillStores(nodes deploy.Nodes, known []pdstate.Store) deploy.Nodes {
+// currentStores returns the nodes of TiKV among some, without those that PD does not count as
+// stores. A deployment may still list a node after a scale-in.
+func currentStores(nodes deploy.Nodes, known []pdstate.Store) deploy.Nodes {
 	return nodes.Of(deploy.TiKV).Where(func(n deploy.Node) bool {
 		return len(known) == 0 || slices.ContainsFunc(known, func(s pdstate.Store) bool {
 			return n.IsStore(s) && s.State != pdstate.StoreTombstone
@@ -193,7 +200,7 @@ func withOtherHosts(first error, format string, nodes deploy.Nodes) error {
 // adviseLost adds to an error how to declare the nodes lost that are silent or empty.
 func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) error {
 	t := a.deployed
-	nodes := t.tried.Without(t.out)
+	nodes := t.tried.Without(t.leftOut)
 	seen := a.probe(cmd.Context(), nodes, false)
 	gone := nodes.Where(func(n deploy.Node) bool { return seen[n].Gone && !seen[n].Refuses })
 	if len(silent)+len(gone.Of(deploy.TiKV)) == 0 || len(gone) == len(nodes) {
@@ -205,12 +212,12 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) err
 	} else if len(empty) > 0 {
 		next = advice.Say("%s; mount the disks of %s", next, strings.Join(empty.IDs(), ", "))
 	}
-	if t.last.Undone && len(gone.Among(t.givenUp(t.last))) > 0 {
-		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.last.ID)
+	if t.lastRepair.Undone && len(gone.Among(t.nodesLostAt(t.lastRepair))) > 0 {
+		next = advice.Say("%s; %s is undone, so no node counts as lost", next, t.lastRepair.ID)
 	}
 	ids := func(nodes deploy.Nodes) string { return strings.Join(nodes.IDs(), ",") }
 	flags := advice.Say("`--without %s`", ids(gone))
-	kv := stillStores(gone, a.summaryOfPD(cmd.Context()).Stores)
+	kv := currentStores(gone, a.readPDSummary(cmd.Context()).Stores)
 	if len(kv) > 0 && cmd.Flag("failed-stores") != nil {
 		flags = advice.Say("`--failed-stores %s`", ids(kv))
 		if rest := gone.Without(kv); len(rest) > 0 {
@@ -221,10 +228,10 @@ func (a *app) adviseLost(cmd *cobra.Command, err error, silent deploy.Nodes) err
 		advice.Say("%s; only if their disks are lost for ever, add: %s", next, flags))
 }
 
-// leave leaves nodes out. It returns those that were not out before.
-func (t *deployed) leave(nodes deploy.Nodes, why string) deploy.Nodes {
-	nodes = t.Nodes.Among(nodes).Without(t.out)
-	t.out = append(t.out, nodes...)
+// leaveOut takes nodes out of the run, and records why. It returns those that were not out before.
+func (t *deployed) leaveOut(nodes deploy.Nodes, why string) deploy.Nodes {
+	nodes = t.Nodes.Among(nodes).Without(t.leftOut)
+	t.leftOut = append(t.leftOut, nodes...)
 	if len(nodes) > 0 {
 		t.reasons = append(t.reasons, strings.Join(t.names(nodes), ", ")+" ("+why+")")
 	}
@@ -243,56 +250,62 @@ func (t *deployed) names(nodes deploy.Nodes) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// leaveScaled leaves out the nodes that are listed, and that are no part of the cluster. A store
+// leaveOutScaled leaves out the nodes that are listed, and that are no part of the cluster. A store
 // that is only being removed still has replicas, so it counts.
-func (a *app) leaveScaled(ctx context.Context) {
+func (a *app) leaveOutScaled(ctx context.Context) {
 	t := a.deployed
-	added := t.tried.Without(t.out).Where(func(n deploy.Node) bool { return n.New })
+	added := t.tried.Without(t.leftOut).Where(func(n deploy.Node) bool { return n.New })
 	seen := a.probe(ctx, added, false)
-	out := t.leave(added.Where(func(n deploy.Node) bool { return seen[n].Empty }),
+	out := t.leaveOut(added.Where(func(n deploy.Node) bool { return seen[n].Empty }),
 		"a scale-out has yet to start them")
-	offline := t.left(deploy.TiKV).Where(func(n deploy.Node) bool { return n.Offline })
+	offline := t.remaining(deploy.TiKV).Where(func(n deploy.Node) bool { return n.Offline })
 	if len(offline) > 0 {
 		state := map[string]string{} // by address; the newest store has it
-		for _, s := range slices.SortedFunc(slices.Values(a.summaryOfPD(ctx).Stores),
+		for _, s := range slices.SortedFunc(slices.Values(a.readPDSummary(ctx).Stores),
 			func(a, b pdstate.Store) int { return cmp.Compare(a.ID, b.ID) }) {
 			state[s.Address] = s.State
 		}
-		out = append(out, t.leave(offline.Where(func(n deploy.Node) bool {
+		out = append(out, t.leaveOut(offline.Where(func(n deploy.Node) bool {
 			return state[n.Advertised] == pdstate.StoreTombstone
 		}), "scaled in: PD has them as tombstones")...)
 	}
 	t.implied = append(t.implied, out...)
 }
 
-// recall reaches nodes, and leaves out those that the last repair has taken for lost.
-func (a *app) recall(cmd *cobra.Command, nodes deploy.Nodes) {
+// leaveOutLostEarlier connects to nodes, and leaves out those that the last repair has taken for
+// lost.
+//
+// To avoid waiting for dead hosts, it first skips the nodes of the lostNote. If the other stores do
+// not confirm the note, it tries all nodes. If the backup of the repair is discarded, the note
+// takes its place.
+func (a *app) leaveOutLostEarlier(cmd *cobra.Command, nodes deploy.Nodes) {
 	t, ctx, note := a.deployed, cmd.Context(), a.readNote()
-	t.doubted = t.givenUp(note).Without(t.chosen)
-	t.tried = nodes.Without(t.doubted)
-	t.last = a.lastRepair(ctx)
-	confirmed := t.last.InPlace && t.last.LostNodes != nil &&
-		len(t.doubted.Without(t.givenUp(t.last))) == 0
+	t.notedLost = t.nodesLostAt(note).Without(t.chosen)
+	t.tried = nodes.Without(t.notedLost)
+	t.lastRepair = a.findLastRepair(ctx)
+	confirmed := t.lastRepair.InPlace && t.lastRepair.LostNodes != nil &&
+		len(t.notedLost.Without(t.nodesLostAt(t.lastRepair))) == 0
 	if !confirmed && len(t.tried) < len(nodes) {
 		t.tried = nodes
-		t.last = a.lastRepair(ctx)
+		t.lastRepair = a.findLastRepair(ctx)
 	}
-	discarded := t.last.ID == "" || t.last.Undone && slices.Contains(note.Earlier, t.last.ID)
+	discarded := t.lastRepair.ID == "" || t.lastRepair.Undone &&
+		slices.Contains(note.Earlier, t.lastRepair.ID)
 	if discarded && note.ID != "" {
-		t.last, t.last.InPlace = note, false
-	} else if !discarded && t.whole {
-		a.writeNote(t.last)
+		t.lastRepair, t.lastRepair.InPlace = note, false
+	} else if !discarded && t.entireCluster {
+		a.writeNote(t.lastRepair)
 	}
-	if t.last.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
+	if t.lastRepair.Undone && !slices.Contains([]string{"status", "undo", "discard"}, cmd.Name()) {
 		return
 	}
-	lost := t.givenUp(t.last).Without(t.chosen)
-	if !t.last.InPlace { // since then, a new server may have taken the place of a lost one
+	lost := t.nodesLostAt(t.lastRepair).Without(t.chosen)
+	if !t.lastRepair.InPlace { // since then, a new server may have taken the place of a lost one
 		seen := a.probe(ctx, t.tried.Among(lost), !discarded)
 		lost = lost.Where(func(n deploy.Node) bool {
 			s, tried := seen[n]
 			switch {
-			case n.Role != deploy.TiKV && !discarded && !t.stops() &&
+			case n.Role != deploy.TiKV && !discarded && !t.stopsServers() &&
 				slices.Contains(afterRepair, cmd.Name()):
 				// resume finds out whether it needs a member of PD. A hold has its own record, and
 				// ends with new servers under the old names.
@@ -301,14 +314,14 @@ func (a *app) recall(cmd *cobra.Command, nodes deploy.Nodes) {
 				return n.Role == deploy.TiKV || n.Role == deploy.PD
 			}
 			return s.Gone ||
-				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.last.Highest
+				n.Role == deploy.TiKV && !discarded && !s.Runs && s.Store <= t.lastRepair.Highest
 		})
 	}
-	why := "lost at " + t.last.ID
-	if t.last.Undone {
-		why = "no part of " + t.last.ID + ". It is undone, so they do not count as lost"
+	why := "lost at " + t.lastRepair.ID
+	if t.lastRepair.Undone {
+		why = "no part of " + t.lastRepair.ID + ". It is undone, so they do not count as lost"
 	}
-	t.lost = t.leave(lost, why)
+	t.lost = t.leaveOut(lost, why)
 	t.implied = append(t.implied, t.lost...)
 }
 
@@ -317,8 +330,9 @@ var askLastRepair = ask.New("deploy/last-repair",
 		return steps.Last(j.FS, j.Dir)
 	})
 
-// lastRepair reaches the nodes that are to be tried, and asks the stores for their newest repair.
-func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
+// findLastRepair reaches the nodes that are to be tried, and asks the stores for their newest
+// repair.
+func (a *app) findLastRepair(ctx context.Context) (last steps.LastRepair) {
 	a.TryReach(a.deployed.tried.Dirs()) // all at once
 	nodes := a.deployed.tried.Of(deploy.TiKV)
 	// A store that cannot tell is no reason to leave out any. The command reports its error.
@@ -337,8 +351,8 @@ func (a *app) lastRepair(ctx context.Context) (last steps.LastRepair) {
 	return last
 }
 
-// givenUp returns the nodes that a repair has taken for lost.
-func (t *deployed) givenUp(last steps.LastRepair) deploy.Nodes {
+// nodesLostAt returns the nodes that a repair has taken for lost.
+func (t *deployed) nodesLostAt(last steps.LastRepair) deploy.Nodes {
 	return t.Nodes.Where(func(n deploy.Node) bool {
 		return slices.Contains(last.LostNodes, n.ID()) ||
 			n.Role == deploy.TiKV && slices.ContainsFunc(last.LostStores, n.HasAddress) ||
@@ -346,8 +360,8 @@ func (t *deployed) givenUp(last steps.LastRepair) deploy.Nodes {
 	})
 }
 
-// sight is what a look at the data directory of a node shows.
-type sight struct {
+// probeResult is what probe has found in the data directory of a node.
+type probeResult struct {
 	Empty bool // it has no data of TiKV or PD
 	Gone  bool // it is empty, or its host cannot be reached
 	// Refuses: its host answers, and refuses the login. Only the operator can call it lost.
@@ -359,8 +373,8 @@ type sight struct {
 	ReplicasOf uint64
 }
 
-var askSight = ask.New("deploy/sight",
-	func(j look.Job, _ context.Context, identify bool) (s sight, _ error) {
+var askProbe = ask.New("deploy/sight",
+	func(j look.Job, _ context.Context, identify bool) (s probeResult, _ error) {
 		names, err := j.FS.List(j.Dir)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return s, base.IO("list", j.Dir, err)
@@ -384,10 +398,12 @@ var askSight = ask.New("deploy/sight",
 		return s, store.Close()
 	})
 
-// probe looks at nodes. To identify a store, it has to open it.
-func (a *app) probe(ctx context.Context, nodes deploy.Nodes, identify bool) map[deploy.Node]sight {
-	seen := map[deploy.Node]sight{}
-	for i, o := range askSight.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
+// probe looks into the data directories of nodes. If identify is set, it also opens each store, for
+// Store, Runs and ReplicasOf.
+func (a *app) probe(ctx context.Context, nodes deploy.Nodes,
+	identify bool) map[deploy.Node]probeResult {
+	seen := map[deploy.Node]probeResult{}
+	for i, o := range askProbe.Try(ctx, a.AtAll(a.TryReach(nodes.Dirs())), identify) {
 		o.Answer.Empty = o.Answer.Empty || errors.Is(o.Err, deploy.ErrNoVolume)
 		o.Answer.Gone = o.Answer.Empty || remote.Unreachable(o.Err)
 		o.Answer.Refuses = remote.Refused(o.Err)
@@ -396,10 +412,11 @@ func (a *app) probe(ctx context.Context, nodes deploy.Nodes, identify bool) map[
 	return seen
 }
 
-// route gives up early on a host whose servers were all lost.
+// route returns the way to a host. The attempt gives up early if the lostNote has all servers of
+// that host.
 func (t *deployed) route(ctx context.Context, at remote.Address) (remote.Route, error) {
 	on := t.Nodes.Of(deploy.TiKV, deploy.PD).Named(at.Host)
-	return t.Route(ctx, at, len(on) > 0 && len(on.Without(t.doubted)) == 0)
+	return t.Route(ctx, at, len(on) > 0 && len(on.Without(t.notedLost)) == 0)
 }
 
 // lostNote is a file in the user's cache. The stores know which nodes are lost, but without the
@@ -410,8 +427,8 @@ type lostNote struct {
 	steps.LastRepair
 }
 
-// note returns the path and the Topology of the lostNote. The path is "" if there is no cache.
-func (t *deployed) note(cache string) (file, topology string) {
+// noteFile returns the path and the Topology of the lostNote. The path is "" if there is no cache.
+func (t *deployed) noteFile(cache string) (file, topology string) {
 	if cache != "" {
 		file = path.Join(cache, t.Flag.Name+"-"+url.PathEscape(t.Flag.Value)+".json")
 	}
@@ -419,7 +436,7 @@ func (t *deployed) note(cache string) (file, topology string) {
 }
 
 func (a *app) readNote() steps.LastRepair {
-	file, topology := a.deployed.note(a.CacheDir)
+	file, topology := a.deployed.noteFile(a.CacheDir)
 	var n lostNote
 	if b, err := base.ReadText(a.FS, file, 1<<20); err != nil || json.Unmarshal(b, &n) != nil ||
 		n.Topology != topology {
@@ -430,8 +447,8 @@ func (a *app) readNote() steps.LastRepair {
 
 // writeNote keeps last for later commands. If it fails, they only wait longer.
 func (a *app) writeNote(last steps.LastRepair) {
-	file, topology := a.deployed.note(a.CacheDir)
-	if file == "" || len(a.deployed.givenUp(last))+len(a.deployed.doubted) == 0 {
+	file, topology := a.deployed.noteFile(a.CacheDir)
+	if file == "" || len(a.deployed.nodesLostAt(last))+len(a.deployed.notedLost) == 0 {
 		return
 	}
 	b, err := json.Marshal(lostNote{topology, last})

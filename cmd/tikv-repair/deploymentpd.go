@@ -51,7 +51,7 @@ func (a *app) askMembers(ctx context.Context, nodes deploy.Nodes) map[deploy.Nod
 // without them and without the silent ones.
 func (a *app) findLostMajority(ctx context.Context) (useless deploy.Nodes, lost bool) {
 	t := a.deployed
-	left := t.left(deploy.PD)
+	left := t.remaining(deploy.PD)
 	if live := a.askRunningPD(ctx); live.New {
 		return left, true
 	} else if live.ClusterID != 0 {
@@ -83,65 +83,72 @@ func revive(j look.Job, ctx context.Context, r revival) (string, error) {
 	return resume.Revive(ctx, j.FS, j.Dir, *r.Server, r.Revival, r.Now)
 }
 
-// deployedPD is the PD that resume starts.
+// deployedPD is the PD of --tiup or --kube, which resume starts. If PD has lost its majority, it
+// first needs a revival: one member becomes the only one. The other members are retired: their
+// files move aside, so that they cannot start.
 type deployedPD struct {
 	*app
 	ctx     context.Context
 	members map[deploy.Node]member // all that --without does not name
-	// revival is nil if a start as usual is enough. It runs on whole; the others must not start.
-	revival *restart.Revival
-	whole   deploy.Node
-	others  deploy.Nodes
+	// revival is nil if a normal start is enough. Otherwise it runs on soleMember, and the members
+	// in toRetire must not start. choose sets all three.
+	revival    *restart.Revival
+	soleMember deploy.Node
+	toRetire   deploy.Nodes
 }
 
-// newDeployedPD leaves out the members that have no data.
+// newDeployedPD asks the members for their state, and leaves out those that have no data. It does
+// neither if PD has been started already.
 func (a *app) newDeployedPD(ctx context.Context) *deployedPD {
 	p, t := &deployedPD{app: a, ctx: ctx}, a.deployed
 	if t.State().HasStarted(deploy.PD) {
 		return p
 	}
 	p.members = a.askMembers(ctx, t.Nodes.Of(deploy.PD).Without(t.excluded))
-	for _, n := range t.left(deploy.PD) {
+	for _, n := range t.remaining(deploy.PD) {
 		if state := p.members[n].State; state.Lost() {
 			a.Say("left out: %s, whose directory is %s", n.ID(), state)
-			t.out = append(t.out, n)
+			t.leftOut = append(t.leftOut, n)
 		}
 	}
-	if len(t.left(deploy.PD)) == 0 { // an interrupted run may have made a new PD
-		p.takeBack()
+	if len(t.remaining(deploy.PD)) == 0 { // an interrupted run may have made a new PD
+		p.readmitMembers()
 	}
 	return p
 }
 
-// takeBack counts the members again that the last repair has taken for lost, and that have data.
-func (p *deployedPD) takeBack() bool {
-	back := p.deployed.out.Where(func(n deploy.Node) bool {
+// readmitMembers takes members back into the run that were left out, and still have data. It
+// returns whether there were any.
+func (p *deployedPD) readmitMembers() bool {
+	back := p.deployed.leftOut.Where(func(n deploy.Node) bool {
 		state := p.members[n].State
 		return state != "" && !state.Lost()
 	})
-	p.deployed.out = p.deployed.out.Without(back)
+	p.deployed.leftOut = p.deployed.leftOut.Without(back)
 	if len(back) > 0 {
 		p.Say("these members of PD are not lost: %s", strings.Join(back.IDs(), ", "))
 	}
 	return len(back) > 0
 }
 
-// stopped reads the members that are left. If they are no majority, each other one counts, too.
-func (p *deployedPD) stopped() (*pdstate.Summary, error) {
-	e, err := p.ReadPD(p.deployed.left(deploy.PD).Dirs())
+// readStoppedMembers reads the directories of the remaining members. If these are no majority, it
+// readmits the members that still have data, and reads again.
+func (p *deployedPD) readStoppedMembers() (*pdstate.Summary, error) {
+	e, err := p.ReadPD(p.deployed.remaining(deploy.PD).Dirs())
 	switch {
 	case e == nil:
 		return nil, err
-	case !e.Majority() && p.takeBack():
-		return p.stopped()
+	case !e.Majority() && p.readmitMembers():
+		return p.readStoppedMembers()
 	}
 	return &e.Summary, nil
 }
 
-// choose finds the member for a revival.
+// choose selects the member for a revival, and leaves out all others. It returns the directory and
+// the URL of that member.
 func (p *deployedPD) choose(r restart.Revival) (dir, url string, err error) {
 	t := p.deployed
-	fit := t.left(deploy.PD).Named(r.Dir)
+	fit := t.remaining(deploy.PD).Named(r.Dir)
 	if r.Dir == "" {
 		fit = t.Nodes.Where(func(n deploy.Node) bool { return p.members[n].State.Lost() })
 	}
@@ -153,27 +160,27 @@ func (p *deployedPD) choose(r restart.Revival) (dir, url string, err error) {
 			Reason: "no host can run PD; nothing was started",
 			Advice: advice.Say("do the steps above, and then: %s", t.command("resume"))}
 	}
-	p.revival, p.whole = &r, ready[0]
-	p.others = t.left(deploy.PD).Without(ready[:1])
-	t.out = slices.Concat(t.out.Without(ready[:1]), p.others)
-	return p.whole.Data.String(), p.whole.Advertised, nil
+	p.revival, p.soleMember = &r, ready[0]
+	p.toRetire = t.remaining(deploy.PD).Without(ready[:1])
+	t.leftOut = slices.Concat(t.leftOut.Without(ready[:1]), p.toRetire)
+	return p.soleMember.Data.String(), p.soleMember.Advertised, nil
 }
 
 // giveUp keeps the old data of the nodes that are left out from starting.
 func (p *deployedPD) giveUp(ctx context.Context) error {
 	t := p.deployed
-	if !t.stops() || t.State().HasStarted(deploy.PD) {
+	if !t.stopsServers() || t.State().HasStarted(deploy.PD) {
 		return nil
 	}
 	// Old members could be a second PD, or bring the regions from before the repair.
 	var dangerous deploy.Nodes
-	if p.revival != nil || t.last.InPlace {
-		dangerous = t.out.Of(deploy.PD).Without(p.others)
+	if p.revival != nil || t.lastRepair.InPlace {
+		dangerous = t.leftOut.Of(deploy.PD).Without(p.toRetire)
 	}
 	// A store that only this run leaves out is still a part of the cluster.
 	lost := dangerous
-	if t.last.InPlace {
-		lost = slices.Concat(lost, t.givenUp(t.last).Of(deploy.TiKV).Among(t.out))
+	if t.lastRepair.InPlace {
+		lost = slices.Concat(lost, t.nodesLostAt(t.lastRepair).Of(deploy.TiKV).Among(t.leftOut))
 	}
 	if p.revival != nil && p.revival.Dir == "" { // a new PD would accept any store
 		dangerous = lost
@@ -182,20 +189,20 @@ func (p *deployedPD) giveUp(ctx context.Context) error {
 	return t.GiveUp(ctx, lost.Where(func(n deploy.Node) bool { return !seen[n].Empty }), dangerous)
 }
 
-// revive retires the other members first: together with a lost one that returns, they could be a
-// majority of the old PD.
+// revive carries out the revival, if there is one. It retires the other members first: together
+// with a lost member that returns, they could be a majority of the old PD.
 func (p *deployedPD) revive(ctx context.Context) error {
 	if p.revival == nil {
 		return nil
 	}
-	nodes := append(slices.Clone(p.others), p.whole)
+	nodes := append(slices.Clone(p.toRetire), p.soleMember)
 	stores, err := p.Reach(nodes.Dirs())
 	if err != nil {
 		return err
 	}
 	for i, n := range nodes {
 		r := revival{Revival: *p.revival, Now: p.Now()}
-		if n == p.whole {
+		if n == p.soleMember {
 			r.Server = new(p.deployed.Server(n))
 			p.Say("making %s the only member of PD", n.ID())
 		}

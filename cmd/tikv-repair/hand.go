@@ -30,15 +30,17 @@ func (o *writeFlags) addAsk(f *pflag.FlagSet) {
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask; problems still need --force")
 }
 
-// handOptions are the flags that the commands for one region share.
-type handOptions struct {
+// editOptions are the flags of the commands with which the operator edits single regions:
+// apply-tail, cut-tail, tombstone, set-peers and mend --key.
+type editOptions struct {
 	writeFlags
 	regions console.IDs
 	all     bool
-	sources []console.Store // apply-tail
+	// sources are the stores of apply-tail --from.
+	sources []console.Store
 }
 
-func (o *handOptions) add(a *app, cmd *cobra.Command, regions string) {
+func (o *editOptions) add(a *app, cmd *cobra.Command, regions string) {
 	cmd.Flags().Var(&o.regions, "regions", regions)
 	o.addCommon(a, cmd.Flags())
 }
@@ -50,15 +52,15 @@ func (o *writeFlags) addCommon(a *app, f *pflag.FlagSet) {
 }
 
 // ids returns the regions in order, each once.
-func (o *handOptions) ids() []uint64 {
+func (o *editOptions) ids() []uint64 {
 	ids := slices.Clone(o.regions)
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
 
-// hand runs a command that edits single regions of one store.
-func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
-	args region.Arguments, o *handOptions) error {
+// editRegions runs a command that edits single regions of one store.
+func (a *app) editRegions(cmd *cobra.Command, dir string, command region.Command,
+	args region.Arguments, o *editOptions) error {
 	force, err := parseForce(o.force)
 	if err != nil {
 		return err
@@ -67,7 +69,7 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	if err != nil {
 		return err
 	}
-	after, err := a.beforeRepair(cmd.Context(), string(command), stores)
+	addAdvice, err := a.checkBeforeRepair(cmd.Context(), string(command), stores)
 	if err != nil {
 		return err
 	}
@@ -83,7 +85,7 @@ func (a *app) hand(cmd *cobra.Command, dir string, command region.Command,
 	ho.Confirm = func() (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores)
 	res, err := region.Edit(cmd.Context(), a.At(stores[0]), ho)
-	return outcome(a, res, a.refusal(screen, shown, after(err)),
+	return printOutcome(a, res, a.explainRefusal(screen, shown, addAdvice(err)),
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, stores[0].Name) })
 }
 

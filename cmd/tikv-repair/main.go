@@ -72,10 +72,10 @@ func addCommands(c *console.App) {
 	)
 	for _, cmd := range a.Root.Commands() {
 		refuseTablets(cmd)
-		a.withDeployment(cmd)
+		a.addDeploymentSupport(cmd)
 	}
 	a.Instead = map[string]advice.Text{"reset": advice.Say("`recover --to-ts T DIR…`")}
-	a.Root.RunE = a.start
+	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()
 	completeValues(a.Root)

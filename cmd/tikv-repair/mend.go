@@ -22,11 +22,12 @@ const allKeys = "all"
 
 // mendOptions are the flags of mend.
 type mendOptions struct {
-	handOptions
+	editOptions
 	raftLost           bool
 	others, pd         string
 	storeID, clusterID uint64
-	keys, stores       []string
+	// keys are the values of --key, which parse turns into hex. stores are those of --other-store.
+	keys, stores []string
 }
 
 func (a *app) mendCmd() *cobra.Command {
@@ -36,7 +37,8 @@ func (a *app) mendCmd() *cobra.Command {
 			return err
 		}
 		if editsKeys(cmd) {
-			return a.hand(cmd, args[0], mend.Command, mend.Args{Keys: o.keys}, &o.handOptions)
+			return a.editRegions(cmd, args[0], mend.Command, mend.Args{Keys: o.keys},
+				&o.editOptions)
 		}
 		return a.mendStore(cmd.Context(), args[0], &o)
 	})
@@ -95,11 +97,11 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	if err != nil {
 		return err
 	}
-	po, pd, err := a.planOptions(agent.CommandMend, &flags)
+	po, pd, err := a.buildPlanOptions(agent.CommandMend, &flags)
 	if err != nil {
 		return err
 	}
-	after, err := a.beforeRepair(ctx, agent.CommandMend, stores[:1])
+	addAdvice, err := a.checkBeforeRepair(ctx, agent.CommandMend, stores[:1])
 	if err != nil {
 		return err
 	}
@@ -120,6 +122,6 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	to.Confirm = func(*repair.Summary) (bool, error) { return a.Ask("Change this store?", o.yes) }
 	a.Track(stores)
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, to)
-	return outcome(a, res, a.refusal(screen, shown, after(err)),
+	return printOutcome(a, res, a.explainRefusal(screen, shown, addAdvice(err)),
 		func(r *agent.Result) *console.Doc { return screen.StoreEnd(r, dir) })
 }

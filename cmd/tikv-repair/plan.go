@@ -28,19 +28,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// planOptions are the flags that plan and recover share.
+// planOptions are the flags of plan, recover and reset. Not every command has all of them.
 type planOptions struct {
 	writeFlags          // plan has only force
 	failed, tiflash     []string
 	toTS, safePoint     string
 	allocID             uint64
 	winners, tombstones []string
-	pd                  []string
-	out                 string
-	quick               bool   // reset
-	raftLost            bool   // recover
-	storeID, clusterID  uint64 // recover
-	released            releasedFlags
+	// pd are the directories of --pd, and out is the file of -o.
+	pd  []string
+	out string
+	// quick is a flag of recover and reset.
+	quick              bool
+	raftLost           bool   // recover
+	storeID, clusterID uint64 // recover
+	released           releasedFlags
 }
 
 func (o *planOptions) add(f *pflag.FlagSet) {
@@ -61,16 +63,18 @@ func (o *planOptions) add(f *pflag.FlagSet) {
 	o.released.add(f)
 }
 
-// planOptions turns the flags into the options of the planner. The plan id begins with command.
-func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan.PDReport, error) {
+// buildPlanOptions turns the flags into the options of the planner. The plan id begins with
+// command.
+func (a *app) buildPlanOptions(command string, o *planOptions) (plan.Options, []*plan.PDReport,
+	error) {
 	now := a.Now().UTC()
 	out := plan.Options{PlanID: fmt.Sprintf("%s-%s-%06x", command, now.Format("20060102T150405Z"),
 		now.Nanosecond()/1000), Tool: a.Version, Made: now.Format("2006-01-02T15:04:05Z"),
 		AllocID: o.allocID, Winners: map[uint64]uint64{}}
 	if a.deployed != nil {
-		out.LostNodes = a.deployed.out.IDs()
+		out.LostNodes = a.deployed.leftOut.IDs()
 	}
-	if err := o.released.options(&out); err != nil {
+	if err := o.released.applyTo(&out); err != nil {
 		return out, nil, err
 	}
 	reports, evidence, err := a.PDReports(o.pd)
@@ -90,14 +94,14 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 		out.GCNeverRan = out.SafePoint == 0
 	}
 	for _, w := range o.winners {
-		region, store, err := pair(w, "=")
+		region, store, err := parseIDPair(w, "=")
 		if err != nil {
 			return out, nil, console.Usagef("--winner %s: %v", w, err)
 		}
 		out.Winners[region] = store
 	}
 	for _, w := range o.tombstones {
-		region, store, err := pair(w, "@")
+		region, store, err := parseIDPair(w, "@")
 		if err != nil {
 			return out, nil, console.Usagef("--tombstone %s: %v", w, err)
 		}
@@ -117,7 +121,7 @@ func (a *app) planOptions(command string, o *planOptions) (plan.Options, []*plan
 // nameStores puts the stores of --failed-stores and --tiflash-stores into the options of the
 // planner. pds know their addresses.
 func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport) (err error) {
-	addIDs((*console.List)(&o.failed), a.deployed.stillFailed())
+	addIDs((*console.List)(&o.failed), a.deployed.stillFailedStores())
 	if out.FailedStores, err = plan.FindStores(o.failed, pds); err != nil {
 		return console.Usagef("--failed-stores: %v", err)
 	}
@@ -130,8 +134,8 @@ func (a *app) nameStores(out *plan.Options, o *planOptions, pds []*plan.PDReport
 	return nil
 }
 
-// pair reads two ids with a sign between them.
-func pair(text, sign string) (region, store uint64, err error) {
+// parseIDPair reads two ids with a sign between them.
+func parseIDPair(text, sign string) (region, store uint64, err error) {
 	r, s, ok := strings.Cut(text, sign)
 	if !ok {
 		return 0, 0, fmt.Errorf("write region%sstore, such as 42%s7", sign, sign)
@@ -163,12 +167,14 @@ func (a *app) planCmd() *cobra.Command {
 	return cmd
 }
 
+// plan makes a plan from the reports in files, and prints it. Unless a problem refuses the plan, it
+// writes it to out, if that is given.
 func (a *app) plan(ctx context.Context, files []string, out string, o *planOptions) error {
-	po, pd, err := a.planOptions("plan", o)
+	po, pd, err := a.buildPlanOptions("plan", o)
 	if err != nil {
 		return err
 	}
-	defer a.makeRoom()()
+	defer a.growMemoryLimit()()
 	var in plan.Input
 	if err := report.ReadFiles(a.FS, files, &in); err != nil {
 		return err
@@ -178,7 +184,7 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 		return err
 	}
 	if o.toTS == look.MinResolvedTS && len(o.pd) == 0 {
-		if po.ToTS, err = a.minResolvedTS(in.PD); err != nil {
+		if po.ToTS, err = a.findMinResolvedTS(in.PD); err != nil {
 			return err
 		}
 	}
@@ -196,8 +202,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	}
 	screen := a.screen("plan", p.Forced)
 	// The screen is the result of plan, so --quiet does not hide it. --json does.
-	screen.Consistent, screen.Quiet = a.planCure(p), a.JSON
-	a.onPage(sum)
+	screen.Consistent, screen.Quiet = a.consistentPlanCommand(p), a.JSON
+	a.addToPage(sum)
 	d := new(console.Doc)
 	if len(p.Stores) > 0 {
 		d = screen.Cluster(sum)
@@ -231,11 +237,12 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 			return err
 		}
 	}
-	a.afterPlanning(p, out)
+	a.sayNextAfterPlan(p, out)
 	return nil
 }
 
-// warnOfEmpty names the files that are empty. Answers can be, but a report is only after a failure.
+// warnOfEmpty warns of each empty file. A file of answers may be empty, but a report only after a
+// failure.
 func (a *app) warnOfEmpty(files []string) {
 	for _, file := range files {
 		if st, err := a.FS.Stat(file); err == nil && st.Mode().IsRegular() && st.Size() == 0 {
@@ -244,8 +251,8 @@ func (a *app) warnOfEmpty(files []string) {
 	}
 }
 
-// afterPlanning says what to do with a plan. out is its file; "" if it has none.
-func (a *app) afterPlanning(p *plan.Plan, out string) {
+// sayNextAfterPlan says what to do with a plan. out is its file; "" if it has none.
+func (a *app) sayNextAfterPlan(p *plan.Plan, out string) {
 	questions := text.Plural(len(p.AllQuestions()), "question", "questions")
 	switch {
 	case out == "" && p.Unchecked == nil:
@@ -279,8 +286,8 @@ func (a *app) warnUnchecked(p *plan.Plan, file string) {
 		"`collect --answer %F DIR -o ANSWERS`", file)))
 }
 
-// minResolvedTS returns the newest time up to which a report of PD proves the data complete.
-func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
+// findMinResolvedTS returns the newest time up to which a report of PD proves the data complete.
+func (a *app) findMinResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	if len(pds) == 0 {
 		return a.ParseTWithPD("to-ts", look.MinResolvedTS, nil)
 	}
@@ -299,9 +306,9 @@ func (a *app) minResolvedTS(pds []*plan.PDReport) (mvcc.TS, error) {
 	return t, nil
 }
 
-// planCure returns the command line of plan with --to-ts consistent. Reports that were made for a T
-// do not serve another one.
-func (a *app) planCure(p *plan.Plan) advice.Text {
+// consistentPlanCommand returns the command line of plan with --to-ts consistent. Reports that were
+// made for a T do not serve another one.
+func (a *app) consistentPlanCommand(p *plan.Plan) advice.Text {
 	again := console.WithT(a.Args, console.Consistent)
 	if p.ToTS != 0 {
 		return advice.Say("run collect again with --to-ts consistent; then: %s", again)
@@ -309,10 +316,10 @@ func (a *app) planCure(p *plan.Plan) advice.Text {
 	return again
 }
 
-// makeRoom raises the limit of the memory whenever the reports and the plan come near it: they
+// growMemoryLimit raises Go's memory limit whenever the reports and the plan come near it: they
 // cannot go to disk. At the limit, the garbage collector would take half of the time, and free
-// nothing. The result stops this, and says how much the plan has needed if that is above --memory.
-func (a *app) makeRoom() (stop func()) {
+// nothing. stop ends this, and warns if the plan has needed more than --memory.
+func (a *app) growMemoryLimit() (stop func()) {
 	live := func() int64 {
 		s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(s)

@@ -15,13 +15,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
+// This file sends a plan file to stores on any host: to read their results, and to release them.
+
 // sentPlan is a plan on its way to the stores, with the name of its file.
 type sentPlan struct {
 	Path string
 	File agent.PlanFile
 }
 
-func send(p *plan.Plan, file string) sentPlan { return sentPlan{file, agent.PlanFile{Plan: p}} }
+func newSentPlan(p *plan.Plan, file string) sentPlan {
+	return sentPlan{file, agent.PlanFile{Plan: p}}
+}
 
 func anyRemote(stores []console.Store) bool {
 	return slices.ContainsFunc(stores, func(s console.Store) bool { return s.Session != nil })
@@ -42,11 +46,13 @@ func readResults(j look.Job, _ context.Context, s sentPlan) ([]*agent.Result, er
 	return backup.ReadResults(j.FS, j.Dir, s.File.Plan)
 }
 
+// releaseArgs are the arguments of askRelease, which removes the fence of one store.
 type releaseArgs struct {
 	Plan    sentPlan
 	Results []*agent.Result
 	Yes     bool
-	ask     func() (bool, error) // on this machine
+	// ask prompts the operator. It is not sent to another host, where Yes is the answer.
+	ask func() (bool, error)
 }
 
 var askRelease = ask.New("release", releaseStore).Checked(ask.NotNil)
@@ -64,8 +70,8 @@ func releaseStore(j look.Job, _ context.Context, o releaseArgs) (*backup.Release
 	return r, err
 }
 
-// releaseOne releases a store. A far end cannot ask: it stops at the question, and begins again
-// after the answer.
+// releaseOne removes the fence of a store. Another host cannot prompt the operator, so without
+// --yes it declines. releaseOne then prompts here, and sends the request again.
 func (a *app) releaseOne(ctx context.Context, s console.Store, o releaseArgs,
 	yes bool) (*backup.Released, error) {
 	o.Yes, o.ask = yes, func() (bool, error) { return a.Ask("Let TiKV start on "+s.Name+"?", yes) }

@@ -38,21 +38,22 @@ func (a *app) recoverCmd() *cobra.Command {
 	return cmd
 }
 
-// repairCluster is recover and reset.
+// repairCluster runs recover or reset. It turns the flags into the options of the driver, runs the
+// repair, and prints its result.
 func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	o *planOptions) error {
 	stores, err := a.reachOnce(dirs)
 	if err != nil {
 		return err
 	}
-	po, pd, err := a.planOptions(command, o)
+	po, pd, err := a.buildPlanOptions(command, o)
 	if err != nil {
 		return err
 	}
 	if err := a.nameStores(&po, o, pd); err != nil {
 		return err
 	}
-	after, err := a.beforeRepair(cmd.Context(), command, stores, o.pd...)
+	addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		Version: a.Version, Say: a.Say, RaftLost: o.raftLost, StoreID: o.storeID,
 		ClusterID: o.clusterID}
 	if len(dirs) > 1 {
-		to.Step = a.step
+		to.Step = a.sayStep
 	}
 	// Each thread of Go has its own caches of the heap, which a small --memory cannot afford.
 	if a.SpareThreads != nil && (po.ToTS != 0 || po.Consistent) && a.Memory > 128<<20 {
@@ -85,7 +86,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 			screen.Accepted[name] = true
 		}
 		shown = preview.Problems(s)
-		a.onPage(s)
+		a.addToPage(s)
 		a.ShowDoc(screen.Cluster(s))
 	}
 	if !o.yes {
@@ -94,13 +95,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		}
 	}
 	res, err := a.runCluster(cmd.Context(), stores, o.pd, to)
-	if err = a.refusal(screen, shown, after(err)); err == nil && res != nil {
+	if err = a.explainRefusal(screen, shown, addAdvice(err)); err == nil && res != nil {
 		err = a.finishPD(command, res, pd, dirs, o)
 	}
 	if err == nil && o.out != "" {
 		err = a.keepPlan(res, o.out)
 	}
-	return outcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
+	return printOutcome(a, res, err, func(r *repair.ClusterResult) *console.Doc {
 		if o.out != "" && r.State == commit.StateDryRun {
 			return keptPlanDoc(o.out, dirs, o.pd)
 		}

@@ -25,7 +25,7 @@ const dropPeers = "drop-peers"
 var retiredProblems = []string{"pd-newer", "stale-leftover", "tail-strategy",
 	"unknown-allocator"}
 
-// releasedFlags are the released flags of plan and recover.
+// releasedFlags are the hidden flags that plan and recover keep from earlier releases.
 type releasedFlags struct {
 	keep, holeFill string
 	recreate       console.IDs
@@ -40,9 +40,9 @@ func (o *releasedFlags) add(f *pflag.FlagSet) {
 	}
 }
 
-// options puts the flags into the options of the planner. It refuses the values that have another
+// applyTo puts the flags into the options of the planner. It refuses the values that have another
 // flag today, because to ignore them would change the plan.
-func (o *releasedFlags) options(out *plan.Options) error {
+func (o *releasedFlags) applyTo(out *plan.Options) error {
 	instead := func(flag, reason, next string) error {
 		return &base.Error{Class: base.ErrUsage, Op: "usage", Reason: flag + ": " + reason,
 			Advice: advice.Words(next)}
@@ -72,8 +72,8 @@ func (o *releasedFlags) options(out *plan.Options) error {
 // entries that change something at or below T, and deletes the others, whichever value is given.
 var tails = []string{"auto", "apply", "keep", "neutralise", "drop"}
 
-// tailFlag adds --tail to f. The returned function checks its value.
-func tailFlag(f *pflag.FlagSet) (check func() error) {
+// addTailFlag adds --tail to f. The returned function checks its value.
+func addTailFlag(f *pflag.FlagSet) (check func() error) {
 	tail := f.String("tail", tails[0], "")
 	f.Lookup("tail").Hidden = true
 	return func() error {
@@ -98,8 +98,8 @@ func (a *app) PrintJSON(v any) error {
 	return a.App.PrintJSON(v)
 }
 
-// releasedStores is the result of release. At first, the command released one store, and its result
-// was the whole document.
+// releasedStores is the JSON result of the command release. The fields of the first store also
+// stand at the top level, where scripts for a single store read them.
 type releasedStores struct {
 	*backup.Released
 	Stores []*backup.Released `json:"stores"`

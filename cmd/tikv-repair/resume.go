@@ -48,7 +48,7 @@ func (a *app) resumeCmd() *cobra.Command {
 
 func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	t := a.deployed
-	launches := t != nil && (t.whole || t.State().Holds) && o.Plan == ""
+	launches := t != nil && (t.entireCluster || t.State().Holds) && o.Plan == ""
 	if t != nil && !launches {
 		if err := t.setWayToPD(cmd.Context(), &o); err != nil {
 			return err
@@ -64,7 +64,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	var err error
 	given := slices.DeleteFunc(a.TryReach(slices.Concat(o.Dirs, o.Results)),
 		func(s console.Store) bool { return o.Plan != "" && (s.Err != nil || !a.isDir(s)) })
-	if o.Cluster, err = a.unlessMixed(cmd.Context(), "resume", given, nil); err != nil {
+	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
 	}
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
@@ -74,7 +74,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		if err != nil {
 			return nil, err
 		}
-		return askResults.Of(cmd.Context(), a.At(at[0]), send(p, o.Plan))
+		return askResults.Of(cmd.Context(), a.At(at[0]), newSentPlan(p, o.Plan))
 	}
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(look.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) { return a.Ask("Send these requests to "+o.URL+"?", yes) }
@@ -87,7 +87,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if res != nil {
 		a.SpellSteps(res.Left)
 	}
-	return outcome(a, res, err, resumeDoc)
+	return printOutcome(a, res, err, resumeDoc)
 }
 
 func resumeDoc(r *resume.Result) *console.Doc {

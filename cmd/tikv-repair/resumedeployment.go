@@ -17,13 +17,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/resume"
 )
 
-// launch is a resume that also stops the clients, and starts PD, TiKV and TiDB.
+// launch is a resume under --tiup or --kube. It also stops the clients, and starts PD, TiKV and
+// TiDB. resume.Run decides when, and calls the functions of newLauncher.
 type launch struct {
 	*app
 	pd *deployedPD
-	// stores and tidb are the nodes that it starts, and clients those that it keeps stopped before.
+	// stores and tidb are the nodes to start, and clients those to stop first. resumeDeployment
+	// sets them; the last two only for the entire cluster.
 	stores, tidb, clients deploy.Nodes
-	// confirmed: the operator has answered the question.
+	// confirmed is set when the operator has answered yes, or --yes has.
 	confirmed bool
 	// tidbErr is the error of the last start of TiDB.
 	tidbErr error
@@ -43,22 +45,23 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	}
 	// A store that was only stopped may be too damaged for resume to read it.
 	unrepaired := state.Holds && state.Resume == nil && o.Cluster.Phase != backup.Done
-	if t.isEnding() || !t.whole && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
+	if t.isEnding() || !t.entireCluster && (unrepaired || len(t.given.Of(deploy.TiKV)) == 0) {
 		return a.endHold(ctx, o.DryRun, yes)
 	}
 	l := &launch{app: a, pd: a.newDeployedPD(ctx), stores: t.given.Of(deploy.TiKV)}
-	if t.whole {
-		l.tidb, l.clients = t.toStart(deploy.EarlyClients...), t.left(deploy.Clients...)
+	if t.entireCluster {
+		l.tidb, l.clients = t.clientsToStart(deploy.EarlyClients...), t.remaining(deploy.Clients...)
 	}
 	if err := t.setWayToPD(ctx, &o); err != nil {
 		return nil, err
 	}
-	if t.whole && state.HasStarted(deploy.PD) && !o.DryRun { // that start may have been interrupted
+	// That start may have been interrupted.
+	if t.entireCluster && state.HasStarted(deploy.PD) && !o.DryRun {
 		if err := l.startPD().Run(ctx); err != nil {
 			return nil, err
 		}
 	}
-	o.Dirs, o.Launcher, o.Preview = l.stores.Dirs(), l.newLauncher(ctx), l.preview
+	o.Dirs, o.Launcher, o.Preview = l.stores.Dirs(), l.newLauncher(ctx), l.showPreview
 	o.Confirm = func() (_ bool, err error) {
 		l.confirmed, err = a.Ask("Bring "+t.Name+" back to service?", yes)
 		return l.confirmed, err
@@ -76,29 +79,33 @@ func (a *app) resumeDeployment(ctx context.Context, o resume.Options, yes bool) 
 	return res, err
 }
 
-// startPD starts the members that are left. They are known only after their directories are read.
+// startPD returns the change that starts the remaining members. These are known only after their
+// directories are read.
 func (l *launch) startPD() deploy.Change {
-	return l.deployed.Start(l.deployed.left(deploy.OfPD...))
+	return l.deployed.Start(l.deployed.remaining(deploy.OfPD...))
 }
 
-// handBack returns the last change of the launch. It is empty while clients have to stay held.
-func (l *launch) handBack(steps []restart.Step) deploy.Change {
+// finalChange returns the change that hands the servers back to the deployment. It is empty while
+// clients have to stay held.
+func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 	t := l.deployed
-	waiting := t.toStart(deploy.LateClients...)
+	waiting := t.clientsToStart(deploy.LateClients...)
 	if restart.Has(steps, restart.KindCounters) {
 		waiting = append(waiting, l.tidb...)
 	}
 	if len(waiting.Among(t.State().Held)) > 0 {
 		return deploy.Change{}
 	}
-	return t.Finish(slices.Concat(t.left(deploy.Servers...), l.tidb))
+	return t.Finish(slices.Concat(t.remaining(deploy.Servers...), l.tidb))
 }
 
 func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	t, state := l.deployed, l.deployed.State()
-	launcher := &resume.Launcher{Stopped: l.pd.stopped, Choose: l.pd.choose, HasMoved: t.HasMoved,
-		Stores: len(t.Nodes.Of(deploy.TiKV)), TiKV: t.Start(l.stores).Run, Clients: l.clients.IDs(),
-		Holds: state.Holds, PDStarted: state.HasStarted(deploy.PD), Kept: state.Resume}
+	launcher := &resume.Launcher{Stopped: l.pd.readStoppedMembers, Choose: l.pd.choose,
+		HasMoved: t.HasMoved,
+		Stores:   len(t.Nodes.Of(deploy.TiKV)), TiKV: t.Start(l.stores).Run,
+		Clients: l.clients.IDs(),
+		Holds:   state.Holds, PDStarted: state.HasStarted(deploy.PD), Kept: state.Resume}
 	launcher.Keep = func(state []byte) error { // a step that is done counts after Ctrl-C, too
 		return t.KeepResume(context.WithoutCancel(ctx), state)
 	}
@@ -132,8 +139,8 @@ func (l *launch) newLauncher(ctx context.Context) *resume.Launcher {
 	return launcher
 }
 
-// preview shows the steps of resume, and the changes of the deployment among them.
-func (l *launch) preview(steps []restart.Step) {
+// showPreview shows the steps of resume, and the changes of the deployment among them.
+func (l *launch) showPreview(steps []restart.Step) {
 	t, d := l.deployed, look.ResumeDoc(steps)
 	defer l.ShowDoc(d)
 	startTiDB := t.Restart(l.tidb)
@@ -146,9 +153,9 @@ func (l *launch) preview(steps []restart.Step) {
 	switch {
 	case restart.Has(steps, restart.KindStart):
 		addChanges(d.Section(title), t.StopClients(l.clients), l.startPD(), t.Start(l.stores),
-			startTiDB, l.handBack(steps))
+			startTiDB, l.finalChange(steps))
 	case restart.Has(steps, restart.KindStartClients):
-		addChanges(d.Section(title), l.startPD(), startTiDB, l.handBack(steps))
+		addChanges(d.Section(title), l.startPD(), startTiDB, l.finalChange(steps))
 	}
 }
 
@@ -171,11 +178,11 @@ func (l *launch) finish(ctx context.Context, res *resume.Result) {
 			Advice: advice.Words("TiKV serves: do the steps that are left for you")})
 	}
 	leave(t.Restart(l.tidb), l.tidbErr)
-	last := l.handBack(res.Steps)
+	last := l.finalChange(res.Steps)
 	leave(last, last.Run(ctx))
-	if t.whole {
-		res.Left = slices.Concat(res.Left, t.leftOfClients(),
-			t.LeftToDo(t.out))
+	if t.entireCluster {
+		res.Left = slices.Concat(res.Left, t.remainingClientSteps(),
+			t.LeftToDo(t.leftOut))
 	}
 	t.spellRequests(res)
 }
@@ -193,17 +200,17 @@ func (t *deployed) startByHand(what string, changes ...deploy.Change) restart.St
 	return step
 }
 
-// leftOfClients returns the steps for the clients that resume has not started.
-func (t *deployed) leftOfClients() (steps []restart.Step) {
-	if out := t.Nodes.Of(deploy.Clients...).Among(t.out); len(out) > 0 {
+// remainingClientSteps returns the steps for the clients that resume has not started.
+func (t *deployed) remainingClientSteps() (steps []restart.Step) {
+	if out := t.Nodes.Of(deploy.Clients...).Among(t.leftOut); len(out) > 0 {
 		steps = append(steps, restart.Step{
 			What: "Keep these clients off, or restart them: " + strings.Join(out.IDs(), ", "),
 			Why:  "resume has left them out, so they may have their state from before the repair"})
 	}
-	if rest := t.toStart(deploy.LateClients...); len(rest) > 0 {
+	if rest := t.clientsToStart(deploy.LateClients...); len(rest) > 0 {
 		step := t.startByHand("After the steps above, start the other clients", t.Start(rest),
 			t.Finish(rest))
-		if t.holds() {
+		if t.isHolding() {
 			step.Warnings = []string{"the operator stays paused until then"}
 		}
 		steps = append(steps, step)
@@ -214,7 +221,7 @@ func (t *deployed) leftOfClients() (steps []restart.Step) {
 // firstMember returns the member of PD that gets the requests. If all members are lost, the new PD
 // has the address of an old one.
 func (t *deployed) firstMember() deploy.Node {
-	left := t.left(deploy.PD)
+	left := t.remaining(deploy.PD)
 	return slices.Concat(left.Among(t.State().Running), left, t.Nodes.Of(deploy.PD),
 		deploy.Nodes{{}})[0]
 }
@@ -247,9 +254,10 @@ func (t *deployed) spellRequests(res *resume.Result) {
 	}
 }
 
-// afterRepairDoc has the steps from a repaired cluster to service. repaired name the repair.
+// afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
+// by which resume finds the repair.
 func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc {
-	if t := a.deployed; t == nil || !t.allStores() {
+	if t := a.deployed; t == nil || !t.hasAllStores() {
 		return look.ShortDoc(in, repaired...)
 	}
 	if in.PD != nil { // the repair has set region-meta aside
@@ -261,12 +269,12 @@ func (a *app) afterRepairDoc(in restart.Input, repaired ...string) *console.Doc 
 		in.ReviveAt = "one member"
 	}
 	what := "stops the clients, and starts PD, TiKV and TiDB"
-	if len(a.deployed.left(deploy.TiDB)) == 0 {
+	if len(a.deployed.remaining(deploy.TiDB)) == 0 {
 		what = "starts PD and TiKV"
 	} else if in.Repair != nil && !in.Repair.Counters.Holds() {
 		what = "stops the clients, and starts PD and TiKV"
 	}
 	return look.RestartDoc(append(restart.BeforeStart(in), restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
-		Run:  advice.Say("`resume %D`", a.deployed.left(deploy.TiKV).Dirs())}))
+		Run:  advice.Say("`resume %D`", a.deployed.remaining(deploy.TiKV).Dirs())}))
 }

@@ -17,31 +17,32 @@ import (
 // screen describes this run for its preview. forced are lists of accepted problems.
 func (a *app) screen(command string, forced ...[]string) preview.Run {
 	r := preview.Run{Command: command, Format: a.Format(), Quiet: a.Quiet,
-		Held: a.deployed.holds(), Accepted: map[string]bool{}}
+		Held: a.deployed.isHolding(), Accepted: map[string]bool{}}
 	for _, name := range slices.Concat(forced...) {
 		r.Accepted[name] = true
 	}
 	return r
 }
 
-// afterPlan is screen for the commands that follow a plan file. They do not know how it was made.
-func (a *app) afterPlan(command string, forced ...[]string) preview.Run {
+// screenAfterPlan is screen for the commands that follow a plan file. They do not know how it was
+// made.
+func (a *app) screenAfterPlan(command string, forced ...[]string) preview.Run {
 	r := a.screen(command, forced...)
 	r.Consistent = advice.Say("run `undo DIR` on each store; then collect and plan again, with " +
 		"--to-ts consistent")
 	return r
 }
 
-// onPage gives the page the values of a preview.
-func (a *app) onPage(s *repair.Summary) {
+// addToPage gives the page the values of a preview.
+func (a *app) addToPage(s *repair.Summary) {
 	a.Page.Reports(s.Reports)
 	a.Page.Plan(s.Plan)
 	a.Page.Problems(preview.Problems(s))
 	a.Page.Loss(s.Loss)
 }
 
-// step tells which step begins on a store: with --verbose, and in the log.
-func (a *app) step(format string, args ...any) {
+// sayStep tells which step begins on a store: with --verbose, and in the log.
+func (a *app) sayStep(format string, args ...any) {
 	if a.Verbose {
 		a.Say(format, args...)
 	} else {
@@ -49,9 +50,9 @@ func (a *app) step(format string, args ...any) {
 	}
 }
 
-// refusal replaces the error of a repair that was refused for the first of the problems that its
-// preview shows. The new one is about all of them.
-func (a *app) refusal(r preview.Run, shown []problem.JSON, err error) error {
+// explainRefusal replaces the error of a refused repair, which names only the first problem, by one
+// about all problems in shown. It returns other errors unchanged.
+func (a *app) explainRefusal(r preview.Run, shown []problem.JSON, err error) error {
 	reason, next := r.Refusal(shown)
 	if reason == "" || !errors.Is(console.ClassOf(err), base.ErrProblems) {
 		return err
@@ -60,8 +61,9 @@ func (a *app) refusal(r preview.Run, shown []problem.JSON, err error) error {
 	return &base.Error{Class: base.ErrProblems, Op: r.Command, Reason: reason, Advice: next}
 }
 
-// outcome prints the result of a repair, if there is one. After an error, only --json prints it.
-func outcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) error {
+// printOutcome prints the result of a repair, if there is one. After an error, only --json prints
+// it.
+func printOutcome[T any](a *app, res *T, err error, end func(*T) *console.Doc) error {
 	switch {
 	case res == nil:
 	case a.JSON:

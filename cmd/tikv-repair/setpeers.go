@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) setPeersCmd() *cobra.Command {
-	var o handOptions
+	var o editOptions
 	var list []string
 	cmd := console.Command("set-peers", func(cmd *cobra.Command, args []string) error {
 		if len(o.regions) != 1 {
@@ -22,7 +22,7 @@ func (a *app) setPeersCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.hand(cmd, args[0], region.SetPeers,
+		return a.editRegions(cmd, args[0], region.SetPeers,
 			region.Args{Regions: o.ids(), Peers: peers}, &o)
 	})
 	o.add(a, cmd, "`id` of the region")

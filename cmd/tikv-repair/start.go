@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/machine"
 )
 
-// days say what happened, and what to type. README.md begins with the first one, and has the others
-// in its table, as forTiup returns them.
-var days = [][2]string{
+// scenarios pair what has happened with the command to type. README.md begins with the first one,
+// and has the others in its table, as forTiup returns them.
+var scenarios = [][2]string{
 	{"The cluster is down. Stop TiKV and PD, and keep them stopped", "check PD-DIR DIR…"},
 	{"A release or a person corrupted rows", "reset --to-ts T --pd PD-DIR DIR…"},
 	{"One statement was wrong", "history --since T1 --until T2 DIR…"},
@@ -26,14 +26,15 @@ var days = [][2]string{
 	{"One region is in the way", "region DIR"},
 }
 
-// forTiup returns a command of days for a cluster of tiup.
+// forTiup returns a command of scenarios for a cluster of tiup.
 func forTiup(command string) string {
 	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
 		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", "").Replace(command)
 }
 
-// start prints what to type, with the data directories of this machine.
-func (a *app) start(*cobra.Command, []string) error {
+// printStartScreen runs if no command is given. It prints the scenarios, with the data directories
+// of this machine.
+func (a *app) printStartScreen(*cobra.Command, []string) error {
 	f := machine.Find(a.FS)
 	return a.OutputDoc(f, startDoc(f))
 }
@@ -44,13 +45,13 @@ func startDoc(found machine.Found) *console.Doc {
 		f = machine.Found{}
 	}
 	d := new(console.Doc)
-	for i, day := range days {
-		command := day[1]
+	for i, scenario := range scenarios {
+		command := scenario[1]
 		if len(found.Stores) == 0 {
 			command = forTiup(command)
 		}
-		d.Line("%s:", day[0])
-		d.Command("%s", filled(command, f))
+		d.Line("%s:", scenario[0])
+		d.Command("%s", fillInDirs(command, f))
 		if i == 0 {
 			d.Line("It ends with the command that repairs the cluster. In other cases:")
 			d.Gap()
@@ -81,8 +82,8 @@ func startDoc(found machine.Found) *console.Doc {
 	return d
 }
 
-// filled returns a command of days with the directories that were found.
-func filled(command string, f machine.Found) advice.Text {
+// fillInDirs returns a command of scenarios with the directories that were found.
+func fillInDirs(command string, f machine.Found) advice.Text {
 	words := strings.Fields(command)
 	if len(f.Stores) > 1 {
 		words = strings.Fields(strings.Replace(command, " DIR DIR…", " DIR…", 1))

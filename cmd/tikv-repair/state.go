@@ -12,9 +12,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/backup"
 )
 
-// unlessMixed returns the state of the cluster. It refuses a command while the stores do not fit
-// together, unless allowed accepts the state. If another run is at work, the lock refuses.
-func (a *app) unlessMixed(ctx context.Context, command string, given []console.Store,
+// refuseIfMixed returns the state of the cluster. The state is mixed while a repair is unfinished
+// or partly undone. Then refuseIfMixed returns an error, unless allowed accepts the state. If
+// another run is at work, it leaves the refusal to the lock of the store.
+func (a *app) refuseIfMixed(ctx context.Context, command string, given []console.Store,
 	allowed func(backup.State) bool) (backup.State, error) {
 	s := a.State(ctx, given)
 	if !s.Mixed() || len(s.Busy) > 0 || allowed != nil && allowed(s) {
@@ -23,13 +24,16 @@ func (a *app) unlessMixed(ctx context.Context, command string, given []console.S
 	return s, s.Refusal(command)
 }
 
-// beforeRepair is unlessMixed for a command that repairs stores. If one has the fence of an
-// unfinished repair, the command finds out itself whether it continues that repair. after gives
-// its refusal a next command for the whole cluster.
-func (a *app) beforeRepair(ctx context.Context, command string, stores []console.Store,
-	pds ...string) (after func(error) error, err error) {
+// checkBeforeRepair is refuseIfMixed for a command that repairs stores. If a given store has the
+// fence of an unfinished repair, the command may run: it finds out itself whether it continues that
+// repair.
+//
+// The caller passes the error of the command through addAdvice. If a store has refused because of
+// the unfinished repair, addAdvice gives the error a next step for the entire cluster.
+func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []console.Store,
+	pds ...string) (addAdvice func(error) error, err error) {
 	given := slices.Concat(stores, a.TryReach(pds))
-	s, err := a.unlessMixed(ctx, command, given, func(s backup.State) bool {
+	s, err := a.refuseIfMixed(ctx, command, given, func(s backup.State) bool {
 		return s.Phase == backup.Unfinished && s.GivenFenced
 	})
 	return func(err error) error {
@@ -51,9 +55,10 @@ func (a *app) beforeRepair(ctx context.Context, command string, stores []console
 	}, err
 }
 
-// beforeApply is unlessMixed for apply: the stores take their parts of a plan one by one.
-func (a *app) beforeApply(ctx context.Context, stores []console.Store, p *plan.Plan) error {
-	_, err := a.unlessMixed(ctx, "apply", stores, func(s backup.State) bool {
+// checkBeforeApply is refuseIfMixed for apply. It allows an unfinished repair by the same plan,
+// because the stores apply their parts one by one.
+func (a *app) checkBeforeApply(ctx context.Context, stores []console.Store, p *plan.Plan) error {
+	_, err := a.refuseIfMixed(ctx, "apply", stores, func(s backup.State) bool {
 		return s.Phase == backup.Unfinished && s.RepairID == p.PlanID
 	})
 	return err

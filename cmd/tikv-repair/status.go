@@ -21,7 +21,7 @@ import (
 func (a *app) statusCmd() *cobra.Command {
 	var typed []string
 	cmd := console.Command("status", func(cmd *cobra.Command, args []string) error {
-		return a.status(cmd.Context(), args, typed)
+		return a.printStatus(cmd.Context(), args, typed)
 	})
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		typed = slices.Clone(args)
@@ -42,8 +42,9 @@ func (all statuses) Spell(spell advice.Speller) {
 	}
 }
 
-// status shows all directories that it can read. If one is left, it fails in the end.
-func (a *app) status(ctx context.Context, args, typed []string) error {
+// printStatus shows the repairs of all directories that it can read, and then fails if one could
+// not be read. typed are args as the operator has typed them.
+func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
 	for _, s := range dirs[:len(args)] {
 		if s.Absent && a.deployed == nil { // a lost node of a deployment may have no directory
@@ -84,7 +85,7 @@ func (a *app) status(ctx context.Context, args, typed []string) error {
 
 // withResume returns the state with the resume that this user has begun, and not finished.
 func (a *app) withResume(s backup.State, dirs []*backup.DirStatus) backup.State {
-	if s.Mixed() || a.deployed.stops() {
+	if s.Mixed() || a.deployed.stopsServers() {
 		return a.deployed.withHold(s)
 	}
 	var stores []string
@@ -128,20 +129,21 @@ func statusDoc(all []*backup.DirStatus, state backup.State) *console.Doc {
 	}
 	look.SomeLines(d, reasonsShown, lines)
 	d.Gap()
-	repairTable(d, all)
+	addRepairTable(d, all)
 	for _, s := range all {
 		for _, b := range s.Repairs {
 			if b.RepairID == state.RepairID && len(b.Operations) > 0 {
-				operationTable(d.Verbose().Section("Operations of %s on %s", b.RepairID, s.Dir), b)
+				addOperationTable(d.Verbose().Section("Operations of %s on %s", b.RepairID, s.Dir),
+					b)
 			}
 		}
 	}
-	stateDoc(d, state)
+	addState(d, state)
 	return d
 }
 
-// stateDoc ends a result with the next command, and the state.
-func stateDoc(d *console.Doc, s backup.State) {
+// addState ends a result with the next command, and the state.
+func addState(d *console.Doc, s backup.State) {
 	next, section := s.Next, d.Section("Next")
 	if next[0].Command != nil {
 		section.Command("%s", next[:1])
@@ -193,8 +195,8 @@ func verdictOf(s backup.State) (console.Mark, string) {
 	return mark, verdict
 }
 
-// repairTable prints a row for each repair and state, the newest repair of a store first.
-func repairTable(d *console.Doc, all []*backup.DirStatus) {
+// addRepairTable prints a row for each repair and state, the newest repair of a store first.
+func addRepairTable(d *console.Doc, all []*backup.DirStatus) {
 	type key struct{ id, to, state string }
 	type row struct {
 		dirs  []string
@@ -222,7 +224,7 @@ func repairTable(d *console.Doc, all []*backup.DirStatus) {
 	}
 }
 
-func operationTable(d *console.Doc, b *backup.Backup) {
+func addOperationTable(d *console.Doc, b *backup.Backup) {
 	d.Line("%s, begun %s, ended %s; %s in the backup", b.Command, cmp.Or(b.Started, "never"),
 		cmp.Or(b.Ended, "never"), text.Plural(b.SavedFiles, "file", "files"))
 	t := d.Table("id", "region", "kind")

@@ -8,12 +8,12 @@ import (
 )
 
 func (a *app) tombstoneCmd() *cobra.Command {
-	var o handOptions
+	var o editOptions
 	cmd := console.Command("tombstone", func(cmd *cobra.Command, args []string) error {
 		if len(o.regions) == 0 {
 			return console.Usagef("missing flag: --regions IDS")
 		}
-		return a.hand(cmd, args[0], region.Tombstone, region.Args{Regions: o.ids()}, &o)
+		return a.editRegions(cmd, args[0], region.Tombstone, region.Args{Regions: o.ids()}, &o)
 	})
 	o.add(a, cmd, "`ids` of the regions")
 	return cmd

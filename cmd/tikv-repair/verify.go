@@ -62,8 +62,8 @@ type verifyResult struct {
 	Findings []verify.Violation `json:"findings"`
 }
 
-// verified is the answer of a store to verify --to-ts.
-type verified struct {
+// verifyAnswer is the answer of a store to verify --to-ts.
+type verifyAnswer struct {
 	verifyResult
 	// Unread: a part of the store cannot be read.
 	Unread bool
@@ -71,7 +71,7 @@ type verified struct {
 }
 
 // Locate implements ask.Located.
-func (v *verified) Locate(h ask.Host) {
+func (v *verifyAnswer) Locate(h ask.Host) {
 	v.Dir, v.Next = h.String(), h.Advice(v.Next)
 	verify.Locate(v.Findings, h)
 }
@@ -83,7 +83,7 @@ type verifyArgs struct {
 
 var askVerify = ask.New("verify", verifyStore)
 
-func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verified, err error) {
+func verifyStore(j look.Job, ctx context.Context, o verifyArgs) (v verifyAnswer, err error) {
 	t := o.T
 	if t == 0 {
 		if t, err = newestRewind(j.FS, j.Dir); err != nil {

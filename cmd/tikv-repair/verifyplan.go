@@ -35,7 +35,7 @@ type verifiedPlan struct {
 }
 
 func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) error {
-	p, err := a.planFile(o.plan)
+	p, err := a.readPlanFile(o.plan)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (a *app) verifyPlan(cmd *cobra.Command, args []string, o *verifyOptions) er
 	problems := 0
 	a.Track(stores)
 	v.Stores, err = askProof.All(cmd.Context(), a.AtAll(stores),
-		proofArgs{send(p, o.plan), o.hash}, nil)
+		proofArgs{newSentPlan(p, o.plan), o.hash}, nil)
 	if err != nil {
 		return err
 	}
@@ -91,10 +91,10 @@ type proofArgs struct {
 	Hash bool
 }
 
-var askProof = ask.New("verify/plan", proof).Checked(ask.NotNil)
+var askProof = ask.New("verify/plan", verifyPart).Checked(ask.NotNil)
 
-// proof verifies a store, or reads the result of a verify on another machine.
-func proof(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
+// verifyPart verifies a store, or reads the result of a verify on another machine.
+func verifyPart(a look.Job, ctx context.Context, o proofArgs) (*verify.Proof, error) {
 	p := o.Plan.File.Plan
 	a.Known = func(d problem.Problem) bool { return slices.Contains(p.Forced, d.Name()) }
 	arg := a.Dir
