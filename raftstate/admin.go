@@ -169,7 +169,7 @@ func adminOf(m *raft_cmdpb.AdminRequest) (Admin, error) {
 	case AdminCommitMerge:
 		cm := m.GetCommitMerge()
 		src := cm.GetSource()
-		if src == nil { // raftstore-v2 carries the whole state instead
+		if src == nil { // raftstore-v2 carries the entire state instead
 			src = cm.GetSourceState().GetRegion()
 		}
 		s := regionOf(src)

@@ -38,7 +38,7 @@ func (r Region) After(state PeerState, a *Admin) (Region, PeerState, []Region) {
 		state = Normal
 	case AdminCommitMerge:
 		if a.Source != nil {
-			r = joined(r, *a.Source)
+			r = mergeRegions(r, *a.Source)
 		}
 	case AdminPrepareFlashback:
 		r.IsInFlashback, r.FlashbackStartTS = true, a.FlashbackStartTS
@@ -57,8 +57,8 @@ func (r Region) After(state PeerState, a *Admin) (Region, PeerState, []Region) {
 	return r, state, nil
 }
 
-// joined returns the target of a merge, with the range of its source.
-func joined(target, source Region) Region {
+// mergeRegions returns the target of a merge, with the range of its source.
+func mergeRegions(target, source Region) Region {
 	target.Epoch.Version = max(target.Epoch.Version, source.Epoch.Version) + 1
 	if bytes.Equal(source.EndKey, target.StartKey) && len(source.EndKey) > 0 {
 		target.StartKey = source.StartKey
@@ -68,6 +68,7 @@ func joined(target, source Region) Region {
 	return target
 }
 
+// leaveJoint gives the peers of a joint state their final roles. conf_ver grows by one for each.
 func leaveJoint(r *Region) {
 	for i := range r.Peers {
 		switch r.Peers[i].Role {
@@ -82,6 +83,8 @@ func leaveJoint(r *Region) {
 	}
 }
 
+// changePeers applies a ChangePeer or ChangePeerV2 to r. A ChangePeerV2 with several changes enters
+// a joint state, and one without changes leaves it.
 func changePeers(r *Region, a *Admin) {
 	if len(a.Changes) == 0 {
 		leaveJoint(r)

@@ -36,8 +36,8 @@ type Op int
 
 // The operations of a request.
 const (
-	// reads (Get, Snap, ReadIndex), Prewrite, or unknown: never proposed by a server of the lines
-	// read here
+	// reads (Get, Snap, ReadIndex), Prewrite, or unknown: never proposed by a supported release of
+	// TiKV
 	OpOther Op = iota
 	OpPut
 	OpDelete
@@ -154,7 +154,7 @@ func Decode(e Entry) (Command, error) {
 func AdminOf(e Entry) *Admin {
 	const adminRequest = 3
 	has := false
-	_ = fields(e.Data, func(n protowire.Number, _ protowire.Type, _ []byte, _ uint64,
+	_ = eachField(e.Data, func(n protowire.Number, _ protowire.Type, _ []byte, _ uint64,
 		_ []byte) error {
 		has = has || n == adminRequest
 		return nil
@@ -243,7 +243,7 @@ func ingestOf(m *import_sstpb.SSTMeta) Request {
 }
 
 // cfName fills in the column family that an empty name means. The copy keeps a request from pinning
-// a whole entry.
+// an entire entry.
 func cfName(s string) string {
 	switch s {
 	case "", "default":

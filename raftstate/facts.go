@@ -18,7 +18,7 @@ func (f *Facts) Add(c *Command) {
 	f.MaxEpoch.ConfVer = max(f.MaxEpoch.ConfVer, c.Header.Epoch.ConfVer)
 	f.MaxEpoch.Version = max(f.MaxEpoch.Version, c.Header.Epoch.Version)
 	for i := range c.Requests {
-		f.request(&c.Requests[i])
+		f.addRequest(&c.Requests[i])
 	}
 	for _, n := range c.NodeChanges {
 		f.MaxID = max(f.MaxID, n.NodeID)
@@ -41,11 +41,11 @@ func (f *Facts) Add(c *Command) {
 			f.MaxID = max(f.MaxID, r.MaxID())
 		}
 	}
-	f.gaveOut(mvcc.TS(a.FlashbackStartTS))
+	f.raiseMaxTS(mvcc.TS(a.FlashbackStartTS))
 }
 
-// gaveOut raises MaxTS to the timestamps, except for the one that stands for "no timestamp".
-func (f *Facts) gaveOut(all ...mvcc.TS) {
+// raiseMaxTS raises MaxTS to the timestamps, except for the one that stands for "no timestamp".
+func (f *Facts) raiseMaxTS(all ...mvcc.TS) {
 	for _, ts := range all {
 		if ts != mvcc.MaxTS {
 			f.MaxTS = max(f.MaxTS, ts)
@@ -62,7 +62,7 @@ func (r Region) MaxID() uint64 {
 	return id
 }
 
-func (f *Facts) request(q *Request) {
+func (f *Facts) addRequest(q *Request) {
 	w := &f.Writes
 	switch q.Op {
 	case OpIngest:
@@ -92,7 +92,7 @@ func (f *Facts) request(q *Request) {
 	case !ok:
 		w.Unstamped++
 	case q.CF == "write":
-		f.gaveOut(ts)
+		f.raiseMaxTS(ts)
 		mvcc.Widen(&w.MinCommitTS, &w.MaxCommitTS, ts)
 		if q.Op == OpPut {
 			if rec, err := mvcc.PeekWrite(q.Value); err == nil &&
@@ -104,7 +104,7 @@ func (f *Facts) request(q *Request) {
 		mvcc.Widen(&w.MinStartTS, &w.MaxStartTS, ts)
 		// Raw data of API V1 may look like a row. The lock of a real row has its timestamp, too.
 		if mvcc.IsRawV2Key(key) {
-			f.gaveOut(ts)
+			f.raiseMaxTS(ts)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func (f *Facts) request(q *Request) {
 // AddLocks adds the facts of locks that a command puts.
 func (f *Facts) AddLocks(locks []mvcc.Lock) {
 	for _, l := range locks {
-		f.gaveOut(l.StartTS, l.ForUpdateTS, l.MinCommitTS)
+		f.raiseMaxTS(l.StartTS, l.ForUpdateTS, l.MinCommitTS)
 		if !l.Pessimistic() {
 			mvcc.Widen(&f.Writes.MinStartTS, &f.Writes.MaxStartTS, l.StartTS)
 		}

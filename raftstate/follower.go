@@ -17,9 +17,15 @@ type Follower struct {
 	// with a newer epoch than the record then counts as the sign of a missing entry.
 	TrustHeaders bool
 
-	next                  uint64 // index
+	// next is the index that Next expects. A higher index shows that entries are missing.
+	next uint64
+	// exact is true while all of Region is known: from a region record until the first Miss.
+	// knowsFlashback is true while the flashback state is known. Miss clears both. An applied
+	// PrepareFlashback or FinishFlashback sets knowsFlashback again.
 	exact, knowsFlashback bool
-	proven                Epoch // the region has had it, whatever the missing entries are
+	// proven is an epoch that the region has certainly reached. It follows Region.Epoch while exact
+	// is true. After that, only headers raise it, and Region.Epoch is a guess that may be higher.
+	proven Epoch
 }
 
 // NewFollower begins with the record of a region that has applied the entry at this index.
@@ -64,7 +70,8 @@ func (o Outcome) NoOp() string {
 	return o.Refusal.String()
 }
 
-// Miss takes the place of entries that cannot be read.
+// Miss tells the Follower that the next entries cannot be read. From then on, it does not know the
+// range and the peers of the region.
 func (f *Follower) Miss() {
 	if f.exact {
 		f.proven = f.Region.Epoch
@@ -92,7 +99,9 @@ func (f *Follower) Apply(c Command) Outcome {
 	if f.exact {
 		f.proven = *now
 	}
-	// These commands show that a missing entry may have made TiKV refuse an earlier one.
+	// A newer header or an unexpected flashback shows that a missing entry has changed the region.
+	// TiKV may then have refused a command that counted as applied. So the guessed version returns
+	// to the highest proven one.
 	newer := h.ConfVer > f.proven.ConfVer || h.Version > f.proven.Version
 	flashback := !f.knowsFlashback && (c.OfFlashback() || c.Admin.switchesFlashback())
 	if newer && f.TrustHeaders || !f.exact && (newer || flashback) {

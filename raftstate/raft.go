@@ -49,7 +49,7 @@ func (i StoreIdent) Encode() []byte {
 	b, err := (&raft_serverpb.StoreIdent{ClusterId: i.ClusterID, StoreId: i.StoreID,
 		ApiVersion: kvrpcpb.APIVersion(i.APIVersion)}).Marshal()
 	if err != nil {
-		panic(err) // three numbers
+		panic(err) // three integers always encode
 	}
 	return b
 }

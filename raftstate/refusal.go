@@ -73,7 +73,8 @@ func (e Epoch) Refuses(header Epoch, a *Admin) Refusal {
 	return NotRefused
 }
 
-// flashbackRefuses holds for admin commands, too, except for those of the flashback itself.
+// flashbackRefuses checks a command against the region's flashback state. It checks admin commands,
+// too, except for those of the flashback itself.
 //
 // Source: tikv/tikv v8.5.7 components/raftstore/src/store/util.rs (check_flashback_state).
 func (r Region) flashbackRefuses(c Command) Refusal {
@@ -110,7 +111,7 @@ func (r Region) shapeRefuses(c Command) Refusal {
 			if !r.canIngest(q.SST) {
 				return WrongFile
 			}
-		case !r.has(q.Key):
+		case !r.hasKey(q.Key):
 			return KeyOutsideRegion
 		case q.Op == OpDeleteRange && !r.canDelete(q.Key, q.EndKey):
 			return WrongRange
@@ -119,21 +120,25 @@ func (r Region) shapeRefuses(c Command) Refusal {
 	return NotRefused
 }
 
-func (r Region) has(key Key) bool {
+func (r Region) hasKey(key Key) bool {
 	return bytes.Compare(key, r.StartKey) >= 0 &&
 		(len(r.EndKey) == 0 || bytes.Compare(key, r.EndKey) < 0)
 }
 
 func (r Region) canDelete(start, end Key) bool {
-	return bytes.Equal(end, r.EndKey) || bytes.Compare(start, end) < 0 && r.has(end)
+	return bytes.Equal(end, r.EndKey) || bytes.Compare(start, end) < 0 && r.hasKey(end)
 }
 
-// canIngest needs the same conf_ver as the region, too. Other writes do not.
+// canIngest tells whether the SST fits the region. Unlike other writes, it also needs the region's
+// conf_ver.
 func (r Region) canIngest(f *SST) bool {
 	return f != nil && len(f.UUID) == 16 && (f.CF == "default" || f.CF == "write") &&
-		f.RegionID == r.ID && f.Epoch == r.Epoch && r.has(f.Start) && r.has(f.End)
+		f.RegionID == r.ID && f.Epoch == r.Epoch && r.hasKey(f.Start) && r.hasKey(f.End)
 }
 
+// canSplit tells whether the split keys ascend inside the region, and each new region has one id
+// for each peer.
+//
 // Source: tikv/tikv v8.5.7 components/raftstore/src/store/fsm/apply.rs (validate_batch_split).
 func (r Region) canSplit(splits []Split) bool {
 	last := r.StartKey
@@ -143,10 +148,10 @@ func (r Region) canSplit(splits []Split) bool {
 		}
 		last = s.Key
 	}
-	return len(splits) > 0 && r.has(last)
+	return len(splits) > 0 && r.hasKey(last)
 }
 
-// canChange judges one change of the command a.
+// canChange tells whether TiKV accepts c, one peer change of the command a.
 //
 // Source: tikv/tikv v8.5.7 components/raftstore/src/store/fsm/apply.rs (exec_change_peer,
 // apply_conf_change).

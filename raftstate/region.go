@@ -133,9 +133,9 @@ func ParseRegionLocalState(b []byte) (RegionLocalState, error) {
 		RemovedRecords: peersOf(m.RemovedRecords),
 		Raw:            bytes.Clone(b),
 	}
-	// A store of many regions holds all of them: the keys need no bytes of their own.
-	s.Region.StartKey, s.Region.EndKey = within(s.Raw, s.Region.StartKey),
-		within(s.Raw, s.Region.EndKey)
+	// The keys share the bytes of Raw, to save memory in a store with many regions.
+	s.Region.StartKey, s.Region.EndKey = subsliceOf(s.Raw, s.Region.StartKey),
+		subsliceOf(s.Raw, s.Region.EndKey)
 	if ms := m.MergeState; ms != nil {
 		s.MergeState = &MergeState{MinIndex: ms.MinIndex, Commit: ms.Commit}
 		if ms.Target != nil {
@@ -156,8 +156,8 @@ func ParseRegionLocalState(b []byte) (RegionLocalState, error) {
 	return s, nil
 }
 
-// within returns the part of b with the same bytes as part, which was decoded from b.
-func within(b, part []byte) []byte {
+// subsliceOf returns the part of b with the same bytes as part, which was decoded from b.
+func subsliceOf(b, part []byte) []byte {
 	i := bytes.Index(b, part)
 	if i < 0 || len(part) == 0 {
 		return part

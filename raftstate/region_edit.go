@@ -26,7 +26,7 @@ func (s RegionLocalState) WithPeers(peers []Peer, epoch Epoch) (RegionLocalState
 	const what = "RegionLocalState"
 	var out []byte
 	found := false
-	err := fields(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
+	err := eachField(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
 		if n != 2 || t != protowire.BytesType {
 			out = append(out, raw...)
@@ -65,7 +65,7 @@ func replacePeers(region []byte, peers []Peer) ([]byte, error) {
 	old := map[uint64][]byte{}
 	var out []byte
 	at := -1
-	err := fields(region, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
+	err := eachField(region, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
 		if n != 5 || t != protowire.BytesType {
 			out = append(out, raw...)
@@ -74,7 +74,7 @@ func replacePeers(region []byte, peers []Peer) ([]byte, error) {
 		if at < 0 {
 			at = len(out)
 		}
-		return fields(value, func(n protowire.Number, t protowire.Type, _ []byte, num uint64,
+		return eachField(value, func(n protowire.Number, t protowire.Type, _ []byte, num uint64,
 			_ []byte) error {
 			if n == 1 && t == protowire.VarintType {
 				old[num] = value

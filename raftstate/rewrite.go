@@ -41,7 +41,7 @@ func (s RegionLocalState) Rewrite(state PeerState, want Region, keepMerge bool) 
 			want.ID)
 	}
 	var out []byte
-	err := fields(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
+	err := eachField(s.Raw, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
 		switch {
 		case n == fieldMergeState && !keepMerge:
@@ -108,7 +108,7 @@ func setBytes(msg []byte, set map[protowire.Number][]byte) ([]byte, error) {
 		numbers = append(numbers, n)
 	}
 	slices.Sort(numbers)
-	err := fields(msg, func(n protowire.Number, t protowire.Type, _ []byte, _ uint64,
+	err := eachField(msg, func(n protowire.Number, t protowire.Type, _ []byte, _ uint64,
 		raw []byte) error {
 		for _, k := range numbers {
 			if k < n {

@@ -30,6 +30,8 @@ const (
 	simpleIngest      = 3
 )
 
+// simpleReader reads the items of a SimpleWrite. b is the unread rest. fail sets err to the first
+// error, and empties b, so that all later reads return zero values.
 type simpleReader struct {
 	b   []byte
 	err error

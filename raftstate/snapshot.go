@@ -37,13 +37,13 @@ func AppliedSnapshot(region uint64, apply *RaftApplyState) SnapshotKey {
 }
 
 // SnapshotFile is one data file of a snapshot. The lock family's file is a plain stream of keys and
-// values, the others are tables.
+// values, the others are SSTs.
 type SnapshotFile struct {
 	CF   string `json:"cf"`
 	Part int    `json:"part"` // 0 first; more than one per family since 6.1
 	Size uint64 `json:"size"` // bytes; 0: the family is empty here and there is no file
-	// Checksum is the CRC-32 (IEEE) of the whole file. RocksDB may have written a global sequence
-	// number into a table that it began to ingest; TiKV takes that number out again before it
+	// Checksum is the CRC-32 (IEEE) of the entire file. RocksDB may have written a global sequence
+	// number into an SST that it began to ingest; TiKV takes that number out again before it
 	// compares.
 	Checksum uint32 `json:"checksum"`
 }

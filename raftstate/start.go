@@ -46,7 +46,7 @@ type Consequence int
 // Consequences, worst last.
 const (
 	PanicsLater   Consequence = iota // the server starts; a later step panics
-	StopsOldLines                    // some lines refuse to start; the violation's Lines says which
+	StopsOldLines                    // the releases in Violation.Lines do not start
 	StopsStart                       // the server does not start
 )
 
@@ -68,8 +68,8 @@ func (c *Consequence) UnmarshalText(b []byte) error {
 	return fmt.Errorf("unknown consequence %q", b)
 }
 
-// BeforeAppliedAhead are the lines that refuse rules 6 and 11. Later ones apply entries before they
-// are in the log.
+// BeforeAppliedAhead names the release lines of TiKV that enforce rules 6 and 11. Later ones may
+// apply entries before they are in the log.
 const BeforeAppliedAhead = "up to 8.0"
 
 // Violation is one rule that a region breaks. Message contains the words that TiKV logs.
@@ -105,7 +105,7 @@ func StartCheck(in StartInput) []Violation {
 	if in.Region.State == Tombstone {
 		return nil
 	}
-	c := starter{in: in, d: Derive(in.Raft, in.Apply)}
+	c := startChecker{in: in, d: Derive(in.Raft, in.Apply)}
 	c.raft, c.apply = InitialRaftState(), InitialApplyState()
 	if in.Raft != nil {
 		c.raft = *in.Raft
@@ -128,15 +128,19 @@ func StartCheck(in StartInput) []Violation {
 	return c.out
 }
 
-type starter struct {
-	in    StartInput
+// startChecker is the state of one StartCheck.
+type startChecker struct {
+	in StartInput
+	// raft and apply are the states that the server would use: the records, or the initial values
+	// if there are none. d is derived from them. recoverFromApplying may replace raft and d.
 	raft  RaftLocalState
 	apply RaftApplyState
 	d     Derived
-	out   []Violation
+	// out has the violations that add has collected.
+	out []Violation
 }
 
-func (c *starter) add(r Rule, q Consequence, lines, format string, args ...any) {
+func (c *startChecker) add(r Rule, q Consequence, lines, format string, args ...any) {
 	c.out = append(c.out, Violation{Rule: r, Region: c.in.Region.Region.ID, Consequence: q,
 		Lines:   lines,
 		Message: fmt.Sprintf(format, args...)})
@@ -144,7 +148,7 @@ func (c *starter) add(r Rule, q Consequence, lines, format string, args ...any) 
 
 // recoverFromApplying does the first step of a server with a half applied snapshot. The raft state
 // of the snapshot replaces an older one, and the log is emptied.
-func (c *starter) recoverFromApplying() {
+func (c *startChecker) recoverFromApplying() {
 	if c.in.Region.State != Applying {
 		return
 	}
@@ -161,7 +165,7 @@ func (c *starter) recoverFromApplying() {
 	c.d = Derive(&c.raft, c.in.Apply)
 }
 
-func (c *starter) checkPeers() {
+func (c *startChecker) checkPeers() {
 	r := c.in.Region.Region
 	if p, ok := r.PeerOn(c.in.StoreID); !ok {
 		c.add(RuleOwnPeer, StopsStart, "", "find no peer for store %d in region %d", c.in.StoreID,
@@ -171,7 +175,7 @@ func (c *starter) checkPeers() {
 			c.in.StoreID, r.ID)
 	}
 	cs, joint := confState(r)
-	if len(r.Peers) > 0 && (joint || !plainPeers(r.Peers, cs)) {
+	if len(r.Peers) > 0 && (joint || !isSimpleConfig(r.Peers, cs)) {
 		tr := tracker.MakeProgressTracker(1, 0)
 		if _, _, err := confchange.Restore(confchange.Changer{Tracker: tr,
 			LastIndex: c.raft.LastIndex}, cs); err != nil {
@@ -184,9 +188,9 @@ func (c *starter) checkPeers() {
 	}
 }
 
-// plainPeers tells whether peers outside of a joint state have a voter, and ids of their own. The
-// raft library accepts all such peers, but takes a hundred allocations to say so.
-func plainPeers(peers []Peer, cs *raftpb.ConfState) bool {
+// isSimpleConfig tells whether peers outside of a joint state have a voter, and ids of their own.
+// The raft library accepts all such peers, but takes a hundred allocations to say so.
+func isSimpleConfig(peers []Peer, cs *raftpb.ConfState) bool {
 	for i, p := range peers {
 		if p.ID == 0 || slices.ContainsFunc(peers[:i], func(q Peer) bool { return q.ID == p.ID }) {
 			return false
@@ -221,8 +225,8 @@ func confState(r Region) (cs *raftpb.ConfState, joint bool) {
 	return cs, joint
 }
 
-// checkLog holds rules 3, 4, 5, 7, 9, 10 and 14.
-func (c *starter) checkLog() {
+// checkLog checks rules 3, 4, 5, 7, 9, 10 and 14.
+func (c *startChecker) checkLog() {
 	hs, last := c.raft.HardState, c.raft.LastIndex
 	commit, recorded := hs.Commit, c.apply.CommitIndex
 	if commit < recorded {
@@ -243,7 +247,7 @@ func (c *starter) checkLog() {
 			hs.Term, c.apply.CommitTerm)
 	}
 	if last != 0 {
-		if !c.lastTermKnown(last) {
+		if !c.isLastTermKnown(last) {
 			c.add(RuleLastTerm, StopsStart, "", "entry at %d doesn't exist, may lose data", last)
 		}
 	}
@@ -261,9 +265,9 @@ func (c *starter) checkLog() {
 	}
 }
 
-// lastTermKnown is init_last_term. Unlike the applied index, a last index has no recorded term. A
+// isLastTermKnown is init_last_term. Unlike the applied index, a last index has no recorded term. A
 // last index below the initial index fails an assertion, whatever the log holds.
-func (c *starter) lastTermKnown(last uint64) bool {
+func (c *startChecker) isLastTermKnown(last uint64) bool {
 	if last == InitLogIndex || last == c.apply.TruncatedState.Index {
 		return true
 	}
@@ -274,8 +278,8 @@ func (c *starter) lastTermKnown(last uint64) bool {
 	return ok
 }
 
-// checkApplied holds rules 6, 8 and 11.
-func (c *starter) checkApplied() {
+// checkApplied checks rules 6, 8 and 11.
+func (c *startChecker) checkApplied() {
 	applied := c.apply.AppliedIndex
 	if applied > c.d.Commit {
 		c.add(RuleApplied, StopsOldLines, BeforeAppliedAhead, "applied index > max(commit index, "+

@@ -34,6 +34,7 @@ type IndexedState struct {
 	RegionLocalState
 }
 
+// flushedIndex says that a column family of a tablet has the writes of the log up to index.
 type flushedIndex struct {
 	family        byte
 	tablet, index uint64
@@ -42,6 +43,7 @@ type flushedIndex struct {
 // The families of flushed indexes.
 var tabletFamilies = []string{"default", "lock", "write"}
 
+// allFamilies is the family number whose flushed index holds for all column families.
 const allFamilies = 3
 
 // TabletIdentKey is the key of StoreIdent in group 0 of raft-engine.

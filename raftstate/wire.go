@@ -4,9 +4,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// fields walks the top-level fields of a message. value is the payload of a length-delimited field;
-// num the payload of a varint or fixed field; raw the whole field with its tag.
-func fields(msg []byte, fn func(n protowire.Number, t protowire.Type, value []byte, num uint64,
+// eachField walks the top-level fields of a message. value is the payload of a length-delimited
+// field; num the payload of a varint or fixed field; raw the entire field with its tag.
+func eachField(msg []byte, fn func(n protowire.Number, t protowire.Type, value []byte, num uint64,
 	raw []byte) error) error {
 	for len(msg) > 0 {
 		n, t, tag := protowire.ConsumeTag(msg)
@@ -44,7 +44,7 @@ func setVarint(msg []byte, path []protowire.Number, v uint64) ([]byte, error) {
 	out := make([]byte, 0, len(msg)+20)
 	found := false
 	insertAt := -1
-	err := fields(msg, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
+	err := eachField(msg, func(n protowire.Number, t protowire.Type, value []byte, _ uint64,
 		raw []byte) error {
 		if n > want && insertAt < 0 {
 			insertAt = len(out)

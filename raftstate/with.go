@@ -12,6 +12,8 @@ type field struct {
 	v    uint64
 }
 
+// setFields returns the protobuf message raw with the listed fields set. what names the message in
+// errors.
 func setFields(what string, raw []byte, list ...field) ([]byte, error) {
 	for _, f := range list {
 		var err error
@@ -71,7 +73,7 @@ func (s RaftLocalState) WithTerm(term uint64) (RaftLocalState, error) {
 	return s.With(h, s.LastIndex)
 }
 
-// with sets fields of the record and proves that a decoder reads want.
+// with sets the listed fields in the record's bytes, and verifies that the result decodes to want.
 func (s RaftApplyState) with(want RaftApplyState, list ...field) (RaftApplyState, error) {
 	const what = "RaftApplyState"
 	same := func(a, b RaftApplyState) bool {
@@ -113,8 +115,9 @@ func (s RaftApplyState) WithTruncated(t TruncatedState) (RaftApplyState, error) 
 		field{[]protowire.Number{2, 2}, t.Term})
 }
 
-// WithCommit is WithTruncated for commit_index and commit_term, and for last_commit_index where the
-// record has one: 4.0 wrote it and demands that it is not above hard_state.commit.
+// WithCommit returns the record with another commit_index and commit_term, on the terms of
+// WithTruncated. It also sets last_commit_index if the record has one: TiKV 4.0 demands that this
+// field is not above hard_state.commit.
 func (s RaftApplyState) WithCommit(index, term uint64) (RaftApplyState, error) {
 	want := s
 	want.CommitIndex, want.CommitTerm = index, term
