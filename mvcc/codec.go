@@ -11,8 +11,9 @@ import "encoding/binary"
 type reader struct {
 	what string
 	b    []byte
-	off  int
-	err  error
+	// off is the next byte of b to read. fail sets err; after that, all reads return zero values.
+	off int
+	err error
 }
 
 func (r *reader) fail(format string, args ...any) {

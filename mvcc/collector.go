@@ -16,7 +16,7 @@ const (
 
 // Collector computes user properties of an SST. Add takes every point entry of the file in order,
 // with the key as in the DB (with the 'z') but without the 8 bytes of the internal key. Finish adds
-// the properties to the table's user properties.
+// the properties to the SST's user properties.
 type Collector interface {
 	Name() string
 	Add(userKey []byte, kind byte, value []byte)
@@ -67,12 +67,17 @@ type MVCCOptions struct {
 // Invariants: num_rows ≤ num_versions; max_row_versions ≤ num_versions; min_ts ≤ max_ts unless
 // nothing was counted.
 type mvccCounts struct {
+	// Each counter becomes the property of the same name; maxRow is max_row_versions. A stale
+	// version is any but the newest of its row. count updates the counters that need only the key,
+	// and the collector's Add those that need the value.
 	minTS, maxTS               uint64
 	rows, puts, deletes        uint64
 	versions, maxRow, errors   uint64
 	oldestStale, newestStale   uint64
 	oldestDelete, newestDelete uint64
 
+	// lastRow is the current row: the last counted key without its timestamp. rowVersions counts
+	// its versions so far.
 	lastRow     []byte
 	rowVersions uint64
 }
@@ -144,9 +149,11 @@ func u64Prop(v uint64) string {
 // Source: tikv components/engine_rocks/src/properties.rs (MvccPropertiesCollector), master.
 type mvccCollector struct {
 	mvccCounts
-	opts      MVCCOptions
-	size, off uint64
-	index     []byte
+	opts MVCCOptions
+	// Add counts each new row in rowsSincePoint and rowsSoFar. addPoint appends both to index, the
+	// value of tikv.rows_index, and resets rowsSincePoint.
+	rowsSincePoint, rowsSoFar uint64
+	index                     []byte
 }
 
 // NewMVCCCollector collects what TiKV's tikv.mvcc-properties-collector would over a write-CF file.
@@ -180,29 +187,29 @@ func (c *mvccCollector) Add(userKey []byte, kind byte, value []byte) {
 		}
 	}
 	if c.rowVersions == 1 {
-		c.size++
-		c.off++
-		if c.off == 1 || c.size >= rowsPerPoint {
-			c.point()
+		c.rowsSincePoint++
+		c.rowsSoFar++
+		if c.rowsSoFar == 1 || c.rowsSincePoint >= rowsPerPoint {
+			c.addPoint()
 		}
 	}
 }
 
-func (c *mvccCollector) point() {
-	c.index = appendHandle(c.index, c.lastRow, c.size, c.off)
-	c.size = 0
+func (c *mvccCollector) addPoint() {
+	c.index = appendPoint(c.index, c.lastRow, c.rowsSincePoint, c.rowsSoFar)
+	c.rowsSincePoint = 0
 }
 
 func (c *mvccCollector) Finish(props map[string]string) {
-	if c.size > 0 {
-		c.point()
+	if c.rowsSincePoint > 0 {
+		c.addPoint()
 	}
 	c.finish(props, c.opts.StaleTS)
 	props[PropRowsIndex] = string(c.index)
 }
 
-// appendHandle appends one point of tikv.rows_index or tikv.range_index.
-func appendHandle(dst, key []byte, a, b uint64) []byte {
+// appendPoint appends one point of tikv.rows_index or tikv.range_index.
+func appendPoint(dst, key []byte, a, b uint64) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(len(key)))
 	dst = append(dst, key...)
 	dst = binary.BigEndian.AppendUint64(dst, a)

@@ -28,11 +28,14 @@ const (
 //
 // Source: tikv components/engine_rocks/src/properties.rs (RangePropertiesCollector), master.
 type rangeCollector struct {
-	opts               RangeOptions
+	opts RangeOptions
+	// size and keys are the bytes and the entries that Add has counted so far.
 	size, keys         uint64
 	lastSize, lastKeys uint64 // at the last point
-	lastKey            []byte
-	index              []byte
+	// lastKey is the last key that Add has counted.
+	lastKey []byte
+	// index is the value of the property so far. addPoint appends to it.
+	index []byte
 }
 
 // NewRangeCollector collects what TiKV's tikv.range-properties-collector would over a file of any
@@ -68,18 +71,18 @@ func (c *rangeCollector) Add(userKey []byte, kind byte, value []byte) {
 	c.lastKey = append(c.lastKey[:0], userKey...)
 	if first || c.size-c.lastSize >= c.opts.SizeDistance ||
 		c.keys-c.lastKeys >= c.opts.KeysDistance {
-		c.point()
+		c.addPoint()
 	}
 }
 
-func (c *rangeCollector) point() {
-	c.index = appendHandle(c.index, c.lastKey, c.size, c.keys)
+func (c *rangeCollector) addPoint() {
+	c.index = appendPoint(c.index, c.lastKey, c.size, c.keys)
 	c.lastSize, c.lastKeys = c.size, c.keys
 }
 
 func (c *rangeCollector) Finish(props map[string]string) {
 	if c.size > c.lastSize || c.keys > c.lastKeys {
-		c.point()
+		c.addPoint()
 	}
 	props[PropRangeIndex] = string(c.index)
 }

@@ -1,6 +1,7 @@
 package mvcc
 
-// expiry is the pair of properties that TTL checks use; neither is written when nothing expires.
+// expiry is the earliest and the latest expiry time that add has seen, in seconds since 1970; 0, 0
+// before the first. finish writes them as the SST properties that TiKV's TTL check reads.
 type expiry struct{ min, max uint64 }
 
 func (e *expiry) add(ts uint64) {

@@ -2,19 +2,20 @@ package mvcc
 
 import "encoding/binary"
 
-// GarbageProps are the table properties that GarbageOf needs.
+// GarbageProps are the SST properties that GarbageOf needs.
 var GarbageProps = [...]string{"rocksdb.num.entries", propDeletedKeys, PropNumVersions, PropNumRows,
 	PropMaxTS, PropNumErrors}
 
-// Garbage are the numbers of records of a table that compactions may delete.
+// Garbage are the numbers of records of an SST that compactions may delete.
 type Garbage struct {
 	Entries uint64 // all records
 	Deleted uint64 // deletions
-	Old     uint64 // versions of a row that have a newer one in the same table
+	Old     uint64 // versions of a row that have a newer one in the same SST
 }
 
-// GarbageOf reads the values of GarbageProps, nil where there is none. It counts old versions only
-// if the whole table is below the GC safe point.
+// GarbageOf computes the garbage of an SST. values has its properties in the order of GarbageProps;
+// nil for a missing one. Old versions count only if the entire SST is at or below the GC safe
+// point.
 func GarbageOf(values [][]byte, safePoint TS) Garbage {
 	var g Garbage
 	g.Entries, _ = binary.Uvarint(values[0])

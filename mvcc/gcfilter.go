@@ -22,7 +22,7 @@ type DefaultRow struct {
 type GCResult struct {
 	Kept        []GCEntry    // the output files, tombstones included
 	DefaultRows []DefaultRow // deleted from the default CF
-	// handed to the GC worker, which removes all their versions ≤ safe point from the whole DB
+	// handed to the GC worker, which removes all their versions ≤ safe point from the entire DB
 	WorkerKeys   [][]byte
 	FilteredPuts int // Puts among the versions removed by the filter
 }
@@ -63,17 +63,21 @@ func GCFilter(entries []GCEntry, safePoint TS, bottommost bool) (GCResult, error
 	return res, nil
 }
 
+// gcFilter is the state of GCFilter between two entries.
 type gcFilter struct {
 	safePoint  TS
 	bottommost bool
 	res        *GCResult
 
+	// key is the current key, which the next two fields describe. add resets all three at the first
+	// version ≤ safePoint of another key. started is false before the first such version.
 	key            []byte
 	removeOlder    bool // the first Put or Delete ≤ safe point was met
 	deleteOverlaps int  // older versions met after a bottommost Delete; -1: no such Delete
 	started        bool
 }
 
+// add keeps or drops one entry that is no tombstone, and records the outcome in f.res.
 func (f *gcFilter) add(e GCEntry) error {
 	if e.CommitTS > f.safePoint || e.Kind != KindPut {
 		f.res.Kept = append(f.res.Kept, e)

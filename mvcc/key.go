@@ -1,6 +1,6 @@
 // Package mvcc knows how TiKV lays multi-version data over three column families: keys, write
 // records, locks, what is visible at a timestamp, what a rewind to T does to each record, and the
-// table properties TiKV computes over them. It is pure: no files, no clock, no logging.
+// SST properties TiKV computes over them. It is pure: no files, no clock, no logging.
 //
 // Other programs may import this package: what compiles with a release compiles with each later
 // one.
@@ -136,8 +136,8 @@ func AppendTS(prefix []byte, ts TS) []byte {
 
 // SplitKey takes a transactional data key of the write or default CF apart. The prefix is
 // 'z'|enc(user key) and aliases dbKey. ok is false for everything that cannot be such a key:
-// another first byte, a length that leaves no whole groups, a bad marker or padding; so UserKey of
-// a prefix from here always succeeds.
+// another first byte, a length that leaves an incomplete group, a bad marker or padding; so UserKey
+// of a prefix from here always succeeds.
 func SplitKey(dbKey []byte) (prefix []byte, ts TS, ok bool) {
 	n := len(dbKey) - tsLen
 	if n < 1+encGroup || (n-1)%encGroup != 0 || dbKey[0] != DataPrefix {

@@ -123,11 +123,11 @@ func describeMeta(b []byte) (KeyInfo, bool) {
 	if flag > 0x7F || !strings.ContainsRune("hHsSlL", rune(flag)) {
 		return KeyInfo{}, false
 	}
-	k := KeyInfo{Kind: KeyMeta, MetaKey: printable(name), MetaType: string(rune(flag))}
+	k := KeyInfo{Kind: KeyMeta, MetaKey: textOrHex(name), MetaType: string(rune(flag))}
 	rest = rest[8:]
 	if flag == 'h' {
 		if field, after, err := DecodeBytes(rest); err == nil {
-			k.MetaField = printable(field)
+			k.MetaField = textOrHex(field)
 			rest = after
 		}
 	}
@@ -168,8 +168,9 @@ func (k KeyInfo) String() string {
 	return strings.Join(strings.Fields(b.String()), " ")
 }
 
-// keyText quotes a key that begins with printable bytes, or has a word: "vol\xFDA\x02". Other keys
-// are hex.
+// keyText quotes a key that looks like text, as "vol\xFDA\x02", and returns other keys in hex. A
+// key looks like text if it has six printable bytes in a row, or begins with three; fewer for a
+// short key.
 func keyText(key []byte) string {
 	const word = 6
 	start := min(3, (len(key)+3)/4)
@@ -199,8 +200,8 @@ func decodeI64(b []byte) int64 {
 	return int64(binary.BigEndian.Uint64(b) ^ 1<<63)
 }
 
-// printable keeps plain ASCII without spaces and turns everything else into upper-case hex.
-func printable(b []byte) string {
+// textOrHex keeps plain ASCII without spaces and turns everything else into upper-case hex.
+func textOrHex(b []byte) string {
 	for _, c := range b {
 		if c <= ' ' || c > '~' {
 			return "0x" + fmt.Sprintf("%X", b)

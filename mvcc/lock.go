@@ -83,7 +83,7 @@ func ParseLock(b []byte) (Lock, error) {
 		l.TTL = r.varint("ttl")
 	}
 	for r.more() {
-		l.field(&r, r.u8("tag"))
+		l.readField(&r, r.u8("tag"))
 	}
 	if r.err != nil {
 		return Lock{}, r.err
@@ -91,7 +91,8 @@ func ParseLock(b []byte) (Lock, error) {
 	return l, nil
 }
 
-func (l *Lock) field(r *reader, tag byte) {
+// readField reads the field after tag. From an unknown tag on, the record becomes Tail.
+func (l *Lock) readField(r *reader, tag byte) {
 	switch tag {
 	case 'v':
 		l.ShortValue = r.bytes("short value", uint64(r.u8("length of the short value")))

@@ -10,7 +10,7 @@ import (
 )
 
 // ParseTS reads a timestamp that an operator typed, or copied from where TiKV, PD, TiDB, date(1) or
-// Go printed it: a decimal TSO, or a time with a zone. A time covers its whole millisecond.
+// Go printed it: a decimal TSO, or a time with a zone. A time covers its entire millisecond.
 //
 // It refuses each text with more than one reading: a time without a zone, a zone such as CST, and a
 // number that is a Unix time, a date or a TSO that has lost digits. The error names the cause.
@@ -70,9 +70,9 @@ var (
 	// timeOfDay finds the hour, which divides the date from the zone. Subexpressions: the time, a
 	// half of the day.
 	timeOfDay = regexp.MustCompile(`(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?)(?: ?([AaPp][Mm])\b)?`)
-	// afterTime is the rest: an offset with an abbreviation before or behind it, or one of both;
+	// afterTime is the rest: an offset with an abbreviation before or after it, or one of both;
 	// the year, as date(1) prints it; and what Go and JavaScript add. Subexpressions: the
-	// abbreviation before, the offset, the abbreviation behind, the year.
+	// abbreviation before, the offset, the abbreviation after, the year.
 	afterTime = regexp.MustCompile(`^ ?([A-Za-z]{1,5})? ?([+-]\d\d?(?::?\d\d)?)?` +
 		`(?: ([A-Z]{2,5}|[+-]\d\d(?:\d\d)?))?(?: (\d{4}))?(?: m=[+-][\d.]+)?(?: \(.*\))?$`)
 	weekday = regexp.MustCompile(`^(?i:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? | ?(?:星期|週|周).$`)
@@ -139,8 +139,8 @@ func parseLocal(date, clock string) (t time.Time, err error) {
 }
 
 // parseZone returns the offset to UTC. An abbreviation beside an offset adds nothing.
-func parseZone(before, offset, behind string) (time.Duration, error) {
-	name := strings.ToUpper(before + behind)
+func parseZone(before, offset, after string) (time.Duration, error) {
+	name := strings.ToUpper(before + after)
 	hours, known := zoneHours[name]
 	switch {
 	case offset == "" && name == "":

@@ -7,7 +7,7 @@ import "encoding/binary"
 // versions above T. Without trust scan the file. (A gc_fence is inside a value and not bounded by
 // max.)
 //
-// props are all of the table's user properties, rangeDels its number of range tombstones. Trusted
+// props are all of the SST's user properties, rangeDels its number of range tombstones. Trusted
 // only if
 //   - min and max are there, 8 bytes each, min ≤ max: a file in which the collector looked at
 //     nothing has max 0;
@@ -45,7 +45,7 @@ func PropTSValues(values [][]byte, rangeDels uint64) (min, max TS, trust bool) {
 	}
 	errs, okErrs := u64FromProp(values[2])
 	trust = lo <= hi && okErrs && errs == 0 && rangeDels == 0 && !hasBlobs(values[3]) &&
-		tombstonesCounted(values[4], values[5])
+		hasCountedTombstones(values[4], values[5])
 	return TS(lo), TS(hi), trust
 }
 
@@ -66,7 +66,9 @@ func hasBlobs(size []byte) bool {
 	return used <= 0 || n != 0
 }
 
-func tombstonesCounted(deletes, deleted []byte) bool {
+// hasCountedTombstones tells whether the timestamp bounds cover all tombstones of an SST. That
+// holds if it has tikv.num_deletes (deletes), or if rocksdb.deleted.keys (deleted) is 0.
+func hasCountedTombstones(deletes, deleted []byte) bool {
 	if _, ok := u64FromProp(deletes); ok {
 		return true
 	}

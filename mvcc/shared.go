@@ -14,7 +14,7 @@ import "encoding/binary"
 type sharedRecord struct {
 	head  []byte   // everything before the count: 'H', the flags, 'h'
 	inner [][]byte // the records, as they are
-	tail  []byte
+	tail  []byte   // unknown bytes after the records
 }
 
 const sharedWhat = "shared lock record"

@@ -198,13 +198,14 @@ func (p *Peeked) Read(b []byte) error {
 	return nil
 }
 
-// continued has the bits that say in eight bytes of a varint that another byte follows.
-const continued = 0x8080808080808080
+// continuationBits has the bits that say in eight bytes of a varint that another byte follows.
+const continuationBits = 0x8080808080808080
 
 // IsBareWrite tells whether b is a valid write record with only a type, a start_ts of nine bytes,
 // and at most a short value. Most records are, and none of them has a gc_fence.
 func IsBareWrite(b []byte) bool {
-	return len(b) >= 10 && isWriteType(b[0]) && ^binary.LittleEndian.Uint64(b[1:])&continued == 0 &&
+	return len(b) >= 10 && isWriteType(b[0]) &&
+		^binary.LittleEndian.Uint64(b[1:])&continuationBits == 0 &&
 		b[9] < 0x80 && (len(b) == 10 || len(b) >= 12 && b[10] == 'v' && len(b) == 12+int(b[11]))
 }
 
@@ -215,7 +216,7 @@ func uvarintTS(b []byte) (uint64, int) {
 		return binary.Uvarint(b)
 	}
 	x := binary.LittleEndian.Uint64(b)
-	if x&continued != continued {
+	if x&continuationBits != continuationBits {
 		return binary.Uvarint(b)
 	}
 	x = x&0x007f007f007f007f | x&0x7f007f007f007f00>>1
