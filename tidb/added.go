@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// absent is the value of a column that a row lacks, because the column was added later. The schema
-// has the default nearly as it was typed, and TiDB converts it to the column's type at each read.
+// absentValue is the value of a column that a row lacks, because the column was added later. The
+// schema has the default nearly as it was typed, and TiDB converts it to the column's type at each
+// read.
 //
 // Source: pingcap/tidb v8.5 pkg/ddl/add_column.go (getDefaultValue), pkg/table/column.go.
-func (c *Column) absent() Value {
+func (c *Column) absentValue() Value {
 	t := &c.Type
 	if t.Tp == typeBit {
 		if c.OriginDefaultBit == nil { // if it is empty, the default is 0
 			return Value{}
 		}
-		return Value{Binary, fixed(c.OriginDefaultBit, int(t.Flen+7)/8)}
+		return Value{Binary, resizeBigEndian(c.OriginDefaultBit, int(t.Flen+7)/8)}
 	}
 	s, ok := c.OriginDefault.(string)
 	if !ok {
@@ -28,7 +29,7 @@ func (c *Column) absent() Value {
 	case typeTiny, typeShort, typeLong, typeInt24, typeLonglong, typeFloat, typeDouble:
 		form = Number
 	case typeYear:
-		form, s = Number, wholeYear(s)
+		form, s = Number, fourDigitYear(s)
 	case typeDecimal:
 		form, s = Number, scaledDecimal(s, int(t.Decimal))
 	case typeDatetime, typeTimestamp, typeTime:
@@ -40,7 +41,7 @@ func (c *Column) absent() Value {
 		}
 	case typeString:
 		if !t.isText() {
-			return Value{Binary, padded([]byte(s), int(t.Flen))}
+			return Value{Binary, padWithZeros([]byte(s), int(t.Flen))}
 		}
 		s = strings.TrimRight(s, " ")
 	}
@@ -50,8 +51,8 @@ func (c *Column) absent() Value {
 	return Value{form, []byte(s)}
 }
 
-// wholeYear adds the century to a year of one or two digits. As a text, 0 is the year 2000.
-func wholeYear(s string) string {
+// fourDigitYear adds the century to a year of one or two digits. As a text, 0 is the year 2000.
+func fourDigitYear(s string) string {
 	year, err := strconv.ParseUint(s, 10, 16)
 	switch {
 	case err != nil || len(s) > 2:

@@ -23,9 +23,10 @@ const (
 // Source: pingcap/tidb v8.5 pkg/meta/autoid/autoid.go, pkg/meta/meta_autoid.go.
 type AutoID struct {
 	Use string `json:"use"`
-	// Counter is the kind of its counter: see CounterKey. Two AutoIDs can share one.
+	// Counter is the kind of its counter in the schema: TID, IID or TARID. Two AutoIDs can share
+	// one.
 	Counter string `json:"counter"`
-	// Index has the number in its first column; 0: the keys of the rows have it.
+	// Index is the id of the index whose first column has the number; 0: the row keys have it.
 	Index  int64 `json:"index_id,omitempty"`
 	Global bool  `json:"global,omitempty"` // that index is under the id of the table
 	// Unordered: no key begins with the number.
@@ -33,7 +34,8 @@ type AutoID struct {
 	// Flagged: a byte with the type is in front of the number.
 	Flagged  bool `json:"flagged,omitempty"`
 	Unsigned bool `json:"unsigned,omitempty"`
-	// Bits come from the counter. ShardBits are random, and come before them.
+	// Bits is how many low bits of the number come from the counter. ShardBits is how many random
+	// bits are above them.
 	Bits      uint8 `json:"bits"`
 	ShardBits uint8 `json:"shard_bits,omitempty"`
 	// Apart: AUTO_ID_CACHE=1 gives AUTO_INCREMENT a counter of its own.
@@ -60,7 +62,7 @@ func (t *TableInfo) AutoIDs() (ids []AutoID) {
 		}
 		ids = append(ids, a)
 	}
-	apart, first := t.Version >= 5 && t.AutoIDCache == 1, t.first()
+	apart, first := t.Version >= 5 && t.AutoIDCache == 1, t.firstKeyColumn()
 	if !t.PKIsHandle && !t.IsCommonHandle { // old rows may have more shard bits than new ones
 		add(AutoID{Use: RowID, Counter: "TID", Apart: apart}, nil, 64,
 			max(t.ShardRowIDBits, t.MaxShardRowIDBits))
@@ -119,8 +121,9 @@ func (a AutoID) prefix(id int64) (prefix []byte, inverted uint64) {
 	return append(prefix, 3), 1 << 63
 }
 
-// Above returns the user keys under the id of a table or a partition whose numbers are above last.
-// In each range, the numbers rise with the keys. TiDB gives out no negative number.
+// Above returns the ranges of user keys whose numbers are above last, for all shards. id is that of
+// a table or a partition. In each range, the numbers rise with the keys. Negative numbers are left
+// out, because TiDB gives out none.
 func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
 	if last >= a.Max() {
 		return nil
@@ -135,7 +138,7 @@ func (a AutoID) Above(id int64, last uint64) (ranges [][2][]byte) {
 			ranges = append(ranges, [2][]byte{key(from), append(key(math.MaxInt64), 0xFF)})
 			from = 1 << 63
 		}
-		// No key goes on with 0xFF behind a number.
+		// The byte after a number is never 0xFF, so this end includes all keys with the number to.
 		ranges = append(ranges, [2][]byte{key(from), append(key(to), 0xFF)})
 	}
 	return ranges
@@ -172,17 +175,19 @@ func (a AutoID) Raise(database, table string, next uint64) string {
 	name := Quote(database) + "." + Quote(table)
 	switch {
 	case a.Use == AutoRandom:
-		return printable(fmt.Sprintf("ALTER TABLE %s AUTO_RANDOM_BASE = %d", name, next))
+		return printableStatement(fmt.Sprintf("ALTER TABLE %s AUTO_RANDOM_BASE = %d", name, next))
 	case a.Use == RowID && a.Apart: // no ALTER reaches this counter, and no ROLLBACK lowers it
 		return "SET tidb_opt_write_row_id = ON; BEGIN; " +
-			printable(fmt.Sprintf("INSERT IGNORE INTO %s (_tidb_rowid) VALUES (%d)", name, next)) +
+			printableStatement(fmt.Sprintf("INSERT IGNORE INTO %s (_tidb_rowid) VALUES (%d)", name,
+				next)) +
 			" ROLLBACK;"
 	}
-	return printable(fmt.Sprintf("ALTER TABLE %s AUTO_INCREMENT = %d", name, next))
+	return printableStatement(fmt.Sprintf("ALTER TABLE %s AUTO_INCREMENT = %d", name, next))
 }
 
-// printable ends a statement. If a terminal cannot show it, the result has it in hex.
-func printable(statement string) string {
+// printableStatement adds the semicolon to a statement. If a terminal cannot show all of its
+// characters, the result is SQL that runs the statement from hex.
+func printableStatement(statement string) string {
 	if !strings.ContainsFunc(statement, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return statement + ";"
 	}

@@ -13,7 +13,7 @@ func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 	if t.Name != old.Name {
 		out = append(out, fmt.Sprintf("%s was renamed to %s", old.Name, t.Name))
 	}
-	was, is := old.visible(), t.visible()
+	was, is := old.visibleColumns(), t.visibleColumns()
 	find := func(in []*Column, fits func(*Column) bool) *Column {
 		if i := slices.IndexFunc(in, fits); i >= 0 {
 			return in[i]
@@ -47,8 +47,8 @@ func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 	return out
 }
 
-// visible are the columns that clients see.
-func (t *TableInfo) visible() (out []*Column) {
+// visibleColumns are the columns that clients see.
+func (t *TableInfo) visibleColumns() (out []*Column) {
 	for _, c := range t.Columns {
 		if c.State == Public && !c.Hidden {
 			out = append(out, c)
@@ -85,7 +85,7 @@ func (f *ForeignKey) Enforced() bool { return f.Version > 0 && (f.State == Publi
 
 // Changes tells whether rows change when the row changes or vanishes to which they refer.
 func (f *ForeignKey) Changes() bool {
-	const cascade, setNull, setDefault = 2, 3, 5 // see references
+	const cascade, setNull, setDefault = 2, 3, 5 // indexes in referenceActions
 	for _, on := range []int{f.OnDelete, f.OnUpdate} {
 		if on == cascade || on == setNull || on == setDefault {
 			return true

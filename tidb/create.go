@@ -19,8 +19,8 @@ func quoteAll(names []name) string {
 	return strings.Join(out, ", ")
 }
 
-// text puts a text into quotes.
-func text(s string) string { return string(AppendSQL(nil, Value{Text, []byte(s)})) }
+// quoteText puts a text into quotes.
+func quoteText(s string) string { return string(AppendSQL(nil, Value{Text, []byte(s)})) }
 
 // AppendSQL appends a value as a literal of SQL.
 func AppendSQL(dst []byte, v Value) []byte {
@@ -44,7 +44,7 @@ var (
 	csvEscapes = [256]byte{0: '0', '\n': 'n', '\r': 'r', '"': '"', '\\': '\\'}
 )
 
-// appendEscaped appends b. Bytes with an escape get that, behind a backslash.
+// appendEscaped appends b. Bytes with an escape get that, after a backslash.
 func appendEscaped(dst, b []byte, escapes *[256]byte) []byte {
 	from := 0
 	for i, c := range b {
@@ -118,7 +118,7 @@ func (t *FieldType) sqlType() string {
 	case typeEnum, typeSet:
 		var all []string
 		for _, e := range t.Elems {
-			all = append(all, text(e))
+			all = append(all, quoteText(e))
 		}
 		s += "(" + strings.Join(all, ",") + ")"
 	}
@@ -137,21 +137,21 @@ func (t *FieldType) sqlType() string {
 // Source: pingcap/tidb v8.5 pkg/executor/show.go (constructResultOfShowCreateTable).
 func (t *TableInfo) CreateTable(next int64) string {
 	var lines []string
-	for _, c := range t.visible() {
-		lines = append(lines, t.column(c))
+	for _, c := range t.visibleColumns() {
+		lines = append(lines, t.columnClause(c))
 	}
-	if c := t.first(); c != nil && t.PKIsHandle && t.Primary() == nil {
+	if c := t.firstKeyColumn(); c != nil && t.PKIsHandle && t.Primary() == nil {
 		lines = append(lines, "PRIMARY KEY ("+Quote(string(c.Name))+
 			") /*T![clustered_index] CLUSTERED */")
 	}
 	for _, x := range t.Indexes {
-		if x.State == Public && !x.special() { // see Later
-			lines = append(lines, t.index(x))
+		if x.State == Public && !x.isSpecial() { // Later adds the special indexes
+			lines = append(lines, t.indexClause(x))
 		}
 	}
 	for _, f := range t.ForeignKeys {
-		if f.Enforced() { // see Later
-			lines = append(lines, f.line())
+		if f.Enforced() { // Later lists the others in comments
+			lines = append(lines, f.clause())
 		}
 	}
 	for _, k := range t.Checks {
@@ -168,10 +168,10 @@ func (t *TableInfo) CreateTable(next int64) string {
 		create, end = "CREATE GLOBAL TEMPORARY TABLE ", " ON COMMIT DELETE ROWS"
 	}
 	return create + Quote(string(t.Name)) + " (\n  " + strings.Join(lines, ",\n  ") + "\n)" +
-		t.options(next) + t.partitions() + end + ";\n"
+		t.optionsClause(next) + t.partitionClause() + end + ";\n"
 }
 
-func (t *TableInfo) column(c *Column) string {
+func (t *TableInfo) columnClause(c *Column) string {
 	ty := &c.Type
 	s := Quote(string(c.Name)) + " " + ty.sqlType()
 	if ty.isText() || ty.Tp == typeEnum || ty.Tp == typeSet {
@@ -199,27 +199,27 @@ func (t *TableInfo) column(c *Column) string {
 		s += c.defaultClause()
 	}
 	if ty.has(flagOnUpdateNow) {
-		s += " ON UPDATE CURRENT_TIMESTAMP" + fraction(ty)
+		s += " ON UPDATE CURRENT_TIMESTAMP" + precisionSuffix(ty)
 	}
-	if t.AutoRandomBits > 0 && c == t.first() {
+	if t.AutoRandomBits > 0 && c == t.firstKeyColumn() {
 		s += fmt.Sprintf(" /*T![auto_rand] AUTO_RANDOM(%d", t.AutoRandomBits)
 		if t.AutoRandomRange != 0 && t.AutoRandomRange != 64 {
 			s += fmt.Sprintf(", %d", t.AutoRandomRange)
 		}
 		s += ") */"
 	}
-	return s + comment(c.Comment)
+	return s + commentClause(c.Comment)
 }
 
-// comment is the clause with the comment of a column, an index or a partition.
-func comment(s string) string {
+// commentClause is the clause with the comment of a column, an index or a partition.
+func commentClause(s string) string {
 	if s == "" {
 		return ""
 	}
-	return " COMMENT " + text(s)
+	return " COMMENT " + quoteText(s)
 }
 
-func fraction(t *FieldType) string {
+func precisionSuffix(t *FieldType) string {
 	if t.Decimal > 0 {
 		return fmt.Sprintf("(%d)", t.Decimal)
 	}
@@ -242,7 +242,7 @@ func (c *Column) defaultClause() string {
 	case c.DefaultIsExpr:
 		return " DEFAULT (" + s + ")"
 	case s == "CURRENT_TIMESTAMP":
-		return " DEFAULT CURRENT_TIMESTAMP" + fraction(ty)
+		return " DEFAULT CURRENT_TIMESTAMP" + precisionSuffix(ty)
 	case s == "CURRENT_DATE":
 		return " DEFAULT (CURRENT_DATE)"
 	}
@@ -253,10 +253,10 @@ func (c *Column) defaultClause() string {
 		}
 		return " DEFAULT b'" + strconv.FormatUint(u, 2) + "'"
 	}
-	return " DEFAULT " + text(s)
+	return " DEFAULT " + quoteText(s)
 }
 
-func (t *TableInfo) index(x *Index) string {
+func (t *TableInfo) indexClause(x *Index) string {
 	var parts []string
 	for _, p := range x.Columns {
 		c := t.Columns[p.Offset]
@@ -279,7 +279,7 @@ func (t *TableInfo) index(x *Index) string {
 	if x.Invisible {
 		s += " /*!80000 INVISIBLE */"
 	}
-	s += comment(x.Comment)
+	s += commentClause(x.Comment)
 	if x.Primary && t.IsCommonHandle {
 		s += " /*T![clustered_index] CLUSTERED */"
 	} else if x.Primary {
@@ -291,20 +291,20 @@ func (t *TableInfo) index(x *Index) string {
 	return s
 }
 
-var references = []string{"", "RESTRICT", "CASCADE", "SET NULL", "NO ACTION", "SET DEFAULT"}
+var referenceActions = []string{"", "RESTRICT", "CASCADE", "SET NULL", "NO ACTION", "SET DEFAULT"}
 
-func (f *ForeignKey) line() string {
+func (f *ForeignKey) clause() string {
 	table := Quote(string(f.RefTable))
 	if f.RefSchema != "" {
 		table = Quote(string(f.RefSchema)) + "." + table
 	}
 	s := "CONSTRAINT " + Quote(string(f.Name)) + " FOREIGN KEY (" + quoteAll(f.Columns) +
 		") REFERENCES " + table + " (" + quoteAll(f.RefColumns) + ")"
-	if n := f.OnDelete; n > 0 && n < len(references) {
-		s += " ON DELETE " + references[n]
+	if n := f.OnDelete; n > 0 && n < len(referenceActions) {
+		s += " ON DELETE " + referenceActions[n]
 	}
-	if n := f.OnUpdate; n > 0 && n < len(references) {
-		s += " ON UPDATE " + references[n]
+	if n := f.OnUpdate; n > 0 && n < len(referenceActions) {
+		s += " ON UPDATE " + referenceActions[n]
 	}
 	return s
 }
@@ -312,7 +312,7 @@ func (f *ForeignKey) line() string {
 var intervals = []string{"", "MICROSECOND", "SECOND", "MINUTE", "HOUR", "DAY", "WEEK", "MONTH",
 	"QUARTER", "YEAR"}
 
-func (t *TableInfo) options(next int64) string {
+func (t *TableInfo) optionsClause(next int64) string {
 	s := " ENGINE=InnoDB"
 	if t.Charset != "" {
 		s += " DEFAULT CHARSET=" + t.Charset
@@ -320,7 +320,7 @@ func (t *TableInfo) options(next int64) string {
 	if t.Collate != "" {
 		s += " COLLATE=" + t.Collate
 	}
-	if next > 0 && t.autoIncrement() {
+	if next > 0 && t.hasAutoIncrement() {
 		s += fmt.Sprintf(" AUTO_INCREMENT=%d", next)
 	}
 	if next > 0 && t.AutoRandomBits > 0 {
@@ -340,7 +340,7 @@ func (t *TableInfo) options(next int64) string {
 		s += fmt.Sprintf(" /*T! PRE_SPLIT_REGIONS=%d */", t.PreSplitRegions)
 	}
 	if t.Comment != "" {
-		s += " COMMENT=" + text(t.Comment)
+		s += " COMMENT=" + quoteText(t.Comment)
 	}
 	if x := t.TTL; x != nil && x.Unit > 0 && x.Unit < len(intervals) {
 		// Old rows would vanish while they are loaded.
@@ -352,13 +352,13 @@ func (t *TableInfo) options(next int64) string {
 		s += one + "TTL=" + column + " + INTERVAL " + x.Expr + " " + intervals[x.Unit] + end +
 			" /*T![ttl] TTL_ENABLE='OFF' */"
 		if x.JobInterval != "" {
-			s += " /*T![ttl] TTL_JOB_INTERVAL=" + text(x.JobInterval) + " */"
+			s += " /*T![ttl] TTL_JOB_INTERVAL=" + quoteText(x.JobInterval) + " */"
 		}
 	}
 	return s
 }
 
-func (t *TableInfo) autoIncrement() bool {
+func (t *TableInfo) hasAutoIncrement() bool {
 	for _, c := range t.Columns {
 		if c.State == Public && c.Type.has(flagAutoIncrement) {
 			return true
@@ -375,8 +375,10 @@ const (
 	byKey   = 4
 )
 
+// partitionClause returns PARTITION BY with the partitions; "" if the table has none.
+//
 // Source: pingcap/tidb v8.5 pkg/ddl/partition.go (AppendPartitionInfo).
-func (t *TableInfo) partitions() string {
+func (t *TableInfo) partitionClause() string {
 	p := t.Partition
 	if p == nil || !p.Enable || p.Type == 0 { // 0: the table was being partitioned
 		return ""
@@ -387,9 +389,9 @@ func (t *TableInfo) partitions() string {
 	}
 	switch p.Type {
 	case byHash:
-		return "\nPARTITION BY HASH " + by + p.numbered()
+		return "\nPARTITION BY HASH " + by + p.hashPartitionsClause()
 	case byKey:
-		return "\nPARTITION BY KEY " + by + p.numbered()
+		return "\nPARTITION BY KEY " + by + p.hashPartitionsClause()
 	}
 	kind := "RANGE "
 	if p.Type == byList {
@@ -417,18 +419,19 @@ func (t *TableInfo) partitions() string {
 			}
 			s += " VALUES IN (" + strings.Join(all, ",") + ")"
 		}
-		parts = append(parts, s+comment(d.Comment))
+		parts = append(parts, s+commentClause(d.Comment))
 	}
 	return "\nPARTITION BY " + kind + by + "\n(" + strings.Join(parts, ",\n ") + ")"
 }
 
-// numbered returns the partitions of a hash, with their names unless these are p0, p1 and so on.
-func (p *Partitioning) numbered() string {
+// hashPartitionsClause returns the partitions of a hash, with their names unless these are p0, p1
+// and so on.
+func (p *Partitioning) hashPartitionsClause() string {
 	plain := true
 	var parts []string
 	for i, d := range p.Definitions {
 		plain = plain && string(d.Name) == fmt.Sprintf("p%d", i) && d.Comment == ""
-		parts = append(parts, "PARTITION "+Quote(string(d.Name))+comment(d.Comment))
+		parts = append(parts, "PARTITION "+Quote(string(d.Name))+commentClause(d.Comment))
 	}
 	if plain {
 		return fmt.Sprintf(" PARTITIONS %d", len(p.Definitions))
@@ -477,7 +480,7 @@ func (t *TableInfo) CreateSequence(last *int64) string {
 	s := fmt.Sprintf("CREATE SEQUENCE %s start with %d minvalue %d maxvalue %d increment by %d %s %s "+
 		"ENGINE=InnoDB", Quote(string(t.Name)), q.Start, q.Min, q.Max, q.Increment, cache, cycle)
 	if q.Comment != "" {
-		s += " COMMENT=" + text(q.Comment)
+		s += " COMMENT=" + quoteText(q.Comment)
 	}
 	s += ";\n"
 	if last != nil {

@@ -26,7 +26,8 @@ const (
 	kindVector        // b
 )
 
-// datum is a value as it is stored, before the type of its column says how to print it.
+// datum is a value as it is stored, before the type of its column says how to print it. The comment
+// of each kind names the field that has the value.
 type datum struct {
 	kind kind
 	i    int64
@@ -122,6 +123,7 @@ func floatOf(u uint64) float64 {
 	return math.Float64frombits(^u)
 }
 
+// digitBytes is how many bytes a binary decimal uses for a group of 0 to 9 digits.
 var digitBytes = [10]int{0, 1, 1, 2, 2, 3, 3, 4, 4, 4}
 
 // takeDecimal reads MySQL's binary decimal, with its precision and its number of fraction digits in
@@ -137,8 +139,8 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 		return "", nil, fmt.Errorf("a decimal has %d digits, %d of them after the point", precision,
 			frac)
 	}
-	whole := precision - frac
-	size := 4*(whole/9) + digitBytes[whole%9] + 4*(frac/9) + digitBytes[frac%9]
+	intDigits := precision - frac
+	size := 4*(intDigits/9) + digitBytes[intDigits%9] + 4*(frac/9) + digitBytes[frac%9]
 	if b = b[2:]; len(b) < size {
 		return "", nil, errShort
 	}
@@ -154,20 +156,20 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 		for range digitBytes[digits] {
 			n, first, b = n<<8|uint64(b[0]^flip^first), 0, b[1:]
 		}
-		if n >= powers[digits] {
+		if n >= powersOfTen[digits] {
 			err = fmt.Errorf("a decimal has %d where %d digits belong", n, digits)
 		}
 		out = appendDigits(out, n, digits)
 	}
-	take(whole % 9)
-	for range whole / 9 {
+	take(intDigits % 9)
+	for range intDigits / 9 {
 		take(9)
 	}
-	start := 1 // behind the sign
-	for start < whole && out[start] == '0' {
+	start := 1 // after the sign
+	for start < intDigits && out[start] == '0' {
 		start++
 	}
-	if whole == 0 {
+	if intDigits == 0 {
 		out = append(out, '0')
 	}
 	if frac > 0 {
@@ -184,21 +186,20 @@ func takeDecimal(b []byte) (text string, rest []byte, err error) {
 	return string(out[start:]), rest, err
 }
 
-// powers are those of ten.
-var powers = [10]uint64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9}
+var powersOfTen = [10]uint64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9}
 
 // roundDecimal rounds a decimal to a number of digits after the point, half away from zero.
 func roundDecimal(text string, frac int) string {
-	whole, digits, _ := strings.Cut(text, ".")
+	intPart, digits, _ := strings.Cut(text, ".")
 	if frac < 0 || len(digits) <= frac {
 		return text
 	}
 	up := digits[frac] >= '5'
 	sign := ""
-	if rest, ok := strings.CutPrefix(whole, "-"); ok {
-		sign, whole = "-", rest
+	if rest, ok := strings.CutPrefix(intPart, "-"); ok {
+		sign, intPart = "-", rest
 	}
-	all := []byte("0" + whole + digits[:frac])
+	all := []byte("0" + intPart + digits[:frac])
 	for i := len(all) - 1; up; i-- {
 		if all[i]++; all[i] <= '9' {
 			break

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Handles is a range of rows by the first number in their keys. Both ends belong to it; an empty
-// end is open. The zero value is all rows.
+// Handles is a range of rows by their integer handle, or by the first column of a clustered primary
+// key. Both ends belong to it; an empty end is open. The zero value is all rows.
 type Handles struct{ From, To string }
 
 // ParseHandles reads a range such as 100..200, 100.. or ..200; a single number is one row.
@@ -31,8 +31,9 @@ func ParseHandles(text string) (Handles, error) {
 	return Handles{from, to}, nil
 }
 
-// first returns the column that a key begins with; nil for the hidden number of a row.
-func (t *TableInfo) first() *Column {
+// firstKeyColumn returns the first column of the clustered primary key; nil if rows are stored
+// under _tidb_rowid.
+func (t *TableInfo) firstKeyColumn() *Column {
 	if primary := t.Primary(); t.IsCommonHandle && primary != nil && len(primary.Columns) > 0 {
 		return t.Columns[primary.Columns[0].Offset]
 	}
@@ -44,9 +45,10 @@ func (t *TableInfo) first() *Column {
 	return nil
 }
 
-// Counts tells whether the keys are numbers that TiDB gives out one after another.
+// Counts tells whether the rows are stored under consecutive integers: an AUTO_INCREMENT primary
+// key, or a _tidb_rowid without shard bits.
 func (t *TableInfo) Counts() bool {
-	c := t.first()
+	c := t.firstKeyColumn()
 	return !t.IsCommonHandle && t.ShardRowIDBits+t.AutoRandomBits == 0 &&
 		(c == nil || c.Type.has(flagAutoIncrement))
 }
@@ -58,7 +60,7 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 	if h == (Handles{}) {
 		return [][2][]byte{{lower, upper}}, nil
 	}
-	c := t.first()
+	c := t.firstKeyColumn()
 	if c != nil && integerBits[c.Type.Tp] == 0 {
 		return nil, fmt.Errorf("the keys of %s begin with column %s, which is not an integer", t.Name,
 			c.Name)
@@ -83,12 +85,12 @@ func (t *TableInfo) RowRanges(id int64, h Handles) ([][2][]byte, error) {
 		return nil, fmt.Errorf("%s is more than %s", h.From, h.To)
 	}
 	if t.IsCommonHandle {
-		lower = append(lower, 3)
+		lower = append(lower, 3) // the flag of a signed datum; 4 is that of an unsigned one
 		if unsigned {
 			lower[len(lower)-1] = 4
 		}
 	}
-	// No key goes on with 0xFF behind a number.
+	// The byte after a number is never 0xFF, so the end includes all keys with the number to.
 	between := func(from, to uint64) [2][]byte {
 		low, high := lower[:len(lower):len(lower)], lower[:len(lower):len(lower)]
 		return [2][]byte{binary.BigEndian.AppendUint64(low, from),

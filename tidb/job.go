@@ -77,6 +77,7 @@ var ddlActions = map[int]string{1: "CREATE DATABASE", 2: "DROP DATABASE", 3: "CR
 
 // Jobs finds jobs in the schema, in the job queues of TiDB up to v6.1, and in the job tables.
 type Jobs struct {
+	// tables are the job tables, and rows has the decoder of each. NewJobs sets both.
 	tables []*TableInfo
 	rows   []*Rows
 }
@@ -96,7 +97,7 @@ func JobQueueRanges() [2][2][]byte {
 		{[]byte("mDDLJobLi"), []byte("mDDLJobLj")}}
 }
 
-// Open returns the job that is open while a user key has a value; nil if there is none.
+// Open returns the unfinished job that a user key and its value show; nil if they show none.
 func (j *Jobs) Open(key, value []byte) (*Job, error) {
 	if id, _ := SplitRow(key); id != 0 {
 		i := slices.IndexFunc(j.tables, func(t *TableInfo) bool { return t.ID == id })
@@ -142,10 +143,11 @@ func jobOfRow(kind JobKind, rows *Rows, key, value []byte) (*Job, error) {
 	}
 	id, _ := strconv.ParseInt(string(column["id"]), 10, 64)
 	return &Job{Kind: kind, ID: id, Action: string(column["type"]),
-		Table: dotted(string(column["table_schema"]), string(column["table_name"]))}, nil
+		Table: qualifiedName(string(column["table_schema"]), string(column["table_name"]))}, nil
 }
 
-// ddlJob reads a job of a queue. It is open whatever its JSON says, which only gives it a name.
+// ddlJob describes a queued DDL job. Every job in a queue is unfinished, so JSON that does not
+// decode only leaves the job without a name.
 func ddlJob(meta []byte) *Job {
 	var x struct {
 		ID     int64  `json:"id"`
@@ -155,10 +157,10 @@ func ddlJob(meta []byte) *Job {
 	}
 	_ = json.Unmarshal(meta, &x)
 	return &Job{Kind: JobDDL, ID: x.ID, Action: ddlActions[x.Type],
-		Table: dotted(x.Schema, x.Table)}
+		Table: qualifiedName(x.Schema, x.Table)}
 }
 
-func dotted(db, table string) string {
+func qualifiedName(db, table string) string {
 	if db == "" || table == "" {
 		return db + table
 	}

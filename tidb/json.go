@@ -12,7 +12,7 @@ import (
 )
 
 // TiDB's binary JSON is a type byte and a value. Numbers are little endian. Offsets of an object or
-// an array count from the first byte behind its type.
+// an array count from the first byte after its type.
 //
 // Source: pingcap/tidb v8.5 pkg/types/json_binary.go.
 const (
@@ -79,10 +79,10 @@ func appendJSON(dst, b []byte) ([]byte, error) {
 		return dst, errShort
 	}
 	t := jsonText{len(dst) + 32*len(b)} // a small value can have a long text
-	return t.value(dst, b[0], b[1:], 0)
+	return t.appendValue(dst, b[0], b[1:], 0)
 }
 
-func (t jsonText) value(dst []byte, kind byte, v []byte, depth int) ([]byte, error) {
+func (t jsonText) appendValue(dst []byte, kind byte, v []byte, depth int) ([]byte, error) {
 	n, err := jsonSize(kind, v)
 	if err != nil || depth > maxJSONDepth || len(dst) > t.limit {
 		return dst, errJSON
@@ -91,7 +91,7 @@ func (t jsonText) value(dst []byte, kind byte, v []byte, depth int) ([]byte, err
 	number := func() uint64 { return binary.LittleEndian.Uint64(v) }
 	switch kind {
 	case jsonObject, jsonArray:
-		return t.list(dst, v, kind == jsonObject, depth)
+		return t.appendContainer(dst, v, kind == jsonObject, depth)
 	case jsonLiteral:
 		if v[0] > 2 {
 			return dst, errJSON
@@ -122,8 +122,8 @@ func (t jsonText) value(dst []byte, kind byte, v []byte, depth int) ([]byte, err
 	return fmt.Appendf(dst, `"%s"`, durationText(int64(number()), 6)), nil
 }
 
-// list appends an object or an array: count, size, keys, value entries.
-func (t jsonText) list(dst, v []byte, object bool, depth int) ([]byte, error) {
+// appendContainer appends an object or an array: count, size, keys, value entries.
+func (t jsonText) appendContainer(dst, v []byte, object bool, depth int) ([]byte, error) {
 	count := int(binary.LittleEndian.Uint32(v))
 	keys, values := 8, 8
 	if object {
@@ -159,7 +159,7 @@ func (t jsonText) list(dst, v []byte, object bool, depth int) ([]byte, error) {
 			one = v[at:]
 		}
 		var err error
-		if dst, err = t.value(dst, entry[0], one, depth+1); err != nil {
+		if dst, err = t.appendValue(dst, entry[0], one, depth+1); err != nil {
 			return dst, err
 		}
 	}

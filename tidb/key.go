@@ -59,21 +59,21 @@ func IndexesAbove(table, index int64) (lower, upper []byte) {
 
 // DatabaseKey reads the id of a database from the user key of its schema.
 func DatabaseKey(user []byte) (id int64, ok bool) {
-	name, field := hashKey(user)
+	name, field := splitHashKey(user)
 	if name != "DBs" {
 		return 0, false
 	}
-	return number(field, "DB:")
+	return parseID(field, "DB:")
 }
 
 // TableKey reads the ids of a table and of its database from the user key of the table's schema.
 func TableKey(user []byte) (database, id int64, ok bool) {
-	name, field := hashKey(user)
-	database, ok = number(name, "DB:")
+	name, field := splitHashKey(user)
+	database, ok = parseID(name, "DB:")
 	if !ok {
 		return 0, 0, false
 	}
-	id, ok = number(field, "Table:")
+	id, ok = parseID(field, "Table:")
 	return database, id, ok
 }
 
@@ -84,19 +84,19 @@ func HistoryRange() (lower, upper []byte) { return []byte("mDDLJobHi"), []byte("
 // sequence, and the ids of the database and the table. Its value is the last number that was given
 // out, as decimal text.
 func CounterKey(user []byte) (kind string, database, id int64, ok bool) {
-	name, field := hashKey(user)
-	if database, ok = number(name, "DB:"); !ok {
+	name, field := splitHashKey(user)
+	if database, ok = parseID(name, "DB:"); !ok {
 		return "", 0, 0, false
 	}
 	kind, digits, _ := strings.Cut(field, ":")
-	if id, ok = number(digits, ""); !ok || kind == "Table" {
+	if id, ok = parseID(digits, ""); !ok || kind == "Table" {
 		return "", 0, 0, false
 	}
 	return kind, database, id, true
 }
 
-// hashKey takes the key of a field apart; both parts are empty for any other key.
-func hashKey(user []byte) (name, field string) {
+// splitHashKey takes the key of a field apart; both parts are empty for any other key.
+func splitHashKey(user []byte) (name, field string) {
 	k := mvcc.DescribeUserKey(user)
 	if k.Kind != mvcc.KeyMeta || k.KeyspaceID != nil || k.MetaType != "h" || k.Rest != "" {
 		return "", ""
@@ -104,7 +104,7 @@ func hashKey(user []byte) (name, field string) {
 	return k.MetaKey, k.MetaField
 }
 
-func number(text, prefix string) (int64, bool) {
+func parseID(text, prefix string) (int64, bool) {
 	digits, ok := strings.CutPrefix(text, prefix)
 	if !ok {
 		return 0, false

@@ -7,6 +7,10 @@ import (
 	"unicode"
 )
 
+// This file makes the statements that a dump keeps out of CREATE TABLE: placement policies, TiFlash
+// replicas, the start of TTL, and new kinds of indexes. They run after the rows are loaded, so a
+// cluster that refuses them still gets the rows.
+
 // PolicyRange holds the keys of all placement policies.
 func PolicyRange() (lower, upper []byte) { return []byte("mPolicies"), []byte("mPoliciet") }
 
@@ -37,7 +41,7 @@ func ParsePolicy(value []byte) (policy, create string, err error) {
 		switch v := x[o].(type) {
 		case string:
 			if v != "" {
-				create += " " + strings.ToUpper(o) + "=" + text(v)
+				create += " " + strings.ToUpper(o) + "=" + quoteText(v)
 			}
 		case float64:
 			if v > 0 {
@@ -63,8 +67,8 @@ func (t *TableInfo) Policies() (out []string) {
 	return out
 }
 
-// special tells whether only new releases know the index, or only clusters with TiFlash.
-func (x *Index) special() bool {
+// isSpecial tells whether only new releases know the index, or only clusters with TiFlash.
+func (x *Index) isSpecial() bool {
 	return x.Vector != nil || x.FullText != nil || x.Inverted != nil || x.Condition != ""
 }
 
@@ -79,7 +83,7 @@ func (t *TableInfo) specialIndex(alter string, x *Index) string {
 		return alter + " ADD COLUMNAR INDEX " + Quote(string(x.Name)) + " (" + column +
 			") USING INVERTED;\n"
 	case x.Condition != "":
-		return alter + " ADD " + t.index(x) + " WHERE " + x.Condition + ";\n"
+		return alter + " ADD " + t.indexClause(x) + " WHERE " + x.Condition + ";\n"
 	}
 	return ""
 }
@@ -123,7 +127,7 @@ func (t *TableInfo) Later() string {
 	for _, f := range t.ForeignKeys {
 		if !f.Enforced() && (f.State == Public || f.State == 0) {
 			b.WriteString(Comment("TiDB before v6.6 noted this foreign key, and never enforced it:") +
-				Comment(alter+" ADD "+f.line()+";"))
+				Comment(alter+" ADD "+f.clause()+";"))
 		}
 	}
 	for _, x := range t.Indexes {

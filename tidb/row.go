@@ -49,6 +49,9 @@ type Rows struct {
 	// absent has the value of each column for rows that lack it.
 	absent []Value
 
+	// The other fields are scratch space that each Decode overwrites. values is its result, and buf
+	// has the bytes of the decoded values. row is the row's value, and handle has the parts of its
+	// key.
 	values []Value
 	row    storedRow
 	buf    []byte
@@ -75,7 +78,7 @@ func NewRows(t *TableInfo) *Rows {
 			}
 		}
 		r.Columns, r.inKey = append(r.Columns, c), append(r.inKey, at)
-		r.absent = append(r.absent, c.absent())
+		r.absent = append(r.absent, c.absentValue())
 	}
 	r.values = make([]Value, len(r.Columns))
 	return r
@@ -171,7 +174,8 @@ func (t *TableInfo) Where(columns []*Column, values []Value, key []byte) string 
 // Compares tells whether Equals can compare the column, outside of the primary key.
 func (c *Column) Compares() bool { return c.Type.Tp != typeVector && !c.Type.has(flagPrimary) }
 
-// Mixes tells whether the value means the same as one of several results of a CASE.
+// Mixes tells whether an UPDATE may assign v to the column through a CASE with other values. A CASE
+// converts its results to one common type, which could change v.
 func (c *Column) Mixes(v Value) bool {
 	switch c.Type.Tp {
 	case typeTiny, typeShort, typeInt24, typeLong, typeLonglong, typeDecimal, typeDate,
@@ -203,7 +207,7 @@ func (c *Column) Equals(v Value) string {
 		}
 	case typeBit:
 		name += "+0"
-		value = strconv.FormatUint(binary.BigEndian.Uint64(fixed(v.Data, 8)), 10)
+		value = strconv.FormatUint(binary.BigEndian.Uint64(resizeBigEndian(v.Data, 8)), 10)
 	case typeJSON: // MariaDB skips these comments: its JSON is text
 		value = "/*!80000 CAST(*/" + value + "/*!80000 AS JSON)*/"
 	}
@@ -221,8 +225,8 @@ func (t *TableInfo) ComputedKey() bool {
 // OnUpdateNow tells whether UPDATE sets the column to the present time, unless it names the column.
 func (c *Column) OnUpdateNow() bool { return c.Type.has(flagOnUpdateNow) }
 
-// readHandle reads the key behind the table: eight bytes are an integer, more are the columns of
-// the primary key.
+// readHandle reads the end of a row key into r.handle: eight bytes are an integer, more are the
+// columns of the primary key.
 func (r *Rows) readHandle(b []byte) error {
 	r.handle = r.handle[:0]
 	if len(b) == 8 {
@@ -265,28 +269,31 @@ func (t *FieldType) zero() Value {
 	return Value{Text, []byte(text)}
 }
 
-// fixed cuts or fills a number of big endian bytes.
-func fixed(b []byte, n int) []byte {
+// resizeBigEndian returns a big-endian number in n bytes. It drops or adds bytes at the front.
+func resizeBigEndian(b []byte, n int) []byte {
 	if len(b) >= n {
 		return b[len(b)-n:]
 	}
 	return append(make([]byte, n-len(b)), b...)
 }
 
-func padded(b []byte, n int) []byte {
+func padWithZeros(b []byte, n int) []byte {
 	if len(b) >= n {
 		return b
 	}
 	return append(slices.Clone(b), make([]byte, n-len(b))...)
 }
 
-// storedRow is the value of a row, in one of its two formats.
+// storedRow is the value of a row, in one of its two formats. read sets the fields for each row.
 type storedRow struct {
-	old            map[int64]datum // format 1; nil for format 2
-	large          bool
+	old map[int64]datum // format 1; nil for format 2
+	// The other fields are for format 2. large says that ids and offsets have four bytes.
+	large bool
+	// notNull and nulls count the columns with a value, and those that are NULL.
 	notNull, nulls int
-	ids, ends      []byte
-	data           []byte
+	// ids has the column ids, the NULL columns last. ends has the end offset of each value in data.
+	ids, ends []byte
+	data      []byte
 }
 
 type presence uint8
@@ -297,7 +304,7 @@ const (
 	present
 )
 
-// Format 2 begins with 0x80:
+// read splits the value of a row into its parts. Format 2 begins with 0x80:
 //
 //	| 0x80 | flags | values u16 | nulls u16 | ids | ends of the values | values | checksum |
 //
@@ -382,7 +389,7 @@ func (r *storedRow) column(c *Column) (datum, presence, error) {
 		if from > to || to > len(r.data) {
 			return datum{}, present, errShort
 		}
-		d, err := c.Type.stored(r.data[from:to])
+		d, err := c.Type.decodeDatum(r.data[from:to])
 		return d, present, err
 	}
 	for i := range r.nulls {
@@ -393,8 +400,8 @@ func (r *storedRow) column(c *Column) (datum, presence, error) {
 	return datum{}, missing, nil
 }
 
-// stored reads a value of format 2: only the type of the column says what it is.
-func (t *FieldType) stored(b []byte) (datum, error) {
+// decodeDatum reads a value of format 2: only the type of the column says what it is.
+func (t *FieldType) decodeDatum(b []byte) (datum, error) {
 	switch t.Tp {
 	case typeTiny, typeShort, typeLong, typeInt24, typeLonglong, typeYear, typeTime:
 		u, err := smallUint(b)

@@ -138,7 +138,7 @@ type Index struct {
 	Columns []struct {
 		Name   name  `json:"name"`
 		Offset int   `json:"offset"`
-		Length int64 `json:"length"` // of a prefix; -1: the whole column
+		Length int64 `json:"length"` // of a prefix; -1: the entire column
 	} `json:"idx_cols"`
 	State     int    `json:"state"`
 	Unique    bool   `json:"is_unique"`
@@ -266,11 +266,11 @@ func ParseTableInfo(value []byte) (*TableInfo, error) {
 		}
 		c.Type.Charset = strings.ToLower(c.Type.Charset)
 		if t.Version < 2 && c.Version < 2 {
-			c.Type.Charset, c.Type.Collate = wide(c.Type.Charset, c.Type.Collate)
+			c.Type.Charset, c.Type.Collate = widenUTF8(c.Type.Charset, c.Type.Collate)
 		}
 	}
 	if t.Version < 2 {
-		t.Charset, t.Collate = wide(t.Charset, t.Collate)
+		t.Charset, t.Collate = widenUTF8(t.Charset, t.Collate)
 	}
 	for _, x := range t.Indexes {
 		if x == nil {
@@ -286,10 +286,11 @@ func ParseTableInfo(value []byte) (*TableInfo, error) {
 	return t, nil
 }
 
-// wide turns the utf8 of old tables into utf8mb4: TiDB up to about 2.1 stored all characters in it.
+// widenUTF8 turns the utf8 of old tables into utf8mb4: TiDB up to about 2.1 stored all characters
+// in it.
 //
 // Source: pingcap/tidb v8.5 pkg/meta/model/table.go (ConvertOldVersionUTF8ToUTF8MB4IfNeed).
-func wide(charset, collate string) (string, string) {
+func widenUTF8(charset, collate string) (string, string) {
 	if !strings.EqualFold(charset, "utf8") {
 		return charset, collate
 	}
@@ -299,8 +300,8 @@ func wide(charset, collate string) (string, string) {
 	return "utf8mb4", collate
 }
 
-// Before returns the schema with which rows of an earlier time get the columns of t. A column gets
-// another id when its type changes.
+// Before returns a schema that decodes rows from the time of old into the columns of t. It matches
+// the columns by id, or else by name: a column can get another id when its type changes.
 func (t *TableInfo) Before(old *TableInfo) *TableInfo {
 	out := *t
 	out.Columns = nil
@@ -335,7 +336,8 @@ func (t *TableInfo) RowIDs() []int64 {
 	return ids
 }
 
-// Only leaves out the partitions whose id does not fit, and tells whether any rows can be left.
+// Only removes from t the partitions whose id does not fit, and tells whether any are left. For a
+// table without partitions, it tells whether the table's id fits.
 func (t *TableInfo) Only(fits func(id int64) bool) bool {
 	if t.Partition != nil && t.Partition.Enable {
 		t.Partition.Definitions = slices.DeleteFunc(t.Partition.Definitions,

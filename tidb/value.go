@@ -88,7 +88,7 @@ func (t *FieldType) appendValue(dst []byte, d datum) (Form, []byte, error) {
 		return Text, append(dst, d.b...), nil
 	}
 	if t.Tp == typeString {
-		return Binary, append(dst, padded(d.b, int(t.Flen))...), nil
+		return Binary, append(dst, padWithZeros(d.b, int(t.Flen))...), nil
 	}
 	return Binary, append(dst, d.b...), nil
 }
@@ -115,7 +115,8 @@ func (t *FieldType) appendNumbered(dst []byte, u uint64) (Form, []byte, error) {
 	switch t.Tp {
 	case typeBit:
 		n := int(t.Flen+7) / 8
-		return Binary, append(dst, fixed(binary.BigEndian.AppendUint64(nil, u), n)...), nil
+		return Binary, append(dst, resizeBigEndian(binary.BigEndian.AppendUint64(nil, u), n)...),
+			nil
 	case typeEnum:
 		if u > uint64(len(t.Elems)) {
 			return Null, dst, fmt.Errorf("there is no element %d", u)
