@@ -16,9 +16,10 @@ import (
 	"github.com/pingcap/tidb/pkg/parser/types"
 )
 
-// absentValue returns the value of a column in rows that lack it, in the form of
-// tidb.Column.OriginDefault; nil is NULL. If added is false, the column stands in CREATE TABLE. The
-// statement can be that of a backup, so the column may still be younger than some rows.
+// absentValue returns the value of a column in rows that were written before the column existed. It
+// has the form of tidb.Column.OriginDefault; nil is NULL. added is true for ADD COLUMN, and false
+// for a column of CREATE TABLE. That may still be newer than some rows, if the statement comes from
+// a backup.
 func absentValue(c *ast.ColumnDef, added bool) ([]byte, error) {
 	var l literal
 	for _, o := range c.Options {
@@ -33,14 +34,15 @@ func absentValue(c *ast.ColumnDef, added bool) ([]byte, error) {
 	}
 	switch {
 	case l.kind != null:
-		return l.as(c.Tp)
+		return l.convertTo(c.Tp)
 	case added && hasOption(c, ast.ColumnOptionNotNull):
 		return zeroOf(c.Tp), nil
 	}
 	return nil, nil
 }
 
-// literal is a constant of SQL.
+// literal is a constant of SQL, as literalOf has read it. text has its digits, or its bytes without
+// quotes.
 type literal struct {
 	kind literalKind
 	text string
@@ -100,12 +102,12 @@ func (l literal) number() (*big.Rat, error) {
 	return nil, fmt.Errorf("the default %.40q is no number", l.text)
 }
 
-// as converts the constant to a type, as TiDB does.
-func (l literal) as(t *types.FieldType) ([]byte, error) {
+// convertTo converts the constant to a type, as TiDB does.
+func (l literal) convertTo(t *types.FieldType) ([]byte, error) {
 	tp := t.GetType()
 	switch {
 	case tp == mysql.TypeEnum || tp == mysql.TypeSet:
-		return l.elements(t)
+		return l.convertToElements(t)
 	case tp == mysql.TypeBit && l.kind != number, !isNumeric(tp):
 		return append([]byte{}, l.text...), nil
 	}
@@ -123,11 +125,11 @@ func (l literal) as(t *types.FieldType) ([]byte, error) {
 	case mysql.TypeNewDecimal:
 		return []byte(n.FloatString(max(t.GetDecimal(), 0))), nil
 	}
-	whole, _ := new(big.Int).SetString(n.FloatString(0), 10)
+	integer, _ := new(big.Int).SetString(n.FloatString(0), 10)
 	if tp == mysql.TypeBit {
-		return append([]byte{}, whole.Bytes()...), nil
+		return append([]byte{}, integer.Bytes()...), nil
 	}
-	return whole.Append(nil, 10), nil
+	return integer.Append(nil, 10), nil
 }
 
 // isNumeric tells whether a dump writes the values of a type without quotes, or as bits.
@@ -136,8 +138,8 @@ func isNumeric(tp byte) bool {
 		mysql.TypeNewDecimal, mysql.TypeYear, mysql.TypeBit}, tp)
 }
 
-// elements converts the constant to an ENUM or a SET.
-func (l literal) elements(t *types.FieldType) ([]byte, error) {
+// convertToElements converts the constant to an ENUM or a SET.
+func (l literal) convertToElements(t *types.FieldType) ([]byte, error) {
 	elems, isSet := t.GetElems(), t.GetType() == mysql.TypeSet
 	missing := fmt.Errorf("the default %.40q is no element of the type", l.text)
 	var chosen []int

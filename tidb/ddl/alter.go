@@ -15,8 +15,9 @@ var (
 	errExists   = errors.New("the table has that already")
 )
 
-// alter makes one change of ALTER TABLE. It refuses all changes after which the statement alone
-// does not show how rows are stored: TiDB gives a column with a new type a new id, or not.
+// alter applies one clause of ALTER TABLE to the table's CREATE TABLE. It refuses a change if the
+// statement does not show how rows are stored afterwards. For example, TiDB may or may not give a
+// column with a new type a new id.
 func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 	switch s.Tp {
 	case ast.AlterTableAddColumns:
@@ -43,14 +44,14 @@ func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 	case ast.AlterTableDropCheck:
 		err = t.dropConstraint(ast.ConstraintCheck, s.Constraint.Name)
 	case ast.AlterTableRenameIndex:
-		if i := t.key(s.FromKey.O); i >= 0 {
+		if i := t.findKey(s.FromKey.O); i >= 0 {
 			t.Constraints[i].Name = s.ToKey.O
 		} else {
 			err = errNoKey
 		}
 	case ast.AlterTableOption:
 		if slices.ContainsFunc(s.Options, isCharset) {
-			return errRewrite
+			return errCannotFollow
 		}
 		for _, o := range s.Options {
 			t.Options = append(slices.DeleteFunc(t.Options, func(old *ast.TableOption) bool {
@@ -60,7 +61,7 @@ func (t *table) alter(s *ast.AlterTableSpec) (err error) {
 	case ast.AlterTableLock, ast.AlterTableAlgorithm, ast.AlterTableForce,
 		ast.AlterTableEnableKeys, ast.AlterTableDisableKeys:
 	default:
-		return errRewrite
+		return errCannotFollow
 	}
 	if s.IfExists && (err == errNoColumn || err == errNoKey) {
 		return nil
@@ -74,7 +75,7 @@ func hasOption(c *ast.ColumnDef, types ...ast.ColumnOptionType) bool {
 	})
 }
 
-// dropOption tells whether the column had the option.
+// dropOption removes an option from a column, and tells whether the column had it.
 func dropOption(c *ast.ColumnDef, tp ast.ColumnOptionType) bool {
 	had := hasOption(c, tp)
 	c.Options = slices.DeleteFunc(c.Options, func(o *ast.ColumnOption) bool { return o.Tp == tp })
@@ -86,7 +87,7 @@ func (t *table) insert(c *ast.ColumnDef, p *ast.ColumnPosition, at int) error {
 	if p != nil && p.Tp == ast.ColumnPositionFirst {
 		at = 0
 	} else if p != nil && p.Tp == ast.ColumnPositionAfter {
-		if at = t.column(p.RelativeColumn.Name.O) + 1; at == 0 {
+		if at = t.findColumn(p.RelativeColumn.Name.O) + 1; at == 0 {
 			return fmt.Errorf("the table has no column %s", p.RelativeColumn.Name)
 		}
 	}
@@ -95,20 +96,20 @@ func (t *table) insert(c *ast.ColumnDef, p *ast.ColumnPosition, at int) error {
 }
 
 func (t *table) addColumn(c *ast.ColumnDef, s *ast.AlterTableSpec) error {
-	switch exists := t.column(c.Name.Name.O) >= 0; {
+	switch exists := t.findColumn(c.Name.Name.O) >= 0; {
 	case exists && s.IfNotExists:
 		return nil
 	case exists:
 		return errExists
 	case hasOption(c, ast.ColumnOptionPrimaryKey, ast.ColumnOptionAutoIncrement):
-		return errRewrite
+		return errCannotFollow
 	}
-	return errors.Join(t.number(c, true), t.insert(c, s.Position, len(t.Cols)))
+	return errors.Join(t.assignColumnID(c, true), t.insert(c, s.Position, len(t.Cols)))
 }
 
 // dropColumn drops a column, and the indexes of this column alone.
 func (t *table) dropColumn(name string) error {
-	i := t.column(name)
+	i := t.findColumn(name)
 	if i < 0 {
 		return errNoColumn
 	}
@@ -135,19 +136,19 @@ func (t *table) modifyColumn(s *ast.AlterTableSpec) error {
 	if s.OldColumnName != nil {
 		name = s.OldColumnName.Name
 	}
-	i := t.column(name.O)
+	i := t.findColumn(name.O)
 	if i < 0 {
 		return errNoColumn
 	}
 	old := t.Cols[i]
 	for _, x := range []*ast.ColumnDef{old, c} {
 		if hasOption(x, ast.ColumnOptionGenerated, ast.ColumnOptionCollate) {
-			return errRewrite
+			return errCannotFollow
 		}
 	}
 	if name.L != c.Name.Name.L || old.Tp.String() != c.Tp.String() ||
 		hasOption(c, ast.ColumnOptionPrimaryKey, ast.ColumnOptionUniqKey) {
-		return errRewrite
+		return errCannotFollow
 	}
 	for _, o := range old.Options { // keys stay
 		if o.Tp == ast.ColumnOptionPrimaryKey || o.Tp == ast.ColumnOptionUniqKey {
@@ -160,7 +161,7 @@ func (t *table) modifyColumn(s *ast.AlterTableSpec) error {
 
 // setDefault takes SET DEFAULT or DROP DEFAULT. Old rows keep the default of ADD COLUMN.
 func (t *table) setDefault(to *ast.ColumnDef) error {
-	i := t.column(to.Name.Name.O)
+	i := t.findColumn(to.Name.Name.O)
 	if i < 0 {
 		return errNoColumn
 	}
@@ -176,9 +177,9 @@ func isIndex(c *ast.Constraint) bool {
 	return c.Tp != ast.ConstraintForeignKey && c.Tp != ast.ConstraintCheck
 }
 
-// key returns the index in Constraints of the key with this name, or -1. TiDB calls a key without a
-// name after its first column.
-func (t *table) key(name string) int {
+// findKey returns the index in Constraints of the key with this name, or -1. TiDB calls a key
+// without a name after its first column.
+func (t *table) findKey(name string) int {
 	return slices.IndexFunc(t.Constraints, func(c *ast.Constraint) bool {
 		has := c.Name
 		if c.Tp == ast.ConstraintPrimaryKey {
@@ -192,7 +193,7 @@ func (t *table) key(name string) int {
 
 func (t *table) checkKeys(c *ast.Constraint) error {
 	for _, k := range c.Keys {
-		if k.Column != nil && t.column(k.Column.Name.O) < 0 {
+		if k.Column != nil && t.findColumn(k.Column.Name.O) < 0 {
 			return fmt.Errorf("the table has no column %s", k.Column.Name)
 		}
 		if k.Column == nil && c.Tp == ast.ConstraintPrimaryKey {
@@ -206,9 +207,9 @@ func (t *table) addKey(c *ast.Constraint) error {
 	if err := t.checkKeys(c); err != nil {
 		return err
 	}
-	primary, _ := t.primary()
+	primary, _ := t.primaryKey()
 	switch exists := c.Tp == ast.ConstraintPrimaryKey && primary != nil ||
-		isIndex(c) && c.Name != "" && t.key(c.Name) >= 0; {
+		isIndex(c) && c.Name != "" && t.findKey(c.Name) >= 0; {
 	case exists && !c.IfNotExists:
 		return errExists
 	case !exists:
@@ -217,9 +218,11 @@ func (t *table) addKey(c *ast.Constraint) error {
 	return nil
 }
 
+// dropKey removes a key by its name, whether it is a constraint or an option of a column. The
+// columns of a dropped primary key stay NOT NULL.
 func (t *table) dropKey(name string) error {
 	primary := strings.EqualFold(name, "primary")
-	columns, _ := t.primary()
+	columns, _ := t.primaryKey()
 	dropped := false
 	for _, c := range t.Cols {
 		if _, in := columns[c.Name.Name.L]; primary && in {
@@ -231,7 +234,7 @@ func (t *table) dropKey(name string) error {
 			dropped = dropOption(c, ast.ColumnOptionUniqKey)
 		}
 	}
-	if i := t.key(name); !dropped && i >= 0 {
+	if i := t.findKey(name); !dropped && i >= 0 {
 		t.Constraints = slices.Delete(t.Constraints, i, i+1)
 	} else if !dropped {
 		return errNoKey

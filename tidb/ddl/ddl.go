@@ -40,6 +40,7 @@ type Schema struct {
 	// Others counts the views, sequences and stored programs. Read does not keep them.
 	Others int
 
+	// tables has the tables that exist after the statements so far. run updates it.
 	tables   map[tableKey]*table
 	charsets map[string][]*ast.TableOption // the defaults of each database, by lower-case name
 	database string                        // that USE has named
@@ -105,7 +106,7 @@ func (s *Schema) Tables() ([]*Table, error) {
 	for _, key := range slices.SortedFunc(maps.Keys(s.tables), func(a, b tableKey) int {
 		return cmp.Or(cmp.Compare(a.database, b.database), cmp.Compare(a.table, b.table))
 	}) {
-		x, err := s.tables[key].table()
+		x, err := s.tables[key].build()
 		if err != nil {
 			return nil, fmt.Errorf("table %s.%s: %w", key.database, key.table, err)
 		}
@@ -137,11 +138,11 @@ func (st statement) checkEncoding() error {
 		"with iconv -f %[1]s -t UTF-8", encoding)}
 }
 
-var near = regexp.MustCompile(`(?s)^line (\d+) column \d+ near "([^\r\n]{0,40})`)
+var syntaxErrorPosition = regexp.MustCompile(`(?s)^line (\d+) column \d+ near "([^\r\n]{0,40})`)
 
 // syntaxError shortens an error of the parser, which has all the rest of the statement.
 func (st statement) syntaxError(err error) error {
-	m := near.FindStringSubmatch(err.Error())
+	m := syntaxErrorPosition.FindStringSubmatch(err.Error())
 	if m == nil {
 		return &Error{st.line, fmt.Errorf("%.200s", err)}
 	}
@@ -157,6 +158,7 @@ func (s *Schema) key(n *ast.TableName) tableKey {
 	return tableKey{strings.ToLower(cmp.Or(n.Schema.O, s.database)), n.Name.L}
 }
 
+// run applies one parsed statement to the schema.
 func (s *Schema) run(n ast.StmtNode) error {
 	switch n := n.(type) {
 	case *ast.UseStmt:
@@ -198,7 +200,7 @@ func (s *Schema) run(n ast.StmtNode) error {
 			ast.IndexKeyTypeNone:   ast.ConstraintIndex,
 			ast.IndexKeyTypeUnique: ast.ConstraintUniq}[n.KeyType]
 		if !ok {
-			return fmt.Errorf("CREATE INDEX %s: %w", n.IndexName, errRewrite)
+			return fmt.Errorf("CREATE INDEX %s: %w", n.IndexName, errCannotFollow)
 		}
 		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableAddConstraint,
 			Constraint: &ast.Constraint{Tp: kind, Name: n.IndexName, IfNotExists: n.IfNotExists,
@@ -207,14 +209,14 @@ func (s *Schema) run(n ast.StmtNode) error {
 		return s.alter(n.Table, &ast.AlterTableSpec{Tp: ast.AlterTableDropIndex, Name: n.IndexName,
 			IfExists: n.IfExists})
 	default:
-		return fmt.Errorf("%.40q: %w", n.Text(), errRewrite)
+		return fmt.Errorf("%.40q: %w", n.Text(), errCannotFollow)
 	}
 	return nil
 }
 
 var (
-	errNoTable = errors.New("no statement before it creates this table")
-	errRewrite = errors.New("the tool cannot follow this change; write its result into " +
+	errNoTable      = errors.New("no statement before it creates this table")
+	errCannotFollow = errors.New("the tool cannot follow this change; write its result into " +
 		"CREATE TABLE")
 )
 
@@ -249,16 +251,16 @@ func (s *Schema) create(n *ast.CreateTableStmt) error {
 		return errors.New("the statement does not list all columns")
 	}
 	t := &table{database: cmp.Or(n.Table.Schema.O, s.database), CreateTableStmt: n,
-		stored: map[*ast.ColumnDef]stored{}}
+		stored: map[*ast.ColumnDef]storedColumn{}}
 	n.Table.Schema = ast.CIStr{}
 	if !slices.ContainsFunc(n.Options, isCharset) {
 		n.Options = append(n.Options, s.charsets[key.database]...)
 	}
 	for i, c := range n.Cols {
-		if t.column(c.Name.Name.O) != i {
+		if t.findColumn(c.Name.Name.O) != i {
 			return fmt.Errorf("two columns have the name %s", c.Name.Name)
 		}
-		if err := t.number(c, false); err != nil {
+		if err := t.assignColumnID(c, false); err != nil {
 			return err
 		}
 	}

@@ -36,24 +36,28 @@ type statement struct {
 // that define tables, so the rows of a backup take no memory. It also drops the decoration that the
 // client prints around SHOW CREATE TABLE.
 type script struct {
-	r         *bufio.Reader
-	line      int
+	r *bufio.Reader
+	// line is the number of the line that is being read.
+	line int
+	// delimiter ends a statement: ";" until a DELIMITER command changes it.
 	delimiter string
 	memory    *int64 // left for the statements
 	database  string // that a header of mysqldump or a prompt has named since the last statement
 	others    int    // views, sequences and stored programs
+	// lineStart is true if scan must first call skipClientOutput for the current line.
 	lineStart bool
 
-	// The current statement.
-	text    []byte
-	first   int      // line
-	words   []string // the first ones, in upper case
-	kind    kind
-	depth   int  // of parentheses
-	open    bool // inside /*! */, whose content the server executes
-	oneLine bool // the end of the line ends it
+	// The other fields describe the current statement. next begins a new one.
+	text          []byte
+	firstLine     int
+	words         []string // the first ones, in upper case
+	kind          kind
+	depth         int  // of parentheses
+	inExecComment bool // inside /*! */, whose content the server executes
+	oneLine       bool // the end of the line ends it
 }
 
+// kind says whether script keeps the current statement. readKeyword decides from its first words.
 type kind int
 
 const (
@@ -71,17 +75,17 @@ func newScript(r io.Reader, memory *int64) *script {
 func (s *script) next() (statement, error) {
 	for {
 		s.text, s.words, s.kind = s.text[:0], nil, undecided
-		s.depth, s.open, s.oneLine = 0, false, false
+		s.depth, s.inExecComment, s.oneLine = 0, false, false
 		err := s.scan()
 		switch {
 		case err != nil && err != io.EOF:
 			return statement{}, err
 		case s.kind == kept || s.kind == undecided && len(s.words) > 0:
-			if s.open { // the delimiter was inside the comment
+			if s.inExecComment { // the delimiter was inside the comment
 				s.text = append(s.text, " */"...)
 			}
 			// A box of the client ends with a bar.
-			return statement{strings.TrimRight(string(s.text), " \t\r\n|"), s.first}, nil
+			return statement{strings.TrimRight(string(s.text), " \t\r\n|"), s.firstLine}, nil
 		case err != nil:
 			return statement{}, err
 		}
@@ -93,7 +97,7 @@ func (s *script) scan() error {
 	for {
 		if s.lineStart {
 			s.lineStart = false
-			if ends, err := s.decoration(); ends || err != nil {
+			if ends, err := s.skipClientOutput(); ends || err != nil {
 				return err
 			}
 		}
@@ -119,21 +123,21 @@ func (s *script) scan() error {
 			s.drop(2)
 			return nil
 		case c == '#' || has("--") && (len(ahead) == 2 || ahead[2] <= ' '):
-			err = s.comment("\n")
+			err = s.skipComment("\n")
 		case has("/*!") || has("/*T!"):
-			s.enter()
+			s.enterExecComment()
 		case has("/*"):
 			s.drop(2)
-			err = s.comment("*/")
-		case s.open && has("*/"):
-			s.open = false
+			err = s.skipComment("*/")
+		case s.inExecComment && has("*/"):
+			s.inExecComment = false
 			s.take(2)
 		case c == '\'' || c == '"' || c == '`':
-			err = s.quoted(c)
+			err = s.readQuoted(c)
 		case s.kind == undecided:
-			err = s.keyword()
+			err = s.readKeyword()
 		default:
-			err = s.token(c)
+			err = s.readToken(c)
 		}
 		if err == nil && *s.memory < 0 {
 			err = ErrTooLarge
@@ -146,7 +150,7 @@ func (s *script) scan() error {
 
 // take moves n bytes, which Peek has shown, into the statement.
 func (s *script) take(n int) {
-	if s.kind != skipped && (len(s.words) > 0 || s.open) {
+	if s.kind != skipped && (len(s.words) > 0 || s.inExecComment) {
 		b, _ := s.r.Peek(n)
 		s.text = append(s.text, b...)
 		*s.memory -= int64(n) * byteCost
@@ -156,30 +160,31 @@ func (s *script) take(n int) {
 
 func (s *script) drop(n int) { _, _ = s.r.Discard(n) }
 
-// ahead returns the beginning of the rest of the line.
-func (s *script) ahead() []byte {
+// peekLine returns the beginning of the rest of the line.
+func (s *script) peekLine() []byte {
 	b, _ := s.r.Peek(512)
 	b, _, _ = bytes.Cut(b, []byte("\n"))
 	return b
 }
 
 var (
-	executed = regexp.MustCompile(`^/\*(!\d*|T!(\[[\w,]*\])?)`)
-	header   = regexp.MustCompile(`^-- Host: .*\sDatabase: (\S+)`)
+	execCommentStart = regexp.MustCompile(`^/\*(!\d*|T!(\[[\w,]*\])?)`)
+	dumpHeader       = regexp.MustCompile(`^-- Host: .*\sDatabase: (\S+)`)
 )
 
-// enter reads the beginning of a comment that the server executes.
-func (s *script) enter() {
+// enterExecComment reads the beginning of a comment that the server executes.
+func (s *script) enterExecComment() {
 	if len(s.text) == 0 {
-		s.first = s.line
+		s.firstLine = s.line
 	}
-	s.open = true
-	s.take(len(executed.Find(s.ahead())))
+	s.inExecComment = true
+	s.take(len(execCommentStart.Find(s.peekLine())))
 }
 
-// comment drops a comment. The end of a line stays.
-func (s *script) comment(end string) error {
-	if m := header.FindSubmatch(s.ahead()); m != nil {
+// skipComment drops the input up to end, which is "*/" or a line feed. It keeps line feeds, so that
+// line numbers stay right. If the comment is mysqldump's header, it notes the database.
+func (s *script) skipComment(end string) error {
+	if m := dumpHeader.FindSubmatch(s.peekLine()); m != nil {
 		s.database = string(m[1])
 	}
 	line := s.line
@@ -210,10 +215,10 @@ func (s *script) comment(end string) error {
 	}
 }
 
-// quoted reads a string or a name.
-func (s *script) quoted(quote byte) error {
+// readQuoted reads a string or a name.
+func (s *script) readQuoted(quote byte) error {
 	if len(s.words) == 0 {
-		return s.unknown()
+		return s.unknownStatementError()
 	}
 	line := s.line
 	s.take(1)
@@ -254,8 +259,8 @@ func checkVisible(word []byte) error {
 	return nil
 }
 
-// token reads a word, or the sign c.
-func (s *script) token(c byte) error {
+// readToken reads a word, or the sign c.
+func (s *script) readToken(c byte) error {
 	b, _ := s.r.Peek(s.r.Buffered())
 	n := 1
 	for isWord(c) && n < len(b) && isWord(b[n]) {
@@ -282,20 +287,21 @@ func (s *script) token(c byte) error {
 }
 
 // Statements that begin with these words change no definition of a table.
-var harmless = strings.Fields(`INSERT REPLACE UPDATE DELETE TRUNCATE LOAD IMPORT SET LOCK UNLOCK
+var skippedVerbs = strings.Fields(`INSERT REPLACE UPDATE DELETE TRUNCATE LOAD IMPORT SET LOCK UNLOCK
 	START STOP BEGIN COMMIT ROLLBACK SAVEPOINT SELECT SHOW DESC DESCRIBE EXPLAIN GRANT REVOKE FLUSH
 	ANALYZE OPTIMIZE ADMIN CHANGE RESET SPLIT EXIT QUIT`)
 
 // The words after CREATE, ALTER, DROP or RENAME that decide about a statement.
 var (
-	defining = strings.Fields("TABLE TABLES INDEX DATABASE SCHEMA")
-	unread   = strings.Fields("VIEW SEQUENCE TRIGGER PROCEDURE FUNCTION EVENT")
-	foreign  = strings.Fields("USER ROLE PLACEMENT RESOURCE BINDING TABLESPACE SERVER")
+	keptObjects    = strings.Fields("TABLE TABLES INDEX DATABASE SCHEMA")
+	countedObjects = strings.Fields("VIEW SEQUENCE TRIGGER PROCEDURE FUNCTION EVENT")
+	ignoredObjects = strings.Fields("USER ROLE PLACEMENT RESOURCE BINDING TABLESPACE SERVER")
 )
 
-// keyword reads one of the first words of a statement, and decides whether to keep the statement.
-func (s *script) keyword() error {
-	line := s.ahead()
+// readKeyword reads one of the first words of a statement, and decides whether to keep the
+// statement.
+func (s *script) readKeyword() error {
+	line := s.peekLine()
 	n := 0
 	for n < len(line) && isWord(line[n]) {
 		n++
@@ -311,38 +317,39 @@ func (s *script) keyword() error {
 			return errors.New("DELIMITER lacks its argument")
 		}
 		s.delimiter = rest[0]
-		return s.comment("\n")
+		return s.skipComment("\n")
 	case first && word == "USE":
 		s.kind, s.oneLine = kept, len(bytes.TrimSpace(line[n:])) > 0
-	case first && slices.Contains(harmless, word):
-		s.skip()
+	case first && slices.Contains(skippedVerbs, word):
+		s.skipStatement()
 	case first && !slices.Contains([]string{"CREATE", "ALTER", "DROP", "RENAME"}, word):
-		return s.unknown()
-	case slices.Contains(unread, word):
-		s.skip()
+		return s.unknownStatementError()
+	case slices.Contains(countedObjects, word):
+		s.skipStatement()
 		if s.words[0] == "CREATE" {
 			s.others++
 		}
-	case slices.Contains(foreign, word):
-		s.skip()
-	case slices.Contains(defining, word) || len(s.words) > 20: // the parser names what is wrong
+	case slices.Contains(ignoredObjects, word):
+		s.skipStatement()
+	case slices.Contains(keptObjects, word) || len(s.words) > 20: // the parser names what is wrong
 		s.kind = kept
 	}
 	if len(s.text) == 0 {
-		s.first = s.line
+		s.firstLine = s.line
 	}
 	s.words = append(s.words, word)
 	s.take(max(n, 1))
 	return nil
 }
 
-func (s *script) skip() {
+// skipStatement marks the current statement as skipped, and returns its bytes to the memory budget.
+func (s *script) skipStatement() {
 	*s.memory += int64(len(s.text)) * byteCost
 	s.kind, s.text = skipped, s.text[:0]
 }
 
-func (s *script) unknown() error {
-	line := s.ahead()
+func (s *script) unknownStatementError() error {
+	line := s.peekLine()
 	return fmt.Errorf("no statement that the tool reads begins with %+q", line[:min(len(line), 30)])
 }
 
@@ -357,9 +364,11 @@ var (
 	unescaper = strings.NewReplacer(`\\`, `\`, `\n`, " ", `\t`, "\t", `\0`, "\x00")
 )
 
-// decoration drops the client's own text at the start of a line. That text ends a statement.
-func (s *script) decoration() (ends bool, err error) {
-	line := s.ahead()
+// skipClientOutput drops the mysql client's own text at the start of a line: a prompt, a frame or a
+// label. ends is true if the current statement ends here. A prompt or a frame that ends a statement
+// stays in the input, for the next call.
+func (s *script) skipClientOutput() (ends bool, err error) {
+	line := s.peekLine()
 	begun := len(s.words) > 0
 	if begun && (len(line) == 0 || line[0] == '(' || line[0] == ' ') {
 		return false, nil // most lines of a backup
@@ -380,21 +389,21 @@ func (s *script) decoration() (ends bool, err error) {
 		if begun {
 			return true, nil
 		}
-		return false, s.comment("\n")
+		return false, s.skipComment("\n")
 	case begun:
 	case tableName.Match(line):
-		return false, s.comment("\n")
+		return false, s.skipComment("\n")
 	case m != nil:
 		s.drop(len(m[1]))
 	case batch.Match(line):
-		return true, s.batchLine()
+		return true, s.readBatchLine()
 	}
 	return false, nil
 }
 
-// batchLine reads a line that the client has written into a pipe: the name of a table, a tab, and
-// the escaped statement.
-func (s *script) batchLine() error {
+// readBatchLine reads a line that the client has written into a pipe: the name of a table, a tab,
+// and the escaped statement.
+func (s *script) readBatchLine() error {
 	line, err := s.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		return errors.New("the line is too long: let mysql write it with --raw and \\G")
@@ -407,7 +416,7 @@ func (s *script) batchLine() error {
 	}
 	s.others += inner.others
 	if e == nil {
-		s.text, s.kind, s.first = append(s.text, st.text...), kept, s.line
+		s.text, s.kind, s.firstLine = append(s.text, st.text...), kept, s.line
 	}
 	s.line, s.lineStart = s.line+1, true
 	return err

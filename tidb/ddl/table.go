@@ -16,32 +16,34 @@ import (
 
 // table is a table as the statements have changed it so far.
 type table struct {
+	// database is the name of the table's database. CREATE TABLE sets it, and a rename changes it.
 	database string
 	*ast.CreateTableStmt
-	stored map[*ast.ColumnDef]stored
-	last   int64 // id of a column
+	// stored has an entry for each column. assignColumnID adds it, and counts lastColumnID up.
+	stored       map[*ast.ColumnDef]storedColumn
+	lastColumnID int64
 }
 
-// stored is how rows hold a column. ALTER TABLE does not change that.
-type stored struct {
+// storedColumn is how rows hold a column. ALTER TABLE does not change that.
+type storedColumn struct {
 	id int64
 	// absent is the value in rows from before ADD COLUMN; nil is NULL.
 	absent []byte
 }
 
-// number gives a new column its id, as TiDB does. added: ALTER TABLE has added it.
-func (t *table) number(c *ast.ColumnDef, added bool) error {
+// assignColumnID gives a new column its id, as TiDB does. added: ALTER TABLE has added it.
+func (t *table) assignColumnID(c *ast.ColumnDef, added bool) error {
 	absent, err := absentValue(c, added)
 	if err != nil {
 		return fmt.Errorf("column %s: %w", c.Name.Name, err)
 	}
-	t.last++
-	t.stored[c] = stored{t.last, absent}
+	t.lastColumnID++
+	t.stored[c] = storedColumn{t.lastColumnID, absent}
 	return nil
 }
 
-// column returns the index of a column, or -1.
-func (t *table) column(name string) int {
+// findColumn returns the index of a column, or -1.
+func (t *table) findColumn(name string) int {
 	return slices.IndexFunc(t.Cols, func(c *ast.ColumnDef) bool {
 		return strings.EqualFold(c.Name.Name.O, name)
 	})
@@ -58,15 +60,16 @@ func sql(n interface {
 	return b.String(), err
 }
 
-// table converts the statement. TableInfo knows how to read the JSON of TiDB.
-func (t *table) table() (*Table, error) {
+// build converts the table to a Table. That has two Forms if the statement does not say whether the
+// primary key is clustered. Each is written as TiDB's JSON, and then read by tidb.ParseTableInfo.
+func (t *table) build() (*Table, error) {
 	out := &Table{Database: t.database}
 	create, err := sql(t.CreateTableStmt)
 	if err != nil {
 		return nil, err
 	}
 	out.Create = create + ";\n"
-	key, clustered := t.primary()
+	key, clustered := t.primaryKey()
 	forms := []bool{true, false}
 	switch {
 	case len(key) == 0 || clustered == ast.PrimaryKeyTypeNonClustered:
@@ -95,8 +98,8 @@ func (t *table) table() (*Table, error) {
 	return out, nil
 }
 
-// primary returns the columns of the primary key, with the lengths of their prefixes.
-func (t *table) primary() (key map[string]int, clustered ast.PrimaryKeyType) {
+// primaryKey returns the columns of the primary key, with the lengths of their prefixes.
+func (t *table) primaryKey() (key map[string]int, clustered ast.PrimaryKeyType) {
 	for _, c := range t.Cols {
 		for _, o := range c.Options {
 			if o.Tp == ast.ColumnOptionPrimaryKey {
@@ -121,6 +124,8 @@ func (t *table) primary() (key map[string]int, clustered ast.PrimaryKeyType) {
 
 type object map[string]any
 
+// info returns the JSON object that TiDB would store as the table's schema. key is the result of
+// primaryKey, and clustered says whether rows are stored under that key.
 func (t *table) info(key map[string]int, clustered bool) object {
 	charset, collate := "utf8mb4", "utf8mb4_bin"
 	for _, o := range t.Options {
@@ -157,7 +162,7 @@ func (t *table) info(key map[string]int, clustered bool) object {
 // keyColumns are the columns of the primary key, in its order.
 func (t *table) keyColumns() (out []object) {
 	add := func(name string, length int) {
-		out = append(out, object{"name": name, "offset": t.column(name), "length": length})
+		out = append(out, object{"name": name, "offset": t.findColumn(name), "length": length})
 	}
 	for _, c := range t.Constraints {
 		if c.Tp == ast.ConstraintPrimaryKey {
@@ -167,13 +172,14 @@ func (t *table) keyColumns() (out []object) {
 			return out
 		}
 	}
-	key, _ := t.primary()
+	key, _ := t.primaryKey()
 	for name := range key {
 		add(name, types.UnspecifiedLength)
 	}
 	return out
 }
 
+// columnInfo returns the JSON object of one column. charset and collate are the table's defaults.
 func (t *table) columnInfo(c *ast.ColumnDef, inKey bool, charset, collate string) object {
 	tp := tidb.FieldType{Tp: c.Tp.GetType(), Flag: uint64(c.Tp.GetFlag()),
 		Flen: int64(c.Tp.GetFlen()), Decimal: int64(c.Tp.GetDecimal()), Charset: c.Tp.GetCharset(),
