@@ -7,8 +7,8 @@ import "encoding/binary"
 //	V1 with TTL   value | expire u64 BE (seconds since 1970, 0 = never)
 //	V2            value | [expire u64 BE] | flags u8
 //
-// flags bit 0: expire is there; bit 1: logical delete (the value is empty then, the whole record is
-// 02). Other bits are refused. Source: tikv components/api_version/src/{api_v1ttl,api_v2}.rs,
+// flags bit 0: expire is there; bit 1: logical delete (the value is empty then, the entire record
+// is 02). Other bits are refused. Source: tikv components/api_version/src/{api_v1ttl,api_v2}.rs,
 // master.
 const (
 	rawFlagExpire = 1 << 0
