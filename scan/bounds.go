@@ -9,34 +9,34 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// TimeBounds gives the range of timestamps of each table of one column family, as the table
+// TimeBounds gives the range of timestamps of each SST of one column family, as the SST
 // properties state it. See mvcc.PropTS.
 type TimeBounds struct {
 	heads *rocks.Heads
-	// Newest is the table with the highest number, nil if there is no table. It shows which
+	// Newest is the SST with the highest number, nil if there is no SST. It shows which
 	// properties this TiKV writes.
 	Newest *manifest.FileMeta
 }
 
-// TimeBound is the range of timestamps of one table. If Trust is set, every point entry of the
-// table lies within [Min, Max].
+// TimeBound is the range of timestamps of one SST. If Trust is set, every point entry of the
+// SST lies within [Min, Max].
 type TimeBound struct {
 	Min, Max mvcc.TS
 	Trust    bool
-	// Created is when RocksDB wrote the table, in seconds since 1970 by the clock of TiKV's
-	// machine. It is 0 for tables that come from elsewhere, such as received and restored ones.
+	// Created is when RocksDB wrote the SST, in seconds since 1970 by the clock of TiKV's
+	// machine. It is 0 for SSTs that come from elsewhere, such as received and restored ones.
 	Created uint64
-	// Rows estimates how many rows of the table exist. A row can be in several tables.
+	// Rows estimates how many rows of the SST exist. A row can be in several SSTs.
 	Rows int64
 }
 
-// Of returns the bound of the table with this file number.
+// Of returns the bound of the SST with this file number.
 func (b *TimeBounds) Of(number uint64) TimeBound {
 	h := b.heads.Of(number)
 	return TimeBound{mvcc.TS(h.Min), mvcc.TS(h.Max), h.Trust, h.Created, int64(h.Rows)}
 }
 
-// boundProps are the table properties that boundOf decodes.
+// boundProps are the SST properties that boundOf decodes.
 var boundProps = slices.Concat(mvcc.PropTSNames[:],
 	[]string{"rocksdb.file.creation.time", mvcc.PropNumRows, mvcc.PropNumPuts,
 		mvcc.PropNumDeletes})
@@ -51,23 +51,24 @@ func boundOf(values [][]byte) rocks.Bound {
 		b.Created = created
 	}
 	// The newest version of a row is as often a deletion as any other version.
-	rows, puts, deletes := number(values[n+1]), number(values[n+2]), number(values[n+3])
+	rows, puts, deletes := decodeCount(values[n+1]), decodeCount(values[n+2]),
+		decodeCount(values[n+3])
 	if puts > 0 {
 		b.Rows = uint64(rows * puts / (puts + deletes))
 	}
 	return b
 }
 
-// number decodes a property of TiKV's collectors; 0 if the table does not have it.
-func number(value []byte) float64 {
+// decodeCount decodes a property of TiKV's collectors; 0 if the SST does not have it.
+func decodeCount(value []byte) float64 {
 	if len(value) != 8 {
 		return 0
 	}
 	return float64(binary.BigEndian.Uint64(value))
 }
 
-// TimeBounds reads the properties of all tables of a column family, once for each opened store. If
-// tables are lost, it returns the bounds of the others and an error, as rocks.CF.Heads does.
+// TimeBounds reads the properties of all SSTs of a column family, once for each opened store. If
+// SSTs are lost, it returns the bounds of the others and an error, as rocks.CF.Heads does.
 func (s *Store) TimeBounds(name string) (*TimeBounds, error) {
 	s.boundsMu.Lock()
 	defer s.boundsMu.Unlock()

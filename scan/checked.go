@@ -11,12 +11,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// This file saves a second read of rows that are known to be good. After a pass over all rows,
+// Store.Checked records the "doubts": the rows that the pass could not confirm. Later steps call
+// Store.Unchecked, and need to read only the doubts and the rows that have changed since.
+
 // RowSet is a set of rows in bounded memory. If it gets many spans, it joins neighbours, so it can
 // have more rows than were added. The zero value is empty.
-type RowSet struct{ spans []plan.Span }
+type RowSet struct {
+	spans []plan.Span // unsorted, and may overlap
+}
 
-// mostSpans bounds the spans of a RowSet.
-const mostSpans = 1 << 12
+// maxSpans bounds the spans of a RowSet.
+const maxSpans = 1 << 12
 
 // Add adds the rows that have database keys from first to last, both included.
 func (r *RowSet) Add(first, last []byte) {
@@ -42,13 +48,14 @@ func (r *RowSet) Join(o *RowSet) {
 	}
 }
 
+// add adds a span. At maxSpans, it joins neighbours until at most half as many are left.
 func (r *RowSet) add(s plan.Span) {
-	if r.spans = append(r.spans, s); len(r.spans) < mostSpans {
+	if r.spans = append(r.spans, s); len(r.spans) < maxSpans {
 		return
 	}
 	all := plan.Union(r.spans)
 	r.spans = r.spans[:0]
-	for some := range slices.Chunk(all, len(all)/(mostSpans/2)+1) {
+	for some := range slices.Chunk(all, len(all)/(maxSpans/2)+1) {
 		r.spans = append(r.spans, plan.Span{Start: some[0].Start, End: some[len(some)-1].End})
 	}
 }
@@ -56,47 +63,51 @@ func (r *RowSet) add(s plan.Span) {
 // Spans returns the rows as plan.Union does.
 func (r *RowSet) Spans() []plan.Span { return plan.Union(r.spans) }
 
-// checked is what a pass over all rows has shown, and what has changed since.
-type checked struct {
-	mu     sync.Mutex
+// rowCheck is the result of a pass over all rows. Checked creates it, and each call of Unchecked
+// brings it up to date.
+type rowCheck struct {
+	mu sync.Mutex
+	// doubts are the rows that the pass could not confirm, or that have changed since.
 	doubts RowSet
-	spans  []plan.Span // of doubts
-	seen   changes     // doubts has their rows
+	// spans caches doubts.Spans().
+	spans []plan.Span
+	// seen is the position up to which doubts includes the changes.
+	seen viewPosition
 }
 
 // Checked tells the store that a pass has read all rows of its present view. Outside of doubts, all
 // records decode, every version and lock has its value, and no value is in a damaged blob file.
 func (s *Store) Checked(doubts RowSet) {
-	s.checked = &checked{doubts: doubts, spans: doubts.Spans(), seen: s.changes()}
+	s.rowCheck = &rowCheck{doubts: doubts, spans: doubts.Spans(), seen: s.viewPosition()}
 }
 
 // Unchecked returns the rows for which the promise of Checked does not hold, as plan.Union does:
 // its doubts, and the rows that have changed since. Without such a pass, these are all rows.
 func (s *Store) Unchecked() []plan.Span {
-	c := s.checked
+	c := s.rowCheck
 	if c == nil {
 		return []plan.Span{{}}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.seen.addTo(&c.doubts, s) {
+	if c.seen.advance(&c.doubts, s) {
 		c.spans = c.doubts.Spans()
 	}
 	return c.spans
 }
 
-// changes names the changes of a view so far: the records of overlays up to a sequence number, and
-// the first gaps.
-type changes struct {
+// viewPosition marks a moment in the life of an opened store. Its rows change in two ways: an
+// overlay adds records, which raises lastSeq, or a reader finds damage, which adds to the gaps.
+type viewPosition struct {
 	lastSeq uint64
 	gaps    int
 }
 
-func (s *Store) changes() changes { return changes{s.DB.LastSeq, len(s.DB.Gaps())} }
+func (s *Store) viewPosition() viewPosition { return viewPosition{s.DB.LastSeq, len(s.DB.Gaps())} }
 
-// addTo adds the rows of all later changes to a set, and moves c after them. It returns false if
-// there are none.
-func (c *changes) addTo(rows *RowSet, s *Store) bool {
+// advance moves c to the present, and adds the rows that have changed meanwhile to a set. It
+// returns false if nothing has changed.
+func (c *viewPosition) advance(rows *RowSet, s *Store) bool {
 	gaps := s.DB.GapsSince(c.gaps)
 	if len(gaps) == 0 && c.lastSeq == s.DB.LastSeq {
 		return false
@@ -111,12 +122,12 @@ func (c *changes) addTo(rows *RowSet, s *Store) bool {
 			}
 		}
 	}
-	*c = changes{s.DB.LastSeq, c.gaps + len(gaps)}
+	*c = viewPosition{s.DB.LastSeq, c.gaps + len(gaps)}
 	return true
 }
 
 // addNewer adds the rows that overlays have changed in a chunk of the logs.
-func (c *changes) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
+func (c *viewPosition) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
 	if in := chunk.Ingested(); in != nil {
 		if in.Meta.LargestSeq > c.lastSeq {
 			rows.Add(in.Meta.Smallest.User, in.Meta.Largest.User)

@@ -12,7 +12,7 @@ import (
 // A set has all records of the rows that were added, however many they are.
 func TestRowSet(t *testing.T) {
 	row := func(i int) []byte { return fmt.Appendf(nil, "row%07d", i) }
-	for _, n := range []int{100, 5 * mostSpans} {
+	for _, n := range []int{100, 5 * maxSpans} {
 		var set RowSet
 		set.Add([]byte{1, 1}, []byte{1, 2}) // no data keys
 		for _, i := range fixtures.Rand(t).Perm(n) {
@@ -20,7 +20,7 @@ func TestRowSet(t *testing.T) {
 			set.Add(key, key)
 		}
 		spans := set.Spans()
-		if len(spans) > mostSpans {
+		if len(spans) > maxSpans {
 			t.Errorf("%d spans", len(spans))
 		}
 		for i := range n {
@@ -29,7 +29,7 @@ func TestRowSet(t *testing.T) {
 					t.Fatalf("row %d of %d is missing", i, n)
 				}
 			}
-			if n < mostSpans && plan.HasKey(spans, mvcc.LockKey(row(2*i + 1))[1:]) {
+			if n < maxSpans && plan.HasKey(spans, mvcc.LockKey(row(2*i + 1))[1:]) {
 				t.Fatalf("the row after row %d of %d is there", i, n)
 			}
 		}

@@ -15,17 +15,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// gcLife is how long after a time the GC safe point passes it, at least. TiDB waits ten minutes.
+// gcLife is the least time by which the GC safe point trails the clock. TiDB waits ten minutes.
 const gcLife = time.Minute
 
-// Collected tells whether GC can have deleted versions of this store that were visible at t.
+// Collected tells whether GC can have deleted versions of this store that were visible at t. It
+// reads only the files that are newer than t, and looks for the traces of three events.
 //
-// GC deletes such a version below a newer one. That takes a compaction of records newer than t, or
-// tombstones. Or it destroys the keys of a dropped table: it deletes whole SSTs, and writes
-// tombstones for the rest. That passes no raft log, so it also reaches a store that lags. Or
-// another store has done one of these, and has sent a snapshot.
+// First, GC deletes a version that a newer one hides. That leaves tombstones, or a compaction of
+// records newer than t.
 //
-// Collected reads only the files that are newer than t.
+// Second, GC destroys the keys of a dropped table: it deletes entire SSTs, and writes tombstones
+// for the rest. This bypasses the raft log, so it also reaches a store that lags.
+//
+// Third, GC has done either on another store, which has then sent a snapshot.
 func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	cf := s.DB.CF(CFWrite)
 	w := gcWalk{s: s, t: t, late: mvcc.FromTime(t.Time().Add(gcLife), false),
@@ -40,11 +42,11 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	if base.Unreadable(err) { // the SST may be of a compaction
 		w.compacted, err = true, nil
 	}
-	a := plan.Collected{Trace: problem.GCNone, Destroyed: w.destroyed(), Searched: true}
+	a := plan.Collected{Trace: problem.GCNone, Destroyed: w.destroyedSpans(), Searched: true}
 	switch {
 	case w.compacted:
 		a.Trace = problem.GCCompaction
-	case w.lastDelete > w.firstNewer || w.blind:
+	case w.lastDelete > w.firstNewer || w.unknownDeleted:
 		a.Trace = problem.GCTombstones
 	case snapshot:
 		a.Trace = problem.GCSnapshot
@@ -54,20 +56,30 @@ func (s *Store) Collected(t mvcc.TS) (plan.Collected, error) {
 	return a, err
 }
 
-// gcWalk looks at the records of one file after the other.
+// gcWalk is the state of one call of Collected. It gathers the traces of GC in the write column
+// family, file by file.
 type gcWalk struct {
-	s       *Store
-	t, late mvcc.TS // only a store that has seen the time late can know a safe point above t
-	since   manifest.Since
-	live    []Span
+	s *Store
+	// t is the time of the reader, and late is t plus gcLife. Only a store that has seen the time
+	// late can know a safe point above t.
+	t, late mvcc.TS
+	// since describes the edits of the MANIFEST after t.
+	since manifest.Since
+	// live has the ranges of the live replicas, sorted.
+	live []Span
 
 	// Sequence numbers: of the first records above t and late, and of the last tombstone that may
 	// hide a version.
 	firstNewer, firstLate, lastDelete uint64
 
+	// compacted is set when an SST, or the deletion of one, may be the work of a compaction that
+	// knew a safe point above t.
 	compacted bool
-	blind     bool // a flush has dropped the record below a tombstone, which may have been a row
-	found     []destroyed
+	// unknownDeleted is set by addTombstone if a flush has dropped the record below a tombstone.
+	// That record may have been a row.
+	unknownDeleted bool
+	// found has the spans with deleted records, from addDrops, addRangeTombstones and addTombstone.
+	found []destroyedSpan
 }
 
 // addFiles adds the write-ahead logs, and the SSTs that may be newer than t.
@@ -81,7 +93,7 @@ func (w *gcWalk) addFiles() error {
 	if err != nil {
 		return err
 	}
-	w.addRanges(ranges)
+	w.addRangeTombstones(ranges)
 	if err := w.addRecords(cf.Log().Iter()); err != nil {
 		return err
 	}

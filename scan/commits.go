@@ -55,7 +55,7 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 
 // EachLoggedVersion calls fn for the write records in the write-ahead logs.
 func (s *Store) EachLoggedVersion(fn func(*Version)) error {
-	return s.eachRecord(s.DB.CF(CFWrite).Log().Iter(), versions(fn))
+	return s.eachRecord(s.DB.CF(CFWrite).Log().Iter(), decodeVersionsFor(fn))
 }
 
 // EachVersionIn calls fn for the write records of one SST in some spans, with the index of their
@@ -72,7 +72,7 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 		lower, upper := Region{State: raftstate.RegionLocalState{
 			Region: raftstate.Region{StartKey: spans[i].Start, EndKey: spans[i].End}}}.Bounds()
 		b.Until = upper
-		take := versions(func(v *Version) { fn(i, v) })
+		take := decodeVersionsFor(func(v *Version) { fn(i, v) })
 		for more := b.SeekGE(lower); more && err == nil; err = progress.Stopped(s.FS) {
 			from := b.Search(0, lower)
 			to := b.Search(from, upper)
@@ -91,8 +91,8 @@ func (s *Store) EachVersionIn(f rocks.LevelFile, spans []plan.Span, fn func(int,
 	return errors.Join(err, done())
 }
 
-// versions returns a function that passes the write records among its arguments to fn.
-func versions(fn func(*Version)) func(ikey.Key, []byte) {
+// decodeVersionsFor returns a function that passes the write records among its arguments to fn.
+func decodeVersionsFor(fn func(*Version)) func(ikey.Key, []byte) {
 	var v Version
 	return func(k ikey.Key, value []byte) {
 		var ok bool

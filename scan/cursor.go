@@ -25,7 +25,8 @@ type Selection struct {
 	// OnlyStray, with RawV1, selects the raw pairs beside transactional data: it skips the long
 	// values of transactions. See RawMode.IsStrayRaw.
 	OnlyStray bool
-	Log       *LogOverlay // may be nil
+	// Log has raft log entries to show on top of the stored records. It may be nil.
+	Log *LogOverlay
 	// SkipDamage: an unreadable record is no error. It ends the stored records of its column
 	// family.
 	SkipDamage bool
@@ -47,7 +48,8 @@ type Record struct {
 	Logged  bool // it is from Selection.Log
 	// Value is nil for a raw value in a blob file. Cursor.RawValue reads it.
 	Value []byte
-	blob  []byte
+	// blob is the blob index of a raw value in a blob file; otherwise nil.
+	blob []byte
 }
 
 // Lock returns the lock record; nil if there is none.
@@ -73,29 +75,41 @@ type Cursor struct {
 	// Row is the current row. It is valid until the next move.
 	Row
 
-	s               *Store
-	ctx             context.Context
-	in              Selection
-	versions, locks family
-	begun           bool
-	moves           int
-	err             error
-	data            []byte // of the current records
+	s   *Store
+	ctx context.Context
+	in  Selection
+	// versions and locks are the positions in the two column families, after the current row.
+	versions, locks cfCursor
+	// begun is set by the first Seek, which opens the streams.
+	begun bool
+	// moves is raised by countMove, which looks for an interruption every 1024 moves.
+	moves int
+	// err is the first error that noteError has kept. It ends the rows.
+	err error
+	// data holds the stored values of the current row. Each move overwrites it.
+	data []byte
 
-	values       *rocks.Pass
-	sought, next []byte // keys of values: the last one in the pass, and the one to look up
+	// values reads the default column family. findValue opens it on first use.
+	values *rocks.Pass
+	// sought is the last key that findValue has sought in values. valueKey is the key of the value
+	// that is being looked up.
+	sought, valueKey []byte
 }
 
-// family merges the stored and the logged records of a column family.
-type family struct {
+// cfCursor is the position of a Cursor in one column family. It merges the stored records with the
+// changes of Selection.Log.
+type cfCursor struct {
 	cf      string // "": not selected
 	stamped bool   // its keys should have timestamps
-	stream  *rocks.Stream
-	log     []change
+	// stream has the stored records. It is nil until Seek opens it.
+	stream *rocks.Stream
+	// log has the changes that the cursor has not passed yet, by key.
+	log []change
 
-	// The next record has the database key at, which is nil at the end. It belongs to row.
-	at, row []byte
-	logged  bool
+	// findNextRecord sets these fields. key is the database key of the next record, nil at the end,
+	// and row is key without its timestamp. logged tells that the record is log[0].
+	key, row []byte
+	logged   bool
 }
 
 // NewCursor returns a cursor in front of the first row. The caller must close it.
@@ -106,10 +120,11 @@ func (s *Store) NewCursor(ctx context.Context, in Selection) *Cursor {
 		versions = CFDefault
 	}
 	if !in.NoVersions {
-		c.versions = family{cf: versions, stamped: in.Raw.Versioned(), log: in.Log.of(versions)}
+		c.versions = cfCursor{cf: versions, stamped: in.Raw.Versioned(),
+			log: in.Log.sortedChanges(versions)}
 	}
 	if !in.NoLocks && in.Raw == RawNone {
-		c.locks = family{cf: CFLock, log: in.Log.of(CFLock)}
+		c.locks = cfCursor{cf: CFLock, log: in.Log.sortedChanges(CFLock)}
 	}
 	return c
 }
@@ -117,27 +132,27 @@ func (s *Store) NewCursor(ctx context.Context, in Selection) *Cursor {
 // Seek skips the records below a database key. It never goes back.
 func (c *Cursor) Seek(key []byte) {
 	stored := MaxKey(key, c.in.Lower)
-	for _, f := range [...]*family{&c.versions, &c.locks} {
+	for _, f := range [...]*cfCursor{&c.versions, &c.locks} {
 		if !c.begun && f.cf != "" && bytes.Compare(stored, c.in.Upper) < 0 {
 			var err error
 			if f.stream, err = c.s.DB.CF(f.cf).NewStream(stored, c.in.Upper, nil); err == nil {
 				f.stream.First()
 			}
-			c.note(err)
+			c.noteError(err)
 		} else if f.stream != nil && f.stream.Valid() {
 			f.stream.SeekGE(stored)
 		}
 		n, _ := slices.BinarySearchFunc(f.log, key, compareChange)
 		f.log = f.log[n:]
-		c.settle(f)
+		c.findNextRecord(f)
 	}
 	c.begun = true
 }
 
 // Jump is Seek in both directions.
 func (c *Cursor) Jump(key []byte) {
-	for _, f := range [...]*family{&c.versions, &c.locks} {
-		f.log = c.in.Log.of(f.cf)
+	for _, f := range [...]*cfCursor{&c.versions, &c.locks} {
+		f.log = c.in.Log.sortedChanges(f.cf)
 		if f.stream != nil {
 			f.stream.Jump(key)
 		}
@@ -155,7 +170,8 @@ func (c *Cursor) Next() bool {
 
 // skipValues moves past the long values of transactions.
 func (c *Cursor) skipValues() {
-	for f := &c.versions; f.row != nil && !RawNone.IsStrayRaw(f.row) && c.mayMove(); c.settle(f) {
+	for f := &c.versions; f.row != nil && !RawNone.IsStrayRaw(f.row) &&
+		c.countMove(); c.findNextRecord(f) {
 		if f.logged {
 			f.log = f.log[1:]
 		} else {
@@ -164,11 +180,11 @@ func (c *Cursor) skipValues() {
 	}
 }
 
-// mayMove counts a move, and returns false after an error or an interruption.
-func (c *Cursor) mayMove() bool {
+// countMove counts a move, and returns false after an error or an interruption.
+func (c *Cursor) countMove() bool {
 	c.moves++
 	if c.moves%1024 == 1 {
-		c.note(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
+		c.noteError(cmp.Or(base.Interrupted(c.ctx), progress.Stopped(c.s.FS)))
 	}
 	return c.err == nil
 }
@@ -181,11 +197,13 @@ func (c *Cursor) Rows(lower, upper []byte) iter.Seq[*Row] {
 	}
 }
 
+// nextBelow moves to the next row if its key is below upper. Otherwise, and after an error, it
+// returns false.
 func (c *Cursor) nextBelow(upper []byte) bool {
 	if c.in.OnlyStray {
 		c.skipValues()
 	}
-	if !c.mayMove() {
+	if !c.countMove() {
 		return false
 	}
 	key := c.versions.row
@@ -196,25 +214,27 @@ func (c *Cursor) nextBelow(upper []byte) bool {
 		return false
 	}
 	c.Key, c.data = append(c.Key[:0], key...), c.data[:0]
-	c.Versions, c.Locks = c.take(&c.versions, c.Versions[:0]), c.take(&c.locks, c.Locks[:0])
+	c.Versions, c.Locks = c.appendRowRecords(&c.versions, c.Versions[:0]),
+		c.appendRowRecords(&c.locks, c.Locks[:0])
 	return c.err == nil
 }
 
-// settle finds the next record of a family after a move.
-func (c *Cursor) settle(f *family) {
+// findNextRecord sets f.key, f.row and f.logged after a move. A change in the log replaces or
+// deletes the stored record with the same key, except with LogOverlay.History.
+func (c *Cursor) findNextRecord(f *cfCursor) {
 	for f.logged = false; ; f.log = f.log[1:] {
-		f.at = nil
+		f.key = nil
 		if f.stream != nil && f.stream.Valid() {
-			f.at = f.stream.User()
+			f.key = f.stream.User()
 		} else if f.stream != nil {
-			c.note(f.stream.Err())
+			c.noteError(f.stream.Err())
 		}
 		if len(f.log) == 0 {
 			break
 		}
 		order := -1
-		if f.at != nil {
-			order = compareChange(f.log[0], f.at)
+		if f.key != nil {
+			order = compareChange(f.log[0], f.key)
 		}
 		if order > 0 || order == 0 && c.in.Log.History {
 			break
@@ -223,24 +243,24 @@ func (c *Cursor) settle(f *family) {
 			f.stream.Next()
 		}
 		if f.log[0].value != nil {
-			f.at, f.logged = f.log[0].key, true
+			f.key, f.logged = f.log[0].key, true
 			break
 		}
 	}
-	f.row = f.at
+	f.row = f.key
 	if f.stamped {
-		if row, _, ok := mvcc.SplitKey(f.at); ok {
+		if row, _, ok := mvcc.SplitKey(f.key); ok {
 			f.row = row
 		}
 	}
 }
 
-// take appends the records that a family has of the current row.
-func (c *Cursor) take(f *family, out []Record) []Record {
-	for ; f.row != nil && bytes.Equal(f.row, c.Key); c.settle(f) {
-		r := Record{Stamped: len(f.at) > len(f.row), Logged: f.logged}
+// appendRowRecords appends the records that f has of the current row, and moves f past them.
+func (c *Cursor) appendRowRecords(f *cfCursor, out []Record) []Record {
+	for ; f.row != nil && bytes.Equal(f.row, c.Key); c.findNextRecord(f) {
+		r := Record{Stamped: len(f.key) > len(f.row), Logged: f.logged}
 		if r.Stamped {
-			r.TS = mvcc.KeyTS(f.at)
+			r.TS = mvcc.KeyTS(f.key)
 		}
 		if f.logged {
 			r.Value, f.log = f.log[0].value, f.log[1:]
@@ -248,12 +268,12 @@ func (c *Cursor) take(f *family, out []Record) []Record {
 			continue
 		}
 		if kind := f.stream.Kind(); kind == ikey.KindBlobIndex && f.cf == CFDefault {
-			r.blob = c.keep(f.stream.Value())
+			r.blob = c.copyToBuffer(f.stream.Value())
 			out = append(out, r)
-		} else if value, err := c.s.Value(f.cf, kind, f.at, f.stream.Value()); err != nil {
-			c.note(err)
+		} else if value, err := c.s.Value(f.cf, kind, f.key, f.stream.Value()); err != nil {
+			c.noteError(err)
 		} else {
-			r.Value = c.keep(value)
+			r.Value = c.copyToBuffer(value)
 			out = append(out, r)
 		}
 		f.stream.Next()
@@ -261,14 +281,15 @@ func (c *Cursor) take(f *family, out []Record) []Record {
 	return out
 }
 
-// keep returns a copy that is valid until the next move. It is never nil.
-func (c *Cursor) keep(b []byte) []byte {
+// copyToBuffer returns a copy that is valid until the next move. It is never nil.
+func (c *Cursor) copyToBuffer(b []byte) []byte {
 	from := len(c.data)
 	c.data = append(slices.Grow(c.data, 1), b...)
 	return slices.Clip(c.data[from:])
 }
 
-func (c *Cursor) note(err error) {
+// noteError keeps the first error. With SkipDamage, it ignores unreadable data.
+func (c *Cursor) noteError(err error) {
 	if c.err == nil && err != nil && !(c.in.SkipDamage && base.Unreadable(err)) {
 		c.err = err
 	}
@@ -279,29 +300,31 @@ func (c *Cursor) RawValue(r Record) ([]byte, error) {
 	if r.blob == nil {
 		return r.Value, nil
 	}
-	c.next = c.AppendKey(c.next[:0], r)
-	return c.s.Value(CFDefault, ikey.KindBlobIndex, c.next, r.blob)
+	c.valueKey = c.AppendKey(c.valueKey[:0], r)
+	return c.s.Value(CFDefault, ikey.KindBlobIndex, c.valueKey, r.blob)
 }
 
 // Value returns the long value that a transaction has written to the current row. It is valid until
 // the next call. An error concerns only this value; with found, it is that of a blob file.
 func (c *Cursor) Value(start mvcc.TS) (value []byte, found bool, err error) {
-	value, kind, found, err := c.find(start)
+	value, kind, found, err := c.findValue(start)
 	if found {
-		value, err = c.s.Value(CFDefault, kind, c.next, value)
+		value, err = c.s.Value(CFDefault, kind, c.valueKey, value)
 	}
 	return value, found, err
 }
 
 // HasValue tells whether Value finds a value. It reads no blob file.
 func (c *Cursor) HasValue(start mvcc.TS) (bool, error) {
-	_, _, found, err := c.find(start)
+	_, _, found, err := c.findValue(start)
 	return found, err
 }
 
-func (c *Cursor) find(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, err error) {
-	c.next = mvcc.AppendTS(append(c.next[:0], c.Key...), start)
-	if value, changed := c.in.Log.Value(c.next); changed {
+// findValue looks up the current row at a start_ts in the default column family: first in
+// Selection.Log, then in the store. The value may be a blob index.
+func (c *Cursor) findValue(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, err error) {
+	c.valueKey = mvcc.AppendTS(append(c.valueKey[:0], c.Key...), start)
+	if value, changed := c.in.Log.Value(c.valueKey); changed {
 		return value, ikey.KindPut, value != nil, nil
 	}
 	if c.values == nil {
@@ -310,13 +333,13 @@ func (c *Cursor) find(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, 
 		}
 	}
 	p := c.values
-	if p.Err() != nil || bytes.Compare(c.next, c.sought) < 0 {
-		p.Find(c.next) // slower: it seeks in each SST anew
+	if p.Err() != nil || bytes.Compare(c.valueKey, c.sought) < 0 {
+		p.Find(c.valueKey) // slower: it seeks in each SST anew
 	} else {
-		p.SeekGE(c.next)
+		p.SeekGE(c.valueKey)
 	}
-	c.sought = append(c.sought[:0], c.next...)
-	if !p.Valid() || !bytes.Equal(p.User(), c.next) || p.Covered() ||
+	c.sought = append(c.sought[:0], c.valueKey...)
+	if !p.Valid() || !bytes.Equal(p.User(), c.valueKey) || p.Covered() ||
 		p.Kind() == ikey.KindDelete || p.Kind() == ikey.KindSingleDelete {
 		return nil, 0, false, p.Err()
 	}
@@ -325,14 +348,14 @@ func (c *Cursor) find(start mvcc.TS) (value []byte, kind ikey.Kind, found bool, 
 
 // Close releases the SSTs, and returns the error that has ended the rows early.
 func (c *Cursor) Close() error {
-	for _, f := range [...]*family{&c.versions, &c.locks} {
+	for _, f := range [...]*cfCursor{&c.versions, &c.locks} {
 		if f.stream != nil {
-			c.note(f.stream.Close())
+			c.noteError(f.stream.Close())
 		}
 	}
 	if p := c.values; p != nil {
-		if known, err := p.Err(), p.Close(); known == nil { // find has returned a known error
-			c.note(err)
+		if known, err := p.Err(), p.Close(); known == nil { // findValue has returned a known error
+			c.noteError(err)
 		}
 	}
 	return c.err

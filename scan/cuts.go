@@ -9,7 +9,7 @@ import (
 
 // Cuts returns the keys that split column families into n parts of about the same size.
 // All versions of a row are in the same part. It can return fewer keys, if there are few rows.
-// Only the SSTs count that are wanted.
+// It counts only the SSTs that wanted accepts.
 func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	families ...string) (out [][]byte) {
 	var total, at uint64
@@ -46,15 +46,17 @@ func (s *Store) Cuts(n int, mode RawMode, wanted func(rocks.LevelFile) bool,
 	return out
 }
 
-// border is a place in an SST, with the bytes since the one before it.
+// border is a key in an SST at which Cuts may cut. size counts the bytes since the previous border
+// of that SST.
 type border struct {
 	key  []byte
 	size uint64
-	end  bool // of the SST
+	// end tells that key is the largest key of the SST.
+	end bool
 }
 
-// borders returns the end of an SST. If the SST is larger than a part, they also have borders
-// between its blocks.
+// borders returns the places at which an SST may be cut. Its end is always one. An SST of more than
+// part bytes also has borders between its blocks, about every eighth of a part.
 func borders(cf *rocks.CF, f rocks.LevelFile, part uint64) (out []border) {
 	left := f.Size
 	if f.Size > part {

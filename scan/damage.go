@@ -16,28 +16,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Damage lists the damage in the files of an opened store: OPTIONS, WAL and raft log, tables, blob
+// Damage lists the damage in the files of an opened store: OPTIONS, WAL and raft log, SSTs, blob
 // files. The list has the damage that was met while opening the store and reading it since.
 //
 // All commands use these problems. A command that reads reports the damage and fails. A command
 // that writes refuses if data would be lost, unless the user accepts the problem by name.
 func (s *Store) Damage() []problem.Problem {
 	id := s.Ident.StoreID
-	ps := s.foundFiles()
-	lost := map[string]bool{}
-	file := func(path, cf string, err error) {
-		if !lost[path] {
-			lost[path] = true
+	ps := s.foundFileProblems()
+	reported := map[string]bool{}
+	addFile := func(path, cf string, err error) {
+		if !reported[path] {
+			reported[path] = true
 			ps = append(ps, &problem.DamagedFile{Store: id, Path: path, CF: cf,
 				Reason: base.Reason(err)})
 		}
 	}
 	for _, d := range s.Layout.BadOptions {
-		file(d.Path, "", d.Err)
+		addFile(d.Path, "", d.Err)
 	}
 	for _, err := range []error{s.Layout.BadKeys, s.Layout.BadConfig} {
 		if e, ok := errors.AsType[*base.Error](err); ok {
-			file(e.Path, "", e)
+			addFile(e.Path, "", e)
 		}
 	}
 	dbs := s.Databases()
@@ -50,35 +50,35 @@ func (s *Store) Damage() []problem.Problem {
 				Reason: p.Kind.String() + ": " + p.Reason, Unknown: p.Kind == wal.Unsupported})
 		}
 		if e, ok := errors.AsType[*base.Error](db.Mended); ok {
-			file(e.Path, "", e)
+			addFile(e.Path, "", e)
 		}
 		if r := db.Rebuilt; r != nil {
 			for _, p := range r.Unreadable {
-				file(p, "", errors.New("no table can be read from it, and the MANIFEST that had "+
+				addFile(p, "", errors.New("no table can be read from it, and the MANIFEST that had "+
 					"its keys is lost"))
 			}
 			for _, p := range r.Empty {
-				file(p, "", errors.New("the SST is empty: most likely TiKV had just begun to write "+
+				addFile(p, "", errors.New("the SST is empty: most likely TiKV had just begun to write "+
 					"it; if not, its rows are lost"))
 			}
 			for _, d := range r.Ranges {
-				ps = append(ps, s.doubt("the SST deletes ranges of keys, and it is left out: rows "+
+				ps = append(ps, s.doubtfulSSTsProblem("the SST deletes ranges of keys, and it is left out: rows "+
 					"that it deleted may be back", d))
 			}
 			if len(r.Unfinished) > 0 {
-				ps = append(ps, s.unfinished(r.Unfinished))
+				ps = append(ps, s.unfinishedCompactionProblem(r.Unfinished))
 			}
 			for _, u := range r.Unsure {
-				ps = append(ps, s.unsure(u))
+				ps = append(ps, s.sstOrderProblem(u))
 			}
 		}
 		if db.Unnamed > 0 {
-			file(db.State.Path, "", base.Corruptf("", 0,
+			addFile(db.State.Path, "", base.Corruptf("", 0,
 				"the file ends in the middle of a record, and %s not named in it: data that is "+
 					"only there is lost, and TiKV deletes such tables when it starts",
 				text.Plural(db.Unnamed, "table is", "tables are")))
 		}
-		keys := func(cf, path string, first, last []byte, err error) {
+		addKeys := func(cf, path string, first, last []byte, err error) {
 			ps = append(ps, &problem.UnreadableKeys{Store: id, Dir: s.Layout.Dir, Path: path,
 				CF:    cf,
 				First: keyText(first), Last: keyText(last), Reason: base.Reason(err)})
@@ -87,28 +87,28 @@ func (s *Store) Damage() []problem.Problem {
 			for _, t := range db.CF(name).Lost() {
 				path := db.TablePath(t.Number)
 				if !s.o.SkipDamage {
-					file(path, name, t.Err)
+					addFile(path, name, t.Err)
 					continue
 				}
-				keys(name, path, t.Smallest.User, t.Largest.User, t.Err)
-				lost[path] = true
+				addKeys(name, path, t.Smallest.User, t.Largest.User, t.Err)
+				reported[path] = true
 			}
 		}
 		for _, g := range db.Gaps() {
-			if !lost[g.Path] {
-				keys(g.CF, g.Path, g.First, g.Last, g.Err)
+			if !reported[g.Path] {
+				addKeys(g.CF, g.Path, g.First, g.Last, g.Err)
 			}
 		}
 	}
 	if e, ok := errors.AsType[*base.Error](s.TitanMended); ok {
-		file(e.Path, "", e)
+		addFile(e.Path, "", e)
 	}
 	if s.Titan != nil {
 		for _, f := range s.Titan.Missing {
-			file(s.Titan.Path(f.Number), "", s.Titan.Damage(f.Number))
+			addFile(s.Titan.Path(f.Number), "", s.Titan.Damage(f.Number))
 		}
 	}
-	ps = append(append(ps, s.lacks...), s.raftLogDamage()...)
+	ps = append(append(ps, s.addedDamage...), s.raftLogDamage()...)
 	s.entryDamageMu.Lock()
 	defer s.entryDamageMu.Unlock()
 	for _, p := range s.entryDamage {
@@ -117,25 +117,25 @@ func (s *Store) Damage() []problem.Problem {
 	return ps
 }
 
-// HidesRows returns damage of the databases that may hide rows, or show old ones; nil if all rows
-// are there. Without OPTIONS, CURRENT or a MANIFEST they can be, because the tables are there.
+// HidesRows returns the first damage that may hide rows, or show old ones; nil if there is none. A
+// lost OPTIONS, CURRENT or MANIFEST alone need not hide rows, because the SSTs remain.
 func (s *Store) HidesRows() problem.Problem {
-	known := map[string]bool{}
+	harmless := map[string]bool{}
 	for _, d := range s.Layout.BadOptions {
-		known[d.Path] = true
+		harmless[d.Path] = true
 	}
-	note := func(err error) {
+	markHarmless := func(err error) {
 		if e, ok := errors.AsType[*base.Error](err); ok {
-			known[e.Path] = true
+			harmless[e.Path] = true
 		}
 	}
-	note(s.TitanMended)
+	markHarmless(s.TitanMended)
 	if s.DB != nil && len(s.DB.Log.Logs) > 0 { // it is known where the write-ahead logs are
-		note(s.Layout.BadConfig)
+		markHarmless(s.Layout.BadConfig)
 	}
 	for _, db := range s.Databases() {
 		if db.Unnamed == 0 {
-			note(db.Mended)
+			markHarmless(db.Mended)
 		}
 	}
 	for _, p := range s.Damage() {
@@ -147,7 +147,7 @@ func (s *Store) HidesRows() problem.Problem {
 				return p
 			}
 		case *problem.DamagedFile:
-			if !known[p.Path] {
+			if !harmless[p.Path] {
 				return p
 			}
 		default:
@@ -171,7 +171,7 @@ func (s *Store) Databases() []*rocks.DB {
 }
 
 // Lacks adds a problem to the damage of the store: a reason why its rows are incomplete.
-func (s *Store) Lacks(p problem.Problem) { s.lacks = append(s.lacks, p) }
+func (s *Store) Lacks(p problem.Problem) { s.addedDamage = append(s.addedDamage, p) }
 
 // keyText describes a database key: by table and row if it has them, else in hex. The key may be
 // shorter than a real one, as separators of blocks are.
@@ -222,9 +222,11 @@ func (s *Store) Met(err error) {
 // store.
 func (s *Store) ReadableLog() raftlog.Store { return readableLog{s.Raft, s.Met} }
 
+// readableLog is a raft store whose Entries skips unreadable entries, and passes their errors to
+// noteDamage.
 type readableLog struct {
 	raftlog.Store
-	met func(error)
+	noteDamage func(error)
 }
 
 func (l readableLog) Entries(region, from, to uint64, fn func(raftstate.Entry) error) error {
@@ -232,7 +234,8 @@ func (l readableLog) Entries(region, from, to uint64, fn func(raftstate.Entry) e
 	if err != nil || !ok {
 		return err
 	}
-	return raftlog.Readable(l.Store, region, max(from, first), min(to, raftlog.After(last)), l.met,
+	return raftlog.Readable(l.Store, region, max(from, first), min(to, raftlog.After(last)),
+		l.noteDamage,
 		fn)
 }
 
@@ -346,8 +349,8 @@ func (s *Store) DroppedTails() []string {
 	return out
 }
 
-// hasFamilies returns an error if the MANIFEST names too few column families: its end is lost.
-func (s *Store) hasFamilies() error {
+// checkFamilies returns an error if the MANIFEST names too few column families: its end is lost.
+func (s *Store) checkFamilies() error {
 	for _, cf := range families {
 		if s.DB.CF(cf) == nil {
 			return base.Corruptf(s.DB.State.Path, 0, "it has no column family %q: its end is lost",

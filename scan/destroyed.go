@@ -12,15 +12,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// destroyed is a plan.Destroyed with the sequence number of its last tombstone; 0: it has none.
-type destroyed struct {
+// This file is the part of Store.Collected that finds destroyed keys. When TiDB drops a table or an
+// index, its GC later deletes the keys directly in RocksDB, with all their versions. That leaves
+// deleted SSTs in the MANIFEST, range tombstones, or point tombstones. The add methods collect
+// those that may be later than the reader's time, gcWalk.t, in gcWalk.found.
+
+// destroyedSpan is a plan.Destroyed with the sequence number of its last tombstone; 0: it has none.
+type destroyedSpan struct {
 	plan.Destroyed
 	seq uint64
 }
 
-// served tells whether a live replica has keys of a span. TiKV also deletes SSTs and writes
+// hasLiveReplica tells whether a live replica has keys of a span. TiKV also deletes SSTs and writes
 // tombstones when a replica has moved to another store. That is no loss.
-func (w *gcWalk) served(s plan.Span) bool {
+func (w *gcWalk) hasLiveReplica(s plan.Span) bool {
 	i := sort.Search(len(w.live), func(i int) bool {
 		return plan.StartBeforeEnd(s.Start, w.live[i].Upper[1:])
 	})
@@ -49,25 +54,27 @@ func (w *gcWalk) addDrops() {
 				OldSSTs:        !f.Created().IsZero() && f.Created().Before(w.t.Time()),
 				MaybeCompacted: d.Top < manifest.NumLevels-1}
 			switch {
-			case !w.served(x.Span):
+			case !w.hasLiveReplica(x.Span):
 			case d.Top == 0: // the keys of such a file can be far apart
 				w.compacted = true
 			default:
-				w.add(first, destroyed{Destroyed: x})
+				w.addSpan(first, destroyedSpan{Destroyed: x})
 			}
 		}
 	}
 }
 
-func (w *gcWalk) addRanges(tombstones []ikey.RangeDel) {
+// addRangeTombstones adds the range tombstones that may be later than t, and cover keys of a live
+// replica.
+func (w *gcWalk) addRangeTombstones(tombstones []ikey.RangeDel) {
 	for _, d := range tombstones {
 		w.lastDelete = max(w.lastDelete, d.Seq)
 		s := rowSpan(d.Start, d.End)
 		if len(s.End) > 0 {
 			s.End = s.End[:len(s.End)-1]
 		}
-		if d.Seq > w.since.Seq && w.served(s) {
-			w.found = append(w.found, destroyed{plan.Destroyed{Span: s}, d.Seq})
+		if d.Seq > w.since.Seq && w.hasLiveReplica(s) {
+			w.found = append(w.found, destroyedSpan{plan.Destroyed{Span: s}, d.Seq})
 		}
 	}
 }
@@ -76,7 +83,7 @@ func (w *gcWalk) addRanges(tombstones []ikey.RangeDel) {
 // one pass must ascend.
 func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 	s := rowSpan(row, row)
-	if !w.served(s) {
+	if !w.hasLiveReplica(s) {
 		return
 	}
 	p.SeekGE(mvcc.AppendTS(row, w.t))
@@ -92,20 +99,21 @@ func (w *gcWalk) addTombstone(p *rocks.Pass, row []byte) {
 		case kind == mvcc.WriteRollback || kind == mvcc.WriteLock:
 			continue
 		case deleted && kind == mvcc.WritePut:
-			w.add(0, destroyed{plan.Destroyed{Span: s, Rows: 1}, seq})
+			w.addSpan(0, destroyedSpan{plan.Destroyed{Span: s, Rows: 1}, seq})
 		case deleted && kind == 0:
-			w.blind = true
+			w.unknownDeleted = true
 		}
 		return
 	}
 }
 
-// add adds keys. It extends the last span instead if that is of the same kind and the same index,
-// and not before found[first].
-func (w *gcWalk) add(first int, x destroyed) {
+// addSpan appends x to found, or extends the last span by x. It extends only a span from
+// found[first] on that is in the same SQL table or index as x. Both or neither must come from point
+// tombstones.
+func (w *gcWalk) addSpan(first int, x destroyedSpan) {
 	if n := len(w.found) - 1; n >= first {
 		last := &w.found[n]
-		if (last.Rows > 0) == (x.Rows > 0) && len(last.End) > 0 && sameIndex(last.End, x.Start) &&
+		if (last.Rows > 0) == (x.Rows > 0) && len(last.End) > 0 && isSameIndex(last.End, x.Start) &&
 			bytes.Compare(last.Start, x.Start) <= 0 {
 			if plan.CompareEnds(x.End, last.End) > 0 {
 				last.End = x.End
@@ -118,9 +126,9 @@ func (w *gcWalk) add(first int, x destroyed) {
 	w.found = append(w.found, x)
 }
 
-// sameIndex tells whether two encoded keys are rows of one table, entries of one index, or both
+// isSameIndex tells whether two encoded keys are rows of one table, entries of one index, or both
 // outside of all tables.
-func sameIndex(a, b []byte) bool {
+func isSameIndex(a, b []byte) bool {
 	const rows, index = 12, 21 // the encoded lengths of t{id}_r and t{id}_i{id}
 	if plan.TableOf(a) == 0 || plan.TableOf(b) == 0 {
 		return plan.TableOf(a) == plan.TableOf(b)
@@ -132,7 +140,9 @@ func sameIndex(a, b []byte) bool {
 	return bytes.HasPrefix(b, a[:n])
 }
 
-func (w *gcWalk) destroyed() (out []plan.Destroyed) {
+// destroyedSpans returns the spans that were found. Call it after all files were added: Early
+// depends on firstNewer.
+func (w *gcWalk) destroyedSpans() (out []plan.Destroyed) {
 	for _, d := range w.found {
 		d.Early = d.seq != 0 && d.seq < w.firstNewer
 		out = append(out, d.Destroyed)

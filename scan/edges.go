@@ -10,18 +10,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Edges returns the first and the last transactional row of a span, whatever the regions are.
-// committed has the sorted start_ts of the locks that count. Damage makes the result unsure.
+// Edges returns the first and the last transactional row of a span, regardless of regions. seek
+// says which rows count. committed has the sorted start_ts of the transactions whose locks count as
+// committed. Damage sets Unsure in the result.
 func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 	committed []mvcc.TS) (plan.Edges, error) {
 	lower, upper := Bounds(span)
 	f := edgeFinder{Seek: seek, committed: committed, upper: upper,
 		c: s.NewCursor(ctx, Selection{Lower: lower, Upper: upper})}
 	var e plan.Edges
-	if f.from(lower) {
+	if f.findFrom(lower) {
 		e.First = f.edge
 		if !seek.OnlyFirst {
-			f.last()
+			f.findLast()
 			e.Last = f.edge
 		}
 	}
@@ -33,25 +34,30 @@ func (s *Store) Edges(ctx context.Context, span plan.Span, seek plan.Seek,
 	return e, err
 }
 
-// edgeFinder has the highest row that it has found so far.
+// edgeFinder is the state of one call of Edges. It narrows the range between key and upper, in
+// which the last row lies.
 type edgeFinder struct {
 	plan.Seek
 	committed []mvcc.TS
 	c         *Cursor
 
-	key         []byte // of edge, in the database
-	edge        plan.Edge
-	upper       []byte // no row counts from here on
+	// key and edge are the highest row that findFrom has found: its database key, and its form in
+	// the result.
+	key  []byte
+	edge plan.Edge
+	// upper is a database key from which on no row counts. findFrom lowers it when it finds none.
+	upper []byte
+	// undecodable is set when a key, a lock or a version does not decode.
 	undecodable bool
 }
 
-// from goes to the first row that counts from a database key on. It returns false without one.
-func (f *edgeFinder) from(key []byte) bool {
+// findFrom goes to the first row that counts from a database key on. It returns false without one.
+func (f *edgeFinder) findFrom(key []byte) bool {
 	if bytes.Compare(key, f.upper) >= 0 {
 		return false
 	}
 	for f.c.Jump(key); f.c.nextBelow(f.upper); {
-		if ts, ok := f.counts(&f.c.Row); ok {
+		if ts, ok := f.evaluateRow(&f.c.Row); ok {
 			user, err := mvcc.UserKey(f.c.Key)
 			if err == nil {
 				f.key, f.edge = bytes.Clone(f.c.Key), plan.Edge{Key: bytes.Clone(user), TS: ts}
@@ -64,21 +70,22 @@ func (f *edgeFinder) from(key []byte) bool {
 	return false
 }
 
-// last goes to the last row. SSTs are read forward only, so it bisects one byte of the key after
-// the other: no encoded key is a prefix of another. It passes each row at most once.
-func (f *edgeFinder) last() {
+// findLast goes to the last row. SSTs are read forward only, so it bisects one byte of the key
+// after the other: no encoded key is a prefix of another. It passes each row at most once.
+func (f *edgeFinder) findLast() {
 	for i := 0; i < len(f.key); i++ {
 		for high := 0xFF; int(f.key[i]) < high; {
 			mid := (int(f.key[i]) + high + 1) / 2
-			if !f.from(append(f.key[:i:i], byte(mid))) {
+			if !f.findFrom(append(f.key[:i:i], byte(mid))) {
 				high = mid - 1
 			}
 		}
 	}
 }
 
-// counts tells whether a row counts, and since when.
-func (f *edgeFinder) counts(x *Row) (mvcc.TS, bool) {
+// evaluateRow tells whether a row counts by the rules of plan.Seek. It also returns the commit_ts
+// of the deciding version, or the start_ts of the deciding lock.
+func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
 	if raw := x.Lock(); raw != nil {
 		locks, _, err := mvcc.ParseLocks(raw)
 		f.undecodable = f.undecodable || err != nil

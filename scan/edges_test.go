@@ -28,7 +28,7 @@ func TestEdgesAreThoseOfAScan(t *testing.T) {
 		}
 		for _, span := range spans {
 			lower, upper := Bounds(span)
-			rows, err := view.rows(view.segments(lower, upper))
+			rows, err := view.openRows(view.segments(lower, upper))
 			if err != nil {
 				t.Fatal(err)
 			}

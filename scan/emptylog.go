@@ -25,6 +25,9 @@ func (s *Store) checkNewestLog() error {
 	return s.withRaft(func(raft raftlog.Store) error { return s.checkEmptyLog(raft, newest.Path) })
 }
 
+// checkEmptyLog decides whether the empty write-ahead log at path had records. A raft log that
+// lacks the entry after the applied index proves that, and adds damage to the store. Committed
+// unapplied entries cause only a warning, and only if the caller does not read the raft store.
 func (s *Store) checkEmptyLog(raft raftlog.Store, path string) error {
 	p := &problem.WALDamage{Store: s.Ident.StoreID, Path: path}
 	behind := 0

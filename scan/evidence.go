@@ -15,6 +15,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
+// This file reads the locks of a store, and has package txn decide them: did the transaction of a
+// lock commit, and when? The "evidence" for that are the commit records, rollback records and locks
+// of the transaction, above all at its primary key.
+
 // LockAt is one record of the lock column family.
 type LockAt struct {
 	User   []byte // raw user key
@@ -23,7 +27,7 @@ type LockAt struct {
 	Raw    []byte
 }
 
-// Locks reads the whole lock column family into memory. There can be millions of locks: use
+// Locks reads the entire lock column family into memory. There can be millions of locks: use
 // EachLock if you need only one at a time.
 func (s *Store) Locks() ([]LockAt, error) {
 	var out []LockAt
@@ -137,7 +141,7 @@ func (e *Evidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w m
 		if !isTxn || !bytes.Equal(p, prefix) || ts < start {
 			break
 		}
-		w, err := e.parse()
+		w, err := e.parseCurrentWrite()
 		if err != nil {
 			return 0, w, false, err
 		}
@@ -156,7 +160,7 @@ func (e *Evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
 	if !e.write.Jump(key) || !bytes.Equal(e.write.User(), key) {
 		return false, e.write.Err()
 	}
-	w, err := e.parse()
+	w, err := e.parseCurrentWrite()
 	return err == nil && (w.Type == mvcc.WriteRollback && w.StartTS == start ||
 		w.OverlappedRollback), err
 }
@@ -180,15 +184,15 @@ func (e *Evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
 	return l.Locks, err
 }
 
-func (e *Evidence) parse() (mvcc.Write, error) {
+func (e *Evidence) parseCurrentWrite() (mvcc.Write, error) {
 	w, err := mvcc.ParseWrite(e.write.Value())
 	if err != nil {
-		return w, e.s.writeCorrupt(e.write.User(), err)
+		return w, e.s.badWriteRecordError(e.write.User(), err)
 	}
 	return w, nil
 }
 
-func (s *Store) writeCorrupt(key []byte, err error) error {
+func (s *Store) badWriteRecordError(key []byte, err error) error {
 	return s.BadRecord("read write record", CFWrite, key, err)
 }
 
@@ -209,6 +213,8 @@ func (s *Store) DecideLocksBy(t mvcc.TS, verdicts []txn.TxnVerdict,
 	})
 }
 
+// decideLocks reads the locks twice, with the decider that by creates. The first pass shows all
+// locks to the decider. The second pass decides each lock, and calls fn.
 func (s *Store) decideLocks(open OpenEvidence, fn func(txn.LockDecision) error,
 	by func(txn.Evidence) *txn.Decider) ([]problem.Problem, error) {
 	ev, err := open()

@@ -108,8 +108,8 @@ func (f RegionFinder) Overlapped() map[uint64]uint64 {
 	return out
 }
 
-// at returns the index of the last region that starts at or before a data key, or -1.
-func (f RegionFinder) at(key []byte) int {
+// indexOf returns the index of the last region that starts at or before a data key, or -1.
+func (f RegionFinder) indexOf(key []byte) int {
 	return sort.Search(len(f.spans), func(i int) bool {
 		return bytes.Compare(f.spans[i].start, key[1:]) > 0
 	}) - 1
@@ -118,23 +118,23 @@ func (f RegionFinder) at(key []byte) int {
 // span returns the region that holds a data key (with the leading 'z'), or nil. If regions overlap,
 // it returns the one that starts last.
 func (f RegionFinder) span(key []byte) *regionSpan {
-	if i := f.atData(key); f.holds(i, key) {
+	if i := f.indexOfAnyKey(key); f.holds(i, key) {
 		return &f.spans[i]
 	}
 	return nil
 }
 
-// atData is at for any key. It returns -1 if the key is not a data key.
-func (f RegionFinder) atData(key []byte) int {
+// indexOfAnyKey is indexOf, but returns -1 if the key is not a data key.
+func (f RegionFinder) indexOfAnyKey(key []byte) int {
 	if len(key) == 0 || key[0] != 'z' {
 		return -1
 	}
-	return f.at(key)
+	return f.indexOf(key)
 }
 
-// isAt reports whether atData(key) is i, without a search. It may return false although atData(key)
-// is i.
-func (f RegionFinder) isAt(i int, key []byte) bool {
+// isIndexOf reports whether indexOfAnyKey(key) is i, without a search. It may return false although
+// indexOfAnyKey(key) is i.
+func (f RegionFinder) isIndexOf(i int, key []byte) bool {
 	return i >= 0 && i < len(f.spans) && len(key) > 0 && key[0] == 'z' &&
 		bytes.Compare(f.spans[i].start, key[1:]) <= 0 &&
 		(i+1 == len(f.spans) || bytes.Compare(key[1:], f.spans[i+1].start) < 0)
@@ -161,7 +161,7 @@ func (f RegionFinder) ID(key []byte) uint64 {
 	return 0
 }
 
-// Touching returns the ids of the regions of which a table with these boundaries may hold data.
+// Touching returns the ids of the regions of which an SST with these boundaries may hold data.
 func (f RegionFinder) Touching(smallest, largest ikey.Key) (ids []uint64) {
 	f.EachTouching(smallest, largest, func(id uint64, _, _ []byte) { ids = append(ids, id) })
 	return ids
@@ -179,7 +179,7 @@ func (f RegionFinder) EachTouching(smallest, largest ikey.Key,
 	if lo[0] < 'z' {
 		lo = []byte{'z'}
 	}
-	for i := max(f.at(lo), 0); i < len(f.spans); i++ {
+	for i := max(f.indexOf(lo), 0); i < len(f.spans); i++ {
 		sp := &f.spans[i]
 		if hi[0] == 'z' {
 			if c := bytes.Compare(sp.start, hi[1:]); c > 0 || c == 0 && open {

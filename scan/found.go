@@ -14,6 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// This file implements Options.Search. Package found looks in other directories for files that a
+// store lacks. The store is then read through a file system that shows these files at their proper
+// paths. The search moves no file.
+
 // Discover is engine.Discover. With Options.Search it also accepts a store whose raft log files
 // are all elsewhere.
 func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
@@ -27,7 +31,8 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 		return nil, err
 	}
 	s := &Store{FS: fs, Layout: without, o: o}
-	if worse := s.search(); base.IsInterrupted(worse) || errors.Is(worse, base.ErrUsage) {
+	if worse := s.searchMissingFiles(); base.IsInterrupted(worse) ||
+		errors.Is(worse, base.ErrUsage) {
 		return nil, worse
 	}
 	if s.FoundRaft() {
@@ -36,12 +41,13 @@ func Discover(fs base.FS, dir string, o Options) (*engine.Layout, error) {
 	return nil, err
 }
 
-// search looks for missing files, and reads the store through a view in which they are back.
-func (s *Store) search() error {
+// searchMissingFiles looks for missing files, and reads the store through a view in which they are
+// back.
+func (s *Store) searchMissingFiles() error {
 	if !s.o.Search || s.Layout.Tablets || s.Found.View != nil {
 		return nil
 	}
-	o := found.Options{Folders: s.o.LookIn, Families: families, Misfits: s.misfits}
+	o := found.Options{Folders: s.o.LookIn, Families: families, Misfits: s.countMismatchedRegions}
 	if s.o.TempDir != "" {
 		o.Temp = s.FS.PathJoin(s.o.TempDir, "found-"+rand.Text())
 	}
@@ -69,8 +75,9 @@ func (s *Store) FoundRaft() bool {
 	return slices.ContainsFunc(s.Found.Files, func(f found.File) bool { return f.Raft })
 }
 
-// foundFiles returns a problem for each file that was found elsewhere, and Unlisted.
-func (s *Store) foundFiles() (ps []problem.Problem) {
+// foundFileProblems returns a problem for each file that was found elsewhere, and the problems of
+// s.Unlisted.
+func (s *Store) foundFileProblems() (ps []problem.Problem) {
 	for _, f := range s.Found.Files {
 		ps = append(ps, &problem.FoundFile{Store: s.Ident.StoreID, Dir: s.Layout.Dir, Path: f.Path,
 			Kind: string(f.Kind), From: f.From, LookIn: s.o.LookIn})
@@ -81,9 +88,9 @@ func (s *Store) foundFiles() (ps []problem.Problem) {
 	return ps
 }
 
-// tellClosed warns of the places that could not be searched, if the store has damage.
-func (s *Store) tellClosed() {
-	if len(s.Found.Closed) == 0 || len(s.Damage()) == len(s.foundFiles()) {
+// warnOfUnreadableDirs warns of the places that could not be searched, if the store has damage.
+func (s *Store) warnOfUnreadableDirs() {
+	if len(s.Found.Closed) == 0 || len(s.Damage()) == len(s.foundFileProblems()) {
 		return
 	}
 	for _, path := range s.Found.Closed {
@@ -91,30 +98,34 @@ func (s *Store) tellClosed() {
 	}
 }
 
-// ClosedWarning follows the path of such a place. It names no store, so that it is printed once.
+// ClosedWarning follows the path of a directory that could not be searched. It names no store, so
+// that it is printed once.
 const ClosedWarning = " cannot be read, and may have missing files: if it belongs to root, run " +
 	"the command as root, or log in as root@HOST"
 
-// misfits implements found.Options.Misfits.
-func (s *Store) misfits(fs base.FS) (n int, err error) {
+// countMismatchedRegions opens the store on trial through fs. It counts the regions on which the
+// key-value database and the raft store contradict each other. That is how found.Search recognises
+// a log of another store or time. An unreadable store counts as math.MaxInt.
+func (s *Store) countMismatchedRegions(fs base.FS) (n int, err error) {
 	l := *s.Layout
-	t := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
-	t.o.Search, t.o.History, t.o.Memo = false, false, nil
-	t.o.NoRegions, t.o.NoRaft, t.o.Strays, t.o.Logs = true, l.NoRaft, false, rocks.LogsWhole
-	defer func() { err = errors.Join(err, t.closeParts()) }()
-	if err := t.open(); base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
+	trial := &Store{FS: fs, Layout: &l, o: s.o.PastDamage()}
+	trial.o.Search, trial.o.History, trial.o.Memo = false, false, nil
+	trial.o.NoRegions, trial.o.NoRaft, trial.o.Strays, trial.o.Logs = true, l.NoRaft, false,
+		rocks.LogsWhole
+	defer func() { err = errors.Join(err, trial.closeParts()) }()
+	if err := trial.open(); base.Unreadable(err) || errors.Is(err, base.ErrNotStore) {
 		return math.MaxInt, nil
-	} else if err != nil || t.Raft == nil {
+	} else if err != nil || trial.Raft == nil {
 		return 0, err
 	}
-	logged, err := t.Raft.Regions()
+	logged, err := trial.Raft.Regions()
 	if len(logged) == 0 { // the raft store is lost, and shows nothing
 		return 0, err
 	}
 	recorded := map[uint64]bool{}
-	err = t.EachRegion(func(r Region) error {
+	err = trial.EachRegion(func(r Region) error {
 		recorded[r.ID] = true
-		if r.Live() && r.Apply != nil && !t.fits(r) {
+		if r.Live() && r.Apply != nil && !trial.logFitsApplyState(r) {
 			n++
 		}
 		return nil
@@ -126,7 +137,7 @@ func (s *Store) misfits(fs base.FS) (n int, err error) {
 	}
 	for _, id := range logged {
 		// A log that begins with the region can be older than its record: see heal.Remain.
-		if first, _, ok, _ := t.Raft.Bounds(id); !recorded[id] && ok &&
+		if first, _, ok, _ := trial.Raft.Bounds(id); !recorded[id] && ok &&
 			first > raftstate.InitLogIndex+1 {
 			n++
 		}
@@ -134,8 +145,9 @@ func (s *Store) misfits(fs base.FS) (n int, err error) {
 	return n, nil
 }
 
-// fits tells whether the raft log of a region has all that its apply state names.
-func (s *Store) fits(r Region) bool {
+// logFitsApplyState tells whether the raft log of a region has the entries and the term that its
+// apply state refers to.
+func (s *Store) logFitsApplyState(r Region) bool {
 	if r.State.State == raftstate.Applying {
 		return true
 	}

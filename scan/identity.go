@@ -18,6 +18,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// loadIdent reads the store's identity, TiKV's StoreIdent record, into Ident. With SkipDamage, a
+// lost record only sets IdentLost; recoverLostIdent then looks for the ids elsewhere.
 func (s *Store) loadIdent() error {
 	v, _, ok, err := s.DB.CF(CFDefault).Get(raftstate.StoreIdentKey())
 	if lost := s.DB.Log.Err(); err == nil && !ok && lost != nil {
@@ -99,9 +101,9 @@ func (s *Store) PossibleIDs() (ids []uint64, err error) {
 	return ids, err
 }
 
-// recallIdent takes a lost identity from the options, the backups of earlier repairs, or TiKV's
-// log. The regions of the store must fit.
-func (s *Store) recallIdent() error {
+// recoverLostIdent takes a lost identity from the options, the backups of earlier repairs, or
+// TiKV's log. It accepts only a store id that has a peer in every live region of this store.
+func (s *Store) recoverLostIdent() error {
 	if !s.IdentLost {
 		return nil
 	}

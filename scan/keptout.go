@@ -6,7 +6,8 @@ import (
 )
 
 // KeptOut returns the regions of which TiKV cannot create a replica on this store: the store has no
-// live replica, and an apply state without a raft state. In unsure, damage may hide a live replica.
+// live replica, and an apply state without a raft state. unsure has the regions that look the same,
+// but whose region state may be hidden by damage.
 //
 // When TiKV starts, it deletes the apply state of a tombstone only together with a raft state
 // (clear_stale_meta in fsm/store.rs). A new replica finds the apply state that is left, and no log

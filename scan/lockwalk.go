@@ -10,15 +10,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
-// readable reports whether the decision creates a version that a client's read has to consider: a
-// Put or a Delete.
-func readable(d txn.LockDecision) bool {
+// createsVersion reports whether the decision creates a version that a client's read has to
+// consider: a Put or a Delete.
+func createsVersion(d txn.LockDecision) bool {
 	w, _, ok := d.Visible()
 	return ok && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
 }
 
-// held copies the slices that a read needs, because they refer to an iterator's memory.
-func held(d txn.LockDecision) txn.LockDecision {
+// cloneForRead returns a decision that stays valid when the iterator moves. It copies the slices
+// that a read needs, and drops the others.
+func cloneForRead(d txn.LockDecision) txn.LockDecision {
 	d.Lock.Primary, d.Lock.ShortValue = bytes.Clone(d.Lock.Primary), bytes.Clone(d.Lock.ShortValue)
 	d.Lock.Secondaries, d.Lock.Tail = nil, nil
 	return d
@@ -31,12 +32,14 @@ type lockWalk struct {
 	d  *txn.Decider
 	ev LockEvidence
 	it *rocks.Stream
+	// ok tells that the stream is at a lock that next has not decided yet.
 	ok bool
 }
 
-// window is how many committed locks next returns at once.
-const window = 256
+// lockBatchSize is how many committed locks next returns at once.
+const lockBatchSize = 256
 
+// walkLocks opens a lockWalk over [lower, upper), database keys. The caller must close it.
 func (v *View) walkLocks(lower, upper []byte) (*lockWalk, error) {
 	ev, err := v.evidence()
 	if err != nil {
@@ -46,12 +49,12 @@ func (v *View) walkLocks(lower, upper []byte) (*lockWalk, error) {
 	if err != nil {
 		return nil, errors.Join(err, ev.Close())
 	}
-	return &lockWalk{s: v.Store, d: v.by.With(ev), ev: ev, it: it, ok: it.First()}, nil
+	return &lockWalk{s: v.Store, d: v.decider.With(ev), ev: ev, it: it, ok: it.First()}, nil
 }
 
 // next returns the next committed locks, none at the end.
 func (w *lockWalk) next() (out []txn.LockDecision, err error) {
-	for ; w.ok && len(out) < window; w.ok = w.it.Next() {
+	for ; w.ok && len(out) < lockBatchSize; w.ok = w.it.Next() {
 		if err := progress.Stopped(w.s.FS); err != nil {
 			return nil, err
 		}
@@ -64,8 +67,8 @@ func (w *lockWalk) next() (out []txn.LockDecision, err error) {
 			if err != nil {
 				return nil, err
 			}
-			if readable(d) {
-				out = append(out, held(d))
+			if createsVersion(d) {
+				out = append(out, cloneForRead(d))
 			}
 		}
 	}
@@ -77,7 +80,7 @@ func (w *lockWalk) next() (out []txn.LockDecision, err error) {
 func (v *View) EachCommit(lower, upper []byte,
 	fn func(user []byte, w mvcc.Write, commit mvcc.TS) error) error {
 	commits, more := v.commits, (*lockWalk)(nil)
-	if v.by != nil {
+	if v.decider != nil {
 		var err error
 		if more, err = v.walkLocks(lower, upper); err != nil {
 			return err
@@ -107,18 +110,19 @@ func (v *View) EachCommit(lower, upper []byte,
 
 func (w *lockWalk) close() error { return errors.Join(w.it.Close(), w.ev.Close()) }
 
-// committed reports whether there are more committed locks. If so, the first one is in r.commits.
-func (r *Rows) committed() bool {
-	if len(r.commits) > 0 || r.more == nil {
+// loadCommittedLocks refills r.commits if it is empty. It returns false if no committed lock is
+// left.
+func (r *Rows) loadCommittedLocks() bool {
+	if len(r.commits) > 0 || r.moreCommits == nil {
 		return len(r.commits) > 0
 	}
 	var err error
-	if r.commits, err = r.more.next(); err != nil {
+	if r.commits, err = r.moreCommits.next(); err != nil {
 		r.err = err
 	}
 	if len(r.commits) == 0 {
-		r.err = errors.Join(r.err, r.more.close())
-		r.more = nil
+		r.err = errors.Join(r.err, r.moreCommits.close())
+		r.moreCommits = nil
 	}
 	return len(r.commits) > 0
 }

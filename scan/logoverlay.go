@@ -24,10 +24,13 @@ type LogOverlay struct {
 	// Ingests is set once an entry has ingested a file.
 	Ingests bool
 
+	// Begin and BeginExactly set follower and after for each replica. follower tells which entries
+	// TiKV would refuse. Add keeps only the changes of entries above the index after.
 	follower *raftstate.Follower
 	after    uint64
 	changes  map[string][]change // by column family
-	sorted   bool
+	// sorted tells that changes is in key order. Add clears it, and sortedChanges sets it.
+	sorted bool
 }
 
 // change is a put or a delete in a log entry.
@@ -38,8 +41,9 @@ type change struct {
 
 func compareChange(c change, key []byte) int { return bytes.Compare(c.key, key) }
 
-// Begin starts with the log of a replica, of which the entries above an index count. It returns the
-// first index that Add needs: earlier unapplied entries decide which later ones TiKV refuses.
+// Begin prepares the overlay for the entries of a replica above the index after. It returns the
+// first index to pass to Add. That index can be lower: earlier unapplied entries decide which later
+// ones TiKV refuses.
 func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
 	state, applied := raftstate.RegionLocalState{}, after
 	if r.Apply != nil && r.Apply.AppliedIndex <= after {
@@ -50,8 +54,9 @@ func (l *LogOverlay) Begin(r Region, after uint64) (first uint64) {
 	return applied + 1
 }
 
-// BeginExactly is Begin for a replica that has a record at its applied index. Begin lets the
-// entries overrule a record that may be old. TiKV does not, and nor does BeginExactly.
+// BeginExactly is Begin for a replica whose region state at the applied index is certain. Begin
+// lets the headers of entries overrule a region state, because it may be old. BeginExactly trusts
+// the state, as TiKV does.
 func (l *LogOverlay) BeginExactly(state raftstate.RegionLocalState, applied uint64) (first uint64) {
 	l.follower, l.after = raftstate.NewFollower(state, applied), applied
 	return applied + 1
@@ -81,8 +86,9 @@ func (l *LogOverlay) Add(e raftstate.Entry) bool {
 	return true
 }
 
-// of returns the changes of a column family by key. Without History, a key has only its last one.
-func (l *LogOverlay) of(cf string) []change {
+// sortedChanges returns the changes of a column family by key. Without History, a key has only its
+// last one.
+func (l *LogOverlay) sortedChanges(cf string) []change {
 	if l == nil {
 		return nil
 	}
@@ -105,7 +111,7 @@ func (l *LogOverlay) of(cf string) []change {
 // Value returns what the entries do to a database key of the default column family. The value is
 // nil if they delete it.
 func (l *LogOverlay) Value(key []byte) (value []byte, changed bool) {
-	all := l.of(CFDefault)
+	all := l.sortedChanges(CFDefault)
 	i, _ := slices.BinarySearchFunc(all, key, compareChange)
 	for ; i < len(all) && bytes.Equal(all[i].key, key); i++ { // with History, the last one counts
 		value, changed = all[i].value, true

@@ -19,6 +19,10 @@ import (
 
 // findLostLog looks for a missing write-ahead log that RocksDB's own files do not show: the oldest
 // one of RocksDB 6.4, or any if the MANIFEST is lost. It uses the order in which TiKV writes.
+//
+// There are three signs: a jump in the sequence numbers between two logs, a row without the apply
+// state that was written with it, and an applied entry without its row. findLostLog runs while the
+// store is opened, and records a loss with rocks.DB.NoteLostLog.
 func (s *Store) findLostLog() error {
 	db := s.DB
 	if db == nil || s.Layout.Tablets || !s.AsOf.IsZero() || !db.LogsUnsure() ||
@@ -43,12 +47,12 @@ func (s *Store) findLostLog() error {
 	var why string
 	// Without a MANIFEST, the SSTs of a repair look like those of a flush.
 	if db.MayLackLog(CFRaft) && (!repaired || db.Rebuilt == nil) {
-		why, err = s.rowWithoutApplyState(oldest.FirstSeq)
+		why, err = s.findRowWithoutApplyState(oldest.FirstSeq)
 	}
 	// A rewind has deleted versions of applied entries.
 	if why == "" && err == nil && db.MayLackLog(CFWrite) && !repaired {
 		err = s.withRaft(func(raft raftlog.Store) (err error) {
-			why, err = s.entryWithoutRow(raft)
+			why, err = s.findEntryWithoutRow(raft)
 			return err
 		})
 	}
@@ -61,10 +65,10 @@ func (s *Store) findLostLog() error {
 	return err
 }
 
-// findSequenceGap notes sequence numbers between two logs that ingested SSTs cannot have taken.
-// Each takes one, and TiKV writes a record after a few of them.
+// findSequenceGap notes a lost log, and returns true, if too many sequence numbers are missing
+// between two logs. A few may be missing: each ingested SST takes one without a log record.
 func (s *Store) findSequenceGap(logs []*wal.LogReport) bool {
-	most := uint64(0) // that are missing inside any log
+	most := uint64(0) // the most sequence numbers that are missing inside one log
 	for _, l := range logs {
 		all := l.LastSeq - l.FirstSeq + 1
 		most = max(most, all-min(all, l.Records))
@@ -90,11 +94,11 @@ func (s *Store) wasRepaired() (bool, error) {
 	}), base.IO("list", s.Layout.Dir, err)
 }
 
-// rowWithoutApplyState looks for a version or lock that is older than the first logged sequence
+// findRowWithoutApplyState looks for a version or lock that is older than the first logged sequence
 // number, and newer than the last flush of the raft column family. TiKV writes an apply state with
 // each of them, and that record is then in no file.
-func (s *Store) rowWithoutApplyState(logged uint64) (why string, err error) {
-	const first = 3 // at most, before a store has a region: its identity, and PD's bootstrap
+func (s *Store) findRowWithoutApplyState(logged uint64) (why string, err error) {
+	const first = 3 // most records before the first region: the identity, and PD's bootstrap
 	if len(s.DB.CF(CFRaft).Files()) == 0 && logged > first+1 {
 		return "the first records of the regions are in no file", nil
 	}
@@ -134,9 +138,9 @@ func hasPut(cf *rocks.CF, f rocks.LevelFile, after, before uint64) (found bool, 
 	return found, errors.Join(it.Err(), it.Close(), done())
 }
 
-// entryWithoutRow looks for a commit record in an applied log entry that the database lacks, and
-// that is newer than all SSTs. GC cannot have removed it without a tombstone.
-func (s *Store) entryWithoutRow(raft raftlog.Store) (why string, err error) {
+// findEntryWithoutRow looks for a commit record in an applied log entry that the database lacks,
+// and that is newer than all SSTs. GC cannot have removed it without a tombstone.
+func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) {
 	write, flushed := s.DB.CF(CFWrite), mvcc.TS(0)
 	for _, f := range write.Files() {
 		r, done, err := write.Table(f.FileMeta)

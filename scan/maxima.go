@@ -25,6 +25,7 @@ type Maxima struct {
 	Regions int // number of region records
 }
 
+// add raises the maxima to those of f. format and args describe where f was found.
 func (m *Maxima) add(f raftstate.Facts, format string, args ...any) {
 	if f.MaxID > m.ID {
 		m.ID, m.IDWhere = f.MaxID, fmt.Sprintf(format, args...)
@@ -35,8 +36,8 @@ func (m *Maxima) add(f raftstate.Facts, format string, args ...any) {
 }
 
 // Maxima reads the store identity, all region records, the write-ahead log, the locks and the raft
-// log of every region. It includes tombstones. It reads a table of the write column family only if
-// the table properties cannot be trusted. It skips the default column family: a value there is
+// log of every region. It includes tombstones. It reads an SST of the write column family only if
+// the SST properties cannot be trusted. It skips the default column family: a value there is
 // older than its lock or write record.
 //
 // The store must have been opened with its raft store. If base.Unreadable accepts the error, some
@@ -85,18 +86,19 @@ func (s *Store) Maxima() (*Maxima, error) {
 	}
 	damage = cmp.Or(damage, err)
 	slices.Sort(ids)
-	err = s.logMaxima(m, slices.Compact(ids), truncated)
+	err = s.addLogMaxima(m, slices.Compact(ids), truncated)
 	if err != nil && !base.Unreadable(err) {
 		return nil, err
 	}
 	return m, cmp.Or(damage, err)
 }
 
-// logMaxima reads every entry of the raft log, unapplied ones too: an unapplied split has already
-// given out ids, and an unapplied write may have been acknowledged. truncated has the truncated
-// index of each region. The data have all that the entries up to it did, and TiKV never reads them
-// again. So their damage is no error.
-func (s *Store) logMaxima(m *Maxima, regions []uint64, truncated map[uint64]uint64) (damage error) {
+// addLogMaxima reads every entry of the raft log, unapplied ones too: an unapplied split has
+// already given out ids, and an unapplied write may have been acknowledged. truncated has the
+// truncated index of each region. The data have all that the entries up to it did, and TiKV never
+// reads them again. So their damage is no error.
+func (s *Store) addLogMaxima(m *Maxima, regions []uint64,
+	truncated map[uint64]uint64) (damage error) {
 	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(regions), "regions")
 	defer ph.End()
 	meet := func(then base.Then, err error) { then.Do(func() { damage = cmp.Or(damage, err) }) }
@@ -132,12 +134,12 @@ func (s *Store) logMaxima(m *Maxima, regions []uint64, truncated map[uint64]uint
 			})
 		}
 		first, last, _, err := s.Raft.Bounds(id)
-		needed := max(first, raftlog.After(min(truncated[id], last)))
-		if err == nil && first < needed {
-			err = read(first, needed, func(base.Then, error) {})
+		firstNeeded := max(first, raftlog.After(min(truncated[id], last)))
+		if err == nil && first < firstNeeded {
+			err = read(first, firstNeeded, func(base.Then, error) {})
 		}
 		if err == nil {
-			err = read(needed, raftlog.After(last), meet)
+			err = read(firstNeeded, raftlog.After(last), meet)
 		}
 		if err != nil && !base.Unreadable(err) {
 			return err

@@ -12,7 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// Mended is what the backups of earlier repairs say about the replicas of a store.
+// Mended describes the replicas that earlier runs of the command mend have deleted, or have kept
+// with gaps. After a mend the files look intact, so this is read from the backups of the repairs.
 type Mended struct {
 	// Gaps says, by region id, why a replica may lack records. If a later plan has kept such a
 	// replica, it is not listed: the other replicas are made from it, and lack the same records.
@@ -26,9 +27,9 @@ type Mended struct {
 	After plan.Fingerprint
 }
 
-// inherits tells whether a region of the same store may have the gaps of g. A split leaves them in
-// both halves. A replica with another peer id was made from a snapshot.
-func inherits(r Region, g plan.KeptReplica, store uint64) bool {
+// inheritsGaps tells whether a region of the same store may have the gaps of g. A split leaves them
+// in both halves. A replica with another peer id was made from a snapshot.
+func inheritsGaps(r Region, g plan.KeptReplica, store uint64) bool {
 	d := r.State.Region
 	own, _ := d.PeerOn(store)
 	if r.ID == g.RegionID {
@@ -68,9 +69,9 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 	}
 	switch err := tx.Result(&result); {
 	case errors.Is(err, base.ErrCorrupt):
-		result.Kept = true // perhaps
+		result.Kept = true // the result is unreadable: assume that replicas have gaps
 	case err != nil && tx.J.State == edit.Unreadable && base.Unreadable(err):
-		return nil // it did not end
+		return nil // the mend did not finish
 	case err != nil:
 		return err
 	}
@@ -103,7 +104,7 @@ func (m *Mended) addMend(s *Store, tx *edit.Tx) error {
 			return plan.StartBeforeEnd(d.StartKey, gaps[i].End)
 		})
 		for ; i < len(gaps) && !hit && plan.StartBeforeEnd(gaps[i].Start, d.EndKey); i++ {
-			hit = inherits(r, gaps[i], s.Ident.StoreID)
+			hit = inheritsGaps(r, gaps[i], s.Ident.StoreID)
 		}
 		if hit {
 			m.Gaps[r.ID] = "mend has kept it with gaps (" + tx.J.PlanID + ")"

@@ -14,9 +14,9 @@ type Meter = progress.Meter
 // Track converts a position in key order into the number of bytes already read. A nil Track does
 // nothing.
 type Track struct {
-	m    *Meter
-	ends []fileEnd // by largest key
-	sum  int64     // bytes still to read
+	m      *Meter
+	ends   []fileEnd // by largest key
+	unread int64     // bytes still to read
 }
 
 type fileEnd struct {
@@ -24,7 +24,7 @@ type fileEnd struct {
 	size    int64
 }
 
-// NewTrack returns a Track for the tables of [lower, upper) and adds their size to m.Total.
+// NewTrack returns a Track for the SSTs of [lower, upper) and adds their size to m.Total.
 func NewTrack(cf *rocks.CF, lower, upper []byte, m *Meter) *Track {
 	t := &Track{m: m}
 	for _, f := range cf.Files() {
@@ -32,10 +32,10 @@ func NewTrack(cf *rocks.CF, lower, upper []byte, m *Meter) *Track {
 			continue
 		}
 		t.ends = append(t.ends, fileEnd{f.Largest.User, int64(f.Size)})
-		t.sum += int64(f.Size)
+		t.unread += int64(f.Size)
 	}
 	slices.SortFunc(t.ends, func(a, b fileEnd) int { return bytes.Compare(a.largest, b.largest) })
-	m.Total.Add(t.sum)
+	m.Total.Add(t.unread)
 	return t
 }
 
@@ -46,7 +46,7 @@ func (t *Track) At(key []byte) {
 	}
 	for len(t.ends) > 0 && bytes.Compare(t.ends[0].largest, key) < 0 {
 		t.m.Done.Add(t.ends[0].size)
-		t.sum -= t.ends[0].size
+		t.unread -= t.ends[0].size
 		t.ends = t.ends[1:]
 	}
 }
@@ -56,6 +56,6 @@ func (t *Track) End() {
 	if t == nil {
 		return
 	}
-	t.m.Done.Add(t.sum)
-	t.sum, t.ends = 0, nil
+	t.m.Done.Add(t.unread)
+	t.unread, t.ends = 0, nil
 }

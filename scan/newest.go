@@ -13,10 +13,10 @@ import (
 )
 
 // NewestCommit returns the largest timestamp of all write records, rollback records included, and
-// of all API V2 raw entries. It uses the properties of the tables and the write-ahead log. It reads
-// a whole table only if the properties cannot be trusted.
+// of all API V2 raw entries. It uses the properties of the SSTs and the write-ahead log. It reads
+// an entire SST only if the properties cannot be trusted.
 //
-// If base.Unreadable accepts the error, some tables cannot be read, and the timestamp is that of
+// If base.Unreadable accepts the error, some SSTs cannot be read, and the timestamp is that of
 // the others.
 func (s *Store) NewestCommit() (mvcc.TS, error) {
 	newest, err := s.newestIn(CFWrite, 0)
@@ -48,7 +48,7 @@ type newestLogged struct {
 func (s *Store) newestInLog(name string, each func(prefix []byte, ts mvcc.TS)) (newest mvcc.TS,
 	err error) {
 	s.boundsMu.Lock()
-	known, ok := s.logged[name]
+	known, ok := s.newestLogged[name]
 	s.boundsMu.Unlock()
 	if ok && known.overlaid == s.DB.Overlaid() && each == nil {
 		return known.ts, nil
@@ -69,16 +69,16 @@ func (s *Store) newestInLog(name string, each func(prefix []byte, ts mvcc.TS)) (
 	}
 	s.boundsMu.Lock()
 	defer s.boundsMu.Unlock()
-	if s.logged == nil {
-		s.logged = map[string]newestLogged{}
+	if s.newestLogged == nil {
+		s.newestLogged = map[string]newestLogged{}
 	}
-	s.logged[name] = newestLogged{s.DB.Overlaid(), newest}
+	s.newestLogged[name] = newestLogged{s.DB.Overlaid(), newest}
 	return newest, nil
 }
 
-// newestIn returns the larger of newest and the largest commit timestamp in a column family. Table
-// properties cover all keys of a table. In the default column family not all keys carry a commit
-// timestamp, so there the properties can only show that a table cannot raise newest.
+// newestIn returns the larger of newest and the largest commit timestamp in a column family. SST
+// properties cover all keys of an SST. In the default column family not all keys carry a commit
+// timestamp, so there the properties can only show that an SST cannot raise newest.
 func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 	cf := s.DB.CF(name)
 	inLog, err := s.newestInLog(name, nil)
@@ -101,7 +101,7 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 			newest = max(newest, b.Max)
 			continue
 		}
-		err := noteTable(s.FS, cf, f, func(_ []byte, ts mvcc.TS) { newest = max(newest, ts) })
+		err := eachCommitInSST(s.FS, cf, f, func(_ []byte, ts mvcc.TS) { newest = max(newest, ts) })
 		if err != nil && !base.Unreadable(err) {
 			return 0, err
 		}
@@ -114,39 +114,40 @@ func (s *Store) newestIn(name string, newest mvcc.TS) (mvcc.TS, error) {
 // the region. AtMost is an upper bound, which may come from a neighbour.
 type Newest struct{ Exact, AtMost mvcc.TS }
 
-// AnyRegion is the key for the whole store. No region has this id.
+// AnyRegion is the key for the entire store. No region has this id.
 const AnyRegion = 0
 
-// NewestByRegion returns the newest commit of each region of at, and of the whole store as
-// NewestCommit does. It uses the write-ahead logs and the table properties. If all keys of a table
+// NewestByRegion returns the newest commit of each region of at, and of the entire store as
+// NewestCommit does. It uses the write-ahead logs and the SST properties. If all keys of an SST
 // lie in one region, the properties give the exact value. Otherwise they are an upper bound for
-// each region of the table.
+// each region of the SST.
 func (s *Store) NewestByRegion(ctx context.Context, at RegionFinder) (map[uint64]Newest, error) {
 	out := map[uint64]Newest{}
-	if err := s.newestOfRegions(ctx, at, CFWrite, out); err != nil {
+	if err := s.addNewestOfRegions(ctx, at, CFWrite, out); err != nil {
 		return nil, err
 	}
 	if s.HasRawV2() {
-		return out, s.newestOfRegions(ctx, at, CFDefault, out)
+		return out, s.addNewestOfRegions(ctx, at, CFDefault, out)
 	}
 	return out, nil
 }
 
-func (s *Store) newestOfRegions(ctx context.Context, at RegionFinder, name string,
+// addNewestOfRegions raises the timestamps in out, by region id, to those of one column family.
+func (s *Store) addNewestOfRegions(ctx context.Context, at RegionFinder, name string,
 	out map[uint64]Newest) error {
 	cf := s.DB.CF(name)
 	// Keys come in order, so the next key is usually in the same region.
 	var in regionRun
-	end := func() {
+	finishRegion := func() {
 		if in.newest != 0 {
-			raise(out, in.id, in.newest, true)
+			raiseNewest(out, in.id, in.newest, true)
 		}
 		in.newest = 0
 	}
 	note := func(prefix []byte, ts mvcc.TS) {
-		if !at.isAt(in.at, prefix) {
-			end()
-			in.at = at.atData(prefix)
+		if !at.isIndexOf(in.at, prefix) {
+			finishRegion()
+			in.at = at.indexOfAnyKey(prefix)
 		}
 		if at.holds(in.at, prefix) {
 			in.id, in.newest = at.spans[in.at].id, max(in.newest, ts)
@@ -156,8 +157,8 @@ func (s *Store) newestOfRegions(ctx context.Context, at RegionFinder, name strin
 	if err != nil {
 		return err
 	}
-	raise(out, AnyRegion, newest, true)
-	end()
+	raiseNewest(out, AnyRegion, newest, true)
+	finishRegion()
 	bounds, err := s.TimeBounds(name)
 	if err != nil {
 		return err
@@ -167,16 +168,16 @@ func (s *Store) newestOfRegions(ctx context.Context, at RegionFinder, name strin
 			return context.Cause(ctx)
 		}
 		// In the default column family the properties also cover rows that are not raw entries.
-		// There they can only show that a table cannot raise the newest commit.
+		// There they can only show that an SST cannot raise the newest commit.
 		if b := bounds.Of(f.Number); b.Trust && (name == CFWrite || b.Max <= out[AnyRegion].Exact) {
-			at.boundInTable(name, f, b.Max, out)
+			at.raiseRegionsOfSST(name, f, b.Max, out)
 			continue
 		}
-		err := noteTable(s.FS, cf, f, func(prefix []byte, ts mvcc.TS) {
-			raise(out, AnyRegion, ts, true)
+		err := eachCommitInSST(s.FS, cf, f, func(prefix []byte, ts mvcc.TS) {
+			raiseNewest(out, AnyRegion, ts, true)
 			note(prefix, ts)
 		})
-		end()
+		finishRegion()
 		if err != nil {
 			return err
 		}
@@ -186,27 +187,30 @@ func (s *Store) newestOfRegions(ctx context.Context, at RegionFinder, name strin
 
 // regionRun is the newest commit that a walk over keys has found in its current region.
 type regionRun struct {
-	at     int // index in the spans of the finder
+	at int // index in the spans of the finder
+	// id and newest are the region, and its largest timestamp so far. newest is 0 until a key is
+	// found.
 	id     uint64
 	newest mvcc.TS
 }
 
-// boundInTable raises the newest commit of all regions of a table to hi, the largest timestamp in
-// the properties of the table.
-func (at RegionFinder) boundInTable(name string, f rocks.LevelFile, hi mvcc.TS,
+// raiseRegionsOfSST raises the newest commit of all regions of an SST to hi, the largest timestamp
+// in the properties of the SST.
+func (at RegionFinder) raiseRegionsOfSST(name string, f rocks.LevelFile, hi mvcc.TS,
 	out map[uint64]Newest) {
 	if name == CFWrite {
-		raise(out, AnyRegion, hi, true)
+		raiseNewest(out, AnyRegion, hi, true)
 	}
 	first, ok1 := at.Find(f.Smallest.User)
 	last, ok2 := at.Find(f.Largest.User)
 	for _, id := range at.Touching(f.Smallest, f.Largest) {
-		raise(out, id, hi, name == CFWrite && ok1 && ok2 && first.ID == last.ID && first.ID == id)
+		raiseNewest(out, id, hi, name == CFWrite && ok1 && ok2 && first.ID == last.ID &&
+			first.ID == id)
 	}
 }
 
-// noteTable reads a whole table and calls note for each key that carries a commit timestamp.
-func noteTable(fs base.FS, cf *rocks.CF, f rocks.LevelFile,
+// eachCommitInSST reads an entire SST and calls note for each key that carries a commit timestamp.
+func eachCommitInSST(fs base.FS, cf *rocks.CF, f rocks.LevelFile,
 	note func(prefix []byte, ts mvcc.TS)) error {
 	t, done, err := cf.Table(f.FileMeta)
 	if err != nil {
@@ -225,7 +229,8 @@ func noteTable(fs base.FS, cf *rocks.CF, f rocks.LevelFile,
 	return errors.Join(err, it.Err(), it.Close(), done())
 }
 
-func raise(out map[uint64]Newest, region uint64, ts mvcc.TS, exact bool) {
+// raiseNewest raises Exact or AtMost of a region in out to ts.
+func raiseNewest(out map[uint64]Newest, region uint64, ts mvcc.TS, exact bool) {
 	n := out[region]
 	if exact {
 		n.Exact = max(n.Exact, ts)

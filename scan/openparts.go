@@ -11,7 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/kvtables"
 )
 
-// PartTitan is the name of one part.
+// PartTitan is the PartError.Part of Titan's blob files.
 const PartTitan = "Titan"
 
 // PartError says why a part of a store does not open.
@@ -34,10 +34,10 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 	}
 	o.Manifest = rocks.ManifestMended
 	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
-	if err := s.search(); err != nil {
+	if err := s.searchMissingFiles(); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
-	defer s.tellClosed()
+	defer s.warnOfUnreadableDirs()
 	var failed []PartError
 	for _, part := range []struct {
 		name, without string
@@ -48,7 +48,7 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 		{"raft store", "raft logs and start rules: the raft store cannot be read", s.openRaft},
 	} {
 		err := part.open()
-		if s.noTemp(err) {
+		if s.isTempDirError(err) {
 			return nil, nil, errors.Join(err, s.Close())
 		}
 		if err != nil {
@@ -61,13 +61,13 @@ func OpenParts(fs base.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 	return s, failed, nil
 }
 
-// openData opens the key-value database. It does not check the identity: problems need it to name
-// the store.
+// openData opens the key-value database. It reads the identity if it can, so that problems can name
+// the store. A bad identity is no error here.
 func (s *Store) openData() error {
 	err := s.openDB(rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(),
 		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families)})
 	if err == nil {
-		err = s.findRemoved()
+		err = s.findRemovedSSTs()
 	}
 	if err != nil {
 		return err
@@ -80,6 +80,8 @@ func (s *Store) openData() error {
 	return nil
 }
 
+// openTitan opens Titan, if the store has it. With SkipDamage, it salvages the blob files of a
+// damaged MANIFEST, and keeps the damage in TitanMended.
 func (s *Store) openTitan() (err error) {
 	if s.Layout.TitanDir != "" {
 		s.Titan, err = titan.Open(s.FS, s.Layout.TitanDir)
@@ -99,9 +101,9 @@ func (s *Store) openTitan() (err error) {
 	return err
 }
 
-// noTemp reports whether an error is about the directory for temporary files. Such an error is no
-// damage of the store.
-func (s *Store) noTemp(err error) bool {
+// isTempDirError reports whether an error is about the directory for temporary files. Such an error
+// is no damage of the store.
+func (s *Store) isTempDirError(err error) bool {
 	e, ok := errors.AsType[*base.Error](err)
 	temp := s.Spill().Temp
 	return ok && temp != "" && e.Path == temp

@@ -13,15 +13,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/rebuild"
 )
 
-// Memo is what an opened store has read, and need not read again while its files stay the same. The
-// zero value knows nothing.
+// Memo lets an Open reuse the raft-engine state that an earlier Open of the same store has read,
+// while the files stay the same. The zero value is empty.
 type Memo struct {
+	// raft is the engine that openRaft has opened last.
 	raft *raftlog.Engine
 }
 
-// mostKept bounds the bytes of raft log entries that a store keeps in memory.
-const mostKept = 64 << 20
+// maxCachedEntryBytes bounds the bytes of raft log entries that a store keeps in memory.
+const maxCachedEntryBytes = 64 << 20
 
+// openRaft opens the raft store: raft-engine, or a raft RocksDB. A store with tablets needs it even
+// with NoRaft, because its region states are there.
 func (s *Store) openRaft() error {
 	if s.Raft != nil || s.o.NoRaft && !s.Layout.Tablets {
 		return nil
@@ -36,7 +39,7 @@ func (s *Store) openRaft() error {
 			Before: s.raftBefore, Threads: s.logThreads()}
 		if s.o.Memo != nil {
 			o.Before = s.o.Memo.raft
-			o.Keep = min(cmp.Or(s.o.Memory/8, mostKept), mostKept)
+			o.Keep = min(cmp.Or(s.o.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
 		}
 		if s.o.History {
 			o.History = cmp.Or(s.o.Memory/4, math.MaxInt64)

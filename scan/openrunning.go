@@ -19,9 +19,10 @@ type Running struct {
 	Now  func() time.Time
 }
 
-// snapshots is how often a running store is read again if it seems damaged. A log can end in the
-// middle of a record, and raft-engine uses old files again. Real damage is in every snapshot.
-const snapshots = 5
+// maxSnapshots is how often openRunning reads a store that seems damaged. While TiKV writes, a log
+// can end in the middle of a record, and raft-engine reuses old files. Real damage is in every
+// snapshot of the files.
+const maxSnapshots = 5
 
 // openRunning opens a store as it is now. It takes no lock of TiKV, and writes nothing.
 func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
@@ -38,7 +39,7 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	frozen := base.NewFrozen(o.Running.Disk, dirs, raft)
 	for try := 1; ; try++ {
 		s, err := openFrozen(fs, frozen, l.Dir, o)
-		again := try < snapshots && (base.Unreadable(err) || err == nil && !s.whole())
+		again := try < maxSnapshots && (base.Unreadable(err) || err == nil && !s.isIntact())
 		switch {
 		case err == nil && !again:
 			s.frozen = frozen
@@ -55,6 +56,7 @@ func openRunning(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	}
 }
 
+// openFrozen takes a new snapshot of the files of a running store, and opens the store from it.
 func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store, error) {
 	ph := progress.Begin(fs, "opening the files of the running store").Items(0, "files")
 	err := frozen.Take(func() error { return ph.Did(1) })
@@ -78,9 +80,9 @@ func openFrozen(fs base.FS, frozen *base.Frozen, dir string, o Options) (*Store,
 	return s, nil
 }
 
-// whole tells whether a snapshot of a running store has no damage, and no region whose log begins
-// after the last entry that the region has applied.
-func (s *Store) whole() bool {
+// isIntact tells whether a snapshot of a running store has no damage, and no region whose log
+// begins after the last entry that the region has applied.
+func (s *Store) isIntact() bool {
 	if len(s.Damage()) > 0 {
 		return false
 	}

@@ -17,14 +17,15 @@ import (
 // A later step can have another view of a damaged store. For example, it may keep the records after
 // a hole in the write-ahead log. Store.Passed leaves out the replicas for which that matters.
 type Pass struct {
-	// GoodSSTs are the SSTs of the key-value database that were read whole, and have no fault.
+	// GoodSSTs are the SSTs of the key-value database that were read completely, and have no fault.
 	GoodSSTs map[uint64]bool
 	// Replicas are those whose rows were all read, by the id of their region.
 	Replicas map[uint64]PassedReplica
-	// Rule is that of their sums; nil: the pass has not summed them up.
+	// Rule is the rule by which the Sum of each replica was computed; nil: there are no sums.
 	Rule *SumRule
 
-	// The view of the pass, as Store.KeepPass has found it.
+	// ssts and logs identify the files and records that the pass has seen. Store.KeepPass sets them
+	// and unlogged.
 	ssts map[uint64]*manifest.FileMeta
 	logs logView
 	// unlogged are the Replicas without a record in the write-ahead logs. It is empty if the logs
@@ -36,7 +37,8 @@ type Pass struct {
 type PassedReplica struct {
 	plan.Span
 	Sum Sum
-	// Clean: none of its rows needs a second look. See Store.Checked.
+	// Clean tells that all records of the replica decode and have their values, as Store.Checked
+	// defines it.
 	Clean bool
 }
 
@@ -108,8 +110,8 @@ func (s *Store) PassedAll() bool {
 	return n > 0 && n == len(s.LiveRegions())
 }
 
-// findUnsureRows returns the rows of the SSTs that have a fault, and of those that are in only one
-// of two views: that of the pass, and one with the SSTs later.
+// findUnsureRows returns the rows for which the pass says nothing about a later view, whose SSTs
+// are later. These are the rows of SSTs that have a fault, or that only one of the two views has.
 func (p *Pass) findUnsureRows(later map[uint64]*manifest.FileMeta) []plan.Span {
 	all := maps.Clone(p.ssts)
 	maps.Copy(all, later)

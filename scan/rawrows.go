@@ -62,7 +62,7 @@ func (m RawMode) Parse(stored []byte) (value []byte, expire uint64, deleted bool
 }
 
 // RawMode detects the form of the raw data. The store identity names API V2. V1 with TTL shows in
-// last_tikv.toml, or in the name of the properties collector of a table of the default column
+// last_tikv.toml, or in the name of the properties collector of an SST of the default column
 // family.
 //
 // Plain V1 leaves no mark. It is assumed if the write and lock column families are empty and the
@@ -74,7 +74,7 @@ func (s *Store) RawMode() (RawMode, error) {
 	if c := s.Layout.Config; c != nil && c.EnableTTL && c.APIVersion == 1 {
 		return RawV1TTL, nil
 	}
-	if ttl, err := s.ttlTables(); err != nil || ttl {
+	if ttl, err := s.hasTTLSSTs(); err != nil || ttl {
 		return RawV1TTL, err
 	}
 	for _, cf := range []string{CFWrite, CFLock} {
@@ -82,7 +82,7 @@ func (s *Store) RawMode() (RawMode, error) {
 			return RawNone, err
 		}
 	}
-	bare, err := s.bareKeys(true)
+	bare, err := s.countBareKeys(true)
 	if err != nil || bare == 0 {
 		return RawNone, err
 	}
@@ -90,7 +90,7 @@ func (s *Store) RawMode() (RawMode, error) {
 }
 
 // BareKeys counts the visible keys of the default column family that are not transactional: raw
-// data of API V1. It looks only at the write-ahead log and at the boundaries of every table. For
+// data of API V1. It looks only at the write-ahead log and at the boundaries of every SST. For
 // API V2 the result is 0, because there a prefix marks raw keys.
 //
 // If there are such keys beside transactional data, a dump is incomplete: other raw keys may look
@@ -99,19 +99,21 @@ func (s *Store) BareKeys() (uint64, error) {
 	if s.Ident.APIVersion == raftstate.APIV2 {
 		return 0, nil
 	}
-	return s.bareKeys(false)
+	return s.countBareKeys(false)
 }
 
-func (s *Store) bareKeys(one bool) (n uint64, err error) {
+// countBareKeys implements BareKeys. With detectOnly, the result only tells whether there are such
+// keys: deleted keys count, and the search ends early.
+func (s *Store) countBareKeys(detectOnly bool) (n uint64, err error) {
 	cf := s.DB.CF(CFDefault)
-	look := func(key []byte) {
+	countIfRaw := func(key []byte) {
 		if len(key) == 0 || key[0] != mvcc.DataPrefix {
 			return
 		}
 		if _, _, txn := mvcc.SplitKey(key); txn {
 			return
 		}
-		if !one { // else a deleted key counts, too: it shows which data the store is for
+		if !detectOnly { // for detection, even a deleted key shows the form of the data
 			if _, _, there, err := cf.Get(key); !there && err == nil {
 				return
 			}
@@ -122,22 +124,22 @@ func (s *Store) bareKeys(one bool) (n uint64, err error) {
 		for _, k := range []ikey.Key{f.Smallest, f.Largest} {
 			// The ends of a range tombstone are borders of regions or tables and have no timestamp.
 			if k.Kind != ikey.KindRangeDelete {
-				look(k.User)
+				countIfRaw(k.User)
 			}
 		}
 	}
 	it := cf.Log().Iter()
-	for ok := it.First(); ok && !(one && n > 0); ok = it.Next() {
+	for ok := it.First(); ok && !(detectOnly && n > 0); ok = it.Next() {
 		if k := it.Key(); k.Kind == ikey.KindPut || k.Kind == ikey.KindBlobIndex {
-			look(k.User)
+			countIfRaw(k.User)
 		}
 	}
 	return n, it.Err()
 }
 
-// ttlTables reports whether the tables were written with TTL. It reads one table, because all
-// tables of a store have the same collectors.
-func (s *Store) ttlTables() (bool, error) {
+// hasTTLSSTs reports whether the SSTs were written with TTL. It reads one SST, because all
+// SSTs of a store have the same collectors.
+func (s *Store) hasTTLSSTs() (bool, error) {
 	cf := s.DB.CF(CFDefault)
 	files := cf.Files()
 	if len(files) == 0 {
@@ -175,12 +177,12 @@ func (r *Rows) nextRawV2(s segment) (found, more bool) {
 	if !ok {
 		key := bytes.Clone(r.pairs.User())
 		r.pairs.Next()
-		r.prefix, r.fwd = append(r.prefix[:0], key...), false
-		r.row = row{user: key[1:], err: r.bad("read raw entry", CFDefault, key,
+		r.prefix, r.keyConsumed = append(r.prefix[:0], key...), false
+		r.row = row{user: key[1:], err: r.corruptError("read raw entry", CFDefault, key,
 			"the key is not that of an API V2 entry", nil)}
 		return true, true
 	}
-	r.prefix, r.fwd = append(r.prefix[:0], prefix...), true
+	r.prefix, r.keyConsumed = append(r.prefix[:0], prefix...), true
 	first := true
 	if !r.stepTo(r.pairs, &first) {
 		r.err = r.pairs.Err()
@@ -192,34 +194,34 @@ func (r *Rows) nextRawV2(s segment) (found, more bool) {
 	value, err := r.v.Store.Value(CFDefault, r.pairs.Kind(), key, r.pairs.Value())
 	if err != nil {
 		r.row.err = err
-		return r.user(), true
+		return r.decodeUserKey(), true
 	}
 	val, expire, deleted, err := mvcc.ParseRawV2(value)
 	if err != nil {
-		r.row.err = r.bad("read raw entry", CFDefault, key, "", err)
-		return r.user(), true
+		r.row.err = r.corruptError("read raw entry", CFDefault, key, "", err)
+		return r.decodeUserKey(), true
 	}
-	if deleted || expired(expire, r.v.T) {
+	if deleted || isExpired(expire, r.v.T) {
 		return false, true
 	}
 	r.row.value, r.row.expire = val, expire
-	return r.user(), true
+	return r.decodeUserKey(), true
 }
 
-// expired reports whether an expiry time, in seconds since 1970, had passed at t. A read without a
-// timestamp (MaxTS) ignores expiry. Source: tikv components/api_version/src/lib.rs
+// isExpired reports whether an expiry time, in seconds since 1970, had passed at t. A read without
+// a timestamp (MaxTS) ignores expiry. Source: tikv components/api_version/src/lib.rs
 // (RawValue::is_ttl_expired): expire <= now.
-func expired(expire uint64, t mvcc.TS) bool {
+func isExpired(expire uint64, t mvcc.TS) bool {
 	return expire != 0 && t != mvcc.MaxTS && expire <= uint64(t.Physical()/1000)
 }
 
 // nextRawV1 reads the next pair without a version.
 func (r *Rows) nextRawV1(s segment) (found, more bool) {
-	// r.fwd is set if the current pair was already returned.
-	if r.fwd {
+	// r.keyConsumed is set if the current pair was already returned.
+	if r.keyConsumed {
 		r.pairs.Next()
 	}
-	r.fwd = true
+	r.keyConsumed = true
 	if !r.pairs.Valid() || bytes.Compare(r.pairs.User(), s.Upper) >= 0 {
 		r.err = r.pairs.Err()
 		return false, false
@@ -230,10 +232,10 @@ func (r *Rows) nextRawV1(s segment) (found, more bool) {
 	value, err := r.v.Store.Value(CFDefault, r.pairs.Kind(), key, r.pairs.Value())
 	if err == nil && r.v.Raw == RawV1TTL {
 		if value, r.row.expire, err = mvcc.ParseRawV1TTL(value); err != nil {
-			err = r.bad("read raw pair", CFDefault, key, "", err)
+			err = r.corruptError("read raw pair", CFDefault, key, "", err)
 		}
 	}
-	if err == nil && r.v.Raw == RawV1TTL && expired(r.row.expire, r.v.T) {
+	if err == nil && r.v.Raw == RawV1TTL && isExpired(r.row.expire, r.v.T) {
 		return false, true
 	}
 	r.row.value, r.row.err = value, err

@@ -83,9 +83,9 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	out := map[uint64]RegionHash{}
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(threads)
-	for _, part := range neighbours(s.LiveRegions(), wanted, 4*threads) {
+	for _, part := range groupNeighbours(s.LiveRegions(), wanted, 4*threads) {
 		g.Go(func() error {
-			sums, err := v.hash(ctx, part, rule, m)
+			sums, err := v.hashRegions(ctx, part, rule, m)
 			mu.Lock()
 			defer mu.Unlock()
 			for id, sum := range sums {
@@ -98,9 +98,9 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	return out, g.Wait()
 }
 
-// neighbours splits the wanted regions into at least n parts, if there are as many. No other region
-// lies between the regions of a part.
-func neighbours(regions []Region, wanted func(uint64) bool, n int) (out [][]Region) {
+// groupNeighbours splits the wanted regions into at least n parts, if there are as many. No other
+// region lies between the regions of a part.
+func groupNeighbours(regions []Region, wanted func(uint64) bool, n int) (out [][]Region) {
 	most := len(regions)/n + 1
 	for from := 0; from < len(regions); {
 		to := from
@@ -115,8 +115,9 @@ func neighbours(regions []Region, wanted func(uint64) bool, n int) (out [][]Regi
 	return out
 }
 
-// hash reads neighbouring regions.
-func (v *View) hash(ctx context.Context, regions []Region, rule *HashRule,
+// hashRegions returns the hashes of neighbouring regions, by id. It hashes the rows first, then raw
+// pairs beside transactional data if there is a rule, and then the locks.
+func (v *View) hashRegions(ctx context.Context, regions []Region, rule *HashRule,
 	m *Meter) (map[uint64]*regionSum, error) {
 	h := hasher{finder: FinderOf(regions), sums: map[uint64]*regionSum{}}
 	for _, r := range regions {
@@ -124,14 +125,14 @@ func (v *View) hash(ctx context.Context, regions []Region, rule *HashRule,
 	}
 	lower, _ := regions[0].Bounds()
 	_, upper := regions[len(regions)-1].Bounds()
-	rows, err := v.rows(v.segments(lower, upper))
+	rows, err := v.openRows(v.segments(lower, upper))
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	rows.Watch(ctx, m)
 	for rows.Next() {
-		sum := h.at(v.dbBound(rows.UserKey()))
+		sum := h.sumFor(v.dbBound(rows.UserKey()))
 		if sum == nil || rule.leavesOut(rows) {
 			continue
 		}
@@ -164,7 +165,7 @@ func (v *View) hash(ctx context.Context, regions []Region, rule *HashRule,
 		if rule != nil && rule.Tables.Dropped(l.User) {
 			continue
 		}
-		if sum := h.at(locks.Key); sum != nil {
+		if sum := h.sumFor(locks.Key); sum != nil {
 			sum.locks++
 			sum.add(l.User, l.Raw, 0)
 		}
@@ -177,7 +178,7 @@ func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byt
 	h.end = nil // the pairs start again at the first region
 	pairs := s.NewCursor(ctx, Selection{Lower: lower, Upper: upper, Raw: RawV1, OnlyStray: true})
 	for pairs.Next() {
-		sum := h.at(pairs.Key)
+		sum := h.sumFor(pairs.Key)
 		if sum == nil {
 			continue
 		}
@@ -193,13 +194,17 @@ func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byt
 
 func hexOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes()) }
 
+// regionSum is a RegionHash while it is being computed.
 type regionSum struct {
-	h           *xxh3.Hasher
+	h *xxh3.Hasher
+	// rows and locks count the records in h. The callers of add raise them.
 	rows, locks int64
-	head        []byte
-	expiring    *expiringSum // nil: no pair has a TTL
+	// head is the buffer in which add encodes the lengths and the timestamp.
+	head     []byte
+	expiring *expiringSum // nil: no pair has a TTL
 }
 
+// expiringSum is an ExpiringHash while it is being computed. addExpiring sets all fields.
 type expiringSum struct {
 	pairs, expiries  regionSum
 	earliest, latest uint64
@@ -238,16 +243,19 @@ func (r *regionSum) add(key, value []byte, ts uint64) {
 	_, _ = r.h.Write(value)
 }
 
+// hasher assigns keys to the hashes of their regions, during one call of hashRegions.
 type hasher struct {
 	finder RegionFinder
-	sums   map[uint64]*regionSum
-	// end and sum of the last key's region: keys come in order, so the next key is often in it. An
-	// empty end means none, and an empty sum that nobody wants the hash of that region.
+	// sums has the hash of each region, by id.
+	sums map[uint64]*regionSum
+	// end and last are the end key and the hash of the region that sumFor has found last. Keys
+	// ascend, so the next key is often in the same region. A nil end forces a new search.
 	end  []byte
 	last *regionSum
 }
 
-func (h *hasher) at(key []byte) *regionSum {
+// sumFor returns the hash of the region with a database key; nil if there is none.
+func (h *hasher) sumFor(key []byte) *regionSum {
 	if h.end != nil && bytes.Compare(key, h.end) < 0 {
 		return h.last
 	}

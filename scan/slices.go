@@ -9,8 +9,8 @@ import (
 // Slice is a range of the rows of a View.
 type Slice struct{ segments []segment }
 
-// RowBorder is where, at a key or a little before it, one part of the data may end and the next
-// begin; false: nowhere.
+// RowBorder returns a key, at key or a little before it, at which the data can be split without
+// dividing the versions of a row. It returns false if there is none.
 func (mode RawMode) RowBorder(key []byte) ([]byte, bool) {
 	if mode == RawV1 || mode == RawV1TTL {
 		return bytes.Clone(key), true // each key is a row of its own
@@ -34,7 +34,7 @@ func (v *View) SliceRows(all []Slice) (*Rows, error) {
 			of = append(of, i)
 		}
 	}
-	r, err := v.rows(segs)
+	r, err := v.openRows(segs)
 	if err != nil {
 		return nil, err
 	}

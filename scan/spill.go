@@ -9,11 +9,12 @@ import (
 )
 
 // SpillDirName is the directory for records that do not fit into memory while a store is edited,
-// and for tables that are written before the fence. It is empty or missing whenever no tool runs.
+// and for SSTs that are written before the fence. It is empty or missing whenever no tool runs.
 const SpillDirName = "tikv-repair-spill"
 
-// opened counts the stores that were opened for reading. Each gets its own temporary directory.
-var opened atomic.Uint64
+// openedReaders counts the stores that were opened for reading. Each gets its own temporary
+// directory.
+var openedReaders atomic.Uint64
 
 // Spill returns where and when the store moves records from memory to disk.
 func (s *Store) Spill() rocks.Spill {
@@ -24,7 +25,7 @@ func (s *Store) Spill() rocks.Spill {
 		dir = s.FS.PathJoin(s.Layout.Dir, SpillDirName)
 	case s.o.TempDir != "":
 		if s.temp == "" {
-			s.temp = fmt.Sprintf("store-%d", opened.Add(1))
+			s.temp = fmt.Sprintf("store-%d", openedReaders.Add(1))
 		}
 		dir, temp = s.FS.PathJoin(s.o.TempDir, s.temp), s.FS.PathDir(s.o.TempDir)
 	}

@@ -1,6 +1,10 @@
 // Package scan reads a stopped TiKV store: it joins the key-value database, the raft store and
 // Titan into one read view, and runs the passes over it. It writes nothing.
 //
+// The "view" of a store is the set of records that its readers see: those of the SSTs and the
+// write-ahead logs, and those that a rocks.Overlay has added on top without changing these files.
+// A "database key" is a key as RocksDB has it; data keys begin with 'z'.
+//
 // cursor.go reads the records of each key for compare, the guard and the sums; logoverlay.go adds
 // unapplied entries, and tests/sums pins the bytes of the sums. lostlog.go notices a missing
 // write-ahead log, collected.go and destroyed.go find what GC has deleted, and openrunning.go opens
@@ -11,10 +15,8 @@
 package scan
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,7 +25,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/base"
 	"github.com/tikv-repair/tikv-repair/engine/edit"
 	"github.com/tikv-repair/tikv-repair/engine/found"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
@@ -70,14 +71,15 @@ type Options struct {
 	NoRaft bool
 	// NoRegions leaves Store.Regions empty. EachRegion then reads the regions from disk.
 	NoRegions bool
-	// SkipDamage makes readers continue behind damaged blocks and tables. Damage then lists the
+	// SkipDamage makes readers continue after damaged blocks and SSTs. Damage then lists the
 	// keys that could not be read.
 	SkipDamage bool
 	// Strays makes readers find rows whose region records are lost. Regions then has a region
 	// without an id for each range of such rows.
 	Strays bool
-	// Search makes the view have what mend and recover bring back: missing files that lie in the
-	// usual places or in the folders LookIn, and the records of Store.Unlisted.
+	// Search lets readers see the data that mend and recover would bring back. These are missing
+	// files that lie in the usual places or in the folders LookIn, and the records of
+	// Store.Unlisted.
 	Search bool
 	LookIn []string
 	// History keeps the positions of compacted log entries, for a repair that may need them.
@@ -109,10 +111,11 @@ func (o *Options) Places() engine.Overrides {
 	return p
 }
 
-// IgnoreManifest makes the version of the database from all its tables.
+// IgnoreManifest makes Open ignore the MANIFEST, and rebuild the list of live files from all SSTs.
 func (o *Options) IgnoreManifest() { o.Manifest = rocks.ManifestIgnored }
 
-// PastDamage makes readers continue behind damage, and without a MANIFEST. See Store.Damage.
+// PastDamage returns options with which readers continue after damage, and without a MANIFEST.
+// Store.Damage then lists the damage.
 func (o Options) PastDamage() Options {
 	o.SkipDamage, o.Manifest = true, rocks.ManifestMended
 	return o
@@ -147,55 +150,39 @@ type Store struct {
 	// Found has the missing files that were found elsewhere. FS shows them in their places.
 	Found found.Result
 	// Unlisted are the SSTs outside of the MANIFEST that have the only copy of records.
-	Unlisted     []*problem.UnlistedSST
+	Unlisted []*problem.UnlistedSST
+	// unlistedRead is set by FindUnlisted, so that it searches only once.
 	unlistedRead bool
 
-	checked *checked // nil: no pass has read all rows
-	saved   bool     // see Savepoint
+	// rowCheck is set by Checked. It is nil until a pass has read all rows.
+	rowCheck *rowCheck
+	// inSavepoint is true from Savepoint until its rollback.
+	inSavepoint bool
 
-	boundsMu sync.Mutex
-	bounds   map[string]*TimeBounds
-	logged   map[string]newestLogged
+	// boundsMu guards two caches by column family. TimeBounds fills bounds, and newestInLog fills
+	// newestLogged. Reopen empties both.
+	boundsMu     sync.Mutex
+	bounds       map[string]*TimeBounds
+	newestLogged map[string]newestLogged
 
 	entryDamageMu sync.Mutex
-	entryDamage   []*problem.RaftLogDamage // found while the raft log was read
-	lacks         []problem.Problem        // see Lacks
+	// entryDamage has the unreadable raft log entries that readers have passed to Met.
+	entryDamage []*problem.RaftLogDamage
+	// addedDamage has the problems that were passed to Lacks. Damage includes them.
+	addedDamage []problem.Problem
 
 	// AsOf is when a running store was read. It is zero if TiKV does not run on the store.
 	AsOf time.Time
 
-	before     *rocks.DB       // only during Reopen
-	raftBefore *raftlog.Engine // likewise
+	// dbBefore and raftBefore are set only during Reopen. They are the closed databases, whose
+	// state the new ones can reuse.
+	dbBefore   *rocks.DB
+	raftBefore *raftlog.Engine
 	locks      *engine.Locks
 	frozen     *base.Frozen // the files of a running store
 	o          Options
-	temp       string // name of its part of o.TempDir
-}
-
-// Region has the records of the key-value database about one region. Raw is the region state as it
-// is stored: an edit changes these bytes and does not encode State again.
-type Region struct {
-	ID    uint64
-	State raftstate.RegionLocalState
-	Raw   []byte
-	Apply *raftstate.RaftApplyState // nil when the record is missing
-	// ApplyErr says why an existing apply state cannot be read; Apply is nil then.
-	ApplyErr error
-}
-
-// Live reports whether the region owns data on this store: it has a range and is not a tombstone.
-func (r Region) Live() bool {
-	return r.State.State != raftstate.Tombstone && r.State.Region.Initialized()
-}
-
-// Bounds returns the region's range as database keys; upper is exclusive. The range of the last
-// region ends at 'z'+1.
-func (r Region) Bounds() (lower, upper []byte) {
-	lower = append([]byte{'z'}, r.State.Region.StartKey...)
-	if len(r.State.Region.EndKey) == 0 {
-		return lower, []byte{'z' + 1}
-	}
-	return lower, append([]byte{'z'}, r.State.Region.EndKey...)
+	// temp names the store's subdirectory of o.TempDir. Spill sets it on first use.
+	temp string
 }
 
 // Open detects the layout of dir, locks the store and opens all its parts. If TiKV runs on it, see
@@ -216,7 +203,7 @@ func Open(fs base.FS, dir string, o Options) (*Store, error) {
 	s := &Store{FS: fs, Layout: l, locks: locks, o: o}
 	if err := s.open(); err != nil {
 		s.Close()
-		return nil, mendable(dir, err)
+		return nil, withMendAdvice(dir, err)
 	}
 	if err := s.RefuseTiFlash(); err != nil {
 		s.Close()
@@ -225,8 +212,8 @@ func Open(fs base.FS, dir string, o Options) (*Store, error) {
 	return s, nil
 }
 
-// mendable adds the next step to an error about damaged files.
-func mendable(dir string, err error) error {
+// withMendAdvice adds the next step to an error about damaged files.
+func withMendAdvice(dir string, err error) error {
 	if !errors.Is(err, base.ErrCorrupt) || base.Next(err) != "" {
 		return err
 	}
@@ -234,22 +221,24 @@ func mendable(dir string, err error) error {
 		Advice: advice.Say("if there is a copy of the file, restore it; otherwise: `mend %D`", dir)}
 }
 
+// open opens all parts of a store whose FS, Layout and options are set. After an error, the caller
+// must close the parts that did open.
 func (s *Store) open() error {
-	err := s.search()
+	err := s.searchMissingFiles()
 	if err != nil {
 		return err
 	}
-	defer s.tellClosed()
+	defer s.warnOfUnreadableDirs()
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
 		Bound: boundOf, Stop: s.o.Stop, SkipDamage: s.o.SkipDamage, Logs: s.o.Logs,
-		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families), Before: s.before}
+		Manifest: s.o.Manifest, Rebuild: kvtables.Options(families), Before: s.dbBefore}
 	if err = s.openDB(o); err != nil {
 		return err
 	}
-	if err := s.hasFamilies(); err != nil {
+	if err := s.checkFamilies(); err != nil {
 		return err
 	}
-	if err := s.findRemoved(); err != nil {
+	if err := s.findRemovedSSTs(); err != nil {
 		return err
 	}
 	if err := s.openTitan(); err != nil {
@@ -268,10 +257,10 @@ func (s *Store) open() error {
 		return err
 	}
 	if s.o.Sums != nil {
-		s.o.Sums.seen = s.changes()
+		s.o.Sums.seen = s.viewPosition()
 		s.takePassedSums()
 	}
-	return s.recallIdent()
+	return s.recoverLostIdent()
 }
 
 // openDB opens the key-value database, or all tablets.
@@ -292,97 +281,6 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 	return err
 }
 
-func (s *Store) loadRegions() error {
-	if s.o.NoRegions {
-		return nil
-	}
-	defer progress.Begin(s.FS, "reading the region records").End()
-	err := s.readRegions(func(r Region) error {
-		s.Regions = append(s.Regions, r)
-		return nil
-	})
-	s.Regions = slices.Clip(s.Regions)
-	if err == nil {
-		err = s.addStrays()
-	}
-	return err
-}
-
-// ReadRegions fills Regions anew, also if the store was opened with NoRegions.
-func (s *Store) ReadRegions() error {
-	s.o.NoRegions, s.Regions = false, nil
-	return s.loadRegions()
-}
-
-// EachRegion calls fn for all regions, by id. If the store was opened with NoRegions, each call
-// reads the regions again, because there can be too many for the memory.
-func (s *Store) EachRegion(fn func(Region) error) error {
-	if s.o.NoRegions {
-		return s.readRegions(fn)
-	}
-	for _, r := range s.Regions {
-		if err := fn(r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// readRegions reads the region and apply states of the raft column family. It returns errors of fn
-// unchanged.
-func (s *Store) readRegions(fn func(Region) error) error {
-	lower, upper := raftstate.RegionStateRange()
-	v, err := s.DB.CF(CFRaft).NewStream(lower, upper, nil)
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	applies, err := s.DB.CF(CFRaft).NewStream(raftstate.ApplyStateKey(0), lower, nil)
-	if err != nil {
-		return err
-	}
-	defer applies.Close()
-	for ok := v.First(); ok; ok = v.Next() {
-		kind, id, _, ok := raftstate.ParseLocalKey(v.User())
-		if !ok || kind != raftstate.KeyRegionState {
-			continue
-		}
-		r := Region{ID: id}
-		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil ||
-			s.o.SkipDamage && r.State.Region.ID != id {
-			err = UndecodableState(v.User(), v.Value())
-			if err = s.badRegionState(id, err); err != nil {
-				return err
-			}
-			continue
-		}
-		r.Raw = r.State.Raw // the same bytes: there can be very many regions
-		r.Apply, r.ApplyErr = s.applyState(applies, id)
-		if r.ApplyErr != nil && !base.Unreadable(r.ApplyErr) {
-			return r.ApplyErr
-		}
-		if err := fn(r); err != nil {
-			return err
-		}
-	}
-	return v.Err()
-}
-
-// applyState reads the apply state of a region; nil if there is none.
-func (s *Store) applyState(in *rocks.Stream, region uint64) (*raftstate.RaftApplyState, error) {
-	key := raftstate.ApplyStateKey(region)
-	if !in.Jump(key) || !bytes.Equal(in.User(), key) {
-		return nil, cmp.Or(in.Err(), s.DB.CF(CFRaft).GapAt(key))
-	}
-	a, err := raftstate.ParseRaftApplyState(in.Value())
-	if err != nil {
-		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read apply state",
-			Path: s.Layout.KVDir,
-			CF:   CFRaft, Region: region, Err: err}
-	}
-	return &a, nil
-}
-
 // OpenLocked opens a store that the caller has locked. Close does not release these locks.
 func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	s := &Store{FS: fs, Layout: l, o: o}
@@ -393,7 +291,8 @@ func OpenLocked(fs base.FS, l *engine.Layout, o Options) (*Store, error) {
 	return s, nil
 }
 
-// Strict ends SkipDamage, Logs and Manifest with the next Reopen: the damage has been mended.
+// Strict makes the next Reopen fail at damage, instead of reading past it or searching for missing
+// files. Call it when the damage has been mended.
 func (s *Store) Strict() {
 	s.o.SkipDamage, s.o.Logs, s.o.Manifest = false, rocks.LogsReplayed, rocks.ManifestNeeded
 	s.o.Overrides.RaftLost, s.o.Search = false, false
@@ -412,23 +311,23 @@ func (s *Store) FailAtDamage() (err error) {
 	return err
 }
 
-// Reopen reads the store again after an edit. It keeps the file locks the whole time.
+// Reopen reads the store again after an edit. It keeps the file locks the entire time.
 func (s *Store) Reopen() error {
 	s.forgetLogged()
 	if err := s.closeParts(); err != nil {
 		return err
 	}
-	s.before = s.DB
+	s.dbBefore = s.DB
 	s.raftBefore, _ = s.Raft.(*raftlog.Engine)
-	defer func() { s.before, s.raftBefore = nil, nil }()
+	defer func() { s.dbBefore, s.raftBefore = nil, nil }()
 	s.DB, s.Raft, s.RaftDB, s.Titan, s.Regions = nil, nil, nil, nil, nil
-	s.bounds, s.logged, s.entryDamage, s.Superseded = nil, nil, nil, nil
-	s.Tablets, s.lacks, s.Restored, s.IdentLost = nil, nil, nil, false
-	s.Unlisted, s.unlistedRead, s.checked = nil, false, nil
+	s.bounds, s.newestLogged, s.entryDamage, s.Superseded = nil, nil, nil, nil
+	s.Tablets, s.addedDamage, s.Restored, s.IdentLost = nil, nil, nil, false
+	s.Unlisted, s.unlistedRead, s.rowCheck = nil, false, nil
 	if err := s.open(); err != nil {
 		return err
 	}
-	s.forgetRewritten(s.before)
+	s.forgetRewritten(s.dbBefore)
 	return nil
 }
 

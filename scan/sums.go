@@ -11,7 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
-// SumRule says which records of a replica all replicas at its log index must have.
+// SumRule says which records a Sum must cover. Replicas at the same log index may differ in the
+// others, because each store deletes old versions and expired pairs by itself.
 type SumRule struct {
 	// SafePoint is the GC safe point; mvcc.MaxTS: unknown.
 	SafePoint mvcc.TS
@@ -40,12 +41,15 @@ func (s *Sum) Add(o Sum) {
 type Sums struct {
 	Rule SumRule
 
-	mu    sync.Mutex
+	mu sync.Mutex
+	// known has the sums that were passed to Keep, and are still valid.
 	known map[replicaAt]Sum
-	seen  changes
+	// seen is the position up to which Store.Sums has forgotten the changed replicas.
+	seen viewPosition
 }
 
-// replicaAt is a replica at a log index.
+// replicaAt is the key of a remembered sum: a region id, an applied index, and the range of the
+// region.
 type replicaAt struct {
 	region, index uint64
 	start, end    string
@@ -56,7 +60,7 @@ func (at replicaAt) bounds() (lower, upper []byte) {
 	return Bounds(plan.Span{Start: []byte(at.start), End: []byte(at.end)})
 }
 
-func atIndex(r Region) replicaAt {
+func replicaAtAppliedIndex(r Region) replicaAt {
 	at := replicaAt{r.ID, 0, string(r.State.Region.StartKey), string(r.State.Region.EndKey)}
 	if r.Apply != nil {
 		at.index = r.Apply.AppliedIndex
@@ -71,7 +75,7 @@ func (m *Sums) Of(r Region, rule SumRule) (sum Sum, ok bool) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	sum, ok = m.known[atIndex(r)]
+	sum, ok = m.known[replicaAtAppliedIndex(r)]
 	return sum, ok
 }
 
@@ -85,7 +89,7 @@ func (m *Sums) Keep(r Region, rule SumRule, sum Sum) {
 	if m.known == nil {
 		m.known = map[replicaAt]Sum{}
 	}
-	m.known[atIndex(r)] = sum
+	m.known[replicaAtAppliedIndex(r)] = sum
 }
 
 func (m *Sums) forget(changed func(replicaAt) bool) {
@@ -113,11 +117,11 @@ func (m *Sums) forgetIn(spans []plan.Span) {
 // last call. Changes after a Savepoint do not count: they bring a replica to another index.
 func (s *Store) Sums() *Sums {
 	m := s.o.Sums
-	if m == nil || s.DB == nil || s.saved {
+	if m == nil || s.DB == nil || s.inSavepoint {
 		return m
 	}
 	var rows RowSet
-	m.seen.addTo(&rows, s)
+	m.seen.advance(&rows, s)
 	m.forgetIn(rows.Spans())
 	return m
 }
@@ -146,7 +150,7 @@ func (s *Store) forgetRewritten(before *rocks.DB) {
 			removed.Add(f.Smallest.User, f.Largest.User)
 		}
 		s.o.Sums.forgetIn(removed.Spans())
-		// The keys of a new SST often span the whole store: it has the records of the logs.
+		// The keys of a new SST often span the entire store: it has the records of the logs.
 		added := filesOnlyIn(cf, before.CF(name))
 		s.o.Sums.forget(func(at replicaAt) bool {
 			lower, upper := at.bounds()
@@ -172,13 +176,14 @@ func filesOnlyIn(cf, other *rocks.CF) (out []*manifest.FileMeta) {
 	return out
 }
 
-// Savepoint is that of rocks.DB, for the key-value database.
+// Savepoint begins temporary changes of the key-value database. rollBack takes all overlays since
+// then out of the view again.
 func (s *Store) Savepoint() (rollBack func() error) {
 	s.Sums()
 	undo := s.DB.Savepoint()
-	s.saved = true
+	s.inSavepoint = true
 	return func() error {
-		s.saved, s.logged = false, nil
+		s.inSavepoint, s.newestLogged = false, nil
 		return undo()
 	}
 }

@@ -42,8 +42,11 @@ func (s *Store) logThreads() int {
 	return min(s.o.Threads, int(s.o.Memory/logMemory))
 }
 
-// InOrder is base.InOrder for items that read the raft store. A raft RocksDB has only one reader,
-// and so has a store that is healed: the healing keeps what it finds out about each region.
+// InOrder calls work for the items 0 to n-1, on as many threads as can read the raft store. work
+// passes changes of shared state to then, which runs them in the order of the items.
+//
+// A raft RocksDB allows only one thread. So does a healed store, because healing caches its results
+// for each region.
 func (s *Store) InOrder(n int, work func(i int, then base.Then) error) error {
 	threads := s.logThreads()
 	if _, shared := s.Raft.(*raftlog.Engine); !shared || s.Healed {
@@ -63,7 +66,8 @@ func (s *Store) ForRegions(work func(Region, base.Then) error) error {
 		func(i int, then base.Then) error { return work(s.Regions[i], then) })
 }
 
-// MetThen returns Met for an item of InOrder.
+// MetThen returns a function with which a worker of InOrder reports an unreadable raft log entry.
+// The function calls Met through then.
 func (s *Store) MetThen(then base.Then) func(error) {
 	return func(err error) { then.Do(func() { s.Met(err) }) }
 }

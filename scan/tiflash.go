@@ -23,7 +23,7 @@ func RefuseIfTiFlash(dir string, store uint64, tiflash []uint64) error {
 // the other files of TiFlash: all replicas are learners, and none has a row. A store of TiKV in
 // that state has nothing to give to a repair, either.
 func (s *Store) RefuseTiFlash() error {
-	if s.DB == nil || s.Layout.Config.Labelled() || s.Layout.Tablets || !s.onlyLearners() {
+	if s.DB == nil || s.Layout.Config.Labelled() || s.Layout.Tablets || !s.hasOnlyLearners() {
 		return nil
 	}
 	for _, name := range []string{CFWrite, CFLock, CFDefault} {
@@ -41,8 +41,8 @@ func (s *Store) RefuseTiFlash() error {
 	return engine.TiFlashError(s.Layout.Dir, "it has only learners, and no rows")
 }
 
-// onlyLearners tells whether the store has replicas, and all are learners.
-func (s *Store) onlyLearners() bool {
+// hasOnlyLearners tells whether the store has replicas, and all are learners.
+func (s *Store) hasOnlyLearners() bool {
 	learners, errOther := false, errors.New("no learner")
 	return s.EachRegion(func(r Region) error {
 		if !r.Live() {

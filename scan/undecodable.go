@@ -80,9 +80,9 @@ func (s *Store) BadRecord(op, cf string, key []byte, err error) error {
 			s.Layout.Dir)}
 }
 
-// badRegionState returns the error for a region state that does not decode. If damage is skipped,
-// the state counts as lost, and the result is nil.
-func (s *Store) badRegionState(id uint64, err error) error {
+// handleBadRegionState returns the error for a region state that does not decode. If damage is
+// skipped, the state counts as lost, and the result is nil.
+func (s *Store) handleBadRegionState(id uint64, err error) error {
 	err = &base.Error{Class: base.ErrCorrupt, Op: "read region state", Path: s.Layout.KVDir,
 		CF: CFRaft, Region: id, Err: err, Advice: advice.Say("`mend %D`", s.Layout.Dir)}
 	if !s.o.SkipDamage {

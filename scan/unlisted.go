@@ -15,10 +15,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// findRemoved looks at the SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST. They
-// were live, so each of their records counts that the store has not overwritten. It runs before the
-// regions are read: such an SST can have their records.
-func (s *Store) findRemoved() error {
+// An unlisted SST lies in the database directory, but is not in the MANIFEST. RocksDB deletes such
+// a file at its next start. This file finds the unlisted SSTs that have the only copy of records,
+// and reports them in Store.Unlisted.
+
+// findRemovedSSTs examines the SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST.
+// They were live, so the store needs all their records that it has not overwritten. It runs before
+// the regions are read, because such an SST can have region states.
+func (s *Store) findRemovedSSTs() error {
 	if !s.DB.State.Tampered() {
 		return nil
 	}
@@ -26,7 +30,7 @@ func (s *Store) findRemoved() error {
 		if !u.Removed {
 			return nil
 		}
-		return s.weigh(u, func(rocks.Record) (bool, error) { return true, nil })
+		return s.addUnlistedIfNeeded(u, func(rocks.Record) (bool, error) { return true, nil })
 	})
 }
 
@@ -49,13 +53,13 @@ func (s *Store) FindUnlisted() error {
 		if u.Removed || u.Ingested && !db.State.Tampered() || u.CF != CFWrite && u.CF != CFDefault {
 			return nil
 		}
-		rows := &rowJudge{s: s, cf: u.CF}
-		asked := false
-		return s.weigh(u, func(r rocks.Record) (bool, error) {
-			lacks, err := rows.lacks(r)
-			if lacks && !asked {
+		rows := &neededRecords{s: s, cf: u.CF}
+		infoLogChecked := false
+		return s.addUnlistedIfNeeded(u, func(r rocks.Record) (bool, error) {
+			lacks, err := rows.isNeeded(r)
+			if lacks && !infoLogChecked {
 				// A MANIFEST that has become too long is written anew, without its history.
-				asked = true
+				infoLogChecked = true
 				if log == nil {
 					log, err = db.InfoLog(infolog.Place(s.Layout.InfoLog))
 				}
@@ -68,8 +72,11 @@ func (s *Store) FindUnlisted() error {
 	})
 }
 
+// errReplaced makes eachUnlisted continue with the next SST.
 var errReplaced = errors.New("a compaction has replaced the SST")
 
+// eachUnlisted calls fn for the unlisted SSTs, except those in Found.Surplus. It does nothing for
+// tablets, a rebuilt MANIFEST, or a running store.
 func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	if s.Layout.Tablets || s.DB.Rebuilt != nil || !s.AsOf.IsZero() {
 		return nil
@@ -85,9 +92,10 @@ func (s *Store) eachUnlisted(fn func(*rocks.Unlisted) error) error {
 	return err
 }
 
-// weigh counts the records of an unlisted SST that would change the store, and for which counts is
-// true. If the store is open for a repair, they become a part of its view.
-func (s *Store) weigh(u *rocks.Unlisted, counts func(rocks.Record) (bool, error)) error {
+// addUnlistedIfNeeded adds an SST to s.Unlisted if it has records that would change the store, and
+// that counts accepts. With Options.Search, it also adds these records to the view.
+func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
+	counts func(rocks.Record) (bool, error)) error {
 	const namedTables = 8
 	defer progress.Begin(s.FS, "reading an SST that the MANIFEST does not name").End()
 	p := &problem.UnlistedSST{Store: s.Ident.StoreID, Dir: s.Layout.Dir, Path: u.Path, CF: u.CF}
@@ -138,16 +146,20 @@ func (s *Store) weigh(u *rocks.Unlisted, counts func(rocks.Record) (bool, error)
 	return err
 }
 
-// rowJudge decides whether the store lacks a row without a record of an SST that may be obsolete.
-// It gets the records in key order.
-type rowJudge struct {
-	s       *Store
-	cf      string
+// neededRecords decides which records of one unlisted SST the store needs. The SST may be obsolete,
+// so a record that GC may have deleted is not needed. The records must come in key order.
+type neededRecords struct {
+	s  *Store
+	cf string
+	// regions finds the live regions. isNeeded loads it on first use.
 	regions *RegionFinder
 	decided []byte // the last row whose newest version in the SST was judged
 }
 
-func (j *rowJudge) lacks(r rocks.Record) (bool, error) {
+// isNeeded tells whether a record would change the newest state of a row in a live region. That
+// holds for a raw pair, for the value of the row's newest Put, and for a version newer than those
+// of the store.
+func (j *neededRecords) isNeeded(r rocks.Record) (bool, error) {
 	if r.Overwrites || r.Key.Kind != ikey.KindPut && r.Key.Kind != ikey.KindBlobIndex ||
 		!bytes.HasPrefix(r.Key.User, []byte{mvcc.DataPrefix}) {
 		return false, nil
@@ -169,7 +181,7 @@ func (j *rowJudge) lacks(r rocks.Record) (bool, error) {
 	if j.cf == CFWrite && bytes.Equal(row, j.decided) {
 		return false, nil
 	}
-	at, newest, err := j.newest(row)
+	at, newest, err := j.newestVersion(row)
 	if err != nil || j.cf == CFDefault {
 		return at != 0 && newest.Type == mvcc.WritePut && newest.StartTS == ts, err
 	}
@@ -182,8 +194,8 @@ func (j *rowJudge) lacks(r rocks.Record) (bool, error) {
 	return at < ts && (w.Type == mvcc.WritePut || at != 0 && newest.Type == mvcc.WritePut), nil
 }
 
-// newest returns the newest put or deletion of a row in the store; at is 0 if there is none.
-func (j *rowJudge) newest(row []byte) (at mvcc.TS, w mvcc.Write, err error) {
+// newestVersion returns the newest put or deletion of a row in the store; at is 0 if there is none.
+func (j *neededRecords) newestVersion(row []byte) (at mvcc.TS, w mvcc.Write, err error) {
 	end := append(bytes.Clone(row), 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0)
 	v, err := j.s.DB.CF(CFWrite).NewStream(row, end, nil)
 	if err != nil {

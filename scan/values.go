@@ -9,9 +9,10 @@ import (
 // Values looks up values in the default column family. The keys must ascend. Values reads only the
 // blocks with these keys. If a block is damaged, only the values in that block are lost.
 type Values struct {
-	s      *Store
-	upper  []byte // of all keys
-	in     *rocks.Stream
+	s     *Store
+	upper []byte // of all keys
+	// stream is opened by Get: on first use, and again after an error.
+	stream *rocks.Stream
 	closed int64 // bytes that were read by streams that ended with an error
 }
 
@@ -20,40 +21,40 @@ func (s *Store) Values(upper []byte) *Values { return &Values{s: s, upper: upper
 
 // Get returns the value of a database key. The value is valid until the next call.
 func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
-	if v.in == nil {
-		if v.in, err = v.s.DB.CF(CFDefault).NewStream(key, v.upper, nil); err != nil {
+	if v.stream == nil {
+		if v.stream, err = v.s.DB.CF(CFDefault).NewStream(key, v.upper, nil); err != nil {
 			return nil, false, err
 		}
 	}
-	if v.in.SeekGE(key) {
-		if !bytes.Equal(v.in.User(), key) {
+	if v.stream.SeekGE(key) {
+		if !bytes.Equal(v.stream.User(), key) {
 			return nil, false, v.s.DB.CF(CFDefault).GapAt(key)
 		}
-		value, err = v.s.Value(CFDefault, v.in.Kind(), key, v.in.Value())
+		value, err = v.s.Value(CFDefault, v.stream.Kind(), key, v.stream.Value())
 		return value, err == nil, err
 	}
-	if err = v.in.Err(); err == nil {
+	if err = v.stream.Err(); err == nil {
 		return nil, false, v.s.DB.CF(CFDefault).GapAt(key)
 	}
 	// A stream ends with its first error. Values after the damaged block need a new stream.
-	_ = v.in.Close() // gives the same error
-	v.closed += v.in.Read()
-	v.in = nil
+	_ = v.stream.Close() // gives the same error
+	v.closed += v.stream.Read()
+	v.stream = nil
 	return nil, false, err
 }
 
 // Read returns how many stored bytes have been read.
 func (v *Values) Read() int64 {
-	if v.in == nil {
+	if v.stream == nil {
 		return v.closed
 	}
-	return v.closed + v.in.Read()
+	return v.closed + v.stream.Read()
 }
 
-// Close closes the tables.
+// Close closes the SSTs.
 func (v *Values) Close() error {
-	if v.in == nil {
+	if v.stream == nil {
 		return nil
 	}
-	return v.in.Close()
+	return v.stream.Close()
 }

@@ -1,17 +1,11 @@
 package scan
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 
-	"github.com/tikv-repair/tikv-repair/advice"
-	"github.com/tikv-repair/tikv-repair/engine/base"
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/plan/problem"
-	"github.com/tikv-repair/tikv-repair/plan/text"
 	"github.com/tikv-repair/tikv-repair/plan/txn"
 )
 
@@ -30,10 +24,10 @@ type View struct {
 	evidence OpenEvidence
 	spans    []Span
 	// commits has the Put and Delete locks that committed at or before T, by user key. If there are
-	// more than maxCommits, commits is empty, and Rows uses the decider by to decide the locks
+	// more than maxCommits, commits is empty, and Rows uses decider to decide the locks
 	// again.
 	commits []txn.LockDecision
-	by      *txn.Decider
+	decider *txn.Decider
 }
 
 // maxCommits is how many committed locks a View keeps in memory.
@@ -52,6 +46,7 @@ func (s *Store) NewViewBy(t mvcc.TS, verdicts []txn.TxnVerdict) (*View, error) {
 	})
 }
 
+// newView decides all locks at t, and keeps the committed ones in the view if they fit.
 func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*View, error) {
 	v := &View{T: t, Store: s, evidence: s.ownEvidence(t), spans: s.liveSpans()}
 	var err error
@@ -63,14 +58,14 @@ func (s *Store) newView(t mvcc.TS, decider func(txn.Evidence) *txn.Decider) (*Vi
 	}
 	var by *txn.Decider
 	v.Problems, err = s.decideLocks(v.evidence, func(d txn.LockDecision) error {
-		if !readable(d) || v.by != nil {
+		if !createsVersion(d) || v.decider != nil {
 			return nil
 		}
 		if len(v.commits) == maxCommits {
-			v.commits, v.by = nil, by
+			v.commits, v.decider = nil, by
 			return nil
 		}
-		v.commits = append(v.commits, held(d))
+		v.commits = append(v.commits, cloneForRead(d))
 		return nil
 	}, func(ev txn.Evidence) *txn.Decider {
 		by = decider(ev)
@@ -93,45 +88,7 @@ func (s *Store) NewPlainView(t mvcc.TS) (*View, error) {
 // ignores locks and regions, so it works for a store that was opened with NoRegions.
 func (s *Store) NewestRows(lower, upper []byte) (*Rows, error) {
 	v := &View{T: mvcc.MaxTS, Store: s}
-	return v.rows([]segment{{Span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
-}
-
-// Rows iterates over the rows that a client reads, in the order of user keys. It holds at most one
-// iterator for each column family and must be used by one goroutine only.
-//
-// A row that cannot be read does not end the iteration: Value returns the error of that row. Err
-// returns only an error that ended the iteration.
-type Rows struct {
-	v    *View
-	ctx  context.Context
-	segs []segment
-	seg  int // current segment; len(segs) at the end
-	// sliceOf has the index of the slice of each segment, for SliceRows
-	sliceOf []int
-	fwd     bool
-
-	write, pairs *rocks.Stream // pairs walks the default column family for raw data
-	def          *Values
-	commits      []txn.LockDecision
-	more         *lockWalk // reads the commits after these; nil at the end
-
-	prefix []byte // 'z' | enc(user key) of the current key
-	target []byte // of a seek
-	row    row
-	err    error
-	seen   uint64
-	track  *Track
-}
-
-// row is the current row. Its slices refer to the memory of iterators.
-type row struct {
-	user     []byte
-	commit   mvcc.TS
-	start    mvcc.TS
-	value    []byte
-	defaults bool // the value is in the default column family
-	expire   uint64
-	err      error
+	return v.openRows([]segment{{Span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
 }
 
 // dbBound returns the first database key of a raw user key.
@@ -147,11 +104,11 @@ func (v *View) dbBound(user []byte) []byte {
 
 // Rows returns the rows of [lower, upper). The bounds are raw user keys; nil means no bound.
 func (v *View) Rows(lower, upper []byte) (*Rows, error) {
-	return v.rows(v.segments(v.dbBound(lower), v.dbBound(upper)))
+	return v.openRows(v.segments(v.dbBound(lower), v.dbBound(upper)))
 }
 
-// rows returns the rows of segments, which must be in key order.
-func (v *View) rows(segs []segment) (*Rows, error) {
+// openRows returns the rows of segments, which must be in key order.
+func (v *View) openRows(segs []segment) (*Rows, error) {
 	r := &Rows{v: v, ctx: context.Background(), segs: segs}
 	if len(r.segs) == 0 {
 		return r, nil
@@ -167,7 +124,7 @@ func (v *View) rows(segs []segment) (*Rows, error) {
 		if r.write, err = v.Store.DB.CF(CFWrite).NewStream(lo, hi, nil); err != nil {
 			return nil, err
 		}
-		r.def = v.Store.Values(hi)
+		r.values = v.Store.Values(hi)
 	}
 	if raw {
 		if r.pairs, err = v.Store.DB.CF(CFDefault).NewStream(lo, hi, nil); err != nil {
@@ -175,291 +132,11 @@ func (v *View) rows(segs []segment) (*Rows, error) {
 		}
 	}
 	r.commits = v.commits
-	if v.by != nil {
-		if r.more, err = v.walkLocks(lo, hi); err != nil {
+	if v.decider != nil {
+		if r.moreCommits, err = v.walkLocks(lo, hi); err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
 	}
-	r.enter()
+	r.enterSegment()
 	return r, nil
-}
-
-// Watch makes Next stop when ctx is cancelled, and reports the progress to m. Both may be nil.
-func (r *Rows) Watch(ctx context.Context, m *Meter) {
-	if ctx != nil {
-		r.ctx = ctx
-	}
-	if m != nil && len(r.segs) > 0 {
-		cf := CFWrite
-		if r.write == nil {
-			cf = CFDefault
-		}
-		r.track = NewTrack(r.v.Store.DB.CF(cf), r.segs[0].Lower, r.segs[len(r.segs)-1].Upper, m)
-	}
-}
-
-// enter moves the iterators to the start of the current segment.
-func (r *Rows) enter() {
-	r.fwd = false
-	if r.seg >= len(r.segs) {
-		return
-	}
-	s := r.segs[r.seg]
-	if s.raw != RawNone {
-		r.pairs.SeekGE(s.Lower)
-		return
-	}
-	r.write.SeekGE(s.Lower)
-	for r.committed() && bytes.Compare(mvcc.LockKey(r.commits[0].UserKey), s.Lower) < 0 {
-		r.commits = r.commits[1:]
-	}
-}
-
-// Next moves to the next row. It returns false at the end or if Err is set.
-func (r *Rows) Next() bool {
-	for r.err == nil && r.seg < len(r.segs) {
-		r.seen++
-		if r.seen%1024 == 1 {
-			if r.err = base.Interrupted(r.ctx); r.err != nil {
-				return false
-			}
-			r.track.At(r.prefix)
-		}
-		s := r.segs[r.seg]
-		var found, more bool
-		switch s.raw {
-		case RawNone:
-			found, more = r.nextTxn(s)
-		case RawV2:
-			found, more = r.nextRawV2(s)
-		default:
-			found, more = r.nextRawV1(s)
-		}
-		if found && r.err == nil {
-			return true
-		}
-		if !more {
-			r.seg++
-			r.enter()
-		}
-	}
-	if r.err == nil {
-		r.track.End()
-	}
-	return false
-}
-
-// nextTxn reads one transactional key: from the write column family, from a committed lock, or from
-// both. found means that the key has a visible row, more that the segment may have further keys.
-func (r *Rows) nextTxn(s segment) (found, more bool) {
-	inWrite := r.skipVersions(r.write, s)
-	if !inWrite {
-		if r.err = r.write.Err(); r.err != nil {
-			return false, false
-		}
-	}
-	var lock []byte
-	if r.committed() {
-		if lock = mvcc.LockKey(r.commits[0].UserKey); bytes.Compare(lock, s.Upper) >= 0 {
-			lock = nil
-		}
-	}
-	var prefix []byte
-	if inWrite {
-		var ok bool
-		if prefix, _, ok = mvcc.SplitKey(r.write.User()); !ok {
-			key := bytes.Clone(r.write.User())
-			r.write.Next()
-			if lock == nil || bytes.Compare(key, lock) < 0 {
-				r.prefix, r.fwd = append(r.prefix[:0], key...), false
-				r.row = row{user: key[1:], err: r.bad("read write record", CFWrite, key, "",
-					fmt.Errorf("the key is not that of a transactional record"))}
-				return true, true
-			}
-			return false, true
-		}
-	}
-	switch {
-	case prefix == nil && lock == nil:
-		return false, false
-	case prefix == nil || lock != nil && bytes.Compare(lock, prefix) < 0:
-		r.prefix = append(r.prefix[:0], lock...)
-		return r.fromLock(mvcc.Write{}, 0, false), true
-	}
-	onLock := lock != nil && bytes.Equal(lock, prefix)
-	r.prefix, r.fwd = append(r.prefix[:0], prefix...), true
-	w, commit, visible, err := mvcc.Visible(r.v.T, r.versions(s))
-	if r.err == nil {
-		r.err = r.write.Err()
-	}
-	if r.err != nil {
-		return false, false
-	}
-	if err != nil {
-		if onLock {
-			r.commits = r.commits[1:]
-		}
-		r.row = row{err: r.bad("read write record", CFWrite,
-			mvcc.AppendTS(bytes.Clone(r.prefix), commit), "", err)}
-		return r.user(), true
-	}
-	if onLock {
-		return r.fromLock(w, commit, visible), true
-	}
-	if !visible {
-		return false, true
-	}
-	r.row = row{commit: commit, start: w.StartTS, value: w.ShortValue, defaults: w.NeedsDefault()}
-	return r.user(), true
-}
-
-// fromLock sets the row of a committed lock. If the key already has a newer version, it uses that
-// version.
-func (r *Rows) fromLock(w mvcc.Write, commit mvcc.TS, visible bool) bool {
-	lw, lc, _ := r.commits[0].Visible()
-	r.commits = r.commits[1:]
-	if lc > commit {
-		w, commit, visible = lw, lc, lw.Type == mvcc.WritePut
-	}
-	if !visible {
-		return false
-	}
-	r.row = row{commit: commit, start: w.StartTS, value: w.ShortValue, defaults: w.NeedsDefault()}
-	return r.user()
-}
-
-// user decodes the current key. It always returns true: a key that does not decode is a row with an
-// error.
-func (r *Rows) user() bool {
-	u, err := mvcc.UserKey(r.prefix)
-	if err != nil && r.row.err == nil {
-		r.row.err = r.bad("read key", CFWrite, r.prefix, "", err)
-	}
-	r.row.user = u
-	return true
-}
-
-// nearVersions is how many versions are skipped one by one. After that a seek is cheaper.
-const nearVersions = 1
-
-// skipVersions moves past the key whose versions were read last. It reports whether the iterator is
-// still inside the segment.
-func (r *Rows) skipVersions(it *rocks.Stream, s segment) bool {
-	ok := it.Valid()
-	for n := 0; ok && r.fwd && mvcc.IsVersion(it.User(), r.prefix); n++ {
-		if n < nearVersions {
-			ok = it.Next()
-		} else {
-			// Timestamp 0 sorts last. The extra byte makes target the first key after all versions.
-			r.target = append(mvcc.AppendTS(append(r.target[:0], r.prefix...), 0), 0)
-			ok = it.SeekGE(r.target)
-		}
-	}
-	r.fwd = false
-	return ok && bytes.Compare(it.User(), s.Upper) < 0
-}
-
-// versions returns a function for mvcc.Visible, which returns the records of the current key from T
-// down. The iterator stays on the last returned record.
-func (r *Rows) versions(s segment) func() (mvcc.TS, []byte, bool) {
-	first := true
-	return func() (mvcc.TS, []byte, bool) {
-		ok := r.stepTo(r.write, &first)
-		if !ok {
-			return 0, nil, false
-		}
-		_, ts, ok := mvcc.SplitKey(r.write.User())
-		if !ok {
-			return 0, nil, false
-		}
-		value, err := r.v.Store.Value(CFWrite, r.write.Kind(), r.write.User(), r.write.Value())
-		if err != nil {
-			r.err = err
-			return 0, nil, false
-		}
-		return ts, value, true
-	}
-}
-
-// stepTo moves to the next version of the current key at or below T.
-func (r *Rows) stepTo(it *rocks.Stream, first *bool) bool {
-	ok := true
-	if !*first {
-		ok = it.Next()
-	}
-	*first = false
-	for n := 0; ok && mvcc.IsVersion(it.User(), r.prefix); n++ {
-		if _, ts, split := mvcc.SplitKey(it.User()); split && ts <= r.v.T {
-			return true
-		}
-		if n < nearVersions {
-			ok = it.Next()
-		} else {
-			r.target = mvcc.AppendTS(append(r.target[:0], r.prefix...), r.v.T)
-			ok = it.SeekGE(r.target)
-		}
-	}
-	return false
-}
-
-func (r *Rows) bad(op, cf string, key []byte, reason string, err error) error {
-	next := advice.Say("look at the key with: `mvcc --db-key %s %D`", text.Hex(key),
-		r.v.Store.Layout.Dir)
-	return &base.Error{Class: base.ErrCorrupt, Op: op, Path: r.v.Store.Layout.KVDir, CF: cf,
-		Key: bytes.Clone(key), Reason: reason, Err: err, Advice: next}
-}
-
-// UserKey returns the raw user key of the row. It is valid until the next call of Next. If Value
-// returns an error, UserKey may be the database key without its first byte.
-func (r *Rows) UserKey() []byte { return r.row.user }
-
-// CommitTS returns the commit timestamp of the row, or the timestamp of API V2 raw data. It is 0
-// for raw data without versions.
-func (r *Rows) CommitTS() mvcc.TS { return r.row.commit }
-
-// StartTS returns the start timestamp of the row's transaction; 0 for raw data.
-func (r *Rows) StartTS() mvcc.TS { return r.row.start }
-
-// Expire returns when a raw pair expires, in seconds since 1970; 0 means never.
-func (r *Rows) Expire() uint64 { return r.row.expire }
-
-// Value reads the row's value. It is valid until the next call of Next. An error of class
-// base.ErrCorrupt means that only this row cannot be read; the error says what to do next. Next
-// continues with the following row.
-func (r *Rows) Value() ([]byte, error) {
-	if r.row.err != nil || !r.row.defaults {
-		return r.row.value, r.row.err
-	}
-	r.target = mvcc.AppendTS(append(r.target[:0], r.prefix...), r.row.start)
-	key := r.target
-	v, found, err := r.def.Get(key)
-	if !found && err == nil {
-		return nil, r.bad("read value", CFDefault, key,
-			fmt.Sprintf("the value of the version committed at %s is missing", r.row.commit), nil)
-	}
-	if errors.Is(err, base.ErrCorrupt) && base.Next(err) == "" {
-		err = r.bad("read value", CFDefault, key, "", err)
-	}
-	return v, err
-}
-
-// Err returns the error that ended the iteration early: class base.ErrInterrupted, base.ErrIO or
-// base.ErrCorrupt.
-func (r *Rows) Err() error { return r.err }
-
-// Close closes the iterators.
-func (r *Rows) Close() error {
-	var err error
-	for _, it := range []*rocks.Stream{r.write, r.pairs} {
-		if it != nil {
-			err = errors.Join(err, it.Close())
-		}
-	}
-	if r.def != nil {
-		err = errors.Join(err, r.def.Close())
-	}
-	if r.more != nil {
-		err = errors.Join(err, r.more.close())
-	}
-	return err
 }

@@ -86,7 +86,7 @@ func TestExpired(t *testing.T) {
 		want   bool
 	}{{0, at, false}, {999, at, true}, {1000, at, true}, {1001, at, false},
 		{1, mvcc.MaxTS, false}} {
-		if got := expired(c.expire, c.t); got != c.want {
+		if got := isExpired(c.expire, c.t); got != c.want {
 			t.Errorf("expire %d at %d: %t", c.expire, c.t, got)
 		}
 	}

@@ -1,0 +1,130 @@
+package scan
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/engine/base"
+	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/raftstate"
+)
+
+// Region has the records of the key-value database about one region. Raw is the region state as it
+// is stored: an edit changes these bytes and does not encode State again.
+type Region struct {
+	ID    uint64
+	State raftstate.RegionLocalState
+	Raw   []byte
+	Apply *raftstate.RaftApplyState // nil when the record is missing
+	// ApplyErr says why an existing apply state cannot be read; Apply is nil then.
+	ApplyErr error
+}
+
+// Live reports whether the region owns data on this store: it has a range and is not a tombstone.
+func (r Region) Live() bool {
+	return r.State.State != raftstate.Tombstone && r.State.Region.Initialized()
+}
+
+// Bounds returns the region's range as database keys; upper is exclusive. The range of the last
+// region ends at 'z'+1.
+func (r Region) Bounds() (lower, upper []byte) {
+	lower = append([]byte{'z'}, r.State.Region.StartKey...)
+	if len(r.State.Region.EndKey) == 0 {
+		return lower, []byte{'z' + 1}
+	}
+	return lower, append([]byte{'z'}, r.State.Region.EndKey...)
+}
+
+// loadRegions fills Regions, unless the store was opened with NoRegions.
+func (s *Store) loadRegions() error {
+	if s.o.NoRegions {
+		return nil
+	}
+	defer progress.Begin(s.FS, "reading the region records").End()
+	err := s.readRegions(func(r Region) error {
+		s.Regions = append(s.Regions, r)
+		return nil
+	})
+	s.Regions = slices.Clip(s.Regions)
+	if err == nil {
+		err = s.addStrays()
+	}
+	return err
+}
+
+// ReadRegions fills Regions anew, also if the store was opened with NoRegions.
+func (s *Store) ReadRegions() error {
+	s.o.NoRegions, s.Regions = false, nil
+	return s.loadRegions()
+}
+
+// EachRegion calls fn for all regions, by id. If the store was opened with NoRegions, each call
+// reads the regions again, because there can be too many for the memory.
+func (s *Store) EachRegion(fn func(Region) error) error {
+	if s.o.NoRegions {
+		return s.readRegions(fn)
+	}
+	for _, r := range s.Regions {
+		if err := fn(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRegions reads the region and apply states of the raft column family. It returns errors of fn
+// unchanged.
+func (s *Store) readRegions(fn func(Region) error) error {
+	lower, upper := raftstate.RegionStateRange()
+	v, err := s.DB.CF(CFRaft).NewStream(lower, upper, nil)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	applies, err := s.DB.CF(CFRaft).NewStream(raftstate.ApplyStateKey(0), lower, nil)
+	if err != nil {
+		return err
+	}
+	defer applies.Close()
+	for ok := v.First(); ok; ok = v.Next() {
+		kind, id, _, ok := raftstate.ParseLocalKey(v.User())
+		if !ok || kind != raftstate.KeyRegionState {
+			continue
+		}
+		r := Region{ID: id}
+		if r.State, err = raftstate.ParseRegionLocalState(v.Value()); err != nil ||
+			s.o.SkipDamage && r.State.Region.ID != id {
+			err = UndecodableState(v.User(), v.Value())
+			if err = s.handleBadRegionState(id, err); err != nil {
+				return err
+			}
+			continue
+		}
+		r.Raw = r.State.Raw // the same bytes: there can be very many regions
+		r.Apply, r.ApplyErr = s.readApplyState(applies, id)
+		if r.ApplyErr != nil && !base.Unreadable(r.ApplyErr) {
+			return r.ApplyErr
+		}
+		if err := fn(r); err != nil {
+			return err
+		}
+	}
+	return v.Err()
+}
+
+// readApplyState reads the apply state of a region; nil if there is none.
+func (s *Store) readApplyState(in *rocks.Stream, region uint64) (*raftstate.RaftApplyState, error) {
+	key := raftstate.ApplyStateKey(region)
+	if !in.Jump(key) || !bytes.Equal(in.User(), key) {
+		return nil, cmp.Or(in.Err(), s.DB.CF(CFRaft).GapAt(key))
+	}
+	a, err := raftstate.ParseRaftApplyState(in.Value())
+	if err != nil {
+		return nil, &base.Error{Class: base.ErrCorrupt, Op: "read apply state",
+			Path: s.Layout.KVDir,
+			CF:   CFRaft, Region: region, Err: err}
+	}
+	return &a, nil
+}
