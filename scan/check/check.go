@@ -41,7 +41,7 @@ type CheckOptions struct {
 	Threads int // 0: one for each core
 	Meter   *scan.Meter
 
-	apart bool // for tests: read the tables first and then the keys, in two passes
+	twoPasses bool // for tests: read the SSTs first and then the keys, in two passes
 }
 
 // CheckCounts counts what was checked.
@@ -55,7 +55,7 @@ type CheckCounts struct {
 	Writes     uint64 `json:"write_records"`
 	Values     uint64 `json:"values"` // rows of the default column family, raw pairs included
 	Locks      uint64 `json:"locks"`
-	// Snapshots and ImportFiles count all snapshots in snap/ and all tables in import/, needed or
+	// Snapshots and ImportFiles count all snapshots in snap/ and all SSTs in import/, needed or
 	// not.
 	Snapshots   int `json:"snapshots"`
 	ImportFiles int `json:"import_files"`
@@ -86,12 +86,19 @@ type CheckResult struct {
 	// Address is that of last_tikv.toml, by which PD knows the store; "": unknown.
 	Address string `json:"-"`
 
-	regions     []scan.Region      // for CheckTogether
-	regionsRead bool               // all of them
-	survivors   []uint64           // for CheckTogether, see checker.survivors
-	tiflash     []uint64           // for CheckTogether, see KnowTiFlash
-	splitting   []raftstate.Region // for CheckTogether: regions with an unapplied split
-	readOnce    int                // number of tables that join has checked completely
+	// The next fields are the input of CheckTogether. regions are the region states of the store,
+	// and regionsRead tells that all of them and the identity were read.
+	regions     []scan.Region
+	regionsRead bool
+	// survivors are the stores that were left at the last recovery. checkRegions sets them if
+	// CheckOptions.Joined is set.
+	survivors []uint64
+	// tiflash are the stores that PD knows as TiFlash. KnowTiFlash sets them.
+	tiflash []uint64
+	// splitting are the regions in whose logs checkRaft has found an unapplied split.
+	splitting []raftstate.Region
+	// readOnce is the number of SSTs that runFirstPass has checked completely.
+	readOnce int
 }
 
 // Worst returns the severity of the worst problem; problem.Info if there is none.
@@ -129,15 +136,15 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	}
 	c := &checker{o: o, res: &CheckResult{Dir: dir, Quick: o.Quick, More: map[string]uint64{},
 		Problems: []problem.Problem{}, NotChecked: []string{}},
-		alike: map[string]int{}, paths: map[string]*problem.DamagedFile{},
-		places:   map[string]bool{},
-		badApply: map[uint64]bool{}, formats: map[release.Format]release.Found{}}
+		countByName: map[string]int{}, damagedFiles: map[string]*problem.DamagedFile{},
+		damagedPlaces: map[string]bool{},
+		badApply:      map[uint64]bool{}, formats: map[release.Format]release.Found{}}
 	o.Open.Search, c.o.Open.Search = true, true
 	l, err := scan.Discover(fs, dir, o.Open)
 	if errors.Is(err, base.ErrCorrupt) { // perhaps only the raft data are missing
 		o.Open.NoRaft, o.Open.Overrides.NoRaft = true, true
 		if found, worse := engine.Discover(fs, dir, o.Open.Places()); worse == nil {
-			c.fail("raft store", err)
+			c.reportError("raft store", err)
 			l, err, c.o = found, nil, o
 		}
 	}
@@ -147,9 +154,9 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		if !errors.Is(err, base.ErrCorrupt) {
 			return nil, err
 		}
-		c.fail("data directory", err)
-		c.skip("everything: the store cannot be opened")
-		return c.done(), nil
+		c.reportError("data directory", err)
+		c.noteUnchecked("everything: the store cannot be opened")
+		return c.finish(), nil
 	}
 	c.res.Tablets = l.Tablets
 	if l.Config != nil {
@@ -162,18 +169,19 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 	if o.For != nil {
 		c.res.Release = o.For.Release.String()
 	}
-	steps := []func(context.Context) error{c.marks, c.files, c.blobFiles, c.identity, c.regions,
-		c.tiflash, c.raft, c.filesToIngest, c.records, c.unlisted}
+	steps := []func(context.Context) error{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles,
+		c.checkIdentity, c.checkRegions,
+		c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords, c.checkUnlistedSSTs}
 	if o.For != nil {
-		steps = append(steps, c.release)
+		steps = append(steps, c.checkRelease)
 	}
 	if o.Checksums {
-		steps = []func(context.Context) error{c.marks, c.checksums}
+		steps = []func(context.Context) error{c.checkMarkFiles, c.verifyChecksums}
 	} else if c.res.Running {
-		c.skip("files, rows and raft logs: TiKV runs")
-		steps = []func(context.Context) error{c.identity, c.regions}
+		c.noteUnchecked("files, rows and raft logs: TiKV runs")
+		steps = []func(context.Context) error{c.checkIdentity, c.checkRegions}
 	} else {
-		steps = append(steps, c.owner)
+		steps = append(steps, c.checkFileOwner)
 	}
 	for _, step := range steps {
 		if err := base.Interrupted(ctx); err != nil {
@@ -187,38 +195,54 @@ func Check(ctx context.Context, fs base.FS, dir string, o CheckOptions) (*CheckR
 		return nil, err // a step has taken the refusal for damage, or for nothing
 	}
 	c.keepPass()
-	return c.done(), nil
+	return c.finish(), nil
 }
 
-// checker is the state of one Check. The fields below mu are shared by goroutines.
+// checker is the state of one Check, whose steps run one after the other. Records and Sums use a
+// checker, too. The fields below mu are shared by goroutines.
 type checker struct {
 	o CheckOptions
 	s *scan.Store // parts that do not open are nil
 
-	ident           bool      // the identity is known
-	titan           sync.Once // see noTitan
-	regionsRead     bool      // every region state was read and decoded
-	formats         map[release.Format]release.Found
-	badApply        map[uint64]bool // regions whose apply state exists and does not decode
-	applyStates     []uint64        // regions with an apply state
-	snapStates      []uint64        // regions with the raft state of a snapshot
+	// identKnown is set by checkIdentity if the ids of the store and the cluster are valid.
+	identKnown bool
+	// titanReported lets reportTitanError report only the first error.
+	titanReported sync.Once
+	// regionsRead is set by checkRegions if every region state was read and decoded.
+	regionsRead bool
+	// formats has the formats in the store that not every release of TiKV reads. noteFormat fills
+	// it for checkRelease.
+	formats     map[release.Format]release.Found
+	badApply    map[uint64]bool // regions whose apply state exists and does not decode
+	applyStates []uint64        // regions with an apply state
+	snapStates  []uint64        // regions with the raft state of a snapshot
+	// checkRaft sets these fields for checkImports. ingests are those of the unapplied entries.
+	// unappliedUnread tells that there may be more, because not all entries were read.
 	ingests         []unappliedIngest
-	unappliedUnread bool // not all unapplied entries were read
+	unappliedUnread bool
 
-	survey    bool // see Records
-	badBlobs  map[uint64]bool
-	passed    scan.Pass // a survey does not read its clean replicas again
-	summing   *summing  // nil: the shards add up nothing
-	firstPass *mvccPass // MVCC checks that were made while the tables were read; nil: none
+	// survey is set by newSurveyChecker: the checker gathers facts for its caller, such as a
+	// repair, and does not run Check.
+	survey bool
+	// badBlobs has the numbers of the blob files that the caller of Records knows to be damaged.
+	badBlobs map[uint64]bool
+	// passed is the result of an earlier Check. Records sets it, and skips its clean replicas.
+	passed scan.Pass
+	// summing is set by enableSums; nil: the shards compute no sums of replicas.
+	summing *summing
+	// firstPass is set by runFirstPass; nil if that pass did not run.
+	firstPass *mvccPass
 
-	mu     sync.Mutex
-	res    *CheckResult
-	alike  map[string]int
-	paths  map[string]*problem.DamagedFile // damaged files, by path
-	places map[string]bool                 // damage inside other files, see placeOf
-	// bare has the keys of the default column family that are not transactional
-	bare problem.StrayKeys
-	// damagedRanges has the key ranges of the damaged tables of the data column families
+	mu  sync.Mutex
+	res *CheckResult
+	// countByName counts the problems of each name, including those beyond maxAlike.
+	countByName  map[string]int
+	damagedFiles map[string]*problem.DamagedFile // damaged files, by path
+	// damagedPlaces has the reported damage inside other files, by the result of placeOf.
+	damagedPlaces map[string]bool
+	// strayRawKeys has the keys of the default column family that are not transactional
+	strayRawKeys problem.StrayKeys
+	// damagedRanges has the key ranges of the damaged SSTs of the data column families
 	damagedRanges []scan.Span
 	// For keepPass: the SSTs without a fault, the shards that have read all their rows, and whether
 	// a blob file or one of its values cannot be read.
@@ -227,13 +251,14 @@ type checker struct {
 	badBlob  atomic.Bool
 }
 
-func (c *checker) store() uint64 { return c.s.Ident.StoreID }
+func (c *checker) storeID() uint64 { return c.s.Ident.StoreID }
 
-func (c *checker) done() *CheckResult {
+// finish completes and sorts the result, and returns it.
+func (c *checker) finish() *CheckResult {
 	r := c.res
 	if c.s != nil {
 		r.ClusterID, r.StoreID = c.s.Ident.ClusterID, c.s.Ident.StoreID
-		r.regions, r.regionsRead = c.s.Regions, c.regionsRead && c.ident
+		r.regions, r.regionsRead = c.s.Regions, c.regionsRead && c.identKnown
 	}
 	problem.Sort(r.Problems)
 	slices.SortFunc(r.NotChecked, cmp.Compare)
@@ -250,28 +275,28 @@ func (c *checker) add(p problem.Problem) {
 }
 
 func (c *checker) addLocked(p problem.Problem) {
-	if c.alike[p.Name()]++; c.alike[p.Name()] > maxAlike {
+	if c.countByName[p.Name()]++; c.countByName[p.Name()] > maxAlike {
 		c.res.More[p.Name()]++
 		return
 	}
 	c.res.Problems = append(c.res.Problems, p)
 }
 
-// skip adds a line to NotChecked.
-func (c *checker) skip(notChecked string) {
+// noteUnchecked adds a line to NotChecked.
+func (c *checker) noteUnchecked(notChecked string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.res.NotChecked = append(c.res.NotChecked, notChecked)
 }
 
-// known reports whether the damage that caused an error was already reported. Every check that
+// isReported reports whether the damage that caused an error was already reported. Every check that
 // reads a damaged file meets the same damage.
-func (c *checker) known(err error) bool {
+func (c *checker) isReported(err error) bool {
 	var e *base.Error
 	for x := err; errors.As(x, &e); x = e.Err {
 		c.mu.Lock()
-		_, file := c.paths[e.Path]
-		place := c.places[placeOf(e)]
+		_, file := c.damagedFiles[e.Path]
+		place := c.damagedPlaces[placeOf(e)]
 		c.mu.Unlock()
 		if file || place {
 			return true
@@ -283,7 +308,7 @@ func (c *checker) known(err error) bool {
 	return false
 }
 
-// placeOf names the damaged place. Without an offset, the path may be that of a whole database:
+// placeOf names the damaged place. Without an offset, the path may be that of an entire database:
 // then the record is the place.
 func placeOf(e *base.Error) string {
 	if e.Offset > 0 {
@@ -292,57 +317,58 @@ func placeOf(e *base.Error) string {
 	return fmt.Sprintf("%s %s %d %X", e.Path, e.CF, e.Region, e.Key)
 }
 
-// fail reports an error as a problem of a part of the store. If the damage that caused the error
-// was already reported, fail only notes that the part was not checked.
-func (c *checker) fail(part string, err error) {
-	if c.known(err) {
-		c.skip(part + ": a file that it needs is damaged")
+// reportError reports an error as a problem of a part of the store. If the damage that caused the
+// error was already reported, it only notes that the part was not checked.
+func (c *checker) reportError(part string, err error) {
+	if c.isReported(err) {
+		c.noteUnchecked(part + ": a file that it needs is damaged")
 		return
 	}
 	p := &problem.UnreadablePart{Part: part, Reason: err.Error(),
 		Hint: problem.Step(base.Advice(err))}
 	if c.s != nil {
-		p.Store = c.store()
+		p.Store = c.storeID()
 	}
 	var e *base.Error
 	if errors.As(err, &e) {
 		p.Path = e.Path
 		c.mu.Lock()
-		c.places[placeOf(e)] = true
+		c.damagedPlaces[placeOf(e)] = true
 		c.mu.Unlock()
 	}
 	c.add(p)
 }
 
-// noTitan reports once that Titan cannot be read.
-func (c *checker) noTitan(err error) {
-	c.titan.Do(func() { c.fail(scan.PartTitan, err) })
+// reportTitanError reports once that Titan cannot be read.
+func (c *checker) reportTitanError(err error) {
+	c.titanReported.Do(func() { c.reportError(scan.PartTitan, err) })
 }
 
-// damaged reports a damaged file, with the error that shows the damage. It reports each file once.
-func (c *checker) damaged(p *problem.DamagedFile, err error) {
+// reportFileError reports a damaged file, with the error that shows the damage. It reports each
+// file once.
+func (c *checker) reportFileError(p *problem.DamagedFile, err error) {
 	p.Reason = base.Reason(err)
 	if errors.Is(err, base.ErrIO) {
 		p.Hint = problem.Step(base.Advice(err))
 	}
-	c.damagedOnce(p)
+	c.reportDamagedFile(p)
 }
 
-// damagedOnce reports a damaged file, unless it is already reported.
-func (c *checker) damagedOnce(p *problem.DamagedFile) {
+// reportDamagedFile reports a damaged file, unless it is already reported.
+func (c *checker) reportDamagedFile(p *problem.DamagedFile) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.paths[p.Path] == nil {
-		c.paths[p.Path] = p
+	if c.damagedFiles[p.Path] == nil {
+		c.damagedFiles[p.Path] = p
 		c.addLocked(p)
 	}
 }
 
-// tiflash ends the check if the regions show that the directory belongs to TiFlash.
-func (c *checker) tiflash(context.Context) error { return c.s.RefuseTiFlash() }
+// refuseTiFlash ends the check if the regions show that the directory belongs to TiFlash.
+func (c *checker) refuseTiFlash(context.Context) error { return c.s.RefuseTiFlash() }
 
-// owner checks that TiKV can open the files.
-func (c *checker) owner(context.Context) error {
+// checkFileOwner checks that TiKV can open the files.
+func (c *checker) checkFileOwner(context.Context) error {
 	if p := c.s.FileOwner(); p != nil {
 		p.Start = true
 		c.add(p)
@@ -350,30 +376,30 @@ func (c *checker) owner(context.Context) error {
 	return nil
 }
 
-// marks checks the files beside the databases: TiKV's panic mark or our fence, and the file
-// dictionary of encryption at rest.
-func (c *checker) marks(context.Context) error {
+// checkMarkFiles checks the files beside the databases: TiKV's panic mark or our fence, and the
+// file dictionary of encryption at rest.
+func (c *checker) checkMarkFiles(context.Context) error {
 	s := c.s
 	f, err := engine.ReadFence(s.FS, s.Layout.Dir)
 	switch {
 	case err != nil:
-		c.fail(engine.PanicMark, err)
+		c.reportError(engine.PanicMark, err)
 	case f != nil && f.Ours:
-		c.add(&problem.Fenced{Store: c.store(), PlanID: f.PlanID})
+		c.add(&problem.Fenced{Store: c.storeID(), PlanID: f.PlanID})
 	case f != nil:
-		c.add(&problem.PanicMark{Store: c.store(),
+		c.add(&problem.PanicMark{Store: c.storeID(),
 			Path: s.FS.PathJoin(s.Layout.Dir, engine.PanicMark),
 			Text: string(f.Raw)})
 	}
 	if from := s.Layout.KeysFrom; from != "" {
-		c.add(&problem.MovedKeys{Store: c.store(), Dir: s.Layout.Dir, From: from,
+		c.add(&problem.MovedKeys{Store: c.storeID(), Dir: s.Layout.Dir, From: from,
 			Start: c.o.For != nil})
 	}
 	d, err := crypt.Load(s.FS, s.Layout.Dir)
 	switch {
 	case s.Layout.BadKeys != nil: // reported with the damage
 	case err != nil:
-		c.fail("file dictionary of encryption", err)
+		c.reportError("file dictionary of encryption", err)
 	case d != nil && !s.Layout.Encrypted:
 		c.add(&problem.EncryptionLeftover{Path: d.Path, Entries: d.Len(), Torn: d.Torn})
 	}

@@ -17,16 +17,16 @@ import (
 // Verified counts what a check of the checksums has read. It does not include WALs and MANIFESTs:
 // their checksums were verified when the store was opened.
 type Verified struct {
-	Files   int     `json:"files"` // tables and blob files
+	Files   int     `json:"files"` // SSTs and blob files
 	Bytes   int64   `json:"bytes"` // that were read; reading a file ends at its first damage
 	Seconds float64 `json:"seconds"`
 }
 
-// checksums verifies all checksums in parallel, with large sequential reads. It covers every block
-// of every table (data, index, filter, properties, range tombstones, metaindex), every record of
-// every blob file, and every block of entries of raft-engine. Reading a file ends at its first
+// verifyChecksums verifies all checksums in parallel, with large sequential reads. It covers every
+// block of every SST (data, index, filter, properties, range tombstones, metaindex), every record
+// of every blob file, and every block of entries of raft-engine. Reading a file ends at its first
 // damage.
-func (c *checker) checksums(ctx context.Context) error {
+func (c *checker) verifyChecksums(ctx context.Context) error {
 	began := time.Now()
 	var read atomic.Int64
 	step := func(n int) error {
@@ -45,7 +45,7 @@ func (c *checker) checksums(ctx context.Context) error {
 			cf := db.CF(name)
 			for _, f := range cf.Files() {
 				tasks = append(tasks, task{int64(f.Size), func() error {
-					return c.tableChecksums(cf, f, step)
+					return c.verifySST(cf, f, step)
 				}})
 			}
 		}
@@ -54,13 +54,14 @@ func (c *checker) checksums(ctx context.Context) error {
 	if t := c.s.Titan; t != nil {
 		for _, f := range t.Manifest().Sorted() {
 			tasks = append(tasks, task{int64(f.Size), func() error {
-				return c.blobChecksums(f.Number, step)
+				return c.verifyBlobFile(f.Number, step)
 			}})
 			c.res.Counts.BlobFiles++
 		}
 	}
 	if e, ok := c.s.Raft.(*raftlog.Engine); ok {
-		tasks = append(tasks, task{1 << 62, func() error { return c.entryChecksums(ctx, e) }})
+		// The huge size makes this task start first. It does not count for the progress.
+		tasks = append(tasks, task{1 << 62, func() error { return c.verifyRaftEngine(ctx, e) }})
 	}
 	for _, t := range tasks {
 		if t.size < 1<<62 {
@@ -80,12 +81,14 @@ func (c *checker) checksums(ctx context.Context) error {
 	}
 	v.Bytes, v.Seconds = read.Load(), time.Since(began).Seconds()
 	c.res.Counts.Bytes, c.res.Verified = v.Bytes, v
-	c.skip("regions, order and meaning of the records, decoding of raft log entries, snapshots " +
+	c.noteUnchecked("regions, order and meaning of the records, decoding of raft log entries, snapshots " +
 		"and uploaded tables: left out by a check of the checksums")
 	return nil
 }
 
-func (c *checker) tableChecksums(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
+// verifySST verifies the checksums of one SST, and reports damage as a problem. step gets the
+// numbers of bytes read. The only error is an interruption.
+func (c *checker) verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
 	r, done, err := cf.Table(f.FileMeta)
 	if err == nil {
 		err = errors.Join(r.VerifySteps(step), done())
@@ -93,32 +96,35 @@ func (c *checker) tableChecksums(cf *rocks.CF, f rocks.LevelFile, step func(n in
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
-	c.damaged(&problem.DamagedFile{Store: c.store(), Path: tablePath(c.s, cf, f),
+	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: sstPath(c.s, cf, f),
 		CF: cf.Meta.Name}, err)
 	return nil
 }
 
-func (c *checker) blobChecksums(number uint64, step func(n int) error) error {
+// verifyBlobFile is verifySST for a blob file of Titan.
+func (c *checker) verifyBlobFile(number uint64, step func(n int) error) error {
 	err := c.s.Titan.Walk(number, func(_, size int64, _, _ []byte) error { return step(int(size)) })
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
 	if errors.Is(err, base.ErrUnsupported) {
-		c.skip(c.s.Titan.Path(number) + ": " + base.Reason(err))
+		c.noteUnchecked(c.s.Titan.Path(number) + ": " + base.Reason(err))
 		return nil
 	}
-	c.damaged(&problem.DamagedFile{Store: c.store(), Path: c.s.Titan.Path(number)}, err)
+	c.reportFileError(&problem.DamagedFile{Store: c.storeID(), Path: c.s.Titan.Path(number)}, err)
 	return nil
 }
 
-func (c *checker) entryChecksums(ctx context.Context, e *raftlog.Engine) error {
+// verifyRaftEngine verifies all blocks of entries, and reports damage as problems. The only error
+// is an interruption.
+func (c *checker) verifyRaftEngine(ctx context.Context, e *raftlog.Engine) error {
 	err := e.VerifyBlocks(nil, func(_ uint64, err error) error {
-		c.raftDamage(err)
+		c.reportRaftDamage(err)
 		return base.Interrupted(ctx)
 	})
 	if err == nil || base.IsInterrupted(err) {
 		return err
 	}
-	c.fail("raft store", err)
+	c.reportError("raft store", err)
 	return nil
 }

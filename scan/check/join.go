@@ -15,51 +15,57 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// mvccPass has the MVCC checks that were made while the tables were read for the first time. If a
-// shard met something that it could not decide in this pass, only its parts are set, and they are
-// checked again.
+// This file has the first pass over the data column families. It joins two checks, so that an
+// intact store is read only once: that of each SST, and that of the MVCC records of each key. The
+// keys are divided into shards, which run in parallel and may share SSTs.
+
+// mvccPass is the result of runFirstPass, which sets all fields.
 type mvccPass struct {
+	// spans are the ranges with and without a live region, from spansOf.
 	spans  []checkSpan
 	absent []scan.Region // live regions that the spans leave out
 	mode   scan.RawMode
+	// shards hold their problems until commit is called. A shard that has failed keeps only its
+	// parts and retryReason.
 	shards []*shard
-	reads  *tableReads
+	// reads tells which SSTs were read completely, and which are suspect.
+	reads *sstReads
 }
 
-// join reads the tables of the data column families once for two checks. Each shard makes the MVCC
-// checks for its keys. At the same time it compares every decoded batch with the MANIFEST and the
-// table properties. join returns the tables of which all blocks were read and are good.
+// runFirstPass runs the shards, and sets c.firstPass. Each shard makes the MVCC checks for its
+// keys. It also compares every decoded batch with the MANIFEST and the SST properties. The result
+// has the numbers of the SSTs of which all blocks were read and are good.
 //
-// join reports no problems. If anything in a table or shard is unusual, the table and the keys are
-// checked again separately. So the reported problems do not depend on this pass.
-func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
+// runFirstPass reports no problems. Check reads a suspect SST, and the keys of a failed shard,
+// again separately. So the reported problems do not depend on this pass.
+func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err error) {
 	regions, ok := c.peekRegions()
 	if !ok {
 		return nil, nil
 	}
 	mode, err := c.s.RawMode()
 	if err != nil {
-		return nil, nil // a table is damaged; tables reports it later
+		return nil, nil // an SST is damaged; checkSSTs reports it later
 	}
 	j := &mvccPass{mode: mode}
 	regions = (&scan.Store{Regions: regions}).LiveRegions()
 	j.spans, j.absent = spansOf(regions)
 	if sums := c.s.Sums(); sums != nil {
-		c.sumUp(sums.Rule, regions)
+		c.enableSums(sums.Rule, regions)
 	}
-	reads := &tableReads{tables: map[uint64]*tableRead{}, filters: c.survey}
+	reads := &sstReads{ssts: map[uint64]*sstRead{}, checkFilters: c.survey}
 	for _, name := range []string{scan.CFWrite, scan.CFDefault, scan.CFLock} {
 		for _, f := range c.s.DB.CF(name).Files() {
-			if twin := reads.tables[f.Number]; twin != nil {
-				twin.odd = true
+			if twin := reads.ssts[f.Number]; twin != nil {
+				twin.suspect = true
 				continue
 			}
-			reads.tables[f.Number] = &tableRead{cf: name, f: f}
+			reads.ssts[f.Number] = &sstRead{cf: name, f: f}
 			reads.size += int64(f.Size)
 		}
 	}
 	c.o.Meter.Total.Add(reads.size)
-	j.shards = c.shards(c.withoutPassed(j.spans, regions), mode)
+	j.shards = c.splitIntoShards(c.withoutPassed(j.spans, regions), mode)
 	g, gctx := base.NewGroup(ctx)
 	g.SetLimit(c.s.Threads(c.o.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	for i, w := range j.shards {
@@ -70,7 +76,7 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 				return err
 			}
 			if err != nil {
-				j.shards[i] = &shard{c: c, s: c.s, parts: w.parts, again: err}
+				j.shards[i] = &shard{c: c, s: c.s, parts: w.parts, retryReason: err}
 			}
 			return nil
 		})
@@ -78,9 +84,9 @@ func (c *checker) join(ctx context.Context) (good map[uint64]bool, err error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	reads.progress(c.o.Meter, reads.size)
+	reads.reportProgress(c.o.Meter, reads.size)
 	c.firstPass, j.reads = j, reads
-	return reads.good(), nil
+	return reads.goodSSTs(), nil
 }
 
 // peekRegions reads the region states, to get their ranges. ok is false if any of them cannot be
@@ -111,63 +117,71 @@ func (c *checker) peekRegions() (out []scan.Region, ok bool) {
 	return out, v.Err() == nil
 }
 
-// good returns the tables in which all blocks are good.
-func (r *tableReads) good() map[uint64]bool {
+// goodSSTs returns the SSTs in which all blocks are good.
+func (r *sstReads) goodSSTs() map[uint64]bool {
 	out := map[uint64]bool{}
-	for n, t := range r.tables {
-		if t.whole && !t.odd {
+	for n, t := range r.ssts {
+		if t.complete && !t.suspect {
 			out[n] = true
 		}
 	}
 	return out
 }
 
-// tableReads has the tables that several shards read.
-type tableReads struct {
-	tables map[uint64]*tableRead
-	// filters: a table is only good if its filter admits all its keys.
-	filters bool
-	size    int64        // of all tables, bytes
-	done    atomic.Int64 // bytes that were read; blocks on borders of shards count twice
+// sstReads tracks which blocks of which SSTs the shards of the first pass have read.
+type sstReads struct {
+	// ssts is by file number. runFirstPass fills the map before the shards start.
+	ssts map[uint64]*sstRead
+	// checkFilters: an SST is only good if its filter admits all its keys.
+	checkFilters bool
+	size         int64        // of all SSTs, bytes
+	done         atomic.Int64 // bytes that were read; blocks on borders of shards count twice
 }
 
-// progress adds n bytes to the meter, but never more than the tables have.
-func (r *tableReads) progress(m *scan.Meter, n int64) {
+// reportProgress adds n bytes to the meter, but never more than the SSTs have.
+func (r *sstReads) reportProgress(m *scan.Meter, n int64) {
 	after := r.done.Add(n)
 	m.Done.Add(min(after, r.size) - min(after-n, r.size))
 }
 
-// tableRead is the state of one table. Blocks on the borders of shards are read twice.
-type tableRead struct {
+// sstRead is the state of one SST. Blocks on the borders of shards are read twice.
+type sstRead struct {
 	cf string
 	f  rocks.LevelFile
 
-	mu       sync.Mutex
-	odd      bool
-	blocks   int
-	seen     []bool // blocks
-	unread   int    // blocks that were not read
-	whole    bool   // all data blocks were read, and the other blocks are good
-	records  uint64
-	min, max mvcc.TS // bounds of the properties; bounded: they hold for every record
+	mu sync.Mutex
+	// suspect is set if a batch fails a check, or if two SSTs have this file number.
+	suspect bool
+	// blocks is the number of data blocks. open sets it.
+	blocks int
+	// seen marks the blocks that addBlock has counted, and unread is the number of the others.
+	seen   []bool
+	unread int
+	// complete is set after the last data block, if verifyMetadata succeeds.
+	complete bool
+	// records counts the records in the seen blocks.
+	records uint64
+	// min and max are the timestamps in the properties. If bounded is set, every record must lie
+	// between them. open sets all three.
+	min, max mvcc.TS
 	bounded  bool
 }
 
 // watch returns the callback that checks the batches that streams decode; nil if there are no
-// tables to check.
-func (r *tableReads) watch() rocks.Watch {
+// SSTs to check.
+func (r *sstReads) watch() rocks.Watch {
 	if r == nil {
 		return nil
 	}
 	return func(f *manifest.FileMeta, table *sst.Reader) func(int, bool, *sst.Batch) {
-		t := r.tables[f.Number]
+		t := r.ssts[f.Number]
 		if t == nil {
 			return nil
 		}
 		t.open(table)
 		var filter *sst.Filter
 		var err error
-		if r.filters {
+		if r.checkFilters {
 			filter, err = table.Filter()
 		}
 		block, n, odd := -1, 0, false
@@ -175,17 +189,18 @@ func (r *tableReads) watch() rocks.Watch {
 			if b != block {
 				block, n, odd = b, 0, false
 			}
-			odd = odd || err != nil || !t.fits(b, n == 0, end, batch) ||
+			odd = odd || err != nil || !t.isBatchGood(b, n == 0, end, batch) ||
 				filter != nil && filter.Denied(batch) != nil
 			n += batch.Len()
-			if (odd || end) && t.add(b, n, odd) {
-				t.whole = t.restGood(table) // this was the last block
+			if (odd || end) && t.addBlock(b, n, odd) {
+				t.complete = t.verifyMetadata(table) // this was the last block
 			}
 		}
 	}
 }
 
-func (t *tableRead) open(r *sst.Reader) {
+// open initialises the state when the first shard opens the SST. Later calls do nothing.
+func (t *sstRead) open(r *sst.Reader) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.blocks > 0 {
@@ -198,11 +213,11 @@ func (t *tableRead) open(r *sst.Reader) {
 	}
 }
 
-// add records that a block was read. It returns true once, after the last block.
-func (t *tableRead) add(block, n int, odd bool) (last bool) {
+// addBlock records that a block was read. It returns true once, after the last block.
+func (t *sstRead) addBlock(block, n int, odd bool) (last bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.odd = t.odd || odd; t.odd || t.unread == 0 || t.seen[block] {
+	if t.suspect = t.suspect || odd; t.suspect || t.unread == 0 || t.seen[block] {
 		return false
 	}
 	t.seen[block] = true
@@ -213,12 +228,13 @@ func (t *tableRead) add(block, n int, odd bool) (last bool) {
 	return t.unread == 0
 }
 
-// fits reports whether the records of a batch agree with the MANIFEST and the properties. start and
-// end mean that it is the first or the last batch of its block.
-func (t *tableRead) fits(block int, start, end bool, b *sst.Batch) bool {
+// isBatchGood reports whether the records of a batch agree with the MANIFEST and the properties.
+// start and end mean that it is the first or the last batch of its block.
+func (t *sstRead) isBatchGood(block int, start, end bool, b *sst.Batch) bool {
 	n := b.Len()
-	if n == 0 || block == 0 && start && keyBefore(b.Key(0), t.f.Smallest) || block == t.blocks-1 &&
-		end && keyBefore(t.f.Largest, b.Key(n-1)) {
+	if n == 0 || block == 0 && start && isKeyBefore(b.Key(0), t.f.Smallest) ||
+		block == t.blocks-1 &&
+			end && isKeyBefore(t.f.Largest, b.Key(n-1)) {
 		return false
 	}
 	for i := range n {
@@ -240,9 +256,9 @@ func (t *tableRead) fits(block int, start, end bool, b *sst.Batch) bool {
 	return true
 }
 
-// restGood reports whether all blocks other than data blocks are good and the number of records is
-// right.
-func (t *tableRead) restGood(r *sst.Reader) bool {
+// verifyMetadata reports whether all blocks other than data blocks are good and the number of
+// records is right.
+func (t *sstRead) verifyMetadata(r *sst.Reader) bool {
 	dels, err := r.RangeDels()
 	if err != nil || r.VerifyMetaChecksums() != nil {
 		return false
@@ -256,8 +272,8 @@ func (t *tableRead) restGood(r *sst.Reader) bool {
 	return want == 0 || want == t.records+uint64(len(dels))
 }
 
-// meets reports whether the shard has keys in one of the damaged ranges.
-func (w *shard) meets(bad []scan.Span) bool {
+// overlapsAny reports whether the shard has keys in one of the damaged ranges.
+func (w *shard) overlapsAny(bad []scan.Span) bool {
 	for _, p := range w.parts {
 		for _, b := range bad {
 			if bytes.Compare(b.Lower, p.Upper) < 0 && bytes.Compare(b.Upper, p.Lower) > 0 {

@@ -5,18 +5,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// besideLock reports a lock of the current key whose transaction has committed this write record.
-// TiKV deletes a lock in the batch that commits it, so a late request has written this one again.
-func (w *shard) besideLock(p mvcc.Peeked, commit mvcc.TS) {
-	for _, l := range w.held {
+// reportStaleLocks reports the locks of the current key whose transaction has already committed the
+// write record p. TiKV deletes a lock in the batch that commits it, so a late request has written
+// such a lock again.
+func (w *shard) reportStaleLocks(p mvcc.Peeked, commit mvcc.TS) {
+	for _, l := range w.keyLocks {
 		if l.StartTS != p.StartTS || p.Type == mvcc.WriteRollback {
 			continue
 		}
-		w.add(&problem.StaleLock{Store: w.c.store(), Key: w.user(), StartTS: l.StartTS,
+		w.add(&problem.StaleLock{Store: w.c.storeID(), Key: w.userKeyHex(), StartTS: l.StartTS,
 			CommitTS: commit, Pessimistic: l.Pessimistic()})
-		if !l.Pessimistic() && w.at.live {
+		if !l.Pessimistic() && w.part.live {
 			w.staleLocks = true
-			w.doubt(w.key)
+			w.noteDoubt(w.key)
 		}
 	}
 }

@@ -30,26 +30,26 @@ func (c *checker) open(fs base.FS, l *engine.Layout) error {
 	c.s, c.res.Running = s, !s.AsOf.IsZero()
 	for _, f := range failed {
 		if f.Part == scan.PartTitan {
-			c.noTitan(f.Err)
+			c.reportTitanError(f.Err)
 		} else {
-			c.fail(f.Part, f.Err)
+			c.reportError(f.Part, f.Err)
 		}
-		c.skip(f.Without)
+		c.noteUnchecked(f.Without)
 	}
 	if c.o.Open.NoRaft && (c.o.Checksums || !c.res.Running) {
-		c.skip("the raft store: left out")
+		c.noteUnchecked("the raft store: left out")
 	}
-	c.damage()
+	c.reportOpenDamage()
 	return nil
 }
 
-// damage reports the damage that was found while the store was opened, and files on which
+// reportOpenDamage reports the damage that was found while the store was opened, and files on which
 // raft-engine would panic.
-func (c *checker) damage() {
+func (c *checker) reportOpenDamage() {
 	c.res.Dropped = c.s.DroppedTails()
 	for _, p := range c.s.Damage() {
 		if f, ok := p.(*problem.DamagedFile); ok {
-			c.damagedOnce(f)
+			c.reportDamagedFile(f)
 		} else {
 			c.add(p)
 		}
@@ -57,7 +57,7 @@ func (c *checker) damage() {
 	for _, db := range c.s.Databases() {
 		for _, l := range db.Log.Logs {
 			if r := l.Repeat; r != nil {
-				c.add(&problem.RepeatedSequence{Store: c.store(), Path: l.Path, Offset: r.Offset,
+				c.add(&problem.RepeatedSequence{Store: c.storeID(), Path: l.Path, Offset: r.Offset,
 					Sequence: r.Sequence, After: r.After})
 			}
 		}
@@ -66,33 +66,33 @@ func (c *checker) damage() {
 		return
 	}
 	for _, path := range c.s.RaftReport.Odd {
-		c.fail("raft store", &base.Error{Class: base.ErrUnsupported, Op: "list", Path: path,
+		c.reportError("raft store", &base.Error{Class: base.ErrUnsupported, Op: "list", Path: path,
 			Reason: "the name of this file is not UTF-8: TiKV panics when it lists the directory",
 			Advice: advice.Words("rename or move the file")})
 	}
 }
 
-// identity reads the cluster id and the store id.
-func (c *checker) identity(context.Context) error {
+// checkIdentity reads the cluster id and the store id.
+func (c *checker) checkIdentity(context.Context) error {
 	s := c.s
 	if s.DB == nil {
 		return nil
 	}
 	v, _, ok, err := s.DB.CF(scan.CFDefault).Get(raftstate.StoreIdentKey())
 	if err != nil {
-		c.fail("store identity", err)
-		c.skip("start rules: the store's identity cannot be read")
+		c.reportError("store identity", err)
+		c.noteUnchecked("start rules: the store's identity cannot be read")
 		return nil
 	}
 	if !ok {
 		c.add(&problem.StoreIdentity{Reason: "there is no store identity: the store was never " +
 			"bootstrapped, or the record is lost"})
-		c.skip("start rules: the store has no identity")
+		c.noteUnchecked("start rules: the store has no identity")
 		return nil
 	}
 	if s.Ident, err = raftstate.ParseStoreIdent(v); err != nil {
 		c.add(&problem.StoreIdentity{Reason: err.Error()})
-		c.skip("start rules: the store's identity does not decode")
+		c.noteUnchecked("start rules: the store's identity does not decode")
 		return nil
 	}
 	if s.Ident.ClusterID == 0 || s.Ident.StoreID == 0 {
@@ -101,7 +101,7 @@ func (c *checker) identity(context.Context) error {
 			s.Ident.StoreID)})
 		return nil
 	}
-	c.ident = true
+	c.identKnown = true
 	return nil
 }
 
@@ -111,10 +111,10 @@ func (c *checker) loadRegions() bool {
 	s := c.s
 	stray := &problem.StrayKeys{CF: scan.CFRaft}
 	applies := map[uint64]*raftstate.RaftApplyState{}
-	whole := true
+	complete := true
 	v, err := s.DB.CF(scan.CFRaft).NewStream(nil, nil, nil)
 	if err != nil {
-		c.fail("column family raft", err)
+		c.reportError("column family raft", err)
 		return false
 	}
 	defer v.Close()
@@ -147,12 +147,12 @@ func (c *checker) loadRegions() bool {
 				// TiKV 4.0 wrote the raft state of a region that tikv-ctl recreated into the wrong
 				// database.
 			default:
-				count(stray, key)
+				countStrayKey(stray, key)
 			}
 		}
 		if err != nil {
-			whole = whole && kind != raftstate.KeyRegionState
-			c.add(&problem.BadRecord{Store: c.store(), CF: scan.CFRaft, Key: text.Hex(key),
+			complete = complete && kind != raftstate.KeyRegionState
+			c.add(&problem.BadRecord{Store: c.storeID(), CF: scan.CFRaft, Key: text.Hex(key),
 				Reason: err.Error(), Dir: c.res.Dir})
 			if kind == raftstate.KeyApplyState {
 				applies[id] = nil // it exists, but does not decode
@@ -160,7 +160,7 @@ func (c *checker) loadRegions() bool {
 		}
 	}
 	if err := v.Err(); err != nil {
-		c.fail("column family raft", err)
+		c.reportError("column family raft", err)
 		return false
 	}
 	for i := range s.Regions {
@@ -169,20 +169,20 @@ func (c *checker) loadRegions() bool {
 			c.badApply[s.Regions[i].ID] = a == nil
 		}
 	}
-	c.stray(stray)
-	return whole
+	c.reportStrayKeys(stray)
+	return complete
 }
 
-// count counts a key that should not exist, and remembers the first one.
-func count(p *problem.StrayKeys, key []byte) {
+// countStrayKey counts a key that should not exist, and remembers the first one.
+func countStrayKey(p *problem.StrayKeys, key []byte) {
 	if p.Records++; p.Records == 1 {
 		p.First = text.Hex(key)
 	}
 }
 
-func (c *checker) stray(p *problem.StrayKeys) {
+func (c *checker) reportStrayKeys(p *problem.StrayKeys) {
 	if p.Records > 0 {
-		p.Store, p.Dir = c.store(), c.res.Dir
+		p.Store, p.Dir = c.storeID(), c.res.Dir
 		c.add(p)
 	}
 }

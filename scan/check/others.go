@@ -13,9 +13,10 @@ import (
 // stores may share the key space although no region names two of them. The functions of this file
 // tell such a store from the only store of a cluster.
 
-// survivors returns the stores that were left at the last recovery from lost stores, as the backup
-// of that repair has them. It returns nil if there is no such backup, or if it cannot be read.
-func (c *checker) survivors() (ids []uint64) {
+// readSurvivors returns the stores that were left at the last recovery from lost stores, as the
+// backup of that repair has them. It returns nil if there is no such backup, or if it cannot be
+// read.
+func (c *checker) readSurvivors() (ids []uint64) {
 	all, _ := edit.List(c.s.FS, c.s.Layout.Dir)
 	for _, tx := range slices.Backward(all) {
 		if tx.J.State != edit.Published && tx.J.State != edit.Done {
@@ -46,7 +47,7 @@ func (c *checker) survivors() (ids []uint64) {
 // Without a backup of recover, the epochs decide: in a cluster that has always had one store, no
 // region has changed its peers.
 func (c *checker) mayHaveOthers() bool {
-	if ids := c.survivors(); ids != nil {
+	if ids := c.readSurvivors(); ids != nil {
 		return len(ids) > 1
 	}
 	return slices.ContainsFunc(c.s.Regions, func(r scan.Region) bool {
@@ -54,9 +55,9 @@ func (c *checker) mayHaveOthers() bool {
 	})
 }
 
-// lostState reports whether a region has an apply state and no region state. Its range is unknown,
-// so it may have been in any gap.
-func (c *checker) lostState() bool {
+// hasLostRegionState reports whether a region has an apply state and no region state. Its range is
+// unknown, so it may have been in any gap.
+func (c *checker) hasLostRegionState() bool {
 	known := map[uint64]bool{}
 	for _, r := range c.s.Regions {
 		known[r.ID] = true
@@ -69,7 +70,7 @@ func (c *checker) lastReplicas() (out []raftstate.Region) {
 	for _, r := range c.s.Regions {
 		s := r.State
 		if s.State == raftstate.Tombstone && s.MergeState == nil && len(s.Region.Peers) == 1 &&
-			s.Region.Peers[0].StoreID == c.store() && !bytes.Equal(s.Region.StartKey,
+			s.Region.Peers[0].StoreID == c.storeID() && !bytes.Equal(s.Region.StartKey,
 			s.Region.EndKey) {
 			out = append(out, s.Region)
 		}

@@ -7,6 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// After Check, the command check opens a store again, to compare replicas and to rehearse a repair.
+// This file hands the result of the first read to the second as a scan.Pass. A "clean" replica, in
+// which Check has found no doubtful row, is then not read again.
+
 // keepPass tells later readers of the store which SSTs and replicas Check has read. It tells them
 // nothing if a blob file is damaged, because any row may point into that file.
 func (c *checker) keepPass() {
@@ -53,7 +57,7 @@ func (c *checker) noteGoodSST(number uint64) {
 // withoutPassed returns the spans of some live regions, without those that an earlier pass has
 // found clean. spans are those of spansOf.
 func (c *checker) withoutPassed(spans []checkSpan, live []scan.Region) []checkSpan {
-	left, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.isPassed))
+	left, _ := spansOf(slices.DeleteFunc(slices.Clone(live), c.wasFoundClean))
 	left = slices.DeleteFunc(left, func(s checkSpan) bool { return !s.live })
 	for _, s := range spans {
 		if !s.live {
@@ -63,4 +67,5 @@ func (c *checker) withoutPassed(spans []checkSpan, live []scan.Region) []checkSp
 	return left
 }
 
-func (c *checker) isPassed(r scan.Region) bool { return c.passed.Replicas[r.ID].Clean }
+// wasFoundClean tells whether an earlier Check has read all rows of a replica, and doubts none.
+func (c *checker) wasFoundClean(r scan.Region) bool { return c.passed.Replicas[r.ID].Clean }

@@ -20,6 +20,7 @@ type PDResult struct {
 	Starts    bool              `json:"starts"`
 	Problems  []problem.Problem `json:"-"`
 
+	// known is the data of the member, as OfPD got it; nil if there is none.
 	known *pd.Knowledge
 }
 
@@ -76,7 +77,8 @@ func (t *Together) WithPD(members []*PDResult, stores []*CheckResult) {
 		} else {
 			t.Problems = append(t.Problems,
 				restart.IDProblems(&e.Summary, maxID(stores, first.ClusterID))...)
-			t.Problems = slices.Concat(t.Problems, garbage(e, own[0], stores), orphans(e, stores),
+			t.Problems = slices.Concat(t.Problems, stalledGCProblems(e, own[0], stores),
+				findOrphans(e, stores),
 				findNewStores(e, stores))
 		}
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// plain checks rows that have neither a default row nor a lock. In many stores these are almost all
-// rows. Their write records need no other column family, so plain checks whole batches without
-// moving a cursor for each record.
+// checkPlainRows is the fast path of the MVCC checks. It handles "plain" rows, which have neither a
+// lock nor a value in the default column family. In many stores these are almost all rows. It
+// checks their write records in batches, without moving a cursor for each record.
 //
-// plain returns at the first row of another kind. If a record needs a closer look, plain passes the
-// rest of its row to rest and returns.
+// It returns at the first row of another kind. If a record needs the full check, it lets
+// checkRestOfKey finish that row, and returns.
 //
-// The limit is right because no encoded user key is a proper prefix of another one. So a write
-// record below the next default row and the next lock belongs to an earlier user key.
-func (w *shard) plain(ctx context.Context) error {
-	limit := w.at.Upper
+// All write records below the next default row and the next lock belong to earlier user keys,
+// because no encoded user key is a proper prefix of another one.
+func (w *shard) checkPlainRows(ctx context.Context) error {
+	limit := w.part.Upper
 	if w.defaults.Valid() {
 		prefix, _, ok := mvcc.SplitKey(w.defaults.User())
 		if !ok {
@@ -35,20 +35,20 @@ func (w *shard) plain(ctx context.Context) error {
 		b, from, to := w.writes.Stretch(limit)
 		n, got := 0, plainRecord
 		if b == nil {
-			if got = w.plainRecord(w.writes.User(), w.writes.Seq()<<8|uint64(w.writes.Kind()),
+			if got = w.checkPlainRecord(w.writes.User(), w.writes.Seq()<<8|uint64(w.writes.Kind()),
 				w.writes.Value()); got == plainRecord {
 				n = 1
 			}
 		} else {
 			for n = 0; from+n < to; n++ {
-				if got = w.plainRecord(b.User(from+n), b.Trailer(from+n),
+				if got = w.checkPlainRecord(b.User(from+n), b.Trailer(from+n),
 					b.Value(from+n)); got != plainRecord {
 					break
 				}
 			}
 		}
 		if n > 0 {
-			if err := w.step(ctx, n, w.writes.User()); err != nil {
+			if err := w.countRecords(ctx, n, w.writes.User()); err != nil {
 				return err
 			}
 			if b == nil {
@@ -61,25 +61,26 @@ func (w *shard) plain(ctx context.Context) error {
 		case oddKey:
 			return nil
 		case oddRecord:
-			w.wants, w.owners, w.tainted = w.wants[:0], w.owners[:0], false
-			return w.rest(ctx)
+			w.needed, w.optionalValues, w.hasBadRecord = w.needed[:0], w.optionalValues[:0], false
+			return w.checkRestOfKey(ctx)
 		}
 	}
 	return nil
 }
 
-// plainness is the result of plainRecord.
+// plainness is the result of checkPlainRecord.
 type plainness int
 
 const (
-	plainRecord plainness = iota // in order, and it owns nothing
-	oddRecord                    // it needs a closer look
+	plainRecord plainness = iota // done: it is hidden, or valid without a default row
+	oddRecord                    // it needs the full check of checkWrite
 	oddKey                       // its key is not that of a transactional record
 )
 
-// plainRecord checks one physical write record. For a record that is in order and has no default
-// row, it does the same as write.
-func (w *shard) plainRecord(user []byte, trailer uint64, value []byte) plainness {
+// checkPlainRecord checks one physical record of the write column family, which may be hidden or a
+// tombstone. For a valid record without a default row, it does the same as checkWrite. trailer is
+// RocksDB's sequence number and kind.
+func (w *shard) checkPlainRecord(user []byte, trailer uint64, value []byte) plainness {
 	n := len(user) - 8
 	if n <= 0 || n != len(w.key) || !bytes.Equal(user[:n], w.key) {
 		prefix, ts, ok := mvcc.SplitKey(user)
@@ -114,7 +115,7 @@ func (w *shard) plainRecord(user []byte, trailer uint64, value []byte) plainness
 	if p.Type == mvcc.WritePut || p.Type == mvcc.WriteDelete {
 		w.newest, w.supersededAt = false, w.latest
 	}
-	w.sum.version(w.latest, p.Type, value)
+	w.sum.addVersion(w.latest, p.Type, value)
 	w.counts.Writes++
 	return plainRecord
 }

@@ -43,7 +43,7 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	for _, x := range p.Problems {
 		x.JSON = x.MapDirs(locate)
 		x.Where = strings.Replace(x.Where, p.Result.Dir, r.Dir, 1)
-		x.Details = bytes.ReplaceAll(x.Details, opening(p.Result.Dir), opening(r.Dir))
+		x.Details = bytes.ReplaceAll(x.Details, jsonPathPrefix(p.Result.Dir), jsonPathPrefix(r.Dir))
 		r.Problems = append(r.Problems, x.Unpack())
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Regions)) {
@@ -52,8 +52,8 @@ func (p Portable) Unpack(locate func(path string) string) *CheckResult {
 	return &r
 }
 
-// opening returns how the JSON of a path begins, if it is dir or below dir.
-func opening(dir string) []byte {
+// jsonPathPrefix returns how the JSON of a path begins, if it is dir or below dir.
+func jsonPathPrefix(dir string) []byte {
 	b, _ := json.Marshal(dir) // a string cannot fail
 	return b[:len(b)-1]
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// raft checks the raft log and the start rules of every live region.
-func (c *checker) raft(ctx context.Context) error {
+// checkRaft checks the raft log and the start rules of every live region.
+func (c *checker) checkRaft(ctx context.Context) error {
 	s := c.s
 	c.unappliedUnread = s.Raft == nil || c.o.Quick || !c.regionsRead
 	if s.Raft == nil || s.DB == nil {
@@ -28,7 +28,7 @@ func (c *checker) raft(ctx context.Context) error {
 		}
 		st, err := s.RaftStateOf(r.ID)
 		if err != nil {
-			c.fail(fmt.Sprintf("raft state of region %d", r.ID), err)
+			c.reportError(fmt.Sprintf("raft state of region %d", r.ID), err)
 			continue
 		}
 		states[r.ID] = st
@@ -36,7 +36,7 @@ func (c *checker) raft(ctx context.Context) error {
 			logs[r.ID] = raftstate.Derive(st, r.Apply)
 		}
 	}
-	if err := c.raftBlocks(logs); err != nil {
+	if err := c.verifyRaftBlocks(logs); err != nil {
 		return err
 	}
 	for _, r := range s.Regions {
@@ -47,23 +47,23 @@ func (c *checker) raft(ctx context.Context) error {
 		if !read {
 			continue
 		}
-		if c.ident && !c.badApply[r.ID] {
-			if err := c.startRules(r, st); err != nil {
+		if c.identKnown && !c.badApply[r.ID] {
+			if err := c.checkStartRules(r, st); err != nil {
 				return err
 			}
 		}
 		if d, ok := logs[r.ID]; ok {
 			c.res.Counts.RaftLogs++
-			if err := c.raftLog(ctx, r, d); err != nil {
+			if err := c.checkRaftLog(ctx, r, d); err != nil {
 				return err
 			}
 		}
 	}
-	return c.raftLeftovers()
+	return c.checkRaftLeftovers()
 }
 
-// raftBlocks verifies all raft-engine blocks that contain live entries.
-func (c *checker) raftBlocks(logs map[uint64]raftstate.Derived) error {
+// verifyRaftBlocks verifies all raft-engine blocks that contain live entries.
+func (c *checker) verifyRaftBlocks(logs map[uint64]raftstate.Derived) error {
 	e, ok := c.s.Raft.(*raftlog.Engine)
 	if !ok || c.o.Quick {
 		return nil
@@ -73,41 +73,41 @@ func (c *checker) raftBlocks(logs map[uint64]raftstate.Derived) error {
 		return !live || index <= d.Truncated.Index || index > d.Last
 	}
 	err := e.VerifyBlocks(dead, func(region uint64, err error) error {
-		c.raftDamage(err)
+		c.reportRaftDamage(err)
 		return nil
 	})
 	if err != nil {
-		c.fail("raft store", err)
+		c.reportError("raft store", err)
 	}
 	return nil
 }
 
-// raftDamage reports unreadable bytes of the raft store. It reports each place once.
-func (c *checker) raftDamage(err error) {
-	if c.known(err) {
+// reportRaftDamage reports unreadable bytes of the raft store. It reports each place once.
+func (c *checker) reportRaftDamage(err error) {
+	if c.isReported(err) {
 		return
 	}
 	if e, ok := errors.AsType[*base.Error](err); ok && e.Path != "" {
 		c.mu.Lock()
-		c.places[placeOf(e)] = true
+		c.damagedPlaces[placeOf(e)] = true
 		c.mu.Unlock()
 	}
 	c.add(c.s.EntryDamage(err))
 }
 
-// raftLog looks for missing entries in (truncated, last] and for entries that do not decode. A
+// checkRaftLog looks for missing entries in (truncated, last] and for entries that do not decode. A
 // quick check compares only the first and the last index.
 //
 // Entries above last may be missing: TiKV can apply entries before it persists them.
-func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derived) error {
+func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.Derived) error {
 	region := r.ID
 	if d.Last <= d.Truncated.Index {
 		return nil
 	}
 	const missing = "missing"
-	lost := func(from, to uint64, why string) {
-		c.add(&problem.RaftEntries{Store: c.store(), Region: region, From: from, To: to,
-			Applied: d.Applied, Reason: why, Others: r.State.Region.OtherStores(c.store()),
+	reportLost := func(from, to uint64, why string) {
+		c.add(&problem.RaftEntries{Store: c.storeID(), Region: region, From: from, To: to,
+			Applied: d.Applied, Reason: why, Others: r.State.Region.OtherStores(c.storeID()),
 			// A merge reads applied entries again.
 			Compacted: why == missing && from == d.Truncated.Index+1 && to < d.Applied &&
 				r.State.State == raftstate.Normal})
@@ -116,15 +116,15 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 		first, last, ok, err := c.s.Raft.Bounds(region)
 		switch {
 		case err != nil:
-			c.raftDamage(err)
+			c.reportRaftDamage(err)
 		case !ok:
-			lost(d.Truncated.Index+1, d.Last, missing)
+			reportLost(d.Truncated.Index+1, d.Last, missing)
 		default:
 			if first > d.Truncated.Index+1 {
-				lost(d.Truncated.Index+1, min(first-1, d.Last), missing)
+				reportLost(d.Truncated.Index+1, min(first-1, d.Last), missing)
 			}
 			if last < d.Last {
-				lost(max(last, d.Truncated.Index)+1, d.Last, missing)
+				reportLost(max(last, d.Truncated.Index)+1, d.Last, missing)
 			}
 		}
 		return nil
@@ -140,17 +140,17 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 		}
 		n++
 		if e.Index > at {
-			lost(at, e.Index-1, missing)
+			reportLost(at, e.Index-1, missing)
 		}
 		at = e.Index + 1
 		var err error
 		if e.Index > d.Applied {
-			err = c.unappliedEntry(r, d, log, e)
+			err = c.noteUnappliedEntry(r, d, log, e)
 		} else {
 			_, err = raftstate.Decode(e)
 		}
 		if err != nil {
-			lost(e.Index, e.Index, "it does not decode: "+err.Error())
+			reportLost(e.Index, e.Index, "it does not decode: "+err.Error())
 		}
 		return nil
 	})
@@ -159,18 +159,18 @@ func (c *checker) raftLog(ctx context.Context, r scan.Region, d raftstate.Derive
 	case base.IsInterrupted(err):
 		return err
 	case err != nil:
-		c.raftDamage(err)
+		c.reportRaftDamage(err)
 	case at <= d.Last:
-		lost(at, d.Last, missing)
+		reportLost(at, d.Last, missing)
 	}
 	return nil
 }
 
-// raftLeftovers looks for regions that exist in the raft store but not in the key-value database,
-// and for records of the raft column family without a region.
+// checkRaftLeftovers looks for regions that exist in the raft store but not in the key-value
+// database, and for records of the raft column family without a region.
 //
 // A new peer that still waits for its first snapshot is legal: it has a vote and no log.
-func (c *checker) raftLeftovers() error {
+func (c *checker) checkRaftLeftovers() error {
 	if !c.regionsRead {
 		return nil
 	}
@@ -179,13 +179,13 @@ func (c *checker) raftLeftovers() error {
 	for _, r := range s.Regions {
 		known[r.ID] = r.State.State
 	}
-	if err := c.keptOut(); err != nil {
+	if err := c.reportKeptOut(); err != nil {
 		return err
 	}
-	leftovers := c.stateLeftovers(known)
+	leftovers := c.checkStateLeftovers(known)
 	ids, err := s.Raft.Regions()
 	if err != nil {
-		c.raftDamage(err)
+		c.reportRaftDamage(err)
 		return nil
 	}
 	for _, id := range ids {
@@ -194,12 +194,12 @@ func (c *checker) raftLeftovers() error {
 		}
 		st, err := s.RaftStateOf(id)
 		if err != nil {
-			c.fail(fmt.Sprintf("raft state of region %d", id), err)
+			c.reportError(fmt.Sprintf("raft state of region %d", id), err)
 			continue
 		}
 		first, last, ok, err := s.Raft.Bounds(id)
 		if err != nil {
-			c.raftDamage(err)
+			c.reportRaftDamage(err)
 			continue
 		}
 		if st != nil && (ok || st.LastIndex > 0) {
@@ -213,20 +213,20 @@ func (c *checker) raftLeftovers() error {
 	}
 	for id, records := range leftovers {
 		if len(records) > 0 {
-			c.add(&problem.RegionLeftover{Store: c.store(), Region: id, Records: records})
+			c.add(&problem.RegionLeftover{Store: c.storeID(), Region: id, Records: records})
 		}
 	}
 	return nil
 }
 
-// keptOut reports the regions of which TiKV cannot create a replica again.
-func (c *checker) keptOut() error {
+// reportKeptOut reports the regions of which TiKV cannot create a replica again.
+func (c *checker) reportKeptOut() error {
 	ids, _, err := c.s.KeptOut()
 	if err != nil {
 		if base.IsInterrupted(err) {
 			return err
 		}
-		c.fail("column family raft", err)
+		c.reportError("column family raft", err)
 		return nil
 	}
 	c.applyStates = slices.DeleteFunc(c.applyStates, func(id uint64) bool {
@@ -235,16 +235,17 @@ func (c *checker) keptOut() error {
 	})
 	const most = 20
 	if n := len(ids); n > 0 {
-		c.add(&problem.ReplicaKeptOut{Store: c.store(), Dir: c.res.Dir, Regions: ids[:min(n, most)],
-			More: max(n-most, 0)})
+		c.add(&problem.ReplicaKeptOut{Store: c.storeID(), Dir: c.res.Dir,
+			Regions: ids[:min(n, most)],
+			More:    max(n-most, 0)})
 	}
 	return nil
 }
 
-// stateLeftovers returns the records of regions without a region state, by region. known has the
-// states of the others. It also reports leftover raft states of snapshots: TiKV should have deleted
-// them when the region left the state Applying.
-func (c *checker) stateLeftovers(known map[uint64]raftstate.PeerState) map[uint64][]string {
+// checkStateLeftovers returns the records of regions without a region state, by region. known has
+// the states of the others. It also reports leftover raft states of snapshots: TiKV should have
+// deleted them when the region left the state Applying.
+func (c *checker) checkStateLeftovers(known map[uint64]raftstate.PeerState) map[uint64][]string {
 	leftovers := map[uint64][]string{}
 	for _, id := range c.applyStates {
 		if _, ok := known[id]; !ok {
@@ -257,7 +258,7 @@ func (c *checker) stateLeftovers(known map[uint64]raftstate.PeerState) map[uint6
 		case !ok:
 			leftovers[id] = append(leftovers[id], "the raft state of a snapshot")
 		case state != raftstate.Applying:
-			c.add(&problem.RegionLeftover{Store: c.store(), Region: id, State: state.String(),
+			c.add(&problem.RegionLeftover{Store: c.storeID(), Region: id, State: state.String(),
 				Records: []string{"raft state of a snapshot"}})
 		}
 	}

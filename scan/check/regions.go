@@ -16,8 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// regions reads the region states and checks their ranges.
-func (c *checker) regions(context.Context) error {
+// checkRegions reads the region states and checks their ranges.
+func (c *checker) checkRegions(context.Context) error {
 	s := c.s
 	if s.DB == nil {
 		return nil
@@ -26,7 +26,7 @@ func (c *checker) regions(context.Context) error {
 	c.res.Counts.Regions = len(s.Regions)
 	c.nameRegions()
 	if !c.regionsRead {
-		c.skip("gaps between regions, data outside regions, MVCC invariants: not all region " +
+		c.noteUnchecked("gaps between regions, data outside regions, MVCC invariants: not all region " +
 			"states are known")
 	}
 	for _, r := range s.Regions {
@@ -34,22 +34,22 @@ func (c *checker) regions(context.Context) error {
 			continue
 		}
 		if r.State.State != raftstate.Normal {
-			c.add(&problem.RegionTransition{Store: c.store(), Region: r.ID,
+			c.add(&problem.RegionTransition{Store: c.storeID(), Region: r.ID,
 				State: r.State.State.String()})
 		}
 		if r.State.Region.IsInFlashback {
-			c.add(&problem.RegionTransition{Store: c.store(), Region: r.ID, State: "Flashback"})
+			c.add(&problem.RegionTransition{Store: c.storeID(), Region: r.ID, State: "Flashback"})
 		}
 	}
 	if c.o.Joined {
-		c.res.survivors = c.survivors()
+		c.res.survivors = c.readSurvivors()
 	}
-	c.ranges()
+	c.checkRanges()
 	return nil
 }
 
-// alone reports whether no live region has a peer on another store.
-func (c *checker) alone() bool {
+// hasAllPeers reports whether no live region has a peer on another store.
+func (c *checker) hasAllPeers() bool {
 	for _, r := range c.s.Regions {
 		for _, p := range r.State.Region.Peers {
 			if r.Live() && p.StoreID != c.s.Ident.StoreID {
@@ -60,58 +60,58 @@ func (c *checker) alone() bool {
 	return true
 }
 
-// ranges reports overlaps between regions. If this may be the only store, it also reports gaps.
-// A gap is an error if this is the only store, or if this store has lost a region there.
+// checkRanges reports overlaps between regions. If this may be the only store, it also reports
+// gaps. A gap is an error if this is the only store, or if this store has lost a region there.
 //
 // Invariant of a sound store: sorted by start key, each live region ends at or before the start of
 // the next. On the only store it ends exactly there, the first region starts at "" and the last one
 // ends at "".
-func (c *checker) ranges() {
+func (c *checker) checkRanges() {
 	live := c.s.LiveRegions()
 	if len(live) == 0 {
 		return
 	}
-	gaps := c.regionsRead && c.ident && !c.o.Joined && c.alone()
-	unseen := sync.OnceValue(func() bool { return !c.lostState() && c.mayHaveOthers() })
+	gaps := c.regionsRead && c.identKnown && !c.o.Joined && c.hasAllPeers()
+	unseen := sync.OnceValue(func() bool { return !c.hasLostRegionState() && c.mayHaveOthers() })
 	destroyed := c.lastReplicas()
-	gap := func(start, end []byte, after, before uint64) {
+	reportGap := func(start, end []byte, after, before uint64) {
 		if !gaps {
 			return
 		}
 		lost := slices.ContainsFunc(destroyed, func(r raftstate.Region) bool {
 			return plan.StartBeforeEnd(r.StartKey, end) && plan.StartBeforeEnd(start, r.EndKey)
 		})
-		c.add(&problem.RegionGap{Store: c.store(), Start: text.Hex(start), End: text.Hex(end),
+		c.add(&problem.RegionGap{Store: c.storeID(), Start: text.Hex(start), End: text.Hex(end),
 			After: after, Before: before, Unseen: !lost && unseen()})
 	}
 	if first := live[0].State.Region; len(first.StartKey) > 0 {
-		gap(nil, first.StartKey, 0, first.ID)
+		reportGap(nil, first.StartKey, 0, first.ID)
 	}
 	widest := live[0] // the region that reaches furthest so far
 	for _, r := range live[1:] {
 		end, start := widest.State.Region.EndKey, r.State.Region.StartKey
 		switch {
 		case len(end) == 0 || bytes.Compare(start, end) < 0:
-			c.overlap(widest, r)
+			c.reportOverlap(widest, r)
 		case bytes.Compare(start, end) > 0:
-			gap(end, start, widest.ID, r.ID)
+			reportGap(end, start, widest.ID, r.ID)
 		}
 		if e := r.State.Region.EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
 			widest = r
 		}
 	}
 	if end := widest.State.Region.EndKey; len(end) > 0 {
-		gap(end, nil, widest.ID, 0)
+		reportGap(end, nil, widest.ID, 0)
 	}
 }
 
-func (c *checker) overlap(a, b scan.Region) {
+func (c *checker) reportOverlap(a, b scan.Region) {
 	x, y := a.State.Region, b.State.Region
 	end := x.EndKey
 	if len(end) == 0 || len(y.EndKey) > 0 && bytes.Compare(y.EndKey, end) < 0 {
 		end = y.EndKey
 	}
-	c.add(&problem.RegionOverlap{Store: c.store(), Region: b.ID, Other: a.ID,
+	c.add(&problem.RegionOverlap{Store: c.storeID(), Region: b.ID, Other: a.ID,
 		Start: text.Hex(y.StartKey), End: text.Hex(end),
 		Version: y.Epoch.Version, Against: x.Epoch.Version})
 }
@@ -149,13 +149,15 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	return out, absent
 }
 
-// unchecked returns the spans that must still be checked. It adds the problems and counts of the
-// first pass to the result, except for shards that were undecided or have keys in damaged tables.
-func (c *checker) unchecked(mode scan.RawMode) []checkSpan {
+// commitFirstPass adds the problems and counts of runFirstPass to the result, and returns the spans
+// that must still be checked. These are the spans of shards that have failed or overlap damaged
+// SSTs, or all spans if there is no usable first pass. The keys of damaged SSTs are left out.
+func (c *checker) commitFirstPass(mode scan.RawMode) []checkSpan {
 	spans, absent := spansOf(c.s.LiveRegions())
 	for _, r := range absent {
-		c.skip("MVCC invariants in region " + fmt.Sprint(r.ID) + ": its data is not complete (" +
-			r.State.State.String() + ")")
+		c.noteUnchecked(
+			"MVCC invariants in region " + fmt.Sprint(r.ID) + ": its data is not complete (" +
+				r.State.State.String() + ")")
 	}
 	same := func(a, b checkSpan) bool {
 		return a.live == b.live && bytes.Equal(a.Lower, b.Lower) && bytes.Equal(a.Upper, b.Upper)
@@ -166,7 +168,7 @@ func (c *checker) unchecked(mode scan.RawMode) []checkSpan {
 	}
 	var rest []checkSpan
 	for _, w := range c.firstPass.shards {
-		if w.again != nil || w.meets(c.damagedRanges) {
+		if w.retryReason != nil || w.overlapsAny(c.damagedRanges) {
 			rest = append(rest, w.parts...)
 		} else {
 			w.commit()
@@ -175,10 +177,10 @@ func (c *checker) unchecked(mode scan.RawMode) []checkSpan {
 	return c.withoutDamaged(rest)
 }
 
-// withoutDamaged removes the key ranges of damaged tables from spans.
+// withoutDamaged removes the key ranges of damaged SSTs from spans.
 func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	if len(c.damagedRanges) > 0 {
-		c.skip("MVCC invariants of the keys in damaged files")
+		c.noteUnchecked("MVCC invariants of the keys in damaged files")
 	}
 	for _, b := range c.damagedRanges {
 		var next []checkSpan
@@ -201,15 +203,15 @@ func (c *checker) withoutDamaged(spans []checkSpan) []checkSpan {
 	return spans
 }
 
-// startRules checks whether TiKV accepts the region when it starts. It reports one problem for each
-// kind of consequence.
-func (c *checker) startRules(r scan.Region, raft *raftstate.RaftLocalState) error {
+// checkStartRules checks whether TiKV accepts the region when it starts. It reports one problem for
+// each kind of consequence.
+func (c *checker) checkStartRules(r scan.Region, raft *raftstate.RaftLocalState) error {
 	vs, err := c.s.StartCheck(r, raft)
 	if err != nil {
 		if base.IsInterrupted(err) {
 			return err
 		}
-		c.fail("raft log", err)
+		c.reportError("raft log", err)
 	}
 	seen := map[raftstate.Consequence]bool{}
 	for _, v := range vs {
@@ -219,19 +221,19 @@ func (c *checker) startRules(r scan.Region, raft *raftstate.RaftLocalState) erro
 		}
 		seen[v.Consequence] = true
 		if v.Consequence == raftstate.StopsStart {
-			c.add(&problem.RegionStart{Store: c.store(), Region: r.ID, Reason: v.Error(),
-				Others: r.State.Region.OtherStores(c.store())})
+			c.add(&problem.RegionStart{Store: c.storeID(), Region: r.ID, Reason: v.Error(),
+				Others: r.State.Region.OtherStores(c.storeID())})
 			continue
 		}
 		if c.o.For != nil && v.Lines == raftstate.BeforeAppliedAhead {
-			c.found(release.AppliedAhead, fmt.Sprintf("region %d", r.ID))
+			c.noteFormat(release.AppliedAhead, fmt.Sprintf("region %d", r.ID))
 			continue
 		}
-		c.add(&problem.RegionStartLine{Store: c.store(), Region: r.ID, Rule: int(v.Rule),
-			Lines: v.Lines, Reason: v.Message, Newer: c.newerLine()})
+		c.add(&problem.RegionStartLine{Store: c.storeID(), Region: r.ID, Rule: int(v.Rule),
+			Lines: v.Lines, Reason: v.Message, Newer: c.isTiKV84OrLater()})
 	}
 	return nil
 }
 
-// newerLine reports whether TiKV 8.4 or later wrote the store.
-func (c *checker) newerLine() bool { return c.s.Line().Dialect == "8.10" }
+// isTiKV84OrLater reports whether TiKV 8.4 or later wrote the store.
+func (c *checker) isTiKV84OrLater() bool { return c.s.Line().Dialect == "8.10" }

@@ -18,10 +18,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file answers CheckOptions.For: would a given release of TiKV open the store? It collects the
+// formats and features in the store that not all releases know. release.Check then decides.
+
 // Target is a release of TiKV that is to open the store.
 type Target struct {
-	Release   release.Version
-	config    release.Settings
+	Release release.Version
+	// config is the configuration with which the release would start; zero if none was given.
+	config release.Settings
+	// cluster has the demands of PD; zero if PD was not read.
 	cluster   release.Cluster
 	clusterID uint64 // of PD; 0: not given
 }
@@ -60,8 +65,8 @@ func ReadTargetPD(k *pd.Knowledge) (TargetPD, error) {
 	return t, nil
 }
 
-// found notes that the store has a format.
-func (c *checker) found(f release.Format, where string) {
+// noteFormat counts one use of a format, and remembers the place of the first use.
+func (c *checker) noteFormat(f release.Format, where string) {
 	at := c.formats[f]
 	if at.Count++; at.Count == 1 {
 		at.Where = where
@@ -69,11 +74,11 @@ func (c *checker) found(f release.Format, where string) {
 	c.formats[f] = at
 }
 
-// release checks whether the release of CheckOptions.For opens the store.
-func (c *checker) release(ctx context.Context) error {
+// checkRelease checks whether the release of CheckOptions.For opens the store.
+func (c *checker) checkRelease(ctx context.Context) error {
 	for _, db := range []*rocks.DB{c.s.DB, c.s.RaftDB} {
 		if db != nil {
-			if err := c.tableFormats(ctx, db); err != nil {
+			if err := c.noteSSTFormats(ctx, db); err != nil {
 				return err
 			}
 		}
@@ -81,7 +86,7 @@ func (c *checker) release(ctx context.Context) error {
 	if c.s.Titan != nil {
 		for _, f := range c.s.Titan.Manifest().Sorted() {
 			if f.V3 {
-				c.found(release.BlobFileV3, c.s.Titan.Manifest().Path)
+				c.noteFormat(release.BlobFileV3, c.s.Titan.Manifest().Path)
 				break
 			}
 		}
@@ -89,12 +94,12 @@ func (c *checker) release(ctx context.Context) error {
 	if c.s.RaftReport != nil {
 		for _, f := range c.s.RaftReport.Files {
 			if f.Version == 2 {
-				c.found(release.RaftLogV2, f.Path)
+				c.noteFormat(release.RaftLogV2, f.Path)
 			}
 		}
 	}
-	c.regionFormats()
-	if err := c.sharedLocks(ctx); err != nil {
+	c.noteRegionFormats()
+	if err := c.noteSharedLocks(ctx); err != nil {
 		return err
 	}
 	last, err := c.lastSettings()
@@ -102,21 +107,22 @@ func (c *checker) release(ctx context.Context) error {
 		return err
 	}
 	if last.Values["security.encryption.data-encryption-method"] == "sm4-ctr" {
-		c.found(release.SM4, last.Path)
+		c.noteFormat(release.SM4, last.Path)
 	}
-	s := release.Store{Dir: c.s.Layout.Dir, ID: c.store(), Formats: c.formats,
+	s := release.Store{Dir: c.s.Layout.Dir, ID: c.storeID(), Formats: c.formats,
 		RaftEngine: c.s.Layout.Raft == engine.RaftEngine, Blobs: c.s.Layout.HasTitan,
 		APIV2: c.s.Ident.APIVersion == raftstate.APIV2, Last: last,
 		MovedFrom: c.s.Layout.MovedFrom}
 	if c.s.DB != nil {
-		s.OnlyTiDB = c.onlyTiDB()
+		s.OnlyTiDB = c.hasOnlyTiDBKeys()
 		if line := c.s.Line().Dialect; line != "unknown" {
 			s.Line = line
 		}
 	}
 	t := *c.o.For
 	if t.clusterID != 0 && t.clusterID != c.s.Ident.ClusterID {
-		c.skip(fmt.Sprintf("PD: %s is of cluster %d, not of this one", t.cluster.PD, t.clusterID))
+		c.noteUnchecked(fmt.Sprintf("PD: %s is of cluster %d, not of this one", t.cluster.PD,
+			t.clusterID))
 		t.cluster = release.Cluster{}
 	}
 	problems, unknown := release.Check(t.Release, s, t.config, t.cluster)
@@ -124,14 +130,14 @@ func (c *checker) release(ctx context.Context) error {
 		c.add(p)
 	}
 	for _, u := range unknown {
-		c.skip(u)
+		c.noteUnchecked(u)
 	}
 	return nil
 }
 
-// onlyTiDB tells whether the store is known to have no data keys but TiDB's. Then TiKV can change
-// its API version.
-func (c *checker) onlyTiDB() bool {
+// hasOnlyTiDBKeys tells whether the store is known to have no data keys but TiDB's. Then TiKV can
+// change its API version.
+func (c *checker) hasOnlyTiDBKeys() bool {
 	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
 		for _, other := range [][2]string{{"z", "zm"}, {"zn", "zt"}, {"zu", "{"}} {
 			v, err := c.s.DB.CF(cf).NewStream([]byte(other[0]), []byte(other[1]), nil)
@@ -146,8 +152,8 @@ func (c *checker) onlyTiDB() bool {
 	return true
 }
 
-// tableFormats reads the footers of all tables. A table that cannot be read is reported already.
-func (c *checker) tableFormats(ctx context.Context, db *rocks.DB) error {
+// noteSSTFormats reads the footers of all SSTs. An SST that cannot be read is reported already.
+func (c *checker) noteSSTFormats(ctx context.Context, db *rocks.DB) error {
 	for _, name := range db.Names() {
 		cf := db.CF(name)
 		for _, f := range cf.Files() {
@@ -161,45 +167,47 @@ func (c *checker) tableFormats(ctx context.Context, db *rocks.DB) error {
 			version, checksum := r.Format()
 			done()
 			if version >= 5 {
-				c.found(map[bool]release.Format{false: release.TableFormat5,
-					true: release.TableFormat6}[version > 5], tablePath(c.s, cf, f))
+				c.noteFormat(map[bool]release.Format{false: release.TableFormat5,
+					true: release.TableFormat6}[version > 5], sstPath(c.s, cf, f))
 			}
 			if checksum == sst.ChecksumXXH3 {
-				c.found(release.TableXXH3, tablePath(c.s, cf, f))
+				c.noteFormat(release.TableXXH3, sstPath(c.s, cf, f))
 			}
 		}
 	}
 	return nil
 }
 
-func (c *checker) regionFormats() {
+// noteRegionFormats notes the regions that are unavailable, are in flashback, or have a witness.
+func (c *checker) noteRegionFormats() {
 	for _, r := range c.s.Regions {
 		where := fmt.Sprintf("region %d", r.ID)
 		if r.State.State == raftstate.Tombstone {
 			continue
 		}
 		if r.State.State == raftstate.Unavailable {
-			c.found(release.Unavailable, where)
+			c.noteFormat(release.Unavailable, where)
 		}
 		if r.State.Region.IsInFlashback {
-			c.found(release.Flashback, where)
+			c.noteFormat(release.Flashback, where)
 		}
 		for _, p := range r.State.Region.Peers {
 			if p.IsWitness {
-				c.found(release.Witness, where)
+				c.noteFormat(release.Witness, where)
 				break
 			}
 		}
 	}
 }
 
-func (c *checker) sharedLocks(ctx context.Context) error {
+// noteSharedLocks notes each shared lock in the lock column family.
+func (c *checker) noteSharedLocks(ctx context.Context) error {
 	if c.s.DB == nil {
 		return nil
 	}
 	v, err := c.s.DB.CF(scan.CFLock).NewStream(nil, nil, nil)
 	if err != nil {
-		c.fail("column family lock", err)
+		c.reportError("column family lock", err)
 		return nil
 	}
 	defer v.Close()
@@ -208,11 +216,11 @@ func (c *checker) sharedLocks(ctx context.Context) error {
 			return err
 		}
 		if value := v.Value(); len(value) > 0 && value[0] == mvcc.LockShared {
-			c.found(release.SharedLocks, "column family lock")
+			c.noteFormat(release.SharedLocks, "column family lock")
 		}
 	}
 	if err := v.Err(); err != nil {
-		c.fail("column family lock", err)
+		c.reportError("column family lock", err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func TestRegionFormats(t *testing.T) {
 	} {
 		k := &checker{s: &scan.Store{Regions: []scan.Region{c.r, c.r}},
 			formats: map[release.Format]release.Found{}}
-		k.regionFormats()
+		k.noteRegionFormats()
 		if d := cmp.Diff(c.want, slices.Sorted(maps.Keys(k.formats))); d != "" {
 			t.Errorf("%+v: %s", c.r.State, d)
 		}

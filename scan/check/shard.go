@@ -18,10 +18,10 @@ import (
 // shardsPerThread is more than 1, so that threads with small shards can take further ones.
 const shardsPerThread = 4
 
-// shards splits the spans into shards with about the same number of bytes. All versions of a user
-// key are in the same shard. A span without a live region is not split, because Check reports it as
-// one problem. The spans must not overlap.
-func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
+// splitIntoShards splits the spans into shards with about the same number of bytes. All versions of
+// a user key are in the same shard. A span without a live region is not split, because Check
+// reports it as one problem. The spans must not overlap.
+func (c *checker) splitIntoShards(spans []checkSpan, mode scan.RawMode) []*shard {
 	slices.SortFunc(spans, func(a, b checkSpan) int { return bytes.Compare(a.Lower, b.Lower) })
 	var out []*shard
 	var last *shard
@@ -59,51 +59,71 @@ func (c *checker) shards(spans []checkSpan, mode scan.RawMode) []*shard {
 // shard checks the three data column families together over some spans, which are in key order. It
 // must be used by one goroutine only. commit adds its problems to the result.
 type shard struct {
-	c     *checker
-	s     *scan.Store
+	c *checker
+	s *scan.Store
+	// parts are the spans to check, from splitIntoShards.
 	parts []checkSpan
 	mode  scan.RawMode
-	reads *tableReads // the tables to check in the same pass; nil: they were checked before
+	reads *sstReads // the SSTs to check in the same pass; nil: they were checked before
 
-	at checkSpan // the current part
+	part checkSpan // the current part
 	// the cursors in the column families write, default and lock
 	writes, defaults, locks *rocks.Stream
 	track                   *scan.Track
 	read                    int64 // bytes that the meter has counted
-	n                       uint64
-	counts                  CheckCounts
-	stray                   problem.StrayKeys
-	sum                     summer
-	found                   []problem.Problem
-	gaps                    []rocks.Gap // see noteGap
-	doubts                  scan.RowSet // see doubt
-	alike                   map[string]uint64
-	again                   error // why the parts must be checked again after all tables were read
-	finished                bool  // run has read all parts
+	// records is the total of countRecords.
+	records uint64
+	// counts, stray, sum and problems are the results of run. stray has the keys of the default
+	// column family that are not transactional.
+	counts   CheckCounts
+	stray    problem.StrayKeys
+	sum      summer
+	problems []problem.Problem
+	// gaps are the undecodable records and missing values. noteGap adds them, only in a survey.
+	gaps []rocks.Gap
+	// doubts are the rows that a repair must read again. noteDoubt adds them.
+	doubts scan.RowSet
+	// countByName counts the problems of each name, including those that add has not kept.
+	countByName map[string]uint64
+	// retryReason is set if the shard fails in the first pass. Check then reads its parts again,
+	// after all SSTs.
+	retryReason error
+	finished    bool // run has read all parts
 
-	key    []byte    // 'z' | enc(user key) of the current key
-	wants  []want    // default rows that versions and locks of the key need
-	owners []mvcc.TS // start_ts of locks of the key that may have a default row but need none
-	newest bool      // the key had no Put or Delete yet
+	// key is the current key, with 'z' and without a timestamp. The fields from here to keyLocks
+	// describe it, and change while its records are read, newest first.
+	key []byte
+	// needed are the default rows that its versions and locks need, and that have not come yet.
+	needed []neededValue
+	// optionalValues has the start_ts of its locks that may have a default row, but need none.
+	optionalValues []mvcc.TS
+	newest         bool // the key had no Put or Delete yet
 	// supersededAt is the commit_ts of the last Put or Delete of the key; it supersedes the next
 	// version
 	supersededAt mvcc.TS
-	latest       mvcc.TS // commit_ts of the last record that plain read
-	tainted      bool    // a record of the key does not decode: its default row is unknown
+	// latest is the commit_ts of the last record that checkPlainRecord has read.
+	latest mvcc.TS
+	// hasBadRecord is set if a lock or version is unreadable or invalid. Its default row is then
+	// unknown, so no row of the key is reported as an orphan.
+	hasBadRecord bool
 
-	held       []mvcc.Lock // the locks of the key; their slices are no longer valid
-	staleLocks bool        // see besideLock
+	// keyLocks is set by checkLock. The slices inside the locks are no longer valid.
+	keyLocks []mvcc.Lock
+	// staleLocks is set once reportStaleLocks finds a prewritten lock in a live region.
+	staleLocks bool
 }
 
-// want is a default row that must exist.
-type want struct {
+// neededValue is a default row that must exist.
+type neededValue struct {
 	start, commit mvcc.TS
 	supersededAt  mvcc.TS // commit_ts of the version that supersedes this one
-	newest, lock  bool
-	sum           *uint64 // see summer.add
+	// newest: the key's newest Put or Delete needs the row. lock: a lock needs it.
+	newest, lock bool
+	// sum is the part of the replica's sum to which the value's hash is added; nil: none.
+	sum *uint64
 }
 
-// runAfterTables checks spans after all their tables were read. It returns an error only if it was
+// runAfterTables checks spans after all their SSTs were read. It returns an error only if it was
 // interrupted.
 func (w *shard) runAfterTables(ctx context.Context) error {
 	err := w.run(ctx)
@@ -121,8 +141,8 @@ func (w *shard) runAfterTables(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			w.c.fail("data", err)
-			w.c.skip("some of the keys " + text.Hex(s.Lower) + " to " + text.Hex(s.Upper))
+			w.c.reportError("data", err)
+			w.c.noteUnchecked("some of the keys " + text.Hex(s.Lower) + " to " + text.Hex(s.Upper))
 		}
 	}
 	return nil
@@ -130,18 +150,18 @@ func (w *shard) runAfterTables(ctx context.Context) error {
 
 // run checks all parts.
 func (w *shard) run(ctx context.Context) error {
-	w.found, w.alike, w.sum = nil, map[string]uint64{}, summer{summing: w.c.summing}
+	w.problems, w.countByName, w.sum = nil, map[string]uint64{}, summer{summing: w.c.summing}
 	defer w.close()
 	if err := w.open(); err != nil {
 		return err
 	}
-	for _, w.at = range w.parts {
+	for _, w.part = range w.parts {
 		for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
-			it.SeekGE(w.at.Lower)
+			it.SeekGE(w.part.Lower)
 		}
-		look := w.outside
-		if w.at.live || w.c.survey { // a repair may give these rows a region
-			look = w.live
+		look := w.reportOutsideData
+		if w.part.live || w.c.survey { // a repair may give these rows a region
+			look = w.checkLivePart
 		}
 		if err := errors.Join(look(ctx), w.err()); err != nil {
 			return err
@@ -175,7 +195,7 @@ func (w *shard) open() error {
 
 // close closes the cursors.
 func (w *shard) close() {
-	w.progress()
+	w.reportProgress()
 	w.track.End()
 	for _, it := range []*rocks.Stream{w.writes, w.defaults, w.locks} {
 		if it != nil {
@@ -187,11 +207,11 @@ func (w *shard) close() {
 
 // add keeps a problem for commit. If there are maxAlike problems of that name, add only counts it.
 func (w *shard) add(p problem.Problem) {
-	if w.c.survey && !w.at.live {
+	if w.c.survey && !w.part.live {
 		return
 	}
-	if w.alike[p.Name()]++; w.alike[p.Name()] <= maxAlike {
-		w.found = append(w.found, p)
+	if w.countByName[p.Name()]++; w.countByName[p.Name()] <= maxAlike {
+		w.problems = append(w.problems, p)
 	}
 }
 
@@ -203,10 +223,10 @@ func (w *shard) commit() {
 		w.c.finished = append(w.c.finished, w)
 	}
 	res := w.c.res
-	for _, p := range w.found {
+	for _, p := range w.problems {
 		w.c.addLocked(p)
 	}
-	for name, n := range w.alike {
+	for name, n := range w.countByName {
 		if n > maxAlike {
 			res.More[name] += n - maxAlike
 		}
@@ -215,7 +235,7 @@ func (w *shard) commit() {
 	res.Counts.Values += w.counts.Values
 	res.Counts.Locks += w.counts.Locks
 	if w.stray.Records > 0 {
-		bare := &w.c.bare
+		bare := &w.c.strayRawKeys
 		bare.CF = scan.CFDefault
 		if bare.Records == 0 || w.stray.First < bare.First {
 			bare.First = w.stray.First
@@ -224,23 +244,23 @@ func (w *shard) commit() {
 	}
 }
 
-// step counts n records. After about 1,000 records it reports the progress and checks whether ctx
-// was cancelled.
-func (w *shard) step(ctx context.Context, n int, key []byte) error {
-	before := (w.n + 1023) >> 10
-	w.n += uint64(n)
-	passed := (w.n+1023)>>10 - before
+// countRecords counts n records. After about 1,000 records it reports the progress and checks
+// whether ctx was cancelled.
+func (w *shard) countRecords(ctx context.Context, n int, key []byte) error {
+	before := (w.records + 1023) >> 10
+	w.records += uint64(n)
+	passed := (w.records+1023)>>10 - before
 	if passed == 0 {
 		return nil
 	}
 	w.track.At(key)
-	w.progress()
+	w.reportProgress()
 	w.c.o.Meter.Rows.Add(int64(passed) << 10)
 	return base.Interrupted(ctx)
 }
 
-// progress reports the bytes read to the meter, if the tables are read for the first time.
-func (w *shard) progress() {
+// reportProgress reports the bytes read to the meter, if the SSTs are read for the first time.
+func (w *shard) reportProgress() {
 	if w.reads == nil {
 		return
 	}
@@ -250,60 +270,60 @@ func (w *shard) progress() {
 			n += it.Read()
 		}
 	}
-	w.reads.progress(w.c.o.Meter, n-w.read)
+	w.reads.reportProgress(w.c.o.Meter, n-w.read)
 	w.read = n
 }
 
 func (w *shard) err() error {
-	return errors.Join(w.writes.Err(), w.defaults.Err(), w.locks.Err(), w.again)
+	return errors.Join(w.writes.Err(), w.defaults.Err(), w.locks.Err(), w.retryReason)
 }
 
-// in reports whether a cursor is inside the current part.
-func (w *shard) in(it *rocks.Stream) bool {
-	return it.Valid() && bytes.Compare(it.User(), w.at.Upper) < 0
+// isInPart reports whether a cursor is inside the current part.
+func (w *shard) isInPart(it *rocks.Stream) bool {
+	return it.Valid() && bytes.Compare(it.User(), w.part.Upper) < 0
 }
 
-// outside counts the records of a span without a live region.
-func (w *shard) outside(ctx context.Context) error {
+// reportOutsideData counts the records of a span without a live region.
+func (w *shard) reportOutsideData(ctx context.Context) error {
 	found := map[string]uint64{}
 	for _, o := range []struct {
 		cf string
 		it *rocks.Stream
 	}{{scan.CFWrite, w.writes}, {scan.CFDefault, w.defaults}, {scan.CFLock, w.locks}} {
-		for ; w.in(o.it); o.it.Next() {
-			if err := w.step(ctx, 1, o.it.User()); err != nil {
+		for ; w.isInPart(o.it); o.it.Next() {
+			if err := w.countRecords(ctx, 1, o.it.User()); err != nil {
 				return err
 			}
 			found[o.cf]++
 		}
 	}
 	if len(found) > 0 {
-		w.add(&problem.OutsideData{Store: w.c.store(), Start: text.Hex(w.at.Lower),
-			End: text.Hex(w.at.Upper), Records: found})
+		w.add(&problem.OutsideData{Store: w.c.storeID(), Start: text.Hex(w.part.Lower),
+			End: text.Hex(w.part.Upper), Records: found})
 	}
 	return nil
 }
 
-// live checks a span of live regions, key by key.
-func (w *shard) live(ctx context.Context) error {
+// checkLivePart checks a span of live regions, key by key.
+func (w *shard) checkLivePart(ctx context.Context) error {
 	if w.mode == scan.RawV1 || w.mode == scan.RawV1TTL {
-		return w.bare(ctx)
+		return w.checkRawV1Pairs(ctx)
 	}
 	for {
-		if w.mode == scan.RawNone && !w.c.o.apart {
-			if err := w.plain(ctx); err != nil {
+		if w.mode == scan.RawNone && !w.c.o.twoPasses {
+			if err := w.checkPlainRows(ctx); err != nil {
 				return err
 			}
 		}
-		key, ok := w.next()
+		key, ok := w.findNextKey()
 		if !ok {
 			return nil
 		}
 		w.key = append(w.key[:0], key...)
 		w.sum.begin(w.key)
-		look := w.versions
+		look := w.checkKey
 		if w.mode == scan.RawV2 && mvcc.IsRawV2Prefix(w.key) {
-			look = w.rawVersions
+			look = w.checkRawV2Key
 		}
 		if err := look(ctx); err != nil {
 			return err

@@ -12,6 +12,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// A scan.Sum adds up the hashes of a replica's records, so that replicas can be compared without
+// sending their rows. The shards compute the sums while they check the records. A sum has two
+// "parts": Kept for the records that GC must keep, and Garbage for the Puts and Deletes that GC may
+// delete.
+
 // Sums returns the sum of each of some replicas. It reads only those that the store does not
 // remember from Check, Records or an earlier call.
 func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
@@ -29,16 +34,18 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 		return out, nil
 	}
 	mode, err := s.RawMode()
-	c := surveyor(s, threads, nil)
+	c := newSurveyChecker(s, threads, nil)
 	if base.Unreadable(err) {
-		mode = c.rawMode()
+		mode = c.detectRawMode()
 	} else if err != nil {
 		return nil, err
 	}
 	c.o.Meter, unknown = meter, (&scan.Store{Regions: unknown}).LiveRegions()
-	c.sumUp(rule, unknown)
+	c.enableSums(rule, unknown)
 	spans, _ := spansOf(unknown)
-	shards := c.shards(slices.DeleteFunc(spans, func(s checkSpan) bool { return !s.live }), mode)
+	shards := c.splitIntoShards(slices.DeleteFunc(spans, func(s checkSpan) bool {
+		return !s.live
+	}), mode)
 	g, ctx := base.NewGroup(ctx)
 	g.SetLimit(s.Threads(threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
 	for _, w := range shards {
@@ -55,20 +62,22 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	return out, nil
 }
 
-// sumUp makes the shards add up the records of some regions, which are sorted by start key.
-func (c *checker) sumUp(rule scan.SumRule, regions []scan.Region) {
+// enableSums makes the shards add up the records of some regions, which are sorted by start key.
+func (c *checker) enableSums(rule scan.SumRule, regions []scan.Region) {
 	c.summing = &summing{rule, scan.FinderOf(regions)}
 }
 
+// summing says which regions get a sum, and by which rule. All shards share it.
 type summing struct {
 	scan.SumRule
 	regions scan.RegionFinder
 }
 
+// sumsOf adds up the sums of the shards, by region id. A region can span several shards.
 func sumsOf(shards []*shard) map[uint64]scan.Sum {
 	out := map[uint64]scan.Sum{}
 	for _, w := range shards {
-		for id, part := range w.sum.regions {
+		for id, part := range w.sum.sums {
 			sum := out[id]
 			sum.Add(*part)
 			out[id] = sum
@@ -85,11 +94,14 @@ func (c *checker) keepSums() {
 	}
 	known, sums := c.s.Sums(), sumsOf(c.firstPass.shards)
 	failed := slices.DeleteFunc(slices.Clone(c.firstPass.shards),
-		func(w *shard) bool { return w.again == nil })
+		func(w *shard) bool { return w.retryReason == nil })
 	for _, r := range c.s.Regions {
 		lower, upper := r.Bounds()
-		if r.Live() && !c.isPassed(r) && !slices.ContainsFunc(failed,
-			func(w *shard) bool { return w.meets([]scan.Span{{Lower: lower, Upper: upper}}) }) {
+		if r.Live() && !c.wasFoundClean(r) && !slices.ContainsFunc(failed,
+			func(w *shard) bool {
+				return w.overlapsAny([]scan.Span{{Lower: lower,
+					Upper: upper}})
+			}) {
 			known.Keep(r, c.summing.SumRule, sums[r.ID])
 		}
 	}
@@ -99,11 +111,14 @@ func (c *checker) keepSums() {
 // nothing.
 type summer struct {
 	*summing
-	regions map[uint64]*scan.Sum
+	// sums has this shard's share of each sum, by region id. begin adds the entries.
+	sums map[uint64]*scan.Sum
 
-	to  *scan.Sum // of the current key; nil: it has none
-	end []byte    // of the region of to
-	key uint64    // hash of the current key
+	// current and end are the sum and the end key of the current key's region. begin sets them.
+	// While current is nil, nothing is added, and the next begin looks up the region again.
+	current *scan.Sum
+	end     []byte
+	key     uint64 // hash of the current key
 	// hidden: the key has had a Put or a Delete at or before the safe point.
 	hidden bool
 }
@@ -113,23 +128,23 @@ func (m *summer) begin(key []byte) {
 	if m.summing == nil {
 		return
 	}
-	if m.to == nil || bytes.Compare(key, m.end) >= 0 {
+	if m.current == nil || bytes.Compare(key, m.end) >= 0 {
 		r, ok := m.summing.regions.Find(key)
-		m.to = nil
+		m.current = nil
 		if !ok {
 			return
 		}
-		if m.regions == nil {
-			m.regions = map[uint64]*scan.Sum{}
+		if m.sums == nil {
+			m.sums = map[uint64]*scan.Sum{}
 		}
-		if m.regions[r.ID] == nil {
-			m.regions[r.ID] = new(scan.Sum)
+		if m.sums[r.ID] == nil {
+			m.sums[r.ID] = new(scan.Sum)
 		}
 		_, m.end = r.Bounds()
-		m.to = m.regions[r.ID]
+		m.current = m.sums[r.ID]
 	}
 	m.key, m.hidden = xxh3.Hash(key), false
-	m.to.Keys++
+	m.current.Keys++
 }
 
 // add adds a record of the current key to a part of the sum, which may be nil.
@@ -139,43 +154,43 @@ func (m *summer) add(part *uint64, ts mvcc.TS, record []byte) {
 	}
 }
 
-// always adds a record that no GC deletes, such as a lock. It returns the part for its values.
-func (m *summer) always(ts mvcc.TS, record []byte) *uint64 {
-	if m.to == nil {
+// addKept adds a record that no GC deletes, such as a lock. It returns the part for its values.
+func (m *summer) addKept(ts mvcc.TS, record []byte) *uint64 {
+	if m.current == nil {
 		return nil
 	}
-	m.add(&m.to.Kept, ts, record)
-	return &m.to.Kept
+	m.add(&m.current.Kept, ts, record)
+	return &m.current.Kept
 }
 
-// version adds the next older version of the current key. It returns the part for its value.
-func (m *summer) version(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
-	if m.to == nil {
+// addVersion adds the next older version of the current key. It returns the part for its value.
+func (m *summer) addVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
+	if m.current == nil {
 		return nil
 	}
 	switch {
 	case ts > m.SafePoint:
-		part = &m.to.Kept
+		part = &m.current.Kept
 	case kind == mvcc.WritePut && !m.hidden:
-		part, m.hidden = &m.to.Kept, true
+		part, m.hidden = &m.current.Kept, true
 	case kind == mvcc.WritePut || kind == mvcc.WriteDelete:
-		part, m.hidden = &m.to.Garbage, true
+		part, m.hidden = &m.current.Garbage, true
 	}
 	m.add(part, ts, record)
 	return part
 }
 
-// pair adds a raw pair. Each store deletes expired pairs by itself.
-func (m *summer) pair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
-	if m.to == nil {
+// addRawPair adds a raw pair. Each store deletes expired pairs by itself.
+func (m *summer) addRawPair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
+	if m.current == nil {
 		return
 	}
 	if _, expire, deleted, err := mode.Parse(stored); err == nil &&
 		(deleted || expire != 0 && expire <= m.Now) {
 		if mode.Versioned() {
-			m.version(ts, mvcc.WriteDelete, nil)
+			m.addVersion(ts, mvcc.WriteDelete, nil)
 		}
 		return
 	}
-	m.version(ts, mvcc.WritePut, stored)
+	m.addVersion(ts, mvcc.WritePut, stored)
 }

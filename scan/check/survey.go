@@ -38,7 +38,7 @@ type Survey struct {
 // only for scan.Options.Sums. badBlobs are the damaged ones of those files.
 func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint64]bool) (*Survey,
 	error) {
-	c := surveyor(s, threads, badBlobs)
+	c := newSurveyChecker(s, threads, badBlobs)
 	if len(badBlobs) == 0 { // else a repair needs all rows that point into them
 		c.passed = s.Passed()
 	}
@@ -49,7 +49,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		}
 	}
 	defer progress.Begin(s.FS, "reading all rows").Reads(size).End()
-	good, err := c.join(ctx)
+	good, err := c.runFirstPass(ctx)
 	out := &Survey{Good: good}
 	if err != nil || c.firstPass == nil {
 		out.Doubts.Add(nil, []byte{0xFF})
@@ -61,13 +61,13 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 		out.Doubts.Add(r.Bounds())
 	}
 	for _, w := range c.firstPass.shards {
-		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.again != nil
+		out.Gaps, out.Partial = append(out.Gaps, w.gaps...), out.Partial || w.retryReason != nil
 		out.StaleLocks = out.StaleLocks || w.staleLocks
 		out.Doubts.Join(&w.doubts)
-		if w.again != nil {
+		if w.retryReason != nil {
 			out.Doubts.Add(w.parts[0].Lower, w.parts[len(w.parts)-1].Upper)
 		}
-		for _, p := range w.found {
+		for _, p := range w.problems {
 			if _, ok := p.(*problem.TimestampOrder); ok && len(out.Disordered) < maxAlike {
 				out.Disordered = append(out.Disordered, p)
 			}
@@ -75,38 +75,41 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	}
 	write := s.DB.CF(scan.CFWrite)
 	for _, f := range write.Files() {
-		if !c.firstPass.reads.tables[f.Number].odd {
+		if !c.firstPass.reads.ssts[f.Number].suspect {
 			continue
 		}
 		name := new(problem.WrongProperties).Name()
-		before := c.alike[name]
-		if err := c.table(ctx, write, f); err != nil {
+		before := c.countByName[name]
+		if err := c.checkSST(ctx, write, f); err != nil {
 			return nil, err
 		}
-		if c.alike[name] > before {
+		if c.countByName[name] > before {
 			out.Mislabelled = append(out.Mislabelled, f.Number)
 		}
 	}
 	return out, nil
 }
 
-// surveyor returns a checker for an opened store, whose problems nobody prints.
-func surveyor(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
+// newSurveyChecker returns a checker for an opened store, whose problems nobody prints.
+func newSurveyChecker(s *scan.Store, threads int, badBlobs map[uint64]bool) *checker {
 	return &checker{s: s, survey: true, badBlobs: badBlobs,
 		o:   CheckOptions{Threads: threads, Meter: new(scan.Meter)},
-		res: &CheckResult{More: map[string]uint64{}}, alike: map[string]int{},
-		paths: map[string]*problem.DamagedFile{}, places: map[string]bool{}}
+		res: &CheckResult{More: map[string]uint64{}}, countByName: map[string]int{},
+		damagedFiles: map[string]*problem.DamagedFile{}, damagedPlaces: map[string]bool{}}
 }
 
-// doubt notes the row of a key for a second look.
-func (w *shard) doubt(key []byte) { w.doubts.Add(key, key) }
+// noteDoubt notes that a repair must read the row of a key again, because the pass cannot confirm
+// it.
+func (w *shard) noteDoubt(key []byte) { w.doubts.Add(key, key) }
 
-// noteGap notes a record for a Survey. From maxAlike records on, it widens the last gap of the
-// column family. Outside the regions, TiKV may have been deleting values. But a record that does
-// not decode is damage there, too: a rewind reads it.
+// noteGap notes an undecodable record or a missing value as a doubt, and in a survey also as a gap.
+// From maxAlike gaps on, it widens the last gap of the column family.
+//
+// Outside the live regions, a missing value is no gap: TiKV may have been deleting the range. An
+// undecodable record is a gap there, too, because a rewind reads it.
 func (w *shard) noteGap(cf string, key []byte, why error) {
-	w.doubt(key)
-	if !w.c.survey || !w.at.live && errors.Is(why, errNoValue) {
+	w.noteDoubt(key)
+	if !w.c.survey || !w.part.live && errors.Is(why, errNoValue) {
 		return
 	}
 	key = bytes.Clone(key)
@@ -120,9 +123,10 @@ func (w *shard) noteGap(cf string, key []byte, why error) {
 		Err: &base.Error{Class: base.ErrCorrupt, Reason: why.Error()}})
 }
 
-// passesBlob tells whether a Survey goes on without reading a value of a blob file. It notes the
-// row if the checksums of that file do not vouch for the value.
-func (w *shard) passesBlob(it *rocks.Stream) bool {
+// checkBlobIndex returns true if a survey need not read the blob at a cursor: its file is live, or
+// its key is in no live region. It notes the row as a doubt if good checksums of that file do not
+// prove that the value is usable.
+func (w *shard) checkBlobIndex(it *rocks.Stream) bool {
 	s, live := w.s, false
 	x, err := titan.ParseIndex(it.Value())
 	if err == nil && s.Titan != nil {
@@ -131,7 +135,7 @@ func (w *shard) passesBlob(it *rocks.Stream) bool {
 	mayBeOther := s.TitanMended != nil || len(s.Found.Files) > 0 // a sound file with the same name
 	hasFormat := w.mode == scan.RawV1TTL || w.mode == scan.RawV2
 	if !live || w.c.badBlobs[x.File] || mayBeOther || hasFormat {
-		w.doubt(it.User())
+		w.noteDoubt(it.User())
 	}
-	return live || !w.at.live
+	return live || !w.part.live
 }

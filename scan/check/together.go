@@ -20,7 +20,8 @@ type Together struct {
 	More       map[string]uint64
 	NotChecked []string
 
-	alike map[string]int
+	// countByName counts the calls of add for each name.
+	countByName map[string]int
 }
 
 // Add adds problems that the rows or the history of the stores show.
@@ -32,7 +33,7 @@ func (t *Together) Add(problems ...problem.Problem) {
 }
 
 func (t *Together) add(p problem.Problem) {
-	if t.alike[p.Name()]++; t.alike[p.Name()] > maxAlike {
+	if t.countByName[p.Name()]++; t.countByName[p.Name()] > maxAlike {
 		t.More[p.Name()]++
 		return
 	}
@@ -58,7 +59,7 @@ func (t *Together) Worst() problem.Severity {
 // has already merged into its neighbour.
 func CheckTogether(results []*CheckResult, failed int) *Together {
 	t := &Together{Problems: []problem.Problem{}, More: map[string]uint64{}, NotChecked: []string{},
-		alike: map[string]int{}}
+		countByName: map[string]int{}}
 	clusters := map[uint64][]*CheckResult{}
 	for _, r := range results {
 		if r.ClusterID == 0 || r.StoreID == 0 {
@@ -99,11 +100,11 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 // problems are their overlaps. splitting are the regions with an unapplied split.
 func OfRegions(dir string, id raftstate.StoreIdent, regions []scan.Region,
 	splitting []raftstate.Region) *CheckResult {
-	c := surveyor(&scan.Store{Ident: id, Regions: regions}, 1, nil)
-	c.o.Joined, c.ident, c.regionsRead = true, true, true
+	c := newSurveyChecker(&scan.Store{Ident: id, Regions: regions}, 1, nil)
+	c.o.Joined, c.identKnown, c.regionsRead = true, true, true
 	c.res.Dir, c.res.splitting = dir, splitting
-	c.ranges()
-	return c.done()
+	c.checkRanges()
+	return c.finish()
 }
 
 // clusterCheck compares the stores of one cluster.
@@ -113,15 +114,18 @@ type clusterCheck struct {
 	unseen bool // some stores, or parts of them, were not read
 	// nameless: some directories are not among the stores, because their ids cannot be read
 	nameless bool
-	regions  map[uint64]*clusterRegion
+	// regions is by region id. addReplica fills it.
+	regions map[uint64]*clusterRegion
 }
 
 // clusterRegion is the newest state of one region in all stores.
 type clusterRegion struct {
 	replicas []replica // the live ones
-	newest   raftstate.Region
-	stores   []uint64        // stores with this descriptor
-	merged   raftstate.Epoch // epoch of a tombstone that a merge left; zero: none
+	// newest is the descriptor with the highest epoch among replicas. addReplica sets both.
+	newest raftstate.Region
+	// stores have the newest descriptor. compareDescriptors sets them.
+	stores []uint64
+	merged raftstate.Epoch // epoch of a tombstone that a merge left; zero: none
 }
 
 type replica struct {
@@ -130,7 +134,7 @@ type replica struct {
 }
 
 func (j *clusterCheck) run() {
-	j.distinct()
+	j.reportDuplicateStores()
 	for _, s := range j.stores {
 		if !s.regionsRead {
 			j.t.NotChecked = append(j.t.NotChecked, "gaps between regions where "+s.Dir+
@@ -138,19 +142,20 @@ func (j *clusterCheck) run() {
 			j.unseen = true
 		}
 		for _, r := range s.regions {
-			j.take(s.StoreID, r)
+			j.addReplica(s.StoreID, r)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(j.regions)) {
-		j.agree(j.regions[id])
+		j.compareDescriptors(j.regions[id])
 	}
-	j.absent()
-	j.stopped()
-	j.cover()
+	j.reportAbsentStores()
+	j.reportUnstartableStores()
+	j.checkCoverage()
 }
 
-// stopped reports the stores on which TiKV would not start, if recover can repair that.
-func (j *clusterCheck) stopped() {
+// reportUnstartableStores reports the stores on which TiKV would not start, if recover can repair
+// that.
+func (j *clusterCheck) reportUnstartableStores() {
 	p := &problem.ClusterStart{Dirs: j.dirs()}
 	for _, s := range j.stores {
 		if !s.regionsRead || slices.ContainsFunc(s.Problems, func(f problem.Problem) bool {
@@ -172,8 +177,8 @@ func (j *clusterCheck) dirs() (out []string) {
 	return out
 }
 
-// distinct reports directories that are the same store.
-func (j *clusterCheck) distinct() {
+// reportDuplicateStores reports directories that are the same store.
+func (j *clusterCheck) reportDuplicateStores() {
 	dirs := map[uint64][]string{}
 	for _, s := range j.stores {
 		dirs[s.StoreID] = append(dirs[s.StoreID], s.Dir)
@@ -191,8 +196,8 @@ func compareEpoch(a, b raftstate.Epoch) int {
 	return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.ConfVer, b.ConfVer))
 }
 
-// take adds the state of a region on one store.
-func (j *clusterCheck) take(store uint64, r scan.Region) {
+// addReplica adds the state of a region on one store.
+func (j *clusterCheck) addReplica(store uint64, r scan.Region) {
 	d := r.State.Region
 	at := j.regions[r.ID]
 	if at == nil {
@@ -212,9 +217,9 @@ func (j *clusterCheck) take(store uint64, r scan.Region) {
 	}
 }
 
-// agree finds the stores that have the newest descriptor of a region, and reports the stores whose
-// descriptor contradicts it.
-func (j *clusterCheck) agree(r *clusterRegion) {
+// compareDescriptors finds the stores that have the newest descriptor of a region, and reports the
+// stores whose descriptor contradicts it.
+func (j *clusterCheck) compareDescriptors(r *clusterRegion) {
 	var p *problem.RegionDisagree
 	for _, x := range r.replicas {
 		switch c := plan.ConflictOf(&r.newest, &x.region); {
@@ -234,38 +239,38 @@ func (j *clusterCheck) agree(r *clusterRegion) {
 	}
 }
 
-// absent reports the stores that have peers of live regions and were not given. A store that
-// survived the last recovery and was not given may have regions, too.
-func (j *clusterCheck) absent() {
-	shown := map[uint64]bool{}
+// reportAbsentStores reports the stores that have peers of live regions and were not given. A store
+// that survived the last recovery and was not given may have regions, too.
+func (j *clusterCheck) reportAbsentStores() {
+	given := map[uint64]bool{}
 	for _, s := range j.stores {
-		shown[s.StoreID] = true
+		given[s.StoreID] = true
 	}
 	for _, s := range j.stores {
-		if slices.ContainsFunc(s.survivors, func(id uint64) bool { return !shown[id] }) {
+		if slices.ContainsFunc(s.survivors, func(id uint64) bool { return !given[id] }) {
 			j.unseen = true
 		}
 	}
 	missing := map[uint64]bool{}
 	p := &problem.StoreAbsent{Dirs: j.dirs(), Nameless: j.nameless}
-	for _, r := range j.live() {
-		there := false
-		voters, here := 0, 0
+	for _, r := range j.liveRegions() {
+		lacksPeer := false
+		voters, givenVoters := 0, 0
 		for _, peer := range r.newest.Peers {
-			if !shown[peer.StoreID] && !slices.Contains(j.stores[0].tiflash, peer.StoreID) {
-				missing[peer.StoreID], there = true, true
+			if !given[peer.StoreID] && !slices.Contains(j.stores[0].tiflash, peer.StoreID) {
+				missing[peer.StoreID], lacksPeer = true, true
 			}
 			if peer.Role != raftstate.Learner {
 				voters++
-				if shown[peer.StoreID] {
-					here++
+				if given[peer.StoreID] {
+					givenVoters++
 				}
 			}
 		}
-		if there {
+		if lacksPeer {
 			p.Regions++
 		}
-		if 2*here <= voters {
+		if 2*givenVoters <= voters {
 			p.Leaderless++
 		}
 	}
@@ -279,8 +284,8 @@ func (j *clusterCheck) absent() {
 	}
 }
 
-// live returns the regions that exist in the cluster, by start key.
-func (j *clusterCheck) live() []*clusterRegion {
+// liveRegions returns the regions that exist in the cluster, by start key.
+func (j *clusterCheck) liveRegions() []*clusterRegion {
 	var out []*clusterRegion
 	for _, r := range j.regions {
 		if len(r.stores) > 0 && compareEpoch(r.merged, r.newest.Epoch) < 0 {
@@ -294,37 +299,37 @@ func (j *clusterCheck) live() []*clusterRegion {
 	return out
 }
 
-// cover reports gaps and overlaps.
+// checkCoverage reports gaps and overlaps.
 //
 // Invariant of a cluster: sorted by start key, each region ends exactly where the next one starts.
 // The first region starts at "" and the last one ends at "".
-func (j *clusterCheck) cover() {
-	live := j.live()
+func (j *clusterCheck) checkCoverage() {
+	live := j.liveRegions()
 	if len(live) == 0 {
 		return
 	}
-	gap := func(start, end []byte, after, before uint64) {
-		if j.splitFills(start, end) {
+	reportGap := func(start, end []byte, after, before uint64) {
+		if j.isFilledBySplit(start, end) {
 			return
 		}
 		j.t.add(&problem.ClusterGap{Start: text.Hex(start), End: text.Hex(end), After: after,
 			Before: before, Unseen: j.unseen})
 	}
 	if first := live[0].newest; len(first.StartKey) > 0 {
-		gap(nil, first.StartKey, 0, first.ID)
+		reportGap(nil, first.StartKey, 0, first.ID)
 	}
 	widest := live[0]                 // the region with the largest end key so far
 	open := []*clusterRegion{live[0]} // the regions that may end after the next start
 	for _, r := range live[1:] {
 		end, start := widest.newest.EndKey, r.newest.StartKey
 		if len(end) > 0 && bytes.Compare(start, end) > 0 {
-			gap(end, start, widest.newest.ID, r.newest.ID)
+			reportGap(end, start, widest.newest.ID, r.newest.ID)
 		}
 		open = slices.DeleteFunc(open, func(x *clusterRegion) bool {
 			return len(x.newest.EndKey) > 0 && bytes.Compare(x.newest.EndKey, start) <= 0
 		})
 		for _, before := range open {
-			j.overlap(before, r)
+			j.reportOverlap(before, r)
 		}
 		open = append(open, r)
 		if e := r.newest.EndKey; len(end) > 0 && (len(e) == 0 || bytes.Compare(e, end) > 0) {
@@ -332,13 +337,13 @@ func (j *clusterCheck) cover() {
 		}
 	}
 	if end := widest.newest.EndKey; len(end) > 0 {
-		gap(end, nil, widest.newest.ID, 0)
+		reportGap(end, nil, widest.newest.ID, 0)
 	}
 }
 
-// splitFills tells whether a replica that has yet to apply a split holds a range. TiKV creates the
-// region for these keys when it starts.
-func (j *clusterCheck) splitFills(start, end []byte) bool {
+// isFilledBySplit tells whether a replica that has yet to apply a split holds a range. TiKV creates
+// the region for these keys when it starts.
+func (j *clusterCheck) isFilledBySplit(start, end []byte) bool {
 	return slices.ContainsFunc(j.stores, func(s *CheckResult) bool {
 		return slices.ContainsFunc(s.splitting, func(r raftstate.Region) bool {
 			return plan.Covers(r.StartKey, r.EndKey, start, end)
@@ -346,7 +351,7 @@ func (j *clusterCheck) splitFills(start, end []byte) bool {
 	})
 }
 
-func (j *clusterCheck) overlap(a, b *clusterRegion) {
+func (j *clusterCheck) reportOverlap(a, b *clusterRegion) {
 	x, y := a.newest, b.newest
 	end := x.EndKey
 	if len(end) == 0 || len(y.EndKey) > 0 && bytes.Compare(y.EndKey, end) < 0 {

@@ -19,25 +19,25 @@ import (
 // maxLeftover is how many files the problem about leftover files lists.
 const maxLeftover = 50
 
-// filesToIngest checks the files beside the databases that TiKV may still ingest: snapshots, and
-// tables of imports.
-func (c *checker) filesToIngest(ctx context.Context) error {
+// checkFilesToIngest checks the files beside the databases that TiKV may still ingest: snapshots,
+// and SSTs of imports.
+func (c *checker) checkFilesToIngest(ctx context.Context) error {
 	if c.s.DB == nil {
 		return nil
 	}
-	if err := c.snapshots(ctx); err != nil {
+	if err := c.checkSnapshots(ctx); err != nil {
 		return err
 	}
-	return c.imports(ctx)
+	return c.checkImports(ctx)
 }
 
-// snapshots checks the snapshots that regions in state Applying need, and sums up the others. Each
-// such region needs exactly one snapshot. Without it TiKV starts, and panics later when its worker
-// applies the snapshot (worker/region.rs, apply_snap).
-func (c *checker) snapshots(ctx context.Context) error {
+// checkSnapshots checks the snapshots that regions in state Applying need, and sums up the others.
+// Each such region needs exactly one snapshot. Without it TiKV starts, and panics later when its
+// worker applies the snapshot (worker/region.rs, apply_snap).
+func (c *checker) checkSnapshots(ctx context.Context) error {
 	all, err := pending.Snapshots(c.s)
 	if err != nil {
-		c.fail("snap/", err)
+		c.reportError("snap/", err)
 		return nil
 	}
 	c.res.Counts.Snapshots = len(all)
@@ -47,7 +47,7 @@ func (c *checker) snapshots(ctx context.Context) error {
 			needed[raftstate.AppliedSnapshot(r.ID, r.Apply)] = true
 		}
 	}
-	unused := &problem.LeftoverFiles{Store: c.store(), Dir: c.s.Layout.SnapDir}
+	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.s.Layout.SnapDir}
 	for _, sn := range all {
 		c.o.Meter.Total.Add(sn.Bytes)
 		var n int64
@@ -62,7 +62,7 @@ func (c *checker) snapshots(ctx context.Context) error {
 		if sn.Received && needed[sn.Key] {
 			delete(needed, sn.Key)
 			if reason != "" {
-				c.add(&problem.SnapshotFiles{Store: c.store(), Snapshot: sn.Key, Path: sn.Path,
+				c.add(&problem.SnapshotFiles{Store: c.storeID(), Snapshot: sn.Key, Path: sn.Path,
 					Reason: reason})
 			}
 			continue
@@ -79,7 +79,7 @@ func (c *checker) snapshots(ctx context.Context) error {
 	}
 	for key := range needed {
 		name := raftstate.SnapshotName{Key: key, Received: true}
-		c.add(&problem.SnapshotFiles{Store: c.store(), Snapshot: key,
+		c.add(&problem.SnapshotFiles{Store: c.storeID(), Snapshot: key,
 			Path:   c.s.FS.PathJoin(c.s.Layout.SnapDir, name.String()),
 			Reason: "all its files are missing"})
 	}
@@ -97,9 +97,9 @@ type unappliedIngest struct {
 	sst       *raftstate.SST
 }
 
-// unappliedEntry remembers the ingests of an unapplied entry, unless TiKV refuses the entry: then
-// it opens no file. The error is that of an entry that does not decode.
-func (c *checker) unappliedEntry(r scan.Region, d raftstate.Derived, log *raftstate.Follower,
+// noteUnappliedEntry remembers the ingests and splits of an unapplied entry, unless TiKV would
+// refuse the entry. It returns an error if the entry does not decode.
+func (c *checker) noteUnappliedEntry(r scan.Region, d raftstate.Derived, log *raftstate.Follower,
 	e raftstate.Entry) error {
 	cmd, err := log.Next(e)
 	if err != nil || !cmd.Applied() {
@@ -117,17 +117,17 @@ func (c *checker) unappliedEntry(r scan.Region, d raftstate.Derived, log *raftst
 	return nil
 }
 
-// imports checks the files that unapplied log entries need, and sums up the others.
-func (c *checker) imports(ctx context.Context) error {
+// checkImports checks the files that unapplied log entries need, and sums up the others.
+func (c *checker) checkImports(ctx context.Context) error {
 	files, err := pending.Imports(c.s)
 	if err != nil {
-		c.fail("import/", err)
+		c.reportError("import/", err)
 		return nil
 	}
 	c.res.Counts.ImportFiles = len(files)
 	wanted := map[string]bool{}
 	for _, w := range c.ingests {
-		p := &problem.IngestFile{Store: c.store(), Region: w.region.ID, Index: w.index,
+		p := &problem.IngestFile{Store: c.storeID(), Region: w.region.ID, Index: w.index,
 			Committed: w.committed}
 		i := slices.IndexFunc(files, func(f pending.Import) bool { return f.Holds(w.sst) })
 		if i < 0 {
@@ -138,7 +138,7 @@ func (c *checker) imports(ctx context.Context) error {
 		}
 		wanted[files[i].File] = true
 		p.File = files[i].File
-		t, err := c.importTable(ctx, files[i], w.sst.CF)
+		t, err := c.readImportSST(ctx, files[i], w.sst.CF)
 		if err != nil {
 			return err
 		}
@@ -155,12 +155,12 @@ func (c *checker) imports(ctx context.Context) error {
 		}
 		c.add(p)
 	}
-	unused := &problem.LeftoverFiles{Store: c.store(), Dir: c.s.Layout.ImportDir, Import: true}
+	unused := &problem.LeftoverFiles{Store: c.storeID(), Dir: c.s.Layout.ImportDir, Import: true}
 	for _, f := range files {
 		if wanted[f.File] {
 			continue
 		}
-		t, err := c.importTable(ctx, f, f.CF)
+		t, err := c.readImportSST(ctx, f, f.CF)
 		if err != nil {
 			return err
 		}
@@ -184,22 +184,22 @@ func (c *checker) imports(ctx context.Context) error {
 	switch {
 	case unused.Count == 0:
 	case c.unappliedUnread:
-		c.skip("whether unapplied log entries need the files in import/")
+		c.noteUnchecked("whether unapplied log entries need the files in import/")
 	default:
 		c.add(unused)
 	}
 	return nil
 }
 
-// importTable describes a table in import/.
-type importTable struct {
-	first, last []byte // database keys; nil: the table was not read or is empty
+// importSST describes an SST in import/.
+type importSST struct {
+	first, last []byte // database keys; nil: the SST was not read or is empty
 	reason      string // why it cannot be ingested
 }
 
-// importTable reads a table completely. A quick check does not open it. The error is always an
+// readImportSST reads an SST completely. A quick check does not open it. The error is always an
 // interruption.
-func (c *checker) importTable(ctx context.Context, f pending.Import, cf string) (t importTable,
+func (c *checker) readImportSST(ctx context.Context, f pending.Import, cf string) (t importSST,
 	err error) {
 	if c.o.Quick {
 		return t, nil

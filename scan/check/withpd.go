@@ -11,10 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// orphans returns the replicas of a store whose other stores PD does not know. No peer can tell
-// such a replica that it was removed. A PD that has lost records proves nothing: that shows if it
-// does not know one of the given stores.
-func orphans(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
+// findOrphans reports the replicas whose other peers are all on stores that PD does not know. No
+// peer can tell such a replica that it was removed.
+//
+// It reports nothing if PD is damaged, or does not know one of the given stores. PD may then have
+// lost records.
+func findOrphans(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
 	for _, s := range stores {
 		if s.ClusterID != e.ClusterID {
 			continue
@@ -22,12 +24,13 @@ func orphans(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem) {
 		if e.Damaged != "" || len(e.Unknown([]uint64{s.StoreID})) > 0 {
 			return nil
 		}
-		out = append(out, orphansOn(e, s)...)
+		out = append(out, findOrphansOn(e, s)...)
 	}
 	return out
 }
 
-func orphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
+// findOrphansOn is findOrphans for one store. Replicas in the same situation share a problem.
+func findOrphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 	var all []*problem.OrphanRegion // one for each set of other stores
 	for _, r := range s.regions {
 		d := r.State.Region
@@ -35,7 +38,7 @@ func orphansOn(e *pd.Evidence, s *CheckResult) (out []problem.Problem) {
 		if !r.Live() || len(others) == 0 || len(e.Unknown(others)) < len(others) {
 			continue
 		}
-		gone := superseded(e.Regions, d, s.StoreID)
+		gone := isSuperseded(e.Regions, d, s.StoreID)
 		i := slices.IndexFunc(all, func(p *problem.OrphanRegion) bool {
 			return p.Superseded == gone && slices.Equal(p.Unknown, others)
 		})
@@ -61,8 +64,9 @@ func findNewStores(e *pd.Evidence, stores []*CheckResult) (out []problem.Problem
 	return out
 }
 
-// superseded tells whether newer regions have all keys of a replica. known are sorted by start key.
-func superseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
+// isSuperseded tells whether newer regions have all keys of a replica. known are sorted by start
+// key.
+func isSuperseded(known []raftstate.Region, old raftstate.Region, store uint64) bool {
 	from := old.StartKey
 	for _, r := range known {
 		_, here := r.PeerOn(store)
@@ -79,16 +83,16 @@ func superseded(known []raftstate.Region, old raftstate.Region, store uint64) bo
 	return false
 }
 
-// gcStalls is how far the GC safe point may lag before that is worth a word. TiDB's default is ten
+// maxGCLag is how far the GC safe point may lag before StalledGC reports it. TiDB's default is ten
 // minutes.
-const gcStalls = 24 * time.Hour
+const maxGCLag = 24 * time.Hour
 
 // StalledGC returns a problem if the GC safe point is more than a day older than the last timestamp
 // of PD, or if GC has never run. Otherwise it returns nil.
 func StalledGC(e *pd.Evidence) *problem.GCStalled {
 	p := &problem.GCStalled{SafePoint: e.SafePoint.TS}
 	if !e.SafePointKnown ||
-		p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < gcStalls {
+		p.SafePoint != 0 && e.TSOFloor.Time().Sub(p.SafePoint.Time()) < maxGCLag {
 		return nil
 	}
 	for _, s := range e.ServiceSafePoints {
@@ -99,11 +103,11 @@ func StalledGC(e *pd.Evidence) *problem.GCStalled {
 	return p
 }
 
-// garbage returns StalledGC for a cluster that has transactions, and is older than a day.
-func garbage(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
+// stalledGCProblems returns StalledGC for a cluster that has transactions, and is older than a day.
+func stalledGCProblems(e *pd.Evidence, k *pd.Knowledge, stores []*CheckResult) []problem.Problem {
 	born, err := time.Parse(time.RFC3339, k.BootstrapTime)
 	p := StalledGC(e)
-	if p == nil || err == nil && e.TSOFloor.Time().Sub(born) < gcStalls ||
+	if p == nil || err == nil && e.TSOFloor.Time().Sub(born) < maxGCLag ||
 		!slices.ContainsFunc(stores, func(s *CheckResult) bool { return s.Counts.Writes > 0 }) {
 		return nil
 	}

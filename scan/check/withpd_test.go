@@ -30,7 +30,7 @@ func TestSuperseded(t *testing.T) {
 		"the end is not": {regions{region(1, "a", "f", 6)}, false},
 		"made anew":      {regions{region(1, "", "", 1)}, false},
 	} {
-		if got := superseded(c.known, old, 1); got != c.want {
+		if got := isSuperseded(c.known, old, 1); got != c.want {
 			t.Errorf("%s: %t", what, got)
 		}
 	}
@@ -42,8 +42,9 @@ func TestStalledGC(t *testing.T) {
 	old := &pd.Knowledge{BootstrapTime: "1970-01-02T00:00:00Z"}
 	young := &pd.Knowledge{BootstrapTime: "1970-01-10T12:00:00Z"}
 	written := []*CheckResult{{Counts: CheckCounts{Writes: 1}}}
-	if len(garbage(e, old, written)) != 1 || garbage(e, young, written) != nil ||
-		garbage(e, old, []*CheckResult{{}}) != nil {
+	if len(stalledGCProblems(e, old, written)) != 1 ||
+		stalledGCProblems(e, young, written) != nil ||
+		stalledGCProblems(e, old, []*CheckResult{{}}) != nil {
 		t.Error("GC has never run: only an old cluster with transactions needs a word")
 	}
 	e.SafePoint.TS = 9*day + day/2
