@@ -12,24 +12,31 @@ import (
 )
 
 // Course follows the descriptor of a region through the log entries after its applied index.
+//
+// The descriptor is the region's range, epoch and peers. Pass the entries to Take in order; that
+// changes no data. At then gives the descriptor at any index up to End.
 type Course struct {
 	// End is the last entry that Take has accepted.
 	End uint64
 	// Stop says why Take has refused the next entry; "" if it has refused none.
 	Stop string
 
+	// start is the replica at its applied index.
 	start scan.Region
 	log   *raftstate.Follower
-	turns []turn
+	// changes are the entries that change the descriptor, in index order. Take appends them.
+	changes []regionChange
 }
 
-// turn is an entry that changes the descriptor.
-type turn struct {
+// regionChange is an entry that changes the descriptor.
+type regionChange struct {
 	plan.RegionStep
+	// state is the peer state after the entry. children are the regions that it splits off.
 	state    raftstate.PeerState
 	children []raftstate.Region
-	merge    *raftstate.Admin // a CommitMerge
-	entry    []byte           // of the merge
+	// merge and entry are set only for a CommitMerge: its command, and the encoded entry.
+	merge *raftstate.Admin
+	entry []byte
 }
 
 // NewCourse begins at the applied index of a replica.
@@ -55,7 +62,8 @@ func (c *Course) Take(e raftstate.Entry) error {
 		c.End++
 		return nil
 	}
-	t := turn{RegionStep: plan.RegionStep{Index: e.Index, Type: raftstate.AdminChangePeerV2}}
+	t := regionChange{RegionStep: plan.RegionStep{Index: e.Index,
+		Type: raftstate.AdminChangePeerV2}}
 	if cmd.Admin != nil {
 		t.Type = cmd.Admin.Type
 	}
@@ -63,7 +71,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 		t.merge, t.entry = cmd.Admin, slices.Clone(e.Raw)
 	}
 	t.Region, t.state, t.children = c.log.Region, c.log.State, cmd.Children
-	c.turns, c.End = append(c.turns, t), e.Index
+	c.changes, c.End = append(c.changes, t), e.Index
 	return nil
 }
 
@@ -71,7 +79,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 // off until then. The state has no Raw if an entry has changed it.
 func (c *Course) At(index uint64) (state raftstate.RegionLocalState, children []raftstate.Region) {
 	state = c.start.State
-	for _, t := range c.turns {
+	for _, t := range c.changes {
 		if t.Index <= index {
 			state = raftstate.RegionLocalState{State: t.state, Region: t.Region}
 			children = append(children, t.children...)
@@ -83,7 +91,7 @@ func (c *Course) At(index uint64) (state raftstate.RegionLocalState, children []
 // Steps returns the entries that change the descriptor, for Goal.
 func (c *Course) Steps() map[uint64]plan.RegionStep {
 	steps := map[uint64]plan.RegionStep{}
-	for _, t := range c.turns {
+	for _, t := range c.changes {
 		steps[t.Index] = t.RegionStep
 	}
 	return steps
@@ -104,7 +112,7 @@ type Ahead struct {
 func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 	ph := progress.Begin(s.FS, "applying log entries").Items(len(s.Regions), "regions")
 	defer ph.End()
-	a := readAhead{s: s, logs: map[uint64]*pendingLog{}, done: map[uint64]*Ahead{}}
+	a := readAhead{s: s, logs: map[uint64]*unappliedLog{}, done: map[uint64]*Ahead{}}
 	var ids []uint64
 	for i := range s.Regions {
 		r := &s.Regions[i]
@@ -117,7 +125,7 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 		if err != nil {
 			return nil, err
 		}
-		l := &pendingLog{region: r, view: ownLog(s, r.ID),
+		l := &unappliedLog{region: r, view: ownLog(s, r.ID),
 			plan: RegionPlan{Region: *r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
 		if err := l.follow(l.plan.Derived.Last); err != nil {
 			return nil, err
@@ -142,27 +150,32 @@ func ReadAhead(s *scan.Store) (map[uint64]*Ahead, error) {
 
 // readAhead is one call of ReadAhead. Its maps are by region id.
 type readAhead struct {
-	s    *scan.Store
-	logs map[uint64]*pendingLog
+	s *scan.Store
+	// logs has the replicas that can apply entries. It is filled before any entry is applied.
+	logs map[uint64]*unappliedLog
+	// done is the result. apply adds a replica when it begins, so that no log is applied twice.
 	done map[uint64]*Ahead
 }
 
-// pendingLog holds the unapplied entries of one replica.
-type pendingLog struct {
+// unappliedLog holds the unapplied entries of one replica.
+type unappliedLog struct {
 	region *scan.Region
 	plan   RegionPlan
 	view   logView
+	// follow sets last and course. last is the index to reach. course ends earlier if an entry is
+	// missing or not understood.
 	last   uint64
 	course *Course
 }
 
-// follow reads the entries up to last. Entries that cannot be read become damage of the store.
-func (l *pendingLog) follow(last uint64) error {
+// follow reads the entries up to last into a new course, without applying them. Entries that cannot
+// be read become damage of the store.
+func (l *unappliedLog) follow(last uint64) error {
 	l.last, l.course = last, NewCourse(*l.region)
 	if last <= l.course.End {
 		return nil
 	}
-	err := l.view.entries(l.course.End+1, last+1, l.course.Take)
+	err := l.view.eachEntry(l.course.End+1, last+1, l.course.Take)
 	if base.Unreadable(err) {
 		l.view.s.Met(err)
 		err = nil
@@ -175,8 +188,8 @@ func (l *pendingLog) follow(last uint64) error {
 
 // addMergeEntries ends the log of each source of a committed merge with the entries that the merge
 // carries. The source's own log may end too early, or have other entries there.
-func (a *readAhead) addMergeEntries(target *pendingLog) error {
-	for _, t := range target.course.turns {
+func (a *readAhead) addMergeEntries(target *unappliedLog) error {
+	for _, t := range target.course.changes {
 		source := a.sourceOf(target, t)
 		if source == nil {
 			continue
@@ -189,7 +202,7 @@ func (a *readAhead) addMergeEntries(target *pendingLog) error {
 }
 
 // endWith follows the log up to last, with the entries that a merge carries.
-func (l *pendingLog) endWith(merge *plan.MergeEntries, last uint64) error {
+func (l *unappliedLog) endWith(merge *plan.MergeEntries, last uint64) error {
 	list, err := mergeEntries(l.view.s, l.region.ID, merge)
 	if err != nil {
 		return err
@@ -202,7 +215,7 @@ func (l *pendingLog) endWith(merge *plan.MergeEntries, last uint64) error {
 
 // sourceOf returns the log of the region that an entry merges in. It returns nil if the entry is no
 // merge, if it may be uncommitted, or if the store has no data of that region.
-func (a *readAhead) sourceOf(target *pendingLog, t turn) *pendingLog {
+func (a *readAhead) sourceOf(target *unappliedLog, t regionChange) *unappliedLog {
 	if t.merge == nil || t.merge.Source == nil ||
 		t.Index > target.plan.Derived.Committed && !a.s.OnlyVoterHere(*target.region) {
 		return nil
@@ -211,14 +224,14 @@ func (a *readAhead) sourceOf(target *pendingLog, t turn) *pendingLog {
 }
 
 // apply applies a log, after the logs of the regions that it merges in.
-func (a *readAhead) apply(l *pendingLog) error {
+func (a *readAhead) apply(l *unappliedLog) error {
 	if a.done[l.region.ID] != nil || l.last <= l.plan.Derived.Applied {
 		return nil
 	}
 	out := &Ahead{}
 	a.done[l.region.ID] = out
 	limit, why := l.course.End, l.course.Stop
-	for _, t := range l.course.turns {
+	for _, t := range l.course.changes {
 		if t.merge == nil {
 			continue
 		}

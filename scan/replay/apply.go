@@ -28,7 +28,7 @@ type Applied struct {
 	Records int64  `json:"records"`
 	Ranges  int64  `json:"range_deletes"`
 	Files   int64  `json:"files_ingested,omitempty"` // their records are in Records
-	// empty, without effect on data, or refused by TiKV
+	// NoOps counts the entries that are empty, change no data, or that TiKV refuses.
 	NoOps   int64 `json:"no_op_entries"`
 	Stopped *Stop `json:"stopped,omitempty"`
 	// Committed is the last of the applied entries that is known to be committed.
@@ -38,9 +38,9 @@ type Applied struct {
 	Source   string `json:"source,omitempty"`
 	Appended uint64 `json:"entries_appended,omitempty"`
 	Replaced uint64 `json:"entries_replaced,omitempty"`
-	// hashes counts consistency checks. Offline they have no effect, but TiKV would compare data
-	// that the repair has changed.
-	hashes int
+	// hashChecks counts consistency checks. Offline they have no effect, but TiKV would compare
+	// data that the repair has changed.
+	hashChecks int
 }
 
 // Stop is the first entry that cannot be applied offline.
@@ -56,51 +56,57 @@ func (s *Stop) OutsideRegion() bool { return s.Reason == raftstate.KeyOutsideReg
 
 // record is one change that a write command makes to the database.
 type record struct {
-	cf         string
-	kind       ikey.Kind
-	user, rest []byte // rest: the value, or the end of a range
+	cf   string
+	kind ikey.Kind
+	// user is the database key. valueOrEnd is the value of a put, or the end of a deleted range.
+	user, valueOrEnd []byte
 }
 
+// errStop ends the iteration over a log. Applied.Stopped has the reason.
 var errStop = errors.New("stop")
 
-// readCommands applies the entries (from, limit] of a log as TiKV would. It stops in front of the
+// applyEntries applies the entries (from, limit] of a log as TiKV would. It stops in front of the
 // first entry that cannot be applied offline, because later entries depend on it. The changes go
 // into ov; with nil it only counts them. The second result is the term of the last applied entry.
 //
 // Source: tikv/tikv components/raftstore/src/store/fsm/apply.rs (handle_raft_entry_normal,
 // exec_write_cmd).
-func readCommands(s *scan.Store, r scan.Region, log logView, from, limit uint64,
+func applyEntries(s *scan.Store, r scan.Region, log logView, from, limit uint64,
 	ov *rocks.Overlay) (Applied, uint64, error) {
-	w := walk{store: s, region: r, log: log, ov: ov,
-		done: Applied{Region: r.ID, From: from, To: from, Limit: limit}}
-	err := log.entries(from+1, limit+1, w.entry)
-	if err == nil && w.done.To < limit {
+	w := applier{store: s, region: r, log: log, ov: ov,
+		result: Applied{Region: r.ID, From: from, To: from, Limit: limit}}
+	err := log.eachEntry(from+1, limit+1, w.applyOrStop)
+	if err == nil && w.result.To < limit {
 		err = w.stop("the entry is missing")
 	}
 	if errors.Is(err, errStop) {
 		err = nil
 	}
-	return w.done, w.term, err
+	return w.result, w.term, err
 }
 
-// walk is one run of readCommands.
-type walk struct {
+// applier is one run of applyEntries.
+type applier struct {
 	store  *scan.Store
 	region scan.Region // after the entries that are already applied
 	log    logView
-	ov     *rocks.Overlay
-	done   Applied
-	term   uint64         // of the last applied entry
-	lost   *raftstate.SST // see Stop
+	// ov gets the changes. If it is nil, they are only counted.
+	ov *rocks.Overlay
+	// result is updated with each entry.
+	result Applied
+	term   uint64 // of the last applied entry
+	// lost is set by write if a file to ingest is missing or damaged. It becomes Stop.Lost.
+	lost *raftstate.SST
 }
 
-// stop ends the walk in front of the next entry.
-func (w *walk) stop(reason string) error {
-	w.done.Stopped = &Stop{Index: w.done.To + 1, Reason: reason, Lost: w.lost}
+// stop records why the next entry cannot be applied, and returns errStop.
+func (w *applier) stop(reason string) error {
+	w.result.Stopped = &Stop{Index: w.result.To + 1, Reason: reason, Lost: w.lost}
 	return errStop
 }
 
-func (w *walk) entry(e raftstate.Entry) error {
+// applyOrStop applies the next entry and advances the result, or stops in front of the entry.
+func (w *applier) applyOrStop(e raftstate.Entry) error {
 	reason, err := w.apply(e)
 	if err != nil {
 		return err
@@ -108,13 +114,13 @@ func (w *walk) entry(e raftstate.Entry) error {
 	if reason != "" {
 		return w.stop(reason)
 	}
-	w.done.To, w.term = e.Index, e.Term
+	w.result.To, w.term = e.Index, e.Term
 	return nil
 }
 
 // apply applies one entry. If that is not possible offline, it returns the reason.
-func (w *walk) apply(e raftstate.Entry) (reason string, err error) {
-	if e.Index != w.done.To+1 {
+func (w *applier) apply(e raftstate.Entry) (reason string, err error) {
+	if e.Index != w.result.To+1 {
 		return "the entry is missing", nil
 	}
 	if e.Term < w.term {
@@ -133,13 +139,14 @@ func (w *walk) apply(e raftstate.Entry) (reason string, err error) {
 		if changes {
 			w.region.State.Region = step.Region
 		}
-		w.done.NoOps++
+		w.result.NoOps++
 		return "", nil
 	}
 	if reason := blockedBy(cmd, w.region.State.Region); reason != "" {
 		return reason, nil
 	}
-	if w.log.steps != nil && w.log.tablet == nil && fromNewerPeers(cmd, w.region.State.Region) {
+	if w.log.steps != nil && w.log.tablet == nil &&
+		ingestsForNewerPeers(cmd, w.region.State.Region) {
 		return "the plan does not have the change of the region's peers before this entry", nil
 	}
 	// A key outside the region goes on to recordOf, which stops there.
@@ -147,34 +154,34 @@ func (w *walk) apply(e raftstate.Entry) (reason string, err error) {
 		why != raftstate.NotRefused && why != raftstate.KeyOutsideRegion {
 		if a := cmd.Admin; a != nil && (a.Type == raftstate.AdminComputeHash ||
 			a.Type == raftstate.AdminVerifyHash) {
-			w.done.hashes++
+			w.result.hashChecks++
 		}
-		w.done.NoOps++
+		w.result.NoOps++
 		return "", nil
 	}
 	return w.write(cmd.Requests)
 }
 
 // write executes the requests of a write command: all of them or none.
-func (w *walk) write(requests []raftstate.Request) (reason string, err error) {
+func (w *applier) write(requests []raftstate.Request) (reason string, err error) {
 	var out writes
 	tablet := w.log.tablet
 	for _, q := range requests {
-		if tablet != nil && tablet.Flushed[q.CF] > w.done.To {
+		if tablet != nil && tablet.Flushed[q.CF] > w.result.To {
 			continue
 		}
-		if reason, err := out.take(w.store, w.region, q, w.log.importFile); reason != "" ||
+		if reason, err := out.addRequest(w.store, w.region, q, w.log.importFile); reason != "" ||
 			err != nil {
 			w.lost = out.lost
 			return reason, err
 		}
 	}
 	if tablet != nil {
-		if reason := out.cut(tablet.Spans); reason != "" {
+		if reason := out.clipTo(tablet.Spans); reason != "" {
 			return reason, nil
 		}
 	}
-	return "", out.put(&w.done, w.ov)
+	return "", out.applyTo(&w.result, w.ov)
 }
 
 // isStep tells whether a command is the region change that a plan expects. When raft itself leaves
@@ -189,17 +196,20 @@ func isStep(c raftstate.Command, s plan.RegionStep) bool {
 // writes are the changes that one command makes to the data. TiKV ingests the files before it
 // writes the records.
 type writes struct {
+	// addRequest collects the SSTs to ingest in files, and all other changes in records.
 	files   []*rocks.External
 	records []record
-	lost    *raftstate.SST // see Stop
+	// lost is set by addRequest if a file to ingest is missing or damaged.
+	lost *raftstate.SST
 }
 
-// take adds the changes of a request. If the request cannot be applied, take returns the reason.
-func (w *writes) take(s *scan.Store, r scan.Region, q raftstate.Request,
+// addRequest adds the changes of a request. If the request cannot be applied, it returns the
+// reason.
+func (w *writes) addRequest(s *scan.Store, r scan.Region, q raftstate.Request,
 	find importFinder) (reason string, err error) {
 	lower, upper := r.Bounds()
 	if q.Op == raftstate.OpIngest {
-		x, reason, lost, err := importedTable(s, q.SST, find)
+		x, reason, lost, err := openImportSST(s, q.SST, find)
 		if lost {
 			w.lost = q.SST
 		}
@@ -214,8 +224,8 @@ func (w *writes) take(s *scan.Store, r scan.Region, q raftstate.Request,
 	return reason, nil
 }
 
-// put counts the changes and adds them to ov, unless ov is nil.
-func (w *writes) put(t *Applied, ov *rocks.Overlay) error {
+// applyTo counts the changes and adds them to ov, unless ov is nil.
+func (w *writes) applyTo(t *Applied, ov *rocks.Overlay) error {
 	for _, x := range w.files {
 		t.Files++
 		t.Records += x.Records
@@ -233,7 +243,7 @@ func (w *writes) put(t *Applied, ov *rocks.Overlay) error {
 			t.Records++
 		}
 		if ov != nil {
-			if err := ov.Add(rec.cf, rec.kind, rec.user, rec.rest); err != nil {
+			if err := ov.Add(rec.cf, rec.kind, rec.user, rec.valueOrEnd); err != nil {
 				return err
 			}
 		}
@@ -241,9 +251,9 @@ func (w *writes) put(t *Applied, ov *rocks.Overlay) error {
 	return nil
 }
 
-// fromNewerPeers tells whether a command ingests a file for a newer conf_ver than the region has.
-// Plans of format 1 do not list the entries that change peers.
-func fromNewerPeers(c raftstate.Command, r raftstate.Region) bool {
+// ingestsForNewerPeers tells whether a command ingests a file for a newer conf_ver than the region
+// has. Plans of format 1 do not list the entries that change peers.
+func ingestsForNewerPeers(c raftstate.Command, r raftstate.Region) bool {
 	return slices.ContainsFunc(c.Requests, func(q raftstate.Request) bool {
 		return q.Op == raftstate.OpIngest && q.SST != nil && q.SST.Epoch.ConfVer > r.Epoch.ConfVer
 	})
@@ -283,16 +293,16 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 	rec := record{cf: q.CF, user: user}
 	switch q.Op {
 	case raftstate.OpPut:
-		rec.kind, rec.rest = ikey.KindPut, bytes.Clone(q.Value)
+		rec.kind, rec.valueOrEnd = ikey.KindPut, bytes.Clone(q.Value)
 	case raftstate.OpDelete:
 		rec.kind = ikey.KindDelete
 	case raftstate.OpDeleteRange:
 		if q.NotifyOnly {
 			return rec, "it contains a delete-range that only notifies"
 		}
-		rec.kind, rec.rest = ikey.KindRangeDelete, append([]byte{'z'}, q.EndKey...)
+		rec.kind, rec.valueOrEnd = ikey.KindRangeDelete, append([]byte{'z'}, q.EndKey...)
 		if len(q.EndKey) == 0 {
-			rec.rest = upper
+			rec.valueOrEnd = upper
 		}
 	default:
 		return rec, "it contains a request of type " + q.Name

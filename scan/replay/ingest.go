@@ -14,9 +14,9 @@ import (
 
 const beyondRegion = "the file that it ingests reaches beyond the region"
 
-// importedTable opens and verifies the file of an ingest command. If the file cannot be ingested,
+// openImportSST opens and verifies the file of an ingest command. If the file cannot be ingested,
 // it returns the reason, and whether the file is missing or damaged.
-func importedTable(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks.External,
+func openImportSST(s *scan.Store, m *raftstate.SST, find importFinder) (x *rocks.External,
 	reason string, lost bool, err error) {
 	path, absent := find(m)
 	if absent != "" {
@@ -80,7 +80,7 @@ func Blocked(s *scan.Store, r scan.Region, cmd raftstate.Command, applied bool) 
 				q.SST.Epoch.Version < now.Epoch.Version {
 				continue
 			}
-			x, reason, lost, err := importedTable(s, q.SST,
+			x, reason, lost, err := openImportSST(s, q.SST,
 				func(m *raftstate.SST) (string, string) { return importFile(s, m) })
 			if x != nil && q.SST.Epoch == now.Epoch && !x.Within(lower, upper) {
 				reason = beyondRegion

@@ -48,7 +48,7 @@ func ApplyPlanned(s *scan.Store, r scan.Region, p *plan.ApplyLog) (t Applied, re
 	}
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
-	t, term, err := readCommands(s, r, log, p.From, p.To, ov)
+	t, term, err := applyEntries(s, r, log, p.From, p.To, ov)
 	switch {
 	case err != nil:
 	case t.Stopped != nil:

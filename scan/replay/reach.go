@@ -2,7 +2,6 @@ package replay
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/scan/tablets"
 )
 
 // Goal says how far BringTo applies the log of a region.
@@ -30,104 +28,19 @@ type Goal struct {
 	Steps map[uint64]plan.RegionStep
 }
 
-// logView is the log that a replica has, or would have as a follower of src: own entries up to
-// match, then the entries of src.
-type logView struct {
-	s      *scan.Store
-	region uint64
-	src    Source // nil: own entries only
-	match  uint64
-	last   uint64
-	terms  map[uint64]uint64 // of (applied, last]
-	// steps are the entries that change the region, by index, as a plan lists them. Every other
-	// admin entry is then a no-op. Without a plan, steps is nil, and readCommands stops in front of
-	// an entry that changes the region.
-	steps map[uint64]plan.RegionStep
-	// tablet is set if the entries are for a tablet, which may have some of their writes.
-	tablet *tablets.Tablet
-}
-
-// stepsKnown tells whether steps has the entry at index, if that entry changes the region.
-func (v logView) stepsKnown(index uint64) bool {
-	return v.steps != nil && (v.tablet == nil || index <= v.tablet.Known)
-}
-
-func ownLog(s *scan.Store, region uint64) logView { return logView{s: s, region: region} }
-
-func (v logView) entries(from, to uint64, fn func(raftstate.Entry) error) error {
-	if v.src == nil {
-		return v.s.Raft.Entries(v.region, from, to, fn)
-	}
-	if from <= v.match {
-		if err := v.s.Raft.Entries(v.region, from, min(to, v.match+1), fn); err != nil {
-			return err
-		}
-	}
-	if to <= v.match+1 {
-		return nil
-	}
-	return v.src.Entries(v.region, max(from, v.match+1), to, fn)
-}
-
-// importFile finds the file of an ingest command, in the own import/ or in that of the source: both
-// are copies of one file.
-func (v logView) importFile(m *raftstate.SST) (path, absent string) {
-	path, absent = importFile(v.s, m)
-	if absent == "" || v.src == nil {
-		return path, absent
-	}
-	if p, no := v.src.ImportFile(m); no == "" {
-		return p, ""
-	}
-	return path, absent
-}
-
-// known is the part of a log entry by which two logs are compared.
-type known struct {
-	term uint64
-	data [sha256.Size]byte
-	have bool // false: only the term is known
-}
-
-// same tells whether both can be the same entry.
-func (k known) same(o known) bool {
-	return k.term == o.term && (!k.have || !o.have || k.data == o.data)
-}
-
-// knownEntries reads the entries in [from, to]. also names truncated entries whose term is known.
-func knownEntries(walk func(from, to uint64, fn func(raftstate.Entry) error) error, from, to uint64,
-	also []EntryID) (map[uint64]known, error) {
-	m := map[uint64]known{}
-	for _, id := range also {
-		if id.Index >= from && id.Index <= to {
-			m[id.Index] = known{term: id.Term}
-		}
-	}
-	if from > to || to == ^uint64(0) {
-		return m, nil
-	}
-	return m, walk(from, to+1, func(e raftstate.Entry) error {
-		// Replicas may store one command in different bytes, so only its type and data count.
-		h := sha256.New()
-		fmt.Fprintf(h, "%d ", e.Type)
-		h.Write(e.Data)
-		k := known{term: e.Term, have: true}
-		h.Sum(k.data[:0])
-		m[e.Index] = k
-		return nil
-	})
-}
-
-// reach is one run of BringTo.
-type reach struct {
-	s     *scan.Store
-	rp    *RegionPlan
-	g     Goal
-	own   map[uint64]known // of [floor, last]
-	floor uint64           // up to this index, the own log is committed
+// catchUpRun is one run of BringTo. The "own" log is that of the replica that catches up. A
+// "source" is the log of another replica.
+type catchUpRun struct {
+	s  *scan.Store
+	rp *RegionPlan
+	g  Goal
+	// own has the own entries from floor on, by index. chooseLog sets own and floor.
+	own   map[uint64]entryDigest
+	floor uint64 // up to this index, the own log is committed
 	// committedIDs are entries that this store or a source knows to be committed.
 	committedIDs []EntryID
 
+	// problems are collected by all steps. BringTo returns them.
 	problems []problem.Problem
 }
 
@@ -143,14 +56,14 @@ type reach struct {
 //   - problem.RegionStart: TiKV would not start the region.
 func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, []problem.Problem,
 	error) {
-	c := &reach{s: s, rp: rp, g: g}
-	log, t, err := c.choose()
+	c := &catchUpRun{s: s, rp: rp, g: g}
+	log, t, err := c.chooseLog()
 	if err != nil || t.To == t.From {
 		return t, c.problems, err
 	}
 	if log.src != nil && t.To > log.match {
 		t.Source = log.src.Name()
-		if err := c.extend(b, log, &t); err != nil {
+		if err := c.appendSourceEntries(b, log, &t); err != nil {
 			return t, c.problems, err
 		}
 	}
@@ -171,9 +84,9 @@ func BringTo(s *scan.Store, b *raftlog.Batch, rp *RegionPlan, g Goal) (Applied, 
 	return t, c.problems, terms.Err
 }
 
-// choose finds the log with which the region reaches the highest index. If two logs are equal, it
-// prefers the own log.
-func (c *reach) choose() (logView, Applied, error) {
+// chooseLog finds the log with which the region reaches the highest index. If two logs are equal,
+// it prefers the own log.
+func (c *catchUpRun) chooseLog() (logView, Applied, error) {
 	s, d, id := c.s, c.rp.Derived, c.rp.Region.ID
 	best := logView{}
 	t := Applied{Region: id, From: d.Applied, To: d.Applied, Limit: d.Applied}
@@ -197,7 +110,7 @@ func (c *reach) choose() (logView, Applied, error) {
 	}
 	c.floor = min(d.Applied, d.Last)
 	own := ownLog(s, id)
-	if c.own, err = knownEntries(own.entries, c.floor, d.Last,
+	if c.own, err = readDigests(own.eachEntry, c.floor, d.Last,
 		append([]EntryID{EntryID(d.Truncated)}, c.committedIDs...)); err != nil {
 		return best, t, err
 	}
@@ -205,12 +118,12 @@ func (c *reach) choose() (logView, Applied, error) {
 	for i, k := range c.own {
 		own.terms[i] = k.term
 	}
-	logs, alone, err := c.candidates(own)
+	logs, alone, err := c.findCandidateLogs(own)
 	if err != nil {
 		return best, t, err
 	}
 	for i, log := range logs {
-		committed := c.committed(log)
+		committed := c.commitIndexOf(log)
 		if alone {
 			committed = d.Last
 		}
@@ -218,7 +131,7 @@ func (c *reach) choose() (logView, Applied, error) {
 		if c.g.To != 0 {
 			limit = c.g.To
 		}
-		overruled := limit > committed && c.refuted(log)
+		overruled := limit > committed && c.isRefuted(log)
 		if overruled || c.g.Proven {
 			limit = min(limit, committed)
 		}
@@ -226,7 +139,7 @@ func (c *reach) choose() (logView, Applied, error) {
 			continue
 		}
 		// This call only counts. BringTo applies the entries of the chosen log.
-		got, _, err := readCommands(s, c.rp.Region, log, d.Applied, max(limit, d.Applied), nil)
+		got, _, err := applyEntries(s, c.rp.Region, log, d.Applied, max(limit, d.Applied), nil)
 		if err != nil {
 			return best, t, err
 		}
@@ -246,13 +159,13 @@ func (c *reach) choose() (logView, Applied, error) {
 		got.Committed = max(min(committed, got.To), d.Applied)
 		best, t = log, got
 	}
-	c.explain(t)
+	c.addProblems(t)
 	return best, t, nil
 }
 
-// explain adds the problems that keep the region from its goal, and those of entries that may be
-// uncommitted.
-func (c *reach) explain(t Applied) {
+// addProblems adds the problems that keep the region from its goal, and those of entries that may
+// be uncommitted.
+func (c *catchUpRun) addProblems(t Applied) {
 	store, id := c.s.Ident.StoreID, c.rp.Region.ID
 	if t.To > max(t.Committed, t.From) {
 		c.problems = append(c.problems, &problem.NotCommitted{Store: store, Region: id,
@@ -270,16 +183,16 @@ func (c *reach) explain(t Applied) {
 	}
 }
 
-// refuted tells whether a log has a different entry at the index of a committed entry.
-func (c *reach) refuted(log logView) bool {
+// isRefuted tells whether a log has a different entry at the index of a committed entry.
+func (c *catchUpRun) isRefuted(log logView) bool {
 	return slices.ContainsFunc(c.committedIDs, func(id EntryID) bool {
 		term, ok := log.terms[id.Index]
 		return ok && term != id.Term
 	})
 }
 
-// committed returns the index of the last entry of a log that is known to be committed.
-func (c *reach) committed(log logView) uint64 {
+// commitIndexOf returns the index of the last entry of a log that is known to be committed.
+func (c *catchUpRun) commitIndexOf(log logView) uint64 {
 	out := uint64(0)
 	for _, id := range c.committedIDs {
 		if term, ok := log.terms[id.Index]; ok && term == id.Term && id.Index <= log.last {
@@ -289,10 +202,10 @@ func (c *reach) committed(log logView) uint64 {
 	return out
 }
 
-// candidates returns the own log, and for each source the log that a follower of the source would
-// have. alone tells that all entries of the own log are committed, because the only voter is on
-// this store and no source has a replica.
-func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) {
+// findCandidateLogs returns the own log, and for each source the log that a follower of the source
+// would have. alone tells that all entries of the own log are committed, because the only voter is
+// on this store and no source has a replica.
+func (c *catchUpRun) findCandidateLogs(own logView) (logs []logView, alone bool, err error) {
 	d := c.rp.Derived
 	logs, alone = []logView{own}, c.s.OnlyVoterHere(c.rp.Region)
 	reachable := uint64(0)
@@ -311,7 +224,7 @@ func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) 
 			continue
 		}
 		alone = false
-		theirs, err := knownEntries(func(from, to uint64, fn func(raftstate.Entry) error) error {
+		theirs, err := readDigests(func(from, to uint64, fn func(raftstate.Entry) error) error {
 			return src.Entries(c.rp.Region.ID, from, to, fn)
 		},
 			max(c.floor, sl.Before.Index+1), sl.Last, nil)
@@ -320,20 +233,20 @@ func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) 
 		}
 		for _, id := range append([]EntryID{sl.Before}, sl.Committed...) {
 			if _, ok := theirs[id.Index]; !ok {
-				theirs[id.Index] = known{term: id.Term}
+				theirs[id.Index] = entryDigest{term: id.Term}
 			}
 		}
 		committed := uint64(0)
 		for _, id := range sl.Committed {
 			committed = max(committed, id.Index)
 		}
-		if at, ok := c.contradiction(theirs, committed); ok {
+		if at, ok := c.findConflict(theirs, committed); ok {
 			c.problems = append(c.problems, &problem.LogConflict{Store: c.s.Ident.StoreID,
 				Region: c.rp.Region.ID, Source: src.Name(), Index: at})
 			continue
 		}
 		c.committedIDs = append(c.committedIDs, sl.Committed...)
-		match, ok := c.match(theirs, min(d.Last, sl.Last))
+		match, ok := c.findLastMatch(theirs, min(d.Last, sl.Last))
 		if !ok {
 			if committed > d.Applied {
 				tooLate = append(tooLate, late{src.Name(), sl.Before.Index + 1, committed})
@@ -358,7 +271,7 @@ func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) 
 		reachable = max(reachable, committed)
 		logs = append(logs, log)
 	}
-	reachable = max(reachable, c.committed(own))
+	reachable = max(reachable, c.commitIndexOf(own))
 	for _, l := range tooLate {
 		goal := l.committed
 		if c.g.To != 0 {
@@ -373,9 +286,9 @@ func (c *reach) candidates(own logView) (logs []logView, alone bool, err error) 
 	return logs, alone, nil
 }
 
-// match returns the index of the last entry that both logs have. All entries before it are the same
-// in both logs.
-func (c *reach) match(theirs map[uint64]known, to uint64) (uint64, bool) {
+// findLastMatch returns the index of the last entry that both logs have. All entries before it are
+// the same in both logs.
+func (c *catchUpRun) findLastMatch(theirs map[uint64]entryDigest, to uint64) (uint64, bool) {
 	for i := to; i >= c.floor && i != ^uint64(0); i-- {
 		a, okA := c.own[i]
 		b, okB := theirs[i]
@@ -386,29 +299,29 @@ func (c *reach) match(theirs map[uint64]known, to uint64) (uint64, bool) {
 	return 0, false
 }
 
-// contradiction returns an index at which the replicas have committed different entries. Raft does
+// findConflict returns an index at which the replicas have committed different entries. Raft does
 // not allow that. So a tool has changed one of the stores, or they belong to different clusters.
-func (c *reach) contradiction(theirs map[uint64]known, committed uint64) (uint64, bool) {
+func (c *catchUpRun) findConflict(theirs map[uint64]entryDigest, committed uint64) (uint64, bool) {
 	// If both logs have an entry with the same term, all entries before it must be the same,
 	// committed or not.
 	to := min(committed, c.rp.Derived.Committed)
-	if m, ok := c.match(theirs, c.rp.Derived.Last); ok {
+	if m, ok := c.findLastMatch(theirs, c.rp.Derived.Last); ok {
 		to = max(to, m)
 	}
 	for i := c.floor; i <= to; i++ {
 		a, okA := c.own[i]
 		b, okB := theirs[i]
-		if okA && okB && !a.same(b) {
+		if okA && okB && !a.mayEqual(b) {
 			return i, true
 		}
 	}
 	return 0, false
 }
 
-// extend adds to b the entries of the source up to t.To, as a follower does when it receives them.
-// It truncates the own log at the first different entry, appends the new entries, and takes over
-// their term. If the term changes, the vote of the old term is deleted.
-func (c *reach) extend(b *raftlog.Batch, log logView, t *Applied) error {
+// appendSourceEntries adds to b the entries of the source up to t.To, as a follower does when it
+// receives them. It truncates the own log at the first different entry, appends the new entries,
+// and takes over their term. If the term changes, the vote of the old term is deleted.
+func (c *catchUpRun) appendSourceEntries(b *raftlog.Batch, log logView, t *Applied) error {
 	id, d := c.rp.Region.ID, c.rp.Derived
 	var list []raftstate.Entry
 	err := log.src.Entries(id, log.match+1, t.To+1, func(e raftstate.Entry) error {
@@ -464,7 +377,7 @@ func applyLog(s *scan.Store, rp *RegionPlan, log logView, limit uint64) (Applied
 	r := rp.Region
 	ov := s.DB.NewOverlay()
 	defer ov.Close()
-	t, term, err := readCommands(s, r, log, rp.Derived.Applied, limit, ov)
+	t, term, err := applyEntries(s, r, log, rp.Derived.Applied, limit, ov)
 	if err != nil || t.To == t.From {
 		return t, err
 	}

@@ -16,11 +16,12 @@ type RegionPlan struct {
 	Raft      *raftstate.RaftLocalState
 	Derived   raftstate.Derived
 	Unapplied Unapplied
-	// dry is the effect of applying all unapplied entries.
-	dry Applied
+	// dryRun is the effect of applying all unapplied entries.
+	dryRun Applied
 }
 
-// Unapplied sums up the entries in (applied, last] of a raft log.
+// Unapplied sums up the entries in (applied, last] of a raft log. A version is "lost" if a reader
+// at T would miss it when these entries are dropped.
 type Unapplied struct {
 	Entries     uint64
 	MaxEpoch    raftstate.Epoch // of any command's header
@@ -55,7 +56,8 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 	}
 	if rp.Derived.Last > rp.Derived.Applied {
 		// If a region has a single peer, all entries of its log are committed.
-		if rp.dry, _, err = readCommands(s, r, ownLog(s, r.ID), rp.Derived.Applied, rp.Derived.Last,
+		if rp.dryRun, _, err = applyEntries(s, r, ownLog(s, r.ID), rp.Derived.Applied,
+			rp.Derived.Last,
 			nil); err != nil {
 			return rp, nil, err
 		}
@@ -67,7 +69,8 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 // data and no peers, and compares no data.
 func (rp *RegionPlan) Inert() bool {
 	return rp.Unapplied.Entries == 0 && rp.Derived.Last <= rp.Derived.Applied ||
-		rp.dry.Stopped == nil && rp.dry.Records+rp.dry.Ranges == 0 && rp.dry.hashes == 0
+		rp.dryRun.Stopped == nil && rp.dryRun.Records+rp.dryRun.Ranges == 0 &&
+			rp.dryRun.hashChecks == 0
 }
 
 // StartProblems returns a problem for each start rule that a region breaks. It skips the rules that
@@ -109,7 +112,7 @@ func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS)
 		c.Opaque += int64(f.Writes.Ingests)
 		for _, q := range cmd.Requests {
 			if q.Op == raftstate.OpPut {
-				c.put(q, t)
+				c.countPut(q, t)
 			}
 		}
 		// A CommitMerge contains log entries of the source region.
@@ -128,8 +131,8 @@ func readUnapplied(s *scan.Store, r scan.Region, d raftstate.Derived, t mvcc.TS)
 	return c, nil
 }
 
-// put counts one put of an unapplied write command.
-func (c *Unapplied) put(q raftstate.Request, t mvcc.TS) {
+// countPut counts one put of an unapplied write command.
+func (c *Unapplied) countPut(q raftstate.Request, t mvcc.TS) {
 	switch q.CF {
 	case scan.CFWrite:
 		encoded, ts, ok := mvcc.SplitLogKey(q.Key)
@@ -139,7 +142,7 @@ func (c *Unapplied) put(q raftstate.Request, t mvcc.TS) {
 			return
 		}
 		if ts <= t && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete) {
-			c.lose(ts, encoded)
+			c.countLostVersion(ts, encoded)
 		}
 	case scan.CFLock:
 		// An async commit is committed when all its locks exist, before any write record does.
@@ -150,19 +153,19 @@ func (c *Unapplied) put(q raftstate.Request, t mvcc.TS) {
 		}
 		for _, l := range locks {
 			if l.AsyncCommit && l.MinCommitTS <= t {
-				c.lose(l.MinCommitTS, q.Key)
+				c.countLostVersion(l.MinCommitTS, q.Key)
 			}
 		}
 	}
 }
 
-// lostKeys is the maximum number of keys that a problem lists.
-const lostKeys = 20
+// maxLostKeys is the maximum number of keys that a problem lists.
+const maxLostKeys = 20
 
-// lose counts a lost version; encoded is its memcomparable user key.
-func (c *Unapplied) lose(ts mvcc.TS, encoded []byte) {
+// countLostVersion counts a lost version; encoded is its memcomparable user key.
+func (c *Unapplied) countLostVersion(ts mvcc.TS, encoded []byte) {
 	c.Lost++
-	if user, _, err := mvcc.DecodeBytes(encoded); err == nil && len(c.Keys) < lostKeys {
+	if user, _, err := mvcc.DecodeBytes(encoded); err == nil && len(c.Keys) < maxLostKeys {
 		c.Keys = append(c.Keys, fmt.Sprintf("%X", user))
 	}
 	mvcc.Widen(&c.MinCommitTS, &c.MaxCommitTS, ts)

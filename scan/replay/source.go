@@ -46,7 +46,8 @@ type Source interface {
 
 // storeSource is the log of another store, which the caller keeps open.
 type storeSource struct {
-	s       *scan.Store
+	s *scan.Store
+	// regions has s.Regions by id, as they were when StoreSource was called.
 	regions map[uint64]scan.Region
 }
 

@@ -9,13 +9,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Before TiKV applies a CommitMerge, it brings the source region on the same store to the commit
+// index of the merge. This file does the same for the merges of a Course. "Source" here means the
+// region that is merged into another one.
+
 // ApplySources applies the last entries of the regions that the course merges in, on top of the
 // store's view. regions are the replicas of the store, by id. It makes each source a tombstone
 // there, and returns their ids. ok is false if the store lacks a source, or one of its entries.
 func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (merged []uint64,
 	ok bool, err error) {
 	_, children := c.At(c.End)
-	for _, t := range c.turns {
+	for _, t := range c.changes {
 		if t.merge == nil {
 			continue
 		}
@@ -33,7 +37,10 @@ func (c *Course) ApplySources(s *scan.Store, regions map[uint64]scan.Region) (me
 	return merged, true, nil
 }
 
-func applySource(s *scan.Store, regions map[uint64]scan.Region, t turn) (merged []uint64, ok bool,
+// applySource applies the log of the source of the merge t, up to the commit index of the merge. If
+// that log has merges, their sources come first. The results are those of ApplySources.
+func applySource(s *scan.Store, regions map[uint64]scan.Region, t regionChange) (merged []uint64,
+	ok bool,
 	err error) {
 	want := t.merge.Source
 	r := regions[want.ID]
@@ -45,7 +52,7 @@ func applySource(s *scan.Store, regions map[uint64]scan.Region, t turn) (merged 
 	if err != nil {
 		return nil, false, err
 	}
-	l := &pendingLog{region: &r, view: ownLog(s, r.ID),
+	l := &unappliedLog{region: &r, view: ownLog(s, r.ID),
 		plan: RegionPlan{Region: r, Raft: raft, Derived: raftstate.Derive(raft, r.Apply)}}
 	if err := l.endWith(&plan.MergeEntries{Entry: t.entry}, t.merge.Commit); err != nil {
 		return nil, false, err

@@ -92,7 +92,7 @@ func TestStepsAlongTheLog(t *testing.T) {
 	take(merged.Epoch)        // but to an ingest: a no-op
 	take(changed.Epoch)
 	ov := s.DB.NewOverlay()
-	got, _, err := readCommands(s, r, log, from, next, ov)
+	got, _, err := applyEntries(s, r, log, from, next, ov)
 	ov.Close()
 	if err != nil || got.Stopped != nil || got.Files != 1 || got.Records != 3+200 ||
 		got.NoOps != 5 {
@@ -107,7 +107,7 @@ func TestStepsAlongTheLog(t *testing.T) {
 	maps.DeleteFunc(log.steps, func(_ uint64, st plan.RegionStep) bool {
 		return st.Type == raftstate.AdminChangePeer
 	})
-	if got, _, err := readCommands(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
+	if got, _, err := applyEntries(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
 		got.Stopped.Index != next {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -115,7 +115,7 @@ func TestStepsAlongTheLog(t *testing.T) {
 	// A plan that was made from another log.
 	log.steps[from+1] = plan.RegionStep{Index: from + 1, Type: raftstate.AdminBatchSplit,
 		Region: first}
-	if got, _, err := readCommands(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
+	if got, _, err := applyEntries(s, r, log, from, next, nil); err != nil || got.Stopped == nil ||
 		got.Stopped.Index != from+1 {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -37,7 +37,7 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 		for _, st := range x.Steps {
 			log.steps[st.Index] = st
 		}
-		t, term, err := readCommands(s, x.Region, log, x.Region.Apply.AppliedIndex, x.To, ov)
+		t, term, err := applyEntries(s, x.Region, log, x.Region.Apply.AppliedIndex, x.To, ov)
 		if base.Unreadable(err) {
 			s.Met(err)
 		} else if err != nil {
@@ -59,9 +59,9 @@ func Tablets(s *scan.Store, o rocks.Options) error {
 	return nil
 }
 
-// cut removes the changes outside the keys of a tablet. If that is not possible, it returns the
+// clipTo removes the changes outside the keys of a tablet. If that is not possible, it returns the
 // reason.
-func (w *writes) cut(spans []tablets.Span) string {
+func (w *writes) clipTo(spans []tablets.Span) string {
 	var in []record
 	for _, rec := range w.records {
 		for _, p := range spans {
@@ -72,8 +72,9 @@ func (w *writes) cut(spans []tablets.Span) string {
 				continue
 			}
 			part := rec
-			part.user, part.rest = scan.MaxKey(rec.user, p.Lower), scan.MinKey(rec.rest, p.Upper)
-			if bytes.Compare(part.user, part.rest) < 0 {
+			part.user, part.valueOrEnd = scan.MaxKey(rec.user, p.Lower),
+				scan.MinKey(rec.valueOrEnd, p.Upper)
+			if bytes.Compare(part.user, part.valueOrEnd) < 0 {
 				in = append(in, part)
 			}
 		}
