@@ -77,7 +77,7 @@ type WALInfo struct {
 	Dir     string `json:"dir"`
 	Files   int    `json:"files"`
 	Bytes   int64  `json:"bytes"`
-	Skipped int    `json:"obsolete_files"` // all their records are already in tables
+	Skipped int    `json:"obsolete_files"` // all their records are already in SSTs
 	Records uint64 `json:"replayable_records"`
 	// the last record is cut off, as a killed process leaves it
 	TornTail bool     `json:"torn_tail"`
@@ -196,7 +196,7 @@ func describeKV(s *scan.Store) Database {
 		d.Tablets = len(s.Tablets)
 		d.CFs = slices.DeleteFunc(d.CFs, func(c CFInfo) bool { return c.Name == scan.CFRaft })
 		for i := range d.CFs {
-			d.CFs[i].Levels = []LevelInfo{} // tables of different tablets share no levels
+			d.CFs[i].Levels = []LevelInfo{} // SSTs of different tablets share no levels
 		}
 	}
 	return d
@@ -299,7 +299,7 @@ func regionSummary(s *scan.Store) RegionSummary {
 
 func lockSummary(s *scan.Store) (LockSummary, error) {
 	sum := LockSummary{ByType: map[string]int{}}
-	var txns distinct
+	var txns txnCounter
 	err := s.EachLock(func(l scan.LockAt) error {
 		sum.Keys++
 		for _, one := range l.Locks {
@@ -324,27 +324,28 @@ func lockSummary(s *scan.Store) (LockSummary, error) {
 	return sum, err
 }
 
-// distinct counts different transactions. There can be millions, so it keeps only a hash of 8 bytes
-// for each.
-type distinct struct {
+// txnCounter counts different transactions. There can be millions, so it keeps only a hash of 8
+// bytes for each.
+type txnCounter struct {
+	// hashes gets one hash from each add. compact removes the duplicates.
 	hashes []uint64
 	sorted int // the first so many hashes are sorted and unique
 }
 
-func (d *distinct) add(primary []byte, start uint64) {
+func (d *txnCounter) add(primary []byte, start uint64) {
 	if len(d.hashes) >= 2*d.sorted+4096 {
 		d.compact()
 	}
 	d.hashes = append(d.hashes, xxh3.HashSeed(primary, start))
 }
 
-func (d *distinct) compact() {
+func (d *txnCounter) compact() {
 	slices.Sort(d.hashes)
 	d.hashes = slices.Compact(d.hashes)
 	d.sorted = len(d.hashes)
 }
 
-func (d *distinct) count() int {
+func (d *txnCounter) count() int {
 	d.compact()
 	return len(d.hashes)
 }

@@ -23,7 +23,7 @@ func ParseKey(text string) ([]byte, error) {
 	if m := keyField.FindStringSubmatch(text); m != nil {
 		text = m[1]
 	}
-	inner := unquoted(text)
+	inner := trimQuotes(text)
 	if key, ok := parseName(inner); ok {
 		return key, nil
 	}
@@ -31,7 +31,7 @@ func ParseKey(text string) ([]byte, error) {
 	case strings.HasPrefix(inner, "["):
 		return parseList(inner)
 	case strings.Contains(inner, `\`) || strings.HasPrefix(inner, "z") ||
-		inner != text && !meantAsHex(inner):
+		inner != text && !isMeantAsHex(inner):
 		return unescape(inner)
 	case inner == "?":
 		return nil, errors.New("the log hides its keys (security.redact-info-log)")
@@ -43,7 +43,7 @@ func ParseKey(text string) ([]byte, error) {
 		return b, nil
 	case errors.Is(err, hex.ErrLength):
 		return nil, fmt.Errorf("%q is not hex: the number of digits is odd", inner)
-	case meantAsHex(inner):
+	case isMeantAsHex(inner):
 		return nil, fmt.Errorf("%q is not hex: %w", inner, err)
 	}
 	return nil, fmt.Errorf(`%q is not hex: write a key that is a text in double quotes, '"like so"'`,
@@ -54,15 +54,15 @@ func ParseKey(text string) ([]byte, error) {
 var keyField = regexp.MustCompile(
 	`^\[?"?\w*key"?(?:=|: +)(‹?[[:xdigit:]]+›?|\?|".+"|\[[\d, ]+\])\]?,?$`)
 
-// meantAsHex tells whether a text is hex, or a hex key with a mistake.
-func meantAsHex(text string) bool {
+// isMeantAsHex tells whether a text is hex, or a hex key with a mistake.
+func isMeantAsHex(text string) bool {
 	t := strings.ToLower(text)
 	return strings.Trim(t, "0123456789abcdef") == "" || strings.HasPrefix(t, "0x") ||
 		strings.HasPrefix(strings.TrimPrefix(t, "7a"), "74800000")
 }
 
-// unquoted removes a pair of quotes around more than nothing.
-func unquoted(text string) string {
+// trimQuotes removes a pair of quotes around more than nothing.
+func trimQuotes(text string) string {
 	if n := len(text); n > 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
 		return text[1 : n-1]
 	}
@@ -72,9 +72,9 @@ func unquoted(text string) string {
 // PlainKey takes a text for the key itself, with its spaces and quotes. ok is false if the text is
 // hex, a list of bytes, or has a wrong escape.
 func PlainKey(text string) (key []byte, ok bool) {
-	inner := unquoted(strings.TrimSpace(text))
+	inner := trimQuotes(strings.TrimSpace(text))
 	key, err := unescape(text)
-	return key, err == nil && !meantAsHex(inner) && !strings.HasPrefix(inner, "[")
+	return key, err == nil && !isMeantAsHex(inner) && !strings.HasPrefix(inner, "[")
 }
 
 var (

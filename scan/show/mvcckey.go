@@ -63,12 +63,12 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		Locks: []LockView{}, Writes: []WriteView{}, Values: []ValueView{}, Raw: []ValueView{},
 	}
 	if bare {
-		return r, fatal(barePair(s, r, prefix, mode))
+		return r, fatal(addRawV1Pair(s, r, prefix, mode))
 	}
 	if pair := append([]byte{mvcc.DataPrefix}, user...); mode == scan.RawNone &&
 		mode.IsStrayRaw(pair) { // a RawKV client may have written the same key
 		// Damage at that other place must not hide the versions.
-		if err := barePair(s, r, pair, scan.RawV1); err != nil && !base.Unreadable(err) {
+		if err := addRawV1Pair(s, r, pair, scan.RawV1); err != nil && !base.Unreadable(err) {
 			return nil, err
 		}
 	}
@@ -102,7 +102,7 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 			r.Values = append(r.Values, v)
 		}
 	})
-	r.join()
+	r.linkValues()
 	return r, fatal(err)
 }
 
@@ -151,7 +151,8 @@ func viewValue(s *scan.Store, key []byte, kind ikey.Kind, value []byte,
 	return v
 }
 
-func barePair(s *scan.Store, r *KeyReport, key []byte, mode scan.RawMode) error {
+// addRawV1Pair adds the raw pair at a database key to r.Raw, if it exists.
+func addRawV1Pair(s *scan.Store, r *KeyReport, key []byte, mode scan.RawMode) error {
 	value, kind, ok, err := s.DB.CF(scan.CFDefault).Get(key)
 	if err != nil || !ok {
 		return err
@@ -160,8 +161,9 @@ func barePair(s *scan.Store, r *KeyReport, key []byte, mode scan.RawMode) error 
 	return nil
 }
 
-// join sets the Owner of each default row, and marks versions and locks whose value is missing.
-func (r *KeyReport) join() {
+// linkValues sets the Owner of each default row, and marks versions and locks whose value is
+// missing.
+func (r *KeyReport) linkValues() {
 	at := make(map[mvcc.TS]*ValueView, len(r.Values))
 	for i := range r.Values {
 		at[*r.Values[i].StartTS] = &r.Values[i]

@@ -84,5 +84,6 @@ func JoinPD(ks []*pd.Knowledge) (*PD, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &PD{Kind: "pd", Members: ks, Comparison: c, Evidence: e, Recovery: recovery(e)}, nil
+	return &PD{Kind: "pd", Members: ks, Comparison: c, Evidence: e, Recovery: explainRecovery(e)},
+		nil
 }

@@ -58,7 +58,7 @@ func TestRecovery(t *testing.T) {
 			e.ConsistentTS = &one
 		}
 		e.ConsistentWhy = "why"
-		r := recovery(e)
+		r := explainRecovery(e)
 		words := strings.Join(r.Words, "\n")
 		if r.Verdict != c.verdict || (r.Next != "") != c.next ||
 			c.next && !strings.Contains(r.Next, "--to-ts consistent --pd pd ") {
@@ -70,10 +70,10 @@ func TestRecovery(t *testing.T) {
 			}
 		}
 	}
-	off := recovery(&PDEvidence{DRMode: "majority", DR: &pd.DRRecord{
+	off := explainRecovery(&PDEvidence{DRMode: "majority", DR: &pd.DRRecord{
 		DRStatus: pd.DRStatus{State: pd.DRSync}}})
-	none := recovery(&PDEvidence{})
-	lost := recovery(&PDEvidence{DRMode: "dr-auto-sync"})
+	none := explainRecovery(&PDEvidence{})
+	lost := explainRecovery(&PDEvidence{DRMode: "dr-auto-sync"})
 	if off.Verdict != PDNoDR || none.Verdict != PDNoDR || lost.Verdict != PDUnknown {
 		t.Errorf("%v, %v, %v", off, none, lost)
 	}

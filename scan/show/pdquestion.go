@@ -9,19 +9,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 )
 
-// PDDir is the state that a directory needs for AskPDMember.
+// PDDir is a data directory of PD. It answers AskPDMember on the host that has the directory.
 type PDDir struct {
 	FS  base.FS
 	Dir string
 }
 
-var pdMember = ask.New("pd/read", PDDir.member)
+var pdMember = ask.New("pd/read", PDDir.readMember)
 
+// pdAnswer is the result of ReadPDMember in a form that can travel between hosts.
 type pdAnswer struct{ pd.Portable }
 
+// Locate implements ask.Located: it adds the host to the paths in the answer.
 func (a *pdAnswer) Locate(h ask.Host) { a.MapDirs(h.Locate) }
 
-func (d PDDir) member(context.Context, ask.None) (pdAnswer, error) {
+func (d PDDir) readMember(context.Context, ask.None) (pdAnswer, error) {
 	k, err := ReadPDMember(d.FS, d.Dir)
 	return pdAnswer{pd.Pack(k, err)}, err
 }

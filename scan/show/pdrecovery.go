@@ -9,8 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// recovery explains the replication state (docs/formats/pd-data.md section 10.3).
-func recovery(e *pd.Evidence) PDRecovery {
+// explainRecovery tells from PD's last state of DR Auto-Sync whether one surviving site has all
+// data, or at which timestamp it is consistent (docs/formats/pd-data.md section 10.3).
+func explainRecovery(e *pd.Evidence) PDRecovery {
 	say := func(verdict string, words ...string) PDRecovery {
 		return PDRecovery{Verdict: verdict, Words: words}
 	}
@@ -38,7 +39,7 @@ func recovery(e *pd.Evidence) PDRecovery {
 				// PD wrote this value to its log before any switch that the log does not have.
 				r.Words = append(r.Words, fmt.Sprintf("even if the state changed later, the data "+
 					"is known to be consistent at min-resolved-ts = %s (%s)%s", t.TS, t.Time,
-					age(e, t.TS)))
+					ageText(e, t.TS)))
 				r.Next = recoverLine(e)
 			}
 		}
@@ -66,7 +67,7 @@ func recovery(e *pd.Evidence) PDRecovery {
 	}
 	r.Words = append(r.Words,
 		fmt.Sprintf("on a surviving site alone the data is known to be consistent at "+
-			"min-resolved-ts = %s (%s)%s", t.TS, t.Time, age(e, t.TS)),
+			"min-resolved-ts = %s (%s)%s", t.TS, t.Time, ageText(e, t.TS)),
 		"this is "+e.ConsistentWhy)
 	r.Next = recoverLine(e)
 	return r
@@ -82,9 +83,9 @@ func recoverLine(e *pd.Evidence) string {
 		"the lost stores; DIR…: the data directories of all other stores)", flags).String()
 }
 
-// age returns how long before the newest timestamp of PD a timestamp lies, as the end of a
+// ageText returns how long before the newest timestamp of PD a timestamp lies, as the end of a
 // sentence.
-func age(e *pd.Evidence, ts mvcc.TS) string {
+func ageText(e *pd.Evidence, ts mvcc.TS) string {
 	if e.TSOFloor == 0 || ts == 0 {
 		return ""
 	}

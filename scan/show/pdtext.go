@@ -24,15 +24,15 @@ type Fact struct {
 func (p *PD) Facts() (out [][]Fact) {
 	for _, k := range p.Members {
 		t := &pdText{k: k}
-		t.all(p)
+		t.addMember(p)
 		out = append(out, t.facts)
 	}
 	var t pdText
 	for _, w := range p.Comparison.Warnings {
-		t.line("warning", "%s", w)
+		t.add("warning", "%s", w)
 	}
 	if len(p.Members) > 1 {
-		t.compare(p)
+		t.addComparison(p)
 	}
 	return append(out, t.facts)
 }
@@ -45,73 +45,79 @@ func (p *PD) Warnings() (out []string) {
 	return append(out, p.Comparison.Warnings...)
 }
 
+// pdText builds one list of PD.Facts.
 type pdText struct {
+	// facts is the list so far. Each add method appends to it.
 	facts []Fact
-	k     *pd.Knowledge
+	// k is the member to describe; nil for the comparison of the members.
+	k *pd.Knowledge
 }
 
-func (t *pdText) line(name, format string, args ...any) {
+func (t *pdText) add(name, format string, args ...any) {
 	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...)})
 }
 
-func (t *pdText) minor(name, format string, args ...any) {
+func (t *pdText) addMinor(name, format string, args ...any) {
 	t.facts = append(t.facts, Fact{Name: name, Value: fmt.Sprintf(format, args...), Minor: true})
 }
 
+// orUnknown returns the first text that is not empty, or "unknown".
 func orUnknown(texts ...string) string { return cmp.Or(append(texts, "unknown")...) }
 
-func (t *pdText) compare(p *PD) {
+// addComparison adds which member is the newest, and how the members differ.
+func (t *pdText) addComparison(p *PD) {
 	c := p.Comparison
-	t.line("newest member", "%s: %s", c.Newest, c.Why)
-	t.line("members here", "%d of %d voting members%s", c.Given, c.Voters,
+	t.add("newest member", "%s: %s", c.Newest, c.Why)
+	t.add("members here", "%d of %d voting members%s", c.Given, c.Voters,
 		map[bool]string{true: ": everything that was committed is in the newest one"}[c.Majority])
 	for _, d := range c.Differences {
-		t.line("they differ in", "%s:", d.What)
+		t.add("they differ in", "%s:", d.What)
 		for i, v := range d.Values {
-			t.line("", "  %s: %s", c.Order[i], v)
+			t.add("", "  %s: %s", c.Order[i], v)
 		}
 	}
 	if len(c.Differences) == 0 {
-		t.line("they differ in", "nothing")
+		t.add("they differ in", "nothing")
 	}
 }
 
-func (t *pdText) all(p *PD) {
+// addMember adds all facts of the member t.k.
+func (t *pdText) addMember(p *PD) {
 	k, e := t.k, p.Evidence
-	t.line("directory", "%s (PD)", k.Dir)
-	t.line("cluster", "%d (%s)", k.ClusterID.Value, k.ClusterID.Source)
-	t.exceptions()
-	t.etcd()
+	t.add("directory", "%s (PD)", k.Dir)
+	t.add("cluster", "%d (%s)", k.ClusterID.Value, k.ClusterID.Source)
+	t.addDamageAndWarnings()
+	t.addEtcd()
 	if k.BootstrapTime != "" {
-		t.minor("bootstrapped", "%s", k.BootstrapTime)
+		t.addMinor("bootstrapped", "%s", k.BootstrapTime)
 	}
-	t.stores()
-	t.regions()
+	t.addStores()
+	t.addRegions()
 	if w := k.TSO.Window; w != nil {
-		t.line("TSO window", "ends at %s = %s; PD gave out nothing later than %s after it (%s)",
+		t.add("TSO window", "ends at %s = %s; PD gave out nothing later than %s after it (%s)",
 			w.TS, w.Time, pd.TSOMargin, w.Source)
 		if x := k.TSO.Exact; x == nil || x.Nanos != w.Nanos {
-			t.line("", "PD 9.0 and later use only the key timestamp: %s", windowText(x))
+			t.add("", "PD 9.0 and later use only the key timestamp: %s", windowText(x))
 		}
 	} else {
-		t.line("TSO window", "none was ever saved")
+		t.add("TSO window", "none was ever saved")
 	}
 	if k.AllocID != nil {
-		t.line("bound of ids", "%d; PD may have reserved more in its last 100 ms (%s)",
+		t.add("bound of ids", "%d; PD may have reserved more in its last 100 ms (%s)",
 			k.AllocID.Value, k.AllocID.Source)
 	}
-	t.gc()
+	t.addSafePoints()
 	if m := k.MinResolvedTS; m != nil {
-		t.line("min-resolved-ts", "%s = %s%s (%s)", m.TS, m.Time, age(e, m.TS), m.Source)
-		t.line("", "of the cluster; PD does not save the values of single stores")
+		t.add("min-resolved-ts", "%s = %s%s (%s)", m.TS, m.Time, ageText(e, m.TS), m.Source)
+		t.add("", "of the cluster; PD does not save the values of single stores")
 	} else {
-		t.line("min-resolved-ts", "none was persisted")
+		t.add("min-resolved-ts", "none was persisted")
 	}
 	if x := k.ExternalTimestamp; x != nil {
-		t.line("external ts", "%s = %s (%s)", x.TS, x.Time, x.Source)
+		t.add("external ts", "%s = %s (%s)", x.TS, x.Time, x.Source)
 	}
-	t.replication(p)
-	t.rest()
+	t.addReplication(p)
+	t.addRulesAndSettings()
 }
 
 func windowText(w *pd.Window) string {
@@ -121,11 +127,11 @@ func windowText(w *pd.Window) string {
 	return fmt.Sprintf("%s = %s", w.TS, w.Time)
 }
 
-func (t *pdText) etcd() {
+func (t *pdText) addEtcd() {
 	e := t.k.Etcd
-	t.minor("etcd", "%s, cluster %x, revision %d; backend %s", orUnknown(e.Line), e.ClusterID,
+	t.addMinor("etcd", "%s, cluster %x, revision %d; backend %s", orUnknown(e.Line), e.ClusterID,
 		e.Revision, e.Backend)
-	t.line("last entry", "%d; what PD wrote in its last 100 ms before a kill may be missing",
+	t.add("last entry", "%d; what PD wrote in its last 100 ms before a kill may be missing",
 		e.Index)
 	for _, m := range e.Members {
 		var marks []string
@@ -143,25 +149,25 @@ func (t *pdText) etcd() {
 		}); i >= 0 && t.k.Members[i].Priority != nil {
 			marks = append(marks, fmt.Sprintf("leader priority %d", *t.k.Members[i].Priority))
 		}
-		t.line("member", "%s, id %d, %s: %s", m.Name, m.ID, strings.Join(m.PeerURLs, " "),
+		t.add("member", "%s, id %d, %s: %s", m.Name, m.ID, strings.Join(m.PeerURLs, " "),
 			orUnknown(strings.Join(marks, ", "), "-"))
 	}
 }
 
-func (t *pdText) exceptions() {
+func (t *pdText) addDamageAndWarnings() {
 	for _, d := range t.k.Etcd.Damage {
-		t.line("damage", "%s", d)
+		t.add("damage", "%s", d)
 	}
 	for _, x := range t.k.Bad {
-		t.line("undecodable", "%s", x)
+		t.add("undecodable", "%s", x)
 	}
 	for _, w := range t.k.Warnings {
-		t.line("warning", "%s", w)
+		t.add("warning", "%s", w)
 	}
 }
 
-func (t *pdText) stores() {
-	t.line("stores", "%d; a heartbeat is written at most every 5 minutes: a store that is Up "+
+func (t *pdText) addStores() {
+	t.add("stores", "%d; a heartbeat is written at most every 5 minutes: a store that is Up "+
 		"here may have been dead", len(t.k.Stores))
 	for _, s := range t.k.Stores {
 		var labels []string
@@ -172,21 +178,21 @@ func (t *pdText) stores() {
 		if s.NodeState != "Serving" {
 			state += ", " + s.NodeState
 		}
-		t.line(fmt.Sprintf("  store %d", s.ID), "%s, %s, %s, %s, heartbeat %s", s.Address, state,
+		t.add(fmt.Sprintf("  store %d", s.ID), "%s, %s, %s, %s, heartbeat %s", s.Address, state,
 			s.Version, orUnknown(strings.Join(labels, ","), "no labels"),
 			orUnknown(s.HeartbeatTime))
 		t.facts[len(t.facts)-1].Store = true
 	}
 }
 
-func (t *pdText) regions() {
+func (t *pdText) addRegions() {
 	k := t.k
 	switch {
 	case k.RegionMetaError != "":
-		t.line("regions", "not readable: %s", k.RegionMetaError)
+		t.add("regions", "not readable: %s", k.RegionMetaError)
 		return
 	case k.RegionMeta == nil:
-		t.line("regions", "there is no region-meta")
+		t.add("regions", "there is no region-meta")
 		return
 	}
 	for _, x := range k.Tilings {
@@ -196,90 +202,90 @@ func (t *pdText) regions() {
 			have += fmt.Sprintf(", %d superseded", n)
 		}
 		have += ", " + text.Plural(len(x.Holes), "hole", "holes")
-		t.line("regions", "%s; a cache: TiKV's own records count", have)
+		t.add("regions", "%s; a cache: TiKV's own records count", have)
 	}
 	if len(k.Tilings) == 0 {
-		t.line("regions", "region-meta is empty")
+		t.add("regions", "region-meta is empty")
 	}
 }
 
-func (t *pdText) gc() {
+func (t *pdText) addSafePoints() {
 	g := t.k.GC
 	text := "0"
 	if g.SafePoint.TS != 0 {
 		text = fmt.Sprintf("%s = %s (%s)", g.SafePoint.TS, g.SafePoint.Time, g.SafePoint.Source)
 	}
-	t.line("GC safe point", "%s%s: %s", map[bool]string{false: "not known; at least "}[g.Known],
+	t.add("GC safe point", "%s%s: %s", map[bool]string{false: "not known; at least "}[g.Known],
 		text, g.Reason)
 	for _, x := range g.All {
 		if x.Source.Key != g.SafePoint.Source.Key {
-			t.line("", "%s = %s (%s)", x.TS, x.Time, x.Source)
+			t.add("", "%s = %s (%s)", x.TS, x.Time, x.Source)
 		}
 	}
 	for _, s := range g.Services {
-		t.line("service", "%s holds %s = %s, expires %s (%s)", s.ServiceID, s.TS, s.Time, s.Expires,
+		t.add("service", "%s holds %s = %s, expires %s (%s)", s.ServiceID, s.TS, s.Time, s.Expires,
 			s.Source)
 	}
 }
 
-func (t *pdText) replication(p *PD) {
+func (t *pdText) addReplication(p *PD) {
 	d := t.k.DR
-	t.line("replication", "%s", orUnknown(d.Mode, "majority"))
+	t.add("replication", "%s", orUnknown(d.Mode, "majority"))
 	if d.Mode == "dr-auto-sync" {
 		s := d.Settings
-		t.line("", "label %s: primary %s (%d replicas), dr %s (%d replicas)", s.LabelKey, s.Primary,
+		t.add("", "label %s: primary %s (%d replicas), dr %s (%d replicas)", s.LabelKey, s.Primary,
 			s.PrimaryReplicas, s.DR, s.DRReplicas)
 	}
 	for _, h := range d.History {
 		if h.Source.Certainty == pd.Superseded {
-			t.line("", "earlier: %s (revision %d)", h.DRStatus, h.Source.Revision)
+			t.add("", "earlier: %s (revision %d)", h.DRStatus, h.Source.Revision)
 		}
 	}
 	for _, r := range d.Records {
-		t.line("state", "%s (%s)", r.DRStatus, r.Source)
+		t.add("state", "%s (%s)", r.DRStatus, r.Source)
 	}
 	if d.Last == nil && d.Mode != "dr-auto-sync" {
 		return
 	}
 	for i, w := range p.Recovery.Words {
-		t.line(map[bool]string{true: "meaning"}[i == 0], "%s", w)
+		t.add(map[bool]string{true: "meaning"}[i == 0], "%s", w)
 	}
 	if p.Recovery.Next != "" {
-		t.line("next", "%s", p.Recovery.Next)
+		t.add("next", "%s", p.Recovery.Next)
 	}
 }
 
-func (t *pdText) rest() {
+func (t *pdText) addRulesAndSettings() {
 	k := t.k
-	t.line("rules", "%s, %s, %s of regions",
+	t.add("rules", "%s, %s, %s of regions",
 		text.Plural(len(k.Rules), "placement rule", "placement rules"),
 		text.Plural(len(k.RuleGroups), "group", "groups"),
 		text.Plural(len(k.LabelRules), "label rule", "label rules"))
 	for _, r := range k.Rules {
-		t.line("", "%s/%s: %s [%s, %s)", r.GroupID, r.ID, restart.Demand(r), r.StartKey,
+		t.add("", "%s/%s: %s [%s, %s)", r.GroupID, r.ID, restart.Demand(r), r.StartKey,
 			orUnknown(r.EndKey, "end"))
 	}
 	for _, s := range k.Keyspaces {
-		t.minor("keyspace", "%d %s, %s", s.ID, s.Name, s.State)
+		t.addMinor("keyspace", "%d %s, %s", s.ID, s.Name, s.State)
 	}
-	t.minor("schedulers", "%s", orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Schedulers)), ", "),
+	t.addMinor("schedulers", "%s", orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Schedulers)), ", "),
 		"none persisted"))
-	t.minor("configuration", "persisted: %s%s; it overrides the file at the next start",
+	t.addMinor("configuration", "persisted: %s%s; it overrides the file at the next start",
 		orUnknown(strings.Join(slices.Sorted(maps.Keys(k.Config)), ", "), "nothing"),
-		replicas(k.Config))
+		replicaSettingsText(k.Config))
 	for _, m := range k.Markers {
-		t.line("marker", "%s", m)
+		t.add("marker", "%s", m)
 	}
 	if n := len(k.Named); n > 0 {
-		t.minor("other keys", "%d of known purpose; --json lists them", n)
+		t.addMinor("other keys", "%d of known purpose; --json lists them", n)
 	}
 	for _, u := range k.Unknown {
-		t.line("unknown key", "%q, %d bytes, revision %d", u.Key, u.Bytes, u.Revision)
+		t.add("unknown key", "%q, %d bytes, revision %d", u.Key, u.Bytes, u.Revision)
 	}
 }
 
-// replicas returns the settings that decide how many replicas a region has, and where.
-func replicas(config map[string]json.RawMessage) string {
+// replicaSettingsText returns the settings that decide how many replicas a region has, and where.
+func replicaSettingsText(config map[string]json.RawMessage) string {
 	var r struct {
 		Max    uint64 `json:"max-replicas"`
 		Labels string `json:"location-labels"`

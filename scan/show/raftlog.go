@@ -75,8 +75,8 @@ type LogRequest struct {
 	Error      string         `json:"error,omitempty"`
 }
 
-// shownValue is how many bytes of a value are printed, unless Full is set.
-const shownValue = 32
+// shownValueBytes is how many bytes of a value are printed, unless Full is set.
+const shownValueBytes = 32
 
 // NoOpEntry is an unapplied entry that changes nothing when TiKV applies it.
 type NoOpEntry struct {
@@ -169,7 +169,7 @@ func RaftLog(ctx context.Context, s *scan.Store, res *RaftLogResult, o RaftLogOp
 		return err
 	}
 	res.Unapplied = UnappliedReport{UnappliedSummary: sum, NoOps: []NoOpEntry{}}
-	res.Unapplied.bounds()
+	res.Unapplied.sumUpParts()
 	follower := raftstate.NewFollower(res.region.State, d.Applied)
 	why := map[uint64]string{}
 	if d.Applied < d.Last {
@@ -240,7 +240,9 @@ func entryStatus(d raftstate.Derived, index uint64) string {
 	return EntryUncommitted
 }
 
-func (t *UnappliedReport) bounds() {
+// sumUpParts sets Ingests and the range of commit times from the committed and the uncommitted
+// part.
+func (t *UnappliedReport) sumUpParts() {
 	for _, p := range []raftlog.PartSummary{t.CommittedPart, t.UncommittedPart} {
 		t.Ingests += p.Ingests
 		if p.MaxCommitTS != 0 {
@@ -251,6 +253,7 @@ func (t *UnappliedReport) bounds() {
 	t.MinCommitTime, t.MaxCommitTime = t.MinCommitTS.RFC3339(), t.MaxCommitTS.RFC3339()
 }
 
+// viewEntry decodes an entry for printing. Unless full is set, it shortens the values.
 func viewEntry(e raftstate.Entry, full bool) *LogEntry {
 	l := &LogEntry{Index: e.Index, Term: e.Term, Type: e.Type, Bytes: len(e.Raw),
 		Context: bytes.Clone(e.Context)}
@@ -258,8 +261,8 @@ func viewEntry(e raftstate.Entry, full bool) *LogEntry {
 	if err != nil {
 		l.Kind, l.Error = raftstate.CommandOther, err.Error()
 		raw := e.Raw
-		if !full && len(raw) > 4*shownValue {
-			raw = raw[:4*shownValue]
+		if !full && len(raw) > 4*shownValueBytes {
+			raw = raw[:4*shownValueBytes]
 		}
 		l.Raw = text.Hex(raw)
 		return l
@@ -338,10 +341,11 @@ func viewRequest(q *raftstate.Request, full bool) LogRequest {
 	return r
 }
 
+// shorten cuts each value to shownValueBytes, and sets Truncated if one was longer.
 func (r *LogRequest) shorten() {
 	cut := func(hex **string) {
-		if *hex != nil && len(**hex) > 2*shownValue {
-			short := (**hex)[:2*shownValue]
+		if *hex != nil && len(**hex) > 2*shownValueBytes {
+			short := (**hex)[:2*shownValueBytes]
 			*hex, r.Truncated = &short, true
 		}
 	}

@@ -72,15 +72,15 @@ func RawScan(ctx context.Context, s *scan.Store, o RawScanOptions,
 	}
 	c := rawScan{s: s, o: o, mode: mode, fn: fn, ctx: ctx}
 	if o.Physical {
-		return c.physical(cf, lower, upper)
+		return c.emitPhysical(cf, lower, upper)
 	}
 	v, err := cf.NewStream(lower, upper, nil)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	for ok := v.First(); ok && !c.full(); ok = v.Next() {
-		if err := c.give(v.User(), v.Kind(), v.Value(), nil); err != nil {
+	for ok := v.First(); ok && !c.isAtLimit(); ok = v.Next() {
+		if err := c.emit(v.User(), v.Kind(), v.Value(), nil); err != nil {
 			return err
 		}
 	}
@@ -90,12 +90,13 @@ func RawScan(ctx context.Context, s *scan.Store, o RawScanOptions,
 // maxKey is larger than every key of a TiKV store: data keys begin with 'z', local ones with 0x01.
 var maxKey = []byte{0xFF}
 
+// scanBounds returns the database keys to scan: the bounds of o, narrowed to the range of o.Region.
 func scanBounds(s *scan.Store, o RawScanOptions) (lower, upper []byte, err error) {
 	lower, upper = o.Lower, o.Upper
 	if upper == nil {
 		upper = maxKey
 	}
-	// The raft column family has the records of one region in two places. It is small, so give
+	// The raft column family has the records of one region in two places. It is small, so emit
 	// reads all of it and skips the other regions.
 	if o.Region == 0 || o.CF == scan.CFRaft {
 		return lower, upper, nil
@@ -112,28 +113,30 @@ func scanBounds(s *scan.Store, o RawScanOptions) (lower, upper []byte, err error
 		Advice: advice.Say("`inspect %D`", s.Layout.Dir)}
 }
 
+// rawScan is the state of one RawScan.
 type rawScan struct {
 	s    *scan.Store
 	o    RawScanOptions
 	mode scan.RawMode
 	fn   func(*RawRecord) error
 	ctx  context.Context
-	n    int64
+	// emitted counts the records that were passed to fn.
+	emitted int64
 }
 
-func (c *rawScan) full() bool { return c.o.Limit > 0 && c.n >= c.o.Limit }
+func (c *rawScan) isAtLimit() bool { return c.o.Limit > 0 && c.emitted >= c.o.Limit }
 
-// physical passes on all records, range tombstones first.
-func (c *rawScan) physical(cf *rocks.CF, lower, upper []byte) error {
+// emitPhysical passes on all records, range tombstones first.
+func (c *rawScan) emitPhysical(cf *rocks.CF, lower, upper []byte) error {
 	dels, err := cf.RangeDels(lower, upper)
 	if err != nil {
 		return err
 	}
 	for _, d := range dels {
-		if c.full() {
+		if c.isAtLimit() {
 			return nil
 		}
-		c.n++
+		c.emitted++
 		rec := &RawRecord{CF: c.o.CF, DBKey: text.Hex(d.Start), EndKey: text.Hex(d.End),
 			Physical: &PhysicalView{Seq: d.Seq, Kind: ikey.KindRangeDelete.String(), Hidden: true}}
 		if err := c.fn(rec); err != nil {
@@ -146,7 +149,7 @@ func (c *rawScan) physical(cf *rocks.CF, lower, upper []byte) error {
 	}
 	defer in.Close()
 	var last []byte // the last user key; a reader sees only its newest record
-	for first := true; in.Valid() && !c.full(); in.Next() {
+	for first := true; in.Valid() && !c.isAtLimit(); in.Next() {
 		kind := in.Kind()
 		older := !first && bytes.Equal(in.User(), last)
 		p := &PhysicalView{Seq: in.Seq(), Kind: kind.String(), Hidden: older || in.Covered() ||
@@ -155,7 +158,7 @@ func (c *rawScan) physical(cf *rocks.CF, lower, upper []byte) error {
 			level := in.Level()
 			p.File, p.Level = f.Number, &level
 		}
-		if err := c.give(in.User(), kind, in.Value(), p); err != nil {
+		if err := c.emit(in.User(), kind, in.Value(), p); err != nil {
 			return err
 		}
 		last, first = append(last[:0], in.User()...), false
@@ -163,9 +166,9 @@ func (c *rawScan) physical(cf *rocks.CF, lower, upper []byte) error {
 	return in.Err()
 }
 
-// give decodes one record and passes it to fn.
-func (c *rawScan) give(key []byte, kind ikey.Kind, value []byte, p *PhysicalView) error {
-	if c.n%256 == 0 {
+// emit decodes one record and passes it to fn.
+func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView) error {
+	if c.emitted%256 == 0 {
 		if err := base.Interrupted(c.ctx); err != nil {
 			return err
 		}
@@ -175,15 +178,15 @@ func (c *rawScan) give(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 			return nil
 		}
 	}
-	c.n++
+	c.emitted++
 	r := &RawRecord{CF: c.o.CF, DBKey: text.Hex(key), Physical: p}
 	hasValue := kind == ikey.KindPut || kind == ikey.KindBlobIndex
 	if len(key) > 0 && key[0] != mvcc.DataPrefix {
-		c.local(r, key, value, hasValue)
+		c.decodeLocal(r, key, value, hasValue)
 		return c.fn(r)
 	}
 	var ts mvcc.TS
-	user, err := c.userKey(key, &ts)
+	user, err := c.decodeKey(key, &ts)
 	if err != nil {
 		r.Error = err.Error()
 		if hasValue {
@@ -193,11 +196,12 @@ func (c *rawScan) give(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 	}
 	info := mvcc.DescribeKey(user, c.s.HasRawV2())
 	r.Key, r.KeyDecoded = text.Hex(user), &info
-	c.data(r, user, key, ts, kind, value, hasValue)
+	c.decodeData(r, user, key, ts, kind, value, hasValue)
 	return c.fn(r)
 }
 
-func (c *rawScan) userKey(key []byte, ts *mvcc.TS) ([]byte, error) {
+// decodeKey returns the user key of a data key. If the key has a timestamp, it stores that in ts.
+func (c *rawScan) decodeKey(key []byte, ts *mvcc.TS) ([]byte, error) {
 	switch {
 	case c.o.CF == scan.CFDefault && (c.mode == scan.RawV1 || c.mode == scan.RawV1TTL):
 		return key[1:], nil
@@ -212,7 +216,10 @@ func (c *rawScan) userKey(key []byte, ts *mvcc.TS) ([]byte, error) {
 	return mvcc.UserKey(prefix)
 }
 
-func (c *rawScan) data(r *RawRecord, user, key []byte, ts mvcc.TS, kind ikey.Kind, value []byte,
+// decodeData sets r.Write, r.Locks or r.Value, depending on the column family. hasValue is false
+// for a tombstone.
+func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ikey.Kind,
+	value []byte,
 	hasValue bool) {
 	if c.o.CF != scan.CFDefault {
 		if !hasValue {
@@ -251,8 +258,8 @@ func (r *RawRecord) Unreadable() bool {
 		slices.ContainsFunc(r.Locks, func(l LockView) bool { return l.Error != "" })
 }
 
-// local decodes the record at a local key.
-func (c *rawScan) local(r *RawRecord, key, value []byte, hasValue bool) {
+// decodeLocal decodes the record at a local key.
+func (c *rawScan) decodeLocal(r *RawRecord, key, value []byte, hasValue bool) {
 	kind, region, _, ok := raftstate.ParseLocalKey(key)
 	if !ok {
 		r.Error = "TiKV writes no such local key"

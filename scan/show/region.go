@@ -44,7 +44,7 @@ const (
 )
 
 // StartVerdict says whether TiKV accepts a region when it starts. If TiKV does not accept one
-// region, the whole store does not start.
+// region, the entire store does not start.
 type StartVerdict struct {
 	Starts     string                `json:"starts"` // yes, no, tombstone, unknown
 	Text       string                `json:"text"`
@@ -113,7 +113,7 @@ func Regions(s *scan.Store, q RegionQuery) (RegionInfos, error) {
 		if len(q.PeerOn) > 0 && !(r.Live() && slices.ContainsFunc(r.State.Region.Peers, onStore)) {
 			continue
 		}
-		info, err := regionInfo(s, r)
+		info, err := describeRegion(s, r)
 		if err != nil {
 			return nil, err
 		}
@@ -122,13 +122,15 @@ func Regions(s *scan.Store, q RegionQuery) (RegionInfos, error) {
 	return out, nil
 }
 
-func regionInfo(s *scan.Store, r scan.Region) (*RegionInfo, error) {
+// describeRegion gathers the records of one region, and decides whether TiKV would start it.
+func describeRegion(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 	local := r.State
 	if local.Region.Peers == nil {
 		local.Region.Peers = []raftstate.Peer{}
 	}
 	in := &RegionInfo{RegionID: r.ID, Local: &local, Apply: r.Apply, Flags: []string{}}
-	in.Start, in.End = boundary(s, r.State.Region.StartKey), boundary(s, r.State.Region.EndKey)
+	in.Start, in.End = decodeBoundary(s, r.State.Region.StartKey),
+		decodeBoundary(s, r.State.Region.EndKey)
 	if p, ok := r.State.Region.PeerOn(s.Ident.StoreID); ok {
 		in.OwnPeer = &p
 	}
@@ -166,7 +168,7 @@ func regionInfo(s *scan.Store, r scan.Region) (*RegionInfo, error) {
 		d := raftstate.Derive(in.Raft, r.Apply)
 		in.Derived = &d
 	}
-	in.flags()
+	in.setFlags()
 	return in, nil
 }
 
@@ -199,8 +201,9 @@ func verdictOf(vs []raftstate.Violation, unreadable error) StartVerdict {
 	return v
 }
 
-// boundary decodes a region boundary: a user key in memcomparable form, or a raw key of API V1.
-func boundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
+// decodeBoundary decodes a region boundary: a user key in memcomparable form, or a raw key of API
+// V1.
+func decodeBoundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
 	if len(k) == 0 {
 		return nil
 	}
@@ -215,8 +218,8 @@ func boundary(s *scan.Store, k raftstate.Key) *mvcc.KeyInfo {
 	return &info
 }
 
-// flags sets the names of the region's unusual properties.
-func (in *RegionInfo) flags() {
+// setFlags sets the names of the region's unusual properties.
+func (in *RegionInfo) setFlags() {
 	r := in.Local.Region
 	add := func(name string, is bool) {
 		if is {
