@@ -12,7 +12,7 @@ import (
 )
 
 // Compaction estimates how many bytes compactions free after TiKV has started. The numbers come
-// from the properties of the tables, and assume that all records have the same size.
+// from the properties of the SSTs, and assume that all records have the same size.
 type Compaction struct {
 	Deleted int64 `json:"deleted_bytes"` // deletions among the records
 	// Old are versions below the GC safe point that have a newer one; 0 without a safe point.
@@ -24,7 +24,8 @@ type Compaction struct {
 	Versioned bool `json:"versioned"`
 }
 
-// estimate reads the ends of all tables.
+// estimate computes a Compaction from the properties of all readable SSTs, and from the write-ahead
+// logs.
 func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 	write := s.DB.CF(scan.CFWrite)
 	c := &Compaction{SafePoint: safePoint, Versioned: len(write.Files())+write.Log().Len() > 0}

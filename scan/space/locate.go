@@ -6,7 +6,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// Locate implements ask.Located.
+// Locate implements ask.Located: it adds the store's host to the directories and the advice of a
+// report.
 func (r *Report) Locate(h ask.Host) {
 	r.Dir, r.Skipped = h.Locate(r.Dir), h.Text(r.Skipped)
 	for _, d := range r.Disks {
@@ -18,7 +19,7 @@ func (r *Report) Locate(h ask.Host) {
 // Reports are those of several stores.
 type Reports []*Report
 
-// Spell replaces the next steps.
+// Spell rewrites the suggested commands of all reports with spell.
 func (all Reports) Spell(spell advice.Speller) {
 	for _, r := range all {
 		for i := range r.Backups {

@@ -30,8 +30,8 @@ const (
 	InfoLogs    Kind = "info-logs"
 	// Temporary files are deleted by TiKV or RocksDB at the next start.
 	Temporary Kind = "temporary"
-	// Tables are not in the MANIFEST, such as those of an interrupted compaction. RocksDB deletes
-	// them when it opens the database.
+	// Tables are SSTs that are not in the MANIFEST, such as those of an interrupted compaction.
+	// RocksDB deletes them when it opens the database.
 	Tables    Kind = "tables"
 	Snapshots Kind = "snapshots"
 	Imports   Kind = "imports"
@@ -45,6 +45,7 @@ type Group struct {
 	Bytes int64  `json:"bytes"`
 	Files []File `json:"files"`
 
+	// device is set by addFiles. Find uses it to count the group for its Disk.
 	device vfs.DeviceID
 }
 
@@ -100,10 +101,12 @@ type Options struct {
 
 // finder is the state of one Find.
 type finder struct {
-	fs   base.FS
-	l    *engine.Layout
-	r    *Report
-	used map[string]bool // paths that an undo or the rows need
+	fs base.FS
+	l  *engine.Layout
+	r  *Report
+	// used has the paths that must stay: addBackups adds those that an undo needs, and addDataFiles
+	// the SSTs with the only copy of rows.
+	used map[string]bool
 }
 
 // Find lists the files that can be deleted. The caller must have locked the store.
@@ -112,23 +115,23 @@ type finder struct {
 func Find(fs base.FS, l *engine.Layout, o Options) (*Report, error) {
 	f := &finder{fs: fs, l: l, used: map[string]bool{}, r: &Report{Dir: l.Dir, Disks: []*Disk{},
 		Groups: []*Group{}, Backups: []Backup{}}}
-	f.disks()
+	f.addDisks()
 	for _, dir := range []string{l.Dir, l.RaftDir} {
-		if err := f.files(Placeholder, dir, func(n string) bool {
+		if err := f.addFiles(Placeholder, dir, func(n string) bool {
 			return n == "space_placeholder_file"
 		}); err != nil {
 			return nil, err
 		}
 	}
-	for _, dir := range f.databases() {
-		if err := f.files(InfoLogs, dir, func(n string) bool {
+	for _, dir := range f.databaseDirs() {
+		if err := f.addFiles(InfoLogs, dir, func(n string) bool {
 			kind, _, _ := manifest.ParseFileName(n)
 			return kind == manifest.FileInfoLog && n != "LOG"
 		}); err != nil {
 			return nil, err
 		}
 	}
-	unfinished, err := f.repairs()
+	unfinished, err := f.addBackups()
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +142,7 @@ func Find(fs base.FS, l *engine.Layout, o Options) (*Report, error) {
 	case l.Migrating != "":
 		f.r.Skipped = "TiKV was moving the raft log to another engine"
 	default:
-		if err := f.data(o); err != nil {
+		if err := f.addDataFiles(o); err != nil {
 			return nil, err
 		}
 	}
@@ -154,8 +157,8 @@ func Find(fs base.FS, l *engine.Layout, o Options) (*Report, error) {
 	return f.r, nil
 }
 
-// databases returns the directories of the RocksDBs.
-func (f *finder) databases() []string {
+// databaseDirs returns the directories of the RocksDBs.
+func (f *finder) databaseDirs() []string {
 	out := []string{f.l.KVDir}
 	if f.l.TitanDir != "" {
 		out = append(out, f.l.TitanDir)
@@ -166,8 +169,8 @@ func (f *finder) databases() []string {
 	return out
 }
 
-// disks finds the file systems of the store.
-func (f *finder) disks() {
+// addDisks finds the file systems of the store.
+func (f *finder) addDisks() {
 	l := f.l
 	for _, dir := range []string{l.Dir, l.KVDir, l.RaftDir, l.KVWALDir, l.RaftWALDir, l.TitanDir,
 		l.SpillDir} {
@@ -183,10 +186,10 @@ func (f *finder) disks() {
 	}
 }
 
-// files adds the regular files of a directory for whose names fits is true. It skips empty files,
-// and files with other hard links, because their space would not become free. It also skips a
-// directory that may belong to another store.
-func (f *finder) files(kind Kind, dir string, fits func(name string) bool) error {
+// addFiles adds the regular files of a directory for whose names fits is true. It skips empty
+// files, and files with other hard links, because their space would not become free. It also skips
+// a directory that may belong to another store.
+func (f *finder) addFiles(kind Kind, dir string, fits func(name string) bool) error {
 	shared := func(s engine.SharedLink) bool { return strings.HasPrefix(dir+"/", s.Path+"/") }
 	if slices.Contains(f.l.Foreign, dir) || slices.ContainsFunc(f.l.Shared, shared) {
 		return nil
@@ -216,8 +219,8 @@ func (f *finder) files(kind Kind, dir string, fits func(name string) bool) error
 	return nil
 }
 
-// repairs lists the backups. It returns the id of an unfinished repair, or "".
-func (f *finder) repairs() (unfinished string, err error) {
+// addBackups lists the backups. It returns the id of an unfinished repair, or "".
+func (f *finder) addBackups() (unfinished string, err error) {
 	fence, err := engine.ReadFence(f.fs, f.l.Dir)
 	if err != nil {
 		return "", err
@@ -257,8 +260,9 @@ func (f *finder) repairs() (unfinished string, err error) {
 	return unfinished, nil
 }
 
-// data lists files whose use depends on the state of the store.
-func (f *finder) data(o Options) error {
+// addDataFiles opens the store, and adds the files that may contain data, but that the store does
+// not need. If the store is damaged, it adds none and sets Report.Skipped.
+func (f *finder) addDataFiles(o Options) error {
 	o.Open.NoRaft = true
 	s, err := scan.OpenLocked(f.fs, f.l, o.Open)
 	if base.IsInterrupted(err) {
@@ -269,7 +273,7 @@ func (f *finder) data(o Options) error {
 		return nil
 	}
 	defer s.Close()
-	if reason := damage(s); reason != "" {
+	if reason := damageReason(s); reason != "" {
 		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " + reason
 		return nil
 	}
@@ -284,8 +288,9 @@ func (f *finder) data(o Options) error {
 		f.used[p.Path] = true
 		f.r.Kept = append(f.r.Kept, problem.Describe([]problem.Problem{p})...)
 	}
-	steps := []error{f.tables(f.l.KVDir, s.DB.State), f.raftTables(), f.temporary(), f.snapshots(s),
-		f.imports(s), f.leftovers()}
+	steps := []error{f.addUnusedSSTs(f.l.KVDir, s.DB.State), f.addUnusedRaftSSTs(),
+		f.addTemporaryFiles(), f.addSnapshots(s),
+		f.addImports(s), f.addLeftovers()}
 	if err := errors.Join(steps...); err != nil || !o.Estimate {
 		return err
 	}
@@ -293,8 +298,8 @@ func (f *finder) data(o Options) error {
 	return err
 }
 
-// damage returns why the database may lack data; "" if it does not.
-func damage(s *scan.Store) string {
+// damageReason returns why the database may lack data; "" if it does not.
+func damageReason(s *scan.Store) string {
 	if err := s.DB.Log.Err(); err != nil {
 		return err.Error()
 	}
@@ -312,8 +317,9 @@ func damage(s *scan.Store) string {
 	return ""
 }
 
-func (f *finder) tables(dir string, st *manifest.State) error {
-	return f.files(Tables, dir, func(n string) bool {
+// addUnusedSSTs adds the SSTs in dir that are not live in the MANIFEST st.
+func (f *finder) addUnusedSSTs(dir string, st *manifest.State) error {
+	return f.addFiles(Tables, dir, func(n string) bool {
 		kind, number, ok := manifest.ParseFileName(n)
 		if !ok || kind != manifest.FileTable {
 			return false
@@ -323,7 +329,9 @@ func (f *finder) tables(dir string, st *manifest.State) error {
 	})
 }
 
-func (f *finder) raftTables() error {
+// addUnusedRaftSSTs adds the SSTs of a raft RocksDB that are not live. It adds none if the MANIFEST
+// is damaged, or was written by ldb.
+func (f *finder) addUnusedRaftSSTs() error {
 	if f.l.Raft != engine.RaftRocks {
 		return nil
 	}
@@ -334,14 +342,14 @@ func (f *finder) raftTables() error {
 	if err != nil {
 		return err
 	}
-	return f.tables(f.l.RaftDir, st)
+	return f.addUnusedSSTs(f.l.RaftDir, st)
 }
 
-// temporary lists temporary files of RocksDB, and of imports (tikv/tikv
+// addTemporaryFiles lists temporary files of RocksDB, and of imports (tikv/tikv
 // components/sst_importer/src/import_file.rs, ImportDir::new).
-func (f *finder) temporary() error {
-	for _, dir := range f.databases() {
-		if err := f.files(Temporary, dir, func(n string) bool {
+func (f *finder) addTemporaryFiles() error {
+	for _, dir := range f.databaseDirs() {
+		if err := f.addFiles(Temporary, dir, func(n string) bool {
 			kind, _, _ := manifest.ParseFileName(n)
 			return kind == manifest.FileTemp
 		}); err != nil {
@@ -349,7 +357,7 @@ func (f *finder) temporary() error {
 		}
 	}
 	for _, part := range []string{".temp", ".clone"} {
-		if err := f.files(Temporary, f.fs.PathJoin(f.l.ImportDir, part), func(n string) bool {
+		if err := f.addFiles(Temporary, f.fs.PathJoin(f.l.ImportDir, part), func(n string) bool {
 			return strings.HasSuffix(n, ".sst")
 		}); err != nil {
 			return err
@@ -358,46 +366,46 @@ func (f *finder) temporary() error {
 	return nil
 }
 
-// snapshots lists the snapshots of regions that are not applying one. TiKV sends or makes a
+// addSnapshots lists the snapshots of regions that are not applying one. TiKV sends or makes a
 // snapshot again if it is missing.
-func (f *finder) snapshots(s *scan.Store) error {
+func (f *finder) addSnapshots(s *scan.Store) error {
 	applying := map[uint64]bool{}
 	for _, r := range s.Regions {
 		applying[r.ID] = r.State.State == raftstate.Applying
 	}
-	return f.files(Snapshots, f.l.SnapDir, func(n string) bool {
+	return f.addFiles(Snapshots, f.l.SnapDir, func(n string) bool {
 		name, ok := raftstate.ParseSnapshotName(n)
 		return ok && !applying[name.Key.Region]
 	})
 }
 
-// imports lists the files in import/ that were made for an older epoch of their region. The epoch
-// only grows, and TiKV ignores an ingest with another epoch. So it needs none of them, not even for
-// log entries that other stores still send.
-func (f *finder) imports(s *scan.Store) error {
+// addImports lists the files in import/ that were made for an older epoch of their region. The
+// epoch only grows, and TiKV ignores an ingest with another epoch. So it needs none of them, not
+// even for log entries that other stores still send.
+func (f *finder) addImports(s *scan.Store) error {
 	now := map[uint64]raftstate.Epoch{}
 	for _, r := range s.Regions {
 		now[r.ID] = r.State.Region.Epoch
 	}
-	return f.files(Imports, f.l.ImportDir, func(n string) bool {
+	return f.addFiles(Imports, f.l.ImportDir, func(n string) bool {
 		name, ok := raftstate.ParseImportName(n)
 		e := now[name.Region]
 		return ok && (name.Epoch.ConfVer < e.ConfVer || name.Epoch.Version < e.Version)
 	})
 }
 
-// leftovers lists files of this tool that a killed run has left.
-func (f *finder) leftovers() error {
+// addLeftovers lists files of this tool that a killed run has left.
+func (f *finder) addLeftovers() error {
 	staged := func(n string) bool { return strings.HasSuffix(n, edit.StagedSuffix) }
 	for _, dir := range []string{f.l.KVDir, f.l.RaftDir} {
-		if err := f.files(Leftovers, dir, staged); err != nil {
+		if err := f.addFiles(Leftovers, dir, staged); err != nil {
 			return err
 		}
 	}
 	spill := f.fs.PathJoin(f.l.Dir, scan.SpillDirName)
 	all := func(string) bool { return true }
-	return errors.Join(f.files(Leftovers, spill, all),
-		f.files(Leftovers, f.fs.PathJoin(spill, "raft"), all))
+	return errors.Join(f.addFiles(Leftovers, spill, all),
+		f.addFiles(Leftovers, f.fs.PathJoin(spill, "raft"), all))
 }
 
 // What describes the files of a group.

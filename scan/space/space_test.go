@@ -25,7 +25,7 @@ func TestSnapshotsInUse(t *testing.T) {
 	s := &scan.Store{Regions: []scan.Region{{ID: 2}, {ID: 4}}}
 	s.Regions[0].State.State = raftstate.Applying
 	f := &finder{fs: fs, l: &engine.Layout{SnapDir: "/snap"}, r: &Report{}}
-	if err := f.snapshots(s); err != nil {
+	if err := f.addSnapshots(s); err != nil {
 		t.Fatal(err)
 	}
 	if len(f.r.Groups) != 1 || f.r.Groups[0].Where() != "/snap/rev_4_6_7.meta" {
@@ -44,7 +44,7 @@ func TestForeignDirectory(t *testing.T) {
 	}
 	for n, foreign := range [][]string{{"/raft"}, nil} {
 		f := &finder{fs: fs, l: &engine.Layout{Foreign: foreign}, r: &Report{}}
-		err := f.files(Placeholder, "/raft", func(string) bool { return true })
+		err := f.addFiles(Placeholder, "/raft", func(string) bool { return true })
 		if err != nil || len(f.r.Groups) != n {
 			t.Errorf("foreign %q: %d groups, %v", foreign, len(f.r.Groups), err)
 		}
