@@ -45,19 +45,23 @@ type Tablet struct {
 	// other tablets, which have them.
 	Spans []Span
 
-	after raftstate.RegionLocalState // the last entry
-	dir   string                     // empty if the tablet is missing
+	// finalState is the region state that readers get: the newest stored one, or that after Steps.
+	// openTablets makes it a tombstone if other regions have taken all its keys.
+	finalState raftstate.RegionLocalState
+	dir        string // empty if the tablet is missing
 }
 
 // Span is a half-open range of database keys.
 type Span = scan.Span
 
-// opening is the state of one Open.
-type opening struct {
-	s       *scan.Store
-	log     *raftlog.Engine
+// opener is the state of one Open.
+type opener struct {
+	s   *scan.Store
+	log *raftlog.Engine
+	// records has the states in raft-engine, by region id. readRecords fills it.
 	records map[uint64]*raftstate.TabletRecords
-	all     []*Tablet
+	// all is the result of Open. addTablet and addSplitChild append to it.
+	all []*Tablet
 }
 
 // Open sets the key-value database of a store whose raft store is open. The caller must apply the
@@ -72,8 +76,8 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 	if id, err := raftstate.ParseStoreIdent(ident); err == nil {
 		s.Ident = id
 	}
-	t := &opening{s: s, log: log, records: map[uint64]*raftstate.TabletRecords{}}
-	if err := t.read(); err != nil {
+	t := &opener{s: s, log: log, records: map[uint64]*raftstate.TabletRecords{}}
+	if err := t.readRecords(); err != nil {
 		return nil, err
 	}
 	for _, id := range log.Groups() {
@@ -82,25 +86,25 @@ func Open(s *scan.Store, o rocks.Options) ([]*Tablet, error) {
 			s.Lacks(&problem.RaftLogDamage{Store: s.Ident.StoreID, Path: s.Layout.RaftDir,
 				Reason: fmt.Sprintf("region %d has a raft state, but no region state", id)})
 		}
-		if id == 0 || len(r.States) == 0 || waiting(r) {
+		if id == 0 || len(r.States) == 0 || isUninitialized(r) {
 			continue
 		}
-		if err := t.follow(id, r); err != nil {
+		if err := t.addTablet(id, r); err != nil {
 			return nil, err
 		}
 	}
-	pieces, err := t.pieces(o)
+	pieces, err := t.openTablets(o)
 	if err != nil {
 		return nil, err
 	}
 	if s.DB, err = rocks.Join(s.FS, s.Layout.KVDir, families, pieces, o); err != nil {
 		return nil, err
 	}
-	return t.all, t.write()
+	return t.all, t.addStateRecords()
 }
 
-// read reads the records of all regions.
-func (t *opening) read() error {
+// readRecords reads the records of all regions.
+func (t *opener) readRecords() error {
 	for _, id := range t.log.Groups() {
 		if id == 0 {
 			continue
@@ -118,11 +122,11 @@ func (t *opening) read() error {
 	return nil
 }
 
-// follow finds the tablet of a region, and how the committed log entries that the tablet lacks
+// addTablet finds the tablet of a region, and how the committed log entries that the tablet lacks
 // change the region.
-func (t *opening) follow(id uint64, r *raftstate.TabletRecords) error {
+func (t *opener) addTablet(id uint64, r *raftstate.TabletRecords) error {
 	newest := &r.States[len(r.States)-1].RegionLocalState
-	x := &Tablet{Log: id, Region: scan.Region{ID: id, State: *newest}, after: *newest}
+	x := &Tablet{Log: id, Region: scan.Region{ID: id, State: *newest}, finalState: *newest}
 	t.all = append(t.all, x)
 	if !x.Region.Live() {
 		return nil
@@ -133,7 +137,7 @@ func (t *opening) follow(id uint64, r *raftstate.TabletRecords) error {
 	for i := len(r.States) - 1; i >= 0; i-- {
 		st := &r.States[i]
 		var err error
-		if x.dir, err = t.find(id, &st.RegionLocalState, r); err != nil {
+		if x.dir, err = t.findTabletDir(id, &st.RegionLocalState, r); err != nil {
 			return err
 		}
 		if x.dir != "" || st.Index <= from {
@@ -161,19 +165,19 @@ func (t *opening) follow(id uint64, r *raftstate.TabletRecords) error {
 	} else {
 		x.To = max(from, min(d.Committed, d.Last))
 	}
-	return t.changes(x, r.States[len(r.States)-1].Index)
+	return t.followRegionChanges(x, r.States[len(r.States)-1].Index)
 }
 
-// waiting tells whether a message has made the peer, and it has no data yet. Its record has peers,
-// but no range and no tablet (tikv/tikv components/raftstore-v2/src/operation/life.rs).
-func waiting(r *raftstate.TabletRecords) bool {
+// isUninitialized tells whether a message has made the peer, and it has no data yet. Its record has
+// peers, but no range and no tablet (tikv/tikv components/raftstore-v2/src/operation/life.rs).
+func isUninitialized(r *raftstate.TabletRecords) bool {
 	s := &r.States[len(r.States)-1]
 	return s.TabletIndex == 0 && s.State != raftstate.Tombstone
 }
 
-// find returns the directory of a tablet; empty if there is none. After a split or a snapshot, TiKV
-// writes the state of the region before it moves the tablet to its place.
-func (t *opening) find(id uint64, st *raftstate.RegionLocalState,
+// findTabletDir returns the directory of a tablet; empty if there is none. After a split or a
+// snapshot, TiKV writes the state of the region before it moves the tablet to its place.
+func (t *opener) findTabletDir(id uint64, st *raftstate.RegionLocalState,
 	r *raftstate.TabletRecords) (string, error) {
 	fs, l := t.s.FS, t.s.Layout
 	dirs := []string{fs.PathJoin(l.KVDir, fmt.Sprintf("%d_%d", id, st.TabletIndex))}
@@ -196,11 +200,13 @@ func (t *opening) find(id uint64, st *raftstate.RegionLocalState,
 	return "", nil
 }
 
+// errMerge ends the iteration over a log at a CommitMerge.
 var errMerge = errors.New("merge")
 
-// changes finds the log entries that change the region. It ends before a merge, which needs the
-// tablet of another region. The store has the state of the region up to the entry stored.
-func (t *opening) changes(x *Tablet, stored uint64) error {
+// followRegionChanges sets x.Steps, x.Known and x.finalState from the log entries that change the
+// region. It stops before a merge, which needs the tablet of another region. stored is the index of
+// the newest stored region state; only later entries change x.finalState.
+func (t *opener) followRegionChanges(x *Tablet, stored uint64) error {
 	region, state := x.Region.State.Region, x.Region.State.State
 	from := x.Region.Apply.AppliedIndex
 	log := raftstate.NewFollower(x.Region.State, from)
@@ -221,7 +227,7 @@ func (t *opening) changes(x *Tablet, stored uint64) error {
 		}
 		x.Steps = append(x.Steps, step)
 		for _, child := range c.Children {
-			if err := t.born(x, e.Index, child); err != nil {
+			if err := t.addSplitChild(x, e.Index, child); err != nil {
 				return err
 			}
 		}
@@ -235,13 +241,13 @@ func (t *opening) changes(x *Tablet, stored uint64) error {
 	if n := len(x.Steps); n == 0 || x.Steps[n-1].Index <= stored {
 		return nil
 	}
-	x.after, err = x.after.Rewrite(state, region, true)
+	x.finalState, err = x.finalState.Rewrite(state, region, true)
 	return err
 }
 
-// born adds a region that a split at index creates, unless the store has a record of it.
-func (t *opening) born(x *Tablet, index uint64, child raftstate.Region) error {
-	if r := t.records[child.ID]; r != nil && len(r.States) > 0 && !waiting(r) {
+// addSplitChild adds a region that a split at index creates, unless the store has a record of it.
+func (t *opener) addSplitChild(x *Tablet, index uint64, child raftstate.Region) error {
+	if r := t.records[child.ID]; r != nil && len(r.States) > 0 && !isUninitialized(r) {
 		return nil
 	}
 	after, err := raftstate.RegionLocalState{}.Rewrite(raftstate.Normal, child, false)
@@ -249,18 +255,18 @@ func (t *opening) born(x *Tablet, index uint64, child raftstate.Region) error {
 		return err
 	}
 	c := *x
-	c.Region.ID, c.To, c.Known, c.after = child.ID, index, index, after
+	c.Region.ID, c.To, c.Known, c.finalState = child.ID, index, index, after
 	c.Steps = slices.Clone(x.Steps)
 	t.all = append(t.all, &c)
 	return nil
 }
 
-// pieces opens the tablets, and decides which keys each of them has. If two regions overlap, the
-// keys belong to the one with the newer version: a split or a merge was not finished.
-func (t *opening) pieces(o rocks.Options) ([]rocks.Piece, error) {
+// openTablets opens the tablets, and decides which keys each of them has. If two regions overlap,
+// the keys belong to the one with the newer version: a split or a merge was not finished.
+func (t *opener) openTablets(o rocks.Options) ([]rocks.Piece, error) {
 	byVersion := slices.Clone(t.all)
 	slices.SortStableFunc(byVersion, func(a, b *Tablet) int {
-		return cmp.Compare(b.after.Region.Epoch.Version, a.after.Region.Epoch.Version)
+		return cmp.Compare(b.finalState.Region.Epoch.Version, a.finalState.Region.Epoch.Version)
 	})
 	open := map[string]*rocks.DB{}
 	var out []rocks.Piece
@@ -271,13 +277,13 @@ func (t *opening) pieces(o rocks.Options) ([]rocks.Piece, error) {
 		if err := ph.Did(1); err != nil {
 			return nil, err
 		}
-		r := scan.Region{ID: x.Region.ID, State: x.after}
+		r := scan.Region{ID: x.Region.ID, State: x.finalState}
 		if !r.Live() {
 			continue
 		}
 		if x.Spans = taken.take(r.Bounds()); len(x.Spans) == 0 {
 			var err error
-			if x.after, err = x.after.WithState(raftstate.Tombstone); err != nil {
+			if x.finalState, err = x.finalState.WithState(raftstate.Tombstone); err != nil {
 				return nil, err
 			}
 			continue
@@ -285,14 +291,14 @@ func (t *opening) pieces(o rocks.Options) ([]rocks.Piece, error) {
 		if x.dir == "" {
 			t.s.Lacks(&problem.DamagedFile{Store: t.s.Ident.StoreID, Regions: []uint64{r.ID},
 				Path: t.s.FS.PathJoin(t.s.Layout.KVDir,
-					fmt.Sprintf("%d_%d", r.ID, x.after.TabletIndex)),
+					fmt.Sprintf("%d_%d", r.ID, x.finalState.TabletIndex)),
 				Reason: "the tablet is missing"})
 			continue
 		}
 		db := open[x.dir]
 		if db == nil {
 			var err error
-			if db, err = t.open(x.dir, o); err != nil {
+			if db, err = t.openTablet(x.dir, o); err != nil {
 				return nil, err
 			}
 			open[x.dir] = db
@@ -304,9 +310,9 @@ func (t *opening) pieces(o rocks.Options) ([]rocks.Piece, error) {
 	return out, nil
 }
 
-// open opens one tablet. No command can mend it, so it opens without its MANIFEST, too. The damage
-// of the store has the reason.
-func (t *opening) open(dir string, o rocks.Options) (*rocks.DB, error) {
+// openTablet opens one tablet. No command can mend it, so it opens without its MANIFEST, too. The
+// damage of the store has the reason.
+func (t *opener) openTablet(dir string, o rocks.Options) (*rocks.DB, error) {
 	o.WALDir, o.Spill = "", rocks.Spill{}
 	o.Rebuild.Families = families[:3]
 	if o.Manifest == rocks.ManifestNeeded {
@@ -319,8 +325,9 @@ func (t *opening) open(dir string, o rocks.Options) (*rocks.DB, error) {
 	return db, err
 }
 
-// write adds the records that other stores have in the key-value database.
-func (t *opening) write() error {
+// addStateRecords adds the store identity, the region states and the apply states to the view of
+// the joined database. Readers expect them there, as in a store without tablets.
+func (t *opener) addStateRecords() error {
 	ov := t.s.DB.NewOverlay()
 	defer ov.Close()
 	put := func(cf string, key, value []byte) error {
@@ -333,7 +340,7 @@ func (t *opening) write() error {
 	}
 	for _, x := range t.all {
 		id := x.Region.ID
-		if err := put(scan.CFRaft, raftstate.RegionStateKey(id), x.after.Raw); err != nil {
+		if err := put(scan.CFRaft, raftstate.RegionStateKey(id), x.finalState.Raw); err != nil {
 			return err
 		}
 		if x.Region.Apply == nil {
@@ -359,19 +366,19 @@ func (c *spans) take(lower, upper []byte) (free []Span) {
 	first := sort.Search(len(all), func(i int) bool {
 		return bytes.Compare(all[i].Upper, lower) > 0
 	})
-	whole, next := Span{Lower: lower, Upper: upper}, first
+	joined, next := Span{Lower: lower, Upper: upper}, first
 	for ; next < len(all) && bytes.Compare(all[next].Lower, upper) < 0; next++ {
 		o := all[next]
 		if bytes.Compare(lower, o.Lower) < 0 {
 			free = append(free, Span{Lower: lower, Upper: o.Lower})
 		}
 		lower = o.Upper
-		whole = Span{Lower: scan.MinKey(whole.Lower, o.Lower),
-			Upper: scan.MaxKey(whole.Upper, o.Upper)}
+		joined = Span{Lower: scan.MinKey(joined.Lower, o.Lower),
+			Upper: scan.MaxKey(joined.Upper, o.Upper)}
 	}
 	if bytes.Compare(lower, upper) < 0 {
 		free = append(free, Span{Lower: lower, Upper: upper})
 	}
-	*c = slices.Replace(all, first, next, whole)
+	*c = slices.Replace(all, first, next, joined)
 	return free
 }
