@@ -18,10 +18,10 @@ type Cluster struct {
 	addresses []string // of PD
 }
 
-// divide puts directories together whose PD has a common address. TiKV writes the addresses into
-// last_tikv.toml, and PD into the log of its etcd. A directory without any belongs to the only
+// groupByCluster puts directories together whose PD has a common address. TiKV writes the addresses
+// into last_tikv.toml, and PD into the log of its etcd. A directory without any belongs to the only
 // other cluster, or is a cluster of its own.
-func divide(fs base.FS, f Found) []Cluster {
+func groupByCluster(fs base.FS, f Found) []Cluster {
 	out := []Cluster{}
 	add := func(one Cluster) {
 		rest := out[:0:0]
@@ -49,7 +49,7 @@ func divide(fs base.FS, f Found) []Cluster {
 			settings = nil
 		}
 		add(Cluster{Stores: []string{dir}, PDs: []string{},
-			addresses: hosts(address.FindAllString(settings["pd.endpoints"], -1))})
+			addresses: hosts(addressPattern.FindAllString(settings["pd.endpoints"], -1))})
 	}
 	if len(out) == 2 && (out[0].addresses == nil || out[1].addresses == nil) {
 		out = []Cluster{{Stores: f.Stores, PDs: f.PDs}}
@@ -57,7 +57,8 @@ func divide(fs base.FS, f Found) []Cluster {
 	return out
 }
 
-var address = regexp.MustCompile(`[^"',\[\]\s]+`)
+// addressPattern matches one address in the TOML list pd.endpoints.
+var addressPattern = regexp.MustCompile(`[^"',\[\]\s]+`)
 
 // hosts returns host and port of URLs.
 func hosts(urls []string) []string {

@@ -22,13 +22,13 @@ type Found struct {
 	Clusters []Cluster `json:"clusters"`
 }
 
-// processes, units and usual are patterns of files that name data directories, and of data
-// directories.
+// Find looks in these places. Command lines and systemd units name data directories, and
+// usualDirGlobs matches the directories themselves.
 var (
-	processes = "/proc/[0-9]*/cmdline"
-	units     = []string{"/etc/systemd/system/*.service", "/usr/lib/systemd/system/*.service",
+	processGlob = "/proc/[0-9]*/cmdline"
+	unitGlobs   = []string{"/etc/systemd/system/*.service", "/usr/lib/systemd/system/*.service",
 		"/lib/systemd/system/*.service"}
-	usual = []string{"/tidb-data/*", "/data*/tidb-data/*", "/data*/tikv*", "/data*/pd*",
+	usualDirGlobs = []string{"/tidb-data/*", "/data*/tidb-data/*", "/data*/tikv*", "/data*/pd*",
 		"/data*/deploy/data", "/var/lib/tikv*", "/var/lib/pd*", "/home/*/.tiup/data/*/*/data",
 		"/root/.tiup/data/*/*/data"}
 )
@@ -38,22 +38,22 @@ var (
 func Find(fs base.FS) Found {
 	running := map[string]bool{}
 	var dirs []string
-	for _, f := range glob(fs, processes) {
+	for _, f := range glob(fs, processGlob) {
 		args := strings.Split(read(fs, f), "\x00")
 		if name := path.Base(args[0]); name == "tikv-server" || name == "pd-server" {
-			for _, dir := range named(fs, strings.Join(args, "\n"), 1) {
+			for _, dir := range findDataDirs(fs, strings.Join(args, "\n"), 1) {
 				dirs, running[path.Clean(dir)] = append(dirs, dir), true
 			}
 		}
 	}
-	for _, pattern := range units {
+	for _, pattern := range unitGlobs {
 		for _, f := range glob(fs, pattern) {
-			if text := read(fs, f); ours.MatchString(text) {
-				dirs = append(dirs, named(fs, text, 2)...)
+			if text := read(fs, f); mentionsServer.MatchString(text) {
+				dirs = append(dirs, findDataDirs(fs, text, 2)...)
 			}
 		}
 	}
-	for _, pattern := range usual {
+	for _, pattern := range usualDirGlobs {
 		dirs = append(dirs, glob(fs, pattern)...)
 	}
 	for i := range dirs {
@@ -73,30 +73,30 @@ func Find(fs base.FS) Found {
 			out.Running = append(out.Running, dir)
 		}
 	}
-	out.Clusters = divide(fs, out)
+	out.Clusters = groupByCluster(fs, out)
 	return out
 }
 
 var (
-	ours    = regexp.MustCompile(`tikv|pd-server|run_pd`)
-	flag    = regexp.MustCompile(`--data-dir[=\s]+["']?(/[^"'\n]*[^"'\s\\])`)
-	setting = regexp.MustCompile(`(?m)^\s*data-dir\s*=\s*["'](/[^"']+)`)
-	// file matches the configuration of a server, or the script that starts it.
-	file = regexp.MustCompile(`/[^"'\s=]+\.(?:toml|sh)\b`)
+	mentionsServer = regexp.MustCompile(`tikv|pd-server|run_pd`)
+	dataDirFlag    = regexp.MustCompile(`--data-dir[=\s]+["']?(/[^"'\n]*[^"'\s\\])`)
+	dataDirSetting = regexp.MustCompile(`(?m)^\s*data-dir\s*=\s*["'](/[^"']+)`)
+	// configOrScript matches the configuration of a server, or the script that starts it.
+	configOrScript = regexp.MustCompile(`/[^"'\s=]+\.(?:toml|sh)\b`)
 )
 
-// named returns the data directories that a command line, a unit, a script or a configuration
-// names, and those that the files in it name, down to the given depth.
-func named(fs base.FS, text string, depth int) []string {
+// findDataDirs returns the data directories that a command line, a unit, a script or a
+// configuration names, and those that the files in it name, down to the given depth.
+func findDataDirs(fs base.FS, text string, depth int) []string {
 	var out []string
-	for _, re := range []*regexp.Regexp{flag, setting} {
+	for _, re := range []*regexp.Regexp{dataDirFlag, dataDirSetting} {
 		for _, m := range re.FindAllStringSubmatch(text, -1) {
 			out = append(out, m[1])
 		}
 	}
 	if depth > 0 {
-		for _, f := range file.FindAllString(text, -1) {
-			out = append(out, named(fs, read(fs, f), depth-1)...)
+		for _, f := range configOrScript.FindAllString(text, -1) {
+			out = append(out, findDataDirs(fs, read(fs, f), depth-1)...)
 		}
 	}
 	return out
