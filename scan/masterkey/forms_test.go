@@ -23,11 +23,11 @@ func TestKeyForms(t *testing.T) {
 
 func TestInvisibleCharacterInKey(t *testing.T) {
 	text := strings.Repeat("ab", 32)
-	if got := notAKey([]byte(text + "\u200b\n")); !strings.Contains(got, "U+200B") ||
+	if got := describeBadKey([]byte(text + "\u200b\n")); !strings.Contains(got, "U+200B") ||
 		strings.Contains(got, "abab") {
 		t.Error(got)
 	}
-	if got := notAKey([]byte("\ufeff" + text[1:] + "\r\n")); strings.Contains(got, "line") {
+	if got := describeBadKey([]byte("\ufeff" + text[1:] + "\r\n")); strings.Contains(got, "line") {
 		t.Error(got)
 	}
 }

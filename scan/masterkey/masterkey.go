@@ -35,6 +35,9 @@ func (k *Keys) Decrypt(fs base.FS) base.FS {
 	return crypt.New(fs, func(s crypt.Seal) ([][]byte, error) { return k.find(fs, s) })
 }
 
+// find returns the master keys to try on a store: those of Files and Command. If neither is set, it
+// reads the current and the previous key file of TiKV's configuration. It first switches off core
+// dumps for the process.
 func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	// Whoever can read a core dump could read all data.
 	if err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}); err != nil {
@@ -53,7 +56,7 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 		keys = append(keys, key)
 	}
 	if k.Command != "" {
-		key, err := k.run(s)
+		key, err := k.runCommand(s)
 		return append(keys, key), err
 	}
 	if len(keys) > 0 {
@@ -70,7 +73,7 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 			"its master key is in the key management service of %s", s.Vendor)
 	}
 	const name = "name the file with the master key with --master-key-file"
-	c, err := k.settings(fs, s.Dir)
+	c, err := k.readConfig(fs, s.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -93,8 +96,8 @@ func (k *Keys) find(fs base.FS, s crypt.Seal) (keys [][]byte, err error) {
 	return keys, nil
 }
 
-// settings reads the file of --config, or else last_tikv.toml.
-func (k *Keys) settings(fs base.FS, dir string) (*engine.Config, error) {
+// readConfig reads the file of --config, or else last_tikv.toml.
+func (k *Keys) readConfig(fs base.FS, dir string) (*engine.Config, error) {
 	if k.Config == "" {
 		c, _, err := engine.LoadConfig(fs, dir)
 		return c, err
@@ -102,9 +105,9 @@ func (k *Keys) settings(fs base.FS, dir string) (*engine.Config, error) {
 	return engine.ReadConfig(fs, k.Config)
 }
 
-// run asks the command of the operator. It gets the encrypted key of a key management service in
-// its environment.
-func (k *Keys) run(s crypt.Seal) ([]byte, error) {
+// runCommand runs Command, and returns the key that it prints. The command finds the encrypted key
+// of a key management service in its environment.
+func (k *Keys) runCommand(s crypt.Seal) ([]byte, error) {
 	c := exec.Command("/bin/sh", "-c", k.Command)
 	c.Env = append(os.Environ(), "TIKV_DATA_DIR="+s.Dir, "TIKV_KMS_VENDOR="+s.Vendor,
 		"TIKV_ENCRYPTED_KEY="+base64.StdEncoding.EncodeToString(s.Wrapped))
@@ -119,7 +122,7 @@ func (k *Keys) run(s crypt.Seal) ([]byte, error) {
 	key, ok := parseKey(out)
 	if !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "run --master-key-command",
-			Reason: notAKey(out),
+			Reason: describeBadKey(out),
 			Advice: advice.Words("the command must print the key as hex, base64 or 32 bytes")}
 	}
 	return key, nil
@@ -146,15 +149,15 @@ func readKey(fs base.FS, name string) ([]byte, error) {
 	key, ok := parseKey(b)
 	if !ok {
 		return nil, &base.Error{Class: base.ErrUsage, Op: "read master key", Path: name,
-			Reason: notAKey(b),
+			Reason: describeBadKey(b),
 			Advice: advice.Words("name the file that security.encryption.master-key of TiKV's " +
 				"configuration names")}
 	}
 	return key, nil
 }
 
-// notAKey describes output without showing it.
-func notAKey(b []byte) string {
+// describeBadKey says that b is no key. It does not quote b, which may be secret.
+func describeBadKey(b []byte) string {
 	err := fmt.Errorf("these %d bytes are no key of 256 bits", len(b))
 	return base.WithHidden(bytes.TrimPrefix(b, []byte("\ufeff")), err).Error()
 }
