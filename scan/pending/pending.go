@@ -1,5 +1,5 @@
 // Package pending lists the files that TiKV has received and not applied yet: region snapshots in
-// snap/, and tables in import/.
+// snap/, and SSTs in import/.
 package pending
 
 import (
@@ -98,6 +98,7 @@ func Snapshots(s *scan.Store) ([]*Snapshot, error) {
 	return out, nil
 }
 
+// readMeta reads the metadata file into Meta. If that fails, it sets Problem.
 func (sn *Snapshot) readMeta() {
 	fs := sn.s.FS
 	st, err := fs.Stat(sn.Path)
@@ -215,7 +216,7 @@ func crcOf(ctx context.Context, fs base.FS, path string, zero int64, done func(i
 	defer f.Close()
 	h := crc32.NewIEEE()
 	if zero >= 0 {
-		h = &zeroing{Hash32: h, at: zero}
+		h = &zeroingHash{Hash32: h, at: zero}
 	}
 	buf := make([]byte, crcBuffer)
 	for {
@@ -238,13 +239,14 @@ func crcOf(ctx context.Context, fs base.FS, path string, zero int64, done func(i
 	}
 }
 
-// zeroing is a checksum in which 8 bytes count as 0. Write changes the buffer that it gets.
-type zeroing struct {
+// zeroingHash is a checksum in which 8 bytes count as 0. Write changes the buffer that it gets.
+type zeroingHash struct {
 	hash.Hash32
+	// at is the offset of the 8 bytes. pos counts the bytes that Write has hashed.
 	at, pos int64
 }
 
-func (z *zeroing) Write(b []byte) (int, error) {
+func (z *zeroingHash) Write(b []byte) (int, error) {
 	from, to := max(z.at-z.pos, 0), min(z.at+8-z.pos, int64(len(b)))
 	if from < to {
 		clear(b[from:to])
@@ -253,7 +255,7 @@ func (z *zeroing) Write(b []byte) (int, error) {
 	return z.Hash32.Write(b)
 }
 
-// globalSeqOffset returns the offset of the global sequence number in a table.
+// globalSeqOffset returns the offset of the global sequence number in an SST.
 func globalSeqOffset(fs base.FS, path, cf string) (int64, bool) {
 	r, err := sst.Open(fs, path, sst.ReaderOptions{CF: cf, LargestSeq: ikey.MaxSeq})
 	if err != nil {
@@ -286,7 +288,7 @@ func (f Import) FirstKey(fs base.FS) []byte {
 	return bytes.Clone(it.Key().User)
 }
 
-// Imports returns the tables in import/, sorted by name. It skips files with other names,
+// Imports returns the SSTs in import/, sorted by name. It skips files with other names,
 // because TiKV would not ingest them.
 func Imports(s *scan.Store) ([]Import, error) {
 	names, err := listDir(s.FS, s.Layout.ImportDir)
