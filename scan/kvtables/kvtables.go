@@ -1,4 +1,5 @@
-// Package kvtables has what TiKV's records show about tables whose MANIFEST is lost.
+// Package kvtables helps package rebuild to replace a lost MANIFEST. From TiKV's records in an
+// SST, it tells the column family of the SST, and which of two records is newer.
 package kvtables
 
 import (
@@ -16,6 +17,7 @@ func Options(families []string) rebuild.Options {
 		Written:  []string{families[inRaft]}}
 }
 
+// The indexes of the column families in the argument of Options.
 const (
 	inDefault = 0
 	inLock    = 1
@@ -23,7 +25,7 @@ const (
 	inRaft    = 3
 )
 
-// familyOf returns the column family of a table that does not name it, by one of its records.
+// familyOf returns the column family of an SST that does not name it, by one of its records.
 func familyOf(user, value []byte) int {
 	_, commit, ok := mvcc.SplitKey(user)
 	if !ok {
@@ -42,8 +44,8 @@ func familyOf(user, value []byte) int {
 	return inDefault
 }
 
-// rankOf returns the age of the records in the raft column family: the applied index of an apply
-// state, and the epoch of a region.
+// rankOf returns a number that grows as TiKV overwrites a record of the raft column family. It is
+// the applied index of an apply state, or version plus conf_ver of a region state; otherwise 0.
 func rankOf(user, value []byte) uint64 {
 	switch kind, _, _, _ := raftstate.ParseLocalKey(user); kind {
 	case raftstate.KeyApplyState:
