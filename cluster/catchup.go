@@ -18,21 +18,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// Goal asks for the entries of a region up to an index. Logs are those of the other replicas.
+// This file brings lagging replicas to the index of another replica, without changing their files.
+// Cluster.CatchUp gets a Lag for each, and fetches the log entries from the other stores. It sends
+// them to the lagging store as a Goal. There Local.catchUp applies them, and answers with a
+// CaughtUp.
+
+// Goal asks a store to apply the entries of a region up to an index. Logs are those of the other
+// replicas.
 type Goal struct {
 	Region, Index uint64
 	Logs          []Log
-	Uncommitted   bool // see Lag
+	// Uncommitted also applies entries that no replica knows to be committed.
+	Uncommitted bool
 }
 
 // CaughtUp is a replica after a Goal.
 type CaughtUp struct {
 	Replica Replica
 	// Short says why the replica has not reached the index; "" if it has.
-	Short        string
-	Conflict     bool                // see Lag
-	Ingest       *problem.IngestFile `json:",omitempty"` // see Lag
-	OutsideRange bool                `json:",omitempty"` // see Lag
+	Short string
+	// Conflict, Ingest and OutsideRange single out three reasons for Short: different committed
+	// entries, a lost file to ingest, and a write outside the region. CatchUp copies them to the
+	// Lag.
+	Conflict     bool
+	Ingest       *problem.IngestFile `json:",omitempty"`
+	OutsideRange bool                `json:",omitempty"`
 	// Born are the replicas that its splits have created. Merged are the regions whose replicas its
 	// merges have taken in.
 	Born   []Replica `json:",omitempty"`
@@ -41,6 +51,8 @@ type CaughtUp struct {
 
 // Lag is a replica that is to reach the index of another replica of its region.
 type Lag struct {
+	// The caller sets the fields up to Uncommitted. Replica, on the store On, is to reach Index.
+	// Ahead is the store whose log is tried first.
 	On      *Member
 	Replica *Replica
 	Ahead   *Member
@@ -70,7 +82,7 @@ type Lag struct {
 func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 	regions := c.byRegion()
 	for len(lags) > 0 {
-		logs, err := c.logsFor(ctx, lags, regions)
+		logs, err := c.fetchLogs(ctx, lags, regions)
 		if err != nil {
 			return err
 		}
@@ -95,7 +107,7 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 				return err
 			}
 			for i, r := range results {
-				mine[i].take(r, regions)
+				mine[i].applyAnswer(r, regions)
 			}
 			return nil
 		})
@@ -107,8 +119,10 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 	return nil
 }
 
-// take updates a lag and the replicas of its store. Gaps go with the rows.
-func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
+// applyAnswer copies a store's answer into the lag and its replica, and makes merged replicas
+// tombstones. The target of a merge inherits the gaps of the source, and the children of a split
+// those of their parent.
+func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 	p, now := l.Replica, r.Replica
 	p.Region, p.State, p.Record = now.Region, now.State, now.Record
 	if now.Index > p.Index {
@@ -134,9 +148,10 @@ func (l *Lag) take(r CaughtUp, regions map[uint64][]claim) {
 	}
 }
 
-// logsFor returns the logs of the other replicas for the first lags, at least for one. The log of
+// fetchLogs returns the logs of the other replicas for the first lags, at least for one. The log of
 // Lag.Ahead comes first.
-func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][]claim) ([][]Log,
+func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
+	regions map[uint64][]storeReplica) ([][]Log,
 	error) {
 	ranges, places := map[*Member][]LogRange{}, map[*Member][]int{}
 	for i, l := range lags {
@@ -178,31 +193,31 @@ func (c *Cluster) logsFor(ctx context.Context, lags []*Lag, regions map[uint64][
 	return out[:answered], nil
 }
 
-// continueIntact gives the best replica of each region the committed entries that only replicas
-// with gaps have. A repair does the same.
-func (c *Cluster) continueIntact(ctx context.Context) error {
+// catchUpBestReplicas gives the best replica of each region the committed entries that only
+// replicas with gaps have. A repair does the same.
+func (c *Cluster) catchUpBestReplicas(ctx context.Context) error {
 	var lags []*Lag
 	regions := c.byRegion()
 	for _, id := range slices.Sorted(maps.Keys(regions)) {
 		all := regions[id]
-		usable := slices.DeleteFunc(slices.Clone(all), func(p claim) bool {
-			return !p.hasRows() || p.partial()
+		usable := slices.DeleteFunc(slices.Clone(all), func(p storeReplica) bool {
+			return !p.hasRows() || p.hasUnknownRows()
 		})
 		if len(usable) < 2 {
 			continue
 		}
 		best := slices.MaxFunc(usable,
-			func(a, b claim) int { return a.rank(all).Compare(b.rank(all)) })
-		if p, index := newer(best, all); p.Gaps != "" && index > best.Index {
+			func(a, b storeReplica) int { return a.rank(all).Compare(b.rank(all)) })
+		if p, index := furthestReplica(best, all); p.Gaps != "" && index > best.Index {
 			lags = append(lags, &Lag{On: best.on, Replica: best.Replica, Ahead: p.on, Index: index})
 		}
 	}
 	return c.CatchUp(ctx, lags)
 }
 
-// newer returns the replica of a region that proves the most entries after those of best, and the
-// index of the last one. If there is none, it returns best and its index.
-func newer(best claim, all []claim) (claim, uint64) {
+// furthestReplica returns the replica of a region that proves the most entries after those of best,
+// and the index of the last one. If there is none, it returns best and its index.
+func furthestReplica(best storeReplica, all []storeReplica) (storeReplica, uint64) {
 	out, most := best, best.Index
 	for _, p := range all {
 		index := p.Committed
@@ -218,8 +233,9 @@ func newer(best claim, all []claim) (claim, uint64) {
 	return out, most
 }
 
-// logs returns log entries for other replicas. If they are large, it answers only the first ranges.
-func (l *Local) logs(_ context.Context, ranges []LogRange) (out []Log, err error) {
+// readLogs returns log entries for other replicas. If they are large, it answers only the first
+// ranges.
+func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err error) {
 	for size := 0; len(out) < len(ranges) && err == nil && size <= LogBudget; {
 		log := Log{Absent: "the raft log cannot be read"}
 		if l.s.Raft != nil {
@@ -246,27 +262,28 @@ func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err
 		if err = cmp.Or(err, ph.Did(1)); err != nil {
 			return nil, err
 		}
-		c.Replica = l.replica(l.regions[g.Region])
-		c.Replica.Children, c.Born = children, l.bear(children)
+		c.Replica = l.describeReplica(l.regions[g.Region])
+		c.Replica.Children, c.Born = children, l.createSplitReplicas(children)
 		out = append(out, c)
 	}
 	return out, nil
 }
 
-// bear creates the replicas that splits have cut off, unless the store has records of them.
-func (l *Local) bear(children []raftstate.Region) (out []Replica) {
+// createSplitReplicas creates the replicas that splits have cut off, unless the store has records
+// of them.
+func (l *Local) createSplitReplicas(children []raftstate.Region) (out []Replica) {
 	for _, d := range children {
 		if _, recorded := l.s.Region(d.ID); !recorded {
 			r := scan.Region{ID: d.ID, State: raftstate.RegionLocalState{Region: d},
 				Apply: new(raftstate.InitialApplyState())}
-			l.regions[d.ID], out = r, append(out, l.replica(r))
+			l.regions[d.ID], out = r, append(out, l.describeReplica(r))
 		}
 	}
 	return out
 }
 
-// unapplied returns the unapplied entries of a replica up to an index, as far as they decode.
-func (l *Local) unapplied(region uint64, d raftstate.Derived, to uint64) (
+// readUnapplied returns the unapplied entries of a replica up to an index, as far as they decode.
+func (l *Local) readUnapplied(region uint64, d raftstate.Derived, to uint64) (
 	map[uint64]raftstate.Entry, error) {
 	own := map[uint64]raftstate.Entry{}
 	err := l.s.Raft.Entries(region, d.Applied+1, raftlog.After(min(d.Last, to)),
@@ -316,7 +333,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	if stored, ok := s.Region(r.ID); ok && stored.Apply != nil {
 		onDisk = stored.Apply
 	}
-	own, err := l.unapplied(r.ID, raftstate.Derive(raft, onDisk), g.Index)
+	own, err := l.readUnapplied(r.ID, raftstate.Derive(raft, onDisk), g.Index)
 	if err != nil {
 		return nil, err
 	}

@@ -45,29 +45,31 @@ func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, st
 		})
 }
 
-// allChanges writes the rows of each span that have changed. A deleted row comes with its earlier
+// writeChanges writes the rows of each span that have changed. A deleted row comes with its earlier
 // value.
-func (l *Local) allChanges(ctx context.Context, q ChangeQuery, w io.Writer) error {
+func (l *Local) writeChanges(ctx context.Context, q ChangeQuery, w io.Writer) error {
 	ph := progress.Begin(l.s.FS, "comparing rows").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	out := newEncoder(w)
 	for _, s := range q.Spans {
-		if err := l.changes(ctx, q, s, ph.Meter, out); err != nil {
+		if err := l.writeSpanChanges(ctx, q, s, ph.Meter, out); err != nil {
 			return err
 		}
 	}
 	return out.Flush()
 }
 
-// side is the rows at one of the two times.
-type side struct {
+// rowsAtTime iterates over the rows at one of the two times of a ChangeQuery. Row is the current
+// row.
+type rowsAtTime struct {
 	Row
-	rows   *scan.Rows
+	rows *scan.Rows
+	// more tells that Row is valid. next clears it at the end.
 	more   bool
 	strict bool
 }
 
-func (s *side) next() (err error) {
+func (s *rowsAtTime) next() (err error) {
 	if s.more = s.rows.Next(); !s.more {
 		return s.rows.Err()
 	}
@@ -78,9 +80,11 @@ func (s *side) next() (err error) {
 	return err
 }
 
-func (l *Local) changes(ctx context.Context, q ChangeQuery, s Span, m *scan.Meter,
+// writeSpanChanges merges the rows of one span at q.From and at q.T, and writes those that differ.
+// A changed row takes two records: kindOld, then kindPut.
+func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *scan.Meter,
 	out encoder) (err error) {
-	var sides [2]side
+	var sides [2]rowsAtTime
 	for i, t := range []mvcc.TS{q.From, q.T} {
 		v, e := l.view(t)
 		if e != nil {
@@ -93,7 +97,7 @@ func (l *Local) changes(ctx context.Context, q ChangeQuery, s Span, m *scan.Mete
 		defer func() { err = cmp.Or(err, rows.Close()) }()
 		rows.Watch(ctx, m)
 		m = nil // the second side reads the same SSTs
-		sides[i] = side{rows: rows, strict: q.Strict}
+		sides[i] = rowsAtTime{rows: rows, strict: q.Strict}
 		if err := sides[i].next(); err != nil {
 			return err
 		}
@@ -102,13 +106,13 @@ func (l *Local) changes(ctx context.Context, q ChangeQuery, s Span, m *scan.Mete
 		order := bytes.Compare(was.Key, now.Key)
 		switch {
 		case !now.more || was.more && order < 0:
-			err = errors.Join(out.record(kindDelete, &was.Row), was.next())
+			err = errors.Join(out.writeRecord(kindDelete, &was.Row), was.next())
 		case !was.more || order > 0:
-			err = errors.Join(out.record(kindPut, &now.Row), now.next())
+			err = errors.Join(out.writeRecord(kindPut, &now.Row), now.next())
 		default:
 			if !bytes.Equal(was.Value, now.Value) {
-				_ = out.record(kindOld, &Row{Value: was.Value})
-				err = out.record(kindPut, &now.Row)
+				_ = out.writeRecord(kindOld, &Row{Value: was.Value})
+				err = out.writeRecord(kindPut, &now.Row)
 			}
 			err = errors.Join(err, was.next(), now.next())
 		}
@@ -116,5 +120,5 @@ func (l *Local) changes(ctx context.Context, q ChangeQuery, s Span, m *scan.Mete
 			return err
 		}
 	}
-	return out.end()
+	return out.endSpan()
 }

@@ -27,12 +27,16 @@ type Cluster struct {
 	// Raw is the form of the raw data.
 	Raw scan.RawMode
 
-	perHost int                // see ask.Each
-	avoided []plan.RegionStore // see Avoiding
-	regions map[uint64][]claim // see byRegion
-	ranges  []ranked
+	// perHost is how many stores of one host are asked at the same time.
+	perHost int
+	// avoided are the replicas that Avoiding has ranked down.
+	avoided []plan.RegionStore
+	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
+	regions map[uint64][]storeReplica
+	// ranges divides the key space, in key order, and has the replicas of each range.
+	ranges []rankedRange
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
-	layers [][]part
+	layers [][]servedRange
 }
 
 // Member is a store of a Cluster.
@@ -41,20 +45,22 @@ type Member struct {
 	*Info
 }
 
-// claim is a range that a replica can serve: its region, or a part that a split has cut off.
-type claim struct {
+// storeReplica is a replica with the store that has it. It can serve the keys of its region, and
+// those that splits have cut off in memory.
+type storeReplica struct {
 	*Replica
 	on *Member
 }
 
-// ranked is a range with the claims to it, the best one first.
-type ranked struct {
+// rankedRange is a range with the replicas that have its rows.
+type rankedRange struct {
 	Span
-	claims []claim
+	// replicas has at most one replica of each store, the best one first.
+	replicas []storeReplica
 }
 
-// part is a range with the store that serves it; nil: there is none.
-type part struct {
+// servedRange is a range with the store that serves it; nil: there is none.
+type servedRange struct {
 	Span
 	on *Member
 }
@@ -78,7 +84,7 @@ type Suspect struct {
 }
 
 // Open ranks the replicas of the stores, which must stay open. By default, each replica first
-// applies its whole log in memory, as a repair does with the replica that it keeps.
+// applies its entire log in memory, as a repair does with the replica that it keeps.
 func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) {
 	c := &Cluster{perHost: len(stores)}
 	if o.InTurn {
@@ -119,11 +125,11 @@ func Open(ctx context.Context, stores []ask.Store, o Options) (*Cluster, error) 
 		c.ID = m.ClusterID
 	}
 	if !o.Applied {
-		if err := c.continueIntact(ctx); err != nil {
+		if err := c.catchUpBestReplicas(ctx); err != nil {
 			return nil, err
 		}
 	}
-	c.rank()
+	c.rankReplicas()
 	return c, nil
 }
 
@@ -134,7 +140,7 @@ func (c *Cluster) Avoiding(replicas []plan.RegionStore) *Cluster {
 	}
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
 		avoided: replicas}
-	view.rank()
+	view.rankReplicas()
 	return view
 }
 
@@ -156,12 +162,12 @@ func (c *Cluster) Each(ctx context.Context,
 }
 
 // byRegion returns all replicas by region id, in the order of Members.
-func (c *Cluster) byRegion() map[uint64][]claim {
-	out := map[uint64][]claim{}
+func (c *Cluster) byRegion() map[uint64][]storeReplica {
+	out := map[uint64][]storeReplica{}
 	for _, m := range c.Members {
 		for i := range m.Replicas {
 			if p := &m.Replicas[i]; p.Region.ID != 0 {
-				out[p.Region.ID] = append(out[p.Region.ID], claim{p, m})
+				out[p.Region.ID] = append(out[p.Region.ID], storeReplica{p, m})
 			}
 		}
 	}
@@ -171,27 +177,29 @@ func (c *Cluster) byRegion() map[uint64][]claim {
 // hasRows tells whether a replica has any rows that clients could read.
 func (r *Replica) hasRows() bool { return !r.Witness && r.State != raftstate.Unavailable }
 
-// partial tells whether nobody knows which rows a replica has. TiKV deletes the old rows before it
-// applies a snapshot.
-func (r *Replica) partial() bool { return r.State == raftstate.Applying || r.NoApplyState }
+// hasUnknownRows tells whether nobody knows which rows a replica has. TiKV deletes the old rows
+// before it applies a snapshot.
+func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying || r.NoApplyState }
 
 // rank returns the rank of a replica among all replicas of its region.
-func (p claim) rank(all []claim) plan.Rank {
-	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.partial() || p.Blank,
+func (p storeReplica) rank(all []storeReplica) plan.Rank {
+	return plan.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: p.hasUnknownRows() ||
+		p.Blank,
 		Gaps: p.Gaps != "", Outvoted: p.outvoted, Term: p.Term, Index: p.Index,
-		Abandoned: slices.ContainsFunc(all, func(o claim) bool {
+		Abandoned: slices.ContainsFunc(all, func(o storeReplica) bool {
 			return plan.Outlived(&p.Region, &o.Region)
 		})}
 }
 
-// rank fills ranges and layers.
-func (c *Cluster) rank() {
+// rankReplicas orders the replicas of each range with plan.RankSpans, and sets regions, ranges and
+// layers. A replica of last resort is used only if it is the best one of its range.
+func (c *Cluster) rankReplicas() {
 	regions := c.byRegion()
 	var ranks []plan.Rank
-	var claims []claim
+	var replicas []storeReplica
 	for _, m := range c.Members {
 		for i := range m.Replicas {
-			p := claim{&m.Replicas[i], m}
+			p := storeReplica{&m.Replicas[i], m}
 			if !p.hasRows() {
 				continue
 			}
@@ -199,32 +207,32 @@ func (c *Cluster) rank() {
 			if slices.Contains(c.avoided, plan.RegionStore{Region: p.Region.ID, Store: m.StoreID}) {
 				r.Gaps, r.Outvoted = true, true
 			}
-			ranks, claims = append(ranks, r), append(claims, p)
+			ranks, replicas = append(ranks, r), append(replicas, p)
 			for _, child := range p.Children {
 				child.ID = p.Region.ID
 				r.Region, r.Unsplit = &child, true
-				ranks, claims = append(ranks, r), append(claims, p)
+				ranks, replicas = append(ranks, r), append(replicas, p)
 			}
 		}
 	}
 	depth := 1
 	for _, s := range plan.RankSpans(ranks) {
-		r := ranked{Span: spanOf(s.Start, s.End)}
+		r := rankedRange{Span: spanOf(s.Start, s.End)}
 		for n, i := range s.Replicas {
-			if n == 0 || !ranks[i].LastResort && !slices.ContainsFunc(r.claims,
-				func(o claim) bool { return o.on == claims[i].on }) {
-				r.claims = append(r.claims, claims[i])
+			if n == 0 || !ranks[i].LastResort && !slices.ContainsFunc(r.replicas,
+				func(o storeReplica) bool { return o.on == replicas[i].on }) {
+				r.replicas = append(r.replicas, replicas[i])
 			}
 		}
-		c.ranges, depth = append(c.ranges, r), max(depth, len(r.claims))
+		c.ranges, depth = append(c.ranges, r), max(depth, len(r.replicas))
 	}
-	c.regions, c.layers = regions, make([][]part, depth)
+	c.regions, c.layers = regions, make([][]servedRange, depth)
 	for layer := range c.layers {
-		var parts []part
+		var parts []servedRange
 		for _, r := range c.ranges {
-			p := part{Span: r.Span}
-			if layer < len(r.claims) {
-				p.on = r.claims[layer].on
+			p := servedRange{Span: r.Span}
+			if layer < len(r.replicas) {
+				p.on = r.replicas[layer].on
 			}
 			if n := len(parts) - 1; n >= 0 && parts[n].on == p.on {
 				parts[n].Upper = p.Upper

@@ -38,7 +38,7 @@ const (
 	Stray
 	// Unreadable: the rows are in damaged blocks, and no other replica has them.
 	Unreadable
-	// Destroyed: the store has deleted whole SSTs or rows, maybe after the time of the read.
+	// Destroyed: the store has deleted entire SSTs or rows, maybe after the time of the read.
 	Destroyed
 	// Lagging: log entries exist that the best replica cannot apply.
 	Lagging
@@ -53,12 +53,12 @@ const (
 // only after the rows have been read. A read at mvcc.MaxTS has no flaw Unreached.
 func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	s.mu.Lock()
-	met := slices.Clone(s.met)
+	met := slices.Clone(s.foundFlaws)
 	s.mu.Unlock()
 	var all []Flaw
 	for _, span := range Union(spans) {
 		for _, r := range overlapping(s.ranges, span) {
-			if f, ok := s.flaw(r); ok {
+			if f, ok := s.knownFlaw(r); ok {
 				f.Span = r.Within(span)
 				all = append(all, f)
 			}
@@ -76,7 +76,7 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	})
 	var out []Flaw
 	for _, f := range all {
-		if n := len(out) - 1; n >= 0 && out[n].continuedBy(f) {
+		if n := len(out) - 1; n >= 0 && out[n].isContinuedBy(f) {
 			out[n].Upper = slices.MaxFunc([][]byte{out[n].Upper, f.Upper}, bytes.Compare)
 			out[n].Reached = min(out[n].Reached, f.Reached)
 		} else {
@@ -86,19 +86,21 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 	return out
 }
 
-func (f Flaw) continuedBy(next Flaw) bool {
+// isContinuedBy tells whether next has the same cause as f, and overlaps or touches it. next must
+// not begin before f.
+func (f Flaw) isContinuedBy(next Flaw) bool {
 	return f.Kind == next.Kind && f.Store == next.Store && f.Reason == next.Reason &&
 		bytes.Compare(next.Lower, f.Upper) <= 0
 }
 
-// flaw returns the worst flaw of a range that is known without reading it.
-func (s *Snapshot) flaw(r ranked) (Flaw, bool) {
-	if len(r.claims) == 0 {
+// knownFlaw returns the worst flaw of a range that is known without reading it.
+func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
+	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
 	}
-	best := r.claims[0]
+	best := r.replicas[0]
 	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
-	other, index := newer(best, s.regions[best.Region.ID])
+	other, index := furthestReplica(best, s.regions[best.Region.ID])
 	switch {
 	case best.Region.ID == 0:
 		f.Kind = Stray
@@ -115,28 +117,28 @@ func (s *Snapshot) flaw(r ranked) (Flaw, bool) {
 		f.Kind, f.Reason = Lagging, fmt.Sprintf("it has region %d up to log entry %d, and store %d "+
 			"knows of entry %d", best.Region.ID, best.Index, other.on.StoreID, index)
 	default:
-		return s.unreached(r)
+		return s.unreachedFlaw(r)
 	}
 	return f, true
 }
 
-// unreached tells whether committed entries up to T can be missing on all given replicas. An idle
-// region cannot show how far it has come, so the newest commit of its store stands for it.
-func (s *Snapshot) unreached(r ranked) (Flaw, bool) {
+// unreachedFlaw tells whether committed entries up to T can be missing on all given replicas. An
+// idle region cannot show how far it has come, so the newest commit of its store stands for it.
+func (s *Snapshot) unreachedFlaw(r rankedRange) (Flaw, bool) {
 	f := Flaw{Kind: Unreached}
-	for _, p := range r.claims {
+	for _, p := range r.replicas {
 		f.Reached = max(f.Reached, p.on.Newest)
 		for _, r := range p.on.Rewinds {
 			f.Reached = max(f.Reached, r.T)
 		}
 	}
 	missing := func(peer raftstate.Peer) bool {
-		return !slices.ContainsFunc(r.claims, func(p claim) bool {
+		return !slices.ContainsFunc(r.replicas, func(p storeReplica) bool {
 			return p.on.StoreID == peer.StoreID
 		})
 	}
 	return f, s.T != mvcc.MaxTS && s.Raw.Versioned() && f.Reached < s.T &&
-		plan.Quorum(&r.claims[0].Region, missing)
+		plan.Quorum(&r.replicas[0].Region, missing)
 }
 
 // findDestroyed notes the keys that the stores have destroyed since the time of the read. A store
@@ -150,14 +152,16 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 		spans, _ := spansOn(m, served)
 		for _, d := range found {
 			for _, span := range overlapping(spans, d) {
-				s.meet(Flaw{Span: d.Within(span), Kind: Destroyed, Store: m.StoreID})
+				s.noteFlaw(Flaw{Span: d.Within(span), Kind: Destroyed, Store: m.StoreID})
 			}
 		}
 		return err
 	})
 }
 
-func (l *Local) destroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
+// findDestroyed returns the spans whose records the store may have deleted after t, as GC does for
+// a dropped table.
+func (l *Local) findDestroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
 	c, err := l.s.Collected(t)
 	for _, d := range c.Destroyed {
 		if !d.Early {
@@ -167,9 +171,9 @@ func (l *Local) destroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
 	return out, err
 }
 
-// meet notes a flaw that a read has found.
-func (s *Snapshot) meet(f Flaw) {
+// noteFlaw notes a flaw that a read has found.
+func (s *Snapshot) noteFlaw(f Flaw) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.met = append(s.met, f)
+	s.foundFlaws = append(s.foundFlaws, f)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// History is what was written in a time.
+// History sums up the writes of a Window: by stretches of equal length, and by transaction.
 type History struct {
 	Buckets []Bucket
 	Largest []Transaction // the ones with most rows, in the order of time
@@ -106,7 +106,7 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 	for _, t := range largestOf(slices.Collect(maps.Values(sizes)), largest*candidates) {
 		starts = append(starts, t.Start)
 	}
-	all, err := s.transactions(ctx, starts)
+	all, err := s.fetchTransactions(ctx, starts)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +125,9 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 	return h, nil
 }
 
-// transactions adds up the shares that the stores have in some transactions.
-func (s *Snapshot) transactions(ctx context.Context, starts []mvcc.TS) (map[mvcc.TS]*Transaction,
+// fetchTransactions adds up the shares that the stores have in some transactions.
+func (s *Snapshot) fetchTransactions(ctx context.Context,
+	starts []mvcc.TS) (map[mvcc.TS]*Transaction,
 	error) {
 	shares := make([][]Transaction, len(s.Members))
 	err := s.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
@@ -140,7 +141,9 @@ func (s *Snapshot) transactions(ctx context.Context, starts []mvcc.TS) (map[mvcc
 	return all, err
 }
 
-// Wave returns the first delete of the time in which most was deleted; nil if nothing was.
+// Wave returns the first delete of the largest wave of deletes; nil if nothing was deleted. The
+// wave is the bucket with most deletes, and the buckets directly before it that have at least a
+// tenth as many.
 func (h *History) Wave() *FirstDelete {
 	at := 0
 	for i, b := range h.Buckets {
@@ -154,12 +157,13 @@ func (h *History) Wave() *FirstDelete {
 	return h.Buckets[at].FirstDelete
 }
 
-func (w Window) step(buckets int) mvcc.TS { return (w.Until-w.After)/mvcc.TS(buckets) + 1 }
+// bucketWidth returns the length of a bucket, if the window is divided into so many.
+func (w Window) bucketWidth(buckets int) mvcc.TS { return (w.Until-w.After)/mvcc.TS(buckets) + 1 }
 
 func emptyBuckets(w Window, n int) []Bucket {
 	out := make([]Bucket, n)
 	for i := range out {
-		out[i].From = w.After + mvcc.TS(i)*w.step(n)
+		out[i].From = w.After + mvcc.TS(i)*w.bucketWidth(n)
 	}
 	return out
 }
@@ -204,19 +208,20 @@ func largestOf(all []TxnSize, n int) []TxnSize {
 	return all[:min(n, len(all))]
 }
 
-// history counts the versions of a time.
-func (l *Local) history(ctx context.Context, q HistoryQuery) (Counts, error) {
+// countVersions counts the store's versions in the window of a query, by bucket and by transaction.
+// It keeps the transactions for the second round trip of Snapshot.History.
+func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, error) {
 	ph := progress.Begin(l.s.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
 	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
-	step, dropped := q.step(q.Buckets), int64(0)
+	step, dropped := q.bucketWidth(q.Buckets), int64(0)
 	tracks := make([]*scan.Track, len(q.Spans)) // all at once, so that the total is known
 	for i, s := range q.Spans {
 		tracks[i] = scan.NewTrack(l.s.DB.CF(scan.CFWrite), s.Lower, s.Upper, ph.Meter)
 	}
 	for i, s := range q.Spans {
 		track := tracks[i]
-		err := l.versions(ctx, q.VersionQuery, s, track, func(r *Row) error {
+		err := l.eachVersion(ctx, q.VersionQuery, s, track, func(r *Row) error {
 			key := text.Hex(r.Key)
 			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}
 			if r.Deleted {
@@ -244,8 +249,10 @@ func (l *Local) history(ctx context.Context, q HistoryQuery) (Counts, error) {
 	return out, nil
 }
 
-// transactions returns some transactions of the last call of history.
-func (l *Local) transactions(_ context.Context, starts []mvcc.TS) (out []Transaction, _ error) {
+// countedTransactions returns the transactions with some start_ts, as the last call of
+// countVersions has counted them.
+func (l *Local) countedTransactions(_ context.Context, starts []mvcc.TS) (out []Transaction,
+	_ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, start := range starts {

@@ -23,28 +23,36 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
-// Local answers a Cluster beside the data. It applies log entries to the view of its scan.Store, so
-// nobody else may use that store between Open and Reset.
+// Local answers the questions of a Cluster about one store, on the host of that store. It applies
+// log entries to the view of its scan.Store, so nobody else may use that store between Open and
+// Reset.
 type Local struct {
 	// Gaps replaces the search for damage, for a store whose damage a repair has dealt with. It
 	// returns Replica.Gaps, and the keys of Replica.GapSpans.
 	Gaps func(scan.Region) (string, []plan.Span)
 
-	s        *scan.Store
-	threads  int
-	rollBack func() error // nil: the view is as it was before describe
+	s       *scan.Store
+	threads int
+	// rollBack takes back the entries that were applied in memory. describe sets it, and reset
+	// calls and clears it.
+	rollBack func() error
 
+	// raw is the form of the store's raw data. describe sets it.
 	raw scan.RawMode
 	// regions are the live replicas by id, with the entries that were applied in memory.
 	regions map[uint64]scan.Region
-	ownLog  replay.Source
+	// ownLog reads the store's raft logs. describe sets it.
+	ownLog replay.Source
 
-	mu      sync.Mutex
-	views   map[mvcc.TS]*scan.View
-	counted map[mvcc.TS]*Transaction // by the last call of history; the key is start_ts
+	mu sync.Mutex
+	// views has one view for each time of a read. resolve and view add them.
+	views map[mvcc.TS]*scan.View
+	// counted has the transactions of the last countVersions, by start_ts.
+	counted map[mvcc.TS]*Transaction
 }
 
-// Attach makes to answer a Cluster from an opened store. It counts rows with so many threads.
+// Attach registers a Local for an opened store with to, and returns it. threads limits the threads
+// that count rows.
 func Attach(to *ask.Local, s *scan.Store, threads int) *Local {
 	l := &Local{s: s, threads: max(1, threads), regions: map[uint64]scan.Region{},
 		views: map[mvcc.TS]*scan.View{}}
@@ -73,9 +81,9 @@ func (l *Local) describe(_ context.Context, readAhead bool) (_ *Info, err error)
 		return nil, err
 	}
 	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
-		Raw: l.raw, AsOf: s.AsOf, Files: l.files(), Tablets: s.Layout.Tablets,
+		Raw: l.raw, AsOf: s.AsOf, Files: l.hashSSTList(), Tablets: s.Layout.Tablets,
 		Readers: s.Threads(math.MaxInt32, dataFamilies...)}
-	if info.Replicas, err = l.replicas(ahead); err != nil {
+	if info.Replicas, err = l.describeReplicas(ahead); err != nil {
 		return nil, err
 	}
 	if l.raw == scan.RawNone {
@@ -107,7 +115,8 @@ func (l *Local) reset(context.Context, ask.None) (_ ask.None, err error) {
 // Region returns a live replica, with the log entries that were applied to it in memory.
 func (l *Local) Region(id uint64) scan.Region { return l.regions[id] }
 
-func (l *Local) files() uint64 {
+// hashSSTList returns a hash of the numbers and sizes of all SSTs.
+func (l *Local) hashSSTList() uint64 {
 	h := fnv.New64a()
 	for _, name := range l.s.DB.Names() {
 		for _, f := range l.s.DB.CF(name).Files() {
@@ -117,7 +126,9 @@ func (l *Local) files() uint64 {
 	return h.Sum64()
 }
 
-func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
+// describeReplicas returns the live replicas with their gaps, and fills l.regions. ahead is the
+// result of replay.ReadAhead, or nil.
+func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead) (out []Replica, err error) {
 	s := l.s
 	// The backups of repairs may belong to another user.
 	repairs, _ := edit.List(s.FS, s.Layout.Dir)
@@ -134,7 +145,7 @@ func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err err
 		gaps := mended.Gaps[r.ID]
 		r.State = a.State
 		l.regions[r.ID] = r
-		p := l.replica(r)
+		p := l.describeReplica(r)
 		p.Children, p.Gaps = a.Children, gaps
 		if a.Stopped != nil {
 			p.Stopped = a.Stopped.Reason
@@ -168,8 +179,9 @@ func (l *Local) replicas(ahead map[uint64]*replay.Ahead) (out []Replica, err err
 	return out, nil
 }
 
-// replica describes the records of a replica. Without its raft state, the apply state decides.
-func (l *Local) replica(r scan.Region) Replica {
+// describeReplica describes the records of a replica. Without its raft state, the apply state
+// decides.
+func (l *Local) describeReplica(r scan.Region) Replica {
 	own, _ := r.State.Region.PeerOn(l.s.Ident.StoreID)
 	p := Replica{Region: r.State.Region, State: r.State.State, Witness: own.IsWitness,
 		NoApplyState: r.Apply == nil}
@@ -230,8 +242,8 @@ func (l *Local) rowsBetween(first, last []byte) Span {
 	return all.Within(Span{Lower: first, Upper: keySpan(last).Upper})
 }
 
-// damage tells what the questions so far have met.
-func (l *Local) damage(context.Context, ask.None) (Damage, error) {
+// describeDamage sums up the damage that the store has found so far.
+func (l *Local) describeDamage(context.Context, ask.None) (Damage, error) {
 	d := Damage{Any: len(l.s.Damage()) > 0}
 	if p := l.s.HidesRows(); p != nil {
 		d.HidesRows = base.Pack(&base.Error{Class: base.ErrCorrupt, Op: "read",
@@ -241,8 +253,8 @@ func (l *Local) damage(context.Context, ask.None) (Damage, error) {
 	return d, nil
 }
 
-// keys returns all records of user keys.
-func (l *Local) keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
+// readKeys returns all records of user keys.
+func (l *Local) readKeys(_ context.Context, keys [][]byte) (out []*show.KeyReport, err error) {
 	out = make([]*show.KeyReport, len(keys))
 	for i, user := range keys {
 		if out[i], err = show.Key(l.s, user); err != nil {
@@ -252,8 +264,8 @@ func (l *Local) keys(_ context.Context, keys [][]byte) (out []*show.KeyReport, e
 	return out, nil
 }
 
-// readableKeys is keys, but leaves out the records that damage hides.
-func (l *Local) readableKeys(_ context.Context, keys [][]byte) ([]*show.KeyReport, error) {
+// readKeysPastDamage is readKeys, but leaves out the records that damage hides.
+func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*show.KeyReport, error) {
 	out := make([]*show.KeyReport, len(keys))
 	for i, user := range keys {
 		report, err := show.ReadableKey(l.s, user)

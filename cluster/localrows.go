@@ -13,7 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// cut divides each span at the ends of SSTs.
+// This file runs on the host of a store. It answers Cluster.Cut, and the reads and counts of a
+// Snapshot. Reads and counts share Local.read, and differ in their rowSink.
+
+// cut divides each span into pieces with at least q.Size bytes of SSTs; the last piece may be
+// smaller. It cuts only at the ends of SSTs.
 func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 	var ends []Piece // one for each SST
 	for _, cf := range []string{scan.CFWrite, scan.CFDefault} {
@@ -43,11 +47,11 @@ func (l *Local) cut(_ context.Context, q CutQuery) ([][]Piece, error) {
 
 // rowSink takes the rows of spans.
 type rowSink interface {
-	// damage comes before the rows that follow the beginning of the damaged span.
-	damage(Span) error
-	row(*Row) error
-	// end comes after each span.
-	end() error
+	// addDamage comes before the rows that follow the beginning of the damaged span.
+	addDamage(Span) error
+	addRow(*Row) error
+	// endSpan comes after each span.
+	endSpan() error
 }
 
 // read passes the rows of the spans to a sink. Ascending spans share their iterators.
@@ -63,6 +67,8 @@ func (l *Local) read(ctx context.Context, q Query, to rowSink) error {
 	return err
 }
 
+// readAscending reads sorted, disjoint spans with one iterator. The sink gets the damage and the
+// end of each span, even if the span has no rows.
 func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 	to rowSink) (err error) {
 	parts := make([]scan.Slice, len(spans))
@@ -86,13 +92,13 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 			return err
 		}
 		for ; at < len(spans); at, d.told = at+1, false {
-			if err := d.tell(spans[at], to); err != nil {
+			if err := d.report(spans[at], to); err != nil {
 				return err
 			}
 			if at == next {
 				break
 			}
-			if err := to.end(); err != nil {
+			if err := to.endSpan(); err != nil {
 				return err
 			}
 		}
@@ -104,23 +110,25 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 		if r.Value, r.Err = rows.Value(); r.Err != nil && !base.Unreadable(r.Err) {
 			return r.Err
 		}
-		if err := to.row(&r); err != nil {
+		if err := to.addRow(&r); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// damageWatch follows the damage that can hide rows.
+// damageWatch tells a rowSink about damage that can hide rows. The iterators find damaged blocks
+// while they read, so report must be called before each row.
 type damageWatch struct {
-	l     *Local
-	seen  int // how many gaps of the database are in spans; -1: spans is not filled yet
+	l    *Local
+	seen int // how many gaps of the database are in spans; -1: spans is not filled yet
+	// spans are the damaged rows of the store. report computes them again after each new gap.
 	spans []Span
 	told  bool // the sink knows the damage of the current span
 }
 
-// tell passes the damage within a span to a sink, unless the sink knows all of it.
-func (d *damageWatch) tell(s Span, to rowSink) error {
+// report passes the damage within a span to a sink, unless the sink knows all of it.
+func (d *damageWatch) report(s Span, to rowSink) error {
 	if n := len(d.l.s.DB.GapsSince(max(d.seen, 0))); n > 0 || d.seen < 0 {
 		d.seen, d.told = max(d.seen, 0)+n, false
 		d.spans = d.l.Damaged(scan.CFWrite)
@@ -141,49 +149,51 @@ func (d *damageWatch) tell(s Span, to rowSink) error {
 	}
 	d.told = true
 	for _, damaged := range overlapping(d.spans, s) {
-		if err := to.damage(damaged.Within(s)); err != nil {
+		if err := to.addDamage(damaged.Within(s)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// rows writes the rows of each span.
-func (l *Local) rows(ctx context.Context, q RowQuery, w io.Writer) error {
-	to := &rowStream{encoder: newEncoder(w), rows: q.Limit, spans: len(q.Spans)}
+// writeRows writes the rows of each span.
+func (l *Local) writeRows(ctx context.Context, q RowQuery, w io.Writer) error {
+	to := &rowStream{encoder: newEncoder(w), rowsLeft: q.Limit, spansLeft: len(q.Spans)}
 	err := l.read(ctx, q.Query, to)
 	if errors.Is(err, errEnough) {
-		for err = nil; to.spans > 0 && err == nil; {
-			err = to.end()
+		for err = nil; to.spansLeft > 0 && err == nil; {
+			err = to.endSpan()
 		}
 	}
 	return errors.Join(err, to.Flush())
 }
 
-// rowStream is the rowSink of Rows.
+// rowStream is the rowSink of writeRows: it encodes the rows for a Reader.
 type rowStream struct {
 	encoder
-	rows, spans int // how many are left; without a limit, rows is not positive
+	// rowsLeft counts down to RowQuery.Limit; without a limit, it is not positive. spansLeft counts
+	// the spans whose end is not written yet.
+	rowsLeft, spansLeft int
 }
 
-func (s *rowStream) damage(damaged Span) error {
-	s.rows = 0 // the reader may drop the rows that follow
-	return s.record(kindDamage, &Row{Key: damaged.Lower, Value: damaged.Upper})
+func (s *rowStream) addDamage(damaged Span) error {
+	s.rowsLeft = 0 // lift the limit: the reader may drop the rows that follow
+	return s.writeRecord(kindDamage, &Row{Key: damaged.Lower, Value: damaged.Upper})
 }
 
-func (s *rowStream) row(r *Row) error {
-	if err := s.encoder.row(r); err != nil || r.Err != nil {
+func (s *rowStream) addRow(r *Row) error {
+	if err := s.encoder.writeRow(r); err != nil || r.Err != nil {
 		return err
 	}
-	if s.rows--; s.rows == 0 {
+	if s.rowsLeft--; s.rowsLeft == 0 {
 		return errEnough
 	}
 	return nil
 }
 
-func (s *rowStream) end() error {
-	s.spans--
-	return s.encoder.end()
+func (s *rowStream) endSpan() error {
+	s.spansLeft--
+	return s.encoder.endSpan()
 }
 
 // countSize is the size of the SSTs that one thread of Count reads at a time.
@@ -239,6 +249,6 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 // counter is the rowSink of Count.
 type counter struct{ Tally }
 
-func (c *counter) damage(Span) error { c.Damaged = true; return nil }
-func (c *counter) row(r *Row) error  { c.Add(r); return nil }
-func (c *counter) end() error        { return nil }
+func (c *counter) addDamage(Span) error { c.Damaged = true; return nil }
+func (c *counter) addRow(r *Row) error  { c.Add(r); return nil }
+func (c *counter) endSpan() error       { return nil }

@@ -14,14 +14,20 @@ import (
 )
 
 // Snapshot is a cluster as clients read it at one time. Several goroutines may use it.
+//
+// A reader must know for each lock whether its transaction has committed by T. The primary key that
+// shows this may be on another store. So Cluster.At collects the locks of all stores, gets a
+// verdict for each transaction from txn.Judge, and tells the stores which ones have committed.
 type Snapshot struct {
 	*Cluster
 	T mvcc.TS
 
+	// undecided has the transactions whose outcome no store knows. At sets it.
 	undecided []Locked
 
-	mu  sync.Mutex
-	met []Flaw // while rows were read
+	mu sync.Mutex
+	// foundFlaws has the flaws that At and the reads of rows have passed to noteFlaw.
+	foundFlaws []Flaw
 }
 
 // Locked is a transaction with prewritten locks on one store.
@@ -178,37 +184,46 @@ func (e *evidence) judge(ctx context.Context, t mvcc.TS, locked []*Locked,
 }
 
 // evidence is the txn.Evidence of the answers so far, each from the best replica of its key.
+//
+// A lookup asks no store at once. If its answer is not known yet, it stays "open" until lookUp
+// sends all open lookups together.
 type evidence struct {
-	c          *Cluster
-	lookups    map[*Member]*txn.Lookups
-	commits    map[mvcc.TS]mvcc.TS // nil: not searched yet
+	c *Cluster
+	// lookups has the answered and the open lookups of each store. lookupsFor adds the stores.
+	lookups map[*Member]*txn.Lookups
+	// commits has the commit_ts by start_ts, from searchCommits; nil before that search.
+	commits map[mvcc.TS]mvcc.TS
+	// openStarts has the start_ts that CommitOf was asked for in the last run of txn.Judge.
 	openStarts []mvcc.TS
 }
 
-// home returns the store with the best replica of a key; nil if there is none.
-func (e *evidence) home(user []byte) *Member {
+// bestStore returns the store with the best replica of a key; nil if there is none.
+func (e *evidence) bestStore(user []byte) *Member {
 	return overlapping(e.c.layers[0], keySpan(mvcc.LockKey(user)))[0].on
 }
 
-func (e *evidence) at(user []byte) *txn.Lookups {
-	m := e.home(user)
+// lookupsFor returns the lookups of the store with the best replica of a key.
+func (e *evidence) lookupsFor(user []byte) *txn.Lookups {
+	m := e.bestStore(user)
 	if e.lookups[m] == nil {
 		e.lookups[m] = new(txn.Lookups)
 	}
 	return e.lookups[m]
 }
 
-func (e *evidence) Here(user []byte) bool { return e.home(user) != nil }
+func (e *evidence) Here(user []byte) bool { return e.bestStore(user) != nil }
 
 func (e *evidence) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
-	return e.at(user).WriteByStart(user, start)
+	return e.lookupsFor(user).WriteByStart(user, start)
 }
 
 func (e *evidence) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
-	return e.at(user).RollbackAt(user, start)
+	return e.lookupsFor(user).RollbackAt(user, start)
 }
 
-func (e *evidence) LockOf(user []byte) ([]mvcc.Lock, error) { return e.at(user).LockOf(user) }
+func (e *evidence) LockOf(user []byte) ([]mvcc.Lock, error) {
+	return e.lookupsFor(user).LockOf(user)
+}
 
 func (e *evidence) CommitOf(start mvcc.TS) (mvcc.TS, error) {
 	e.openStarts = append(e.openStarts, start)
@@ -248,9 +263,9 @@ func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvc
 	})
 }
 
-// locks returns the transactions that have prewritten locks. The spans must be sorted. It leaves
-// out the transactions that began at or after q.T.
-func (l *Local) locks(_ context.Context, q Query) (out []Locked, err error) {
+// listLocked returns the transactions that have prewritten locks. The spans must be sorted. It
+// leaves out the transactions that began at or after q.T.
+func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error) {
 	if !l.raw.Versioned() {
 		return nil, nil
 	}
@@ -285,7 +300,7 @@ func (l *Local) lookup(ctx context.Context, keys []txn.AtKey) ([]txn.KeyState, e
 	return l.s.LookUp(ctx, keys)
 }
 
-// commits searches all keys for commit records, and returns commit_ts by start_ts.
-func (l *Local) commits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
+// findCommits searches all keys for commit records, and returns commit_ts by start_ts.
+func (l *Local) findCommits(_ context.Context, q CommitQuery) (map[mvcc.TS]mvcc.TS, error) {
 	return l.s.FindCommits(q.Starts, q.Until)
 }

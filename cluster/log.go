@@ -23,7 +23,8 @@ type Log struct {
 	replay.SourceLog
 	Entries [][]byte
 
-	on *Member // the caller sets it, too
+	// on is the store that has sent the log. fetchLogs sets it.
+	on *Member
 }
 
 // LogBudget is the size of the entries after which a store answers no more ranges, in bytes.
@@ -115,7 +116,7 @@ func findFork(logs []Log, after uint64) *Fork {
 			if !again {
 				seen[e.Index] = logged{e, log.on}
 			} else if first.Term == e.Term && !bytes.Equal(first.Data, e.Data) &&
-				decodes(first.Entry) && decodes(e) {
+				isDecodable(first.Entry) && isDecodable(e) {
 				return &Fork{Index: e.Index, Stores: [2]*Member{first.on, log.on}}
 			}
 		}
@@ -123,7 +124,7 @@ func findFork(logs []Log, after uint64) *Fork {
 	return nil
 }
 
-func decodes(e raftstate.Entry) bool {
+func isDecodable(e raftstate.Entry) bool {
 	_, err := raftstate.Decode(e)
 	return err == nil
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
+// This file reads and counts the rows of a Snapshot. Each range is read from its best replica;
+// these replicas form layer 0. If a store reports damage, a patcher takes the affected rows from
+// layer 1, the second best replicas, and so on.
+
 // CutQuery asks for pieces of spans whose SSTs have at least Size bytes.
 type CutQuery struct {
 	Spans []Span
@@ -56,12 +60,12 @@ func (t *Tally) Add(r *Row) {
 // Cut divides the spans into chunks whose SSTs have about size bytes, so that several threads can
 // read them. It leaves out absent keys.
 func (c *Cluster) Cut(ctx context.Context, size int64, spans ...Span) (out []Chunk, err error) {
-	whole := c.chunks(0, spans...)
-	pieces, err := scatter(ctx, c, whole, func(ctx context.Context, m *Member,
+	uncut := c.chunks(0, spans...)
+	pieces, err := scatter(ctx, c, uncut, func(ctx context.Context, m *Member,
 		spans []Span) ([][]Piece, error) {
 		return askCut.Of(ctx, m, CutQuery{spans, size})
 	})
-	for i, k := range whole {
+	for i, k := range uncut {
 		for _, p := range pieces[i] {
 			k.Upper, k.Size = p.Upper, p.Size
 			out = append(out, k)
@@ -102,7 +106,7 @@ func (s *Snapshot) Count(ctx context.Context, spans ...Span) ([]Chunk, []Tally, 
 // Rows calls fn for the rows of a span, in key order. If limit is not 0, it ends after so many rows
 // that can be read.
 func (s *Snapshot) Rows(ctx context.Context, span Span, limit int, fn func(*Row) error) error {
-	err := s.rows(ctx, 0, span, limit, func(r *Row, _ *Member) error {
+	err := s.readLayer(ctx, 0, span, limit, func(r *Row, _ *Member) error {
 		if err := fn(r); err != nil || r.Err != nil {
 			return err
 		}
@@ -117,10 +121,10 @@ func (s *Snapshot) Rows(ctx context.Context, span Span, limit int, fn func(*Row)
 	return err
 }
 
-// rows reads a span from the replicas of a layer.
-func (s *Snapshot) rows(ctx context.Context, layer int, span Span, limit int,
+// readLayer reads a span from the replicas of a layer.
+func (s *Snapshot) readLayer(ctx context.Context, layer int, span Span, limit int,
 	fn func(*Row, *Member) error) error {
-	r := s.reader(ctx, layer, s.chunks(layer, span), limit)
+	r := s.newReader(ctx, layer, s.chunks(layer, span), limit)
 	defer r.Close()
 	for len(r.chunks) > 0 {
 		if err := r.next(fn); err != nil {
@@ -141,11 +145,11 @@ type Reader struct {
 
 // Read starts to read chunks. The caller must close the Reader.
 func (s *Snapshot) Read(ctx context.Context, chunks []Chunk) *Reader {
-	return s.reader(ctx, 0, chunks, 0)
+	return s.newReader(ctx, 0, chunks, 0)
 }
 
-func (s *Snapshot) reader(ctx context.Context, layer int, chunks []Chunk, limit int) *Reader {
-	return &Reader{s, ctx, layer, chunks, open(ctx, chunks,
+func (s *Snapshot) newReader(ctx context.Context, layer int, chunks []Chunk, limit int) *Reader {
+	return &Reader{s, ctx, layer, chunks, openStreams(ctx, chunks,
 		func(ctx context.Context, m *Member, spans []Span, w io.Writer) error {
 			return askRows.Copy(ctx, m, RowQuery{Query{s.T, spans}, limit}, w)
 		})}
@@ -160,6 +164,7 @@ func (r *Reader) Next(fn func(*Row) error) error {
 	return r.next(func(row *Row, _ *Member) error { return fn(row) })
 }
 
+// next is Next, but also passes to fn the store from which each row comes.
 func (r *Reader) next(fn func(*Row, *Member) error) error {
 	k := r.chunks[0]
 	r.chunks = r.chunks[1:]
@@ -167,10 +172,10 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 	defer p.close()
 	err := r.streams.read(k, func(kind byte, row *Row) error {
 		if kind == kindDamage {
-			p.damage(Span{Lower: bytes.Clone(row.Key), Upper: bytes.Clone(row.Value)})
+			p.addDamage(Span{Lower: bytes.Clone(row.Key), Upper: bytes.Clone(row.Value)})
 			return nil
 		}
-		return p.row(row)
+		return p.addRow(row)
 	})
 	if n := len(p.holes); err == nil && n > 0 {
 		err = p.fillUntil(p.holes[n-1].Upper)
@@ -182,75 +187,83 @@ func (r *Reader) next(fn func(*Row, *Member) error) error {
 // The first damage starts one read of the rest of the chunk in that layer.
 type patcher struct {
 	*Reader
-	chunk  Chunk
-	out    func(*Row, *Member) error
-	last   []byte // the user key of the last row outside of holes
-	holes  []Span // damaged spans that the next layer has, sorted and disjoint
-	values Flaw   // covers all single values that the next layer has given
+	chunk Chunk
+	out   func(*Row, *Member) error
+	last  []byte // the user key of the last row outside of holes
+	holes []Span // damaged spans that the next layer has, sorted and disjoint
+	// replacedValues covers the rows whose unreadable values addRow has taken from the next layer.
+	replacedValues Flaw
 
-	pull  func() (*Row, *Member, bool)
-	stop  func()
-	spare *Row // the next row of the next layer; nil at its end
-	from  *Member
-	err   error // that has ended the next layer
+	// pull and stop control the read of the next layer. They are nil until fillUntil starts it.
+	pull func() (*Row, *Member, bool)
+	stop func()
+	// spare is the row that pull has returned last, nil at the end. spareFrom is its store.
+	spare     *Row
+	spareFrom *Member
+	err       error // that has ended the next layer
 }
 
+// close ends the read of the next layer, and notes the replaced values as a flaw.
 func (p *patcher) close() {
 	if p.stop != nil {
 		p.stop()
 	}
-	if p.values.Lower != nil && p.layer == 0 {
-		p.s.meet(p.values)
+	if p.replacedValues.Lower != nil && p.layer == 0 {
+		p.s.noteFlaw(p.replacedValues)
 	}
 }
 
-// spares returns the parts of a span in the next layer.
-func (p *patcher) spares(s Span) []part {
+// nextLayerRanges returns the parts of a span in the next layer.
+func (p *patcher) nextLayerRanges(s Span) []servedRange {
 	if p.layer+1 == len(p.s.layers) {
-		return []part{{Span: s}}
+		return []servedRange{{Span: s}}
 	}
 	return overlapping(p.s.layers[p.layer+1], s)
 }
 
-// damage notes a span with damaged blocks.
-func (p *patcher) damage(s Span) {
-	for _, other := range p.spares(s) {
+// addDamage notes a span with damaged blocks. The parts that the next layer has become holes. In
+// layer 0, it also notes the flaws: Spare for the holes, and Unreadable for the rest.
+func (p *patcher) addDamage(s Span) {
+	for _, other := range p.nextLayerRanges(s) {
 		f := Flaw{Span: other.Within(s), Kind: Unreadable, Store: p.chunk.on.StoreID}
 		if other.on != nil {
 			p.holes = Union(append(p.holes, f.Span))
 			f.Kind, f.Store = Spare, other.on.StoreID
 		}
 		if p.layer == 0 { // the next layers are read beyond the holes
-			p.s.meet(f)
+			p.s.noteFlaw(f)
 		}
 	}
 }
 
-func (p *patcher) row(r *Row) error {
+// addRow passes a row of the chunk to out, after the next layer's rows in earlier holes. It drops a
+// row inside a hole. It replaces a row with an unreadable value, if the next layer can read that
+// row.
+func (p *patcher) addRow(r *Row) error {
 	from := p.chunk.on
 	if len(p.holes) > 0 || r.Err != nil {
 		key := keySpan(p.s.Key(r.Key))
 		if Overlap(p.holes, key) {
 			return nil
 		}
-		if r.Err != nil && p.spares(key)[0].on != nil || p.holeBefore(key.Lower) {
+		if r.Err != nil && p.nextLayerRanges(key)[0].on != nil || p.hasHoleBefore(key.Lower) {
 			if err := p.fillUntil(key.Lower); err != nil {
 				return err
 			}
 		}
 		if s := p.spare; r.Err != nil && s != nil && s.Err == nil && bytes.Equal(s.Key, r.Key) {
-			if p.values.Lower == nil {
-				p.values = Flaw{Span: key, Kind: Spare, Store: p.from.StoreID}
+			if p.replacedValues.Lower == nil {
+				p.replacedValues = Flaw{Span: key, Kind: Spare, Store: p.spareFrom.StoreID}
 			}
-			p.values.Upper, r, from = key.Upper, s, p.from
+			p.replacedValues.Upper, r, from = key.Upper, s, p.spareFrom
 		}
 	}
 	p.last = append(p.last[:0], r.Key...)
 	return p.out(r, from)
 }
 
-// holeBefore tells whether rows of a hole may have to come before a key.
-func (p *patcher) holeBefore(key []byte) bool {
+// hasHoleBefore tells whether rows of a hole may have to come before a key.
+func (p *patcher) hasHoleBefore(key []byte) bool {
 	return len(p.holes) > 0 && bytes.Compare(p.holes[0].Lower, key) < 0
 }
 
@@ -262,22 +275,22 @@ func (p *patcher) fillUntil(key []byte) error {
 			rest.Lower = p.s.Key(append(bytes.Clone(p.last), 0))
 		}
 		p.pull, p.stop = iter.Pull2(func(yield func(*Row, *Member) bool) {
-			p.err = p.s.rows(p.ctx, p.layer+1, rest, 0, func(r *Row, m *Member) error {
+			p.err = p.s.readLayer(p.ctx, p.layer+1, rest, 0, func(r *Row, m *Member) error {
 				if !yield(r, m) {
 					return errEnough
 				}
 				return nil
 			})
 		})
-		p.spare, p.from, _ = p.pull()
+		p.spare, p.spareFrom, _ = p.pull()
 	}
-	for ; p.spare != nil; p.spare, p.from, _ = p.pull() {
+	for ; p.spare != nil; p.spare, p.spareFrom, _ = p.pull() {
 		at := keySpan(p.s.Key(p.spare.Key))
 		if bytes.Compare(at.Lower, key) >= 0 {
 			break
 		}
 		if Overlap(p.holes, at) && bytes.Compare(p.spare.Key, p.last) > 0 {
-			if err := p.out(p.spare, p.from); err != nil {
+			if err := p.out(p.spare, p.spareFrom); err != nil {
 				return err
 			}
 		}

@@ -217,7 +217,7 @@ func (s *scripted) Ask(ctx context.Context, c ask.Call) error {
 			case '(':
 				if d := span.Within(Span{Lower: mvcc.LockKey(rest[1:2]),
 					Upper: mvcc.LockKey(rest[2:3])}); !d.Empty() {
-					_ = out.record(kindDamage, &Row{Key: d.Lower, Value: d.Upper})
+					_ = out.writeRecord(kindDamage, &Row{Key: d.Lower, Value: d.Upper})
 				}
 				rest = rest[3:]
 				continue
@@ -227,10 +227,10 @@ func (s *scripted) Ask(ctx context.Context, c ask.Call) error {
 				r.Err, rest = base.Corruptf("file", 0, "bad block"), rest[1:]
 			}
 			if r.Key = rest[:1]; span.Has(mvcc.LockKey(r.Key)) {
-				_ = out.row(&r)
+				_ = out.writeRow(&r)
 			}
 		}
-		_ = out.end()
+		_ = out.endSpan()
 	}
 	return out.Flush()
 }

@@ -23,18 +23,18 @@ import (
 var (
 	askDescribe = ask.New("read/describe", (*Local).describe).Checked(ask.NotNil)
 	askReset    = ask.New("read/reset", (*Local).reset)
-	askDamage   = ask.New("read/damage", (*Local).damage)
+	askDamage   = ask.New("read/damage", (*Local).describeDamage)
 
-	askDestroyed = ask.New("read/destroyed", (*Local).destroyed)
+	askDestroyed = ask.New("read/destroyed", (*Local).findDestroyed)
 
-	askLogs = ask.New("read/logs", (*Local).logs).Checked(func(q []LogRange, a []Log) bool {
+	askLogs = ask.New("read/logs", (*Local).readLogs).Checked(func(q []LogRange, a []Log) bool {
 		return 0 < len(a) && len(a) <= len(q)
 	})
 	askCatchUp = ask.New("read/catch-up", (*Local).catchUpAll).Checked(ask.OneEach)
 
-	askLocks   = ask.New("read/locks", (*Local).locks)
+	askLocks   = ask.New("read/locks", (*Local).listLocked)
 	askLookup  = ask.New("read/lookup", (*Local).lookup).Checked(ask.OneEach)
-	askCommits = ask.New("read/commits", (*Local).commits)
+	askCommits = ask.New("read/commits", (*Local).findCommits)
 	askResolve = ask.New("read/resolve", (*Local).resolve)
 
 	askCut = ask.New("read/cut", (*Local).cut).Checked(func(q CutQuery, a [][]Piece) bool {
@@ -43,22 +43,23 @@ var (
 	askCount = ask.New("read/count", (*Local).count).Checked(func(q Query, a []Tally) bool {
 		return len(a) == len(q.Spans)
 	})
-	askHistory = ask.New("read/history", (*Local).history).Checked(
+	askHistory = ask.New("read/history", (*Local).countVersions).Checked(
 		func(q HistoryQuery, a Counts) bool {
 			return len(a.Buckets) == len(emptyBuckets(q.Window, q.Buckets))
 		})
-	askTransactions = ask.New("read/transactions", (*Local).transactions)
-	askKeys         = ask.New("read/keys", (*Local).keys).Checked(ask.OneEach)
+	askTransactions = ask.New("read/transactions", (*Local).countedTransactions)
+	askKeys         = ask.New("read/keys", (*Local).readKeys).Checked(ask.OneEach)
 	// AskReadableKeys returns all records of user keys that damage does not hide.
-	AskReadableKeys = ask.New("read/readable-keys", (*Local).readableKeys).Checked(ask.OneEach)
+	AskReadableKeys = ask.New("read/readable-keys",
+		(*Local).readKeysPastDamage).Checked(ask.OneEach)
 
 	// These write a stream of the format in stream.go.
-	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).rows))
-	askVersions = ask.NewStream("read/versions", ask.Writes((*Local).allVersions))
-	askChanges  = ask.NewStream("read/changes", ask.Writes((*Local).allChanges))
+	askRows     = ask.NewStream("read/rows", ask.Writes((*Local).writeRows))
+	askVersions = ask.NewStream("read/versions", ask.Writes((*Local).writeVersions))
+	askChanges  = ask.NewStream("read/changes", ask.Writes((*Local).writeChanges))
 )
 
-// Query names keys at a time.
+// Query selects the keys of Spans, as a reader at T sees them.
 type Query struct {
 	T     mvcc.TS
 	Spans []Span
@@ -119,7 +120,9 @@ type Replica struct {
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:",omitempty"`
 
-	outvoted bool // see Suspect
+	// outvoted tells that the majority contradicts the replica. Open copies it from
+	// Options.Suspects.
+	outvoted bool
 }
 
 // Span returns the keys of the replica.

@@ -51,7 +51,7 @@ const streamBuffer = 64 << 10
 
 func newEncoder(w io.Writer) encoder { return encoder{bufio.NewWriterSize(w, streamBuffer)} }
 
-func (e encoder) record(kind byte, r *Row) error {
+func (e encoder) writeRecord(kind byte, r *Row) error {
 	b := append(e.AvailableBuffer(), kind)
 	for _, n := range [...]uint64{uint64(r.CommitTS), uint64(r.StartTS), r.Expire,
 		uint64(len(r.Key)), uint64(len(r.Value))} {
@@ -62,22 +62,22 @@ func (e encoder) record(kind byte, r *Row) error {
 	return err
 }
 
-// row writes a row with the kind that its fields call for.
-func (e encoder) row(r *Row) (err error) {
+// writeRow writes a row with the kind that its fields call for.
+func (e encoder) writeRow(r *Row) (err error) {
 	switch {
 	case r.Deleted:
-		return e.record(kindDelete, r)
+		return e.writeRecord(kindDelete, r)
 	case r.Err == nil:
-		return e.record(kindPut, r)
+		return e.writeRecord(kindPut, r)
 	}
 	failed := *r
 	if failed.Value, err = json.Marshal(base.Pack(r.Err)); err != nil {
 		return err
 	}
-	return e.record(kindUnreadable, &failed)
+	return e.writeRecord(kindUnreadable, &failed)
 }
 
-func (e encoder) end() error { return e.record(kindEnd, &Row{}) }
+func (e encoder) endSpan() error { return e.writeRecord(kindEnd, &Row{}) }
 
 // Stream is the output of a call that runs in the background.
 type Stream struct {
@@ -111,7 +111,7 @@ func (s *Stream) Number() (uint64, error) {
 	b, err := s.Peek(binary.MaxVarintLen64)
 	n, size := binary.Uvarint(b)
 	if size <= 0 {
-		return 0, s.failed(cmp.Or(err, io.EOF))
+		return 0, s.explainEOF(cmp.Or(err, io.EOF))
 	}
 	_, _ = s.Discard(size)
 	return n, nil
@@ -127,7 +127,7 @@ func (s *Stream) Bytes(buf []byte, n uint64) (_ []byte, err error) {
 		buf = slices.Grow(buf, more)[:from+more]
 		_, err = io.ReadFull(s.Reader, buf[from:])
 	}
-	return buf, s.failed(err)
+	return buf, s.explainEOF(err)
 }
 
 // End fails if the call fails after its last record, or sends more.
@@ -139,8 +139,8 @@ func (s *Stream) End() error {
 	return cmp.Or(err, s.Malformed("it goes on after its end"))
 }
 
-// failed replaces the error of a stream that ends too early.
-func (s *Stream) failed(err error) error {
+// explainEOF replaces the error of a stream that ends too early.
+func (s *Stream) explainEOF(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return s.Malformed("a record is incomplete")
 	}
@@ -158,11 +158,16 @@ const flawSize = 1 << 10
 // decoder reads the stream of one store.
 type decoder struct {
 	*Stream
-	left    int   // spans
-	damaged int64 // the bytes that the caller keeps of the damaged spans
-	buf     []byte
+	// spansLeft counts the spans that streams.read has not finished yet.
+	spansLeft int
+	// damageBytes estimates the memory that the caller needs for the damaged spans so far. next
+	// limits it, so that a store cannot exhaust the memory.
+	damageBytes int64
+	// buf holds the key and the value of the last record.
+	buf []byte
 }
 
+// next reads one record into r, whose slices are valid until the next call.
 func (d *decoder) next(r *Row) (kind byte, err error) {
 	kind, err = d.ReadByte()
 	var n [5]uint64
@@ -173,10 +178,10 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 		d.buf, err = d.Bytes(d.buf, max(n[3], n[4], n[3]+n[4])) // the sum may overflow
 	}
 	if err != nil {
-		return 0, d.failed(err)
+		return 0, d.explainEOF(err)
 	}
 	if kind == kindDamage {
-		if d.damaged += int64(len(d.buf)) + flawSize; d.damaged > ask.MaxAnswer {
+		if d.damageBytes += int64(len(d.buf)) + flawSize; d.damageBytes > ask.MaxAnswer {
 			return 0, d.Malformed("it has too many damaged blocks")
 		}
 	}
@@ -196,8 +201,8 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 // streams has one stream from each store that serves one of some chunks.
 type streams map[*Member]*decoder
 
-// open starts one call for all chunks of each store.
-func open(ctx context.Context, chunks []Chunk,
+// openStreams starts one call for all chunks of each store.
+func openStreams(ctx context.Context, chunks []Chunk,
 	call func(context.Context, *Member, []Span, io.Writer) error) streams {
 	spans := map[*Member][]Span{}
 	for _, k := range chunks {
@@ -205,13 +210,13 @@ func open(ctx context.Context, chunks []Chunk,
 	}
 	all := streams{}
 	for m, mine := range spans {
-		all[m] = &decoder{left: len(mine), Stream: NewStream(ctx, m,
+		all[m] = &decoder{spansLeft: len(mine), Stream: NewStream(ctx, m,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}
 	return all
 }
 
-// read calls fn for the records of a chunk. The chunks must come in the order that open got.
+// read calls fn for the records of a chunk. The chunks must come in the order that openStreams got.
 func (all streams) read(k Chunk, fn func(kind byte, r *Row) error) error {
 	d := all[k.on]
 	var r Row
@@ -227,7 +232,7 @@ func (all streams) read(k Chunk, fn func(kind byte, r *Row) error) error {
 			return err
 		}
 	}
-	if d.left--; d.left > 0 {
+	if d.spansLeft--; d.spansLeft > 0 {
 		return nil
 	}
 	return d.End()
@@ -243,7 +248,7 @@ func (all streams) close() {
 func readAll(ctx context.Context, chunks []Chunk,
 	call func(context.Context, *Member, []Span, io.Writer) error,
 	fn func(kind byte, r *Row) error) error {
-	all := open(ctx, chunks, call)
+	all := openStreams(ctx, chunks, call)
 	defer all.close()
 	for _, k := range chunks {
 		if err := all.read(k, fn); err != nil {

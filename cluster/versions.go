@@ -41,19 +41,20 @@ func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 		}, func(_ byte, r *Row) error { return fn(r) })
 }
 
-// allVersions writes the versions of each span.
-func (l *Local) allVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
+// writeVersions writes the versions of each span.
+func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
 	out := newEncoder(w)
 	for _, s := range q.Spans {
-		if err := errors.Join(l.versions(ctx, q, s, nil, out.row), out.end()); err != nil {
+		if err := errors.Join(l.eachVersion(ctx, q, s, nil, out.writeRow),
+			out.endSpan()); err != nil {
 			return err
 		}
 	}
 	return out.Flush()
 }
 
-// versions calls fn for the versions of one span of a query. track may be nil.
-func (l *Local) versions(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
+// eachVersion calls fn for the versions of one span of a query. track may be nil.
+func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
 	fn func(*Row) error) error {
 	var values *scan.Values
 	var r Row
