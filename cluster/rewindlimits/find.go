@@ -17,7 +17,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The questions and their answers hold no value of a row.
+// Find asks each store TakeSurvey once, and then LookUp as often as needed. The questions and
+// their answers hold no value of a row.
 var (
 	TakeSurvey = ask.New("limits/survey", Local.Survey).Checked(ask.NotNil)
 	LookUp     = ask.New("limits/look-up", Local.LookUp).Checked(Questions.Answered)
@@ -29,7 +30,8 @@ type SurveyRequest struct {
 	Memory int64
 }
 
-// Survey has the replicas and locks of a store, from which the lookups follow. See limits.Store.
+// Survey is the first answer of a store: its replicas, locks and logged writes. Find turns it into
+// a limits.Store, which explains the fields.
 type Survey struct {
 	ClusterID uint64
 	limits.StoreLimits
@@ -60,7 +62,7 @@ type Pending struct {
 	limits.PendingWrite
 }
 
-// Options of Limits and Find.
+// Options of Find.
 type Options struct {
 	// NoLogs skips the entries of the raft logs. Set it if the entries are already applied or will
 	// never be applied.
@@ -89,7 +91,7 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 	if err != nil {
 		return nil, err
 	}
-	if err := oneCluster(surveys, pd); err != nil {
+	if err := checkSameCluster(surveys, pd); err != nil {
 		return nil, err
 	}
 	var cut mvcc.TS
@@ -103,7 +105,7 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 		s.Locks = slices.DeleteFunc(s.Locks, func(l txn.LockAt) bool {
 			return cut != 0 && l.Lock.StartTS >= cut
 		})
-		in.Stores, in.LogFloor = append(in.Stores, q.store(i, s)), max(in.LogFloor, s.LogFloor)
+		in.Stores, in.LogFloor = append(in.Stores, q.addStore(i, s)), max(in.LogFloor, s.LogFloor)
 	}
 	l, err := q.find(ctx, in)
 	if err == nil && cut != 0 {
@@ -115,7 +117,9 @@ func Find(ctx context.Context, sources []ask.Store, pd *plan.PDReport,
 	return l, err
 }
 
-func oneCluster(surveys []*Survey, pd *plan.PDReport) error {
+// checkSameCluster returns a usage error if the stores and PD are not of one cluster, or if a store
+// is given twice.
+func checkSameCluster(surveys []*Survey, pd *plan.PDReport) error {
 	dirs := map[uint64]string{}
 	for _, s := range surveys {
 		bad := func(format string, args ...any) error {

@@ -348,7 +348,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 		t.Fatal(err)
 	}
 	q := newInquiry([]ask.Store{ask.NewLocal("", Local{s})}, Options{})
-	one := q.store(0, survey)
+	one := q.addStore(0, survey)
 	hide := behind{one.View, region, since}
 	one.View = hide
 	one.Locks = slices.DeleteFunc(one.Locks, func(l txn.LockAt) bool {
@@ -451,7 +451,7 @@ func TestLimitsOfStrangers(t *testing.T) {
 // However many prewrites the logs hold, those that began last are remembered, and the floor says
 // from when on.
 func TestLoggedIsBounded(t *testing.T) {
-	var g logged
+	var g loggedPrewrites
 	const all = 5 * maxLoggedKeys
 	for i := range all {
 		start := mvcc.TS(1 + (i*7919)%all) // each once, in no order
@@ -462,7 +462,7 @@ func TestLoggedIsBounded(t *testing.T) {
 	}
 	g.add(limits.LoggedLock{Lock: mvcc.Lock{StartTS: 1}}) // waits: kept
 	got := map[mvcc.TS]bool{}
-	for _, l := range g.locks() {
+	for _, l := range g.finish() {
 		got[l.Lock.StartTS] = true
 	}
 	if len(got) != maxLoggedKeys+1 || !got[1] || g.floor != all-maxLoggedKeys+1 {
@@ -474,11 +474,11 @@ func TestLoggedIsBounded(t *testing.T) {
 		}
 	}
 	// A transaction with more keys than the bound is kept all the same.
-	g = logged{}
+	g = loggedPrewrites{}
 	g.add(limits.LoggedLock{Lock: mvcc.Lock{StartTS: 9,
 		Secondaries: make([][]byte, 3*maxLoggedKeys)},
 		Applied: true})
-	if n := len(g.locks()); n != 1 || g.floor != 0 {
+	if n := len(g.finish()); n != 1 || g.floor != 0 {
 		t.Errorf("%d, floor %d", n, g.floor)
 	}
 }
@@ -487,12 +487,12 @@ func TestLoggedIsBounded(t *testing.T) {
 // is said.
 func TestNewestLogged(t *testing.T) {
 	s := openAll(t, "multi3-lost2")[0]
-	v, err := openView(s)
+	v, err := newSurveyor(s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, r := range s.LiveRegions() {
-		d := v.numbers[r.ID]
+		d := v.indexes[r.ID]
 		if d.Applied <= d.Truncated.Index {
 			continue
 		}

@@ -38,23 +38,29 @@ type Answers struct {
 	Commits map[mvcc.TS]mvcc.TS
 }
 
-// LogAnswer is the result of limits.View.NewestLogged.
+// LogAnswer has the largest commit_ts in a LogRange. Whole is false if the range may hide a later
+// commit: an entry is missing, does not decode, or ingests a file.
 type LogAnswer struct {
 	Newest mvcc.TS
 	Whole  bool
 }
 
-// inquiry runs limits.Find again and again, until no store has an open lookup. See txn.Lookups.
+// inquiry lets limits.Find look up records on other hosts in few round trips. A lookup whose answer
+// is not known gets a provisional one, and is noted as "open". After each run of limits.Find, the
+// inquiry sends the open lookups to the stores, and runs it again.
 type inquiry struct {
 	sources []ask.Store
 	o       Options
-	views   []*answered
-	commits map[mvcc.TS]mvcc.TS // by start_ts; 0: none
-	starts  map[mvcc.TS]bool    // whose commit is not known yet
+	// views has the answers of each source, in the order of sources. addStore sets them.
+	views []*answerCache
+	// commits has the results of searchCommits: the commit_ts by start_ts, or 0 for none.
+	commits map[mvcc.TS]mvcc.TS
+	// openStarts has the start_ts that the current run has asked for, and that commits lacks.
+	openStarts map[mvcc.TS]bool
 }
 
 func newInquiry(sources []ask.Store, o Options) *inquiry {
-	return &inquiry{sources: sources, o: o, views: make([]*answered, len(sources)),
+	return &inquiry{sources: sources, o: o, views: make([]*answerCache, len(sources)),
 		commits: map[mvcc.TS]mvcc.TS{}}
 }
 
@@ -62,9 +68,9 @@ func (q *inquiry) each(ctx context.Context, do func(context.Context, int, ask.St
 	return ask.Each(ctx, q.sources, q.o.PerHost, do)
 }
 
-// store returns the input of limits.Find for one source.
-func (q *inquiry) store(source int, s *Survey) limits.Store {
-	v := &answered{applied: map[uint64]uint64{}, logs: map[LogRange]LogAnswer{}}
+// addStore creates the view of one source from its survey, and returns its input for limits.Find.
+func (q *inquiry) addStore(source int, s *Survey) limits.Store {
+	v := &answerCache{applied: map[uint64]uint64{}, logs: map[LogRange]LogAnswer{}}
 	regions := make([]scan.Region, len(s.Replicas))
 	for i, r := range s.Replicas {
 		regions[i].ID, regions[i].State.Region = r.Region.ID, r.Region
@@ -80,23 +86,24 @@ func (q *inquiry) store(source int, s *Survey) limits.Store {
 	return out
 }
 
+// find returns the result of the first run of limits.Find that leaves no lookup open.
 func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, error) {
 	in.CommitOf = func(start mvcc.TS) (mvcc.TS, error) {
 		commit, known := q.commits[start]
 		if !known {
-			q.starts[start] = true
+			q.openStarts[start] = true
 		}
 		return commit, nil
 	}
 	for {
-		q.starts = map[mvcc.TS]bool{}
+		q.openStarts = map[mvcc.TS]bool{}
 		l, err := limits.Find(in)
 		switch {
-		case slices.ContainsFunc(q.views, (*answered).asks):
+		case slices.ContainsFunc(q.views, (*answerCache).hasOpenLookups):
 			err = q.each(ctx, func(ctx context.Context, i int, s ask.Store) error {
-				return q.views[i].ask(ctx, s)
+				return q.views[i].sendOpenLookups(ctx, s)
 			})
-		case len(q.starts) > 0: // last, because this search reads whole SSTs
+		case len(q.openStarts) > 0: // last, because this search reads entire SSTs
 			err = q.searchCommits(ctx)
 		default:
 			return l, err
@@ -107,8 +114,10 @@ func (q *inquiry) find(ctx context.Context, in limits.Input) (*limits.Limits, er
 	}
 }
 
+// searchCommits asks all stores for the commit records of openStarts, and adds the results to
+// commits.
 func (q *inquiry) searchCommits(ctx context.Context) error {
-	open := Questions{Starts: slices.Sorted(maps.Keys(q.starts)),
+	open := Questions{Starts: slices.Sorted(maps.Keys(q.openStarts)),
 		Until: cmp.Or(q.o.Until, mvcc.MaxTS)}
 	found := make([]*Answers, len(q.sources))
 	if err := q.each(ctx, func(ctx context.Context, i int, s ask.Store) (err error) {
@@ -125,19 +134,23 @@ func (q *inquiry) searchCommits(ctx context.Context) error {
 	return nil
 }
 
-// answered is the limits.View of the answers that one store has given.
-type answered struct {
+// answerCache is the limits.View of the answers that one store has given.
+type answerCache struct {
 	txn.Lookups
-	finder   scan.RegionFinder
-	applied  map[uint64]uint64 // by region
+	// finder has the replicas of the survey, and applied their applied indexes by region id.
+	finder  scan.RegionFinder
+	applied map[uint64]uint64
+	// logs has the answered ranges. NewestLogged adds other ranges to openLogs, and sendOpenLookups
+	// moves them to logs.
 	logs     map[LogRange]LogAnswer
 	openLogs []LogRange
 }
 
-func (v *answered) asks() bool { return len(v.Open())+len(v.openLogs) > 0 }
+func (v *answerCache) hasOpenLookups() bool { return len(v.Open())+len(v.openLogs) > 0 }
 
-func (v *answered) ask(ctx context.Context, s ask.Store) error {
-	if !v.asks() {
+// sendOpenLookups asks the store for all open keys and log ranges, and keeps the answers.
+func (v *answerCache) sendOpenLookups(ctx context.Context, s ask.Store) error {
+	if !v.hasOpenLookups() {
 		return nil
 	}
 	a, err := LookUp.Of(ctx, s, Questions{Keys: v.Open(), Logs: v.openLogs})
@@ -152,12 +165,15 @@ func (v *answered) ask(ctx context.Context, s ask.Store) error {
 	return nil
 }
 
-func (v *answered) Holder(user []byte) (raftstate.Region, uint64, bool) {
+// Holder returns the store's replica with a user key, and its applied index.
+func (v *answerCache) Holder(user []byte) (raftstate.Region, uint64, bool) {
 	r, ok := v.finder.Find(mvcc.LockKey(user))
 	return r.State.Region, v.applied[r.ID], ok
 }
 
-func (v *answered) NewestLogged(region, from, to uint64) (mvcc.TS, bool, error) {
+// NewestLogged returns the LogAnswer for the entries (from, to]. If there is none yet, it opens a
+// lookup.
+func (v *answerCache) NewestLogged(region, from, to uint64) (mvcc.TS, bool, error) {
 	r := LogRange{region, from, to}
 	a, known := v.logs[r]
 	if !known {

@@ -16,19 +16,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file reads the raft logs of one store for its Survey. The logs show transactions that the
+// lock column family does not: prewrites whose locks are gone, and writes that are not applied yet.
+
 // maxLoggedKeys is how many keys of applied prewrites in the raft logs of one store are remembered.
 // The newest transactions are kept. Each key is looked up in every store.
 const maxLoggedKeys = 20_000
 
-// logged has the prewrites that were found in log entries.
-type logged struct {
+// loggedPrewrites has the prewrites that were found in log entries.
+type loggedPrewrites struct {
 	unapplied []limits.LoggedLock // never pruned
-	applied   []limits.LoggedLock
-	keys      int     // number of keys in applied
-	floor     mvcc.TS // prewrites of older transactions may have been pruned
+	// applied has the prewrites of applied entries. prune keeps those of the newest transactions.
+	applied []limits.LoggedLock
+	keys    int     // number of keys in applied
+	floor   mvcc.TS // prewrites of older transactions may have been pruned
 }
 
-func (g *logged) add(l limits.LoggedLock) {
+func (g *loggedPrewrites) add(l limits.LoggedLock) {
 	if !l.Applied {
 		g.unapplied = append(g.unapplied, l)
 		return
@@ -40,7 +44,7 @@ func (g *logged) add(l limits.LoggedLock) {
 }
 
 // prune drops the prewrites of the oldest transactions.
-func (g *logged) prune() {
+func (g *loggedPrewrites) prune() {
 	slices.SortStableFunc(g.applied, func(a, b limits.LoggedLock) int {
 		return cmp.Compare(b.Lock.StartTS, a.Lock.StartTS)
 	})
@@ -56,7 +60,8 @@ func (g *logged) prune() {
 	}
 }
 
-func (g *logged) locks() []limits.LoggedLock {
+// finish prunes for the last time, and returns all prewrites that are left.
+func (g *loggedPrewrites) finish() []limits.LoggedLock {
 	if g.keys > maxLoggedKeys {
 		g.prune()
 	}
@@ -65,8 +70,8 @@ func (g *logged) locks() []limits.LoggedLock {
 
 // readLog reads the raft log of one region. It collects all prewrites, and the commits and
 // rollbacks of unapplied entries. newest is the largest commit_ts in unapplied entries.
-func (v *view) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
-	d := v.numbers[region]
+func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
+	d := v.indexes[region]
 	opaque := 0
 	var unapplied raftstate.Facts
 	err = v.s.Raft.Entries(region, d.Truncated.Index+1, d.Last+1, func(e raftstate.Entry) error {
@@ -83,7 +88,7 @@ func (v *view) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
 			switch {
 			case q.Op != raftstate.OpPut:
 			case q.CF == scan.CFLock:
-				v.prewrite(q, e.Index <= d.Applied)
+				v.addPrewrite(q, e.Index <= d.Applied)
 			case q.CF == scan.CFWrite && e.Index > d.Applied:
 				out.Pending = appendPending(out.Pending, q)
 			}
@@ -104,9 +109,9 @@ func (v *view) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
 	return unapplied.Writes.MaxCommitTS, nil
 }
 
-// prewrite remembers the locks of one request. It skips locks that do not decode: the command check
-// reports them.
-func (v *view) prewrite(q *raftstate.Request, applied bool) {
+// addPrewrite remembers the locks of one request. It skips locks that do not decode: the command
+// check reports them.
+func (v *surveyor) addPrewrite(q *raftstate.Request, applied bool) {
 	user, _, err := mvcc.DecodeBytes(q.Key)
 	if err != nil {
 		return
@@ -119,7 +124,7 @@ func (v *view) prewrite(q *raftstate.Request, applied bool) {
 		if l.Pessimistic() {
 			continue
 		}
-		v.logged.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: txn.WithoutValue(l),
+		v.prewrites.add(limits.LoggedLock{UserKey: bytes.Clone(user), Lock: txn.WithoutValue(l),
 			Applied: applied})
 	}
 }
@@ -145,20 +150,20 @@ func appendPending(to []Pending, q *raftstate.Request) []Pending {
 			limits.PendingWrite{CommitTS: ts, Type: w.Type}})
 }
 
-// newestLogged returns the largest commit_ts in a range of log entries. whole is false if entries
-// are missing or do not decode, or if an entry ingests a file, which may hold any commit.
-func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, whole bool, err error) {
+// newestLogged returns the largest commit_ts in a range of log entries. complete is false if
+// entries are missing or do not decode, or if an entry ingests a file, which may hold any commit.
+func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, complete bool, err error) {
 	var f raftstate.Facts
-	whole = true
+	complete = true
 	next := r.From + 1
 	err = s.Raft.Entries(r.Region, r.From+1, r.To+1, func(e raftstate.Entry) error {
 		if e.Index != next {
-			whole = false
+			complete = false
 		}
 		next = e.Index + 1
 		cmd, err := raftstate.Decode(e)
 		if err != nil {
-			whole = false
+			complete = false
 			return nil
 		}
 		f.Add(&cmd)
@@ -167,5 +172,5 @@ func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, whole bool, err er
 	if errors.Is(err, base.ErrCorrupt) {
 		return f.Writes.MaxCommitTS, false, nil
 	}
-	return f.Writes.MaxCommitTS, whole && f.Writes.Ingests == 0 && next == r.To+1, err
+	return f.Writes.MaxCommitTS, complete && f.Writes.Ingests == 0 && next == r.To+1, err
 }

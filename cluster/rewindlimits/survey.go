@@ -14,16 +14,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Local answers Find beside the data.
+// Local answers the questions of Find about one store, on the host of that store.
 type Local struct{ Store *scan.Store }
 
 // Attach makes a directory answer Find. The store must be opened with its raft store.
 func Attach(to *ask.Local, s *scan.Store) { to.Attach(Local{s}) }
 
-// Survey reads SST properties, write-ahead logs, locks and raft logs. It reads a whole SST of the
+// Survey reads SST properties, write-ahead logs, locks and raft logs. It reads an entire SST of the
 // write column family only if its properties cannot be trusted.
 func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
-	v, err := openView(l.Store)
+	v, err := newSurveyor(l.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -37,27 +37,30 @@ func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) 
 		return nil, err
 	}
 	for _, r := range q.Logs {
-		newest, whole, err := newestLogged(l.Store, r)
+		newest, complete, err := newestLogged(l.Store, r)
 		if err != nil {
 			return nil, err
 		}
-		a.Logs = append(a.Logs, LogAnswer{newest, whole})
+		a.Logs = append(a.Logs, LogAnswer{newest, complete})
 	}
 	a.Commits, err = l.Store.FindCommits(q.Starts, q.Until)
 	return a, err
 }
 
-// limitsPerLock is the memory bound per lock. The locks get an eighth of the memory. A lock takes
+// memoryPerLock is the memory bound per lock. The locks get an eighth of the memory. A lock takes
 // about 2 KiB, with the records found for its transaction.
-const limitsPerLock = 8 * 2048
+const memoryPerLock = 8 * 2048
 
 // oldestLocks keeps as many locks of the oldest transactions as fit.
 type oldestLocks struct {
-	most  int     // number of locks; 0: no limit
-	cut   mvcc.TS // only transactions that started before cut are kept; 0: all are
+	most int     // number of locks; 0: no limit
+	cut  mvcc.TS // only transactions that started before cut are kept; 0: all are
+	// locks are the locks that add has kept, without their values.
 	locks []txn.LockAt
 }
 
+// add adds the locks of one record. If there are too many then, it lowers cut and drops the newer
+// half.
 func (o *oldestLocks) add(l scan.LockAt) error {
 	locks, _, err := mvcc.ParseLocks(l.Raw)
 	if err != nil {
@@ -84,17 +87,19 @@ func (o *oldestLocks) add(l scan.LockAt) error {
 	return nil
 }
 
-// view has the replicas of one store that hold data.
-type view struct {
+// surveyor is the state of one Local.Survey. newSurveyor fills it with the replicas that hold data.
+type surveyor struct {
 	s       *scan.Store
-	regions []scan.Region                // by start key
-	finder  scan.RegionFinder            // for regions
-	numbers map[uint64]raftstate.Derived // by region
-	logged  logged
+	regions []scan.Region     // by start key
+	finder  scan.RegionFinder // for regions
+	// indexes has the truncated, applied and last index of each replica, by region id.
+	indexes map[uint64]raftstate.Derived
+	// prewrites is filled by readLog.
+	prewrites loggedPrewrites
 }
 
-func openView(s *scan.Store) (*view, error) {
-	v := &view{s: s, numbers: map[uint64]raftstate.Derived{}}
+func newSurveyor(s *scan.Store) (*surveyor, error) {
+	v := &surveyor{s: s, indexes: map[uint64]raftstate.Derived{}}
 	for _, r := range s.LiveRegions() {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
 		if st := r.State.State; !here || own.IsWitness || st != raftstate.Normal &&
@@ -105,24 +110,26 @@ func openView(s *scan.Store) (*view, error) {
 		if err != nil && !base.Unreadable(err) { // with a damaged one, the replica has no log
 			return nil, err
 		}
-		v.numbers[r.ID] = raftstate.Derive(raft, r.Apply)
+		v.indexes[r.ID] = raftstate.Derive(raft, r.Apply)
 		v.regions = append(v.regions, r)
 	}
 	v.finder = scan.FinderOf(v.regions)
 	return v, nil
 }
 
-func (v *view) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
+// survey collects the replicas, their locks and their newest commits. Unless o.NoLogs is set, it
+// also reads their raft logs.
+func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
 	s := v.s
 	out := &Survey{ClusterID: s.Ident.ClusterID, StoreLimits: limits.StoreLimits{
 		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []limits.RegionLimits{}}}
 	for _, r := range v.regions {
 		d := r.State.Region
-		out.Replicas = append(out.Replicas, Replica{Applied: v.numbers[r.ID].Applied,
+		out.Replicas = append(out.Replicas, Replica{Applied: v.indexes[r.ID].Applied,
 			Region: raftstate.Region{ID: d.ID, StartKey: d.StartKey, EndKey: d.EndKey,
 				Epoch: d.Epoch}})
 	}
-	kept := oldestLocks{most: int(cmp.Or(o.Memory, s.Memory()) / limitsPerLock)}
+	kept := oldestLocks{most: int(cmp.Or(o.Memory, s.Memory()) / memoryPerLock)}
 	err := s.EachLock(func(l scan.LockAt) error {
 		if _, ok := v.finder.Find(mvcc.LockKey(l.User)); !ok {
 			return nil // a leftover of a region that this store no longer has
@@ -147,7 +154,7 @@ func (v *view) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, context.Cause(ctx)
 		}
-		d, b := v.numbers[r.ID], bounds[r.ID]
+		d, b := v.indexes[r.ID], bounds[r.ID]
 		one := limits.RegionLimits{RegionID: r.ID, Newest: max(b.Exact, b.AtMost),
 			AtMost: b.AtMost > b.Exact, Applied: d.Applied,
 			Waiting: d.Last - min(d.Applied, d.Last)}
@@ -166,7 +173,7 @@ func (v *view) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
 		}
 		out.Regions = append(out.Regions, one)
 	}
-	out.Logged = v.logged.locks()
-	out.LogFloor = v.logged.floor
+	out.Logged = v.prewrites.finish()
+	out.LogFloor = v.prewrites.floor
 	return out, nil
 }
