@@ -21,16 +21,20 @@ import (
 
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
 type ClusterOptions struct {
-	Command  string        // reset or recover
-	Typed    []advice.Flag // see commit.Record
-	Plan     plan.Options
-	Given    *plan.Plan // of apply; nil: Cluster plans. Its fences stay until Release
-	PD       []*plan.PDReport
-	PDDirs   []ask.Store // the repair sets their region-meta aside
-	DryRun   bool
-	Quick    bool // skip old data: look for no damage there, and do not read the values at T
-	RaftLost bool // see agent.Job
-	// OnlyFence: see Options.
+	Command string // reset or recover
+	// Typed are the flags of the command line that status repeats in its advice.
+	Typed []advice.Flag
+	Plan  plan.Options
+	// Given is the plan that apply carries out; its fences stay until the command release. If it is
+	// nil, Cluster makes the plan.
+	Given  *plan.Plan
+	PD     []*plan.PDReport
+	PDDirs []ask.Store // the repair sets their region-meta aside
+	DryRun bool
+	Quick  bool // skip old data: look for no damage there, and do not read the values at T
+	// RaftLost means that a missing raft directory is lost for good.
+	RaftLost bool
+	// OnlyFence ends the run when all stores are fenced. A run without it continues.
 	OnlyFence bool
 	// StoreID and ClusterID are for a store that has lost its identity; 0: unknown.
 	StoreID, ClusterID uint64
@@ -53,11 +57,17 @@ type ClusterOptions struct {
 	// nil, Say gets them, too.
 	Say, Step func(format string, args ...any)
 
-	onePart bool // see Apply
+	// onePart is set by Apply: only one store of the plan is given.
+	onePart bool
 
-	damage  error       // that an earlier attempt has met
-	reports *plan.Input // of stores that are not here
-	filed   *plan.Input // the reports that a mend has in files; they answer nothing
+	// damage is the error with which an earlier attempt has met damaged files. planAll sets it, so
+	// that the next attempt reads all files.
+	damage error
+	// reports is set for the command plan, which reaches no store. It has all reports and answers.
+	reports *plan.Input
+	// reportFiles is set by Mend. It has the other stores that were given as report files. These
+	// answer no questions.
+	reportFiles *plan.Input
 }
 
 // ClusterResult is the result of Cluster.
@@ -103,7 +113,7 @@ func (r *ClusterResult) Spell(spell advice.Speller) {
 // finish completes the result of all stores.
 func (d *driver) finish(state string) {
 	r := d.res
-	r.State = cmp.Or(r.State, state, commit.Halted(d.begun()))
+	r.State = cmp.Or(r.State, state, commit.Halted(d.hasBegun()))
 	r.Seconds, r.Dirs = time.Since(d.began).Seconds(), d.dirs()
 	if d.mode.continues && d.plan.PD == nil { // always so in a plan of format 1
 		shown := *d.plan // the stores keep the plan with its hash
@@ -154,13 +164,13 @@ func (d *driver) totals() *agent.Totals {
 	return (*agent.Totals)(w)
 }
 
-// begun tells whether this run, or the one that it continues, has begun to change a store.
-func (d *driver) begun() bool {
+// hasBegun tells whether this run, or the one that it continues, has begun to change a store.
+func (d *driver) hasBegun() bool {
 	return slices.ContainsFunc(d.members, func(m *Member) bool { return m.Begun })
 }
 
-// undoAll returns the command that takes the repair back.
-func (d *driver) undoAll() advice.Text {
+// undoCommand returns the command that takes the repair back.
+func (d *driver) undoCommand() advice.Text {
 	var pds []string
 	for _, p := range d.o.PDDirs {
 		pds = append(pds, p.Dir())
@@ -177,7 +187,8 @@ func (r *ClusterResult) UndoDirs() []string {
 	return undoDirs(r.fenced, pds)
 }
 
-// undoDirs leaves the directories of PD out if all is on this machine: the stores know them.
+// undoDirs returns the directories to name in an undo. If all are on this machine, it leaves out
+// those of PD, because the stores have recorded them.
 func undoDirs(stores, pds []string) []string {
 	all := slices.Concat(stores, pds)
 	if slices.ContainsFunc(all, func(dir string) bool { return remote.Parse(dir).Remote() }) {
@@ -186,15 +197,16 @@ func undoDirs(stores, pds []string) []string {
 	return stores
 }
 
-// stopped adds the next step to an error that leaves stores fenced which this run has changed.
-func (d *driver) stopped(ctx context.Context, err error) error {
+// explainStop wraps the error of a run that has left stores fenced. It adds how to finish the
+// repair, or to undo it. Other errors pass unchanged.
+func (d *driver) explainStop(ctx context.Context, err error) error {
 	if err == nil || d.o.DryRun {
 		return err
 	}
-	begun, undo := d.begun(), d.undoAll()
+	begun, undo := d.hasBegun(), d.undoCommand()
 	interrupted := errors.Is(err, context.Canceled) && !remote.Unreachable(err)
 	if interrupted {
-		begun = d.anyFenced(context.WithoutCancel(ctx), begun)
+		begun = d.isAnyFenced(context.WithoutCancel(ctx), begun)
 	}
 	switch {
 	case !begun || errors.Is(err, base.ErrPlanMismatch):
@@ -212,8 +224,8 @@ func (d *driver) stopped(ctx context.Context, err error) error {
 		Advice: advice.Say("remove the cause and run the same command again, or: %s", undo)}
 }
 
-// anyFenced asks the stores for their fences. unknown stands in for a store that cannot tell.
-func (d *driver) anyFenced(ctx context.Context, unknown bool) bool {
+// isAnyFenced asks the stores for their fences. unknown stands in for a store that cannot tell.
+func (d *driver) isAnyFenced(ctx context.Context, unknown bool) bool {
 	fenced := make([]bool, len(d.stores))
 	_ = ask.Each(ctx, d.stores, ask.InTurn,
 		func(ctx context.Context, i int, s *clusterStore) error {

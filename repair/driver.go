@@ -12,8 +12,8 @@
 // files.go has stores that answer from files. Package agent answers beside the data, and package
 // backup takes a repair back.
 //
-// The driver begins again, and reads the stores a second time, in two rare cases: --quick meets
-// damage, or a rewind finds rows that cannot be read and that another replica has.
+// The driver begins again, and reads the stores a second time, in rare cases. For example, --quick
+// meets damage, or a rewind finds rows that cannot be read and that another replica has.
 //
 // The package is a part of the program tikv-repair. Its names may change with each release.
 package repair
@@ -32,36 +32,61 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// driver is one run of a command.
+// driver is one run of a command. It makes one attempt to plan, or rarely more: see planAll.
 type driver struct {
-	o      ClusterOptions
+	// o are the caller's options. The driver adds its own results, such as the consistent T, the
+	// examination and the replicas to avoid. So these reach the next attempt.
+	o ClusterOptions
+	// began is the start of the run.
 	began  time.Time
 	stores []*clusterStore // in the order of the command line
 	attempt
 
-	summary *Summary // nil until it is shown
+	// summary is the preview for the operator. It is nil until show has run.
+	summary *Summary
 }
 
-// attempt is all that the driver forgets if it begins again.
+// attempt is the state of one pass from opening the stores to the preview. planAll clears it before
+// each pass.
 type attempt struct {
-	mode     mode
-	res      *ClusterResult
-	borrowed []plan.Recall  // lost records that the stores had for their reports
-	dropped  []string       // see Summary.DroppedTails
-	schema   compare.Schema // of the first examination: see compare.Options.SchemaBefore
-	reports  *plan.Input    // of which the plan was made
-	plan     *plan.Plan
-	members  []*Member   // the prepared stores, in the order of the plan; also idle ones
-	metas    []ask.Store // the directories of PD that have a region-meta
-	guarded  bool        // the guard has compared the rows
+	// mode says how the command behaves. runAttempt sets it before it opens the stores.
+	mode mode
+	// res is the result for the caller. The steps add to it, and finish completes it.
+	res *ClusterResult
+	// recalls are the region descriptors that identify has offered to stores which have lost their
+	// own. The plan keeps them, so that a run that continues it offers the same ones.
+	recalls []plan.Recall
+	// droppedTails describe incomplete ends of files, which TiKV would drop, too. openAll collects
+	// them for the summary.
+	droppedTails []string
+	// schema is the SQL schema by which the examination before the repair has skipped dropped
+	// tables; may be nil. examineForPlan sets it, so that the last examination skips them, too.
+	schema compare.Schema
+	// reports are the input from which decide has made the plan; nil if this run has not made it.
+	reports *plan.Input
+	// plan is the latest plan of decide, the given plan, or that of an earlier run. It is nil until
+	// there is one.
+	plan *plan.Plan
+	// members are the stores that have prepared their parts, in the order of the plan. They include
+	// stores that do not change. prepareRegions sets them.
+	members []*Member
+	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
+	pdsWithMeta []ask.Store
+	// rowsCompared is set by runGuard if the guard had work to do, and has finished it.
+	rowsCompared bool
 }
 
-// clusterStore is a store with its latest answers.
+// clusterStore is a store with its latest answers. driver.close clears the answers.
 type clusterStore struct {
 	ask.Store
+	// earlier is the run of the same command that the store remembers. findPlanToContinue sets it.
 	earlier agent.Earlier
-	gone    error      // the directory is no store
-	load    agent.Load // of the first answer; the later ones lack it
+	// notStore is the error of openAll if the directory holds no store.
+	notStore error
+	// load is how much there is to read. openAll copies it out of Opened, because later answers
+	// lack it.
+	load agent.Load
+	// Opened is set by openAll. It is replaced when the store is identified, and when it is healed.
 	agent.Opened
 }
 
@@ -85,7 +110,8 @@ func newDriver(stores []ask.Store, o ClusterOptions) *driver {
 func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*ClusterResult, error) {
 	d := newDriver(stores, o)
 	defer d.close()
-	ro := Options{Preview: d.show, Verified: d.verified, OnlyFence: o.OnlyFence, atOnce: d.atOnce(),
+	ro := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
+		atOnce:    d.storesAtOnce(),
 		rehearses: o.Rehearsal != nil,
 		Options:   agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.o.Step}}
 	if o.Confirm != nil {
@@ -94,7 +120,7 @@ func Cluster(ctx context.Context, stores []ask.Store, o ClusterOptions) (*Cluste
 	state, err := Run(ctx, ro, d.planAll)
 	d.show()
 	d.finish(state)
-	err = d.stopped(ctx, err)
+	err = d.explainStop(ctx, err)
 	if d.res.Plan == nil {
 		return nil, err
 	}
@@ -110,7 +136,7 @@ func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
 	asked := d.o.Plan
 	for {
 		d.attempt, o.Refused = attempt{res: &ClusterResult{Stores: []*agent.Result{}}}, nil
-		switch err := d.try(ctx, o); {
+		switch err := d.runAttempt(ctx, o); {
 		case d.mode.readsAgain && (errors.Is(err, agent.ErrDamageMet) || base.Unreadable(err)):
 			d.o.Say("a store is damaged: reading all files")
 			d.o.damage, d.o.Plan = err, asked
@@ -121,9 +147,10 @@ func (d *driver) planAll(ctx context.Context, o *Options) ([]*Member, error) {
 	}
 }
 
-// try takes the stores from their directories to the preview.
-func (d *driver) try(ctx context.Context, o *Options) (err error) {
-	if d.plan, err = d.unfinished(ctx); err != nil {
+// runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
+// their parts. It publishes no change.
+func (d *driver) runAttempt(ctx context.Context, o *Options) (err error) {
+	if d.plan, err = d.findPlanToContinue(ctx); err != nil {
 		return err
 	}
 	d.mode = modeOf(&d.o, d.plan)
@@ -135,7 +162,7 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 			return err
 		}
 		// A new plan for the same decisions of the operator would not be empty.
-		if err := d.doneBefore(ctx); err != nil || d.res.DoneBefore {
+		if err := d.detectFinishedRepair(ctx); err != nil || d.res.DoneBefore {
 			return err
 		}
 		if err := d.makePlan(ctx); err != nil {
@@ -152,11 +179,12 @@ func (d *driver) try(ctx context.Context, o *Options) (err error) {
 	return d.prepare(ctx, o)
 }
 
-// verified runs when all stores are verified, and before TiKV can start on any.
-func (d *driver) verified(ctx context.Context) error {
+// examineAndResetPD compares the repaired stores, and then sets PD's region-meta aside. Run calls
+// it when each store is verified, and before TiKV can start on any.
+func (d *driver) examineAndResetPD(ctx context.Context) error {
 	// If one store has no fence, an earlier run has done this. That store and PD may have been
 	// started since, so that only the other fences have to be removed.
-	if d.mode.mends || slices.ContainsFunc(d.members, (*Member).released) {
+	if d.mode.mends || slices.ContainsFunc(d.members, (*Member).isReleased) {
 		return nil
 	}
 	if err := d.examineResult(ctx); err != nil {
@@ -168,8 +196,9 @@ func (d *driver) verified(ctx context.Context) error {
 // memoryPerStore is what a long step needs at least for the buffers of one store.
 const memoryPerStore = 64 << 20
 
-// atOnce returns how many stores of a host fit into its threads and its memory, for a long step.
-func (d *driver) atOnce() int {
+// storesAtOnce returns how many stores of a host fit into its threads and its memory, for a long
+// step.
+func (d *driver) storesAtOnce() int {
 	n := d.o.Threads
 	if d.o.Memory > 0 {
 		n = min(n, int(d.o.Memory/memoryPerStore))

@@ -9,9 +9,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// unfinished returns the plan that is given, or that of an interrupted run in the backups of fenced
-// stores; nil if there is none.
-func (d *driver) unfinished(ctx context.Context) (p *plan.Plan, err error) {
+// An operator may run the same command twice. The driver then continues the earlier repair if it
+// was interrupted, and changes nothing if it is finished.
+
+// findPlanToContinue returns the plan that is given, or that of an interrupted run in the backups
+// of fenced stores; nil if there is none.
+func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err error) {
 	if p := d.o.Given; p != nil {
 		d.o.Plan.ToTS = p.ToTS
 		return p, nil
@@ -44,10 +47,10 @@ func (d *driver) unfinished(ctx context.Context) (p *plan.Plan, err error) {
 	return nil, nil
 }
 
-// doneBefore looks for a plan with the same arguments that is done and released on every store, and
-// puts it into the result. It does not count if a store has changed since, or if this run has found
-// a fault: the earlier one may have been quick.
-func (d *driver) doneBefore(ctx context.Context) error {
+// detectFinishedRepair looks for a plan with the same arguments that is done and released on every
+// store, and puts it into the result. It does not count if a store has changed since, or if this
+// run has found a fault: the earlier one may have been quick.
+func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	i := slices.IndexFunc(d.stores, func(s *clusterStore) bool { return s.earlier.PlanID != "" })
 	if i < 0 || d.o.Plan.Examination.HasFindings() ||
 		slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Damaged }) {

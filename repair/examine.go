@@ -18,11 +18,16 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/verify"
 )
 
+// The driver examines the stores at up to four points. examineFirst runs before the plan.
+// examineAtT and examineSurvivors compare replicas that the plan depends on, and plan again if
+// these differ. examineResult runs after the repair, while the stores are still fenced.
+
 // rowsShown is how many rows a problem lists of a region whose replicas differ.
 const rowsShown = 3
 
-// comparing returns how the replicas are compared at a time; 0: as they are.
-func (d *driver) comparing(at mvcc.TS) compare.Options {
+// compareOptions returns the options for a comparison of the rows at a time. If at is 0, all
+// versions count.
+func (d *driver) compareOptions(at mvcc.TS) compare.Options {
 	o := compare.Options{SafePoint: mvcc.MaxTS, At: at, Now: d.o.Now, Threads: d.o.Threads,
 		Rows: rowsShown,
 		// A PD that has lost its majority may not know the last safe point.
@@ -71,12 +76,13 @@ func (d *driver) canExamine() bool {
 		})
 }
 
-// examineFirst gives the planner the result of the examination.
+// examineFirst compares the stores before the plan is made. Without mode.compares, it compares only
+// their region records.
 func (d *driver) examineFirst(ctx context.Context) error {
 	if !d.canExamine() {
 		return nil
 	}
-	o := d.comparing(d.o.Plan.ToTS)
+	o := d.compareOptions(d.o.Plan.ToTS)
 	if !d.mode.compares {
 		o.At, o.Unread = 0, func(uint64) bool { return true }
 	}
@@ -87,6 +93,7 @@ func (d *driver) examineFirst(ctx context.Context) error {
 	return err
 }
 
+// examineForPlan examines the stores, and puts the result into the options of the planner.
 func (d *driver) examineForPlan(ctx context.Context, o compare.Options) error {
 	o.SkipDamaged = true
 	r, err := d.examine(ctx, o)
@@ -111,7 +118,7 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	if d.o.Rehearsal != nil { // check has compared these rows as they are now, or is quick
 		return nil
 	}
-	o := d.comparing(p.ToTS)
+	o := d.compareOptions(p.ToTS)
 	if kept := verify.Kept(p); !p.MayBeCollected() {
 		if len(kept) == 0 {
 			return nil
@@ -137,7 +144,7 @@ func (d *driver) examineSurvivors(ctx context.Context) error {
 	if !d.canExamine() || !d.mode.compares {
 		return nil
 	}
-	o := d.comparing(d.o.Plan.ToTS)
+	o := d.compareOptions(d.o.Plan.ToTS)
 	o.SkipDamaged, o.Deleted = true, map[plan.RegionStore]bool{}
 	for {
 		if o.Regions = d.findUncompared(o.Deleted); o.Regions == nil {
@@ -211,14 +218,14 @@ func (d *driver) examineResult(ctx context.Context) error {
 	if failure == "" {
 		return err
 	}
-	return &base.Error{Class: base.ErrPartial, Op: "verify", Advice: d.undoAll(), Err: err,
+	return &base.Error{Class: base.ErrPartial, Op: "verify", Advice: d.undoCommand(), Err: err,
 		Reason: failure + "; the stores are still fenced"}
 }
 
 // findContradictions examines the repaired stores. A command that does not read all rows compares
 // those of the regions that its rewind keeps on several stores.
 func (d *driver) findContradictions(ctx context.Context) (found []string, _ error) {
-	o := d.comparing(0)
+	o := d.compareOptions(0)
 	o.SchemaBefore = d.schema
 	if !d.mode.compares {
 		kept := verify.Kept(d.plan)

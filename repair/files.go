@@ -15,9 +15,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// PlanReports is the driver, up to the preview, over stores of which only reports and answers are
-// here. The plan has the questions that they have yet to answer. The summary has the loss of a
-// rewind when all stores have answered.
+// PlanReports makes a plan from reports and answers, without access to the stores. The plan has the
+// questions that the stores have yet to answer. The summary has the loss of a rewind when all
+// stores have answered.
 func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary, error) {
 	f := newFiles(in)
 	sum, err := f.plan(ctx, o)
@@ -30,17 +30,18 @@ func PlanReports(ctx context.Context, in *plan.Input, o plan.Options) (*Summary,
 	without.noRecalls = true
 	sum, err = without.plan(ask.WithSay(ctx, nil), o)
 	if err != nil || !sum.Plan.Final || len(sum.Plan.Blocking()) > 0 {
-		return &Summary{Reports: in, Plan: f.reportAgain(o)}, nil
+		return &Summary{Reports: in, Plan: f.planForNewReports(o)}, nil
 	}
 	sum.Plan.Optional = nil
-	for _, r := range f.outdated() {
-		sum.Plan.Optional = append(sum.Plan.Optional, r.askAgain(r.newRecall()))
+	for _, r := range f.outdatedStores() {
+		sum.Plan.Optional = append(sum.Plan.Optional, r.newReportQuestion(r.newRecall()))
 	}
 	sum.Plan.Seal()
 	return sum, nil
 }
 
-// plan returns ask.ErrUnanswered if a store has to make its report again.
+// plan runs the driver as a dry run, and adds the open questions and the problems of the stores to
+// its plan. It returns ask.ErrUnanswered if a store has to make its report again.
 func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	in := f.in
 	o.Unexamined = true
@@ -53,7 +54,7 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	p := d.plan
 	sum := &Summary{Plan: p, Reports: in, Loss: d.res.Loss}
 	p.Recalls = f.recalls()
-	f.askNext(p)
+	f.addOpenQuestions(p)
 	for _, m := range d.members {
 		addProblems(p, m.Result.Problems)
 		if sum.Loss != nil && m.Preview != nil {
@@ -61,7 +62,7 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 			sum.Takes = max(sum.Takes, m.Preview.Takes()) // each store has a machine of its own
 		}
 	}
-	if d.guarded { // apply need not look at the rows again
+	if d.rowsCompared { // apply need not look at the rows again
 		p.RowsCompared = true
 	}
 	if p.Previewed = sum.Loss != nil; p.Previewed {
@@ -72,18 +73,26 @@ func (f *files) plan(ctx context.Context, o plan.Options) (*Summary, error) {
 	return sum, nil
 }
 
-// files has the reports and answers of all stores, and the questions of the next round.
+// files stands in for the stores during the command plan. The operator carries questions to the
+// stores, and answers back, as files; one such trip is a round. files answers the driver from the
+// reports and answers so far. It collects the other questions for the next round.
 type files struct {
+	// in has the reports and answers, and all has one element for each store in them.
 	in  *plan.Input
-	all []*reported
-	// noRecalls: the stores do not take the region records that they have lost.
+	all []*reportedStore
+	// noRecalls makes the stores ignore the offer of region records that they have lost.
+	// PlanReports sets it to look for a plan that needs no new reports.
 	noRecalls bool
 
-	mu      sync.Mutex
+	mu sync.Mutex
+	// answers is an index of in.Answers. newFiles builds it.
 	answers map[answerID]*plan.Answer
-	poser   agent.Poser // has the plan that the stores were given
-	open    map[string]*plan.Question
-	// described is the last result of affected, for these keys.
+	// poser has the plan that the driver has sent last, and turns the driver's calls into questions
+	// for a plan file. setPlan sets it.
+	poser agent.Poser
+	// unanswered are the questions about that plan for which findAnswer had no answer, by id.
+	unanswered map[string]*plan.Question
+	// described is the last result of affectedPeers, and keys was its argument.
 	described livePeers
 	keys      []raftstate.Key
 }
@@ -105,21 +114,22 @@ func (f *files) stores() (out []ask.Store) {
 	for _, r := range f.all {
 		out = append(out, &ask.Recorded{Name: r.dir, Implied: r.replies(f),
 			Find: func(name string, arg any) (json.RawMessage, error) {
-				return f.find(r.state.StoreID, name, arg)
+				return f.findAnswer(r.state.StoreID, name, arg)
 			}})
 	}
 	return out
 }
 
-// take forgets the questions about an earlier plan.
-func (f *files) take(p *plan.Plan) {
+// setPlan makes p the plan that later questions are about. If p is a new one, it forgets the
+// questions so far.
+func (f *files) setPlan(p *plan.Plan) {
 	if f.poser.Plan != p {
-		f.poser, f.open, f.described = agent.Poser{Plan: p}, map[string]*plan.Question{}, nil
+		f.poser, f.unanswered, f.described = agent.Poser{Plan: p}, map[string]*plan.Question{}, nil
 	}
 }
 
-// affected returns the peers for guard.Describe. All stores are asked with the same keys.
-func (f *files) affected(keys []raftstate.Key) livePeers {
+// affectedPeers returns the peers for guard.Describe. All stores are asked with the same keys.
+func (f *files) affectedPeers(keys []raftstate.Key) livePeers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.described == nil || !slices.EqualFunc(keys, f.keys, slices.Equal) {
@@ -128,8 +138,9 @@ func (f *files) affected(keys []raftstate.Key) livePeers {
 	return f.described
 }
 
-// find implements ask.Recorded.Find.
-func (f *files) find(store uint64, name string, arg any) (json.RawMessage, error) {
+// findAnswer returns a store's answer from the files. If there is none, it notes the question for
+// the next round, and returns ask.ErrUnanswered. It implements ask.Recorded.Find.
+func (f *files) findAnswer(store uint64, name string, arg any) (json.RawMessage, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.poser.Plan == nil {
@@ -142,21 +153,21 @@ func (f *files) find(store uint64, name string, arg any) (json.RawMessage, error
 	if a := f.answers[answerID{store, q.ID}]; a != nil {
 		return agent.ValueOf(q, a), nil
 	}
-	if f.open[q.ID] == nil {
-		f.open[q.ID] = &q
+	if f.unanswered[q.ID] == nil {
+		f.unanswered[q.ID] = &q
 	}
-	f.open[q.ID].Stores = append(f.open[q.ID].Stores, store)
+	f.unanswered[q.ID].Stores = append(f.unanswered[q.ID].Stores, store)
 	return nil, ask.ErrUnanswered
 }
 
-// askNext adds the open questions to a plan.
-func (f *files) askNext(p *plan.Plan) {
+// addOpenQuestions adds the open questions to a plan.
+func (f *files) addOpenQuestions(p *plan.Plan) {
 	if f.poser.Plan != p {
 		return
 	}
 	solves := len(p.Blocking()) > 0 && guard.Decides(p) // the guard's answers can solve them
-	for _, id := range slices.Sorted(maps.Keys(f.open)) {
-		q := *f.open[id]
+	for _, id := range slices.Sorted(maps.Keys(f.unanswered)) {
+		q := *f.unanswered[id]
 		slices.Sort(q.Stores)
 		if solves && q.OfGuard() {
 			p.Questions, p.Final = append(p.Questions, q), false

@@ -23,14 +23,14 @@ func TestQuestionsDoNotGrowWithStoresTimesRegions(t *testing.T) {
 		p.Stores = append(p.Stores, plan.StorePlan{StoreID: id, Actions: []plan.Action{create}})
 	}
 	f, r := newFiles(in), guard.Repair{Plan: p}
-	f.take(p)
+	f.setPlan(p)
 	for i, s := range f.stores() {
 		r.Stores = append(r.Stores, guard.Member{Store: s, Actions: p.Stores[i].Actions})
 	}
 	if _, err := guard.Check(t.Context(), r); !errors.Is(err, ask.ErrUnanswered) {
 		t.Fatal(err)
 	}
-	f.askNext(p)
+	f.addOpenQuestions(p)
 	var first struct{ Query plan.RowQuery }
 	err := json.Unmarshal(p.Optional[0].Argument, &first)
 	if len(p.Optional) != 1 || len(p.Optional[0].Stores) != n || len(first.Query.Ranges) != n {

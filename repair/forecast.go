@@ -19,8 +19,9 @@ const (
 	diskRate   = 500 << 20 // each store has a disk of its own
 )
 
-// foresee hands the forecast to the caller, if this attempt is the first that reads all data.
-func (d *driver) foresee() {
+// reportForecast hands the forecast to the caller, if this attempt is the first that reads all
+// data.
+func (d *driver) reportForecast() {
 	if d.o.Foresee == nil || d.o.Quick || d.mode.reading != agent.ReadAll {
 		return
 	}
@@ -32,7 +33,8 @@ func (d *driver) foresee() {
 	d.o.Foresee = nil
 }
 
-// ForecastOf takes the stores by their host. Hosts read side by side.
+// ForecastOf estimates the reading of some stores, which are grouped by host. Hosts read in
+// parallel.
 func ForecastOf(hosts map[string][]agent.Load) (f Forecast) {
 	for _, stores := range hosts {
 		for _, l := range stores {

@@ -13,10 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// guard judges the change of a cluster. An interrupted repair has passed the guard before, and its
-// stores may be half changed.
-func (d *driver) guard(ctx context.Context, o *Options) error {
-	if d.begun() || d.plan.RowsCompared {
+// runGuard looks for rows that the plan deletes, and that no remaining replica has. It adds them to
+// the members as problems. It skips an interrupted repair: that has passed the guard before, and
+// its stores may be half changed.
+func (d *driver) runGuard(ctx context.Context, o *Options) error {
+	if d.hasBegun() || d.plan.RowsCompared {
 		return nil
 	}
 	var stores []guard.Member
@@ -31,14 +32,15 @@ func (d *driver) guard(ctx context.Context, o *Options) error {
 			stores = append(stores, guard.Member{Store: s})
 		}
 	}
-	r := guard.Repair{Plan: d.plan, Stores: stores, SafePoint: guardsFrom(d.plan, d.o.Plan, d.o.PD)}
+	r := guard.Repair{Plan: d.plan, Stores: stores,
+		SafePoint: guardSafePoint(d.plan, d.o.Plan, d.o.PD)}
 	found, err := guardRows(ctx, r, d.members)
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	d.guarded = !r.Idle()
+	d.rowsCompared = !r.Idle()
 	if !d.mode.continues && (guard.Settle(d.plan, found) || len(d.plan.Deleted) > 0) {
 		d.plan.KeepGuarded() // a run that continues the plan must tell the same losses
 		d.plan.Seal()
@@ -73,8 +75,8 @@ func guardRows(ctx context.Context, r guard.Repair,
 	}
 	found, err := guard.Check(ctx, r)
 	for _, m := range members {
-		m.guarded = problem.Describe(found[m.Result.StoreID])
-		m.addGuarded()
+		m.guardProblems = problem.Describe(found[m.Result.StoreID])
+		m.addGuardProblems()
 		for _, p := range found[m.Result.StoreID] {
 			if deleted, ok := p.(*problem.RowsDeleted); ok && r.Plan != nil {
 				loss.AddDeleted(r.Plan, deleted)
@@ -84,8 +86,9 @@ func guardRows(ctx context.Context, r guard.Repair,
 	return found, err
 }
 
-// guardsFrom returns the time up to which GC may have deleted versions; mvcc.MaxTS if nobody knows.
-func guardsFrom(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
+// guardSafePoint returns the time up to which GC may have deleted versions; mvcc.MaxTS if nobody
+// knows.
+func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*plan.PDReport) mvcc.TS {
 	if p.HasOldPD() && !statesSafePoint(stated) {
 		return mvcc.MaxTS
 	}

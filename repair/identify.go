@@ -13,11 +13,12 @@ import (
 )
 
 // identify gives damaged stores the records back that PD and the other stores know: the identity,
-// and the records of regions. A descriptor of another store counts only if sums confirm it.
+// and the records of regions. The descriptor of another store counts only if checksums of the
+// replicas confirm it later.
 func (d *driver) identify(ctx context.Context) error {
-	stores := d.present()
+	stores := d.openedStores()
 	if d.mode.continues { // the interrupted repair may have changed the other stores
-		d.borrowed = slices.Clone(d.plan.Recalls)
+		d.recalls = slices.Clone(d.plan.Recalls)
 	}
 	if !slices.ContainsFunc(stores, func(s *clusterStore) bool {
 		return s.StoreID == 0 || s.RegionsLost
@@ -32,14 +33,14 @@ func (d *driver) identify(ctx context.Context) error {
 		}); err != nil {
 		return err
 	}
-	if err := d.findIDs(ctx, byID(live...)); err != nil {
+	if err := d.findIDs(ctx, newestByID(live...)); err != nil {
 		return err
 	}
 	for i, s := range stores {
 		if !s.RegionsLost {
 			continue
 		}
-		others := byID(slices.Concat(live[:i], live[i+1:])...)
+		others := newestByID(slices.Concat(live[:i], live[i+1:])...)
 		known := slices.DeleteFunc(d.regionsOfPD(),
 			func(r raftstate.Region) bool { return others[r.ID].ID != 0 })
 		for _, id := range s.Unrecorded {
@@ -47,11 +48,11 @@ func (d *driver) identify(ctx context.Context) error {
 				known = append(known, r)
 			}
 		}
-		if at := slices.IndexFunc(d.borrowed,
+		if at := slices.IndexFunc(d.recalls,
 			func(r plan.Recall) bool { return r.StoreID == s.StoreID }); at >= 0 {
-			known = d.borrowed[at].Regions
+			known = d.recalls[at].Regions
 		} else if len(s.Unrecorded) > 0 {
-			d.borrowed = append(d.borrowed, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
+			d.recalls = append(d.recalls, plan.Recall{ClusterID: s.ClusterID, StoreID: s.StoreID,
 				APIVersion: s.APIVersion, Regions: known})
 		}
 		err := agent.RestoreRegions.Do(ctx, s, known)
@@ -65,7 +66,8 @@ func (d *driver) identify(ctx context.Context) error {
 	return nil
 }
 
-// findIDs identifies the stores without an id. live are the regions of all stores.
+// findIDs finds the ids of stores that have lost their identity, by elimination. It fails if a
+// store is left without an id. live are the regions of all stores.
 func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) error {
 	identify := func(s *clusterStore, r agent.Identity) error {
 		o, err := agent.Identify.Of(ctx, s, r)
@@ -75,9 +77,9 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 		return base.InStore(s.Dir(), err)
 	}
 	known := append(slices.Collect(maps.Values(live)), d.regionsOfPD()...)
-	for again := true; again; { // one id less for the others
+	for again := true; again; { // each id that is found leaves fewer for the other stores
 		again = false
-		for _, s := range d.present() {
+		for _, s := range d.openedStores() {
 			cluster, api := d.clusterOf(s)
 			if s.StoreID != 0 || cluster == 0 {
 				continue
@@ -93,10 +95,11 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 		}
 	}
 	if d.mode.mends && d.stores[0].StoreID == 0 {
-		return d.unidentified()
+		return d.lostIdentityRefusal()
 	}
-	for _, s := range d.present() {
+	for _, s := range d.openedStores() {
 		if s.StoreID == 0 {
+			// Without a cluster id, the store must tell its id from its own regions, or fail.
 			if err := identify(s, agent.Identity{}); err != nil {
 				return err
 			}
@@ -105,8 +108,8 @@ func (d *driver) findIDs(ctx context.Context, live map[uint64]raftstate.Region) 
 	return nil
 }
 
-// byID returns the descriptor with the highest epoch of each region.
-func byID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
+// newestByID returns the descriptor with the highest epoch of each region.
+func newestByID(lists ...[]raftstate.Region) map[uint64]raftstate.Region {
 	out := map[uint64]raftstate.Region{}
 	for _, list := range lists {
 		for _, r := range list {
@@ -138,7 +141,7 @@ func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 	if len(free) == 0 {
 		return nil
 	}
-	for _, s := range d.present() {
+	for _, s := range d.openedStores() {
 		delete(free, s.StoreID)
 	}
 	for _, id := range slices.Concat(d.o.Plan.FailedStores, d.o.Plan.TiFlashStores) {
@@ -149,7 +152,7 @@ func (d *driver) freeIDs(live map[uint64]raftstate.Region) []uint64 {
 
 // clusterOf returns the cluster of a store without identity, and the form of its keys.
 func (d *driver) clusterOf(s *clusterStore) (cluster uint64, api int32) {
-	for _, other := range d.present() {
+	for _, other := range d.openedStores() {
 		if other.StoreID != 0 {
 			return other.ClusterID, other.APIVersion
 		}
@@ -160,8 +163,8 @@ func (d *driver) clusterOf(s *clusterStore) (cluster uint64, api int32) {
 	return 0, 0
 }
 
-// present returns the directories that are stores.
-func (d *driver) present() []*clusterStore {
+// openedStores returns the directories that are stores.
+func (d *driver) openedStores() []*clusterStore {
 	return slices.DeleteFunc(slices.Clone(d.stores),
-		func(s *clusterStore) bool { return s.gone != nil })
+		func(s *clusterStore) bool { return s.notStore != nil })
 }

@@ -17,19 +17,20 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Mend is Cluster with one store that it may write. The others only answer, and may be files with
-// reports. The result is nil after an error that is no refusal.
+// Mend repairs one store, as Cluster does. It reads the other stores, and does not change them;
+// they may also be report files. The result is nil after an error that is no refusal.
 func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	o ClusterOptions) (*agent.Result, error) {
 	m.Alone = len(others) == 0
-	o.Command, o.Plan.Mend, o.filed = agent.CommandMend, &m, &plan.Input{}
+	o.Command, o.Plan.Mend, o.reportFiles = agent.CommandMend, &m, &plan.Input{}
 	for _, p := range o.PD {
 		o.ClusterID = cmp.Or(p.ClusterID, o.ClusterID)
 	}
 	m.ClusterID = o.ClusterID
 	stores := []ask.Store{store}
 	for _, s := range others {
-		file, err := agent.ReportFile.To(ctx, s, ask.None{}, &plan.LineWriter{Add: o.filed.Add})
+		file, err := agent.ReportFile.To(ctx, s, ask.None{},
+			&plan.LineWriter{Add: o.reportFiles.Add})
 		if err != nil {
 			return nil, err
 		} else if !file {
@@ -46,7 +47,8 @@ func Mend(ctx context.Context, store ask.Store, others []ask.Store, m plan.Mend,
 	return onlyResult(all, err)
 }
 
-// endOfMend ends a mend before it has a plan.
+// endOfMend is an error that carries a result from the driver to Mend, if there will be no plan.
+// Either an interrupted mend has just been finished, or the store has no identity.
 type endOfMend struct {
 	result *agent.Result
 	err    error // nil if the mend is done
@@ -54,8 +56,8 @@ type endOfMend struct {
 
 func (*endOfMend) Error() string { return "mend needs no plan" }
 
-// unidentified refuses the store of a mend if nothing has told its identity.
-func (d *driver) unidentified() error {
+// lostIdentityRefusal returns the error that ends a mend whose store id cannot be found.
+func (d *driver) lostIdentityRefusal() error {
 	s := d.stores[0]
 	p := []problem.Problem{
 		&problem.LostIdentity{Dir: s.Dir(), Candidates: s.Possible, Cluster: d.o.ClusterID}}
@@ -64,13 +66,13 @@ func (d *driver) unidentified() error {
 			State: commit.StateRefused, Lines: []agent.Line{}, Problems: problem.Describe(p)}}
 }
 
-// onlyAnswers tells whether a store is one of the others of a mend.
+// onlyAnswers tells whether the command is mend, and s is a store that it must not write.
 func (d *driver) onlyAnswers(s ask.Store) bool {
 	return d.o.Plan.Mend != nil && s != ask.Store(d.stores[0])
 }
 
-// nameMended tells the planner which store it may write. All reports must be of its cluster.
-func (d *driver) nameMended(in *plan.Input) error {
+// setMendedStore tells the planner which store it may write. All reports must be of its cluster.
+func (d *driver) setMendedStore(in *plan.Input) error {
 	m, own := d.o.Plan.Mend, d.stores[0]
 	m.Store, m.Stopped = own.StoreID, nil
 	for _, s := range d.stores[1:] {

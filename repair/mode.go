@@ -5,30 +5,36 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// mode is all in which the commands differ. It does not change during an attempt.
+// mode has the differences between the commands that share the driver: recover, reset, apply, mend
+// and plan. modeOf sets all fields at the start of an attempt, which is one pass from opening the
+// stores to the preview. They do not change during the attempt.
 type mode struct {
+	// reading says whether the stores look for damage in all files (ReadAll), only if opening shows
+	// some (ReadQuick), or fail when they meet any (ReadStrict).
 	reading agent.Reading
-	// continues: the plan is given, or is that of an interrupted run.
+	// continues means that the driver makes no plan. The plan is given, as for apply, or is that of
+	// an interrupted run.
 	continues bool
-	// compares: the examination compares all rows. Otherwise it compares the region records, and
-	// afterwards the rows that a rewind keeps on several stores.
+	// compares means that the examination compares all rows. It is false for reset, apply and
+	// --quick. These compare the region records, and at most the rows that a rewind depends on.
 	compares bool
-	// readsAgain: if the attempt meets damage, the next one reads all files.
+	// readsAgain means that the attempt does not search all files for damage, and that meeting some
+	// starts a second attempt which does.
 	readsAgain bool
-	// onlyRewinds: the command is reset, which heals nothing that a rewind meets.
+	// onlyRewinds is set for reset. If its rewind meets damage, it refuses instead of healing.
 	onlyRewinds bool
-	// fromFiles: each question costs the operator a round. So there is no examination, and the
-	// reports are not made again for a consistent T.
+	// fromFiles is set for plan. The operator must carry each question to the stores as a file. So
+	// there is no examination, and the reports are not made again for a consistent T.
 	fromFiles bool
-	// onePart: the plan has more stores than the one that is here. Only the plan can give that
-	// store its lost records back.
+	// onePart is set for apply of one store. The other stores of the plan cannot be asked, so only
+	// the plan can give this store its lost records back.
 	onePart bool
-	// mends: the command may write only the first store, whose result is all that it shows. The
-	// others may still be damaged afterwards, so it does not compare them again.
+	// mends is set for mend, which writes only the first store, and shows only its result. The
+	// other stores may still be damaged afterwards, so there is no examination after the repair.
 	mends bool
 }
 
-// healsIfMet tells whether a sign of damage is worth a second attempt.
+// healsIfMet tells whether a sign of damage should start a second attempt that heals it.
 func (m mode) healsIfMet() bool { return m.readsAgain && !m.onlyRewinds }
 
 // modeOf returns the mode of a command. continued is the plan that it continues; nil: it makes one.

@@ -45,7 +45,7 @@ func One(ctx context.Context, store ask.Store, o Options, preview func(*agent.Re
 		if err != nil {
 			return nil, err
 		}
-		m.Prepared, o.Force = *prepared, accepted(prepared.Accepted, nil)
+		m.Prepared, o.Force = *prepared, acceptedProblems(prepared.Accepted, nil)
 		if !m.Begun {
 			_, err = guardRows(ctx, guard.Repair{SafePoint: mvcc.MaxTS,
 				Stores: []guard.Member{{Store: store, Actions: actions}}}, []*Member{m})

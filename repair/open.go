@@ -14,7 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/agent"
 )
 
-// job returns the command with the store's share of its host.
+// job describes the command for one store, with that store's share of the threads and the memory of
+// its host.
 func (d *driver) job(s ask.Store) agent.Job {
 	sharing := 0
 	for _, other := range d.stores {
@@ -22,7 +23,7 @@ func (d *driver) job(s ask.Store) agent.Job {
 	}
 	o := &d.o
 	j := agent.Job{Command: o.Command, Version: o.Version, DryRun: o.DryRun, Now: o.Now,
-		AtOnce: min(d.atOnce(), sharing), Memory: o.Memory / int64(sharing),
+		AtOnce: min(d.storesAtOnce(), sharing), Memory: o.Memory / int64(sharing),
 		Alone: len(d.stores) == 1 && !d.mode.onePart, Reading: d.mode.reading, Quick: o.Quick,
 		Rewinds: o.Plan.ToTS != 0 || o.Plan.Consistent, RaftLost: o.RaftLost,
 		StoreID: o.StoreID, ClusterID: o.ClusterID, Failed: o.Plan.FailedStores, Typed: o.Typed}
@@ -33,28 +34,29 @@ func (d *driver) job(s ask.Store) agent.Job {
 		j.Threads = o.Threads
 	}
 	if len(d.stores) > 1 && d.mode.compares {
-		j.Sums = new(d.comparing(o.Plan.ToTS).Rule())
+		j.Sums = new(d.compareOptions(o.Plan.ToTS).Rule())
 	}
 	return j
 }
 
-// open opens all stores, and takes their damage out of their view. They stay open until the end:
-// each is read once, and no server can start on it meanwhile.
+// open opens all stores. As far as the mode allows, it gives them lost records back, and plans the
+// healing of damaged files. The stores stay open until the end: each is read once, and no server
+// can start on it meanwhile.
 func (d *driver) open(ctx context.Context) error {
-	gone, err := d.openAll(ctx)
-	if err != nil || gone != nil && !d.mode.continues || d.mode.onePart {
-		return cmp.Or(err, gone)
+	notStore, err := d.openAll(ctx)
+	if err != nil || notStore != nil && !d.mode.continues || d.mode.onePart {
+		return cmp.Or(err, notStore)
 	}
 	if err := d.identify(ctx); err != nil {
 		return err
 	}
 	if d.mode.continues { // each store heals itself as the plan says
-		return cmp.Or(d.allGiven(gone), gone)
+		return cmp.Or(d.checkAllStoresGiven(notStore), notStore)
 	}
 	if d.mode.reading == agent.ReadStrict {
 		return nil
 	}
-	err = ask.Each(ctx, d.stores, d.atOnce(),
+	err = ask.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			o, err := agent.Salvage.Of(ctx, s, ask.None{})
 			if err == nil {
@@ -67,14 +69,15 @@ func (d *driver) open(ctx context.Context) error {
 	return err
 }
 
-// openAll opens the stores side by side. gone is the error of the first directory that is no store.
-func (d *driver) openAll(ctx context.Context) (gone, err error) {
+// openAll opens the stores in parallel, and prints their warnings. notStore is the error of the
+// first directory that holds no store.
+func (d *driver) openAll(ctx context.Context) (notStore, err error) {
 	err = ask.Each(ctx, d.stores, d.o.Threads,
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			o, err := agent.Open.Of(ctx, s, d.job(s))
 			switch {
 			case errors.Is(err, base.ErrNotStore):
-				s.gone = base.InStore(s.Dir(), err)
+				s.notStore = base.InStore(s.Dir(), err)
 				return nil
 			case err != nil:
 				return err
@@ -94,10 +97,11 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
 		return nil, err
 	}
-	d.foresee()
+	d.reportForecast()
 	told := map[string]bool{}
 	for _, s := range d.stores {
-		gone, d.dropped = cmp.Or(gone, s.gone), append(d.dropped, s.DroppedTails...)
+		notStore, d.droppedTails = cmp.Or(notStore, s.notStore),
+			append(d.droppedTails, s.DroppedTails...)
 		for _, warning := range s.Warnings {
 			if !told[warning] {
 				d.o.Say("%s", warning)
@@ -108,15 +112,16 @@ func (d *driver) openAll(ctx context.Context) (gone, err error) {
 			d.o.Step("%s", note)
 		}
 	}
-	return gone, nil
+	return notStore, nil
 }
 
-// refusesDamage tells whether this attempt only previews a rewind that refuses its stores.
+// refusesDamage tells whether reset has met damage in an earlier attempt. It then shows the preview
+// of its rewind, and refuses.
 func (d *driver) refusesDamage() bool {
 	return d.mode.onlyRewinds && d.o.damage != nil && d.o.Plan.ToTS != 0
 }
 
-// damageRefusal returns why such a rewind does not change the stores.
+// damageRefusal returns the error with which reset refuses a damaged store.
 func (d *driver) damageRefusal() error {
 	s := d.stores[max(0, slices.IndexFunc(d.stores, func(s *clusterStore) bool {
 		return s.Dir() == base.StoreOf(d.o.damage)
@@ -127,13 +132,13 @@ func (d *driver) damageRefusal() error {
 		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.o.damage)}
 }
 
-// allGiven refuses to continue a plan without one of its stores.
-func (d *driver) allGiven(gone error) error {
+// checkAllStoresGiven refuses to continue a plan without one of its stores.
+func (d *driver) checkAllStoresGiven(notStore error) error {
 	for _, p := range d.plan.Stores {
 		if d.store(p.StoreID) == nil {
 			return &base.Error{Class: base.ErrPlanMismatch, Op: d.o.Command,
 				Reason: fmt.Sprintf("plan %s has a part for store %d, whose directory was "+
-					"not given", d.plan.PlanID, p.StoreID), Err: gone,
+					"not given", d.plan.PlanID, p.StoreID), Err: notStore,
 				Advice: advice.Say("give the directories of all stores in one command; or " +
 					"undo the plan on each fenced store: `undo DIR`")}
 		}
@@ -141,7 +146,8 @@ func (d *driver) allGiven(gone error) error {
 	return nil
 }
 
-// close has no error to report: a far end that loses its link closes the store itself.
+// close closes all stores, and forgets their answers. It ignores errors: a host that loses its
+// connection closes the store itself.
 func (d *driver) close() {
 	for _, s := range d.stores {
 		_ = agent.Close.Do(context.Background(), s, ask.None{})

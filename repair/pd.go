@@ -25,14 +25,16 @@ func (d *driver) findMetas(ctx context.Context) (dirs []string, err error) {
 		})
 	for i, p := range d.o.PDDirs {
 		if has[i] {
-			d.metas, dirs = append(d.metas, p), append(dirs, p.Dir())
+			d.pdsWithMeta, dirs = append(d.pdsWithMeta, p), append(dirs, p.Dir())
 		}
 	}
 	return dirs, err
 }
 
+// setMetaAside moves region-meta away in each directory that findMetas has found. A failure is only
+// a warning, unless the run is interrupted or the host is unreachable.
 func (d *driver) setMetaAside(ctx context.Context) error {
-	for _, p := range d.metas {
+	for _, p := range d.pdsWithMeta {
 		d.o.Say("setting region-meta of PD aside: %s", p.Dir())
 		err := agent.SetMetaAside.Do(ctx, p,
 			agent.Stamp{PlanID: d.plan.PlanID, Version: d.o.Version, Now: d.o.Now})

@@ -32,7 +32,7 @@ func (d *driver) makePlan(ctx context.Context) error {
 		}
 		d.o.Plan = d.o.Plan.At(d.plan.Consistency)
 		if modeOf(&d.o, nil) != d.mode {
-			return errAgain // a rewind reads strictly
+			return errAgain // with a T, the stores must be opened in another mode
 		}
 		if d.o.Plan.ToTS != 0 && d.mode.compares {
 			if err := d.examineFirst(ctx); err != nil {
@@ -54,17 +54,17 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	d.reports = nil
 	in := d.o.reports
 	if in == nil {
-		in = cmp.Or(d.o.filed, &plan.Input{})
+		in = cmp.Or(d.o.reportFiles, &plan.Input{})
 		in.PD = slices.Clone(d.o.PD)
 	}
 	if err := d.collect(ctx, in, report.Options{}); err != nil {
 		return err
 	}
-	if err := cmp.Or(d.noDamageMet(ctx, in), d.oneCluster(in)); err != nil {
+	if err := cmp.Or(d.checkNoDamageMet(ctx, in), d.checkOneCluster(in)); err != nil {
 		return err
 	}
 	if d.mode.mends {
-		if err := d.nameMended(in); err != nil {
+		if err := d.setMendedStore(in); err != nil {
 			return err
 		}
 	}
@@ -80,15 +80,16 @@ func (d *driver) decide(ctx context.Context, o plan.Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if p.Recalls = d.borrowed; len(p.Recalls) > 0 {
+	if p.Recalls = d.recalls; len(p.Recalls) > 0 {
 		p.Seal()
 	}
 	d.plan, d.reports = p, in
 	return nil
 }
 
-// noDamageMet returns agent.ErrDamageMet if the reports have met damage that nobody had looked for.
-func (d *driver) noDamageMet(ctx context.Context, in *plan.Input) error {
+// checkNoDamageMet returns agent.ErrDamageMet if the reports have met damage that nobody had looked
+// for.
+func (d *driver) checkNoDamageMet(ctx context.Context, in *plan.Input) error {
 	if !d.mode.readsAgain {
 		return nil
 	}
@@ -96,7 +97,7 @@ func (d *driver) noDamageMet(ctx context.Context, in *plan.Input) error {
 	for _, p := range in.Peers {
 		stops[p.StoreID] = stops[p.StoreID] || p.Stops() != ""
 	}
-	return ask.Each(ctx, d.stores, d.atOnce(),
+	return ask.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			unread := s.Unread || d.mode.reading == agent.ReadStrict
 			met, err := agent.MetDamage.Of(ctx, s,
@@ -108,9 +109,9 @@ func (d *driver) noDamageMet(ctx context.Context, in *plan.Input) error {
 		})
 }
 
-// oneCluster makes the PD of another cluster a usage error of reset. To the planner, it is a
+// checkOneCluster makes the PD of another cluster a usage error of reset. To the planner, it is a
 // problem.
-func (d *driver) oneCluster(in *plan.Input) error {
+func (d *driver) checkOneCluster(in *plan.Input) error {
 	for _, p := range d.o.PD {
 		if d.mode.onlyRewinds && len(in.Stores) > 0 && p.ClusterID != in.Stores[0].ClusterID {
 			return &base.Error{Class: base.ErrUsage, Op: d.o.Command, Path: d.stores[0].Dir(),
@@ -188,6 +189,7 @@ func (d *driver) collect(ctx context.Context, in *plan.Input, o report.Options) 
 	return in.Close()
 }
 
+// reportBlock is the block size of the compressed reports in driver.collect.
 const reportBlock = 64 << 10
 
 // Reports writes the result of report.Collect for some stores, one after the other. The stores must

@@ -19,20 +19,26 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/guard"
 )
 
-// prepare lets all stores plan their changes, and judges them. Each store is read once: it keeps
-// its part of the rewind until it is written. prepare makes no members for a plan that is refused.
+// prepare lets all stores plan their changes, runs the guard, and sums up the loss of a rewind. It
+// notes problems and a refusal in o. Each store is read once: it keeps its part of the rewind until
+// it is written. prepare makes no members for a plan that is refused.
 func (d *driver) prepare(ctx context.Context, o *Options) error {
-	if d.mode.fromFiles && !d.plan.Final || !guard.Decides(d.plan) && !d.worthPreparing(o) {
+	if d.mode.fromFiles && !d.plan.Final {
 		return nil
 	}
-	o.Force = accepted(d.plan.Forced, d.o.Plan.Forced)
+	if !guard.Decides(d.plan) { // no result of the guard can solve the plan's problems
+		if goOn := d.refuseIfBlocked(o); !goOn {
+			return nil
+		}
+	}
+	o.Force = acceptedProblems(d.plan.Forced, d.o.Plan.Forced)
 	if err := d.prepareRegions(ctx, o); err != nil {
 		return err
 	}
-	if err := d.guard(ctx, o); err != nil {
+	if err := d.runGuard(ctx, o); err != nil {
 		return err
 	}
-	if !d.worthPreparing(o) {
+	if goOn := d.refuseIfBlocked(o); !goOn {
 		d.members = nil
 		return nil
 	}
@@ -48,7 +54,7 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 		}
 		return nil
 	}
-	if err := d.readable(); err != nil || d.plan.ToTS == 0 {
+	if err := d.retryWithoutUnreadable(); err != nil || d.plan.ToTS == 0 {
 		return err
 	}
 	d.res.Loss = sumLoss(d.plan, d.reports, d.members)
@@ -62,8 +68,8 @@ func (d *driver) prepare(ctx context.Context, o *Options) error {
 	return nil
 }
 
-// accepted returns the problems that the operator accepted, when planning or now.
-func accepted(planned, now []string) map[string]bool {
+// acceptedProblems returns the problems that the operator accepted, when planning or now.
+func acceptedProblems(planned, now []string) map[string]bool {
 	out := map[string]bool{}
 	for _, name := range slices.Concat(planned, now) {
 		out[name] = true
@@ -71,9 +77,10 @@ func accepted(planned, now []string) map[string]bool {
 	return out
 }
 
-// worthPreparing refuses a new plan with a problem that the operator has not accepted. A dry run of
-// a rewind goes on, and shows what would be lost if the operator accepted it.
-func (d *driver) worthPreparing(o *Options) bool {
+// refuseIfBlocked sets o.Refused if a new plan has a problem that the operator has not accepted. It
+// returns whether the preparation goes on. The dry run of a rewind can go on in spite of the
+// refusal, to show what would be lost.
+func (d *driver) refuseIfBlocked(o *Options) (goOn bool) {
 	bad := d.plan.Blocking()
 	if len(bad) == 0 || d.mode.continues || d.mode.mends { // the store of a mend refuses itself
 		return true
@@ -99,14 +106,15 @@ func (d *driver) prepareRegions(ctx context.Context, o *Options) error {
 	sent, dirs := agent.Send(d.plan), append(d.dirs(), metas...)
 	if d.mode.onePart {
 		members, dirs = []*Member{{Store: d.stores[0]}}, nil
-	} else if err := d.allGiven(nil); err != nil { // a host may have reported another store
+		// A host may have reported another store.
+	} else if err := d.checkAllStoresGiven(nil); err != nil {
 		return err
 	} else {
 		for _, part := range d.plan.Stores {
 			members = append(members, &Member{Store: d.store(part.StoreID)})
 		}
 	}
-	stuck := make([]uint64, len(members)) // see planWithoutStuck
+	stuck := make([]uint64, len(members)) // for each store, a region that cannot apply its log
 	err = ask.Each(ctx, members, perHost, func(ctx context.Context, i int, m *Member) error {
 		if err := agent.TakePlan.Do(ctx, m, sent); err != nil {
 			return err
@@ -154,31 +162,32 @@ func (d *driver) planWithoutStuck(regions []uint64) (changed bool) {
 	return changed
 }
 
-// preview lets the stores complete their changes. Meanwhile it finds the limits of T; they are nil
-// without a new rewind.
+// preview asks each store that changes for the preview of its part. Meanwhile it finds the limits
+// of T, the evidence for the choice of that time. They are nil without a new rewind.
 func (d *driver) preview(ctx context.Context) (found *limits.Limits, err error) {
 	reading, _ := base.NewGroup(ctx)
-	// If the plan knows of torn transactions, the limits are not worth a round.
+	// If the plan knows of torn transactions, the limits are not worth another exchange of files.
 	if d.plan.ToTS != 0 && !d.mode.continues && (!d.mode.fromFiles || d.plan.Consistency.Holds()) {
 		reading.Go(func() (err error) {
 			found, err = d.findLimits(ctx)
 			return err
 		})
 	}
-	err = ask.Each(ctx, d.members, d.atOnce(), func(ctx context.Context, _ int, m *Member) error {
-		if !m.Changes {
-			return nil
-		}
-		if !d.mode.onePart {
-			ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
-		}
-		p, err := agent.MakePreview.Of(ctx, m, ask.None{})
-		if err == nil {
-			m.Preview, m.Problems, m.Work = p.Preview, p.Problems, p.Work
-			m.update(p.Result)
-		}
-		return err
-	})
+	err = ask.Each(ctx, d.members, d.storesAtOnce(),
+		func(ctx context.Context, _ int, m *Member) error {
+			if !m.Changes {
+				return nil
+			}
+			if !d.mode.onePart {
+				ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
+			}
+			p, err := agent.MakePreview.Of(ctx, m, ask.None{})
+			if err == nil {
+				m.Preview, m.Problems, m.Work = p.Preview, p.Problems, p.Work
+				m.update(p.Result)
+			}
+			return err
+		})
 	err = cmp.Or(err, reading.Wait())
 	return found, err
 }
@@ -196,20 +205,23 @@ func (d *driver) findLimits(ctx context.Context) (*limits.Limits, error) {
 	// The unapplied entries are applied already or never will be, so the raft logs add no limit.
 	found, err := rewindlimits.Find(ctx, stores, pd,
 		rewindlimits.Options{NoLogs: true, Until: d.plan.ToTS,
-			Memory: d.o.Memory, PerHost: d.atOnce()})
+			Memory: d.o.Memory, PerHost: d.storesAtOnce()})
 	if errors.Is(err, ask.ErrUnanswered) {
 		return nil, nil
 	}
 	return found, err
 }
 
-// readable ends the attempt if another one can keep rows that the previews could not read.
-func (d *driver) readable() error {
-	if spare := replicasToSpare(d.plan, d.reports, d.members); slices.ContainsFunc(spare,
+// retryWithoutUnreadable starts a new attempt if that may save rows which the previews could not
+// read. If other replicas have them, it excludes the unreadable replicas in the options, and
+// returns errAgain. If healing may help, it returns agent.ErrDamageMet.
+func (d *driver) retryWithoutUnreadable() error {
+	if unreadable := unreadableReplicas(d.plan, d.reports,
+		d.members); slices.ContainsFunc(unreadable,
 		func(r plan.RegionStore) bool { return !slices.Contains(d.o.Plan.Unreadable, r) }) {
 		d.o.Say("planning again without %s: rows of them cannot be read, and other stores have "+
-			"these rows", text.Plural(len(spare), "replica", "replicas"))
-		d.o.Plan.Unreadable = slices.Concat(d.o.Plan.Unreadable, spare)
+			"these rows", text.Plural(len(unreadable), "replica", "replicas"))
+		d.o.Plan.Unreadable = slices.Concat(d.o.Plan.Unreadable, unreadable)
 		return errAgain
 	}
 	if d.mode.healsIfMet() && slices.ContainsFunc(d.members,
@@ -219,7 +231,7 @@ func (d *driver) readable() error {
 	return nil
 }
 
-// leaveUnchanged takes the stores out of the plan that are at T already.
+// leaveUnchanged cancels the rewind of the stores that are at T already.
 func (d *driver) leaveUnchanged() {
 	for _, m := range d.members {
 		if p := m.Preview; p != nil && p.Unchanged {

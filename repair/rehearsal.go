@@ -37,7 +37,8 @@ func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
 	return nil
 }
 
-// bytesToPlan estimates the search for damage, the examination, and the preview of a rewind.
+// bytesToPlan estimates the bytes that a store reads for the search for damage, the examination,
+// and the preview of a rewind.
 func (d *driver) bytesToPlan(s *clusterStore) int64 {
 	if d.mode.reading == agent.ReadAll {
 		return s.load.All - s.load.Passed

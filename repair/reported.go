@@ -15,16 +15,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/repair/report"
 )
 
-// reported is a store of which only the report is here. It answers the questions that a report
-// covers, and notes the lost records that the driver gives it, for a new report.
-type reported struct {
-	plan.Unidentified                   // Regions has those that the driver has given it, too
-	head              *plan.StoreReport // nil if the store has no identity
-	all               func() livePeers  // of all stores
-	dir               string
-	state             agent.Opened
-	recall            plan.Recall
-	outdated          bool // recall has more than the store had for its report
+// reportedStore stands in for a store during the command plan, which has only the store's report.
+// It answers the questions that a report covers.
+//
+// The driver may give a damaged store its identity or region records back. These records are a
+// recall. The report is then outdated, and the real store must make a new one with the recall.
+type reportedStore struct {
+	// Unidentified is the report of a store without identity. For other stores it has the
+	// fingerprint and the arguments of collect. restoreRegions adds to its Regions.
+	plan.Unidentified
+	// head is the store's own line of the report, and all returns the peers of all stores. Both are
+	// nil if the report has no identity.
+	head *plan.StoreReport
+	all  func() livePeers
+	dir  string
+	// state is the answer to agent.Open. identify fills in lost ids.
+	state agent.Opened
+	// recall has the regions with which the report was made, and those that restoreRegions adds.
+	recall plan.Recall
+	// outdated is set by identify and restoreRegions when the store gets a record that it lacked
+	// for its report.
+	outdated bool
 }
 
 // livePeers are the peers with a range, by store.
@@ -41,11 +52,11 @@ func liveOf(in plan.Input) livePeers {
 }
 
 // reportedStores returns the stores of all reports.
-func reportedStores(in *plan.Input) (all []*reported) {
+func reportedStores(in *plan.Input) (all []*reportedStore) {
 	for _, u := range in.Unidentified {
 		if !slices.ContainsFunc(in.Stores,
 			func(s *plan.StoreReport) bool { return s.Fingerprint == u.Fingerprint }) {
-			all = append(all, &reported{Unidentified: *u,
+			all = append(all, &reportedStore{Unidentified: *u,
 				dir: strings.TrimPrefix(u.Host+":"+u.Dir, ":"),
 				state: agent.Opened{APIVersion: u.APIVersion, RegionsLost: u.RegionsLost,
 					Unrecorded: u.Unrecorded}})
@@ -55,7 +66,7 @@ func reportedStores(in *plan.Input) (all []*reported) {
 	// Only a store that has lost records makes the driver ask for all regions.
 	live := sync.OnceValue(func() livePeers { return liveOf(sorted.UnpackAll()) })
 	for _, s := range sorted.Stores {
-		r := &reported{head: s, all: live, dir: s.DataDir,
+		r := &reportedStore{head: s, all: live, dir: s.DataDir,
 			Unidentified: plan.Unidentified{Fingerprint: s.Fingerprint, ToTS: s.ToTS,
 				SafePoint: s.SafePoint, Consistent: s.Consistent},
 			state: agent.Opened{ClusterID: s.ClusterID, StoreID: s.StoreID,
@@ -74,7 +85,7 @@ func reportedStores(in *plan.Input) (all []*reported) {
 }
 
 // replies returns the answers that follow from the report.
-func (r *reported) replies(f *files) []ask.Reply {
+func (r *reportedStore) replies(f *files) []ask.Reply {
 	none := ask.None{}
 	prepared := func() *agent.Prepared {
 		id := r.state.StoreID
@@ -95,14 +106,14 @@ func (r *reported) replies(f *files) []ask.Reply {
 			return none, nil
 		}),
 		agent.Report.Reply(func(o report.Options) (ask.None, error) {
-			f.take(nil)
+			f.setPlan(nil)
 			if r.outdated || o.Questions != nil {
 				return none, ask.ErrUnanswered
 			}
 			return none, nil // the driver has it
 		}),
 		agent.TakePlan.Reply(func(sent *agent.SentPlan) (ask.None, error) {
-			f.take(sent.Value.Plan)
+			f.setPlan(sent.Value.Plan)
 			return none, nil
 		}),
 		agent.Prepare.Reply(func(agent.Preparation) (*agent.Prepared, error) {
@@ -115,7 +126,7 @@ func (r *reported) replies(f *files) []ask.Reply {
 			return prepared(), nil
 		}),
 		guard.Describe.Reply(func(keys []raftstate.Key) (guard.Description, error) {
-			return guard.DescribeReport(r.head, f.affected(keys)[r.state.StoreID], f.in), nil
+			return guard.DescribeReport(r.head, f.affectedPeers(keys)[r.state.StoreID], f.in), nil
 		}),
 		guard.Tables.Reply(func(ask.None) (names []plan.TableName, _ error) {
 			for _, id := range f.in.TablesOf[r.state.StoreID] {
@@ -126,7 +137,7 @@ func (r *reported) replies(f *files) []ask.Reply {
 	}
 }
 
-func (r *reported) regions() []raftstate.Region {
+func (r *reportedStore) regions() []raftstate.Region {
 	var peers []*plan.PeerReport
 	if r.head != nil {
 		peers = r.all()[r.head.StoreID]
@@ -138,7 +149,8 @@ func (r *reported) regions() []raftstate.Region {
 	return append(all, r.Regions...)
 }
 
-func (r *reported) identify(q agent.Identity) (*agent.Opened, error) {
+// identify answers agent.Identify. The store takes an id if only one is possible.
+func (r *reportedStore) identify(q agent.Identity) (*agent.Opened, error) {
 	ids := heal.Narrow(r.Possible, r.Logs, q.Free, q.Known)
 	if q.ClusterID == 0 {
 		return nil, agent.LostIdentity(r.dir, ids)
@@ -150,10 +162,10 @@ func (r *reported) identify(q agent.Identity) (*agent.Opened, error) {
 	return &r.state, nil
 }
 
-// restoreRegions makes the other stores count the regions as this store's, until the new report
-// shows otherwise.
-func (r *reported) restoreRegions(known []raftstate.Region) {
-	has := byID(r.regions(), r.recall.Regions)
+// restoreRegions adds the known regions to the recall that have a peer on this store, and no record
+// there. They count as this store's until the new report shows otherwise.
+func (r *reportedStore) restoreRegions(known []raftstate.Region) {
+	has := newestByID(r.regions(), r.recall.Regions)
 	for _, region := range known {
 		if _, here := region.PeerOn(r.state.StoreID); here && has[region.ID].ID == 0 {
 			has[region.ID], r.outdated = region, true
@@ -163,29 +175,31 @@ func (r *reported) restoreRegions(known []raftstate.Region) {
 	}
 }
 
-// reportAgain returns a plan that only asks damaged stores for new reports, with the records that
-// they have lost.
-func (f *files) reportAgain(o plan.Options) *plan.Plan {
+// planForNewReports returns a plan that only asks damaged stores for new reports, with the records
+// that they have lost.
+func (f *files) planForNewReports(o plan.Options) *plan.Plan {
 	p := &plan.Plan{Format: plan.PlanFormat, PlanID: o.PlanID, Tool: o.Tool, Made: o.Made}
-	for _, r := range f.outdated() {
+	for _, r := range f.outdatedStores() {
 		p.ClusterID = r.state.ClusterID
 		p.Recalls = append(p.Recalls, *r.newRecall())
-		p.Questions = append(p.Questions, r.askAgain(nil))
+		p.Questions = append(p.Questions, r.newReportQuestion(nil))
 	}
 	return p
 }
 
-func (f *files) outdated() []*reported {
-	return slices.DeleteFunc(slices.Clone(f.all), func(r *reported) bool { return !r.outdated })
+func (f *files) outdatedStores() []*reportedStore {
+	return slices.DeleteFunc(slices.Clone(f.all), func(r *reportedStore) bool {
+		return !r.outdated
+	})
 }
 
-func (r *reported) newRecall() *plan.Recall {
+func (r *reportedStore) newRecall() *plan.Recall {
 	return &plan.Recall{Fingerprint: r.Fingerprint, StoreID: r.state.StoreID,
 		ClusterID: r.state.ClusterID, APIVersion: r.state.APIVersion, Regions: r.recall.Regions}
 }
 
-// askAgain returns the question for a new report. recall is nil if the plan has it.
-func (r *reported) askAgain(recall *plan.Recall) plan.Question {
+// newReportQuestion returns the question for a new report. recall is nil if the plan has it.
+func (r *reportedStore) newReportQuestion(recall *plan.Recall) plan.Question {
 	id := r.state.StoreID
 	return *plan.AskReport.Pose(fmt.Sprintf("report-%d", id), []uint64{id},
 		"the store has lost records that PD or the other stores know", plan.ReportQuery{

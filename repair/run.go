@@ -32,22 +32,27 @@ type Options struct {
 	// OnlyFence ends the run after "fence". A run without it continues.
 	OnlyFence bool
 
-	rehearses bool // the run ends after "refuse"
-	atOnce    int  // stores of a host that write side by side; 0: one
+	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
+	rehearses bool
+	atOnce    int // stores of a host that write side by side; 0: one
 }
 
 // Member is one store of a Run, with its planned change.
 type Member struct {
 	ask.Store
 	agent.Prepared
-	guarded []problem.JSON  // that the guard has found
-	amended *agent.SentPlan // replaces the plan if the previews have amended it
+	// guardProblems are set by guardRows. The store's own answers lack them, so update adds them to
+	// each new result.
+	guardProblems []problem.JSON
+	// amendedPlan is set by driver.show if the plan has changed since the store got it. fence sends
+	// it to the store.
+	amendedPlan *agent.SentPlan
 }
 
-// addGuarded adds the problems of the guard to those that the store has found itself.
-func (m *Member) addGuarded() {
-	m.Problems = problem.Merge(m.Problems, m.guarded)
-	m.Result.Problems = problem.Merge(m.Result.Problems, m.guarded)
+// addGuardProblems adds the problems of the guard to those that the store has found itself.
+func (m *Member) addGuardProblems() {
+	m.Problems = problem.Merge(m.Problems, m.guardProblems)
+	m.Result.Problems = problem.Merge(m.Result.Problems, m.guardProblems)
 }
 
 // update takes a newer result. Callers of Run keep the pointer to the first one.
@@ -57,7 +62,7 @@ func (m *Member) update(r *agent.Result) {
 		*m.Result = *r
 	}
 	m.Result.Preview = m.Preview
-	m.addGuarded()
+	m.addGuardProblems()
 }
 
 // Planner plans the change of one or more stores, and lets the guard judge it. It writes nothing.
@@ -70,7 +75,7 @@ type Planner func(context.Context, *Options) ([]*Member, error)
 //	show     the preview
 //	refuse   a disk that fails or is full, and problems that the operator has not accepted
 //	ask      the operator
-//	fence    all stores, changed or not: TiKV cannot start on any, and each has the whole plan
+//	fence    all stores, changed or not: TiKV cannot start on any, and each has the entire plan
 //	commit   and verify each store
 //	release  all stores
 //
@@ -92,7 +97,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		}
 		return s, err
 	}
-	if err := refusal(ctx, &o, members); err != nil {
+	if err := checkMayWrite(ctx, &o, members); err != nil {
 		return set(commit.StateRefused, err)
 	}
 	some := func(is func(*Member) bool) bool { return slices.ContainsFunc(members, is) }
@@ -102,7 +107,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if o.rehearses {
 		return set(commit.StateDryRun, nil)
 	}
-	if some((*Member).released) { // too late for a fence that an older release has left out
+	if some((*Member).isReleased) { // too late for a fence that an older release has left out
 		members = slices.DeleteFunc(slices.Clone(members),
 			func(m *Member) bool { return !m.Changes && !m.Begun })
 	}
@@ -125,14 +130,15 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	}); err != nil || o.OnlyFence {
 		return "", err
 	}
-	if err := change(ctx, &o, members); err != nil {
+	if err := commitAndVerify(ctx, &o, members); err != nil {
 		return "", err
 	}
 	return commit.StateDone, ask.Each(ctx, members, ask.InTurn, releaseMember)
 }
 
-// refusal returns why nothing must be written; nil if the repair may begin.
-func refusal(ctx context.Context, o *Options, members []*Member) error {
+// checkMayWrite is the step "refuse". It checks the disks and the problems, and returns nil if the
+// repair may begin.
+func checkMayWrite(ctx context.Context, o *Options, members []*Member) error {
 	if o.DryRun && o.Refused != nil {
 		return o.Refused // it may say what the preview lacks
 	}
@@ -159,8 +165,8 @@ func undescribe(described []problem.JSON) (out []problem.Problem) {
 	return out
 }
 
-// change takes the fenced stores to the last verification.
-func change(ctx context.Context, o *Options, members []*Member) error {
+// commitAndVerify lets each fenced store write and verify its change. Then it calls o.Verified.
+func commitAndVerify(ctx context.Context, o *Options, members []*Member) error {
 	if err := ask.Each(ctx, members, o.atOnce, func(ctx context.Context, _ int, m *Member) error {
 		if len(members) > 1 && m.Changes {
 			ask.Say(ctx, "store %d, %s", m.Result.StoreID, m.Dir())
@@ -179,17 +185,20 @@ func change(ctx context.Context, o *Options, members []*Member) error {
 	return o.Verified(ctx)
 }
 
+// fence fences the store. It sets Begun, also after an error that may have left a fence.
 func (m *Member) fence(ctx context.Context, force map[string]bool) error {
-	if m.amended != nil {
-		if err := agent.TakePlan.Do(ctx, m, m.amended); err != nil {
+	if m.amendedPlan != nil {
+		if err := agent.TakePlan.Do(ctx, m, m.amendedPlan); err != nil {
 			return err
 		}
 	}
-	err := agent.Fence.Do(ctx, m, agent.Consent{Force: force, Guarded: m.guarded})
+	err := agent.Fence.Do(ctx, m, agent.Consent{Force: force, Guarded: m.guardProblems})
 	m.Begun = m.Begun || err == nil || errors.Is(err, base.ErrPartial) || remote.Unreachable(err)
 	return err
 }
 
+// measure ends a dry run for one store. The store plans its new files without writing them, and the
+// member takes the result.
 func measure(ctx context.Context, _ int, m *Member) error {
 	r, err := agent.Measure.Of(ctx, m, ask.None{})
 	if err == nil {
@@ -198,13 +207,14 @@ func measure(ctx context.Context, _ int, m *Member) error {
 	return err
 }
 
+// releaseMember removes the fence of a store, unless the fence must stay or is gone already.
 func releaseMember(ctx context.Context, _ int, m *Member) error {
-	if m.StayFenced || m.released() { // TiKV may have written a panic_mark_file of its own since
+	if m.StayFenced || m.isReleased() { // TiKV may have written a panic_mark_file of its own since
 		return nil
 	}
 	m.Result.Fenced = false
 	return agent.Release.Do(ctx, m, ask.None{})
 }
 
-// released tells whether an earlier run has removed the fence. TiKV may have been started since.
-func (m *Member) released() bool { return m.Result.DoneBefore && !m.Result.Fenced }
+// isReleased tells whether an earlier run has removed the fence. TiKV may have been started since.
+func (m *Member) isReleased() bool { return m.Result.DoneBefore && !m.Result.Fenced }

@@ -35,7 +35,7 @@ func (d *driver) show() {
 		return
 	}
 	d.summary = &Summary{Plan: d.plan, Reports: d.reports, Loss: d.res.Loss,
-		DroppedTails: d.dropped, Takes: timeNeeded(d.members)}
+		DroppedTails: d.droppedTails, Takes: timeNeeded(d.members)}
 	for _, m := range d.members {
 		if m.Changes || d.mode.mends || len(m.Result.Problems) > 0 {
 			d.summary.Stores = append(d.summary.Stores, m.Result)
@@ -48,7 +48,7 @@ func (d *driver) show() {
 	amended := agent.Send(d.plan)
 	for _, m := range d.members {
 		if m.Result.PlanHash != d.plan.Hash {
-			m.amended = amended
+			m.amendedPlan = amended
 		}
 	}
 	if d.o.Show != nil {
