@@ -6,16 +6,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// FindBrokenIn is FindBroken for a range of database keys, with or without a region.
+// FindBrokenIn notes versions without a value, and broken locks, in a range of database keys.
+// DropBroken then deletes them. A repair calls it for rows that a new region adopts, so the range
+// need not have a region yet.
 func (h *Healing) FindBrokenIn(lower, upper []byte) error {
-	add := func(b broken) {
+	add := func(b brokenRecord) {
 		if key := mvcc.LockKey(b.user); bytes.Compare(lower, key) <= 0 &&
 			bytes.Compare(key, upper) < 0 {
 			h.broken = append(h.broken, b)
 		}
 	}
-	if err := h.lostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
+	if err := h.findLostValues(keyRange{lower: lower, upper: upper}, add); err != nil {
 		return err
 	}
-	return h.lostLocks(nil, false, add)
+	return h.findBrokenLocks(nil, false, add)
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file finds the loss that remains after a healing: which keys of a region still lack records,
+// and about how many rows are lost. A rocks.Gap is the key range of an unreadable block or SST.
+
 // Damage returns what the data of a region still lack; nil if they lack nothing. Call it after
 // FromLogs and FindBroken.
 func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
@@ -26,7 +29,7 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 		out = append(out, plan.Damage{Gap: plan.Gap{Span: all.Span, CF: h.walFamily(r)},
 			Cause: plan.LossWAL})
 	}
-	if h.recordsInGap(r) { // nothing tells which entries the data have
+	if h.hasStateInGap(r) { // nothing tells which entries the data have
 		out = append(out, plan.Damage{Gap: all, Cause: plan.LossSST})
 	}
 	for _, g := range db.Gaps() {
@@ -35,7 +38,7 @@ func (h *Healing) Damage(r scan.Region) (out []plan.Damage) {
 			out = append(out, h.damageIn(g, in)...)
 		}
 	}
-	// A value of RawKV has no write record, so FindBroken does not miss it.
+	// A value of RawKV has no write record, so FindBroken cannot notice its loss.
 	if lost, ok := h.lostBlobs[r.ID]; ok && h.mayBeRaw(lost) {
 		if in, ok := lost.Cut(d.StartKey, d.EndKey); ok {
 			out = append(out, plan.Damage{Gap: plan.Gap{Span: in}, Cause: plan.LossSST})
@@ -55,7 +58,8 @@ func (h *Healing) noteLostBlob(region uint64, key []byte) {
 	h.lostBlobs[region] = s
 }
 
-// damageIn returns what a gap has cost in the part of it that one region has.
+// damageIn returns the damage that a gap has left in one region. in is the part of the gap inside
+// that region. Only the first element has the estimate of lost rows.
 func (h *Healing) damageIn(g rocks.Gap, in plan.Span) (out []plan.Damage) {
 	id := g.CF + g.Path + string(g.First) + string(g.Last)
 	c := h.gapCosts[id]
@@ -85,17 +89,19 @@ type gapCost struct {
 	left []plan.Span // the keys that the raft logs have not restored
 }
 
+// costOf returns the keys of a gap that still lack records. If rows are lost for certain, it
+// estimates their number, and divides it evenly among the regions of the gap.
 func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	all := rows.SpanOf(g.First, g.Last)
 	c := &gapCost{Damage: plan.Damage{Cause: plan.LossSST, Shared: all.ManyTables()},
-		left: plan.Outside([]plan.Span{all}, h.reached)}
+		left: plan.Outside([]plan.Span{all}, h.refilled)}
 	switch raw := h.mayBeRaw(all); {
 	case g.CF == scan.CFLock:
 		c.CF = g.CF
 		return c
 	case g.CF == scan.CFWrite:
 		c.CF = g.CF
-	case !raw && h.searched: // FindBroken has found each row that has lost its value
+	case !raw && h.searchedAll: // FindBroken has found each row that has lost its value
 		return &gapCost{}
 	case !raw:
 		return c
@@ -106,10 +112,11 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 		!bytes.Equal(c.left[0].Start, all.Start) && !bytes.Equal(c.left[n-1].End, all.End) {
 		return c
 	}
-	// The logs may have given all rows back without proof. The estimate can be twice too high.
-	back := h.restoredIn(g)
-	left := h.rowsIn(g, f) - back
-	if left < back {
+	// The estimate can be twice too high. So if the raft logs have restored more than half of it,
+	// they may have restored all rows, and the loss is not certain.
+	restored := h.countRestoredRows(g)
+	left := h.estimateRows(g, f) - restored
+	if left < restored {
 		return c
 	}
 	regions := int64(max(1, len(h.Store.RegionFinder().Touching(ikey.Key{User: g.First},
@@ -118,8 +125,8 @@ func (h *Healing) costOf(g rocks.Gap) *gapCost {
 	return c
 }
 
-// restoredIn counts the rows in a gap that have got a record back from the raft logs.
-func (h *Healing) restoredIn(g rocks.Gap) (n int64) {
+// countRestoredRows counts the rows in a gap that have got a record back from the raft logs.
+func (h *Healing) countRestoredRows(g rocks.Gap) (n int64) {
 	db := h.Store.DB
 	if h.Restored == 0 {
 		return 0
@@ -169,9 +176,9 @@ func (h *Healing) fileOf(g rocks.Gap) *manifest.FileMeta {
 	return nil
 }
 
-// rowsIn estimates the rows of a gap; 0: unknown. An SST that does not open is taken to have had as
-// many rows in each byte as the other SSTs of its column family.
-func (h *Healing) rowsIn(g rocks.Gap, f *manifest.FileMeta) int64 {
+// estimateRows estimates the rows of a gap; 0: unknown. An SST that does not open is taken to have
+// had as many rows in each byte as the other SSTs of its column family.
+func (h *Healing) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
 	const samples = 16
 	cf := h.Store.DB.CF(g.CF)
 	if n, blocks := rowsOf(cf, f); n > 0 {
@@ -230,8 +237,8 @@ func (h *Healing) brokenRows(r scan.Region) (out []plan.Damage) {
 	return out
 }
 
-// condense keeps the line of a region short. If there are many parts, those of one kind and table
-// become one.
+// condense keeps the report of a region short. If the list is long, it merges the elements of the
+// same kind and table.
 func condense(all []plan.Damage) (out []plan.Damage) {
 	const most = 100
 	if len(all) <= most {

@@ -12,8 +12,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// anything is the doubt about a replica of which nothing is known.
-var anything = plan.Doubt{Writes: true, Values: true}
+// A replica with gaps may still have all its records. The planner finds that out by comparing a
+// checksum with that of another replica. A plan.Doubt says which records the checksum must cover:
+// those that the damage can have changed. Locks are always in doubt. So Doubt{Since: mvcc.MaxTS} is
+// the smallest doubt, and means only the locks.
+
+// fullDoubt is the doubt about a replica of which nothing is known.
+var fullDoubt = plan.Doubt{Writes: true, Values: true}
 
 // doubt returns in which records a region can differ from an intact replica. docs/planner.md gives
 // the reasons.
@@ -25,26 +30,28 @@ func (h *Healing) doubt(r scan.Region) plan.Doubt {
 			d = d.Or(h.doubtOfGap(g))
 		}
 	}
-	if h.lostRawValues(r) || slices.ContainsFunc(h.broken, func(b broken) bool {
+	if h.hasLostRawValues(r) || slices.ContainsFunc(h.broken, func(b brokenRecord) bool {
 		return b.region == r.ID && (!b.lock || b.put != nil)
 	}) {
-		d = d.Or(anything)
+		d = d.Or(fullDoubt)
 	}
 	d.Raw = d.Raw || d.Writes && h.mayBeRaw(plan.Span{Start: region.StartKey, End: region.EndKey})
 	return d
 }
 
+// doubtOfWAL returns the doubt that damaged write-ahead logs leave about a region.
 func (h *Healing) doubtOfWAL(r scan.Region) plan.Doubt {
 	s := h.Store
 	switch state := h.walOf(r); {
 	case state == walIntact || h.walFamily(r) == scan.CFLock:
 		return plan.Doubt{Since: mvcc.MaxTS}
 	case h.Stops[r.ID] != "" || len(s.DB.Log.Problems) == 0:
-		return anything
-	case state == walLost && unflushed(s, scan.CFWrite) > 0:
-		return plan.Doubt{Writes: true, Values: unflushed(s, scan.CFDefault) > 0}
+		return fullDoubt
+	case state == walLost && countUnflushedDamage(s, scan.CFWrite) > 0:
+		return plan.Doubt{Writes: true, Values: countUnflushedDamage(s, scan.CFDefault) > 0}
 	}
-	return plan.Doubt{Writes: true, Values: unflushed(s, scan.CFDefault) > 0, Since: mvcc.MaxTS}
+	return plan.Doubt{Writes: true, Values: countUnflushedDamage(s, scan.CFDefault) > 0,
+		Since: mvcc.MaxTS}
 }
 
 // doubtOfGap returns the doubt that a damaged SST leaves at its keys.
@@ -52,8 +59,8 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 	switch {
 	case g.CF == scan.CFLock || g.CF == scan.CFRaft:
 		return plan.Doubt{Since: mvcc.MaxTS}
-	case !h.searched:
-		return anything
+	case !h.searchedAll:
+		return fullDoubt
 	case g.CF == scan.CFDefault: // FindBroken has found each version without a value
 		return plan.Doubt{Writes: true, Values: true, Since: mvcc.MaxTS}
 	}
@@ -77,11 +84,11 @@ func (h *Healing) doubtOfGap(g rocks.Gap) plan.Doubt {
 // lost. It has all rows that it had. But it may not have applied some entries of its raft log.
 func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	d := plan.Doubt{Since: mvcc.MaxTS}
-	if !h.recordsInGap(r) {
+	if !h.hasStateInGap(r) {
 		return d
 	}
 	d.Writes, d.States, d.Borrowed = true, true, slices.Contains(h.Store.Restored, r.ID)
-	if !h.guessed[r.ID] && !h.inGap(raftstate.ApplyStateKey(r.ID)) {
+	if !h.guessed[r.ID] && !h.isInGap(raftstate.ApplyStateKey(r.ID)) {
 		return d
 	}
 	var f raftstate.Facts
@@ -100,22 +107,22 @@ func (h *Healing) doubtOfStates(r scan.Region) plan.Doubt {
 	return d
 }
 
-// lostRawValues tells whether Titan may have lost values of a region that no write record needs.
-func (h *Healing) lostRawValues(r scan.Region) bool {
+// hasLostRawValues tells whether Titan may have lost values of a region that no write record needs.
+func (h *Healing) hasLostRawValues(r scan.Region) bool {
 	lost, ok := h.lostBlobs[r.ID]
 	return ok && h.mayBeRaw(lost)
 }
 
-// recordsInGap tells whether a damaged SST may have had the region state or the apply state, or
+// hasStateInGap tells whether a damaged SST may have had the region state or the apply state, or
 // whether both are lost for a reason that walOf does not know.
-func (h *Healing) recordsInGap(r scan.Region) bool {
-	return h.inGap(raftstate.RegionStateKey(r.ID)) || h.inGap(raftstate.ApplyStateKey(r.ID)) ||
+func (h *Healing) hasStateInGap(r scan.Region) bool {
+	return h.isInGap(raftstate.RegionStateKey(r.ID)) || h.isInGap(raftstate.ApplyStateKey(r.ID)) ||
 		!h.Store.DB.Salvaged && slices.Contains(h.Store.Restored, r.ID)
 }
 
-// inGap tells whether a damaged SST may have had the newest record of a key of the raft column
+// isInGap tells whether a damaged SST may have had the newest record of a key of the raft column
 // family. It has not if TiKV has written the key again.
-func (h *Healing) inGap(key []byte) bool {
+func (h *Healing) isInGap(key []byte) bool {
 	db := h.Store.DB
 	cf := db.CF(scan.CFRaft)
 	if cf.GapAt(key) == nil {
@@ -141,9 +148,9 @@ func (h *Healing) inGap(key []byte) bool {
 	})
 }
 
-// intact returns a function that tells whether a region has lost no record. Such a replica must not
-// change, or it would differ from the others.
-func (h *Healing) intact() func(region uint64) bool {
+// intactPredicate returns a function that tells whether a region has lost no record. Such a replica
+// must not change, or it would differ from the others.
+func (h *Healing) intactPredicate() func(region uint64) bool {
 	known := map[uint64]bool{}
 	return func(region uint64) bool {
 		if _, ok := known[region]; !ok {

@@ -3,7 +3,7 @@
 // happens to these replicas.
 //
 // docs/faults.md has the model. logs.go proves replicas intact by their raft logs, and doubt.go
-// chooses the records that a sum must cover.
+// chooses the records that a checksum must cover to prove the same.
 package heal
 
 import (
@@ -28,59 +28,94 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
 
-// Healing is the plan to take the unreadable parts out of the files of a store. The store must have
-// been opened with commit.OpenDamaged. Changes of records are in the store's view already.
+// Healing is the plan to take the unreadable parts out of the files of a store. All makes it, and
+// Complete adds it to the change of the store. The store must have been opened with
+// commit.OpenDamaged.
+//
+// A healing changes no file of the store. It adds and deletes records in the store's view: the
+// files with an overlay of changes. Later reads see these changes.
 type Healing struct {
-	Store  *scan.Store
-	SSTs   map[uint64]bool // to write again, without the parts that cannot be read
-	Save   []string        // files that RocksDB deletes
-	Remove []string        // files that must not stay
-	Locks  int64           // broken locks that were removed
-	// Restored counts the records from the raft logs. CaughtUp are the regions that have applied
-	// compacted entries again.
+	Store *scan.Store
+	// SSTs are the numbers of the SSTs to write again, without their unreadable parts. All sets
+	// them.
+	SSTs map[uint64]bool
+	// Save are files for the backup that RocksDB would delete, because the rebuilt MANIFEST lacks
+	// them. findDamagedFiles sets them.
+	Save []string
+	// Remove are files that must not stay in the store. findDamagedFiles and EmptyBlobs add them.
+	Remove []string
+	// Locks counts the broken locks that DropBroken has deleted.
+	Locks int64
+	// Restored counts the records that FromLogs and FindBroken have taken from the raft logs.
 	Restored int64
+	// CaughtUp are the regions for which FromLogs has applied compacted log entries again.
 	CaughtUp []scan.Region
-	// Collected makes FindBroken find old versions, too, whose values GC has deleted.
+	// Collected is an option, which mend sets. It makes FindBroken also find old versions whose
+	// values GC has deleted.
 	Collected bool
-	// Stops has the regions with which TiKV would not start, and the reasons. Ingests are unapplied
-	// log entries whose file is missing.
-	Stops   map[uint64]string
+	// Stops has the reason for each region with which TiKV would not start. ReadRegions sets it,
+	// and guessApplied takes out regions that its guess lets start.
+	Stops map[uint64]string
+	// Ingests has, by region, the first unapplied entry that ingests a missing file. ReadRegions
+	// sets it.
 	Ingests map[uint64]*problem.IngestFile
-	blobs   map[uint64]bool     // damaged files of Titan
-	wal     map[uint64]walState // by region: see walOf
-	guessed map[uint64]bool     // regions whose apply state is a guess
-	broken  []broken            // records to delete
-	renew   bool                // the raft store is written anew
-	// pointers are the rows that may point into blob files that are damaged or not live.
-	pointers []keyRange
-	// badStates are the keys of the raft column family whose records do not decode.
+	// damagedBlobs are the numbers of Titan's blob files that are damaged or missing. It is nil
+	// unless readAllRecords has checked these files. findCollectedBlobs and moveValues add to it.
+	damagedBlobs map[uint64]bool
+	// wal says, by region, how much of a damaged write-ahead log refillWAL has restored. Read it
+	// through walOf.
+	wal map[uint64]walState
+	// guessed has the regions to which guessApplied has given a new apply state.
+	guessed map[uint64]bool
+	// broken are the records that TiKV cannot use. FindBroken adds them. DropBroken deletes them
+	// from the view, and keeps this list.
+	broken []brokenRecord
+	// renewsRaft is set by ReadRegions if files of the raft store are damaged. Complete then plans
+	// a new raft store.
+	renewsRaft bool
+	// blobRanges are the rows that may point into blob files that are damaged or not live.
+	// findDamagedFiles sets them.
+	blobRanges []keyRange
+	// badStates are the keys of the raft column family whose records do not decode. findBadStates
+	// sets them.
 	badStates [][]byte
-	odd       bool // survey has found records that TiKV cannot use
-	// beforeJoin: a plan decides the transactions that have locks, with the other stores.
-	beforeJoin bool
-	// mend is zero in a plan for all stores. raw are the keys that it has deleted, and rawIn has
-	// the other stores of each of their regions.
-	mend  plan.Mend
-	raw   *problem.StrayKeys
-	rawIn [][]uint64
+	// hasBadRecords is set by survey, in a store without other damage to its rows: a record does
+	// not decode, a value is missing, or the pass could not read everything.
+	hasBadRecords bool
+	// planDecidesLocks means that a plan decides locked transactions with the other stores. So
+	// FindBroken leaves half-finished async commits alone. All sets it.
+	planDecidesLocks bool
+	// mend has the options of the command mend; it is zero for other commands. All sets it.
+	mend plan.Mend
+	// droppedRaw describes the RawKV keys that dropRawIfAsked has deleted; nil: none. For each
+	// region that had some, rawOtherStores lists the other stores with a peer.
+	droppedRaw     *problem.StrayKeys
+	rawOtherStores [][]uint64
 
-	// StaleLocks counts the locks that dropStaleLocks has deleted; staleLocks: survey has found
-	// some. lockedAt has plan.PeerRecords.LockedAt, by region.
+	// StaleLocks counts the locks that dropStaleLocks has deleted. A lock is stale if its key has
+	// the commit record of the same transaction.
 	StaleLocks int64
-	staleLocks bool
-	lockedAt   map[uint64]uint64
+	// mayHaveStaleLocks makes dropStaleLocks search. survey sets it if it sees a stale lock, and
+	// addGuessed because it may add commit records.
+	mayHaveStaleLocks bool
+	// lockedAt has, by region, a log index at or after the entries that wrote the stale locks.
+	// dropStaleLocks sets it for the planner.
+	lockedAt map[uint64]uint64
 
-	// For Damage: reached are the keys to which the raft logs have given back all records of
-	// damaged SSTs. searched: FindBroken has read the whole store.
-	reached  []plan.Span
-	searched bool
+	// refilled are the spans in which FromLogs has restored all records of damaged SSTs.
+	refilled []plan.Span
+	// searchedAll is set by FindBroken if it searches the entire store, and not only some keys.
+	searchedAll bool
+	// gapCosts is damageIn's cache of costOf, because one gap can touch many regions.
 	gapCosts map[string]*gapCost
 	// lostBlobs has, by region, the keys from the first to the last value that Titan has lost.
+	// EmptyBlobs fills it.
 	lostBlobs map[uint64]plan.Span
 }
 
-// find lists the files that the healing replaces or removes. It does not read the SSTs in good.
-func (h *Healing) find(threads int, good map[uint64]bool) error {
+// findDamagedFiles lists the files that the healing replaces or removes. It does not read the SSTs
+// in good.
+func (h *Healing) findDamagedFiles(threads int, good map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
 		h.Remove = append(h.Remove, s.FS.PathJoin(s.Layout.Dir, engine.LastConfig))
@@ -104,7 +139,7 @@ func (h *Healing) find(threads int, good map[uint64]bool) error {
 			}
 		}
 	}
-	h.pointers = h.unchecked(allData) // the raft logs add only plain values
+	h.blobRanges = h.uncheckedRanges(allData) // the raft logs add only plain values
 	return cmp.Or(h.findCollectedBlobs(), h.findBadStates())
 }
 
@@ -118,10 +153,10 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	}
 	good, rewrite, err := h.survey(threads)
 	if err == nil {
-		err = h.find(threads, good)
+		err = h.findDamagedFiles(threads, good)
 	}
 	if err == nil && mend != nil && s.Titan == nil {
-		err = h.titanElsewhere()
+		err = h.checkNoBlobPointers()
 	}
 	if err == nil {
 		for _, n := range rewrite {
@@ -137,7 +172,7 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 		// The store may have lost replicas, and still have their logs.
 		remains, err := FindRemains(s)
 		leftovers = slices.ContainsFunc(remains, func(r Remain) bool {
-			return (r.log || mend != nil) && r.Parent == 0
+			return (r.hasLog || mend != nil) && r.Parent == 0
 		}) || mend != nil && len(h.Ingests)+len(s.Restored) > 0
 		if err != nil || !leftovers && len(h.Stops) == 0 && !h.Collected {
 			return nil, err
@@ -158,18 +193,18 @@ func All(s *scan.Store, threads int, mend *plan.Mend) (*Healing, error) {
 	// Any store can have old versions without values, because GC was deleting them. They are damage
 	// only if rows may be missing.
 	if h.Collected || h.BlobsDamaged() || s.HidesRows() != nil {
-		h.beforeJoin = !h.mend.Alone && !h.Collected
+		h.planDecidesLocks = !h.mend.Alone && !h.Collected
 		if err := h.FindBroken(nil, h.mend.Others == plan.OthersLost); err != nil {
 			return nil, err
 		}
 	}
-	if _, err := h.DropBroken(h.intact(), func(scan.Region) {}); err != nil {
+	if _, err := h.DropBroken(h.intactPredicate(), func(scan.Region) {}); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
 		return nil, err
 	}
-	if asked, err := h.dropAsked(); err != nil || !asked && !leftovers && !h.Damaged() {
+	if asked, err := h.dropRawIfAsked(); err != nil || !asked && !leftovers && !h.Damaged() {
 		return nil, err
 	}
 	s.Healed = true
@@ -200,7 +235,7 @@ func (h *Healing) ReadRegions(threads int) error {
 			then.Do(func() { h.Stops[r.ID] = why })
 			return nil
 		}
-		p, err := lostIngest(s, r, files)
+		p, err := findLostIngest(s, r, files)
 		if p != nil {
 			then.Do(func() { h.Ingests[r.ID] = p })
 		}
@@ -209,20 +244,20 @@ func (h *Healing) ReadRegions(threads int) error {
 	if err != nil {
 		return err
 	}
-	h.renew = slices.ContainsFunc(s.Damage(), func(p problem.Problem) bool {
+	h.renewsRaft = slices.ContainsFunc(s.Damage(), func(p problem.Problem) bool {
 		_, log := p.(*problem.RaftLogDamage)
 		return log
 	})
 	if db := s.RaftDB; db != nil {
 		var damaged map[uint64]bool
 		damaged, err = db.FindDamage(threads, nil)
-		h.renew = h.renew || len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil
+		h.renewsRaft = h.renewsRaft || len(damaged)+len(db.Log.Problems) > 0 || db.Mended != nil
 	}
 	return err
 }
 
 // BlobsDamaged tells whether values point to blob files that are damaged or missing.
-func (h *Healing) BlobsDamaged() bool { return len(h.blobs) > 0 }
+func (h *Healing) BlobsDamaged() bool { return len(h.damagedBlobs) > 0 }
 
 // FilesDamaged tells whether a file of the key-value database is damaged.
 func (h *Healing) FilesDamaged() bool {
@@ -230,14 +265,14 @@ func (h *Healing) FilesDamaged() bool {
 	// badStates lacks a record that PD or another store has replaced in the view.
 	lostState := db.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil
 	return len(h.SSTs)+len(db.Log.Problems)+len(h.badStates) > 0 || db.Salvaged ||
-		db.Mended != nil || h.odd || lostState ||
+		db.Mended != nil || h.hasBadRecords || lostState ||
 		h.BlobsDamaged() || h.Store.TitanMended != nil || len(h.Store.Layout.BadOptions) > 0 ||
 		h.Store.Layout.BadKeys != nil || h.Store.Layout.BadConfig != nil || h.Store.IdentLost
 }
 
 // Damaged tells whether any file of the store is damaged. ReadRegions must have been called.
 func (h *Healing) Damaged() bool {
-	return h.FilesDamaged() || h.renew || h.staleLocks ||
+	return h.FilesDamaged() || h.renewsRaft || h.mayHaveStaleLocks ||
 		len(h.CaughtUp)+len(h.Store.Found.Files)+len(h.Store.Unlisted) > 0
 }
 
@@ -251,7 +286,8 @@ func (h *Healing) Harms(r scan.Region) report.Harm {
 		LockedAt: h.lockedAt[r.ID]}
 }
 
-// Gaps returns Harm.Lacks and Harm.Keys.
+// Gaps returns why a region may lack records, and at which keys. why is "" if the region is intact.
+// Otherwise nil keys mean any key.
 func (h *Healing) Gaps(r scan.Region) (why string, keys []plan.Gap) {
 	if why = h.Lacks(r); why != "" {
 		keys = h.gapKeys(r)
@@ -285,7 +321,7 @@ func (h *Healing) gapKeys(r scan.Region) (out []plan.Gap) {
 		out = append(out, plan.Gap{Span: plan.Span{Start: d.StartKey, End: d.EndKey},
 			CF: h.walFamily(r)})
 	}
-	if h.recordsInGap(r) || h.lostRawValues(r) || len(out) > most {
+	if h.hasStateInGap(r) || h.hasLostRawValues(r) || len(out) > most {
 		return nil
 	}
 	return out
@@ -308,9 +344,9 @@ func (h *Healing) Lacks(r scan.Region) string {
 		}
 	}
 	switch {
-	case h.recordsInGap(r):
+	case h.hasStateInGap(r):
 		return "its records may be old"
-	case h.lostRawValues(r):
+	case h.hasLostRawValues(r):
 		return "values of RawKV cannot be read"
 	case lost > 0:
 		return text.Plural(lost, "value of it is missing", "values of it are missing")
@@ -335,7 +371,7 @@ func Solves(p problem.Problem) bool {
 func (h *Healing) Complete(c *commit.Change, batch *raftlog.Batch, now time.Time) (err error) {
 	c.Save, c.Remove = append(c.Save, h.Save...), append(c.Remove, h.Remove...)
 	c.Titan = h.titanRecords()
-	if h.renew || h.Store.FoundRaft() {
+	if h.renewsRaft || h.Store.FoundRaft() {
 		c.Raft, err = h.renewRaft(c, batch, now)
 	}
 	return err

@@ -27,7 +27,10 @@ func Candidates(s *scan.Store, possible []uint64, known []raftstate.Region) ([]u
 	return Narrow(own, logs, possible, known), nil
 }
 
-// Narrow is Candidates for a store whose regions allow the ids own, and that has these raft logs.
+// Narrow returns the ids that a store without identity can have. own are the ids that its region
+// records allow, and possible those that no other store has; nil means unknown. If several ids are
+// in both, it tries the known regions whose ids are in logs, the store's raft logs. It takes an id
+// if only that one has a peer in all these regions.
 func Narrow(own, logs, possible []uint64, known []raftstate.Region) []uint64 {
 	out := slices.Clone(own)
 	if out == nil {

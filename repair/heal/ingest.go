@@ -10,10 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/pending"
 )
 
-// lostIngest returns the first unapplied log entry that ingests a missing file; nil if there is
+// findLostIngest returns the first unapplied log entry that ingests a missing file; nil if there is
 // none. TiKV deletes the file when it has applied the entry. If the write-ahead log then loses its
 // end, TiKV applies the entry again, and panics.
-func lostIngest(s *scan.Store, r scan.Region, files []pending.Import) (*problem.IngestFile, error) {
+func findLostIngest(s *scan.Store, r scan.Region, files []pending.Import) (*problem.IngestFile,
+	error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil || raft == nil || r.Apply == nil {
 		return nil, err

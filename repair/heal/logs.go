@@ -29,14 +29,14 @@ func (h *Healing) FromLogs() error {
 		return err
 	}
 	n, reached, err := logs.Refill(h.lostInFiles())
-	h.Restored, h.reached = h.Restored+n, reached
+	h.Restored, h.refilled = h.Restored+n, reached
 	return err
 }
 
 // lostInFiles returns the records that damaged SSTs and blob files may have had.
 func (h *Healing) lostInFiles() (l rows.Lost) {
 	s := h.Store
-	type seqs struct{ oldest, newest uint64 }
+	type seqs struct{ oldest, newest uint64 } // the sequence numbers of an SST
 	ssts := map[uint64]seqs{}
 	for _, cf := range rows.Families {
 		for _, f := range s.DB.CF(cf).Files() {
@@ -67,30 +67,30 @@ func (h *Healing) lostInFiles() (l rows.Lost) {
 	return l
 }
 
-// refillWAL gives back the writes that were in the lost part of the write-ahead logs. If the raft
-// logs have all entries since, a replica is intact. Else it gets back the rows that the other
-// entries have.
+// refillWAL restores the writes in the lost part of the write-ahead logs from the raft logs, and
+// sets h.wal. A replica can be intact again if its raft log has all entries since the damage.
+// Otherwise it gets back only the rows of the entries that are left.
 func (h *Healing) refillWAL(logs *relog.Logs) error {
 	s, damaged := h.Store, h.Store.DB.Log.Problems
-	l := rows.Lost{Unflushed: unflushed(s, scan.CFRaft) == max(len(damaged), 1)}
+	l := rows.Lost{Unflushed: countUnflushedDamage(s, scan.CFRaft) == max(len(damaged), 1)}
 	if len(damaged) > 0 {
 		l.FirstLog = damaged[0].Log
 	}
 	for _, cf := range rows.Families {
-		if unflushed(s, cf) > 0 {
+		if countUnflushedDamage(s, cf) > 0 {
 			l.Add(cf, plan.Span{}, s.DB.Log.Intact, ikey.MaxSeq)
 		}
 	}
 	var uncovered map[uint64]bool
 	if len(l.Spans[scan.CFWrite]) > 0 {
 		var err error
-		if uncovered, err = uncoveredByGC(s, s.DB.LastSeq-s.DB.Overlaid()); err != nil {
+		if uncovered, err = findUncoveredByGC(s, s.DB.LastSeq-s.DB.Overlaid()); err != nil {
 			return err
 		}
 	}
 	n, reached, err := logs.Refill(l)
-	// The GC of RawKV deletes versions, too, and uncoveredByGC does not see them.
 	h.Restored += n
+	// The GC of RawKV deletes versions, too, and findUncoveredByGC does not see them.
 	if err != nil || !l.Unflushed && (s.HasRawV2() || len(damaged) == 0) {
 		return err
 	}
@@ -105,13 +105,16 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 			return nil
 		}
 		d, from := r.State.Region, applied[r.ID].Before
-		idle := from >= r.Apply.AppliedIndex
+		idle := from >= r.Apply.AppliedIndex // it has applied nothing since the damage
+		// In the first three cases, the region stays walLost.
 		switch {
 		case s.LogCut() && (idle || !l.Unflushed): // SSTs may have writes of lost entries
 		case len(l.Spans) > 0 && !plan.HasSpan(reached, d.StartKey, d.EndKey):
 			if from > 0 && l.Unflushed {
 				return addLost(s, r, plan.Indexes{First: from + 1, Last: r.Apply.AppliedIndex},
-					func(e raftstate.Entry) []raftstate.Request { return inLostWAL(s, r, e) })
+					func(e raftstate.Entry) []raftstate.Request {
+						return requestsInLostWAL(s, r, e)
+					})
 			}
 		case uncovered[r.ID], overlapped[r.ID] != 0:
 		case l.Unflushed || idle:
@@ -132,7 +135,7 @@ func (h *Healing) refillWAL(logs *relog.Logs) error {
 // record. from is an applied index from before the damage. If the entry that changed the record is
 // compacted, the header of the CompactLog still has the new epoch.
 func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err error) {
-	if unflushed(s, scan.CFRaft) == 0 {
+	if countUnflushedDamage(s, scan.CFRaft) == 0 {
 		return false, nil
 	}
 	raft, err := s.RaftStateOf(r.ID)
@@ -161,11 +164,13 @@ func recordMayBeOld(s *scan.Store, r scan.Region, from uint64) (old bool, err er
 type walState int
 
 const (
+	// walLost: the region may lack writes.
 	walLost walState = iota
 	// walRestored: it has all rows that commands have written. But its region record may be old.
 	// Or the raft logs had to begin before the damage, and may have undone changes that are in no
 	// log.
 	walRestored
+	// walIntact: the region has lost nothing, or has got everything back.
 	walIntact
 )
 
@@ -184,25 +189,28 @@ func (h *Healing) walOf(r scan.Region) walState {
 // logs; "": any may. The lock column family is told apart, because no GC changes it.
 func (h *Healing) walFamily(r scan.Region) string {
 	s := h.Store
-	others := unflushed(s, scan.CFRaft) + unflushed(s, scan.CFWrite) + unflushed(s, scan.CFDefault)
-	if others == 0 && unflushed(s, scan.CFLock) > 0 && h.Stops[r.ID] == "" {
+	others := countUnflushedDamage(s, scan.CFRaft) + countUnflushedDamage(s,
+		scan.CFWrite) + countUnflushedDamage(s, scan.CFDefault)
+	if others == 0 && countUnflushedDamage(s, scan.CFLock) > 0 && h.Stops[r.ID] == "" {
 		return scan.CFLock
 	}
 	return ""
 }
 
-// unflushed counts the damaged places of the write-ahead logs from which a column family may lack
-// records. If it was flushed after a place, it has them all. Then nothing tells which of its
-// records are older than the damage, and GC may have deleted some.
-func unflushed(s *scan.Store, cf string) (n int) {
+// countUnflushedDamage counts the damaged places of the write-ahead logs from which a column family
+// may lack records. A place does not count if the column family was flushed after it: the SSTs have
+// those records. But then nothing tells which records are older than the damage, and GC may have
+// deleted some.
+func countUnflushedDamage(s *scan.Store, cf string) (n int) {
 	for _, p := range s.DB.Log.Problems {
 		n += plan.Btoi(s.DB.CF(cf).Meta.LogNumber <= p.Log)
 	}
 	return n
 }
 
-// inLostWAL returns the requests of an applied entry that the write-ahead logs may have lost.
-func inLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftstate.Request {
+// requestsInLostWAL returns the requests of an applied entry that the write-ahead logs may have
+// lost.
+func requestsInLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftstate.Request {
 	cmd, err := raftstate.Decode(e)
 	if err != nil {
 		return nil
@@ -211,7 +219,7 @@ func inLostWAL(s *scan.Store, r scan.Region, e raftstate.Entry) []raftstate.Requ
 		return nil // TiKV may have refused the command
 	}
 	return slices.DeleteFunc(cmd.Requests,
-		func(q raftstate.Request) bool { return unflushed(s, q.CF) == 0 })
+		func(q raftstate.Request) bool { return countUnflushedDamage(s, q.CF) == 0 })
 }
 
 // addLost adds the records that a region lacks, from the readable ones of some log entries.

@@ -10,23 +10,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// dropAsked deletes the raw keys that a mend was asked to delete. It returns false if the store
-// needs no change.
-func (h *Healing) dropAsked() (changes bool, err error) {
+// dropRawIfAsked deletes the RawKV keys beside transactional data, if a mend was asked to. It
+// returns whether the healing has any raw, broken or restored records.
+func (h *Healing) dropRawIfAsked() (changes bool, err error) {
 	if h.mend.Raw {
-		h.raw, err = h.DropRaw(nil, func(r scan.Region) {
-			h.rawIn = append(h.rawIn, r.State.Region.OtherStores(h.Store.Ident.StoreID))
+		h.droppedRaw, err = h.DropRaw(nil, func(r scan.Region) {
+			h.rawOtherStores = append(h.rawOtherStores,
+				r.State.Region.OtherStores(h.Store.Ident.StoreID))
 		})
 	}
-	return h.raw != nil || h.Broken() > 0 || h.Restored > 0, err
+	return h.droppedRaw != nil || h.Broken() > 0 || h.Restored > 0, err
 }
 
-// FinishMend returns the records that a mend takes from the replicas that stay, and the problems
-// with which these stay. deleted are the other replicas. If no plan for all stores decides the
-// broken locks of intact replicas, FinishMend deletes them.
+// FinishMend completes the healing for the command mend. deleted are the regions whose replicas the
+// plan deletes. lost describes the records that the store loses, and problems are those that remain
+// afterwards. If no plan for all stores decides the broken locks of intact replicas, FinishMend
+// deletes them.
 func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.Problem,
 	err error) {
-	store, intact := h.Store.Ident.StoreID, h.intact()
+	store, intact := h.Store.Ident.StoreID, h.intactPredicate()
 	h.Locks = 0
 	versions, err := h.DropBroken(func(id uint64) bool {
 		return deleted[id] || !h.mend.Alone && !h.mend.Records && intact(id)
@@ -44,13 +46,13 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 	if versions != nil {
 		lost = append(lost, versions)
 	}
-	if h.raw != nil {
-		lost = append(lost, h.raw)
+	if h.droppedRaw != nil {
+		lost = append(lost, h.droppedRaw)
 	}
-	others := slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.rawIn...))))
+	others := slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.rawOtherStores...))))
 	if len(others) > 0 {
 		problems = append(problems, &problem.MultiStore{Given: []uint64{store}, Missing: others,
-			Regions: len(h.rawIn), Command: "mend"})
+			Regions: len(h.rawOtherStores), Command: "mend"})
 	}
 	for _, id := range slices.Sorted(maps.Keys(h.Ingests)) {
 		if !deleted[id] {
@@ -65,7 +67,7 @@ func (h *Healing) FinishMend(deleted map[uint64]bool) (lost, problems []problem.
 func (h *Healing) LostRecords() (ids []uint64, err error) {
 	remains, err := FindRemains(h.Store)
 	for _, r := range remains {
-		if r.log && r.Parent == 0 ||
+		if r.hasLog && r.Parent == 0 ||
 			h.Store.DB.CF(scan.CFRaft).GapAt(raftstate.RegionStateKey(r.Region)) != nil {
 			ids = append(ids, r.Region)
 		}

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Paths returns the damaged SSTs. No problem names those of which all records can be read.
+// Paths returns the paths of the SSTs that the healing writes again. This includes SSTs that no
+// problem names, because all their records can be read.
 func (h *Healing) Paths() (out []string) {
 	for _, n := range slices.Sorted(maps.Keys(h.SSTs)) {
 		out = append(out, h.Store.DB.TablePath(n))

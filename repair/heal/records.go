@@ -13,6 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file deals with replicas that have lost their apply state or their region record, and still
+// have other records or a raft log.
+
 // guessApplied gives a new apply state to each region whose own is lost. The last entry of the log
 // is the best guess for the applied index: later entries were never applied, and earlier ones can
 // be in the data. If they are not, the data get the committed versions from the log.
@@ -22,14 +25,14 @@ func (h *Healing) guessApplied() error {
 		r := &h.Store.Regions[i]
 		// The damage may have uncovered an apply state that is older than the log.
 		if !r.Live() || r.Apply != nil && (h.Stops[r.ID] != commit.Forgotten ||
-			!h.inGap(raftstate.ApplyStateKey(r.ID))) {
+			!h.isInGap(raftstate.ApplyStateKey(r.ID))) {
 			continue
 		}
 		raft, err := h.Store.RaftStateOf(r.ID)
 		if err != nil || raft == nil {
 			continue // nothing tells how far the data are
 		}
-		next, err := h.appliedAll(r.ID, raft.LastIndex)
+		next, err := h.applyStateAt(r.ID, raft.LastIndex)
 		if err != nil {
 			return err
 		}
@@ -37,7 +40,7 @@ func (h *Healing) guessApplied() error {
 		if err := h.addGuessed(*r, raft.HardState.Commit); err != nil {
 			return err
 		}
-		if !h.recordsInGap(*r) {
+		if !h.hasStateInGap(*r) {
 			continue
 		}
 		// The replica has gaps, so it stays only if another one confirms the guess.
@@ -59,7 +62,7 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 	if err != nil {
 		return err
 	}
-	h.staleLocks = true // the locks of these versions are still there
+	h.mayHaveStaleLocks = true // the locks of these versions are still there
 	entries := plan.Indexes{Last: min(committed, r.Apply.AppliedIndex)}
 	var log raftstate.Follower // nothing tells at which entry the region had its record
 	return addLost(h.Store, r, entries, func(e raftstate.Entry) []raftstate.Request {
@@ -70,8 +73,8 @@ func (h *Healing) addGuessed(r scan.Region, committed uint64) error {
 	})
 }
 
-// appliedAll returns the apply state of a replica that has applied its log up to last.
-func (h *Healing) appliedAll(region, last uint64) (a raftstate.RaftApplyState, err error) {
+// applyStateAt returns the apply state of a replica that has applied its log up to last.
+func (h *Healing) applyStateAt(region, last uint64) (a raftstate.RaftApplyState, err error) {
 	first, _, ok, err := h.Store.Raft.Bounds(region)
 	terms := raftlog.Terms{Store: h.Store.Raft, Region: region}
 	var from, to, committed uint64
@@ -103,7 +106,8 @@ type Remain struct {
 	// parent on this store takes the split away.
 	Parent uint64
 
-	log bool
+	// hasLog means that the region's raft state shows log entries after the initial index.
+	hasLog bool
 }
 
 // FindRemains finds the regions without a region record.
@@ -146,7 +150,7 @@ func FindRemains(s *scan.Store) (out []Remain, err error) {
 		if log && ok && err == nil && first == raftstate.InitLogIndex+1 {
 			complete[id] = len(out)
 		}
-		out = append(out, Remain{Region: id, log: log})
+		out = append(out, Remain{Region: id, hasLog: log})
 	}
 	if len(complete) == 0 {
 		return out, nil

@@ -15,7 +15,7 @@ import (
 // records, they are deleted in intact replicas, too, because each store deletes the same ones.
 // Healing.lockedAt tells the planner about replicas that have yet to write them.
 func (h *Healing) dropStaleLocks() error {
-	if !h.staleLocks {
+	if !h.mayHaveStaleLocks {
 		return nil
 	}
 	ev, err := h.Store.Evidence()
@@ -46,13 +46,13 @@ func (h *Healing) dropStaleLocks() error {
 		}
 		return rest == nil, nil
 	}
-	if err := h.deleteWhere(scan.CFLock, h.unchecked(allData), pick); err != nil {
+	if err := h.deleteWhere(scan.CFLock, h.uncheckedRanges(allData), pick); err != nil {
 		return err
 	}
 	h.lockedAt = map[uint64]uint64{}
 	for id, some := range keys {
 		r, _ := h.Store.Region(id)
-		h.lockedAt[id] = h.lastLocking(r, some)
+		h.lockedAt[id] = h.lastLockIndex(r, some)
 	}
 	ov := h.Store.DB.NewOverlay()
 	defer ov.Close()
@@ -87,9 +87,9 @@ func withoutStale(ev *scan.Evidence, user, record []byte) (rest []byte, stale bo
 	return rest, true, err
 }
 
-// lastLocking returns an index at or after the applied entries that have written locks at some
+// lastLockIndex returns an index at or after the applied entries that have written locks at some
 // keys.
-func (h *Healing) lastLocking(r scan.Region, keys map[string]bool) uint64 {
+func (h *Healing) lastLockIndex(r scan.Region, keys map[string]bool) uint64 {
 	if r.Apply == nil {
 		return 0 // the plan does not keep this replica beside others
 	}

@@ -6,16 +6,17 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/check"
 )
 
-// read is the one pass over all blob files and rows. Later steps read only the SSTs that it has not
-// found good, and the rows of scan.Store.Unchecked.
-func (h *Healing) read(threads int) (found *check.Survey, err error) {
+// readAllRecords checks all blob files and rows in one pass. Later steps read only the SSTs and the
+// rows that this pass has not found good.
+func (h *Healing) readAllRecords(threads int) (found *check.Survey, err error) {
 	s := h.Store
 	if s.Titan != nil && !s.PassedAll() {
-		if h.blobs, err = s.Titan.FindDamage(); err != nil {
+		if h.damagedBlobs, err = s.Titan.FindDamage(); err != nil {
 			return nil, err
 		}
 	}
-	if found, err = check.Records(context.Background(), s, max(threads, 2), h.blobs); err != nil {
+	if found, err = check.Records(context.Background(), s, max(threads, 2),
+		h.damagedBlobs); err != nil {
 		return nil, err
 	}
 	for _, g := range s.DB.Gaps() {
@@ -32,7 +33,7 @@ func (h *Healing) read(threads int) (found *check.Survey, err error) {
 func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, err error) {
 	s := h.Store
 	hidden := s.HidesRows() != nil
-	found, err := h.read(threads)
+	found, err := h.readAllRecords(threads)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -43,9 +44,9 @@ func (h *Healing) survey(threads int) (good map[uint64]bool, rewrite []uint64, e
 		for _, p := range found.Disordered {
 			s.Lacks(p)
 		}
-		h.odd, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
+		h.hasBadRecords, rewrite = len(found.Gaps) > 0 || found.Partial, found.Mislabelled
 	}
 	s.Checked(found.Doubts)
-	h.staleLocks = found.StaleLocks
+	h.mayHaveStaleLocks = found.StaleLocks
 	return found.Good, rewrite, nil
 }

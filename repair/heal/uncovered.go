@@ -10,11 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// uncoveredByGC returns the regions in which a deleted row may be visible again. GC passes no raft
-// log. It deletes the old versions of a row first, and their Delete last. If the write-ahead log
-// has lost only the first batch, the newest version that is left is a Put. last is the last
+// findUncoveredByGC returns the regions in which a deleted row may be visible again. GC passes no
+// raft log. It deletes the old versions of a row first, and their Delete last. If the write-ahead
+// log has lost only the first batch, the newest version that is left is a Put. last is the last
 // sequence number that TiKV has written.
-func uncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err error) {
+func findUncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err error) {
 	cf := s.DB.CF(scan.CFWrite)
 	p, err := cf.NewPass(allData.lower, allData.upper)
 	if err != nil {
@@ -37,8 +37,9 @@ func uncoveredByGC(s *scan.Store, last uint64) (regions map[uint64]bool, err err
 	return regions, nil
 }
 
-// isUncovered judges one row, and moves the pass to the next row. It is false if the pass is
-// there already.
+// isUncovered tells whether a Put of a row is visible again, because GC has removed the Delete
+// above it after the damaged place. It moves the pass to the next row, and returns false if the
+// pass is there already.
 func isUncovered(p *rocks.Pass, row []byte, afterDamage func(ikey.Kind, uint64) bool) (is bool) {
 	var key []byte
 	// deleted: the key was deleted after the damage, and its record has yet to come. uncovers: such

@@ -51,7 +51,7 @@ func TestLostBatchOfGC(t *testing.T) {
 		for _, ts := range c.collected {
 			write(ikey.KindDelete, ts, nil)
 		}
-		found, err := uncoveredByGC(s, s.DB.LastSeq)
+		found, err := findUncoveredByGC(s, s.DB.LastSeq)
 		if err != nil || found[r.ID] != c.visible || len(found) != plan.Btoi(c.visible) {
 			t.Errorf("GC has deleted %v: regions %v, %v", c.collected, found, err)
 		}

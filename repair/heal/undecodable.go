@@ -16,16 +16,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// This file deletes records that have good checksums, and that TiKV still cannot use: records that
+// do not decode, and RawKV keys beside transactional data. The deletions go into the store's view,
+// an overlay over its files. A repair writes them later.
+
 // keyRange is a half-open range of database keys.
 type keyRange struct {
+	// lower is the first key of the range, and upper the first key after it.
 	lower, upper []byte
-	single       bool // one key, not a whole row
+	// single means that the range is one database key, and not all versions of a row.
+	single bool
 }
 
 var allData = keyRange{lower: []byte{mvcc.DataPrefix}, upper: []byte{mvcc.DataPrefix + 1}}
 
-// unchecked returns the rows of a range that may be broken.
-func (h *Healing) unchecked(in keyRange) (out []keyRange) {
+// uncheckedRanges returns the rows of a range that may be broken.
+func (h *Healing) uncheckedRanges(in keyRange) (out []keyRange) {
 	for _, s := range h.Store.Unchecked() {
 		lower, upper := scan.Region{State: raftstate.RegionLocalState{
 			Region: raftstate.Region{StartKey: s.Start, EndKey: s.End}}}.Bounds()
@@ -37,23 +43,23 @@ func (h *Healing) unchecked(in keyRange) (out []keyRange) {
 	return out
 }
 
-// records walks the visible records of a column family in some ranges.
-type records struct {
+// rangeStream walks the visible records of a column family in some ranges.
+type rangeStream struct {
 	*rocks.Stream
 	in []keyRange // sorted and disjoint: the current one, and those after it
 }
 
 // recordsIn opens the records at or after a key. There must be at least one range.
-func (h *Healing) recordsIn(cf string, in []keyRange, from []byte) (*records, error) {
+func (h *Healing) recordsIn(cf string, in []keyRange, from []byte) (*rangeStream, error) {
 	v, err := h.Store.DB.CF(cf).NewStream(scan.MaxKey(from, in[0].lower), in[len(in)-1].upper, nil)
-	return &records{v, in}, err
+	return &rangeStream{v, in}, err
 }
 
-func (r *records) First() bool { return r.Stream.First() && r.settle() }
-func (r *records) Next() bool  { return r.Stream.Next() && r.settle() }
+func (r *rangeStream) First() bool { return r.Stream.First() && r.skipToRange() }
+func (r *rangeStream) Next() bool  { return r.Stream.Next() && r.skipToRange() }
 
-// settle goes forward to the next record inside a range.
-func (r *records) settle() bool {
+// skipToRange goes forward to the next record inside a range.
+func (r *rangeStream) skipToRange() bool {
 	for {
 		for bytes.Compare(r.User(), r.in[0].upper) >= 0 {
 			r.in = r.in[1:]
@@ -67,9 +73,9 @@ func (r *records) settle() bool {
 	}
 }
 
-// rangesOf returns the records of keys in upper-case hex; all data if there are no keys. A key
-// stands for all versions of a user key. It is also taken as it is, because a key that does not
-// decode has no user key.
+// rangesOf returns the ranges of database keys for some keys in upper-case hex; all data if there
+// are no keys. Each key stands for all versions of a user key. It also stands for itself as a
+// database key, because a key that does not decode has no user key.
 func rangesOf(keys []string) (out []keyRange, err error) {
 	if len(keys) == 0 {
 		return []keyRange{allData}, nil
@@ -153,7 +159,7 @@ func (h *Healing) rawMode() (scan.RawMode, error) {
 
 // dropUndecodable deletes the records of some ranges that do not decode. It does so at once,
 // because locks cannot be decided beside them.
-func (h *Healing) dropUndecodable(in []keyRange, found func(broken)) error {
+func (h *Healing) dropUndecodable(in []keyRange, found func(brokenRecord)) error {
 	mode, err := h.rawMode()
 	for _, cf := range []string{scan.CFWrite, scan.CFLock, scan.CFDefault} {
 		if err != nil || cf == scan.CFDefault && mode != scan.RawV2 && mode != scan.RawV1TTL {
@@ -166,8 +172,10 @@ func (h *Healing) dropUndecodable(in []keyRange, found func(broken)) error {
 			}
 			why := mode.Undecodable(cf, key, v)
 			if why != nil {
-				found(broken{at: bytes.Clone(key), bad: &problem.BadRecord{Dir: h.Store.Layout.Dir,
-					Store: h.Store.Ident.StoreID, CF: cf, Key: text.Hex(key), Reason: why.Error()}})
+				found(brokenRecord{at: bytes.Clone(key),
+					bad: &problem.BadRecord{Dir: h.Store.Layout.Dir,
+						Store: h.Store.Ident.StoreID, CF: cf, Key: text.Hex(key),
+						Reason: why.Error()}})
 			}
 			return why != nil, nil
 		})

@@ -22,21 +22,28 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// broken is a record that TiKV cannot use: a version without its value, a lock that cannot be
+// brokenRecord is a record that TiKV cannot use: a version without its value, a lock that cannot be
 // resolved, or one that does not decode.
-type broken struct {
+type brokenRecord struct {
+	// region is the id of the region with the record. It is 0 if there is none, and after
+	// FindBrokenIn.
 	region uint64
-	user   []byte
-	at     []byte             // a database key of its row
-	bad    *problem.BadRecord // it does not decode, has no user key, and is deleted already
-	// delete are the records to delete, and put is the one to add for a lock whose transaction
-	// committed.
-	delete  []recordKey
+	// user is the user key of the record, and at is a database key of its row.
+	user []byte
+	at   []byte
+	// bad is set if the record does not decode. Then user is nil, and dropUndecodable has deleted
+	// the record already.
+	bad *problem.BadRecord
+	// delete are the records that DropBroken deletes.
+	delete []recordKey
+	// put and content are the key and the value of the commit record that DropBroken adds, for a
+	// lock whose transaction has committed.
 	put     *recordKey
 	content []byte
 	value   []byte // the database key of the value that it lacks; nil: it lacks none
-	lock    bool   // the record is a lock
-	newest  bool   // the record is the newest version of its row
+	// lock is set for a lock, unless its value is lost: that counts as a lost version.
+	lock   bool
+	newest bool // the record is the newest version of its row
 }
 
 type recordKey struct {
@@ -44,7 +51,7 @@ type recordKey struct {
 	key []byte
 }
 
-// FindBroken looks for broken records: at the given user keys, in upper-case hex, or in the whole
+// FindBroken looks for broken records: at the given user keys, in upper-case hex, or in the entire
 // store if there are none. If lastReplica is true, no other store has these regions. Then a lock
 // that this store cannot decide is broken, too. A record gets its value back if the raft logs have
 // it.
@@ -53,9 +60,9 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	if err != nil {
 		return err
 	}
-	h.searched = len(keys) == 0
+	h.searchedAll = len(keys) == 0
 	finder := h.Store.RegionFinder()
-	add := func(b broken) {
+	add := func(b brokenRecord) {
 		if b.at == nil {
 			b.at = mvcc.LockKey(b.user)
 		}
@@ -64,35 +71,35 @@ func (h *Healing) FindBroken(keys []string, lastReplica bool) error {
 	}
 	defer progress.Begin(h.Store.FS, "looking for missing values").End()
 	for _, r := range ranges {
-		if err := h.dropUndecodable(h.unchecked(r), add); err != nil {
+		if err := h.dropUndecodable(h.uncheckedRanges(r), add); err != nil {
 			return err
 		}
 	}
-	withoutValues := func() error {
+	findVersionsAndLocks := func() error {
 		for _, r := range ranges {
 			if r.single {
 				continue
 			}
-			if err := h.lostValues(r, add); err != nil {
+			if err := h.findLostValues(r, add); err != nil {
 				return err
 			}
 		}
-		return h.lostLocks(keys, lastReplica, add)
+		return h.findBrokenLocks(keys, lastReplica, add)
 	}
 	first := len(h.broken)
-	if err := withoutValues(); err != nil {
+	if err := findVersionsAndLocks(); err != nil {
 		return err
 	}
-	if n, err := h.valuesFromLogs(h.broken[first:]); n == 0 || err != nil {
+	if n, err := h.restoreValuesFromLogs(h.broken[first:]); n == 0 || err != nil {
 		return err
 	}
 	h.broken = h.broken[:first]
-	return withoutValues()
+	return findVersionsAndLocks()
 }
 
-// valuesFromLogs restores the values that broken records lack, whatever has taken them. It returns
-// their number.
-func (h *Healing) valuesFromLogs(all []broken) (int64, error) {
+// restoreValuesFromLogs restores the values that broken records lack, whatever has taken them. It
+// returns their number.
+func (h *Healing) restoreValuesFromLogs(all []brokenRecord) (int64, error) {
 	s := h.Store
 	var spans []plan.Span
 	for _, b := range all {
@@ -103,7 +110,7 @@ func (h *Healing) valuesFromLogs(all []broken) (int64, error) {
 		// version can look like the newest one.
 		old := !b.newest && b.delete[0].cf == scan.CFWrite || s.DB.Salvaged ||
 			s.DB.CF(scan.CFWrite).GapIn(b.at, b.value) != nil
-		if collected, err := h.deleted(b.value); err != nil {
+		if collected, err := h.hasTombstone(b.value); err != nil {
 			return 0, err
 		} else if !collected || !old {
 			spans = append(spans, plan.Span{Start: b.value[1:],
@@ -120,11 +127,11 @@ func (h *Healing) valuesFromLogs(all []broken) (int64, error) {
 }
 
 // EmptyBlobs takes Titan's damaged files out of use: values that can be read move into the SSTs,
-// and pointers to the others are deleted. Titan reads a whole file when it collects garbage, and
+// and pointers to the others are deleted. Titan reads an entire file when it collects garbage, and
 // TiKV stops if that fails.
 func (h *Healing) EmptyBlobs() error {
 	if h.Store.Titan == nil {
-		return h.titanElsewhere()
+		return h.checkNoBlobPointers()
 	}
 	var files []string
 	for _, f := range h.Store.Titan.Missing {
@@ -135,7 +142,7 @@ func (h *Healing) EmptyBlobs() error {
 	if h.BlobsDamaged() {
 		defer progress.Begin(h.Store.FS, "moving values out of damaged blob files").End()
 	}
-	for from := allData.lower; err == nil && from != nil && len(h.pointers) > 0; {
+	for from := allData.lower; err == nil && from != nil && len(h.blobRanges) > 0; {
 		from, err = h.moveValues(from)
 	}
 	return err
@@ -144,10 +151,10 @@ func (h *Healing) EmptyBlobs() error {
 // findCollectedBlobs counts a blob file as damaged if Titan has deleted it, and a row of a live
 // region points into it.
 func (h *Healing) findCollectedBlobs() error {
-	if h.Store.Titan == nil || len(h.pointers) == 0 {
+	if h.Store.Titan == nil || len(h.blobRanges) == 0 {
 		return nil
 	}
-	v, err := h.recordsIn(scan.CFDefault, h.pointers, nil)
+	v, err := h.recordsIn(scan.CFDefault, h.blobRanges, nil)
 	if err != nil {
 		return err
 	}
@@ -158,15 +165,15 @@ func (h *Healing) findCollectedBlobs() error {
 		}
 		x, bad := titan.ParseIndex(v.Value())
 		if _, live := h.Store.Titan.Manifest().Files[x.File]; !live || bad != nil {
-			h.blobs[x.File] = true
+			h.damagedBlobs[x.File] = true
 		}
 	}
 	return errors.Join(v.Err(), v.Close())
 }
 
-// titanElsewhere returns an error if SSTs point to blob files, but Titan's directory is not
+// checkNoBlobPointers returns an error if SSTs point to blob files, but Titan's directory is not
 // known. All large values would look lost.
-func (h *Healing) titanElsewhere() error {
+func (h *Healing) checkNoBlobPointers() error {
 	cf := h.Store.DB.CF(scan.CFDefault)
 	for _, f := range cf.Files() {
 		t, done, err := cf.Table(f.FileMeta)
@@ -188,12 +195,14 @@ func (h *Healing) titanElsewhere() error {
 	return nil
 }
 
-// moveValues moves some values, and returns the key at which to go on; nil at the end.
+// moveValues copies about 16 MiB of values out of damaged blob files into the view, and deletes the
+// pointers to unreadable ones. It returns the key at which to go on; nil at the end.
 func (h *Healing) moveValues(from []byte) (next []byte, err error) {
-	v, err := h.recordsIn(scan.CFDefault, h.pointers, from)
+	v, err := h.recordsIn(scan.CFDefault, h.blobRanges, from)
 	if err != nil {
 		return nil, err
 	}
+	// record replaces a pointer: with a put of the value, or with a delete if that is unreadable.
 	type record struct {
 		kind        ikey.Kind
 		user, value []byte
@@ -210,10 +219,10 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 		}
 		x, bad := titan.ParseIndex(v.Value())
 		if _, live := h.Store.Titan.Manifest().Files[x.File]; live && bad == nil &&
-			!h.blobs[x.File] {
+			!h.damagedBlobs[x.File] {
 			continue
 		}
-		h.blobs[x.File] = true
+		h.damagedBlobs[x.File] = true
 		r := record{kind: ikey.KindPut, user: bytes.Clone(v.User())}
 		r.value, err = h.Store.Value(scan.CFDefault, v.Kind(), r.user, v.Value())
 		if base.Unreadable(err) {
@@ -238,9 +247,9 @@ func (h *Healing) moveValues(from []byte) (next []byte, err error) {
 	return next, nil
 }
 
-// lostValues calls found for every version of a range without its value.
-func (h *Healing) lostValues(r keyRange, found func(broken)) error {
-	in := h.unchecked(r)
+// findLostValues calls found for every version of a range without its value.
+func (h *Healing) findLostValues(r keyRange, found func(brokenRecord)) error {
+	in := h.uncheckedRanges(r)
 	if len(in) == 0 {
 		return nil
 	}
@@ -248,7 +257,7 @@ func (h *Healing) lostValues(r keyRange, found func(broken)) error {
 		scan.Selection{Lower: in[0].lower, Upper: in[len(in)-1].upper, NoLocks: true})
 	for _, part := range in {
 		for range c.Rows(part.lower, part.upper) {
-			if err := h.lostInRow(c, found); err != nil {
+			if err := h.findLostValuesInRow(c, found); err != nil {
 				return cmp.Or(err, c.Close())
 			}
 		}
@@ -256,8 +265,8 @@ func (h *Healing) lostValues(r keyRange, found func(broken)) error {
 	return c.Close()
 }
 
-// lostInRow is lostValues for the current row of a cursor.
-func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
+// findLostValuesInRow is findLostValues for the current row of a cursor.
+func (h *Healing) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) error {
 	prefix, changed := c.Key, false
 	for _, v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
@@ -276,7 +285,7 @@ func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
 		}
 		value := mvcc.AppendTS(bytes.Clone(prefix), w.StartTS)
 		if old && !h.Collected {
-			collected, err := h.deleted(value)
+			collected, err := h.hasTombstone(value)
 			if err != nil {
 				return err
 			}
@@ -288,15 +297,15 @@ func (h *Healing) lostInRow(c *scan.Cursor, found func(broken)) error {
 		if err != nil {
 			return err
 		}
-		found(broken{user: user, newest: !old, value: value,
+		found(brokenRecord{user: user, newest: !old, value: value,
 			delete: []recordKey{{scan.CFWrite, mvcc.DataKey(user, commit)}}})
 	}
 	return nil
 }
 
-// deleted tells whether the files of the store have a tombstone for a value. GC deletes the value
-// of an old version some time before the version, and no reader misses it.
-func (h *Healing) deleted(key []byte) (bool, error) {
+// hasTombstone tells whether the files of the store have a tombstone for a value. GC deletes the
+// value of an old version some time before the version, and no reader misses it.
+func (h *Healing) hasTombstone(key []byte) (bool, error) {
 	db := h.Store.DB
 	p, err := db.CF(scan.CFDefault).NewPass(key, append(key, 0))
 	if err != nil {
@@ -310,7 +319,7 @@ func (h *Healing) deleted(key []byte) (bool, error) {
 // hasValue tells whether the current row has a value. A value in a damaged blob file counts only if
 // it can be read.
 func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
-	if h.blobs != nil { // EmptyBlobs has removed the others
+	if h.damagedBlobs != nil { // EmptyBlobs has removed the others
 		return c.HasValue(start)
 	}
 	_, found, err := c.Value(start)
@@ -320,11 +329,11 @@ func (h *Healing) hasValue(c *scan.Cursor, start mvcc.TS) (bool, error) {
 	return found, err
 }
 
-// lostLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV can
-// reach. A lock whose transaction has a record at the same key was resolved before; it is back
+// findBrokenLocks looks for locks that nobody can resolve: the primary key is on no store that TiKV
+// can reach. A lock whose transaction has a record at the same key was resolved before; it is back
 // because its deletion is lost. A lock whose value is lost would become a version without a value.
 // If keys are given, it finds all their locks.
-func (h *Healing) lostLocks(keys []string, lastReplica bool, found func(broken)) error {
+func (h *Healing) findBrokenLocks(keys []string, lastReplica bool, found func(brokenRecord)) error {
 	ev, err := h.Store.Evidence()
 	if err != nil {
 		return err
@@ -336,30 +345,30 @@ func (h *Healing) lostLocks(keys []string, lastReplica bool, found func(broken))
 			return err
 		}
 		named := slices.Contains(keys, text.Hex(d.UserKey))
-		empty := false
+		lacksValue := false
 		if d.Lock.NeedsDefault() && !resolved && !d.Shared {
 			_, _, found, err := h.Store.DB.CF(scan.CFDefault).Get(
 				mvcc.DataKey(d.UserKey, d.Lock.StartTS))
-			empty = !found
+			lacksValue = !found
 			if err != nil && !base.Unreadable(err) {
 				return err
 			}
 		}
-		half, err := halfCommitted(ev, d)
-		half = half && !h.beforeJoin
+		half, err := isHalfCommitted(ev, d)
+		half = half && !h.planDecidesLocks
 		if err != nil {
 			return err
 		}
-		if !resolved && !named && !empty && !half &&
+		if !resolved && !named && !lacksValue && !half &&
 			!(len(keys) == 0 && d.Act == txn.Undecided && lastReplica) {
 			return nil
 		}
-		b := broken{user: bytes.Clone(d.UserKey), lock: !empty,
+		b := brokenRecord{user: bytes.Clone(d.UserKey), lock: !lacksValue,
 			delete: []recordKey{{scan.CFLock, mvcc.LockKey(d.UserKey)}}}
 		switch {
-		case empty:
+		case lacksValue:
 			b.value = mvcc.DataKey(d.UserKey, d.Lock.StartTS)
-		case resolved && commit > 0:
+		case resolved && commit > 0: // the version is there, so only the lock is deleted
 		case d.Act == txn.Commit:
 			b.put = &recordKey{scan.CFWrite, mvcc.DataKey(d.UserKey, d.CommitTS)}
 			b.content = d.Record().Append(nil)
@@ -373,10 +382,10 @@ func (h *Healing) lostLocks(keys []string, lastReplica bool, found func(broken))
 	return err
 }
 
-// halfCommitted tells whether a lock is the primary one of an async commit that has begun at
+// isHalfCommitted tells whether a lock is the primary one of an async commit that has begun at
 // another key. If a third key has lost its lock, clients that resolve the transaction fail for
 // ever: "commit TS mismatch in async commit recovery". So the lock must become a version now.
-func halfCommitted(ev *scan.Evidence, d txn.LockDecision) (bool, error) {
+func isHalfCommitted(ev *scan.Evidence, d txn.LockDecision) (bool, error) {
 	if d.Act != txn.Commit || !d.Lock.AsyncCommit {
 		return false, nil
 	}
@@ -388,12 +397,12 @@ func halfCommitted(ev *scan.Evidence, d txn.LockDecision) (bool, error) {
 	return false, nil
 }
 
-// DropBroken deletes the broken records. Readers then find the version before. gone tells whether a
-// region is deleted anyway, and dropped is called for each region that loses a record. The result
-// is nil if no version is lost.
+// DropBroken deletes the broken records. Readers then find the version before. It skips the regions
+// for which gone is true, and calls dropped once for each region that loses a record. The result is
+// nil if no version is lost.
 func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Region)) (
 	*problem.LostVersions, error) {
-	several := map[uint64]bool{}
+	reported := map[uint64]bool{}
 	finder := h.Store.RegionFinder()
 	ov := h.Store.DB.NewOverlay()
 	defer ov.Close()
@@ -413,8 +422,8 @@ func (h *Healing) DropBroken(gone func(region uint64) bool, dropped func(scan.Re
 				p.Keys = append(p.Keys, key)
 			}
 		}
-		if r, ok := finder.Find(b.at); ok && !several[r.ID] {
-			several[r.ID] = true
+		if r, ok := finder.Find(b.at); ok && !reported[r.ID] {
+			reported[r.ID] = true
 			dropped(r)
 		}
 		for _, d := range b.delete {
