@@ -10,21 +10,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// comparison compares the rows that one store loses in a span with those of the keepers.
+// comparison compares the rows that one store loses in a span with those of the keepers: the
+// replicas that serve the span after the repair. guard.comparisons sets the first group of fields.
+// The second group is set only if the store has rows in the span.
 type comparison struct {
 	span plan.Span
+	// from is the store that loses the rows, and old is its replica before the repair. old is nil
+	// if the rows belong to no replica.
 	from *member
-	old  *replica   // nil: the rows belong to no replica
-	here []*replica // all replicas of the span
-	all  []*replica // those that keep it
+	old  *replica
+	// here are all replicas of the span, before and after the repair. serving are those that serve
+	// it afterwards.
+	here    []*replica
+	serving []*replica
 	// erased: the store keeps the span, and has deleted the rows already. See Erased.
 	erased bool
 
-	keepers []*keeper // those of all that can be read
-	// witnesses are the other replicas of the span that can be read.
-	witnesses []*replica
-	spaces    map[space]*tally
-	shared    bool // the keepers have one of the versions
+	// keepers are the serving replicas that the guard can read. beginComparison sets them.
+	keepers []*keeper
+	// bystanders are the readable replicas on other stores that do not serve the span afterwards.
+	// Their rows are only evidence. beginComparison sets them.
+	bystanders []*replica
+	// spaces counts the missing rows of each table and index, as the rounds find them.
+	spaces map[space]*tally
+	// shared is set as soon as a keeper is found to have one of the store's versions.
+	shared bool
 }
 
 // keeper is a replica that serves a span after the repair. Its rows are its data, and the unapplied
@@ -40,9 +50,9 @@ type keeper struct {
 }
 
 func newKeeper(r *replica, here []*replica) *keeper {
-	k := &keeper{replica: r, old: on(here, r.store, false)}
+	k := &keeper{replica: r, old: replicaOn(here, r.store, false)}
 	if r.action != nil {
-		k.now = written(r.action)
+		k.now = replicaAfter(r.action)
 	} else {
 		k.now = *r.record
 	}
@@ -50,14 +60,17 @@ func newKeeper(r *replica, here []*replica) *keeper {
 	return k
 }
 
-// tally is the result of a comparison in one space.
+// tally counts the rows of one table or index that the keepers lack.
 type tally struct {
-	rows  [fates]missed
-	locks map[txn]missed // prewrites that the result lacks
+	// rows has the missing rows by their fate.
+	rows [fates]missingRows
+	// locks are the prewrites that the keepers lack. decideLocks adds those of committed
+	// transactions to rows.
+	locks map[txn]missingRows
 }
 
-// missed sums up rows that the result lacks.
-type missed struct {
+// missingRows sums up rows that the result lacks.
+type missingRows struct {
 	plan.RowCount
 	keys  plan.Span // from the first row to the last one
 	first []rowKey  // the lowest keys, in order
@@ -73,7 +86,7 @@ type rowKey struct {
 // rowsNamed is how many rows a problem lists.
 const rowsNamed = 3
 
-func (m *missed) add(o missed) {
+func (m *missingRows) add(o missingRows) {
 	if o.Rows == 0 {
 		return
 	}
@@ -101,9 +114,9 @@ func (c *comparison) tally(at space) *tally {
 }
 
 // addRow compares one row. Its locks count later, if their transactions have committed.
-func (c *comparison) addRow(t *tally, x *plan.Row, others copies, rule rowRule, plain bool) {
-	one := func(newest mvcc.TS) missed {
-		return missed{RowCount: plan.RowCount{Rows: 1, Newest: newest},
+func (c *comparison) addRow(t *tally, x *plan.Row, others otherRows, rule rowRule, plain bool) {
+	one := func(newest mvcc.TS) missingRows {
+		return missingRows{RowCount: plan.RowCount{Rows: 1, Newest: newest},
 			keys:  plan.Span{Start: x.Key, End: append(slices.Clip(x.Key), 0)},
 			first: []rowKey{{x.Key, plain}}}
 	}
@@ -115,12 +128,12 @@ func (c *comparison) addRow(t *tally, x *plan.Row, others copies, rule rowRule, 
 	}
 	for _, l := range x.Locks {
 		if slices.ContainsFunc(others.kept, func(k *plan.Row) bool {
-			return locks(k, l.Start) || len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
+			return hasLock(k, l.Start) || len(k.Versions) > 0 && k.Versions[0].Commit > l.Start
 		}) {
 			continue
 		}
 		if t.locks == nil {
-			t.locks = map[txn]missed{}
+			t.locks = map[txn]missingRows{}
 		}
 		at := txn{string(mvcc.EncodeBytes(nil, l.Primary)), l.Start}
 		rows := t.locks[at]
@@ -140,16 +153,16 @@ func (c *comparison) follows(k *keeper, index func(*replica) uint64) bool {
 	case k.old.ID != c.old.ID:
 		return k.old.Epoch.Version > c.old.Epoch.Version && (c.shared || c.old.merged)
 	}
-	return k.end() >= index(c.old)
+	return k.lastIndex() >= index(c.old)
 }
 
-// end returns the last log entry that a keeper has, or has had.
-func (k *keeper) end() uint64 { return max(k.now.Last, k.now.Applied, k.old.applied()) }
+// lastIndex returns the last log entry that a keeper has, or has had.
+func (k *keeper) lastIndex() uint64 { return max(k.now.Last, k.now.Applied, k.old.appliedIndex()) }
 
-// inherited tells whether a keeper has had all that the deleted replica knew to be committed.
-func (c *comparison) inherited() bool {
+// hasSuccessor tells whether a keeper has had all that the deleted replica knew to be committed.
+func (c *comparison) hasSuccessor() bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
-		return c.follows(k, (*replica).committed)
+		return c.follows(k, (*replica).commitIndex)
 	})
 }
 
@@ -157,18 +170,18 @@ func (c *comparison) inherited() bool {
 // applied. Then no later entry can bring a row of that replica.
 func (c *comparison) hasApplied(k *keeper) bool {
 	return c.old != nil && k.old != nil && k.old.ID == c.old.ID && !k.now.Applying &&
-		c.follows(k, (*replica).applied) && k.now.Applied >= c.old.applied()
+		c.follows(k, (*replica).appliedIndex) && k.now.Applied >= c.old.appliedIndex()
 }
 
 // entriesAfter returns the log entries that a keeper has applied, and that the deleted replica does
 // not know to be committed. It returns none if a split or a merge is between the two.
 func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
-	if !c.follows(k, (*replica).applied) || c.old == nil || c.old.record == nil ||
+	if !c.follows(k, (*replica).appliedIndex) || c.old == nil || c.old.record == nil ||
 		k.old.ID != c.old.ID || k.old.Epoch.Version != c.old.Epoch.Version ||
-		k.old.applied() <= c.old.committed() {
+		k.old.appliedIndex() <= c.old.commitIndex() {
 		return plan.Indexes{}
 	}
-	return plan.Indexes{First: c.old.committed() + 1, Last: k.old.applied()}
+	return plan.Indexes{First: c.old.commitIndex() + 1, Last: k.old.appliedIndex()}
 }
 
 // isBehind tells whether a keeper may have applied a deletion that the deleted replica lacks, and
@@ -177,34 +190,35 @@ func (c *comparison) entriesAfter(k *keeper) plan.Indexes {
 func (c *comparison) isBehind(raw bool) bool {
 	return slices.ContainsFunc(c.keepers, func(k *keeper) bool {
 		switch {
-		case !c.follows(k, (*replica).applied):
+		case !c.follows(k, (*replica).appliedIndex):
 			return false
 		case c.old == nil || k.old.ID != c.old.ID:
 			return true
 		case raw:
-			return k.end() > c.old.applied()
+			return k.lastIndex() > c.old.appliedIndex()
 		}
-		return k.old.applied() > c.old.committed() && !k.traced
+		return k.old.appliedIndex() > c.old.commitIndex() && !k.traced
 	})
 }
 
 // loss is what a store loses in one space of a comparison.
 type loss struct {
-	missed
+	missingRows
 	table    int64
 	disputed bool
 }
 
-// losses returns the rows that the keepers lack, and that no evidence excuses. If unread is true,
-// other keepers may have them.
-func (g *guard) losses(ctx context.Context, c *comparison, unread bool) (out []loss, err error) {
+// findLosses returns the rows that the keepers lack, and that neither GC nor a dropped table
+// explains. unread means that keepers which the guard cannot read may have them.
+func (g *guard) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
+	err error) {
 	for at, t := range c.spaces {
-		var old missed // these may be of a dropped table
+		var old missingRows // these may be of a dropped table
 		if !c.isBehind(at.raw) {
-			old.add(t.rows[gone])
+			old.add(t.rows[maybeCollected])
 		}
-		if !c.inherited() && !unread {
-			old.add(t.rows[partly])
+		if !c.hasSuccessor() && !unread {
+			old.add(t.rows[partlyLost])
 		}
 		all := t.rows[lost]
 		if old.Rows > 0 {
@@ -217,10 +231,10 @@ func (g *guard) losses(ctx context.Context, c *comparison, unread bool) (out []l
 			}
 		}
 		if all.Rows > 0 {
-			out = append(out, loss{missed: all, table: at.table})
+			out = append(out, loss{missingRows: all, table: at.table})
 		}
 		if t.rows[disputed].Rows > 0 {
-			out = append(out, loss{missed: t.rows[disputed], table: at.table, disputed: true})
+			out = append(out, loss{missingRows: t.rows[disputed], table: at.table, disputed: true})
 		}
 	}
 	return out, nil

@@ -15,8 +15,8 @@ import (
 // firstReservedID is below the ids of TiDB's own tables, which count from the top.
 const firstReservedID = 1 << 40
 
-// schema returns the tables that a store knows.
-func (g *guard) schema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
+// fetchSchema returns the tables that a store knows.
+func (g *guard) fetchSchema(ctx context.Context, s *member) (map[int64]plan.TableName, error) {
 	if s.tables != nil {
 		return s.tables, nil
 	}
@@ -43,7 +43,7 @@ func (g *guard) isDropped(ctx context.Context, from *member, at space,
 	var newest plan.TableName // of the table, on the other stores
 	outlived := false         // a schema that must have had the table lacks it
 	for _, s := range g.members {
-		tables, err := g.schema(ctx, s)
+		tables, err := g.fetchSchema(ctx, s)
 		if err != nil {
 			return false, err
 		}

@@ -49,15 +49,23 @@ func (r Repair) Idle() bool {
 			func(s Member) bool { return len(s.Actions) > 0 || s.Forgets })
 }
 
+// guard is the state of one call of Check. newGuard sets all fields.
 type guard struct {
 	Repair
-	members  []*member // by store id
-	stores   map[uint64]*member
-	actions  map[uint64][]plan.Action // of all stores, members or not
+	// members are the stores that the guard can read, sorted by id. stores finds them by id.
+	members []*member
+	stores  map[uint64]*member
+	actions map[uint64][]plan.Action // of all stores, members or not
+	// replicas are all known replicas, before and after the repair, sorted by start key.
+	// decideLocks may list them again, with the regions of primary keys.
 	replicas []replica
-	raw      plan.RawForm
-	until    mvcc.TS // the repair was asked to delete later versions
-	named    map[subject]bool
+	// raw is the form of the RawKV data of all members together.
+	raw plan.RawForm
+	// until is the T of a rewind, or else mvcc.MaxTS. The deletion of later versions is intended.
+	until mvcc.TS
+	// named has the regions, stores and replicas whose loss the operator has asked for, or must
+	// accept as another problem. Their deleted rows are only a warning.
+	named map[subject]bool
 	// tombstones are the replicas that the repair deletes.
 	tombstones map[subject]bool
 }
@@ -66,14 +74,20 @@ type guard struct {
 type member struct {
 	Member
 	Description
-	// returned: the cluster has gone on without the store, so equal log indexes prove nothing.
+	// returned means that the cluster has gone on without the store, so equal log indexes prove
+	// nothing. findNamed sets it.
 	returned bool
-	digests  map[int][]plan.RowDigest // of the last round, by range
-	strays   map[int][]plan.RowDigest // the same for the query of all stores
-	tables   map[int64]plan.TableName // nil until they are needed
-	// deleted is by problem.RowsDeleted.Named.
-	deleted map[bool]*finding
-	unseen  finding
+	// digests is the store's answer to the last fetchDigests, by the index of the range.
+	digests map[int][]plan.RowDigest
+	// strays is the same for rows outside the store's replicas. findRows sets it.
+	strays map[int][]plan.RowDigest
+	// tables is the store's schema; nil until fetchSchema has asked for it.
+	tables map[int64]plan.TableName
+	// deleted collects the rows that are lost for certain. The key says whether guard.named covers
+	// the loss. Check fills it at its end.
+	deleted map[bool]*problemDraft
+	// notCompared collects the missing rows that a replica may have which the guard cannot read.
+	notCompared problemDraft
 }
 
 // Check returns the problems of each store, by store id. It reads only spans in which the repair
@@ -100,18 +114,18 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 		return nil, err
 	}
 	for _, c := range all {
-		unsure := g.unsure(c)
-		switch lost, err := g.losses(ctx, c, unsure); {
+		unsure := g.hasUnreadKeepers(c)
+		switch lost, err := g.findLosses(ctx, c, unsure); {
 		case err != nil:
 			return nil, err
 		case len(lost) == 0:
 		case unsure:
-			c.from.unseen.add(lost, g.unread(c)...)
+			c.from.notCompared.add(lost, g.unreadStores(c)...)
 		default:
-			g.note(c.from, lost, c.here, c.all)
+			g.noteDeleted(c.from, lost, c.here, c.serving)
 		}
 	}
-	return g.problems(ctx)
+	return g.makeProblems(ctx)
 }
 
 func newGuard(ctx context.Context, r Repair) (*guard, error) {
@@ -125,7 +139,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 	}
 	for _, s := range r.Stores {
 		g.members = append(g.members,
-			&member{Member: s, deleted: map[bool]*finding{false: {}, true: {}}})
+			&member{Member: s, deleted: map[bool]*problemDraft{false: {}, true: {}}})
 	}
 	if err := g.describe(ctx, nil); err != nil {
 		return nil, err
@@ -145,7 +159,7 @@ func newGuard(ctx context.Context, r Repair) (*guard, error) {
 
 // describe asks the stores for their replicas, including those with some encoded keys.
 func (g *guard) describe(ctx context.Context, keys []raftstate.Key) error {
-	return atOnce(g.members, func(s *member) (err error) {
+	return forEachInParallel(g.members, func(s *member) (err error) {
 		s.Description, err = Describe.Of(ctx, s.Store, keys)
 		return err
 	})
@@ -172,15 +186,15 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 					}
 					asked = true
 				}
-				old, own := on(here, s.StoreID, false), on(all, s.StoreID, true)
+				old, own := replicaOn(here, s.StoreID, false), replicaOn(all, s.StoreID, true)
 				switch {
 				case own != nil && own.mayErase() && !erased[own]:
 					erased[own] = true
 				case own != nil,
-					!(s.Forgets && old == nil || changed && loses(s.StoreID, here, all)):
+					!(s.Forgets && old == nil || changed && losesRows(s.StoreID, here, all)):
 					continue
 				}
-				if !yield(comparison{span: span, from: s, old: old, here: here, all: all,
+				if !yield(comparison{span: span, from: s, old: old, here: here, serving: all,
 					erased: own != nil}) {
 					return
 				}
@@ -189,15 +203,16 @@ func (g *guard) comparisons() iter.Seq[comparison] {
 	}
 }
 
-// unsure tells whether replicas that the guard cannot read may keep the rows of a comparison.
-func (g *guard) unsure(c *comparison) bool {
-	return c.from.Forgets && c.old == nil && len(c.all) == 0 ||
-		!beginsEmpty(c.all) && len(g.unread(c)) > 0
+// hasUnreadKeepers tells whether replicas that the guard cannot read may keep the rows of a
+// comparison.
+func (g *guard) hasUnreadKeepers(c *comparison) bool {
+	return c.from.Forgets && c.old == nil && len(c.serving) == 0 ||
+		!beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
 }
 
-// unread returns the stores that may keep the rows of a span, and that the guard cannot read.
-func (g *guard) unread(c *comparison) (stores []uint64) {
-	old, all := c.old, c.all
+// unreadStores returns the stores that may keep the rows of a span, and that the guard cannot read.
+func (g *guard) unreadStores(c *comparison) (stores []uint64) {
+	old, all := c.old, c.serving
 	add := func(store uint64) {
 		if g.stores[store] == nil && (g.Plan == nil || g.Plan.Alone || g.Plan.Store(store) != nil) {
 			stores = append(stores, store)
@@ -212,7 +227,7 @@ func (g *guard) unread(c *comparison) (stores []uint64) {
 	for _, r := range all {
 		add(r.store)
 	}
-	if len(all) > 0 && all[0].written() {
+	if len(all) > 0 && all[0].isWritten() {
 		return stores
 	}
 	regions := slices.Clone(all)
@@ -234,12 +249,12 @@ func (g *guard) unread(c *comparison) (stores []uint64) {
 	return stores
 }
 
-// note adds rows that a store loses for certain.
-func (g *guard) note(s *member, rows []loss, here, keepers []*replica) {
+// noteDeleted adds rows that a store loses for certain.
+func (g *guard) noteDeleted(s *member, rows []loss, here, keepers []*replica) {
 	store := s.StoreID
 	var ids []uint64
 	named := g.named[subject{store: store}]
-	if old := on(here, store, false); old != nil {
+	if old := replicaOn(here, store, false); old != nil {
 		ids = []uint64{old.ID}
 		named = named || g.named[subject{store, old.ID}] || beginsEmpty(keepers) && g.Plan != nil &&
 			slices.Contains(g.Plan.ByHand,
@@ -253,11 +268,11 @@ func (g *guard) note(s *member, rows []loss, here, keepers []*replica) {
 	f.empty = f.empty || beginsEmpty(keepers)
 }
 
-// subject is a region, a store, or a replica.
+// subject is a region (store is 0), a store (region is 0), or a replica.
 type subject struct{ store, region uint64 }
 
-// findNamed finds the losses that the operator has asked for, or has to accept by another name. The
-// vote of a majority is no such thing.
+// findNamed fills guard.named from the problems and the operator's edits, and marks returned
+// stores. A replica that only a majority has outvoted does not count as named.
 func (g *guard) findNamed() {
 	for _, p := range g.Problems {
 		var at struct {

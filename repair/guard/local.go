@@ -63,6 +63,8 @@ func (l Local) Describe(context.Context) (d Description, err error) {
 	return d, nil
 }
 
+// rawForm returns the form of a store's RawKV data. If damage hides it, the store counts as one
+// without such data.
 func rawForm(s *scan.Store) (plan.RawForm, error) {
 	switch mode, err := s.RawMode(); {
 	case base.Unreadable(err):
@@ -154,17 +156,23 @@ func (l Local) Digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, 
 	return d.out, nil
 }
 
-// digester makes digests of rows.
+// digester makes digests. A digest is the hash and the counts of consecutive rows. It lets the
+// guard compare stores without fetching the rows.
 type digester struct {
 	safePoint mvcc.TS
-	raw       bool
-	out       []plan.RowDigest
-	full      int // digests that have ended because of their size
+	// raw says whether the current range has RawKV pairs. It is set before each range.
+	raw bool
+	// out are the finished digests. end appends to it.
+	out  []plan.RowDigest
+	full int // digests that have ended because of their size
 
+	// next is the digest in progress, rows counts its rows, and hash covers them. add updates the
+	// three, and end resets them.
 	next plan.RowDigest
 	rows int
 	hash hash.Hash
-	buf  []byte
+	// buf is scratch space for the encoding of a row.
+	buf []byte
 }
 
 // addErased makes the digests of erased rows, for the range with an index.
@@ -183,9 +191,10 @@ func (d *digester) addErased(index int, e Erased) {
 	})
 }
 
-// divide makes the digests of some rows. Each has rows of one space.
+// divide makes the digests of some rows. It ends a digest when it is full, and where the table or
+// index changes.
 func (d *digester) divide(rows iter.Seq[*plan.Row]) {
-	var names spaces
+	var names spaceFinder
 	for x := range rows {
 		at, full := names.of(x.Key, d.raw), d.rows >= digestRows<<(d.full/digestsPerSize)
 		if full || d.rows > 0 && at != (space{d.next.Table, d.next.Index, d.raw}) {
@@ -203,6 +212,8 @@ func (d *digester) divide(rows iter.Seq[*plan.Row]) {
 	}
 }
 
+// add hashes a row into the digest in progress. It also counts the fate that the row would have if
+// no other replica had it.
 func (d *digester) add(x *plan.Row) {
 	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(x.Key))), x.Key...)
 	for _, v := range x.Versions {
@@ -217,20 +228,21 @@ func (d *digester) add(x *plan.Row) {
 	d.hash.Write(d.buf)
 	d.rows++
 	d.next.Locks += len(x.Locks)
-	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(x, copies{})
+	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(x, otherRows{})
 	if worst != kept && d.next.FirstMissed == nil {
 		d.next.FirstMissed = bytes.Clone(x.Key)
 	}
 	switch one := (plan.RowCount{Rows: 1, Newest: newest}); worst {
 	case lost:
 		d.next.Lost.Add(one)
-	case gone:
+	case maybeCollected:
 		d.next.Gone.Add(one)
-	case partly:
+	case partlyLost:
 		d.next.Partly.Add(one)
 	}
 }
 
+// end finishes the digest in progress, and begins the next one of the same range.
 func (d *digester) end() {
 	if d.rows > 0 {
 		d.next.Hash = plan.FingerprintOf(d.hash.Sum(nil))
@@ -248,10 +260,10 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 		return nil, err
 	}
 	for _, span := range spans {
-		for _, raw := range kinds(q.Raw) {
+		for _, raw := range rawFlags(q.Raw) {
 			r := Local{Store: s}.newReader(ctx, q, plan.RowRange{Span: span, Raw: raw})
 			r.readsValues = false
-			names, begun := spaces{}, len(out)
+			names, begun := spaceFinder{}, len(out)
 			for x := range r.rows(span) {
 				table := names.of(x.Key, raw).table
 				if len(out) == begun || out[len(out)-1].Table != table {
@@ -274,28 +286,29 @@ func Held(ctx context.Context, s *scan.Store, spans ...plan.Span) (out []plan.He
 	return out, nil
 }
 
-// kinds returns the values of RowRange.Raw that select all rows.
-func kinds(form plan.RawForm) []bool {
+// rawFlags returns the values of RowRange.Raw that select all rows.
+func rawFlags(form plan.RawForm) []bool {
 	if form == plan.NoRawData {
 		return []bool{false}
 	}
 	return []bool{true, false}
 }
 
-// space is a table's rows or one of its indexes. TiDB drops each as a whole.
+// space is the rows of one table, or one of its indexes. These are the units that TiDB drops.
 type space struct {
 	table, index int64
 	raw          bool // all pairs of RawKV are one space
 }
 
-// spaces tells the space of keys. It decodes a key only if it differs from the one before in the
-// bytes that can hold the ids.
-type spaces struct {
+// spaceFinder tells the space of keys. It decodes a key only if it differs from the one before in
+// the bytes that can hold the ids.
+type spaceFinder struct {
+	// head is the beginning of the key that was decoded last, and last is the space of that key.
 	head []byte
 	last space
 }
 
-func (s *spaces) of(key []byte, raw bool) space {
+func (s *spaceFinder) of(key []byte, raw bool) space {
 	const ids = 26 // a keyspace, table id and index id, encoded
 	if raw {
 		return space{raw: true}

@@ -13,14 +13,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/text"
 )
 
-// finding is a problem, as far as it is known.
-type finding struct {
-	rows  []loss
-	ids   map[uint64]bool // regions of a loss; stores that could not be read
+// problemDraft collects the rows for one problem of a store: rows-deleted, or rows-not-compared.
+// Check fills it, and makeProblems turns it into the problem.
+type problemDraft struct {
+	// rows are the missing rows; nil if the store does not have the problem.
+	rows []loss
+	// ids are the regions that lose the rows. For rows-not-compared, they are the stores that the
+	// guard cannot read.
+	ids map[uint64]bool
+	// empty means that a new, empty region takes some of the keys. noteDeleted sets it.
 	empty bool
 }
 
-func (f *finding) add(rows []loss, ids ...uint64) {
+func (f *problemDraft) add(rows []loss, ids ...uint64) {
 	f.rows = append(f.rows, rows...)
 	if f.ids == nil {
 		f.ids = map[uint64]bool{}
@@ -30,8 +35,9 @@ func (f *finding) add(rows []loss, ids ...uint64) {
 	}
 }
 
-// held returns the rows that are disputed, or the others.
-func (f *finding) held(disputed bool) (out []plan.Held) {
+// held returns either the disputed rows or the others, as plan.Held. A row is disputed if the
+// result has another record at its timestamp, without a majority.
+func (f *problemDraft) held(disputed bool) (out []plan.Held) {
 	for _, l := range f.rows {
 		if l.disputed == disputed {
 			out = append(out, plan.Held{Span: l.keys, Table: l.table, Rows: l.Rows, Last: l.Newest})
@@ -41,7 +47,7 @@ func (f *finding) held(disputed bool) (out []plan.Held) {
 }
 
 // ranges returns where the rows are.
-func (f *finding) ranges() []problem.KeyRows {
+func (f *problemDraft) ranges() []problem.KeyRows {
 	out := cluster.RangesOf(f.held(false))
 	for _, r := range cluster.RangesOf(f.held(true)) {
 		r.Disputed = true
@@ -51,10 +57,10 @@ func (f *finding) ranges() []problem.KeyRows {
 }
 
 // firstRows names the rows with the lowest keys.
-func (f *finding) firstRows() (out []problem.NamedRow) {
-	var all missed
+func (f *problemDraft) firstRows() (out []problem.NamedRow) {
+	var all missingRows
 	for _, l := range f.rows {
-		all.add(l.missed)
+		all.add(l.missingRows)
 	}
 	for _, k := range all.first {
 		user, err := mvcc.UserKey(append([]byte{mvcc.DataPrefix}, k.key...))
@@ -67,15 +73,15 @@ func (f *finding) firstRows() (out []problem.NamedRow) {
 	return out
 }
 
-// problems turns the findings into the problems of each store.
-func (g *guard) problems(ctx context.Context) (map[uint64][]problem.Problem, error) {
+// makeProblems turns the drafts into problems with table names, by store id.
+func (g *guard) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
 	var names plan.Input
 	var err error
-	rows := func(f *finding) problem.Rows {
+	rows := func(f *problemDraft) problem.Rows {
 		if names.Tables == nil {
 			names.Tables = map[int64]plan.TableName{}
 			for _, s := range g.members {
-				tables, bad := g.schema(ctx, s)
+				tables, bad := g.fetchSchema(ctx, s)
 				err = cmp.Or(err, bad)
 				maps.Copy(names.Tables, tables)
 			}
@@ -91,7 +97,7 @@ func (g *guard) problems(ctx context.Context) (map[uint64][]problem.Problem, err
 					Named: named, Ranges: f.ranges(), First: f.firstRows()})
 			}
 		}
-		if f := &s.unseen; f.rows != nil {
+		if f := &s.notCompared; f.rows != nil {
 			out[id] = append(out[id], &problem.RowsNotCompared{Store: id, Rows: rows(f),
 				Others: slices.Sorted(maps.Keys(f.ids))})
 		}

@@ -17,18 +17,24 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// reader reads the rows of one range, forward only. A record that cannot be read is no row.
+// reader reads the rows of one range of a query, beside the data and forward only. It merges the
+// stored records with the writes of the log entries that the range names. It skips records that
+// cannot be read. newReader sets it up.
 type reader struct {
 	q  plan.RowQuery
 	in plan.RowRange
-	// readsValues: versions get their sums, and it shows whether their long values are there.
+	// readsValues makes the reader hash the value of each version, and notice missing long values.
 	readsValues bool
 	rawMode     scan.RawMode
 	now         uint64 // in seconds since 1970; 0: no raw pair has expired
-	log         scan.LogOverlay
-	traced      bool // see plan.RowDigest
-	cursor      *scan.Cursor
-	err         error
+	// log has the writes of the log entries, which the cursor lays over the data.
+	log scan.LogOverlay
+	// traced is set by traceDeletions if the log has all entries of in.Deletions, and these name
+	// each row that they delete.
+	traced bool
+	cursor *scan.Cursor
+	// err is the first error other than damage. noteError sets it, and close returns it.
+	err error
 }
 
 func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange) *reader {
@@ -38,7 +44,7 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 	if in.Raw {
 		var err error
 		r.rawMode, err = s.RawMode()
-		r.note(err)
+		r.noteError(err)
 	}
 	keys := scan.Selection{Log: &r.log, SkipDamage: true}
 	keys.Lower, keys.Upper = scan.Bounds(in.Span)
@@ -60,7 +66,7 @@ func (l Local) newReader(ctx context.Context, q plan.RowQuery, in plan.RowRange)
 			region.State.Region.Epoch.Version = in.Version
 			first = r.log.BeginExactly(region.State, in.Applied)
 		}
-		r.note(raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
+		r.noteError(raftlog.Readable(s.Raft, in.RegionID, first, raftlog.After(in.Last),
 			func(error) {}, func(e raftstate.Entry) error {
 				r.log.Add(e)
 				return nil
@@ -81,7 +87,7 @@ func (r *reader) traceDeletions(s *scan.Store) {
 	}
 	entries, named := r.in.Deletions, uint64(0)
 	first := r.log.Begin(scan.Region{}, entries.First-1)
-	r.note(raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
+	r.noteError(raftlog.Readable(s.Raft, r.in.RegionID, first, raftlog.After(entries.Last),
 		func(error) {}, func(e raftstate.Entry) error {
 			if r.log.Add(e) && namesItsRows(e) {
 				named++
@@ -100,11 +106,11 @@ func (r *reader) hasLostDeletion(s *scan.Store, logKey []byte) bool {
 		return false
 	}
 	older, err := s.DB.CF(scan.CFWrite).NewStream(key, mvcc.AppendTS(bytes.Clone(row), 0), nil)
-	r.note(err)
+	r.noteError(err)
 	if err != nil {
 		return false
 	}
-	defer func() { r.note(older.Close()) }()
+	defer func() { r.noteError(older.Close()) }()
 	for ok := older.First(); ok; ok = older.Next() {
 		w, err := mvcc.PeekWrite(older.Value())
 		if err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete) {
@@ -122,7 +128,7 @@ func namesItsRows(e raftstate.Entry) bool {
 	})
 }
 
-func (r *reader) note(err error) {
+func (r *reader) noteError(err error) {
 	if r.err == nil && !base.Unreadable(err) {
 		r.err = err
 	}
@@ -147,18 +153,18 @@ func (r *reader) rows(part plan.Span) iter.Seq[*plan.Row] {
 	}
 }
 
-// version decodes a record; ok is false if the query does not select it. With withSum, it reads the
-// value, too.
-func (r *reader) version(row *scan.Row, rec scan.Record,
+// decodeVersion decodes a record; ok is false if the query does not select it. With withSum, it
+// reads the value, too.
+func (r *reader) decodeVersion(row *scan.Row, rec scan.Record,
 	withSum bool) (v plan.RowVersion, ok bool) {
 	v = plan.RowVersion{Commit: rec.TS, Logged: rec.Logged}
 	switch {
 	case r.in.Raw && r.q.Raw.Unversioned():
-		return r.pair(v, rec, withSum), true
+		return r.decodePair(v, rec, withSum), true
 	case !rec.Stamped || rec.TS > r.q.Until:
 		return v, false
 	case r.in.Raw:
-		return r.pair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
+		return r.decodePair(v, rec, withSum), mvcc.IsRawV2Prefix(row.Key)
 	}
 	w, err := mvcc.ParseWrite(rec.Value)
 	v.Start, v.Deleted = w.StartTS, w.Type == mvcc.WriteDelete
@@ -172,7 +178,7 @@ func (r *reader) version(row *scan.Row, rec scan.Record,
 		v.Sum = sumOf(v, w.ShortValue)
 	default:
 		value, found, err := r.cursor.Value(w.StartTS)
-		r.note(err)
+		r.noteError(err)
 		if found && err == nil {
 			v.Sum = sumOf(v, value)
 		} else {
@@ -182,11 +188,11 @@ func (r *reader) version(row *scan.Row, rec scan.Record,
 	return v, true
 }
 
-// pair completes the version of a raw pair. One that has expired counts as deleted: each store
-// removes those by itself. The sum leaves out the expiry, which depends on the store's clock.
-func (r *reader) pair(v plan.RowVersion, rec scan.Record, withSum bool) plan.RowVersion {
+// decodePair completes the version of a raw pair. One that has expired counts as deleted: each
+// store removes those by itself. The sum leaves out the expiry, which depends on the store's clock.
+func (r *reader) decodePair(v plan.RowVersion, rec scan.Record, withSum bool) plan.RowVersion {
 	stored, err := r.cursor.RawValue(rec)
-	r.note(err)
+	r.noteError(err)
 	if v.NoValue = err != nil; v.NoValue {
 		return v
 	}
@@ -214,7 +220,7 @@ func (r *reader) addStored(x *plan.Row, row *scan.Row) {
 		if rec.Logged {
 			continue
 		}
-		v, ok := r.version(row, rec, r.readsValues && !obsolete)
+		v, ok := r.decodeVersion(row, rec, r.readsValues && !obsolete)
 		if !ok {
 			continue
 		}
@@ -231,7 +237,7 @@ func (r *reader) addLogged(x *plan.Row, row *scan.Row) {
 		if !rec.Logged {
 			continue
 		}
-		v, ok := r.version(row, rec, r.readsValues)
+		v, ok := r.decodeVersion(row, rec, r.readsValues)
 		i, there := slices.BinarySearchFunc(x.Versions, v.Commit,
 			func(v plan.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
 		switch {
@@ -250,14 +256,14 @@ func (r *reader) addLocks(x *plan.Row, row *scan.Row) {
 		l, err := mvcc.ParseLock(rec.Value)
 		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
 		if err == nil && l.StartTS <= r.q.Until && (writes || r.q.Primaries && !l.Pessimistic()) &&
-			!locks(x, l.StartTS) {
+			!hasLock(x, l.StartTS) {
 			x.Locks = append(x.Locks, plan.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
 				Primary: bytes.Clone(l.Primary)})
 		}
 	}
 }
 
-// locks tells whether a transaction has prewritten a row.
-func locks(x *plan.Row, start mvcc.TS) bool {
+// hasLock tells whether a transaction has prewritten a row.
+func hasLock(x *plan.Row, start mvcc.TS) bool {
 	return slices.ContainsFunc(x.Locks, func(l plan.RowLock) bool { return l.Start == start })
 }

@@ -21,11 +21,12 @@ type replica struct {
 	merged        bool // a tombstone shows that its region was merged into another one
 }
 
-func (r *replica) written() bool { return r.after && r.action != nil }
+// isWritten tells whether the repair creates or rewrites the replica.
+func (r *replica) isWritten() bool { return r.after && r.action != nil }
 
 // mayErase tells whether the repair may delete rows in the range of a replica that it writes.
 func (r *replica) mayErase() bool {
-	return r.written() && (r.action.DeleteData || r.action.Join != nil)
+	return r.isWritten() && (r.action.DeleteData || r.action.Join != nil)
 }
 
 // serves tells whether a replica serves rows after the repair. A learner that the repair writes
@@ -35,23 +36,23 @@ func (r *replica) serves() bool {
 	return r.after && ok && !own.IsWitness && (r.action == nil || own.Role != raftstate.Learner)
 }
 
-func (r *replica) applied() uint64 {
+func (r *replica) appliedIndex() uint64 {
 	if r.record == nil {
 		return 0
 	}
 	return r.record.Applied
 }
 
-// committed returns the last entry that the replica has, and knows to be committed.
-func (r *replica) committed() uint64 {
+// commitIndex returns the last entry that the replica has, and knows to be committed.
+func (r *replica) commitIndex() uint64 {
 	if r.record == nil {
 		return 0
 	}
 	return max(r.record.Applied, min(r.record.Commit, r.record.Last))
 }
 
-// written returns the replica that an action writes.
-func written(a *plan.Action) Replica {
+// replicaAfter returns the replica that an action writes.
+func replicaAfter(a *plan.Action) Replica {
 	return Replica{Applied: a.New.Applied, Last: a.New.Last,
 		Applying: a.New.State == raftstate.Applying}
 }
@@ -147,10 +148,10 @@ func spans(all []replica) iter.Seq2[plan.Span, []*replica] {
 // that the repair writes replaces all others. A replica that its region has removed does not count:
 // TiKV deletes it.
 func keepers(here []*replica) []*replica {
-	written := slices.ContainsFunc(here, (*replica).written)
+	written := slices.ContainsFunc(here, (*replica).isWritten)
 	return slices.DeleteFunc(slices.Clone(here), func(r *replica) bool {
 		own, _ := r.PeerOn(r.store)
-		return !r.serves() || written != r.written() ||
+		return !r.serves() || written != r.isWritten() ||
 			!written && slices.ContainsFunc(here, func(o *replica) bool {
 				now, _ := o.PeerOn(r.store)
 				return o.after && o.ID == r.ID && o.Epoch.ConfVer > r.Epoch.ConfVer &&
@@ -164,9 +165,9 @@ func beginsEmpty(keepers []*replica) bool {
 	return len(keepers) > 0 && keepers[0].action != nil && keepers[0].action.DeleteData
 }
 
-// on returns a replica of a store that exists before the repair, or after it; nil if there is none.
-// Of several, it prefers one that the repair changes.
-func on(here []*replica, store uint64, after bool) (out *replica) {
+// replicaOn returns a replica of a store that exists before the repair, or after it; nil if there
+// is none. Of several, it prefers one that the repair changes.
+func replicaOn(here []*replica, store uint64, after bool) (out *replica) {
 	for _, r := range here {
 		if r.store == store && (after && r.after || !after && r.before) &&
 			(out == nil || r.action != nil) {
@@ -176,15 +177,15 @@ func on(here []*replica, store uint64, after bool) (out *replica) {
 	return out
 }
 
-// loses tells whether a store loses the rows that it holds in a span. At its start, TiKV deletes
-// all rows outside its live regions.
-func loses(store uint64, here, keepers []*replica) bool {
-	if on(keepers, store, true) != nil {
+// losesRows tells whether a store loses the rows that it holds in a span. At its start, TiKV
+// deletes all rows outside its live regions.
+func losesRows(store uint64, here, keepers []*replica) bool {
+	if replicaOn(keepers, store, true) != nil {
 		return false
 	}
-	old, now := on(here, store, false), on(here, store, true)
-	if now != nil && now.written() && len(keepers) > 0 {
+	old, now := replicaOn(here, store, false), replicaOn(here, store, true)
+	if now != nil && now.isWritten() && len(keepers) > 0 {
 		return true // a learner becomes whatever its leader is
 	}
-	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].written()
+	return old != nil && old.action != nil || len(keepers) == 0 || keepers[0].isWritten()
 }

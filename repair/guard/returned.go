@@ -8,9 +8,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// returned returns the facts of a problem if it is returned-store, and the plan keeps none of these
-// old replicas. The guard then compares all their rows.
-func returned(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
+// A returned store is one without which the cluster has gone on, and that is now given again. Its
+// old replicas may have rows that no other store has, so the problem returned-store blocks the
+// plan. The guard solves that problem if it finds all these rows in the result.
+
+// returnedStoreOf decodes a problem if it is returned-store, and the plan keeps none of the store's
+// old replicas. The guard then compares all their rows. Otherwise the result is nil.
+func returnedStoreOf(p *plan.Plan, j problem.JSON) *problem.ReturnedStore {
 	x := new(problem.ReturnedStore)
 	if j.Name != x.Name() || json.Unmarshal(j.Details, x) != nil || p.Store(x.Store) == nil {
 		return nil
@@ -33,7 +37,7 @@ func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 	}
 	out := map[uint64][]plan.Action{}
 	for _, j := range p.Problems {
-		if x := returned(p, j); x != nil {
+		if x := returnedStoreOf(p, j); x != nil {
 			for _, id := range x.Regions {
 				out[x.Store] = append(out[x.Store],
 					plan.Action{Kind: plan.ActionTombstone, RegionID: id})
@@ -47,7 +51,7 @@ func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 // problems that block it.
 func Decides(p *plan.Plan) bool {
 	return !slices.ContainsFunc(p.Blocking(), func(j problem.JSON) bool {
-		return returned(p, j) == nil
+		return returnedStoreOf(p, j) == nil
 	})
 }
 
@@ -55,7 +59,7 @@ func Decides(p *plan.Plan) bool {
 // the result has all its rows. If Settle returns true, the caller must seal the plan.
 func Settle(p *plan.Plan, found map[uint64][]problem.Problem) (changed bool) {
 	for i, j := range p.Problems {
-		if x := returned(p, j); x != nil && len(found[x.Store]) == 0 {
+		if x := returnedStoreOf(p, j); x != nil && len(found[x.Store]) == 0 {
 			x.RowsKept, changed = true, true
 			p.Problems[i] = problem.Describe([]problem.Problem{x})[0]
 		}

@@ -16,6 +16,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
+// The guard looks for the rows that a store loses on the keepers: the replicas that serve these
+// keys after the repair. It asks the stores in four rounds, each for all regions at once.
+//
+// findRows gets digests (hashes of consecutive rows) from the stores that lose rows. compareDigests
+// gets the keepers' digests of the same keys. compareRows fetches the rows of the digests that
+// differ. decideLocks looks up the primary keys of the locks that the keepers lack.
+
 // round has the ranges that one query asks of each store.
 type round map[*member][]plan.RowRange
 
@@ -29,8 +36,9 @@ func (g *guard) query(ranges []plan.RowRange) plan.RowQuery {
 	return plan.RowQuery{Raw: g.raw, SafePoint: g.SafePoint, Until: g.until, Ranges: ranges}
 }
 
-// atOnce calls fn for all stores at the same time, and returns the error of the first that fails.
-func atOnce(stores []*member, fn func(*member) error) error {
+// forEachInParallel calls fn for all stores at the same time, and returns the error of the first
+// that fails.
+func forEachInParallel(stores []*member, fn func(*member) error) error {
 	errs := make([]error, len(stores))
 	var wg sync.WaitGroup
 	for i, s := range stores {
@@ -40,16 +48,17 @@ func atOnce(stores []*member, fn func(*member) error) error {
 	return cmp.Or(errs...)
 }
 
-// digests asks all stores of a round. Each then has its digests.
-func (g *guard) digests(ctx context.Context, r round) error {
-	return atOnce(g.members, func(s *member) (err error) {
-		s.digests, err = s.byRange(ctx, g.query(r[s]))
+// fetchDigests sends the queries of a round, and puts the answers into member.digests.
+func (g *guard) fetchDigests(ctx context.Context, r round) error {
+	return forEachInParallel(g.members, func(s *member) (err error) {
+		s.digests, err = s.askDigests(ctx, g.query(r[s]))
 		return err
 	})
 }
 
-// byRange returns the digests of a query by the index of their range.
-func (s *member) byRange(ctx context.Context, q plan.RowQuery) (map[int][]plan.RowDigest, error) {
+// askDigests returns the digests of a query by the index of their range.
+func (s *member) askDigests(ctx context.Context, q plan.RowQuery) (map[int][]plan.RowDigest,
+	error) {
 	if len(q.Ranges) == 0 {
 		return nil, nil
 	}
@@ -61,20 +70,22 @@ func (s *member) byRange(ctx context.Context, q plan.RowQuery) (map[int][]plan.R
 	return out, err
 }
 
-// stretch has the raw rows, or the others, of one comparison.
+// stretch is the part of a comparison that one plan.RowRange selects: its RawKV rows, or its
+// transactional rows.
 type stretch struct {
 	*comparison
 	in plan.RowRange // on the store that loses them
-	// open are the digests of the rows that are not yet counted.
+	// open are the digests whose rows are not yet found or counted as missing. findRows sets them,
+	// and compareDigests takes out those that it settles.
 	open []plan.RowDigest
 	// These are the indexes of the ranges in the current round: of the store that loses the rows,
-	// of each keeper, and of each witness.
-	own             int
-	kept, witnessed []int
+	// of each keeper, and of each bystander.
+	own                int
+	kept, ofBystanders []int
 }
 
-// askKeepers adds the open parts of a stretch to the queries of its keepers.
-func (g *guard) askKeepers(r round, s *stretch, history bool) (parts []plan.Span) {
+// addKeeperRanges adds the open parts of a stretch to the queries of its keepers.
+func (g *guard) addKeeperRanges(r round, s *stretch, history bool) (parts []plan.Span) {
 	for _, d := range s.open {
 		parts = append(parts, d.Span)
 	}
@@ -98,23 +109,24 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 	r, strays := round{}, g.query(nil)
 	strays.Strays = true
 	for c := range g.comparisons() {
-		if n := len(strays.Ranges); !c.stray() {
+		if n := len(strays.Ranges); !c.isStray() {
 			r[c.from] = append(r[c.from], c.ranges(g.raw)...)
 		} else if n == 0 || !bytes.Equal(strays.Ranges[n-1].Start, c.span.Start) {
 			strays.Ranges = append(strays.Ranges, c.ranges(g.raw)...)
 		}
 	}
-	if err := cmp.Or(g.digests(ctx, r), atOnce(g.members, func(s *member) (err error) {
-		s.strays, err = s.byRange(ctx, strays)
-		return err
-	})); err != nil {
+	if err := cmp.Or(g.fetchDigests(ctx, r),
+		forEachInParallel(g.members, func(s *member) (err error) {
+			s.strays, err = s.askDigests(ctx, strays)
+			return err
+		})); err != nil {
 		return nil, nil, err
 	}
 	next, stray := map[*member]int{}, 0 // the first ranges of a comparison in the two queries
 	for c := range g.comparisons() {
 		digests, first := c.from.digests, next[c.from]
 		switch {
-		case !c.stray():
+		case !c.isStray():
 			next[c.from] += len(c.ranges(g.raw))
 		case len(c.from.strays) == 0:
 			continue
@@ -128,7 +140,7 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 		for i, in := range c.ranges(g.raw) {
 			if open := digests[first+i]; len(open) > 0 {
 				if kept == nil {
-					kept = g.begin(c)
+					kept = g.beginComparison(c)
 					found = append(found, kept)
 				}
 				out = append(out, &stretch{comparison: kept, in: in, open: open})
@@ -138,32 +150,33 @@ func (g *guard) findRows(ctx context.Context) (found []*comparison, out []*stret
 	return found, out, nil
 }
 
-// begin prepares a comparison in whose span the store has rows.
-func (g *guard) begin(c comparison) *comparison {
+// beginComparison prepares a comparison in whose span the store has rows.
+func (g *guard) beginComparison(c comparison) *comparison {
 	c.here, c.spaces = slices.Clone(c.here), map[space]*tally{}
-	for _, k := range c.all {
-		if g.stores[k.store] != nil && !beginsEmpty(c.all) && !c.erased {
+	for _, k := range c.serving {
+		if g.stores[k.store] != nil && !beginsEmpty(c.serving) && !c.erased {
 			c.keepers = append(c.keepers, newKeeper(k, c.here))
 		}
 	}
 	for _, r := range c.here {
 		if len(c.keepers) > 0 && r.record != nil && r.store != c.from.StoreID &&
-			r == on(c.here, r.store, false) && on(c.all, r.store, true) == nil {
-			c.witnesses = append(c.witnesses, r)
+			r == replicaOn(c.here, r.store, false) && replicaOn(c.serving, r.store, true) == nil {
+			c.bystanders = append(c.bystanders, r)
 		}
 	}
 	return &c
 }
 
-// stray tells whether the store has had no replica in the span.
-func (c *comparison) stray() bool { return c.old == nil && !c.erased && !c.from.Forgets }
+// isStray tells whether the store has had no replica in the span.
+func (c *comparison) isStray() bool { return c.old == nil && !c.erased && !c.from.Forgets }
 
 // ranges selects the rows that the store loses.
 func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 	if c.erased {
-		return []plan.RowRange{{Erased: true, RegionID: on(c.all, c.from.StoreID, true).ID}}
+		return []plan.RowRange{{Erased: true,
+			RegionID: replicaOn(c.serving, c.from.StoreID, true).ID}}
 	}
-	for _, raw := range kinds(form) {
+	for _, raw := range rawFlags(form) {
 		out = append(out, committedRows(c.old, c.span, raw))
 	}
 	return out
@@ -172,8 +185,8 @@ func (c *comparison) ranges(form plan.RawForm) (out []plan.RowRange) {
 // committedRows selects the rows of a span, with the committed entries of a replica; r may be nil.
 func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
 	in := plan.RowRange{Span: span, Raw: raw}
-	if r != nil && r.committed() > r.applied() {
-		in.RegionID, in.Applied, in.Last = r.ID, r.applied(), r.committed()
+	if r != nil && r.commitIndex() > r.appliedIndex() {
+		in.RegionID, in.Applied, in.Last = r.ID, r.appliedIndex(), r.commitIndex()
 	}
 	return in
 }
@@ -183,9 +196,9 @@ func committedRows(r *replica, span plan.Span, raw bool) plan.RowRange {
 func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	r := round{}
 	for _, s := range all {
-		g.askKeepers(r, s, false)
+		g.addKeeperRanges(r, s, false)
 	}
-	if err := g.digests(ctx, r); err != nil {
+	if err := g.fetchDigests(ctx, r); err != nil {
 		return err
 	}
 	for _, s := range all {
@@ -205,10 +218,10 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 			switch {
 			case equal:
 				s.shared = true
-			case some || d.Locks > 0 && !g.unsure(s.comparison):
+			case some || d.Locks > 0 && !g.hasUnreadKeepers(s.comparison):
 				open = append(open, d)
 			default:
-				g.missAll(s, d)
+				g.countAllAsMissing(s, d)
 			}
 		}
 		s.open = open
@@ -216,11 +229,12 @@ func (g *guard) compareDigests(ctx context.Context, all []*stretch) error {
 	return nil
 }
 
-// missAll counts the rows of a digest, of which no keeper has any.
-func (g *guard) missAll(s *stretch, d plan.RowDigest) {
+// countAllAsMissing counts the rows of a digest, of which no keeper has any.
+func (g *guard) countAllAsMissing(s *stretch, d plan.RowDigest) {
 	t := s.tally(space{d.Table, d.Index, s.in.Raw})
-	for f, n := range map[fate]plan.RowCount{lost: d.Lost, gone: d.Gone, partly: d.Partly} {
-		rows := missed{RowCount: n, keys: d.Span}
+	for f, n := range map[fate]plan.RowCount{lost: d.Lost, maybeCollected: d.Gone,
+		partlyLost: d.Partly} {
+		rows := missingRows{RowCount: n, keys: d.Span}
 		if len(d.FirstMissed) > 0 {
 			rows.first = []rowKey{{d.FirstMissed, s.in.Raw && g.raw.Unversioned()}}
 		}
@@ -233,12 +247,12 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 	r := round{}
 	all = slices.DeleteFunc(all, func(s *stretch) bool { return len(s.open) == 0 })
 	for _, s := range all {
-		s.in.Parts = g.askKeepers(r, s, true)
+		s.in.Parts = g.addKeeperRanges(r, s, true)
 		s.own = r.add(s.from, s.in)
-		for _, w := range s.witnesses {
+		for _, w := range s.bystanders {
 			in := committedRows(w, s.span, s.in.Raw)
 			in.Parts, in.History = s.in.Parts, true
-			s.witnessed = append(s.witnessed, r.add(g.stores[w.store], in))
+			s.ofBystanders = append(s.ofBystanders, r.add(g.stores[w.store], in))
 		}
 	}
 	streams := map[*member]*stream{}
@@ -260,21 +274,22 @@ func (g *guard) compareRows(ctx context.Context, all []*stretch) error {
 		if err := failed(); err != nil {
 			return err
 		}
-		var names spaces
+		var names spaceFinder
 		plain := s.in.Raw && g.raw.Unversioned()
 		rule := rowRule{raw: s.in.Raw, safePoint: g.SafePoint, replaced: plain && s.isBehind(true)}
 		own := streams[s.from]
 		for own.seek(s.own, nil); own.ok && own.row.Range == s.own; own.next() {
 			x := &own.row
-			s.addRow(s.tally(names.of(x.Key, s.in.Raw)), x, g.seekCopies(streams, s, x.Key), rule,
+			s.addRow(s.tally(names.of(x.Key, s.in.Raw)), x, g.seekOtherRows(streams, s, x.Key),
+				rule,
 				plain)
 		}
 	}
 	return failed()
 }
 
-// seekCopies moves the streams of the keepers and witnesses of a stretch to a key.
-func (g *guard) seekCopies(streams map[*member]*stream, s *stretch, key []byte) (c copies) {
+// seekOtherRows moves the streams of the keepers and bystanders of a stretch to a key.
+func (g *guard) seekOtherRows(streams map[*member]*stream, s *stretch, key []byte) (c otherRows) {
 	for i, k := range s.keepers {
 		if v := streams[g.stores[k.store]]; v.seek(s.kept[i], key) {
 			c.kept = append(c.kept, &v.row)
@@ -283,19 +298,22 @@ func (g *guard) seekCopies(streams map[*member]*stream, s *stretch, key []byte) 
 			}
 		}
 	}
-	for i, w := range s.witnesses {
-		if v := streams[g.stores[w.store]]; v.seek(s.witnessed[i], key) {
-			c.witnessed = append(c.witnessed, &v.row)
+	for i, w := range s.bystanders {
+		if v := streams[g.stores[w.store]]; v.seek(s.ofBystanders[i], key) {
+			c.ofBystanders = append(c.ofBystanders, &v.row)
 		}
 	}
 	return c
 }
 
-// stream is on one row of a store's answer.
+// stream is an iterator over a store's answer to Rows.
 type stream struct {
-	row  plan.Row
-	ok   bool
-	err  error
+	// row is the current row, and ok is false after the last one. next sets both.
+	row plan.Row
+	ok  bool
+	// err is the error with which the answer has ended.
+	err error
+	// pull and stop are the results of iter.Pull. The caller of newStream must call stop.
 	pull func() (plan.Row, bool)
 	stop func()
 }
@@ -303,7 +321,7 @@ type stream struct {
 func newStream(ctx context.Context, s ask.Store, q plan.RowQuery) *stream {
 	v := new(stream)
 	v.pull, v.stop = iter.Pull(func(yield func(plan.Row) bool) {
-		v.err = rowsOf(ctx, s, q, func(x plan.Row) error {
+		v.err = streamRows(ctx, s, q, func(x plan.Row) error {
 			if !yield(x) {
 				return context.Canceled
 			}
@@ -332,7 +350,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 	var open []*tally
 	primaries := map[string]bool{}
 	for _, c := range all {
-		if c.inherited() || g.unsure(c) {
+		if c.hasSuccessor() || g.hasUnreadKeepers(c) {
 			continue
 		}
 		for _, t := range c.spaces {
@@ -360,21 +378,22 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		}
 		for i := 0; len(parts) > 0 && i < len(g.members); i++ {
 			in := plan.RowRange{Span: span, Parts: parts, History: true}
-			if old := on(here, g.members[i].StoreID, false); old != nil && old.record != nil {
-				in.RegionID, in.Applied, in.Last = old.ID, old.applied(), old.record.Last
+			if old := replicaOn(here, g.members[i].StoreID, false); old != nil &&
+				old.record != nil {
+				in.RegionID, in.Applied, in.Last = old.ID, old.appliedIndex(), old.record.Last
 			}
 			r.add(g.members[i], in)
 		}
 	}
 	var mu sync.Mutex
 	committed := map[txn]mvcc.TS{}
-	err := atOnce(g.members, func(s *member) error {
+	err := forEachInParallel(g.members, func(s *member) error {
 		q := g.query(r[s])
 		q.Primaries = true
 		if len(q.Ranges) == 0 {
 			return nil
 		}
-		return rowsOf(ctx, s.Store, q, func(x plan.Row) error {
+		return streamRows(ctx, s.Store, q, func(x plan.Row) error {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, v := range x.Versions {
@@ -392,7 +411,7 @@ func (g *guard) decideLocks(ctx context.Context, all []*comparison) error {
 		for x, rows := range t.locks {
 			if ts := committed[x]; ts != 0 {
 				rows.Newest = ts
-				t.rows[partly].add(rows)
+				t.rows[partlyLost].add(rows)
 			}
 		}
 	}

@@ -7,27 +7,33 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// This file decides whether one row of a deleted replica is lost. It looks for each version of the
+// row on the keepers: the replicas that serve the key after the repair. The best outcome on any
+// keeper gives the fate of the version. The worst fate of a version is that of the row. Replicas
+// that do not serve afterwards are bystanders, and only give evidence.
+
 // outcome is what replicas have of a row, compared with one version. The better is the higher.
 type outcome int
 
 const (
-	absent     outcome = iota // no version
-	older                     // an older version, or the version without its value
-	superseded                // a newer version; a read at an earlier time misses this one
-	other                     // another record at the same timestamp
-	covered                   // its lock, or a newer version below the safe point
-	same                      // the version
+	absent      outcome = iota // no version
+	older                      // an older version, or the version without its value
+	superseded                 // a newer version; a read at an earlier time misses this one
+	conflicting                // another record at the same timestamp
+	covered                    // its lock, or a newer version below the safe point
+	same                       // the version
 )
 
 // fate is what a repair does to a row of a replica that it deletes. The worse is the higher.
 type fate int
 
 const (
+	// kept: no reader misses anything.
 	kept fate = iota
-	// partly: an older version is missing, or a newer one hides the missing one.
-	partly
-	// gone: all versions are missing, and they are so old that GC can have removed them.
-	gone
+	// partlyLost: an older version is missing, or a newer one hides the missing one.
+	partlyLost
+	// maybeCollected: all versions are missing, and they are so old that GC can have removed them.
+	maybeCollected
 	// disputed: the result has another record at the same timestamp, and no majority has that.
 	disputed
 	// lost: the newest version is missing, and no deletion explains that.
@@ -43,17 +49,17 @@ type rowRule struct {
 	replaced bool
 }
 
-// copies are what the other stores have of a row.
-type copies struct {
+// otherRows are what the other stores have of a row.
+type otherRows struct {
 	kept []*plan.Row // after the repair
 	// joined are those of kept whose replicas take rows from other stores.
 	joined []*plan.Row
-	// witnessed are the rows of replicas that do not serve afterwards. They only give evidence.
-	witnessed []*plan.Row
+	// ofBystanders are the rows of replicas that do not serve afterwards. They only give evidence.
+	ofBystanders []*plan.Row
 }
 
-// look compares a keeper's row with a version.
-func (r rowRule) look(k *plan.Row, v plan.RowVersion) outcome {
+// findVersion looks for the version v in a keeper's row, and returns what the row has in its place.
+func (r rowRule) findVersion(k *plan.Row, v plan.RowVersion) outcome {
 	i := 0 // the versions before i are newer
 	for i < len(k.Versions) && k.Versions[i].Commit > v.Commit {
 		i++
@@ -62,10 +68,10 @@ func (r rowRule) look(k *plan.Row, v plan.RowVersion) outcome {
 	switch {
 	case there && (r.replaced || !k.Versions[i].Contradicts(v)):
 		return same
-	case !there && locks(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
+	case !there && hasLock(k, v.Start), i > 0 && (r.raw || k.Versions[i-1].Commit <= r.safePoint):
 		return covered
 	case there:
-		return other
+		return conflicting
 	case i > 0:
 		return superseded
 	case len(k.Versions) > 0:
@@ -76,11 +82,11 @@ func (r rowRule) look(k *plan.Row, v plan.RowVersion) outcome {
 
 // judge returns the fate of a row, and the newest commit of the versions that the keepers lack.
 // shared tells whether they have any of its versions.
-func (r rowRule) judge(x *plan.Row, c copies) (worst fate, newest mvcc.TS, shared bool) {
+func (r rowRule) judge(x *plan.Row, c otherRows) (worst fate, newest mvcc.TS, shared bool) {
 	for i, v := range x.Versions {
 		best := absent
 		for _, k := range c.kept {
-			best = max(best, r.look(k, v))
+			best = max(best, r.findVersion(k, v))
 		}
 		shared = shared || best == same
 		if f := r.fateOf(v, i == 0, best, c); f != kept {
@@ -91,24 +97,24 @@ func (r rowRule) judge(x *plan.Row, c copies) (worst fate, newest mvcc.TS, share
 }
 
 // fateOf returns the fate of one version, if best is all that the keepers have of it.
-func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c copies) fate {
+func (r rowRule) fateOf(v plan.RowVersion, isNewest bool, best outcome, c otherRows) fate {
 	switch {
-	case best >= covered, v.NoValue, best == other && c.outvote(v):
+	case best >= covered, v.NoValue, best == conflicting && c.outvote(v):
 		return kept
-	case best == other:
+	case best == conflicting:
 		return disputed
 	case v.Deleted && best != older, best == absent && c.showDeleted(v):
 		return kept
 	case !isNewest || best == superseded:
-		return partly
+		return partlyLost
 	case best == absent && (v.Commit <= r.safePoint || r.raw): // RawKV has a GC of its own
-		return gone
+		return maybeCollected
 	}
 	return lost
 }
 
 // outvote tells whether most replicas with a record at the timestamp of v have that of a keeper.
-func (c copies) outvote(v plan.RowVersion) bool {
+func (c otherRows) outvote(v plan.RowVersion) bool {
 	sumOf := func(x *plan.Row) uint64 {
 		i := slices.IndexFunc(x.Versions,
 			func(o plan.RowVersion) bool { return o.Commit == v.Commit })
@@ -118,11 +124,11 @@ func (c copies) outvote(v plan.RowVersion) bool {
 		return x.Versions[i].Sum
 	}
 	votes := map[uint64]int{}
-	for _, x := range c.witnessed {
+	for _, x := range c.ofBystanders {
 		votes[sumOf(x)]++
 	}
 	for _, x := range c.kept {
-		// A record that a keeper may have taken from a witness is no second vote.
+		// A record that a keeper may have taken from a bystander is no second vote.
 		if sum := sumOf(x); votes[sum] == 0 || !slices.Contains(c.joined, x) {
 			votes[sum]++
 		}
@@ -135,9 +141,9 @@ func (c copies) outvote(v plan.RowVersion) bool {
 	return slices.ContainsFunc(c.kept, func(x *plan.Row) bool { return 2*votes[sumOf(x)] > all })
 }
 
-// showDeleted tells whether a witness has a deletion of the row that is newer than v.
-func (c copies) showDeleted(v plan.RowVersion) bool {
-	return slices.ContainsFunc(c.witnessed, func(x *plan.Row) bool {
+// showDeleted tells whether a bystander has a deletion of the row that is newer than v.
+func (c otherRows) showDeleted(v plan.RowVersion) bool {
+	return slices.ContainsFunc(c.ofBystanders, func(x *plan.Row) bool {
 		return slices.ContainsFunc(x.Versions,
 			func(o plan.RowVersion) bool { return o.Deleted && o.Commit > v.Commit })
 	})

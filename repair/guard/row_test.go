@@ -40,17 +40,17 @@ func TestFates(t *testing.T) {
 	}{
 		{"5=a", "5=a", "", kept},
 		{"5=a", "8=b", "", kept},
-		{"5=a", "", "", gone},
+		{"5=a", "", "", maybeCollected},
 		{"5=a", "", "8=- 5=a", kept},
-		{"8=b", "", "5=-", gone},
+		{"8=b", "", "5=-", maybeCollected},
 		{"8=b", "5=a", "", lost},
 		{"8=-", "5=a", "", lost},
 		{"8=-", "", "", kept},
 		{"15=a", "", "", lost},
 		{"15=a", "15=?", "", lost},
 		{"15=?", "", "", kept},
-		{"15=a", "18=b", "", partly},
-		{"18=b 15=a", "18=b", "", partly},
+		{"15=a", "18=b", "", partlyLost},
+		{"18=b 15=a", "18=b", "", partlyLost},
 		{"15=a", "15=b", "", disputed},
 		{"15=a", "15=b; 15=b", "", kept},
 		{"15=a", "15=b", "15=b", kept},
@@ -58,13 +58,13 @@ func TestFates(t *testing.T) {
 		{"15=a", "15=b", "15=c", disputed},
 		{"15=a", "15=b; 15=b", "15=a", disputed},
 	} {
-		others := copies{kept: rowsOfText(c.kept), witnessed: rowsOfText(c.witnessed)}
+		others := otherRows{kept: rowsOfText(c.kept), ofBystanders: rowsOfText(c.witnessed)}
 		if got, _, _ := rule.judge(rowsOfText(c.deleted)[0], others); got != c.want {
 			t.Errorf("%+v: fate %d", c, got)
 		}
 	}
 	// The keeper may have taken its record from the witness.
-	others := copies{kept: rowsOfText("15=b"), witnessed: rowsOfText("15=b")}
+	others := otherRows{kept: rowsOfText("15=b"), ofBystanders: rowsOfText("15=b")}
 	others.joined = others.kept
 	if got, _, _ := rule.judge(rowsOfText("15=a")[0], others); got != disputed {
 		t.Errorf("after a join: fate %d", got)
@@ -89,8 +89,8 @@ func TestKeptMeansKept(t *testing.T) {
 	for _, deleted := range all[1:] {
 		for _, keeper := range all {
 			for _, witness := range all {
-				x, others := rowsOfText(deleted), copies{kept: rowsOfText(keeper),
-					witnessed: rowsOfText(witness)}
+				x, others := rowsOfText(deleted), otherRows{kept: rowsOfText(keeper),
+					ofBystanders: rowsOfText(witness)}
 				if got, _, _ := (rowRule{safePoint: 10}).judge(x[0], others); got != kept {
 					continue
 				}

@@ -33,9 +33,9 @@ func hasRegions(_ []raftstate.Key, d Description) bool {
 	return !slices.ContainsFunc(d.Replicas, func(r Replica) bool { return r.Region == nil })
 }
 
-const comparing = "comparing the rows of deleted replicas"
+const progressTitle = "comparing the rows of deleted replicas"
 
-func (l Local) failed(err error) error {
+func (l Local) wrapError(err error) error {
 	if l.Failed == nil {
 		return err
 	}
@@ -44,17 +44,17 @@ func (l Local) failed(err error) error {
 
 func (l Local) describe(ctx context.Context, _ []raftstate.Key) (Description, error) {
 	d, err := l.Describe(ctx)
-	return d, l.failed(err)
+	return d, l.wrapError(err)
 }
 
 func (l Local) digests(ctx context.Context, q plan.RowQuery) ([]plan.RowDigest, error) {
-	defer progress.Begin(l.Store.FS, comparing).End()
+	defer progress.Begin(l.Store.FS, progressTitle).End()
 	d, err := l.Digests(ctx, q)
-	return d, l.failed(err)
+	return d, l.wrapError(err)
 }
 
 func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (ask.None, error) {
-	defer progress.Begin(l.Store.FS, comparing).End()
+	defer progress.Begin(l.Store.FS, progressTitle).End()
 	e := json.NewEncoder(out)
 	var unwritten error
 	err := l.Rows(ctx, q, func(x plan.Row) error {
@@ -64,16 +64,16 @@ func (l Local) writeRows(ctx context.Context, q plan.RowQuery, out io.Writer) (a
 	if unwritten != nil { // the guard needs no more rows
 		return ask.None{}, unwritten
 	}
-	return ask.None{}, l.failed(err)
+	return ask.None{}, l.wrapError(err)
 }
 
 func (l Local) tables(ctx context.Context, _ ask.None) ([]plan.TableName, error) {
 	all, err := l.Schema(ctx)
-	return all, l.failed(err)
+	return all, l.wrapError(err)
 }
 
-// rowsOf calls fn for the answer to Rows.
-func rowsOf(ctx context.Context, s ask.Store, q plan.RowQuery, fn func(plan.Row) error) error {
+// streamRows calls fn for the answer to Rows.
+func streamRows(ctx context.Context, s ask.Store, q plan.RowQuery, fn func(plan.Row) error) error {
 	_, err := Rows.To(ctx, s, q, &plan.LineWriter{Add: func(line []byte) error {
 		var x plan.Row
 		if err := json.Unmarshal(line, &x); err != nil {
