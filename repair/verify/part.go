@@ -15,8 +15,8 @@ import (
 
 // Part checks one store's part of a plan on the opened store: the SSTs are intact, TiKV starts
 // every region, and the records of every action are there. With a rewind, it checks all that Rewind
-// checks. tx is the repair that did that part; nil if its backup is gone. broken are the
-// regions that need not start: see commit.Record.
+// checks. tx is the repair that did that part; nil if its backup is gone. broken are the regions
+// that need not start, as the repair has recorded them in commit.Record.Broken.
 func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan,
 	tx *edit.Tx, broken []uint64, threads int) ([]Violation, error) {
 	var out []Violation
@@ -46,7 +46,7 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 	})
 	err := s.InOrder(len(part.Actions), func(i int, then base.Then) error {
 		act := &part.Actions[i]
-		difference, err := differsFromPlan(s, act)
+		difference, err := differenceFromPlan(s, act)
 		if difference != "" {
 			then.Do(func() {
 				out = append(out, Violation{Truth: "plan-is-done", Region: act.RegionID,
@@ -58,9 +58,9 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 	return out, err
 }
 
-// differsFromPlan returns how a region differs from the planned action, in words; "" if it does not
-// differ.
-func differsFromPlan(s *scan.Store, act *plan.Action) (string, error) {
+// differenceFromPlan returns how a region differs from the planned action, in words; "" if it does
+// not differ.
+func differenceFromPlan(s *scan.Store, act *plan.Action) (string, error) {
 	r, ok := s.Region(act.RegionID)
 	if !ok {
 		return "the region has no record", nil

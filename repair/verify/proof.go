@@ -37,7 +37,7 @@ const proofFormat = 1
 // ProofOptions of Prove.
 type ProofOptions struct {
 	Plan    *plan.Plan
-	Hash    bool // hash the visible data of every region: reads the whole store
+	Hash    bool // hash the visible data of every region: reads the entire store
 	Threads int
 	Meter   *scan.Meter
 }

@@ -97,7 +97,8 @@ func Rewind(ctx context.Context, s *scan.Store, o Options) ([]Violation, error) 
 		}
 		v.add(Violation{Truth: "sound-version", CF: f.CF, Path: f.Path, What: f.String()})
 	}
-	for _, step := range []func(context.Context) error{v.above, v.locks, v.records, v.regions} {
+	for _, step := range []func(context.Context) error{v.checkNothingAboveT, v.checkNoLocks,
+		v.checkRecords, v.checkRegions} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -106,11 +107,14 @@ func Rewind(ctx context.Context, s *scan.Store, o Options) ([]Violation, error) 
 	return v.out, nil
 }
 
+// verifier is the state of one call of Rewind.
 type verifier struct {
-	w   *rewrite.Rewriter
-	s   *scan.Store
-	o   Options
-	mu  sync.Mutex
+	// w is a second rewind to the same T, which only reads. It must find nothing left to do.
+	w  *rewrite.Rewriter
+	s  *scan.Store
+	o  Options
+	mu sync.Mutex
+	// out are the violations so far. add appends to it, under mu.
 	out []Violation
 }
 
@@ -120,8 +124,8 @@ func (v *verifier) add(f Violation) {
 	v.out = append(v.out, f)
 }
 
-// above looks for records that the rewind should have deleted or changed.
-func (v *verifier) above(ctx context.Context) error {
+// checkNothingAboveT looks for records that the rewind should have deleted or changed.
+func (v *verifier) checkNothingAboveT(ctx context.Context) error {
 	return v.w.Leftovers(ctx, func(l rewrite.Leftover) {
 		f := Violation{Truth: "nothing-above-t", CF: l.CF, Path: l.Path,
 			Key: fmt.Sprintf("%X", l.Key), What: "a record newer than T is left"}
@@ -138,8 +142,8 @@ func (v *verifier) above(ctx context.Context) error {
 // maxLockViolations limits the list of locks: a store that was not rewound can have millions.
 const maxLockViolations = 1000
 
-// locks reports every lock: a rewind leaves none.
-func (v *verifier) locks(context.Context) error {
+// checkNoLocks reports every lock: a rewind leaves none.
+func (v *verifier) checkNoLocks(context.Context) error {
 	n := 0
 	err := v.s.EachLock(func(l scan.LockAt) error {
 		if n++; n <= maxLockViolations {
@@ -155,10 +159,10 @@ func (v *verifier) locks(context.Context) error {
 	return err
 }
 
-// records reads every write record, and the values that a reader at T needs. Other values are not
-// checked: garbage collection can leave a value without its version, or an old version without its
-// value.
-func (v *verifier) records(ctx context.Context) error {
+// checkRecords reads every write record, and the values that a reader at T needs. Other values are
+// not checked: garbage collection can leave a value without its version, or an old version without
+// its value.
+func (v *verifier) checkRecords(ctx context.Context) error {
 	if !v.o.Full {
 		return nil
 	}
@@ -184,9 +188,9 @@ func (v *verifier) records(ctx context.Context) error {
 	return nil
 }
 
-// regions checks that TiKV would start every region, and that it would apply none of the unapplied
-// entries.
-func (v *verifier) regions(context.Context) error {
+// checkRegions checks that TiKV would start every region, and that it would apply none of the
+// unapplied entries.
+func (v *verifier) checkRegions(context.Context) error {
 	for _, r := range v.s.Regions {
 		if !r.Live() {
 			continue

@@ -11,6 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// After a rewind, the replicas of a region must have the same rows. Each store hashes its replicas
+// by itself, and Compare compares the hashes. Healthy replicas differ in garbage, in dropped tables
+// and in the expiry times of RawKV pairs. This file keeps these differences from counting.
+
 // hashRule returns the rule by which all stores hash their replicas; nil for a plan of an older
 // version. It depends on the plan alone, so it is the same on each store and at each time.
 func hashRule(p *plan.Plan) *scan.HashRule {
