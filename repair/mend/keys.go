@@ -1,5 +1,5 @@
-// Package mend has the edit by hand of the command mend: it deletes the broken records of given
-// keys. Damaged files are the job of repair.Cluster, with plan.Mend.
+// Package mend implements mend --key. It deletes the records of given keys that TiKV cannot use,
+// such as a version without its value. Damaged files are the job of repair.Mend.
 package mend
 
 import (
@@ -24,10 +24,11 @@ type Args struct {
 
 func init() { region.Define[Args](Command) }
 
-// Absolute implements region.Arguments.
+// Absolute implements region.Arguments. Args has no paths to make absolute.
 func (a Args) Absolute() region.Arguments { return a }
 
-// Plan implements region.Arguments.
+// Plan implements region.Arguments. It plans the deletion of the broken records at the keys, and of
+// RawKV pairs there that are beside transactional data. It lists the losses in e.Result.
 func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 	h := &heal.Healing{Store: e.Store, Collected: true}
 	changed := func(r scan.Region) { e.MultiStore(r.State.Region.Peers) }
@@ -47,7 +48,7 @@ func (a Args) Plan(e *region.Edits) (changes bool, err error) {
 		}
 	}
 	if slices.Contains(a.Keys, RawKeys) {
-		keys = nil
+		keys = nil // DropRaw then deletes all raw keys
 	}
 	raw, err := h.DropRaw(keys, changed)
 	if raw != nil {
