@@ -9,8 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan/problem"
 )
 
-// difference sums up the comparison of a region. dirs are those of all stores.
-func difference(g *compare.Region, dirs []string) plan.Difference {
+// differenceOf turns the result of a region whose replicas differ into the form that the planner
+// takes. dirs are the directories of all stores.
+func differenceOf(g *compare.Region, dirs []string) plan.Difference {
 	d := plan.Difference{NoMajority: g.NoMajority, Rivals: g.Rivals, Unsplit: g.Unsplit,
 		Disputed: plan.Union(g.Disputed), Faults: map[uint64]plan.ReplicaFault{},
 		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
@@ -43,6 +44,7 @@ func difference(g *compare.Region, dirs []string) plan.Difference {
 // valueShown is how many characters of a value a problem has. compare shows more.
 const valueShown = 40
 
+// rowCopy shortens the record that some replicas have of a row, for the text of a problem.
 func rowCopy(c compare.Copy) problem.RowCopy {
 	out := problem.RowCopy{Stores: c.StoreIDs}
 	switch {

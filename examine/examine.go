@@ -31,6 +31,7 @@ type Result struct {
 	// Replicas has the comparison of each region.
 	Replicas *compare.Result
 
+	// members are the examined stores. Cluster sets them for Regions.
 	members []*cluster.Member
 }
 
@@ -48,8 +49,8 @@ func Stores(ctx context.Context, stores []ask.Store, o compare.Options) (r *Resu
 // Cluster examines a cluster that is opened as compare.Run needs it. It sets o.Schema.
 func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Result, err error) {
 	r := &Result{members: c.Members, Examination: plan.Examination{At: o.At}}
-	if mixed(c.Members) {
-		return r, nil // Regions names the directories
+	if hasDuplicateStore(c.Members) {
+		return r, nil // Result.Regions reports this problem
 	}
 	o.Schema = func(ctx context.Context, at mvcc.TS,
 		wrong []plan.RegionStore) (compare.Schema, error) {
@@ -74,7 +75,7 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 	for i := range r.Replicas.Regions {
 		g := &r.Replicas.Regions[i]
 		if g.Verdict == compare.Differs {
-			r.Differences = append(r.Differences, difference(g, dirs))
+			r.Differences = append(r.Differences, differenceOf(g, dirs))
 		}
 		if g.Unfounded != 0 {
 			r.Unfounded = append(r.Unfounded,
@@ -87,12 +88,12 @@ func Cluster(ctx context.Context, c *cluster.Cluster, o compare.Options) (_ *Res
 			}
 		}
 	}
-	r.Rewind = partialRewind(c.Members, r.Replicas)
+	r.Rewind = findPartialRewind(c.Members, r.Replicas)
 	return r, nil
 }
 
-// mixed tells whether a store is given twice.
-func mixed(members []*cluster.Member) bool {
+// hasDuplicateStore tells whether a store is given twice.
+func hasDuplicateStore(members []*cluster.Member) bool {
 	for i, m := range members {
 		if i > 0 && members[i-1].StoreID == m.StoreID {
 			return true

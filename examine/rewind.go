@@ -9,10 +9,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// partialRewind returns the latest rewind that some stores have, while others still have versions
-// that it has deleted; nil if there is none. The majority cannot decide that: it only shows where
-// the operator has stopped.
-func partialRewind(members []*cluster.Member, compared *compare.Result) *problem.PartialRewind {
+// findPartialRewind returns the latest rewind that some stores have, while others still have
+// versions that it has deleted; nil if there is none. The majority cannot decide that: it only
+// shows where the operator has stopped.
+func findPartialRewind(members []*cluster.Member, compared *compare.Result) *problem.PartialRewind {
 	var last scan.Rewind
 	for _, m := range members {
 		for _, r := range m.Rewinds {
@@ -22,8 +22,8 @@ func partialRewind(members []*cluster.Member, compared *compare.Result) *problem
 		}
 	}
 	p := &problem.PartialRewind{T: last.T}
-	idle := true // the rewound stores have taken no write since
-	var others []*cluster.Member
+	idle := true                 // the rewound stores have taken no write since
+	var others []*cluster.Member // not rewound, and with commits after T
 	for _, m := range members {
 		p.Dirs = append(p.Dirs, m.Dir())
 		if slices.ContainsFunc(m.Rewinds,
@@ -35,11 +35,13 @@ func partialRewind(members []*cluster.Member, compared *compare.Result) *problem
 		}
 	}
 	for _, m := range others {
-		old := m.Newest <= last.Until // later transactions have higher timestamps
+		// old: the newest commit of this store is in the period that the rewind has deleted.
+		old := m.Newest <= last.Until
 		if slices.ContainsFunc(compared.Regions, func(g compare.Region) bool {
-			return (g.Verdict == compare.Differs && (old || idle) || g.Unread && old) &&
-				stays(g, m.StoreID) &&
-				slices.ContainsFunc(p.Stores, func(id uint64) bool { return stays(g, id) })
+			missedRewind := g.Verdict == compare.Differs && (old || idle) || g.Unread && old
+			return missedRewind &&
+				keepsReplica(g, m.StoreID) &&
+				slices.ContainsFunc(p.Stores, func(id uint64) bool { return keepsReplica(g, id) })
 		}) {
 			p.Others = append(p.Others, m.StoreID)
 		}
@@ -50,8 +52,8 @@ func partialRewind(members []*cluster.Member, compared *compare.Result) *problem
 	return p
 }
 
-// stays tells whether a store has a replica of a region that outlasts the start of TiKV.
-func stays(g compare.Region, store uint64) bool {
+// keepsReplica tells whether a store has a replica of a region that outlasts the start of TiKV.
+func keepsReplica(g compare.Region, store uint64) bool {
 	return slices.Contains(g.StoreIDs, store) || slices.ContainsFunc(g.Apart,
 		func(p compare.Apart) bool { return p.StoreID == store && !p.Replaced })
 }
