@@ -13,26 +13,37 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
+// Stores stop at different applied indexes, and replicas can be equal only at the same one. So
+// before a comparison, this file groups the replicas by region, and lets those that lag apply their
+// missing log entries in memory. A replica that does not get there is called apart.
+
 // replica is one replica of a region.
 type replica struct {
 	*cluster.Replica
-	on *cluster.Member
-	// apart says why the replica is not at the index of the others; "" if it is.
-	apart string
-	// empty: the replica has no data to compare, or TiKV gives them up when it starts.
-	empty bool
-	// replaced: TiKV deletes the replica when it starts, or sends it a snapshot.
+	store *cluster.Member
+	// whyApart says why the replica is not compared at the log index of the others; "" if it is. It
+	// is set when the group is made, or when the replica fails to catch up.
+	whyApart string
+	// noData means that the replica has no data to compare, or that they will be deleted. It is set
+	// when the group is made.
+	noData bool
+	// replaced means that TiKV deletes the replica when it starts, or sends it a snapshot.
+	// markReplaced sets it.
 	replaced bool
-	ingest   *problem.IngestFile // see cluster.Lag
-	fork     *cluster.Fork       // among the committed entries that it has yet to receive
+	// align sets the next three fields for a replica that lags. ingest is a missing log entry that
+	// ingests a file which the store lacks.
+	ingest *problem.IngestFile
+	// fork is a committed entry that the replica has yet to receive, and in which two logs differ.
+	fork *cluster.Fork
 	// outsideRange: its next log entry writes outside its range.
 	outsideRange bool
-	sum          scan.Sum
+	// sum has the checksums of the rows. fetchSums sets it for replicas at the index of the group.
+	sum scan.Sum
 }
 
-// at returns the applied index; 0 for a replica without data.
-func (p *replica) at() uint64 {
-	if p.empty && !p.replaced {
+// appliedIndex returns the applied index; 0 for a replica without data.
+func (p *replica) appliedIndex() uint64 {
+	if p.noData && !p.replaced {
 		return 0
 	}
 	return p.Index
@@ -43,13 +54,15 @@ type group struct {
 	id       uint64
 	index    uint64 // the highest applied index; align sets it
 	replicas []*replica
-	// rivals: the replicas have records of two raft groups. conflict: one that lags has committed
-	// another log entry than the others. See Region.Rivals.
+	// rivals is set by markReplaced if the lists of peers show two separate raft groups. conflict
+	// is set by align if a lagging replica has committed another entry than the others.
 	rivals, conflict bool
-	// parents are replicas of other regions that still have keys of this one. See addParents.
+	// parents are replicas of other regions that still have keys of this one, because they have not
+	// applied a split. addParents sets them.
 	parents []*replica
-	// doubted are the versions that the votes would give up, by encoded key. See logged.go.
-	doubted map[string]*doubted
+	// doubted are the versions that the votes would give up, by encoded key. noteDoubted adds them,
+	// and confirmFromLogs looks for them in the raft logs.
+	doubted map[string]*doubtedVersion
 }
 
 // isSingle tells whether only one store has the rows of a region.
@@ -66,10 +79,10 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 			}
 			p := newReplica(m, r)
 			if first, found := c.unfounded[r.Region.ID]; found && first.Unfounded == m.StoreID {
-				p.apart, p.empty = "its applied index is beyond all raft logs", true
+				p.whyApart, p.noData = "its applied index is beyond all raft logs", true
 			}
 			if c.o.Deleted[plan.RegionStore{Region: r.Region.ID, Store: m.StoreID}] {
-				p.apart, p.empty = "the repair deletes it", true
+				p.whyApart, p.noData = "the repair deletes it", true
 			}
 			all[r.Region.ID] = append(all[r.Region.ID], p)
 			if r.Region.ID != 0 && wanted(r) {
@@ -79,51 +92,52 @@ func (c *comparison) groups(wanted func(*cluster.Replica) bool) (out []*group) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(chosen)) {
 		g := &group{id: id, replicas: all[id]}
-		g.start()
+		g.markReplaced()
 		out = append(out, g)
 	}
 	return out
 }
 
 func newReplica(m *cluster.Member, r *cluster.Replica) *replica {
-	p := &replica{Replica: r, on: m}
+	p := &replica{Replica: r, store: m}
 	switch {
 	case r.State != raftstate.Normal && r.State != raftstate.Merging:
-		p.apart = "the replica is " + r.State.String()
+		p.whyApart = "the replica is " + r.State.String()
 	case r.NoApplyState:
-		p.apart = "its apply state cannot be read"
+		p.whyApart = "its apply state cannot be read"
 	case r.Witness:
-		p.apart = "it is a witness, which has no data"
+		p.whyApart = "it is a witness, which has no data"
 	}
-	p.empty = p.apart != ""
+	p.noData = p.whyApart != ""
 	return p
 }
 
-// start finds the replicas that do not outlast the start of TiKV. The leader tells a peer that the
-// region has removed to destroy itself. It sends a snapshot to one whose log ends before its own.
-func (g *group) start() {
+// markReplaced marks the replicas that do not outlast the start of TiKV, and sets g.rivals. A peer
+// that the region has removed destroys itself. A peer gets a snapshot if the leader has truncated
+// the entries that it needs.
+func (g *group) markReplaced() {
 	now := &slices.MaxFunc(g.replicas, func(a, b *replica) int {
 		return cmp.Compare(a.Region.Epoch.ConfVer, b.Region.Epoch.ConfVer)
 	}).Region
 	role := func(p *replica) (_ raftstate.PeerRole, listed bool) {
-		own, _ := p.Region.PeerOn(p.on.StoreID)
-		q, ok := now.PeerOn(p.on.StoreID)
+		own, _ := p.Region.PeerOn(p.store.StoreID)
+		q, ok := now.PeerOn(p.store.StoreID)
 		return q.Role, ok && q.ID == own.ID || p.Region.Epoch.ConfVer == now.Epoch.ConfVer ||
-			p.on.StoreID == 0 // it has lost its identity
+			p.store.StoreID == 0 // it has lost its identity
 	}
 	var voters []*replica
 	for _, p := range g.replicas {
 		switch r, listed := role(p); {
-		case p.empty:
+		case p.noData:
 		case !listed:
-			p.apart = "the region has removed it, so TiKV deletes it"
-			p.empty, p.replaced = true, true
+			p.whyApart = "the region has removed it, so TiKV deletes it"
+			p.noData, p.replaced = true, true
 		case r != raftstate.Learner:
 			voters = append(voters, p)
 		}
 	}
 	for _, p := range g.replicas {
-		if p.empty {
+		if p.noData {
 			continue
 		}
 		// remove-fail-stores of tikv-ctl removes peers, and keeps the epoch.
@@ -137,19 +151,20 @@ func (g *group) start() {
 			p.replaced = true
 			// Until then a voter counts, as the only other evidence of its rows.
 			if r, _ := role(p); r == raftstate.Learner {
-				p.apart, p.empty = "it is a learner that gets a snapshot", true
+				p.whyApart, p.noData = "it is a learner that gets a snapshot", true
 			}
 		}
 	}
 }
 
-// goal returns the replica that another one of its region has to reach, and the index.
+// goal chooses the log index that all replicas of a region have to reach. ahead is the replica
+// whose log leads there.
 type goal func(*group) (ahead *replica, index uint64)
 
-// applied is the goal of the highest applied index.
-func applied(g *group) (ahead *replica, index uint64) {
+// highestApplied is the goal of the highest applied index.
+func highestApplied(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if !p.empty && (ahead == nil || p.Index > index) {
+		if !p.noData && (ahead == nil || p.Index > index) {
 			ahead, index = p, p.Index
 		}
 	}
@@ -159,7 +174,7 @@ func applied(g *group) (ahead *replica, index uint64) {
 // logEnd is the goal of the last entry of the log that would win an election.
 func logEnd(g *group) (ahead *replica, index uint64) {
 	for _, p := range g.replicas {
-		if !p.empty && (ahead == nil ||
+		if !p.noData && (ahead == nil ||
 			cmp.Or(cmp.Compare(p.LastTerm, ahead.LastTerm), cmp.Compare(p.Last, index)) > 0) {
 			ahead, index = p, p.Last
 		}
@@ -176,12 +191,13 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	var owners []*group
 	for _, g := range all {
 		ahead, index := to(g)
-		_, committed := applied(g)
+		_, committed := highestApplied(g)
 		for _, p := range g.replicas {
-			if !p.empty && p.Index < index {
+			if !p.noData && p.Index < index {
 				lagging, owners = append(lagging, p), append(owners, g)
-				lags = append(lags, &cluster.Lag{On: p.on, Replica: p.Replica, Ahead: ahead.on,
-					Index: index, Uncommitted: index > committed})
+				lags = append(lags,
+					&cluster.Lag{On: p.store, Replica: p.Replica, Ahead: ahead.store,
+						Index: index, Uncommitted: index > committed})
 			}
 		}
 	}
@@ -189,15 +205,15 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 		return false, err
 	}
 	for _, g := range all {
-		_, g.index = applied(g)
+		_, g.index = highestApplied(g)
 	}
 	changed := false
 	for i, p := range lagging {
 		g := owners[i]
 		changed = changed || lags[i].Merged || len(lags[i].Born) > 0
-		p.apart, g.conflict = "", g.conflict || lags[i].Conflict
+		p.whyApart, g.conflict = "", g.conflict || lags[i].Conflict
 		if p.Index < g.index {
-			p.apart = lags[i].Short
+			p.whyApart = lags[i].Short
 		}
 		p.ingest, p.outsideRange = cmp.Or(p.ingest, lags[i].Ingest), lags[i].OutsideRange
 		if !lags[i].Uncommitted { // the planner compares the others
@@ -210,12 +226,13 @@ func align(ctx context.Context, c *cluster.Cluster, all []*group, to goal) (bool
 	return changed, nil
 }
 
-// level sets the index of a region whose rows are not read, so that no replica needs to catch up.
-func (g *group) level() {
-	_, g.index = applied(g)
+// markLagging sets the index of a region, and marks the replicas below it as apart. It takes the
+// place of align if the rows are not read.
+func (g *group) markLagging() {
+	_, g.index = highestApplied(g)
 	for _, p := range g.replicas {
-		if !p.empty && p.Index < g.index {
-			p.apart = "it lags, and the rows are not read"
+		if !p.noData && p.Index < g.index {
+			p.whyApart = "it lags, and the rows are not read"
 		}
 	}
 }
@@ -224,9 +241,10 @@ func (g *group) level() {
 // rows of the regions that the split has created on other stores, and is compared with those.
 func addParents(all []*group) {
 	for _, g := range all {
-		ahead, _ := applied(g)
+		ahead, _ := highestApplied(g)
 		for _, p := range g.replicas {
-			if p.empty || p.apart == "" || p.Region.Epoch.Version >= ahead.Region.Epoch.Version {
+			if p.noData || p.whyApart == "" ||
+				p.Region.Epoch.Version >= ahead.Region.Epoch.Version {
 				continue
 			}
 			for _, child := range all {
@@ -241,9 +259,9 @@ func addParents(all []*group) {
 // isSplitFrom tells whether a region is newer than a replica and has keys of it, and whether the
 // store of that replica has nothing else of the region.
 func (g *group) isSplitFrom(p *replica) bool {
-	ahead, _ := applied(g)
-	onStore := func(o *replica) bool { return o.on == p.on }
+	ahead, _ := highestApplied(g)
+	onStore := func(o *replica) bool { return o.store == p.store }
 	return ahead != nil && ahead.Region.Epoch.Version > p.Region.Epoch.Version &&
-		p.has(ahead.Span()) && !slices.ContainsFunc(g.replicas, onStore) &&
+		p.overlaps(ahead.Span()) && !slices.ContainsFunc(g.replicas, onStore) &&
 		!slices.ContainsFunc(g.parents, onStore)
 }

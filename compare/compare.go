@@ -78,7 +78,8 @@ type Result struct {
 	NoSchema bool `json:"no_schema,omitempty"`
 	// Schema is the one by which keys of dropped tables were left out; nil if none were.
 	Schema Schema `json:"-"`
-	// LostIngests are the entries at which TiKV will panic. See cluster.Lag.
+	// LostIngests are log entries that ingest a file which a lagging replica lacks. TiKV will panic
+	// at them.
 	LostIngests []*problem.IngestFile `json:"-"`
 	// Forks are the replicas that may get a wrong entry from their leader.
 	Forks []plan.Fork `json:"-"`
@@ -157,27 +158,31 @@ type comparison struct {
 	o       Options
 	cluster *cluster.Cluster
 	out     *Result
-	damaged map[*cluster.Member][]cluster.Span // see Sums.Damaged
-	// unfounded has the first result of each region with Region.Unfounded. Later ones leave that
-	// replica out.
+	// damaged has, for each store, the rows that may have records in damaged blocks. Each answer
+	// with sums or digests replaces it.
+	damaged map[*cluster.Member][]cluster.Span
+	// unfounded has the first result of each region in which a replica's applied index is beyond
+	// all raft logs. compareAll sets it, and compares again without that replica.
 	unfounded map[uint64]Region
-	schema    Schema // see readSchema
-	// wrongSchemas are the replicas of the schema that have lost a vote. disputedSchema: a vote on
-	// the schema has no majority. See checkSchema.
+	// schema tells which tables are dropped. readSchema sets it when keys may differ; it stays nil
+	// if no store has the schema of TiDB.
+	schema Schema
+	// wrongSchemas are the replicas of the schema that have lost a vote. disputedSchema means that
+	// a vote on the schema has no majority. checkSchema sets both after the votes.
 	wrongSchemas   []plan.RegionStore
 	disputedSchema bool
 }
 
-// collected returns the time up to which GC may have deleted versions.
-func (c *comparison) collected() mvcc.TS {
+// gcHorizon returns the time up to which GC may have deleted versions.
+func (c *comparison) gcHorizon() mvcc.TS {
 	if c.o.Stale {
 		return mvcc.MaxTS
 	}
 	return c.o.SafePoint
 }
 
-// thinsAt tells whether GC may have deleted versions that a reader at Options.At finds.
-func (c *comparison) thinsAt() bool { return c.o.At != 0 && c.collected() > c.o.At }
+// isAtBelowGC tells whether GC may have deleted versions that a reader at Options.At finds.
+func (c *comparison) isAtBelowGC() bool { return c.o.At != 0 && c.gcHorizon() > c.o.At }
 
 // Run compares all regions of which several stores have a replica. The cluster must have been
 // opened with Options.Applied, and each of its stores must be a Store. Replicas that lag get the
@@ -203,7 +208,7 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 	}
 	confirmed := map[*group]bool{} // their votes can end differently now
 	for _, g := range all {
-		if confirmed[g], err = c.confirm(ctx, g); err != nil {
+		if confirmed[g], err = c.confirmFromLogs(ctx, g); err != nil {
 			return nil, err
 		}
 	}
@@ -214,12 +219,13 @@ func Run(ctx context.Context, stores *cluster.Cluster, o Options) (*Result, erro
 		return nil, err
 	}
 	c.listForks(all)
-	c.showUnfounded()
+	c.restoreUnfounded()
 	return out, c.findLostIngests(ctx, all)
 }
 
-// listForks lists the forks between replicas with right rows. Both have applied the right entry,
-// and nothing shows whose log has it.
+// listForks fills Result.Forks. A fork is an entry in which two logs differ, and that a third
+// replica has yet to receive. It counts only if both sources have right rows: then nothing shows
+// whose log has the right entry.
 func (c *comparison) listForks(all []*group) {
 	for i, g := range all {
 		r := &c.out.Regions[i]
@@ -232,7 +238,7 @@ func (c *comparison) listForks(all []*group) {
 				func(o Odd) bool { return o.StoreID == a.StoreID || o.StoreID == b.StoreID }) {
 				continue
 			}
-			receiver := plan.RegionStore{Region: cmp.Or(p.Parent, g.id), Store: p.on.StoreID}
+			receiver := plan.RegionStore{Region: cmp.Or(p.Parent, g.id), Store: p.store.StoreID}
 			c.out.Forks = append(c.out.Forks, plan.Fork{Receiver: receiver,
 				Conflict: &problem.LogConflict{Store: a.StoreID, Region: g.id, Source: b.Dir(),
 					Index: p.fork.Index}})
@@ -246,7 +252,7 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 	var unfinished []*group
 	for i, g := range all {
 		_, end := logEnd(g)
-		receives := func(p *replica) bool { return p.apart == "" && max(p.Index, p.Last) < end }
+		receives := func(p *replica) bool { return p.whyApart == "" && max(p.Index, p.Last) < end }
 		if r := &c.out.Regions[i]; !r.Rivals && !r.Unread &&
 			slices.ContainsFunc(g.replicas, receives) {
 			unfinished = append(unfinished, g)
@@ -269,7 +275,7 @@ func (c *comparison) findLostIngests(ctx context.Context, all []*group) error {
 // again without this replica, which will not stay. See Region.Unfounded.
 func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	for again := true; again; {
-		if all, err = c.align(ctx); err != nil {
+		if all, err = c.alignGroups(ctx); err != nil {
 			return nil, err
 		}
 		if c.out.Regions, err = c.compare(ctx, all); err != nil {
@@ -285,8 +291,9 @@ func (c *comparison) compareAll(ctx context.Context) (all []*group, err error) {
 	return all, nil
 }
 
-// showUnfounded takes the first result of a region back, if only its unfounded replica differs.
-func (c *comparison) showUnfounded() {
+// restoreUnfounded puts the first result of a region back, if the region differs only with the
+// replica that compareAll has left out.
+func (c *comparison) restoreUnfounded() {
 	for i, r := range c.out.Regions {
 		if first := c.unfounded[r.RegionID]; first.Verdict == Differs && r.Verdict != Differs {
 			c.out.Regions[i] = first
@@ -335,7 +342,7 @@ func (c *comparison) compareChildren(ctx context.Context, all []*group) (map[uin
 	children := c.groups(
 		func(r *cluster.Replica) bool { return r.Parent != 0 && !known[r.Region.ID] })
 	children = slices.DeleteFunc(children, (*group).isSingle)
-	if _, err := align(ctx, c.cluster, children, applied); err != nil {
+	if _, err := align(ctx, c.cluster, children, highestApplied); err != nil {
 		return nil, err
 	}
 	results, err := c.compare(ctx, children)
@@ -366,17 +373,19 @@ func (c *comparison) compareAgain(ctx context.Context, all []*group, some map[*g
 	return err
 }
 
-func (c *comparison) unread(g *group) bool { return c.o.Unread != nil && c.o.Unread(g.id) }
+// isUnread tells whether only the region records of a group are compared, and not its rows.
+func (c *comparison) isUnread(g *group) bool { return c.o.Unread != nil && c.o.Unread(g.id) }
 
-// align returns the regions to compare, with their replicas at the highest applied index.
-func (c *comparison) align(ctx context.Context) (all []*group, err error) {
+// alignGroups returns the regions to compare, with their replicas at the highest applied index.
+func (c *comparison) alignGroups(ctx context.Context) (all []*group, err error) {
 	wanted := func(r *cluster.Replica) bool {
 		return (len(c.o.Regions) == 0 || slices.Contains(c.o.Regions, r.Region.ID)) &&
 			(c.o.Spans == nil || cluster.Overlap(c.o.Spans, r.Span()))
 	}
 	for again := true; again && err == nil; {
 		all = c.groups(wanted)
-		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.unread), applied)
+		again, err = align(ctx, c.cluster, slices.DeleteFunc(slices.Clone(all), c.isUnread),
+			highestApplied)
 	}
 	addParents(all)
 	regions := len(all)
@@ -390,15 +399,15 @@ func (c *comparison) compare(ctx context.Context, all []*group) ([]Region, error
 	out := make([]Region, len(all))
 	var tallies, read []*tally
 	for i, g := range all {
-		if c.unread(g) {
-			g.level()
+		if c.isUnread(g) {
+			g.markLagging()
 		}
-		t := c.begin(g, &out[i])
+		t := c.newTally(g, &out[i])
 		if len(t.all()) < 2 {
 			continue
 		}
-		t.records()
-		if tallies, out[i].Unread = append(tallies, t), c.unread(g); !out[i].Unread {
+		t.compareRegionRecords()
+		if tallies, out[i].Unread = append(tallies, t), c.isUnread(g); !out[i].Unread {
 			read = append(read, t)
 		}
 	}

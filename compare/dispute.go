@@ -27,13 +27,15 @@ import (
 type dispute struct {
 	lock bool      // it is in the lock column family
 	at   []mvcc.TS // the version that each replica has there, or in its place; 0: none
-	says []string  // the word of each replica: see words.go
+	// answers has a string for each replica that describes its record. Replicas agree if their
+	// strings are equal. words.go has the special ones, such as abstains.
+	answers []string
 }
 
-// real tells whether two replicas contradict each other.
-func (d *dispute) real() bool {
+// hasConflict tells whether two replicas contradict each other.
+func (d *dispute) hasConflict() bool {
 	first := abstains
-	for _, s := range d.says {
+	for _, s := range d.answers {
 		if first == abstains {
 			first = s
 		} else if s != abstains && s != first {
@@ -44,46 +46,53 @@ func (d *dispute) real() bool {
 }
 
 // ballot has the records of one key in all replicas, and the dispute that is being decided.
+// compareKey makes it. Its methods name a replica by its position in replicas.
 type ballot struct {
 	*dispute
 	key      []byte // of the database, without a timestamp
 	replicas []*replica
-	items    []*item // by replica, as the fields of the dispute
-	level    int     // this many replicas are at the index of the region; the others lag
+	// items has the records of each replica.
+	items []*keyRecords
+	// numAtIndex is how many replicas are at the log index of the region. They come first, and the
+	// others lag.
+	numAtIndex int
 	// safePoint is the time up to which GC may have deleted versions.
 	safePoint mvcc.TS
-	// onlyShared: only the replicas with garbage have sent the key. The others seem to be empty.
+	// onlyShared means that only replicas with garbage at the key have sent it. The others seem to
+	// be empty, so only versions that several replicas have are compared.
 	onlyShared bool
 	// mayBeCollected: GC can have deleted the version that a reader at Options.At finds.
 	mayBeCollected bool
 	// mayBeDestroyed: the table is dropped since, so GC can have deleted the lock, too.
 	mayBeDestroyed bool
 
-	// ts is the timestamp that is being compared. hidden: a newer version hides it at the safe
-	// point, so that any replica may lack it.
+	// ts is the timestamp that is being compared. hidden means that a newer version hides it at the
+	// safe point, so that any replica may lack it. disputes sets both as it goes.
 	ts     mvcc.TS
 	hidden bool
-	// lost marks the replicas that have lost a vote at ts. They take part in no further one there.
-	lost []bool
+	// outvoted marks the replicas that have lost a vote at ts. They take part in no further vote
+	// there. voteOnKey sets it, and disputes clears it for the next timestamp.
+	outvoted []bool
 }
 
-// disputes yields the disputes about the key. The caller notes the losers of each in lost.
+// disputes yields the disputes about the key. The caller notes the losers of each in b.outvoted.
 func (b *ballot) disputes() iter.Seq[*dispute] {
 	// Each vote is among the winners of the one before, so that the last winners agree in all.
-	aspects := []func(replica int) string{b.saysPresence, b.saysHead, b.saysValue, b.saysRecord}
+	aspects := []func(replica int) string{b.presenceAnswer, b.headAnswer, b.valueAnswer,
+		b.recordAnswer}
 	return func(yield func(*dispute) bool) {
-		b.hidden, b.lost = b.onlyShared, make([]bool, len(b.items))
+		b.hidden, b.outvoted = b.onlyShared, make([]bool, len(b.items))
 		for _, b.ts = range b.timestamps() {
-			clear(b.lost)
+			clear(b.outvoted)
 			for i := 0; i < len(aspects) && !b.isUndisputed(); i++ {
-				if d := b.ask(aspects[i]); d.real() && !yield(d) {
+				if d := b.collectAnswers(aspects[i]); d.hasConflict() && !yield(d) {
 					return
 				}
 			}
 			b.hidden = b.hidden || b.ts <= b.safePoint && len(b.deciders()) > 0
 		}
-		clear(b.lost)
-		if d := b.askLock(); d.real() && !b.onlyShared {
+		clear(b.outvoted)
+		if d := b.collectLockAnswers(); d.hasConflict() && !b.onlyShared {
 			yield(d)
 		}
 	}
@@ -103,7 +112,7 @@ func (b *ballot) timestamps() (all []mvcc.TS) {
 
 // isUndisputed is the quick way for most versions: all replicas that must have it have the same.
 func (b *ballot) isUndisputed() bool {
-	var first *item
+	var first *keyRecords
 	for _, k := range b.items {
 		switch i := k.find(b.ts); {
 		case i < 0 && b.hidden:
@@ -111,38 +120,39 @@ func (b *ballot) isUndisputed() bool {
 			return false
 		case first == nil:
 			first = k
-		case !k.equal(i, first, first.find(b.ts)):
+		case !k.hasSameVersion(i, first, first.find(b.ts)):
 			return false
 		}
 	}
 	return true
 }
 
-// ask collects the words of the replicas about the version at ts.
-func (b *ballot) ask(word func(replica int) string) *dispute {
-	d := &dispute{at: make([]mvcc.TS, len(b.items)), says: make([]string, len(b.items))}
+// collectAnswers collects the answers of the replicas about the version at ts.
+func (b *ballot) collectAnswers(answer func(replica int) string) *dispute {
+	d := &dispute{at: make([]mvcc.TS, len(b.items)), answers: make([]string, len(b.items))}
 	for i, k := range b.items {
 		// A pair of RawKV has no timestamp, and any later entry may replace it.
-		if b.lost[i] || b.ts == 0 && b.lags(i) {
+		if b.outvoted[i] || b.ts == 0 && b.lags(i) {
 			continue
 		}
-		d.says[i], d.at[i] = word(i), b.ts
+		d.answers[i], d.at[i] = answer(i), b.ts
 		if k.find(b.ts) < 0 {
-			d.at[i] = k.tsOf(k.newest(b.ts))
+			d.at[i] = k.tsOf(k.findNewest(b.ts))
 		}
 	}
 	return d
 }
 
-func (b *ballot) askLock() *dispute {
-	d := &dispute{lock: true, at: make([]mvcc.TS, len(b.items)), says: make([]string, len(b.items))}
-	for i, k := range b.items[:b.level] {
-		d.says[i] = k.lockText()
+func (b *ballot) collectLockAnswers() *dispute {
+	d := &dispute{lock: true, at: make([]mvcc.TS, len(b.items)),
+		answers: make([]string, len(b.items))}
+	for i, k := range b.items[:b.numAtIndex] {
+		d.answers[i] = k.lockText()
 	}
 	return d
 }
 
-func (b *ballot) lags(replica int) bool { return replica >= b.level }
+func (b *ballot) lags(replica int) bool { return replica >= b.numAtIndex }
 
 // hasAllCommits tells whether a replica has applied all commits of the key that are compared. One
 // that lags has if it has a commit after Options.At.
@@ -150,18 +160,20 @@ func (b *ballot) hasAllCommits(replica int) bool {
 	return !b.lags(replica) || b.items[replica].later != 0
 }
 
-// deciders returns the replicas that have not lost, and whose record at ts decides the row.
+// deciders returns the replicas that are not outvoted, and at whose record at ts a reader stops: a
+// Put, a Delete, or an undecodable record.
 func (b *ballot) deciders() (replicas []int) {
 	for i, k := range b.items {
-		if j := k.find(b.ts); j >= 0 && k.decidesRow(j) && !b.lost[i] {
+		if j := k.find(b.ts); j >= 0 && k.decidesRow(j) && !b.outvoted[i] {
 			replicas = append(replicas, i)
 		}
 	}
 	return replicas
 }
 
-// saysPresence tells whether a replica has the Put or Delete at ts.
-func (b *ballot) saysPresence(replica int) string {
+// presenceAnswer says whether a replica has the Put or Delete at ts: present or none. The replica
+// abstains if GC or its lag can explain a missing record.
+func (b *ballot) presenceAnswer(replica int) string {
 	k, deciders := b.items[replica], b.deciders()
 	switch {
 	case b.hidden || len(deciders) == 0:
@@ -177,7 +189,7 @@ func (b *ballot) saysPresence(replica int) string {
 	hasRow := func(i int) bool {
 		return !b.items[i].readsAsNothing(b.items[i].find(b.ts), b.safePoint)
 	}
-	older := k.decider(b.ts)
+	older := k.findDecider(b.ts)
 	switch {
 	case older >= 0 && !k.readsAsNothing(older, b.safePoint):
 		return none
@@ -189,38 +201,38 @@ func (b *ballot) saysPresence(replica int) string {
 	return none
 }
 
-// saysHead returns the parts of a Put or a Delete that never change.
-func (b *ballot) saysHead(replica int) string {
+// headAnswer returns the parts of a Put or a Delete that never change.
+func (b *ballot) headAnswer(replica int) string {
 	k := b.items[replica]
 	if i := k.find(b.ts); i >= 0 {
-		return k.head(i)
+		return k.headText(i)
 	}
 	return abstains
 }
 
-// saysValue returns the hash of a long value. GC deletes the value before the record.
-func (b *ballot) saysValue(replica int) string {
+// valueAnswer returns the hash of a long value. GC deletes the value before the record.
+func (b *ballot) valueAnswer(replica int) string {
 	k := b.items[replica]
 	i := k.find(b.ts)
 	if i < 0 {
 		return abstains
 	}
 	w, err := mvcc.PeekWrite(k.record(i))
-	mayLack := b.hidden || b.lags(replica) || b.isUnread(replica)
-	if err != nil || !w.NeedsDefault() || mayLack && k.committed(i) == abstains {
+	mayLack := b.hidden || b.lags(replica) || b.isInvisible(replica)
+	if err != nil || !w.NeedsDefault() || mayLack && k.commitText(i) == abstains {
 		return abstains
 	}
 	return k.valueText(w.StartTS)
 }
 
-// saysRecord returns the whole record, with its flags. It may also be a rollback or a Lock.
-func (b *ballot) saysRecord(replica int) string {
+// recordAnswer returns the entire record, with its flags. It may also be a rollback or a Lock.
+func (b *ballot) recordAnswer(replica int) string {
 	k := b.items[replica]
 	switch i := k.find(b.ts); {
 	case b.hidden || b.lags(replica):
 		return abstains
-	case b.isUnread(replica):
-		return unread
+	case b.isInvisible(replica):
+		return invisible
 	case i < 0:
 		return none
 	default:
@@ -228,8 +240,8 @@ func (b *ballot) saysRecord(replica int) string {
 	}
 }
 
-// isUnread tells whether no reader from the safe point on gets the record of a replica at ts.
-func (b *ballot) isUnread(replica int) bool {
+// isInvisible tells whether no reader from the safe point on gets the record of a replica at ts.
+func (b *ballot) isInvisible(replica int) bool {
 	k := b.items[replica]
 	i := k.find(b.ts)
 	return b.ts <= b.safePoint && (i < 0 || !k.decidesRow(i) || k.readsAsNothing(i, b.safePoint))

@@ -11,8 +11,8 @@ import (
 // itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair. A value
 // in upper case is a long one, "?" a long one that is missing, and "-" a deletion. With "'" behind
 // it, the record has a wrong start_ts.
-func itemOf(text string) *item {
-	k := &item{}
+func itemOf(text string) *keyRecords {
+	k := &keyRecords{}
 	for word := range strings.FieldsSeq(text) {
 		var v version
 		var form string

@@ -7,6 +7,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// The comparison treats a RawKV pair as a write record, so that one set of rules fits both. The
+// expiry of a pair can depend on the clock of its store, so healthy replicas may differ in it a
+// little.
+
 // pairRecord returns the write record that stands for a raw pair. Its short value is the hash of
 // the pair's value, and then the expiry.
 func pairRecord(ts mvcc.TS, sum hash, expiry uint64) mvcc.Write {
@@ -16,7 +20,7 @@ func pairRecord(ts mvcc.TS, sum hash, expiry uint64) mvcc.Write {
 
 // pair is the inverse of pairRecord for a version of a raw key. The expiry is 0 if the pair never
 // expires, is deleted, or cannot be read.
-func (k *item) pair(i int) (sum hash, expiry uint64) {
+func (k *keyRecords) pair(i int) (sum hash, expiry uint64) {
 	w, err := mvcc.ParseWrite(k.record(i))
 	if err != nil || len(w.ShortValue) != len(sum)+8 {
 		return hash{}, 0
@@ -27,7 +31,7 @@ func (k *item) pair(i int) (sum hash, expiry uint64) {
 // alignExpiries removes the differences that the stores' clocks make between the replicas of one
 // raw key. Expiries that are close become equal. A pair that another replica may have dropped by
 // now becomes a deletion.
-func alignExpiries(keys []*item, now uint64) {
+func alignExpiries(keys []*keyRecords, now uint64) {
 	expiries := map[mvcc.TS][]uint64{} // by version
 	for _, k := range keys {
 		for i, v := range k.versions {

@@ -9,20 +9,20 @@ import (
 )
 
 // pairItem returns a raw pair of API V1 as a store sends it. A store has dropped an expired pair.
-func pairItem(sum hash, expiry, now uint64) *item {
+func pairItem(sum hash, expiry, now uint64) *keyRecords {
 	if expiry != 0 && expiry <= now {
-		return &item{}
+		return &keyRecords{}
 	}
 	data := pairRecord(0, sum, expiry).Append(nil)
-	return &item{data: data, versions: []version{{0, len(data)}}}
+	return &keyRecords{data: data, versions: []version{{0, len(data)}}}
 }
 
 // Two replicas have each pair of expiries around now.
 func TestAlignExpiries(t *testing.T) {
 	const now, tolerance = 5, plan.ExpiryTolerance
-	differ := func(keys ...*item) bool {
+	differ := func(keys ...*keyRecords) bool {
 		alignExpiries(keys, now)
-		b := &ballot{items: keys, level: len(keys), safePoint: mvcc.MaxTS}
+		b := &ballot{items: keys, numAtIndex: len(keys), safePoint: mvcc.MaxTS}
 		return len(slices.Collect(b.disputes())) > 0
 	}
 	for early := uint64(1); early < 3*tolerance; early++ {
@@ -37,7 +37,7 @@ func TestAlignExpiries(t *testing.T) {
 		}
 		counts := early > now+tolerance
 		if differ(pairItem(hash{1}, early, now), pairItem(hash{2}, early, now)) != counts ||
-			differ(pairItem(hash{1}, early, now), &item{}) != counts {
+			differ(pairItem(hash{1}, early, now), &keyRecords{}) != counts {
 			t.Fatalf("another value, or none, until %d differs: %t", early, !counts)
 		}
 	}

@@ -12,24 +12,32 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// item has all records of one user key. Of long values it has the hash only.
-type item struct {
+// keyRecords has all records of one user key in one replica. Of long values it has only the hash.
+// load fills it beside the data, and keyReader.next on the control host.
+type keyRecords struct {
 	versions []version // newest first
-	data     []byte    // the records of the versions, one behind the other
-	lock     []byte
-	values   []value
-	// later is the oldest Put or Delete that until has left out; 0: none.
+	// data has the write records of the versions, one after the other.
+	data []byte
+	// lock is the record of the lock column family; empty if there is none.
+	lock []byte
+	// values are the long values that the versions and the lock point to. A missing one is not
+	// listed.
+	values []value
+	// later and cutAt are set only in a result of the method until. later is the commit timestamp
+	// of the oldest Put or Delete that it has left out; 0: none.
 	later mvcc.TS
-	// cutAt is the time after which until has left out versions; 0: it has not. No reader is later:
-	// a GC fence that points to such a version would hide the row.
+	// cutAt is the time after which versions are left out. findVisible reads at no later time: a
+	// gc_fence that points to such a version would hide the row.
 	cutAt mvcc.TS
 }
 
+// version locates one write record in keyRecords.data. ts is its commit timestamp.
 type version struct {
 	ts  mvcc.TS
 	end int // of the record in data
 }
 
+// value stands for a value of the default column family: the start_ts in its key, and its hash.
 type value struct {
 	start mvcc.TS
 	sum   hash
@@ -40,7 +48,7 @@ type hash [16]byte
 
 // load takes the current row of a cursor. Raw pairs that have expired by now, in seconds since
 // 1970, count as deleted.
-func (k *item) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
+func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
 	k.versions, k.data, k.values = k.versions[:0], k.data[:0], k.values[:0]
 	if k.lock = append(k.lock[:0], c.Lock()...); len(k.lock) > 0 {
 		locks, _, _ := mvcc.ParseLocks(k.lock) // if it does not decode, its bytes are compared
@@ -65,7 +73,7 @@ func (k *item) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
 }
 
 // addValue adds the hash of a long value, unless the value is missing.
-func (k *item) addValue(c *scan.Cursor, start mvcc.TS) error {
+func (k *keyRecords) addValue(c *scan.Cursor, start mvcc.TS) error {
 	switch v, found, err := c.Value(start); {
 	case found && base.Unreadable(err):
 		k.values = append(k.values, value{start: start})
@@ -79,7 +87,7 @@ func (k *item) addValue(c *scan.Cursor, start mvcc.TS) error {
 
 // addPair adds a raw pair in the form of a write record, with a hash for the value, so that one set
 // of rules fits both.
-func (k *item) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now uint64) error {
+func (k *keyRecords) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now uint64) error {
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: pair.TS, HasShortValue: true}
 	v, err := c.RawValue(pair)
 	if base.Unreadable(err) { // like a long value that cannot be read
@@ -101,7 +109,7 @@ func (k *item) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode, now u
 }
 
 // until returns the records that are left after a rewind to t, before it decides the locks.
-func (k *item) until(t mvcc.TS) *item {
+func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 	if t == mvcc.MaxTS {
 		return k
 	}
@@ -121,8 +129,8 @@ func (k *item) until(t mvcc.TS) *item {
 }
 
 // filter returns some of the versions, and no lock.
-func (k *item) filter(keep func(mvcc.TS) bool) *item {
-	out := &item{values: k.values, cutAt: k.cutAt}
+func (k *keyRecords) filter(keep func(mvcc.TS) bool) *keyRecords {
+	out := &keyRecords{values: k.values, cutAt: k.cutAt}
 	for i, v := range k.versions {
 		if keep(v.ts) {
 			out.data = append(out.data, k.record(i)...)
@@ -133,18 +141,18 @@ func (k *item) filter(keep func(mvcc.TS) bool) *item {
 }
 
 // changesRow tells whether a version is a Put or a Delete.
-func (k *item) changesRow(i int) bool {
+func (k *keyRecords) changesRow(i int) bool {
 	w, err := mvcc.PeekWrite(k.record(i))
 	return err == nil && (w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete)
 }
 
-// same tells whether two replicas have the same records of a key.
-func (k *item) same(o *item) bool {
+// hasSameRecords tells whether two replicas have the same records of a key.
+func (k *keyRecords) hasSameRecords(o *keyRecords) bool {
 	return bytes.Equal(k.data, o.data) && slices.Equal(k.versions, o.versions) &&
 		bytes.Equal(k.lock, o.lock) && slices.Equal(k.values, o.values)
 }
 
-func (k *item) record(i int) []byte {
+func (k *keyRecords) record(i int) []byte {
 	from := 0
 	if i > 0 {
 		from = k.versions[i-1].end
@@ -153,7 +161,7 @@ func (k *item) record(i int) []byte {
 }
 
 // find returns the index of the version with a timestamp; -1 if there is none.
-func (k *item) find(ts mvcc.TS) int {
+func (k *keyRecords) find(ts mvcc.TS) int {
 	i, ok := slices.BinarySearchFunc(k.versions, ts, func(v version, ts mvcc.TS) int {
 		return cmp.Compare(ts, v.ts)
 	})
@@ -163,8 +171,8 @@ func (k *item) find(ts mvcc.TS) int {
 	return i
 }
 
-// visible returns the index of the version that a reader at t finds; -1 if there is none.
-func (k *item) visible(t mvcc.TS) int {
+// findVisible returns the index of the version that a reader at t finds; -1 if there is none.
+func (k *keyRecords) findVisible(t mvcc.TS) int {
 	if k.cutAt != 0 {
 		t = min(t, k.cutAt)
 	}
@@ -183,7 +191,7 @@ func (k *item) visible(t mvcc.TS) int {
 }
 
 // value returns the hash of a value in the default column family.
-func (k *item) value(start mvcc.TS) (sum hash, found bool) {
+func (k *keyRecords) value(start mvcc.TS) (sum hash, found bool) {
 	for _, v := range k.values {
 		if v.start == start {
 			return v.sum, true

@@ -22,8 +22,8 @@ import (
 // that time if none of the entries which that replica lacks has deleted it by then. They may have
 // changed it, so its version can be too old.
 
-// doubted is a version that a replica has, and that the vote would give up.
-type doubted struct {
+// doubtedVersion is a version that a replica has, and that the vote would give up.
+type doubtedVersion struct {
 	ts    mvcc.TS
 	write mvcc.Write
 	// heldAt is the log index of a replica that lags and alone has the row; 0: there is none.
@@ -39,42 +39,45 @@ const (
 	entriesAtOnce = 1024
 )
 
-// doubt notes the disputed record of a ballot, as one replica holds it. See doubted for heldAt.
-func (g *group) doubt(b *ballot, holder int, heldAt uint64) {
+// noteDoubted notes the disputed version of a ballot, as the replica holder has it, for a look into
+// the raft logs. heldAt is that replica's applied index if it lags and alone has the row; else 0.
+func (g *group) noteDoubted(b *ballot, holder int, heldAt uint64) {
 	k := b.items[holder]
 	w, err := mvcc.ParseWrite(bytes.Clone(k.record(k.find(b.ts))))
 	if err != nil || len(g.doubted) >= mostDoubted || g.isConfirmed(b) {
 		return
 	}
 	if g.doubted == nil {
-		g.doubted = map[string]*doubted{}
+		g.doubted = map[string]*doubtedVersion{}
 	}
-	g.doubted[string(b.key[1:])] = &doubted{ts: b.ts, write: w, heldAt: heldAt}
+	g.doubted[string(b.key[1:])] = &doubtedVersion{ts: b.ts, write: w, heldAt: heldAt}
 }
 
 // findCollected returns the dispute about a row that only a replica which lags has, once the logs
 // have confirmed that row. Until then it notes the doubt, and returns nil.
 func (t *tally) findCollected(b *ballot) *dispute {
-	n := len(t.level)
-	if slices.ContainsFunc(b.items[:n], func(k *item) bool { return k.newest(mvcc.MaxTS) >= 0 }) {
+	n := len(t.atIndex)
+	if slices.ContainsFunc(b.items[:n],
+		func(k *keyRecords) bool { return k.findNewest(mvcc.MaxTS) >= 0 }) {
 		return nil
 	}
 	for i := n; i < len(b.items); i++ {
 		k, p := b.items[i], b.replicas[i]
-		version := k.visible(mvcc.MaxTS)
+		version := k.findVisible(mvcc.MaxTS)
 		sameRange := p.Region.ID == t.group.id &&
-			p.Region.Epoch.Version == t.level[0].Region.Epoch.Version
-		if version < 0 || k.committed(version) == abstains || !sameRange {
+			p.Region.Epoch.Version == t.atIndex[0].Region.Epoch.Version
+		if version < 0 || k.commitText(version) == abstains || !sameRange {
 			continue
 		}
-		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)), says: make([]string, len(b.items))}
-		copy(b.says, slices.Repeat([]string{none}, n))
+		b.dispute = &dispute{at: make([]mvcc.TS, len(b.items)),
+			answers: make([]string, len(b.items))}
+		copy(b.answers, slices.Repeat([]string{none}, n))
 		b.ts = k.tsOf(version)
-		b.at[i], b.says[i] = b.ts, present
+		b.at[i], b.answers[i] = b.ts, present
 		if t.group.isConfirmed(b) {
 			return b.dispute
 		}
-		t.group.doubt(b, i, p.Index)
+		t.group.noteDoubted(b, i, p.Index)
 	}
 	return nil
 }
@@ -85,12 +88,12 @@ func (g *group) isConfirmed(b *ballot) bool {
 	return v != nil && v.confirmed && v.ts == b.ts && !b.lock
 }
 
-// confirm looks for the doubted versions of a region in the logs of its replicas. It returns true
-// if it has confirmed any.
-func (c *comparison) confirm(ctx context.Context, g *group) (some bool, err error) {
+// confirmFromLogs looks for the doubted versions of a region in the logs of its replicas. It
+// returns true if it has confirmed any.
+func (c *comparison) confirmFromLogs(ctx context.Context, g *group) (some bool, err error) {
 	var logs []*logScan
 	for _, p := range g.replicas {
-		if p.apart != "" || p.Last < g.index {
+		if p.whyApart != "" || p.Last < g.index {
 			continue
 		}
 		for _, log := range g.newScans(p, c.o.until()) {
@@ -127,8 +130,8 @@ func (c *comparison) isRewound(ts mvcc.TS) bool {
 
 // logScan looks for doubted versions in one raft log.
 type logScan struct {
-	doubted map[string]*doubted // by encoded key
-	until   mvcc.TS             // later versions do not count
+	doubted map[string]*doubtedVersion // by encoded key
+	until   mvcc.TS                    // later versions do not count
 	// first and last are the entries that were read, without a hole.
 	first, last uint64
 	// written has the index of the entry that writes a doubted version, by encoded key. A later
@@ -136,14 +139,15 @@ type logScan struct {
 	written map[string]uint64
 }
 
-// newScans returns the scans of one log: one of all its entries, and one for each doubted.heldAt.
+// newScans returns the scans of one replica's log. Versions without heldAt share a scan of all
+// entries. The others get a scan of the entries after their heldAt.
 func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 	byIndex := map[uint64]*logScan{}
 	for row, v := range g.doubted {
 		s := byIndex[v.heldAt]
 		if s == nil {
 			after := cmp.Or(v.heldAt, p.Truncated)
-			s = &logScan{doubted: map[string]*doubted{}, until: until, first: after + 1,
+			s = &logScan{doubted: map[string]*doubtedVersion{}, until: until, first: after + 1,
 				last: after, written: map[string]uint64{}}
 			byIndex[v.heldAt] = s
 		}
@@ -158,7 +162,7 @@ func (g *group) newScans(p *replica, until mvcc.TS) []*logScan {
 // read reads the log of a replica up to the index of its region, or up to its first hole.
 func (s *logScan) read(ctx context.Context, p *replica, g *group) error {
 	for from := s.first; from <= g.index && s.last == from-1; from += entriesAtOnce {
-		entries, err := p.on.Entries(ctx, cluster.LogRange{Region: g.id, First: from,
+		entries, err := p.store.Entries(ctx, cluster.LogRange{Region: g.id, First: from,
 			Last: min(g.index, from+entriesAtOnce-1), Truncated: true})
 		if err != nil {
 			return err

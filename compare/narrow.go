@@ -32,7 +32,8 @@ const (
 	bucketMemory = 64 << 20
 )
 
-// job is the comparison of one area of a region.
+// job is the comparison of one Area of a region: a span, and one form of keys in it. Its results go
+// into the tally of the region.
 type job struct {
 	*tally
 	Area
@@ -41,23 +42,23 @@ type job struct {
 // jobs returns the areas in which all replicas at the region's index have data. If these agree, it
 // returns only the areas of the replicas at earlier indexes. garbage is Area.Garbage.
 func (t *tally) jobs(garbage bool) (out []*job) {
-	whole, agree, keys := t.level[0].Span(), true, int64(0)
-	for _, p := range t.level {
+	common, agree, keys := t.atIndex[0].Span(), true, int64(0)
+	for _, p := range t.atIndex {
 		keys = max(keys, p.sum.Keys)
-		whole, agree = whole.Within(p.Span()), agree && p.sum.Kept == t.level[0].sum.Kept
+		common, agree = common.Within(p.Span()), agree && p.sum.Kept == t.atIndex[0].sum.Kept
 	}
 	// A replica has all of an area or nothing, so that its borders make no bucket differ.
-	borders := [][]byte{whole.Lower, whole.Upper}
-	for _, p := range t.late {
-		if s := whole.Within(p.Span()); !s.Empty() {
+	borders := [][]byte{common.Lower, common.Upper}
+	for _, p := range t.lagging {
+		if s := common.Within(p.Span()); !s.Empty() {
 			borders = append(borders, s.Lower, s.Upper)
 		}
 	}
 	slices.SortFunc(borders, bytes.Compare)
-	for i := 1; i < len(borders) && !whole.Empty(); i++ {
+	for i := 1; i < len(borders) && !common.Empty(); i++ {
 		s := cluster.Span{Lower: borders[i-1], Upper: borders[i]}
 		// A replica at an earlier index can show differences in all its records.
-		late := slices.ContainsFunc(t.late, func(p *replica) bool { return p.has(s) })
+		late := slices.ContainsFunc(t.lagging, func(p *replica) bool { return p.overlaps(s) })
 		if agree && !late && !garbage {
 			continue
 		}
@@ -87,7 +88,7 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	pairs.Raw, pairs.Garbage = scan.RawV1, false
 	onlyRaw := 0 // stores without transactions
 	for _, p := range t.all() {
-		if p.on.Raw == scan.RawV1 {
+		if p.store.Raw == scan.RawV1 {
 			onlyRaw++
 		}
 	}
@@ -101,7 +102,7 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 		return []Area{transactions}
 	}
 	pairs.OnlyStray = true
-	if slices.ContainsFunc(t.all(), func(p *replica) bool { return p.on.BareKeys > 0 }) {
+	if slices.ContainsFunc(t.all(), func(p *replica) bool { return p.store.BareKeys > 0 }) {
 		return []Area{pairs, transactions}
 	}
 	if agree { // the sums cover the pairs
@@ -111,31 +112,31 @@ func (t *tally) splitByForm(transactions Area, agree bool) []Area {
 	return []Area{pairs, transactions}
 }
 
-// has tells whether the range of a replica meets a span.
-func (p *replica) has(s cluster.Span) bool { return !s.Within(p.Span()).Empty() }
+// overlaps tells whether the range of a replica meets a span.
+func (p *replica) overlaps(s cluster.Span) bool { return !s.Within(p.Span()).Empty() }
 
 // queries returns the query of each store that has a replica in the jobs.
 func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 	out := map[*cluster.Member]*Query{}
 	for _, j := range jobs {
 		for _, p := range j.all() {
-			if out[p.on] == nil {
-				out[p.on] = &Query{SumRule: c.o.Rule(), Until: c.o.until()}
+			if out[p.store] == nil {
+				out[p.store] = &Query{SumRule: c.o.Rule(), Until: c.o.until()}
 			}
 			a := j.Area
 			a.Span = a.Within(p.Span()) // before a split or a merge, a replica had another range
-			out[p.on].Areas = append(out[p.on].Areas, a)
+			out[p.store].Areas = append(out[p.store].Areas, a)
 		}
 	}
 	return out
 }
 
-// sum fetches the sums of the replicas that are at the index of their region.
-func (c *comparison) sum(ctx context.Context, tallies []*tally) error {
+// fetchSums fetches the sums of the replicas that are at the index of their region.
+func (c *comparison) fetchSums(ctx context.Context, tallies []*tally) error {
 	asked := map[*cluster.Member][]*replica{}
 	for _, t := range tallies {
-		for _, p := range t.level {
-			asked[p.on] = append(asked[p.on], p)
+		for _, p := range t.atIndex {
+			asked[p.store] = append(asked[p.store], p)
 		}
 	}
 	var mu sync.Mutex
@@ -161,8 +162,8 @@ func (c *comparison) sum(ctx context.Context, tallies []*tally) error {
 	})
 }
 
-// hash fetches the digests of the jobs, and sets Wanted to the buckets that differ.
-func (c *comparison) hash(ctx context.Context, jobs []*job) error {
+// findDifferingBuckets fetches the digests of the jobs, and sets Wanted to the buckets that differ.
+func (c *comparison) findDifferingBuckets(ctx context.Context, jobs []*job) error {
 	queries, answers := c.queries(jobs), make([]*Digests, len(c.cluster.Members))
 	err := c.cluster.Each(ctx, func(ctx context.Context, i int, m *cluster.Member) (err error) {
 		if q := queries[m]; q != nil {
@@ -182,18 +183,18 @@ func (c *comparison) hash(ctx context.Context, jobs []*job) error {
 	for _, j := range jobs {
 		var digests [][]byte
 		for _, p := range j.all() {
-			if p.has(j.Span) {
-				digests = append(digests, left[p.on][0])
+			if p.overlaps(j.Span) {
+				digests = append(digests, left[p.store][0])
 			}
-			left[p.on] = left[p.on][1:]
+			left[p.store] = left[p.store][1:]
 		}
-		j.weigh(digests)
+		j.markWanted(digests)
 	}
 	return nil
 }
 
-// weigh sets Wanted from the digests of the replicas.
-func (j *job) weigh(digests [][]byte) {
+// markWanted sets the bit in Wanted of each bucket whose hash differs between the replicas.
+func (j *job) markWanted(digests [][]byte) {
 	for _, d := range digests {
 		for b := range j.Buckets {
 			if bytes.Equal(d[8*b:8*b+8], digests[0][8*b:8*b+8]) {
@@ -209,12 +210,12 @@ func (j *job) weigh(digests [][]byte) {
 
 // narrow runs the three rounds, and adds each key that differs to its tally.
 func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
-	if err := c.sum(ctx, tallies); err != nil {
+	if err := c.fetchSums(ctx, tallies); err != nil {
 		return err
 	}
 	var jobs, differ []*job
 	for _, t := range tallies {
-		if kept, garbage := t.weighSums(); kept || garbage {
+		if kept, garbage := t.compareSums(); kept || garbage {
 			mine := t.jobs(garbage)
 			jobs = append(jobs, mine...)
 			if kept {
@@ -229,7 +230,7 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	for _, j := range differ {
 		j.Buckets = max(1, j.Buckets/(1+size/bucketMemory))
 	}
-	if err := c.hash(ctx, differ); err != nil {
+	if err := c.findDifferingBuckets(ctx, differ); err != nil {
 		return err
 	}
 	jobs = slices.DeleteFunc(jobs, func(j *job) bool { return j.Wanted == nil && !j.Garbage })
@@ -250,26 +251,26 @@ func (c *comparison) narrow(ctx context.Context, tallies []*tally) error {
 	}
 	g, ctx := base.NewGroup(ctx)
 	for _, mine := range lanes {
-		g.Go(func() error { return c.read(ctx, mine) })
+		g.Go(func() error { return c.compareRecords(ctx, mine) })
 	}
 	return g.Wait()
 }
 
-// read compares the wanted records of the jobs, with one stream from each store.
-func (c *comparison) read(ctx context.Context, jobs []*job) error {
-	readers := map[*cluster.Member]*itemReader{}
+// compareRecords compares the wanted records of the jobs, with one stream from each store.
+func (c *comparison) compareRecords(ctx context.Context, jobs []*job) error {
+	readers := map[*cluster.Member]*keyReader{}
 	for m, q := range c.queries(jobs) {
 		s := cluster.NewStream(ctx, m, func(ctx context.Context, w io.Writer) error {
 			return askRecords.Copy(ctx, m, *q, w)
 		})
 		defer s.Close()
-		readers[m] = &itemReader{in: s}
+		readers[m] = &keyReader{in: s}
 	}
 	for _, j := range jobs {
-		var in []*itemReader
+		var in []*keyReader
 		var err error
 		for _, p := range j.all() {
-			in, err = append(in, readers[p.on]), errors.Join(err, readers[p.on].next())
+			in, err = append(in, readers[p.store]), errors.Join(err, readers[p.store].next())
 		}
 		if err == nil {
 			err = j.merge(in)
@@ -286,9 +287,10 @@ func (c *comparison) read(ctx context.Context, jobs []*job) error {
 	return nil
 }
 
-// merge judges each key that one of the replicas has sent.
-func (j *job) merge(in []*itemReader) error {
-	keys := make([]*item, len(in))
+// merge reads the streams of the replicas in key order, and calls compareKey for each key whose
+// records differ.
+func (j *job) merge(in []*keyReader) error {
+	keys := make([]*keyRecords, len(in))
 	var key []byte
 	for {
 		key = key[:0]
@@ -303,13 +305,14 @@ func (j *job) merge(in []*itemReader) error {
 		for i, r := range in {
 			keys[i] = &r.item
 			if !bytes.Equal(r.key, key) {
-				keys[i] = &item{}
+				keys[i] = &keyRecords{}
 			}
 		}
 		if j.Raw != scan.RawNone {
 			alignExpiries(keys, j.c.o.Rule().Now)
 		}
-		if slices.ContainsFunc(keys, func(k *item) bool { return !k.same(keys[0]) }) {
+		if slices.ContainsFunc(keys,
+			func(k *keyRecords) bool { return !k.hasSameRecords(keys[0]) }) {
 			j.compareKey(key, keys)
 		}
 		for _, r := range in {
@@ -322,22 +325,24 @@ func (j *job) merge(in []*itemReader) error {
 	}
 }
 
-// compareKey judges a key of which the replicas have different records.
-func (j *job) compareKey(key []byte, all []*item) {
-	b := &ballot{key: key, replicas: j.all(), level: len(j.level), safePoint: j.c.collected(),
+// compareKey puts a key to the vote, unless GC or a lag explains why its records differ. all has
+// the records of each replica.
+func (j *job) compareKey(key []byte, all []*keyRecords) {
+	b := &ballot{key: key, replicas: j.all(), numAtIndex: len(j.atIndex),
+		safePoint:  j.c.gcHorizon(),
 		onlyShared: !j.wants(key)}
 	for _, k := range all {
 		b.items = append(b.items, k.until(j.c.o.until()))
 	}
 	if !b.onlyShared {
 		j.ahead = j.ahead || j.Raw != scan.RawNone ||
-			!slices.ContainsFunc(all[b.level:], all[0].within) && !j.isDropped(j.Raw, b)
+			!slices.ContainsFunc(all[b.numAtIndex:], all[0].isCoveredBy) && !j.isDropped(j.Raw, b)
 	}
 	for first := range b.disputes() {
 		j.add(j.Raw, b, first, b.disputes())
 		return
 	}
-	if b.onlyShared || j.Raw != scan.RawNone || !j.c.thinsAt() {
+	if b.onlyShared || j.Raw != scan.RawNone || !j.c.isAtBelowGC() {
 		return
 	}
 	if d := j.findCollected(b); d != nil {

@@ -16,6 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/show"
 )
 
+// The votes know long values only by their hashes. Afterwards, this file fetches the records of the
+// first keys that differ, so that the operator can see what each replica has.
+
 // Row is one key in which the replicas differ, with the newest record that differs.
 type Row struct {
 	Key        string       `json:"key"` // user key, upper-case hex
@@ -55,15 +58,16 @@ func (c *Copy) Hex() string {
 	return ""
 }
 
-// listed is a key that differs.
-type listed struct {
+// listedKey is a user key that the result shows as an example, with its first dispute.
+type listedKey struct {
 	user []byte
 	d    *dispute
 }
 
-// speaks tells whether replica i is the first one with its record in a dispute.
-func (d *dispute) speaks(i int) bool {
-	return d.says[i] != abstains && slices.Index(d.says, d.says[i]) == i
+// isFirstWithAnswer tells whether replica i is the first of those that agree in a dispute. Only
+// that replica is asked for the record.
+func (d *dispute) isFirstWithAnswer(i int) bool {
+	return d.answers[i] != abstains && slices.Index(d.answers, d.answers[i]) == i
 }
 
 // listRows fetches the records of the listed keys, once for all replicas that agree, and with one
@@ -73,8 +77,8 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	for _, t := range tallies {
 		for _, l := range t.first {
 			for i, p := range t.all() {
-				if l.d.speaks(i) {
-					keys[p.on] = append(keys[p.on], l.user)
+				if l.d.isFirstWithAnswer(i) {
+					keys[p.store] = append(keys[p.store], l.user)
 				}
 			}
 		}
@@ -96,7 +100,7 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	}
 	for _, t := range tallies {
 		for _, l := range t.first {
-			row, err := t.row(l, reports)
+			row, err := t.describeRow(l, reports)
 			if err != nil {
 				return err
 			}
@@ -106,22 +110,24 @@ func (c *comparison) listRows(ctx context.Context, tallies []*tally) error {
 	return nil
 }
 
-// row describes a listed key. It takes the next report of each store that speaks.
-func (t *tally) row(l listed, reports map[*cluster.Member][]*show.KeyReport) (Row, error) {
+// describeRow describes a listed key. It consumes the next report of each store that listRows has
+// asked for this key.
+func (t *tally) describeRow(l listedKey, reports map[*cluster.Member][]*show.KeyReport) (Row,
+	error) {
 	r := Row{Key: text.Hex(l.user), KeyDecoded: mvcc.DescribeUserKey(l.user)}
 	place := map[string]int{}
 	var stored [][]byte
 	for i, p := range t.all() {
-		if l.d.speaks(i) {
-			one, value, err := copyOf(reports[p.on][0], l.d, l.d.at[i])
+		if l.d.isFirstWithAnswer(i) {
+			one, value, err := copyOf(reports[p.store][0], l.d, l.d.at[i])
 			if err != nil {
 				return r, err
 			}
-			reports[p.on], place[l.d.says[i]] = reports[p.on][1:], len(r.Copies)
+			reports[p.store], place[l.d.answers[i]] = reports[p.store][1:], len(r.Copies)
 			r.Copies, stored = append(r.Copies, one), append(stored, value)
 		}
-		if at, ok := place[l.d.says[i]]; ok {
-			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.on.StoreID)
+		if at, ok := place[l.d.answers[i]]; ok {
+			r.Copies[at].StoreIDs = append(r.Copies[at].StoreIDs, p.store.StoreID)
 		}
 	}
 	if s := t.c.schema; s != nil {

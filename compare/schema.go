@@ -18,12 +18,12 @@ type Schema interface {
 	Describe(user []byte, stored [][]byte) (table, row string, columns []string)
 }
 
-// readSchema reads the schema at Options.At, unless it has done so. If GC may have thinned that
-// one, it reads the newest one.
+// readSchema reads the schema at Options.At, unless it has done so. If GC may have deleted versions
+// of that time, it reads the newest schema.
 func (c *comparison) readSchema(ctx context.Context) (err error) {
 	if c.schema == nil && !c.out.NoSchema && c.o.Schema != nil {
 		at := c.o.until()
-		if c.thinsAt() {
+		if c.isAtBelowGC() {
 			at = mvcc.MaxTS
 		}
 		c.schema, err = c.o.Schema(ctx, at, c.wrongSchemas)
@@ -84,8 +84,8 @@ func isDroppedIn(s Schema, mode scan.RawMode, dbKey []byte) bool {
 func (t *tally) isDropped(mode scan.RawMode, b *ballot) bool {
 	dropped := !t.c.disputedSchema && isDroppedIn(t.c.schema, mode, b.key) ||
 		isDroppedIn(t.c.o.SchemaBefore, mode, b.key)
-	return dropped && !t.c.thinsAt() &&
-		!slices.ContainsFunc(b.items, func(k *item) bool {
-			return k.lastWrite() > t.c.collected()
+	return dropped && !t.c.isAtBelowGC() &&
+		!slices.ContainsFunc(b.items, func(k *keyRecords) bool {
+			return k.lastWrite() > t.c.gcHorizon()
 		})
 }

@@ -22,18 +22,18 @@ import (
 // A store hashes its replicas beside the data, and sends only the records of keys whose hashes
 // differ.
 var (
-	askSums = ask.New("compare/sums", (*local).sums).Checked(func(q SumQuery, a *Sums) bool {
+	askSums = ask.New("compare/sums", (*local).sumReplicas).Checked(func(q SumQuery, a *Sums) bool {
 		return a != nil && len(a.Replicas) == len(q.Regions)
 	})
-	askDigests = ask.New("compare/digests", (*local).digests).Checked(
+	askDigests = ask.New("compare/digests", (*local).hashAreas).Checked(
 		func(q Query, a *Digests) bool {
 			return a != nil && slices.EqualFunc(q.Areas, a.Areas,
 				func(area Area, sums []byte) bool { return len(sums) == 8*area.Buckets })
 		})
-	askRecords = ask.NewStream("compare/records", ask.Writes((*local).records))
+	askRecords = ask.NewStream("compare/records", ask.Writes((*local).writeRecords))
 )
 
-// SumQuery names replicas by the ids of their regions.
+// SumQuery asks a store for the checksums of its replicas of some regions.
 type SumQuery struct {
 	scan.SumRule
 	Regions []uint64
@@ -46,7 +46,7 @@ type Sums struct {
 	Damaged []cluster.Span
 }
 
-// Query names areas.
+// Query asks a store for the digests, or for the records, of some parts of its replicas.
 type Query struct {
 	scan.SumRule
 	// Until: digests leave out later versions, unless they are exact.
@@ -54,7 +54,7 @@ type Query struct {
 	Areas []Area
 }
 
-// Area is the part of a replica whose keys have one form.
+// Area is a span of a replica, and one form of keys in it: transactional keys, or a form of RawKV.
 type Area struct {
 	cluster.Span
 	Raw scan.RawMode
@@ -64,8 +64,8 @@ type Area struct {
 	Buckets int
 	// Exact makes digests cover all records, also those that GC may delete.
 	Exact bool `json:",omitempty"`
-	// Wanted has one bit for each bucket whose keys records sends. With Garbage, it also sends all
-	// keys with Puts or Deletes that GC may delete.
+	// Wanted has one bit for each bucket. askRecords sends the keys of the buckets whose bits are
+	// set. With Garbage, it also sends all keys with Puts or Deletes that GC may delete.
 	Wanted  []byte `json:",omitempty"`
 	Garbage bool   `json:",omitempty"`
 }
@@ -73,8 +73,9 @@ type Area struct {
 // Digests answer a Query.
 type Digests struct {
 	// Areas have 8 bytes for each bucket: the sum of the hashes of its keys.
-	Areas   [][]byte
-	Damaged []cluster.Span // see Sums
+	Areas [][]byte
+	// Damaged are the rows that may have records in damaged blocks, sorted and disjoint.
+	Damaged []cluster.Span
 }
 
 func (a *Area) bucketOf(key []byte) int { return int(xxh3.Hash(key) % uint64(a.Buckets)) }
@@ -100,8 +101,8 @@ func Attach(to *ask.Local, s *scan.Store, threads int) *cluster.Local {
 
 var families = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
 
-// sums adds up the records of whole replicas.
-func (l *local) sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
+// sumReplicas returns the checksums of entire replicas.
+func (l *local) sumReplicas(ctx context.Context, q SumQuery) (_ *Sums, err error) {
 	ph := progress.Begin(l.s.FS, "hashing replicas").Needs(progress.Bytes, 0, "")
 	defer ph.End()
 	replicas, out := make([]scan.Region, len(q.Regions)), new(Sums)
@@ -113,8 +114,8 @@ func (l *local) sums(ctx context.Context, q SumQuery) (_ *Sums, err error) {
 	return out, err
 }
 
-// digests hashes each area.
-func (l *local) digests(ctx context.Context, q Query) (*Digests, error) {
+// hashAreas hashes each area.
+func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 	ph := progress.Begin(l.s.FS, "looking for the keys that differ").Items(len(q.Areas), "regions")
 	defer ph.End()
 	out := &Digests{Areas: make([][]byte, len(q.Areas))}
@@ -124,11 +125,11 @@ func (l *local) digests(ctx context.Context, q Query) (*Digests, error) {
 		g.Go(func() error {
 			sums := make([]uint64, a.Buckets)
 			var buf []byte
-			err := l.each(ctx, a, q.Now, func(key []byte, k *item) error {
+			err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) error {
 				if a.Exact {
 					buf = k.append(buf[:0], key)
 				} else {
-					buf = k.until(q.Until).keptAt(q.SafePoint).appendRequired(buf[:0], key)
+					buf = k.until(q.Until).gcViewAt(q.SafePoint).appendRequired(buf[:0], key)
 				}
 				if len(buf) > 0 {
 					sums[a.bucketOf(key)] += xxh3.Hash(buf)
@@ -146,13 +147,13 @@ func (l *local) digests(ctx context.Context, q Query) (*Digests, error) {
 	return out, err
 }
 
-// records writes the wanted keys of each area in key order, and then an empty key. See item.append
-// for their form.
-func (l *local) records(ctx context.Context, q Query, w io.Writer) error {
+// writeRecords writes the wanted keys of each area in key order, and then an empty key. See
+// keyRecords.append for their form.
+func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
-		err := l.each(ctx, a, q.Now, func(key []byte, k *item) (err error) {
-			if a.wants(key) || a.Garbage && k.keptAt(q.SafePoint).hasGarbage() {
+		err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) (err error) {
+			if a.wants(key) || a.Garbage && k.gcViewAt(q.SafePoint).hasGarbage() {
 				_, err = out.Write(k.append(out.AvailableBuffer(), key))
 			}
 			return err
@@ -164,12 +165,12 @@ func (l *local) records(ctx context.Context, q Query, w io.Writer) error {
 	return out.Flush()
 }
 
-// each calls fn for the keys of an area. key is the database key without a timestamp.
-func (l *local) each(ctx context.Context, a Area, now uint64,
-	fn func(key []byte, k *item) error) (err error) {
+// forEachKey calls fn for the keys of an area. key is the database key without a timestamp.
+func (l *local) forEachKey(ctx context.Context, a Area, now uint64,
+	fn func(key []byte, k *keyRecords) error) (err error) {
 	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Lower, Upper: a.Upper, Raw: a.Raw,
 		OnlyStray: a.OnlyStray})
-	var k item
+	var k keyRecords
 	for err == nil && c.Next() {
 		if err = k.load(c, a.Raw, now); err == nil {
 			err = fn(c.Key, &k)

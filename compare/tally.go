@@ -14,47 +14,58 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// tally collects the disputes of one region.
+// tally collects the differences between the replicas of one region, and the replicas that are to
+// blame for them. newTally begins it, compareRegionRecords and add hold the votes, and end writes
+// the verdict.
 type tally struct {
 	c     *comparison
 	group *group
-	level []*replica // those at the index of the region
-	late  []*replica // those at earlier ones
-	out   *Region
-	odd   map[*replica]*Odd
-	first []listed // the first keys that differ
-	ahead bool     // a replica at the index has a record that no replica at an earlier one has
+	// atIndex are the replicas at the log index of the comparison. lagging are at earlier indexes,
+	// so only the rows that they have are compared. newTally sets both; treatAsLagging and
+	// compareSums change them.
+	atIndex []*replica
+	lagging []*replica
+	out     *Region
+	// odd has the replicas that contradict the majority. blame adds them.
+	odd map[*replica]*Odd
+	// first are the first keys that differ, at most Options.Rows. add appends to it.
+	first []listedKey
+	// ahead is set by compareKey if a replica at the index has a record that no lagging one has.
+	// That is evidence that it has really applied more entries.
+	ahead bool
 }
 
-func (t *tally) all() []*replica { return slices.Concat(t.level, t.late) }
+func (t *tally) all() []*replica { return slices.Concat(t.atIndex, t.lagging) }
 
-// begin sorts the replicas of a region by whether they have reached its index.
-func (c *comparison) begin(g *group, out *Region) *tally {
+// newTally resets the result of a region, and sorts its replicas by whether they have reached its
+// index.
+func (c *comparison) newTally(g *group, out *Region) *tally {
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
 		Rivals: g.rivals, Unfounded: c.unfounded[g.id].Unfounded}
 	t := &tally{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		if p.Parent != 0 {
-			out.noteUnsplit(p.on.StoreID, p.Parent)
+			out.noteUnsplit(p.store.StoreID, p.Parent)
 		}
-		if p.apart == "" {
-			t.level, out.StoreIDs = append(t.level, p), append(out.StoreIDs, p.on.StoreID)
-			out.Rivals = out.Rivals || p.Term != t.level[0].Term
+		if p.whyApart == "" {
+			t.atIndex, out.StoreIDs = append(t.atIndex, p), append(out.StoreIDs, p.store.StoreID)
+			out.Rivals = out.Rivals || p.Term != t.atIndex[0].Term
 			continue
 		}
 		out.Verdict = Unclear
-		out.Apart = append(out.Apart, Apart{p.on.StoreID, p.at(), p.apart, p.empty, p.replaced})
-		if !p.empty {
-			t.late = append(t.late, p)
+		out.Apart = append(out.Apart,
+			Apart{p.store.StoreID, p.appliedIndex(), p.whyApart, p.noData, p.replaced})
+		if !p.noData {
+			t.lagging = append(t.lagging, p)
 		}
 	}
 	for _, p := range g.parents {
-		if len(t.level) < 2 {
+		if len(t.atIndex) < 2 {
 			out.Verdict = Unclear
 		}
-		t.late = append(t.late, p)
-		out.noteUnsplit(p.on.StoreID, cmp.Or(p.Parent, p.Region.ID))
-		out.Apart = append(out.Apart, Apart{StoreID: p.on.StoreID, Index: p.at(),
+		t.lagging = append(t.lagging, p)
+		out.noteUnsplit(p.store.StoreID, cmp.Or(p.Parent, p.Region.ID))
+		out.Apart = append(out.Apart, Apart{StoreID: p.store.StoreID, Index: p.appliedIndex(),
 			Replaced: p.replaced,
 			Reason:   fmt.Sprintf("it has these rows in region %d, before a split", p.Region.ID)})
 	}
@@ -71,12 +82,12 @@ func (r *Region) noteUnsplit(store, parent uint64) {
 // end completes the result of the region.
 func (t *tally) end() {
 	for _, p := range slices.SortedFunc(maps.Keys(t.odd), func(a, b *replica) int {
-		return cmp.Compare(a.on.StoreID, b.on.StoreID)
+		return cmp.Compare(a.store.StoreID, b.store.StoreID)
 	}) {
 		t.out.Odd = append(t.out.Odd, *t.odd[p])
 	}
-	if t.out.Unfounded == 0 && t.unfounded() {
-		t.out.Unfounded = t.level[0].on.StoreID
+	if t.out.Unfounded == 0 && t.isUnfounded() {
+		t.out.Unfounded = t.atIndex[0].store.StoreID
 	}
 	if t.out.Keys == 0 && t.out.Record == "" && len(t.odd) == 0 {
 		t.out.Rivals = false
@@ -86,7 +97,7 @@ func (t *tally) end() {
 	// A majority for each key is not enough. Replicas can give each other the records that they
 	// lack, but one of them must have no wrong record.
 	if slices.ContainsFunc(t.out.Odd, func(o Odd) bool { return !o.Damaged }) &&
-		!slices.ContainsFunc(t.level, func(p *replica) bool {
+		!slices.ContainsFunc(t.atIndex, func(p *replica) bool {
 			return t.odd[p] == nil || !t.odd[p].Wrong
 		}) {
 		t.out.NoMajority = true
@@ -98,73 +109,75 @@ func (t *tally) end() {
 // one. These have the same log, so that of a replica which lags explains nothing.
 func (t *tally) isSettledAtIndex() bool {
 	odd := 0
-	for _, p := range t.level {
+	for _, p := range t.atIndex {
 		if t.odd[p] != nil {
 			odd++
 		}
 	}
-	return !t.out.NoMajority && 0 < odd && odd == len(t.odd) && odd < len(t.level)
+	return !t.out.NoMajority && 0 < odd && odd == len(t.odd) && odd < len(t.atIndex)
 }
 
-// unfounded tells whether one replica alone has applied entries that no raft log has, and these
+// isUnfounded tells whether one replica alone has applied entries that no raft log has, and these
 // entries have left no trace in its rows or in its region record.
-func (t *tally) unfounded() bool {
-	if t.out.Unread || len(t.group.parents) > 0 || t.ahead || len(t.level) != 1 {
+func (t *tally) isUnfounded() bool {
+	if t.out.Unread || len(t.group.parents) > 0 || t.ahead || len(t.atIndex) != 1 {
 		return false
 	}
-	p := t.level[0]
+	p := t.atIndex[0]
 	// A log without its last entry has a false raft state.
 	logged := func(o *replica) bool { return o.Last >= p.Index && (o == p || o.LastTerm != 0) }
 	return !slices.ContainsFunc(t.all(), logged) &&
-		slices.ContainsFunc(t.late, func(o *replica) bool {
+		slices.ContainsFunc(t.lagging, func(o *replica) bool {
 			return o.Region.Epoch.Version >= p.Region.Epoch.Version &&
 				o.Region.Epoch.ConfVer >= p.Region.Epoch.ConfVer
 		})
 }
 
-// records compares the region records of replicas at the same index. If they agree, it compares the
-// ranges of all replicas with their version: only a new version changes a range.
-func (t *tally) records() {
+// compareRegionRecords compares the region records of replicas at the same index. If they agree, it
+// compares the ranges of all replicas with their version: only a new version changes a range.
+func (t *tally) compareRegionRecords() {
 	t.blameRefutedRanges()
-	level, d := t.level, &dispute{}
+	compared, d := t.atIndex, &dispute{}
 	// The index of a tablet differs between healthy replicas.
-	stored := !slices.ContainsFunc(level,
-		func(p *replica) bool { return p.Record == 0 || p.on.Tablets })
-	for _, p := range level {
+	stored := !slices.ContainsFunc(compared,
+		func(p *replica) bool { return p.Record == 0 || p.store.Tablets })
+	for _, p := range compared {
 		if stored {
-			d.says = append(d.says, fmt.Sprint(p.Record))
+			d.answers = append(d.answers, fmt.Sprint(p.Record))
 		} else {
 			r := p.Region
-			d.says = append(d.says, fmt.Sprint(p.State, r.Epoch, r.StartKey, r.EndKey, peers(p)))
+			d.answers = append(d.answers,
+				fmt.Sprint(p.State, r.Epoch, r.StartKey, r.EndKey, sortedPeers(p)))
 		}
 	}
-	if !d.real() && len(level) > 1 {
-		d.says, level = nil, slices.DeleteFunc(t.all(), func(p *replica) bool {
-			return p.Region.Epoch.Version != t.level[0].Region.Epoch.Version
+	if !d.hasConflict() && len(compared) > 1 {
+		d.answers, compared = nil, slices.DeleteFunc(t.all(), func(p *replica) bool {
+			return p.Region.Epoch.Version != t.atIndex[0].Region.Epoch.Version
 		})
-		for _, p := range level {
-			d.says = append(d.says, fmt.Sprint(p.Span()))
+		for _, p := range compared {
+			d.answers = append(d.answers, fmt.Sprint(p.Span()))
 		}
 	}
-	if !d.real() {
+	if !d.hasConflict() {
 		return
 	}
 	// No SST of the rows has the record, so only damage that may be anywhere takes the vote.
-	intact := func(i int) bool { return !t.damaged(level[i], cluster.Span{}) }
-	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !level[i].Span().Empty() })
+	intact := func(i int) bool { return !t.isDamaged(compared[i], cluster.Span{}) }
+	odd, _ := t.vote(d, func(i int) bool { return intact(i) && !compared[i].Span().Empty() })
 	for _, i := range odd {
-		o := t.blame(level[i], !intact(i))
+		o := t.blame(compared[i], !intact(i))
 		o.Record, o.Wrong = true, intact(i)
 	}
-	right := max(0, slices.IndexFunc(level, func(p *replica) bool { return t.odd[p] == nil }))
-	for i, p := range level {
-		if d.says[i] != d.says[right] {
-			t.out.Record = recordDifference(partOf(level[right], p), level[right], p)
+	right := max(0, slices.IndexFunc(compared, func(p *replica) bool { return t.odd[p] == nil }))
+	for i, p := range compared {
+		if d.answers[i] != d.answers[right] {
+			t.out.Record = recordDifference(differingPart(compared[right], p), compared[right], p)
 		}
 	}
 	for _, i := range odd {
-		if !haveSameRange(level[right], level[i]) && slices.Contains(t.level, level[right]) {
-			t.treatAsLagging(level[i])
+		if !haveSameRange(compared[right], compared[i]) &&
+			slices.Contains(t.atIndex, compared[right]) {
+			t.treatAsLagging(compared[i])
 		}
 	}
 }
@@ -172,9 +185,11 @@ func (t *tally) records() {
 // treatAsLagging lets only the rows that a replica has be compared. The replicas at the index are
 // compared in the keys that they share, so a wrong range would hide differences of the others.
 func (t *tally) treatAsLagging(p *replica) {
-	if slices.Contains(t.level, p) {
-		t.level = slices.DeleteFunc(slices.Clone(t.level), func(o *replica) bool { return o == p })
-		t.late = append(t.late, p)
+	if slices.Contains(t.atIndex, p) {
+		t.atIndex = slices.DeleteFunc(slices.Clone(t.atIndex), func(o *replica) bool {
+			return o == p
+		})
+		t.lagging = append(t.lagging, p)
 	}
 }
 
@@ -182,11 +197,11 @@ func (t *tally) treatAsLagging(p *replica) {
 // another range has applied that entry. No leader proposes such an entry, so this needs no
 // majority.
 func (t *tally) blameRefutedRanges() {
-	for _, p := range t.late {
-		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.level[0], p) {
+	for _, p := range t.lagging {
+		if p.outsideRange && p.Region.ID == t.group.id && !haveSameRange(t.atIndex[0], p) {
 			o := t.blame(p, false)
 			o.Record, o.Wrong = true, true
-			t.out.Record = recordDifference(partRange, t.level[0], p)
+			t.out.Record = recordDifference(partRange, t.atIndex[0], p)
 		}
 	}
 }
@@ -194,10 +209,10 @@ func (t *tally) blameRefutedRanges() {
 // recordDifference says how the region record of a replica differs from the right one.
 func recordDifference(part recordPart, right, p *replica) string {
 	return fmt.Sprintf("the %s of the region on store %d is not that on store %d", part,
-		p.on.StoreID, right.on.StoreID)
+		p.store.StoreID, right.store.StoreID)
 }
 
-func peers(p *replica) []raftstate.Peer {
+func sortedPeers(p *replica) []raftstate.Peer {
 	return slices.SortedFunc(slices.Values(p.Region.Peers),
 		func(a, b raftstate.Peer) int { return cmp.Compare(a.ID, b.ID) })
 }
@@ -213,8 +228,8 @@ const (
 	partOther recordPart = "record"
 )
 
-// partOf returns the part in which two region records differ.
-func partOf(a, b *replica) recordPart {
+// differingPart returns the part in which two region records differ.
+func differingPart(a, b *replica) recordPart {
 	x, y := a.Region, b.Region
 	switch {
 	case x.Epoch.Version == y.Epoch.Version && !haveSameRange(a, b):
@@ -234,40 +249,42 @@ func haveSameRange(a, b *replica) bool {
 		bytes.Equal(a.Region.EndKey, b.Region.EndKey)
 }
 
-// weighSums takes the replicas out of the tally whose rows need no closer look. It returns whether
-// the records that GC must keep may differ, and whether the others may.
-func (t *tally) weighSums() (kept, garbage bool) {
-	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.damaged(p, p.Span()) }
-	intact := slices.DeleteFunc(slices.Clone(t.level), skipped)
+// compareSums decides from the checksums whether keys must be read. kept says that the records
+// which GC must keep may differ, and garbage says the same of the others. With Options.SkipDamaged,
+// it takes damaged replicas out of the tally if the sums alone outvote them.
+func (t *tally) compareSums() (kept, garbage bool) {
+	skipped := func(p *replica) bool { return t.c.o.SkipDamaged && t.isDamaged(p, p.Span()) }
+	intact := slices.DeleteFunc(slices.Clone(t.atIndex), skipped)
 	if len(intact) == 0 || !t.outvotesBySum(intact[0], skipped) {
 		return true, t.c.o.SafePoint == mvcc.MaxTS // then old versions count, too
 	}
 	outvoted := func(p *replica) bool { return p.sum.Kept != intact[0].sum.Kept }
-	for _, p := range t.level {
+	for _, p := range t.atIndex {
 		if outvoted(p) {
 			t.blame(p, true)
 		}
 	}
-	t.level, t.late = slices.DeleteFunc(t.level, outvoted), slices.DeleteFunc(t.late, skipped)
+	t.atIndex, t.lagging = slices.DeleteFunc(t.atIndex, outvoted),
+		slices.DeleteFunc(t.lagging, skipped)
 	for i := range t.out.Apart {
 		a := &t.out.Apart[i]
-		a.NoData = !slices.ContainsFunc(t.late,
-			func(p *replica) bool { return p.on.StoreID == a.StoreID })
+		a.NoData = !slices.ContainsFunc(t.lagging,
+			func(p *replica) bool { return p.store.StoreID == a.StoreID })
 	}
 	last := uint64(0)
-	for _, p := range t.level {
+	for _, p := range t.atIndex {
 		if g := p.sum.Garbage; g != 0 {
 			garbage, last = garbage || last != 0 && last != g, g
 		}
 	}
-	return len(t.late) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
+	return len(t.lagging) > 0, garbage && t.c.o.SafePoint == mvcc.MaxTS
 }
 
 // outvotesBySum tells whether the sums alone show that a replica wins each vote: all others at the
 // index with another sum may be skipped, and those that may be skipped are a minority.
 func (t *tally) outvotesBySum(winner *replica, skipped func(*replica) bool) bool {
 	lead := 0
-	for _, p := range t.level {
+	for _, p := range t.atIndex {
 		switch {
 		case p.sum.Kept == winner.sum.Kept:
 			lead++
@@ -277,7 +294,7 @@ func (t *tally) outvotesBySum(winner *replica, skipped func(*replica) bool) bool
 			return false
 		}
 	}
-	for _, p := range t.late {
+	for _, p := range t.lagging {
 		if skipped(p) {
 			lead--
 		}
@@ -302,12 +319,12 @@ func (t *tally) add(mode scan.RawMode, b *ballot, first *dispute, all iter.Seq[*
 		return
 	}
 	hidden := slices.ContainsFunc(b.items,
-		func(k *item) bool { return k.later != 0 && k.later <= t.c.collected() })
-	b.mayBeDestroyed = t.c.thinsAt() && isDroppedIn(t.c.schema, mode, b.key)
+		func(k *keyRecords) bool { return k.later != 0 && k.later <= t.c.gcHorizon() })
+	b.mayBeDestroyed = t.c.isAtBelowGC() && isDroppedIn(t.c.schema, mode, b.key)
 	b.mayBeCollected = b.mayBeCollected || hidden || b.mayBeDestroyed
 	t.out.Keys++
 	t.voteOnKey(b, all)
 	if len(t.first) < t.c.o.Rows {
-		t.first = append(t.first, listed{bytes.Clone(userKey(mode, b.key)), first})
+		t.first = append(t.first, listedKey{bytes.Clone(userKey(mode, b.key)), first})
 	}
 }

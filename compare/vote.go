@@ -11,8 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/plan"
 )
 
+// A dispute is a record in which replicas differ, and a ballot has the records of its key in all
+// replicas. The replicas that contradict the majority are called odd.
+//
 // A vote decides each dispute. Stores lose records far more often than they invent them, so the
-// word of a replica that lacks a record does not always count:
+// answer of a replica that lacks a record does not always count:
 //
 //   - Known damage may have taken the record. But what a damaged replica has is a vote.
 //   - The comparison is at a time below the GC safe point, and GC may have taken the record.
@@ -30,11 +33,12 @@ const (
 	lacks
 )
 
-// committed returns item.committed of the disputed version in a replica.
-func (b *ballot) committed(replica int) string {
+// commitText returns the unchanging parts of the disputed version in a replica, with the hash of
+// its value. It returns abstains unless the replica has a Delete or a readable Put.
+func (b *ballot) commitText(replica int) string {
 	k := b.items[replica]
 	if i := k.find(b.ts); i >= 0 && !b.lock {
-		return k.committed(i)
+		return k.commitText(i)
 	}
 	return abstains
 }
@@ -48,7 +52,7 @@ func (b *ballot) stance(replica int) stance {
 		return hasOther
 	case k.find(b.ts) < 0, b.lacksOnlyValue(replica):
 		return lacks
-	case b.committed(replica) != abstains:
+	case b.commitText(replica) != abstains:
 		return holds
 	}
 	return hasOther
@@ -56,8 +60,8 @@ func (b *ballot) stance(replica int) stance {
 
 // lacksOnlyValue tells whether the dispute is about a value that a replica cannot read.
 func (b *ballot) lacksOnlyValue(replica int) bool {
-	word := b.says[replica]
-	return word == noValue || strings.HasPrefix(word, unreadable)
+	answer := b.answers[replica]
+	return answer == noValue || strings.HasPrefix(answer, unreadable)
 }
 
 // isImpossible tells whether a replica has the disputed record in a form that TiKV never writes.
@@ -74,28 +78,28 @@ func (b *ballot) isImpossible(replica int) bool {
 // holder returns the first replica that holds the disputed record; -1 if there is none.
 func (b *ballot) holder() int {
 	for i := range b.items {
-		if b.stance(i) == holds && !b.lost[i] {
+		if b.stance(i) == holds && !b.outvoted[i] {
 			return i
 		}
 	}
 	return -1
 }
 
-// damaged tells whether known damage may have changed the records of a replica in a span.
-func (t *tally) damaged(p *replica, s cluster.Span) bool {
-	return cluster.Overlap(t.c.damaged[p.on], s) ||
+// isDamaged tells whether known damage may have changed the records of a replica in a span.
+func (t *tally) isDamaged(p *replica, s cluster.Span) bool {
+	return cluster.Overlap(t.c.damaged[p.store], s) ||
 		p.Gaps != "" && (p.GapSpans == nil || cluster.Overlap(p.GapSpans, s))
 }
 
-// damagedAt is damaged for the key of a ballot.
-func (t *tally) damagedAt(b *ballot, replica int) bool {
+// isDamagedAt is isDamaged for the key of a ballot.
+func (t *tally) isDamagedAt(b *ballot, replica int) bool {
 	end := append(mvcc.AppendTS(bytes.Clone(b.key), 0), 0)
-	return t.damaged(b.replicas[replica], cluster.Span{Lower: b.key, Upper: end})
+	return t.isDamaged(b.replicas[replica], cluster.Span{Lower: b.key, Upper: end})
 }
 
-// hasVote tells whether the word of a replica counts.
+// hasVote tells whether the answer of a replica counts.
 func (t *tally) hasVote(b *ballot, replica int) bool {
-	damaged := t.damagedAt(b, replica)
+	damaged := t.isDamagedAt(b, replica)
 	if b.isImpossible(replica) {
 		return false
 	}
@@ -114,9 +118,9 @@ func (t *tally) hasVote(b *ballot, replica int) bool {
 // intact one. A rollback rewrites a commit record with a flag, and a raw pair is replaced in place.
 func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 	for i := range b.items {
-		rewritten := b.ts == 0 || b.committed(i) == b.committed(replica)
-		if rewritten && b.stance(i) == holds && b.says[i] != abstains &&
-			b.says[i] != b.says[replica] && !t.damagedAt(b, i) {
+		rewritten := b.ts == 0 || b.commitText(i) == b.commitText(replica)
+		if rewritten && b.stance(i) == holds && b.answers[i] != abstains &&
+			b.answers[i] != b.answers[replica] && !t.isDamagedAt(b, i) {
 			return true
 		}
 	}
@@ -127,10 +131,10 @@ func (t *tally) mayBeUncovered(b *ballot, replica int) bool {
 // which GC has taken from an intact replica together with the row.
 func (t *tally) mayHaveLostDeletion(b *ballot, replica int) bool {
 	p := b.replicas[replica]
-	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.ts > t.c.collected() {
+	if inSST := p.Gaps == "" || p.GapSpans != nil; !inSST || b.ts > t.c.gcHorizon() {
 		return false
 	}
-	for i, k := range b.items[:len(t.level)] {
+	for i, k := range b.items[:len(t.atIndex)] {
 		if len(k.versions) == 0 && t.hasVote(b, i) {
 			return true
 		}
@@ -149,7 +153,7 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 		holder := b.holder()
 		givenUp := holder >= 0 && (!ok || !b.isKept(odd))
 		if givenUp {
-			t.group.doubt(b, holder, 0)
+			t.group.noteDoubted(b, holder, 0)
 		}
 		if !ok {
 			undecided, odd = true, t.findUntrusted(b)
@@ -158,7 +162,7 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 			t.addFault(&faults[i], b, i, givenUp && ok)
 		}
 		for _, i := range odd {
-			b.lost[i] = true
+			b.outvoted[i] = true
 		}
 	}
 	t.out.Undecided += int64(plan.Btoi(undecided))
@@ -178,20 +182,27 @@ func (t *tally) voteOnKey(b *ballot, disputes iter.Seq[*dispute]) {
 // findUntrusted returns the replicas that lose a dispute without a majority: those without a vote
 // whose record is impossible, or in a damaged place. They must not stay beside the others.
 func (t *tally) findUntrusted(b *ballot) (replicas []int) {
-	for i, word := range b.says {
-		if word != abstains && !t.hasVote(b, i) && (b.isImpossible(i) || t.damagedAt(b, i)) {
+	for i, answer := range b.answers {
+		if answer != abstains && !t.hasVote(b, i) && (b.isImpossible(i) || t.isDamagedAt(b, i)) {
 			replicas = append(replicas, i)
 		}
 	}
 	return replicas
 }
 
-// keyFault says how a replica contradicts the majority at one key. See Odd for the fields.
-type keyFault struct{ differs, unexplained, wrong, lacks, alone bool }
+// keyFault says how a replica contradicts the majority at one key. addFault sets the fields, and
+// voteOnKey adds them to the replica's Odd.
+type keyFault struct {
+	differs     bool // the replica has lost a vote
+	unexplained bool // neither known damage nor GC accounts for that
+	wrong       bool // it has a record that the majority contradicts
+	lacks       bool // it lacks a record outside of known damage
+	alone       bool // it has a version that no right replica has
+}
 
 // addFault adds one vote that a replica has lost. givenUp: no right replica holds the record.
 func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
-	damaged, stance := t.damagedAt(b, replica), b.stance(replica)
+	damaged, stance := t.isDamagedAt(b, replica), b.stance(replica)
 	f.differs = true
 	f.unexplained = f.unexplained || !damaged && (stance != lacks || !b.mayBeCollected)
 	switch {
@@ -207,24 +218,24 @@ func (t *tally) addFault(f *keyFault, b *ballot, replica int, givenUp bool) {
 // isKept tells whether a replica that is not among the odd ones holds the disputed record.
 func (b *ballot) isKept(odd []int) bool {
 	for i := range b.items {
-		if b.stance(i) == holds && !b.lost[i] && !slices.Contains(odd, i) {
+		if b.stance(i) == holds && !b.outvoted[i] && !slices.Contains(odd, i) {
 			return true
 		}
 	}
 	return false
 }
 
-// odd returns the places of the replicas that contradict the majority of those with a vote, and the
-// number of votes. It returns false if there is no majority.
-func (d *dispute) odd(hasVote func(replica int) bool) (odd []int, votes int, ok bool) {
+// countVotes returns the places of the replicas that contradict the majority of those with a vote,
+// and the number of votes. It returns false if there is no majority.
+func (d *dispute) countVotes(hasVote func(replica int) bool) (odd []int, votes int, ok bool) {
 	count := map[string]int{}
-	for i, s := range d.says {
+	for i, s := range d.answers {
 		if s != abstains && hasVote(i) {
 			count[s]++
 			votes++
 		}
 	}
-	for i, s := range d.says {
+	for i, s := range d.answers {
 		if 2*count[s] > votes {
 			ok = true
 		} else if s != abstains {
@@ -234,9 +245,10 @@ func (d *dispute) odd(hasVote func(replica int) bool) (odd []int, votes int, ok 
 	return odd, votes, ok
 }
 
-// vote is dispute.odd, and notes in the result if the votes have no majority.
+// vote returns the positions of the replicas that contradict the majority. Without a majority, ok
+// is false. If any replica had a vote then, it sets Region.NoMajority.
 func (t *tally) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok bool) {
-	odd, votes, ok := d.odd(hasVote)
+	odd, votes, ok := d.countVotes(hasVote)
 	if !ok {
 		t.out.NoMajority = t.out.NoMajority || votes > 0
 		return nil, false
@@ -247,7 +259,7 @@ func (t *tally) vote(d *dispute, hasVote func(replica int) bool) (odd []int, ok 
 // blame notes that a replica contradicts the majority. explained: damage or GC accounts for that.
 func (t *tally) blame(p *replica, explained bool) *Odd {
 	if t.odd[p] == nil {
-		t.odd[p] = &Odd{StoreID: p.on.StoreID, Damaged: true}
+		t.odd[p] = &Odd{StoreID: p.store.StoreID, Damaged: true}
 	}
 	t.odd[p].Damaged = t.odd[p].Damaged && explained
 	return t.odd[p]

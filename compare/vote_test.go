@@ -17,19 +17,19 @@ import (
 func tallyOf(o Options, rows ...string) *Region {
 	t := &tally{c: &comparison{o: o}, group: new(group), out: new(Region),
 		odd: map[*replica]*Odd{}}
-	var items []*item
+	var items []*keyRecords
 	for i, row := range rows {
 		p := &replica{Replica: new(cluster.Replica),
-			on: &cluster.Member{Info: &cluster.Info{StoreID: uint64('A' + i)}}}
+			store: &cluster.Member{Info: &cluster.Info{StoreID: uint64('A' + i)}}}
 		row, lags := strings.CutPrefix(row, "<")
 		row, damaged := strings.CutPrefix(row, "!")
 		if damaged {
 			p.Gaps = "damaged"
 		}
 		if lags {
-			t.late = append(t.late, p)
+			t.lagging = append(t.lagging, p)
 		} else {
-			t.level = append(t.level, p)
+			t.atIndex = append(t.atIndex, p)
 		}
 		items = append(items, itemOf(row))
 	}

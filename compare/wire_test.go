@@ -29,7 +29,7 @@ func TestMalformedRecords(t *testing.T) {
 				_, err := io.WriteString(w, stream)
 				return err
 			})
-		if err := (&itemReader{in: in}).next(); !strings.Contains(fmt.Sprint(err), want) {
+		if err := (&keyReader{in: in}).next(); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: %v", stream, err)
 		}
 		in.Close()

@@ -8,28 +8,30 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has what one replica says about the records of a key. Equal words mean equal records.
+// In a vote on a record, each replica gives an answer: a string that describes its record. Replicas
+// agree if their answers are equal. This file has the special answers, the methods that build the
+// others, and the lookups of versions that a vote needs.
 
 const (
-	// abstains is the word of a replica that need not have a record. GC may have deleted it, or a
+	// abstains is the answer of a replica that need not have a record. GC may have deleted it, or a
 	// log entry that the replica has yet to apply may write it.
 	abstains = ""
-	// none is the word of a replica that lacks a record which it should have.
+	// none is the answer of a replica that lacks a record which it should have.
 	none = "none"
-	// present is the word of a replica that has a record, in whatever form.
+	// present is the answer of a replica that has a record, in whatever form.
 	present = "present"
-	// unread is the word of a replica in which no reader gets the record.
-	unread = "unread"
-	// noValue is the word of a replica that has a record, and lacks its long value.
+	// invisible is the answer of a replica in which no reader gets the record.
+	invisible = "unread"
+	// noValue is the answer of a replica that has a record, and lacks its long value.
 	noValue = "no value"
-	// unreadable begins the word of a replica that cannot read its long value.
+	// unreadable begins the answer of a replica that cannot read its long value.
 	unreadable = "unreadable "
 )
 
-// newest returns the index of the newest Put or Delete at or before t; -1 if there is none.
-func (k *item) newest(t mvcc.TS) int {
+// findNewest returns the index of the newest Put or Delete at or before t; -1 if there is none.
+func (k *keyRecords) findNewest(t mvcc.TS) int {
 	for i, v := range k.versions {
-		if v.ts <= t && k.committed(i) != abstains {
+		if v.ts <= t && k.commitText(i) != abstains {
 			return i
 		}
 	}
@@ -37,7 +39,7 @@ func (k *item) newest(t mvcc.TS) int {
 }
 
 // tsOf returns the timestamp of a version; 0 for the index -1.
-func (k *item) tsOf(i int) mvcc.TS {
+func (k *keyRecords) tsOf(i int) mvcc.TS {
 	if i < 0 {
 		return 0
 	}
@@ -45,13 +47,14 @@ func (k *item) tsOf(i int) mvcc.TS {
 }
 
 // decidesRow tells whether a reader stops at a version: a Put, a Delete, or an undecodable one.
-func (k *item) decidesRow(i int) bool {
+func (k *keyRecords) decidesRow(i int) bool {
 	_, err := mvcc.PeekWrite(k.record(i))
 	return err != nil || k.changesRow(i)
 }
 
-// decider returns the index of the newest version at or before t that decides the row; -1: none.
-func (k *item) decider(t mvcc.TS) int {
+// findDecider returns the index of the newest version at or before t that decides the row; -1:
+// none.
+func (k *keyRecords) findDecider(t mvcc.TS) int {
 	for i, v := range k.versions {
 		if v.ts <= t && k.decidesRow(i) {
 			return i
@@ -62,13 +65,13 @@ func (k *item) decider(t mvcc.TS) int {
 
 // readsAsNothing tells whether a reader at t, who stops at a version, finds no row: the version is
 // a Delete, or a GC fence hides it.
-func (k *item) readsAsNothing(i int, t mvcc.TS) bool {
+func (k *keyRecords) readsAsNothing(i int, t mvcc.TS) bool {
 	alone := k.filter(func(ts mvcc.TS) bool { return ts == k.versions[i].ts })
-	return alone.visible(t) < 0
+	return alone.findVisible(t) < 0
 }
 
-// equal tells whether a version is the same in two replicas; -1 means none.
-func (k *item) equal(i int, o *item, j int) bool {
+// hasSameVersion tells whether a version is the same in two replicas; -1 means none.
+func (k *keyRecords) hasSameVersion(i int, o *keyRecords, j int) bool {
 	if i < 0 || j < 0 {
 		return i == j
 	}
@@ -85,15 +88,15 @@ func (k *item) equal(i int, o *item, j int) bool {
 	return here == there && a == b
 }
 
-// within tells whether another replica has come at least as far with a key: it has the newest
+// isCoveredBy tells whether another replica has come at least as far with a key: it has the newest
 // version or a later one, and it has the lock or the end of its transaction.
 // A row that neither has for a reader does not count: GC may have removed it from one.
-func (k *item) within(o *item) bool {
-	if len(k.lock) == 0 && k.visible(mvcc.MaxTS) < 0 && o.visible(mvcc.MaxTS) < 0 {
+func (k *keyRecords) isCoveredBy(o *keyRecords) bool {
+	if len(k.lock) == 0 && k.findVisible(mvcc.MaxTS) < 0 && o.findVisible(mvcc.MaxTS) < 0 {
 		return true
 	}
 	if len(k.versions) > 0 && (len(o.versions) == 0 || o.versions[0].ts < k.versions[0].ts) ||
-		k.tsOf(k.newest(mvcc.MaxTS)) > o.tsOf(o.newest(mvcc.MaxTS)) {
+		k.tsOf(k.findNewest(mvcc.MaxTS)) > o.tsOf(o.findNewest(mvcc.MaxTS)) {
 		return false
 	}
 	if len(k.lock) == 0 || bytes.Equal(k.lock, o.lock) {
@@ -111,7 +114,7 @@ func (k *item) within(o *item) bool {
 }
 
 // valueText returns the hash of a long value.
-func (k *item) valueText(start mvcc.TS) string {
+func (k *keyRecords) valueText(start mvcc.TS) string {
 	if sum, found := k.value(start); found {
 		if sum == (hash{}) {
 			return fmt.Sprintf("%s%p", unreadable, k) // agrees with no other replica
@@ -121,9 +124,9 @@ func (k *item) valueText(start mvcc.TS) string {
 	return noValue
 }
 
-// head returns the parts of the record of a Put or a Delete that never change. A rollback can set
-// flags in the record later.
-func (k *item) head(i int) string {
+// headText returns the parts of the record of a Put or a Delete that never change. A rollback can
+// set flags in the record later.
+func (k *keyRecords) headText(i int) string {
 	w, err := mvcc.ParseWrite(k.record(i))
 	if err != nil || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return abstains
@@ -131,10 +134,10 @@ func (k *item) head(i int) string {
 	return fmt.Sprintf("%c %d %v %s", w.Type, w.StartTS, w.HasShortValue, w.ShortValue)
 }
 
-// committed is head with the hash of a long value. Garbage collection deletes the value before the
-// record, so a replica without it abstains.
-func (k *item) committed(i int) string {
-	s := k.head(i)
+// commitText is headText with the hash of a long value. GC deletes the value before the record, so
+// a replica without the value abstains.
+func (k *keyRecords) commitText(i int) string {
+	s := k.headText(i)
 	if w, err := mvcc.PeekWrite(k.record(i)); s != abstains && err == nil && w.NeedsDefault() {
 		sum, found := k.value(w.StartTS)
 		if !found || sum == (hash{}) {
@@ -146,7 +149,7 @@ func (k *item) committed(i int) string {
 }
 
 // lockText returns the lock with the hashes of its values.
-func (k *item) lockText() string {
+func (k *keyRecords) lockText() string {
 	if len(k.lock) == 0 {
 		return none
 	}
@@ -161,7 +164,7 @@ func (k *item) lockText() string {
 }
 
 // lastWrite returns the newest timestamp of the versions and the lock of a key; 0 if it has none.
-func (k *item) lastWrite() (ts mvcc.TS) {
+func (k *keyRecords) lastWrite() (ts mvcc.TS) {
 	if len(k.versions) > 0 {
 		ts = k.versions[0].ts
 	}
